@@ -236,6 +236,10 @@ func (f *machineCopy) collect(ctx context.Context, a *answers, name string, prog
 		if len(missing) == 0 {
 			return out, false, nil
 		}
+		err := f.unusable()
+		if err != nil {
+			return nil, false, err
+		}
 		if f.rlock(ctx) == nil { // otherwise the select returns the reason
 			gone := slices.ContainsFunc(missing, func(p string) bool { _, ok := f.replay.members[p]; return !ok })
 			f.mu.RUnlock()

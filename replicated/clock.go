@@ -197,6 +197,9 @@ func (s *Space) isUnresponsive() bool {
 
 // isStalled reports whether requests get no answer. A daemon that has lost its ring may take long to find that out.
 func (s *Space) isStalled() bool {
+	if s.retries.barred { // a refusal is an answer
+		return false
+	}
 	waits := func(c *call) bool { return s.tick-max(c.since, s.progress) >= stallTicks }
 	return len(s.sent) > 0 && waits(&s.sent[0].call) || len(s.waiting) > 0 && waits(&s.waiting[0].call) ||
 		len(s.reading) > 0 && waits(s.reading[0]) || s.isKeepaliveLate()
@@ -204,7 +207,7 @@ func (s *Space) isStalled() bool {
 
 // probe repeats requests that get no answer for some time.
 func (s *Space) probe() {
-	if !s.commits || (s.tick-s.progress)%probeTicks != 0 {
+	if !s.commits || s.retries.barred || (s.tick-s.progress)%probeTicks != 0 {
 		return
 	}
 	// A change of the daemons' membership can drop a request.

@@ -39,7 +39,7 @@ type cluster struct {
 	daemons []*fakeDaemon
 	drop    int                       // so many updates get lost
 	forbid  bool                      // the access rules permit no update
-	refused int                       // updates that they have refused
+	refused int                       // requests that they have refused
 	shared  int                       // operations that came in shared updates
 	delay   time.Duration             // longest, of a frame to a daemon and from it
 	keeps   map[data.Registration]int // by client: how often its session was kept
@@ -54,6 +54,8 @@ type fakeDaemon struct {
 	old      bool // a release without replicated data
 	plain    bool // release 0.1.0: it knows no flags of OPEN, and raises no rules
 	noCopies bool // answers no OPEN
+	blind    bool // its access rules permit no copy
+	lastOpen bool // it becomes blind after the next OPEN
 	lag      int  // updates that it applies later
 	state    *data.State
 	sessions map[*fakeSession]bool
@@ -301,11 +303,19 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 			d.mark(func(at uint64) { s.send(frame.AppendNativeReady(nil, frame.NativeReadyInfo{Request: n, Position: at})) })
 		}
 	case frame.NativeKeep:
-		if n, client, _ := frame.ParseNativeKeep(body); d.c.commits {
+		if n, client, _ := frame.ParseNativeKeep(body); d.c.forbid {
+			s.refuse(t, n)
+		} else if d.c.commits {
 			s.keep(n, data.Registration(client))
 		}
 	case frame.NativeOpen:
 		o, _ := frame.ParseNativeOpen(body)
+		if d.blind {
+			s.refuse(t, o.Copy)
+			return
+		}
+		d.blind = d.lastOpen
+		d.lastOpen = false
 		if s.opens[o.Copy] != nil {
 			d.c.t.Errorf("copy %d is open", o.Copy)
 		}
@@ -326,6 +336,13 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		token, _ := frame.ParseNativeToken(body)
 		s.send(frame.AppendNativePong(nil, token))
 	}
+}
+
+// refuse answers a request for which the program lacks the right.
+func (s *fakeSession) refuse(t frame.NativeType, request uint32) {
+	s.d.c.refused++
+	r := frame.NativeRejectInfo{Request: request, Code: frame.ErrRejectAuth, Type: t, Sentence: "no right"}
+	s.send(frame.AppendNativeReject(nil, &r))
 }
 
 // handleShared handles the operations of a shared update one by one.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"evensong/client"
 	"evensong/internal/proto/data"
 )
 
@@ -39,6 +40,10 @@ type machineCopy struct {
 
 	moved atomic.Pointer[chan struct{}] // closed when the copy has applied entries; nil: no caller waits
 
+	refusal    atomic.Pointer[error] // of the object, for callers without the lock of the space
+	endSession func()                // nil: the copy needs no session, because it is suspended. Only run uses it
+
+	opened        atomic.Bool // OpenMachine has returned the copy, so it must outlast outages
 	storing       atomic.Bool // this program claims or writes a snapshot
 	announcing    atomic.Bool // this program writes its ephemeral entry
 	announced     bool        // once. Only run uses it
@@ -65,7 +70,8 @@ func (f *machineCopy) fail(err error) {
 
 // run applies the entries until the object ends.
 func (f *machineCopy) run() {
-	defer f.space.keepSession()()
+	f.endSession = f.space.keepSession()
+	defer f.releaseSession()
 	for {
 		entries := f.take()
 		if entries == nil {
@@ -87,25 +93,51 @@ func (f *machineCopy) run() {
 			}
 		}
 		f.move()
-		f.mu.RLock()
-		entry, here := f.replay.members[f.replay.self]
-		isCurrent := here && entry == f.replay.own()
-		f.mu.RUnlock()
-		f.announced = f.announced || here
-		if f.announced && !isCurrent && f.announcing.CompareAndSwap(false, true) {
-			f.spawn(f.announceAgain)
-		}
+		f.attend()
 	}
 }
 
-// announceAgain renews the program's entry: after its session was lost for some time, or after an upgrade.
-func (f *machineCopy) announceAgain() {
-	defer f.announcing.Store(false)
-	for f.why() == nil {
-		err := f.announce(f.space.ctx)
-		if !errors.Is(err, ErrNoMajority) && !errors.Is(err, ErrUnknown) {
-			return
+// attend keeps the program's entry up to date. A suspended copy has none, so that the other programs do not wait for it.
+func (f *machineCopy) attend() {
+	if f.unusable() != nil {
+		if f.releaseSession() {
+			f.spawn(func() { f.space.insist(nil, []data.Write{f.removeEntry()}) })
 		}
+		return
+	}
+	if f.endSession == nil {
+		f.endSession = f.space.keepSession()
+	}
+	f.mu.RLock()
+	entry, here := f.replay.members[f.replay.self]
+	isCurrent := here && entry == f.replay.own()
+	f.mu.RUnlock()
+	f.announced = f.announced || here
+	if f.announced && !isCurrent && f.announcing.CompareAndSwap(false, true) {
+		f.spawn(f.announceAgain)
+	}
+}
+
+// releaseSession lets the session end, and reports whether the copy has kept it until now.
+func (f *machineCopy) releaseSession() bool {
+	end := f.endSession
+	f.endSession = nil
+	if end != nil {
+		end()
+	}
+	return end != nil
+}
+
+// announceAgain renews the program's entry: after its session or its right was lost, or after an upgrade.
+func (f *machineCopy) announceAgain() {
+	err := f.announce(f.space.ctx)
+	if errors.Is(err, client.ErrAuth) {
+		f.awaitRetry()
+	}
+	f.announcing.Store(false)
+	mayPass := errors.Is(err, client.ErrAuth) || errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown)
+	if err == nil || mayPass {
+		f.pass() // so that run looks at the entry again
 	}
 }
 
@@ -169,7 +201,7 @@ func (f *machineCopy) waitUntil(ctx context.Context, ready func() bool) error {
 	}
 }
 
-// look calls ready once, unless ctx or the copy has ended.
+// look calls ready once, unless ctx or the copy has ended, or the copy is suspended.
 func (f *machineCopy) look(ctx context.Context, ready func() bool) (bool, error) {
 	err := f.rlock(ctx)
 	if err != nil {
@@ -180,7 +212,7 @@ func (f *machineCopy) look(ctx context.Context, ready func() bool) (bool, error)
 	if err != nil {
 		return false, err
 	}
-	return ready(), nil
+	return f.unusable() == nil && ready(), nil
 }
 
 // spawn starts work that the space waits for when it closes.
@@ -270,11 +302,16 @@ func (f *machineCopy) same() []data.Check {
 func (f *machineCopy) leave(why error) {
 	f.fail(why)
 	var same []data.Check
-	w := []data.Write{f.entry(data.WriteDelete, data.CopyKey+f.replay.self, nil)}
+	w := []data.Write{f.removeEntry()}
 	if errors.Is(why, errDiffers) {
 		same, w = f.same(), append(w, f.want()) // in one transaction, so that the next snapshot comes later
 	}
 	f.space.insist(same, w)
+}
+
+// removeEntry tells the other programs that this one has no copy.
+func (f *machineCopy) removeEntry() data.Write {
+	return f.entry(data.WriteDelete, data.CopyKey+f.replay.self, nil)
 }
 
 // want asks the other programs for a snapshot.
@@ -318,11 +355,12 @@ func (f *machineCopy) explainConflict(ctx context.Context, err error) error {
 
 // do appends an operation, and waits for its result in this copy.
 func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) {
-	if err := f.why(); err != nil {
+	err := f.unusable()
+	if err != nil {
 		return result{}, err
 	}
 	f.awaitIdle(ctx)
-	err := f.awaitRoom(ctx)
+	err = f.awaitRoom(ctx)
 	if err != nil {
 		return result{}, err
 	}
@@ -345,7 +383,7 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 		case r := <-done:
 			return r, nil
 		default:
-			err = errors.New("the program was not connected, and a newer snapshot has replaced its copy")
+			err = cmp.Or(f.unusable(), errSkipped)
 		}
 	case <-f.ended:
 		err = f.why()
@@ -354,6 +392,9 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 	}
 	return result{}, noResult(err)
 }
+
+// errSkipped is the reason for a missing result.
+var errSkipped = errors.New("the program was not connected, and a newer snapshot has replaced its copy")
 
 // awaitIdle waits while the copy applies the entries that it has taken. The result of a new operation comes after them
 // anyway, and callers that wait here need no goroutine of rlock.

@@ -221,6 +221,7 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 		s.opening = nil
 	}
 	s.usable, s.commits = usable, commits
+	s.retry()
 	if commits {
 		s.embedded.noteMajority()
 		// While updates did not commit, the daemon may have dropped requests.

@@ -134,8 +134,10 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 	defer s.mu.Unlock()
 	if err != nil {
 		s.release(o.object, err)
+		return nil, err
 	}
-	return o, err
+	o.opened.Store(true)
+	return o, nil
 }
 
 // DeleteMachine deletes a state machine, with all its operations and snapshots. The copies of all programs stop with
@@ -249,11 +251,11 @@ func (f *machineCopy) isWanted(ctx context.Context) (bool, error) {
 // awaitTime is how long a new copy waits for a snapshot. If none comes, the copy may stop later.
 const awaitTime = 5 * time.Second
 
-// reach waits until the copy has applied all entries that are here.
+// reach waits until the copy has applied all entries that are here. It fails if the copy is suspended.
 func (f *machineCopy) reach(ctx context.Context) error {
 	select {
 	case <-f.pass():
-		return nil
+		return f.unusable()
 	case <-f.ended:
 		return f.why()
 	case <-ctx.Done():
@@ -338,8 +340,8 @@ func (o *Object[M, Op, R]) Peek(f func(M)) {
 //
 // The state can change again before Wait returns. So take the job with [Object.Do], and let Apply decide.
 //
-// Wait waits as long as ctx allows, also while there is no majority. It returns the error of ctx, or that of
-// [Object.Err] if the copy has stopped. It does so even if ready would return true.
+// Wait waits as long as ctx allows, also while there is no majority, or the program has lost its right to read. It
+// returns the error of ctx, or that of [Object.Err] if the copy has stopped. It does so even if ready would return true.
 func (o *Object[M, Op, R]) Wait(ctx context.Context, ready func(M) bool) error {
 	err := o.waitUntil(ctx, func() bool { return ready(o.rules.machine) })
 	if err != nil {
@@ -349,11 +351,12 @@ func (o *Object[M, Op, R]) Wait(ctx context.Context, ready func(M) bool) error {
 }
 
 // Done returns a channel that closes when the copy has stopped for good, or the program has closed the space.
-// [Object.Err] then has the reason. A lost connection or majority does not stop a copy.
+// [Object.Err] then has the reason. A lost connection or majority does not stop a copy. Nor does a lost right: Do and
+// Read return client.ErrAuth, and the copy resumes when the right is back.
 func (o *Object[M, Op, R]) Done() <-chan struct{} { return o.ended }
 
 // Err returns nil until [Object.Done] is closed. Then the error matches [ErrStopped], [ErrSlow], or client.ErrClosed
-// after [Space.Close], unless the daemon has refused the copy. Its text says what to do. [OpenMachine] makes a new copy.
+// after [Space.Close]. Or the daemon has reached a limit. The text says what to do. [OpenMachine] makes a new copy.
 func (o *Object[M, Op, R]) Err() error {
 	err := o.why()
 	if err != nil {

@@ -131,7 +131,7 @@ func (m *Map[V]) fail(verb, key string, err error) error {
 
 // Peek returns the value of a key in the program's own copy. It never waits, and is about as fast as reading a Go map.
 // The copy includes all updates of this program that have ended. Updates of other programs arrive a moment later, and
-// not at all while the connection is lost, or after the program has lost its right to the keys. Get reports both.
+// not at all while the connection is lost, or the program has no right to the keys. Get reports both.
 // After a lost connection, the copies of several maps are renewed one after the other: use [Space.Transact]
 // to read them at one moment. If there is no such key, the error is [ErrNotFound].
 func (m *Map[V]) Peek(key string) (V, error) { return m.table.peek(key) }

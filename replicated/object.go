@@ -34,6 +34,7 @@ type object struct {
 	changed      bool                        // in Space.changed
 	progress     int                         // tick of the last part
 	err          error                       // why the object has ended; nil: it has not
+	refusal      error                       // why it is suspended; nil: it is not. See rights.go
 }
 
 // contents are the entries of an object. The goroutine that reads from the daemon calls begin, set and show, without
@@ -71,7 +72,7 @@ func (s *Space) enter(o *object, state copyState) {
 // open waits until the program has a copy.
 func (s *Space) open(ctx context.Context, o *object) error {
 	s.mu.Lock()
-	if err := s.checkOpen(o); err != nil || o.shown {
+	if err := s.checkEnded(o); err != nil || o.shown {
 		s.mu.Unlock()
 		return err
 	}
@@ -80,6 +81,7 @@ func (s *Space) open(ctx context.Context, o *object) error {
 	if o.id == 0 {
 		s.attach(o)
 	}
+	s.reopen(o)
 	s.awaited[o] = true
 	s.startTicking()
 	s.mu.Unlock()
@@ -126,13 +128,7 @@ func (s *Space) stop(o *object, err error) {
 	o.err = err
 	o.follows.Store(false)
 	o.contents.stop(err)
-	for _, c := range o.opening {
-		s.finish(c, err)
-	}
-	for _, c := range o.awaitingCopy {
-		s.finish(c, c.unseen(err))
-	}
-	o.opening, o.awaitingCopy = nil, nil
+	s.endCalls(o, err)
 	delete(s.objects, o.id)
 	delete(s.maps, o.key)
 	delete(s.awaited, o)
@@ -143,6 +139,17 @@ func (s *Space) stop(o *object, err error) {
 	if o.state != idle {
 		s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeDrop(b, o.id) })
 	}
+}
+
+// endCalls ends the calls that wait for a copy. The caller holds the lock.
+func (s *Space) endCalls(o *object, err error) {
+	for _, c := range o.opening {
+		s.finish(c, err)
+	}
+	for _, c := range o.awaitingCopy {
+		s.finish(c, c.unseen(err))
+	}
+	o.opening, o.awaitingCopy = nil, nil
 }
 
 // release takes one user off a shared object. The last one ends it with an error. The caller holds the lock.
@@ -220,6 +227,7 @@ func (s *Space) handleCopy(c *frame.NativeCopyPart) {
 	}
 	s.position = max(s.position, c.Position)
 	s.enter(o, following)
+	s.resume(o)
 	if data.HasHolder(o.name) {
 		s.tellSession() // see leaseWith
 	}
@@ -300,6 +308,9 @@ func (s *Space) finish(c *call, err error) {
 // finishWhenVisible ends a call with its result. A successful call first waits for a complete copy, which must include
 // the program's own updates and the state that a read needs. The caller holds the lock.
 func (s *Space) finishWhenVisible(c *call, err error) {
+	if err == nil && c.object != nil {
+		err = c.unseen(s.checkOpen(c.object)) // a read must not return an old value
+	}
 	if err == nil && !c.finished {
 		if o := s.incomplete(c); o != nil {
 			o.awaitingCopy = append(o.awaitingCopy, c)
@@ -314,7 +325,7 @@ func (s *Space) finishWhenVisible(c *call, err error) {
 // incomplete returns an object whose copy must include the result of a call, and is not whole; nil: there is none. The
 // caller holds the lock.
 func (s *Space) incomplete(c *call) *object {
-	if o := c.object; o != nil && o.id != 0 && o.err == nil && o.state != following {
+	if o := c.object; o != nil && o.id != 0 && s.checkOpen(o) == nil && o.state != following {
 		return o
 	}
 	if c.touchesAll {

@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -83,6 +84,7 @@ func (f *machineCopy) awaitSnapshot(ctx context.Context) error {
 	for {
 		moved := f.moves()
 		crowded, _, writing, err := f.logState(ctx)
+		err = cmp.Or(err, f.unusable())
 		if err != nil || !crowded || !writing {
 			return err
 		}

@@ -73,7 +73,7 @@ func (s *Space) leaseWith(o *object, until time.Time) time.Time {
 // sendKeepalive sends a KEEP, or repeats it. The answer says how long the session holds. The caller holds the lock.
 func (s *Space) sendKeepalive() {
 	k := &s.keepalive
-	if !s.needsSession() || !s.commits {
+	if !s.needsSession() || !s.commits || s.retries.barred {
 		return
 	}
 	k.tick = s.tick

@@ -52,6 +52,7 @@ type Space struct {
 	closed     bool
 	closedBy   error // error of calls while closed is true
 	holders    holders
+	retries    retries
 
 	async   int           // updates under way that do not wait
 	batch   *batch        // of those since the last Flush
@@ -173,6 +174,15 @@ func (c *call) await(ctx context.Context) bool {
 
 // checkOpen returns the reason why a call cannot begin. o may be nil. The caller holds the lock.
 func (s *Space) checkOpen(o *object) error {
+	err := s.checkEnded(o)
+	if err == nil && o != nil {
+		return o.refusal
+	}
+	return err
+}
+
+// checkEnded is checkOpen for a call that can wait for a suspended copy.
+func (s *Space) checkEnded(o *object) error {
 	switch {
 	case s.closed:
 		return s.closedBy
@@ -288,6 +298,7 @@ func (s *Space) shut(reason error) bool {
 	}
 	s.unblockAsync()
 	s.gather.end()
+	s.retry() // no request is left, so this only stops the timer
 	if s.timer != nil {
 		s.timer.Stop()
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"time"
 
+	"evensong/client"
 	"evensong/internal/proto/data"
 )
 
@@ -24,7 +25,7 @@ func (f *machineCopy) claim() {
 		return
 	}
 	// run writes the snapshot when it comes to the entry, unless that has ended with a session.
-	if f.reach(f.space.ctx) == nil && !f.isWriter() {
+	if f.reach(f.space.ctx) != nil || !f.isWriter() {
 		f.stopStoring() // a failed snapshot ends the entry too, and its error must stay
 	}
 }
@@ -175,8 +176,13 @@ func (f *machineCopy) catchUp() error {
 		if f.why() != nil {
 			return f.why()
 		}
-		if !f.announced {
+		if !f.opened.Load() {
 			return err
+		}
+		if errors.Is(err, client.ErrAuth) {
+			f.attend()
+			f.awaitRetry()
+			continue
 		}
 		if !errors.Is(err, ErrNoMajority) {
 			return fmt.Errorf("%w: %w; open the state machine again", ErrStopped, err)

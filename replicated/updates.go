@@ -114,6 +114,7 @@ func (s *Space) submit(op *operation) {
 	if op.recreates {
 		s.trackPuts(op)
 	}
+	s.retries.barred = false // the right may be back
 	s.waiting = append(s.waiting, op)
 	s.bytes += op.size()
 	s.sendWaiting()
@@ -236,10 +237,12 @@ func (s *Space) handleReject(r *frame.NativeRejectInfo) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	lacksRight := r.Code == frame.ErrRejectAuth
 	switch r.Type {
 	case frame.NativeUpdate: // request is the low half of the operation's number
 		if s.client == 0 { // the program may not even register
 			s.id = 0
+			s.bar()
 			for len(s.waiting) > 0 {
 				s.giveUp(s.waiting[0], err)
 			}
@@ -251,6 +254,7 @@ func (s *Space) handleReject(r *frame.NativeRejectInfo) {
 		}
 		op := s.sent[i]
 		if op.canceled { // the cancellation was refused too; probe repeats it, in case the rules change
+			s.bar()
 			return
 		}
 		if op.sends > 1 { // perhaps the daemons have accepted it before
@@ -264,8 +268,16 @@ func (s *Space) handleReject(r *frame.NativeRejectInfo) {
 			s.endReads(err)
 		}
 	case frame.NativeOpen:
-		if o := s.objects[r.Request]; o != nil {
+		switch o := s.objects[r.Request]; {
+		case o == nil:
+		case lacksRight:
+			s.suspend(o, err)
+		default:
 			s.stop(o, err)
+		}
+	case frame.NativeKeep:
+		if lacksRight {
+			s.bar()
 		}
 	default:
 	}

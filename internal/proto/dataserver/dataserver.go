@@ -111,6 +111,9 @@ type connection struct {
 
 	startedOver uint64 // position at which the client was told to begin again; zero: never
 	startsOver  bool   // it is told so at the end of this input
+
+	refused bool // it has lacked a right
+	retries bool // it gets a DATA frame at the end of this input: see invite
 }
 
 // New returns a machine without data. Its read index requests and registrations get numbers from id on. Other daemons
@@ -253,6 +256,9 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 	case InputKeepalive:
 		m.takeKeepalive(conn, in, fx)
 	case InputRights:
+		if conn.refused || in.Refused {
+			m.invite(conn)
+		}
 		m.judge(conn, in.Judge)
 	default:
 	}
@@ -412,6 +418,7 @@ func (m *Machine) enqueue(conn *connection, add func([]byte) []byte) {
 }
 
 func (m *Machine) reject(conn *connection, code frame.Code, t frame.NativeType, request uint32, why string) {
+	conn.refused = conn.refused || code == frame.ErrRejectAuth
 	m.enqueue(conn, func(b []byte) []byte {
 		return frame.AppendNativeReject(b, &frame.NativeRejectInfo{Request: request, Code: code, Type: t, Sentence: why})
 	})
@@ -420,6 +427,10 @@ func (m *Machine) reject(conn *connection, code frame.Code, t frame.NativeType, 
 // flush appends the answers to the frames. They come after the changes.
 func (m *Machine) flush(fx *Effects) {
 	for _, conn := range m.pending {
+		if conn.retries && !conn.gone {
+			conn.out = frame.AppendNativeData(conn.out, &m.announced)
+			conn.retries = false
+		}
 		if conn.startsOver && !conn.gone {
 			conn.out, conn.startsOver = m.appendStartOver(conn.out), false
 		}

@@ -120,7 +120,13 @@ func (m *Machine) observeRights() {
 	if now == m.rights {
 		return
 	}
+	guardHasEnded := m.rights.isGuarded && !now.isGuarded // the node has refused clients in its name
 	m.rights = now
+	for _, id := range m.all.ids {
+		if guardHasEnded || m.conns[id].refused {
+			m.invite(m.conns[id])
+		}
+	}
 	if !st.IsClosed() {
 		return
 	}
@@ -130,5 +136,13 @@ func (m *Machine) observeRights() {
 		for _, n := range slices.Sorted(maps.Keys(copies)) {
 			m.endRefused(copies[n])
 		}
+	}
+}
+
+// invite makes a client repeat its refused requests, because its rights may have changed. So it need not poll.
+func (m *Machine) invite(conn *connection) {
+	if !conn.retries {
+		conn.retries = true
+		m.pending = append(m.pending, conn)
 	}
 }

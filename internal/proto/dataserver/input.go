@@ -37,7 +37,7 @@ const (
 	InputKeepalive
 	// InputOpen: an OPEN of the connection. Conn, Open, Pass.
 	InputOpen
-	// InputRights: the rights of the connection have changed. Conn, Judge, Pass.
+	// InputRights: the rights of the connection have changed. Conn, Judge, Pass, Refused.
 	InputRights
 	// InputJSONRequest: a request in JSON. JSON.
 	InputJSONRequest
@@ -79,6 +79,7 @@ type Input struct {
 	Call     *Call
 	Judge    *access.Judge // only this package may use it
 	Pass     *Pass         // never changes; nil: as before
+	Refused  bool          // the node has refused a request of the connection
 
 	// The remaining fields belong to InputStatus.
 	Status       Status

@@ -58,7 +58,9 @@ func (m *Machine) setSessions(next *session.Config) {
 	slices.Sort(copies)
 	for _, id := range copies {
 		c := m.conns[id]
-		m.queueInput(c, dataserver.Input{Kind: dataserver.InputRights, Judge: c.session.Rights(), Pass: m.passOf(c)})
+		m.queueInput(c, dataserver.Input{
+			Kind: dataserver.InputRights, Judge: c.session.Rights(), Pass: m.passOf(c), Refused: c.refused,
+		})
 	}
 }
 
@@ -67,6 +69,7 @@ func (m *Machine) setSessions(next *session.Config) {
 // a delivery.
 func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects) {
 	m.stats.Refused[op.At]++
+	c.refused = true
 	by := "no rule allows it, and AccessControlPolicy is DENY"
 	switch {
 	case op.Rule != nil && !op.Rule.Allow:

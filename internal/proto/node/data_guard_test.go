@@ -84,15 +84,49 @@ func TestGuard(t *testing.T) {
 	}
 
 	c.setAccess(1, &access.Rules{List: []access.Rule{{Allow: true, Points: access.SpacePoints}}}, session.Null())
+	c.wantEvents(x, "data")
 	c.openKeys(x, 3)
 	put()
 	c.wantEvents(x, "copy 3", "change 3", "answer 2")
 	c.setAccess(1, nil, session.Null())
-	c.wantEvents(x, "reject 3 OPEN -9")
+	c.wantEvents(x, "reject 3 OPEN -9", "data")
 
 	c.announcePort(0, false)
 	c.openKeys(x, 4)
-	c.wantEvents(x, "copy 4")
+	c.wantEvents(x, "data", "copy 4")
+}
+
+// A refused client gets a DATA frame when its right may be back, so it need not poll. Other clients get none, unless
+// the guard ends.
+func TestRefusedClientsHearOfRights(t *testing.T) {
+	type change func(c *cluster, closed bool)
+	for name, set := range map[string]change{
+		"rules": func(c *cluster, closed bool) {
+			rule := access.Rule{Allow: !closed, Points: access.SpacePoints}
+			c.setAccess(1, &access.Rules{List: []access.Rule{rule}}, session.Null())
+		},
+		"guard": func(c *cluster, closed bool) { c.announcePort(0, closed) },
+		"roles": func(c *cluster, closed bool) {
+			c.changeUsers(map[bool]data.AuthChange{true: enableUsers, false: {Do: data.AuthDisable}}[closed])
+		},
+	} {
+		c := usersCluster(t)
+		x, other := c.dialData(1, "x"), c.dialData(1, "other")
+		set(c, true)
+		c.openKeys(x, 1)
+		c.wantEvents(x, "reject 1 OPEN -9")
+		set(c, false)
+		c.Pass(50 * time.Millisecond)
+		heard := c.dataEvents(x)
+		if len(heard) != 1 || !strings.HasPrefix(heard[0], "data 1 true") {
+			t.Errorf("INVITED: after a change of the %s, the refused client gets %q", name, heard)
+		}
+		c.openKeys(x, 1)
+		c.wantEvents(x, "copy 1")
+		if name != "guard" {
+			c.wantEvents(other)
+		}
+	}
 }
 
 // A daemon that was cut off while the guard began accepts no update of the space until its state has caught up.

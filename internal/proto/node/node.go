@@ -294,6 +294,7 @@ type conn struct {
 	data    bool              // it has the capability
 	client  data.Registration // registration of its last update
 	shares  bool              // it has sent a shared update
+	refused bool              // the access rules or the guard have refused one of its requests
 	closing bool              // the machine has closed it; the last bytes are being written
 	over    bool              // over its budget, and not caught up since
 	timer   time.Duration

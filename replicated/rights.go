@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import "time"
+
+// An operator can take a right away, and give it back. Meanwhile the copies of maps and state machines are suspended:
+// their calls fail, and Peek reads the old state. The space repeats the requests that it needs by itself, but seldom,
+// because the daemon logs each refusal. It repeats them at once after a DATA frame, which follows a change of rights.
+//
+// The copy of a lock ends instead, and so does its call: the holder could not see a break.
+
+// The pause between two attempts doubles from firstRetry to lastRetry.
+const (
+	firstRetry = 500 * time.Millisecond
+	lastRetry  = time.Minute
+)
+
+// resumable contents outlast the loss of their right.
+type resumable interface {
+	// suspend takes the daemon's refusal, or nil when the copy is whole again. The caller holds the lock of the space.
+	suspend(refusal error)
+}
+
+// retries has the schedule for refused requests. The lock of the space guards it.
+type retries struct {
+	due    chan struct{} // closed at the next attempt; nil: the daemon has refused nothing since the last one
+	timer  *time.Timer
+	pause  time.Duration // before that attempt
+	last   time.Time     // of the last attempt
+	barred bool          // the program may change no space, so keepalives and cancellations wait for the attempt
+}
+
+// retryLater schedules the next attempt, and returns a channel that closes then. The caller holds the lock.
+func (s *Space) retryLater() <-chan struct{} {
+	r := &s.retries
+	if r.due != nil {
+		return r.due
+	}
+	if time.Since(r.last) > lastRetry { // the last attempt has succeeded
+		r.pause = 0
+	}
+	r.pause = min(max(2*r.pause, firstRetry), lastRetry)
+	r.due = make(chan struct{})
+	r.timer = time.AfterFunc(r.pause, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.retry()
+	})
+	return r.due
+}
+
+// retry repeats the refused requests, or lets their senders do so. The caller holds the lock.
+func (s *Space) retry() {
+	r := &s.retries
+	if r.due == nil {
+		return
+	}
+	r.timer.Stop()
+	close(r.due)
+	r.due = nil
+	r.last = time.Now()
+	r.barred = false
+	for _, id := range sortedKeys(s.objects) {
+		s.reopen(s.objects[id])
+	}
+}
+
+// bar notes that the program may change no space. The caller holds the lock.
+func (s *Space) bar() {
+	s.retries.barred = true
+	s.retryLater()
+}
+
+// reopen asks for a suspended copy, unless the space has done so. The caller holds the lock.
+func (s *Space) reopen(o *object) {
+	if o.refusal != nil && o.state == idle && s.usable {
+		s.sendOpen(o)
+	}
+}
+
+// suspend handles a copy that the daemon refuses for lack of a right. The caller holds the lock.
+func (s *Space) suspend(o *object, refusal error) {
+	c, ok := o.contents.(resumable)
+	if !ok {
+		s.stop(o, refusal)
+		return
+	}
+	s.enter(o, idle)
+	o.refusal = refusal
+	o.shown = false // other calls must not wait for it
+	c.suspend(refusal)
+	s.endCalls(o, refusal)
+	s.retryLater()
+}
+
+// resume ends the suspension of a copy that is whole again. The caller holds the lock.
+func (s *Space) resume(o *object) {
+	if o.refusal != nil && o.err == nil {
+		o.refusal = nil
+		o.contents.(resumable).suspend(nil)
+	}
+}
+
+// suspend implements resumable. Loops over Watch end, so that the program learns of the refusal.
+func (t *table[V]) suspend(refusal error) {
+	t.view.Lock()
+	defer t.view.Unlock()
+	t.err = refusal
+	for w := range t.watchers {
+		w.end(refusal)
+	}
+	clear(t.watchers)
+}
+
+// suspend implements resumable.
+func (f *machineCopy) suspend(refusal error) {
+	f.refusal.Store(&refusal)
+	f.move()
+	f.pass() // so that run sees the change
+}
+
+// unusable returns why the copy has ended or is suspended; nil: neither is the case.
+func (f *machineCopy) unusable() error {
+	err := f.why()
+	refusal := f.refusal.Load()
+	if err == nil && refusal != nil {
+		return *refusal
+	}
+	return err
+}
+
+// awaitRetry waits after a refusal until the next attempt is due, or the copy has ended.
+func (f *machineCopy) awaitRetry() {
+	f.space.mu.Lock()
+	due := f.space.retryLater()
+	f.space.mu.Unlock()
+	select {
+	case <-due:
+	case <-f.ended:
+	}
+}
