@@ -35,7 +35,6 @@ function rates(s) {
 function describe({ name, answer, error, unasked }, own) {
   const d = { name, status: answer, rates: answer ? rates(answer) : null, kind: "", mark: "", text: "connected", missing: false };
   if (answer) {
-    if (own.leader === name) d.text = "leads the ring";
     if (!answer.ready) Object.assign(d, { kind: "bad", mark: "…", text: answer.not_ready || "not ready" });
     if (answer.host.starved) Object.assign(d, { kind: "bad", mark: "!", text: starved, starved: true });
     if (answer.draining) d.text = `is being drained; ${count(answer.draining.sessions, "client")} left`;

@@ -19,17 +19,21 @@ export function changes(list, now) {
 }
 
 // membership adds a change. All its members report it. The best report has the fewest joined and gone daemons, because
-// it is from the larger side.
-function membership(c, time) {
+// it is from the larger side. Among equal reports, the event of the page's own daemon wins: its time has the clock of
+// the group events.
+function membership(c, time, own) {
   const gone = c.gone ?? [], joined = c.joined ?? [], members = c.members ?? [], causes = c.causes ?? [];
   const key = "ring " + c.ring, moved = gone.length + joined.length;
-  if (!moved && members.length === 1 || happened.get(key)?.moved <= moved) return; // a start has its own event
+  if (!moved && members.length === 1) return; // a start has its own event
+  const known = happened.get(key)?.moved;
+  if (known < moved || known === moved && !own) return;
   const parts = [];
   if (gone.length) parts.push(`${list(gone)} left`);
   if (joined.length) parts.push(`${list(joined)} joined ${list(members.filter((m) => !joined.includes(m)))}`);
   const reason = (x) => sentence(causes.length > 1 && x.daemons?.length ? `${list(x.daemons)}: ${x.reason}` : x.reason);
   happened.set(key, {
-    key, time, moved, kind: gone.length ? "bad gone" : "good", text: parts.join("; ") || "The same daemons formed a new ring",
+    key, time, id: c.id ?? 0, moved, kind: gone.length ? "bad gone" : "good",
+    text: parts.join("; ") || "The same daemons formed a new ring",
     detail: [`Connected: ${list(members)}`, ...causes.map(reason)],
   });
 }
@@ -39,12 +43,12 @@ export function events(daemon, all, here) {
   for (const e of all) {
     const time = Date.parse(e.time);
     if (e.kind === "membership") {
-      membership(e, time);
+      membership(e, time, here);
     } else if (e.kind !== "group") {
       single(daemon, e, time);
     } else if (here) {
       const key = `${daemon} ${e.id}`;
-      happened.set(key, { key, time, kind: "", group: e.group, text: `${e.group}: ${e.text}`, detail: [] });
+      happened.set(key, { key, time, id: e.id, kind: "", group: e.group, text: `${e.group}: ${e.text}`, detail: [] });
     }
   }
 }
@@ -60,7 +64,8 @@ function single(daemon, e, time) {
   const bad = !e.over && trouble.includes(e.kind) || e.unclean || ["refused", "failed"].includes(e.result);
   const key = `${daemon} ${e.id}`;
   happened.set(key, {
-    key, time, kind: bad ? "bad" : "", said: e.text, daemons: [daemon], client: e.client, by: e.by, fault: e.kind === "ring-left",
+    key, time, id: e.id, kind: bad ? "bad" : "", said: e.text, daemons: [daemon], client: e.client, by: e.by,
+    fault: e.kind === "ring-left",
   });
 }
 
@@ -99,7 +104,8 @@ function lines(newest) {
 }
 
 export function show() {
-  const newest = [...happened.values()].sort((a, b) => b.time - a.time);
+  // Times have only milliseconds here. The IDs of a daemon's events rise.
+  const newest = [...happened.values()].sort((a, b) => b.time - a.time || b.id - a.id);
   for (const old of newest.splice(most)) happened.delete(old.key);
   const all = lines(newest);
   $("no-changes").hidden = all.length > 0;

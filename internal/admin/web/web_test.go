@@ -3,6 +3,7 @@
 package web
 
 import (
+	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"strings"
@@ -37,5 +38,18 @@ func TestFiles(t *testing.T) {
 	}
 	if handlers["/{$}"] == nil || handlers["/page.js"] == nil {
 		t.Errorf("%d files, without the page", len(handlers))
+	}
+}
+
+// The daemons have no leader. The field of that name in the status is only the ring's representative.
+func TestNoDaemonLeads(t *testing.T) {
+	words := regexp.MustCompile(`\.leader\b|leads the ring`)
+	for path, serve := range Handlers() {
+		w := httptest.NewRecorder()
+		serve(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
+		found := words.FindString(w.Body.String())
+		if found != "" {
+			t.Errorf("%s has %q", path, found)
+		}
 	}
 }

@@ -272,6 +272,43 @@ func TestHeadline(t *testing.T) {
 	p.See("Missing: c.")
 }
 
+// TestCloseEvents: events of one millisecond keep their order, also a membership change that the status reports too.
+func TestCloseEvents(t *testing.T) {
+	t.Parallel()
+	at := time.Now().Add(-time.Hour).Truncate(time.Second)
+	events := []history.Event{
+		{Kind: history.Group, Group: "demo", Text: "first"},
+		{Kind: history.Group, Group: "demo", Text: "second"},
+		{Kind: history.Membership, Ring: "5.1", Members: []string{"a", "b"}, Gone: []string{"c"}},
+		{Kind: history.Stall, Text: "fourth"},
+		{Kind: history.Group, Group: "demo", Text: "fifth"},
+	}
+	for i := range events {
+		events[i].Time = at.Add(time.Duration(i) * time.Microsecond)
+		events[i].ID = uint64(events[i].Time.UnixMicro())
+	}
+	s := &scene{daemons: 3, missing: 1}
+	mux := http.NewServeMux()
+	mux.Handle("/", s.handler(t))
+	mux.HandleFunc("/v1/daemons/{name}/events", func(w http.ResponseWriter, r *http.Request) {
+		page := history.Page{Events: []history.Event{}, Next: s.history(0).Next}
+		if r.PathValue("name") == "a" && !r.URL.Query().Has("after") {
+			page.Events = events
+		}
+		_ = json.NewEncoder(w).Encode(page) // the browser may have gone
+	})
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	p := testbrowser.Start(t).Open(server.URL + "/#token=x")
+	p.Show(testbrowser.View{Still: true})
+	p.See("fifth")
+	var order string
+	p.Eval(`[...document.querySelectorAll("#changes > li > .name")].map((e) => e.textContent).join(", ")`, &order)
+	if !strings.Contains(order, "demo: fifth, Fourth, c left, demo: second, demo: first") {
+		t.Errorf("from the newest event down, the page has: %s", order)
+	}
+}
+
 // faults finds visible errors: a page that is wider than the screen, texts of the picture that overlap or are cut off,
 // controls that are too small for a finger, and colors without contrast.
 const faults = `(() => {
