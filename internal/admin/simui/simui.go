@@ -11,7 +11,6 @@ import (
 	"compress/gzip"
 	"context"
 	"embed"
-	"fmt"
 	"html"
 	"io"
 	"io/fs"
@@ -20,8 +19,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"time"
 )
 
 // released is where package release writes the compressed page before it compiles the program. Otherwise the directory
@@ -62,12 +59,12 @@ func Page(page []byte) http.Handler {
 }
 
 // Builder is like Handler. If the program has no page, the first visit builds it from the source of this program, which
-// takes up to a minute. The next programs find the simulator in the user's cache.
-func Builder() http.Handler {
+// takes up to a minute. The next programs find the simulator in the user's cache. A build ends with ctx.
+func Builder(ctx context.Context) http.Handler {
 	if _, err := released.ReadFile(releasedFile); err == nil {
 		return Handler()
 	}
-	return &builder{build: func(ctx context.Context) ([]byte, error) {
+	return &builder{build: func() ([]byte, error) {
 		cache, err := os.UserCacheDir()
 		if err != nil {
 			return nil, err
@@ -80,35 +77,51 @@ func Builder() http.Handler {
 	}}
 }
 
-// builder serves the result of build at the first visit. If the visitor leaves, the build ends.
+// builder serves the result of build, which the first visit begins. Each answer is complete at once, because browsers
+// may show nothing of a page that has not ended.
 type builder struct {
-	build func(ctx context.Context) ([]byte, error)
-	turn  sync.Mutex // held during a build
-	page  atomic.Pointer[[]byte]
+	build func() ([]byte, error)
+
+	mu       sync.Mutex
+	building bool
+	page     []byte
+	err      error // of the last build, until a visitor has seen it
 }
 
 func (b *builder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header(w)
-	if page := b.page.Load(); page != nil {
-		serve(w, r, *page)
-		return
+	page, err := b.visit()
+	switch {
+	case page != nil:
+		serve(w, r, page)
+	case err != nil:
+		_, _ = io.WriteString(w, note("The simulator does not build", "Reload this page to try again.")+
+			"<pre>"+html.EscapeString(err.Error())+"</pre>")
+	default:
+		w.Header().Set("Refresh", "1")
+		_, _ = io.WriteString(w, note("Building the simulator", "This takes up to a minute, once."))
 	}
-	// The browser shows the first part while it waits for the rest.
-	_, _ = io.WriteString(w, note("Building the simulator", "This takes up to a minute, once."))
-	control := http.NewResponseController(w)
-	_ = control.SetWriteDeadline(time.Time{}) // the server may have one for quick answers
-	_ = control.Flush()
-	b.turn.Lock()
-	defer b.turn.Unlock()
-	if b.page.Load() == nil {
-		page, err := b.build(r.Context())
-		if err != nil {
-			_, _ = fmt.Fprintf(w, "<pre>%s</pre>", html.EscapeString(err.Error()))
-			return
-		}
-		b.page.Store(&page)
+}
+
+// visit returns the result of the last build. Without one, it makes sure that a build is under way.
+func (b *builder) visit() (page []byte, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	page, err = b.page, b.err
+	b.err = nil
+	if page == nil && err == nil && !b.building {
+		b.building = true
+		go b.run()
 	}
-	_, _ = io.WriteString(w, `<meta http-equiv="refresh" content="0">`)
+	return page, err
+}
+
+func (b *builder) run() {
+	page, err := b.build()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.page, b.err = page, err
+	b.building = false
 }
 
 // header forbids other sites to show the page. The page itself contains the rules about loading, so that they also

@@ -5,7 +5,6 @@ package simui
 import (
 	"bytes"
 	"compress/gzip"
-	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -14,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
+	"time"
 )
 
 // open reads a compressed page.
@@ -84,32 +85,44 @@ func TestHandler(t *testing.T) {
 	}
 }
 
-// TestBuilder: the first visit waits for the page, and later ones get it at once. An error is shown.
+// TestBuilder: visits get a whole note at once while the page is built, and then the page. An error is shown.
 func TestBuilder(t *testing.T) {
 	packed, err := compress([]byte("<p>page</p>"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	builds := 0
-	h := &builder{build: func(context.Context) ([]byte, error) { builds++; return packed, nil }}
-	if w := get(h, ""); !strings.Contains(w.Body.String(), "Building") || !strings.Contains(w.Body.String(), "refresh") {
-		t.Errorf("first visit: %s", w.Body)
-	}
-	if w := get(h, ""); w.Body.String() != "<p>page</p>" || w.Header().Get("Content-Encoding") != "" {
-		t.Errorf("second visit: %s", w.Body)
-	}
-	if w := get(h, "br, gzip"); !bytes.Equal(w.Body.Bytes(), packed) || w.Header().Get("Content-Encoding") != "gzip" {
-		t.Errorf("compressed: %q", w.Body)
-	}
-	if builds != 1 {
-		t.Errorf("%d builds", builds)
-	}
-	h = &builder{build: func(context.Context) ([]byte, error) { return nil, errors.New("no <go> here") }}
-	for range 2 {
-		if w := get(h, ""); !strings.Contains(w.Body.String(), "no &lt;go&gt; here") || strings.Contains(w.Body.String(), "refresh") {
-			t.Errorf("failed build: %s", w.Body)
+	synctest.Test(t, func(t *testing.T) {
+		builds := 0
+		h := &builder{build: func() ([]byte, error) {
+			builds++
+			time.Sleep(time.Minute)
+			if builds == 1 {
+				return nil, errors.New("no <go> here")
+			}
+			return packed, nil
+		}}
+		for _, want := range []string{"no &lt;go&gt; here", "<p>page</p>"} {
+			begin := time.Now()
+			for range 2 {
+				w := get(h, "")
+				reloads := w.Header().Get("Refresh") != ""
+				if !strings.Contains(w.Body.String(), "Building") || !reloads || time.Since(begin) > 0 {
+					t.Errorf("during the build, after %v: %v %s", time.Since(begin), w.Header(), w.Body)
+				}
+			}
+			time.Sleep(2 * time.Minute)
+			w := get(h, "")
+			if !strings.Contains(w.Body.String(), want) || w.Header().Get("Refresh")+w.Header().Get("Content-Encoding") != "" {
+				t.Errorf("after the build: %v %s", w.Header(), w.Body)
+			}
 		}
-	}
+		if w := get(h, "br, gzip"); !bytes.Equal(w.Body.Bytes(), packed) || w.Header().Get("Content-Encoding") != "gzip" {
+			t.Errorf("compressed: %q", w.Body)
+		}
+		if builds != 2 {
+			t.Errorf("%d builds", builds)
+		}
+	})
 	if _, err := Build(t.Context(), t.TempDir(), t.TempDir()); err == nil || !strings.Contains(err.Error(), "checkout") {
 		t.Errorf("without source: %v", err)
 	}

@@ -3,6 +3,7 @@
 package dev
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ type page struct {
 	listen    string
 	server    *http.Server
 	to        *http.Transport
+	endBuild  func() // of the simulator
 }
 
 // unavailable is the answer if no daemon runs.
@@ -48,7 +50,9 @@ func newPage(dir string, answering func() string) (*page, error) {
 	for pattern, file := range web.Handlers() {
 		mux.HandleFunc(pattern, file)
 	}
-	mux.Handle("GET /simulator", simui.Builder())
+	ctx, cancel := context.WithCancel(context.Background())
+	p.endBuild = cancel
+	mux.Handle("GET /simulator", simui.Builder(ctx))
 	quiet := log.New(io.Discard, "", 0) // browsers disconnect in the middle of answers
 	mux.Handle("/", &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -73,6 +77,7 @@ func newPage(dir string, answering func() string) (*page, error) {
 }
 
 func (p *page) close() {
+	p.endBuild()
 	p.server.Close()
 	p.to.CloseIdleConnections()
 }

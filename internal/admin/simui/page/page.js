@@ -95,7 +95,8 @@ function show(to) {
 let told = 0; // events in the list
 
 function events() {
-  const count = upTo(run.events, time), list = $("events");
+  const count = upTo(run.events, time), list = $("events"), last = run.events[count - 1];
+  say($("now"), last?.text ?? "All five see each other. The token goes round.");
   if (count === told) return;
   while (told > count) {
     list.firstElementChild.remove();
@@ -108,8 +109,6 @@ function events() {
     make("span", "", item, event.text);
     list.prepend(item);
   }
-  const last = run.events[count - 1];
-  say($("now"), last?.text ?? "All five see each other. The token goes round.");
   if (last && last.kind !== "message") say($("news"), last.text);
 }
 

@@ -118,8 +118,11 @@ func TestPage(t *testing.T) {
 		p.See("This link does not work")
 	}
 	p.Go("about:blank")
-	p.Go(address + "#at=1000&seed=1&do=&build=00000000")
+	p.Go(address + "#at=0&seed=1&do=&build=00000000")
 	p.See("This link is from build 00000000")
+	if strings.Contains(p.Text(), "Loading") {
+		t.Error("before the first event, the page says that it is loading")
+	}
 	compareHistories(t, p)
 }
 
