@@ -97,7 +97,7 @@ func (f *machineCopy) run() {
 	}
 }
 
-// attend keeps the program's entry up to date. A suspended copy has none, so that the other programs do not wait for it.
+// attend keeps the program's entry up to date. A suspended copy has none, so that other programs do not wait for it.
 func (f *machineCopy) attend() {
 	if f.unusable() != nil {
 		if f.releaseSession() {

@@ -341,7 +341,7 @@ func (o *Object[M, Op, R]) Peek(f func(M)) {
 // The state can change again before Wait returns. So take the job with [Object.Do], and let Apply decide.
 //
 // Wait waits as long as ctx allows, also while there is no majority, or the program has lost its right to read. It
-// returns the error of ctx, or that of [Object.Err] if the copy has stopped. It does so even if ready would return true.
+// returns the error of ctx, or that of [Object.Err] if the copy has stopped, even if ready would return true.
 func (o *Object[M, Op, R]) Wait(ctx context.Context, ready func(M) bool) error {
 	err := o.waitUntil(ctx, func() bool { return ready(o.rules.machine) })
 	if err != nil {

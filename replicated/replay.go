@@ -118,7 +118,8 @@ func newReplay(r rules, self string, supported int, shape uint32) *replay {
 // clear resets the fields that the entries of a new copy will set again.
 func (r *replay) clear() {
 	r.born, r.fresh, r.wanted = 0, false, false
-	r.members, r.questions, r.writer, r.hash = map[string]program{}, map[string]bool{}, "", ""
+	r.members, r.questions = map[string]program{}, map[string]bool{}
+	r.writer, r.hash = "", ""
 	r.permitted = 0
 	r.base, r.bytes, r.claimed, r.retry = data.SnapshotInfo{}, 0, 0, minLog
 }

@@ -107,7 +107,8 @@ func (r *replay) checkMembers() error {
 // knows returns an error if this program is too old for a version of the rules.
 func (r *replay) knows(version int) error {
 	if version > r.supported {
-		return fmt.Errorf("the programs follow version %d of the rules, and this program has version %d; update it", version, r.supported)
+		return fmt.Errorf("the programs follow version %d of the rules, and this program has version %d; update it",
+			version, r.supported)
 	}
 	return nil
 }

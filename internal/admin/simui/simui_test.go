@@ -112,11 +112,13 @@ func TestBuilder(t *testing.T) {
 			}
 			time.Sleep(2 * time.Minute)
 			w := get(h, "")
-			if !strings.Contains(w.Body.String(), want) || w.Header().Get("Refresh")+w.Header().Get("Content-Encoding") != "" {
+			extra := w.Header().Get("Refresh") + w.Header().Get("Content-Encoding")
+			if !strings.Contains(w.Body.String(), want) || extra != "" {
 				t.Errorf("after the build: %v %s", w.Header(), w.Body)
 			}
 		}
-		if w := get(h, "br, gzip"); !bytes.Equal(w.Body.Bytes(), packed) || w.Header().Get("Content-Encoding") != "gzip" {
+		w := get(h, "br, gzip")
+		if !bytes.Equal(w.Body.Bytes(), packed) || w.Header().Get("Content-Encoding") != "gzip" {
 			t.Errorf("compressed: %q", w.Body)
 		}
 		if builds != 2 {
