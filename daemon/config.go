@@ -7,11 +7,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"os"
 	"slices"
 	"strings"
 
+	"evensong/internal/admin"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
@@ -29,7 +31,7 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	if err != nil {
 		return h, nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if h, build, err = setup.Assemble(c, self, cfg.Logger); err != nil {
+	if h, build, err = setup.Assemble(c, self, cmp.Or(cfg.Logger, slog.New(lastResort{}))); err != nil {
 		return h, nil, err
 	}
 	if cfg.file != nil {
@@ -40,7 +42,22 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	for i := range h.Peers.Names {
 		h.Peers.Names[i].Sought = false // the running daemon looks them up, at once
 	}
-	return h, build, nil
+	if cfg.AdminSocket {
+		err = addSockets(&h, cmp.Or(cfg.RuntimeDir, os.Getenv(admin.EnvDir)))
+	}
+	return h, build, err
+}
+
+// addSockets adds the sockets of Config.AdminSocket. dir may be empty.
+func addSockets(h *setup.Config, dir string) error {
+	dir = admin.Dir(dir)
+	err := admin.MakeDir(dir)
+	if err != nil {
+		return fmt.Errorf("%w: admin socket: %w%s", ErrBind, err, host.IfForbidden(err, "Config.RuntimeDir"))
+	}
+	h.Admin.Socket = admin.SocketPath(dir, h.Name, h.Transport.Bind.Port())
+	h.UnixPrivate = admin.ClientSocket(h.Admin.Socket)
+	return nil
 }
 
 // hasVoters reports whether the daemon knows the voters with which replicated data begins.
@@ -89,6 +106,12 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		Etcd:     config.Etcd{Listen: cfg.EtcdListen, Advertise: cfg.EtcdAdvertise, Progress: cfg.EtcdProgressInterval},
 	}
 	c.Etcd.RequestBytes = int64(cfg.EtcdMaxRequestBytes)
+	c.Reword = cfg.advice().reword
+	c.DangerousMonitor = cfg.DangerousMonitor
+	c.Data.Limit = cfg.DataLimit
+	if cfg.DataLimit != 0 && (cfg.DataLimit < 1<<20 || cfg.DataLimit > 64<<30) {
+		return nil, fmt.Errorf("DataLimit is %d bytes; use 1 MiB to 64 GiB, or 0 for the default", cfg.DataLimit)
+	}
 	c.Etcd.TxnOps = cfg.EtcdMaxTxnOps
 	if cfg.EtcdLeaseReads {
 		c.Etcd.Reads = config.EtcdByLease

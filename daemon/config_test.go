@@ -28,6 +28,7 @@ import (
 // nodeOptions compare node configurations. Rules know their place in a file. No method means the method NULL, which is
 // all that an embedded daemon has.
 var nodeOptions = cmp.Options{
+	cmpopts.IgnoreFields(node.Config{}, "Reword"),
 	cmpopts.IgnoreFields(session.Config{}, "Methods"), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.AddrPort{}),
 	cmp.FilterPath(func(p cmp.Path) bool { return strings.HasSuffix(p.String(), ".Where") }, cmp.Ignore()),
 	cmp.AllowUnexported(node.Config{}, ring.Config{}),
@@ -73,6 +74,8 @@ func TestSameAsServe(t *testing.T) {
 		{"TokenTimeout", func(c *Config) { c.TokenTimeout = 3 * time.Second }, "--token-timeout=3s"},
 		{"PlainRing", func(c *Config) { c.PlainRing = true }, "--accelerated-ring=false"},
 		{"StateDir", func(c *Config) { c.StateDir = dir }, "--state-dir=" + dir},
+		{"DataLimit", func(c *Config) { c.DataLimit = 2 << 20 }, "--data-limit=2MiB"},
+		{"DangerousMonitor", func(c *Config) { c.DangerousMonitor = true }, "--dangerous-monitor=true"},
 		{"EtcdListen", func(c *Config) { c.EtcdListen = ":2379" }, "--etcd-listen=:2379"},
 		{"EtcdAdvertise", func(c *Config) { c.EtcdAdvertise = "http://db:80" }, "--etcd-advertise=http://db:80"},
 		{"EtcdLeaseReads", func(c *Config) { c.EtcdLeaseReads = true }, "--etcd-reads=lease"},
@@ -106,6 +109,9 @@ func TestSameAsServe(t *testing.T) {
 		if embedded.Etcd != serve.Etcd {
 			t.Errorf("%s: an embedded daemon has %+v instead of %+v", r.field, embedded.Etcd, serve.Etcd)
 		}
+		if embedded.DangerousMonitor != serve.DangerousMonitor {
+			t.Errorf("%s: DangerousMonitor differs", r.field)
+		}
 		for _, boot := range []host.Boot{{}, {RingSeq: 7, Stable: true, Segments: true, Listen: []netip.AddrPort{netip.MustParseAddrPort("[::]:9")}}} {
 			want, err := setup.NodeConfig(&serve, 0, boot)
 			if err != nil {
@@ -120,6 +126,8 @@ func TestSameAsServe(t *testing.T) {
 			}
 		}
 	}
+	tested["AdminSocket"] = true // by TestAdminSocket
+	tested["RuntimeDir"] = true
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[Config]()) {
 		if !f.IsExported() {
 			continue

@@ -20,6 +20,13 @@
 // session for groups and messages. Embedded daemons and those of "evensong serve" can form one cluster. Members talk
 // over UDP, by default at port 4803.
 //
+// # Operating
+//
+// [Daemon.Status] says whether updates take effect, and lists problems. [Daemon.AddVoter] and [Daemon.RemoveVoter]
+// change the cluster. [Daemon.Export], [Daemon.Import] and [Daemon.Recover] save and restore its data. Mount
+// [Daemon.MetricsHandler] for Prometheus and probes, and [Daemon.AdminHandler] for the live page. With
+// [Config.AdminSocket], the commands of "evensong" work, too.
+//
 // # Stopping
 //
 // Give [Start] and [replicated.Space.Lead] the same context, such as that of signal.NotifyContext. When it ends, the
@@ -92,7 +99,9 @@ type Config struct {
 	// Replicated data needs the list. An update takes effect when more than half of the data's voters have it, so three
 	// voters tolerate one failure, and five tolerate two. Of two names, only the first in sorted order votes. Of more
 	// than seven, the first seven vote. The list counts only when the data begins, which needs all voters. Afterwards
-	// the data has its own list, and a change of this field does not change that one.
+	// the data has its own list, and a change of this field does not change that one: call Daemon.AddVoter and
+	// Daemon.RemoveVoter. Meanwhile, members may restart with different lists. A daemon whose list differs from the
+	// data's logs a warning, and reports that in Daemon.Status.
 	//
 	// Clients of groups can ask whether they are on the side with more than half of these daemons: see
 	// client.WithPrimary.
@@ -168,6 +177,20 @@ type Config struct {
 	// time. View IDs can repeat after all daemons have restarted.
 	StateDir string
 
+	// DataLimit is the size that all replicated data may have, from 1 MiB to 64 GiB. All daemons should have the
+	// same value. Zero means a limit that follows the memory of the daemons.
+	DataLimit int64
+
+	// AdminSocket lets the commands of "evensong" on this machine find and operate the daemon, for example "evensong
+	// status" and "evensong data export". The daemon opens two Unix sockets in RuntimeDir, NAME-PORT.admin and
+	// NAME-PORT.client. Only root and the user of this process can use them.
+	AdminSocket bool
+	// RuntimeDir is the directory of these sockets. Empty means the one in which the commands of this user look: that
+	// of the variable EVENSONG_RUNTIME_DIR, or else their default. For another one, give the commands this variable.
+	RuntimeDir string
+	// DangerousMonitor lets operators close sessions, change windows, partition the cluster and terminate the daemon.
+	DangerousMonitor bool
+
 	// MaxProcs is the minimum of GOMAXPROCS while the daemon runs. It keeps the daemon responsive while goroutines of
 	// your program compute. Zero means three times the current value, enough for two busy goroutines for each
 	// processor. -1 leaves GOMAXPROCS unchanged. When the last daemon of the process has ended, GOMAXPROCS returns to
@@ -175,6 +198,7 @@ type Config struct {
 	MaxProcs int
 
 	// Logger receives the daemon's log. Nil means no log. A slow handler loses lines, and does not delay the ring.
+	// Without a Logger, one warning goes to slog.Default: that Voters differs from the data's voters.
 	Logger *slog.Logger
 
 	file *file // of Load
@@ -182,8 +206,9 @@ type Config struct {
 
 // Daemon is a running daemon. All methods may be called concurrently.
 type Daemon struct {
-	host *setup.Daemon
-	exit exit
+	host   *setup.Daemon
+	exit   exit
+	advice advice // for the results of methods
 
 	name, cluster string
 	hasVoters     bool // see Config.hasVoters
@@ -200,7 +225,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	h, build, err := cfg.assemble(ctx)
 	if err != nil {
-		return nil, err
+		return nil, cfg.advice().forError(err)
 	}
 	switch {
 	case cfg.MaxProcs == 0:
@@ -210,9 +235,11 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	h.Edit(ctx) // tests replace the sockets here
 	d := &Daemon{name: h.Name, cluster: h.Cluster, hasVoters: cfg.hasVoters()}
+	d.advice = cfg.advice()
+	d.advice.namesMethods = true
 	d.isLone = len(h.Peers.Fixed)+len(h.Peers.Names) == 0
 	if d.host, err = setup.Start(h, build); err != nil {
-		return nil, err
+		return nil, cfg.advice().forError(err)
 	}
 	d.watchExit(ctx)
 	return d, nil

@@ -25,7 +25,7 @@ func adminCommands() []*cobra.Command {
 
 // These variables replace --admin, --admin-token-file and --runtime-dir. The last one also applies to daemons.
 const (
-	envRuntimeDir = "EVENSONG_RUNTIME_DIR"
+	envRuntimeDir = admin.EnvDir
 	envAdmin      = "EVENSONG_ADMIN"
 	envAdminToken = "EVENSONG_ADMIN_TOKEN_FILE"
 )

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -269,14 +268,9 @@ stay closed to clients without a login. Repeat the command as root at a daemon's
 	completeNoFiles(cmd, "space")
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !slices.Contains(revisions, string(o.Revisions)) {
-			return usage(fmt.Errorf("unknown --revisions %q: use lift, keep or renumber", o.Revisions))
-		}
-		if o.Keep && o.Replace {
-			return usage(errors.New("use either --keep or --replace"))
-		}
-		if o.Exact && (o.Keep || o.Replace) {
-			return usage(errors.New("--exact replaces whole spaces; omit --keep and --replace"))
+		err := o.Check()
+		if err != nil {
+			return err
 		}
 		o.EmptySpace, o.Notes = needSpace(cmd) != nil, cmd.ErrOrStderr()
 		in := cmd.InOrStdin()

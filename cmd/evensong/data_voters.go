@@ -9,13 +9,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/cli/data"
+	"evensong/internal/cli/monitor"
 )
 
 // dataRecover is "evensong data recover".
 func dataRecover() *cobra.Command {
 	f := &adminFlags{}
-	var o data.RecoverOptions
+	var o monitor.RecoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Choose the data to continue with when a majority of the voters is lost",
@@ -39,7 +39,7 @@ Exit status: 0 success, 1 failure, or nothing to recover, 2 nothing changed with
 			if o.Yes && !o.Empty && o.From == "" {
 				return usage(errors.New("choose a copy with --from DAEMON, or use --empty to start without data"))
 			}
-			return data.Recover(ctx, f.reach, o, cmd.OutOrStdout())
+			return monitor.Recover(ctx, f.reach, o, cmd.OutOrStdout())
 		}),
 	}
 	f.bind(cmd)
@@ -67,7 +67,7 @@ Exit status: 0 success, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
 		Example: "  evensong data acknowledge\n  evensong data acknowledge --admin c",
 		Args:    arguments(0, 0),
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
-			return data.Command(ctx, f.reach, (*admin.Client).AcknowledgeData, cmd.OutOrStdout())
+			return monitor.Command(ctx, f.reach, (*admin.Client).AcknowledgeData, cmd.OutOrStdout())
 		}),
 	}
 	f.bind(cmd)
@@ -95,7 +95,7 @@ Exit status: 0 success, 1 failure, 2 nothing changed without --yes, or wrong usa
 			if !yes {
 				return usage(errors.New("older releases cannot use upgraded data; to upgrade it all the same, add --yes"))
 			}
-			return data.Command(ctx, f.reach, (*admin.Client).UpgradeData, cmd.OutOrStdout())
+			return monitor.Command(ctx, f.reach, (*admin.Client).UpgradeData, cmd.OutOrStdout())
 		}),
 	}
 	f.bind(cmd)
@@ -118,7 +118,7 @@ the data.
 		Example: "  evensong data voters\n  evensong data voters add d\n  evensong data voters remove a",
 		Args:    knownCommand,
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
-			return data.Voters(ctx, f.reach, f.out(), cmd.OutOrStdout())
+			return monitor.Voters(ctx, f.reach, f.out(), cmd.OutOrStdout())
 		}),
 	}
 	f.bind(cmd)
@@ -143,7 +143,7 @@ Exit status: 0 success, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
 		Args:              arguments(1, 1),
 		ValidArgsFunction: f.complete(false),
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
-			return data.ChangeVoters(ctx, f.reach, change(args[0]), cmd.OutOrStdout())
+			return monitor.ChangeVoters(ctx, f.reach, change(args[0]), cmd.OutOrStdout())
 		}),
 	}
 	f.bind(cmd)

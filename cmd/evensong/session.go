@@ -18,6 +18,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
+	"evensong/internal/cli/monitor"
 	"evensong/internal/cli/user"
 	"evensong/internal/shared/termsafe"
 )
@@ -85,6 +86,9 @@ func (s *sessionFlags) read(cmd *cobra.Command) {
 		s.o.Address = strings.Join(list, ",")
 	}
 	fromEnv(cmd, "server", envServer, &s.o.Address)
+	if os.Getenv(envServer) == "" && !cmd.Flags().Changed("server") {
+		s.findEmbedded(cmd)
+	}
 	fromEnv(cmd, "user", envUser, &s.o.Name)
 	fromEnv(cmd, "password", envPassword, &s.o.Password)
 	s.o.Implied = true
@@ -94,6 +98,22 @@ func (s *sessionFlags) read(cmd *cobra.Command) {
 	fromEnv(cmd, "ca", envCA, &s.o.CA)
 	fromEnv(cmd, "cert", envCert, &s.o.Cert)
 	fromEnv(cmd, "key", envKey, &s.o.Key)
+}
+
+// findEmbedded replaces the default address if only an embedded daemon runs on this machine.
+func (s *sessionFlags) findEmbedded(cmd *cobra.Command) {
+	hasUsual := func() bool { return cli.IsListening(client.DefaultAddress) }
+	address, err := monitor.Reach{Dir: os.Getenv(envRuntimeDir)}.Embedded(cmd.Context(), hasUsual)
+	if err != nil {
+		cmd.PrintErrln(termsafe.Escape(err.Error())) // the command goes on, and reports that it has no daemon
+	}
+	if address == "" {
+		return
+	}
+	s.o.Address = address
+	if isTerminal(cmd.ErrOrStderr()) {
+		cmd.PrintErrln("using the embedded daemon at", termsafe.Escape(address))
+	}
 }
 
 // fit selects the Evensong protocol if a name is too long for the Spread protocol, or has letters that are not ASCII.

@@ -26,6 +26,8 @@ type Error struct {
 	Next string `json:"next,omitempty"` // advice
 	// Reason tells errors with the same code apart, for programs. It is ReasonUnknownPath or empty.
 	Reason string `json:"reason,omitempty"`
+	// Cause is for callers inside the daemon's process. It may be nil.
+	Cause error `json:"-"`
 }
 
 // ReasonUnknownPath comes with CodeNotFound if this release does not have the path. Daemons up to 0.2.0 send no reason.
@@ -38,6 +40,9 @@ func (e *Error) Error() string {
 	}
 	return e.Text + "; " + e.Next
 }
+
+// Unwrap returns the cause.
+func (e *Error) Unwrap() error { return e.Cause }
 
 // Refused reports whether the daemon refused the request, rather than failed.
 func (e *Error) Refused() bool { return e.Code == CodeRefused || e.Code == CodeAuth }

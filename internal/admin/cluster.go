@@ -41,7 +41,7 @@ type Others interface {
 // Headers of a request from another daemon. Daemons trust each other, so the receiver does not verify them.
 const (
 	headerOperator = "Evensong-Operator" // the operator who gave the command, for the log
-	headerLocal    = "Evensong-Local"    // it came by the Unix socket
+	headerLocal    = "Evensong-Local"    // it came by the Unix socket, or has the same rights
 )
 
 // Answer is the answer of one daemon to a request for all daemons.
@@ -172,7 +172,7 @@ func (s *Server) ask(here http.Handler, outer *http.Request, p *peer, name, path
 		return perform(here, r), nil
 	}
 	r.Header.Set(headerOperator, p.String())
-	r.Header.Set(headerLocal, strconv.FormatBool(p.unix))
+	r.Header.Set(headerLocal, strconv.FormatBool(p.isLocal()))
 	r.Header.Set("Accept-Encoding", "gzip")
 	var b bytes.Buffer
 	if err := r.Write(&b); err != nil {

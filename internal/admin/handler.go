@@ -31,7 +31,10 @@ const (
 )
 
 // handler is the API.
-func (s *Server) handler() http.Handler {
+func (s *Server) handler() http.Handler { return keepKeys(s.routes()) }
+
+// routes returns the paths of the API.
+func (s *Server) routes() *http.ServeMux {
 	mux := http.NewServeMux()
 	s.addQueries(mux)
 	s.addCommands(mux)
@@ -48,7 +51,7 @@ func (s *Server) handler() http.Handler {
 			Next: "list the paths with: evensong help http-api",
 		})
 	}))
-	return keepKeys(mux)
+	return mux
 }
 
 // addQueries adds the paths that read the state of the daemon.
@@ -254,19 +257,28 @@ func (s *Server) postRecover(ctx context.Context, r *http.Request, c *command) (
 
 // addHealth adds the paths for metrics and probes.
 func (s *Server) addHealth(mux *http.ServeMux) {
+	metrics := s.serveMetrics()
+	mux.HandleFunc("/metrics", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) { metrics(w, r) }))
+	mux.HandleFunc("/livez", s.health(whyNotLive))
+	mux.HandleFunc("/readyz", s.serveReady)
+}
+
+// serveMetrics returns the handler for scrapes. It asks for no token.
+func (s *Server) serveMetrics() http.HandlerFunc {
 	metrics := promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: requestTime})
-	mux.HandleFunc("/metrics", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
+	return func(w http.ResponseWriter, r *http.Request) {
 		if methodIs(w, r, http.MethodGet) {
 			metrics.ServeHTTP(w, r)
 		}
-	}))
-	mux.HandleFunc("/livez", s.health(func(st Status) string {
-		if st.Host.Unserved {
-			return st.Host.Storage
-		}
-		return ""
-	}))
-	mux.HandleFunc("/readyz", s.serveReady)
+	}
+}
+
+// whyNotLive says why /livez fails; empty: it does not.
+func whyNotLive(st Status) string {
+	if st.Host.Unserved {
+		return st.Host.Storage
+	}
+	return ""
 }
 
 // serveReady answers /readyz. With data=true, the daemon also needs a complete copy of the data, or must seem to start
@@ -374,7 +386,15 @@ func (s *Server) authenticate(p *peer, r *http.Request) *Error {
 		return nil
 	}
 	scheme, text, ok := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !ok || !strings.EqualFold(scheme, "Bearer") {
+	hasToken := ok && strings.EqualFold(scheme, "Bearer")
+	if p.mounted != nil {
+		p.token, p.rights = p.mounted.holder(strings.TrimSpace(text))
+		if !hasToken || p.token == "" {
+			return errMountedToken
+		}
+		return nil
+	}
+	if !hasToken {
 		return &Error{Code: CodeAuth, Text: "the admin API over TCP needs a token", Next: "set --admin-token-file to a file with a token of this daemon"}
 	}
 	if p.token, p.rights = s.tokens.Load().holder(strings.TrimSpace(text)); p.token == "" {
@@ -421,8 +441,17 @@ func (s *Server) command(mux *http.ServeMux, path string, d danger, do func(cont
 			v, err = do(ctx, r, c)
 		}
 		s.audit(c, err)
-		reply(w, v, err)
+		reply(w, v, s.reworded(err))
 	}))
+}
+
+// reworded applies Config.Reword to the error of a command.
+func (s *Server) reworded(err error) error {
+	e, ok := errors.AsType[*Error](err)
+	if !ok || s.cfg.Reword == nil {
+		return err
+	}
+	return &Error{Code: e.Code, Text: s.cfg.Reword(e.Text), Next: s.cfg.Reword(e.Next), Reason: e.Reason}
 }
 
 // permit refuses dangerous commands unless the configuration permits them.
@@ -433,7 +462,7 @@ func (s *Server) permit(c *command, d danger) error {
 			Next: "give the cluster a key (evensong config key), set DangerousMonitor = true in the file, or run the command on the host of this daemon",
 		}
 	}
-	if d == harmless || d == overTCP && c.peer.unix || s.dangerous.Load() {
+	if d == harmless || (d == overTCP && c.peer.isLocal()) || s.dangerous.Load() {
 		return nil
 	}
 	text := fmt.Sprintf("this daemon does not permit %q", c.name)
@@ -461,6 +490,11 @@ func (s *Server) audit(c *command, err error) {
 	default:
 		s.log.Warn("admin command", append(attrs, "result", "failed", "reason", err.Error())...)
 	}
+}
+
+// Audit logs a command that the daemon's own program has given.
+func (s *Server) Audit(name, what string, err error) {
+	s.audit(&command{peer: &peer{remote: "the daemon's program"}, name: name, what: what}, err)
 }
 
 // cut shortens text of clients, so that it cannot fill the log.

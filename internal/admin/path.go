@@ -19,6 +19,9 @@ import (
 // socketSuffix ends the names of admin sockets: NAME-PORT.admin, so that daemons of several clusters share a directory.
 const socketSuffix = ".admin"
 
+// EnvDir is the variable that names the runtime directory, for daemons and commands.
+const EnvDir = "EVENSONG_RUNTIME_DIR"
+
 // systemDir is the directory of daemons that root or the system has started.
 const systemDir = "/run/evensong"
 
@@ -57,6 +60,12 @@ func mine(path string) bool {
 // SocketPath is the admin socket of the daemon called name that receives datagrams at port.
 func SocketPath(dir, name string, port uint16) string {
 	return join(dir, url.PathEscape(name)+"-"+strconv.Itoa(int(port))+socketSuffix)
+}
+
+// ClientSocket is the socket for the commands that connect as clients. An embedded daemon has it beside its admin
+// socket.
+func ClientSocket(adminSocket string) string {
+	return strings.TrimSuffix(adminSocket, socketSuffix) + ".client"
 }
 
 // join returns the path of a file. In directory ".", it begins with "./", because NewClient takes a name without a
@@ -158,7 +167,8 @@ func missing(runtimeDir, system string) error {
 	default:
 		return fmt.Errorf("no admin socket in %s; the sockets of other users' daemons are in %s; %w", dir, strings.Join(named, ", "), ErrNotOwner)
 	}
-	return fmt.Errorf("no admin socket in %s. Start a daemon as this user, or set --runtime-dir to the directory of a running one. For a daemon on another machine, use --admin HOST:PORT", dir)
+	return fmt.Errorf("no admin socket in %s. Start a daemon as this user, or set --runtime-dir to the directory of a running one. "+
+		"An embedded daemon needs Config.AdminSocket. For a daemon on another machine, use --admin HOST:PORT", dir)
 }
 
 // ErrNotOwner is the advice about an admin socket that is closed to this user.

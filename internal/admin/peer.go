@@ -22,6 +22,8 @@ type peer struct {
 	daemon   string // another daemon, whose operator the peer is; remote identifies the operator
 	rights   rights // set when the peer is identified
 	conn     *limitedConn
+	// mounted are the tokens of the handler at which the request has arrived; nil: it came by a listener.
+	mounted *Tokens
 }
 
 // String returns the peer for the audit.
@@ -42,6 +44,9 @@ func (p *peer) String() string {
 // isOwner reports whether a peer on the Unix socket may use it: the daemon's own user and root. If the system does not
 // identify the peer, only the permissions of the socket's file decide.
 func (p *peer) isOwner() bool { return !p.known || p.uid == 0 || p.uid == os.Geteuid() }
+
+// isLocal reports whether the peer has the rights of the Unix socket: it is there, or a program has given it a token.
+func (p *peer) isLocal() bool { return p.unix || p.mounted != nil }
 
 type peerKey struct{}
 

@@ -81,6 +81,8 @@ type Config struct {
 	Events    *history.Log    // the daemon's history, which gets the commands; nil means none
 	Names     *longname.Table // long names of daemons; nil means none
 	Budget    *budget.Budget  // memory for requests for data; nil means a budget of its own
+	// Reword, if not nil, adapts the advice in the answers to commands.
+	Reword func(string) string
 	// Measure measures the paths to the other daemons. Nil: this daemon cannot.
 	Measure func(ctx context.Context) ([]ping.Path, error)
 }

@@ -105,6 +105,17 @@ func fieldsOf(line string) (name, token string, rights []string, err error) {
 	return name, token, rights, nil
 }
 
+// oneToken returns a token with all rights.
+func oneToken(token string) (*Tokens, error) {
+	isForeign := func(r rune) bool { return r <= ' ' || r > '~' || r == '#' }
+	if len(token) < minToken || len(token) > maxToken || strings.ContainsFunc(token, isForeign) {
+		return nil, fmt.Errorf("a token needs %d to %d characters of printable ASCII, without spaces, line ends and #. "+
+			"Create one with: openssl rand -hex 32", minToken, maxToken)
+	}
+	hash := sha256.Sum256([]byte(token))
+	return &Tokens{names: []string{"admin"}, hashes: [][sha256.Size]byte{hash}, rights: []rights{everything}}, nil
+}
+
 // ReadTokens reads a token file. Each line has a token. Before it may stand its holder's name ("admin" if missing), and
 // after it its rights (operate if missing). # begins a comment. Package secret says which modes the file may have.
 func ReadTokens(path string) (*Tokens, error) {

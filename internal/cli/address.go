@@ -9,8 +9,10 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"syscall"
 
 	"evensong/client"
+	"evensong/internal/shared/errno"
 )
 
 // Addresses splits a list of addresses at its commas. A host without a port gets the default port. A port without a
@@ -21,6 +23,20 @@ func Addresses(text string) []string { return addresses(text, hasSocket) }
 func hasSocket(port string) bool {
 	_, err := os.Stat("/tmp/" + port)
 	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// IsListening reports whether a program accepts connections for a port of this machine, at its socket or by TCP.
+func IsListening(port string) bool {
+	network, address := "tcp", net.JoinHostPort("localhost", port)
+	if hasSocket(port) {
+		network, address = "unix", "/tmp/"+port
+	}
+	conn, err := net.DialTimeout(network, address, DefaultTimeout)
+	if err != nil {
+		return !errno.Is(err, syscall.ECONNREFUSED)
+	}
+	_ = conn.Close()
+	return true
 }
 
 func addresses(text string, hasSocket func(port string) bool) (list []string) {

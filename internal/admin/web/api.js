@@ -32,7 +32,7 @@ const exact = (_, value, context) =>
 // get returns the answer to a request. patience is in milliseconds.
 export async function get(path, patience) {
   const used = token();
-  const answer = await fetch(path, {
+  const answer = await fetch("." + path, { // a program may serve the page under a prefix
     headers: { Authorization: "Bearer " + used }, signal: AbortSignal.timeout(patience), cache: "no-store",
   });
   const body = JSON.parse(await answer.text(), path.startsWith("/v1/kv/") ? exact : undefined);

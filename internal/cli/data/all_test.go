@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"evensong/daemon"
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/server/setup"
 	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
@@ -49,7 +49,7 @@ func must[T any](v T, err error) func(*testing.T) T {
 }
 
 // newDaemon starts an empty daemon, with a session.
-func newDaemon(t *testing.T) (*daemon.Daemon, *kv.Session) {
+func newDaemon(t *testing.T) (*setup.Daemon, *kv.Session) {
 	d := startDaemon(t, "")
 	s := open(t, d)
 	t.Cleanup(func() {
@@ -59,7 +59,7 @@ func newDaemon(t *testing.T) (*daemon.Daemon, *kv.Session) {
 	return d, s
 }
 
-func openSpace(t *testing.T, d *daemon.Daemon, name string) *replicated.Space {
+func openSpace(t *testing.T, d *setup.Daemon, name string) *replicated.Space {
 	s := must(replicated.Open(t.Context(), d.ListenAddrs()[0].String(), name))(t)
 	t.Cleanup(func() { s.Close() })
 	return s

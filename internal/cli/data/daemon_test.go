@@ -5,36 +5,35 @@ package data
 import (
 	"bytes"
 	"fmt"
-	"log/slog"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"evensong/daemon"
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/config"
+	"evensong/internal/server/setup"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
-func startDaemon(t *testing.T, dir string) *daemon.Daemon {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{
-		Name: "d", Cluster: "export", Voters: []string{"d"}, Bind: loopback, Listen: []netip.AddrPort{loopback}, StateDir: dir, Logger: slog.New(slog.DiscardHandler),
-	})
+// startDaemon starts a daemon without package daemon, which imports this package.
+func startDaemon(t *testing.T, dir string) *setup.Daemon {
+	c := setup.Loopback("export", []uint16{0}, func(int) string { return "d" })
+	c.Local = config.Local{Listen: []string{"127.0.0.1:0"}, UnixSockets: []string{}, StateDir: dir}
+	cfg, build, err := setup.Assemble(&c, 0, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return d
+	return must(setup.Start(cfg, build))(t)
 }
 
-func open(t *testing.T, d *daemon.Daemon) *kv.Session {
+func open(t *testing.T, d *setup.Daemon) *kv.Session {
 	s, err := kv.Open(t.Context(), cli.Options{Address: d.ListenAddrs()[0].String(), Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)

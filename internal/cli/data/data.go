@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package data is the logic of "evensong data": backups of replicated data, and the voters that keep it.
+// Package data is the logic of backups of replicated data, for "evensong data" and for package daemon.
 //
 //	export.go  writes a backup                  file.go       reads one, and knows its form
 //	import.go  restores it                      directory.go  reads the data of a stopped daemon
-//	voters.go  shows and changes the voters     recover.go    goes on without a majority of them
 //	dropped.go lists dropped updates            machine.go    restores state machines
 //	etcd.go    takes data of an etcd            store.go      restores the keys of etcd's clients
 //	exact.go   replaces whole spaces            users*.go     saves and restores etcd's users and roles

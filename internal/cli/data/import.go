@@ -44,6 +44,19 @@ type ImportOptions struct {
 	spoolBytes int // zero: the constant of this name
 }
 
+// Check refuses options that contradict each other, and unknown ones.
+func (o *ImportOptions) Check() error {
+	switch {
+	case !slices.Contains([]Revisions{LiftRevision, KeepRevision, RenumberKeys}, o.Revisions):
+		return fail(cli.ExitUsage, "unknown --revisions %q: use lift, keep or renumber", o.Revisions)
+	case o.Keep && o.Replace:
+		return fail(cli.ExitUsage, "use either --keep or --replace")
+	case o.Exact && (o.Keep || o.Replace):
+		return fail(cli.ExitUsage, "--exact replaces whole spaces; omit --keep and --replace")
+	}
+	return nil
+}
+
 // shownEntries is the most entries that a message names.
 const shownEntries = 5
 

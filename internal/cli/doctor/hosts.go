@@ -62,7 +62,10 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		judgeLinks(s, find)
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
-		for _, f := range slices.Concat(judgeData(s), judgeVoters(s), judgeDoors(s), judgeUsers(s)) {
+		for _, f := range s.DataFindings() {
+			add(Finding{Text: f.Text, Next: f.Next, Failure: f.Failure})
+		}
+		for _, f := range slices.Concat(judgeDoors(s), judgeUsers(s)) {
 			add(f)
 		}
 		if t := s.TLS; t != nil && !t.Expires.IsZero() && t.Expires.Sub(now) < certificateTime {
@@ -85,46 +88,6 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		}
 		text := "the daemons run different versions: " + strings.Join(list, ", ")
 		out = append(out, Finding{Daemon: "all", Text: text, Next: "upgrade one daemon after the other: evensong help upgrade"})
-	}
-	return out
-}
-
-// judgeData reports replicated data that waits, is full, damaged or lost.
-func judgeData(s *admin.Status) (out []Finding) {
-	d := &s.Data
-	find := func(failure bool, text, next string) {
-		out = append(out, Finding{Text: text, Next: next, Failure: failure})
-	}
-	if !d.Commits && len(d.Voters) > 0 {
-		// During an upgrade from a release without replicated data, no program can depend on the data yet.
-		used := d.Rules > 0 || slices.ContainsFunc(s.Features, func(f admin.Feature) bool { return f.Name == "data" && f.Used })
-		find(used, "updates of replicated data are waiting", d.Reason)
-	}
-	if d.CanUpgrade() {
-		find(false, fmt.Sprintf("the replicated data follows rules %d, and the daemons know newer ones", d.Rules),
-			"if you will not go back to an older release, run: evensong data upgrade")
-	}
-	for _, t := range d.Transfers {
-		if t.Trouble != "" {
-			find(false, t.Name+" has trouble with its copy of the replicated data", t.Advice())
-		}
-	}
-	if d.Full {
-		find(true, "the replicated data is full, so writes that need room fail", "delete entries, or raise DataLimit")
-	} else if d.IsNearlyFull() {
-		find(false, "the replicated data is nearly full", "delete entries, or raise DataLimit")
-	}
-	for _, n := range d.Notices {
-		find(true, fmt.Sprintf("updates may be lost: %s; kept in %s", n.Text, n.Path), admin.NoticeAdvice(n.Path))
-	}
-	if d.Disk != "" {
-		find(true, d.Disk, "free some space, or repair the disk")
-	}
-	if d.Damage != "" {
-		find(true, d.Damage, "check the disk. The daemon copies the data when a majority of sound voters is connected")
-	} else if d.Repairs > 0 {
-		find(false, "since its start, the daemon has replaced damaged files of replicated data",
-			"check the disk; the log names the files. You can remove data.damaged-* from the state directory")
 	}
 	return out
 }

@@ -13,7 +13,6 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 )
@@ -34,9 +33,17 @@ func answerTimeOf(r *datajson.Request) time.Duration {
 	return answerTime
 }
 
+// Conn is the part of a client.Conn that a session uses.
+type Conn interface {
+	PrivateGroup() string
+	Multicast(ctx context.Context, service client.Service, messType int16, data []byte, groups ...string) error
+	Next(ctx context.Context) (client.Event, error)
+	Close() error
+}
+
 // Session sends requests to a daemon.
 type Session struct {
-	conn   user.Conn
+	conn   Conn
 	o      cli.Options
 	daemon string // private name for requests
 	asked  int
@@ -49,10 +56,11 @@ func Open(ctx context.Context, o cli.Options) (*Session, error) {
 	if err != nil {
 		return nil, cli.Explain(err, o)
 	}
-	return newSession(conn, o), nil
+	return NewSession(conn, o), nil
 }
 
-func newSession(conn user.Conn, o cli.Options) *Session {
+// NewSession returns a session on a connection with the Evensong protocol. Errors give advice for the options o.
+func NewSession(conn Conn, o cli.Options) *Session {
 	me := conn.PrivateGroup()
 	return &Session{conn: conn, o: o, daemon: "#!data" + me[strings.LastIndexByte(me, '#'):]}
 }

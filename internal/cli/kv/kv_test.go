@@ -90,7 +90,7 @@ func code(err error) int {
 // TestCommands: what users see.
 func TestCommands(t *testing.T) {
 	f := newFake(t)
-	s := newSession(f, cli.Options{})
+	s := NewSession(f, cli.Options{})
 	put := func(name, text string) datajson.Request {
 		r := Name("", name)
 		r.Do = datajson.DoPut
@@ -175,7 +175,7 @@ func (f *fake) enter(do data.WriteVerb, space, name, value string) {
 // the command does.
 func TestHolder(t *testing.T) {
 	f := newFake(t)
-	s := newSession(f, cli.Options{})
+	s := NewSession(f, cli.Options{})
 	keys := []string{"lock:l/b", "lock:l/a", "lead:l/c"}
 	for _, key := range keys {
 		f.enter(data.WriteEphemeral, "demo", key, `"ada"`)
@@ -222,7 +222,7 @@ func TestWarning(t *testing.T) {
 
 // TestNames: the completions of a shell.
 func TestNames(t *testing.T) {
-	s := newSession(newFake(t), cli.Options{})
+	s := NewSession(newFake(t), cli.Options{})
 	for _, name := range []string{"limits/eu", "limits/us", "names/a"} {
 		r := Name("", name)
 		r.Do, r.Value = datajson.DoPut, []byte("1")
@@ -243,7 +243,7 @@ func TestNames(t *testing.T) {
 // TestListPages: a long list is complete.
 func TestListPages(t *testing.T) {
 	f := newFake(t)
-	s := newSession(f, cli.Options{})
+	s := NewSession(f, cli.Options{})
 	for i := range 50 {
 		r := Name("", "m/"+strings.Repeat("k", i+1))
 		r.Do, r.Value = datajson.DoPut, []byte("1")
@@ -262,7 +262,7 @@ func TestListPages(t *testing.T) {
 func TestUnanswered(t *testing.T) {
 	f := newFake(t)
 	f.lose = true
-	s := newSession(f, cli.Options{})
+	s := NewSession(f, cli.Options{})
 	for verb, want := range map[string]int{datajson.DoGet: cli.ExitFailure, datajson.DoStatus: cli.ExitFailure, datajson.DoAdd: cli.ExitUnknown} {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(10*time.Millisecond, cancel)

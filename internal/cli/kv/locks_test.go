@@ -18,7 +18,7 @@ import (
 func TestLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t)
-		s := newSession(f, cli.Options{})
+		s := NewSession(f, cli.Options{})
 		f.enter(data.WriteEphemeral, "main", fmt.Sprint("lock:report/Z@", time.Now().Unix()-90), `"db1 process 7"`)
 		f.enter(data.WriteEphemeral, "main", "lock:report/A", `"db2 process 8"`)
 		f.enter(data.WritePut, "main", "lock:backup/note@1", `"paused"`)
@@ -58,7 +58,7 @@ main   lock  report  db1 process 7  db1   -    1        broken; passes on in 4s`
 // A Python program can have a lock with an empty name.
 func TestLockWithEmptyName(t *testing.T) {
 	f := newFake(t)
-	s := newSession(f, cli.Options{})
+	s := NewSession(f, cli.Options{})
 	f.enter(data.WriteEphemeral, "main", "lock:/A", `"py"`)
 	f.s.Apply(data.AppendRules(nil, 2))
 	var out strings.Builder
@@ -92,7 +92,7 @@ func TestHostOfHolder(t *testing.T) {
 // Only a terminal shows the time that a key has left: scripts get the output that they know.
 func TestTimeLeft(t *testing.T) {
 	f := newFake(t)
-	s := newSession(f, cli.Options{})
+	s := NewSession(f, cli.Options{})
 	f.s.Apply(data.AppendRules(nil, 2))
 	x, err := ParseTransaction("main", []string{"put --ttl 1m30s m/a x", "put m/b y"})
 	if err == nil {
@@ -128,7 +128,7 @@ func TestLocksInNewData(t *testing.T) {
 		true:  `"state":"held","lock_wait":true,`,
 	} {
 		var out strings.Builder
-		err := newSession(f, cli.Options{}).Locks(t.Context(), "main", Output{Writer: &out, JSON: isJSON})
+		err := NewSession(f, cli.Options{}).Locks(t.Context(), "main", Output{Writer: &out, JSON: isJSON})
 		if err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("%v: %s", err, &out)
 		}

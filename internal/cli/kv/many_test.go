@@ -33,7 +33,7 @@ func TestInterruptCountsSentRequests(t *testing.T) {
 		}
 	}
 	answers := 0
-	s := newSession(interruptible{newFake(t)}, cli.Options{})
+	s := NewSession(interruptible{newFake(t)}, cli.Options{})
 	err := s.AskAll(ctx, requests, func(*datajson.Request, *datajson.Answer) error {
 		answers++
 		return nil

@@ -16,7 +16,7 @@ func TestKeysOfEtcd(t *testing.T) {
 	f, ctx := newFake(t), t.Context()
 	f.s.Apply(data.AppendRules(nil, 2))
 	f.most = 400 // a list needs several pages
-	s := newSession(f, cli.Options{})
+	s := NewSession(f, cli.Options{})
 	lines := `{"map":"keys","key":"a","text":"\"q\""}` + "\n"
 	for _, key := range []string{"/P8=", "/f8=", "/v8=", "/w==", "//8="} {
 		lines += `{"map":"keys","key_bytes":"` + key + `","bytes":"AA=="}` + "\n"

@@ -15,7 +15,7 @@ import (
 
 // TestTransact: the steps of a shell, in this order, at one daemon.
 func TestTransact(t *testing.T) {
-	s := newSession(newFake(t), cli.Options{})
+	s := NewSession(newFake(t), cli.Options{})
 	for _, c := range []struct {
 		steps string // one on each line
 		want  string // part of the error
@@ -100,7 +100,7 @@ func (r *rival) Multicast(ctx context.Context, service client.Service, kind int1
 func TestTransactRace(t *testing.T) {
 	for put, want := range map[string]int{"1": 0, "3": cli.ExitConflict} {
 		r := &rival{newFake(t), put, 3}
-		s := newSession(r, cli.Options{})
+		s := NewSession(r, cli.Options{})
 		first := Name("", "jobs/7")
 		first.Do, first.Value = datajson.DoPut, []byte("1")
 		if _, err := s.Ask(t.Context(), first); err != nil {

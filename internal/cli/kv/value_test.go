@@ -12,7 +12,7 @@ import (
 
 // TestValueForms: the output of get for each input of put.
 func TestValueForms(t *testing.T) {
-	s := newSession(newFake(t), cli.Options{})
+	s := NewSession(newFake(t), cli.Options{})
 	for _, c := range []struct {
 		input         string
 		raw, terminal bool

@@ -107,6 +107,9 @@ func dataRemark(d *admin.DataState) string {
 	if d.Commits && d.LockWait > 0 {
 		parts = append(parts, lockWaitText(d))
 	}
+	for _, f := range d.JudgeList() {
+		parts = append(parts, f.Text)
+	}
 	for _, t := range d.Transfers {
 		if t.Trouble != "" {
 			parts = append(parts, transferText(t))
@@ -121,7 +124,15 @@ func dataRemark(d *admin.DataState) string {
 
 // dataRows returns labels and texts of the lines that follow the line "data" in the status.
 func dataRows(d *admin.DataState) [][2]string {
-	return slices.Concat(transferRows(d), leaseRows(d), lossRows(d), rulesRows(d))
+	return slices.Concat(listRows(d), transferRows(d), leaseRows(d), lossRows(d), rulesRows(d))
+}
+
+// listRows returns the lines about a list of voters that differs from the data's.
+func listRows(d *admin.DataState) (rows [][2]string) {
+	for _, f := range d.JudgeList() {
+		rows = append(rows, [2]string{"voters", f.Text}, [2]string{"", f.Next})
+	}
+	return rows
 }
 
 // transferRows returns a line for each daemon that copies the data.

@@ -75,7 +75,7 @@ func writeDataSummary(row rowFunc, d *admin.DataState) {
 		}
 		row("data size", "%.1f of %.0f MiB%s", float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20), more)
 	}
-	rows := slices.Concat(transferRows(d), lossRows(d))
+	rows := slices.Concat(listRows(d), transferRows(d), lossRows(d))
 	switch {
 	case !d.Checks:
 		rows = append(rows, rulesRows(d)...)

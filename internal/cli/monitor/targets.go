@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package monitor has the operator's commands status, members, groups, set, drain and monitor, and the menu of Spread's
-// monitor. They send requests to the admin plane of one daemon, which forwards them to the others.
+// Package monitor has the operator's commands status, members, groups, set, drain and monitor, those for the voters,
+// and the menu of Spread's monitor. They send requests to the admin plane of one daemon, which forwards them to the
+// others.
 package monitor
 
 import (

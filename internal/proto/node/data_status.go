@@ -24,6 +24,14 @@ func (m *Machine) LockWait(now time.Duration) time.Duration {
 
 // DataStatus says whether updates commit, and if not, why and what to do.
 func (m *Machine) DataStatus() dataserver.Status {
+	s := m.dataStatus()
+	if m.cfg.Reword != nil && s.Text != "" {
+		s.Text = m.cfg.Reword(s.Text)
+	}
+	return s
+}
+
+func (m *Machine) dataStatus() dataserver.Status {
 	switch {
 	case m.data.fault != dataserver.NoFault:
 		return dataserver.Status{Text: m.faultText()}

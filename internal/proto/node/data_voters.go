@@ -4,6 +4,7 @@ package node
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"evensong/internal/proto/data"
@@ -13,6 +14,7 @@ import (
 )
 
 // The membership leaves out no daemon that the majority of the data needs. This file tells it those voters.
+// It also tells the operator if the configuration lists other voters.
 
 // lackTime is for how many token timeouts updates wait on one ring until its absent voters are needed.
 const lackTime = 3
@@ -24,6 +26,10 @@ type voterWatch struct {
 	ring      evs.RingID
 	committed data.Position
 	movedAt   time.Duration // when the ring or the position last changed, or no update waited
+
+	isCompared  bool   // noteVoters has compared the present voters with the configuration
+	hasCompared bool   // it has compared any voters
+	reported    string // the difference in the last note; empty: there was none
 }
 
 // tellVoters tells the membership when the list of voters changes, or programs begin to use the data.
@@ -35,6 +41,7 @@ func (m *Machine) tellVoters() {
 	}
 	m.voterWatch.voters = slices.Clone(list.Voters)
 	m.voterWatch.isUsed = isUsed
+	m.voterWatch.isCompared = false
 	m.order.Membership().SetDataVoters(list.Counting(), isUsed)
 }
 
@@ -54,4 +61,60 @@ func (m *Machine) watchVoters(now time.Duration) {
 	}
 	long := now-w.movedAt >= lackTime*m.order.RingConfig().TokenTimeout
 	m.order.Membership().SetLacksVoters(long && len(m.replica.Absent()) > 0)
+}
+
+// DifferingVoters returns Config.ListedVoters if the data has other voters, and otherwise nil. The list counts only
+// when the data begins, so an operator who edits it may expect a majority that the cluster does not have.
+func (m *Machine) DifferingVoters() []string {
+	listed := m.cfg.ListedVoters
+	if len(listed) == 0 || m.replica.Epoch() == 0 {
+		return nil
+	}
+	voters := m.voterNames()
+	isUnlisted := func(name string) bool { return !slices.Contains(listed, name) }
+	hasAllItCan := len(voters) == min(len(listed), replica.MaxVoters) && !slices.ContainsFunc(voters, isUnlisted)
+	if hasAllItCan || slices.Equal(voters, slices.Sorted(slices.Values(m.cfg.DataVoters))) {
+		return nil
+	}
+	return slices.Sorted(slices.Values(listed))
+}
+
+// voterNames returns the sorted names of the voters, with those of vacant seats.
+func (m *Machine) voterNames() (names []string) {
+	for _, v := range m.replica.VoterList().Voters {
+		names = append(names, v.Name)
+	}
+	return names
+}
+
+// VotersDiffer is the text of the note about DifferingVoters.
+const VotersDiffer = "the replicated data has other voters than this daemon's list, and only the data's voters " +
+	"count for a majority. Change the voters with evensong data voters add and remove, or correct DataVoters"
+
+// noteVoters logs each new difference between the voters and the configuration, and its end. At the start, it uses
+// the voters from the disk. Later it uses only voters that a majority has confirmed.
+func (m *Machine) noteVoters(fx *Effects) {
+	w := &m.voterWatch
+	if w.isCompared {
+		return
+	}
+	isConfirmed := m.replica.State() == replica.StateStarted && m.replica.Agreed()
+	if w.hasCompared && !isConfirmed {
+		return
+	}
+	w.isCompared = true
+	w.hasCompared = true
+	voters, listed := strings.Join(m.voterNames(), " "), strings.Join(m.DifferingVoters(), " ")
+	note := evs.Note{Level: evs.Info, Text: "the replicated data has the voters of this daemon's list"}
+	note.Attrs = []evs.Attr{{Key: "voters", Value: voters}}
+	difference := ""
+	if listed != "" {
+		difference = voters + " # " + listed
+		note = evs.Note{Level: evs.Warn, Text: VotersDiffer}
+		note.Attrs = []evs.Attr{{Key: "voters", Value: voters}, {Key: "listed", Value: listed}}
+	}
+	if difference != w.reported {
+		w.reported = difference
+		fx.Notes = append(fx.Notes, note)
+	}
 }

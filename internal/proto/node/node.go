@@ -77,10 +77,13 @@ type Config struct {
 	Started      uint64   // wall clock when the machine's time was zero, in microseconds
 	// LongNames are pairs of a daemon's short name and its long name. Texts for clients have the long one.
 	LongNames []string
+	// Reword, if not nil, adapts the advice in DataStatus to the way in which the daemon is operated. It must be pure.
+	Reword func(string) string
 
 	// Replicated data (data.go).
 	DataID           uint64                // see replica.Config
 	DataVoters       []string              // daemons that vote when the data begins
+	ListedVoters     []string              // the list from which DataVoters derives; see DifferingVoters
 	EtcdPort         bool                  // the daemon has a port for etcd's clients
 	DataDurable      bool                  // see replica.Config
 	DataLimit        uint64                // bytes of all data, for the log; zero: no setting
@@ -565,6 +568,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	m.data.lag.follow(now, m.replica.Committed(), m.data.progress.Index)
 	if m.data.changed {
 		m.tellVoters()
+		m.noteVoters(fx)
 		m.data.timer.commit(now, m.replica.Committed(), m.replica.Len())
 		m.checkMemory(now, fx)
 		m.feedData(fx)

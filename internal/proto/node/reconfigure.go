@@ -42,6 +42,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	next.Disk = was.Disk
 	if len(next.DataVoters) == 0 {
 		next.DataVoters = was.DataVoters
+		next.ListedVoters = was.ListedVoters
 	}
 	next.Ring.PacketBytes = was.Ring.PacketBytes
 	next = next.WithDefaults()
@@ -61,6 +62,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	m.sendReplica()
 	m.data.changed = true
 	m.data.defaults.isNew = true
+	m.voterWatch.isCompared = false
 	m.setSessions(m.sessionConfig())
 	m.pressureChanged(now, blocked)
 	m.endRemovedUsers(now, fx)

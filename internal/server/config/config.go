@@ -83,6 +83,9 @@ type Config struct {
 	Admin    Admin
 	Etcd     Etcd
 
+	// Reword, if not nil, adapts the advice in the daemon's log and status to a program that embeds the daemon.
+	Reword func(string) string
+
 	// Certificate is what TLS comes to, with its files read; nil without TLS, and before Read or LoadTLS.
 	Certificate *Certificate
 

@@ -30,19 +30,26 @@ const (
 // DataVoters are the short names of the daemons that vote when the data begins. Without a setting they are the daemons
 // of the file, up to seven; of two, the first. Without a file there are none: each daemon could know others.
 func (c *Config) DataVoters() []string {
+	if c.Data.Voters != nil {
+		return c.ListedVoters()
+	}
+	return replica.DefaultVoters(c.ListedVoters())
+}
+
+// ListedVoters are the short names from which DataVoters derive: the setting, or else all daemons.
+func (c *Config) ListedVoters() []string {
 	var names []string
 	switch {
 	case c.Data.Voters != nil:
 		for _, n := range c.Data.Voters {
 			names = append(names, ShortName(n))
 		}
-		return names
 	case c.VoterNames != nil:
 		names = slices.Sorted(slices.Values(c.VoterNames))
 	case c.Ranked:
 		names = c.Names()
 	}
-	return replica.DefaultVoters(names)
+	return names
 }
 
 // DataOnDisk reports whether updates of replicated data must be on disk to commit.

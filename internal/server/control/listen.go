@@ -52,6 +52,8 @@ type Config struct {
 	Level *slog.LevelVar
 	// LogLost returns the number of lines that could not be written to the log. Nil: not known.
 	LogLost func() uint64
+	// Reword, if not nil, adapts the advice in answers: see config.Config.
+	Reword func(string) string
 	// Reload reads the configuration again.
 	Reload func(context.Context) (admin.Reloaded, error)
 }
@@ -136,7 +138,7 @@ func (c *Control) Open(h *host.Host) (err error) {
 	a, cfg := c.cfg.Load(), h.Config()
 	sc := admin.Config{
 		Dangerous: a.Dangerous, Logger: cfg.Logger, Events: h.History(), Others: others{c}, Sealed: cfg.Keys != nil, Hosts: a.hosts(cfg.Name),
-		Measure: h.MeasurePaths, Names: a.Names, Budget: h.Budget(),
+		Measure: h.MeasurePaths, Names: a.Names, Budget: h.Budget(), Reword: a.Reword,
 	}
 	if a.TokenFile != "" {
 		if sc.Tokens, err = admin.ReadTokens(a.TokenFile); err != nil {
@@ -271,6 +273,9 @@ func (c *Control) Update(next *Config) {
 	c.cfg.Store(&cfg)
 	c.server.SetDangerous(cfg.Dangerous)
 }
+
+// Server returns the server of the admin API. It exists after Open, also without listeners.
+func (c *Control) Server() *admin.Server { return c.server }
 
 func (c *Control) log() *slog.Logger { return c.host.Config().Logger }
 

@@ -25,6 +25,9 @@ const (
 	agreePause = 10 * time.Millisecond
 )
 
+var errNotAgreed = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new voters yet",
+	Next: "run: evensong data voters"}
+
 // ChangeVoters implements admin.Daemon.
 func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.Done, error) {
 	name, change, done := v.Add, (*node.Machine).AddVoter, v.Add+" is a voter"
@@ -43,7 +46,7 @@ func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.
 		return votes == (v.Add != "") && r.Agreed()
 	})
 	if err == nil && !over {
-		err = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new voters yet", Next: "run: evensong data voters"}
+		err = errNotAgreed
 	}
 	return admin.Done{Text: done}, err
 }
@@ -154,5 +157,5 @@ func refusal(daemon string, err error) error {
 	case replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter:
 		text = fmt.Sprintf("%s: %s", daemon, text)
 	}
-	return &admin.Error{Code: admin.CodeConflict, Text: text}
+	return &admin.Error{Code: admin.CodeConflict, Text: text, Cause: err}
 }

@@ -48,6 +48,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 			Unconfirmed: r.State() != replica.StateStarted,
 		})
 	}
+	out.ListedVoters = m.DifferingVoters()
 	for _, t := range r.Transfers() {
 		out.Transfers = append(out.Transfers, admin.DataTransfer{
 			Name: t.Name, Donor: t.Donor, Bytes: int64(t.Bytes), Size: int64(t.Size), Updates: t.Entries,

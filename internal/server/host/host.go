@@ -141,6 +141,8 @@ type Config struct {
 	Unix, UnixUsual []string
 	UnixMode        fs.FileMode
 	UnixGroup       string
+	// UnixPrivate is the path of one more socket for clients, for the daemon's user and root. Empty: none.
+	UnixPrivate string
 	// MaxSessions bounds the connections. Further ones get REJECT_QUOTA. Zero means DefaultMaxSessions, or fewer if the
 	// limit of open files is lower.
 	MaxSessions int

@@ -57,6 +57,13 @@ func bindListeners(cfg *Config) (_ []*Listener, err error) {
 		}
 		ls = append(ls, l)
 	}
+	if cfg.UnixPrivate != "" {
+		l, err := ListenUnix(cfg.UnixPrivate, 0o600, "")
+		if err != nil {
+			return nil, fmt.Errorf("listen unix %s: %w%s", cfg.UnixPrivate, err, IfForbidden(err, "--runtime-dir"))
+		}
+		ls = append(ls, l)
+	}
 	more, err := listenUsual(cfg, ls)
 	return append(ls, more...), err
 }

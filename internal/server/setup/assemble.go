@@ -39,7 +39,7 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	log = Named(log, d.Name)
+	log = reworded(Named(log, d.Name), c.Reword)
 	for _, in := range d.Interfaces {
 		if !in.Addr.IsValid() { // without it, the daemon could open at all addresses
 			return Config{}, nil, fmt.Errorf("%w: cannot resolve the interface %q of daemon %q; write its IP address in the file", host.ErrConfig, in.Host, d.Name)
@@ -223,6 +223,7 @@ func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 		Listen: c.Admin.Listen, TokenFile: c.Admin.TokenFile, CertFile: c.Admin.CertFile, KeyFile: c.Admin.KeyFile,
 		Dangerous: c.DangerousMonitor, NoFile: !c.Ranked, EtcdDoors: p.etcdDoors(c, self), Access: p.access,
 	}
+	a.Reword = c.Reword
 	if c.Admin.Socket != config.NoSocket {
 		a.Socket = c.Admin.Socket
 	}
@@ -319,6 +320,8 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	}
 	n.Peers = newFinder(new(peersOf(c, self)), append([]netip.AddrPort{bind}, also...), nil).peers()
 	n.Voters, n.DataVoters, n.DataLimit = c.Voters(), c.DataVoters(), uint64(c.Data.Limit)
+	n.ListedVoters = c.ListedVoters()
+	n.Reword = c.Reword
 	n.EtcdPort = c.Etcd.Listen != ""
 	if c.Ranked {
 		n.Listed = c.Names() // without a file, every daemon that connects belongs to the cluster

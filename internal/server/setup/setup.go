@@ -183,3 +183,6 @@ func Run(ctx context.Context, cfg Config, build func(host.Boot) (host.Machine, e
 
 // AdminAddrs returns the addresses for operators: the path of a socket, and HOST:PORT for TCP.
 func (d *Daemon) AdminAddrs() []string { return d.control.Addrs() }
+
+// Control returns the part of the daemon that carries out the requests of operators.
+func (d *Daemon) Control() *control.Control { return d.control }

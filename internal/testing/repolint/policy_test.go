@@ -17,6 +17,7 @@ const everything = "everything above"
 
 // policy lists the allowed imports: package, directory, direct imports. The relation is transitive: a package may also
 // import the imports of its imports. A package in a directory below a listed one counts as that one.
+// The longest directory decides, and DIR/* stands only for the packages below DIR.
 //
 // Neighboring layers do not know each other: order and node connect them. The protocols do not know that there are
 // sockets. The public packages do not make an application depend on a daemon. Changing a line needs a decision record.
@@ -83,15 +84,19 @@ var policy = []struct{ name, dir, may string }{
 	{"vsync", "vsync", "client flush"},
 	{"statecodec", "internal/shared/statecodec", ""},
 	{"replicated", "replicated", "vsync data inproc statecodec"},
-	{"daemon", "daemon", "setup replicated"},
+	{"cli", "internal/cli", "client config"},
+	{"amount", "internal/cli/amount", ""},
+	{"scratch", "internal/shared/scratch", ""},
+	{"kv", "internal/cli/kv", "cli amount replicated termsafe"},
+	{"backup", "internal/cli/data", "kv scratch wal"},
+	{"daemon", "daemon", "setup backup"},
 	{"evensongtest", "evensongtest", "sim replicated"},
 
-	{"scratch", "internal/shared/scratch", ""},
 	{"docs", "docs", ""},                                                    // the manual's pages, for the program
 	{"testport", "internal/testing/testport", ""},                           // reserves ports for tests
 	{"interop", "internal/testing/interop", "client daemon check testport"}, // daemons and histories for those tests
 	{"clients", "clients", ""},                                              // clients in other languages, with their manuals and tests
-	{"cli", "internal/cli", everything},
+	{"commands", "internal/cli/*", everything},
 	{"etcdapi", "etcdapi", everything}, // below cli: the root module must not import it
 	{"cmd", "cmd", everything},
 
@@ -120,6 +125,7 @@ var forbidden = []struct{ from, to, why string }{
 	{"session", "groups", "a session is one client's conversation; node routes between the two"},
 	{"ring", "membership", "a ring orders within a membership that somebody else agreed on"},
 	{"client", "host", "an application does not carry a daemon"},
+	{"daemon", "commands", "an embedded daemon shares only the logic of backups with the commands"},
 	{"host", "sim", "what runs in production does not know that it can be simulated"},
 }
 
@@ -150,13 +156,15 @@ func reach() map[string]map[string]bool {
 }
 
 // named is the policy's name for a directory, "" if none.
-func named(dir string) string {
+func named(dir string) (name string) {
+	longest := 0
 	for _, p := range policy {
-		if dir == p.dir || strings.HasPrefix(dir, p.dir+"/") {
-			return p.name
+		isBelow := strings.HasPrefix(dir, strings.TrimSuffix(p.dir, "/*")+"/")
+		if (dir == p.dir || isBelow) && len(p.dir) > longest {
+			name, longest = p.name, len(p.dir)
 		}
 	}
-	return ""
+	return name
 }
 
 // An edge is one import of a file.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package monitor
 
 import (
 	"context"
@@ -10,11 +10,10 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/cli"
-	"evensong/internal/cli/monitor"
 )
 
 // ask calls f with a daemon, which may wait a few seconds for the others. It gives a refusal its exit status.
-func ask(ctx context.Context, r *monitor.Reach, f func(context.Context, *admin.Client) error) error {
+func ask(ctx context.Context, r *Reach, f func(context.Context, *admin.Client) error) error {
 	t, err := r.One(ctx, true)
 	if err != nil {
 		return err
@@ -22,11 +21,11 @@ func ask(ctx context.Context, r *monitor.Reach, f func(context.Context, *admin.C
 	defer t.Client.Close()
 	ctx, cancel := r.Limit(ctx)
 	defer cancel()
-	return monitor.Refusal(f(ctx, t.Client))
+	return Refusal(f(ctx, t.Client))
 }
 
 // Voters lists the voters.
-func Voters(ctx context.Context, r monitor.Reach, o monitor.Output, w io.Writer) error {
+func Voters(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
 		s, err := c.Status(ctx)
 		if err != nil {
@@ -54,12 +53,12 @@ func Voters(ctx context.Context, r monitor.Reach, o monitor.Output, w io.Writer)
 }
 
 // ChangeVoters adds or removes a voter.
-func ChangeVoters(ctx context.Context, r monitor.Reach, v admin.VoterChange, w io.Writer) error {
+func ChangeVoters(ctx context.Context, r Reach, v admin.VoterChange, w io.Writer) error {
 	return Command(ctx, r, func(c *admin.Client, ctx context.Context) (admin.Done, error) { return c.ChangeVoters(ctx, v) }, w)
 }
 
 // Command sends a command to a daemon, and prints its answer.
-func Command(ctx context.Context, r monitor.Reach, do func(*admin.Client, context.Context) (admin.Done, error), w io.Writer) error {
+func Command(ctx context.Context, r Reach, do func(*admin.Client, context.Context) (admin.Done, error), w io.Writer) error {
 	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
 		done, err := do(c, ctx)
 		if err == nil {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package monitor
 
 import (
 	"context"
@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/cli"
-	"evensong/internal/cli/monitor"
 	"evensong/internal/server/config"
 )
 
@@ -25,14 +23,14 @@ type RecoverOptions struct {
 }
 
 // Recover lets new data begin when a majority of the voters is lost. Without Yes, it shows what that would lose.
-func Recover(ctx context.Context, r monitor.Reach, o RecoverOptions, w io.Writer) error {
+func Recover(ctx context.Context, r Reach, o RecoverOptions, w io.Writer) error {
 	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
 		if !o.Yes {
 			s, err := c.Status(ctx)
 			if err != nil {
 				return err
 			}
-			if err := checkApart(&s); err != nil {
+			if err := s.CheckApart(); err != nil {
 				return err
 			}
 			return preview(w, &s.Data, &o.Recovery)
@@ -43,15 +41,6 @@ func Recover(ctx context.Context, r monitor.Reach, o RecoverOptions, w io.Writer
 		}
 		return err
 	})
-}
-
-// checkApart fails if updates wait while missing voters run. A recovery would split the data.
-func checkApart(s *admin.Status) error {
-	isApart := func(v admin.DataVoter) bool { return s.IsRunningApart(v.Name) }
-	if s.Data.Commits || !slices.ContainsFunc(s.Data.Voters, isApart) {
-		return nil
-	}
-	return fmt.Errorf("do not recover while missing voters run: %s", s.Data.Reason)
 }
 
 // preview shows the losses of a recovery.
@@ -73,7 +62,7 @@ func preview(w io.Writer, d *admin.DataState, r *admin.Recovery) error {
 	if names := missingVoters(d); names != "" {
 		fmt.Fprintf(w, "First check the network to %s. If they still run, stop them: they would go on with other data.\n", names)
 	}
-	return fail(cli.ExitUsage, "nothing is changed; to begin with this data, add --yes")
+	return usage("nothing is changed; to begin with this data, add --yes")
 }
 
 func writeCopies(w io.Writer, d *admin.DataState) error {
@@ -133,7 +122,7 @@ func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
 	i := slices.IndexFunc(d.Choices, func(c admin.DataCopy) bool { return config.ShortName(c.Name) == config.ShortName(r.From) })
 	switch {
 	case r.From == "":
-		return "", fail(cli.ExitUsage, "choose a copy with --from DAEMON, or use --empty to start without data")
+		return "", usage("choose a copy with --from DAEMON, or use --empty to start without data")
 	case i < 0:
 		return "", fmt.Errorf("%s is not connected", r.From)
 	case d.Choices[i].Began.IsZero():

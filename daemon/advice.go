@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"regexp"
+	"strings"
+
+	"evensong/internal/proto/node"
+)
+
+// The daemon's texts advise the flags and commands of "evensong". An embedder has fields and methods instead. In each
+// table, an earlier phrase wins over a later one that begins at the same place. TestAdviceFitsEmbedders finds phrases
+// that the tables lack.
+
+// fields replaces the settings of "evensong serve".
+var fields = strings.NewReplacer(
+	"start all daemons with the same configuration file, or with --data-voters", setVoters,
+	"the same configuration file, or the same --data-voters", "the same Config.Voters",
+	"; for a single daemon: --data-voters", "; for a single daemon:",
+	"--data-voters", "Config.Voters",
+	"DataVoters, or Config.Voters in Go", "Config.Voters",
+	"DataVoters", "Config.Voters",
+	"--state-dir", "Config.StateDir",
+	"--unix-socket, or none", "Config.Unix or Config.RuntimeDir",
+	"--admin-socket or --runtime-dir", "Config.RuntimeDir",
+	"--runtime-dir", "Config.RuntimeDir",
+	"--max-clients", "Config.MaxSessions",
+	"(--client-bytes)", "(Config.SessionBytes)",
+	" (--etcd-listen)", "",
+	"DangerousMonitor = true in the daemon's file, or start it with --dangerous-monitor true", "Config.DangerousMonitor",
+	"DangerousMonitor = true in the file", "Config.DangerousMonitor",
+	"copy its key file to this machine, set ClusterKeyFile", "set Config.ClusterKey to its key,",
+	"copy the key file to both machines and reload both daemons", "restart one of them with the key of the other",
+)
+
+// methods replaces commands and their flags.
+var methods = strings.NewReplacer(
+	"To see what each choice gives up: evensong data recover --from ",
+	"Save each with Daemon.Export and the option Stale. Then call Daemon.Recover from ",
+	", or --from ", ", or from ",
+	"evensong data recover --from ", "Daemon.Recover from ",
+	"evensong data recover --empty", "Daemon.Recover with the option Empty",
+	"evensong data recover", "Daemon.Recover",
+	"evensong data voters add and remove", "Daemon.AddVoter and Daemon.RemoveVoter",
+	"evensong data voters add ", "Daemon.AddVoter for ",
+	"evensong data voters remove ", "Daemon.RemoveVoter for ",
+	"evensong data voters", "Daemon.Voters",
+	"evensong data upgrade", "Daemon.UpgradeData",
+	"evensong data acknowledge", "Daemon.AcknowledgeLoss",
+	"evensong data export --all --stale", "Daemon.Export and the option Stale",
+	`"evensong data export", and is no snapshot of etcd`,
+	`an export; for a snapshot of etcd, use "evensong data import"`,
+	`"evensong data export"`, "an export",
+	" <FILE | evensong data import", " <FILE",
+	" FILE | evensong data import", " FILE",
+	`; "evensong data spaces" lists those that have`, "",
+	" with evensong doctor", "",
+	"evensong status", "Daemon.Status",
+	"repeat the command", "repeat the call",
+	"run the command on the host of ", "call it at ",
+	", or name the daemon with --admin", "",
+	"to export them, use --all", "to export them, leave the option Space empty",
+	" --all --yes --space", " --all --yes --space", // a command without a method
+	" --yes", "",
+	"--stale", "the option Stale",
+	"--space", "the option Space",
+	"--exact", "the option Exact",
+	"--replace", "the option Replace",
+	"--keep", "the option Keep",
+	"--edited", "the option Edited",
+	"--without-users", "the option WithoutUsers",
+	"--revisions", "the option Revisions",
+)
+
+// needsSocket matches the commands that must find a daemon.
+var needsSocket = regexp.MustCompile(
+	`evensong (status|doctor|explain|events|members|groups|monitor|kv|lock|elect|data import)`)
+
+// advice adapts texts to the ways in which a daemon can be operated.
+type advice struct {
+	hasFile      bool // the daemon has the settings of "evensong serve"
+	hasSocket    bool // commands can find it
+	namesMethods bool // the reader is the program, and not an operator with commands
+}
+
+// advice returns the advice for the daemon's log, its answers to operators, and the status of its clients.
+func (cfg *Config) advice() advice {
+	a := advice{hasFile: cfg.file != nil}
+	a.hasSocket = a.hasFile || cfg.AdminSocket
+	a.namesMethods = !a.hasSocket
+	return a
+}
+
+func (a advice) reword(text string) string {
+	if !a.hasFile {
+		text = fields.Replace(text)
+	}
+	if a.namesMethods {
+		text = methods.Replace(text)
+	}
+	const hint = " (commands need Config.AdminSocket)"
+	if !a.hasSocket && needsSocket.MatchString(text) && !strings.Contains(text, hint) {
+		text += hint
+	}
+	return text
+}
+
+// forError returns an error with the adapted text of err, or nil.
+func (a advice) forError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &advisedError{a.reword(err.Error()), err}
+}
+
+type advisedError struct {
+	text  string
+	cause error
+}
+
+func (e *advisedError) Error() string { return e.text }
+func (e *advisedError) Unwrap() error { return e.cause }
+
+// lastResort is the log of a daemon without a Logger. It passes only the warning about the voters to slog.Default: a
+// cluster that tolerates fewer failures than its program believes must not stay silent.
+type lastResort struct{}
+
+func (lastResort) Enabled(_ context.Context, level slog.Level) bool { return level == slog.LevelWarn }
+func (h lastResort) WithAttrs([]slog.Attr) slog.Handler             { return h }
+func (h lastResort) WithGroup(string) slog.Handler                  { return h }
+
+func (lastResort) Handle(ctx context.Context, r slog.Record) error {
+	cause, _, _ := strings.Cut(node.VotersDiffer, ". ") // its advice is reworded
+	h := slog.Default().Handler()
+	if !strings.HasPrefix(r.Message, cause) || !h.Enabled(ctx, r.Level) {
+		return nil
+	}
+	return h.Handle(ctx, r)
+}

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"evensong/client"
+	"evensong/internal/cli"
+	"evensong/internal/cli/data"
+	"evensong/internal/cli/kv"
+)
+
+// ExportOptions are the options of [Daemon.Export]. The zero value saves everything.
+type ExportOptions struct {
+	// Space selects the maps and counters of one space, without its state machines. Empty means all spaces, with their
+	// state machines.
+	Space string
+	// Stale exports this daemon's copy without a majority. It can be out of date.
+	Stale bool
+	// WithoutUsers leaves out etcd's users and roles, with the hashes of their passwords.
+	WithoutUsers bool
+}
+
+// Export writes a backup of the replicated data to w, in the format of "evensong data export". Programs can read and
+// write meanwhile. The backup has each space as it was at one moment, without ephemeral entries and locks.
+//
+// Export waits for a majority as long as ctx lasts. It fails if there is no data, or if [Config.AccessRules] hide a
+// space. After an error, discard the output: [Daemon.Import] refuses an incomplete backup.
+func (d *Daemon) Export(ctx context.Context, w io.Writer, o ExportOptions) error {
+	return d.failure("export", d.withSession(ctx, !o.Stale, func(ctx context.Context, s *kv.Session) (err error) {
+		var x data.Exported
+		options := data.ExportOptions{Stale: o.Stale, WithoutUsers: o.WithoutUsers}
+		if o.Space == "" {
+			x, err = data.ExportAll(ctx, s, options, w)
+		} else {
+			x, err = data.Export(ctx, s, o.Space, options, w)
+		}
+		if err == nil && x.HiddenUsers {
+			err = errors.New("this process may not read etcd's users and roles; set the option WithoutUsers")
+		}
+		return err
+	}))
+}
+
+// ImportOptions are the options of [Daemon.Import]. Set at most one of Exact, Replace and Keep. Without them, an entry
+// or a state machine that differs from the backup is an error, and the import changes nothing.
+type ImportOptions struct {
+	// Exact gives each space of the backup its saved content at one moment, and deletes the rest of that space.
+	// Ephemeral entries and held locks stay. The data needs room for the old space beside the new one.
+	Exact bool
+	// Replace overwrites the entries and state machines that differ.
+	Replace bool
+	// Keep leaves those as they are, and imports the others.
+	Keep bool
+
+	// Space selects one space from a backup of all spaces. For a backup of one space, it names the target.
+	Space string
+	// Edited accepts a backup whose checksum is wrong, because you have edited it.
+	Edited bool
+	// WithoutUsers leaves etcd's users and roles as they are.
+	WithoutUsers bool
+	// Revisions is "lift", "keep" or "renumber", for the keys of etcd's clients: see "evensong data import --help".
+	// Empty means "lift".
+	Revisions string
+}
+
+// Import restores a backup of [Daemon.Export] or "evensong data export". Call it at one member. It waits for a majority
+// as long as ctx lasts, and in a new cluster for all voters. The members may already use the data if you set Exact.
+// They must then open their state machines again.
+//
+// Import reads all of r first, and changes nothing if the backup is damaged. Above 8 MiB, it needs a temporary file of
+// about that size. If an import is interrupted, repeat it. [Config.AccessRules] must permit the reads and changes.
+func (d *Daemon) Import(ctx context.Context, r io.Reader, o ImportOptions) error {
+	var notes, summary strings.Builder
+	options := data.ImportOptions{
+		File: "the backup", Space: o.Space, Exact: o.Exact, Replace: o.Replace, Keep: o.Keep, Edited: o.Edited,
+		WithoutUsers: o.WithoutUsers, Revisions: cmp.Or(data.Revisions(o.Revisions), data.LiftRevision), Notes: &notes,
+	}
+	err := options.Check()
+	if err == nil {
+		err = d.withSession(ctx, true, func(ctx context.Context, s *kv.Session) error {
+			return data.Import(ctx, s, r, options, &summary)
+		})
+	}
+	log := d.host.Config().Logger
+	if notes.Len() > 0 {
+		log.Warn("import of replicated data", "reason", d.advice.reword(strings.TrimSpace(notes.String())))
+	}
+	if summary.Len() > 0 {
+		log.Info("import of replicated data", "result", strings.TrimSpace(summary.String()))
+	}
+	return d.failure("import", err)
+}
+
+// withSession calls use with a session for requests. If ctx ends, the error matches that of ctx.
+func (d *Daemon) withSession(ctx context.Context, needsMajority bool,
+	use func(context.Context, *kv.Session) error,
+) error {
+	if needsMajority {
+		err := d.host.Control().AwaitUpdates(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	conn, err := d.Dial(ctx, client.WithMembership(false))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	// A session takes each deadline for its own timeout, and blames the daemon.
+	untimed, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	err = use(untimed, kv.NewSession(conn, cli.Options{}))
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("%w: %w", ctx.Err(), err)
+	case err != nil && d.exit.stopping.Err() != nil:
+		return errStopped
+	}
+	return err
+}

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"fmt"
+	"net/http"
+)
+
+// MetricsHandler returns a handler for Prometheus and for probes. It needs no token, changes nothing, and shows no keys
+// or values. It answers these paths under any prefix, and all others with status 404:
+//
+//	metrics                         the metrics of the daemon, the process and the Go runtime
+//	livez                           200 while the daemon runs, otherwise 503
+//	readyz                          200 while it is in a membership, even alone
+//	readyz?data=true&first=false    200 while [Status.Complete] is true
+//
+// For example:
+//
+//	mux.Handle("/evensong/", d.MetricsHandler())
+//
+// Use your own [http.ServeMux]. Packages that the daemon imports add /debug/pprof/ and /debug/vars to
+// [http.DefaultServeMux], without a token.
+func (d *Daemon) MetricsHandler() http.Handler { return d.host.Control().Server().MetricsHandler() }
+
+// AdminHandler returns a handler for the live page and the operators' API, which "evensong help http-api" describes.
+//
+// Requests need the header "Authorization: Bearer TOKEN", and the page asks for the token. Only the page's files, livez
+// and readyz need none. The token has 16 to 512 characters: "openssl rand -hex 32" prints one. Its holder can read and
+// change all data whatever [Config.AccessRules] say, change the voters, stop daemons, and profile your process. So
+// serve the handler with TLS, or on a private address.
+//
+// Mount it at a path that ends in a slash. With another router than [http.ServeMux], or with a wildcard in the prefix,
+// remove the prefix by [http.StripPrefix].
+//
+//	mux.Handle("/admin/", h)
+func (d *Daemon) AdminHandler(token string) (http.Handler, error) {
+	h, err := d.host.Control().Server().Handler(token)
+	if err != nil {
+		return nil, fmt.Errorf("admin handler: %w: %w", ErrConfig, err)
+	}
+	return h, nil
+}

@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"evensong/internal/admin"
+	"evensong/internal/proto/replica"
+)
+
+// Errors of the methods that operate the cluster. Test for them with errors.Is.
+var (
+	// ErrNotVoter is the error of [Daemon.RemoveVoter] for a daemon that has no vote.
+	ErrNotVoter = replica.ErrNoVoter
+	// ErrNothingToRecover is the error of [Daemon.Recover] while a majority of the voters has the data.
+	ErrNothingToRecover = replica.ErrCommits
+)
+
+// Voters returns the daemons that count for the majority of the replicated data, sorted by name. Only a daemon that
+// accepts updates can know them, so Voters waits for a majority as long as ctx lasts. [Daemon.Status] does not wait.
+func (d *Daemon) Voters(ctx context.Context) ([]Voter, error) {
+	err := d.host.Control().AwaitUpdates(ctx)
+	if err != nil {
+		return nil, d.failure("list the voters", err)
+	}
+	s, err := d.Status(ctx)
+	return s.Voters, err
+}
+
+// AddVoter makes a running daemon a voter. Any member can call it, also the new one right after its start. The cluster
+// accepts updates meanwhile, and has at most seven voters.
+//
+// AddVoter returns when the new voter is complete. It waits for a majority and for the copy of the data as long as ctx
+// lasts, but only 5 s for a daemon that is not connected. For a daemon that is a voter already, it only waits. If ctx
+// ends, the change can still take effect: repeat the call.
+//
+// Afterwards, add the name to [Config.Voters] of each member, for its next start.
+func (d *Daemon) AddVoter(ctx context.Context, name string) error {
+	return d.changeVoters(ctx, "add", name, admin.VoterChange{Add: name})
+}
+
+// RemoveVoter takes the vote from a daemon, which may be this one, or one that is gone. A daemon that still runs keeps
+// its copy of the data, and serves its program.
+//
+// RemoveVoter returns when the change has taken effect. It waits as long as ctx lasts for a majority of the old voters,
+// and until most of the remaining ones are complete. If ctx ends, the change can still take effect. A repeated call
+// then returns [ErrNotVoter].
+//
+// Afterwards, remove the name from [Config.Voters] of the other members, for their next start.
+func (d *Daemon) RemoveVoter(ctx context.Context, name string) error {
+	return d.changeVoters(ctx, "remove", name, admin.VoterChange{Remove: name})
+}
+
+func (d *Daemon) changeVoters(ctx context.Context, verb, name string, change admin.VoterChange) error {
+	if name == "" {
+		return fmt.Errorf("%s a voter: the name is empty; use the Config.Name of a daemon", verb)
+	}
+	err := d.host.Control().AwaitVoters(ctx, change)
+	d.host.Control().Server().Audit("voters", verb+" "+name, err)
+	return d.failure(fmt.Sprintf("%s the voter %q", verb, name), err)
+}
+
+// Recovery chooses the data for [Daemon.Recover]. Set exactly one field.
+type Recovery struct {
+	From  string // the connected daemon whose copy goes on: see [Status.Copies]
+	Empty bool   // begin without data
+}
+
+// Recover lets the cluster go on after a majority of its voters is lost for good, such as the first of two hosts. Call
+// it at one member. It returns when the daemon accepts updates.
+//
+// Recover loses the updates that the chosen copy lacks. So let a person decide, and never call it automatically. First
+// make sure that the missing daemons have stopped: a majority that is only cut off goes on with the old data. Recover
+// refuses while it hears of a missing voter, and a daemon that has just started first searches for 5 s. If a majority
+// has the data, the error is [ErrNothingToRecover].
+//
+// The connected daemons of [Config.Voters] become the voters, and the absent ones vote when they return. If none of
+// the voters is connected, the chosen daemon becomes the only one. Programs must open their maps and state machines
+// again, and locks wait for one lease.
+func (d *Daemon) Recover(ctx context.Context, r Recovery) error {
+	if r.Empty == (r.From != "") {
+		return errors.New("recover: set either From, to a name in Status.Copies, or Empty")
+	}
+	what := "from " + r.From
+	if r.Empty {
+		what = "empty"
+	}
+	err := d.host.Control().AwaitRecovery(ctx, admin.Recovery(r))
+	d.host.Control().Server().Audit("recover", what, err)
+	return d.failure("recover", err)
+}
+
+// UpgradeData lets data that an older release has begun follow the newest rules that all members know. Some features
+// need that. All voters must be connected. Afterwards you cannot go back to a release that lacks these rules.
+func (d *Daemon) UpgradeData(ctx context.Context) error {
+	c := d.host.Control()
+	err := c.AwaitUpdates(ctx)
+	if err == nil {
+		_, err = c.UpgradeData(ctx)
+	}
+	c.Server().Audit("upgrade", "", err)
+	return d.failure("upgrade the data", err)
+}
+
+// AcknowledgeLoss ends this daemon's reports of lost updates, in [Status.Problems], its log and its metrics. First save
+// the updates that you need, as the report says. AcknowledgeLoss deletes no data.
+func (d *Daemon) AcknowledgeLoss(ctx context.Context) error {
+	_, err := d.host.Control().AcknowledgeData(ctx)
+	d.host.Control().Server().Audit("acknowledge", "", err)
+	return d.failure("acknowledge the loss", err)
+}
+
+// failure returns the error of an operation with advice for a program, or nil.
+func (d *Daemon) failure(operation string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, net.ErrClosed) && d.hasEnded() {
+		err = errStopped
+	}
+	return d.advice.forError(fmt.Errorf("%s: %w", operation, err))
+}
+
+// hasEnded reports whether the daemon's loop has ended.
+func (d *Daemon) hasEnded() bool {
+	select {
+	case <-d.host.Over():
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"evensong/internal/admin"
+)
+
+// Status is the state of a daemon and its replicated data, as this daemon sees it.
+type Status struct {
+	// Members are the names of the connected daemons, including this one.
+	Members []string
+	// Voters are the daemons that count for the data's majority, sorted by name. A daemon that accepts no updates shows
+	// the last voters that it knew, or those with which the data will begin.
+	Voters []Voter
+	// VotersDiffer says that the data has other voters than [Config.Voters] lists.
+	VotersDiffer bool
+
+	// AcceptsUpdates says that the daemon is connected to a majority of the voters, so updates take effect.
+	AcceptsUpdates bool
+	// Complete says that the daemon also has all updates, and its vote if it is a voter. Wait for that before you
+	// restart the next member.
+	Complete bool
+	// Reason says why Complete is false, and what to do.
+	Reason string
+	// Problems are the findings of "evensong doctor" about the data, each with advice. Examples are lost voters, a full
+	// disk, lost updates, and VotersDiffer. The texts are for people, and can change.
+	Problems []string
+
+	// OnDisk says that an update takes effect only when it is on the disks of a majority.
+	OnDisk bool
+	// Bytes is the size of all data, and Limit the size at which writes fail: see [Config.DataLimit].
+	Bytes, Limit int64
+	// Copies are the choices for [Daemon.Recover]. The list is empty unless updates wait.
+	Copies []Copy
+}
+
+// Voter is a daemon that counts for the majority of the replicated data.
+type Voter struct {
+	Name      string
+	Connected bool // it is a member
+	Complete  bool // it has all updates, and votes
+}
+
+// Copy describes the replicated data of a connected daemon.
+type Copy struct {
+	Name    string    // of the daemon
+	Began   time.Time // when the data began; zero: the daemon has none
+	Updates uint64    // the number of updates that it has
+	Newest  bool      // no connected daemon has a newer copy
+	Damaged bool      // it lacks the updates after the damage
+	// Unrelated says that this copy and another one each have updates that the other lacks.
+	Unrelated bool
+}
+
+// Status returns the daemon's state at once, also without a majority. It fails if ctx ends or the daemon has ended.
+func (d *Daemon) Status(ctx context.Context) (Status, error) {
+	all, err := d.host.Control().Status(ctx)
+	if err != nil {
+		return Status{}, d.failure("status", err)
+	}
+	data := &all.Data
+	s := Status{
+		VotersDiffer:   len(data.ListedVoters) > 0,
+		AcceptsUpdates: data.Commits,
+		Reason:         d.advice.reword(cmp.Or(data.Reason, data.Unready, all.NotReady)),
+		OnDisk:         data.Durability == "disk",
+		Bytes:          data.Bytes,
+		Limit:          data.Limit,
+	}
+	s.Complete = s.Reason == ""
+	for _, m := range all.Members {
+		s.Members = append(s.Members, m.Name)
+	}
+	for _, v := range data.Voters {
+		s.Voters = append(s.Voters, Voter{v.Name, slices.Contains(s.Members, v.Name), v.Complete})
+	}
+	for _, f := range all.DataFindings() {
+		s.Problems = append(s.Problems, d.advice.reword(f.Text+"; "+f.Next))
+	}
+	for _, c := range data.Choices {
+		s.Copies = append(s.Copies, copyOf(c))
+	}
+	return s, nil
+}
+
+func copyOf(c admin.DataCopy) Copy {
+	return Copy{
+		Name: c.Name, Began: c.Began, Updates: c.Updates,
+		Newest: c.Newest, Damaged: c.Health == "damaged", Unrelated: c.Unrelated,
+	}
+}

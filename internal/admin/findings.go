@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Finding is a problem of the replicated data.
+type Finding struct {
+	Text    string
+	Next    string // advice
+	Failure bool   // the data takes no updates, cannot be written, is damaged, or lacks updates
+}
+
+// DataFindings returns the problems of the replicated data and its voters, as this daemon sees them.
+func (s *Status) DataFindings() []Finding {
+	return slices.Concat(judgeData(s), s.Data.JudgeList(), judgeVoters(s))
+}
+
+// judgeData reports replicated data that waits, is full, damaged or lost.
+func judgeData(s *Status) (out []Finding) {
+	d := &s.Data
+	find := func(failure bool, text, next string) {
+		out = append(out, Finding{Text: text, Next: next, Failure: failure})
+	}
+	if !d.Commits && len(d.Voters) > 0 {
+		// During an upgrade from a release without replicated data, no program can depend on the data yet.
+		used := d.Rules > 0 || slices.ContainsFunc(s.Features, func(f Feature) bool { return f.Name == "data" && f.Used })
+		find(used, "updates of replicated data are waiting", d.Reason)
+	}
+	if d.CanUpgrade() {
+		find(false, fmt.Sprintf("the replicated data follows rules %d, and the daemons know newer ones", d.Rules),
+			"if you will not go back to an older release, run: evensong data upgrade")
+	}
+	for _, t := range d.Transfers {
+		if t.Trouble != "" {
+			find(false, t.Name+" has trouble with its copy of the replicated data", t.Advice())
+		}
+	}
+	if d.Full {
+		find(true, "the replicated data is full, so writes that need room fail", "delete entries, or raise DataLimit")
+	} else if d.IsNearlyFull() {
+		find(false, "the replicated data is nearly full", "delete entries, or raise DataLimit")
+	}
+	for _, n := range d.Notices {
+		find(true, fmt.Sprintf("updates may be lost: %s; kept in %s", n.Text, n.Path), NoticeAdvice(n.Path))
+	}
+	if d.Disk != "" {
+		find(true, d.Disk, "free some space, or repair the disk")
+	}
+	if d.Damage != "" {
+		find(true, d.Damage, "check the disk. The daemon copies the data when a majority of sound voters is connected")
+	} else if d.Repairs > 0 {
+		find(false, "since its start, the daemon has replaced damaged files of replicated data",
+			"check the disk; the log names the files. You can remove data.damaged-* from the state directory")
+	}
+	return out
+}
+
+// JudgeList reports a list of voters in the daemon's settings that differs from the data's voters.
+func (d *DataState) JudgeList() []Finding {
+	if len(d.ListedVoters) == 0 {
+		return nil
+	}
+	var voters []string
+	for _, v := range d.Voters {
+		voters = append(voters, v.Name)
+	}
+	text := fmt.Sprintf("the settings list the voters %s, but the data's voters are %s. Only these count for a majority",
+		strings.Join(d.ListedVoters, " "), strings.Join(voters, " "))
+	next := "to keep the data's voters, name them in DataVoters, or Config.Voters in Go"
+	if len(d.ListedVoters) <= maxVoters {
+		add := voterCommands("add", without(d.ListedVoters, voters))
+		remove := voterCommands("remove", without(voters, d.ListedVoters))
+		next += ". To follow the list: " + strings.Trim(add+"; "+remove, "; ")
+	}
+	return []Finding{{Text: text, Next: next}}
+}
+
+// maxVoters is the bound of the replicas for their voters.
+const maxVoters = 7
+
+// without returns the names that others does not have.
+func without(names, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
+}
+
+// CheckApart fails if updates wait while missing voters run. A recovery would split the data.
+func (s *Status) CheckApart() error {
+	isApart := func(v DataVoter) bool { return s.IsRunningApart(v.Name) }
+	if s.Data.Commits || !slices.ContainsFunc(s.Data.Voters, isApart) {
+		return nil
+	}
+	return fmt.Errorf("do not recover while missing voters run: %s", s.Data.Reason)
+}
+
+// oneByOne is the advice for daemons that are away. A majority of old voters could go on with the old data. It
+// names no command, because updates work and the operator must not recover.
+const oneByOne = "if the data was recovered earlier, start the old voters one by one. "
+
+// judgeVoters reports the voters that are gone, two voters, and a single voter among several daemons. Only a daemon at
+// which updates commit knows the present voters. For other daemons, judgeData says why updates wait.
+func judgeVoters(s *Status) []Finding {
+	voters := s.Data.Voters
+	if !s.Data.Commits {
+		return nil
+	}
+	var gone, apart, spare []string
+	for _, v := range voters {
+		if s.IsRunningApart(v.Name) {
+			apart = append(apart, v.Name)
+		} else if !slices.ContainsFunc(s.Members, func(m Member) bool { return m.Name == v.Name }) {
+			gone = append(gone, v.Name)
+		}
+	}
+	for _, m := range s.Members {
+		if !slices.ContainsFunc(voters, func(v DataVoter) bool { return v.Name == m.Name }) {
+			spare = append(spare, m.Name)
+		}
+	}
+	var out []Finding
+	connected := len(voters) - len(gone) - len(apart)
+	if len(apart) > 0 {
+		text := fmt.Sprintf("voters that run, but are not connected: %s. Connected voters: %d of %d",
+			strings.Join(apart, ", "), connected, len(voters))
+		next := "repair the cause, and they return by themselves: evensong explain"
+		out = append(out, Finding{Text: text, Next: next})
+	}
+	if len(gone) > 0 {
+		text := fmt.Sprintf("voters that are gone: %s. Connected voters: %d of %d",
+			strings.Join(gone, ", "), connected, len(voters))
+		next := "start each of them that can return; " + oneByOne + "Replace the others: " +
+			voterCommands("remove", gone) + "; " + addVoters(spare, len(gone))
+		return append(out, Finding{Text: text, Next: next})
+	}
+	if len(voters) == 1 && len(s.Members)+len(s.Missing) > 1 {
+		text := voters[0].Name + " is the only voter among several daemons, so updates wait when it stops"
+		next := "use three voters: "
+		if len(s.Missing) > 0 {
+			next = oneByOne + "Use three voters: "
+		}
+		out = append(out, Finding{Text: text, Next: next + addVoters(spare, 2)})
+	}
+	if len(voters) == 2 {
+		text := voters[0].Name + " and " + voters[1].Name + " are the only voters, so updates wait when either stops"
+		out = append(out, Finding{Text: text, Next: "use three voters: " + addVoters(spare, 1)})
+	}
+	return out
+}
+
+// addVoters says how to get n more voters. spare are the connected daemons without a vote.
+func addVoters(spare []string, n int) string {
+	const each = ", and run for each new voter: evensong data voters add DAEMON"
+	switch lacking := n - len(spare); {
+	case lacking == 1:
+		return "connect 1 more daemon" + each
+	case lacking > 1:
+		return fmt.Sprintf("connect %d more daemons", lacking) + each
+	}
+	return voterCommands("add", spare[:n])
+}
+
+func voterCommands(verb string, names []string) string {
+	var commands []string
+	for _, name := range names {
+		commands = append(commands, "evensong data voters "+verb+" "+name)
+	}
+	return strings.Join(commands, "; ")
+}

@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/config"
+)
+
+// An operator repeats a command that has come too early. A program that embeds the daemon calls right after a start,
+// so the functions here repeat and wait for it.
+
+const (
+	// searchTime is how long a daemon may need to find the daemons that run.
+	searchTime = 5 * time.Second
+	// awaitPause is the time between two attempts.
+	awaitPause = 20 * time.Millisecond
+)
+
+// await repeats try until its result is final, or ctx ends. An error that is not final says why the call waits.
+func await(ctx context.Context, try func() (isFinal bool, err error)) error {
+	var why error
+	for {
+		isFinal, err := try()
+		lacksReason := err != nil && err == ctx.Err() //nolint:errorlint // a wrapped error has a reason
+		switch {
+		case lacksReason: // keep that of the previous attempt
+		case isFinal:
+			return err
+		default:
+			why = err
+		}
+		select {
+		case <-time.After(awaitPause):
+			continue
+		case <-ctx.Done():
+		}
+		if why == nil {
+			return ctx.Err()
+		}
+		return fmt.Errorf("%w: %w", ctx.Err(), why)
+	}
+}
+
+// AwaitUpdates waits until the daemon accepts updates. It gives up if the daemon has no voters, and finds none.
+func (c *Control) AwaitUpdates(ctx context.Context) error {
+	return await(ctx, func() (bool, error) {
+		var text string
+		var commits, isHopeless bool
+		err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
+			s := m.DataStatus()
+			text, commits = s.Text, s.Commits
+			isWaiting, _ := m.Replica().Undecided()
+			isHopeless = isWaiting && len(m.Replica().VoterStates()) == 0 && now >= searchTime
+		})
+		if err != nil || commits {
+			return true, err
+		}
+		return isHopeless, errors.New("updates are waiting: " + text)
+	})
+}
+
+// AwaitVoters changes the voters, and waits until the change has committed and a new voter is complete. A daemon that
+// is a voter already may be added again. A daemon that stays away for searchTime is an error: its name may be wrong.
+func (c *Control) AwaitVoters(ctx context.Context, v admin.VoterChange) error {
+	var awaySince time.Time
+	isProposed := false
+	return await(ctx, func() (bool, error) {
+		err := c.AwaitUpdates(ctx)
+		if err != nil {
+			return true, err
+		}
+		_, err = c.ChangeVoters(ctx, v)
+		isProposed = isProposed || errors.Is(err, errNotAgreed)
+		isListed := errors.Is(err, replica.ErrVotes) || (isProposed && errors.Is(err, replica.ErrNoVoter))
+		if err == nil || isListed {
+			isProposed = true
+			err = c.checkSettled(ctx, v.Add)
+		}
+		if !errors.Is(err, replica.ErrAway) {
+			awaySince = time.Time{}
+			return !isTransient(err), err
+		}
+		if awaySince.IsZero() {
+			awaySince = time.Now()
+		}
+		return time.Since(awaySince) >= searchTime, err
+	})
+}
+
+var errIncomplete = errors.New("the new voter still copies the data")
+
+// checkSettled fails unless the voters are committed, and the added voter is complete. added may be empty.
+func (c *Control) checkSettled(ctx context.Context, added string) error {
+	var why error
+	short := config.ShortName(added)
+	isComplete := func(v node.DataVoter) bool { return v.Name == short && v.Complete }
+	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
+		_, isConnected := m.Member(short)
+		switch {
+		case !m.Replica().Agreed():
+			why = errNotAgreed
+		case added == "":
+		case !isConnected:
+			why = refusal(added, replica.ErrAway)
+		case !slices.ContainsFunc(m.DataVoters(), isComplete):
+			why = errIncomplete
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return why
+}
+
+// isTransient reports whether a change of the voters can succeed later without an operator.
+func isTransient(err error) bool {
+	transient := []error{errNotAgreed, errIncomplete, context.DeadlineExceeded,
+		replica.ErrNotStarted, replica.ErrCopying, replica.ErrChanging, replica.ErrNoMajority}
+	return slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) })
+}
+
+// AwaitRecovery recovers the data, and waits until the daemon accepts updates. No operator has seen a preview, so the
+// daemon first searches for the missing voters, and refuses while it hears of one.
+func (c *Control) AwaitRecovery(ctx context.Context, r admin.Recovery) error {
+	err := await(ctx, func() (bool, error) {
+		s, err := c.Status(ctx)
+		if err != nil {
+			return true, err
+		}
+		if !s.Data.Commits && time.Duration(s.Uptime) < searchTime {
+			return false, errors.New("the daemon has just started, and is searching for the other daemons")
+		}
+		err = s.CheckApart()
+		if err == nil {
+			_, err = c.RecoverData(ctx, r)
+		}
+		return !errors.Is(err, replica.ErrComparing), err
+	})
+	if err != nil {
+		return err
+	}
+	return c.AwaitUpdates(ctx)
+}
