@@ -79,6 +79,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 	out = append(out, judgeFiles(daemons, format)...)
 	out = append(out, judgeOldDoors(daemons)...)
 	out = append(out, judgeURLs(daemons)...)
+	out = append(out, judgeDistance(daemons, format)...)
 	if len(versions) > 1 {
 		if format == Summary {
 			list = nil
