@@ -79,6 +79,8 @@ type epollLoop struct {
 	clientEvents [eventsPerTurn]unix.EpollEvent
 	gated        bool // clients do not wake the loop: see gate
 
+	crowdedTill time.Duration // see crowdedTime
+
 	greedy  []unix.EpollEvent // events of greedy clients in this turn, which come last
 	park    park
 	procs   int                       // processors of Go's runtime

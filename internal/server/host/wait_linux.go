@@ -57,15 +57,26 @@ const pollTime = 100 * time.Microsecond
 // turnTime is shorter than the time after which Go's runtime takes a processor from a goroutine that keeps it.
 const turnTime = 8 * time.Millisecond
 
+// crowdedTime is how long the loop does not yield to pipes after a yield has taken turnTime. The program's goroutines
+// then occupy all processors, and the whole ring would wait for them after each delivery.
+const crowdedTime = time.Second
+
 // yield occasionally lets the runtime's scheduler run, to show that this goroutine does not keep its processor.
 // Otherwise the runtime's monitor takes the processor away, and checks again every 20 µs for a while: a thousand
 // wake-ups in a second that hinder other programs. For a loop that is not busy, this would cost more than the monitor.
 //
-// The loop also yields to a lone caller that it has woken. Another thread takes that goroutine only after a sleep.
+// The loop also yields to a lone caller that it has woken, and to the reader of a pipe. Another thread takes such a
+// goroutine only after a sleep.
 func (l *epollLoop) yield() {
-	if l.endedCalls == 1 || l.wrotePipe || l.slept < longSleep/8 && l.now-l.yielded >= turnTime {
+	isDue := l.slept < longSleep/8 && l.now-l.yielded >= turnTime
+	hasWokenPipe := l.wrotePipe && l.now >= l.crowdedTill
+	if l.endedCalls == 1 || hasWokenPipe || isDue {
 		l.yielded = l.now
 		runtime.Gosched()
+		l.tick()
+		if l.now-l.yielded >= turnTime {
+			l.crowdedTill = l.now + crowdedTime
+		}
 	}
 	l.endedCalls = 0
 	l.wrotePipe = false
