@@ -38,10 +38,12 @@ func elect(ctx context.Context, a, b *replicated.Space, needs time.Duration, las
 		})
 	}()
 	<-leads
-	go b.Lead(context.Background(), "job", func(context.Context, replicated.Token) error {
-		e.next <- time.Now()
-		return nil
-	})
+	go func() {
+		check(b.Lead(context.Background(), "job", func(context.Context, replicated.Token) error {
+			e.next <- time.Now()
+			return nil
+		}))
+	}()
 	time.Sleep(time.Second)
 	return e
 }
@@ -153,7 +155,7 @@ func TestWaiterStops(t *testing.T) {
 		s, other := must(a.Open(ctx, "")), must(b.Open(ctx, ""))
 		m := must(replicated.OpenMap[int](ctx, s, "m"))
 		const puts = 1000
-		other.Lead(ever, "job", func(context.Context, replicated.Token) error {
+		check(other.Lead(ever, "job", func(context.Context, replicated.Token) error {
 			var work sync.WaitGroup
 			work.Go(func() {
 				if err := s.Lead(ctx, "job", nil); !errors.Is(err, context.Canceled) {
@@ -162,13 +164,13 @@ func TestWaiterStops(t *testing.T) {
 			})
 			time.Sleep(time.Second)
 			for i := range puts {
-				m.PutAsync(ever, strconv.Itoa(i), i)
+				check(m.PutAsync(ever, strconv.Itoa(i), i))
 			}
 			cancel()
 			a.Close()
 			work.Wait()
 			return nil
-		})
+		}))
 		if err := other.TryLead(ever, "job", func(context.Context, replicated.Token) error { return nil }); err != nil {
 			t.Errorf("STOP: %v", err)
 		}
@@ -186,7 +188,7 @@ func TestSpaceEndsWithDaemon(t *testing.T) {
 		a, _ := (&trio{t: t}).startAll(ctx)
 		s := must(a.Open(ctx, ""))
 		m := must(replicated.OpenMap[int](ctx, s, "m"))
-		m.Put(ctx, "k", 1)
+		check(m.Put(ctx, "k", 1))
 		ended := make(chan error, 3)
 		for range 2 { // one leads, and one waits
 			go func() {

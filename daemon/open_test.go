@@ -173,7 +173,7 @@ func TestLoopWaitsForNoProgram(t *testing.T) {
 			}
 		}
 		for i := range count {
-			fast.Send(ctx, "g", message(i))
+			check(fast.Send(ctx, "g", message(i)))
 			receive(fast, i)
 		}
 		stats := d.host.Stats()
@@ -188,6 +188,40 @@ func TestLoopWaitsForNoProgram(t *testing.T) {
 		testwait.Until(t, func() bool {
 			return stats.Sessions.Load()|stats.ClientsBlocked.Load()|stats.ClientsPaused.Load()|stats.Closing.Load() == 0
 		}, "the end of both sessions")
+	})
+}
+
+// A sender that is faster than the ring waits, and loses nothing, also if it closes the session at once.
+func TestPipeSlowsSender(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := context.Background()
+		members := &trio{t: t}
+		a, b := members.startAll(ctx)
+		time.Sleep(time.Second)
+		sender, receiver := must(a.Dial(ctx)), must(b.Dial(ctx, client.WithMembership(false)))
+		defer receiver.Close()
+		must(receiver.JoinAcked(ctx, "g"))
+		members.pause("c", time.Second) // the token stops until the ring has excluded c
+		const count = 2000
+		go func() {
+			for i := range count {
+				check(sender.Multicast(ctx, client.Agreed, int16(i), make([]byte, 1000), "g"))
+			}
+			check(sender.Close())
+		}()
+		synctest.Wait()
+		if a.host.Stats().ClientsPaused.Load() != 1 {
+			t.Error("the daemon has refused no input")
+		}
+		for i := 0; i < count; {
+			if m, ok := must(receiver.Next(ctx)).(*client.Message); ok {
+				if int(m.Type) != i {
+					t.Fatalf("message %d has come in place of %d", m.Type, i)
+				}
+				i++
+			}
+		}
+		time.Sleep(time.Second)
 	})
 }
 

@@ -23,10 +23,14 @@ func TestMutants(t *testing.T) { testmutant.Run(t, "TestUsualShutdown") }
 
 var loopback = netip.MustParseAddrPort("127.0.0.1:0")
 
-func must[T any](v T, err error) T {
+func check(err error) {
 	if err != nil {
 		panic(err)
 	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
 	return v
 }
 

@@ -36,7 +36,7 @@ func echo(p *Pipe, notified <-chan struct{}, r *rand.Rand) {
 // All bytes arrive in order, while the buffers grow, wrap around and fill up.
 func TestPipeKeepsBytes(t *testing.T) {
 	want := make([]byte, 8*mostBytes)
-	rand.NewChaCha8([32]byte{}).Read(want)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(want)
 	for seed := range uint64(18) {
 		synctest.Test(t, func(t *testing.T) {
 			notified := make(chan struct{}, 1)
@@ -51,7 +51,7 @@ func TestPipeKeepsBytes(t *testing.T) {
 				for rest := want; len(rest) > 0; {
 					b := rest[:min(len(rest), 1+r.IntN(1000<<(seed%10)))]
 					n := c.WriteNow(b)
-					c.Write(b[n:])
+					_, _ = c.Write(b[n:]) // the reader misses the bytes
 					rest = rest[len(b):]
 				}
 			})
@@ -78,8 +78,8 @@ func TestPipeEnds(t *testing.T) {
 			}
 		}
 		begin := time.Now()
-		c.SetDeadline(begin.Add(time.Second))
-		c.SetReadDeadline(begin.Add(time.Minute))
+		want("SetDeadline", c.SetDeadline(begin.Add(time.Second)), nil)
+		want("SetReadDeadline", c.SetReadDeadline(begin.Add(time.Minute)), nil)
 		n, err := c.Write(b)
 		want("a write to a full pipe", err, os.ErrDeadlineExceeded)
 		if n != mostBytes || time.Since(begin) != time.Second {
@@ -91,7 +91,7 @@ func TestPipeEnds(t *testing.T) {
 			t.Errorf("the read ended after %v", time.Since(begin))
 		}
 
-		c.SetDeadline(time.Time{})
+		want("no deadline", c.SetDeadline(time.Time{}), nil)
 		time.AfterFunc(time.Second, func() {
 			p.Write([][]byte{[]byte("last")})
 			p.Close()
