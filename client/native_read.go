@@ -134,7 +134,7 @@ func (c *Conn) handle(t frame.NativeType, body []byte) (fault frame.NativeFault)
 			fault = c.dataFrame(t, body)
 		}
 	case frame.NativeData, frame.NativeAnswer, frame.NativeReady, frame.NativeCopy, frame.NativeChange, frame.NativeKept,
-		frame.NativeSecret:
+		frame.NativeSecret, frame.NativeGrant:
 		fault = c.dataFrame(t, body)
 	case frame.NativeAck:
 		var a frame.NativeAckInfo

@@ -539,6 +539,9 @@ func (h *host) performOne() bool {
 	for _, c := range fx.Calls {
 		c.Owner.(func())()
 	}
+	for _, b := range fx.Bindings {
+		w.bound(h, b)
+	}
 	for i := range fx.Admin {
 		w.letter(h, &fx.Admin[i])
 	}

@@ -111,7 +111,8 @@ func (p *locker) resume() {
 }
 
 // runLocks runs one schedule. It returns how often another program got the lock, and how many late writes were refused.
-func runLocks(seed uint64) (turns, refused int, bad string) {
+// prepare can change the programs, and add faults until a time.
+func runLocks(seed uint64, prepare func(o *office, end time.Duration)) (turns, refused int, bad string) {
 	r := rand.New(rand.NewPCG(seed, 0x10c4))
 	w, end := newDataWorld(seed, r, 20*time.Second)
 	for _, h := range w.hosts {
@@ -139,6 +140,7 @@ func runLocks(seed uint64) (turns, refused int, bad string) {
 	for range 2 {
 		w.at(time.Duration(r.Int64N(int64(end/2))), o.breakLock)
 	}
+	prepare(o, end)
 	w.endFaults(end)
 	before := o.turns
 	w.runUntil(w.now + 10*time.Second)
@@ -155,7 +157,7 @@ func runLocks(seed uint64) (turns, refused int, bad string) {
 func TestLocks(t *testing.T) {
 	var turns, refused atomic.Uint64
 	testseed.Each(t, 2, 10, func(seed uint64) string {
-		n, late, bad := runLocks(seed)
+		n, late, bad := runLocks(seed, func(*office, time.Duration) {})
 		turns.Add(uint64(n))
 		refused.Add(uint64(late))
 		return bad

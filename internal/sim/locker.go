@@ -4,6 +4,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"math/rand/v2"
 	"time"
 
@@ -24,6 +25,7 @@ type locker struct {
 	rate    int64       // by how many per mille its clock is faster than the slowest one
 	wants   func() bool // whether it takes or keeps the lock
 	holding func()      // called after each action while it holds the lock
+	terms   frame.NativeTermsInfo
 	paused  bool
 	inbox   []func() // events during the pause
 
@@ -59,8 +61,10 @@ func (p *locker) connect() {
 
 // forget drops all that the program knows about the data, and continues with the data of an epoch.
 func (p *locker) forget(epoch uint64) {
+	terms := p.terms
 	*p = locker{r: p.r, c: p.c, conn: p.conn, name: p.name, rate: p.rate, wants: p.wants, holding: p.holding}
 	p.began = epoch
+	p.terms = terms
 }
 
 func (p *locker) clock() time.Duration { return p.c.w.now * time.Duration(1000+p.rate) / 1000 }
@@ -110,6 +114,7 @@ func (p *locker) frame(t frame.NativeType, body []byte) {
 		}
 		if p.copy == nil {
 			p.copy = map[string]uint64{}
+			p.sendTerms()
 			p.c.push(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
 				Copy: 1, Kind: uint8(data.Map), Epoch: p.began, Position: p.position,
 				Space: []byte("main"), Object: []byte(sharedLock),
@@ -153,6 +158,17 @@ func (p *locker) frame(t frame.NativeType, body []byte) {
 		}
 	default:
 	}
+}
+
+// sendTerms asks for a short lease, or for the release on exit, if the program wants them.
+func (p *locker) sendTerms() {
+	if p.terms == (frame.NativeTermsInfo{}) {
+		return
+	}
+	if n, ok := p.conn.h.node.(present); ok && p.terms.OnExit && p.conn.life == p.conn.h.life {
+		n.HandleProcess(p.conn.id, "")
+	}
+	p.c.push(frame.AppendNativeTerms(nil, p.terms))
 }
 
 // register begins with a new registration.
@@ -204,7 +220,7 @@ func (p *locker) act() {
 	if p.mine != 0 && p.whole && p.copy[p.name] != p.mine {
 		p.mine = 0 // its session has ended
 	}
-	if p.clock() >= p.asked+time.Second {
+	if p.clock() >= p.asked+cmp.Or(time.Duration(p.terms.LeaseMillis)*time.Millisecond/6, time.Second) {
 		p.keep()
 	}
 	if !p.commits || p.client == 0 || p.open != nil || p.wants() == (p.mine != 0) {

@@ -43,6 +43,7 @@ type World struct {
 	replied   func(*dataserver.JSONReply)               // takes answers to requests of HandleJSONRequest
 	letter    func(h *host, m *node.AdminMessage)       // takes messages between admin planes
 	committed func(m *replica.Machine, position uint64) // takes entries that a daemon has committed; may be nil
+	bound     func(*host, node.Binding)                 // takes the registrations that end with a process
 	noted     func(h *host)                             // sees the notes of an input; may be nil
 	limits    *rand.Rand                                // of paths that drop long packets
 	lending   *rand.Rand                                // of datagrams that come in a room

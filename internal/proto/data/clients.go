@@ -20,6 +20,7 @@ type client struct {
 
 	owner      Owner       // where its session is; zero: nowhere
 	since      uint64      // position at which it was attached there
+	lease      ShortLease  // of its session
 	ephemerals []ephemeral // in their order
 	holds      bool        // it is in table.holders
 

@@ -19,8 +19,8 @@
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
 //	shared.go    several operations in a message   exact*.go   imports that replace a space
-//	forecast.go  what an update may change
 //	run.go       consecutive puts            transact_puts.go          transactions without undo
+//	forecast.go  what an update may change   sessions_short.go         sessions with a short lease
 //	store*.go    the map of etcd's clients, with its history
 package data
 
@@ -303,8 +303,14 @@ func (s *State) apply(u *update, a *Applied) {
 		s.remove(s.table.rows[u.client])
 		*a = Applied{Client: u.client}
 	case verbAttach:
-		s.attach(u.client, Owner(u.id))
+		s.attach(u.client, Owner(u.id), 0)
 		*a = Applied{Client: u.client, Owner: Owner(u.id)}
+	case verbAttachShort:
+		s.attachShort(u.client, Owner(u.id), u.lease, u.version)
+		*a = Applied{Client: u.client, Owner: Owner(u.id)}
+	case verbLostShort:
+		s.lostShort(Owner(u.id), u.version, u.lease)
+		*a = Applied{Owner: Owner(u.id)}
 	case verbKeepalive:
 		s.keepalive(Owner(u.id))
 		*a = Applied{Owner: Owner(u.id), Clock: u.version}

@@ -268,6 +268,7 @@ func FuzzUpdate(f *testing.F) {
 		all.AppendTransact(nil, nil, []Write{expiring("m", "k", time.Second), {Do: WriteBreak, Kind: Map, Object: "lock:l", Key: "k"}}),
 		all.AppendTransact(nil, nil, []Write{DeletePrefix("m", "k")}), all.AppendTransact(nil, nil, []Write{DeleteSpace()}),
 		AppendTick(nil, 1, 0), AppendAttach(nil, 1, 2), AppendPart(nil, 1, 0), AppendLost(nil, 2, 9),
+		AppendAttachShort(nil, 1, 2, short1, 0), AppendLostShort(nil, 2, 9, short1),
 		Port{Name: "a", URL: "u"}.Append(nil), Port{Name: "a", URL: "ur"}.Append(nil), o.AppendStore(nil, []byte{1, 0, 0, 0}),
 	} {
 		f.Add(b)

@@ -44,7 +44,7 @@ func (f *Forecast) Targets(encoded []byte) (_ []Target, isBounded bool) {
 	if u.parse(encoded) != nil {
 		return nil, true
 	}
-	if u.verb == verbAttach || u.verb == verbKeepalive || u.verb == verbSum {
+	if u.verb == verbAttach || u.verb == verbAttachShort || u.verb == verbKeepalive || u.verb == verbSum {
 		return nil, true
 	}
 	if u.verb == verbRules { // with rules 1, a confirmation proves nothing

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -277,22 +278,25 @@ func (s *State) checkTable() error {
 
 // checkOwners checks that each session has an owner, and each owner counts its sessions.
 func (s *State) checkOwners() error {
-	clients := map[Owner]int{}
+	counted := map[Owner]owner{}
 	for _, c := range slices.Concat(s.table.holders.all(), s.table.ring.all()) {
 		switch h := s.owners[c.owner]; {
-		case c.owner == 0 && len(c.ephemerals) == 0:
+		case c.owner == 0 && len(c.ephemerals) == 0 && c.lease == 0:
 		case h == nil:
 			return fmt.Errorf("the session of client %x has no owner", c.registration)
 		case c.since > h.aliveAt || h.aliveAt > s.at:
 			return fmt.Errorf("client %x was attached at %d, and its owner was alive at %d", c.registration, c.since, h.aliveAt)
 		default:
-			clients[c.owner]++
+			again := counted[c.owner]
+			again.count(c.lease, 1)
+			counted[c.owner] = again
 		}
 	}
 	var err error
 	s.Owners(func(id Owner, _ uint64) bool {
-		if clients[id] == 0 || clients[id] != s.owners[id].clients {
-			err = fmt.Errorf("owner %x has %d clients, but counts %d", id, clients[id], s.owners[id].clients)
+		has, counts := counted[id], s.owners[id]
+		if has.clients == 0 || has.clients != counts.clients || !maps.Equal(has.leases, counts.leases) {
+			err = fmt.Errorf("owner %x has the clients %v, but counts %v", id, has, *counts)
 		}
 		return err == nil
 	})

@@ -85,6 +85,9 @@ func (r *joined) clients(s *State, holds bool) bool {
 	for range r.count() {
 		c := &client{registration: Registration(r.uvarint()), id: r.uvarint(), last: r.uvarint(),
 			first: r.uvarint(), owner: Owner(r.uvarint()), since: r.uvarint()}
+		if s.rules >= 4 {
+			c.lease = shortLeaseOf(r.uvarint())
+		}
 		for range r.count() {
 			c.answers = append(c.answers, answer{outcome: Outcome(r.byte()), counter: r.byte() == 1, version: r.uvarint(), count: r.uvarint()})
 		}
@@ -92,8 +95,8 @@ func (r *joined) clients(s *State, holds bool) bool {
 			return false
 		}
 		if h := s.owners[c.owner]; h != nil {
-			h.clients++
-		} else if c.owner != 0 {
+			h.count(c.lease, 1)
+		} else if c.owner != 0 || c.lease != 0 {
 			return false
 		}
 		s.table.insert(c, holds)

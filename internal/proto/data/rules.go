@@ -25,6 +25,7 @@ import "evensong/internal/proto/binfmt"
 // They keep a lifted revision below 10^14 (store_lift.go).
 // They let the default limit rise above the first one, with the same history (limit.go).
 // They allow larger values and transactions in the store (store_ceilings.go).
+// They let a session have a short lease (sessions_short.go).
 const Rules = 4
 
 // AppendRules appends an update. The updates after it follow the rules of this version.

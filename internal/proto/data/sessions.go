@@ -23,6 +23,7 @@ const (
 type owner struct {
 	aliveAt uint64 // position at which it was alive
 	clients int
+	leases  map[ShortLease]int // counts the clients with each short lease
 }
 
 // ephemeral is an entry that ends with the session of a client.
@@ -48,8 +49,8 @@ func (s *State) Owners(yield func(owner Owner, aliveAt uint64) bool) {
 	}
 }
 
-// LastKeepalive returns a number that changes whenever an owner begins or proves to be alive. It is no part of a
-// snapshot.
+// LastKeepalive returns a number that changes whenever an owner begins, proves to be alive, or loses its shortest
+// leases. It is no part of a snapshot.
 func (s *State) LastKeepalive() uint64 { return s.lastKeepalive }
 
 // Session returns the owner of a client's session, the position of the attach, and the number of ephemeral entries.
@@ -62,7 +63,7 @@ func (s *State) Session(client Registration) (owner Owner, since uint64, ephemer
 }
 
 // attach moves the session of a client to an owner. It also proves that the owner is alive.
-func (s *State) attach(client Registration, id Owner) {
+func (s *State) attach(client Registration, id Owner, lease ShortLease) {
 	c := s.table.rows[client]
 	if c == nil || id == 0 {
 		return
@@ -74,19 +75,24 @@ func (s *State) attach(client Registration, id Owner) {
 		s.owners[id] = h
 	}
 	h.aliveAt, s.lastKeepalive = s.at, s.at
-	h.clients++
+	h.count(lease, 1)
 	c.owner, c.since = id, s.at
+	c.lease = lease
 }
+
+// standIn returns the owner of a session that has ephemeral entries before a daemon has attached it.
+func (c *client) standIn() Owner { return Owner(c.registration) }
 
 // detach removes a client from the owner of its session.
 func (s *State) detach(c *client) {
 	if h := s.owners[c.owner]; h != nil {
-		h.clients--
+		h.count(c.lease, -1)
 		if h.clients == 0 {
 			delete(s.owners, c.owner)
 		}
 	}
 	c.owner, c.since = 0, 0
+	c.lease = 0
 }
 
 func (s *State) keepalive(id Owner) {

@@ -38,9 +38,9 @@ func (s *State) Snapshot() [][]byte {
 		return true
 	})
 	w.uint64(uint64(s.table.held))
-	w.clients(&s.table.holders)
+	w.clients(&s.table.holders, s.rules)
 	w.uint64(uint64(len(s.table.rows) - s.table.held))
-	w.clients(&s.table.ring)
+	w.clients(&s.table.ring, s.rules)
 	w.uint64(uint64(len(s.spaces)))
 	for sp := range s.names.from("") {
 		w.string(sp.name)
@@ -67,7 +67,7 @@ func (s *State) Snapshot() [][]byte {
 }
 
 // clients writes the clients of a ring, the oldest first.
-func (w *writer) clients(ring *client) {
+func (w *writer) clients(ring *client, rules uint64) {
 	for _, c := range ring.all() {
 		w.uint64(uint64(c.registration))
 		w.uint64(c.id)
@@ -75,6 +75,9 @@ func (w *writer) clients(ring *client) {
 		w.uint64(c.first)
 		w.uint64(uint64(c.owner))
 		w.uint64(c.since)
+		if rules >= 4 {
+			w.uint64(c.lease.millis())
+		}
 		w.uint64(uint64(len(c.answers)))
 		for _, a := range c.answers {
 			counter := byte(0)

@@ -59,7 +59,7 @@ func (s *State) transact(u *update, c *client, puts *plainPuts) (a Answer) {
 		return Answer{Outcome: Full}
 	case !anyEphemeral && len(c.ephemerals) > 0:
 		// An update that is about to end the session does not know these ephemeral entries.
-		s.attach(c.registration, cmp.Or(c.owner, Owner(c.registration)))
+		s.attach(c.registration, cmp.Or(c.owner, c.standIn()), c.lease)
 	}
 	a.Version = s.at
 	return a

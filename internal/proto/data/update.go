@@ -20,6 +20,8 @@ import (
 //	keepalive  verb 1 · owner 8 · clock 8   the owner is alive
 //	part    verb 1 · client 8 · since 8     the session has ended, unless the client was attached again
 //	lost    verb 1 · owner 8 · position 8   all sessions of the owner have ended, unless it was alive later
+//	attach short  verb 1 · client 8 · owner 8 · milliseconds 8 · settled 8      see sessions_short.go
+//	lost short    verb 1 · owner 8 · position 8 · milliseconds 8
 //	rules   verb 1 · version 8              the updates that follow can need this version: see rules.go
 //	sum     verb 1 · daemon 8 · position 8 · sum 8      the state of the daemon had this sum: see sum.go
 //	raise   verb 1 · clock 8                versions catch up with the clock: see versions.go
@@ -76,6 +78,8 @@ const (
 	verbExact
 	verbAs
 	verbTimedTick
+	verbAttachShort
+	verbLostShort
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -100,7 +104,7 @@ func (v verb) needsRules() uint64 {
 		return 2
 	case verbExact:
 		return 3
-	case verbTimedTick:
+	case verbTimedTick, verbAttachShort, verbLostShort:
 		return 4
 	default:
 		return 1
@@ -122,9 +126,10 @@ type update struct {
 	space, object []byte
 	delta         int64
 	key           []byte
-	version       uint64 // part: since; lost: aliveAt; keepalive: clock; sum: position; tick: seen
+	version       uint64 // part, attach short: since; lost: aliveAt; keepalive: clock; sum: position; tick: seen
 	value         []byte // transact, store, exact, port: all arguments
 	refusal       bool   // see refusal.go
+	lease         ShortLease
 	caller        Caller
 	hasCaller     bool // it needs rules 3
 }
@@ -252,6 +257,15 @@ func (u *update) parse(b []byte) error {
 		u.version = r.Uint64()
 		u.number = r.Uint64()
 		u.confirmed = r.Uint64()
+	case verbAttachShort:
+		u.client = Registration(r.Uint64())
+		u.id = r.Uint64()
+		u.lease = shortLeaseOf(r.Uint64())
+		u.version = r.Uint64()
+	case verbLostShort:
+		u.id = r.Uint64()
+		u.version = r.Uint64()
+		u.lease = shortLeaseOf(r.Uint64())
 	case verbPart:
 		u.client, u.version = Registration(r.Uint64()), r.Uint64()
 	case verbPort:

@@ -15,6 +15,7 @@
 //	status.go   whether updates commit, and the epoch
 //	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases
 //	sessions_wait.go  no leases while those of earlier data may last
+//	sessions_short.go, sessions_terms.go  short leases, and sessions that end with their process
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
 //	fanout.go   bounds the changes for many copies
@@ -106,6 +107,8 @@ type connection struct {
 	pass        Pass
 	keepalives  int                 // KEEPs that wait
 	leased      []data.Registration // clients of its KEEPs
+	terms       *Terms              // nil: it has sent no TERMS
+	granted     frame.NativeGrantInfo
 
 	suspensions int // see fanout.go
 
@@ -167,10 +170,13 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		m.all.add(in.Conn)
 		conn.out = frame.AppendNativeData(conn.out, &m.announced)
 		m.pending = append(m.pending, conn)
-	case InputConnClosed, InputClient, InputRegister, InputRead, InputOpen, InputMore, InputDrop, InputKeepalive, InputRights:
+	case InputConnClosed, InputClient, InputRegister, InputRead, InputOpen, InputMore, InputDrop, InputKeepalive,
+		InputRights, InputTerms:
 		if conn := m.conns[in.Conn]; conn != nil {
 			m.request(conn, in, fx)
 		}
+	case InputExit:
+		m.takeExit(in.Now, in.Client, fx)
 	case InputJSONRequest:
 		m.gateway.HandleJSONRequest(in.Now, in.JSON, fx)
 	case InputCall:
@@ -197,6 +203,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	if m.leases.news {
 		m.answerAll(in.Now, fx)
 	}
+	m.reviewGrants()
 	m.proposeTick(in.Now, fx)
 	m.proposePort(in.Now, fx)
 	m.gateway.proposeLift(in.Now, fx)
@@ -255,6 +262,8 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 		}
 	case InputKeepalive:
 		m.takeKeepalive(conn, in, fx)
+	case InputTerms:
+		m.takeTerms(conn, in.Terms)
 	case InputRights:
 		if conn.refused || in.Refused {
 			m.invite(conn)

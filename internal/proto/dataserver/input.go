@@ -35,6 +35,10 @@ const (
 	InputDrop
 	// InputKeepalive: a KEEP of the connection. Conn, Request, Client.
 	InputKeepalive
+	// InputTerms: a TERMS of the connection. Conn, Terms.
+	InputTerms
+	// InputExit: the kernel has proved that the process with a registration has ended. Client.
+	InputExit
 	// InputOpen: an OPEN of the connection. Conn, Open, Pass.
 	InputOpen
 	// InputRights: the rights of the connection have changed. Conn, Judge, Pass, Refused.
@@ -75,6 +79,7 @@ type Input struct {
 	ReadID   uint64        // one of Effects.ReadIndexes
 	Position data.Position // a read must see all entries before it; zero: request a read index
 	Open     *Open
+	Terms    *Terms
 	JSON     *JSONRequest
 	Call     *Call
 	Judge    *access.Judge // only this package may use it
@@ -94,6 +99,7 @@ type Input struct {
 	Memory       int64         // bytes that the daemon may use; zero: unknown
 	Daemons      int           // members of the configuration
 	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
+	Shortest     time.Duration // lease that they permit a client: see ShortestLeaseFor
 	NoUpgrade    string        // why the data cannot get newer rules, and what to do; empty: it can
 	Names        *Names
 	NoLockWait   bool // a member runs a release, so a new epoch has no mark: see sessions_wait.go

@@ -30,8 +30,8 @@ import (
 // Only the rates of clocks matter. They may differ by 10 %.
 
 const (
-	// SessionTime is the shortest lease. A lease begins when the daemon sends a keepalive, and counts once that is
-	// applied. sessions_length.go sets its length.
+	// SessionTime is the shortest lease of all sessions. A lease begins when the daemon sends a keepalive, and counts
+	// once that is applied. sessions_length.go sets its length, and sessions_short.go that of a single session.
 	SessionTime = data.MinLease
 	// renewals is how many keepalives an owner sends during a lease, at least.
 	renewals = 3
@@ -65,6 +65,10 @@ type leases struct {
 	lengths lengths
 	wait    lockWait
 
+	shortest time.Duration // see ShortestLeaseFor
+	hasTerms bool          // a client has sent TERMS
+	basis    grantBasis    // of the last grants
+
 	paused   bool          // updates do not commit
 	pausedAt time.Duration // when that pause began
 	grace    time.Duration // no session ends before: clients come back after a time without updates
@@ -94,6 +98,10 @@ type lease struct {
 	overdue    bool          // the last check has found the session over
 	waiting    bool          // in leases.waiting
 	keepalives []keepalive
+
+	wish      time.Duration // the short lease that the client asks for; zero: none
+	lowering  lowering
+	hasExited bool // the client's process has ended
 }
 
 // keepalive is a KEEP without an answer.
@@ -172,9 +180,6 @@ func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 		return
 	}
 	c := l.lease(in.Client, pingAt(in.Now))
-	if c.check > pingAt(in.Now) {
-		l.check(pingAt(in.Now), c)
-	}
 	if c.conn != conn {
 		l.connect(c, conn)
 		if !slices.Contains(conn.leased, c.client) {
@@ -187,7 +192,14 @@ func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 	}
 	conn.keepalives++
 	c.heard, c.pinged, c.keepalives = in.Now, false, append(c.keepalives, keepalive{conn, in.Request, in.Now})
-	if !l.isFresh(l.sent, in.Now) {
+	c.wish = 0
+	if conn.terms != nil {
+		c.wish = conn.terms.Lease
+	}
+	if first := min(pingAt(in.Now), c.idleUntil()); c.check > first {
+		l.check(first, c)
+	}
+	if !isFresh(l.sent, in.Now, m.shortLeaseFor(c.wish).Within(l.length)) {
 		l.next = in.Now
 	}
 	m.renew(in.Now, fx)
@@ -202,7 +214,7 @@ func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 func pingAt(heard time.Duration) time.Duration { return (heard + pingTime).Truncate(pingStep) }
 
 // isFresh reports whether a keepalive is new enough for the answer to a KEEP.
-func (l *leases) isFresh(sent, asked time.Duration) bool { return asked-sent <= l.length/freshParts }
+func isFresh(sent, asked, lease time.Duration) bool { return asked-sent <= lease/freshParts }
 
 // renew sends a keepalive if it is time. An owner without connected clients sends none, so that the other daemons can
 // end its sessions in time if it fails.
@@ -230,23 +242,18 @@ func (m *Machine) answerKeepalives(now time.Duration, c *lease, fx *Effects) {
 	if m.state == nil || len(c.keepalives) == 0 {
 		return
 	}
-	if owner, since, _, _ := m.state.Session(c.client); owner != l.owner || since == c.parted {
-		if !c.attaching && m.status.Commits {
-			c.attaching = true
-			fx.Updates = append(fx.Updates, data.AppendAttach(nil, c.client, l.owner))
-		}
+	short := m.shortLeaseFor(c.wish)
+	if !m.attach(now, c, short, fx) || now < l.wait.unmarked {
 		return
 	}
-	if now < l.wait.unmarked {
-		return
-	}
-	for len(c.keepalives) > 0 && l.isFresh(l.began, c.keepalives[0].at) && now < l.began+l.length {
+	length := short.Within(l.length)
+	for len(c.keepalives) > 0 && isFresh(l.began, c.keepalives[0].at, length) && now < l.began+length {
 		if c.keepalives[0].conn.awaitsLock() {
 			return
 		}
 		// The client counts from the time when it sent the KEEP, which was before the KEEP arrived.
 		asked := c.keepalives[0].at
-		left := l.length - max(asked-l.began, 0)
+		left := length - max(asked-l.began, 0)
 		waits := l.wait.mark != 0
 		if waits && now < asked+expiredDelay {
 			l.wait.answerAt = evs.Sooner(l.wait.answerAt, asked+expiredDelay)
@@ -282,7 +289,7 @@ func (m *Machine) applied(now time.Duration, a *data.Applied) {
 		return
 	}
 	// Another daemon may have promised a lease before this position.
-	until := now + later(m.state.SessionLease().Longest)
+	until := now + later(m.state.ShortLease(a.Client).Within(m.state.SessionLease().Longest))
 	c := l.lease(a.Client, until)
 	c.attaching, c.until = false, max(c.until, until)
 	if _, _, _, ok := m.state.Session(a.Client); !ok {
@@ -328,7 +335,8 @@ func (m *Machine) setLeaseStatus(now time.Duration, fx *Effects) {
 		}
 	}
 	for owner, h := range l.owners {
-		l.owners[owner] = seen{aliveAt: h.aliveAt, at: h.at}
+		h.retry = 0
+		l.owners[owner] = h
 	}
 	m.renew(now, fx)
 	m.answerAll(now, fx)
@@ -372,8 +380,12 @@ func (m *Machine) advanceLeases(now time.Duration, fx *Effects) {
 func (m *Machine) checkSession(now time.Duration, c *lease, fx *Effects) {
 	l := &m.leases
 	c.overdue = false
-	if c.conn != nil && now < c.heard+idleTime {
-		l.check(min(m.probe(now, c, fx), c.heard+idleTime), c)
+	if c.hasExited {
+		m.checkExited(now, c, fx)
+		return
+	}
+	if c.conn != nil && now < c.idleUntil() {
+		l.check(min(m.probe(now, c, fx), c.idleUntil()), c)
 		return
 	}
 	if due := max(c.until, l.grace); now < due {

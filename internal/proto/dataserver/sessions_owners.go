@@ -17,6 +17,8 @@ type seen struct {
 	aliveAt uint64        // position of its last keepalive
 	at      time.Duration // when this daemon has noticed that
 	retry   time.Duration // a lost is under way until then
+
+	shortest data.ShortLease // among its sessions
 }
 
 // watch follows new entries or a new status: it notes the keepalives of other owners, and the length of the lease.
@@ -47,11 +49,21 @@ func (m *Machine) look(now time.Duration, fx *Effects) {
 		if h.aliveAt != aliveAt {
 			h = seen{aliveAt: aliveAt, at: now}
 		}
-		due := max(h.at+later(m.state.SessionLease().Longest), l.grace, h.retry)
+		shortest := m.state.ShortestLease(owner)
+		if shortest != h.shortest {
+			h.shortest = shortest
+			h.retry = 0
+		}
+		longest := m.state.SessionLease().Longest
+		due := max(h.at+later(shortest.Within(longest)), l.grace, h.retry)
 		if m.status.Commits && now >= due {
 			due = now + retryTime
 			h.retry = due
-			fx.Updates = append(fx.Updates, data.AppendLost(nil, owner, aliveAt))
+			if now >= h.at+later(longest) {
+				fx.Updates = append(fx.Updates, data.AppendLost(nil, owner, aliveAt))
+			} else {
+				fx.Updates = append(fx.Updates, data.AppendLostShort(nil, owner, aliveAt, shortest))
+			}
 		}
 		owners[owner] = h
 		if m.status.Commits {

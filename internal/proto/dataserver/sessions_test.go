@@ -4,6 +4,7 @@ package dataserver
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -65,6 +66,7 @@ type fakeDaemon struct {
 	clock   clock
 	applied int
 	lease   time.Duration // that its timers need
+	least   time.Duration // lease that they permit a program
 	cut     bool          // from the majority
 	paused  time.Duration // until then it does nothing
 	slow    time.Duration // until then it gets no updates
@@ -93,6 +95,7 @@ type fakeClient struct {
 	request    uint32
 	dead       bool
 	ephemerals int
+	wish       time.Duration // for a short lease; zero: none
 }
 
 func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Duration) *cluster {
@@ -113,13 +116,13 @@ func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Du
 // start starts a daemon, which takes the state from others or the log from its disk.
 func (w *cluster) start(d *fakeDaemon) {
 	w.ids++
-	*d = fakeDaemon{i: d.i, m: New(w.ids << 32), clock: w.clock(), lease: d.lease}
+	*d = fakeDaemon{i: d.i, m: New(w.ids << 32), clock: w.clock(), lease: d.lease, least: d.least}
 	w.status(d)
 }
 
 // status reports to a daemon whether it has a majority.
 func (w *cluster) status(d *fakeDaemon) {
-	in := Input{Kind: InputStatus, Status: Status{Commits: !d.cut}, Epoch: w.epoch, Lease: d.lease}
+	in := Input{Kind: InputStatus, Status: Status{Commits: !d.cut}, Epoch: w.epoch, Lease: d.lease, Shortest: d.least}
 	if !d.cut && w.r.IntN(2) == 0 {
 		in.Snapshot = w.state.Snapshot()
 		d.applied = len(w.log)
@@ -220,6 +223,9 @@ func (w *cluster) connect(p *fakeClient, d *fakeDaemon) {
 	w.ids++
 	p.at, p.session, p.asked, p.next = d, ConnID(w.ids), map[uint32]time.Duration{}, 0
 	w.input(d, Input{Kind: InputConnOpened, Conn: p.session})
+	if p.wish != 0 {
+		w.input(d, Input{Kind: InputTerms, Conn: p.session, Terms: &Terms{Lease: p.wish}})
+	}
 }
 
 func (w *cluster) disconnect(p *fakeClient) {
@@ -272,7 +278,7 @@ func (w *cluster) step() {
 	}
 	for _, p := range w.programs {
 		if now := p.clock.at(w.now); !p.dead && p.at != nil && now >= p.next {
-			p.next = now + time.Second
+			p.next = now + cmp.Or(p.wish/6, time.Second)
 			p.request++
 			p.asked[p.request] = now
 			w.input(p.at, Input{Kind: InputKeepalive, Conn: p.session, Request: p.request, Client: p.client})
@@ -508,6 +514,9 @@ func (w *oneDaemon) input(now time.Duration, in Input) {
 				case frame.NativeKept:
 					k, _ := frame.ParseNativeKept(body)
 					w.got = append(w.got, fmt.Sprintf("kept %d %d", k.Request, k.Time))
+				case frame.NativeGrant:
+					g, _ := frame.ParseNativeGrant(body)
+					w.got = append(w.got, fmt.Sprintf("grant %d %t %.27q", g.LeaseMillis, g.OnExit, g.Sentence))
 				case frame.NativePing:
 					w.got = append(w.got, "ping")
 				case frame.NativeReject:

@@ -37,6 +37,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.reported, m.epochStart = in.Status, in.EpochStart
 	m.limit.set(in, in.Epoch != m.epoch)
 	m.leases.lengths.set(in.Lease)
+	m.leases.shortest = in.Shortest
 	m.leases.wait.retry = 0
 	m.leases.wait.lacksMarks = in.NoLockWait
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost
@@ -59,7 +60,7 @@ func (m *Machine) hasEpoch() bool { return m.state == nil || m.state.Index() >= 
 // announce puts the status of the node in force, and tells the clients.
 func (m *Machine) announce(now time.Duration, fx *Effects) {
 	m.status = m.reported
-	const flags = frame.NativeDataOpenFlags | frame.NativeDataShares
+	const flags = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms
 	info := frame.NativeDataInfo{Flags: flags, Epoch: uint64(m.progress().Epoch)}
 	if m.hasEpoch() {
 		m.epochStart = 0

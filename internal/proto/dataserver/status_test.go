@@ -47,7 +47,8 @@ func TestStartOver(t *testing.T) {
 		for _, f := range fx.Frames {
 			got = append(got, f.Bytes...)
 		}
-		const flags = frame.NativeDataCommits | frame.NativeDataOpenFlags | frame.NativeDataShares
+		const known = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms
+		const flags = frame.NativeDataCommits | known
 		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Epoch: 1001, Flags: flags})
 		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Epoch: 1000, Flags: flags})
 		if fx.Lost != x.lost || bytes.HasSuffix(got, want) != x.lost {

@@ -17,6 +17,7 @@ import (
 //	native_answer.go     answers of daemons                               evensong-protocol 5
 //	native_event.go      events from daemons                              evensong-protocol 6
 //	native_data.go       replicated data, in both directions              evensong-protocol 7
+//	native_terms.go      short leases, and the release on exit            evensong-protocol 7.6
 
 // Limits of the Evensong protocol.
 const (
@@ -94,6 +95,7 @@ const (
 	NativeDrop        NativeType = 29 // ends a copy
 	NativeKeep        NativeType = 30 // asks how long the client's session stays valid
 	NativeSlots       NativeType = 31 // requests the secret for the slots of a space
+	NativeTerms       NativeType = 32 // asks for a short lease, or for the end of the session with the process
 	NativeMethods     NativeType = 64 // the offered authentication methods
 	NativeWelcome     NativeType = 65 // the session is accepted
 	NativeClose       NativeType = 66 // the reason why the connection ends, also in the handshake
@@ -115,6 +117,7 @@ const (
 	NativeChange      NativeType = 82 // change of an object that the client has opened
 	NativeKept        NativeType = 83 // answer to NativeKeep
 	NativeSecret      NativeType = 84 // answer to NativeSlots; a later one replaces it
+	NativeGrant       NativeType = 85 // answer to NativeTerms; a later one replaces it
 )
 
 var nativeTypeNames = map[NativeType]string{
@@ -126,6 +129,7 @@ var nativeTypeNames = map[NativeType]string{
 	NativePrimary: "PRIMARY", NativeUpdate: "UPDATE", NativeRead: "READ", NativeOpen: "OPEN", NativeMore: "MORE", NativeDrop: "DROP",
 	NativeData: "DATA", NativeAnswer: "ANSWER", NativeReady: "READY", NativeCopy: "COPY", NativeChange: "CHANGE",
 	NativeKeep: "KEEP", NativeKept: "KEPT", NativeSlots: "SLOTS", NativeSecret: "SECRET",
+	NativeTerms: "TERMS", NativeGrant: "GRANT",
 }
 
 // String returns the name in the document, such as "SELF_LEAVE".
@@ -138,12 +142,12 @@ func (t NativeType) String() string {
 
 // FromClient reports whether clients may send frames of this type.
 func (t NativeType) FromClient() bool {
-	return (t >= NativePiece && t <= NativePong) || (t >= NativeChoice && t <= NativeSlots)
+	return (t >= NativePiece && t <= NativePong) || (t >= NativeChoice && t <= NativeTerms)
 }
 
 // FromDaemon reports whether daemons may send frames of this type.
 func (t NativeType) FromDaemon() bool {
-	return (t >= NativePiece && t <= NativePong) || (t >= NativeMethods && t <= NativeSecret)
+	return (t >= NativePiece && t <= NativePong) || (t >= NativeMethods && t <= NativeGrant)
 }
 
 // NativeFault is a violation of the Evensong protocol. Zero means none.

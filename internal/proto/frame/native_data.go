@@ -148,10 +148,11 @@ type NativeDataFlags uint8
 
 // The flags.
 const (
-	NativeDataCommits   NativeDataFlags = 1 // updates commit
-	NativeDataOnDisk    NativeDataFlags = 2 // committed updates are on disk
-	NativeDataOpenFlags NativeDataFlags = 4 // the daemon knows the flags of OPEN
-	NativeDataShares    NativeDataFlags = 8 // the daemon knows shared updates
+	NativeDataCommits   NativeDataFlags = 1  // updates commit
+	NativeDataOnDisk    NativeDataFlags = 2  // committed updates are on disk
+	NativeDataOpenFlags NativeDataFlags = 4  // the daemon knows the flags of OPEN
+	NativeDataShares    NativeDataFlags = 8  // the daemon knows shared updates
+	NativeDataTerms     NativeDataFlags = 16 // the daemon knows TERMS
 )
 
 // NativeDataInfo describes the daemon's data to a client.
@@ -174,7 +175,8 @@ func AppendNativeData(dst []byte, d *NativeDataInfo) []byte {
 // ParseNativeData reads the body of a DATA frame. It ignores flags of later versions.
 func ParseNativeData(body []byte) (d NativeDataInfo, fault NativeFault) {
 	r := reader{b: body}
-	d.Flags = NativeDataFlags(r.u8()) & (NativeDataCommits | NativeDataOnDisk | NativeDataOpenFlags | NativeDataShares)
+	const known = NativeDataCommits | NativeDataOnDisk | NativeDataOpenFlags | NativeDataShares | NativeDataTerms
+	d.Flags = NativeDataFlags(r.u8()) & known
 	r.zero(3)
 	d.Epoch = r.u64()
 	sentence := r.rest()

@@ -112,6 +112,8 @@ func nativeCases() []nativeCase {
 		{"KEPT", AppendNativeKept(nil, NativeKeptInfo{6, 2400, 90}), NativeKeptInfo{6, 2400, 90}},
 		{"SLOTS", AppendNativeSlots(nil, "shop"), slotsOf("shop")},
 		{"SECRET", AppendNativeSecret(nil, [2]uint64{1<<60 + 5, 7}), secretOf{1<<60 + 5, 7}},
+		{"TERMS", AppendNativeTerms(nil, NativeTermsInfo{1000, true}), NativeTermsInfo{1000, true}},
+		{"GRANT", AppendNativeGrant(nil, grant), grant},
 	}
 }
 
@@ -211,10 +213,16 @@ func parseNative(t NativeType, b []byte) (any, NativeFault) {
 	case NativeSecret:
 		secret, fault := ParseNativeSecret(b)
 		return secretOf(secret), fault
+	case NativeTerms:
+		return two(ParseNativeTerms(b))
+	case NativeGrant:
+		return two(ParseNativeGrant(b))
 	case NativePiece:
 	}
 	return nil, NativeFaultType
 }
+
+var grant = NativeGrantInfo{NativeTermsInfo{3000, false}, "no"}
 
 func two[T any](v T, fault NativeFault) (any, NativeFault) { return v, fault }
 
@@ -286,6 +294,7 @@ func TestNativeGolden(t *testing.T) {
 func TestNativeCut(t *testing.T) {
 	// These frames end with the body.
 	open := map[NativeType]bool{NativeCredentials: true, NativeClose: true, NativeReject: true, NativeMulticast: true, NativeMessage: true, NativeUpdate: true, NativeData: true, NativeAnswer: true, NativeCopy: true, NativeChange: true}
+	open[NativeGrant] = true
 	for _, c := range nativeCases() {
 		if c.name == "hello" {
 			for n := range len(c.bytes) {
@@ -647,6 +656,13 @@ func checkRoundTrip(t *testing.T, typ NativeType, body []byte) {
 		got = AppendNativeKeep(nil, uint32(v[0]), v[1])
 	case NativeKeptInfo:
 		got = AppendNativeKept(nil, v)
+	case NativeTermsInfo:
+		got = AppendNativeTerms(nil, v)
+	case NativeGrantInfo:
+		got = AppendNativeGrant(nil, v)
+		if len(v.Sentence) > maxSentence {
+			return
+		}
 	case slotsOf:
 		got = AppendNativeSlots(nil, string(v))
 	case secretOf:

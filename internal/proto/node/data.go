@@ -37,7 +37,7 @@ import (
 //	data_guard.go     refuses their space to other clients   data_copy.go  the memory that copies may take
 //	data_large.go     room for large values in the queues of clients
 //	data_limit.go     the default limit of the data     data_lag.go       how far the state is behind the log
-//	data_slots.go     the slots of the shared page
+//	data_slots.go     the slots of the shared page   data_exit.go   sessions that end with their process
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied
@@ -70,6 +70,7 @@ type dataFeed struct {
 	ring     evs.RingID
 	limit    uint64        // Config.DataLimit
 	lease    time.Duration // length of the lease that the timers need
+	shortest time.Duration // lease that they permit a client
 	resets   uint64        // how often the replica had replaced its whole log
 
 	// Package dataserver lags behind by these amounts.

@@ -73,8 +73,9 @@ func (m *Machine) queueStatus() {
 	}
 	limit := m.cfg.DataLimit
 	memory, resized := m.defaultLimit(ring != d.ring || epoch != d.epoch)
-	lease := dataserver.LeaseFor(m.order.Membership().Pause())
-	sameSettings := limit == d.limit && !resized && lease == d.lease
+	pause := m.order.Membership().Pause()
+	lease, shortest := dataserver.LeaseFor(pause), dataserver.ShortestLeaseFor(pause)
+	sameSettings := limit == d.limit && !resized && lease == d.lease && shortest == d.shortest
 	if d.reported && s == d.status && ring == d.ring && epoch == d.epoch && sameSettings && state == nil {
 		return
 	}
@@ -82,7 +83,7 @@ func (m *Machine) queueStatus() {
 		m.resetGuarding()
 	}
 	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
-	d.lease = lease
+	d.lease, d.shortest = lease, shortest
 	noUpgrade := ""
 	if s.Commits {
 		noUpgrade = strings.NewReplacer(m.cfg.LongNames...).Replace(m.whyNoUpgrade(automaticRules))
@@ -92,7 +93,7 @@ func (m *Machine) queueStatus() {
 		Kind: dataserver.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
-		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4,
+		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4, Shortest: shortest,
 	})
 }
 

@@ -63,6 +63,10 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		in.Kind, in.Request = dataserver.InputKeepalive, op.Request
 		_, client, _ := frame.ParseNativeKeep(op.Data)
 		in.Client = data.Registration(client)
+		c.process.bind(c.id, in.Client, fx)
+	case frame.NativeTerms:
+		terms, _ := frame.ParseNativeTerms(op.Data)
+		in.Kind, in.Terms = dataserver.InputTerms, c.process.judge(terms)
 	case frame.NativeSlots:
 		space, _ := frame.ParseNativeSlots(op.Data)
 		if c.slotSpace != "" && c.slotSpace != string(space) { // each change of readers delays the reads of others

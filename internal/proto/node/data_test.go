@@ -44,7 +44,8 @@ func (c *cluster) dataEvents(k *nativeConn) (list []string) {
 		case frame.NativeData:
 			var d frame.NativeDataInfo
 			d, fault = frame.ParseNativeData(b.b)
-			text = fmt.Sprintf("data %d %t %s", d.Flags&^(frame.NativeDataOpenFlags|frame.NativeDataShares), d.Epoch == uint64(epoch), d.Sentence)
+			const known = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms
+			text = fmt.Sprintf("data %d %t %s", d.Flags&^known, d.Epoch == uint64(epoch), d.Sentence)
 		case frame.NativeAnswer:
 			var a frame.NativeAnswerInfo
 			a, fault = frame.ParseNativeAnswer(b.b)

@@ -170,6 +170,8 @@ type Effects struct {
 
 	// Suspects are connections that were sent a ping in vain. Close those whose peers have not acknowledged its bytes.
 	Suspects []uint64
+	// Bindings name the registration that ends with the process of a connection: see HandleExit.
+	Bindings []Binding
 
 	Page  replica.Page  // the present one, which Reset keeps: programs on this host must see it before Sends and Outputs
 	Slots slots.Effects // they belong to Page
@@ -190,6 +192,7 @@ func (e *Effects) Reset() {
 	e.Stores, e.Trace, e.Notes, e.Data, e.Stopped = e.Stores[:0], e.Trace[:0], e.Notes[:0], e.Data[:0], false
 	e.Replies, e.Admin, e.Pages, e.Suspects = e.Replies[:0], e.Admin[:0], e.Pages[:0], e.Suspects[:0]
 	e.Calls = e.Calls[:0]
+	e.Bindings = e.Bindings[:0]
 	e.Slots.Marks = e.Slots.Marks[:0]
 	clear(e.Logins)
 	e.Logins = e.Logins[:0]
@@ -307,6 +310,7 @@ type conn struct {
 
 	messaging bool   // it counts in audience.messaging
 	slotSpace string // the space of its SLOTS frames
+	process   process
 
 	unhandled  int // its part of Machine.unhandled
 	unfinished unfinishedPart

@@ -425,7 +425,7 @@ func neededCapability(t frame.NativeType) string {
 	case frame.NativeListGroups, frame.NativeListMembers:
 		return frame.NativeCapQuery
 	case frame.NativeUpdate, frame.NativeRead, frame.NativeOpen, frame.NativeMore, frame.NativeDrop, frame.NativeKeep,
-		frame.NativeSlots:
+		frame.NativeSlots, frame.NativeTerms:
 		return frame.NativeCapData
 	}
 	return ""
@@ -439,6 +439,8 @@ func dataRequest(t frame.NativeType, body []byte) (request uint32, fault frame.N
 		_, fault = frame.ParseNativeOpen(body)
 	case frame.NativeSlots:
 		_, fault = frame.ParseNativeSlots(body)
+	case frame.NativeTerms:
+		_, fault = frame.ParseNativeTerms(body)
 	case frame.NativeKeep:
 		request, _, fault = frame.ParseNativeKeep(body)
 	case frame.NativeRead:

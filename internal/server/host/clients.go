@@ -17,6 +17,7 @@ type clients[C connection] struct {
 	pipes    *pipeLoop[C] // nil: no client has connected in memory
 	sessions map[uint64]C
 	count    int // connections, also those without a session
+	handles  int // of clients' processes
 
 	// Work that is queued, each list in order.
 	dirty   []C // may have output
@@ -128,17 +129,20 @@ func (cs *clients[C]) writeFirst() {
 	}
 }
 
+// isFull reports whether the daemon has reached its client limit.
+func (cs *clients[C]) isFull() bool { return len(cs.sessions)+cs.handles >= cs.cfg.MaxSessions }
+
 // join makes a new connection a session, or refuses it.
 func (cs *clients[C]) join(c C, local bool, remote netip.AddrPort) {
 	cs.count++
-	if len(cs.sessions) >= cs.cfg.MaxSessions {
+	if cs.isFull() {
 		if silent, ok := cs.sessions[cs.m.MakeRoom(cs.now, &cs.fx)]; ok {
 			cs.perform()
 			cs.loopOf(silent).lost(silent)
 		}
 	}
 	k := c.common()
-	if len(cs.sessions) >= cs.cfg.MaxSessions {
+	if cs.isFull() {
 		cs.stats.RejectsSessions.Add(1)
 		cs.note(slog.LevelWarn, "client refused: the daemon has reached its client limit; raise --max-clients", slog.String("reason", "too many clients"), slog.Int("sessions", cs.cfg.MaxSessions))
 		cs.linger(c)

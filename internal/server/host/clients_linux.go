@@ -55,7 +55,7 @@ func (l *epollLoop) accept(i int) {
 
 // admit makes a new connection a session, or refuses it.
 func (l *epollLoop) admit(fd int, local bool, sa unix.Sockaddr) {
-	c := &client{fd: fd, interest: unix.EPOLLIN, fresh: !local, local: local}
+	c := &client{fd: fd, interest: unix.EPOLLIN, fresh: !local, local: local, mayPass: local}
 	if local {
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, unixBufferBytes)
 	} else {
@@ -226,7 +226,7 @@ func (l *epollLoop) read(c *client) {
 		}
 	}
 	buf := l.buf[:l.readBytes(c)]
-	n, err := readNow(c.fd, buf)
+	n, err := l.readInput(c, buf)
 	l.stats.ClientReads.Add(1)
 	switch {
 	case err == unix.EAGAIN || err == unix.EINTR:
@@ -250,6 +250,14 @@ func (l *epollLoop) read(c *client) {
 		l.update(c)
 	}
 	l.perform()
+}
+
+// readInput reads from the connection of a session.
+func (l *epollLoop) readInput(c *client, buf []byte) (int, error) {
+	if c.mayPass {
+		return l.readFirst(c, buf)
+	}
+	return readNow(c.fd, buf)
 }
 
 // readBytes returns the most bytes of one read of c.
@@ -482,6 +490,7 @@ func (l *epollLoop) cut(c *client) {
 // forget closes the descriptor and removes the loop's state of a connection.
 func (l *epollLoop) forget(c *client) {
 	l.unpause(c)
+	l.orphanProcess(c)
 	if c.blocked {
 		l.stats.ClientsBlocked.Add(-1)
 		c.blocked = false

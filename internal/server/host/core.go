@@ -44,6 +44,7 @@ type shell interface {
 	writeFirst()            // writes to clients that have output, if they are few; may call HandleWritten
 
 	admitPipe(p *inproc.Pipe) (id uint64) // see clients.joinPipe; calls the machine
+	bindProcess(node.Binding)             // if the loop has the handle of that process
 }
 
 // core owns the machine and has the common code of both loops. It belongs to the loop's goroutine.
@@ -157,6 +158,9 @@ func (c *core) performOne() {
 	}
 	for _, id := range fx.Pages {
 		c.shell.passPage(id)
+	}
+	for _, b := range fx.Bindings {
+		c.shell.bindProcess(b)
 	}
 	for _, l := range fx.Logins {
 		c.checkLogin(l)

@@ -73,6 +73,7 @@ type epollLoop struct {
 	suspects  []uint64      // see checkSuspects
 	shared    *sharedPage   // nil: no program has requested it
 	noPage    bool          // this system cannot share such memory
+	processes processes
 
 	events       [eventsPerTurn]unix.EpollEvent
 	clientsEP    int // the epoll of the clients, which is in ep
@@ -104,9 +105,10 @@ type lastRead struct {
 
 // target describes a descriptor.
 type target struct {
-	kind  targetKind
-	index int
-	c     *client
+	kind    targetKind
+	index   int
+	c       *client
+	process *process
 }
 
 type targetKind uint8
@@ -117,6 +119,7 @@ const (
 	targetMail
 	targetTimer
 	targetListener
+	targetProcess
 	targetClient
 	targetClients // some of them, in their own epoll
 )
@@ -134,6 +137,8 @@ type client struct {
 	greedyTill time.Duration // end of the time as greedy: modestTime after the last read of modestReadBytes or more
 	passes     bool          // the next write passes the shared page
 	pages      int           // how often it got the page
+	mayPass    bool          // it is local, and not read yet: see readFirst
+	process    *process      // nil: it has passed no handle
 }
 
 func newEpollLoop(c *core, ls []*Listener) (_ loop, err error) {
@@ -206,6 +211,9 @@ func (l *epollLoop) release() {
 	for _, t := range l.targets {
 		if t.kind == targetClient {
 			unix.Close(t.c.fd)
+		}
+		if t.kind == targetProcess {
+			unix.Close(t.process.fd)
 		}
 	}
 	for _, t := range l.targets {
@@ -344,8 +352,11 @@ func (l *epollLoop) turn(events []unix.EpollEvent) error {
 		}
 	}
 	for i := range events { // after the clients, because closed ones make space
-		if t := l.targets[events[i].Fd]; t.kind == targetListener {
+		switch t := l.targets[events[i].Fd]; t.kind {
+		case targetListener:
 			l.accept(t.index)
+		case targetProcess:
+			l.checkProcess(t.process)
 		}
 	}
 	return nil

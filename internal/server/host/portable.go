@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/node"
 	"evensong/internal/server/transport"
 	"evensong/internal/shared/inproc"
 )
@@ -120,6 +121,9 @@ func (l *portableLoop) release() {
 
 // markSuspect implements shell. This loop cannot tell a program that is cut off from one that hangs.
 func (l *portableLoop) markSuspect(uint64) {}
+
+// bindProcess implements shell. This loop takes no handles of processes.
+func (l *portableLoop) bindProcess(node.Binding) {}
 
 // passPage implements shell. Without a page, programs ask the daemon.
 func (l *portableLoop) passPage(uint64) {}
