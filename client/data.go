@@ -12,6 +12,9 @@ import (
 // UseData implements [datalink.Options].
 func (o *options) UseData(start func(datalink.Conn) datalink.Handler) { o.data = start }
 
+// PassProcess implements [datalink.Options].
+func (o *options) PassProcess() { o.passProcess = true }
+
 // dataConn is a connection as package replicated uses it.
 type dataConn struct{ c *Conn }
 

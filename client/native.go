@@ -119,7 +119,11 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 	if o.data != nil {
 		hello.Capabilities = append(hello.Capabilities, frame.NativeCapData)
 	}
-	if _, err := h.nc.Write(hello.Append(nil)); err != nil {
+	unsent := hello.Append(nil)
+	if o.passProcess {
+		unsent = unsent[writeWithProcess(h.nc, unsent[:1]):]
+	}
+	if _, err := h.nc.Write(unsent); err != nil {
 		return nil, &Error{Code: ErrLost, Detail: "handshake", Err: err}
 	}
 	body, err := h.expect(frame.NativeMethods)

@@ -129,3 +129,22 @@ func TestDaemonLeaves(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A daemon in the program's own process cannot report its end, with or without a socket. A short lease works there.
+func TestTermsAtEmbeddedDaemon(t *testing.T) {
+	dir := t.TempDir()
+	d := startDaemonsIn(t, dir)[0]
+	_, inMemory := d.Open(t.Context(), "", replicated.WithReleaseOnExit())
+	_, atSocket := replicated.Open(t.Context(), "unix:"+filepath.Join(dir, "a"), "", replicated.WithReleaseOnExit())
+	if !errors.Is(inMemory, errors.ErrUnsupported) || !errors.Is(atSocket, errors.ErrUnsupported) {
+		t.Errorf("in memory: %v; at a socket: %v", inMemory, atSocket)
+	}
+	s, err := d.Open(t.Context(), "", replicated.WithLease(time.Second))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if got := s.Status(); got.Lease < 2*testwait.TokenTimeout || got.Fallback != "" {
+		t.Errorf("with slow timers, the status is %+v", got)
+	}
+}

@@ -60,6 +60,7 @@ type link struct {
 	nearby    atomic.Pointer[nearby] // nil: reads ask the daemon
 
 	keepalive  keepalive
+	terms      terms
 	ephemerals map[place]ephemeral
 	puts       map[place]puts // for the keys of ephemerals, and of ephemeral puts under way
 	ownCopies  []*object      // of closed maps with ephemeral entries
@@ -115,6 +116,7 @@ func (h *handler) End() {
 	s.forgetAddresses()
 	s.stopSeeking()
 	s.keepalive.asked = time.Time{}
+	s.terms.forgetGrant()
 	s.conn, s.usable, s.commits = nil, false, false
 	s.nearby.Store(nil)
 	if !s.left {
@@ -175,6 +177,12 @@ func (h *handler) Frame(t frame.NativeType, body []byte) (fault frame.NativeFaul
 		if fault == frame.NativeFine {
 			s.handleSecret(secret)
 		}
+	case frame.NativeGrant:
+		var g frame.NativeGrantInfo
+		g, fault = frame.ParseNativeGrant(body)
+		if fault == frame.NativeFine {
+			s.handleGrant(g)
+		}
 	default: // a pong
 	}
 	return fault
@@ -215,10 +223,8 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 		for _, id := range sortedKeys(s.objects) {
 			s.sendOpen(s.objects[id])
 		}
-		for _, c := range s.opening {
-			s.finish(c, nil)
-		}
-		s.opening = nil
+		s.sendTerms(d.Flags)
+		s.finishOpening()
 	}
 	s.usable, s.commits = usable, commits
 	s.retry()

@@ -23,7 +23,9 @@ type options struct {
 	name   string
 	daemon *inproc.Daemon // nil: the space dials addresses
 
-	holdsVersions bool // see WithHeldVersion
+	holdsVersions bool           // see WithHeldVersion
+	lease         *time.Duration // see WithLease
+	onExit        bool           // see WithReleaseOnExit
 }
 
 // Codec converts values to bytes and back. All programs of a space need the same codec. Its methods may be called

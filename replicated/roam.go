@@ -39,7 +39,9 @@ func (e dialErrors) Unwrap() []error {
 // about data go to the handler of each session.
 func (s *Space) roam(c *candidate) {
 	for {
+		stop := s.seekLocal(c.address)
 		err := s.readEvents(c.conn)
+		stop()
 		if s.ctx.Err() != nil {
 			c.conn.Close()
 			return

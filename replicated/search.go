@@ -45,7 +45,8 @@ var errNoBetter = errors.New("the daemon is no better than the present one")
 type candidate struct {
 	address string
 	conn    *client.Conn
-	told    chan bool // whether the daemon has a majority
+	told    chan bool     // whether the daemon has a majority
+	ready   chan struct{} // it has answered a READ
 	handler atomic.Pointer[handler]
 
 	mu       sync.Mutex // guards what follows, and the adoption
@@ -64,8 +65,11 @@ func (c *candidate) Frame(t frame.NativeType, body []byte) frame.NativeFault {
 	if h := c.handler.Load(); h != nil {
 		return h.Frame(t, body)
 	}
+	if t == frame.NativeReady && len(c.ready) == 0 {
+		c.ready <- struct{}{}
+	}
 	if t != frame.NativeData {
-		return frame.NativeFine // no request was sent
+		return frame.NativeFine // no other request was sent
 	}
 	d, fault := frame.ParseNativeData(body)
 	if fault == frame.NativeFine {
@@ -109,7 +113,7 @@ func (s *Space) adopt(c *candidate) {
 
 // dial opens a session that suits a plan.
 func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, error) {
-	c := &candidate{address: address, told: make(chan bool, 1)}
+	c := &candidate{address: address, told: make(chan bool, 1), ready: make(chan struct{}, 1)}
 	start := datalink.Option[client.Option](func(dataConn datalink.Conn) datalink.Handler {
 		c.dataConn = dataConn
 		return c

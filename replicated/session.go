@@ -13,7 +13,7 @@ import (
 // The daemons keep the session of a program for a lease after its last KEEP, also if its connection is lost. Ephemeral
 // entries end with the session.
 
-// keepaliveTicks is the time between two KEEPs. Of the shortest lease, over 2 s are always left for a failure.
+// keepaliveTicks is the time between two KEEPs. Of the usual lease, over 2 s are always left for a failure.
 const keepaliveTicks = 2
 
 // expiredLeaseMillis is the lease in a KEPT while the daemons give no lock in new data.
@@ -99,6 +99,7 @@ func (s *Space) handleKept(r frame.NativeKeptInfo) {
 	asked := k.asked
 	k.asked = time.Time{}
 	k.withheld = r.Time == expiredLeaseMillis
+	s.scheduleRenewal(asked)
 	if r.Time == 0 {
 		s.registerAgain()
 		return

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -86,6 +87,11 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	}
 	o := newOptions(opts)
 	s := &Space{name: space, codec: o.codec, leased: o.leased, batch: &batch{}, maps: map[mapKey]openMap{}}
+	var err error
+	s.terms, err = newTerms(&o, addrs)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", op, err)
+	}
 	s.unnamed = unnamed
 	s.turns.limit = turnTime
 	s.gather.release = s.endGathering
@@ -111,7 +117,11 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	if s.embedded != nil {
 		go s.followDaemon()
 	}
-	if err := s.waitReady(ctx); err != nil {
+	err = s.waitReady(ctx)
+	if err == nil {
+		err = s.awaitGrant(ctx)
+	}
+	if err != nil {
 		s.Close()
 		return nil, fmt.Errorf("%s: %w", op, err)
 	}
@@ -242,6 +252,15 @@ type Status struct {
 	// LocksWait means that the daemons give no lock for the length of one lease, because the data is new or recovered.
 	// The program learns that only while it asks for a lock, an election or a share, or has ephemeral entries.
 	LocksWait bool
+
+	// The remaining fields are for a program with [WithLease] or [WithReleaseOnExit], while it has a daemon.
+
+	// Lease is the program's lease. It is zero at a daemon of an older release.
+	Lease time.Duration
+	// ReleasesOnExit means that the daemon watches the program's process.
+	ReleasesOnExit bool
+	// Fallback says why one of the two options has no effect at the present daemon. Locks are safe as without it.
+	Fallback string
 }
 
 // Status returns the daemon's last report. It does not wait.
@@ -250,6 +269,7 @@ func (s *Space) Status() Status {
 	defer s.mu.Unlock()
 	status := s.status
 	status.LocksWait = status.Majority && s.keepalive.withheld
+	s.terms.describe(&status)
 	return status
 }
 

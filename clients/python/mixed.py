@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import importlib
 
+import evensong
 import test_ranges
 import test_takeover
 from evensong import DataError
@@ -31,6 +32,10 @@ class TestOldDaemon(test_ranges.TestPrefixes):
                 data.put("m", "k", 0)
                 self.assertRaisesRegex(DataError, "upgrade the daemons", call, data)
                 self.assertEqual(data.get("m", "k"), 0)
+
+    def test_lease(self) -> None:
+        """The daemon would close the connection at TERMS."""
+        self.assertRaisesRegex(DataError, "upgrade it", evensong.Space, DAEMONS[0], lease=1)
 
     def test_ephemeral(self) -> None:
         """The daemon would close the connection at a request for marks."""

@@ -41,6 +41,10 @@ func TestReleasedSurface(t *testing.T) {
 	today := strings.Split(string(out), "\n")
 	for line := range strings.SplitSeq(string(out), "\n") {
 		today = append(today, options.ReplaceAllString(line, ")"))
+		for lastOption.MatchString(line) { // a release may have the first options only
+			line = lastOption.ReplaceAllString(line, "$1)")
+			today = append(today, line)
+		}
 	}
 	exported := strings.Fields(command(t, interpreter(t), "-B", "-S", "-c", "import evensong; print(*dir(evensong))"))
 	for _, release := range []string{"2c9308f", "9a6e7e61", "83c48666", "2de819a7"} {
@@ -63,6 +67,9 @@ func TestReleasedSurface(t *testing.T) {
 
 // options finds the keyword-only parameters of a function, if all have defaults. They change no existing call.
 var options = regexp.MustCompile(`, \*(, \w+=[^,]+)+\)$`)
+
+// lastOption finds the last of several keyword-only parameters, if it has a default.
+var lastOption = regexp.MustCompile(`(, \*, .+), \w+=\w+\)$`)
 
 // topName finds the class, function or constant that a line of the list belongs to.
 var topName = regexp.MustCompile(`^(?:async )?(?:def |class )?(\w+)`)

@@ -42,6 +42,7 @@ from ._locks import Leader, Lock
 from ._roamer import Lost, Moved, Roamer, RoamerEvent, roam
 from ._session import Session, connect
 from ._space import Space
+from ._terms import Terms
 from ._version import __version__
 
 __all__ = [
@@ -79,6 +80,7 @@ __all__ = [
     "AsyncTransaction",
     "Lock",
     "Leader",
+    "Terms",
     "Entry",
     "Transaction",
     "DataError",

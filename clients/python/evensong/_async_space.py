@@ -29,6 +29,7 @@ from ._data import (
 from ._engine import _Engine
 from ._handshake import NULL, Auth
 from ._locks import Leader, Lock, _Claim, _leader, _roster_name
+from ._terms import Terms
 from ._values import _stored
 
 
@@ -77,14 +78,20 @@ class AsyncSpace:
         auth: Sequence[Auth] = (NULL,),
         timeout: Optional[float] = 5.0,
         ssl_context: Optional[ssl.SSLContext] = None,
+        lease: _TTL = None,
+        release_on_exit: bool = False,
     ) -> None:
-        self._latest = _Engine(addresses, space, auth, timeout, ssl_context)
+        self._latest = _Engine(addresses, space, auth, timeout, ssl_context, lease, release_on_exit)
         self._named = bool(space)
         self._turns: weakref.WeakValueDictionary[tuple[object, str, str], asyncio.Lock] = weakref.WeakValueDictionary()
 
     def __del__(self) -> None:
         if hasattr(self, "_latest"):  # the arguments were valid
             self._latest.abandon(self)
+
+    def terms(self) -> Optional[Terms]:
+        """Returns what the daemon gives of lease and release_on_exit, or None without these or without a daemon."""
+        return self._engine.wish.granted
 
     @property
     def _engine(self) -> _Engine:

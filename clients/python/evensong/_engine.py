@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Callable, Optional, Union
 
 from ._address import _COMMAS, _SCHEME, _Address
-from ._arguments import _patience, _text
+from ._arguments import _TTL, _patience, _text
 from ._bells import _Bell
 from ._codec import _MARK
 from ._copies import _Copy, _Feed, _Roster
@@ -56,6 +56,7 @@ from ._native import (
     _DROP,
     _EARLY,
     _GONE,
+    _GRANT,
     _KEEP,
     _KEPT,
     _MESSAGE,
@@ -66,6 +67,7 @@ from ._native import (
     _PING,
     _PONG,
     _REJECT,
+    _TERMS,
     _UPDATE,
     _closed,
     _Fields,
@@ -74,6 +76,7 @@ from ._native import (
 from ._roamer import _LASTING, _LONGEST_PAUSE, _PAUSE, _Route
 from ._session import _CALL, _Call
 from ._sockets import _CLOSE_TIMEOUT, _SILENCE, _context
+from ._terms import _is_local, _Wish
 from ._updates import _change, _Operation, _Updates
 from ._values import _decode_answer, _key, _raw, _stored, _value
 
@@ -101,6 +104,8 @@ class _Engine:
         auth: Sequence[Auth],
         timeout: Optional[float],
         ssl_context: Optional[ssl.SSLContext],
+        lease: _TTL = None,
+        release_on_exit: bool = False,
     ) -> None:
         """Checks the arguments, and does not connect."""
         self.space = _text("space", space) or "main"
@@ -114,6 +119,7 @@ class _Engine:
             given = [_SCHEME + a if _is_host(a) else a for a in given]  # the scheme makes the port optional
         self._route = _Route(given)
         self._options = tuple(auth), _patience(timeout), ssl_context
+        self.wish = _Wish(lease, release_on_exit, self._route.addresses)
         self.owner = _Owner()
         self._heirs: dict[int, _Engine] = {}  # in a forked child: its own engine
 
@@ -126,7 +132,7 @@ class _Engine:
         self._link: Optional[_Link] = None
         self.closed = False
         self._dropped = False  # the program has no reference to the space any more
-        self._refusal: Optional[Error] = None  # ends the space
+        self._refusal: Union[Error, DataError, None] = None  # ends the space
         self._why = "the program has no connection to a daemon"  # updates wait
         self._pinged: Optional[float] = None  # when the oldest ping without an answer was sent
         self._last_ping = 0.0
@@ -134,6 +140,7 @@ class _Engine:
         self._served = 0.0  # when the daemon last had a majority
         self._waited = 0.0  # since when requests wait without any answer
         self._search: Optional[_Search] = None  # for a better daemon
+        self._return: Optional[_Search] = None  # for the local daemon, which alone can watch the process
         self._deaf = False  # the daemon was silent at the last check of that search
         self._spare: Optional[_Link] = None  # the connection that follows this one
         self._unanswered = False  # the program has left a silent daemon, and has got no answer to a change since
@@ -169,13 +176,14 @@ class _Engine:
             _COPY: self._on_copy,
             _CHANGED: self._on_changed,
             _KEPT: self._on_kept,
+            _GRANT: self._on_grant,
         }
 
     def here(self) -> _Engine:
         """Returns the engine of the calling process. The caller does not hold the mutex."""
         if not self.owner.forked():
             return self
-        heir = _Engine(self._route.addresses, self.space, *self._options)
+        heir = _Engine(self._route.addresses, self.space, *self._options, self.wish.lease, self.wish.on_exit)
         heir.closed = self.closed and self._refusal is None
         return self._heirs.setdefault(os.getpid(), heir)  # threads that race get the same one
 
@@ -188,7 +196,7 @@ class _Engine:
             thread.start()
             self._thread = thread  # last, so that the next call tries again after a failure
 
-    def over(self) -> Error:
+    def over(self) -> Union[Error, DataError]:
         return self._refusal or Error(Code.ILLEGAL_SESSION)
 
     def stalls(self) -> bool:
@@ -225,6 +233,9 @@ class _Engine:
             await self.wait(bell, lambda: self._connected, None)
             if not self._connected:
                 raise self.over()
+            await self.wait(bell, lambda: self.wish.is_accepted, time.monotonic() + _UNSENT)
+            if not self.wish.is_accepted:
+                raise self.over() if self.closed else DataError("no majority", "nothing was done: " + self._why)
         except BaseException:
             self._stop()
             raise
@@ -385,8 +396,11 @@ class _Engine:
                     self._follow(link)
                 except (Error, struct.error, ValueError, KeyError) as e:
                     why = e.detail if isinstance(e, Error) else str(e)
-                link.close()
+                finally:
+                    link.close()
+                    self._stop_returning()
                 with self.mutex:
+                    self.wish.granted = None
                     self._stop_searching()
                     self._forget_addresses()
                     self._link, self._spare = self._spare, None
@@ -394,16 +408,29 @@ class _Engine:
                     self._ring_all()
                 if self._link is None and not self.closed:
                     self._await_link(_Search(self._others(link.address), self._connect, _PAUSE, _LONGEST_PAUSE), True)
-        except Error as e:
+        except (Error, DataError) as e:
             self._refusal = e
         finally:
             with self.mutex:
+                self._stop_searching()
                 self.closed = self._ended = True
                 self._ring_all()
 
     def _connect(self, address: str) -> _Link:
         """The caller does not hold the mutex."""
-        return _Link(address, *self._options)
+        return _Link(address, *self._options, self.wish.on_exit)
+
+    def _connect_local(self, address: str) -> _Link:
+        """Connects to a daemon that has all data. One that still loads them would let the lease run out. The caller
+        does not hold the mutex."""
+        link = self._connect(address)
+        try:
+            if link.has_caught_up(_UNSENT):
+                return link
+            raise Error(Code.CONNECTION_CLOSED, "the daemon has not caught up")
+        except Error:
+            link.close()
+            raise
 
     def _connect_better(self, address: str, daemon: str) -> _Link:
         """Connects to a daemon that is a reason to leave the present one. If that one answers and reports a majority,
@@ -466,7 +493,7 @@ class _Engine:
             self._connected = True
             self._ring_all()
         while True:
-            frames = link.read(_TICK if self._search is None else _SEARCH_TICK)
+            frames = link.read(self._pause())
             with self.mutex:
                 now = time.monotonic()
                 if self._pinged is not None and link.heard >= self._pinged:
@@ -478,6 +505,14 @@ class _Engine:
                     if handle is not None:
                         handle(_Fields(body))
                 self._advance(link, now)
+
+    def _pause(self) -> float:
+        """Returns the longest wait for frames. The caller does not hold the mutex."""
+        pause = _TICK if self._search is None else _SEARCH_TICK
+        interval, left = self.wish.interval(), self._due - time.monotonic()
+        if interval is None or not self._needs_session():
+            return pause
+        return min(pause, left if left > 0 else interval)
 
     def _needs_session(self) -> bool:
         return len(self.rosters) > 0 or len(self._ephemerals) > 0
@@ -533,6 +568,23 @@ class _Engine:
             self._search.end()
             self._search = None
 
+    def _return_if_possible(self, link: _Link) -> None:
+        """Moves to the local daemon when that works again, so that it watches the process."""
+        if not self.wish.on_exit or self.closed or _is_local(link.address):
+            return
+        if self._return is None:
+            local = [a for a in self._route.addresses if _is_local(a)]
+            self._return = _Search(local, self._connect_local, _PAUSE, 1.0)
+        self._spare = self._return.take(0)
+        if self._spare is not None:
+            raise Error(Code.CONNECTION_CLOSED, "the program returns to the daemon on its machine")
+
+    def _stop_returning(self) -> None:
+        """The caller does not hold the mutex."""
+        if self._return is not None:
+            self._return.end()
+            self._return = None
+
     def _advance(self, link: _Link, now: float) -> None:
         """Checks the daemon, retransmits changes, and renews the lease. It raises Error to end the connection."""
         self._stop_if_dropped()
@@ -542,6 +594,7 @@ class _Engine:
         if not needs:
             self.until = self._due = 0.0
         self._check_daemon(link, now)
+        self._return_if_possible(link)
         if not self.updates.commits or self.closed:
             return
         if self.updates.is_stuck(now):
@@ -594,6 +647,7 @@ class _Engine:
         usable = began != 0 and began == self.epoch
         if usable and not self._usable:
             self._usable = True
+            self._send_terms(knows_terms=bool(flags & 16))
             for copy in list(self._copies.values()):
                 self._open_again(copy)
         self._usable, self.updates.commits = usable, usable and bool(flags & 1)
@@ -604,6 +658,19 @@ class _Engine:
         else:
             self.updates.doubt_all()
         self._reported = True
+        self._ring_all()
+
+    def _send_terms(self, knows_terms: bool) -> None:
+        """Tells the daemon the options. They must come before the first KEEP (7.6)."""
+        if not self.wish.is_asked or self._link is None:
+            return
+        if knows_terms:
+            self._push(_TERMS, self.wish.request(self._link.address))
+        else:
+            self.wish.take_old_daemon()
+
+    def _on_grant(self, f: _Fields) -> None:
+        self.wish.take_grant(f)
         self._ring_all()
 
     def _lose_data(self) -> None:
@@ -679,6 +746,7 @@ class _Engine:
         if question != self._question or self._asked is None:
             return
         asked, self._asked = self._asked, None
+        self._due = min(self._due, asked + (self.wish.interval() or _ASK))
         if duration == 0:
             self._register_again()
             return

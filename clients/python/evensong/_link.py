@@ -26,6 +26,8 @@ from ._native import (
     _CLOSE,
     _CREDENTIALS,
     _DATA,
+    _READ,
+    _READY,
     _WELCOME,
     _closed,
     _Fields,
@@ -35,6 +37,7 @@ from ._native import (
 )
 from ._roamer import _PAUSE
 from ._sockets import _context, _dial, _opening, _readable, _Secure, _watch
+from ._terms import _send_with_process
 from ._version import __version__
 
 # Seconds:
@@ -66,7 +69,12 @@ class _Link:
     """A connection in the Evensong protocol. One thread reads. Another one writes, so that push never waits."""
 
     def __init__(
-        self, address: str, auth: Sequence[Auth], timeout: Optional[float], ssl_context: Optional[ssl.SSLContext]
+        self,
+        address: str,
+        auth: Sequence[Auth],
+        timeout: Optional[float],
+        ssl_context: Optional[ssl.SSLContext],
+        passes_process: bool = False,
     ) -> None:
         self.address = address
         self.decoder = _NativeDecoder()
@@ -85,7 +93,9 @@ class _Link:
                     self._sock = _Secure(sock, context, at.host)
                     self._sock.handshake(lambda: None if until is None else max(until - time.monotonic(), 0.001))
                     sock.settimeout(timeout)
-                self._sock.sendall(self._hello(auth))
+                hello = self._hello(auth)
+                sent = _send_with_process(sock, hello[:1]) if passes_process and at.path else 0
+                self._sock.sendall(hello[sent:])
                 self.frames: list[tuple[int, bytes]] = []
                 self._welcome(until)
                 sock.settimeout(None)
@@ -169,6 +179,18 @@ class _Link:
             if reports:
                 self.frames = frames
                 return bool(reports[-1][0] & 1)
+        return False
+
+    def has_caught_up(self, timeout: float) -> bool:
+        """Reports whether the daemon answers a READ (7.4). The frames stay for read."""
+        self.push(_READ, bytes(8))
+        until = time.monotonic() + timeout
+        frames: list[tuple[int, bytes]] = []
+        while time.monotonic() < until:
+            frames += self.read(_TICK)
+            if any(kind == _READY for kind, _ in frames):
+                self.frames = frames
+                return True
         return False
 
     def lists(self, daemon: str) -> bool:

@@ -8,11 +8,13 @@ import ssl
 from collections.abc import Iterator, Sequence
 from typing import Any, Optional, Union
 
+from ._arguments import _TTL
 from ._bells import _finish, _ThreadBell
 from ._data import Data, Entry
 from ._engine import _Engine
 from ._handshake import NULL, Auth
 from ._locks import Leader, Lock, _Claim, _leader, _roster_name
+from ._terms import Terms
 
 
 class Space(Data):
@@ -31,6 +33,16 @@ class Space(Data):
     addresses are those of one daemon or of several, as for connect, or only the names of hosts. The program learns the
     others by itself. The first argument can also be one address. Any thread may call all methods.
 
+    Two options let the locks and ephemeral entries of a failed program pass on sooner. If the first daemon cannot give
+    one, the outcome of the DataError is "unsupported". terms says what later daemons give.
+
+    lease is a shorter lease, of at least 1 s. The daemon gives at least twice the longest expected pause of its ring,
+    and at most the usual lease. It costs six writes in each lease. A pause of the interpreter can end a lock if it
+    lasts for three quarters of the lease. The data must follow rules 4.
+
+    With release_on_exit, they end as soon as the kernel reports the end of the process. That needs Linux, and the Unix
+    socket of a daemon. A child process, or a request on its way to a database, can outlive the process.
+
     A forked child connects anew at its first call. Locks, watches and ephemeral entries stay with the parent.
 
     If an interrupt ends a change, the change is not sent afterwards. If it was on its way, it may take effect."""
@@ -43,8 +55,10 @@ class Space(Data):
         auth: Sequence[Auth] = (NULL,),
         timeout: Optional[float] = 5.0,
         ssl_context: Optional[ssl.SSLContext] = None,
+        lease: _TTL = None,
+        release_on_exit: bool = False,
     ) -> None:
-        self._latest = _Engine(addresses, space, auth, timeout, ssl_context)
+        self._latest = _Engine(addresses, space, auth, timeout, ssl_context, lease, release_on_exit)
         self._space = self._latest.space
         self._named = bool(space)
         _finish(self._latest.connect(_ThreadBell()))
@@ -52,6 +66,10 @@ class Space(Data):
     def __del__(self) -> None:
         if hasattr(self, "_latest"):  # the arguments were valid
             self._latest.abandon(self)
+
+    def terms(self) -> Optional[Terms]:
+        """Returns what the daemon gives of lease and release_on_exit, or None without these or without a daemon."""
+        return self._engine.wish.granted
 
     @property
     def _engine(self) -> _Engine:

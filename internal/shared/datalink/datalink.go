@@ -40,9 +40,16 @@ type Handler interface {
 type Options interface {
 	// UseData makes each connection request the capability for replicated data, and call start before its first frame.
 	UseData(start func(Conn) Handler)
+	// PassProcess makes each connection pass a handle of this process with its hello, if it can.
+	PassProcess()
 }
 
 // Option returns an option that calls UseData. O is client.Option, which this package cannot import.
 func Option[O ~func(P), P Options](start func(Conn) Handler) O {
 	return func(o P) { o.UseData(start) }
+}
+
+// ProcessOption returns an option that calls PassProcess.
+func ProcessOption[O ~func(P), P Options]() O {
+	return func(o P) { o.PassProcess() }
 }

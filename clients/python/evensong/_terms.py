@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The options that end the session of a program sooner: a short lease, and the release on exit.
+
+Numbers in comments are sections of docs/wire/evensong-protocol.md."""
+
+from __future__ import annotations
+
+import array
+import contextlib
+import dataclasses
+import datetime
+import os
+import socket
+import struct
+from collections.abc import Sequence
+from typing import Optional
+
+from ._address import _parse_address
+from ._arguments import _TTL, _wrong
+from ._errors import DataError
+from ._native import _Fields
+
+_SHORTEST, _LONGEST = 1.0, 86400.0  # seconds of a lease
+_RENEWALS = 6  # requests during a short lease
+
+_NEEDS_NEW_DAEMON = "the daemon's release has no short leases and no release on exit; upgrade it"
+_NEEDS_LOCAL = "the release on exit needs the Unix socket of a daemon on this machine"
+
+
+@dataclasses.dataclass(frozen=True)
+class Terms:
+    """What the present daemon gives a space that was opened with lease or release_on_exit."""
+
+    lease: float = 0.0
+    """The program's lease, in seconds. It is 0 at a daemon of an older release."""
+    release_on_exit: bool = False
+    """The daemon watches the program's process."""
+    fallback: str = ""
+    """Why an option has no effect at this daemon. Locks are safe as without it."""
+
+
+def _is_local(address: str) -> bool:
+    return bool(_parse_address(address).path)
+
+
+def _send_with_process(sock: socket.socket, data: bytes) -> int:
+    """Sends bytes with a pidfd of this process, and returns their number. It sends nothing if it cannot pass one. The
+    daemon then says that it does not watch the process."""
+    with contextlib.suppress(AttributeError, OSError):  # only Linux has it
+        handle = os.pidfd_open(os.getpid())
+        try:
+            return sock.sendmsg([data], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [handle]))])
+        finally:
+            os.close(handle)
+    return 0
+
+
+class _Wish:
+    """The options of a space, and the answer of its daemon (7.6). The mutex of the engine guards it."""
+
+    def __init__(self, lease: _TTL, on_exit: bool, addresses: Sequence[str]) -> None:
+        if isinstance(lease, datetime.timedelta):
+            lease = lease.total_seconds()
+        if lease is not None and (isinstance(lease, bool) or not isinstance(lease, (int, float))):
+            raise _wrong("lease", lease, "a number of seconds or a timedelta")
+        if lease is not None and not lease >= _SHORTEST:
+            raise ValueError("lease: %r; use at least 1 s" % lease)
+        if on_exit and not any(map(_is_local, addresses)):
+            raise DataError("unsupported", _NEEDS_LOCAL + "; give its address, or use lease")
+        self.lease, self.on_exit = lease, bool(on_exit)
+        self.is_asked = lease is not None or self.on_exit
+        self.granted: Optional[Terms] = None  # None: the present daemon has not answered
+        self.is_accepted = not self.is_asked  # a first daemon has refused nothing
+
+    def request(self, address: str) -> bytes:
+        """Returns the body of TERMS."""
+        return struct.pack("<IB3x", round(1000 * min(self.lease or 0, _LONGEST)), self.on_exit and _is_local(address))
+
+    def take_grant(self, f: _Fields) -> None:
+        milliseconds, flags = f.numbers("IB3x")
+        self._take(Terms(milliseconds / 1000, bool(flags & 1), f.rest().decode()))
+
+    def take_old_daemon(self) -> None:
+        self._take(Terms(fallback=_NEEDS_NEW_DAEMON))
+
+    def _take(self, terms: Terms) -> None:
+        """Raises DataError if the first daemon refuses an option. At later ones the program goes on without it."""
+        if terms.fallback and not self.is_accepted:
+            raise DataError("unsupported", terms.fallback)
+        if self.on_exit and not terms.release_on_exit and not terms.fallback:
+            terms = dataclasses.replace(terms, fallback=_NEEDS_LOCAL + "; the program returns to it when it works")
+        self.granted, self.is_accepted = terms, True
+
+    def interval(self) -> Optional[float]:
+        """Returns the seconds between two requests of a short lease."""
+        if self.lease is None or self.granted is None or not self.granted.lease:
+            return None
+        return self.granted.lease / _RENEWALS

@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The options lease and release_on_exit, against real daemons. The tests with processes are in internal/testing/e2e."""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+import time
+import unittest
+from typing import Any
+
+import evensong
+import test_space
+from evensong import DataError, Terms
+from test_evensong import DAEMONS, WAIT
+
+
+class TestArguments(unittest.TestCase):
+    def test_lease(self) -> None:
+        wrong: Any
+        for wrong in (0, 0.99, -1, float("nan"), datetime.timedelta(0)):
+            self.assertRaisesRegex(ValueError, "at least 1 s", evensong.AsyncSpace, lease=wrong)
+        for wrong in ("1", True):
+            self.assertRaisesRegex(TypeError, "seconds", evensong.AsyncSpace, lease=wrong)
+
+    def test_release_needs_local_daemon(self) -> None:
+        with self.assertRaisesRegex(DataError, "on this machine") as caught:
+            evensong.AsyncSpace("localhost:4803", release_on_exit=True)
+        self.assertEqual(caught.exception.outcome, "unsupported")
+
+
+@unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
+class TestLease(test_space.Spaces):
+    """These daemons expect pauses of 3.6 s. So their shortest lease is 7.2 s, and their usual one 11 s."""
+
+    def test_lease_follows_timers(self) -> None:
+        self.assertIsNone(self.space().terms())
+        with evensong.Space(DAEMONS[0], self.group, timeout=WAIT, lease=1) as s, s.lock("l"):
+            self.assertEqual(s.terms(), Terms(7.2))
+            self.assertLessEqual(s._engine.until - time.monotonic(), 7.2)
+
+    def test_async(self) -> None:
+        async def test() -> None:
+            async with evensong.AsyncSpace(DAEMONS[0], self.group, lease=datetime.timedelta(days=100)) as s:
+                self.assertEqual(s.terms(), Terms(11))
+
+        asyncio.run(test())
+
+
+if __name__ == "__main__":
+    unittest.main()
