@@ -22,6 +22,7 @@
 //	EVENSONG_E2E_DAMAGES how many files of replicated data are damaged, one at a time (default 6)
 //	EVENSONG_E2E_LOSSES  how often the logs of all voters are damaged together (default 1)
 //	EVENSONG_E2E_TIMES   under how many kinds of faults the times of locks and updates are measured (default 1)
+//	EVENSONG_E2E_LEADERS how many kills, and how many hangs, a leader with a short lease survives (default 2)
 //	EVENSONG_E2E_HISTORIES how many histories of replicated data are checked (default 5)
 //	EVENSONG_E2E_COPY_MB how many megabytes a daemon copies beside writes (default 24). From 200 on, the membership
 //	                     changes only every 2 s, and TestCopyUnderLoad compares its times with the bar

@@ -37,6 +37,10 @@ func TestMain(m *testing.M) {
 		carry(os.NewFile(3, "link"))
 		return
 	}
+	if os.Getenv(candidateRole) != "" {
+		runCandidate(os.Args[1:])
+		return
+	}
 	os.Exit(testcluster.Main(func() int { return prepare(m) }))
 }
 
