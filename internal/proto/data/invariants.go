@@ -296,7 +296,8 @@ func (s *State) checkOwners() error {
 	s.Owners(func(id Owner, _ uint64) bool {
 		has, counts := counted[id], s.owners[id]
 		if has.clients == 0 || has.clients != counts.clients || !maps.Equal(has.leases, counts.leases) {
-			err = fmt.Errorf("owner %x has the clients %v, but counts %v", id, has, *counts)
+			err = fmt.Errorf("owner %x has %d clients, but counts %d; their short leases are %v, counted as %v",
+				id, has.clients, counts.clients, has.leases, counts.leases)
 		}
 		return err == nil
 	})
