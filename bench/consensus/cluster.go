@@ -100,8 +100,8 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *t
 		}
 		address, m := clients[i], member{nil}
 		role := c.kind
-		if c.name == embeddedName {
-			role = embeddedName
+		if c.isEmbedded() {
+			role = c.name
 		}
 		switch role {
 		case evensongName:
@@ -114,7 +114,7 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *t
 				return c, err
 			}
 			m = append(m, server)
-		case raftName, gatherName, forwardName, embeddedName:
+		case raftName, gatherName, forwardName, embeddedName, noRaiseName:
 			address = strings.Join(peers, ",")
 			if !s.Disk {
 				dir = ""
@@ -172,7 +172,7 @@ func (c *cluster) findLeader(ctx context.Context) error {
 // stop ends all processes and removes their data.
 func (c *cluster) stop() {
 	for _, m := range c.members {
-		if !c.hasDaemons() && c.name != embeddedName { // Evensong writes its profiles at an orderly stop
+		if !c.hasDaemons() && !c.isEmbedded() { // Evensong writes its profiles at an orderly stop
 			m.signal(syscall.SIGKILL) // an orderly stop would wait for members that have ended
 		}
 	}

@@ -30,12 +30,15 @@ func dialing(address string) opener {
 	}
 }
 
-// openEmbedded starts a daemon in this process, with the defaults. Without a directory, the data is in memory.
-func openEmbedded(ctx context.Context, dir string, me int, peers []string) (store, error) {
+// openEmbedded starts a daemon in this process. Without a directory, the data is in memory.
+func openEmbedded(ctx context.Context, system, dir string, me int, peers []string) (store, error) {
 	cfg := daemon.Config{Cluster: peers[0], StateDir: dir}
 	for i, peer := range peers {
 		cfg.Voters = append(cfg.Voters, fmt.Sprint("d", i+1))
 		cfg.Peers = append(cfg.Peers, netip.MustParseAddrPort(peer))
+	}
+	if system == noRaiseName {
+		cfg.MaxProcs = -1
 	}
 	cfg.Name = cfg.Voters[me]
 	cfg.Bind = cfg.Peers[me]

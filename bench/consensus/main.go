@@ -21,7 +21,8 @@
 // members, as Evensong has, and a lone caller at a follower. In the rows that rely on clocks, Evensong has WithLatest,
 // and Raft's leader does not confirm its reads.
 //
-// The system "embedded" is Evensong with each daemon inside its program.
+// The system "embedded" is Evensong with each daemon inside its program. That triples GOMAXPROCS, unlike in
+// "embedded-noraise".
 //
 // One system at a time has a load, in an order that changes with each round. Figures are medians of the rounds. Ratios
 // compare the first system with each other one, round by round.
@@ -122,7 +123,7 @@ func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.in, "in", "3,3-disk",
 		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
 	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,raft-forward,etcd",
-		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+", "+embeddedName+
+		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+", "+embeddedName+", "+noRaiseName+
 			"; evensong=PATH and port=PATH have another checkout or program", parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
 		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+mixRows+" is all that begin with mix; "+

@@ -106,8 +106,8 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	switch args[0] {
 	case evensongName:
 		s, err = openEvensong(ctx, dialing(args[2]))
-	case embeddedName:
-		s, err = openEmbedded(ctx, args[3], me, strings.Split(args[2], ","))
+	case embeddedName, noRaiseName:
+		s, err = openEmbedded(ctx, args[0], args[3], me, strings.Split(args[2], ","))
 	case raftName, gatherName, forwardName:
 		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","))
 	case etcdName, portName, leasedPortName:

@@ -28,8 +28,11 @@ const (
 	leasedPortName = "port-lease"
 )
 
-// embeddedName is a system of Evensong's kind, whose programs embed their daemons.
-const embeddedName = "embedded"
+// These systems are of Evensong's kind, and their programs embed the daemons. The second one keeps its GOMAXPROCS.
+const (
+	embeddedName = "embedded"
+	noRaiseName  = "embedded-noraise"
+)
 
 const etcdPackage = "go.etcd.io/etcd/server/v3"
 
@@ -41,15 +44,17 @@ type system struct {
 	server, program string
 }
 
+func (s *system) isEmbedded() bool { return s.name == embeddedName || s.name == noRaiseName }
+
 // hasDaemons reports whether the members are separate daemons of Evensong.
 func (s *system) hasDaemons() bool {
-	return s.name != embeddedName && (s.kind == evensongName || s.kind == portName || s.kind == leasedPortName)
+	return !s.isEmbedded() && (s.kind == evensongName || s.kind == portName || s.kind == leasedPortName)
 }
 
 // parseSystem reads a kind, or a kind with daemons and a path, as in "port=PATH".
 func parseSystem(text string) (s system, err error) {
 	s.name = text
-	if text == embeddedName {
+	if s.isEmbedded() {
 		s.kind = evensongName
 		return s, nil
 	}
