@@ -195,6 +195,9 @@ type Config struct {
 	// your program compute. Zero means three times the current value, enough for two busy goroutines for each
 	// processor. -1 leaves GOMAXPROCS unchanged. When the last daemon of the process has ended, GOMAXPROCS returns to
 	// its former value. Until then, Go does not adapt a raised value to changes of a container's processor limit.
+	//
+	// The further threads can lower the rate of many concurrent updates on a machine without idle cores. Set -1 if your
+	// program seldom computes on all processors.
 	MaxProcs int
 
 	// Logger receives the daemon's log. Nil means no log. A slow handler loses lines, and does not delay the ring.
