@@ -17,7 +17,7 @@ import (
 )
 
 // WithLease shortens the program's lease, so that its locks, leads and ephemeral entries pass on sooner if it crashes,
-// hangs or is cut off. They then end within the lease and a tenth. Other programs keep their leases.
+// hangs or is cut off. They then end after about 1.1 leases. Other programs keep their leases.
 //
 // d must be at least 1 s, and counts in steps of 100 ms. The daemon gives at least twice the longest expected pause of
 // its ring, which is 1 s with default timers, and at most the lease of all programs. [Status] has the lease in force.

@@ -4,16 +4,14 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"net/netip"
 
 	"evensong/bench/run"
-	"evensong/daemon"
 	"evensong/replicated"
 )
 
 // song is a program with a copy of a map.
 type song struct {
+	open    opener
 	space   *replicated.Space
 	values  *replicated.Map[string]
 	leased  *song                   // has only a space with WithLatest, and another map
@@ -30,28 +28,9 @@ func dialing(address string) opener {
 	}
 }
 
-// openEmbedded starts a daemon in this process. Without a directory, the data is in memory.
-func openEmbedded(ctx context.Context, system, dir string, me int, peers []string) (store, error) {
-	cfg := daemon.Config{Cluster: peers[0], StateDir: dir}
-	for i, peer := range peers {
-		cfg.Voters = append(cfg.Voters, fmt.Sprint("d", i+1))
-		cfg.Peers = append(cfg.Peers, netip.MustParseAddrPort(peer))
-	}
-	if system == noRaiseName {
-		cfg.MaxProcs = -1
-	}
-	cfg.Name = cfg.Voters[me]
-	cfg.Bind = cfg.Peers[me]
-	d, err := daemon.Start(ctx, cfg)
-	if err != nil {
-		return nil, err
-	}
-	return openEvensong(ctx, d.Open)
-}
-
 // openRaw opens a map whose values need no encoding.
 func openRaw(ctx context.Context, open opener, name string, opts ...replicated.Option) (s *song, err error) {
-	s = &song{}
+	s = &song{open: open}
 	s.space, err = open(ctx, "", append(opts, replicated.WithCodec(run.Raw{}))...)
 	if err == nil {
 		s.values, err = replicated.OpenMap[string](ctx, s.space, name)

@@ -40,7 +40,8 @@ const (
 	faultTime   = 5 * time.Second        // in which waiting is measured
 )
 
-// faults measures how long updates wait when a member pauses or dies. Each round has new clusters.
+// faults measures how long updates wait when a member pauses or dies, and then the elections. Each round has new
+// clusters.
 func (b *bench) faults(ctx context.Context, s setting) error {
 	for round := range b.o.rounds {
 		for _, system := range b.o.systems {
@@ -49,6 +50,9 @@ func (b *bench) faults(ctx context.Context, s setting) error {
 				if err := b.faultsOf(ctx, system, s, list); err != nil {
 					return err
 				}
+			}
+			if err := b.electionsOf(ctx, system, s); err != nil {
+				return err
 			}
 		}
 	}

@@ -69,6 +69,8 @@ const (
 //	sample ROW TIME        the percentage of slow reads
 //	close                  ends the streams and leases of a scene
 //	compact                lets Raft take a snapshot
+//	stand OPTION           takes part in an election: see elections
+//	elected                since when the program has led it, in Unix microseconds; 0: it does not lead
 //	try TIME               put a value each few milliseconds, without waiting for earlier ones. The answer is
 //	                       when updates took effect, as JSON in Unix milliseconds
 type program struct {
@@ -77,6 +79,8 @@ type program struct {
 	keys   []string
 	filled map[dataset][]string // keys that have a value
 	scene  *scene               // the open one, or nil
+
+	leadsSince *atomic.Int64 // see the command "elected"
 }
 
 // dataset names the keys of a load.
@@ -157,6 +161,10 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 		return nil, err
 	case "compact":
 		return nil, p.store.(interface{ compact() error }).compact()
+	case "stand":
+		return nil, p.stand(ctx, args[0])
+	case "elected":
+		return p.leadsSince.Load(), nil
 	case "try":
 		return p.try(ctx, duration(0)), nil
 	}

@@ -27,6 +27,8 @@ const (
 	processor = "µs of processor time, all members"
 	slowShare = "% of reads with WithLatest above 25 µs"
 	waiting   = "milliseconds without an update"
+
+	leaderless = "milliseconds without a leading program"
 )
 
 // cost is lower for the better series.
@@ -140,7 +142,8 @@ func (r *result) medians(unit string, rows []load) run.Table {
 		names = append(names, s.name)
 	}
 	t := run.Table{{unit + ": " + strings.Join(names, " / ")}}
-	in := slices.DeleteFunc(slices.Clone(r.o.in), func(s setting) bool { return s.Faults != (unit == waiting) })
+	ofFaults := unit == waiting || unit == leaderless
+	in := slices.DeleteFunc(slices.Clone(r.o.in), func(s setting) bool { return s.Faults != ofFaults })
 	for _, s := range in {
 		t[0] = append(t[0], s.title())
 	}
@@ -219,7 +222,12 @@ func (r *result) tables() []run.Table {
 	for _, f := range slices.Concat(faults...) {
 		rows = append(rows, load{what: f.what})
 	}
-	return slices.DeleteFunc(append(out, r.medians(waiting, rows)), func(t run.Table) bool { return len(t) == 1 })
+	var kills []load
+	for _, e := range elections {
+		kills = append(kills, load{what: e.what})
+	}
+	out = append(out, r.medians(waiting, rows), r.medians(leaderless, kills))
+	return slices.DeleteFunc(out, func(t run.Table) bool { return len(t) == 1 })
 }
 
 // Markdown implements [run.Result].

@@ -116,7 +116,7 @@ func (b *bench) build(ctx context.Context, s *system) error {
 		{module, "cp", "go.mod", "go.sum", dir},
 		{module, "go", "mod", "edit", "-replace", "evensong=" + s.path, work},
 		{module, "env", "GOWORK=off", "go", "build", "-modfile", work, "-overlay", overlay,
-			"-o", s.program, "./consensus"},
+			"-tags", "older", "-o", s.program, "./consensus"},
 	} {
 		if err := run.Command(ctx, step[0], step[1:]...); err != nil {
 			return err

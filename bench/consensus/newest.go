@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build !older
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"evensong/daemon"
+	"evensong/replicated"
+)
+
+// This file has the calls that releases lack. The program for another checkout is built without it.
+
+// openEmbedded starts a daemon in this process. Without a directory, the data is in memory.
+func openEmbedded(ctx context.Context, system, dir string, me int, peers []string) (store, error) {
+	cfg := daemon.Config{Cluster: peers[0], StateDir: dir}
+	for i, peer := range peers {
+		cfg.Voters = append(cfg.Voters, fmt.Sprint("d", i+1))
+		cfg.Peers = append(cfg.Peers, netip.MustParseAddrPort(peer))
+	}
+	if system == noRaiseName {
+		cfg.MaxProcs = -1
+	}
+	cfg.Name = cfg.Voters[me]
+	cfg.Bind = cfg.Peers[me]
+	d, err := daemon.Start(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return openEvensong(ctx, d.Open)
+}
+
+func (s *song) stand(ctx context.Context, option string, report func(leads bool)) error {
+	options := map[string][]replicated.Option{
+		"lease": {replicated.WithLease(time.Second)},
+		"exit":  {replicated.WithReleaseOnExit()},
+	}
+	space, err := s.open(ctx, "elections", options[option]...)
+	if err != nil {
+		return err
+	}
+	go func() {
+		_ = space.Lead(ctx, option, func(ctx context.Context, _ replicated.Token) error { // a failure leaves no leader
+			report(true)
+			<-ctx.Done()
+			report(false)
+			return nil
+		})
+	}()
+	return nil
+}

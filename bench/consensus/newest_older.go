@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build older
+
+package main
+
+import (
+	"context"
+	"errors"
+)
+
+func openEmbedded(context.Context, string, string, int, []string) (store, error) {
+	return nil, errors.ErrUnsupported
+}
