@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+
+	"evensong/daemon"
+	"evensong/replicated"
+)
+
+// Start this program on the hosts db1, db2 and db3. Each member takes its name from its host.
+func Example_threeHosts() {
+	ctx, key := context.Background(), os.Getenv("CLUSTER_KEY")
+	check := func(err error) {
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+
+	hosts := []string{"db1", "db2", "db3"}
+	d, err := daemon.Start(ctx, daemon.Config{Voters: hosts, PeerHosts: hosts, StateDir: "state", ClusterKey: key})
+	check(err)
+	defer d.Close()
+	s, err := d.Open(ctx, "shop", replicated.WithLatest())
+	check(err)
+	prices, err := replicated.OpenMap[int](ctx, s, "prices")
+	check(err)
+	check(prices.Put(ctx, "tea", 3))    // at any member
+	fmt.Println(prices.Get(ctx, "tea")) // the newest value, from local memory
+}
