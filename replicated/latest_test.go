@@ -5,6 +5,7 @@ package replicated_test
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -118,4 +120,47 @@ func testLatest(t *testing.T, daemons []*daemon.Daemon, nearby bool, openSpace o
 	if v, err := reader.Get(late, "k"); err == nil {
 		t.Errorf("without a majority: %q", v)
 	}
+}
+
+// After a restart of its daemon, a program comes back from the other one, and reads by the page again.
+func TestLatestReturns(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("It needs the shared page of Linux.")
+	}
+	t.Parallel()
+	ctx := testwait.Context(t)
+	socket := filepath.Join(testcluster.ShortDir(t), "local")
+	loopback := netip.MustParseAddrPort("127.0.0.1:0")
+	start := func(cfg daemon.Config) *daemon.Daemon {
+		cfg.Cluster = t.Name()
+		cfg.Bind = loopback
+		cfg.Voters = []string{"a", "b"} // only the first one votes
+		d, err := daemon.Start(ctx, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { d.Close() })
+		return d
+	}
+	other := start(daemon.Config{Name: "a", Listen: []netip.AddrPort{loopback}})
+	cfg := daemon.Config{Name: "b", Peers: []netip.AddrPort{other.Addr()}, Unix: []string{socket}}
+	local := start(cfg)
+	s, err := replicated.Open(ctx, "unix:"+socket, "", replicated.WithLatest())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	m, err := replicated.OpenMap[int](ctx, s, "m")
+	if err != nil {
+		t.Fatal(err)
+	}
+	readsLocally := func() bool {
+		_, err := m.Get(ctx, "k")
+		return errors.Is(err, replicated.ErrNotFound) && replicated.IsLatest(s, m)
+	}
+	testwait.Until(t, readsLocally, "a read by the page")
+	local.Close()
+	testwait.Until(t, func() bool { return m.Put(ctx, "other", 1) == nil }, "a put at the other daemon")
+	start(cfg)
+	testwait.Until(t, readsLocally, "a read by the new page")
 }

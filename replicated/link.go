@@ -55,9 +55,10 @@ type link struct {
 	request     uint32            // number of the last READ
 	opening     []*call           // calls of Open that wait until the daemon is usable
 
-	askedAt   time.Duration          // when the last READ was sent first
-	wantsPage bool                   // see takePage
-	nearby    atomic.Pointer[nearby] // nil: reads ask the daemon
+	askedAt    time.Duration          // when the last READ was sent first
+	wantsPage  bool                   // see takePage
+	hasHadPage atomic.Bool            // a local daemon has shared its page, so the space returns there
+	nearby     atomic.Pointer[nearby] // nil: reads ask the daemon
 
 	keepalive  keepalive
 	terms      terms

@@ -188,13 +188,15 @@ func (s *Space) scheduleRenewal(asked time.Time) {
 // localPlan is for a space that wants to return to the daemon on its machine.
 var localPlan = plan{headStart: 50 * time.Millisecond, maxPause: time.Second}
 
-// seekLocal returns to the local daemon, which alone can watch the process. It tries that until stop is called.
+// seekLocal returns to the local daemon, which alone can watch the process, or share its page. It tries that until stop
+// is called.
 func (s *Space) seekLocal(here string) (stop func()) {
-	if !s.terms.onExit || isLocal(here) {
+	addresses := slices.DeleteFunc(slices.Clone(s.route.given), func(a string) bool { return !isLocal(a) })
+	needsLocal := s.terms.onExit || s.hasHadPage.Load()
+	if !needsLocal || isLocal(here) || len(addresses) == 0 {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
-	addresses := slices.DeleteFunc(slices.Clone(s.route.given), func(a string) bool { return !isLocal(a) })
 	s.work.Go(func() {
 		for sleep(ctx, localPlan.maxPause) {
 			c := s.search(ctx, addresses, localPlan, func([]error) {})
