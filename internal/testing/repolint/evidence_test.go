@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const evidencePage = "docs/evidence.md"
+const evidencePage = "CONTRIBUTING.md"
 
 // evidenceRow is a row of the page's first table: a package, and the number of its planted bugs.
 var evidenceRow = regexp.MustCompile("(?m)^\\| `\\./([^`]+)` \\|[^|]*\\| (\\d+) \\|")
