@@ -31,7 +31,8 @@
 //
 // Give [Start] and [replicated.Space.Lead] the same context, such as that of signal.NotifyContext. When it ends, the
 // daemon stays until the leader's function has returned, and another member leads at once. The function may still
-// write, with another context. The daemon waits for at most one lease. Call [Daemon.Close] before the process exits.
+// write to its own space, with another context. Other spaces close at once. The daemon waits for at most one lease.
+// Call [Daemon.Close] before the process exits.
 //
 // If your program needs the data for longer, for example while an HTTP server shuts down, give Start a context that
 // does not end. Close then stops the daemon in the same way.

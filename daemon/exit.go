@@ -82,6 +82,7 @@ func (d *Daemon) leave() {
 		case <-e.ended.Done():
 			return
 		case <-late.C:
+			d.host.Leave() // the handler of the log may block
 			d.host.Config().Logger.Warn("the daemon stops although the program still uses it, so locks pass on late; "+
 				"return from the functions of Lock, Lead and Split when their context ends", "for", lease)
 			return

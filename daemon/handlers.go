@@ -31,7 +31,8 @@ func (d *Daemon) MetricsHandler() http.Handler { return d.host.Control().Server(
 // serve the handler with TLS, or on a private address.
 //
 // Mount it at a path that ends in a slash. With another router than [http.ServeMux], or with a wildcard in the prefix,
-// remove the prefix by [http.StripPrefix].
+// remove the prefix by [http.StripPrefix]. Your router may clean paths, so clients must escape slashes and dots in keys
+// as %2F and %2E.
 //
 //	mux.Handle("/admin/", h)
 func (d *Daemon) AdminHandler(token string) (http.Handler, error) {

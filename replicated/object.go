@@ -330,19 +330,26 @@ func (s *Space) incomplete(c *call) *object {
 	}
 	if c.touchesAll {
 		for _, o := range s.objects {
-			if o.shown && o.state != following {
+			if o.isRenewing() {
 				return o
 			}
 		}
 	}
 	for _, name := range c.touches {
 		for _, o := range s.named[name] {
-			if o.shown && o.state != following { // a first copy will include the result
+			if o.isRenewing() { // a first copy will include the result
 				return o
 			}
 		}
 	}
 	return nil
+}
+
+// isRenewing reports whether the program sees an old copy, and a new one is due: after a lost connection, or after a
+// lost right. The caller holds the lock.
+func (o *object) isRenewing() bool {
+	isResuming := o.refusal != nil && o.state != idle
+	return (o.shown || isResuming) && o.state != following
 }
 
 // unseen returns the error of a call that has succeeded, but whose result is not in the copy. An update has taken

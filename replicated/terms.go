@@ -55,6 +55,9 @@ const (
 
 // terms has the options that end the session sooner, and the answer of the daemon. The lock of the space guards it.
 type terms struct {
+	returned    time.Time     // when the space last returned to the local daemon
+	returnPause time.Duration // before that return
+
 	lease  time.Duration
 	onExit bool
 
@@ -197,8 +200,9 @@ func (s *Space) seekLocal(here string) (stop func()) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
+	pause := s.returnPause()
 	s.work.Go(func() {
-		for sleep(ctx, localPlan.maxPause) {
+		for ; sleep(ctx, pause); pause = localPlan.maxPause {
 			c := s.search(ctx, addresses, localPlan, func([]error) {})
 			if c == nil || (c.hasCaughtUp(ctx) && s.returnTo(ctx, c)) {
 				return
@@ -207,6 +211,30 @@ func (s *Space) seekLocal(here string) (stop func()) {
 		}
 	})
 	return cancel
+}
+
+// maxReturnPause bounds the pause before a return, and is the stay that makes a local daemon count as steady.
+const maxReturnPause = time.Minute
+
+// returnPause returns the pause before the first attempt to return. It doubles while the space soon leaves the local
+// daemon again, because each move copies all maps, and each stall can end a short lease.
+func (s *Space) returnPause() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := &s.terms
+	if time.Since(t.returned) > maxReturnPause {
+		t.returnPause = 0
+	}
+	t.returnPause = min(max(2*t.returnPause, localPlan.maxPause), maxReturnPause)
+	return t.returnPause
+}
+
+// epoch returns the epoch of the daemon's data; zero: it has none.
+func (c *candidate) epoch() data.Epoch {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d, _ := frame.ParseNativeData(c.report)
+	return data.Epoch(d.Epoch)
 }
 
 // hasCaughtUp reports whether a daemon answers a READ. One that still loads the data would let the lease run out.
@@ -221,13 +249,16 @@ func (c *candidate) hasCaughtUp(ctx context.Context) bool {
 	return false
 }
 
-// returnTo gives up the session for that of a search, unless it has ended meanwhile.
+// returnTo gives up the session for that of a search, unless it has ended meanwhile. A daemon with other data may have
+// begun alone. A move there would let two programs hold one lock.
 func (s *Space) returnTo(search context.Context, c *candidate) bool {
+	epoch := c.epoch()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if search.Err() != nil || s.spare != nil || s.conn == nil {
+	if search.Err() != nil || s.spare != nil || s.conn == nil || epoch != s.epoch {
 		return false
 	}
+	s.terms.returned = time.Now()
 	s.stopSeeking()
 	s.spare, s.left = c, true
 	s.conn.Break()

@@ -421,11 +421,11 @@ class _Engine:
         return _Link(address, *self._options, self.wish.on_exit)
 
     def _connect_local(self, address: str) -> _Link:
-        """Connects to a daemon that has all data. One that still loads them would let the lease run out. The caller
-        does not hold the mutex."""
+        """Connects to a daemon that has all data. One that still loads them would let the lease run out. One with
+        other data would let two programs hold one lock. The caller does not hold the mutex."""
         link = self._connect(address)
         try:
-            if link.has_caught_up(_UNSENT):
+            if link.has_caught_up(self.epoch, _UNSENT):
                 return link
             raise Error(Code.CONNECTION_CLOSED, "the daemon has not caught up")
         except Error:

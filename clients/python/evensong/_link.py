@@ -181,8 +181,8 @@ class _Link:
                 return bool(reports[-1][0] & 1)
         return False
 
-    def has_caught_up(self, timeout: float) -> bool:
-        """Reports whether the daemon answers a READ (7.4). The frames stay for read."""
+    def has_caught_up(self, epoch: int, timeout: float) -> bool:
+        """Reports whether the daemon answers a READ (7.4), with the data of an epoch. The frames stay for read."""
         self.push(_READ, bytes(8))
         until = time.monotonic() + timeout
         frames: list[tuple[int, bytes]] = []
@@ -190,7 +190,8 @@ class _Link:
             frames += self.read(_TICK)
             if any(kind == _READY for kind, _ in frames):
                 self.frames = frames
-                return True
+                reports = [body for kind, body in frames if kind == _DATA]
+                return bool(reports) and int.from_bytes(reports[-1][4:12], "little") == epoch
         return False
 
     def lists(self, daemon: str) -> bool:
