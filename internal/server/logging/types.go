@@ -125,6 +125,7 @@ var kinds = []struct{ prefix, event string }{
 	{"not scheduled", Events},
 	{"the daemon is stuck", Events},
 	{"the daemon got no processor time", Events},
+	{"GOMAXPROCS is raised", Events},
 	{"the daemon gets enough processor time", Events},
 	{"the daemons answer ", Events},
 	{"suppressed repeated log lines", Events},

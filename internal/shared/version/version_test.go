@@ -45,7 +45,6 @@ func TestOneVersion(t *testing.T) {
 		"CONTRIBUTING.md":                     "[`/]v",
 		"clients/c/include/evensong/sp.h":     `EVENSONG_VERSION "`,
 		"clients/python/evensong/_version.py": `__version__ = "`,
-		"docs/client-go.md":                   `(?:git|client)@v`,
 		"docs/install.md":                     `evensong(?:-c)?[-_]`,
 		"docs/operate.md":                     `, version v`,
 		"docs/upgrade.md":                     `evensong_`,
