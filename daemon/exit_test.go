@@ -64,7 +64,7 @@ func TestUsualShutdown(t *testing.T) {
 		{name: "socket, deferred calls", socket: true, cancels: true, defers: true},
 		{name: "socket, Close at once", socket: true, cancels: true},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		run := func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ever := context.Background()
 				ctx, cancel := context.WithCancel(ever)
@@ -111,7 +111,13 @@ func TestUsualShutdown(t *testing.T) {
 					t.Errorf("STOP: the daemon stayed for %v after the function had returned", stayed)
 				}
 			})
-		})
+		}
+		t.Run(c.name, run)
+		if c.loses { // the daemons' random timers decide whether the change meets the removal of the lock
+			for range 20 {
+				t.Run(c.name, run)
+			}
+		}
 	}
 }
 
