@@ -10,8 +10,8 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// With TERMS, a client asks for a short lease, or for the end of its session with its process. GRANT tells it what is
-// in force, and why the daemon refuses a part. Safety does not depend on GRANT: clients count only on KEPT.
+// With TERMS, a client asks for a short lease, or for the end of its session with its process. GRANT names the terms
+// in force, and why the daemon refuses the others. Safety does not depend on GRANT: clients count only on KEPT.
 
 // Terms is the request of a connection.
 type Terms struct {
