@@ -21,10 +21,10 @@ const (
 	maxGatherBytes = 256 << 10
 )
 
-// gathering is the state of the calls that wait for woken callers. The lock of the space guards changes, except that
-// woken callers count themselves down without it.
+// gathering is the state of the calls that wait for woken callers. The lock of the space guards changes, except those
+// of woken.
 type gathering struct {
-	woken   atomic.Int32 // callers whose call has finished, and that have not run yet
+	woken   atomic.Int32 // callers that have not run since their call finished, or that wait in lockForUpdate
 	active  atomic.Bool  // calls wait, and the timer runs
 	bytes   int          // of the updates that wait in the send buffer
 	timer   *time.Timer  // calls release after maxGatherTime
@@ -66,6 +66,17 @@ func (g *gathering) end() {
 		g.active.Store(false)
 		g.timer.Stop()
 	}
+}
+
+// lockForUpdate takes the lock for a caller with a new update. While it waits, it counts as a woken caller. If the
+// holder loses its processor, all woken callers queue here, and each would otherwise send its update alone.
+func (s *Space) lockForUpdate() {
+	if s.mu.TryLock() {
+		return
+	}
+	s.gather.expect(1)
+	s.mu.Lock()
+	s.gather.resume()
 }
 
 // flushOrGather sends the new updates and reads, unless woken callers may add theirs. The caller holds the lock.

@@ -141,6 +141,28 @@ func TestGatherWoken(t *testing.T) {
 	})
 }
 
+// Callers that wait for the lock of the space send one message. They queue there if its holder loses the processor.
+func TestGatherBehindLock(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // so that Gosched lets the callers run
+	synctest.Test(t, func(t *testing.T) {
+		p, m := newTap(t)
+		const callers = 16
+		p.s.mu.Lock()
+		for range callers {
+			go func() { _ = m.Put(t.Context(), "k", "v") }()
+		}
+		// synctest.Wait does not return while a goroutine waits for a mutex.
+		for i := 0; i < 10_000 && p.s.gather.woken.Load() < callers; i++ {
+			runtime.Gosched()
+		}
+		p.s.mu.Unlock()
+		if n := p.count(); n != 1 {
+			t.Errorf("GATHER: %d callers behind the lock needed %d messages", callers, n)
+		}
+		p.answer()
+	})
+}
+
 // A call waits for a woken caller that has not run. It leaves as soon as that caller runs, also without a further call.
 func TestGatherUntilLastCallerRuns(t *testing.T) {
 	forEachCall(t, func(t *testing.T, p *tap, call func(context.Context) error) {

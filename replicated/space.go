@@ -228,7 +228,7 @@ func (s *Space) begin(ctx context.Context, op *operation) error {
 	if op.done == nil {
 		op.done = make(chan struct{}, 1)
 	}
-	s.mu.Lock()
+	s.lockForUpdate()
 	defer s.mu.Unlock()
 	if err := s.checkOpen(op.object); err != nil {
 		return err
