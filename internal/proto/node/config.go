@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"net/netip"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/frame"
+	"evensong/internal/proto/groups"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/persist"
+	"evensong/internal/proto/replica"
+	"evensong/internal/proto/ring"
+	"evensong/internal/proto/session"
+	"evensong/internal/proto/shares"
+)
+
+// Config is everything a daemon's protocols need to know. Zero fields mean their defaults.
+type Config struct {
+	Me          evs.ProcID
+	Cluster     string           // name of the cluster; daemons of other clusters are not heard
+	Peers       []netip.AddrPort // addresses of the other daemons; the own one may be among them
+	Listed      []string         // names of the daemons of the cluster; nil: every daemon belongs to it
+	Daemons     []string         // names of the daemons that should be there: see membership.Config
+	Voters      []string         // daemons whose majority makes a configuration primary: see membership.Config
+	Accelerated bool             // run the accelerated ring when this daemon forms it
+	Ring        ring.Config
+	// Me, Peers, Listed, Daemons, Voters, TokenTimeout, Accelerated, StoredRingSeq, Stable and Facts come from here and
+	// from Ring.
+	Membership    membership.Config
+	Stable        bool           // ring sequence numbers go to stable storage: Effects.Stores are answered (EVS-8)
+	StoredRingSeq uint64         // the number found there
+	Facts         []byte         // what to tell others about the configuration
+	Session       session.Config // Daemon is taken from Me
+	Groups        groups.Config  // Me is taken from here
+	MaxSessions   int            // clients served at once; default 20000
+	InputBytes    int            // bytes of one client that may wait for the token; default 256 KiB
+	LeaveTime     time.Duration  // see order.Config
+	// MessageBytes bounds the data of one message in the Evensong protocol: default 16 MiB, at most 64 MiB and half of
+	// QueueMemory.
+	MessageBytes int
+	Program      string   // program and version, for clients of the Evensong protocol
+	Listeners    []string // where clients can connect, for clients of other daemons; see SetListeners
+	Trace        bool     // write Effects.Trace
+	Started      uint64   // wall clock when the machine's time was zero, in microseconds
+	// LongNames are pairs of a daemon's short name and its long name. Texts for clients have the long one.
+	LongNames []string
+	// Reword, if not nil, adapts the advice in DataStatus to the way in which the daemon is operated. It must be pure.
+	Reword func(string) string
+
+	// Replicated data (data.go).
+	DataID           uint64                // see replica.Config
+	DataVoters       []string              // daemons that vote when the data begins
+	ListedVoters     []string              // the list from which DataVoters derives; see DifferingVoters
+	EtcdPort         bool                  // the daemon has a port for etcd's clients
+	DataDurable      bool                  // see replica.Config
+	DataLimit        uint64                // bytes of all data, for the log; zero: no setting
+	DataDurableState *replica.DurableState // the replica's state when the daemon stopped
+	Disk             *persist.Config       // the disk that has this state; nil: the data has none
+	DataLog          int                   // bytes of entries that the log keeps at least; zero: a useful value
+	DataPart         int                   // see replica.Config.PartBytes
+	NewCluster       bool                  // see replica.Config
+	DataNeeds        int64                 // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
+	Memory           int64                 // bytes that the daemon may use: see package shares
+
+	// Clients that read more slowly than they are sent to: see pressure.go for what happens at each bound.
+	SlowPolicy       session.Policy // while a session is over its budget
+	SessionBytes     int            // the budget: bytes that may wait for a client; default 8 MiB
+	SessionHardBytes int            // bytes at which it is closed, progress or not; default 8 budgets
+	SessionQueue     int            // messages at which it is closed; zero: only bytes count
+	SessionStall     time.Duration  // over its budget, it is closed after this time without progress; default 10s
+	SessionWait      time.Duration  // under PolicyBlock it is closed after this time over its budget; default 10s
+	QueueMemory      int            // bytes that may wait for all clients, shared ones once; default shares.Queues
+	InputMemory      int            // bytes of all clients that may wait for the token; default shares.Input
+	UnfinishedMemory int            // bytes of all clients' incomplete messages; default shares.Unfinished
+}
+
+// WithDefaults returns c with the defaults of New in its zero fields.
+func (c Config) WithDefaults() Config {
+	def := func(v *int, d int) {
+		if *v == 0 {
+			*v = d
+		}
+	}
+	def(&c.MaxSessions, 20000)
+	def(&c.InputBytes, 256<<10)
+	def(&c.SessionBytes, session.DefaultQueueBytes)
+	def(&c.SessionHardBytes, session.HardFactor*c.SessionBytes)
+	def(&c.QueueMemory, shares.Queues.Int(c.Memory))
+	def(&c.InputMemory, shares.Input.Int(c.Memory))
+	def(&c.UnfinishedMemory, shares.Unfinished.Int(c.Memory))
+	c.SessionStall = cmp.Or(c.SessionStall, DefaultSessionStall)
+	c.SessionWait = cmp.Or(c.SessionWait, DefaultSessionWait)
+	def(&c.MessageBytes, frame.DefaultNativeMessage)
+	c.Session.MessageLimit = max(min(c.MessageBytes, c.QueueMemory/2), 1)
+	c.Session.Daemon = c.Me.Name
+	c.Groups.Me = c.Me
+	if len(c.Session.Methods) == 0 {
+		c.Session.Methods = []session.AuthMethod{session.Null()}
+	}
+	c.Membership.Peers = c.Peers
+	c.Membership.Listed = c.Listed
+	c.Membership.Daemons = c.Daemons
+	c.Membership.Voters = c.Voters
+	c.Membership.Accelerated = c.Accelerated
+	c.Membership.Stable = c.Stable
+	c.Membership.StoredRingSeq = c.StoredRingSeq
+	c.Membership.Facts = c.Facts
+	return c
+}
