@@ -56,7 +56,7 @@ type options struct {
 	secure         bool // through TLS
 	tls            *tls.Config
 	data           func(datalink.Conn) datalink.Handler // of package replicated; nil: the session does not use it
-	passProcess    bool
+	passProcess    bool                                 // see PassProcess
 }
 
 // Option configures [Dial] and [Roam].

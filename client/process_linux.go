@@ -9,7 +9,7 @@ import (
 )
 
 // writeWithProcess writes bytes with a pidfd of this process, and returns their number. It writes nothing if it cannot
-// pass one. The daemon then tells the program that it does not watch its process.
+// pass a pidfd. The daemon then refuses the release on exit.
 func writeWithProcess(nc net.Conn, b []byte) (n int) {
 	local, ok := nc.(*net.UnixConn)
 	if !ok || isOwnSocket(local) {
@@ -26,7 +26,7 @@ func writeWithProcess(nc net.Conn, b []byte) (n int) {
 	return max(n, 0)
 }
 
-// isOwnSocket reports whether the daemon runs in this process. It could not outlive the program.
+// isOwnSocket reports whether the daemon runs in this process. Such a daemon cannot report the program's exit.
 func isOwnSocket(c *net.UnixConn) (isOwn bool) {
 	raw, err := c.SyscallConn()
 	if err != nil {

@@ -6,5 +6,5 @@ package client
 
 import "net"
 
-// writeWithProcess writes nothing: only Linux has handles of processes that a socket can pass.
+// writeWithProcess writes nothing: only Linux can pass a process handle through a socket.
 func writeWithProcess(net.Conn, []byte) int { return 0 }

@@ -3,17 +3,13 @@
 package daemon
 
 import (
-	"context"
-	"log/slog"
 	"regexp"
 	"strings"
-
-	"evensong/internal/proto/node"
 )
 
-// The daemon's texts advise the flags and commands of "evensong". An embedder has fields and methods instead. In each
-// table, an earlier phrase wins over a later one that begins at the same place. TestAdviceFitsEmbedders finds phrases
-// that the tables lack.
+// The daemon's texts advise the flags and commands of "evensong". A program that embeds the daemon has fields and
+// methods instead. If two phrases of a table match at the same position, the earlier one wins. TestAdviceFitsEmbedders
+// finds phrases that the tables lack.
 
 // fields replaces the settings of "evensong serve".
 var fields = strings.NewReplacer(
@@ -63,7 +59,7 @@ var methods = strings.NewReplacer(
 	"run the command on the host of ", "call it at ",
 	", or name the daemon with --admin", "",
 	"to export them, use --all", "to export them, leave the option Space empty",
-	" --all --yes --space", " --all --yes --space", // a command without a method
+	" --all --yes --space", " --all --yes --space", // stays, because this command has no method
 	" --yes", "",
 	"--stale", "the option Stale",
 	"--space", "the option Space",
@@ -82,7 +78,7 @@ var needsSocket = regexp.MustCompile(
 // advice adapts texts to the ways in which a daemon can be operated.
 type advice struct {
 	hasFile      bool // the daemon has the settings of "evensong serve"
-	hasSocket    bool // commands can find it
+	hasSocket    bool // commands can find the daemon
 	namesMethods bool // the reader is the program, and not an operator with commands
 }
 
@@ -94,6 +90,7 @@ func (cfg *Config) advice() advice {
 	return a
 }
 
+// reword replaces the flags and commands in a text that its reader cannot use.
 func (a advice) reword(text string) string {
 	if !a.hasFile {
 		text = fields.Replace(text)
@@ -116,6 +113,7 @@ func (a advice) forError(err error) error {
 	return &advisedError{a.reword(err.Error()), err}
 }
 
+// advisedError has the reworded text of its cause.
 type advisedError struct {
 	text  string
 	cause error
@@ -123,20 +121,3 @@ type advisedError struct {
 
 func (e *advisedError) Error() string { return e.text }
 func (e *advisedError) Unwrap() error { return e.cause }
-
-// lastResort is the log of a daemon without a Logger. It passes only the warning about the voters to slog.Default: a
-// cluster that tolerates fewer failures than its program believes must not stay silent.
-type lastResort struct{}
-
-func (lastResort) Enabled(_ context.Context, level slog.Level) bool { return level == slog.LevelWarn }
-func (h lastResort) WithAttrs([]slog.Attr) slog.Handler             { return h }
-func (h lastResort) WithGroup(string) slog.Handler                  { return h }
-
-func (lastResort) Handle(ctx context.Context, r slog.Record) error {
-	cause, _, _ := strings.Cut(node.VotersDiffer, ". ") // its advice is reworded
-	h := slog.Default().Handler()
-	if !strings.HasPrefix(r.Message, cause) || !h.Enabled(ctx, r.Level) {
-		return nil
-	}
-	return h.Handle(ctx, r)
-}

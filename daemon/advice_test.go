@@ -14,7 +14,7 @@ import (
 
 var (
 	flagOrCommand = regexp.MustCompile(`(^|[ (])--[a-z-]+|evensong [a-z]+|DataVoters`)
-	// needsNoDaemon matches the advice that works for everybody.
+	// needsNoDaemon matches the advice that works without a running daemon.
 	needsNoDaemon = regexp.MustCompile(`evensong (help|data dropped --dir|data export --all --dir)|--bcrypt-cost`)
 )
 
@@ -63,7 +63,7 @@ func TestAdviceFitsEmbedders(t *testing.T) {
 	}
 }
 
-// Operators with commands keep the advice for these, and a daemon of Load keeps the settings of its file.
+// Operators with commands keep the advice to run them, and a daemon of Load keeps the settings of its file.
 func TestAdviceFollowsConfig(t *testing.T) {
 	const text = "set DataVoters, or run evensong data recover, or evensong explain"
 	for want, cfg := range map[string]Config{

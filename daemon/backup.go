@@ -56,7 +56,7 @@ type ImportOptions struct {
 	Exact bool
 	// Replace overwrites the entries and state machines that differ.
 	Replace bool
-	// Keep leaves those as they are, and imports the others.
+	// Keep leaves the entries and state machines that differ as they are, and imports the others.
 	Keep bool
 
 	// Space selects one space from a backup of all spaces. For a backup of one space, it names the target.
@@ -71,8 +71,8 @@ type ImportOptions struct {
 }
 
 // Import restores a backup of [Daemon.Export] or "evensong data export". Call it at one member. It waits for a majority
-// as long as ctx lasts, and in a new cluster for all voters. The members may already use the data if you set Exact.
-// They must then open their state machines again.
+// as long as ctx lasts, and in a new cluster for all voters. With Exact, the members may use the data during the
+// import. Afterwards they must open their state machines again.
 //
 // Import reads all of r first, and changes nothing if the backup is damaged. Above 8 MiB, it needs a temporary file of
 // about that size. If an import is interrupted, repeat it. [Config.AccessRules] must permit the reads and changes.
@@ -98,7 +98,7 @@ func (d *Daemon) Import(ctx context.Context, r io.Reader, o ImportOptions) error
 	return d.failure("import", err)
 }
 
-// withSession calls use with a session for requests. If ctx ends, the error matches that of ctx.
+// withSession calls use with a session for requests. If ctx ends, the error matches ctx.Err.
 func (d *Daemon) withSession(ctx context.Context, needsMajority bool,
 	use func(context.Context, *kv.Session) error,
 ) error {
@@ -113,7 +113,7 @@ func (d *Daemon) withSession(ctx context.Context, needsMajority bool,
 		return err
 	}
 	defer conn.Close()
-	// A session takes each deadline for its own timeout, and blames the daemon.
+	// Hide the deadline of ctx. The session would report it as a daemon that does not answer.
 	untimed, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()

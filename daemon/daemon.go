@@ -100,9 +100,9 @@ type Config struct {
 	// Replicated data needs the list. An update takes effect when more than half of the data's voters have it, so three
 	// voters tolerate one failure, and five tolerate two. Of two names, only the first in sorted order votes. Of more
 	// than seven, the first seven vote. The list counts only when the data begins, which needs all voters. Afterwards
-	// the data has its own list, and a change of this field does not change that one: call Daemon.AddVoter and
-	// Daemon.RemoveVoter. Meanwhile, members may restart with different lists. A daemon whose list differs from the
-	// data's logs a warning, and reports that in Daemon.Status.
+	// this field does not change the voters: call Daemon.AddVoter and Daemon.RemoveVoter. During such a change, members
+	// may restart with different lists. A daemon whose list differs from the data's logs a warning, and reports that in
+	// Daemon.Status.
 	//
 	// Clients of groups can ask whether they are on the side with more than half of these daemons: see
 	// client.WithPrimary.
@@ -186,8 +186,8 @@ type Config struct {
 	// status" and "evensong data export". The daemon opens two Unix sockets in RuntimeDir, NAME-PORT.admin and
 	// NAME-PORT.client. Only root and the user of this process can use them.
 	AdminSocket bool
-	// RuntimeDir is the directory of these sockets. Empty means the one in which the commands of this user look: that
-	// of the variable EVENSONG_RUNTIME_DIR, or else their default. For another one, give the commands this variable.
+	// RuntimeDir is the directory of these sockets. Empty means the variable EVENSONG_RUNTIME_DIR, or else the default
+	// directory of this user's commands. If you set RuntimeDir, set that variable for the commands.
 	RuntimeDir string
 	// DangerousMonitor lets operators close sessions, change windows, partition the cluster and terminate the daemon.
 	DangerousMonitor bool
@@ -197,12 +197,12 @@ type Config struct {
 	// processor. -1 leaves GOMAXPROCS unchanged. When the last daemon of the process has ended, GOMAXPROCS returns to
 	// its former value. Until then, Go does not adapt a raised value to changes of a container's processor limit.
 	//
-	// The further threads can lower the rate of many concurrent updates on a machine without idle cores. Set -1 if your
+	// The extra threads can lower the rate of many concurrent updates on a machine without idle cores. Set -1 if your
 	// program seldom computes on all processors.
 	MaxProcs int
 
 	// Logger receives the daemon's log. Nil means no log. A slow handler loses lines, and does not delay the ring.
-	// Without a Logger, one warning goes to slog.Default: that Voters differs from the data's voters.
+	// Without a Logger, the daemon still warns at slog.Default if Voters differs from the data's voters.
 	Logger *slog.Logger
 
 	file *file // of Load

@@ -29,10 +29,10 @@ var errStopped error = stoppedError{}
 // exit is the state of a daemon's stop. The daemon first closes its spaces, so that their locks pass on at once. Then
 // it leaves the cluster.
 type exit struct {
-	start  context.Context // of Start
-	detach func() bool     // from that context
+	start  context.Context // the context of Start
+	detach func() bool     // stops watching that context
 	begin  func()          // starts leave, once
-	spaces atomic.Int64    // of Open that have not closed
+	spaces atomic.Int64    // counts the open spaces of Daemon.Open
 
 	stopping, ended context.Context // see inproc.Daemon
 	stop            context.CancelCauseFunc
@@ -67,7 +67,8 @@ func (d *Daemon) leave() {
 		e.stop(fmt.Errorf("%w: %w", errStopped, canceled))
 	}
 	e.stop(errStopped)
-	// Holders at a socket can move to another daemon. They end with this one only if they share its context.
+	// A lock holder that uses a socket can move to another daemon. So wait for it only if the context of Start has
+	// ended, which the holder may share.
 	name := inproc.Name{Cluster: d.cluster, Daemon: d.name}
 	isNeeded := func() bool { return e.spaces.Load() > 0 || (canceled != nil && inproc.HasHolders(name)) }
 	if !isNeeded() {
@@ -82,7 +83,7 @@ func (d *Daemon) leave() {
 		case <-e.ended.Done():
 			return
 		case <-late.C:
-			d.host.Leave() // the handler of the log may block
+			d.host.Leave() // first, because the log's handler may block
 			d.host.Config().Logger.Warn("the daemon stops although the program still uses it, so locks pass on late; "+
 				"return from the functions of Lock, Lead and Split when their context ends", "for", lease)
 			return
@@ -104,8 +105,8 @@ func (d *Daemon) lease() time.Duration {
 //
 // Close first closes the spaces of [Daemon.Open], as [replicated.Space.Close] does. That ends the contexts of their
 // functions that lead or hold a lock. The daemon stays until these functions have returned, but at most for one lease:
-// 3 s with default timers. Then it leaves its cluster, which takes a few seconds at most. If other members still copy
-// data that this daemon has only in memory, it stays up to 30 s more.
+// 3 s with default timers. Then it leaves its cluster, which takes a few seconds at most. If other members are still
+// copying data that this daemon has only in memory, it stays up to 30 s more.
 func (d *Daemon) Close() error {
 	d.exit.detach()
 	d.exit.begin()

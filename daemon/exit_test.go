@@ -5,7 +5,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"strconv"
 	"sync"
 	"testing"
@@ -23,15 +22,16 @@ type election struct {
 	next     chan time.Time // when the next one leads
 }
 
-// elect returns when both take part. The leader needs some time after the end of its context, and then calls last.
-func elect(ctx context.Context, a, b *replicated.Space, needs time.Duration, last func()) *election {
+// elect returns when a leads and b waits. After its context ends, the leader works for the time cleanup, and then calls
+// last.
+func elect(ctx context.Context, a, b *replicated.Space, cleanup time.Duration, last func()) *election {
 	e := &election{ended: make(chan error, 1), next: make(chan time.Time, 1)}
 	leads := make(chan struct{})
 	go func() {
 		e.ended <- a.Lead(ctx, "job", func(ctx context.Context, _ replicated.Token) error {
 			close(leads)
 			<-ctx.Done()
-			time.Sleep(needs)
+			time.Sleep(cleanup)
 			last()
 			e.returned = time.Now()
 			return nil
@@ -119,12 +119,6 @@ func TestUsualShutdown(t *testing.T) {
 			}
 		}
 	}
-}
-
-// pause cuts a member off for some time.
-func (c *trio) pause(name string, d time.Duration) {
-	c.net.SetDrop(func(from, to netip.AddrPort) bool { return (from == trioAddr(name)) != (to == trioAddr(name)) })
-	time.AfterFunc(d, func() { c.net.SetDrop(nil) })
 }
 
 // A function that does not return keeps the daemon for one lease. Its lock then ends with the lease, as after a crash.

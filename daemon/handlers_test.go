@@ -22,6 +22,7 @@ import (
 	"evensong/internal/cli/kv"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -119,8 +120,7 @@ func TestAdminHandler(t *testing.T) {
 
 // The commands find an embedded daemon, also those that connect as clients.
 func TestAdminSocket(t *testing.T) {
-	dir := must(os.MkdirTemp("", "e")) // the path of t.TempDir can be too long for a socket
-	defer os.RemoveAll(dir)
+	dir := testcluster.ShortDir(t)
 	t.Setenv(admin.EnvDir, dir)
 	ctx, reach := testwait.Context(t), monitor.Reach{Dir: dir}
 	start := func(cfg Config) *Daemon {
@@ -130,9 +130,9 @@ func TestAdminSocket(t *testing.T) {
 		t.Cleanup(func() { d.Close() })
 		return d
 	}
-	noUsual := func() bool { return false }
+	noDefault := func() bool { return false }
 	start(Config{Name: "closed"})
-	if must(reach.Embedded(ctx, noUsual)) != "" || len(must(os.ReadDir(dir))) > 0 {
+	if must(reach.Embedded(ctx, noDefault)) != "" || len(must(os.ReadDir(dir))) > 0 {
 		t.Fatal("SOCKET: a daemon has sockets without AdminSocket")
 	}
 
@@ -143,7 +143,7 @@ func TestAdminSocket(t *testing.T) {
 	if err != nil || !strings.Contains(out.String(), "a      yes") {
 		t.Errorf("SOCKET: %v: %s", err, &out)
 	}
-	session := must(kv.Open(ctx, cli.Options{Address: must(reach.Embedded(ctx, noUsual))}))
+	session := must(kv.Open(ctx, cli.Options{Address: must(reach.Embedded(ctx, noDefault))}))
 	defer session.Close()
 	must(session.Ask(ctx, datajson.Request{Do: datajson.DoAdd, Counter: "n"}))
 	must(data.ExportAll(ctx, session, data.ExportOptions{}, &out))
@@ -160,7 +160,7 @@ func TestAdminSocket(t *testing.T) {
 	wantError(t, err, "another daemon uses this socket", "Config.RuntimeDir")
 	start(Config{Name: "a", AdminSocket: true, RuntimeDir: filepath.Join(dir, "other")})
 	b := start(Config{Name: "b", Cluster: "other", AdminSocket: true})
-	_, err = reach.Embedded(ctx, noUsual)
+	_, err = reach.Embedded(ctx, noDefault)
 	if err == nil || !strings.Contains(err.Error(), "b-0.client") {
 		t.Errorf("SOCKET: with two clusters: %v", err)
 	}

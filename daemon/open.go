@@ -23,27 +23,27 @@ const setVoters = "set Config.Voters to the names of all members, also if there 
 //
 // Open returns when updates take effect. It waits for the other members as long as ctx lasts, so they may start in any
 // order. A new cluster needs all its voters once, and afterwards a majority. If ctx ends, the error says which voters
-// are missing. ctx limits Open only. A daemon without [Config.Voters] can use the data of other daemons, and waits for
-// it for 5 s only.
+// are missing. ctx limits Open only. A daemon without [Config.Voters] can use the data of other daemons, and waits only
+// 5 s for that data.
 //
 // The space never moves to another daemon. While this one is cut off from the majority, calls fail with
 // [replicated.ErrNoMajority] after 5 s, and a leader loses its lead. The space works again when the majority is back.
 // A program that wants to move passes addresses to [replicated.Open].
 //
 // The space closes when the daemon stops: see [Daemon.Close]. Its calls then fail with an error that matches
-// [client.ErrClosed]. If the context of [Start] has stopped the daemon, the error also matches that of the context.
+// [client.ErrClosed]. If the context of [Start] has stopped the daemon, the error also matches that context's error.
 func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
 	if d.isLone && !d.hasVoters {
 		return nil, fmt.Errorf("open space %q: %w: replicated data needs voters; %s", space, ErrConfig, setVoters)
 	}
 	d.exit.spaces.Add(1)
 	own := &inproc.Daemon{
-		Dial:     d.connect,
-		Page:     d.host.Page,
-		Patient:  d.hasVoters,
-		Stopping: d.exit.stopping,
-		Ended:    d.exit.ended,
-		Closed:   sync.OnceFunc(func() { d.exit.spaces.Add(-1) }),
+		Dial:           d.connect,
+		Page:           d.host.Page,
+		AwaitsMajority: d.hasVoters,
+		Stopping:       d.exit.stopping,
+		Ended:          d.exit.ended,
+		Closed:         sync.OnceFunc(func() { d.exit.spaces.Add(-1) }),
 	}
 	opts = append(slices.Clip(opts), inproc.Option[replicated.Option](own))
 	s, err := replicated.Open(ctx, inproc.Address, space, opts...)

@@ -26,7 +26,7 @@ import (
 	"evensong/replicated"
 )
 
-// eachLoop runs a test with both event loops. It starts its daemons with the context.
+// eachLoop runs a test with both event loops. The test must start its daemons with ctx.
 func eachLoop(t *testing.T, f func(t *testing.T, ctx context.Context)) {
 	for name, loop := range map[string]host.LoopKind{"usual": host.LoopAuto, "portable": host.LoopPortable} {
 		t.Run(name, func(t *testing.T) {
@@ -136,7 +136,7 @@ func TestRulesInMemory(t *testing.T) {
 	})
 }
 
-// stuckLog is a program's handler that hangs once it is told to.
+// stuckLog is a program's handler that blocks while hangs is true.
 type stuckLog struct {
 	slog.Handler
 	hangs *atomic.Bool
@@ -328,6 +328,5 @@ func TestClusterKey(t *testing.T) {
 		if !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), cfg.ClusterKey) {
 			t.Errorf("%q: %v", cfg.ClusterKey, err)
 		}
-		t.Log(err)
 	}
 }

@@ -43,8 +43,8 @@ func (d *Daemon) AddVoter(ctx context.Context, name string) error {
 	return d.changeVoters(ctx, "add", name, admin.VoterChange{Add: name})
 }
 
-// RemoveVoter takes the vote from a daemon, which may be this one, or one that is gone. A daemon that still runs keeps
-// its copy of the data, and serves its program.
+// RemoveVoter removes a daemon from the voters. It may be this daemon, or one that is gone. A daemon that still runs
+// keeps its copy of the data, and serves its program.
 //
 // RemoveVoter returns when the change has taken effect. It waits as long as ctx lasts for a majority of the old voters,
 // and until most of the remaining ones are complete. If ctx ends, the change can still take effect. A repeated call
@@ -66,15 +66,15 @@ func (d *Daemon) changeVoters(ctx context.Context, verb, name string, change adm
 
 // Recovery chooses the data for [Daemon.Recover]. Set exactly one field.
 type Recovery struct {
-	From  string // the connected daemon whose copy goes on: see [Status.Copies]
+	From  string // the connected daemon whose copy the cluster keeps: see [Status.Copies]
 	Empty bool   // begin without data
 }
 
-// Recover lets the cluster go on after a majority of its voters is lost for good, such as the first of two hosts. Call
-// it at one member. It returns when the daemon accepts updates.
+// Recover lets the cluster continue after a majority of its voters is lost permanently, such as the first of two hosts.
+// Call it at one member. It returns when the daemon accepts updates.
 //
 // Recover loses the updates that the chosen copy lacks. So let a person decide, and never call it automatically. First
-// make sure that the missing daemons have stopped: a majority that is only cut off goes on with the old data. Recover
+// make sure that the missing daemons have stopped: a majority that is only cut off continues with the old data. Recover
 // refuses while it hears of a missing voter, and a daemon that has just started first searches for 5 s. If a majority
 // has the data, the error is [ErrNothingToRecover].
 //
@@ -94,8 +94,8 @@ func (d *Daemon) Recover(ctx context.Context, r Recovery) error {
 	return d.failure("recover", err)
 }
 
-// UpgradeData lets data that an older release has begun follow the newest rules that all members know. Some features
-// need that. All voters must be connected. Afterwards you cannot go back to a release that lacks these rules.
+// UpgradeData upgrades the data of an older release to the newest rules that all members know. Some features need these
+// rules. All voters must be connected. Afterwards you cannot go back to a release that lacks these rules.
 func (d *Daemon) UpgradeData(ctx context.Context) error {
 	c := d.host.Control()
 	err := c.AwaitUpdates(ctx)

@@ -3,7 +3,6 @@
 package daemon
 
 import (
-	"bytes"
 	"log/slog"
 	"net/netip"
 	"runtime"
@@ -48,15 +47,16 @@ func TestMaxProcs(t *testing.T) {
 	runtime.GOMAXPROCS(before)
 }
 
-// The log tells that the daemon has changed GOMAXPROCS.
+// The log says that the daemon has changed GOMAXPROCS.
 func TestMaxProcsIsLogged(t *testing.T) {
 	for procs, want := range map[int]bool{0: true, -1: false} {
-		var log bytes.Buffer
+		var log lockedLog // Close does not wait long for the last lines
 		logger := slog.New(slog.NewTextHandler(&log, nil))
 		d := must(Start(t.Context(), Config{Name: "x", Bind: loopback, MaxProcs: procs, Logger: logger}))
 		d.Close()
-		if strings.Contains(log.String(), "GOMAXPROCS is raised") != want {
-			t.Errorf("with MaxProcs %d, the log is:\n%s", procs, &log)
+		lines := log.take()
+		if strings.Contains(lines, "GOMAXPROCS is raised") != want {
+			t.Errorf("with MaxProcs %d, the log is:\n%s", procs, lines)
 		}
 	}
 }

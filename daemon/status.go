@@ -23,7 +23,7 @@ type Status struct {
 
 	// AcceptsUpdates says that the daemon is connected to a majority of the voters, so updates take effect.
 	AcceptsUpdates bool
-	// Complete says that the daemon also has all updates, and its vote if it is a voter. Wait for that before you
+	// Complete says that the daemon also has all updates, and its vote if it is a voter. Wait for Complete before you
 	// restart the next member.
 	Complete bool
 	// Reason says why Complete is false, and what to do.
@@ -36,14 +36,14 @@ type Status struct {
 	OnDisk bool
 	// Bytes is the size of all data, and Limit the size at which writes fail: see [Config.DataLimit].
 	Bytes, Limit int64
-	// Copies are the choices for [Daemon.Recover]. The list is empty unless updates wait.
+	// Copies are the choices for [Daemon.Recover]. The list is empty while the daemon accepts updates.
 	Copies []Copy
 }
 
 // Voter is a daemon that counts for the majority of the replicated data.
 type Voter struct {
 	Name      string
-	Connected bool // it is a member
+	Connected bool // it is in Status.Members
 	Complete  bool // it has all updates, and votes
 }
 

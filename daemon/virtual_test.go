@@ -62,13 +62,19 @@ func (c *trio) start(ctx context.Context, name string) *Daemon {
 	return d
 }
 
-// startAll starts a with the context, and the others without an end.
+// startAll starts a with the context, and the others with a context that never ends.
 func (c *trio) startAll(ctx context.Context) (a, b *Daemon) {
 	c.start(context.Background(), "c")
 	return c.start(ctx, "a"), c.start(context.Background(), "b")
 }
 
-// openAsSocket opens a space of which the daemon knows as little as of one at a socket.
+// pause cuts a member off for some time.
+func (c *trio) pause(name string, d time.Duration) {
+	c.net.SetDrop(func(from, to netip.AddrPort) bool { return (from == trioAddr(name)) != (to == trioAddr(name)) })
+	time.AfterFunc(d, func() { c.net.SetDrop(nil) })
+}
+
+// openAsSocket opens a space that the daemon does not track, like a space that connects through a socket.
 func openAsSocket(ctx context.Context, d *Daemon) *replicated.Space {
 	return must(replicated.Open(ctx, inproc.Address, "", replicated.WithClient(client.WithDialFunc(d.connect))))
 }

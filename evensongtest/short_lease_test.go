@@ -20,7 +20,8 @@ type candidacy struct {
 	began, ended atomic.Pointer[time.Time] // of its last term
 }
 
-func stand(t *testing.T, s *replicated.Space, name string) *candidacy {
+// campaign lets a program take part in an election, and gives it time to enter.
+func campaign(t *testing.T, s *replicated.Space, name string) *candidacy {
 	c := &candidacy{}
 	go s.Lead(t.Context(), name, func(ctx context.Context, _ replicated.Token) error { //nolint:errcheck // until the end
 		c.terms.Add(1)
@@ -38,9 +39,12 @@ func TestShortLeaseOfLostMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Start(t, "a", "b", "c")
 		short := replicated.WithLease(time.Second)
-		first := []*candidacy{stand(t, c.Open("a", "demo", short), "short"), stand(t, c.Open("a", "demo"), "usual")}
+		first := []*candidacy{
+			campaign(t, c.Open("a", "demo", short), "short"),
+			campaign(t, c.Open("a", "demo"), "usual"),
+		}
 		waiter := c.Open("b", "demo", short)
-		next := []*candidacy{stand(t, waiter, "short"), stand(t, waiter, "usual")}
+		next := []*candidacy{campaign(t, waiter, "short"), campaign(t, waiter, "usual")}
 		time.Sleep(5 * time.Second)
 		if got := waiter.Status(); got.Lease != time.Second || got.Fallback != "" {
 			t.Errorf("the status is %+v", got)
@@ -60,12 +64,12 @@ func TestShortLeaseOfLostMachine(t *testing.T) {
 	})
 }
 
-// A leader with a short lease stays while other daemons fail, when its own one crashes, and when the timers grow.
+// A leader with a short lease stays while other daemons fail, when its own daemon crashes, and when the timers grow.
 func TestShortLeaseStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Start(t, "a", "b", "c")
 		s := c.Open("a", "demo", replicated.WithLease(time.Second))
-		leader := stand(t, s, "l")
+		leader := campaign(t, s, "l")
 		c.Dial("b") // with such a client, the ring waits for its timers if b hangs
 		for _, name := range []string{"b", "c"} {
 			c.Pause(name)
@@ -103,7 +107,7 @@ func TestCostOfShortLease(t *testing.T) {
 			return position() - before
 		}
 		idle := writes()
-		stand(t, s, "l")
+		campaign(t, s, "l")
 		if leading := writes(); idle != 0 || leading < 55 || leading > 65 {
 			t.Errorf("%d writes in 10 s without a lock, and %d with one", idle, leading)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -132,7 +133,7 @@ func TestDaemonLeaves(t *testing.T) {
 
 // A daemon in the program's own process cannot report its end, with or without a socket. A short lease works there.
 func TestTermsAtEmbeddedDaemon(t *testing.T) {
-	dir := t.TempDir()
+	dir := testcluster.ShortDir(t)
 	d := startDaemonsIn(t, dir)[0]
 	_, inMemory := d.Open(t.Context(), "", replicated.WithReleaseOnExit())
 	_, atSocket := replicated.Open(t.Context(), "unix:"+filepath.Join(dir, "a"), "", replicated.WithReleaseOnExit())

@@ -15,8 +15,8 @@ import (
 // Package daemon opens a space on an embedded daemon. Such a space never moves to another daemon, and it closes when
 // its daemon stops.
 
-// handoverTime is how long such a space waits until the daemons have freed its locks, before it closes. A daemon that
-// is between two rings drops updates, and the space must then repeat them. Without a majority, waiting does not help.
+// handoverTime is how long a closing space waits for the daemons to release its locks. A daemon that is between two
+// rings drops updates, and the space must then repeat them. Without a majority, waiting does not help.
 const handoverTime = time.Second
 
 // embedding is the state of a space on an embedded daemon.
@@ -72,7 +72,7 @@ func (s *Space) waitMajority(ctx context.Context) error {
 func (s *Space) followDaemon() {
 	e := s.embedded
 	defer e.Closed()
-	// An end of the daemon must also end the calls of functions that have not returned yet.
+	// If the daemon ends first, fail the calls of the holders that have not returned yet.
 	forget := context.AfterFunc(e.Ended, func() { s.shut(context.Cause(e.Stopping)) })
 	defer forget()
 	select {
@@ -88,7 +88,7 @@ func (s *Space) followDaemon() {
 	s.work.Wait()
 }
 
-// awaitRemovals waits until the daemons have removed the entries of the holders, which have ended.
+// awaitRemovals waits until the daemons have removed the entries of the holders that have ended.
 func (s *Space) awaitRemovals() {
 	removed := make(chan struct{})
 	go func() {
@@ -103,8 +103,8 @@ func (s *Space) awaitRemovals() {
 	}
 }
 
-// keepDaemon is for a space that uses a socket. If its daemon runs in this process, the end of that daemon's context
-// does not stop the daemon before release is called, or a lease has passed.
+// keepDaemon delays the stop of a daemon in this process that the space uses through a socket. After its context has
+// ended, the daemon waits for release, but at most for one lease.
 func (s *Space) keepDaemon() (release func()) {
 	if s.embedded != nil {
 		return func() {}

@@ -189,7 +189,7 @@ type holders struct {
 	ends  context.Context // ends them; nil: there was none
 	end   context.CancelCauseFunc
 
-	removals sync.WaitGroup // of their entries, which can outlast the calls
+	removals sync.WaitGroup // updates that remove their entries; these can outlast the calls
 }
 
 // hold begins a call that [Space.Close] ends and waits for. The caller calls end when it returns.

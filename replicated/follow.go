@@ -40,7 +40,7 @@ type machineCopy struct {
 
 	moved atomic.Pointer[chan struct{}] // closed when the copy has applied entries; nil: no caller waits
 
-	refusal    atomic.Pointer[error] // of the object, for callers without the lock of the space
+	refusal    atomic.Pointer[error] // object.refusal, for callers without the lock of the space
 	endSession func()                // nil: the copy needs no session, because it is suspended. Only run uses it
 
 	opened        atomic.Bool // OpenMachine has returned the copy, so it must outlast outages
@@ -93,12 +93,13 @@ func (f *machineCopy) run() {
 			}
 		}
 		f.move()
-		f.attend()
+		f.maintainEntry()
 	}
 }
 
-// attend keeps the program's entry up to date. A suspended copy has none, so that other programs do not wait for it.
-func (f *machineCopy) attend() {
+// maintainEntry keeps the program's entry up to date. A suspended copy has none, so that other programs do not wait for
+// it.
+func (f *machineCopy) maintainEntry() {
 	if f.unusable() != nil {
 		if f.releaseSession() {
 			f.spawn(func() { f.space.insist(nil, []data.Write{f.removeEntry()}) })
@@ -118,7 +119,7 @@ func (f *machineCopy) attend() {
 	}
 }
 
-// releaseSession lets the session end, and reports whether the copy has kept it until now.
+// releaseSession lets the session end, and reports whether the copy was keeping it.
 func (f *machineCopy) releaseSession() bool {
 	end := f.endSession
 	f.endSession = nil
@@ -135,8 +136,8 @@ func (f *machineCopy) announceAgain() {
 		f.awaitRetry()
 	}
 	f.announcing.Store(false)
-	mayPass := errors.Is(err, client.ErrAuth) || errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown)
-	if err == nil || mayPass {
+	isTransient := errors.Is(err, client.ErrAuth) || errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown)
+	if err == nil || isTransient {
 		f.pass() // so that run looks at the entry again
 	}
 }
@@ -188,7 +189,7 @@ func (f *machineCopy) moves() <-chan struct{} {
 // waitUntil calls ready, with the state locked for reading, until it returns true.
 func (f *machineCopy) waitUntil(ctx context.Context, ready func() bool) error {
 	for {
-		moved := f.moves() // before the look, so that no change falls between the two
+		moved := f.moves() // first, so that a change during the check wakes the loop
 		isReady, err := f.look(ctx, ready)
 		if isReady || err != nil {
 			return err
@@ -284,7 +285,7 @@ func (f *machineCopy) announce(ctx context.Context) error {
 			return err
 		}
 		w = append(append(w, f.entry(data.WritePut, data.BornKey, nil)), first...)
-		if f.replay.supported > 0 { // there is no earlier version to hold on to
+		if f.replay.supported > 0 { // a new state machine has no earlier version to hold
 			w = append(w, f.permit())
 		}
 	}
@@ -344,8 +345,8 @@ func (f *machineCopy) append(ctx context.Context, number uint64, operation []byt
 	return f.explainConflict(ctx, err)
 }
 
-// explainConflict returns the error of a transaction whose only condition is same. After a conflict, the state machine
-// is gone, or another one. The copy finds out which, and stops.
+// explainConflict returns the error of a transaction whose only condition is f.same. A conflict means that the state
+// machine was deleted or replaced. The copy finds out which, and stops.
 func (f *machineCopy) explainConflict(ctx context.Context, err error) error {
 	if errors.Is(err, errConflict) {
 		return cmp.Or(f.reach(ctx), fmt.Errorf("%w: %w", ErrStopped, errRestored))

@@ -263,7 +263,7 @@ func (f *machineCopy) reach(ctx context.Context) error {
 	}
 }
 
-// rlockLatest locks the state for reading, when it is as new as this call.
+// rlockLatest waits until the state has all operations that ended before this call, and locks it for reading.
 func (f *machineCopy) rlockLatest(ctx context.Context) error {
 	err := f.space.latest(ctx, f.object)
 	if err == nil {
@@ -341,7 +341,7 @@ func (o *Object[M, Op, R]) Peek(f func(M)) {
 // The state can change again before Wait returns. So take the job with [Object.Do], and let Apply decide.
 //
 // Wait waits as long as ctx allows, also while there is no majority, or the program has lost its right to read. It
-// returns the error of ctx, or that of [Object.Err] if the copy has stopped, even if ready would return true.
+// returns the error of ctx, or [Object.Err] if the copy has stopped, even if ready would return true.
 func (o *Object[M, Op, R]) Wait(ctx context.Context, ready func(M) bool) error {
 	err := o.waitUntil(ctx, func() bool { return ready(o.rules.machine) })
 	if err != nil {
@@ -350,13 +350,14 @@ func (o *Object[M, Op, R]) Wait(ctx context.Context, ready func(M) bool) error {
 	return nil
 }
 
-// Done returns a channel that closes when the copy has stopped for good, or the program has closed the space.
+// Done returns a channel that closes when the copy has stopped permanently, or the program has closed the space.
 // [Object.Err] then has the reason. A lost connection or majority does not stop a copy. Nor does a lost right: Do and
 // Read return client.ErrAuth, and the copy resumes when the right is back.
 func (o *Object[M, Op, R]) Done() <-chan struct{} { return o.ended }
 
 // Err returns nil until [Object.Done] is closed. Then the error matches [ErrStopped], [ErrSlow], or client.ErrClosed
-// after [Space.Close]. Or the daemon has reached a limit. The text says what to do. [OpenMachine] makes a new copy.
+// after [Space.Close]. Any other error means that the daemon has reached a limit. The text says what to do.
+// [OpenMachine] makes a new copy.
 func (o *Object[M, Op, R]) Err() error {
 	err := o.why()
 	if err != nil {

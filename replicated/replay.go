@@ -64,7 +64,7 @@ type replay struct {
 	agreed uint64 // up to here, the copies have the same results
 	recent []sum  // from the last operation up to agreed
 
-	members   map[string]program // those with a copy
+	members   map[string]program // the programs with a copy, by name
 	permitted int                // version under data.VersionKey
 	questions map[string]bool    // names of those without all answers
 	wanted    bool               // a copy that has stopped needs a newer snapshot
@@ -316,8 +316,8 @@ var errDiffers = errors.New("let Apply depend on nothing but the state, the oper
 // errDeleted means that another program has called DeleteMachine.
 var errDeleted = errors.New("the state machine was deleted; open it again to begin with a fresh state")
 
-// errRestored means that another state machine has the name. The copy does not continue by itself: its state would go
-// back unnoticed, while the program acts on results that are void.
+// errRestored means that another state machine has the name. The copy stops. Otherwise its state would roll back
+// unnoticed, and the program would act on void results.
 var errRestored = errors.New("the state machine was restored from a backup, or has begun anew; " +
 	"open it again to continue with the stored state")
 

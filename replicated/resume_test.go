@@ -206,7 +206,6 @@ func TestLostRightsAreQuiet(t *testing.T) {
 			c.setRights(reads, false)
 			time.Sleep(10 * time.Minute)
 			c.change(func() {
-				t.Logf("%d refusals", c.refused)
 				if c.refused > 100 {
 					t.Errorf("QUIET: the daemon has refused %d requests in 10 minutes", c.refused)
 				}
@@ -225,12 +224,14 @@ func TestLostRightsAreQuiet(t *testing.T) {
 func TestLockEndsWithRight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
+		hasEnded := false
 		err := c.open().Lock(t.Context(), "l", func(held context.Context, _ Token) error {
 			c.setRights(false, true)
+			hasEnded = held.Err() != nil
 			return held.Err()
 		})
-		if err == nil {
-			t.Error("the holder works on")
+		if !hasEnded || err == nil {
+			t.Errorf("the holder's context has ended: %t; Lock returns %v", hasEnded, err)
 		}
 	})
 }

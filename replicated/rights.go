@@ -5,8 +5,8 @@ package replicated
 import "time"
 
 // An operator can take a right away, and give it back. Meanwhile the copies of maps and state machines are suspended:
-// their calls fail, and Peek reads the old state. The space repeats the requests that it needs by itself, but seldom,
-// because the daemon logs each refusal. It repeats them at once after a DATA frame, which follows a change of rights.
+// their calls fail, and Peek reads the old state. The space retries the refused requests with a backoff, because the
+// daemon logs each refusal. It retries at once after a DATA frame, which follows a change of rights.
 //
 // The copy of a lock ends instead, and so does its call: the holder could not see a break.
 
@@ -72,7 +72,7 @@ func (s *Space) bar() {
 	s.retryLater()
 }
 
-// reopen asks for a suspended copy, unless the space has done so. The caller holds the lock.
+// reopen sends an OPEN for a suspended copy, unless one is under way. The caller holds the lock.
 func (s *Space) reopen(o *object) {
 	if o.refusal != nil && o.state == idle && s.usable {
 		s.sendOpen(o)
@@ -120,7 +120,7 @@ func (f *machineCopy) suspend(refusal error) {
 	f.pass() // so that run sees the change
 }
 
-// unusable returns why the copy has ended or is suspended; nil: neither is the case.
+// unusable returns why the copy has ended or is suspended. It is nil for a working copy.
 func (f *machineCopy) unusable() error {
 	err := f.why()
 	refusal := f.refusal.Load()

@@ -138,7 +138,7 @@ func explain(err error) error {
 
 // waitReady waits until the daemon has the data.
 func (s *Space) waitReady(ctx context.Context) error {
-	if s.embedded != nil && s.embedded.Patient {
+	if s.embedded != nil && s.embedded.AwaitsMajority {
 		return s.waitMajority(ctx)
 	}
 	s.mu.Lock()
@@ -293,7 +293,8 @@ func (s *Space) Close() error {
 	return err
 }
 
-// shut ends the session and all calls, and begins to close the connection. It returns false if that has happened.
+// shut ends the session and all calls, and begins to close the connection. It returns false if the space is already
+// closed.
 func (s *Space) shut(reason error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -180,7 +180,7 @@ func (f *machineCopy) catchUp() error {
 			return err
 		}
 		if errors.Is(err, client.ErrAuth) {
-			f.attend()
+			f.maintainEntry()
 			f.awaitRetry()
 			continue
 		}

@@ -13,7 +13,7 @@ import (
 
 // The version of a state machine's rules rises with the first operation that has a higher one. Its sender chooses the
 // highest version that all programs with a copy offer. A program that holds versions back offers only the permitted
-// one. So released programs, which know no hold, take it for an older program and wait for it.
+// one. Programs of older releases know no hold. They treat it as an older program, and wait for it.
 
 // WithHeldVersion holds new versions of the program's state machines back until a program calls [Object.Upgrade].
 // Until then, older programs can start again. Without this option, the version rises as soon as the last older program
@@ -24,9 +24,9 @@ import (
 func WithHeldVersion() Option { return func(o *options) { o.holdsVersions = true } }
 
 // Upgrade ends the hold of [WithHeldVersion] in all programs, for the version of this program. Later operations follow
-// the new rules, and from the first of them on, older programs cannot open the state machine.
+// the new rules. After the first of them, older programs cannot open the state machine.
 //
-// Upgrade changes nothing and returns an error while an older program has a copy. It is no error to repeat it.
+// Upgrade changes nothing and returns an error while an older program has a copy. Repeating it is harmless.
 func (o *Object[M, Op, R]) Upgrade(ctx context.Context) error {
 	err := o.upgrade(ctx)
 	if err != nil {
@@ -61,7 +61,7 @@ func (f *machineCopy) permit() data.Write {
 
 // program is the value of a program's entry.
 type program struct {
-	Version int // the highest one that it offers
+	Version int // the highest version that the program offers
 	Held    int `json:",omitempty"` // the version that it supports and holds back; zero: none
 }
 
@@ -73,7 +73,7 @@ func (r *replay) own() program {
 	return program{Version: r.supported}
 }
 
-// ownEntry returns the write of that entry.
+// ownEntry returns the write of this program's entry.
 func (f *machineCopy) ownEntry() (data.Write, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

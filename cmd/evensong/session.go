@@ -102,10 +102,10 @@ func (s *sessionFlags) read(cmd *cobra.Command) {
 
 // findEmbedded replaces the default address if only an embedded daemon runs on this machine.
 func (s *sessionFlags) findEmbedded(cmd *cobra.Command) {
-	hasUsual := func() bool { return cli.IsListening(client.DefaultAddress) }
-	address, err := monitor.Reach{Dir: os.Getenv(envRuntimeDir)}.Embedded(cmd.Context(), hasUsual)
+	hasDefault := func() bool { return cli.IsListening(client.DefaultAddress) }
+	address, err := monitor.Reach{Dir: os.Getenv(envRuntimeDir)}.Embedded(cmd.Context(), hasDefault)
 	if err != nil {
-		cmd.PrintErrln(termsafe.Escape(err.Error())) // the command goes on, and reports that it has no daemon
+		cmd.PrintErrln(termsafe.Escape(err.Error())) // the command continues, and fails to connect
 	}
 	if address == "" {
 		return

@@ -109,18 +109,18 @@ func (s *site) awaitJob(answer, text string) int {
 	return number
 }
 
-// load adds jobs at a member, until the result is called. That checks that all accepted jobs have run.
+// load adds jobs at a member, until the caller calls check. Each accepted job must run.
 func (s *site) load(name string) (check func()) {
 	address := s.address[name]
 	ctx, cancel := context.WithCancel(s.t.Context())
-	accepted := map[string]string{}
+	accepted := 0
 	var running sync.WaitGroup
 	running.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
 			text := fmt.Sprint("load", i)
 			answer, err := call(ctx, address, "POST /jobs?text="+text, "")
 			if err == nil {
-				accepted[answer] = text
+				accepted++
 				s.awaitJob(answer, text)
 			} else if ctx.Err() == nil {
 				s.t.Error(err)
@@ -131,7 +131,7 @@ func (s *site) load(name string) (check func()) {
 	return func() {
 		cancel()
 		running.Wait()
-		if len(accepted) == 0 {
+		if accepted == 0 {
 			s.t.Error("no job was accepted")
 		}
 	}
@@ -171,6 +171,7 @@ func TestGrowReplaceRestore(t *testing.T) {
 	s = newSite(t)
 	s.start("x y z", "x", "y", "z")
 	s.until("y", "POST /jobs?text=lost")
+	s.until("x", "GET /evensong/livez") // x may vote before its HTTP server listens
 	s.must("x", "PUT /backup", backup)
 	testwait.Until(t, func() bool { // y opens the queue again
 		answer, err := call(t.Context(), s.address["y"], "POST /jobs?text=restored", "")

@@ -12,7 +12,7 @@ import (
 
 // Queue is the replicated state.
 type Queue struct {
-	Done    int      // number of finished jobs; the first waiting one has the next number
+	Done    int      // number of finished jobs; the first waiting job has the number Done+1
 	Waiting []string // the oldest first
 }
 
@@ -70,7 +70,7 @@ func (w *worker) lead(ctx context.Context, q *machine, term replicated.Token) er
 		var number int
 		var job string
 		err := q.Wait(ctx, func(q *Queue) bool { return len(q.Waiting) > 0 })
-		if err == nil { // unlike Wait, Read includes all that the previous leader has finished
+		if err == nil { // unlike Wait, Read sees all jobs that the previous leader has finished
 			err = q.Read(ctx, func(q *Queue) {
 				if len(q.Waiting) > 0 {
 					number, job = q.Done+1, q.Waiting[0]

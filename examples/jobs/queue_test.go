@@ -40,7 +40,7 @@ func (j *journal) worker(name string) *worker {
 	}}
 }
 
-// state returns the last leader, a job, and the runs that have repeated a job.
+// state returns the last leader, a job, and the number of runs that have repeated a job.
 func (j *journal) state(number int) (leader, job string, repeats int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

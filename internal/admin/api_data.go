@@ -15,7 +15,7 @@ type DataState struct {
 	Updates    uint64 `json:"updates"`          // that have taken effect, with changes of the voters
 	// Voters are the daemons that count for the majority. Complete ones have all updates.
 	Voters []DataVoter `json:"voters"`
-	// ListedVoters is the list in this daemon's settings, if the data has other voters. That list has no effect.
+	// ListedVoters are the voters in this daemon's settings, if they differ from Voters. They have no effect.
 	ListedVoters []string `json:"listed_voters,omitempty"`
 	// Choices are the copies of the connected daemons, while too few voters have the data. An operator can choose one.
 	Choices []DataCopy `json:"choices,omitempty"`

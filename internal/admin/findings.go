@@ -80,10 +80,10 @@ func (d *DataState) JudgeList() []Finding {
 	return []Finding{{Text: text, Next: next}}
 }
 
-// maxVoters is the bound of the replicas for their voters.
+// maxVoters is the most voters that the data can have: see replica.MaxVoters.
 const maxVoters = 7
 
-// without returns the names that others does not have.
+// without returns the names that are not in others.
 func without(names, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
 }

@@ -79,10 +79,11 @@ func TestJudgeList(t *testing.T) {
 		s.Data.Commits = true
 		s.Members = []Member{{Name: "a"}, {Name: "b"}, {Name: "c"}}
 		got := s.DataFindings()
-		if want == "" && got == nil {
-			continue
+		isRight := got == nil
+		if want != "" {
+			isRight = len(got) == 1 && !got[0].Failure && strings.HasSuffix(got[0].Next, want)
 		}
-		if len(got) != 1 || got[0].Failure || !strings.HasSuffix(got[0].Next, want) || want == "" {
+		if !isRight {
 			t.Errorf("%q: got %+v", listed, got)
 		}
 	}

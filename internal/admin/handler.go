@@ -273,7 +273,7 @@ func (s *Server) serveMetrics() http.HandlerFunc {
 	}
 }
 
-// whyNotLive says why /livez fails; empty: it does not.
+// whyNotLive says why /livez fails. The result is empty if the daemon is live.
 func whyNotLive(st Status) string {
 	if st.Host.Unserved {
 		return st.Host.Storage

@@ -62,6 +62,6 @@ func mountedRequest(r *http.Request, escaped string, tokens *Tokens) *http.Reque
 	r = r.Clone(context.WithValue(r.Context(), peerKey{}, &peer{remote: r.RemoteAddr, mounted: tokens}))
 	r.Pattern = ""
 	r.URL.RawPath = escaped
-	r.URL.Path, _ = url.PathUnescape(escaped) // it is a result of EscapedPath
+	r.URL.Path, _ = url.PathUnescape(escaped) // cannot fail for a result of EscapedPath
 	return r
 }

@@ -73,8 +73,8 @@ func hostOf(header string) string {
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// checkHost refuses names that are not safe. With TLS, the browser has compared the name with the certificate. The
-// names of a program's own server are unknown here, and are that server's concern.
+// checkHost refuses names that are not safe. With TLS, the browser has compared the name with the certificate. A
+// program that mounts the handler must check the names of its own server.
 func (s *Server) checkHost(r *http.Request) *Error {
 	if r.TLS != nil || peerOf(r).mounted != nil || IsSafeHost(r.Host, s.cfg.Hosts) {
 		return nil

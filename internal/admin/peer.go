@@ -22,7 +22,7 @@ type peer struct {
 	daemon   string // another daemon, whose operator the peer is; remote identifies the operator
 	rights   rights // set when the peer is identified
 	conn     *limitedConn
-	// mounted are the tokens of the handler at which the request has arrived; nil: it came by a listener.
+	// mounted has the tokens of the mounted handler that got the request. It is nil at the daemon's own listeners.
 	mounted *Tokens
 }
 
@@ -45,7 +45,7 @@ func (p *peer) String() string {
 // identify the peer, only the permissions of the socket's file decide.
 func (p *peer) isOwner() bool { return !p.known || p.uid == 0 || p.uid == os.Geteuid() }
 
-// isLocal reports whether the peer has the rights of the Unix socket: it is there, or a program has given it a token.
+// isLocal reports whether the peer has the rights of the Unix socket. It uses that socket, or a mounted handler.
 func (p *peer) isLocal() bool { return p.unix || p.mounted != nil }
 
 type peerKey struct{}

@@ -105,10 +105,10 @@ func fieldsOf(line string) (name, token string, rights []string, err error) {
 	return name, token, rights, nil
 }
 
-// oneToken returns a token with all rights.
+// oneToken returns a set of one token, which has all rights.
 func oneToken(token string) (*Tokens, error) {
-	isForeign := func(r rune) bool { return r <= ' ' || r > '~' || r == '#' }
-	if len(token) < minToken || len(token) > maxToken || strings.ContainsFunc(token, isForeign) {
+	isInvalid := func(r rune) bool { return r <= ' ' || r > '~' || r == '#' }
+	if len(token) < minToken || len(token) > maxToken || strings.ContainsFunc(token, isInvalid) {
 		return nil, fmt.Errorf("a token needs %d to %d characters of printable ASCII, without spaces, line ends and #. "+
 			"Create one with: openssl rand -hex 32", minToken, maxToken)
 	}

@@ -25,7 +25,8 @@ func hasSocket(port string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// IsListening reports whether a program accepts connections for a port of this machine, at its socket or by TCP.
+// IsListening reports whether a program may listen at a port of this machine, by its Unix socket or by TCP. Only a
+// refused connection counts as no.
 func IsListening(port string) bool {
 	network, address := "tcp", net.JoinHostPort("localhost", port)
 	if hasSocket(port) {

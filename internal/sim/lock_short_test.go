@@ -19,7 +19,7 @@ type mixture struct {
 	*office
 	end     time.Duration // of its faults
 	handles []handle
-	exits   int // that a daemon has learned of
+	exits   int // exits that a daemon has seen
 	short   int // faults of a holder whose session had a short lease
 }
 
@@ -48,8 +48,8 @@ func (m *mixture) prepare(o *office, end time.Duration) {
 	}
 }
 
-// hitHolder waits for a holder with a longer lease than others, or with the shortest one, and lets it have a fault. The
-// holder then keeps the lock for as long as it can.
+// hitHolder waits for a holder whose lease is long or short, as isLong says, and injects a fault. The holder then keeps
+// the lock for as long as it can.
 func (m *mixture) hitHolder(isLong bool, fault func(*locker)) {
 	i := slices.IndexFunc(m.programs, (*locker).holds)
 	if i < 0 || !m.programs[i].commits || (m.programs[i].terms.LeaseMillis == 1000) == isLong {
@@ -114,7 +114,11 @@ func (m *mixture) strand(p *locker) {
 
 // move lets the holder continue at another daemon with another lease. It soon loses that connection, too.
 func (m *mixture) move(p *locker) {
-	p.terms.LeaseMillis = map[bool]uint32{false: 1000, true: 2500}[p.terms.LeaseMillis == 1000]
+	if p.terms.LeaseMillis == 1000 {
+		p.terms.LeaseMillis = 2500
+	} else {
+		p.terms.LeaseMillis = 1000
+	}
 	p.c.home = m.r.IntN(len(m.w.hosts))
 	p.c.hang(true)
 	p.c.dialLater(time.Millisecond)
@@ -138,6 +142,6 @@ func TestMixedLeases(t *testing.T) {
 	t.Logf("the lock had %d holders; %d had a fault during a short lease, and daemons saw %d exits",
 		turns.Load(), short.Load(), exits.Load())
 	if testseed.Several() && (turns.Load() < 100 || short.Load() == 0) {
-		t.Error("too few")
+		t.Error("too few holders, or no fault during a short lease")
 	}
 }

@@ -77,8 +77,8 @@ func Builder(ctx context.Context) http.Handler {
 	}}
 }
 
-// builder serves the result of build, which the first visit begins. Each answer is complete at once, because browsers
-// may show nothing of a page that has not ended.
+// builder serves the result of build, which the first visit starts. No response waits for the build, because a browser
+// may show nothing of an incomplete response.
 type builder struct {
 	build func() ([]byte, error)
 

@@ -138,7 +138,7 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 	mark := put(m.name, store.BaseKey, []byte(store.Importing))
 	if replace {
 		remove := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true}
-		for _, step := range []datajson.Step{mark, remove} { // copies stop at the mark, and so report no deletion
+		for _, step := range []datajson.Step{mark, remove} { // copies stop at the mark, and report an import
 			first = append(first, datajson.Request{Do: datajson.DoTransact, Space: space, Then: []datajson.Step{step}})
 		}
 	}

@@ -13,11 +13,11 @@ import (
 	"evensong/internal/admin"
 )
 
-// farTrip is the round trip from which two daemons are at different sites. Zones of one cloud region are closer.
+// farTrip is the shortest round trip between daemons at different sites. Zones of one cloud region are closer.
 const farTrip = 10 * time.Millisecond
 
-// judgeDistance reports the daemons outside the largest site, and their price. The token visits each daemon, so a near
-// majority does not hide a distant daemon, as it does in Raft.
+// judgeDistance reports the daemons outside the largest site, and the delay that they cause. The token visits each
+// daemon. So, unlike in Raft, a nearby majority does not hide a distant daemon.
 func judgeDistance(daemons []Daemon, format Format) []Finding {
 	trips := shortestTrips(daemons)
 	sites := sitesOf(trips)
@@ -38,8 +38,8 @@ func judgeDistance(daemons []Daemon, format Format) []Finding {
 	}
 	slices.Sort(distant)
 	longest = longest.Round(time.Millisecond)
-	text := fmt.Sprintf("a round trip from %s takes %v. Each update and each Safe message waits for all daemons, also "+
-		"for those without a vote: expect %v to %v. A hang there pauses all daemons, and little memory there "+
+	text := fmt.Sprintf("a round trip from %s takes %v. Each update and each Safe message waits for all daemons, even "+
+		"those without a vote: expect %v to %v. A hang there pauses all daemons, and little memory there "+
 		"lowers the default limit of the data", format.list(home), longest, longest, 2*longest)
 	lease := leaseOf(daemons)
 	if lease > 0 {
@@ -51,7 +51,7 @@ func judgeDistance(daemons []Daemon, format Format) []Finding {
 }
 
 // shortestTrips returns the shortest round trip between two daemons, for both orders of their names. It leaves out
-// overloaded daemons, because their delay is no distance.
+// overloaded daemons, because their delay does not measure distance.
 func shortestTrips(daemons []Daemon) map[[2]string]time.Duration {
 	isStarved := func(name string) bool {
 		return slices.ContainsFunc(daemons, func(d Daemon) bool { return d.Name == name && d.isStarved() })

@@ -12,12 +12,12 @@ import (
 	"evensong/internal/admin"
 )
 
-// Embedded returns the address for clients of an embedded daemon whose admin socket is in r.Dir. It is empty if no such
-// daemon runs, or if hasUsual reports a daemon at the default address. Daemons of several clusters are an error.
-func (r Reach) Embedded(ctx context.Context, hasUsual func() bool) (address string, err error) {
+// Embedded returns the client address of an embedded daemon whose admin socket is in r.Dir. It is empty if no such
+// daemon runs, or if hasDefault reports a daemon at the default address. Daemons of several clusters are an error.
+func (r Reach) Embedded(ctx context.Context, hasDefault func() bool) (address string, err error) {
 	all := local(admin.Sockets(r.dir()), admin.DialOptions{})
 	r.Admin = places(listening(ctx, slices.DeleteFunc(all, isSeparate)))
-	if len(r.Admin) == 0 || hasUsual() {
+	if len(r.Admin) == 0 || hasDefault() {
 		return "", nil
 	}
 	t, err := r.One(ctx, true)
@@ -29,7 +29,7 @@ func (r Reach) Embedded(ctx context.Context, hasUsual func() bool) (address stri
 	for _, at := range r.Admin {
 		choices = append(choices, "-s unix:"+admin.ClientSocket(at))
 	}
-	return "", fmt.Errorf("the embedded daemons on this machine are of several clusters, or do not all answer; "+
+	return "", fmt.Errorf("this machine's embedded daemons belong to several clusters, or some do not answer; "+
 		"choose one: %s", strings.Join(choices, ", or "))
 }
 

@@ -287,17 +287,17 @@ func (s *State) checkOwners() error {
 		case c.since > h.aliveAt || h.aliveAt > s.at:
 			return fmt.Errorf("client %x was attached at %d, and its owner was alive at %d", c.registration, c.since, h.aliveAt)
 		default:
-			again := counted[c.owner]
-			again.count(c.lease, 1)
-			counted[c.owner] = again
+			recount := counted[c.owner]
+			recount.count(c.lease, 1)
+			counted[c.owner] = recount
 		}
 	}
 	var err error
 	s.Owners(func(id Owner, _ uint64) bool {
-		has, counts := counted[id], s.owners[id]
-		if has.clients == 0 || has.clients != counts.clients || !maps.Equal(has.leases, counts.leases) {
+		actual, stored := counted[id], s.owners[id]
+		if actual.clients == 0 || actual.clients != stored.clients || !maps.Equal(actual.leases, stored.leases) {
 			err = fmt.Errorf("owner %x has %d clients, but counts %d; their short leases are %v, counted as %v",
-				id, has.clients, counts.clients, has.leases, counts.leases)
+				id, actual.clients, stored.clients, actual.leases, stored.leases)
 		}
 		return err == nil
 	})

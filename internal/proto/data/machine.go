@@ -22,8 +22,8 @@ const (
 	CopyKey   = "!copy/"  // and the name of a program; ephemeral: the program has a copy
 )
 
-// VersionKey has a number in JSON: programs that hold versions of the rules back permit this one.
-// Released programs ignore the entry.
+// VersionKey has the permitted version of a machine's rules, as a JSON number: see replicated.WithHeldVersion. Programs
+// of older releases ignore the entry.
 const VersionKey = "!version"
 
 // Importing is the value of BaseKey until an import has written the whole state machine. No program can open it

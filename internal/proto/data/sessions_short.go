@@ -19,7 +19,7 @@ import (
 // MinShortLease is the shortest lease that a program can ask for.
 const MinShortLease = time.Second
 
-// A ShortLease is the length of one session's lease. Zero stands for the lease of all sessions, and is the longest.
+// A ShortLease is the length of one session's lease. Zero means the lease of all sessions, which is the longest.
 type ShortLease time.Duration
 
 // Exceeds reports whether l is longer than other.
@@ -35,7 +35,7 @@ func (l ShortLease) Within(all time.Duration) time.Duration {
 
 func (l ShortLease) millis() uint64 { return uint64(time.Duration(l).Milliseconds()) }
 
-// shortLeaseOf returns the lease with a number of milliseconds. An impossible number stands for the longest lease.
+// shortLeaseOf converts milliseconds to a lease. A number out of range means the lease of all sessions.
 func shortLeaseOf(millis uint64) ShortLease {
 	if millis < uint64(MinShortLease.Milliseconds()) || millis > uint64(MaxLease.Milliseconds()) {
 		return 0
@@ -75,6 +75,7 @@ func (s *State) ShortestLease(id Owner) ShortLease {
 	return shortest
 }
 
+// attachShort applies the update of AppendAttachShort.
 func (s *State) attachShort(client Registration, id Owner, lease ShortLease, settled uint64) {
 	c := s.table.rows[client]
 	if c == nil {
@@ -87,6 +88,7 @@ func (s *State) attachShort(client Registration, id Owner, lease ShortLease, set
 	s.attach(client, id, lease)
 }
 
+// lostShort applies the update of AppendLostShort.
 func (s *State) lostShort(id Owner, aliveAt uint64, lease ShortLease) {
 	h := s.owners[id]
 	if h == nil || h.aliveAt > aliveAt || lease == 0 {

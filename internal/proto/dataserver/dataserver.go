@@ -115,8 +115,8 @@ type connection struct {
 	startedOver uint64 // position at which the client was told to begin again; zero: never
 	startsOver  bool   // it is told so at the end of this input
 
-	refused bool // it has lacked a right
-	retries bool // it gets a DATA frame at the end of this input: see invite
+	refused    bool // one of its requests was refused for lack of a right
+	needsRetry bool // it gets a DATA frame at the end of this input: see promptRetry
 }
 
 // New returns a machine without data. Its read index requests and registrations get numbers from id on. Other daemons
@@ -266,7 +266,7 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 		m.takeTerms(conn, in.Terms)
 	case InputRights:
 		if conn.refused || in.Refused {
-			m.invite(conn)
+			m.promptRetry(conn)
 		}
 		m.judge(conn, in.Judge)
 	default:
@@ -436,9 +436,9 @@ func (m *Machine) reject(conn *connection, code frame.Code, t frame.NativeType, 
 // flush appends the answers to the frames. They come after the changes.
 func (m *Machine) flush(fx *Effects) {
 	for _, conn := range m.pending {
-		if conn.retries && !conn.gone {
+		if conn.needsRetry && !conn.gone {
 			conn.out = frame.AppendNativeData(conn.out, &m.announced)
-			conn.retries = false
+			conn.needsRetry = false
 		}
 		if conn.startsOver && !conn.gone {
 			conn.out, conn.startsOver = m.appendStartOver(conn.out), false

@@ -120,11 +120,11 @@ func (m *Machine) observeRights() {
 	if now == m.rights {
 		return
 	}
-	guardHasEnded := m.rights.isGuarded && !now.isGuarded // the node has refused clients in its name
+	guardHasEnded := m.rights.isGuarded && !now.isGuarded // the node may have refused any client for the guard
 	m.rights = now
 	for _, id := range m.all.ids {
 		if guardHasEnded || m.conns[id].refused {
-			m.invite(m.conns[id])
+			m.promptRetry(m.conns[id])
 		}
 	}
 	if !st.IsClosed() {
@@ -139,10 +139,11 @@ func (m *Machine) observeRights() {
 	}
 }
 
-// invite makes a client repeat its refused requests, because its rights may have changed. So it need not poll.
-func (m *Machine) invite(conn *connection) {
-	if !conn.retries {
-		conn.retries = true
+// promptRetry makes a client repeat its refused requests, because its rights may have changed. The client need not
+// poll.
+func (m *Machine) promptRetry(conn *connection) {
+	if !conn.needsRetry {
+		conn.needsRetry = true
 		m.pending = append(m.pending, conn)
 	}
 }

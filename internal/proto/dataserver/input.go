@@ -99,7 +99,7 @@ type Input struct {
 	Memory       int64         // bytes that the daemon may use; zero: unknown
 	Daemons      int           // members of the configuration
 	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
-	Shortest     time.Duration // lease that they permit a client: see ShortestLeaseFor
+	Shortest     time.Duration // shortest lease that these timers permit: see ShortestLeaseFor
 	NoUpgrade    string        // why the data cannot get newer rules, and what to do; empty: it can
 	Names        *Names
 	NoLockWait   bool // a member runs a release, so a new epoch has no mark: see sessions_wait.go

@@ -99,7 +99,7 @@ type lease struct {
 	waiting    bool          // in leases.waiting
 	keepalives []keepalive
 
-	wish      time.Duration // the short lease that the client asks for; zero: none
+	requested time.Duration // the short lease in the client's TERMS; zero: none
 	lowering  lowering
 	hasExited bool // the client's process has ended
 }
@@ -192,14 +192,14 @@ func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 	}
 	conn.keepalives++
 	c.heard, c.pinged, c.keepalives = in.Now, false, append(c.keepalives, keepalive{conn, in.Request, in.Now})
-	c.wish = 0
+	c.requested = 0
 	if conn.terms != nil {
-		c.wish = conn.terms.Lease
+		c.requested = conn.terms.Lease
 	}
 	if first := min(pingAt(in.Now), c.idleUntil()); c.check > first {
 		l.check(first, c)
 	}
-	if !isFresh(l.sent, in.Now, m.shortLeaseFor(c.wish).Within(l.length)) {
+	if !isFresh(l.sent, in.Now, m.shortLeaseFor(c.requested).Within(l.length)) {
 		l.next = in.Now
 	}
 	m.renew(in.Now, fx)
@@ -242,7 +242,7 @@ func (m *Machine) answerKeepalives(now time.Duration, c *lease, fx *Effects) {
 	if m.state == nil || len(c.keepalives) == 0 {
 		return
 	}
-	short := m.shortLeaseFor(c.wish)
+	short := m.shortLeaseFor(c.requested)
 	if !m.attach(now, c, short, fx) || now < l.wait.unmarked {
 		return
 	}

@@ -18,7 +18,7 @@ type seen struct {
 	at      time.Duration // when this daemon has noticed that
 	retry   time.Duration // a lost is under way until then
 
-	shortest data.ShortLease // among its sessions
+	shortest data.ShortLease // the shortest lease of its sessions
 }
 
 // watch follows new entries or a new status: it notes the keepalives of other owners, and the length of the lease.

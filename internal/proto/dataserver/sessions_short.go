@@ -14,7 +14,8 @@ import (
 //   - For a longer lease, it attaches the session again, and answers no KEEP meanwhile.
 //   - For a shorter lease, it promises less at once. It lowers the bound when the longer promises have run out.
 
-// leaseStep is the precision of short leases. It bounds the number of different ones, and of the updates that end them.
+// leaseStep is the precision of short leases. It bounds the number of different leases, and so the updates that end
+// them.
 const leaseStep = 100 * time.Millisecond
 
 // ShortestLeaseFor returns the shortest lease for a ring with this longest expected pause. It outlasts two pauses.
@@ -28,15 +29,15 @@ type lowering struct {
 	lease data.ShortLease
 }
 
-// shorten returns the permitted lease that is nearest to a client's wish.
-func (m *Machine) shorten(wish time.Duration) time.Duration {
-	return max(wish.Truncate(leaseStep), m.leases.shortest, data.MinShortLease)
+// shorten returns the permitted lease that is nearest to the requested one.
+func (m *Machine) shorten(requested time.Duration) time.Duration {
+	return max(requested.Truncate(leaseStep), m.leases.shortest, data.MinShortLease)
 }
 
-// shortLeaseFor returns the lease for a client's wish. It is zero if the client gets the lease of all sessions.
-func (m *Machine) shortLeaseFor(wish time.Duration) data.ShortLease {
-	lease := m.shorten(wish)
-	if wish == 0 || m.state == nil || m.state.Rules() < 4 || lease >= m.lease().Length {
+// shortLeaseFor returns the lease that a client gets for its request. Zero means the lease of all sessions.
+func (m *Machine) shortLeaseFor(requested time.Duration) data.ShortLease {
+	lease := m.shorten(requested)
+	if requested == 0 || m.state == nil || m.state.Rules() < 4 || lease >= m.lease().Length {
 		return 0
 	}
 	return data.ShortLease(lease)
@@ -55,7 +56,8 @@ func (m *Machine) attach(now time.Duration, c *lease, wanted data.ShortLease, fx
 		m.sendAttach(c, wanted, 0, fx)
 		return false
 	}
-	// c.until is later than each promise by a tenth of its length. So no promise has more than wanted left.
+	// c.until exceeds each promised lease by a tenth of its length. So this test proves that no promised lease has more
+	// than wanted left.
 	if inState.Exceeds(wanted) && c.until <= now+later(time.Duration(wanted)) {
 		c.lowering = lowering{since, wanted}
 		m.sendAttach(c, wanted, since, fx)
@@ -76,10 +78,10 @@ func (m *Machine) sendAttach(c *lease, wanted data.ShortLease, settled uint64, f
 	}
 }
 
-// idleUntil returns until when a connected client keeps its session without a KEEP, even if its lease is shorter.
+// idleUntil returns the time until which a connected client keeps its session without a KEEP. Its lease may end sooner.
 func (c *lease) idleUntil() time.Duration {
-	if c.wish != 0 {
-		return c.heard + min(c.wish, idleTime)
+	if c.requested != 0 {
+		return c.heard + min(c.requested, idleTime)
 	}
 	return c.heard + idleTime
 }

@@ -11,7 +11,7 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// changeShortest sometimes gives a daemon a longer expected pause, or all daemons the usual one.
+// changeShortest sometimes gives a daemon a longer expected pause, or all daemons the default pause.
 func (w *cluster) changeShortest() {
 	slow, how := w.daemons[w.r.IntN(len(w.daemons))], w.r.IntN(3)
 	for _, d := range w.daemons {
@@ -35,8 +35,8 @@ func TestShortSessions(t *testing.T) {
 	for seed := range testseed.Of(t, 15, 60) {
 		runs++
 		w := newCluster(t, seed, 3, 5, 0)
-		for i, wish := range []time.Duration{0, time.Second, 2 * time.Second, time.Second, 1500 * time.Millisecond} {
-			w.programs[i].wish = wish
+		for i, lease := range []time.Duration{0, time.Second, 2 * time.Second, time.Second, 1500 * time.Millisecond} {
+			w.programs[i].requested = lease
 		}
 		w.commit(data.AppendRules(nil, 3))
 		for step := range 80 {
@@ -83,8 +83,8 @@ func (w *cluster) checkShortAgain(seed uint64) {
 	}
 	w.run(later(slowLease) + 3*time.Second)
 	for _, p := range w.programs {
-		if got := time.Duration(w.state.ShortLease(p.client)); !p.dead && got != p.wish {
-			w.t.Errorf("seed %d: LIVE: client %d has the lease %v, and wants %v", seed, p.id, got, p.wish)
+		if got := time.Duration(w.state.ShortLease(p.client)); !p.dead && got != p.requested {
+			w.t.Errorf("seed %d: LIVE: client %d has the lease %v, and wants %v", seed, p.id, got, p.requested)
 		}
 	}
 }
@@ -117,8 +117,8 @@ func TestShortLeaseFollowsPause(t *testing.T) {
 	w, client := newestDaemon(t)
 	now := time.Minute
 	for _, step := range []struct {
-		wish, pause time.Duration
-		want        int
+		requested, pause time.Duration
+		want             int
 	}{
 		{1 * ms, 100 * ms, 1000},
 		{1000 * ms, 900 * ms, 1800},
@@ -129,7 +129,7 @@ func TestShortLeaseFollowsPause(t *testing.T) {
 		now += 300 * ms
 		w.input(now, pauses(step.pause))
 		w.keep(now, 1, client)
-		got := w.answers(now, Input{Kind: InputTerms, Conn: 1, Terms: &Terms{Lease: step.wish}})
+		got := w.answers(now, Input{Kind: InputTerms, Conn: 1, Terms: &Terms{Lease: step.requested}})
 		now += 700 * ms
 		got += w.keep(now, 1, client)
 		if want := fmt.Sprintf(`[grant %d false ""][kept 1 %[1]d]`, step.want); got != want {
@@ -169,7 +169,7 @@ func TestSilentShortClient(t *testing.T) {
 	}
 }
 
-// The registration of a process that has ended ends as soon as updates commit, wherever its session is.
+// The registration of an exited process ends as soon as updates commit, wherever its session is.
 func TestExit(t *testing.T) {
 	w, client := newestDaemon(t)
 	other := w.holder(time.Minute, 8)

@@ -17,7 +17,7 @@ import (
 type Terms struct {
 	Lease   time.Duration // zero: the lease of all sessions
 	OnExit  bool          // the host reports the end of the client's process
-	Refusal string        // why it does not, although the client has asked for that
+	Refusal string        // why the host refuses the release on exit; empty: it does not
 }
 
 // grantBasis has the facts from which all grants follow.
@@ -26,7 +26,7 @@ type grantBasis struct {
 	all, shortest time.Duration
 }
 
-// takeTerms takes a TERMS.
+// takeTerms stores the request of a TERMS frame, and answers it if it can.
 func (m *Machine) takeTerms(conn *connection, terms *Terms) {
 	conn.terms = terms
 	conn.granted = frame.NativeGrantInfo{}
@@ -59,7 +59,7 @@ func (m *Machine) reviewGrants() {
 	}
 }
 
-// grant sends a GRANT, unless the client has the same one.
+// grant sends a GRANT, unless it would repeat the last one.
 func (m *Machine) grant(conn *connection) {
 	terms, basis := conn.terms, &m.leases.basis
 	if terms == nil || (terms.Lease != 0 && basis.rules == 0) {
@@ -91,7 +91,7 @@ func (m *Machine) takeExit(now time.Duration, client data.Registration, fx *Effe
 	m.checkExited(now, c, fx)
 }
 
-// checkExited repeats that update until it has taken effect.
+// checkExited sends the update that ends the registration of an exited process, until it has taken effect.
 func (m *Machine) checkExited(now time.Duration, c *lease, fx *Effects) {
 	l := &m.leases
 	isRegistered := false

@@ -95,7 +95,7 @@ type fakeClient struct {
 	request    uint32
 	dead       bool
 	ephemerals int
-	wish       time.Duration // for a short lease; zero: none
+	requested  time.Duration // for a short lease; zero: none
 }
 
 func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Duration) *cluster {
@@ -223,8 +223,8 @@ func (w *cluster) connect(p *fakeClient, d *fakeDaemon) {
 	w.ids++
 	p.at, p.session, p.asked, p.next = d, ConnID(w.ids), map[uint32]time.Duration{}, 0
 	w.input(d, Input{Kind: InputConnOpened, Conn: p.session})
-	if p.wish != 0 {
-		w.input(d, Input{Kind: InputTerms, Conn: p.session, Terms: &Terms{Lease: p.wish}})
+	if p.requested != 0 {
+		w.input(d, Input{Kind: InputTerms, Conn: p.session, Terms: &Terms{Lease: p.requested}})
 	}
 }
 
@@ -278,7 +278,7 @@ func (w *cluster) step() {
 	}
 	for _, p := range w.programs {
 		if now := p.clock.at(w.now); !p.dead && p.at != nil && now >= p.next {
-			p.next = now + cmp.Or(p.wish/6, time.Second)
+			p.next = now + cmp.Or(p.requested/6, time.Second)
 			p.request++
 			p.asked[p.request] = now
 			w.input(p.at, Input{Kind: InputKeepalive, Conn: p.session, Request: p.request, Client: p.client})

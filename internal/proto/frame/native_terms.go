@@ -47,7 +47,7 @@ func (r *reader) terms() NativeTermsInfo {
 	return NativeTermsInfo{LeaseMillis: lease, OnExit: flags != 0}
 }
 
-// NativeGrantInfo has the terms in force. The daemon sends it again whenever they change.
+// NativeGrantInfo has the terms in force. The daemon sends a new GRANT whenever they change.
 //
 //	lease 4 · flags 1 (1: release on exit) · zero 3 · sentence, to the end
 type NativeGrantInfo struct {

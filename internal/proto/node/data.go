@@ -70,7 +70,7 @@ type dataFeed struct {
 	ring     evs.RingID
 	limit    uint64        // Config.DataLimit
 	lease    time.Duration // length of the lease that the timers need
-	shortest time.Duration // lease that they permit a client
+	shortest time.Duration // shortest lease that the timers permit
 	resets   uint64        // how often the replica had replaced its whole log
 
 	// Package dataserver lags behind by these amounts.

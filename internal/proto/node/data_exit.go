@@ -12,8 +12,8 @@ import (
 )
 
 // A client on this host can pass a handle of its own process. The host checks and keeps the handle, and the node tells
-// it which registration belongs to it. When the kernel reports the end of the process, that registration ends at once.
-// The end of a connection has no such effect: the client may be alive, and count on its lease.
+// the host which registration belongs to the process. When the kernel reports the end of the process, that registration
+// ends at once. The end of a connection has no such effect: the client may be alive, and count on its lease.
 
 // A Binding says that a registration ends with the process of a connection. It replaces earlier ones of the connection.
 type Binding struct {
@@ -29,7 +29,7 @@ type process struct {
 	client    data.Registration // of the last Binding
 }
 
-// noHandle is the refusal if the host has got no handle.
+// noHandle is the refusal if the client has passed no handle.
 const noHandle = "the release on exit needs Linux 5.4, and a direct connection to the Unix socket of a daemon in " +
 	"another process; otherwise ask for a short lease"
 
@@ -51,8 +51,8 @@ func (m *Machine) HandleExit(now time.Duration, client data.Registration, fx *Ef
 	m.finish(now, fx)
 }
 
-// judge takes the request of a TERMS frame.
-func (p *process) judge(asked frame.NativeTermsInfo) *dataserver.Terms {
+// takeTerms grants or refuses the release on exit, and returns the terms for package dataserver.
+func (p *process) takeTerms(asked frame.NativeTermsInfo) *dataserver.Terms {
 	p.isBinding = asked.OnExit && p.isWatched
 	terms := &dataserver.Terms{Lease: time.Duration(asked.LeaseMillis) * time.Millisecond, OnExit: p.isBinding}
 	if asked.OnExit && !p.isWatched {

@@ -107,7 +107,11 @@ func TestRefusedClientsHearOfRights(t *testing.T) {
 		},
 		"guard": func(c *cluster, closed bool) { c.announcePort(0, closed) },
 		"roles": func(c *cluster, closed bool) {
-			c.changeUsers(map[bool]data.AuthChange{true: enableUsers, false: {Do: data.AuthDisable}}[closed])
+			change := data.AuthChange{Do: data.AuthDisable}
+			if closed {
+				change = enableUsers
+			}
+			c.changeUsers(change)
 		},
 	} {
 		c := usersCluster(t)

@@ -66,7 +66,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		c.process.bind(c.id, in.Client, fx)
 	case frame.NativeTerms:
 		terms, _ := frame.ParseNativeTerms(op.Data)
-		in.Kind, in.Terms = dataserver.InputTerms, c.process.judge(terms)
+		in.Kind, in.Terms = dataserver.InputTerms, c.process.takeTerms(terms)
 	case frame.NativeSlots:
 		space, _ := frame.ParseNativeSlots(op.Data)
 		if c.slotSpace != "" && c.slotSpace != string(space) { // each change of readers delays the reads of others

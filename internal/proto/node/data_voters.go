@@ -28,7 +28,7 @@ type voterWatch struct {
 	movedAt   time.Duration // when the ring or the position last changed, or no update waited
 
 	isCompared  bool   // noteVoters has compared the present voters with the configuration
-	hasCompared bool   // it has compared any voters
+	hasCompared bool   // noteVoters has compared voters since the start
 	reported    string // the difference in the last note; empty: there was none
 }
 
@@ -72,14 +72,15 @@ func (m *Machine) DifferingVoters() []string {
 	}
 	voters := m.voterNames()
 	isUnlisted := func(name string) bool { return !slices.Contains(listed, name) }
-	hasAllItCan := len(voters) == min(len(listed), replica.MaxVoters) && !slices.ContainsFunc(voters, isUnlisted)
-	if hasAllItCan || slices.Equal(voters, slices.Sorted(slices.Values(m.cfg.DataVoters))) {
+	followsList := len(voters) == min(len(listed), replica.MaxVoters) && !slices.ContainsFunc(voters, isUnlisted)
+	hasInitialVoters := slices.Equal(voters, slices.Sorted(slices.Values(m.cfg.DataVoters)))
+	if followsList || hasInitialVoters {
 		return nil
 	}
 	return slices.Sorted(slices.Values(listed))
 }
 
-// voterNames returns the sorted names of the voters, with those of vacant seats.
+// voterNames returns the sorted names of the voters, including vacant seats.
 func (m *Machine) voterNames() (names []string) {
 	for _, v := range m.replica.VoterList().Voters {
 		names = append(names, v.Name)

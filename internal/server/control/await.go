@@ -15,11 +15,11 @@ import (
 	"evensong/internal/server/config"
 )
 
-// An operator repeats a command that has come too early. A program that embeds the daemon calls right after a start,
-// so the functions here repeat and wait for it.
+// An operator repeats a command that has come too early. A program that embeds the daemon calls right after a start, so
+// the functions here retry on its behalf.
 
 const (
-	// searchTime is how long a daemon may need to find the daemons that run.
+	// searchTime is how long a daemon may need to find the other running daemons.
 	searchTime = 5 * time.Second
 	// awaitPause is the time between two attempts.
 	awaitPause = 20 * time.Millisecond
@@ -32,7 +32,7 @@ func await(ctx context.Context, try func() (isFinal bool, err error)) error {
 		isFinal, err := try()
 		lacksReason := err != nil && err == ctx.Err() //nolint:errorlint // a wrapped error has a reason
 		switch {
-		case lacksReason: // keep that of the previous attempt
+		case lacksReason: // keep the reason of the previous attempt
 		case isFinal:
 			return err
 		default:
@@ -54,17 +54,17 @@ func await(ctx context.Context, try func() (isFinal bool, err error)) error {
 func (c *Control) AwaitUpdates(ctx context.Context) error {
 	return await(ctx, func() (bool, error) {
 		var text string
-		var commits, isHopeless bool
+		var commits, lacksVoters bool
 		err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
 			s := m.DataStatus()
 			text, commits = s.Text, s.Commits
 			isWaiting, _ := m.Replica().Undecided()
-			isHopeless = isWaiting && len(m.Replica().VoterStates()) == 0 && now >= searchTime
+			lacksVoters = isWaiting && len(m.Replica().VoterStates()) == 0 && now >= searchTime
 		})
 		if err != nil || commits {
 			return true, err
 		}
-		return isHopeless, errors.New("updates are waiting: " + text)
+		return lacksVoters, errors.New("updates are waiting: " + text)
 	})
 }
 
@@ -96,7 +96,7 @@ func (c *Control) AwaitVoters(ctx context.Context, v admin.VoterChange) error {
 	})
 }
 
-var errIncomplete = errors.New("the new voter still copies the data")
+var errIncomplete = errors.New("the new voter is still copying the data")
 
 // checkSettled fails unless the voters are committed, and the added voter is complete. added may be empty.
 func (c *Control) checkSettled(ctx context.Context, added string) error {

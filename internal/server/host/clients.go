@@ -17,7 +17,7 @@ type clients[C connection] struct {
 	pipes    *pipeLoop[C] // nil: no client has connected in memory
 	sessions map[uint64]C
 	count    int // connections, also those without a session
-	handles  int // of clients' processes
+	handles  int // open handles of clients' processes
 
 	// Work that is queued, each list in order.
 	dirty   []C // may have output

@@ -18,8 +18,8 @@ type mailbox struct {
 	woken  bool // the loop will read the mailbox without another wake-up
 	closed bool
 
-	pipes    []uint64    // sessions whose pipes want the loop
-	hasPipes atomic.Bool // saves the loop the lock
+	pipes    []uint64    // sessions whose pipes the loop must serve
+	hasPipes atomic.Bool // pipes is not empty; the loop reads this without the lock
 	listens  atomic.Bool // the loop sleeps, and pipes may wake it
 
 	taken [node.MaxCalls]*dataserver.Call // memory for the result of take; it belongs to the loop
@@ -47,8 +47,8 @@ func (m *mailbox) postCall(c *dataserver.Call) {
 	}
 }
 
-// postPipe makes the loop serve the pipe of a session. A loop that is awake needs no wake-up, because it looks in each
-// turn.
+// postPipe makes the loop serve the pipe of a session. A loop that is awake needs no wake-up, because it checks the
+// pipes in each turn.
 func (m *mailbox) postPipe(id uint64) {
 	m.mu.Lock()
 	m.pipes = append(m.pipes, id)
@@ -56,7 +56,7 @@ func (m *mailbox) postPipe(id uint64) {
 	m.unlockAndWake(!m.closed && m.listens.Load())
 }
 
-// listen lets pipes wake the loop until takePipes. It returns false if one waits already.
+// listen lets pipes wake the loop until takePipes. It returns false if a pipe is already waiting.
 func (m *mailbox) listen() (maySleep bool) {
 	m.listens.Store(true)
 	return !m.hasPipes.Load()

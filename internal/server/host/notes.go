@@ -21,7 +21,7 @@ const (
 	noteFarewell = time.Second
 	// noteQueue lines wait for a slow log. Further lines are lost and counted: a full pipe must not delay the token.
 	noteQueue = 1024
-	// levelsAge is how long the loop uses the cached levels of a log before it has them checked again.
+	// levelsAge is how long the loop uses the cached levels of a log before it asks run to check them again.
 	levelsAge = time.Second
 )
 

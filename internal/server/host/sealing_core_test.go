@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"evensong/internal/proto/buf"
-	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/seal"
 )
@@ -62,10 +61,7 @@ func (s *sent) closeAll()           {}
 func (s *sent) connections() int    { return 0 }
 func (s *sent) passPage(uint64)     {}
 func (s *sent) markSuspect(uint64)  {}
-
-func (s *sent) bindProcess(node.Binding) {}
-
-func (s *sent) writeFirst() {}
+func (s *sent) writeFirst()         {}
 
 // Sealed datagrams keep their order, addresses, and equal lengths. Each is sealed once for all receivers, in batches of
 // limited size. The original does not change.

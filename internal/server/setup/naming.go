@@ -19,7 +19,8 @@ func Named(log *slog.Logger, daemon string) *slog.Logger {
 	return slog.New(namingHandler{Handler: log.Handler(), name: daemon, long: new(longname.Table)})
 }
 
-// reworded returns a result of Named that also adapts the advice in its lines, unless reword is nil.
+// reworded returns a logger that also adapts the advice in its lines. named must be a result of Named, and reword may
+// be nil.
 func reworded(named *slog.Logger, reword func(string) string) *slog.Logger {
 	h := named.Handler().(namingHandler)
 	h.reword = reword

@@ -11,7 +11,8 @@ import (
 // A program can also reach its embedded daemon through a socket. Not all sockets tell the daemon the process of a
 // client. So the spaces of the process register here while they hold or await a lock.
 
-// Name identifies a daemon. If two daemons of one process have the same, each also waits for the holders of the other.
+// Name identifies a daemon. If two daemons of one process have the same name, each also waits for the holders of the
+// other.
 type Name struct{ Cluster, Daemon string }
 
 var holders struct {

@@ -23,8 +23,8 @@ type Daemon struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Page returns the daemon's page for latest reads.
 	Page func(ctx context.Context) (*shm.Reader, error)
-	// Patient says that Open waits for a majority as long as its context lasts.
-	Patient bool
+	// AwaitsMajority says that Open waits for a majority as long as its context lasts.
+	AwaitsMajority bool
 
 	// Stopping ends when the daemon wants to stop, and at the latest with Ended. Its cause is the error for the calls
 	// of the space.

@@ -18,7 +18,7 @@ type Pipe struct {
 
 	notify   func()
 	notified atomic.Bool // notify was called, and the daemon has not called Rearm
-	ended    atomic.Bool // by the daemon
+	ended    atomic.Bool // the daemon has called Close
 }
 
 // NewPipe opens a connection. It calls notify, in any goroutine, when the client has written, has made room after a
@@ -41,7 +41,7 @@ func (p *Pipe) Notify() {
 	}
 }
 
-// Rearm permits the next notification. Call it before looking at the pipe.
+// Rearm permits the next notification. Call it before reading or writing the pipe.
 func (p *Pipe) Rearm() { p.notified.Store(false) }
 
 // IsAbandoned reports whether the client has closed the connection. Afterwards, Input gets no further bytes.
@@ -90,7 +90,7 @@ type Conn struct {
 // side has the state of the client's reads, or of its writes.
 type side struct {
 	turn sync.Mutex    // held by the one call that may use the stream
-	wake chan struct{} // makes that call look again; capacity for one
+	wake chan struct{} // wakes that call; its capacity is one
 	late atomic.Bool   // the deadline has passed
 
 	mu    sync.Mutex
@@ -169,8 +169,8 @@ func (c *Conn) Read(b []byte) (n int, err error) {
 	}
 }
 
-// Write implements [net.Conn]. After the daemon's Close, it drops the bytes, as a daemon does at a socket that it
-// closes. So the client still reads why the daemon has refused it.
+// Write implements [net.Conn]. After the daemon's Close, Write drops the bytes without an error, as a closing socket
+// does. So the client still reads why the daemon has refused it.
 func (c *Conn) Write(b []byte) (n int, err error) {
 	c.writing.turn.Lock()
 	defer c.writing.turn.Unlock()

@@ -51,7 +51,7 @@ func TestPipeKeepsBytes(t *testing.T) {
 				for rest := want; len(rest) > 0; {
 					b := rest[:min(len(rest), 1+r.IntN(1000<<(seed%10)))]
 					n := c.WriteNow(b)
-					_, _ = c.Write(b[n:]) // the reader misses the bytes
+					_, _ = c.Write(b[n:]) // after an error, the comparison fails
 					rest = rest[len(b):]
 				}
 			})

@@ -13,8 +13,8 @@ const (
 
 // stream is a ring buffer for one writer and one reader. It has no lock, so neither can delay the other.
 type stream struct {
-	// buf has byte number i at the index i modulo its length. The writer replaces it before it counts bytes that only
-	// the new buffer has, and never writes to the old one again.
+	// buf has byte i of the stream at the index i modulo its length. The writer stores a larger buffer before it raises
+	// written, and never writes to the old buffer again.
 	buf           atomic.Pointer[[]byte]
 	written, read atomic.Uint64 // bytes since the start
 	full          atomic.Bool   // the writer waits for room
@@ -30,6 +30,7 @@ func (s *stream) write(b []byte) int {
 	return n
 }
 
+// fill appends as many bytes as fit, and returns their number.
 func (s *stream) fill(b []byte) int {
 	read, written := s.read.Load(), s.written.Load()
 	used := int(written - read)
@@ -63,13 +64,13 @@ func (s *stream) grow(read, written uint64, wanted int) []byte {
 	return buf
 }
 
-// place copies b to the bytes from number at on.
+// place copies b into buf at an offset of the stream.
 func place(buf []byte, at uint64, b []byte) {
 	n := copy(buf[at&uint64(len(buf)-1):], b)
 	copy(buf, b[n:])
 }
 
-// span returns the bytes from one number to another, as far as they lie in one piece.
+// span returns the bytes between two offsets of the stream. It stops where the buffer wraps around.
 func span(buf []byte, from, to uint64) []byte {
 	b := buf[from&uint64(len(buf)-1):]
 	n := min(len(b), int(to-from))
@@ -85,7 +86,7 @@ func (s *stream) peek() []byte {
 	return span(*s.buf.Load(), read, written)
 }
 
-// discard counts bytes as read, and reports whether the writer waits for that.
+// discard counts bytes as read, and reports whether the writer waits for room.
 func (s *stream) discard(n int) (wake bool) {
 	s.read.Add(uint64(n))
 	return s.full.Load() && s.full.Swap(false)

@@ -105,7 +105,7 @@ func (w *Writer) Reader() *Reader { return &Reader{w.words, w.table, w} }
 type Reader struct {
 	words *words
 	table *table  // nil: the daemon has no slots
-	owner *Writer // in the same process; its cleanup may unmap the memory
+	owner *Writer // keeps the memory of a writer in this process mapped; may be nil
 }
 
 // HasSlots reports whether the daemon knows slots, and the frame that requests their secret.

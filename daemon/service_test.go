@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"context"
+	"log"
+	"net/netip"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"evensong/internal/server/setup"
+	"evensong/internal/server/transport"
+	"evensong/internal/testing/testwait"
+)
+
+// service has members with names of one letter, and with state directories. It is for a test in synctest.Test.
+type service struct {
+	t       *testing.T
+	net     transport.Mem
+	dir     string
+	members map[string]*Daemon
+}
+
+// newService starts a member for each letter.
+func newService(t *testing.T, names string) *service {
+	s := &service{t: t, dir: t.TempDir(), members: map[string]*Daemon{}}
+	t.Cleanup(func() {
+		for name := range s.members {
+			s.stop(name)
+		}
+		time.Sleep(time.Second) // the clock stops with the test, and the budget's sweep may still sleep then
+	})
+	for name := range strings.SplitSeq(names, "") {
+		s.start(name, names)
+	}
+	return s
+}
+
+func letterAddr(letter byte) netip.AddrPort {
+	return netip.AddrPortFrom(loopback.Addr(), uint16(letter))
+}
+
+// start starts or restarts a member. Each letter of voters is a voter and a peer.
+func (s *service) start(name, voters string) *Daemon {
+	s.stop(name)
+	cfg := Config{Name: name, Bind: letterAddr(name[0]), StateDir: filepath.Join(s.dir, name), MaxProcs: -1}
+	cfg.Voters = strings.Split(voters, "")
+	for _, letter := range []byte(voters) {
+		cfg.Peers = append(cfg.Peers, letterAddr(letter))
+	}
+	ctx := setup.WithEdit(context.Background(), func(c *setup.Config) { c.Conn = must(s.net.Open(cfg.Bind)) })
+	s.members[name] = must(Start(ctx, cfg))
+	return s.members[name]
+}
+
+func (s *service) stop(names ...string) {
+	for _, name := range names {
+		if s.members[name] != nil {
+			s.members[name].Close()
+			delete(s.members, name)
+		}
+	}
+}
+
+// add adds to a counter at a member, and checks the sum.
+func (s *service) add(name string, n, want int64) {
+	s.t.Helper()
+	space, err := s.members[name].Open(testwait.Context(s.t), "shop")
+	s.check(err)
+	defer space.Close()
+	got, err := space.Counter("n").Add(testwait.Context(s.t), n)
+	if err != nil || got != want {
+		s.t.Fatalf("DATA: the counter at %s is %d, want %d: %v", name, got, want, err)
+	}
+}
+
+func (s *service) check(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal("CALL: ", err)
+	}
+}
+
+// wantVoters checks the voters at a member, without waiting. A capital letter is a voter that is not complete.
+func (s *service) wantVoters(name, want string) {
+	s.t.Helper()
+	got := ""
+	for _, v := range must(s.members[name].Status(s.t.Context())).Voters {
+		if !v.Complete {
+			v.Name = strings.ToUpper(v.Name)
+		}
+		got += v.Name
+	}
+	if got != want {
+		s.t.Fatalf("VOTERS: %s has the voters %s, want %s", name, got, want)
+	}
+}
+
+func (s *service) awaitComplete(name string) {
+	testwait.Until(s.t, func() bool { return must(s.members[name].Status(s.t.Context())).Complete }, name, " is complete")
+}
+
+// wantError checks that err has all parts, and advises neither a flag nor a command.
+func wantError(t *testing.T, err error, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if err == nil || !strings.Contains(err.Error(), part) || commandAdvice(err.Error()) != "" {
+			t.Errorf("ERROR: got %v, want an error with %q", err, part)
+		}
+	}
+}
+
+func within(t *testing.T, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// lockedLog collects the lines of a log, which another goroutine writes.
+type lockedLog struct {
+	sync.Mutex
+	lines strings.Builder
+}
+
+// captureLog redirects slog.Default until the test ends.
+func captureLog(t *testing.T) *lockedLog {
+	l, old := &lockedLog{}, log.Writer()
+	log.SetOutput(l)
+	t.Cleanup(func() { log.SetOutput(old) })
+	return l
+}
+
+func (l *lockedLog) Write(b []byte) (int, error) {
+	l.Lock()
+	defer l.Unlock()
+	return l.lines.Write(b)
+}
+
+// take returns the lines since the last call.
+func (l *lockedLog) take() string {
+	l.Lock()
+	defer l.Unlock()
+	defer l.lines.Reset()
+	return l.lines.String()
+}
