@@ -28,6 +28,8 @@ var fields = strings.NewReplacer(
 	" (--etcd-listen)", "",
 	"DangerousMonitor = true in the daemon's file, or start it with --dangerous-monitor true", "Config.DangerousMonitor",
 	"DangerousMonitor = true in the file", "Config.DangerousMonitor",
+	`a different configuration file; compare the files with "evensong config diff", and reload the daemon that has the `+
+		"old file", "other settings; restart the daemon that has the old Config",
 	"copy its key file to this machine, set ClusterKeyFile", "set Config.ClusterKey to its key,",
 	"copy the key file to both machines and reload both daemons", "restart one of them with the key of the other",
 )

@@ -106,6 +106,7 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		Etcd:     config.Etcd{Listen: cfg.EtcdListen, Advertise: cfg.EtcdAdvertise, Progress: cfg.EtcdProgressInterval},
 	}
 	c.Etcd.RequestBytes = int64(cfg.EtcdMaxRequestBytes)
+	c.Embedded = true
 	c.Reword = cfg.advice().reword
 	c.DangerousMonitor = cfg.DangerousMonitor
 	c.Data.Limit = cfg.DataLimit
@@ -133,7 +134,7 @@ func (cfg *Config) resolved() (*config.Config, error) {
 	}
 	if cfg.Voters != nil {
 		if !slices.Contains(cfg.Voters, name) {
-			return nil, fmt.Errorf("this daemon, %q, is not in Voters; list the names of all daemons of the cluster", name)
+			return nil, fmt.Errorf("this daemon, %q, is not in Voters; set Name to its name in that list, or add it", name)
 		}
 		c.Primary, c.VoterNames = config.PrimaryMajority, slices.Clone(cfg.Voters)
 	}
@@ -151,11 +152,13 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		}
 	}
 	for _, s := range cfg.PeerHosts {
-		h, port, err := config.ParseHost(s)
+		peer, err := config.ParseHost(s)
 		if err != nil {
 			return nil, fmt.Errorf("PeerHosts: %w", err)
 		}
-		daemons = append(daemons, config.Daemon{Host: h, Addr: netip.AddrPortFrom(netip.Addr{}, port)})
+		if peer.Addr != bind {
+			daemons = append(daemons, peer)
+		}
 	}
 	c.SetDaemons(daemons)
 	return c, nil

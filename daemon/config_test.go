@@ -59,6 +59,7 @@ func TestSameAsServe(t *testing.T) {
 		{"Bind", func(c *Config) { c.Bind = netip.MustParseAddrPort("[::1]:4810") }, "--bind=[::1]:4810"},
 		{"Peers", func(c *Config) { c.Peers = []netip.AddrPort{bind, netip.MustParseAddrPort("127.0.0.1:4804")} }, "--peer=127.0.0.1:4803,127.0.0.1:4804"},
 		{"PeerHosts", func(c *Config) { c.PeerHosts = []string{"evensong.example:4804"} }, "--peer=evensong.example:4804"},
+		{"PeerHosts", func(c *Config) { c.PeerHosts = []string{"127.0.0.2"} }, "--peer=127.0.0.2"},
 		{"Voters", func(c *Config) { c.Voters = []string{"a"} }, "--primary-rule=majority --data-voters=a"},
 		{"Listen", func(c *Config) { c.Listen = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")} }, "--listen=127.0.0.1:0"},
 		{"Unix", func(c *Config) { c.Unix = []string{"/x/y"} }, "--unix-socket=/x/y"},

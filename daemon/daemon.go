@@ -90,9 +90,9 @@ type Config struct {
 	// Peers are the UDP addresses of other daemons. This daemon's own address may be in the list. One running peer is
 	// enough to find the rest of the cluster.
 	Peers []netip.AddrPort
-	// PeerHosts are more peers, each as "host" or "host:port". A host name can stand for several daemons. The daemon
-	// looks the names up at the start, then every 10 s while it is alone, and otherwise every minute. It logs names
-	// that it cannot find.
+	// PeerHosts are more peers, each as "host" or "host:port", with a host name or an IP address. A host name can stand
+	// for several daemons. The daemon looks the names up at the start, then every 10 s while it is alone, and otherwise
+	// every minute. It logs names that it cannot find.
 	PeerHosts []string
 
 	// Voters are the names of all daemons of the cluster, including this one. All daemons must have the same list.

@@ -254,7 +254,7 @@ func TestStartErrors(t *testing.T) {
 		{Config{Name: "no blanks", Bind: loopback}, ErrConfig},
 		{Config{Name: "y", Bind: loopback, TokenTimeout: time.Millisecond}, ErrConfig},
 		{Config{Name: "y", Bind: loopback, MaxSessions: -1}, ErrConfig},
-		{Config{Name: "y", Bind: loopback, PeerHosts: []string{"127.0.0.1:4803"}}, ErrConfig},
+		{Config{Name: "y", Bind: loopback, PeerHosts: []string{"0.0.0.0:4803"}}, ErrConfig},
 	} {
 		if d, err := Start(t.Context(), tc.cfg); !errors.Is(err, tc.want) {
 			t.Errorf("%+v: %v, want %v", tc.cfg, err, tc.want)

@@ -22,6 +22,7 @@ type service struct {
 	t       *testing.T
 	net     transport.Mem
 	dir     string
+	key     string // for the next start
 	members map[string]*Daemon
 }
 
@@ -49,6 +50,7 @@ func (s *service) start(name, voters string) *Daemon {
 	s.stop(name)
 	cfg := Config{Name: name, Bind: letterAddr(name[0]), StateDir: filepath.Join(s.dir, name), MaxProcs: -1}
 	cfg.Voters = strings.Split(voters, "")
+	cfg.ClusterKey = s.key
 	for _, letter := range []byte(voters) {
 		cfg.Peers = append(cfg.Peers, letterAddr(letter))
 	}

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Jobs is a job queue that survives the loss of a machine. Each member takes jobs, and one leader runs them.
-// Start three members, with the names a, b and c, and each with its own port for HTTP:
 //
+//	go build -o /tmp/jobs ./examples/jobs && cd $(mktemp -d)
 //	export JOBS_KEY=$(openssl rand -hex 32) JOBS_MEMBERS=a=127.0.0.1:4811,b=127.0.0.1:4812,c=127.0.0.1:4813
-//	go run ./examples/jobs a 127.0.0.1:8001 &
-//	curl -d text=hello 127.0.0.1:8001/jobs
+//	/tmp/jobs a 127.0.0.1:8001 & /tmp/jobs b 127.0.0.1:8002 & /tmp/jobs c 127.0.0.1:8003 &
+//	sleep 2; curl -d text=hello 127.0.0.1:8001/jobs
 package main
 
 import (

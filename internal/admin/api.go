@@ -79,6 +79,8 @@ type Status struct {
 	Version string   `json:"version"`
 	Uptime  Duration `json:"uptime_seconds"`
 	Ready   bool     `json:"ready"`
+	// Embedded says that the daemon runs inside a program, and has no configuration file.
+	Embedded bool `json:"embedded,omitempty"`
 	// NotReady is the reason if Ready is false.
 	NotReady string `json:"not_ready,omitempty"`
 

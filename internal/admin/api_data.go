@@ -17,6 +17,8 @@ type DataState struct {
 	Voters []DataVoter `json:"voters"`
 	// ListedVoters are the voters in this daemon's settings, if they differ from Voters. They have no effect.
 	ListedVoters []string `json:"listed_voters,omitempty"`
+	// OtherKey is the address of a peer that runs with another cluster key, or of which only one side has a key.
+	OtherKey string `json:"other_key,omitempty"`
 	// Choices are the copies of the connected daemons, while too few voters have the data. An operator can choose one.
 	Choices []DataCopy `json:"choices,omitempty"`
 	// Transfers are the copies that connected daemons make at present. Releases up to 0.2.0 omit them.
@@ -119,6 +121,8 @@ type DataVoter struct {
 	Disk string `json:"disk,omitempty"`
 	// Outdated says that its release cannot apply the rules of the data. It is never complete then.
 	Outdated bool `json:"outdated,omitempty"`
+	// Vacant says that it does not count for the majority until it has connected, as after a recovery without it.
+	Vacant bool `json:"vacant,omitempty"`
 	// Unconfirmed says that this daemon cannot know the present voters. It shows the voters of its file, or the last
 	// ones that it knew.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`

@@ -15,6 +15,9 @@ type Finding struct {
 	Failure bool   // the data takes no updates, cannot be written, is damaged, or lacks updates
 }
 
+// EmbeddedAdvice follows advice about files, reloads and services, if [Status.Embedded] is true.
+const EmbeddedAdvice = "an embedded daemon has no file and no service: change its daemon.Config, and restart its program"
+
 // DataFindings returns the problems of the replicated data and its voters, as this daemon sees them.
 func (s *Status) DataFindings() []Finding {
 	return slices.Concat(judgeData(s), s.Data.JudgeList(), judgeVoters(s))
@@ -91,7 +94,8 @@ func without(names, others []string) []string {
 // CheckApart fails if updates wait while missing voters run. A recovery would split the data.
 func (s *Status) CheckApart() error {
 	isApart := func(v DataVoter) bool { return s.IsRunningApart(v.Name) }
-	if s.Data.Commits || !slices.ContainsFunc(s.Data.Voters, isApart) {
+	mayRun := s.Data.OtherKey != "" || slices.ContainsFunc(s.Data.Voters, isApart)
+	if s.Data.Commits || !mayRun {
 		return nil
 	}
 	return fmt.Errorf("do not recover while missing voters run: %s", s.Data.Reason)
@@ -132,6 +136,7 @@ func judgeVoters(s *Status) []Finding {
 	if len(gone) > 0 {
 		text := fmt.Sprintf("voters that are gone: %s. Connected voters: %d of %d",
 			strings.Join(gone, ", "), connected, len(voters))
+		text += vacancyText(voters)
 		next := "start each of them that can return; " + oneByOne + "Replace the others: " +
 			voterCommands("remove", gone) + "; " + addVoters(spare, len(gone))
 		return append(out, Finding{Text: text, Next: next})
@@ -149,6 +154,20 @@ func judgeVoters(s *Status) []Finding {
 		out = append(out, Finding{Text: text, Next: "use three voters: " + addVoters(spare, 1)})
 	}
 	return out
+}
+
+// vacancyText says which voters count for the majority. It is empty if all do.
+func vacancyText(voters []DataVoter) string {
+	var counting []string
+	for _, v := range voters {
+		if !v.Vacant {
+			counting = append(counting, v.Name)
+		}
+	}
+	if len(counting) == len(voters) {
+		return ""
+	}
+	return ". Until the others connect, updates need a majority of " + strings.Join(counting, ", ")
 }
 
 // addVoters says how to get n more voters. spare are the connected daemons without a vote.

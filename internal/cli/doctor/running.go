@@ -173,12 +173,17 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	if sent := leastSent(r.Paths); sent < ping.Counted {
 		fmt.Fprintf(w, "loss is a sample: with %d daemons, a path gets only %d pings\n", len(daemons), sent)
 	}
-	for _, c := range causes(r.Paths, len(daemons), format) {
+	found := causes(r.Paths, len(daemons), format)
+	for _, c := range found {
 		text, next := c.render()
 		fmt.Fprintf(w, "\n%s\n  %s\n", text, next)
 	}
 	for _, f := range r.Hosts {
 		fmt.Fprintf(w, "\n%s: %s\n  %s\n", format.list(strings.Split(f.Daemon, ", ")), f.Text, f.Next)
+	}
+	isEmbedded := func(d Daemon) bool { return d.status != nil && d.status.Embedded }
+	if len(found)+len(r.Hosts) > 0 && slices.ContainsFunc(daemons, isEmbedded) {
+		fmt.Fprintf(w, "\n%s\n", admin.EmbeddedAdvice)
 	}
 	if mute != nil {
 		fmt.Fprintf(w, "\nno measurement by %s: %s\n  see why: evensong explain\n", format.list(mute), why)

@@ -349,6 +349,9 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 		}
 	}
 	for _, text := range differing(s.Members, s.Missing, s.Others) {
+		if s.Embedded {
+			text += "; " + admin.EmbeddedAdvice
+		}
 		row("differs", "%s", text)
 	}
 }

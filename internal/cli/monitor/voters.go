@@ -43,6 +43,8 @@ func Voters(ctx context.Context, r Reach, o Output, w io.Writer) error {
 				complete = "yes"
 			case v.Unconfirmed:
 				complete = "no: unconfirmed; this daemon cannot know the voters until it accepts updates"
+			case v.Vacant:
+				complete = "no: it does not count for the majority until it has connected"
 			case v.Outdated:
 				complete = "no: its release cannot apply the data's rules; upgrade it"
 			}

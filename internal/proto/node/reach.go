@@ -3,6 +3,7 @@
 package node
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -17,11 +18,13 @@ type Reach struct {
 	Running  []string   // outside the ring, and heard directly or through other daemons
 	Cuts     []evs.Link // between running daemons
 	Majority []string   // the members of another ring that has a majority of the voters
+	OtherKey string     // the address of a peer whose cluster key differs; empty: none
 }
 
 // Equal reports whether r and o have equal lists.
 func (r *Reach) Equal(o *Reach) bool {
-	return slices.Equal(r.Running, o.Running) && slices.Equal(r.Cuts, o.Cuts) && slices.Equal(r.Majority, o.Majority)
+	hasEqualRings := slices.Equal(r.Running, o.Running) && slices.Equal(r.Majority, o.Majority)
+	return hasEqualRings && slices.Equal(r.Cuts, o.Cuts) && r.OtherKey == o.OtherKey
 }
 
 // reachWatch smooths the rows of the membership, which are incomplete for a moment after each change of any ring.
@@ -31,6 +34,19 @@ type reachWatch struct {
 	cuts       []evs.Link    // at the last check
 	cutsAt     time.Duration // when cuts last changed
 	majorityAt time.Duration // when the rows last showed a majority
+
+	otherKey   netip.AddrPort // of the last call of HandleOtherKey
+	otherKeyAt time.Duration
+}
+
+// otherKeyTime is how long a datagram with another cluster key shows that its sender runs.
+const otherKeyTime = 5 * time.Second
+
+// HandleOtherKey notes a datagram from the address of a peer, which the host cannot read because of the cluster keys.
+// Anyone can forge such a datagram, so it changes only the advice to operators.
+func (m *Machine) HandleOtherKey(now time.Duration, from netip.AddrPort) {
+	m.reach.otherKey = from
+	m.reach.otherKeyAt = now
 }
 
 // Reach returns the result of the last check.
@@ -50,6 +66,10 @@ func (m *Machine) watchReach(now time.Duration) {
 	before := w.Reach
 	w.ring = m.conf.ID.New
 	w.Running = rows.Running(now)
+	w.OtherKey = ""
+	if w.otherKey.IsValid() && now-w.otherKeyAt < otherKeyTime {
+		w.OtherKey = w.otherKey.String()
+	}
 	w.noteCuts(now, rows.Cuts(now), rows.CutTime())
 
 	rings := rows.OtherRings(now)
@@ -89,6 +109,10 @@ func (m *Machine) apartText() string {
 		} else {
 			silent = append(silent, name)
 		}
+	}
+	if len(silent) > 0 && r.OtherKey != "" {
+		return "too few of the voters are connected, because the daemon at " + r.OtherKey + " does not have the same " +
+			"cluster key as this one; give all daemons the same key. If that daemon belongs to another cluster, stop it"
 	}
 	if len(running) == 0 {
 		return ""

@@ -17,6 +17,7 @@ func (m *Machine) WhyWaiting() string {
 		rivalry = m.rivalryText()
 	}
 	lone := m.Lone()
+	isNew := undecided && !m.SeesData()
 	switch {
 	case undecided && m.lacksChosenData():
 		return "an operator has chosen the data of a daemon that is not connected; start it, or " + orCutOff +
@@ -29,6 +30,12 @@ func (m *Machine) WhyWaiting() string {
 		return distrust
 	case !undecided && m.IsMajority(m.members):
 		return ""
+	case isNew && len(m.differentLists()) > 1:
+		return "the daemons have different lists of voters (" + strings.Join(m.differentLists(), "; ") + "); " + sameVoters
+	case isNew && len(absent) > 0:
+		return "no connected daemon has data, and a new cluster needs all its voters once; start " +
+			strings.Join(absent, ", ") + ", or " + orCutOff +
+			". Only if the absent voters are permanently lost: evensong data recover --empty"
 	case len(absent) > 0:
 		return absentText(absent)
 	case lost:
@@ -38,9 +45,25 @@ func (m *Machine) WhyWaiting() string {
 			"have older data; start them, or " + orCutOff +
 			". Only if none of them has data: evensong data recover --empty"
 	case undecided:
-		return "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"
+		return "the daemons have different lists of voters; " + sameVoters
 	}
 	return ""
+}
+
+const sameVoters = "start all with the same configuration file, or the same --data-voters"
+
+// differentLists describes each list of voters that a member has, and names the first member with it.
+func (m *Machine) differentLists() (texts []string) {
+	var seen []string
+	for i := range m.states {
+		s := &m.states[i]
+		list := strings.Join(s.list.Counting(), " ")
+		if list != "" && !slices.Contains(seen, list) {
+			seen = append(seen, list)
+			texts = append(texts, s.name+" lists "+list)
+		}
+	}
+	return texts
 }
 
 // CheckNetwork is the advice that comes before a recovery: a daemon that seems lost is more often cut off.

@@ -32,7 +32,7 @@ func joined(m *Machine, name string, voters ...string) *Machine {
 
 func (r *ringOf) allVote(used bool) {
 	r.t.Helper()
-	want := []VoterState{{"a", true, ""}, {"b", true, ""}, {"c", true, ""}}
+	want := []VoterState{{"a", true, "", false}, {"b", true, "", false}, {"c", true, "", false}}
 	for _, m := range r.all {
 		if !m.Complete() || !slices.Equal(m.VoterStates(), want) || m.isBlank() && used {
 			r.t.Errorf("LIVE: %s is %v, blank: %t, with the voters %v", m.cfg.Me, m.State(), m.isBlank(), m.VoterStates())

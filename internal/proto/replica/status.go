@@ -9,6 +9,7 @@ type VoterState struct {
 	Name     string
 	Complete bool   // it holds the data in the present configuration, and votes
 	Disk     string // "is full", "fails" or "is slow"; empty: the disk works
+	Vacant   bool   // it does not count for the majority until it connects, as after a recovery
 }
 
 // VoterStates lists the voters by name. Before the data begins, they are the configured ones. So they are while
@@ -24,7 +25,7 @@ func (m *Machine) VoterStates() []VoterState {
 	}
 	for _, v := range l.Voters {
 		complete := !m.isEnded() && m.holds(v) && (v.names(m.voter(v.Name)) || l.count() == 1)
-		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)]})
+		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)], v.ID == vacant})
 	}
 	return out
 }

@@ -83,6 +83,8 @@ type Config struct {
 	Admin    Admin
 	Etcd     Etcd
 
+	// Embedded says that the settings come from the fields of a daemon.Config.
+	Embedded bool
 	// Reword, if not nil, adapts the advice in the daemon's log and status to a program that embeds the daemon.
 	Reword func(string) string
 

@@ -3,7 +3,6 @@
 package config
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -350,16 +349,18 @@ func (c *Config) setPeers(list []string) error {
 	return nil
 }
 
-// ParseHost reads HOST or HOST:PORT, where HOST is the name of a host and no address; without a port it is DefaultPort.
-func ParseHost(s string) (host string, port uint16, err error) {
+// ParseHost reads a peer without a name: HOST or HOST:PORT. HOST is a host name or an address.
+func ParseHost(s string) (Daemon, error) {
 	e, err := parseEndpoint(s)
 	switch {
 	case err != nil:
-		return "", 0, err
-	case e.host == "":
-		return "", 0, fmt.Errorf("%q is an address, not a host name", s)
+		return Daemon{}, err
+	case e.addr.IsValid() && (e.addr.IsUnspecified() || e.addr.IsMulticast()):
+		return Daemon{}, fmt.Errorf("%s is not the address of a host", e.addr)
+	case e.port == 0:
+		e.port = DefaultPort
 	}
-	return e.host, cmp.Or(e.port, DefaultPort), nil
+	return Daemon{Host: e.host, Addr: netip.AddrPortFrom(e.addr, e.port)}, nil
 }
 
 func parsePeer(s string) (Daemon, error) {
@@ -369,18 +370,9 @@ func parsePeer(s string) (Daemon, error) {
 	} else if err := checkDaemonName(name); err != nil {
 		return Daemon{}, err
 	}
-	e, err := parseEndpoint(where)
-	switch {
-	case err != nil:
-		return Daemon{}, err
-	case e.addr.IsValid() && (e.addr.IsUnspecified() || e.addr.IsMulticast()):
-		return Daemon{}, fmt.Errorf("%s is not the address of a host", e.addr)
-	case e.port == 0:
-		e.port = DefaultPort
-	}
-	d := Daemon{Host: e.host, Addr: netip.AddrPortFrom(e.addr, e.port)}
+	d, err := ParseHost(where)
 	d.setName(name)
-	return d, nil
+	return d, err
 }
 
 func (c *Config) setBind(list []string) error {

@@ -83,6 +83,7 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 		out.Clients.Etcd = new(c.host.EtcdClients().Summary())
 		out.Clients.RefusedRequests["etcd"] = out.Clients.Etcd.Refused
 	}
+	out.Embedded = a.Embedded
 	out.Flapping = st.Flapping
 	out.Lossy = st.Lossy
 	out.CutLinks = st.Reach.Cuts

@@ -52,6 +52,8 @@ type Config struct {
 	Level *slog.LevelVar
 	// LogLost returns the number of lines that could not be written to the log. Nil: not known.
 	LogLost func() uint64
+	// Embedded is for admin.Status.
+	Embedded bool
 	// Reword, if not nil, adapts the advice in answers: see config.Config.
 	Reword func(string) string
 	// Reload reads the configuration again.

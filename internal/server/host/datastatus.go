@@ -44,11 +44,12 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	}
 	for _, v := range m.DataVoters() {
 		out.Voters = append(out.Voters, admin.DataVoter{
-			Name: v.Name, Complete: v.Complete, Disk: v.Disk, Outdated: v.Outdated,
+			Name: v.Name, Complete: v.Complete, Disk: v.Disk, Outdated: v.Outdated, Vacant: v.Vacant,
 			Unconfirmed: r.State() != replica.StateStarted,
 		})
 	}
 	out.ListedVoters = m.DifferingVoters()
+	out.OtherKey = m.Reach().OtherKey
 	for _, t := range r.Transfers() {
 		out.Transfers = append(out.Transfers, admin.DataTransfer{
 			Name: t.Name, Donor: t.Donor, Bytes: int64(t.Bytes), Size: int64(t.Size), Updates: t.Entries,

@@ -64,11 +64,7 @@ func (c *core) handlePing(from netip.AddrPort, b []byte) {
 	}
 	from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
 	isSender := func(t ping.Target) bool { return t.Addr == from }
-	if age := now - p.knownAt; p.known == nil || age >= knownTime ||
-		age >= strangerTime && !slices.ContainsFunc(p.known, isSender) {
-		p.known, p.knownAt = c.targets(), now
-	}
-	targets := p.known
+	targets := c.cachedTargets(now, isSender)
 	if !slices.ContainsFunc(targets, func(t ping.Target) bool { return t.Addr.Addr() == from.Addr() }) {
 		return
 	}
@@ -86,6 +82,17 @@ func (c *core) handlePing(from netip.AddrPort, b []byte) {
 		p.heard[from] = now
 	}
 	c.send([]packet.Send{{To: []netip.AddrPort{from}, Bytes: answer, Whole: len(answer) > ping.MinSize, Single: true}})
+}
+
+// cachedTargets returns the targets for a datagram. It rebuilds the list sooner if that lacks the sender.
+func (c *core) cachedTargets(now time.Duration, isSender func(ping.Target) bool) []ping.Target {
+	p := &c.pings
+	age := now - p.knownAt
+	mayBeNew := age >= strangerTime && !slices.ContainsFunc(p.known, isSender)
+	if p.known == nil || age >= knownTime || mayBeNew {
+		p.known, p.knownAt = c.targets(), now
+	}
+	return p.known
 }
 
 // MeasurePaths measures the paths to the other daemons. One measurement runs at a time, and its result

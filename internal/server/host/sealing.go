@@ -5,10 +5,12 @@ package host
 import (
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/buf"
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/seal"
 )
@@ -127,8 +129,21 @@ var refusals = map[seal.Verdict]string{
 	seal.Silent:    "ignoring encrypted datagrams from a daemon that does not answer. Check that it receives datagrams from this daemon. If it does, an attacker may be replaying old datagrams",
 }
 
+// reportOtherKey tells the machine of a peer with another cluster key. Datagrams of strangers do not count.
+func (c *core) reportOtherKey(from netip.AddrPort) {
+	from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+	isSender := func(t ping.Target) bool { return t.Addr == from }
+	m, isNode := c.m.(*node.Machine)
+	if isNode && slices.ContainsFunc(c.cachedTargets(c.now, isSender), isSender) {
+		m.HandleOtherKey(c.now, from)
+	}
+}
+
 // noteRefused occasionally logs why the datagrams of an address are ignored, with advice.
 func (c *core) noteRefused(from netip.AddrPort, v seal.Verdict, b []byte) {
+	if v == seal.OtherKey || v == seal.Sealed || v == seal.Plain {
+		c.reportOtherKey(from)
+	}
 	text := refusals[v]
 	s := &c.sealing
 	key := refusedBy{from.Addr().Unmap(), v}

@@ -223,6 +223,7 @@ func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 		Listen: c.Admin.Listen, TokenFile: c.Admin.TokenFile, CertFile: c.Admin.CertFile, KeyFile: c.Admin.KeyFile,
 		Dangerous: c.DangerousMonitor, NoFile: !c.Ranked, EtcdDoors: p.etcdDoors(c, self), Access: p.access,
 	}
+	a.Embedded = c.Embedded
 	a.Reword = c.Reword
 	if c.Admin.Socket != config.NoSocket {
 		a.Socket = c.Admin.Socket
@@ -331,7 +332,11 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 		if err != nil {
 			return []string{"this daemon cannot decode the other daemon's settings: " + err.Error()}
 		}
-		return config.Diff(facts, theirs.Knowing(known), [2]string{c.Daemons[self].Name, "the other daemon"})
+		ours := facts
+		if c.Embedded { // one running peer is enough, so the lists of peers may differ
+			ours.Daemons, theirs.Daemons = nil, nil
+		}
+		return config.Diff(ours, theirs.Knowing(known), [2]string{c.Daemons[self].Name, "the other daemon"})
 	}, nil
 }
 

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"strings"
+	"testing"
+
+	"evensong/internal/admin"
+)
+
+// Advice about files is followed by what an embedder can do.
+func TestAdviceForEmbeddedDaemons(t *testing.T) {
+	differs := []admin.Member{{Name: "b", Differs: []string{"TokenTimeout differs"}}}
+	for _, row := range []struct {
+		status admin.Status
+		want   bool
+	}{
+		{admin.Status{Embedded: true, Members: differs}, true},
+		{admin.Status{Embedded: true}, false},
+		{admin.Status{Members: differs}, false},
+	} {
+		var out strings.Builder
+		err := Write(&out, []Daemon{{Name: "a", status: &row.status}}, Text)
+		if err != nil || strings.Contains(out.String(), admin.EmbeddedAdvice) != row.want {
+			t.Errorf("embedded: %v; error: %v; output:\n%s", row.status.Embedded, err, &out)
+		}
+	}
+}
