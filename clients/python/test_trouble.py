@@ -75,7 +75,7 @@ class TestTrouble(test_space.Spaces):
         """timeout=0 waits neither for the end of the connection nor for the removal of its entry."""
         s, proxy = self.silenced()
         patient = unittest.mock.patch.multiple(evensong._locks, _UNSENT=WAIT, _RETREAT=WAIT)
-        with patient, unittest.mock.patch.object(evensong._engine, "_MUTE", 2 * WAIT):
+        with patient, unittest.mock.patch.object(evensong._reader, "_MUTE", 2 * WAIT):
             self.assertLess(self.time_out(s, 0), WAIT)
         proxy.flows.set()
         s.add("c")  # it follows the removal

@@ -1,0 +1,324 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The thread that reads from the daemon of a space, and moves the space to another daemon."""
+
+from __future__ import annotations
+
+import ssl
+import struct
+import threading
+import time
+from collections.abc import Sequence
+from typing import Optional, Union
+
+from ._errors import Code, DataError, Error
+from ._handshake import Auth
+from ._link import (
+    _ALONE,
+    _DEAF,
+    _FORGET,
+    _MOST_FORMER,
+    _MUTE,
+    _QUIET,
+    _QUIET_WATCH,
+    _SEARCH_TICK,
+    _SILENT,
+    _STALLED,
+    _TICK,
+    _UNSENT,
+    _Link,
+    _Search,
+)
+from ._native import _ANSWERED, _BYE, _DAEMONS, _MESSAGE, _PING, _Fields
+from ._roamer import _LASTING, _LONGEST_PAUSE, _PAUSE, _Route
+from ._sockets import _CLOSE_TIMEOUT, _SILENCE
+from ._state import _State
+from ._terms import _is_local, _Wish
+
+_LinkOptions = tuple[Sequence[Auth], Optional[float], Optional[ssl.SSLContext]]
+
+
+class _Reader(_State):
+    """Keeps a space connected. A thread of its own reads from the daemon. So leases hold while the program's threads or
+    its event loop are busy. The rules of _State for the mutex apply."""
+
+    def __init__(self, name: bytes, wish: _Wish, route: _Route, options: _LinkOptions) -> None:
+        super().__init__(name, wish)
+        self._route = route
+        self._options = options
+        self._thread: Optional[threading.Thread] = None
+        self._connected = self._ended = False  # the thread has had a connection; it has returned
+        self._dropped = False  # the program has no reference to the space any more
+        self._refusal: Union[Error, DataError, None] = None  # ends the space
+        self._pinged: Optional[float] = None  # when the oldest ping without an answer was sent
+        self._last_ping = 0.0
+        self._silent = False  # the oldest unanswered ping is older than _SILENT
+        self._served = 0.0  # when the daemon last had a majority
+        self._waited = 0.0  # since when requests wait without any answer
+        self._search: Optional[_Search] = None  # for a better daemon
+        self._deaf = False  # the daemon was silent at the last check of that search
+        self._spare: Optional[_Link] = None  # the connection that follows this one
+        self._slow = False  # the program has left two silent daemons in a row: probably its own link is slow
+        self._former: list[str] = []  # addresses that the daemon no longer lists, the newest first
+        self._listed = 0.0  # when the last list came
+        self._end = 0.0  # after close
+        self._return: Optional[_Search] = None  # for the local daemon, which alone can watch the process
+        self._handlers[_DAEMONS] = self._on_daemons
+
+    def start(self, patient: bool = True) -> None:
+        """Begins to connect, or raises why the space has ended. Unless patient, each address gets one attempt."""
+        if self.closed:
+            raise self.over()
+        if self._thread is None:
+            thread = threading.Thread(target=self._run, args=(patient,), name="evensong.Space", daemon=True)
+            thread.start()
+            self._thread = thread  # last, so that the next call tries again after a failure
+
+    def over(self) -> Union[Error, DataError]:
+        return self._refusal or Error(Code.ILLEGAL_SESSION)
+
+    def stalls(self) -> bool:
+        """Reports whether changes are known to wait."""
+        return self._silent or self._reported and not self.updates.commits
+
+    def _stop_if_dropped(self) -> None:
+        """Ends a dropped space, unless it has ephemeral entries or locks. Those last as long as the program."""
+        if self._dropped and not self.closed and not self._needs_session():
+            self._stop()
+
+    def _stop(self) -> None:
+        """Ends the registration and the connection. The caller does not hold the mutex."""
+        with self.mutex:
+            if not self.closed:
+                self.updates.leave()
+                self._push(_BYE, b"")
+            self._end = time.monotonic() + _CLOSE_TIMEOUT
+            self.closed = True
+            self._ring_all()
+
+    def _run(self, patient: bool) -> None:
+        """Follows one daemon after the other. The caller does not hold the mutex."""
+        with self.mutex:
+            if self._thread is not threading.current_thread():
+                return  # an interrupt has ended start, and the next call starts another thread
+        try:
+            # The program prefers the first address.
+            self._await_link(
+                _Search(self._route.addresses, self._connect, 0.5, _LONGEST_PAUSE if patient else None), patient
+            )
+            while self._link is not None:
+                link = self._link
+                try:
+                    self._follow(link)
+                except (Error, struct.error, ValueError, KeyError) as e:
+                    why = e.detail if isinstance(e, Error) else str(e)
+                finally:
+                    link.close()
+                    self._stop_returning()
+                with self.mutex:
+                    self.wish.granted = None
+                    self._stop_searching()
+                    self._forget_addresses()
+                    self._link, self._spare = self._spare, None
+                    self._usable, self.updates.commits, self._why = False, False, why
+                    self._ring_all()
+                if self._link is None and not self.closed:
+                    self._await_link(_Search(self._others(link.address), self._connect, _PAUSE, _LONGEST_PAUSE), True)
+        except (Error, DataError) as e:
+            self._refusal = e
+        finally:
+            with self.mutex:
+                self._stop_searching()
+                self.closed = self._ended = True
+                self._ring_all()
+
+    def _connect(self, address: str) -> _Link:
+        """The caller does not hold the mutex."""
+        return _Link(address, *self._options, self.wish.on_exit)
+
+    def _connect_local(self, address: str) -> _Link:
+        """Connects to a daemon that has all data. One that still loads them would let the lease run out. One with
+        other data would let two programs hold one lock. The caller does not hold the mutex."""
+        link = self._connect(address)
+        try:
+            if link.has_caught_up(self.epoch, _UNSENT):
+                return link
+            raise Error(Code.CONNECTION_CLOSED, "the daemon has not caught up")
+        except Error:
+            link.close()
+            raise
+
+    def _connect_better(self, address: str, daemon: str) -> _Link:
+        """Connects to a daemon that is a reason to leave the present one. If that one answers and reports a majority,
+        changes may wait at all daemons. Then only its absence from the other's ring is a reason. The caller does not
+        hold the mutex."""
+        link = self._connect(address)
+        try:
+            if link.has_majority(_UNSENT):
+                with self.mutex:
+                    if not self.updates.commits or self._is_deaf(time.monotonic()) or not link.lists(daemon):
+                        return link
+            raise Error(Code.CONNECTION_CLOSED, "the daemon is no better than the present one")
+        except Error:
+            link.close()
+            raise
+
+    def _await_link(self, search: _Search, patient: bool) -> None:
+        """Connects to any daemon, unless the space closes. The caller does not hold the mutex."""
+        try:
+            while self._link is None and not self.closed:
+                link, refusal = search.take(_TICK), search.refusal()
+                if refusal is not None and (refusal.code in _LASTING or not patient):
+                    raise refusal
+                with self.mutex:
+                    self._link, self._why = link, str(refusal or self._why)
+                    self._stop_if_dropped()
+        finally:
+            search.end()
+
+    def _others(self, here: str) -> list[str]:
+        """Returns all addresses in the order in which to try them. The present one is the last."""
+        known = self._route.addresses
+        i = known.index(here) if here in known else 0
+        return [a for a in (*known[i:], *known[:i], *self._former) if a != here] + [here]
+
+    def _learn(self, here: str, daemons: dict[str, list[str]]) -> None:
+        """Takes a list of the other daemons. A daemon that is cut off reports the loss of all others, and the program
+        needs just their addresses then. So it keeps them for some time."""
+        self._forget_addresses()
+        before = (*self._route.addresses, *self._former)
+        self._route.learn(here, [a for addresses in daemons.values() for a in addresses])
+        self._former = [a for a in before if a not in self._route.addresses][:_MOST_FORMER]
+        self._listed = time.monotonic()
+
+    def _forget_addresses(self) -> None:
+        """Drops the addresses of daemons that have left long ago. Call it before the list or the status changes."""
+        if self.updates.commits and time.monotonic() - self._listed >= _FORGET:
+            self._former = []
+
+    def _on_daemons(self, f: _Fields) -> None:
+        if self._link is not None:
+            self._learn(self._link.address, f.daemons())
+
+    def _on_data(self, f: _Fields) -> None:
+        self._forget_addresses()
+        super()._on_data(f)
+
+    def _follow(self, link: _Link) -> None:
+        """Handles the frames of a daemon until it is lost or useless."""
+        with self.mutex:
+            self._learn(link.address, link.peers)
+            self._pinged, self._asked = None, None
+            self._served = self._waited = self._last_ping = time.monotonic()
+            for _, body, _ in list(self._reads.values()):
+                self._ask_daemon(body)
+            if self.closed:
+                raise Error(Code.ILLEGAL_SESSION)
+            self._connected = True
+            self._ring_all()
+        while True:
+            frames = link.read(self._pause())
+            with self.mutex:
+                now = time.monotonic()
+                if self._pinged is not None and link.heard >= self._pinged:
+                    self._pinged = None
+                for kind, body in frames:
+                    if kind in (_ANSWERED, _MESSAGE):
+                        self._waited = now
+                    handle = self._handlers.get(kind)
+                    if handle is not None:
+                        handle(_Fields(body))
+                self._advance(link, now)
+
+    def _pause(self) -> float:
+        """Returns the longest wait for frames. The caller does not hold the mutex."""
+        pause = _TICK if self._search is None else _SEARCH_TICK
+        interval, left = self.wish.interval(), self._due - time.monotonic()
+        if interval is None or not self._needs_session():
+            return pause
+        return min(pause, left if left > 0 else interval)
+
+    def _is_deaf(self, now: float) -> bool:
+        """Reports whether the daemon does not answer a ping. On a slow link, the ping waits behind the changes."""
+        if self._pinged is None or self._slow and self.updates.sent and not self._needs_session():
+            return False
+        return now - self._pinged >= _DEAF
+
+    def _check_daemon(self, link: _Link, now: float) -> None:
+        """Finds out whether the daemon is silent or has no majority, and then searches for a better one."""
+        waits = bool(self.updates.sent or self.updates.waiting or self._reads)
+        busy = waits or self._needs_session()
+        if self._pinged is not None and now - self._pinged > (_MUTE if busy else _SILENCE):
+            raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer")
+        silent = self._pinged is not None and now - self._pinged >= _SILENT
+        if silent and not self._silent:
+            self._ring_all()
+        self._silent = silent
+        quiet = _QUIET if busy else _QUIET_WATCH if self._copies else link.interval
+        if self._pinged is None and (now - link.heard >= quiet or now - self._last_ping >= link.interval / 3):
+            self._pinged = self._last_ping = now
+            link.push(_PING, bytes(8))
+        if self.updates.commits:
+            self._served = now
+        if not waits:
+            self._waited = now
+        # With slow timers the lease is longer, and so are the usual pauses.
+        late = self._needs_session() and self._asked is not None and now - self._asked >= max(self._lease / 4, _STALLED)
+        troubled = late or self._is_deaf(now) or now - self._served >= _ALONE or now - self._waited >= _STALLED
+        if not troubled or not (busy or self._copies) or self.closed:
+            self._stop_searching()
+            return
+        if self._is_deaf(now) and not self._deaf:
+            self._stop_searching()  # begin again, so that the other daemons get their head start
+        self._deaf = self._is_deaf(now)
+        if self._search is None:
+            self._search = _Search(
+                self._others(link.address), lambda a: self._connect_better(a, link.daemon), _PAUSE, 2 * _LONGEST_PAUSE
+            )
+        self._spare = self._search.take(0)
+        if self._spare is not None:
+            if self._deaf:
+                self._slow, self._unanswered = (
+                    self._slow or self._unanswered and bool(self.updates.sent),
+                    bool(self.updates.sent),
+                )
+            raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer" if self.updates.commits else self._why)
+
+    def _stop_searching(self) -> None:
+        if self._search is not None:
+            self._search.end()
+            self._search = None
+
+    def _return_if_possible(self, link: _Link) -> None:
+        """Moves to the local daemon when that works again, so that it watches the process."""
+        if not self.wish.on_exit or self.closed or _is_local(link.address):
+            return
+        if self._return is None:
+            local = [a for a in self._route.addresses if _is_local(a)]
+            self._return = _Search(local, self._connect_local, _PAUSE, 1.0)
+        self._spare = self._return.take(0)
+        if self._spare is not None:
+            raise Error(Code.CONNECTION_CLOSED, "the program returns to the daemon on its machine")
+
+    def _stop_returning(self) -> None:
+        """The caller does not hold the mutex."""
+        if self._return is not None:
+            self._return.end()
+            self._return = None
+
+    def _advance(self, link: _Link, now: float) -> None:
+        """Checks the daemon, retransmits changes, and renews the lease. It raises Error to end the connection."""
+        self._stop_if_dropped()
+        if self.closed and now > self._end:
+            raise Error(Code.ILLEGAL_SESSION)
+        needs = self._needs_session()
+        if not needs:
+            self.until = self._due = 0.0
+        self._check_daemon(link, now)
+        self._return_if_possible(link)
+        if not self.updates.commits or self.closed:
+            return
+        if self.updates.is_stuck(now):
+            self.updates.send_all()
+        self._ephemerals.review(now)
+        if needs and now >= self._due:
+            self._keep(now)
