@@ -90,8 +90,8 @@ class AsyncSpace:
             self._latest.abandon(self)
 
     def terms(self) -> Optional[Terms]:
-        """Returns what the daemon gives of lease and release_on_exit, or None without these or without a daemon."""
-        return self._engine.wish.granted
+        """Returns the daemon's answer to lease and release_on_exit. It is None without these options or a daemon."""
+        return self._engine.negotiation.granted
 
     @property
     def _engine(self) -> _Engine:

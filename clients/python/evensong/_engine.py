@@ -28,7 +28,7 @@ from ._reader import _Reader
 from ._roamer import _Route
 from ._session import _CALL, _Call
 from ._sockets import _context
-from ._terms import _Wish
+from ._terms import _Negotiation
 from ._updates import _change, _Operation
 from ._values import _raw, _stored, _value
 
@@ -68,7 +68,7 @@ class _Engine(_Reader):
             given = [_SCHEME + a if _is_host(a) else a for a in given]  # the scheme makes the port optional
         route = _Route(given)
         options = tuple(auth), _patience(timeout), ssl_context
-        super().__init__(name, _Wish(lease, release_on_exit, route.addresses), route, options)
+        super().__init__(name, _Negotiation(lease, release_on_exit, route.addresses), route, options)
         self.owner = _Owner()
         self._heirs: dict[int, _Engine] = {}  # in a forked child: its own engine
 
@@ -76,7 +76,8 @@ class _Engine(_Reader):
         """Returns the engine of the calling process. The caller does not hold the mutex."""
         if not self.owner.forked():
             return self
-        heir = _Engine(self._route.addresses, self.space, *self._options, self.wish.lease, self.wish.on_exit)
+        asked = self.negotiation
+        heir = _Engine(self._route.addresses, self.space, *self._options, asked.lease, asked.on_exit)
         heir.closed = self.closed and self._refusal is None
         return self._heirs.setdefault(os.getpid(), heir)  # threads that race get the same one
 
@@ -88,8 +89,8 @@ class _Engine(_Reader):
             await self.wait(bell, lambda: self._connected, None)
             if not self._connected:
                 raise self.over()
-            await self.wait(bell, lambda: self.wish.is_accepted, time.monotonic() + _UNSENT)
-            if not self.wish.is_accepted:
+            await self.wait(bell, lambda: self.negotiation.is_accepted, time.monotonic() + _UNSENT)
+            if not self.negotiation.is_accepted:
                 raise self.over() if self.closed else DataError("no majority", "nothing was done: " + self._why)
         except BaseException:
             self._stop()

@@ -181,8 +181,8 @@ class _Link:
                 return bool(reports[-1][0] & 1)
         return False
 
-    def has_caught_up(self, epoch: int, timeout: float) -> bool:
-        """Reports whether the daemon answers a READ (7.4), with the data of an epoch. The frames stay for read."""
+    def has_caught_up(self, timeout: float) -> bool:
+        """Reports whether the daemon answers a READ (7.4). The frames stay for read."""
         self.push(_READ, bytes(8))
         until = time.monotonic() + timeout
         frames: list[tuple[int, bytes]] = []
@@ -190,9 +190,13 @@ class _Link:
             frames += self.read(_TICK)
             if any(kind == _READY for kind, _ in frames):
                 self.frames = frames
-                reports = [body for kind, body in frames if kind == _DATA]
-                return bool(reports) and int.from_bytes(reports[-1][4:12], "little") == epoch
+                return True
         return False
+
+    def epoch(self) -> int:
+        """Returns the epoch in the last DATA (7.1) that has_caught_up has read, or 0."""
+        reports = [body for kind, body in self.frames if kind == _DATA]
+        return int.from_bytes(reports[-1][4:12], "little") if reports else 0
 
     def lists(self, daemon: str) -> bool:
         """Reports whether a daemon was this one, or in its ring, when the connection began."""

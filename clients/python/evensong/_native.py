@@ -13,10 +13,12 @@ _FRAME = struct.Struct("<IBBH")  # length, type, flags, stream (3)
 _PIECE = 131072
 _PIECES, _PING, _PONG, _CHOICE, _CREDENTIALS, _BYE, _MULTICAST = 1, 2, 3, 16, 17, 18, 21
 _UPDATE, _OPEN, _MORE, _DROP, _KEEP = 25, 27, 28, 29, 30
-_READ, _TERMS, _READY, _GRANT = 26, 32, 80, 85
+_READ, _TERMS = 26, 32
 _NO_LEASE = 1  # the time of a KEPT while the leases of earlier data may last
 _WELCOME, _CLOSE, _REJECT, _MESSAGE, _DAEMONS = 65, 66, 69, 72, 76
 _DATA, _ANSWERED, _COPY, _CHANGED, _KEPT = 78, 79, 81, 82, 83
+_READY, _GRANT = 80, 85
+_KNOWS_TERMS = 16  # a flag of DATA
 
 # Updates (7.2).
 _ENTER, _LEAVE, _CANCEL, _ADD, _PUT, _DELETE, _SWAP, _REMOVE, _TRANSACT = 1, 2, 3, 5, 6, 7, 8, 9, 13

@@ -28,11 +28,12 @@ from ._link import (
     _Link,
     _Search,
 )
+from ._local import _Return
 from ._native import _ANSWERED, _BYE, _DAEMONS, _MESSAGE, _PING, _Fields
 from ._roamer import _LASTING, _LONGEST_PAUSE, _PAUSE, _Route
 from ._sockets import _CLOSE_TIMEOUT, _SILENCE
 from ._state import _State
-from ._terms import _is_local, _Wish
+from ._terms import _is_local, _Negotiation
 
 _LinkOptions = tuple[Sequence[Auth], Optional[float], Optional[ssl.SSLContext]]
 
@@ -41,8 +42,8 @@ class _Reader(_State):
     """Keeps a space connected. A thread of its own reads from the daemon. So leases hold while the program's threads or
     its event loop are busy. The rules of _State for the mutex apply."""
 
-    def __init__(self, name: bytes, wish: _Wish, route: _Route, options: _LinkOptions) -> None:
-        super().__init__(name, wish)
+    def __init__(self, name: bytes, negotiation: _Negotiation, route: _Route, options: _LinkOptions) -> None:
+        super().__init__(name, negotiation)
         self._route = route
         self._options = options
         self._thread: Optional[threading.Thread] = None
@@ -61,7 +62,7 @@ class _Reader(_State):
         self._former: list[str] = []  # addresses that the daemon no longer lists, the newest first
         self._listed = 0.0  # when the last list came
         self._end = 0.0  # after close
-        self._return: Optional[_Search] = None  # for the local daemon, which alone can watch the process
+        self._return = _Return([a for a in route.addresses if _is_local(a)], self._connect)
         self._handlers[_DAEMONS] = self._on_daemons
 
     def start(self, patient: bool = True) -> None:
@@ -113,9 +114,9 @@ class _Reader(_State):
                     why = e.detail if isinstance(e, Error) else str(e)
                 finally:
                     link.close()
-                    self._stop_returning()
+                    self._return.stop()
                 with self.mutex:
-                    self.wish.granted = None
+                    self.negotiation.granted = None
                     self._stop_searching()
                     self._forget_addresses()
                     self._link, self._spare = self._spare, None
@@ -133,19 +134,7 @@ class _Reader(_State):
 
     def _connect(self, address: str) -> _Link:
         """The caller does not hold the mutex."""
-        return _Link(address, *self._options, self.wish.on_exit)
-
-    def _connect_local(self, address: str) -> _Link:
-        """Connects to a daemon that has all data. One that still loads them would let the lease run out. One with
-        other data would let two programs hold one lock. The caller does not hold the mutex."""
-        link = self._connect(address)
-        try:
-            if link.has_caught_up(self.epoch, _UNSENT):
-                return link
-            raise Error(Code.CONNECTION_CLOSED, "the daemon has not caught up")
-        except Error:
-            link.close()
-            raise
+        return _Link(address, *self._options, self.negotiation.on_exit)
 
     def _connect_better(self, address: str, daemon: str) -> _Link:
         """Connects to a daemon that is a reason to leave the present one. If that one answers and reports a majority,
@@ -232,9 +221,10 @@ class _Reader(_State):
     def _pause(self) -> float:
         """Returns the longest wait for frames. The caller does not hold the mutex."""
         pause = _TICK if self._search is None else _SEARCH_TICK
-        interval, left = self.wish.interval(), self._due - time.monotonic()
+        interval = self.negotiation.renewal_interval()
         if interval is None or not self._needs_session():
             return pause
+        left = self._due - time.monotonic()
         return min(pause, left if left > 0 else interval)
 
     def _is_deaf(self, now: float) -> bool:
@@ -288,22 +278,13 @@ class _Reader(_State):
             self._search.end()
             self._search = None
 
-    def _return_if_possible(self, link: _Link) -> None:
-        """Moves to the local daemon when that works again, so that it watches the process."""
-        if not self.wish.on_exit or self.closed or _is_local(link.address):
+    def _maybe_return(self, link: _Link, now: float) -> None:
+        """Moves to the local daemon when it works again, so that it watches the process."""
+        if not self.negotiation.on_exit or self.closed or _is_local(link.address):
             return
-        if self._return is None:
-            local = [a for a in self._route.addresses if _is_local(a)]
-            self._return = _Search(local, self._connect_local, _PAUSE, 1.0)
-        self._spare = self._return.take(0)
+        self._spare = self._return.take(self.epoch, now)
         if self._spare is not None:
             raise Error(Code.CONNECTION_CLOSED, "the program returns to the daemon on its machine")
-
-    def _stop_returning(self) -> None:
-        """The caller does not hold the mutex."""
-        if self._return is not None:
-            self._return.end()
-            self._return = None
 
     def _advance(self, link: _Link, now: float) -> None:
         """Checks the daemon, retransmits changes, and renews the lease. It raises Error to end the connection."""
@@ -314,7 +295,7 @@ class _Reader(_State):
         if not needs:
             self.until = self._due = 0.0
         self._check_daemon(link, now)
-        self._return_if_possible(link)
+        self._maybe_return(link, now)
         if not self.updates.commits or self.closed:
             return
         if self.updates.is_stuck(now):

@@ -33,15 +33,16 @@ class Space(Data):
     addresses are those of one daemon or of several, as for connect, or only the names of hosts. The program learns the
     others by itself. The first argument can also be one address. Any thread may call all methods.
 
-    Two options let the locks and ephemeral entries of a failed program pass on sooner. If the first daemon cannot give
-    one, the outcome of the DataError is "unsupported". terms says what later daemons give.
+    Two options let the locks and ephemeral entries of a failed program pass on sooner. If the first daemon refuses
+    one, the outcome of the DataError is "unsupported". The method terms returns the answer of the present daemon.
 
     lease is a shorter lease, of at least 1 s. The daemon gives at least twice the longest expected pause of its ring,
     and at most the usual lease. It costs six writes in each lease. A pause of the interpreter can end a lock if it
     lasts for three quarters of the lease. The data must follow rules 4.
 
-    With release_on_exit, they end as soon as the kernel reports the end of the process. That needs Linux, and the Unix
-    socket of a daemon. A child process, or a request on its way to a database, can outlive the process.
+    With release_on_exit, locks and entries end as soon as the kernel reports the end of the process. That needs Linux,
+    and the Unix socket of a daemon. A child process, or a request on its way to a database, can outlive the process.
+    While the local daemon is down, only the lease counts. The space returns to that daemon by itself.
 
     A forked child connects anew at its first call. Locks, watches and ephemeral entries stay with the parent.
 
@@ -68,8 +69,8 @@ class Space(Data):
             self._latest.abandon(self)
 
     def terms(self) -> Optional[Terms]:
-        """Returns what the daemon gives of lease and release_on_exit, or None without these or without a daemon."""
-        return self._engine.wish.granted
+        """Returns the daemon's answer to lease and release_on_exit. It is None without these options or a daemon."""
+        return self._engine.negotiation.granted
 
     @property
     def _engine(self) -> _Engine:

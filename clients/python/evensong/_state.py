@@ -35,6 +35,7 @@ from ._native import (
     _GRANT,
     _KEEP,
     _KEPT,
+    _KNOWS_TERMS,
     _MESSAGE,
     _MORE,
     _MULTICAST,
@@ -50,7 +51,7 @@ from ._native import (
     _native_name,
 )
 from ._session import _Call
-from ._terms import _Wish
+from ._terms import _Negotiation
 from ._updates import _Updates
 from ._values import _decode_answer, _key
 
@@ -60,9 +61,9 @@ class _State(abc.ABC):
 
     The caller of a coroutine does not hold the mutex. The caller of another method does, unless that says otherwise."""
 
-    def __init__(self, name: bytes, wish: _Wish) -> None:
+    def __init__(self, name: bytes, negotiation: _Negotiation) -> None:
         self._name = name
-        self.wish = wish
+        self.negotiation = negotiation
 
         # It guards what follows. It is reentrant, because the garbage collector can end a watch in any thread.
         self.mutex = threading.RLock()
@@ -198,7 +199,7 @@ class _State(abc.ABC):
         usable = began != 0 and began == self.epoch
         if usable and not self._usable:
             self._usable = True
-            self._send_terms(knows_terms=bool(flags & 16))
+            self._send_terms(knows_terms=bool(flags & _KNOWS_TERMS))
             for copy in list(self._copies.values()):
                 self._open_again(copy)
         self._usable, self.updates.commits = usable, usable and bool(flags & 1)
@@ -213,15 +214,15 @@ class _State(abc.ABC):
 
     def _send_terms(self, knows_terms: bool) -> None:
         """Tells the daemon the options. They must come before the first KEEP (7.6)."""
-        if not self.wish.is_asked or self._link is None:
+        if not self.negotiation.is_asked or self._link is None:
             return
         if knows_terms:
-            self._push(_TERMS, self.wish.request(self._link.address))
+            self._push(_TERMS, self.negotiation.request(self._link.address))
         else:
-            self.wish.take_old_daemon()
+            self.negotiation.take_old_daemon()
 
     def _on_grant(self, f: _Fields) -> None:
-        self.wish.take_grant(f)
+        self.negotiation.take_grant(f)
         self._ring_all()
 
     def _lose_data(self) -> None:
@@ -297,7 +298,7 @@ class _State(abc.ABC):
         if question != self._question or self._asked is None:
             return
         asked, self._asked = self._asked, None
-        self._due = min(self._due, asked + (self.wish.interval() or _ASK))
+        self._due = min(self._due, asked + (self.negotiation.renewal_interval() or _ASK))
         if duration == 0:
             self._register_again()
             return

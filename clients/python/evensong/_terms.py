@@ -20,8 +20,9 @@ from ._arguments import _TTL, _wrong
 from ._errors import DataError
 from ._native import _Fields
 
-_SHORTEST, _LONGEST = 1.0, 86400.0  # seconds of a lease
-_RENEWALS = 6  # requests during a short lease
+_SHORTEST = 1.0  # seconds of a lease
+_LONGEST = 86400.0
+_RENEWALS = 6  # KEEPs during a short lease
 
 _NEEDS_NEW_DAEMON = "the daemon's release has no short leases and no release on exit; upgrade it"
 _NEEDS_LOCAL = "the release on exit needs the Unix socket of a daemon on this machine"
@@ -29,7 +30,7 @@ _NEEDS_LOCAL = "the release on exit needs the Unix socket of a daemon on this ma
 
 @dataclasses.dataclass(frozen=True)
 class Terms:
-    """What the present daemon gives a space that was opened with lease or release_on_exit."""
+    """The present daemon's answer to the options lease and release_on_exit of a space."""
 
     lease: float = 0.0
     """The program's lease, in seconds. It is 0 at a daemon of an older release."""
@@ -40,13 +41,14 @@ class Terms:
 
 
 def _is_local(address: str) -> bool:
+    """Reports whether an address names a Unix socket."""
     return bool(_parse_address(address).path)
 
 
 def _send_with_process(sock: socket.socket, data: bytes) -> int:
-    """Sends bytes with a pidfd of this process, and returns their number. It sends nothing if it cannot pass one. The
-    daemon then says that it does not watch the process."""
-    with contextlib.suppress(AttributeError, OSError):  # only Linux has it
+    """Sends bytes with a pidfd of this process, and returns their number. It sends nothing if it cannot pass a pidfd.
+    The daemon then reports that it does not watch the process."""
+    with contextlib.suppress(AttributeError, OSError):  # only Linux has pidfd_open
         handle = os.pidfd_open(os.getpid())
         try:
             return sock.sendmsg([data], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [handle]))])
@@ -55,26 +57,29 @@ def _send_with_process(sock: socket.socket, data: bytes) -> int:
     return 0
 
 
-class _Wish:
+class _Negotiation:
     """The options of a space, and the answer of its daemon (7.6). The mutex of the engine guards it."""
 
     def __init__(self, lease: _TTL, on_exit: bool, addresses: Sequence[str]) -> None:
         if isinstance(lease, datetime.timedelta):
             lease = lease.total_seconds()
-        if lease is not None and (isinstance(lease, bool) or not isinstance(lease, (int, float))):
+        is_number = isinstance(lease, (int, float)) and not isinstance(lease, bool)
+        if lease is not None and not is_number:
             raise _wrong("lease", lease, "a number of seconds or a timedelta")
-        if lease is not None and not lease >= _SHORTEST:
+        if lease is not None and not lease >= _SHORTEST:  # this form refuses NaN
             raise ValueError("lease: %r; use at least 1 s" % lease)
         if on_exit and not any(map(_is_local, addresses)):
             raise DataError("unsupported", _NEEDS_LOCAL + "; give its address, or use lease")
-        self.lease, self.on_exit = lease, bool(on_exit)
+        self.lease = lease
+        self.on_exit = bool(on_exit)
         self.is_asked = lease is not None or self.on_exit
         self.granted: Optional[Terms] = None  # None: the present daemon has not answered
-        self.is_accepted = not self.is_asked  # a first daemon has refused nothing
+        self.is_accepted = not self.is_asked  # the first daemon has granted all options
 
     def request(self, address: str) -> bytes:
         """Returns the body of TERMS."""
-        return struct.pack("<IB3x", round(1000 * min(self.lease or 0, _LONGEST)), self.on_exit and _is_local(address))
+        milliseconds = round(1000 * min(self.lease or 0, _LONGEST))
+        return struct.pack("<IB3x", milliseconds, self.on_exit and _is_local(address))
 
     def take_grant(self, f: _Fields) -> None:
         milliseconds, flags = f.numbers("IB3x")
@@ -84,15 +89,17 @@ class _Wish:
         self._take(Terms(fallback=_NEEDS_NEW_DAEMON))
 
     def _take(self, terms: Terms) -> None:
-        """Raises DataError if the first daemon refuses an option. At later ones the program goes on without it."""
+        """Raises DataError if the first daemon refuses an option. At later ones the space continues without it."""
         if terms.fallback and not self.is_accepted:
             raise DataError("unsupported", terms.fallback)
-        if self.on_exit and not terms.release_on_exit and not terms.fallback:
+        is_away = self.on_exit and not terms.release_on_exit
+        if is_away and not terms.fallback:
             terms = dataclasses.replace(terms, fallback=_NEEDS_LOCAL + "; the program returns to it when it works")
-        self.granted, self.is_accepted = terms, True
+        self.granted = terms
+        self.is_accepted = True
 
-    def interval(self) -> Optional[float]:
-        """Returns the seconds between two requests of a short lease."""
+    def renewal_interval(self) -> Optional[float]:
+        """Returns the seconds between two KEEPs of a short lease, or None without such a lease."""
         if self.lease is None or self.granted is None or not self.granted.lease:
             return None
         return self.granted.lease / _RENEWALS
