@@ -28,7 +28,7 @@ import (
 // Open the space on an embedded daemon, or on Linux through the Unix socket of a daemon on the same host. The program
 // then shares memory with the daemon, and most reads of maps and state machines take less than a microsecond. A read
 // asks the daemon if an update is under way that may change its answer, such as a write of the same key or the end of
-// a session. If the program has had to move to another daemon, it returns to the local one by itself.
+// a session. After a move to another daemon, the space returns to the local one by itself.
 func WithLatest() Option { return func(o *options) { o.leased = true } }
 
 // nearby has the shared page of a daemon on the program's host, and what the program needs to use it. With both, the

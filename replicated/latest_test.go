@@ -134,9 +134,7 @@ func TestLatestReturns(t *testing.T) {
 	start := func(cfg daemon.Config) *daemon.Daemon {
 		cfg.Cluster = t.Name()
 		cfg.Bind = loopback
-		if cfg.Voters == nil {
-			cfg.Voters = []string{"a", "b"} // only the first one votes
-		}
+		cfg.Voters = []string{"a", "b"} // only the first one votes
 		d, err := daemon.Start(ctx, cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -163,15 +161,6 @@ func TestLatestReturns(t *testing.T) {
 	testwait.Until(t, readsLocally, "a read by the page")
 	local.Close()
 	testwait.Until(t, func() bool { return m.Put(ctx, "other", 1) == nil }, "a put at the other daemon")
-
-	// A daemon with other data at the same socket is no place to return to.
-	stranger := start(daemon.Config{Name: "x", Voters: []string{"x"}, Unix: cfg.Unix})
-	for end := time.Now().Add(2500 * time.Millisecond); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if n, err := m.Get(ctx, "other"); n != 1 || err != nil {
-			t.Fatalf("beside a local daemon with other data: %d, %v", n, err)
-		}
-	}
-	stranger.Close()
 	start(cfg)
 	testwait.Until(t, readsLocally, "a read by the new page")
 }

@@ -22,8 +22,8 @@ import (
 // d must be at least 1 s, and counts in steps of 100 ms. The daemon gives at least twice the longest expected pause of
 // its ring, which is 1 s with default timers, and at most the lease of all programs. [Status] has the lease in force.
 //
-// The price is a write to the replicated data six times in each lease, while the program holds or waits for a lock. And
-// a pause of the program or its daemon can end the lock if it lasts for three quarters of the lease.
+// The price is six writes to the replicated data in each lease, while the program holds or waits for a lock. Also, a
+// pause of the program or its daemon can end the lock if it lasts for three quarters of the lease.
 //
 // The option needs data with rules 4. Otherwise [Open] returns an error that matches [errors.ErrUnsupported].
 func WithLease(d time.Duration) Option { return func(o *options) { o.lease = &d } }
@@ -55,15 +55,13 @@ const (
 
 // terms has the options that end the session sooner, and the answer of the daemon. The lock of the space guards it.
 type terms struct {
-	returned    time.Time     // when the space last returned to the local daemon
-	returnPause time.Duration // before that return
-
 	lease  time.Duration
 	onExit bool
 
 	grant     frame.NativeGrantInfo // of the present daemon
 	isGranted bool                  // that daemon has answered
 	renewal   *time.Timer           // sends the next KEEP of a short lease
+	returns   backoff               // of the returns to the local daemon
 }
 
 // newTerms checks the options.
@@ -91,6 +89,7 @@ func isLocal(address string) bool {
 	return isPlain && (strings.HasPrefix(where, "unix:") || strings.Trim(where, "0123456789") == "")
 }
 
+// isAsked reports whether the program has chosen one of the options.
 func (t *terms) isAsked() bool { return t.lease != 0 || t.onExit }
 
 // awaitGrant waits for the daemon's answer to the options, and returns an error if it refuses one. A daemon with a
@@ -98,7 +97,8 @@ func (t *terms) isAsked() bool { return t.lease != 0 || t.onExit }
 func (s *Space) awaitGrant(ctx context.Context) error {
 	for s.terms.isAsked() {
 		s.mu.Lock()
-		why, closedBy := s.terms.grant.Sentence, s.closedBy
+		why := s.terms.grant.Sentence
+		closedBy := s.closedBy
 		isOver := s.terms.isGranted || s.closed
 		c := &call{since: s.tick, done: make(chan struct{}, 1)}
 		if !isOver {
@@ -145,19 +145,24 @@ func (s *Space) sendTerms(daemon frame.NativeDataFlags) {
 	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeTerms(b, asked) })
 }
 
+// handleGrant takes the daemon's answer to the options.
 func (s *Space) handleGrant(g frame.NativeGrantInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.terms.grant, s.terms.isGranted = g, true
+	s.terms.grant = g
+	s.terms.isGranted = true
 	s.finishOpening()
 }
 
 // forgetGrant notes the end of the connection.
-func (t *terms) forgetGrant() { t.grant, t.isGranted = frame.NativeGrantInfo{}, false }
+func (t *terms) forgetGrant() {
+	t.grant = frame.NativeGrantInfo{}
+	t.isGranted = false
+}
 
 // describe adds the terms in force to a status.
 func (t *terms) describe(status *Status) {
-	status.Lease = t.granted()
+	status.Lease = t.grantedLease()
 	status.ReleasesOnExit = t.grant.OnExit
 	status.Fallback = t.grant.Sentence
 	isAway := t.isGranted && t.onExit && !t.grant.OnExit
@@ -166,13 +171,16 @@ func (t *terms) describe(status *Status) {
 	}
 }
 
-func (t *terms) granted() time.Duration { return time.Duration(t.grant.LeaseMillis) * time.Millisecond }
+// grantedLease returns the lease in force, or zero before the daemon has answered.
+func (t *terms) grantedLease() time.Duration {
+	return time.Duration(t.grant.LeaseMillis) * time.Millisecond
+}
 
 // scheduleRenewal sends the next KEEP of a short lease, for which the ticks are too coarse. The daemon has answered the
 // KEEP that was sent at asked. The caller holds the lock.
 func (s *Space) scheduleRenewal(asked time.Time) {
 	t := &s.terms
-	interval := t.granted() / leaseRenewals
+	interval := t.grantedLease() / leaseRenewals
 	if t.lease == 0 || interval == 0 {
 		return
 	}
@@ -186,81 +194,4 @@ func (s *Space) scheduleRenewal(asked time.Time) {
 			s.sendKeepalive()
 		}
 	})
-}
-
-// localPlan is for a space that wants to return to the daemon on its machine.
-var localPlan = plan{headStart: 50 * time.Millisecond, maxPause: time.Second}
-
-// seekLocal returns to the local daemon, which alone can watch the process, or share its page. It tries that until stop
-// is called.
-func (s *Space) seekLocal(here string) (stop func()) {
-	addresses := slices.DeleteFunc(slices.Clone(s.route.given), func(a string) bool { return !isLocal(a) })
-	needsLocal := s.terms.onExit || s.hasHadPage.Load()
-	if !needsLocal || isLocal(here) || len(addresses) == 0 {
-		return func() {}
-	}
-	ctx, cancel := context.WithCancel(s.ctx)
-	pause := s.returnPause()
-	s.work.Go(func() {
-		for ; sleep(ctx, pause); pause = localPlan.maxPause {
-			c := s.search(ctx, addresses, localPlan, func([]error) {})
-			if c == nil || (c.hasCaughtUp(ctx) && s.returnTo(ctx, c)) {
-				return
-			}
-			c.conn.Abort()
-		}
-	})
-	return cancel
-}
-
-// maxReturnPause bounds the pause before a return, and is the stay that makes a local daemon count as steady.
-const maxReturnPause = time.Minute
-
-// returnPause returns the pause before the first attempt to return. It doubles while the space soon leaves the local
-// daemon again, because each move copies all maps, and each stall can end a short lease.
-func (s *Space) returnPause() time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	t := &s.terms
-	if time.Since(t.returned) > maxReturnPause {
-		t.returnPause = 0
-	}
-	t.returnPause = min(max(2*t.returnPause, localPlan.maxPause), maxReturnPause)
-	return t.returnPause
-}
-
-// epoch returns the epoch of the daemon's data; zero: it has none.
-func (c *candidate) epoch() data.Epoch {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	d, _ := frame.ParseNativeData(c.report)
-	return data.Epoch(d.Epoch)
-}
-
-// hasCaughtUp reports whether a daemon answers a READ. One that still loads the data would let the lease run out.
-func (c *candidate) hasCaughtUp(ctx context.Context) bool {
-	c.dataConn.Push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeRead(b, 0) })
-	select {
-	case <-c.ready:
-		return true
-	case <-time.After(connectTimeout):
-	case <-ctx.Done():
-	}
-	return false
-}
-
-// returnTo gives up the session for that of a search, unless it has ended meanwhile. A daemon with other data may have
-// begun alone. A move there would let two programs hold one lock.
-func (s *Space) returnTo(search context.Context, c *candidate) bool {
-	epoch := c.epoch()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if search.Err() != nil || s.spare != nil || s.conn == nil || epoch != s.epoch {
-		return false
-	}
-	s.terms.returned = time.Now()
-	s.stopSeeking()
-	s.spare, s.left = c, true
-	s.conn.Break()
-	return true
 }

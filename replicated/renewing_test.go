@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// An update waits for a copy that is resuming, so that Peek shows its result. It does not wait for a suspended one.
+func TestUpdateAwaitsResumingCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		c := newCluster(t, 1)
+		s := c.open()
+		m := openInts(t, s, "m")
+		c.check(m.Put(ctx, "k", 1))
+		deleteAll := func() <-chan error {
+			done := make(chan error, 1)
+			go func() { done <- errorOf(s.DeleteAll(ctx)) }()
+			synctest.Wait()
+			return done
+		}
+
+		c.setRights(false, true)
+		if len(deleteAll()) == 0 {
+			t.Fatal("SUSPENDED: the update waits for a copy without its right")
+		}
+
+		c.setRights(true, true)
+		c.change(func() { c.daemons[0].noCopies = true })
+		synctest.Wait()
+		done := deleteAll()
+		if len(done) > 0 {
+			t.Fatalf("RESUMING: the update has ended before the copy, with %v", <-done)
+		}
+		c.change(func() {
+			c.daemons[0].noCopies = false
+			c.daemons[0].answerOpens()
+		})
+		c.check(<-done)
+		all, err := m.PeekAll()
+		if len(all) > 0 || err != nil {
+			t.Errorf("RESUMING: after the update, the copy has %v, %v", all, err)
+		}
+	})
+}
