@@ -19,6 +19,7 @@ import (
 type Binding struct {
 	Session uint64
 	Client  data.Registration
+	HasLeft bool // the client has ended the registration itself, so it needs no handle
 }
 
 // process describes the process of a connection.
@@ -65,6 +66,14 @@ func (p *process) takeTerms(asked frame.NativeTermsInfo) *dataserver.Terms {
 func (p *process) bind(session uint64, client data.Registration, fx *Effects) {
 	if p.isBinding && client != p.client {
 		p.client = client
-		fx.Bindings = append(fx.Bindings, Binding{session, client})
+		fx.Bindings = append(fx.Bindings, Binding{Session: session, Client: client})
+	}
+}
+
+// unbind tells the host that the client has ended a registration. If that update is lost, the lease ends the session.
+func (p *process) unbind(session uint64, client data.Registration, fx *Effects) {
+	if p.isBinding {
+		p.client = 0
+		fx.Bindings = append(fx.Bindings, Binding{Session: session, Client: client, HasLeft: true})
 	}
 }

@@ -134,6 +134,10 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 		update = append(c.pass.Append(nil), update...)
 	}
 	m.submitUpdate(now, c.id, update, max(u.Shared, 1))
+	isLeave := u.Client != 0 && u.Number == 0
+	if isLeave && m.data.status.Commits {
+		c.process.unbind(c.id, u.Client, fx)
+	}
 }
 
 // authorize checks a request about a space against the access rules, and rejects it if they forbid it.

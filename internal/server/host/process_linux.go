@@ -14,7 +14,8 @@ import (
 
 // With its first bytes, a client on a Unix socket can pass a pidfd of its own process. The loop watches it, and tells
 // the node when all threads of the process have ended. The kernel closes the sockets of a process before that, so the
-// handle outlasts its connection. Each handle takes a descriptor, so it counts as a client for Config.MaxSessions.
+// handle outlasts its connection, unless the client has ended its registration. Each handle takes a descriptor, so it
+// counts as a client for Config.MaxSessions.
 
 const (
 	// mostOrphans bounds the handles without a connection, as does an eighth of Config.MaxSessions. A further one takes
@@ -68,10 +69,11 @@ func (l *epollLoop) watchProcess(c *client, fd int) (refusal string) {
 			unix.Close(fd)
 			l.processes.strays.Add(-1)
 		}()
-		return "the release on exit needs Linux 5.4, and the pidfd of a whole process; the daemon has got another file"
+		return "the release on exit needs Linux 5.4, and the pidfd of a whole process; the program has passed another file"
 	}
 	p := &process{fd: fd, conn: c}
-	if l.isFull() || l.watch(fd, target{kind: targetProcess, process: p}, unix.EPOLLIN) != nil {
+	isWatched := !l.isFull() && l.watch(fd, target{kind: targetProcess, process: p}, unix.EPOLLIN) == nil
+	if !isWatched {
 		unix.Close(fd)
 		return "the daemon has no room to watch the program's process, which counts as a client; raise --max-clients"
 	}
@@ -85,7 +87,8 @@ func isProcess(fd int) bool {
 	// waitid refuses all other files, and needs no right to the process. WNOWAIT leaves a child's status to its parent.
 	var info unix.Siginfo
 	err := unix.Waitid(unix.P_PIDFD, fd, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
-	if err != nil && err != unix.ECHILD && err != unix.EAGAIN {
+	isPidfd := err == nil || err == unix.ECHILD || err == unix.EAGAIN
+	if !isPidfd {
 		return false
 	}
 	const pidfdThread = unix.O_EXCL
@@ -93,10 +96,22 @@ func isProcess(fd int) bool {
 	return err == nil && flags&pidfdThread == 0
 }
 
-// bindProcess implements shell.
+// bindProcess implements shell. It closes the handles that earlier connections have left for the registration.
 func (l *epollLoop) bindProcess(b node.Binding) {
-	if c := l.sessions[b.Session]; c != nil && c.process != nil {
+	c := l.sessions[b.Session]
+	if c == nil || c.process == nil {
+		return
+	}
+	for _, orphan := range slices.Clone(l.processes.orphans) {
+		if orphan.client == b.Client {
+			l.dropProcess(orphan)
+		}
+	}
+	switch {
+	case !b.HasLeft:
 		c.process.client = b.Client
+	case c.process.client == b.Client:
+		c.process.client = 0
 	}
 }
 
@@ -106,7 +121,8 @@ func (l *epollLoop) orphanProcess(c *client) {
 	if p == nil {
 		return
 	}
-	c.process, p.conn = nil, nil
+	c.process = nil
+	p.conn = nil
 	if p.client == 0 {
 		l.dropProcess(p)
 		return
@@ -126,9 +142,9 @@ func (l *epollLoop) checkProcess(p *process) {
 		return
 	}
 	l.dropProcess(p)
-	if c := p.conn; c != nil { // a child may have inherited the connection
-		c.process = nil
-		l.lost(c)
+	if p.conn != nil { // a child may have inherited the connection
+		p.conn.process = nil
+		l.lost(p.conn)
 	}
 	if p.client != 0 {
 		l.m.(*node.Machine).HandleExit(l.now, p.client, &l.fx)

@@ -38,7 +38,8 @@ func watcherOfProcesses(t *testing.T, maxSessions int) string {
 // startProcess returns a process that waits, and its handle.
 func startProcess(t *testing.T) (kill func(), handle int) {
 	cmd := exec.Command("sleep", "600")
-	if err := cmd.Start(); err != nil {
+	err := cmd.Start()
+	if err != nil {
 		t.Fatal(err)
 	}
 	kill = func() {
@@ -81,6 +82,13 @@ func dialWithFiles(t *testing.T, path string, id uint64, files ...int) (
 	return d, o, grant
 }
 
+// leave ends a registration and the connection, as the close of a space does.
+func (d *dataClient) leave(client data.Registration) {
+	d.send(frame.AppendNativeBye(frame.AppendNativeUpdate(nil, 1, data.AppendLeave(nil, client))))
+	d.next(frame.NativeClose)
+	d.c.Close()
+}
+
 // An entry ends with its process, with or without its connection. The end of the connection alone ends nothing.
 func TestReleaseOnExit(t *testing.T) {
 	path := watcherOfProcesses(t, 0)
@@ -102,7 +110,8 @@ func TestReleaseOnExit(t *testing.T) {
 	}
 	for _, key := range []string{"inherited", "closed"} {
 		kills[key]()
-		if got := <-deleted; got != key {
+		got := <-deleted
+		if got != key {
 			t.Fatalf("the process of %q has ended, but the entry %q", key, got)
 		}
 	}
@@ -112,7 +121,8 @@ func TestReleaseOnExit(t *testing.T) {
 func TestRefusedHandles(t *testing.T) {
 	path := watcherOfProcesses(t, 0)
 	var pipe [2]int
-	if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC|unix.O_NONBLOCK); err != nil {
+	err := unix.Pipe2(pipe[:], unix.O_CLOEXEC|unix.O_NONBLOCK)
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer unix.Close(pipe[0])
@@ -122,7 +132,8 @@ func TestRefusedHandles(t *testing.T) {
 	}
 	defer folder.Close()
 	refuses := func(what, want string, files ...int) {
-		if _, _, grant := dialWithFiles(t, path, 1, files...); grant.OnExit || !strings.Contains(grant.Sentence, want) {
+		_, _, grant := dialWithFiles(t, path, 1, files...)
+		if grant.OnExit || !strings.Contains(grant.Sentence, want) {
 			t.Errorf("%s: %+v", what, grant)
 		}
 	}
@@ -135,7 +146,8 @@ func TestRefusedHandles(t *testing.T) {
 		return n == 0
 	}, "the daemon to close the pipe")
 	const pidfdThread = unix.O_EXCL
-	if thread, err := unix.PidfdOpen(os.Getpid(), pidfdThread); err == nil { // Linux 6.9 has it
+	thread, err := unix.PidfdOpen(os.Getpid(), pidfdThread)
+	if err == nil { // Linux 6.9 has it
 		defer unix.Close(thread)
 		refuses("a thread", "another file", thread)
 	}
@@ -162,6 +174,49 @@ func TestHandlesAreBounded(t *testing.T) {
 	}
 }
 
+// Closed spaces leave no handles, so they do not push out the handle of a broken connection.
+func TestClosedSpacesLeaveNoHandles(t *testing.T) {
+	const maxSessions = 16
+	path := watcherOfProcesses(t, maxSessions)
+	watcher := dialData(t, path, "watcher")
+	watcher.enter(9)
+	deleted := watcher.deletions()
+	kill, handle := startProcess(t)
+	before := countHandles(t)
+	broken, o, _ := dialWithFiles(t, path, 1, handle)
+	broken.tie(o, "broken")
+	broken.c.Close()
+	for i := range uint64(maxSessions) {
+		d, o, _ := dialWithFiles(t, path, 10+i, handle)
+		d.keep(o.Client)
+		d.leave(o.Client)
+		testwait.Until(t, func() bool { return countHandles(t) == before+1 }, "the close of the space's handle")
+	}
+	kill()
+	got := <-deleted
+	if got != "broken" {
+		t.Errorf("after the end of the process, the entry %q has ended", got)
+	}
+}
+
+// A client that connects again keeps one handle, and none after it has left.
+func TestReconnectionReplacesHandle(t *testing.T) {
+	path := watcherOfProcesses(t, 0)
+	_, handle := startProcess(t)
+	before := countHandles(t)
+	first, o, _ := dialWithFiles(t, path, 1, handle)
+	first.keep(o.Client)
+	first.c.Close()
+	second, other, _ := dialWithFiles(t, path, 2, handle)
+	testwait.Until(t, func() bool { // the daemon may see the first close late, and only a new binding replaces a handle
+		second.keep(other.Client)
+		second.keep(o.Client)
+		return countHandles(t) == before+1
+	}, "the close of the first handle")
+	second.leave(o.Client)
+	testwait.Until(t, func() bool { return countHandles(t) == before }, "the close of the second handle")
+}
+
 // countHandles returns the number of pidfds in this process.
 func countHandles(t *testing.T) (n int) {
 	files, err := filepath.Glob("/proc/self/fd/*")
@@ -169,7 +224,8 @@ func countHandles(t *testing.T) (n int) {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		if target, _ := os.Readlink(file); strings.Contains(target, "pidfd") {
+		target, _ := os.Readlink(file)
+		if strings.Contains(target, "pidfd") {
 			n++
 		}
 	}
