@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 )
 
@@ -43,7 +42,7 @@ func eventOf(line []byte) []byte {
 // disk is the file of a log. A nil disk writes nothing.
 type disk struct {
 	path  string
-	log   *slog.Logger
+	log   Logger
 	file  *os.File
 	bytes int64 // of the file
 	torn  bool  // the last line may be incomplete

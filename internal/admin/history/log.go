@@ -5,7 +5,6 @@ package history
 import (
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,9 +34,14 @@ type Log struct {
 	news    chan struct{}
 }
 
+// A Logger takes the warnings about the file. While Warn runs, no event is stored.
+type Logger interface {
+	Warn(text string, args ...any)
+}
+
 // Open returns the log of a daemon, with the events that the file at path has. An empty path means memory only. The log
 // takes events at once, and stores them once Run is called.
-func Open(daemon, path string, log *slog.Logger) *Log {
+func Open(daemon, path string, log Logger) *Log {
 	l := &Log{daemon: daemon, queue: make(chan *Event, queueEvents), stop: make(chan struct{}), done: make(chan struct{}), news: make(chan struct{})}
 	if path != "" {
 		l.disk = &disk{path: path, log: log}

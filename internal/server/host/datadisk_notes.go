@@ -11,7 +11,8 @@ import (
 	"evensong/internal/server/wal"
 )
 
-// This file tells operators of damaged files, and of copies of old data.
+// This file tells operators of damaged files, and of copies of old data. The goroutines of the disk only queue their
+// lines, because the handler of the log may be a program's slow code.
 
 const (
 	noticeLine = "acknowledged updates of the replicated data may be lost. The daemon keeps a copy of its old data"
@@ -67,22 +68,22 @@ func (d *dataDisk) noteFound() {
 // noteDamage reports damage that a check has found.
 func (d *dataDisk) noteDamage(why error) {
 	d.core.history.damage(why.Error())
-	d.core.cfg.Logger.Error("the replicated data on disk is damaged. The daemon writes it again from memory; check the disk",
-		slog.String("path", d.path()), slog.String("reason", why.Error()))
+	d.core.notes.put(slog.LevelError, "the replicated data on disk is damaged. The daemon writes it again from memory; "+
+		"check the disk", slog.String("path", d.path()), slog.String("reason", why.Error()))
 }
 
 // noteRepair reports the end of damage.
 func (d *dataDisk) noteRepair() {
 	d.core.stats.DataRepairs.Add(1)
 	d.core.history.repair(wholeLine)
-	d.core.cfg.Logger.Info(wholeLine)
+	d.core.notes.put(slog.LevelInfo, wholeLine)
 }
 
 // noteCopy reports a new copy of the files.
 func (d *dataDisk) noteCopy(kind disk.CopyKind, path string) {
 	if kind == disk.DamagedCopy {
-		d.core.cfg.Logger.Info("the daemon keeps a copy of the damaged files; you can remove it when the daemon has "+
-			"copied the data from other daemons", slog.String("path", path))
+		d.core.notes.put(slog.LevelInfo, "the daemon keeps a copy of the damaged files; you can remove it when the "+
+			"daemon has copied the data from other daemons", slog.String("path", path))
 		return
 	}
 	notice := kind.Notice(path)
@@ -101,7 +102,8 @@ func (d *dataDisk) tellNotices(c *core) {
 	d.m.HandleDataNotice(c.now, len(c.store.copies.Notices()) > 0, &c.fx)
 }
 
-// postLog logs from a goroutine other than the loop.
+// postLog lets the loop log a line, which limits repetitions. The line is lost after the end of the loop. So the lines
+// that the last write can cause use notes.put.
 func (d *dataDisk) postLog(level slog.Level, text string, attrs ...slog.Attr) {
 	d.core.mail.post(func() { d.core.note(level, text, attrs...) })
 }

@@ -61,12 +61,12 @@ func (h *recorder) now() time.Time {
 }
 
 // openHistory opens the event log of a daemon.
-func openHistory(cfg *Config) *history.Log {
+func openHistory(cfg *Config, log *notes) *history.Log {
 	path, name := "", cfg.Name
 	if cfg.StateDir != "" {
 		path = filepath.Join(cfg.StateDir, history.FileName)
 	}
-	return history.Open(name, path, cfg.Logger)
+	return history.Open(name, path, log)
 }
 
 // begin records that the daemon starts.

@@ -318,7 +318,8 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	c.logins.checker = password.NewChecker()
 	c.logins.cancels = map[uint64]context.CancelFunc{}
 	c.stall.Store(int64(cfg.TokenTimeout / 2))
-	var undo []func()
+	go c.notes.run()
+	undo := []func(){c.notes.close}
 	defer func() {
 		for _, f := range slices.Backward(undo) {
 			if err != nil {
@@ -341,7 +342,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	}
 	undo = append(undo, func() { closeListeners(ls) })
 	h.setAddrs(ls)
-	c.history.log = openHistory(&cfg)
+	c.history.log = openHistory(&cfg, c.notes)
 	if cfg.Keys != nil {
 		c.sealing.box = seal.New(cfg.Keys)
 		cfg.Logger.Info("datagrams between daemons are encrypted", "key", cfg.Keys.String())
@@ -461,7 +462,6 @@ func (h *Host) run(l loop) {
 	for _, f := range c.cfg.Background {
 		side.Go(func() { f(ctx) })
 	}
-	go c.notes.run()
 	c.history.begin()
 	if why := h.DataDamage(); why != "" {
 		c.history.damage(why)

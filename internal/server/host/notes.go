@@ -5,6 +5,7 @@ package host
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -25,13 +26,17 @@ const (
 	levelsAge = time.Second
 )
 
-// notes writes log lines away from the loop. note belongs to the loop's goroutine.
+// notes writes log lines away from the loop and the disk. note belongs to the loop's goroutine.
+// Any goroutine may call put and Warn.
 type notes struct {
 	log   *slog.Logger
 	stats *Stats
 	queue chan slog.Record
 	done  chan struct{}
 	texts map[string]*noteCount // by text; texts are constants, so there are few
+
+	mu     sync.Mutex // guards closed, and the sends to queue
+	closed bool       // a write to disk can outlast the host, and log then
 
 	// The handler of an embedded daemon's log is its program's code, which the loop must not run.
 	recheck   chan struct{} // makes run check the levels; nil: the loop asks the handler
@@ -62,7 +67,7 @@ func (n *notes) run() {
 		if !ok {
 			return
 		}
-		if n.recheck != nil && !h.Enabled(context.Background(), r.Level) {
+		if !h.Enabled(context.Background(), r.Level) {
 			continue
 		}
 		// A log that fails has no place to report it.
@@ -103,7 +108,10 @@ func (n *notes) checkLevels() {
 
 // close ends run after it has written the queued lines. It does not wait long for a blocked log.
 func (n *notes) close() {
+	n.mu.Lock()
+	n.closed = true
 	close(n.queue)
+	n.mu.Unlock()
 	timer := time.NewTimer(noteFarewell)
 	defer timer.Stop()
 	select {
@@ -162,11 +170,28 @@ func (n *notes) sumUp(now time.Duration, text string, c *noteCount) {
 	}
 }
 
+// put queues one line, however often its text was logged. It never waits for the handler.
 func (n *notes) put(level slog.Level, text string, attrs ...slog.Attr) {
 	r := slog.NewRecord(time.Now(), level, text, 0)
 	r.AddAttrs(attrs...)
+	n.enqueue(&r)
+}
+
+// Warn is put for the history.
+func (n *notes) Warn(text string, args ...any) {
+	r := slog.NewRecord(time.Now(), slog.LevelWarn, text, 0)
+	r.Add(args...)
+	n.enqueue(&r)
+}
+
+func (n *notes) enqueue(r *slog.Record) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed {
+		return
+	}
 	select {
-	case n.queue <- r:
+	case n.queue <- *r:
 	default:
 		n.stats.NotesLost.Add(1)
 	}

@@ -235,8 +235,8 @@ func (c *core) repairState() {
 	s := c.store
 	s.repaired = func(name string) {
 		c.stats.DataRepairs.Add(1)
-		c.cfg.Logger.Warn("a file of the state directory was damaged, missing or too old. The daemon has repaired it; check the disk",
-			slog.String("path", filepath.Join(s.dir, name)))
+		c.notes.put(slog.LevelWarn, "a file of the state directory was damaged, missing or too old. The daemon has "+
+			"repaired it; check the disk", slog.String("path", filepath.Join(s.dir, name)))
 	}
 	for _, n := range s.copies.Notices() {
 		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, noticeAttrs(n)...)
