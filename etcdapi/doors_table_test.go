@@ -105,6 +105,9 @@ func TestDoorsWithGuard(t *testing.T) {
 		{&guest{name: "rule for a password", daemon: 2, at: "port", user: "alice"}, "rw", "RULE"},
 		{&guest{name: "native rule for a password", daemon: 2, at: "native", user: "alice"}, "rw", "RULE"},
 		{&guest{name: "claimed name", daemon: 2, at: "native", private: "claim"}, "r", "UNPROVED-NAME"},
+		{&guest{name: "embedder", at: "memory"}, "rw", "ROOT"},
+		{&guest{name: "other embedder", daemon: 1, at: "memory"}, "rw", "ROOT"},
+		{&guest{name: "embedder under a rule", daemon: 2, at: "memory"}, "rw", "RULE"},
 	}
 	s.check(s.attempt(adminDoors[1], &guest{at: "admin"}))
 	s.awaitAll()
@@ -156,7 +159,7 @@ func TestLoginsWaitForUsers(t *testing.T) {
 	token := (&login{name: "ann", caller: data.Caller{User: "ann", Since: 1}, issued: 1}).token(nil, "hash")
 	c := s.dial(0, nil)
 	ann := &guest{at: "native", user: "ann"}
-	_, err := native.Dial(s.ctx, ann.address(s), ann.options()...)
+	_, err := native.Dial(s.ctx, ann.address(s), ann.options(s)...)
 	if !errors.Is(err, native.ErrQuota) {
 		t.Errorf("at the native port: %v", err)
 	}
@@ -185,7 +188,8 @@ func TestDoorsAtFirstStart(t *testing.T) {
 	s.tryDoors("first start", true,
 		expectation{&guest{name: "native", at: "native"}, "", "OWN-GUARD"},
 		expectation{&guest{name: "native certificate", at: "native", secure: withName(ca, "kube")}, "rw", "CREDENTIALS"},
-		expectation{&guest{name: "root", at: "unix"}, "rw", "ROOT"})
+		expectation{&guest{name: "root", at: "unix"}, "rw", "ROOT"},
+		expectation{&guest{name: "embedder", at: "memory"}, "rw", "ROOT"})
 }
 
 // cheapHashes has hashes of passwordOf, with the least cost of bcrypt. Each daemon checks a password after each start,
@@ -221,6 +225,8 @@ func TestDoorsWithRoles(t *testing.T) {
 		expectation{&guest{name: "unknown certificate", at: "native", secure: withName(ca, "eve")}, "", "ROLE"},
 		expectation{&guest{name: "root", daemon: 1, at: "unix"}, "rw", "ROOT"},
 		expectation{&guest{name: "root as reader", daemon: 1, at: "unix", user: "reader"}, "r", "ROLE"},
+		expectation{&guest{name: "embedder", daemon: 1, at: "memory"}, "rw", "ROOT"},
+		expectation{&guest{name: "embedder as reader", daemon: 1, at: "memory", user: "reader"}, "r", "ROLE"},
 		expectation{&guest{name: "operator", daemon: 1, at: "admin"}, "rw", "ROOT"})
 	s.check(s.attempt(adminDoors[1], &guest{at: "admin"}))
 	admin := &guest{daemon: 1, at: "port"}

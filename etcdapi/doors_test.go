@@ -29,6 +29,7 @@ import (
 	native "evensong/client"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/inproc"
 	"evensong/replicated"
 )
 
@@ -36,7 +37,7 @@ import (
 type guest struct {
 	name     string
 	daemon   int
-	at       string // "port", "native", "unix" or "admin"
+	at       string // "port", "native", "unix", "memory" or "admin"
 	listener int    // of the port
 	secure   *tls.Config
 	private  string // the name that it claims
@@ -110,7 +111,9 @@ var (
 )
 
 func (g *guest) doors() []door {
-	return map[string][]door{"port": portDoors, "native": nativeDoors, "unix": nativeDoors, "admin": adminDoors}[g.at]
+	return map[string][]door{
+		"port": portDoors, "native": nativeDoors, "unix": nativeDoors, "memory": nativeDoors, "admin": adminDoors,
+	}[g.at]
 }
 
 func (g *guest) address(s *site) string {
@@ -120,6 +123,8 @@ func (g *guest) address(s *site) string {
 		return fmt.Sprint("127.0.0.1:", d.EtcdPort().Listeners[g.listener].Addr().(*net.TCPAddr).Port)
 	case "native":
 		return d.ListenAddrs()[0].String()
+	case "memory":
+		return inproc.Address
 	}
 	return "unix:" + s.path(g.daemon, "clients")
 }
@@ -210,7 +215,12 @@ func (g *guest) request(ctx context.Context, s *site, method, path, body string)
 
 var names atomic.Int32
 
-func (g *guest) options() (list []native.Option) {
+func (g *guest) options(s *site) (list []native.Option) {
+	if g.at == "memory" { // as daemon.Dial and daemon.Open connect
+		d := s.daemons[g.daemon]
+		connect := func(ctx context.Context, _, _ string) (net.Conn, error) { return d.Connect(ctx) }
+		list = append(list, native.WithDialFunc(connect))
+	}
 	if g.secure != nil {
 		list = append(list, native.WithTLS(g.secure))
 	}
@@ -226,7 +236,7 @@ func (g *guest) options() (list []native.Option) {
 // open returns a copy of the keys below shop/, which ends with ctx.
 func (g *guest) open(ctx context.Context, s *site) (*replicated.Map[string], error) {
 	space, err := replicated.Open(ctx, g.address(s), data.StoreSpace, replicated.WithCodec(replicated.Raw{}),
-		replicated.WithClient(g.options()...))
+		replicated.WithClient(g.options(s)...))
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +250,7 @@ func asking(fields string) func(context.Context, *site, *guest) error {
 		fields += `,"map":"keys"`
 	}
 	return func(ctx context.Context, s *site, g *guest) error {
-		c, err := native.Dial(ctx, g.address(s), g.options()...)
+		c, err := native.Dial(ctx, g.address(s), g.options(s)...)
 		if err != nil {
 			return err
 		}
