@@ -14,6 +14,8 @@ import (
 
 var (
 	flagOrCommand = regexp.MustCompile(`(^|[ (])--[a-z-]+|evensong [a-z]+|DataVoters`)
+	// ownFlag matches a command with a flag of its own, which is no setting of the daemon.
+	ownFlag = regexp.MustCompile(`(evensong (kv delete|lock|elect)) --[a-z]+`)
 	// needsNoDaemon matches the advice that works without a running daemon.
 	needsNoDaemon = regexp.MustCompile(`evensong (help|data dropped --dir|data export --all --dir)|--bcrypt-cost`)
 )
@@ -21,7 +23,7 @@ var (
 // commandAdvice returns a flag or a command in a text that an embedder cannot use; empty: there is none.
 func commandAdvice(text string) string {
 	if strings.Contains(text, "Config.AdminSocket") {
-		text = needsSocket.ReplaceAllString(text, "")
+		text = needsSocket.ReplaceAllString(ownFlag.ReplaceAllString(text, "$1"), "")
 	}
 	return flagOrCommand.FindString(needsNoDaemon.ReplaceAllString(text, ""))
 }
@@ -50,7 +52,8 @@ func TestAdviceFitsEmbedders(t *testing.T) {
 		server/host/lock_unix proto/replica/advice proto/replica/recover proto/replica/voters proto/node/data_status
 		proto/node/data_operator proto/node/data_voters proto/node/reach proto/datajson/import cli/data/export
 		cli/data/import cli/data/exact cli/data/file cli/data/machine cli/data/packed cli/data/revisions
-		cli/data/users_import cli/data/store`) {
+		cli/data/users_import cli/data/store proto/data/room proto/data/rosters proto/dataserver/guard
+		proto/dataserver/large proto/dataserver/sessions_terms proto/session/reason`) {
 		file := must(parser.ParseFile(token.NewFileSet(), "../internal/"+name+".go", nil, 0))
 		ast.Inspect(file, func(n ast.Node) bool {
 			e, _ := n.(ast.Expr)

@@ -40,6 +40,7 @@ func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Opti
 	own := &inproc.Daemon{
 		Dial:           d.connect,
 		Page:           d.host.Page,
+		Reword:         d.advice.reword,
 		AwaitsMajority: d.hasVoters,
 		Stopping:       d.exit.stopping,
 		Ended:          d.exit.ended,

@@ -40,6 +40,14 @@ func (s *Space) embed(ctx context.Context, d *inproc.Daemon) (err error) {
 	return err
 }
 
+// reword replaces the commands that a refusal advises by the methods of the daemon. e may be nil.
+func (e *embedding) reword(refusal string) string {
+	if e == nil {
+		return refusal
+	}
+	return e.Reword(refusal)
+}
+
 // noteMajority wakes Open. e may be nil. The caller holds the lock of the space.
 func (e *embedding) noteMajority() {
 	if e == nil {

@@ -67,14 +67,15 @@ var errClosed = fmt.Errorf("the program has closed the space: %w", client.ErrClo
 // errMapClosed is the error of the calls of a map after its last Close.
 var errMapClosed = fmt.Errorf("the program has closed the map: %w", client.ErrClosed)
 
-// failure returns the error for the answer of an operation; nil if it took effect.
-func (op *operation) failure() error {
-	text := op.answer.value
-	switch op.answer.outcome {
-	case data.Done:
+// failure returns the error for the answer of an operation; nil if it took effect. e may be nil.
+func (op *operation) failure(e *embedding) error {
+	if op.answer.outcome == data.Done {
 		return nil
+	}
+	text := e.reword(string(op.answer.value))
+	switch op.answer.outcome {
 	case data.Full:
-		return fullError(cmp.Or(string(text), eitherLimit))
+		return fullError(cmp.Or(text, eitherLimit))
 	case data.TooManyEphemerals:
 		return errEphemerals
 	case data.Frozen:
@@ -82,7 +83,7 @@ func (op *operation) failure() error {
 	case data.WrongKind:
 		return errors.New("an object of another kind has this name; use another name")
 	default:
-		return fmt.Errorf("the daemon refused the update: %s", cmp.Or(string(text), op.whyRefused()))
+		return fmt.Errorf("the daemon refused the update: %s", cmp.Or(text, op.whyRefused()))
 	}
 }
 

@@ -23,6 +23,8 @@ type Daemon struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Page returns the daemon's page for latest reads.
 	Page func(ctx context.Context) (*shm.Reader, error)
+	// Reword adapts the advice in a refusal to the program that embeds the daemon.
+	Reword func(string) string
 	// AwaitsMajority says that Open waits for a majority as long as its context lasts.
 	AwaitsMajority bool
 

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"evensong/internal/shared/inproc"
+)
+
+// An embedded daemon rewords its refusal of a copy.
+func TestEmbeddedDaemonRewordsRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s := c.open(inproc.Option[Option](&inproc.Daemon{
+			Dial:     func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dial(ctx, "tcp", "a:1") },
+			Reword:   strings.ToUpper,
+			Stopping: context.Background(),
+			Ended:    context.Background(),
+			Closed:   func() {},
+		}))
+		c.setRights(false, true)
+		_, err := OpenMap[int](t.Context(), s, "m")
+		if err == nil || !strings.Contains(err.Error(), "NO RIGHT") {
+			t.Error(err)
+		}
+	})
+}
