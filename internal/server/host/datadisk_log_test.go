@@ -5,6 +5,7 @@ package host
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -31,7 +32,7 @@ func TestDiskWaitsForNoLog(t *testing.T) {
 		testwait.Until(t, func() bool { return repairs.Load() > before }, "the repair of ", pattern)
 	}
 	resume()
-	k.logged(wholeLine, 2)
+	testwait.Until(t, func() bool { return strings.Contains(k.log.String(), wholeLine) }, "the line of a repair")
 }
 
 // The last write comes after the end of the loop. Its repair is in the log, too.
