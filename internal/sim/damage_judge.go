@@ -161,6 +161,10 @@ func (d *damage) judge() {
 	w.stats.Steps[damaged]++
 	d.recover()
 	w.runUntil(w.now + 8*w.ring.TokenTimeout) // daemons may lag in applying updates
+	// The daemons also make updates of their own. Their states are comparable only between two of those.
+	for end := w.now + 4*w.ring.TokenTimeout; w.now < end && w.failure == nil && !isComplete(w.hosts...); {
+		w.runUntil(w.now + w.ring.TokenTimeout/10)
+	}
 	var keys map[string]uint64
 	for _, h := range w.hosts {
 		s := h.node.(keeper).DataStatus()

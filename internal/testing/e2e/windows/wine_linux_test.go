@@ -33,6 +33,7 @@ func TestWine(t *testing.T) {
 	t.Setenv("GOOS", "windows")
 	t.Setenv("GOARCH", "amd64")
 	t.Setenv("CGO_ENABLED", "0")
+	t.Setenv("EVENSONG_LONG", "all")
 	t.Setenv("EVENSONG_E2E_BIN", `C:\evensong.exe`)
 	must(t, "go", "build", "-buildvcs=false", "-o", filepath.Join(drive, "evensong.exe"), "evensong/cmd/evensong")
 	for _, s := range suites {
