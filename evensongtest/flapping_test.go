@@ -57,6 +57,11 @@ func TestFlapping(t *testing.T) {
 	}
 }
 
+// With this seed, the sound daemons split for a moment. They must not adopt the timers of the starved ones.
+func TestFlappingDuringSplit(t *testing.T) {
+	onStage(t, Config{Seed: 15, rollCall: rollCalls["auto"]}, 5, func(s *stage) { s.besideFlapping(2, 98*ms, 100*ms) })
+}
+
 // besideFlapping lets some daemons stall for 15 s, checks LIVE-13, and returns the longest pause of updates.
 func (s *stage) besideFlapping(n int, length, period time.Duration) time.Duration {
 	daemons := slices.Clone(s.daemons)

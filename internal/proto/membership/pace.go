@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
 
@@ -89,8 +90,14 @@ func (m *Machine) starvedMinority(now time.Duration) (starved set) {
 	if !starved.has(0) {
 		sound.add(0)
 	}
-	if !m.haveMajority(sound) {
-		return set{}
+	if m.haveMajority(sound) {
+		m.soundAt = now
+		return starved
 	}
-	return starved
+	// A daemon forgets the foreign ones when it installs a ring, so their links seem cut during a change.
+	isChanging := now-m.soundAt < health.ChangeTime*m.cfg.TokenTimeout
+	if isChanging && m.isMajority(sound) {
+		return starved
+	}
+	return set{}
 }
