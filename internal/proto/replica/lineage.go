@@ -82,11 +82,18 @@ func (e *logSummary) shared(f *logSummary) data.Position {
 	}
 	for i, o := range slices.Backward(e.lineage.origins) {
 		k := slices.Index(f.lineage.origins, o)
-		if k >= 0 {
+		if k >= 0 && endEqually(e.lineage.origins[:i], f.lineage.origins[:k]) {
 			return min(end(e, i), end(f, k))
 		}
 	}
 	return 0
+}
+
+// endEqually reports whether the longer list ends with the shorter one. Equal origins need equal predecessors: the
+// entry that begins an epoch names no ring, so two forks can write the same one.
+func endEqually(a, b []origin) bool {
+	n := min(len(a), len(b))
+	return slices.Equal(a[len(a)-n:], b[len(b)-n:])
 }
 
 // conflicts reports whether f is known to lack a committed entry of e. Both are logs of one family.

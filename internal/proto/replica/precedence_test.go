@@ -287,6 +287,15 @@ func TestPrecedence(t *testing.T) {
 	}
 }
 
+// With this seed, two conflicts between the same forks end in opposite ways. The clocks are behind, so both forks get
+// the same entry for their new epoch, at the same position.
+func TestForksWithEqualEpochs(t *testing.T) {
+	w := newMeeting(t, 66803, map[string]int{})
+	for range 40 {
+		w.step()
+	}
+}
+
 // Two voters with equal logs are each recovered alone, with clocks that are behind.
 func TestRecoveriesWithLateClocks(t *testing.T) {
 	r := &ringOf{t: t, checks: true, rules3: true}
