@@ -30,8 +30,9 @@ func TestWrongKeyIsNoLostMajority(t *testing.T) {
 				c := s.start("c", "abc")
 				_, err := c.Open(within(t, 10*time.Second), "shop")
 				wantError(t, err, "does not have the same cluster key")
+				reason := must(c.Status(t.Context())).Reason
 				for range 60 {
-					wantError(t, c.Recover(testwait.Context(t), Recovery{From: "c"}), "do not recover", "cluster key")
+					wantError(t, c.Recover(testwait.Context(t), Recovery{From: "c"}), "do not recover", "missing: a, b", reason)
 					time.Sleep(time.Second)
 				}
 				s.stop("a", "b")
@@ -55,6 +56,25 @@ func TestStrangersKeyAllowsRecovery(t *testing.T) {
 		s.check(s.members["c"].Recover(testwait.Context(t), Recovery{From: "c"}))
 		problems := fmt.Sprint(must(s.members["c"].Status(t.Context())).Problems)
 		wantError(t, errors.New(problems), "1 of 3. Until the others connect, updates need a majority of c;")
+	})
+}
+
+// While all voters are connected, the key of another daemon does not matter.
+func TestKeyOfNonVoterAllowsRecovery(t *testing.T) {
+	captureLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newService(t, "abc")
+		s.add("a", 1, 1)
+		s.stop("a", "b", "c")
+		s.morePeers = "x"
+		s.start("a", "abc")
+		s.dir = t.TempDir()
+		s.start("b", "abc")
+		s.start("c", "abc")
+		s.key = strings.Repeat("1f2e", 16)
+		s.start("x", "ax")
+		time.Sleep(10 * time.Second)
+		s.check(s.members["a"].Recover(testwait.Context(t), Recovery{From: "a"}))
 	})
 }
 

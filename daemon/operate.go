@@ -75,8 +75,8 @@ type Recovery struct {
 //
 // Recover loses the updates that the chosen copy lacks. So let a person decide, and never call it automatically. First
 // make sure that the missing daemons have stopped: a majority that is only cut off continues with the old data. Recover
-// refuses while it hears of a missing voter, and a daemon that has just started first searches for 5 s. If a majority
-// has the data, the error is [ErrNothingToRecover].
+// refuses while it hears of a missing voter, or of a peer with another cluster key. A daemon that has just started
+// first searches for 5 s. If a majority has the data, the error is [ErrNothingToRecover].
 //
 // The connected daemons of [Config.Voters] become the voters, and the absent ones vote when they return. If none of
 // the voters is connected, the chosen daemon becomes the only one. Programs must open their maps and state machines

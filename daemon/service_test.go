@@ -22,8 +22,11 @@ type service struct {
 	t       *testing.T
 	net     transport.Mem
 	dir     string
-	key     string // for the next start
 	members map[string]*Daemon
+
+	// These are for the next start.
+	key       string
+	morePeers string // a letter for each peer that is no voter
 }
 
 // newService starts a member for each letter.
@@ -51,7 +54,7 @@ func (s *service) start(name, voters string) *Daemon {
 	cfg := Config{Name: name, Bind: letterAddr(name[0]), StateDir: filepath.Join(s.dir, name), MaxProcs: -1}
 	cfg.Voters = strings.Split(voters, "")
 	cfg.ClusterKey = s.key
-	for _, letter := range []byte(voters) {
+	for _, letter := range []byte(voters + s.morePeers) {
 		cfg.Peers = append(cfg.Peers, letterAddr(letter))
 	}
 	ctx := setup.WithEdit(context.Background(), func(c *setup.Config) { c.Conn = must(s.net.Open(cfg.Bind)) })

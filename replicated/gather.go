@@ -21,8 +21,8 @@ const (
 	maxGatherBytes = 256 << 10
 )
 
-// gathering is the state of the calls that wait for woken callers. The lock of the space guards changes, except those
-// of woken.
+// gathering is the state of the calls that wait for woken callers. The lock of the space guards changes of all fields
+// except woken.
 type gathering struct {
 	woken   atomic.Int32 // callers that have not run since their call finished, or that wait in lockForUpdate
 	active  atomic.Bool  // calls wait, and the timer runs

@@ -17,7 +17,8 @@ type DataState struct {
 	Voters []DataVoter `json:"voters"`
 	// ListedVoters are the voters in this daemon's settings, if they differ from Voters. They have no effect.
 	ListedVoters []string `json:"listed_voters,omitempty"`
-	// OtherKey is the address of a peer that runs with another cluster key, or of which only one side has a key.
+	// OtherKey is the address of a peer that does not share this daemon's cluster key. It is set only while a voter is
+	// missing, because the peer may be that voter.
 	OtherKey string `json:"other_key,omitempty"`
 	// Choices are the copies of the connected daemons, while too few voters have the data. An operator can choose one.
 	Choices []DataCopy `json:"choices,omitempty"`

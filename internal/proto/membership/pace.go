@@ -94,7 +94,7 @@ func (m *Machine) starvedMinority(now time.Duration) (starved set) {
 		m.soundAt = now
 		return starved
 	}
-	// A daemon forgets the foreign ones when it installs a ring, so their links seem cut during a change.
+	// A daemon that installs a ring forgets the daemons outside it, so its links to them seem cut for a moment.
 	isChanging := now-m.soundAt < health.ChangeTime*m.cfg.TokenTimeout
 	if isChanging && m.isMajority(sound) {
 		return starved

@@ -38,7 +38,7 @@ type Machine struct {
 	audience audience
 
 	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
-	soundAt   time.Duration // when the others were last such a majority
+	soundAt   time.Duration // when the sound daemons last had a majority
 	accusedIn evs.RingID    // the last ring in which a roll call has accused this daemon
 
 	dataVoters  []string // see SetDataVoters

@@ -18,7 +18,7 @@ type Reach struct {
 	Running  []string   // outside the ring, and heard directly or through other daemons
 	Cuts     []evs.Link // between running daemons
 	Majority []string   // the members of another ring that has a majority of the voters
-	OtherKey string     // the address of a peer whose cluster key differs; empty: none
+	OtherKey string     // address of a peer with another cluster key, while a voter is silent; empty: none
 }
 
 // Equal reports whether r and o have equal lists.
@@ -35,7 +35,7 @@ type reachWatch struct {
 	cutsAt     time.Duration // when cuts last changed
 	majorityAt time.Duration // when the rows last showed a majority
 
-	otherKey   netip.AddrPort // of the last call of HandleOtherKey
+	otherKey   netip.AddrPort // see HandleOtherKey
 	otherKeyAt time.Duration
 }
 
@@ -43,10 +43,17 @@ type reachWatch struct {
 const otherKeyTime = 5 * time.Second
 
 // HandleOtherKey notes a datagram from the address of a peer, which the host cannot read because of the cluster keys.
-// Anyone can forge such a datagram, so it changes only the advice to operators.
+// Anyone can forge such a datagram, so it affects only the advice to operators, and the check before a recovery.
 func (m *Machine) HandleOtherKey(now time.Duration, from netip.AddrPort) {
-	m.reach.otherKey = from
-	m.reach.otherKeyAt = now
+	w := &m.reach
+	if from == w.otherKey || !w.hearsOtherKey(now) { // with several such peers, the status stays with one
+		w.otherKey = from
+		w.otherKeyAt = now
+	}
+}
+
+func (w *reachWatch) hearsOtherKey(now time.Duration) bool {
+	return w.otherKey.IsValid() && now-w.otherKeyAt < otherKeyTime
 }
 
 // Reach returns the result of the last check.
@@ -67,17 +74,17 @@ func (m *Machine) watchReach(now time.Duration) {
 	w.ring = m.conf.ID.New
 	w.Running = rows.Running(now)
 	w.OtherKey = ""
-	if w.otherKey.IsValid() && now-w.otherKeyAt < otherKeyTime {
+	isSilent := func(name string) bool { return !slices.Contains(w.Running, name) }
+	if w.hearsOtherKey(now) && slices.ContainsFunc(m.neededDaemons(), isSilent) {
 		w.OtherKey = w.otherKey.String()
 	}
 	w.noteCuts(now, rows.Cuts(now), rows.CutTime())
 
 	rings := rows.OtherRings(now)
-	hasEnded := func(name string) bool { return !slices.Contains(w.Running, name) }
 	if i := slices.IndexFunc(rings, m.replica.IsMajority); i >= 0 {
 		w.Majority = rings[i]
 		w.majorityAt = now
-	} else if now-w.majorityAt > rows.CutTime()/2 || slices.ContainsFunc(w.Majority, hasEnded) {
+	} else if now-w.majorityAt > rows.CutTime()/2 || slices.ContainsFunc(w.Majority, isSilent) {
 		w.Majority = nil
 	}
 	if !m.data.status.Commits && !before.Equal(&w.Reach) {
@@ -110,9 +117,11 @@ func (m *Machine) apartText() string {
 			silent = append(silent, name)
 		}
 	}
-	if len(silent) > 0 && r.OtherKey != "" {
-		return "too few of the voters are connected, because the daemon at " + r.OtherKey + " does not have the same " +
-			"cluster key as this one; give all daemons the same key. If that daemon belongs to another cluster, stop it"
+	mayLackKey := len(silent) > 0 && r.OtherKey != ""
+	if mayLackKey && len(r.Majority) == 0 {
+		return "too few of the voters are connected (missing: " + strings.Join(silent, ", ") + "), and the daemon at " +
+			r.OtherKey + " does not have the same cluster key as this one; give all daemons the same key. If that " +
+			"daemon belongs to another cluster, stop it"
 	}
 	if len(running) == 0 {
 		return ""

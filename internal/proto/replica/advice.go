@@ -35,7 +35,7 @@ func (m *Machine) WhyWaiting() string {
 	case isNew && len(absent) > 0:
 		return "no connected daemon has data, and a new cluster needs all its voters once; start " +
 			strings.Join(absent, ", ") + ", or " + orCutOff +
-			". Only if the absent voters are permanently lost: evensong data recover --empty"
+			". Only if no other daemon has data: evensong data recover --empty"
 	case len(absent) > 0:
 		return absentText(absent)
 	case lost:

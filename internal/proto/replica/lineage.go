@@ -15,7 +15,7 @@ import (
 // Each term begins with an entry that names its ring, and no two rings have one name. A term gives all its
 // replicas the same log. So two logs that have the same such entry are equal up to it, and on to the next one in either
 // log. Replicas therefore compare logs by the positions and hashes of these entries. That costs updates nothing, and
-// still works when snapshots have replaced the entries.
+// still works when snapshots have replaced the entries. The entry that begins an epoch names no ring: see endEqually.
 //
 // Terms with a daemon of an older release write no such entry, and its snapshots have no Lineage. Replicas may then
 // be unable to compare two logs. That is no conflict.
