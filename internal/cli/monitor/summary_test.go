@@ -221,3 +221,16 @@ func TestOverviewDuringChange(t *testing.T) {
 		}
 	}
 }
+
+// An embedded daemon has no file to correct, so its status says what to change instead.
+func TestStatusAdvisesEmbedder(t *testing.T) {
+	for _, isEmbedded := range []bool{false, true} {
+		rs := healthy(3, "d%d")
+		rs[0].Status.Embedded = isEmbedded
+		rs[0].Status.Others = []admin.Member{{Name: "x", Differs: []string{"port"}}}
+		one, _ := onTerminal(t, rs)
+		if strings.Contains(oneLine(one), admin.EmbeddedAdvice) != isEmbedded {
+			t.Errorf("embedded is %v, and the status is\n%s", isEmbedded, one)
+		}
+	}
+}

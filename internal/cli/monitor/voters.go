@@ -34,24 +34,29 @@ func Voters(ctx context.Context, r Reach, o Output, w io.Writer) error {
 		if o.JSON {
 			return cli.WriteJSON(w, s.Data.Voters)
 		}
-		tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(tw, "VOTER\tCOMPLETE")
-		for _, v := range s.Data.Voters {
-			complete := "no"
-			switch {
-			case v.Complete:
-				complete = "yes"
-			case v.Unconfirmed:
-				complete = "no: unconfirmed; this daemon cannot know the voters until it accepts updates"
-			case v.Vacant:
-				complete = "no: it does not count for the majority until it has connected"
-			case v.Outdated:
-				complete = "no: its release cannot apply the data's rules; upgrade it"
-			}
-			fmt.Fprintf(tw, "%s\t%s\n", v.Name, complete)
-		}
-		return tw.Flush()
+		return writeVoters(w, s.Data.Voters)
 	})
+}
+
+// writeVoters prints the table of voters.
+func writeVoters(w io.Writer, voters []admin.DataVoter) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "VOTER\tCOMPLETE")
+	for _, v := range voters {
+		complete := "no"
+		switch {
+		case v.Complete:
+			complete = "yes"
+		case v.Unconfirmed:
+			complete = "no: unconfirmed; this daemon cannot know the voters until it accepts updates"
+		case v.Vacant:
+			complete = "no: it does not count for the majority until it has connected"
+		case v.Outdated:
+			complete = "no: its release cannot apply the data's rules; upgrade it"
+		}
+		fmt.Fprintf(tw, "%s\t%s\n", v.Name, complete)
+	}
+	return tw.Flush()
 }
 
 // ChangeVoters adds or removes a voter.
