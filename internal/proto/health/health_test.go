@@ -85,6 +85,21 @@ func TestInputs(t *testing.T) {
 			d.Installed(d.time(), true, isExplained)
 		}
 	}
+	// No timer runs late in the stalls that cause these timeouts.
+	timeoutsAfter := func(lateTimers int, gap time.Duration, timeouts int) func(*daemon) {
+		return func(d *daemon) {
+			d.pass(3 * time.Second)
+			for range lateTimers {
+				d.pass(timeout)
+				d.Late(d.time(), timeout/3, timeout/3)
+			}
+			for range timeouts {
+				d.pass(gap)
+				d.judge(d.Waited(d.time()))
+			}
+		}
+	}
+	starves := timeoutsAfter(2, 2*timeout, 1)
 	type steps []func(*daemon)
 	for _, row := range []struct {
 		name  string
@@ -96,6 +111,10 @@ func TestInputs(t *testing.T) {
 		{"rare stalls", steps{func(d *daemon) { d.stalls(9, 9*time.Second) }}, false},
 		{"short stalls with timeouts", steps{shortStall(false), shortStall(false), shortStall(false)}, true},
 		{"timeouts that a silent member explains", steps{shortStall(true), shortStall(true), shortStall(true)}, false},
+		{"timeouts of a starved daemon", steps{starves, starves, starves}, true},
+		{"timeouts after the same late timer", steps{timeoutsAfter(2, 2*timeout, 3)}, false},
+		{"a timeout long after one late timer", steps{starves, starves, timeoutsAfter(1, 2*timeout, 1)}, false},
+		{"a timeout after starvation", steps{starves, starves, timeoutsAfter(2, 9*timeout, 1)}, false},
 		{"not calm for long", steps{flaps, wait(1900 * time.Millisecond)}, true},
 		{"calm", steps{flaps, wait(2100 * time.Millisecond)}, false},
 		{"a further stall doubles the time", steps{flaps, wait(3 * time.Second), flaps, wait(3 * time.Second)}, true},

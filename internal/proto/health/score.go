@@ -74,10 +74,11 @@ func (m *Monitor) raise(t Time, why cause, weight int) bool {
 }
 
 // Waited records a timeout in a ring or a change with other daemons. It counts if a stall of this daemon has just
-// ended, and each stall counts once. Waited reports whether the daemon is unsound.
+// ended, or if the daemon is late again and again: its longer timers then miss some stalls. Each stall counts once.
+// Waited reports whether the daemon is unsound.
 func (m *Monitor) Waited(t Time) bool {
-	isNew := m.lateAt != m.countedAt && t.Now-m.lateAt <= t.Token
-	if m.StaysOut() || !isNew {
+	isLikelyCause := t.Now-m.lateAt <= t.Token || m.IsLate(t)
+	if m.StaysOut() || m.lateAt == m.countedAt || !isLikelyCause {
 		return false
 	}
 	m.countedAt = m.lateAt
