@@ -113,7 +113,7 @@ func (m *Machine) candidates(now time.Duration) set {
 		if s == 0 || !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed || r.barred {
 			continue
 		}
-		counts := m.expected.has(s)
+		counts := m.expected.has(s) && !m.hasFallenSilent(now, r)
 		if m.settled {
 			counts = (r.state == packet.StateGather || m.isAhead(now, r)) && now-r.rowAt <= m.timers.gather
 		}
@@ -122,6 +122,12 @@ func (m *Machine) candidates(now time.Duration) set {
 		}
 	}
 	return c
+}
+
+// hasFallenSilent reports whether this daemon has ceased to hear the gathering daemon r, and has no recent row of r.
+// Other rows may still say that they hear r. A clique with r would then have no room for this daemon.
+func (m *Machine) hasFallenSilent(now time.Duration, r *row) bool {
+	return m.sendsJoins(r) && now-r.rowAt > m.timers.gather && !m.hears(now, r)
 }
 
 // isAhead reports whether r has probably taken the Commit token for which this daemon waits. If the token is slow or
@@ -182,7 +188,7 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
 	lacksPartner := !m.settled && m.hasSlowPartners() && !m.core.subsetOf(m.proposal)
 	mayWait := lacksPartner || m.settled && now < m.courtUntil
-	if mayWait && m.isCourted(now) {
+	if (mayWait && m.isCourted(now)) || m.awaitsStuckAttempt(now) {
 		return
 	}
 	if m.agreedAt == never {
@@ -191,6 +197,17 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	if m.lowest(m.proposal) == 0 {
 		m.startCommit(now, fx)
 	}
+}
+
+// awaitsStuckAttempt reports whether a sound daemon outside the proposal has passed on a Commit token that is probably
+// stuck at a starved member. Its attempt cannot succeed without this daemon, so it gathers again within the timeout.
+func (m *Machine) awaitsStuckAttempt(now time.Duration) bool {
+	return slices.ContainsFunc(m.order, func(s int) bool {
+		r := m.rows[s]
+		needsMe := r.state == packet.StateForming && r.proposal.has(0) && !m.proposal.has(s)
+		mayBeStuck := !m.ignored.has(s) && !m.ignored.and(r.proposal).empty()
+		return needsMe && mayBeStuck && now-r.rowAt <= m.commitTimeout(r.proposal.len()) && m.hears(now, r)
+	})
 }
 
 // isCourted reports whether to wait a little before forming a ring of our own, which would soon have to be left again.

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"testing"
+	"time"
+
+	"evensong/internal/proto/packet"
+)
+
+// startedGather returns a daemon of a ring of seven that has begun to gather, the rows in ring order, and the time.
+func startedGather(t *testing.T, me int) (m *Machine, rows []*row, now time.Duration) {
+	d := startedCluster(t, 7, nil).nodes[me]
+	m = d.m
+	now = d.local()
+	for _, s := range m.order {
+		r := m.rows[s]
+		rows = append(rows, r)
+		if s != 0 {
+			r.state = packet.StateGather
+			r.heardAt = now
+			r.rowAt = now
+		}
+	}
+	m.enterGather(now, ReasonTokenLost, m.cfg.Me, set{}, nil, &Effects{})
+	return m, rows, now
+}
+
+// A member falls silent before a gather begins anew. The first daemon that notices must not give way to it.
+func TestSilentMemberDisplacesNoDaemon(t *testing.T) {
+	for isRelayed, want := range map[bool]int{false: 6, true: 1} {
+		m, rows, now := startedGather(t, 6)
+		silent := rows[0]
+		silent.heardAt = now - 2*m.timers.gather
+		silent.gatherAt = silent.heardAt
+		if !isRelayed { // otherwise only the link is cut, and the order of the file decides
+			silent.rowAt = silent.heardAt
+		}
+		m.propose(now, &Effects{})
+		if m.proposal.len() != want {
+			t.Errorf("LIVE-12: with relays %t, the proposal is %v, want %d daemons", isRelayed, m.namesOf(m.proposal), want)
+		}
+	}
+}
+
+// The first daemon is silent, the second one has passed its Commit token on, and that is stuck at the third one. The
+// rest wait for the second daemon if the third one is starved, but only while the attempt can last.
+func TestRestWaitsForStuckAttempt(t *testing.T) {
+	for _, row := range []struct {
+		isStarved, needsMe bool
+		age                time.Duration // of the second daemon's row
+		want               State
+	}{
+		{true, true, 0, StateGather},
+		{true, true, 150 * time.Millisecond, StateGather},
+		{true, true, 200 * time.Millisecond, StateCommit},
+		{true, false, 0, StateCommit},
+		{false, true, 0, StateCommit},
+	} {
+		m, rows, now := startedGather(t, 3)
+		holder := rows[1]
+		holder.state = packet.StateForming
+		holder.proposal = m.proposal
+		holder.rowAt = now - row.age
+		if !row.needsMe {
+			holder.proposal.del(0)
+		}
+		if row.isStarved {
+			m.ignored.add(rows[2].slot)
+		}
+		rows[0].rowAt = now - 2*m.timers.gather
+		rows[2].rowAt = rows[0].rowAt
+		var rest set
+		for _, r := range rows[3:] {
+			rest.add(r.slot)
+		}
+		for _, r := range rows[4:] {
+			r.proposal = rest
+			r.proposed = true
+		}
+		m.settled = true
+		m.courtUntil = now
+		m.proposal = rest
+		m.propose(now, &Effects{})
+		if m.proposal != rest || m.state != row.want {
+			t.Errorf("%+v: LIVE-12: the daemon proposes %v in the state %v", row, m.namesOf(m.proposal), m.state)
+		}
+	}
+}
