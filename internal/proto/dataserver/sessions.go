@@ -196,7 +196,8 @@ func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 	if conn.terms != nil {
 		c.requested = conn.terms.Lease
 	}
-	if first := min(pingAt(in.Now), c.idleUntil()); c.check > first {
+	first := min(pingAt(in.Now), m.idleUntil(c))
+	if c.check > first {
 		l.check(first, c)
 	}
 	if !isFresh(l.sent, in.Now, m.shortLeaseFor(c.requested).Within(l.length)) {
@@ -384,8 +385,8 @@ func (m *Machine) checkSession(now time.Duration, c *lease, fx *Effects) {
 		m.checkExited(now, c, fx)
 		return
 	}
-	if c.conn != nil && now < c.idleUntil() {
-		l.check(min(m.probe(now, c, fx), c.idleUntil()), c)
+	if c.conn != nil && now < m.idleUntil(c) {
+		l.check(min(m.probe(now, c, fx), m.idleUntil(c)), c)
 		return
 	}
 	if due := max(c.until, l.grace); now < due {

@@ -79,9 +79,9 @@ func (m *Machine) sendAttach(c *lease, wanted data.ShortLease, settled uint64, f
 }
 
 // idleUntil returns the time until which a connected client keeps its session without a KEEP. Its lease may end sooner.
-func (c *lease) idleUntil() time.Duration {
+func (m *Machine) idleUntil(c *lease) time.Duration {
 	if c.requested != 0 {
-		return c.heard + min(c.requested, idleTime)
+		return c.heard + min(c.requested, m.lease().Length, idleTime)
 	}
 	return c.heard + idleTime
 }

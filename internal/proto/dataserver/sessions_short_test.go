@@ -156,15 +156,22 @@ func TestShortLeaseNeedsRules(t *testing.T) {
 	}
 }
 
-// A client with a short lease that hangs keeps its session only for that lease.
+// A client with a short lease that hangs keeps its session only for the granted lease.
 func TestSilentShortClient(t *testing.T) {
-	w, client := newestDaemon(t)
-	w.input(time.Minute, Input{Kind: InputTerms, Conn: 1, Terms: &Terms{Lease: time.Second}})
-	w.keep(time.Minute, 1, client)
-	for _, after := range []time.Duration{later(time.Second) - 1, later(time.Second)} {
-		w.input(time.Minute+after, Input{Kind: InputTime})
-		if w.holds(client) != (after < later(time.Second)) {
-			t.Errorf("after %v, the client holds: %t", after, w.holds(client))
+	for _, x := range []struct{ requested, granted time.Duration }{
+		{time.Second, time.Second},
+		{time.Millisecond, time.Second},
+		{8 * time.Second, SessionTime},
+		{time.Hour, SessionTime},
+	} {
+		w, client := newestDaemon(t)
+		w.input(time.Minute, Input{Kind: InputTerms, Conn: 1, Terms: &Terms{Lease: x.requested}})
+		w.keep(time.Minute, 1, client)
+		for _, after := range []time.Duration{later(x.granted) - 1, later(x.granted)} {
+			w.input(time.Minute+after, Input{Kind: InputTime})
+			if w.holds(client) != (after < later(x.granted)) {
+				t.Errorf("%v requested: after %v, the client holds: %t", x.requested, after, w.holds(client))
+			}
 		}
 	}
 }
