@@ -49,7 +49,7 @@ func (w *World) lag() time.Duration {
 	return time.Duration(w.lags.Int64N(int64(most)))
 }
 
-// newApplier lets half of all daemons apply each update with all its checks. The others take the short ways.
+// newApplier lets half of all daemons apply each update with all its checks. The others take the fast paths.
 func newApplier(r *rand.Rand) applier {
 	id := r.Uint64()
 	a := applier{Machine: dataserver.New(id), isStepwise: id%2 == 0}

@@ -14,7 +14,7 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// In each schedule, some daemons apply stepwise, and the others take the short ways: see newApplier. Here they get many
+// In each schedule, some daemons apply stepwise, and the others take the fast paths: see newApplier. Here they get many
 // consecutive puts and plain transactions. Rule WAYS: daemons at one position have the same sum and the same snapshot.
 
 // sendPuts lets a daemon submit some consecutive updates for the client with an id, or register it.

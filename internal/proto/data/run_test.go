@@ -14,7 +14,7 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// twins are two states with the same updates. One applies them stepwise, and the other takes the short ways. Rule WAYS:
+// twins are two states with the same updates. One applies them stepwise, and the other takes the fast paths. Rule WAYS:
 // they have the same effects, sums and snapshots.
 type twins struct {
 	plain, short *State

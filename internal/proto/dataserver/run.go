@@ -8,7 +8,7 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// applyAll applies the entries of an input. Consecutive puts take a short way.
+// applyAll applies the entries of an input. Consecutive puts take a fast path.
 func (m *Machine) applyAll(now time.Duration, entries [][]byte, fx *Effects) {
 	var last []byte
 	for loaded := 0; len(entries) > 0; {

@@ -21,7 +21,7 @@ type Marker struct {
 	next     data.Position // of the first entry that is not marked
 	forecast data.Forecast
 
-	// Most updates are for the object of the one before.
+	// The last marked object is cached, because consecutive updates usually change the same one.
 	space  *space
 	name   string
 	object Object
