@@ -170,6 +170,25 @@ func TestFlappingDaemonIsNeeded(t *testing.T) {
 	}
 }
 
+// Updates need the vote of a lossy daemon that stays out. It returns, and stays in the ring until they commit.
+func TestLossyDaemonVotes(t *testing.T) {
+	const seeds = 7
+	var pauses []time.Duration
+	for seed := range uint64(seeds) {
+		onStage(t, Config{Seed: seed + 1}, 3, func(s *stage) {
+			m := s.numbers(s.daemons[(seed+1)%3])
+			s.locked(func() { lossy(0.45, true, false)(s.daemons[seed%3]) })
+			s.update(m, 50*ms, 6*time.Second)
+			s.locked(func() { s.daemons[(seed+2)%3].faults.fullDisk = true })
+			pauses = append(pauses, s.update(m, 50*ms, 10*time.Second).longest())
+		})
+	}
+	slices.Sort(pauses)
+	if pauses[seeds/2] > maxPauseNeeded {
+		t.Errorf("LOSSY: the longest pauses are %v, want a median of at most %v", pauses, maxPauseNeeded)
+	}
+}
+
 // TestShortStallsAreNoFailures: stalls that end no ring keep no daemon out, whatever else changes the ring.
 func TestShortStallsAreNoFailures(t *testing.T) {
 	testlong.Test(t, "a long simulation")

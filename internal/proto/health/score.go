@@ -14,8 +14,8 @@ const (
 	maxWeight = limit + 2
 	// watchParts divides the token timeout. A daemon that stays out sets a timer after each part, to notice stalls.
 	watchParts = 8
-	// ChangeTime is how many token timeouts the others get to form their ring.
-	ChangeTime = 2
+	// changeTime is how many token timeouts the others get to form their ring.
+	changeTime = 2
 )
 
 // cause is the kind of an event that has raised the score.
@@ -174,7 +174,7 @@ func (m *Monitor) Watch(t Time, o Others, isAccusable bool) Return {
 	hasDecayed := !m.isLossy && !t.within(CalmTime<<(m.weight-limit), max(m.lateAt, m.raisedAt))
 	isSpared := m.cause == byAccusation && !isAccusable
 	allStarve := t.Now-m.soundAt > 2*CalmTime*t.Timeout // a change alone can starve the others for CalmTime
-	stayApart := o.Apart && !t.within(ChangeTime, m.soundAt)
+	stayApart := o.Apart && !t.within(changeTime, m.soundAt)
 	why := Steady
 	switch {
 	case hasDecayed:

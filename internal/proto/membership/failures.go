@@ -9,7 +9,7 @@ import (
 	"evensong/internal/proto/packet"
 )
 
-// poorTurns is how often failed attempts count against a poor link before they count against a neighbor.
+// poorTurns is the step of a poor link's back-off from which failed attempts count against a neighbor.
 const poorTurns = 2
 
 // countFailure counts failed attempts with one membership, and gives up a link when they repeat (recovery.md, step 7:
@@ -43,7 +43,7 @@ func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effec
 }
 
 // likelierSuspect returns a member with a poor link in place of a sound suspect, because the token was probably lost
-// before it reached the neighbor. It blames each such member only poorTurns times, so that the member cannot hide
+// before it reached the neighbor. It blames each such member at most poorTurns times, so that the member cannot hide
 // another fault. It keeps the suspect in a large ring, where some link seems poor most of the time.
 func (m *Machine) likelierSuspect(c set, suspect *row) *row {
 	if m.isLarge() || suspect.loss.IsPoor() {

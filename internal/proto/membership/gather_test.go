@@ -50,13 +50,16 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 	for _, row := range []struct {
 		isStarved, needsMe bool
 		age                time.Duration // of the second daemon's row
+		waited             time.Duration // beyond the usual wait for other attempts
 		want               State
 	}{
-		{true, true, 0, StateGather},
-		{true, true, 150 * time.Millisecond, StateGather},
-		{true, true, 200 * time.Millisecond, StateCommit},
-		{true, false, 0, StateCommit},
-		{false, true, 0, StateCommit},
+		{true, true, 0, 0, StateGather},
+		{true, true, 150 * time.Millisecond, 0, StateGather},
+		{true, true, 200 * time.Millisecond, 0, StateCommit},
+		{true, true, 0, 150 * time.Millisecond, StateGather},
+		{true, true, 0, 200 * time.Millisecond, StateCommit},
+		{true, false, 0, 0, StateCommit},
+		{false, true, 0, 0, StateCommit},
 	} {
 		m, rows, now := startedGather(t, 3)
 		holder := rows[1]
@@ -80,7 +83,7 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 			r.proposed = true
 		}
 		m.settled = true
-		m.courtUntil = now
+		m.courtUntil = now - row.waited
 		m.proposal = rest
 		m.propose(now, &Effects{})
 		if m.proposal != rest || m.state != row.want {

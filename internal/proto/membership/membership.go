@@ -51,7 +51,6 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		scratch:   scratch{addrScratch: map[netip.AddrPort]struct{}{}, nameScratch: map[string]bool{}},
 		timers:    timers{conditions: conditions{living: largeAt}},
 		health:    health.New(),
-		soundAt:   never,
 		links:     links{lossAt: never},
 	}
 	m.describeLists(false)

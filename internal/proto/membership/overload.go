@@ -47,7 +47,7 @@ func (m *Machine) HandleTokenWait(now, wait, timeout time.Duration) {
 		return
 	}
 	again := m.health.SlowToken(m.healthTime(now))
-	if again && (m.isLarge() || m.isOverloaded(now, m.confSet)) {
+	if again && m.isLarge() {
 		m.slowDown(now)
 	}
 }

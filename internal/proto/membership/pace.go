@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
 
@@ -48,8 +47,7 @@ func (m *Machine) keepPace(now time.Duration) {
 		if r.timeout == t {
 			continue // it changes neither the slowest nor the quickest timeout
 		}
-		gone := r.refused || r.heardAt == never
-		if (gone || m.ignored.has(s)) && m.isMyTimeout(millis(r.timeout)) {
+		if m.ignored.has(s) && m.isMyTimeout(millis(r.timeout)) {
 			continue // its overload must not delay the others
 		}
 		if s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
@@ -90,14 +88,8 @@ func (m *Machine) starvedMinority(now time.Duration) (starved set) {
 	if !starved.has(0) {
 		sound.add(0)
 	}
-	if m.haveMajority(sound) {
-		m.soundAt = now
-		return starved
+	if !m.haveMajority(sound) {
+		return set{}
 	}
-	// A daemon that installs a ring forgets the daemons outside it, so its links to them seem cut for a moment.
-	isChanging := now-m.soundAt < health.ChangeTime*m.cfg.TokenTimeout
-	if isChanging && m.isMajority(sound) {
-		return starved
-	}
-	return set{}
+	return starved
 }

@@ -37,9 +37,8 @@ type Machine struct {
 	health   health.Monitor
 	audience audience
 
-	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
-	soundAt   time.Duration // when the sound daemons last had a majority
-	accusedIn evs.RingID    // the last ring in which a roll call has accused this daemon
+	ignored   set        // starved daemons whose timers do not count, because the others are a sound majority
+	accusedIn evs.RingID // the last ring in which a roll call has accused this daemon
 
 	dataVoters  []string // see SetDataVoters
 	lacksVoters bool     // see SetLacksVoters

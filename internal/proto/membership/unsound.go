@@ -113,13 +113,10 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	if why == health.NoReturn {
 		return
 	}
-	for _, s := range m.order { // the failures were this daemon's own
-		m.rows[s].forgive()
-	}
 	kind := NoteSteady
 	if why == health.Needed {
 		kind = NoteNeeded
-		m.forgetLoss()
+		m.forgetLoss() // otherwise the daemon leaves again before an update commits
 	}
 	fx.Notes = append(fx.Notes, Note{Kind: kind, Reason: whyOut(condition)})
 	m.sendSoon(now, 0, fx)
