@@ -4,6 +4,7 @@ package setup
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"evensong/internal/proto/data"
@@ -54,6 +55,7 @@ func checkEtcdLimits(c *config.Config, memory host.Memory) error {
 		return nil
 	}
 	l := etcdLimits(c)
+	var problems []error
 	for _, x := range []struct {
 		setting      string
 		value, bytes int
@@ -63,10 +65,10 @@ func checkEtcdLimits(c *config.Config, memory host.Memory) error {
 	} {
 		if x.bytes > shares.Requests.Int(memory.Bytes) {
 			needs := shares.Requests.Needs(int64(x.bytes))
-			return fmt.Errorf("%s = %d needs %d MiB of memory, but %s is %d MiB; "+
+			problems = append(problems, fmt.Errorf("%s = %d needs %d MiB of memory, but %s is %d MiB; "+
 				"lower the setting, or give the daemon more memory",
-				x.setting, x.value, (needs-1)>>20+1, memory.By, memory.Bytes>>20)
+				x.setting, x.value, (needs-1)>>20+1, memory.By, memory.Bytes>>20))
 		}
 	}
-	return nil
+	return errors.Join(problems...)
 }

@@ -126,6 +126,7 @@ func TestEtcdLimitsNeedMemory(t *testing.T) {
 		{"EtcdMaxRequestBytes = 10MiB; EtcdMaxTxnOps = 10000", 672, ""},
 		{"EtcdMaxTxnOps = 10000", 468, "EtcdMaxTxnOps = 10000 needs 469 MiB"},
 		{"EtcdMaxTxnOps = 10000", 469, ""},
+		{"EtcdMaxRequestBytes = 10MiB; EtcdMaxTxnOps = 10000", 468, "more memory\nEtcdMaxTxnOps = 10000 needs"},
 	} {
 		err := checkEtcdLimits(etcdConfig(t, oneDaemon+c.settings), host.Memory{Bytes: c.mebibytes << 20})
 		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
