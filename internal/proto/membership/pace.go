@@ -47,7 +47,8 @@ func (m *Machine) keepPace(now time.Duration) {
 		if r.timeout == t {
 			continue // it changes neither the slowest nor the quickest timeout
 		}
-		if m.ignored.has(s) && m.isMyTimeout(millis(r.timeout)) {
+		gone := r.refused || r.heardAt == never
+		if (gone || m.ignored.has(s)) && m.isMyTimeout(millis(r.timeout)) {
 			continue // its overload must not delay the others
 		}
 		if s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
