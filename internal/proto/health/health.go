@@ -17,7 +17,7 @@
 //	Installed    a change of the ring has ended          excuses a short stall if a silent member explains the wait
 //	MaybeLeave   an input has found it unsound           it stays out if the others are sound
 //	Watch        at Deadline                             it returns if the score has decayed, or the others need it
-//	SlowToken    the token has come late                 two within 8T are a sign of overload
+//	SlowToken    the token has come late                 two within 8T are a sign of overload in a large ring
 //	SlowDown     the ring is overloaded                  it doubles its timers
 //	Confirm      the longer timers are still needed      the 8T of calm begin again
 //	Announced    a packet has told its timers to all     it may double them again

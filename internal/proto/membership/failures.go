@@ -9,7 +9,7 @@ import (
 	"evensong/internal/proto/packet"
 )
 
-// poorTurns is the step of a poor link's back-off from which failed attempts count against a neighbor.
+// A member with a poor link takes the blame for failed attempts until its back-off reaches the step poorTurns.
 const poorTurns = 2
 
 // countFailure counts failed attempts with one membership, and gives up a link when they repeat (recovery.md, step 7:

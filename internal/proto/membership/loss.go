@@ -3,7 +3,6 @@
 package membership
 
 import (
-	"math"
 	"time"
 
 	"evensong/internal/proto/health"
@@ -13,6 +12,9 @@ import (
 // name the poor links, so each daemon also knows its outgoing loss. Loss on most links is the fault of a host, which
 // package health judges. A single failed link gets a veto: the receiver's row says that it does not hear the sender,
 // which all releases respect.
+
+// outageMisses in a row are an outage, which says nothing about the link.
+const outageMisses = 12
 
 // loss has the links between another daemon and this one.
 type loss struct {
@@ -34,8 +36,8 @@ func (r *row) noteVersion(version uint64, rows int) (hasGap bool) {
 		r.loss.Note(0)
 	case version < r.directVersion:
 		r.loss.Note(-1)
-	case version > r.directVersion:
-		r.loss.Note(int(min(version-r.directVersion-1, math.MaxInt32)))
+	case version > r.directVersion && version-r.directVersion <= outageMisses:
+		r.loss.Note(int(version - r.directVersion - 1))
 		return version > r.directVersion+1
 	}
 	return false

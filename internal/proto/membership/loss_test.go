@@ -61,8 +61,7 @@ func TestLossEstimate(t *testing.T) {
 		versions []uint64
 		bad      bool
 	}{
-		{"outages", []uint64{1, 100, 101, 102, 103, 104, 200, 201, 202, 203, 204, 300, 301, 302, 303, 304, 400}, false},
-		{"one of a hundred arrives", []uint64{1, 100, 200, 300, 400, 500}, true},
+		{"outages", []uint64{1, 100, 200, 300, 400, 500}, false},
 		{"two bursts", []uint64{1, 10, 20}, false},
 		{"reordered", []uint64{1, 4, 3, 2, 7, 6, 5, 10, 9, 8, 13, 12, 11, 16, 15, 14, 19, 18, 17, 22, 21, 20}, false},
 		{"one of four arrives", []uint64{1, 5, 9, 13, 17}, true},

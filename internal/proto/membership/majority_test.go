@@ -158,3 +158,17 @@ func TestOthersApartAreNotSound(t *testing.T) {
 		t.Errorf("LIVE-13: the others are %+v, although their rings have no majority", got)
 	}
 }
+
+// A daemon has vetoed a sound one before it stays out. That veto must not delay its return when it is needed.
+func TestReturnEndsVetoes(t *testing.T) {
+	c := listedRing(t, 1, 3)
+	d := c.nodes[0]
+	for range 3 {
+		c.Pass(time.Second)
+		d.input(func(now time.Duration, fx *Effects) { d.m.HandleLate(now, time.Second/2, time.Second/2, fx) })
+	}
+	c.within(time.Second, "LIVE-13: out", func() bool { return c.together(1, 2) && d.m.health.StaysOut() })
+	d.m.lookup(c.nodes[1].m.cfg.Me.Inc).vetoUntil = d.local() + time.Minute
+	c.kill(2)
+	c.within(2*time.Second, "LIVE-13: needed", func() bool { return c.together(0, 1) })
+}

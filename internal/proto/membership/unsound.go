@@ -113,6 +113,9 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	if why == health.NoReturn {
 		return
 	}
+	for _, s := range m.order { // the failures were this daemon's own
+		m.rows[s].forgive()
+	}
 	kind := NoteSteady
 	if why == health.Needed {
 		kind = NoteNeeded
