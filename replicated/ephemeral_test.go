@@ -111,7 +111,11 @@ func TestEphemeralTaken(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
-		c.change(func() { c.daemons[0].alone, c.daemons[1].down = true, true })
+		c.change(func() {
+			c.daemons[0].down = true
+			c.daemons[1].down = true
+		})
+		c.cut(0) // a connected program would see the other entry come, and put its own again later
 		time.Sleep(10 * time.Second)
 		theirs := openInts(t, other, "m")
 		if _, err := theirs.Get(ctx, "a"); !errors.Is(err, ErrNotFound) {
@@ -120,12 +124,13 @@ func TestEphemeralTaken(t *testing.T) {
 		if err := theirs.PutEphemeral(ctx, "a", 2); err != nil {
 			t.Error(err)
 		}
-		c.change(func() { c.daemons[0].alone, c.daemons[1].down = false, false })
+		c.change(func() { c.daemons[0].down = false })
 		time.Sleep(10 * time.Second)
 		if v, err := m.Get(ctx, "a"); v != 2 || err != nil {
 			t.Error(v, err)
 		}
 		other.Close()
+		time.Sleep(3 * time.Second) // the first program checks its entries at each keepalive
 		if _, err := m.Get(ctx, "a"); !errors.Is(err, ErrNotFound) {
 			t.Error("the first program has taken the key back:", err)
 		}
