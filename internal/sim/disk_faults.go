@@ -62,7 +62,7 @@ func (w *World) disturbDisks(end time.Duration) {
 // tell the two apart. DATA-5 does not allow that beside other damage.
 func (d *dataDisk) hasData() bool { return d.expected.written.epoch != 0 }
 
-// Sizes of disks that the data of no schedule fills.
+// Sizes of disks that only the data of the profile "bulk" would fill.
 const (
 	roomyDisk = 16 << 20
 	plainDisk = 1 << 20 // it is too small for filler

@@ -17,10 +17,16 @@ const (
 	storeWide  = "store: transactions of many operations"
 )
 
+// bulkDisk holds the large values in the log and in two snapshots. They would fill the usual disks for good.
+const bulkDisk = 128 << 20
+
 // planBulk plans large requests among the other calls, and among the faults.
 func (x *storeRun) planBulk(end time.Duration) {
 	// With less memory than any real daemon has, a watcher needs over a thousand calls for one of these revisions.
 	x.leastWatcherBytes = shares.Watchers.Int(1)
+	for _, h := range x.w.hosts {
+		h.data.size = bulkDisk
+	}
 	plan := func(write func(*storePort)) {
 		host := x.r.IntN(len(x.w.hosts))
 		x.w.at(x.delay(end), func() { write(x.port(host)) })
