@@ -1,17 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Guarantees that only this library gives.
+#include "blocked.h"
 #include "checks.h"
 
 #include <fcntl.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
-#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/time.h>
 #include <unistd.h>
 
 static _Thread_local sigjmp_buf before_call;
@@ -28,9 +27,8 @@ static void jump_out_of_receive(void) {
 	enter(m, "jump");
 	signal(SIGALRM, jump);
 	for (volatile int i = 0; i < 3; i++) {
-		struct itimerval soon = {.it_value = {0, 20000}};
 		if (sigsetjmp(before_call, 1) == 0) {
-			setitimer(ITIMER_REAL, &soon, NULL);
+			alarm_when_blocked();
 			receive(m);
 			CHECK(!"no message was sent");
 		}
@@ -44,11 +42,10 @@ static void jump_out_of_receive(void) {
 
 // The same while a daemon does not read. A message may be incomplete then, so the connection has ended.
 static void jump_out_of_multicast(void) {
-	struct itimerval soon = {.it_value = {0, 100000}};
 	mailbox m = fake_daemon();
 	signal(SIGALRM, jump);
 	if (sigsetjmp(before_call, 1) == 0) {
-		setitimer(ITIMER_REAL, &soon, NULL);
+		alarm_when_blocked();
 		for (;;) EQUAL(SP_multicast(m, FIFO_MESS, "x", 0, 1000, got.data), 1000);
 	}
 	EQUAL(SP_multicast(m, FIFO_MESS, "x", 0, 1000, got.data), NET_ERROR_ON_SESSION);
@@ -63,12 +60,11 @@ static void jump_out_of_half_a_message(void) {
 	signal(SIGALRM, jump);
 	setenv("EVENSONG_READ_AHEAD", "0", 1);
 	for (volatile int part = 0; part < length; part += 30) {
-		struct itimerval soon = {.it_value = {0, 20000}};
 		mailbox m = fake_daemon();
 		tell(message, part);
 		await_bytes(m, part);
 		if (sigsetjmp(before_call, 1) == 0) {
-			setitimer(ITIMER_REAL, &soon, NULL);
+			alarm_when_blocked();
 			receive(m);
 			CHECK(!"the message is not whole");
 		}
@@ -114,11 +110,11 @@ static void jump_out_of_shared_multicast(void) {
 	setsockopt(peer, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
 	for (int i = 0; i < 3; i++) {
 		pthread_create(&threads[i], NULL, send_or_jump, &types[i]);
-		sleep_for(50); // the first message fills the socket, and the others wait
+		await_blocked(); // the first message fills the socket, and the others wait
 	}
 	EQUAL(recv(peer, bytes, sizeof bytes, MSG_WAITALL), sizeof bytes);
 	for (int i = 1; i < 3; i++) { // either thread can be the writer
-		sleep_for(100);
+		await_blocked();
 		pthread_kill(threads[i], SIGALRM);
 	}
 	for (int i = 0; i < 3; i++) pthread_join(threads[i], NULL);
@@ -135,16 +131,11 @@ static __attribute__((noinline)) void reuse_stack(void) {
 	for (size_t i = 0; i < sizeof junk; i++) junk[i] = 0x55;
 }
 
-// Starts a thread that does not take SIGALRM, and gives it time to block.
+// Starts a thread, and waits until it blocks.
 static pthread_t start_thread(void *(*run)(void *), void *argument) {
 	pthread_t thread;
-	sigset_t alarm_only;
-	sigemptyset(&alarm_only);
-	sigaddset(&alarm_only, SIGALRM);
-	pthread_sigmask(SIG_BLOCK, &alarm_only, NULL);
 	EQUAL(pthread_create(&thread, NULL, run, argument), 0);
-	pthread_sigmask(SIG_UNBLOCK, &alarm_only, NULL);
-	sleep_for(50);
+	await_blocked();
 	return thread;
 }
 
@@ -164,7 +155,6 @@ static int read_sent(char *data, int length) {
 // A thread jumps out of SP_multicast while it waits for another sender. All messages stay whole and in order.
 static void jump_out_of_waiting_multicast(void) {
 	static char data[LONG], text[3000];
-	struct itimerval soon = {.it_value = {0, 50000}};
 	const int small = 1 << 14;
 	int16 first = 1, last = 3;
 	if (SIGNALS_ARE_LATE) return;
@@ -176,7 +166,7 @@ static void jump_out_of_waiting_multicast(void) {
 	CHECK(is_ready(peer, 5000)); // its message fills the socket
 	memset(text, 't', sizeof text);
 	if (sigsetjmp(before_call, 1) == 0) {
-		setitimer(ITIMER_REAL, &soon, NULL);
+		alarm_when_blocked();
 		SP_multicast(shared, FIFO_MESS, "x", 2, sizeof text, text);
 		CHECK(!"the socket is full");
 	}
@@ -194,11 +184,8 @@ static void jump_out_of_waiting_multicast(void) {
 	EQUAL(SP_disconnect(shared), 0);
 }
 
-static atomic_int senders_started;
-
 static void *send_until_jump(void *unused) {
 	if (sigsetjmp(before_call, 1) == 0) {
-		atomic_fetch_add(&senders_started, 1);
 		SP_multicast(shared, FIFO_MESS, "x", 2, 1, "x");
 		CHECK(!"the socket is full");
 	}
@@ -220,8 +207,7 @@ static void many_jumps_leave_few_messages(void) {
 	pthread_t writer = start_thread(send_long, &first);
 	CHECK(is_ready(peer, 5000));
 	for (int i = 0; i < SENDERS; i++) EQUAL(pthread_create(&senders[i], NULL, send_until_jump, NULL), 0);
-	while (atomic_load(&senders_started) < SENDERS) sleep_for(1);
-	sleep_for(200); // until all wait
+	await_blocked();
 	for (int i = 0; i < SENDERS; i++) {
 		pthread_kill(senders[i], SIGALRM);
 		pthread_join(senders[i], NULL);
@@ -244,14 +230,13 @@ static void *receive_one(void *unused) {
 
 // A thread jumps out of SP_receive while it waits for another receiver. Both can receive afterwards.
 static void jump_out_of_waiting_receive(void) {
-	struct itimerval soon = {.it_value = {0, 50000}};
 	name own;
 	if (SIGNALS_ARE_LATE) return;
 	signal(SIGALRM, jump);
 	shared = connect_as("waiter", false, own);
 	pthread_t receiver = start_thread(receive_one, NULL);
 	if (sigsetjmp(before_call, 1) == 0) {
-		setitimer(ITIMER_REAL, &soon, NULL);
+		alarm_when_blocked();
 		receive(shared);
 		CHECK(!"no message was sent");
 	}
@@ -267,7 +252,7 @@ static void kill_wakes_receiver(void) {
 	name own;
 	mailbox m = connect_as("kill", false, own);
 	pthread_create(&thread, NULL, receive_until_end, &m);
-	sleep_for(50);
+	await_blocked();
 	SP_kill(m);
 	pthread_join(thread, NULL);
 	EQUAL(fcntl(m, F_GETFD), -1);

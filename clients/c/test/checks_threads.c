@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+#include "blocked.h"
 #include "checks.h"
 
 #include <pthread.h>
@@ -22,7 +23,7 @@ static void disconnect_wakes_receiver(void) {
 	int result = 0;
 	shared = connect_as("wake", false, own);
 	pthread_create(&thread, NULL, receive_alone, &result);
-	sleep_for(100);
+	await_blocked();
 	EQUAL(SP_disconnect(shared), 0);
 	pthread_join(thread, NULL);
 	CHECK(result == CONNECTION_CLOSED || result == ILLEGAL_SESSION);

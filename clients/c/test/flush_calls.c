@@ -3,6 +3,7 @@
  *
  *   flush_calls SERVER */
 #include <arpa/inet.h>
+#include <errno.h>
 #include <poll.h>
 #include <pthread.h>
 #include <setjmp.h>
@@ -11,11 +12,11 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/time.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include "../include/evensong/fl.h"
+#include "blocked.h"
 #include "expect.h"
 
 enum { MAX_GROUPS = 10, LARGE = 100000 };
@@ -363,6 +364,17 @@ static int dial_daemon(void) {
 	return fd;
 }
 
+/* Writes all bytes. Returns false if the receiver has closed: a client may disconnect with messages under way. */
+static bool pass_on(int to, const char *bytes, ssize_t n) {
+	for (ssize_t at = 0, sent; at < n; at += sent) {
+		sent = write(to, bytes + at, (size_t)(n - at));
+		if (sent < 0 && (errno == EPIPE || errno == ECONNRESET))
+			return false;
+		CHECK(sent > 0);
+	}
+	return true;
+}
+
 /* Connects one client with the daemon. It takes bytes of the client only while reads is true. */
 static void *relay(void *unused) {
 	static char bytes[65536];
@@ -374,13 +386,11 @@ static void *relay(void *unused) {
 			if (!polls[i].revents)
 				continue;
 			ssize_t n = read(ends[i], bytes, sizeof bytes);
-			if (n <= 0) {
+			if (n <= 0 || !pass_on(ends[!i], bytes, n)) {
 				close(ends[0]);
 				close(ends[1]);
 				return unused;
 			}
-			for (ssize_t at = 0, sent; at < n; at += sent)
-				CHECK((sent = write(ends[!i], bytes + at, (size_t)(n - at))) > 0);
 		}
 	}
 }
@@ -493,9 +503,8 @@ static void jump_out_of_receive(void) {
 	mailbox m = alone("jump", "jump", own);
 	signal(SIGALRM, time_is_up);
 	for (int i = 0; i < 2; i++) {
-		const struct itimerval soon = {{0, 0}, {0, 20000}};
 		if (sigsetjmp(limit, 1) == 0) {
-			EQUAL(setitimer(ITIMER_REAL, &soon, NULL), 0);
+			alarm_when_blocked();
 			receive(m);
 			CHECK(!"a message came");
 		}
