@@ -538,11 +538,11 @@ func TestCloseDeliversLastBytes(t *testing.T) {
 }
 
 // A client that takes nothing of its last bytes is cut after a while, and the machine learns that it may forget them.
+// The test runs alone: with the race detector, its large copies can stall the daemons of other tests.
 func TestCloseIsBounded(t *testing.T) {
-	t.Parallel()
 	forEachLoop(t, func(t *testing.T, cfg Config) {
 		t.Parallel()
-		m := &echo{farewell: pattern(32 << 20)}
+		m := &echo{farewell: make([]byte, 32<<20)}
 		h := start(t, cfg, m)
 		c := dial(t, h)
 		c.(*net.TCPConn).SetReadBuffer(4 << 10)

@@ -37,8 +37,8 @@ func (m *lent) HandleDatagram(now time.Duration, from netip.AddrPort, b []byte, 
 
 // Two real daemons exchange runs of datagrams, sealed and unsealed, with losses. Data that is kept in the receive
 // buffer is delivered unchanged. This includes retransmitted packets, and packets that have waited for others.
+// The test runs alone, because it keeps all processors busy.
 func TestRooms(t *testing.T) {
-	t.Parallel()
 	const each, size = 150, 30_000
 	for name, line := range map[string]string{"as they are": "", "sealed": keyLine(t, secretA)} {
 		t.Run(name, func(t *testing.T) {

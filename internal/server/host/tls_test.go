@@ -304,11 +304,11 @@ func TestTLSCloseDeliversLastBytes(t *testing.T) {
 }
 
 // A client that takes nothing of its last bytes is cut, and so is the TLS before it.
+// The test runs alone: with the race detector, its large copies can stall the daemons of other tests.
 func TestTLSCloseIsBounded(t *testing.T) {
-	t.Parallel()
 	forEachTLS(t, func(t *testing.T, cfg Config, config *tls.Config) {
 		t.Parallel()
-		m := &echo{farewell: pattern(32 << 20)}
+		m := &echo{farewell: make([]byte, 32<<20)}
 		h := start(t, cfg, m)
 		c := dialTLS(t, h, config)
 		c.NetConn().(*net.TCPConn).SetReadBuffer(4 << 10)
