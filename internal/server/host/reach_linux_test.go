@@ -108,9 +108,7 @@ func TestGroupAddress(t *testing.T) {
 				if n := installs(d) - before[i]; n > 2 {
 					t.Errorf("%d more configurations\n%s", n, d.log)
 				}
-				if s := d.log.String(); !strings.Contains(s, r.line) {
-					t.Errorf("not in the log: %s\n%s", r.line, s)
-				}
+				d.awaitLog(r.line)
 			}
 			sent := daemons[0].host.Stats().Transport.GroupSends.Load()
 			if used := sent > 60; used != (r.reach == path.ReachAll) {

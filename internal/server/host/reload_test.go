@@ -124,6 +124,12 @@ func (f *filed) until(members string) {
 	testwait.Until(f.t, func() bool { return f.members() == members }, "members ", members, "\n", f.log)
 }
 
+// awaitLog waits until the log has a text. The loop only queues its lines, and another goroutine writes them.
+func (f *filed) awaitLog(text string) {
+	f.t.Helper()
+	testwait.Until(f.t, func() bool { return strings.Contains(f.log.String(), text) }, text, " in\n", f.log)
+}
+
 // segment is a segment with one daemon.
 func segment(name string, a netip.AddrPort) string {
 	_, port, _ := strings.Cut(a.String(), ":")
@@ -241,15 +247,10 @@ func TestReloadAddsAndRemoves(t *testing.T) {
 	if n := installs(db) - before; n != 2 {
 		t.Errorf("removing a daemon took %d configurations\n%s", n-1, db.log)
 	}
-	if s := da.log.String(); !strings.Contains(s, "excluding a daemon that no file lists") {
-		t.Errorf("nothing is said about the daemon that is excluded\n%s", s)
-	}
-	if s := dc.log.String(); !strings.Contains(s, "does not list this daemon") {
-		t.Errorf("the removed daemon does not say why\n%s", s)
-	}
-	if s := db.log.String(); !strings.Contains(s, "difference") || !strings.Contains(s, "configuration file matches again") {
-		t.Errorf("the difference while files differed is not in the log, or not its end\n%s", s)
-	}
+	da.awaitLog("excluding a daemon that no file lists")
+	dc.awaitLog("does not list this daemon")
+	db.awaitLog("difference")
+	db.awaitLog("configuration file matches again")
 }
 
 // A reload through the admin plane returns its changes, or all errors. The rights and the view of operators follow the

@@ -303,6 +303,7 @@ func TestOutsider(t *testing.T) {
 		t.Errorf("%q and %q are left, and %d configurations were installed", m, n, installs()-before)
 	}
 	for _, want := range []string{"ignoring datagrams that the cluster key cannot decrypt", "ignoring unencrypted datagrams"} {
+		b.awaitLog(want)
 		if s := b.log.String(); strings.Count(s, want) != 1 || !strings.Contains(s, "peer="+here.String()) {
 			t.Errorf("%q stands in the log %d times\n%s", want, strings.Count(s, want), s)
 		}
