@@ -628,11 +628,10 @@ class TestTLS(unittest.TestCase):
                 def serve() -> None:
                     c, _ = server.accept()
                     with c:
-                        if answer is None:
-                            time.sleep(0.5)
-                        elif answer:
+                        if answer is not None:  # otherwise the server stays silent until the client closes
                             c.sendall(answer)
-                        c.shutdown(socket.SHUT_WR)
+                            c.shutdown(socket.SHUT_WR)
+                        c.settimeout(3 if answer is None else WAIT)  # fails a client that ignores its timeout
                         with contextlib.suppress(OSError):
                             while c.recv(1 << 12):
                                 pass
