@@ -27,6 +27,7 @@ import (
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -86,6 +87,10 @@ func (s *site) write(name, text string) {
 }
 
 func (s *site) configure(i int, text string) {
+	// The ring must hold beside heavy tests. Tests of hosts use attempt, which waits out a change of the ring.
+	if len(s.daemons) > 1 && !s.isHost {
+		text = fmt.Sprintf("TokenTimeout = %d; %s", testwait.TokenTimeout.Milliseconds(), text)
+	}
 	s.write(fmt.Sprint(i, ".conf"), s.segment+strings.ReplaceAll(text, "; ", "\n")+"\n")
 }
 

@@ -33,8 +33,8 @@ func putOps(n int) (ops []*pb.RequestOp) {
 	return ops
 }
 
+// This test is not parallel, because encoding its values would starve the daemons of other tests.
 func TestLargestValue(t *testing.T) {
-	t.Parallel()
 	r := newRig(t, withHighestLimits)
 	key := []byte("k")
 	value := bytes.Repeat([]byte{0xff}, data.MaxLargeValue-8) // the rest is for the key, and two lengths

@@ -66,9 +66,8 @@ func TestCutOffDaemon(t *testing.T) {
 	a.wantMetric(0, "etcd_server_has_leader")
 	wantAnswer(t, a.request("GET", "/livez", nil), 200, "ok")
 	wantAnswer(t, a.request("POST", "/v3/kv/range", nil, "Grpc-Metadata-Hasleader", "true"), 503, "no leader")
-	if a.logged("the port for etcd's clients cannot serve") == 0 {
-		t.Error("the log does not say that the port cannot serve")
-	}
+	testwait.Until(t, func() bool { return a.logged("the port for etcd's clients cannot serve") > 0 },
+		"the log line that the port cannot serve")
 }
 
 func TestStatusOverTime(t *testing.T) { synctest.Test(t, statusOverTime) }
