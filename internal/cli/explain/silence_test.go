@@ -84,7 +84,8 @@ func TestDrainOfSilentDaemon(t *testing.T) {
 		drains.Store(r.Method != http.MethodGet)
 		_ = cli.WriteJSON(w, admin.Status{Name: "a"})
 	})
-	reach := monitor.Reach{Admin: []string{path}, Timeout: time.Second}
+	// The timeout also applies to the requests before the hang, so it must outlast a stall of the machine.
+	reach := monitor.Reach{Admin: []string{path}, Timeout: 3 * time.Second}
 	err := monitor.Drain(t.Context(), reach, monitor.Output{}, monitor.DrainOptions{}, io.Discard)
 	if err == nil || !drains.Load() {
 		t.Errorf("the drain has begun: %v; the error is %v", drains.Load(), err)
