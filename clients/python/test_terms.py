@@ -8,10 +8,11 @@ import datetime
 import time
 import unittest
 from typing import Any
+from unittest import mock
 
 import evensong
 import test_space
-from evensong import DataError, Terms
+from evensong import DataError, Terms, _engine
 from test_evensong import DAEMONS, WAIT
 
 
@@ -38,6 +39,24 @@ class TestLease(test_space.Spaces):
         with evensong.Space(DAEMONS[0], self.group, timeout=WAIT, lease=1) as s, s.lock("l"):
             self.assertEqual(s.terms(), Terms(7.2))
             self.assertLessEqual(s._engine.until - time.monotonic(), 7.2)
+
+    def test_late_grant(self) -> None:
+        """A daemon that catches up has a majority, but grants the lease late."""
+        wait = _engine._Engine.wait
+        timeouts = []
+
+        async def time_out_twice(engine: Any, bell: Any, ready: Any, until: Any) -> None:
+            if until is None:
+                await wait(engine, bell, ready, until)
+                await wait(engine, bell, lambda: engine.negotiation.granted and engine.updates.commits, until)
+            else:
+                timeouts.append(until)
+            engine.negotiation.is_accepted = len(timeouts) > 2
+
+        with mock.patch.object(_engine._Engine, "wait", time_out_twice):
+            s = evensong.Space(DAEMONS[0], self.group, timeout=WAIT, lease=1)
+        with s:
+            self.assertEqual(s.terms(), Terms(7.2))
 
     def test_async(self) -> None:
         async def test() -> None:

@@ -89,9 +89,11 @@ class _Engine(_Reader):
             await self.wait(bell, lambda: self._connected, None)
             if not self._connected:
                 raise self.over()
-            await self.wait(bell, lambda: self.negotiation.is_accepted, time.monotonic() + _UNSENT)
-            if not self.negotiation.is_accepted:
-                raise self.over() if self.closed else DataError("no majority", "nothing was done: " + self._why)
+            while not self.negotiation.is_accepted:
+                await self.wait(bell, lambda: self.negotiation.is_accepted, time.monotonic() + _UNSENT)
+                is_catching_up = self.updates.commits and not self.closed
+                if not self.negotiation.is_accepted and not is_catching_up:
+                    raise self.over() if self.closed else DataError("no majority", "nothing was done: " + self._why)
         except BaseException:
             self._stop()
             raise

@@ -42,7 +42,7 @@ class Lock:
 
     def held(self) -> bool:
         """Reports whether the program still holds the lock. It loses the lock after a lease without a majority of the
-        daemons: about 3 s, or longer with slow timers. A forked child does not hold the locks of its parent."""
+        daemons: by default about 3 s, or longer with slow timers. A forked child does not hold its parent's locks."""
         return self._claim.held()
 
 
