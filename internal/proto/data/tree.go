@@ -165,6 +165,40 @@ func (t *tree) walk(yield func(*leaf) bool) bool {
 	return true
 }
 
+// bytesOutside returns the bytes of the leaves that another tree lacks. It skips shared nodes, so for a view its time
+// follows the changes, and not the size.
+func (t *tree) bytesOutside(other *tree) (n int) {
+	if t.node == nil || other.hasNode(t) {
+		return 0
+	}
+	for _, l := range t.leaves {
+		if !other.hasLeaf(l) {
+			n += cap(l.buf)
+		}
+	}
+	for j := range t.children {
+		n += t.children[j].bytesOutside(other)
+	}
+	return n
+}
+
+// hasNode reports whether the root of part is a node of t.
+func (t *tree) hasNode(part *tree) bool {
+	key := part.firstKey()
+	for t.node != nil && t.node != part.node && t.children != nil {
+		t = &t.children[t.searchNode(key)]
+	}
+	return t.node == part.node
+}
+
+func (t *tree) hasLeaf(l *leaf) bool {
+	if t.node == nil {
+		return false
+	}
+	_, found := t.search(l.key(0))
+	return found == l
+}
+
 // own copies the root if a view may have it.
 func (t *tree) own(snapshots uint64) {
 	if t.snapshots != snapshots {

@@ -46,6 +46,9 @@ func TestTree(t *testing.T) {
 			if !slices.Equal(slices.Collect(view.allLeaves), viewed) {
 				t.Fatalf("seed %d, step %d: VIEW: a view has changed", seed, step)
 			}
+			if n, plain := view.bytesOutside(&got), plainBytesOutside(viewed, want); n != plain {
+				t.Fatalf("seed %d, step %d: VIEW: it has %d bytes of its own, want %d", seed, step, n, plain)
+			}
 			highest = max(highest, checkTree(t, r, &got, want))
 			view = got
 			viewed = slices.Clone(want)
@@ -55,6 +58,20 @@ func TestTree(t *testing.T) {
 			t.Errorf("seed %d: the tree had %d levels above the lowest one, and ends as %+v", seed, highest, got)
 		}
 	}
+}
+
+// plainBytesOutside returns the bytes of the leaves that others lacks.
+func plainBytesOutside(leaves, others []*leaf) (n int) {
+	isShared := map[*leaf]bool{}
+	for _, l := range others {
+		isShared[l] = true
+	}
+	for _, l := range leaves {
+		if !isShared[l] {
+			n += cap(l.buf)
+		}
+	}
+	return n
 }
 
 // checkTree compares a tree with a slice, and returns its height.

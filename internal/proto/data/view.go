@@ -38,11 +38,7 @@ func (s *State) Replaced(view *State) (bytes int) {
 			if s != nil && s.spaces[name] != nil && s.spaces[name].objects[old.name] != nil {
 				present = &s.spaces[name].objects[old.name].entries
 			}
-			for l := range old.entries.allLeaves {
-				if present.find(l.key(0)).leaf != l {
-					bytes += cap(l.buf)
-				}
-			}
+			bytes += old.entries.bytesOutside(&present.tree)
 		}
 	}
 	return bytes
