@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/shares"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 )
@@ -38,6 +39,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if self < 0 {
 		return out
 	}
+	out = append(out, dataLimitProblems(int64(c.Data.Limit), host.FindMemory())...)
 	here, _ := os.Hostname()
 	if path := c.Log.Path(here); path != "" && !strings.HasPrefix(path, "/dev/") { // standard output needs no rights
 		if err := writable(path); err != nil {
@@ -150,4 +152,19 @@ func writable(path string) error {
 		return fmt.Errorf("%s is a directory", path)
 	}
 	return host.MayWrite(path)
+}
+
+// dataLimitProblems warns if data of an operator's DataLimit would exceed its share of the memory. The setting stays,
+// because the data may never grow that far.
+func dataLimitProblems(limit int64, memory host.Memory) []config.Problem {
+	share := shares.Data.Of(memory.Bytes)
+	if !shares.IsKnown(memory.Bytes) || limit <= share {
+		return nil
+	}
+	return []config.Problem{{
+		Severity: config.Warning,
+		Text: fmt.Sprintf("DataLimit is %d MiB, but only %d MiB of data and history fit, because %s is %d MiB",
+			limit>>20, share>>20, memory.By, memory.Bytes>>20),
+		Hint: "lower DataLimit, or give the daemon more memory before the data grows",
+	}}
 }

@@ -5,6 +5,7 @@ package setup
 import (
 	"fmt"
 	"os"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -26,5 +27,15 @@ func TestPreflightReadsAdminCertificate(t *testing.T) {
 	problems = fmt.Sprint(Preflight(c, 0))
 	if !strings.Contains(problems, "-----END is missing") {
 		t.Errorf("with half a key: %s", problems)
+	}
+}
+
+func TestPreflightComparesDataLimit(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
+	for limit, want := range map[string]bool{"64MiB": false, "1GiB": true} {
+		problems := fmt.Sprint(Preflight(etcdConfig(t, oneDaemon+"\nDataLimit = "+limit+"\n"), 0))
+		if strings.Contains(problems, "DataLimit is") != want {
+			t.Errorf("DataLimit = %s with 1 GiB of memory: %s", limit, problems)
+		}
 	}
 }
