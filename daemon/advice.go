@@ -49,6 +49,8 @@ var methods = strings.NewReplacer(
 	"evensong data recover --empty", "Daemon.Recover with the option Empty",
 	"evensong data recover", "Daemon.Recover",
 	"evensong data voters add and remove", "Daemon.AddVoter and Daemon.RemoveVoter",
+	"run for each new voter: evensong data voters add DAEMON", "call Daemon.AddVoter for each new voter",
+	"evensong data voters add DAEMON", "Daemon.AddVoter",
 	"evensong data voters add ", "Daemon.AddVoter for ",
 	"evensong data voters remove ", "Daemon.RemoveVoter for ",
 	"evensong data voters", "Daemon.Voters",

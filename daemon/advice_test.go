@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	flagOrCommand = regexp.MustCompile(`(^|[ (])--[a-z-]+|evensong [a-z]+|DataVoters`)
+	flagOrCommand = regexp.MustCompile(`(^|[ (])--[a-z-]+|evensong [a-z]+|DataVoters|for DAEMON`)
 	// ownFlag matches a command with a flag of its own, which is no setting of the daemon.
 	ownFlag = regexp.MustCompile(`(evensong (kv delete|lock|elect)) --[a-z]+`)
 	// needsNoDaemon matches the advice that works without a running daemon.
