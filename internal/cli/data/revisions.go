@@ -19,7 +19,7 @@ import (
 // Revisions says with which revisions etcd's store continues after an import.
 type Revisions string
 
-// The values of --revisions. The zero value lifts, too.
+// The values of --revisions. An import lifts with the zero value too, but Check takes it for an empty flag.
 const (
 	// LiftRevision lifts the store's revision to the clock, so that no revision repeats.
 	LiftRevision Revisions = "lift"
@@ -70,7 +70,7 @@ func (s *space) renumber(ctx context.Context) error {
 	c := byRevision.cursor()
 	for err == nil && c.next() {
 		s.progress.Add(1)
-		err = addNumbers(byPlace, int64(binary.BigEndian.Uint64(c.value)), rank)
+		err = cmp.Or(ctx.Err(), addNumbers(byPlace, int64(binary.BigEndian.Uint64(c.value)), rank))
 		if !c.isRepeated() {
 			rank++
 		}
