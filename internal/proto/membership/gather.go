@@ -202,14 +202,11 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 // awaitsStuckAttempt reports whether a sound daemon outside the proposal has passed on a Commit token that is probably
 // stuck at a starved member. The attempt needs this daemon, so that holder gathers again within a commit timeout.
 func (m *Machine) awaitsStuckAttempt(now time.Duration) bool {
-	if m.settled && now >= m.courtUntil+m.commitTimeout(m.core.len()) {
-		return false // the holder's proposal may be outdated, while its probes keep its row fresh
-	}
 	return slices.ContainsFunc(m.order, func(s int) bool {
 		r := m.rows[s]
 		needsMe := r.state == packet.StateForming && r.proposal.has(0) && !m.proposal.has(s)
 		mayBeStuck := !m.ignored.has(s) && !m.ignored.and(r.proposal).empty()
-		return needsMe && mayBeStuck && now-r.rowAt <= m.commitTimeout(r.proposal.len()) && m.hears(now, r)
+		return needsMe && mayBeStuck && now-r.stateAt <= m.commitTimeout(r.proposal.len()) && m.hears(now, r)
 	})
 }
 

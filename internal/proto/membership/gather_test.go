@@ -33,7 +33,7 @@ func TestSilentMemberDisplacesNoDaemon(t *testing.T) {
 		m, rows, now := startedGather(t, 6)
 		silent := rows[0]
 		silent.heardAt = now - 2*m.timers.gather
-		silent.gatherAt = silent.heardAt
+		silent.stateAt = silent.heardAt
 		if !isRelayed { // otherwise only the link is cut, and the order of the file decides
 			silent.rowAt = silent.heardAt
 		}
@@ -50,12 +50,12 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 	for _, row := range []struct {
 		isStarved, needsMe bool
 		age                time.Duration // of the second daemon's row
-		waited             time.Duration // beyond the usual wait for other attempts
+		formed             time.Duration // for how long its rows have said that it forms a ring
 		want               State
 	}{
 		{true, true, 0, 0, StateGather},
-		{true, true, 150 * time.Millisecond, 0, StateGather},
-		{true, true, 200 * time.Millisecond, 0, StateCommit},
+		{true, true, 150 * time.Millisecond, 150 * time.Millisecond, StateGather},
+		{true, true, 200 * time.Millisecond, 200 * time.Millisecond, StateCommit},
 		{true, true, 0, 150 * time.Millisecond, StateGather},
 		{true, true, 0, 200 * time.Millisecond, StateCommit},
 		{true, false, 0, 0, StateCommit},
@@ -66,6 +66,7 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 		holder.state = packet.StateForming
 		holder.proposal = m.proposal
 		holder.rowAt = now - row.age
+		holder.stateAt = now - row.formed
 		if !row.needsMe {
 			holder.proposal.del(0)
 		}
@@ -83,7 +84,7 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 			r.proposed = true
 		}
 		m.settled = true
-		m.courtUntil = now - row.waited
+		m.courtUntil = now - time.Second // a starved representative can begin the attempt that late
 		m.proposal = rest
 		m.propose(now, &Effects{})
 		if m.proposal != rest || m.state != row.want {

@@ -91,7 +91,7 @@ type row struct {
 	heard    set
 	lists    packet.Lists  // zero: unknown, or the daemon runs an older release (prefer.go)
 	rowAt    time.Duration // when the newest version arrived
-	gatherAt time.Duration // since when the row says that the daemon gathers; meaningful in that state only
+	stateAt  time.Duration // since when the row has this state
 	ringAt   time.Duration // since when the row names this ring
 
 	// Own observations.
@@ -308,8 +308,9 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 	if p.Version <= r.version {
 		return false
 	}
-	if p.State == packet.StateGather && (!m.sendsJoins(r) || r.version == 0) {
-		r.gatherAt = now
+	beginsGather := p.State == packet.StateGather && (!m.sendsJoins(r) || r.version == 0)
+	if beginsGather || p.State != r.state {
+		r.stateAt = now
 	}
 	if p.State != packet.StateGather {
 		r.proposed = false
@@ -347,7 +348,7 @@ func (m *Machine) hears(now time.Duration, r *row) bool {
 	// This is longer than a row counts as news among candidates. A dead daemon must cease to be a candidate before the
 	// first of us ceases to hear it. Otherwise the cliques that it seems to be in would tear us apart.
 	short := m.timers.gather * 3 / 2
-	if m.sendsJoins(r) && now-r.gatherAt >= short {
+	if m.sendsJoins(r) && now-r.stateAt >= short {
 		window = short
 	}
 	return now-r.heardAt <= window
