@@ -92,3 +92,20 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 		}
 	}
 }
+
+// Each attempt of a holder begins the wait anew. Its probes in one attempt do not.
+func TestRowShowsStartOfAttempt(t *testing.T) {
+	m, rows, now := startedGather(t, 3)
+	holder := rows[1]
+	for i, step := range []struct {
+		ringSeq uint64
+		begins  bool
+	}{{holder.ringSeq, true}, {holder.ringSeq, false}, {holder.ringSeq + 1, true}} {
+		now += time.Millisecond
+		p := packet.ProcInfo{Version: holder.version + 1, State: packet.StateForming, RingSeq: step.ringSeq}
+		m.take(now, holder, &p, &slotMap{})
+		if (holder.stateAt == now) != step.begins {
+			t.Errorf("LIVE-12: after row %d, the attempt began %v ago", i, now-holder.stateAt)
+		}
+	}
+}

@@ -91,7 +91,7 @@ type row struct {
 	heard    set
 	lists    packet.Lists  // zero: unknown, or the daemon runs an older release (prefer.go)
 	rowAt    time.Duration // when the newest version arrived
-	stateAt  time.Duration // since when the row has this state
+	stateAt  time.Duration // since when the row shows this gather or attempt; meaningful in those states only
 	ringAt   time.Duration // since when the row names this ring
 
 	// Own observations.
@@ -309,7 +309,8 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 		return false
 	}
 	beginsGather := p.State == packet.StateGather && (!m.sendsJoins(r) || r.version == 0)
-	if beginsGather || p.State != r.state {
+	beginsAttempt := p.State == packet.StateForming && (r.state != p.State || r.ringSeq != p.RingSeq)
+	if beginsGather || beginsAttempt {
 		r.stateAt = now
 	}
 	if p.State != packet.StateGather {
