@@ -161,7 +161,8 @@ func TestSeeds(t *testing.T) {
 		}
 		old = append(old, x)
 	}
-	testseed.Each(t, 4, uint64(len(old)), func(n uint64) string {
+	all := uint64(len(old))
+	testseed.Each(t, testlong.Size(t, 4, all), all, func(n uint64) string {
 		x := old[(n-1)%uint64(len(old))]
 		r, err := Run(x.seed, x.profile)
 		if err != nil {
