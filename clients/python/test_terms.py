@@ -45,16 +45,18 @@ class TestLease(test_space.Spaces):
         wait = _engine._Engine.wait
         timeouts = []
 
-        async def time_out_twice(engine: Any, bell: Any, ready: Any, until: Any) -> None:
+        async def time_out(engine: Any, bell: Any, ready: Any, until: Any) -> None:
             if until is None:
                 await wait(engine, bell, ready, until)
                 await wait(engine, bell, lambda: engine.negotiation.granted and engine.updates.commits, until)
             else:
                 timeouts.append(until)
-            engine.negotiation.is_accepted = len(timeouts) > 2
+            engine.negotiation.is_accepted = len(timeouts) == 2  # only the first space gets its grant
 
-        with mock.patch.object(_engine._Engine, "wait", time_out_twice):
+        with mock.patch.object(_engine._Engine, "wait", time_out):
             s = evensong.Space(DAEMONS[0], self.group, timeout=WAIT, lease=1)
+            timeouts.append(None)
+            self.assertRaisesRegex(DataError, "caught up", evensong.Space, DAEMONS[0], timeout=WAIT, lease=1)
         with s:
             self.assertEqual(s.terms(), Terms(7.2))
 

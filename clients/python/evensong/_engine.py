@@ -89,14 +89,23 @@ class _Engine(_Reader):
             await self.wait(bell, lambda: self._connected, None)
             if not self._connected:
                 raise self.over()
-            while not self.negotiation.is_accepted:
-                await self.wait(bell, lambda: self.negotiation.is_accepted, time.monotonic() + _UNSENT)
-                is_catching_up = self.updates.commits and not self.closed
-                if not self.negotiation.is_accepted and not is_catching_up:
-                    raise self.over() if self.closed else DataError("no majority", "nothing was done: " + self._why)
+            await self._await_grant(bell)
         except BaseException:
             self._stop()
             raise
+
+    async def _await_grant(self, bell: _Bell) -> None:
+        """Waits until the daemon has granted the options. One with a majority gets longer, because it may catch up."""
+        await self.wait(bell, lambda: self.negotiation.is_accepted, time.monotonic() + _UNSENT)
+        if self.updates.commits:
+            await self.wait(bell, lambda: self.negotiation.is_accepted, time.monotonic() + _ANSWER)
+        if self.negotiation.is_accepted:
+            return
+        if self.closed:
+            raise self.over()
+        if self.updates.commits:
+            raise DataError("unanswered", "the daemon has not caught up with the data; try again later")
+        raise DataError("no majority", "nothing was done: " + self._why)
 
     async def close(self, bell: _Bell) -> None:
         self._stop()
