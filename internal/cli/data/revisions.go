@@ -19,7 +19,7 @@ import (
 // Revisions says with which revisions etcd's store continues after an import.
 type Revisions string
 
-// The values of --revisions. An import lifts with the zero value too, but Check takes it for an empty flag.
+// The values of --revisions. Import treats the zero value as LiftRevision. ImportOptions.Check refuses it.
 const (
 	// LiftRevision lifts the store's revision to the clock, so that no revision repeats.
 	LiftRevision Revisions = "lift"

@@ -165,8 +165,8 @@ func (t *tree) walk(yield func(*leaf) bool) bool {
 	return true
 }
 
-// bytesOutside returns the bytes of the leaves that another tree lacks. It skips shared nodes, so for a view its time
-// follows the changes, and not the size.
+// bytesOutside returns the bytes of the leaves that another tree lacks. It skips shared nodes, so for a view its cost
+// grows only with the number of changes.
 func (t *tree) bytesOutside(other *tree) (n int) {
 	if t.node == nil || other.hasNode(t) {
 		return 0

@@ -19,8 +19,9 @@ import (
 )
 
 // Preflight returns the warnings that daemon self would log at a start on this machine by this user. It adds a notice
-// if clients of other machines could connect. It changes nothing. If self is negative, this machine is none of the
-// daemons: then that notice is about the first daemon, and only the notice of siteOrder may follow.
+// if clients of other machines could connect, and a warning if DataLimit exceeds the memory. It changes nothing. If
+// self is negative, this machine is none of the daemons: then that notice is about the first daemon, and only the
+// notice of siteOrder may follow.
 func Preflight(c *config.Config, self int) (out []config.Problem) {
 	add := func(s config.Severity, hint, format string, args ...any) {
 		out = append(out, config.Problem{Severity: s, Text: fmt.Sprintf(format, args...), Hint: hint})
