@@ -11,9 +11,11 @@ from typing import Any
 from unittest import mock
 
 import evensong
+import test_async
 import test_space
 from evensong import DataError, Terms, _engine
 from test_evensong import DAEMONS, WAIT
+from test_takeover import until
 
 
 class TestArguments(unittest.TestCase):
@@ -32,12 +34,13 @@ class TestArguments(unittest.TestCase):
 
 @unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
 class TestLease(test_space.Spaces):
-    """These daemons expect pauses of 3.6 s. So their shortest lease is 7.2 s, and their usual one 11 s."""
+    """These daemons expect pauses of 3.6 s. So their shortest lease is 7.2 s, and their usual one 11 s. When the
+    cluster's first session begins, all leases are 3 s for the time of one commit."""
 
     def test_lease_follows_timers(self) -> None:
         self.assertIsNone(self.space().terms())
         with evensong.Space(DAEMONS[0], self.group, timeout=WAIT, lease=1) as s, s.lock("l"):
-            self.assertEqual(s.terms(), Terms(7.2))
+            until(lambda: s.terms() == Terms(7.2))
             self.assertLessEqual(s._engine.until - time.monotonic(), 7.2)
 
     def test_late_grant(self) -> None:
@@ -45,12 +48,12 @@ class TestLease(test_space.Spaces):
         wait = _engine._Engine.wait
         timeouts = []
 
-        async def time_out(engine: Any, bell: Any, ready: Any, until: Any) -> None:
-            if until is None:
-                await wait(engine, bell, ready, until)
-                await wait(engine, bell, lambda: engine.negotiation.granted and engine.updates.commits, until)
+        async def time_out(engine: Any, bell: Any, ready: Any, end: Any) -> None:
+            if end is None:
+                await wait(engine, bell, ready, end)
+                await wait(engine, bell, lambda: engine.negotiation.granted and engine.updates.commits, end)
             else:
-                timeouts.append(until)
+                timeouts.append(end)
             engine.negotiation.is_accepted = len(timeouts) == 2  # only the first space gets its grant
 
         with mock.patch.object(_engine._Engine, "wait", time_out):
@@ -58,12 +61,12 @@ class TestLease(test_space.Spaces):
             timeouts.append(None)
             self.assertRaisesRegex(DataError, "caught up", evensong.Space, DAEMONS[0], timeout=WAIT, lease=1)
         with s:
-            self.assertEqual(s.terms(), Terms(7.2))
+            until(lambda: s.terms() == Terms(7.2))
 
     def test_async(self) -> None:
         async def test() -> None:
             async with evensong.AsyncSpace(DAEMONS[0], self.group, lease=datetime.timedelta(days=100)) as s:
-                self.assertEqual(s.terms(), Terms(11))
+                await test_async.until(lambda: s.terms() == Terms(11))
 
         asyncio.run(test())
 
