@@ -84,15 +84,15 @@ type row struct {
 	slot int
 
 	// Content, as the daemon itself sent it, directly or through others.
-	version  uint64
-	state    packet.JoinState
-	ringSeq  uint64
-	ring     evs.RingID
-	heard    set
-	lists    packet.Lists  // zero: unknown, or the daemon runs an older release (prefer.go)
-	rowAt    time.Duration // when the newest version arrived
-	stateAt  time.Duration // since when the row shows this gather or attempt; meaningful in those states only
-	ringAt   time.Duration // since when the row names this ring
+	version uint64
+	state   packet.JoinState
+	ringSeq uint64
+	ring    evs.RingID
+	heard   set
+	lists   packet.Lists  // zero: unknown, or the daemon runs an older release (prefer.go)
+	rowAt   time.Duration // when the newest version arrived
+	stateAt time.Duration // since when the row shows this gather or attempt; meaningful in those states only
+	ringAt  time.Duration // since when the row names this ring
 
 	// Own observations.
 	addr          netip.AddrPort

@@ -40,7 +40,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if self < 0 {
 		return out
 	}
-	out = append(out, dataLimitProblems(int64(c.Data.Limit), host.FindMemory())...)
+	out = append(out, dataLimitProblems(c.Data.Limit, host.FindMemory())...)
 	here, _ := os.Hostname()
 	if path := c.Log.Path(here); path != "" && !strings.HasPrefix(path, "/dev/") { // standard output needs no rights
 		if err := writable(path); err != nil {
