@@ -95,7 +95,7 @@ class _Engine(_Reader):
             raise
 
     async def _await_grant(self, bell: _Bell) -> None:
-        """Waits until the daemon has granted the options. One with a majority gets longer, because it may catch up."""
+        """Waits until the daemon has granted the options. A daemon with a majority gets more time to catch up."""
         await self.wait(bell, lambda: self.negotiation.is_accepted, time.monotonic() + _UNSENT)
         if self.updates.commits:
             await self.wait(bell, lambda: self.negotiation.is_accepted, time.monotonic() + _ANSWER)

@@ -37,7 +37,7 @@ func TestGroupAddress(t *testing.T) {
 			testlong.Case(t, r.silent > 0, "20 s of traffic")
 			t.Parallel()
 			text := fmt.Sprintf("Spread_Segment %s:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\n", r.addr, testport.Addr(t).Port())
-			// The log waits for 20 token timeouts. Quicker probes would end the ring at a stall below one timeout.
+			// The log waits for 20 token timeouts. With more frequent probes, a short stall would end the ring.
 			text += "TokenTimeout = 1000\nLookupTimeout = 400\n"
 			var daemons []*filed
 			var conns []*client.Conn

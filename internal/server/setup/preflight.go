@@ -155,8 +155,8 @@ func writable(path string) error {
 	return host.MayWrite(path)
 }
 
-// dataLimitProblems warns if data of an operator's DataLimit would exceed its share of the memory. The setting stays,
-// because the data may never grow that far.
+// dataLimitProblems warns if DataLimit exceeds the data's share of the memory. The setting stays, because the
+// data may never grow that far.
 func dataLimitProblems(limit int64, memory host.Memory) []config.Problem {
 	share := shares.Data.Of(memory.Bytes)
 	if !shares.IsKnown(memory.Bytes) || limit <= share {
