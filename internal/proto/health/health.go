@@ -12,16 +12,15 @@
 //	input        when                                    effect
 //	Late         a timer has run late                    a stall; two within 8T starve the daemon, which slows down
 //	Waited       the others have timed out on it         the last stall adds 1 to the score
-//	Accused      a roll call accuses it                  adds 1 if the last accusation was less than 1.5T ago
+//	Accused      a roll call accuses it                  adds 1 within 1.5T of its return from the last accusation
 //	Links        a packet has changed a Link             a failed link beside loss on most links makes it unsound
 //	Installed    a change of the ring has ended          excuses a short stall if a silent member explains the wait
 //	MaybeLeave   an input has found it unsound           it stays out if the others are sound
 //	Watch        at Deadline                             it returns if the score has decayed, or the others need it
-//	SlowToken    the token has come late                 two within 8T are a sign of overload in a large ring
-//	SlowDown     the ring is overloaded                  it doubles its timers
-//	Confirm      the longer timers are still needed      the 8T of calm begin again
+//	Token        the token has come                      two slow ones within 8T show that the timers are too short
+//	Overdue      the token is away                       the daemon's own delays can show the same
+//	SlowDown     its timers are too short                it doubles them
 //	Announced    a packet has told its timers to all     it may double them again
-//	Ignored      a sound majority ignores its timers     they become normal as soon as it is sound
 //	SpeedUp      the ring has been calm for 8T           it halves its timers
 //
 // T is the token timeout. score.go has the score, load.go the timers under overload, and link.go the loss on one link.
@@ -56,8 +55,7 @@ func (t Time) within(timeouts, moment time.Duration) bool { return t.Now-moment 
 // Others summarizes the other daemons.
 type Others struct {
 	Sound bool // the sound ones would form a ring with a majority, and none of them is starved
-	Need  bool // they are too few for a majority, or updates wait for this daemon's vote
-	Apart bool // their links allow no ring with a majority. A ring change also causes that briefly
+	Need  bool // they would form no ring with a majority, or updates wait for this daemon's vote
 }
 
 // Monitor has the health of one daemon. Methods must not be called concurrently.
@@ -69,7 +67,7 @@ type Monitor struct {
 // New returns the monitor of a daemon that has caused no trouble.
 func New() Monitor {
 	return Monitor{
-		score: score{raisedAt: never, countedAt: never, accusedAt: never},
+		score: score{raisedAt: never, countedAt: never, returnedAt: never},
 		load:  load{lateAt: never, slowAt: never, starvedAt: never},
 	}
 }
@@ -85,8 +83,6 @@ func (m *Monitor) CheckInvariants() error {
 		return errors.New("health: the daemon stays out, but its last stall could still be excused")
 	case m.level > MaxLevel || m.level > m.announced+1:
 		return fmt.Errorf("health: the timers are doubled %d times, of which the others know %d", m.level, m.announced)
-	case m.wasIgnored && m.level == 0:
-		return errors.New("health: the majority ignores longer timers that the daemon does not have")
 	case m.starvedAt > m.lateAt || m.countedAt > m.lateAt:
 		return errors.New("health: a stall counts before it has happened")
 	}

@@ -49,8 +49,8 @@ func (d *daemon) pass(length time.Duration) {
 // stall lets the daemon stall, and the others wait for it.
 func (d *daemon) stall(length time.Duration) {
 	d.now += length
-	d.Late(d.time(), length, length)
-	d.judge(d.Waited(d.time()))
+	d.Late(d.time(), length)
+	d.judge(d.Waited(d.time(), length >= timeout))
 }
 
 func (d *daemon) stalls(count int, gap time.Duration) {
@@ -64,6 +64,8 @@ func (d *daemon) accusations(count int, gap time.Duration) {
 	for range count {
 		d.pass(gap)
 		d.judge(d.Accused(d.time()))
+		d.judge(d.Accused(d.time())) // each member calls the roll
+		d.Installed(d.time(), !d.StaysOut(), false)
 	}
 }
 
@@ -91,11 +93,11 @@ func TestInputs(t *testing.T) {
 			d.pass(3 * time.Second)
 			for range lateTimers {
 				d.pass(timeout)
-				d.Late(d.time(), timeout/3, timeout/3)
+				d.Late(d.time(), timeout/3)
 			}
 			for range timeouts {
 				d.pass(gap)
-				d.judge(d.Waited(d.time()))
+				d.judge(d.Waited(d.time(), false))
 			}
 		}
 	}
@@ -119,11 +121,11 @@ func TestInputs(t *testing.T) {
 		{"calm", steps{flaps, wait(2100 * time.Millisecond)}, false},
 		{"a further stall doubles the time", steps{flaps, wait(3 * time.Second), flaps, wait(3 * time.Second)}, true},
 		{"quick accusations", steps{func(d *daemon) { d.accusations(4, timeout) }}, true},
+		{"three accusations", steps{func(d *daemon) { d.accusations(3, timeout) }}, false},
 		{"rare accusations", steps{func(d *daemon) { d.accusations(50, 2*timeout) }}, false},
 		{"needed before", steps{beside(Others{Sound: true, Need: true}), flaps}, false},
 		{"needed later", steps{flaps, beside(Others{Need: true}), wait(timeout / 4)}, false},
-		{"the others change their ring", steps{loses, beside(Others{Apart: true}), wait(timeout)}, true},
-		{"the others stay apart", steps{loses, beside(Others{Apart: true}), wait(3 * timeout)}, false},
+		{"needed despite loss", steps{loses, beside(Others{Need: true}), wait(timeout / 4)}, false},
 		{"most are starved", steps{beside(Others{}), flaps}, false},
 		{"loss on most links", steps{loses, wait(time.Minute)}, true},
 		{"loss without a failed link", steps{func(d *daemon) { d.links(4, 4, false) }}, false},
@@ -157,9 +159,10 @@ func TestRandomInputs(t *testing.T) {
 			func() { d.links(4, rnd.IntN(5), yes()) },
 			func() { d.Installed(d.time(), yes(), yes()) },
 			func() { d.others = Others{Sound: yes(), Need: !yes()} },
-			func() { d.SlowDown() },
+			func() { d.SlowDown(d.time()) },
 			func() { d.Announced() },
-			func() { d.Ignored(d.time()) },
+			func() { d.Token(d.time(), some(), timeout) },
+			func() { d.Overdue(d.time(), 24, timeout) },
 			func() {
 				if d.Level() > 0 {
 					d.SpeedUp(d.time())

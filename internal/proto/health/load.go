@@ -10,6 +10,8 @@ import "time"
 //
 // Timers that run late again and again show overload. A single late timer or token does not: a host was paused, or a
 // datagram was lost.
+//
+// Each sign of overload gives the token timeout that it needs, and one rule judges them all (noteNeed).
 
 const (
 	// MaxLevel is how often a daemon doubles its timers at most.
@@ -25,37 +27,50 @@ type load struct {
 	changedAt time.Duration // when the level last rose or fell, or a sign has confirmed it
 	delay     time.Duration // by which its timers have lately run late, as a moving mean
 	lateAt    time.Duration // when a timer last ran late
-	absence   time.Duration // how long the daemon had no input before lateAt
 	slowAt    time.Duration // when the token last came late
 	starvedAt time.Duration // when a timer last ran late soon after another late timer
-
-	wasIgnored bool // this daemon has stalled, and a sound majority has ignored its longer timers
 }
 
-// Lateness describes a late timer.
-type Lateness struct {
-	Hung         bool // the daemon had no input for a whole token timeout, so the others have timed out
-	Starved      bool // it is the second late timer within CalmTime
-	TooShort     bool // the present timers are too short for this delay
-	HalfTooShort bool // timers of half the length would be too short
+// noteNeed reports whether the token timeout in force is shorter than a needed one. If half of it would be, the time of
+// calm begins again.
+func (m *Monitor) noteNeed(t Time, needed, timeout time.Duration) (isTooShort bool) {
+	if needed >= timeout/2 {
+		m.changedAt = t.Now
+	}
+	return needed >= timeout
 }
 
-// Late records a timer that has run after its time, by a delay. absence is the time since the daemon's last input.
-func (m *Monitor) Late(t Time, delay, absence time.Duration) (l Lateness) {
+// Late records a timer that has run after its time, by a delay. It reports whether that is a new stall, and whether the
+// daemon's timers are too short.
+func (m *Monitor) Late(t Time, delay time.Duration) (isStall, isTooShort bool) {
 	m.delay += (min(delay, t.Timeout) - m.delay) / 4
 	if delay < t.Token/lateParts || t.Now-delay <= m.lateAt { // one pause can make several timers late
-		return l
+		return false, false
 	}
-	l.Hung = absence >= t.Token
-	l.Starved = t.within(CalmTime, m.lateAt+delay)
+	isRepeat := t.within(CalmTime, m.lateAt+delay)
 	m.lateAt = t.Now
-	m.absence = absence
-	if l.Starved {
-		m.starvedAt = t.Now
-		l.TooShort = delay >= t.Token<<m.level/lateParts
-		l.HalfTooShort = delay >= t.Token<<m.level/(2*lateParts)
+	if !isRepeat {
+		return true, false
 	}
-	return l
+	m.starvedAt = t.Now
+	return true, m.noteNeed(t, lateParts*delay, t.Token<<m.level)
+}
+
+// Token records the wait for a token. The timeout is too short if two tokens within CalmTime have taken half of it.
+func (m *Monitor) Token(t Time, wait, timeout time.Duration) (isTooShort bool) {
+	if !m.noteNeed(t, 2*wait, timeout) {
+		return false
+	}
+	isRepeat := t.within(CalmTime, m.slowAt)
+	m.slowAt = t.Now
+	return isRepeat
+}
+
+// Overdue records that the token of a ring of so many daemons is away. The timeout must allow for a rotation, with a
+// margin. That margin does not grow with the timers: each announcement delays the others a little, so one hung member
+// would make all daemons slow down twice.
+func (m *Monitor) Overdue(t Time, daemons int, timeout time.Duration) (isTooShort bool) {
+	return m.noteNeed(t, m.rotation(daemons)+t.Token/2, timeout)
 }
 
 // HasStalled reports whether a timer has run late within the last token timeout.
@@ -65,21 +80,13 @@ func (m *Monitor) HasStalled(t Time) bool { return t.Now-m.lateAt <= t.Timeout }
 // nothing about the links.
 func (m *Monitor) IsLate(t Time) bool { return t.within(CalmTime, m.starvedAt) }
 
-// Rotation returns how long a token would wait for processors if each of the daemons had the delay of this one.
-func (m *Monitor) Rotation(daemons int) time.Duration { return m.delay * time.Duration(daemons) }
+// rotation returns how long a token would wait for processors if each of the daemons had the delay of this one.
+func (m *Monitor) rotation(daemons int) time.Duration { return m.delay * time.Duration(daemons) }
 
 // IsStarved reports whether the daemon cannot be part of a sound majority. largeSize is the number of daemons in a
-// large cluster, and otherwise zero. There, a Rotation of a quarter of the token timeout also starves the daemon.
+// large cluster, and otherwise zero. There, a rotation of a quarter of the token timeout also starves the daemon.
 func (m *Monitor) IsStarved(t Time, largeSize int) bool {
-	return m.Rotation(largeSize) >= t.Token/lateParts || m.IsLate(t) || m.StaysOut()
-}
-
-// SlowToken records a token that has come after half of its timeout. It reports whether that is the second one within
-// CalmTime.
-func (m *Monitor) SlowToken(t Time) bool {
-	again := t.within(CalmTime, m.slowAt)
-	m.slowAt = t.Now
-	return again
+	return m.rotation(largeSize) >= t.Token/lateParts || m.IsLate(t) || m.StaysOut()
 }
 
 // Level returns how often the daemon has doubled its timers.
@@ -95,38 +102,18 @@ func (m *Monitor) Announced() (before uint8) {
 	return before
 }
 
-// Confirm records a sign that the longer timers are still needed. Unless a sound majority ignores them, they then stay
-// until the ring is calm.
-func (m *Monitor) Confirm(t Time, isIgnored bool) {
-	m.changedAt = t.Now
-	m.wasIgnored = m.wasIgnored && isIgnored
-}
-
 // SlowDown doubles the timers, and reports whether they grew. The others must follow each step before the next one.
-func (m *Monitor) SlowDown() bool {
+func (m *Monitor) SlowDown(t Time) bool {
 	if m.level == MaxLevel || m.level > m.announced {
 		return false
 	}
 	m.level++
+	m.changedAt = t.Now
 	return true
 }
 
-// Ignored records that a sound majority ignores the timers of this daemon.
-func (m *Monitor) Ignored(t Time) {
-	m.wasIgnored = m.wasIgnored || (m.level > 0 && t.within(CalmTime, m.lateAt))
-}
-
-// HasRecovered reports whether the daemon has stalled beside a sound majority, and is sound again. Its timers must be
-// normal before it says that it is sound. Otherwise the majority would adopt them (LIVE-13).
-func (m *Monitor) HasRecovered(t Time, largeSize int) bool {
-	return m.wasIgnored && !m.IsStarved(t, largeSize)
-}
-
 // ResetLevel makes the timers normal.
-func (m *Monitor) ResetLevel() {
-	m.level = 0
-	m.wasIgnored = false
-}
+func (m *Monitor) ResetLevel() { m.level = 0 }
 
 // CalmAt returns when SpeedUp is due; zero: the timers are normal. installed is when the ring last changed.
 func (m *Monitor) CalmAt(installed, timeout time.Duration) time.Duration {
@@ -140,5 +127,4 @@ func (m *Monitor) CalmAt(installed, timeout time.Duration) time.Duration {
 func (m *Monitor) SpeedUp(t Time) {
 	m.level--
 	m.changedAt = t.Now
-	m.wasIgnored = m.wasIgnored && m.level > 0
 }

@@ -14,8 +14,6 @@ const (
 	maxWeight = limit + 2
 	// watchParts divides the token timeout. A daemon that stays out sets a timer after each part, to notice stalls.
 	watchParts = 8
-	// changeTime is how many token timeouts the others get to form their ring.
-	changeTime = 2
 )
 
 // cause is the kind of an event that has raised the score.
@@ -36,8 +34,8 @@ type score struct {
 	countedAt    time.Duration // the end of the last stall that has counted
 	isLossy      bool          // most links of the daemon lose packets
 
-	accusedAt   time.Duration // of the last accusation, or of the return if that followed within CalmTime
-	isReturning bool          // the daemon has been in no ring with a majority since that accusation
+	isAccused  bool          // a roll call has accused the daemon, which has not returned to a majority yet
+	returnedAt time.Duration // of the last such return
 
 	watchAt time.Duration // the next timer while the daemon stays out; zero: it does not stay out
 	soundAt time.Duration // when the others were last sound, while it stays out
@@ -75,8 +73,8 @@ func (m *Monitor) raise(t Time, why cause, weight int) bool {
 
 // Waited records a timeout in a ring or a change with other daemons. It counts if a stall of this daemon has just
 // ended, or if the daemon is late again and again: its longer timers then miss some stalls. Each stall counts once.
-// Waited reports whether the daemon is unsound.
-func (m *Monitor) Waited(t Time) bool {
+// hasHung says that the stall took a whole token timeout. Waited reports whether the daemon is unsound.
+func (m *Monitor) Waited(t Time, hasHung bool) bool {
 	isLikelyCause := t.Now-m.lateAt <= t.Token || m.IsLate(t)
 	if m.StaysOut() || m.lateAt == m.countedAt || !isLikelyCause {
 		return false
@@ -84,21 +82,20 @@ func (m *Monitor) Waited(t Time) bool {
 	m.countedAt = m.lateAt
 	before := m.raisedAt
 	isUnsound := m.raise(t, byStall, m.weightAt(t)+1)
-	if m.absence < t.Token {
+	if !hasHung {
 		m.raisedBefore = before
 	}
 	return isUnsound
 }
 
-// Accused records the first accusation of a roll call on a ring, and reports whether the daemon is unsound. One verdict
-// costs the ring far less than a timeout. So only an accusation soon after the last one counts.
+// Accused records an accusation by a roll call, and reports whether the daemon is unsound. One verdict costs the ring
+// far less than a timeout. So an accusation counts only soon after the daemon has returned from the previous one.
 func (m *Monitor) Accused(t Time) bool {
-	if m.StaysOut() {
+	if m.StaysOut() || m.isAccused {
 		return false
 	}
-	isQuick := t.Now-m.accusedAt < t.Timeout*3/2
-	m.accusedAt = t.Now
-	m.isReturning = true
+	m.isAccused = true
+	isQuick := t.Now-m.returnedAt < t.Timeout*3/2
 	isCounted := t.Now-m.countedAt <= t.Timeout/watchParts
 	if !isQuick || isCounted {
 		return false
@@ -122,12 +119,9 @@ func (m *Monitor) Installed(t Time, hasMajority, lostSilent bool) {
 		m.raisedAt = m.raisedBefore
 	}
 	m.raisedBefore = 0
-	if !m.isReturning || !hasMajority {
-		return
-	}
-	m.isReturning = false
-	if t.within(CalmTime, m.accusedAt) { // the merge of a starved daemon can take most of the 1.5T (LIVE-12)
-		m.accusedAt = t.Now
+	if m.isAccused && hasMajority {
+		m.isAccused = false
+		m.returnedAt = t.Now
 	}
 }
 
@@ -140,6 +134,7 @@ func (m *Monitor) MaybeLeave(t Time, o Others) bool {
 		m.raise(t, byLoss, max(m.weightAt(t), limit))
 	}
 	m.raisedBefore = 0
+	m.isAccused = false
 	m.soundAt = t.Now
 	m.watchAt = t.Now + t.Timeout/watchParts
 	return true
@@ -174,11 +169,10 @@ func (m *Monitor) Watch(t Time, o Others, isAccusable bool) Return {
 	hasDecayed := !m.isLossy && !t.within(CalmTime<<(m.weight-limit), max(m.lateAt, m.raisedAt))
 	isSpared := m.cause == byAccusation && !isAccusable
 	allStarve := t.Now-m.soundAt > 2*CalmTime*t.Timeout // a change alone can starve the others for CalmTime
-	stayApart := o.Apart && !t.within(changeTime, m.soundAt)
 	why := Steady
 	switch {
 	case hasDecayed:
-	case o.Need || stayApart || isSpared || allStarve:
+	case o.Need || isSpared || allStarve:
 		why = Needed
 		m.weight = 0
 	default:

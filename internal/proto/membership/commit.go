@@ -23,7 +23,6 @@ type attempt struct {
 	second  bool // token is the one of the second rotation
 	sent    bool // token was forwarded, and is repeated until something shows that it arrived
 	copies  int  // ticks since the token was forwarded
-	heardOf bool // the token arrived here in the rotation to come next, or the ring's own token did
 	through bool // the ring's own token was seen
 }
 
@@ -165,12 +164,16 @@ func (m *Machine) continueCommit(now time.Duration, c *packet.Commit, me int, mi
 		}
 	case me == 0 && c.Round == 1 && !a.second:
 		c.Round = 2
-		a.token, a.second, a.sent, a.heardOf = c, true, false, true
+		a.token = c
+		a.second = true
+		a.sent = false
 		m.maybeForward(now, fx)
 	case me == 0 && c.Round == 2 && a.second && a.sent:
 		m.recover(now, fx)
 	case me != 0 && c.Round == 2 && !a.second:
-		a.token, a.second, a.sent, a.heardOf = c, true, false, true
+		a.token = c
+		a.second = true
+		a.sent = false
 		m.maybeForward(now, fx)
 	default:
 		m.drop(ReasonStale, rep, fx)
@@ -217,7 +220,6 @@ func (m *Machine) recover(now time.Duration, fx *Effects) {
 	if a.me == 0 {
 		a.through = true // nothing to repeat
 	}
-	a.heardOf = a.me == 0 // the next packet to reach the others is the ring's own token
 	probeAt := m.probeAt
 	m.transition(now, StateRecover, ReasonAllKnown, evs.ProcID{}, fx)
 	m.limitAt = now + m.cfg.RecoverTimeout

@@ -80,12 +80,11 @@
 //
 // # Failures that repeat
 //
-// After two failed attempts with the same members, the link from a ring predecessor has failed. So each member that saw
-// no progress treats its predecessor as not heard for a while, or a member whose link is poor. In a large cluster, only
-// the last holder of the Commit token gives up its link (failures.go). After six failures all members do so, so that
-// the next attempt differs in any case (recovery.md, step 7). Some daemons keep sending, but a ring could not keep
-// them. The next merge with them waits for a back-off, which doubles each time except the first. Silence in between
-// ends the back-off, because the circumstances have changed. The back-off delays the daemon that starts a merge, not an
-// invited one. A ring without a majority excuses one more failure. loss.go vetoes single lossy links. A daemon that
-// package health finds unsound keeps itself out (unsound.go). silent.go takes the verdicts of roll calls.
+// After three failed attempts with the same members, a member that has missed a token treats its predecessor as not
+// heard for a while. In a large cluster, the rows show where the Commit token has stopped (failures.go). After six
+// failures all members give up a link, so that the next attempt differs in any case (recovery.md, step 7). Some daemons
+// keep sending, but a ring could not keep them. After three such rings, the next merge with them waits for a back-off,
+// which doubles each time. Silence in between ends the back-off, because the circumstances have changed. The back-off
+// delays the daemon that starts a merge, not an invited one. loss.go vetoes single lossy links. A daemon that package
+// health finds unsound keeps itself out (unsound.go). silent.go takes the verdicts of roll calls.
 package membership

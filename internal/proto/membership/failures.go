@@ -9,73 +9,38 @@ import (
 	"evensong/internal/proto/packet"
 )
 
-// A member with a poor link takes the blame for failed attempts until its back-off reaches the step poorTurns.
-const poorTurns = 2
-
-// countFailure counts failed attempts with one membership, and gives up a link when they repeat (recovery.md, step 7:
-// the next attempt must differ). suspect is the neighbor whose link has probably failed; nil: both links have worked.
+// countFailure handles a failed attempt with the members c. When failures repeat, the next attempt must differ
+// (recovery.md, step 7): it gets more time, or lacks a link. suspect is the neighbor on that link; nil: unknown.
 func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effects) {
-	minority := m.hasStarvedMinority(now, c)
-	overloaded := minority || m.isOverloaded(now, c)
-	if !minority && now >= m.strictUntil && m.hasSilentMinority(now, c) {
-		// A hang explains this failure. Loss and slow links can look the same, so the next failures count.
-		m.strictUntil = now + strictTime*m.commitTimeout(c.len())
-		return
-	}
-	if (m.isLarge() || overloaded) && !minority && m.slowDown(now) {
-		return // the daemons may only need more time
-	}
+	isRepeat := !m.lastFailed.empty() // a single hang or lost token explains the first failure of a change
 	if c != m.lastFailed {
 		m.lastFailed, m.failedTimes = c, 0
 	}
+	minority := m.hasStarvedMinority(now, c)
+	mayNeedTime := m.isStarved(now) || (m.isLarge() && isRepeat)
+	if mayNeedTime && !minority && m.slowDown(now) {
+		return
+	}
 	m.failedTimes++
+	overloaded := minority || m.isOverloaded(now, c)
 	if c.len() < 2 || m.failedTimes < vetoAfter || (suspect == nil || overloaded) && m.failedTimes < changeAfter {
 		return
 	}
 	if suspect == nil {
 		suspect = m.neighbor(c, -1)
 	}
-	suspect = m.likelierSuspect(c, suspect)
 	m.raiseBackoff(now, suspect)
 	// Turbulence looks like a bad link too, so this veto stays short. The back-off limits the merges that follow.
 	suspect.vetoUntil = min(suspect.backoffUntil, now+max(2*m.cfg.BackoffMin, m.timers.leastVeto))
 	fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: ReasonCommitTimeout, Peer: suspect.id})
 }
 
-// likelierSuspect returns a member with a poor link in place of a sound suspect, because the token was probably lost
-// before it reached the neighbor. It blames each such member at most poorTurns times, so that the member cannot hide
-// another fault. It keeps the suspect in a large ring, where some link seems poor most of the time.
-func (m *Machine) likelierSuspect(c set, suspect *row) *row {
-	if m.isLarge() || suspect.loss.IsPoor() {
-		return suspect
-	}
-	for _, s := range m.order {
-		r := m.rows[s]
-		if c.has(s) && r.loss.IsPoor() && r.backoffStep < poorTurns {
-			return r
-		}
-	}
-	return suspect
-}
-
-// hasSilentMinority reports whether members of a large attempt have hung after their last Join, while the others are a
-// sound majority. A daemon in its first stall cannot have said that it is starved (LIVE-13).
-func (m *Machine) hasSilentMinority(now time.Duration, c set) bool {
-	if !m.isLarge() || m.isStarved(now) {
-		return false
-	}
-	// Another daemon may have missed the last Join, and so ends the attempt one interval earlier.
-	limit := m.timers.gather - m.timers.join
-	silent := m.others(func(r *row) bool { return r.state == packet.StateGather && now-r.rowAt > limit }).and(c)
-	sound := c.minus(silent).minus(m.others(m.isStarvedPeer))
-	return !silent.empty() && m.isMajority(sound)
-}
-
 // failedLink returns the neighbor whose link has probably made an attempt fail, or nil.
 func (m *Machine) failedLink(a *attempt) *row {
 	before, next := m.neighbor(a.set, -1), m.neighbor(a.set, 1)
 	if !m.isLarge() || a.second {
-		if a.heardOf || a.me == 0 {
+		missesToken := a.sent && !a.through
+		if !missesToken || a.me == 0 {
 			return nil
 		}
 		return before

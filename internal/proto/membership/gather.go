@@ -23,7 +23,7 @@ func (m *Machine) leaveRing(now time.Duration, why Reason, who evs.ProcID, trigg
 	timeout := why == ReasonTokenLost || why == ReasonCommitTimeout || why == ReasonRecoverTimeout
 	if timeout {
 		m.timedOut = true
-		if m.health.Waited(m.healthTime(now)) {
+		if m.health.Waited(m.healthTime(now), false) {
 			m.maybeStayOut(now, fx)
 		}
 	}
@@ -115,7 +115,8 @@ func (m *Machine) candidates(now time.Duration) set {
 		}
 		counts := m.expected.has(s) && !m.hasFallenSilent(now, r)
 		if m.settled {
-			counts = (r.state == packet.StateGather || m.isAhead(now, r)) && now-r.rowAt <= m.timers.gather
+			gathers := r.state == packet.StateGather && now-r.rowAt <= m.timers.gather
+			counts = gathers || m.isAhead(now, r)
 		}
 		if counts {
 			c.add(s)
@@ -130,16 +131,11 @@ func (m *Machine) hasFallenSilent(now time.Duration, r *row) bool {
 	return m.sendsJoins(r) && now-r.rowAt > m.timers.gather && !m.hears(now, r)
 }
 
-// isAhead reports whether r has probably taken the Commit token for which this daemon waits. If the token is slow or
-// lost, the probe of r arrives first. A proposal without r would make the representative give up, in each attempt.
+// isAhead reports whether r has probably taken the Commit token of an attempt that needs this daemon. Within a commit
+// timeout, the token arrives here or r gathers again. A proposal without r would end a slow attempt, or split the ring.
 func (m *Machine) isAhead(now time.Duration, r *row) bool {
-	mayWait := now < m.courtUntil || m.hasSlowPartners()
-	return r.state == packet.StateForming && m.proposal.has(r.slot) && r.proposal == m.proposal && mayWait
-}
-
-// hasSlowPartners reports whether the timers are stretched, or this gather has starved daemons.
-func (m *Machine) hasSlowPartners() bool {
-	return m.pace.Slowest > m.cfg.TokenTimeout || !m.ignored.and(m.proposal).empty()
+	needsMe := r.state == packet.StateForming && r.proposal.has(0)
+	return needsMe && now-r.stateAt <= m.commitTimeout(r.proposal.len())
 }
 
 // best is the proposal that follows from the table. Until settled, newcomers are added to a clique of the previous
@@ -171,13 +167,16 @@ func (m *Machine) propose(now time.Duration, fx *Effects) {
 }
 
 // maybeCommit commits if there is consensus and this daemon is the representative. Consensus: in this gather, every
-// member of my proposal has sent me a Join with exactly my proposal.
+// member of my proposal has sent me a Join with exactly my proposal. The other members then wait for the Commit token,
+// and their consensus lasts while its holders send no Joins.
 func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	for _, s := range m.order {
 		if s == 0 || !m.proposal.has(s) {
 			continue
 		}
-		if r := m.rows[s]; !r.proposed || r.proposal != m.proposal {
+		r := m.rows[s]
+		hasProposed := r.proposed || (m.agreedAt != never && m.isAhead(now, r))
+		if !hasProposed || r.proposal != m.proposal {
 			m.agreedAt = never
 			return
 		}
@@ -186,9 +185,10 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 		return
 	}
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
-	lacksPartner := !m.settled && m.hasSlowPartners() && !m.core.subsetOf(m.proposal)
+	isSlow := m.timers.shared > m.cfg.TokenTimeout
+	lacksPartner := !m.settled && isSlow && !m.core.subsetOf(m.proposal)
 	mayWait := lacksPartner || m.settled && now < m.courtUntil
-	if (mayWait && m.isCourted(now)) || m.awaitsStuckAttempt(now) {
+	if mayWait && m.isCourted(now) {
 		return
 	}
 	if m.agreedAt == never {
@@ -197,17 +197,6 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	if m.lowest(m.proposal) == 0 {
 		m.startCommit(now, fx)
 	}
-}
-
-// awaitsStuckAttempt reports whether a sound daemon outside the proposal has passed on a Commit token that is probably
-// stuck at a starved member. The attempt needs this daemon, so that holder gathers again within a commit timeout.
-func (m *Machine) awaitsStuckAttempt(now time.Duration) bool {
-	return slices.ContainsFunc(m.order, func(s int) bool {
-		r := m.rows[s]
-		needsMe := r.state == packet.StateForming && r.proposal.has(0) && !m.proposal.has(s)
-		mayBeStuck := !m.ignored.has(s) && !m.ignored.and(r.proposal).empty()
-		return needsMe && mayBeStuck && now-r.stateAt <= m.commitTimeout(r.proposal.len()) && m.hears(now, r)
-	})
 }
 
 // isCourted reports whether to wait a little before forming a ring of our own, which would soon have to be left again.
@@ -269,9 +258,10 @@ func (m *Machine) tickGather(now time.Duration, fx *Effects) {
 	if m.agreedAt != never && m.lowest(m.proposal) != 0 && now-m.agreedAt > m.commitTimeout(m.proposal.len()) {
 		// All agreed, and the Commit token did not reach me.
 		m.agreedAt = now
-		var suspect *row
-		if !m.isLarge() { // otherwise the last holder of the token reports the link
-			suspect = m.neighbor(m.proposal, -1)
+		suspect := m.neighbor(m.proposal, -1)
+		// In a large cluster, the last holder reports the link. A holder knows a higher ring number than this daemon.
+		if m.isLarge() || suspect.ringSeq <= m.known {
+			suspect = nil
 		}
 		m.countFailure(now, m.proposal, suspect, fx)
 	}

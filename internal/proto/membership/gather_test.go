@@ -45,21 +45,20 @@ func TestSilentMemberDisplacesNoDaemon(t *testing.T) {
 }
 
 // The first daemon is silent, the second one has passed its Commit token on, and that is stuck at the third one. The
-// rest wait for the second daemon if the third one is starved, but only while the attempt can last.
+// rest wait for the second daemon, but only while the attempt can last.
 func TestRestWaitsForStuckAttempt(t *testing.T) {
 	for _, row := range []struct {
-		isStarved, needsMe bool
-		age                time.Duration // of the second daemon's row
-		formed             time.Duration // for how long its rows have said that it forms a ring
-		want               State
+		needsMe bool
+		age     time.Duration // of the second daemon's row
+		formed  time.Duration // for how long its rows have said that it forms a ring
+		want    State
 	}{
-		{true, true, 0, 0, StateGather},
-		{true, true, 150 * time.Millisecond, 150 * time.Millisecond, StateGather},
-		{true, true, 200 * time.Millisecond, 200 * time.Millisecond, StateCommit},
-		{true, true, 0, 150 * time.Millisecond, StateGather},
-		{true, true, 0, 200 * time.Millisecond, StateCommit},
-		{true, false, 0, 0, StateCommit},
-		{false, true, 0, 0, StateCommit},
+		{true, 0, 0, StateGather},
+		{true, 150 * time.Millisecond, 150 * time.Millisecond, StateGather},
+		{true, 200 * time.Millisecond, 200 * time.Millisecond, StateCommit},
+		{true, 0, 150 * time.Millisecond, StateGather},
+		{true, 0, 200 * time.Millisecond, StateCommit},
+		{false, 0, 0, StateCommit},
 	} {
 		m, rows, now := startedGather(t, 3)
 		holder := rows[1]
@@ -69,9 +68,6 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 		holder.stateAt = now - row.formed
 		if !row.needsMe {
 			holder.proposal.del(0)
-		}
-		if row.isStarved {
-			m.ignored.add(rows[2].slot)
 		}
 		rows[0].rowAt = now - 2*m.timers.gather
 		rows[2].rowAt = rows[0].rowAt
@@ -87,7 +83,11 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 		m.courtUntil = now - time.Second // a starved representative can begin the attempt that late
 		m.proposal = rest
 		m.propose(now, &Effects{})
-		if m.proposal != rest || m.state != row.want {
+		want := rest
+		if row.want == StateGather {
+			want.add(holder.slot)
+		}
+		if m.proposal != want || m.state != row.want {
 			t.Errorf("%+v: LIVE-12: the daemon proposes %v in the state %v", row, m.namesOf(m.proposal), m.state)
 		}
 	}

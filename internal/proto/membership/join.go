@@ -31,7 +31,7 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	slots := m.takeJoin(now, r, from, probe, j, fx)
 	waitsForMe := m.confSet.has(r.slot) || m.sought.has(r.slot)
 	if waitsForMe && j.Condition&packet.TimedOut != 0 {
-		m.blameStall(now, fx)
+		m.blameStall(now, false, fx)
 	}
 	if repeats && !was.lossy && !was.stale && m.summaryOf(now, r) == was {
 		return

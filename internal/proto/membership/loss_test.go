@@ -127,14 +127,16 @@ func TestLossEndsAtTheOthers(t *testing.T) {
 // A member has crashed, and the network loses Commit tokens. The members that wait for a copy keep the earlier holders
 // in their proposals. Otherwise attempts would fail until the daemons give up sound links.
 func TestLostCommitTokensSplitNoRing(t *testing.T) {
-	c := seeded(t, 44, 15)
-	c.Loss = 0.05
-	c.startAll(100 * time.Millisecond)
-	together := func() bool { return c.together(c.all()...) }
-	c.within(8*time.Second, "start", together)
-	c.Pass(time.Second)
-	c.kill(0)
-	c.within(700*time.Millisecond, "LIVE-1", together)
+	for _, seed := range []uint64{4, 7, 10, 22, 44} {
+		c := seeded(t, seed, 15)
+		c.Loss = 0.05
+		c.startAll(100 * time.Millisecond)
+		together := func() bool { return c.together(c.all()...) }
+		c.within(8*time.Second, "start", together)
+		c.Pass(time.Second)
+		c.kill(0)
+		c.within(700*time.Millisecond, "LIVE-1", together)
+	}
 }
 
 // listedRing returns a ring of daemons that all files list.

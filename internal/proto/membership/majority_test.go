@@ -4,7 +4,6 @@ package membership
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -125,36 +124,13 @@ func TestReleasedDaemonInheritsAddress(t *testing.T) {
 	}
 }
 
-// A member with a poor link explains failed attempts better than the sound predecessor.
-func TestFailuresBlamePoorLink(t *testing.T) {
-	m, all := matrixOf(5, nil, false, func(int, int) bool { return true })
-	m.rnd = rand.New(rand.NewPCG(1, 1))
-	before := m.neighbor(all, -1)
-	lossy := m.neighbor(all, 1)
-	for range 3 {
-		lossy.loss.Note(3)
-	}
-	for range vetoAfter {
-		m.countFailure(time.Minute, all, before, &Effects{})
-	}
-	if before.vetoUntil != 0 || lossy.vetoUntil == 0 {
-		t.Errorf("the vetoes end at %v for the predecessor, and at %v for the lossy member", before.vetoUntil, lossy.vetoUntil)
-	}
-	for range poorTurns {
-		m.countFailure(time.Minute, all, before, &Effects{})
-	}
-	if before.vetoUntil == 0 {
-		t.Error("the poor link hides the fault of the predecessor's link for good")
-	}
-}
-
 // Beside a released daemon, the order of the file decides. A failing daemon then takes one of the sound ones.
-func TestOthersApartAreNotSound(t *testing.T) {
+func TestOthersApartNeedDaemon(t *testing.T) {
 	m, _ := matrixOf(5, nil, false, func(i, k int) bool { return (i != 1 && k != 1) || i+k == 3 })
 	m.rows[4].lists = 0
 	m.rows[1].condition = packet.Failing
 	got := m.describeOthers()
-	if got.Sound || !got.Apart {
+	if !got.Need {
 		t.Errorf("LIVE-13: the others are %+v, although their rings have no majority", got)
 	}
 }

@@ -18,7 +18,7 @@ import (
 const (
 	largeAt     = 16 // daemons beyond which intervals stretch
 	longProbes  = 6  // probe intervals of silence that mean deafness: at 10 % loss one in a million
-	vetoAfter   = 2  // failures with one membership after which the link that failed is not used for a while
+	vetoAfter   = 3  // failures with one membership after which the link that failed is not used for a while
 	changeAfter = 6  // failures after which all members give up a link, so that the next attempt differs
 	reviveAfter = 3  // packets of an incarnation believed dead, while its successor is silent, that bring it back
 	goodbyes    = 3  // Joins that say good-bye
@@ -26,7 +26,7 @@ const (
 	// not delay an exit.
 	goodbyeInterval = 10 * time.Millisecond
 	deadMemory      = 240 // token timeouts for which a replaced incarnation is remembered
-	strictTime      = 32  // commit timeouts after an ignored attempt in which each failed one counts
+	chanceFailures  = 2   // times that rings may fail to keep a daemon before it gets a back-off
 	maxBackoffSteps = 16  // doublings, far above the limit that the back-off's maximum sets
 )
 
@@ -113,7 +113,7 @@ func (m *Machine) Suspect(now time.Duration, who evs.ProcID, reason Reason, fx *
 // completed.
 func (m *Machine) HandleToken(now time.Duration, ring evs.RingID, fx *Effects) {
 	if m.state == StateRecover && m.attempt.ring == ring {
-		m.attempt.through, m.attempt.heardOf = true, true
+		m.attempt.through = true
 	}
 }
 
@@ -153,12 +153,9 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 				r.backoffStep = 0
 				r.admittedAt = never // merges that fail from here on count
 			}
-			switch {
-			case r.backoffStep == 0:
-				r.backoffStep, r.excused = 1, false // once may be chance
-			case !r.excused && members.len() < moreThanHalf(len(m.cfg.Listed)):
-				r.excused = true // a third daemon may have spoiled the first attempt, and a majority may need this one
-			default:
+			if r.backoffStep < chanceFailures {
+				r.backoffStep++ // a third daemon may have spoiled the attempt
+			} else {
 				m.raiseBackoff(now, r)
 			}
 		}
@@ -190,8 +187,9 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.sendSoon(now, 0, fx)
 }
 
+// raiseBackoff delays the next merge with r. The delay doubles with each step from the third on.
 func (m *Machine) raiseBackoff(now time.Duration, r *row) {
-	d := m.cfg.BackoffMin << min(r.backoffStep, maxBackoffSteps)
+	d := m.cfg.BackoffMin << min(max(r.backoffStep-1, 0), maxBackoffSteps)
 	r.backoffUntil = now + m.jitter(max(min(d, m.cfg.BackoffMax), m.timers.leastVeto))
 	r.backoffStep++
 }

@@ -13,58 +13,34 @@ import (
 // Package health says when an overloaded daemon slows down. The timers in its Joins and probes say so, and the others
 // wait for the slowest (Pace). They do not wait for starved daemons while they are a sound majority themselves.
 //
-// Among more than largeAt daemons, a failed attempt and tokens that nearly come too late also show overload.
+// Among more than largeAt daemons, failed attempts and tokens that nearly come too late also show overload.
 
 // HandleLate reports that a timer of this daemon has run after its time, by a delay. absence is the time since the
 // daemon's last input.
 func (m *Machine) HandleLate(now, delay, absence time.Duration, fx *Effects) {
-	late := m.health.Late(m.healthTime(now), delay, absence)
-	if late.Starved && m.toldCondition&packet.Starved == 0 {
-		m.announceSoon(now)
-	}
-	if late.TooShort {
+	isStall, isTooShort := m.health.Late(m.healthTime(now), delay)
+	if isTooShort {
 		m.slowDown(now)
-	} else if late.HalfTooShort {
-		m.confirmSlowdown(now)
 	}
-	if late.Hung {
-		m.blameStall(now, fx)
+	if isStall && absence >= m.timers.token {
+		m.blameStall(now, true, fx)
 	}
-}
-
-// confirmSlowdown records that the longer timers are still needed.
-func (m *Machine) confirmSlowdown(now time.Duration) {
-	m.health.Confirm(m.healthTime(now), m.ignored.has(0))
 }
 
 // HandleTokenWait reports that the token has come after a wait, and the timeout that was in force for it.
 func (m *Machine) HandleTokenWait(now, wait, timeout time.Duration) {
-	if wait <= timeout/4 || m.hasStarvedMinority(now, m.confSet) {
+	if m.hasStarvedMinority(now, m.confSet) {
 		return
 	}
-	m.confirmSlowdown(now) // with half of the timeout, the token would be slow
-	if wait <= timeout/2 {
-		return
-	}
-	again := m.health.SlowToken(m.healthTime(now))
-	if again && m.isLarge() {
+	isTooShort := m.health.Token(m.healthTime(now), wait, timeout)
+	if isTooShort && m.isLarge() {
 		m.slowDown(now)
 	}
 }
 
-// HandleOverdue reports that more than half of the token timeout has passed without the token. If each member waits for
-// a processor as long as this one, the token may only be slow.
-//
-// Doubled timers grow only if such a rotation would exceed them. Each announcement of longer timers delays the others
-// a little. So one hung member would otherwise make all daemons double their timers twice.
+// HandleOverdue reports that more than half of the token timeout has passed without the token.
 func (m *Machine) HandleOverdue(now time.Duration) {
-	rotation := m.health.Rotation(m.largeSize())
-	if rotation < m.timers.token/2 {
-		return
-	}
-	m.confirmSlowdown(now)
-	isDoubled := m.pace.Slowest >= 2*m.cfg.TokenTimeout
-	if !isDoubled || rotation >= m.TokenTimeout() {
+	if m.isLarge() && m.health.Overdue(m.healthTime(now), m.timers.living, m.TokenTimeout()) {
 		m.slowDown(now)
 	}
 }
@@ -118,11 +94,10 @@ func (m *Machine) hasStarvedMinority(now time.Duration, c set) bool {
 
 // slowDown doubles the timers, and reports whether they could grow.
 func (m *Machine) slowDown(now time.Duration) bool {
-	m.confirmSlowdown(now)
 	if m.cfg.FixedTimers || m.health.Level() == health.MaxLevel {
 		return false
 	}
-	if m.health.SlowDown() {
+	if m.health.SlowDown(m.healthTime(now)) {
 		m.keepPace(now)
 		m.announceSoon(now)
 	}
@@ -170,10 +145,9 @@ func (m *Machine) maybeSpeedUp(now time.Duration) {
 	m.tickAt = min(m.tickAt, now+1+time.Duration(m.rnd.Int64N(int64(m.timers.quickProbe))))
 }
 
-// hasRecovered reports whether this daemon has stalled beside a sound majority, and is sound again.
-func (m *Machine) hasRecovered(now time.Duration) bool {
-	return m.health.HasRecovered(m.healthTime(now), m.largeSize())
-}
+// hasRecovered reports whether a sound majority has ignored this daemon, which is sound again. Its timers must be
+// normal before it says so. Otherwise the majority would adopt them (LIVE-13).
+func (m *Machine) hasRecovered(now time.Duration) bool { return m.ignored.has(0) && !m.isStarved(now) }
 
 // timeoutMillis returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that
 // others can tell overload from a file with twice the timeout.

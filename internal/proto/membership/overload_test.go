@@ -154,31 +154,6 @@ func TestHangDuringAttempt(t *testing.T) {
 	}
 }
 
-// Only a sound majority ignores a failed attempt with silent members, and only once. That attempt leads to no veto.
-func TestIgnoredAttemptsAreBounded(t *testing.T) {
-	for _, row := range []struct {
-		silent, failures int
-		delay            time.Duration // of the observer's timers
-		slowdown         int
-	}{{1, 1, 0, 1}, {1, 2, 0, 2}, {12, 1, 0, 2}, {1, 1, 5 * time.Millisecond, 2}} {
-		d := startedCluster(t, 24, nil).nodes[0]
-		m := d.m
-		for range 20 {
-			m.health.Late(m.healthTime(d.local()), row.delay, 0)
-		}
-		for _, r := range m.rows[1 : 1+row.silent] {
-			r.state = packet.StateGather
-			r.rowAt = d.local() - m.timers.gather
-		}
-		for range row.failures {
-			m.countFailure(d.local(), m.confSet, nil, &Effects{})
-		}
-		if m.Slowdown() != row.slowdown || m.failedTimes > 0 {
-			t.Errorf("%+v: LIVE-12: the slowdown is %d, and %d failures count", row, m.Slowdown(), m.failedTimes)
-		}
-	}
-}
-
 // A file with twice the timeout is no overload.
 func TestOtherTimeoutIsNoSlowdown(t *testing.T) {
 	c := startedCluster(t, 2, func(i int, cfg *Config) { cfg.TokenTimeout = defaultTokenTimeout << i })

@@ -58,9 +58,7 @@ func (m *Machine) keepPace(now time.Duration) {
 	}
 	c.shared = c.slowest
 	c.slowest = max(c.slowest, t<<m.health.Level())
-	if m.ignored.has(0) {
-		m.health.Ignored(m.healthTime(now))
-	} else {
+	if !m.ignored.has(0) {
 		c.shared = c.slowest
 	}
 	m.pace = Pace{

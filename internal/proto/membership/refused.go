@@ -43,7 +43,7 @@ func (m *Machine) HandleRefused(now time.Duration, at netip.AddrPort, fx *Effect
 
 // speaks records that a packet of r has arrived.
 func (r *row) speaks() {
-	r.misjudged = r.misjudged || r.refused && !r.silent
-	r.silent = false
+	byRollCall := r.silentAt >= r.spokeAt
+	r.misjudged = r.misjudged || (r.refused && !byRollCall)
 	r.refused, r.refusals = false, 0
 }

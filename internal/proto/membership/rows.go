@@ -120,8 +120,7 @@ type row struct {
 
 	// From its last packet, and from roll calls (silent.go, unsound.go).
 	condition packet.Condition
-	silent    bool          // refused is the verdict of a roll call
-	silentAt  time.Duration // of the last such verdict; zero: there was none
+	silentAt  time.Duration // of the last verdict, which sets refused; zero: there was none
 
 	// A merge with it waits for stable storage (stores.go).
 	needs      uint64        // the ring number to store
@@ -130,7 +129,6 @@ type row struct {
 	vetoUntil    time.Duration // until then my row says that I do not hear it
 	backoffUntil time.Duration // until then I start no merge with it
 	backoffStep  int
-	excused      bool          // a second failure has caused no back-off
 	admittedAt   time.Duration // when it came into my configuration
 
 	// From its last packet about its configuration, and from the lists of all daemons (lists.go).

@@ -176,7 +176,6 @@ func (m *Machine) HandleSilent(now time.Duration, who []evs.ProcID, silence time
 			continue
 		}
 		r.refused = true
-		r.silent = true
 		r.silentAt = now
 		last = r
 		fx.Notes = append(fx.Notes, Note{Kind: NoteSilent, Peer: id, Ring: m.ring, Silence: silence})

@@ -37,8 +37,7 @@ type Machine struct {
 	health   health.Monitor
 	audience audience
 
-	ignored   set        // starved daemons whose timers do not count, because the others are a sound majority
-	accusedIn evs.RingID // the last ring in which a roll call has accused this daemon
+	ignored set // starved daemons whose timers do not count, because the others are a sound majority
 
 	dataVoters  []string // see SetDataVoters
 	lacksVoters bool     // see SetLacksVoters
@@ -91,7 +90,7 @@ type gathering struct {
 	proposal   set           // the membership that I would agree to; contains me
 	sought     set           // all daemons expected or proposed in this gather or attempt
 	settled    bool          // the consensus timer has run out: only daemons that gather are candidates
-	courtUntil time.Duration // until then a settled proposal waits for other daemons: see isCourted and isAhead
+	courtUntil time.Duration // until then a settled proposal waits for other daemons: see isCourted
 	hold       bool          // first gather of this incarnation: wait for the configured peers
 	holdPeers  int           // the most daemons that this one has heard during that wait
 	isolated   bool          // I am the failing member: alone in the next configuration
@@ -104,10 +103,8 @@ type gathering struct {
 // attempts has the ring that is being formed, and the failures before it (commit.go, failures.go).
 type attempts struct {
 	attempt     *attempt // set in Commit and Recover
-	lastFailed  set      // membership of the last attempt that failed
+	lastFailed  set      // membership of the last attempt that has failed in this change
 	failedTimes int      // how often in sequence
-
-	strictUntil time.Duration // until then, a failed attempt counts even if it has a silent member
 }
 
 // explanation says why the last configuration was left (cause.go).

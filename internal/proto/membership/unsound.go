@@ -22,14 +22,16 @@ func (m *Machine) healthTime(now time.Duration) health.Time {
 func (m *Machine) describeOthers() health.Others {
 	able := m.others(func(r *row) bool { return r.condition&(packet.StaysOut|packet.Lossy) == 0 })
 	weak := m.others(func(r *row) bool { return r.condition&packet.Failing != 0 || m.isStarvedPeer(r) })
-	lacking := m.others(func(r *row) bool { return r.condition&packet.LacksVoters != 0 })
-	isVoteNeeded := !lacking.empty() && slices.Contains(m.dataVoters, m.cfg.Me.Name)
-	areApart := !m.haveMajority(able) // beside a released daemon, one weak daemon can divide the sound ones
 	return health.Others{
-		Sound: !areApart && m.haveMajority(able.minus(weak)),
-		Need:  isVoteNeeded || !m.isMajority(able),
-		Apart: areApart,
+		Sound: m.haveMajority(able.minus(weak)),
+		Need:  m.isVoteNeeded() || !m.haveMajority(able),
 	}
+}
+
+// isVoteNeeded reports whether updates at other daemons may wait for the vote of this one.
+func (m *Machine) isVoteNeeded() bool {
+	lacking := m.others(func(r *row) bool { return r.condition&packet.LacksVoters != 0 })
+	return !lacking.empty() && slices.Contains(m.dataVoters, m.cfg.Me.Name)
 }
 
 // maybeStayOut runs after an input that has found this daemon unsound. It reports whether it begins to stay out.
@@ -71,20 +73,17 @@ func (m *Machine) isWithOthers() bool {
 	return (changing || inRing) && !m.outside()
 }
 
-// blameStall counts the last stall, because the others have timed out on this daemon.
-func (m *Machine) blameStall(now time.Duration, fx *Effects) {
-	if m.isWithOthers() && m.health.Waited(m.healthTime(now)) {
+// blameStall counts the last stall, because the others have timed out on this daemon. hasHung says that the stall took
+// a whole token timeout.
+func (m *Machine) blameStall(now time.Duration, hasHung bool, fx *Effects) {
+	if m.isWithOthers() && m.health.Waited(m.healthTime(now), hasHung) {
 		m.maybeWithdraw(now, fx)
 	}
 }
 
 // HandleAccused reports that a roll call on the present ring accuses this daemon.
 func (m *Machine) HandleAccused(now time.Duration, fx *Effects) {
-	if m.accusedIn == m.ring || !m.isWithOthers() {
-		return
-	}
-	m.accusedIn = m.ring
-	if m.health.Accused(m.healthTime(now)) {
+	if m.isWithOthers() && m.health.Accused(m.healthTime(now)) {
 		m.maybeWithdraw(now, fx)
 	}
 }
@@ -119,6 +118,8 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	kind := NoteSteady
 	if why == health.Needed {
 		kind = NoteNeeded
+	}
+	if m.isVoteNeeded() {
 		m.forgetLoss() // otherwise the daemon leaves again before an update commits
 	}
 	fx.Notes = append(fx.Notes, Note{Kind: kind, Reason: whyOut(condition)})

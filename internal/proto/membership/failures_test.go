@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/packet"
+)
+
+// One link loses all tokens of one kind. A majority forms a ring without that link.
+func TestLinkWithoutTokens(t *testing.T) {
+	const n = 5
+	for _, kind := range []packet.Kind{packet.KindCommit, packet.KindToken} {
+		for sender := range 2 {
+			c := startedCluster(t, n+1, nil)
+			c.Drop = func(from, to int, s *packet.Send) bool { return from == sender && to == from+1 && s.Kind == kind }
+			c.kill(n)
+			isInMajority := func(d *daemon) bool { return len(d.members) > n/2 && len(d.members) < n }
+			c.within(1300*time.Millisecond, "LIVE-7", func() bool { return slices.ContainsFunc(c.nodes, isInMajority) })
+			if kind == packet.KindCommit && c.nodes[n-1].noted(NoteSuspect) > 0 {
+				t.Errorf("sender %d: LIVE-7: a daemon blames a predecessor that never had the token", sender)
+			}
+		}
+	}
+}
+
+// A lossy member spoils two attempts before its loss is measured. The sound daemons must keep their links.
+func TestTwoFailuresBlameNoLink(t *testing.T) {
+	c := startedCluster(t, 6, nil)
+	first := c.nodes[0].m
+	lastSpoiled := first.known + 2
+	c.Drop = func(_, to int, s *packet.Send) bool {
+		return to == 0 && s.Kind == packet.KindCommit && first.known <= lastSpoiled
+	}
+	c.kill(5)
+	c.within(time.Second, "LOSSY", func() bool { return c.together(c.all()...) })
+	if slices.ContainsFunc(c.nodes, func(d *daemon) bool { return d.noted(NoteSuspect) > 0 }) {
+		t.Error("LOSSY: a daemon gives up a link")
+	}
+}
+
+// A large cluster ignores one failed attempt, unless the daemon is starved. It then slows down, and gives up a link
+// only after two failures at the longest timers.
+func TestIgnoredAttemptsAreBounded(t *testing.T) {
+	for _, row := range []struct {
+		failures int
+		delay    time.Duration // of the daemon's timers
+		slowdown int
+		vetoes   bool
+	}{
+		{1, 0, 1, false}, {2, 0, 2, false}, {3, 0, 4, false}, {4, 0, 4, false}, {5, 0, 4, true},
+		{1, 5 * time.Millisecond, 2, false},
+	} {
+		d := startedCluster(t, 24, nil).nodes[0]
+		m := d.m
+		for range 20 {
+			m.health.Late(m.healthTime(d.local()), row.delay)
+		}
+		suspect := m.neighbor(m.confSet, 1)
+		for range row.failures {
+			m.countFailure(d.local(), m.confSet, suspect, &Effects{})
+			m.sendNow(d.local(), &Effects{})
+		}
+		if m.Slowdown() != row.slowdown || (suspect.vetoUntil != 0) != row.vetoes {
+			t.Errorf("%+v: LIVE-12: the slowdown is %d, and the veto ends at %v", row, m.Slowdown(), suspect.vetoUntil)
+		}
+	}
+}
