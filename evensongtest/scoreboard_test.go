@@ -78,8 +78,9 @@ type score struct {
 }
 
 const (
-	// sampleTime is the time between two samples of the rings.
-	sampleTime = 10 * time.Millisecond
+	// sampleTime is the time between two samples of the rings. It divides no period of a fault. Otherwise the samples
+	// would meet each short run of a starved daemon, or none.
+	sampleTime = 11 * time.Millisecond
 	// busyTime is how long programs send many updates after a fault has begun. Updates are most of a trial's cost.
 	busyTime = 3 * time.Second
 )
