@@ -187,8 +187,8 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
 	isSlow := m.timers.shared > m.cfg.TokenTimeout
 	lacksPartner := !m.settled && isSlow && !m.core.subsetOf(m.proposal)
-	mayWait := lacksPartner || m.settled && now < m.courtUntil
-	if mayWait && m.isCourted(now) {
+	mayWait := lacksPartner || m.settled && now < m.partnerUntil
+	if mayWait && m.hasBusyPartner(now) {
 		return
 	}
 	if m.agreedAt == never {
@@ -199,29 +199,16 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	}
 }
 
-// isCourted reports whether to wait a little before forming a ring of our own, which would soon have to be left again.
-// That is so if a configuration within reach could take us in as we are. It is also so if a previous member is busy
-// with an attempt, which either fails soon or lets that member take us in. After an attempt, the daemon must first hear
-// us again. On slow networks, two halves could otherwise take turns: each forms a ring of its own while the other one
-// waits.
-func (m *Machine) isCourted(now time.Duration) bool {
-	var done set
-	for _, s := range m.order {
+// hasBusyPartner reports whether a daemon of m.core is busy with an attempt, or has just ended one. It soon gathers
+// again, or hears this daemon and takes it in. Without a wait for it, two halves on a slow network could take turns:
+// each forms a ring of its own while the other one waits.
+func (m *Machine) hasBusyPartner(now time.Duration) bool {
+	return slices.ContainsFunc(m.order, func(s int) bool {
 		r := m.rows[s]
-		busy := r.state == packet.StateForming || r.state == packet.StateOperational && r.ringAt >= m.gatheredAt
-		if s != 0 && m.core.has(s) && busy && now-r.rowAt <= m.timers.gather && m.hears(now, r) {
-			return true
-		}
-		if r.state != packet.StateOperational || done.has(s) || s == 0 || now-r.rowAt > m.windowOf(r) || !m.hears(now, r) || r.rowAt < m.gatheredAt {
-			continue
-		}
-		g := m.configurationOf(now, r)
-		done = done.union(g)
-		if m.isClique(m.proposal.union(g)) {
-			return true
-		}
-	}
-	return false
+		isBusy := r.state == packet.StateForming || (r.state == packet.StateOperational && r.ringAt >= m.gatheredAt)
+		isHeard := now-r.rowAt <= m.timers.gather && m.hears(now, r)
+		return s != 0 && m.core.has(s) && isBusy && isHeard
+	})
 }
 
 // mayStartEarly reports whether a starting daemon can stop waiting: an established ring takes it in, or every

@@ -80,7 +80,7 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 			r.proposed = true
 		}
 		m.settled = true
-		m.courtUntil = now - time.Second // a starved representative can begin the attempt that late
+		m.partnerUntil = now - time.Second // a starved representative can begin the attempt that late
 		m.proposal = rest
 		m.propose(now, &Effects{})
 		want := rest

@@ -266,3 +266,12 @@ func TestLossyVoterIsNeeded(t *testing.T) {
 	c.nodes[2].m.SetLacksVoters(true)
 	c.within(2*time.Second, "LOSSY: needed", func() bool { return c.together(c.all()...) })
 }
+
+// A daemon has vetoed the link from a voter. It ends that veto when it lacks voters, even if no other member says so.
+func TestLackOfVotersEndsOwnVeto(t *testing.T) {
+	c := listedRing(t, 1, 3)
+	c.loseHalf(func(from, to int) bool { return from == 2 && to == 0 })
+	c.within(30*time.Second, "LOSSY: out", func() bool { return c.together(0, 1) })
+	c.nodes[0].m.SetLacksVoters(true)
+	c.within(2*time.Second, "LOSSY: needed", func() bool { return c.together(c.all()...) })
+}

@@ -102,7 +102,7 @@ func (m *Machine) maybeMerge(now time.Duration, trigger *row, fx *Effects) bool 
 	var done set
 	for _, s := range m.order {
 		r := m.rows[s]
-		if m.confSet.has(s) || done.has(s) || !m.foreign(now, r) || r != trigger && m.wasSilent(now, r) {
+		if m.confSet.has(s) || done.has(s) || !m.foreign(now, r) {
 			continue
 		}
 		group := m.groupOf(now, r)

@@ -195,7 +195,7 @@ func (m *Machine) maybeRegroup(now time.Duration, trigger *row, fx *Effects) boo
 	}
 	mustWait := func(s int) bool {
 		r := m.rows[s]
-		isHeldBack := !isInvited && (now < r.backoffUntil || (r != trigger && m.wasSilent(now, r)))
+		isHeldBack := !isInvited && now < r.backoffUntil
 		isBusy := !m.foreign(now, r) || r.state == packet.StateForming
 		return newcomers.has(s) && (isBusy || isHeldBack || wouldStay(r))
 	}

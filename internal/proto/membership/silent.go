@@ -186,8 +186,7 @@ func (m *Machine) HandleSilent(now time.Duration, who []evs.ProcID, silence time
 	}
 }
 
-// wasSilent reports whether a roll call has lately excluded r. Only a packet of its own then begins a merge, because it
-// may be silent again.
+// wasSilent reports whether a roll call has lately excluded r.
 func (m *Machine) wasSilent(now time.Duration, r *row) bool {
 	return r.silentAt != 0 && now-r.silentAt < health.Memory*m.cfg.TokenTimeout
 }

@@ -85,19 +85,19 @@ type identity struct {
 
 // gathering is the search for the next membership (gather.go).
 type gathering struct {
-	core       set           // the members when the gather began, and the partners of an intended merge
-	expected   set           // candidates until settled: core and newcomers
-	proposal   set           // the membership that I would agree to; contains me
-	sought     set           // all daemons expected or proposed in this gather or attempt
-	settled    bool          // the consensus timer has run out: only daemons that gather are candidates
-	courtUntil time.Duration // until then a settled proposal waits for other daemons: see isCourted
-	hold       bool          // first gather of this incarnation: wait for the configured peers
-	holdPeers  int           // the most daemons that this one has heard during that wait
-	isolated   bool          // I am the failing member: alone in the next configuration
-	timedOut   bool          // a timer has run out since the last configuration
-	patient    bool          // a roll call has caused this change, which must exclude no other member (silent.go)
-	gatheredAt time.Duration // when the gather began
-	agreedAt   time.Duration // since when all agree and the Commit token is waited for; never: not agreed
+	core         set           // the members when the gather began, and the partners of an intended merge
+	expected     set           // candidates until settled: core and newcomers
+	proposal     set           // the membership that I would agree to; contains me
+	sought       set           // all daemons expected or proposed in this gather or attempt
+	settled      bool          // the consensus timer has run out: only daemons that gather are candidates
+	partnerUntil time.Duration // until then a settled proposal waits for other daemons: see hasBusyPartner
+	hold         bool          // first gather of this incarnation: wait for the configured peers
+	holdPeers    int           // the most daemons that this one has heard during that wait
+	isolated     bool          // I am the failing member: alone in the next configuration
+	timedOut     bool          // a timer has run out since the last configuration
+	patient      bool          // a roll call has caused this change, which must exclude no other member (silent.go)
+	gatheredAt   time.Duration // when the gather began
+	agreedAt     time.Duration // since when all agree and the Commit token is waited for; never: not agreed
 }
 
 // attempts has the ring that is being formed, and the failures before it (commit.go, failures.go).
