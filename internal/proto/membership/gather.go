@@ -187,7 +187,7 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
 	isSlow := m.timers.shared > m.cfg.TokenTimeout
 	lacksPartner := !m.settled && isSlow && !m.core.subsetOf(m.proposal)
-	mayWait := lacksPartner || m.settled && now < m.partnerUntil
+	mayWait := lacksPartner || (m.settled && now < m.partnerUntil)
 	if mayWait && m.hasBusyPartner(now) {
 		return
 	}
