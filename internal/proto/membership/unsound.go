@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
@@ -36,7 +37,7 @@ func (m *Machine) isVoteNeeded() bool {
 
 // maybeStayOut runs after an input that has found this daemon unsound. It reports whether it begins to stay out.
 func (m *Machine) maybeStayOut(now time.Duration, fx *Effects) bool {
-	if !m.health.MaybeLeave(m.healthTime(now), m.describeOthers()) {
+	if !m.cfg.Features.Has(evs.FeatureRollCall) || !m.health.MaybeLeave(m.healthTime(now), m.describeOthers()) {
 		return false
 	}
 	fx.Notes = append(fx.Notes, Note{Kind: NoteStaysOut, Reason: whyOut(m.Condition(now))})
