@@ -18,6 +18,7 @@ func TestLossyDaemon(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 30) {
 		c := newCluster(t, seed, 5)
 		c.quiet = true
+		c.allOffer()
 		c.startAll(100 * time.Millisecond)
 		c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
 		lossy, in, out := int(seed%5), seed%3 != 0, seed%3 != 1
