@@ -11,7 +11,7 @@ import "time"
 // Timers that run late again and again show overload. A single late timer or token does not: a host was paused, or a
 // datagram was lost.
 //
-// Each sign of overload gives the token timeout that it needs, and one rule judges them all (noteNeed).
+// From each delay, the daemon derives the token timeout that it needs. noteNeed compares that with the one in force.
 
 const (
 	// MaxLevel is how often a daemon doubles its timers at most.
@@ -31,8 +31,8 @@ type load struct {
 	starvedAt time.Duration // when a timer last ran late soon after another late timer
 }
 
-// noteNeed reports whether the token timeout in force is shorter than a needed one. If half of it would be, the time of
-// calm begins again.
+// noteNeed reports whether the token timeout in force is shorter than a needed one. If a halved timeout would be too
+// short, it also postpones SpeedUp.
 func (m *Monitor) noteNeed(t Time, needed, timeout time.Duration) (isTooShort bool) {
 	if needed >= timeout/2 {
 		m.changedAt = t.Now

@@ -168,7 +168,7 @@ func (m *Machine) propose(now time.Duration, fx *Effects) {
 
 // maybeCommit commits if there is consensus and this daemon is the representative. Consensus: in this gather, every
 // member of my proposal has sent me a Join with exactly my proposal. The other members then wait for the Commit token,
-// and their consensus lasts while its holders send no Joins.
+// and a member that has taken it still counts as agreeing.
 func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	for _, s := range m.order {
 		if s == 0 || !m.proposal.has(s) {

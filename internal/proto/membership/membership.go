@@ -236,7 +236,8 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 				m.storeAhead(m.known, fx)
 			case m.name.waiting: // until the name is free
 			default:
-				m.settled, m.partnerUntil = true, now+m.commitTimeout(m.core.len())
+				m.settled = true
+				m.partnerUntil = now + m.commitTimeout(m.core.len())
 				m.timedOut = m.timedOut || !m.hold
 				m.propose(now, fx)
 			}
