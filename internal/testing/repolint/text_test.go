@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode"
@@ -66,12 +67,18 @@ func checkComments(t *tree) []problem {
 
 // The limits of the manual, in words as countWords counts them. A short manual gets read, and stays true.
 const (
-	readmeWords = 700
-	pageWords   = 2800  // each of docs/*.md
-	manualWords = 34000 // their sum
+	readmeWords = 800
+	pageWords   = 3000  // each of docs/*.md
+	guideWords  = 27000 // their sum, without the reference pages
 
 	releaseWords = 600 // each section of the changelog
 )
+
+// referencePages are the pages of docs that users search rather than read. All others are guides.
+var referencePages = []string{
+	"commands.md", "compatibility.md", "configuration.md", "data-requests.md",
+	"etcd-api.md", "http-api.md", "limits.md", "metrics.md",
+}
 
 // markup matches comments, and the fences of code with their language.
 var markup = regexp.MustCompile("(?s)<!--.*?-->|```\\w*")
@@ -87,7 +94,7 @@ func countWords(page []byte) (n int) {
 	return n
 }
 
-// longPages lists the pages with too many words, and the sum if it is too high.
+// longPages lists the pages with too many words, and the sum of the guides if it is too high.
 func longPages(t *tree) []problem {
 	var out []problem
 	limit := func(name string, n, most int) {
@@ -103,22 +110,29 @@ func longPages(t *tree) []problem {
 			limit(f.path, n, readmeWords)
 		case path.Dir(f.path) == "docs":
 			limit(f.path, n, pageWords)
-			sum += n
+			if !slices.Contains(referencePages, path.Base(f.path)) {
+				sum += n
+			}
 		}
 	}
-	limit("docs/*.md", sum, manualWords)
+	limit("the guides in docs", sum, guideWords)
 	return out
 }
 
 // oldRelease matches an earlier release, a version of the rules outside a quoted message, and a tag in a command.
-var oldRelease = regexp.MustCompile(`[ (]0\.(0\.1|[1-3]\.0)\b|\b[Rr]ules\s[1-9][^` + "`" + `\d]|@v0\.[1-9]`)
+var oldRelease = regexp.MustCompile(`[ (]0\.(0\.1|[1-4]\.0)\b|\b[Rr]ules\s[1-9][^` + "`" + `\d]|@v0\.[1-9]`)
 
-// checkOldReleases requires the manual to describe the present. Only the page on upgrades names older releases.
+// neededRelease matches a requirement, such as "needs 0.2.0" or "since rules 3". That is a fact of the present.
+var neededRelease = regexp.MustCompile(`(?i)\b(needs?|since)\s+(0\.\d+\.\d+|rules\s\d+)`)
+
+// checkOldReleases requires the manual to describe the present. Only the page on upgrades names older releases, except
+// in a requirement.
 func checkOldReleases(t *tree) []problem {
 	var out []problem
 	for _, f := range t.markdown() {
 		isManual := path.Dir(f.path) == "docs" || path.Base(f.path) == "README.md"
-		if found := oldRelease.Find(f.data); isManual && f.path != "docs/upgrade.md" && found != nil {
+		found := oldRelease.Find(neededRelease.ReplaceAll(f.data, nil))
+		if isManual && f.path != "docs/upgrade.md" && found != nil {
 			out = append(out, problem{f.path, 0, fmt.Sprintf("%q belongs in docs/upgrade.md; link there", found)})
 		}
 	}
@@ -211,22 +225,25 @@ func TestTextChecksObject(t *testing.T) {
 		{"output", made("a.go", "package a\n\nfunc f() {\n\t// Output:\n\t// "+long+"\n}\n"), nil},
 	})
 	words := func(n int) string { return "# <!-- run -->\n```sh\n```\n| --- |\n" + strings.Repeat("|\tä\n", n) }
-	manual := func(last int) *tree { // twelve full pages, and one more
-		files := []string{"README.md", words(700), "docs/wire/a.md", words(2801), "docs/last.md", words(last)}
-		for i := range 12 {
-			files = append(files, fmt.Sprintf("docs/%d.md", i), words(2800))
+	manual := func(last int) *tree { // nine full guides, one more, and a reference page
+		files := []string{"README.md", words(800), "docs/wire/a.md", words(3001), "docs/last.md", words(last)}
+		files = append(files, "docs/limits.md", words(3000))
+		for i := range 9 {
+			files = append(files, fmt.Sprintf("docs/%d.md", i), words(3000))
 		}
 		return made(files...)
 	}
 	object(t, longPages, []row{
-		{"at each limit", manual(400), nil},
-		{"sum", manual(401), []string{"34001 words, want at most 34000"}},
-		{"readme", made("README.md", words(701)), []string{"701 words, want at most 700"}},
-		{"page", made("docs/a.md", words(2801)), []string{"2801 words, want at most 2800"}},
+		{"at each limit", manual(0), nil},
+		{"sum", manual(1), []string{"27001 words, want at most 27000"}},
+		{"readme", made("README.md", words(801)), []string{"801 words, want at most 800"}},
+		{"page", made("docs/a.md", words(3001)), []string{"3001 words, want at most 3000"}},
+		{"reference page", made("docs/limits.md", words(3001)), []string{"3001 words, want at most 3000"}},
 	})
 	object(t, checkOldReleases, []row{
-		{"fine", made("docs/a.md", "10.0.0.1 and `need rules 3`", "docs/upgrade.md", "since 0.2.0"), nil},
-		{"release", made("docs/a.md", "since 0.2.0"), []string{`" 0.2.0" belongs`}},
+		{"fine", made("docs/a.md", "10.0.0.1 and `need rules 3`", "docs/upgrade.md", "before 0.2.0"), nil},
+		{"requirement", made("docs/a.md", "Since 0.2.0, it needs\n0.4.0, and they need rules 4."), nil},
+		{"release", made("docs/a.md", "before 0.2.0"), []string{`" 0.2.0" belongs`}},
 		{"rules", made("README.md", "With rules\n4, it"), []string{"README.md"}},
 		{"tag", made("docs/a.md", "go get a@v0.4.0"), []string{"@v0.4"}},
 	})
