@@ -34,9 +34,12 @@ func (w *World) offer(h *host) evs.Features {
 		return evs.FeatureDataChecks - 1 // the features before it
 	case w.mixed:
 		random := w.releases.Uint32()
-		offer := evs.AllFeatures&^tried | evs.Features(random)&tried
+		offer := evs.Level0&^tried | evs.Features(random)&tried
 		if random>>29 == 0 { // it keeps data, but only through the order
 			offer &^= evs.FeatureDirect
+		}
+		if offer == evs.Level0 && random>>27&3 != 0 {
+			return evs.Level1
 		}
 		return offer
 	}

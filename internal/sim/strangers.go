@@ -155,7 +155,7 @@ func (w *World) lie(h *host) {
 		}
 		b = packet.AppendJoin(b, &j)
 	}
-	packet.NewSealer(Cluster, me).SealWith(b, kind, evs.Features(r.IntN(2))*evs.AllFeatures)
+	packet.NewSealer(Cluster, me).SealJoin(b, kind, evs.Features(r.IntN(2))*evs.AllFeatures, 0)
 	d := w.net.get()
 	d.buf, d.refs, d.from = append(d.buf[:0], b...), 1, -1-int32(r.IntN(8))
 	w.events.Push(w.now, event{kind: evDatagram, a: int32(h.i), dgram: d})

@@ -13,8 +13,10 @@ import (
 // configuration uses the features that all of its members offer: Configuration.Features, which is equal at all members.
 // Daemons of releases before features existed offer none.
 //
-// A released bit never changes its meaning.
-type Features uint16
+// A released bit never changes its meaning. The low 16 bits are the flags of a packet's header, and all are taken. So
+// later extensions come as protocol levels. A level includes all features and all lower levels. The set has one bit for
+// each level above zero, so that the intersection of two sets has the lower level. Packets carry the level as a number.
+type Features uint32
 
 const (
 	// FeatureGroupDigests: members compare digests of their group tables, and send a table only to daemons that lack
@@ -64,10 +66,44 @@ const Kept Features = 1 << 13
 // Said are all bits of a Join or probe that are not features.
 const Said = InPlace | Healed | Kept
 
+// The protocol levels.
+const (
+	// Level0 has all features. Release 0.4.0 offers it.
+	Level0 = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |
+		FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect | FeatureDataRecovery | FeatureRollCall |
+		FeatureRules4
+	// Level1 has the changes of release 0.5.0.
+	Level1 = Level0 | 1<<flagBits
+)
+
 // AllFeatures are the features that a daemon of this version offers.
-const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |
-	FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect | FeatureDataRecovery | FeatureRollCall |
-	FeatureRules4
+const AllFeatures = Level1
+
+// The bits of a set: first the flags, then the levels.
+const (
+	flagBits  = 16
+	levelBits = 16
+)
+
+// This constant overflows if a feature takes one of the other flags.
+const _ Features = -(AllFeatures & Said)
+
+// NewFeatures returns the set for the flags and the level of a packet.
+func NewFeatures(flags uint16, level uint8) Features {
+	levels := Features(1)<<min(level, levelBits) - 1
+	return levels<<flagBits | Features(flags)
+}
+
+// Flags returns the set without its level.
+func (f Features) Flags() uint16 { return uint16(f) }
+
+// Level returns the protocol level. It is zero if a feature is missing.
+func (f Features) Level() uint8 {
+	if !f.Has(Level0) {
+		return 0
+	}
+	return uint8(bits.Len32(uint32(f >> flagBits)))
+}
 
 // features are the names and texts for operators, by bit.
 var features = [...]struct{ name, text string }{
@@ -84,6 +120,7 @@ var features = [...]struct{ name, text string }{
 	{"data-recovery", "copies of the replicated data resume, and used data is never replaced without a command"},
 	{"roll-call", "daemons find a hung daemon before the token timeout, and one that flaps stays out"},
 	{"rules-4", "a recovery never replaces data that programs have changed since, and the data can follow rules 4"},
+	flagBits: {text: "the data of a single voter never stops a quorum of several, and members can join a cluster"},
 }
 
 // Has reports whether all features of g are in f.
@@ -91,11 +128,13 @@ func (f Features) Has(g Features) bool { return f&g == g }
 
 // Names returns the names for operators, by bit. An unknown feature, of a later release, has its number as name.
 func (f Features) Names() []string {
-	names := make([]string, 0, bits.OnesCount16(uint16(f)))
-	for i := range 16 {
+	names := make([]string, 0, bits.OnesCount32(uint32(f)))
+	for i := range flagBits + levelBits {
 		switch {
 		case f&(1<<i) == 0:
-		case i < len(features):
+		case i >= flagBits:
+			names = append(names, fmt.Sprintf("level-%d", i-flagBits+1))
+		case features[i].name != "":
 			names = append(names, features[i].name)
 		default:
 			names = append(names, fmt.Sprintf("feature-%d", i))
@@ -106,7 +145,7 @@ func (f Features) Names() []string {
 
 // Text describes a single feature; empty for one of a later release.
 func (f Features) Text() string {
-	if i := bits.TrailingZeros16(uint16(f)); i < len(features) {
+	if i := bits.TrailingZeros32(uint32(f)); i < len(features) {
 		return features[i].text
 	}
 	return ""

@@ -359,7 +359,7 @@ func offer(p evs.ProcID) evs.Features {
 	if s%8 == 0 {
 		return 0
 	}
-	return evs.Features(s>>8|s>>16) &^ evs.Said
+	return evs.NewFeatures(uint16(s>>8|s>>16), 0) &^ evs.Said
 }
 
 func (d *daemon) install(conf *evs.Configuration) {

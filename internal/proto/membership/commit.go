@@ -251,7 +251,7 @@ func (m *Machine) forward(fx *Effects) {
 		return // cannot be: a member was heard. The timeout ends the attempt.
 	}
 	b := packet.AppendCommit(make([]byte, packet.HeaderSize, packet.HeaderSize+12+len(a.token.Entries)*96), a.token)
-	m.sealer.SealWith(b, packet.KindCommit, a.token.Features)
+	m.sealer.SealCommit(b, a.token.Features)
 	m.sendLong(m.rows[0].rowAt, []netip.AddrPort{to}, b, packet.KindCommit, fx)
 	a.sent = true
 }

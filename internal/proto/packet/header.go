@@ -19,7 +19,11 @@
 // The flags are features (evs.Features). A Join or probe has the features that the sender offers. A Commit token has
 // those that all members offer that it has passed in its first rotation. Other packets have zero.
 //
-// No daemon reads the tag. A Join or probe that offers evs.FeatureRollCall has its sender's Condition in that place.
+// No daemon reads the tag, so two kinds of packets have other fields in its place:
+//
+//   - A Join or probe that offers evs.FeatureRollCall has its sender's Condition, and then its protocol level.
+//   - A Commit token with the flag hasLevel has a zero byte, and then the lowest level of the members that it has
+//     passed. A daemon without a level clears that flag, as it clears each flag that it does not offer.
 //
 // If daemons have a key, the shell seals whole packets, with their headers (internal/server/seal, decision 0010). This
 // package does not notice. It refuses other key epochs, which are reserved for a sealed body after this header.
@@ -121,8 +125,11 @@ type Header struct {
 	Condition Condition
 }
 
-// Condition is what a daemon says about itself in each Join and probe. Receivers ignore unknown bits.
-type Condition uint16
+// hasLevel is a flag of a Commit token: its header has a protocol level.
+const hasLevel = 1 << 15
+
+// Condition is what a daemon says about itself in each Join and probe.
+type Condition uint8
 
 const (
 	// Starved says that the daemon's timers run late.
@@ -169,25 +176,31 @@ func NewSealer(cluster string, me evs.ProcID) *Sealer {
 }
 
 // Seal writes the outer header into the first HeaderSize bytes of b, of which the rest is the body.
-func (s *Sealer) Seal(b []byte, kind Kind) { s.SealWith(b, kind, 0) }
+func (s *Sealer) Seal(b []byte, kind Kind) { s.seal(b, kind, 0, s.tag) }
 
-// SealWith is Seal for a packet that speaks of features.
-func (s *Sealer) SealWith(b []byte, kind Kind, f evs.Features) { s.seal(b, kind, f, s.tag) }
+// SealCommit is Seal for a Commit token.
+func (s *Sealer) SealCommit(b []byte, f evs.Features) {
+	if f.Level() == 0 {
+		s.seal(b, KindCommit, f.Flags(), s.tag)
+		return
+	}
+	s.seal(b, KindCommit, f.Flags()|hasLevel, uint16(f.Level())<<8)
+}
 
-// SealJoin is SealWith for a Join or probe.
+// SealJoin is Seal for a Join or probe.
 func (s *Sealer) SealJoin(b []byte, kind Kind, f evs.Features, c Condition) {
 	tag := s.tag
 	if f.Has(evs.FeatureRollCall) {
-		tag = uint16(c)
+		tag = uint16(f.Level())<<8 | uint16(c)
 	}
-	s.seal(b, kind, f, tag)
+	s.seal(b, kind, f.Flags(), tag)
 }
 
-func (s *Sealer) seal(b []byte, kind Kind, f evs.Features, tag uint16) {
+func (s *Sealer) seal(b []byte, kind Kind, flags, tag uint16) {
 	s.counter++
 	b[0], b[1], b[2], b[3] = 'E', 'V', Version, byte(kind)
 	le := binary.LittleEndian
-	le.PutUint16(b[4:], uint16(f))
+	le.PutUint16(b[4:], flags)
 	le.PutUint16(b[6:], tag)
 	le.PutUint64(b[8:], s.cluster)
 	le.PutUint64(b[16:], uint64(s.sender))
@@ -227,9 +240,14 @@ func Open(cluster uint64, b []byte) (Header, []byte, error) {
 	if got != sum {
 		return Header{}, nil, ErrChecksum
 	}
-	h := Header{Kind: k, Sender: evs.Incarnation(le.Uint64(b[16:])), Counter: le.Uint64(b[24:]), Features: evs.Features(le.Uint16(b[4:]))}
-	if (k == KindJoin || k == KindProbe) && h.Features.Has(evs.FeatureRollCall) {
-		h.Condition = Condition(le.Uint16(b[6:]))
+	flags := le.Uint16(b[4:])
+	h := Header{Kind: k, Sender: evs.Incarnation(le.Uint64(b[16:])), Counter: le.Uint64(b[24:]), Features: evs.Features(flags)}
+	switch {
+	case (k == KindJoin || k == KindProbe) && h.Features.Has(evs.FeatureRollCall):
+		h.Condition = Condition(b[6])
+		h.Features = evs.NewFeatures(flags, b[7])
+	case k == KindCommit && flags&hasLevel != 0:
+		h.Features = evs.NewFeatures(flags&^hasLevel, b[7])
 	}
 	return h, b[HeaderSize:], nil
 }

@@ -4,6 +4,7 @@ package packet
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"testing"
 
@@ -14,8 +15,8 @@ import (
 func TestHeaderFeatures(t *testing.T) {
 	b := append(make([]byte, HeaderSize), "body"...)
 	s := NewSealer("c", evs.ProcID{Name: "a", Inc: 5})
-	for _, want := range []evs.Features{0, 1, 0x8001, 0xffff} {
-		s.SealWith(b, KindJoin, want)
+	for _, want := range []evs.Features{0, 1, 0x8001, 0xffff, evs.Level1, evs.NewFeatures(0xffff, 9)} {
+		s.SealJoin(b, KindJoin, want, 0xff)
 		if h, _, err := Open(ClusterID("c"), b); err != nil || h.Features != want {
 			t.Errorf("features %v: %v, %v", want, h.Features, err)
 		}
@@ -23,6 +24,31 @@ func TestHeaderFeatures(t *testing.T) {
 	s.Seal(b, KindData)
 	if h, _, err := Open(ClusterID("c"), b); err != nil || h.Features != 0 {
 		t.Errorf("no features: %v, %v", h.Features, err)
+	}
+}
+
+// A Commit token has a level only while no released daemon has passed it on. Such a daemon keeps only the flags that it
+// offers, and writes the hash of its name in place of the level.
+func TestCommitLevel(t *testing.T) {
+	b := make([]byte, HeaderSize)
+	s := NewSealer("c", evs.ProcID{Name: "a", Inc: 5})
+	opened := func() evs.Features {
+		h, _, err := Open(ClusterID("c"), b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return h.Features
+	}
+	for _, want := range []evs.Features{0, evs.Level0, evs.Level1, evs.NewFeatures(evs.Level0.Flags(), 3)} {
+		s.SealCommit(b, want)
+		if got := opened(); got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
+		flags := binary.LittleEndian.Uint16(b[4:])
+		s.seal(b, KindCommit, flags&evs.Level0.Flags(), 0xffff)
+		if got := opened(); got != want&evs.Level0 {
+			t.Errorf("%v behind a released daemon: %v", want, got)
+		}
 	}
 }
 
