@@ -186,7 +186,7 @@ func TestBriefPackets(t *testing.T) {
 	c.quiet = true
 	c.offers = func(i int) evs.Features {
 		if i == older {
-			return evs.AllFeatures &^ evs.FeatureBrief
+			return evs.Level0 &^ evs.FeatureBrief
 		}
 		return evs.AllFeatures
 	}
