@@ -82,6 +82,7 @@ func joinFlags(s *packet.Send) byte {
 const (
 	joinBrief    = 2
 	joinExtended = 4
+	joinLevel1   = 8
 )
 
 // isBrief reports whether a packet is a Join or probe with only the row of its sender.
@@ -89,6 +90,9 @@ func isBrief(s *packet.Send) bool { return joinFlags(s)&joinBrief != 0 }
 
 // isExtended reports whether a packet is a Join or probe with the extension of evs.FeatureRules4.
 func isExtended(s *packet.Send) bool { return joinFlags(s)&joinExtended != 0 }
+
+// needsLevel1 reports whether a packet has fields of evs.Level1.
+func needsLevel1(s *packet.Send) bool { return joinFlags(s)&joinLevel1 != 0 }
 
 // sendOffered checks that no brief, extended or direct packet goes to a host whose daemons have never offered that
 // feature.
@@ -101,6 +105,10 @@ func (w *World) sendOffered(from, to int, s *packet.Send) bool {
 	if isExtended(s) && !h.offered.Has(evs.FeatureRules4) {
 		w.fail("FEATURES", "%s sends an extended %v to %s, which does not offer rules 4",
 			w.host(from).name, s.Kind, h.name)
+		return false
+	}
+	if needsLevel1(s) && !h.offered.Has(evs.Level1) {
+		w.fail("FEATURES", "%s sends a %v of level 1 to %s, which is below it", w.host(from).name, s.Kind, h.name)
 		return false
 	}
 	if isBrief(s) && !h.offered.Has(evs.FeatureBrief) {

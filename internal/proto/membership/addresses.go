@@ -96,7 +96,7 @@ func (m *Machine) targets() []netip.AddrPort {
 	var to []netip.AddrPort
 	add := func(a netip.AddrPort) {
 		if _, dup := m.addrScratch[a]; !dup && a.IsValid() && !slices.Contains(m.ownAddrs, a) {
-			m.addrScratch[a] = struct{}{}
+			m.addrScratch[a] = true
 			to = append(to, a)
 		}
 	}
@@ -135,7 +135,7 @@ func (m *Machine) fresh(now time.Duration) []int {
 	slots := append(m.slotScratch[:0], 0)
 	// Reserve space for the fixed fields and facts. A row costs its bytes and a bit in the rows of all others.
 	room := packet.MaxDatagram - packet.SealRoom - packet.HeaderSize - 1024 - len(m.cfg.Facts)
-	const fixed = 72 + maxRows/8
+	const fixed = 72 + maxRows/8 + packet.QuorumBytes
 	for _, s := range m.order {
 		r := m.rows[s]
 		// Rows of replaced incarnations stay at home: others learn of the new one from itself. A row without a version
@@ -153,26 +153,34 @@ func (m *Machine) fresh(now time.Duration) []int {
 	return slots
 }
 
-// sendJoin sends a Join or probe. Only daemons that are known to offer evs.FeatureRules4 get its extension.
+// sendJoin sends a Join or probe. Only daemons that are known to offer evs.FeatureRules4 get its extension, and only
+// those that are known to offer evs.Level1 get the fields of that level.
 func (m *Machine) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.Kind, j *packet.Join, fx *Effects) {
 	clear(m.addrScratch)
 	for _, s := range m.order {
 		r := m.rows[s]
 		isPresent := r.usable() && now-r.rowAt <= m.windowOf(r) // another daemon can take the address of a silent one
 		if j.Poor != nil && isPresent && (r.lists != 0 || r.features.Has(evs.FeatureRules4)) {
-			m.addrScratch[r.addr] = struct{}{}
+			m.addrScratch[r.addr] = j.Level1 && r.offersLevel1()
 		}
 	}
-	var extended, plain []netip.AddrPort
+	var level1, extended, plain []netip.AddrPort
 	for _, a := range to {
-		_, offersRules4 := m.addrScratch[a]
-		if offersRules4 {
+		offersLevel1, offersRules4 := m.addrScratch[a]
+		switch {
+		case offersLevel1:
+			level1 = append(level1, a)
+		case offersRules4:
 			extended = append(extended, a)
-		} else {
+		default:
 			plain = append(plain, a)
 		}
 	}
+	if len(level1) > 0 {
+		m.sendLong(now, level1, m.seal(now, kind, j), kind, fx)
+	}
 	if len(extended) > 0 {
+		j.Level1 = false
 		m.sendLong(now, extended, m.seal(now, kind, j), kind, fx)
 	}
 	if len(plain) > 0 {
@@ -237,12 +245,18 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 	if m.cfg.Features.Has(evs.FeatureRules4) {
 		j.Poor = bitsOf(m.poorLinks())
 	}
+	j.Level1 = m.cfg.Features.Has(evs.Level1)
+	for i, s := range slots[:rows] {
+		if q := m.quorumViewOf(s); q.isKnown {
+			j.Procs[i].Quorum = packet.Quorum{Standing: q.standing, Version: q.version, Count: q.count, Voters: bitsOf(q.voters)}
+		}
+	}
 	return j
 }
 
 // seal encodes a Join or probe.
 func (m *Machine) seal(now time.Duration, kind packet.Kind, j *packet.Join) []byte {
-	size := packet.HeaderSize + 16 + (len(j.Procs)+1)*(96+len(j.Listed)) + 8*len(j.Named) + len(j.Facts)
+	size := packet.HeaderSize + 16 + (len(j.Procs)+1)*(96+len(j.Listed)) + 8*len(j.Named) + len(j.Facts) + packet.QuorumBytes
 	b := packet.AppendJoin(make([]byte, packet.HeaderSize, size), j)
 	says := m.cfg.Features
 	if m.cfg.Placed {

@@ -86,6 +86,7 @@ type summary struct {
 	ring                    evs.RingID
 	heard, proposal, listed set
 	lists                   packet.Lists
+	quorum                  quorumView
 	proposed, refused       bool
 	lossy, stale            bool
 }
@@ -94,6 +95,6 @@ func (m *Machine) summaryOf(now time.Duration, r *row) summary {
 	return summary{
 		state: r.state, ringSeq: r.ringSeq, ring: r.ring, heard: r.heard, proposal: r.proposal, listed: r.listed,
 		proposed: r.proposed, refused: r.refused, lists: r.lists, lossy: r.loss.IsPoor() || r.loss.isPoorThere,
-		stale: r.rowAt < m.since || m.state == StateGather && now-r.rowAt > m.timers.gather,
+		quorum: r.quorum, stale: r.rowAt < m.since || (m.state == StateGather && now-r.rowAt > m.timers.gather),
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
 )
 
 // A quorum is more than half of one list of names. These are all majorities that the membership knows:
@@ -68,6 +69,26 @@ func (m *Machine) quorumOf(names []string) quorum {
 		if m.nameScratch[m.rows[s].id.Name] {
 			q.of.add(s)
 		}
+	}
+	return q
+}
+
+// quorumView is a packet.Quorum whose voters are slots.
+type quorumView struct {
+	isKnown  bool // false: no packet has had it, or the daemon is below evs.Level1
+	standing packet.Standing
+	version  packet.ListVersion
+	count    uint8
+	voters   set
+}
+
+// quorumViewOf returns what a daemon says about the quorum of the replicated data.
+func (m *Machine) quorumViewOf(slot int) quorumView {
+	q := m.rows[slot].quorum
+	if slot == 0 {
+		q.isKnown = m.cfg.Features.Has(evs.Level1)
+		q.count = uint8(len(m.dataVoters))
+		q.voters = m.quorumOf(m.dataVoters).of
 	}
 	return q
 }

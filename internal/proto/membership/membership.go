@@ -48,7 +48,7 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		},
 		gathering: gathering{agreedAt: never},
 		deadlines: deadlines{sentAt: never, silentProbedAt: never},
-		scratch:   scratch{addrScratch: map[netip.AddrPort]struct{}{}, nameScratch: map[string]bool{}},
+		scratch:   scratch{addrScratch: map[netip.AddrPort]bool{}, nameScratch: map[string]bool{}},
 		timers:    timers{conditions: conditions{living: largeAt}},
 		health:    health.New(),
 		links:     links{lossAt: never},

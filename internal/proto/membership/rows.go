@@ -90,6 +90,7 @@ type row struct {
 	ring    evs.RingID
 	heard   set
 	lists   packet.Lists  // zero: unknown, or the daemon runs an older release (prefer.go)
+	quorum  quorumView    // of the replicated data (majority.go)
 	rowAt   time.Duration // when the newest version arrived
 	stateAt time.Duration // since when the row shows this gather or attempt; meaningful in those states only
 	ringAt  time.Duration // since when the row names this ring
@@ -154,6 +155,9 @@ type row struct {
 
 // usable reports whether the daemon could be in a ring to come.
 func (r *row) usable() bool { return !r.dead && r.state != packet.StateLeaving }
+
+// offersLevel1 reports whether the daemon is known to offer evs.Level1, by its own packets or by a relayed row.
+func (r *row) offersLevel1() bool { return r.quorum.isKnown || r.features.Has(evs.Level1) }
 
 // forgive ends the veto and the back-off against the daemon.
 func (r *row) forgive() {
@@ -275,6 +279,7 @@ func (m *Machine) forget(slot int) {
 		m.rows[s].heard.del(slot)
 		m.rows[s].proposal.del(slot)
 		m.rows[s].listed.del(slot)
+		m.rows[s].quorum.voters.del(slot)
 	}
 	m.prevConf.del(slot)
 	m.sought.del(slot)
@@ -320,6 +325,9 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 	r.version, r.state, r.ringSeq, r.ring, r.rowAt = p.Version, p.State, p.RingSeq, p.Ring, now
 	r.heard = slots.of(p.Heard)
 	r.lists = cmp.Or(p.Lists, r.lists)
+	if q := &p.Quorum; q.Voters != nil {
+		r.quorum = quorumView{true, q.Standing, q.Version, q.Count, slots.of(q.Voters)}
+	}
 	return true
 }
 

@@ -154,7 +154,7 @@ type deadlines struct {
 type scratch struct {
 	slotScratch   []int
 	joinScratch   []int
-	addrScratch   map[netip.AddrPort]struct{}
+	addrScratch   map[netip.AddrPort]bool
 	nameScratch   map[string]bool
 	mutualScratch [maxRows]set
 }

@@ -40,6 +40,7 @@ type ProcInfo struct {
 	Ring    evs.RingID     // ring that ID has installed
 	Heard   Bits           // daemons that ID hears, as indices into Join.Procs
 	Lists   Lists          // only in an extended Join
+	Quorum  Quorum         // only in a Join of level 1
 }
 
 // Lists is a digest of the listed daemons and the voters that a daemon knows. Its lowest bit says whether programs have
@@ -87,10 +88,12 @@ const (
 //	           · address length 1 (0, 4, 16), address, port 2 · heard ⌈n/8⌉
 //	    facts: length 2, bytes
 //	    extension: poor ⌈n/8⌉ · lists 4 for each whole proc
+//	    level 1: a Quorum for each whole proc
 //
 // Flag 1 of the parameters: the ring is accelerated. Flag 2: the packet is brief (evs.FeatureBrief). Then all procs but
 // the first have only the low 6 bytes of their incarnation. So the packet of 128 daemons fits a BaseDatagram, if it has
-// no facts. Flag 4: the packet has the extension (evs.FeatureRules4).
+// no facts. Flag 4: the packet has the extension (evs.FeatureRules4). Flag 8, only beside flag 4: it also has the
+// fields of evs.Level1.
 //
 // The state of Procs[0] is that of the Join. Facts describe the sender's configuration. The shell compares them with
 // its own, and reports differences by name.
@@ -102,6 +105,7 @@ type Join struct {
 	Proposal      Bits
 	Listed        Bits // daemons in the sender's configuration, as indices into Procs; all if it accepts every daemon
 	Poor          Bits // daemons whose packets the sender loses, likewise; nil: the packet has no extension
+	Level1        bool // the extension, if there is one, has the fields of evs.Level1
 	Procs         []ProcInfo
 	Named         []evs.Incarnation // of a brief packet: the daemons after Procs[0] to which the bits refer; see NamedMask
 	Facts         []byte
@@ -115,6 +119,7 @@ const (
 	joinAccelerated = 1
 	joinBrief       = 2
 	joinExtended    = 4
+	joinLevel1      = 8
 )
 
 // NamedMask has the bits of an incarnation that a brief packet carries.
@@ -141,6 +146,9 @@ func AppendJoin(b []byte, j *Join) []byte {
 	}
 	if j.Poor != nil {
 		flags |= joinExtended
+	}
+	if j.Poor != nil && j.Level1 {
+		flags |= joinLevel1
 	}
 	b = append(b, byte(j.State), flags)
 	b = le.AppendUint16(b, uint16(j.Count()))
@@ -173,10 +181,13 @@ func AppendJoin(b []byte, j *Join) []byte {
 	for i := range j.Procs {
 		b = le.AppendUint32(b, uint32(j.Procs[i].Lists))
 	}
+	if j.Level1 {
+		b = appendQuorums(b, j.Procs)
+	}
 	return b
 }
 
-// ParseJoin reads the body of a Join or probe. Names are copied; Heard, Proposal, Listed, Poor and Facts alias body.
+// ParseJoin reads the body of a Join or probe. Names are copied; all Bits and the Facts alias body.
 func ParseJoin(body []byte) (*Join, error) {
 	if len(body) < 8 || len(body) < leastJoin(body[1], int(binary.LittleEndian.Uint16(body[2:]))) {
 		return nil, ErrBody // before anything is allocated
@@ -203,7 +214,7 @@ func ReadJoin(body []byte, j *Join) error {
 	state, flags := JoinState(r.u8()), r.u8()
 	n := int(r.u16())
 	timeout, probe := r.u32(), r.u32()
-	isKnown := state != 0 && state < stateEnd && flags < 2*joinExtended
+	isKnown := state != 0 && state < stateEnd && flags < 2*joinLevel1 && flags&(joinExtended|joinLevel1) != joinLevel1
 	hasProcs := n <= MaxProcs && (n > 1 || (n == 1 && flags&joinBrief == 0))
 	if r.bad || !isKnown || !hasProcs || leastJoin(flags, n) > len(body) {
 		return ErrBody
@@ -233,6 +244,7 @@ func ReadJoin(body []byte, j *Join) error {
 		p.Addr = r.addr()
 		p.Heard = r.bytes((n + 7) / 8)
 		p.Lists = 0
+		p.Quorum = Quorum{}
 		if r.bad || p.ID.Inc == 0 || p.ID.Name == "" || p.State == 0 || p.State >= stateEnd || i == 0 && p.State != state {
 			return ErrBody
 		}
@@ -250,6 +262,10 @@ func ReadJoin(body []byte, j *Join) error {
 		for i := range j.Procs {
 			j.Procs[i].Lists = Lists(r.u32())
 		}
+	}
+	j.Level1 = flags&joinLevel1 != 0
+	if j.Level1 {
+		r.quorums(j.Procs, n)
 	}
 	if r.bad || len(r.b) != 0 {
 		return ErrBody

@@ -217,6 +217,7 @@ func FuzzJoin(f *testing.F) {
 		f.Add(AppendJoin(nil, randomJoin(rnd, n)))
 		f.Add(AppendJoin(nil, briefJoin(rnd, n)))
 		f.Add(AppendJoin(nil, extendedJoin(rnd, n)))
+		f.Add(AppendJoin(nil, withQuorums(rnd, randomJoin(rnd, n))))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		j, err := ParseJoin(b)

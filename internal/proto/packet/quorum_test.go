@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package packet
+
+import (
+	"math/rand/v2"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// withQuorums adds the fields of level 1 to a Join. Its rows have Quorums of all forms.
+func withQuorums(rnd *rand.Rand, j *Join) *Join {
+	j.Poor = MakeBits(j.Count())
+	j.Level1 = true
+	for i := range j.Procs {
+		q := &j.Procs[i].Quorum
+		switch i % 4 {
+		case 0, 3:
+			q.Standing = Standing{QuorumKind(rnd.IntN(int(quorumEnd))), rnd.Uint64()}
+			q.Version = ListVersion{rnd.Uint64(), rnd.Uint64(), rnd.Uint64()}
+			q.Count = uint8(rnd.IntN(8))
+			q.Voters = MakeBits(j.Count())
+			q.Voters.Set(rnd.IntN(j.Count()))
+		case 1:
+			*q = j.Procs[i-1].Quorum
+		}
+	}
+	return j
+}
+
+func TestQuorums(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 1))
+	var got Join // as in a daemon, it has the last packet
+	for _, n := range []int{2, 9, 20} {
+		for _, j := range []*Join{withQuorums(rnd, randomJoin(rnd, n)), randomJoin(rnd, n), withQuorums(rnd, briefJoin(rnd, n))} {
+			b := AppendJoin(nil, j)
+			err := ReadJoin(b, &got)
+			if err != nil || got.Level1 != j.Level1 || !reflect.DeepEqual(got.Procs, j.Procs) {
+				t.Fatalf("%d procs: %v: got %+v, want %+v", n, err, got, j)
+			}
+			for cut := range len(b) {
+				if _, err := ParseJoin(b[:cut]); err == nil {
+					t.Fatalf("accepted %d of %d bytes", cut, len(b))
+				}
+			}
+		}
+	}
+}
+
+func TestBriefJoinOfLevel1Fits(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 1))
+	j := withQuorums(rnd, briefJoin(rnd, 128))
+	j.Facts = nil
+	j.Procs[0].ID.Name = strings.Repeat("n", 19)
+	if size := HeaderSize + len(AppendJoin(nil, j)); size > BaseDatagram {
+		t.Errorf("a brief Join of 128 daemons has %d bytes", size)
+	}
+}
