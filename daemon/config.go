@@ -11,7 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
+	"strconv"
 
 	"evensong/internal/admin"
 	"evensong/internal/server/config"
@@ -34,8 +34,8 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	if h, build, err = setup.Assemble(c, self, cmp.Or(cfg.Logger, slog.New(lastResort{}))); err != nil {
 		return h, nil, err
 	}
+	setup.LogWarnings(h.Logger, c)
 	if cfg.file != nil {
-		setup.LogWarnings(h.Logger, c)
 		h.FollowFile(c, self, cfg.reread)
 		return h, build, nil
 	}
@@ -86,88 +86,73 @@ func (cfg *Config) local(c *config.Config) {
 	c.Local.StateDir, c.Sessions.Limit, c.Sessions.ByteBudget = cfg.StateDir, cfg.MaxSessions, int64(cfg.SessionBytes)
 }
 
-// resolved converts cfg to the configuration of "evensong serve". Package host builds both kinds of daemon from it, so
-// they cannot differ.
+// resolved converts cfg to the configuration of "evensong serve". Package config checks both by the same rules, and
+// package setup builds both kinds of daemon from the result, so they cannot differ.
 //
 // The zero value differs in three places. An embedded daemon has no listeners, sockets and admin address unless its
-// program sets them. It binds to all IPv4 addresses. Its timers are always those for one network.
+// program sets them. It binds to all addresses, also without peers. Its timers are always those for one network.
 func (cfg *Config) resolved() (*config.Config, error) {
-	c := &config.Config{
-		Cluster: cfg.Cluster,
-		Local: config.Local{
-			Bind: []netip.AddrPort{netip.AddrPortFrom(netip.IPv4Unspecified(), config.DefaultPort)}, Listen: []string{},
-			UnixSockets: []string{}, UnixMode: cfg.UnixMode, KeyFile: cfg.ClusterKeyFile,
-		},
-		Ring:     config.Ring{Accelerated: !cfg.PlainRing},
+	c := config.Config{
+		Cluster:  cfg.Cluster,
+		Local:    config.Local{Listen: []string{}, UnixSockets: []string{}, UnixMode: cfg.UnixMode},
 		Timers:   config.Timers{Profile: config.ProfileLAN, TokenTimeout: cfg.TokenTimeout},
 		Sessions: config.Sessions{Timeout: cfg.ClientTimeout},
 		TLS:      config.TLS{Required: cfg.TLSRequired},
 		Admin:    config.Admin{Socket: config.NoSocket},
-		Etcd:     config.Etcd{Listen: cfg.EtcdListen, Advertise: cfg.EtcdAdvertise, Progress: cfg.EtcdProgressInterval},
+		Reword:   cfg.advice().reword,
 	}
-	c.Etcd.RequestBytes = int64(cfg.EtcdMaxRequestBytes)
-	c.Embedded = true
-	c.Reword = cfg.advice().reword
-	c.DangerousMonitor = cfg.DangerousMonitor
-	c.Data.Limit = cfg.DataLimit
-	if cfg.DataLimit != 0 && (cfg.DataLimit < 1<<20 || cfg.DataLimit > 64<<30) {
-		return nil, fmt.Errorf("DataLimit is %d bytes; use 1 MiB to 64 GiB, or 0 for the default", cfg.DataLimit)
-	}
-	c.Etcd.TxnOps = cfg.EtcdMaxTxnOps
+	cfg.local(&c)
 	if cfg.EtcdLeaseReads {
 		c.Etcd.Reads = config.EtcdByLease
 	}
-	cfg.local(c)
-	name, bind := c.Local.Name, c.Local.Bind[0]
-	if name == "" {
-		var err error
-		if name, err = hostName(); err != nil {
-			return nil, fmt.Errorf("%w; set Name", err)
-		}
-		c.Local.Name = name
-	}
-	if err := cfg.admission(c); err != nil {
-		return nil, err
-	}
-	if err := cfg.encryption(c); err != nil {
-		return nil, err
-	}
 	if cfg.Voters != nil {
-		if !slices.Contains(cfg.Voters, name) {
-			return nil, fmt.Errorf("this daemon, %q, is not in Voters; set Name to its name in that list, or add it", name)
-		}
-		c.Primary, c.VoterNames = config.PrimaryMajority, slices.Clone(cfg.Voters)
+		c.Primary = config.PrimaryMajority
+		c.VoterNames = slices.Clone(cfg.Voters)
 	}
-	self := bind
-	if self.Addr().IsUnspecified() {
-		self = netip.AddrPortFrom(netip.Addr{}, self.Port()) // the other daemons know where this one is
+	err := errors.Join(cfg.admission(&c), cfg.encryption(&c), cfg.peers(&c))
+	if err != nil {
+		return nil, err
 	}
-	daemons := []config.Daemon{{Name: name, Addr: self}}
+	c, err = config.Embed(c, []config.Field{
+		{Name: "Name", Flag: "name", Value: cfg.Name},
+		{Name: "PlainRing", Flag: "accelerated-ring", Value: strconv.FormatBool(!cfg.PlainRing)},
+		{Name: "DataLimit", Flag: "data-limit", Value: cfg.DataLimit},
+		{Name: "DangerousMonitor", Flag: "dangerous-monitor", Value: cfg.DangerousMonitor},
+		{Name: "EtcdListen", Flag: "etcd-listen", Value: cfg.EtcdListen},
+		{Name: "EtcdAdvertise", Flag: "etcd-advertise", Value: cfg.EtcdAdvertise},
+		{Name: "EtcdProgressInterval", Flag: "etcd-progress-interval", Value: cfg.EtcdProgressInterval},
+		{Name: "EtcdMaxRequestBytes", Flag: "etcd-max-request-bytes", Value: cfg.EtcdMaxRequestBytes},
+		{Name: "EtcdMaxTxnOps", Flag: "etcd-max-txn-ops", Value: cfg.EtcdMaxTxnOps},
+	}, hostName)
+	return &c, err
+}
+
+// hostName is a variable for tests.
+var hostName = os.Hostname
+
+// peers sets the other daemons.
+func (cfg *Config) peers(c *config.Config) error {
 	for _, p := range cfg.Peers {
-		switch {
-		case !p.IsValid() || p.Port() == 0:
-			return nil, fmt.Errorf("the peer %v is not an address with a port", p)
-		case p != bind:
-			daemons = append(daemons, config.Daemon{Addr: p})
+		if !p.IsValid() || p.Port() == 0 {
+			return fmt.Errorf("the peer %v is not an address with a port", p)
 		}
+		c.Daemons = append(c.Daemons, config.Daemon{Addr: p})
 	}
 	for _, s := range cfg.PeerHosts {
 		peer, err := config.ParseHost(s)
 		if err != nil {
-			return nil, fmt.Errorf("PeerHosts: %w", err)
+			return fmt.Errorf("PeerHosts: %w", err)
 		}
-		if peer.Addr != bind {
-			daemons = append(daemons, peer)
-		}
+		c.Daemons = append(c.Daemons, peer)
 	}
-	c.SetDaemons(daemons)
-	return c, nil
+	return nil
 }
 
-// encryption sets the cluster's key, if cfg has it as text.
+// encryption sets the cluster's key, or the file that has it.
 func (cfg *Config) encryption(c *config.Config) (err error) {
 	switch {
 	case cfg.ClusterKey == "":
+		c.Local.KeyFile = cfg.ClusterKeyFile
 	case cfg.ClusterKeyFile != "":
 		err = errors.New("both ClusterKey and ClusterKeyFile are set; set only one")
 	default:
@@ -195,14 +180,4 @@ func (cfg *Config) admission(c *config.Config) error {
 		c.Access.Rules = rules // without any, nothing needs judging
 	}
 	return nil
-}
-
-// hostName derives a daemon name from the host name.
-func hostName() (string, error) {
-	s, err := os.Hostname()
-	if err != nil {
-		return "", fmt.Errorf("the host name is unknown: %w", err)
-	}
-	s, _, _ = strings.Cut(s, ".")
-	return config.ShortName(s), nil
 }

@@ -78,8 +78,9 @@ const DefaultPort = config.DefaultPort
 // Config describes a daemon. The zero value is a daemon on all IPv4 addresses, without peers and without clients.
 // Start does not modify a Config, and you may use it again.
 type Config struct {
-	// Name identifies the daemon in its cluster: 1 to 19 characters from '$' to '~' in ASCII. Empty means the host
-	// name up to its first dot.
+	// Name identifies the daemon in its cluster: 1 to 253 characters from '$' to '~' in ASCII. Empty means the host
+	// name up to its first dot. If Voters lacks this name, the daemon takes the one entry that differs only in letter
+	// case or by a domain. The private names of clients have a short form of names above 19 characters.
 	Name string
 	// Cluster is the name of the cluster. Daemons of different clusters ignore each other. The
 	// name may be empty.
@@ -249,8 +250,8 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	return d, nil
 }
 
-// Name returns the daemon's name.
-func (d *Daemon) Name() string { return d.name }
+// Name returns the daemon's name, as [Config.Voters] spells it.
+func (d *Daemon) Name() string { return d.host.Control().LongName(d.name) }
 
 // Addr returns the UDP address for other daemons, with the port in use.
 func (d *Daemon) Addr() netip.AddrPort { return d.host.Addr() }
@@ -273,7 +274,11 @@ func (d *Daemon) Members(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return host.Names(members), nil
+	names := host.Names(members)
+	for i := range names {
+		names[i] = d.host.Control().LongName(names[i])
+	}
+	return names, nil
 }
 
 // Done returns a channel that is closed when the daemon has ended.

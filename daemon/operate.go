@@ -122,7 +122,8 @@ func (d *Daemon) failure(operation string, err error) error {
 	if errors.Is(err, net.ErrClosed) && d.hasEnded() {
 		err = errStopped
 	}
-	return d.advice.forError(fmt.Errorf("%s: %w", operation, err))
+	err = fmt.Errorf("%s: %w", operation, err)
+	return &advisedError{d.explain(err.Error()), err}
 }
 
 // hasEnded reports whether the daemon's loop has ended.

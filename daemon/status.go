@@ -11,7 +11,8 @@ import (
 	"evensong/internal/admin"
 )
 
-// Status is the state of a daemon and its replicated data, as this daemon sees it.
+// Status is the state of a daemon and its replicated data, as this daemon sees it. It has the names of
+// daemons as they are written in [Config], also long ones.
 type Status struct {
 	// Members are the names of the connected daemons, including this one.
 	Members []string
@@ -68,25 +69,34 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	s := Status{
 		VotersDiffer:   len(data.ListedVoters) > 0,
 		AcceptsUpdates: data.Commits,
-		Reason:         d.advice.reword(cmp.Or(data.Reason, data.Unready, all.NotReady)),
+		Reason:         d.explain(cmp.Or(data.Reason, data.Unready, all.NotReady)),
 		OnDisk:         data.Durability == "disk",
 		Bytes:          data.Bytes,
 		Limit:          data.Limit,
 	}
 	s.Complete = s.Reason == ""
+	long := d.host.Control().LongName
 	for _, m := range all.Members {
-		s.Members = append(s.Members, m.Name)
+		s.Members = append(s.Members, long(m.Name))
 	}
 	for _, v := range data.Voters {
-		s.Voters = append(s.Voters, Voter{v.Name, slices.Contains(s.Members, v.Name), v.Complete})
+		name := long(v.Name)
+		s.Voters = append(s.Voters, Voter{name, slices.Contains(s.Members, name), v.Complete})
 	}
 	for _, f := range all.DataFindings() {
-		s.Problems = append(s.Problems, d.advice.reword(f.Text+"; "+f.Next))
+		s.Problems = append(s.Problems, d.explain(f.Text+"; "+f.Next))
 	}
+	slices.SortFunc(s.Voters, func(a, b Voter) int { return cmp.Compare(a.Name, b.Name) })
 	for _, c := range data.Choices {
+		c.Name = long(c.Name)
 		s.Copies = append(s.Copies, copyOf(c))
 	}
 	return s, nil
+}
+
+// explain adapts a text of the daemon to the program: it gets long names, and advice that the program can follow.
+func (d *Daemon) explain(text string) string {
+	return d.advice.reword(d.host.Control().WithLongNames(text))
 }
 
 func copyOf(c admin.DataCopy) Copy {

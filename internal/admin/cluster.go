@@ -99,8 +99,12 @@ func (s *Server) handleOthers(mux *http.ServeMux) {
 	mux.HandleFunc("/v1/daemons/{name}/{path...}", s.admit(func(w http.ResponseWriter, r *http.Request, p *peer) {
 		path, err := innerPath(r, 4)
 		var a *result
+		name := r.PathValue("name")
+		if err == nil && s.cfg.FindDaemon != nil {
+			name, err = s.cfg.FindDaemon(r.Context(), name)
+		}
 		if err == nil {
-			a, err = s.ask(mux, r, p, s.cfg.Names.Short(r.PathValue("name")), path, r.Body)
+			a, err = s.ask(mux, r, p, name, path, r.Body)
 		}
 		if err != nil {
 			reply(w, nil, err)

@@ -80,7 +80,9 @@ type Config struct {
 	Logger    *slog.Logger    // gets the audit; nil means none
 	Events    *history.Log    // the daemon's history, which gets the commands; nil means none
 	Names     *longname.Table // long names of daemons; nil means none
-	Budget    *budget.Budget  // memory for requests for data; nil means a budget of its own
+	// FindDaemon returns the short name of the daemon that an operator means. Nil: names must be exact.
+	FindDaemon func(ctx context.Context, name string) (string, error)
+	Budget     *budget.Budget // memory for requests for data; nil means a budget of its own
 	// Reword, if not nil, adapts the advice in the answers to commands.
 	Reword func(string) string
 	// Measure measures the paths to the other daemons. Nil: this daemon cannot.

@@ -5,6 +5,7 @@
 package longname
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 )
@@ -20,10 +21,9 @@ type Table struct {
 	order []string          // short names, the oldest first
 }
 
-// Add notes the long name of a daemon. It ignores names with other characters than those of host names, because these
-// could change the meaning of JSON.
+// Add notes the long name of a daemon.
 func (t *Table) Add(short, long string) {
-	if long == "" || strings.ContainsFunc(long, func(r rune) bool { return r != '.' && !inName(r) }) {
+	if long == "" {
 		return
 	}
 	t.mu.Lock()
@@ -41,23 +41,19 @@ func (t *Table) Add(short, long string) {
 	}
 }
 
-// Short returns the short name for a long name in the table. It returns other names unchanged.
-func (t *Table) Short(name string) string {
+// Long returns the long name for a short one. It returns other names unchanged.
+func (t *Table) Long(name string) string {
 	if t == nil {
 		return name
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for short, long := range t.long {
-		if long == name {
-			return short
-		}
-	}
-	return name
+	return cmp.Or(t.long[name], name)
 }
 
 // In replaces the short names in a text. A name stays where programs need it: in a private name (#user#NAME), in a path
-// (/NAME), and in the position of an event stream (NAME=).
+// (/NAME), and in the position of an event stream (NAME=). So does a long name with other characters than those of
+// host names, because these could change the meaning of JSON.
 func (t *Table) In(text string) string {
 	if t == nil || !strings.Contains(text, "~") { // each short name has one
 		return text
@@ -72,6 +68,9 @@ func (t *Table) In(text string) string {
 			i++
 		}
 		long := t.long[text[begin:i]]
+		if strings.ContainsFunc(long, func(r rune) bool { return r != '.' && !inName(r) }) {
+			continue
+		}
 		if long == "" || begin > 0 && strings.Contains("#/", text[begin-1:begin]) || strings.HasPrefix(text[i:], "=") {
 			continue
 		}

@@ -30,7 +30,7 @@ func TestIn(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}
-	if got := names.Short("till.shop.example.com") + " " + names.Short("a"); got != "till~avminj a" {
+	if got := names.Long("till~avminj") + " " + names.Long("a"); got != "till.shop.example.com a" {
 		t.Errorf("short names: %s", got)
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/server/config"
 )
 
 // RecoverOptions selects the beginning of the new data.
@@ -33,7 +32,7 @@ func Recover(ctx context.Context, r Reach, o RecoverOptions, w io.Writer) error 
 			if err := s.CheckApart(); err != nil {
 				return err
 			}
-			return preview(w, &s.Data, &o.Recovery)
+			return preview(w, &s, &o.Recovery)
 		}
 		done, err := c.RecoverData(ctx, o.Recovery)
 		if err == nil {
@@ -44,7 +43,8 @@ func Recover(ctx context.Context, r Reach, o RecoverOptions, w io.Writer) error 
 }
 
 // preview shows the losses of a recovery.
-func preview(w io.Writer, d *admin.DataState, r *admin.Recovery) error {
+func preview(w io.Writer, s *admin.Status, r *admin.Recovery) error {
+	d := &s.Data
 	if d.Commits {
 		return errors.New("the daemons accept updates; there is nothing to recover")
 	}
@@ -54,7 +54,7 @@ func preview(w io.Writer, d *admin.DataState, r *admin.Recovery) error {
 	if err := writeCopies(w, d); err != nil {
 		return err
 	}
-	lost, err := losses(d, r)
+	lost, err := losses(s, r)
 	if err != nil {
 		return err
 	}
@@ -115,14 +115,21 @@ func othersWithData(d *admin.DataState, chosen *admin.DataCopy) string {
 }
 
 // losses describes the losses in a sentence.
-func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
+func losses(s *admin.Status, r *admin.Recovery) (string, error) {
+	d := &s.Data
 	if r.Empty {
 		return "all data of these daemons would be lost.", nil
 	}
-	i := slices.IndexFunc(d.Choices, func(c admin.DataCopy) bool { return config.ShortName(c.Name) == config.ShortName(r.From) })
+	var names []string
+	for _, c := range d.Choices {
+		names = append(names, c.Name)
+	}
+	i, err := findDaemon(s, names, r.From)
 	switch {
 	case r.From == "":
 		return "", usage("choose a copy with --from DAEMON, or use --empty to start without data")
+	case err != nil:
+		return "", usage("%v", err)
 	case i < 0:
 		return "", fmt.Errorf("%s is not connected", r.From)
 	case d.Choices[i].Began.IsZero():

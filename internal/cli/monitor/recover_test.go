@@ -24,7 +24,7 @@ func TestLosses(t *testing.T) {
 		{admin.Recovery{Empty: true}, "all data"},
 		{admin.Recovery{}, "--from DAEMON"},
 	} {
-		text, err := losses(d, &x.r)
+		text, err := losses(&admin.Status{Data: *d}, &x.r)
 		if err != nil {
 			text = err.Error()
 		}
@@ -37,12 +37,30 @@ func TestLosses(t *testing.T) {
 		{Name: "c", Began: began.Add(2 * time.Hour), Empty: true},
 	}}
 	for from, want := range map[string]string{"a": "all data of b ", "b": "all data of a ", "c": "all data of a, b "} {
-		if text, _ := losses(lone, &admin.Recovery{From: from}); !strings.HasPrefix(text, want) {
+		if text, _ := losses(&admin.Status{Data: *lone}, &admin.Recovery{From: from}); !strings.HasPrefix(text, want) {
 			t.Errorf("from %s: %q, want %q", from, text, want)
 		}
 	}
 	var b strings.Builder
 	if err := writeCopies(&b, d); err != nil || !strings.Contains(b.String(), "c       5        2026-12-23 20:00:00  older\n") {
 		t.Errorf("%v\n%s", err, &b)
+	}
+}
+
+// The preview finds a copy by each name that the daemon takes for the recovery itself.
+func TestPreviewFindsNames(t *testing.T) {
+	const long, short = "till.shop.example.com", "till~avminj"
+	s := &admin.Status{Members: []admin.Member{{Name: short, LongName: long}, {Name: "db.x"}, {Name: "db.y"}}}
+	for _, m := range s.Members {
+		s.Data.Choices = append(s.Data.Choices, admin.DataCopy{Name: m.Name})
+	}
+	for from, want := range map[string]string{
+		long: "has no copy", short: "has no copy", "TILL": "has no copy", "DB.x": "has no copy",
+		"db": "db.x or db.y", "till.other": "is not connected",
+	} {
+		_, err := losses(s, &admin.Recovery{From: from})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", from, err, want)
+		}
 	}
 }

@@ -333,14 +333,31 @@ func (r *Reach) member(ctx context.Context, name string, sockets []Target) (foun
 	return found
 }
 
-// shownName returns the name that a status has for a daemon, which the user has named in its long or its short form.
+// shownName returns the name that a status has for the daemon that the user calls name.
 func shownName(s *admin.Status, name string) (shown string, known bool) {
+	var names []string
 	for _, m := range slices.Concat(s.Members, s.Missing) {
-		if config.ShortName(m.Name) == config.ShortName(name) {
-			return m.Name, true
-		}
+		names = append(names, m.Name)
 	}
-	return name, false
+	i, _ := findDaemon(s, names, name) // the caller lists the names that work
+	if i < 0 {
+		return name, false
+	}
+	return names[i], true
+}
+
+// findDaemon returns the index in names of the daemon that the user calls name, or -1. As the daemon does, it compares
+// name with all daemons that s knows, in their long forms: see config.FindName.
+func findDaemon(s *admin.Status, names []string, name string) (int, error) {
+	all := slices.Clone(names)
+	for _, m := range slices.Concat(s.Members, s.Missing) {
+		all = append(all, cmp.Or(m.LongName, m.Name))
+	}
+	i, err := config.FindName(all, name)
+	if i < 0 {
+		return -1, err
+	}
+	return slices.IndexFunc(names, func(n string) bool { return config.ShortName(n) == config.ShortName(all[i]) }), nil
 }
 
 // One returns the daemon for a request. It fails if there are several, unless they are of one cluster and the command

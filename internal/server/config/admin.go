@@ -98,3 +98,15 @@ func (c *Config) adminProblems() []Problem {
 	}
 	return out
 }
+
+// AdminPeer returns the admin address of the daemon with a short name; empty: there is none.
+func (c *Config) AdminPeer(daemon string) string {
+	for _, name := range slices.Sorted(maps.Keys(c.Admin.Peers)) {
+		i, _ := c.Find(name) // an ambiguous name is the address of no daemon
+		isExact := ShortName(name) == daemon
+		if isExact || (i >= 0 && c.Daemons[i].Name == daemon && c.Admin.Peers[daemon] == "") {
+			return c.Admin.Peers[name]
+		}
+	}
+	return ""
+}

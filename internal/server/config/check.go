@@ -95,7 +95,7 @@ func (c *Config) unaccelerated() bool {
 // primaryProblems checks that there are names to count.
 func (c *Config) primaryProblems() []keyedProblem {
 	switch nameless := slices.ContainsFunc(c.Daemons, func(d Daemon) bool { return d.Name == "" }); {
-	case c.Primary != PrimaryMajority:
+	case c.Primary != PrimaryMajority, c.VoterNames != nil:
 		return nil
 	case !nameless && len(c.Daemons) == 2:
 		return []keyedProblem{{Problem{Severity: Notice, Text: "with two daemons, a majority needs both: if one stops, no daemon is primary",
@@ -224,6 +224,9 @@ const derivedFromNetwork = "whether all segments are in one network"
 func (c *Config) addressProblems() Problems {
 	var out Problems
 	add := func(s Severity, pos place, hint, format string, args ...any) {
+		if c.Embedded && s == Error {
+			s = Warning // a program may collect its peers from several sources, and one good address is enough
+		}
 		out = append(out, c.placed(Problem{Severity: s, Text: fmt.Sprintf(format, args...), Hint: hint}, pos))
 	}
 	taken := make(map[netip.AddrPort]int)

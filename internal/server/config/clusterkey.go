@@ -28,7 +28,7 @@ func (c *Config) Unsealed() (p Problem, ok bool) {
 			beyond++
 		}
 	}
-	if beyond < 2 || c.Local.KeyFile != "" {
+	if beyond < 2 || c.Local.KeyFile != "" || c.Keys != nil {
 		return p, false
 	}
 	return Problem{Severity: Warning, Text: "the daemons have no cluster key: other machines on the network can read and forge their traffic",

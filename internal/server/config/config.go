@@ -7,7 +7,8 @@
 //
 //	Parse     bytes of a file       -> Config, or all Problems of the file
 //	Assemble  Config + flags + env  -> Config; a flag wins over EVENSONG_*, that over the file, that over the default
-//	Read      both of them, from the named file or the search path: daemons begin with it
+//	Embed     fields of a program   -> Config, by the steps of Assemble
+//	Read      Parse and Assemble, from the named file or the search path: daemons begin with it
 //	Resolve   host names            -> addresses, by a resolver that the caller passes in
 //	Identify  which daemon am I     -> index into Daemons, by name, host name or interface addresses passed in
 //	FactsOf   common settings       -> Facts, small enough for a packet; Diff says in words how two daemons differ
@@ -68,8 +69,8 @@ type Config struct {
 	// Primary is the rule by which a configuration of daemons is primary: PrimaryMajority, or PrimaryNone. Empty:
 	// PrimaryNone.
 	Primary string
-	// VoterNames are the names of all daemons where Daemons does not have them; nil: it has. An embedded daemon knows
-	// its peers by address only.
+	// VoterNames are the names of all daemons, as written, where Daemons does not have them; nil: it has. An embedded
+	// daemon knows its peers by address only.
 	VoterNames []string
 
 	Data     Data
@@ -124,7 +125,7 @@ func (c *Config) Voters() []string {
 	case c.Primary != PrimaryMajority:
 		return nil
 	case c.VoterNames != nil:
-		return c.VoterNames
+		return shortNames(c.VoterNames)
 	}
 	return c.Names()
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"evensong/internal/proto/replica"
 )
@@ -38,16 +37,34 @@ func (c *Config) DataVoters() []string {
 
 // ListedVoters are the short names from which DataVoters derive: the setting, or else all daemons.
 func (c *Config) ListedVoters() []string {
-	var names []string
 	switch {
 	case c.Data.Voters != nil:
-		for _, n := range c.Data.Voters {
-			names = append(names, ShortName(n))
-		}
+		return shortNames(c.voterEntries())
 	case c.VoterNames != nil:
-		names = slices.Sorted(slices.Values(c.VoterNames))
+		// The order is that of the names as written, because the hash in a short form would hide which one votes.
+		return shortNames(slices.Sorted(slices.Values(c.VoterNames)))
 	case c.Ranked:
-		names = c.Names()
+		return c.Names()
+	}
+	return nil
+}
+
+// givenVoters returns the list of voters as its operator has written it; nil: there is none.
+func (c *Config) givenVoters() []string {
+	if c.Data.Voters != nil {
+		return c.Data.Voters
+	}
+	return c.VoterNames
+}
+
+// voterEntries returns the setting DataVoters. A file decides how its daemons are spelled.
+func (c *Config) voterEntries() []string {
+	names := slices.Clone(c.Data.Voters)
+	for k, name := range names {
+		i, _ := c.Find(name) // dataProblems reports the error
+		if c.Ranked && i >= 0 {
+			names[k] = c.Daemons[i].Name
+		}
 	}
 	return names
 }
@@ -56,13 +73,8 @@ func (c *Config) ListedVoters() []string {
 func (c *Config) DataOnDisk() bool { return c.Local.StateDir != "" && c.Data.Durability != DataMemory }
 
 func (c *Config) setDataVoters(names []string) error {
-	for i, n := range names {
-		if err := checkDaemonName(n); err != nil {
-			return err
-		}
-		if slices.Contains(names[:i], n) {
-			return fmt.Errorf("DataVoters lists %s twice", shown(n))
-		}
+	if err := checkNames("DataVoters", names); err != nil {
+		return err
 	}
 	if len(names) == 0 || len(names) > replica.MaxVoters {
 		return fmt.Errorf("DataVoters has %s; use 1 to %d", count(len(names), "name"), replica.MaxVoters)
@@ -74,11 +86,21 @@ func (c *Config) setDataVoters(names []string) error {
 // dataProblems checks the voters against the daemons.
 func (c *Config) dataProblems() (out []keyedProblem) {
 	keys := []string{"DataVoters"}
-	for _, n := range c.Data.Voters {
-		if c.Ranked && c.Index(ShortName(n)) < 0 {
-			out = append(out,
-				keyedProblem{Problem{Severity: Error, Text: fmt.Sprintf("DataVoters: there is no daemon %s", shown(n)),
-					Hint: didYouMean(n, c.Names(), "the daemons are "+strings.Join(c.Names(), ", "))}, keys})
+	refuse := func(hint, text string) {
+		out = append(out, keyedProblem{Problem{Severity: Error, Text: "DataVoters: " + text, Hint: hint}, keys})
+	}
+	entries := c.voterEntries()
+	for k, n := range c.Data.Voters {
+		i, err := c.Find(n)
+		first := slices.Index(entries, entries[k])
+		switch {
+		case !c.Ranked:
+		case err != nil:
+			refuse(exactHint, err.Error())
+		case i < 0:
+			refuse(c.suggestDaemon(n), "there is no daemon "+shown(n))
+		case first < k:
+			refuse("remove one of them", shown(c.Data.Voters[first])+" and "+shown(n)+" are the same daemon")
 		}
 	}
 	if n := len(c.Data.Voters); n > 0 && n%2 == 0 {

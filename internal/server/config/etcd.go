@@ -38,8 +38,6 @@ const (
 	DefaultEtcdTxnOps       = 128
 )
 
-const leastEtcdRequest = 1 << 10
-
 // DefaultEtcdProgress is the time that Kubernetes' installers set for etcd.
 const DefaultEtcdProgress = 5 * time.Second
 
@@ -162,40 +160,6 @@ func checkEtcdAdvertise(s string) error {
 		return fmt.Errorf("clients cannot connect to %s; write the host and the port that they dial", shown(s))
 	}
 	return err
-}
-
-// CheckEtcd returns the errors in the settings of the port, for a Config that comes from neither a file nor flags.
-func (c *Config) CheckEtcd() error {
-	var errs []error
-	if s := c.Etcd.Listen; s != "" {
-		_, err := ParseEtcdListen(s)
-		if err != nil {
-			return fmt.Errorf("EtcdListen: %w", err)
-		}
-	}
-	if s := c.Etcd.Advertise; s != "" {
-		if err := checkEtcdAdvertise(s); err != nil {
-			return fmt.Errorf("EtcdAdvertise: %w", err)
-		}
-	}
-	d := c.Etcd.Progress
-	if d != 0 && (d < leastEtcdProgress || d > maxTimer) {
-		return fmt.Errorf("EtcdProgressInterval: %v is out of range; choose %v to %v", d, leastEtcdProgress, maxTimer)
-	}
-	n := c.Etcd.RequestBytes
-	if n != 0 && (n < leastEtcdRequest || n > data.MaxLargeValue) {
-		return fmt.Errorf("EtcdMaxRequestBytes: %d is out of range; choose %d to %d", n, leastEtcdRequest,
-			data.MaxLargeValue)
-	}
-	if c.Etcd.TxnOps < 0 || c.Etcd.TxnOps > data.MaxTxnOps {
-		return fmt.Errorf("EtcdMaxTxnOps: %d is out of range; choose 1 to %d", c.Etcd.TxnOps, data.MaxTxnOps)
-	}
-	for _, p := range c.etcdProblems() {
-		if p.Severity == Error {
-			errs = append(errs, fmt.Errorf("%s; %s", p.Text, p.Hint))
-		}
-	}
-	return errors.Join(errs...)
 }
 
 // etcdProblems checks the addresses of the port against the settings of TLS, and against the list of daemons.

@@ -3,10 +3,13 @@
 package config
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base32"
 	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -41,6 +44,66 @@ func ShortName(name string) string {
 	return host[:first] + "~" + hash + "~" + host[len(host)-last:]
 }
 
+// FindName returns the index of the entry of list that name stands for, or -1. An exact match wins, in the long or the
+// short form. Otherwise letter case does not matter, and neither does a domain that only one of the two names has. If
+// that leaves several entries, FindName returns -1 and an error that lists them.
+func FindName(list []string, name string) (int, error) {
+	if i := indexName(list, name); i >= 0 {
+		return i, nil
+	}
+	found := -1
+	var similar []string
+	for i, entry := range list {
+		if isSimilar(entry, name) && indexName(similar, entry) < 0 {
+			found = i
+			similar = append(similar, entry)
+		}
+	}
+	if len(similar) > 1 {
+		return -1, fmt.Errorf("the name %q is ambiguous: it can mean %s", name, strings.Join(similar, " or "))
+	}
+	return found, nil
+}
+
+// indexName returns the index of the entry with the same short form as name, or -1.
+func indexName(list []string, name string) int {
+	short := ShortName(name)
+	return slices.IndexFunc(list, func(entry string) bool { return ShortName(entry) == short })
+}
+
+// isSimilar reports whether two names differ only in case, or in a domain that one of them lacks. An IP address as a
+// name has no domain.
+func isSimilar(a, b string) bool {
+	isAddress := func(s string) bool {
+		_, err := netip.ParseAddr(s)
+		return err == nil
+	}
+	if isAddress(a) || isAddress(b) {
+		return strings.EqualFold(a, b)
+	}
+	return sameHost(a, b)
+}
+
+func shortNames(names []string) (short []string) {
+	for _, name := range names {
+		short = append(short, ShortName(name))
+	}
+	return short
+}
+
+// checkNames says why names cannot be the value of a setting that lists daemons.
+func checkNames(setting string, names []string) error {
+	for i, n := range names {
+		if err := checkDaemonName(n); err != nil {
+			return err
+		}
+		if indexName(names[:i], n) >= 0 {
+			return fmt.Errorf("%s lists %s twice", setting, shown(n))
+		}
+	}
+	return nil
+}
+
 // checkDaemonName says why s cannot be the name of a daemon, or the long name from which one is derived. The bounds are
 // those of names in the Spread protocol (private groups are "#user#daemon", 31 characters with user names of 10).
 func checkDaemonName(s string) error {
@@ -60,10 +123,23 @@ func checkDaemonName(s string) error {
 
 // setName gives d the name that its operator calls it.
 func (d *Daemon) setName(name string) {
-	if d.Name = ShortName(name); d.Name != name {
+	d.Name = ShortName(name)
+	d.LongName = ""
+	if d.Name != name {
 		d.LongName = name
 	}
 }
+
+// givenNames returns the names of daemons as their operator has written them.
+func givenNames(daemons []Daemon) (names []string) {
+	for _, d := range daemons {
+		names = append(names, cmp.Or(d.LongName, d.Name))
+	}
+	return names
+}
+
+// Find returns the index of the daemon that an operator calls name, as FindName does.
+func (c *Config) Find(name string) (int, error) { return FindName(givenNames(c.Daemons), name) }
 
 // nameProblems says once which names are derived from longer ones.
 func (c *Config) nameProblems() Problems {
@@ -101,10 +177,19 @@ func (c *Config) LongNames() map[string]string {
 			names[d.Name] = d.LongName
 		}
 	}
-	for _, long := range c.Data.Voters {
+	for _, long := range c.givenVoters() {
 		if short := ShortName(long); short != long {
 			names[short] = long
 		}
 	}
 	return names
+}
+
+// exactHint follows the error of FindName.
+const exactHint = "write the name exactly as the list has it"
+
+// suggestDaemon is the hint for a name that no daemon has.
+func (c *Config) suggestDaemon(name string) string {
+	names := givenNames(c.Daemons)
+	return didYouMean(name, names, "the daemons are "+strings.Join(names, ", "))
 }

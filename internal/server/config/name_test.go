@@ -73,3 +73,32 @@ func TestLongNames(t *testing.T) {
 		}
 	}
 }
+
+func TestFindName(t *testing.T) {
+	for _, r := range []struct{ list, name, want string }{
+		{"DB1 db1", "db1", "db1"},
+		{"db1.example.test db1", "db1", "db1"},
+		{"db1 db2", "DB2", "db2"},
+		{"db1 db2", "db2.example.test.", "db2"},
+		{"db1.x db1.y", "DB1.Y", "db1.y"},
+		{"till.shop.example.com", "till~avminj", "till.shop.example.com"},
+		{"till~avminj", "till.shop.example.com", "till~avminj"},
+		{"db1 db1", "DB1", "db1"},
+		{"db1.x", "db1.y", ""},
+		{"10.0.0.1", "10", ""},
+		{"db1.x db1.y", "db1", "ambiguous"},
+		{"DB1 Db1", "db1", "ambiguous"},
+	} {
+		list := strings.Fields(r.list)
+		got := ""
+		i, err := FindName(list, r.name)
+		if err != nil {
+			got = "ambiguous"
+		} else if i >= 0 {
+			got = list[i]
+		}
+		if got != r.want {
+			t.Errorf("%s in %s: %q, want %q", r.name, r.list, got, r.want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -114,6 +115,40 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 	if file != nil {
 		c = *file
 	}
+	return assemble(c, func(s *Setting, list bool) ([]string, Origin) { return v.lookup(s, list, getenv) }, hostName)
+}
+
+// A Field is the value of a setting in a program that embeds the daemon.
+type Field struct {
+	Name  string // for messages
+	Flag  string // of the setting
+	Value any    // fmt.Sprint gives the text of the flag; the zero value counts as not given
+}
+
+// Embed is Assemble for a program that embeds the daemon. fields take the place of flags. base has the values that need
+// no parsing, with the peers in Daemons and the names of all members in VoterNames.
+func Embed(base Config, fields []Field, hostName func() (string, error)) (Config, error) {
+	base.Embedded = true
+	err := checkNames("the field", base.VoterNames)
+	if err != nil {
+		return base, Problems{{File: "Voters", Severity: Error, Text: err.Error()}}
+	}
+	return assemble(base, func(s *Setting, _ bool) ([]string, Origin) {
+		i := slices.IndexFunc(fields, func(f Field) bool { return f.Flag == s.Flag })
+		if i < 0 || reflect.ValueOf(fields[i].Value).IsZero() {
+			return nil, Origin{}
+		}
+		return []string{fmt.Sprint(fields[i].Value)}, Origin{FromFlag, fields[i].Name}
+	}, hostName)
+}
+
+// assemble puts the values that lookup finds over those of c, and checks the result.
+func assemble(c Config, lookup func(s *Setting, list bool) ([]string, Origin),
+	hostName func() (string, error)) (Config, error) {
+	help := helpHint
+	if c.Embedded {
+		help = ""
+	}
 	if c.origins = maps.Clone(c.origins); c.origins == nil {
 		c.origins = make(map[string]Origin)
 	}
@@ -125,7 +160,7 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 			continue
 		}
 		f := s.field(&c)
-		words, origin := v.lookup(&s, f.list, getenv)
+		words, origin := lookup(&s, f.list)
 		if origin.Kind == FromDefault {
 			continue
 		}
@@ -137,7 +172,7 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 			if hint != "" {
 				text += "; " + hint
 			}
-			problems = append(problems, Problem{File: origin.Where, Severity: severity, Text: text, Hint: helpHint})
+			problems = append(problems, Problem{File: origin.Where, Severity: severity, Text: text, Hint: help})
 		}})
 		if len(problems) > before {
 			continue
@@ -151,15 +186,10 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 		_, err := problems.split()
 		return c, err
 	}
-	if file == nil && len(c.Daemons) == 0 || c.Origin("peer").Kind > FromFile {
-		if err := c.addSelf(hostName); err != nil {
-			problems = append(problems, Problem{File: "--name", Severity: Error, Text: err.Error(), Hint: "set --name"})
-		} else if len(c.Daemons) > MaxDaemons {
-			problems = append(problems, Problem{File: "--peer", Severity: Error, Hint: "remove a peer, or set --name",
-				Text: fmt.Sprintf("%d peers beside this daemon; a cluster has at most %d daemons", MaxDaemons, MaxDaemons)})
-		}
+	if len(c.Segments) == 0 { // there is no file, or --peer replaces its daemons
+		problems = append(problems, c.addSelf(hostName)...)
 	}
-	if c.Ranked && c.Local.Name != "" && c.Index(ShortName(c.Local.Name)) < 0 {
+	if c.Ranked && c.Local.Name != "" {
 		_, err := Identify(&c, c.Local.Name, nil)
 		if more, ok := errors.AsType[Problems](err); ok {
 			problems = append(problems, more...)
@@ -234,65 +264,6 @@ func splitList(s string) []string {
 		list[i] = strings.TrimSpace(list[i])
 	}
 	return list
-}
-
-// addSelf makes this daemon the first of a cluster without a file. A peer of the same name, or at the address that this
-// daemon binds, is this daemon: so one list of peers can be given to all of them.
-func (c *Config) addSelf(hostName func() (string, error)) error {
-	peers := c.Daemons
-	c.Daemons, c.Segments, c.Ranked = nil, nil, false
-	c.where.daemons, c.where.segments = nil, nil
-	name := c.Local.Name
-	if name == "" {
-		full, err := hostName()
-		if err != nil {
-			return fmt.Errorf("find a name for this daemon: %w", err)
-		}
-		name, _, _ = strings.Cut(full, ".")
-		if err := checkDaemonName(name); err != nil {
-			return fmt.Errorf("the host name %q cannot be the name of the daemon: %w", full, err)
-		}
-		c.Local.Name = name
-		c.origins["name"] = Origin{Derived, "host name"}
-	}
-	self := Daemon{Addr: netip.AddrPortFrom(netip.Addr{}, DefaultPort)}
-	self.setName(name)
-	c.Local.Name = self.Name
-	if len(c.Local.Bind) > 0 {
-		self.Addr = c.Local.Bind[0]
-		if self.Addr.Addr().IsUnspecified() {
-			self.Addr = netip.AddrPortFrom(netip.Addr{}, self.Addr.Port())
-		}
-	}
-	var rest []Daemon
-	for _, p := range peers {
-		switch {
-		case p.Name == self.Name, p.Name == "" && p.Addr.Addr().IsValid() && slices.Contains(c.Local.Bind, p.Addr):
-			if !self.Addr.Addr().IsValid() {
-				self.Host, self.Addr = p.Host, p.Addr
-			}
-		default:
-			rest = append(rest, p)
-		}
-	}
-	if !self.Addr.Addr().IsValid() && self.Host == "" && len(rest) == 0 {
-		// Without peers, no other daemon needs the address.
-		self.Addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), self.Addr.Port())
-	}
-	c.SetDaemons(append([]Daemon{self}, rest...))
-	return nil
-}
-
-// SetDaemons makes list the daemons of a cluster without a file, this daemon first. Each is a unicast segment of its
-// own.
-func (c *Config) SetDaemons(list []Daemon) {
-	c.Daemons, c.Segments, c.Ranked = nil, nil, false
-	for i, d := range list {
-		d.Segment = i
-		c.Daemons = append(c.Daemons, d)
-		c.Segments = append(c.Segments,
-			Segment{Addr: netip.AddrPortFrom(netip.Addr{}, d.Addr.Port()), Kind: Unicast, Daemons: []int{i}})
-	}
 }
 
 // checkIdentity judges the name of a user or group of the system.

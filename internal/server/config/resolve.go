@@ -229,12 +229,14 @@ type Identity struct {
 // is empty.
 func Identify(c *Config, name string, host func() (Host, error)) (Identity, error) {
 	if name != "" {
-		if i := c.Index(ShortName(name)); i >= 0 {
-			return Identity{Index: i, By: fmt.Sprintf("name %q", name)}, nil
+		i, err := c.Find(name)
+		switch {
+		case err != nil:
+			return Identity{Index: -1}, identityProblem(c, err.Error(), exactHint)
+		case i < 0:
+			return Identity{Index: -1}, identityProblem(c, fmt.Sprintf("there is no daemon %q", name), c.suggestDaemon(name))
 		}
-		names := c.Names()
-		return Identity{Index: -1}, identityProblem(c, fmt.Sprintf("there is no daemon %q", name),
-			didYouMean(name, names, "the daemons are "+strings.Join(names, ", ")))
+		return Identity{Index: i, By: fmt.Sprintf("name %q", name)}, nil
 	}
 	here, err := host()
 	if err != nil {
@@ -243,8 +245,14 @@ func Identify(c *Config, name string, host func() (Host, error)) (Identity, erro
 	has := func(a netip.Addr) bool {
 		return slices.ContainsFunc(here.Addrs, func(b netip.Addr) bool { return b.Unmap() == a || a.Zone() == "" && b.WithZone("") == a })
 	}
+	exact := indexName(c.Names(), here.Name)
 	byName := func(d Daemon) string {
-		if sameHost(here.Name, cmp.Or(d.LongName, d.Name)) || d.Host != "" && sameHost(here.Name, d.Host) {
+		isExact := exact >= 0 && d.Name == c.Daemons[exact].Name
+		if exact >= 0 && !isExact && matchAddress(d, has) == "" {
+			return "" // a similar name on another machine
+		}
+		isSimilar := sameHost(here.Name, cmp.Or(d.LongName, d.Name)) || sameHost(here.Name, d.Host)
+		if isExact || isSimilar {
 			return fmt.Sprintf("host name %q", here.Name)
 		}
 		return ""

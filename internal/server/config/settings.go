@@ -81,7 +81,7 @@ const noEffect = "Evensong ignores this setting of the Spread toolkit."
 
 var settings = []Setting{
 	{"Daemon", "", "name", "NAME", "the daemon in the file with this machine's host name or address", OnRestart,
-		"Name of this daemon, at most 19 characters. Longer names are shortened. Set it if several daemons run on one machine.",
+		"Name of this daemon, at most 253 characters. Above 19, it gets a short form. Set it if several daemons run on one machine.",
 		func(c *Config) field { return text(&c.Local.Name, checkDaemonName) }},
 	{"Daemon", "", "cluster", "NAME", "empty", OnRestart,
 		"Name of the cluster, at most 63 bytes. Must be the same on all daemons: they ignore other clusters.",

@@ -3,6 +3,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +13,6 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
-	"evensong/internal/server/config"
 )
 
 // An operator repeats a command that has come too early. A program that embeds the daemon calls right after a start, so
@@ -72,18 +72,22 @@ func (c *Control) AwaitUpdates(ctx context.Context) error {
 // is a voter already may be added again. A daemon that stays away for searchTime is an error: its name may be wrong.
 func (c *Control) AwaitVoters(ctx context.Context, v admin.VoterChange) error {
 	var awaySince time.Time
-	isProposed := false
+	var short string
+	var isKnown, isProposed bool
 	return await(ctx, func() (bool, error) {
 		err := c.AwaitUpdates(ctx)
+		if err == nil && !isKnown { // only once, so that a repetition cannot remove a second voter with a similar name
+			short, isKnown, err = c.findDaemon(ctx, cmp.Or(v.Add, v.Remove))
+		}
 		if err != nil {
 			return true, err
 		}
-		_, err = c.ChangeVoters(ctx, v)
+		_, err = c.changeVoters(ctx, v, short)
 		isProposed = isProposed || errors.Is(err, errNotAgreed)
 		isListed := errors.Is(err, replica.ErrVotes) || (isProposed && errors.Is(err, replica.ErrNoVoter))
 		if err == nil || isListed {
 			isProposed = true
-			err = c.checkSettled(ctx, v.Add)
+			err = c.checkSettled(ctx, v.Add, short)
 		}
 		if !errors.Is(err, replica.ErrAway) {
 			awaySince = time.Time{}
@@ -98,10 +102,10 @@ func (c *Control) AwaitVoters(ctx context.Context, v admin.VoterChange) error {
 
 var errIncomplete = errors.New("the new voter is still copying the data")
 
-// checkSettled fails unless the voters are committed, and the added voter is complete. added may be empty.
-func (c *Control) checkSettled(ctx context.Context, added string) error {
+// checkSettled fails unless the voters are committed, and the added voter is complete. added may be empty. short is
+// its short name.
+func (c *Control) checkSettled(ctx context.Context, added, short string) error {
 	var why error
-	short := config.ShortName(added)
 	isComplete := func(v node.DataVoter) bool { return v.Name == short && v.Complete }
 	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
 		_, isConnected := m.Member(short)

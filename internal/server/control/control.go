@@ -318,7 +318,7 @@ func (c *Control) member(st *state, name string) admin.Member {
 	if i := slices.IndexFunc(st.targets, func(t ping.Target) bool { return t.Name == name }); i >= 0 {
 		m.Address = st.targets[i].Addr.String()
 	}
-	if long := a.Names.In(name); long != name {
+	if long := a.Names.Long(name); long != name {
 		m.LongName = long
 	}
 	return m
@@ -523,7 +523,11 @@ func (c *Control) CloseSession(ctx context.Context, id uint64) error {
 func (c *Control) Partition(ctx context.Context, p admin.Partition) error {
 	number, components := c.partitions.Add(1), map[string]int{}
 	for name, component := range p.Components {
-		components[config.ShortName(name)] = component
+		short, _, err := c.findDaemon(ctx, name)
+		if err != nil {
+			return err
+		}
+		components[short] = component
 	}
 	begin := func(ctx context.Context) error {
 		return c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {

@@ -142,6 +142,10 @@ func (c *Control) Open(h *host.Host) (err error) {
 		Dangerous: a.Dangerous, Logger: cfg.Logger, Events: h.History(), Others: others{c}, Sealed: cfg.Keys != nil, Hosts: a.hosts(cfg.Name),
 		Measure: h.MeasurePaths, Names: a.Names, Budget: h.Budget(), Reword: a.Reword,
 	}
+	sc.FindDaemon = func(ctx context.Context, name string) (string, error) {
+		short, _, err := c.findDaemon(ctx, name)
+		return short, err
+	}
 	if a.TokenFile != "" {
 		if sc.Tokens, err = admin.ReadTokens(a.TokenFile); err != nil {
 			return fmt.Errorf("%w: admin token file: %w", host.ErrConfig, err)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/admin"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
@@ -24,7 +25,7 @@ func (c *Control) handleChange() {
 // introduce sends the daemon's long name to each new member, until ctx ends. Without a file, the others cannot know it.
 func (c *Control) introduce(ctx context.Context) {
 	me, names := c.host.Config().Name, c.cfg.Load().Names
-	long := names.In(me)
+	long := names.Long(me)
 	if long == me {
 		return
 	}
@@ -60,4 +61,44 @@ func (c *Control) handleName(from, long string) {
 	if names := c.cfg.Load().Names; names != nil && len(long) <= config.MaxLongName && config.ShortName(long) == from {
 		names.Add(from, long)
 	}
+}
+
+// LongName returns the name that the operator has given to the daemon with a short name, as far as it is known here.
+func (c *Control) LongName(short string) string { return c.cfg.Load().Names.Long(short) }
+
+// WithLongNames replaces the short names in a text.
+func (c *Control) WithLongNames(text string) string { return c.cfg.Load().Names.In(text) }
+
+// findDaemon returns the short name of the daemon that an operator calls name: see config.FindName. It looks among the
+// members, the voters and the configured daemons. If isKnown is false, short is the short form of name itself.
+func (c *Control) findDaemon(ctx context.Context, name string) (short string, isKnown bool, err error) {
+	if name == "" {
+		return "", true, nil
+	}
+	names := []string{c.host.Config().Name}
+	for _, d := range c.cfg.Load().Daemons {
+		names = append(names, d.Name)
+	}
+	err = c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
+		if conf := m.Configuration(); conf != nil {
+			names = append(names, host.Names(conf.Members)...)
+		}
+		for _, v := range m.DataVoters() {
+			names = append(names, v.Name)
+		}
+	})
+	if err != nil {
+		return "", false, err
+	}
+	for i := range names {
+		names[i] = c.LongName(names[i])
+	}
+	i, err := config.FindName(names, name)
+	switch {
+	case err != nil:
+		return "", false, admin.Invalid("use one of these names", "%v", err)
+	case i < 0:
+		return config.ShortName(name), false, nil
+	}
+	return config.ShortName(names[i]), true, nil
 }

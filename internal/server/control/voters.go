@@ -3,6 +3,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
-	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 )
 
@@ -30,11 +30,19 @@ var errNotAgreed = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons 
 
 // ChangeVoters implements admin.Daemon.
 func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.Done, error) {
+	short, _, err := c.findDaemon(ctx, cmp.Or(v.Add, v.Remove))
+	if err != nil {
+		return admin.Done{}, err
+	}
+	return c.changeVoters(ctx, v, short)
+}
+
+// changeVoters is ChangeVoters for the daemon with a short name.
+func (c *Control) changeVoters(ctx context.Context, v admin.VoterChange, short string) (admin.Done, error) {
 	name, change, done := v.Add, (*node.Machine).AddVoter, v.Add+" is a voter"
 	if v.Add == "" {
 		name, change, done = v.Remove, (*node.Machine).RemoveVoter, v.Remove+" is no longer a voter"
 	}
-	short := config.ShortName(name)
 	over, err := c.agree(ctx, name, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		if len(m.Replica().VoterStates()) == 0 {
 			return errors.New(m.DataStatus().Text) // it names the setting for the first voters
@@ -53,8 +61,12 @@ func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.
 
 // RecoverData implements admin.Daemon.
 func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done, error) {
+	from, _, err := c.findDaemon(ctx, r.From)
+	if err != nil {
+		return admin.Done{}, err
+	}
 	over, err := c.agree(ctx, r.From, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
-		return m.RecoverData(now, config.ShortName(r.From), fx)
+		return m.RecoverData(now, from, fx)
 	}, func(m *node.Machine) bool { return m.Replica().State() == replica.StateStarted })
 	done := "recovered: the daemons accept updates again, and the data is empty"
 	if r.From != "" {

@@ -232,7 +232,7 @@ func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 		if neverMeet(c, self, i) {
 			continue
 		}
-		m := admin.Member{Name: d.Name, Segment: d.Segment + 1, Admin: c.Admin.Peers[d.Name]}
+		m := admin.Member{Name: d.Name, Segment: d.Segment + 1, Admin: c.AdminPeer(d.Name)}
 		if d.Addr.Addr().IsValid() {
 			m.Address = d.Addr.String()
 		} else if d.Host != "" {

@@ -198,10 +198,6 @@ func (d *Daemon) etcdTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 
 // etcdAddresses returns the addresses that daemon self binds.
 func etcdAddresses(c *config.Config, self int) ([]config.EtcdAddress, error) {
-	err := c.CheckEtcd()
-	if err != nil {
-		return nil, err
-	}
 	return resolveEtcdListen(c, self, "EtcdListen", c.Etcd.Listen)
 }
 
