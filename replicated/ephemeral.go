@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -23,6 +24,8 @@ import (
 // So the entry outlasts a second instance of a service that starts and ends. This program must be connected when the
 // other entry comes, to a daemon newer than release 0.1.0.
 //
+// After [ErrUnknown], the put may have taken effect. If it has, the program keeps the entry as after a success.
+//
 // After any other put or update of the key, or a delete of the entry, the entry does not return. A program can have
 // 10,000 ephemeral entries. To put many at once, use [Space.Transact].
 func (m *Map[V]) PutEphemeral(ctx context.Context, key string, value V) error {
@@ -40,6 +43,11 @@ func (t TxMap[V]) PutEphemeral(key string, value V) {
 func (op *operation) makeEphemeral(value []byte) {
 	op.verb, op.value, op.recreates = transact, nil, true
 	op.writes = []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: op.name, Key: op.key, Value: value}}
+}
+
+// putsEphemeral reports whether a write of the operation puts an entry that the space recreates.
+func (op *operation) putsEphemeral(w *data.Write) bool {
+	return op.recreates && w.Do == data.WriteEphemeral
 }
 
 // ephemeral is an entry that ends with the program's session.
@@ -101,8 +109,13 @@ func (s *Space) notePuts(o *object, c *frame.NativeChangeInfo) {
 	}
 }
 
-// noteEphemerals notes which entries are ephemeral after an operation of this program. The caller holds the lock.
+// noteEphemerals notes which entries are ephemeral after an answered operation of this program, whether or not its
+// caller has waited for it. The caller holds the lock.
 func (s *Space) noteEphemerals(op *operation) {
+	matters := len(s.ephemerals) > 0 || op.recreates
+	if !matters || op.answer.outcome != data.Done {
+		return
+	}
 	if op.verb != transact {
 		delete(s.ephemerals, place{op.name, op.key})
 	}
@@ -110,17 +123,46 @@ func (s *Space) noteEphemerals(op *operation) {
 		p := place{w.Object, w.Key}
 		switch {
 		case w.Do == data.WriteDeleteRange:
-			maps.DeleteFunc(s.ephemerals, func(p place, _ ephemeral) bool { return p.deletedBy(&w) })
-		case !op.recreates || w.Do != data.WriteEphemeral:
+			s.forgetRange(&w)
+		case !op.putsEphemeral(&w):
 			delete(s.ephemerals, p)
 		default:
-			s.ephemerals[p] = ephemeral{value: w.Value, version: op.answer.version, copy: s.findCopy(p)}
+			version := op.answer.version
+			lost := version <= s.keepalive.gapEnd // the answer has come after the gap
+			s.ephemerals[p] = ephemeral{value: w.Value, version: version, lost: lost, copy: s.findCopy(p)}
 			if len(s.ephemerals) == 1 {
 				s.sendKeepalive()
 				s.startTicking()
 			}
 		}
 	}
+}
+
+// noteUnknown handles an operation that may have taken effect, and whose answer ended with the registration. A value
+// that it may have replaced must not return. The caller holds the lock.
+func (s *Space) noteUnknown(op *operation) {
+	if op.verb != transact {
+		delete(s.ephemerals, place{op.name, op.key})
+	}
+	for _, w := range op.writes {
+		p := place{w.Object, w.Key}
+		e, exists := s.ephemerals[p]
+		isCertain := len(op.checks) == 0 || bytes.Equal(w.Value, e.value) // no failed check can make the value wrong
+		switch {
+		case w.Do == data.WriteDeleteRange:
+			s.forgetRange(&w)
+		case exists && op.putsEphemeral(&w) && isCertain:
+			e.value = w.Value
+			s.ephemerals[p] = e
+		default:
+			delete(s.ephemerals, p)
+		}
+	}
+}
+
+// forgetRange forgets the ephemeral entries that a write of deleteRange deletes. The caller holds the lock.
+func (s *Space) forgetRange(w *data.Write) {
+	maps.DeleteFunc(s.ephemerals, func(p place, _ ephemeral) bool { return p.deletedBy(w) })
 }
 
 // checkEphemerals compares the ephemeral entries with the copies, and recreates the lost or replaced ones whose keys
@@ -151,7 +193,9 @@ func (s *Space) checkEphemerals(gap bool) {
 		seen := s.puts[p]
 		replaced := seen.ephemeral > e.version
 		switch {
-		case writing[p]:
+		case writing[p]: // if that operation fails, the entry must still return
+			e.lost = e.lost || gap
+			s.ephemerals[p] = e
 		case seen.ordinary > e.version || version > seen.ephemeral: // an entry of unknown kind counts as ordinary
 			delete(s.ephemerals, p)
 		case version != 0: // the ephemeral entry of another program

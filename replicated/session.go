@@ -27,6 +27,7 @@ type keepalive struct {
 	tick    int           // tick at which it was last sent
 	until   time.Time     // the session holds at least so long; zero: perhaps there is none
 	lease   time.Duration // that the last KEPT gave
+	gapEnd  uint64        // position of the last KEPT that came too late; older ephemeral entries may have ended
 	changed chan struct{} // closed when until or the registration changes; nil: no caller waits
 
 	withheld bool // the last KEPT gave an expired lease, and the program still needs the session
@@ -110,6 +111,9 @@ func (s *Space) handleKept(r frame.NativeKeptInfo) {
 		k.tick = s.tick - keepaliveTicks // ask again soon
 		return
 	}
+	if gap {
+		k.gapEnd = r.Position
+	}
 	s.checkEphemerals(gap)
 	if time.Since(asked) >= keepaliveTicks*tickTime { // much of this lease has passed
 		k.tick = s.tick - keepaliveTicks
@@ -134,6 +138,7 @@ func (s *Space) isBehind() bool {
 // endSession notes that the registration has ended, and ephemeral entries with it. The caller holds the lock.
 func (s *Space) endSession() {
 	s.keepalive.asked, s.keepalive.until = time.Time{}, time.Time{}
+	s.keepalive.gapEnd = 0
 	s.tellSession()
 }
 

@@ -176,11 +176,9 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	s.progress = s.tick
 	for len(s.sent) > 0 && s.sent[0].answered {
 		s.bytes -= s.sent[0].size()
+		s.noteEphemerals(s.sent[0]) // in the order of the numbers, because answers can come in another one
 		s.sent = dropFirst(s.sent, 1)
 		s.confirmed++
-	}
-	if op.answer.outcome == data.Done && (len(s.ephemerals) > 0 || op.recreates) {
-		s.noteEphemerals(op)
 	}
 	switch {
 	case op.answer.outcome == data.Done && op.number <= s.confirmed && !op.finished && s.incomplete(&op.call) == nil:
@@ -220,6 +218,12 @@ func (s *Space) registerAgain() {
 		default:
 			op.number, op.sends = 0, 0
 			again = append(again, op)
+		}
+		switch {
+		case op.answered:
+			s.noteEphemerals(op)
+		case op.sends > 1 && errors.Is(op.err, ErrUnknown):
+			s.noteUnknown(op)
 		}
 	}
 	s.waiting, s.sent = append(again, s.waiting...), nil
@@ -306,12 +310,19 @@ func (s *Space) giveUp(op *operation, why error) {
 	}
 }
 
-// markCanceled keeps only the number of an operation that was sent. Retransmissions become cancellations, so that it
-// cannot take effect much later. The caller holds the lock.
+// markCanceled turns the retransmissions of an operation into cancellations, so that it cannot take effect much later.
+// It may have taken effect already, so it keeps its keys and ephemeral values for noteEphemerals. The caller holds the
+// lock.
 func (s *Space) markCanceled(op *operation) {
 	op.canceled = true
 	s.bytes -= op.size()
-	op.value, op.checks, op.writes = nil, nil, nil
+	op.value = nil
+	op.checks, op.writes = slices.Clone(op.checks), slices.Clone(op.writes) // the caller may still have them
+	for i := range op.writes {
+		if !op.putsEphemeral(&op.writes[i]) {
+			op.writes[i].Value = nil
+		}
+	}
 	s.bytes += op.size()
 }
 

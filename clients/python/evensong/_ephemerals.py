@@ -6,7 +6,7 @@ Numbers in comments are sections of docs/wire/evensong-protocol.md."""
 from __future__ import annotations
 
 import dataclasses
-import time
+import math
 from typing import Callable, Optional
 
 from ._arguments import _text
@@ -23,7 +23,7 @@ _KEY_TRACKERS, _MOST_TRACKERS = 100, 1000
 class _Ephemeral:
     raw: bytes
     version: int
-    since: float  # when the put was answered
+    since: float  # when the put was first sent
     retry: Optional[int] = None  # the entry is to be put again, if the key has this version
 
 
@@ -38,6 +38,7 @@ class _Ephemerals:
         self._entries: dict[tuple[str, str], _Ephemeral] = {}
         self._trackers: dict[tuple[str, str], _Tracker] = {}  # by map and prefix
         self._due = 0.0  # of the next review
+        self._doubted = -math.inf  # entries that were put before this time may be gone
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -61,12 +62,13 @@ class _Ephemerals:
         return _Puts() if tracker is None else tracker.puts.get(key, _Puts())
 
     def note(self, op: _Operation) -> None:
-        """Takes the outcome of an operation."""
+        """Takes the outcome of an operation, whether or not its caller has waited for it."""
         if op.outcome == "done" and op.range is not None:
             self._entries = {place: e for place, e in self._entries.items() if not op.covers(*place)}
         for place in op.writes:
             if op.outcome == "done" and op.ephemeral is not None:
-                self._entries[place] = _Ephemeral(op.ephemeral, op.version, time.monotonic())
+                retry = op.version if op.since < self._doubted else None  # the answer has come after the outage
+                self._entries[place] = _Ephemeral(op.ephemeral, op.version, op.since, retry)
             elif op.outcome == "done":
                 self._entries.pop(place, None)
             elif op.outcome == "conflict" and op.restores is not None and place in self._entries:
@@ -75,8 +77,20 @@ class _Ephemerals:
                 elif self._puts(*place).ephemeral <= self._entries[place].version:
                     del self._entries[place]  # another program has set the key, perhaps for good
 
+    def note_unknown(self, op: _Operation) -> None:
+        """Takes an operation that may have taken effect, and whose answer ended with the registration. A value that it
+        may have replaced must not return."""
+        if op.range is not None:
+            self._entries = {place: e for place, e in self._entries.items() if not op.covers(*place)}
+        for place in op.writes:
+            if op.ephemeral is None:
+                self._entries.pop(place, None)
+            elif place in self._entries:
+                self._entries[place].raw = op.ephemeral
+
     def doubt(self, before: float) -> None:
         """Notes that the entries put before this time may be gone."""
+        self._doubted = max(self._doubted, before)
         for entry in self._entries.values():
             if entry.since <= before:
                 entry.retry, self._due = entry.version, 0.0

@@ -234,6 +234,11 @@ class _State(abc.ABC):
 
     def _register_again(self) -> None:
         """Begins another registration, because the daemons have dropped this one, and its entries with it."""
+        for op in self.updates.sent:
+            if op.answered:
+                self._ephemerals.note(op)
+            elif op.sends > 1 and op.outcome in ("", "unknown"):
+                self._ephemerals.note_unknown(op)
         self.updates.forget_registration()
         self._asked, self.until = None, 0.0
         self._ephemerals.lose()
@@ -256,12 +261,11 @@ class _State(abc.ABC):
                 self.updates.send_all()
             return
         self._unanswered = False
-        if not op.outcome:
+        if op.outcome in ("", "unknown"):  # after a refused retransmission, the first copy may have taken effect
             op.take_answer(outcome, version, f.rest(), self._outdated)
-            self._ephemerals.note(op)
-            if op.ephemeral is not None:
-                self._due = 0.0
-        self.updates.confirm(op)
+        if op.ephemeral is not None:
+            self._due = 0.0
+        self.updates.confirm(op, self._ephemerals.note)
 
     def _on_reject(self, f: _Fields) -> None:
         request, code, kind = f.numbers("IbB")

@@ -58,6 +58,7 @@ class _Operation:
         self.restores: Optional[int] = None  # it puts that entry again, if the key has this version
         self.bell = _Bell()  # of the caller that waits for the outcome
         self.number = self.sends = 0
+        self.since = 0.0  # when it was first sent
         self.over = False  # the caller has stopped waiting, so it must not take effect later
         self.answered = False
         self.client = 0  # the registration that has answered
@@ -193,8 +194,8 @@ class _Updates:
         op.over = True
 
     def under_way(self) -> list[_Operation]:
-        """Returns the operations without an outcome."""
-        return [op for op in (*self.sent, *self.waiting) if not op.outcome]
+        """Returns the operations that are not confirmed."""
+        return [*self.sent, *self.waiting]
 
     def register(self) -> None:
         if self._id == 0:
@@ -225,6 +226,8 @@ class _Updates:
             self._send(op)
 
     def _send(self, op: _Operation) -> None:
+        if op.sends == 0:
+            op.since = time.monotonic()
         op.sends += 1
         self._push(_UPDATE, op.encode(self._space, self.client, self._confirmed))
 
@@ -279,11 +282,12 @@ class _Updates:
             return None
         return self.sent[i]
 
-    def confirm(self, op: _Operation) -> None:
-        """Notes that an operation has its answer."""
+    def confirm(self, op: _Operation, note: Callable[[_Operation], None]) -> None:
+        """Notes that an operation has its answer. Answers can come in any order, but note gets the operations in the
+        order of their numbers."""
         op.answered, op.client, self.moved = True, self.client, time.monotonic()
         while self.sent and self.sent[0].answered:
-            self.sent.popleft()
+            note(self.sent.popleft())
             self._confirmed += 1
         self._pump()
 

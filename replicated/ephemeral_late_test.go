@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// A lateUpdate changes the key "a", whose ephemeral entry has the value 1.
+type lateUpdate struct {
+	do        func(ctx context.Context, m *Map[int]) error
+	isFirst   bool   // the key has no entry before
+	done      string // the map after the update has taken effect
+	forgotten string // the map if the program never learns of that
+}
+
+func inTransaction(f func(m TxMap[int])) func(context.Context, *Map[int]) error {
+	return func(ctx context.Context, m *Map[int]) error {
+		return m.space.Transact(ctx, func(tx *Tx) error {
+			f(m.In(tx))
+			return nil
+		})
+	}
+}
+
+func putTwo(ctx context.Context, m *Map[int]) error { return m.PutEphemeral(ctx, "a", 2) }
+
+var lateUpdates = map[string]lateUpdate{
+	"first ephemeral put": {do: putTwo, isFirst: true, done: "a:2"},
+	"ephemeral put":       {do: putTwo, done: "a:2", forgotten: "a:2"},
+	"put": {
+		do:   func(ctx context.Context, m *Map[int]) error { return m.Put(ctx, "a", 2) },
+		done: "a:2", forgotten: "a:2",
+	},
+	"put that expires": {
+		do:   func(ctx context.Context, m *Map[int]) error { return m.PutTTL(ctx, "a", 2, time.Hour) },
+		done: "a:2", forgotten: "a:2",
+	},
+	"delete": {do: func(ctx context.Context, m *Map[int]) error { return m.Delete(ctx, "a") }},
+	"delete of a range": {do: func(ctx context.Context, m *Map[int]) error {
+		_, err := m.DeletePrefix(ctx, "a")
+		return err
+	}},
+	"delete in a transaction": {do: inTransaction(func(m TxMap[int]) { m.Delete("a") })},
+	"ephemeral put in a transaction": {
+		do:   inTransaction(func(m TxMap[int]) { m.PutEphemeral("a", 2) }),
+		done: "a:2", forgotten: "a:2",
+	},
+	"ephemeral put after a read": {
+		do: inTransaction(func(m TxMap[int]) {
+			n, _ := m.Get("a")
+			m.PutEphemeral("a", n+1)
+		}),
+		done: "a:2",
+	},
+}
+
+// A fate is what happens to an update whose caller stops waiting.
+type fate struct {
+	timesOut  bool // the call waits for 5 s, and not only for its context
+	isDropped bool // the update never arrives
+	keptFirst bool // after the outage, the session is renewed before the answer comes
+	forgotten bool // the daemons drop the registration, so no answer ever comes
+}
+
+// After an outage, the ephemeral entries follow the outcome of an update, although its caller has stopped waiting.
+func TestEphemeralFollowsOutcome(t *testing.T) {
+	fates := map[string]fate{
+		"done":                 {},
+		"done after a timeout": {timesOut: true},
+		"done after KEPT":      {keptFirst: true},
+		"canceled":             {isDropped: true},
+		"canceled after KEPT":  {isDropped: true, keptFirst: true},
+		"forgotten":            {forgotten: true},
+	}
+	for name, u := range lateUpdates {
+		for how, f := range fates {
+			t.Run(name+"/"+how, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { giveUpBeforeOutage(t, u, f) })
+			})
+		}
+	}
+}
+
+func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
+	c := newCluster(t, 1)
+	s, d := c.open(), c.daemons[0]
+	defer s.Close()
+	m := openInts(t, s, "m")
+	defer s.keepSession()()
+	before := ""
+	if !u.isFirst {
+		before = "a:1"
+		if err := m.PutEphemeral(t.Context(), "a", 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	time.Sleep(1100 * time.Millisecond) // no KEEP is under way
+	client, _, _ := s.sessionHolds()
+	c.mu.Lock()
+	d.lag = 1000
+	if f.isDropped {
+		c.drop = 1
+	}
+	c.mu.Unlock()
+
+	patience := time.Millisecond
+	if f.timesOut {
+		patience = time.Hour
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	result := make(chan error)
+	go func() { result <- u.do(ctx, m) }()
+	synctest.Wait()
+	c.mu.Lock()
+	d.down = true
+	c.mu.Unlock()
+	c.cut(0)
+	c.change(func() {
+		d.lag = 0
+		d.apply(len(c.log))
+	})
+	if err := <-result; !errors.Is(err, ErrUnknown) {
+		t.Fatal("the update ends with", err)
+	}
+	time.Sleep(10 * time.Second)
+	c.change(func() {
+		d.down = false
+		if f.keptFirst {
+			c.drop = 1
+		}
+		if f.forgotten {
+			c.commit(data.AppendLeave(nil, client))
+		}
+	})
+	time.Sleep(20 * time.Second)
+
+	want := u.done
+	switch {
+	case f.isDropped:
+		want = before
+	case f.forgotten:
+		want = u.forgotten
+	}
+	all, err := m.All(t.Context())
+	if fmt.Sprint(all) != "map["+want+"]" || err != nil {
+		t.Errorf("OUTCOME: the map is %v (%v), want %q", all, err, want)
+	}
+}
+
+// The first ephemeral entry of a program stays, although its caller has not waited for it.
+func TestLateEphemeralStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s := c.open()
+		defer s.Close()
+		m := openInts(t, s, "m")
+		if err := m.Put(t.Context(), "registers", 1); err != nil {
+			t.Fatal(err)
+		}
+		c.change(func() { c.daemons[0].lag = 1000 })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if err := putTwo(ctx, m); !errors.Is(err, ErrUnknown) {
+			t.Fatal(err)
+		}
+		c.change(func() { c.daemons[0].lag = 0 })
+		time.Sleep(time.Minute)
+		if _, until, _ := s.sessionHolds(); time.Until(until) <= 0 {
+			t.Error("OUTCOME: the program does not keep the session of its entry")
+		}
+	})
+}
+
+// A daemon that continues with a snapshot skips answers, so the answer to an earlier put can come last, or never.
+func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
+	for _, forgotten := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1)
+			s, d := c.open(), c.daemons[0]
+			defer s.Close()
+			m := openInts(t, s, "m")
+			if err := m.PutEphemeral(t.Context(), "a", 1); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(1100 * time.Millisecond)
+			client, _, _ := s.sessionHolds()
+			c.change(func() { d.lag = 1000 })
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			defer cancel()
+			if err := putTwo(ctx, m); !errors.Is(err, ErrUnknown) {
+				t.Fatal(err)
+			}
+			c.mu.Lock()
+			clear(d.last) // so the daemon sends no answer
+			d.lag = 0
+			d.apply(len(c.log))
+			c.mu.Unlock()
+			if err := m.PutEphemeral(t.Context(), "a", 3); err != nil {
+				t.Fatal(err)
+			}
+			if !forgotten {
+				time.Sleep(5 * time.Second)
+			}
+			c.mu.Lock()
+			c.commit(data.AppendLeave(nil, client))
+			c.mu.Unlock()
+			time.Sleep(5 * time.Second)
+			if got, err := m.Get(t.Context(), "a"); got != 3 {
+				t.Errorf("OUTCOME: the entry returns as %d (%v), want 3", got, err)
+			}
+		})
+	}
+}
