@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"os/signal"
+	"syscall"
 
 	"evensong/daemon"
 	"evensong/replicated"
@@ -14,7 +16,9 @@ import (
 
 // Start this program on the hosts db1, db2 and db3. Each member takes its name from its host.
 func Example_threeHosts() {
-	ctx, key := context.Background(), os.Getenv("CLUSTER_KEY")
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	key := os.Getenv("CLUSTER_KEY")
 	check := func(err error) {
 		if err != nil {
 			log.Fatal(err)
@@ -31,4 +35,5 @@ func Example_threeHosts() {
 	check(err)
 	check(prices.Put(ctx, "tea", 3))    // at any member
 	fmt.Println(prices.Get(ctx, "tea")) // the newest value, from local memory
+	<-ctx.Done()                        // the other members need this one for their quorum
 }

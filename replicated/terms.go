@@ -23,7 +23,9 @@ import (
 // its ring, which is 1 s with default timers, and at most the lease of all programs. [Status] has the lease in force.
 //
 // The price is six writes to the replicated data in each lease, while the program holds or waits for a lock. Also, a
-// pause of the program or its daemon can end the lock if it lasts for three quarters of the lease.
+// pause of the program or its daemon can end the lock if it lasts for three quarters of the lease. Slow commits
+// have the same effect, because each renewal waits for one: if the voters' disks need 400 ms for a sync, a lease of 1 s
+// is lost again and again. Keep the default lease with such disks.
 //
 // The option needs data with rules 4. Otherwise [Open] returns an error that matches [errors.ErrUnsupported].
 func WithLease(d time.Duration) Option { return func(o *options) { o.lease = &d } }
