@@ -446,6 +446,11 @@ func (j *inquiry) again(c Cause) Finding {
 	case membership.ReasonPrimaryRule.String():
 		f.Kind, f.Certain, f.Text = CauseOperator, true, "a daemon has read another list of daemons for PrimaryRule"
 		return f
+	case membership.ReasonDataWanted.String():
+		f.Kind = CauseOperator
+		f.Certain = true
+		f.Text = "a daemon has refused the replicated data, and now takes it"
+		return f
 	case membership.ReasonDataDropped.String():
 		f.Kind, f.Certain, f.Text = CauseMemory, true, "a daemon has too little memory for the replicated data, and continues without it"
 		return f

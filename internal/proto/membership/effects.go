@@ -151,6 +151,8 @@ const (
 	ReasonPrimaryRule
 	// ReasonDataDropped: this daemon has given up replicated data that it cannot hold.
 	ReasonDataDropped
+	// ReasonDataWanted: this daemon has refused the replicated data of the configuration, and now takes it.
+	ReasonDataWanted
 	// ReasonFailedToReceive: a member did not receive messages that the others have.
 	ReasonFailedToReceive
 	// ReasonFlapping: a member stalls again and again, and stays out until it is steady.
@@ -222,6 +224,7 @@ var reasonTexts = [...]string{
 	ReasonRemoved:         "no file lists the member",
 	ReasonPrimaryRule:     "the list of daemons for PrimaryRule has changed",
 	ReasonDataDropped:     "the replicated data needs more memory",
+	ReasonDataWanted:      "a daemon now takes the replicated data",
 	ReasonFailedToReceive: "member could not receive a packet",
 	ReasonFlapping:        "member stalls again and again",
 	ReasonRecoveryFailed:  "recovery failed",

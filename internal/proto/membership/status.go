@@ -4,6 +4,7 @@ package membership
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -67,4 +68,9 @@ func TokenTimeoutFor(daemons int) time.Duration {
 		return t
 	}
 	return 0
+}
+
+// OtherPeers returns the configured addresses, except those that are known to be this daemon's.
+func (m *Machine) OtherPeers() []netip.AddrPort {
+	return slices.DeleteFunc(slices.Clone(m.cfg.Peers), func(a netip.AddrPort) bool { return slices.Contains(m.ownAddrs, a) })
 }

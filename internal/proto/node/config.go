@@ -23,6 +23,7 @@ type Config struct {
 	Me          evs.ProcID
 	Cluster     string           // name of the cluster; daemons of other clusters are not heard
 	Peers       []netip.AddrPort // addresses of the other daemons; the own one may be among them
+	Unresolved  []string         // host names of peers that have no address yet
 	Listed      []string         // names of the daemons of the cluster; nil: every daemon belongs to it
 	Daemons     []string         // names of the daemons that should be there: see membership.Config
 	Voters      []string         // daemons whose majority makes a configuration primary: see membership.Config
@@ -55,6 +56,8 @@ type Config struct {
 	DataID           uint64                // see replica.Config
 	DataVoters       []string              // daemons that vote when the data begins
 	ListedVoters     []string              // the list from which DataVoters derives; see DifferingVoters
+	Named            []string              // members that the configuration names, also without a file; see named
+	Join             bool                  // see replica.Config
 	EtcdPort         bool                  // the daemon has a port for etcd's clients
 	DataDurable      bool                  // see replica.Config
 	DataLimit        uint64                // bytes of all data, for the log; zero: no setting
@@ -110,4 +113,24 @@ func (c Config) WithDefaults() Config {
 	c.Membership.StoredRingSeq = c.StoredRingSeq
 	c.Membership.Facts = c.Facts
 	return c
+}
+
+// named returns the members that the configuration names. A file lists all of them.
+func (c *Config) named() []string {
+	if c.Listed != nil {
+		return c.Listed
+	}
+	return c.Named
+}
+
+// replicaConfig returns the settings of a replica that starts now.
+func (c *Config) replicaConfig(now time.Duration) replica.Config {
+	r := replica.Config{
+		Me: c.Me.Name, ID: c.DataID, Voters: c.DataVoters, Named: c.named(), HasFile: c.Listed != nil, Join: c.Join,
+		Durable: c.DataDurable, PartBytes: c.DataPart, NewCluster: c.NewCluster, Now: now,
+	}
+	if c.Membership.Features.Has(evs.Level1) {
+		r.Run = uint64(c.Me.Inc)
+	}
+	return r
 }

@@ -8,6 +8,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 )
 
 // The node connects clients, the order, the replica and package dataserver. One Put of a program takes this path:
@@ -38,6 +39,7 @@ import (
 //	data_large.go     room for large values in the queues of clients
 //	data_limit.go     the default limit of the data     data_lag.go       how far the state is behind the log
 //	data_slots.go     the slots of the shared page   data_exit.go   sessions that end with their process
+//	data_join.go      members that join, and the bootstrap by a command
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied
@@ -98,6 +100,9 @@ type dataFeed struct {
 	searching time.Duration // when the daemon began to look for other daemons
 	seen      bool          // a daemon with data was connected: see DataUnready
 
+	reform membership.Reason // why the replica needs a new configuration; zero: it does not
+
+	join     joinWatch
 	memory   memoryState
 	defaults limitState
 	shrink   shrinking

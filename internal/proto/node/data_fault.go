@@ -9,6 +9,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/replica"
 )
 
@@ -64,7 +65,9 @@ func (m *Machine) maybeDropReplica(fx *Effects) {
 // dropReplica forgets the data and their log.
 func (m *Machine) dropReplica() {
 	m.data.logDropped = true
-	m.data.memory.reform = m.conf != nil // or a copy could choose this replica as its donor
+	if m.conf != nil {
+		m.data.reform = membership.ReasonDataDropped // or a copy could choose this replica as its donor
+	}
 	m.replica = replica.New(replica.Config{Me: m.cfg.Me.Name, Voters: m.cfg.DataVoters}, m.remains())
 	m.replica.HandleHole()
 }

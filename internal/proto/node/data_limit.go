@@ -21,8 +21,8 @@ type limitState struct {
 	isNew  bool                     // a reload may have changed the default
 	since  data.Position            // of the list of voters in handed
 
-	// capacities has the members, and former members that are still in the file. So the limit does not rise while a
-	// small daemon restarts. Zero: the daemon has a setting, or has named no capacity.
+	// capacities has the members, and former members that are voters, or named in the configuration. So the limit does
+	// not rise while a small daemon restarts. Zero: the daemon has a setting, or has named no capacity.
 	capacities map[string]int64
 }
 
@@ -70,7 +70,8 @@ func (m *Machine) noteCapacities() {
 	if s.capacities == nil {
 		s.capacities = map[string]int64{}
 	}
-	maps.DeleteFunc(s.capacities, func(name string, _ int64) bool { return !slices.Contains(m.cfg.Listed, name) })
+	known := slices.Concat(m.cfg.named(), m.replica.VoterList().Names())
+	maps.DeleteFunc(s.capacities, func(name string, _ int64) bool { return !slices.Contains(known, name) })
 	maps.Insert(s.capacities, m.replica.Capacities())
 	// After a reload, the others still count on the capacity that this daemon has named.
 	named, hasNamed := s.capacities[m.cfg.Me.Name]

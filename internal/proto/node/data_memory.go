@@ -11,7 +11,6 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/shares"
 )
@@ -40,9 +39,8 @@ func MemoryFor(s replica.Size) int64 { return shares.Data.Needs(int64(s.Snapshot
 
 // memoryState is a node's state about the memory for its data.
 type memoryState struct {
-	needs  int64 // for the data that the daemon does not hold; zero: it holds them
-	told   bool  // the daemon has logged that it lacks this memory
-	reform bool  // the other replicas count on this one until the configuration ends
+	needs int64 // for the data that the daemon does not hold; zero: it holds them
+	told  bool  // the daemon has logged that it lacks this memory
 }
 
 // checkMemory gives up data that do not fit.
@@ -62,23 +60,6 @@ func (m *Machine) checkMemory(now time.Duration, fx *Effects) {
 	}
 	s.told = true
 	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: m.faultText()})
-}
-
-// advanceMemory handles the timers of memoryDeadline.
-func (m *Machine) advanceMemory(now time.Duration) {
-	if m.data.memory.reform {
-		m.data.memory.reform = false
-		m.order.Reform(now, membership.ReasonDataDropped, &m.ofx)
-	}
-	m.advanceShrinking(now)
-}
-
-// memoryDeadline is when advanceMemory must be called; zero: never.
-func (m *Machine) memoryDeadline() time.Duration {
-	if m.data.memory.reform {
-		return 1 // at once
-	}
-	return m.data.shrink.due
 }
 
 // lacksMemory returns the memory that the data need if the daemon cannot hold them; else zero.

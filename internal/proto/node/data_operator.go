@@ -98,12 +98,15 @@ func (m *Machine) RemoveVoter(now time.Duration, name string, fx *Effects) error
 
 // RecoverData lets new data begin with the copy of a daemon, or without updates if from is empty.
 func (m *Machine) RecoverData(now time.Duration, from string, fx *Effects) error {
+	return m.beginData(now, func() error { return m.replica.Recover(from, m.wallClock(now), &m.rfx) }, fx)
+}
+
+// beginData runs a command that begins data at the time of the wall clock.
+func (m *Machine) beginData(now time.Duration, do func() error, fx *Effects) error {
 	if m.wallClock(now) > data.MaxLift {
 		return errors.New("the clock of this daemon is after the year 2254, and revisions follow it; set the clock")
 	}
-	return m.operate(now, func() error {
-		return m.replica.Recover(from, m.wallClock(now), &m.rfx)
-	}, fx)
+	return m.operate(now, do, fx)
 }
 
 func (m *Machine) operate(now time.Duration, do func() error, fx *Effects) error {

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/replica"
 )
@@ -70,6 +71,7 @@ func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
 	}
 	m.replica.SetRetransmit(m.order.Retransmit())
 	m.replica.SetCapacity(m.capacity())
+	m.replica.SetPeers(m.peersIn(conf), &m.rfx)
 	m.replica.HandleConfiguration(now, conf, m.wallClock(now), &m.rfx)
 	if m.data.logDropped { // the others wait for its state, which says that it has no data
 		m.ignoreConfiguration()
@@ -90,8 +92,20 @@ func (m *Machine) ignoreConfiguration() {
 	m.replica.HandleHole()
 }
 
-// advanceReplica handles the timers of the replica.
+// replicaDeadline is when advanceReplica must be called; zero: never.
+func (m *Machine) replicaDeadline() time.Duration {
+	if m.data.reform != 0 {
+		return 1 // at once
+	}
+	return m.replica.Deadline()
+}
+
+// advanceReplica handles the timers of the replica, and ends the configuration if the replica needs a new one.
 func (m *Machine) advanceReplica(now time.Duration) {
+	if reason := m.data.reform; reason != 0 {
+		m.data.reform = 0
+		m.order.Reform(now, reason, &m.ofx)
+	}
 	if d := m.replica.Deadline(); d != 0 && now >= d {
 		m.replica.Advance(now, &m.rfx)
 		m.data.changed = true
@@ -143,6 +157,10 @@ func (m *Machine) sendReplica() {
 		p, buf := m.order.Begin(lane, s.Service)
 		m.order.End(p, append(buf, s.Payload...))
 		m.wake = true
+	}
+	if m.rfx.Reform {
+		m.rfx.Reform = false
+		m.data.reform = membership.ReasonDataWanted
 	}
 	clear(m.rfx.Sends)
 	m.rfx.Sends = m.rfx.Sends[:0]

@@ -53,7 +53,13 @@ func (m *Machine) dataStatus() dataserver.Status {
 		return dataserver.Status{Text: dataserver.Synchronizing}
 	case replica.StateIdle, replica.StateComparing, replica.StateWaiting, replica.StateDraining:
 	}
-	if len(m.cfg.DataVoters) == 0 && m.replica.Epoch() == 0 {
+	if m.replica.IsAside() {
+		return dataserver.Status{Text: m.replica.WhyWaiting()}
+	}
+	if m.awaitsFirstData() {
+		return dataserver.Status{Text: m.joinText()}
+	}
+	if len(m.cfg.DataVoters) == 0 && !m.cfg.Join && m.replica.Epoch() == 0 {
 		return dataserver.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons " +
 			"with the same configuration file, or with --data-voters"}
 	}
@@ -86,6 +92,7 @@ func (m *Machine) watchOverload(now time.Duration) {
 		return
 	}
 	m.watchVoters(now)
+	m.watchPeers()
 	starved, others := m.order.Membership().Starved(now), m.order.Membership().Overloaded(now)
 	condition := m.order.Membership().Condition(now)
 	staysOut := condition&packet.StaysOut != 0

@@ -70,7 +70,7 @@ func (m *Machine) DifferingVoters() []string {
 	if len(listed) == 0 || m.replica.Epoch() == 0 {
 		return nil
 	}
-	voters := m.voterNames()
+	voters := m.replica.VoterList().Names()
 	isUnlisted := func(name string) bool { return !slices.Contains(listed, name) }
 	followsList := len(voters) == min(len(listed), replica.MaxVoters) && !slices.ContainsFunc(voters, isUnlisted)
 	hasInitialVoters := slices.Equal(voters, slices.Sorted(slices.Values(m.cfg.DataVoters)))
@@ -78,14 +78,6 @@ func (m *Machine) DifferingVoters() []string {
 		return nil
 	}
 	return slices.Sorted(slices.Values(listed))
-}
-
-// voterNames returns the sorted names of the voters, including vacant seats.
-func (m *Machine) voterNames() (names []string) {
-	for _, v := range m.replica.VoterList().Voters {
-		names = append(names, v.Name)
-	}
-	return names
 }
 
 // VotersDiffer is the text of the note about DifferingVoters.
@@ -105,7 +97,7 @@ func (m *Machine) noteVoters(fx *Effects) {
 	}
 	w.isCompared = true
 	w.hasCompared = true
-	voters, listed := strings.Join(m.voterNames(), " "), strings.Join(m.DifferingVoters(), " ")
+	voters, listed := strings.Join(m.replica.VoterList().Names(), " "), strings.Join(m.DifferingVoters(), " ")
 	note := evs.Note{Level: evs.Info, Text: "the replicated data has the voters of this daemon's list"}
 	note.Attrs = []evs.Attr{{Key: "voters", Value: voters}}
 	difference := ""

@@ -75,6 +75,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	if m.data.changed {
 		m.tellVoters()
 		m.noteVoters(fx)
+		m.noteAbstentions(fx)
 		m.data.timer.commit(now, m.replica.Committed(), m.replica.Len())
 		m.checkMemory(now, fx)
 		m.feedData(fx)

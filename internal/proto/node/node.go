@@ -140,10 +140,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.sessions = m.sessionConfig()
 	m.announced = cutListeners(cfg.Listeners)
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
-	m.replica = replica.New(replica.Config{
-		Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable,
-		PartBytes: cfg.DataPart, NewCluster: cfg.NewCluster, Now: now,
-	}, cfg.DataDurableState)
+	m.replica = replica.New(cfg.replicaConfig(now), cfg.DataDurableState)
 	m.cfg.DataDurableState = nil // the replica frees it with the next snapshot
 	m.data.changed, m.data.started, m.data.searching = true, cfg.Started, now
 	if cfg.Disk != nil {
@@ -214,7 +211,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	m.watchOutside(now, fx)
 	m.advanceReplica(now)
 	m.advanceData(now)
-	m.advanceMemory(now)
+	m.advanceShrinking(now)
 	m.advanceDisk(now, fx)
 	if m.groups.More() {
 		m.groups.Continue(&m.gfx)
@@ -233,7 +230,7 @@ func (m *Machine) Deadline() time.Duration {
 		d = m.timers[0].at
 	}
 	for _, at := range []time.Duration{
-		m.outsideDeadline(), m.data.deadline, m.replica.Deadline(), m.memoryDeadline(), m.diskDeadline(),
+		m.outsideDeadline(), m.data.deadline, m.replicaDeadline(), m.data.shrink.due, m.diskDeadline(),
 		m.unfinished.roundAt,
 	} {
 		if at != 0 && (d == 0 || at < d) {

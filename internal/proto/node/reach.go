@@ -144,11 +144,11 @@ func (m *Machine) apartText() string {
 }
 
 // neededDaemons returns the voters that are not connected. While the first data waits for more daemons, these are the
-// voters of the file.
+// members that the configuration names.
 func (m *Machine) neededDaemons() []string {
 	absent := m.replica.Absent()
 	if undecided, _ := m.replica.Undecided(); len(absent) == 0 && undecided && m.replica.Few() {
-		return m.replica.Unconnected()
+		return m.replica.AbsentNamed()
 	}
 	return absent
 }

@@ -23,13 +23,13 @@ import (
 //   - MaxSessions, InputBytes, and the rules for slow clients: SlowPolicy, SessionStall, SessionWait, QueueMemory,
 //     InputMemory, UnfinishedMemory
 //   - DataLimit, which goes into the log if it has changed
-//   - DataVoters, for data that has not begun, or has begun with one voter
+//   - DataVoters and Named, for data that has not begun, or has begun with one voter
 //   - Session: the access rules for all clients; authentication methods for clients that have not authenticated yet;
 //     the rest of it, and MessageBytes, SessionBytes, SessionHardBytes and SessionQueue, for new clients. The sessions
 //     of a user that has left the password file end
 //
 // Other fields keep their value from the start: Me, because the others must see the same daemon; Cluster;
-// Ring.PacketBytes, the size of the buffers; Stable and StoredRingSeq; the other Data fields; EtcdPort;
+// Ring.PacketBytes, the size of the buffers; Stable and StoredRingSeq; the other Data fields; Join; EtcdPort;
 // LeaveTime and Trace. SetListeners changes the listeners.
 //
 // Reconfigure works in every state, also during a membership change, and causes no such change itself (P-31). It
@@ -40,7 +40,8 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	next.Stable, next.StoredRingSeq, next.EtcdPort = was.Stable, was.StoredRingSeq, was.EtcdPort
 	next.DataID, next.DataDurable, next.DataDurableState = was.DataID, was.DataDurable, was.DataDurableState
 	next.Disk = was.Disk
-	if len(next.DataVoters) == 0 {
+	next.Join = was.Join
+	if len(next.DataVoters) == 0 || was.Join {
 		next.DataVoters = was.DataVoters
 		next.ListedVoters = was.ListedVoters
 	}
@@ -58,6 +59,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	m.order.Reconfigure(now, next.Ring, next.Membership, &m.ofx)
 	blocked := m.blocking()
 	m.cfg = next
+	m.replica.SetNamed(next.named())
 	m.replica.SetVoters(next.DataVoters, &m.rfx)
 	m.sendReplica()
 	m.data.changed = true

@@ -9,6 +9,11 @@ import (
 
 // acquire gets the chosen log. The replica adopts it at once unless it must download entries.
 func (m *Machine) acquire(fx *Effects) {
+	if m.mustAbstain() {
+		m.abstain()
+		return
+	}
+	m.accepted = m.family
 	if !m.hasBest() {
 		m.beginDownload()
 		from, until, _ := m.firstGap()
@@ -54,6 +59,8 @@ func (m *Machine) adopt(fx *Effects) {
 	m.fetching = fetching{}
 	m.waiting = log{}
 	m.boundTo = 0
+	m.accepted = 0
+	m.aside = false
 	m.votes, m.health, m.epoch, m.lastTerm = true, Sound, m.nextEpoch, m.ring
 	m.transition(StateHolding)
 	if !m.cfg.Durable {

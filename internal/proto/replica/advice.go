@@ -3,12 +3,18 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+
+	"evensong/internal/proto/evs"
 )
 
 // WhyWaiting tells operators why the replicas have chosen no log, and what to do. It is empty if they only need time.
 func (m *Machine) WhyWaiting() string {
+	if m.aside {
+		return m.asideText()
+	}
 	absent := m.Absent()
 	undecided, lost := m.Undecided()
 	var distrust, rivalry string
@@ -26,6 +32,8 @@ func (m *Machine) WhyWaiting() string {
 		return loneText(lone, m.Unconnected())
 	case rivalry != "":
 		return rivalry
+	case undecided && m.swapText() != "":
+		return m.swapText()
 	case distrust != "":
 		return distrust
 	case !undecided && m.IsMajority(m.members):
@@ -41,13 +49,30 @@ func (m *Machine) WhyWaiting() string {
 	case lost:
 		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
 	case undecided && m.Few():
-		return "the cluster has not created its data yet, because most daemons in the file are not connected and may " +
-			"have older data; start them, or " + orCutOff +
+		return "the cluster has not created its data yet, because too few of its members are connected, and the others " +
+			"may have older data; start " + cmp.Or(evs.Some(m.AbsentNamed(), ", "), "them") + ", or " + orCutOff +
 			". Only if none of them has data: evensong data recover --empty"
 	case undecided:
 		return "the daemons have different lists of voters; " + sameVoters
 	}
 	return ""
+}
+
+// swapText names the members that have the state directory of a voter with another name. It is empty if there are none.
+func (m *Machine) swapText() string {
+	var swaps []string
+	for _, s := range m.states {
+		for _, v := range s.list.Voters {
+			if v.ID != 0 && v.ID == s.id && v.Name != s.name {
+				swaps = append(swaps, s.name+" has the state directory of "+v.Name)
+			}
+		}
+	}
+	if len(swaps) == 0 {
+		return ""
+	}
+	return "too few voters have their data, because " + strings.Join(swaps, ", and ") + "; start each daemon with its " +
+		"own directory and its earlier name. Only if that is impossible, choose a copy: evensong data recover"
 }
 
 const sameVoters = "start all with the same configuration file, or the same --data-voters"
@@ -86,7 +111,7 @@ func (m *Machine) IsMajority(names []string) bool {
 
 // rivalryText says what to do if the members have data of several families. It is empty if they have one.
 func (m *Machine) rivalryText() string {
-	sets := m.dataSets()
+	sets := slices.DeleteFunc(m.dataSets(), func(d *dataSet) bool { return d.aside })
 	if !m.recovery || len(sets) < 2 {
 		return ""
 	}

@@ -130,48 +130,6 @@ func (m *Machine) join(best *logSummary, logs []*stateOf, fx *Effects) {
 	m.open(*best, epoch, best.family(), appendBegin(nil, epoch, best.list))
 }
 
-// bootstrap begins the data if all voters are connected, they agree on the list, and no daemon has an update. Some
-// daemons may have the first entries already, from a configuration that ended at once. It reports whether the data
-// begins.
-func (m *Machine) bootstrap() bool {
-	if m.Few() || m.lacksChosenData() {
-		return false
-	}
-	var list []Voter
-	for i := range m.states {
-		s := &m.states[i]
-		if !s.blank {
-			return false
-		}
-		if slices.ContainsFunc(s.list.Voters, func(v Voter) bool { return v.Name == s.name }) {
-			list = s.list.Voters
-		}
-	}
-	list = slices.Clone(list)
-	for k, v := range list {
-		i := slices.IndexFunc(m.states, func(s stateOf) bool { return s.name == v.Name })
-		if i < 0 || !slices.EqualFunc(m.states[i].list.Voters, list, func(a, b Voter) bool { return a.Name == b.Name }) {
-			return false
-		}
-		list[k] = m.voter(v.Name)
-	}
-	if len(list) == 0 {
-		return false
-	}
-	epoch := data.Epoch(0)
-	for i := range m.states {
-		s := &m.states[i]
-		epoch = max(epoch, s.epoch+1)
-		// Another daemon may read this configuration late, when the voters have begun the data in the next one. Its
-		// clock would make this beginning the newer one.
-		if slices.Contains(list, Voter{s.name, s.id}) {
-			epoch = max(epoch, data.Epoch(s.clock))
-		}
-	}
-	m.begin(logSummary{}, bootstrapEpoch(epoch), List{Voters: list})
-	return true
-}
-
 // begin begins a new family with the log of from, which may be empty.
 func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 	first := [][]byte{appendBegin(nil, epoch, list)}
@@ -182,8 +140,8 @@ func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 	}
 	if m.checks && from.length == 0 {
 		rules := m.rules
-		if slices.ContainsFunc(list.Voters, func(v Voter) bool { return v.ID == vacant }) {
-			rules = 2 // an absent voter may run an older release
+		if !m.level1 && list.count() < len(list.Voters) {
+			rules = 2 // older releases choose so, because an absent voter may lack newer rules
 		}
 		first = append(first, firstUpdate(rules))
 	}

@@ -162,6 +162,10 @@ func (c *content) isBlank() bool {
 	}
 	locksWait := false
 	return c.hasOnly(func(e []byte) bool {
+		if kind(e[0]) == kindList { // each restart of a daemon without a state directory changes its seat
+			list, _, counts := parseList(e)
+			return !counts || slices.Equal(list.Names(), c.lists[0].Names())
+		}
 		update := updateOf(e)
 		locksWait = locksWait || data.SetsLockWait(update)
 		return isFirstUpdate(e) || data.SetsCapacity(update) || (locksWait && data.ConcernsLockWait(update))

@@ -23,6 +23,9 @@ func (m *Machine) isOutgrown() bool {
 	return !slices.ContainsFunc(voters, left) && m.isUnused()
 }
 
+// SetNamed replaces Config.Named from the next configuration on, after a reload of the file.
+func (m *Machine) SetNamed(names []string) { m.cfg.Named = names }
+
 // SetVoters replaces Config.Voters, after a reload of the file.
 func (m *Machine) SetVoters(names []string, fx *Effects) {
 	m.cfg.Voters = slices.Compact(slices.Sorted(slices.Values(names)))
@@ -93,7 +96,7 @@ func (m *Machine) isContested(e *logSummary) bool {
 // Lone returns the members with updates that they have taken as the only voter, sorted. It is empty unless the replica
 // waits, and all other members are blank or have a copy of such data.
 func (m *Machine) Lone() (names []string) {
-	if m.state != StateWaiting {
+	if !m.isOpenToCommands() {
 		return nil
 	}
 	owns := func(s stateOf) bool {
@@ -113,6 +116,4 @@ func (m *Machine) Lone() (names []string) {
 }
 
 // Unconnected returns the configured voters that are not in the present configuration.
-func (m *Machine) Unconnected() []string {
-	return slices.DeleteFunc(slices.Clone(m.cfg.Voters), func(name string) bool { return slices.Contains(m.members, name) })
-}
+func (m *Machine) Unconnected() []string { return m.absentOf(m.cfg.Voters) }

@@ -32,6 +32,8 @@ const Op = 65
 //	full state         as checked state, then used through 8 · stray 1 · bound to 8 · base 8; with FeatureDataRecovery
 //	dated state        as full state, then used at 8 · resisted 8 · new cluster 1 · capacity 8;
 //	                                                     with FeatureRules4
+//	level 1 state      as dated state, then aside 1 · few 1 · has file 1 · lacks peer 1; with evs.Level1
+//	bootstrap  ring · clock 8                            the first data begins, with the sender as its voter
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
 //	fetch   as want, then until 8 · parts 1 · verify 1 · checksum 4     with FeatureDataRecovery; no parts: the end
@@ -68,6 +70,8 @@ const (
 	kindFullState                // a checked state with the facts for precedence.go
 	kindFetch                    // a want for a batch of parts: see fetch.go
 	kindDatedState               // a full state with the facts of use.go
+	kindLevel1State              // a dated state with the facts for bootstrap.go and abstain.go
+	kindBootstrap                // an operator lets the first data begin
 	kinds
 )
 
@@ -99,7 +103,7 @@ type message struct {
 // logSummary describes the log of a replica.
 type logSummary struct {
 	id       uint64 // the sender's Config.ID
-	daemons  uint64 // number of daemons that it knows: see Config
+	daemons  uint64 // number of members that its configuration names
 	votes    bool
 	clock    uint64        // wall clock of the sender, in microseconds
 	epoch    data.Epoch    // zero: there is no data
@@ -125,6 +129,11 @@ type logSummary struct {
 	Protection
 	newCluster bool  // see Config
 	capacity   int64 // see SetCapacity
+
+	// Only a state of level 1 has these fields, and Protection.Aside.
+	few       bool // see Machine.lacksNamed
+	hasFile   bool // see Config
+	lacksPeer bool // see Machine.lacksPeer
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
@@ -154,10 +163,10 @@ type Voter struct {
 	ID   uint64 // see Config; zero: any daemon of this name
 }
 
-// vacant is the ID of a voter that does not count: its seat waits for a daemon of this name. See Machine.claim.
+// vacant is the ID of a voter that does not count: its seat waits for a daemon of this name. See Machine.claimSeat.
 const vacant = 1<<64 - 1
 
-// is reports whether both are the same daemon. A daemon without a state directory has only its name.
+// is reports whether both are the same daemon. Below level 1, a daemon without a state directory has only its name.
 func (v Voter) is(o Voter) bool {
 	mayBeSame := v.ID == o.ID || v.ID == 0 || o.ID == 0 // first, because a large ring compares many pairs
 	return mayBeSame && v.ID != vacant && o.ID != vacant && v.Name == o.Name
@@ -206,7 +215,7 @@ func appendCheckedState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte
 	return e.previous.Append(e.lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.committed))))
 }
 
-// appendFullState appends a full state or a dated one.
+// appendFullState appends a full state or a longer one.
 func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	b = appendCheckedState(b, k, ring, e)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.usedThrough))
@@ -219,7 +228,11 @@ func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	b = binary.BigEndian.AppendUint64(b, e.UsedAt)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Resisted))
 	b = append(b, flag(e.newCluster))
-	return binary.BigEndian.AppendUint64(b, uint64(e.capacity))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.capacity))
+	if k == kindDatedState {
+		return b
+	}
+	return append(b, flag(e.Aside), flag(e.few), flag(e.hasFile), flag(e.lacksPeer))
 }
 
 // appendFetch appends a want or a fetch.
@@ -294,7 +307,8 @@ func parse(b []byte) (m message, err error) {
 		m.ring = r.ring()
 	}
 	switch m.kind {
-	case kindState, kindCheckedState, kindFullState, kindDatedState:
+	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State:
+		isDated := m.kind == kindDatedState || m.kind == kindLevel1State
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
 		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), data.Epoch(r.Uint64()), r.ring(), data.Position(r.Uint64())
 		m.wait = min(time.Duration(r.Uint32())*time.Microsecond, waitTime)
@@ -304,7 +318,7 @@ func parse(b []byte) (m message, err error) {
 			m.lineage = readLineage(&r.Reader)
 			m.previous = r.list()
 		}
-		if m.kind == kindFullState || m.kind == kindDatedState {
+		if m.kind == kindFullState || isDated {
 			m.usedThrough = data.Position(r.Uint64())
 			m.stray = r.Byte() == 1
 			m.boundTo = data.Epoch(r.Uint64())
@@ -312,12 +326,20 @@ func parse(b []byte) (m message, err error) {
 		} else if !m.blank {
 			m.usedThrough = m.length
 		}
-		if m.kind == kindDatedState {
+		if isDated {
 			m.UsedAt = r.Uint64()
 			m.Resisted = data.Epoch(r.Uint64())
 			m.newCluster = r.Byte() == 1
 			m.capacity = int64(min(r.Uint64(), uint64(data.MaxDefaultBytes)))
 		}
+		if m.kind == kindLevel1State {
+			m.Aside = r.Byte() == 1
+			m.few = r.Byte() == 1
+			m.hasFile = r.Byte() == 1
+			m.lacksPeer = r.Byte() == 1
+		}
+	case kindBootstrap:
+		m.clock = r.Uint64()
 	case kindTick:
 		m.at = time.Duration(r.Uint64())
 	case kindNotice:

@@ -13,10 +13,15 @@ import (
 // operator. The first line that fits decides between two families:
 //
 //  1. Unused data yields to used data, unless an operator has chosen it in place of that data.
-//  2. Stray data yields to other data: see isStray.
+//  2. Stray data yields to other data: see isStray. Without a file, used data does not yield to data that a daemon has
+//     begun alone, and that still has only that voter.
 //  3. Data that an operator has chosen replaces older data that has no majority, and has not gone on: see isDeadFor.
 //  4. It yields to older data with a majority if that has all its users' updates.
 //  5. Of two unused families, either yields. Of two used ones, neither does.
+//
+// If that leaves no family, used data with a quorum of several voters continues beside data that has only ever had one
+// voter. The single voter's data is set aside: it stops no other data, does not continue, and does not yield.
+// abstain.go has the part of its replicas. This rule, and the exception in line 2, need evs.Level1.
 
 // dataSet is the data of one family in a configuration.
 type dataSet struct {
@@ -24,6 +29,10 @@ type dataSet struct {
 	best   *logSummary // the log to continue; nil: the family has no majority
 	family data.Epoch
 	used   bool // see stateOf.mayBeUsed
+
+	single    bool // it has only ever had one voter, and no operator has chosen it. Needs evs.Level1
+	aside     bool // it is single, and a replica has recorded that it is set aside
+	lacksFile bool // a daemon with this data has no file. Needs evs.Level1
 
 	dated    bool       // the states have their Protection
 	resisted data.Epoch // the newest Protection.Resisted of all members
@@ -35,14 +44,36 @@ const clockMargin = 2_000_000
 // decideByPrecedence chooses the family that goes on, and reports whether there is one.
 func (m *Machine) decideByPrecedence(fx *Effects) bool {
 	sets := m.dataSets()
-	m.noteResistance(sets)
-	for _, heir := range heirsOf(sets) {
-		if heir.best != nil {
-			m.join(heir.best, heir.logs, fx)
-			return true
+	heir := successorOf(sets)
+	staysAside := func(d *dataSet) bool { return d.aside || (heir != nil && d.resists(heir)) }
+	for _, set := range sets {
+		if staysAside(set) {
+			m.setAside = append(m.setAside, set.names()...)
 		}
 	}
-	return false
+	m.aside = m.aside || slices.Contains(m.setAside, m.cfg.Me)
+	m.noteResistance(slices.DeleteFunc(sets, staysAside))
+	if heir != nil {
+		m.join(heir.best, heir.logs, fx)
+	}
+	return heir != nil
+}
+
+// successorOf returns the family that goes on; nil: there is none.
+func successorOf(sets []*dataSet) *dataSet {
+	for _, heir := range heirsOf(sets) {
+		if heir.best != nil {
+			return heir
+		}
+	}
+	for _, set := range sets {
+		hasSeveralVoters := set.best != nil && set.best.list.count() > 1
+		stops := func(other *dataSet) bool { return other.resists(set) && !other.single }
+		if set.used && hasSeveralVoters && !slices.ContainsFunc(sets, stops) {
+			return set
+		}
+	}
+	return nil
 }
 
 // noteResistance records each choice to which used data does not yield. That data then stays when its daemons stall or
@@ -98,21 +129,36 @@ func (m *Machine) dataSets() (sets []*dataSet) {
 		}
 		set.best = choose(set.logs)
 		set.used = slices.ContainsFunc(set.logs, (*stateOf).mayBeUsed)
+		if m.level1 {
+			set.describeOrigin()
+		}
 		sets = append(sets, set)
 	}
 	return sets
 }
 
-// heirsOf returns the families to which all others yield, whether or not they have a majority.
+// describeOrigin sets the fields that need evs.Level1. A damaged log may have lost a later list of voters.
+func (d *dataSet) describeOrigin() {
+	mayHaveGrown := func(s *stateOf) bool { return !s.Aside && (s.health == Damaged || !s.list.isFirstSingle()) }
+	d.single = !d.family.IsRecovered() && !slices.ContainsFunc(d.logs, mayHaveGrown)
+	d.aside = d.single && slices.ContainsFunc(d.logs, func(s *stateOf) bool { return s.Aside })
+	d.lacksFile = slices.ContainsFunc(d.logs, func(s *stateOf) bool { return !s.hasFile })
+}
+
+// heirsOf returns the families to which all others yield, whether or not they have a majority. Data that is set aside
+// takes no part.
 func heirsOf(sets []*dataSet) (heirs []*dataSet) {
 	for _, set := range sets {
-		resists := func(other *dataSet) bool { return other != set && !other.yieldsTo(set) }
-		if !slices.ContainsFunc(sets, resists) {
+		stops := func(other *dataSet) bool { return other.resists(set) && !other.aside }
+		if !set.aside && !slices.ContainsFunc(sets, stops) {
 			heirs = append(heirs, set)
 		}
 	}
 	return heirs
 }
+
+// resists reports whether d is other data, and does not give way.
+func (d *dataSet) resists(other *dataSet) bool { return d != other && !d.yieldsTo(other) }
 
 // yieldsTo reports whether d gives way to other data, provided that this has a majority.
 func (d *dataSet) yieldsTo(other *dataSet) bool {
@@ -124,13 +170,20 @@ func (d *dataSet) yieldsTo(other *dataSet) bool {
 	case d.used && !other.used && !otherChosen:
 		return false
 	case d.logs[0].stray != other.logs[0].stray:
-		return d.logs[0].stray
+		return d.logs[0].stray && !d.rivals(other)
 	case otherChosen:
 		return d.best == nil && d.isDeadFor(other)
 	case chosen:
 		return d.isContainedIn(other)
 	}
 	return !d.used
+}
+
+// rivals reports whether stray data has as much right as the other data. Without a file, members restart with new
+// lists one after the other. So the stray data may be that of the cluster, and the other that of a newcomer.
+func (d *dataSet) rivals(other *dataSet) bool {
+	otherIsLone := other.single && other.logs[0].list.isFirstAlone()
+	return d.used && otherIsLone && (d.lacksFile || other.lacksFile)
 }
 
 // supersedes reports whether an operator has chosen d when the other data existed.

@@ -14,7 +14,8 @@ import (
 
 // When a majority of the voters has lost its durable state, or is gone forever, no replica can know which updates were
 // committed. An operator then chooses a replica. New data begins with its log, and with the configured voters that are
-// connected. The absent ones get vacant seats. If all are absent, the chosen replica becomes the only voter.
+// connected. With Config.Join, the voters of that log take their place.
+// The absent ones get vacant seats. If all are absent, the chosen replica becomes the only voter.
 //
 // Absent daemons may come back with the old data, even with a majority of its voters. So the epoch of the new data says
 // that an operator has chosen it. precedence.go decides between the two.
@@ -31,7 +32,8 @@ var (
 )
 
 // Recover proposes that new data begins with the log of a daemon, or without updates if from is empty. clock is the
-// wall clock in microseconds. The replicas refuse that if a majority of the voters has the data.
+// wall clock in microseconds. The replicas refuse that if a majority of the voters has the data. A replica that
+// abstains from their data takes it, if from has it.
 func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	switch {
 	case m.isDecided():
@@ -42,10 +44,12 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 		return ErrAway
 	case from != "" && m.stateOf(from) == nil:
 		return ErrNoCopy
+	case m.abstains:
+		return m.giveUp(from, fx)
 	}
 	here := false
 	var list List
-	for _, voter := range m.cfg.Voters {
+	for _, voter := range m.recoveryVoters(from) {
 		v := Voter{voter, vacant}
 		if slices.Contains(m.members, voter) {
 			v, here = m.voter(voter), true
@@ -60,6 +64,17 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	}
 	fx.send(evs.Safe, appendRecover(nil, m.ring, m.recoveryEpoch(clock), from, list))
 	return nil
+}
+
+// recoveryVoters returns the daemons that get seats in a recovery from a copy, or in an empty one.
+func (m *Machine) recoveryVoters(from string) []string {
+	switch {
+	case !m.cfg.Join:
+		return m.cfg.Voters
+	case from == "":
+		return []string{m.cfg.Me}
+	}
+	return m.stateOf(from).list.Names()
 }
 
 // epochSpread is the range of the offset in recoveryEpoch: a second.
@@ -93,7 +108,7 @@ func (m *Machine) stateOf(name string) *stateOf {
 
 // takeRecover begins new data, unless the replicas have found a majority since that was proposed.
 func (m *Machine) takeRecover(p *message, fx *Effects) {
-	if m.state != StateWaiting {
+	if !m.isOpenToCommands() {
 		return
 	}
 	var from logSummary
@@ -106,6 +121,9 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	}
 	m.chosen = p.to
 	m.boundTo = p.epoch
+	if m.votes || p.list.hasName(m.cfg.Me) {
+		m.accepted = p.epoch
+	}
 	m.begin(from, p.epoch, p.list)
 	m.acquire(fx)
 }

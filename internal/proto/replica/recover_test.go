@@ -23,6 +23,7 @@ type ringOf struct {
 	direct bool // and FeatureDirect
 	rules3 bool // and FeatureDataRecovery
 	rules4 bool // and FeatureRules4
+	level1 bool // they offer all of evs.Level1
 
 	clock   func() uint64            // the wall clock of a replica; nil: it follows the configurations
 	clockOf func(name string) uint64 // takes the place of clock
@@ -50,6 +51,9 @@ func (r *ringOf) form(all ...*Machine) {
 		}
 		if r.rules4 {
 			conf.Features |= evs.FeatureRules4
+		}
+		if r.level1 {
+			conf.Features = evs.Level1
 		}
 		clock := 1000 * r.n
 		if r.clock != nil {
@@ -224,7 +228,7 @@ func TestFirstStateDirectory(t *testing.T) {
 func TestFewDaemons(t *testing.T) {
 	r := &ringOf{t: t}
 	daemon := func(name string, id uint64) *Machine {
-		return New(Config{Me: name, ID: id, Voters: []string{"a"}, Daemons: 2}, nil)
+		return New(Config{Me: name, ID: id, Voters: []string{"a"}, Named: []string{"a", "b"}}, nil)
 	}
 	a, b := daemon("a", 1), daemon("b", 2)
 	r.form(a)

@@ -20,6 +20,8 @@
 //	health.go   disks that have lost data  snapshot.go what takes the place of old entries
 //	recover.go  what an operator does when a majority of the voters is lost
 //	lone.go     data that a daemon has begun alone
+//	bootstrap.go  how the first data begins  seats.go    how a daemon takes the seat of its predecessor
+//	abstain.go    replicas that do not take the chosen log
 //	content.go  a log with its snapshot    size.go     the bytes that a log takes
 //	lease.go    reads of the newest state without a message between daemons
 //	readindex.go  reads of the newest state that ask other daemons
@@ -44,9 +46,12 @@ import (
 // Config configures a replica.
 type Config struct {
 	Me      string   // name of the daemon
-	ID      uint64   // identifies the daemon, also after a restart; zero: only its name does
+	ID      uint64   // identifies the daemon, also after a restart; zero: it has no state directory
+	Run     uint64   // identifies this run, in place of a zero ID; zero: only the name does, as in older releases
 	Voters  []string // list for the first start of the data; at most MaxVoters
-	Daemons int      // in the cluster; zero: unknown. The data begins only when more than half of them are connected
+	Named   []string // members that the configuration names. A bootstrap needs more than half of them
+	HasFile bool     // the configuration is a file
+	Join    bool     // the data exists elsewhere. Voters must be empty
 	Durable bool     // the owner writes the durable state to disk, and reports that with HandleWritten
 
 	// NewCluster: the cluster has never run before this process. If all members say so, locks need not wait for the
@@ -72,6 +77,7 @@ type Machine struct {
 	lastTerm evs.RingID // the newest term whose updates the log has
 	use      lastUse
 	resisted data.Epoch // see Protection
+	aside    bool       // see Protection
 	content
 
 	attempt // state of the present configuration
@@ -80,6 +86,8 @@ type Machine struct {
 
 	download download   // of the log that this replica lacks
 	boundTo  data.Epoch // an operator has chosen this data here, and the replica has not adopted it yet; zero: none
+	accepted data.Epoch // the replica may adopt a log of this family, whatever abstain.go says; zero: none
+	peers    Peers      // see SetPeers
 	donorState
 
 	version    uint64        // counts replacements of the log
@@ -116,6 +124,9 @@ type Effects struct {
 
 	// Troubles has the copies for which this replica, their donor, has released its snapshot.
 	Troubles []Transfer
+
+	// Reform: the replica has abstained, and needs a new configuration to take the chosen log.
+	Reform bool
 }
 
 func (fx *Effects) send(s evs.Service, payload []byte) {
@@ -179,6 +190,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	m.attempt = attempt{ring: conf.ID.New, procs: conf.Members, checks: conf.Features.Has(evs.FeatureDataChecks)}
 	m.recovery = m.checks && conf.Features.Has(evs.FeatureDataRecovery)
 	m.dated = m.recovery && conf.Features.Has(evs.FeatureRules4)
+	m.level1 = conf.Features.Has(evs.Level1)
 	m.rules = RulesOf(conf.Features)
 	m.directReads = conf.Features.Has(evs.FeatureDirect)
 	m.directHolds = m.directReads && len(conf.Members) <= directMembers
@@ -196,6 +208,9 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 		e.Protection = m.protection()
 		e.newCluster = m.cfg.NewCluster
 		e.capacity = m.capacity
+		e.few = m.lacksNamed()
+		e.hasFile = m.cfg.HasFile
+		e.lacksPeer = m.lacksPeer()
 		fx.send(evs.Agreed, appendFullState(nil, m.fullStateKind(), m.ring, e))
 	case m.checks:
 		fx.send(evs.Agreed, appendCheckedState(nil, kindCheckedState, m.ring, e))
@@ -213,7 +228,10 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 
 // fullStateKind returns the longest kind of state that all members know.
 func (m *Machine) fullStateKind() kind {
-	if m.dated {
+	switch {
+	case m.level1:
+		return kindLevel1State
+	case m.dated:
 		return kindDatedState
 	}
 	return kindFullState
@@ -261,8 +279,10 @@ func (m *Machine) HandleMessage(now, arrivedBy time.Duration, from string, b []b
 		return nil // it speaks of an earlier configuration
 	}
 	switch p.kind {
-	case kindState, kindCheckedState, kindFullState, kindDatedState:
+	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State:
 		m.takeState(from, &p.logSummary, fx)
+	case kindBootstrap:
+		m.takeBootstrap(from, p.clock, fx)
 	case kindRecover:
 		m.takeRecover(&p, fx)
 	case kindHold:
@@ -321,6 +341,9 @@ func (m *Machine) startDeadline() time.Duration {
 
 // takeEntry appends an entry. It does so after the signal, too: another replica may have committed the entry.
 func (m *Machine) takeEntry(p *message) {
+	if m.abstains {
+		return
+	}
 	entry := p.entry
 	if p.kind == kindList && p.ring != m.ring {
 		entry = entry[:1] // proposed in an earlier configuration, where others held the log

@@ -26,7 +26,8 @@ const (
 	StateIdle State = iota
 	// StateComparing: the replica waits for the states of all members.
 	StateComparing
-	// StateWaiting: the members cannot choose a log, because too few voters have one. An operator can choose.
+	// StateWaiting: the members cannot choose a log, because too few voters have one. An operator can choose. A replica
+	// that abstains from the chosen log waits, too, and queues nothing.
 	StateWaiting
 	// StateCopying: the members have chosen a log. The replica fetches the entries that it lacks.
 	StateCopying
@@ -49,7 +50,7 @@ var moves = [...][]State{
 	StateIdle:      {},
 	StateComparing: {StateIdle, StateWaiting, StateCopying},
 	StateWaiting:   {StateIdle, StateCopying},
-	StateCopying:   {StateIdle, StateHolding},
+	StateCopying:   {StateIdle, StateHolding, StateWaiting},
 	StateHolding:   {StateDraining, StateStarted},
 	StateStarted:   {StateDraining, StateHolding}, // another list of voters can lack its majority
 	StateDraining:  {StateIdle},
@@ -90,6 +91,8 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("the replica is %v in %v, but has not adopted its log", m.state, m.ring)
 	case m.state == StateStarted && !m.voters().majority(m.holds):
 		return fmt.Errorf("updates commit in %v, where no majority holds the log", m.ring)
+	case adopted && (m.aside || m.abstains):
+		return fmt.Errorf("the replica is %v in %v, although it abstains", m.state, m.ring)
 	case m.state == StateComparing && len(m.states) >= len(m.members):
 		return fmt.Errorf("all members of %v have sent their states, and the replica still waits for them", m.ring)
 	}

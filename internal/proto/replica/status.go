@@ -24,7 +24,7 @@ func (m *Machine) VoterStates() []VoterState {
 		l = m.best.list
 	}
 	for _, v := range l.Voters {
-		complete := !m.isEnded() && m.holds(v) && (v.names(m.voter(v.Name)) || l.count() == 1)
+		complete := !m.isEnded() && m.holds(v) && !m.isAboutToVacate(v)
 		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)], v.ID == vacant})
 	}
 	return out
@@ -72,12 +72,6 @@ func (m *Machine) Conflicting() bool {
 	})
 }
 
-// Few reports that at most half of the daemons are connected. Data does not begin then: an absent daemon may have older
-// data, of which a single voter with a new disk knows nothing.
-func (m *Machine) Few() bool {
-	return slices.ContainsFunc(m.states, func(s stateOf) bool { return 2*uint64(len(m.members)) <= s.daemons })
-}
-
 // Needed reports that other voters of this configuration still copy the data, and would lose it without this replica.
 func (m *Machine) Needed() bool {
 	if !m.isDecided() || !m.votes {
@@ -85,7 +79,8 @@ func (m *Machine) Needed() bool {
 	}
 	l := m.voters()
 	copies := func(v Voter) bool {
-		return v.Name != m.cfg.Me && slices.Contains(m.members, v.Name) && !slices.ContainsFunc(m.holders, func(h holder) bool { return h.Name == v.Name })
+		isOtherMember := v.Name != m.cfg.Me && slices.Contains(m.members, v.Name)
+		return isOtherMember && !m.holds(m.voter(v.Name)) && !slices.Contains(m.setAside, v.Name)
 	}
 	return slices.ContainsFunc(l.Voters, copies) && !l.majority(func(v Voter) bool { return v.Name != m.cfg.Me && m.holds(v) })
 }
@@ -93,9 +88,8 @@ func (m *Machine) Needed() bool {
 // Complete reports whether updates commit, and this replica has stored the whole log. A voter must also have its seat.
 // Then the data survives the loss of another voter, if a majority remains.
 func (m *Machine) Complete() bool {
-	me := m.voter(m.cfg.Me)
-	unseated := func(v Voter) bool { return v.Name == me.Name && !v.names(me) }
-	return m.state == StateStarted && m.holds(me) && m.Agreed() && !slices.ContainsFunc(m.voters().Voters, unseated)
+	hasLog := m.state == StateStarted && m.holds(m.voter(m.cfg.Me))
+	return hasLog && m.Agreed() && !slices.ContainsFunc(m.voters().Voters, m.awaitsClaim)
 }
 
 // SeesData reports whether a member of the present configuration has data, or has lost it to damage.

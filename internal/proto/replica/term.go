@@ -25,6 +25,7 @@ type attempt struct {
 	checks   bool     // all members offer FeatureDataChecks
 	recovery bool     // all members also offer FeatureDataRecovery
 	dated    bool     // all members also offer FeatureRules4, so their states have a Protection
+	level1   bool     // all members offer evs.Level1
 	rules    uint64   // the newest rules of the data that all members know
 
 	states    []stateOf  // of the members, in the order of arrival
@@ -35,6 +36,9 @@ type attempt struct {
 	waiting   log        // entries of this configuration, to append to that log
 	fetching  fetching
 	requests  []request // of other replicas, which wait for an answer
+
+	abstains bool     // the members have chosen a log, and this replica does not take it: see abstain.go
+	setAside []string // members that keep other data than the chosen log
 
 	holders         []holder
 	failingDisks    []failingDisk
@@ -80,7 +84,7 @@ func (m *Machine) holds(v Voter) bool {
 // logSummary describes the log of this replica.
 func (m *Machine) logSummary() *logSummary {
 	return &logSummary{
-		id: m.cfg.ID, daemons: uint64(m.cfg.Daemons), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm, length: m.log.length,
+		id: m.reportedID(), daemons: uint64(len(m.cfg.Named)), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm, length: m.log.length,
 		list: m.voters(), health: m.health, blank: m.health == Sound && m.isBlank(), committed: m.committed, lineage: m.lineage,
 		previous: m.previous(),
 	}

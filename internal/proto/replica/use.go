@@ -22,6 +22,9 @@ type Protection struct {
 	UsedAt uint64
 	// Resisted is the newest choice to which used data did not yield, as far as this daemon has seen; zero: none.
 	Resisted data.Epoch
+	// Aside says that the data has met other data with a quorum of several voters. It is not served, and not replaced,
+	// until an operator decides.
+	Aside bool
 }
 
 // lastUse is the time of the last update of a user.
@@ -63,7 +66,8 @@ func (m *Machine) advanceUse(now time.Duration) {
 // isStale reports whether the disk lacks facts of this file, although it has all entries.
 func (m *Machine) isStale(mark *Mark) bool {
 	hasCommittedLate := mark.usedAt != 0 && m.use.at > mark.usedAt+clockMargin/2
-	return hasCommittedLate || m.resisted != mark.resisted || min(m.use.due, m.committed) > mark.committed
+	hasNewRecord := m.resisted != mark.resisted || m.aside != mark.aside
+	return hasCommittedLate || hasNewRecord || min(m.use.due, m.committed) > mark.committed
 }
 
 // IsUsed reports whether the log may have an update of a user, as of the last HandleClock.
@@ -71,7 +75,7 @@ func (m *Machine) IsUsed() bool { return m.use.through > 0 }
 
 // protection returns the facts for the present log.
 func (m *Machine) protection() Protection {
-	p := Protection{Resisted: m.resisted}
+	p := Protection{Resisted: m.resisted, Aside: m.aside}
 	if m.use.through == m.usedThrough() {
 		p.UsedAt = m.use.at
 	}
@@ -81,6 +85,7 @@ func (m *Machine) protection() Protection {
 // restoreProtection takes the stored facts. A damaged log may have lost later updates than its time shows.
 func (m *Machine) restoreProtection(p Protection) {
 	m.resisted = p.Resisted
+	m.aside = p.Aside && m.votes
 	if m.health != Damaged {
 		m.use = lastUse{at: p.UsedAt, through: m.usedThrough(), committed: m.committed}
 	}

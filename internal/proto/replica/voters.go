@@ -51,6 +51,14 @@ func (l List) count() (n int) {
 	return n
 }
 
+// Names returns the names of the voters, and of the vacant seats.
+func (l List) Names() (names []string) {
+	for _, v := range l.Voters {
+		names = append(names, v.Name)
+	}
+	return names
+}
+
 // Counting returns the names of the voters that count.
 func (l List) Counting() (names []string) {
 	for _, v := range l.Voters {
@@ -123,6 +131,7 @@ var (
 	ErrAway       = errors.New("this daemon is not connected; start it, then try again")
 	ErrVoters     = errors.New("a cluster has 1 to 7 voters; to replace the only voter, add another one first")
 	ErrVotes      = errors.New("this daemon is already a voter; it votes as soon as it has copied the data")
+	ErrAbstains   = errors.New("this daemon does not take the cluster's data; its status says why")
 	ErrNoVoter    = errors.New("this daemon is not one of the voters")
 )
 
@@ -139,6 +148,8 @@ func (m *Machine) AddVoter(name string, fx *Effects) error {
 		return ErrVotes
 	case !slices.ContainsFunc(m.states, func(s stateOf) bool { return s.name == name }):
 		return ErrAway
+	case m.mayAbstain(name):
+		return ErrAbstains
 	}
 	return m.propose(slices.Insert(slices.Clone(now.Voters), i, m.voter(name)), fx)
 }
@@ -182,27 +193,4 @@ func (m *Machine) propose(voters []Voter, fx *Effects) error {
 	b := next.Append([]byte{Op, byte(kindList)})
 	fx.send(evs.Safe, appendRing(b, m.ring))
 	return nil
-}
-
-// claimSeat asks for the vote of this daemon if the list names another one, or has only the name: its host was
-// replaced, or its state directory is gone or new. Once it holds the data, the old daemon leaves the list, and its seat
-// is vacant. Then this one takes the seat.
-func (m *Machine) claimSeat(fx *Effects) {
-	if m.state != StateStarted {
-		return
-	}
-	m.maybeOfferSeats(fx)
-	now, me := m.voters(), m.voter(m.cfg.Me)
-	i, found := slices.BinarySearchFunc(now.Voters, me, compareVoters)
-	if !found || now.Voters[i].names(me) || !m.holds(me) || m.claimed == now.Since {
-		return
-	}
-	next := slices.Clone(now.Voters)
-	if next[i].ID != vacant {
-		me.ID = vacant
-	}
-	next[i] = me
-	if m.propose(next, fx) == nil {
-		m.claimed = now.Since
-	}
 }

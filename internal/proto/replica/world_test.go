@@ -166,7 +166,7 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 }
 
 func (w *world) boot(d int, m *DurableState) {
-	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Daemons: w.listed, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d)}, m)
+	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Named: w.names[:w.listed], HasFile: w.listed > 0, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d)}, m)
 	w.daemons[d].replica.SetRetransmit(retransmit)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
 	w.daemons[d].written = w.daemons[d].replica.Stored()

@@ -23,6 +23,12 @@ type Mark struct {
 	snapshot  data.Position // position of the log's first entry
 	resisted  data.Epoch
 	usedAt    uint64
+	aside     bool
+}
+
+// mark returns the mark of the present moment.
+func (m *Machine) mark() Mark {
+	return Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted, m.use.at, m.aside}
 }
 
 // Change is the difference between one durable state and a later one.
@@ -64,7 +70,7 @@ func (m *Machine) Stored() Mark {
 	if !m.votes || m.health == Damaged {
 		return Mark{}
 	}
-	return Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted, m.use.at}
+	return m.mark()
 }
 
 // Since returns the change of the durable state since a mark, and the mark of the present moment. The change is nil if
@@ -74,7 +80,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 	if !m.votes || m.health != Sound {
 		return nil, mark
 	}
-	now := Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted, m.use.at}
+	now := m.mark()
 	whole := m.epoch != mark.epoch || m.cleared > mark.Version
 	from := mark.Length
 	var snapshot *Snapshot

@@ -11,7 +11,7 @@ import (
 
 const (
 	trailerMark  = 1<<32 - 1 // in place of the length of an entry
-	trailerBytes = 20
+	trailerBytes = 20 // without the optional last byte
 )
 
 // trailerOf returns the trailer of a change, or nil for the zero Protection. The next call overwrites the bytes.
@@ -21,7 +21,11 @@ func (l *Log) trailerOf(c *replica.Change) []byte {
 	}
 	b := binary.BigEndian.AppendUint32(l.trailer[:0], trailerMark)
 	b = binary.BigEndian.AppendUint64(b, c.UsedAt)
-	return binary.BigEndian.AppendUint64(b, uint64(c.Resisted))
+	b = binary.BigEndian.AppendUint64(b, uint64(c.Resisted))
+	if c.Aside {
+		b = append(b, 1)
+	}
+	return b
 }
 
 // protection returns the content of the trailer; zero: the record has none. A later release may extend the trailer.
@@ -29,8 +33,11 @@ func (r *record) protection() replica.Protection {
 	for b := r.entries; len(b) >= trailerBytes; {
 		length := binary.BigEndian.Uint32(b)
 		if length == trailerMark {
-			usedAt := binary.BigEndian.Uint64(b[4:])
-			return replica.Protection{UsedAt: usedAt, Resisted: data.Epoch(binary.BigEndian.Uint64(b[12:]))}
+			return replica.Protection{
+				UsedAt:   binary.BigEndian.Uint64(b[4:]),
+				Resisted: data.Epoch(binary.BigEndian.Uint64(b[12:])),
+				Aside:    len(b) > trailerBytes && b[trailerBytes] == 1,
+			}
 		}
 		b = b[min(4+uint64(length), uint64(len(b))):]
 	}

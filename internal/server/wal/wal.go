@@ -10,7 +10,7 @@
 //	record   marker 8 · number 8 · epoch 8 · last term 16 · committed 8 · base 8 · from 8 · length of the entries 8 ·
 //	         checksum of the entries 4 · checksum of the fields before this one 4 · entries · trailer
 //	entry    length 4 · bytes
-//	trailer  2³² − 1 in 4 bytes · used at 8 · resisted 8
+//	trailer  2³² − 1 in 4 bytes · used at 8 · resisted 8 · aside 1, only if it is set
 //
 // The digit in the first line is the version of this format. The marker is a random number of the segment: no client
 // knows it, so no client can send an update that looks like a record.
@@ -143,7 +143,7 @@ type Log struct {
 	file    *summed       // the last segment; nil: the next record begins another one
 	buf     *bufio.Writer // after an error, all writes fail until the next segment
 	prefix  [4]byte       // of an entry
-	trailer [trailerBytes]byte
+	trailer [trailerBytes + 1]byte
 
 	filling bool   // see SetFilling
 	filled  uint64 // where the latest filler of the last segment ends; zero: it has had none

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/replica"
+)
+
+// A daemon with Config.Join never bootstraps by itself. While it is empty, it takes data only from a ring with one of
+// its configured peers. This file tells the replica about these peers, and the operator about replicas that abstain.
+
+// joinWatch has the texts of the last notes about replicas that wait or abstain.
+type joinWatch struct{ waiting, aside string }
+
+// peersIn reports whether a configuration has a configured peer, by its address or its name.
+func (m *Machine) peersIn(conf *evs.Configuration) replica.Peers {
+	if !m.cfg.Join {
+		return replica.NoPeers // its replica does not ask
+	}
+	addrs, names := m.otherPeers()
+	isPeer := func(p evs.ProcID) bool {
+		return slices.Contains(names, p.Name) || slices.Contains(addrs, m.order.Membership().AddrOf(p))
+	}
+	switch {
+	case slices.ContainsFunc(conf.Members, isPeer):
+		return replica.PeersPresent
+	case len(addrs)+len(names)+len(m.cfg.Unresolved) == 0:
+		return replica.NoPeers
+	}
+	return replica.PeersAbsent
+}
+
+// otherPeers returns the addresses and the names of the other daemons in the configuration of this one.
+func (m *Machine) otherPeers() (addrs []netip.AddrPort, names []string) {
+	names = slices.DeleteFunc(slices.Clone(m.cfg.named()), func(name string) bool { return name == m.cfg.Me.Name })
+	return m.order.Membership().OtherPeers(), names
+}
+
+// watchPeers lets a replica take the data when a late DNS answer shows that a member is its peer.
+func (m *Machine) watchPeers() {
+	if m.awaitsFirstData() && m.conf != nil {
+		m.replica.SetPeers(m.peersIn(m.conf), &m.rfx)
+		m.sendReplica()
+		m.data.changed = true
+	}
+}
+
+// SilentPeers returns the names, hosts and addresses of the configured peers that are not members.
+func (m *Machine) SilentPeers() []string {
+	addrs, names := m.otherPeers()
+	if m.conf != nil {
+		for _, p := range m.conf.Members {
+			at := m.order.Membership().AddrOf(p)
+			addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == at })
+			names = slices.DeleteFunc(names, func(name string) bool { return name == p.Name })
+		}
+	}
+	if m.cfg.Listed != nil {
+		return names // a file names each peer
+	}
+	silent := append(names, m.cfg.Unresolved...)
+	for _, a := range addrs {
+		silent = append(silent, a.String())
+	}
+	return silent
+}
+
+// awaitsFirstData reports whether the daemon joins, and its ring has no data that it may take.
+func (m *Machine) awaitsFirstData() bool {
+	isWaiting, _ := m.replica.Undecided()
+	return m.cfg.Join && (m.replica.AwaitsPeer() || (isWaiting && !m.replica.SeesData()))
+}
+
+// joinText says whom a daemon without data waits for.
+func (m *Machine) joinText() string {
+	const bootstrap = "Only if the cluster is new, run at one member: evensong data bootstrap"
+	silent := evs.Some(m.SilentPeers(), ", ")
+	switch {
+	case m.replica.AwaitsPeer() && silent == "":
+		return "this daemon does not take the data of the connected daemons, because it has no configured peer; " +
+			"give it the address of a member of its cluster"
+	case m.replica.AwaitsPeer():
+		return "this daemon does not take the data of the connected daemons, because none of them is one of its peers (" +
+			silent + "); start a peer, or add a connected member of the right cluster to the peers"
+	case silent != "":
+		return "this daemon joins a cluster, and waits for its peers " + silent + "; start them, or " +
+			replica.CheckNetwork + ". " + bootstrap
+	}
+	return "this daemon joins a cluster, and no connected daemon has data. " + bootstrap
+}
+
+// noteAbstentions logs whom a daemon without data waits for, and which daemons have set their data aside.
+func (m *Machine) noteAbstentions(fx *Effects) {
+	w := &m.data.join
+	if m.awaitsFirstData() && m.joinText() != w.waiting {
+		w.waiting = m.joinText()
+		level := evs.Info
+		if m.replica.AwaitsPeer() {
+			level = evs.Warn
+		}
+		fx.Notes = append(fx.Notes, evs.Note{Level: level, Text: "waiting for the replicated data",
+			Attrs: []evs.Attr{{Key: "reason", Value: w.waiting}}})
+	}
+	if state := m.replica.State(); state != replica.StateWaiting && state != replica.StateStarted {
+		return // the members have not compared their data yet
+	}
+	aside := strings.Join(m.replica.Aside(), " ")
+	if aside != w.aside && aside != "" {
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Attrs: []evs.Attr{{Key: "peer", Value: aside}},
+			Text: "a daemon keeps other data from the time when it was the only voter. It neither votes nor serves " +
+				"data until an operator decides; its status says how"})
+	}
+	w.aside = aside
+}
+
+// ErrSilentPeers is the error of Bootstrap while a configured peer is not connected.
+var ErrSilentPeers = errors.New("a peer that is not connected may have the cluster's data")
+
+// Bootstrap proposes the first data, with this daemon as its only voter. Without force, all configured peers must be
+// connected.
+func (m *Machine) Bootstrap(now time.Duration, force bool, fx *Effects) error {
+	return m.beginData(now, func() error {
+		err := m.replica.CheckBootstrap()
+		if err != nil {
+			return err
+		}
+		if !force && len(m.SilentPeers()) > 0 {
+			return ErrSilentPeers
+		}
+		return m.replica.Bootstrap(m.wallClock(now), &m.rfx)
+	}, fx)
+}

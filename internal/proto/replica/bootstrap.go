@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+)
+
+// The first data begins by itself with the configured voters, or at an operator's command with one voter. Either way it
+// is ordinary data: unlike a recovery, it has no precedence over older data.
+
+// bootstrap begins the data if all voters are connected, they agree on the list, and no daemon has an update. Some
+// daemons may have the first entries already, from a configuration that ended at once. It reports whether the data
+// begins.
+func (m *Machine) bootstrap() bool {
+	if m.Few() || m.lacksChosenData() {
+		return false
+	}
+	var list []Voter
+	for i := range m.states {
+		s := &m.states[i]
+		if !s.blank {
+			return false
+		}
+		if slices.ContainsFunc(s.list.Voters, func(v Voter) bool { return v.Name == s.name }) {
+			list = s.list.Voters
+		}
+	}
+	list = slices.Clone(list)
+	for k, v := range list {
+		i := slices.IndexFunc(m.states, func(s stateOf) bool { return s.name == v.Name })
+		if i < 0 || !slices.EqualFunc(m.states[i].list.Voters, list, func(a, b Voter) bool { return a.Name == b.Name }) {
+			return false
+		}
+		list[k] = m.voter(v.Name)
+	}
+	if len(list) == 0 {
+		return false
+	}
+	epoch := data.Epoch(0)
+	for i := range m.states {
+		s := &m.states[i]
+		epoch = max(epoch, s.epoch+1)
+		// Another daemon may read this configuration late, when the voters have begun the data in the next one. Its
+		// clock would make this beginning the newer one.
+		if slices.Contains(list, Voter{s.name, s.id}) {
+			epoch = max(epoch, data.Epoch(s.clock))
+		}
+	}
+	m.begin(logSummary{}, bootstrapEpoch(epoch), List{Voters: list})
+	return true
+}
+
+// Few reports that a member misses at least half of the daemons that its configuration names. Data does not begin then:
+// an absent daemon may have older data, of which a single voter with a new disk knows nothing. Below level 1, the states
+// have only the number of these daemons.
+func (m *Machine) Few() bool {
+	return slices.ContainsFunc(m.states, func(s stateOf) bool { return s.few || 2*uint64(len(m.members)) <= s.daemons })
+}
+
+// lacksNamed reports whether at least half of Config.Named is absent.
+func (m *Machine) lacksNamed() bool {
+	absent := len(m.AbsentNamed())
+	return absent > 0 && 2*absent >= len(m.cfg.Named)
+}
+
+// AbsentNamed returns the daemons of Config.Named that are not in the present configuration.
+func (m *Machine) AbsentNamed() []string { return m.absentOf(m.cfg.Named) }
+
+// absentOf returns the names that no member of the present configuration has.
+func (m *Machine) absentOf(names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(m.members, name) })
+}
+
+// Errors of Bootstrap.
+var (
+	ErrExists    = errors.New("the cluster already has data; add further members as voters")
+	ErrHasVoters = errors.New("this daemon has a list of voters, and bootstraps by itself when they are connected")
+	ErrOldMember = errors.New("a connected daemon runs a release before 0.5.0; upgrade or stop it first")
+)
+
+// CheckBootstrap returns the error with which Bootstrap would refuse.
+func (m *Machine) CheckBootstrap() error {
+	switch {
+	case m.isDecided() || m.abstains || m.SeesData():
+		return ErrExists
+	case m.state != StateWaiting:
+		return ErrComparing
+	case len(m.cfg.Voters) > 0:
+		return ErrHasVoters
+	case !m.level1:
+		return ErrOldMember
+	}
+	return nil
+}
+
+// Bootstrap proposes that the first data begins, with this daemon as its only voter. clock is the wall clock in
+// microseconds. The proposal is void if the configuration ends first, or another one comes before it.
+func (m *Machine) Bootstrap(clock uint64, fx *Effects) error {
+	err := m.CheckBootstrap()
+	if err == nil {
+		fx.send(evs.Safe, binary.BigEndian.AppendUint64(appendHead(nil, kindBootstrap, m.ring), clock))
+	}
+	return err
+}
+
+// takeBootstrap begins the data, unless other data has begun since that was proposed.
+func (m *Machine) takeBootstrap(from string, clock uint64, fx *Effects) {
+	if !m.isOpenToCommands() {
+		return
+	}
+	epoch := bootstrapEpoch(data.Epoch(clock))
+	if from == m.cfg.Me {
+		m.accepted = epoch
+	}
+	m.begin(logSummary{}, epoch, List{Voters: []Voter{m.voter(from)}})
+	m.acquire(fx)
+}
