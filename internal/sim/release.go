@@ -92,7 +92,10 @@ func isBrief(s *packet.Send) bool { return joinFlags(s)&joinBrief != 0 }
 func isExtended(s *packet.Send) bool { return joinFlags(s)&joinExtended != 0 }
 
 // needsLevel1 reports whether a packet has fields of evs.Level1.
-func needsLevel1(s *packet.Send) bool { return joinFlags(s)&joinLevel1 != 0 }
+func needsLevel1(s *packet.Send) bool {
+	const claimLevel1 = 16 // see packet.Claim
+	return joinFlags(s)&joinLevel1 != 0 || (s.Kind == packet.KindClaim && s.Bytes[packet.HeaderSize+1]&claimLevel1 != 0)
+}
 
 // sendOffered checks that no brief, extended or direct packet goes to a host whose daemons have never offered that
 // feature.

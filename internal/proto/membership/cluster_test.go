@@ -27,7 +27,8 @@ type cluster struct {
 	top     map[string]uint64     // highest ring installed by name (EVS-8)
 	rings   map[evs.RingID]string // members of every ring installed (EVS-5)
 	tweak   func(i int, c *Config)
-	offers  func(i int) evs.Features // nil: offer
+	judge   func(d *daemon, conf *evs.Configuration) // stands in for the replicas after each install
+	offers  func(i int) evs.Features                 // nil: offer
 	offered map[evs.ProcID]evs.Features
 	twinOf  map[int]int            // daemons that use the name of another, by index
 	outside map[netip.AddrPort]int // bytes sent to addresses where no daemon is
@@ -401,6 +402,9 @@ func (d *daemon) install(conf *evs.Configuration) {
 	}
 	d.ring, d.members, d.primary = ring, members, conf.Primary
 	d.installs = append(d.installs, install{c.Now, ring, members})
+	if c.judge != nil {
+		c.judge(d, conf)
+	}
 	if testing.Verbose() && !c.quiet {
 		c.t.Logf("%v d%02d installs %v with %d: %v", c.Now, d.i, ring, len(members), members)
 	}

@@ -106,7 +106,7 @@ func (m *Machine) senderOf(now time.Duration, from netip.AddrPort, j *packet.Joi
 		return nil
 	}
 	if self.ID.Name == m.cfg.Me.Name {
-		m.hearNamesake(now, from, self.ID, fx)
+		m.hearNamesake(now, from, j, fx)
 		return nil
 	}
 	if m.lookup(self.ID.Inc) == nil && m.intrudes(now, from, self.ID, j, fx) {

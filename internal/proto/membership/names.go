@@ -15,9 +15,13 @@ import (
 // name to two daemons: a cloned machine, a wrong -n. One of them has the name, and the other waits. These rules decide,
 // in this order:
 //
-//  1. the daemon at the address that its own configuration gives it;
-//  2. the daemon that has been in a configuration before, if the other has not;
-//  3. the daemon with the lower incarnation.
+//  1. the member of a working quorum of the replicated data, or of two the one with the higher packet.Standing;
+//  2. the daemon at the address that its own configuration gives it;
+//  3. the daemon that has been in a configuration before, if the other has not;
+//  4. the daemon with the lower incarnation.
+//
+// The first rule needs evs.Level1 at all members of the quorum's ring. Other daemons may not know the rule, or the
+// standing. So a daemon ignores their refusal, unless it names a holder whose standing is as high as its own.
 //
 // A daemon that sends from the address of the other has taken its place: that is a restart. A daemon that has been
 // silent for as long as deafness takes has lost its name.
@@ -47,9 +51,11 @@ type claim struct {
 	at      time.Duration    // when the timer is due; zero: not set
 	free    []netip.AddrPort // where the name is free, according to the answers
 	rival   netip.AddrPort   // where another daemon of this name may be; invalid: none is known
+	level1  []netip.AddrPort // senders of recent packets about the name that offer evs.Level1; they may have no row
 	waiting bool             // another daemon has the name
 	since   time.Duration    // when that began
 	told    bool             // and that was noted
+	lostIn  evs.RingID       // the installed ring at that time
 	again   time.Duration    // not before this does an established daemon claim its name again
 }
 
@@ -96,14 +102,43 @@ func (m *Machine) ask(now time.Duration, fx *Effects) {
 		to = append(to, c.rival) // once for each packet that named it, which was no shorter
 	}
 	c.rival = netip.AddrPort{}
-	if len(to) > 0 {
-		q := packet.Claim{Verdict: packet.ClaimAsked, Placed: m.cfg.Placed, Established: m.established(), Number: c.number, Asker: m.cfg.Me.Inc, Name: m.cfg.Me.Name}
-		m.sendClaim(&q, to, fx)
+	q := packet.Claim{
+		Verdict: packet.ClaimAsked, Placed: m.cfg.Placed, Established: m.established(), Standing: m.standing(),
+		Number: c.number, Asker: m.cfg.Me.Inc, Name: m.cfg.Me.Name,
+	}
+	peers := m.byAddress()
+	var plain, level1 []netip.AddrPort
+	for _, a := range to {
+		r := peers[a]
+		offersLevel1 := slices.Contains(c.level1, a) || (r != nil && m.isLiving(now, r) && r.offersLevel1())
+		if offersLevel1 && q.Standing.Kind != packet.NoQuorum {
+			level1 = append(level1, a)
+		} else {
+			plain = append(plain, a)
+		}
+	}
+	m.sendClaim(&q, plain, fx)
+	q.Level1 = true
+	m.sendClaim(&q, level1, fx)
+}
+
+// noteLevel1 remembers for the next claim that the daemon at an address offers evs.Level1.
+func (c *claim) noteLevel1(a netip.AddrPort) {
+	if !slices.Contains(c.level1, a) && len(c.level1) < maxRivals {
+		c.level1 = append(c.level1, a)
 	}
 }
 
+// takesLevel1 reports whether the sender of j may get a Claim of level 1. It must not be longer than j (addresses.go).
+func (m *Machine) takesLevel1(j *packet.Join) bool {
+	return (m.cfg.Features & j.Features).Has(evs.Level1) && j.Length >= packet.ClaimBytes(j.Procs[0].ID.Name)
+}
+
 func (m *Machine) sendClaim(c *packet.Claim, to []netip.AddrPort, fx *Effects) {
-	b := packet.AppendClaim(make([]byte, packet.HeaderSize, packet.HeaderSize+64+len(c.Name)), c)
+	if len(to) == 0 {
+		return
+	}
+	b := packet.AppendClaim(make([]byte, packet.HeaderSize, packet.ClaimBytes(c.Name)), c)
 	m.sealer.Seal(b, packet.KindClaim)
 	fx.Sends = append(fx.Sends, packet.Send{To: to, Bytes: b, Kind: packet.KindClaim})
 }
@@ -139,6 +174,7 @@ func (m *Machine) advanceClaim(now time.Duration, fx *Effects) {
 func (m *Machine) nameFree(now time.Duration, fx *Effects) {
 	c := &m.name
 	waited := c.waiting
+	c.level1 = nil
 	c.asking, c.waiting, c.told, c.at, c.rival = false, false, false, 0, netip.AddrPort{}
 	switch {
 	case m.state == StateStarting:
@@ -161,6 +197,8 @@ func (m *Machine) nameTaken(now time.Duration, a *packet.Claim, fx *Effects) {
 		return
 	}
 	c.waiting, c.since = true, now
+	c.lostIn = m.ring
+	m.SetStanding(packet.Standing{})
 	if m.state == StateStarting {
 		return
 	}
@@ -182,6 +220,9 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 		return
 	}
 	c := &m.name
+	if p.Level1 && p.Name == m.cfg.Me.Name {
+		c.noteLevel1(from)
+	}
 	switch {
 	case p.Verdict == packet.ClaimAsked && sender == p.Asker:
 		if sender != m.cfg.Me.Inc {
@@ -194,7 +235,7 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 		m.suspectRival(now, p.HolderAddr, fx)
 	case p.Number != c.number || now > c.until:
 		// An answer to an earlier request.
-	case p.Verdict == packet.ClaimTaken:
+	case p.Verdict == packet.ClaimTaken && p.Standing.Compare(m.standing()) >= 0:
 		m.nameTaken(now, p, fx)
 	default:
 		m.freeAt(now, from, p.Settled, fx)
@@ -234,19 +275,21 @@ func (m *Machine) suspectRival(now time.Duration, at netip.AddrPort, fx *Effects
 func (m *Machine) answer(now time.Duration, from netip.AddrPort, p *packet.Claim, fx *Effects) {
 	a := *p
 	a.Verdict, a.AskerAddr, a.Settled = packet.ClaimFree, from, m.confSet.len() > 1
-	asker := right{placed: p.Placed, established: p.Established, inc: p.Asker}
+	asker := right{p.Standing, p.Placed, p.Established, p.Asker}
 	if p.Name == m.cfg.Me.Name {
-		mine := right{m.cfg.Placed, m.established(), m.cfg.Me.Inc}
+		mine := right{m.standing(), m.cfg.Placed, m.established(), m.cfg.Me.Inc}
 		switch {
 		case m.name.waiting:
 		case mine.beats(asker):
 			a.Verdict, a.Placed, a.Holder, a.Alive = packet.ClaimTaken, m.cfg.Placed, m.cfg.Me.Inc, true
+			a.Standing = mine.standing
 			m.noteRival(now, m.cfg.Me, m.here, now, p.Asker, from, fx)
 		default:
 			m.suspectRival(now, from, fx)
 		}
-	} else if r := m.holder(now, p.Name, p.Asker); r != nil && r.addr != from && r.right().beats(asker) {
+	} else if r := m.holder(now, p.Name, p.Asker); r != nil && r.addr != from && m.rightOf(r).beats(asker) {
 		a.Verdict, a.Placed, a.Holder, a.HolderAddr = packet.ClaimTaken, r.placed, r.id.Inc, r.addr
+		a.Standing = m.rightOf(r).standing
 		a.Alive = m.noteRival(now, r.id, r.addr, r.rowAt, p.Asker, from, fx)
 	}
 	m.sendClaim(&a, []netip.AddrPort{from}, fx)
@@ -254,6 +297,7 @@ func (m *Machine) answer(now time.Duration, from netip.AddrPort, p *packet.Claim
 
 // right is a daemon's claim to a name, to compare with another one's.
 type right struct {
+	standing            packet.Standing
 	placed, established bool
 	inc                 evs.Incarnation
 }
@@ -261,6 +305,8 @@ type right struct {
 // beats reports whether a daemon with right a gets the name against one with right b.
 func (a right) beats(b right) bool {
 	switch {
+	case a.standing != b.standing:
+		return a.standing.Compare(b.standing) > 0
 	case a.placed != b.placed:
 		return a.placed
 	case a.established != b.established:
@@ -269,8 +315,41 @@ func (a right) beats(b right) bool {
 	return a.inc < b.inc
 }
 
-// right of a daemon that sends Joins or probes: it is established.
-func (r *row) right() right { return right{r.placed, true, r.id.Inc} }
+// SetStanding says which working quorum the installed ring has. The standing lasts through a change of the membership,
+// until the replicas have judged the next ring.
+func (m *Machine) SetStanding(s packet.Standing) {
+	if m.name.lostIn == m.ring { // this daemon has left that ring, but its replica does not know yet
+		s = packet.Standing{}
+	}
+	m.rows[0].quorum.standing = s
+}
+
+// standing returns the standing of this daemon.
+func (m *Machine) standing() packet.Standing {
+	if m.outside() {
+		return packet.Standing{}
+	}
+	return m.rows[0].quorum.standing
+}
+
+// rightOf returns the right of a known daemon. It sends Joins or probes, so it is established.
+func (m *Machine) rightOf(r *row) right {
+	standing := r.quorum.standing
+	isMember := m.confSet.has(r.slot)
+	switch {
+	case isMember && m.standing().Compare(standing) > 0:
+		standing = m.standing() // its row may not say so yet
+	case !isMember && m.prevConf.has(r.slot) && r.rowAt < m.since:
+		standing = packet.Standing{} // its row describes a ring that has ended
+	}
+	return right{standing, r.placed, true, r.id.Inc}
+}
+
+// senderRight returns the right of the sender of a Join or probe.
+func senderRight(j *packet.Join) right {
+	sender := &j.Procs[0]
+	return right{sender.Quorum.Standing, j.Features.Has(evs.InPlace), true, sender.ID.Inc}
+}
 
 // holder is the living daemon with a name, other than the incarnation but; nil if there is none.
 func (m *Machine) holder(now time.Duration, name string, but evs.Incarnation) *row {
@@ -302,7 +381,7 @@ func (m *Machine) intrudes(now time.Duration, from netip.AddrPort, id evs.ProcID
 		return false
 	}
 	r := m.holder(now, id.Name, id.Inc)
-	if r == nil || r.addr == from || !r.right().beats(right{j.Features.Has(evs.InPlace), true, id.Inc}) {
+	if r == nil || r.addr == from || !m.rightOf(r).beats(senderRight(j)) {
 		return false
 	}
 	alive := m.noteRival(now, r.id, r.addr, r.rowAt, id.Inc, from, fx)
@@ -313,17 +392,23 @@ func (m *Machine) intrudes(now time.Duration, from netip.AddrPort, id evs.ProcID
 // hint informs a daemon that another one has its name.
 func (m *Machine) hint(r *row, alive bool, id evs.ProcID, from netip.AddrPort, j *packet.Join, fx *Effects) {
 	if alive && j.Features.Has(evs.FeatureOneName) {
-		m.sendClaim(&packet.Claim{Verdict: packet.ClaimTaken, Placed: r.placed, Alive: true, Asker: id.Inc, Holder: r.id.Inc, AskerAddr: from, HolderAddr: r.addr, Name: id.Name},
-			[]netip.AddrPort{from}, fx)
+		a := packet.Claim{
+			Verdict: packet.ClaimTaken, Placed: r.placed, Alive: true, Level1: m.takesLevel1(j), Standing: m.rightOf(r).standing,
+			Asker: id.Inc, Holder: r.id.Inc, AskerAddr: from, HolderAddr: r.addr, Name: id.Name,
+		}
+		m.sendClaim(&a, []netip.AddrPort{from}, fx)
 	}
 }
 
 // hearNamesake takes a Join or probe of another daemon with the name of this one.
-func (m *Machine) hearNamesake(now time.Duration, from netip.AddrPort, id evs.ProcID, fx *Effects) {
+func (m *Machine) hearNamesake(now time.Duration, from netip.AddrPort, j *packet.Join, fx *Effects) {
 	if from == m.here {
 		return // a late packet of this daemon's last life
 	}
-	m.noteRival(now, m.cfg.Me, m.here, now, id.Inc, from, fx)
+	if m.takesLevel1(j) {
+		m.name.noteLevel1(from)
+	}
+	m.noteRival(now, m.cfg.Me, m.here, now, j.Procs[0].ID.Inc, from, fx)
 	m.suspectRival(now, from, fx)
 }
 
@@ -333,8 +418,7 @@ func (m *Machine) reclaims(now time.Duration, from netip.AddrPort, r, alive *row
 	if now-r.deadAt <= m.windowOf(r) || from == alive.addr {
 		return false
 	}
-	mine := right{j.Features.Has(evs.InPlace), true, r.id.Inc}
-	if m.keepsNames(now, r.id.Name) && mine.beats(alive.right()) {
+	if m.keepsNames(now, r.id.Name) && senderRight(j).beats(m.rightOf(alive)) {
 		return true
 	}
 	m.hint(alive, m.noteRival(now, alive.id, alive.addr, alive.rowAt, r.id.Inc, from, fx), r.id, from, j, fx)

@@ -85,7 +85,7 @@ func (m *Machine) preferred(goals []goal, cand set) set {
 		if !g.isIn(cand) {
 			continue
 		}
-		c := m.standing(g, cand)
+		c := m.standingRing(g, cand)
 		if c.empty() {
 			c = m.search(g, cand)
 		}
@@ -96,8 +96,8 @@ func (m *Machine) preferred(goals []goal, cand set) set {
 	return set{}
 }
 
-// standing returns the candidates of one ring, if they meet a goal and still reach each other; empty: there are none.
-func (m *Machine) standing(g *goal, cand set) set {
+// standingRing returns the candidates of one ring, if they meet a goal and still reach each other; empty: none do.
+func (m *Machine) standingRing(g *goal, cand set) set {
 	for g.isIn(cand) {
 		ring := m.rows[m.lowest(cand)].ring
 		var members set

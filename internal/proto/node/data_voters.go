@@ -10,6 +10,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
 )
 
@@ -43,6 +44,25 @@ func (m *Machine) tellVoters() {
 	m.voterWatch.isUsed = isUsed
 	m.voterWatch.isCompared = false
 	m.order.Membership().SetDataVoters(list.Counting(), isUsed)
+}
+
+// tellStanding tells the membership whether the ring has a working quorum, whose members keep their names.
+func (m *Machine) tellStanding() {
+	voters, isKnown := m.replica.Quorum()
+	counts := m.conf != nil && m.conf.Features.Has(evs.Level1) && m.data.fault == dataserver.NoFault
+	var standing packet.Standing
+	switch {
+	case !counts:
+	case !isKnown:
+		return
+	case voters > 1:
+		standing = packet.Standing{Kind: packet.QuorumOfSeveral, Ring: m.conf.ID.New.Seq}
+	case voters == 1 && len(m.conf.Members) > 1:
+		standing = packet.Standing{Kind: packet.QuorumOfOne, Ring: m.conf.ID.New.Seq}
+	case voters == 1:
+		standing.Kind = packet.QuorumAlone
+	}
+	m.order.Membership().SetStanding(standing)
 }
 
 // watchVoters tells the membership whether updates wait while voters are absent. The voters that are present may have

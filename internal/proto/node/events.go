@@ -74,6 +74,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	m.data.lag.follow(now, m.replica.Committed(), m.data.progress.Index)
 	if m.data.changed {
 		m.tellVoters()
+		m.tellStanding()
 		m.noteVoters(fx)
 		m.noteAbstentions(fx)
 		m.data.timer.commit(now, m.replica.Committed(), m.replica.Len())

@@ -17,6 +17,7 @@ import (
 //	+4  asker 8 · holder 8
 //	+20 address of the asker 18 · address of the holder 18, both as the answerer sees them
 //	+56 name length 1, name
+//	    level 1: standing 9
 //
 // An address is 16 bytes, an IPv4 address mapped into IPv6, and the port. A question and its answer have the same
 // length.
@@ -30,6 +31,10 @@ type Claim struct {
 	Settled bool
 	// Alive: the holder has spoken since the asker was first noticed.
 	Alive bool
+	// Level1: the packet has a Standing. Only daemons that offer evs.Level1 take it.
+	Level1 bool
+	// Standing is that of the asker, or in the answer ClaimTaken that of the holder.
+	Standing Standing
 
 	Number     uint16          // of the question; zero in an answer without a question
 	Asker      evs.Incarnation // the daemon that wants the name
@@ -58,16 +63,20 @@ const (
 	claimEstablished
 	claimSettled
 	claimAlive
+	claimLevel1
 
 	claimFlags = 1<<iota - 1
 )
 
 const claimFixed = 57
 
+// ClaimBytes returns the length of a Claim of level 1, with its header.
+func ClaimBytes(name string) int { return HeaderSize + claimFixed + len(name) + standingBytes }
+
 // AppendClaim appends c's body to b.
 func AppendClaim(b []byte, c *Claim) []byte {
 	var flags byte
-	for i, on := range [...]bool{c.Placed, c.Established, c.Settled, c.Alive} {
+	for i, on := range [...]bool{c.Placed, c.Established, c.Settled, c.Alive, c.Level1} {
 		if on {
 			flags |= 1 << i
 		}
@@ -84,12 +93,23 @@ func AppendClaim(b []byte, c *Claim) []byte {
 		}
 		b = le.AppendUint16(append(b, ip[:]...), a.Port())
 	}
-	return appendName(b, c.Name)
+	b = appendName(b, c.Name)
+	if c.Level1 {
+		b = appendStanding(b, c.Standing)
+	}
+	return b
 }
 
 // ParseClaim reads the body of a Claim. The name is copied.
 func ParseClaim(body []byte) (Claim, error) {
-	if len(body) < claimFixed || len(body) != claimFixed+int(body[claimFixed-1]) || len(body) == claimFixed {
+	if len(body) < claimFixed || body[claimFixed-1] == 0 {
+		return Claim{}, ErrBody
+	}
+	length := claimFixed + int(body[claimFixed-1])
+	if body[1]&claimLevel1 != 0 {
+		length += standingBytes
+	}
+	if len(body) != length {
 		return Claim{}, ErrBody
 	}
 	r := reader{b: body}
@@ -105,6 +125,10 @@ func ParseClaim(body []byte) (Claim, error) {
 		}
 	}
 	c.Name = r.name()
+	c.Level1 = flags&claimLevel1 != 0
+	if c.Level1 {
+		c.Standing = r.standing()
+	}
 	if r.bad || c.Verdict == 0 || c.Verdict >= verdictEnd || flags > claimFlags || c.Asker == 0 || (c.Holder != 0) != (c.Verdict == ClaimTaken) {
 		return Claim{}, ErrBody
 	}

@@ -30,7 +30,7 @@ const (
 //	+0 kind 1 · ring sequence 8
 type Standing struct {
 	Kind QuorumKind
-	Ring uint64 // sequence number of the ring; zero for the first two kinds
+	Ring uint64 // sequence number of the ring; zero for NoQuorum and QuorumAlone
 }
 
 const standingBytes = 9

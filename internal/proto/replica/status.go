@@ -33,6 +33,19 @@ func (m *Machine) VoterStates() []VoterState {
 // Voting returns the names of the voters, except for vacant seats.
 func (m *Machine) Voting() []string { return m.voters().Counting() }
 
+// Quorum returns the number of voters of the log that the members have chosen; zero: they have no quorum. isKnown is
+// false until they have compared their states.
+func (m *Machine) Quorum() (voters int, isKnown bool) {
+	l := m.voters()
+	if m.state == StateCopying {
+		l = m.best.list
+	}
+	if m.isDecided() && l.majority(func(v Voter) bool { return slices.Contains(m.members, v.Name) }) {
+		return l.count(), true
+	}
+	return 0, m.isDecided() || m.state == StateWaiting
+}
+
 // Absent returns the names of the voters that are not in the present configuration, except for vacant seats.
 func (m *Machine) Absent() (names []string) {
 	for _, v := range m.voters().Voters {
