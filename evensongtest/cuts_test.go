@@ -94,45 +94,54 @@ func judgeCuts(t *testing.T, seed uint64, voters []int, before, c cuts) {
 	for _, i := range voters {
 		cfg.voters += fmt.Sprintf(" d%02d", i)
 	}
-	limit := maxRegroup
-	if len(c) > 16 {
-		limit = maxRegroupLarge
-	}
 	onStage(t, cfg, len(c), func(s *stage) {
-		fail := func(format string, args ...any) {
-			t.Errorf("seed %d, voters %v: LIVE-15: %s", seed, voters, fmt.Sprintf(format, args...))
-		}
 		s.update(s.numbers(s.daemons[0]), 10*ms, 10*ms)
 		if before != nil {
 			s.setCuts(before)
-			time.Sleep(limit + s.within(time.Second))
+			time.Sleep(c.regroupTime() + s.within(time.Second))
 		}
-		s.setCuts(c)
-		time.Sleep(limit)
-		ring := s.working()
-		if !c.hasMajority(voters) {
-			if len(ring) > 0 {
-				fail("%v accept updates, although no majority is connected", ring)
-			}
-			return
-		}
-		if len(ring) == 0 || !c.connects(ring) {
-			fail("after %v, the daemons %v accept updates", limit, ring)
-			return
-		}
-		for i := range c {
-			if !slices.Contains(ring, i) && c.connects(append(slices.Clone(ring), i)) {
-				fail("the ring %v lacks %d, which reaches all its members", ring, i)
-			}
-		}
-		member := s.daemons[ring[0]]
-		changes := s.changes(member)
-		pause := s.update(s.numbers(member), time.Second, leastStay).longest()
-		changes = s.changes(member) - changes
-		if changes > 0 || pause > 100*ms {
-			fail("the ring %v changes %d more times, and an update waits for %v", ring, changes, pause)
-		}
+		s.judgeCuts(voters, c)
 	})
+}
+
+// regroupTime returns the time of LIVE-15.
+func (c cuts) regroupTime() time.Duration {
+	if len(c) > 16 {
+		return maxRegroupLarge
+	}
+	return maxRegroup
+}
+
+// judgeCuts cuts the links, and checks LIVE-15 for the present voters.
+func (s *stage) judgeCuts(voters []int, c cuts) {
+	fail := func(format string, args ...any) {
+		s.t.Errorf("seed %d, voters %v: LIVE-15: %s", s.seed, voters, fmt.Sprintf(format, args...))
+	}
+	s.setCuts(c)
+	time.Sleep(c.regroupTime())
+	ring := s.working()
+	if !c.hasMajority(voters) {
+		if len(ring) > 0 {
+			fail("%v accept updates, although no majority is connected", ring)
+		}
+		return
+	}
+	if len(ring) == 0 || !c.connects(ring) {
+		fail("after %v, the daemons %v accept updates", c.regroupTime(), ring)
+		return
+	}
+	for i := range c {
+		if !slices.Contains(ring, i) && c.connects(append(slices.Clone(ring), i)) {
+			fail("the ring %v lacks %d, which reaches all its members", ring, i)
+		}
+	}
+	member := s.daemons[ring[0]]
+	changes := s.changes(member)
+	pause := s.update(s.numbers(member), time.Second, leastStay).longest()
+	changes = s.changes(member) - changes
+	if changes > 0 || pause > 100*ms {
+		fail("the ring %v changes %d more times, and an update waits for %v", ring, changes, pause)
+	}
 }
 
 // TestEachCut tries each pattern of links that are cut in both directions. Each seed has a pattern of its own. Every
@@ -179,6 +188,11 @@ func TestRandomCuts(t *testing.T) {
 func judgeRandomCuts(t *testing.T, seed uint64, daemons int) {
 	rnd := rand.New(rand.NewPCG(seed, 5))
 	voters := rnd.Perm(daemons)[:3+2*rnd.IntN(3)]
+	judgeCuts(t, seed, voters, nil, randomCuts(rnd, daemons, voters))
+}
+
+// randomCuts spares the links in a quorum of the first voters.
+func randomCuts(rnd *rand.Rand, daemons int, voters []int) cuts {
 	connected := voters[:len(voters)/2+1]
 	share := []float64{0.02, 0.1, 0.3, 0.6}[rnd.IntN(4)]
 	c := newCuts(daemons)
@@ -188,7 +202,7 @@ func judgeRandomCuts(t *testing.T, seed uint64, daemons int) {
 			c[i][k] = !isSpared && rnd.Float64() < share
 		}
 	}
-	judgeCuts(t, seed, voters, nil, c)
+	return c
 }
 
 // The majority's ring still has a member with a cut link. A daemon outside waits until it has left, because failed

@@ -97,6 +97,9 @@ func (d *daemon) start() {
 	if len(c.voters) > 0 {
 		cfg.DataVoters = c.voters
 	}
+	if d.faults.configure != nil {
+		d.faults.configure(&cfg)
+	}
 	n, err := node.New(cfg, rand.New(rand.NewPCG(c.rnd.Uint64(), c.rnd.Uint64())), d.clock())
 	if err != nil {
 		panic("evensongtest: " + err.Error())

@@ -167,6 +167,9 @@ func (m *Machine) SetDataVoters(names []string, isUsed bool) {
 	m.describeLists(isUsed)
 }
 
+// SetListVersion says how recent the voters of SetDataVoters are.
+func (m *Machine) SetListVersion(v packet.ListVersion) { m.rows[0].quorum.version = v }
+
 // SetLacksVoters says whether updates of the replicated data wait while voters are absent. That counts only in a
 // ring with a majority.
 func (m *Machine) SetLacksVoters(lacks bool) {

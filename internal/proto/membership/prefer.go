@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"cmp"
 	"hash/crc32"
 	"slices"
 	"strings"
@@ -19,7 +20,12 @@ import (
 //  3. A ring with a quorum of the listed daemons.
 //
 // Among equals, a standing ring stays. Otherwise the order of the file decides. All daemons must choose alike, so each
-// row carries a digest of its daemon's lists. If the digests differ, or a daemon sends none, no ring is preferred.
+// row carries a digest of its daemon's lists.
+//
+// If the digests differ, the daemons use only the voters in the rows (evs.Level1), which are the same everywhere. They
+// prefer a ring that has a quorum of a list of used data, and a daemon with that list. Newer lists rank first. Each
+// quorum of the present voters has a daemon with their list or a newer one, and its replicas follow that daemon's log.
+// If the digests differ beside a daemon of an older release, no ring is preferred.
 
 // searchSteps bounds how often a search backtracks over a daemon that is not a voter.
 const searchSteps = 500
@@ -43,28 +49,72 @@ func (m *Machine) listed() []string {
 }
 
 // A goal has the quorums that a ring needs for one rank.
-type goal struct{ voters, listed quorum }
+type goal struct {
+	voters, listed quorum
+	holders        quorum // one of the daemons that have this list of voters
+}
 
-func (g *goal) isIn(c set) bool { return g.voters.isIn(c) && g.listed.isIn(c) }
+func (g *goal) isIn(c set) bool { return g.voters.isIn(c) && g.listed.isIn(c) && g.holders.isIn(c) }
 
-// goals returns the goals for a ring of some candidates, the best one first. There are none if their lists differ.
+// goals returns the goals for a ring of some candidates, the best one first.
 func (m *Machine) goals(cand set) []goal {
 	mine := m.rows[0].lists
 	isUsed := false
 	for _, s := range m.order {
 		theirs := m.rows[s].lists
 		if cand.has(s) && (theirs == 0 || theirs.Digest() != mine.Digest()) {
-			return nil
+			return m.goalsOfRows(cand)
 		}
 		isUsed = isUsed || (cand.has(s) && theirs.IsUsed())
 	}
 	voters, listed := m.quorumOf(m.dataVoters), m.quorumOf(m.listed())
-	goals := []goal{{voters, listed}}
+	goals := []goal{{voters: voters, listed: listed}}
 	if isUsed {
 		goals = append(goals, goal{voters: voters})
 	}
 	goals = append(goals, goal{listed: listed})
 	return slices.DeleteFunc(goals, func(g goal) bool { return g.isIn(set{}) })
+}
+
+// goalsOfRows returns a goal for each list of voters that the candidates with used data have, the best one first.
+func (m *Machine) goalsOfRows(cand set) []goal {
+	type list struct {
+		version packet.ListVersion
+		goal    goal
+	}
+	var lists []list
+	for _, s := range m.order {
+		if !cand.has(s) {
+			continue
+		}
+		r, q := m.rows[s], m.quorumViewOf(s)
+		hearsOthers := r.heard.len() > 1 // otherwise it is in no clique, and does not know that others offer the level
+		if !q.isKnown && hearsOthers {
+			return nil
+		}
+		if q.count == 0 || !r.lists.IsUsed() {
+			continue
+		}
+		i := slices.IndexFunc(lists, func(l list) bool { return l.version == q.version })
+		if i < 0 {
+			i = len(lists)
+			lists = append(lists, list{version: q.version})
+		}
+		g := &lists[i].goal
+		g.voters = quorum{g.voters.of.union(q.voters), moreThanHalf(int(q.count))}
+		g.holders.of.add(s)
+		g.holders.need = 1
+	}
+	// A single voter works in any ring. So its list comes last, and takes no daemon from a quorum of several.
+	several := func(l list) int { return min(l.goal.voters.need, 2) }
+	slices.SortFunc(lists, func(a, b list) int {
+		return cmp.Or(cmp.Compare(several(b), several(a)), b.version.Compare(a.version))
+	})
+	goals := make([]goal, len(lists))
+	for i := range lists {
+		goals[i] = lists[i].goal
+	}
+	return goals
 }
 
 // rank returns the index of the first goal that c meets, or the number of goals.

@@ -117,7 +117,40 @@ func TestSearchIsExactForVoters(t *testing.T) {
 	}
 }
 
-// The first daemon reaches only the second one. With other lists or an older release, the order of the file decides.
+// The daemons of a chain reach only their neighbors, and have different lists of voters.
+func TestNewestListIsPreferred(t *testing.T) {
+	type list struct {
+		voters  set
+		version packet.ListVersion
+	}
+	old := list{set{0b00111}, packet.ListVersion{Epoch: 1, Term: 5, Since: 1}}
+	present := list{set{0b11100}, packet.ListVersion{Epoch: 1, Term: 7, Since: 3}}
+	abandoned := list{set{0b00011}, packet.ListVersion{Epoch: 1, Term: 6, Since: 9}}
+	single := list{set{0b00010}, packet.ListVersion{Epoch: 2, Term: 9, Since: 1}}
+	for name, row := range map[string]struct {
+		lists [5]list
+		want  set
+	}{
+		"old lists":                 {[5]list{old, old, old, present, present}, set{0b01100}},
+		"one daemon has the list":   {[5]list{old, old, old, old, present}, set{0b11000}},
+		"an uncommitted change":     {[5]list{abandoned, old, old, present, present}, set{0b01100}},
+		"newer data with one voter": {[5]list{{}, single, present, present, {}}, set{0b01100}},
+		"its holder has no quorum":  {[5]list{present, old, old, old, {}}, set{0b00011}},
+	} {
+		m, all := matrixOf(5, nil, true, func(i, k int) bool { return i-k == 1 || k-i == 1 })
+		m.cfg.Features = evs.AllFeatures
+		for i, l := range row.lists {
+			m.rows[i].lists = packet.NewLists(uint32(l.voters[0])<<2, true)
+			m.rows[i].quorum = quorumView{isKnown: true, version: l.version, count: uint8(l.voters.len()), voters: l.voters}
+		}
+		m.dataVoters = m.namesOf(row.lists[0].voters)
+		if got := firstClique(m, all); got != row.want {
+			t.Errorf("%s: LIVE-15: the first ring is %b, want %b", name, got[0], row.want[0])
+		}
+	}
+}
+
+// The first daemon reaches only the second one. With other lists below level 1, the order of the file decides.
 func TestPreferenceNeedsEqualLists(t *testing.T) {
 	for lists, want := range map[packet.Lists]set{
 		packet.NewLists(8, false): {0b1110}, packet.NewLists(16, true): {0b0011}, 0: {0b0011},

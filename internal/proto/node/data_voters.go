@@ -37,6 +37,9 @@ type voterWatch struct {
 func (m *Machine) tellVoters() {
 	list := m.replica.VoterList()
 	isUsed := m.replica.IsUsed()
+	m.order.Membership().SetListVersion(packet.ListVersion{
+		Epoch: uint64(m.replica.Epoch()), Term: m.replica.LastTerm().Seq, Since: uint64(list.Since),
+	})
 	if slices.Equal(list.Voters, m.voterWatch.voters) && isUsed == m.voterWatch.isUsed {
 		return
 	}

@@ -2,7 +2,11 @@
 
 package replica
 
-import "slices"
+import (
+	"slices"
+
+	"evensong/internal/proto/evs"
+)
 
 // VoterState is the state of a voter.
 type VoterState struct {
@@ -45,6 +49,9 @@ func (m *Machine) Quorum() (voters int, isKnown bool) {
 	}
 	return 0, m.isDecided() || m.state == StateWaiting
 }
+
+// LastTerm returns the last ring whose log this replica has adopted.
+func (m *Machine) LastTerm() evs.RingID { return m.lastTerm }
 
 // Absent returns the names of the voters that are not in the present configuration, except for vacant seats.
 func (m *Machine) Absent() (names []string) {
