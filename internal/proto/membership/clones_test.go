@@ -95,6 +95,19 @@ func TestCloneWaits(t *testing.T) {
 	}
 }
 
+// A member whose replica takes no part in the quorum keeps its name, too.
+func TestCloneOfAbstainingMember(t *testing.T) {
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		c := withClone(t, seed)
+		c.nodes[original].m.SetStanding(packet.Standing{})
+		c.apart(clone)
+		c.start(clone)
+		c.Pass(time.Second)
+		c.Cut = nil
+		c.keeps(original, clone)
+	})
+}
+
 // The members keep a clone out although no answer reaches it.
 func TestCloneGetsNoAnswer(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64) {

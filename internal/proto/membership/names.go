@@ -324,10 +324,16 @@ func (m *Machine) SetStanding(s packet.Standing) {
 	m.rows[0].quorum.standing = s
 }
 
-// standing returns the standing of this daemon.
+// standing returns the standing of this daemon. Its own replica may take no part in the quorum, so the other members
+// can also report that the ring has one.
 func (m *Machine) standing() packet.Standing {
-	if m.outside() {
+	if m.outside() || m.name.lostIn == m.ring {
 		return packet.Standing{}
+	}
+	for _, s := range m.order {
+		if theirs := m.rows[s].quorum.standing; m.confSet.has(s) && theirs.Ring == m.ring.Seq && m.rows[s].ring == m.ring {
+			return theirs
+		}
 	}
 	return m.rows[0].quorum.standing
 }
