@@ -81,6 +81,7 @@ type host struct {
 	accelerated  bool
 	voters       []string      // of its file: see World.vote
 	dataVoters   []string      // of its file; nil: those of the world
+	member       *member       // nil: the daemon has a file
 	guest        bool          // a stranger: see strangers.go
 	twinned      bool          // there was a second daemon of its name
 	offered      evs.Features  // by any of its daemons
@@ -163,6 +164,9 @@ func (h *host) start() {
 	if h.file.rank > 0 {
 		rank = h.file.rank - 1
 	}
+	if h.member != nil {
+		rank = 0 // only a file orders the daemons
+	}
 	h.me = evs.ProcID{Rank: uint16(rank), Name: h.name, Inc: evs.Incarnation(w.rnd.Uint64())}
 	h.byID, h.conns, h.writes, h.conf = map[uint64]*conn{}, nil, nil, nil
 	w.offers[h.me.Inc] = w.offer(h)
@@ -214,6 +218,9 @@ func (h *host) config() node.Config {
 	cfg.Session.Rules = h.rules
 	cfg.Membership.RollCall = w.rollCall
 	cfg.Membership.Placed = w.placed && !h.guest
+	if h.member != nil {
+		h.member.configure(&cfg)
+	}
 	return cfg
 }
 

@@ -39,6 +39,7 @@ type Profile struct {
 	store                            bool          // clients of etcd
 	bulk                             bool          // some of their requests are as large as the rules allow
 	recovery                         bool          // long copies, and unrelated data that meets
+	lifecycle                        bool          // members without a file: see lifecycle.go
 	cores                            int           // of the machine that all daemons share; zero: there is none
 	starved                          bool          // each daemon has a core, but may be throttled
 }
@@ -118,6 +119,8 @@ func Profiles() []Profile {
 				faultPartition: 2, faultHeal: 5, faultCrashQuick: 3, faultCrashAll: 2, faultLeave: 4, faultPause: 1,
 				faultDiskSlow: 3, faultDiskFails: 4,
 			}},
+		{Name: "lifecycle", Text: "a cluster without a file grows, beside replacements, wipes, clones and a neighbor",
+			lifecycle: true},
 	}
 }
 

@@ -72,15 +72,43 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	clear(a.history)
 	w.history, w.events, w.unchecked = a.history[:0], a.events, a.Unchecked
 	w.rollCall = rollCalls[seed%3]
-	end := w.build(&p)
-	w.disturbDisks(end)
+	play := w.plan(&p)
 	w.net.free = a.free
 	w.buffers, w.rooms = a.buffers, &a.rooms
 	w.rooms.Overwrite = true
+	play()
+	r := w.judge()
+	r.Seed, r.Profile = seed, profile
+	w.events.Clear()
+	for _, c := range w.clients {
+		if c.conn != nil {
+			w.buffers = append(w.buffers, c.conn.toClient[:0])
+		}
+		if c.rbuf != nil {
+			w.buffers = append(w.buffers, c.rbuf[:0])
+		}
+	}
+	a.history, a.events, a.free, a.buffers = w.history, w.events, w.net.free, w.buffers
+	return r, nil
+}
+
+// plan creates the world of a profile, and returns the function that plays its schedule.
+func (w *World) plan(p *Profile) (play func()) {
+	if p.lifecycle {
+		r := w.planLifecycle()
+		return func() { w.guard(r.play) }
+	}
+	end := w.build(p)
+	w.disturbDisks(end)
+	return func() { w.play(p, end) }
+}
+
+// play runs the faults until end, and then the checks of the quiet cluster.
+func (w *World) play(p *Profile, end time.Duration) {
 	w.runUntil(end)
 	w.guard(w.dismiss)
 	if w.failure == nil && p.charges() {
-		w.guard(func() { w.checkOverload(&p) })
+		w.guard(func() { w.checkOverload(p) })
 	}
 	if w.failure == nil && w.chance(p.asym) {
 		w.guard(w.asymmetric)
@@ -116,19 +144,6 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 		w.runUntil(max(w.now, p.least))
 		w.landMessages()
 	}
-	r := w.judge()
-	r.Seed, r.Profile = seed, profile
-	w.events.Clear()
-	for _, c := range w.clients {
-		if c.conn != nil {
-			w.buffers = append(w.buffers, c.conn.toClient[:0])
-		}
-		if c.rbuf != nil {
-			w.buffers = append(w.buffers, c.rbuf[:0])
-		}
-	}
-	a.history, a.events, a.free, a.buffers = w.history, w.events, w.net.free, w.buffers
-	return r, nil
 }
 
 // landMessages runs until the last message has had time to arrive. Daemons send of their own accord, for example after
@@ -161,6 +176,7 @@ func (w *World) judge() *Result {
 		TokenTimeout: int64(w.ring.TokenTimeout), MaxPrivateName: frame.MaxPrivateName, MaxGroupName: frame.MaxGroupName,
 	}
 	h.Volatile[highName] = true
+	h.Volatile["*"] = w.changesNames
 	h.Forked = w.damage != nil && w.damage.unnoticed
 	for _, host := range w.hosts {
 		h.Lossy = h.Lossy || host.slow.policy == session.PolicyDrop
@@ -214,6 +230,10 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "DATA-21", Title: "the term rises with each majority", Antecedents: int64(w.stats.Steps[storeTerms])},
 		{Rule: "DATA-22", Title: "exact imports are whole", Antecedents: int64(w.stats.Steps[storeReplaced])},
 		{Rule: "DATA-23", Title: "the limit follows the memory", Antecedents: int64(w.stats.Steps[limitsFollowed])},
+		{Rule: "DATA-24", Title: "growth keeps the data", Antecedents: int64(w.stats.Steps[grown])},
+		{Rule: "DATA-25", Title: "one seat, one replica", Antecedents: int64(w.stats.Steps[replaced])},
+		{Rule: "DATA-26", Title: "a single voter stops no quorum", Antecedents: int64(w.stats.Steps[setAside])},
+		{Rule: "DATA-27", Title: "members find their own cluster", Antecedents: int64(w.stats.Steps[neighbors])},
 	}
 	for i := range rules {
 		r := &rules[i]

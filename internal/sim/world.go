@@ -22,63 +22,64 @@ import (
 // World is a cluster in virtual time. It is not safe for concurrent use. Each kind of event has its own random numbers,
 // so that a new kind does not change the other schedules.
 type World struct {
-	rnd       *rand.Rand
-	edits     *rand.Rand                                // of changed files
-	native    *rand.Rand                                // of clients of the Evensong protocol
-	votes     *rand.Rand                                // of voters for primary configurations, and of their changes
-	strangers *rand.Rand                                // of strangers
-	releases  *rand.Rand                                // of daemons of an older release
-	updates   *rand.Rand                                // of replicated data
-	lags      *rand.Rand                                // of the delays in applying updates
-	disks     *rand.Rand                                // of the disks with replicated data
-	volumes   *rand.Rand                                // of their space, their crashes and their faults
-	damage    *damage                                   // nil: no disk is damaged
-	store     *storeRun                                 // nil: there are no clients of etcd
-	recovery  *recoveryRun                              // nil: the schedule has no episodes of recovery
-	stalls    int                                       // percent of the delays in applying updates that are long
-	voters    []string                                  // names of the daemons that keep the data
-	dataLog   int                                       // bytes of updates that they keep
-	dataPart  int                                       // bytes in one message of a copy; zero: the default
-	changes   uint64                                    // updates so far
-	replied   func(*dataserver.JSONReply)               // takes answers to requests of HandleJSONRequest
-	letter    func(h *host, m *node.AdminMessage)       // takes messages between admin planes
-	committed func(m *replica.Machine, position uint64) // takes entries that a daemon has committed; may be nil
-	bound     func(*host, node.Binding)                 // takes the registrations that end with a process
-	noted     func(h *host)                             // sees the notes of an input; may be nil
-	limits    *rand.Rand                                // of paths that drop long packets
-	lending   *rand.Rand                                // of datagrams that come in a room
-	refusals  *rand.Rand                                // of datagrams to closed ports that are refused
-	tables    *rand.Rand                                // of the steps in the work on groups
-	now       time.Duration                             // virtual time since the world began
-	step      uint64
-	events    virtual.Queue[event]
-	net       network
-	ring      ring.Config
-	rooms     *buf.Pool
-	buffers   [][]byte // of closed connections
-	hosts     []*host
-	guests    []*host // strangers.go
-	clients   []*client
-	groups    []string
-	history   []evs.Trace
-	traps     []*trap
-	unchecked bool // see Arena
-	pressure  bool // slow clients may stop reading
-	voting    bool // files have a rule for primary configurations
-	mixed     bool // some daemons are of an older release
-	olderData bool // some daemons offer only the features of the first release with data
-	rarelyOld bool // only a few of them
-	isDemo    bool // the first data gives locks at once
-	upgraded  bool // from here on, all daemons start with all features
-	over      bool // the faults have ended
-	forgetful bool // it keeps no history, because its test checks other results
-	offers    map[evs.Incarnation]evs.Features
-	rollCall  membership.RollCall
-	placed    bool // daemons are at the addresses that their files give them
-	debts     map[debt]int
-	ids       uint64 // messages made so far
-	bodies    []byte // pattern from which bodies are taken
-	scratch   []byte
+	rnd          *rand.Rand
+	edits        *rand.Rand                                // of changed files
+	native       *rand.Rand                                // of clients of the Evensong protocol
+	votes        *rand.Rand                                // of voters for primary configurations, and of their changes
+	strangers    *rand.Rand                                // of strangers
+	releases     *rand.Rand                                // of daemons of an older release
+	updates      *rand.Rand                                // of replicated data
+	lags         *rand.Rand                                // of the delays in applying updates
+	disks        *rand.Rand                                // of the disks with replicated data
+	volumes      *rand.Rand                                // of their space, their crashes and their faults
+	damage       *damage                                   // nil: no disk is damaged
+	store        *storeRun                                 // nil: there are no clients of etcd
+	recovery     *recoveryRun                              // nil: the schedule has no episodes of recovery
+	stalls       int                                       // percent of the delays in applying updates that are long
+	voters       []string                                  // names of the daemons that keep the data
+	dataLog      int                                       // bytes of updates that they keep
+	dataPart     int                                       // bytes in one message of a copy; zero: the default
+	changes      uint64                                    // updates so far
+	replied      func(*dataserver.JSONReply)               // takes answers to requests of HandleJSONRequest
+	letter       func(h *host, m *node.AdminMessage)       // takes messages between admin planes
+	committed    func(m *replica.Machine, position uint64) // takes entries that a daemon has committed; may be nil
+	bound        func(*host, node.Binding)                 // takes the registrations that end with a process
+	noted        func(h *host)                             // sees the notes of an input; may be nil
+	limits       *rand.Rand                                // of paths that drop long packets
+	lending      *rand.Rand                                // of datagrams that come in a room
+	refusals     *rand.Rand                                // of datagrams to closed ports that are refused
+	tables       *rand.Rand                                // of the steps in the work on groups
+	now          time.Duration                             // virtual time since the world began
+	step         uint64
+	events       virtual.Queue[event]
+	net          network
+	ring         ring.Config
+	rooms        *buf.Pool
+	buffers      [][]byte // of closed connections
+	hosts        []*host
+	guests       []*host // strangers.go
+	clients      []*client
+	groups       []string
+	history      []evs.Trace
+	traps        []*trap
+	unchecked    bool // see Arena
+	pressure     bool // slow clients may stop reading
+	voting       bool // files have a rule for primary configurations
+	mixed        bool // some daemons are of an older release
+	olderData    bool // some daemons offer only the features of the first release with data
+	rarelyOld    bool // only a few of them
+	isDemo       bool // the first data gives locks at once
+	upgraded     bool // from here on, all daemons start with all features
+	over         bool // the faults have ended
+	forgetful    bool // it keeps no history, because its test checks other results
+	changesNames bool // names move between hosts, and lose their ring numbers
+	offers       map[evs.Incarnation]evs.Features
+	rollCall     membership.RollCall
+	placed       bool // daemons are at the addresses that their files give them
+	debts        map[debt]int
+	ids          uint64 // messages made so far
+	bodies       []byte // pattern from which bodies are taken
+	scratch      []byte
 
 	// failure is the first violated invariant or panic: the run stops there.
 	failure *check.Violation
