@@ -49,6 +49,8 @@ var methods = strings.NewReplacer(
 	"To see what each choice gives up: evensong data recover --from ",
 	"Save each with Daemon.Export and the option Stale. Then call Daemon.Recover from ",
 	", or --from ", ", or from ",
+	"evensong data bootstrap --force", "Daemon.ForceBootstrap",
+	"evensong data bootstrap", "Daemon.Bootstrap",
 	"evensong data recover --from ", "Daemon.Recover from ",
 	"evensong data recover --empty", "Daemon.Recover with the option Empty",
 	"evensong data recover", "Daemon.Recover",

@@ -60,12 +60,12 @@ func addSockets(h *setup.Config, dir string) error {
 	return nil
 }
 
-// hasVoters reports whether the daemon knows the voters with which replicated data begins.
-func (cfg *Config) hasVoters() bool {
+// expectsData reports whether the daemon joins a cluster, or knows the voters with which replicated data begins.
+func (cfg *Config) expectsData() bool {
 	if cfg.file != nil {
-		return len(cfg.file.config.DataVoters()) > 0
+		return cfg.file.config.Data.Join || len(cfg.file.config.DataVoters()) > 0
 	}
-	return len(cfg.Voters) > 0
+	return cfg.Join || len(cfg.Voters) > 0
 }
 
 // local sets what configuration files do not have.
@@ -116,6 +116,7 @@ func (cfg *Config) resolved() (*config.Config, error) {
 	c, err = config.Embed(c, []config.Field{
 		{Name: "Name", Flag: "name", Value: cfg.Name},
 		{Name: "PlainRing", Flag: "accelerated-ring", Value: strconv.FormatBool(!cfg.PlainRing)},
+		{Name: "Join", Flag: "join", Value: cfg.Join},
 		{Name: "DataLimit", Flag: "data-limit", Value: cfg.DataLimit},
 		{Name: "DangerousMonitor", Flag: "dangerous-monitor", Value: cfg.DangerousMonitor},
 		{Name: "EtcdListen", Flag: "etcd-listen", Value: cfg.EtcdListen},

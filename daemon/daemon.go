@@ -100,7 +100,8 @@ type Config struct {
 	//
 	// Replicated data needs the list. An update takes effect when more than half of the data's voters have it, so three
 	// voters tolerate one failure, and five tolerate two. Of two names, only the first in sorted order votes. Of more
-	// than seven, the first seven vote. The list counts only when the data begins, which needs all voters. Afterwards
+	// than seven, the first seven vote. The list counts only when the data begins. That needs all voters and more than
+	// half of the names, so a list of two waits for both. Afterwards
 	// this field does not change the voters: call Daemon.AddVoter and Daemon.RemoveVoter. During such a change, members
 	// may restart with different lists. A daemon whose list differs from the data's logs a warning, and reports that in
 	// Daemon.Status.
@@ -108,6 +109,12 @@ type Config struct {
 	// Clients of groups can ask whether they are on the side with more than half of these daemons: see
 	// client.WithPrimary.
 	Voters []string
+
+	// Join says that the data exists elsewhere. The member never bootstraps by itself and needs no Voters, so its
+	// settings can stay the same for life. Call Daemon.Bootstrap once for a new cluster, and Daemon.AddVoter for each
+	// further voter. While the member is empty, it takes data only from a ring with one of its peers. With Join, the
+	// names in Voters count as peers, and none of them becomes a voter by that list.
+	Join bool
 
 	// Listen are the TCP addresses for clients in other processes. Port 0 selects a free port: see Daemon.ListenAddrs.
 	// Daemon.Open and Daemon.Dial need neither Listen nor Unix.
@@ -216,7 +223,7 @@ type Daemon struct {
 	advice advice // for the results of methods
 
 	name, cluster string
-	hasVoters     bool // see Config.hasVoters
+	expectsData   bool // see Config.expectsData
 	isLone        bool // the configuration names no other daemon
 }
 
@@ -239,7 +246,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		h.MaxProcs = cfg.MaxProcs
 	}
 	h.Edit(ctx) // tests replace the sockets here
-	d := &Daemon{name: h.Name, cluster: h.Cluster, hasVoters: cfg.hasVoters()}
+	d := &Daemon{name: h.Name, cluster: h.Cluster, expectsData: cfg.expectsData()}
 	d.advice = cfg.advice()
 	d.advice.namesMethods = true
 	d.isLone = len(h.Peers.Fixed)+len(h.Peers.Names) == 0

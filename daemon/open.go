@@ -16,15 +16,15 @@ import (
 )
 
 // setVoters is the advice for a daemon that cannot begin replicated data.
-const setVoters = "set Config.Voters to the names of all members, also if there is only one"
+const setVoters = "set Config.Voters to the names of all members, also if there is only one, or set Config.Join"
 
 // Open opens a space of replicated data on this daemon. The connection is in memory: see [Daemon.Dial]. With
 // [replicated.WithLatest], most reads need no message, on every system.
 //
 // Open returns when updates take effect. It waits for the other members as long as ctx lasts, so they may start in any
 // order. A new cluster needs all its voters once, and afterwards a majority. If ctx ends, the error says which voters
-// are missing. ctx limits Open only. A daemon without [Config.Voters] can use the data of other daemons, and waits only
-// 5 s for that data.
+// are missing. ctx limits Open only. A member with [Config.Join] waits for the data in the same way, and logs the peers
+// that it waits for. A daemon with neither Join nor [Config.Voters] can use the data of others, but waits only 5 s.
 //
 // The space never moves to another daemon. While this one is cut off from the majority, calls fail with
 // [replicated.ErrNoMajority] after 5 s, and a leader loses its lead. The space works again when the majority is back.
@@ -33,7 +33,7 @@ const setVoters = "set Config.Voters to the names of all members, also if there 
 // The space closes when the daemon stops: see [Daemon.Close]. Its calls then fail with an error that matches
 // [client.ErrClosed]. If the context of [Start] has stopped the daemon, the error also matches that context's error.
 func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
-	if d.isLone && !d.hasVoters {
+	if d.isLone && !d.expectsData {
 		return nil, fmt.Errorf("open space %q: %w: replicated data needs voters; %s", space, ErrConfig, setVoters)
 	}
 	d.exit.spaces.Add(1)
@@ -41,7 +41,7 @@ func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Opti
 		Dial:           d.connect,
 		Page:           d.host.Page,
 		Reword:         d.advice.reword,
-		AwaitsMajority: d.hasVoters,
+		AwaitsMajority: d.expectsData,
 		Stopping:       d.exit.stopping,
 		Ended:          d.exit.ended,
 		Closed:         sync.OnceFunc(func() { d.exit.spaces.Add(-1) }),
@@ -55,7 +55,7 @@ func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Opti
 	switch {
 	case ctx.Err() == nil && d.exit.stopping.Err() != nil:
 		return nil, fmt.Errorf("open space %q: %w", space, context.Cause(d.exit.stopping))
-	case !d.hasVoters && errors.Is(err, replicated.ErrNoMajority):
+	case !d.expectsData && errors.Is(err, replicated.ErrNoMajority):
 		return nil, fmt.Errorf("%w. In an embedded daemon, %s", err, setVoters)
 	}
 	return nil, err

@@ -9,6 +9,7 @@ import (
 	"net"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
 
@@ -18,7 +19,31 @@ var (
 	ErrNotVoter = replica.ErrNoVoter
 	// ErrNothingToRecover is the error of [Daemon.Recover] while a majority of the voters has the data.
 	ErrNothingToRecover = replica.ErrCommits
+	// ErrExists is the error of [Daemon.Bootstrap] if a connected member has data.
+	ErrExists = replica.ErrExists
+	// ErrSilentPeers is the error of [Daemon.Bootstrap] while a configured peer is not connected.
+	ErrSilentPeers = node.ErrSilentPeers
 )
+
+// Bootstrap creates the empty data of a new cluster whose members have [Config.Join]. This member becomes the only
+// voter: add the others with [Daemon.AddVoter]. Bootstrap returns when the member accepts updates.
+//
+// Let a person call it, once and at one member. Do not call it at each start: a member that has lost its disk would
+// create a second cluster. If a connected member has data, the error is [ErrExists]. While a configured peer is not
+// connected, it is [ErrSilentPeers], because that peer may have data. A member that has just started first searches for
+// 5 s, unless all its peers have answered.
+func (d *Daemon) Bootstrap(ctx context.Context) error { return d.bootstrap(ctx, admin.Bootstrap{}, "") }
+
+// ForceBootstrap is [Daemon.Bootstrap] for a cluster whose other members do not run yet. It ignores silent peers.
+func (d *Daemon) ForceBootstrap(ctx context.Context) error {
+	return d.bootstrap(ctx, admin.Bootstrap{Force: true}, "forced")
+}
+
+func (d *Daemon) bootstrap(ctx context.Context, b admin.Bootstrap, what string) error {
+	_, err := d.host.Control().Bootstrap(ctx, b)
+	d.host.Control().Server().Audit("bootstrap", what, err)
+	return d.failure("bootstrap", err)
+}
 
 // Voters returns the daemons that count for the majority of the replicated data, sorted by name. Only a daemon that
 // accepts updates can know them, so Voters waits for a majority as long as ctx lasts. [Daemon.Status] does not wait.
@@ -38,7 +63,7 @@ func (d *Daemon) Voters(ctx context.Context) ([]Voter, error) {
 // lasts, but only 5 s for a daemon that is not connected. For a daemon that is a voter already, it only waits. If ctx
 // ends, the change can still take effect: repeat the call.
 //
-// Afterwards, add the name to [Config.Voters] of each member, for its next start.
+// Without [Config.Join], add the name to [Config.Voters] of each member afterwards, for its next start.
 func (d *Daemon) AddVoter(ctx context.Context, name string) error {
 	return d.changeVoters(ctx, "add", name, admin.VoterChange{Add: name})
 }
@@ -50,7 +75,7 @@ func (d *Daemon) AddVoter(ctx context.Context, name string) error {
 // and until most of the remaining ones are complete. If ctx ends, the change can still take effect. A repeated call
 // then returns [ErrNotVoter].
 //
-// Afterwards, remove the name from [Config.Voters] of the other members, for their next start.
+// Without [Config.Join], remove the name from [Config.Voters] of the other members afterwards, for their next start.
 func (d *Daemon) RemoveVoter(ctx context.Context, name string) error {
 	return d.changeVoters(ctx, "remove", name, admin.VoterChange{Remove: name})
 }
@@ -78,9 +103,15 @@ type Recovery struct {
 // refuses while it hears of a missing voter, or of a peer with another cluster key. A daemon that has just started
 // first searches for 5 s. If a majority has the data, the error is [ErrNothingToRecover].
 //
-// The connected daemons of [Config.Voters] become the voters, and the absent ones vote when they return. If none of
-// the voters is connected, the chosen daemon becomes the only one. Programs must open their maps and state machines
-// again, and locks wait for one lease.
+// The connected daemons of [Config.Voters] become the voters, and the absent ones vote when they return. Start those
+// one by one: a majority of them would continue with the old data. With [Config.Join], the voters of the chosen copy
+// take the place of that list, or this member for empty data. If none of the voters is connected, the chosen daemon
+// becomes the only one. Programs must open their maps and state machines again, and locks wait for one lease.
+//
+// Empty data gets the newest rules that all connected daemons know, as after [Daemon.UpgradeData]. A copy keeps its
+// rules.
+//
+// At a member whose data is set aside, choose a member of the working cluster. This member then takes that data.
 func (d *Daemon) Recover(ctx context.Context, r Recovery) error {
 	if r.Empty == (r.From != "") {
 		return errors.New("recover: set either From, to a name in Status.Copies, or Empty")

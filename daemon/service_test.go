@@ -50,6 +50,11 @@ func letterAddr(letter byte) netip.AddrPort {
 
 // start starts or restarts a member. Each letter of voters is a voter and a peer.
 func (s *service) start(name, voters string) *Daemon {
+	return s.startWith(name, voters, func(*Config) {})
+}
+
+// startWith is start with further settings.
+func (s *service) startWith(name, voters string, edit func(*Config)) *Daemon {
 	s.stop(name)
 	cfg := Config{Name: name, Bind: letterAddr(name[0]), StateDir: filepath.Join(s.dir, name), MaxProcs: -1}
 	cfg.Voters = strings.Split(voters, "")
@@ -57,6 +62,7 @@ func (s *service) start(name, voters string) *Daemon {
 	for _, letter := range []byte(voters + s.morePeers) {
 		cfg.Peers = append(cfg.Peers, letterAddr(letter))
 	}
+	edit(&cfg)
 	ctx := setup.WithEdit(context.Background(), func(c *setup.Config) { c.Conn = must(s.net.Open(cfg.Bind)) })
 	s.members[name] = must(Start(ctx, cfg))
 	return s.members[name]

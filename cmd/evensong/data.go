@@ -30,7 +30,8 @@ func newDataCommand() *cobra.Command {
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(dataExport(), dataImport(), dataSpaces(), dataDropped(), dataVoters(), dataRecover(), dataAcknowledge(), dataUpgrade())
+	cmd.AddCommand(dataExport(), dataImport(), dataSpaces(), dataDropped())
+	cmd.AddCommand(dataBootstrap(), dataVoters(), dataRecover(), dataAcknowledge(), dataUpgrade())
 	return cmd
 }
 

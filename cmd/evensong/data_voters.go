@@ -5,12 +5,44 @@ package main
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
 	"evensong/internal/cli/monitor"
 )
+
+// dataBootstrap is "evensong data bootstrap".
+func dataBootstrap() *cobra.Command {
+	f := &adminFlags{}
+	var b admin.Bootstrap
+	cmd := &cobra.Command{
+		Use:   "bootstrap",
+		Short: "Create the data of a new cluster whose daemons have the setting Join",
+		Long: `Create the empty data of a new cluster whose daemons run with --join true. Run the command once, at one
+daemon. That daemon becomes the only voter. Add the others with "evensong data voters add".
+
+The command refuses if a connected daemon has data. It also refuses while a configured peer is not connected, because
+that peer may have data. A daemon that has just started first searches for 5 s.
+
+` + reachHelp + `
+
+Exit status: 0 success, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
+		Example: "  evensong data bootstrap\n  evensong data bootstrap --force",
+		Args:    arguments(0, 0),
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
+			return monitor.Command(ctx, f.reach, func(c *admin.Client, ctx context.Context) (admin.Done, error) {
+				return c.Bootstrap(ctx, b)
+			}, cmd.OutOrStdout())
+		}),
+	}
+	f.bind(cmd)
+	f.reach.Timeout = 10 * time.Second // longer than the daemon's search
+	cmd.Flags().Lookup("timeout").DefValue = f.reach.Timeout.String()
+	cmd.Flags().BoolVar(&b.Force, "force", false, "create the data although configured peers are not connected")
+	return cmd
+}
 
 // dataRecover is "evensong data recover".
 func dataRecover() *cobra.Command {

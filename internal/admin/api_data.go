@@ -17,6 +17,11 @@ type DataState struct {
 	Voters []DataVoter `json:"voters"`
 	// ListedVoters are the voters in this daemon's settings, if they differ from Voters. They have no effect.
 	ListedVoters []string `json:"listed_voters,omitempty"`
+	// Join says that this daemon never bootstraps by itself.
+	Join bool `json:"join,omitempty"`
+	// Aside names the connected daemons that keep other data from the time when it had a single voter. They neither
+	// vote nor serve data until an operator decides.
+	Aside []string `json:"aside,omitempty"`
 	// OtherKey is the address of a peer that does not share this daemon's cluster key. It is set only while a voter is
 	// missing, because the peer may be that voter.
 	OtherKey string `json:"other_key,omitempty"`
@@ -177,6 +182,11 @@ type VoterChange struct {
 type Recovery struct {
 	From  string `json:"from,omitempty"`  // the daemon whose copy it begins with
 	Empty bool   `json:"empty,omitempty"` // it begins without updates
+}
+
+// Bootstrap asks for the first data of a cluster, with the daemon as its only voter.
+type Bootstrap struct {
+	Force bool `json:"force,omitempty"` // also while configured peers are not connected
 }
 
 // knownRules is KnownRules, also for the status of an older daemon.

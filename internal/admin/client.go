@@ -259,6 +259,11 @@ func (c *Client) RecoverData(ctx context.Context, r Recovery) (d Done, err error
 	return d, c.call(ctx, http.MethodPost, "/v1/recover", r, &d)
 }
 
+// Bootstrap creates the first data of a cluster.
+func (c *Client) Bootstrap(ctx context.Context, b Bootstrap) (d Done, err error) {
+	return d, c.call(ctx, http.MethodPost, "/v1/bootstrap", b, &d)
+}
+
 // UpgradeData lets the replicated data follow the newest rules.
 func (c *Client) UpgradeData(ctx context.Context) (d Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/upgrade", nil, &d)

@@ -69,6 +69,9 @@ func (f *fake) Terminate(context.Context) error { return f.note("terminate") }
 func (f *fake) ChangeVoters(_ context.Context, v VoterChange) (Done, error) {
 	return Done{}, f.note("voters %+v", v)
 }
+func (f *fake) Bootstrap(_ context.Context, b Bootstrap) (Done, error) {
+	return Done{}, f.note("bootstrap %+v", b)
+}
 func (f *fake) RecoverData(_ context.Context, r Recovery) (Done, error) {
 	return Done{}, f.note("recover %+v", r)
 }

@@ -29,10 +29,15 @@ func judgeData(s *Status) (out []Finding) {
 	find := func(failure bool, text, next string) {
 		out = append(out, Finding{Text: text, Next: next, Failure: failure})
 	}
-	if !d.Commits && len(d.Voters) > 0 {
+	if !d.Commits && (len(d.Voters) > 0 || d.Join) {
 		// During an upgrade from a release without replicated data, no program can depend on the data yet.
 		used := d.Rules > 0 || slices.ContainsFunc(s.Features, func(f Feature) bool { return f.Name == "data" && f.Used })
 		find(used, "updates of replicated data are waiting", d.Reason)
+	}
+	if d.Commits && len(d.Aside) > 0 {
+		names := strings.Join(d.Aside, ", ")
+		find(true, "the data of "+names+" is set aside, because it began apart from the cluster's. Such a daemon "+
+			"neither votes nor serves data", "follow the advice in the status of "+names)
 	}
 	if d.CanUpgrade() {
 		find(false, fmt.Sprintf("the replicated data follows rules %d, and the daemons know newer ones", d.Rules),
@@ -121,7 +126,8 @@ func judgeVoters(s *Status) []Finding {
 		}
 	}
 	for _, m := range s.Members {
-		if !slices.ContainsFunc(voters, func(v DataVoter) bool { return v.Name == m.Name }) {
+		votes := slices.ContainsFunc(voters, func(v DataVoter) bool { return v.Name == m.Name })
+		if !votes && !slices.Contains(s.Data.Aside, m.Name) {
 			spare = append(spare, m.Name)
 		}
 	}

@@ -134,6 +134,7 @@ func (s *Server) addCommands(mux *http.ServeMux) {
 		return Done{"the daemon is stopping immediately, without a graceful shutdown"}, s.daemon.Terminate(ctx)
 	})
 	s.command(mux, "/v1/voters", overTCP, s.postVoters)
+	s.command(mux, "/v1/bootstrap", overTCP, s.postBootstrap)
 	s.command(mux, "/v1/recover", overTCP, s.postRecover)
 	s.command(mux, "/v1/upgrade", overTCP, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
 		return s.daemon.UpgradeData(ctx)
@@ -238,6 +239,18 @@ func (s *Server) postVoters(ctx context.Context, r *http.Request, c *command) (a
 		return nil, Invalid("set one of them to the name of a daemon", "the request needs either \"add\" or \"remove\"")
 	}
 	return s.daemon.ChangeVoters(ctx, v)
+}
+
+// postBootstrap creates the first data of the cluster.
+func (s *Server) postBootstrap(ctx context.Context, r *http.Request, c *command) (any, error) {
+	var b Bootstrap
+	if err := decode(r, &b); err != nil {
+		return nil, err
+	}
+	if b.Force {
+		c.what = "forced"
+	}
+	return s.daemon.Bootstrap(ctx, b)
 }
 
 // postRecover recovers the replicated data from one daemon, or starts with empty data.

@@ -214,6 +214,8 @@ func TestRequests(t *testing.T) {
 		{"POST", "/v1/recover", `{"empty": true}`, 200, ""},
 		{"POST", "/v1/recover", `{"empty": true, "from": "a"}`, 400, CodeInvalid},
 		{"POST", "/v1/upgrade", ``, 200, ""},
+		{"POST", "/v1/bootstrap", `{"force": true}`, 200, ""},
+		{"POST", "/v1/bootstrap", `{"forced": true}`, 400, CodeInvalid},
 		{"POST", "/v1/acknowledge", ``, 200, ""},
 		{"POST", "/v1/recover", ``, 400, CodeInvalid},
 		{"POST", "/v1/drain", `{"deadline_seconds": 1e300}`, 400, CodeInvalid},

@@ -61,6 +61,8 @@ type Daemon interface {
 	// end of the change, and report its progress.
 	ChangeVoters(ctx context.Context, v VoterChange) (Done, error)
 	RecoverData(ctx context.Context, r Recovery) (Done, error)
+	// Bootstrap creates the first data of the cluster.
+	Bootstrap(ctx context.Context, b Bootstrap) (Done, error)
 	// UpgradeData lets the replicated data of the cluster follow the newest rules.
 	UpgradeData(ctx context.Context) (Done, error)
 	// AcknowledgeData ends the notices of this daemon about lost updates.

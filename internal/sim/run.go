@@ -88,7 +88,10 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 			w.buffers = append(w.buffers, c.rbuf[:0])
 		}
 	}
-	a.history, a.events, a.free, a.buffers = w.history, w.events, w.net.free, w.buffers
+	a.history = w.history
+	a.events = w.events
+	a.free = w.net.free
+	a.buffers = w.buffers
 	return r, nil
 }
 

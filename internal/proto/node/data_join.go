@@ -52,6 +52,9 @@ func (m *Machine) watchPeers() {
 	}
 }
 
+// SetUnresolved replaces Config.Unresolved, after a new look-up of the names.
+func (m *Machine) SetUnresolved(hosts []string) { m.cfg.Unresolved = hosts }
+
 // SilentPeers returns the names, hosts and addresses of the configured peers that are not members.
 func (m *Machine) SilentPeers() []string {
 	addrs, names := m.otherPeers()

@@ -11,8 +11,8 @@ import (
 // A replica abstains from the chosen log in two cases. It then neither votes nor serves data, and the others continue.
 //
 //   - Its own data is set aside: see precedence.go.
-//   - It has Config.Join and no data, and none of its configured peers is a member. Another cluster may have found it at
-//     a reused address.
+//   - It has Config.Join and no data, and none of its configured peers is a member. Another cluster may have found it
+//     at a reused address.
 //
 // It drops the updates of the configuration, so it needs a new one when the reason ends.
 
@@ -70,6 +70,9 @@ func (m *Machine) mayAbstain(name string) bool {
 
 // AwaitsPeer reports whether the members have chosen a log, which this replica refuses for lack of a configured peer.
 func (m *Machine) AwaitsPeer() bool { return m.state == StateWaiting && m.abstains && !m.aside }
+
+// Joins returns Config.Join.
+func (m *Machine) Joins() bool { return m.cfg.Join }
 
 // IsAside reports whether the data of this replica is set aside.
 func (m *Machine) IsAside() bool { return m.aside }

@@ -57,8 +57,8 @@ func (m *Machine) bootstrap() bool {
 }
 
 // Few reports that a member misses at least half of the daemons that its configuration names. Data does not begin then:
-// an absent daemon may have older data, of which a single voter with a new disk knows nothing. Below level 1, the states
-// have only the number of these daemons.
+// an absent daemon may have older data, of which a single voter with a new disk knows nothing. Below level 1, the
+// states have only the number of these daemons.
 func (m *Machine) Few() bool {
 	return slices.ContainsFunc(m.states, func(s stateOf) bool { return s.few || 2*uint64(len(m.members)) <= s.daemons })
 }

@@ -139,15 +139,22 @@ func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 		first = append(first, List{1, list.Voters}.Append([]byte{byte(kindList)}))
 	}
 	if m.checks && from.length == 0 {
-		rules := m.rules
-		if !m.level1 && list.count() < len(list.Voters) {
-			rules = 2 // older releases choose so, because an absent voter may lack newer rules
-		}
-		first = append(first, firstUpdate(rules))
+		first = append(first, firstUpdate(m.rulesFor(list)))
 	}
 	from.list = list
 	m.open(from, epoch, epoch, first...)
 }
+
+// rulesFor returns the rules of empty data that begins with these voters.
+func (m *Machine) rulesFor(list List) uint64 {
+	if m.checks && !m.level1 && list.count() < len(list.Voters) {
+		return 2 // older releases choose so, because an absent voter may lack newer rules
+	}
+	return m.rules
+}
+
+// NewRules returns the rules of empty data that has begun in the present configuration.
+func (m *Machine) NewRules() uint64 { return m.rulesFor(m.best.list) }
 
 // open makes the choice of a log final. The term continues it with the first entries, the one that names the
 // term, and the updates of this configuration. With first entries, an epoch begins, and locks must wait.

@@ -25,6 +25,8 @@ import (
 //	KEPT      it then tells its owner to keep a copy
 //	HEALS     if only one family has puts and it has a majority, it goes on. Stray data does not stop it either
 //	COMMAND   each recovery leaves all connected daemons with the chosen puts, also after an interruption
+//	          With level 1, data that has only ever had one voter stops no majority of several voters
+//	ASIDE     a daemon with such data then takes part in no term, until an operator decides
 //	ADVICE    daemons that wait say why
 
 // A meeting is the state of this model.
@@ -38,6 +40,7 @@ type meeting struct {
 	families map[data.Epoch]history
 	puts     int
 	counts   map[string]int
+	aside    map[holder]bool // by daemon, with the family in place of the position
 }
 
 // history is what the judge knows of a family.
@@ -52,6 +55,8 @@ type holding struct {
 	puts  []string
 	list  List
 	id    uint64
+
+	listed string // the configured voters, joined
 }
 
 const putMark = "put-"
@@ -75,10 +80,13 @@ func newMeeting(t *testing.T, seed uint64, counts map[string]int) *meeting {
 	w := &meeting{t: t, rnd: rand.New(rand.NewPCG(seed, 19)), families: map[data.Epoch]history{}, counts: counts}
 	w.ring = &ringOf{t: t, checks: true, rules3: true, clock: func() uint64 { return w.rnd.Uint64N(1 << 40) }}
 	w.ring.rules4 = seed%2 == 0
+	w.ring.level1 = seed%4 == 0
+	w.aside = map[holder]bool{}
 	names := []string{"a", "b", "c", "d", "e"}[:3+w.rnd.IntN(3)]
 	w.voters = names[:[]int{1, 3, 3, len(names)}[w.rnd.IntN(4)]]
 	for i, name := range names {
 		w.daemons = append(w.daemons, New(Config{Me: name, ID: uint64(i + 1), Voters: w.voters, PartBytes: 8}, nil))
+		w.daemons[i].cfg.HasFile = seed%8 != 0
 	}
 	w.shelved = make([]*DurableState, len(names))
 	return w
@@ -106,7 +114,14 @@ func (w *meeting) swap(i int) {
 func (w *meeting) step() {
 	i := w.rnd.IntN(len(w.daemons))
 	members := slices.Clone(w.daemons)
-	switch w.rnd.IntN(10) {
+	kinds := 10
+	if w.ring.level1 {
+		kinds = 11
+	}
+	switch w.rnd.IntN(kinds) {
+	case 10: // a first member loses its disk, and keeps its first settings
+		w.restart(i, nil, []string{w.daemons[i].cfg.Me})
+		members = w.daemons[i : i+1]
 	case 0:
 		w.swap(i)
 		return
@@ -137,11 +152,14 @@ func (w *meeting) meet(members []*Machine) {
 	var before []holding
 	var marks []Mark
 	for _, m := range members {
-		before = append(before, holding{familyOf(m), putsOf(m), m.voters(), m.cfg.ID})
+		before = append(before, holding{familyOf(m), putsOf(m), m.voters(), m.cfg.ID, strings.Join(m.cfg.Voters, " ")})
 		marks = append(marks, Mark{Version: m.version})
 	}
 	w.ring.form(members...)
 	w.skipCheckpoints(members)
+	if slices.ContainsFunc(members, isStarted) {
+		members, before, marks = w.judgeAside(members, before, marks)
+	}
 	first := members[0]
 	if first.State() == StateStarted {
 		w.judgeLosses(members, before, marks)
@@ -159,6 +177,37 @@ func (w *meeting) meet(members []*Machine) {
 		w.puts++
 		w.ring.order(first, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, fmt.Append(nil, putMark, w.puts))}}})
 	}
+}
+
+func isStarted(m *Machine) bool { return m.State() == StateStarted }
+
+// isSingle reports whether data has only ever had one voter, without an operator's choice.
+func (w *meeting) isSingle(h holding) bool {
+	return h.list.isFirstSingle() && !w.families[h.epoch].chosen
+}
+
+// judgeAside judges the members of a term that do not take part in it, and returns the others.
+func (w *meeting) judgeAside(members []*Machine, before []holding, marks []Mark) (in []*Machine, had []holding, at []Mark) {
+	for i, m := range members {
+		h := before[i]
+		key := holder{Voter{m.cfg.Me, h.id}, data.Position(h.epoch)}
+		hasGrown := familyOf(m) == h.epoch && !m.voters().isFirstSingle()
+		switch {
+		case isStarted(m) && w.aside[key] && !hasGrown:
+			w.t.Fatalf("ASIDE: %s takes part in a term without a command", m.cfg.Me)
+		case isStarted(m):
+			delete(w.aside, key)
+			in = append(in, m)
+			had = append(had, h)
+			at = append(at, marks[i])
+		case !w.ring.level1 || !w.isSingle(h) || !slices.Equal(putsOf(m), h.puts) || m.WhyWaiting() == "":
+			w.t.Fatalf("ASIDE: %s is %v beside a term, with %+v", m.cfg.Me, m.State(), h)
+		default:
+			w.aside[key] = true
+			w.counts["data is set aside"]++
+		}
+	}
+	return in, had, at
 }
 
 // skipCheckpoints lets donors answer without the snapshots that they wait for.
@@ -187,7 +236,20 @@ func hasMajority(epoch data.Epoch, all []holding) bool {
 func (w *meeting) isStray(h holding) bool {
 	single := len(h.list.Voters) == 1
 	begunAlone := w.families[h.epoch].alone && !w.families[h.epoch].chosen
-	return single && begunAlone && !slices.Equal(w.voters, []string{h.list.Voters[0].Name})
+	begunAlone = begunAlone || (w.families[h.epoch].alone && h.list.isFirstAlone()) // a lone voter has chosen empty data
+	return single && begunAlone && h.listed != h.list.Voters[0].Name
+}
+
+// mayBeStray reports whether the data of h is stray by the list of any daemon that has it, and surely by those of all.
+func (w *meeting) mayBeStray(h holding, all []holding) (may, surely bool) {
+	surely = true
+	for _, o := range all {
+		if o.epoch == h.epoch {
+			may = may || w.isStray(o)
+			surely = surely && w.isStray(o)
+		}
+	}
+	return may, surely
 }
 
 func (w *meeting) judgeLosses(members []*Machine, before []holding, marks []Mark) {
@@ -200,8 +262,12 @@ func (w *meeting) judgeLosses(members []*Machine, before []holding, marks []Mark
 		}
 		opposes := hasMajority(h.epoch, before) && !members[0].Conflicting() // swapped disks can split a family
 		byChoice := w.families[winner].chosen && winner > h.epoch && !opposes
+		winsAlone := w.families[winner].alone && !w.families[winner].chosen && len(members[0].best.list.Voters) == 1
+		isStray, _ := w.mayBeStray(h, before)
 		switch {
-		case w.isStray(h):
+		case w.ring.level1 && !members[0].cfg.HasFile && winsAlone:
+			w.t.Fatalf("REPLACED: without a file, %s gives up %v for the data of a lone voter", members[i].cfg.Me, lost)
+		case isStray:
 			w.counts["stray data yields"]++
 		case byChoice:
 			w.counts["a choice replaces older data"]++
@@ -220,12 +286,24 @@ func (w *meeting) judgeWait(members []*Machine, before []holding) {
 		w.t.Fatalf("ADVICE: %s waits without a reason", members[0].cfg.Me)
 	}
 	for _, h := range before {
-		if len(h.puts) == 0 || w.isStray(h) || !hasMajority(h.epoch, before) || members[0].Conflicting() {
+		isStray, _ := w.mayBeStray(h, before)
+		if len(h.puts) == 0 || isStray || !hasMajority(h.epoch, before) || members[0].Conflicting() {
 			continue
 		}
-		isRival := func(o holding) bool { return o.epoch != h.epoch && len(o.puts) > 0 && !w.isStray(o) }
+		isAside := func(m *Machine) bool { return m.aside && familyOf(m) == h.epoch }
+		if slices.ContainsFunc(members, isAside) {
+			continue
+		}
+		overrules := w.ring.level1 && h.list.count() > 1
+		mayYield := !w.ring.level1 || members[0].cfg.HasFile || !h.list.isFirstAlone()
+		isRival := func(o holding) bool {
+			_, isStray := w.mayBeStray(o, before)
+			yields := isStray && mayYield
+			isHarmless := yields || (overrules && w.isSingle(o))
+			return o.epoch != h.epoch && len(o.puts) > 0 && !isHarmless
+		}
 		if !slices.ContainsFunc(before, isRival) {
-			w.t.Fatalf("HEALS: data %d has a majority and no rival, but: %s", h.epoch, members[0].WhyWaiting())
+			w.t.Fatalf("HEALS: data %d of %+v has a majority and no rival, but: %s", h.epoch, before, members[0].WhyWaiting())
 		}
 		w.counts["used data waits for an operator"]++
 	}

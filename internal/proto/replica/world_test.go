@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"testing"
 
 	"evensong/internal/proto/data"
@@ -75,7 +76,9 @@ type world struct {
 	others    []other // of each name: a second daemon, which is off while the first one runs
 	names     []string
 	voters    []string
-	listed    int // daemons of the file; zero: there is no file
+	level1    bool   // rings without an older daemon have evs.Level1, and each run has an ID
+	pausedRun uint64 // the next daemon continues this run; zero: it begins a new one
+	listed    int    // daemons of the file; zero: there is no file
 	durable   []bool
 	confs     uint64
 	updates   uint64
@@ -142,7 +145,8 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 	}
 	for d := range w.daemons {
 		w.daemons[d].c = &conf{}
-		if w.named || w.forks != nil || w.r.IntN(2) == 0 {
+		needsID := w.named && (!w.level1 || w.older|w.released|w.ordered != 0)
+		if needsID || w.forks != nil || w.r.IntN(2) == 0 {
 			w.daemons[d].id, w.others[d].id = uint64(2*d+1), uint64(2*d+2)
 		}
 		w.boot(d, nil)
@@ -166,10 +170,18 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 }
 
 func (w *world) boot(d int, m *DurableState) {
-	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Named: w.names[:w.listed], HasFile: w.listed > 0, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d)}, m)
+	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Run: w.runID(d), Voters: w.voters, Named: w.names[:w.listed], HasFile: w.listed > 0, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d)}, m)
 	w.daemons[d].replica.SetRetransmit(retransmit)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
 	w.daemons[d].written = w.daemons[d].replica.Stored()
+}
+
+// runID returns the Config.Run of a daemon that starts.
+func (w *world) runID(d int) uint64 {
+	if !w.level1 || (w.older|w.released|w.ordered)&(1<<d) != 0 {
+		return 0
+	}
+	return cmp.Or(w.pausedRun, 1000+uint64(w.runs[d]))
 }
 
 // stable reports whether all members have message i, if it asks for that.
@@ -247,7 +259,11 @@ func (w *world) begin(next data.Epoch, voters int, c *conf) {
 		return
 	}
 	for old, order := range w.committed {
-		if old > next || !slices.ContainsFunc(order, func(e []byte) bool { return e[0] == byte(kindUpdate) && !isFirstUpdate(e) }) {
+		isOfUser := func(e []byte) bool {
+			isLockWait := w.level1 && data.ConcernsLockWait(e[1:]) // only rules 4 have it
+			return e[0] == byte(kindUpdate) && !isFirstUpdate(e) && !isLockWait
+		}
+		if old > next || !slices.ContainsFunc(order, isOfUser) {
 			continue // the newer data win
 		}
 		have := 0
@@ -403,6 +419,9 @@ func (w *world) step(d int) bool {
 		if e.c.members&(w.older|w.released) == 0 {
 			conf.Features |= evs.FeatureDataRecovery
 		}
+		if w.level1 && e.c.members&(w.older|w.released|w.ordered) == 0 {
+			conf.Features = evs.Level1
+		}
 		m.HandleConfiguration(w.clock(d), conf, w.confs<<16, &fx) // fewer updates than microseconds: see data.New
 	case e.hole:
 		m.HandleHole()
@@ -496,7 +515,7 @@ func (w *world) restart(d int, number uint64) {
 	dm := &w.daemons[d]
 	w.confs++
 	alone := &conf{ring: evs.RingID{Seq: number + 1, Rep: evs.Incarnation(w.confs)}, members: 1 << d}
-	if dm.id == 0 && w.r.IntN(4) == 0 {
+	if dm.id == 0 && !w.named && w.r.IntN(4) == 0 {
 		dm.id = uint64(2*d + 1) // it has got a state directory
 	}
 	w.runs[d] += maxDaemons
@@ -520,6 +539,7 @@ func (w *world) stop(d int) {
 // An other is the memory of a second daemon with the same name.
 type other struct {
 	id, number uint64
+	run        uint64 // without a state directory, it is a process that was only cut off
 	disk       *DurableState
 }
 
@@ -532,8 +552,10 @@ func (w *world) swap(d int) {
 	dm, o := &w.daemons[d], &w.others[d]
 	number := dm.number
 	dm.id, dm.disk, dm.number, o.id, o.disk, o.number = o.id, o.disk, o.number, dm.id, dm.disk, dm.number
+	w.pausedRun, o.run = o.run, dm.replica.cfg.Run
 	w.logf("another daemon takes the name %s", w.names[d])
 	w.restart(d, max(number, dm.number)) // all daemons of a cluster learn its ring number
+	w.pausedRun = 0
 	if !w.durable[d] {
 		w.daemons[d].disk, w.daemons[d].written = nil, Mark{}
 	}
@@ -985,4 +1007,27 @@ func TestModel(t *testing.T) {
 	if testseed.Several() && (reads == 0 || pages == 0 || outcomes == 0 || healed == 0 || changes == 0 || recoveries == 0 || repairs == 0) {
 		t.Error("the model did nothing")
 	}
+}
+
+// TestModelLevel1 plays the schedules with level 1. In half of them, two processes of a name take turns, also without
+// state directories.
+func TestModelLevel1(t *testing.T) {
+	play := func(seed uint64, verbose bool) *world {
+		return newWorldWith(seed, verbose, func(w *world) {
+			w.level1 = true
+			if seed%2 == 0 {
+				w.named = true
+				w.older = 0
+				w.released = 0
+				w.ordered = 0
+			}
+		}).play(actions)
+	}
+	testseed.Each(t, 600, 30_000, func(seed uint64) string {
+		bad := play(seed, false).bad
+		if bad != "" {
+			bad += "\n" + strings.Join(play(seed, true).trace, "\n")
+		}
+		return bad
+	})
 }

@@ -14,6 +14,8 @@ import (
 type Data struct {
 	// Voters are the names of the daemons that vote when the data begins. Nil: see Config.DataVoters.
 	Voters []string
+	// Join says that the data exists elsewhere. The daemon has no initial voters, and never bootstraps by itself.
+	Join bool
 	// Durability is DataDisk or DataMemory. Empty: DataDisk where there is a state directory, else DataMemory.
 	Durability string
 	// Limit is the size that all data may have, in bytes. Zero: the daemons keep the limit that they have.
@@ -35,8 +37,24 @@ func (c *Config) DataVoters() []string {
 	return replica.DefaultVoters(c.ListedVoters())
 }
 
-// ListedVoters are the short names from which DataVoters derive: the setting, or else all daemons.
+// ListedVoters are the short names from which DataVoters derive: the setting, or else all daemons. With Join there are
+// none.
 func (c *Config) ListedVoters() []string {
+	if c.Data.Join {
+		return nil
+	}
+	return c.namedVoters()
+}
+
+// Members are the short names of all daemons that the configuration names, as peers or as voters, sorted.
+func (c *Config) Members() []string {
+	names := slices.Concat(c.Names(), c.namedVoters())
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}
+
+// namedVoters is ListedVoters, also with Join.
+func (c *Config) namedVoters() []string {
 	switch {
 	case c.Data.Voters != nil:
 		return shortNames(c.voterEntries())

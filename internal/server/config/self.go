@@ -40,8 +40,9 @@ func (c *Config) addSelf(hostName func() (string, error)) Problems {
 		}
 	}
 	hasAddress := self.Addr.Addr().IsValid() || self.Host != ""
-	if !hasAddress && len(rest) == 0 && !c.Embedded {
-		// Without peers, no other daemon needs the address. A program may get members that name only this one.
+	mayGetMembers := c.Embedded || c.Data.Join // they may name only this daemon
+	if !hasAddress && len(rest) == 0 && !mayGetMembers {
+		// Without peers, no other daemon needs the address.
 		self.Addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), self.Addr.Port())
 	}
 	c.SetDaemons(append([]Daemon{self}, rest...))

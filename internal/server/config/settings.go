@@ -187,6 +187,9 @@ var settings = []Setting{
 		func(c *Config) field {
 			return list("{ a b c }", c.setDataVoters, func() []string { return c.Data.Voters })
 		}},
+	{"Replicated data", "Join", "join", "BOOL", "false", OnRestart,
+		"Never bootstrap, and take the data from a peer. The daemon needs no DataVoters. A new cluster begins with: evensong data bootstrap.",
+		func(c *Config) field { return boolean(&c.Data.Join) }},
 	{"Replicated data", "DataDurability", "data-durability", "WORD", "disk with --state-dir, else memory", OnRestart,
 		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure. memory is faster. Must be the same on all daemons.",
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},

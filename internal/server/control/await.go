@@ -25,6 +25,8 @@ const (
 	awaitPause = 20 * time.Millisecond
 )
 
+var errSearching = errors.New("the daemon has just started, and is searching for the other daemons")
+
 // await repeats try until its result is final, or ctx ends. An error that is not final says why the call waits.
 func await(ctx context.Context, try func() (isFinal bool, err error)) error {
 	var why error
@@ -50,7 +52,8 @@ func await(ctx context.Context, try func() (isFinal bool, err error)) error {
 	}
 }
 
-// AwaitUpdates waits until the daemon accepts updates. It gives up if the daemon has no voters, and finds none.
+// AwaitUpdates waits until the daemon accepts updates. It gives up if the daemon neither has voters nor joins, and
+// finds no data.
 func (c *Control) AwaitUpdates(ctx context.Context) error {
 	return await(ctx, func() (bool, error) {
 		var text string
@@ -59,7 +62,8 @@ func (c *Control) AwaitUpdates(ctx context.Context) error {
 			s := m.DataStatus()
 			text, commits = s.Text, s.Commits
 			isWaiting, _ := m.Replica().Undecided()
-			lacksVoters = isWaiting && len(m.Replica().VoterStates()) == 0 && now >= searchTime
+			hasVoters := len(m.Replica().VoterStates()) > 0 || m.Replica().Joins()
+			lacksVoters = isWaiting && !hasVoters && now >= searchTime
 		})
 		if err != nil || commits {
 			return true, err
@@ -135,22 +139,24 @@ func isTransient(err error) bool {
 // AwaitRecovery recovers the data, and waits until the daemon accepts updates. No operator has seen a preview, so the
 // daemon first searches for the missing voters, and refuses while it hears of one.
 func (c *Control) AwaitRecovery(ctx context.Context, r admin.Recovery) error {
+	var done admin.Done
 	err := await(ctx, func() (bool, error) {
 		s, err := c.Status(ctx)
 		if err != nil {
 			return true, err
 		}
 		if !s.Data.Commits && time.Duration(s.Uptime) < searchTime {
-			return false, errors.New("the daemon has just started, and is searching for the other daemons")
+			return false, errSearching
 		}
 		err = s.CheckApart()
 		if err == nil {
-			_, err = c.RecoverData(ctx, r)
+			done, err = c.RecoverData(ctx, r)
 		}
 		return !errors.Is(err, replica.ErrComparing), err
 	})
 	if err != nil {
 		return err
 	}
+	c.host.Config().Logger.Info("a recovery has begun", "result", done.Text)
 	return c.AwaitUpdates(ctx)
 }

@@ -65,10 +65,15 @@ func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done
 	if err != nil {
 		return admin.Done{}, err
 	}
+	var rules uint64
 	over, err := c.agree(ctx, r.From, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		return m.RecoverData(now, from, fx)
-	}, func(m *node.Machine) bool { return m.Replica().State() == replica.StateStarted })
-	done := "recovered: the daemons accept updates again, and the data is empty"
+	}, func(m *node.Machine) bool {
+		rules = m.Replica().NewRules()
+		return m.Replica().State() == replica.StateStarted
+	})
+	done := fmt.Sprintf("recovered: the daemons accept updates again, and the data is empty. It follows rules %d; "+
+		"upgrade a voter whose release lacks them before it returns", rules)
 	if r.From != "" {
 		done = "recovered: the daemons accept updates again, with the data of " + r.From
 	}
@@ -166,7 +171,7 @@ func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Mach
 func refusal(daemon string, err error) error {
 	text := err.Error()
 	switch err {
-	case replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter:
+	case replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter, replica.ErrAbstains:
 		text = fmt.Sprintf("%s: %s", daemon, text)
 	}
 	return &admin.Error{Code: admin.CodeConflict, Text: text, Cause: err}

@@ -49,6 +49,8 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 		})
 	}
 	out.ListedVoters = m.DifferingVoters()
+	out.Join = r.Joins()
+	out.Aside = r.Aside()
 	out.OtherKey = m.Reach().OtherKey
 	for _, t := range r.Transfers() {
 		out.Transfers = append(out.Transfers, admin.DataTransfer{

@@ -55,6 +55,9 @@ func Searching(m *node.Machine) bool {
 	if conf := m.Configuration(); conf == nil || len(conf.Members) < 2 {
 		return true
 	}
+	if m.Replica().Joins() && m.Replica().Epoch() == 0 {
+		return true
+	}
 	for _, v := range m.Replica().VoterStates() {
 		if _, connected := m.Member(v.Name); !connected {
 			return true

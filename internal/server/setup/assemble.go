@@ -319,9 +319,13 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	if err != nil {
 		return node.Config{}, nil, err
 	}
-	n.Peers = newFinder(new(peersOf(c, self)), append([]netip.AddrPort{bind}, also...), nil).peers()
+	found := newFinder(new(peersOf(c, self)), append([]netip.AddrPort{bind}, also...), nil)
+	n.Peers = found.peers()
+	n.Unresolved = found.unresolved()
 	n.Voters, n.DataVoters, n.DataLimit = c.Voters(), c.DataVoters(), uint64(c.Data.Limit)
 	n.ListedVoters = c.ListedVoters()
+	n.Named = c.Members()
+	n.Join = c.Data.Join
 	n.Reword = c.Reword
 	n.EtcdPort = c.Etcd.Listen != ""
 	if c.Ranked {

@@ -289,7 +289,7 @@ func (p *parts) etcdWarnings(c *config.Config, self int) (out []config.Problem) 
 		warn(err.Error(), "")
 		return out
 	}
-	if len(c.DataVoters()) == 0 {
+	if len(c.DataVoters()) == 0 && !c.Data.Join {
 		warn(`the replicated data has no voters, so etcd's clients get "no leader" unless another daemon has the data`,
 			"set --data-voters to the names of the daemons; for a single daemon: --data-voters "+c.Daemons[self].Name)
 	}

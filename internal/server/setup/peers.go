@@ -100,15 +100,16 @@ func apart(a, b netip.Addr) bool {
 
 // peerName is a name with its known addresses.
 type peerName struct {
-	daemon string // empty: unknown
-	host   string
-	port   uint16
-	kind   string           // of addresses, for the resolver: ip, ip4, ip6
-	found  []netip.AddrPort // sorted
-	first  bool             // the last look-up has found the first addresses
-	sought bool             // it was looked up before the start
-	warned bool
-	warnAt time.Time // time of the next warning, after the first one
+	daemon   string // empty: unknown
+	host     string
+	port     uint16
+	kind     string           // of addresses, for the resolver: ip, ip4, ip6
+	found    []netip.AddrPort // sorted
+	resolved bool             // the resolver has found an address, perhaps only this daemon's
+	first    bool             // the last look-up has found the first addresses
+	sought   bool             // it was looked up before the start
+	warned   bool
+	warnAt   time.Time // time of the next warning, after the first one
 }
 
 // finder looks up the names of peers.
@@ -154,7 +155,8 @@ func (f *finder) take(p *Peers) {
 		}
 		f.names = append(f.names, &peerName{
 			daemon: n.Daemon, host: n.Host, port: n.Port, kind: [...]string{0: "ip", 4: "ip4", 6: "ip6"}[n.IPVersion], found: peersAt(n.Addrs, n.Port, f.bind, here), sought: n.Sought,
-			warned: n.Sought && len(n.Addrs) == 0, warnAt: time.Now().Add(findWarn),
+			resolved: len(n.Addrs) > 0,
+			warned:   n.Sought && len(n.Addrs) == 0, warnAt: time.Now().Add(findWarn),
 		})
 	}
 }
@@ -203,6 +205,16 @@ func (f *finder) peers() []netip.AddrPort {
 	return out[:min(len(out), packet.MaxProcs)]
 }
 
+// unresolved returns the names for which the resolver has found no address yet.
+func (f *finder) unresolved() (hosts []string) {
+	for _, n := range f.names {
+		if !n.resolved {
+			hosts = append(hosts, n.host)
+		}
+	}
+	return hosts
+}
+
 // targets returns the addresses of all names, with the names of their daemons.
 func (f *finder) targets() (out []ping.Target) {
 	for _, n := range f.names {
@@ -234,6 +246,7 @@ func (f *finder) find(ctx context.Context, now time.Time) {
 			}
 			continue
 		}
+		n.resolved = true
 		if found := peersAt(addrs, n.port, f.bind, here); !slices.Equal(found, n.found) {
 			n.first = len(n.found) == 0
 			n.found = found
@@ -288,8 +301,10 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (searching bool, err error) {
 	var refused error
 	found := d.finder.targets()
+	unresolved := d.finder.unresolved()
 	err = d.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
 		_, refused = m.SetPeers(now, peers, fx)
+		m.SetUnresolved(unresolved)
 		d.SetFound(found)
 		searching = host.Searching(m)
 	})

@@ -11,7 +11,7 @@ import (
 
 const (
 	trailerMark  = 1<<32 - 1 // in place of the length of an entry
-	trailerBytes = 20 // without the optional last byte
+	trailerBytes = 20        // without the optional last byte
 )
 
 // trailerOf returns the trailer of a change, or nil for the zero Protection. The next call overwrites the bytes.

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/testing/testwait"
+)
+
+// join starts or restarts a member with Join. Each letter of peers is a peer.
+func (s *service) join(name, peers string, log *lockedLog) *Daemon {
+	return s.startWith(name, peers, func(cfg *Config) {
+		cfg.Voters = nil
+		cfg.Join = true
+		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+	})
+}
+
+func (s *service) wipe(name string) {
+	s.stop(name)
+	s.check(os.RemoveAll(filepath.Join(s.dir, name)))
+}
+
+// A cluster with Join begins at a call, grows, and survives the loss of the first member's disk.
+func TestJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newService(t, ""), testwait.Context(t)
+		log := &lockedLog{}
+		a := s.join("a", "abc", log)
+		_, err := a.Open(within(t, 8*time.Second), "shop")
+		wantError(t, err, "waits for its peers 127.0.0.1:98, 127.0.0.1:99", "Daemon.Bootstrap")
+		if lines := log.take(); !strings.Contains(lines, "waits for its peers 127.0.0.1:98") {
+			t.Errorf("LOG: %s", lines)
+		}
+		b := s.join("b", "abc", log)
+		time.Sleep(time.Second)
+		err = a.Bootstrap(ctx)
+		wantError(t, err, "data: 127.0.0.1:99;", "Daemon.ForceBootstrap")
+		if !errors.Is(err, ErrSilentPeers) {
+			t.Errorf("ERROR: %v", err)
+		}
+		s.check(a.ForceBootstrap(ctx))
+		s.add("b", 1, 1)
+		s.check(b.AddVoter(ctx, "b"))
+		s.check(s.join("c", "abc", log).AddVoter(ctx, "c"))
+
+		s.wipe("a")
+		a = s.join("a", "", log)
+		if err := a.ForceBootstrap(ctx); !errors.Is(err, ErrExists) {
+			t.Errorf("ERROR: a second bootstrap: %v", err)
+		}
+		s.awaitComplete("a")
+		s.stop("b")
+		s.add("a", 1, 2)
+		if status := must(a.Status(ctx)); status.VotersDiffer {
+			t.Errorf("VOTERS: %+v", status)
+		}
+	})
+}
+
+// Of two concurrent calls in one ring, one creates the data.
+func TestBootstrapTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newService(t, ""), testwait.Context(t)
+		results := make(chan error)
+		for _, name := range []string{"a", "b"} {
+			d := s.join(name, "ab", &lockedLog{})
+			go func() { results <- d.Bootstrap(ctx) }()
+		}
+		first, second := <-results, <-results
+		if (first == nil) == (second == nil) || !errors.Is(errors.Join(first, second), ErrExists) {
+			t.Errorf("ERROR: %v, and %v", first, second)
+		}
+		s.add("a", 1, 1)
+		s.add("b", 1, 2)
+	})
+}
+
+// A member with a list needs no call, and says so.
+func TestBootstrapWithVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newService(t, "")
+		wantError(t, s.start("a", "abc").ForceBootstrap(testwait.Context(t)), "bootstraps by itself")
+	})
+}
+
+// The first member loses its disk, and starts with its first settings. The manual's steps bring it back.
+func TestWipedFirstMember(t *testing.T) {
+	captureLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newService(t, "abc"), testwait.Context(t)
+		s.add("a", 1, 1)
+		s.wipe("a")
+		s.stop("b", "c")
+		s.start("a", "a")
+		s.add("a", 7, 7)
+		b := s.start("b", "abc")
+		s.start("c", "abc")
+		time.Sleep(3 * time.Second)
+		s.add("b", 1, 2)
+		problems := strings.Join(must(b.Status(ctx)).Problems, "\n")
+		if !strings.Contains(problems, "the data of a is set aside") {
+			t.Errorf("ASIDE: the problems at b: %s", problems)
+		}
+
+		s.stop("b", "c")
+		a := s.start("a", "a")
+		_, err := a.Open(within(t, 10*time.Second), "shop")
+		wantError(t, err, "does not serve it", "Daemon.Export")
+		var saved bytes.Buffer
+		s.check(a.Export(ctx, &saved, ExportOptions{Stale: true}))
+		if !strings.Contains(saved.String(), "7") {
+			t.Errorf("ASIDE: the export is %s", &saved)
+		}
+		s.start("b", "abc")
+		s.start("c", "abc")
+		time.Sleep(3 * time.Second)
+		s.check(a.Recover(ctx, Recovery{From: "b"}))
+		s.add("a", 1, 3)
+		s.awaitComplete("a")
+		s.wantVoters("b", "abc")
+	})
+}

@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"evensong/internal/proto/data"
+)
+
+// embedded returns a replica without a file and without a state directory. Each letter of voters is a name.
+func embedded(name string, run uint64, voters string) *Machine {
+	named := strings.Split(voters, "")
+	return New(Config{Me: name, Run: run, Named: named, Voters: DefaultVoters(named), Join: voters == ""}, nil)
+}
+
+func level1Ring(t *testing.T) *ringOf {
+	return &ringOf{t: t, checks: true, direct: true, rules3: true, rules4: true, level1: true}
+}
+
+// command runs an operator's command at a replica, and delivers its messages.
+func (r *ringOf) command(m *Machine, do func(*Effects) error) error {
+	var fx Effects
+	err := do(&fx)
+	r.order(m, &fx)
+	if fx.Reform {
+		r.form(r.all...)
+	}
+	return err
+}
+
+func (r *ringOf) recoverAt(m *Machine, from string) error {
+	return r.command(m, func(fx *Effects) error { return m.Recover(from, 1000*r.n, fx) })
+}
+
+func (r *ringOf) bootstrapAt(m *Machine) error {
+	return r.command(m, func(fx *Effects) error { return m.Bootstrap(1000*r.n, fx) })
+}
+
+func (r *ringOf) addVoter(m *Machine, name string) error {
+	return r.command(m, func(fx *Effects) error { return m.AddVoter(name, fx) })
+}
+
+func seatsOf(m *Machine) (ids []uint64) {
+	for _, v := range m.voters().Voters {
+		ids = append(ids, v.ID)
+	}
+	return ids
+}
+
+// The first of two names waits for the second one. A third daemon is no substitute.
+func TestBootstrapCountsByName(t *testing.T) {
+	r := level1Ring(t)
+	e := embedded("e", 1, "em")
+	r.form(e, embedded("x", 3, ""))
+	if e.State() != StateWaiting || !strings.Contains(e.WhyWaiting(), "start m,") {
+		t.Fatalf("LOST: without m, e is %v: %s", e.State(), e.WhyWaiting())
+	}
+	r.form(e, embedded("m", 2, "em"))
+	if !e.Complete() {
+		t.Errorf("with m, e is %v: %s", e.State(), e.WhyWaiting())
+	}
+}
+
+// Seats with the ID zero count until all daemons have level 1, and their successors can claim them.
+func TestSeatsAcrossLevels(t *testing.T) {
+	r := level1Ring(t)
+	r.level1 = false
+	a, b := embedded("a", 1, "abc"), embedded("b", 2, "abc")
+	r.form(a, b, embedded("c", 0, "abc"))
+	r.update(a)
+	r.level1 = true
+	r.form(a, b)
+	if !a.Complete() || !slices.Equal(seatsOf(a), []uint64{0, 0, 0}) {
+		t.Fatalf("SEATS: while c is away, a is %v with the seats %v", a.State(), seatsOf(a))
+	}
+	r.form(a, b, embedded("c", 3, "abc"))
+	if !a.Complete() || !slices.Equal(seatsOf(a), []uint64{1, 2, 3}) {
+		t.Fatalf("SEATS: after the upgrade, a is %v with the seats %v", a.State(), seatsOf(a))
+	}
+	for _, l := range a.lists {
+		if l.count() < 2 {
+			t.Errorf("SEATS: two votes were missing at once: %v", l)
+		}
+	}
+
+	// c is rolled back, a restarts, and c stops.
+	r.level1 = false
+	older := embedded("c", 0, "abc")
+	r.form(a, b, older)
+	a = embedded("a", 4, "abc")
+	r.form(a, b, older)
+	r.level1 = true
+	r.form(a, b)
+	if !a.Complete() {
+		t.Errorf("SEATS: when the level rises, a is %v with the seats %v", a.State(), seatsOf(a))
+	}
+}
+
+// A cluster in memory that no program uses needs no operator, however its daemons restart.
+func TestClaimsLeaveDataBlank(t *testing.T) {
+	r := level1Ring(t)
+	a, b := embedded("a", 1, "abc"), embedded("b", 2, "abc")
+	r.form(a, b, embedded("c", 3, "abc"))
+	r.form(a, b, embedded("c", 4, "abc"))
+	r.form(a, embedded("b", 5, "abc"), embedded("c", 6, "abc"))
+	if !a.Complete() {
+		t.Errorf("LIVE: a is %v: %s", a.State(), a.WhyWaiting())
+	}
+}
+
+// Data that is set aside waits for a command, also beside an older release, and whatever list its daemon gets.
+func TestAsideUntilCommand(t *testing.T) {
+	r := level1Ring(t)
+	b, c := embedded("b", 2, "abc"), embedded("c", 3, "abc")
+	r.form(embedded("a", 1, "abc"), b, c)
+	r.update(b)
+	a := embedded("a", 4, "a")
+	r.form(a)
+	r.update(a)
+	own := a.Epoch()
+	mark := a.Stored()
+	r.form(a, b, c)
+	r.update(b)
+	change, _ := a.Since(mark)
+	continues := b.Complete() && slices.Equal(b.Aside(), []string{"a"})
+	isRecorded := change != nil && change.Aside
+	if !continues || !isRecorded || a.waiting.length > 0 {
+		t.Fatalf("ASIDE: b is %v beside %v; a writes %+v, and queues %d", b.State(), b.Aside(), change, a.waiting.length)
+	}
+	if err := r.recoverAt(a, "a"); !errors.Is(err, ErrOthersWork) {
+		t.Errorf("ASIDE: the choice of the single voter's data: %v", err)
+	}
+	disk, _, _ := a.DurableState()
+	a = New(embedded("a", 4, "abc").cfg, disk)
+	for _, r.level1 = range []bool{false, true} {
+		for _, members := range [][]*Machine{{a}, {a, b, c}} {
+			r.form(members...)
+			if a.State() != StateWaiting || a.Epoch() != own {
+				t.Fatalf("ASIDE: among %d, level 1 %t, a is %v with data %d", len(members), r.level1, a.State(), a.Epoch())
+			}
+		}
+	}
+	if !strings.Contains(a.WhyWaiting(), "recover --from b --yes") {
+		t.Errorf("ADVICE: %s", a.WhyWaiting())
+	}
+	if err := r.recoverAt(a, "b"); err != nil || !a.Complete() || a.Epoch() != b.Epoch() || a.Replacements() == 0 {
+		t.Errorf("ASIDE: after the command, a is %v: %v", a.State(), err)
+	}
+}
+
+// Members with Join bootstrap at a command, and an empty one takes data only beside its peer.
+func TestJoin(t *testing.T) {
+	r := level1Ring(t)
+	a, b := embedded("a", 1, ""), embedded("b", 2, "")
+	a.peers = NoPeers
+	r.form(a, b)
+	var late Effects
+	if a.State() != StateWaiting || b.Bootstrap(1, &late) != nil || r.bootstrapAt(a) != nil {
+		t.Fatalf("JOIN: no bootstrap: a is %v", a.State())
+	}
+	r.order(b, &late)
+	r.update(a)
+	if !a.Complete() || a.Epoch().IsRecovered() || !b.AwaitsPeer() || b.Len() > 0 {
+		t.Fatalf("JOIN: a is %v, and b is %v with %d entries", a.State(), b.State(), b.Len())
+	}
+	if !errors.Is(r.bootstrapAt(b), ErrExists) || !errors.Is(r.addVoter(a, "b"), ErrAbstains) {
+		t.Error("JOIN: b can bootstrap or vote without the data")
+	}
+	_ = r.command(b, func(fx *Effects) error {
+		b.SetPeers(PeersPresent, fx)
+		return nil
+	})
+	c := embedded("c", 3, "")
+	c.peers = PeersPresent
+	r.form(a, b, c)
+	if err := errors.Join(r.addVoter(a, "b"), r.addVoter(a, "c")); err != nil || !b.Complete() {
+		t.Fatalf("JOIN: beside its peer, b is %v: %v", b.State(), err)
+	}
+
+	for _, name := range []string{"x", "a"} { // only a voter takes data without any peer
+		empty := embedded(name, 4, "")
+		empty.peers = NoPeers
+		r.form(empty, b, c)
+		if empty.Complete() != (name == "a") {
+			t.Errorf("JOIN: %s is %v", name, empty.State())
+		}
+	}
+	r.form(b)
+	if err := r.recoverAt(b, "b"); err != nil || !slices.Equal(seatsOf(b), []uint64{vacant, 2, vacant}) {
+		t.Errorf("JOIN: a recovery from a copy has the seats %v: %v", seatsOf(b), err)
+	}
+	r.form(c)
+	if err := r.recoverAt(c, ""); err != nil || !slices.Equal(seatsOf(c), []uint64{3}) {
+		t.Errorf("JOIN: an empty recovery has the seats %v: %v", seatsOf(c), err)
+	}
+}
+
+// Beside absent voters, only level 1 gives empty data the newest rules.
+func TestRulesOfEmptyRecovery(t *testing.T) {
+	for level1, want := range map[bool]uint64{false: 2, true: data.Rules} {
+		r := level1Ring(t)
+		r.level1 = level1
+		a := embedded("a", 1, "abc")
+		r.form(a)
+		err := r.recoverAt(a, "")
+		disk, _, _ := a.DurableState()
+		state, _ := Replay(disk)
+		if err != nil || state.Rules() != want || a.NewRules() != want {
+			t.Errorf("RULES: level 1 %t: rules %d, reported as %d: %v", level1, state.Rules(), a.NewRules(), err)
+		}
+	}
+}
+
+// The advice names swapped state directories.
+func TestSwappedDirectories(t *testing.T) {
+	r := level1Ring(t)
+	a := replicaOf("a", 1)
+	b, c := replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	b.cfg.Me, c.cfg.Me = "c", "b"
+	r.form(a, b, c)
+	if why := a.WhyWaiting(); !strings.Contains(why, "c has the state directory of b, and b has the state directory of c") {
+		t.Errorf("ADVICE: %s", why)
+	}
+}

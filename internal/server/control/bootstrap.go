@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/host"
+)
+
+// Bootstrap implements admin.Daemon. It returns when the daemon accepts updates. A daemon that has just started first
+// searches for others, unless all its peers have answered.
+func (c *Control) Bootstrap(ctx context.Context, b admin.Bootstrap) (admin.Done, error) {
+	me := c.host.Config().Name
+	isProposed := false
+	try := func(m *node.Machine, now time.Duration, fx *host.Effects) error {
+		r := m.Replica()
+		err := r.CheckBootstrap()
+		if errors.Is(err, replica.ErrExists) && isProposed && slices.Equal(r.Voting(), []string{me}) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		silent := m.SilentPeers()
+		hasHeardAll := len(silent) == 0 && len(m.Configuration().Members) > 1
+		if !hasHeardAll && now < searchTime {
+			return errSearching
+		}
+		err = m.Bootstrap(now, b.Force, fx)
+		if errors.Is(err, node.ErrSilentPeers) {
+			text := err.Error() + ": " + strings.Join(silent, ", ")
+			return &admin.Error{Code: admin.CodeConflict, Text: text, Cause: err,
+				Next: "start the peers. Only if none of them has data: evensong data bootstrap --force"}
+		}
+		if err == nil { // a proposal is void if the membership changes, and a repeated one is void, too
+			isProposed = true
+			return replica.ErrComparing
+		}
+		return err
+	}
+	err := await(ctx, func() (bool, error) {
+		var refused error
+		err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+			refused = try(m, now, fx)
+		})
+		if err != nil {
+			return true, err
+		}
+		isTransient := errors.Is(refused, replica.ErrComparing) || errors.Is(refused, errSearching)
+		if _, isWorded := errors.AsType[*admin.Error](refused); refused != nil && !isWorded {
+			refused = refusal("", refused)
+		}
+		return !isTransient, refused
+	})
+	if err == nil {
+		err = c.AwaitUpdates(ctx)
+	}
+	if err != nil {
+		return admin.Done{}, err
+	}
+	return admin.Done{Text: "the cluster has empty data, and " + me + " is its only voter. Add each further voter: " +
+		"evensong data voters add DAEMON"}, nil
+}
