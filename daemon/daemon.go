@@ -7,7 +7,7 @@
 //
 //	members := []string{"db1", "db2", "db3"} // here, these are also the host names
 //	d, err := daemon.Start(ctx, daemon.Config{
-//		Name: name, Voters: members, PeerHosts: members,
+//		Cluster: "shop", Name: name, Voters: members, PeerHosts: members,
 //		StateDir: "/var/lib/shop", ClusterKey: os.Getenv("CLUSTER_KEY"),
 //	})
 //	if err != nil {
@@ -82,8 +82,9 @@ type Config struct {
 	// name up to its first dot. If Voters lacks this name, the daemon takes the one entry that differs only in letter
 	// case or by a domain. The private names of clients have a short form of names above 19 characters.
 	Name string
-	// Cluster is the name of the cluster. Daemons of different clusters ignore each other. The
-	// name may be empty.
+	// Cluster is the name of the cluster. Daemons with different cluster names ignore each other, so change it only
+	// while all are stopped. It may be empty. Installations whose members have equal names need different cluster names
+	// or keys.
 	Cluster string
 	// Bind is the UDP address at which the other daemons reach this one. The zero value means all IPv4 addresses at
 	// DefaultPort. Port 0 selects a free port, for tests: see Daemon.Addr.

@@ -26,7 +26,8 @@ func Example_threeHosts() {
 	}
 
 	hosts := []string{"db1", "db2", "db3"}
-	d, err := daemon.Start(ctx, daemon.Config{Voters: hosts, PeerHosts: hosts, StateDir: "state", ClusterKey: key})
+	cfg := daemon.Config{Cluster: "shop", Voters: hosts, PeerHosts: hosts, StateDir: "state", ClusterKey: key}
+	d, err := daemon.Start(ctx, cfg)
 	check(err)
 	defer d.Close()
 	s, err := d.Open(ctx, "shop", replicated.WithLatest())

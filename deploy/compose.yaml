@@ -8,6 +8,7 @@ x-daemon: &daemon
   pull_policy: never
   restart: unless-stopped
   environment:
+    EVENSONG_CLUSTER: ${COMPOSE_PROJECT_NAME} # daemons with different cluster names ignore each other
     EVENSONG_PEER: evensong
     EVENSONG_DATA_VOTERS: a,b,c
     EVENSONG_CLUSTER_KEY_FILE: /run/secrets/cluster.key

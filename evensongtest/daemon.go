@@ -60,6 +60,7 @@ type daemon struct {
 
 	// The disk.
 	ringSeq  uint64
+	known    membership.KnownVoters
 	durable  *replica.DurableState // nil: no data yet
 	snapshot *replica.Snapshot     // the last one that was written beside it
 }
@@ -88,6 +89,9 @@ func (d *daemon) start() {
 		Disk: &persist.Config{Durable: true, Stored: d.durable != nil, Space: endless},
 	}
 	cfg.NewCluster = d.life == 1
+	if d.durable != nil { // a new disk has neither
+		cfg.KnownVoters = d.known
+	}
 	for _, o := range c.daemons {
 		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
 	}
@@ -211,6 +215,9 @@ func (d *daemon) perform() {
 				d.node.HandleStored(d.clock(), s.ID, d.faults.writeError(), &d.fx)
 				d.perform()
 			})
+		}
+		if fx.KnownVoters != nil && !d.faults.fullDisk {
+			d.known = *fx.KnownVoters
 		}
 		d.performDisk(fx)
 		if len(d.inputs) == 0 && len(fx.Data) > 0 {

@@ -73,6 +73,9 @@ spec:
         - name: evensong
           image: evensong:local
           env:
+            # Pods with different cluster names ignore each other. If your pods run without a name, read
+            # docs/containers.md before you apply this.
+            - {name: EVENSONG_CLUSTER, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: EVENSONG_PEER, value: evensong-peers}
             - {name: EVENSONG_DATA_VOTERS, value: "evensong-0,evensong-1,evensong-2"} # the names of the pods
             - {name: EVENSONG_CLUSTER_KEY_FILE, value: /etc/evensong/secret/cluster.key}

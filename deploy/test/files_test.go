@@ -193,6 +193,9 @@ func TestComposeFile(t *testing.T) {
 	m, err := parseManifest(manifestText(t))
 	check(t, err)
 	for name, s := range p.Services {
+		if cluster := s.Environment["EVENSONG_CLUSTER"]; cluster == nil || *cluster != p.Name {
+			t.Errorf("service %s does not have the project's name as its cluster name", name)
+		}
 		if s.Image != m.container().Image || !strings.Contains(read(t, "../Dockerfile"), "-t "+s.Image+" ") {
 			t.Errorf("service %s, the manifest and the Dockerfile name different images", name)
 		}

@@ -84,6 +84,9 @@ func (k *cluster) start(i int) {
 		s.Groups = []int{group}
 	}
 	for _, e := range c.Env {
+		if e.ValueFrom != nil && e.ValueFrom.FieldRef.FieldPath == "metadata.namespace" {
+			e.Value, _, _ = strings.Cut(domain, ".")
+		}
 		s.Env = append(s.Env, e.Name+"="+e.Value)
 	}
 	for _, m := range c.VolumeMounts {

@@ -135,6 +135,32 @@ func TestAllPodsAtOnce(t *testing.T) {
 	}
 }
 
+// An installation without a cluster name gets one: first by a rolling update, and then as the manual says.
+func TestNameForRunningPods(t *testing.T) {
+	t.Parallel()
+	k := newCluster(t, "- {name: EVENSONG_CLUSTER,", "#")
+	k.startAll()
+	k.pods[0].shows("evensong kv put limits/eu 100", 0)
+	named, err := parseManifest(manifestText(t))
+	check(t, err)
+	k.set = named.set
+	k.stop(2, syscall.SIGTERM)
+	k.start(2)
+	for end := time.Now().Add(7 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		if k.probe(2, k.container().ReadinessProbe) == nil {
+			t.Fatal("the renamed pod is ready, so the update would stop a second one")
+		}
+	}
+	k.pods[0].shows("evensong kv put limits/eu 200", 0)
+	for i := range k.pods {
+		k.stop(i, syscall.SIGTERM)
+	}
+	k.startAll()
+	for _, pod := range k.pods {
+		pod.shows("evensong kv get limits/eu", 0, "200")
+	}
+}
+
 // An operator uses "kubectl exec -t" in a StatefulSet with a long name and a fourth pod, which is no voter.
 func TestCommandsInPod(t *testing.T) {
 	t.Parallel()

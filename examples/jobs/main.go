@@ -31,6 +31,7 @@ func main() {
 		log.Fatal("usage: JOBS_KEY=KEY JOBS_MEMBERS=NAME=IP:PORT,... jobs NAME HTTP-ADDRESS")
 	}
 	cfg := daemon.Config{Name: os.Args[1], StateDir: "jobs-" + os.Args[1], ClusterKey: os.Getenv("JOBS_KEY")}
+	cfg.Cluster = "jobs"
 	cfg.Logger = slog.Default()
 	for member := range strings.SplitSeq(os.Getenv("JOBS_MEMBERS"), ",") {
 		name, text, _ := strings.Cut(member, "=")

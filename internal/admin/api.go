@@ -106,6 +106,8 @@ type Status struct {
 	Flapping []string `json:"flapping,omitempty"`
 	// Lossy are the daemons that stay out because most of their links lose packets, this one included.
 	Lossy []string `json:"lossy,omitempty"`
+	// Strangers are daemons of other clusters that send to this one, which ignores them.
+	Strangers []Stranger `json:"strangers,omitempty"`
 	// CutLinks carry no packets, although the daemons at both ends run.
 	CutLinks []evs.Link `json:"cut_links,omitempty"`
 	// FastExclusion are the members that a roll call may exclude now, if they hang.
@@ -149,6 +151,12 @@ func OlderMembers(features []Feature) []string {
 	}
 	slices.Sort(older)
 	return slices.Compact(older)
+}
+
+// Stranger is a daemon of another cluster, with the same cluster name and key.
+type Stranger struct {
+	Name    string `json:"name"`
+	Address string `json:"address"`
 }
 
 // Member describes a daemon.

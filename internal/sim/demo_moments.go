@@ -23,7 +23,7 @@ func Moments() []Moment {
 		{
 			"loss", "A lost message", "Ben's message does not reach daemon d. The token tells d that one is missing, so d asks for it. Dee receives " +
 				"Ada's later message only after it.",
-			5, "30lose.d,40say.a,41say.b", 220,
+			2, "30lose.d,40say.a,41say.b", 220,
 		},
 		{
 			"crash", "A crash in mid-sentence", "Cem's message reaches only two daemons. Then his host crashes. Before the new view, those two hand the " +

@@ -60,6 +60,7 @@ type host struct {
 	stable     bool
 	storeAhead int // see membership.Config
 	disk       uint64
+	known      membership.KnownVoters
 	data       dataDisk
 	writes     []write
 	diskDelay  time.Duration
@@ -171,6 +172,9 @@ func (h *host) start() {
 	h.byID, h.conns, h.writes, h.conf = map[uint64]*conn{}, nil, nil, nil
 	w.offers[h.me.Inc] = w.offer(h)
 	h.offered |= w.offers[h.me.Inc]
+	if h.disk == 0 { // the disk is new, or wiped
+		h.known = membership.KnownVoters{}
+	}
 	cfg := h.config()
 	h.openData(&cfg)
 	n, err := h.newMachine(cfg, rand.New(rand.NewPCG(w.rnd.Uint64(), w.rnd.Uint64())), h.clock())
@@ -206,6 +210,7 @@ func (h *host) config() node.Config {
 	}
 	if h.stable {
 		cfg.StoredRingSeq = h.disk
+		cfg.KnownVoters = h.known
 	}
 	cfg.Membership.StoreAhead, cfg.Membership.Features = h.storeAhead, w.offers[h.me.Inc]
 	cfg.DataID, cfg.DataVoters, cfg.DataLog, cfg.Started = uint64(h.i+1), w.voters, w.dataLog, uint64(h.born/time.Microsecond)
@@ -573,6 +578,9 @@ func (h *host) performOne() bool {
 	for _, s := range fx.Stores {
 		h.writes = append(h.writes, write{s.ID, s.RingSeq})
 		w.events.Push(w.now+h.diskDelay+time.Duration(w.rnd.Uint64N(uint64(h.diskDelay))), event{kind: evStored, a: int32(h.i), b: int32(h.life), n: s.ID})
+	}
+	if fx.KnownVoters != nil && !h.diskFails {
+		h.known = *fx.KnownVoters
 	}
 	h.performDisk(fx)
 	h.applier.queue = append(h.applier.queue, fx.Data...)

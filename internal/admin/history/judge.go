@@ -143,6 +143,9 @@ func (j *inquiry) gone(peer, reason string) Finding {
 		return j.shutdown(peer)
 	case membership.ReasonRemoved.String():
 		return Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: true, Text: "no daemon's file lists " + peer, Evidence: j.commands(j.me, "reload")}
+	case membership.ReasonStranger.String():
+		text := peer + " has no voter in common with this daemon, so it belongs to another cluster"
+		return Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: true, Text: text}
 	}
 	causes := []func(string) *Finding{
 		j.terminated, j.paused, j.crashed, j.lossy, j.pausedHere, j.starved, j.refused, j.tooLong, j.stuck,

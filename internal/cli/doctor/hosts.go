@@ -19,6 +19,10 @@ import (
 // certificateTime is the remaining time of a certificate below which there is a warning.
 const certificateTime = 14 * 24 * time.Hour
 
+// strangerNext is the advice about a daemon of another cluster.
+const strangerNext = "if it belongs to this cluster, give both daemons the same voters. Otherwise check the peers of " +
+	"both, and give each cluster its own name or key"
+
 // Finding is a problem to repair on the hosts of some daemons.
 type Finding struct {
 	Daemon string `json:"daemon"` // several with commas, or "all"
@@ -54,6 +58,9 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 			if _, err := netip.ParseAddrPort(m.Address); err != nil && m.Address != "" {
 				find("correct the name in DNS, or write an address in the file", "the host name in %s has no address", m.Address)
 			}
+		}
+		for _, m := range s.Strangers {
+			find(strangerNext, "ignores daemon %s at %s, which belongs to another cluster", m.Name, m.Address)
 		}
 		for _, m := range s.Others {
 			find("add it to the file of all hosts, and run there: evensong monitor reload. If it does not belong to this cluster, stop it",

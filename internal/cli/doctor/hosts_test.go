@@ -21,10 +21,13 @@ func TestJudgeHosts(t *testing.T) {
 	}
 	for want, change := range map[string]func(s *admin.Status){
 		"": func(*admin.Status) {},
-		"b|208 KiB instead of 4096|net.core.rmem_max=4194304":         func(s *admin.Status) { s.Host.ReceiveBuffer = 416 << 10 },
-		"b|does not have the address 10.0.0.2:4803":                   func(s *admin.Status) { s.Members[1].Foreign = true },
-		"b|shop.example:4803 has no address|DNS":                      func(s *admin.Status) { s.Missing = []admin.Member{{Name: "c", Address: "shop.example:4803"}} },
-		"b|does not list daemon x|add it":                             func(s *admin.Status) { s.Others = []admin.Member{{Name: "x"}} },
+		"b|208 KiB instead of 4096|net.core.rmem_max=4194304": func(s *admin.Status) { s.Host.ReceiveBuffer = 416 << 10 },
+		"b|does not have the address 10.0.0.2:4803":           func(s *admin.Status) { s.Members[1].Foreign = true },
+		"b|shop.example:4803 has no address|DNS":              func(s *admin.Status) { s.Missing = []admin.Member{{Name: "c", Address: "shop.example:4803"}} },
+		"b|does not list daemon x|add it":                     func(s *admin.Status) { s.Others = []admin.Member{{Name: "x"}} },
+		"b|daemon x at 10.0.0.9:4803|another cluster|own name or key": func(s *admin.Status) {
+			s.Strangers = []admin.Stranger{{Name: "x", Address: "10.0.0.9:4803"}}
+		},
 		"a|its file differs from that of b: Port|copy the right file": func(s *admin.Status) { s.Members[0].Differs = []string{"Port"} },
 		"b|ends on 2001-09-1|replace":                                 func(s *admin.Status) { s.TLS.Expires = now.Add(48 * time.Hour) },
 		"all|a 1.0, b 1.1|upgrade":                                    func(s *admin.Status) { s.Version = "1.1" },

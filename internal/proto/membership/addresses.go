@@ -108,6 +108,9 @@ func (m *Machine) targets() []netip.AddrPort {
 	for _, a := range m.cfg.Peers {
 		add(a)
 	}
+	for _, a := range m.foundAddrs(m.rows[0].rowAt) {
+		add(a)
+	}
 	return to
 }
 

@@ -100,6 +100,8 @@ func (m *Machine) whyGone(now time.Duration, r *row) Reason {
 		return whyOut(r.condition)
 	case m.deaf.has(r.slot):
 		return ReasonFailedToReceive
+	case r.isStranger:
+		return ReasonStranger
 	case r.kept:
 		return ReasonRemoved
 	}

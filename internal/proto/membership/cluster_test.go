@@ -212,6 +212,12 @@ func (d *daemon) Receive(host int, b []byte) {
 			d.c.t.Fatal("bad claim", err)
 		}
 		d.input(func(now time.Duration, fx *Effects) { d.m.HandleClaim(now, from, h.Sender, &p, fx) })
+	case packet.KindRoster:
+		p, err := packet.ParseRoster(body)
+		if err != nil {
+			d.c.t.Fatal("bad roster", err)
+		}
+		d.input(func(now time.Duration, fx *Effects) { d.m.HandleRoster(now, from, h.Sender, len(b), &p, fx) })
 	case packet.KindPart:
 		if !d.m.cfg.Features.Has(evs.FeatureParts) {
 			return // as a daemon does that knows no parts

@@ -31,6 +31,13 @@ type Config struct {
 	Facts         []byte           // sent in probes and whole Joins; at most packet.MaxFacts bytes
 	Voters        []string         // names of voters; a primary configuration has a majority (primary.go); nil: none is
 
+	// To tell daemons of this cluster from strangers (strangers.go).
+	DataVoters   []string    // configured voters of the replicated data
+	Named        []string    // further names of members that the configuration has
+	HasPeerNames bool        // host names stand for peers, which Peers may still lack
+	Join         bool        // without voters, this daemon joins only the cluster of its peers
+	KnownVoters  KnownVoters // from stable storage; fixed at New
+
 	// Timers. Zero means derived from the token timeout T, as given. Those marked * grow with the cluster (timers.go).
 	JoinInterval     time.Duration // T/12 *: between Joins while gathering, and between copies of a Commit token
 	ConsensusTimeout time.Duration // 2T/5 *: how long to wait for expected daemons; at least four Join intervals

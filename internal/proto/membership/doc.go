@@ -43,6 +43,8 @@
 // Configuration files list the daemons of a cluster. They may differ while an operator changes one after the other:
 // lists.go has the rule.
 //
+// Daemons of other clusters are ignored (strangers.go), and voters remember each other (known.go).
+//
 // One daemon has a name (names.go), packets go to addresses that answer (addresses.go), and ring numbers near the end
 // of their range are refused (numbers.go).
 //
@@ -56,6 +58,7 @@
 //	Commit, 2nd   drop       drop             forward when        drop (repeated)   drop            drop
 //	                                          stored; recover
 //	Claim         answered, in every state but the last two; names.go has what an answer does
+//	Roster        answered, likewise; gather if a member turns out to be a stranger
 //	Stored        singleton  note             maybe forward       note              note            note
 //	TokenLost     ignore     ignore           ignore (no ring)    gather            gather          ignore
 //	Suspect       ignore     veto             veto, gather        veto, gather      veto, gather    ignore

@@ -146,6 +146,8 @@ const (
 	ReasonLossy
 	// ReasonRemoved: the last configuration that listed a member has dropped it.
 	ReasonRemoved
+	// ReasonStranger: a member has turned out to belong to another cluster.
+	ReasonStranger
 	// ReasonPrimaryRule: with its new list of daemons, this daemon would judge differently whether its configuration is
 	// primary.
 	ReasonPrimaryRule
@@ -222,6 +224,7 @@ var reasonTexts = [...]string{
 	ReasonUnreachable:     "members cannot reach each other",
 	ReasonLossy:           "too many of its packets get lost",
 	ReasonRemoved:         "no file lists the member",
+	ReasonStranger:        "member belongs to another cluster",
 	ReasonPrimaryRule:     "the list of daemons for PrimaryRule has changed",
 	ReasonDataDropped:     "the replicated data needs more memory",
 	ReasonDataWanted:      "a daemon now takes the replicated data",
@@ -315,6 +318,11 @@ const (
 	// NoteSteady: this daemon returns because it is steady. NoteNeeded: the majority or its clients need it.
 	NoteSteady
 	NoteNeeded
+	// NoteStranger: Peer, at Addr, is ignored because it belongs to another cluster (strangers.go).
+	NoteStranger
+	// NoteUninvited: Peer, at Addr, is ignored because this daemon has no voters, and waits for the cluster of its
+	// configured peers (sponsor.go).
+	NoteUninvited
 )
 
 // Note reports an event and its reason to the shell. Kind decides which fields are set.

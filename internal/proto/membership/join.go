@@ -15,6 +15,14 @@ import (
 // is j.Procs[0]. The machine keeps nothing of j.
 func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool, j *packet.Join, fx *Effects) {
 	from = unmap(from)
+	m.advanceContacts(now, fx)
+	if m.passes(now, from, probe, j, fx) {
+		m.handleJoin(now, from, probe, j, fx)
+	}
+}
+
+// handleJoin takes a Join or probe of a daemon that is not a stranger.
+func (m *Machine) handleJoin(now time.Duration, from netip.AddrPort, probe bool, j *packet.Join, fx *Effects) {
 	r := m.senderOf(now, from, j, fx)
 	if r == nil {
 		return

@@ -63,7 +63,7 @@ func (m *Machine) refreshLists(now time.Duration) {
 	}
 	for _, s := range m.order {
 		r := m.rows[s]
-		if !m.unlisted(now, r) {
+		if r.isStranger || !m.unlisted(now, r) {
 			r.welcome()
 			continue
 		}
@@ -74,8 +74,11 @@ func (m *Machine) refreshLists(now time.Duration) {
 	}
 }
 
-// welcome ends the exclusion of r. Earlier failures with it no longer count.
+// welcome ends the exclusion of r, unless it is a stranger. Earlier failures with it no longer count.
 func (r *row) welcome() {
+	if r.isStranger {
+		return
+	}
 	if r.kept {
 		r.forgive()
 	}

@@ -53,8 +53,10 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		health:    health.New(),
 		links:     links{lossAt: never},
 	}
+	m.acquaintances = acquaintances{contactByInc: map[evs.Incarnation]*contact{}, knownVoters: cfg.KnownVoters, soughtAt: never}
 	m.describeLists(false)
 	m.keepPace(now)
+	m.describeSelf(now)
 	return m, nil
 }
 
@@ -134,6 +136,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.lastCauses, m.deaf = m.causes(now, members), set{}
 	m.ring, m.confSet, m.since = conf.ID.New, members, now
 	m.tellInstalled(now, gone)
+	m.rememberAddrs()
 	for _, s := range m.order {
 		r := m.rows[s]
 		if s == 0 {
@@ -221,6 +224,7 @@ func (m *Machine) tickLeaving(now time.Duration, fx *Effects) {
 
 // Advance runs every timer that is due.
 func (m *Machine) Advance(now time.Duration, fx *Effects) {
+	m.advanceContacts(now, fx)
 	if m.limitAt != 0 && now >= m.limitAt {
 		m.limitAt = max(m.limitAt, m.waitEnd()) // the number of daemons or their pace may have grown
 	}
@@ -295,7 +299,7 @@ func (m *Machine) waitEnd() time.Duration {
 // Deadline is when Advance must be called next; zero if never.
 func (m *Machine) Deadline() time.Duration {
 	var d time.Duration
-	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.calmAt(), m.watchAt()} {
+	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.judgeAt, m.calmAt(), m.watchAt()} {
 		if t != 0 && (d == 0 || t < d) {
 			d = t
 		}
@@ -325,6 +329,7 @@ func (m *Machine) sendNow(now time.Duration, fx *Effects) {
 		kind = packet.KindJoin
 	}
 	m.sendRows(now, kind, fx)
+	m.tickContacts(now, fx)
 	m.toldCondition = m.Condition(now)
 	m.noteAnnounced(now, fx)
 }

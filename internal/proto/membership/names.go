@@ -229,6 +229,7 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 			m.answer(now, from, p, fx)
 			return
 		}
+		m.echo = from
 		m.freeAt(now, from, false, fx) // my own address
 	case p.Verdict == packet.ClaimAsked || p.Asker != m.cfg.Me.Inc || p.Name != m.cfg.Me.Name:
 	case p.Number == 0:

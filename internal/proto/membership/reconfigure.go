@@ -49,6 +49,9 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 		m.health.ResetLevel()
 	}
 	m.describeLists(m.rows[0].lists.IsUsed())
+	if !m.describeSelf(now) && !namesSameDaemons(&cfg, &old) {
+		m.renewRoster(now)
+	}
 	m.keepPace(now)
 	m.refreshSelf(now)
 	switch m.state {
@@ -77,4 +80,6 @@ func (c *Config) unshare() {
 	c.Daemons = slices.Clone(c.Daemons)
 	c.Facts = bytes.Clone(c.Facts)
 	c.Voters = slices.Clone(c.Voters)
+	c.DataVoters = slices.Clone(c.DataVoters)
+	c.Named = slices.Clone(c.Named)
 }

@@ -142,6 +142,7 @@ type row struct {
 	mine           bool          // I list it
 	unlistedAt     time.Duration // since when no list that counts names it; never: one does
 	kept           bool          // it is kept out
+	isStranger     bool          // it is kept out because it has turned out to be of another cluster (strangers.go)
 	barred         bool          // it is kept out because of its ring number (numbers.go)
 	told           lot           // notes about that
 	toldMe         bool          // and that it does not list me

@@ -32,14 +32,15 @@ type Config struct {
 	// Me, Peers, Listed, Daemons, Voters, TokenTimeout, Accelerated, StoredRingSeq, Stable and Facts come from here and
 	// from Ring.
 	Membership    membership.Config
-	Stable        bool           // ring sequence numbers go to stable storage: Effects.Stores are answered (EVS-8)
-	StoredRingSeq uint64         // the number found there
-	Facts         []byte         // what to tell others about the configuration
-	Session       session.Config // Daemon is taken from Me
-	Groups        groups.Config  // Me is taken from here
-	MaxSessions   int            // clients served at once; default 20000
-	InputBytes    int            // bytes of one client that may wait for the token; default 256 KiB
-	LeaveTime     time.Duration  // see order.Config
+	Stable        bool                   // ring sequence numbers go to stable storage: Effects.Stores are answered (EVS-8)
+	StoredRingSeq uint64                 // the number found there
+	KnownVoters   membership.KnownVoters // the last Effects.KnownVoters of an earlier run
+	Facts         []byte                 // what to tell others about the configuration
+	Session       session.Config         // Daemon is taken from Me
+	Groups        groups.Config          // Me is taken from here
+	MaxSessions   int                    // clients served at once; default 20000
+	InputBytes    int                    // bytes of one client that may wait for the token; default 256 KiB
+	LeaveTime     time.Duration          // see order.Config
 	// MessageBytes bounds the data of one message in the Evensong protocol: default 16 MiB, at most 64 MiB and half of
 	// QueueMemory.
 	MessageBytes int
@@ -112,6 +113,10 @@ func (c Config) WithDefaults() Config {
 	c.Membership.Stable = c.Stable
 	c.Membership.StoredRingSeq = c.StoredRingSeq
 	c.Membership.Facts = c.Facts
+	c.Membership.KnownVoters = c.KnownVoters
+	c.Membership.Named = c.Named
+	c.Membership.Join = c.Join
+	c.Membership.DataVoters = c.configuredVoters()
 	return c
 }
 

@@ -5,6 +5,7 @@ package node
 import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/persist"
@@ -40,6 +41,9 @@ type Effects struct {
 	Writes    []persist.Write    // of replicated data; HandleDiskWritten answers
 	Snapshots []persist.Snapshot // beside these writes; HandleSnapshotWritten answers
 
+	// KnownVoters replace the stored ones, for Config.KnownVoters of the next start; nil: they have not changed.
+	KnownVoters *membership.KnownVoters
+
 	// Suspects are connections that were sent a ping in vain. Close those whose peers have not acknowledged its bytes.
 	Suspects []uint64
 	// Bindings name the registration that ends with the process of a connection: see HandleExit.
@@ -69,6 +73,7 @@ func (e *Effects) Reset() {
 	e.Notes = e.Notes[:0]
 	e.Data = e.Data[:0]
 	e.Stopped = false
+	e.KnownVoters = nil
 	e.Replies = e.Replies[:0]
 	e.Admin = e.Admin[:0]
 	e.Pages = e.Pages[:0]

@@ -75,6 +75,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	if m.data.changed {
 		m.tellVoters()
 		m.tellStanding()
+		m.tellData(now)
 		m.noteVoters(fx)
 		m.noteAbstentions(fx)
 		m.data.timer.commit(now, m.replica.Committed(), m.replica.Len())
@@ -92,6 +93,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 		m.stores[s.ID] = s.RingSeq
 		fx.Stores = append(fx.Stores, s)
 	}
+	m.storeKnownVoters(fx)
 	fx.Stopped = fx.Stopped || o.Stopped
 	o.Reset()
 }

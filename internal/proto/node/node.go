@@ -106,6 +106,7 @@ type Machine struct {
 	data       dataFeed
 	marker     slots.Marker
 	voterWatch voterWatch
+	toldData   dataIdentity
 	reach      reachWatch
 
 	// With Config.Trace: entries before traced of tracedEpoch are written down, and the state at tracedState.

@@ -41,11 +41,12 @@ type Status struct {
 	Stalled     int // clients whose input waits for the token
 	Waiting     int // bytes of clients that wait for the token
 	Peers       []membership.Peer
-	Slowdown    int      // factor by which overload has stretched this daemon's timers
-	Starved     bool     // its timers have lately run late again and again
-	Overloaded  []string // other daemons that are heard, and have stretched their timers
-	Flapping    []string // daemons that stay out because they stall again and again, this one included
-	Lossy       []string // daemons that stay out because most of their links lose packets, this one included
+	Slowdown    int                   // factor by which overload has stretched this daemon's timers
+	Starved     bool                  // its timers have lately run late again and again
+	Overloaded  []string              // other daemons that are heard, and have stretched their timers
+	Flapping    []string              // daemons that stay out because they stall again and again, this one included
+	Lossy       []string              // daemons that stay out because most of their links lose packets, this one included
+	Strangers   []membership.Stranger // daemons of other clusters that send to this one
 	Reach       Reach
 	Excludable  []string       // members that a roll call may exclude
 	Timeout     time.Duration  // token timeout in force
@@ -76,6 +77,7 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Overloaded, s.Timeout = m.order.Membership().Overloaded(now), m.order.Membership().TokenTimeout()
 	s.Flapping = m.order.Membership().Flapping(now)
 	s.Lossy = m.order.Membership().Lossy(now)
+	s.Strangers = m.order.Membership().Strangers(now)
 	s.Reach = m.reach.Reach
 	s.Excludable = m.order.Membership().Excludable(now)
 	s.FixedTimers = m.cfg.Membership.FixedTimers
@@ -155,7 +157,7 @@ func detailOf(causes []membership.Cause) evs.Detail {
 		case membership.ReasonVanished, membership.ReasonCutOff, membership.ReasonRestarted:
 			d = evs.DetailVanished
 		case membership.ReasonUnreachable, membership.ReasonHearsNobody, membership.ReasonFailedToReceive,
-			membership.ReasonRemoved, membership.ReasonFlapping:
+			membership.ReasonRemoved, membership.ReasonStranger, membership.ReasonFlapping:
 			d = evs.DetailLeftOut
 		case membership.ReasonMerge, membership.ReasonStart:
 			d = evs.DetailMet

@@ -130,6 +130,18 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 	case membership.NoteNotListed:
 		out.Text, out.Level = "another daemon's file does not list this daemon; stop this daemon, or add it to that file and reload", evs.Warn
 		peer()
+	case membership.NoteStranger:
+		out.Text = "ignoring a daemon of another cluster: it has no voter in common with this daemon. " +
+			"If it belongs here, give it this cluster's voters. Otherwise give each cluster its own name or key"
+		out.Level = evs.Warn
+		add("peer", n.Peer.Name)
+		add("address", n.Addr.String())
+	case membership.NoteUninvited:
+		out.Text = "ignoring a daemon that may belong to another cluster: this daemon knows no voters, and waits for " +
+			"the cluster of its peers. If the daemon belongs here, add its address to this daemon's peers"
+		out.Level = evs.Warn
+		add("peer", n.Peer.Name)
+		add("address", n.Addr.String())
 	case membership.NoteSameName:
 		out.Text, out.Level = "excluding another daemon that uses this daemon's name; stop it, or give it a different name", evs.Error
 		twoOfName(n.Peer.Name, n.Addr, n.Other)

@@ -202,6 +202,12 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 		} else {
 			m.membership.HandleClaim(now, from, h.Sender, &c, &m.mfx)
 		}
+	case packet.KindRoster:
+		if p, err := packet.ParseRoster(body); err != nil {
+			m.drop(DropPacket)
+		} else {
+			m.membership.HandleRoster(now, from, h.Sender, len(b), &p, &m.mfx)
+		}
 	case packet.KindCommit:
 		if c, err := packet.ParseCommit(body); err != nil {
 			m.drop(DropPacket)

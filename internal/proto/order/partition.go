@@ -84,6 +84,10 @@ func (m *Machine) isCutOff(now time.Duration, h *packet.Header, body []byte, fx 
 	if c, err := packet.ParseClaim(body); !ok && h.Kind == packet.KindClaim && err == nil && c.Asker == h.Sender {
 		name, ok = c.Name, true
 	}
+	if !ok && h.Kind == packet.KindRoster {
+		roster, err := packet.ParseRoster(body)
+		name, ok = roster.Name, err == nil
+	}
 	if ok && p.components[name] == p.components[m.cfg.Me.Name] {
 		return false
 	}

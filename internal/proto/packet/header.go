@@ -84,6 +84,8 @@ const (
 	KindAck
 	// KindDirect goes from one member to another. Only daemons that offer evs.FeatureDirect take it.
 	KindDirect
+	// KindRoster has the voters that its sender knows. Only daemons that offer evs.Level1 take it.
+	KindRoster
 
 	kindEnd
 )
@@ -91,7 +93,7 @@ const (
 var kindNames = [...]string{
 	KindData: "data", KindToken: "token", KindJoin: "join", KindProbe: "probe", KindCommit: "commit",
 	KindHurry: "hurry", KindReach: "reach", KindSize: "size", KindPart: "part", KindClaim: "claim", KindAck: "ack",
-	KindDirect: "direct",
+	KindDirect: "direct", KindRoster: "roster",
 }
 
 // String is the lower-case name.

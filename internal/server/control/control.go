@@ -86,6 +86,9 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	out.Embedded = a.Embedded
 	out.Flapping = st.Flapping
 	out.Lossy = st.Lossy
+	for _, s := range st.Strangers {
+		out.Strangers = append(out.Strangers, admin.Stranger{Name: s.Name, Address: s.Addr.String()})
+	}
 	out.CutLinks = st.Reach.Cuts
 	out.FastExclusion = st.Excludable
 	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown

@@ -176,6 +176,9 @@ func (c *core) performOne() {
 		}
 		c.store.put(storeJob{ID: s.ID, RingSeq: s.RingSeq})
 	}
+	if fx.KnownVoters != nil && c.store != nil {
+		c.store.put(storeJob{Voters: fx.KnownVoters})
+	}
 	if len(fx.Data) > 0 {
 		c.data.put(fx.Data)
 	}

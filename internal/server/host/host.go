@@ -43,6 +43,7 @@ import (
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
@@ -252,6 +253,8 @@ type Boot struct {
 	Disk *persist.Config
 	// DataNeeds is the memory for data that the host has not loaded; zero: it has loaded them.
 	DataNeeds int64
+	// KnownVoters are those of the state directory; zero without one.
+	KnownVoters membership.KnownVoters
 	// NewCluster is from Config.
 	NewCluster bool
 }
@@ -260,6 +263,7 @@ type Boot struct {
 func (b *Boot) Configure(n *node.Config) {
 	n.Stable, n.StoredRingSeq, n.DataID, n.DataDurableState = b.Stable, b.RingSeq, b.DataID, b.DataDurableState
 	n.Disk = b.Disk
+	n.KnownVoters = b.KnownVoters
 	n.DataNeeds = b.DataNeeds
 	n.NewCluster = b.NewCluster
 }
@@ -426,6 +430,7 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	boot.NewCluster = c.cfg.NewCluster
 	if c.store != nil {
 		boot.RingSeq, boot.DataNeeds = c.store.last, c.needs
+		boot.KnownVoters = c.openVoters()
 	}
 	if c.disk != nil {
 		boot.DataID, boot.DataDurableState = c.disk.id, c.disk.stored

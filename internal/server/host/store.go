@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -174,6 +175,7 @@ type store struct {
 	stats    *Stats
 	stored   func(id uint64, err error) // called from run
 	repaired func(name string)          // called from any goroutine
+	noVoters func(err error)            // called from run, if votersFile cannot be written
 	lock     *os.File
 	made     bool // the directory is new
 	bad      bool // the file was damaged at the start
@@ -181,20 +183,24 @@ type store struct {
 
 	mu     sync.Mutex
 	wake   sync.Cond
-	queue  []storeJob // at most the machine's unfinished stores
+	queue  []storeJob // the machine's unfinished stores, and its newest voters
 	closed bool
 	done   chan struct{}
 	// writers has a channel for each other writer in the directory, closed when that writer ends.
 	writers []<-chan struct{}
 
-	last uint64 // content of the file; owned by run
+	// Owned by run.
+	last       uint64                  // content of ringFile
+	unwritten  *membership.KnownVoters // nil: votersFile has the newest ones
+	votersFail bool                    // the last write of votersFile has failed
 }
 
 // storeJob is a ring sequence number to write, with the ID for its result.
 type storeJob struct {
 	ID      uint64
 	RingSeq uint64
-	Check   bool // no number: read the file again, and repair it
+	Check   bool                    // no number: read the file again, and repair it
+	Voters  *membership.KnownVoters // no number: replace votersFile
 }
 
 // openStore locks dir and reads its content.
@@ -224,6 +230,7 @@ func openStore(dir string, stats *Stats) (*store, error) {
 	}
 	s := &store{dir: dir, stats: stats, lock: lock, last: seq, made: missing != nil, bad: bad, done: make(chan struct{})}
 	s.copies, s.repaired = disk.OpenCopies(dir), func(string) {}
+	s.noVoters = func(error) {}
 	s.wake.L = &s.mu
 	return s, nil
 }
@@ -273,6 +280,9 @@ func (s *store) repair() {
 func (s *store) put(st storeJob) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if st.Voters != nil {
+		s.queue = slices.DeleteFunc(s.queue, func(o storeJob) bool { return o.Voters != nil })
+	}
 	s.queue = append(s.queue, st)
 	s.wake.Signal()
 }
@@ -309,12 +319,16 @@ func (s *store) run() {
 			}
 		}
 		for _, st := range batch {
-			if st.Check {
+			switch {
+			case st.Check:
 				s.check()
-			} else {
+			case st.Voters != nil:
+				s.unwritten = st.Voters
+			default:
 				s.stored(st.ID, err)
 			}
 		}
+		s.writeVoters()
 	}
 }
 

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+// A daemon without voters fits every cluster, but must join only one. So it chooses a sponsor among the daemons that
+// know voters, and borrows that one's voters for its own roster. Daemons of other clusters are then strangers to it,
+// and so are the daemons without voters that have joined them. It has voters of its own as soon as it has the data.
+//
+// The data cannot be given back. So the daemon takes no sponsor that has come uninvited, as long as one of its
+// configured peers is silent: that peer may belong to another cluster. With Config.Join, it never does.
+
+// A sponsorClaim says why a daemon without voters would join the cluster of a contact. The highest one wins.
+type sponsorClaim uint8
+
+const (
+	claimNone sponsorClaim = iota
+	// claimOpen: the contact has come uninvited, and this daemon waits for no other one.
+	claimOpen
+	// claimInvited: this daemon has sent the first packet, or the two have been in one cluster.
+	claimInvited
+	// claimConfigured: the contact is at a configured address, or one of the two names the other.
+	claimConfigured
+)
+
+// claimOf returns the claim of c by itself.
+func (m *Machine) claimOf(now time.Duration, c *contact) sponsorClaim {
+	switch {
+	case slices.Contains(m.cfg.Peers, c.addr), m.isNamed(c):
+		return claimConfigured
+	case c.isInvited:
+		return claimInvited
+	case m.isOpen(now):
+		return claimOpen
+	}
+	return claimNone
+}
+
+// isOpen reports whether this daemon joins a cluster that comes uninvited.
+func (m *Machine) isOpen(now time.Duration) bool {
+	var present []netip.AddrPort
+	for _, s := range m.order {
+		r := m.rows[s]
+		if !m.within(now, r) || r.kept {
+			continue
+		}
+		if !r.features.Has(evs.Level1) {
+			return true // a released daemon cannot tell which cluster it has joined
+		}
+		present = append(present, r.addr)
+	}
+	if m.cfg.HasPeerNames && len(m.cfg.Peers) == 0 {
+		return false // the resolver has not found them yet
+	}
+	return !slices.ContainsFunc(m.cfg.Peers, func(a netip.AddrPort) bool {
+		isMine := a == m.here || a == m.echo
+		return !isMine && (m.cfg.Join || !slices.Contains(present, a))
+	})
+}
+
+// chooseSponsor chooses the contact with voters of its own whose cluster has the highest claim. Among equals, the
+// present cluster stays. Borrowed voters are not borrowed again, so they end with their last owner.
+func (m *Machine) chooseSponsor(now time.Duration) {
+	var best *contact
+	bestClaim := claimNone
+	for _, c := range m.contacts {
+		if !hasOwnVoters(&c.roster) || !m.isRecent(now, c) {
+			continue
+		}
+		claim := m.claimOfCluster(now, c)
+		c.isInvited = c.isInvited || claim >= claimInvited
+		isPresent := m.sponsor != nil && isSameCluster(&m.sponsor.roster, &c.roster)
+		stays := c == m.sponsor || (isPresent && best != m.sponsor)
+		if claim > bestClaim || (claim == bestClaim && claim != claimNone && stays) {
+			best = c
+			bestClaim = claim
+		}
+	}
+	m.sponsor = best
+}
+
+// claimOfCluster returns the highest claim among c and the daemons of its cluster. A member of my configuration counts
+// as invited, because it may have begun the data there.
+func (m *Machine) claimOfCluster(now time.Duration, c *contact) sponsorClaim {
+	claim := m.claimOf(now, c)
+	if r := m.lookup(c.id.Inc); r != nil && c.isAdmitted && m.confSet.has(r.slot) {
+		claim = max(claim, claimInvited)
+	}
+	for _, o := range m.contacts {
+		if claim == claimConfigured {
+			break
+		}
+		if o != c && m.isRecent(now, o) && isSameCluster(&o.roster, &c.roster) {
+			claim = max(claim, m.claimOf(now, o))
+		}
+	}
+	return claim
+}
+
+// borrowVoters puts the voters of my sponsor into p. At the bound, those of its data come first.
+func (m *Machine) borrowVoters(p *packet.Roster) {
+	if m.sponsor == nil {
+		return
+	}
+	p.IsBorrowed = true
+	for _, h := range slices.Concat(m.sponsor.roster.Stored, m.sponsor.roster.Configured) {
+		if len(p.Configured) < packet.MaxRosterVoters && !slices.Contains(p.Configured, h) {
+			p.Configured = append(p.Configured, h)
+		}
+	}
+	slices.Sort(p.Configured)
+}

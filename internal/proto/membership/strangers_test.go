@@ -1,0 +1,390 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+	"evensong/internal/sim/virtual"
+)
+
+// A setting is the configuration and the disk of one daemon. Each digit of a string stands for the daemon with that
+// index. Digits beyond the cluster stand for daemons that do not run.
+type setting struct {
+	peers, voters, named string
+	join, isReleased     bool
+
+	family       uint64
+	seated, past string // present and earlier voters of the data
+	known        KnownVoters
+}
+
+func daemonNames(digits string) (names []string) {
+	for _, d := range digits {
+		names = append(names, "d0"+string(d))
+	}
+	return names
+}
+
+func (s *setting) data() Data {
+	return Data{Family: s.family, Voters: daemonNames(s.seated), Past: daemonNames(s.past + s.seated)}
+}
+
+// A site has daemons of several clusters with one name.
+type site struct {
+	*cluster
+	settings []setting
+}
+
+// eachSite runs a test with many seeds, of which two in three lose packets.
+func eachSite(t *testing.T, settings []setting, test func(s *site)) {
+	t.Helper()
+	for seed := range uint64(12) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			s := newSite(t, seed, settings)
+			s.Loss = float64(seed%3) * 0.03
+			test(s)
+		})
+	}
+}
+
+func newSite(t *testing.T, seed uint64, settings []setting) *site {
+	s := &site{newCluster(t, seed, len(settings)), slices.Clone(settings)}
+	s.quiet = true
+	s.offers = func(i int) evs.Features {
+		if s.settings[i].isReleased {
+			return evs.Level0
+		}
+		return evs.Level1
+	}
+	s.tweak = func(i int, cfg *Config) {
+		my := &s.settings[i]
+		cfg.Peers = nil
+		for _, d := range my.peers {
+			cfg.Peers = append(cfg.Peers, virtual.Address(int(d-'0')))
+		}
+		cfg.DataVoters = daemonNames(my.voters)
+		cfg.Named = daemonNames(my.named)
+		cfg.Join = my.join
+		cfg.KnownVoters = my.known
+	}
+	return s
+}
+
+// run starts daemons, or restarts them with their disks.
+func (s *site) run(who ...int) {
+	for _, i := range who {
+		if s.nodes[i] != nil && !s.nodes[i].dead {
+			s.stop(i)
+		}
+		s.start(i)
+		s.tellData(i)
+		s.Pass(time.Duration(s.Rand.Int64N(int64(30 * time.Millisecond))))
+	}
+}
+
+func (s *site) stop(who ...int) {
+	for _, i := range who {
+		if known := s.nodes[i].m.TakeKnownVoters(); known != nil {
+			s.settings[i].known = *known
+		}
+		s.kill(i)
+	}
+}
+
+func (s *site) tellData(i int) {
+	d := s.nodes[i]
+	d.input(func(now time.Duration, fx *Effects) { d.m.SetData(now, s.settings[i].data()) })
+}
+
+// meet waits until each group is one ring.
+func (s *site) meet(groups ...[]int) {
+	s.t.Helper()
+	s.within(10*time.Second, fmt.Sprint("rings ", groups), func() bool {
+		return !slices.ContainsFunc(groups, func(g []int) bool { return !s.together(g...) })
+	})
+}
+
+// neverMet fails if a ring has ever had daemons of both lists.
+func (s *site) neverMet(these, those string) {
+	s.t.Helper()
+	for id, members := range s.rings {
+		has := func(name string) bool { return strings.Contains(members, name+"/") }
+		if slices.ContainsFunc(daemonNames(these), has) && slices.ContainsFunc(daemonNames(those), has) {
+			s.t.Fatalf("STRANGERS: ring %v has %s", id, members)
+		}
+	}
+}
+
+func TestClustersStayApart(t *testing.T) {
+	shop := setting{peers: "012345", voters: "012", family: 2, seated: "012"}
+	mail := setting{peers: "345", voters: "345"}
+	eachSite(t, []setting{shop, shop, shop, mail, mail, mail}, func(s *site) {
+		s.run(s.Rand.Perm(6)...)
+		for range 6 {
+			s.Pass(time.Duration(s.Rand.Int64N(int64(500 * time.Millisecond))))
+			s.run(s.Rand.IntN(6))
+		}
+		s.meet([]int{0, 1, 2}, []int{3, 4, 5})
+		calm := s.Now
+		s.Pass(3 * time.Second)
+		s.neverMet("012", "345")
+		if s.Loss == 0 && s.installsSince(0, calm)+s.installsSince(3, calm) > 0 {
+			s.t.Error("STRANGERS: a stranger disturbs a ring")
+		}
+		// A daemon that only receives from a stranger names it, and so does the one that only sends.
+		want := Stranger{"d00", virtual.Address(0)}
+		if got := s.nodes[3].m.Strangers(s.nodes[3].local()); !slices.Contains(got, want) || len(got) != 3 {
+			s.t.Errorf("d03 has the strangers %v", got)
+		}
+		if !s.noted(3, NoteStranger, 0, 0) || !s.noted(0, NoteStranger, 3, 0) || s.noted(0, NoteStranger, 1, 0) {
+			s.t.Error("the notes do not name the strangers")
+		}
+	})
+}
+
+func TestUnequalKnowledgeMeets(t *testing.T) {
+	founder := setting{peers: "012", voters: "012", family: 2, seated: "012"}
+	replaced := setting{peers: "012", voters: "012", family: 2, seated: "012", past: "789"}
+	late := setting{peers: "012", family: 2, seated: "012"} // its snapshot has no past voters
+	for name, settings := range map[string][]setting{
+		"a newcomer beside a known voter": {founder, founder, founder, {peers: "0", voters: "23"}},
+		"a member without a vote":         {founder, founder, founder, {peers: "1", voters: "012"}},
+		"a member without voters":         {founder, founder, founder, {peers: "1"}},
+		"a member that joins":             {founder, founder, founder, {peers: "13", join: true}},
+		"a removed voter":                 {late, late, late, {peers: "0", family: 2, seated: "389"}},
+		"the first list of voters":        {replaced, late, late, {peers: "2", voters: "789"}},
+		"growth from one":                 {{voters: "0", family: 2, seated: "0"}, {peers: "0", voters: "01"}},
+		"two that ran alone": {
+			{peers: "01", voters: "0", named: "01", family: 2, seated: "0"},
+			{peers: "01", voters: "0", named: "01", family: 4, seated: "1"},
+		},
+		"one names the other":     {{voters: "0", named: "1"}, {peers: "0", voters: "1"}},
+		"a released stranger":     {{voters: "0"}, {peers: "0", voters: "1", isReleased: true}},
+		"a seed without voters":   {{peers: "0"}, {peers: "0", voters: "1"}, {peers: "0"}},
+		"a chain without voters":  {{voters: "0"}, {peers: "0", join: true}, {peers: "1", join: true}, {peers: "2"}},
+		"a voter comes uninvited": {{peers: "01"}, {peers: "01"}, {peers: "0", voters: "2"}},
+		"through a release":       {{voters: "0"}, {peers: "0", isReleased: true}, {peers: "1", join: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSite(t, settings, func(s *site) {
+				s.run(s.Rand.Perm(len(settings))...)
+				s.meet(s.all())
+				s.run(s.Rand.IntN(len(settings)))
+				s.meet(s.all())
+			})
+		})
+	}
+}
+
+// The first contact costs a round trip, and no timer.
+func TestRostersDoNotDelayARing(t *testing.T) {
+	var took [2]time.Duration
+	for i, isReleased := range []bool{true, false} {
+		for seed := range uint64(20) {
+			voter := setting{peers: "012", voters: "012", isReleased: isReleased}
+			s := newSite(t, seed, []setting{voter, voter, voter})
+			s.run(0, 1)
+			s.Pass(time.Second)
+			s.start(2)
+			took[i] += s.within(time.Second, "ring", func() bool { return s.together(0, 1, 2) }) / 20
+		}
+	}
+	if took[1] > took[0]+10*time.Millisecond {
+		t.Errorf("a daemon joins in %v, and in %v without rosters", took[1], took[0])
+	}
+}
+
+func TestDaemonsWithoutVotersLinkNoClusters(t *testing.T) {
+	shop := setting{peers: "01", voters: "01"}
+	mail := setting{peers: "23", voters: "23"}
+	eachSite(t, []setting{shop, shop, mail, mail, {peers: "025"}, {peers: "134"}}, func(s *site) {
+		s.run(s.Rand.Perm(6)...)
+		for range 4 {
+			s.within(10*time.Second, "each in a cluster", func() bool {
+				a, b := s.nodes[0].members, s.nodes[2].members
+				return len(a)+len(b) == 6 && len(a) >= 2 && len(b) >= 2
+			})
+			s.run(s.Rand.IntN(6))
+			s.Pass(time.Second)
+		}
+		s.neverMet("01", "23")
+	})
+}
+
+func TestDaemonWithoutVotersWaitsForItsPeers(t *testing.T) {
+	for name, waiter := range map[string]setting{"plain": {peers: "04"}, "join": {peers: "04", join: true}} {
+		shop := setting{peers: "01", voters: "01"}
+		mail := setting{peers: "234", voters: "23"}
+		t.Run(name, func(t *testing.T) {
+			// The last daemon has no voters either, and belongs to the other cluster.
+			eachSite(t, []setting{shop, shop, mail, mail, waiter, {peers: "24"}}, func(s *site) {
+				s.run(4, 5)
+				s.meet([]int{4, 5})
+				s.run(2, 3)
+				s.meet([]int{2, 3, 5}, []int{4})
+				s.settings[5].family = 2
+				s.settings[5].seated = "23"
+				s.tellData(5)
+				s.Pass(2 * time.Second)
+				s.run(0, 1)
+				s.meet([]int{0, 1, 4}, []int{2, 3, 5})
+				s.neverMet("014", "23")
+				if !s.noted(4, NoteUninvited, 2, 0) {
+					s.t.Error("no note names the uninvited daemon")
+				}
+			})
+		})
+	}
+}
+
+// Members that only join have formed a ring. The one that begins the data is not the peer of any other one.
+func TestDataBeginsAmongMembersThatJoin(t *testing.T) {
+	pair := setting{peers: "01", join: true}
+	eachSite(t, []setting{pair, pair, pair, {peers: "0", voters: "3"}}, func(s *site) {
+		s.run(0, 1, 2, 3)
+		s.meet([]int{0, 1, 2}, []int{3})
+		began := s.Now
+		s.settings[2].family = 2
+		s.settings[2].seated = "2"
+		s.tellData(2)
+		s.Pass(2 * time.Second)
+		s.meet([]int{0, 1, 2}, []int{3})
+		s.neverMet("012", "3")
+		if s.Loss == 0 && s.installsSince(2, began) > 0 {
+			s.t.Error("the first voter has ended the ring")
+		}
+	})
+}
+
+func TestReloadSeparatesAndJoins(t *testing.T) {
+	eachSite(t, []setting{{voters: "0"}, {peers: "0", voters: "01"}}, func(s *site) {
+		reload := func(voters, named string) {
+			d := s.nodes[1]
+			cfg := d.m.cfg
+			cfg.DataVoters = daemonNames(voters)
+			cfg.Named = daemonNames(named)
+			d.input(func(now time.Duration, fx *Effects) { d.m.Reconfigure(now, cfg, fx) })
+		}
+		s.run(0, 1)
+		s.meet([]int{0, 1})
+		reload("1", "")
+		s.Pass(time.Millisecond)
+		if s.together(0, 1) {
+			s.t.Fatal("STRANGERS: the ring with a stranger continues")
+		}
+		s.meet([]int{0}, []int{1})
+		s.Pass(2 * time.Second)
+		reload("1", "0")
+		s.meet([]int{0, 1})
+	})
+}
+
+func TestPastVotersBelongToTheirData(t *testing.T) {
+	s := newSite(t, 1, []setting{{family: 2, seated: "0", past: "9"}, {peers: "0", named: "0", family: 4, seated: "1"}})
+	s.run(0, 1)
+	s.meet([]int{0, 1})
+	m := s.nodes[0].m
+	for _, step := range []struct {
+		data Data
+		want string
+	}{
+		{Data{}, "90"},
+		{Data{Family: 2, Past: daemonNames("8")}, "908"},
+		{Data{Family: 5, IsRecovered: true, Past: daemonNames("9")}, "089"},
+		{Data{Family: 6, Past: daemonNames("7")}, "7"},
+	} {
+		m.SetData(s.nodes[0].local(), step.data)
+		isHash := func(h packet.NameHash, name string) bool { return h == packet.HashName(name) }
+		if !slices.EqualFunc(m.knownVoters.Past, daemonNames(step.want), isHash) {
+			t.Fatalf("STRANGERS: after %+v, the past voters are not %s", step.data, step.want)
+		}
+	}
+	for i := range 2 * packet.MaxRosterVoters {
+		m.SetData(s.nodes[0].local(), Data{Family: 6, Past: []string{fmt.Sprint(i), "d07"}})
+	}
+	if past := m.roster.Stored; len(past) != packet.MaxRosterVoters || !slices.Contains(past, packet.HashName("d07")) {
+		t.Errorf("%d past voters, or the present one is missing", len(past))
+	}
+}
+
+// grown are three voters that have joined through the first.
+func grown() []setting {
+	member := setting{peers: "0", family: 2, seated: "012"}
+	return []setting{member, member, member}
+}
+
+func TestVotersMeetAtRememberedAddresses(t *testing.T) {
+	eachSite(t, grown(), func(s *site) {
+		s.run(0, 1, 2)
+		s.meet([]int{0, 1, 2})
+		s.stop(0, 1, 2)
+		for range 2 { // a run without the other voter forgets nothing
+			s.run(1)
+			s.Pass(time.Second)
+			s.stop(1)
+		}
+		s.settings[2].known = KnownVoters{} // one side is enough
+		s.run(1, 2)
+		s.meet([]int{1, 2})
+	})
+}
+
+func TestRememberedAddressOfAnotherDaemon(t *testing.T) {
+	for name, change := range map[string]func(*site){
+		"other name": func(s *site) { s.twinOf = map[int]int{2: 0} },
+		"other data": func(s *site) { s.settings[2].family = 4 },
+		"no data":    func(s *site) { s.settings[2] = setting{voters: "012"} },
+		"no voters":  func(s *site) { s.settings[2] = setting{} },
+		"a release":  func(s *site) { s.settings[2].isReleased = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSite(t, grown(), func(s *site) {
+				s.run(0, 1, 2)
+				s.meet([]int{0, 1, 2})
+				s.stop(0, 1, 2)
+				s.settings[2].known = KnownVoters{}
+				change(s)
+				s.run(1, 2)
+				s.Pass(3 * time.Second)
+				if m := s.nodes[2].m; len(m.order) > 1 || len(m.contacts) > 0 {
+					s.t.Fatal("STRANGERS: a remembered address leads to another daemon")
+				}
+			})
+		})
+	}
+}
+
+// A forged source gets no more bytes than it has sent, however many voters the daemon knows.
+func TestRostersDoNotAmplify(t *testing.T) {
+	s := newSite(t, 1, []setting{{voters: "0123456789", family: 2, seated: "0123456", past: "789"}})
+	s.run(0)
+	s.Pass(time.Second)
+	d, victim := s.nodes[0], netip.MustParseAddrPort("192.0.2.1:7")
+	arrived := 0
+	for i := range 4 * maxContacts {
+		id := evs.ProcID{Name: "x", Inc: evs.Incarnation(1 + i/2)}
+		self := packet.ProcInfo{ID: id, State: packet.StateGather, Version: uint64(1 + i), Heard: packet.MakeBits(1)}
+		j := &packet.Join{State: self.State, Proposal: self.Heard, Listed: self.Heard, Procs: []packet.ProcInfo{self}}
+		j.Features = evs.Level1
+		j.Length = packet.HeaderSize + len(packet.AppendJoin(nil, j))
+		seek := &packet.Roster{Asks: true, Family: 2, Name: "x", Seeks: "d00"}
+		length := packet.HeaderSize + len(packet.AppendRoster(nil, seek))
+		d.input(func(now time.Duration, fx *Effects) { d.m.HandleRoster(now, victim, id.Inc, length, seek, fx) })
+		d.input(func(now time.Duration, fx *Effects) { d.m.HandleJoin(now, victim, false, j, fx) })
+		arrived += length + j.Length
+		if s.outside[victim] > arrived {
+			t.Fatalf("ADDRESSES: %d bytes for %d", s.outside[victim], arrived)
+		}
+	}
+	if len(d.m.contacts) != maxContacts || len(d.m.contactByInc) != maxContacts || len(d.m.order) != 1 {
+		t.Errorf("%d contacts and %d rows", len(d.m.contacts), len(d.m.order))
+	}
+}

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/replica"
+)
+
+// dataIdentity tells whether the data or its voters have changed since the membership has learned them.
+type dataIdentity struct {
+	family data.Epoch
+	voters []replica.Voter
+}
+
+// configuredVoters returns the first voters, and then the other listed ones.
+func (c *Config) configuredVoters() []string {
+	isFirst := func(name string) bool { return slices.Contains(c.DataVoters, name) }
+	return slices.Concat(c.DataVoters, slices.DeleteFunc(slices.Clone(c.ListedVoters), isFirst))
+}
+
+// tellData tells the membership which data this daemon has, so that daemons of other clusters stay apart.
+func (m *Machine) tellData(now time.Duration) {
+	family, voters := m.replica.Family(), m.replica.VoterList().Voters
+	if family == m.toldData.family && (family == 0 || slices.Equal(voters, m.toldData.voters)) {
+		return
+	}
+	m.toldData = dataIdentity{family, slices.Clone(voters)}
+	m.order.Membership().SetData(now, membership.Data{
+		Family: uint64(family), IsRecovered: family.IsRecovered(),
+		Voters: m.replica.VoterList().Names(), Past: m.replica.LoggedVoters(),
+	})
+}
+
+// storeKnownVoters asks the owner to store the voters that the membership remembers, if they have changed.
+func (m *Machine) storeKnownVoters(fx *Effects) {
+	if known := m.order.Membership().TakeKnownVoters(); known != nil && m.cfg.Stable {
+		fx.KnownVoters = known
+	}
+}

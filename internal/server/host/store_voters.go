@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/packet"
+	"evensong/internal/proto/replica"
+)
+
+// votersFile of the state directory has the past voters of the data, and the last addresses of the present ones. It is
+// text with a checksum:
+//
+//	evensong voters 1
+//	data FAMILY
+//	past HASH            for each past or present voter
+//	voter ADDRESS "NAME" for each present voter
+//	crc32c CHECKSUM
+//
+// The daemon works without the file, so it ignores one that it cannot read. Older releases never open it.
+const votersFile = "voters"
+
+// maxVotersBytes is above the length of every valid votersFile.
+const maxVotersBytes = 16 << 10
+
+func encodeVoters(known *membership.KnownVoters) []byte {
+	b := fmt.Appendf(nil, "evensong voters 1\ndata %016x\n", known.Family)
+	for _, h := range known.Past {
+		b = fmt.Appendf(b, "past %016x\n", uint64(h))
+	}
+	for _, v := range known.Addrs {
+		b = fmt.Appendf(b, "voter %v %q\n", v.Addr, v.Name)
+	}
+	return withChecksum(b)
+}
+
+// decodeVoters accepts exactly what encodeVoters writes.
+func decodeVoters(b []byte) (membership.KnownVoters, error) {
+	var known membership.KnownVoters
+	for line := range strings.SplitSeq(string(b), "\n") {
+		// A field that does not parse is zero, and the comparison below refuses it.
+		switch key, value, _ := strings.Cut(line, " "); key {
+		case "data":
+			known.Family, _ = strconv.ParseUint(value, 16, 64)
+		case "past":
+			h, _ := strconv.ParseUint(value, 16, 64)
+			known.Past = append(known.Past, packet.NameHash(h))
+		case "voter":
+			address, quoted, _ := strings.Cut(value, " ")
+			addr, _ := netip.ParseAddrPort(address)
+			name, _ := strconv.Unquote(quoted)
+			if addr.Port() == 0 || name == "" || len(name) > packet.MaxName {
+				return membership.KnownVoters{}, errDamaged
+			}
+			known.Addrs = append(known.Addrs, membership.VoterAddr{Name: name, Addr: addr})
+		}
+	}
+	fits := len(known.Past) <= packet.MaxRosterVoters && len(known.Addrs) <= replica.MaxVoters
+	if !fits || !bytes.Equal(b, encodeVoters(&known)) {
+		return membership.KnownVoters{}, errDamaged
+	}
+	return known, nil
+}
+
+// readVoters returns the content of votersFile, or zero if there is none.
+func readVoters(dir string) (membership.KnownVoters, error) {
+	f, err := os.Open(filepath.Join(dir, votersFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return membership.KnownVoters{}, nil
+	}
+	if err != nil {
+		return membership.KnownVoters{}, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxVotersBytes))
+	if err != nil {
+		return membership.KnownVoters{}, err
+	}
+	return decodeVoters(b)
+}
+
+// openVoters reads votersFile, and logs its errors from here on.
+func (c *core) openVoters() membership.KnownVoters {
+	path := slog.String("path", filepath.Join(c.store.dir, votersFile))
+	c.store.noVoters = func(err error) {
+		c.notes.put(slog.LevelWarn, "cannot store the addresses of the voters; after a restart, the daemon may find "+
+			"only its configured peers. Check the disk", path, slog.String("reason", err.Error()))
+	}
+	known, err := readVoters(c.store.dir)
+	if err != nil {
+		c.cfg.Logger.Warn("ignoring the stored addresses of the voters; the daemon learns them again from its peers",
+			path, slog.String("reason", err.Error()))
+	}
+	return known
+}
+
+// writeVoters replaces votersFile, if newer voters wait. After an error, they wait for the next job.
+func (s *store) writeVoters() {
+	if s.unwritten == nil {
+		return
+	}
+	err := writeState(s.dir, votersFile, encodeVoters(s.unwritten))
+	if err == nil {
+		s.unwritten = nil
+	} else if !s.votersFail {
+		s.noVoters(err)
+	}
+	s.votersFail = err != nil
+}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"bytes"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/packet"
+	"evensong/internal/proto/replica"
+)
+
+var someVoters = membership.KnownVoters{Family: 2, Past: []packet.NameHash{1, 1 << 63}, Addrs: []membership.VoterAddr{
+	{Name: "a b\n", Addr: netip.MustParseAddrPort("192.0.2.1:4803")},
+	{Name: "c", Addr: netip.MustParseAddrPort("[fe80::1%eth0]:4803")},
+}}
+
+func TestVotersFileNoticesDamage(t *testing.T) {
+	b := encodeVoters(&someVoters)
+	if got, err := decodeVoters(b); err != nil || !reflect.DeepEqual(got, someVoters) {
+		t.Fatalf("got %+v, %v", got, err)
+	}
+	for i := range 8 * len(b) {
+		damaged := slices.Clone(b)
+		damaged[i/8] ^= 1 << (i % 8)
+		_, flipErr := decodeVoters(damaged)
+		_, cutErr := decodeVoters(b[:i/8])
+		if flipErr == nil || cutErr == nil {
+			t.Fatalf("accepts damage at bit %d", i)
+		}
+	}
+}
+
+func TestStoreWritesTheNewestVoters(t *testing.T) {
+	dir := t.TempDir()
+	if got, err := readVoters(dir); err != nil || got.Family != 0 {
+		t.Fatalf("without a file: %+v, %v", got, err)
+	}
+	s, err := openStore(dir, &Stats{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	longest := membership.VoterAddr{Name: strings.Repeat("\x00", packet.MaxName), Addr: someVoters.Addrs[1].Addr}
+	largest := membership.KnownVoters{
+		Family: 4, Past: make([]packet.NameHash, packet.MaxRosterVoters),
+		Addrs: slices.Repeat([]membership.VoterAddr{longest}, replica.MaxVoters),
+	}
+	s.put(storeJob{Voters: &someVoters})
+	s.put(storeJob{Voters: &largest})
+	if len(s.queue) != 1 {
+		t.Errorf("%d jobs wait", len(s.queue))
+	}
+	go s.run()
+	s.close()
+	<-s.done
+	if got, err := readVoters(dir); err != nil || !reflect.DeepEqual(got, largest) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestStoreRepeatsAFailedWriteOfVoters(t *testing.T) {
+	failures := 0
+	s := &store{dir: filepath.Join(t.TempDir(), "state"), unwritten: &someVoters, noVoters: func(error) { failures++ }}
+	s.writeVoters()
+	s.writeVoters()
+	if err := os.Mkdir(s.dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s.writeVoters()
+	if got, err := readVoters(s.dir); err != nil || got.Family != someVoters.Family || failures != 1 {
+		t.Errorf("got %+v, %v after %d warnings", got, err, failures)
+	}
+}
+
+func FuzzVotersFile(f *testing.F) {
+	f.Add(encodeVoters(&someVoters))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if known, err := decodeVoters(b); err == nil && !bytes.Equal(encodeVoters(&known), b) {
+			t.Fatalf("%+v has another encoding", known)
+		}
+	})
+}
