@@ -221,7 +221,7 @@ func TestRollCallIsUnseen(t *testing.T) {
 // TestVerdictExcludesNoOtherDaemon: a daemon with a group member stalls during the changes that a roll call causes.
 func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
 	for at := 120 * ms; at < 165*ms; at += 1300 * time.Microsecond {
-		onStage(t, Config{Seed: 1}, 5, func(s *stage) {
+		onStage(t, Config{Seed: uint64(at)}, 5, func(s *stage) {
 			sound, silent, spared := s.daemons[0], s.daemons[1], s.daemons[3]
 			m := s.numbers(sound)
 			s.join(s.Dial(spared.name))

@@ -184,6 +184,9 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	if m.hold && !m.settled && !m.mayStartEarly(now) {
 		return
 	}
+	if m.awaitsAccuser(now) {
+		return
+	}
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
 	isSlow := m.timers.shared > m.cfg.TokenTimeout
 	lacksPartner := !m.settled && isSlow && !m.core.subsetOf(m.proposal)

@@ -197,7 +197,8 @@ func (m *Machine) choosePatience(now time.Duration, trigger *row) {
 	if m.timedOut || trigger != nil && trigger.condition&packet.TimedOut != 0 {
 		return
 	}
-	var verdict, spared bool
+	verdict := false
+	spared := m.Condition(now)&packet.Accusable == 0 // after its own stall, this daemon must not time out alone
 	for _, s := range m.order {
 		r := m.rows[s]
 		verdict = verdict || m.wasSilent(now, r)
@@ -207,4 +208,32 @@ func (m *Machine) choosePatience(now time.Duration, trigger *row) {
 		m.patient = true
 		m.keepPace(now)
 	}
+}
+
+// awaitsAccuser reports whether a proposal without the member that has begun this change must wait, and makes the
+// change patient. That member may have stalled just after its verdict, so it alone does not hear the accused members,
+// which speak again. It is not accusable itself, so the verdict must not exclude it.
+func (m *Machine) awaitsAccuser(now time.Duration) bool {
+	r := m.lookup(m.causedBy.Inc)
+	isOpen := m.cause == ReasonMemberLeft && !m.settled && !m.timedOut
+	if !isOpen || r == nil || m.proposal.has(r.slot) {
+		return false
+	}
+	isSpared := r.condition&(packet.CallsRoll|packet.Accusable|packet.TimedOut) == packet.CallsRoll
+	accused := m.proposal.minus(r.heard)
+	if !isSpared || accused.empty() || !m.hears(now, r) {
+		return false
+	}
+	for _, s := range m.order {
+		condition := m.rows[s].condition
+		if s == 0 {
+			condition = m.Condition(now)
+		}
+		if accused.has(s) && (condition&packet.Accusable == 0 || !m.rows[s].heard.has(r.slot)) {
+			return false
+		}
+	}
+	m.patient = true
+	m.keepPace(now)
+	return true
 }
