@@ -14,6 +14,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/order"
 	"evensong/internal/sim/virtual"
 )
@@ -48,6 +49,7 @@ type testNode struct {
 	fx     Effects
 	conns  map[uint64]*testConn
 	hung   []order.Store
+	known  membership.KnownVoters // the stored ones
 	serve  *dataserver.Machine
 	handed []dataserver.Input
 	next   []func() // inputs that follow from effects
@@ -177,6 +179,9 @@ func (c *cluster) perform(i int) {
 			n.next = append(n.next, func() { n.m.HandleStored(c.Now, s.ID, err, &n.fx) })
 		}
 		n.hung = nil
+	}
+	if n.fx.KnownVoters != nil {
+		n.known = *n.fx.KnownVoters
 	}
 	n.logins = append(n.logins, n.fx.Logins...)
 	n.handed = append(n.handed, n.fx.Data...)
