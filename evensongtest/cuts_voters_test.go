@@ -65,19 +65,21 @@ func isolating(daemons int, isolated ...int) cuts {
 	return c
 }
 
-// The first daemon misses the removal of its vote. Later it reaches only the second one, which the quorum needs.
+// The first daemon misses the removal of its vote. Later it has a ring with the second one, which the quorum needs.
 func TestCutsAfterRemoval(t *testing.T) {
 	onStage(t, Config{Seed: 1}, 5, func(s *stage) {
 		s.update(s.numbers(s.daemons[0]), 10*ms, 10*ms)
 		s.setCuts(isolating(5, 0))
 		time.Sleep(maxRegroup)
 		voters := s.changeVoter([]int{0, 1, 2, 3, 4}, 0)
-		s.setCuts(isolating(5, 0, 1, 4))
+		withPair := func(c cuts) cuts {
+			c[0][1] = false
+			c[1][0] = false
+			return c
+		}
+		s.setCuts(withPair(isolating(5, 0, 1, 4)))
 		time.Sleep(maxRegroup)
-		c := isolating(5, 0, 4)
-		c[0][1] = false
-		c[1][0] = false
-		s.judgeCuts(voters, c)
+		s.judgeCuts(voters, withPair(isolating(5, 0, 4)))
 	})
 }
 
