@@ -25,6 +25,7 @@ func TestMixed(t *testing.T) {
 		testrelease.WithData:  {"evensong.py", "mixed.TestOldDaemon", "test_evensong.TestData"},
 		testrelease.WithEtcd:  {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 		testrelease.WithUsers: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
+		testrelease.WithSlots: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 	}
 	testrelease.RunAtOnce(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
 		r := releases[commit]

@@ -21,6 +21,7 @@ var releasedSurfaces = map[string]string{
 	testrelease.WithData:  "testdata/9a6e7e61.txt",
 	testrelease.WithEtcd:  "testdata/83c48666.txt",
 	testrelease.WithUsers: "testdata/2de819a7.txt",
+	testrelease.WithSlots: "testdata/5ccaf3e3.txt",
 }
 
 // moved gives the names of today to the packages that the lists of the releases name.

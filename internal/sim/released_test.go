@@ -27,6 +27,7 @@ var releasedProfiles = map[string][]string{
 	},
 	testrelease.WithEtcd:  {"mixed", "restart", "damage", "disk", "recovery", "expiry"},
 	testrelease.WithUsers: {"mixed", "disk", "recovery", "expiry"},
+	testrelease.WithSlots: {"mixed", "restart", "disk", "recovery"},
 }
 
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the
@@ -84,12 +85,16 @@ var copyHooks = map[string][]string{
 		"// install replaces the log by", "var Asks func(me, donor string)\nvar Installs func(me string)\n\n//",
 		"m.install(m.copiedFrom)", "Installs(m.cfg.Me)\nm.install(m.copiedFrom)",
 	},
-	testrelease.WithUsers: {
-		"func (m *Machine) giveSnapshot(r *request, fx *Effects) {",
-		"var Gives func(to string)\n\nfunc (m *Machine) giveSnapshot(r *request, fx *Effects) {\nGives(r.sender)",
-		"// install replaces the log by", "var Asks func(me, donor string)\nvar Installs func(me string)\n\n//",
-		"m.install(d.snapshot)", "Asks(m.cfg.Me, m.fetching.donor)\nInstalls(m.cfg.Me)\nm.install(d.snapshot)",
-	},
+	testrelease.WithUsers: resumingHooks,
+	testrelease.WithSlots: resumingHooks,
+}
+
+// resumingHooks are those of the releases that resume copies.
+var resumingHooks = []string{
+	"func (m *Machine) giveSnapshot(r *request, fx *Effects) {",
+	"var Gives func(to string)\n\nfunc (m *Machine) giveSnapshot(r *request, fx *Effects) {\nGives(r.sender)",
+	"// install replaces the log by", "var Asks func(me, donor string)\nvar Installs func(me string)\n\n//",
+	"m.install(d.snapshot)", "Asks(m.cfg.Me, m.fetching.donor)\nInstalls(m.cfg.Me)\nm.install(d.snapshot)",
 }
 
 // buildReleased builds the simulator with the packages of a release below internal/released, and returns its path.
@@ -116,7 +121,7 @@ func buildReleased(t *testing.T, commit string) string {
 	rewrites = append(rewrites, copyHooks[commit]...)
 	packages := strings.Fields(`proto/seq proto/packet proto/frame proto/binfmt proto/ring proto/membership proto/path
 		proto/order proto/groups proto/access proto/session proto/node proto/data proto/dataserver proto/replica
-		proto/datajson proto/persist server/wal`)
+		proto/datajson proto/persist proto/slots proto/health server/wal`)
 	for _, p := range append(packages, "proto/prefetch") {
 		rewrites = append(rewrites, `"evensong/internal/`+p+`"`, `"evensong/internal/released/`+path.Base(p)+`"`)
 	}
@@ -132,7 +137,7 @@ func buildReleased(t *testing.T, commit string) string {
 	if commit != testrelease.First {
 		add("internal/sim/releasedkeeper.go", "testdata/released/keeper.go.txt")
 	}
-	if commit == testrelease.WithUsers {
+	if slices.Contains(testrelease.Since(testrelease.WithUsers), commit) {
 		// This file of the release's tests has the inputs for the keeper's loop.
 		add("internal/released/node/inputs.go", filepath.Join(source, "internal/proto/node/data_disk_test.go"), rewrites...)
 		// The release resumes copies, so their checks read its replicas too.

@@ -23,6 +23,7 @@ func TestRestoredDirectory(t *testing.T) {
 		"rules 1":      testrelease.WithData,
 		"rules 2":      testrelease.WithEtcd,
 		"rules 3":      testrelease.WithUsers,
+		"rules 4":      testrelease.WithSlots,
 		"newest rules": "",
 	}
 	for rules, commit := range beginners {

@@ -98,6 +98,7 @@ func TestBreak(t *testing.T) {
 		"0.1.0":   released(t, testrelease.WithData),
 		"0.2.0":   released(t, testrelease.WithEtcd),
 		"0.3.0":   released(t, testrelease.WithUsers),
+		"0.4.0":   released(t, testrelease.WithSlots),
 	}
 	o := newOperator(t, 3, "")
 	a, b := o.daemons[0], o.daemons[1]

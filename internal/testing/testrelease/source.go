@@ -21,10 +21,11 @@ const (
 	WithData  = "9a6e7e613e1d4c12364d403c8b3824ee431a025c" // 0.1.0, the first one with replicated data
 	WithEtcd  = "83c4866687cef02c0b61ccb1d94d12d08a132b1f" // 0.2.0, the first one with etcd's API
 	WithUsers = "2de819a7056cdfb2c468594cabdd8b172dce5a99" // 0.3.0, the first one with etcd's users
+	WithSlots = "5ccaf3e3b74011a80768aae5137c4824a4203227" // 0.4.0, the first one with slots for local reads
 )
 
 // All has the commits of all releases, the oldest first.
-var All = []string{First, WithData, WithEtcd, WithUsers}
+var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots}
 
 // Since returns the commits of a release and of all later ones.
 func Since(commit string) []string { return All[slices.Index(All, commit):] }
