@@ -55,6 +55,8 @@ type daemon struct {
 	as   string               // name that it is started with; empty: its own
 	bin  string               // program of its next start; empty: the one under test
 	root string               // root directory of its host, with a file; empty: this machine's
+
+	stateless bool // it has no state directory
 }
 
 // newCluster makes everything but starts nothing. Daemons get namespaces if there are any.
@@ -175,6 +177,10 @@ func (d *daemon) command() []string {
 		peers[i] = fmt.Sprintf("%s=%s:%d", p.name, p.addr(), p.port)
 	}
 	args, _ := testcluster.Serve(cmp.Or(d.bin, setup.binary), cmp.Or(d.as, d.name), d.path(""))
+	if d.stateless {
+		i := slices.Index(args, "--state-dir")
+		args = slices.Delete(args, i, i+2)
+	}
 	if conf := cmp.Or(d.conf, d.c.conf); conf != "" {
 		args = append(args, "-c", conf)
 	} else {

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -114,7 +116,7 @@ func replaceOneByOne(t *testing.T, o *operator, commit string) {
 			}
 		}
 		replace(a, bin)
-		if bin == "" {
+		if bin == "" && !hasNewestRules(commit) {
 			o.until(a, "older release", "data upgrade --yes")
 		}
 		if bin == "" && commit == testrelease.WithData {
@@ -130,8 +132,12 @@ func replaceOneByOne(t *testing.T, o *operator, commit string) {
 		replace(o.daemons[1], bin)
 		replace(c, bin)
 	}
+	healthy := "you can go back"
+	if hasNewestRules(commit) {
+		healthy = "accepts updates"
+	}
 	for _, d := range o.daemons {
-		out := o.until(d, "you can go back", "status")
+		out := o.until(d, healthy, "status")
 		if strings.Contains(out, "LOST") || strings.Contains(out, "damage") {
 			t.Errorf("%s says:\n%s", d.name, out)
 		}
@@ -142,18 +148,23 @@ func replaceOneByOne(t *testing.T, o *operator, commit string) {
 	o.bin = old
 	o.until(a, "", "data export -f "+backup)
 	o.bin = setup.binary
-	o.until(a, "rules 4", "data upgrade --yes")
+	o.until(a, fmt.Sprint("rules ", data.Rules), "data upgrade --yes")
 	o.until(c, "you cannot go back", "status")
 	o.until(a, "", "data import --space again "+backup)
 	if got := o.until(c, "", "kv get --space again visits"); got != strconv.Itoa(visits) {
 		t.Errorf("the backup has %s visits, want %d", got, visits)
 	}
 	replace(a, "") // with raised versions
-	if commit == testrelease.WithUsers {
+	if hasUsers(commit) {
 		o.wantEtcdUser()
 	}
 	o.stop(c)
 	c.bin = old
 	c.start()
+	if hasNewestRules(commit) {
+		o.whole()
+		o.until(c, strconv.Itoa(visits), "kv get visits")
+		return
+	}
 	o.until(c, "needs a later release", "status")
 }

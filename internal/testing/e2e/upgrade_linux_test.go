@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -38,13 +37,9 @@ func released(t *testing.T, commit string) string {
 // leave and return. In the end, all programs have the same list. EVENSONG_E2E_UPGRADES is how often the three are
 // replaced.
 func TestRollingUpgrade(t *testing.T) {
-	firstLacking := map[string]evs.Features{
-		testrelease.First:     evs.FeatureGroupDigests,
-		testrelease.WithEtcd:  evs.FeatureDataRecovery,
-		testrelease.WithUsers: evs.FeatureRules4,
-	}
-	testrelease.Run(t, slices.Sorted(maps.Keys(firstLacking)), func(t *testing.T, commit string) {
-		rollingUpgrade(t, released(t, commit), firstLacking[commit]-1)
+	commits := append([]string{testrelease.First}, testrelease.Since(testrelease.WithEtcd)...)
+	testrelease.Run(t, commits, func(t *testing.T, commit string) {
+		rollingUpgrade(t, released(t, commit), offersOf[commit])
 	})
 }
 
@@ -189,6 +184,9 @@ func (c *cluster) statusOfUpgrade(old string, offers evs.Features) {
 		a.Close()
 		if err != nil || len(s.Features) == 0 {
 			c.t.Errorf("%s, status: %v, features %v", d.name, err, s.Features)
+		}
+		if len(s.Features) != len(evs.AllFeatures.Names()) {
+			c.t.Errorf("%s has the features %v, want %v", d.name, s.Features, evs.AllFeatures)
 		}
 		for _, f := range s.Features {
 			lacking := older
