@@ -181,7 +181,7 @@ func confPage(root *cobra.Command) string {
 
 Check a file with "evensong config check FILE" before you start or reload a daemon.
 
-Write one directive per line. Times are milliseconds. Quote values with spaces or any of = # ! { }. "evensong help configuration" explains segments, and settings that only flags and variables have.`)
+Write one directive per line. Times without a unit are milliseconds. Quote values with spaces or any of = # ! { }. "evensong help configuration" explains segments, and settings that only flags and variables have.`)
 	group := ""
 	for _, s := range config.Settings() {
 		if s.Directive == "" {

@@ -288,6 +288,9 @@ func (c *Config) methodOrigin(method string) string {
 // methods is a list of authentication methods. An unknown one is an error: without it, the daemon could admit everyone.
 func methods(p *[]string) field {
 	f := list(`"..."`, nil, func() []string { return *p })
+	f.phrase = func(s string) bool {
+		return !slices.ContainsFunc(strings.Fields(s), func(word string) bool { return !slices.Contains(authMethods, word) })
+	}
 	f.set = func(g *given) {
 		*p = []string{}
 		words := strings.Fields(strings.Join(g.words, " "))

@@ -5,7 +5,6 @@ package config
 import (
 	"fmt"
 	"strings"
-	"time"
 )
 
 const (
@@ -44,6 +43,7 @@ func (r *reader) setting(key token) {
 		return
 	}
 	f := s.field(&r.cfg)
+	v = r.restOfValue(&f, v)
 	if !ok || !r.hasForm(&f, key, equal, v) {
 		return
 	}
@@ -67,6 +67,35 @@ func (r *reader) setting(key token) {
 	if !s.HasEffect() && f.show == nil {
 		r.ignore(key)
 	}
+}
+
+// restOfValue reads the further words of a value on its line: a unit after its number, or a list without braces.
+func (r *reader) restOfValue(f *field, v value) value {
+	if !v.isText() || v.kind == tokenString {
+		return v
+	}
+	items := []token{v.token}
+	for {
+		t := r.peek(len(items) - 1)
+		isWord := t.line == v.line && t.isText() && r.isExtra(t)
+		if !isWord || r.peek(len(items)).value == "=" {
+			break
+		}
+		items = append(items, t)
+	}
+	whole := value{token{v.place, tokenMark, "{"}, items}
+	text := strings.Join(whole.words(), " ")
+	switch {
+	case strings.HasPrefix(f.example, "{") && !strings.Contains(text, ","):
+	case len(items) > 1 && f.phrase != nil && f.phrase(text):
+		whole = value{token: token{v.place, tokenWord, text}}
+	default:
+		return v
+	}
+	for range items[1:] {
+		r.next()
+	}
+	return whole
 }
 
 // hasForm reports whether a directive has a value of the form that f wants: none, a word or string, or a list in
@@ -120,12 +149,12 @@ func (r *reader) extraWords(f *field, key string, first token) bool {
 	switch f.example[0] {
 	case '"':
 		hint = fmt.Sprintf("quote a value of several words: write %s = \"%s\"", key, all)
+	case '<':
+		if f.example == millisecondsExample {
+			hint = "write a time such as 500ms, 1.5s or 5 min"
+		}
 	case '{':
 		hint = fmt.Sprintf("write %s = { %s }", key, all)
-	}
-	d, err := time.ParseDuration(strings.Join(words, ""))
-	if f.example == millisecondsExample && err == nil {
-		hint = fmt.Sprintf("times in this file are in milliseconds: write %s = %d", key, d.Milliseconds())
 	}
 	r.errorf(r.peek(0).place, hint, "unexpected %s after the value of %s", shown(words[1]), key)
 	r.skipLine()

@@ -144,7 +144,7 @@ func isNotInHostName(r rune) bool {
 // etcdAddresses is a list for ParseEtcdListen.
 func etcdAddresses(p *string, example string) field {
 	set := func(words []string) error {
-		text := strings.Join(words, ",")
+		text := strings.Join(strings.Fields(strings.Join(words, " ")), ",")
 		_, err := ParseEtcdListen(text)
 		if err == nil {
 			*p = text

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -35,8 +36,10 @@ type field struct {
 	example string // a value in a file; empty: the directive takes none
 	alone   bool   // the directive may stand without a value
 	list    bool   // a flag or variable takes several values, separated by commas
-	set     func(*given)
-	show    func(isSet bool) string // empty: the default; nil: the report leaves the setting out
+	// phrase, if not nil, reports whether several words on a line of a file are one value, such as "5 min".
+	phrase func(string) bool
+	set    func(*given)
+	show   func(isSet bool) string // empty: the default; nil: the report leaves the setting out
 }
 
 // given is a value as written in a file, a flag or a variable.
@@ -85,7 +88,12 @@ func number(p *int, low, high int) field {
 				*p = n
 			}
 		},
-		show: func(bool) string { return orEmpty(*p) },
+		show: func(isSet bool) string {
+			if isSet {
+				return strconv.Itoa(*p)
+			}
+			return orEmpty(*p)
+		},
 	}
 }
 
@@ -99,24 +107,21 @@ func orEmpty[T comparable](v T) string {
 
 const millisecondsExample = "<milliseconds>"
 
-// duration is a time from least to maxTimer: in a file milliseconds, elsewhere a number with its unit.
+// duration is a time from least to maxTimer, with its unit. In a file, a number without one means milliseconds.
 func duration(p *time.Duration, least time.Duration) field { return durationUpTo(p, least, maxTimer) }
 
 func durationUpTo(p *time.Duration, least, most time.Duration) field {
 	return field{
 		example: millisecondsExample,
+		phrase:  accepts(parseDuration),
 		set: func(g *given) {
-			d, err := time.ParseDuration(g.words[0])
-			hasUnit := err == nil && strings.Trim(g.words[0], "0123456789") != ""
+			d, ok := parseDuration(g.words[0])
 			switch {
-			case g.inFile && hasUnit && d >= time.Millisecond:
-				g.refuse(fmt.Sprintf("write %s = %d", g.key, d.Milliseconds()),
-					"times in this file are in milliseconds, without a unit")
-			case g.inFile:
+			case g.inFile && !strings.ContainsFunc(g.words[0], unicode.IsLetter):
 				if n, ok := g.number(int(least.Milliseconds()), int(most.Milliseconds())); ok {
 					*p = time.Duration(n) * time.Millisecond
 				}
-			case err != nil:
+			case !ok:
 				g.refuse("write 500ms or 1.5s", "%s is not a duration", shown(g.words[0]))
 			case d < least || d > most:
 				g.refuse(fmt.Sprintf("choose %v to %v", least, most), "%v is out of range", d)
@@ -128,10 +133,19 @@ func durationUpTo(p *time.Duration, least, most time.Duration) field {
 	}
 }
 
-// size is a number of bytes from low to high, with an optional unit KiB, MiB or GiB.
+// accepts makes the phrase of a field from its parser.
+func accepts[T any](parse func(string) (T, bool)) func(string) bool {
+	return func(s string) bool {
+		_, ok := parse(s)
+		return ok
+	}
+}
+
+// size is a number of bytes from low to high, with an optional unit.
 func size(p *int64, low, high string) field {
 	return field{
 		example: `"` + high + `"`,
+		phrase:  accepts(parseBytes),
 		set: func(g *given) {
 			least, _ := parseBytes(low)
 			most, _ := parseBytes(high)
@@ -147,18 +161,6 @@ func size(p *int64, low, high string) field {
 		},
 		show: func(bool) string { return orEmpty(*p) },
 	}
-}
-
-// parseBytes returns the largest number for one that is too large.
-func parseBytes(s string) (n int64, ok bool) {
-	factor := int64(1)
-	for i, unit := range []string{"KiB", "MiB", "GiB"} {
-		if number, found := strings.CutSuffix(s, unit); found {
-			s, factor = strings.TrimSpace(number), int64(1)<<(10*(i+1))
-		}
-	}
-	n, err := strconv.ParseInt(s, 10, 64)
-	return min(n, math.MaxInt64/factor) * factor, err == nil || errors.Is(err, strconv.ErrRange)
 }
 
 func boolean(p *bool) field {
@@ -241,19 +243,58 @@ func text(p *string, check func(string) error) field {
 	}
 }
 
-// list is several values that set accepts or refuses together. show may be nil.
+// list is several values that set accepts or refuses together. Spaces separate them too, as "config show" prints them.
+// show may be nil.
 func list(example string, set func([]string) error, show func() []string) field {
 	f := field{example: example, list: true, set: func(g *given) {
 		hint := ""
 		if g.inFile {
 			hint = "write " + g.key + " = " + example
 		}
-		if err := set(g.words); err != nil {
+		words, err := splitWords(g.words, g.inFile)
+		if err == nil {
+			err = set(words)
+		}
+		if err != nil {
 			g.refuse(hint, "%v", err)
 		}
 	}}
+	f.phrase = func(s string) bool { return !strings.Contains(s, ",") }
 	if show != nil {
 		f.show = func(bool) string { return strings.Join(show(), " ") }
+	}
+	return f
+}
+
+// splitWords splits the items of a flag or a variable at spaces. A single brace is the rest of a pattern that no shell
+// has expanded, such as db{1,2,3}.
+func splitWords(items []string, inFile bool) (words []string, err error) {
+	if inFile {
+		return items, nil
+	}
+	for _, item := range items {
+		if item == "" {
+			words = append(words, item) // the setting refuses it
+		}
+		words = append(words, strings.Fields(item)...)
+	}
+	for _, w := range words {
+		if strings.Count(w, "{") != strings.Count(w, "}") {
+			return nil, fmt.Errorf("%s has a single brace; write each item in full, with commas between them", shown(w))
+		}
+	}
+	return words, nil
+}
+
+// socketPaths is a list of paths. These may contain spaces, so a space separates them only before an absolute path.
+func socketPaths(c *Config) field {
+	f := list("", nil, func() []string { return orNone(c.Local.UnixSockets, "none") })
+	f.set = func(g *given) {
+		paths := strings.Split(strings.ReplaceAll(strings.Join(g.words, ","), " /", ",/"), ",")
+		err := c.setUnixSockets(paths)
+		if err != nil {
+			g.refuse("", "%v", err)
+		}
 	}
 	return f
 }
@@ -324,7 +365,13 @@ func ringVariant(c *Config) field {
 func messageLimit(p *int) field {
 	f := number(p, 0, math.MaxInt32)
 	set, show := f.set, f.show
+	const noLimit = "no limit"
+	f.phrase = func(s string) bool { return s == noLimit }
 	f.set = func(g *given) {
+		if g.words[0] == noLimit {
+			*p = 0
+			return
+		}
 		if set(g); g.inFile && g.words[0] == "0" {
 			g.report(-1, Warning, "remove the line, or set the maximum number of messages in a client's queue",
 				"MaxSessionMessages = 0 means no limit, but the Spread toolkit then closes every session")
@@ -332,7 +379,7 @@ func messageLimit(p *int) field {
 	}
 	f.show = func(isSet bool) string {
 		if isSet && *p == 0 {
-			return "no limit"
+			return noLimit
 		}
 		return show(isSet)
 	}
@@ -384,12 +431,12 @@ func orNone(list []string, none string) []string {
 	return list
 }
 
-// logLevel takes the words of log/slog from flags and variables.
+// logLevel takes the words of log/slog from flags and variables, beside those of a file.
 func logLevel(p *string) field {
 	f := word(p, "CRITICAL", "ERROR", "FATAL", "INFO", "WARNING", "pDEBUG")
 	inFile := f.set
 	f.set = func(g *given) {
-		if g.inFile {
+		if g.inFile || slices.Contains([]string{"pDEBUG", "CRITICAL", "FATAL"}, g.words[0]) {
 			inFile(g)
 		} else if i := g.choose([]string{"debug", "info", "warn", "error", "warning"}); i >= 0 {
 			*p = []string{"pDEBUG", "INFO", "WARNING", "ERROR", "WARNING"}[i]
@@ -418,7 +465,17 @@ func timeStamp(l *Log) field {
 }
 
 func preciseTimeStamp(l *Log) field {
-	return field{alone: true, set: func(*given) { l.TimeStamp, l.Precise = true, true }, show: boolean(&l.Precise).show}
+	f := boolean(&l.Precise)
+	f.alone = true
+	set := f.set
+	f.set = func(g *given) {
+		l.Precise = true
+		if len(g.words) > 0 {
+			set(g)
+		}
+		l.TimeStamp = l.TimeStamp || l.Precise
+	}
+	return f
 }
 
 func texts[T fmt.Stringer](list []T) (out []string) {

@@ -258,7 +258,12 @@ func (v *Values) lookup(s *Setting, list bool, getenv func(string) (string, bool
 	return []string{text}, Origin{FromEnv, s.Variable()}
 }
 
+// splitList splits the text of a flag or a variable at commas. The list may have braces, as in a file.
 func splitList(s string) []string {
+	s = strings.TrimSpace(s)
+	if strings.HasPrefix(s, "{") && strings.HasSuffix(s, "}") {
+		s = s[1 : len(s)-1]
+	}
 	list := strings.Split(s, ",")
 	for i := range list {
 		list[i] = strings.TrimSpace(list[i])

@@ -116,9 +116,7 @@ var settings = []Setting{
 		func(c *Config) field { return ipVersion(&c.IPVersion) }},
 	{"Addresses", "", "unix-socket", "PATH", "/tmp/PORT, and PORT in the runtime directory if you set one", OnRestart,
 		"Unix sockets for clients. The value none disables them. PORT is the TCP port for clients.",
-		func(c *Config) field {
-			return list("", c.setUnixSockets, func() []string { return orNone(c.Local.UnixSockets, "none") })
-		}},
+		socketPaths},
 	{"Addresses", "UnixSocketMode", "unix-mode", "OCTAL", "0666", OnRestart,
 		"Permissions of the Unix sockets for clients, 0200 to 0777. Users with write permission can connect.",
 		func(c *Config) field { return permissions(&c.Local.UnixMode) }},
@@ -327,7 +325,7 @@ var settings = []Setting{
 		"Write log lines as text that begins with the time. The optional value is a strftime format.",
 		func(c *Config) field { return timeStamp(&c.Log) }},
 	{"Log", "EventPreciseTimeStamp", "", "", "unset", OnReload,
-		"Write log lines as text that begins with the time in microseconds. Takes no value.",
+		"Write log lines as text that begins with the time in microseconds. Needs no value.",
 		func(c *Config) field { return preciseTimeStamp(&c.Log) }},
 
 	{"Without effect", "AliveTimeout", "", "", "", "", noEffect,
