@@ -31,7 +31,7 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	if err != nil {
 		return h, nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if h, build, err = setup.Assemble(c, self, cmp.Or(cfg.Logger, slog.New(lastResort{}))); err != nil {
+	if h, build, err = setup.Assemble(c, self, cfg.logger()); err != nil {
 		return h, nil, err
 	}
 	setup.LogWarnings(h.Logger, c)
@@ -47,6 +47,8 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	}
 	return h, build, err
 }
+
+func (cfg *Config) logger() *slog.Logger { return cmp.Or(cfg.Logger, slog.New(lastResort{})) }
 
 // addSockets adds the sockets of Config.AdminSocket. dir may be empty.
 func addSockets(h *setup.Config, dir string) error {

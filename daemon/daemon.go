@@ -75,7 +75,7 @@ var (
 // DefaultPort is the default UDP port between daemons and the default TCP port for clients.
 const DefaultPort = config.DefaultPort
 
-// Config describes a daemon. The zero value is a daemon on all IPv4 addresses, without peers and without clients.
+// Config describes a daemon. The zero value is a daemon on all addresses, without peers and without clients.
 // Start does not modify a Config, and you may use it again.
 type Config struct {
 	// Name identifies the daemon in its cluster: 1 to 253 characters from '$' to '~' in ASCII. Empty means the host
@@ -86,8 +86,8 @@ type Config struct {
 	// while all are stopped. It may be empty. Installations whose members have equal names need different cluster names
 	// or keys.
 	Cluster string
-	// Bind is the UDP address at which the other daemons reach this one. The zero value means all IPv4 addresses at
-	// DefaultPort. Port 0 selects a free port, for tests: see Daemon.Addr.
+	// Bind is the UDP address at which the other daemons reach this one. The zero value means all IPv4 and IPv6
+	// addresses at DefaultPort. Port 0 selects a free port, for tests: see Daemon.Addr.
 	Bind netip.AddrPort
 	// Peers are the UDP addresses of other daemons. This daemon's own address may be in the list. One running peer is
 	// enough to find the rest of the cluster.

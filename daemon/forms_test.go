@@ -216,3 +216,35 @@ func TestMethodsTakeLongNames(t *testing.T) {
 		s.add(uuid, 1, 2)
 	})
 }
+
+// A field of Config has the bounds of its flag, and the error names the field.
+func TestFieldsHaveTheGuardsOfFlags(t *testing.T) {
+	for want, cfg := range map[string]Config{
+		"Name: error: the daemon name contains":      {Name: "no blanks"},
+		`Voters: error: the field lists "a" twice`:   {Name: "a", Voters: []string{"a", "a"}},
+		"is not in Voters; set Config.Name":          {Name: "a", Voters: []string{}},
+		"DataLimit: error: ":                         {DataLimit: 1000},
+		"EtcdListen: error: ":                        {EtcdListen: "2379"},
+		"the daemon has no certificate":              {EtcdListen: "https://127.0.0.1:0"},
+		"EtcdAdvertise: error: ":                     {EtcdAdvertise: "http://0.0.0.0:2379"},
+		"EtcdProgressInterval: error: 1ms is out of": {EtcdProgressInterval: time.Millisecond},
+		"EtcdMaxRequestBytes: error: ":               {EtcdMaxRequestBytes: -1},
+		"EtcdMaxTxnOps: error: ":                     {EtcdMaxTxnOps: 10_001},
+	} {
+		cfg.Bind = loopback
+		_, err := Start(t.Context(), cfg)
+		wantError(t, err, ErrConfig.Error(), want)
+	}
+}
+
+// A program may list peers that flags would refuse, as it can in 0.4.0.
+func TestOddPeersOnlyWarn(t *testing.T) {
+	cfg := Config{Name: "a", PeerHosts: []string{"192.0.2.1", "192.0.2.1", "127.0.0.1:9"}}
+	for port := range uint16(200) {
+		cfg.Peers = append(cfg.Peers, netip.AddrPortFrom(netip.IPv4Unspecified(), port+1))
+	}
+	c, err := cfg.resolved()
+	if err != nil || len(c.Warnings) != 2 {
+		t.Errorf("%v, warnings %v", err, c.Warnings)
+	}
+}

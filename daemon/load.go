@@ -24,7 +24,8 @@ type file struct {
 //
 // In the result, you may set the fields for which the file has no settings: Name, Bind, Listen, Unix, MaxSessions,
 // SessionBytes, StateDir, MaxProcs and Logger. Set Name if this machine has several daemons of the file. By default,
-// Start finds the daemon by the host name and the addresses of the machine.
+// Start finds the daemon by the host name and the addresses of the machine. If that depends on DNS, Start waits for
+// an answer that fits.
 //
 // The settings of the file for the log and for the user of the process have no effect. Environment variables have none
 // either.
@@ -52,7 +53,7 @@ func (cfg *Config) located(ctx context.Context) (*config.Config, int, error) {
 	}
 	c := cfg.file.config
 	cfg.local(&c)
-	c, self, err := setup.Locate(ctx, c)
+	c, self, err := setup.Locate(ctx, c, cfg.logger())
 	return &c, self.Index, err
 }
 

@@ -152,7 +152,7 @@ func serve(ctx context.Context, c config.Config, reread func() (config.Config, e
 			log.Error("the daemon could not start", "reason", err.Error())
 		}
 	}()
-	located, self, err := setup.Locate(ctx, c)
+	located, self, err := setup.Locate(ctx, c, log)
 	if err == nil {
 		log = setup.Named(log, located.Daemons[self.Index].Name) // before the first line: each line names its daemon
 	}

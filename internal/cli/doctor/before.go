@@ -72,7 +72,8 @@ func Before(ctx context.Context, c *config.Config, self int) ([]Daemon, error) {
 				for i := range silent {
 					silent[i].Bytes = p.sealed(silent[i].Bytes)
 				}
-				go func() { faults <- transport.Faults(ctx, bind.Addr(), silent, ping.FaultTime) }()
+				from := func(netip.AddrPort) netip.Addr { return bind.Addr() }
+				go func() { faults <- transport.Faults(ctx, from, silent, ping.FaultTime) }()
 			}
 			for _, s := range p.run.Step(step, time.Since(p.start)) {
 				p.send(s)

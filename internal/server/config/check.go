@@ -236,13 +236,17 @@ func (c *Config) addressProblems() Problems {
 		if !a.IsValid() {
 			continue
 		}
-		if old, ok := taken[d.Addr]; ok && c.Ranked && a.IsLoopback() {
+		old, ok := taken[d.Addr]
+		if ok && c.Ranked && a.IsLoopback() {
 			add(Warning, c.daemonPlace(i), "remove one of the two daemons, or put each into its own segment with its own port",
 				"daemons %q and %q%s have the same loopback address %s, so only one of the two can run", c.label(old), c.label(i), c.placeOf(old), d.Addr)
-		} else if ok && d.Addr.Addr().IsValid() {
+		} else if ok && (d.IsLookedUp() || c.Daemons[old].IsLookedUp()) {
+			add(Warning, c.daemonPlace(i), "a DNS record may be outdated; the daemon keeps looking up the names of its peers",
+				"daemons %q and %q%s have the same address %s", c.label(old), c.label(i), c.placeOf(old), d.Addr)
+		} else if ok {
 			add(Error, c.daemonPlace(i), "give each daemon its own address, or put each into its own segment with its own port",
 				"daemons %q and %q%s have the same address %s", c.label(old), c.label(i), c.placeOf(old), d.Addr)
-		} else {
+		} else if d.Addr.Addr().IsValid() {
 			taken[d.Addr] = i
 		}
 		if a.IsLoopback() && local < 0 {
@@ -255,7 +259,8 @@ func (c *Config) addressProblems() Problems {
 	if local >= 0 && remote >= 0 {
 		later, severity := max(local, remote), Error
 		hint := "use loopback addresses for all daemons, or for none. Check /etc/hosts: it can map a host name to 127.0.0.1 or 127.0.1.1"
-		if c.Ranked { // Spread's sample has a line for localhost, which many files keep beside their own
+		isAnswer := c.Daemons[local].IsLookedUp() || c.Daemons[remote].IsLookedUp()
+		if c.Ranked || isAnswer { // Spread's sample has a line for localhost, which many files keep beside their own
 			severity = Warning
 		}
 		add(severity, c.daemonPlace(later), hint,

@@ -192,6 +192,10 @@ type Daemon struct {
 	Interfaces []Interface
 }
 
+// IsLookedUp reports whether the daemon's address comes from a resolver, so that it can be outdated. The name localhost
+// counts as an address.
+func (d Daemon) IsLookedUp() bool { return d.Host != "" && !sameHost(d.Host, "localhost") }
+
 // Interface is a local address of a daemon, with at least one purpose.
 type Interface struct {
 	Addr          netip.Addr // invalid while Host is unresolved

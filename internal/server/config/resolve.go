@@ -37,9 +37,7 @@ func Resolve(ctx context.Context, c Config, resolver Resolver) (Config, error) {
 			return c, fmt.Errorf("look up host names: %w", err)
 		}
 	}
-	if c.Ranked {
-		s.problems = append(s.problems, c.forgetLoopback()...)
-	}
+	s.problems = append(s.problems, c.forgetLoopback()...)
 	for i, segment := range c.Segments {
 		c.Segments[i].Kind = segmentKind(c.Daemons, segment)
 	}
@@ -104,7 +102,7 @@ func (s *search) address(daemon int, host string) netip.Addr {
 func (s *search) problem(daemon int, host string, err error) {
 	hint := "the daemon starts without this host, and keeps trying to resolve the name"
 	if !s.c.Ranked && !s.c.ByName(daemon) {
-		hint = "the daemon cannot find its own address and uses all IPv4 addresses; choose one with --bind"
+		hint = "the daemon cannot find its own address and uses all addresses; choose one with --bind"
 	}
 	text := fmt.Sprintf("host %q of daemon %q: %v", host, s.c.label(daemon), err)
 	s.problems = append(s.problems, s.c.placed(Problem{Severity: Warning, Text: text, Hint: hint}, s.c.daemonPlace(daemon)))
@@ -115,13 +113,17 @@ func (s *search) problem(daemon int, host string, err error) {
 // other names become known. The name localhost keeps its address.
 func (c *Config) forgetLoopback() (problems Problems) {
 	loopback := func(d Daemon) bool { return d.Addr.Addr().IsLoopback() }
-	if !slices.ContainsFunc(c.Daemons, func(d Daemon) bool { return !loopback(d) }) {
+	mayBeRemote := func(d Daemon) bool {
+		isRemote := func(a netip.Addr) bool { return !a.IsLoopback() }
+		return !loopback(d) && (len(d.Addrs) == 0 || slices.ContainsFunc(d.Addrs, isRemote))
+	}
+	if !slices.ContainsFunc(c.Daemons, mayBeRemote) {
 		return nil
 	}
 	const hint = "the daemon listens on all addresses of its machine instead. " +
 		"Write its address in place of the host name, or correct /etc/hosts"
 	for i := range c.Daemons {
-		if d := &c.Daemons[i]; d.Host != "" && loopback(*d) && !sameHost(d.Host, "localhost") {
+		if d := &c.Daemons[i]; d.IsLookedUp() && loopback(*d) {
 			text := fmt.Sprintf("host %q of daemon %q resolves to %v, which other machines cannot reach", d.Host, c.label(i), d.Addr.Addr())
 			problems = append(problems, c.placed(Problem{Severity: Notice, Text: text, Hint: hint}, c.daemonPlace(i)))
 			d.Addr = netip.AddrPortFrom(netip.Addr{}, d.Addr.Port())
@@ -283,6 +285,11 @@ func Identify(c *Config, name string, host func() (Host, error)) (Identity, erro
 		if id.Index < 0 {
 			continue
 		}
+		twin := c.twinOf(id.Index)
+		if twin >= 0 && strings.HasPrefix(id.By, "address") {
+			text := fmt.Sprintf("daemons %q and %q both have this machine's %s", c.label(id.Index), c.label(twin), id.By)
+			return Identity{Index: -1}, identityProblem(c, text, "correct the DNS records, or choose a daemon with -n")
+		}
 		for i, d := range c.Daemons {
 			// An address of this machine is as good as another one, also where only the first is listed.
 			if i != id.Index && (test(d) != "" || n > 0 && slices.ContainsFunc(tests[1:], func(t func(Daemon) string) bool { return t(d) != "" })) {
@@ -298,6 +305,15 @@ func Identify(c *Config, name string, host func() (Host, error)) (Identity, erro
 	return Identity{Index: -1}, identityProblem(c,
 		fmt.Sprintf("no daemon in the file matches this machine, which has the name %q and the addresses %s", here.Name, strings.Join(addrs, ", ")),
 		"choose a daemon with -n: "+strings.Join(c.Names(), ", "))
+}
+
+// twinOf returns another daemon with the address of daemon i, or -1. An outdated DNS record causes that, and a guess
+// could start the daemon under the name of the other one.
+func (c *Config) twinOf(i int) int {
+	own := c.Daemons[i]
+	return slices.IndexFunc(c.Daemons, func(d Daemon) bool {
+		return d.Name != own.Name && d.Addr == own.Addr && !own.Addr.Addr().IsLoopback()
+	})
 }
 
 func identityProblem(c *Config, text, hint string) Problems {

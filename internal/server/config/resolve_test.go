@@ -67,11 +67,11 @@ func TestResolve(t *testing.T) {
 
 func TestResolveProblems(t *testing.T) {
 	c := mustParse(t, "Spread_Segment unicast {\n a\n b\n c = gone.example\n d = empty.example }\nSpread_Segment unicast { e 10.0.0.2 }")
-	_, err := Resolve(t.Context(), c, hosts{"a": "127.0.1.1", "b": "10.0.0.2", "empty.example": "0.0.0.0"})
-	problems, ok := errors.AsType[Problems](err)
-	if !ok || problems.Errors() != 1 {
-		t.Fatalf("got %v", err)
+	resolved, err := Resolve(t.Context(), c, hosts{"a": "127.0.1.1", "b": "10.0.0.2", "empty.example": "0.0.0.0"})
+	if err != nil {
+		t.Fatal(err)
 	}
+	err = Problems(resolved.Warnings)
 	for i, want := range []string{`4:2: warning: host "gone.example" of daemon "c": no such host`, `5:2: warning: host "empty.example" of daemon "d": no usable`, `2:2: notice: host "a" of daemon "a" resolves to 127.0.1.1, which other machines cannot reach`, "same address 10.0.0.2:4803"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("problem %d: no %q in\n%v", i, want, err)
@@ -216,8 +216,8 @@ func TestResolvePeers(t *testing.T) {
 		t.Errorf("other addresses of names are changes: %v", list)
 	}
 	for _, x := range []struct {
-		args  []string
-		error string // empty: none
+		args    []string
+		warning string // empty: none about the addresses
 	}{
 		{[]string{"--peer=all"}, ""},
 		{[]string{"--bind=10.0.0.2", "--peer=all"}, ""},    // one of them is this daemon
@@ -227,9 +227,10 @@ func TestResolvePeers(t *testing.T) {
 		{[]string{"--bind=10.0.0.2", "--peer=b=loop"}, "cannot reach each other"},
 		{[]string{"--name=a", "--peer=a=nobody,b=one"}, ""}, // its own address is not known
 	} {
-		_, err := resolve(table, x.args...)
-		if (err == nil) != (x.error == "") || err != nil && !strings.Contains(err.Error(), x.error) {
-			t.Errorf("%v: %v, want %q", x.args, err, x.error)
+		c, err := resolve(table, x.args...)
+		warns := strings.Contains(fmt.Sprint(c.Warnings), "cannot reach each other")
+		if err != nil || warns != (x.warning != "") {
+			t.Errorf("%v: %v, warnings %v, want %q", x.args, err, c.Warnings, x.warning)
 		}
 	}
 	c, _ = Assemble(nil, flags(t, "--peer=all"), env(nil), hostAlpha)

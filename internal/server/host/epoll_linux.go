@@ -51,7 +51,9 @@ const (
 // epollLoop is one goroutine that waits for datagrams, clients, the clock and other goroutines.
 type epollLoop struct {
 	clients[*client]
-	udp       *transport.Batch
+	udp *transport.Batch
+	// lastUsed is the last socket that has ever had a datagram. So a cluster on IPv4 pays nothing for that of IPv6.
+	lastUsed  int
 	counted   time.Duration // when the datagrams dropped by the system were last counted
 	ep        int
 	event     int // eventfd: the mailbox has a function
@@ -321,6 +323,7 @@ func (l *epollLoop) turn(events []unix.EpollEvent) error {
 		switch t := l.targets[events[i].Fd]; t.kind {
 		case targetDatagrams:
 			datagrams = min(datagrams, t.index)
+			l.lastUsed = max(l.lastUsed, t.index)
 		case targetMail:
 			var count [8]byte
 			_, _ = readNow(l.event, count[:]) // resets it; nothing there is fine
@@ -411,10 +414,11 @@ func (l *epollLoop) refusals(events []unix.EpollEvent) {
 }
 
 // receive passes at most so many batches of datagrams to the machine. Group sockets come first: they carry data, and
-// the token should overtake as little earlier data as possible. It skips the sockets before first.
+// the token should overtake as little earlier data as possible. It skips the sockets before first, and those
+// after lastUsed.
 func (l *epollLoop) receive(first, batches int) error {
 	l.ops, l.opBytes = 0, 0
-	for i := len(l.udp.FDs()) - 1; i >= first; i-- {
+	for i := l.lastUsed; i >= first; i-- {
 		taken := 0
 		for range batches {
 			ds, err := l.udp.Receive(i)

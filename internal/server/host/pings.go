@@ -160,7 +160,7 @@ func (h *Host) ping(ctx context.Context, run *ping.Run) (map[string]string, erro
 		}
 		if step > ping.Greetings && !asked {
 			asked = true
-			go func() { faults <- transport.Faults(ctx, h.addr.Addr(), silent, ping.FaultTime) }()
+			go func() { faults <- transport.Faults(ctx, h.sourceToward, silent, ping.FaultTime) }()
 		}
 		if _, err := await(ctx, h, pause.C); err != nil {
 			return nil, err

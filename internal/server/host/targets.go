@@ -3,12 +3,13 @@
 package host
 
 import (
-	"net"
+	"cmp"
 	"net/netip"
 	"slices"
 
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/node"
+	"evensong/internal/server/transport"
 )
 
 // SetFound sets the present addresses of the peers that have host names. It must be called in the loop.
@@ -68,13 +69,13 @@ func Searching(m *node.Machine) bool {
 
 // AddrToward returns the address from which this daemon's datagrams go to another one. It is invalid if it is unknown.
 func (h *Host) AddrToward(other netip.AddrPort) netip.AddrPort {
+	return netip.AddrPortFrom(cmp.Or(h.sourceToward(other), transport.KernelSource(other)), h.addr.Port())
+}
+
+// sourceToward returns the source address that the daemon sets for a receiver. It is invalid if the kernel chooses.
+func (h *Host) sourceToward(other netip.AddrPort) netip.Addr {
 	if !h.addr.Addr().IsUnspecified() {
-		return h.addr
+		return h.addr.Addr()
 	}
-	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(other)) // chooses a route, and sends nothing
-	if err != nil {
-		return netip.AddrPort{}
-	}
-	defer conn.Close()
-	return netip.AddrPortFrom(conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap(), h.addr.Port())
+	return h.Config().Transport.Listed.Source(other)
 }

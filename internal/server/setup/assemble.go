@@ -40,10 +40,9 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 		log = slog.New(slog.DiscardHandler)
 	}
 	log = reworded(Named(log, d.Name), c.Reword)
-	for _, in := range d.Interfaces {
-		if !in.Addr.IsValid() { // without it, the daemon could open at all addresses
-			return Config{}, nil, fmt.Errorf("%w: cannot resolve the interface %q of daemon %q; write its IP address in the file", host.ErrConfig, in.Host, d.Name)
-		}
+	err := checkInterfaces(d)
+	if err != nil {
+		return Config{}, nil, fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
 	bind, also, err := bindAddrs(c, d)
 	if err != nil {
@@ -109,6 +108,10 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 func transportConfig(c *config.Config, self int, log *slog.Logger, bind netip.AddrPort, also []netip.AddrPort) transport.Config {
 	path, _ := transport.ParsePath(cmp.Or(c.Local.DatagramPath, transport.PathAuto.String())) // config has checked it
 	t := transport.Config{Bind: bind, Also: also, Path: path, Groups: groupsOf(c, self), Loop: sharesHost(c, self)}
+	t.AddIPv6 = addsIPv6(c, self, bind)
+	if bind.Addr().IsUnspecified() {
+		t.Listed = new(transport.Listed)
+	}
 	if c.WideTimers() {
 		t.BufferBytes = wideBufferBytes
 	}
@@ -126,6 +129,14 @@ func transportConfig(c *config.Config, self int, log *slog.Logger, bind netip.Ad
 		t.Groups = nil // the daemon is not in the network of the broadcast address
 	}
 	return t
+}
+
+// addsIPv6 reports whether daemon self receives at all IPv6 addresses beside bind. An operator who writes 0.0.0.0 gets
+// only that.
+func addsIPv6(c *config.Config, self int, bind netip.AddrPort) bool {
+	isForDaemons := func(in config.Interface) bool { return in.DaemonTraffic }
+	isWritten := len(c.Local.Bind) > 0 || slices.ContainsFunc(c.Daemons[self].Interfaces, isForDaemons)
+	return !isWritten && bind.Addr() == netip.IPv4Unspecified()
 }
 
 // parts are the settings that a reload can change, with the content of their files.
@@ -319,7 +330,8 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	if err != nil {
 		return node.Config{}, nil, err
 	}
-	found := newFinder(new(peersOf(c, self)), append([]netip.AddrPort{bind}, also...), nil)
+	sockets := transport.Config{Bind: bind, Also: also, AddIPv6: addsIPv6(c, self, bind)}
+	found := newFinder(new(peersOf(c, self)), sockets.Addrs(), nil)
 	n.Peers = found.peers()
 	n.Unresolved = found.unresolved()
 	n.Voters, n.DataVoters, n.DataLimit = c.Voters(), c.DataVoters(), uint64(c.Data.Limit)

@@ -4,6 +4,7 @@ package setup
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"slices"
@@ -15,20 +16,55 @@ import (
 // resolveTime is how long a start or a reload waits for host names. The running daemon looks up the others.
 const resolveTime = 5 * time.Second
 
-func resolve(ctx context.Context, c config.Config) (config.Config, error) {
+func resolve(ctx context.Context, c config.Config, dns config.Resolver) (config.Config, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTime)
 	defer cancel()
-	return config.Resolve(ctx, c, net.DefaultResolver)
+	return config.Resolve(ctx, c, dns)
 }
 
-// Locate looks up the host names of a configuration, and finds out which of its daemons this process is.
-func Locate(ctx context.Context, c config.Config) (config.Config, config.Identity, error) {
-	c, err := resolve(ctx, c)
-	if err != nil {
-		return c, config.Identity{}, err
+// Locate looks up the host names of a configuration, and finds out which of its daemons this process is. If a DNS
+// answer may be the reason why it cannot, Locate warns in log, and tries again until ctx ends.
+func Locate(ctx context.Context, c config.Config, log *slog.Logger) (config.Config, config.Identity, error) {
+	return locate(ctx, c, log, net.DefaultResolver, config.ThisHost)
+}
+
+func locate(ctx context.Context, written config.Config, log *slog.Logger, dns config.Resolver,
+	here func() (config.Host, error)) (config.Config, config.Identity, error) {
+	var warnAt time.Time
+	for wait := findFirst; ; wait = min(2*wait, findAlone) {
+		c, err := resolve(ctx, written, dns)
+		if err != nil {
+			return c, config.Identity{}, err
+		}
+		self, err := config.Identify(&c, c.Local.Name, here)
+		dependsOnDNS := c.Local.Name == "" && slices.ContainsFunc(c.Daemons, config.Daemon.IsLookedUp)
+		if err == nil {
+			err = checkInterfaces(c.Daemons[self.Index])
+			dependsOnDNS = true
+		}
+		if err == nil || !dependsOnDNS {
+			return c, self, err
+		}
+		if !time.Now().Before(warnAt) {
+			warnAt = time.Now().Add(findWarn)
+			log.Warn("the daemon cannot start yet, and keeps looking up the host names of the file", "reason", err.Error())
+		}
+		select {
+		case <-ctx.Done():
+			return c, self, err
+		case <-time.After(wait):
+		}
 	}
-	self, err := config.Identify(&c, c.Local.Name, config.ThisHost)
-	return c, self, err
+}
+
+// checkInterfaces fails if an interface of d has no address. Without it, the daemon could open at all addresses.
+func checkInterfaces(d config.Daemon) error {
+	for _, in := range d.Interfaces {
+		if !in.Addr.IsValid() {
+			return fmt.Errorf("cannot resolve the interface %q of daemon %q; write its IP address in the file", in.Host, d.Name)
+		}
+	}
+	return nil
 }
 
 // LogWarnings logs the problems of a configuration that do not keep the daemon from starting, and further ones.
@@ -59,6 +95,6 @@ func (h *Config) FollowFile(c *config.Config, self int, reread func() (config.Co
 		if err != nil {
 			return next, err
 		}
-		return resolve(ctx, next)
+		return resolve(ctx, next, net.DefaultResolver)
 	}
 }

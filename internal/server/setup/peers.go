@@ -17,6 +17,7 @@ import (
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
+	"evensong/internal/server/transport"
 )
 
 const (
@@ -50,6 +51,7 @@ type PeerName struct {
 type Peers struct {
 	Fixed    []netip.AddrPort // peers with an address
 	Names    []PeerName
+	Own      netip.Addr                   // of this daemon in the configuration; may be invalid
 	Resolver config.Resolver              // nil: the resolver of the system
 	Here     func() ([]netip.Addr, error) // the addresses of this machine; nil: asks the system
 }
@@ -57,6 +59,7 @@ type Peers struct {
 // peersOf returns the other daemons of a configuration, by address or by host name. A host name in a file stands for
 // one address.
 func peersOf(c *config.Config, self int) (p Peers) {
+	p.Own = c.Daemons[self].Addr.Addr()
 	for i, d := range c.Daemons {
 		switch {
 		case i == self, neverMeet(c, self, i):
@@ -73,9 +76,14 @@ func peersOf(c *config.Config, self int) (p Peers) {
 }
 
 // neverMeet reports whether daemon i of a file can never be in one ring with self: it is another name for the address
-// of self, or a loopback address lies between them.
+// of self, or a loopback address lies between them. A DNS answer proves neither, because the next one can differ.
 func neverMeet(c *config.Config, self, i int) bool {
 	own, other := c.Daemons[self].Addr, c.Daemons[i].Addr
+	isDuplicateAnswer := own == other && !own.Addr().IsLoopback()
+	isRemoteAnswer := c.Daemons[i].IsLookedUp() && !other.Addr().IsLoopback()
+	if isDuplicateAnswer || isRemoteAnswer {
+		return false
+	}
 	return i != self && c.Ranked && own.Addr().IsValid() && own == other || apart(own.Addr(), other.Addr())
 }
 
@@ -100,20 +108,22 @@ func apart(a, b netip.Addr) bool {
 
 // peerName is a name with its known addresses.
 type peerName struct {
-	daemon   string // empty: unknown
-	host     string
-	port     uint16
-	kind     string           // of addresses, for the resolver: ip, ip4, ip6
-	found    []netip.AddrPort // sorted
-	resolved bool             // the resolver has found an address, perhaps only this daemon's
-	first    bool             // the last look-up has found the first addresses
-	sought   bool             // it was looked up before the start
-	warned   bool
-	warnAt   time.Time // time of the next warning, after the first one
+	daemon string // empty: unknown
+	host   string
+	port   uint16
+	kind   string           // of addresses, for the resolver: ip, ip4, ip6
+	answer []netip.Addr     // of the last look-up that had one
+	found  []netip.AddrPort // sorted
+	first  bool             // the last look-up has found the first addresses
+	sought bool             // it was looked up before the start
+	warned bool
+	warnAt time.Time // time of the next warning, after the first one
 }
 
 // finder looks up the names of peers.
 type finder struct {
+	own      netip.Addr
+	listed   *transport.Listed // gets the addresses by which other daemons know this one; may be nil
 	fixed    []netip.AddrPort
 	names    []*peerName
 	bind     []netip.AddrPort // of this daemon, the main one first
@@ -143,6 +153,7 @@ func newFinder(p *Peers, bind []netip.AddrPort, log *slog.Logger) *finder {
 // take replaces the peers. Names that stay keep their addresses.
 func (f *finder) take(p *Peers) {
 	old := f.names
+	f.own = p.Own
 	f.fixed, f.names = p.Fixed, nil
 	if len(p.Names) == 0 {
 		return
@@ -155,8 +166,7 @@ func (f *finder) take(p *Peers) {
 		}
 		f.names = append(f.names, &peerName{
 			daemon: n.Daemon, host: n.Host, port: n.Port, kind: [...]string{0: "ip", 4: "ip4", 6: "ip6"}[n.IPVersion], found: peersAt(n.Addrs, n.Port, f.bind, here), sought: n.Sought,
-			resolved: len(n.Addrs) > 0,
-			warned:   n.Sought && len(n.Addrs) == 0, warnAt: time.Now().Add(findWarn),
+			warned: n.Sought && len(n.Addrs) == 0, warnAt: time.Now().Add(findWarn), answer: config.Usable(n.Addrs),
 		})
 	}
 }
@@ -174,11 +184,10 @@ func (f *finder) replace(p *Peers) {
 // address is the main one. So it must be able to send to these addresses, and they are not its own. here are the
 // addresses of its machine.
 func peersAt(addrs []netip.Addr, port uint16, bind []netip.AddrPort, here []netip.Addr) (out []netip.AddrPort) {
-	main := bind[0].Addr()
-	reach := slices.DeleteFunc(config.Usable(addrs), func(a netip.Addr) bool {
-		anyKind := main.Is6() && main.IsUnspecified() // serves both
-		return !anyKind && a.Is4() != main.Is4() || main.IsLoopback() && !a.IsLoopback()
-	})
+	reach := reachable(config.Usable(addrs), bind)
+	if routed := ofVersions(reach, here); len(routed) > 0 {
+		reach = routed
+	}
 	for _, a := range config.PreferIPv4(reach) {
 		own := slices.ContainsFunc(bind, func(b netip.AddrPort) bool {
 			mine := b.Addr() == a || b.Addr().IsUnspecified() && (a.IsLoopback() || slices.Contains(here, a.WithZone("")) || slices.Contains(here, a))
@@ -190,6 +199,85 @@ func peersAt(addrs []netip.Addr, port uint16, bind []netip.AddrPort, here []neti
 	}
 	slices.SortFunc(out, netip.AddrPort.Compare)
 	return out
+}
+
+// reachable returns those of addrs to which a daemon that is bound to bind can send.
+func reachable(addrs []netip.Addr, bind []netip.AddrPort) []netip.Addr {
+	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool {
+		return !slices.ContainsFunc(bind, func(b netip.AddrPort) bool {
+			servesBoth := b.Addr() == netip.IPv6Unspecified()
+			isInside := bind[0].Addr().IsLoopback() && !a.IsLoopback()
+			return (servesBoth || a.Is4() == b.Addr().Is4()) && !isInside
+		})
+	})
+}
+
+// ofVersions returns those of addrs whose IP version the machine has, beyond loopback and link-local addresses. A
+// machine without either version may still be starting, so then it returns all.
+func ofVersions(addrs, here []netip.Addr) []netip.Addr {
+	if !slices.ContainsFunc(here, netip.Addr.IsGlobalUnicast) {
+		return addrs
+	}
+	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool {
+		isOfVersion := func(own netip.Addr) bool { return own.IsGlobalUnicast() && own.Is4() == a.Is4() }
+		return a.IsGlobalUnicast() && !slices.ContainsFunc(here, isOfVersion)
+	})
+}
+
+// unusablePeer is the warning about a peer for which whyUnusable has a reason.
+const unusablePeer = "peers: the daemon cannot send to any address of a peer"
+
+// whyUnusable says why the daemon can send to none of the addresses of a peer. Empty: it can.
+func (f *finder) whyUnusable(addrs, here []netip.Addr) string {
+	version := "IPv6"
+	if addrs[0].Is4() {
+		version = "IPv4"
+	}
+	reach := reachable(addrs, f.bind)
+	switch {
+	case len(reach) == 0:
+		return fmt.Sprintf("the peer has the %s address %v, but this daemon is bound to %v; change or remove --bind",
+			version, addrs[0], f.bind[0].Addr())
+	case len(ofVersions(reach, here)) == 0:
+		return fmt.Sprintf("the peer has the %s address %v, but this machine has no %[1]s address", version, addrs[0])
+	}
+	return ""
+}
+
+// checkFixed warns of the peers with an address to which the daemon cannot send.
+func (f *finder) checkFixed() {
+	if len(f.fixed) == 0 {
+		return
+	}
+	here, _ := f.here()
+	for _, peer := range f.fixed {
+		why := f.whyUnusable([]netip.Addr{peer.Addr().Unmap()}, here)
+		if why != "" && !peer.Addr().IsUnspecified() { // that means this machine
+			f.log.Warn(unusablePeer, "peer", peer.String(), "reason", why)
+		}
+	}
+}
+
+// publish gives the transport the addresses by which other daemons may know this one. All daemons can have the same
+// list of peers, so these are the peers at this daemon's port. The transport ignores those of other machines.
+func (f *finder) publish() {
+	var addrs []netip.Addr
+	if f.own.IsValid() {
+		addrs = append(addrs, f.own)
+	}
+	port := f.bind[0].Port()
+	for _, peer := range f.fixed {
+		if peer.Port() == port {
+			addrs = append(addrs, peer.Addr())
+		}
+	}
+	for _, n := range f.names {
+		if n.port == port && n.daemon == "" {
+			sorted := slices.SortedFunc(slices.Values(n.answer), netip.Addr.Compare) // resolvers rotate their answers
+			addrs = append(addrs, sorted...)
+		}
+	}
+	f.listed.Set(addrs)
 }
 
 // peers returns all known addresses, at most as many as a cluster can have daemons.
@@ -208,7 +296,7 @@ func (f *finder) peers() []netip.AddrPort {
 // unresolved returns the names for which the resolver has found no address yet.
 func (f *finder) unresolved() (hosts []string) {
 	for _, n := range f.names {
-		if !n.resolved {
+		if len(n.answer) == 0 {
 			hosts = append(hosts, n.host)
 		}
 	}
@@ -236,17 +324,24 @@ func (f *finder) find(ctx context.Context, now time.Time) {
 		if ctx.Err() != nil {
 			return
 		}
-		if err == nil && len(config.Usable(addrs)) == 0 {
+		addrs = config.Usable(addrs)
+		if err == nil && len(addrs) == 0 {
 			err = errors.New("no usable address")
 		}
-		if err != nil {
+		warn := func(text string, args ...any) {
 			if !n.warned || !now.Before(n.warnAt) {
 				n.warned, n.warnAt = true, now.Add(findWarn)
-				f.log.Warn("peers: cannot resolve a host name; the daemon will try again", "peer", n.host, "reason", err.Error(), "kept", len(n.found))
+				f.log.Warn(text, append([]any{"peer", n.host}, args...)...)
 			}
+		}
+		if err != nil {
+			warn("peers: cannot resolve a host name; the daemon will try again", "reason", err.Error(), "kept", len(n.found))
 			continue
 		}
-		n.resolved = true
+		n.answer = addrs
+		if why := f.whyUnusable(addrs, here); why != "" {
+			warn(unusablePeer, "reason", why)
+		}
 		if found := peersAt(addrs, n.port, f.bind, here); !slices.Equal(found, n.found) {
 			n.first = len(n.found) == 0
 			n.found = found
@@ -264,7 +359,7 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 	}
 	for {
 		var due <-chan time.Time
-		if len(f.names) > 0 {
+		if len(f.names) > 0 || f.listed != nil {
 			due = time.After(wait)
 		}
 		select {
@@ -272,9 +367,15 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 			return
 		case p := <-f.next:
 			f.take(p)
+			f.checkFixed()
 			wait, last = 0, time.Time{} // the configuration may have newer addresses
 			continue
 		case <-due:
+		}
+		if len(f.names) == 0 {
+			f.publish()
+			wait = findAlone
+			continue
 		}
 		searching, err := set(ctx, f.peers()) // a reload may have changed them
 		missing := slices.ContainsFunc(f.names, func(n *peerName) bool { return len(n.found) == 0 })
@@ -289,6 +390,7 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 		if err != nil {
 			return
 		}
+		f.publish()
 		wait = min(max(2*wait, findFirst), findAlone)
 		if !searching {
 			wait = findAlone // to notice when the others have gone

@@ -166,8 +166,10 @@ func (d *Daemon) read(ctx context.Context, read func(context.Context) (config.Co
 		return n, nil
 	}
 	me, was := &c.Daemons[n.self], start.Daemons[start.Index(d.Config().Name)]
-	if me.Host != "" && (!was.Addr.Addr().IsValid() || !me.Addr.Addr().IsValid()) {
-		me.Addr = was.Addr // the host name of this daemon had no address at the start, or has none now
+	hasSameHost := me.Host == was.Host && me.Addr.Port() == was.Addr.Port()
+	lacksAddress := !was.Addr.Addr().IsValid() || !me.Addr.Addr().IsValid()
+	if me.Host != "" && (hasSameHost || lacksAddress) {
+		me.Addr = was.Addr // no DNS answer for this daemon's own host name refuses a reload
 	}
 	return n, nil
 }

@@ -8,7 +8,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/netip"
 	"os"
 	"slices"
 	"sync"
@@ -68,7 +67,7 @@ type Daemon struct {
 	*host.Host
 	cfg     Config
 	control *control.Control
-	finder  *finder   // nil: there are no host names to look up
+	finder  *finder
 	etcd    *EtcdPort // nil: there is none
 
 	reloading sync.Mutex     // held by a reload
@@ -109,10 +108,15 @@ func (d *Daemon) open(h *host.Host) error {
 	if len(cfg.Peers.Fixed)+len(cfg.Peers.Names) > 0 {
 		h.CheckBuffer()
 	}
-	if len(cfg.Peers.Names) > 0 || cfg.Reread != nil {
-		d.finder = newFinder(&cfg.Peers, append([]netip.AddrPort{h.Addr()}, cfg.Transport.Also...), h.Config().Logger)
-		h.SetFound(d.finder.targets()) // the loop does not run yet
+	sockets := cfg.Transport
+	sockets.Bind = h.Addr()
+	d.finder = newFinder(&cfg.Peers, sockets.Addrs(), h.Config().Logger)
+	if cfg.Conn == nil {
+		d.finder.listed = sockets.Listed
 	}
+	d.finder.checkFixed()
+	d.finder.publish()
+	h.SetFound(d.finder.targets()) // the loop does not run yet
 	if err := d.openEtcd(cfg.start); err != nil {
 		return err
 	}
@@ -127,9 +131,6 @@ func (d *Daemon) open(h *host.Host) error {
 
 // find looks up the host names of other daemons until ctx ends.
 func (d *Daemon) find(ctx context.Context) {
-	if d.finder == nil {
-		return
-	}
 	if d.cfg.Reread != nil && d.cfg.start != nil && d.cfg.start.Ranked {
 		d.finder.found = func() { d.readdress(ctx) }
 	}

@@ -56,7 +56,9 @@ type Batch struct {
 	many    bool // sendmmsg and recvmmsg exist and are allowed
 	segment bool // runs are sent with UDP_SEGMENT
 	local   netip.AddrPort
+	ipv6    uint8 // index of the socket of Config.AddIPv6; zero: there is none
 	homes   *homes
+	origins origins
 	plan    planner
 	stats   Stats
 	loss    *lossy
@@ -78,13 +80,15 @@ type Batch struct {
 	out struct {
 		hdrs     [batchOut]mmsghdr
 		names    [batchOut]unix.RawSockaddrInet6
-		controls [batchOut]control
+		controls [batchOut]sendControl
 		runs     [batchOut]run
 		staged   int // messages
 		iovs     [iovsOut]unix.Iovec
 		used     int                     // of iovs
 		single   [segmentsPerRun]mmsghdr // the datagrams of a refused run, and their descriptions
 		alone    [segmentsPerRun]run
+
+		aloneControls [segmentsPerRun]sendControl
 	}
 	refused  map[netip.AddrPort]refusal
 	refusals []netip.AddrPort // the last result of Refused
@@ -133,7 +137,6 @@ func (b *Batch) open(cfg Config) error {
 		return listenError(cfg.Bind, err)
 	}
 	main := b.fds[0]
-	b.learnCutting(main)
 	for _, a := range cfg.Also {
 		if err := b.socket(cfg, a, false); err != nil {
 			return listenError(a, err)
@@ -153,6 +156,11 @@ func (b *Batch) open(cfg Config) error {
 	case *unix.SockaddrInet6:
 		b.local = netip.AddrPortFrom(cfg.Bind.Addr(), uint16(sa.Port))
 	}
+	b.origins.listed = cfg.Listed
+	if cfg.AddIPv6 {
+		b.addIPv6(cfg)
+	}
+	b.learnCutting()
 	if v, err := unix.GetsockoptInt(main, unix.SOL_SOCKET, unix.SO_RCVBUF); err == nil {
 		b.stats.ReceiveBuffer.Store(int64(v))
 	}
@@ -173,15 +181,31 @@ func (b *Batch) open(cfg Config) error {
 	for _, g := range cfg.Groups {
 		firstGroupFD := len(b.fds)
 		if err := b.group(cfg, g, index); err != nil {
-			for _, fd := range b.fds[firstGroupFD:] {
-				unix.Close(fd)
-			}
-			b.fds = b.fds[:firstGroupFD]
+			b.closeFrom(firstGroupFD)
 			b.stats.groupError(err)
 			b.plan.without(g.Addr)
 		}
 	}
 	return nil
+}
+
+// addIPv6 opens the socket of Config.AddIPv6, if the system has IPv6 and the port is free.
+func (b *Batch) addIPv6(cfg Config) {
+	n := len(b.fds)
+	err := b.socket(cfg, anyIPv6(b.local.Port()), false)
+	if err != nil {
+		b.closeFrom(n)
+		return
+	}
+	b.ipv6 = uint8(n)
+}
+
+// closeFrom closes the sockets from index first on.
+func (b *Batch) closeFrom(first int) {
+	for _, fd := range b.fds[first:] {
+		unix.Close(fd)
+	}
+	b.fds = b.fds[:first]
 }
 
 // FDs are the sockets to wait on, for their index in Receive. The slice must not be changed.

@@ -52,14 +52,15 @@ func Fault(ctx context.Context, from netip.Addr, to netip.AddrPort, b []byte) st
 }
 
 // Faults is Fault for the datagrams of several addresses, by address. It returns when all faults are known, or after
-// limit.
-func Faults(ctx context.Context, from netip.Addr, sends []packet.Send, limit time.Duration) map[string]string {
+// limit. from returns the local address for each of them.
+func Faults(ctx context.Context, from func(netip.AddrPort) netip.Addr, sends []packet.Send,
+	limit time.Duration) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	list := make([]string, len(sends))
 	var wg sync.WaitGroup
 	for i, s := range sends {
-		wg.Go(func() { list[i] = Fault(ctx, from, s.To[0], s.Bytes) })
+		wg.Go(func() { list[i] = Fault(ctx, from(s.To[0]), s.To[0], s.Bytes) })
 	}
 	wg.Wait()
 	faults := map[string]string{}

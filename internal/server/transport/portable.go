@@ -25,14 +25,16 @@ const (
 
 // Portable is a transport on the net package: one system call per datagram, any operating system.
 type Portable struct {
-	main  *net.UDPConn
-	local netip.AddrPort
-	is4   bool           // main is an IPv4 socket
-	conns []*net.UDPConn // main, one for each further address, then one for each group that needs its own
-	homes *homes
-	plan  planner
-	loss  float64
-	stats Stats
+	main    *net.UDPConn
+	local   netip.AddrPort
+	is4     bool           // main is an IPv4 socket
+	conns   []*net.UDPConn // main, one for each further address, then one for each group that needs its own
+	ipv6    *net.UDPConn   // of Config.AddIPv6; nil: there is none
+	homes   *homes
+	origins origins
+	plan    planner
+	loss    float64
+	stats   Stats
 }
 
 var _ Conn = (*Portable)(nil)
@@ -65,6 +67,15 @@ func OpenPortable(cfg Config) (*Portable, error) {
 		}
 		_ = c.SetWriteDeadline(time.Now().Add(portableSendWait))
 		p.conns = append(p.conns, c)
+	}
+	p.origins.listed = cfg.Listed
+	if cfg.AddIPv6 {
+		c, err := net.ListenUDP("udp6", net.UDPAddrFromAddrPort(anyIPv6(p.local.Port())))
+		if err == nil {
+			_ = c.SetWriteDeadline(time.Now().Add(portableSendWait))
+			p.ipv6 = c
+			p.conns = append(p.conns, c)
+		}
 	}
 	if p.homes, err = newHomes(cfg); err != nil {
 		p.Close()
@@ -203,14 +214,13 @@ func (p *Portable) Send(sends []packet.Send) {
 		to, groups := p.plan.destinations(s)
 		for j, a := range to {
 			p.stats.SendCalls.Add(1)
-			c := p.conns[p.homes.from(a.Addr())]
-			_, _, err := c.WriteMsgUDPAddrPort(s.Bytes, nil, a)
-			for errors.Is(err, os.ErrDeadlineExceeded) && waits > 0 {
-				// Usually the deadline of an earlier wait has passed, and the write was not tried. On a busy machine,
-				// the new deadline may also pass before the write.
-				_ = c.SetWriteDeadline(time.Now().Add(portableSendWait))
-				if _, _, err = c.WriteMsgUDPAddrPort(s.Bytes, nil, a); err != nil {
-					waits--
+			from := p.origins.control(a)
+			err := p.write(s.Bytes, from, a, &waits)
+			isFull := errors.Is(err, os.ErrDeadlineExceeded) || isNoBuffers(err)
+			if err != nil && !isFull && from != nil {
+				err = p.write(s.Bytes, nil, a, &waits)
+				if err == nil {
+					p.origins.giveUp(a)
 				}
 			}
 			switch {
@@ -231,7 +241,25 @@ func (p *Portable) Send(sends []packet.Send) {
 	}
 }
 
-// Sources implements Conn: the main socket and one per group that needed its own.
+// write sends one datagram with a control message, which may be nil. It counts down the waits that have timed out.
+func (p *Portable) write(b, control []byte, to netip.AddrPort, waits *int) error {
+	c := p.conns[p.homes.from(to.Addr())]
+	if p.ipv6 != nil && isIPv6(to.Addr()) {
+		c = p.ipv6
+	}
+	_, _, err := c.WriteMsgUDPAddrPort(b, control, to)
+	for errors.Is(err, os.ErrDeadlineExceeded) && *waits > 0 {
+		// Usually the deadline of an earlier wait has passed, and the write was not tried. On a busy machine, the new
+		// deadline may also pass before the write.
+		_ = c.SetWriteDeadline(time.Now().Add(portableSendWait))
+		if _, _, err = c.WriteMsgUDPAddrPort(b, control, to); err != nil {
+			*waits--
+		}
+	}
+	return err
+}
+
+// Sources implements Conn: one for each socket.
 func (p *Portable) Sources() []Source {
 	s := make([]Source, len(p.conns))
 	for i, c := range p.conns {

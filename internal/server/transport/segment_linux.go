@@ -35,6 +35,7 @@ type run struct {
 	bytes  int
 	n      int
 	from   uint8 // index of the socket that sends it
+	listed bool  // a control message sets its source address
 	group  bool
 	closed bool // nothing may be added
 	whole  bool // one datagram that must not be cut: see sendWhole
@@ -56,6 +57,23 @@ func (r *run) add(n int) {
 type control struct {
 	unix.Cmsghdr
 	data [8]byte
+}
+
+// sendControl holds the control messages of a run to be sent: its source address, and then a control.
+type sendControl struct {
+	_     [0]unix.Cmsghdr // aligns bytes
+	bytes [unix.SizeofCmsghdr + 24 + unsafe.Sizeof(control{})]byte
+}
+
+// set writes the messages for r into c, and attaches them to h. source may be nil.
+func (c *sendControl) set(h *mmsghdr, r *run, source []byte) {
+	n := copy(c.bytes[:], source)
+	r.listed = n > 0
+	if r.n > 1 {
+		n += (*control)(unsafe.Pointer(&c.bytes[n])).setSegment(r.size)
+	}
+	h.Control = &c.bytes[0]
+	h.SetControllen(n)
 }
 
 // setSegment writes how long the datagrams of a run to be sent are, and returns the length of the message.

@@ -84,8 +84,17 @@ func (b *Batch) stage(to netip.AddrPort, p []byte, group, single bool) {
 	h.Namelen = n
 	h.Iov = &b.out.iovs[b.out.used]
 	b.put(p)
-	b.out.runs[k] = run{to: to, from: uint8(b.homes.from(to.Addr())), group: group, size: len(p), bytes: len(p), n: 1, closed: single || !b.segment || b.refuses(to, len(p))}
+	closed := single || !b.segment || b.refuses(to, len(p))
+	b.out.runs[k] = run{to: to, from: b.socketTo(to.Addr()), group: group, size: len(p), bytes: len(p), n: 1, closed: closed}
 	b.out.staged++
+}
+
+// socketTo returns the index of the socket that sends to a.
+func (b *Batch) socketTo(a netip.Addr) uint8 {
+	if b.ipv6 > 0 && isIPv6(a) {
+		return b.ipv6
+	}
+	return uint8(b.homes.from(a))
 }
 
 func (b *Batch) put(p []byte) {
@@ -102,13 +111,7 @@ func (b *Batch) flush() {
 	for k := range n {
 		h, r := &b.out.hdrs[k], &b.out.runs[k]
 		h.SetIovlen(r.n)
-		if r.n == 1 {
-			h.Control = nil
-			h.SetControllen(0)
-			continue
-		}
-		h.Control = (*byte)(unsafe.Pointer(&b.out.controls[k]))
-		h.SetControllen(b.out.controls[k].setSegment(r.size))
+		b.out.controls[k].set(h, r, b.origins.control(r.to))
 	}
 	b.push(b.out.hdrs[:n], b.out.runs[:n])
 }
@@ -119,7 +122,7 @@ func (b *Batch) push(hdrs []mmsghdr, runs []run) {
 	refused := 0
 	for at := 0; at < len(hdrs); {
 		end := len(hdrs)
-		if b.homes != nil { // those that leave by one socket
+		if b.homes != nil || b.ipv6 > 0 { // those that leave by one socket
 			for end = at + 1; end < len(hdrs) && runs[end].from == runs[at].from; end++ {
 			}
 		}
@@ -142,6 +145,10 @@ func (b *Batch) push(hdrs []mmsghdr, runs []run) {
 		case errno == unix.EAGAIN || errno == unix.ENOBUFS || errno == unix.ENOMEM:
 			b.stats.DropsFull.Add(uint64(runs[at].n))
 		case errno == unix.EMSGSIZE && runs[at].whole: // that is the answer
+		case runs[at].listed && lacksSource(&runs[at], errno):
+			b.origins.giveUp(runs[at].to)
+			(*sendControl)(unsafe.Pointer(hdrs[at].Control)).set(&hdrs[at], &runs[at], nil)
+			continue
 		case runs[at].n > 1 && refusesRuns(errno):
 			b.refuse(&runs[at], errno)
 			b.pushAlone(&hdrs[at], &runs[at])
@@ -155,6 +162,12 @@ func (b *Batch) push(hdrs []mmsghdr, runs []run) {
 	}
 }
 
+// lacksSource reports whether an error may concern the source address of r. EINVAL can also refuse a run: then the
+// datagrams go one by one, and show the error again if it is about their source.
+func lacksSource(r *run, errno unix.Errno) bool {
+	return errno == unix.ENETUNREACH || errno == unix.EADDRNOTAVAIL || (errno == unix.EINVAL && r.n == 1)
+}
+
 // pushAlone sends the datagrams of a run one by one.
 func (b *Batch) pushAlone(h *mmsghdr, r *run) {
 	iovs := unsafe.Slice(h.Iov, r.n)
@@ -162,7 +175,8 @@ func (b *Batch) pushAlone(h *mmsghdr, r *run) {
 		s := &b.out.single[i]
 		s.Msghdr = unix.Msghdr{Name: h.Name, Namelen: h.Namelen, Iov: &iovs[i]}
 		s.SetIovlen(1)
-		b.out.alone[i] = run{from: r.from, group: r.group, bytes: int(iovs[i].Len), n: 1}
+		b.out.alone[i] = run{to: r.to, from: r.from, group: r.group, bytes: int(iovs[i].Len), n: 1}
+		b.out.aloneControls[i].set(s, &b.out.alone[i], b.origins.control(r.to))
 	}
 	b.push(b.out.single[:r.n], b.out.alone[:r.n])
 }

@@ -36,7 +36,7 @@ func (b *Batch) parse(sa *unix.RawSockaddrInet6) netip.AddrPort {
 func (b *Batch) format(sa *unix.RawSockaddrInet6, to netip.AddrPort) (uint32, error) {
 	a := to.Addr()
 	binary.BigEndian.PutUint16((*[2]byte)(unsafe.Pointer(&sa.Port))[:], to.Port())
-	if b.is4 {
+	if b.is4 && (b.ipv6 == 0 || !isIPv6(a)) {
 		a = a.Unmap()
 		if !a.Is4() {
 			return 0, fmt.Errorf("send to %v: the socket %v supports only IPv4", to, b.local)
@@ -51,6 +51,7 @@ func (b *Batch) format(sa *unix.RawSockaddrInet6, to netip.AddrPort) (uint32, er
 	}
 	sa.Family = unix.AF_INET6
 	sa.Addr = a.As16() // maps IPv4
+	sa.Flowinfo = 0    // an IPv4 address may have been there
 	sa.Scope_id = 0
 	if z := a.Zone(); z != "" {
 		var err error

@@ -45,8 +45,9 @@ func scoped(group netip.AddrPort, index int) netip.AddrPort {
 // socket adds a socket bound to addr. With shared, other daemons of this host can bind the same group address. The main
 // socket must not be shared: a second daemon would silently take half of the first one's datagrams.
 func (b *Batch) socket(cfg Config, addr netip.AddrPort, shared bool) error {
+	is4 := addr.Addr().Is4()
 	family := unix.AF_INET6
-	if b.is4 {
+	if is4 {
 		family = unix.AF_INET
 	}
 	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
@@ -56,7 +57,7 @@ func (b *Batch) socket(cfg Config, addr netip.AddrPort, shared bool) error {
 	b.fds = append(b.fds, fd)
 	if family == unix.AF_INET6 {
 		only := 1
-		if addr.Addr().IsUnspecified() {
+		if addr.Addr().IsUnspecified() && !b.is4 {
 			only = 0
 		}
 		if err := unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, only); err != nil && only == 1 {
@@ -69,7 +70,7 @@ func (b *Batch) socket(cfg Config, addr netip.AddrPort, shared bool) error {
 		}
 	}
 	// Receive only groups that this socket has joined, not those of other programs on this host.
-	if b.is4 {
+	if is4 {
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0)
 	} else {
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_ALL, 0)
@@ -78,7 +79,7 @@ func (b *Batch) socket(cfg Config, addr netip.AddrPort, shared bool) error {
 	bufferOption(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, cfg.WantedBuffer())
 	bufferOption(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, cfg.WantedBuffer())
 	var sa unix.Sockaddr
-	if b.is4 {
+	if is4 {
 		sa = &unix.SockaddrInet4{Port: int(addr.Port()), Addr: addr.Addr().As4()}
 	} else {
 		zone, err := b.zone(addr.Addr().Zone())

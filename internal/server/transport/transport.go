@@ -41,6 +41,12 @@ type Config struct {
 	// Bind is the address and port of the socket. Port zero lets the system choose. The unspecified IPv6 address
 	// also serves IPv4. A specific address is also the source of all that is sent.
 	Bind netip.AddrPort
+	// AddIPv6 adds a socket for all IPv6 addresses, at the port of Bind, which must be the unspecified IPv4 address. If
+	// the system refuses that socket, the transport has only IPv4. Two sockets leave the multicast and broadcast of
+	// IPv4 as they are, which few systems offer on a socket for both versions.
+	AddIPv6 bool
+	// Listed, if not nil, has the preferred source addresses for a Bind that is unspecified.
+	Listed *Listed
 	// Also has further addresses of a host in several networks. The transport receives at each. It sends from the
 	// address in the receiver's network, or else from Bind. All addresses must be specific, then also Bind.
 	Also []netip.AddrPort
@@ -122,6 +128,9 @@ func (c Config) Validate() error {
 	if len(c.Also) > 0 && c.Bind.Addr().IsUnspecified() {
 		errs = append(errs, fmt.Errorf("bind %v receives on all addresses; remove the other addresses", c.Bind))
 	}
+	if c.AddIPv6 && c.Bind.Addr() != netip.IPv4Unspecified() {
+		errs = append(errs, fmt.Errorf("bind %v: only a socket for all IPv4 addresses can have one for IPv6", c.Bind))
+	}
 	for i, a := range c.Also {
 		switch {
 		case !a.Addr().IsValid() || a.Addr().IsUnspecified() || a.Addr().IsMulticast():
@@ -160,6 +169,20 @@ func (c Config) checkGroups() (errs []error) {
 	}
 	return errs
 }
+
+// Addrs returns the addresses at which the transport receives, the main one first.
+func (c Config) Addrs() []netip.AddrPort {
+	all := append([]netip.AddrPort{c.Bind}, c.Also...)
+	if c.AddIPv6 {
+		all = append(all, anyIPv6(c.Bind.Port()))
+	}
+	return all
+}
+
+func anyIPv6(port uint16) netip.AddrPort { return netip.AddrPortFrom(netip.IPv6Unspecified(), port) }
+
+// isIPv6 reports whether a datagram to a needs IPv6.
+func isIPv6(a netip.Addr) bool { return a.Is6() && !a.Is4In6() }
 
 // WantedBuffer returns the size in bytes that the transport requests for each socket buffer.
 func (c Config) WantedBuffer() int {

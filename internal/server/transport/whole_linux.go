@@ -18,13 +18,13 @@ type cutting struct {
 	known         bool // usual was found out
 }
 
-// learnCutting reads the options of fd. All sockets have the same.
-func (b *Batch) learnCutting(fd int) {
+// learnCutting reads the options. All sockets of one IP version have the same.
+func (b *Batch) learnCutting() {
 	b.cut4 = cutting{level: unix.IPPROTO_IP, option: unix.IP_MTU_DISCOVER, never: unix.IP_PMTUDISC_PROBE}
 	b.cut6 = cutting{level: unix.IPPROTO_IPV6, option: unix.IPV6_MTU_DISCOVER, never: unix.IPV6_PMTUDISC_PROBE}
-	b.cut4.learn(fd)
-	if !b.is4 {
-		b.cut6.learn(fd)
+	b.cut4.learn(b.fds[0])
+	if !b.is4 || b.ipv6 > 0 {
+		b.cut6.learn(b.fds[b.ipv6])
 	}
 }
 
