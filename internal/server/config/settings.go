@@ -116,7 +116,7 @@ var settings = []Setting{
 		func(c *Config) field { return ipVersion(&c.IPVersion) }},
 	{"Addresses", "", "unix-socket", "PATH", "/tmp/PORT, and PORT in the runtime directory if you set one", OnRestart,
 		"Unix sockets for clients. The value none disables them. PORT is the TCP port for clients.",
-		socketPaths},
+		func(c *Config) field { return socketPaths(c) }},
 	{"Addresses", "UnixSocketMode", "unix-mode", "OCTAL", "0666", OnRestart,
 		"Permissions of the Unix sockets for clients, 0200 to 0777. Users with write permission can connect.",
 		func(c *Config) field { return permissions(&c.Local.UnixMode) }},

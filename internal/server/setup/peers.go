@@ -120,6 +120,15 @@ type peerName struct {
 	warnAt time.Time // time of the next warning, after the first one
 }
 
+// isWarningDue reports whether the log may get a warning about the name, and then starts the pause until the next one.
+func (n *peerName) isWarningDue(now time.Time) bool {
+	if n.warned && now.Before(n.warnAt) {
+		return false
+	}
+	n.warned, n.warnAt = true, now.Add(findWarn)
+	return true
+}
+
 // finder looks up the names of peers.
 type finder struct {
 	own      netip.Addr
@@ -328,19 +337,17 @@ func (f *finder) find(ctx context.Context, now time.Time) {
 		if err == nil && len(addrs) == 0 {
 			err = errors.New("no usable address")
 		}
-		warn := func(text string, args ...any) {
-			if !n.warned || !now.Before(n.warnAt) {
-				n.warned, n.warnAt = true, now.Add(findWarn)
-				f.log.Warn(text, append([]any{"peer", n.host}, args...)...)
-			}
-		}
 		if err != nil {
-			warn("peers: cannot resolve a host name; the daemon will try again", "reason", err.Error(), "kept", len(n.found))
+			if n.isWarningDue(now) {
+				f.log.Warn("peers: cannot resolve a host name; the daemon will try again", "peer", n.host,
+					"reason", err.Error(), "kept", len(n.found))
+			}
 			continue
 		}
 		n.answer = addrs
-		if why := f.whyUnusable(addrs, here); why != "" {
-			warn(unusablePeer, "reason", why)
+		why := f.whyUnusable(addrs, here)
+		if why != "" && n.isWarningDue(now) {
+			f.log.Warn(unusablePeer, "peer", n.host, "reason", why)
 		}
 		if found := peersAt(addrs, n.port, f.bind, here); !slices.Equal(found, n.found) {
 			n.first = len(n.found) == 0
