@@ -113,7 +113,7 @@ type Config struct {
 
 	// Join says that the data exists elsewhere. The member never bootstraps by itself and needs no Voters, so its
 	// settings can stay the same for life. Call Daemon.Bootstrap once for a new cluster, and Daemon.AddVoter for each
-	// further voter. While the member is empty, it takes data only from a ring with one of its peers. With Join, the
+	// further voter. While the member is empty, it takes only the data that one of its peers has. With Join, the
 	// names in Voters count as peers, and none of them becomes a voter by that list.
 	Join bool
 

@@ -19,7 +19,7 @@ type DataState struct {
 	ListedVoters []string `json:"listed_voters,omitempty"`
 	// Join says that this daemon never bootstraps by itself.
 	Join bool `json:"join,omitempty"`
-	// Aside names the connected daemons that keep other data from the time when it had a single voter. They neither
+	// Aside names the connected daemons that keep other data, which began with a single voter. They neither
 	// vote nor serve data until an operator decides.
 	Aside []string `json:"aside,omitempty"`
 	// OtherKey is the address of a peer that does not share this daemon's cluster key. It is set only while a voter is

@@ -128,7 +128,7 @@ func (r *lifecycleRun) meetNeighbor() {
 	var keys []string
 	begin := func() bool {
 		r.startNeighbors(group, group...)
-		return r.bootstrap(group[0]) && r.write(group[0], 1, 10, &keys) && r.have("DATA-27", group, &keys)
+		return r.bootstrap(group[0]) && r.have("DATA-27", group, &keys) && r.write(group[0], 1, 10, &keys)
 	}
 	hasData := r.rnd.IntN(2) == 0
 	if hasData && !begin() {
@@ -148,7 +148,8 @@ func (r *lifecycleRun) meetNeighbor() {
 	if !hasData && !begin() {
 		return
 	}
-	if !r.write(left, 1, 10, &keys) || !r.have("DATA-27", group, &keys) || !r.agree("DATA-27") {
+	areApart := func() bool { return r.have("DATA-27", group, &keys) && r.agree("DATA-27") }
+	if !areApart() || !r.write(left, 1, 10, &keys) || !areApart() {
 		return
 	}
 	if keysOf(left.applier.State())[r.keys[0]] != 0 {

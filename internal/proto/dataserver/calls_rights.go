@@ -30,6 +30,9 @@ func (c *Call) isProbe() bool {
 
 // judgeStale returns why a read that needs no majority is refused; nil: it is not.
 func (g *Gateway) judgeStale(c *Call) error {
+	if g.isAside && c.Do != CallDump { // an operator may save such data, but it is no older state of the cluster's
+		return fmt.Errorf("%w: %s", ErrNoMajority, g.status.Text)
+	}
 	if !g.knowsRights() && !c.isProbe() {
 		return fmt.Errorf("%w: %s", ErrNoMajority, rightsUnknown)
 	}

@@ -117,6 +117,7 @@ type Gateway struct {
 	status       Status
 	noUpgrade    string        // see Input
 	current      data.Position // likewise
+	isAside      bool          // see Input.Aside
 	rightsKnown  data.Position // likewise
 
 	client      data.Registration // registration; zero: none

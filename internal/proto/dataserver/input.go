@@ -103,6 +103,7 @@ type Input struct {
 	NoUpgrade    string        // why the data cannot get newer rules, and what to do; empty: it can
 	Names        *Names
 	NoLockWait   bool // a member runs a release, so a new epoch has no mark: see sessions_wait.go
+	Aside        bool // the data is set aside: see package replica
 }
 
 // Names has names of daemons.

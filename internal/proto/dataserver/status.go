@@ -42,6 +42,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.leases.wait.lacksMarks = in.NoLockWait
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost
 	m.gateway.current = in.Current
+	m.gateway.isAside = in.Aside
 	m.gateway.rightsKnown = in.RightsKnown
 	m.gateway.memory = in.Memory
 	m.port.set(in)

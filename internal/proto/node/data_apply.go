@@ -93,7 +93,7 @@ func (m *Machine) queueStatus() {
 		Kind: dataserver.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
-		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4, Shortest: shortest,
+		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4, Shortest: shortest, Aside: m.replica.IsAside(),
 	})
 }
 

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"net/netip"
 	"slices"
@@ -19,22 +20,19 @@ import (
 // joinWatch has the texts of the last notes about replicas that wait or abstain.
 type joinWatch struct{ waiting, aside string }
 
-// peersIn reports whether a configuration has a configured peer, by its address or its name.
+// peersIn finds the configured peers in a configuration, by their addresses or their names.
 func (m *Machine) peersIn(conf *evs.Configuration) replica.Peers {
 	if !m.cfg.Join {
-		return replica.NoPeers // its replica does not ask
+		return replica.Peers{} // its replica does not ask
 	}
 	addrs, names := m.otherPeers()
-	isPeer := func(p evs.ProcID) bool {
-		return slices.Contains(names, p.Name) || slices.Contains(addrs, m.order.Membership().AddrOf(p))
+	peers := replica.Peers{None: len(addrs)+len(names)+len(m.cfg.Unresolved) == 0}
+	for _, p := range conf.Members {
+		if slices.Contains(names, p.Name) || slices.Contains(addrs, m.order.Membership().AddrOf(p)) {
+			peers.Members = append(peers.Members, p.Name)
+		}
 	}
-	switch {
-	case slices.ContainsFunc(conf.Members, isPeer):
-		return replica.PeersPresent
-	case len(addrs)+len(names)+len(m.cfg.Unresolved) == 0:
-		return replica.NoPeers
-	}
-	return replica.PeersAbsent
+	return peers
 }
 
 // otherPeers returns the addresses and the names of the other daemons in the configuration of this one.
@@ -43,7 +41,7 @@ func (m *Machine) otherPeers() (addrs []netip.AddrPort, names []string) {
 	return m.order.Membership().OtherPeers(), names
 }
 
-// watchPeers lets a replica take the data when a late DNS answer shows that a member is its peer.
+// watchPeers lets a replica take the data when a peer has it, or a late DNS answer shows that a member is a peer.
 func (m *Machine) watchPeers() {
 	if m.awaitsFirstData() && m.conf != nil {
 		m.replica.SetPeers(m.peersIn(m.conf), &m.rfx)
@@ -78,7 +76,7 @@ func (m *Machine) SilentPeers() []string {
 // awaitsFirstData reports whether the daemon joins, and its ring has no data that it may take.
 func (m *Machine) awaitsFirstData() bool {
 	isWaiting, _ := m.replica.Undecided()
-	return m.cfg.Join && (m.replica.AwaitsPeer() || (isWaiting && !m.replica.SeesData()))
+	return m.cfg.Join && (m.replica.AwaitsPeer() || (isWaiting && m.replica.AllBlank()))
 }
 
 // joinText says whom a daemon without data waits for.
@@ -86,12 +84,9 @@ func (m *Machine) joinText() string {
 	const bootstrap = "Only if the cluster is new, run at one member: evensong data bootstrap"
 	silent := evs.Some(m.SilentPeers(), ", ")
 	switch {
-	case m.replica.AwaitsPeer() && silent == "":
-		return "this daemon does not take the data of the connected daemons, because it has no configured peer; " +
-			"give it the address of a member of its cluster"
 	case m.replica.AwaitsPeer():
-		return "this daemon does not take the data of the connected daemons, because none of them is one of its peers (" +
-			silent + "); start a peer, or add a connected member of the right cluster to the peers"
+		return "this daemon does not take the data of the connected daemons, because none of its peers has that data " +
+			"(silent peers: " + cmp.Or(silent, "none") + "); if it is the right cluster, add one of its members to the peers"
 	case silent != "":
 		return "this daemon joins a cluster, and waits for its peers " + silent + "; start them, or " +
 			replica.CheckNetwork + ". " + bootstrap
@@ -117,7 +112,7 @@ func (m *Machine) noteAbstentions(fx *Effects) {
 	aside := strings.Join(m.replica.Aside(), " ")
 	if aside != w.aside && aside != "" {
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Attrs: []evs.Attr{{Key: "peer", Value: aside}},
-			Text: "a daemon keeps other data from the time when it was the only voter. It neither votes nor serves " +
+			Text: "a daemon keeps other data, which began with a single voter. It neither votes nor serves " +
 				"data until an operator decides; its status says how"})
 	}
 	w.aside = aside

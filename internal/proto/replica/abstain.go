@@ -6,66 +6,85 @@ import (
 	"errors"
 	"slices"
 	"strings"
+
+	"evensong/internal/proto/evs"
 )
 
 // A replica abstains from the chosen log in two cases. It then neither votes nor serves data, and the others continue.
 //
 //   - Its own data is set aside: see precedence.go.
-//   - It has Config.Join and no data, and none of its configured peers is a member. Another cluster may have found it
+//   - It has Config.Join and no data, and none of its configured peers has that log. Another cluster may have found it
 //     at a reused address.
 //
 // It drops the updates of the configuration, so it needs a new one when the reason ends.
 
-// Peers says whether the configuration has a configured peer of this daemon.
-type Peers uint8
+// Peers describes the configured peers of a daemon.
+type Peers struct {
+	Members []string // those in the present configuration
+	None    bool     // the daemon has no peer but itself
+}
 
-// The values of Peers.
-const (
-	PeersAbsent  Peers = iota // no configured peer is a member
-	PeersPresent              // one is
-	NoPeers                   // the daemon has none but itself
-)
+// abstainer is a member that has said that it abstains.
+type abstainer struct {
+	name  string
+	aside bool // its data is set aside
+}
 
-// SetPeers tells a replica with Config.Join about its peers. The owner calls it before HandleConfiguration, and when
-// the answer may have changed.
+// SetPeers tells a replica with Config.Join about its peers. The owner calls it before HandleConfiguration, and
+// repeats it while the replica waits for a peer.
 func (m *Machine) SetPeers(p Peers, fx *Effects) {
 	m.peers = p
 	if m.AwaitsPeer() && !m.mustAbstain() {
-		fx.Reform = true
+		m.accept(fx)
 	}
 }
 
-// lacksPeer reports whether the replica is empty, and has no reason to trust the present configuration.
-func (m *Machine) lacksPeer() bool { return m.cfg.Join && !m.votes && m.peers != PeersPresent }
+// accept ends the abstention from the chosen log.
+func (m *Machine) accept(fx *Effects) {
+	m.accepted = m.family
+	fx.Reform = true
+}
 
 // mustAbstain reports whether the replica must not take the chosen log.
 func (m *Machine) mustAbstain() bool {
 	switch {
 	case m.family == m.accepted:
 		return false
-	case m.aside: // an old copy may have been set aside, and now meet the voters that its data has gained since
-		return m.family != m.logSummary().family() || m.best.list.isFirstSingle()
+	case m.aside: // a mere copy continues with its voter, or with the voters that its data has gained
+		isOnlyVoter := m.best.list.isFirstSingle() && m.best.list.hasName(m.cfg.Me)
+		return m.family != m.logSummary().family() || isOnlyVoter
+	case !m.cfg.Join || m.votes:
+		return false
+	case m.peers.None: // as a first member often has. After the loss of its disk, only its seat identifies its cluster
+		return !m.best.list.hasName(m.cfg.Me)
 	}
-	// A first member often has no peers. After the loss of its disk, only its seat can identify its cluster.
-	isFirstMember := m.peers == NoPeers && m.best.list.hasName(m.cfg.Me)
-	return m.lacksPeer() && !isFirstMember
+	return !slices.ContainsFunc(m.peers.Members, m.vouches)
+}
+
+// vouches reports whether a member belongs to the chosen data. An empty one may have met that data by chance, too.
+func (m *Machine) vouches(name string) bool {
+	s := m.stateOf(name)
+	hasData := s != nil && s.family() == m.best.family()
+	return hasData || m.best.list.hasName(name) || m.holds(m.voter(name))
 }
 
 // abstain lets the replica wait for the rest of the configuration.
-func (m *Machine) abstain() {
+func (m *Machine) abstain(fx *Effects) {
 	m.abstains = true
 	m.boundTo = 0
 	m.waiting = log{}
 	m.transition(StateWaiting)
+	if m.level1 {
+		fx.send(evs.Agreed, append(appendHead(nil, kindAbstain, m.ring), flag(m.aside)))
+	}
 }
 
 // isOpenToCommands reports whether all members wait, so that an operator can choose their data.
 func (m *Machine) isOpenToCommands() bool { return m.state == StateWaiting && !m.abstains }
 
-// mayAbstain reports whether a member has a reason to abstain, and does not hold the log.
-func (m *Machine) mayAbstain(name string) bool {
-	lacksPeer := slices.ContainsFunc(m.states, func(s stateOf) bool { return s.name == name && s.lacksPeer })
-	return (lacksPeer || slices.Contains(m.setAside, name)) && !m.holds(m.voter(name))
+// isAbstaining reports whether a member has said that it abstains.
+func (m *Machine) isAbstaining(name string) bool {
+	return slices.ContainsFunc(m.abstainers, func(a abstainer) bool { return a.name == name })
 }
 
 // AwaitsPeer reports whether the members have chosen a log, which this replica refuses for lack of a configured peer.
@@ -78,8 +97,12 @@ func (m *Machine) Joins() bool { return m.cfg.Join }
 func (m *Machine) IsAside() bool { return m.aside }
 
 // Aside returns the members whose data is set aside, sorted.
-func (m *Machine) Aside() []string {
-	names := slices.DeleteFunc(slices.Clone(m.setAside), func(name string) bool { return m.holds(m.voter(name)) })
+func (m *Machine) Aside() (names []string) {
+	for _, a := range m.abstainers {
+		if a.aside {
+			names = append(names, a.name)
+		}
+	}
 	if m.aside {
 		names = append(names, m.cfg.Me)
 	}
@@ -87,9 +110,13 @@ func (m *Machine) Aside() []string {
 	return slices.Compact(names)
 }
 
-// ErrOthersWork is the error of Recover at a daemon whose data is set aside, unless the operator chooses the cluster's.
-var ErrOthersWork = errors.New("the other daemons have a quorum, so only their data can be chosen; to keep entries " +
-	"of this daemon, export them first, and import them afterwards")
+// Errors of Recover at a replica that abstains, or whose data is set aside.
+var (
+	ErrOthersWork = errors.New("the other daemons have a quorum, so only their data can be chosen; to keep entries " +
+		"of this daemon, export them first, and import them afterwards")
+	ErrAside = errors.New("the data of this daemon is set aside, and the other daemons have no quorum; connect " +
+		"their voters first. Only if these are permanently lost, recover the data at one of the other daemons")
+)
 
 // giveUp lets a replica that abstains take the chosen log, which the daemon from must have.
 func (m *Machine) giveUp(from string, fx *Effects) error {
@@ -100,24 +127,26 @@ func (m *Machine) giveUp(from string, fx *Effects) error {
 	case s == nil || s.family() != m.family:
 		return ErrOthersWork
 	}
-	m.accepted = m.family
-	fx.Reform = true
+	m.accept(fx)
 	return nil
+}
+
+// seesOtherData reports whether a member has other data than this replica.
+func (m *Machine) seesOtherData() bool {
+	own := m.own().family()
+	return slices.ContainsFunc(m.states, func(s stateOf) bool { return s.votes && s.family() != own })
 }
 
 // asideText tells the operator of a daemon whose data is set aside what to do.
 func (m *Machine) asideText() string {
-	const keeps = "this daemon keeps data from the time when it was the only voter, and does not serve it, because "
-	const save = "Save it with evensong data export --all --stale. "
-	if !m.abstains || m.family == m.logSummary().family() {
-		return keeps + "it has met a cluster with other data. " + save + "To take the cluster's data, connect this " +
-			"daemon to its voters. Only if this data should continue apart from theirs: evensong data recover --from " +
-			m.cfg.Me + " --yes"
+	const keeps = "this daemon keeps data that began with a single voter, and does not serve it, because "
+	const save = " Save it with evensong data export --all --stale. "
+	hasChosenData := func(s stateOf) bool { return s.votes && s.family() == m.family }
+	i := slices.IndexFunc(m.states, hasChosenData)
+	if !m.abstains || i < 0 || m.family == m.logSummary().family() {
+		return keeps + "it has met a cluster with other data." + save +
+			"Then connect this daemon to a quorum of that cluster's voters"
 	}
-	i := slices.IndexFunc(m.states, func(s stateOf) bool { return s.votes && s.family() == m.family })
-	if i < 0 {
-		return keeps + "the cluster has other data. " + save
-	}
-	return keeps + "the voters " + strings.Join(m.best.list.Counting(), ", ") + " have other data. " + save +
+	return keeps + "the voters " + strings.Join(m.best.list.Counting(), ", ") + " have other data." + save +
 		"To take their data, run at this daemon: evensong data recover --from " + m.states[i].name + " --yes"
 }

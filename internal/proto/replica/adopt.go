@@ -10,7 +10,7 @@ import (
 // acquire gets the chosen log. The replica adopts it at once unless it must download entries.
 func (m *Machine) acquire(fx *Effects) {
 	if m.mustAbstain() {
-		m.abstain()
+		m.abstain(fx)
 		return
 	}
 	m.accepted = m.family

@@ -18,15 +18,12 @@ import (
 // daemons may have the first entries already, from a configuration that ended at once. It reports whether the data
 // begins.
 func (m *Machine) bootstrap() bool {
-	if m.Few() || m.lacksChosenData() {
+	if m.Few() || !m.AllBlank() {
 		return false
 	}
 	var list []Voter
 	for i := range m.states {
 		s := &m.states[i]
-		if !s.blank {
-			return false
-		}
 		if slices.ContainsFunc(s.list.Voters, func(v Voter) bool { return v.Name == s.name }) {
 			list = s.list.Voters
 		}
@@ -84,10 +81,16 @@ var (
 	ErrOldMember = errors.New("a connected daemon runs a release before 0.5.0; upgrade or stop it first")
 )
 
+// AllBlank reports whether no member has an update, or waits for chosen data. Some may have the first entries of a
+// bootstrap that a membership change has interrupted.
+func (m *Machine) AllBlank() bool {
+	return !m.lacksChosenData() && !slices.ContainsFunc(m.states, func(s stateOf) bool { return !s.blank })
+}
+
 // CheckBootstrap returns the error with which Bootstrap would refuse.
 func (m *Machine) CheckBootstrap() error {
 	switch {
-	case m.isDecided() || m.abstains || m.SeesData():
+	case m.isDecided() || m.abstains || !m.AllBlank():
 		return ErrExists
 	case m.state != StateWaiting:
 		return ErrComparing
@@ -114,7 +117,11 @@ func (m *Machine) takeBootstrap(from string, clock uint64, fx *Effects) {
 	if !m.isOpenToCommands() {
 		return
 	}
-	epoch := bootstrapEpoch(data.Epoch(clock))
+	epoch := data.Epoch(clock)
+	for i := range m.states {
+		epoch = max(epoch, m.states[i].epochAfter())
+	}
+	epoch = bootstrapEpoch(epoch)
 	if from == m.cfg.Me {
 		m.accepted = epoch
 	}

@@ -134,6 +134,12 @@ func TestAsideUntilCommand(t *testing.T) {
 	if err := r.recoverAt(a, "a"); !errors.Is(err, ErrOthersWork) {
 		t.Errorf("ASIDE: the choice of the single voter's data: %v", err)
 	}
+	r.form(a, b)
+	for _, from := range []string{"a", "b", ""} {
+		if err := r.recoverAt(a, from); !errors.Is(err, ErrAside) {
+			t.Fatalf("ASIDE: beside a minority, the choice of %q: %v", from, err)
+		}
+	}
 	disk, _, _ := a.DurableState()
 	a = New(embedded("a", 4, "abc").cfg, disk)
 	for _, r.level1 = range []bool{false, true} {
@@ -156,7 +162,7 @@ func TestAsideUntilCommand(t *testing.T) {
 func TestJoin(t *testing.T) {
 	r := level1Ring(t)
 	a, b := embedded("a", 1, ""), embedded("b", 2, "")
-	a.peers = NoPeers
+	a.peers.None = true
 	r.form(a, b)
 	var late Effects
 	if a.State() != StateWaiting || b.Bootstrap(1, &late) != nil || r.bootstrapAt(a) != nil {
@@ -171,11 +177,11 @@ func TestJoin(t *testing.T) {
 		t.Error("JOIN: b can bootstrap or vote without the data")
 	}
 	_ = r.command(b, func(fx *Effects) error {
-		b.SetPeers(PeersPresent, fx)
+		b.SetPeers(Peers{Members: []string{"a"}}, fx)
 		return nil
 	})
 	c := embedded("c", 3, "")
-	c.peers = PeersPresent
+	c.peers.Members = []string{"b"}
 	r.form(a, b, c)
 	if err := errors.Join(r.addVoter(a, "b"), r.addVoter(a, "c")); err != nil || !b.Complete() {
 		t.Fatalf("JOIN: beside its peer, b is %v: %v", b.State(), err)
@@ -183,11 +189,18 @@ func TestJoin(t *testing.T) {
 
 	for _, name := range []string{"x", "a"} { // only a voter takes data without any peer
 		empty := embedded(name, 4, "")
-		empty.peers = NoPeers
+		empty.peers.None = true
 		r.form(empty, b, c)
 		if empty.Complete() != (name == "a") {
 			t.Errorf("JOIN: %s is %v", name, empty.State())
 		}
+	}
+	x, y := embedded("x", 5, ""), embedded("y", 6, "")
+	x.peers.Members = []string{"y"}
+	y.peers.Members = []string{"x"}
+	r.form(b, c, x, y)
+	if !x.AwaitsPeer() || !y.AwaitsPeer() {
+		t.Errorf("JOIN: beside each other, two empty peers are %v and %v", x.State(), y.State())
 	}
 	r.form(b)
 	if err := r.recoverAt(b, "b"); err != nil || !slices.Equal(seatsOf(b), []uint64{vacant, 2, vacant}) {
@@ -196,6 +209,77 @@ func TestJoin(t *testing.T) {
 	r.form(c)
 	if err := r.recoverAt(c, ""); err != nil || !slices.Equal(seatsOf(c), []uint64{3}) {
 		t.Errorf("JOIN: an empty recovery has the seats %v: %v", seatsOf(c), err)
+	}
+}
+
+// A bootstrap that only other members have delivered can be repeated.
+func TestInterruptedBootstrap(t *testing.T) {
+	r := level1Ring(t)
+	a, b := embedded("a", 1, ""), embedded("b", 2, "")
+	b.peers.Members = []string{"a"}
+	r.form(a, b)
+	var fx Effects
+	err := a.Bootstrap(9000, &fx)
+	err = errors.Join(err, b.HandleMessage(r.now(), r.now(), "a", fx.Sends[0].Payload, &Effects{}))
+	r.form(a, b)
+	if err = errors.Join(err, r.bootstrapAt(a)); err != nil || !b.Complete() || b.Epoch() <= 9000 {
+		t.Errorf("JOIN: b is %v with data %d: %v", b.State(), b.Epoch(), err)
+	}
+}
+
+// A copy of a single voter's data meets a quorum, also with damage. That stops neither cluster.
+func TestCopyIsSetAside(t *testing.T) {
+	for _, health := range []Health{Sound, Damaged} {
+		r := level1Ring(t)
+		a, x := embedded("a", 1, "a"), New(Config{Me: "x", Run: 9}, nil)
+		r.form(a, x)
+		r.update(a)
+		b, c := embedded("b", 2, "bcd"), embedded("c", 3, "bcd")
+		r.form(b, c, embedded("d", 4, "bcd"))
+		r.update(b)
+		x.health = health
+		r.form(b, c, x)
+		if !b.Complete() || !x.IsAside() {
+			t.Fatalf("ASIDE: beside a %v copy, b is %v", health, b.State())
+		}
+		r.form(a, x)
+		if !a.Complete() || !x.Complete() {
+			t.Errorf("ASIDE: after the return of its %v copy, a is %v, and the copy %v", health, a.State(), x.State())
+		}
+	}
+}
+
+// Without a file, a member's data survives a newcomer that has begun data beside a daemon without a vote.
+func TestStrayBesideSingleVoter(t *testing.T) {
+	r := level1Ring(t)
+	m, e := embedded("m", 1, "m"), embedded("e", 2, "e")
+	r.form(m)
+	r.update(m)
+	r.form(e, New(Config{Me: "f", Run: 3}, nil))
+	r.update(e)
+	disk, _, _ := m.DurableState()
+	m = New(embedded("m", 1, "efm").cfg, disk)
+	r.form(m, e)
+	if m.State() != StateWaiting {
+		t.Errorf("REPLACED: m is %v", m.State())
+	}
+}
+
+// An orderly stop waits until a restarted voter has its seat, and not only the log.
+func TestNeededUntilClaimed(t *testing.T) {
+	r := level1Ring(t)
+	a, b := embedded("a", 1, "abc"), embedded("b", 2, "abc")
+	r.form(a, b, embedded("c", 3, "abc"))
+	r.update(a)
+	c := embedded("c", 4, "abc")
+	c.cfg.Durable = true // so that it acknowledges the log only when told
+	r.form(a, b, c)
+	var hold Effects
+	_, version, length := c.DurableState()
+	c.HandleWritten(r.now(), version, length, &hold)
+	err := a.HandleMessage(r.now(), r.now(), "c", hold.Sends[0].Payload, &Effects{})
+	if err != nil || !a.Needed() {
+		t.Errorf("SEATS: a may stop, although c has no vote yet: %v", err)
 	}
 }
 

@@ -32,8 +32,9 @@ const Op = 65
 //	full state         as checked state, then used through 8 · stray 1 · bound to 8 · base 8; with FeatureDataRecovery
 //	dated state        as full state, then used at 8 · resisted 8 · new cluster 1 · capacity 8;
 //	                                                     with FeatureRules4
-//	level 1 state      as dated state, then aside 1 · few 1 · has file 1 · lacks peer 1; with evs.Level1
+//	level 1 state      as dated state, then aside 1 · few 1 · has file 1; with evs.Level1
 //	bootstrap  ring · clock 8                            the first data begins, with the sender as its voter
+//	abstain    ring · aside 1                            the sender does not take the chosen log; with evs.Level1
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
 //	fetch   as want, then until 8 · parts 1 · verify 1 · checksum 4     with FeatureDataRecovery; no parts: the end
@@ -72,6 +73,7 @@ const (
 	kindDatedState               // a full state with the facts of use.go
 	kindLevel1State              // a dated state with the facts for bootstrap.go and abstain.go
 	kindBootstrap                // an operator lets the first data begin
+	kindAbstain                  // the sender does not take the chosen log: see abstain.go
 	kinds
 )
 
@@ -131,9 +133,8 @@ type logSummary struct {
 	capacity   int64 // see SetCapacity
 
 	// Only a state of level 1 has these fields, and Protection.Aside.
-	few       bool // see Machine.lacksNamed
-	hasFile   bool // see Config
-	lacksPeer bool // see Machine.lacksPeer
+	few     bool // see Machine.lacksNamed
+	hasFile bool // see Config
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
@@ -232,7 +233,7 @@ func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	if k == kindDatedState {
 		return b
 	}
-	return append(b, flag(e.Aside), flag(e.few), flag(e.hasFile), flag(e.lacksPeer))
+	return append(b, flag(e.Aside), flag(e.few), flag(e.hasFile))
 }
 
 // appendFetch appends a want or a fetch.
@@ -336,8 +337,9 @@ func parse(b []byte) (m message, err error) {
 			m.Aside = r.Byte() == 1
 			m.few = r.Byte() == 1
 			m.hasFile = r.Byte() == 1
-			m.lacksPeer = r.Byte() == 1
 		}
+	case kindAbstain:
+		m.Aside = r.Byte() == 1
 	case kindBootstrap:
 		m.clock = r.Uint64()
 	case kindTick:

@@ -13,8 +13,8 @@ import (
 // operator. The first line that fits decides between two families:
 //
 //  1. Unused data yields to used data, unless an operator has chosen it in place of that data.
-//  2. Stray data yields to other data: see isStray. Without a file, used data does not yield to data that a daemon has
-//     begun alone, and that still has only that voter.
+//  2. Stray data yields to other data: see isStray. Without a file, used data does not yield to data that has only
+//     ever had one voter.
 //  3. Data that an operator has chosen replaces older data that has no majority, and has not gone on: see isDeadFor.
 //  4. It yields to older data with a majority if that has all its users' updates.
 //  5. Of two unused families, either yields. Of two used ones, neither does.
@@ -31,7 +31,7 @@ type dataSet struct {
 	used   bool // see stateOf.mayBeUsed
 
 	single    bool // it has only ever had one voter, and no operator has chosen it. Needs evs.Level1
-	aside     bool // it is single, and a replica has recorded that it is set aside
+	aside     bool // it is single, and its voter has recorded that it is set aside
 	lacksFile bool // a daemon with this data has no file. Needs evs.Level1
 
 	dated    bool       // the states have their Protection
@@ -47,11 +47,8 @@ func (m *Machine) decideByPrecedence(fx *Effects) bool {
 	heir := successorOf(sets)
 	staysAside := func(d *dataSet) bool { return d.aside || (heir != nil && d.resists(heir)) }
 	for _, set := range sets {
-		if staysAside(set) {
-			m.setAside = append(m.setAside, set.names()...)
-		}
+		m.aside = m.aside || (staysAside(set) && slices.Contains(set.names(), m.cfg.Me))
 	}
-	m.aside = m.aside || slices.Contains(m.setAside, m.cfg.Me)
 	m.noteResistance(slices.DeleteFunc(sets, staysAside))
 	if heir != nil {
 		m.join(heir.best, heir.logs, fx)
@@ -137,11 +134,12 @@ func (m *Machine) dataSets() (sets []*dataSet) {
 	return sets
 }
 
-// describeOrigin sets the fields that need evs.Level1. A damaged log may have lost a later list of voters.
+// describeOrigin sets the fields that need evs.Level1.
 func (d *dataSet) describeOrigin() {
-	mayHaveGrown := func(s *stateOf) bool { return !s.Aside && (s.health == Damaged || !s.list.isFirstSingle()) }
-	d.single = !d.family.IsRecovered() && !slices.ContainsFunc(d.logs, mayHaveGrown)
-	d.aside = d.single && slices.ContainsFunc(d.logs, func(s *stateOf) bool { return s.Aside })
+	hasGrown := func(s *stateOf) bool { return !s.list.isFirstSingle() }
+	isAsideAtVoter := func(s *stateOf) bool { return s.Aside && s.list.hasName(s.name) }
+	d.single = !d.family.IsRecovered() && !slices.ContainsFunc(d.logs, hasGrown)
+	d.aside = d.single && slices.ContainsFunc(d.logs, isAsideAtVoter)
 	d.lacksFile = slices.ContainsFunc(d.logs, func(s *stateOf) bool { return !s.hasFile })
 }
 
@@ -182,8 +180,7 @@ func (d *dataSet) yieldsTo(other *dataSet) bool {
 // rivals reports whether stray data has as much right as the other data. Without a file, members restart with new
 // lists one after the other. So the stray data may be that of the cluster, and the other that of a newcomer.
 func (d *dataSet) rivals(other *dataSet) bool {
-	otherIsLone := other.single && other.logs[0].list.isFirstAlone()
-	return d.used && otherIsLone && (d.lacksFile || other.lacksFile)
+	return d.used && other.single && (d.lacksFile || other.lacksFile)
 }
 
 // supersedes reports whether an operator has chosen d when the other data existed.

@@ -191,9 +191,10 @@ func (w *meeting) judgeAside(members []*Machine, before []holding, marks []Mark)
 	for i, m := range members {
 		h := before[i]
 		key := holder{Voter{m.cfg.Me, h.id}, data.Position(h.epoch)}
-		hasGrown := familyOf(m) == h.epoch && !m.voters().isFirstSingle()
+		isOnlyVoter := m.voters().isFirstSingle() && m.voters().hasName(m.cfg.Me)
+		followsOwnVoters := familyOf(m) == h.epoch && !isOnlyVoter
 		switch {
-		case isStarted(m) && w.aside[key] && !hasGrown:
+		case isStarted(m) && w.aside[key] && !followsOwnVoters:
 			w.t.Fatalf("ASIDE: %s takes part in a term without a command", m.cfg.Me)
 		case isStarted(m):
 			delete(w.aside, key)
@@ -262,7 +263,7 @@ func (w *meeting) judgeLosses(members []*Machine, before []holding, marks []Mark
 		}
 		opposes := hasMajority(h.epoch, before) && !members[0].Conflicting() // swapped disks can split a family
 		byChoice := w.families[winner].chosen && winner > h.epoch && !opposes
-		winsAlone := w.families[winner].alone && !w.families[winner].chosen && len(members[0].best.list.Voters) == 1
+		winsAlone := w.isSingle(holding{epoch: winner, list: members[0].best.list})
 		isStray, _ := w.mayBeStray(h, before)
 		switch {
 		case w.ring.level1 && !members[0].cfg.HasFile && winsAlone:
@@ -295,7 +296,7 @@ func (w *meeting) judgeWait(members []*Machine, before []holding) {
 			continue
 		}
 		overrules := w.ring.level1 && h.list.count() > 1
-		mayYield := !w.ring.level1 || members[0].cfg.HasFile || !h.list.isFirstAlone()
+		mayYield := !w.ring.level1 || members[0].cfg.HasFile || !w.isSingle(h)
 		isRival := func(o holding) bool {
 			_, isStray := w.mayBeStray(o, before)
 			yields := isStray && mayYield

@@ -46,6 +46,8 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 		return ErrNoCopy
 	case m.abstains:
 		return m.giveUp(from, fx)
+	case m.aside && m.seesOtherData(): // its list of voters is not that of the cluster
+		return ErrAside
 	}
 	here := false
 	var list List

@@ -210,7 +210,6 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 		e.capacity = m.capacity
 		e.few = m.lacksNamed()
 		e.hasFile = m.cfg.HasFile
-		e.lacksPeer = m.lacksPeer()
 		fx.send(evs.Agreed, appendFullState(nil, m.fullStateKind(), m.ring, e))
 	case m.checks:
 		fx.send(evs.Agreed, appendCheckedState(nil, kindCheckedState, m.ring, e))
@@ -281,6 +280,8 @@ func (m *Machine) HandleMessage(now, arrivedBy time.Duration, from string, b []b
 	switch p.kind {
 	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State:
 		m.takeState(from, &p.logSummary, fx)
+	case kindAbstain:
+		m.abstainers = append(m.abstainers, abstainer{from, p.Aside})
 	case kindBootstrap:
 		m.takeBootstrap(from, p.clock, fx)
 	case kindRecover:

@@ -92,7 +92,8 @@ func (m *Machine) Conflicting() bool {
 	})
 }
 
-// Needed reports that other voters of this configuration still copy the data, and would lose it without this replica.
+// Needed reports that other voters of this configuration still copy the data or claim their seats, and would lose
+// the data without this replica.
 func (m *Machine) Needed() bool {
 	if !m.isDecided() || !m.votes {
 		return false
@@ -100,7 +101,8 @@ func (m *Machine) Needed() bool {
 	l := m.voters()
 	copies := func(v Voter) bool {
 		isOtherMember := v.Name != m.cfg.Me && slices.Contains(m.members, v.Name)
-		return isOtherMember && !m.holds(m.voter(v.Name)) && !slices.Contains(m.setAside, v.Name)
+		lacksVote := !m.holds(v) || m.isAboutToVacate(v)
+		return isOtherMember && lacksVote && !m.isAbstaining(v.Name)
 	}
 	return slices.ContainsFunc(l.Voters, copies) && !l.majority(func(v Voter) bool { return v.Name != m.cfg.Me && m.holds(v) })
 }

@@ -37,8 +37,8 @@ type attempt struct {
 	fetching  fetching
 	requests  []request // of other replicas, which wait for an answer
 
-	abstains bool     // the members have chosen a log, and this replica does not take it: see abstain.go
-	setAside []string // members that keep other data than the chosen log
+	abstains   bool // the members have chosen a log, and this replica does not take it: see abstain.go
+	abstainers []abstainer
 
 	holders         []holder
 	failingDisks    []failingDisk

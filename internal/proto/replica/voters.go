@@ -148,7 +148,7 @@ func (m *Machine) AddVoter(name string, fx *Effects) error {
 		return ErrVotes
 	case !slices.ContainsFunc(m.states, func(s stateOf) bool { return s.name == name }):
 		return ErrAway
-	case m.mayAbstain(name):
+	case m.isAbstaining(name):
 		return ErrAbstains
 	}
 	return m.propose(slices.Insert(slices.Clone(now.Voters), i, m.voter(name)), fx)
