@@ -159,6 +159,7 @@ func (r *lifecycleRun) install(h *host, name string) *host {
 func (r *lifecycleRun) copyState(from, to *host) {
 	to.member.id = from.member.id
 	to.disk = from.disk
+	to.known = from.known
 	to.swapVolume(from.data.files.clone())
 }
 
@@ -201,7 +202,10 @@ func (r *lifecycleRun) resolve() {
 		peers = peers[:1]
 	}
 	for _, h := range r.members {
-		h.member.peers = slices.Concat(peers, r.stalePeers)
+		h.member.peers = slices.Clone(peers)
+		if h != r.members[0] { // an empty first member would wait for its own former address
+			h.member.peers = append(h.member.peers, r.stalePeers...)
+		}
 		h.setPeers()
 	}
 }

@@ -172,6 +172,17 @@ func TestCallCountsOnce(t *testing.T) {
 	}
 }
 
+// Data that is set aside answers no stale read, but an operator can save it.
+func TestCallsAtDataSetAside(t *testing.T) {
+	w := openPorter(t)
+	w.put("a")
+	w.input(Input{Kind: InputStatus, Epoch: 1000, Status: Status{Text: "set aside"}, Aside: true})
+	stale := readCall(1)
+	stale.Stale = true
+	w.wantError(w.begin(stale), ErrNoMajority)
+	w.wantError(w.begin(&Call{Do: CallDump, Stale: true}), nil)
+}
+
 func TestCallsWithoutMajority(t *testing.T) {
 	w := openPorter(t)
 	w.put("a")
