@@ -44,6 +44,9 @@ func (m *Machine) claimOf(now time.Duration, c *contact) sponsorClaim {
 	return claimNone
 }
 
+// SetLacksPeers replaces Config.LacksPeers, after a new look-up of the names.
+func (m *Machine) SetLacksPeers(lacks bool) { m.cfg.LacksPeers = lacks }
+
 // isOpen reports whether this daemon joins a cluster that comes uninvited.
 func (m *Machine) isOpen(now time.Duration) bool {
 	var present []netip.AddrPort
@@ -57,10 +60,7 @@ func (m *Machine) isOpen(now time.Duration) bool {
 		}
 		present = append(present, r.addr)
 	}
-	if m.cfg.HasPeerNames && len(m.cfg.Peers) == 0 {
-		return false // the resolver has not found them yet
-	}
-	return !slices.ContainsFunc(m.cfg.Peers, func(a netip.AddrPort) bool {
+	return !m.cfg.LacksPeers && !slices.ContainsFunc(m.cfg.Peers, func(a netip.AddrPort) bool {
 		isMine := a == m.here || a == m.echo
 		return !isMine && (m.cfg.Join || !slices.Contains(present, a))
 	})

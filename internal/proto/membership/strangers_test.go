@@ -107,7 +107,7 @@ func (s *site) tellData(i int) {
 // meet waits until each group is one ring.
 func (s *site) meet(groups ...[]int) {
 	s.t.Helper()
-	s.within(10*time.Second, fmt.Sprint("rings ", groups), func() bool {
+	s.within(10*time.Second, fmt.Sprint("STRANGERS: rings ", groups), func() bool {
 		return !slices.ContainsFunc(groups, func(g []int) bool { return !s.together(g...) })
 	})
 }
@@ -150,6 +150,14 @@ func TestClustersStayApart(t *testing.T) {
 	})
 }
 
+// manyVoters returns characters for as many voters as a roster has.
+func manyVoters(first rune) (voters string) {
+	for i := range rune(packet.MaxRosterVoters) {
+		voters += string(first + i)
+	}
+	return voters
+}
+
 func TestUnequalKnowledgeMeets(t *testing.T) {
 	founder := setting{peers: "012", voters: "012", family: 2, seated: "012"}
 	replaced := setting{peers: "012", voters: "012", family: 2, seated: "012", past: "789"}
@@ -165,6 +173,10 @@ func TestUnequalKnowledgeMeets(t *testing.T) {
 		"two that ran alone": {
 			{peers: "01", voters: "0", named: "01", family: 2, seated: "0"},
 			{peers: "01", voters: "0", named: "01", family: 4, seated: "1"},
+		},
+		"more past voters than a roster has": {
+			{family: 2, seated: "0", past: manyVoters('a')},
+			{peers: "0", family: 2, seated: "1", past: manyVoters('α')},
 		},
 		"one names the other":     {{voters: "0", named: "1"}, {peers: "0", voters: "1"}},
 		"a released stranger":     {{voters: "0"}, {peers: "0", voters: "1", isReleased: true}},
@@ -212,6 +224,15 @@ func TestDaemonsWithoutVotersLinkNoClusters(t *testing.T) {
 				a, b := s.nodes[0].members, s.nodes[2].members
 				return len(a)+len(b) == 6 && len(a) >= 2 && len(b) >= 2
 			})
+			for _, d := range s.nodes[4:] {
+				hears := func(o *daemon) bool {
+					r := d.m.lookup(o.id.Inc)
+					return r != nil && d.m.hears(d.local(), r)
+				}
+				if slices.ContainsFunc(s.nodes[:2], hears) && slices.ContainsFunc(s.nodes[2:4], hears) {
+					s.t.Fatalf("STRANGERS: %v hears two clusters", d.id)
+				}
+			}
 			s.run(s.Rand.IntN(6))
 			s.Pass(time.Second)
 		}
@@ -243,6 +264,18 @@ func TestDaemonWithoutVotersWaitsForItsPeers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDaemonWithoutVotersWaitsForTheResolver(t *testing.T) {
+	eachSite(t, []setting{{}, {peers: "0", voters: "1"}}, func(s *site) {
+		s.run(0)
+		s.nodes[0].m.SetLacksPeers(true)
+		s.run(1)
+		s.Pass(2 * time.Second)
+		s.neverMet("0", "1")
+		s.nodes[0].m.SetLacksPeers(false)
+		s.meet([]int{0, 1})
+	})
 }
 
 // Members that only join have formed a ring. The one that begins the data is not the peer of any other one.

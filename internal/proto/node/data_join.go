@@ -51,7 +51,10 @@ func (m *Machine) watchPeers() {
 }
 
 // SetUnresolved replaces Config.Unresolved, after a new look-up of the names.
-func (m *Machine) SetUnresolved(hosts []string) { m.cfg.Unresolved = hosts }
+func (m *Machine) SetUnresolved(hosts []string) {
+	m.cfg.Unresolved = hosts
+	m.order.Membership().SetLacksPeers(len(hosts) > 0)
+}
 
 // SilentPeers returns the names, hosts and addresses of the configured peers that are not members.
 func (m *Machine) SilentPeers() []string {

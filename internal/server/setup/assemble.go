@@ -338,7 +338,6 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	n.ListedVoters = c.ListedVoters()
 	n.Named = c.Members()
 	n.Join = c.Data.Join
-	n.Membership.HasPeerNames = len(peersOf(c, self).Names) > 0
 	n.Reword = c.Reword
 	n.EtcdPort = c.Etcd.Listen != ""
 	if c.Ranked {
