@@ -136,7 +136,15 @@ func transportConfig(c *config.Config, self int, log *slog.Logger, bind netip.Ad
 func addsIPv6(c *config.Config, self int, bind netip.AddrPort) bool {
 	isForDaemons := func(in config.Interface) bool { return in.DaemonTraffic }
 	isWritten := len(c.Local.Bind) > 0 || slices.ContainsFunc(c.Daemons[self].Interfaces, isForDaemons)
-	return !isWritten && bind.Addr() == netip.IPv4Unspecified()
+	return (!isWritten && bind.Addr() == netip.IPv4Unspecified()) || isBothVersions(c.Local.Bind)
+}
+
+// isBothVersions reports whether a list is the default of --bind, as "config show" prints it.
+func isBothVersions(bind []netip.AddrPort) bool {
+	if len(bind) == 0 || bind[0].Addr() != netip.IPv4Unspecified() {
+		return false
+	}
+	return slices.Equal(bind, transport.Config{Bind: bind[0], AddIPv6: true}.Addrs())
 }
 
 // parts are the settings that a reload can change, with the content of their files.
@@ -453,6 +461,9 @@ func Check(c *config.Config) error {
 // several daemons can share a host. Otherwise the daemon receives at all addresses. The main address is the one that
 // the other daemons know.
 func bindAddrs(c *config.Config, d config.Daemon) (main netip.AddrPort, also []netip.AddrPort, err error) {
+	if isBothVersions(c.Local.Bind) {
+		return c.Local.Bind[0], nil, nil
+	}
 	all := slices.Clone(c.Local.Bind)
 	if len(all) == 0 {
 		for _, in := range d.Interfaces {

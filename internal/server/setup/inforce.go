@@ -13,6 +13,7 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/control"
 	"evensong/internal/server/host"
+	"evensong/internal/server/transport"
 )
 
 // InForce returns the values that a daemon on this machine would use for settings that c leaves open. Keys are those of
@@ -77,7 +78,7 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		return nil, err
 	}
 	out["name"] = d.Name
-	out["bind"] = spaced(append([]netip.AddrPort{bind}, also...))
+	out["bind"] = spaced(transport.Config{Bind: bind, Also: also, AddIPv6: addsIPv6(c, self, bind)}.Addrs())
 	out["listen"] = cmp.Or(spaced(listen), config.NoSocket)
 	out["unix-socket"] = strings.Join(unixPaths(c, clientPort(listen, d.Addr.Port())), " ")
 	out["RuntimeDir"] = admin.Dir(c.Local.RuntimeDir)

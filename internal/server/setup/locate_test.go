@@ -138,3 +138,16 @@ func TestUnusablePeersCauseWarnings(t *testing.T) {
 		t.Errorf("the log has:\n%s", &log)
 	}
 }
+
+// The default serves both IP versions, and --bind takes it as "config show" prints it.
+func TestDefaultBind(t *testing.T) {
+	const both = "0.0.0.0:4803 [::]:4803"
+	for bind, want := range map[string]string{"": both, both: both, "0.0.0.0": "0.0.0.0:4803"} {
+		c := peersFrom(t, &table{}, map[string]string{"EVENSONG_NAME": "a", "EVENSONG_PEER": "b", "EVENSONG_BIND": bind})
+		h, _, err := Assemble(&c, 0, nil)
+		shown, _ := InForce(&c, 0)
+		if got := spaced(h.Transport.Addrs()); err != nil || got != want || shown["bind"] != want {
+			t.Errorf("%q: bound to %s, shown as %s, %v", bind, got, shown["bind"], err)
+		}
+	}
+}
