@@ -74,6 +74,7 @@ func TestSameAsServe(t *testing.T) {
 		{"ClusterKeyFile", func(c *Config) { c.ClusterKeyFile = key }, "--cluster-key-file=" + key},
 		{"TokenTimeout", func(c *Config) { c.TokenTimeout = 3 * time.Second }, "--token-timeout=3s"},
 		{"PlainRing", func(c *Config) { c.PlainRing = true }, "--accelerated-ring=false"},
+		{"Join", func(c *Config) { c.Join = true }, "--join=true"},
 		{"StateDir", func(c *Config) { c.StateDir = dir }, "--state-dir=" + dir},
 		{"DataLimit", func(c *Config) { c.DataLimit = 2 << 20 }, "--data-limit=2MiB"},
 		{"DangerousMonitor", func(c *Config) { c.DangerousMonitor = true }, "--dangerous-monitor=true"},

@@ -204,7 +204,7 @@ func TestOptionMistakes(t *testing.T) {
 		"accelerated-window": "some", "accelerated-ring": "maybe", "primary-rule": "half", "data-voters": "a,a", "data-durability": "tape", "data-limit": "65GiB", "max-clients": "-1", "client-timeout": "4s", "client-bytes": "9XB",
 		"client-hard-bytes": "1", "all-client-bytes": "lots", "slow-client": "wait", "slow-client-stall": "5", "slow-client-wait": "0s", "max-message": "65MiB",
 		"max-session-messages": "1e3", "log-file": "\x00", "log-level": "loud", "dangerous-monitor": "2",
-		"join": "db1:4803",
+		"join":        "db1:4803",
 		"etcd-listen": "2379", "etcd-metrics-listen": "2381",
 		"etcd-max-request-bytes": "11MiB", "etcd-max-txn-ops": "10001", "etcd-advertise": "http://0.0.0.0:2379",
 		"fast-exclusion": "fast", "etcd-reads": "fast", "etcd-progress-interval": "1ms", "etcd-token-timeout": "1ms",
