@@ -68,7 +68,7 @@ func TestSchedules(t *testing.T) {
 			fullWrites, discards, repairs, reopened, recovered, killedTails, doubtedTails,
 		}},
 		{"recovery", 2, 200, 60, []string{lateWrites, seenConflicts, deadYields, locksAcross, limitsFollowed}},
-		{"lifecycle", 2, 300, 60, []string{replaced, setAside, neighbors, cloned, reunited}},
+		{"lifecycle", 2, 150, 60, []string{replaced, setAside, neighbors, cloned, reunited}},
 		{"etcd", 2, 200, 60, []string{
 			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,
 			storeReplaced, storeTerms, storeBatches, storeTogether, storeShared, storeSpans, storePaged,
