@@ -83,8 +83,10 @@ func (s situation) outcome(form string) (node.Config, string) {
 }
 
 const (
-	pod1, shortPod1 = "checkout-service-prod-1", "checko~6khdi3~rod-1"
-	uuid, shortUUID = "123e4567-e89b-12d3-a456-426614174000", "123e45~tbwa3s~74000"
+	pod1      = "checkout-service-prod-1"
+	shortPod1 = "checko~6khdi3~rod-1"
+	uuid      = "123e4567-e89b-12d3-a456-426614174000"
+	shortUUID = "123e45~tbwa3s~74000"
 )
 
 // Each form finds this daemon in the same way. It is the first member, so that its rank in the file is zero.
@@ -152,7 +154,8 @@ func TestNamesOfEachForm(t *testing.T) {
 		// With flags, a daemon need not be in a list.
 		{situation{"x", "d", "a b c", ""}, "refused", "d 0 [a b c]", "refused"},
 		{situation{"a.y", "", "a.x b c", ""}, "refused", "a 0 [a.x b c]", "refused"},
-		{situation{"x", "db", "db.a db.b c", ""}, `refused: file: error: the name "db" is ambiguous: it can mean db.a or db.b`,
+		{situation{"x", "db", "db.a db.b c", ""},
+			`refused: file: error: the name "db" is ambiguous: it can mean db.a or db.b`,
 			"db 0 [db.a db.b c]", `refused: error: Voters: the name "db" is ambiguous`},
 	} {
 		for form, want := range map[string]string{"file": r.file, "flags": r.flags, "Config": r.config} {

@@ -14,7 +14,9 @@ from evensong._state import _State
 from evensong._terms import _Negotiation
 from evensong._updates import _change, _Operation
 
-CLIENT, DONE, CANCELED = 7, 1, 6
+CLIENT = 7
+DONE = 1
+CANCELED = 6
 
 
 class Program(_State):
@@ -22,7 +24,8 @@ class Program(_State):
 
     def __init__(self) -> None:
         super().__init__(b"\x01s", _Negotiation(None, False, []))
-        self.updates.commits, self.updates.client = True, CLIENT
+        self.updates.commits = True
+        self.updates.client = CLIENT
 
     def start(self, patient: bool = True) -> None:
         pass

@@ -106,20 +106,20 @@ func (r *lifecycleRun) play() {
 	}
 	r.keepWriting()
 	episodes := []func(){r.replace, r.wipe, r.meetNeighbor, r.clone, r.restartInTurn, r.restartWithoutFirst}
-	for len(r.members) < lifecycleMembers && r.isSound() {
+	for len(r.members) < lifecycleMembers && r.isHealthy() {
 		r.grow()
-		if len(r.members) >= 3 && r.isSound() {
+		if len(r.members) >= 3 && r.isHealthy() {
 			episodes[r.rnd.IntN(len(episodes))]()
 		}
 	}
 	r.members = nil // ends the puts
-	if r.isSound() {
+	if r.isHealthy() {
 		w.runUntil(w.now + 2*time.Second)
 		w.landMessages()
 	}
 }
 
-func (r *lifecycleRun) isSound() bool { return r.w.failure == nil && len(r.w.live) == 0 }
+func (r *lifecycleRun) isHealthy() bool { return r.w.failure == nil && len(r.w.live) == 0 }
 
 func (r *lifecycleRun) pass(low, high time.Duration) { r.w.runUntil(r.w.now + r.between(low, high)) }
 

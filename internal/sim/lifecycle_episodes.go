@@ -114,7 +114,7 @@ func (r *lifecycleRun) staysAside(h *host, own []string) bool {
 		w.complain("DATA-26", "%s has given up its data without a command", h.name)
 	}
 	w.net.heal(w.now)
-	return r.isSound()
+	return r.isHealthy()
 }
 
 // meetNeighbor moves a member, and gives its address to a member of another cluster with the same key. That cluster is
@@ -206,14 +206,14 @@ func (r *lifecycleRun) clone() {
 	w.net.heal(w.now)
 	copied.member.peers = slices.Clone(r.members)
 	copied.setPeers()
-	for end := w.now + 3*time.Second; w.now < end && r.isSound(); {
+	for end := w.now + 3*time.Second; w.now < end && r.isHealthy(); {
 		w.runUntil(w.now + 10*time.Millisecond)
 		if slices.ContainsFunc(witness.conf, func(p evs.ProcID) bool { return p == copied.me }) {
 			w.complain("NAMES", "a clone of %s has displaced the working member", original.name)
 		}
 	}
 	r.remove(copied)
-	if r.isSound() && r.agree("DATA-25") {
+	if r.isHealthy() && r.agree("DATA-25") {
 		w.stats.Steps[cloned]++
 	}
 }

@@ -78,7 +78,8 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	w.rooms.Overwrite = true
 	play()
 	r := w.judge()
-	r.Seed, r.Profile = seed, profile
+	r.Seed = seed
+	r.Profile = profile
 	w.events.Clear()
 	for _, c := range w.clients {
 		if c.conn != nil {

@@ -23,8 +23,10 @@ func TestJudgeHosts(t *testing.T) {
 		"": func(*admin.Status) {},
 		"b|208 KiB instead of 4096|net.core.rmem_max=4194304": func(s *admin.Status) { s.Host.ReceiveBuffer = 416 << 10 },
 		"b|does not have the address 10.0.0.2:4803":           func(s *admin.Status) { s.Members[1].Foreign = true },
-		"b|shop.example:4803 has no address|DNS":              func(s *admin.Status) { s.Missing = []admin.Member{{Name: "c", Address: "shop.example:4803"}} },
-		"b|does not list daemon x|add it":                     func(s *admin.Status) { s.Others = []admin.Member{{Name: "x"}} },
+		"b|shop.example:4803 has no address|DNS": func(s *admin.Status) {
+			s.Missing = []admin.Member{{Name: "c", Address: "shop.example:4803"}}
+		},
+		"b|does not list daemon x|add it": func(s *admin.Status) { s.Others = []admin.Member{{Name: "x"}} },
 		"b|daemon x at 10.0.0.9:4803|another cluster|own name or key": func(s *admin.Status) {
 			s.Strangers = []admin.Stranger{{Name: "x", Address: "10.0.0.9:4803"}}
 		},

@@ -259,7 +259,8 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 
 // seal encodes a Join or probe.
 func (m *Machine) seal(now time.Duration, kind packet.Kind, j *packet.Join) []byte {
-	size := packet.HeaderSize + 16 + (len(j.Procs)+1)*(96+len(j.Listed)) + 8*len(j.Named) + len(j.Facts) + packet.QuorumBytes
+	size := packet.HeaderSize + 16 + (len(j.Procs)+1)*(96+len(j.Listed)) + 8*len(j.Named) + len(j.Facts)
+	size += packet.QuorumBytes
 	b := packet.AppendJoin(make([]byte, packet.HeaderSize, size), j)
 	says := m.cfg.Features
 	if m.cfg.Placed {

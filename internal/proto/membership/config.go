@@ -32,11 +32,11 @@ type Config struct {
 	Voters        []string         // names of voters; a primary configuration has a majority (primary.go); nil: none is
 
 	// To tell daemons of this cluster from strangers (strangers.go).
-	DataVoters  []string    // configured voters of the replicated data
-	Named       []string    // further names of members that the configuration has
-	LacksPeers  bool        // the host name of a peer has no address yet
-	Join        bool        // without voters, this daemon joins only the cluster of its peers
-	KnownVoters KnownVoters // from stable storage; fixed at New
+	DataVoters    []string    // configured voters of the replicated data
+	Named         []string    // further names of members that the configuration has
+	HasUnresolved bool        // the host name of a peer has no address yet
+	Join          bool        // without voters, this daemon joins only the cluster of its peers
+	KnownVoters   KnownVoters // from stable storage; fixed at New
 
 	// Timers. Zero means derived from the token timeout T, as given. Those marked * grow with the cluster (timers.go).
 	JoinInterval     time.Duration // T/12 *: between Joins while gathering, and between copies of a Commit token

@@ -45,7 +45,7 @@ type contact struct {
 	refusedAt  time.Duration // since when it is refused; meaningful with a roster only
 	isNoted    bool          // the operator knows that it is refused
 	isInvited  bool          // this daemon has sought its cluster (sponsor.go)
-	isSought   bool          // it was found at a remembered address, or has found this daemon so (known.go)
+	isFound    bool          // it was found at a remembered address, or has found this daemon so (known.go)
 }
 
 func (c *contact) hasRoster() bool { return c.roster.Version != 0 }
@@ -82,7 +82,7 @@ func (m *Machine) contactOf(now time.Duration, from netip.AddrPort, inc evs.Inca
 		c.addr = from
 		c.answered = false
 		c.credit = 0
-		c.isSought = false
+		c.isFound = false
 	}
 	c.spokeAt = now
 	return c
@@ -189,7 +189,7 @@ func (m *Machine) HandleRoster(now time.Duration, from netip.AddrPort, sender ev
 		m.sendRoster(c, m.rosterFor(c, !c.hasRoster()), fx)
 	}
 	if c.hasRoster() {
-		m.maybeFound(now, c, fx)
+		m.maybeMarkFound(now, c, fx)
 		m.judgeContact(now, c, fx)
 	}
 }

@@ -42,7 +42,7 @@ type Data struct {
 // SetData tells the machine about the data, whose family or voters have changed. The machine keeps d.Voters.
 func (m *Machine) SetData(now time.Duration, d Data) {
 	m.family = d.Family
-	m.seated = d.Voters
+	m.presentVoters = d.Voters
 	if d.Family != 0 {
 		next := m.knownVoters
 		if next.Family != d.Family && !d.IsRecovered {
@@ -58,7 +58,7 @@ func (m *Machine) SetData(now time.Duration, d Data) {
 		m.remember(next)
 	}
 	m.rememberAddrs()
-	m.describeSelf(now)
+	m.updateRoster(now)
 }
 
 // hasFamily reports whether this daemon has data of a family.
@@ -75,7 +75,7 @@ func (m *Machine) addPastVoters(now time.Duration, voters []packet.NameHash) {
 	}
 	if len(next.Past) != len(m.knownVoters.Past) {
 		m.remember(next)
-		m.describeSelf(now)
+		m.updateRoster(now)
 	}
 }
 
@@ -86,7 +86,7 @@ func (m *Machine) rememberAddrs() {
 	}
 	next := m.knownVoters
 	next.Addrs = nil
-	for _, name := range m.seated {
+	for _, name := range m.presentVoters {
 		var addr netip.AddrPort
 		for _, v := range m.knownVoters.Addrs {
 			if v.Name == name {
@@ -94,7 +94,9 @@ func (m *Machine) rememberAddrs() {
 			}
 		}
 		for _, s := range m.order {
-			if r := m.rows[s]; s != 0 && m.confSet.has(s) && r.id.Name == name && r.addrDirect {
+			r := m.rows[s]
+			isOtherMember := s != 0 && m.confSet.has(s)
+			if isOtherMember && r.id.Name == name && r.addrDirect {
 				addr = r.addr
 			}
 		}
@@ -122,9 +124,9 @@ func (m *Machine) TakeKnownVoters() *KnownVoters {
 	return new(m.knownVoters)
 }
 
-// isMissed reports whether this daemon seeks a voter at its remembered address. A file has the addresses of its
+// shouldSeek reports whether this daemon seeks a voter at its remembered address. A file has the addresses of its
 // daemons, and a copy of a machine with a new file must not find the originals.
-func (m *Machine) isMissed(v VoterAddr) bool {
+func (m *Machine) shouldSeek(v VoterAddr) bool {
 	isConfigured := slices.Contains(m.cfg.Peers, v.Addr) || slices.Contains(m.cfg.Listed, v.Name)
 	return m.family != 0 && !isConfigured && !slices.ContainsFunc(m.order, func(s int) bool {
 		return m.rows[s].id.Name == v.Name && m.rows[s].answered
@@ -138,7 +140,7 @@ func (m *Machine) seekVoters(now time.Duration, fx *Effects) {
 	}
 	m.soughtAt = now
 	for _, v := range m.knownVoters.Addrs {
-		if !m.isMissed(v) {
+		if !m.shouldSeek(v) {
 			continue
 		}
 		p := packet.Roster{Asks: true, Family: m.family, Name: m.cfg.Me.Name, Seeks: v.Name}
@@ -148,12 +150,12 @@ func (m *Machine) seekVoters(now time.Duration, fx *Effects) {
 	}
 }
 
-// maybeFound lets Joins and probes go to c, if it is a sought voter.
-func (m *Machine) maybeFound(now time.Duration, c *contact, fx *Effects) {
+// maybeMarkFound lets Joins and probes go to c, if it is a sought voter.
+func (m *Machine) maybeMarkFound(now time.Duration, c *contact, fx *Effects) {
 	v := VoterAddr{c.id.Name, c.addr}
-	isFound := m.hasFamily(c.roster.Family) && slices.Contains(m.knownVoters.Addrs, v) && m.isMissed(v)
-	if isFound && !c.isSought && m.established() {
-		c.isSought = true
+	isFound := m.hasFamily(c.roster.Family) && slices.Contains(m.knownVoters.Addrs, v) && m.shouldSeek(v)
+	if isFound && !c.isFound && m.established() {
+		c.isFound = true
 		m.sendSoon(now, m.changeGap(), fx)
 	}
 }
@@ -161,7 +163,7 @@ func (m *Machine) maybeFound(now time.Duration, c *contact, fx *Effects) {
 // foundAddrs returns the addresses of the sought voters that have answered a request, and no Join yet.
 func (m *Machine) foundAddrs(now time.Duration) (addrs []netip.AddrPort) {
 	for _, c := range m.contacts {
-		if c.isSought && m.isRecent(now, c) && m.isMissed(VoterAddr{c.id.Name, c.addr}) {
+		if c.isFound && m.isRecent(now, c) && m.shouldSeek(VoterAddr{c.id.Name, c.addr}) {
 			addrs = append(addrs, c.addr)
 		}
 	}

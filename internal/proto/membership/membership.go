@@ -53,10 +53,12 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		health:    health.New(),
 		links:     links{lossAt: never},
 	}
-	m.acquaintances = acquaintances{contactByInc: map[evs.Incarnation]*contact{}, knownVoters: cfg.KnownVoters, soughtAt: never}
+	m.admission = admission{
+		contactByInc: map[evs.Incarnation]*contact{}, knownVoters: cfg.KnownVoters, soughtAt: never,
+	}
 	m.describeLists(false)
 	m.keepPace(now)
-	m.describeSelf(now)
+	m.updateRoster(now)
 	return m, nil
 }
 

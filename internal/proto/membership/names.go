@@ -332,7 +332,9 @@ func (m *Machine) standing() packet.Standing {
 		return packet.Standing{}
 	}
 	for _, s := range m.order {
-		if theirs := m.rows[s].quorum.standing; m.confSet.has(s) && theirs.Ring == m.ring.Seq && m.rows[s].ring == m.ring {
+		theirs := m.rows[s].quorum.standing
+		isInMyRing := m.confSet.has(s) && m.rows[s].ring == m.ring
+		if isInMyRing && theirs.Ring == m.ring.Seq {
 			return theirs
 		}
 	}

@@ -49,7 +49,7 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 		m.health.ResetLevel()
 	}
 	m.describeLists(m.rows[0].lists.IsUsed())
-	if !m.describeSelf(now) && !namesSameDaemons(&cfg, &old) {
+	if !m.updateRoster(now) && !namesSameDaemons(&cfg, &old) {
 		m.renewRoster(now)
 	}
 	m.keepPace(now)

@@ -18,34 +18,34 @@ import (
 // The data cannot be given back. So the daemon takes no sponsor that has come uninvited, as long as one of its
 // configured peers is silent: that peer may belong to another cluster. With Config.Join, it never does.
 
-// A sponsorClaim says why a daemon without voters would join the cluster of a contact. The highest one wins.
-type sponsorClaim uint8
+// A affinity says why a daemon without voters would join the cluster of a contact. The highest one wins.
+type affinity uint8
 
 const (
-	claimNone sponsorClaim = iota
-	// claimOpen: the contact has come uninvited, and this daemon waits for no other one.
-	claimOpen
-	// claimInvited: this daemon has sent the first packet, or the two have been in one cluster.
-	claimInvited
-	// claimConfigured: the contact is at a configured address, or one of the two names the other.
-	claimConfigured
+	affinityNone affinity = iota
+	// affinityOpen: the contact has come uninvited, and this daemon waits for no other one.
+	affinityOpen
+	// affinityInvited: this daemon has sent the first packet, or the two have been in one cluster.
+	affinityInvited
+	// affinityConfigured: the contact is at a configured address, or one of the two names the other.
+	affinityConfigured
 )
 
-// claimOf returns the claim of c by itself.
-func (m *Machine) claimOf(now time.Duration, c *contact) sponsorClaim {
+// affinityOf returns the claim of c by itself.
+func (m *Machine) affinityOf(now time.Duration, c *contact) affinity {
 	switch {
 	case slices.Contains(m.cfg.Peers, c.addr), m.isNamed(c):
-		return claimConfigured
+		return affinityConfigured
 	case c.isInvited:
-		return claimInvited
+		return affinityInvited
 	case m.isOpen(now):
-		return claimOpen
+		return affinityOpen
 	}
-	return claimNone
+	return affinityNone
 }
 
-// SetLacksPeers replaces Config.LacksPeers, after a new look-up of the names.
-func (m *Machine) SetLacksPeers(lacks bool) { m.cfg.LacksPeers = lacks }
+// SetHasUnresolved replaces Config.HasUnresolved, after a new look-up of the names.
+func (m *Machine) SetHasUnresolved(has bool) { m.cfg.HasUnresolved = has }
 
 // isOpen reports whether this daemon joins a cluster that comes uninvited.
 func (m *Machine) isOpen(now time.Duration) bool {
@@ -60,7 +60,7 @@ func (m *Machine) isOpen(now time.Duration) bool {
 		}
 		present = append(present, r.addr)
 	}
-	return !m.cfg.LacksPeers && !slices.ContainsFunc(m.cfg.Peers, func(a netip.AddrPort) bool {
+	return !m.cfg.HasUnresolved && !slices.ContainsFunc(m.cfg.Peers, func(a netip.AddrPort) bool {
 		isMine := a == m.here || a == m.echo
 		return !isMine && (m.cfg.Join || !slices.Contains(present, a))
 	})
@@ -70,39 +70,40 @@ func (m *Machine) isOpen(now time.Duration) bool {
 // present cluster stays. Borrowed voters are not borrowed again, so they end with their last owner.
 func (m *Machine) chooseSponsor(now time.Duration) {
 	var best *contact
-	bestClaim := claimNone
+	bestScore := affinityNone
 	for _, c := range m.contacts {
 		if !hasOwnVoters(&c.roster) || !m.isRecent(now, c) {
 			continue
 		}
-		claim := m.claimOfCluster(now, c)
-		c.isInvited = c.isInvited || claim >= claimInvited
+		score := m.affinityOfCluster(now, c)
+		c.isInvited = c.isInvited || score >= affinityInvited
 		isPresent := m.sponsor != nil && isSameCluster(&m.sponsor.roster, &c.roster)
 		stays := c == m.sponsor || (isPresent && best != m.sponsor)
-		if claim > bestClaim || (claim == bestClaim && claim != claimNone && stays) {
+		isTie := score == bestScore && score != affinityNone
+		if score > bestScore || (isTie && stays) {
 			best = c
-			bestClaim = claim
+			bestScore = score
 		}
 	}
 	m.sponsor = best
 }
 
-// claimOfCluster returns the highest claim among c and the daemons of its cluster. A member of my configuration counts
+// affinityOfCluster returns the highest claim among c and the daemons of its cluster. A member of my configuration counts
 // as invited, because it may have begun the data there.
-func (m *Machine) claimOfCluster(now time.Duration, c *contact) sponsorClaim {
-	claim := m.claimOf(now, c)
+func (m *Machine) affinityOfCluster(now time.Duration, c *contact) affinity {
+	score := m.affinityOf(now, c)
 	if r := m.lookup(c.id.Inc); r != nil && c.isAdmitted && m.confSet.has(r.slot) {
-		claim = max(claim, claimInvited)
+		score = max(score, affinityInvited)
 	}
 	for _, o := range m.contacts {
-		if claim == claimConfigured {
+		if score == affinityConfigured {
 			break
 		}
 		if o != c && m.isRecent(now, o) && isSameCluster(&o.roster, &c.roster) {
-			claim = max(claim, m.claimOf(now, o))
+			score = max(score, m.affinityOf(now, o))
 		}
 	}
-	return claim
+	return score
 }
 
 // borrowVoters puts the voters of my sponsor into p. At the bound, those of its data come first.

@@ -23,7 +23,7 @@ type Machine struct {
 	storage
 	table
 	identity
-	acquaintances
+	admission
 	gathering
 	attempts
 	explanation
@@ -84,8 +84,8 @@ type identity struct {
 	ownAddrs []netip.AddrPort // configured addresses that turned out to be mine
 }
 
-// acquaintances has what tells daemons of this cluster from strangers (contacts.go, strangers.go, known.go).
-type acquaintances struct {
+// admission has what tells daemons of this cluster from strangers (contacts.go, strangers.go, known.go).
+type admission struct {
 	contacts     []*contact // in the order of their first packet
 	contactByInc map[evs.Incarnation]*contact
 	roster       packet.Roster  // mine, without the fields that depend on the receiver
@@ -93,11 +93,11 @@ type acquaintances struct {
 	echo         netip.AddrPort // the source of a claim that I have sent to myself; invalid: none has come
 	judgeAt      time.Duration  // when my roster changed; zero: all contacts are judged by it
 
-	family      uint64   // see Data
-	seated      []string // the present voters of the data
-	knownVoters KnownVoters
-	isUnsaved   bool          // knownVoters have changed since TakeKnownVoters
-	soughtAt    time.Duration // when the remembered addresses last got a request
+	family        uint64   // see Data
+	presentVoters []string // the present voters of the data
+	knownVoters   KnownVoters
+	isUnsaved     bool          // knownVoters have changed since TakeKnownVoters
+	soughtAt      time.Duration // when the remembered addresses last got a request
 }
 
 // gathering is the search for the next membership (gather.go).

@@ -72,5 +72,6 @@ func TokenTimeoutFor(daemons int) time.Duration {
 
 // OtherPeers returns the configured addresses, except those that are known to be this daemon's.
 func (m *Machine) OtherPeers() []netip.AddrPort {
-	return slices.DeleteFunc(slices.Clone(m.cfg.Peers), func(a netip.AddrPort) bool { return slices.Contains(m.ownAddrs, a) })
+	isOwn := func(a netip.AddrPort) bool { return slices.Contains(m.ownAddrs, a) }
+	return slices.DeleteFunc(slices.Clone(m.cfg.Peers), isOwn)
 }

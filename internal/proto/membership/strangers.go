@@ -84,11 +84,11 @@ func (m *Machine) admits(now time.Duration, c *contact) bool {
 	case hasVoters(&m.roster):
 		return isSameCluster(&m.roster, &c.roster)
 	}
-	return m.claimOf(now, c) != claimNone
+	return m.affinityOf(now, c) != affinityNone
 }
 
-// describeSelf computes my roster, and reports whether it has changed. In that case, all contacts are judged at once.
-func (m *Machine) describeSelf(now time.Duration) bool {
+// updateRoster computes my roster, and reports whether it has changed. In that case, all contacts are judged at once.
+func (m *Machine) updateRoster(now time.Duration) bool {
 	next := packet.Roster{Name: m.cfg.Me.Name, Family: m.family, Stored: m.knownVoters.Past}
 	for _, name := range m.cfg.DataVoters[:min(len(m.cfg.DataVoters), packet.MaxRosterVoters)] {
 		next.Configured = append(next.Configured, packet.HashName(name))
@@ -127,7 +127,7 @@ func (m *Machine) tickContacts(now time.Duration, fx *Effects) {
 		return now-c.spokeAt > deadMemory*m.cfg.TokenTimeout && m.lookup(c.id.Inc) == nil
 	})
 	if !hasOwnVoters(&m.roster) {
-		m.describeSelf(now)
+		m.updateRoster(now)
 	}
 	m.seekVoters(now, fx)
 }
@@ -157,7 +157,7 @@ func (m *Machine) advanceContacts(now time.Duration, fx *Effects) {
 // judgeContact admits or refuses c, whose roster has just come.
 func (m *Machine) judgeContact(now time.Duration, c *contact, fx *Effects) {
 	if !hasOwnVoters(&m.roster) {
-		m.describeSelf(now)
+		m.updateRoster(now)
 	}
 	m.advanceContacts(now, fx)
 	if m.admits(now, c) {
@@ -177,7 +177,9 @@ func (m *Machine) judgeContact(now time.Duration, c *contact, fx *Effects) {
 		fx.Notes = append(fx.Notes, Note{Kind: kind, Peer: c.id, Addr: c.addr})
 	}
 	for _, s := range m.order {
-		if r := m.rows[s]; r.addr == c.addr && r.id.Inc != c.id.Inc && now-r.spokeAt > m.windowOf(r) {
+		r := m.rows[s]
+		sharesAddress := r.addr == c.addr && r.id.Inc != c.id.Inc
+		if sharesAddress && now-r.spokeAt > m.windowOf(r) {
 			r.answered = false // the stranger has taken its address
 		}
 	}

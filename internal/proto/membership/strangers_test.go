@@ -269,11 +269,11 @@ func TestDaemonWithoutVotersWaitsForItsPeers(t *testing.T) {
 func TestDaemonWithoutVotersWaitsForTheResolver(t *testing.T) {
 	eachSite(t, []setting{{}, {peers: "0", voters: "1"}}, func(s *site) {
 		s.run(0)
-		s.nodes[0].m.SetLacksPeers(true)
+		s.nodes[0].m.SetHasUnresolved(true)
 		s.run(1)
 		s.Pass(2 * time.Second)
 		s.neverMet("0", "1")
-		s.nodes[0].m.SetLacksPeers(false)
+		s.nodes[0].m.SetHasUnresolved(false)
 		s.meet([]int{0, 1})
 	})
 }

@@ -116,7 +116,7 @@ func (c Config) WithDefaults() Config {
 	c.Membership.KnownVoters = c.KnownVoters
 	c.Membership.Named = c.Named
 	c.Membership.Join = c.Join
-	c.Membership.LacksPeers = len(c.Unresolved) > 0
+	c.Membership.HasUnresolved = len(c.Unresolved) > 0
 	c.Membership.DataVoters = c.configuredVoters()
 	return c
 }

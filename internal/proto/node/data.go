@@ -39,7 +39,7 @@ import (
 //	data_large.go     room for large values in the queues of clients
 //	data_limit.go     the default limit of the data     data_lag.go       how far the state is behind the log
 //	data_slots.go     the slots of the shared page   data_exit.go   sessions that end with their process
-//	data_join.go      members that join, and the bootstrap by a command
+//	data_join.go      members with Join, and replicas that abstain
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied

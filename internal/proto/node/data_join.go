@@ -4,11 +4,9 @@ package node
 
 import (
 	"cmp"
-	"errors"
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
@@ -53,7 +51,7 @@ func (m *Machine) watchPeers() {
 // SetUnresolved replaces Config.Unresolved, after a new look-up of the names.
 func (m *Machine) SetUnresolved(hosts []string) {
 	m.cfg.Unresolved = hosts
-	m.order.Membership().SetLacksPeers(len(hosts) > 0)
+	m.order.Membership().SetHasUnresolved(len(hosts) > 0)
 }
 
 // SilentPeers returns the names, hosts and addresses of the configured peers that are not members.
@@ -119,22 +117,4 @@ func (m *Machine) noteAbstentions(fx *Effects) {
 				"data until an operator decides; its status says how"})
 	}
 	w.aside = aside
-}
-
-// ErrSilentPeers is the error of Bootstrap while a configured peer is not connected.
-var ErrSilentPeers = errors.New("a peer that is not connected may have the cluster's data")
-
-// Bootstrap proposes the first data, with this daemon as its only voter. Without force, all configured peers must be
-// connected.
-func (m *Machine) Bootstrap(now time.Duration, force bool, fx *Effects) error {
-	return m.beginData(now, func() error {
-		err := m.replica.CheckBootstrap()
-		if err != nil {
-			return err
-		}
-		if !force && len(m.SilentPeers()) > 0 {
-			return ErrSilentPeers
-		}
-		return m.replica.Bootstrap(m.wallClock(now), &m.rfx)
-	}, fx)
 }

@@ -119,3 +119,21 @@ func (m *Machine) operate(now time.Duration, do func() error, fx *Effects) error
 	m.finish(now, fx)
 	return err
 }
+
+// ErrSilentPeers is the error of Bootstrap while a configured peer is not connected.
+var ErrSilentPeers = errors.New("a peer that is not connected may have the cluster's data")
+
+// Bootstrap proposes the first data, with this daemon as its only voter. Without force, all configured peers must be
+// connected.
+func (m *Machine) Bootstrap(now time.Duration, force bool, fx *Effects) error {
+	return m.beginData(now, func() error {
+		err := m.replica.CheckBootstrap()
+		if err != nil {
+			return err
+		}
+		if !force && len(m.SilentPeers()) > 0 {
+			return ErrSilentPeers
+		}
+		return m.replica.Bootstrap(m.wallClock(now), &m.rfx)
+	}, fx)
+}

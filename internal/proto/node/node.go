@@ -15,6 +15,7 @@
 //	clients.go      sessions: requests down, deliveries up    native.go, access.go, pressure.go: their special cases
 //	daemons.go      listeners of other daemons, in ordered messages of the node
 //	data.go         the way of an update, and a guide to the files data_*.go
+//	strangers.go    the facts about the data that the membership needs to keep clusters apart
 //	admin.go        messages between the admin planes of daemons
 //	reconfigure.go  a new configuration file at run time      status.go, status_sessions.go: status for operators
 //

@@ -86,7 +86,8 @@ func (m *Machine) isCutOff(now time.Duration, h *packet.Header, body []byte, fx 
 	}
 	if !ok && h.Kind == packet.KindRoster {
 		roster, err := packet.ParseRoster(body)
-		name, ok = roster.Name, err == nil
+		name = roster.Name
+		ok = err == nil
 	}
 	if ok && p.components[name] == p.components[m.cfg.Me.Name] {
 		return false

@@ -243,7 +243,9 @@ func Open(cluster uint64, b []byte) (Header, []byte, error) {
 		return Header{}, nil, ErrChecksum
 	}
 	flags := le.Uint16(b[4:])
-	h := Header{Kind: k, Sender: evs.Incarnation(le.Uint64(b[16:])), Counter: le.Uint64(b[24:]), Features: evs.Features(flags)}
+	h := Header{
+		Kind: k, Sender: evs.Incarnation(le.Uint64(b[16:])), Counter: le.Uint64(b[24:]), Features: evs.Features(flags),
+	}
 	switch {
 	case (k == KindJoin || k == KindProbe) && h.Features.Has(evs.FeatureRollCall):
 		h.Condition = Condition(b[6])

@@ -33,7 +33,8 @@ func TestQuorums(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	var got Join // as in a daemon, it has the last packet
 	for _, n := range []int{2, 9, 20} {
-		for _, j := range []*Join{withQuorums(rnd, randomJoin(rnd, n)), randomJoin(rnd, n), withQuorums(rnd, briefJoin(rnd, n))} {
+		joins := []*Join{withQuorums(rnd, randomJoin(rnd, n)), randomJoin(rnd, n), withQuorums(rnd, briefJoin(rnd, n))}
+		for _, j := range joins {
 			b := AppendJoin(nil, j)
 			err := ReadJoin(b, &got)
 			if err != nil || got.Level1 != j.Level1 || !reflect.DeepEqual(got.Procs, j.Procs) {

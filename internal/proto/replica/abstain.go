@@ -118,8 +118,8 @@ var (
 		"their voters first. Only if these are permanently lost, recover the data at one of the other daemons")
 )
 
-// giveUp lets a replica that abstains take the chosen log, which the daemon from must have.
-func (m *Machine) giveUp(from string, fx *Effects) error {
+// acceptFrom lets a replica that abstains take the chosen log, which the daemon from must have.
+func (m *Machine) acceptFrom(from string, fx *Effects) error {
 	s := m.stateOf(from)
 	switch {
 	case m.aside && m.family == m.logSummary().family(): // older daemons have chosen it, and take no command now

@@ -66,6 +66,9 @@ func (m *Machine) lacksNamed() bool {
 	return absent > 0 && 2*absent >= len(m.cfg.Named)
 }
 
+// SetNamed replaces Config.Named from the next configuration on, after a reload of the file.
+func (m *Machine) SetNamed(names []string) { m.cfg.Named = names }
+
 // AbsentNamed returns the daemons of Config.Named that are not in the present configuration.
 func (m *Machine) AbsentNamed() []string { return m.absentOf(m.cfg.Named) }
 

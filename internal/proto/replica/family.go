@@ -19,9 +19,7 @@ func (m *Machine) Family() data.Epoch {
 // LoggedVoters returns the names in all lists of voters that the log has, the newest last. Names repeat.
 func (m *Machine) LoggedVoters() (names []string) {
 	for _, list := range m.lists {
-		for _, v := range list.Voters {
-			names = append(names, v.Name)
-		}
+		names = append(names, list.Names()...)
 	}
 	return names
 }

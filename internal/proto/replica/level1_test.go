@@ -306,9 +306,11 @@ func TestSwappedDirectories(t *testing.T) {
 	b, c := replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
-	b.cfg.Me, c.cfg.Me = "c", "b"
+	b.cfg.Me = "c"
+	c.cfg.Me = "b"
 	r.form(a, b, c)
-	if why := a.WhyWaiting(); !strings.Contains(why, "c has the state directory of b, and b has the state directory of c") {
+	why := a.WhyWaiting()
+	if !strings.Contains(why, "c has the state directory of b, and b has the state directory of c") {
 		t.Errorf("ADVICE: %s", why)
 	}
 }

@@ -23,9 +23,6 @@ func (m *Machine) isOutgrown() bool {
 	return !slices.ContainsFunc(voters, left) && m.isUnused()
 }
 
-// SetNamed replaces Config.Named from the next configuration on, after a reload of the file.
-func (m *Machine) SetNamed(names []string) { m.cfg.Named = names }
-
 // SetVoters replaces Config.Voters, after a reload of the file.
 func (m *Machine) SetVoters(names []string, fx *Effects) {
 	m.cfg.Voters = slices.Compact(slices.Sorted(slices.Values(names)))

@@ -187,7 +187,8 @@ func (w *meeting) isSingle(h holding) bool {
 }
 
 // judgeAside judges the members of a term that do not take part in it, and returns the others.
-func (w *meeting) judgeAside(members []*Machine, before []holding, marks []Mark) (in []*Machine, had []holding, at []Mark) {
+func (w *meeting) judgeAside(members []*Machine, before []holding,
+	marks []Mark) (in []*Machine, had []holding, at []Mark) {
 	for i, m := range members {
 		h := before[i]
 		key := holder{Voter{m.cfg.Me, h.id}, data.Position(h.epoch)}

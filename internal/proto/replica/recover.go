@@ -45,7 +45,7 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	case from != "" && m.stateOf(from) == nil:
 		return ErrNoCopy
 	case m.abstains:
-		return m.giveUp(from, fx)
+		return m.acceptFrom(from, fx)
 	case m.aside && m.seesOtherData(): // its list of voters is not that of the cluster
 		return ErrAside
 	}

@@ -20,8 +20,10 @@
 //	health.go   disks that have lost data  snapshot.go what takes the place of old entries
 //	recover.go  what an operator does when a majority of the voters is lost
 //	lone.go     data that a daemon has begun alone
-//	bootstrap.go  how the first data begins  seats.go    how a daemon takes the seat of its predecessor
-//	abstain.go    replicas that do not take the chosen log
+//	bootstrap.go  how a cluster creates its first data
+//	seats.go    how a daemon takes the seat of its predecessor
+//	abstain.go  replicas that do not adopt the chosen log
+//	family.go   the identity of the data and its past voters, which keep clusters apart
 //	content.go  a log with its snapshot    size.go     the bytes that a log takes
 //	lease.go    reads of the newest state without a message between daemons
 //	readindex.go  reads of the newest state that ask other daemons

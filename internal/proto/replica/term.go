@@ -84,9 +84,9 @@ func (m *Machine) holds(v Voter) bool {
 // logSummary describes the log of this replica.
 func (m *Machine) logSummary() *logSummary {
 	return &logSummary{
-		id: m.reportedID(), daemons: uint64(len(m.cfg.Named)), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm, length: m.log.length,
-		list: m.voters(), health: m.health, blank: m.health == Sound && m.isBlank(), committed: m.committed, lineage: m.lineage,
-		previous: m.previous(),
+		id: m.reportedID(), daemons: uint64(len(m.cfg.Named)), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm,
+		length: m.log.length, list: m.voters(), health: m.health, blank: m.health == Sound && m.isBlank(),
+		committed: m.committed, lineage: m.lineage, previous: m.previous(),
 	}
 }
 

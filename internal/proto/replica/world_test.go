@@ -170,7 +170,10 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 }
 
 func (w *world) boot(d int, m *DurableState) {
-	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Run: w.runID(d), Voters: w.voters, Named: w.names[:w.listed], HasFile: w.listed > 0, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d)}, m)
+	w.daemons[d].replica = New(Config{
+		Me: w.names[d], ID: w.daemons[d].id, Run: w.runID(d), Voters: w.voters, Named: w.names[:w.listed],
+		HasFile: w.listed > 0, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d),
+	}, m)
 	w.daemons[d].replica.SetRetransmit(retransmit)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
 	w.daemons[d].written = w.daemons[d].replica.Stored()
@@ -552,7 +555,8 @@ func (w *world) swap(d int) {
 	dm, o := &w.daemons[d], &w.others[d]
 	number := dm.number
 	dm.id, dm.disk, dm.number, o.id, o.disk, o.number = o.id, o.disk, o.number, dm.id, dm.disk, dm.number
-	w.pausedRun, o.run = o.run, dm.replica.cfg.Run
+	w.pausedRun = o.run
+	o.run = dm.replica.cfg.Run
 	w.logf("another daemon takes the name %s", w.names[d])
 	w.restart(d, max(number, dm.number)) // all daemons of a cluster learn its ring number
 	w.pausedRun = 0

@@ -104,7 +104,8 @@ func (c *Config) AdminPeer(daemon string) string {
 	for _, name := range slices.Sorted(maps.Keys(c.Admin.Peers)) {
 		i, _ := c.Find(name) // an ambiguous name is the address of no daemon
 		isExact := ShortName(name) == daemon
-		if isExact || (i >= 0 && c.Daemons[i].Name == daemon && c.Admin.Peers[daemon] == "") {
+		isSimilar := i >= 0 && c.Daemons[i].Name == daemon
+		if isExact || (isSimilar && c.Admin.Peers[daemon] == "") {
 			return c.Admin.Peers[name]
 		}
 	}

@@ -46,8 +46,8 @@ func (c *Config) ListedVoters() []string {
 	return c.namedVoters()
 }
 
-// Members are the short names of all daemons that the configuration names, as peers or as voters, sorted.
-func (c *Config) Members() []string {
+// NamedMembers are the short names of all daemons that the configuration names, as peers or as voters, sorted.
+func (c *Config) NamedMembers() []string {
 	names := slices.Concat(c.Names(), c.namedVoters())
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })

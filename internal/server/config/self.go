@@ -14,7 +14,8 @@ import (
 func (c *Config) addSelf(hostName func() (string, error)) Problems {
 	peers := slices.Clone(c.Daemons)
 	c.SetDaemons(nil)
-	c.where.daemons, c.where.segments = nil, nil
+	c.where.daemons = nil
+	c.where.segments = nil
 	name, full, err := c.ownName(hostName)
 	if err != nil {
 		return Problems{{File: "--name", Severity: Error, Text: err.Error(), Hint: "set --name"}}
@@ -36,7 +37,8 @@ func (c *Config) addSelf(hostName func() (string, error)) Problems {
 		case i != entry && !isBound:
 			rest = append(rest, p)
 		case !self.Addr.Addr().IsValid() && !p.Addr.Addr().IsUnspecified():
-			self.Host, self.Addr = p.Host, p.Addr
+			self.Host = p.Host
+			self.Addr = p.Addr
 		}
 	}
 	hasAddress := self.Addr.Addr().IsValid() || self.Host != ""
@@ -97,7 +99,8 @@ func (c *Config) findSelf(name, full string, peers []Daemon) (spelled string, en
 	case entry >= 0 && c.Primary == PrimaryMajority && !c.Embedded:
 		spelled = givenNames(peers)[entry]
 	}
-	if entry >= 0 && peers[entry].Name != ShortName(spelled) && indexName(voters, peers[entry].Name) >= 0 {
+	hasOtherName := entry >= 0 && peers[entry].Name != ShortName(spelled)
+	if hasOtherName && indexName(voters, peers[entry].Name) >= 0 {
 		entry = -1 // another voter with a similar name
 	}
 	if i := indexName(givenNames(peers), spelled); i >= 0 {
@@ -142,7 +145,8 @@ func spellAsVoters(peers []Daemon, voters []string) {
 // SetDaemons makes list the daemons of a cluster without a file, this daemon first. Each is a unicast segment of its
 // own.
 func (c *Config) SetDaemons(list []Daemon) {
-	c.Daemons, c.Segments = nil, nil
+	c.Daemons = nil
+	c.Segments = nil
 	c.Ranked = false
 	for i, d := range list {
 		d.Segment = i

@@ -55,7 +55,7 @@ func (c *Control) Bootstrap(ctx context.Context, b admin.Bootstrap) (admin.Done,
 			return true, err
 		}
 		isTransient := errors.Is(refused, replica.ErrComparing) || errors.Is(refused, errSearching)
-		if _, isWorded := errors.AsType[*admin.Error](refused); refused != nil && !isWorded {
+		if _, isAdminError := errors.AsType[*admin.Error](refused); refused != nil && !isAdminError {
 			refused = refusal("", refused)
 		}
 		return !isTransient, refused

@@ -171,15 +171,15 @@ func cleanState(dir string) {
 
 // store writes ring numbers in a separate goroutine, because fsync may take longer than a token may wait.
 type store struct {
-	dir      string
-	stats    *Stats
-	stored   func(id uint64, err error) // called from run
-	repaired func(name string)          // called from any goroutine
-	noVoters func(err error)            // called from run, if votersFile cannot be written
-	lock     *os.File
-	made     bool // the directory is new
-	bad      bool // the file was damaged at the start
-	copies   *disk.Copies
+	dir           string
+	stats         *Stats
+	stored        func(id uint64, err error) // called from run
+	repaired      func(name string)          // called from any goroutine
+	onVotersError func(err error)            // called from run, if votersFile cannot be written
+	lock          *os.File
+	made          bool // the directory is new
+	bad           bool // the file was damaged at the start
+	copies        *disk.Copies
 
 	mu     sync.Mutex
 	wake   sync.Cond
@@ -190,9 +190,9 @@ type store struct {
 	writers []<-chan struct{}
 
 	// Owned by run.
-	last       uint64                  // content of ringFile
-	unwritten  *membership.KnownVoters // nil: votersFile has the newest ones
-	votersFail bool                    // the last write of votersFile has failed
+	last           uint64                  // content of ringFile
+	unwritten      *membership.KnownVoters // nil: votersFile has the newest ones
+	hasVotersError bool                    // the last write of votersFile has failed
 }
 
 // storeJob is a ring sequence number to write, with the ID for its result.
@@ -230,7 +230,7 @@ func openStore(dir string, stats *Stats) (*store, error) {
 	}
 	s := &store{dir: dir, stats: stats, lock: lock, last: seq, made: missing != nil, bad: bad, done: make(chan struct{})}
 	s.copies, s.repaired = disk.OpenCopies(dir), func(string) {}
-	s.noVoters = func(error) {}
+	s.onVotersError = func(error) {}
 	s.wake.L = &s.mu
 	return s, nil
 }

@@ -94,7 +94,7 @@ func readVoters(dir string) (membership.KnownVoters, error) {
 // openVoters reads votersFile, and logs its errors from here on.
 func (c *core) openVoters() membership.KnownVoters {
 	path := slog.String("path", filepath.Join(c.store.dir, votersFile))
-	c.store.noVoters = func(err error) {
+	c.store.onVotersError = func(err error) {
 		c.notes.put(slog.LevelWarn, "cannot store the addresses of the voters; after a restart, the daemon may find "+
 			"only its configured peers. Check the disk", path, slog.String("reason", err.Error()))
 	}
@@ -114,8 +114,8 @@ func (s *store) writeVoters() {
 	err := writeState(s.dir, votersFile, encodeVoters(s.unwritten))
 	if err == nil {
 		s.unwritten = nil
-	} else if !s.votersFail {
-		s.noVoters(err)
+	} else if !s.hasVotersError {
+		s.onVotersError(err)
 	}
-	s.votersFail = err != nil
+	s.hasVotersError = err != nil
 }

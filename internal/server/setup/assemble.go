@@ -344,7 +344,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	n.Unresolved = found.unresolved()
 	n.Voters, n.DataVoters, n.DataLimit = c.Voters(), c.DataVoters(), uint64(c.Data.Limit)
 	n.ListedVoters = c.ListedVoters()
-	n.Named = c.Members()
+	n.Named = c.NamedMembers()
 	n.Join = c.Data.Join
 	n.Reword = c.Reword
 	n.EtcdPort = c.Etcd.Listen != ""

@@ -58,7 +58,7 @@ type Batch struct {
 	local   netip.AddrPort
 	ipv6    uint8 // index of the socket of Config.AddIPv6; zero: there is none
 	homes   *homes
-	origins origins
+	source  sourceCache
 	plan    planner
 	stats   Stats
 	loss    *lossy
@@ -156,7 +156,7 @@ func (b *Batch) open(cfg Config) error {
 	case *unix.SockaddrInet6:
 		b.local = netip.AddrPortFrom(cfg.Bind.Addr(), uint16(sa.Port))
 	}
-	b.origins.listed = cfg.Listed
+	b.source.listed = cfg.Listed
 	if cfg.AddIPv6 {
 		b.addIPv6(cfg)
 	}

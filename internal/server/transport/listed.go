@@ -18,7 +18,7 @@ import (
 // sends from a listed address where that can reach the receiver. The zero value has none. All methods may be called
 // concurrently, and on nil.
 type Listed struct {
-	now atomic.Pointer[listing]
+	current atomic.Pointer[listing]
 }
 
 // listing is the state of the host at one time.
@@ -41,12 +41,12 @@ func (l *Listed) Set(addrs []netip.Addr) {
 		return
 	}
 	if len(addrs) == 0 {
-		l.now.Store(nil)
+		l.current.Store(nil)
 		return
 	}
 	here, _ := net.InterfaceAddrs()
 	next := &listing{text: fmt.Sprint(here)}
-	old := l.now.Load()
+	old := l.current.Load()
 	if old != nil && old.text == next.text {
 		next.all = old.all // localAddrs is slow on a host with many interfaces
 	} else {
@@ -58,7 +58,7 @@ func (l *Listed) Set(addrs []netip.Addr) {
 			next.listed = append(next.listed, next.all[i])
 		}
 	}
-	l.now.Store(next)
+	l.current.Store(next)
 }
 
 // Source returns the listed address from which datagrams to an address leave. It is invalid if the kernel chooses.
@@ -68,7 +68,7 @@ func (l *Listed) load() *listing {
 	if l == nil {
 		return nil
 	}
-	return l.now.Load()
+	return l.current.Load()
 }
 
 // localAddrs returns the addresses of this host, as far as the system says.
@@ -128,8 +128,8 @@ func KernelSource(to netip.AddrPort) netip.Addr {
 	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 }
 
-// origins caches for each receiver the control message that sets the source of a datagram. Not safe for concurrent use.
-type origins struct {
+// sourceCache caches for each receiver the control message that sets the source of a datagram. Not safe for concurrent use.
+type sourceCache struct {
 	listed *Listed
 	of     *listing // from which known derives
 	known  map[netip.Addr][]byte
@@ -137,16 +137,16 @@ type origins struct {
 
 // control returns the control message for a receiver. It is nil if the kernel chooses the source, as it always does on
 // systems without such messages.
-func (o *origins) control(to netip.AddrPort) []byte {
-	now := o.listed.load()
+func (c *sourceCache) control(to netip.AddrPort) []byte {
+	now := c.listed.load()
 	if now == nil {
 		return nil
 	}
-	if now != o.of || len(o.known) > maxHomes {
-		o.of = now
-		o.known = map[netip.Addr][]byte{}
+	if now != c.of || len(c.known) > maxHomes {
+		c.of = now
+		c.known = map[netip.Addr][]byte{}
 	}
-	message, ok := o.known[to.Addr()]
+	message, ok := c.known[to.Addr()]
 	if ok {
 		return message
 	}
@@ -156,10 +156,10 @@ func (o *origins) control(to netip.AddrPort) []byte {
 	case from.Is6():
 		message = (&ipv6.ControlMessage{Src: from.AsSlice()}).Marshal()
 	}
-	o.known[to.Addr()] = message
+	c.known[to.Addr()] = message
 	return message
 }
 
 // giveUp lets the kernel choose the source for a receiver until the next Listed.Set, because the host may have lost the
 // address.
-func (o *origins) giveUp(to netip.AddrPort) { o.known[to.Addr()] = nil }
+func (c *sourceCache) giveUp(to netip.AddrPort) { c.known[to.Addr()] = nil }

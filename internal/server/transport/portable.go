@@ -25,16 +25,16 @@ const (
 
 // Portable is a transport on the net package: one system call per datagram, any operating system.
 type Portable struct {
-	main    *net.UDPConn
-	local   netip.AddrPort
-	is4     bool           // main is an IPv4 socket
-	conns   []*net.UDPConn // main, one for each further address, then one for each group that needs its own
-	ipv6    *net.UDPConn   // of Config.AddIPv6; nil: there is none
-	homes   *homes
-	origins origins
-	plan    planner
-	loss    float64
-	stats   Stats
+	main   *net.UDPConn
+	local  netip.AddrPort
+	is4    bool           // main is an IPv4 socket
+	conns  []*net.UDPConn // main, one for each further address, then one for each group that needs its own
+	ipv6   *net.UDPConn   // of Config.AddIPv6; nil: there is none
+	homes  *homes
+	source sourceCache
+	plan   planner
+	loss   float64
+	stats  Stats
 }
 
 var _ Conn = (*Portable)(nil)
@@ -68,7 +68,7 @@ func OpenPortable(cfg Config) (*Portable, error) {
 		_ = c.SetWriteDeadline(time.Now().Add(portableSendWait))
 		p.conns = append(p.conns, c)
 	}
-	p.origins.listed = cfg.Listed
+	p.source.listed = cfg.Listed
 	if cfg.AddIPv6 {
 		c, err := net.ListenUDP("udp6", net.UDPAddrFromAddrPort(anyIPv6(p.local.Port())))
 		if err == nil {
@@ -214,13 +214,13 @@ func (p *Portable) Send(sends []packet.Send) {
 		to, groups := p.plan.destinations(s)
 		for j, a := range to {
 			p.stats.SendCalls.Add(1)
-			from := p.origins.control(a)
+			from := p.source.control(a)
 			err := p.write(s.Bytes, from, a, &waits)
 			isFull := errors.Is(err, os.ErrDeadlineExceeded) || isNoBuffers(err)
 			if err != nil && !isFull && from != nil {
 				err = p.write(s.Bytes, nil, a, &waits)
 				if err == nil {
-					p.origins.giveUp(a)
+					p.source.giveUp(a)
 				}
 			}
 			switch {

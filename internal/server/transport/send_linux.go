@@ -85,7 +85,9 @@ func (b *Batch) stage(to netip.AddrPort, p []byte, group, single bool) {
 	h.Iov = &b.out.iovs[b.out.used]
 	b.put(p)
 	closed := single || !b.segment || b.refuses(to, len(p))
-	b.out.runs[k] = run{to: to, from: b.socketTo(to.Addr()), group: group, size: len(p), bytes: len(p), n: 1, closed: closed}
+	b.out.runs[k] = run{
+		to: to, from: b.socketTo(to.Addr()), group: group, size: len(p), bytes: len(p), n: 1, closed: closed,
+	}
 	b.out.staged++
 }
 
@@ -111,7 +113,7 @@ func (b *Batch) flush() {
 	for k := range n {
 		h, r := &b.out.hdrs[k], &b.out.runs[k]
 		h.SetIovlen(r.n)
-		b.out.controls[k].set(h, r, b.origins.control(r.to))
+		b.out.controls[k].set(h, r, b.source.control(r.to))
 	}
 	b.push(b.out.hdrs[:n], b.out.runs[:n])
 }
@@ -146,7 +148,7 @@ func (b *Batch) push(hdrs []mmsghdr, runs []run) {
 			b.stats.DropsFull.Add(uint64(runs[at].n))
 		case errno == unix.EMSGSIZE && runs[at].whole: // that is the answer
 		case runs[at].listed && lacksSource(&runs[at], errno):
-			b.origins.giveUp(runs[at].to)
+			b.source.giveUp(runs[at].to)
 			(*sendControl)(unsafe.Pointer(hdrs[at].Control)).set(&hdrs[at], &runs[at], nil)
 			continue
 		case runs[at].n > 1 && refusesRuns(errno):
@@ -176,7 +178,7 @@ func (b *Batch) pushAlone(h *mmsghdr, r *run) {
 		s.Msghdr = unix.Msghdr{Name: h.Name, Namelen: h.Namelen, Iov: &iovs[i]}
 		s.SetIovlen(1)
 		b.out.alone[i] = run{to: r.to, from: r.from, group: r.group, bytes: int(iovs[i].Len), n: 1}
-		b.out.aloneControls[i].set(s, &b.out.alone[i], b.origins.control(r.to))
+		b.out.aloneControls[i].set(s, &b.out.alone[i], b.source.control(r.to))
 	}
 	b.push(b.out.single[:r.n], b.out.alone[:r.n])
 }
