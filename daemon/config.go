@@ -62,7 +62,7 @@ func addSockets(h *setup.Config, dir string) error {
 	return nil
 }
 
-// expectsData reports whether the daemon joins a cluster, or knows the voters with which replicated data begins.
+// expectsData reports whether the daemon joins a cluster, or has voters with which to bootstrap.
 func (cfg *Config) expectsData() bool {
 	if cfg.file != nil {
 		return cfg.file.config.Data.Join || len(cfg.file.config.DataVoters()) > 0

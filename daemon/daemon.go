@@ -101,7 +101,7 @@ type Config struct {
 	//
 	// Replicated data needs the list. An update takes effect when more than half of the data's voters have it, so three
 	// voters tolerate one failure, and five tolerate two. Of two names, only the first in sorted order votes. Of more
-	// than seven, the first seven vote. The list counts only when the data begins. That needs all voters and more than
+	// than seven, the first seven vote. The list counts only for the bootstrap, which needs all voters and more than
 	// half of the names, so a list of two waits for both. Afterwards
 	// this field does not change the voters: call Daemon.AddVoter and Daemon.RemoveVoter. During such a change, members
 	// may restart with different lists. A daemon whose list differs from the data's logs a warning, and reports that in
@@ -111,10 +111,10 @@ type Config struct {
 	// client.WithPrimary.
 	Voters []string
 
-	// Join says that the data exists elsewhere. The member never bootstraps by itself and needs no Voters, so its
-	// settings can stay the same for life. Call Daemon.Bootstrap once for a new cluster, and Daemon.AddVoter for each
-	// further voter. While the member is empty, it takes only the data that one of its peers has. With Join, the
-	// names in Voters count as peers, and none of them becomes a voter by that list.
+	// Join says that the data exists elsewhere. The member never bootstraps by itself and needs no Voters, so its settings
+	// never need to change. Call Daemon.Bootstrap once for a new cluster, and Daemon.AddVoter for each further voter.
+	// While the member is empty, it takes only the data that one of its peers has. With Join, the names in Voters count as
+	// peers, and none of them becomes a voter by that list.
 	Join bool
 
 	// Listen are the TCP addresses for clients in other processes. Port 0 selects a free port: see Daemon.ListenAddrs.

@@ -28,10 +28,10 @@ var (
 // Bootstrap creates the empty data of a new cluster whose members have [Config.Join]. This member becomes the only
 // voter: add the others with [Daemon.AddVoter]. Bootstrap returns when the member accepts updates.
 //
-// Let a person call it, once and at one member. Do not call it at each start: a member that has lost its disk would
-// create a second cluster. If a connected member has data, the error is [ErrExists]. While a configured peer is not
-// connected, it is [ErrSilentPeers], because that peer may have data. A member that has just started first searches for
-// 5 s, unless all its peers have answered.
+// Call it once, at one member, and only at an operator's request. Do not call it at each start: a member that has lost
+// its disk would create a second cluster. If a connected member has data, the error is [ErrExists]. While a configured
+// peer is not connected, it is [ErrSilentPeers], because that peer may have data. During the first 5 s after the start,
+// Bootstrap waits for other members, unless all peers have answered.
 func (d *Daemon) Bootstrap(ctx context.Context) error { return d.bootstrap(ctx, admin.Bootstrap{}, "") }
 
 // ForceBootstrap is [Daemon.Bootstrap] for a cluster whose other members do not run yet. It ignores silent peers.

@@ -176,7 +176,7 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	s.progress = s.tick
 	for len(s.sent) > 0 && s.sent[0].answered {
 		s.bytes -= s.sent[0].size()
-		s.noteEphemerals(s.sent[0]) // in the order of the numbers, because answers can come in another one
+		s.noteEphemerals(s.sent[0]) // in the order of the operations, because answers can be reordered
 		s.sent = dropFirst(s.sent, 1)
 		s.confirmed++
 	}

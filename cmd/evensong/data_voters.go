@@ -19,12 +19,12 @@ func dataBootstrap() *cobra.Command {
 	var b admin.Bootstrap
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
-		Short: "Create the data of a new cluster whose daemons have the setting Join",
+		Short: "Create the data of a new cluster whose daemons run with --join true",
 		Long: `Create the empty data of a new cluster whose daemons run with --join true. Run the command once, at one
 daemon. That daemon becomes the only voter. Add the others with "evensong data voters add".
 
 The command refuses if a connected daemon has data. It also refuses while a configured peer is not connected, because
-that peer may have data. A daemon that has just started first searches for 5 s.
+that peer may have data. During the first 5 s after its start, the daemon waits for other daemons.
 
 ` + reachHelp + `
 

@@ -186,7 +186,7 @@ type Recovery struct {
 
 // Bootstrap asks for the first data of a cluster, with the daemon as its only voter.
 type Bootstrap struct {
-	Force bool `json:"force,omitempty"` // also while configured peers are not connected
+	Force bool `json:"force,omitempty"` // bootstrap even if configured peers are not connected
 }
 
 // knownRules is KnownRules, also for the status of an older daemon.

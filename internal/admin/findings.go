@@ -36,7 +36,7 @@ func judgeData(s *Status) (out []Finding) {
 	}
 	if d.Commits && len(d.Aside) > 0 {
 		names := strings.Join(d.Aside, ", ")
-		find(true, "the data of "+names+" is set aside, because it began apart from the cluster's. Such a daemon "+
+		find(true, "the data of "+names+" is set aside, because it was created outside the cluster. Such a daemon "+
 			"neither votes nor serves data", "follow the advice in the status of "+names)
 	}
 	if d.CanUpgrade() {

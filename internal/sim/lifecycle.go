@@ -237,14 +237,14 @@ func (r *lifecycleRun) command(rule, what string, h *host, send func(present) er
 	return r.await(rule, what+" fails at "+h.name, healTime, func() bool {
 		h.deliver()
 		if !done() {
-			_ = send(h.node.(present)) // a refusal is repeated, too
+			_ = send(h.node.(present)) // the next round retries after a refusal
 			h.perform()
 		}
 		return done()
 	})
 }
 
-// bootstrap begins the data of a cluster whose members have Join.
+// bootstrap waits for the first data. If the members have Join, it sends the command first.
 func (r *lifecycleRun) bootstrap(h *host) bool {
 	send := func(p present) error { return p.Bootstrap(h.clock(), false, &h.fx) }
 	if r.join && !r.command("DATA-24", "the bootstrap", h, send, func() bool { return replicaOf(h).Epoch() != 0 }) {

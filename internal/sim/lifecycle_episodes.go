@@ -14,8 +14,8 @@ import (
 // takePlace lets another host stand for a member.
 func (r *lifecycleRun) takePlace(old, next *host) { r.members[slices.Index(r.members, old)] = next }
 
-// replace replaces a member whose host is cut off, but still runs. Then other voters fall on the side of the old
-// process (DATA-25).
+// replace replaces a member whose host is cut off, but still runs. Then a partition puts other voters on the side of
+// the old process (DATA-25).
 func (r *lifecycleRun) replace() {
 	w := r.w
 	old := r.anyOf(r.members)
@@ -94,7 +94,7 @@ func (r *lifecycleRun) continuesBeside(single, other *host) bool {
 // staysAside requires that a daemon keeps its data, and accepts no update, also alone and after a restart.
 func (r *lifecycleRun) staysAside(h *host, own []string) bool {
 	w := r.w
-	r.pass(500*time.Millisecond, time.Second) // its disk takes the record
+	r.pass(500*time.Millisecond, time.Second) // its disk records that the data is set aside
 	r.split(h)
 	if r.onDisk && r.rnd.IntN(2) == 0 {
 		if !r.stop(h) {

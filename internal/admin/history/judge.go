@@ -452,7 +452,7 @@ func (j *inquiry) again(c Cause) Finding {
 	case membership.ReasonDataWanted.String():
 		f.Kind = CauseOperator
 		f.Certain = true
-		f.Text = "a daemon has refused the replicated data, and now takes it"
+		f.Text = "a daemon that had refused the replicated data now takes it"
 		return f
 	case membership.ReasonDataDropped.String():
 		f.Kind, f.Certain, f.Text = CauseMemory, true, "a daemon has too little memory for the replicated data, and continues without it"

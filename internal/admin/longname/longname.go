@@ -52,8 +52,8 @@ func (t *Table) Long(name string) string {
 }
 
 // In replaces the short names in a text. A name stays where programs need it: in a private name (#user#NAME), in a path
-// (/NAME), and in the position of an event stream (NAME=). So does a long name with other characters than those of
-// host names, because these could change the meaning of JSON.
+// (/NAME), and in the position of an event stream (NAME=). A name also stays if its long form has characters that host
+// names lack, because these could break JSON.
 func (t *Table) In(text string) string {
 	if t == nil || !strings.Contains(text, "~") { // each short name has one
 		return text

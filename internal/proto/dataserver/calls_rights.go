@@ -30,7 +30,7 @@ func (c *Call) isProbe() bool {
 
 // judgeStale returns why a read that needs no majority is refused; nil: it is not.
 func (g *Gateway) judgeStale(c *Call) error {
-	if g.isAside && c.Do != CallDump { // an operator may save such data, but it is no older state of the cluster's
+	if g.isAside && c.Do != CallDump { // such data is not a past state of the cluster, so allow only a dump
 		return fmt.Errorf("%w: %s", ErrNoMajority, g.status.Text)
 	}
 	if !g.knowsRights() && !c.isProbe() {

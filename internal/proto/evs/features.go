@@ -85,7 +85,7 @@ const (
 	levelBits = 16
 )
 
-// This constant overflows if a feature takes one of the other flags.
+// This constant fails to compile if a feature uses a flag of Said.
 const _ Features = -(AllFeatures & Said)
 
 // NewFeatures returns the set for the flags and the level of a packet.

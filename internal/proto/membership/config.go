@@ -31,7 +31,7 @@ type Config struct {
 	Facts         []byte           // sent in probes and whole Joins; at most packet.MaxFacts bytes
 	Voters        []string         // names of voters; a primary configuration has a majority (primary.go); nil: none is
 
-	// To tell daemons of this cluster from strangers (strangers.go).
+	// These fields tell daemons of this cluster from strangers (strangers.go).
 	DataVoters    []string    // configured voters of the replicated data
 	Named         []string    // further names of members that the configuration has
 	HasUnresolved bool        // the host name of a peer has no address yet

@@ -15,10 +15,10 @@ import (
 // Joins and probes of another one until it has admitted the sender. It answers each of them with its own roster, and
 // asks for the sender's. So a first contact takes one more round trip, and released daemons get no roster.
 //
-// A roster that has changed goes to each contact until that one acknowledges it.
+// A roster that has changed goes to each contact until the contact acknowledges it.
 
 const (
-	// maxContacts bounds the contacts. At the bound, a new one replaces the one without a row that was silent longest.
+	// maxContacts bounds the contacts. At the bound, a new one replaces the longest-silent contact without a row.
 	maxContacts = 2 * maxRows
 	// maxHeldBytes bounds a Join that is held. A longer one is dropped, and its sender repeats it.
 	maxHeldBytes = 4096
@@ -38,19 +38,19 @@ type contact struct {
 
 	hasJoined bool          // a Join or probe has come
 	held      *packet.Join  // its last Join or probe, while it is not admitted
-	heldAt    time.Duration // when that came
+	heldAt    time.Duration // when held arrived
 	heldProbe bool
 
 	isAdmitted bool
 	refusedAt  time.Duration // since when it is refused; meaningful with a roster only
-	isNoted    bool          // the operator knows that it is refused
+	isNoted    bool          // the log has reported its refusal
 	isInvited  bool          // this daemon has sought its cluster (sponsor.go)
-	isFound    bool          // it was found at a remembered address, or has found this daemon so (known.go)
+	isFound    bool          // it is a voter that has answered at its remembered address (known.go)
 }
 
 func (c *contact) hasRoster() bool { return c.roster.Version != 0 }
 
-// isRecent reports whether c has sent a packet within the time that deafness takes.
+// isRecent reports whether c has sent a packet within the window after which a daemon counts as unheard.
 func (m *Machine) isRecent(now time.Duration, c *contact) bool {
 	if r := m.lookup(c.id.Inc); r != nil {
 		return now-c.spokeAt <= m.windowOf(r)
@@ -198,7 +198,7 @@ func (m *Machine) HandleRoster(now time.Duration, from netip.AddrPort, sender ev
 func (m *Machine) takeRoster(now time.Duration, c *contact, p *packet.Roster) {
 	if !c.hasRoster() {
 		c.refusedAt = now
-		c.isInvited = p.KnowsYou // later, it may know this daemon only because it has come first
+		c.isInvited = p.KnowsYou // later, it may know this daemon only from the answers to its own Joins
 	}
 	c.roster = *p
 	if m.hasFamily(p.Family) {
@@ -219,7 +219,7 @@ func (m *Machine) rosterFor(c *contact, asks bool) *packet.Roster {
 	return &p
 }
 
-// askContact asks c for its roster. The request has my roster, if c's address may get so many bytes.
+// askContact asks c for its roster. The request has my roster, if the credit of c's address allows that.
 func (m *Machine) askContact(c *contact, fx *Effects) {
 	if !m.sendRoster(c, m.rosterFor(c, true), fx) && !c.answered {
 		m.sendRoster(c, &packet.Roster{Asks: true, To: c.id.Inc, Name: m.cfg.Me.Name}, fx)
@@ -235,15 +235,15 @@ func (m *Machine) sendRoster(c *contact, p *packet.Roster, fx *Effects) bool {
 	}
 	c.credit = max(c.credit-len(b), 0)
 	if c.held != nil {
-		c.held.Length = min(c.held.Length, c.credit) // its bytes count once
+		c.held.Length = min(c.held.Length, c.credit) // or its bytes would earn credit twice
 	}
 	m.sealer.Seal(b, packet.KindRoster)
 	fx.Sends = append(fx.Sends, packet.Send{To: []netip.AddrPort{c.addr}, Bytes: b, Kind: packet.KindRoster})
 	return true
 }
 
-// announceRoster sends a roster that has changed. In a large cluster, all rosters change when the data begins. There
-// it goes out in answer to each contact's next probe, which spreads the packets.
+// announceRoster sends a roster that has changed. In a large cluster, all rosters change at the bootstrap. There the
+// daemon sends its roster in answer to each contact's next probe, which spreads the packets.
 func (m *Machine) announceRoster(now time.Duration, fx *Effects) {
 	if m.isLarge() {
 		return

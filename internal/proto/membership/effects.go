@@ -153,7 +153,7 @@ const (
 	ReasonPrimaryRule
 	// ReasonDataDropped: this daemon has given up replicated data that it cannot hold.
 	ReasonDataDropped
-	// ReasonDataWanted: this daemon has refused the replicated data of the configuration, and now takes it.
+	// ReasonDataWanted: this daemon has abstained from the replicated data, and needs a new configuration to adopt it.
 	ReasonDataWanted
 	// ReasonFailedToReceive: a member did not receive messages that the others have.
 	ReasonFailedToReceive

@@ -15,8 +15,9 @@ import (
 // Their past names let a removed voter return, and a daemon with an old list join (strangers.go). Snapshots forget
 // them. The daemon learns them only from its data, and from daemons with the same data.
 //
-// Their last addresses let voters meet whose configured peers are gone. Such an address may belong to any program by
-// now. So it gets no Join, only a small request that names the voter and the data. All other daemons ignore that.
+// Their last addresses let voters meet whose configured peers are gone. Another program may have taken such an address.
+// So the daemon sends it no Join, only a small request that names the voter and the data. All other daemons ignore
+// that.
 
 // KnownVoters is what a daemon stores about the voters of its data. Its slices are never changed.
 type KnownVoters struct {
@@ -34,7 +35,7 @@ type VoterAddr struct {
 // Data describes the replicated data of this daemon.
 type Data struct {
 	Family      uint64   // first epoch; zero: the daemon has no data
-	IsRecovered bool     // an operator has begun the family, so daemons of the previous one must still meet it
+	IsRecovered bool     // a recovery has created the family, so daemons of the previous one must still meet it
 	Voters      []string // present voters
 	Past        []string // all voters that the log has, the newest last
 }

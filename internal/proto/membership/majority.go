@@ -75,7 +75,7 @@ func (m *Machine) quorumOf(names []string) quorum {
 
 // quorumView is a packet.Quorum whose voters are slots.
 type quorumView struct {
-	isKnown  bool // false: no packet has had it, or the daemon is below evs.Level1
+	isKnown  bool // false: no packet has reported it, or the daemon is below evs.Level1
 	standing packet.Standing
 	version  packet.ListVersion
 	count    uint8

@@ -15,7 +15,7 @@ import (
 // name to two daemons: a cloned machine, a wrong -n. One of them has the name, and the other waits. These rules decide,
 // in this order:
 //
-//  1. the member of a working quorum of the replicated data, or of two the one with the higher packet.Standing;
+//  1. the member of a working quorum of the replicated data, and if both are, the one with the higher packet.Standing;
 //  2. the daemon at the address that its own configuration gives it;
 //  3. the daemon that has been in a configuration before, if the other has not;
 //  4. the daemon with the lower incarnation.
@@ -55,7 +55,7 @@ type claim struct {
 	waiting bool             // another daemon has the name
 	since   time.Duration    // when that began
 	told    bool             // and that was noted
-	lostIn  evs.RingID       // the installed ring at that time
+	lostIn  evs.RingID       // the installed ring when this daemon lost the name
 	again   time.Duration    // not before this does an established daemon claim its name again
 }
 

@@ -210,9 +210,9 @@ func (m *Machine) choosePatience(now time.Duration, trigger *row) {
 	}
 }
 
-// awaitsAccuser reports whether a proposal without the member that has begun this change must wait, and makes the
-// change patient. That member may have stalled just after its verdict, so it alone does not hear the accused members,
-// which speak again. It is not accusable itself, so the verdict must not exclude it.
+// awaitsAccuser reports whether a proposal must wait because it omits the member that began this change. If so, it sets
+// m.patient. That member may have stalled just after its verdict, so it alone does not hear the accused members, which
+// speak again. It is not accusable itself, so the verdict must not exclude it.
 func (m *Machine) awaitsAccuser(now time.Duration) bool {
 	r := m.lookup(m.causedBy.Inc)
 	isOpen := m.cause == ReasonMemberLeft && !m.settled && !m.timedOut

@@ -11,14 +11,16 @@ import (
 	"evensong/internal/proto/packet"
 )
 
-// A daemon without voters fits every cluster, but must join only one. So it chooses a sponsor among the daemons that
-// know voters, and borrows that one's voters for its own roster. Daemons of other clusters are then strangers to it,
-// and so are the daemons without voters that have joined them. It has voters of its own as soon as it has the data.
+// A daemon without voters could join any cluster, but must join only one. So it chooses a sponsor among the daemons
+// that know voters, and borrows the sponsor's voters for its own roster. Daemons of other clusters are then strangers
+// to it, and so are the daemons without voters that have joined them. It has voters of its own as soon as it has the
+// data.
 //
-// The data cannot be given back. So the daemon takes no sponsor that has come uninvited, as long as one of its
-// configured peers is silent: that peer may belong to another cluster. With Config.Join, it never does.
+// A daemon cannot undo the adoption of data. So it accepts no uninvited sponsor as long as one of its
+// configured peers is silent: that peer may belong to another cluster. With Config.Join, it accepts one only if it has
+// no peers.
 
-// A affinity says why a daemon without voters would join the cluster of a contact. The highest one wins.
+// An affinity says why a daemon without voters would join the cluster of a contact. The highest one wins.
 type affinity uint8
 
 const (
@@ -31,7 +33,7 @@ const (
 	affinityConfigured
 )
 
-// affinityOf returns the claim of c by itself.
+// affinityOf returns the affinity for c alone, without the other daemons of its cluster.
 func (m *Machine) affinityOf(now time.Duration, c *contact) affinity {
 	switch {
 	case slices.Contains(m.cfg.Peers, c.addr), m.isNamed(c):
@@ -66,8 +68,8 @@ func (m *Machine) isOpen(now time.Duration) bool {
 	})
 }
 
-// chooseSponsor chooses the contact with voters of its own whose cluster has the highest claim. Among equals, the
-// present cluster stays. Borrowed voters are not borrowed again, so they end with their last owner.
+// chooseSponsor chooses the contact with voters of its own whose cluster has the highest affinity. Among equals, the
+// present cluster stays. Borrowed voters are not borrowed again, so they disappear with the last daemon that owns them.
 func (m *Machine) chooseSponsor(now time.Duration) {
 	var best *contact
 	bestScore := affinityNone
@@ -88,8 +90,8 @@ func (m *Machine) chooseSponsor(now time.Duration) {
 	m.sponsor = best
 }
 
-// affinityOfCluster returns the highest claim among c and the daemons of its cluster. A member of my configuration counts
-// as invited, because it may have begun the data there.
+// affinityOfCluster returns the highest affinity among c and the daemons of its cluster. A member of my configuration
+// counts as invited, because it may have bootstrapped in this ring.
 func (m *Machine) affinityOfCluster(now time.Duration, c *contact) affinity {
 	score := m.affinityOf(now, c)
 	if r := m.lookup(c.id.Inc); r != nil && c.isAdmitted && m.confSet.has(r.slot) {

@@ -84,7 +84,7 @@ type identity struct {
 	ownAddrs []netip.AddrPort // configured addresses that turned out to be mine
 }
 
-// admission has what tells daemons of this cluster from strangers (contacts.go, strangers.go, known.go).
+// admission is the state that tells daemons of this cluster from strangers (contacts.go, strangers.go, known.go).
 type admission struct {
 	contacts     []*contact // in the order of their first packet
 	contactByInc map[evs.Incarnation]*contact

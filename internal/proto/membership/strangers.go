@@ -87,7 +87,8 @@ func (m *Machine) admits(now time.Duration, c *contact) bool {
 	return m.affinityOf(now, c) != affinityNone
 }
 
-// updateRoster computes my roster, and reports whether it has changed. In that case, all contacts are judged at once.
+// updateRoster computes my roster, and reports whether it has changed. After a change, advanceContacts judges all
+// contacts again.
 func (m *Machine) updateRoster(now time.Duration) bool {
 	next := packet.Roster{Name: m.cfg.Me.Name, Family: m.family, Stored: m.knownVoters.Past}
 	for _, name := range m.cfg.DataVoters[:min(len(m.cfg.DataVoters), packet.MaxRosterVoters)] {
@@ -118,7 +119,7 @@ func (m *Machine) renewRoster(now time.Duration) {
 	}
 }
 
-// tickContacts applies what time alone changes.
+// tickContacts expires silent contacts, chooses the sponsor again, and seeks absent voters.
 func (m *Machine) tickContacts(now time.Duration, fx *Effects) {
 	if !m.exchangesRosters() {
 		return
@@ -167,7 +168,7 @@ func (m *Machine) judgeContact(now time.Duration, c *contact, fx *Effects) {
 	if c.isAdmitted {
 		m.refuse(now, c, fx)
 	}
-	// A verdict that lasts only until the next roster arrives is no news for the operator.
+	// Log a refusal only if it lasts, because the next roster may end it.
 	if !c.isNoted && now-c.refusedAt >= m.cfg.ProbeInterval {
 		c.isNoted = true
 		kind := NoteStranger
@@ -185,7 +186,7 @@ func (m *Machine) judgeContact(now time.Duration, c *contact, fx *Effects) {
 	}
 }
 
-// admit lets the packets of c pass.
+// admit accepts the packets of c, and handles its held Join or probe.
 func (m *Machine) admit(now time.Duration, c *contact, fx *Effects) {
 	c.isAdmitted = true
 	c.isNoted = false
@@ -196,7 +197,7 @@ func (m *Machine) admit(now time.Duration, c *contact, fx *Effects) {
 	m.release(now, c, fx)
 }
 
-// refuse ends the admission of c, and a ring or an attempt with it.
+// refuse ends the admission of c. It also ends a ring or an attempt that includes c.
 func (m *Machine) refuse(now time.Duration, c *contact, fx *Effects) {
 	c.isAdmitted = false
 	c.refusedAt = now

@@ -80,7 +80,7 @@ func (m *Machine) awaitsFirstData() bool {
 	return m.cfg.Join && (m.replica.AwaitsPeer() || (isWaiting && m.replica.AllBlank()))
 }
 
-// joinText says whom a daemon without data waits for.
+// joinText says which peers a daemon without data waits for.
 func (m *Machine) joinText() string {
 	const bootstrap = "Only if the cluster is new, run at one member: evensong data bootstrap"
 	silent := evs.Some(m.SilentPeers(), ", ")
@@ -95,7 +95,7 @@ func (m *Machine) joinText() string {
 	return "this daemon joins a cluster, and no connected daemon has data. " + bootstrap
 }
 
-// noteAbstentions logs whom a daemon without data waits for, and which daemons have set their data aside.
+// noteAbstentions logs which peers a daemon without data waits for, and which daemons have set their data aside.
 func (m *Machine) noteAbstentions(fx *Effects) {
 	w := &m.data.join
 	if m.awaitsFirstData() && m.joinText() != w.waiting {

@@ -101,7 +101,7 @@ func (m *Machine) RecoverData(now time.Duration, from string, fx *Effects) error
 	return m.beginData(now, func() error { return m.replica.Recover(from, m.wallClock(now), &m.rfx) }, fx)
 }
 
-// beginData runs a command that begins data at the time of the wall clock.
+// beginData runs a bootstrap or a recovery. It checks the wall clock first, because the new epoch derives from it.
 func (m *Machine) beginData(now time.Duration, do func() error, fx *Effects) error {
 	if m.wallClock(now) > data.MaxLift {
 		return errors.New("the clock of this daemon is after the year 2254, and revisions follow it; set the clock")
@@ -123,8 +123,8 @@ func (m *Machine) operate(now time.Duration, do func() error, fx *Effects) error
 // ErrSilentPeers is the error of Bootstrap while a configured peer is not connected.
 var ErrSilentPeers = errors.New("a peer that is not connected may have the cluster's data")
 
-// Bootstrap proposes the first data, with this daemon as its only voter. Without force, all configured peers must be
-// connected.
+// Bootstrap proposes to create the first data, with this daemon as its only voter. Without force, all configured peers
+// must be connected.
 func (m *Machine) Bootstrap(now time.Duration, force bool, fx *Effects) error {
 	return m.beginData(now, func() error {
 		err := m.replica.CheckBootstrap()

@@ -11,7 +11,7 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// dataIdentity tells whether the data or its voters have changed since the membership has learned them.
+// dataIdentity has the family and the voters that tellData last passed to the membership.
 type dataIdentity struct {
 	family data.Epoch
 	voters []replica.Voter

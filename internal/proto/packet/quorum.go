@@ -8,7 +8,7 @@ import (
 	"encoding/binary"
 )
 
-// QuorumKind says which quorum of the replicated data a ring has. A later kind counts for more.
+// QuorumKind says which quorum of the replicated data a ring has. A higher value takes precedence.
 type QuorumKind uint8
 
 const (

@@ -29,7 +29,7 @@ type Roster struct {
 	To      evs.Incarnation // the receiver; zero if and only if Seeks is set
 	Family  uint64          // first epoch of the sender's data; zero: it has no data
 	Name    string          // of the sender
-	Seeks   string          // the packet counts only at a daemon with this name and Family
+	Seeks   string          // if set, only a daemon with this name and Family answers
 
 	Configured []NameHash // voters of the sender's configuration
 	Stored     []NameHash // present and past voters of the sender's data

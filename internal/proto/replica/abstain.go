@@ -39,7 +39,7 @@ func (m *Machine) SetPeers(p Peers, fx *Effects) {
 	}
 }
 
-// accept ends the abstention from the chosen log.
+// accept ends the abstention. The replica adopts the chosen log in the next configuration.
 func (m *Machine) accept(fx *Effects) {
 	m.accepted = m.family
 	fx.Reform = true
@@ -50,18 +50,19 @@ func (m *Machine) mustAbstain() bool {
 	switch {
 	case m.family == m.accepted:
 		return false
-	case m.aside: // a mere copy continues with its voter, or with the voters that its data has gained
+	case m.aside: // a replica that is not the only voter rejoins the working voters of its family
 		isOnlyVoter := m.best.list.isFirstSingle() && m.best.list.hasName(m.cfg.Me)
 		return m.family != m.logSummary().family() || isOnlyVoter
 	case !m.cfg.Join || m.votes:
 		return false
-	case m.peers.None: // as a first member often has. After the loss of its disk, only its seat identifies its cluster
+	case m.peers.None: // usual for a first member; after it loses its disk, only its seat identifies its cluster
 		return !m.best.list.hasName(m.cfg.Me)
 	}
 	return !slices.ContainsFunc(m.peers.Members, m.vouches)
 }
 
-// vouches reports whether a member belongs to the chosen data. An empty one may have met that data by chance, too.
+// vouches reports whether a member belongs to the chosen data. An empty member without a seat does not count, because
+// it may also have met that data by chance.
 func (m *Machine) vouches(name string) bool {
 	s := m.stateOf(name)
 	hasData := s != nil && s.family() == m.best.family()

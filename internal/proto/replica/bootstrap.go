@@ -11,12 +11,12 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// The first data begins by itself with the configured voters, or at an operator's command with one voter. Either way it
-// is ordinary data: unlike a recovery, it has no precedence over older data.
+// A cluster bootstraps automatically with the configured voters, or at an operator's command with one voter. Both
+// create ordinary data: unlike a recovery, it has no precedence over older data.
 
-// bootstrap begins the data if all voters are connected, they agree on the list, and no daemon has an update. Some
-// daemons may have the first entries already, from a configuration that ended at once. It reports whether the data
-// begins.
+// bootstrap creates the first data if all voters are connected, they agree on the list, and no daemon has an update.
+// Some daemons may have the first entries already, from a configuration that ended at once. It reports whether it has
+// created the data.
 func (m *Machine) bootstrap() bool {
 	if m.Few() || !m.AllBlank() {
 		return false
@@ -43,8 +43,8 @@ func (m *Machine) bootstrap() bool {
 	for i := range m.states {
 		s := &m.states[i]
 		epoch = max(epoch, s.epoch+1)
-		// Another daemon may read this configuration late, when the voters have begun the data in the next one. Its
-		// clock would make this beginning the newer one.
+		// Another daemon may read this configuration late, when the voters have bootstrapped in the next one. Its clock would
+		// make this bootstrap the newer one.
 		if slices.Contains(list, Voter{s.name, s.id}) {
 			epoch = max(epoch, data.Epoch(s.clock))
 		}
@@ -53,9 +53,9 @@ func (m *Machine) bootstrap() bool {
 	return true
 }
 
-// Few reports that a member misses at least half of the daemons that its configuration names. Data does not begin then:
-// an absent daemon may have older data, of which a single voter with a new disk knows nothing. Below level 1, the
-// states have only the number of these daemons.
+// Few reports that a member misses at least half of the daemons that its configuration names. The cluster does not
+// bootstrap then, because an absent daemon may have older data, of which a single voter with a new disk knows nothing.
+// Below level 1, the states have only the number of these daemons.
 func (m *Machine) Few() bool {
 	return slices.ContainsFunc(m.states, func(s stateOf) bool { return s.few || 2*uint64(len(m.members)) <= s.daemons })
 }
@@ -105,7 +105,7 @@ func (m *Machine) CheckBootstrap() error {
 	return nil
 }
 
-// Bootstrap proposes that the first data begins, with this daemon as its only voter. clock is the wall clock in
+// Bootstrap proposes to create the first data, with this daemon as its only voter. clock is the wall clock in
 // microseconds. The proposal is void if the configuration ends first, or another one comes before it.
 func (m *Machine) Bootstrap(clock uint64, fx *Effects) error {
 	err := m.CheckBootstrap()
@@ -115,7 +115,7 @@ func (m *Machine) Bootstrap(clock uint64, fx *Effects) error {
 	return err
 }
 
-// takeBootstrap begins the data, unless other data has begun since that was proposed.
+// takeBootstrap creates the first data, unless the members have chosen other data since the proposal.
 func (m *Machine) takeBootstrap(from string, clock uint64, fx *Effects) {
 	if !m.isOpenToCommands() {
 		return

@@ -148,7 +148,7 @@ func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 // rulesFor returns the rules of empty data that begins with these voters.
 func (m *Machine) rulesFor(list List) uint64 {
 	if m.checks && !m.level1 && list.count() < len(list.Voters) {
-		return 2 // older releases choose so, because an absent voter may lack newer rules
+		return 2 // as older releases do, because an absent voter may lack newer rules
 	}
 	return m.rules
 }

@@ -72,7 +72,7 @@ const (
 	kindFetch                    // a want for a batch of parts: see fetch.go
 	kindDatedState               // a full state with the facts of use.go
 	kindLevel1State              // a dated state with the facts for bootstrap.go and abstain.go
-	kindBootstrap                // an operator lets the first data begin
+	kindBootstrap                // an operator's command to bootstrap
 	kindAbstain                  // the sender does not take the chosen log: see abstain.go
 	kinds
 )

@@ -21,7 +21,7 @@ import (
 //
 // If that leaves no family, used data with a quorum of several voters continues beside data that has only ever had one
 // voter. The single voter's data is set aside: it stops no other data, does not continue, and does not yield.
-// abstain.go has the part of its replicas. This rule, and the exception in line 2, need evs.Level1.
+// abstain.go describes how its replicas behave. This rule, and the exception in rule 2, need evs.Level1.
 
 // dataSet is the data of one family in a configuration.
 type dataSet struct {
@@ -56,7 +56,7 @@ func (m *Machine) decideByPrecedence(fx *Effects) bool {
 	return heir != nil
 }
 
-// successorOf returns the family that goes on; nil: there is none.
+// successorOf returns the family that continues; nil: there is none.
 func successorOf(sets []*dataSet) *dataSet {
 	for _, heir := range heirsOf(sets) {
 		if heir.best != nil {
@@ -155,7 +155,7 @@ func heirsOf(sets []*dataSet) (heirs []*dataSet) {
 	return heirs
 }
 
-// resists reports whether d is other data, and does not give way.
+// resists reports whether d is another family, and does not yield to other.
 func (d *dataSet) resists(other *dataSet) bool { return d != other && !d.yieldsTo(other) }
 
 // yieldsTo reports whether d gives way to other data, provided that this has a majority.

@@ -14,8 +14,8 @@ import (
 
 // When a majority of the voters has lost its durable state, or is gone forever, no replica can know which updates were
 // committed. An operator then chooses a replica. New data begins with its log, and with the configured voters that are
-// connected. With Config.Join, the voters of that log take their place.
-// The absent ones get vacant seats. If all are absent, the chosen replica becomes the only voter.
+// connected. With Config.Join, the voters of that log take their place. Absent voters get vacant seats.
+// If all are absent, the chosen replica becomes the only voter.
 //
 // Absent daemons may come back with the old data, even with a majority of its voters. So the epoch of the new data says
 // that an operator has chosen it. precedence.go decides between the two.
@@ -32,8 +32,8 @@ var (
 )
 
 // Recover proposes that new data begins with the log of a daemon, or without updates if from is empty. clock is the
-// wall clock in microseconds. The replicas refuse that if a majority of the voters has the data. A replica that
-// abstains from their data takes it, if from has it.
+// wall clock in microseconds. The replicas refuse that if a majority of the voters has the data. At a replica that
+// abstains, Recover only ends the abstention, provided that from has the chosen log.
 func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	switch {
 	case m.isDecided():

@@ -69,7 +69,7 @@ type Config struct {
 	// Primary is the rule by which a configuration of daemons is primary: PrimaryMajority, or PrimaryNone. Empty:
 	// PrimaryNone.
 	Primary string
-	// VoterNames are the names of all daemons, as written, where Daemons does not have them; nil: it has. An embedded
+	// VoterNames are the names of all daemons, as written, if Daemons lacks them. Otherwise it is nil. An embedded
 	// daemon knows its peers by address only.
 	VoterNames []string
 

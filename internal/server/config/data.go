@@ -53,7 +53,7 @@ func (c *Config) NamedMembers() []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }
 
-// namedVoters is ListedVoters, also with Join.
+// namedVoters returns the same list as ListedVoters, but ignores Join.
 func (c *Config) namedVoters() []string {
 	switch {
 	case c.Data.Voters != nil:

@@ -266,7 +266,7 @@ func list(example string, set func([]string) error, show func() []string) field 
 	return f
 }
 
-// splitWords splits the items of a flag or a variable at spaces. A single brace is the rest of a pattern that no shell
+// splitWords splits the items of a flag or a variable at spaces. An unmatched brace comes from a pattern that no shell
 // has expanded, such as db{1,2,3}.
 func splitWords(items []string, inFile bool) (words []string, err error) {
 	if inFile {
@@ -280,7 +280,7 @@ func splitWords(items []string, inFile bool) (words []string, err error) {
 	}
 	for _, w := range words {
 		if strings.Count(w, "{") != strings.Count(w, "}") {
-			return nil, fmt.Errorf("%s has a single brace; write each item in full, with commas between them", shown(w))
+			return nil, fmt.Errorf("%s has an unmatched brace; write each item in full, with commas between them", shown(w))
 		}
 	}
 	return words, nil

@@ -251,7 +251,7 @@ func Identify(c *Config, name string, host func() (Host, error)) (Identity, erro
 	byName := func(d Daemon) string {
 		isExact := exact >= 0 && d.Name == c.Daemons[exact].Name
 		if exact >= 0 && !isExact && matchAddress(d, has) == "" {
-			return "" // a similar name on another machine
+			return "" // d has a similar name, but runs on another machine
 		}
 		isSimilar := sameHost(here.Name, cmp.Or(d.LongName, d.Name)) || sameHost(here.Name, d.Host)
 		if isExact || isSimilar {

@@ -42,7 +42,7 @@ func (c *Config) addSelf(hostName func() (string, error)) Problems {
 		}
 	}
 	hasAddress := self.Addr.Addr().IsValid() || self.Host != ""
-	mayGetMembers := c.Embedded || c.Data.Join // they may name only this daemon
+	mayGetMembers := c.Embedded || c.Data.Join // other members may list this daemon although it lists none
 	if !hasAddress && len(rest) == 0 && !mayGetMembers {
 		// Without peers, no other daemon needs the address.
 		self.Addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), self.Addr.Port())

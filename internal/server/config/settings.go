@@ -81,7 +81,8 @@ const noEffect = "Evensong ignores this setting of the Spread toolkit."
 
 var settings = []Setting{
 	{"Daemon", "", "name", "NAME", "the daemon in the file with this machine's host name or address", OnRestart,
-		"Name of this daemon, at most 253 characters. Above 19, it gets a short form. Set it if several daemons run on one machine.",
+		"Name of this daemon, at most 253 characters. A name above 19 characters gets a short form. " +
+			"Set it if several daemons run on one machine.",
 		func(c *Config) field { return text(&c.Local.Name, checkDaemonName) }},
 	{"Daemon", "", "cluster", "NAME", "empty", OnRestart,
 		"Name of the cluster, at most 63 bytes. Must be the same on all daemons: they ignore other clusters.",
@@ -186,7 +187,8 @@ var settings = []Setting{
 			return list("{ a b c }", c.setDataVoters, func() []string { return c.Data.Voters })
 		}},
 	{"Replicated data", "Join", "join", "BOOL", "false", OnRestart,
-		"Never bootstrap, and take the data from a peer. The daemon needs no DataVoters. A new cluster begins with: evensong data bootstrap.",
+		"Take the data from a peer, and never bootstrap automatically. The daemon needs no DataVoters. " +
+			"To create a new cluster: evensong data bootstrap.",
 		func(c *Config) field { return boolean(&c.Data.Join) }},
 	{"Replicated data", "DataDurability", "data-durability", "WORD", "disk with --state-dir, else memory", OnRestart,
 		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure. memory is faster. Must be the same on all daemons.",

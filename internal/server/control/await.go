@@ -157,6 +157,6 @@ func (c *Control) AwaitRecovery(ctx context.Context, r admin.Recovery) error {
 	if err != nil {
 		return err
 	}
-	c.host.Config().Logger.Info("a recovery has begun", "result", done.Text)
+	c.host.Config().Logger.Info("the daemons have accepted a recovery", "result", done.Text)
 	return c.AwaitUpdates(ctx)
 }

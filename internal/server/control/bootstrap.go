@@ -15,8 +15,8 @@ import (
 	"evensong/internal/server/host"
 )
 
-// Bootstrap implements admin.Daemon. It returns when the daemon accepts updates. A daemon that has just started first
-// searches for others, unless all its peers have answered.
+// Bootstrap implements admin.Daemon. It returns when the daemon accepts updates. During the searchTime after its start,
+// the daemon waits for other daemons, unless all its peers have answered.
 func (c *Control) Bootstrap(ctx context.Context, b admin.Bootstrap) (admin.Done, error) {
 	me := c.host.Config().Name
 	isProposed := false
@@ -40,7 +40,7 @@ func (c *Control) Bootstrap(ctx context.Context, b admin.Bootstrap) (admin.Done,
 			return &admin.Error{Code: admin.CodeConflict, Text: text, Cause: err,
 				Next: "start the peers. Only if none of them has data: evensong data bootstrap --force"}
 		}
-		if err == nil { // a proposal is void if the membership changes, and a repeated one is void, too
+		if err == nil { // retry, because a membership change voids the proposal; a duplicate has no effect
 			isProposed = true
 			return replica.ErrComparing
 		}

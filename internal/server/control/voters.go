@@ -73,7 +73,7 @@ func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done
 		return m.Replica().State() == replica.StateStarted
 	})
 	done := fmt.Sprintf("recovered: the daemons accept updates again, and the data is empty. It follows rules %d; "+
-		"upgrade a voter whose release lacks them before it returns", rules)
+		"if an absent voter's release lacks these rules, upgrade that voter before you start it", rules)
 	if r.From != "" {
 		done = "recovered: the daemons accept updates again, with the data of " + r.From
 	}

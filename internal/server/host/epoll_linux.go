@@ -52,7 +52,8 @@ const (
 type epollLoop struct {
 	clients[*client]
 	udp *transport.Batch
-	// lastUsed is the last socket that has ever had a datagram. So a cluster on IPv4 pays nothing for that of IPv6.
+	// lastUsed is the highest index of a socket that has received a datagram, so that a cluster on IPv4 never reads the
+	// IPv6 socket.
 	lastUsed  int
 	counted   time.Duration // when the datagrams dropped by the system were last counted
 	ep        int

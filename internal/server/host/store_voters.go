@@ -91,7 +91,7 @@ func readVoters(dir string) (membership.KnownVoters, error) {
 	return decodeVoters(b)
 }
 
-// openVoters reads votersFile, and logs its errors from here on.
+// openVoters reads votersFile, and arranges that later write errors are logged.
 func (c *core) openVoters() membership.KnownVoters {
 	path := slog.String("path", filepath.Join(c.store.dir, votersFile))
 	c.store.onVotersError = func(err error) {
@@ -106,7 +106,7 @@ func (c *core) openVoters() membership.KnownVoters {
 	return known
 }
 
-// writeVoters replaces votersFile, if newer voters wait. After an error, they wait for the next job.
+// writeVoters replaces votersFile if the voters have changed. After an error, it retries with the next job.
 func (s *store) writeVoters() {
 	if s.unwritten == nil {
 		return

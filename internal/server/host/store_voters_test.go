@@ -67,7 +67,9 @@ func TestStoreWritesTheNewestVoters(t *testing.T) {
 
 func TestStoreRepeatsAFailedWriteOfVoters(t *testing.T) {
 	failures := 0
-	s := &store{dir: filepath.Join(t.TempDir(), "state"), unwritten: &someVoters, onVotersError: func(error) { failures++ }}
+	s := &store{
+		dir: filepath.Join(t.TempDir(), "state"), unwritten: &someVoters, onVotersError: func(error) { failures++ },
+	}
 	s.writeVoters()
 	s.writeVoters()
 	if err := os.Mkdir(s.dir, 0o700); err != nil {

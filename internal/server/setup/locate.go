@@ -57,7 +57,8 @@ func locate(ctx context.Context, written config.Config, log *slog.Logger, dns co
 	}
 }
 
-// checkInterfaces fails if an interface of d has no address. Without it, the daemon could open at all addresses.
+// checkInterfaces fails if an interface of d has no address. Otherwise the daemon could listen on all addresses by
+// mistake.
 func checkInterfaces(d config.Daemon) error {
 	for _, in := range d.Interfaces {
 		if !in.Addr.IsValid() {

@@ -112,7 +112,7 @@ type peerName struct {
 	host   string
 	port   uint16
 	kind   string           // of addresses, for the resolver: ip, ip4, ip6
-	answer []netip.Addr     // of the last look-up that had one
+	answer []netip.Addr     // of the last successful look-up
 	found  []netip.AddrPort // sorted
 	first  bool             // the last look-up has found the first addresses
 	sought bool             // it was looked up before the start

@@ -51,7 +51,7 @@ func (f *finder) whyUnusable(addrs, here []netip.Addr) string {
 	return ""
 }
 
-// checkFixed warns of the peers with an address to which the daemon cannot send.
+// checkFixed logs a warning for each fixed peer address to which the daemon cannot send.
 func (f *finder) checkFixed() {
 	if len(f.fixed) == 0 {
 		return

@@ -169,7 +169,7 @@ func (d *Daemon) read(ctx context.Context, read func(context.Context) (config.Co
 	hasSameHost := me.Host == was.Host && me.Addr.Port() == was.Addr.Port()
 	lacksAddress := !was.Addr.Addr().IsValid() || !me.Addr.Addr().IsValid()
 	if me.Host != "" && (hasSameHost || lacksAddress) {
-		me.Addr = was.Addr // no DNS answer for this daemon's own host name refuses a reload
+		me.Addr = was.Addr // a changed DNS answer for the daemon's own name must not fail the reload
 	}
 	return n, nil
 }

@@ -71,7 +71,7 @@ func (l *Listed) load() *listing {
 	return l.current.Load()
 }
 
-// localAddrs returns the addresses of this host, as far as the system says.
+// localAddrs returns the addresses of this host, without those that the system fails to report.
 func localAddrs() (all []local) {
 	devices, _ := net.Interfaces()
 	for _, d := range devices {
@@ -128,10 +128,11 @@ func KernelSource(to netip.AddrPort) netip.Addr {
 	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 }
 
-// sourceCache caches for each receiver the control message that sets the source of a datagram. Not safe for concurrent use.
+// sourceCache has for each receiver the control message that sets the source of a datagram. It is not safe for
+// concurrent use.
 type sourceCache struct {
 	listed *Listed
-	of     *listing // from which known derives
+	of     *listing // the listing from which known derives
 	known  map[netip.Addr][]byte
 }
 

@@ -42,8 +42,8 @@ type Config struct {
 	// also serves IPv4. A specific address is also the source of all that is sent.
 	Bind netip.AddrPort
 	// AddIPv6 adds a socket for all IPv6 addresses, at the port of Bind, which must be the unspecified IPv4 address. If
-	// the system refuses that socket, the transport has only IPv4. Two sockets leave the multicast and broadcast of
-	// IPv4 as they are, which few systems offer on a socket for both versions.
+	// the system refuses that socket, the transport has only IPv4. The transport uses two sockets, because few systems
+	// support IPv4 multicast and broadcast on a dual-stack socket.
 	AddIPv6 bool
 	// Listed, if not nil, has the preferred source addresses for a Bind that is unspecified.
 	Listed *Listed
