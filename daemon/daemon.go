@@ -111,10 +111,10 @@ type Config struct {
 	// client.WithPrimary.
 	Voters []string
 
-	// Join says that the data exists elsewhere. The member never bootstraps by itself and needs no Voters, so its settings
-	// never need to change. Call Daemon.Bootstrap once for a new cluster, and Daemon.AddVoter for each further voter.
-	// While the member is empty, it takes only the data that one of its peers has. With Join, the names in Voters count as
-	// peers, and none of them becomes a voter by that list.
+	// Join says that the data exists elsewhere. The member never bootstraps by itself and needs no Voters, so its
+	// settings never need to change. Call Daemon.Bootstrap once for a new cluster, and Daemon.AddVoter for each further
+	// voter. While the member is empty, it takes only the data that one of its peers has. With Join, the names in
+	// Voters count as peers, and none of them becomes a voter by that list.
 	Join bool
 
 	// Listen are the TCP addresses for clients in other processes. Port 0 selects a free port: see Daemon.ListenAddrs.

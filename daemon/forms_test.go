@@ -68,7 +68,8 @@ func (s situation) assemble(file *config.Config, env map[string]string) (*config
 	if err != nil {
 		return nil, 0, err
 	}
-	self, err := config.Identify(&c, c.Local.Name, func() (config.Host, error) { return config.Host{Name: s.host}, nil })
+	here := func() (config.Host, error) { return config.Host{Name: s.host}, nil }
+	self, err := config.Identify(&c, c.Local.Name, here)
 	return &c, self.Index, err
 }
 

@@ -251,7 +251,9 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 	j.Level1 = m.cfg.Features.Has(evs.Level1)
 	for i, s := range slots[:rows] {
 		if q := m.quorumViewOf(s); q.isKnown {
-			j.Procs[i].Quorum = packet.Quorum{Standing: q.standing, Version: q.version, Count: q.count, Voters: bitsOf(q.voters)}
+			j.Procs[i].Quorum = packet.Quorum{
+				Standing: q.standing, Version: q.version, Count: q.count, Voters: bitsOf(q.voters),
+			}
 		}
 	}
 	return j

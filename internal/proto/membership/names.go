@@ -402,8 +402,9 @@ func (m *Machine) intrudes(now time.Duration, from netip.AddrPort, id evs.ProcID
 func (m *Machine) hint(r *row, alive bool, id evs.ProcID, from netip.AddrPort, j *packet.Join, fx *Effects) {
 	if alive && j.Features.Has(evs.FeatureOneName) {
 		a := packet.Claim{
-			Verdict: packet.ClaimTaken, Placed: r.placed, Alive: true, Level1: m.takesLevel1(j), Standing: m.rightOf(r).standing,
-			Asker: id.Inc, Holder: r.id.Inc, AskerAddr: from, HolderAddr: r.addr, Name: id.Name,
+			Verdict: packet.ClaimTaken, Placed: r.placed, Alive: true, Level1: m.takesLevel1(j),
+			Standing: m.rightOf(r).standing,
+			Asker:    id.Inc, Holder: r.id.Inc, AskerAddr: from, HolderAddr: r.addr, Name: id.Name,
 		}
 		m.sendClaim(&a, []netip.AddrPort{from}, fx)
 	}

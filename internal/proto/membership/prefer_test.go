@@ -141,7 +141,9 @@ func TestNewestListIsPreferred(t *testing.T) {
 		m.cfg.Features = evs.AllFeatures
 		for i, l := range row.lists {
 			m.rows[i].lists = packet.NewLists(uint32(l.voters[0])<<2, true)
-			m.rows[i].quorum = quorumView{isKnown: true, version: l.version, count: uint8(l.voters.len()), voters: l.voters}
+			m.rows[i].quorum = quorumView{
+				isKnown: true, version: l.version, count: uint8(l.voters.len()), voters: l.voters,
+			}
 		}
 		m.dataVoters = m.namesOf(row.lists[0].voters)
 		if got := firstClique(m, all); got != row.want {

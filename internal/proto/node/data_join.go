@@ -87,7 +87,8 @@ func (m *Machine) joinText() string {
 	switch {
 	case m.replica.AwaitsPeer():
 		return "this daemon does not take the data of the connected daemons, because none of its peers has that data " +
-			"(silent peers: " + cmp.Or(silent, "none") + "); if it is the right cluster, add one of its members to the peers"
+			"(silent peers: " + cmp.Or(silent, "none") + "); if it is the right cluster, " +
+			"add one of its members to the peers"
 	case silent != "":
 		return "this daemon joins a cluster, and waits for its peers " + silent + "; start them, or " +
 			replica.CheckNetwork + ". " + bootstrap

@@ -25,7 +25,8 @@ func newSite(t *testing.T, hosts int) *cluster {
 
 // startMember starts a daemon without a file on host i.
 func (c *cluster) startMember(i int, name, voters string, peers ...int) {
-	cfg := Config{Me: evs.ProcID{Name: name, Inc: evs.Incarnation(c.Rand.Uint64() | 1)}, Cluster: "test", NewCluster: true}
+	me := evs.ProcID{Name: name, Inc: evs.Incarnation(c.Rand.Uint64() | 1)}
+	cfg := Config{Me: me, Cluster: "test", NewCluster: true}
 	cfg.Membership.Features = evs.AllFeatures
 	cfg.DataVoters = strings.Fields(voters)
 	cfg.Started = 1e9

@@ -16,7 +16,8 @@ var rosters = []Roster{
 	{IsBorrowed: true, NamesYou: true, Version: 1, To: 7, Name: "a", Configured: []NameHash{1, 2}},
 	{
 		KnowsYou: true, Version: 3, Acked: 2, To: 7, Family: 2, Name: strings.Repeat("n", MaxName),
-		Configured: slices.Repeat([]NameHash{1}, MaxRosterVoters), Stored: slices.Repeat([]NameHash{2}, MaxRosterVoters),
+		Configured: slices.Repeat([]NameHash{1}, MaxRosterVoters),
+		Stored:     slices.Repeat([]NameHash{2}, MaxRosterVoters),
 	},
 }
 

@@ -49,9 +49,9 @@ func (m *Machine) WhyWaiting() string {
 	case lost:
 		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
 	case undecided && m.Few():
-		return "the cluster has not created its data yet, because too few of its members are connected, and the others " +
-			"may have older data; start " + cmp.Or(evs.Some(m.AbsentNamed(), ", "), "them") + ", or " + orCutOff +
-			". Only if none of them has data: evensong data recover --empty"
+		return "the cluster has not created its data yet, because too few of its members are connected, and the " +
+			"others may have older data; start " + cmp.Or(evs.Some(m.AbsentNamed(), ", "), "them") + ", or " +
+			orCutOff + ". Only if none of them has data: evensong data recover --empty"
 	case undecided:
 		return "the daemons have different lists of voters; " + sameVoters
 	}
@@ -71,8 +71,9 @@ func (m *Machine) swapText() string {
 	if len(swaps) == 0 {
 		return ""
 	}
-	return "too few voters have their data, because " + strings.Join(swaps, ", and ") + "; start each daemon with its " +
-		"own directory and its earlier name. Only if that is impossible, choose a copy: evensong data recover"
+	return "too few voters have their data, because " + strings.Join(swaps, ", and ") +
+		"; start each daemon with its own directory and its earlier name. Only if that is impossible, " +
+		"choose a copy: evensong data recover"
 }
 
 const sameVoters = "start all with the same configuration file, or the same --data-voters"

@@ -31,7 +31,8 @@ func (m *Machine) bootstrap() bool {
 	list = slices.Clone(list)
 	for k, v := range list {
 		i := slices.IndexFunc(m.states, func(s stateOf) bool { return s.name == v.Name })
-		if i < 0 || !slices.EqualFunc(m.states[i].list.Voters, list, func(a, b Voter) bool { return a.Name == b.Name }) {
+		hasSameName := func(a, b Voter) bool { return a.Name == b.Name }
+		if i < 0 || !slices.EqualFunc(m.states[i].list.Voters, list, hasSameName) {
 			return false
 		}
 		list[k] = m.voter(v.Name)
@@ -43,8 +44,8 @@ func (m *Machine) bootstrap() bool {
 	for i := range m.states {
 		s := &m.states[i]
 		epoch = max(epoch, s.epoch+1)
-		// Another daemon may read this configuration late, when the voters have bootstrapped in the next one. Its clock would
-		// make this bootstrap the newer one.
+		// Another daemon may read this configuration late, when the voters have bootstrapped in the next one. Its clock
+		// would make this bootstrap the newer one.
 		if slices.Contains(list, Voter{s.name, s.id}) {
 			epoch = max(epoch, data.Epoch(s.clock))
 		}

@@ -129,7 +129,8 @@ func TestAsideUntilCommand(t *testing.T) {
 	continues := b.Complete() && slices.Equal(b.Aside(), []string{"a"})
 	isRecorded := change != nil && change.Aside
 	if !continues || !isRecorded || a.waiting.length > 0 {
-		t.Fatalf("ASIDE: b is %v beside %v; a writes %+v, and queues %d", b.State(), b.Aside(), change, a.waiting.length)
+		t.Fatalf("ASIDE: b is %v beside %v; a writes %+v, and queues %d",
+			b.State(), b.Aside(), change, a.waiting.length)
 	}
 	if err := r.recoverAt(a, "a"); !errors.Is(err, ErrOthersWork) {
 		t.Errorf("ASIDE: the choice of the single voter's data: %v", err)
@@ -146,7 +147,8 @@ func TestAsideUntilCommand(t *testing.T) {
 		for _, members := range [][]*Machine{{a}, {a, b, c}} {
 			r.form(members...)
 			if a.State() != StateWaiting || a.Epoch() != own {
-				t.Fatalf("ASIDE: among %d, level 1 %t, a is %v with data %d", len(members), r.level1, a.State(), a.Epoch())
+				t.Fatalf("ASIDE: among %d, level 1 %t, a is %v with data %d",
+					len(members), r.level1, a.State(), a.Epoch())
 			}
 		}
 	}

@@ -238,7 +238,8 @@ func hasMajority(epoch data.Epoch, all []holding) bool {
 func (w *meeting) isStray(h holding) bool {
 	single := len(h.list.Voters) == 1
 	begunAlone := w.families[h.epoch].alone && !w.families[h.epoch].chosen
-	begunAlone = begunAlone || (w.families[h.epoch].alone && h.list.isFirstAlone()) // a lone voter has chosen empty data
+	// A lone voter may have chosen empty data.
+	begunAlone = begunAlone || (w.families[h.epoch].alone && h.list.isFirstAlone())
 	return single && begunAlone && h.listed != h.list.Voters[0].Name
 }
 
@@ -305,7 +306,8 @@ func (w *meeting) judgeWait(members []*Machine, before []holding) {
 			return o.epoch != h.epoch && len(o.puts) > 0 && !isHarmless
 		}
 		if !slices.ContainsFunc(before, isRival) {
-			w.t.Fatalf("HEALS: data %d of %+v has a majority and no rival, but: %s", h.epoch, before, members[0].WhyWaiting())
+			w.t.Fatalf("HEALS: data %d of %+v has a majority and no rival, but: %s",
+				h.epoch, before, members[0].WhyWaiting())
 		}
 		w.counts["used data waits for an operator"]++
 	}

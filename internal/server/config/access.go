@@ -289,7 +289,8 @@ func (c *Config) methodOrigin(method string) string {
 func methods(p *[]string) field {
 	f := list(`"..."`, nil, func() []string { return *p })
 	f.phrase = func(s string) bool {
-		return !slices.ContainsFunc(strings.Fields(s), func(word string) bool { return !slices.Contains(authMethods, word) })
+		isUnknown := func(word string) bool { return !slices.Contains(authMethods, word) }
+		return !slices.ContainsFunc(strings.Fields(s), isUnknown)
 	}
 	f.set = func(g *given) {
 		*p = []string{}

@@ -241,7 +241,8 @@ func (c *Config) addressProblems() Problems {
 			add(Warning, c.daemonPlace(i), "remove one of the two daemons, or put each into its own segment with its own port",
 				"daemons %q and %q%s have the same loopback address %s, so only one of the two can run", c.label(old), c.label(i), c.placeOf(old), d.Addr)
 		} else if ok && (d.IsLookedUp() || c.Daemons[old].IsLookedUp()) {
-			add(Warning, c.daemonPlace(i), "a DNS record may be outdated; the daemon keeps looking up the names of its peers",
+			add(Warning, c.daemonPlace(i),
+				"a DNS record may be outdated; the daemon keeps looking up the names of its peers",
 				"daemons %q and %q%s have the same address %s", c.label(old), c.label(i), c.placeOf(old), d.Addr)
 		} else if ok {
 			add(Error, c.daemonPlace(i), "give each daemon its own address, or put each into its own segment with its own port",

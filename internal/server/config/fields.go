@@ -280,7 +280,8 @@ func splitWords(items []string, inFile bool) (words []string, err error) {
 	}
 	for _, w := range words {
 		if strings.Count(w, "{") != strings.Count(w, "}") {
-			return nil, fmt.Errorf("%s has an unmatched brace; write each item in full, with commas between them", shown(w))
+			return nil, fmt.Errorf("%s has an unmatched brace; write each item in full, with commas between them",
+				shown(w))
 		}
 	}
 	return words, nil

@@ -236,7 +236,8 @@ func Identify(c *Config, name string, host func() (Host, error)) (Identity, erro
 		case err != nil:
 			return Identity{Index: -1}, identityProblem(c, err.Error(), exactHint)
 		case i < 0:
-			return Identity{Index: -1}, identityProblem(c, fmt.Sprintf("there is no daemon %q", name), c.suggestDaemon(name))
+			text := fmt.Sprintf("there is no daemon %q", name)
+			return Identity{Index: -1}, identityProblem(c, text, c.suggestDaemon(name))
 		}
 		return Identity{Index: i, By: fmt.Sprintf("name %q", name)}, nil
 	}
@@ -287,7 +288,8 @@ func Identify(c *Config, name string, host func() (Host, error)) (Identity, erro
 		}
 		twin := c.twinOf(id.Index)
 		if twin >= 0 && strings.HasPrefix(id.By, "address") {
-			text := fmt.Sprintf("daemons %q and %q both have this machine's %s", c.label(id.Index), c.label(twin), id.By)
+			text := fmt.Sprintf("daemons %q and %q both have this machine's %s",
+				c.label(id.Index), c.label(twin), id.By)
 			return Identity{Index: -1}, identityProblem(c, text, "correct the DNS records, or choose a daemon with -n")
 		}
 		for i, d := range c.Daemons {

@@ -12,7 +12,8 @@ import (
 
 func TestUnits(t *testing.T) {
 	for text, want := range map[string]int64{
-		"1572864": 3 << 19, "1.5MiB": 3 << 19, "1.5 MiB": 3 << 19, "512Mi": 512 << 20, "010 KiB": 10 << 10, ".5Gi": 1 << 29,
+		"1572864": 3 << 19, "1.5MiB": 3 << 19, "1.5 MiB": 3 << 19, "512Mi": 512 << 20,
+		"010 KiB": 10 << 10, ".5Gi": 1 << 29,
 		"0.1KiB": 102, "99999999999999999999GiB": math.MaxInt64, "1.5": 0, "8MB": 0, "MiB": 0, "1 2MiB": 0, "1e3": 0,
 	} {
 		if got, ok := parseBytes(text); got != want || ok != (want != 0) {
@@ -61,7 +62,8 @@ func shownValue(t *testing.T, s Setting, form, text string) (shown string, ok bo
 	case "flag":
 		c, _ = Assemble(nil, flags(t, "--"+s.Flag+"="+text), env(nil), func() (string, error) { return "a", nil })
 	case "variable":
-		c, _ = Assemble(nil, nil, env(map[string]string{s.Variable(): text}), func() (string, error) { return "a", nil })
+		hostName := func() (string, error) { return "a", nil }
+		c, _ = Assemble(nil, nil, env(map[string]string{s.Variable(): text}), hostName)
 	}
 	return s.field(&c).show(true), c.origins[s.key()].Kind >= FromFile
 }
@@ -116,7 +118,8 @@ func TestShownValuesAreAccepted(t *testing.T) {
 func TestBracesInVariables(t *testing.T) {
 	s, _ := settingOf("DataVoters")
 	for text, want := range map[string]string{
-		"{a,b,c}": "a b c", "{ a b c }": "a b c", "a, b c": "a b c", "db{1,2,3}": "", "{a,b": "", "{a},{b}": "", "{}": "",
+		"{a,b,c}": "a b c", "{ a b c }": "a b c", "a, b c": "a b c",
+		"db{1,2,3}": "", "{a,b": "", "{a},{b}": "", "{}": "",
 	} {
 		if got, _ := shownValue(t, s, "variable", text); got != want {
 			t.Errorf("%s: %q, want %q", text, got, want)

@@ -47,7 +47,8 @@ func locate(ctx context.Context, written config.Config, log *slog.Logger, dns co
 		}
 		if !time.Now().Before(warnAt) {
 			warnAt = time.Now().Add(findWarn)
-			log.Warn("the daemon cannot start yet, and keeps looking up the host names of the file", "reason", err.Error())
+			log.Warn("the daemon cannot start yet, and keeps looking up the host names of the file",
+				"reason", err.Error())
 		}
 		select {
 		case <-ctx.Done():
@@ -62,7 +63,8 @@ func locate(ctx context.Context, written config.Config, log *slog.Logger, dns co
 func checkInterfaces(d config.Daemon) error {
 	for _, in := range d.Interfaces {
 		if !in.Addr.IsValid() {
-			return fmt.Errorf("cannot resolve the interface %q of daemon %q; write its IP address in the file", in.Host, d.Name)
+			return fmt.Errorf("cannot resolve the interface %q of daemon %q; write its IP address in the file",
+				in.Host, d.Name)
 		}
 	}
 	return nil

@@ -54,7 +54,8 @@ func TestAnswersInAllForms(t *testing.T) {
 		{what: "Debian's own name", here: four, first: [3]string{"127.0.1.1", "10.0.0.2", "10.0.0.3"}},
 		{what: "a peer at loopback", here: four, first: [3]string{"10.0.0.1", "127.0.0.1", "10.0.0.3"}},
 		{what: "no answers", here: four},
-		{what: "both versions", here: four + " " + six, then: [3]string{"fd00::1 10.0.0.1", "fd00::2 10.0.0.2", "fd00::3"},
+		{what: "both versions", here: four + " " + six,
+			then:  [3]string{"fd00::1 10.0.0.1", "fd00::2 10.0.0.2", "fd00::3"},
 			peers: "[10.0.0.2:4803 [fd00::3]:4803]"},
 		{what: "only IPv6", here: six, then: [3]string{"fd00::1", "fd00::2", "10.0.0.3 fd00::3"},
 			peers: "[[fd00::2]:4803 [fd00::3]:4803]"},
@@ -143,7 +144,8 @@ func TestUnusablePeersCauseWarnings(t *testing.T) {
 func TestDefaultBind(t *testing.T) {
 	const both = "0.0.0.0:4803 [::]:4803"
 	for bind, want := range map[string]string{"": both, both: both, "0.0.0.0": "0.0.0.0:4803"} {
-		c := peersFrom(t, &table{}, map[string]string{"EVENSONG_NAME": "a", "EVENSONG_PEER": "b", "EVENSONG_BIND": bind})
+		variables := map[string]string{"EVENSONG_NAME": "a", "EVENSONG_PEER": "b", "EVENSONG_BIND": bind}
+		c := peersFrom(t, &table{}, variables)
 		h, _, err := Assemble(&c, 0, nil)
 		shown, _ := InForce(&c, 0)
 		if got := spaced(h.Transport.Addrs()); err != nil || got != want || shown["bind"] != want {

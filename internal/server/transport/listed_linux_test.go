@@ -40,7 +40,9 @@ func TestSendsFromListedAddress(t *testing.T) {
 	const addresses = "addr add 10.0.0.2/24 dev lan\naddr add 10.0.0.1/24 dev lan\n" +
 		"addr add fd07::1/64 dev lan nodad\naddr add fd07::2/64 dev lan nodad\n"
 	eachEnd(t, addresses, func(open func(Config) end, ip func(string)) {
-		for _, r := range []struct{ listed, peer string }{{"10.0.0.1/24", "10.0.0.2:9"}, {"fd07::1/64", "[fd07::2]:9"}} {
+		for _, r := range []struct{ listed, peer string }{
+			{"10.0.0.1/24", "10.0.0.2:9"}, {"fd07::1/64", "[fd07::2]:9"},
+		} {
 			listed, peer := netip.MustParsePrefix(r.listed).Addr(), openBatch(t, on(PathBatch, r.peer))
 			cfg := Config{Bind: netip.MustParseAddrPort("0.0.0.0:0"), AddIPv6: true, Listed: new(Listed)}
 			cfg.Listed.Set([]netip.Addr{netip.MustParseAddr("10.0.0.77"), listed})
