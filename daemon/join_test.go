@@ -102,7 +102,7 @@ func TestWipedFirstMember(t *testing.T) {
 		s.wipe("a")
 		s.stop("b", "c")
 		s.start("a", "a")
-		s.add("a", 7, 7)
+		s.add("a", 7654321, 7654321)
 		b := s.start("b", "abc")
 		s.start("c", "abc")
 		time.Sleep(3 * time.Second)
@@ -118,7 +118,7 @@ func TestWipedFirstMember(t *testing.T) {
 		wantError(t, err, "does not serve it", "Daemon.Export")
 		var saved bytes.Buffer
 		s.check(a.Export(ctx, &saved, ExportOptions{Stale: true}))
-		if !strings.Contains(saved.String(), "7") {
+		if !strings.Contains(saved.String(), "7654321") {
 			t.Errorf("ASIDE: the export is %s", &saved)
 		}
 		s.start("b", "abc")

@@ -28,7 +28,7 @@ that peer may have data. During the first 5 s after its start, the daemon waits 
 
 ` + reachHelp + `
 
-Exit status: 0 success, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
+Exit status: 0 success, 1 failure, existing data or a silent peer, 2 wrong usage, 5 not permitted.`,
 		Example: "  evensong data bootstrap\n  evensong data bootstrap --force",
 		Args:    arguments(0, 0),
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {

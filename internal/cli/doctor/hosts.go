@@ -20,8 +20,8 @@ import (
 const certificateTime = 14 * 24 * time.Hour
 
 // strangerNext is the advice about a daemon of another cluster.
-const strangerNext = "if it belongs to this cluster, give both daemons the same voters. Otherwise check the peers of " +
-	"both, and give each cluster its own name or key"
+const strangerNext = "check the peers of both, and give each cluster its own name or key. To move the " +
+	"daemon here, export its data, empty its state directory, and start it with this cluster's voters or with Join"
 
 // Finding is a problem to repair on the hosts of some daemons.
 type Finding struct {

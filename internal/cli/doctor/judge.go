@@ -336,7 +336,11 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 		in.next += ". If they are permitted, run on the host of {of}: evensong doctor"
 	}
 	files := from.differences(p.To)
+	isAtAddress := func(s admin.Stranger) bool { return s.Address == p.Address }
 	switch {
+	case from.status != nil && slices.ContainsFunc(from.status.Strangers, isAtAddress):
+		out.text = "a daemon of another cluster has the address " + p.Address + ", where {of} expects a peer"
+		out.next = "correct the peers of {of}, or their names in DNS"
 	case p.Fault == transport.FaultForbidden:
 		out.text = "a firewall on the host of {of} stops its datagrams to {at}"
 		out.next = fmt.Sprintf("on the host of {of}, permit them. With ufw: ufw allow out proto udp to any port %s", portOf(p.Address))

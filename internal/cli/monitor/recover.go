@@ -45,6 +45,10 @@ func Recover(ctx context.Context, r Reach, o RecoverOptions, w io.Writer) error 
 // preview shows the losses of a recovery.
 func preview(w io.Writer, s *admin.Status, r *admin.Recovery) error {
 	d := &s.Data
+	if d.Commits && len(d.Aside) > 0 {
+		return fmt.Errorf("this daemon accepts updates; to end the wait of %s, run the command there",
+			strings.Join(d.Aside, ", "))
+	}
 	if d.Commits {
 		return errors.New("the daemons accept updates; there is nothing to recover")
 	}

@@ -132,7 +132,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		peer()
 	case membership.NoteStranger:
 		out.Text = "ignoring a daemon of another cluster: it has no voter in common with this daemon. " +
-			"If it belongs here, give it this cluster's voters. Otherwise give each cluster its own name or key"
+			"Give each cluster its own name or key. If the daemon belongs here, see: evensong help change-a-cluster"
 		out.Level = evs.Warn
 		add("peer", n.Peer.Name)
 		add("address", n.Addr.String())

@@ -4,6 +4,7 @@ package packet
 
 import (
 	"bytes"
+	"errors"
 	"reflect"
 	"slices"
 	"strings"
@@ -46,7 +47,7 @@ func TestRosterRefusals(t *testing.T) {
 		"voters without a version": {To: 7, Name: "a", Stored: []NameHash{1}},
 		"too many voters":          {Version: 1, To: 7, Name: "a", Stored: make([]NameHash, MaxRosterVoters+1)},
 	} {
-		if _, err := ParseRoster(AppendRoster(nil, &p)); err != ErrBody {
+		if _, err := ParseRoster(AppendRoster(nil, &p)); !errors.Is(err, ErrBody) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -204,6 +204,10 @@ func TestJoin(t *testing.T) {
 	if !x.AwaitsPeer() || !y.AwaitsPeer() {
 		t.Errorf("JOIN: beside each other, two empty peers are %v and %v", x.State(), y.State())
 	}
+	r.form(b, x)
+	if why := x.WhyWaiting(); !strings.Contains(why, "start a, c,") {
+		t.Errorf("ADVICE: at an empty member beside a minority: %s", why)
+	}
 	r.form(b)
 	if err := r.recoverAt(b, "b"); err != nil || !slices.Equal(seatsOf(b), []uint64{vacant, 2, vacant}) {
 		t.Errorf("JOIN: a recovery from a copy has the seats %v: %v", seatsOf(b), err)

@@ -167,15 +167,20 @@ func (e *logSummary) isUnrelated(o stateOf) bool {
 	return o.votes && e.family() != o.family() && e.hasMoreThan(&o.logSummary) && o.hasMoreThan(e)
 }
 
-// Copies lists the copies that the members of the present configuration had when it began, by name.
-func (m *Machine) Copies() []Copy {
-	var best *stateOf
+// newestCopy returns the state with the most updates; nil: no member has a log.
+func (m *Machine) newestCopy() (best *stateOf) {
 	for i := range m.states {
 		s := &m.states[i]
 		if s.votes && (best == nil || s.compareCopies(&best.logSummary) > 0) {
 			best = s
 		}
 	}
+	return best
+}
+
+// Copies lists the copies that the members of the present configuration had when it began, by name.
+func (m *Machine) Copies() []Copy {
+	best := m.newestCopy()
 	out := make([]Copy, 0, len(m.states))
 	for i := range m.states {
 		s := &m.states[i]

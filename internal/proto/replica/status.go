@@ -20,7 +20,7 @@ type VoterState struct {
 // the data of lone daemons waits for a choice.
 func (m *Machine) VoterStates() []VoterState {
 	var out []VoterState
-	l := m.voters()
+	l := m.knownVoters()
 	if len(m.Lone()) > 0 {
 		l = m.configured()
 	}
@@ -32,6 +32,17 @@ func (m *Machine) VoterStates() []VoterState {
 		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)], v.ID == vacant})
 	}
 	return out
+}
+
+// knownVoters returns the voters that an operator must start. While an empty replica waits, these are the voters of the
+// newest copy, whatever its configuration lists.
+func (m *Machine) knownVoters() List {
+	if !m.votes && m.isOpenToCommands() && !m.AllBlank() {
+		if newest := m.newestCopy(); newest != nil {
+			return newest.list
+		}
+	}
+	return m.voters()
 }
 
 // Voting returns the names of the voters, except for vacant seats.
@@ -55,7 +66,7 @@ func (m *Machine) LastTerm() evs.RingID { return m.lastTerm }
 
 // Absent returns the names of the voters that are not in the present configuration, except for vacant seats.
 func (m *Machine) Absent() (names []string) {
-	for _, v := range m.voters().Voters {
+	for _, v := range m.knownVoters().Voters {
 		if v.ID != vacant && !slices.Contains(m.members, v.Name) {
 			names = append(names, v.Name)
 		}

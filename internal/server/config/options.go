@@ -78,6 +78,9 @@ func (v *values) Type() string { return v.kind }
 
 // Set keeps the text. Assemble checks it, and reports all mistakes at once.
 func (v *values) Set(s string) error {
+	if v.kind == "BOOL" && strings.HasPrefix(s, "-") { // the flag has taken the next flag as its value
+		return errors.New("write true or false after the flag")
+	}
 	if !v.list {
 		v.words = []string{s}
 		return nil

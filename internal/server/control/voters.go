@@ -170,8 +170,8 @@ func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Mach
 // refusal returns the error for an operator when the replica refuses a request about a daemon.
 func refusal(daemon string, err error) error {
 	text := err.Error()
-	switch err {
-	case replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter, replica.ErrAbstains:
+	aboutDaemon := []error{replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter, replica.ErrAbstains}
+	if slices.Contains(aboutDaemon, err) {
 		text = fmt.Sprintf("%s: %s", daemon, text)
 	}
 	return &admin.Error{Code: admin.CodeConflict, Text: text, Cause: err}

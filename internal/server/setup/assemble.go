@@ -346,6 +346,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	n.ListedVoters = c.ListedVoters()
 	n.Named = c.NamedMembers()
 	n.Join = c.Data.Join
+	n.Membership.PeerDigest = peerDigest(c, self)
 	n.Reword = c.Reword
 	n.EtcdPort = c.Etcd.Listen != ""
 	if c.Ranked {

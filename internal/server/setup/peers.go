@@ -3,13 +3,17 @@
 package setup
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"evensong/internal/admin/ping"
@@ -68,7 +72,7 @@ func peersOf(c *config.Config, self int) (p Peers) {
 		case d.Host != "":
 			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Daemon: d.Name,
 				Addrs: config.Usable([]netip.Addr{d.Addr.Addr()}), IPVersion: c.IPVersion})
-		case d.Addr.Addr().IsValid():
+		case d.Addr.Addr().IsValid() && !isOwnPeer(c, self, i):
 			p.Fixed = append(p.Fixed, d.Addr)
 		}
 	}
@@ -104,6 +108,19 @@ func isOwnPeer(c *config.Config, self, i int) bool {
 // address.
 func apart(a, b netip.Addr) bool {
 	return a.IsValid() && b.IsValid() && a.IsLoopback() != b.IsLoopback()
+}
+
+// peerDigest identifies the peers of daemon self as its operator has written them, in any order.
+func peerDigest(c *config.Config, self int) uint64 {
+	var peers []string
+	for i, d := range c.Daemons {
+		if i != self {
+			peers = append(peers, fmt.Sprint(cmp.Or(d.Host, d.Addr.Addr().String()), " ", d.Addr.Port()))
+		}
+	}
+	slices.Sort(peers)
+	sum := sha256.Sum256([]byte(strings.Join(peers, "\n")))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // peerName is a name with its known addresses.
@@ -291,7 +308,7 @@ func (f *finder) find(ctx context.Context, now time.Time) {
 		n.answer = addrs
 		why := f.whyUnusable(addrs, here)
 		if why != "" && n.isWarningDue(now) {
-			f.log.Warn(unusablePeer, "peer", n.host, "reason", why)
+			f.warnUnusable(n.host, why)
 		}
 		if found := peersAt(addrs, n.port, f.bind, here); !slices.Equal(found, n.found) {
 			n.first = len(n.found) == 0

@@ -393,3 +393,23 @@ func TestOwnAddressAmongPeersGetsNoPings(t *testing.T) {
 		t.Errorf("the daemon pings %v", targets)
 	}
 }
+
+// All members can get the same addresses as peers. A daemon that binds all addresses does not wait for its own.
+func TestOwnAddressIsNoPeer(t *testing.T) {
+	own, other := netip.MustParseAddrPort("127.0.0.1:4803"), netip.MustParseAddrPort("192.0.2.1:4803")
+	c := &config.Config{Daemons: []config.Daemon{
+		{Name: "a", Addr: netip.AddrPortFrom(netip.Addr{}, 4803)}, {Addr: own}, {Addr: other},
+	}}
+	if got := peersOf(c, 0).Fixed; !slices.Equal(got, []netip.AddrPort{other}) {
+		t.Errorf("the peers are %v", got)
+	}
+	digest := peerDigest(c, 0)
+	slices.Reverse(c.Daemons[1:])
+	if peerDigest(c, 0) != digest {
+		t.Error("the order of the peers changes their digest")
+	}
+	c.Daemons = c.Daemons[:2]
+	if peerDigest(c, 0) == digest {
+		t.Error("other peers have the same digest")
+	}
+}

@@ -31,8 +31,10 @@ func ofVersions(addrs, here []netip.Addr) []netip.Addr {
 	})
 }
 
-// unusablePeer is the warning about a peer for which whyUnusable has a reason.
-const unusablePeer = "peers: the daemon cannot send to any address of a peer"
+// warnUnusable logs a peer with the result of whyUnusable.
+func (f *finder) warnUnusable(peer, why string) {
+	f.log.Warn("peers: the daemon cannot send to any address of a peer", "peer", peer, "reason", why)
+}
 
 // whyUnusable says why the daemon can send to none of the addresses of a peer. Empty: it can.
 func (f *finder) whyUnusable(addrs, here []netip.Addr) string {
@@ -60,7 +62,7 @@ func (f *finder) checkFixed() {
 	for _, peer := range f.fixed {
 		why := f.whyUnusable([]netip.Addr{peer.Addr().Unmap()}, here)
 		if why != "" && !peer.Addr().IsUnspecified() { // that means this machine
-			f.log.Warn(unusablePeer, "peer", peer.String(), "reason", why)
+			f.warnUnusable(peer.String(), why)
 		}
 	}
 }
