@@ -33,6 +33,7 @@ type cluster struct {
 	twinOf  map[int]int            // daemons that use the name of another, by index
 	outside map[netip.AddrPort]int // bytes sent to addresses where no daemon is
 	failing map[int]bool           // stores fail
+	aliases map[int]int            // second addresses of daemons, from which they do not send
 	writes  map[int]time.Duration  // how much longer stores take than usual
 	digest  uint64                 // of all packets sent, in order
 	sends   int
@@ -171,7 +172,12 @@ func (d *daemon) input(f func(now time.Duration, fx *Effects)) {
 		h.Write(s.Bytes)
 		d.c.digest = d.c.digest*31 + h.Sum64()
 		d.c.sends += len(s.To)
-		for _, to := range s.To {
+		for k, to := range s.To {
+			for alias, i := range d.c.aliases {
+				if to == virtual.Address(alias) {
+					s.To[k] = virtual.Address(i)
+				}
+			}
 			if virtual.Index(to, len(d.c.nodes)) < 0 {
 				d.c.outside[to] += len(s.Bytes)
 			}

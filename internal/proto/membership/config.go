@@ -36,6 +36,7 @@ type Config struct {
 	Named         []string    // further names of members that the configuration has
 	HasUnresolved bool        // the host name of a peer has no address yet
 	Join          bool        // without voters, this daemon joins only the cluster of its peers
+	PeerDigest    uint64      // of the peers as the operator has written them
 	KnownVoters   KnownVoters // from stable storage; fixed at New
 
 	// Timers. Zero means derived from the token timeout T, as given. Those marked * grow with the cluster (timers.go).

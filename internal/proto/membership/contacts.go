@@ -198,7 +198,10 @@ func (m *Machine) HandleRoster(now time.Duration, from netip.AddrPort, sender ev
 func (m *Machine) takeRoster(now time.Duration, c *contact, p *packet.Roster) {
 	if !c.hasRoster() {
 		c.refusedAt = now
-		c.isInvited = p.KnowsYou // later, it may know this daemon only from the answers to its own Joins
+	}
+	// A daemon with a row gets answers and introductions, so it may know this one only from those.
+	if !c.hasRoster() || m.lookup(c.id.Inc) == nil {
+		c.isInvited = c.isInvited || p.KnowsYou
 	}
 	c.roster = *p
 	if m.hasFamily(p.Family) {

@@ -17,12 +17,14 @@ import (
 //
 // Their last addresses let voters meet whose configured peers are gone. Another program may have taken such an address.
 // So the daemon sends it no Join, only a small request that names the voter and the data. All other daemons ignore
-// that.
+// that. The addresses count only with the configured peers of that time: a copy of a machine gets other peers, and must
+// not find the originals.
 
 // KnownVoters is what a daemon stores about the voters of its data. Its slices are never changed.
 type KnownVoters struct {
 	Family uint64            // first epoch of the data
 	Past   []packet.NameHash // present and past voters, the newest last; at most packet.MaxRosterVoters
+	Peers  uint64            // the Config.PeerDigest with which the daemon has learned Addrs
 	Addrs  []VoterAddr       // of the present voters, except this daemon
 }
 
@@ -38,6 +40,14 @@ type Data struct {
 	IsRecovered bool     // a recovery has created the family, so daemons of the previous one must still meet it
 	Voters      []string // present voters
 	Past        []string // all voters that the log has, the newest last
+}
+
+// forPeers returns k without the addresses that belong to other configured peers.
+func (k KnownVoters) forPeers(digest uint64) KnownVoters {
+	if k.Peers != digest {
+		k.Addrs = nil
+	}
+	return k
 }
 
 // SetData tells the machine about the data, whose family or voters have changed. The machine keeps d.Voters.
@@ -110,7 +120,9 @@ func (m *Machine) rememberAddrs() {
 
 func (m *Machine) remember(next KnownVoters) {
 	was := &m.knownVoters
-	if next.Family != was.Family || !slices.Equal(next.Past, was.Past) || !slices.Equal(next.Addrs, was.Addrs) {
+	next.Peers = m.cfg.PeerDigest
+	hasOtherOwner := next.Family != was.Family || next.Peers != was.Peers
+	if hasOtherOwner || !slices.Equal(next.Past, was.Past) || !slices.Equal(next.Addrs, was.Addrs) {
 		m.knownVoters = next
 		m.isUnsaved = true
 	}
@@ -126,9 +138,9 @@ func (m *Machine) TakeKnownVoters() *KnownVoters {
 }
 
 // shouldSeek reports whether this daemon seeks a voter at its remembered address. A file has the addresses of its
-// daemons, and a copy of a machine with a new file must not find the originals.
+// daemons.
 func (m *Machine) shouldSeek(v VoterAddr) bool {
-	isConfigured := slices.Contains(m.cfg.Peers, v.Addr) || slices.Contains(m.cfg.Listed, v.Name)
+	isConfigured := slices.Contains(m.cfg.Peers, v.Addr) || m.cfg.Listed != nil
 	return m.family != 0 && !isConfigured && !slices.ContainsFunc(m.order, func(s int) bool {
 		return m.rows[s].id.Name == v.Name && m.rows[s].answered
 	})

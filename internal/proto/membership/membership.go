@@ -54,7 +54,8 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		links:     links{lossAt: never},
 	}
 	m.admission = admission{
-		contactByInc: map[evs.Incarnation]*contact{}, knownVoters: cfg.KnownVoters, soughtAt: never,
+		contactByInc: map[evs.Incarnation]*contact{}, soughtAt: never,
+		knownVoters: cfg.KnownVoters.forPeers(cfg.PeerDigest),
 	}
 	m.describeLists(false)
 	m.keepPace(now)

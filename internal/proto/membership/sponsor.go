@@ -31,16 +31,19 @@ const (
 	affinityInvited
 	// affinityConfigured: the contact is at a configured address, or one of the two names the other.
 	affinityConfigured
+	// affinitySeated: the data of such a contact's cluster also has this daemon as a voter.
+	affinitySeated
 )
 
-// affinityOf returns the affinity for c alone, without the other daemons of its cluster.
-func (m *Machine) affinityOf(now time.Duration, c *contact) affinity {
+// affinityOf returns the affinity for c alone, without the other daemons of its cluster. isOpen is the result of that
+// method.
+func (m *Machine) affinityOf(c *contact, isOpen bool) affinity {
 	switch {
 	case slices.Contains(m.cfg.Peers, c.addr), m.isNamed(c):
 		return affinityConfigured
 	case c.isInvited:
 		return affinityInvited
-	case m.isOpen(now):
+	case isOpen:
 		return affinityOpen
 	}
 	return affinityNone
@@ -73,11 +76,12 @@ func (m *Machine) isOpen(now time.Duration) bool {
 func (m *Machine) chooseSponsor(now time.Duration) {
 	var best *contact
 	bestScore := affinityNone
+	isOpen := m.isOpen(now)
 	for _, c := range m.contacts {
 		if !hasOwnVoters(&c.roster) || !m.isRecent(now, c) {
 			continue
 		}
-		score := m.affinityOfCluster(now, c)
+		score := m.affinityOfCluster(now, c, isOpen)
 		c.isInvited = c.isInvited || score >= affinityInvited
 		isPresent := m.sponsor != nil && isSameCluster(&m.sponsor.roster, &c.roster)
 		stays := c == m.sponsor || (isPresent && best != m.sponsor)
@@ -92,8 +96,8 @@ func (m *Machine) chooseSponsor(now time.Duration) {
 
 // affinityOfCluster returns the highest affinity among c and the daemons of its cluster. A member of my configuration
 // counts as invited, because it may have bootstrapped in this ring.
-func (m *Machine) affinityOfCluster(now time.Duration, c *contact) affinity {
-	score := m.affinityOf(now, c)
+func (m *Machine) affinityOfCluster(now time.Duration, c *contact, isOpen bool) affinity {
+	score := m.affinityOf(c, isOpen)
 	if r := m.lookup(c.id.Inc); r != nil && c.isAdmitted && m.confSet.has(r.slot) {
 		score = max(score, affinityInvited)
 	}
@@ -102,8 +106,11 @@ func (m *Machine) affinityOfCluster(now time.Duration, c *contact) affinity {
 			break
 		}
 		if o != c && m.isRecent(now, o) && isSameCluster(&o.roster, &c.roster) {
-			score = max(score, m.affinityOf(now, o))
+			score = max(score, m.affinityOf(o, isOpen))
 		}
+	}
+	if score == affinityConfigured && slices.Contains(c.roster.Stored, packet.HashName(m.cfg.Me.Name)) {
+		return affinitySeated // a daemon of another cluster may have taken the address of another peer
 	}
 	return score
 }

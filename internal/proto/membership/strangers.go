@@ -84,13 +84,16 @@ func (m *Machine) admits(now time.Duration, c *contact) bool {
 	case hasVoters(&m.roster):
 		return isSameCluster(&m.roster, &c.roster)
 	}
-	return m.affinityOf(now, c) != affinityNone
+	return m.affinityOf(c, m.isOpen(now)) != affinityNone
 }
 
 // updateRoster computes my roster, and reports whether it has changed. After a change, advanceContacts judges all
 // contacts again.
 func (m *Machine) updateRoster(now time.Duration) bool {
-	next := packet.Roster{Name: m.cfg.Me.Name, Family: m.family, Stored: m.knownVoters.Past}
+	next := packet.Roster{Name: m.cfg.Me.Name, Family: m.family}
+	if m.family != 0 { // the file of the voters outlasts data that an operator has deleted
+		next.Stored = m.knownVoters.Past
+	}
 	for _, name := range m.cfg.DataVoters[:min(len(m.cfg.DataVoters), packet.MaxRosterVoters)] {
 		next.Configured = append(next.Configured, packet.HashName(name))
 	}
@@ -143,12 +146,13 @@ func (m *Machine) advanceContacts(now time.Duration, fx *Effects) {
 		return
 	}
 	m.announceRoster(now, fx)
-	for _, c := range m.contacts { // first, so that no held Join begins a ring with a stranger
+	contacts := slices.Clone(m.contacts) // a verdict can send a packet, and that forgets old contacts
+	for _, c := range contacts {         // first, so that no held Join begins a ring with a stranger
 		if c.isAdmitted && !m.admits(now, c) {
 			m.refuse(now, c, fx)
 		}
 	}
-	for _, c := range m.contacts {
+	for _, c := range contacts {
 		if !c.isAdmitted && c.hasRoster() && m.admits(now, c) {
 			m.admit(now, c, fx)
 		}

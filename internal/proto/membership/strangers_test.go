@@ -266,6 +266,20 @@ func TestDaemonWithoutVotersWaitsForItsPeers(t *testing.T) {
 	}
 }
 
+// The peer sends from another address than the configured one, and may send first.
+func TestDaemonWithoutVotersMeetsPeerBehindNAT(t *testing.T) {
+	for _, join := range []bool{false, true} {
+		eachSite(t, []setting{{peers: "1", voters: "0"}, {peers: "9", join: join}}, func(s *site) {
+			s.aliases = map[int]int{9: 0}
+			for _, i := range s.Rand.Perm(2) {
+				s.run(i)
+				s.Pass(time.Second)
+			}
+			s.meet([]int{0, 1})
+		})
+	}
+}
+
 func TestDaemonWithoutVotersWaitsForTheResolver(t *testing.T) {
 	eachSite(t, []setting{{}, {peers: "0", voters: "1"}}, func(s *site) {
 		s.run(0)
@@ -348,6 +362,19 @@ func TestPastVotersBelongToTheirData(t *testing.T) {
 	}
 }
 
+// An operator has deleted the data of a daemon, and moves it to another cluster. The old one still sends to it.
+func TestPastVotersEndWithTheData(t *testing.T) {
+	old := KnownVoters{Family: 2, Past: []packet.NameHash{packet.HashName("d00")}}
+	for _, moved := range []setting{{peers: "1", join: true, known: old}, {peers: "1", voters: "1", known: old}} {
+		clusters := []setting{{peers: "2", family: 2, seated: "0"}, {family: 4, seated: "1"}, moved}
+		eachSite(t, clusters, func(s *site) {
+			s.run(s.Rand.Perm(3)...)
+			s.meet([]int{0}, []int{1, 2})
+			s.neverMet("0", "12")
+		})
+	}
+}
+
 // grown are three voters that have joined through the first.
 func grown() []setting {
 	member := setting{peers: "0", family: 2, seated: "012"}
@@ -420,4 +447,49 @@ func TestRostersDoNotAmplify(t *testing.T) {
 	if len(d.m.contacts) != maxContacts || len(d.m.contactByInc) != maxContacts || len(d.m.order) != 1 {
 		t.Errorf("%d contacts and %d rows", len(d.m.contacts), len(d.m.order))
 	}
+}
+
+// A ring ends with a stranger just when an old contact expires.
+func TestContactExpiresDuringVerdicts(t *testing.T) {
+	s := newSite(t, 1, []setting{{family: 2, seated: "9"}, {peers: "0", voters: "9"}, {peers: "0", voters: "2"}})
+	s.run(0, 1)
+	s.meet([]int{0, 1})
+	s.run(2)
+	s.Pass(time.Second)
+	s.stop(2)
+	s.Pass(time.Second)
+	d := s.nodes[0]
+	s.Pass(d.m.contactByInc[s.nodes[2].id.Inc].spokeAt + deadMemory*d.m.cfg.TokenTimeout + time.Microsecond - d.local())
+	s.settings[0] = setting{family: 4, seated: "7"}
+	s.tellData(0)
+	s.meet([]int{0}, []int{1})
+}
+
+// A wiped member has peers in two clusters, because one address is reused. It joins the cluster that has its seat.
+func TestSeatBreaksTheTie(t *testing.T) {
+	own := setting{peers: "012", join: true, family: 2, seated: "01"}
+	other := setting{peers: "23", voters: "23", family: 4, seated: "23"}
+	eachSite(t, []setting{{peers: "12", join: true}, own, other, other}, func(s *site) {
+		s.settings[1].peers = "0"
+		s.run(1, 2, 3)
+		s.Pass(time.Second)
+		s.run(0)
+		s.meet([]int{0, 1}, []int{2, 3})
+	})
+}
+
+// A copy of a voter's state directory gets other peers. It does not seek the original voters.
+func TestCopyWithOtherPeers(t *testing.T) {
+	eachSite(t, grown(), func(s *site) {
+		s.run(0, 1, 2)
+		s.meet([]int{0, 1, 2})
+		s.stop(0, 1, 2)
+		s.settings[2].known = KnownVoters{}
+		s.settings[1].known.Peers++
+		s.run(1, 2)
+		s.Pass(3 * time.Second)
+		if len(s.nodes[2].m.contacts) > 0 {
+			s.t.Fatal("STRANGERS: a copy with other peers finds the original voters")
+		}
+	})
 }

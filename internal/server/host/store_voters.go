@@ -25,6 +25,7 @@ import (
 //
 //	evensong voters 1
 //	data FAMILY
+//	peers DIGEST
 //	past HASH            for each past or present voter
 //	voter ADDRESS "NAME" for each present voter
 //	crc32c CHECKSUM
@@ -36,7 +37,7 @@ const votersFile = "voters"
 const maxVotersBytes = 16 << 10
 
 func encodeVoters(known *membership.KnownVoters) []byte {
-	b := fmt.Appendf(nil, "evensong voters 1\ndata %016x\n", known.Family)
+	b := fmt.Appendf(nil, "evensong voters 1\ndata %016x\npeers %016x\n", known.Family, known.Peers)
 	for _, h := range known.Past {
 		b = fmt.Appendf(b, "past %016x\n", uint64(h))
 	}
@@ -54,6 +55,8 @@ func decodeVoters(b []byte) (membership.KnownVoters, error) {
 		switch key, value, _ := strings.Cut(line, " "); key {
 		case "data":
 			known.Family, _ = strconv.ParseUint(value, 16, 64)
+		case "peers":
+			known.Peers, _ = strconv.ParseUint(value, 16, 64)
 		case "past":
 			h, _ := strconv.ParseUint(value, 16, 64)
 			known.Past = append(known.Past, packet.NameHash(h))
