@@ -170,7 +170,9 @@ func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Mach
 // refusal returns the error for an operator when the replica refuses a request about a daemon.
 func refusal(daemon string, err error) error {
 	text := err.Error()
-	aboutDaemon := []error{replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter, replica.ErrAbstains}
+	aboutDaemon := []error{
+		replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter, replica.ErrAbstains,
+	}
 	if slices.Contains(aboutDaemon, err) {
 		text = fmt.Sprintf("%s: %s", daemon, text)
 	}

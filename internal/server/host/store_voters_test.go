@@ -17,10 +17,11 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-var someVoters = membership.KnownVoters{Family: 2, Peers: 7, Past: []packet.NameHash{1, 1 << 63}, Addrs: []membership.VoterAddr{
-	{Name: "a b\n", Addr: netip.MustParseAddrPort("192.0.2.1:4803")},
-	{Name: "c", Addr: netip.MustParseAddrPort("[fe80::1%eth0]:4803")},
-}}
+var someVoters = membership.KnownVoters{Family: 2, Peers: 7, Past: []packet.NameHash{1, 1 << 63},
+	Addrs: []membership.VoterAddr{
+		{Name: "a b\n", Addr: netip.MustParseAddrPort("192.0.2.1:4803")},
+		{Name: "c", Addr: netip.MustParseAddrPort("[fe80::1%eth0]:4803")},
+	}}
 
 func TestVotersFileNoticesDamage(t *testing.T) {
 	b := encodeVoters(&someVoters)

@@ -134,7 +134,7 @@ var kinds = []struct{ prefix, event string }{
 	{"the daemon can write to its state directory", Status},
 	{"the replicated data", Status},
 	{"waiting for the replicated data", Status},
-	{"a recovery has begun", Status},
+	{"the daemons have accepted a recovery", Status},
 	{"a daemon keeps other data", Status},
 	{"cannot store the addresses of the voters", Status},
 	{"the log of the replicated data", Status},
