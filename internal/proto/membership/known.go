@@ -52,11 +52,12 @@ func (k KnownVoters) forPeers(digest uint64) KnownVoters {
 
 // SetData tells the machine about the data, whose family or voters have changed. The machine keeps d.Voters.
 func (m *Machine) SetData(now time.Duration, d Data) {
+	isSuccessor := d.IsRecovered && m.family != 0 // without data, the stored voters may be those of deleted data
 	m.family = d.Family
 	m.presentVoters = d.Voters
 	if d.Family != 0 {
 		next := m.knownVoters
-		if next.Family != d.Family && !d.IsRecovered {
+		if next.Family != d.Family && !isSuccessor {
 			next = KnownVoters{} // those were the voters of other data
 		}
 		next.Family = d.Family

@@ -27,9 +27,10 @@ const (
 	affinityNone affinity = iota
 	// affinityOpen: the contact has come uninvited, and this daemon waits for no other one.
 	affinityOpen
-	// affinityInvited: this daemon has sent the first packet, or the two have been in one cluster.
+	// affinityInvited: this daemon has sent the first packet, the contact names it, or the two have been in one
+	// cluster.
 	affinityInvited
-	// affinityConfigured: the contact is at a configured address, or one of the two names the other.
+	// affinityConfigured: the contact is at a configured address, or this daemon names it.
 	affinityConfigured
 	// affinitySeated: the data of such a contact's cluster also has this daemon as a voter.
 	affinitySeated
@@ -39,9 +40,9 @@ const (
 // method.
 func (m *Machine) affinityOf(c *contact, isOpen bool) affinity {
 	switch {
-	case slices.Contains(m.cfg.Peers, c.addr), m.isNamed(c):
+	case slices.Contains(m.cfg.Peers, c.addr), m.namesDaemon(c.id.Name):
 		return affinityConfigured
-	case c.isInvited:
+	case c.isInvited, c.roster.NamesYou:
 		return affinityInvited
 	case isOpen:
 		return affinityOpen

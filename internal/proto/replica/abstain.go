@@ -132,6 +132,12 @@ func (m *Machine) acceptFrom(from string, fx *Effects) error {
 	return nil
 }
 
+// hasOnlyDataSetAside reports whether members have data, and all of it is set aside.
+func (m *Machine) hasOnlyDataSetAside() bool {
+	newest := m.newestCopy()
+	return newest != nil && newest.Aside
+}
+
 // seesOtherData reports whether a member has other data than this replica.
 func (m *Machine) seesOtherData() bool {
 	own := m.own().family()

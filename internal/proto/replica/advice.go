@@ -28,6 +28,9 @@ func (m *Machine) WhyWaiting() string {
 	case undecided && m.lacksChosenData():
 		return "an operator has chosen the data of a daemon that is not connected; start it, or " + orCutOff +
 			". Only if its data is permanently lost, choose again: evensong data recover"
+	case undecided && m.hasOnlyDataSetAside():
+		return "the data of " + m.newestCopy().name + " is set aside, and no connected daemon has the cluster's " +
+			"data; start its voters, or " + orCutOff
 	case len(lone) > 0:
 		return loneText(lone, m.Unconnected())
 	case rivalry != "":

@@ -135,6 +135,11 @@ func TestAsideUntilCommand(t *testing.T) {
 	if err := r.recoverAt(a, "a"); !errors.Is(err, ErrOthersWork) {
 		t.Errorf("ASIDE: the choice of the single voter's data: %v", err)
 	}
+	empty := embedded("e", 5, "")
+	r.form(a, empty)
+	if why := empty.WhyWaiting(); !strings.Contains(why, "of a is set aside") || strings.Contains(why, "recover") {
+		t.Errorf("ADVICE: at an empty member beside such data: %s", why)
+	}
 	r.form(a, b)
 	for _, from := range []string{"a", "b", ""} {
 		if err := r.recoverAt(a, from); !errors.Is(err, ErrAside) {
@@ -273,10 +278,17 @@ func TestStrayBesideSingleVoter(t *testing.T) {
 
 // An orderly stop waits until a restarted voter has its seat, and not only the log.
 func TestNeededUntilClaimed(t *testing.T) {
+	testNeededUntilClaimed(t, true)
+	testNeededUntilClaimed(t, false) // the seats have the ID zero
+}
+
+func testNeededUntilClaimed(t *testing.T, beginsWithLevel1 bool) {
 	r := level1Ring(t)
+	r.level1 = beginsWithLevel1
 	a, b := embedded("a", 1, "abc"), embedded("b", 2, "abc")
 	r.form(a, b, embedded("c", 3, "abc"))
 	r.update(a)
+	r.level1 = true
 	c := embedded("c", 4, "abc")
 	c.cfg.Durable = true // so that it acknowledges the log only when told
 	r.form(a, b, c)

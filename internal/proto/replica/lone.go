@@ -97,7 +97,8 @@ func (m *Machine) Lone() (names []string) {
 		return nil
 	}
 	owns := func(s stateOf) bool {
-		return s.health != Damaged && len(s.list.Voters) == 1 && s.id != 0 && s.list.Voters[0].ID == s.id
+		hasOneVoter := len(s.list.Voters) == 1 && s.id != 0 && s.list.Voters[0].ID == s.id
+		return s.health != Damaged && !s.Aside && hasOneVoter
 	}
 	for _, s := range m.states {
 		switch {

@@ -167,11 +167,14 @@ func (e *logSummary) isUnrelated(o stateOf) bool {
 	return o.votes && e.family() != o.family() && e.hasMoreThan(&o.logSummary) && o.hasMoreThan(e)
 }
 
-// newestCopy returns the state with the most updates; nil: no member has a log.
+// newestCopy returns the state with the most updates; nil: no member has a log. Data that is set aside comes last.
 func (m *Machine) newestCopy() (best *stateOf) {
 	for i := range m.states {
 		s := &m.states[i]
-		if s.votes && (best == nil || s.compareCopies(&best.logSummary) > 0) {
+		if !s.votes {
+			continue
+		}
+		if best == nil || cmp.Or(cmp.Compare(flag(best.Aside), flag(s.Aside)), s.compareCopies(&best.logSummary)) > 0 {
 			best = s
 		}
 	}

@@ -38,7 +38,7 @@ func (m *Machine) VoterStates() []VoterState {
 // newest copy, whatever its configuration lists.
 func (m *Machine) knownVoters() List {
 	if !m.votes && m.isOpenToCommands() && !m.AllBlank() {
-		if newest := m.newestCopy(); newest != nil {
+		if newest := m.newestCopy(); newest != nil && !newest.Aside {
 			return newest.list
 		}
 	}
@@ -115,7 +115,8 @@ func (m *Machine) Needed() bool {
 		lacksVote := !m.holds(v) || m.isAboutToVacate(v)
 		return isOtherMember && lacksVote && !m.isAbstaining(v.Name)
 	}
-	return slices.ContainsFunc(l.Voters, copies) && !l.majority(func(v Voter) bool { return v.Name != m.cfg.Me && m.holds(v) })
+	staysVoting := func(v Voter) bool { return v.Name != m.cfg.Me && m.holds(v) && !m.isAboutToVacate(v) }
+	return slices.ContainsFunc(l.Voters, copies) && !l.majority(staysVoting)
 }
 
 // Complete reports whether updates commit, and this replica has stored the whole log. A voter must also have its seat.

@@ -72,7 +72,7 @@ func peersOf(c *config.Config, self int) (p Peers) {
 		case d.Host != "":
 			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Daemon: d.Name,
 				Addrs: config.Usable([]netip.Addr{d.Addr.Addr()}), IPVersion: c.IPVersion})
-		case d.Addr.Addr().IsValid() && !isOwnPeer(c, self, i):
+		case d.Addr.Addr().IsValid():
 			p.Fixed = append(p.Fixed, d.Addr)
 		}
 	}
@@ -216,16 +216,21 @@ func peersAt(addrs []netip.Addr, port uint16, bind []netip.AddrPort, here []neti
 		reach = routed
 	}
 	for _, a := range config.PreferIPv4(reach) {
-		own := slices.ContainsFunc(bind, func(b netip.AddrPort) bool {
-			mine := b.Addr() == a || b.Addr().IsUnspecified() && (a.IsLoopback() || slices.Contains(here, a.WithZone("")) || slices.Contains(here, a))
-			return mine && b.Port() == port
-		})
-		if !own {
-			out = append(out, netip.AddrPortFrom(a, port))
+		if peer := netip.AddrPortFrom(a, port); !isOwn(peer, bind, here) {
+			out = append(out, peer)
 		}
 	}
 	slices.SortFunc(out, netip.AddrPort.Compare)
 	return out
+}
+
+// isOwn reports whether a daemon that is bound to bind receives at an address. here are the addresses of its machine.
+func isOwn(at netip.AddrPort, bind []netip.AddrPort, here []netip.Addr) bool {
+	a := at.Addr()
+	isHere := a.IsLoopback() || slices.Contains(here, a.WithZone("")) || slices.Contains(here, a)
+	return slices.ContainsFunc(bind, func(b netip.AddrPort) bool {
+		return b == at || (b.Addr().IsUnspecified() && isHere && b.Port() == at.Port())
+	})
 }
 
 // publish gives the transport the addresses by which other daemons may know this one. All daemons can have the same
@@ -250,9 +255,13 @@ func (f *finder) publish() {
 	f.listed.Set(addrs)
 }
 
-// peers returns all known addresses, at most as many as a cluster can have daemons.
+// peers returns all known addresses of other daemons, at most as many as a cluster can have daemons.
 func (f *finder) peers() []netip.AddrPort {
-	out := slices.Clone(f.fixed)
+	var here []netip.Addr
+	if len(f.fixed) > 0 {
+		here, _ = f.here() // without them, this daemon counts as one of its peers
+	}
+	out := slices.DeleteFunc(slices.Clone(f.fixed), func(a netip.AddrPort) bool { return isOwn(a, f.bind, here) })
 	for _, n := range f.names {
 		for _, a := range n.found {
 			if !slices.Contains(out, a) {

@@ -400,7 +400,8 @@ func TestOwnAddressIsNoPeer(t *testing.T) {
 	c := &config.Config{Daemons: []config.Daemon{
 		{Name: "a", Addr: netip.AddrPortFrom(netip.Addr{}, 4803)}, {Addr: own}, {Addr: other},
 	}}
-	if got := peersOf(c, 0).Fixed; !slices.Equal(got, []netip.AddrPort{other}) {
+	bind := []netip.AddrPort{netip.MustParseAddrPort("0.0.0.0:4803")}
+	if got := newFinder(new(peersOf(c, 0)), bind, nil).peers(); !slices.Equal(got, []netip.AddrPort{other}) {
 		t.Errorf("the peers are %v", got)
 	}
 	digest := peerDigest(c, 0)
