@@ -5,7 +5,6 @@ package sim
 import (
 	"math"
 	"net/netip"
-	"slices"
 	"strconv"
 	"time"
 
@@ -18,8 +17,7 @@ import (
 // ring number is near the end of the range, and packets that list addresses of other hosts. Separate rules check their
 // effects:
 //
-//	NAMES      a second daemon changes nothing for the others, and joins when the first leaves. It leaves when the
-//	           first returns, unless it is in a working quorum
+//	NAMES      a second daemon changes nothing for the others, joins when the first leaves, and leaves when it returns
 //	ADDRESSES  an address that has never answered gets no more bytes than arrived from it, or in packets that named it
 //	NUMBERS    if all daemons have the limit, none accepts a ring number near the end
 
@@ -223,17 +221,6 @@ func (h *host) counts(ring evs.RingID) {
 	}
 }
 
-// isInQuorum reports whether h runs in a ring of level 1 that has a quorum of the replicated data.
-func (w *World) isInQuorum(h *host) bool {
-	p, isPresent := h.node.(present)
-	isBelow := func(id evs.ProcID) bool { return !w.offers[id.Inc].Has(evs.Level1) }
-	if !isPresent || slices.ContainsFunc(h.conf, isBelow) {
-		return false
-	}
-	voters, _ := p.Machine.Replica().Quorum()
-	return voters > 0
-}
-
 // names checks the rules for a second daemon of a name, in a cluster at rest. A daemon of an older release does not
 // claim its name. So it is kept out only if all others know the rule, and for certain only if one of the two is at its
 // configured address.
@@ -282,18 +269,7 @@ func (w *World) names() {
 	if !w.placed {
 		second.crash()
 	}
-	w.runUntil(w.now + 4*w.ring.TokenTimeout)
-	isProtected := w.isInQuorum(second)
-	changes := second.count
 	first.start()
-	if isProtected {
-		w.runUntil(w.now + 16*w.ring.TokenTimeout)
-		if w.failure == nil && (second.count != changes || !in(second)()) {
-			w.complain("NAMES", "%s displaces the second of its name, which is in a working quorum", first.name)
-			return
-		}
-		second.crash()
-	}
 	if !w.comes(in(first)) {
 		w.complain("NAMES", "%s does not get back in at its place: it is in %v, in state %v", first.name, first.conf, first.doing())
 	}

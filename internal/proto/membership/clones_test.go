@@ -21,7 +21,7 @@ const (
 )
 
 // withClone returns a working cluster of the daemons 0 to 3. The clone has the name and the ring numbers of the
-// original, and has not started. No other daemon has its address. The seed decides which of the two is placed.
+// original, and has not started. No other daemon has its address. The seed decides whether both are placed.
 func withClone(t *testing.T, seed uint64, released ...int) *cluster {
 	c := newCluster(t, seed, 5)
 	c.quiet = true
@@ -33,7 +33,7 @@ func withClone(t *testing.T, seed uint64, released ...int) *cluster {
 		return evs.AllFeatures
 	}
 	c.tweak = func(i int, cfg *Config) {
-		cfg.Placed = (i == clone && seed&1 != 0) || (i == original && seed&2 != 0)
+		cfg.Placed = seed&1 != 0
 		cfg.Peers = cfg.Peers[:clone]
 		cfg.Facts = []byte("some facts")
 	}
@@ -181,7 +181,8 @@ func TestReplacedDaemonReturns(t *testing.T) {
 // A placed daemon takes the name of a dead member as soon as the ring has lost that member.
 func TestPlacedSuccessorIsQuick(t *testing.T) {
 	for seed := range testseed.Of(t, 4, 50) {
-		c := withClone(t, 4*seed+1)
+		c := withClone(t, 2*seed)
+		c.tweak = func(_ int, cfg *Config) { cfg.Placed = true }
 		c.kill(original)
 		c.within(time.Second, "the crash", func() bool { return c.together(0, 2, 3) })
 		c.start(clone)
@@ -190,14 +191,13 @@ func TestPlacedSuccessorIsQuick(t *testing.T) {
 	}
 }
 
-// Without a quorum, the placed daemon gets the name.
-func TestPlacedWinsWithoutQuorum(t *testing.T) {
-	c := withClone(t, 1)
-	c.kill(0)
-	c.kill(2)
-	c.Pass(2 * time.Second)
+// A daemon at the address in its file takes its name back from a member at another address.
+func TestPlacedWinsAgainstQuorum(t *testing.T) {
+	c := withClone(t, 0)
+	c.tweak = func(_ int, cfg *Config) { cfg.Placed = true }
 	c.start(clone)
-	c.within(2*time.Second, "the placed daemon", func() bool { return c.together(nonVoter, clone) })
+	c.within(4*time.Second, "the placed daemon", func() bool { return c.together(0, 2, 3, clone) })
+	c.keeps(clone, original)
 }
 
 // settles checks that one of the two daemons ends up in a lasting ring with all others.

@@ -15,13 +15,15 @@ import (
 // name to two daemons: a cloned machine, a wrong -n. One of them has the name, and the other waits. These rules decide,
 // in this order:
 //
-//  1. the member of a working quorum of the replicated data, and if both are, the one with the higher packet.Standing;
-//  2. the daemon at the address that its own configuration gives it;
+//  1. the daemon at the address that its own file gives it. Otherwise a clone that has taken the name during a restart
+//     would keep the listed daemon out;
+//  2. the member of a working quorum of the replicated data, and if both are, the one with the higher packet.Standing;
 //  3. the daemon that has been in a configuration before, if the other has not;
 //  4. the daemon with the lower incarnation.
 //
-// The first rule needs evs.Level1 at all members of the quorum's ring. Other daemons may not know the rule, or the
-// standing. So a daemon ignores their refusal, unless it names a holder whose standing is as high as its own.
+// The second rule needs evs.Level1 at all members of the quorum's ring. Other daemons may not know the rule, or the
+// standing. So a daemon ignores their refusal, unless it names a holder that wins by the first rule, or whose
+// standing is as high as its own.
 //
 // A daemon that sends from the address of the other has taken its place: that is a restart. A daemon that has been
 // silent for as long as deafness takes has lost its name.
@@ -236,11 +238,16 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 		m.suspectRival(now, p.HolderAddr, fx)
 	case p.Number != c.number || now > c.until:
 		// An answer to an earlier request.
-	case p.Verdict == packet.ClaimTaken && p.Standing.Compare(m.standing()) >= 0:
+	case p.Verdict == packet.ClaimTaken && m.heeds(p):
 		m.nameTaken(now, p, fx)
 	default:
 		m.freeAt(now, from, p.Settled, fx)
 	}
+}
+
+// heeds reports whether a refusal counts, although its sender may not know this daemon's standing.
+func (m *Machine) heeds(refusal *packet.Claim) bool {
+	return (refusal.Placed && !m.cfg.Placed) || refusal.Standing.Compare(m.standing()) >= 0
 }
 
 // freeAt counts an answer. The name is free if a daemon that knows the others says so, or if all addresses have
@@ -306,10 +313,10 @@ type right struct {
 // beats reports whether a daemon with right a gets the name against one with right b.
 func (a right) beats(b right) bool {
 	switch {
-	case a.standing != b.standing:
-		return a.standing.Compare(b.standing) > 0
 	case a.placed != b.placed:
 		return a.placed
+	case a.standing != b.standing:
+		return a.standing.Compare(b.standing) > 0
 	case a.established != b.established:
 		return a.established
 	}
