@@ -64,7 +64,8 @@ def changes() -> list[tuple[_Operation, list[bytes]]]:
         {"do": "put", "map": "m", "key": "a", "value": 2},
         {"do": "transact", "if": [], "then": [delete]},
     ]
-    return [(put(b"2"), [b"2"]), *((op, []) for op in map(_change, requests) if op is not None)]
+    ending: list[tuple[_Operation, list[bytes]]] = [(op, []) for op in map(_change, requests) if op is not None]
+    return [(put(b"2"), [b"2"]), *ending]
 
 
 class TestOutcome(unittest.TestCase):
