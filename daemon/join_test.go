@@ -130,3 +130,17 @@ func TestWipedFirstMember(t *testing.T) {
 		s.wantVoters("b", "abc")
 	})
 }
+
+// A cluster with a list of voters switches to Join in a rolling restart.
+func TestSwitchToJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newService(t, "abc")
+		s.add("a", 1, 1)
+		for i, name := range []string{"a", "b", "c"} {
+			s.join(name, "abc", &lockedLog{})
+			s.awaitComplete(name)
+			s.add(name, 1, int64(2+i))
+		}
+		s.wantVoters("a", "abc")
+	})
+}
