@@ -69,3 +69,17 @@ func TestIgnoredAttemptsAreBounded(t *testing.T) {
 		}
 	}
 }
+
+// A starved member explains failed attempts, so the healthy daemons keep their links for twice as many of them.
+func TestStarvedMemberExplainsFailures(t *testing.T) {
+	d := startedCluster(t, 6, nil).nodes[0]
+	m := d.m
+	suspect := m.neighbor(m.confSet, -1)
+	m.ignored.add(m.neighbor(m.confSet, 1).slot)
+	for failures := 1; failures <= changeAfter; failures++ {
+		m.countFailure(d.local(), m.confSet, suspect, &Effects{})
+		if hasVeto := suspect.vetoUntil != 0; hasVeto != (failures == changeAfter) {
+			t.Fatalf("LIVE-12: after %d failures, the veto ends at %v", failures, suspect.vetoUntil)
+		}
+	}
+}
