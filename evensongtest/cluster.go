@@ -34,6 +34,10 @@ type Config struct {
 	// other: without Seed, a test does the same in each run.
 	Seed uint64
 
+	// Delay is how long a packet takes from one daemon to another, which is half of a round trip. Zero means a local
+	// network. [Cluster.SetDelay] changes it for one link.
+	Delay time.Duration
+
 	// Only the tests of this package set these fields.
 	rollCall membership.RollCall
 	voters   string // separated by spaces; empty: the default voters
@@ -53,7 +57,7 @@ type Cluster struct {
 	clock              // of the simulation
 	rnd     *rand.Rand
 	daemons []*daemon
-	links   []time.Duration // when the last datagram from a daemon to another one arrives
+	links   []link // by sender, then by receiver
 	conns   []*conn
 	dialed  uint64 // connections so far
 	history history
@@ -94,7 +98,10 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 	if len(daemons) == 0 {
 		t.Fatal("start: no daemon; give at least one name")
 	}
-	c.links = make([]time.Duration, len(daemons)*len(daemons))
+	if cfg.Delay < 0 {
+		t.Fatalf("start: Delay is %v; use zero for a local network", cfg.Delay)
+	}
+	c.links = slices.Repeat([]link{{delay: cfg.Delay}}, len(daemons)*len(daemons))
 	c.history.clock = &c.clock
 	c.mu.Lock()
 	c.clock.init()

@@ -346,8 +346,6 @@ func (c *Cluster) send(from *daemon, s *packet.Send) {
 		}
 		to := c.daemons[i]
 		b := append([]byte(nil), s.Bytes...)
-		link := &c.links[from.i*len(c.daemons)+to.i]
-		*link = max(*link+1, c.now()+c.delay()+from.faults.far+to.faults.far) // a link keeps the order
-		c.after(*link-c.now(), func() { to.receive(virtual.Address(from.i), b) })
+		c.after(c.travelTime(from, to), func() { to.receive(virtual.Address(from.i), b) })
 	}
 }

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"fmt"
+	"time"
+)
+
+// link is the path from one machine to another.
+type link struct {
+	delay  time.Duration // added to the time of a local network
+	jitter time.Duration // a datagram takes up to so much longer; only the tests of this package set it
+	last   time.Duration // when the last datagram arrives
+}
+
+func (c *Cluster) link(from, to *daemon) *link { return &c.links[from.i*len(c.daemons)+to.i] }
+
+// SetDelay sets how long a packet takes from one daemon to another. Call it for both directions to set a round trip. It
+// replaces [Config.Delay] for that direction, and zero means a local network. The connections of programs get no delay.
+//
+// SetDelay returns at once, so that the test can watch how its programs behave while the daemons adapt.
+func (c *Cluster) SetDelay(from, to string, delay time.Duration) {
+	c.t.Helper()
+	sender := c.find("set delay", from)
+	receiver := c.find("set delay", to)
+	if sender == receiver {
+		c.t.Fatalf("set delay: both ends are daemon %s; name two daemons", from)
+	}
+	if delay < 0 {
+		c.t.Fatalf("set delay: %v is negative; use zero for a local network", delay)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.history.add("", fmt.Sprintf("delay %v from %s to %s", delay, from, to))
+	c.link(sender, receiver).delay = delay
+}
+
+// travelTime returns how long a datagram takes that leaves now. A link keeps the order of its datagrams.
+func (c *Cluster) travelTime(from, to *daemon) time.Duration {
+	l := c.link(from, to)
+	took := c.delay() + l.delay + from.faults.far + to.faults.far
+	if l.jitter > 0 {
+		took += time.Duration(c.rnd.Int64N(int64(l.jitter)))
+	}
+	l.last = max(l.last+1, c.now()+took)
+	return l.last - c.now()
+}
