@@ -17,6 +17,7 @@ type Pace struct {
 	// Wait stretches the token timeout for the number of daemons. Repeat stretches the time between retransmissions
 	// for that, and for overload. Both are at least 1.
 	Wait, Repeat float64
+	Distance
 }
 
 // maxStretch bounds how much slower or quicker than its own configuration a daemon becomes for the sake of others.

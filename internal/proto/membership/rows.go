@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/rtt"
 )
 
 // never is a moment before all others.
@@ -80,6 +81,8 @@ func (sm *slotMap) of(b packet.Bits) set {
 
 // row is what this daemon knows about another one. Slot 0 of the table is its own.
 type row struct {
+	trip rtt.Estimator // of the path to this daemon
+
 	id   evs.ProcID
 	slot int
 
