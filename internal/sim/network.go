@@ -44,6 +44,7 @@ type network struct {
 	silent  int           // the senders of so many of four refused datagrams are not informed
 	mended  time.Duration // when a link that was cut last came back
 	carries []int         // longest datagram on each way; zero: any. [from*n+to]
+	delays  *delays       // nil: there are none
 	last    []time.Duration
 	free    []*datagram
 	limbo   []straggler
@@ -246,6 +247,10 @@ func (w *World) transmit(from, i int, s *packet.Send, shared *datagram) *datagra
 		nw.dups++
 	}
 	for range copies {
+		delay, fits := w.delayOf(from, i, len(s.Bytes))
+		if !fits {
+			continue
+		}
 		var d *datagram
 		if q.Corrupt > 0 && w.rnd.Float64() < q.Corrupt {
 			d = nw.get()
@@ -265,7 +270,7 @@ func (w *World) transmit(from, i int, s *packet.Send, shared *datagram) *datagra
 			w.straggle(i, d)
 			continue
 		}
-		at := w.arrival(from, i)
+		at := w.arrival(from, i, delay)
 		nw.show(from, i, s, at)
 		w.events.Push(at, event{kind: evDatagram, a: int32(i), dgram: d})
 	}
@@ -372,9 +377,9 @@ func (w *World) release(within time.Duration) {
 }
 
 // arrival returns a random time of arrival for a datagram sent now. Links keep the order by default.
-func (w *World) arrival(from, to int) time.Duration {
+func (w *World) arrival(from, to int, delay time.Duration) time.Duration {
 	q := &w.net.now
-	d := q.Delay
+	d := q.Delay + delay
 	if q.Jitter > 0 {
 		d += time.Duration(w.rnd.Uint64N(uint64(q.Jitter)))
 	}

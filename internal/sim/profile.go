@@ -27,6 +27,7 @@ type Profile struct {
 	asym                             float64       // how often an asymmetric partition stays long at the end (LIVE-5)
 	calm                             bool          // no varied configuration
 	wide                             bool          // daemons on several continents, with the timers for that
+	delays                           int           // how often the delays in the network change: see delay.go
 	edits                            float64       // how often files change in addition to the other faults
 	primary                          float64       // how often files have a rule for primary configurations
 	group                            bool          // a group address, which may not reach all daemons
@@ -121,6 +122,9 @@ func Profiles() []Profile {
 			}},
 		{Name: "lifecycle", Text: "a cluster without a file grows, beside replacements, wipes, clones and a neighbor",
 			lifecycle: true},
+		{Name: "delay", Text: "round trips of up to 300 ms, late daemons and narrow links, without timer settings",
+			hosts: [2]int{3, 7}, clients: [2]int{4, 10}, messages: [2]int{60, 100}, faults: [2]int{1, 4},
+			length: 30 * time.Second, weights: everything, kinds: 1, calm: true, delays: 6},
 	}
 }
 
@@ -223,6 +227,10 @@ func (w *World) build(p *Profile) time.Duration {
 	end := begin + p.length
 	times := w.faults(p, begin, end, count(p.faults))
 	w.disturb(p, begin, times)
+	if p.delays > 0 {
+		w.mixed = w.mixed && w.distances.IntN(3) == 0 // beside older daemons, no timer follows the delay
+		w.planDelays(end, p.delays)
+	}
 	if strange {
 		w.strange(begin, end, 2+w.strangers.IntN(6))
 	}

@@ -34,8 +34,11 @@ const (
 // sizedAbove is the number of daemons above which their token timeout grows with their number.
 const sizedAbove = 32
 
-// unit is the token timeout for the size of the cluster.
+// unit is the token timeout for the size of the cluster, or for its delays.
 func (w *World) unit() time.Duration {
+	if w.net.delays != nil {
+		return w.ring.TokenTimeout + w.net.delays.rotation()
+	}
 	return w.ring.TokenTimeout * time.Duration(max(len(w.hosts), sizedAbove)) / sizedAbove
 }
 
@@ -237,6 +240,7 @@ func (w *World) deafen() {
 func (w *World) converge(rule string, part []int) bool {
 	w.over, w.traps = true, nil
 	w.net.now = w.net.base
+	w.endDelays()
 	for _, c := range w.clients {
 		c.hasten()
 	}

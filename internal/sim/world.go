@@ -32,6 +32,7 @@ type World struct {
 	lags         *rand.Rand                                // of the delays in applying updates
 	disks        *rand.Rand                                // of the disks with replicated data
 	volumes      *rand.Rand                                // of their space, their crashes and their faults
+	distances    *rand.Rand                                // of the delays in the network
 	damage       *damage                                   // nil: no disk is damaged
 	store        *storeRun                                 // nil: there are no clients of etcd
 	recovery     *recoveryRun                              // nil: the schedule has no episodes of recovery
@@ -114,6 +115,7 @@ func newWorld(seed uint64) *World {
 	w.lags = rand.New(rand.NewPCG(seed, 0x1a95))
 	w.disks = rand.New(rand.NewPCG(seed, 0xd15c))
 	w.volumes = rand.New(rand.NewPCG(seed, 0x7015))
+	w.distances = rand.New(rand.NewPCG(seed, 0xde1a))
 	w.stalls = w.lags.IntN(3)
 	w.stats.Faults, w.stats.Steps = map[string]int{}, map[string]int{}
 	return w
