@@ -193,6 +193,8 @@ func rulesRows(d *admin.DataState) (rows [][2]string) {
 		text = "2: you can go back to release 0.2.0"
 	case 3:
 		text = "3: you can go back to release 0.3.0"
+	case 4:
+		text = "4: you can go back to release 0.4.0"
 	}
 	if d.CanUpgrade() {
 		text += ". For the newer rules: evensong data upgrade"

@@ -160,6 +160,7 @@ type State struct {
 	lastKeepalive uint64 // see LastKeepalive
 	locks         Locks
 	sessionLease  SessionLease // zero: the shortest one
+	readBound     ReadBound
 
 	clock        uint64     // in milliseconds: see clock.go
 	commitMillis uint64     // see Tick.Commit
@@ -322,6 +323,9 @@ func (s *State) apply(u *update, a *Applied) {
 		*a = Applied{Owner: Owner(u.id)}
 	case verbRules:
 		s.upgrade(u.id)
+		s.readBound = s.readBound.after(u, s.Index())
+	case verbReadBound:
+		s.readBound = s.readBound.after(u, s.Index())
 	case verbSum:
 		*a = Applied{Report: Report{Daemon: u.id, At: Position(u.version), Sum: u.number}}
 	case verbLimit:

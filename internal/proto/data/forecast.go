@@ -47,6 +47,9 @@ func (f *Forecast) Targets(encoded []byte) (_ []Target, isBounded bool) {
 	if u.verb == verbAttach || u.verb == verbAttachShort || u.verb == verbKeepalive || u.verb == verbSum {
 		return nil, true
 	}
+	if u.verb == verbReadBound {
+		return nil, true
+	}
 	if u.verb == verbRules { // with rules 1, a confirmation proves nothing
 		*f = Forecast{}
 	}

@@ -26,6 +26,9 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 	case !s.Known():
 		return s, nil
 	}
+	if s.rules >= 5 {
+		s.readBound = r.readBound()
+	}
 	s.at, s.sum = r.uvarint(), r.uvarint()
 	s.limit = int64(r.uvarint())
 	if s.rules >= 2 {

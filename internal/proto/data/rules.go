@@ -26,7 +26,9 @@ import "evensong/internal/proto/binfmt"
 // They let the default limit rise above the first one, with the same history (limit.go).
 // They allow larger values and transactions in the store (store_ceilings.go).
 // They let a session have a short lease (sessions_short.go).
-const Rules = 4
+//
+// Rules 5 put a bound for read leases into the log (readbound.go).
+const Rules = 5
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
 func AppendRules(b []byte, version uint64) []byte { return appendNumbers(b, verbRules, version) }

@@ -15,6 +15,9 @@ func (s *State) Snapshot() [][]byte {
 	var w writer
 	w.uint64(s.rules)
 	w.uint64(uint64(s.epoch))
+	if s.rules >= 5 {
+		w.readBound(s.readBound)
+	}
 	w.uint64(s.at)
 	w.uint64(s.sum)
 	w.uint64(uint64(s.limit))

@@ -27,6 +27,7 @@ import (
 //	raise   verb 1 · clock 8                versions catch up with the clock: see versions.go
 //	lease   verb 1 · milliseconds 8         the length of the lease of sessions: see sessions_lease.go
 //	settle  verb 1 · since 8                longer leases from before have run out
+//	read bound  verb 1 · milliseconds 8 · since 8      see readbound.go
 //	tick    verb 1 · daemon 8 · seen 8      moves the clock of leases: see clock.go
 //	timed   verb 1 · daemon 8 · seen 8 · step 8 · commit 8      a tick of rules 4
 //	port    verb 1 · daemon · URL · guarded 1   a port for etcd's clients: see store.go
@@ -80,6 +81,7 @@ const (
 	verbTimedTick
 	verbAttachShort
 	verbLostShort
+	verbReadBound
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -106,6 +108,8 @@ func (v verb) needsRules() uint64 {
 		return 3
 	case verbTimedTick, verbAttachShort, verbLostShort:
 		return 4
+	case verbReadBound:
+		return 5
 	default:
 		return 1
 	}
@@ -261,6 +265,9 @@ func (u *update) parse(b []byte) error {
 		u.client = Registration(r.Uint64())
 		u.id = r.Uint64()
 		u.lease = shortLeaseOf(r.Uint64())
+		u.version = r.Uint64()
+	case verbReadBound:
+		u.id = r.Uint64()
 		u.version = r.Uint64()
 	case verbLostShort:
 		u.id = r.Uint64()

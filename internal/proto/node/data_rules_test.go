@@ -102,7 +102,8 @@ const (
 )
 
 func TestRulesOfNewData(t *testing.T) {
-	for i, features := range []evs.Features{featuresOfRules1, featuresOfRules2, featuresOfRules3, evs.AllFeatures} {
+	offers := []evs.Features{featuresOfRules1, featuresOfRules2, featuresOfRules3, evs.Level0, evs.AllFeatures}
+	for i, features := range offers {
 		c := clusterOffering(t, features)
 		c.Pass(time.Second)
 		got := c.nodes[0].m.DataRules()
@@ -116,7 +117,7 @@ func TestRulesOfNewData(t *testing.T) {
 func TestUpgradeStepByStep(t *testing.T) {
 	c := clusterOffering(t, featuresOfRules1)
 	a := c.nodes[0]
-	for i, next := range []evs.Features{featuresOfRules2, featuresOfRules3, evs.AllFeatures} {
+	for i, next := range []evs.Features{featuresOfRules2, featuresOfRules3, evs.Level0, evs.AllFeatures} {
 		_, err := a.m.UpgradeData(c.Now, &a.fx)
 		if err == nil || !strings.Contains(err.Error(), "upgrade c first") {
 			t.Fatalf("with rules %d, the error is %v", i+1, err)

@@ -150,8 +150,10 @@ func RulesOf(features evs.Features) uint64 {
 		return 2
 	case !features.Has(evs.FeatureRules4):
 		return 3
+	case !features.Has(evs.Level1):
+		return 4
 	}
-	return 4
+	return 5
 }
 
 // isBlank reports whether the data can begin again without a loss: the replicas themselves have made all entries, or

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import "time"
+
+// With rules 5, the log bounds the read leases of daemons. A daemon that restarts has forgotten these leases, and waits
+// for the bound instead. Package replica needs the bound before the state has applied the log, so it follows the updates
+// by itself. The state keeps the bound only for its snapshots.
+
+const (
+	// MinReadLease is the read lease that needs no bound. All releases wait for it.
+	MinReadLease = 100 * time.Millisecond
+	// MaxReadLease is the greatest bound.
+	MaxReadLease = 32 * MinReadLease
+)
+
+// ReadBound bounds the read leases. It is zero before rules 5.
+type ReadBound struct {
+	Length  time.Duration // no new lease is longer
+	Longest time.Duration // no running lease is longer
+	Since   Position      // after the update that has set this bound
+}
+
+// AppendRaiseReadBound appends an update that permits read leases of some length.
+func AppendRaiseReadBound(b []byte, length time.Duration) []byte {
+	return AppendLowerReadBound(b, length, 0)
+}
+
+// AppendLowerReadBound appends an update that replaces the bound with this Since, and no other. The leases from before
+// that bound must have run out.
+func AppendLowerReadBound(b []byte, length time.Duration, since Position) []byte {
+	return appendNumbers(b, verbReadBound, uint64(length.Milliseconds()), uint64(since))
+}
+
+// ConcernsReadBound reports whether an update may change the bound.
+func ConcernsReadBound(update []byte) bool {
+	return len(update) > 0 && (verb(update[0]) == verbReadBound || verb(update[0]) == verbRules)
+}
+
+// After returns the bound after an update. end is the position after that update.
+func (b ReadBound) After(encoded []byte, end Position) ReadBound {
+	u, err := parse(encoded)
+	if err != nil {
+		return b
+	}
+	return b.after(&u, end)
+}
+
+func (b ReadBound) after(u *update, end Position) ReadBound {
+	hasRules := b != ReadBound{}
+	if !hasRules && u.verb == verbRules && u.id >= 5 {
+		return ReadBound{MinReadLease, MinReadLease, end}
+	}
+	if !hasRules || u.verb != verbReadBound {
+		return b
+	}
+	length := readLeaseOf(u.id)
+	since := Position(u.version)
+	switch {
+	case since == 0 && length > b.Length:
+		return ReadBound{length, max(length, b.Longest), end}
+	case since == b.Since:
+		return ReadBound{length, max(length, b.Length), end}
+	}
+	return b
+}
+
+func readLeaseOf(millis uint64) time.Duration {
+	millis = min(millis, uint64(MaxReadLease.Milliseconds()))
+	return max(time.Duration(millis)*time.Millisecond, MinReadLease)
+}
+
+// ReadBoundOf returns the bound in a snapshot. It reads only the first bytes, whose layout later rules must keep.
+func ReadBoundOf(pieces [][]byte) ReadBound {
+	r := joined{next: pieces}
+	for _, p := range pieces {
+		r.left += len(p)
+	}
+	if r.uvarint() < 5 {
+		return ReadBound{}
+	}
+	r.uvarint() // the epoch
+	return r.readBound()
+}
+
+func (w *writer) readBound(b ReadBound) {
+	w.uint64(uint64(b.Length.Milliseconds()))
+	w.uint64(uint64(b.Longest.Milliseconds()))
+	w.uint64(uint64(b.Since))
+}
+
+func (r *joined) readBound() ReadBound {
+	return ReadBound{readLeaseOf(r.uvarint()), readLeaseOf(r.uvarint()), Position(r.uvarint())}
+}
