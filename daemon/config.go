@@ -92,12 +92,12 @@ func (cfg *Config) local(c *config.Config) {
 // package setup builds both kinds of daemon from the result, so they cannot differ.
 //
 // The zero value differs in three places. An embedded daemon has no listeners, sockets and admin address unless its
-// program sets them. It binds to all addresses, also without peers. Its timers are always those for one network.
+// program sets them. It binds to all addresses, also without peers. Its addresses never choose its timers.
 func (cfg *Config) resolved() (*config.Config, error) {
 	c := config.Config{
 		Cluster:  cfg.Cluster,
 		Local:    config.Local{Listen: []string{}, UnixSockets: []string{}, UnixMode: cfg.UnixMode},
-		Timers:   config.Timers{Profile: config.ProfileLAN, TokenTimeout: cfg.TokenTimeout},
+		Timers:   config.Timers{TokenTimeout: cfg.TokenTimeout},
 		Sessions: config.Sessions{Timeout: cfg.ClientTimeout},
 		TLS:      config.TLS{Required: cfg.TLSRequired},
 		Admin:    config.Admin{Socket: config.NoSocket},

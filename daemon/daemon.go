@@ -175,7 +175,8 @@ type Config struct {
 	ClusterKeyFile string
 
 	// TokenTimeout is how long the daemons wait for the ring's token before they form a new ring. It determines how
-	// fast they notice a crash. All daemons should use the same value. Zero means 250 ms, and the minimum is 12 ms.
+	// fast they notice a crash. All daemons should use the same value. The minimum is 12 ms. Zero means 250 ms on a
+	// local network, and longer times that follow the measured round trips between distant daemons.
 	TokenTimeout time.Duration
 	// PlainRing makes the daemon send all its packets before it passes the token on. By default it sends some of them
 	// afterwards, which is faster.

@@ -16,6 +16,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/membership"
+	"evensong/internal/proto/node"
 	"evensong/replicated"
 )
 
@@ -40,7 +41,8 @@ type Config struct {
 
 	// Only the tests of this package set these fields.
 	rollCall membership.RollCall
-	voters   string // separated by spaces; empty: the default voters
+	voters   string              // separated by spaces; empty: the default voters
+	tune     *func(*node.Config) // see faults.configure; a pointer keeps Config comparable
 }
 
 // Cluster is a set of daemons on a simulated network, each on a machine of its own. Its methods end the test if they
@@ -94,6 +96,9 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 			t.Fatalf("start daemon %q: two daemons have this name", name)
 		}
 		c.daemons = append(c.daemons, &daemon{c: c, i: i, name: name})
+		if cfg.tune != nil {
+			c.daemons[i].faults.configure = *cfg.tune
+		}
 	}
 	if len(daemons) == 0 {
 		t.Fatal("start: no daemon; give at least one name")

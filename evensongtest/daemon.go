@@ -346,6 +346,9 @@ func (c *Cluster) send(from *daemon, s *packet.Send) {
 		}
 		to := c.daemons[i]
 		b := append([]byte(nil), s.Bytes...)
-		c.after(c.travelTime(from, to), func() { to.receive(virtual.Address(from.i), b) })
+		took, arrives := c.travelTime(from, to, len(b))
+		if arrives {
+			c.after(took, func() { to.receive(virtual.Address(from.i), b) })
+		}
 	}
 }

@@ -36,13 +36,19 @@ func (c *Cluster) SetDelay(from, to string, delay time.Duration) {
 	c.link(sender, receiver).delay = delay
 }
 
-// travelTime returns how long a datagram takes that leaves now. A link keeps the order of its datagrams.
-func (c *Cluster) travelTime(from, to *daemon) time.Duration {
+// travelTime returns how long a datagram takes that leaves now, and whether it arrives. A link keeps the order of its
+// datagrams.
+func (c *Cluster) travelTime(from, to *daemon, bytes int) (took time.Duration, arrives bool) {
+	up, leaves := from.faults.out.pass(c.now(), bytes)
+	down, enters := to.faults.in.pass(c.now(), bytes)
+	if !leaves || !enters {
+		return 0, false
+	}
 	l := c.link(from, to)
-	took := c.delay() + l.delay + from.faults.far + to.faults.far
+	took = c.delay() + l.delay + up + down + from.faults.far + to.faults.far
 	if l.jitter > 0 {
 		took += time.Duration(c.rnd.Int64N(int64(l.jitter)))
 	}
 	l.last = max(l.last+1, c.now()+took)
-	return l.last - c.now()
+	return l.last - c.now(), true
 }

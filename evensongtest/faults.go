@@ -17,7 +17,27 @@ type faults struct {
 	over      bool               // a fault that repeats has ended
 	replaced  uint64             // how often the machine has got an empty disk
 	far       time.Duration      // added to the way of each datagram from or to this machine
+	in, out   lane               // of the datagrams to and from this machine
 	configure func(*node.Config) // changes the configuration of the next processes; nil: none does
+}
+
+// A lane is one direction of a machine's connection to the network. The zero lane delays nothing.
+type lane struct {
+	delay    time.Duration
+	byteTime time.Duration // how long one byte occupies the lane; zero: the bandwidth has no limit
+	queue    time.Duration // a datagram that would wait longer is lost
+	freeAt   time.Duration // when the queue is empty
+}
+
+// pass returns how long the lane delays a datagram, and whether its queue has room for it.
+func (l *lane) pass(now time.Duration, bytes int) (took time.Duration, ok bool) {
+	wait := max(l.freeAt-now, 0)
+	if wait > l.queue {
+		return 0, false
+	}
+	wait += time.Duration(bytes) * l.byteTime
+	l.freeAt = now + wait
+	return wait + l.delay, true
 }
 
 // loses reports whether a datagram between two machines is lost.

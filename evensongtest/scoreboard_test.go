@@ -65,7 +65,7 @@ func scoreboardRows() (rows []row) {
 	for _, percent := range []float64{10, 20, 30} {
 		add(fmt.Sprintf("all lose %v %%", percent), true, lossy(percent/100, true, false))
 	}
-	return rows
+	return append(rows, delayRows()...)
 }
 
 // score is the result of one trial on the scoreboard.

@@ -42,6 +42,8 @@ const (
 	TopicLossy                       // as TopicFlapping, because most links of the daemon lose packets
 	TopicReturns                     // this daemon returns after staying out
 	TopicLossEnds                    // as TopicReturns, after TopicLossy
+	TopicLate                        // as TopicFlapping, because the network or its program delays the daemon
+	TopicLateEnds                    // as TopicReturns, after TopicLate
 )
 
 // Note is an event of a machine for the shell to log and count. Text is constant for a kind of note. If a text repeats

@@ -14,6 +14,7 @@
 //	Waited       the others have timed out on it         the last stall adds 1 to the score
 //	Accused      a roll call accuses it                  adds 1 within 1.5T of its return from the last accusation
 //	Links        a packet has changed a Link             a failed link beside loss on most links makes it unsound
+//	Slowed       its program slows it greatly            two reports within 8T make it unsound
 //	Installed    a change of the ring has ended          excuses a short stall if a silent member explains the wait
 //	MaybeLeave   an input has found it unsound           it stays out if the others are sound
 //	Watch        at Deadline                             it returns if the score has decayed, or the others need it
@@ -24,6 +25,7 @@
 //	SpeedUp      the ring has been calm for 8T           it halves its timers
 //
 // T is the token timeout. score.go has the score, load.go the timers under overload, and link.go the loss on one link.
+// delay.go says when the path to another daemon is late.
 package health
 
 import (
@@ -46,7 +48,7 @@ const (
 type Time struct {
 	Now     time.Duration
 	Timeout time.Duration // of the daemon's file
-	Token   time.Duration // the same, stretched for the number of daemons
+	Token   time.Duration // the same, stretched for the number of daemons and their distance
 }
 
 // within reports whether a moment is less than a number of token timeouts ago.
@@ -67,7 +69,7 @@ type Monitor struct {
 // New returns the monitor of a daemon that has caused no trouble.
 func New() Monitor {
 	return Monitor{
-		score: score{raisedAt: never, countedAt: never, returnedAt: never},
+		score: score{raisedAt: never, countedAt: never, returnedAt: never, slowedAt: never},
 		load:  load{lateAt: never, slowAt: never, starvedAt: never},
 	}
 }

@@ -89,6 +89,12 @@ func (m *Monitor) IsStarved(t Time, largeSize int) bool {
 	return m.rotation(largeSize) >= t.Token/lateParts || m.IsLate(t) || m.StaysOut()
 }
 
+// HasRunLate reports whether packets may lately have waited for the daemon to run. See IsStarved for largeSize.
+func (m *Monitor) HasRunLate(t Time, largeSize int) bool {
+	lacksCPU := m.IsLate(t) || m.isSlowed(t) || lateParts*m.rotation(largeSize) >= t.Token
+	return lacksCPU || m.HasStalled(t)
+}
+
 // Level returns how often the daemon has doubled its timers.
 func (m *Monitor) Level() uint8 { return m.level }
 

@@ -23,6 +23,7 @@ const (
 	byStall cause = iota
 	byAccusation
 	byLoss
+	byProgram
 )
 
 // score has the events that count against the daemon, and the timers of a daemon that stays out.
@@ -33,6 +34,7 @@ type score struct {
 	raisedBefore time.Duration // raisedAt without the last event, while Installed may excuse it; zero: it may not
 	countedAt    time.Duration // the end of the last stall that has counted
 	isLossy      bool          // most links of the daemon lose packets
+	slowedAt     time.Duration // when its program last slowed it
 
 	isAccused  bool          // a roll call has accused the daemon, which has not returned to a majority yet
 	returnedAt time.Duration // of the last such return
@@ -50,9 +52,24 @@ func (m *Monitor) IsLossy() bool { return m.isLossy }
 // BlamesLoss reports whether the daemon is lossy, or still stays out because of earlier loss.
 func (m *Monitor) BlamesLoss() bool { return m.isLossy || (m.StaysOut() && m.cause == byLoss) }
 
+// BlamesProgram reports whether the daemon stays out because its program slows it.
+func (m *Monitor) BlamesProgram() bool { return m.StaysOut() && m.cause == byProgram }
+
+func (m *Monitor) isSlowed(t Time) bool { return t.within(CalmTime, m.slowedAt) }
+
+// Slowed records that the daemon's program slows it, and reports whether the daemon is unsound. The first report only
+// makes it say that it is failing, so that no daemon leaves if all programs are busy.
+func (m *Monitor) Slowed(t Time) bool {
+	isRepeat := m.isSlowed(t)
+	m.slowedAt = t.Now
+	return isRepeat && !m.StaysOut()
+}
+
 // IsFailing reports whether the daemon is unsound, or one event away from that. The others do not count on it then:
 // all daemons may have paused together, or the whole network may lose packets.
-func (m *Monitor) IsFailing(t Time) bool { return m.isLossy || m.weightAt(t) >= limit-1 }
+func (m *Monitor) IsFailing(t Time) bool {
+	return m.isLossy || m.weightAt(t) >= limit-1 || m.isSlowed(t)
+}
 
 // weightAt returns the score. It is gone after Memory without an event.
 func (m *Monitor) weightAt(t Time) int {
@@ -130,6 +147,9 @@ func (m *Monitor) MaybeLeave(t Time, o Others) bool {
 	if o.Need || !o.Sound {
 		return false
 	}
+	if m.isSlowed(t) {
+		m.raise(t, byProgram, max(m.weightAt(t), limit))
+	}
 	if m.isLossy { // loss counts only here, because it is not this daemon's fault if the others are lossy too
 		m.raise(t, byLoss, max(m.weightAt(t), limit))
 	}
@@ -166,7 +186,7 @@ func (m *Monitor) Watch(t Time, o Others, isAccusable bool) Return {
 	if o.Sound {
 		m.soundAt = t.Now
 	}
-	hasDecayed := !m.isLossy && !t.within(CalmTime<<(m.weight-limit), max(m.lateAt, m.raisedAt))
+	hasDecayed := !m.isLossy && !t.within(CalmTime<<(m.weight-limit), max(m.lateAt, m.raisedAt, m.slowedAt))
 	isSpared := m.cause == byAccusation && !isAccusable
 	allStarve := t.Now-m.soundAt > 2*CalmTime*t.Timeout // a change alone can starve the others for CalmTime
 	why := Steady

@@ -138,7 +138,7 @@ func (m *Machine) fresh(now time.Duration) []int {
 	slots := append(m.slotScratch[:0], 0)
 	// Reserve space for the fixed fields and facts. A row costs its bytes and a bit in the rows of all others.
 	room := packet.MaxDatagram - packet.SealRoom - packet.HeaderSize - 1024 - len(m.cfg.Facts)
-	const fixed = 72 + maxRows/8 + packet.QuorumBytes
+	const fixed = 72 + maxRows/8 + packet.QuorumBytes + packet.EchoBytes
 	for _, s := range m.order {
 		r := m.rows[s]
 		// Rows of replaced incarnations stay at home: others learn of the new one from itself. A row without a version
@@ -182,6 +182,7 @@ func (m *Machine) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.K
 	if len(level1) > 0 {
 		m.sendLong(now, level1, m.seal(now, kind, j), kind, fx)
 	}
+	j.TokenTimeout = m.timeoutForReleases()
 	if len(extended) > 0 {
 		j.Level1 = false
 		m.sendLong(now, extended, m.seal(now, kind, j), kind, fx)
@@ -204,6 +205,7 @@ func (m *Machine) encodeProbe(now time.Duration, slots []int, version uint64) []
 	j := m.joinOf(packet.KindProbe, slots, len(slots))
 	j.Procs[0].Version = version
 	j.Poor = nil
+	j.TokenTimeout = m.timeoutForReleases()
 	return m.seal(now, packet.KindProbe, j)
 }
 
@@ -249,6 +251,10 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 		j.Poor = bitsOf(m.poorLinks())
 	}
 	j.Level1 = m.cfg.Features.Has(evs.Level1)
+	j.Timing = m.timingOf(m.rows[0].rowAt, slots, rows < len(slots))
+	if late := m.latePaths(); !late.empty() {
+		j.Timing.Late = bitsOf(late)
+	}
 	for i, s := range slots[:rows] {
 		if q := m.quorumViewOf(s); q.isKnown {
 			j.Procs[i].Quorum = packet.Quorum{
@@ -262,7 +268,7 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 // seal encodes a Join or probe.
 func (m *Machine) seal(now time.Duration, kind packet.Kind, j *packet.Join) []byte {
 	size := packet.HeaderSize + 16 + (len(j.Procs)+1)*(96+len(j.Listed)) + 8*len(j.Named) + len(j.Facts)
-	size += packet.QuorumBytes
+	size += packet.QuorumBytes + len(j.Timing.Echoes)*packet.EchoBytes
 	b := packet.AppendJoin(make([]byte, packet.HeaderSize, size), j)
 	says := m.cfg.Features
 	if m.cfg.Placed {

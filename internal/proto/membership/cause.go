@@ -54,7 +54,7 @@ func (m *Machine) causes(now time.Duration, members set) (out []Cause) {
 	restarted := map[string]bool{}
 	switch {
 	case m.health.StaysOut() && !gone.empty():
-		add(whyOut(m.Condition(now)), m.cfg.Me)
+		add(m.whyOut(now, m.rows[0]), m.cfg.Me)
 	case m.isolated && !gone.empty():
 		add(ReasonFailedToReceive, m.cfg.Me)
 	default:
@@ -97,7 +97,9 @@ func (m *Machine) whyGone(now time.Duration, r *row) Reason {
 	case r.refused:
 		return ReasonVanished
 	case r.condition&packet.StaysOut != 0:
-		return whyOut(r.condition)
+		return m.whyOut(now, r)
+	case m.late.has(r.slot):
+		return ReasonLate
 	case m.deaf.has(r.slot):
 		return ReasonFailedToReceive
 	case r.isStranger:

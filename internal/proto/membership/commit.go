@@ -222,7 +222,7 @@ func (m *Machine) recover(now time.Duration, fx *Effects) {
 	}
 	probeAt := m.probeAt
 	m.transition(now, StateRecover, ReasonAllKnown, evs.ProcID{}, fx)
-	m.limitAt = now + m.cfg.RecoverTimeout
+	m.limitAt = now + m.recoverTimeout()
 	if m.isLarge() {
 		m.tickAt, m.probeAt = now+m.copyInterval(), probeAt
 	} else {

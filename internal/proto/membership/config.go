@@ -31,6 +31,12 @@ type Config struct {
 	Facts         []byte           // sent in probes and whole Joins; at most packet.MaxFacts bytes
 	Voters        []string         // names of voters; a primary configuration has a majority (primary.go); nil: none is
 
+	// Local says that an operator has chosen the timers of a local network, so they do not follow the distance.
+	Local bool
+	// Wide says that releases below level 1 choose WideTokenTimeout for this daemon's file, because of its addresses.
+	// This daemon waits that long only beside such a release.
+	Wide bool
+
 	// These fields tell daemons of this cluster from strangers (strangers.go).
 	DataVoters    []string    // configured voters of the replicated data
 	Named         []string    // further names of members that the configuration has

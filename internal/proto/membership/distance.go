@@ -3,10 +3,24 @@
 package membership
 
 import (
+	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/rtt"
+	"evensong/internal/proto/health"
+	"evensong/internal/proto/packet"
+)
+
+// Unless an operator has chosen the timers, they follow the round trips between the members of the ring, or between the
+// candidates of a change. Each daemon reports its longest path and the path to its successor, so all of them compute
+// about the same distance. timers.go derives the times from it.
+
+const (
+	// nearRoundTrip is the longest round trip of a local network.
+	nearRoundTrip = 5 * time.Millisecond
+	// WideTokenTimeout is the token timeout of the profile for wide-area networks. A rotation between continents takes
+	// up to about a second, and one lost token must not end the ring.
+	WideTokenTimeout = 2 * time.Second
 )
 
 // Distance is the delay of the network that the timers allow for. Both times are zero on a local network.
@@ -15,10 +29,130 @@ type Distance struct {
 	Rotation  time.Duration // how long a token travels in one rotation
 }
 
-// RoundTrip returns the estimate for the path to another daemon. It has no sample for a daemon below level 1.
-func (m *Machine) RoundTrip(p evs.ProcID) rtt.Estimator {
-	if r := m.byInc[p.Inc]; r != nil {
-		return r.trip
+// Estimates reports whether the timers follow the measured round trips, because an operator has not chosen them.
+func (m *Machine) Estimates() bool {
+	isChosen := m.cfg.FixedTimers || m.cfg.Local || m.cfg.TokenTimeout != defaultTokenTimeout
+	return !isChosen && m.cfg.Features.Has(evs.Level1)
+}
+
+// counted returns the daemons whose paths the timers allow for, with this one. Chosen timers allow for none, so all
+// daemons count there, for TimersTooShort.
+func (m *Machine) counted(now time.Duration) set {
+	c := m.confSet
+	switch {
+	case !m.Estimates():
+		return m.living(now)
+	case m.attempt != nil:
+		c = m.attempt.set
+	case m.state == StateGather:
+		c = m.expected.union(m.proposal)
 	}
-	return rtt.Estimator{}
+	for _, s := range m.order {
+		if m.late.has(s) || m.rows[s].condition&packet.StaysOut != 0 {
+			c.del(s)
+		}
+	}
+	c.add(0)
+	return c
+}
+
+// ownTrips returns the longest round trip from this daemon to one of c, and the round trip to its successor in c.
+func (m *Machine) ownTrips(c set) (longest, next time.Duration) {
+	for _, s := range m.order {
+		if c.has(s) {
+			longest = max(longest, m.rows[s].delay.Allowance())
+		}
+	}
+	return longest, m.neighbor(c, 1).delay.Allowance()
+}
+
+// distanceOf returns the distance in a ring of the daemons c, which include this one.
+func (m *Machine) distanceOf(c set) Distance {
+	longest, hops := m.ownTrips(c)
+	for _, s := range m.order {
+		if c.has(s) {
+			longest = max(longest, m.rows[s].delay.report.longest)
+			hops += m.rows[s].delay.report.next
+		}
+	}
+	if longest <= nearRoundTrip {
+		return Distance{}
+	}
+	return Distance{RoundTrip: longest, Rotation: max(hops/2, longest)}
+}
+
+// distanceInForce returns the distance for the timers. A ring with a released daemon keeps that daemon's timers.
+func (m *Machine) distanceInForce(now time.Duration) Distance {
+	isReleasedMember := func(s int) bool { return m.confSet.has(s) && m.rows[s].isReleased() }
+	if !m.Estimates() || slices.ContainsFunc(m.order, isReleasedMember) {
+		return Distance{}
+	}
+	return m.distanceOf(m.counted(now))
+}
+
+// isReleased reports whether the daemon's own packets show that it runs a release below evs.Level1.
+func (r *row) isReleased() bool { return r.timeout != 0 && !r.offersLevel1() }
+
+// baseTimeout returns the token timeout without the factors for size, overload and distance. See Config.Wide.
+func (m *Machine) baseTimeout(now time.Duration) time.Duration {
+	isReleasedPeer := func(s int) bool {
+		r := m.rows[s]
+		return r.isReleased() && (m.confSet.has(s) || m.isLiving(now, r))
+	}
+	if m.cfg.Wide && slices.ContainsFunc(m.order, isReleasedPeer) {
+		return WideTokenTimeout
+	}
+	return m.cfg.TokenTimeout
+}
+
+// timeoutForReleases returns the token timeout for a packet without the fields of evs.Level1, in milliseconds. A
+// released daemon with the same file expects that value.
+func (m *Machine) timeoutForReleases() uint32 {
+	if m.cfg.Wide {
+		return announced(WideTokenTimeout, m.health.Level())
+	}
+	return m.timeoutMillis(m.health.Level())
+}
+
+// timeoutIn returns the token timeout of a packet's sender in milliseconds. It undoes timeoutForReleases.
+func (m *Machine) timeoutIn(j *packet.Join) uint32 {
+	if j.Level1 || (!m.cfg.Wide && !j.Features.Has(evs.Level1)) {
+		return j.TokenTimeout
+	}
+	for level := range uint8(health.MaxLevel + 1) {
+		if j.TokenTimeout == announced(WideTokenTimeout, level) {
+			return m.timeoutMillis(level)
+		}
+	}
+	return j.TokenTimeout
+}
+
+// TimersTooShort reports whether an operator has chosen timers with which the living daemons can hardly form one ring.
+// If so, it returns a token timeout that fits their round trips.
+func (m *Machine) TimersTooShort() (need time.Duration, areTooShort bool) {
+	return m.neededTimeout, m.neededTimeout != 0
+}
+
+// judgeTimers updates the result of TimersTooShort, and notes when the timers become too short.
+func (m *Machine) judgeTimers(now time.Duration, fx *Effects) {
+	was := m.neededTimeout
+	m.neededTimeout = 0
+	if m.Estimates() {
+		return
+	}
+	living := m.living(now)
+	d := m.distanceOf(living)
+	fits := 2*d.Rotation <= m.commitTimeout(living.len()) && d.RoundTrip <= m.timers.gather
+	isLasting := func(s int) bool { // a burst of load does not lengthen the shortest round trip
+		trip := m.rows[s].delay.Trip()
+		return living.has(s) && trip.Confirmed() && 3*trip.Least() >= d.RoundTrip
+	}
+	if fits || !slices.ContainsFunc(m.order, isLasting) {
+		return
+	}
+	// The commit timeout is about half of the token timeout.
+	m.neededTimeout = (2 * commitRotations * d.Rotation).Truncate(defaultTokenTimeout) + defaultTokenTimeout
+	if was == 0 {
+		fx.Notes = append(fx.Notes, Note{Kind: NoteTimersTooShort, RoundTrip: d.RoundTrip})
+	}
 }

@@ -159,6 +159,8 @@ const (
 	ReasonFailedToReceive
 	// ReasonFlapping: a member stalls again and again, and stays out until it is steady.
 	ReasonFlapping
+	// ReasonLate: the network or its program delays a member, which stays out while the others have a majority.
+	ReasonLate
 	// ReasonRecoveryFailed: recovery on the new ring gave up.
 	ReasonRecoveryFailed
 	// ReasonChangedMind: a member proposes another membership before it got the Commit token.
@@ -230,6 +232,7 @@ var reasonTexts = [...]string{
 	ReasonDataWanted:      "a daemon now takes the replicated data",
 	ReasonFailedToReceive: "member could not receive a packet",
 	ReasonFlapping:        "member stalls again and again",
+	ReasonLate:            "member answers late",
 	ReasonRecoveryFailed:  "recovery failed",
 	ReasonChangedMind:     "member proposed a different membership",
 	ReasonCommitTimeout:   "commit token was lost",
@@ -323,6 +326,12 @@ const (
 	// NoteUninvited: Peer, at Addr, is ignored because this daemon has no voters, and waits for the cluster of its
 	// configured peers (sponsor.go).
 	NoteUninvited
+	// NoteLate: Peer stays out because its RoundTrip is late (late.go). Without Peer, this daemon does.
+	NoteLate
+	// NoteLateEnds: this daemon was late, and is a member of the majority again.
+	NoteLateEnds
+	// NoteTimersTooShort: the timers that an operator has chosen are too short for RoundTrip.
+	NoteTimersTooShort
 )
 
 // Note reports an event and its reason to the shell. Kind decides which fields are set.
@@ -338,5 +347,6 @@ type Note struct {
 	Causes        []Cause // NoteInstalled; may be kept
 	Facts         []byte  // NoteFactsDiffer: the peer's; may be kept
 	Silence       time.Duration
+	RoundTrip     time.Duration
 	Err           error
 }

@@ -29,10 +29,32 @@ func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effec
 	if suspect == nil {
 		suspect = m.neighbor(c, -1)
 	}
+	suspect = m.slowerThan(suspect, c)
 	m.raiseBackoff(now, suspect)
 	// Turbulence looks like a bad link too, so this veto stays short. The back-off limits the merges that follow.
 	suspect.vetoUntil = min(suspect.backoffUntil, now+max(2*m.cfg.BackoffMin, m.timers.leastVeto))
 	fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: ReasonCommitTimeout, Peer: suspect.id})
+}
+
+// slowerThan returns the daemon of c to blame in place of a suspect that answers much sooner, or else the suspect. A
+// released daemon sends no echoes, so it may be the slow one. Each daemon takes that blame once in a change, so that a
+// prompt link which drops only tokens is given up in the end.
+func (m *Machine) slowerThan(suspect *row, c set) *row {
+	tripOf := func(r *row) time.Duration {
+		if r.isReleased() {
+			return maxRoundTrip
+		}
+		return r.delay.Trip().Present()
+	}
+	longest := 2*tripOf(suspect) + nearRoundTrip
+	for _, s := range m.order {
+		if c.has(s) && !m.blamed.has(s) && tripOf(m.rows[s]) > longest {
+			suspect = m.rows[s]
+			longest = tripOf(suspect)
+		}
+	}
+	m.blamed.add(suspect.slot)
+	return suspect
 }
 
 // failedLink returns the neighbor whose link has probably made an attempt fail, or nil.
@@ -58,7 +80,7 @@ func (m *Machine) failedLink(a *attempt) *row {
 
 // neighbor returns the row before me (-1) or after me (1) in the ring order of c.
 func (m *Machine) neighbor(c set, step int) *row {
-	var members []int
+	members := make([]int, 0, maxRows)
 	for _, s := range m.order {
 		if c.has(s) {
 			members = append(members, s)

@@ -118,7 +118,7 @@ func (m *Machine) candidates(now time.Duration) set {
 			gathers := r.state == packet.StateGather && now-r.rowAt <= m.timers.gather
 			counts = gathers || m.isAhead(now, r)
 		}
-		if counts {
+		if counts && !m.shuns(r) {
 			c.add(s)
 		}
 	}
@@ -188,7 +188,7 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 		return
 	}
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
-	isSlow := m.timers.shared > m.cfg.TokenTimeout
+	isSlow := m.timers.shared > m.cfg.TokenTimeout || m.timers.isDistant
 	lacksPartner := !m.settled && isSlow && !m.core.subsetOf(m.proposal)
 	mayWait := lacksPartner || (m.settled && now < m.partnerUntil)
 	if mayWait && m.hasBusyPartner(now) {

@@ -90,6 +90,9 @@ func (m *Machine) takeJoin(now time.Duration, r *row, from netip.AddrPort, probe
 			r.proposed = r.proposed && (s >= 0 || !j.Proposal.Has(i))
 		}
 	}
+	if j.Level1 {
+		m.takeTiming(now, r, &j.Timing, &slots)
+	}
 	m.compare(r, j, fx)
 	m.takeLists(r, j, &slots, fx)
 	if j.Poor != nil {
@@ -192,7 +195,7 @@ func (m *Machine) mayRevive(now time.Duration, from netip.AddrPort, r *row, j *p
 
 // compare notes the differences between a peer's parameters and mine, once until a reload changes one side.
 func (m *Machine) compare(r *row, j *packet.Join, fx *Effects) {
-	timeout, variant := !m.isMyTimeout(j.TokenTimeout), j.Accelerated != m.cfg.Accelerated
+	timeout, variant := !m.isMyTimeout(m.timeoutIn(j)), j.Accelerated != m.cfg.Accelerated
 	if timeout && !r.toldTimeout {
 		fx.Notes = append(fx.Notes, Note{Kind: NoteTimeoutDiffers, Peer: r.id})
 	}

@@ -34,9 +34,9 @@ func (m *Machine) lists(name string) bool {
 func (m *Machine) takeLists(r *row, j *packet.Join, slots *slotMap, fx *Effects) {
 	r.listed = slots.of(j.Listed)
 	r.features, r.placed = j.Features&^evs.Said, j.Features.Has(evs.InPlace)
-	timeout, probe := time.Duration(j.TokenTimeout)*time.Millisecond, time.Duration(j.ProbeInterval)*time.Millisecond
+	timeout, probe := time.Duration(m.timeoutIn(j))*time.Millisecond, time.Duration(j.ProbeInterval)*time.Millisecond
 	starving := (r.condition^j.Condition)&packet.Starved != 0
-	r.takeCondition(j.Condition, fx)
+	m.takeCondition(r, j.Condition, fx)
 	if timeout != r.timeout || probe != r.probe || starving {
 		r.timeout, r.probe = timeout, probe
 		m.keepPace(r.heardAt)

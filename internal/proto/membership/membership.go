@@ -152,6 +152,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 			continue
 		}
 		excused := m.wasSilent(now, r) || r.condition&packet.StaysOut != 0 // it keeps itself out if need be
+		excused = excused || m.late.has(s)
 		if r.usable() && !excused && (m.sought.has(s) || gone.has(s) && r.spokeAt >= m.gatheredAt) {
 			// This daemon was expected, or still sends, and yet the ring could not keep it. A silent member that left
 			// gets no back-off: it returns only if the situation changes.
@@ -179,6 +180,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	}
 	m.attempt, m.lastFailed, m.failedTimes = nil, set{}, 0
 	m.isolated, m.hold = false, false
+	m.blamed = set{}
 	m.timedOut = false
 	m.patient = false
 	m.lacksVoters = false
@@ -268,6 +270,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		m.sendNow(now, fx)
 	}
 	if m.tickAt != 0 && now >= m.tickAt {
+		m.watchDelays(now, fx)
 		m.takeCensus(now)
 		switch m.state {
 		case StateGather:

@@ -44,14 +44,14 @@ func (m *Machine) missing() (names []string) {
 // noteMissing notes the missing daemons once for each configuration, if they have changed since the last note, also
 // when none is missing. During a partition the operator knows why.
 func (m *Machine) noteMissing(now time.Duration, fx *Effects) {
-	if m.health.StaysOut() {
+	if m.health.StaysOut() || m.isKeptOutLate(now, m.rows[0]) {
 		return // the daemon has noted that
 	}
 	if m.components != nil || m.missedIn == m.ring || now-max(m.since, m.listedAt) < missingAfter {
 		return
 	}
 	m.missedIn = m.ring
-	unsound := append(m.Flapping(now), m.Lossy(now)...) // they have notes of their own
+	unsound := slices.Concat(m.Flapping(now), m.Lossy(now), m.Late(now)) // they have notes of their own
 	names := slices.DeleteFunc(m.missing(), func(name string) bool { return slices.Contains(unsound, name) })
 	if slices.Equal(names, m.missed) {
 		return

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/rtt"
 )
 
 // Deviation: in the papers, each process has an identifier of its own. Here operators choose names, and may give one
@@ -50,6 +51,8 @@ type claim struct {
 	asking  bool             // a request is under way
 	number  uint16           // of the request
 	until   time.Duration    // when silence means that the name is free
+	trip    rtt.Estimator    // of refusals that came after until
+	began   time.Duration    // when the last request began
 	at      time.Duration    // when the timer is due; zero: not set
 	free    []netip.AddrPort // where the name is free, according to the answers
 	rival   netip.AddrPort   // where another daemon of this name may be; invalid: none is known
@@ -84,12 +87,21 @@ func (m *Machine) startClaim(now time.Duration, fx *Effects) {
 		c.number = 1
 	}
 	c.asking, c.free = true, c.free[:0]
+	c.began = now
 	c.until = now + m.claimTime()
 	m.ask(now, fx)
 }
 
-// claimTime is how long this daemon waits for answers.
-func (m *Machine) claimTime() time.Duration { return min(m.cfg.TokenTimeout/4, longestClaim) }
+// claimTime is how long this daemon waits for answers. A daemon without its name gets no echoes, so it learns its
+// distance from refusals that come too late.
+func (m *Machine) claimTime() time.Duration {
+	wait := min(m.cfg.TokenTimeout/4, longestClaim)
+	if m.cfg.Wide {
+		wait = longestClaim
+	}
+	trip := max(m.name.trip.Least(), m.timers.distance.RoundTrip)
+	return max(wait, 2*min(trip, maxDistance))
+}
 
 // ask sends the request to all known addresses.
 func (m *Machine) ask(now time.Duration, fx *Effects) {
@@ -236,6 +248,8 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 	case p.Verdict == packet.ClaimAsked || p.Asker != m.cfg.Me.Inc || p.Name != m.cfg.Me.Name:
 	case p.Number == 0:
 		m.suspectRival(now, p.HolderAddr, fx)
+	case p.Number == c.number && now > c.until && p.Verdict == packet.ClaimTaken:
+		c.trip.Add(now, now-c.began)
 	case p.Number != c.number || now > c.until:
 		// An answer to an earlier request.
 	case p.Verdict == packet.ClaimTaken && m.heeds(p):

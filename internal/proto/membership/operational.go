@@ -30,6 +30,9 @@ func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
 		m.enterGather(now, ReasonPrimaryRule, m.cfg.Me, set{}, nil, fx)
 		return
 	}
+	if m.maybeReplaceLate(now, fx) {
+		return
+	}
 	m.tickAt = now + m.jitter(m.timers.probe)
 	m.sendNow(now, fx)
 	m.noteMissing(now, fx)
@@ -49,6 +52,7 @@ func (m *Machine) Awake(now time.Duration, fx *Effects) {
 		return
 	}
 	early := max(m.tickAt-now, 0)
+	m.watchDelays(now, fx)
 	m.takeCensus(now)
 	if m.tickOperational(now, fx); m.state == StateOperational {
 		m.tickAt += early

@@ -22,7 +22,7 @@ func (m *Machine) HandleLate(now, delay, absence time.Duration, fx *Effects) {
 	if isTooShort {
 		m.slowDown(now)
 	}
-	if isStall && absence >= m.timers.token {
+	if isStall && absence >= m.timers.stall {
 		m.blameStall(now, true, fx)
 	}
 }
@@ -130,7 +130,7 @@ func (m *Machine) calmAt() time.Duration {
 	if m.state != StateOperational {
 		return 0
 	}
-	return m.health.CalmAt(m.since, m.cfg.TokenTimeout)
+	return m.health.CalmAt(m.since, m.timers.base)
 }
 
 // maybeSpeedUp halves the timers of a ring that has been calm.
@@ -149,11 +149,14 @@ func (m *Machine) maybeSpeedUp(now time.Duration) {
 // normal before it says so. Otherwise the majority would adopt them (LIVE-13).
 func (m *Machine) hasRecovered(now time.Duration) bool { return m.ignored.has(0) && !m.isStarved(now) }
 
-// timeoutMillis returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that
-// others can tell overload from a file with twice the timeout.
-func (m *Machine) timeoutMillis(level uint8) uint32 {
-	return millis(m.cfg.TokenTimeout)<<level + uint32(level)
+// announced returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that others
+// can tell overload from a file with twice the timeout.
+func announced(timeout time.Duration, level uint8) uint32 {
+	return millis(timeout)<<level + uint32(level)
 }
+
+// timeoutMillis is announced for a daemon with this one's file.
+func (m *Machine) timeoutMillis(level uint8) uint32 { return announced(m.cfg.TokenTimeout, level) }
 
 // isMyTimeout reports whether the token timeout in a Join comes from a file like mine.
 func (m *Machine) isMyTimeout(ms uint32) bool {

@@ -14,8 +14,8 @@ import (
 // daemon counts as dead because its file differs.
 type Pace struct {
 	Slowest, Quickest time.Duration
-	// Wait stretches the token timeout for the number of daemons. Repeat stretches the time between retransmissions
-	// for that, and for overload. Both are at least 1.
+	// Wait stretches the token timeout for the number of daemons and their distance. Repeat stretches the time between
+	// retransmissions for that number, and for overload. Both are at least 1.
 	Wait, Repeat float64
 	Distance
 }
@@ -39,8 +39,9 @@ func (m *Machine) keepPace(now time.Duration) {
 	t := m.cfg.TokenTimeout
 	c := conditions{
 		living: m.timers.living, slowdown: m.health.SharedLevel(), fixed: m.cfg.FixedTimers,
-		own: t, slowest: t, quickest: t,
+		own: t, base: m.baseTimeout(now), quickest: t, distance: m.timers.distance,
 	}
+	c.slowest = c.base
 	m.timers = newTimers(&m.cfg, c) // for windowOf
 	m.ignored = m.starvedMinority(now)
 	for _, s := range m.order {
@@ -53,12 +54,15 @@ func (m *Machine) keepPace(now time.Duration) {
 			continue // its overload must not delay the others
 		}
 		if s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
-			c.slowest = max(c.slowest, min(r.timeout, maxStretch*t))
+			c.slowest = max(c.slowest, min(r.timeout, maxStretch*c.base))
+			if m.isMyTimeout(millis(r.timeout)) {
+				c.slowest = max(c.slowest, r.timeout*(c.base/t)) // see timeoutIn
+			}
 			c.quickest = min(c.quickest, max(r.timeout, t/maxStretch))
 		}
 	}
 	c.shared = c.slowest
-	c.slowest = max(c.slowest, t<<m.health.Level())
+	c.slowest = max(c.slowest, c.base<<m.health.Level())
 	if !m.ignored.has(0) {
 		c.shared = c.slowest
 	}
@@ -66,10 +70,19 @@ func (m *Machine) keepPace(now time.Duration) {
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
 	}
+	m.findLate(now)
+	c.distance = m.distanceInForce(now)
+	m.pace.Distance = c.distance
+	near := m.TokenTimeout()
+	m.pace.Wait *= float64(c.distance.token(near)) / float64(near)
+	hasShrunk := c.distance.Rotation < m.timers.distance.Rotation
 	if m.patient {
 		c.slowest = max(c.slowest, t*patientHalves/2)
 	}
 	m.timers = newTimers(&m.cfg, c)
+	if hasShrunk && m.limitAt != 0 && m.waitEnd() != 0 {
+		m.limitAt = max(m.waitEnd(), now)
+	}
 }
 
 // starvedMinority returns the starved daemons, if the others are a sound majority. Daemons of older releases are

@@ -222,12 +222,7 @@ func (m *Machine) maybeRegroup(now time.Duration, trigger *row, fx *Effects) boo
 	if m.rows[0].heard.subsetOf(m.confSet) || !m.membersSpoke() {
 		return false
 	}
-	var living set // by the rows alone: a daemon that this one does not hear can be a member of the better ring
-	for _, s := range m.order {
-		if s == 0 || m.isLiving(now, m.rows[s]) {
-			living.add(s)
-		}
-	}
+	living := m.living(now) // a daemon that this one does not hear can be a member of the better ring
 	goals := m.goals(living)
 	present := rank(goals, m.confSet.and(living))
 	if present == 0 {

@@ -71,6 +71,9 @@ func (m *Machine) Cuts(now time.Duration) (cuts []evs.Link) {
 		if m.conditionOf(now, s)&packet.StaysOut != 0 { // its row says that it hears no daemon
 			running.del(s)
 		}
+		if m.isKeptOutLate(now, m.rows[s]) {
+			running.del(s)
+		}
 	}
 	for _, from := range m.order {
 		for _, to := range m.order {
@@ -120,7 +123,7 @@ func (m *Machine) Flapping(now time.Duration) (names []string) {
 			c = m.Condition(now)
 			isAlive = true
 		}
-		if isAlive && c&packet.StaysOut != 0 && whyOut(c) == ReasonFlapping {
+		if isAlive && c&packet.StaysOut != 0 && m.whyOut(now, r) == ReasonFlapping {
 			names = append(names, r.id.Name)
 		}
 	}

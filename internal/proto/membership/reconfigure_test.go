@@ -191,11 +191,11 @@ func TestPace(t *testing.T) {
 		millis uint32
 		want   Pace
 	}{
-		{250, Pace{250 * time.Millisecond, 250 * time.Millisecond, 1, 1}},
-		{5000, Pace{5 * time.Second, 250 * time.Millisecond, 1, 1}},
-		{50, Pace{250 * time.Millisecond, 50 * time.Millisecond, 1, 1}},
-		{4_000_000_000, Pace{maxStretch * 250 * time.Millisecond, 250 * time.Millisecond, 1, 1}},
-		{0, Pace{250 * time.Millisecond, 250 * time.Millisecond, 1, 1}},
+		{250, Pace{250 * time.Millisecond, 250 * time.Millisecond, 1, 1, Distance{}}},
+		{5000, Pace{5 * time.Second, 250 * time.Millisecond, 1, 1, Distance{}}},
+		{50, Pace{250 * time.Millisecond, 50 * time.Millisecond, 1, 1, Distance{}}},
+		{4_000_000_000, Pace{maxStretch * 250 * time.Millisecond, 250 * time.Millisecond, 1, 1, Distance{}}},
+		{0, Pace{250 * time.Millisecond, 250 * time.Millisecond, 1, 1, Distance{}}},
 	} {
 		j := d.says(packet.StateOperational)
 		j.TokenTimeout, j.ProbeInterval = x.millis, x.millis

@@ -12,7 +12,6 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
-	"evensong/internal/proto/rtt"
 )
 
 // never is a moment before all others.
@@ -81,8 +80,6 @@ func (sm *slotMap) of(b packet.Bits) set {
 
 // row is what this daemon knows about another one. Slot 0 of the table is its own.
 type row struct {
-	trip rtt.Estimator // of the path to this daemon
-
 	id   evs.ProcID
 	slot int
 
@@ -106,6 +103,7 @@ type row struct {
 	credit        int    // bytes that may go to addr although it has not answered
 	directVersion uint64 // newest version that came from the daemon itself
 	loss          loss   // of those packets (loss.go)
+	delay         delay  // of those packets (echo.go)
 	heardAt       time.Duration
 	spokeAt       time.Duration // when it last sent anything to me; like heardAt, but never reset
 	proposed      bool          // it sent a Join in this gather, with proposal
@@ -283,11 +281,14 @@ func (m *Machine) forget(slot int) {
 		m.rows[s].heard.del(slot)
 		m.rows[s].proposal.del(slot)
 		m.rows[s].listed.del(slot)
+		m.rows[s].delay.report.late.del(slot)
 		m.rows[s].quorum.voters.del(slot)
 	}
 	m.prevConf.del(slot)
 	m.sought.del(slot)
 	m.deaf.del(slot)
+	m.late.del(slot)
+	m.blamed.del(slot)
 	m.lastFailed.del(slot)
 }
 
@@ -340,10 +341,20 @@ func (m *Machine) isLiving(now time.Duration, r *row) bool {
 	return r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r)
 }
 
+// living returns the living daemons, with this one.
+func (m *Machine) living(now time.Duration) (c set) {
+	for _, s := range m.order {
+		if s == 0 || m.isLiving(now, m.rows[s]) {
+			c.add(s)
+		}
+	}
+	return c
+}
+
 // hears reports whether I count r as heard. The limit of silence depends on how often r sends.
 func (m *Machine) hears(now time.Duration, r *row) bool {
 	isKeptOut := !r.usable() || r.refused || r.kept || r.barred
-	isVetoed := now < r.vetoUntil || r.loss.vetoed
+	isVetoed := now < r.vetoUntil || r.loss.vetoed || m.shuns(r)
 	staysAlone := m.isolated || m.health.StaysOut()
 	if isKeptOut || isVetoed || staysAlone || m.awaitsStore(now, r) {
 		return false

@@ -29,6 +29,7 @@ type Machine struct {
 	explanation
 	primary
 	links
+	delays
 	absences
 	deadlines
 	scratch
@@ -122,6 +123,7 @@ type attempts struct {
 	attempt     *attempt // set in Commit and Recover
 	lastFailed  set      // membership of the last attempt that has failed in this change
 	failedTimes int      // how often in sequence
+	blamed      set      // daemons that this change has blamed in place of a prompt neighbor
 }
 
 // explanation says why the last configuration was left (cause.go).
@@ -143,6 +145,14 @@ type primary struct {
 type links struct {
 	apart  []apart       // pairs of members out of reach of each other
 	lossAt time.Duration // when a packet of a member was last missing
+}
+
+// delays has what follows from the round trips (distance.go, late.go).
+type delays struct {
+	late             set           // daemons behind late paths, without which the others have a majority
+	tolerated        time.Duration // see toleratedTrip
+	votesNeededUntil time.Duration // until then no voter counts as late
+	neededTimeout    time.Duration // see TimersTooShort
 }
 
 // absences has an operator's partition, and the notes about missing daemons (missing.go).

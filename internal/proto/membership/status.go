@@ -45,10 +45,14 @@ func (m *Machine) AddrOf(p evs.ProcID) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-// TokenTimeout returns the token timeout in force, which follows the number of daemons and the slowest one.
+// TokenTimeout returns the token timeout in force, which follows the number of daemons, their distance and the
+// slowest one.
 func (m *Machine) TokenTimeout() time.Duration {
 	return time.Duration(float64(m.pace.Slowest) * m.pace.Wait)
 }
+
+// StallTime returns the token timeout of this daemon's file, stretched only for the distance.
+func (m *Machine) StallTime() time.Duration { return m.timers.distance.token(m.timers.base) }
 
 // Overloaded returns the names of the other daemons that are heard, and whose timers overload has stretched.
 func (m *Machine) Overloaded(now time.Duration) (names []string) {

@@ -15,6 +15,7 @@ type timers struct {
 	conditions
 
 	token        time.Duration // the token timeout for the number of daemons
+	stall        time.Duration // a daemon that stalls so long ends the ring
 	join         time.Duration // between two Joins
 	announce     time.Duration // at least between a packet to all and an additional probe
 	goodbye      time.Duration // between two good-byes
@@ -29,6 +30,7 @@ type timers struct {
 	window       time.Duration // a daemon that sends probes at this pace may be silent so long
 	reach        time.Duration // two members may be out of each other's reach so long
 	leastVeto    time.Duration // a large cluster needs so long to agree on a ring that respects a veto
+	isDistant    bool          // the distance lengthens a change
 }
 
 // conditions are what the timers follow.
@@ -36,6 +38,8 @@ type conditions struct {
 	living            int           // daemons alive at the last tick, at least largeAt
 	slowdown          uint8         // doublings for overload that this daemon has announced (overload.go)
 	own               time.Duration // the token timeout of this daemon's file
+	base              time.Duration // see baseTimeout
+	distance          Distance      // see distanceInForce
 	slowest, quickest time.Duration // see Pace
 	shared            time.Duration // slowest, without an overload of this daemon that the majority ignores
 	fixed             bool          // Config.FixedTimers
@@ -80,7 +84,51 @@ func newTimers(cfg *Config, c conditions) timers {
 	if c.living > largeAt {
 		t.leastVeto = t.gather
 	}
+	t.allowForDistance(cfg)
 	return t
+}
+
+// The timers allow for so many rotations or round trips. Each number has room for lost packets.
+const (
+	tokenRotations   = 4  // a token needs one, and each loss costs another
+	commitRotations  = 4  // the Commit token needs two
+	gatherTrips      = 3  // the daemons learn of a change, propose and agree within one and a half
+	recoverRotations = 40 // recovery needs a few, and more if many packets are missing
+)
+
+// atDistance returns the timer for a wait in which packets travel for some time. Half of the timer for a local network
+// is left for the hosts, so short distances change nothing.
+func atDistance(near, travel time.Duration) time.Duration { return max(near, near/2+travel) }
+
+// token returns the token timeout that follows from the one for a local network.
+func (d Distance) token(near time.Duration) time.Duration {
+	return atDistance(near, tokenRotations*d.Rotation)
+}
+
+// gather returns the same for a wait for the Joins of other daemons.
+func (d Distance) gather(near time.Duration) time.Duration {
+	return atDistance(near, gatherTrips*d.RoundTrip)
+}
+
+// allowForDistance lengthens the waits for other daemons. The intervals of Joins and probes stay, because daemons
+// outside the ring expect them.
+func (t *timers) allowForDistance(cfg *Config) {
+	d := t.distance
+	t.stall = d.token(t.scale(t.base, byRotation))
+	t.isDistant = d.gather(t.gather) > t.gather
+	t.gather = d.gather(t.gather)
+	t.startHold = d.gather(t.startHold)
+	t.reach = d.token(t.reach)
+	t.laterCopy = max(t.laterCopy, min(d.RoundTrip/4, cfg.ProbeInterval/2))
+	if t.isDistant {
+		t.leastVeto = t.gather + commitRotations*d.Rotation
+	}
+}
+
+// recoverTimeout returns the time for the longest recovery.
+func (m *Machine) recoverTimeout() time.Duration {
+	t := &m.timers
+	return atDistance(m.cfg.RecoverTimeout*(t.base/t.own), recoverRotations*t.distance.Rotation)
 }
 
 // scale multiplies a time by some factors.
@@ -143,7 +191,8 @@ func (m *Machine) commitTimeout(members int) time.Duration {
 
 func (c *conditions) commitTimeout(cfg *Config, members int) time.Duration {
 	base := c.scale(cfg.CommitTimeout, c.unlessFixed(byTraffic))
-	return c.scale(base+time.Duration(members)*cfg.TokenTimeout/25, bySlowest)
+	near := c.scale(base+time.Duration(members)*cfg.TokenTimeout/25, bySlowest)
+	return atDistance(near, commitRotations*c.distance.Rotation)
 }
 
 // copyInterval is the time until the next copy of the Commit token. The first one comes soon, because a long rotation
@@ -170,16 +219,22 @@ func (m *Machine) windowOf(r *row) time.Duration {
 
 // Pause returns the longest time for which the ring is expected to stand still when a member hangs. The others miss the
 // token, wait for that member to gather, and form the next ring. It follows the timers of the majority.
-func (m *Machine) Pause() time.Duration {
+func (m *Machine) Pause() time.Duration { return m.pauseAt(m.timers.distance) }
+
+// DistancePause returns the part of Pause that follows from measured round trips.
+func (m *Machine) DistancePause() time.Duration { return m.Pause() - m.pauseAt(Distance{}) }
+
+func (m *Machine) pauseAt(d Distance) time.Duration {
 	c, cfg := m.timers.conditions, &m.cfg
+	c.distance = d
 	c.slowest = c.shared
-	pause := c.scale(cfg.TokenTimeout, byRotation|bySlowest)
-	pause += c.scale(cfg.ConsensusTimeout, byRotation|byTraffic|bySlowest)
+	pause := c.distance.token(c.scale(cfg.TokenTimeout, byRotation|bySlowest))
+	pause += c.distance.gather(c.scale(cfg.ConsensusTimeout, byRotation|byTraffic|bySlowest))
 	if !m.isLarge() {
-		return pause + c.scale(cfg.CommitTimeout, bySlowest)
+		return pause + atDistance(c.scale(cfg.CommitTimeout, bySlowest), commitRotations*c.distance.Rotation)
 	}
 	pause += c.commitTimeout(cfg, c.living)
-	if !c.fixed && c.slowest == c.own {
+	if !c.fixed && c.slowest == c.base {
 		pause *= 2 // an attempt may fail, and the daemons then slow down
 	}
 	return pause

@@ -16,7 +16,7 @@ import (
 
 // healthTime returns the time for an input of package health.
 func (m *Machine) healthTime(now time.Duration) health.Time {
-	return health.Time{Now: now, Timeout: m.cfg.TokenTimeout, Token: m.timers.token}
+	return health.Time{Now: now, Timeout: m.timers.base, Token: m.timers.stall}
 }
 
 // describeOthers summarizes the other daemons for package health.
@@ -40,14 +40,23 @@ func (m *Machine) maybeStayOut(now time.Duration, fx *Effects) bool {
 	if !m.cfg.Features.Has(evs.FeatureRollCall) || !m.health.MaybeLeave(m.healthTime(now), m.describeOthers()) {
 		return false
 	}
-	fx.Notes = append(fx.Notes, Note{Kind: NoteStaysOut, Reason: whyOut(m.Condition(now))})
+	fx.Notes = append(fx.Notes, Note{Kind: NoteStaysOut, Reason: m.whyOut(now, m.rows[0])})
 	return true
 }
 
-// whyOut returns the reason why a daemon with a condition stays out.
-func whyOut(c packet.Condition) Reason {
-	if c&packet.Lossy != 0 {
+// whyOut returns the reason why the unsound daemon r stays out. r may be this daemon.
+func (m *Machine) whyOut(now time.Duration, r *row) Reason {
+	c := r.condition
+	isSlow := r.delay.report.isSlow
+	if r.slot == 0 {
+		c = m.Condition(now)
+		isSlow = m.health.BlamesProgram()
+	}
+	switch {
+	case c&packet.Lossy != 0:
 		return ReasonUnreachable
+	case isSlow:
+		return ReasonLate
 	}
 	return ReasonFlapping
 }
@@ -62,7 +71,7 @@ func (m *Machine) maybeWithdraw(now time.Duration, fx *Effects) bool {
 	case m.state == StateGather:
 		m.beginGather(now, set{}, nil, fx)
 	default:
-		m.enterGather(now, whyOut(m.Condition(now)), m.cfg.Me, set{}, nil, fx)
+		m.enterGather(now, m.whyOut(now, m.rows[0]), m.cfg.Me, set{}, nil, fx)
 	}
 	return true
 }
@@ -109,6 +118,7 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 		return
 	}
 	condition := m.Condition(now)
+	reason := m.whyOut(now, m.rows[0])
 	why := m.health.Watch(m.healthTime(now), m.describeOthers(), condition&packet.Accusable != 0)
 	if why == health.NoReturn {
 		return
@@ -123,15 +133,15 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	if m.isVoteNeeded() {
 		m.forgetLoss() // otherwise the daemon leaves again before an update commits
 	}
-	fx.Notes = append(fx.Notes, Note{Kind: kind, Reason: whyOut(condition)})
+	fx.Notes = append(fx.Notes, Note{Kind: kind, Reason: reason})
 	m.sendSoon(now, 0, fx)
 }
 
 // takeCondition takes the condition in a packet of r, and notes when r begins to stay out.
-func (r *row) takeCondition(c packet.Condition, fx *Effects) {
+func (m *Machine) takeCondition(r *row, c packet.Condition, fx *Effects) {
 	newFlags := c &^ r.condition
-	if newFlags&packet.StaysOut != 0 {
-		fx.Notes = append(fx.Notes, Note{Kind: NotePeerStaysOut, Peer: r.id, Reason: whyOut(c)})
-	}
 	r.condition = c
+	if newFlags&packet.StaysOut != 0 {
+		fx.Notes = append(fx.Notes, Note{Kind: NotePeerStaysOut, Peer: r.id, Reason: m.whyOut(r.heardAt, r)})
+	}
 }

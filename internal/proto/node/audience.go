@@ -65,3 +65,11 @@ func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
 	m.order.HandleBusy(now, &m.ofx)
 	m.finish(now, fx)
 }
+
+// HandleSlow reports that the daemon's loop waits so long for Go's scheduler that it slows the ring. The host repeats
+// the call while that lasts.
+func (m *Machine) HandleSlow(now time.Duration, fx *Effects) {
+	m.begin()
+	m.order.HandleSlow(now, &m.ofx)
+	m.finish(now, fx)
+}

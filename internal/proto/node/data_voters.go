@@ -82,7 +82,7 @@ func (m *Machine) watchVoters(now time.Duration) {
 		w.committed = committed
 		w.movedAt = now
 	}
-	long := now-w.movedAt >= lackTime*m.order.RingConfig().TokenTimeout
+	long := now-w.movedAt >= lackTime*m.order.Membership().StallTime()
 	m.order.Membership().SetLacksVoters(long && len(m.replica.Absent()) > 0)
 }
 

@@ -157,7 +157,7 @@ func detailOf(causes []membership.Cause) evs.Detail {
 		case membership.ReasonVanished, membership.ReasonCutOff, membership.ReasonRestarted:
 			d = evs.DetailVanished
 		case membership.ReasonUnreachable, membership.ReasonHearsNobody, membership.ReasonFailedToReceive,
-			membership.ReasonRemoved, membership.ReasonStranger, membership.ReasonFlapping:
+			membership.ReasonRemoved, membership.ReasonStranger, membership.ReasonFlapping, membership.ReasonLate:
 			d = evs.DetailLeftOut
 		case membership.ReasonMerge, membership.ReasonStart:
 			d = evs.DetailMet

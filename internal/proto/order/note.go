@@ -111,6 +111,27 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text = "this daemon returns to the membership although it stalls or loses packets, " +
 			"because the majority or its clients need it, or the others lack processor time too"
 		out.Level = evs.Warn
+	case membership.NoteLate:
+		who := "a daemon"
+		if n.Peer.IsZero() {
+			who = "this daemon"
+		}
+		out.Topic = evs.TopicLate
+		out.Text = who + " answers late, so it stays out of the membership while the others have a quorum; " +
+			"check whether its network link is full. See: evensong help zones"
+		out.Level = evs.Warn
+		peer()
+		add("round_trip", n.RoundTrip.Round(time.Millisecond))
+	case membership.NoteLateEnds:
+		out.Topic = evs.TopicLateEnds
+		out.Text = "this daemon was late, and has returned to the membership"
+	case membership.NoteTimersTooShort:
+		out.Text = "the timers are too short for the round trips between the daemons; " +
+			"remove TokenTimeout, TimerProfile and the other timer settings, or raise TokenTimeout"
+		out.Level = evs.Warn
+		need, _ := m.membership.TimersTooShort()
+		add("round_trip", n.RoundTrip.Round(time.Millisecond))
+		add("needed_token_timeout", need)
 	case membership.NoteVariantDiffers:
 		out.Text, out.Level = "a daemon uses a different value for AcceleratedRing; set the same value in all files", evs.Warn
 		peer()
@@ -221,6 +242,9 @@ func topicOut(why membership.Reason) evs.Topic {
 	if why == membership.ReasonFlapping {
 		return evs.TopicFlapping
 	}
+	if why == membership.ReasonLate {
+		return evs.TopicLate
+	}
 	return evs.TopicLossy
 }
 
@@ -228,6 +252,9 @@ func topicOut(why membership.Reason) evs.Topic {
 func topicBack(why membership.Reason) evs.Topic {
 	if why == membership.ReasonFlapping {
 		return evs.TopicReturns
+	}
+	if why == membership.ReasonLate {
+		return evs.TopicLateEnds
 	}
 	return evs.TopicLossEnds
 }
@@ -237,6 +264,10 @@ func whyOut(why membership.Reason) string {
 	if why == membership.ReasonFlapping {
 		return "stalls again and again, so it stays out of the membership until it is steady; " +
 			"check whether its host swaps, or limits its processor time"
+	}
+	if why == membership.ReasonLate {
+		return "is slowed by the program that embeds it, so it stays out of the membership until the program " +
+			"leaves it enough CPU time"
 	}
 	return "loses packets on most of its links, so it stays out of the membership until they work; " +
 		"check the network of its host"

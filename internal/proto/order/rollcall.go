@@ -86,7 +86,7 @@ func (l *lateness) note(now, delay, span time.Duration) time.Duration {
 // no better. It grows on a slow network, too, where answers take as long as a rotation.
 func (m *Machine) rollStep(now time.Duration) time.Duration {
 	t := m.cfg.Ring.TokenTimeout
-	return max(t/stepParts, m.lateness.note(now, 0, lateSpan*t), m.ring.Rotation())
+	return max(t/stepParts, m.lateness.note(now, 0, lateSpan*t), m.ring.Rotation(), m.pace.RoundTrip)
 }
 
 func (m *Machine) messagesWait() bool { return m.backlog.Pending() > 0 || m.cursor.pos < m.ring.High() }
@@ -260,5 +260,12 @@ func (m *Machine) AllowsRollCall() bool { return m.membership.AllowsRollCall() }
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
 	m.now = now
 	m.membership.HandleBusy(now, &m.mfx)
+	m.finish(now, fx)
+}
+
+// HandleSlow reports that the program which embeds this daemon slows it greatly.
+func (m *Machine) HandleSlow(now time.Duration, fx *Effects) {
+	m.now = now
+	m.membership.HandleSlow(now, &m.mfx)
 	m.finish(now, fx)
 }

@@ -88,7 +88,7 @@ const (
 //	           · address length 1 (0, 4, 16), address, port 2 · heard ⌈n/8⌉
 //	    facts: length 2, bytes
 //	    extension: poor ⌈n/8⌉ · lists 4 for each whole proc
-//	    level 1: a Quorum for each whole proc
+//	    level 1: a Quorum for each whole proc · Timing
 //
 // Flag 1 of the parameters: the ring is accelerated. Flag 2: the packet is brief (evs.FeatureBrief). Then all procs but
 // the first have only the low 6 bytes of their incarnation. So the packet of 128 daemons fits a BaseDatagram, if it has
@@ -103,9 +103,10 @@ type Join struct {
 	TokenTimeout  uint32 // milliseconds
 	ProbeInterval uint32 // milliseconds: how often the sender probes at least
 	Proposal      Bits
-	Listed        Bits // daemons in the sender's configuration, as indices into Procs; all if it accepts every daemon
-	Poor          Bits // daemons whose packets the sender loses, likewise; nil: the packet has no extension
-	Level1        bool // the extension, if there is one, has the fields of evs.Level1
+	Listed        Bits   // daemons in the sender's configuration, as indices into Procs; all if it accepts every daemon
+	Poor          Bits   // daemons whose packets the sender loses, likewise; nil: the packet has no extension
+	Level1        bool   // the extension, if there is one, has the fields of evs.Level1
+	Timing        Timing // only with Level1
 	Procs         []ProcInfo
 	Named         []evs.Incarnation // of a brief packet: the daemons after Procs[0] to which the bits refer; see NamedMask
 	Facts         []byte
@@ -183,6 +184,7 @@ func AppendJoin(b []byte, j *Join) []byte {
 	}
 	if j.Level1 {
 		b = appendQuorums(b, j.Procs)
+		b = appendTiming(b, &j.Timing)
 	}
 	return b
 }
@@ -227,7 +229,7 @@ func ReadJoin(body []byte, j *Join) error {
 		j.Procs = make([]ProcInfo, rows)
 	}
 	*j = Join{State: state, Accelerated: flags&joinAccelerated != 0, TokenTimeout: timeout, ProbeInterval: probe,
-		Procs: j.Procs[:rows], Named: j.Named[:0]}
+		Procs: j.Procs[:rows], Named: j.Named[:0], Timing: Timing{Echoes: j.Timing.Echoes[:0]}}
 	j.Proposal, j.Listed = r.bytes((n+7)/8), r.bytes((n+7)/8)
 	for i := range j.Procs {
 		p := &j.Procs[i]
@@ -266,6 +268,7 @@ func ReadJoin(body []byte, j *Join) error {
 	j.Level1 = flags&joinLevel1 != 0
 	if j.Level1 {
 		r.quorums(j.Procs, n)
+		r.timing(&j.Timing, n)
 	}
 	if r.bad || len(r.b) != 0 {
 		return ErrBody

@@ -62,8 +62,8 @@ type Config struct {
 	// IPVersion, 4 or 6, is the only kind of address that host names stand for. Zero: IPv4, or IPv6 if a name has no
 	// other.
 	IPVersion int
-	// Wide means that the first daemons of the segments are not in one network (/16 for IPv4, /48 for IPv6). Timers
-	// should then be those of a wide-area network. It is known once all addresses are (after Resolve).
+	// Wide means that the first daemons of the segments are not in one network (/16 for IPv4, /48 for IPv6). Releases
+	// before 0.5.0 then choose the timers of a wide-area network. It is known once all addresses are (after Resolve).
 	Wide bool
 
 	// Primary is the rule by which a configuration of daemons is primary: PrimaryMajority, or PrimaryNone. Empty:
@@ -324,16 +324,25 @@ func (r Ring) WithDefaults(defaults Ring) Ring {
 type Profile uint8
 
 const (
-	ProfileAuto Profile = iota // for a wide-area network if the configuration is Wide
+	ProfileAuto Profile = iota // the timers follow the measured round trips
 	ProfileLAN                 // daemons near each other
 	ProfileWAN                 // daemons far from each other
 )
 
-// WideTimers reports whether timers that are not set have the defaults for a wide-area network. It is known after
-// Resolve.
+// WideTimers reports whether timers that are neither set nor measured have the defaults for a wide-area network. It is
+// known after Resolve.
 func (c *Config) WideTimers() bool {
-	return c.Timers.Profile == ProfileWAN || c.Timers.Profile == ProfileAuto && c.Wide
+	byAddresses := c.Timers.Profile == ProfileAuto && c.Wide && !c.Embedded
+	return c.Timers.Profile == ProfileWAN || byAddresses
 }
+
+// AreSet reports whether the operator has set a timer that the protocols use.
+func (t *Timers) AreSet() bool {
+	return max(t.TokenTimeout, t.Hurry, t.Join, t.Gather, t.Form, t.Lookup) != 0
+}
+
+// AreMeasured reports whether the timers follow the round trips, because the operator has set no timer and no profile.
+func (t *Timers) AreMeasured() bool { return t.Profile == ProfileAuto && !t.AreSet() }
 
 // Timers are the nine timers of Spread, and the profile of the defaults. Zero means that the operator has not set the
 // timer. A file may set any of them.

@@ -141,7 +141,8 @@ var settings = []Setting{
 			"auto does so only where no program notices it. off at one daemon turns it off for all.",
 		func(c *Config) field { return choice(&c.Timers.FastExclusion, "auto", "on", "off") }},
 	{"Timers", "TimerProfile", "timer-profile", "PROFILE", "auto", OnReload,
-		"Timer defaults for one local network (LAN) or several networks (WAN). auto selects WAN if the daemons are in different networks.",
+		"auto lets the timers follow the measured round trips, unless a timer is set. " +
+			"LAN and WAN select fixed defaults for a local or a wide-area network.",
 		func(c *Config) field { return choice(&c.Timers.Profile, "auto", "LAN", "WAN") }},
 	{"Timers", "WideAreaNetwork", "", "", "unset", OnReload,
 		"TimerProfile in files for Spread 5: yes means WAN, no means LAN.",

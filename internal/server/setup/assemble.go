@@ -295,6 +295,9 @@ func isForeign(a netip.Addr) bool {
 func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config, func([]byte, []string) []string, error) {
 	rc := RingConfig(c)
 	facts := config.FactsOf(c, rc.TokenTimeout)
+	if MembershipConfig(c).Wide {
+		facts.TokenTimeout = membership.WideTokenTimeout // as a released daemon with this file reports it
+	}
 	encoded, err := facts.AppendBinary(nil)
 	if err != nil {
 		return node.Config{}, nil, err
@@ -365,10 +368,6 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	}, nil
 }
 
-// wideTokenTimeout is the default token timeout in a wide-area network. A rotation between continents takes up to about
-// a second, and one lost token must not end the ring.
-const wideTokenTimeout = 2 * time.Second
-
 // Buffer sizes in a wide-area network, where a daemon sends up to ring.DefaultTuneFar packets in one token visit.
 const (
 	wideInputBytes  = 1 << 20 // one client can queue enough messages for a whole visit
@@ -378,8 +377,8 @@ const (
 // RingConfig returns the settings of the ring, with all defaults.
 func RingConfig(c *config.Config) ring.Config {
 	r := ring.Config{TokenTimeout: c.Timers.TokenTimeout, PersonalWindow: c.Ring.Personal, GlobalWindow: c.Ring.Global, AcceleratedWindow: c.Ring.AcceleratedWindow, PacketBytes: c.Ring.PacketBytes}
-	if r.TokenTimeout == 0 && c.WideTimers() {
-		r.TokenTimeout = wideTokenTimeout
+	if r.TokenTimeout == 0 && c.WideTimers() && !c.Timers.AreMeasured() {
+		r.TokenTimeout = membership.WideTokenTimeout
 	}
 	if c.Timers.Hurry > 0 && 2*c.Timers.Hurry <= r.WithDefaults().TokenTimeout {
 		r.TokenRetransmit = c.Timers.Hurry
@@ -442,7 +441,9 @@ func MembershipConfig(c *config.Config) membership.Config {
 	m := membership.Config{Features: evs.AllFeatures, TokenTimeout: t, ConsensusTimeout: c.Timers.Gather, CommitTimeout: c.Timers.Form, JoinInterval: c.Timers.Join, ProbeInterval: c.Timers.Lookup}
 	d := m.WithDefaults()
 	set := c.Timers
-	m.FixedTimers = max(set.TokenTimeout, set.Hurry, set.Join, set.Gather, set.Form, set.Lookup) != 0
+	m.FixedTimers = set.AreSet()
+	m.Local = set.Profile == config.ProfileLAN
+	m.Wide = set.AreMeasured() && c.WideTimers()
 	m.RollCall = rollCalls[set.FastExclusion]
 	m.JoinInterval = min(d.JoinInterval, d.ConsensusTimeout/4, d.CommitTimeout/2)
 	m.ReachTimeout = max(d.ReachTimeout, 3*d.ProbeInterval)

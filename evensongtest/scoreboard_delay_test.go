@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"fmt"
+	"time"
+)
+
+// delayed delays the packets to a daemon, and those from it.
+func delayed(in, out time.Duration) func(*daemon) {
+	return func(d *daemon) {
+		d.faults.in.delay = in
+		d.faults.out.delay = out
+	}
+}
+
+// jittery lets each packet of a daemon take up to so much longer.
+func jittery(most time.Duration) func(*daemon) {
+	return func(d *daemon) {
+		for _, other := range d.c.daemons {
+			d.c.link(d, other).jitter = most
+			d.c.link(other, d).jitter = most
+		}
+	}
+}
+
+// downloading fills a daemon's link of 20 Mbit/s. Like TCP, the download speeds up until the queue overflows, and then
+// lets a third of it drain.
+func downloading(queue time.Duration) func(*daemon) {
+	const step = 5 * time.Millisecond
+	const byteTime = 400 * time.Nanosecond
+	var send func(d *daemon)
+	send = func(d *daemon) {
+		if d.faults.over {
+			return
+		}
+		_, fits := d.faults.in.pass(d.c.now(), int(step*5/4/byteTime))
+		rest := step
+		if !fits {
+			rest = queue / 3
+		}
+		d.c.after(rest, func() { send(d) })
+	}
+	return func(d *daemon) {
+		d.faults.in = lane{byteTime: byteTime, queue: queue}
+		send(d)
+	}
+}
+
+// delayRows returns the scoreboard's rows for delay. Their times are round trips.
+func delayRows() (rows []row) {
+	add := func(ofAll bool, begin func(*daemon), format string, d time.Duration) {
+		rows = append(rows, row{minorityFault{name: fmt.Sprintf(format, d), begin: begin}, ofAll})
+	}
+	for _, trip := range millis(20, 100, 300, 2000) {
+		add(false, delayed(trip/2, trip/2), "%v late", trip)
+		add(false, delayed(trip, 0), "receives %v late", trip)
+		add(false, delayed(0, trip), "sends %v late", trip)
+	}
+	const spell = 200 * time.Millisecond
+	add(false, every2s(time.Second, delayed(spell/2, spell/2), delayed(0, 0)), "%v late every 2 s", spell)
+	add(false, jittery(spell/2), "jitter of %v", spell)
+	for _, queue := range millis(150, 1000) {
+		add(false, downloading(queue), "full queue of %v", queue)
+	}
+	for _, trip := range millis(2, 20, 100, 300) {
+		add(true, delayed(trip/2, 0), "all move %v apart", trip)
+	}
+	return rows
+}
+
+func millis(values ...time.Duration) []time.Duration {
+	for i := range values {
+		values[i] *= time.Millisecond
+	}
+	return values
+}

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
+	"evensong/internal/proto/packet"
+	"evensong/internal/proto/rtt"
+)
+
+// Daemons of evs.Level1 measure round trips with their Joins and probes, so the measurement needs no ring and no packet
+// of its own. Each packet has a stamp of its sender's clock, and echoes the last stamps of the other daemons. The
+// clocks need not agree.
+
+const (
+	// maxRoundTrip bounds a sample, and so the timers that follow from the samples.
+	maxRoundTrip = 5 * time.Second
+	// maxEchoAge bounds how long a stamp is echoed, because clocks run at slightly different rates.
+	maxEchoAge = 10 * time.Second
+	// briefEchoes is the number of daemons that get an echo in turn in a brief packet, which must fit one datagram.
+	briefEchoes = 12
+)
+
+// delay has the round trips between another daemon and this one.
+type delay struct {
+	health.Delay
+	stamp   packet.Stamp  // of its last packet
+	stampAt time.Duration // when that arrived; zero: it has sent no stamp
+	report  delayReport
+	isNoted bool // the log says that it is late
+}
+
+// delayReport is what a daemon says about its own paths. See packet.Timing.
+type delayReport struct {
+	longest, next time.Duration
+	late          set
+	isSlow        bool
+}
+
+// RoundTrip returns the estimate for the path to another daemon. It has no sample for a daemon below level 1.
+func (m *Machine) RoundTrip(p evs.ProcID) rtt.Estimator {
+	if r := m.byInc[p.Inc]; r != nil {
+		return r.delay.Trip()
+	}
+	return rtt.Estimator{}
+}
+
+// timingOf returns the Timing of a packet whose indices refer to slots. The caller adds the late paths.
+func (m *Machine) timingOf(now time.Duration, slots []int, isBrief bool) packet.Timing {
+	counted := m.counted(now)
+	t := packet.Timing{Stalled: m.hasRunLate(now), Slow: m.health.BlamesProgram(), Sent: packet.StampOf(now)}
+	t.Longest, t.Next = m.ownTrips(counted)
+	before := m.neighbor(counted, -1) // it reports the path to this daemon as a part of the rotation
+	turn := int(m.rows[0].version * briefEchoes % uint64(len(slots)))
+	for i, s := range slots {
+		r := m.rows[s]
+		age := now - r.delay.stampAt
+		hasTurn := !isBrief || r == before || (i+turn)%len(slots) < briefEchoes
+		if hasTurn && r.delay.stampAt != 0 && age <= maxEchoAge {
+			t.Echoes = append(t.Echoes, packet.Echo{Proc: uint8(i), Stamp: r.delay.stamp + packet.StampOf(age)})
+		}
+	}
+	return t
+}
+
+// takeTiming takes the Timing of a packet that has just come from r.
+func (m *Machine) takeTiming(now time.Duration, r *row, t *packet.Timing, slots *slotMap) {
+	d := &r.delay
+	was := *d
+	d.stamp = t.Sent
+	d.stampAt = now
+	d.report = delayReport{longest: min(t.Longest, maxRoundTrip), next: min(t.Next, maxRoundTrip), isSlow: t.Slow}
+	if t.Late != nil {
+		d.report.late = slots.of(t.Late)
+	}
+	mine := slices.IndexFunc(t.Echoes, func(e packet.Echo) bool { return slots.list[e.Proc] == 0 })
+	if mine >= 0 {
+		m.takeSample(now, r, min(t.Echoes[mine].Stamp.Age(now), maxRoundTrip), t.Stalled)
+	}
+	hasRisen := max(d.Allowance(), d.report.longest) > max(m.timers.distance.RoundTrip, nearRoundTrip)
+	hasChanged := d.report != was.report || d.Allowance() != was.Allowance()
+	if d.IsLate() != was.IsLate() || d.report.late != was.report.late || (hasChanged && hasRisen) {
+		m.keepPace(now) // other changes can wait for the next tick
+	}
+}
+
+// takeSample records a round trip to r. A sample that may include a wait for the CPU can only lower the estimate,
+// because the rules for overload deal with such waits.
+func (m *Machine) takeSample(now time.Duration, r *row, sample time.Duration, hasStalled bool) {
+	trip := r.delay.Trip()
+	if trip.Known() && (hasStalled || m.hasRunLate(now)) {
+		sample = min(sample, trip.Present())
+	}
+	r.delay.Note(now, sample, m.limitsFor(now, r))
+}
+
+// hasRunLate reports whether packets may lately have waited for this daemon to run.
+func (m *Machine) hasRunLate(now time.Duration) bool {
+	return m.health.HasRunLate(m.healthTime(now), m.largeSize())
+}

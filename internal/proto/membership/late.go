@@ -1,0 +1,238 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
+	"evensong/internal/proto/packet"
+)
+
+// A daemon behind a late path stays out while the others have a majority (LIVE-16). Unlike an unsound daemon, it cannot
+// decide that itself, because its decision would arrive late too. So the others keep it out: their rows say that they
+// do not hear it, and their timers ignore it.
+//
+// Delay alone ends no ring. A late member stays until the token times out, a roll call excludes it, or the ring changes
+// for another reason.
+
+// maxDistance is the longest round trip that counts as distance without settings: 300 ms, and a margin for jitter.
+const maxDistance = 330 * time.Millisecond
+
+// toleratedTrip returns the longest round trip with which a ring forms under the timers for the usual distances. The
+// Commit token takes each path twice.
+func (m *Machine) toleratedTrip(living set) time.Duration {
+	c := m.timers.conditions
+	c.slowest = m.pace.Slowest
+	c.distance = Distance{}
+	for _, s := range m.order {
+		if living.has(s) && m.Estimates() {
+			c.distance.Rotation = max(c.distance.Rotation, m.rows[s].delay.Usual())
+		}
+	}
+	return c.commitTimeout(&m.cfg, living.len()) / 2
+}
+
+// limitsFor returns the limits for the path to r.
+func (m *Machine) limitsFor(now time.Duration, r *row) health.Limits {
+	limits := health.Limits{Tolerated: m.tolerated}
+	switch {
+	case !m.Estimates():
+	case !r.delay.Trip().Confirmed() && m.areMostPathsLate(now, r):
+		// The delay is this daemon's own, so it is not the distance of a newcomer.
+	case m.cfg.Wide: // releases form a ring up to this round trip
+		wide := Config{TokenTimeout: WideTokenTimeout}.WithDefaults()
+		limits.Distance = (&conditions{living: m.timers.living}).commitTimeout(&wide, m.living(now).len()) / 2
+	default:
+		limits.Distance = maxDistance
+	}
+	return limits
+}
+
+// areMostPathsLate reports whether most of the paths to the living daemons other than r are late.
+func (m *Machine) areMostPathsLate(now time.Duration, r *row) bool {
+	others := m.living(now)
+	others.del(0)
+	others.del(r.slot)
+	return 2*m.latePaths().and(others).len() > others.len()
+}
+
+// latePaths returns the daemons to which this one measures a late path.
+func (m *Machine) latePaths() (late set) {
+	for _, s := range m.order {
+		if m.rows[s].delay.IsLate() {
+			late.add(s)
+		}
+	}
+	return late
+}
+
+// farEnds returns the end of each late path that is clearly farther from this daemon. So all healthy daemons blame the
+// same one, even if only one of them finds its path late.
+func (m *Machine) farEnds(living set) set {
+	far := m.latePaths()
+	isFarther := func(a, b int) bool {
+		near := m.rows[b].delay.Trip()
+		isKnown := b == 0 || near.Known()
+		return isKnown && m.rows[a].delay.Trip().Present() > 2*near.Present()+nearRoundTrip
+	}
+	for _, a := range m.order {
+		ends := m.rows[a].delay.report.late.and(living)
+		if !living.has(a) || ends.empty() {
+			continue
+		}
+		for _, b := range m.order {
+			switch {
+			case !ends.has(b):
+			case isFarther(a, b):
+				far.add(a)
+			case isFarther(b, a):
+				far.add(b)
+			}
+		}
+	}
+	return far
+}
+
+// findLate updates the set of late daemons. If the others have no majority, it lets the nearest ones in first.
+func (m *Machine) findLate(now time.Duration) {
+	living := m.living(now)
+	m.tolerated = m.toleratedTrip(living)
+	late := m.farEnds(living)
+	if !late.empty() && now < m.votesNeededUntil {
+		late = late.minus(m.quorumOf(m.dataVoters).of)
+	}
+	for !late.and(living).empty() && !m.haveMajority(living.minus(late)) {
+		late = late.minus(m.nearest(late.and(living)))
+	}
+	for _, s := range m.order {
+		if m.late.has(s) && !late.has(s) {
+			m.rows[s].forgive() // its delay explains the failures
+		}
+	}
+	m.late = late
+}
+
+// nearest returns the nearest daemon of c, and those for which that daemon's timers are long enough.
+func (m *Machine) nearest(c set) (found set) {
+	least := maxRoundTrip
+	for _, s := range m.order {
+		if c.has(s) {
+			least = min(least, m.rows[s].delay.Trip().Present())
+		}
+	}
+	for _, s := range m.order {
+		if c.has(s) && m.rows[s].delay.Trip().Present() <= 2*least+m.tolerated {
+			found.add(s)
+		}
+	}
+	return found
+}
+
+// shuns reports whether this daemon keeps r out because r is late.
+func (m *Machine) shuns(r *row) bool {
+	switch {
+	case !m.late.has(r.slot):
+		return false
+	case m.attempt != nil:
+		return !m.attempt.set.has(r.slot)
+	}
+	return m.state != StateOperational || !m.confSet.has(r.slot)
+}
+
+// maybeReplaceLate ends a ring with a late member if other daemons wait to join it, because they may shun that member.
+// It reports whether it has ended the ring.
+func (m *Machine) maybeReplaceLate(now time.Duration, fx *Effects) bool {
+	late := m.late.and(m.confSet)
+	if late.empty() {
+		return false
+	}
+	prompt := m.confSet.minus(late)
+	newcomers := m.extend(prompt, m.rows[0].heard.minus(late)).minus(prompt)
+	if newcomers.empty() {
+		return false
+	}
+	m.enterGather(now, ReasonLate, m.rows[m.lowest(late)].id, newcomers, nil, fx)
+	return true
+}
+
+// watchDelays runs at each tick. It lets late voters in if updates wait for them, and writes the notes about delays.
+func (m *Machine) watchDelays(now time.Duration, fx *Effects) {
+	m.judgeTimers(now, fx)
+	if !m.late.empty() {
+		m.maybeCallVoters(now)
+	}
+	for _, s := range m.order {
+		r := m.rows[s]
+		switch {
+		case !r.delay.isNoted && m.isKeptOutLate(now, r):
+			r.delay.isNoted = true
+			fx.Notes = append(fx.Notes, m.lateNote(r))
+		case r.delay.isNoted && m.confSet.has(s) && m.isMajority(m.confSet):
+			r.delay.isNoted = false
+			if s == 0 {
+				fx.Notes = append(fx.Notes, Note{Kind: NoteLateEnds})
+			}
+		}
+	}
+}
+
+// maybeCallVoters lets the late voters in for a while if the majority lacks votes, for example because of a full disk.
+// The bootstrap needs all voters.
+func (m *Machine) maybeCallVoters(now time.Duration) {
+	lacks := func(s int) bool { return !m.late.has(s) && m.conditionOf(now, s)&packet.LacksVoters != 0 }
+	living := m.living(now)
+	hasData := func(s int) bool { return m.rows[s].quorum.version.Epoch != 0 }
+	haveAllVoters := m.quorumOf(m.dataVoters).of.and(living).len() == len(m.dataVoters)
+	mayBootstrap := haveAllVoters && !slices.ContainsFunc(m.order, hasData)
+	if mayBootstrap || slices.ContainsFunc(m.order, lacks) {
+		longest, _ := m.ownTrips(living)
+		m.votesNeededUntil = now + health.Memory*(m.cfg.TokenTimeout+longest)
+	}
+}
+
+// lateNote returns the note that r is late. r may be this daemon.
+func (m *Machine) lateNote(r *row) Note {
+	if r.slot != 0 {
+		return Note{Kind: NoteLate, Peer: r.id, RoundTrip: r.delay.Trip().Present()}
+	}
+	return Note{Kind: NoteLate, RoundTrip: m.rows[m.lowest(m.latePaths())].delay.Trip().Present()}
+}
+
+// isKeptOutLate reports whether a majority goes on without r because r is late. r may be this daemon.
+func (m *Machine) isKeptOutLate(now time.Duration, r *row) bool {
+	if r.slot != 0 {
+		return m.late.has(r.slot) && !m.confSet.has(r.slot) && m.isLiving(now, r) && m.isMajority(m.confSet)
+	}
+	shunsMe := func(s int) bool {
+		q := m.rows[s]
+		isApart := !m.confSet.has(s) && !q.heard.has(0)
+		return q.delay.IsLate() && isApart && m.isLiving(now, q) && m.isMajority(m.configurationOf(now, q))
+	}
+	return slices.ContainsFunc(m.order, shunsMe)
+}
+
+// Late returns the names of the daemons that stay out because their network or their program delays them, this one
+// included.
+func (m *Machine) Late(now time.Duration) (names []string) {
+	for _, s := range m.order {
+		r := m.rows[s]
+		isSlow := m.conditionOf(now, s)&packet.StaysOut != 0 && m.whyOut(now, r) == ReasonLate
+		if isSlow || m.isKeptOutLate(now, r) {
+			names = append(names, r.id.Name)
+		}
+	}
+	return names
+}
+
+// HandleSlow reports that the program which embeds this daemon slows it greatly. The owner repeats that every second.
+// A daemon with chosen timers, or with clients of groups, stays in until the token times out.
+func (m *Machine) HandleSlow(now time.Duration, fx *Effects) {
+	isUnsound := m.health.Slowed(m.healthTime(now))
+	isSpared := m.cfg.FixedTimers || m.audience.OfThis || !m.cfg.Features.Has(evs.Level1)
+	if isUnsound && !isSpared && m.isWithOthers() {
+		m.maybeWithdraw(now, fx)
+	}
+}

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package packet
+
+import (
+	"encoding/binary"
+	"time"
+)
+
+// A Stamp is a reading of a daemon's clock in microseconds. It wraps around after 71 minutes.
+type Stamp uint32
+
+// StampOf returns the stamp of a time, or the difference between two stamps that lie so far apart.
+func StampOf(t time.Duration) Stamp { return Stamp(t / time.Microsecond) }
+
+// Age returns the time from s until now. It is negative if s is later.
+func (s Stamp) Age(now time.Duration) time.Duration {
+	return time.Duration(int32(StampOf(now)-s)) * time.Microsecond
+}
+
+// An Echo returns the last stamp of a daemon, plus the time since that stamp arrived. At that daemon, the age of the
+// echo is one round trip.
+type Echo struct {
+	Proc  uint8 // index of the daemon in the Join
+	Stamp Stamp
+}
+
+// EchoBytes is the length of an Echo.
+const EchoBytes = 5
+
+// Timing has the fields of a Join that measure round trips, and report them (evs.Level1).
+//
+//	+0 flags 1 · sent 4 · longest, µs 4 · next, µs 4 · number of echoes 1
+//	+14 echoes: proc 1 · stamp 4
+//	    late ⌈n/8⌉, only with flag 4
+//
+// Flag 1 is Stalled, and flag 2 is Slow.
+type Timing struct {
+	Stalled bool          // the sender has run late, so its echoes may include a wait for the CPU
+	Slow    bool          // the sender stays out because its own program slows it
+	Sent    Stamp         // by the sender's clock
+	Longest time.Duration // the longest round trip for which the sender's timers allow
+	Next    time.Duration // the same for the path to its successor in the ring
+	Echoes  []Echo        // fewer than MaxProcs
+	Late    Bits          // daemons to which the sender's path is late, as indices into the Join; nil: none
+}
+
+// The flags of a Timing.
+const (
+	timingStalled = 1
+	timingSlow    = 2
+	timingLate    = 4
+)
+
+func appendTiming(b []byte, t *Timing) []byte {
+	le := binary.LittleEndian
+	var flags byte
+	if t.Stalled {
+		flags |= timingStalled
+	}
+	if t.Slow {
+		flags |= timingSlow
+	}
+	if t.Late != nil {
+		flags |= timingLate
+	}
+	b = le.AppendUint32(append(b, flags), uint32(t.Sent))
+	b = le.AppendUint32(b, uint32(t.Longest/time.Microsecond))
+	b = le.AppendUint32(b, uint32(t.Next/time.Microsecond))
+	b = append(b, byte(len(t.Echoes)))
+	for _, e := range t.Echoes {
+		b = le.AppendUint32(append(b, e.Proc), uint32(e.Stamp))
+	}
+	return append(b, t.Late...)
+}
+
+// timing reads the Timing of a Join that names n daemons. It appends to t.Echoes.
+func (r *reader) timing(t *Timing, n int) {
+	flags := r.u8()
+	r.bad = r.bad || flags >= 2*timingLate
+	t.Stalled = flags&timingStalled != 0
+	t.Slow = flags&timingSlow != 0
+	t.Sent = Stamp(r.u32())
+	t.Longest = time.Duration(r.u32()) * time.Microsecond
+	t.Next = time.Duration(r.u32()) * time.Microsecond
+	for range r.u8() {
+		e := Echo{r.u8(), Stamp(r.u32())}
+		if r.bad || int(e.Proc) >= n {
+			r.bad = true
+			return
+		}
+		t.Echoes = append(t.Echoes, e)
+	}
+	if flags&timingLate != 0 {
+		t.Late = r.bytes((n + 7) / 8)
+	}
+}
