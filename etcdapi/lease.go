@@ -29,7 +29,8 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	if r.TTL > seconds(data.MaxTTL) {
 		return nil, cmp.Or(s.require(ctx, dataserver.NeedLogin), rpctypes.ErrGRPCLeaseTTLTooLarge)
 	}
-	ttl := max(r.TTL, leastTTL)
+	// As in etcd, the shortest lease grows with the timers: it must outlast its renewals.
+	ttl := max(r.TTL, leastTTL+seconds(s.status.Load().Delay))
 	c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreGrant, Lease: r.ID, TTL: time.Duration(ttl) * time.Second})
 	if err != nil {
 		return nil, err

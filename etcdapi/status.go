@@ -28,7 +28,7 @@ const (
 	// startTime is how long calls wait for the store of a new port.
 	startTime = 5 * time.Second
 	// An ordinary change of the ring is shorter than cutOffTime. After that time without a majority, the port refuses
-	// calls with the metadata "hasleader". After endTime it ends such streams.
+	// calls with the metadata "hasleader". After endTime it ends such streams. The network's delay adds to both.
 	cutOffTime, endTime = time.Second, 3 * time.Second
 )
 
@@ -121,10 +121,10 @@ func (m *majority) note(st *dataserver.PortStatus) {
 			m.logged = "ready"
 			m.log.Info("the port for etcd's clients is ready", "url", m.URL)
 		}
-	case m.hasStarted && away >= cutOffTime:
+	case m.hasStarted && away >= cutOffTime+st.Delay:
 		// The calls of a daemon that has failed get its reason instead.
 		next.isCutOff = !failed
-		if away >= endTime {
+		if away >= endTime+st.Delay {
 			m.disconnect()
 		}
 		if away >= endTime && m.logged != st.Err.Error() {

@@ -100,6 +100,13 @@ func statusOverTime(t *testing.T) {
 			t.Errorf("step %d: got %v, %v, %v, %d; want %+v", i, m.hasStarted, st.isCutOff, over, lines, c)
 		}
 	}
+	distant := &dataserver.PortStatus{Err: dataserver.ErrNoMajority, Delay: endTime}
+	m.note(distant)
+	time.Sleep(endTime)
+	m.note(distant)
+	if s.status.Load().isCutOff {
+		t.Error("an ordinary change of a distant ring cuts the port off")
+	}
 }
 
 // Patroni takes a member with a lower term for stale. Each kind of answer must have the same one.

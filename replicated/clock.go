@@ -28,7 +28,7 @@ const (
 	silentTicks = 12
 	// moveTicks without a majority make the space search for a better daemon.
 	moveTicks = 2
-	// stallTicks without an answer have the same effect.
+	// stallTicks without an answer have the same effect. A slow ring gets more time: see stallTime.
 	stallTicks = 3
 	// slowBytes is what a slow link carries in a tick.
 	slowBytes = 128 << 10
@@ -200,7 +200,8 @@ func (s *Space) isStalled() bool {
 	if s.retries.barred { // a refusal is an answer
 		return false
 	}
-	waits := func(c *call) bool { return s.tick-max(c.since, s.progress) >= stallTicks }
+	limit := int(s.terms.stallTime() / tickTime)
+	waits := func(c *call) bool { return s.tick-max(c.since, s.progress) >= limit }
 	return len(s.sent) > 0 && waits(&s.sent[0].call) || len(s.waiting) > 0 && waits(&s.waiting[0].call) ||
 		len(s.reading) > 0 && waits(s.reading[0]) || s.isKeepaliveLate()
 }

@@ -103,7 +103,9 @@ func (s *Space) awaitRemovals() {
 		s.holders.removals.Wait()
 		close(removed)
 	}()
-	late := time.NewTimer(handoverTime)
+	s.mu.Lock()
+	late := time.NewTimer(max(handoverTime, s.terms.stallTime()))
+	s.mu.Unlock()
 	defer late.Stop()
 	select {
 	case <-removed:

@@ -168,7 +168,7 @@ func (s *Space) advanceKeepalive() bool {
 // usual. The caller holds the lock.
 func (s *Space) isKeepaliveLate() bool {
 	k := &s.keepalive
-	return s.needsSession() && !k.asked.IsZero() && time.Since(k.asked) >= max(k.lease/4, stallTicks*tickTime)
+	return s.needsSession() && !k.asked.IsZero() && time.Since(k.asked) >= max(k.lease/4, s.terms.stallTime())
 }
 
 func (s *Space) needsSession() bool { return s.keepalive.users > 0 || len(s.ephemerals) > 0 }

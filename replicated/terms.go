@@ -131,12 +131,10 @@ func (s *Space) finishOpening() {
 	s.opening = nil
 }
 
-// sendTerms tells a daemon the options. It must come before the first KEEP. The caller holds the lock.
+// sendTerms tells a daemon the options. It must come before the first KEEP. A space without options asks too, because
+// the lease in the answer shows how slow the ring is. The caller holds the lock.
 func (s *Space) sendTerms(daemon frame.NativeDataFlags) {
 	t := &s.terms
-	if !t.isAsked() {
-		return
-	}
 	if daemon&frame.NativeDataTerms == 0 {
 		t.grant = frame.NativeGrantInfo{Sentence: needsNewDaemon}
 		t.isGranted = true
@@ -165,6 +163,9 @@ func (t *terms) forgetGrant() {
 
 // describe adds the terms in force to a status.
 func (t *terms) describe(status *Status) {
+	if !t.isAsked() {
+		return
+	}
 	status.Lease = t.grantedLease()
 	status.ReleasesOnExit = t.grant.OnExit
 	status.Fallback = t.grant.Sentence
@@ -178,6 +179,10 @@ func (t *terms) describe(status *Status) {
 func (t *terms) grantedLease() time.Duration {
 	return time.Duration(t.grant.LeaseMillis) * time.Millisecond
 }
+
+// stallTime returns how long a request may wait before the space searches for a better daemon. The lease follows the
+// timers of the ring, and a quarter of it is longer than a commit.
+func (t *terms) stallTime() time.Duration { return max(t.grantedLease()/4, stallTicks*tickTime) }
 
 // scheduleRenewal sends the next KEEP of a short lease, for which the ticks are too coarse. The daemon has answered the
 // KEEP that was sent at asked. The caller holds the lock.

@@ -34,8 +34,13 @@ class TestArguments(unittest.TestCase):
 
 @unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
 class TestLease(test_space.Spaces):
-    """These daemons expect pauses of 3.6 s. So their shortest lease is 7.2 s, and their usual one 11 s. When the
-    cluster's first session begins, all leases are 3 s for the time of one commit."""
+    """These daemons expect pauses of 3.6 s. So their shortest lease is 7.2 s, and their usual one 11 s."""
+
+    def test_patience_follows_timers(self) -> None:
+        s = self.space()
+        s.put("m", "k", 1)
+        until(lambda: s._engine.negotiation.pause == 11 / 4)
+        self.assertIsNone(s.terms())
 
     def test_lease_follows_timers(self) -> None:
         self.assertIsNone(self.space().terms())

@@ -89,7 +89,8 @@ class _Claim:
         """Waits until the entry is the first one. A timeout of about 0 does not end the attempt at a free lock."""
         engine, until = self._engine, _until(timeout)
         once = timeout is not None and timeout < _INSTANT
-        grace = time.monotonic() + _UNSENT if once else until
+        began = time.monotonic()
+        grace = began + _UNSENT if once else until
         with engine.mutex:
             self._join()
         while True:
@@ -108,6 +109,8 @@ class _Claim:
                 now = time.monotonic()
                 if once and grace is not None and engine.withheld:  # the attempt waits out the leases of earlier data
                     grace = max(grace, engine.withheld + _UNSENT)
+                if once and grace is not None:  # the attempt takes several commits
+                    grace = max(grace, began + _UNSENT + engine.negotiation.pause)
                 if until is not None and grace is not None and now >= (until if self._is_blocked() else grace):
                     raise TimeoutError(self._obstacle())
                 if self._is_gone():

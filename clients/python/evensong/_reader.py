@@ -252,8 +252,9 @@ class _Reader(_State):
         if not waits:
             self._waited = now
         # With slow timers the lease is longer, and so are the usual pauses.
-        late = self._needs_session() and self._asked is not None and now - self._asked >= max(self._lease / 4, _STALLED)
-        troubled = late or self._is_deaf(now) or now - self._served >= _ALONE or now - self._waited >= _STALLED
+        stalled = max(self.negotiation.pause, _STALLED)
+        late = self._needs_session() and self._asked is not None and now - self._asked >= max(self._lease / 4, stalled)
+        troubled = late or self._is_deaf(now) or now - self._served >= _ALONE or now - self._waited >= stalled
         if not troubled or not (busy or self._copies) or self.closed:
             self._stop_searching()
             return

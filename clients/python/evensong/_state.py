@@ -213,8 +213,9 @@ class _State(abc.ABC):
         self._ring_all()
 
     def _send_terms(self, knows_terms: bool) -> None:
-        """Tells the daemon the options. They must come before the first KEEP (7.6)."""
-        if not self.negotiation.is_asked or self._link is None:
+        """Tells the daemon the options. They must come before the first KEEP (7.6). A space without options asks too,
+        because the lease in the answer shows how slow the ring is."""
+        if self._link is None:
             return
         if knows_terms:
             self._push(_TERMS, self.negotiation.request(self._link.address))

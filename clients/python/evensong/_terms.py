@@ -21,6 +21,7 @@ from ._errors import DataError
 from ._native import _Fields
 
 _SHORTEST = 1.0  # seconds of a lease
+_USUAL = 3.0
 _LONGEST = 86400.0
 _RENEWALS = 6  # KEEPs during a short lease
 
@@ -74,6 +75,7 @@ class _Negotiation:
         self.on_exit = bool(on_exit)
         self.is_asked = lease is not None or self.on_exit
         self.granted: Optional[Terms] = None  # None: the present daemon has not answered
+        self.pause = 0.0  # seconds for which a request may wait in a slow ring; 0: the ring is not slow
         self.is_accepted = not self.is_asked  # the first daemon has granted all options
 
     def request(self, address: str) -> bytes:
@@ -90,6 +92,9 @@ class _Negotiation:
 
     def _take(self, terms: Terms) -> None:
         """Raises DataError if the first daemon refuses an option. At later ones the space continues without it."""
+        self.pause = terms.lease / 4 if terms.lease > _USUAL else 0.0
+        if not self.is_asked:
+            return
         if terms.fallback and not self.is_accepted:
             raise DataError("unsupported", terms.fallback)
         is_away = self.on_exit and not terms.release_on_exit

@@ -15,6 +15,8 @@ import (
 
 // PortStatus describes the store at one daemon.
 type PortStatus struct {
+	Delay time.Duration // see Input.Delay
+
 	Err         error       // why the daemon cannot serve the newest state; nil: it can
 	Ports       []data.Port // of the connected daemons and of all voters
 	Leader      string      // the first connected daemon with a port, a voter if possible; empty: updates wait
@@ -73,7 +75,7 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 	if c.Port.URL != a.port.URL || c.Port.Guarded != a.port.Guarded {
 		a.port.URL, a.port.Guarded, a.retry = c.Port.URL, c.Port.Guarded, 0
 	}
-	s := &PortStatus{Err: m.gateway.whyNoStore()}
+	s := &PortStatus{Err: m.gateway.whyNoStore(), Delay: m.leases.delay}
 	if s.Err == nil && !m.status.Commits {
 		s.Err = fmt.Errorf("%w: %s", ErrNoMajority, m.status.Text)
 	}

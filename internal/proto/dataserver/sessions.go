@@ -69,6 +69,9 @@ type leases struct {
 	hasTerms bool          // a client has sent TERMS
 	basis    grantBasis    // of the last grants
 
+	delay    time.Duration // see Input.Delay
+	isSlower bool          // delay has risen, and grace does not allow for that yet
+
 	paused   bool          // updates do not commit
 	pausedAt time.Duration // when that pause began
 	grace    time.Duration // no session ends before: clients come back after a time without updates

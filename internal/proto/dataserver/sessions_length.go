@@ -10,7 +10,7 @@ import (
 
 // The length of the lease follows the timers of the ring, and stands in the log. The timers of two daemons can differ.
 // So a daemon raises the length whenever it is too short for its own timers, but lowers it only once after each
-// status. The longest wish wins. Daemons propose a length only while there are sessions.
+// status. The longest wish wins. Daemons raise the length only while there are sessions.
 
 // LeaseFor returns the lease for a ring with this longest expected pause. It outlasts three pauses.
 func LeaseFor(pause time.Duration) time.Duration {
@@ -33,11 +33,10 @@ func (l *lengths) set(wanted time.Duration) {
 	l.wanted, l.mayLower, l.retry = max(wanted, data.MinLease), true, 0
 }
 
-// leaseOfLocks returns the lease that a lock has. The log follows the timers only while there are sessions, so without
-// any it returns the lease that the next one gets.
+// leaseOfLocks returns the lease that a lock has, or gets as soon as the log has followed the timers.
 func (m *Machine) leaseOfLocks() time.Duration {
-	if l := &m.leases; len(l.clients)+len(l.owners) == 0 && m.state.Rules() >= 2 {
-		return max(l.lengths.wanted, data.MinLease)
+	if m.state.Rules() >= 2 {
+		return max(m.leases.lengths.wanted, m.lease().Length)
 	}
 	return m.lease().Length
 }
@@ -54,7 +53,7 @@ func (m *Machine) proposeLength(now time.Duration, fx *Effects) {
 		l.seen, l.seenAt, l.retry = lease, now, 0
 	}
 	inUse := len(m.leases.clients) > 0 || len(m.leases.owners) > 0
-	change := inUse && (l.wanted > lease.Length || l.wanted < lease.Length && l.mayLower)
+	change := (l.wanted > lease.Length && inUse) || (l.wanted < lease.Length && l.mayLower)
 	switch {
 	case change:
 		l.due = max(l.retry, now)

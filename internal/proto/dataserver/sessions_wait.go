@@ -32,6 +32,7 @@ type lockWait struct {
 	due    time.Duration     // when the next proposal is due; zero: never
 
 	earlier     time.Duration // the longest lease in this daemon's previous state
+	assumed     time.Duration // see EarlierLease
 	unmarked    time.Duration // the end of a wait without a mark: see Machine.noteClientEpoch
 	answerAt    time.Duration // when a KEEP has waited for expiredDelay; zero: none waits
 	clientEpoch data.Epoch    // the epoch that clients were told last
@@ -57,7 +58,7 @@ func (m *Machine) noteClientEpoch(now time.Duration, epoch data.Epoch) {
 		return
 	}
 	if w.clientEpoch != 0 && w.clientEpoch != epoch && w.lacksMarks {
-		w.unmarked = now + later(m.state.SessionLease().Longest)
+		w.unmarked = now + later(max(m.state.SessionLease().Longest, w.assumed))
 	}
 	w.clientEpoch = epoch
 }
@@ -82,7 +83,7 @@ func (m *Machine) watchLockWait(now time.Duration, fx *Effects) {
 		return
 	}
 	inLog := m.state.SessionLease().Longest
-	w.length = max(w.length, inLog, w.earlier, m.leases.lengths.wanted)
+	w.length = max(w.length, inLog, w.assumed, w.earlier, m.leases.lengths.wanted)
 	if !m.status.Commits {
 		return
 	}
@@ -97,6 +98,7 @@ func (m *Machine) watchLockWait(now time.Duration, fx *Effects) {
 	}
 	if now < over {
 		fx.Updates = append(fx.Updates, data.AppendSessionLease(nil, w.length))
+		m.leases.lengths.mayLower = true // only the wait needs that length
 	} else {
 		fx.Updates = append(fx.Updates, data.AppendLeave(nil, mark))
 	}

@@ -38,6 +38,8 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.limit.set(in, in.Epoch != m.epoch)
 	m.leases.lengths.set(in.Lease)
 	m.leases.shortest = in.Shortest
+	m.leases.setDelay(in.Now, in.Delay, in.Status.Commits)
+	m.leases.wait.assumed = in.Earlier
 	m.leases.wait.retry = 0
 	m.leases.wait.lacksMarks = in.NoLockWait
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost

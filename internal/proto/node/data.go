@@ -73,7 +73,10 @@ type dataFeed struct {
 	limit    uint64        // Config.DataLimit
 	lease    time.Duration // length of the lease that the timers need
 	shortest time.Duration // shortest lease that the timers permit
-	resets   uint64        // how often the replica had replaced its whole log
+	delay    time.Duration // see dataserver.Input
+	earlier  time.Duration // see dataserver.EarlierLease
+	distance membership.Distance
+	resets   uint64 // how often the replica had replaced its whole log
 
 	// Package dataserver lags behind by these amounts.
 	next            data.Position // position of the next entry to hand over

@@ -40,6 +40,15 @@ func (m *Machine) feedData(fx *Effects) {
 	d.queue = d.queue[:0]
 }
 
+// watchDistance lets the leases follow the network's delay, also while no update or request comes.
+func (m *Machine) watchDistance() {
+	distance := m.order.Membership().Pace().Distance
+	if distance != m.data.distance {
+		m.data.distance = distance
+		m.data.changed = true
+	}
+}
+
 // queueStatus queues an InputStatus if the status, the ring, the epoch, the snapshot or a setting has changed.
 func (m *Machine) queueStatus() {
 	d := &m.data
@@ -74,8 +83,12 @@ func (m *Machine) queueStatus() {
 	limit := m.cfg.DataLimit
 	memory, resized := m.defaultLimit(ring != d.ring || epoch != d.epoch)
 	pause := m.order.Membership().Pause()
-	lease, shortest := dataserver.LeaseFor(pause), dataserver.ShortestLeaseFor(pause)
-	sameSettings := limit == d.limit && !resized && lease == d.lease && shortest == d.shortest
+	delay := m.order.Membership().DistancePause()
+	lease, shortest := dataserver.EstimatedLease(pause, delay), dataserver.ShortestLeaseFor(pause)
+	earlier := dataserver.EarlierLease(pause, delay, m.replica.BeganWithoutVoters())
+	delay = delay.Truncate(time.Second / 4) // each status makes clients retransmit, so noise must cause none
+	sameTimers := lease == d.lease && shortest == d.shortest && delay == d.delay && earlier <= d.earlier
+	sameSettings := limit == d.limit && !resized && sameTimers
 	if d.reported && s == d.status && ring == d.ring && epoch == d.epoch && sameSettings && state == nil {
 		return
 	}
@@ -84,6 +97,8 @@ func (m *Machine) queueStatus() {
 	}
 	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
 	d.lease, d.shortest = lease, shortest
+	d.delay = delay
+	d.earlier = earlier
 	noUpgrade := ""
 	if s.Commits {
 		noUpgrade = strings.NewReplacer(m.cfg.LongNames...).Replace(m.whyNoUpgrade(automaticRules))
@@ -94,6 +109,7 @@ func (m *Machine) queueStatus() {
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
 		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4, Shortest: shortest, Aside: m.replica.IsAside(),
+		Delay: delay, Earlier: earlier,
 	})
 }
 

@@ -72,6 +72,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	m.tellDaemons(now, fx)
 	m.watchOverload(now)
 	m.data.lag.follow(now, m.replica.Committed(), m.data.progress.Index)
+	m.watchDistance()
 	if m.data.changed {
 		m.tellVoters()
 		m.tellStanding()

@@ -165,6 +165,9 @@ func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byt
 	if m.checks {
 		first = append(first, appendTerm(nil, m.clock(best.list), family, m.ring))
 	}
+	if begins && m.missesVoter(best.list) {
+		m.partial = epoch
+	}
 	followsOtherData := begins && !m.isFirstData(best, epoch)
 	if m.dated && followsOtherData {
 		first = append(first, data.AppendLockWait([]byte{byte(kindUpdate)}))

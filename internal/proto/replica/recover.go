@@ -130,6 +130,25 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	m.acquire(fx)
 }
 
+// BeganWithoutVoters reports whether a voter was absent when the present epoch began. Its log may have a longer lease
+// for locks than any connected daemon knows. After a restart, only the vacant seats of a recovery show that.
+func (m *Machine) BeganWithoutVoters() bool {
+	list := m.voters()
+	hasVacancy := m.epoch.IsRecovered() && list.count() < len(list.Voters)
+	return hasVacancy || (m.epoch != 0 && m.epoch == m.partial)
+}
+
+// missesVoter reports whether a voter of a new list, or of a member's log, is not connected.
+func (m *Machine) missesVoter(list List) bool {
+	names := list.Names()
+	for i := range m.states {
+		if s := &m.states[i]; s.votes {
+			names = append(names, s.list.Names()...)
+		}
+	}
+	return len(m.absentOf(names)) > 0
+}
+
 // Copy describes a daemon's copy of the data.
 type Copy struct {
 	Name    string

@@ -89,6 +89,7 @@ type Machine struct {
 	download download   // of the log that this replica lacks
 	boundTo  data.Epoch // an operator has chosen this data here, and the replica has not adopted it yet; zero: none
 	accepted data.Epoch // the replica may adopt a log of this family, without the checks of mustAbstain; zero: none
+	partial  data.Epoch // the last epoch that began here while a voter was absent
 	peers    Peers      // see SetPeers
 	donorState
 

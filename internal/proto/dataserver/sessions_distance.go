@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import "time"
+
+// The timers of a ring follow the measured delay of the network, so the daemons' wishes for the lease differ and
+// change. Only the log sets the lease (sessions_length.go). A new epoch may lack a part of that log, so its wait
+// (sessions_wait.go) needs a bound for the leases that an estimate can cause.
+
+// MaxEstimatedLease bounds a lease that grows with the network's delay. It suits seven daemons at round trips of 300
+// ms, and exceeds the 11 s that released daemons choose in a wide area. Daemons rely on the value of absent ones, so
+// a higher one needs new rules.
+const MaxEstimatedLease = 20 * time.Second
+
+// EstimatedLease is LeaseFor for a pause of which the network's delay causes a part. Only the rest of the pause can
+// raise the lease above MaxEstimatedLease.
+func EstimatedLease(pause, delay time.Duration) time.Duration {
+	return max(LeaseFor(pause-delay), min(LeaseFor(pause), MaxEstimatedLease))
+}
+
+// EarlierLease returns the lease that earlier data may have given. Absent voters may have measured any delay. Connected
+// ones have measured about the present delay, and the result allows for half as much again.
+func EarlierLease(pause, delay time.Duration, lacksVoters bool) time.Duration {
+	if lacksVoters {
+		return MaxEstimatedLease
+	}
+	return EstimatedLease(pause+delay/2, delay+delay/2)
+}
+
+// setDelay takes Input.Delay. After a rise, a lease can run out before the longer one has committed. So no session ends
+// until its owner has had the time to renew it.
+func (l *leases) setDelay(now, delay time.Duration, commits bool) {
+	l.isSlower = l.isSlower || delay > l.delay
+	l.delay = delay
+	if l.isSlower && commits {
+		l.isSlower = false
+		l.grace = max(l.grace, now+delay)
+	}
+}

@@ -1,0 +1,257 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/testing/testseed"
+)
+
+// A contest is a schedule in which programs want one lock while the network's delay changes. Each holder keeps the lock
+// until a fault strands it. No other program may get the lock while the stranded one counts on its lease (DATA-8).
+type contest struct {
+	*recoveryRun
+	delays   *delays
+	programs []*locker
+	counts   *contestCounts
+}
+
+// contestCounts count the stranded holders: all, those with a long lease, and those of a released daemon.
+type contestCounts struct{ stranded, long, released atomic.Int64 }
+
+const (
+	// wideTimeout is the token timeout that released daemons choose in a wide area.
+	wideTimeout = 2 * time.Second
+	// turnTime is how long a schedule waits for the next holder. It covers a new ring and a wait for the longest lease.
+	turnTime = time.Minute
+)
+
+func newContest(seed uint64, counts *contestCounts) *contest {
+	w := newWorld(seed)
+	r := rand.New(rand.NewPCG(seed, 0x10cd))
+	n := []int{3, 3, 3, 4, 5, 7}[r.IntN(6)]
+	w.rollCall = rollCalls[seed%3]
+	w.ring = ringDefaults(250 * time.Millisecond)
+	w.net = newNetwork(n, Quality{Delay: 50 * time.Microsecond, Jitter: 50 * time.Microsecond, Loss: 0.001})
+	w.forgetful = true
+	w.unchecked = seed%16 != 0 // the invariants take most of the time
+	w.dataLog = 2000 + r.IntN(4000)
+	c := &contest{recoveryRun: &recoveryRun{w: w, rnd: r}, delays: w.addDelays(), counts: counts}
+	for i := range n {
+		h := w.addHost("d"+strconv.Itoa(i), true)
+		h.data.durable = true
+		h.rate = r.Int64N(101)
+		if i < 3 {
+			w.voters = append(w.voters, h.name)
+		}
+	}
+	if compiled != nil {
+		c.chooseReleases()
+	}
+	return c
+}
+
+// chooseReleases lets at least one voter run the compiled release, usually with its timers for a wide area.
+func (c *contest) chooseReleases() {
+	always := c.rnd.IntN(len(c.w.voters))
+	isWide := c.rnd.IntN(4) > 0
+	c.w.upgraded = true
+	for i, h := range c.w.hosts {
+		if i == always || c.rnd.IntN(4) == 0 {
+			h.chosen = compiled.offers
+			h.file = file{edited: isWide, ring: ringDefaults(wideTimeout)}
+		}
+	}
+}
+
+func (c *contest) pass(most time.Duration) { c.w.runUntil(c.w.now + c.between(0, most)) }
+
+// addProgram starts a program at a daemon. Some programs ask for a short lease.
+func (c *contest) addProgram(h *host) {
+	p := c.startLocker(h, c.judge)
+	p.rate = c.rnd.Int64N(101)
+	p.terms.LeaseMillis = []uint32{0, 0, 1000, 2000}[c.rnd.IntN(4)]
+	c.programs = append(c.programs, p)
+}
+
+func (c *contest) judge(p *locker) {
+	for _, other := range c.programs {
+		if other != p && other.holds() {
+			c.w.fail("DATA-8", "%s gets the lock, while %s holds it for another %v",
+				p.name, other.name, other.until-other.clock())
+		}
+	}
+}
+
+// runWhile runs the world while a condition holds, but at most for a time.
+func (c *contest) runWhile(most time.Duration, holds func() bool) {
+	for end := c.w.now + most; c.w.failure == nil && c.w.now < end && holds(); {
+		c.w.runUntil(c.w.now + 20*time.Millisecond)
+	}
+}
+
+// awaitHolder returns a connected program that holds the lock, or nil after a time.
+func (c *contest) awaitHolder(most time.Duration) (holder *locker) {
+	c.runWhile(most, func() bool {
+		i := slices.IndexFunc(c.programs, func(p *locker) bool { return !p.c.retired && p.holds() })
+		if i >= 0 {
+			holder = c.programs[i]
+		}
+		return holder == nil
+	})
+	return holder
+}
+
+// strand cuts the holder off from its daemon, and returns it. It returns nil if the delays permit no holder.
+func (c *contest) strand() *locker {
+	p := c.awaitHolder(turnTime / 2)
+	if p == nil {
+		return nil
+	}
+	until := p.until
+	c.runWhile(c.between(0, 5*time.Second), func() bool { return p.until == until }) // a new lease lasts longest
+	p.retire()
+	c.counts.stranded.Add(1)
+	if p.until > p.clock()+data.MinLease {
+		c.counts.long.Add(1)
+	}
+	if c.w.hosts[p.c.host].isReleased() {
+		c.counts.released.Add(1)
+	}
+	return p
+}
+
+// loseHolders strands two holders in turn, while the daemons' estimates rise, fall and differ.
+func (c *contest) loseHolders() {
+	w := c.w
+	w.planDelays(25*time.Second, 4)
+	c.delays = w.net.delays
+	for range 2 {
+		c.addProgram(c.anyOf(w.hosts))
+	}
+	for range 2 {
+		c.awaitHolder(turnTime / 2)
+		w.injectDelay(c.anyOf(w.hosts))
+		c.pass(6 * time.Second)
+		p := c.strand()
+		if p == nil {
+			return
+		}
+		c.hit(w.hosts[p.c.host])
+		c.addProgram(c.anyOf(w.hosts))
+		c.runWhile(turnTime, p.holds)
+		w.net.heal(w.now)
+	}
+}
+
+// hit may add a fault of the stranded holder's daemon. It may also end the delays. The daemons that restart then have
+// no estimate, and want a short lease.
+func (c *contest) hit(owner *host) {
+	w := c.w
+	switch c.rnd.IntN(4) {
+	case 0:
+		c.cutOff(owner)
+	case 1:
+		w.pauseFor(owner, c.between(0, 20*time.Second))
+	case 2:
+		w.restart(owner, c.between(0, 5*time.Second))
+	}
+	if c.rnd.IntN(2) == 0 {
+		w.endDelays()
+		c.restartSome()
+	}
+}
+
+// recoverBesideAbsent lets the lease grow while one voter is cut off. Then the other daemons end, and an operator
+// chooses the copy of that voter. With a compiled release, the lease grows because the other daemons run it.
+func (c *contest) recoverBesideAbsent() {
+	w := c.w
+	i := slices.IndexFunc(w.hosts[:len(w.voters)], func(h *host) bool { return !h.isReleased() })
+	if i < 0 || !c.await("DATA-1", "the data does not begin", healTime, func() bool { return isComplete(w.hosts...) }) {
+		return
+	}
+	survivor := w.hosts[i]
+	others := slices.Delete(slices.Clone(w.hosts), i, i+1)
+	c.cutOff(survivor)
+	c.delays.separate(c.between(0, farthestRoute))
+	if c.rnd.IntN(3) == 0 { // the quorum needs this daemon, however late it is
+		c.delays.up[others[0].i] = link{delay: c.between(0, mostLateness), until: time.Hour}
+	}
+	c.addProgram(c.anyOf(others))
+	c.awaitHolder(2 * turnTime)
+	c.pass(5 * time.Second)
+	c.strand()
+	for _, h := range others {
+		h.crash()
+	}
+	c.addProgram(survivor)
+	if !c.recoverAlone(survivor, []string{"", survivor.name}[c.rnd.IntN(2)]) {
+		return
+	}
+	if c.rnd.IntN(2) == 0 {
+		c.pass(time.Second)
+		w.restart(survivor, time.Millisecond)
+	}
+}
+
+// bootstrapAgain wipes all disks of a distant cluster.
+func (c *contest) bootstrapAgain() {
+	w := c.w
+	c.delays.changeRoutes()
+	c.addProgram(c.anyOf(w.hosts))
+	p := c.strand()
+	if p == nil {
+		return
+	}
+	for _, h := range w.hosts {
+		h.crash()
+		h.swapVolume(nil)
+		h.start()
+	}
+	c.addProgram(c.anyOf(w.hosts))
+	c.runWhile(turnTime, p.holds)
+}
+
+// play runs an episode. Then the delays end, and another program must get the lock.
+func (c *contest) play(episode func()) {
+	w := c.w
+	for _, h := range w.hosts {
+		h.start()
+	}
+	episode()
+	w.over = true
+	w.endDelays()
+	if len(c.programs) > 0 && len(w.live) == 0 && c.awaitHolder(turnTime) == nil {
+		w.complain("LIVE", "no program gets the lock after the delays:%s", c.describe())
+	}
+}
+
+// TestLockDelays demands one holder while the lease follows the network's delay.
+func TestLockDelays(t *testing.T) {
+	var n contestCounts
+	testseed.Each(t, 10, 200, func(seed uint64) string {
+		c := newContest(seed, &n)
+		episodes := [...]func(){c.loseHolders, c.loseHolders, c.loseHolders, c.recoverBesideAbsent, c.bootstrapAgain}
+		c.w.guard(func() { c.play(episodes[seed%uint64(len(episodes))]) })
+		switch {
+		case c.w.failure != nil:
+			return c.w.failure.String()
+		case len(c.w.live) > 0:
+			return c.w.live[0].String()
+		}
+		return ""
+	})
+	t.Logf("%d holders were stranded, %d with more than %v of their lease, %d at a released daemon",
+		n.stranded.Load(), n.long.Load(), data.MinLease, n.released.Load())
+	lacksReleased := compiled != nil && n.released.Load() == 0
+	if testseed.Several() && (n.long.Load() == 0 || lacksReleased) {
+		t.Error("too few")
+	}
+}
