@@ -41,8 +41,9 @@
 //
 //   - If your program stops for longer than [Config.TokenTimeout], for example in a debugger, the other daemons
 //     continue without it. Its clients see that as a network split.
-//   - All daemons of a ring wait for the slowest one. Start therefore triples GOMAXPROCS while a daemon runs, and logs
-//     that. See [Config.MaxProcs]. It changes no other setting of the process, and handles no signal.
+//   - All daemons of a ring wait for the slowest one. Start therefore triples GOMAXPROCS while a daemon runs. The
+//     daemon raises it further beside busy goroutines, and logs each change. See [Config.MaxProcs]. It changes no other
+//     setting of the process, and handles no signal.
 //   - The daemon has all data in memory, and each open map is a further copy. The daemon derives its limits from the
 //     memory of the whole process: the least of the machine's, the container's and GOMEMLIMIT at the start. It does not
 //     know your program's share. In a container, set GOMEMLIMIT, because only "evensong serve" does that by itself.
@@ -203,9 +204,14 @@ type Config struct {
 	DangerousMonitor bool
 
 	// MaxProcs is the minimum of GOMAXPROCS while the daemon runs. It keeps the daemon responsive while goroutines of
-	// your program compute. Zero means three times the current value, enough for two busy goroutines for each
-	// processor. -1 leaves GOMAXPROCS unchanged. When the last daemon of the process has ended, GOMAXPROCS returns to
-	// its former value. Until then, Go does not adapt a raised value to changes of a container's processor limit.
+	// your program compute. Zero means three times the current value, and more while the daemon waits for Go's
+	// scheduler: up to ten times that value, or 16 if that is more. Other values do not follow the load, and -1 leaves
+	// GOMAXPROCS unchanged. If your program sets GOMAXPROCS after Start, that value stays. When the last daemon of the
+	// process has ended, GOMAXPROCS returns to its former value. Until then, Go does not adapt a raised value to
+	// changes of a container's processor limit. Size your worker pools before Start.
+	//
+	// If busy goroutines still delay the daemon for seconds, it logs a warning, and stays out while the other members
+	// have a quorum. Its program's calls then wait. A longer TokenTimeout tolerates longer delays.
 	//
 	// The extra threads can lower the rate of many concurrent updates on a machine without idle cores. Set -1 if your
 	// program seldom computes on all processors.
@@ -247,6 +253,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	case cfg.MaxProcs > 0:
 		h.MaxProcs = cfg.MaxProcs
 	}
+	h.BesideProgram = true
 	h.Edit(ctx) // tests replace the sockets here
 	d := &Daemon{name: h.Name, cluster: h.Cluster, expectsData: cfg.expectsData()}
 	d.advice = cfg.advice()

@@ -7,7 +7,12 @@ import (
 	"net/netip"
 	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"evensong/internal/testing/testlong"
 )
 
 // GOMAXPROCS is raised while daemons run, as far as their configurations say, and has its former value afterwards.
@@ -57,6 +62,39 @@ func TestMaxProcsIsLogged(t *testing.T) {
 		lines := log.take()
 		if strings.Contains(lines, "GOMAXPROCS is raised") != want {
 			t.Errorf("with MaxProcs %d, the log is:\n%s", procs, lines)
+		}
+	}
+}
+
+// Busy goroutines raise GOMAXPROCS. With a value of the program it stays, and the log says what helps.
+func TestBusyGoroutines(t *testing.T) {
+	testlong.Test(t, "seconds of computation")
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const goroutines = 8
+	for procs, want := range map[int]string{0: "because busy goroutines", 1: "set Config.MaxProcs above"} {
+		var log lockedLog
+		logger := slog.New(slog.NewTextHandler(&log, nil))
+		d := must(Start(t.Context(), Config{Name: "x", Bind: loopback, MaxProcs: procs, Logger: logger}))
+		var busy sync.WaitGroup
+		var stop atomic.Bool
+		for range goroutines {
+			busy.Go(func() {
+				for !stop.Load() {
+					continue
+				}
+			})
+		}
+		lines := ""
+		for end := time.Now().Add(time.Minute); !strings.Contains(lines, want) && time.Now().Before(end); {
+			time.Sleep(50 * time.Millisecond)
+			lines += log.take()
+		}
+		got := runtime.GOMAXPROCS(0)
+		stop.Store(true)
+		busy.Wait()
+		d.Close()
+		if !strings.Contains(lines, want) || (got > goroutines) != (procs == 0) {
+			t.Errorf("with MaxProcs %d, GOMAXPROCS is %d, and the log is:\n%s", procs, got, lines)
 		}
 	}
 }

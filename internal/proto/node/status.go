@@ -104,6 +104,9 @@ func (m *Machine) Pace(now time.Duration) (tokenTimeout time.Duration, starved b
 	return m.order.Membership().TokenTimeout(), m.order.Membership().Starved(now)
 }
 
+// Distance returns the delay of the network that the timers allow for.
+func (m *Machine) Distance() membership.Distance { return m.order.Membership().Pace().Distance }
+
 // Peers are the other daemons that have spoken lately.
 func (m *Machine) Peers(now time.Duration) []membership.Peer { return m.order.Membership().Peers(now) }
 

@@ -100,6 +100,7 @@ type core struct {
 	endedCalls int  // calls of etcd's clients that have ended since the loop has slept
 	wrotePipe  bool // the loop has written to a pipe since it has slept
 	work       workMeter
+	slow       slowStreak
 }
 
 // tick reads the clock.

@@ -171,6 +171,8 @@ type Config struct {
 	// MaxProcs is the minimum of GOMAXPROCS while the host runs, for a host beside busy goroutines; AutoProcs chooses a
 	// value. Zero leaves GOMAXPROCS unchanged, which is right for a process with only a daemon.
 	MaxProcs int
+	// BesideProgram says that goroutines of a user's program can delay the loop. The host then measures that delay.
+	BesideProgram bool
 
 	// Daemons are the other daemons whose addresses are in the configuration. See Targets.
 	Daemons []ping.Target
@@ -464,6 +466,9 @@ func (h *Host) run(l loop) {
 		})
 	})
 	side.Go(func() { c.dog.run(ctx.Done()) })
+	if c.cfg.BesideProgram {
+		side.Go(func() { c.watchScheduler(ctx) })
+	}
 	for _, f := range c.cfg.Background {
 		side.Go(func() { f(ctx) })
 	}

@@ -8,11 +8,19 @@ import (
 	"sync"
 )
 
-// AutoProcs as Config.MaxProcs multiplies GOMAXPROCS by procsFactor.
+// AutoProcs as Config.MaxProcs multiplies GOMAXPROCS by procsFactor. With Config.BesideProgram, the host raises it
+// further while the loop waits for a processor.
 const AutoProcs = -1
 
 // procsFactor leaves processors for two busy goroutines on each real one, and for a daemon's loop beside them.
 const procsFactor = 3
+
+// A host raises GOMAXPROCS to at most mostProcsFactor times its former value, or to mostProcsSmall if that is more. The
+// threads then leave the loop a tenth of a core, and a container's CPU quota lasts for a tenth of its period.
+const (
+	mostProcsFactor = 10
+	mostProcsSmall  = 16
+)
 
 // procs records how hosts have changed GOMAXPROCS. If all of Go's processors run busy goroutines, a loop that wakes up
 // waits in the scheduler's queue for 10 ms and more, each time. If Go has more of them than the machine, the system's
@@ -23,6 +31,7 @@ var procs struct {
 	keepers int // those of them with loops that keep a processor while they wait
 	before  int // GOMAXPROCS without them
 	raised  int // and with them
+	least   int // the part of raised that does not depend on the load
 }
 
 // raiseProcs raises GOMAXPROCS to n, or AutoProcs. It never lowers it. keep says that the loop may keep a processor
@@ -34,8 +43,10 @@ func raiseProcs(n int) (keep bool, release func()) {
 	if procs.hosts++; procs.hosts == 1 {
 		procs.before = runtime.GOMAXPROCS(0)
 		procs.raised = procs.before
+		procs.least = procs.before
 	}
-	if n == AutoProcs {
+	isAuto := n == AutoProcs
+	if isAuto {
 		n = procsFactor * procs.before
 	}
 	// The program may have chosen another value meanwhile.
@@ -43,10 +54,15 @@ func raiseProcs(n int) (keep bool, release func()) {
 		procs.raised = n
 		runtime.GOMAXPROCS(n)
 	}
-	if keep = procs.keepers < procs.raised-2*procs.before; keep {
+	procs.least = max(procs.least, min(n, procs.raised))
+	keep = procs.keepers < procs.least-2*procs.before
+	if keep {
 		procs.keepers++
 	}
 	return keep, sync.OnceFunc(func() {
+		if isAuto {
+			moveProcs(runtime.GOMAXPROCS(0), 0) // the remaining hosts may never lower it
+		}
 		procs.Lock()
 		defer procs.Unlock()
 		if keep {
@@ -62,6 +78,23 @@ func raiseProcs(n int) (keep bool, release func()) {
 			runtime.GOMAXPROCS(procs.before)
 		}
 	})
+}
+
+// moveProcs changes GOMAXPROCS from a value that the caller has seen to the allowed value that is nearest to wanted,
+// and returns that. If another host or the program has changed it, it returns seen, and changes nothing. The caller has
+// called raiseProcs.
+func moveProcs(seen, wanted int) int {
+	procs.Lock()
+	defer procs.Unlock()
+	if seen != procs.raised || seen != runtime.GOMAXPROCS(0) {
+		return seen
+	}
+	most := max(mostProcsFactor*procs.before, mostProcsSmall)
+	procs.raised = max(min(wanted, most), procs.least)
+	if procs.raised != seen {
+		runtime.GOMAXPROCS(procs.raised)
+	}
+	return procs.raised
 }
 
 // processors returns how many goroutines can run at once: GOMAXPROCS without the increase by raiseProcs.

@@ -127,6 +127,8 @@ var kinds = []struct{ prefix, event string }{
 	{"the daemon is stuck", Events},
 	{"the daemon got no processor time", Events},
 	{"GOMAXPROCS is raised", Events},
+	{"GOMAXPROCS is lowered", Events},
+	{"busy goroutines", Events},
 	{"the daemon gets enough processor time", Events},
 	{"the daemons answer ", Events},
 	{"suppressed repeated log lines", Events},
