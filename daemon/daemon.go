@@ -211,7 +211,7 @@ type Config struct {
 	// changes of a container's processor limit. Size your worker pools before Start.
 	//
 	// If busy goroutines still delay the daemon for seconds, it logs a warning, and stays out while the other members
-	// have a quorum. Its program's calls then wait. A longer TokenTimeout tolerates longer delays.
+	// have a quorum. Its program's calls then wait. With a TokenTimeout, it stays in until the token times out.
 	//
 	// The extra threads can lower the rate of many concurrent updates on a machine without idle cores. Set -1 if your
 	// program seldom computes on all processors.

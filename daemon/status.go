@@ -30,8 +30,17 @@ type Status struct {
 	// Reason says why Complete is false, and what to do.
 	Reason string
 	// Problems are the findings of "evensong doctor" about the data, each with advice. Examples are lost voters, a full
-	// disk, lost updates, and VotersDiffer. The texts are for people, and can change.
+	// disk, lost updates, late members, timers that are too short, and VotersDiffer. The texts are for people, and can
+	// change.
 	Problems []string
+
+	// RoundTrips are the measured round trips to the other daemons, by name. Daemons before 0.5.0 have none.
+	RoundTrips map[string]time.Duration
+	// TokenTimeout and Lease are the token timeout and the default lease of locks that are in force. Both follow the
+	// round trips, unless [Config.TokenTimeout] is set.
+	TokenTimeout, Lease time.Duration
+	// Late are the daemons that stay out because their link or their program delays them. This daemon can be one.
+	Late []string
 
 	// OnDisk says that an update takes effect only when it is on the disks of a majority.
 	OnDisk bool
@@ -73,6 +82,9 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 		OnDisk:         data.Durability == "disk",
 		Bytes:          data.Bytes,
 		Limit:          data.Limit,
+		RoundTrips:     map[string]time.Duration{},
+		TokenTimeout:   time.Duration(all.Host.TokenTimeout),
+		Lease:          time.Duration(data.Lease),
 	}
 	s.Complete = s.Reason == ""
 	long := d.host.Control().LongName
@@ -83,7 +95,13 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 		name := long(v.Name)
 		s.Voters = append(s.Voters, Voter{name, slices.Contains(s.Members, name), v.Complete})
 	}
-	for _, f := range all.DataFindings() {
+	for name, trip := range all.RoundTrips {
+		s.RoundTrips[long(name)] = time.Duration(trip)
+	}
+	for _, name := range all.Late {
+		s.Late = append(s.Late, long(name))
+	}
+	for _, f := range slices.Concat(all.TimerFindings(), all.LateFindings(), all.DataFindings()) {
 		s.Problems = append(s.Problems, d.explain(f.Text+"; "+f.Next))
 	}
 	slices.SortFunc(s.Voters, func(a, b Voter) int { return cmp.Compare(a.Name, b.Name) })

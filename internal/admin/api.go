@@ -106,6 +106,12 @@ type Status struct {
 	Flapping []string `json:"flapping,omitempty"`
 	// Lossy are the daemons that stay out because most of their links lose packets, this one included.
 	Lossy []string `json:"lossy,omitempty"`
+	// Late are the daemons that stay out because they answer late, this one included.
+	Late []string `json:"late,omitempty"`
+	// RoundTrips are the measured round trips to other daemons, by name. Daemons before 0.5.0 have none.
+	RoundTrips map[string]Duration `json:"round_trips_seconds,omitempty"`
+	// RingByName says that no file lists the daemons, so the ring follows their names.
+	RingByName bool `json:"ring_by_name,omitempty"`
 	// Strangers are daemons of other clusters that send to this one, which ignores them.
 	Strangers []Stranger `json:"strangers,omitempty"`
 	// CutLinks carry no packets, although the daemons at both ends run.
@@ -319,6 +325,14 @@ type HostState struct {
 	// TokenTimeout is the one in force. FixedTimers is true if the file sets a timer, so that none stretches.
 	TokenTimeout Duration `json:"token_timeout_seconds"`
 	FixedTimers  bool     `json:"fixed_timers"`
+	// MeasuredTimers is true if the timers follow the round trips. TimersRoundTrip is the round trip that they allow
+	// for; zero on a local network.
+	MeasuredTimers  bool     `json:"measured_timers,omitempty"`
+	TimersRoundTrip Duration `json:"timers_round_trip_seconds,omitempty"`
+	// TimerSettings are the names of the settings with which an operator has chosen timers.
+	TimerSettings []string `json:"timer_settings,omitempty"`
+	// NeededTimeout is the token timeout that the round trips need, if the timers are too short for them.
+	NeededTimeout Duration `json:"needed_token_timeout_seconds,omitempty"`
 
 	MaxSessions   int      `json:"max_sessions"`   // limit
 	ReceiveBuffer int64    `json:"receive_buffer"` // bytes granted by the system, half for bookkeeping; 0 if unknown

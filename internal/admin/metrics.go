@@ -91,6 +91,22 @@ var metrics = []metric{
 				add(1, name)
 			}
 		}},
+	{"evensong_daemon_late", "1 for each daemon that stays out because it answers late.", gauge, "peer",
+		func(s *Status, add func(float64, string)) {
+			for _, name := range s.Late {
+				add(1, name)
+			}
+		}},
+	{"evensong_round_trip_seconds", "Measured round trip to each other daemon.", gauge, "peer",
+		func(s *Status, add func(float64, string)) {
+			for name, trip := range s.RoundTrips {
+				add(time.Duration(trip).Seconds(), name)
+			}
+		}},
+	{"evensong_token_timeout_seconds", "Token timeout in force.", gauge, "",
+		one(func(s *Status) float64 { return time.Duration(s.Host.TokenTimeout).Seconds() })},
+	{"evensong_timers_too_short", "1 while the configured timers are too short for the round trips.", gauge, "",
+		truth(func(s *Status) bool { return s.Host.NeededTimeout > 0 })},
 	{"evensong_fast_exclusions_total", "Daemons excluded because they did not answer a roll call.", counter, "",
 		one(func(s *Status) uint64 { return s.Order.FastExclusions })},
 	{"evensong_configuration_segments", "Segments with members.", gauge, "", one(func(s *Status) int { return s.Segments })},
@@ -222,6 +238,8 @@ var metrics = []metric{
 		ofData(func(d *DataState) int64 { return d.HistoryBytes })},
 	{"evensong_data_watchers", "Watchers of etcd's clients.", gauge, "",
 		ofData(func(d *DataState) int { return d.Watchers })},
+	{"evensong_data_lease_seconds", "Lease of locks in force.", gauge, "",
+		ofData(func(d *DataState) float64 { return time.Duration(d.Lease).Seconds() })},
 	{"evensong_data_log_bytes", "Updates that the daemon keeps in memory besides the data.", gauge, "",
 		ofData(func(d *DataState) int64 { return d.LogBytes })},
 	{"evensong_data_disk_bytes", "Size of the replicated data on disk.", gauge, "", ofData(func(d *DataState) int64 { return d.DiskBytes })},

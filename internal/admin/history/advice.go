@@ -13,6 +13,8 @@ func (j *inquiry) advice(f *Finding) string {
 			". Without timers in the file, daemons wait longer for each other by themselves"
 	case CauseToken, CauseLink:
 		return network
+	case CauseLate:
+		return LateAdvice(f.Daemons[0])
 	case CausePacketSize:
 		return "correct the MTU of the path; to find it: evensong doctor"
 	case CauseSlowClient:

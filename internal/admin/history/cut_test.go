@@ -15,8 +15,9 @@ func TestRunningDaemonThatDoesNotAnswer(t *testing.T) {
 	c := []string{"c"}
 	for want, e := range map[string]Event{
 		"do not pass from c to b; the daemons were": {Kind: Cut, Daemons: c, Text: "packets do not pass from c to b"},
-		"c loses packets on most of its links":      {Kind: Lossy, Daemons: c},
-		"c was running, but":                        {Kind: Cut, Over: true},
+		"c answers late":                       {Kind: Late, Daemons: c},
+		"c loses packets on most of its links": {Kind: Lossy, Daemons: c},
+		"c was running, but":                   {Kind: Cut, Over: true},
 	} {
 		hs := histories([]told{without("a", 1000, "3.a", membership.ReasonUnreachable, "c"), {"a", 1700, e}}, "c")
 		got := Causes(hs, "a", &hs[0].Events[2])

@@ -24,6 +24,7 @@ const (
 	Overload   Kind = "overload"    // the daemon gets too little processor time. Over: it gets enough again
 	Silence    Kind = "silence"     // Daemons did not answer the roll call of Ring for Seconds
 	Flapping   Kind = "flapping"    // Daemons, or this one, stall and stay out. Over: this one returns
+	Late       Kind = "late"        // Daemons, or this one, answer late and stay out. Over: this one returns
 	Lossy      Kind = "lossy"       // Daemons, or this one, lose packets on most links and stay out. Over: this one returns
 	Cut        Kind = "cut"         // Links carry no packets, and Daemons run outside the ring. Over: no cut is known
 	PacketSize Kind = "packet-size" // long packets do not reach Daemons, or reach them again

@@ -3,6 +3,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -16,6 +17,7 @@ const (
 	CauseProcess    = "process"     // a process got no processor time
 	CauseToken      = "token"       // the token was lost between two daemons
 	CauseLink       = "link"        // the network did not carry packets between daemons
+	CauseLate       = "late"        // a daemon answered late, because of its link or its program
 	CausePacketSize = "packet-size" // the network drops long packets
 	CauseSlowClient = "slow-client" // a client did not read its messages
 	CauseMemory     = "memory"      // a daemon cannot hold the replicated data
@@ -80,6 +82,12 @@ func (j *inquiry) membership() (out []Finding) {
 		case c.Reason == membership.ReasonFlapping.String():
 			for _, who := range c.Daemons {
 				out = add(out, j.flapping(who))
+			}
+		case c.Reason == membership.ReasonLate.String():
+			for _, who := range c.Daemons {
+				f := cmp.Or(j.late(who), lateFinding(who))
+				f.Certain = true
+				out = add(out, *f)
 			}
 		case len(change.Gone) > 0:
 			for _, peer := range change.Gone {
@@ -148,7 +156,7 @@ func (j *inquiry) gone(peer, reason string) Finding {
 		return Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: true, Text: text}
 	}
 	causes := []func(string) *Finding{
-		j.terminated, j.paused, j.crashed, j.lossy, j.pausedHere, j.starved, j.refused, j.tooLong, j.stuck,
+		j.terminated, j.paused, j.crashed, j.lossy, j.late, j.pausedHere, j.starved, j.refused, j.tooLong, j.stuck,
 		j.cut, j.silentBriefly, j.separated,
 	}
 	for _, cause := range causes {

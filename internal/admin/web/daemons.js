@@ -31,12 +31,20 @@ function rates(s) {
   return now.rates;
 }
 
+// delay formats a short time.
+function delay(seconds) {
+  if (seconds >= 1) return `${Number(seconds.toFixed(1))}\u00a0s`;
+  return `${(seconds * 1000).toFixed(seconds < 0.01 ? 1 : 0)}\u00a0ms`;
+}
+
 // describe returns the state of a daemon for the table. own is the status of the daemon that serves the page.
 function describe({ name, answer, error, unasked }, own) {
   const d = { name, status: answer, rates: answer ? rates(answer) : null, kind: "", mark: "", text: "connected", missing: false };
   if (answer) {
     if (!answer.ready) Object.assign(d, { kind: "bad", mark: "…", text: answer.not_ready || "not ready" });
     if (answer.host.starved) Object.assign(d, { kind: "bad", mark: "!", text: starved, starved: true });
+    const trip = own.round_trips_seconds?.[name];
+    if (trip) d.text += `, round trip ${delay(trip)}`;
     if (answer.draining) d.text = `is being drained; ${count(answer.draining.sessions, "client")} left`;
     if (own.slow.daemon === name) Object.assign(d, { kind: "bad", mark: "!", text: "delays the others" });
   } else if (own.members.some((m) => m.name === name)) {
@@ -51,6 +59,7 @@ function describe({ name, answer, error, unasked }, own) {
     }
     if (own.partition && (own.partition.components[name] ?? 0) !== own.partition.component) d.text = "cut off by the partition";
   }
+  if (own.late?.includes(name)) Object.assign(d, { kind: "bad", text: "answers late, and stays out" });
   return d;
 }
 
@@ -134,10 +143,20 @@ function partition(p, daemons) {
   say($("partition"), `An operator has partitioned the daemons: ${text}. It ends in ${duration(p.remaining_seconds)}.`);
 }
 
+// tokenTimeout describes the token timeout in force.
+function tokenTimeout(host) {
+  const text = delay(host.token_timeout_seconds);
+  if (host.needed_token_timeout_seconds) return `${text}, too short for the round trips: run evensong doctor`;
+  if (host.timers_round_trip_seconds) return `${text}, for round trips up to ${delay(host.timers_round_trip_seconds)}`;
+  return text;
+}
+
 function facts(own) {
   const items = [];
   if (own.primary !== "unclaimed") items.push(["Primary component", own.primary]);
   items.push(["Replicated data", own.data.commits ? "accepts updates" : "accepts no updates"]);
+  items.push(["Token timeout", tokenTimeout(own.host)]);
+  if (own.data.lease) items.push(["Lease of locks", delay(own.data.lease)]);
   if (own.host.slowdown > 1) items.push(["Timers", `${own.host.slowdown} times as long, because daemons answer late`]);
   if (own.data.damage) items.push(["Damaged data", own.data.damage]);
   if (own.data.unacknowledged) items.push(["Updates may be lost", `see the status of ${own.data.unacknowledged.join(", ")}`]);

@@ -7,7 +7,7 @@ import { $, count, empty, fill, list, make, moment, say, sentence } from "./dom.
 const most = 1000; // events that the page keeps
 const near = 5000; // events of several daemons within this time are combined, in milliseconds
 const crowd = 4; // this many consecutive group changes become one line
-const trouble = ["ring-left", "stall", "overload", "silence", "flapping", "lossy", "cut", "packet-size",
+const trouble = ["ring-left", "stall", "overload", "silence", "flapping", "lossy", "late", "cut", "packet-size",
   "network", "client", "damage", "loss"]; // unless it is over
 
 const happened = new Map();

@@ -20,7 +20,7 @@ const farTrip = 10 * time.Millisecond
 // daemon. So, unlike in Raft, a nearby majority does not hide a distant daemon.
 func judgeDistance(daemons []Daemon, format Format) []Finding {
 	trips := shortestTrips(daemons)
-	sites := sitesOf(trips)
+	sites := sitesOf(trips, farTrip)
 	if len(sites) < 2 {
 		return nil
 	}
@@ -46,21 +46,30 @@ func judgeDistance(daemons []Daemon, format Format) []Finding {
 		text += fmt.Sprintf(". The lease of locks is %v", lease)
 	}
 	next := "if the cluster need not survive the loss of a site, run all daemons at one site, and let distant " +
-		"programs connect to them"
+		"programs connect to them. See: evensong help zones"
 	return []Finding{{Daemon: strings.Join(slices.Compact(distant), ", "), Text: text, Next: next}}
 }
 
 // shortestTrips returns the shortest round trip between two daemons, for both orders of their names. It leaves out
-// overloaded daemons, because their delay does not measure distance.
+// overloaded and late daemons, because their delay does not measure distance.
 func shortestTrips(daemons []Daemon) map[[2]string]time.Duration {
 	isStarved := func(name string) bool {
 		return slices.ContainsFunc(daemons, func(d Daemon) bool { return d.Name == name && d.isStarved() })
+	}
+	late := map[string]bool{}
+	for _, d := range daemons {
+		if d.status != nil {
+			for _, name := range d.status.Late {
+				late[name] = true
+			}
+		}
 	}
 	trips := map[[2]string]time.Duration{}
 	for _, d := range daemons {
 		for _, p := range d.Paths {
 			isMeasured := p.Name != "" && p.Name == p.To && !p.OtherCluster
-			if !isMeasured || d.isStarved() || isStarved(p.To) {
+			isLate := late[d.Name] || late[p.To]
+			if !isMeasured || isLate || d.isStarved() || isStarved(p.To) {
 				continue
 			}
 			trip := time.Duration(p.Delay * float64(time.Second))
@@ -72,8 +81,8 @@ func shortestTrips(daemons []Daemon) map[[2]string]time.Duration {
 	return trips
 }
 
-// sitesOf groups the daemons that short round trips connect. The sites and their names are sorted.
-func sitesOf(trips map[[2]string]time.Duration) (sites [][]string) {
+// sitesOf groups the daemons that round trips below limit connect. The sites and their names are sorted.
+func sitesOf(trips map[[2]string]time.Duration, limit time.Duration) (sites [][]string) {
 	left := map[string]bool{}
 	for pair := range trips {
 		left[pair[0]] = true
@@ -84,7 +93,7 @@ func sitesOf(trips map[[2]string]time.Duration) (sites [][]string) {
 		for i := 0; i < len(site); i++ {
 			for name := range left {
 				trip, isMeasured := trips[[2]string{site[i], name}]
-				if isMeasured && trip < farTrip {
+				if isMeasured && trip < limit {
 					site = append(site, name)
 					delete(left, name)
 				}

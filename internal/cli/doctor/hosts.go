@@ -69,7 +69,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		judgeLinks(s, find)
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
-		for _, f := range s.DataFindings() {
+		for _, f := range slices.Concat(s.TimerFindings(), s.LateFindings(), s.DataFindings()) {
 			add(Finding{Text: f.Text, Next: f.Next, Failure: f.Failure})
 		}
 		for _, f := range slices.Concat(judgeDoors(s), judgeUsers(s)) {
@@ -87,6 +87,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 	out = append(out, judgeOldDoors(daemons)...)
 	out = append(out, judgeURLs(daemons)...)
 	out = append(out, judgeDistance(daemons, format)...)
+	out = append(out, judgeOrder(daemons)...)
 	if len(versions) > 1 {
 		if format == Summary {
 			list = nil

@@ -142,6 +142,12 @@ func warnings(s *admin.Status, now time.Time, list lister) (parts []string) {
 	if len(s.Lossy) > 0 {
 		parts = append(parts, "lossy "+list.join(s.Lossy))
 	}
+	if len(s.Late) > 0 {
+		parts = append(parts, "late "+list.join(s.Late))
+	}
+	if s.Host.NeededTimeout > 0 {
+		parts = append(parts, "timers too short for the round trips")
+	}
 	if s.Data.Disk != "" {
 		parts = append(parts, s.Data.Disk)
 	}
@@ -296,6 +302,7 @@ func writeMembership(row rowFunc, s *admin.Status) {
 	if used := usedFeatures(s.Features); used != "" {
 		row("features", "%s", used)
 	}
+	writeDelays(row, s)
 	writeMemberTroubles(row, s, listAll)
 	for i, c := range s.Changes {
 		if i == 3 {
@@ -322,6 +329,7 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 		row("lossy", "%s. A daemon that loses packets on most of its links stays out until they work. "+
 			"Check the network of its host", list.join(s.Lossy))
 	}
+	writeDelayTroubles(row, s)
 	if len(s.CutLinks) > 0 {
 		row("cut", "%s", evs.CutText(s.CutLinks))
 	}
@@ -358,9 +366,11 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 
 // writeMissing prints the missing daemons. It does not advise to start those that probably run.
 func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lister) {
-	var flapping, heard, running, silent []string
+	var late, flapping, heard, running, silent []string
 	for _, m := range missing {
 		switch {
+		case slices.Contains(s.Late, m.Name):
+			late = append(late, m.Name)
 		case slices.Contains(s.Flapping, m.Name):
 			flapping = append(flapping, m.Name)
 		case m.Overloaded:
@@ -370,6 +380,9 @@ func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lis
 		default:
 			silent = append(silent, m.Name)
 		}
+	}
+	if len(late) > 0 {
+		row("missing", "%s; late", list.join(late))
 	}
 	if len(flapping) > 0 {
 		row("missing", "%s; flapping", list.join(flapping))
@@ -382,7 +395,7 @@ func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lis
 	}
 	switch {
 	case len(silent) == 0:
-	case slices.Contains(s.Flapping, s.Name), slices.Contains(s.Lossy, s.Name):
+	case slices.Contains(s.Flapping, s.Name), slices.Contains(s.Lossy, s.Name), slices.Contains(s.Late, s.Name):
 		row("missing", "%s; they go on without this daemon", list.join(silent))
 	case s.Host.Starved:
 		row("missing", "%s; the overload can be the cause", list.join(silent))

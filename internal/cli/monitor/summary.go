@@ -41,6 +41,7 @@ func writeSummary(w io.Writer, columns int, r *Report) error {
 	if s.Primary == "no" {
 		row("primary", "%s", primaryText(s.Primary, s.PrimaryReason))
 	}
+	writeDelaySummary(row, s)
 	writeMemberTroubles(row, s, listSome)
 	writeDataSummary(row, &s.Data)
 	ofEtcd := ""

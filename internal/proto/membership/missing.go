@@ -68,6 +68,8 @@ type Peer struct {
 	Probing bool // it has sent a packet within two probe intervals
 	SpokeAt time.Duration
 	Facts   []byte // its facts about its configuration, if they differ from mine; must not be changed
+
+	RoundTrip time.Duration // zero: not measured
 }
 
 // Peers are the other daemons that have sent packets lately, in ring order.
@@ -78,6 +80,7 @@ func (m *Machine) Peers(now time.Duration) []Peer {
 			out = append(out, Peer{
 				Name: r.id.Name, KeptOut: r.kept, Older: r.timeout != 0 && !r.features.Has(evs.FeatureAdmin),
 				Probing: now-r.spokeAt <= 2*m.windowOf(r)/longProbes, SpokeAt: r.spokeAt, Facts: r.toldFacts,
+				RoundTrip: r.delay.Trip().Present(),
 			})
 		}
 	}

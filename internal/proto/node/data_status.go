@@ -80,6 +80,7 @@ type overload struct {
 	staysOut bool          // it is unsound
 	lossy    bool          // it stays out because most of its links have lost packets
 	others   []string      // daemons that are heard, and have slowed down
+	delay    string        // see delayText
 }
 
 // watchOverload checks for overload and cut links, so that programs get a new status when they begin or end.
@@ -98,10 +99,11 @@ func (m *Machine) watchOverload(now time.Duration) {
 	staysOut := condition&packet.StaysOut != 0
 	lossy := staysOut && condition&packet.Lossy != 0
 	differs := starved != o.starved || staysOut != o.staysOut || lossy != o.lossy || !slices.Equal(others, o.others)
-	if !m.data.status.Commits && differs {
+	delay := m.delayText(now)
+	if !m.data.status.Commits && (differs || delay != o.delay) {
 		m.data.changed = true
 	}
-	*o = overload{now + overloadInterval, starved, staysOut, lossy, others}
+	*o = overload{now + overloadInterval, starved, staysOut, lossy, others, delay}
 }
 
 // overloadText says that overload keeps the voters apart. They probably run, so an operator must neither start them nor
@@ -112,6 +114,8 @@ func (m *Machine) overloadText() string {
 	absent := m.neededDaemons()
 	slow := slices.DeleteFunc(slices.Clone(absent), func(name string) bool { return !slices.Contains(o.others, name) })
 	switch {
+	case o.delay != "":
+		return o.delay
 	case o.staysOut && o.lossy:
 		return "this daemon loses packets on most of its links, and stays out until they work; use another daemon, " +
 			"and check the network of this host"

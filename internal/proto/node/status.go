@@ -41,11 +41,13 @@ type Status struct {
 	Stalled     int // clients whose input waits for the token
 	Waiting     int // bytes of clients that wait for the token
 	Peers       []membership.Peer
-	Slowdown    int                   // factor by which overload has stretched this daemon's timers
-	Starved     bool                  // its timers have lately run late again and again
-	Overloaded  []string              // other daemons that are heard, and have stretched their timers
-	Flapping    []string              // daemons that stay out because they stall again and again, this one included
-	Lossy       []string              // daemons that stay out because most of their links lose packets, this one included
+	Slowdown    int      // factor by which overload has stretched this daemon's timers
+	Starved     bool     // its timers have lately run late again and again
+	Overloaded  []string // other daemons that are heard, and have stretched their timers
+	Flapping    []string // daemons that stay out because they stall again and again, this one included
+	Lossy       []string // daemons that stay out because most of their links lose packets, this one included
+	Late        []string // daemons that stay out because they answer late, this one included
+	Delays      Delays
 	Strangers   []membership.Stranger // daemons of other clusters that send to this one
 	Reach       Reach
 	Excludable  []string       // members that a roll call may exclude
@@ -77,6 +79,8 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Overloaded, s.Timeout = m.order.Membership().Overloaded(now), m.order.Membership().TokenTimeout()
 	s.Flapping = m.order.Membership().Flapping(now)
 	s.Lossy = m.order.Membership().Lossy(now)
+	s.Late = m.order.Membership().Late(now)
+	s.Delays = m.delays(now)
 	s.Strangers = m.order.Membership().Strangers(now)
 	s.Reach = m.reach.Reach
 	s.Excludable = m.order.Membership().Excludable(now)
@@ -103,9 +107,6 @@ func (m *Machine) Status(now time.Duration) Status {
 func (m *Machine) Pace(now time.Duration) (tokenTimeout time.Duration, starved bool) {
 	return m.order.Membership().TokenTimeout(), m.order.Membership().Starved(now)
 }
-
-// Distance returns the delay of the network that the timers allow for.
-func (m *Machine) Distance() membership.Distance { return m.order.Membership().Pace().Distance }
 
 // Peers are the other daemons that have spoken lately.
 func (m *Machine) Peers(now time.Duration) []membership.Peer { return m.order.Membership().Peers(now) }

@@ -198,6 +198,10 @@ func (o others) gone(ctx context.Context, name string) error {
 		return e
 	case !listed && !heard:
 		return &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no daemon %.64q", name), Next: "\"evensong members\" lists all daemons"}
+	case slices.Contains(st.Late, name):
+		return late(e, name)
+	case slices.Contains(st.Late, st.Me.Name):
+		return late(e, st.Me.Name)
 	case slices.Contains(st.Flapping, name):
 		return flapping(e, name)
 	case slices.Contains(st.Flapping, st.Me.Name):
@@ -223,6 +227,13 @@ func (o others) gone(ctx context.Context, name string) error {
 			}
 		}
 	}
+	return e
+}
+
+// late adds to the error about a missing daemon that it, or this daemon, stays out because it answers late.
+func late(e *admin.Error, who string) *admin.Error {
+	e.Text += ": " + who + " " + history.LateText
+	e.Next = history.LateAdvice(who)
 	return e
 }
 

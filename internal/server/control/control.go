@@ -93,6 +93,7 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	out.FastExclusion = st.Excludable
 	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown
 	out.Host.TokenTimeout, out.Host.FixedTimers = admin.Duration(st.Timeout), st.FixedTimers
+	describeDelays(&st, a, &out)
 	if a.Level != nil {
 		out.LogLevel = levelName(a.Level.Level())
 	}
@@ -131,6 +132,20 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	}
 	out.Ready = out.NotReady == ""
 	return out, nil
+}
+
+// describeDelays fills in the round trips, and their effects.
+func describeDelays(st *state, cfg *Config, out *admin.Status) {
+	out.Late = st.Late
+	out.RingByName = cfg.NoFile
+	out.RoundTrips = map[string]admin.Duration{}
+	for name, trip := range st.Delays.RoundTrips {
+		out.RoundTrips[name] = admin.Duration(trip)
+	}
+	out.Host.MeasuredTimers = st.Delays.Estimates
+	out.Host.TimersRoundTrip = admin.Duration(st.Delays.Distance.RoundTrip)
+	out.Host.TimerSettings = cfg.TimerSettings
+	out.Host.NeededTimeout = admin.Duration(st.Delays.Needed)
 }
 
 // ambiguousUsers returns the users of etcd that the password file has, too. Both arguments may be nil.

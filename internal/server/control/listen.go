@@ -46,6 +46,8 @@ type Config struct {
 	Access    *config.Access
 	// NoFile means that no file lists the daemons. The voters then say which daemons are missing.
 	NoFile bool
+	// TimerSettings are the names of the settings with which an operator has chosen timers.
+	TimerSettings []string
 	// Names are the long names of daemons. Nil: there are none.
 	Names *longname.Table
 	// Level is the level of the log. Nil: operators cannot change it.

@@ -148,7 +148,7 @@ func changeText(e *history.Event) string {
 		}
 		what := some(c.Daemons)
 		switch first := c.Daemons[0]; {
-		case c.Reason == membership.ReasonFlapping.String():
+		case c.Reason == membership.ReasonFlapping.String(), c.Reason == membership.ReasonLate.String():
 			what += " stays out"
 		case slices.Contains(e.Gone, first):
 			what += " left"
@@ -240,6 +240,13 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 		if peer := nameOf(text("peer")); peer != "" {
 			e.Daemons = []string{peer}
 			e.Text = "daemon " + peer + " " + history.LossyText
+		}
+	case evs.TopicLate, evs.TopicLateEnds:
+		e.Kind = history.Late
+		e.Over = n.Topic == evs.TopicLateEnds
+		if peer := nameOf(text("peer")); peer != "" {
+			e.Daemons = []string{peer}
+			e.Text = "daemon " + peer + " " + history.LateText
 		}
 	case evs.TopicExpired:
 		e.Kind, e.Over = history.Operator, true

@@ -44,7 +44,9 @@ func TestHistoryOfFault(t *testing.T) {
 
 // The event that ends a time out of the ring has the kind of the one that began it.
 func TestHistoryOfReturn(t *testing.T) {
-	for topic, kind := range map[evs.Topic]history.Kind{evs.TopicReturns: history.Flapping, evs.TopicLossEnds: history.Lossy} {
+	for topic, kind := range map[evs.Topic]history.Kind{
+		evs.TopicReturns: history.Flapping, evs.TopicLossEnds: history.Lossy, evs.TopicLateEnds: history.Late,
+	} {
 		h := recorder{log: history.Open("a", "", nil)}
 		h.note(0, &evs.Note{Topic: topic})
 		go h.log.Run()

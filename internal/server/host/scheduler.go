@@ -34,9 +34,8 @@ const (
 	slowRepeat = time.Second / 2
 	// slowFactor is the factor by which a slow loop lengthens a rotation of the token.
 	slowFactor = 10
-	// rotationsPerTimeout relates a rotation on a local network to the configured token timeout: 1 ms by default. So an
-	// operator who sets a longer timeout also tolerates longer waits.
-	rotationsPerTimeout = 250
+	// localRotation is about the longest rotation on a local network.
+	localRotation = time.Millisecond
 )
 
 // A schedulerSample describes one wake-up of a goroutine.
@@ -163,7 +162,7 @@ func (c *core) judgeWait(s schedulerSample) {
 	if !isNode || c.stopped {
 		return
 	}
-	rotation := c.cfg.TokenTimeout/rotationsPerTimeout + m.Distance().Rotation
+	rotation := localRotation + m.Distance().Rotation
 	isLong := s.isCrowded() && s.wait >= slowFactor*rotation
 	if !c.slow.shouldReport(c.now, isLong) {
 		return

@@ -21,7 +21,7 @@ import (
 // Preflight returns the warnings that daemon self would log at a start on this machine by this user. It adds a notice
 // if clients of other machines could connect, and a warning if DataLimit exceeds the memory. It changes nothing. If
 // self is negative, this machine is none of the daemons: then that notice is about the first daemon, and only the
-// notice of siteOrder may follow.
+// warning of siteVoters may follow.
 func Preflight(c *config.Config, self int) (out []config.Problem) {
 	add := func(s config.Severity, hint, format string, args ...any) {
 		out = append(out, config.Problem{Severity: s, Text: fmt.Sprintf(format, args...), Hint: hint})
@@ -35,7 +35,6 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 		add(config.Notice, how, "programs on other machines can connect to %s of daemon %q", ports(listen), d.Name)
 	}
 	out = append(out, etcdPreflight(c, max(self, 0))...)
-	out = append(out, siteOrder(c)...)
 	out = append(out, siteVoters(c)...)
 	if self < 0 {
 		return out

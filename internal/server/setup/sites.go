@@ -3,7 +3,6 @@
 package setup
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -12,42 +11,6 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/config"
 )
-
-// siteOrder returns a notice if the token of a wide-area ring enters a network more than once in a rotation. Only the
-// operator can change that, because daemons of all releases must compute the same ring order.
-func siteOrder(c *config.Config) []config.Problem {
-	if !c.WideTimers() {
-		return nil
-	}
-	order, hint := slices.Clone(c.Daemons), "list the daemons of each site together in the file"
-	if !c.Ranked {
-		slices.SortFunc(order, func(a, b config.Daemon) int { return cmp.Compare(a.Name, b.Name) })
-		hint = "the ring follows the names of the daemons: begin each name with its site, or use a file"
-	}
-	var sites []netip.Prefix
-	for _, d := range order {
-		a := d.Addr.Addr()
-		if d.Name == "" {
-			return nil // its place in the ring is unknown
-		}
-		if a.IsValid() && !a.IsUnspecified() && !a.IsLoopback() {
-			sites = append(sites, siteOf(a))
-		}
-	}
-	crossings, distinct := 0, map[netip.Prefix]bool{}
-	for i, site := range sites {
-		distinct[site] = true
-		if site != sites[(i+1)%len(sites)] {
-			crossings++
-		}
-	}
-	if crossings <= len(distinct) {
-		return nil
-	}
-	text := fmt.Sprintf("the token crosses between networks %d times in each rotation, and %d would be enough",
-		crossings, len(distinct))
-	return []config.Problem{{Severity: config.Notice, Text: text, Hint: hint}}
-}
 
 // siteVoters returns a warning if one of three or more sites has a majority of the default voters. Updates then stop
 // with that site, although other voters would survive the loss of any site.

@@ -28,45 +28,6 @@ func sitesFile(t *testing.T, addrs, settings string) *config.Config {
 	return &c
 }
 
-// The operator gets a notice if the ring order makes the token cross between sites too often.
-func TestSiteOrder(t *testing.T) {
-	const together, interleaved = "10.1.0.1 10.1.9.2 10.2.0.1 10.2.0.2", "10.1.0.1 10.2.0.1 10.1.9.2 10.2.0.2"
-	peers := func(addrs string, names ...string) *config.Config {
-		c := sitesFile(t, addrs, "")
-		for i := range c.Daemons {
-			c.Daemons[i].Name = names[i]
-		}
-		c.SetDaemons(c.Daemons)
-		return c
-	}
-	for _, x := range []struct {
-		name string
-		c    *config.Config
-		hint string // empty: no notice
-	}{
-		{"together", sitesFile(t, together, ""), ""},
-		{"first and last are neighbors", sitesFile(t, "10.1.0.1 10.2.0.1 10.2.0.2 10.1.0.2", ""), ""},
-		{"interleaved", sitesFile(t, interleaved, ""), "together in the file"},
-		{"IPv6", sitesFile(t, "fd00:1::1 fd00:2::1 fd00:1:0:7::1 fd00:2::2", ""), "together in the file"},
-		{"said to be near", sitesFile(t, interleaved, "TimerProfile = LAN"), ""},
-		{"peers, names by site", peers(interleaved, "a1", "b1", "a2", "b2"), ""},
-		{"peers, names interleaved", peers(together, "a", "c", "b", "d"), "begin each name with its site"},
-		{"a peer without a name", peers(together, "a", "c", "", "b"), ""},
-	} {
-		got := ""
-		for _, p := range Preflight(x.c, -1) {
-			if strings.Contains(p.Text, "4 times in each rotation, and 2 would") {
-				got = p.Hint
-			} else if strings.Contains(p.Text, "token") {
-				t.Errorf("%s: %s", x.name, p.Text)
-			}
-		}
-		if (got == "") != (x.hint == "") || !strings.Contains(got, x.hint) {
-			t.Errorf("%s: the hint is %q, want %q", x.name, got, x.hint)
-		}
-	}
-}
-
 // Only a wide area gets the windows and buffers for a long path, and the windows of a file win.
 func TestWideWindows(t *testing.T) {
 	for _, x := range []struct {

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admin
+
+import (
+	"fmt"
+	"strings"
+
+	"evensong/internal/admin/history"
+)
+
+// LongestRoundTrip returns the longest measured round trip to another daemon; zero without a measurement.
+func (s *Status) LongestRoundTrip() (longest Duration) {
+	for _, trip := range s.RoundTrips {
+		longest = max(longest, trip)
+	}
+	return longest
+}
+
+// LateFindings reports each daemon that stays out because it answers late.
+func (s *Status) LateFindings() (out []Finding) {
+	for _, name := range s.Late {
+		out = append(out, Finding{Text: name + " " + history.LateText, Next: history.LateAdvice(name)})
+	}
+	return out
+}
+
+// TimerFindings reports timers that are too short for the measured round trips, with the settings that chose them.
+func (s *Status) TimerFindings() []Finding {
+	h := &s.Host
+	if h.NeededTimeout == 0 {
+		return nil
+	}
+	text := fmt.Sprintf("the timers are too short for round trips of %v", s.LongestRoundTrip())
+	first := "upgrade all daemons"
+	if len(h.TimerSettings) > 0 {
+		first = "remove " + strings.Join(h.TimerSettings, " and ") + " at all daemons"
+	}
+	next := fmt.Sprintf("%s, so that the timers follow the round trips. Or set only TokenTimeout, to at least %v",
+		first, h.NeededTimeout)
+	if s.Embedded {
+		next = strings.ReplaceAll(next, "TokenTimeout", "Config.TokenTimeout")
+	}
+	return []Finding{{Text: text, Next: next}}
+}

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/admin"
+)
+
+// writeDelays prints the round trip to each daemon, the longest first, and the timers in force.
+func writeDelays(row rowFunc, s *admin.Status) {
+	names := slices.SortedFunc(maps.Keys(s.RoundTrips), func(a, b string) int {
+		return cmp.Or(cmp.Compare(s.RoundTrips[b], s.RoundTrips[a]), cmp.Compare(a, b))
+	})
+	var trips []string
+	for _, name := range names {
+		trips = append(trips, name+" "+tripText(s.RoundTrips[name]))
+	}
+	if len(trips) > 0 {
+		row("round trips", "%s", strings.Join(trips, ", "))
+	}
+	if s.Host.TokenTimeout > 0 {
+		row("timers", "token timeout %v%s", s.Host.TokenTimeout, timersOrigin(&s.Host))
+	}
+}
+
+// writeDelaySummary prints the longest round trip and the token timeout in one line.
+func writeDelaySummary(row rowFunc, s *admin.Status) {
+	if len(s.RoundTrips) > 0 {
+		row("round trips", "up to %s; token timeout %v", tripText(s.LongestRoundTrip()), s.Host.TokenTimeout)
+	}
+}
+
+// writeDelayTroubles prints late daemons, and timers that are too short.
+func writeDelayTroubles(row rowFunc, s *admin.Status) {
+	for _, f := range s.LateFindings() {
+		row("late", "%s; %s", f.Text, f.Next)
+	}
+	for _, f := range s.TimerFindings() {
+		row("settings", "%s; %s", f.Text, f.Next)
+	}
+}
+
+// timersOrigin says where the timers come from. It is empty for the defaults of older releases.
+func timersOrigin(h *admin.HostState) string {
+	switch {
+	case h.TimersRoundTrip > 0:
+		return fmt.Sprintf(", for measured round trips up to %v", h.TimersRoundTrip)
+	case h.MeasuredTimers:
+		return ", for a local network, as measured"
+	case len(h.TimerSettings) > 0:
+		return ", with the setting " + strings.Join(h.TimerSettings, " and ")
+	}
+	return ""
+}
+
+func tripText(trip admin.Duration) string {
+	return fmt.Sprintf("%.1fms", time.Duration(trip).Seconds()*1000)
+}

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/membership"
+)
+
+// Delays are the measured round trips, and their effect on the timers.
+type Delays struct {
+	RoundTrips map[string]time.Duration // to the daemons that have answered lately, by name
+	Distance   membership.Distance
+	Estimates  bool          // the timers follow the round trips
+	Needed     time.Duration // the token timeout that the round trips need, if the settings are too short; else zero
+}
+
+// Distance returns the delay of the network that the timers allow for.
+func (m *Machine) Distance() membership.Distance { return m.order.Membership().Pace().Distance }
+
+func (m *Machine) delays(now time.Duration) Delays {
+	d := Delays{RoundTrips: map[string]time.Duration{}, Distance: m.Distance()}
+	for _, p := range m.Peers(now) {
+		if p.RoundTrip > 0 {
+			d.RoundTrips[p.Name] = p.RoundTrip
+		}
+	}
+	d.Estimates = m.order.Membership().Estimates()
+	d.Needed, _ = m.order.Membership().TimersTooShort()
+	return d
+}
+
+// delayText says that a delay keeps this daemon from the voters, so that an operator does not search for a firewall. It
+// is empty if no delay does.
+func (m *Machine) delayText(now time.Duration) string {
+	if slices.Contains(m.order.Membership().Late(now), m.cfg.Me.Name) {
+		return "this daemon answers late, and stays out so that it does not delay the others; use another daemon, " +
+			"and check for a full network link or busy goroutines"
+	}
+	_, areTooShort := m.order.Membership().TimersTooShort()
+	isRunning := func(name string) bool { return slices.Contains(m.reach.Running, name) }
+	if areTooShort && slices.ContainsFunc(m.neededDaemons(), isRunning) {
+		return "too few voters are connected, and the timers are too short for the round trips between them; " +
+			"remove all timer settings, or raise TokenTimeout"
+	}
+	return ""
+}
