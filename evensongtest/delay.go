@@ -9,9 +9,8 @@ import (
 
 // link is the path from one machine to another.
 type link struct {
-	delay  time.Duration // added to the time of a local network
-	jitter time.Duration // a datagram takes up to so much longer; only the tests of this package set it
-	last   time.Duration // when the last datagram arrives
+	delay time.Duration // added to the time of a local network
+	last  time.Duration // when the last datagram arrives
 }
 
 func (c *Cluster) link(from, to *daemon) *link { return &c.links[from.i*len(c.daemons)+to.i] }
@@ -46,8 +45,8 @@ func (c *Cluster) travelTime(from, to *daemon, bytes int) (took time.Duration, a
 	}
 	l := c.link(from, to)
 	took = c.delay() + l.delay + up + down + from.faults.far + to.faults.far
-	if l.jitter > 0 {
-		took += time.Duration(c.rnd.Int64N(int64(l.jitter)))
+	if jitter := max(from.faults.jitter, to.faults.jitter); jitter > 0 {
+		took += time.Duration(c.rnd.Int64N(int64(jitter)))
 	}
 	l.last = max(l.last+1, c.now()+took)
 	return l.last - c.now(), true

@@ -220,3 +220,18 @@ func TestLateVoterBootstraps(t *testing.T) {
 		}
 	})
 }
+
+// LIVE-16: a late member that the token tolerates stays in, but lengthens no timer and no lease, not even its own.
+func TestLateMemberKeepsTimers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newLateTrial(t, shape{members: 3}, 1)
+		x.inject(delayed(50*time.Millisecond, 50*time.Millisecond), x.late)
+		x.watch(5*time.Second, maxPause)
+		x.expect("with a client of groups", true)
+		for _, d := range x.daemons {
+			if more := askMembership(d, (*membership.Machine).DistancePause); more != 0 {
+				t.Errorf("LIVE-16: the timers of %s have grown by %v", d.name, more)
+			}
+		}
+	})
+}

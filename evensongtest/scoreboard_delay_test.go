@@ -17,12 +17,7 @@ func delayed(in, out time.Duration) func(*daemon) {
 
 // jittery lets each packet of a daemon take up to so much longer.
 func jittery(most time.Duration) func(*daemon) {
-	return func(d *daemon) {
-		for _, other := range d.c.daemons {
-			d.c.link(d, other).jitter = most
-			d.c.link(other, d).jitter = most
-		}
-	}
+	return func(d *daemon) { d.faults.jitter = most }
 }
 
 // downloading fills a daemon's link of 20 Mbit/s. Like TCP, the download speeds up until the queue overflows, and then

@@ -12,8 +12,8 @@ import (
 // the usual distances tolerate. A longer round trip that stays steady becomes the usual one, because routes change.
 
 const (
-	// SteadyTime is how long a longer round trip must stay steady before it counts as distance. It is steady while it
-	// varies by at most a factor of two.
+	// SteadyTime is how long a longer round trip must stay steady before it counts as distance. It is steady while its
+	// mean varies by at most a factor of two.
 	SteadyTime = time.Minute
 	// maxLateHold bounds how long a path stays late after its last long round trip, so that a queue which drains for a
 	// moment changes no ring. A path that was late for a shorter time stays late for only that time.
@@ -37,7 +37,7 @@ type Delay struct {
 	peak      time.Duration // the longest round trip since peakFrom
 	peakFrom  time.Duration
 
-	low, high  time.Duration // the extremes of the round trip since steadyFrom
+	low, high  time.Duration // the extremes of the mean since steadyFrom
 	steadyFrom time.Duration
 
 	isLate           bool
@@ -53,7 +53,7 @@ func (d *Delay) Note(now, sample time.Duration, limits Limits) {
 		d.allow(now, present) // the first sample may be an outlier
 	}
 	d.followPeak(now, present)
-	isSteady := d.noteSteadiness(now, present)
+	isSteady := d.noteSteadiness(now, d.trip.Mean())
 	if (isNew || isSteady) && present <= limits.Distance {
 		d.usual = d.allowance
 		d.isLate = false
@@ -85,15 +85,15 @@ func (d *Delay) followPeak(now, present time.Duration) {
 }
 
 // noteSteadiness reports whether the round trip has been steady for SteadyTime. The next such time then begins.
-func (d *Delay) noteSteadiness(now, present time.Duration) bool {
-	d.low = min(d.low, present)
-	d.high = max(d.high, present)
+func (d *Delay) noteSteadiness(now, mean time.Duration) bool {
+	d.low = min(d.low, mean)
+	d.high = max(d.high, mean)
 	varies := d.high > 2*d.low
 	if !varies && now-d.steadyFrom < SteadyTime {
 		return false
 	}
-	d.low = present
-	d.high = present
+	d.low = mean
+	d.high = mean
 	d.steadyFrom = now
 	return !varies
 }

@@ -55,6 +55,8 @@ func (m *Machine) causes(now time.Duration, members set) (out []Cause) {
 	switch {
 	case m.health.StaysOut() && !gone.empty():
 		add(m.whyOut(now, m.rows[0]), m.cfg.Me)
+	case m.isLateItself && !gone.empty():
+		add(ReasonLate, m.cfg.Me)
 	case m.isolated && !gone.empty():
 		add(ReasonFailedToReceive, m.cfg.Me)
 	default:

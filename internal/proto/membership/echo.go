@@ -21,8 +21,8 @@ const (
 	maxRoundTrip = 5 * time.Second
 	// maxEchoAge bounds how long a stamp is echoed, because clocks run at slightly different rates.
 	maxEchoAge = 10 * time.Second
-	// briefEchoes is the number of daemons that get an echo in turn in a brief packet, which must fit one datagram.
-	briefEchoes = 12
+	// briefEchoes is the number of daemons that get an echo in turn in a brief packet, beside the predecessor.
+	briefEchoes = packet.BriefEchoes - 1
 )
 
 // delay has the round trips between another daemon and this one.

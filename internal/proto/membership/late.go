@@ -13,7 +13,7 @@ import (
 
 // A daemon behind a late path stays out while the others have a majority (LIVE-16). Unlike an unsound daemon, it cannot
 // decide that itself, because its decision would arrive late too. So the others keep it out: their rows say that they
-// do not hear it, and their timers ignore it.
+// do not hear it, and their timers ignore it. It does the same to them once it knows that it is the late one.
 //
 // Delay alone ends no ring. A late member stays until the token times out, a roll call excludes it, or the ring changes
 // for another reason.
@@ -101,10 +101,16 @@ func (m *Machine) findLate(now time.Duration) {
 	living := m.living(now)
 	m.tolerated = m.toleratedTrip(living)
 	late := m.farEnds(living)
-	if !late.empty() && now < m.votesNeededUntil {
-		late = late.minus(m.quorumOf(m.dataVoters).of)
+	var needed set
+	if now < m.votesNeededUntil {
+		needed = m.quorumOf(m.dataVoters).of
 	}
-	for !late.and(living).empty() && !m.haveMajority(living.minus(late)) {
+	lacksMajority := func() bool { return !late.and(living).empty() && !m.haveMajority(living.minus(late)) }
+	m.isLateItself = !needed.has(0) && lacksMajority() && m.arePromptWithoutMe(living)
+	if !m.isLateItself {
+		late = late.minus(needed)
+	}
+	for !m.isLateItself && lacksMajority() {
 		late = late.minus(m.nearest(late.and(living)))
 	}
 	for _, s := range m.order {
@@ -113,6 +119,20 @@ func (m *Machine) findLate(now time.Duration) {
 		}
 	}
 	m.late = late
+}
+
+// arePromptWithoutMe reports whether other daemons have a majority with no late path among them.
+func (m *Machine) arePromptWithoutMe(living set) bool {
+	living.del(0)
+	var prompt, late set
+	for _, s := range m.order {
+		ends := m.rows[s].delay.report.late
+		if living.has(s) && 2*living.minus(ends).len() > living.len()+1 {
+			prompt.add(s)
+			late = late.union(ends)
+		}
+	}
+	return m.haveMajority(prompt.minus(late))
 }
 
 // nearest returns the nearest daemon of c, and those for which that daemon's timers are long enough.
@@ -146,7 +166,7 @@ func (m *Machine) shuns(r *row) bool {
 // It reports whether it has ended the ring.
 func (m *Machine) maybeReplaceLate(now time.Duration, fx *Effects) bool {
 	late := m.late.and(m.confSet)
-	if late.empty() {
+	if late.empty() || m.isLateItself {
 		return false
 	}
 	prompt := m.confSet.minus(late)
@@ -182,7 +202,7 @@ func (m *Machine) watchDelays(now time.Duration, fx *Effects) {
 // maybeCallVoters lets the late voters in for a while if the majority lacks votes, for example because of a full disk.
 // The bootstrap needs all voters.
 func (m *Machine) maybeCallVoters(now time.Duration) {
-	lacks := func(s int) bool { return !m.late.has(s) && m.conditionOf(now, s)&packet.LacksVoters != 0 }
+	lacks := func(s int) bool { return m.conditionOf(now, s)&packet.LacksVoters != 0 }
 	living := m.living(now)
 	hasData := func(s int) bool { return m.rows[s].quorum.version.Epoch != 0 }
 	haveAllVoters := m.quorumOf(m.dataVoters).of.and(living).len() == len(m.dataVoters)

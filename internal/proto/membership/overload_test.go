@@ -165,8 +165,8 @@ func TestOtherTimeoutIsNoSlowdown(t *testing.T) {
 // Size stretches the token timeout and the lease, unless the file sets timers. Neither does overload then.
 func TestFixedTimers(t *testing.T) {
 	for fixed, want := range map[bool]Pace{
-		false: {2 * defaultTokenTimeout, defaultTokenTimeout, 1.25, 2.5},
-		true:  {defaultTokenTimeout, defaultTokenTimeout, 1, 1},
+		false: {2 * defaultTokenTimeout, defaultTokenTimeout, 1.25, 2.5, Distance{}},
+		true:  {defaultTokenTimeout, defaultTokenTimeout, 1, 1, Distance{}},
 	} {
 		d := startedCluster(t, 40, func(_ int, cfg *Config) { cfg.FixedTimers = fixed }).nodes[0]
 		pause := d.m.Pause()

@@ -78,7 +78,8 @@ func (m *Machine) Cuts(now time.Duration) (cuts []evs.Link) {
 	for _, from := range m.order {
 		for _, to := range m.order {
 			isCut := from != to && running.has(from) && running.has(to) && !m.rows[to].heard.has(from)
-			if isCut && len(cuts) < maxCuts {
+			isLate := m.rows[to].delay.report.late.has(from)
+			if isCut && !isLate && len(cuts) < maxCuts {
 				cuts = append(cuts, evs.Link{From: m.rows[from].id.Name, To: m.rows[to].id.Name})
 			}
 		}

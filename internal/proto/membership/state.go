@@ -149,7 +149,8 @@ type links struct {
 
 // delays has what follows from the round trips (distance.go, late.go).
 type delays struct {
-	late             set           // daemons behind late paths, without which the others have a majority
+	late             set           // daemons behind late paths, which this daemon keeps out
+	isLateItself     bool          // they have the majority, and keep this daemon out too
 	tolerated        time.Duration // see toleratedTrip
 	votesNeededUntil time.Duration // until then no voter counts as late
 	neededTimeout    time.Duration // see TimersTooShort

@@ -11,7 +11,7 @@ import (
 func TestGapCountsFromReturn(t *testing.T) {
 	m, all := matrixOf(3, nil, false, func(int, int) bool { return true })
 	m.confSet = all
-	m.cfg.TokenTimeout = 250 * time.Millisecond
+	m.timers.base = 250 * time.Millisecond
 	now := time.Minute
 	isUnsound := false
 	for range 4 {

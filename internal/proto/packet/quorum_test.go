@@ -7,12 +7,18 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 )
 
 // withQuorums adds the fields of level 1 to a Join. Its rows have Quorums of all forms.
 func withQuorums(rnd *rand.Rand, j *Join) *Join {
 	j.Poor = MakeBits(j.Count())
 	j.Level1 = true
+	j.Timing = Timing{Stalled: true, Slow: true, Sent: Stamp(rnd.Uint32()), Longest: time.Second, Late: j.Listed}
+	j.Timing.Next = time.Millisecond
+	for range BriefEchoes {
+		j.Timing.Echoes = append(j.Timing.Echoes, Echo{uint8(rnd.IntN(j.Count())), Stamp(rnd.Uint32())})
+	}
 	for i := range j.Procs {
 		q := &j.Procs[i].Quorum
 		switch i % 4 {

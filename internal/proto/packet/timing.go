@@ -28,6 +28,9 @@ type Echo struct {
 // EchoBytes is the length of an Echo.
 const EchoBytes = 5
 
+// BriefEchoes bounds the echoes in a brief Join, so that the Join of 128 daemons fits a BaseDatagram.
+const BriefEchoes = 13
+
 // Timing has the fields of a Join that measure round trips, and report them (evs.Level1).
 //
 //	+0 flags 1 · sent 4 · longest, µs 4 · next, µs 4 · number of echoes 1
