@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
 
@@ -66,11 +67,41 @@ func TestShortLeaseFollowsDelay(t *testing.T) {
 					c.SetDelay(name, next, millis*time.Millisecond)
 					c.SetDelay(next, name, millis*time.Millisecond)
 				}
-				time.Sleep(90 * time.Second)
+				time.Sleep(25 * time.Second)
 				if lease := s.Status().Lease; (lease == time.Second) != (millis == 0) {
 					t.Errorf("LOCK: the lease is %v at a delay of %d ms", lease, millis)
 				}
 			}
 		})
 	})
+}
+
+// The leases of a near ring grow before a distant daemon joins it, after a changed route or after a restart.
+func TestDistantArrivalKeepsLocks(t *testing.T) {
+	for seed := range testseed.Of(t, 2, 20) {
+		synctest.Test(t, func(t *testing.T) {
+			c := Config{Seed: seed}.Start(t, "a", "b", "c")
+			lease := []time.Duration{time.Second, time.Hour}[seed/2%2]
+			s := c.Open("b", "demo", replicated.WithLease(lease))
+			holdDuring(t, s, func() {
+				restarts := seed%2 == 1
+				if restarts {
+					c.Crash("c")
+				}
+				for _, near := range []string{"a", "b"} {
+					c.SetDelay(near, "c", 150*time.Millisecond)
+					c.SetDelay("c", near, 150*time.Millisecond)
+				}
+				if restarts {
+					c.Restart("c")
+				} else {
+					time.Sleep(time.Minute)
+				}
+				time.Sleep(15 * time.Second)
+				if s.Status().Lease <= 3*time.Second {
+					t.Errorf("LOCK: the lease has not grown: %+v", s.Status())
+				}
+			})
+		})
+	}
 }

@@ -32,6 +32,8 @@ type delay struct {
 	stampAt time.Duration // when that arrived; zero: it has sent no stamp
 	report  delayReport
 	isNoted bool // the log says that it is late
+
+	arrivesAt time.Duration // until then it waits as a distant newcomer; zero: it is none
 }
 
 // delayReport is what a daemon says about its own paths. See packet.Timing.

@@ -151,10 +151,10 @@ func (m *Machine) nearest(c set) (found set) {
 	return found
 }
 
-// shuns reports whether this daemon keeps r out because r is late.
+// shuns reports whether this daemon keeps r out because r is late, or waits as an arrival.
 func (m *Machine) shuns(r *row) bool {
 	switch {
-	case !m.late.has(r.slot):
+	case !m.late.has(r.slot) && !m.arrivals.waiting.has(r.slot):
 		return false
 	case m.attempt != nil:
 		return !m.attempt.set.has(r.slot)

@@ -72,6 +72,7 @@ func (m *Machine) keepPace(now time.Duration) {
 	}
 	m.findLate(now)
 	c.distance = m.distanceInForce(now)
+	m.findArrivals(now, c.distance)
 	m.pace.Distance = c.distance
 	near := m.TokenTimeout()
 	m.pace.Wait *= float64(c.distance.token(near)) / float64(near)

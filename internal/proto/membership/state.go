@@ -153,6 +153,7 @@ type delays struct {
 	isLateItself     bool          // they have the majority, and keep this daemon out too
 	tolerated        time.Duration // see toleratedTrip
 	votesNeededUntil time.Duration // until then no voter counts as late
+	arrivals         arrivals
 	neededTimeout    time.Duration // see TimersTooShort
 }
 

@@ -219,7 +219,7 @@ func (m *Machine) windowOf(r *row) time.Duration {
 
 // Pause returns the longest time for which the ring is expected to stand still when a member hangs. The others miss the
 // token, wait for that member to gather, and form the next ring. It follows the timers of the majority.
-func (m *Machine) Pause() time.Duration { return m.pauseAt(m.timers.distance) }
+func (m *Machine) Pause() time.Duration { return m.pauseAt(m.ExpectedDistance()) }
 
 // DistancePause returns the part of Pause that follows from measured round trips.
 func (m *Machine) DistancePause() time.Duration { return m.Pause() - m.pauseAt(Distance{}) }

@@ -42,7 +42,7 @@ func (m *Machine) feedData(fx *Effects) {
 
 // watchDistance lets the leases follow the network's delay, also while no update or request comes.
 func (m *Machine) watchDistance() {
-	distance := m.order.Membership().Pace().Distance
+	distance := m.order.Membership().ExpectedDistance()
 	if distance != m.data.distance {
 		m.data.distance = distance
 		m.data.changed = true

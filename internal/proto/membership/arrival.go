@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"cmp"
+	"time"
+
+	"evensong/internal/proto/packet"
+)
+
+// A change that brings a distant daemon into a near ring can outlast the leases of that ring's locks. So a working
+// majority lets such a daemon wait briefly. Pause already allows for it, and the leases grow meanwhile.
+
+const (
+	// arrivalMargin is how much a newcomer may add to twice the rotation, and still fit the shortest lease.
+	arrivalMargin = 50 * time.Millisecond
+	// A newcomer waits for arrivalTime, in which programs renew their leases, and for the rotations of two commits.
+	arrivalTime      = time.Second
+	arrivalRotations = 4
+)
+
+// arrivals are the distant daemons that are about to join the ring.
+type arrivals struct {
+	waiting  set      // this daemon shuns them
+	distance Distance // of the ring with all of them
+}
+
+// findArrivals updates the arrivals for a ring with the distance d.
+func (m *Machine) findArrivals(now time.Duration, d Distance) {
+	m.arrivals = arrivals{distance: d}
+	hasData := m.rows[0].quorum.version.Epoch != 0
+	mayHaveLeases := hasData && m.Estimates() && m.state == StateOperational
+	for _, s := range m.order {
+		r := m.rows[s]
+		trip := r.delay.Allowance()
+		isDistant := mayHaveLeases && trip > d.Rotation+arrivalMargin
+		if !isDistant || !m.mayArrive(now, r) {
+			r.delay.arrivesAt = 0
+			continue
+		}
+		r.delay.arrivesAt = cmp.Or(r.delay.arrivesAt, now+arrivalTime+arrivalRotations*d.Rotation)
+		isNeeded := now < m.votesNeededUntil
+		if now < r.delay.arrivesAt && !isNeeded {
+			m.arrivals.waiting.add(s)
+		}
+		m.arrivals.distance.RoundTrip = max(m.arrivals.distance.RoundTrip, trip)
+		m.arrivals.distance.Rotation += trip
+	}
+}
+
+// mayArrive reports whether r is outside this daemon's majority, and has no reason to stay out.
+func (m *Machine) mayArrive(now time.Duration, r *row) bool {
+	staysOut := m.late.has(r.slot) || r.condition&packet.StaysOut != 0
+	return !staysOut && !m.confSet.has(r.slot) && m.isLiving(now, r) && m.isMajority(m.confSet)
+}
+
+// ExpectedDistance returns the distance that Pause allows for. It includes the daemons that are about to join.
+func (m *Machine) ExpectedDistance() Distance { return m.arrivals.distance }
