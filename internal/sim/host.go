@@ -221,6 +221,7 @@ func (h *host) config() node.Config {
 		cfg.DataVoters = h.dataVoters
 	}
 	cfg.Session.Rules = h.rules
+	cfg.Membership.Wide = w.isWide
 	cfg.Membership.RollCall = w.rollCall
 	cfg.Membership.Placed = w.placed && !h.guest
 	if h.member != nil {

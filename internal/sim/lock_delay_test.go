@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/membership"
 	"evensong/internal/testing/testseed"
 )
 
@@ -26,12 +27,8 @@ type contest struct {
 // contestCounts count the stranded holders: all, those with a long lease, and those of a released daemon.
 type contestCounts struct{ stranded, long, released atomic.Int64 }
 
-const (
-	// wideTimeout is the token timeout that released daemons choose in a wide area.
-	wideTimeout = 2 * time.Second
-	// turnTime is how long a schedule waits for the next holder. It covers a new ring and a wait for the longest lease.
-	turnTime = time.Minute
-)
+// turnTime is how long a schedule waits for the next holder. It covers a new ring and a wait for the longest lease.
+const turnTime = time.Minute
 
 func newContest(seed uint64, counts *contestCounts) *contest {
 	w := newWorld(seed)
@@ -40,6 +37,7 @@ func newContest(seed uint64, counts *contestCounts) *contest {
 	w.rollCall = rollCalls[seed%3]
 	w.ring = ringDefaults(250 * time.Millisecond)
 	w.net = newNetwork(n, Quality{Delay: 50 * time.Microsecond, Jitter: 50 * time.Microsecond, Loss: 0.001})
+	w.isDemo = true
 	w.forgetful = true
 	w.unchecked = seed%16 != 0 // the invariants take most of the time
 	w.dataLog = 2000 + r.IntN(4000)
@@ -61,12 +59,12 @@ func newContest(seed uint64, counts *contestCounts) *contest {
 // chooseReleases lets at least one voter run the compiled release, usually with its timers for a wide area.
 func (c *contest) chooseReleases() {
 	always := c.rnd.IntN(len(c.w.voters))
-	isWide := c.rnd.IntN(4) > 0
+	c.w.isWide = c.rnd.IntN(4) > 0
 	c.w.upgraded = true
 	for i, h := range c.w.hosts {
 		if i == always || c.rnd.IntN(4) == 0 {
 			h.chosen = compiled.offers
-			h.file = file{edited: isWide, ring: ringDefaults(wideTimeout)}
+			h.file = file{edited: c.w.isWide, ring: ringDefaults(membership.WideTokenTimeout)}
 		}
 	}
 }
@@ -128,24 +126,23 @@ func (c *contest) strand() *locker {
 	return p
 }
 
-// loseHolders strands two holders in turn, while the daemons' estimates rise, fall and differ.
-func (c *contest) loseHolders() {
+// loseHolder strands a holder while the daemons' estimates rise, fall and differ.
+func (c *contest) loseHolder() {
 	w := c.w
-	w.planDelays(25*time.Second, 4)
+	w.planDelays(15*time.Second, 3)
 	c.delays = w.net.delays
-	for range 2 {
+	for range 3 {
 		c.addProgram(c.anyOf(w.hosts))
 	}
-	for range 2 {
-		c.awaitHolder(turnTime / 2)
-		w.injectDelay(c.anyOf(w.hosts))
-		c.pass(6 * time.Second)
-		p := c.strand()
-		if p == nil {
-			return
-		}
+	c.awaitHolder(turnTime / 2)
+	w.injectDelay(c.anyOf(w.hosts))
+	if c.rnd.IntN(3) == 0 {
+		c.delays.separate(c.between(0, farthestRoute))
+	}
+	c.pass(5 * time.Second)
+	p := c.strand()
+	if p != nil {
 		c.hit(w.hosts[p.c.host])
-		c.addProgram(c.anyOf(w.hosts))
 		c.runWhile(turnTime, p.holds)
 		w.net.heal(w.now)
 	}
@@ -206,8 +203,7 @@ func (c *contest) bootstrapAgain() {
 	w := c.w
 	c.delays.changeRoutes()
 	c.addProgram(c.anyOf(w.hosts))
-	p := c.strand()
-	if p == nil {
+	if c.strand() == nil {
 		return
 	}
 	for _, h := range w.hosts {
@@ -216,16 +212,18 @@ func (c *contest) bootstrapAgain() {
 		h.start()
 	}
 	c.addProgram(c.anyOf(w.hosts))
-	c.runWhile(turnTime, p.holds)
 }
 
-// play runs an episode. Then the delays end, and another program must get the lock.
+func isStranded(p *locker) bool { return p.c.retired && p.holds() }
+
+// play runs an episode, until the stranded leases are over. Then the delays end, and a program must get the lock.
 func (c *contest) play(episode func()) {
 	w := c.w
 	for _, h := range w.hosts {
 		h.start()
 	}
 	episode()
+	c.runWhile(turnTime, func() bool { return slices.ContainsFunc(c.programs, isStranded) })
 	w.over = true
 	w.endDelays()
 	if len(c.programs) > 0 && len(w.live) == 0 && c.awaitHolder(turnTime) == nil {
@@ -238,7 +236,7 @@ func TestLockDelays(t *testing.T) {
 	var n contestCounts
 	testseed.Each(t, 10, 200, func(seed uint64) string {
 		c := newContest(seed, &n)
-		episodes := [...]func(){c.loseHolders, c.loseHolders, c.loseHolders, c.recoverBesideAbsent, c.bootstrapAgain}
+		episodes := [...]func(){c.loseHolder, c.loseHolder, c.loseHolder, c.recoverBesideAbsent, c.bootstrapAgain}
 		c.w.guard(func() { c.play(episodes[seed%uint64(len(episodes))]) })
 		switch {
 		case c.w.failure != nil:

@@ -27,7 +27,7 @@ var releasedProfiles = map[string][]string{
 	},
 	testrelease.WithEtcd:  {"mixed", "restart", "damage", "disk", "recovery", "expiry"},
 	testrelease.WithUsers: {"mixed", "disk", "recovery", "expiry"},
-	testrelease.WithSlots: {"mixed", "restart", "disk", "recovery"},
+	testrelease.WithSlots: {"mixed", "restart", "disk", "recovery", "delay"},
 }
 
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the
@@ -40,7 +40,7 @@ func TestReleasedDaemons(t *testing.T) {
 	}
 	testcache.DependOnSource(t)
 	testrelease.Run(t, slices.Sorted(maps.Keys(releasedProfiles)), func(t *testing.T, commit string) {
-		program := buildReleased(t, commit)
+		program := testrelease.Build(t, "-overlay", overlayOf(t, commit), "./internal/sim/releaseddriver")
 		var mu sync.Mutex
 		proofs := map[string]int{}
 		profilesRun := 0
@@ -76,6 +76,30 @@ func TestReleasedDaemons(t *testing.T) {
 	})
 }
 
+// TestDelaysWithReleasedDaemons runs the tests of leases under changing delays with daemons of 0.4.0. EVENSONG_RELEASED
+// chooses their seeds.
+func TestDelaysWithReleasedDaemons(t *testing.T) {
+	seeds := os.Getenv("EVENSONG_RELEASED")
+	if seeds == "" {
+		t.Skip("EVENSONG_RELEASED is not set")
+	}
+	testcache.DependOnSource(t)
+	program := testrelease.BuildTest(t, "-overlay", overlayOf(t, testrelease.WithSlots), "./internal/sim")
+	for _, name := range []string{"TestLockDelays", "TestLinearDelays"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.Command(program, "-test.v", "-test.run", "^"+name+"$")
+			// The adapter of the release has global variables, so only one schedule may run at a time.
+			cmd.Env = append(cmd.Environ(), "EVENSONG_SEEDS="+seeds, "GOMAXPROCS=1")
+			out, err := cmd.CombinedOutput()
+			t.Logf("%.4000s", out)
+			if err != nil || !strings.Contains(string(out), "--- PASS: "+name) {
+				t.Errorf("the test has not passed (%v); repeat a seed here, as with EVENSONG_RELEASED=17-17", err)
+			}
+		})
+	}
+}
+
 // copyHooks let the simulator count the snapshots that a released replica gives and takes.
 var copyHooks = map[string][]string{
 	testrelease.WithEtcd: {
@@ -97,8 +121,8 @@ var resumingHooks = []string{
 	"m.install(d.snapshot)", "Asks(m.cfg.Me, m.fetching.donor)\nInstalls(m.cfg.Me)\nm.install(d.snapshot)",
 }
 
-// buildReleased builds the simulator with the packages of a release below internal/released, and returns its path.
-func buildReleased(t *testing.T, commit string) string {
+// overlayOf returns the path of an overlay that adds the packages of a release below internal/released.
+func overlayOf(t *testing.T, commit string) string {
 	source, build := testrelease.Source(t, commit, "internal"), t.TempDir()
 	must := func(err error) {
 		t.Helper()
@@ -149,5 +173,5 @@ func buildReleased(t *testing.T, commit string) string {
 	must(err)
 	must(os.WriteFile(filepath.Join(build, "overlay.json"), overlay, 0o644))
 	// The overlay's files count by their text, so Go's build cache has the packages of an earlier run.
-	return testrelease.Build(t, "-overlay", filepath.Join(build, "overlay.json"), "./internal/sim/releaseddriver")
+	return filepath.Join(build, "overlay.json")
 }

@@ -69,6 +69,7 @@ type World struct {
 	mixed        bool // some daemons are of an older release
 	olderData    bool // some daemons offer only the features of the first release with data
 	rarelyOld    bool // only a few of them
+	isWide       bool // the addresses are in different networks: see membership.Config.Wide
 	isDemo       bool // the first data gives locks at once
 	upgraded     bool // from here on, all daemons start with all features
 	over         bool // the faults have ended

@@ -34,7 +34,7 @@ func Program(t testing.TB, commit, main string) string {
 			pkg = "./added"
 			must(t, os.CopyFS(filepath.Join(source, pkg), os.DirFS(main)))
 		}
-		build(t, source, output, pkg)
+		build(t, source, "build", output, pkg)
 	})
 }
 
@@ -42,10 +42,21 @@ func Program(t testing.TB, commit, main string) string {
 // go to "go build", which runs in the root of the checkout.
 func Build(t testing.TB, args ...string) string {
 	t.Helper()
+	return buildHere(t, "build", args)
+}
+
+// BuildTest is [Build] for the tests of a package.
+func BuildTest(t testing.TB, args ...string) string {
+	t.Helper()
+	return buildHere(t, "test", append([]string{"-c", "-vet=off"}, args...))
+}
+
+func buildHere(t testing.TB, command string, args []string) string {
+	t.Helper()
 	root, err := testcluster.Checkout()
 	must(t, err)
 	path := filepath.Join(t.TempDir(), executable("program"))
-	build(t, root, path, args...)
+	build(t, root, command, path, args...)
 	return path
 }
 
@@ -117,14 +128,14 @@ var settings = []string{
 	"GOGC=400", // the compiler is faster with more memory
 }
 
-// build runs "go build" in the root of a source tree.
-func build(t testing.TB, source, output string, args ...string) {
+// build runs "go build" or "go test" in the root of a source tree.
+func build(t testing.TB, source, command, output string, args ...string) {
 	t.Helper()
 	workspace := filepath.Join(source, "go.work")
 	if !exists(workspace) {
 		workspace = "off"
 	}
-	cmd := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", output}, args...)...)
+	cmd := exec.CommandContext(t.Context(), "go", append([]string{command, "-o", output}, args...)...)
 	cmd.Dir = source
 	cmd.Env = append(append(cmd.Environ(), settings...), "GOWORK="+workspace)
 	must(t, testcluster.Finish(cmd))
