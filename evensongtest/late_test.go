@@ -180,16 +180,19 @@ func TestLateDaemonIsNeeded(t *testing.T) {
 	}
 }
 
+// slowed tells a daemon that its program slows it.
+func slowed(d *daemon) {
+	d.node.HandleSlow(d.clock(), &d.fx)
+	d.perform()
+}
+
 // LIVE-16: a daemon whose program slows it stays out, unless all programs do that.
 func TestSlowedDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newLateTrial(t, shape{3, true}, 2)
 		slow := func(daemons ...*daemon) {
 			for range 4 {
-				x.inject(func(d *daemon) {
-					d.node.HandleSlow(d.clock(), &d.fx)
-					d.perform()
-				}, daemons...)
+				x.inject(slowed, daemons...)
 				x.watch(time.Second, maxPause)
 			}
 		}

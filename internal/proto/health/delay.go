@@ -20,18 +20,26 @@ const (
 	maxLateHold = 4 * time.Second
 	// fallTime is how long the round trips must be shorter before the allowance falls.
 	fallTime = 8 * time.Second
+	// backlogTime is the least time between two samples that raise the estimate. Packets that arrive together have
+	// waited together, so they are one piece of evidence.
+	backlogTime = 10 * time.Millisecond
+	// floorTime is how long all samples of a daemon that runs late must be long before they raise the estimate.
+	floorTime = 2 * time.Second
 )
 
 // Limits are the round trips against which a Delay judges its path.
 type Limits struct {
-	Tolerated time.Duration // the timers for the usual distances allow for so much
-	Distance  time.Duration // a longer round trip never counts as distance
+	Headroom time.Duration // the timers tolerate so much more than the usual round trip
+	IsFixed  bool          // the timers do not follow the distance, so they tolerate only Headroom
+	Distance time.Duration // a longer round trip never counts as distance
 }
 
 // Delay judges the round trips to one daemon. The zero Delay has no sample.
 type Delay struct {
-	trip  rtt.Estimator
-	usual time.Duration
+	trip      rtt.Estimator
+	usual     time.Duration
+	sampledAt time.Duration
+	longFor   time.Duration // for so long, all samples have been much longer than the usual round trip
 
 	allowance time.Duration
 	peak      time.Duration // the longest round trip since peakFrom
@@ -44,8 +52,25 @@ type Delay struct {
 	lateFrom, lateAt time.Duration // the first and the last long round trip of a late path
 }
 
-// Note records a round trip.
-func (d *Delay) Note(now, sample time.Duration, limits Limits) {
+// Note records a round trip. If it may include a wait for the CPU, it raises the estimate only after floorTime without
+// a short sample: such waits vary, and the rules for overload deal with them.
+func (d *Delay) Note(now, sample time.Duration, mayHaveWaited bool, limits Limits) {
+	d.longFor += min(now-d.sampledAt, floorTime/8) // the silence of a stall does not count
+	if sample <= d.usual+limits.Headroom/2 {
+		d.longFor = 0
+	}
+	rises := d.trip.Known() && sample > d.trip.Present()
+	if rises && now-d.sampledAt < backlogTime {
+		return
+	}
+	if rises && mayHaveWaited && d.longFor < floorTime {
+		sample = d.trip.Present()
+	}
+	d.sampledAt = now
+	d.add(now, sample, limits)
+}
+
+func (d *Delay) add(now, sample time.Duration, limits Limits) {
 	isNew := !d.trip.Confirmed()
 	d.trip.Add(now, sample)
 	present := d.trip.Present()
@@ -58,7 +83,11 @@ func (d *Delay) Note(now, sample time.Duration, limits Limits) {
 		d.usual = d.allowance
 		d.isLate = false
 	}
-	d.judge(now, present, max(limits.Tolerated, d.usual))
+	tolerated := limits.Headroom
+	if !limits.IsFixed {
+		tolerated += d.usual
+	}
+	d.judge(now, present, tolerated)
 	d.usual = min(d.usual, d.allowance)
 }
 
@@ -124,3 +153,9 @@ func (d *Delay) Allowance() time.Duration { return d.allowance }
 
 // IsLate reports whether the path is late.
 func (d *Delay) IsLate() bool { return d.isLate }
+
+// WasLate reports whether the path was late so recently that other daemons may still find theirs late.
+func (d *Delay) WasLate(now time.Duration) bool { return d.lateAt != 0 && now-d.lateAt < 2*maxLateHold }
+
+// Growth returns by how much the round trip exceeds the usual one.
+func (d *Delay) Growth() time.Duration { return max(d.trip.Present()-d.usual, 0) }

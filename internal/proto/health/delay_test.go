@@ -34,7 +34,7 @@ func TestDelay(t *testing.T) {
 		var now time.Duration
 		for _, p := range row.phases {
 			for end := now + p.length; now < end; now += 200 * ms {
-				d.Note(now, p.trip, Limits{Tolerated: 65 * ms, Distance: 330 * ms})
+				d.Note(now, p.trip, false, Limits{Headroom: 65 * ms, Distance: 330 * ms})
 			}
 		}
 		present := d.Trip().Present()

@@ -81,10 +81,16 @@ func (m *Machine) distanceOf(c set) Distance {
 	return Distance{RoundTrip: longest, Rotation: max(hops/2, longest)}
 }
 
-// distanceInForce returns the distance for the timers. A ring with a released daemon keeps that daemon's timers.
-func (m *Machine) distanceInForce(now time.Duration) Distance {
+// followsDistance reports whether the timers follow the distance. A ring with a released daemon keeps that daemon's
+// timers.
+func (m *Machine) followsDistance() bool {
 	isReleasedMember := func(s int) bool { return m.confSet.has(s) && m.rows[s].isReleased() }
-	if !m.Estimates() || slices.ContainsFunc(m.order, isReleasedMember) {
+	return m.Estimates() && !slices.ContainsFunc(m.order, isReleasedMember)
+}
+
+// distanceInForce returns the distance for the timers.
+func (m *Machine) distanceInForce(now time.Duration) Distance {
+	if !m.followsDistance() {
 		return Distance{}
 	}
 	return m.distanceOf(m.counted(now))

@@ -60,8 +60,8 @@ func TestFailureBlamesSlowMember(t *testing.T) {
 	m := d.m
 	prompt := m.neighbor(m.confSet, -1)
 	slow := m.neighbor(m.confSet, 1)
-	for range vetoAfter {
-		m.takeSample(d.local(), slow, 50*time.Millisecond, false)
+	for i := range time.Duration(vetoAfter) {
+		slow.delay.Note(d.local()+(i+1)*time.Second, 50*time.Millisecond, false, m.limits)
 		m.countFailure(d.local(), m.confSet, prompt, &Effects{})
 	}
 	if prompt.vetoUntil != 0 || slow.vetoUntil == 0 {

@@ -55,13 +55,15 @@ func (m *Machine) RoundTrip(p evs.ProcID) rtt.Estimator {
 func (m *Machine) timingOf(now time.Duration, slots []int, isBrief bool) packet.Timing {
 	counted := m.counted(now)
 	t := packet.Timing{Stalled: m.hasRunLate(now), Slow: m.health.BlamesProgram(), Sent: packet.StampOf(now)}
+	t.Chosen = !m.Estimates()
 	t.Longest, t.Next = m.ownTrips(counted)
 	before := m.neighbor(counted, -1) // it reports the path to this daemon as a part of the rotation
 	turn := int(m.rows[0].version * briefEchoes % uint64(len(slots)))
 	for i, s := range slots {
 		r := m.rows[s]
 		age := now - r.delay.stampAt
-		hasTurn := !isBrief || r == before || (i+turn)%len(slots) < briefEchoes
+		isUrgent := r == before || r.delay.IsLate() || r.delay.report.late.has(0)
+		hasTurn := !isBrief || isUrgent || (i+turn)%len(slots) < briefEchoes
 		if hasTurn && r.delay.stampAt != 0 && age <= maxEchoAge {
 			t.Echoes = append(t.Echoes, packet.Echo{Proc: uint8(i), Stamp: r.delay.stamp + packet.StampOf(age)})
 		}
@@ -75,29 +77,24 @@ func (m *Machine) takeTiming(now time.Duration, r *row, t *packet.Timing, slots 
 	was := *d
 	d.stamp = t.Sent
 	d.stampAt = now
-	d.report = delayReport{longest: min(t.Longest, maxRoundTrip), next: min(t.Next, maxRoundTrip), isSlow: t.Slow}
+	d.report = delayReport{isSlow: t.Slow}
+	if !t.Chosen || !m.Estimates() {
+		d.report.longest = min(t.Longest, maxRoundTrip)
+		d.report.next = min(t.Next, maxRoundTrip)
+	}
 	if t.Late != nil {
 		d.report.late = slots.of(t.Late)
 	}
 	mine := slices.IndexFunc(t.Echoes, func(e packet.Echo) bool { return slots.list[e.Proc] == 0 })
 	if mine >= 0 {
-		m.takeSample(now, r, min(t.Echoes[mine].Stamp.Age(now), maxRoundTrip), t.Stalled)
+		sample := min(t.Echoes[mine].Stamp.Age(now), maxRoundTrip)
+		d.Note(now, sample, t.Stalled || m.hasRunLate(now), m.limitsFor(now, r))
 	}
 	hasRisen := max(d.Allowance(), d.report.longest) > max(m.timers.distance.RoundTrip, nearRoundTrip)
 	hasChanged := d.report != was.report || d.Allowance() != was.Allowance()
 	if d.IsLate() != was.IsLate() || d.report.late != was.report.late || (hasChanged && hasRisen) {
 		m.keepPace(now) // other changes can wait for the next tick
 	}
-}
-
-// takeSample records a round trip to r. A sample that may include a wait for the CPU can only lower the estimate,
-// because the rules for overload deal with such waits.
-func (m *Machine) takeSample(now time.Duration, r *row, sample time.Duration, hasStalled bool) {
-	trip := r.delay.Trip()
-	if trip.Known() && (hasStalled || m.hasRunLate(now)) {
-		sample = min(sample, trip.Present())
-	}
-	r.delay.Note(now, sample, m.limitsFor(now, r))
 }
 
 // hasRunLate reports whether packets may lately have waited for this daemon to run.

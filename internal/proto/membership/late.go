@@ -21,32 +21,34 @@ import (
 // maxDistance is the longest round trip that counts as distance without settings: 300 ms, and a margin for jitter.
 const maxDistance = 330 * time.Millisecond
 
-// toleratedTrip returns the longest round trip with which a ring forms under the timers for the usual distances. The
-// Commit token takes each path twice.
-func (m *Machine) toleratedTrip(living set) time.Duration {
-	c := m.timers.conditions
-	c.slowest = m.pace.Slowest
-	c.distance = Distance{}
+// limitsAmong returns the limits for the paths to the living daemons. The headroom is the further delay with which a
+// ring still forms under the timers for the usual distances. The Commit token needs two rotations.
+func (m *Machine) limitsAmong(living set) health.Limits {
+	limits := health.Limits{IsFixed: !m.followsDistance(), Distance: maxDistance}
+	var longest, sum time.Duration
 	for _, s := range m.order {
-		if living.has(s) && m.Estimates() {
-			c.distance.Rotation = max(c.distance.Rotation, m.rows[s].delay.Usual())
+		if living.has(s) && !limits.IsFixed {
+			longest = max(longest, m.rows[s].delay.Usual())
+			sum += m.rows[s].delay.Usual()
 		}
 	}
-	return c.commitTimeout(&m.cfg, living.len()) / 2
+	c := m.timers.conditions
+	c.slowest = m.pace.Slowest
+	c.distance = Distance{Rotation: max(longest, sum/2)}
+	limits.Headroom = c.commitTimeout(&m.cfg, living.len())/2 - c.distance.Rotation
+	if m.cfg.Wide { // releases form a ring up to this round trip
+		c.slowest = WideTokenTimeout
+		c.distance = Distance{}
+		limits.Distance = c.commitTimeout(&m.cfg, living.len()) / 2
+	}
+	return limits
 }
 
 // limitsFor returns the limits for the path to r.
 func (m *Machine) limitsFor(now time.Duration, r *row) health.Limits {
-	limits := health.Limits{Tolerated: m.tolerated}
-	switch {
-	case !m.Estimates():
-	case !r.delay.Trip().Confirmed() && m.areMostPathsLate(now, r):
-		// The delay is this daemon's own, so it is not the distance of a newcomer.
-	case m.cfg.Wide: // releases form a ring up to this round trip
-		wide := Config{TokenTimeout: WideTokenTimeout}.WithDefaults()
-		limits.Distance = (&conditions{living: m.timers.living}).commitTimeout(&wide, m.living(now).len()) / 2
-	default:
-		limits.Distance = maxDistance
+	limits := m.limits
+	if !r.delay.Trip().Confirmed() && m.areMostPathsLate(now, r) {
+		limits.Distance = 0 // the delay is this daemon's own, so it is not the distance of a newcomer
 	}
 	return limits
 }
@@ -69,14 +71,14 @@ func (m *Machine) latePaths() (late set) {
 	return late
 }
 
-// farEnds returns the end of each late path that is clearly farther from this daemon. So all healthy daemons blame the
-// same one, even if only one of them finds its path late.
-func (m *Machine) farEnds(living set) set {
-	far := m.latePaths()
-	isFarther := func(a, b int) bool {
-		near := m.rows[b].delay.Trip()
-		isKnown := b == 0 || near.Known()
-		return isKnown && m.rows[a].delay.Trip().Present() > 2*near.Present()+nearRoundTrip
+// slowEnds returns the end of each late path whose round trip from this daemon has grown clearly more. So all healthy
+// daemons blame the same one, even if only one of them finds its path late.
+func (m *Machine) slowEnds(now time.Duration, living set) set {
+	slow := m.latePaths()
+	isSlower := func(a, b int) bool {
+		other := &m.rows[b].delay
+		seemsHealthy := other.Trip().Known() && !other.WasLate(now)
+		return b == 0 || (seemsHealthy && m.rows[a].delay.Growth() > 2*other.Growth()+nearRoundTrip)
 	}
 	for _, a := range m.order {
 		ends := m.rows[a].delay.report.late.and(living)
@@ -86,21 +88,21 @@ func (m *Machine) farEnds(living set) set {
 		for _, b := range m.order {
 			switch {
 			case !ends.has(b):
-			case isFarther(a, b):
-				far.add(a)
-			case isFarther(b, a):
-				far.add(b)
+			case isSlower(a, b):
+				slow.add(a)
+			case isSlower(b, a):
+				slow.add(b)
 			}
 		}
 	}
-	return far
+	return slow
 }
 
 // findLate updates the set of late daemons. If the others have no majority, it lets the nearest ones in first.
 func (m *Machine) findLate(now time.Duration) {
 	living := m.living(now)
-	m.tolerated = m.toleratedTrip(living)
-	late := m.farEnds(living)
+	m.limits = m.limitsAmong(living)
+	late := m.slowEnds(now, living)
 	var needed set
 	if now < m.votesNeededUntil {
 		needed = m.quorumOf(m.dataVoters).of
@@ -144,7 +146,7 @@ func (m *Machine) nearest(c set) (found set) {
 		}
 	}
 	for _, s := range m.order {
-		if c.has(s) && m.rows[s].delay.Trip().Present() <= 2*least+m.tolerated {
+		if c.has(s) && m.rows[s].delay.Trip().Present() <= 2*least+m.limits.Headroom {
 			found.add(s)
 		}
 	}

@@ -151,7 +151,7 @@ type links struct {
 type delays struct {
 	late             set           // daemons behind late paths, which this daemon keeps out
 	isLateItself     bool          // they have the majority, and keep this daemon out too
-	tolerated        time.Duration // see toleratedTrip
+	limits           health.Limits // see limitsAmong
 	votesNeededUntil time.Duration // until then no voter counts as late
 	arrivals         arrivals
 	neededTimeout    time.Duration // see TimersTooShort

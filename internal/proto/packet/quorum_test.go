@@ -15,6 +15,7 @@ func withQuorums(rnd *rand.Rand, j *Join) *Join {
 	j.Poor = MakeBits(j.Count())
 	j.Level1 = true
 	j.Timing = Timing{Stalled: true, Slow: true, Sent: Stamp(rnd.Uint32()), Longest: time.Second, Late: j.Listed}
+	j.Timing.Chosen = true
 	j.Timing.Next = time.Millisecond
 	for range BriefEchoes {
 		j.Timing.Echoes = append(j.Timing.Echoes, Echo{uint8(rnd.IntN(j.Count())), Stamp(rnd.Uint32())})

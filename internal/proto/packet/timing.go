@@ -28,7 +28,7 @@ type Echo struct {
 // EchoBytes is the length of an Echo.
 const EchoBytes = 5
 
-// BriefEchoes bounds the echoes in a brief Join, so that the Join of 128 daemons fits a BaseDatagram.
+// BriefEchoes is the usual number of echoes in a brief Join, so that the Join of 128 daemons fits a BaseDatagram.
 const BriefEchoes = 13
 
 // Timing has the fields of a Join that measure round trips, and report them (evs.Level1).
@@ -37,10 +37,11 @@ const BriefEchoes = 13
 //	+14 echoes: proc 1 · stamp 4
 //	    late ⌈n/8⌉, only with flag 4
 //
-// Flag 1 is Stalled, and flag 2 is Slow.
+// Flag 1 is Stalled, flag 2 is Slow, and flag 8 is Chosen.
 type Timing struct {
 	Stalled bool          // the sender has run late, so its echoes may include a wait for the CPU
 	Slow    bool          // the sender stays out because its own program slows it
+	Chosen  bool          // an operator has chosen the sender's timers; Longest and Next then cover all living daemons
 	Sent    Stamp         // by the sender's clock
 	Longest time.Duration // the longest round trip for which the sender's timers allow
 	Next    time.Duration // the same for the path to its successor in the ring
@@ -53,6 +54,7 @@ const (
 	timingStalled = 1
 	timingSlow    = 2
 	timingLate    = 4
+	timingChosen  = 8
 )
 
 func appendTiming(b []byte, t *Timing) []byte {
@@ -63,6 +65,9 @@ func appendTiming(b []byte, t *Timing) []byte {
 	}
 	if t.Slow {
 		flags |= timingSlow
+	}
+	if t.Chosen {
+		flags |= timingChosen
 	}
 	if t.Late != nil {
 		flags |= timingLate
@@ -80,9 +85,10 @@ func appendTiming(b []byte, t *Timing) []byte {
 // timing reads the Timing of a Join that names n daemons. It appends to t.Echoes.
 func (r *reader) timing(t *Timing, n int) {
 	flags := r.u8()
-	r.bad = r.bad || flags >= 2*timingLate
+	r.bad = r.bad || flags >= 2*timingChosen
 	t.Stalled = flags&timingStalled != 0
 	t.Slow = flags&timingSlow != 0
+	t.Chosen = flags&timingChosen != 0
 	t.Sent = Stamp(r.u32())
 	t.Longest = time.Duration(r.u32()) * time.Microsecond
 	t.Next = time.Duration(r.u32()) * time.Microsecond
