@@ -23,6 +23,7 @@ type load struct {
 	kinds      []string // of the systems that run it
 	best       []string // systems other than Evensong show their best result of these rows
 	disk       bool     // it runs on disk, unless the flag -rows says otherwise
+	isBulk     bool     // it warms up for bulkWarm, and runs only if the flag -rows names it
 }
 
 var (
@@ -118,6 +119,8 @@ var loads = append(mixLoads(), []load{
 		best: []string{"async", "put", "put4096"}},
 	{name: "txn", what: "values, 256 callers, ten in a transaction", step: "put", callers: 256, batch: 10,
 		kinds: allKinds, disk: true},
+	{name: "big", what: "values, 256 callers, 100 in a transaction of 10 kB", step: "put", callers: 256, batch: 100,
+		kinds: allKinds, isBulk: true},
 	{name: "do", what: "state machine with JSON, 256 callers", step: "do", callers: 256, kinds: libraries},
 	{name: "keys", what: "updates, 256 callers, 90,000 keys", step: "put", callers: 256, keys: manyKeys,
 		kinds: allKinds},
@@ -152,6 +155,8 @@ func (o *options) shows(l load, s setting) bool {
 	switch {
 	case slices.Contains(o.rows, l.name):
 		return true
+	case l.isBulk:
+		return false
 	case isForPort:
 		return slices.Contains(o.rows, portRows)
 	case l.keys == mixKeys && slices.Contains(o.rows, mixRows):

@@ -9,6 +9,7 @@
 //	go run -C bench ./consensus -in 3 -rows put,get -systems evensong,raft -rounds 3
 //	go run -C bench ./consensus -in 3 -rows put1 -systems evensong,evensong=/path/of/another/checkout
 //	go run -C bench ./consensus -in 5,3-2ms,5-faults -systems evensong,raft,etcd -rounds 3
+//	go run -C bench ./consensus -in 3-20ms -rows put1,big -systems evensong,raft,raft-forward -time 2s
 //	go run -C bench ./consensus -in 3-disk -rows port,put1,get1 -systems port,etcd,port-lease
 //	go run -C bench ./consensus -in 3-disk -rows renew -systems port,port=/path/of/evensong -profile /tmp/profiles
 //
@@ -126,7 +127,7 @@ func (o *options) Flags(f *flag.FlagSet) {
 		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+", "+embeddedName+", "+noRaiseName+
 			"; evensong=PATH and port=PATH have another checkout or program", parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
-		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+mixRows+" is all that begin with mix; "+
+		"; "+usualRows+" is all but big in memory, and put1, put and txn on disk; "+mixRows+" is all that begin with mix; "+
 		portRows+" is get64 to renew", run.OneOf(append(loadNames(), usualRows, mixRows, portRows)...))
 	f.IntVar(&o.rounds, "rounds", 9, "`ROUNDS` of each setting")
 	f.DurationVar(&o.load, "time", 400*time.Millisecond, "`TIME` of each load")

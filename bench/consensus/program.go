@@ -213,6 +213,9 @@ func putAll(ctx context.Context, s store, all []string) error {
 // warm is how long a load is under way before it is measured.
 const warm = 150 * time.Millisecond
 
+// bulkWarm lets the windows of TCP and of the ring open on a path with a delay.
+const bulkWarm = time.Second
+
 // counter counts the operations of one caller. It has its own cache line, so that callers do not slow each other.
 type counter struct {
 	atomic.Int64
@@ -250,6 +253,9 @@ func (p *program) rate(ctx context.Context, l load, n int, d time.Duration) (cou
 		}()
 	}
 	time.Sleep(warm)
+	if l.isBulk {
+		time.Sleep(bulkWarm - warm)
+	}
 	before, start := done(), time.Now()
 	time.Sleep(d)
 	rate := float64(done()-before) / time.Since(start).Seconds()
