@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/ring"
 	"evensong/internal/sim/virtual"
 )
 
@@ -96,6 +97,9 @@ func (d *daemon) start() {
 		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
 	}
 	cfg.Ring.TokenTimeout, cfg.Membership.TokenTimeout = c.tokenTimeout, c.tokenTimeout
+	cfg.Ring.Tune = ring.DefaultTune
+	cfg.Ring.TuneLong = ring.DefaultTuneLong
+	cfg.Ring.TuneGlobal = ring.DefaultTuneGlobal
 	cfg.Membership.RollCall = c.rollCall
 	cfg.Daemons, cfg.Voters, cfg.DataVoters = cfg.Listed, cfg.Listed, replica.DefaultVoters(cfg.Listed)
 	if len(c.voters) > 0 {

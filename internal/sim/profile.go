@@ -160,7 +160,10 @@ func (w *World) build(p *Profile) time.Duration {
 	if p.wide && w.chance(0.5) { // windows that follow the path, so small that the clients fill them
 		c := &w.ring
 		c.PersonalWindow, c.AcceleratedWindow, c.GlobalWindow = 4, 2, 16
-		c.Tune, c.TuneLong, c.TuneFar, c.TuneGlobal, c.MaxGap = 8, 8, 32, 64, 128
+		c.Tune = 8
+		c.TuneLong = 8
+		c.TuneGlobal = 64
+		c.MaxGap = 128
 	}
 	allStable := w.chance(0.6) || p.damage || p.disk || p.recovery
 	accelerated := w.chance(0.8)

@@ -140,7 +140,14 @@ func (m *Machine) room(c *conn) int {
 	}
 	queued := m.order.QueuedAll() - m.order.Queued(largeLane)
 	ofAll := m.senderMemory(m.cfg.InputMemory) - queued - m.unhandled
-	return min(m.cfg.InputBytes-m.order.Queued(c.id)-c.unhandled, ofAll)
+	return min(m.inputBytes()-m.order.Queued(c.id)-c.unhandled, ofAll)
+}
+
+// inputBytes returns how many bytes of one client may wait for the token. On a distant ring, they grow with the window,
+// so that one client can fill a visit. They grow to no more than half the share of all clients.
+func (m *Machine) inputBytes() int {
+	scaled := m.cfg.InputBytes * m.order.WindowScale()
+	return max(m.cfg.InputBytes, min(scaled, m.senderMemory(m.cfg.InputMemory)/2))
 }
 
 // resume lists the connections whose input has room again. Half the budget must be free: otherwise the owner would

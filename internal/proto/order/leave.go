@@ -10,6 +10,13 @@ import (
 	"evensong/internal/proto/ring"
 )
 
+// On a distant ring, the last messages need a rotation until the token comes, and up to two until they are stable. The
+// bound lets the leave end before the shell stops the daemon.
+const (
+	leaveRotations = 3
+	maxLeaveTravel = 1500 * time.Millisecond
+)
+
 // Leave starts an orderly leave: the daemon sends its accepted messages and tells the others. Effects.Stopped ends it.
 func (m *Machine) Leave(now time.Duration, fx *Effects) {
 	if m.leaving {
@@ -17,6 +24,9 @@ func (m *Machine) Leave(now time.Duration, fx *Effects) {
 	}
 	m.now = now
 	m.leaving, m.leaveAt = true, now+m.cfg.LeaveTime
+	if m.ring != nil {
+		m.leaveAt += min(leaveRotations*m.ring.Travel(), maxLeaveTravel)
+	}
 	m.Kick(now, fx)
 	m.finish(now, fx)
 }

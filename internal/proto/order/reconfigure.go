@@ -66,7 +66,8 @@ func (m *Machine) applyRing(now time.Duration) {
 
 // ringConfig returns the configuration of a ring, at the pace of all live daemons (membership.Pace).
 func (m *Machine) ringConfig() ring.Config {
-	return m.cfg.Ring.AtPace(m.pace.Slowest, m.pace.Quickest).Stretched(m.pace.Wait, m.pace.Repeat)
+	paced := m.cfg.Ring.AtPace(m.pace.Slowest, m.pace.Quickest).Stretched(m.pace.Wait, m.pace.Repeat)
+	return paced.AtDistance(m.pace.Rotation)
 }
 
 // RingConfig is what this daemon's configuration says of rings, windows changed by SetWindows included.

@@ -31,6 +31,14 @@ func (m *Machine) Queued(laneID uint64) int { return m.backlog.queued(laneID) }
 // QueuedAll is the number of bytes that wait in all lanes.
 func (m *Machine) QueuedAll() int { return m.backlog.bytes }
 
+// WindowScale is the factor by which the distance between the members raises the packets of one visit.
+func (m *Machine) WindowScale() int {
+	if m.ring == nil {
+		return 1
+	}
+	return m.ring.WindowScale()
+}
+
 // CloseLane lets a lane go once it is empty.
 func (m *Machine) CloseLane(laneID uint64) { m.backlog.close(laneID) }
 

@@ -48,7 +48,14 @@ func newTeam(t *testing.T, packetBytes ...int) *team {
 // newTeamOffering is newTeam with daemons that offer f.
 func newTeamOffering(t *testing.T, f evs.Features, packetBytes ...int) *team {
 	t.Helper()
+	return newTeamApart(t, f, 0, packetBytes...)
+}
+
+// newTeamApart is newTeamOffering with an additional delay of each datagram.
+func newTeamApart(t *testing.T, f evs.Features, delay time.Duration, packetBytes ...int) *team {
+	t.Helper()
 	w := &team{Network: virtual.NewNetwork(1, len(packetBytes)), t: t}
+	w.Delay += delay
 	var peers []netip.AddrPort
 	for i := range packetBytes {
 		peers = append(peers, virtual.Address(i))
@@ -67,7 +74,7 @@ func newTeamOffering(t *testing.T, f evs.Features, packetBytes ...int) *team {
 		m.Start(0, &p.fx)
 		w.after(i)
 	}
-	w.Pass(time.Second)
+	w.Pass(time.Second + 140*delay)
 	for i := range w.players {
 		w.want(i, len(packetBytes))
 	}

@@ -3,8 +3,6 @@
 package ring
 
 import (
-	"time"
-
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 )
@@ -23,9 +21,3 @@ func (m *Machine) SendDirect(to int, d evs.Direct, fx *Effects) {
 
 // Me is the index of this member.
 func (m *Machine) Me() int { return m.me }
-
-// Rotation is how long the token takes for a rotation in which no member holds it; zero: unknown.
-func (m *Machine) Rotation() time.Duration { return max(m.away.shortest, m.away.busyRotation) }
-
-// Retransmit is the time after which a member considers a datagram lost.
-func (m *Machine) Retransmit() time.Duration { return m.cfg.TokenRetransmit }

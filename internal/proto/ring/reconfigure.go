@@ -17,7 +17,10 @@ func (c Config) WithWindows(global, personal, accelerated int) (Config, error) {
 	if personal > 0 {
 		c.PersonalWindow = personal
 	}
-	c.Tune, c.TuneLong, c.TuneFar, c.TuneGlobal, c.WholeVisit = 0, 0, 0, 0, 1 // chosen windows apply exactly
+	c.Tune = 0
+	c.TuneLong = 0
+	c.TuneGlobal = 0
+	c.WholeVisit = 1 // chosen windows apply exactly
 	c.AcceleratedWindow = min(c.AcceleratedWindow, c.PersonalWindow)
 	if accelerated > 0 {
 		c.AcceleratedWindow = accelerated
@@ -32,6 +35,7 @@ func (c Config) WithWindows(global, personal, accelerated int) (Config, error) {
 // WithTimers returns c with the timers of d.
 func (c Config) WithTimers(d Config) Config {
 	c.TokenTimeout, c.TokenRetransmit, c.Hold, c.Linger, c.HurryInterval = d.TokenTimeout, d.TokenRetransmit, d.Hold, d.Linger, d.HurryInterval
+	c.FixedRetransmit = d.FixedRetransmit
 	return c
 }
 
@@ -58,6 +62,18 @@ func (c Config) Stretched(wait, repeat float64) Config {
 	return c
 }
 
+// AtDistance returns c for a ring in which the token timeout of every member allows for a token that travels so long.
+// The hold time includes a rotation, so it grows, too. Beside members of older releases, rotation must be zero.
+func (c Config) AtDistance(rotation time.Duration) Config {
+	if rotation == 0 {
+		return c
+	}
+	c.Rotation = rotation
+	c.Hold = max(c.Hold, min(c.Hold+rotation, c.TokenTimeout*3/10))
+	c.FailToReceive = min(c.FailToReceive, failRotations(c.TokenTimeout))
+	return c
+}
+
 // Reconfigure changes windows and timers while the ring runs. cfg is valid and has its defaults filled in. Everything
 // about datagrams stays, since buffers and sockets depend on it. Members may have different windows, since each uses
 // only its own.
@@ -75,8 +91,8 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config) {
 			*at = min(*at, now+d)
 		}
 	}
-	sooner(&m.away.retryAt, max(cfg.TokenRetransmit, cfg.Hold*5/4))
-	sooner(&m.rest.hurryAt, cfg.HurryInterval)
+	sooner(&m.away.retryAt, max(m.Retransmit(), cfg.Hold*5/4))
+	sooner(&m.rest.hurryAt, m.hurryInterval())
 	sooner(&m.rest.until, cfg.Hold)
 }
 

@@ -48,7 +48,6 @@ type Config struct {
 	WholeVisit        int           // a visit of so many bytes goes before the token; default 65535: one system call
 	Tune              int           // largest tuned personal window; zero: windows stay
 	TuneLong          int           // the same while long messages wait; default Tune
-	TuneFar           int           // the same on a long path (far.go); zero: windows do not follow the path
 	TuneGlobal        int           // global window with Tune; default GlobalWindow in proportion, at least TuneLong
 	MaxGap            int           // packets from the ring's aru to the newest; default 2048, at most MaxSpan/2
 	PacketBytes       int           // largest datagram; default 1472: an Ethernet frame
@@ -59,6 +58,8 @@ type Config struct {
 	Acks              bool          // all members acknowledge packets that ask for it (evs.FeatureAcks)
 	TokenTimeout      time.Duration // the ring is lost without a token or new data for so long; default 250 ms
 	TokenRetransmit   time.Duration // retransmit the token after so long; default TokenTimeout/10
+	FixedRetransmit   bool          // an operator has set TokenRetransmit, so the distance does not lengthen it
+	Rotation          time.Duration // the token's travel time that TokenTimeout allows for; see AtDistance
 	Hold              time.Duration // the last sender holds an idle token for so long; default 3/10 of TokenTimeout
 	Linger            time.Duration // a lone sender keeps the token for so long; default TokenTimeout/48
 	HurryInterval     time.Duration // a member asks for a held token so often; default TokenTimeout/60
@@ -89,12 +90,16 @@ func (c Config) WithDefaults() Config {
 	c.Hold = cmp.Or(c.Hold, c.TokenTimeout*3/10)
 	c.Linger = cmp.Or(c.Linger, min(c.TokenTimeout/48, c.TokenRetransmit*4/5))
 	c.HurryInterval = cmp.Or(c.HurryInterval, c.TokenTimeout/60)
-	rotations := 100
-	if c.TokenTimeout >= time.Second {
-		rotations = 20 // where timeouts are long, rotations may take half a second each
-	}
-	c.FailToReceive = cmp.Or(c.FailToReceive, rotations)
+	c.FailToReceive = cmp.Or(c.FailToReceive, failRotations(c.TokenTimeout))
 	return c
+}
+
+// failRotations is the default of Config.FailToReceive.
+func failRotations(tokenTimeout time.Duration) int {
+	if tokenTimeout >= time.Second {
+		return 20 // where timeouts are long, rotations may take half a second each
+	}
+	return 100
 }
 
 // Validate reports everything that is wrong with c, which has its defaults filled in.
@@ -111,8 +116,6 @@ func (c Config) Validate() error {
 	bad(c.Tune == 0 || c.Tune >= c.PersonalWindow, "maximum of the tuned personal window %d: must be 0 or at least the personal window %d", c.Tune, c.PersonalWindow)
 	bad(c.TuneLong >= c.Tune, "maximum of the tuned personal window for long messages %d: must be at least the one for short messages, %d", c.TuneLong, c.Tune)
 	bad(c.Tune == 0 || c.TuneGlobal >= c.TuneLong && c.TuneGlobal <= c.MaxGap, "maximum of the tuned window %d: must be %d (personal window) to %d (maximum gap)", c.TuneGlobal, c.TuneLong, c.MaxGap)
-	bad(c.TuneFar >= 0 && c.TuneFar <= c.TuneGlobal, "personal window on a long path %d: must be 0 to %d",
-		c.TuneFar, c.TuneGlobal)
 	bad(c.MaxGap >= c.GlobalWindow && c.MaxGap <= MaxSpan/2, "maximum gap %d: must be %d (the window) to %d", c.MaxGap, c.GlobalWindow, MaxSpan/2)
 	bad(c.PacketBytes >= 512 && c.PacketBytes <= packet.MaxDatagram, "packet size %d: must be 512 to %d bytes", c.PacketBytes, packet.MaxDatagram)
 	bad(c.Larger == 0 || c.Larger > c.PacketBytes && c.Larger <= packet.MaxDatagram, "large packet size %d: must be above the normal size %d, and at most %d", c.Larger, c.PacketBytes, packet.MaxDatagram)
@@ -322,7 +325,7 @@ func (m *Machine) Start(now time.Duration) {
 func (m *Machine) take(now time.Duration, tokenSeq uint64) {
 	m.accepted, m.expect = tokenSeq, tokenSeq+uint64(m.n)
 	m.away.rotation = now - m.away.since
-	m.measurePath()
+	m.measurePath(now)
 	if !m.last.quiet && m.away.since != 0 {
 		m.away.busyRotation = m.away.rotation
 	}
@@ -395,8 +398,11 @@ func (m *Machine) HandleQuestion(k packet.Kind, q packet.Question, fx *Effects) 
 // longest returns how long packets may be while the ring has token t. A member that lacks a quarter of the gap is far
 // behind.
 func (m *Machine) longest(t *packet.Token) int {
-	return m.path.PacketBytes(4*int64(t.Seq-t.ARU) >= int64(m.cfg.MaxGap))
+	return m.path.PacketBytes(4*int64(t.Seq-t.ARU) >= int64(m.cfg.MaxGap) || m.avoidsFragments())
 }
+
+// avoidsFragments reports whether larger packets would travel in fragments over a long path, which often loses them.
+func (m *Machine) avoidsFragments() bool { return m.cfg.LargerCut && m.distance() > tuneRotation }
 
 // units is how much of a window a packet of n bytes takes.
 func (m *Machine) units(n int) int { return (n + m.cfg.PacketBytes - 1) / m.cfg.PacketBytes }
@@ -420,6 +426,10 @@ func (m *Machine) Deadline() time.Duration {
 
 // CheckInvariants states what holds between inputs.
 func (m *Machine) CheckInvariants() error {
+	largest := m.cfg.PersonalWindow
+	if m.cfg.Tune != 0 {
+		largest = m.cfg.LargestWindow()
+	}
 	switch {
 	case m.win.Base() > m.line.stable:
 		return fmt.Errorf("ring %v: discarded %d above the stable line %d", m.id, m.win.Base(), m.line.stable)
@@ -429,9 +439,9 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("ring %v: stable line %d above the local aru %d (P-1)", m.id, m.line.stable, m.win.ARU())
 	case m.recovery.known && m.phase == Recovering && m.line.stable > m.recovery.install:
 		return fmt.Errorf("ring %v: stable line %d passed the install point %d before installation (EVS-16)", m.id, m.line.stable, m.recovery.install)
-	case m.cfg.Tune == 0 && m.flow.personal != m.cfg.PersonalWindow, m.cfg.Tune != 0 && (m.flow.personal < m.cfg.PersonalWindow || m.flow.personal > m.cfg.largest()),
+	case m.flow.personal < m.cfg.PersonalWindow, m.flow.personal > largest,
 		m.flow.accelerated > m.flow.personal, m.flow.global < m.flow.personal:
-		return fmt.Errorf("ring %v: windows %+v of %d, tuned up to %d", m.id, m.flow, m.cfg.PersonalWindow, m.cfg.largest())
+		return fmt.Errorf("ring %v: windows %+v of %d, tuned up to %d", m.id, m.flow, m.cfg.PersonalWindow, largest)
 	case m.rest.held && m.phase != Operational:
 		return fmt.Errorf("ring %v: the token is held while %v", m.id, m.phase)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/path"
+	"evensong/internal/proto/rtt"
 	"evensong/internal/proto/seq"
 )
 
@@ -36,7 +37,8 @@ type away struct {
 	trip         trip
 	rotation     time.Duration // duration of the last rotation
 	busyRotation time.Duration // duration of the last rotation in which no member held the token; zero: unknown
-	shortest     time.Duration // duration of the shortest full rotation; zero: unknown
+	rotations    rtt.Estimator // of full rotations, see measurePath
+	loaded       bool          // this member has sent new packets at its last visit, or the others have sent many
 	self         bool          // in a ring of one: the token is on its way to this member
 }
 
@@ -146,7 +148,7 @@ func (m *Machine) Wake(now time.Duration, fx *Effects) bool {
 		m.expectSign(now)
 		if m.newest.sender == m.me {
 			// The token is on its way to this member, or another one has asked for it.
-			m.rest.asked, m.rest.hurryAt = m.me, now+m.cfg.HurryInterval
+			m.rest.asked, m.rest.hurryAt = m.me, now+m.hurryInterval()
 		} else {
 			m.sendHurry(now, fx)
 		}
@@ -173,9 +175,14 @@ func (m *Machine) HandleHurry(now time.Duration, from int) bool {
 // expectSign shortens the wait for a sign of the token that this member forwarded: a member wants it, so no other one
 // may hold it.
 func (m *Machine) expectSign(now time.Duration) {
-	if m.away.retryAt != 0 {
-		m.away.retryAt = min(m.away.retryAt, now+m.cfg.TokenRetransmit)
+	if m.away.retryAt == 0 {
+		return
 	}
+	wait := m.Retransmit()
+	if m.Travel() > 0 {
+		wait = min(wait, 2*m.Travel()) // for the hurry's way to the holder, and the token's way here
+	}
+	m.away.retryAt = min(m.away.retryAt, now+wait)
 }
 
 // nearTime is the longest rotation in which a member with a message just waits for the token.
@@ -194,7 +201,7 @@ func (m *Machine) Asked() bool {
 }
 
 // Quiet reports whether the last visit and those before it had nothing to do.
-func (m *Machine) Quiet() bool { return m.last.quiet && !m.away.trip.soon }
+func (m *Machine) Quiet() bool { return m.last.quiet && !m.away.loaded }
 
 // Pass is Accept in a ring of one, whose member sends the token to itself.
 func (m *Machine) Pass(now time.Duration) Verdict {
@@ -236,11 +243,7 @@ func (m *Machine) sendCopy(now time.Duration, fx *Effects) {
 	}
 	m.sealer.Seal(m.away.copy, packet.KindToken)
 	fx.Sends = append(fx.Sends, packet.Send{To: m.away.to, Bytes: m.away.copy, Kind: packet.KindToken, Single: true})
-	longest := m.cfg.TokenRetransmit
-	if m.last.quiet && !m.away.trip.soon {
-		longest /= 2 // after the long first wait, as many copies as on a busy ring must fit the token timeout
-	}
-	m.away.retryAt = now + m.away.trip.again(longest)
+	m.away.retryAt = now + m.away.trip.again(m.repeatInterval())
 	m.repair.sinceLoss = 0
 	fx.Retried++
 	fx.Repeats++
@@ -264,13 +267,13 @@ func (m *Machine) sendHurry(now time.Duration, fx *Effects) {
 	case again && m.n <= hurryAllTo:
 		to = m.others
 	case m.newest.sender == m.me:
-		m.rest.hurryAt = now + m.cfg.HurryInterval
+		m.rest.hurryAt = now + m.hurryInterval()
 		return
 	}
 	b := packet.AppendHurry(make([]byte, packet.HeaderSize, packet.HeaderSize+packet.HurrySize), packet.Hurry{Ring: m.id, Sender: uint16(m.me)})
 	m.sealer.Seal(b, packet.KindHurry)
 	fx.Sends = append(fx.Sends, packet.Send{To: to, Bytes: b, Kind: packet.KindHurry})
-	m.rest.hurryAt = now + m.cfg.HurryInterval
+	m.rest.hurryAt = now + m.hurryInterval()
 }
 
 // Advance handles the timers due at now. It reports whether Visit must follow, because a hold has ended.

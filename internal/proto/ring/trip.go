@@ -2,21 +2,25 @@
 
 package ring
 
-import "time"
+import (
+	"time"
+
+	"evensong/internal/proto/rtt"
+)
 
 // trip measures how long a forwarded token takes to give a sign: data of a later visit, or its return. The wait before
-// a retransmission follows from that, as in RFC 6298: the mean plus twice the deviation, doubled with every
-// retransmission until the next measurement. A needless copy costs one datagram, a long wait stops all members. The
-// wait is at most Config.TokenRetransmit.
+// a retransmission follows from that, and doubles with every retransmission until the next measurement. It is at most
+// Machine.Retransmit.
 //
 // Deviation: the papers have one fixed time, longer than the hold of an idle token. Of four daemons that lose one
 // datagram of twenty, every fifth rotation would wait for it, ten times as long as a rotation takes. Under load, no
 // member holds the token, so a sign comes soon.
 type trip struct {
-	soon         bool          // no member will hold the forwarded token
-	sentAt       time.Duration // start of the measured trip; zero: not measured
-	mean, spread time.Duration
-	vain         uint // retransmissions since the last measured trip
+	soon     bool          // no member will hold the forwarded token
+	sentAt   time.Duration // start of the measured trip; zero: not measured
+	estimate rtt.Estimator
+	least    time.Duration // the wait that the distance needs, because the only sign may be the token's return
+	vain     uint          // retransmissions since the last measured trip
 }
 
 // shortestWait is the part of Config.TokenRetransmit that the shortest wait takes: 0.8 ms by default. Timers of a busy
@@ -33,10 +37,10 @@ func (p *trip) start(now, longest time.Duration, soon bool) time.Duration {
 }
 
 func (p *trip) wait(longest time.Duration) time.Duration {
-	if !p.soon || p.mean == 0 {
+	if !p.soon || !p.estimate.Known() {
 		return longest
 	}
-	return min(max(p.mean+2*p.spread, longest/shortestWait)<<p.vain, longest)
+	return min(max(p.estimate.Timeout(), p.least, longest/shortestWait)<<p.vain, longest)
 }
 
 // again notes a retransmission, and returns how long to wait then. A sign may answer either copy, so this trip is not
@@ -52,13 +56,6 @@ func (p *trip) end(now time.Duration) {
 	if p.sentAt == 0 {
 		return
 	}
-	took := max(now-p.sentAt, 1)
+	p.estimate.Add(now, now-p.sentAt)
 	p.sentAt, p.vain = 0, 0
-	if p.mean == 0 {
-		p.mean, p.spread = took, took/2
-		return
-	}
-	off := max(took-p.mean, p.mean-took)
-	p.spread += (off - p.spread) / 4
-	p.mean += (took - p.mean) / 8
 }

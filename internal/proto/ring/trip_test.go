@@ -82,7 +82,7 @@ func TestLostTokenUnderLoad(t *testing.T) {
 			w.Pass(20 * time.Microsecond)
 		}
 		if took := w.Now - at; took > 5*time.Millisecond {
-			t.Fatalf("the token came after %v, with trips of %v", took, w.members[1].m.away.trip.mean)
+			t.Fatalf("the token came after %v, with trips of %v", took, w.members[1].m.away.trip.estimate.Mean())
 		}
 	}
 	if len(w.lost) > 0 {

@@ -24,6 +24,14 @@ const (
 	DefaultTuneGlobal = 1024
 )
 
+// tuneRotation is the longest distance for which Config.Tune is enough. Each member sends one window in a rotation, so
+// a longer path needs a larger window in proportion.
+const tuneRotation = 10 * time.Millisecond
+
+// quickStep is the part by which a full window grows on a distant ring, until the first sign of congestion: a quarter.
+// From 40 to 512 then takes 12 rotations, and not 45.
+const quickStep = 4
+
 // longMessages is how many of the waiting messages should fit a visit, as far as Config.TuneLong allows.
 const longMessages = 6
 
@@ -102,7 +110,7 @@ func (m *Machine) startWindows() {
 // setWindows sets the personal window, and the others in proportion.
 func (m *Machine) setWindows(personal int) {
 	c, f := &m.cfg, &m.flow
-	f.personal = min(max(personal, c.PersonalWindow), c.largest())
+	f.personal = min(max(personal, c.PersonalWindow), c.LargestWindow())
 	f.global = c.TuneGlobal
 	f.accelerated = c.AcceleratedWindow * f.personal / c.PersonalWindow
 }
@@ -121,7 +129,9 @@ func (m *Machine) tune(now time.Duration, full, idle bool, mean int) {
 	f.visited = now
 	distance := m.distance()
 	rotation -= distance // smaller windows cannot shorten this part
-	top := max(m.cfg.top(mean), m.cfg.topFar(distance))
+	// While the token travels, hosts and links have nothing to do. So they get more time where the timeout allows it.
+	rotation -= min(m.cfg.Rotation, m.cfg.TokenTimeout/12)
+	top := max(m.cfg.top(mean), m.cfg.topAt(distance))
 	f.pause = max(f.pause-1, 0)
 	slow := rotation >= m.cfg.TokenTimeout/6 && !idle
 	switch {
@@ -140,15 +150,32 @@ func (m *Machine) tune(now time.Duration, full, idle bool, mean int) {
 	case full && f.pause == 0 && f.personal < top && rotation < m.cfg.TokenTimeout/12:
 		step := f.personal / 16
 		if distance > 0 && !f.lowered {
-			step = f.personal / farStep
+			step = f.personal / quickStep
 		}
 		m.setWindows(min(f.personal+max(step, 1), top))
 		f.reason = WindowsRaised
 	}
 }
 
-// largest is the largest personal window for any messages and any path.
-func (c *Config) largest() int { return max(c.TuneLong, c.TuneFar) }
+// LargestWindow is the largest tuned personal window for any messages and any distance.
+//
+// The global window and the gap do not grow with the distance. They bound the memory, and a larger gap would starve
+// members of older releases, which send nothing beyond their own.
+func (c *Config) LargestWindow() int { return max(c.TuneLong, c.TuneGlobal/2) }
+
+// topAt is the largest personal window for a distance.
+func (c *Config) topAt(distance time.Duration) int {
+	return int(min(int64(c.Tune)*int64(distance)/int64(tuneRotation), int64(c.LargestWindow())))
+}
+
+// WindowScale is the factor by which the distance raises the largest personal window, rounded up: 1 to 4 by default.
+func (m *Machine) WindowScale() int {
+	distance := m.distance()
+	if m.cfg.Tune == 0 || distance <= tuneRotation {
+		return 1
+	}
+	return (m.cfg.topAt(distance) + m.cfg.Tune - 1) / m.cfg.Tune
+}
 
 // top is the largest personal window for messages of so many bytes.
 func (c *Config) top(mean int) int {

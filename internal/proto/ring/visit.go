@@ -19,6 +19,7 @@ type visit struct {
 	sent       int     // units of new packets and retransmissions
 	alone      bool    // no other member has sent anything for a while, and no member lacks a packet
 	noHold     bool    // the token must go on at once
+	awaited    bool    // the token has waited for acknowledgments, see awaitsAcks
 }
 
 // visited is what this member remembers of its last visit.
@@ -42,7 +43,7 @@ func (m *Machine) Visit(now time.Duration, src Source, fx *Effects) {
 	}
 	b := m.fill(t, src, fx) // 4, 5
 	m.askAcks(t, b)
-	if m.lingers(b) {
+	if m.lingers(b) && !m.overstays(now, b) {
 		m.linger(now, b, fx)
 		return
 	}
@@ -57,7 +58,7 @@ func (m *Machine) Visit(now time.Duration, src Source, fx *Effects) {
 		m.forward(now, t, b, last.quiet, fx)
 	}
 	fx.Released++
-	m.tune(now, b.full, m.last.quiet, src.Mean())
+	m.tune(now, b.full, m.last.quiet || m.visit.awaited, src.Mean())
 	m.last = last
 }
 
@@ -68,7 +69,11 @@ func (m *Machine) begin(now time.Duration, t *packet.Token, fx *Effects) bool {
 		m.GiveUp()
 		return false
 	}
-	m.path.Visit(now, m.phase == Operational, m.last.originated, &fx.Effects)
+	load := m.last.originated
+	if m.avoidsFragments() {
+		load = 0 // so the path asks for no larger packets
+	}
+	m.path.Visit(now, m.phase == Operational, load, &fx.Effects)
 	m.flow.loss = muchLost(t, m.last.seq)
 	v := &m.visit
 	v.begun, v.sent = true, m.answer(t, fx)
@@ -89,6 +94,23 @@ func (m *Machine) allowance(t *packet.Token) int {
 		allowed = max(allowed, min(personal, m.flow.global/m.n-v.sent))
 	}
 	return int(min(int64(allowed), m.gapRoom(t)))
+}
+
+// On a distant ring, large windows leave the last part of the gap free: an eighth. A member may use reserveShare
+// packets of it in one visit.
+const (
+	reserveParts = 8
+	reserveShare = 8
+)
+
+// gapRoom is how many new packets fit into the gap between the ring's aru and its newest packet. On a distant ring, a
+// lost packet holds the aru back while members with large windows fill the gap. The reserve lets the others send.
+func (m *Machine) gapRoom(t *packet.Token) int64 {
+	room := int64(t.ARU) + int64(m.cfg.MaxGap) - int64(t.Seq)
+	if m.WindowScale() == 1 {
+		return room
+	}
+	return max(room-int64(m.cfg.MaxGap/reserveParts), min(room, int64(reserveShare-m.visit.originated)))
 }
 
 // batch is the new packets of one call of Visit. They are the last ones of Effects.Sends.
@@ -143,38 +165,6 @@ func (m *Machine) originate(t *packet.Token, src Source, room int, more bool) []
 	p.Describe(&packet.Data{Seq: t.Seq, Visit: m.accepted, Count: m.count, Sender: uint16(m.me)})
 	m.store(&p)
 	return p.Buf
-}
-
-// The token stays with a lone sender for Config.Linger, but no longer than an idle one in all. Meanwhile, the member
-// sends at most lingerPackets, and at most lingerBurst at once. More is a load, which is faster with many messages in
-// each packet and a moving token.
-const (
-	lingerPackets = 16
-	lingerBurst   = 8
-)
-
-// lingers reports whether the token stays for a moment after new packets. Deviation: the papers forward it at once. A
-// lone sender of one message after the other would then wait a rotation for each. The token does not stay if another
-// member wants it or lacks a packet. Nor does it stay before all members know that the packets of the others are
-// stable, so Safe messages of other members do not wait for this.
-func (m *Machine) lingers(b batch) bool {
-	v := &m.visit
-	return b.units > 0 && b.units <= lingerBurst && v.originated < min(lingerPackets, m.flow.personal) && v.alone && !v.noHold &&
-		m.n > 1 && m.phase == Operational && !m.rest.hurried && !m.flow.throttled && b.waiting == 0
-}
-
-// linger sends the new packets, and holds the token.
-func (m *Machine) linger(now time.Duration, b batch, fx *Effects) {
-	sends := fx.Sends[len(fx.Sends)-b.packets:]
-	m.sealNew(sends, b.packets, true)
-	until := m.rest.until
-	if m.visit.originated == b.units && (until == 0 || until > now+m.cfg.Linger) {
-		until = now + m.cfg.Linger
-	}
-	if m.Asking() && m.line.stable+seq.Num(b.packets) >= m.token.Seq { // the next Safe message may come soon
-		until = max(until, min(now+m.cfg.Linger, m.away.since+m.cfg.Hold))
-	}
-	m.hold(until)
 }
 
 // throttle is more than any window, and 32 bits hold it for every member of the largest ring.
@@ -250,13 +240,19 @@ func (m *Machine) forward(now time.Duration, t *packet.Token, b batch, quiet boo
 	}
 
 	loaded := m.visit.originated > 0 || m.visit.seq > m.last.seq+lingerPackets // no member will hold the token
-	longest := m.cfg.TokenRetransmit
-	if quiet && !loaded {
+	// Nor will another member hold it right after new packets, or if this member has sent the last ones. A local
+	// network ignores that, because its idle hosts take longer to wake than the measured trips.
+	isUnheld := m.rest.arrivals < idleArrivals || m.newest.sender == m.me
+	soon := loaded || (isUnheld && m.Travel() > 0)
+	longest := m.Retransmit()
+	if quiet && !soon {
 		// Another member may hold the token until Hold after it forwarded it last. That was before now, and at most
 		// Hold after this member did.
 		longest = max(longest, min(now, m.away.since+m.cfg.Hold)+m.cfg.Hold*5/4-now)
 	}
-	m.away.retryAt = now + m.away.trip.start(now, longest, loaded)
+	m.away.loaded = loaded
+	m.away.trip.least = m.Travel() * 5 / 4
+	m.away.retryAt = now + m.away.trip.start(now, longest, soon)
 	m.away.since, m.away.lossAt = now, now+m.cfg.TokenTimeout
 }
 

@@ -112,9 +112,6 @@ func transportConfig(c *config.Config, self int, log *slog.Logger, bind netip.Ad
 	if bind.Addr().IsUnspecified() {
 		t.Listed = new(transport.Listed)
 	}
-	if c.WideTimers() {
-		t.BufferBytes = wideBufferBytes
-	}
 	if len(t.Groups) == 0 {
 		return t
 	}
@@ -326,9 +323,6 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 		MessageBytes:     int(c.Sessions.MessageBytes),
 		Program:          "evensong " + host.Version(),
 	}
-	if rc.TuneFar > 0 {
-		n.InputBytes = wideInputBytes
-	}
 	long := c.LongNames()
 	for _, short := range slices.Sorted(maps.Keys(long)) {
 		n.LongNames = append(n.LongNames, short, long[short])
@@ -369,12 +363,6 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	}, nil
 }
 
-// Buffer sizes in a wide-area network, where a daemon sends up to ring.DefaultTuneFar packets in one token visit.
-const (
-	wideInputBytes  = 1 << 20 // one client can queue enough messages for a whole visit
-	wideBufferBytes = 8 << 20 // a socket can buffer the packets of one visit for eight receivers
-)
-
 // RingConfig returns the settings of the ring, with all defaults.
 func RingConfig(c *config.Config) ring.Config {
 	r := ring.Config{TokenTimeout: c.Timers.TokenTimeout, PersonalWindow: c.Ring.Personal, GlobalWindow: c.Ring.Global, AcceleratedWindow: c.Ring.AcceleratedWindow, PacketBytes: c.Ring.PacketBytes}
@@ -383,6 +371,7 @@ func RingConfig(c *config.Config) ring.Config {
 	}
 	if c.Timers.Hurry > 0 && 2*c.Timers.Hurry <= r.WithDefaults().TokenTimeout {
 		r.TokenRetransmit = c.Timers.Hurry
+		r.FixedRetransmit = true
 	}
 	d := ring.Config{}.WithDefaults()
 	w := c.Ring.WithDefaults(config.Ring{Global: d.GlobalWindow, Personal: d.PersonalWindow, AcceleratedWindow: d.AcceleratedWindow})
@@ -393,9 +382,6 @@ func RingConfig(c *config.Config) ring.Config {
 	r.MaxGap = min(max(d.MaxGap, 4*r.GlobalWindow), ring.MaxSpan/2)
 	if c.Ring.Global == 0 && c.Ring.Personal == 0 && c.Ring.AcceleratedWindow == 0 {
 		r.Tune, r.TuneLong, r.TuneGlobal = ring.DefaultTune, ring.DefaultTuneLong, ring.DefaultTuneGlobal
-		if c.WideTimers() {
-			r.TuneFar = ring.DefaultTuneFar
-		}
 	} else {
 		r.WholeVisit = 1 // the operator's windows count at every visit
 	}
@@ -419,12 +405,12 @@ const (
 
 // largerPackets returns a longer packet length that the ring may try. cut means that the packets may travel in
 // fragments. The length is zero if the configuration sets one. With segmentation offload, which segments reports,
-// fragments gain nothing. Over long distances the network loses them too often.
+// fragments gain nothing.
 func largerPackets(c *config.Config, segments bool, usual int) (n int, cut bool) {
 	switch {
 	case c.Ring.PacketBytes != 0:
 		return 0, false
-	case segments || c.WideTimers():
+	case segments:
 		return wholePackets * usual, false
 	}
 	return cutPackets * usual, true

@@ -61,7 +61,7 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		"max-message":       fmt.Sprint(n.Session.MessageLimit),
 	}
 	if rc.Tune > 0 {
-		top := max(rc.TuneLong, rc.TuneFar)
+		top := rc.LargestWindow()
 		out["Window"] = fmt.Sprintf("tuned, up to %d", rc.TuneGlobal)
 		out["PersonalWindow"] = fmt.Sprintf("tuned, %d to %d", rc.PersonalWindow, top)
 		out["AcceleratedWindow"] = fmt.Sprintf("tuned, %d to %d", rc.AcceleratedWindow, rc.AcceleratedWindow*top/rc.PersonalWindow)

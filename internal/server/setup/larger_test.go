@@ -8,8 +8,8 @@ import (
 	"evensong/internal/server/config"
 )
 
-// A ring may try a multiple of its packet length. Only near daemons try fragments. With a length in the configuration,
-// the ring tries none.
+// A ring may try a multiple of its packet length. The ring itself avoids fragments at a distance. With a length in the
+// configuration, the ring tries none.
 func TestLargerPacketsOf(t *testing.T) {
 	var near, far, chosen config.Config
 	far.Timers.Profile = config.ProfileWAN
@@ -23,7 +23,7 @@ func TestLargerPacketsOf(t *testing.T) {
 	}{
 		{"runs", &near, true, 6 * 1428, false},
 		{"one by one", &near, false, 22 * 1428, true},
-		{"one by one, far", &far, false, 6 * 1428, false},
+		{"one by one, far", &far, false, 22 * 1428, true},
 		{"chosen", &chosen, false, 0, false},
 	} {
 		if n, cut := largerPackets(x.c, x.segments, 1428); n != x.n || cut != x.cut {

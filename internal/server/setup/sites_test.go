@@ -5,14 +5,12 @@ package setup
 import (
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"os"
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/ring"
 	"evensong/internal/server/config"
-	"evensong/internal/server/host"
+	"evensong/internal/server/transport"
 )
 
 // sitesFile returns a configuration with one segment for each address.
@@ -28,36 +26,28 @@ func sitesFile(t *testing.T, addrs, settings string) *config.Config {
 	return &c
 }
 
-// Only a wide area gets the windows and buffers for a long path, and the windows of a file win.
-func TestWideWindows(t *testing.T) {
-	for _, x := range []struct {
-		addrs, settings     string
-		far, input, sockets int
-	}{
-		{"10.1.0.1 10.2.0.1", "", ring.DefaultTuneFar, wideInputBytes, wideBufferBytes},
-		{"10.1.0.1 10.2.0.1", "PersonalWindow = 30", 0, 0, wideBufferBytes},
-		{"10.1.0.1 10.1.0.2", "", 0, 0, 0},
-	} {
-		c := sitesFile(t, x.addrs, x.settings)
-		n, err := NodeConfig(c, 0, host.Boot{})
-		if err != nil {
-			t.Fatal(err)
+// Windows follow the distance whatever the addresses are, and the windows and timers of a file win.
+func TestWindowsIgnoreAddresses(t *testing.T) {
+	for _, addrs := range []string{"10.1.0.1 10.2.0.1", "10.1.0.1 10.1.0.2"} {
+		tuned := RingConfig(sitesFile(t, addrs, ""))
+		if tuned.LargestWindow() != 512 || tuned.FixedRetransmit {
+			t.Errorf("%s without settings: %+v", addrs, tuned)
 		}
-		sockets := transportConfig(c, 0, slog.New(slog.DiscardHandler), netip.AddrPort{}, nil).BufferBytes
-		if n.Ring.TuneFar != x.far || n.InputBytes != x.input || sockets != x.sockets {
-			t.Errorf("%+v: window %d, input %d, sockets %d", x, n.Ring.TuneFar, n.InputBytes, sockets)
+		set := RingConfig(sitesFile(t, addrs, "PersonalWindow = 30\nHurryTimeout = 40"))
+		if set.Tune != 0 || !set.FixedRetransmit {
+			t.Errorf("%s with settings: %+v", addrs, set)
 		}
 	}
 }
 
-// The packages and the manual permit the largest buffer that a daemon requests, so that no daemon warns.
+// The packages and the manual permit twice the receive buffer, which released daemons request with WAN timers.
 func TestSysctlPermitsWideBuffer(t *testing.T) {
 	for _, file := range []string{"release/files/sysctl.conf", "docs/install.md"} {
 		b, err := os.ReadFile("../../../" + file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := fmt.Sprint("net.core.rmem_max=", wideBufferBytes)
+		want := fmt.Sprint("net.core.rmem_max=", 2*transport.DefaultBufferBytes)
 		if !strings.Contains(strings.ReplaceAll(string(b), " ", ""), want) {
 			t.Errorf("%s does not set %s", file, want)
 		}

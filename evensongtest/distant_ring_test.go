@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/proto/node"
+	"evensong/internal/testing/testlong"
+	"evensong/replicated"
+)
+
+// distantRing is three daemons without settings, each with a program.
+type distantRing struct {
+	*Cluster
+	trip time.Duration
+	maps []*replicated.Map[string]
+}
+
+func startDistantRing(t *testing.T, trip time.Duration, isDurable bool) *distantRing {
+	names := []string{"a", "b", "c"}
+	cfg := Config{Seed: 1, Delay: trip / 2}
+	if !isDurable {
+		cfg.tune = new(func(c *node.Config) {
+			c.DataDurable = false
+			c.Disk = nil
+		})
+	}
+	r := &distantRing{Cluster: cfg.Start(t, names...), trip: trip}
+	for _, name := range names {
+		m, err := replicated.OpenMap[string](t.Context(), r.Open(name, "space"), name)
+		if err == nil {
+			err = m.Put(t.Context(), "key", "value") // the first update also registers the program
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.maps = append(r.maps, m)
+	}
+	return r
+}
+
+func (r *distantRing) lose(share float64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, d := range r.daemons {
+		d.faults.drops = func(from, _ *daemon) bool { return from == d && r.rnd.Float64() < share }
+	}
+}
+
+// timePuts returns the mean and the 99th percentile of the latencies at a member, in round trips.
+func (r *distantRing) timePuts(member, count int, pause time.Duration) (mean, p99 float64) {
+	var trips []float64
+	for i := range count {
+		time.Sleep(pause + pause*time.Duration(i%17)/16)
+		begin := time.Now()
+		err := r.maps[member].Put(r.t.Context(), "key", "value")
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		trips = append(trips, float64(time.Since(begin))/float64(r.trip))
+		mean += trips[i] / float64(count)
+	}
+	slices.Sort(trips)
+	p99 = trips[count*99/100]
+	r.t.Logf("member %d, pause %v: mean %.2f, p99 %.2f round trips", member, pause, mean, p99)
+	return mean, p99
+}
+
+// keepBusy starts callers at the first members, and returns the count of their puts.
+func (r *distantRing) keepBusy(members, callers int, value string) *atomic.Int64 {
+	ctx, cancel := context.WithCancel(r.t.Context())
+	var puts atomic.Int64
+	var running sync.WaitGroup
+	for i := range callers {
+		running.Go(func() {
+			for r.maps[i%members].Put(ctx, "key", value) == nil {
+				puts.Add(1)
+			}
+		})
+	}
+	r.t.Cleanup(running.Wait)
+	r.t.Cleanup(cancel)
+	return &puts
+}
+
+// A lost datagram of any kind costs a busy caller a few round trips.
+func TestDistantPutsUnderLoss(t *testing.T) {
+	for _, isDurable := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := startDistantRing(t, 20*time.Millisecond, isDurable)
+			r.lose(0.01)
+			_, p99 := r.timePuts(0, 1500, 0)
+			if p99 > 10 {
+				t.Errorf("on disk %v: the p99 is %.1f round trips, want at most 10", isDurable, p99)
+			}
+		})
+	}
+}
+
+// A lone caller needs little more than one round trip for a put.
+func TestDistantLoneCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mean, _ := startDistantRing(t, 20*time.Millisecond, false).timePuts(0, 500, 0)
+		if 1/mean < 0.85 {
+			t.Errorf("%.2f puts in a round trip, want at least 0.85", 1/mean)
+		}
+	})
+}
+
+// Beside a busy caller, a put of another member takes two round trips, as on an idle ring. At worst it takes a rotation
+// and a round trip, as with a token that never rests.
+func TestDistantOthersDoNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startDistantRing(t, 20*time.Millisecond, false)
+		r.keepBusy(1, 1, "value")
+		for _, pause := range []time.Duration{0, 50 * time.Millisecond, 400 * time.Millisecond} {
+			for member := 1; member < 3; member++ {
+				mean, p99 := r.timePuts(member, 34, pause)
+				if mean > 2.1 || p99 > 2.6 {
+					t.Errorf("member %d, pause %v: mean %.2f, p99 %.2f round trips", member, pause, mean, p99)
+				}
+			}
+		}
+	})
+}
+
+// Windows and the input of a client follow the distance.
+func TestDistantThroughput(t *testing.T) {
+	testlong.Test(t, "large data")
+	for members, want := range map[int]int64{1: 1500, 3: 3000} {
+		synctest.Test(t, func(t *testing.T) {
+			puts := startDistantRing(t, 20*time.Millisecond, false).keepBusy(members, 256, strings.Repeat("v", 10_000))
+			time.Sleep(600 * time.Millisecond)
+			puts.Store(0)
+			time.Sleep(500 * time.Millisecond)
+			rate := 2 * puts.Load()
+			t.Logf("callers at %d members: %d puts of 10 kB a second", members, rate)
+			if rate < want {
+				t.Errorf("want at least %d", want)
+			}
+		})
+	}
+}
