@@ -208,6 +208,9 @@ func (d *daemon) arm() {
 func (d *daemon) perform() {
 	for {
 		fx := &d.fx
+		if d.faults.observe != nil {
+			d.faults.observe(fx)
+		}
 		for i := range fx.Sends {
 			d.c.send(d, &fx.Sends[i])
 		}

@@ -14,12 +14,13 @@ type faults struct {
 	drops     func(from, to *daemon) bool // whether a datagram from or to this machine is lost; nil: none is
 	slowDisk  time.Duration               // added to each write
 	fullDisk  bool
-	over      bool               // a fault that repeats has ended
-	replaced  uint64             // how often the machine has got an empty disk
-	far       time.Duration      // added to the way of each datagram from or to this machine
-	jitter    time.Duration      // each of them takes up to so much longer
-	in, out   lane               // of the datagrams to and from this machine
-	configure func(*node.Config) // changes the configuration of the next processes; nil: none does
+	over      bool                // a fault that repeats has ended
+	replaced  uint64              // how often the machine has got an empty disk
+	far       time.Duration       // added to the way of each datagram from or to this machine
+	jitter    time.Duration       // each of them takes up to so much longer
+	in, out   lane                // of the datagrams to and from this machine
+	configure func(*node.Config)  // changes the configuration of the next processes; nil: none does
+	observe   func(*node.Effects) // sees the effects of each input before the network does; nil: none does
 }
 
 // A lane is one direction of a machine's connection to the network. The zero lane delays nothing.

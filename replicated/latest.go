@@ -21,8 +21,9 @@ import (
 // If a virtual machine is suspended, its clock can stop. Then a read can return an old value. Do not use this option
 // where that does harm. Without it, reads need no clock.
 //
-// The daemon needs a lease from the others, which lasts 0.1 s. It renews the lease while programs read. The first read
-// after a pause takes as long as without this option. A daemon that is cut off gets no lease. Then reads fail with
+// The daemon needs a lease from the others, and renews it while programs read. It lasts 0.1 s. With data of rules 5, it
+// grows with the distance up to 3.2 s, which suffices for seven daemons with round trips of 150 ms. The first reads
+// after a pause take as long as without this option. A daemon that is cut off gets no lease. Then reads fail with
 // [ErrNoMajority] or the error of their context, as without this option.
 //
 // Open the space on an embedded daemon, or on Linux through the Unix socket of a daemon on the same host. The program

@@ -93,7 +93,12 @@ func (u *reader) do(what func()) {
 // newDataWorld returns a schedule in which all daemons have data, and the end of its faults. length is the time with
 // faults; zero: that of the profile.
 func newDataWorld(seed uint64, r *rand.Rand, length time.Duration) (w *World, end time.Duration) {
-	p, err := profileByName(linearProfiles[seed%uint64(len(linearProfiles))])
+	return newDataWorldOf(linearProfiles[seed%uint64(len(linearProfiles))], seed, r, length)
+}
+
+// newDataWorldOf is newDataWorld with a given profile.
+func newDataWorldOf(profile string, seed uint64, r *rand.Rand, length time.Duration) (w *World, end time.Duration) {
+	p, err := profileByName(profile)
 	if err != nil {
 		panic(err)
 	}
@@ -231,10 +236,15 @@ func (w *World) addStranger(x *testlinear.Stranger, users []*reader, r *rand.Ran
 func runLinear(seed uint64, counts *linearCounts) (bad string) {
 	r := rand.New(rand.NewPCG(seed, 0x11ea))
 	w, end := newDataWorld(seed, r, 0)
+	return w.playLinear(r, end, counts)
+}
+
+// playLinear adds the programs to a schedule, runs it, and checks their history.
+func (w *World) playLinear(r *rand.Rand, end time.Duration, counts *linearCounts) (bad string) {
 	for _, h := range w.hosts {
 		h.rate = r.Int64N(101)
 	}
-	refusals := r.IntN(2) == 0
+	refusals := r.IntN(2) == 0 && w.net.delays == nil // schedules with delays also run with released daemons
 	if refusals {
 		w.refuseOperations(r, end)
 	}
@@ -250,6 +260,9 @@ func runLinear(seed uint64, counts *linearCounts) (bad string) {
 			w.at(time.Duration(r.Int64N(int64(end))), func() { u.do(u.Act) })
 		}
 		w.keepLease(u, r, end)
+		for at := time.Duration(0); w.net.delays != nil && at < end; at += 50 * time.Millisecond {
+			w.at(at, u.ReadLocally)
+		}
 	}
 	if !refusals { // it reads another space, so its daemon marks slots when the other readers there have left
 		other := testlinear.NewProgram(&testlinear.History{InStore: !h.InStore}, r, 0)
@@ -302,6 +315,60 @@ func TestLinear(t *testing.T) {
 	t.Logf("%d operations joined a shared update, %d were refused", n.joined.Load(), n.refused.Load())
 	if testseed.Several() && min(n.slotted.Load(), n.replaced.Load(), n.joined.Load(), n.refused.Load()) == 0 {
 		t.Error("the programs did nothing")
+	}
+}
+
+// cutLongLeases crashes daemons while they have a long read lease. Their programs go on reading by the page.
+func (w *World) cutLongLeases(r *rand.Rand, end time.Duration, cuts *atomic.Int64) {
+	var calmUntil time.Duration
+	for at := time.Second; at < end-time.Second; at += 100 * time.Millisecond {
+		w.at(at, func() {
+			h := w.hosts[r.IntN(len(w.hosts))]
+			if w.now < calmUntil || h.node == nil || h.page.Until-h.clock() <= 2*data.MinReadLease {
+				return
+			}
+			cuts.Add(1)
+			calmUntil = w.now + 5*time.Second
+			w.demandWait(h)
+			h.crash()
+			w.after(data.MaxReadLease/2, func() {
+				if h.node == nil {
+					h.start()
+				}
+			})
+		})
+	}
+}
+
+// demandWait fails if a later term commits while the present lease of a daemon lasts. The daemon is about to crash.
+func (w *World) demandWait(h *host) {
+	page := *h.page
+	holder := presentReplica(h)
+	next := w.committed
+	w.committed = func(m *replica.Machine, position uint64) {
+		isLater := m.Epoch() == holder.Epoch() && m.TermStart() > holder.TermStart() && m.Committed() >= m.TermStart()
+		left := page.Until - h.since(page.born)
+		if isLater && left > 0 {
+			w.fail("DATA-10", "an update commits %v before the end of the lease of %s", left, h.name)
+		}
+		next(m, position)
+	}
+}
+
+// TestLinearDelays checks such histories while the delays change, and the read leases with them.
+func TestLinearDelays(t *testing.T) {
+	var n linearCounts
+	var cuts atomic.Int64
+	testseed.Each(t, 3, 12, func(seed uint64) string {
+		r := rand.New(rand.NewPCG(seed, 0xde1a))
+		w, end := newDataWorldOf("delay", seed, r, 0)
+		w.cutLongLeases(r, end, &cuts)
+		return w.playLinear(r, end, &n)
+	})
+	t.Logf("%d calls ended, %d of them reads with a page; %d daemons crashed with a long lease",
+		n.ended.Load(), n.paged.Load(), cuts.Load())
+	if testseed.Several() && min(n.paged.Load(), cuts.Load()) == 0 {
+		t.Error("no program has read with a long lease")
 	}
 }
 

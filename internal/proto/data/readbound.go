@@ -5,8 +5,8 @@ package data
 import "time"
 
 // With rules 5, the log bounds the read leases of daemons. A daemon that restarts has forgotten these leases, and waits
-// for the bound instead. Package replica needs the bound before the state has applied the log, so it follows the updates
-// by itself. The state keeps the bound only for its snapshots.
+// for the bound instead. Package replica needs the bound before the state has applied the log, so it follows the
+// updates by itself. The state keeps the bound only for its snapshots.
 
 const (
 	// MinReadLease is the read lease that needs no bound. All releases wait for it.
@@ -37,6 +37,9 @@ func AppendLowerReadBound(b []byte, length time.Duration, since Position) []byte
 func ConcernsReadBound(update []byte) bool {
 	return len(update) > 0 && (verb(update[0]) == verbReadBound || verb(update[0]) == verbRules)
 }
+
+// SetsReadBound reports whether an update raises or lowers the bound.
+func SetsReadBound(update []byte) bool { return len(update) > 0 && verb(update[0]) == verbReadBound }
 
 // After returns the bound after an update. end is the position after that update.
 func (b ReadBound) After(encoded []byte, end Position) ReadBound {

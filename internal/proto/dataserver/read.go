@@ -263,6 +263,7 @@ type programRead struct {
 	m       *Machine
 	conn    *connection
 	request uint32
+	began   time.Duration // see Input.Began
 }
 
 // takeRead takes a READ.
@@ -273,7 +274,7 @@ func (m *Machine) takeRead(conn *connection, in *Input, fx *Effects) {
 		return
 	}
 	conn.reads++
-	m.gateway.admitReader(in.Now, read{reader: &programRead{m, conn, in.Request}, position: in.Position}, fx)
+	m.gateway.admitReader(in.Now, read{reader: &programRead{m, conn, in.Request, in.Began}, position: in.Position}, fx)
 }
 
 func (*programRead) isQuick(*Gateway) bool { return true }
@@ -281,7 +282,8 @@ func (*programRead) isQuick(*Gateway) bool { return true }
 func (r *programRead) read(g *Gateway, _ time.Duration, _ *Effects) (cost int) {
 	r.conn.reads--
 	r.m.enqueue(r.conn, func(b []byte) []byte {
-		return frame.AppendNativeReady(b, frame.NativeReadyInfo{Request: r.request, Position: g.state.At()})
+		ready := frame.NativeReadyInfo{Request: r.request, Position: g.state.At(), Clock: uint64(r.began)}
+		return frame.AppendNativeReady(b, ready)
 	})
 	return 0
 }

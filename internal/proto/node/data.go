@@ -105,6 +105,8 @@ type dataFeed struct {
 
 	reform membership.Reason // why the replica needs a new configuration; zero: it does not
 
+	distanceAt time.Duration // of the last tellDistance
+
 	join     joinWatch
 	memory   memoryState
 	defaults limitState

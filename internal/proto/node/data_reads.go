@@ -16,7 +16,8 @@ func (m *Machine) readLatest(now time.Duration, c *conn, request uint32, flags f
 	if flags&frame.NativeReadPage != 0 {
 		fx.Pages = append(fx.Pages, c.id)
 	}
-	if m.data.fault != dataserver.NoFault || !m.replica.Read(now, replica.Read{Conn: c.id, Request: request}, uint64(m.order.Received()), &m.rfx) {
+	read := replica.Read{Conn: c.id, Request: request, Began: now}
+	if m.data.fault != dataserver.NoFault || !m.replica.Read(now, read, uint64(m.order.Received()), &m.rfx) {
 		return false
 	}
 	m.charge(c)
@@ -67,6 +68,10 @@ func ReadByPage(c *dataserver.Call, page *replica.Page, server *dataserver.Machi
 // dataserver sends these before the answer.
 func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 	if m.replica.Reading() {
+		if !m.order.More() {
+			m.order.Preview(replica.Op, m.replica.HandleReceived)
+			m.replica.HandlePreviewed(uint64(m.order.Previewed()))
+		}
 		m.replica.HandleDelivered(uint64(m.order.Delivered()), &m.rfx)
 	}
 	if len(m.rfx.Reads) == 0 {
@@ -80,11 +85,15 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 		case r.Position != 0 && m.isServed(r.Position):
 			m.discharge(r.Conn)
 			if c := m.conns[r.Conn]; c != nil && !c.closing {
-				ready := frame.NativeReadyInfo{Request: r.Request, Position: uint64(r.Position) + m.data.progress.Skipped, Clock: uint64(now)}
+				ready := frame.NativeReadyInfo{Request: r.Request, Position: uint64(r.Position) + m.data.progress.Skipped}
+				ready.Clock = uint64(r.Began)
 				m.push(now, c, m.arena.End(frame.AppendNativeReady(m.arena.Begin(readyBytes), ready)), fx)
 			}
 		default:
 			in := dataserver.Input{Kind: dataserver.InputRead, Conn: dataserver.ConnID(r.Conn), Request: r.Request, Position: r.Position}
+			if r.Position != 0 {
+				in.Began = r.Began
+			}
 			m.data.queue = append(m.data.queue, in)
 			m.data.changed = true
 		}

@@ -69,13 +69,28 @@ func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
 		m.ignoreConfiguration()
 		return
 	}
-	m.replica.SetRetransmit(m.order.Retransmit())
+	m.tellDistance(now)
 	m.replica.SetCapacity(m.capacity())
 	m.replica.SetPeers(m.peersIn(conf), &m.rfx)
 	m.replica.HandleConfiguration(now, conf, m.wallClock(now), &m.rfx)
 	if m.data.logDropped { // the others wait for its state, which says that it has no data
 		m.ignoreConfiguration()
 	}
+}
+
+// distanceTime is how often the replica learns the present round trips.
+const distanceTime = 250 * time.Millisecond
+
+// tellDistance gives the replica the times of the network. The shortest round trips count, so that a member that is
+// suddenly late does not lengthen the read leases for which the others must wait.
+func (m *Machine) tellDistance(now time.Duration) {
+	m.data.distanceAt = now
+	d := replica.Distance{Pause: m.order.Membership().Pause()}
+	for _, p := range m.conf.Members {
+		d.RoundTrip = max(d.RoundTrip, m.order.Membership().RoundTrip(p).Least())
+	}
+	m.replica.SetDistance(d)
+	m.replica.SetRetransmit(m.order.Retransmit())
 }
 
 // SetStarted corrects Config.Started, because the wall clock may have been set. Fencing tokens depend on it.

@@ -291,6 +291,9 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 		}
 		m.resume(now, fx)
 	}
+	if m.conf != nil && now-m.data.distanceAt >= distanceTime {
+		m.tellDistance(now)
+	}
 	m.replica.HandleClock(now, m.wallClock(now))
 	news := m.feedDisk(now, fx)
 	if news {

@@ -14,6 +14,7 @@ func (m *Machine) acquire(fx *Effects) {
 		return
 	}
 	m.accepted = m.family
+	m.waitForForgotten()
 	if !m.hasBest() {
 		m.beginDownload()
 		from, until, _ := m.firstGap()
@@ -63,6 +64,7 @@ func (m *Machine) adopt(fx *Effects) {
 	m.aside = false
 	m.votes, m.health, m.epoch, m.lastTerm = true, Sound, m.nextEpoch, m.ring
 	m.transition(StateHolding)
+	m.waitBesideReleases()
 	if !m.cfg.Durable {
 		m.sendHold(inMemory, fx)
 	}

@@ -141,6 +141,7 @@ func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 	if m.checks && from.length == 0 {
 		first = append(first, firstUpdate(m.rulesFor(list)))
 	}
+	m.waitForEarlierData(from, epoch)
 	from.list = list
 	m.open(from, epoch, epoch, first...)
 }

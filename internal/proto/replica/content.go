@@ -13,8 +13,9 @@ import (
 // content is a log with its snapshot, and the facts that follow from their entries.
 type content struct {
 	log        log
-	snapshot   *Snapshot // nil: the log begins at zero
-	lists      []List    // of voters, by position; the last one counts
+	snapshot   *Snapshot        // nil: the log begins at zero
+	lists      []List           // of voters, by position; the last one counts
+	bounds     []data.ReadBound // of read leases, by position
 	lineage    Lineage
 	epochStart data.Position // see Machine.EpochStart
 
@@ -25,6 +26,7 @@ type content struct {
 // contentOf returns a log without entries that continues a snapshot.
 func contentOf(s *Snapshot) content {
 	c := content{log: newLog(s.At), snapshot: s, lists: []List{s.List}, lineage: s.Lineage.before(s.At)}
+	c.bounds = []data.ReadBound{data.ReadBoundOf(s.State)}
 	c.scanned = s.At
 	c.lastUse = s.At
 	if s.Lineage.family == 0 {
@@ -38,6 +40,7 @@ func (c *content) clone() content {
 	clone := *c
 	clone.log = c.log.clone()
 	clone.lists = slices.Clone(c.lists)
+	clone.bounds = slices.Clone(c.bounds)
 	clone.lineage = c.lineage.before(c.log.length)
 	return clone
 }
@@ -53,13 +56,22 @@ func (c *content) base() data.Position {
 // append copies an entry to the end of the log.
 func (c *content) append(entry []byte) {
 	c.log.append(entry)
-	if kind(entry[0]) != kindUpdate {
+	if isNotable(entry) {
 		c.note(entry)
 	}
 }
 
-// note takes the last entry of the log, which is no update.
+// isNotable reports whether an entry may change the facts that content keeps beside the log.
+func isNotable(entry []byte) bool {
+	return kind(entry[0]) != kindUpdate || data.ConcernsReadBound(entry[1:])
+}
+
+// note takes the last entry of the log, which is notable.
 func (c *content) note(entry []byte) {
+	if kind(entry[0]) == kindUpdate {
+		c.noteBound(entry[1:])
+		return
+	}
 	c.enlist(entry)
 	c.lineage.note(c.log.length-1, entry)
 }
@@ -83,7 +95,7 @@ func (c *content) extend(next *log) {
 		start := uint32(0)
 		for _, end := range b.ends {
 			c.log.length++
-			if kind(b.buf[start]) != kindUpdate {
+			if isNotable(b.buf[start:end]) {
 				c.note(b.buf[start:end])
 			}
 			start = end
@@ -117,6 +129,7 @@ func (c *content) cut(p data.Position) {
 	for len(c.lists) > 0 && c.lists[len(c.lists)-1].Since > p {
 		c.lists = c.lists[:len(c.lists)-1]
 	}
+	c.bounds = slices.DeleteFunc(c.bounds, func(b data.ReadBound) bool { return b.Since > p })
 	c.lineage, c.epochStart = c.lineage.before(p), min(c.epochStart, p)
 }
 
@@ -125,6 +138,9 @@ func (c *content) compact(s *Snapshot) {
 	c.usedThrough() // while the entries are here
 	c.lists = slices.DeleteFunc(c.lists, func(l List) bool { return l.Since <= s.At })
 	c.lists, c.snapshot = slices.Insert(c.lists, 0, s.List), s
+	for len(c.bounds) > 1 && c.bounds[1].Since <= s.At {
+		c.bounds = c.bounds[1:]
+	}
 	c.log.drop(s.At)
 }
 
@@ -169,6 +185,9 @@ func (c *content) isBlank() bool {
 			return !counts || slices.Equal(list.Names(), c.lists[0].Names())
 		}
 		update := updateOf(e)
+		if data.SetsReadBound(update) {
+			return true
+		}
 		locksWait = locksWait || data.SetsLockWait(update)
 		return isFirstUpdate(e) || data.SetsCapacity(update) || (locksWait && data.ConcernsLockWait(update))
 	})

@@ -24,6 +24,10 @@ import (
 // to each member costs more than the wait for the token.
 const directMembers = 16
 
+// holdRotations bounds how long direct holds postpone the ordered one. Each of them repairs the loss of the earlier
+// ones, and between distant daemons an ordered hold takes the token away from a busy writer.
+const holdRotations = 16
+
 // Direct is a datagram for another replica.
 type Direct struct {
 	To int // index of a member, or ToAll
@@ -40,12 +44,14 @@ type directState struct {
 	onDisk      data.Position // position of this replica's newest hold
 	sentThrough data.Position // position of the newest hold that it has sent
 	repeatAt    time.Duration // when it sends the newest hold through the order; zero: it has done so
+	repeatBy    time.Duration // later direct holds postpone repeatAt up to this time
 }
 
 // SetRetransmit sets the time after which a direct datagram counts as lost.
 func (m *Machine) SetRetransmit(d time.Duration) { m.retransmit = d }
 
-// WritesEarly reports whether the disk needs HandleReceived. The owner may also call that while HasLease is true.
+// WritesEarly reports whether the disk needs HandleReceived. The owner may also call that while HasLease or Reading is
+// true.
 func (m *Machine) WritesEarly() bool { return m.directHolds && m.cfg.Durable && m.isInTerm() }
 
 // HandleReceived takes a Safe message between replicas before its delivery. The owner passes these messages in their
@@ -80,7 +86,7 @@ func (m *Machine) HandleDirect(now time.Duration, d evs.Direct, fx *Effects) {
 	case evs.VerbAsk:
 		m.sendDirect(int(d.Sender), evs.VerbConfirm, d.Number, fx)
 	case evs.VerbConfirm:
-		m.takeConfirm(m.members[d.Sender], d.Number)
+		m.takeConfirm(int(d.Sender), d.Number)
 	}
 }
 
@@ -99,6 +105,7 @@ func (m *Machine) holdDirectly(through data.Position, fx *Effects) {
 	m.raiseHold(m.cfg.Me, through)
 	if m.repeatAt == 0 {
 		m.repeatAt = m.now + max(m.retransmit, 1)
+		m.repeatBy = m.now + holdRotations*m.rotation()
 	}
 	m.maybeTellHold(fx)
 }
@@ -109,6 +116,7 @@ func (m *Machine) maybeTellHold(fx *Effects) {
 	if m.sentThrough < m.onDisk && m.sentThrough <= m.committed && len(m.members) > 1 {
 		m.sentThrough = m.onDisk
 		m.sendDirect(ToAll, evs.VerbHold, uint64(m.sentThrough), fx)
+		m.repeatAt = max(m.repeatAt, min(m.now+m.retransmit, m.repeatBy))
 	}
 }
 

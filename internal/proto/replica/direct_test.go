@@ -59,15 +59,19 @@ func (w *world) receiveDirects(d int) {
 // preview shows a replica the Safe messages that its daemon has received, as package order does.
 func (w *world) preview(d int) {
 	dm := &w.daemons[d]
-	if len(dm.queue) > 0 || dm.reading != dm.c || !dm.replica.WritesEarly() {
+	forReads := w.distant && dm.replica.Reading()
+	if len(dm.queue) > 0 || dm.reading != dm.c || (!dm.replica.WritesEarly() && !forReads) {
 		return
 	}
 	for dm.previewed = max(dm.previewed, dm.pos); dm.previewed < dm.c.has[d]; dm.previewed++ {
 		m := dm.c.log[dm.previewed]
 		if m.safe && !dm.replica.HandleReceived(m.b) {
-			return
+			break
 		}
 		w.previews++
+	}
+	if forReads {
+		dm.replica.HandlePreviewed(uint64(dm.previewed))
 	}
 }
 

@@ -20,7 +20,9 @@ const (
 	maxBatch  = 16        // parts
 	// batchTime is how long a batch should take at most, because the clients of the donor wait meanwhile.
 	batchTime = 150 * time.Millisecond
-	maxPause  = time.Second
+	// batchRotations takes its place between distant daemons, where a single rotation can take longer.
+	batchRotations = 3
+	maxPause       = time.Second
 
 	// The time for updates alone, in multiples of the time for parts. So a voter's copy takes at most half of the
 	// ring's time, and another copy a fifth.
@@ -184,10 +186,13 @@ func (m *Machine) endBatch(fx *Effects) {
 	f := &m.fetching
 	d := &m.download
 	took := m.now - f.askedAt
+	// The request and the first part each wait for the token, whatever the size of the batch.
+	sending := took - 2*m.rotation()
+	limit := max(batchTime, batchRotations*m.rotation())
 	switch {
-	case took > batchTime:
+	case sending > limit:
 		d.batch /= 2
-	case took < batchTime/2:
+	case sending < limit/2:
 		d.batch = min(2*max(d.batch, 1), maxBatch)
 	}
 	pause := m.pauseAfter(took)

@@ -17,34 +17,51 @@ import (
 // all updates that its daemon has received. But the others may have formed a new configuration without this daemon,
 // which does not know it yet. Therefore this daemon needs a lease: it notes its clock, and sends a Safe tick. When the
 // tick is delivered, every other daemon has it too. If they lose this daemon, they let no update commit until the lease
-// is over.
+// is over: see lease_wait.go. Between distant daemons, a tick asks for a longer lease: see lease_bound.go.
 //
 // This assumes that clocks never stop, and that their rates differ by at most 10 %.
 //
 // Programs on the host of this daemon can check the lease themselves, because the daemon shares its Page with them.
 
 const (
-	leaseTime = 100 * time.Millisecond   // of a lease, on the clock of the daemon that has it
-	waitTime  = leaseTime + leaseTime/10 // of the same lease, on the clock of any other daemon
-	renewTime = leaseTime / 5            // a tick is not older when a read uses the lease
+	leaseTime = data.MinReadLease // of a lease on a local network, on the clock of the daemon that has it
+
+	ticksPerLease = 5
+	// leaseRotations limits a lease by the distance, so that load on a local network does not lengthen it. A tick waits
+	// one rotation for the token, and is stable after two more.
+	leaseRotations = 5
+	// leaseSpare is added to the time of two ticks. Programs ask for a renewal when so much of the lease is left.
+	leaseSpare = leaseTime / 2
+	// activeLeases is for how many leases after a read a distant daemon renews by itself.
+	activeLeases = 4
 )
 
 // lease is the lease of this daemon in the present configuration.
 type lease struct {
-	until  time.Duration
-	ticked time.Duration // when the last tick was sent; zero: never
-	reads  []read        // in the order of their marks
+	until       time.Duration
+	ticked      time.Duration // when the last tick was sent; zero: never
+	ticksLength time.Duration // of the lease that it has asked for
+	renewAt     time.Duration // when the timer sends the next tick; zero: only a read does
+	activeUntil time.Duration // the timer stops then, so programs must ask again before
+	reads       []read        // in the order of their marks
 }
 
 type read struct {
 	Read
-	mark uint64
+	horizon
+}
+
+// A horizon has the messages that the daemon had received when a read began. The read waits only for their entries.
+type horizon struct {
+	mark uint64        // counts the messages
+	end  data.Position // all their entries are before it; zero: unknown
 }
 
 // Read is a latest read of a session.
 type Read struct {
 	Conn     uint64
 	Request  uint32
+	Began    time.Duration // for the owner
 	Position data.Position // the copy must have all updates before it. Zero: the configuration ended; read through the order
 }
 
@@ -55,22 +72,83 @@ func (m *Machine) Read(now time.Duration, r Read, received uint64, fx *Effects) 
 	if m.state != StateStarted {
 		return false
 	}
-	if m.ticked == 0 || now-m.ticked >= renewTime {
-		m.ticked = max(now, 1)
-		fx.send(evs.Safe, appendTick(m.ring, now))
+	m.activeUntil = now + activeLeases*max(m.wantedLease(), m.ticksLength)
+	if m.ticked == 0 || now-m.ticked >= m.ticksLength/ticksPerLease {
+		m.sendTick(now, fx)
 	}
 	if now >= m.until {
 		return false
 	}
-	m.reads = append(m.reads, read{r, received})
+	m.reads = append(m.reads, read{r, horizon{mark: received}})
 	return true
+}
+
+// longestLease returns the longest lease that the distance justifies. The others wait for it while they exclude this
+// daemon, so it does not exceed the time for that.
+func (m *Machine) longestLease() time.Duration {
+	return max(leaseTime, min(leaseRotations*m.rotation(), m.distance.Pause, data.MaxReadLease))
+}
+
+// wantedLease returns the lease that lasts until the next tick is delivered.
+func (m *Machine) wantedLease() time.Duration {
+	if !m.tickTimes.Known() {
+		return m.longestLease()
+	}
+	return max(leaseTime, min(2*m.tickTimes.Timeout()+leaseSpare, m.longestLease()))
+}
+
+// sendTick asks for a lease. If ticks take longer than programs allow for, it also plans the next one.
+func (m *Machine) sendTick(now time.Duration, fx *Effects) {
+	wanted := m.wantedLease()
+	m.ticked = max(now, 1)
+	m.ticksLength = m.requestBound(wanted, fx)
+	fx.send(evs.Safe, appendTick(m.ring, now, m.ticksLength))
+	m.renewAt = 0
+	arrivesInTime := m.tickTimes.Present() < m.ticksLength
+	if wanted > leaseTime && arrivesInTime {
+		m.renewAt = now + m.ticksLength/ticksPerLease
+	}
+}
+
+// advanceLease sends the planned tick when it is due.
+func (m *Machine) advanceLease(fx *Effects) {
+	if m.renewAt == 0 || m.now < m.renewAt {
+		return
+	}
+	m.renewAt = 0
+	if m.state == StateStarted && m.now < m.activeUntil {
+		m.sendTick(m.now, fx)
+	}
+}
+
+// HandlePreviewed reports that the replica has got all messages up to seen, by HandleMessage or HandleReceived. Reads
+// then do not wait for the delivery of ticks, or of other messages without an entry. HandleDelivered must follow.
+func (m *Machine) HandlePreviewed(seen uint64) {
+	for i := len(m.reads) - 1; i >= 0 && m.reads[i].end == 0; i-- {
+		m.locate(&m.reads[i].horizon, seen)
+	}
+	for i := len(m.pending) - 1; i >= 0 && m.pending[i].end == 0; i-- {
+		m.locate(&m.pending[i].horizon, seen)
+	}
+}
+
+// locate notes the end of a horizon if the log has all its entries.
+func (m *Machine) locate(h *horizon, seen uint64) {
+	if h.mark <= seen {
+		h.end = m.log.length
+	}
+}
+
+// hasReached reports whether all entries of a horizon are delivered. through counts the delivered messages.
+func (m *Machine) hasReached(h horizon, through uint64) bool {
+	return h.mark <= through || (h.end != 0 && h.end <= m.Delivered())
 }
 
 // HandleDelivered reports that the replica has all messages of this configuration up to a number, as Read counts them.
 // The owner also calls it after ReadIndex and HandleDirect.
 func (m *Machine) HandleDelivered(through uint64, fx *Effects) {
 	n := 0
-	for ; n < len(m.reads) && m.reads[n].mark <= through; n++ {
+	for ; n < len(m.reads) && m.hasReached(m.reads[n].horizon, through); n++ {
 		r := m.reads[n].Read
 		r.Position = m.Delivered()
 		fx.Reads = append(fx.Reads, r)
@@ -111,7 +189,7 @@ func (m *Machine) Page(now time.Duration, received, seen uint64) Page {
 	if !m.HasLease(now) {
 		return Page{}
 	}
-	p := Page{Until: m.until, Epoch: uint64(m.Epoch()), Position: uint64(m.log.length)}
+	p := Page{Until: min(m.until, m.activeUntil), Epoch: uint64(m.Epoch()), Position: uint64(m.log.length)}
 	if seen < received {
 		p.Position = NoPosition
 	}
@@ -128,40 +206,15 @@ func (m *Machine) takeTick(from string, arrivedBy time.Duration, p *message) {
 	if p.ring != m.ring {
 		return
 	}
+	if p.kind == kindLongTick {
+		m.longestTick = max(m.longestTick, p.lease)
+	}
 	if from != m.cfg.Me {
 		if i := slices.Index(m.members, from); i >= 0 {
-			m.leases[m.procs[i].Inc] = arrivedBy + waitTime
+			m.leases.prolong(m.procs[i].Inc, arrivedBy+waitOf(p.lease))
 		}
 	} else if m.state == StateStarted {
-		m.until = p.at + leaseTime
-	}
-}
-
-// leases has the latest end of the lease of each other daemon, on the clock of this one.
-type leases map[evs.Incarnation]time.Duration
-
-// unknown is the key of leases of unknown daemons: other replicas have reported them, or they began before this
-// daemon's restart.
-const unknown = 0
-
-// rest returns how long the leases of absent daemons can last. The leases of members are over, because they have left
-// their configuration.
-func (l leases) rest(now time.Duration, members []evs.ProcID) (rest time.Duration) {
-	for inc, until := range l {
-		if until <= now {
-			delete(l, inc)
-		} else if !slices.ContainsFunc(members, func(p evs.ProcID) bool { return p.Inc == inc }) {
-			rest = max(rest, until-now)
-		}
-	}
-	return rest
-}
-
-// waitFor lets no update commit for some time, because another replica knows of a lease. It notes the lease for the
-// next configuration, which may lack that replica.
-func (m *Machine) waitFor(rest time.Duration) {
-	if rest > 0 {
-		m.commitAfter = max(m.commitAfter, m.now+rest)
-		m.leases[unknown] = max(m.leases[unknown], m.now+rest)
+		m.tickTimes.Add(m.now, m.now-p.at)
+		m.until = max(m.until, p.at+min(p.lease, m.permittedLease()))
 	}
 }

@@ -11,12 +11,16 @@ import (
 	"evensong/internal/proto/evs"
 )
 
+// waitTime is the wait for a lease on a local network.
+const waitTime = leaseTime + leaseTime/10
+
 // timing has the clocks of the model, and its latest reads.
 type timing struct {
 	now      time.Duration
 	rates    []time.Duration   // of the daemons' clocks, in tenths
 	runs     []evs.Incarnation // of the daemons, which change with each start
 	leased   bool              // programs use latest reads; else time passes fast
+	distant  bool              // the estimates of the daemons change at random, and pages are judged at each step
 	asked    []asked
 	answered int
 	ended    func(d int, r Read) // gets the reads of sessions
@@ -53,7 +57,7 @@ func (w *world) clock(d int) time.Duration { return w.now * w.rates[d] / 10 }
 // shortest.
 func (w *world) arrival(d int, m *sent) time.Duration {
 	p, err := parse(m.b)
-	if err != nil || p.kind != kindTick {
+	if err != nil || (p.kind != kindTick && p.kind != kindLongTick) {
 		return w.clock(d)
 	}
 	return min(w.clock(d), (p.at+1)*w.rates[d]/w.rates[m.from])
@@ -147,7 +151,13 @@ func (w *world) read(d int, r Read) bool {
 		return false
 	}
 	var fx Effects
+	if w.distant {
+		w.misjudge(dm.replica)
+	}
 	ok := dm.replica.Read(w.clock(d), r, uint64(dm.reading.has[d]), &fx)
+	if w.distant {
+		w.preview(d)
+	}
 	dm.replica.HandleDelivered(uint64(dm.read), &fx)
 	w.perform(d, &fx)
 	return ok

@@ -32,7 +32,8 @@ const Op = 65
 //	full state         as checked state, then used through 8 · stray 1 · bound to 8 · base 8; with FeatureDataRecovery
 //	dated state        as full state, then used at 8 · resisted 8 · new cluster 1 · capacity 8;
 //	                                                     with FeatureRules4
-//	level 1 state      as dated state, then aside 1 · few 1 · has file 1; with evs.Level1
+//	level 1 state      as dated state, then aside 1 · few 1 · has file 1 · count 2 ·
+//	                   per absent lease: holder 8, wait 4; with evs.Level1
 //	bootstrap  ring · clock 8                            the first data begins, with the sender as its voter
 //	abstain    ring · aside 1                            the sender does not take the chosen log; with evs.Level1
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
@@ -41,6 +42,7 @@ const Op = 65
 //	snap    ring · at 8 · to · length 8 · offset 8 · list · bytes
 //	copy    ring · from 8 · to · per entry: length 4, kind 1, bytes
 //	tick    ring · clock 8                    asks for a lease
+//	long tick       as tick, then length 4    asks for a longer one; with evs.Level1
 //	read index      ring · id 8               asks which entries a read must see
 //	notice  ring · open 1
 //	voters  count 1 · per voter: id 8 · name           names, donor, to, from of recover: length 1, bytes
@@ -74,6 +76,7 @@ const (
 	kindLevel1State              // a dated state with the facts for bootstrap.go and abstain.go
 	kindBootstrap                // an operator's command to bootstrap
 	kindAbstain                  // the sender does not take the chosen log: see abstain.go
+	kindLongTick                 // a tick that names the length of its lease
 	kinds
 )
 
@@ -86,6 +89,7 @@ type message struct {
 	diskError  DiskError     // hold
 	through    data.Position // hold
 	at         time.Duration // tick: when it was sent, on the clock of its sender
+	lease      time.Duration // tick: the length that it asks for
 	open       bool          // notice
 	readID     uint64        // read index: its id
 	from       data.Position // want, copy, snapshot: its position
@@ -133,8 +137,9 @@ type logSummary struct {
 	capacity   int64 // see SetCapacity
 
 	// Only a state of level 1 has these fields, and Protection.Aside.
-	few     bool // see Machine.lacksNamed
-	hasFile bool // see Config
+	few     bool          // see Machine.lacksNamed
+	hasFile bool          // see Config
+	absent  []absentLease // the reasons for wait; empty: unknown
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
@@ -207,7 +212,7 @@ func appendState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	b = binary.BigEndian.AppendUint64(append(b, flag(e.votes)), e.clock)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.epoch))
 	b = binary.BigEndian.AppendUint64(appendRing(b, e.lastTerm), uint64(e.length))
-	b = binary.BigEndian.AppendUint32(b, uint32((e.wait+time.Microsecond-1)/time.Microsecond))
+	b = appendMicros(b, e.wait)
 	return e.list.Append(b)
 }
 
@@ -233,7 +238,17 @@ func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	if k == kindDatedState {
 		return b
 	}
-	return append(b, flag(e.Aside), flag(e.few), flag(e.hasFile))
+	b = append(b, flag(e.Aside), flag(e.few), flag(e.hasFile))
+	b = binary.BigEndian.AppendUint16(b, uint16(len(e.absent)))
+	for _, l := range e.absent {
+		b = appendMicros(binary.BigEndian.AppendUint64(b, uint64(l.holder)), l.rest)
+	}
+	return b
+}
+
+// appendMicros appends a duration in microseconds, rounded up.
+func appendMicros(b []byte, d time.Duration) []byte {
+	return binary.BigEndian.AppendUint32(b, uint32((d+time.Microsecond-1)/time.Microsecond))
 }
 
 // appendFetch appends a want or a fetch.
@@ -260,7 +275,10 @@ func appendHold(b []byte, ring evs.RingID, t DiskError, through data.Position) [
 	return binary.BigEndian.AppendUint64(append(appendHead(b, kindHold, ring), byte(t)), uint64(through))
 }
 
-func appendTick(ring evs.RingID, at time.Duration) []byte {
+func appendTick(ring evs.RingID, at, lease time.Duration) []byte {
+	if lease > leaseTime {
+		return appendMicros(binary.BigEndian.AppendUint64(appendHead(nil, kindLongTick, ring), uint64(at)), lease)
+	}
 	return binary.BigEndian.AppendUint64(appendHead(nil, kindTick, ring), uint64(at))
 }
 
@@ -312,7 +330,7 @@ func parse(b []byte) (m message, err error) {
 		isDated := m.kind == kindDatedState || m.kind == kindLevel1State
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
 		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), data.Epoch(r.Uint64()), r.ring(), data.Position(r.Uint64())
-		m.wait = min(time.Duration(r.Uint32())*time.Microsecond, waitTime)
+		m.wait = r.wait()
 		m.list, m.blank, m.lineage.from = r.list(), m.length <= 1, m.length
 		if m.kind != kindState {
 			m.health, m.blank, m.committed = min(Health(r.Byte()), Damaged), r.Byte() == 1, data.Position(r.Uint64())
@@ -337,6 +355,7 @@ func parse(b []byte) (m message, err error) {
 			m.Aside = r.Byte() == 1
 			m.few = r.Byte() == 1
 			m.hasFile = r.Byte() == 1
+			m.absent = r.absentLeases()
 		}
 	case kindAbstain:
 		m.Aside = r.Byte() == 1
@@ -344,6 +363,10 @@ func parse(b []byte) (m message, err error) {
 		m.clock = r.Uint64()
 	case kindTick:
 		m.at = time.Duration(r.Uint64())
+		m.lease = leaseTime
+	case kindLongTick:
+		m.at = time.Duration(r.Uint64())
+		m.lease = min(r.micros(), data.MaxReadLease)
 	case kindNotice:
 		m.open = r.Byte() == 1
 	case kindReadIndex:
@@ -399,6 +422,17 @@ func (r *reader) ring() evs.RingID {
 }
 
 func (r *reader) name() string { return string(r.Name()) }
+
+func (r *reader) micros() time.Duration { return time.Duration(r.Uint32()) * time.Microsecond }
+
+func (r *reader) wait() time.Duration { return min(r.micros(), waitOf(data.MaxReadLease)) }
+
+func (r *reader) absentLeases() (list []absentLease) {
+	for n := r.Uint16(); n > 0 && !r.Short; n-- {
+		list = append(list, absentLease{evs.Incarnation(r.Uint64()), r.wait()})
+	}
+	return list
+}
 
 func (r *reader) list() List {
 	l := List{Since: data.Position(r.Uint64())}

@@ -339,6 +339,9 @@ func (w *meeting) recover(members []*Machine, before []holding) {
 		w.counts["interrupted recoveries"]++
 	}
 	w.skipCheckpoints(members)
+	if members[0].commitAfter > w.ring.now() { // absent daemons may have read leases
+		w.ring.pass(waitOf(data.MaxReadLease))
+	}
 	for _, m := range members {
 		if m.State() != StateStarted || !slices.Equal(putsOf(m), want) {
 			w.t.Fatalf("COMMAND: after a recovery from %q, %s is %v with %v, want %v", from, m.cfg.Me, m.State(), putsOf(m), want)

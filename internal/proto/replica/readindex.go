@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/rtt"
 )
 
 // A read must see each update that has ended before it began. Such an update was Safe, so this daemon has received it,
@@ -25,6 +26,16 @@ type ReadIndexResult struct {
 	Position data.Position // the read must see all entries before it
 }
 
+const (
+	// If the round trip to a voter is below nearTime, a second question costs more than it can save. Load may lengthen
+	// the round trip up to busyTime.
+	nearTime = 500 * time.Microsecond
+	busyTime = 10 * time.Millisecond
+
+	leastRepeat = 2 * time.Millisecond // before a question is repeated, because hosts often pause for so long
+	directTries = 3                    // the order is asked no sooner than after so many questions
+)
+
 // questions are the direct questions of this replica in the present configuration.
 type questions struct {
 	directReads bool              // all members answer them
@@ -32,12 +43,24 @@ type questions struct {
 	late        uint64            // number of the last question whose answer was late
 	confirmed   map[string]uint64 // by member: the last question that it has answered
 	pending     []question        // in the order of their numbers
+	paths       []path            // by member
+	quorumTimes rtt.Estimator     // from a question to the answers of a quorum
+}
+
+// path measures the round trip to a member, with one question at a time.
+type path struct {
+	rtt.Estimator
+	number  uint64 // of that question; zero: there is none
+	askedAt time.Duration
 }
 
 type question struct {
 	id, number uint64
-	mark       uint64        // messages that the daemon had received when it asked
-	orderAt    time.Duration // when the Safe message follows, because a datagram may be lost; zero: it is sent
+	horizon
+	askedAt   time.Duration
+	hasQuorum bool          // quorumTimes has its sample
+	repeatAt  time.Duration // when all voters are asked again; zero: never
+	orderAt   time.Duration // when the Safe message follows, because a datagram may be lost; zero: it is sent
 }
 
 // ReadIndex asks which entries a read must see that has begun before this call. received counts messages as in Read.
@@ -51,23 +74,51 @@ func (m *Machine) ReadIndex(now time.Duration, id, received uint64, fx *Effects)
 		m.orderReadIndex(id, fx)
 		return
 	}
+	m.ask(now, m.voters().need(), fx)
+	q := question{id: id, number: m.asked, horizon: horizon{mark: received}, askedAt: now}
+	q.orderAt = now + max(m.retransmit, directTries*m.repeatTime())
+	if m.quorumTimes.Known() {
+		q.repeatAt = now + m.repeatTime()
+	}
+	m.pending = append(m.pending, q)
+}
+
+// ask sends a new question to the next voters in the ring, until it has asked enough prompt ones. So between distant
+// daemons it asks all, and the fastest quorum answers.
+func (m *Machine) ask(now time.Duration, enough int, fx *Effects) {
 	m.asked++
-	m.pending = append(m.pending, question{id, m.asked, received, now + max(m.retransmit, 1)})
-	// The next voters in the ring are probably near. Those that are silent after a late question may stay silent.
 	list, me := m.voters(), slices.Index(m.members, m.cfg.Me)
-	for i, missing := 0, list.need(); i < len(m.members) && missing > 0; i++ {
+	for i, missing := 0, enough; i < len(m.members) && missing > 0; i++ {
 		to := (me + i) % len(m.members)
 		k := slices.IndexFunc(list.Voters, func(v Voter) bool { return v.Name == m.members[to] })
 		if k < 0 || !m.holds(list.Voters[k]) {
 			continue
 		}
-		if to == me || m.confirmed[m.members[to]] >= m.late {
+		if to == me || m.isPrompt(to) {
 			missing--
 		}
-		if to != me {
-			m.sendDirect(to, evs.VerbAsk, m.asked, fx)
+		if to == me {
+			continue
+		}
+		m.sendDirect(to, evs.VerbAsk, m.asked, fx)
+		if p := &m.paths[to]; p.number == 0 {
+			p.number = m.asked
+			p.askedAt = now
 		}
 	}
+}
+
+// isPrompt reports whether a member will probably answer at once. One that is silent after a late question may stay
+// silent.
+func (m *Machine) isPrompt(member int) bool {
+	p := &m.paths[member]
+	switch {
+	case m.confirmed[m.members[member]] < m.late:
+		return false
+	case !p.Known():
+		return m.distance.RoundTrip < nearTime
+	}
+	return p.Least() < nearTime && p.Present() < busyTime
 }
 
 // mayReadDirectly reports whether a majority of the voters can confirm a read. Such a read waits for all delivered
@@ -77,11 +128,27 @@ func (m *Machine) mayReadDirectly() bool {
 }
 
 // takeConfirm notes that a member was in this configuration after a question, and so after all earlier ones.
-func (m *Machine) takeConfirm(from string, number uint64) {
+func (m *Machine) takeConfirm(member int, number uint64) {
+	from := m.members[member]
 	if m.confirmed == nil {
 		m.confirmed = map[string]uint64{}
 	}
 	m.confirmed[from] = max(m.confirmed[from], number)
+	p := &m.paths[member]
+	if number == p.number {
+		p.Add(m.now, m.now-p.askedAt)
+	}
+	if number >= p.number {
+		p.number = 0
+	}
+	for i := range m.pending {
+		q := &m.pending[i]
+		if !q.hasQuorum && m.isConfirmed(q.number) {
+			q.hasQuorum = true
+			q.repeatAt = 0
+			m.quorumTimes.Add(m.now, m.now-q.askedAt)
+		}
+	}
 }
 
 // answerQuestions answers the reads that a majority has confirmed, once the daemon has delivered their messages. These
@@ -91,7 +158,10 @@ func (m *Machine) answerQuestions(delivered uint64, fx *Effects) {
 		return
 	}
 	n := 0
-	for ; n < len(m.pending) && m.pending[n].mark <= delivered && m.isConfirmed(m.pending[n].number); n++ {
+	for ; n < len(m.pending) && m.hasReached(m.pending[n].horizon, delivered); n++ {
+		if !m.isConfirmed(m.pending[n].number) {
+			break
+		}
 		fx.ReadIndexes = append(fx.ReadIndexes, ReadIndexResult{m.pending[n].id, m.Delivered()})
 	}
 	m.pending = slices.Delete(m.pending, 0, n)
@@ -101,6 +171,27 @@ func (m *Machine) isConfirmed(number uint64) bool {
 	return m.voters().majority(func(v Voter) bool {
 		return (v.Name == m.cfg.Me || m.confirmed[v.Name] >= number) && m.holds(v)
 	})
+}
+
+// repeatTime returns how long a question waits for a quorum before it is repeated.
+func (m *Machine) repeatTime() time.Duration {
+	return max(m.quorumTimes.Timeout()+m.quorumTimes.Mean()/4, leastRepeat)
+}
+
+// repeatQuestions asks all voters again if a datagram seems lost. An answer confirms all earlier questions, too.
+func (m *Machine) repeatQuestions(fx *Effects) {
+	for i := range m.pending {
+		q := &m.pending[i]
+		if q.repeatAt == 0 || m.now < q.repeatAt {
+			continue
+		}
+		q.repeatAt = 0
+		if q.orderAt != 0 && !m.isConfirmed(q.number) {
+			q.repeatAt = m.now + (m.now - q.askedAt)
+			m.late = q.number
+			m.ask(m.now, MaxVoters, fx)
+		}
+	}
 }
 
 // orderLateQuestions sends the Safe message for questions whose answers are late. The first answer counts.

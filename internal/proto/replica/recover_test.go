@@ -19,6 +19,8 @@ type ringOf struct {
 	all []*Machine
 	n   uint64
 
+	passed time.Duration // beside the second that each configuration takes
+
 	checks bool // the replicas offer FeatureDataChecks
 	direct bool // and FeatureDirect
 	rules3 bool // and FeatureDataRecovery
@@ -70,7 +72,7 @@ func (r *ringOf) form(all ...*Machine) {
 }
 
 // now is so late that no lease is left from before.
-func (r *ringOf) now() time.Duration { return time.Duration(r.n) * time.Second }
+func (r *ringOf) now() time.Duration { return time.Duration(r.n)*time.Second + r.passed }
 
 // order delivers the messages of a replica, and the answers of the others.
 func (r *ringOf) order(from *Machine, fx *Effects) {

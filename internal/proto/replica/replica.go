@@ -26,6 +26,8 @@
 //	family.go   the identity of the data and its past voters, which keep clusters apart
 //	content.go  a log with its snapshot    size.go     the bytes that a log takes
 //	lease.go    reads of the newest state without a message between daemons
+//	lease_wait.go  the wait for the leases of absent daemons; lease_bound.go has their bound in the log
+//	distance.go   what the replica knows of the network
 //	readindex.go  reads of the newest state that ask other daemons
 //	direct.go   writes before the delivery, and holds outside the order
 //	diskerror.go  disks that cannot write
@@ -43,6 +45,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/rtt"
 )
 
 // Config configures a replica.
@@ -102,6 +105,9 @@ type Machine struct {
 	lowSpace   bool          // the disk is low on space
 	notice     bool          // the owner has a notice of lost data that no operator has acknowledged
 
+	distance  Distance
+	tickTimes rtt.Estimator // from the sending of a tick to its delivery
+
 	splitBuffer [2 << 10]byte // for one entry of a shared update; a longer one gets other memory
 }
 
@@ -143,10 +149,10 @@ func New(cfg Config, durable *DurableState) *Machine {
 	m.cfg.PartBytes = cmp.Or(cfg.PartBytes, copyBytes)
 	m.leases = leases{}
 	if durable != nil {
-		m.leases[unknown] = cfg.Now + waitTime
 		m.votes, m.epoch, m.lastTerm, m.committed = durable.Epoch != 0, durable.Epoch, durable.LastTerm, durable.Committed
 		m.health, m.content = durable.Health, durable.clone()
 		m.restoreProtection(durable.Protection)
+		m.leases[forgotten] = cfg.Now + waitOf(m.forgottenLease())
 	}
 	if m.isOutgrown() {
 		m.votes, m.epoch, m.lastTerm, m.committed, m.content = false, 0, evs.RingID{}, 0, content{}
@@ -196,12 +202,14 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	m.level1 = conf.Features.Has(evs.Level1)
 	m.rules = RulesOf(conf.Features)
 	m.directReads = conf.Features.Has(evs.FeatureDirect)
+	m.paths = make([]path, len(conf.Members))
 	m.directHolds = m.directReads && len(conf.Members) <= directMembers
 	for _, p := range conf.Members {
 		m.members = append(m.members, p.Name)
 	}
 	e := m.logSummary()
-	e.clock, e.wait = clock, m.leases.rest(now, conf.Members)
+	e.clock = clock
+	e.absent, e.wait = m.leases.absent(now, conf.Members)
 	switch {
 	case m.recovery:
 		e.usedThrough = m.usedThrough()
@@ -265,7 +273,7 @@ func (m *Machine) HandleMessage(now, arrivedBy time.Duration, from string, b []b
 		m.takeShared(p.entry[1:], fx)
 		return nil
 	}
-	if p.kind == kindTick {
+	if p.kind == kindTick || p.kind == kindLongTick {
 		m.takeTick(from, arrivedBy, &p)
 		return nil
 	}
@@ -300,7 +308,7 @@ func (m *Machine) HandleMessage(now, arrivedBy time.Duration, from string, b []b
 		m.takeNotice(from, p.open)
 	case kindReadIndex:
 		m.takeReadIndex(from, p.readID, fx)
-	case kindUpdate, kindShared, kindList, kindBegin, kindTerm, kindTick, kinds:
+	case kindUpdate, kindShared, kindList, kindBegin, kindTerm, kindTick, kindLongTick, kinds:
 	}
 	m.claimSeat(fx)
 	return nil
@@ -318,6 +326,9 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		m.repeatHold(fx)
 	}
 	m.advanceUse(now)
+	m.advanceLease(fx)
+	m.advanceReview(fx)
+	m.repeatQuestions(fx)
 	m.orderLateQuestions(fx)
 	m.advanceFetching(fx)
 	m.advanceDonor(fx)
@@ -328,8 +339,9 @@ func (m *Machine) Deadline() time.Duration {
 	d := evs.Sooner(m.startDeadline(), m.repeatAt)
 	d = evs.Sooner(d, evs.Sooner(m.fetching.nextAt, m.donorDeadline()))
 	d = evs.Sooner(d, m.use.storeAt)
+	d = evs.Sooner(d, evs.Sooner(m.renewAt, m.reviewAt))
 	for i := range m.pending {
-		d = evs.Sooner(d, m.pending[i].orderAt)
+		d = evs.Sooner(d, evs.Sooner(m.pending[i].repeatAt, m.pending[i].orderAt))
 	}
 	return d
 }
@@ -393,6 +405,7 @@ func (m *Machine) commit() {
 		return
 	}
 	m.committed = max(m.committed, min(m.Delivered(), m.majorityLength))
+	m.maybeBeginReview()
 }
 
 // Epoch returns the epoch of the data; zero if this replica knows of no committed entry.

@@ -47,8 +47,10 @@ type attempt struct {
 	majorityLength  data.Position // position up to which a majority of the voters has the log
 	claimed         data.Position // the list of voters in which this daemon has asked for its seat; see claimSeat
 	commitAfter     time.Duration // no update commits before: an absent daemon may have a lease
+	forgottenUntil  time.Duration // the end of the leases that restarted members assume
 	lease                         // read lease of this daemon
 	errorsSent      int           // disk errors that this replica has reported, and the order has not delivered
+	bounding
 	directState
 	questions
 }
@@ -95,7 +97,7 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 		return
 	}
 	m.states = append(m.states, stateOf{from, *e})
-	m.waitFor(e.wait)
+	m.takeLeases(e)
 	if len(m.states) < len(m.members) {
 		return // the last one may know that an operator has given up the data of all others
 	}

@@ -27,6 +27,7 @@ const maxDaemons = 5
 type conf struct {
 	ring    evs.RingID
 	members uint8
+	runs    []evs.Incarnation // of all daemons when it formed
 	log     []*sent
 	has     [maxDaemons]int    // received without a gap; no Safe message is delivered that a crashed member never received
 	brought map[int]data.Epoch // the data with which members have entered; zero: none
@@ -245,6 +246,9 @@ func (w *world) perform(d int, fx *Effects) {
 			return
 		}
 	}
+	if w.distant {
+		w.judgePages()
+	}
 	w.apply(d)
 	w.judgeRing(m)
 	if w.performed != nil && w.bad == "" {
@@ -264,7 +268,7 @@ func (w *world) begin(next data.Epoch, voters int, c *conf) {
 	for old, order := range w.committed {
 		isOfUser := func(e []byte) bool {
 			isLockWait := w.level1 && data.ConcernsLockWait(e[1:]) // only rules 4 have it
-			return e[0] == byte(kindUpdate) && !isFirstUpdate(e) && !isLockWait
+			return e[0] == byte(kindUpdate) && !isFirstUpdate(e) && !isLockWait && !data.SetsReadBound(e[1:])
 		}
 		if old > next || !slices.ContainsFunc(order, isOfUser) {
 			continue // the newer data win
@@ -318,7 +322,7 @@ func (w *world) together(c *conf) (set uint8) {
 
 // regroup lets the daemons of a set form a new configuration. Those that come from the same one leave it together.
 func (w *world) regroup(set uint8) *conf {
-	next := &conf{members: set}
+	next := &conf{members: set, runs: slices.Clone(w.runs)}
 	for left := set; left != 0; {
 		c := w.daemons[bits.TrailingZeros8(left)].c
 		t := set & w.together(c)
@@ -412,7 +416,7 @@ func (w *world) step(d int) bool {
 		var members []evs.ProcID
 		for i, name := range w.names {
 			if e.c.members&(1<<i) != 0 {
-				members = append(members, evs.ProcID{Name: name, Inc: w.runs[i]})
+				members = append(members, evs.ProcID{Name: name, Inc: e.c.runs[i]})
 			}
 		}
 		conf := regular(e.c.ring, members, e.c.members&w.older == 0)
@@ -522,6 +526,7 @@ func (w *world) restart(d int, number uint64) {
 		dm.id = uint64(2*d + 1) // it has got a state directory
 	}
 	w.runs[d] += maxDaemons
+	alone.runs = slices.Clone(w.runs)
 	*dm = daemon{id: dm.id, c: alone, number: number + 1, queue: []event{{c: alone}}, disk: dm.disk}
 	w.boot(d, dm.disk)
 	w.logf("daemon %s restarts with %d entries", w.names[d], dm.replica.Len())
@@ -946,6 +951,9 @@ func (w *world) mustCommit(c *conf) {
 	newest := w.updates
 	for range w.rounds(60) {
 		w.pass(waitTime / 10)
+		if w.level1 && (w.distant || w.recoveries > 0) {
+			w.pass(data.MaxReadLease / 10)
+		}
 		// The owners of this model often apply beyond a checkpoint.
 		waits := func(dm daemon) bool { return dm.replica.Checkpoint() != 0 || dm.replica.fetching.nextAt != 0 }
 		if slices.ContainsFunc(w.daemons, waits) {

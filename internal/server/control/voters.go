@@ -21,8 +21,9 @@ import (
 // An operator's request about the replicated data is a message that all daemons read. So its outcome shows in the
 // replica, not in an answer.
 const (
-	agreeTime  = 3 * time.Second // to wait for the outcome
-	agreePause = 10 * time.Millisecond
+	agreeTime     = 3 * time.Second // to wait for the outcome, beside the delay that the replica expects
+	mostAgreeTime = 9 * time.Second // with that delay; a request ends after 10 s
+	agreePause    = 10 * time.Millisecond
 )
 
 var errNotAgreed = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new voters yet",
@@ -134,12 +135,15 @@ func (c *Control) AcknowledgeData(ctx context.Context) (admin.Done, error) {
 // refuses only because the daemons are agreeing on another change, agree tries again.
 func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Machine, time.Duration, *host.Effects) error,
 	done func(*node.Machine) bool) (over bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, agreeTime)
+	ctx, cancel := context.WithTimeout(ctx, mostAgreeTime)
 	defer cancel()
+	begin := time.Now()
+	var delay time.Duration
 	made := false
 	var refused error
 	for {
 		err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+			delay = max(delay, m.Replica().CommitDelay(now))
 			if !made {
 				refused = wish(m, now, fx)
 				made = refused == nil
@@ -147,6 +151,9 @@ func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Mach
 			}
 			over = done(m)
 		})
+		if err == nil && time.Since(begin) >= agreeTime+delay {
+			cancel()
+		}
 		again := errors.Is(refused, replica.ErrChanging) || errors.Is(refused, replica.ErrComparing)
 		switch {
 		case over:

@@ -1,0 +1,268 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/rtt"
+	"evensong/internal/testing/testseed"
+)
+
+// wantLease gives a replica the estimates with which it asks for a lease of some length.
+func wantLease(m *Machine, length time.Duration) {
+	m.SetDistance(Distance{RoundTrip: time.Second, Pause: length})
+	m.tickTimes = rtt.Estimator{}
+}
+
+// misjudge gives a replica arbitrary estimates. Safety must not depend on them.
+func (w *world) misjudge(m *Machine) { wantLease(m, leaseTime<<w.r.IntN(7)) }
+
+// abandon lets a daemon renew its lease, also near a review of the bound. Then the others go on without it, some of
+// them after a restart.
+func (w *world) abandon(one int) {
+	all := uint8(1<<len(w.daemons) - 1)
+	w.late = 0
+	w.slow = 0
+	c := w.regroup(all)
+	w.settle(c, 3)
+	w.pass(waitOf(data.MaxReadLease))
+	w.settle(c, 3)
+	for range 1 + w.r.IntN(4) {
+		w.pass([...]time.Duration{0, leaseTime, time.Second, reviewTime}[w.r.IntN(4)])
+		w.slow = all * uint8(w.r.IntN(4)/3)
+		w.latest(one)
+		w.settle(c, 1+w.r.IntN(4))
+	}
+	restarts := w.r.IntN(3)
+	for d := range w.daemons {
+		if d == one || w.r.IntN(2) >= restarts {
+			continue
+		}
+		if w.r.IntN(2) == 0 {
+			w.compact(d)
+		}
+		if w.durable[d] && w.r.IntN(2) == 0 {
+			w.crash(d)
+		} else {
+			w.stop(d)
+		}
+	}
+	w.slow = 0
+	c = w.regroup(all &^ (1 << one))
+	for range 3 {
+		w.settle(c, 3)
+		w.wait()
+	}
+}
+
+// TestModelLongLeases plays schedules in which the leases and their bound change all the time.
+func TestModelLongLeases(t *testing.T) {
+	play := func(seed uint64, verbose bool) *world {
+		return newWorldWith(seed, verbose, func(w *world) {
+			w.level1 = true
+			w.leased = true
+			w.distant = true
+			w.older = 0
+			w.released = 0
+			w.ordered = 0
+		}).play(slices.Concat([]action{{4, (*world).abandon}}, actions))
+	}
+	testseed.Each(t, 150, 5000, func(seed uint64) string {
+		bad := play(seed, false).bad
+		if bad != "" {
+			bad += "\n" + strings.Join(play(seed, true).trace, "\n")
+		}
+		return bad
+	})
+}
+
+// pass lets time pass, and delivers the messages of the replicas' timers.
+func (r *ringOf) pass(length time.Duration) {
+	const step = 10 * time.Millisecond
+	for range length / step {
+		r.passed += step
+		for _, m := range r.all {
+			var fx Effects
+			m.Advance(r.now(), &fx)
+			r.order(m, &fx)
+		}
+	}
+}
+
+// lease lets a replica ask for a lease, and returns the length that it gets.
+func (r *ringOf) lease(m *Machine, length time.Duration) time.Duration {
+	var fx Effects
+	wantLease(m, length)
+	m.Read(r.now(), Read{}, 0, &fx)
+	r.order(m, &fx)
+	return m.Page(r.now(), 0, 0).Until - r.now()
+}
+
+// restart returns the next run of a replica, which starts at the present time.
+func (r *ringOf) restart(m *Machine) *Machine {
+	m.cfg.Now = r.now()
+	return restarted(m, Sound)
+}
+
+// mustOutlast requires that updates commit after the lease of an absent daemon, and not before.
+func (r *ringOf) mustOutlast(holder *Machine) {
+	r.t.Helper()
+	for ; r.now() < holder.until; r.pass(10 * time.Millisecond) {
+		if slices.ContainsFunc(r.all, func(m *Machine) bool { return m.State() == StateStarted }) {
+			r.t.Fatalf("DATA-10: updates commit %v before the end of a lease", holder.until-r.now())
+		}
+	}
+	r.pass(waitOf(data.MaxReadLease))
+	r.mustRun()
+}
+
+func (r *ringOf) mustRun() {
+	r.t.Helper()
+	for _, m := range r.all {
+		if m.State() != StateStarted {
+			r.t.Fatalf("LIVE: %s is %v", m.cfg.Me, m.State())
+		}
+	}
+}
+
+// threeVoters returns a ring of level 1.
+func threeVoters(t *testing.T) (r *ringOf, a, b, c *Machine) {
+	t.Helper()
+	r = &ringOf{t: t, checks: true, direct: true, rules3: true, rules4: true, level1: true}
+	r.form(replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3))
+	return r, r.all[0], r.all[1], r.all[2]
+}
+
+func TestLongLeaseNeedsRules5(t *testing.T) {
+	r := &ringOf{t: t, checks: true, direct: true, rules3: true, rules4: true}
+	a := replicaOf("a", 1)
+	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
+	for i, step := range []struct {
+		level1 bool
+		rules  uint64
+		want   time.Duration
+	}{{false, 4, leaseTime}, {true, 4, leaseTime}, {true, 5, data.MaxReadLease}, {false, 5, leaseTime}} {
+		r.level1 = step.level1
+		r.form(r.all...)
+		r.pass(waitOf(data.MaxReadLease))
+		r.order(a, &Effects{Sends: []Send{{Payload: AppendUpdate(nil, data.AppendRules(nil, step.rules))}}})
+		got := r.lease(a, time.Hour)
+		if got != step.want {
+			t.Errorf("DATA-10: step %d: the lease lasts %v, want %v", i, got, step.want)
+		}
+	}
+}
+
+// The only voter that has seen a tick goes back to a release, which knows no bound.
+func TestLongLeaseBesideRelease(t *testing.T) {
+	r, a, b, c := threeVoters(t)
+	r.form(a, b)
+	r.lease(a, data.MaxReadLease)
+	b = r.restart(b)
+	b.leases = leases{unknown: r.now() + waitTime}
+	r.level1 = false
+	r.form(b, c)
+	r.mustOutlast(a)
+}
+
+// An operator chooses a replica that knows neither the tick nor its bound.
+func TestLongLeaseBeforeRecovery(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		r, a, b, c := threeVoters(t)
+		r.form(a, b)
+		r.lease(a, data.MaxReadLease)
+		r.form(c)
+		var fx Effects
+		err := c.Recover("c", 9000, &fx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.order(c, &fx)
+		if restarts {
+			r.form(r.restart(c))
+		}
+		r.mustOutlast(a)
+	}
+}
+
+// All voters lose their data while a daemon without a vote has a lease.
+func TestLongLeaseBeforeBootstrap(t *testing.T) {
+	r, a, b, c := threeVoters(t)
+	d := replicaOf("d", 4)
+	r.form(a, b, c, d)
+	r.lease(d, 2*time.Second)
+	voters := []*Machine{replicaOf("a", 5), replicaOf("b", 6), replicaOf("c", 7)}
+	for _, m := range voters {
+		m.SetNamed([]string{"a", "b", "c", "d"})
+		m.SetDistance(d.distance)
+	}
+	r.form(voters...)
+	r.mustOutlast(d)
+}
+
+// Updates wait neither for the bound, nor for a daemon that has returned, nor for the restart of one voter.
+func TestNoNeedlessWait(t *testing.T) {
+	r, a, b, c := threeVoters(t)
+	r.lease(a, data.MaxReadLease)
+	r.form(a, b)
+	r.mustRun()
+	r.lease(a, data.MaxReadLease)
+	r.form(b, c)
+	r.form(a, b, c)
+	r.mustRun()
+	r.form(a, b, r.restart(c))
+	r.mustRun()
+}
+
+// The bound stays while a daemon needs it, and falls afterwards.
+func TestBoundFalls(t *testing.T) {
+	r, a, b, _ := threeVoters(t)
+	r.lease(a, time.Second)
+	length := a.Len()
+	for range 100 {
+		r.pass(time.Second)
+		r.lease(a, time.Second)
+	}
+	if a.Len() != length {
+		t.Errorf("steady leases have caused %d updates", a.Len()-length)
+	}
+	r.pass(4 * reviewTime)
+	if b.forgottenLease() != leaseTime || b.Deadline() != 0 {
+		t.Errorf("LIVE: the bound is %v, and the deadline %v", b.bound(), b.Deadline())
+	}
+}
+
+// A tick crosses the update that lowers the bound. The other voters restart at the worst moment.
+func TestTickBesideLowerBound(t *testing.T) {
+	for _, isTickFirst := range []bool{true, false} {
+		r, a, b, c := threeVoters(t)
+		r.lease(a, data.MaxReadLease)
+		r.pass(time.Second)
+		var tick Effects
+		wantLease(a, data.MaxReadLease)
+		a.sendTick(r.now(), &tick)
+		lower := func() {
+			update := data.AppendLowerReadBound(nil, leaseTime, b.bound().Since)
+			r.order(b, &Effects{Sends: []Send{{Payload: AppendUpdate(nil, update)}}})
+		}
+		if isTickFirst {
+			r.order(a, &tick)
+			lower()
+			r.pass(leaseTime)
+			r.form(r.restart(b), r.restart(c))
+			r.mustOutlast(a)
+			continue
+		}
+		lower()
+		before := a.until
+		r.order(a, &tick)
+		if a.until > before {
+			t.Errorf("DATA-10: a lease of %v begins after the bound has fallen", a.until-r.now())
+		}
+	}
+}
