@@ -87,14 +87,23 @@ func (m *Machine) takeTiming(now time.Duration, r *row, t *packet.Timing, slots 
 	}
 	mine := slices.IndexFunc(t.Echoes, func(e packet.Echo) bool { return slots.list[e.Proc] == 0 })
 	if mine >= 0 {
-		sample := min(t.Echoes[mine].Stamp.Age(now), maxRoundTrip)
-		d.Note(now, sample, t.Stalled || m.hasRunLate(now), m.limitsFor(now, r))
+		m.takeSample(now, r, min(t.Echoes[mine].Stamp.Age(now), maxRoundTrip), t.Stalled || m.hasRunLate(now))
 	}
 	hasRisen := max(d.Allowance(), d.report.longest) > max(m.timers.distance.RoundTrip, nearRoundTrip)
 	hasChanged := d.report != was.report || d.Allowance() != was.Allowance()
 	if d.IsLate() != was.IsLate() || d.report.late != was.report.late || (hasChanged && hasRisen) {
 		m.keepPace(now) // other changes can wait for the next tick
 	}
+}
+
+// takeSample records a round trip to r. The waits of a starved minority lengthen no timer (LIVE-13).
+func (m *Machine) takeSample(now time.Duration, r *row, sample time.Duration, mayHaveWaited bool) {
+	trip := r.delay.Trip()
+	isOfMinority := m.ignored.has(0) || m.ignored.has(r.slot)
+	if mayHaveWaited && isOfMinority && trip.Known() {
+		sample = min(sample, trip.Present())
+	}
+	r.delay.Note(now, sample, mayHaveWaited, m.limitsFor(now, r))
 }
 
 // hasRunLate reports whether packets may lately have waited for this daemon to run.

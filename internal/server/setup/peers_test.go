@@ -379,7 +379,7 @@ func TestFileNamesNotKnownYet(t *testing.T) {
 		dns.set("zoe.example", "10.0.0.1")
 		time.Sleep(findAlone + time.Second)
 		members("zoe adam bea", zoe, adam, bea)
-		timeout(wideTokenTimeout, zoe, adam, bea)
+		timeout(250*time.Millisecond, zoe, adam, bea) // addresses do not choose the timers
 	})
 }
 
