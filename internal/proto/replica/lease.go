@@ -33,7 +33,7 @@ const (
 	// leaseSpare is added to the time of two ticks. Programs ask for a renewal when so much of the lease is left.
 	leaseSpare = leaseTime / 2
 	// activeLeases is for how many leases after a read a distant daemon renews by itself.
-	activeLeases = 4
+	activeLeases = 10
 )
 
 // lease is the lease of this daemon in the present configuration.
