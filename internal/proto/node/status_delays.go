@@ -17,11 +17,19 @@ type Delays struct {
 	Needed     time.Duration // the token timeout that the round trips need, if the settings are too short; else zero
 }
 
-// Distance returns the delay of the network that the timers allow for.
-func (m *Machine) Distance() membership.Distance { return m.order.Membership().Pace().Distance }
+// NetworkTrip returns the longest round trip to a member, without recent queues and load. It is zero if none is known.
+func (m *Machine) NetworkTrip() (longest time.Duration) {
+	if m.conf == nil {
+		return 0
+	}
+	for _, p := range m.conf.Members {
+		longest = max(longest, m.order.Membership().RoundTrip(p).Least())
+	}
+	return longest
+}
 
 func (m *Machine) delays(now time.Duration) Delays {
-	d := Delays{RoundTrips: map[string]time.Duration{}, Distance: m.Distance()}
+	d := Delays{RoundTrips: map[string]time.Duration{}, Distance: m.order.Membership().Pace().Distance}
 	for _, p := range m.Peers(now) {
 		if p.RoundTrip > 0 {
 			d.RoundTrips[p.Name] = p.RoundTrip

@@ -67,3 +67,15 @@ func TestProcsMoveWithinBounds(t *testing.T) {
 	runtime.GOMAXPROCS(3)
 	move("after a change by the program", 3, 12, 3)
 }
+
+// Distance raises the limit, but the loop's own waits do not.
+func TestOwnWaitsAreNoDistance(t *testing.T) {
+	var k slowStreak
+	distant := k.limit(50 * time.Millisecond)
+	k.limit(0)
+	k.shouldReport(0, true)
+	busy := k.limit(50 * time.Millisecond)
+	if distant != 500*time.Millisecond || busy != 10*time.Millisecond {
+		t.Errorf("the limit is %v for a distant daemon, and %v for a busy one", distant, busy)
+	}
+}
