@@ -6,6 +6,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 )
 
 // AutoProcs as Config.MaxProcs multiplies GOMAXPROCS by procsFactor. With Config.BesideProgram, the host raises it
@@ -32,6 +33,8 @@ var procs struct {
 	before  int // GOMAXPROCS without them
 	raised  int // and with them
 	least   int // the part of raised that does not depend on the load
+
+	isLoaded atomic.Bool // raised exceeds least; loops read this without the lock
 }
 
 // raiseProcs raises GOMAXPROCS to n, or AutoProcs. It never lowers it. keep says that the loop may keep a processor
@@ -44,6 +47,7 @@ func raiseProcs(n int) (keep bool, release func()) {
 		procs.before = runtime.GOMAXPROCS(0)
 		procs.raised = procs.before
 		procs.least = procs.before
+		procs.isLoaded.Store(false)
 	}
 	isAuto := n == AutoProcs
 	if isAuto {
@@ -91,6 +95,7 @@ func moveProcs(seen, wanted int) int {
 	}
 	most := max(mostProcsFactor*procs.before, mostProcsSmall)
 	procs.raised = max(min(wanted, most), procs.least)
+	procs.isLoaded.Store(procs.raised > procs.least)
 	if procs.raised != seen {
 		runtime.GOMAXPROCS(procs.raised)
 	}

@@ -120,9 +120,10 @@ func (l *epollLoop) wait(until time.Duration) (int, syscall.Errno) {
 	return l.waitParked(until) // it polls first
 }
 
-// pollForToken polls for a moment if a token was requested, and returns the number of events.
+// pollForToken polls for a moment if a token was requested, and returns the number of events. It does not poll beside
+// busy goroutines, because each yield would give their threads a whole time slice.
 func (l *epollLoop) pollForToken(until time.Duration) (int, syscall.Errno) {
-	if l.procs < 2 || !l.hasTime() || !l.m.TokenAsked() {
+	if l.procs < 2 || !l.hasTime() || !l.m.TokenAsked() || procs.isLoaded.Load() {
 		return 0, 0
 	}
 	for end := min(until, l.now+pollTime); l.now < end; l.tick() {
