@@ -31,7 +31,7 @@ func (s *Status) TimerFindings() []Finding {
 	if h.NeededTimeout == 0 {
 		return nil
 	}
-	text := fmt.Sprintf("the timers are too short for round trips of %v", s.LongestRoundTrip())
+	text := "the timers are too short for the measured round trips"
 	first := "upgrade all daemons"
 	if len(h.TimerSettings) > 0 {
 		first = "remove " + strings.Join(h.TimerSettings, " and ") + " at all daemons"

@@ -15,7 +15,7 @@ func TestRunningDaemonThatDoesNotAnswer(t *testing.T) {
 	c := []string{"c"}
 	for want, e := range map[string]Event{
 		"do not pass from c to b; the daemons were": {Kind: Cut, Daemons: c, Text: "packets do not pass from c to b"},
-		"c answers late":                       {Kind: Late, Daemons: c},
+		"c answered late":                      {Kind: Late, Daemons: c},
 		"c loses packets on most of its links": {Kind: Lossy, Daemons: c},
 		"c was running, but":                   {Kind: Cut, Over: true},
 	} {

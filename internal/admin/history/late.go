@@ -28,5 +28,6 @@ func (j *inquiry) late(peer string) *Finding {
 }
 
 func lateFinding(name string, evidence ...Record) *Finding {
-	return &Finding{Kind: CauseLate, Daemons: []string{name}, Evidence: evidence, Text: name + " " + LateText}
+	text := name + " answered late, and stayed out so that it did not delay the others"
+	return &Finding{Kind: CauseLate, Daemons: []string{name}, Evidence: evidence, Text: text}
 }

@@ -43,8 +43,6 @@ function describe({ name, answer, error, unasked }, own) {
   if (answer) {
     if (!answer.ready) Object.assign(d, { kind: "bad", mark: "…", text: answer.not_ready || "not ready" });
     if (answer.host.starved) Object.assign(d, { kind: "bad", mark: "!", text: starved, starved: true });
-    const trip = own.round_trips_seconds?.[name];
-    if (trip) d.text += `, round trip ${delay(trip)}`;
     if (answer.draining) d.text = `is being drained; ${count(answer.draining.sessions, "client")} left`;
     if (own.slow.daemon === name) Object.assign(d, { kind: "bad", mark: "!", text: "delays the others" });
   } else if (own.members.some((m) => m.name === name)) {
@@ -143,6 +141,14 @@ function partition(p, daemons) {
   say($("partition"), `An operator has partitioned the daemons: ${text}. It ends in ${duration(p.remaining_seconds)}.`);
 }
 
+// roundTrips describes pairs of a daemon's name and its round trip. Of many, it shows the range.
+function roundTrips(trips) {
+  const each = trips.map(([name, trip]) => `${name}\u00a0${delay(trip)}`).join(", ");
+  if (each.length <= 100) return each;
+  const times = trips.map(([, trip]) => trip);
+  return `${delay(Math.min(...times))} to ${delay(Math.max(...times))}`;
+}
+
 // tokenTimeout describes the token timeout in force.
 function tokenTimeout(host) {
   const text = delay(host.token_timeout_seconds);
@@ -155,6 +161,8 @@ function facts(own) {
   const items = [];
   if (own.primary !== "unclaimed") items.push(["Primary component", own.primary]);
   items.push(["Replicated data", own.data.commits ? "accepts updates" : "accepts no updates"]);
+  const trips = Object.entries(own.round_trips_seconds ?? {});
+  if (trips.length) items.push(["Round trips", roundTrips(trips)]);
   items.push(["Token timeout", tokenTimeout(own.host)]);
   if (own.data.lease) items.push(["Lease of locks", delay(own.data.lease)]);
   if (own.host.slowdown > 1) items.push(["Timers", `${own.host.slowdown} times as long, because daemons answer late`]);

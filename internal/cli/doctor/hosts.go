@@ -138,7 +138,7 @@ func judgeFiles(daemons []Daemon, format Format) (out []Finding) {
 
 // judgeLinks reports the links that the daemons themselves have found cut or lossy.
 func judgeLinks(s *admin.Status, find func(next, format string, args ...any)) {
-	if len(s.CutLinks) > 0 {
+	if len(s.CutLinks) > 0 && s.Host.NeededTimeout == 0 { // timers that are too short make healthy links seem cut
 		find("repair these links, or open their firewalls for the daemons' UDP ports", "%s", evs.CutText(s.CutLinks))
 	}
 	if len(s.Lossy) > 0 {

@@ -13,8 +13,8 @@ import (
 	"evensong/internal/admin"
 )
 
-// writeDelays prints the round trip to each daemon, the longest first, and the timers in force.
-func writeDelays(row rowFunc, s *admin.Status) {
+// writeRoundTrips prints the round trip to each daemon, the longest first.
+func writeRoundTrips(row rowFunc, s *admin.Status) {
 	names := slices.SortedFunc(maps.Keys(s.RoundTrips), func(a, b string) int {
 		return cmp.Or(cmp.Compare(s.RoundTrips[b], s.RoundTrips[a]), cmp.Compare(a, b))
 	})
@@ -24,9 +24,6 @@ func writeDelays(row rowFunc, s *admin.Status) {
 	}
 	if len(trips) > 0 {
 		row("round trips", "%s", strings.Join(trips, ", "))
-	}
-	if s.Host.TokenTimeout > 0 {
-		row("timers", "token timeout %v%s", s.Host.TokenTimeout, timersOrigin(&s.Host))
 	}
 }
 

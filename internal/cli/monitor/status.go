@@ -302,7 +302,7 @@ func writeMembership(row rowFunc, s *admin.Status) {
 	if used := usedFeatures(s.Features); used != "" {
 		row("features", "%s", used)
 	}
-	writeDelays(row, s)
+	writeRoundTrips(row, s)
 	writeMemberTroubles(row, s, listAll)
 	for i, c := range s.Changes {
 		if i == 3 {
@@ -474,7 +474,7 @@ func writeHost(row rowFunc, s *admin.Status) {
 	if h := &s.Host; h.FixedTimers {
 		row("timers", "token timeout %v; the file sets timers, so they do not stretch", h.TokenTimeout)
 	} else if h.TokenTimeout > 0 {
-		row("timers", "token timeout %v", h.TokenTimeout)
+		row("timers", "token timeout %v%s", h.TokenTimeout, timersOrigin(h))
 	}
 	if n := s.Host.MemoryLimit; n > 0 {
 		row("memory", "at most %d MiB (%s)", n>>20, s.Host.MemoryLimitBy)

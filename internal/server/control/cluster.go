@@ -210,6 +210,10 @@ func (o others) gone(ctx context.Context, name string) error {
 		return lossy(e, name)
 	case slices.Contains(st.Lossy, st.Me.Name):
 		return lossy(e, st.Me.Name)
+	case slices.Contains(st.Reach.Running, name) && st.Delays.Needed > 0:
+		e.Text += ", and the timers are too short for the round trips"
+		e.Next = "see the setting to change: evensong doctor"
+		return e
 	case slices.Contains(st.Reach.Running, name) && len(st.Reach.Cuts) > 0:
 		e.Text += ", although it runs: " + evs.CutText(st.Reach.Cuts)
 		e.Next = replica.CheckNetwork

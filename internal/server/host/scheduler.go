@@ -13,7 +13,7 @@ import (
 )
 
 // A host inside a program measures how long a goroutine that wakes up waits for Go's scheduler. The loop has the same
-// wait, but cannot measure it, because it does not know when a datagram has arrived. See docs/protocol/busy.md.
+// wait, but cannot measure it, because it does not know when a datagram has arrived. See docs/protocol/delay.md.
 
 const (
 	// calmSampling is the time between two samples, and crowdedSampling that time after a crowded one.

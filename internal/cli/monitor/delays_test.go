@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/admin"
+)
+
+func TestDelaysInStatus(t *testing.T) {
+	const ms = admin.Duration(time.Millisecond)
+	trips := map[string]admin.Duration{"b": ms / 2, "c": 60 * ms}
+	tooShort := func(setting string) admin.HostState {
+		return admin.HostState{NeededTimeout: 750 * ms, TimerSettings: []string{setting}}
+	}
+	for want, s := range map[string]admin.Status{
+		"round trips: c 60.0ms, b 0.5ms":  {RoundTrips: trips},
+		"up to 60.0ms; token timeout 1s":  {RoundTrips: trips, Host: admin.HostState{TokenTimeout: 1000 * ms}},
+		"measured round trips up to 70ms": {Host: admin.HostState{TokenTimeout: ms, TimersRoundTrip: 70 * ms}},
+		"late: c answers late":            {Late: []string{"c"}},
+		"missing: c; late":                {Late: []string{"c"}, Missing: []admin.Member{{Name: "c"}}},
+		"remove TimerProfile":             {Host: tooShort("TimerProfile")},
+		"TokenTimeout, to at least 750ms": {Host: tooShort("FormTimeout")},
+		"remove Config.TokenTimeout":      {Host: tooShort("TokenTimeout"), Embedded: true},
+	} {
+		got := ""
+		row := func(key, format string, args ...any) { got += key + ": " + fmt.Sprintf(format, args...) + "\n" }
+		writeRoundTrips(row, &s)
+		writeDelaySummary(row, &s)
+		writeMemberTroubles(row, &s, listAll)
+		writeHost(row, &s)
+		if !strings.Contains(got, want) {
+			t.Errorf("the status lacks %q:\n%s", want, got)
+		}
+	}
+}
