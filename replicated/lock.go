@@ -32,8 +32,8 @@ func (s *Space) Lock(ctx context.Context, name string, f func(ctx context.Contex
 // TryLock is like [Space.Lock], but does not wait for a holder. If another call holds the lock or is next in line, the
 // error matches [ErrHeld]. Without a majority of the daemons, it matches [ErrNoMajority] after 5 s.
 //
-// In new or recovered data, the daemons give no lock for the length of one lease. TryLock waits until that time is
-// over.
+// In new or recovered data, the daemons give no lock for the length of one lease, or for 22 s if a voter was absent.
+// TryLock waits until that time is over.
 func (s *Space) TryLock(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {
 	return s.lock(ctx, claim{kind: "lock", name: name, try: true}, f)
 }

@@ -34,6 +34,13 @@ type replicaView interface {
 	Copies() []replica.Copy
 }
 
+// logView is the part of a replica that the checks of reads need, in this source and in 0.4.0.
+type logView interface {
+	replicaView
+	Update(data.Position) []byte
+	TermStart() data.Position
+}
+
 // presentReplica returns the replica of a daemon of this source.
 func presentReplica(h *host) *replica.Machine { return h.node.(present).Machine.Replica() }
 

@@ -205,6 +205,9 @@ func (h *host) config() node.Config {
 		cfg.SlowPolicy, cfg.SessionBytes, cfg.SessionHardBytes = h.slow.policy, h.slow.budget, h.slow.hard
 		cfg.QueueMemory, cfg.SessionStall, cfg.SessionWait = h.slow.memory, h.slow.stall, h.slow.wait
 	}
+	if w.isWide && h.isReleased() {
+		cfg.Ring = ringDefaults(membership.WideTokenTimeout)
+	}
 	if h.file.edited {
 		cfg.Ring = h.file.ring
 	}
@@ -689,7 +692,7 @@ func (h *host) watch(t *evs.Trace) {
 		h.w.stats.Deliveries++
 	case evs.TraceCommit:
 		if h.w.committed != nil {
-			h.w.committed(presentReplica(h), t.Number)
+			h.w.committed(replicaOf(h).(logView), t.Number)
 		}
 	default:
 	}

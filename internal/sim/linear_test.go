@@ -15,7 +15,6 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/persist"
-	"evensong/internal/proto/replica"
 	"evensong/internal/proto/slots"
 	"evensong/internal/shared/shm"
 	"evensong/internal/testing/testlinear"
@@ -272,7 +271,7 @@ func (w *World) playLinear(r *rand.Rand, end time.Duration, counts *linearCounts
 		w.keepLease(u, r, end)
 	}
 	w.addStranger(testlinear.NewStranger(&h, r), users, r, end)
-	w.committed = func(m *replica.Machine, position uint64) {
+	w.committed = func(m logView, position uint64) {
 		isFirst := h.Commit(m, data.Position(position))
 		if isFirst { // a stale read is most likely at this moment
 			for _, u := range users {
@@ -345,7 +344,7 @@ func (w *World) demandWait(h *host) {
 	page := *h.page
 	holder := presentReplica(h)
 	next := w.committed
-	w.committed = func(m *replica.Machine, position uint64) {
+	w.committed = func(m logView, position uint64) {
 		isLater := m.Epoch() == holder.Epoch() && m.TermStart() > holder.TermStart() && m.Committed() >= m.TermStart()
 		left := page.Until - h.since(page.born)
 		if isLater && left > 0 {
@@ -362,12 +361,14 @@ func TestLinearDelays(t *testing.T) {
 	testseed.Each(t, 3, 12, func(seed uint64) string {
 		r := rand.New(rand.NewPCG(seed, 0xde1a))
 		w, end := newDataWorldOf("delay", seed, r, 0)
+		w.isWide = compiled != nil && seed%2 == 0
 		w.cutLongLeases(r, end, &cuts)
 		return w.playLinear(r, end, &n)
 	})
 	t.Logf("%d calls ended, %d of them reads with a page; %d daemons crashed with a long lease",
 		n.ended.Load(), n.paged.Load(), cuts.Load())
-	if testseed.Several() && min(n.paged.Load(), cuts.Load()) == 0 {
+	lacksLong := cuts.Load() == 0 && compiled == nil // a released voter keeps the leases short
+	if testseed.Several() && (n.paged.Load() == 0 || lacksLong) {
 		t.Error("no program has read with a long lease")
 	}
 }

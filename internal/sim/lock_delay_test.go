@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/membership"
 	"evensong/internal/testing/testseed"
 )
 
@@ -64,7 +63,6 @@ func (c *contest) chooseReleases() {
 	for i, h := range c.w.hosts {
 		if i == always || c.rnd.IntN(4) == 0 {
 			h.chosen = compiled.offers
-			h.file = file{edited: c.w.isWide, ring: ringDefaults(membership.WideTokenTimeout)}
 		}
 	}
 }

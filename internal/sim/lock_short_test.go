@@ -131,7 +131,7 @@ func (m *mixture) move(p *locker) {
 // TestMixedLeases is TestLocks for programs with short leases and the release on exit, beside others (DATA-8).
 func TestMixedLeases(t *testing.T) {
 	var turns, exits, short atomic.Int64
-	testseed.Each(t, 2, 20, func(seed uint64) string {
+	testseed.Each(t, 4, 20, func(seed uint64) string {
 		var m mixture
 		n, _, bad := runLocks(seed, m.prepare)
 		turns.Add(int64(n))

@@ -75,7 +75,7 @@ func TestSchedules(t *testing.T) {
 		}},
 		{"bulk", 0, 2, 6, []string{storeLarge, storeWide}},
 		{"wide", 2, 100, 10, nil},
-		{"delay", 2, 50, 25, []string{queueDrops}},
+		{"delay", 2, 25, 25, []string{queueDrops}},
 		{"starved", 1, 50, 25, []string{overloaded, slowedDown}},
 		{"big", 0, 0, 1, nil}, // as slow as ten others
 		{"large", 0, 6, 2, []string{overloaded}},

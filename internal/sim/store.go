@@ -13,7 +13,6 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
-	"evensong/internal/proto/replica"
 	"evensong/internal/sim/check"
 )
 
@@ -117,7 +116,7 @@ func (x *storeRun) delay(most time.Duration) time.Duration {
 }
 
 // commit applies an entry when the first daemon has committed it.
-func (x *storeRun) commit(m *replica.Machine, position uint64) {
+func (x *storeRun) commit(m logView, position uint64) {
 	s := x.states[m.Epoch()]
 	if s == nil {
 		s = data.New(m.Epoch())

@@ -13,7 +13,6 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
-	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
 	"evensong/internal/sim/check"
 	"evensong/internal/sim/virtual"
@@ -23,34 +22,34 @@ import (
 // so that a new kind does not change the other schedules.
 type World struct {
 	rnd          *rand.Rand
-	edits        *rand.Rand                                // of changed files
-	native       *rand.Rand                                // of clients of the Evensong protocol
-	votes        *rand.Rand                                // of voters for primary configurations, and of their changes
-	strangers    *rand.Rand                                // of strangers
-	releases     *rand.Rand                                // of daemons of an older release
-	updates      *rand.Rand                                // of replicated data
-	lags         *rand.Rand                                // of the delays in applying updates
-	disks        *rand.Rand                                // of the disks with replicated data
-	volumes      *rand.Rand                                // of their space, their crashes and their faults
-	distances    *rand.Rand                                // of the delays in the network
-	damage       *damage                                   // nil: no disk is damaged
-	store        *storeRun                                 // nil: there are no clients of etcd
-	recovery     *recoveryRun                              // nil: the schedule has no episodes of recovery
-	stalls       int                                       // percent of the delays in applying updates that are long
-	voters       []string                                  // names of the daemons that keep the data
-	dataLog      int                                       // bytes of updates that they keep
-	dataPart     int                                       // bytes in one message of a copy; zero: the default
-	changes      uint64                                    // updates so far
-	replied      func(*dataserver.JSONReply)               // takes answers to requests of HandleJSONRequest
-	letter       func(h *host, m *node.AdminMessage)       // takes messages between admin planes
-	committed    func(m *replica.Machine, position uint64) // takes entries that a daemon has committed; may be nil
-	bound        func(*host, node.Binding)                 // takes the registrations that end with a process
-	noted        func(h *host)                             // sees the notes of an input; may be nil
-	limits       *rand.Rand                                // of paths that drop long packets
-	lending      *rand.Rand                                // of datagrams that come in a room
-	refusals     *rand.Rand                                // of datagrams to closed ports that are refused
-	tables       *rand.Rand                                // of the steps in the work on groups
-	now          time.Duration                             // virtual time since the world began
+	edits        *rand.Rand                          // of changed files
+	native       *rand.Rand                          // of clients of the Evensong protocol
+	votes        *rand.Rand                          // of voters for primary configurations, and of their changes
+	strangers    *rand.Rand                          // of strangers
+	releases     *rand.Rand                          // of daemons of an older release
+	updates      *rand.Rand                          // of replicated data
+	lags         *rand.Rand                          // of the delays in applying updates
+	disks        *rand.Rand                          // of the disks with replicated data
+	volumes      *rand.Rand                          // of their space, their crashes and their faults
+	distances    *rand.Rand                          // of the delays in the network
+	damage       *damage                             // nil: no disk is damaged
+	store        *storeRun                           // nil: there are no clients of etcd
+	recovery     *recoveryRun                        // nil: the schedule has no episodes of recovery
+	stalls       int                                 // percent of the delays in applying updates that are long
+	voters       []string                            // names of the daemons that keep the data
+	dataLog      int                                 // bytes of updates that they keep
+	dataPart     int                                 // bytes in one message of a copy; zero: the default
+	changes      uint64                              // updates so far
+	replied      func(*dataserver.JSONReply)         // takes answers to requests of HandleJSONRequest
+	letter       func(h *host, m *node.AdminMessage) // takes messages between admin planes
+	committed    func(m logView, position uint64)    // takes entries that a daemon has committed; may be nil
+	bound        func(*host, node.Binding)           // takes the registrations that end with a process
+	noted        func(h *host)                       // sees the notes of an input; may be nil
+	limits       *rand.Rand                          // of paths that drop long packets
+	lending      *rand.Rand                          // of datagrams that come in a room
+	refusals     *rand.Rand                          // of datagrams to closed ports that are refused
+	tables       *rand.Rand                          // of the steps in the work on groups
+	now          time.Duration                       // virtual time since the world began
 	step         uint64
 	events       virtual.Queue[event]
 	net          network
