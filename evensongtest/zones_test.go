@@ -28,7 +28,7 @@ func TestWriteLatency(t *testing.T) {
 					}
 				}
 				time.Sleep(30 * time.Second)
-				rare := medianWrite(t, c, names, 1003*time.Millisecond)
+				rare := medianWrite(t, c, names, 400*time.Millisecond)
 				busy := medianWrite(t, c, names, 0)
 				t.Logf("zones %s, round trip %v: rare writes take %v, those of a busy caller %v", layout, trip, rare, busy)
 				if max(rare, busy) > 4*trip+5*time.Millisecond {
@@ -44,8 +44,8 @@ func medianWrite(t *testing.T, c *Cluster, daemons []string, pause time.Duration
 	var times []time.Duration
 	for _, name := range daemons {
 		s := c.Open(name, "zones")
-		for range 15 {
-			time.Sleep(pause)
+		for i := range time.Duration(15) {
+			time.Sleep(pause + pause*i/13) // so that the token is at different places
 			began := time.Now()
 			if _, err := s.Counter("n").Add(t.Context(), 1); err != nil {
 				t.Fatal(err)
