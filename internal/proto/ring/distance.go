@@ -41,8 +41,21 @@ func (m *Machine) distance() time.Duration {
 }
 
 // Travel is the distance that timers allow for; zero on a local network. Unlike the ring's own measurement,
-// Config.Rotation is known before the first rotation, and follows a longer route while the ring is idle.
-func (m *Machine) Travel() time.Duration { return max(m.distance(), m.cfg.Rotation) }
+// Config.Rotation is known before the first rotation, and follows a longer route while the ring is idle. It falls
+// slowly, so it counts only up to the duration of the last rotation.
+func (m *Machine) Travel() time.Duration {
+	if !m.away.rotations.Known() {
+		return m.cfg.Rotation
+	}
+	return max(m.distance(), min(m.cfg.Rotation, m.away.rotation))
+}
+
+// idleRotation is the longest rotation with a hold. The hold itself never exceeds Config.Hold, because other members
+// may learn of a shorter route first, and shorten their token timeout.
+func (m *Machine) idleRotation() time.Duration {
+	c := &m.cfg
+	return max(c.Hold, min(c.Hold+c.Rotation, c.TokenTimeout*3/10))
+}
 
 // Rotation is how long the token takes for a rotation in which no member holds it; zero: unknown.
 func (m *Machine) Rotation() time.Duration { return max(m.away.rotations.Least(), m.away.busyRotation) }

@@ -354,3 +354,15 @@ func TestFarAsksWithoutHole(t *testing.T) {
 		t.Error("far-hole: a member that lacks a packet asks for acknowledgments")
 	}
 }
+
+// After a route has become short, members shorten their timers one after the other. The idle ring stays.
+func TestFarBecomesNear(t *testing.T) {
+	w := distantNet(t, 7, 300*time.Millisecond, Config{})
+	w.Delay = 50 * time.Microsecond
+	w.Pass(3 * time.Second)
+	w.members[3].m.Reconfigure(w.Now, Config{}.WithDefaults())
+	w.Pass(3 * time.Second)
+	if len(w.lost) > 0 {
+		t.Errorf("far-near: %q", w.lost)
+	}
+}

@@ -63,13 +63,12 @@ func (c Config) Stretched(wait, repeat float64) Config {
 }
 
 // AtDistance returns c for a ring in which the token timeout of every member allows for a token that travels so long.
-// The hold time includes a rotation, so it grows, too. Beside members of older releases, rotation must be zero.
+// Beside members of older releases, rotation must be zero.
 func (c Config) AtDistance(rotation time.Duration) Config {
 	if rotation == 0 {
 		return c
 	}
 	c.Rotation = rotation
-	c.Hold = max(c.Hold, min(c.Hold+rotation, c.TokenTimeout*3/10))
 	c.FailToReceive = min(c.FailToReceive, failRotations(c.TokenTimeout))
 	return c
 }
@@ -91,7 +90,7 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config) {
 			*at = min(*at, now+d)
 		}
 	}
-	sooner(&m.away.retryAt, max(m.Retransmit(), cfg.Hold*5/4))
+	sooner(&m.away.retryAt, max(m.Retransmit(), m.idleRotation()*5/4))
 	sooner(&m.rest.hurryAt, m.hurryInterval())
 	sooner(&m.rest.until, cfg.Hold)
 }

@@ -110,7 +110,7 @@ func (m *Machine) judge(now time.Duration) Verdict {
 	}
 	// Deviation: the hold time begins when this member last forwarded the token, as for the members that wait for it. A
 	// token that a loss has delayed must not be late again.
-	until := m.away.since + m.cfg.Hold
+	until := min(m.away.since+m.idleRotation(), now+m.cfg.Hold)
 	if until <= now {
 		return Accepted
 	}

@@ -248,7 +248,8 @@ func (m *Machine) forward(now time.Duration, t *packet.Token, b batch, quiet boo
 	if quiet && !soon {
 		// Another member may hold the token until Hold after it forwarded it last. That was before now, and at most
 		// Hold after this member did.
-		longest = max(longest, min(now, m.away.since+m.cfg.Hold)+m.cfg.Hold*5/4-now)
+		hold := m.idleRotation()
+		longest = max(longest, min(now, m.away.since+hold)+hold*5/4-now)
 	}
 	m.away.loaded = loaded
 	m.away.trip.least = m.Travel() * 5 / 4
