@@ -227,6 +227,11 @@ func (m *Machine) maybeRest(waiting int) bool {
 func (m *Machine) forward(now time.Duration, t *packet.Token, b batch, quiet bool, fx *Effects) {
 	first := len(fx.Sends) - b.packets
 	before := m.beforeToken(fx.Sends[first:], b.units)
+	if b.waiting == 0 && m.WindowScale() > 1 {
+		// The clients wait for these packets, and not for the window. Packets behind the token would keep the next
+		// member from asking for acknowledgments, which costs it a long rotation or two.
+		before = b.packets
+	}
 	// After an idle visit, a few packets are probably the reason why the token is under way. They need no hurry.
 	calm := m.last.quiet && b.packets > 0 && b.units <= lingerBurst && b.waiting == 0 && len(t.RTR) == 0 && m.phase == Operational
 	m.sealNew(fx.Sends[first:], before, calm)
