@@ -362,6 +362,9 @@ func TestLinearDelays(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0xde1a))
 		w, end := newDataWorldOf("delay", seed, r, 0)
 		w.isWide = compiled != nil && seed%2 == 0
+		if seed%3 != 0 { // most schedules begin at a distance that needs long leases
+			w.net.delays.separate(time.Duration(30+r.IntN(70)) * time.Millisecond)
+		}
 		w.cutLongLeases(r, end, &cuts)
 		return w.playLinear(r, end, &n)
 	})
