@@ -251,3 +251,35 @@ func TestLockDelays(t *testing.T) {
 		t.Error("too few")
 	}
 }
+
+// DATA-8: a recovery that leaves no vacant seat still waits for the absent voters' lease after a restart.
+func TestLockWaitOfLoneRecovery(t *testing.T) {
+	var n contestCounts
+	c := newContest(1, &n)
+	w := c.w
+	survivor := w.hosts[0]
+	episode := func() {
+		w.runUntil(w.now + 20*time.Second)
+		c.cutOff(survivor)
+		c.delays.separate(600 * time.Millisecond)
+		w.runUntil(w.now + 30*time.Second)
+		c.addProgram(w.hosts[2])
+		c.strand()
+		for _, h := range w.hosts {
+			h.crash()
+		}
+		w.voters = w.voters[:1]
+		survivor.start()
+		c.addProgram(survivor)
+		w.runUntil(w.now + time.Second)
+		if !c.recover(survivor, survivor.name) {
+			t.Error("the daemon refuses the recovery")
+		}
+		w.runUntil(w.now + 100*time.Millisecond)
+		w.restart(survivor, time.Millisecond)
+	}
+	w.guard(func() { c.play(episode) })
+	if w.failure != nil || n.long.Load() == 0 {
+		t.Errorf("%v; %d holders had a long lease", w.failure, n.long.Load())
+	}
+}

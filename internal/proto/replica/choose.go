@@ -141,8 +141,8 @@ func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 	if m.checks && from.length == 0 {
 		first = append(first, firstUpdate(m.rulesFor(list)))
 	}
-	m.waitForEarlierData(from, epoch)
 	from.list = list
+	m.waitForEarlierData(from, epoch)
 	m.open(from, epoch, epoch, first...)
 }
 
@@ -166,8 +166,9 @@ func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byt
 	if m.checks {
 		first = append(first, appendTerm(nil, m.clock(best.list), family, m.ring))
 	}
-	if begins && m.missesVoter(best.list) {
-		m.partial = epoch
+	if begins {
+		m.begun = epoch
+		m.isPartial = m.missesVoter(best, epoch)
 	}
 	followsOtherData := begins && !m.isFirstData(best, epoch)
 	if m.dated && followsOtherData {

@@ -199,7 +199,6 @@ func TestLongLeaseBeforeBootstrap(t *testing.T) {
 	voters := []*Machine{replicaOf("a", 5), replicaOf("b", 6), replicaOf("c", 7)}
 	for _, m := range voters {
 		m.SetNamed([]string{"a", "b", "c", "d"})
-		m.SetDistance(d.distance)
 	}
 	r.form(voters...)
 	r.mustOutlast(d)

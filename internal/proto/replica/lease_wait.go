@@ -110,19 +110,10 @@ func (m *Machine) waitBesideReleases() {
 }
 
 // waitForEarlierData lets a new family wait for the leases of absent daemons, because no member need know their ticks
-// or their bound. A recovery assumes the greatest bound. A bootstrap has all voters, so it goes by their distance.
+// or their bound.
 func (m *Machine) waitForEarlierData(from logSummary, epoch data.Epoch) {
-	missesDaemon := func(s stateOf) bool {
-		return s.daemons > uint64(len(m.members)) || len(m.absentOf(s.list.Names())) > 0
-	}
-	if !m.level1 || m.isFirstData(from, epoch) || !slices.ContainsFunc(m.states, missesDaemon) {
-		return
-	}
-	longest := m.longestLease()
-	if epoch.IsRecovered() {
-		longest = data.MaxReadLease
-	}
-	if longest > leaseTime {
-		m.waitFor(unknown, m.now+waitOf(longest))
+	mayMissHolder := m.missesDaemon() || m.missesVoter(from, epoch)
+	if m.level1 && mayMissHolder && !m.isFirstData(from, epoch) {
+		m.waitFor(unknown, m.now+waitOf(data.MaxReadLease))
 	}
 }

@@ -130,23 +130,37 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	m.acquire(fx)
 }
 
-// BeganWithoutVoters reports whether a voter was absent when the present epoch began. Its log may have a longer lease
-// for locks than any connected daemon knows. After a restart, only the vacant seats of a recovery show that.
+// BeganWithoutVoters reports whether a voter may have been absent when the present epoch began. Its log may have a
+// longer lease for locks than any connected daemon knows. A daemon that has not seen a recovery begin assumes so.
 func (m *Machine) BeganWithoutVoters() bool {
-	list := m.voters()
-	hasVacancy := m.epoch.IsRecovered() && list.count() < len(list.Voters)
-	return hasVacancy || (m.epoch != 0 && m.epoch == m.partial)
+	if m.epoch == m.begun {
+		return m.isPartial
+	}
+	return m.epoch.IsRecovered()
 }
 
-// missesVoter reports whether a voter of a new list, or of a member's log, is not connected.
-func (m *Machine) missesVoter(list List) bool {
-	names := list.Names()
+// missesVoter reports whether a voter may be absent from an epoch that begins with a log. An empty recovery does not
+// know the earlier voters, so any named daemon may have been one. With Config.Join, none is named.
+func (m *Machine) missesVoter(from logSummary, epoch data.Epoch) bool {
+	isEmptyRecovery := epoch.IsRecovered() && from.length == 0
+	if isEmptyRecovery && (m.cfg.Join || m.missesDaemon()) {
+		return true
+	}
+	names := from.list.Names()
 	for i := range m.states {
 		if s := &m.states[i]; s.votes {
 			names = append(names, s.list.Names()...)
 		}
 	}
 	return len(m.absentOf(names)) > 0
+}
+
+// missesDaemon reports whether a daemon is absent that a member's configuration or log names.
+func (m *Machine) missesDaemon() bool {
+	misses := func(s stateOf) bool {
+		return s.daemons > uint64(len(m.members)) || len(m.absentOf(s.list.Names())) > 0
+	}
+	return len(m.AbsentNamed()) > 0 || slices.ContainsFunc(m.states, misses)
 }
 
 // Copy describes a daemon's copy of the data.

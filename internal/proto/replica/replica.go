@@ -92,8 +92,11 @@ type Machine struct {
 	download download   // of the log that this replica lacks
 	boundTo  data.Epoch // an operator has chosen this data here, and the replica has not adopted it yet; zero: none
 	accepted data.Epoch // the replica may adopt a log of this family, without the checks of mustAbstain; zero: none
-	partial  data.Epoch // the last epoch that began here while a voter was absent
-	peers    Peers      // see SetPeers
+
+	begun     data.Epoch // the last epoch that this daemon has seen begin
+	isPartial bool       // a voter may have been absent then
+
+	peers Peers // see SetPeers
 	donorState
 
 	version    uint64        // counts replacements of the log
