@@ -164,6 +164,9 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		m.limit.propose(m, fx)
 	case InputStatus:
 		m.setStatus(in, fx)
+	case InputTimers:
+		m.setTimers(in)
+		m.watch(in.Now, fx)
 	case InputConnOpened:
 		conn := &connection{id: []ConnID{in.Conn}, copies: map[uint32]*copying{}}
 		m.conns[in.Conn] = conn

@@ -21,6 +21,8 @@ const (
 	InputEntries InputKind = iota + 1
 	// InputStatus: the epoch has changed, or updates start or stop committing. Each new configuration repeats it.
 	InputStatus
+	// InputTimers: only the timers have changed, so no update is lost. Lease, Shortest, Delay, Earlier.
+	InputTimers
 	// InputConnOpened and InputConnClosed: a connection with the capability has begun or ended. Conn.
 	InputConnOpened
 	InputConnClosed

@@ -28,6 +28,14 @@ func EarlierLease(pause, delay time.Duration, lacksVoters bool) time.Duration {
 	return EstimatedLease(pause+delay/2, delay+delay/2)
 }
 
+// setTimers takes the times of an InputStatus or an InputTimers.
+func (m *Machine) setTimers(in *Input) {
+	m.leases.lengths.set(in.Lease)
+	m.leases.shortest = in.Shortest
+	m.leases.setDelay(in.Now, in.Delay, m.reported.Commits)
+	m.leases.wait.assumed = in.Earlier
+}
+
 // setDelay takes Input.Delay. After a rise, a lease can run out before the longer one has committed. So no session ends
 // until its owner has had the time to renew it.
 func (l *leases) setDelay(now, delay time.Duration, commits bool) {

@@ -36,10 +36,7 @@ func (m *Machine) progress() Progress {
 func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.reported, m.epochStart = in.Status, in.EpochStart
 	m.limit.set(in, in.Epoch != m.epoch)
-	m.leases.lengths.set(in.Lease)
-	m.leases.shortest = in.Shortest
-	m.leases.setDelay(in.Now, in.Delay, in.Status.Commits)
-	m.leases.wait.assumed = in.Earlier
+	m.setTimers(in)
 	m.leases.wait.retry = 0
 	m.leases.wait.lacksMarks = in.NoLockWait
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost

@@ -49,7 +49,8 @@ func (m *Machine) watchDistance() {
 	}
 }
 
-// queueStatus queues an InputStatus if the status, the ring, the epoch, the snapshot or a setting has changed.
+// queueStatus queues an InputStatus if the status, the ring, the epoch, the snapshot or a setting has changed. Each
+// status makes clients retransmit, so a change of the timers alone is an InputTimers.
 func (m *Machine) queueStatus() {
 	d := &m.data
 	if d.full && m.replica.Uncommitted() < uncommittedBytes/2 {
@@ -86,19 +87,24 @@ func (m *Machine) queueStatus() {
 	delay := m.order.Membership().DistancePause()
 	lease, shortest := dataserver.EstimatedLease(pause, delay), dataserver.ShortestLeaseFor(pause)
 	earlier := dataserver.EarlierLease(pause, delay, m.replica.BeganWithoutVoters())
-	delay = delay.Truncate(time.Second / 4) // each status makes clients retransmit, so noise must cause none
-	sameTimers := lease == d.lease && shortest == d.shortest && delay == d.delay && earlier <= d.earlier
-	sameSettings := limit == d.limit && !resized && sameTimers
+	delay = delay.Truncate(time.Second / 4) // so that noise causes no input
+	sameTimers := lease == d.lease && shortest == d.shortest && delay == d.delay && earlier == d.earlier
+	d.lease, d.shortest = lease, shortest
+	d.delay = delay
+	d.earlier = earlier
+	sameSettings := limit == d.limit && !resized
 	if d.reported && s == d.status && ring == d.ring && epoch == d.epoch && sameSettings && state == nil {
+		if !sameTimers {
+			d.queue = append(d.queue, dataserver.Input{
+				Kind: dataserver.InputTimers, Lease: lease, Shortest: shortest, Delay: delay, Earlier: earlier,
+			})
+		}
 		return
 	}
 	if ring != d.ring || epoch != d.epoch || state != nil {
 		m.resetGuarding()
 	}
 	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
-	d.lease, d.shortest = lease, shortest
-	d.delay = delay
-	d.earlier = earlier
 	noUpgrade := ""
 	if s.Commits {
 		noUpgrade = strings.NewReplacer(m.cfg.LongNames...).Replace(m.whyNoUpgrade(automaticRules))
