@@ -43,7 +43,7 @@
 //     continue without it. Its clients see that as a network split.
 //   - All daemons of a ring wait for the slowest one. Start therefore triples GOMAXPROCS while a daemon runs. The
 //     daemon raises it further beside busy goroutines, and logs each change. See [Config.MaxProcs]. It changes no other
-//     setting of the process, and handles no signal.
+//     setting of the process, and handles no signal. If you size pools of workers by GOMAXPROCS, read it before Start.
 //   - The daemon has all data in memory, and each open map is a further copy. The daemon derives its limits from the
 //     memory of the whole process: the least of the machine's, the container's and GOMEMLIMIT at the start. It does not
 //     know your program's share. In a container, set GOMEMLIMIT, because only "evensong serve" does that by itself.

@@ -51,6 +51,16 @@ func (m *Machine) RoundTrip(p evs.ProcID) rtt.Estimator {
 	return rtt.Estimator{}
 }
 
+// NetworkTrip returns the longest round trip to a living daemon, without recent queues and load.
+func (m *Machine) NetworkTrip(now time.Duration) (longest time.Duration) {
+	for _, s := range m.order {
+		if r := m.rows[s]; m.isLiving(now, r) {
+			longest = max(longest, r.delay.Trip().Least())
+		}
+	}
+	return longest
+}
+
 // timingOf returns the Timing of a packet whose indices refer to slots. The caller adds the late paths.
 func (m *Machine) timingOf(now time.Duration, slots []int, isBrief bool) packet.Timing {
 	counted := m.counted(now)

@@ -17,16 +17,9 @@ type Delays struct {
 	Needed     time.Duration // the token timeout that the round trips need, if the settings are too short; else zero
 }
 
-// NetworkTrip returns the longest round trip to a member, without recent queues and load. It is zero if none is known.
-func (m *Machine) NetworkTrip() (longest time.Duration) {
-	if m.conf == nil {
-		return 0
-	}
-	for _, p := range m.conf.Members {
-		longest = max(longest, m.order.Membership().RoundTrip(p).Least())
-	}
-	return longest
-}
+// NetworkTrip returns the longest round trip to a living daemon, without recent queues and load. It is zero if none is
+// known.
+func (m *Machine) NetworkTrip(now time.Duration) time.Duration { return m.order.Membership().NetworkTrip(now) }
 
 func (m *Machine) delays(now time.Duration) Delays {
 	d := Delays{RoundTrips: map[string]time.Duration{}, Distance: m.order.Membership().Pace().Distance}

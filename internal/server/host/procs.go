@@ -90,7 +90,11 @@ func raiseProcs(n int) (keep bool, release func()) {
 func moveProcs(seen, wanted int) int {
 	procs.Lock()
 	defer procs.Unlock()
-	if seen != procs.raised || seen != runtime.GOMAXPROCS(0) {
+	if procs.raised != runtime.GOMAXPROCS(0) {
+		procs.isLoaded.Store(false)
+		return seen
+	}
+	if seen != procs.raised {
 		return seen
 	}
 	most := max(mostProcsFactor*procs.before, mostProcsSmall)
