@@ -149,3 +149,25 @@ func TestDistantThroughput(t *testing.T) {
 		})
 	}
 }
+
+// The ring's own traffic fills a narrow link. That makes no member late, and clients send nothing twice.
+func TestDistantNarrowLink(t *testing.T) {
+	const byteTime = 400 * time.Nanosecond // 20 Mbit/s
+	const length = 15 * time.Second
+	const valueBytes = 10_000
+	for _, trip := range millis(20, 60, 100) {
+		synctest.Test(t, func(t *testing.T) {
+			r := startDistantRing(t, trip, false)
+			r.inject(func(d *daemon) { d.faults.out = lane{byteTime: byteTime, queue: time.Second} }, r.daemons[0])
+			first := configurationAt(r.daemons[1]).ID
+			puts := r.keepBusy(1, 64, strings.Repeat("v", valueBytes))
+			time.Sleep(length)
+			used := float64(puts.Load()*2*valueBytes) / float64(length/byteTime)
+			hasChanged := configurationAt(r.daemons[1]).ID != first
+			t.Logf("%v: puts use %.2f of the link", trip, used)
+			if used < 0.5 || hasChanged {
+				t.Errorf("%v: LIVE-17: puts use %.2f of the link; the ring has changed: %v", trip, used, hasChanged)
+			}
+		})
+	}
+}

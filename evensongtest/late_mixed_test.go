@@ -95,3 +95,18 @@ func TestBusyDaemonsFollowDistance(t *testing.T) {
 		}
 	})
 }
+
+// LIVE-17: a distant daemon that cannot join lengthens the leases only for a moment.
+func TestDistantOutsider(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, "a", "b", "c")
+		c.Crash("c")
+		c.inject(delayed(200*time.Millisecond, 0), c.daemons[2])
+		c.inject(apart(true, true), c.daemons[2])
+		c.inject((*daemon).start, c.daemons[2])
+		time.Sleep(10 * time.Second)
+		if more := askMembership(c.daemons[1], (*membership.Machine).DistancePause); more != 0 {
+			t.Errorf("LIVE-17: the expected pause has grown by %v", more)
+		}
+	})
+}

@@ -18,6 +18,8 @@ const (
 	// A newcomer waits for arrivalTime, in which programs renew their leases, and for the rotations of two commits.
 	arrivalTime      = time.Second
 	arrivalRotations = 4
+	// arrivalLimit is how long after that wait a newcomer still counts, although it does not reach all members.
+	arrivalLimit = 3 * time.Second
 )
 
 // arrivals are the distant daemons that are about to join the ring.
@@ -44,6 +46,9 @@ func (m *Machine) findArrivals(now time.Duration, d Distance) {
 		if now < r.delay.arrivesAt && !isNeeded {
 			m.arrivals.waiting.add(s)
 		}
+		if now > r.delay.arrivesAt+arrivalLimit && !m.fitsRing(r) {
+			continue
+		}
 		m.arrivals.distance.RoundTrip = max(m.arrivals.distance.RoundTrip, trip)
 		m.arrivals.distance.Rotation += trip
 	}
@@ -53,6 +58,13 @@ func (m *Machine) findArrivals(now time.Duration, d Distance) {
 func (m *Machine) mayArrive(now time.Duration, r *row) bool {
 	staysOut := m.late.has(r.slot) || r.condition&packet.StaysOut != 0
 	return !staysOut && !m.confSet.has(r.slot) && m.isLiving(now, r) && m.isMajority(m.confSet)
+}
+
+// fitsRing reports whether r and all members hear each other.
+func (m *Machine) fitsRing(r *row) bool {
+	c := m.confSet
+	c.add(r.slot)
+	return m.isClique(c)
 }
 
 // ExpectedDistance returns the distance that Pause allows for. It includes the daemons that are about to join.

@@ -48,7 +48,7 @@ func (m *Machine) counted(now time.Duration) set {
 		c = m.expected.union(m.proposal)
 	}
 	for _, s := range m.order {
-		if m.late.has(s) || m.rows[s].condition&packet.StaysOut != 0 {
+		if m.shuns(m.rows[s]) || m.rows[s].condition&packet.StaysOut != 0 {
 			c.del(s)
 		}
 	}
@@ -60,19 +60,32 @@ func (m *Machine) counted(now time.Duration) set {
 func (m *Machine) ownTrips(c set) (longest, next time.Duration) {
 	for _, s := range m.order {
 		if c.has(s) {
-			longest = max(longest, m.rows[s].delay.Allowance())
+			longest = max(longest, m.allowanceFor(m.rows[s]))
 		}
 	}
-	return longest, m.neighbor(c, 1).delay.Allowance()
+	return longest, m.allowanceFor(m.neighbor(c, 1))
+}
+
+// allowanceFor returns the round trip to r for which the timers allow. A late member keeps that from before its delay.
+func (m *Machine) allowanceFor(r *row) time.Duration {
+	if m.late.has(r.slot) && m.Estimates() {
+		return r.delay.Usual()
+	}
+	return r.delay.Allowance()
 }
 
 // distanceOf returns the distance in a ring of the daemons c, which include this one.
 func (m *Machine) distanceOf(c set) Distance {
 	longest, hops := m.ownTrips(c)
 	for _, s := range m.order {
-		if c.has(s) {
-			longest = max(longest, m.rows[s].delay.report.longest)
-			hops += m.rows[s].delay.report.next
+		r := m.rows[s]
+		switch {
+		case !c.has(s):
+		case m.late.has(s): // it may not know that yet
+			hops += m.allowanceFor(r)
+		default:
+			longest = max(longest, r.delay.report.longest)
+			hops += r.delay.report.next
 		}
 	}
 	if longest <= nearRoundTrip {

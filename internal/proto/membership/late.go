@@ -210,7 +210,12 @@ func (m *Machine) maybeCallVoters(now time.Duration) {
 	haveAllVoters := m.quorumOf(m.dataVoters).of.and(living).len() == len(m.dataVoters)
 	mayBootstrap := haveAllVoters && !slices.ContainsFunc(m.order, hasData)
 	if mayBootstrap || slices.ContainsFunc(m.order, lacks) {
-		longest, _ := m.ownTrips(living)
+		var longest time.Duration
+		for _, s := range m.order {
+			if living.has(s) {
+				longest = max(longest, m.rows[s].delay.Allowance())
+			}
+		}
 		m.votesNeededUntil = now + health.Memory*(m.cfg.TokenTimeout+longest)
 	}
 }

@@ -180,7 +180,8 @@ func (m *Machine) expectSign(now time.Duration) {
 	}
 	wait := m.Retransmit()
 	if m.Travel() > 0 {
-		wait = min(wait, 2*m.Travel()) // for the hurry's way to the holder, and the token's way here
+		// The hurry travels to the holder, and the token travels here.
+		wait = min(wait, max(2*m.Travel(), m.cfg.TokenRetransmit/shortestWait))
 	}
 	m.away.retryAt = min(m.away.retryAt, now+wait)
 }

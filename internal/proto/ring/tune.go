@@ -130,10 +130,11 @@ func (m *Machine) tune(now time.Duration, full, idle bool, mean int) {
 	distance := m.distance()
 	rotation -= distance // smaller windows cannot shorten this part
 	// While the token travels, hosts and links have nothing to do. So they get more time where the timeout allows it.
-	rotation -= min(m.cfg.Rotation, m.cfg.TokenTimeout/12)
+	timeout := m.unloadedTimeout()
+	rotation -= min(m.cfg.Rotation, timeout/12)
 	top := max(m.cfg.top(mean), m.cfg.topAt(distance))
 	f.pause = max(f.pause-1, 0)
-	slow := rotation >= m.cfg.TokenTimeout/6 && !idle
+	slow := rotation >= timeout/6 && !idle
 	switch {
 	case f.loss || slow:
 		if f.pause > 0 || f.personal == m.cfg.PersonalWindow {
@@ -147,7 +148,7 @@ func (m *Machine) tune(now time.Duration, full, idle bool, mean int) {
 	case full && f.personal > top: // the waiting messages became shorter
 		m.setWindows(top)
 		f.reason = WindowsShorter
-	case full && f.pause == 0 && f.personal < top && rotation < m.cfg.TokenTimeout/12:
+	case full && f.pause == 0 && f.personal < top && rotation < timeout/12:
 		step := f.personal / 16
 		if distance > 0 && !f.lowered {
 			step = f.personal / quickStep
