@@ -19,7 +19,9 @@ type Delays struct {
 
 // NetworkTrip returns the longest round trip to a living daemon, without recent queues and load. It is zero if none is
 // known.
-func (m *Machine) NetworkTrip(now time.Duration) time.Duration { return m.order.Membership().NetworkTrip(now) }
+func (m *Machine) NetworkTrip(now time.Duration) time.Duration {
+	return m.order.Membership().NetworkTrip(now)
+}
 
 func (m *Machine) delays(now time.Duration) Delays {
 	d := Delays{RoundTrips: map[string]time.Duration{}, Distance: m.order.Membership().Pace().Distance}
