@@ -9,25 +9,31 @@ import (
 	"evensong/internal/server/config"
 )
 
-// Addresses in different networks choose long timers only beside a released daemon, or beside a timer that is set.
-func TestTimersOfDifferentNetworks(t *testing.T) {
-	const short, long = 250 * time.Millisecond, 2 * time.Second
-	for _, row := range []struct {
-		timers      config.Timers
-		isEmbedded  bool
-		timeout     time.Duration
-		wide, local bool
+// The timers of a file apply to protocols with such a stage. If they do not fit together here, the intervals are
+// adjusted, and the daemon starts.
+func TestTimersOfFile(t *testing.T) {
+	ms := func(n int) time.Duration { return time.Duration(n) * time.Millisecond }
+	for _, r := range []struct {
+		name                                   string
+		file                                   config.Timers
+		again, join, consensus, commit, search time.Duration
 	}{
-		{timeout: short, wide: true},
-		{isEmbedded: true, timeout: short},
-		{timers: config.Timers{Profile: config.ProfileLAN}, timeout: short, local: true},
-		{timers: config.Timers{Profile: config.ProfileWAN}, timeout: long},
-		{timers: config.Timers{Lookup: time.Second}, timeout: long},
-		{timers: config.Timers{TokenTimeout: time.Second}, timeout: time.Second},
+		{"Spread's, near", config.Timers{TokenTimeout: ms(1250), Hurry: ms(500), Alive: ms(250), Seg: ms(500), Join: ms(250), Rep: ms(625), Gather: ms(1250), Form: ms(1250), Lookup: ms(30000)},
+			ms(500), ms(250), ms(1250), ms(1250), ms(30000)},
+		{"some", config.Timers{Gather: ms(200), Join: ms(20)}, ms(25), ms(20), ms(200), ms(100), ms(200)},
+		{"that do not fit", config.Timers{Gather: ms(40), Join: ms(30)}, ms(25), ms(10), ms(40), ms(100), ms(200)},
 	} {
-		got := MembershipConfig(&config.Config{Wide: true, Embedded: row.isEmbedded, Timers: row.timers})
-		if got.TokenTimeout != row.timeout || got.Wide != row.wide || got.Local != row.local {
-			t.Errorf("%+v: the token timeout is %v, Wide is %v, Local is %v", row, got.TokenTimeout, got.Wide, got.Local)
+		c := &config.Config{Timers: r.file}
+		if got := RingConfig(c).TokenRetransmit; got != r.again {
+			t.Errorf("%s: a token is sent again after %v, want %v", r.name, got, r.again)
+		}
+		m := MembershipConfig(c).WithDefaults()
+		if m.JoinInterval != r.join || m.ConsensusTimeout != r.consensus || m.CommitTimeout != r.commit || m.ProbeInterval != r.search {
+			t.Errorf("%s: join %v, consensus %v, commit %v, probe %v, want %v, %v, %v, %v", r.name,
+				m.JoinInterval, m.ConsensusTimeout, m.CommitTimeout, m.ProbeInterval, r.join, r.consensus, r.commit, r.search)
+		}
+		if err := Check(c); err != nil {
+			t.Errorf("%s: %v", r.name, err)
 		}
 	}
 }
