@@ -42,7 +42,7 @@
 //   - If your program stops for longer than [Config.TokenTimeout], for example in a debugger, the other daemons
 //     continue without it. Its clients see that as a network split.
 //   - All daemons of a ring wait for the slowest one. Start therefore triples GOMAXPROCS while a daemon runs. The
-//     daemon raises it further beside busy goroutines, and logs each change. See [Config.MaxProcs]. It changes no other
+//     daemon raises it further for busy goroutines, and logs each change. See [Config.MaxProcs]. It changes no other
 //     setting of the process, and handles no signal. If you size pools of workers by GOMAXPROCS, read it before Start.
 //   - The daemon has all data in memory, and each open map is a further copy. The daemon derives its limits from the
 //     memory of the whole process: the least of the machine's, the container's and GOMEMLIMIT at the start. It does not

@@ -66,7 +66,7 @@ func TestMaxProcsIsLogged(t *testing.T) {
 	}
 }
 
-// Busy goroutines raise GOMAXPROCS. With a value of the program it stays, and the log says what helps.
+// Busy goroutines raise GOMAXPROCS. With an explicit MaxProcs it stays, and the log says what helps.
 func TestBusyGoroutines(t *testing.T) {
 	testlong.Test(t, "seconds of computation")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))

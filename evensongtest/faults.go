@@ -17,7 +17,7 @@ type faults struct {
 	over      bool                // a fault that repeats has ended
 	replaced  uint64              // how often the machine has got an empty disk
 	far       time.Duration       // added to the way of each datagram from or to this machine
-	jitter    time.Duration       // each of them takes up to so much longer
+	jitter    time.Duration       // the maximum random delay of each such datagram
 	in, out   lane                // of the datagrams to and from this machine
 	configure func(*node.Config)  // changes the configuration of the next processes; nil: none does
 	observe   func(*node.Effects) // sees the effects of each input before the network does; nil: none does

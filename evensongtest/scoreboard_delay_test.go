@@ -15,7 +15,7 @@ func delayed(in, out time.Duration) func(*daemon) {
 	}
 }
 
-// jittery lets each packet of a daemon take up to so much longer.
+// jittery adds a random delay, up to a maximum, to each packet of a daemon.
 func jittery(most time.Duration) func(*daemon) {
 	return func(d *daemon) { d.faults.jitter = most }
 }

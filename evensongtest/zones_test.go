@@ -30,7 +30,8 @@ func TestWriteLatency(t *testing.T) {
 				time.Sleep(30 * time.Second)
 				rare := medianWrite(t, c, names, 400*time.Millisecond)
 				busy := medianWrite(t, c, names, 0)
-				t.Logf("zones %s, round trip %v: rare writes take %v, those of a busy caller %v", layout, trip, rare, busy)
+				t.Logf("zones %s, round trip %v: rare writes take %v, those of a busy caller %v",
+					layout, trip, rare, busy)
 				if max(rare, busy) > 4*trip+5*time.Millisecond {
 					t.Error("a write takes more than four round trips")
 				}

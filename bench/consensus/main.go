@@ -127,7 +127,8 @@ func (o *options) Flags(f *flag.FlagSet) {
 		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+", "+embeddedName+", "+noRaiseName+
 			"; evensong=PATH and port=PATH have another checkout or program", parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
-		"; "+usualRows+" is all but big in memory, and put1, put and txn on disk; "+mixRows+" is all that begin with mix; "+
+		"; "+usualRows+" is all but big in memory, and put1, put and txn on disk; "+
+		mixRows+" is all that begin with mix; "+
 		portRows+" is get64 to renew", run.OneOf(append(loadNames(), usualRows, mixRows, portRows)...))
 	f.IntVar(&o.rounds, "rounds", 9, "`ROUNDS` of each setting")
 	f.DurationVar(&o.load, "time", 400*time.Millisecond, "`TIME` of each load")

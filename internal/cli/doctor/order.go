@@ -83,7 +83,8 @@ func groupBy(ring []string, zones [][]string) []string {
 
 // orderAdvice says how to change the ring order of a daemon's cluster.
 func orderAdvice(s *admin.Status) string {
-	const byName = "the ring follows the names, so begin each %s with its zone. A daemon with a new name is a new member"
+	const byName = "the ring follows the names, so begin each %s with its zone. " +
+		"A daemon with a new name is a new member"
 	switch {
 	case s.Embedded:
 		return fmt.Sprintf(byName, "Config.Name")

@@ -80,7 +80,7 @@ type Input struct {
 	ClientID uint64        // random id by which a client finds its new registration
 	ReadID   uint64        // one of Effects.ReadIndexes
 	Position data.Position // a read must see all entries before it; zero: request a read index
-	Began    time.Duration // when the daemon has received a latest read; zero: the read is no such one
+	Began    time.Duration // when the daemon received a latest read; zero for other reads
 	Open     *Open
 	Terms    *Terms
 	JSON     *JSONRequest

@@ -29,7 +29,7 @@ const (
 
 // Limits are the round trips against which a Delay judges its path.
 type Limits struct {
-	Headroom time.Duration // the timers tolerate so much more than the usual round trip
+	Headroom time.Duration // the timers tolerate this much more than the usual round trip
 	IsFixed  bool          // the timers do not follow the distance, so they tolerate only Headroom
 	Distance time.Duration // a longer round trip never counts as distance
 }
@@ -39,7 +39,7 @@ type Delay struct {
 	trip      rtt.Estimator
 	usual     time.Duration
 	sampledAt time.Duration
-	longFor   time.Duration // for so long, all samples have been much longer than the usual round trip
+	longFor   time.Duration // how long all samples have been much longer than the usual round trip
 
 	allowance time.Duration
 	peak      time.Duration // the longest round trip since peakFrom

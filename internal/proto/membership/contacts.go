@@ -158,7 +158,7 @@ func (m *Machine) release(now time.Duration, c *contact, fx *Effects) {
 	j := c.held
 	c.held = nil
 	if j != nil && now-c.heldAt <= m.timers.gather {
-		j.Timing.Sent += packet.StampOf(now - c.heldAt) // the wait here is no part of a round trip
+		j.Timing.Sent += packet.StampOf(now - c.heldAt) // the wait here is not part of a round trip
 		j.Timing.Echoes = nil
 		m.handleJoin(now, c.addr, c.heldProbe, j, fx)
 	}

@@ -66,7 +66,7 @@ func (m *Machine) ownTrips(c set) (longest, next time.Duration) {
 	return longest, m.allowanceFor(m.neighbor(c, 1))
 }
 
-// allowanceFor returns the round trip to r for which the timers allow. A late member keeps that from before its delay.
+// allowanceFor returns the round trip to r for which the timers allow. For a late member, it is the usual round trip.
 func (m *Machine) allowanceFor(r *row) time.Duration {
 	if m.late.has(r.slot) && m.Estimates() {
 		return r.delay.Usual()

@@ -65,7 +65,8 @@ func TestFailureBlamesSlowMember(t *testing.T) {
 		m.countFailure(d.local(), m.confSet, prompt, &Effects{})
 	}
 	if prompt.vetoUntil != 0 || slow.vetoUntil == 0 {
-		t.Errorf("LIVE-16: the vetoes of the prompt and the slow daemon end at %v, %v", prompt.vetoUntil, slow.vetoUntil)
+		t.Errorf("LIVE-16: the vetoes of the prompt and the slow daemon end at %v, %v",
+			prompt.vetoUntil, slow.vetoUntil)
 	}
 }
 

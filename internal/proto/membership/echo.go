@@ -33,10 +33,10 @@ type delay struct {
 	report  delayReport
 	isNoted bool // the log says that it is late
 
-	arrivesAt time.Duration // until then it waits as a distant newcomer; zero: it is none
+	arrivesAt time.Duration // until then it waits as a distant newcomer; zero: it is not a newcomer
 }
 
-// delayReport is what a daemon says about its own paths. See packet.Timing.
+// delayReport is a daemon's report about its own paths. See packet.Timing.
 type delayReport struct {
 	longest, next time.Duration
 	late          set

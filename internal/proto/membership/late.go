@@ -254,7 +254,7 @@ func (m *Machine) Late(now time.Duration) (names []string) {
 	return names
 }
 
-// HandleSlow reports that the program which embeds this daemon slows it greatly. The owner repeats that every second.
+// HandleSlow reports that the program which embeds this daemon slows it greatly. The owner calls it twice a second.
 // A daemon with chosen timers, or with clients of groups, stays in until the token times out.
 func (m *Machine) HandleSlow(now time.Duration, fx *Effects) {
 	isUnsound := m.health.Slowed(m.healthTime(now))

@@ -155,7 +155,7 @@ func announced(timeout time.Duration, level uint8) uint32 {
 	return millis(timeout)<<level + uint32(level)
 }
 
-// timeoutMillis is announced for a daemon with this one's file.
+// timeoutMillis returns the token timeout that a daemon with the same file announces at a level of overload.
 func (m *Machine) timeoutMillis(level uint8) uint32 { return announced(m.cfg.TokenTimeout, level) }
 
 // isMyTimeout reports whether the token timeout in a Join comes from a file like mine.

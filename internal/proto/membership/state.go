@@ -147,7 +147,7 @@ type links struct {
 	lossAt time.Duration // when a packet of a member was last missing
 }
 
-// delays has what follows from the round trips (distance.go, late.go).
+// delays has the state derived from the round trips (distance.go, late.go).
 type delays struct {
 	late             set           // daemons behind late paths, which this daemon keeps out
 	isLateItself     bool          // they have the majority, and keep this daemon out too

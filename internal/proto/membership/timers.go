@@ -15,7 +15,7 @@ type timers struct {
 	conditions
 
 	token        time.Duration // the token timeout for the number of daemons
-	stall        time.Duration // a daemon that stalls so long ends the ring
+	stall        time.Duration // a daemon that stalls for this long ends the ring
 	join         time.Duration // between two Joins
 	announce     time.Duration // at least between a packet to all and an additional probe
 	goodbye      time.Duration // between two good-byes
@@ -88,7 +88,7 @@ func newTimers(cfg *Config, c conditions) timers {
 	return t
 }
 
-// The timers allow for so many rotations or round trips. Each number has room for lost packets.
+// The timers allow for this many rotations or round trips. Each number has a margin for lost packets.
 const (
 	tokenRotations   = 4  // a token needs one, and each loss costs another
 	commitRotations  = 4  // the Commit token needs two
@@ -105,7 +105,7 @@ func (d Distance) token(near time.Duration) time.Duration {
 	return atDistance(near, tokenRotations*d.Rotation)
 }
 
-// gather returns the same for a wait for the Joins of other daemons.
+// gather returns the wait for the Joins of other daemons, given that wait on a local network.
 func (d Distance) gather(near time.Duration) time.Duration {
 	return atDistance(near, gatherTrips*d.RoundTrip)
 }

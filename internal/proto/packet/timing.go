@@ -10,7 +10,7 @@ import (
 // A Stamp is a reading of a daemon's clock in microseconds. It wraps around after 71 minutes.
 type Stamp uint32
 
-// StampOf returns the stamp of a time, or the difference between two stamps that lie so far apart.
+// StampOf returns the stamp of a time. For a duration, it returns the difference between two stamps.
 func StampOf(t time.Duration) Stamp { return Stamp(t / time.Microsecond) }
 
 // Age returns the time from s until now. It is negative if s is later.

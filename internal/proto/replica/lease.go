@@ -30,9 +30,9 @@ const (
 	// leaseRotations limits a lease by the distance, so that load on a local network does not lengthen it. A tick waits
 	// one rotation for the token, and is stable after two more.
 	leaseRotations = 5
-	// leaseSpare is added to the time of two ticks. Programs ask for a renewal when so much of the lease is left.
+	// leaseSpare is added to the time of two ticks. Programs ask for a renewal when this much of the lease is left.
 	leaseSpare = leaseTime / 2
-	// activeLeases is for how many leases after a read a distant daemon renews by itself.
+	// activeLeases is the number of lease periods after a read in which a distant daemon renews by itself.
 	activeLeases = 10
 )
 
@@ -42,7 +42,7 @@ type lease struct {
 	ticked      time.Duration // when the last tick was sent; zero: never
 	ticksLength time.Duration // of the lease that it has asked for
 	renewAt     time.Duration // when the timer sends the next tick; zero: only a read does
-	activeUntil time.Duration // the timer stops then, so programs must ask again before
+	activeUntil time.Duration // the timer stops then, so programs must ask again before that time
 	reads       []read        // in the order of their marks
 }
 

@@ -19,7 +19,7 @@ const reviewTime = 30 * time.Second
 
 // bounding is the state of the bound in the present configuration.
 type bounding struct {
-	raised      data.ReadBound // Length: what this replica has proposed; Since: of the bound at that time
+	raised      data.ReadBound // Length: this replica's proposal; Since: of the bound at that time
 	reviewed    data.Position  // Since of the committed bound that is under review
 	reviewAt    time.Duration  // zero: there is nothing to lower
 	longestTick time.Duration  // the longest lease above leaseTime that a member has asked for in this review

@@ -109,8 +109,8 @@ func (m *Machine) waitBesideReleases() {
 	}
 }
 
-// waitForEarlierData lets a new family wait for the leases of absent daemons, because no member need know their ticks
-// or their bound.
+// waitForEarlierData lets a new family wait for the leases of absent daemons, because the members may not know their
+// ticks or their bound.
 func (m *Machine) waitForEarlierData(from logSummary, epoch data.Epoch) {
 	mayMissHolder := m.missesDaemon() || m.missesVoter(from, epoch)
 	if m.level1 && mayMissHolder && !m.isFirstData(from, epoch) {

@@ -32,8 +32,8 @@ const (
 	nearTime = 500 * time.Microsecond
 	busyTime = 10 * time.Millisecond
 
-	leastRepeat = 2 * time.Millisecond // before a question is repeated, because hosts often pause for so long
-	directTries = 3                    // the order is asked no sooner than after so many questions
+	leastRepeat = 2 * time.Millisecond // before a question is repeated, because hosts often pause for this long
+	directTries = 3                    // a read waits this many repeat times before it sends a Safe message
 )
 
 // questions are the direct questions of this replica in the present configuration.

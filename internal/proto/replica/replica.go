@@ -27,7 +27,7 @@
 //	content.go  a log with its snapshot    size.go     the bytes that a log takes
 //	lease.go    reads of the newest state without a message between daemons
 //	lease_wait.go  the wait for the leases of absent daemons; lease_bound.go has their bound in the log
-//	distance.go   what the replica knows of the network
+//	distance.go   the replica's estimate of the network's delay
 //	readindex.go  reads of the newest state that ask other daemons
 //	direct.go   writes before the delivery, and holds outside the order
 //	diskerror.go  disks that cannot write

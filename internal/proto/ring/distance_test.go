@@ -196,7 +196,8 @@ func TestFarSendsNoCopies(t *testing.T) {
 			}
 			hurries := w.datagrams(packet.KindHurry)
 			if copies > 0 || hurries > 2*messages {
-				t.Errorf("far-copies: %d members, %v: %d copies of the token, %d hurries", members, trip, copies, hurries)
+				t.Errorf("far-copies: %d members, %v: %d copies of the token, %d hurries",
+					members, trip, copies, hurries)
 			}
 			for _, m := range w.members {
 				if m.probes > members || m.m.path.Single() {

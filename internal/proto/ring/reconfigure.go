@@ -62,7 +62,7 @@ func (c Config) Stretched(wait, repeat float64) Config {
 	return c
 }
 
-// AtDistance returns c for a ring in which the token timeout of every member allows for a token that travels so long.
+// AtDistance returns c for a ring in which the token timeout of every member allows for the given rotation time.
 // Beside members of older releases, rotation must be zero.
 func (c Config) AtDistance(rotation time.Duration) Config {
 	if rotation == 0 {

@@ -15,7 +15,7 @@ import (
 // long sample usually comes from a pause of a host.
 const RecentSamples = 3
 
-// leastSpan is how long the shortest sample stands for the path, at least. After twice that time, the estimate has
+// leastSpan is the minimum time for which the shortest sample is kept. After twice that time, the estimate has
 // followed a longer route.
 const leastSpan = 10 * time.Second
 

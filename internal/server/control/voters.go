@@ -21,7 +21,7 @@ import (
 // An operator's request about the replicated data is a message that all daemons read. So its outcome shows in the
 // replica, not in an answer.
 const (
-	agreeTime     = 3 * time.Second // to wait for the outcome, beside the delay that the replica expects
+	agreeTime     = 3 * time.Second // to wait for the outcome, in addition to the delay that the replica expects
 	mostAgreeTime = 9 * time.Second // with that delay; a request ends after 10 s
 	agreePause    = 10 * time.Millisecond
 )
