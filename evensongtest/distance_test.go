@@ -180,6 +180,7 @@ func TestChosenTimersStay(t *testing.T) {
 			t.Fatalf("LIVE-17: the token timeout is %v, and the daemon advises %v", timeout, need)
 		}
 		c = Config{Delay: delay}.start(t, need, names)
+		time.Sleep(25 * time.Second)
 		if c.hasLogged(warning) {
 			t.Errorf("LIVE-17: the advised token timeout of %v is too short", need)
 		}

@@ -15,6 +15,9 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
+// farthest is the longest round trip that becomes distance.
+const farthest = 300 * time.Millisecond
+
 // A lateTrial has one daemon that becomes late, and programs at the others.
 type lateTrial struct {
 	*Cluster
@@ -64,6 +67,20 @@ func (x *lateTrial) watch(length, pause time.Duration) {
 	}
 }
 
+// watchReturn watches the rest of a delay's first minute, and the change in which a distant daemon returns. Only that
+// change may take longer than maxPause.
+func (x *lateTrial) watchReturn(trip time.Duration) {
+	x.watch(health.SteadyTime-6*time.Second, maxPause)
+	pause := maxPause
+	if trip <= farthest {
+		pause = max(pause, 9*trip)
+	}
+	x.watch(10*time.Second, pause)
+	x.updates.mu.Lock()
+	defer x.updates.mu.Unlock()
+	x.updates.longest = 0
+}
+
 // expect demands that the late daemon is a member, or else that it and the others report it as late.
 func (x *lateTrial) expect(when string, isIn bool) {
 	x.t.Helper()
@@ -94,24 +111,17 @@ func TestLateDaemon(t *testing.T) {
 					in := trip / 2 * time.Duration(seed/5%3)
 					x.inject(delayed(in, trip-in), x.late)
 					x.watch(4*time.Second+2*trip, maxPause)
-					if trip >= 300*time.Millisecond {
+					if trip >= farthest {
 						x.expect("during the delay", false)
 					}
-					isDistance := trip <= 300*time.Millisecond
-					pause := maxPause
-					if isDistance {
-						pause = max(pause, 9*trip)
-					}
-					rest := span(0, 292*time.Second)
-					if trip == 300*time.Millisecond {
-						rest = max(rest, health.SteadyTime)
-					}
-					if rest > 0 {
-						x.watch(rest, pause)
-						x.expect("after a minute", isDistance)
+					rest := span(0, 4*time.Minute)
+					if rest > 0 || trip == farthest {
+						x.watchReturn(trip)
+						x.watch(rest, maxPause)
+						x.expect("after a minute", trip <= farthest)
 					}
 					x.inject(delayed(0, 0), x.late)
-					x.watch(maxReturn, pause)
+					x.watch(maxReturn, maxPause)
 					x.expect("after the delay", true)
 				})
 			}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
 
@@ -15,13 +14,8 @@ import (
 // candidates of a change. Each daemon reports its longest path and the path to its successor, so all of them compute
 // about the same distance. timers.go derives the times from it.
 
-const (
-	// nearRoundTrip is the longest round trip of a local network.
-	nearRoundTrip = 5 * time.Millisecond
-	// WideTokenTimeout is the token timeout of the profile for wide-area networks. A rotation between continents takes
-	// up to about a second, and one lost token must not end the ring.
-	WideTokenTimeout = 2 * time.Second
-)
+// nearRoundTrip is the longest round trip of a local network.
+const nearRoundTrip = 5 * time.Millisecond
 
 // Distance is the delay of the network that the timers allow for. Both times are zero on a local network.
 type Distance struct {
@@ -107,43 +101,6 @@ func (m *Machine) distanceInForce(now time.Duration) Distance {
 		return Distance{}
 	}
 	return m.distanceOf(m.counted(now))
-}
-
-// isReleased reports whether the daemon's own packets show that it runs a release below evs.Level1.
-func (r *row) isReleased() bool { return r.timeout != 0 && !r.offersLevel1() }
-
-// baseTimeout returns the token timeout without the factors for size, overload and distance. See Config.Wide.
-func (m *Machine) baseTimeout(now time.Duration) time.Duration {
-	isReleasedPeer := func(s int) bool {
-		r := m.rows[s]
-		return r.isReleased() && (m.confSet.has(s) || m.isLiving(now, r))
-	}
-	if m.cfg.Wide && slices.ContainsFunc(m.order, isReleasedPeer) {
-		return WideTokenTimeout
-	}
-	return m.cfg.TokenTimeout
-}
-
-// timeoutForReleases returns the token timeout for a packet without the fields of evs.Level1, in milliseconds. A
-// released daemon with the same file expects that value.
-func (m *Machine) timeoutForReleases() uint32 {
-	if m.cfg.Wide {
-		return announced(WideTokenTimeout, m.health.Level())
-	}
-	return m.timeoutMillis(m.health.Level())
-}
-
-// timeoutIn returns the token timeout of a packet's sender in milliseconds. It undoes timeoutForReleases.
-func (m *Machine) timeoutIn(j *packet.Join) uint32 {
-	if j.Level1 || (!m.cfg.Wide && !j.Features.Has(evs.Level1)) {
-		return j.TokenTimeout
-	}
-	for level := range uint8(health.MaxLevel + 1) {
-		if j.TokenTimeout == announced(WideTokenTimeout, level) {
-			return m.timeoutMillis(level)
-		}
-	}
-	return j.TokenTimeout
 }
 
 // TimersTooShort reports whether an operator has chosen timers with which the living daemons can hardly form one ring.

@@ -133,7 +133,7 @@ var settings = []Setting{
 		"File with the key that encrypts and authenticates traffic between daemons. Set it if other machines can reach the network.",
 		func(c *Config) field { return path(&c.Local.KeyFile) }},
 
-	{"Timers", "TokenTimeout", "token-timeout", "DURATION", "250 ms; 2 s with WAN", OnReload,
+	{"Timers", "TokenTimeout", "token-timeout", "DURATION", "250 ms, more at a distance; 2 s with WAN", OnReload,
 		"Time without a token after which the daemons assume a failure. Raise it if healthy daemons leave the membership. Should be the same on all daemons.",
 		func(c *Config) field { return duration(&c.Timers.TokenTimeout, time.Millisecond) }},
 	{"Timers", "FastExclusion", "fast-exclusion", "WORD", "auto", OnReload,

@@ -93,17 +93,17 @@ func (p *procsPolicy) wanted(now time.Duration, s schedulerSample) int {
 // takes a goroutine out of turn. The zero value has no samples.
 type slowStreak struct {
 	reportAt time.Duration // when the next report is due
-	rotation time.Duration // of the token, before the streak; zero: none was known
+	rotation time.Duration // of the token, before the streak
 	wasShort bool          // the last wait was short
 	isLogged bool
 }
 
 // limit returns the shortest wait that is long. It ignores the round trip during a streak, which includes the waits.
 func (k *slowStreak) limit(roundTrip time.Duration) time.Duration {
-	if k.reportAt == 0 || k.rotation == 0 {
-		k.rotation = roundTrip
+	if k.reportAt == 0 {
+		k.rotation = max(roundTrip, localRotation)
 	}
-	return slowFactor * max(k.rotation, localRotation)
+	return slowFactor * k.rotation
 }
 
 // shouldReport records a sample, and says whether the machine must learn that the loop is slow.
@@ -171,7 +171,9 @@ func (c *core) judgeWait(s schedulerSample) {
 	if !isNode || c.stopped {
 		return
 	}
-	isLong := s.isCrowded() && s.wait >= c.slow.limit(m.NetworkTrip(c.now))
+	trip := m.NetworkTrip(c.now)
+	isDistant := trip > 2*s.wait // a streak can begin before the first measurement
+	isLong := s.isCrowded() && s.wait >= c.slow.limit(trip) && !isDistant
 	if !c.slow.shouldReport(c.now, isLong) {
 		return
 	}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
+	"evensong/internal/proto/packet"
+)
+
+// Releases below evs.Level1 choose their timers by the addresses of the daemons. Beside them, this daemon does too.
+
+// WideTokenTimeout is the token timeout of the profile for wide-area networks. A rotation between continents takes
+// up to about a second, and one lost token must not end the ring.
+const WideTokenTimeout = 2 * time.Second
+
+// isReleased reports whether the daemon's own packets show that it runs a release below evs.Level1.
+func (r *row) isReleased() bool { return r.timeout != 0 && !r.offersLevel1() }
+
+// baseTimeout returns the token timeout without the factors for size, overload and distance. See Config.Wide.
+func (m *Machine) baseTimeout(now time.Duration) time.Duration {
+	isReleasedPeer := func(s int) bool {
+		r := m.rows[s]
+		return r.isReleased() && (m.confSet.has(s) || m.isLiving(now, r))
+	}
+	if m.cfg.Wide && slices.ContainsFunc(m.order, isReleasedPeer) {
+		return WideTokenTimeout
+	}
+	return m.cfg.TokenTimeout
+}
+
+// timeoutForReleases returns the token timeout for a packet without the fields of evs.Level1, in milliseconds. A
+// released daemon with the same file expects that value.
+func (m *Machine) timeoutForReleases() uint32 {
+	if m.cfg.Wide {
+		return announced(WideTokenTimeout, m.health.Level())
+	}
+	return m.timeoutMillis(m.health.Level())
+}
+
+// timeoutIn returns the token timeout of a packet's sender in milliseconds. It undoes timeoutForReleases.
+func (m *Machine) timeoutIn(j *packet.Join) uint32 {
+	if j.Level1 || (!m.cfg.Wide && !j.Features.Has(evs.Level1)) {
+		return j.TokenTimeout
+	}
+	for level := range uint8(health.MaxLevel + 1) {
+		if j.TokenTimeout == announced(WideTokenTimeout, level) {
+			return m.timeoutMillis(level)
+		}
+	}
+	return j.TokenTimeout
+}
