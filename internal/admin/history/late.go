@@ -10,7 +10,7 @@ const LateText = "answers late, and stays out so that it does not delay the othe
 // LateAdvice says what an operator can do about a late daemon.
 func LateAdvice(name string) string {
 	return "check whether other traffic fills the link of " + name + ", or whether its log names busy goroutines. " +
-		"It returns by itself"
+		"It returns when the delay ends. A lasting round trip above 300 ms needs TokenTimeout"
 }
 
 // late finds out whether a daemon that has left, or this one, stays out because it answers late.
