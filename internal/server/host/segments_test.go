@@ -144,7 +144,7 @@ func TestInterfaces(t *testing.T) {
 	}
 }
 
-// Default timers depend on the network: near or wide. Configured values have priority.
+// Addresses do not choose the default timers. Configured values have priority.
 func TestTimerProfiles(t *testing.T) {
 	const near = "Spread_Segment 10.1.0.255 { a 10.1.0.1  b 10.1.0.2 }\n"
 	for _, r := range []struct {
@@ -152,10 +152,10 @@ func TestTimerProfiles(t *testing.T) {
 		want       time.Duration
 	}{
 		{"near", near, 250 * time.Millisecond},
-		{"wide", twoSites, 2 * time.Second},
+		{"wide", twoSites, 250 * time.Millisecond},
 		{"near, said to be wide", near + "TimerProfile = WAN", 2 * time.Second},
 		{"wide, said to be near", twoSites + "TimerProfile = LAN", 250 * time.Millisecond},
-		{"wide, left open", twoSites + "TimerProfile = auto", 2 * time.Second},
+		{"wide, left open", twoSites + "TimerProfile = auto", 250 * time.Millisecond},
 		{"wide, with a timer", twoSites + "TokenTimeout = 700", 700 * time.Millisecond},
 	} {
 		h, err := assembled(t, r.file, "a", nil)
