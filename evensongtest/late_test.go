@@ -248,3 +248,14 @@ func TestLateMemberKeepsTimers(t *testing.T) {
 		}
 	})
 }
+
+// LIVE-16: answers that arrive just at the end of a roll call do not part the accusers.
+func TestLateAnswerToRollCall(t *testing.T) {
+	for seed := range testseed.Of(t, 12, 300) {
+		synctest.Test(t, func(t *testing.T) {
+			x := newLateTrial(t, shapeOf(seed/12), 4*seed-1)
+			x.inject(delayed(0, 20*time.Millisecond+time.Duration(seed/4%4)*2500*time.Microsecond), x.late)
+			x.watch(time.Second, maxPause)
+		})
+	}
+}

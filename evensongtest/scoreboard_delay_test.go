@@ -21,7 +21,7 @@ func jittery(most time.Duration) func(*daemon) {
 }
 
 // downloading fills a daemon's link of 20 Mbit/s. Like TCP, the download speeds up until the queue overflows, and then
-// lets a third of it drain.
+// lets about a third of it drain.
 func downloading(queue time.Duration) func(*daemon) {
 	const step = 5 * time.Millisecond
 	const byteTime = 400 * time.Nanosecond
@@ -33,7 +33,7 @@ func downloading(queue time.Duration) func(*daemon) {
 		_, fits := d.faults.in.pass(d.c.now(), int(step*5/4/byteTime))
 		rest := step
 		if !fits {
-			rest = queue / 3
+			rest = queue/6 + time.Duration(d.c.rnd.Int64N(int64(queue/3)))
 		}
 		d.c.after(rest, func() { send(d) })
 	}

@@ -81,6 +81,8 @@ func (m *Machine) keepPace(now time.Duration) {
 		c.slowest = max(c.slowest, t*patientHalves/2)
 	}
 	m.timers = newTimers(&m.cfg, c)
+	m.timers.pause = m.pauseAt(m.ExpectedDistance())
+	m.timers.nearPause = m.pauseAt(Distance{})
 	if hasShrunk && m.limitAt != 0 && m.waitEnd() != 0 {
 		m.limitAt = max(m.waitEnd(), now)
 	}

@@ -31,6 +31,8 @@ type timers struct {
 	reach        time.Duration // two members may be out of each other's reach so long
 	leastVeto    time.Duration // a large cluster needs so long to agree on a ring that respects a veto
 	isDistant    bool          // the distance lengthens a change
+
+	pause, nearPause time.Duration // see Pause; the same without the distance
 }
 
 // conditions are what the timers follow.
@@ -219,10 +221,10 @@ func (m *Machine) windowOf(r *row) time.Duration {
 
 // Pause returns the longest time for which the ring is expected to stand still when a member hangs. The others miss the
 // token, wait for that member to gather, and form the next ring. It follows the timers of the majority.
-func (m *Machine) Pause() time.Duration { return m.pauseAt(m.ExpectedDistance()) }
+func (m *Machine) Pause() time.Duration { return m.timers.pause }
 
 // DistancePause returns the part of Pause that follows from measured round trips.
-func (m *Machine) DistancePause() time.Duration { return m.Pause() - m.pauseAt(Distance{}) }
+func (m *Machine) DistancePause() time.Duration { return m.timers.pause - m.timers.nearPause }
 
 func (m *Machine) pauseAt(d Distance) time.Duration {
 	c, cfg := m.timers.conditions, &m.cfg

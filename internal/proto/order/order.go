@@ -192,6 +192,7 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 			j.Features, j.Length = h.Features, len(b)
 			j.Condition = h.Condition
 			m.membership.HandleJoin(now, from, h.Kind == packet.KindProbe, j, &m.mfx)
+			m.followVerdict(now, j)
 		}
 	case packet.KindPart:
 		m.handlePart(now, from, &h, body, fx)

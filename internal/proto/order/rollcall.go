@@ -7,6 +7,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
+	"evensong/internal/proto/packet"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/seq"
 )
@@ -50,9 +51,10 @@ type rollCall struct {
 	missed    [membership.MaxRollCall]uint8 // rounds in a row that have counted
 	accused   uint16
 	calls     [membership.MaxRollCall]lastCall
+	told      lastCall // the last call of this member that accused others
 }
 
-// lastCall is the last call of another member.
+// lastCall is the last call of a member.
 type lastCall struct {
 	accused uint16
 	at      time.Duration
@@ -184,6 +186,9 @@ func (m *Machine) endRoll(now time.Duration) {
 func (m *Machine) call(now time.Duration, flag uint64, fx *Effects) {
 	c := &m.roll
 	c.round++
+	if c.accused != 0 {
+		c.told = lastCall{c.accused, now}
+	}
 	c.answered = 1 << m.ring.Me()
 	c.at = now + m.rollStep(now)
 	number := c.round<<roundShift | flag | uint64(c.accused)
@@ -244,6 +249,30 @@ func (m *Machine) judgeRoll(now time.Duration) {
 		}
 	}
 	m.membership.HandleSilent(now, silent, now-c.began, &m.mfx)
+}
+
+// followVerdict runs after a Join. If its sender has excluded the members that this one has just accused, this member
+// excludes them too. Otherwise their late answers could leave the sender alone with its verdict, and outside the next
+// ring (LIVE-16). The membership itself waits for a sender that is not accusable.
+func (m *Machine) followVerdict(now time.Duration, j *packet.Join) {
+	c := &m.roll
+	isWithdrawn := c.told.accused&^c.accused != 0 && now-c.told.at <= waitSteps*m.rollStep(now)
+	sender := &j.Procs[0]
+	hasLeft := isWithdrawn && j.State == packet.StateGather && sender.Ring == m.conf.ID.New
+	if !hasLeft || j.Condition&packet.Accusable == 0 {
+		return
+	}
+	var silent []evs.ProcID
+	for i := range j.Procs {
+		member := m.conf.Index(j.Procs[i].ID)
+		if member >= 0 && c.told.accused&(1<<member) != 0 && !sender.Heard.Has(i) {
+			silent = append(silent, j.Procs[i].ID)
+		}
+	}
+	if len(silent) > 0 {
+		c.told = lastCall{}
+		m.membership.HandleSilent(now, silent, now-c.began, &m.mfx)
+	}
 }
 
 // SetAudience says which programs at this daemon would notice a short exclusion.
