@@ -3,6 +3,7 @@
 package evensongtest
 
 import (
+	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -256,6 +257,23 @@ func TestLateAnswerToRollCall(t *testing.T) {
 			x := newLateTrial(t, shapeOf(seed/12), 4*seed-1)
 			x.inject(delayed(0, 20*time.Millisecond+time.Duration(seed/4%4)*2500*time.Microsecond), x.late)
 			x.watch(time.Second, maxPause)
+		})
+	}
+}
+
+// LIVE-16: the start and the end of a random delay stop no other daemon.
+func TestLateAtRandom(t *testing.T) {
+	for seed := range testseed.Of(t, 3, 500) {
+		synctest.Test(t, func(t *testing.T) {
+			x := newLateTrial(t, shapeOf(seed), seed%126)
+			r := rand.New(rand.NewPCG(seed, 3))
+			trip := time.Duration(20+r.IntN(20)) * time.Millisecond << r.IntN(7)
+			in := trip / 2 * time.Duration(r.IntN(3))
+			t.Logf("the round trip is %v, and its way in %v", trip, in)
+			x.inject(delayed(in, trip-in), x.late)
+			x.watch(2*time.Second+2*trip, maxPause)
+			x.inject(delayed(0, 0), x.late)
+			x.watch(3*time.Second+2*trip, maxPause)
 		})
 	}
 }
