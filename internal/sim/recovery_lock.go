@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"evensong/internal/proto/dataserver"
 )
 
 // A program holds a lock, and its network fails. Then the daemons begin empty, or an operator recovers. The next holder
@@ -44,12 +46,17 @@ func (r *recoveryRun) lockAcrossNewData() {
 	for _, h := range w.hosts {
 		programs = append(programs, r.startLocker(h, judge))
 	}
-	if !r.beginNewData() {
+	isRecovered := r.rnd.IntN(3) > 0
+	if !r.beginNewData(isRecovered) {
 		return
 	}
-	r.restartSome()
+	limit := healTime
+	hasRestarted := r.restartSome()
+	if isRecovered && hasRestarted { // the daemon has not seen that the recovery had all voters
+		limit += dataserver.MaxEstimatedLease - dataserver.SessionTime
+	}
 	nextHolds := func() bool { return slices.ContainsFunc(programs[1:], (*locker).holds) }
-	if r.await("DATA-8", "no program gets the lock in the new data", healTime, nextHolds) && isJudged {
+	if r.await("DATA-8", "no program gets the lock in the new data", limit, nextHolds) && isJudged {
 		w.stats.Steps[locksAcross]++
 	}
 	r.heals("DATA-1")
@@ -81,11 +88,11 @@ func (p *locker) retire() {
 	p.c.hang(true)
 }
 
-// beginNewData replaces the disks of the daemons. If one voter keeps its disk, an operator then recovers.
-func (r *recoveryRun) beginNewData() bool {
+// beginNewData replaces the disks of the daemons. For a recovery by an operator, one voter keeps its disk.
+func (r *recoveryRun) beginNewData(isRecovered bool) bool {
 	w := r.w
 	var survivor *host
-	if r.rnd.IntN(3) > 0 {
+	if isRecovered {
 		survivor = w.hosts[r.rnd.IntN(len(w.voters))]
 	}
 	for _, h := range w.hosts {
@@ -110,13 +117,15 @@ func (r *recoveryRun) beginNewData() bool {
 	return r.await("DATA-1", "new data does not begin", healTime, func() bool { return isComplete(w.hosts...) })
 }
 
-// restartSome restarts no daemon, one or all, soon after the data has begun.
-func (r *recoveryRun) restartSome() {
+// restartSome restarts no daemon, one or all, soon after the data has begun. It reports whether any restarts.
+func (r *recoveryRun) restartSome() bool {
 	w := r.w
 	w.runUntil(w.now + r.between(0, time.Second/2))
 	choices := [][]*host{nil, {r.anyOf(w.hosts)}, w.hosts}
-	for _, h := range choices[r.rnd.IntN(len(choices))] {
+	chosen := choices[r.rnd.IntN(len(choices))]
+	for _, h := range chosen {
 		h.crash()
 		h.start()
 	}
+	return len(chosen) > 0
 }
