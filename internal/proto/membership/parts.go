@@ -4,6 +4,7 @@ package membership
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -18,6 +19,13 @@ import (
 // partsAfter is how many Joins or probes in a row must say that their sender does not hear this daemon.
 const partsAfter = 6
 
+// Some paths carry less than a packet.BaseDatagram. So after shortPartsAfter such probes, packets up to that length go
+// in parts of shortPart bytes.
+const (
+	shortPartsAfter = 3 * partsAfter
+	shortPart       = 512
+)
+
 // noteHearing notes whether r, which has just spoken after so long a silence, says that it hears me.
 func (m *Machine) noteHearing(now time.Duration, r *row, silence time.Duration) {
 	if m.Starved(now) {
@@ -29,20 +37,33 @@ func (m *Machine) noteHearing(now time.Duration, r *row, silence time.Duration) 
 		r.unheard++
 	}
 	r.inParts = r.inParts || r.unheard >= partsAfter || silence > m.windowOf(r)
+	isExplained := r.condition&packet.StaysOut != 0 || r.delay.IsLate() || r.state != packet.StateOperational
+	if r.heard.has(0) || isExplained {
+		r.unexplained = 0
+	} else {
+		r.unexplained++
+	}
+	if r.unexplained >= shortPartsAfter && r.features.Has(evs.FeatureParts) && !m.isLarge() {
+		r.inShortParts = true
+	}
 }
 
 // sendLong sends a packet that may be long. Daemons that need no parts, or take none, get it whole, and the others in
 // parts. Addresses from which nothing has come get both.
 func (m *Machine) sendLong(now time.Duration, to []netip.AddrPort, b []byte, kind packet.Kind, fx *Effects) {
 	whole, parts := to, []netip.AddrPort(nil)
+	partBytes := packet.BaseDatagram
 	if len(b) > packet.BaseDatagram {
 		whole, parts = m.divide(now, to)
+	} else if len(b) > shortPart {
+		whole, parts = m.divideShort(to)
+		partBytes = shortPart
 	}
 	if len(whole) > 0 {
 		fx.Sends = append(fx.Sends, packet.Send{To: whole, Bytes: b, Kind: kind})
 	}
 	if len(parts) > 0 {
-		for _, p := range m.sealer.Split(b, packet.BaseDatagram) {
+		for _, p := range m.sealer.Split(b, partBytes) {
 			fx.Sends = append(fx.Sends, packet.Send{To: parts, Bytes: p, Kind: packet.KindPart, Single: true})
 		}
 	}
@@ -74,4 +95,18 @@ func (m *Machine) divide(now time.Duration, to []netip.AddrPort) (whole, parts [
 		}
 	}
 	return whole, parts
+}
+
+// divideShort separates the addresses that get short parts from the others.
+func (m *Machine) divideShort(to []netip.AddrPort) (whole, parts []netip.AddrPort) {
+	for _, s := range m.order {
+		r := m.rows[s]
+		if r.inShortParts && m.isLiving(m.rows[0].rowAt, r) && slices.Contains(to, r.addr) {
+			parts = append(parts, r.addr)
+		}
+	}
+	if len(parts) == 0 {
+		return to, nil
+	}
+	return slices.DeleteFunc(slices.Clone(to), func(a netip.AddrPort) bool { return slices.Contains(parts, a) }), parts
 }

@@ -36,3 +36,21 @@ func TestLongJoinsOnPathsThatDropThem(t *testing.T) {
 		}
 	}
 }
+
+// One daemon's paths carry less than the Joins of seven daemons. It joins all the same.
+func TestJoinsOnVeryShortPaths(t *testing.T) {
+	c := newCluster(t, 1, 7)
+	c.quiet = true
+	c.allOffer()
+	c.Carries = func(from, _ int) int {
+		if from == 0 {
+			return shortPart
+		}
+		return 1 << 16
+	}
+	c.startAll(100 * time.Millisecond)
+	c.Pass(15 * time.Second)
+	if !c.together(c.all()...) {
+		t.Error("LIVE-1: the daemons are apart")
+	}
+}

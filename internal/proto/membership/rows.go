@@ -137,6 +137,8 @@ type row struct {
 	features       evs.Features  // the features it offers
 	unheard        int           // how many of its packets in a row said that it does not hear me
 	inParts        bool          // long packets go to it in parts (parts.go)
+	unexplained    int           // how many of its probes in a row lacked me without a known reason
+	inShortParts   bool          // shorter packets go to it in parts too
 	placed         bool          // it is at the address that its configuration gives it
 	timeout, probe time.Duration // token timeout and probe interval; zero: it has sent nothing yet
 	listed         set           // the daemons it lists
