@@ -25,6 +25,8 @@ const (
 	backlogTime = 10 * time.Millisecond
 	// floorTime is how long all samples of a daemon that runs late must be long before they raise the estimate.
 	floorTime = 2 * time.Second
+	// cpuHeadroom is the part of such a sample that makes no path late: a CPU quota can hold up both ends for 100 ms.
+	cpuHeadroom = 200 * time.Millisecond
 )
 
 // Limits are the round trips against which a Delay judges its path.
@@ -65,6 +67,9 @@ func (d *Delay) Note(now, sample time.Duration, mayHaveWaited bool, limits Limit
 	}
 	if rises && mayHaveWaited && d.longFor < floorTime {
 		sample = d.trip.Present()
+	}
+	if mayHaveWaited {
+		limits.Headroom += cpuHeadroom
 	}
 	d.sampledAt = now
 	d.add(now, sample, limits)

@@ -48,7 +48,7 @@ const (
 type Time struct {
 	Now     time.Duration
 	Timeout time.Duration // of the daemon's file
-	Token   time.Duration // the same, stretched for the number of daemons and their distance
+	Token   time.Duration // the same, stretched for the number of daemons
 }
 
 // within reports whether a moment is less than a number of token timeouts ago.

@@ -16,6 +16,7 @@ type timers struct {
 
 	token        time.Duration // the token timeout for the number of daemons
 	stall        time.Duration // a daemon that stalls for this long ends the ring
+	nearStall    time.Duration // the same without the distance, because stalls can raise that
 	join         time.Duration // between two Joins
 	announce     time.Duration // at least between a packet to all and an additional probe
 	goodbye      time.Duration // between two good-byes
@@ -116,7 +117,8 @@ func (d Distance) gather(near time.Duration) time.Duration {
 // outside the ring expect them.
 func (t *timers) allowForDistance(cfg *Config) {
 	d := t.distance
-	t.stall = d.token(t.scale(t.base, byRotation))
+	t.nearStall = t.scale(t.base, byRotation)
+	t.stall = d.token(t.nearStall)
 	t.isDistant = d.gather(t.gather) > t.gather
 	t.gather = d.gather(t.gather)
 	t.startHold = d.gather(t.startHold)

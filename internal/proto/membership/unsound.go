@@ -16,7 +16,7 @@ import (
 
 // healthTime returns the time for an input of package health.
 func (m *Machine) healthTime(now time.Duration) health.Time {
-	return health.Time{Now: now, Timeout: m.timers.base, Token: m.timers.stall}
+	return health.Time{Now: now, Timeout: m.timers.base, Token: m.timers.nearStall}
 }
 
 // describeOthers summarizes the other daemons for package health.
