@@ -56,19 +56,14 @@ func shortestTrips(daemons []Daemon) map[[2]string]time.Duration {
 	isStarved := func(name string) bool {
 		return slices.ContainsFunc(daemons, func(d Daemon) bool { return d.Name == name && d.isStarved() })
 	}
-	late := map[string]bool{}
-	for _, d := range daemons {
-		if d.status != nil {
-			for _, name := range d.status.Late {
-				late[name] = true
-			}
-		}
-	}
+	late := lateDaemons(daemons)
 	trips := map[[2]string]time.Duration{}
 	for _, d := range daemons {
 		for _, p := range d.Paths {
 			isMeasured := p.Name != "" && p.Name == p.To && !p.OtherCluster
-			isLate := late[d.Name] || late[p.To]
+			_, isFromLate := late[d.Name]
+			_, isToLate := late[p.To]
+			isLate := isFromLate || isToLate
 			if !isMeasured || isLate || d.isStarved() || isStarved(p.To) {
 				continue
 			}

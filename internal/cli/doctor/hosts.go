@@ -69,7 +69,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		judgeLinks(s, find)
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
-		for _, f := range slices.Concat(s.TimerFindings(), s.LateFindings(), s.DataFindings()) {
+		for _, f := range slices.Concat(s.TimerFindings(), s.DataFindings()) {
 			add(Finding{Text: f.Text, Next: f.Next, Failure: f.Failure})
 		}
 		for _, f := range slices.Concat(judgeDoors(s), judgeUsers(s)) {
@@ -83,6 +83,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		versions[version] = append(versions[version], d.Name)
 		list = append(list, d.Name+" "+version)
 	}
+	out = append(judgeLate(daemons), out...) // first, because it causes findings about the data
 	out = append(out, judgeFiles(daemons, format)...)
 	out = append(out, judgeOldDoors(daemons)...)
 	out = append(out, judgeURLs(daemons)...)

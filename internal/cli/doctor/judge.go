@@ -23,6 +23,7 @@ const (
 	OK      = "ok"
 	Warning = "warning" // daemons work, but slower or with misleading times
 	Failure = "failure" // daemons cannot form one membership
+	Late    = "late"    // the daemon at one end stays out, because it answers late
 	Unknown = "unknown"
 )
 
@@ -117,6 +118,7 @@ func Judge(daemons []Daemon) (out []Line) {
 	sumLoss(out)
 	blameOverload(out, byName)
 	blameLoss(out)
+	markLate(out, byName, lateDaemons(daemons))
 	return out
 }
 
@@ -188,8 +190,7 @@ func blameOverload(lines []Line, byName map[string]*Daemon) {
 		l := &lines[i]
 		late := l.cause.text == lossText
 		if l.Verdict == Failure && l.Lost == l.Sent {
-			p := pathTo(byName[l.From], l.To)
-			late = p != nil && p.Name == "" && p.Heard && p.Ignored == "" && (p.Fault == "" || p.Fault == transport.FaultPort)
+			late = hasTimedOut(l, byName[l.From])
 		}
 		if late && (starved(l.From) || starved(l.To) || byName[l.From].isOverloaded(l.To)) {
 			l.find(l.Verdict, cause{of: l.From, at: l.To, next: moreProcessor + ". Then test again",

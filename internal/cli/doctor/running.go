@@ -28,6 +28,7 @@ const maxShown = 20
 // These errors end the command with status 1, after the table with the reasons.
 var (
 	errFailure = errors.New("some daemons cannot reach each other")
+	errLate    = errors.New("a daemon stays out, because it answers late")
 	errData    = errors.New("the replicated data needs attention")
 )
 
@@ -149,7 +150,14 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	}
 	var mute []string // without measurements, and without a reason in any path
 	why := ""         // of the first one
+	late := lateDaemons(daemons)
 	for _, d := range daemons {
+		_, isLate := late[d.Name]
+		isLatePath := func(l Line) bool { return l.To == d.Name && l.Verdict == Late }
+		if d.Error != "" && (isLate || slices.ContainsFunc(r.Paths, isLatePath)) {
+			err = cmp.Or(err, errLate)
+			continue
+		}
 		if d.Error != "" && !slices.ContainsFunc(r.Paths, func(l Line) bool {
 			return l.To == d.Name && (l.Verdict == Failure || l.Verdict == Unknown && l.Lost == l.Sent)
 		}) {
