@@ -32,6 +32,8 @@ type Explanation struct {
 	Change history.Event     `json:"change"`
 	Causes []history.Finding `json:"causes"`
 	Before *Explanation      `json:"before,omitempty"` // for daemons that return: why they had left
+	// Timers is set if the present timers are too short. The change may have had other timers.
+	Timers *ShortTimers `json:"timers,omitempty"`
 }
 
 func newExplanation(hs []history.History, daemon string, change *history.Event) *Explanation {
@@ -68,13 +70,18 @@ func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON, summa
 			hs = join(hs, list, clients)
 		}
 	}
+	timers := findShortTimers(ctx, r, targets)
 	switch {
 	case found == nil && subject == "":
+		if timers != nil {
+			missing = errors.Join(errors.New(timers.String()), missing)
+		}
 		return errors.Join(errors.New("the daemons have not recorded any change yet"), missing)
 	case found == nil:
 		return errors.Join(fmt.Errorf("there is no change %q, and no group of this name has changed lately; list the changes with: evensong events", subject), missing)
 	}
 	x := newExplanation(hs, found.Daemon, &found.Event)
+	x.Timers = timers
 	if asJSON {
 		return errors.Join(cli.WriteJSON(w, x), missing)
 	}
@@ -171,6 +178,9 @@ func (x *Explanation) write(w io.Writer, summary bool) error {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(omitted)) {
 		print("the cause %q also applies to %s; -o json shows all", kind, evs.Some(omitted[kind], " "))
+	}
+	if x.Timers != nil {
+		fmt.Fprintln(&b, x.Timers)
 	}
 	if _, err := io.WriteString(w, b.String()); err != nil || x.Before == nil {
 		return err

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/history"
+	"evensong/internal/cli/monitor"
+)
+
+func TestShortTimers(t *testing.T) {
+	const second = admin.Duration(time.Second)
+	change := []history.Event{{Kind: history.Membership, Ring: "2.1"}}
+	for name, row := range map[string]struct {
+		events []history.Event
+		needed admin.Duration
+		asJSON bool
+	}{
+		"text":        {change, 2 * second, false},
+		"JSON":        {change, 2 * second, true},
+		"no ring yet": {nil, 2 * second, false},
+		"timers fit":  {change, 0, false},
+	} {
+		s := admin.Status{Name: "a", RoundTrips: map[string]admin.Duration{"b": second / 10}}
+		s.Host = admin.HostState{NeededTimeout: row.needed, TimerSettings: []string{"TimerProfile"}}
+		answers := map[string]any{"/v1/status": s, "/v1/events": history.Page{Daemon: "a", Events: row.events}}
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(answers[r.URL.Path])
+		}))
+		t.Cleanup(server.Close)
+		reach := monitor.Reach{Admin: []string{server.Listener.Addr().String()}, Dir: t.TempDir()}
+		var out strings.Builder
+		err := Explain(t.Context(), reach, "", row.asJSON, false, &out)
+		got := fmt.Sprint(&out, err)
+		for _, part := range []string{"too short", "100ms", "remove TimerProfile", "at least 2s"} {
+			if strings.Contains(got, part) != (row.needed > 0) {
+				t.Errorf("%s: wrong about %q:\n%s", name, part, got)
+			}
+		}
+	}
+}
