@@ -195,3 +195,13 @@ func voterCommands(verb string, names []string) string {
 	}
 	return strings.Join(commands, "; ")
 }
+
+// OrderAdvice says how to end a difference in the ring order.
+const OrderAdvice = "copy the right file to all hosts, and restart the daemons that have the old order, " +
+	"one after the other. A reload does not change the order"
+
+// DiffersInOrder reports whether a text with sentences of [Member.Differs] has one about the ring order. Released
+// daemons use the same words.
+func DiffersInOrder(differences string) bool {
+	return strings.Contains(differences, "order of daemons differs")
+}

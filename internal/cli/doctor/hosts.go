@@ -131,7 +131,7 @@ func judgeFiles(daemons []Daemon, format Format) (out []Finding) {
 		}
 		slices.Sort(others)
 		text := fmt.Sprintf("its file differs from that of %s: %s", format.list(others), pairs[pair{odd, others[0]}])
-		out = append(out, Finding{Daemon: odd, Text: text, Next: copyFile})
+		out = append(out, Finding{Daemon: odd, Text: text, Next: fileAdvice(text)})
 		maps.DeleteFunc(pairs, func(p pair, _ string) bool { return p.seen == odd || p.by == odd })
 	}
 	return out

@@ -362,7 +362,8 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 	case p.Ignored != "":
 		return l.find(Failure, judgeKeys(out, p.Ignored))
 	case files != "":
-		out.text, out.next = "the file of {at} differs: "+files, copyFile
+		out.text = "the file of {at} differs: " + files
+		out.next = fileAdvice(files)
 	case p.Older:
 		out.text = "{at} runs an older release, which does not answer tests. It is not connected to {of}"
 		out.next = "on the host of {at}, see why: evensong status"
@@ -382,6 +383,14 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 
 // copyFile repairs files that differ.
 const copyFile = "copy the right file to all hosts, and run there: evensong monitor reload"
+
+// fileAdvice says how to repair files with these differences.
+func fileAdvice(differences string) string {
+	if admin.DiffersInOrder(differences) {
+		return admin.OrderAdvice
+	}
+	return copyFile
+}
 
 // judgeFault is about an address without answers, if no other daemon has heard its daemon either.
 func judgeFault(from *Daemon, p *ping.Path) (text, next string) {

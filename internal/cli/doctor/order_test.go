@@ -52,3 +52,11 @@ func TestRingOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestAnotherOrderNeedsRestart(t *testing.T) {
+	s := &admin.Status{Members: []admin.Member{{Name: "b", Differs: []string{"order of daemons differs: a lists"}}}}
+	got := judgeFiles([]Daemon{{Name: "a", status: s}}, Text)
+	if len(got) != 1 || !strings.Contains(got[0].Next, "restart") {
+		t.Errorf("got %+v", got)
+	}
+}

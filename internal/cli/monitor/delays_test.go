@@ -38,3 +38,12 @@ func TestDelaysInStatus(t *testing.T) {
 		}
 	}
 }
+
+func TestAnotherOrderNeedsRestart(t *testing.T) {
+	for differs, want := range map[string]string{"order of daemons differs": "and restart", "only a": "and reload"} {
+		got := differing([]admin.Member{{Name: "b", Differs: []string{differs}}})
+		if !strings.Contains(got[0], want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -105,9 +105,15 @@ func memberNotes(x *admin.Member) (notes []string) {
 func differing(lists ...[]admin.Member) (out []string) {
 	for _, list := range lists {
 		for _, x := range list {
-			if len(x.Differs) > 0 {
-				out = append(out, fmt.Sprintf("daemon %s uses a different configuration file: %s; compare the files with \"evensong config diff\", and reload the daemon that has the old file", x.Name, strings.Join(x.Differs, "; ")))
+			if len(x.Differs) == 0 {
+				continue
 			}
+			text := strings.Join(x.Differs, "; ")
+			next := `compare the files with "evensong config diff", and reload the daemon that has the old file`
+			if admin.DiffersInOrder(text) {
+				next = admin.OrderAdvice
+			}
+			out = append(out, fmt.Sprintf("daemon %s uses a different configuration file: %s; %s", x.Name, text, next))
 		}
 	}
 	return out

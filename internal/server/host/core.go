@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"evensong/internal/admin"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
@@ -249,6 +250,7 @@ func (c *core) noteOf(n *evs.Note) {
 	if !c.notes.enabled(c.now, level) {
 		return // before the attributes are built
 	}
+	text := n.Text
 	attrs := make([]slog.Attr, 0, len(n.Attrs))
 	for _, a := range n.Attrs {
 		if facts, ok := a.Value.([]byte); ok && a.Key == order.FactsKey {
@@ -259,11 +261,15 @@ func (c *core) noteOf(n *evs.Note) {
 			if len(d) == 0 {
 				return // another form of the same address
 			}
-			a = evs.Attr{Key: "difference", Value: strings.Join(d, "; ")}
+			differences := strings.Join(d, "; ")
+			if admin.DiffersInOrder(differences) {
+				text = "a daemon uses a different configuration file; " + admin.OrderAdvice
+			}
+			a = evs.Attr{Key: "difference", Value: differences}
 		}
 		attrs = append(attrs, slog.Any(a.Key, a.Value))
 	}
-	c.note(level, n.Text, attrs...)
+	c.note(level, text, attrs...)
 }
 
 // known returns the names of the other daemons within reach.
