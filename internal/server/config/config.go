@@ -336,10 +336,35 @@ func (c *Config) WideTimers() bool {
 	return c.Timers.Profile == ProfileWAN || byAddresses
 }
 
-// AreSet reports whether the operator has set a timer that the protocols use.
-func (t *Timers) AreSet() bool {
-	return max(t.TokenTimeout, t.Hurry, t.Join, t.Gather, t.Form, t.Lookup) != 0
+// setTimers returns the names of the timers that the operator has set, among those that the protocols use.
+func (t *Timers) setTimers() (names []string) {
+	for name, value := range map[string]time.Duration{
+		"TokenTimeout":  t.TokenTimeout,
+		"HurryTimeout":  t.Hurry,
+		"JoinTimeout":   t.Join,
+		"GatherTimeout": t.Gather,
+		"FormTimeout":   t.Form,
+		"LookupTimeout": t.Lookup,
+	} {
+		if value != 0 {
+			names = append(names, name)
+		}
+	}
+	return names
 }
+
+// Settings returns the names of the settings with which the operator has chosen timers, sorted.
+func (t *Timers) Settings() []string {
+	names := t.setTimers()
+	if t.Profile != ProfileAuto {
+		names = append(names, "TimerProfile")
+	}
+	slices.Sort(names)
+	return names
+}
+
+// AreSet reports whether the operator has set a timer that the protocols use.
+func (t *Timers) AreSet() bool { return len(t.setTimers()) > 0 }
 
 // AreMeasured reports whether the timers follow the round trips, because the operator has set no timer and no profile.
 func (t *Timers) AreMeasured() bool { return t.Profile == ProfileAuto && !t.AreSet() }

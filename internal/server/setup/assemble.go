@@ -241,7 +241,7 @@ func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 	}
 	a.Embedded = c.Embedded
 	a.Reword = c.Reword
-	a.TimerSettings = timerSettings(c)
+	a.TimerSettings = c.Timers.Settings()
 	if c.Admin.Socket != config.NoSocket {
 		a.Socket = c.Admin.Socket
 	}

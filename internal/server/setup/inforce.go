@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -99,24 +98,4 @@ func spaced(list []netip.AddrPort) string {
 		words[i] = a.String()
 	}
 	return strings.Join(words, " ")
-}
-
-// timerSettings returns the names of the settings with which an operator has chosen timers, sorted.
-func timerSettings(c *config.Config) (names []string) {
-	t := &c.Timers
-	for name, isSet := range map[string]bool{
-		"TimerProfile":  t.Profile != config.ProfileAuto,
-		"TokenTimeout":  t.TokenTimeout != 0,
-		"HurryTimeout":  t.Hurry != 0,
-		"JoinTimeout":   t.Join != 0,
-		"GatherTimeout": t.Gather != 0,
-		"FormTimeout":   t.Form != 0,
-		"LookupTimeout": t.Lookup != 0,
-	} {
-		if isSet {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
 }
