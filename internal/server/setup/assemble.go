@@ -359,7 +359,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 		if c.Embedded { // one running peer is enough, so the lists of peers may differ
 			ours.Daemons, theirs.Daemons = nil, nil
 		}
-		return config.Diff(ours, theirs.Knowing(known), [2]string{c.Daemons[self].Name, "the other daemon"})
+		return compareFacts(c, c.Daemons[self].Name, ours, theirs.Knowing(known))
 	}, nil
 }
 
