@@ -47,3 +47,21 @@ func TestAnotherOrderNeedsRestart(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeoutThroughRing(t *testing.T) {
+	const ms = time.Millisecond
+	for name, row := range map[string]struct{ trip, token, flag, want time.Duration }{
+		"local network":     {ms, 250 * ms, 0, time.Second},
+		"long TokenTimeout": {ms, time.Minute, 0, time.Second},
+		"late daemon":       {500 * ms, 250 * ms, 0, time.Second},
+		"distant daemons":   {500 * ms, 3510 * ms, 0, 4 * time.Second},
+		"limit of the user": {500 * ms, 3510 * ms, 2 * time.Second, 2 * time.Second},
+	} {
+		s := &admin.Status{Members: make([]admin.Member, 3)}
+		s.RoundTrips = map[string]admin.Duration{"b": admin.Duration(row.trip)}
+		s.Host.TokenTimeout = admin.Duration(row.token)
+		if got := NewWatcher(Reach{Timeout: row.flag}).besideTimeout(s, 2); got != row.want {
+			t.Errorf("%s: got %v, want %v", name, got, row.want)
+		}
+	}
+}

@@ -141,8 +141,19 @@ func (w *Watcher) look(ctx context.Context) ([]*Report, error) {
 	return rs, nil
 }
 
-// besideTime is the timeout for daemons that the user has not named. It grows with the time of a rotation.
+// besideTime is the shortest timeout for daemons that the user has not named.
 const besideTime = time.Second
+
+// besideTimeout returns the timeout for so many daemons that the user has not named. A request and its answer take up
+// to four rotations, which the token timeout allows for. The round trips bound that time too, so that a long
+// TokenTimeout on a local network does not make the command wait for a hung daemon.
+func (w *Watcher) besideTimeout(s *admin.Status, daemons int) time.Duration {
+	local := besideTime * time.Duration(1+admin.Turns(daemons)/2)
+	longest := max(s.LongestRoundTrip(), s.Host.TimersRoundTrip)
+	rotation := time.Duration(len(s.Members)) * time.Duration(longest) / 2
+	travel := min(4*rotation, time.Duration(s.Host.TokenTimeout)).Round(besideTime)
+	return max(local, min(local+travel, w.reach.timeout()))
+}
 
 // beside adds the other daemons' answers to the report of one. Their errors are not errors of the command.
 func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
@@ -162,7 +173,7 @@ func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
 		}
 	}
 	brief := Watcher{reach: w.reach, last: w.last}
-	brief.reach.Timeout = besideTime * time.Duration(1+admin.Turns(len(others))/2)
+	brief.reach.Timeout = w.besideTimeout(r.Status, len(others))
 	self := *r
 	r.Cluster = append([]*Report{&self}, brief.Ask(ctx, others)...)
 	slices.SortFunc(r.Cluster, func(a, b *Report) int { return strings.Compare(a.Daemon, b.Daemon) })
