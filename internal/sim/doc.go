@@ -11,7 +11,8 @@
 //
 //	world.go    virtual time, the queue of events, the history
 //	network.go  links between daemons: delay, loss, cuts
-//	host.go     the work of package host for a real daemon: performs effects, owns the disk and the connections
+//	host.go     the work of package host for a real daemon: gives it inputs, owns the disk and the connections
+//	host_effects.go performs the effects of an input, and checks the invariants
 //	processor.go the processor time that daemons need in some profiles; overload.go its lack, and the rule about that
 //	room.go     datagrams in shared buffers, which get garbage after their release
 //	client.go   a client: handshake, requests, what it received; native.go one that speaks the Evensong protocol
