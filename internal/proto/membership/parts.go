@@ -19,8 +19,8 @@ import (
 // partsAfter is how many Joins or probes in a row must say that their sender does not hear this daemon.
 const partsAfter = 6
 
-// Some paths carry less than a packet.BaseDatagram. So after shortPartsAfter such probes, packets up to that length go
-// in parts of shortPart bytes.
+// Some paths carry less than a packet.BaseDatagram. So after shortPartsAfter such probes, packets go in parts of
+// shortPart bytes.
 const (
 	shortPartsAfter = 3 * partsAfter
 	shortPart       = 512
@@ -51,21 +51,27 @@ func (m *Machine) noteHearing(now time.Duration, r *row, silence time.Duration) 
 // sendLong sends a packet that may be long. Daemons that need no parts, or take none, get it whole, and the others in
 // parts. Addresses from which nothing has come get both.
 func (m *Machine) sendLong(now time.Duration, to []netip.AddrPort, b []byte, kind packet.Kind, fx *Effects) {
-	whole, parts := to, []netip.AddrPort(nil)
-	partBytes := packet.BaseDatagram
+	var inParts, inShortParts []netip.AddrPort
+	if len(b) > shortPart {
+		to, inShortParts = m.divideShort(to)
+	}
 	if len(b) > packet.BaseDatagram {
-		whole, parts = m.divide(now, to)
-	} else if len(b) > shortPart {
-		whole, parts = m.divideShort(to)
-		partBytes = shortPart
+		to, inParts = m.divide(now, to)
 	}
-	if len(whole) > 0 {
-		fx.Sends = append(fx.Sends, packet.Send{To: whole, Bytes: b, Kind: kind})
+	if len(to) > 0 {
+		fx.Sends = append(fx.Sends, packet.Send{To: to, Bytes: b, Kind: kind})
 	}
-	if len(parts) > 0 {
-		for _, p := range m.sealer.Split(b, partBytes) {
-			fx.Sends = append(fx.Sends, packet.Send{To: parts, Bytes: p, Kind: packet.KindPart, Single: true})
-		}
+	m.sendParts(inParts, b, packet.BaseDatagram, fx)
+	m.sendParts(inShortParts, b, shortPart, fx)
+}
+
+// sendParts sends a packet in parts of at most partBytes. to may be empty.
+func (m *Machine) sendParts(to []netip.AddrPort, b []byte, partBytes int, fx *Effects) {
+	if len(to) == 0 {
+		return
+	}
+	for _, p := range m.sealer.Split(b, partBytes) {
+		fx.Sends = append(fx.Sends, packet.Send{To: to, Bytes: p, Kind: packet.KindPart, Single: true})
 	}
 }
 

@@ -3,9 +3,12 @@
 package membership
 
 import (
+	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
+	"evensong/internal/proto/packet"
 	"evensong/internal/testing/testseed"
 )
 
@@ -52,5 +55,18 @@ func TestJoinsOnVeryShortPaths(t *testing.T) {
 	c.Pass(15 * time.Second)
 	if !c.together(c.all()...) {
 		t.Error("LIVE-1: the daemons are apart")
+	}
+}
+
+// A path that needs short parts gets them for packets of any length.
+func TestShortPartsOfLongPacket(t *testing.T) {
+	m := startedCluster(t, 2, nil).nodes[0].m
+	r := m.rows[1]
+	r.inShortParts = true
+	var fx Effects
+	m.sendLong(r.spokeAt, []netip.AddrPort{r.addr}, make([]byte, 2*packet.BaseDatagram), packet.KindJoin, &fx)
+	isLong := func(s packet.Send) bool { return len(s.Bytes) > shortPart }
+	if len(fx.Sends) == 0 || slices.ContainsFunc(fx.Sends, isLong) {
+		t.Errorf("the packet leaves in %d datagrams, which are not all short", len(fx.Sends))
 	}
 }
