@@ -110,3 +110,33 @@ func TestDistantOutsider(t *testing.T) {
 		}
 	})
 }
+
+// LIVE-17: beside a released daemon with wide-area timers, retransmissions and roll calls follow those timers.
+func TestWideTimersBesideRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := Config{Delay: 30 * time.Millisecond, tune: new(func(n *node.Config) {
+			n.Membership.Wide = n.Me.Name != "b"
+			if n.Me.Name == "b" {
+				n.Membership.Features = evs.Level0
+				n.Ring.TokenTimeout = membership.WideTokenTimeout
+			}
+		})}.Start(t, "a", "b", "c")
+		time.Sleep(5 * time.Second)
+		if pace := askMembership(c.daemons[0], (*membership.Machine).Pace); pace.Repeat != 8 {
+			t.Errorf("retransmissions are stretched by %v, want 8", pace.Repeat)
+		}
+		counter := c.Open("a", "s").Counter("n")
+		for range 50 { // so that the daemons know how long a rotation takes
+			_, err := counter.Add(t.Context(), 1)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Pause("b")
+		began := time.Now()
+		_, err := counter.Add(t.Context(), 1)
+		if took := time.Since(began); err != nil || took > membership.WideTokenTimeout {
+			t.Errorf("LIVE-15: an update took %v: %v", took, err)
+		}
+	})
+}

@@ -70,6 +70,9 @@ func (m *Machine) keepPace(now time.Duration) {
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
 	}
+	if !m.followsDistance() {
+		m.pace.Repeat *= float64(c.base / t) // a released member holds an idle token by its own timers
+	}
 	m.findLate(now)
 	c.distance = m.distanceInForce(now)
 	m.findArrivals(now, c.distance)

@@ -32,6 +32,9 @@ func (m *Machine) baseTimeout(now time.Duration) time.Duration {
 	return m.cfg.TokenTimeout
 }
 
+// BaseTimeout returns the last result of baseTimeout.
+func (m *Machine) BaseTimeout() time.Duration { return m.timers.base }
+
 // timeoutForReleases returns the token timeout for a packet without the fields of evs.Level1, in milliseconds. A
 // released daemon with the same file expects that value.
 func (m *Machine) timeoutForReleases() uint32 {

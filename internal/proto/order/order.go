@@ -379,7 +379,7 @@ func (m *Machine) checkLateness(now time.Duration, fx *Effects) {
 	due := m.Deadline()
 	if due != 0 && now >= due {
 		m.membership.HandleLate(now, now-due, now-m.now, &m.mfx)
-		m.lateness.note(now, now-due, lateSpan*m.cfg.Ring.TokenTimeout)
+		m.lateness.note(now, now-due, lateSpan*m.membership.BaseTimeout())
 		m.finish(now, fx) // longer timers count before the present ones run out
 	}
 }

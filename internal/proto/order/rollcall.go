@@ -87,7 +87,7 @@ func (l *lateness) note(now, delay, span time.Duration) time.Duration {
 // rollStep is the time between two rounds. It grows on a host that is late itself, because the other hosts are probably
 // no better. It grows on a slow network, too, where answers take as long as a rotation.
 func (m *Machine) rollStep(now time.Duration) time.Duration {
-	t := m.cfg.Ring.TokenTimeout
+	t := m.membership.BaseTimeout()
 	return max(t/stepParts, m.lateness.note(now, 0, lateSpan*t), m.ring.Rotation(), m.pace.RoundTrip)
 }
 
@@ -111,7 +111,7 @@ func (m *Machine) watchRoll(now time.Duration) {
 	case !operational || !m.messagesWait():
 		c.at = 0
 	case c.at == 0 || progress:
-		c.at = now + waitSteps*m.cfg.Ring.TokenTimeout/stepParts
+		c.at = now + waitSteps*m.membership.BaseTimeout()/stepParts
 		c.delivered = m.cursor.pos
 		c.began = now
 		c.vainCalls = 0
@@ -131,7 +131,7 @@ func (m *Machine) advanceRoll(now time.Duration, fx *Effects) {
 		c.at = due
 	case !c.calling:
 		m.beginRoll(now, fx)
-	case now-c.began > m.cfg.Ring.TokenTimeout:
+	case now-c.began > m.membership.BaseTimeout():
 		m.endRoll(now)
 	default:
 		if m.membership.IsMajority(c.answered) {
