@@ -299,16 +299,7 @@ func (o *Object[M, Op, R]) perform(ctx context.Context, operation Op) (r R, err 
 	if err != nil {
 		return r, err
 	}
-	if res.value != nil {
-		return res.value.(R), nil
-	}
-	if err = res.err; err == nil {
-		err = o.rules.codec.Unmarshal(res.encoded, &r)
-	}
-	if err != nil {
-		err = noResult(err)
-	}
-	return r, err
+	return o.rules.results.decode(res)
 }
 
 // Read calls f with the state. It includes all operations, of any program, that ended before the call began. f must

@@ -258,7 +258,7 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 	}
 	r.moment.set(&o, &r.random)
 	r.moment.Version = r.version
-	res, err := r.rules.apply(r.moment, o.Operation)
+	res, err := r.rules.apply(r.moment, o.Operation, string(o.Sender) == r.self)
 	if err == nil {
 		r.sum += crc32.Update(uint32(e.at), sumTable, res.encoded)
 	}

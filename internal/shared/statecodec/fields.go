@@ -15,8 +15,13 @@ import (
 // checkState refuses a machine whose state would not survive a snapshot.
 func checkState(codec Codec, machine any) error {
 	switch machine.(type) {
-	case snapshotter:
+	case snapshotter, interface {
+		Freezer
+		restorer
+	}:
 		return nil
+	case Freezer:
+		return fmt.Errorf("%T has the method Freeze; write the method Restore(io.Reader) error too", machine)
 	case interface{ Snapshot(io.Writer) error }, interface{ Restore(io.Reader) error }:
 		return fmt.Errorf("%T has one of the methods Snapshot(io.Writer) error and Restore(io.Reader) error; write both", machine)
 	}

@@ -10,7 +10,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"reflect"
 	"runtime"
@@ -57,47 +56,16 @@ func (s *Strict) Unmarshal(data []byte, v any) error {
 	return err
 }
 
-// snapshotter is a machine that writes its own snapshots.
-type snapshotter interface {
-	Snapshot(io.Writer) error
-	Restore(io.Reader) error
+// A Snapshot is a whole snapshot in memory.
+type Snapshot struct {
+	Bytes []byte
+	Side
 }
 
-// Save writes a snapshot of a machine.
-func Save(codec Codec, machine any, w io.Writer) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = Panicked(v)
-		}
-	}()
-	if s, ok := machine.(snapshotter); ok {
-		return s.Snapshot(w)
-	}
-	b, err := codec.Marshal(machine)
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(b)
-	return err
-}
-
-// Load returns the machine of a snapshot.
-func Load(codec Codec, fresh any, r io.Reader) (machine any, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = Panicked(v)
-		}
-	}()
-	if s, ok := fresh.(snapshotter); ok {
-		return fresh, s.Restore(r)
-	}
-	b, err := io.ReadAll(r)
-	if err != nil {
-		return nil, err
-	}
-	empty := reflect.New(reflect.TypeOf(fresh)) // a decoder would keep what fresh has in its maps
-	err = codec.Unmarshal(b, empty.Interface())
-	return empty.Elem().Interface(), err
+func take(codec Codec, machine any) (Snapshot, error) {
+	var b bytes.Buffer
+	side, err := Save(codec, machine, &b)
+	return Snapshot{b.Bytes(), side}, err
 }
 
 // TakeSnapshot returns a snapshot with the default codec. It refuses machines that replicated.OpenMachine refuses.
@@ -112,30 +80,32 @@ func TakeSnapshot(machine any) ([]byte, error) {
 		return nil, err
 	}
 	var b bytes.Buffer
-	err := Save(JSON{}, machine, &b)
+	err := SaveValues(JSON{}, machine, &b)
 	return b.Bytes(), err
 }
 
 // RestoreSnapshot returns the machine of a snapshot from TakeSnapshot. fresh is a new machine.
 func RestoreSnapshot(fresh any, snapshot []byte) (any, error) {
-	return Load(JSON{}, fresh, bytes.NewReader(snapshot))
+	return Load(JSON{}, fresh, bytes.NewReader(snapshot), nil)
 }
 
 // CheckMachine checks the fields of a new machine. Then it restores a snapshot of that machine, and compares.
 func CheckMachine(codec Codec, fresh func() any) error {
 	machine := fresh()
+	defer Discard(machine)
 	if err := checkState(codec, machine); err != nil {
 		return err
 	}
-	var first, second bytes.Buffer
-	err := Save(codec, machine, &first)
+	_, freezes := machine.(Freezer)
+	var second []byte
+	first, err := take(codec, machine)
 	if err == nil {
-		err = copyMachine(codec, first.Bytes(), fresh(), &second)
+		second, err = copyMachine(codec, first, fresh())
 	}
-	if err == nil && !bytes.Equal(first.Bytes(), second.Bytes()) {
+	if err == nil && !freezes && !isAlike(codec, machine, first.Bytes, second) {
 		err = errors.New("the snapshot of a restored machine differs from the one that it was restored from")
 	}
-	if err == nil && keepsEntries(codec, fresh) {
+	if err == nil && !freezes && keepsEntries(codec, fresh) {
 		err = errors.New("the method Restore keeps entries of a map that the snapshot does not have; empty the maps of the state first")
 	}
 	if err != nil {
@@ -144,13 +114,20 @@ func CheckMachine(codec Codec, fresh func() any) error {
 	return nil
 }
 
-// copyMachine restores a snapshot into a machine, and writes the snapshot of that.
-func copyMachine(codec Codec, snapshot []byte, into any, w io.Writer) error {
-	machine, err := Load(codec, into, bytes.NewReader(snapshot))
-	if err == nil {
-		err = Save(codec, machine, w)
+// isAlike compares two snapshots of a machine. A custom format can have the entries of a map in any order.
+func isAlike(codec Codec, machine any, a, b []byte) bool {
+	return (IsCustom(codec, machine) && len(a) == len(b)) || EqualJSON(a, b) || bytes.Equal(a, b)
+}
+
+// copyMachine restores a snapshot into a machine, and returns the main bytes of that. It discards the machine.
+func copyMachine(codec Codec, s Snapshot, into any) ([]byte, error) {
+	defer Discard(into)
+	machine, err := Load(codec, into, bytes.NewReader(s.Bytes), s.Table)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	s, err = take(codec, machine)
+	return s.Bytes, err
 }
 
 // keepsEntries restores the snapshot of a state without entries into a new machine, and into one without entries. If
@@ -163,11 +140,14 @@ func keepsEntries(codec Codec, fresh func() any) bool {
 		}
 		return m
 	}
-	var snapshot, first, second bytes.Buffer
-	return Save(codec, bare(), &snapshot) == nil &&
-		copyMachine(codec, snapshot.Bytes(), fresh(), &first) == nil &&
-		copyMachine(codec, snapshot.Bytes(), bare(), &second) == nil &&
-		!bytes.Equal(first.Bytes(), second.Bytes())
+	machine := bare()
+	snapshot, err := take(codec, machine)
+	if err != nil {
+		return false
+	}
+	first, err1 := copyMachine(codec, snapshot, fresh())
+	second, err2 := copyMachine(codec, snapshot, bare())
+	return err1 == nil && err2 == nil && !isAlike(codec, machine, first, second)
 }
 
 // emptyMaps replaces the maps of a variable, also in fields that are not exported. It does not follow pointers, because

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statecodec
+
+import (
+	"io"
+	"reflect"
+)
+
+// A Freezer writes its snapshots beside later calls of Apply. It needs the method Restore. Equal states need not give
+// equal bytes.
+type Freezer interface {
+	Freeze() func(io.Writer) error
+}
+
+type restorer interface {
+	Restore(io.Reader) error
+}
+
+// snapshotter is a machine that writes its own snapshots.
+type snapshotter interface {
+	Snapshot(io.Writer) error
+	restorer
+}
+
+// Side is the part of a snapshot that copies do not compare.
+type Side struct {
+	Table      []byte   // for Load; nil: the state needs none. Equal states can have different tables
+	Unrecorded []string // sentences about fields whose shared memory a restored state does not share
+}
+
+// IsCustom reports whether the machine's own methods, or another codec than JSON, write its snapshots.
+func IsCustom(codec Codec, machine any) bool {
+	_, isJSON := codec.(JSON)
+	_, restores := machine.(restorer)
+	return restores || !isJSON
+}
+
+// Save writes the main bytes of a snapshot, and returns the rest.
+func Save(codec Codec, machine any, w io.Writer) (Side, error) {
+	return save(codec, machine, w, true)
+}
+
+// SaveValues writes the same bytes as Save, and makes no table.
+func SaveValues(codec Codec, machine any, w io.Writer) error {
+	_, err := save(codec, machine, w, false)
+	return err
+}
+
+func save(codec Codec, machine any, w io.Writer, wantsSide bool) (side Side, err error) {
+	defer catch(&err)
+	switch m := machine.(type) {
+	case Freezer:
+		return side, m.Freeze()(w)
+	case snapshotter:
+		return side, m.Snapshot(w)
+	}
+	b, err := codec.Marshal(machine)
+	if err == nil {
+		_, err = w.Write(b)
+	}
+	return side, err
+}
+
+// Load returns the machine of a snapshot. It never discards fresh: after an error, the caller does.
+func Load(codec Codec, fresh any, r io.Reader, table []byte) (machine any, err error) {
+	defer catch(&err)
+	m, restores := fresh.(restorer)
+	if restores {
+		return fresh, m.Restore(r)
+	}
+	b, err := io.ReadAll(r)
+	if err != nil {
+		return nil, err
+	}
+	empty := reflect.New(reflect.TypeOf(fresh)) // a decoder would keep what fresh has in its maps
+	err = codec.Unmarshal(b, empty.Interface())
+	return empty.Elem().Interface(), err
+}
+
+// Discard calls the optional method Discard of a Freezer. In other machines, that name can have another meaning.
+func Discard(machine any) {
+	defer func() { _ = recover() }() // the program has no further use for the state
+	m, ok := machine.(interface {
+		Freezer
+		Discard()
+	})
+	if ok {
+		m.Discard()
+	}
+}
+
+// catch turns a panic into an error. The caller defers it.
+func catch(err *error) {
+	v := recover()
+	if v != nil {
+		*err = Panicked(v)
+	}
+}
