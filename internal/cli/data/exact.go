@@ -32,6 +32,8 @@ type exact struct {
 	*space
 	begin  store.ExactStep
 	isLast bool // the import replaces this space last, even if it shrinks
+
+	boundedSize int64 // of the space without its state machines
 }
 
 // importExact replaces the spaces of the file, one after the other. It checks the room for all of them first.
@@ -106,9 +108,9 @@ func (s *space) exact(ctx context.Context, t Target, o ImportOptions) (*exact, e
 			"rename it in the file, and add --edited", s.storeMap, store.StoreMap)
 	}
 	x := &exact{space: s, begin: store.ExactStep{Do: store.ExactBegin, ID: rand.Uint64() | 1, Revision: revision}}
-	x.begin.Size = store.ExactSize(s.name, func(yield func(store.ExactEntry) bool) {
+	x.begin.Size, x.boundedSize = store.ExactSizes(s.name, func(yield func(store.ExactEntry) bool) {
 		err = s.eachExact(ctx, "measuring", func(e store.ExactEntry) error {
-			yield(e) // ExactSize takes all entries
+			yield(e) // ExactSizes takes all entries
 			return nil
 		})
 	})
@@ -254,6 +256,11 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 		check.Do = store.ExactCheck
 		check.Growth = growth
 		requests = append(requests, x.request(&check))
+		if check.Machines && x.boundedSize > store.SpaceBytes { // with rules 5, only the commit would find that
+			check.Machines = false
+			check.Size = x.boundedSize
+			requests = append(requests, x.request(&check))
+		}
 		growth += growthOf(x)
 		delete(sizes, x.name)
 	}

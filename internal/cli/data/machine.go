@@ -35,9 +35,9 @@ func (s storedMachines) add(l *datajson.Line) {
 // machine is a state machine without positions.
 type machine struct {
 	name       string
-	base       []byte // describes the snapshot; nil: no program has written one yet
-	version    []byte // the value of VersionKey; nil: there is none
-	pieces     [][]byte
+	base       []byte   // describes the snapshot; nil: no program has written one yet
+	version    []byte   // the value of VersionKey; nil: there is none
+	pieces     [][]byte // of the state, and then of its side table
 	operations [][]byte
 	damage     error // its entries make no state machine
 }
@@ -69,17 +69,29 @@ func (m *machine) readSnapshot(base []byte, pieces map[string][]byte) error {
 	if err != nil {
 		return err
 	}
-	sum := sha256.New()
-	for i := range min(info.Pieces, len(pieces)) {
-		m.pieces = append(m.pieces, pieces[store.PieceKey(info.Position, i)])
-		sum.Write(m.pieces[i])
-	}
-	if len(m.pieces) != info.Pieces || hex.EncodeToString(sum.Sum(nil)) != info.Hash {
+	hash := m.readPieces(pieces, info.Position, info.Pieces)
+	if len(m.pieces) != info.Pieces || hash != info.Hash {
 		return errors.New("its snapshot has another checksum")
+	}
+	hash = m.readPieces(pieces, info.Position, info.SidePieces)
+	hasSide := info.SidePieces != 0 || info.SideHash != ""
+	if hasSide && (len(m.pieces)-info.Pieces != info.SidePieces || hash != info.SideHash) {
+		return errors.New("the side table of its snapshot has another checksum")
 	}
 	info.Position = store.FirstPosition
 	m.base, err = json.Marshal(&info)
 	return err
+}
+
+// readPieces takes the next pieces of the snapshot at a position, at most count, and returns their checksum.
+func (m *machine) readPieces(pieces map[string][]byte, at uint64, count int) string {
+	sum := sha256.New()
+	for range min(count, len(pieces)) {
+		piece := pieces[store.PieceKey(at, len(m.pieces))]
+		m.pieces = append(m.pieces, piece)
+		sum.Write(piece)
+	}
+	return hex.EncodeToString(sum.Sum(nil))
 }
 
 func (m *machine) readOperations(log map[string][]byte) error {

@@ -13,9 +13,10 @@ import (
 	"evensong/internal/proto/datajson"
 )
 
+const mebibyte = float64(1 << 20)
+
 // checkRoom refuses imports that cannot fit, before they write anything. Other programs can still take the room later.
 func checkRoom(ctx context.Context, t Target, all []*restore) error {
-	const mebibyte = float64(1 << 20)
 	var total, left, ofStore int64
 	var shared *int
 	for _, r := range all {
@@ -34,10 +35,9 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 		if r.name == store.StoreSpace {
 			ofStore = growth
 		}
-		if growth > int64(room.Space) && room.Space < room.All {
-			return fail(cli.ExitRefused, "nothing was changed: the space %q would grow by %.5g MiB, but its limit "+
-				"leaves %.5g MiB; delete keys that are not needed, or see \"evensong help limits\"",
-				r.name, float64(growth)/mebibyte, float64(room.Space)/mebibyte)
+		err = r.checkSpaceLimit(room)
+		if err != nil {
+			return err
 		}
 	}
 	if total > left {
@@ -50,6 +50,24 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 			"of the room that etcd's keys leave; raise DataLimit, or delete keys that are not needed", float64(others)/mebibyte)
 	}
 	return nil
+}
+
+// checkSpaceLimit refuses an import that exceeds the limit of its space.
+func (r *restore) checkSpaceLimit(room *datajson.Room) error {
+	growth := r.totalGrowth()
+	advice := ""
+	switch machines := r.machineGrowth(); {
+	case room.Exempt:
+		growth -= machines
+	case machines > 0:
+		advice = store.UpgradeForMachines
+	}
+	if growth <= int64(room.Space) || room.Space >= room.All {
+		return nil
+	}
+	return fail(cli.ExitRefused, "nothing was changed: the space %q would grow by %.5g MiB, but its limit "+
+		"leaves %.5g MiB; delete keys that are not needed, or see \"evensong help limits\"%s",
+		r.name, float64(growth)/mebibyte, float64(room.Space)/mebibyte, advice)
 }
 
 // checkLargest refuses an import with a value that the daemon cannot take, before it writes anything.
@@ -82,6 +100,11 @@ func (r *restore) totalGrowth() int64 {
 			bytes += r.sizeOf(new(datajson.LeaseLine(l)))
 		}
 	}
+	return bytes + r.machineGrowth()
+}
+
+// machineGrowth returns the part of totalGrowth that belongs to state machines.
+func (r *restore) machineGrowth() (bytes int64) {
 	for _, m := range r.machines {
 		bytes += r.sizeOfMachine(m) - r.sizeOfMachine(r.found[m.name])
 	}

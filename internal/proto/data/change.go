@@ -96,7 +96,8 @@ func (s *State) create(space, name []byte, kind Kind) (*object, Outcome) {
 	if kind == Counter {
 		o.name = ""
 	}
-	if !s.grow(sp, o.cost()) {
+	o.space = sp
+	if !s.growObject(o, o.cost()) {
 		s.dropSpaceIfEmpty(sp)
 		return nil, Full
 	}
@@ -134,7 +135,7 @@ func (s *State) dropIfEmpty(o *object) {
 	s.lastObject = nil
 	delete(sp.objects, o.name)
 	sp.names.remove(o.name)
-	s.grow(sp, -o.cost())
+	s.growObject(o, -o.cost())
 	s.dropSpaceIfEmpty(sp)
 }
 
@@ -163,7 +164,7 @@ func (s *State) put(o *object, p place, old, e *entry) bool {
 	if old.version != 0 {
 		grows -= o.sizeOf(old)
 	}
-	if !s.grow(o.space, grows) {
+	if !s.growObject(o, grows) {
 		return false
 	}
 	if o.store != nil {
@@ -226,7 +227,7 @@ func (s *State) delete(o *object, key []byte, p place, old *entry) {
 
 // retire does all for the delete of an entry, except for removing it from its leaf.
 func (s *State) retire(o *object, old *entry) {
-	s.grow(o.space, -o.sizeOf(old))
+	s.growObject(o, -o.sizeOf(old))
 	s.untrack(o, old)
 	if o.store != nil {
 		s.record(deleted, old.key, old)

@@ -22,6 +22,7 @@
 //	run.go       consecutive puts            transact_puts.go          transactions without undo
 //	forecast.go  what an update may change   sessions_short.go         sessions with a short lease
 //	store*.go    the map of etcd's clients, with its history
+//	room_machines.go   the capacity of state machines
 package data
 
 import (
@@ -38,7 +39,7 @@ const (
 	MaxKey       = 1 << 10   // bytes of a key
 	MaxValue     = 1 << 20   // bytes of a value
 	MaxOpen      = 10000     // operations of a client without a confirmed answer; the next one ends its registration
-	SpaceBytes   = 256 << 20 // bytes of a space, with the costs below
+	SpaceBytes   = 256 << 20 // bytes of a space, with the costs below; with rules 5, without its state machines
 	DefaultBytes = 512 << 20 // bytes of all spaces together, until an update sets another limit
 
 	// A further client ends the registration whose last operation is the oldest.
@@ -189,6 +190,7 @@ type State struct {
 	undo          []undo   // undo log of the present transaction
 	memory        []byte   // buffer for the old entries in undo
 	inTransaction bool     // a transaction is under way: only its end must respect the limits
+	machineGrowth int64    // change of space.machineBytes since that transaction began
 
 	lastPut    uint64    // version of the last put that has taken effect
 	puts       plainPuts // reused memory for readPuts

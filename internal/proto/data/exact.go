@@ -123,6 +123,8 @@ func (s *State) ExactObstacle(space string, x *ExactStep) (outcome Outcome, why 
 	}
 	own := s.staging(space)
 	switch {
+	case x.Do == ExactCommit && s.overfillsSpace(own):
+		return Full, s.spaceLimitText(space, own.size-own.machineSize)
 	case x.Do == ExactCommit:
 		why = s.whyInUse(own)
 	case own == nil && len(s.stagings) == maxStagings:
@@ -139,9 +141,12 @@ func (s *State) ExactObstacle(space string, x *ExactStep) (outcome Outcome, why 
 
 // whyNoRoom returns why the data has no room for an import; empty: it has.
 func (s *State) whyNoRoom(space string, x *ExactStep) string {
-	if x.Revision == 0 && x.Size > s.limitOf(space) {
-		return fmt.Sprintf("the file has %s for the space %q, but the limit of a space is %s; move entries to another space",
-			sizeText(x.Size), space, sizeText(s.limitOf(space)))
+	switch {
+	case x.Revision != 0 || x.Size <= s.limitOf(space):
+	case !x.Machines:
+		return s.spaceLimitText(space, x.Size)
+	case !s.ExemptsMachines(): // otherwise the commit checks the size of the other entries
+		return s.spaceLimitText(space, x.Size) + UpgradeForMachines
 	}
 	used := s.bytes + x.Growth
 	own := s.staging(space)
@@ -162,6 +167,18 @@ func (s *State) whyNoRoom(space string, x *ExactStep) string {
 			"evensong kv delete --all --yes --space %q", space)
 	}
 	return why + s.stagedText(own)
+}
+
+// overfillsSpace reports whether the entries beside an import's exempt state machines exceed the limit of the space.
+// The import may be nil.
+func (s *State) overfillsSpace(g *staging) bool {
+	isUnchecked := g != nil && g.machines && g.revision == 0 && s.ExemptsMachines()
+	return isUnchecked && g.size-g.machineSize > s.limitOf(g.space)
+}
+
+func (s *State) spaceLimitText(space string, size int64) string {
+	return fmt.Sprintf("the file has %s for the space %q, but the limit of a space is %s; move entries to another space",
+		sizeText(size), space, sizeText(s.limitOf(space)))
 }
 
 // stagedText names an unfinished import that holds room, for the end of an error. It skips one import.

@@ -145,7 +145,7 @@ func (s *State) emptySpace(g *staging) {
 			if o.outlastsImport(&e) {
 				return false
 			}
-			s.grow(sp, -o.sizeOf(&e))
+			s.growObject(o, -o.sizeOf(&e))
 			if e.client != 0 {
 				s.untrackEphemeral(o, &e)
 			}
@@ -177,10 +177,10 @@ func (s *State) putExact(space string, x *ExactEntry, version uint64, old *entri
 	p := o.entries.findLast(e.key)
 	ephemeral := o.entries.get(p) // the file's entry takes its place, as a put would
 	if p.found {
-		s.grow(o.space, -o.sizeOf(&ephemeral))
+		s.growObject(o, -o.sizeOf(&ephemeral))
 		s.untrack(o, &ephemeral)
 	}
-	s.grow(o.space, o.sizeOf(&e))
+	s.growObject(o, o.sizeOf(&e))
 	s.entry = appendEntry(s.entry[:0], &e)
 	o.entries.put(p, s.entry, s.snapshots)
 	s.countLock(o)

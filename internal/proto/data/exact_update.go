@@ -22,7 +22,7 @@ type ExactVerb uint8
 
 // The verbs, with the fields of ExactStep that they use.
 const (
-	// ExactCheck changes nothing, and has the outcome that ExactBegin would have: Size, Growth, Revision.
+	// ExactCheck changes nothing, and has the outcome that ExactBegin would have: Size, Growth, Revision, Machines.
 	ExactCheck ExactVerb = iota + 1
 	// ExactBegin reserves the room. It cancels an unfinished import of the space: ID, Size, Revision, Machines.
 	ExactBegin
@@ -168,15 +168,23 @@ type tally struct {
 	kind     Kind      // of the last entry
 	object   string
 	key      []byte
+
+	machineSize int64 // the part of size that belongs to logs
 }
 
 // ExactSize returns the size of a space with these entries, as the limits count it.
 func ExactSize(space string, entries iter.Seq[ExactEntry]) int64 {
+	size, _ := ExactSizes(space, entries)
+	return size
+}
+
+// ExactSizes is like ExactSize, and also returns the size without state machines.
+func ExactSizes(space string, entries iter.Seq[ExactEntry]) (size, withoutMachines int64) {
 	var t tally
 	for e := range entries {
 		t.add(space, &e)
 	}
-	return t.size
+	return t.size, t.size - t.machineSize
 }
 
 // Size returns the bytes that the entry adds to an object that exists.
@@ -219,6 +227,9 @@ func (t *tally) add(space string, e *ExactEntry) {
 	}
 	if e.Kind > Counter && e.Object != t.object {
 		size += objectCost + len(e.Object)
+	}
+	if e.Kind == Log {
+		t.machineSize += int64(size)
 	}
 	if t.size == 0 {
 		size += spaceCost + len(space)

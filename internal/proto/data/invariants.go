@@ -161,6 +161,7 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 		return 0, err
 	}
 	size, frozen := sp.cost(), false
+	machineBytes := 0
 	sp.leases.from(nil, func(row entry) bool {
 		if readLease(row.value).granted {
 			size += leaseCost
@@ -180,12 +181,17 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 			return 0, fmt.Errorf("%v %q: %w", o.kind, o.name, err)
 		}
 		size, ephemerals = size+o.cost()+n, ephemerals+tracked
+		if o.kind == Log && s.rules >= 5 {
+			machineBytes += o.cost() + n
+		}
 	}
 	switch {
 	case len(sp.objects) == 0:
 		return 0, errors.New("it is empty")
 	case size != sp.bytes && !frozen:
 		return 0, fmt.Errorf("it has %d bytes, but counts %d", size, sp.bytes)
+	case machineBytes != sp.machineBytes && !frozen:
+		return 0, fmt.Errorf("%d bytes of state machines are exempt, but it counts %d", machineBytes, sp.machineBytes)
 	}
 	return ephemerals, nil
 }

@@ -80,6 +80,12 @@ type SnapshotInfo struct {
 	Pieces   int
 	Hash     string // SHA-256
 	Writer   string
+
+	// The side table has what the state's JSON cannot express. Its pieces follow those of the state, from number Pieces
+	// on. Programs up to 0.4.0 ignore it.
+	SideBytes  int    `json:",omitempty"`
+	SidePieces int    `json:",omitempty"`
+	SideHash   string `json:",omitempty"` // SHA-256
 }
 
 // An Envelope is an operation as the log has it. Nothing in it depends on its place in the log.

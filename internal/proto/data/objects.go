@@ -29,6 +29,8 @@ type space struct {
 	objects map[string]*object
 	names   keys[*object]
 
+	machineBytes int // the part of bytes that only the limit of all data bounds: see room_machines.go
+
 	leaseTables
 	firstDue []byte // the key of its row in State.due; nil: it has no leases
 	imported uint64 // see State.Imported

@@ -142,7 +142,7 @@ func (s *State) deleteEach(o *object, r *Range) {
 func (s *State) cutRange(o *object, r *Range, detached bool) {
 	r.scan(o, func(e entry) bool {
 		if detached && o.store == nil { // the history keeps the lease of an entry
-			s.grow(o.space, -o.sizeOf(&e))
+			s.growObject(o, -o.sizeOf(&e))
 			e.lease = 0
 			s.untrack(o, &e)
 		} else {

@@ -62,6 +62,9 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 		if s.rules >= 3 {
 			sp.imported = r.uvarint()
 		}
+		if s.rules >= 5 {
+			sp.machineBytes = clamp(int64(r.uvarint()))
+		}
 		for range r.count() {
 			if !r.object(s, sp) {
 				return nil, ErrSnapshot

@@ -31,23 +31,43 @@ func (s *State) moveCeiling() {
 // fits reports whether the limits permit a space to grow by n bytes.
 func (s *State) fits(sp *space, bytes int) bool {
 	n := int64(bytes)
-	return int64(sp.bytes)+n <= s.limitOf(sp.name) && s.bytes+n <= s.limit && !s.takesStoreRoom(sp.name, n)
+	return int64(sp.boundedBytes())+n <= s.limitOf(sp.name) && s.fitsData(sp, n)
 }
 
-// admits reports whether the limits permit a transaction that has made a space larger.
-func (s *State) admits(u *update, sp *space) bool {
-	if s.fits(sp, 0) {
+// fitsData is fits without the limit of the space.
+func (s *State) fitsData(sp *space, n int64) bool {
+	return s.bytes+n <= s.limit && !s.takesStoreRoom(sp.name, n)
+}
+
+// admits reports whether the limits permit a transaction that has changed the size of its space by growth. A limit
+// refuses only a transaction that has added to the bytes which it bounds.
+func (s *State) admits(u *update, growth int64) bool {
+	boundedGrowth := growth - s.machineGrowth
+	if growth <= 0 && boundedGrowth <= 0 {
+		return true
+	}
+	sp := s.spaces[string(u.space)]
+	var excess int64 // above the limit of the space
+	if boundedGrowth > 0 {
+		excess = int64(sp.boundedBytes()) - s.limitOf(sp.name)
+	}
+	if excess <= 0 && (growth <= 0 || s.fitsData(sp, 0)) {
 		return true
 	}
 	if s.exceedsOthersReserve(sp.name) {
 		return false
 	}
-	hasReserve := int64(sp.bytes)-ReserveBytes <= s.limitOf(sp.name) && s.bytes-ReserveBytes <= s.ceiling
+	hasReserve := excess <= ReserveBytes && s.bytes-ReserveBytes <= s.ceiling
 	return s.rules >= 2 && hasReserve && u.coordinates()
 }
 
 // coordinates reports whether an update adds only entries that may use the reserve.
 func (u *update) coordinates() bool {
+	return u.addsOnly(func(w write) bool { return w.coordinates() })
+}
+
+// addsOnly reports whether an update is a transaction in which all writes but the deletes meet a condition.
+func (u *update) addsOnly(meets func(write) bool) bool {
 	if u.verb != verbTransact {
 		return false
 	}
@@ -55,7 +75,7 @@ func (u *update) coordinates() bool {
 	for range skipChecks(&r) {
 		var w write
 		w.read(&r)
-		if !w.do.deletes() && !w.coordinates() {
+		if !w.do.deletes() && !meets(w) {
 			return false
 		}
 	}
@@ -74,33 +94,63 @@ func (w *write) coordinates() bool {
 	return isRoster(w.object)
 }
 
-// RoomOf returns the bytes by which the limits let a space grow.
-func (s *State) RoomOf(space string) int {
-	room := min(s.limit-s.bytes, s.limitOf(space)-int64(s.Size(space)))
-	if s.takesStoreRoom(space, room) {
-		bytes, limit := s.others()
-		room = limit - bytes
-	}
-	return clamp(max(room, 0))
+// A bound is one of the limits of a space's growth.
+type bound struct {
+	kind        boundKind
+	free, limit int64
 }
 
-// WhyFull names the limit that leaves a space the least room, and says what to do. It explains the outcome Full.
-func (s *State) WhyFull(space string) string {
-	spaceRoom := s.limitOf(space) - int64(s.Size(space))
-	if s.takesStoreRoom(space, min(spaceRoom, s.limit-s.bytes)) {
+type boundKind uint8
+
+const (
+	boundOfData   boundKind = iota // DataLimit
+	boundOfSpace                   // SpaceBytes
+	boundOfOthers                  // see room_store.go
+)
+
+// tightest returns the limit that leaves the least capacity to a space's objects of a kind.
+func (s *State) tightest(space string, kind Kind) bound {
+	b := bound{boundOfData, s.limit - s.bytes, s.LimitInForce().Bytes}
+	free := s.limitOf(space) - int64(s.spaces[space].boundedBytes())
+	if free < b.free && !s.isExempt(kind) {
+		b = bound{boundOfSpace, free, s.limitOf(space)}
+	}
+	if s.takesStoreRoom(space, b.free) {
+		used, limit := s.others()
+		b = bound{boundOfOthers, limit - used, limit}
+	}
+	return b
+}
+
+// RoomOf returns the bytes by which the limits let the maps and counters of a space grow.
+func (s *State) RoomOf(space string) int { return clamp(max(s.tightest(space, Map).free, 0)) }
+
+// WhyFull names the limit that leaves a space's objects of a kind the least room, and says what to do. It explains the
+// outcome Full.
+func (s *State) WhyFull(space string, kind Kind) string {
+	b := s.tightest(space, kind)
+	if b.kind == boundOfOthers {
 		return s.storeRoomText()
 	}
-	if spaceRoom < s.limit-s.bytes {
-		return fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
-			"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
+	if b.kind == boundOfData {
+		return fmt.Sprintf("all spaces together have reached DataLimit (%s); "+
+			"delete keys that are not needed, or raise DataLimit", sizeText(b.limit)) + s.stagedText(nil)
 	}
-	return fmt.Sprintf("all spaces together have reached DataLimit (%s); "+
-		"delete keys that are not needed, or raise DataLimit", sizeText(s.LimitInForce().Bytes)) + s.stagedText(nil)
+	why := fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
+		"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
+	if kind == Log {
+		why += UpgradeForMachines
+	}
+	return why
 }
 
 // whyFull explains the outcome Full of an operation.
 func (s *State) whyFull(u *update) []byte {
-	why := s.WhyFull(string(u.space))
+	kind := Map
+	if u.addsOnly(func(w write) bool { return w.kind == Log }) {
+		kind = Log
+	}
+	why := s.WhyFull(string(u.space), kind)
 	switch {
 	case !u.coordinates():
 	case s.rules < 2:

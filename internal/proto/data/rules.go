@@ -28,6 +28,7 @@ import "evensong/internal/proto/binfmt"
 // They let a session have a short lease (sessions_short.go).
 //
 // Rules 5 put a bound for read leases into the log (readbound.go).
+// They exempt state machines from the limit of a space (room_machines.go).
 const Rules = 5
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
@@ -42,6 +43,9 @@ func (s *State) upgrade(version uint64) {
 	}
 	if s.rules < 4 && version >= 4 {
 		s.markFirstLimit()
+	}
+	if s.rules < 5 && version >= 5 {
+		s.exemptMachines()
 	}
 	s.rules = max(s.rules, version)
 }

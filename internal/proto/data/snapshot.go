@@ -54,6 +54,9 @@ func (s *State) Snapshot() [][]byte {
 		if s.rules >= 3 {
 			w.uint64(sp.imported)
 		}
+		if s.rules >= 5 {
+			w.uint64(uint64(sp.machineBytes))
+		}
 		w.uint64(uint64(len(sp.objects)))
 		for o := range sp.names.from("") {
 			w.object(o)

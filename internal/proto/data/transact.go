@@ -25,6 +25,7 @@ func (s *State) transact(u *update, c *client, puts *plainPuts) (a Answer) {
 	var o *object // that a step works on
 	before, anyEphemeral := s.bytes, len(c.ephemerals) > 0
 	s.inTransaction = true
+	s.machineGrowth = 0
 	defer func() {
 		if p := recover(); p != nil {
 			if o == nil {
@@ -55,7 +56,7 @@ func (s *State) transact(u *update, c *client, puts *plainPuts) (a Answer) {
 		return a
 	case !r.Done():
 		return Answer{Outcome: Invalid}
-	case s.bytes > before && !s.admits(u, s.spaces[string(u.space)]):
+	case !s.admits(u, s.bytes-before):
 		return Answer{Outcome: Full}
 	case !anyEphemeral && len(c.ephemerals) > 0:
 		// An update that is about to end the session does not know these ephemeral entries.
@@ -216,7 +217,7 @@ func (s *State) trim(o *object, from, end []byte) {
 	was := &object{entries: o.entries.clone()}
 	s.snapshots++ // later writes copy the entries that both objects share
 	s.undo = append(s.undo, undo{object: o, was: was, size: size})
-	s.grow(o.space, -size)
+	s.growObject(o, -size)
 	o.entries.cut(from, end, s.snapshots)
 	s.changes = append(s.changes, Change{Space: o.space.name, Object: o.name, Kind: o.kind, Key: from, End: end, Version: s.at})
 }
@@ -239,7 +240,7 @@ func (s *State) revert(u *undo) {
 	}()
 	if u.was != nil {
 		o.entries = u.was.entries
-		s.grow(o.space, u.size)
+		s.growObject(o, u.size)
 		return
 	}
 	p := o.entries.find(u.key)

@@ -14,6 +14,7 @@ func (s *State) View(name string) *State {
 	}
 	sp := newSpace(name)
 	sp.bytes = from.bytes
+	sp.machineBytes = from.machineBytes
 	v.bytes = int64(from.bytes)
 	sp.leases = from.leases.clone()
 	v.add(sp)

@@ -50,7 +50,7 @@ func (r *Request) outcome(s *data.State, a data.Answer) Answer {
 	case data.Refused:
 		return Answer{Outcome: Refused, Text: cmp.Or(s.Refusal(r.Update()), "the change would disturb a lock; try again")}
 	case data.Full:
-		return Answer{Outcome: Full, Text: cmp.Or(string(a.Value), s.WhyFull(r.Space))}
+		return Answer{Outcome: Full, Text: cmp.Or(string(a.Value), s.WhyFull(r.Space, data.Map))}
 	case data.WrongKind:
 		return r.wrongKind(s)
 	case data.Frozen:

@@ -74,7 +74,7 @@ func (r *Request) importOutcome(s *data.State, a data.Answer, result *data.Resul
 	case result == nil:
 		return Answer{Outcome: Unknown, Text: "the outcome is unknown, and the change may have taken effect"}
 	case errors.Is(result.Err, data.ErrFull):
-		return Answer{Outcome: Full, Text: s.WhyFull(r.Space)}
+		return Answer{Outcome: Full, Text: s.WhyFull(r.Space, data.Map)}
 	case errors.Is(result.Err, data.ErrUnknownRole): // the mark is gone already
 	case result.Err != nil && (r.Auth != nil || r.Unmark != ""):
 		return Answer{Outcome: Refused, Text: result.Err.Error()}

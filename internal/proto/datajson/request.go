@@ -190,6 +190,8 @@ type Room struct {
 	Others *int `json:"others,omitempty"`
 	// Value is the largest value of etcd's keys that the sender can import. Daemons up to 0.3.0 do not send it.
 	Value int `json:"value,omitempty"`
+	// Exempt says that state machines do not count against Space. That needs rules 5.
+	Exempt bool `json:"exempt,omitempty"`
 }
 
 // Status says whether updates take effect at a daemon.

@@ -312,6 +312,11 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Epoch: uint64(m.state.Epoch()), Position: m.state.At(), Entries: m.part[:0]}
 	c.whole = entries
 	c.lacks = 0
+	if entries && c.object.name == data.CapacityName {
+		m.state.ScanCapacity(c.object.space, func(key string, value []byte) {
+			p.Entries = p.Entries.Append(p.Position, key, value)
+		})
+	}
 	m.state.Scan(c.object.space, c.object.name, c.next, func(key, value []byte, version uint64) bool {
 		if !entries || !endsAfter(c.keys.end, key) {
 			return false

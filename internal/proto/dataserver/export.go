@@ -54,6 +54,7 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 	}
 	if r.Room {
 		room := &datajson.Room{All: max(g.state.Room(), 0), Space: g.state.RoomOf(r.Space), Others: g.state.RoomOfOthers()}
+		room.Exempt = g.state.ExemptsMachines()
 		room.Value = g.mostImported(r.sender.Most)
 		return datajson.Answer{Outcome: datajson.Done, Room: room}
 	}
