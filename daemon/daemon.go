@@ -218,7 +218,8 @@ type Config struct {
 	MaxProcs int
 
 	// Logger receives the daemon's log. Nil means no log. A slow handler loses lines, and does not delay the ring.
-	// Without a Logger, the daemon still warns at slog.Default if Voters differs from the data's voters.
+	// Without a Logger, the daemon still warns at slog.Default if Voters differs from the data's voters, and about
+	// the problems of state machines. A state machine waits for the handler when it logs a problem.
 	Logger *slog.Logger
 
 	file *file // of Load
@@ -228,7 +229,8 @@ type Config struct {
 type Daemon struct {
 	host   *setup.Daemon
 	exit   exit
-	advice advice // for the results of methods
+	advice advice       // for the results of methods
+	logger *slog.Logger // nil without Config.Logger
 
 	name, cluster string
 	expectsData   bool // see Config.expectsData
@@ -256,6 +258,9 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	h.BesideProgram = true
 	h.Edit(ctx) // tests replace the sockets here
 	d := &Daemon{name: h.Name, cluster: h.Cluster, expectsData: cfg.expectsData()}
+	if cfg.Logger != nil {
+		d.logger = h.Logger
+	}
 	d.advice = cfg.advice()
 	d.advice.namesMethods = true
 	d.isLone = len(h.Peers.Fixed)+len(h.Peers.Names) == 0

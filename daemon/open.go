@@ -42,6 +42,8 @@ func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Opti
 		Page:           d.host.Page,
 		Reword:         d.advice.reword,
 		AwaitsMajority: d.expectsData,
+		Problems:       &d.host.Control().Machines,
+		Logger:         d.logger,
 		Stopping:       d.exit.stopping,
 		Ended:          d.exit.ended,
 		Closed:         sync.OnceFunc(func() { d.exit.spaces.Add(-1) }),

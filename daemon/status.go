@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/shared/termsafe"
 )
 
 // Status is the state of a daemon and its replicated data, as this daemon sees it. It has the names of
@@ -25,13 +26,17 @@ type Status struct {
 	// AcceptsUpdates says that the daemon is connected to a majority of the voters, so updates take effect.
 	AcceptsUpdates bool
 	// Complete says that the daemon also has all updates, and its vote if it is a voter. Wait for Complete before you
-	// restart the next member.
+	// restart the next member. It says nothing about state machines: see [Daemon.MetricsHandler] for their probe.
 	Complete bool
 	// Reason says why Complete is false, and what to do.
 	Reason string
 	// Problems are the findings of "evensong doctor" about the data, each with advice. Examples are lost voters, a full
 	// disk, lost updates, late members, timers that are too short, and VotersDiffer. The texts are for people, and can
 	// change.
+	//
+	// The list also has the state machines in the spaces of [Daemon.Open] whose copy has stopped, whose snapshots fail,
+	// or whose capacity is running out. These texts can quote an operation, and the log has the stack of a panic. A
+	// stopped copy stays listed until the program opens the state machine again, deletes it, or closes the space.
 	Problems []string
 
 	// RoundTrips are the measured round trips to the other daemons, by name. Daemons before 0.5.0 have none.
@@ -103,6 +108,9 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	}
 	for _, f := range slices.Concat(all.TimerFindings(), all.LateFindings(), all.DataFindings()) {
 		s.Problems = append(s.Problems, d.explain(f.Text+"; "+f.Next))
+	}
+	for _, text := range d.host.Control().Machines.Texts() {
+		s.Problems = append(s.Problems, termsafe.Escape(text))
 	}
 	slices.SortFunc(s.Voters, func(a, b Voter) int { return cmp.Compare(a.Name, b.Name) })
 	for _, c := range data.Choices {

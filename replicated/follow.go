@@ -63,6 +63,9 @@ func (f *machineCopy) show() {
 
 // fail stops the copy. Peek still reads it.
 func (f *machineCopy) fail(err error) {
+	if isFault(err) {
+		f.report(problemStopped, err) // first, because the program may exit as soon as it sees the stop
+	}
 	f.space.mu.Lock()
 	defer f.space.mu.Unlock()
 	f.space.stop(f.object, err)

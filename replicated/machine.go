@@ -114,6 +114,9 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 		return nil, fmt.Errorf("the name has %d bytes; use at most %d", len(name), most)
 	}
 	rules, err := newRules(s.codec, fresh)
+	if panicStack(err) != "" {
+		s.reportStop(name, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +140,9 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 		return nil, err
 	}
 	o.opened.Store(true)
+	if o.object.err == nil {
+		s.recordProblem(name, problemStopped, nil)
+	}
 	return o, nil
 }
 
@@ -150,6 +156,7 @@ func (s *Space) DeleteMachine(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("delete state machine %q: %w", name, err)
 	}
+	s.reportStop(name, nil)
 	return nil
 }
 

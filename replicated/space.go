@@ -16,6 +16,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/inproc"
 )
 
 // mainSpace is the space with an empty name.
@@ -54,6 +55,8 @@ type Space struct {
 	closedBy   error // error of calls while closed is true
 	holders    holders
 	retries    retries
+
+	ownProblems inproc.Problems // unless the daemon is embedded
 
 	async   int           // updates under way that do not wait
 	batch   *batch        // of those since the last Flush
@@ -303,6 +306,7 @@ func (s *Space) shut(reason error) bool {
 	}
 	s.closed = true
 	s.closedBy = reason
+	s.problems().Withdraw(s)
 	if s.client != 0 {
 		s.push(func(b []byte, _ func() uint16) []byte {
 			return frame.AppendNativeUpdate(b, 0, data.AppendLeave(nil, s.client))

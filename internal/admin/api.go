@@ -81,6 +81,8 @@ type Status struct {
 	Ready   bool     `json:"ready"`
 	// Embedded says that the daemon runs inside a program, and has no configuration file.
 	Embedded bool `json:"embedded,omitempty"`
+	// MachineProblems is nil unless the daemon runs inside a program.
+	MachineProblems *MachineProblems `json:"machine_problems,omitempty"`
 	// NotReady is the reason if Ready is false.
 	NotReady string `json:"not_ready,omitempty"`
 

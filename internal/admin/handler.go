@@ -296,8 +296,9 @@ func whyNotLive(st Status) string {
 
 // serveReady answers /readyz. With data=true, the daemon also needs a complete copy of the data, or must seem to start
 // a new cluster. first=false removes that exception: a daemon that finds no peer may only have outdated addresses.
+// With machines=true, the state machines of a program that embeds the daemon must work, too.
 func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
-	query, asked := r.URL.Query(), map[string]bool{"data": false, "first": true}
+	query, asked := r.URL.Query(), map[string]bool{"data": false, "first": true, "machines": false}
 	for name := range asked {
 		value, err := strconv.ParseBool(query.Get(name))
 		if err == nil {
@@ -308,7 +309,10 @@ func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	s.health(func(st Status) string {
+		fault := st.MachineProblems.whyNotReady()
 		switch {
+		case asked["machines"] && fault != "":
+			return fault
 		case !asked["data"]:
 			return st.NotReady
 		case !asked["first"] && !st.Data.Commits:

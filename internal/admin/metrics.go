@@ -245,6 +245,8 @@ var metrics = []metric{
 	{"evensong_data_disk_bytes", "Size of the replicated data on disk.", gauge, "", ofData(func(d *DataState) int64 { return d.DiskBytes })},
 	{"evensong_data_writes_total", "Writes of replicated data to disk.", counter, "", ofData(func(d *DataState) uint64 { return d.Writes })},
 	{"evensong_data_write_seconds_total", "Time that these writes took.", counter, "", ofData(func(d *DataState) float64 { return time.Duration(d.WriteTime).Seconds() })},
+	{"evensong_machine_problems", "State machines of an embedded member with a problem: stopped, snapshot, capacity.",
+		gauge, "kind", machineProblemValues},
 
 	{"evensong_wakeups_total", "Wake-ups of the event loop.", counter, "", one(func(s *Status) uint64 { return s.Host.Wakeups })},
 	{"evensong_stalls_total", "Stalls of the event loop, each at least half a token timeout.", counter, "", one(func(s *Status) int64 { return s.Host.Stalls })},

@@ -12,7 +12,7 @@ import (
 
 // parameters lists the query parameters of each path, by its beginning. Other paths below /v1 take none.
 var parameters = map[string][]string{
-	"/readyz":        {"data", "first"},
+	"/readyz":        {"data", "first", "machines"},
 	"/v1/all/events": {"about", "after", "group", "limit"},
 	"/v1/events":     {"about", "after", "group", "limit"},
 	"/v1/groups":     {"after", "limit"},

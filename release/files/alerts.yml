@@ -185,3 +185,21 @@ groups:
           summary: >-
             A tenth of the updates at {{ $labels.instance }} takes over 0.5 s. Check the disks of the voters, and test
             the network with "evensong doctor".
+
+      - alert: EvensongMachineFails
+        expr: evensong_machine_problems{kind=~"stopped|snapshot"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A state machine at {{ $labels.instance }} has stopped, or its snapshots fail. Pause any rolling restart,
+            and follow the advice in the program's log.
+
+      - alert: EvensongMachineNearlyFull
+        expr: evensong_machine_problems{kind="capacity"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A state machine at {{ $labels.instance }} is running out of capacity for its snapshots. Follow the advice
+            in the program's log.

@@ -30,6 +30,7 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/host"
+	"evensong/internal/shared/inproc"
 )
 
 // slowShown is the number of slow sessions in a status.
@@ -84,6 +85,7 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 		out.Clients.RefusedRequests["etcd"] = out.Clients.Etcd.Refused
 	}
 	out.Embedded = a.Embedded
+	out.MachineProblems = c.machineProblems(&st.cfg)
 	out.Flapping = st.Flapping
 	out.Lossy = st.Lossy
 	for _, s := range st.Strangers {
@@ -132,6 +134,18 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	}
 	out.Ready = out.NotReady == ""
 	return out, nil
+}
+
+// machineProblems counts the problems of state machines. It returns nil unless a program embeds the daemon.
+func (c *Control) machineProblems(cfg *host.Config) *admin.MachineProblems {
+	if !cfg.BesideProgram {
+		return nil
+	}
+	return &admin.MachineProblems{
+		Stopped:  c.Machines.Count(inproc.ProblemStopped),
+		Snapshot: c.Machines.Count(inproc.ProblemSnapshot),
+		Capacity: c.Machines.Count(inproc.ProblemCapacity),
+	}
 }
 
 // describeDelays fills in the round trips, and their effects.

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/admin/longname"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
+	"evensong/internal/shared/inproc"
 )
 
 // Config has the addresses for operators of a daemon, and their permissions. With the zero value, they reach it only
@@ -109,6 +110,8 @@ func (a *Config) hosts(name string) []string {
 type Control struct {
 	// EtcdURL is the URL of the port for etcd's clients, for the status. Set it before Open.
 	EtcdURL string
+	// Machines has the problems of the state machines in the program that embeds the daemon.
+	Machines inproc.Problems
 
 	host        *host.Host
 	cfg         atomic.Pointer[Config]

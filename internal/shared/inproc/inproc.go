@@ -5,10 +5,12 @@
 //
 //	inproc.go  what a space knows of its daemon     pipe.go    a connection in memory
 //	holders.go the spaces that a daemon waits for   stream.go  one direction of it
+//	problems.go the problems of state machines
 package inproc
 
 import (
 	"context"
+	"log/slog"
 	"net"
 
 	"evensong/internal/shared/shm"
@@ -27,6 +29,9 @@ type Daemon struct {
 	Reword func(string) string
 	// AwaitsMajority says that Open waits for a majority as long as its context lasts.
 	AwaitsMajority bool
+	// Problems and Logger receive the problems of state machines. A nil Logger means slog.Default.
+	Problems *Problems
+	Logger   *slog.Logger
 
 	// Stopping ends when the daemon wants to stop, and at the latest with Ended. Its cause is the error for the calls
 	// of the space.

@@ -10,10 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"reflect"
-	"runtime"
-	"strings"
 )
 
 // Codec has the methods of replicated.Codec.
@@ -163,17 +160,5 @@ func emptyMaps(v reflect.Value) {
 			emptyMaps(v.Field(i))
 		}
 	default:
-	}
-}
-
-// Panicked describes a panic. A deferred function calls it.
-func Panicked(v any) error {
-	pcs := make([]uintptr, 32)
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(3, pcs)])
-	for {
-		f, more := frames.Next()
-		if !strings.HasPrefix(f.Function, "runtime.") || !more {
-			return fmt.Errorf("panic at %s:%d: %v", filepath.Base(f.File), f.Line, v)
-		}
 	}
 }

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"evensong/client"
+	"evensong/internal/shared/inproc"
+	"evensong/internal/shared/statecodec"
+)
+
+// A space logs the problems of its state machines. An embedded daemon also shows them in its status, metrics and probe.
+// A stopped copy remains a problem until the program opens the state machine again, deletes it, or closes the space.
+
+type problemKind = inproc.ProblemKind
+
+const (
+	problemStopped  = inproc.ProblemStopped
+	problemSnapshot = inproc.ProblemSnapshot
+	problemCapacity = inproc.ProblemCapacity
+	problemSharing  = inproc.ProblemSharing
+)
+
+// problemLines says how each kind of problem is logged.
+var problemLines = map[problemKind]struct {
+	level      slog.Level
+	message    string
+	eachReason bool // another reason gets another line. Reasons with sizes change too often for that
+}{
+	problemStopped:  {slog.LevelError, "the copy of a state machine has stopped", true},
+	problemSnapshot: {slog.LevelError, "the snapshots of a state machine fail", false},
+	problemCapacity: {slog.LevelWarn, "a state machine is running out of capacity", false},
+	problemSharing:  {slog.LevelWarn, "the snapshots of a state machine cannot record shared memory", true},
+}
+
+// maxReason bounds the characters of an error in a daemon's status. The log has the whole error.
+const maxReason = 1000
+
+// report records a problem of a running copy, and logs it unless it is known. A nil error clears the problem. The
+// caller must not hold the lock of the space.
+func (f *machineCopy) report(kind problemKind, err error) {
+	s := f.space
+	s.mu.Lock()
+	isNew := f.object.err == nil && s.recordProblem(f.name, kind, err)
+	s.mu.Unlock()
+	if isNew {
+		s.logProblem(f.name, kind, err)
+	}
+}
+
+// stop implements contents. It records the reason under the lock of the space, so that the record cannot come after the
+// next OpenMachine has cleared it.
+func (f *machineCopy) stop(why error) {
+	s := f.space
+	for _, kind := range []problemKind{problemSnapshot, problemCapacity, problemSharing} {
+		s.recordProblem(f.name, kind, nil)
+	}
+	if isFault(why) && s.recordProblem(f.name, problemStopped, why) {
+		s.work.Go(func() { s.logProblem(f.name, problemStopped, why) })
+	}
+	f.queue.stop(why)
+}
+
+// isFault reports whether the reason for the end of a copy is a problem. An intended end is none, and neither is an
+// OpenMachine that the daemons did not serve.
+func isFault(why error) bool {
+	matches := func(targets ...error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(why, target) })
+	}
+	if matches(client.ErrClosed, errDeleted, errRestored, errImporting, errOutdated) {
+		return false
+	}
+	isUnserved := matches(context.Canceled, context.DeadlineExceeded, ErrNoMajority, ErrUnknown, ErrFull, client.ErrAuth)
+	return matches(ErrStopped) || !isUnserved
+}
+
+// reportStop is report for a state machine that has no copy.
+func (s *Space) reportStop(machine string, err error) {
+	s.mu.Lock()
+	isNew := s.recordProblem(machine, problemStopped, err)
+	s.mu.Unlock()
+	if isNew {
+		s.logProblem(machine, problemStopped, err)
+	}
+}
+
+// recordProblem sets or clears a problem, and reports whether to log it. The caller holds the lock.
+func (s *Space) recordProblem(machine string, kind problemKind, err error) (isNew bool) {
+	if s.closed {
+		return false
+	}
+	p := inproc.Problem{Space: s.name, Machine: machine, Kind: kind}
+	if err == nil {
+		s.problems().Resolve(p)
+		return false
+	}
+	line := problemLines[kind]
+	text := fmt.Sprintf("%s (%q in space %q): %.*s", line.message, machine, s.name, maxReason, err.Error())
+	previous := s.problems().Set(p, s, text)
+	return previous == "" || (line.eachReason && previous != text)
+}
+
+func (s *Space) problems() *inproc.Problems {
+	if s.embedded != nil {
+		return s.embedded.Problems
+	}
+	return &s.ownProblems
+}
+
+func (s *Space) logProblem(machine string, kind problemKind, err error) {
+	log := slog.Default()
+	if s.embedded != nil {
+		log = cmp.Or(s.embedded.Logger, log)
+	}
+	// The reason can quote the program's data. It stays an error, because the daemon's logger rewords strings.
+	attrs := []slog.Attr{slog.String("space", s.name), slog.String("machine", machine), slog.Any("reason", err)}
+	stack := panicStack(err)
+	if stack != "" {
+		attrs = append(attrs, slog.String("stack", stack))
+	}
+	line := problemLines[kind]
+	log.LogAttrs(context.Background(), line.level, line.message, attrs...)
+}
+
+// panicStack returns the stack of the panic that caused an error. It is empty for other errors.
+func panicStack(err error) string {
+	p, ok := errors.AsType[*statecodec.PanicError](err)
+	if !ok {
+		return ""
+	}
+	return p.Stack
+}
