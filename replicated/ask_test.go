@@ -173,11 +173,12 @@ func TestAskMissed(t *testing.T) {
 		{true, 51, false, false},
 	} {
 		if step.copies {
-			snapshot := []logEntry{{at: 50, key: data.BaseKey, value: []byte(`{"Position":50}`)}}
-			if fx := apply(logEntry{start: true, first: snapshot}); fx.fetch != (step.at == 20) {
+			base := []logEntry{{at: 50, key: data.BaseKey, value: []byte(`{"Position":50}`)}}
+			if fx := apply(logEntry{start: true, first: base}); fx.fetch != (step.at == 20) {
 				t.Errorf("at %d, the copy fetches the snapshot: %t", step.at, fx.fetch)
 			} else if fx.fetch {
-				if err := r.restore(&data.SnapshotInfo{Position: 50}, strings.NewReader(`{"Lines":[]}`)); err != nil {
+				stored := &snapshot{info: data.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
+				if err := r.restore(stored); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -28,7 +28,7 @@ var (
 	// and splits have a reserve beyond the limits of size.
 	ErrFull = errors.New("the space is full")
 	// ErrSlow means that a loop over [Map.Watch] had more than 8 MiB of changes to read. Call Watch again. For a state
-	// machine it means that Apply was 128 MiB of operations behind. Open it again.
+	// machine it means that Apply was at least 128 MiB of operations behind. Open it again.
 	ErrSlow = errors.New("the program is too slow")
 	// ErrLost means that the program lost a lock before the function of [Space.Lock] returned. It had no connection to
 	// a majority of the daemons for a lease (3 s with default timers), or was paused for so long. Or an operator

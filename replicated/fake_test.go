@@ -465,6 +465,12 @@ func (d *fakeDaemon) answerOpens() {
 			}
 			o.following = true
 			o.rest = d.parts(o)
+			if string(o.Object) == data.CapacityName && !d.plain {
+				o.rest = make([]frame.NativeEntries, 1)
+				d.state.ScanCapacity(string(o.Space), func(key string, value []byte) {
+					o.rest[0] = o.rest[0].Append(d.state.At(), key, value)
+				})
+			}
 			s.part(o, frame.NativeCopyFirst)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// maxQueued is how many bytes of operations a copy may be behind.
-const maxQueued = 128 << 20
+// maxQueued is how many bytes of operations a copy may be behind, or twice its longest log if that is more.
+var maxQueued = 128 << 20
 
 // A machineCopy keeps a copy of a state machine up to date. It is the contents of the log's object. The goroutine that
 // reads from the daemon queues the entries. Another one applies them, because Apply can take long.
@@ -48,16 +48,23 @@ type machineCopy struct {
 	announcing    atomic.Bool // this program writes its ephemeral entry
 	announced     bool        // once. Only run uses it
 	snapshotError atomic.Pointer[failedSnapshot]
+
+	longestLog atomic.Int64  // of replay, for the goroutine that queues entries
+	watching   sync.Once     // starts watchBudget
+	grown      chan struct{} // wakes it
+	measuredAt int           // size of snapshot and log at the last wake-up. Only run uses it
+	departures atomic.Int32  // see abandon
 }
 
 // show implements contents.
 func (f *machineCopy) show() {
 	f.queue.show()
+	most := max(maxQueued, 2*int(f.longestLog.Load()))
 	f.lock.Lock()
-	slow := f.bytes > maxQueued
+	slow := f.bytes-f.copied > most
 	f.lock.Unlock()
 	if slow {
-		f.fail(fmt.Errorf("%w: Apply is %d MiB of operations behind", ErrSlow, maxQueued>>20))
+		f.fail(fmt.Errorf("%w: Apply is %d MiB of operations behind", ErrSlow, most>>20))
 	}
 }
 
@@ -73,6 +80,7 @@ func (f *machineCopy) fail(err error) {
 
 // run applies the entries until the object ends.
 func (f *machineCopy) run() {
+	defer f.abandon()
 	f.endSession = f.space.keepSession()
 	defer f.releaseSession()
 	for {
@@ -97,6 +105,15 @@ func (f *machineCopy) run() {
 		}
 		f.move()
 		f.maintainEntry()
+		f.noteGrowth()
+	}
+}
+
+// abandon discards the state at its second call: when run has ended, and OpenMachine has failed for all callers.
+// Otherwise the state stays for Peek.
+func (f *machineCopy) abandon() {
+	if f.departures.Add(1) == 2 {
+		f.replay.states.current.release()
 	}
 }
 
@@ -239,6 +256,9 @@ func (f *machineCopy) advance(e *logEntry) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStopped, err)
 	}
+	if e.start || fx.stored {
+		f.longestLog.Store(int64(f.replay.longestLog()))
+	}
 	if fx.fetch {
 		f.move() // callers in awaitIdle must not wait for the daemons without their timeout
 		return f.catchUp()
@@ -252,13 +272,9 @@ func (f *machineCopy) advance(e *logEntry) error {
 	}
 	switch {
 	case fx.write:
-		s, err := f.replay.snapshot() // only this goroutine changes the state
-		f.spawn(func() {
-			if err == nil {
-				err = f.store(s)
-			}
-			f.settled(err)
-		})
+		f.beginSnapshot()
+	case fx.stored:
+		f.noteSuccess()
 	case fx.hash:
 		f.replay.compareState()
 	case fx.ask != nil:

@@ -59,6 +59,27 @@ import (
 // decoders keep what is in it. OpenMachine refuses a type that forgets this. A copy also stops if its restored state
 // would write another snapshot. So if you change the format of snapshots, return a higher number from Version.
 //
+// A program restores each snapshot that it writes, beside Apply. If that fails, the operations stay in the log, and
+// the program logs the reason.
+//
+// # Snapshots without a pause
+//
+// Do and Read wait while their program takes a snapshot. To avoid that, write Restore and this method:
+//
+//	// Freeze returns at once. Its result writes the state as it was, beside later calls of Apply.
+//	func (j *Journal) Freeze() (write func(io.Writer) error) {
+//		lines := j.lines // Apply only appends, so these lines never change
+//		return func(w io.Writer) error { return gob.NewEncoder(w).Encode(lines) }
+//	}
+//
+// Nothing else uses the state during Freeze. write runs exactly once, and returns before the next Freeze. It must
+// return when w fails. Its bytes go to the daemons and to Restore as it writes them. They may differ for equal states,
+// so only evensongtest.CheckMachine finds a Restore that drops a field.
+//
+// A type with Freeze can also have the method Discard(), to release files or other resources. It is called once for
+// each state that the program drops, after its write has returned. It is never called for the state that Peek reads,
+// not even after the copy has stopped.
+//
 // # New rules
 //
 // To change the rules while programs run, write the method Version() int, and return a higher number than before. In
@@ -81,8 +102,8 @@ func (o *Object[M, Op, R]) base() *object { return o.object }
 //
 // fresh returns the state before the first operation. Only the first program begins with that state, and later ones
 // begin with the stored state. So change the data by an operation, and not in fresh. Each program calls fresh more than
-// once, also after OpenMachine has returned: to check the type, and for each snapshot that it restores. So fresh must
-// return a new value each time, and have no other effect.
+// once, also after OpenMachine has returned: to check the type, and for each snapshot that it writes or restores. So
+// fresh must return a new value each time, and have no other effect. It may run beside Apply.
 //
 //	bank, err := replicated.OpenMachine(ctx, s, "bank", func() *Bank {
 //		return &Bank{Balance: map[string]int{"ada": 100}}
@@ -127,23 +148,40 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 	shape := shapeOf(version, reflect.TypeFor[M](), reflect.TypeFor[R]())
 	o := s.openMap(mapKey{name, "", reflect.TypeFor[*Object[M, Op, R]]()}, func() openMap {
 		o := &Object[M, Op, R]{machineCopy: newMachineCopy(s, name, rules, version, shape), rules: rules}
-		if !s.closed {
+		if s.closed {
+			o.abandon() // in place of run
+		} else {
 			s.work.Go(o.run)
 		}
 		return o
 	}).(*Object[M, Op, R])
+	if o.rules != rules { // the machine is open already
+		rules.states.current.release()
+	}
 	err = o.open(ctx)
+	if isUnused := o.endOpen(err); isUnused {
+		o.abandon()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return o, nil
+}
+
+// endOpen records the outcome of an OpenMachine, and reports whether it has failed for all callers.
+func (f *machineCopy) endOpen(err error) (isUnused bool) {
+	s := f.space
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.release(o.object, err)
-		return nil, err
+		s.release(f.object, err)
+		return f.object.users == 0
 	}
-	o.opened.Store(true)
-	if o.object.err == nil {
-		s.recordProblem(name, problemStopped, nil)
+	f.opened.Store(true)
+	if f.object.err == nil {
+		s.recordProblem(f.name, problemStopped, nil)
 	}
-	return o, nil
+	return false
 }
 
 // DeleteMachine deletes a state machine, with all its operations and snapshots. The copies of all programs stop with
@@ -164,6 +202,7 @@ func newMachineCopy(s *Space, name string, r rules, version int, shape uint32) *
 	f := &machineCopy{space: s, name: name, queue: newQueue(), calls: map[uint64]chan result{}}
 	f.replay = newReplay(r, programName(), version, shape)
 	f.replay.holds = s.holdsVersions
+	f.grown = make(chan struct{}, 1)
 	f.sender = []byte(f.replay.self)
 	f.object = &object{contents: f, kind: data.Log, name: name}
 	return f

@@ -597,7 +597,7 @@ func TestRestoreKeeps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		first := c.open()
-		o, err := OpenMachine(t.Context(), first, "stock", newStock(true, true))
+		o, err := OpenMachine(t.Context(), first, "stock", newStock(false, true))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,6 +20,7 @@ type queue struct {
 	waiting []logEntry
 	taken   []logEntry // the result of take, whose memory waiting gets next
 	bytes   int
+	copied  int           // of bytes, those of the last new copy. They are no sign of a slow Apply
 	ready   chan struct{} // has an element if something waits
 	ended   chan struct{}
 	err     error // why it has ended
@@ -60,7 +61,9 @@ func (q *queue) set(key, value []byte, version uint64, deleted bool) {
 func (q *queue) show() {
 	q.lock.Lock()
 	defer q.lock.Unlock()
-	if q.copy {
+	isCopy := q.copy
+	before := q.bytes
+	if isCopy {
 		start := logEntry{start: true}
 		for _, e := range q.kept {
 			switch {
@@ -80,6 +83,9 @@ func (q *queue) show() {
 	}
 	for i := range q.fresh {
 		q.bytes += len(q.fresh[i].value)
+	}
+	if isCopy {
+		q.copied = q.bytes - before
 	}
 	q.waiting = append(q.waiting, q.fresh...)
 	clear(q.fresh)
@@ -121,6 +127,7 @@ func (q *queue) take() []logEntry {
 		}
 		q.lock.Lock()
 		q.taken, q.waiting, q.bytes = q.waiting, q.taken[:0], 0
+		q.copied = 0
 		q.lock.Unlock()
 		if len(q.taken) > 0 {
 			return q.taken

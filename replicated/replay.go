@@ -7,13 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"math/rand/v2"
 	"slices"
 	"sort"
 	"strings"
+	"sync/atomic"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/shared/statecodec"
 )
 
 const (
@@ -26,7 +27,7 @@ const (
 // minLog is how many bytes of operations are worth a snapshot. A larger snapshot waits for more: see needsSnapshot.
 var minLog = 1 << 20
 
-// maxLog ends operations when no program can write a snapshot.
+// maxLog ends operations when no program can write a snapshot. A large state has a longer log: see logLimit.
 var maxLog = 64 << 20
 
 // A logEntry is an entry of the log, in the order of the positions.
@@ -45,6 +46,7 @@ type logEntry struct {
 // same entries are equal.
 type replay struct {
 	rules
+	states    *states
 	self      string // name of this program
 	supported int    // version of its rules
 	holds     bool   // see WithHeldVersion
@@ -75,6 +77,8 @@ type replay struct {
 	claimed   int    // of them up to the position of the snapshot that writer writes
 	retry     int    // bytes at which this program tries to become the writer
 	hash      string // of the own snapshot at the position of writer
+
+	measured atomic.Pointer[budget] // nil: not known
 
 	moment Moment
 	random rand.PCG
@@ -109,7 +113,7 @@ func (s *sum) String() string {
 }
 
 func newReplay(r rules, self string, supported int, shape uint32) *replay {
-	p := &replay{rules: r, self: self, supported: supported, shape: shape, recent: []sum{{}}}
+	p := &replay{rules: r, states: r.untyped(), self: self, supported: supported, shape: shape, recent: []sum{{}}}
 	p.moment.Rand = rand.New(&p.random)
 	p.clear()
 	return p
@@ -132,6 +136,7 @@ type effects struct {
 	claim  bool      // become the writer of a snapshot
 	write  bool      // write a snapshot of the state as it is
 	hash   bool      // only hash it
+	stored bool      // a program has finished a snapshot
 	ask    *question // answer it in this state
 	missed bool      // the copy has never been in the state that the question is about
 }
@@ -203,7 +208,8 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 	case e.key == data.WriterKey:
 		r.writer, r.hash, r.written, r.claimed = string(e.value), "", e.at, r.bytes
 		fx.write = r.fresh && r.writer == r.self
-		fx.hash = r.fresh && !fx.write && r.base.Bytes <= maxCompared
+		isCompared := !r.states.streams && sizeOf(&r.base) <= maxCompared
+		fx.hash = r.fresh && !fx.write && isCompared
 	case e.key == data.WantedKey:
 		r.wanted = true
 		_, joined := r.members[r.self]
@@ -218,8 +224,10 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 			return err
 		}
 		if r.hash != "" && r.hash != base.Hash && r.shape == base.Shape {
-			return fmt.Errorf("the state at position %d differs from that of %s, which has written a snapshot; %w", base.Position, base.Writer, errDiffers)
+			return fmt.Errorf("the state at position %d differs from that of %s, which has written a snapshot; %w%s",
+				base.Position, base.Writer, errDiffers, r.states.orderAdvice())
 		}
+		fx.stored = r.fresh
 		r.base, r.bytes, r.claimed, r.retry = base, r.bytes-r.claimed, 0, minLog
 	}
 	return nil
@@ -327,33 +335,42 @@ var errImporting = errors.New("an import is restoring the state machine; open it
 
 // compareState keeps the hash of the present state until the writer's snapshot is there.
 func (r *replay) compareState() {
-	if s := newSnapshot(false); r.save(s) == nil { // the writer finds out why it fails
+	s := newSnapshot(false)
+	if statecodec.SaveValues(r.states.codec, r.states.current.machine, s) == nil { // the writer finds out why it fails
 		r.hash = s.sum()
 	}
 }
 
 // info describes a snapshot of the present state.
 func (r *replay) info() data.SnapshotInfo {
-	return data.SnapshotInfo{Position: r.at, Version: r.version, Shape: r.shape, Writer: r.self}
+	i := data.SnapshotInfo{Position: r.at, Version: r.version, Shape: r.shape, Writer: r.self}
+	if r.states.streams {
+		i.Shape = ^r.shape // the bytes may vary, so programs without Freeze must not compare them either
+	}
+	return i
 }
 
 // restore continues with a snapshot that is newer than the copy.
-func (r *replay) restore(i *data.SnapshotInfo, state io.Reader) error {
+func (r *replay) restore(s *snapshot) error {
+	i := &s.info
 	if err := r.knows(i.Version); err != nil {
 		return err
 	}
-	if err := r.load(state); err != nil {
-		return fmt.Errorf("restore a snapshot: %w; open the state machine with the type that has written it", err)
+	state := s.reader()
+	isCompared := i.Shape == r.shape && !r.states.streams
+	if !isCompared {
+		s.pieces = nil // so that the reader frees each piece after its use
 	}
-	if s := newSnapshot(false); i.Shape == r.shape {
-		if err := r.save(s); err != nil {
-			return fmt.Errorf("take a snapshot: %w", err)
-		}
-		if s.sum() != i.Hash {
-			return fmt.Errorf("the restored state differs from the snapshot that %s has written; let Restore replace the whole state "+
-				"(and if the format of snapshots has changed, return a higher number from Version)", i.Writer)
+	machine, err := r.states.load(state, s.side.Table)
+	if err != nil {
+		return fmt.Errorf("%w; open the state machine with the type that has written it", err)
+	}
+	if isCompared {
+		if err := r.states.compare(machine, s); err != nil {
+			return err
 		}
 	}
+	r.states.replace(machine)
 	r.skipped, r.resumed = r.at, i.Position
 	r.at, r.version = i.Position, i.Version
 	r.agreed, r.recent = i.Position, []sum{{at: i.Position, sum: r.sum}}

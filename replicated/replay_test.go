@@ -3,7 +3,6 @@
 package replicated
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -150,11 +149,7 @@ func (c *modelCopy) advance() {
 		}
 		switch {
 		case fx.fetch:
-			var state bytes.Buffer
-			for _, p := range c.stored.pieces {
-				state.Write(p)
-			}
-			if err := c.replay.restore(&c.stored.info, &state); err != nil {
+			if err := c.replay.restore(c.stored); err != nil {
 				c.t.Fatal(err)
 			}
 		case fx.number != 0:
@@ -366,7 +361,8 @@ func TestForeignEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newReplay(rules, "me", 0, 1)
-	if err := r.restore(&data.SnapshotInfo{Position: 50}, strings.NewReader(`{"Lines":[]}`)); err != nil {
+	stored := &snapshot{info: data.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
+	if err := r.restore(stored); err != nil {
 		t.Fatal(err)
 	}
 	backwards := data.Envelope{Results: data.Results{Since: 60, Seen: 10, Shape: 1}}

@@ -11,66 +11,117 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// A state machine needs room in its space for the log, the last snapshot and the next one. So the log of a large state
-// is short, and operations wait if they would take the room of a snapshot under way.
+// A state machine needs capacity for the log, the last snapshot and the next one. So the log is short near the end of
+// its budget, and operations wait if they would take the room of a snapshot under way.
 
 const (
 	// spareBytes of a space stay free for the keys of snapshots, and for operations under way.
 	spareBytes = 4 << 20
-	// snapshotWait is how long an operation waits for a snapshot.
+	// snapshotWait is how long an operation waits for a snapshot, and for each further largeSnapshot of its size.
 	snapshotWait = 30 * time.Second
 	// snapshotPause is the least time between a failed snapshot and one that a refused operation begins.
 	snapshotPause = time.Second
+	// maxThrottle is how long an operation waits just before the log becomes crowded, beside a streamed snapshot.
+	maxThrottle = 100 * time.Millisecond
 )
+
+// largeSnapshot is the largest snapshot that programs before 0.5.0 can write. Up to it, the log keeps their bounds.
+const largeSnapshot = 120 << 20
 
 // failedSnapshot is an attempt to write a snapshot that has failed.
 type failedSnapshot struct {
-	err error
-	at  time.Time
+	err    error
+	at     time.Time
+	budget int // in bytes, at that time
+}
+
+// longestLog returns the bytes of operations that the log may have with ample capacity. A snapshot begins at half of
+// them, so the snapshots of a large state cost no more than its operations.
+func (r *replay) longestLog() int {
+	if sizeOf(&r.base) <= largeSnapshot {
+		return maxLog
+	}
+	return 2 * sizeOf(&r.base)
+}
+
+// spare returns the capacity beside two snapshots, out of a budget.
+func (r *replay) spare(budget int) int { return budget - spareBytes - 2*sizeOf(&r.base) }
+
+// logLimit returns the bytes of operations above which the log is full. It is at least maxLog, so that operations can
+// still make a state smaller whose snapshots fail.
+func (r *replay) logLimit() int {
+	limit := min(r.longestLog(), r.spare(r.budget().bytes))
+	if limit <= maxLog {
+		return maxLog
+	}
+	for _, m := range r.members {
+		if !m.Large {
+			return maxLog
+		}
+	}
+	return limit
 }
 
 // logRoom returns how many bytes of operations fit beside two snapshots.
 func (r *replay) logRoom() int {
-	return min(maxLog, max(data.SpaceBytes-spareBytes-2*r.base.Bytes, 2*minLog))
+	b := r.budget()
+	room := r.spare(b.bytes)
+	if b.isShared {
+		room /= 2 // the operations may also make the state larger
+	}
+	if sizeOf(&r.base) <= largeSnapshot {
+		room = min(room, r.spare(data.SpaceBytes))
+	}
+	return min(r.logLimit(), max(room, 2*minLog))
 }
 
 // needsSnapshot reports whether the log is long enough for this program to begin a snapshot.
 func (r *replay) needsSnapshot() bool {
-	return r.writer == "" && r.bytes > max(r.retry, min(r.base.Bytes, r.logRoom()/2))
+	return r.writer == "" && r.bytes > r.retry && r.bytes > min(sizeOf(&r.base), r.logRoom()/2)
 }
 
-// logState reports whether the log has outgrown its room, whether it takes no more operations, and whether a program
-// writes a snapshot.
-func (f *machineCopy) logState(ctx context.Context) (crowded, full, writing bool, err error) {
+// logState compares the log with its bounds.
+type logState struct {
+	bytes, room, limit int
+	snapshot           int  // bytes of the last one
+	isWriting          bool // a program writes the next one
+}
+
+func (l *logState) isCrowded() bool { return l.bytes > l.room }
+func (l *logState) isFull() bool    { return l.bytes > l.limit }
+
+func (f *machineCopy) logState(ctx context.Context) (logState, error) {
 	storing := f.storing.Load()
 	if err := f.rlock(ctx); err != nil {
-		return false, false, false, err
+		return logState{}, err
 	}
 	defer f.mu.RUnlock()
 	r := f.replay
-	return r.bytes > r.logRoom(), r.bytes > maxLog, storing || r.writer != "", nil
+	return logState{r.bytes, r.logRoom(), r.logLimit(), sizeOf(&r.base), storing || r.writer != ""}, nil
 }
 
 // awaitRoom returns nil when the log takes another operation.
 func (f *machineCopy) awaitRoom(ctx context.Context) error {
-	crowded, full, writing, err := f.logState(ctx)
-	if err != nil || !crowded {
-		return err
-	}
-	last := f.snapshotError.Load()
-	paused := last != nil && time.Since(last.at) < snapshotPause
-	if full && !writing && !paused && f.storing.CompareAndSwap(false, true) {
-		f.spawn(f.claim) // without operations, nothing else begins a snapshot
-	}
-	err = f.awaitSnapshot(ctx)
+	l, err := f.logState(ctx)
 	if err != nil {
 		return err
 	}
-	_, full, _, err = f.logState(ctx)
-	if err != nil || !full {
+	if !l.isCrowded() {
+		f.throttle(ctx, &l)
+		return nil
+	}
+	last := f.snapshotError.Load()
+	paused := last != nil && time.Since(last.at) < snapshotPause
+	isStuck := l.isFull() && !l.isWriting
+	if isStuck && !paused && f.storing.CompareAndSwap(false, true) {
+		f.spawn(f.claim) // without operations, nothing else begins a snapshot
+	}
+	l, err = f.awaitSnapshot(ctx, snapshotWait*time.Duration(1+l.snapshot/largeSnapshot))
+	if err != nil || !l.isFull() {
 		return err
 	}
-	err = fullError(fmt.Sprintf("the log has %d MiB of operations, because no program could write a snapshot", maxLog>>20))
+	err = fullError(fmt.Sprintf("the log has %d MiB of operations, because no program could write a snapshot",
+		l.limit>>20))
 	last = f.snapshotError.Load()
 	if last != nil {
 		return fmt.Errorf("%w: %w", err, last.err)
@@ -78,38 +129,40 @@ func (f *machineCopy) awaitRoom(ctx context.Context) error {
 	return err
 }
 
-// awaitSnapshot waits while the log is crowded and a program writes a snapshot, at most for snapshotWait.
-func (f *machineCopy) awaitSnapshot(ctx context.Context) error {
-	late := time.After(snapshotWait)
+// throttle delays an operation in the last quarter of the log's room, so that a streamed snapshot can end before
+// operations have to wait for it.
+func (f *machineCopy) throttle(ctx context.Context, l *logState) {
+	quarter := l.room / 4
+	excess := l.bytes - 3*quarter
+	if excess <= 0 || !l.isWriting || !f.replay.states.streams {
+		return
+	}
+	select {
+	case <-time.After(maxThrottle * time.Duration(excess) / time.Duration(quarter)):
+	case <-ctx.Done():
+	}
+}
+
+// awaitSnapshot waits while the log is crowded and a program writes a snapshot, at most for some time.
+func (f *machineCopy) awaitSnapshot(ctx context.Context, patience time.Duration) (logState, error) {
+	late := time.After(patience)
 	for {
 		moved := f.moves()
-		crowded, _, writing, err := f.logState(ctx)
+		l, err := f.logState(ctx)
 		err = cmp.Or(err, f.unusable())
-		if err != nil || !crowded || !writing {
-			return err
+		if err != nil || !l.isCrowded() || !l.isWriting {
+			return l, err
 		}
 		select {
 		case <-moved:
 		case <-late:
-			return nil
+			return l, nil
 		case <-f.ended:
-			return f.why()
+			return l, f.why()
 		case <-ctx.Done():
-			return ctx.Err()
+			return l, ctx.Err()
 		}
 	}
-}
-
-// fits refuses a snapshot that cannot fit into a space. Writing a part of it would fill the space for other programs.
-func (f *machineCopy) fits(s *snapshot) error {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	if s.info.Bytes+f.replay.base.Bytes+f.replay.claimed <= data.SpaceBytes {
-		return nil
-	}
-	return fullError(fmt.Sprintf("a snapshot of %d MiB does not fit beside the last one and the log, "+
-		"in the %d MiB of a space; make the state smaller, or divide it among spaces",
-		s.info.Bytes>>20, data.SpaceBytes>>20))
 }
 
 // dropPieces returns the write that removes the pieces of invalid snapshots before a position. Only the writer of the

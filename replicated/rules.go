@@ -4,7 +4,6 @@ package replicated
 
 import (
 	"fmt"
-	"io"
 	"reflect"
 
 	"evensong/internal/shared/statecodec"
@@ -15,9 +14,8 @@ type rules interface {
 	// apply applies an encoded operation. An error means that the copy cannot continue. isOwn means that this
 	// program has sent the operation.
 	apply(m Moment, operation []byte, isOwn bool) (result, error)
-	// save writes the state, and load replaces it.
-	save(io.Writer) error
-	load(io.Reader) error
+	// untyped returns the states of the machine.
+	untyped() *states
 	// answer answers an encoded question.
 	answer(share Share, question []byte) ([]byte, error)
 }
@@ -25,23 +23,24 @@ type rules interface {
 // machineRules are the rules of the user's type.
 type machineRules[M Machine[Op, R], Op, R any] struct {
 	codec   Codec
-	fresh   func() M
-	machine M
+	states  *states
+	machine M // the current one of states
 	results results[R]
 	strict  statecodec.Strict // decodes operations in place of the default codec
 }
 
 // newRules checks the types, so that a mistake shows at the first start and not at the first snapshot.
 func newRules[M Machine[Op, R], Op, R any](codec Codec, fresh func() M) (*machineRules[M, Op, R], error) {
-	p := &machineRules[M, Op, R]{codec: codec, fresh: fresh, results: newResults[M, R](codec)}
+	p := &machineRules[M, Op, R]{codec: codec, results: newResults[M, R](codec)}
 	if err := statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()); err != nil {
 		return nil, err
 	}
 	if err := statecodec.CheckMachine(codec, func() any { return fresh() }); err != nil {
 		return nil, err
 	}
-	p.machine = fresh()
-	return p, nil
+	var err error
+	p.states, err = newStates(codec, func() any { return fresh() }, func(m any) { p.machine = m.(M) })
+	return p, err
 }
 
 func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte, isOwn bool) (r result, err error) {
@@ -62,14 +61,4 @@ func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte, isOwn bool) (
 	return p.results.encode(p.machine.Apply(m, op), isOwn), nil
 }
 
-func (p *machineRules[M, Op, R]) save(w io.Writer) error {
-	return statecodec.SaveValues(p.codec, p.machine, w)
-}
-
-func (p *machineRules[M, Op, R]) load(r io.Reader) error {
-	m, err := statecodec.Load(p.codec, p.fresh(), r, nil)
-	if err == nil {
-		p.machine = m.(M)
-	}
-	return err
-}
+func (p *machineRules[M, Op, R]) untyped() *states { return p.states }

@@ -11,9 +11,12 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/shared/statecodec"
 )
 
 // pieceBytes is the size of the pieces in which a space stores a snapshot.
@@ -25,6 +28,8 @@ type snapshot struct {
 	keep   bool
 	pieces [][]byte
 	hash   hash.Hash
+	side   statecodec.Side
+	write  func(io.Writer) error // from Freeze; it writes the contents, and must run exactly once
 }
 
 // newSnapshot returns an empty snapshot. Without keep, it only computes the hash.
@@ -37,7 +42,7 @@ func (s *snapshot) Write(b []byte) (int, error) {
 	for rest := b; s.keep && len(rest) > 0; {
 		last := len(s.pieces) - 1
 		if last < 0 || len(s.pieces[last]) == pieceBytes {
-			s.pieces = append(s.pieces, nil)
+			s.pieces = append(s.pieces, make([]byte, 0, min(s.info.Bytes, pieceBytes)))
 			last++
 		}
 		n := min(len(rest), pieceBytes-len(s.pieces[last]))
@@ -49,15 +54,57 @@ func (s *snapshot) Write(b []byte) (int, error) {
 
 func (s *snapshot) sum() string { return hex.EncodeToString(s.hash.Sum(nil)) }
 
-// snapshot takes a snapshot of the present state.
-func (r *replay) snapshot() (*snapshot, error) {
-	s := newSnapshot(true)
-	if err := r.save(s); err != nil {
+// sizeOf returns the bytes of a snapshot with its side table.
+func sizeOf(i *data.SnapshotInfo) int { return i.Bytes + i.SideBytes }
+
+// hashOf returns the checksum of some pieces.
+func hashOf(pieces ...[]byte) string {
+	s := newSnapshot(false)
+	for _, p := range pieces {
+		s.hash.Write(p)
+	}
+	return s.sum()
+}
+
+// reader returns the contents, without the side table.
+func (s *snapshot) reader() io.Reader {
+	var parts []io.Reader
+	for _, p := range s.pieces {
+		parts = append(parts, bytes.NewReader(p))
+	}
+	return io.MultiReader(parts...)
+}
+
+// allPieces returns the pieces of the contents, and then those of the side table.
+func (s *snapshot) allPieces() [][]byte {
+	return slices.AppendSeq(slices.Clip(s.pieces), slices.Chunk(s.side.Table, pieceBytes))
+}
+
+// seal completes the description of a snapshot that has all its pieces in memory.
+func (s *snapshot) seal() {
+	s.info.Pieces = len(s.pieces)
+	s.info.Hash = s.sum()
+	if len(s.side.Table) > 0 {
+		s.info.SideBytes = len(s.side.Table)
+		s.info.SidePieces = len(s.allPieces()) - len(s.pieces)
+		s.info.SideHash = hashOf(s.side.Table)
+	}
+}
+
+// snapshot takes a snapshot of the present state. For a machine with Freeze, it only freezes the state, and the caller
+// must exclude all readers.
+func (r *replay) snapshot() (s *snapshot, err error) {
+	s = newSnapshot(true)
+	s.info = r.info()
+	if r.states.streams {
+		s.write, err = r.states.freeze()
+		return s, err
+	}
+	s.side, err = statecodec.Save(r.states.codec, r.states.current.machine, s)
+	if err != nil {
 		return nil, fmt.Errorf("take a snapshot: %w", err)
 	}
-	i := r.info()
-	i.Bytes, i.Pieces, i.Hash = s.info.Bytes, len(s.pieces), s.sum()
-	s.info = i
+	s.seal()
 	return s, nil
 }
 
@@ -82,6 +129,12 @@ func (p *pieces) begin() {
 func (p *pieces) set(key, value []byte, version uint64, deleted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if deleted && len(value) > 0 { // a newer snapshot has replaced these pieces
+		maps.DeleteFunc(p.next, func(k string, v piece) bool {
+			isInRange := k >= string(key) && k < string(value)
+			return isInRange && v.version < version
+		})
+	}
 	if p.next == nil || p.next[string(key)].version >= version {
 		return
 	}
@@ -104,22 +157,30 @@ func (p *pieces) stop(error) {}
 
 var errDamaged = errors.New("the snapshot is damaged")
 
-func (p *pieces) whole() (*data.SnapshotInfo, io.Reader, error) {
+// whole checks the newest snapshot, and hands its pieces over.
+func (p *pieces) whole() (*snapshot, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	i := &data.SnapshotInfo{}
+	defer clear(p.shown)
+	s := &snapshot{}
+	i := &s.info
 	if err := json.Unmarshal(p.shown[data.HeadKey].value, i); err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", errDamaged, err)
+		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
-	s := newSnapshot(false)
-	var parts []io.Reader
-	for n := range i.Pieces {
-		b := p.shown[data.PieceKey(i.Position, n)].value
-		s.Write(b)
-		parts = append(parts, bytes.NewReader(b))
+	s.pieces = p.values(i.Position, 0, i.Pieces)
+	s.side.Table = slices.Concat(p.values(i.Position, i.Pieces, i.SidePieces)...)
+	hasTable := i.SidePieces > 0 || i.SideHash != ""
+	isTableDamaged := hasTable && hashOf(s.side.Table) != i.SideHash
+	if hashOf(s.pieces...) != i.Hash || isTableDamaged {
+		return nil, errDamaged
 	}
-	if s.sum() != i.Hash {
-		return nil, nil, errDamaged
+	return s, nil
+}
+
+// values returns some pieces of the snapshot at a position. The caller holds the lock.
+func (p *pieces) values(at uint64, first, count int) (list [][]byte) {
+	for n := range min(count, len(p.shown)) {
+		list = append(list, p.shown[data.PieceKey(at, first+n)].value)
 	}
-	return i, io.MultiReader(parts...), nil
+	return list
 }

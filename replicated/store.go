@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"strings"
 	"time"
 
 	"evensong/client"
@@ -40,7 +40,7 @@ func (f *machineCopy) isWriter() bool {
 func (f *machineCopy) settled(err error) {
 	f.snapshotError.Store(nil)
 	if err != nil && !errors.Is(err, errConflict) {
-		f.snapshotError.Store(&failedSnapshot{err, time.Now()})
+		f.noteFailure(err)
 		f.mu.RLock()
 		mine, at := f.replay.writer == f.replay.self, f.replay.written
 		f.mu.RUnlock()
@@ -50,6 +50,58 @@ func (f *machineCopy) settled(err error) {
 		}
 	}
 	f.stopStoring()
+}
+
+// noteFailure keeps the reason of a failed snapshot for refused operations. It also reports it, unless it is an outage.
+func (f *machineCopy) noteFailure(err error) {
+	f.snapshotError.Store(&failedSnapshot{err, time.Now(), f.replay.budget().bytes})
+	isOutage := passes(err) || errors.Is(err, errFrozen) || errors.Is(err, client.ErrAuth)
+	if !isOutage {
+		f.report(problemSnapshot, err)
+	}
+}
+
+// noteSuccess ends the problem of failed snapshots, because a program has finished one. Only run calls it.
+func (f *machineCopy) noteSuccess() {
+	f.snapshotError.Store(nil)
+	f.report(problemSnapshot, nil)
+	if f.replay.measured.Load() != nil {
+		f.warn(sizeOf(&f.replay.base))
+	}
+}
+
+// beginSnapshot takes a snapshot, and stores it in the background. Only run calls it, so the state does not change.
+func (f *machineCopy) beginSnapshot() {
+	unlock := f.lockForSnapshot()
+	s, err := f.replay.snapshot()
+	unlock()
+	// Not spawn, because the function from Freeze must also run in a closed space. Close still waits for run.
+	f.space.work.Go(func() {
+		if err == nil {
+			err = f.store(s)
+		}
+		f.settled(err)
+	})
+}
+
+// lockForSnapshot locks the state. Freeze may change it, for example to mark its parts as shared.
+func (f *machineCopy) lockForSnapshot() (unlock func()) {
+	if !f.replay.states.streams {
+		f.mu.RLock()
+		return f.mu.RUnlock
+	}
+	f.mu.Lock()
+	return func() {
+		f.mu.Unlock()
+		f.move() // for callers in awaitIdle
+	}
+}
+
+// reportSharing logs the fields whose shared memory a snapshot does not record.
+func (f *machineCopy) reportSharing(s *snapshot) {
+	if len(s.side.Unrecorded) > 0 {
+		f.report(problemSharing, errors.New(strings.Join(s.side.Unrecorded, "; ")))
+	}
 }
 
 func (f *machineCopy) stopStoring() {
@@ -90,14 +142,9 @@ func (f *machineCopy) agree(ctx context.Context, at uint64) error {
 func (f *machineCopy) store(s *snapshot) error {
 	ctx, p := f.space.ctx, s.info.Position
 	mine := f.writes(p)
-	if err := f.fits(s); err != nil {
+	f.reportSharing(s)
+	if err := f.upload(s); err != nil {
 		return err
-	}
-	// A writer that has crashed has left its pieces.
-	for _, w := range append([]data.Write{f.dropPieces(p)}, f.pieces(s)...) {
-		if _, err := f.space.transact(ctx, mine, []data.Write{w}); err != nil {
-			return err
-		}
 	}
 	// If this copy differs from the others, it stops here, and its snapshot does not become valid.
 	if err := f.agree(ctx, p); err != nil {
@@ -115,14 +162,13 @@ func (f *machineCopy) store(s *snapshot) error {
 	return err
 }
 
-// pieces returns the writes of a snapshot's contents, and valid those that make it valid.
-func (f *machineCopy) pieces(s *snapshot) (w []data.Write) {
-	for i, piece := range s.pieces {
-		w = append(w, data.Write{Do: data.WritePut, Kind: data.Log, Object: f.name + data.SnapshotSuffix, Key: data.PieceKey(s.info.Position, i), Value: piece})
-	}
-	return w
+// piece returns the write of a piece of the snapshot at a position.
+func (f *machineCopy) piece(at uint64, i int, value []byte) data.Write {
+	object := f.name + data.SnapshotSuffix
+	return data.Write{Do: data.WritePut, Kind: data.Log, Object: object, Key: data.PieceKey(at, i), Value: value}
 }
 
+// valid returns the writes that make a snapshot valid.
 func (f *machineCopy) valid(s *snapshot) ([]data.Write, error) {
 	info, err := json.Marshal(&s.info)
 	head := data.Write{Do: data.WritePut, Kind: data.Log, Object: f.name + data.SnapshotSuffix, Key: data.HeadKey, Value: info}
@@ -135,28 +181,39 @@ const maxFirst = 3 * pieceBytes
 // first returns the writes that store the state before the first operation. So the next program begins with this state,
 // and not with its own new state. That can be another one in a later release. A larger snapshot follows the
 // transaction.
-func (f *machineCopy) first() ([]data.Write, error) {
-	f.mu.RLock()
+func (f *machineCopy) first() (writes []data.Write, err error) {
+	unlock := f.lockForSnapshot()
 	s, err := f.replay.snapshot()
-	f.mu.RUnlock()
+	if err == nil && s.write != nil {
+		err = s.write(s)
+		s.seal()
+	}
+	unlock()
+	if errors.Is(err, errFrozen) { // another caller has created the state machine meanwhile
+		return nil, errConflict
+	}
 	if err != nil {
 		return nil, err
 	}
-	if s.info.Bytes > maxFirst {
+	if sizeOf(&s.info) > maxFirst {
 		return []data.Write{f.want()}, nil
 	}
+	f.reportSharing(s)
 	s.info.Position = data.FirstPosition
+	for i, piece := range s.allPieces() {
+		writes = append(writes, f.piece(s.info.Position, i, piece))
+	}
 	valid, err := f.valid(s)
-	return append(f.pieces(s), valid...), err
+	return append(writes, valid...), err
 }
 
 // fetch reads the newest snapshot.
-func (f *machineCopy) fetch(ctx context.Context) (*data.SnapshotInfo, io.Reader, error) {
+func (f *machineCopy) fetch(ctx context.Context) (*snapshot, error) {
 	p := &pieces{}
 	o := &object{contents: p, kind: data.Log, name: f.name + data.SnapshotSuffix}
 	defer f.space.drop(o)
 	if err := f.space.open(ctx, o); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	return p.whole()
 }
@@ -164,11 +221,11 @@ func (f *machineCopy) fetch(ctx context.Context) (*data.SnapshotInfo, io.Reader,
 // catchUp continues with the newest snapshot.
 func (f *machineCopy) catchUp() error {
 	for {
-		info, state, err := f.fetch(f.space.ctx)
+		s, err := f.fetch(f.space.ctx)
 		if err == nil {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			if err = f.replay.restore(info, state); err != nil {
+			if err = f.replay.restore(s); err != nil {
 				return fmt.Errorf("%w: %w", ErrStopped, err)
 			}
 			return nil

@@ -63,14 +63,16 @@ func (f *machineCopy) permit() data.Write {
 type program struct {
 	Version int // the highest version that the program offers
 	Held    int `json:",omitempty"` // the version that it supports and holds back; zero: none
+	// Large says that the program follows a log above maxLog. Programs before 0.5.0 do not.
+	Large bool `json:",omitempty"`
 }
 
 // own returns the entry that this program must have.
 func (r *replay) own() program {
 	if r.holds && r.permitted < r.supported {
-		return program{Version: r.permitted, Held: r.supported}
+		return program{Version: r.permitted, Held: r.supported, Large: true}
 	}
-	return program{Version: r.supported}
+	return program{Version: r.supported, Large: true}
 }
 
 // ownEntry returns the write of this program's entry.

@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// budgetInterval is how often an idle copy measures its budget, which other programs and the operator can change.
+const budgetInterval = 5 * time.Second
+
+// A budget is the capacity for a state machine's log and snapshots: the bytes that they have, and the free ones.
+type budget struct {
+	bytes    int
+	isShared bool // only DataLimit bounds it, and not the limit of a space
+}
+
+// budget returns the last measurement, or else the size of a space.
+func (r *replay) budget() budget {
+	if b := r.measured.Load(); b != nil {
+		return *b
+	}
+	return budget{bytes: data.SpaceBytes}
+}
+
+// remedy says how the owner gets more capacity.
+func (b budget) remedy() string {
+	if b.isShared {
+		return "raise DataLimit"
+	}
+	return fmt.Sprintf("raise DataLimit, and lift the limit of %d MiB for a space with UpgradeData or "+
+		`"evensong data upgrade"`, data.SpaceBytes>>20)
+}
+
+// usage is the size of a state machine in the data, without a snapshot under way.
+type usage struct {
+	snapshot, log int
+	writer        uint64 // position of the last writer's entry
+	isWriting     bool
+}
+
+func (f *machineCopy) usage() usage {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	r := f.replay
+	return usage{snapshot: sizeOf(&r.base), log: r.bytes, writer: r.written, isWriting: r.writer != ""}
+}
+
+// measureBeside updates the budget of the writer, which has stored so many bytes of the next snapshot. It returns the
+// free capacity.
+func (f *machineCopy) measureBeside(stored int) (free int, err error) {
+	c, err := f.space.capacity(f.space.ctx)
+	if err != nil {
+		return 0, err
+	}
+	u := f.usage()
+	used := u.snapshot + u.log + stored
+	if c == (capacity{}) { // the daemon is too old to tell
+		c.free = data.SpaceBytes - used
+	}
+	f.replay.measured.Store(&budget{c.free + used, c.isShared})
+	return c.free, nil
+}
+
+// measure updates the budget, and reports whether it is exact. The pieces of a snapshot under way have an unknown
+// size, so beside them the budget only rises.
+func (f *machineCopy) measure() (isExact bool) {
+	before := f.usage()
+	c, err := f.space.capacity(f.space.ctx)
+	if err != nil || f.reach(f.space.ctx) != nil {
+		return false
+	}
+	u := f.usage()
+	if c == (capacity{}) {
+		return true
+	}
+	if u.writer != before.writer || u.isWriting != before.isWriting {
+		return false
+	}
+	b := budget{c.free + u.snapshot + u.log, c.isShared}
+	if u.isWriting {
+		b.bytes = max(b.bytes, f.replay.budget().bytes)
+	}
+	f.replay.measured.Store(&b)
+	return !u.isWriting
+}
+
+// noteGrowth asks for a measurement after each change of the size by minLog, so small machines cost no requests. Only
+// run calls it.
+func (f *machineCopy) noteGrowth() {
+	size := sizeOf(&f.replay.base) + f.replay.bytes
+	if max(size-f.measuredAt, f.measuredAt-size) < minLog {
+		return
+	}
+	f.measuredAt = size
+	f.watching.Do(func() { f.spawn(f.watchBudget) })
+	select {
+	case f.grown <- struct{}{}:
+	default:
+	}
+}
+
+// watchBudget keeps the budget and the warning about it up to date, until the copy stops.
+func (f *machineCopy) watchBudget() {
+	for {
+		select {
+		case <-f.grown:
+		case <-time.After(budgetInterval):
+		case <-f.ended:
+			return
+		}
+		if f.measure() {
+			f.warn(f.usage().snapshot)
+			f.maybeRetry()
+		}
+	}
+}
+
+// warn reports whether two snapshots of a size need three quarters of the budget.
+func (f *machineCopy) warn(size int) {
+	b := f.replay.budget()
+	var warning error
+	if most := max(b.bytes/2, 0); size > most/4*3 {
+		warning = fmt.Errorf("its snapshot has %d MiB, and snapshots fail above about %d MiB; %s",
+			size>>20, most>>20, b.remedy())
+	}
+	f.report(problemCapacity, warning)
+}
+
+// maybeRetry repeats a snapshot that did not fit once the budget has grown, so that the problem also ends in an idle
+// program.
+func (f *machineCopy) maybeRetry() {
+	last := f.snapshotError.Load()
+	if last == nil || !errors.Is(last.err, ErrFull) {
+		return
+	}
+	hasGrown := f.replay.budget().bytes-last.budget > max(minLog, last.budget/16)
+	if hasGrown && f.storing.CompareAndSwap(false, true) {
+		f.spawn(f.claim)
+	}
+}
+
+// noRoom is the error for a snapshot that does not fit. Writing a part of it would fill the data for other programs.
+func (f *machineCopy) noRoom(bytes int) error {
+	b := f.replay.budget()
+	return fullError(fmt.Sprintf("a snapshot of at least %d MiB does not fit beside the last one and the log, "+
+		"in the %d MiB that are left for the state machine; %s", bytes>>20, max(b.bytes, 0)>>20, b.remedy()))
+}

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// The owner of a growing machine is warned before snapshots fail, and continues by raising the limit.
+func TestGrowingMachine(t *testing.T) {
+	shortMaxLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		outgrow(t, f.newAlbum, 4)
+		outgrow(t, f.newFrozen, data.Rules)
+	})
+}
+
+func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64) {
+	const limit = 16 << 20
+	c := newCluster(t, 1)
+	c.apply(data.AppendRules(nil, rules))
+	c.apply(data.AppendLimit(nil, limit))
+	o := openAlbum(t, c.open(), fresh)
+	pages := 0
+	for problemText(o.space) == "" {
+		pages = addPages(t, o, 1)
+	}
+	if got := problemText(o.space); o.snapshotError.Load() != nil || pages*len(page) < limit/3 {
+		t.Errorf("FULL: the first problem comes at %d pages: %s", pages, got)
+	}
+	_, err := o.Do(t.Context(), page)
+	for ; err == nil; pages++ {
+		_, err = o.Do(t.Context(), page)
+	}
+	namesUpgrade := strings.Contains(err.Error(), "UpgradeData")
+	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "raise DataLimit") || namesUpgrade != (rules < 5) {
+		t.Errorf("with rules %d: %v", rules, err)
+	}
+	c.apply(data.AppendLimit(nil, 4*limit))
+	time.Sleep(2 * budgetInterval)
+	if got := problemText(o.space); got != "" {
+		t.Errorf("FULL: with a higher limit: %s", got)
+	}
+	if n := addPages(t, openAlbum(t, c.open(), fresh), 1); n != pages+1 {
+		t.Errorf("LOST: a new copy has %d pages, want %d", n, pages+1)
+	}
+}
+
+// The log grows with a large state, unless a released program or the next snapshot needs the old bounds.
+func TestLogBounds(t *testing.T) {
+	for _, row := range []struct {
+		state, budget int // MiB, as the bounds
+		hasRelease    bool
+		room, limit   int
+	}{
+		{state: 1, budget: 1000, room: 64, limit: 64},
+		{state: 120, budget: 1000, room: 12, limit: 64},
+		{state: 130, budget: 1000, room: 260, limit: 260},
+		{state: 130, budget: 1000, hasRelease: true, room: 64, limit: 64},
+		{state: 400, budget: 1000, room: 98, limit: 196},
+		{state: 500, budget: 1000, room: 2, limit: 64},
+		{state: 20, budget: 64, room: 10, limit: 64},
+	} {
+		r := replay{base: data.SnapshotInfo{Bytes: row.state << 19, SideBytes: row.state << 19}}
+		r.members = map[string]program{"a": r.own(), "b": {Large: !row.hasRelease}}
+		r.measured.Store(&budget{row.budget << 20, true})
+		if r.logRoom() != row.room<<20 || r.logLimit() != row.limit<<20 {
+			t.Errorf("FULL: %+v: the room is %d MiB, and the limit %d", row, r.logRoom()>>20, r.logLimit()>>20)
+		}
+	}
+}
+
+// A long log is no sign that a new copy is slow.
+func TestNewCopyOfLongLog(t *testing.T) {
+	before := maxQueued
+	maxQueued = 4 * len(page)
+	defer func() { maxQueued = before }()
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		c := newCluster(t, 1)
+		addPages(t, openAlbum(t, c.open(), f.newAlbum), 10)
+		if n := addPages(t, openAlbum(t, c.open(), f.newAlbum), 1); n != 11 {
+			t.Errorf("LOST: a new copy has %d pages", n)
+		}
+	})
+}

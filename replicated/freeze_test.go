@@ -1,0 +1,275 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"encoding/gob"
+	"errors"
+	"io"
+	"maps"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// album is a state machine whose snapshots have the order of a map.
+type album struct {
+	pages map[int]string
+	*albumFaults
+}
+
+// albumFaults are shared by the states of one program.
+type albumFaults struct {
+	loses   atomic.Bool // Restore drops a page
+	refuses atomic.Bool // Restore fails
+	slow    atomic.Bool // the function from Freeze takes a minute
+	living  atomic.Int32
+}
+
+// Apply adds a page. An empty one deletes all pages.
+func (a *album) Apply(_ Moment, page string) int {
+	a.pages[len(a.pages)] = page
+	if page == "" {
+		clear(a.pages)
+	}
+	return len(a.pages)
+}
+
+func (a *album) Snapshot(w io.Writer) error { return gob.NewEncoder(w).Encode(a.pages) }
+
+func (a *album) Restore(r io.Reader) error {
+	if a.refuses.Load() {
+		return errors.New("unreadable")
+	}
+	err := gob.NewDecoder(r).Decode(&a.pages)
+	if a.loses.Load() {
+		delete(a.pages, 0)
+	}
+	return err
+}
+
+// Discard must not be called, because album has no Freeze.
+func (a *album) Discard() { a.living.Add(-1) }
+
+func (f *albumFaults) newAlbum() *album { return &album{map[int]string{}, f} }
+
+// frozenAlbum has the shape of album.
+type frozenAlbum album
+
+func (a *frozenAlbum) Apply(m Moment, page string) int { return (*album)(a).Apply(m, page) }
+func (a *frozenAlbum) Restore(r io.Reader) error       { return (*album)(a).Restore(r) }
+
+func (a *frozenAlbum) Freeze() func(io.Writer) error {
+	frozen := album{pages: maps.Clone(a.pages)}
+	return func(w io.Writer) error {
+		if a.slow.Load() {
+			time.Sleep(time.Minute)
+		}
+		if a.pages == nil {
+			a.living.Add(-1000)
+		}
+		return frozen.Snapshot(w)
+	}
+}
+
+func (a *frozenAlbum) Discard() {
+	a.living.Add(-1)
+	a.pages = nil
+}
+
+func (f *albumFaults) newFrozen() *frozenAlbum {
+	f.living.Add(1)
+	return (*frozenAlbum)(f.newAlbum())
+}
+
+func openAlbum[M Machine[string, int]](t *testing.T, s *Space, fresh func() M) *Object[M, string, int] {
+	t.Helper()
+	o, err := OpenMachine(t.Context(), s, "album", fresh)
+	if err != nil {
+		t.Fatalf("LOST: %v", err)
+	}
+	return o
+}
+
+// page is a sixteenth of minLog.
+var page = strings.Repeat("x", 64<<10)
+
+// addPages returns the number of pages afterwards.
+func addPages[M Machine[string, int]](t *testing.T, o *Object[M, string, int], n int) (pages int) {
+	t.Helper()
+	for range n {
+		var err error
+		pages, err = o.Do(t.Context(), page)
+		if err != nil {
+			t.Fatalf("FULL: %v", err)
+		}
+		synctest.Wait()
+	}
+	return pages
+}
+
+// problemText returns all problems that a space knows.
+func problemText(s *Space) string {
+	synctest.Wait()
+	return strings.Join(s.problems().Texts(), "\n")
+}
+
+// A snapshot that its writer cannot restore leaves the log alone. The problem ends with the next good snapshot.
+func TestUnusableSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		tryUnusable(t, f.newAlbum, &f.loses, "let Restore replace the whole state")
+		tryUnusable(t, f.newAlbum, &f.refuses, "unreadable")
+		if f.living.Load() != 0 {
+			t.Error("a type without Freeze was discarded")
+		}
+		tryUnusable(t, f.newFrozen, &f.refuses, "unreadable")
+	})
+}
+
+func tryUnusable[M Machine[string, int]](t *testing.T, fresh func() M, fault *atomic.Bool, want string) {
+	c := newCluster(t, 1)
+	o := openAlbum(t, c.open(), fresh)
+	fault.Store(true)
+	addPages(t, o, 20)
+	if got := problemText(o.space); o.usage().log < 20*len(page) || !strings.Contains(got, want) {
+		t.Errorf("LOST: the usage is %+v, and the problem %q", o.usage(), got)
+	}
+	fault.Store(false)
+	addPages(t, o, 20)
+	if got := problemText(o.space); o.usage().snapshot < minLog || got != "" {
+		t.Errorf("after the fix, the usage is %+v, and the problem %q", o.usage(), got)
+	}
+	if n := addPages(t, openAlbum(t, c.open(), fresh), 1); n != 41 {
+		t.Errorf("LOST: a new copy has %d pages", n)
+	}
+}
+
+// Several copies with varying bytes need Freeze. A copy without it follows a writer with it.
+func TestVaryingSnapshots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		c := newCluster(t, 1)
+		plain := openAlbum(t, c.open(), f.newAlbum)
+		frozen := openAlbum(t, c.open(), f.newFrozen)
+		addPages(t, frozen, 20)
+		if plain.Err() != nil || plain.usage().snapshot < minLog {
+			t.Errorf("EQUAL: beside Freeze: %v", plain.Err())
+		}
+		addPages(t, openAlbum(t, c.open(), f.newAlbum), 20)
+		if frozen.Err() != nil || plain.Err() == nil || !strings.Contains(plain.Err().Error(), "the method Freeze") {
+			t.Errorf("EQUAL: with Freeze: %v; without: %v", frozen.Err(), plain.Err())
+		}
+	})
+}
+
+// Operations continue beside the function from Freeze, and the snapshot has the state from before them.
+func TestFreezeDoesNotPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		c := newCluster(t, 1)
+		o := openAlbum(t, c.open(), f.newFrozen)
+		f.slow.Store(true)
+		began := time.Now()
+		addPages(t, o, 30)
+		if took := time.Since(began); took > time.Second || !o.usage().isWriting {
+			t.Errorf("the operations took %v; the usage is %+v", took, o.usage())
+		}
+		time.Sleep(2 * time.Minute)
+		other := openAlbum(t, c.open(), new(albumFaults).newFrozen)
+		if n := addPages(t, other, 1); n != 31 || other.usage().snapshot < minLog {
+			t.Errorf("LOST: a new copy has %d pages; the usage is %+v", n, other.usage())
+		}
+	})
+}
+
+// Each state is discarded once, except for the one that Peek reads.
+func TestDiscard(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		expect := func(when string, want int32) {
+			synctest.Wait()
+			if got := f.living.Load(); got != want {
+				t.Fatalf("DISCARD: %s, %d states live, want %d", when, got, want)
+			}
+		}
+		c := newCluster(t, 1)
+		o := openAlbum(t, c.open(), f.newFrozen)
+		openAlbum(t, o.space, f.newFrozen)
+		addPages(t, o, 20)
+		expect("after a snapshot", 1)
+		openAlbum(t, c.open(), f.newFrozen)
+		expect("with a second copy", 2)
+
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, canceled := OpenMachine(ended, c.open(), "album", f.newFrozen)
+		o.space.Close()
+		_, closed := OpenMachine(t.Context(), o.space, "album", f.newFrozen)
+		if canceled == nil || closed == nil {
+			t.Fatal(canceled, closed)
+		}
+		expect("after Close and failed calls", 2)
+
+		states := o.replay.states
+		write, err := states.freeze()
+		_, overlap := states.freeze()
+		if err != nil || overlap == nil {
+			t.Fatal(err, overlap)
+		}
+		states.replace(f.newFrozen())
+		expect("while a replaced state is frozen", 3)
+		if err := write(io.Discard); err != nil {
+			t.Fatal(err)
+		}
+		expect("after its snapshot", 2)
+	})
+}
+
+// The test of a snapshot never overwrites the current state.
+func TestReusedState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		s := newCluster(t, 1).open()
+		only := f.newAlbum()
+		o := openAlbum(t, s, func() *album { return only })
+		f.loses.Store(true)
+		if n := addPages(t, o, 20); n != 20 {
+			t.Errorf("LOST: the state has %d pages", n)
+		}
+		_, err := OpenMachine(t.Context(), s, "other", func() *frozenAlbum { return (*frozenAlbum)(only) })
+		if err == nil || !strings.Contains(err.Error(), "return a new one") {
+			t.Error(err)
+		}
+	})
+}
+
+// A stream that does not fit leaves capacity for other programs, and drops its pieces.
+func TestStreamGivesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 8 << 20
+		c := newCluster(t, 1)
+		c.apply(data.AppendRules(nil, data.Rules))
+		c.apply(data.AppendLimit(nil, limit))
+		o := openAlbum(t, c.open(), new(albumFaults).newFrozen)
+		o.Peek(func(a *frozenAlbum) { a.pages[0] = strings.Repeat("x", limit) })
+		c.delay = 10 * time.Millisecond
+		addPages(t, o, 16)
+		peak := 0
+		for range 2000 {
+			time.Sleep(time.Millisecond)
+			peak = max(peak, c.size())
+		}
+		if peak < limit/2 || peak > limit-2*pieceBytes || c.size() > 2*minLog {
+			t.Errorf("FULL: the space had up to %d bytes, and keeps %d", peak, c.size())
+		}
+		if got := problemText(o.space); !strings.Contains(got, "raise DataLimit") {
+			t.Errorf("the problem is %q", got)
+		}
+	})
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"sync/atomic"
+
+	"evensong/internal/shared/statecodec"
+)
+
+// states creates, restores and discards the values of the user's type.
+type states struct {
+	codec   Codec
+	fresh   func() any
+	show    func(any) // passes a new current state to Apply and Peek
+	current *countedState
+
+	streams  bool        // the type has the method Freeze
+	isCustom bool        // the user's code chooses the bytes of snapshots
+	isReused bool        // fresh always returns the same pointer, so Restore would overwrite the current state
+	isFrozen atomic.Bool // the function from Freeze has not returned
+}
+
+// A countedState is discarded when it is neither current nor frozen.
+type countedState struct {
+	machine any
+	users   atomic.Int32
+}
+
+func (s *countedState) release() {
+	if s != nil && s.users.Add(-1) == 0 {
+		statecodec.Discard(s.machine)
+	}
+}
+
+// newStates begins with a fresh state.
+func newStates(codec Codec, fresh func() any, show func(any)) (*states, error) {
+	probe := fresh()
+	machine := fresh()
+	s := &states{codec: codec, fresh: fresh, show: show, isCustom: statecodec.IsCustom(codec, machine)}
+	_, s.streams = machine.(statecodec.Freezer)
+	t := reflect.TypeOf(machine)
+	hasIdentity := t.Kind() == reflect.Pointer && t.Elem().Size() > 0
+	s.isReused = s.isCustom && hasIdentity && probe == machine
+	if s.isReused && s.streams {
+		return nil, fmt.Errorf("the function that creates the state returns the same %T twice; return a new one", machine)
+	}
+	statecodec.Discard(probe)
+	s.replace(machine)
+	return s, nil
+}
+
+// replace makes a state the current one. The caller excludes all readers.
+func (s *states) replace(machine any) {
+	old := s.current
+	s.current = &countedState{machine: machine}
+	s.current.users.Store(1)
+	s.show(machine)
+	old.release()
+}
+
+// errFrozen keeps two snapshots of one copy from overlapping, which can happen after a lost session.
+var errFrozen = errors.New("the program is still writing its previous snapshot")
+
+// freeze calls Freeze. The caller excludes all readers, and calls the result exactly once.
+func (s *states) freeze() (func(io.Writer) error, error) {
+	if !s.isFrozen.CompareAndSwap(false, true) {
+		return nil, errFrozen
+	}
+	frozen := s.current
+	frozen.users.Add(1)
+	var write func(io.Writer) error
+	failure := catchPanic(func() error {
+		write = frozen.machine.(statecodec.Freezer).Freeze()
+		return nil
+	})
+	return func(w io.Writer) error {
+		defer s.isFrozen.Store(false)
+		defer frozen.release()
+		if failure != nil {
+			return failure
+		}
+		return catchPanic(func() error { return write(w) })
+	}, nil
+}
+
+// catchPanic turns a panic of the user's code into an error.
+func catchPanic(f func() error) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = statecodec.Panicked(v)
+		}
+	}()
+	return f()
+}
+
+// load restores a snapshot into a new state. It may run beside Apply.
+func (s *states) load(r io.Reader, table []byte) (machine any, err error) {
+	var fresh any
+	err = catchPanic(func() error {
+		fresh = s.fresh()
+		machine, err = statecodec.Load(s.codec, fresh, r, table)
+		return err
+	})
+	if err != nil {
+		statecodec.Discard(fresh)
+		return nil, fmt.Errorf("restore a snapshot: %w", err)
+	}
+	return machine, nil
+}
+
+// verify does what a later reader of the snapshot will do, so that no unusable snapshot replaces the log.
+func (s *states) verify(taken *snapshot) error {
+	if s.isReused {
+		return nil
+	}
+	machine, err := s.load(taken.reader(), taken.side.Table)
+	if err != nil {
+		return err
+	}
+	return s.compare(machine, taken)
+}
+
+// compare checks that a restored state has the contents of its snapshot.
+func (s *states) compare(machine any, from *snapshot) error {
+	again := newSnapshot(false)
+	err := statecodec.SaveValues(s.codec, machine, again)
+	if err != nil {
+		return fmt.Errorf("take a snapshot: %w", err)
+	}
+	mayBeReordered := s.isCustom && again.info.Bytes == from.info.Bytes
+	if again.sum() == from.info.Hash || mayBeReordered {
+		return nil
+	}
+	var b bytes.Buffer
+	err = statecodec.SaveValues(s.codec, machine, &b)
+	if err == nil && statecodec.EqualJSON(b.Bytes(), bytes.Join(from.pieces, nil)) {
+		return nil
+	}
+	advice := "let the methods that decode its JSON restore all that was encoded"
+	if s.isCustom {
+		advice = "let Restore replace the whole state"
+	}
+	return fmt.Errorf("the restored state differs from the snapshot that %s has written; %s "+
+		"(and if the format of snapshots has changed, return a higher number from Version)%s",
+		from.info.Writer, advice, s.orderAdvice())
+}
+
+// orderAdvice returns the end of an error about snapshots with different bytes.
+func (s *states) orderAdvice() string {
+	if !s.isCustom {
+		return ""
+	}
+	return ". If equal states give different bytes, as with the order of a map in gob, write the method Freeze"
+}
