@@ -24,6 +24,7 @@ type entrant struct {
 	client data.Registration // registration with whose session the entry ends
 	stop   func()            // the session is kept until then
 	splits bool              // its standing has all entries, and changes with each of them
+	wishes *wishes           // nil except in an election
 }
 
 // join adds an entry to a roster. It waits while there is no majority.
@@ -41,15 +42,19 @@ func passes(err error) bool {
 	return errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown) || errors.Is(err, ErrStopped)
 }
 
-func (s *Space) tryJoin(ctx context.Context, name string, value []byte) (*entrant, error) {
+// tryJoin makes one attempt to add an entry, in one transaction with further writes.
+func (s *Space) tryJoin(ctx context.Context, name string, value []byte, also ...data.Write) (*entrant, error) {
 	r, err := s.openRoster(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	m := &entrant{roster: r, key: newKey(), stop: s.keepSession()}
+	if strings.HasPrefix(name, data.LeadPrefix) {
+		m.wishes = s.followWishes()
+	}
 	for m.client == 0 {
 		before, _, _ := s.sessionHolds()
-		w := m.put(value)
+		w := append(m.put(value), also...)
 		if before == 0 { // register first
 			w = m.remove()
 		}
@@ -80,9 +85,7 @@ func (m *entrant) remove() []data.Write {
 // background.
 func (m *entrant) leave(ctx context.Context) {
 	s := m.space
-	m.forget(m.key)
-	m.close()
-	m.stop()
+	m.release()
 	done := make(chan struct{})
 	release := s.keepDaemon()
 	s.holders.removals.Add(1)
@@ -99,6 +102,16 @@ func (m *entrant) leave(ctx context.Context) {
 	case <-done:
 	case <-late.C:
 	case <-ctx.Done():
+	}
+}
+
+// release frees the copies and the session that the entrant uses.
+func (m *entrant) release() {
+	m.forget(m.key)
+	m.close()
+	m.stop()
+	if m.wishes != nil {
+		m.wishes.close()
 	}
 }
 

@@ -21,7 +21,7 @@ var (
 	// ErrNoMajority means that the call waited for 5 s, but the daemons could not serve it. The rest of the error says
 	// why, and what to do.
 	ErrNoMajority = errors.New("no majority of the daemons")
-	// ErrNotFound means that the map has no such key.
+	// ErrNotFound means that the map has no such key, or the election no such program.
 	ErrNotFound = errors.New("no such key")
 	// ErrFull means that the space has reached its maximum size, or all spaces together have reached DataLimit, or this
 	// program has 10,000 ephemeral entries. The error names the limit. Delete entries, and try again. Locks, elections
@@ -35,7 +35,7 @@ var (
 	// has broken the lock.
 	ErrLost = errors.New("lost; another program may have taken over")
 	// ErrHeld means that [Space.TryLock] or [Space.TryLead] has not called its function, because another call, of any
-	// program, holds the lock or leads.
+	// program, holds the lock or leads. For [Space.HandOver], it means that another handover is under way.
 	ErrHeld = errors.New("another caller holds it")
 	// ErrStopped means that the program's copy receives no more updates. Peek still reads the old copy. The rest
 	// of the error has the reason, and what to do. Either the daemons have replaced the data, for example after most of

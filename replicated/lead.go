@@ -5,7 +5,6 @@ package replicated
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"iter"
 )
@@ -16,7 +15,7 @@ import (
 //
 // When the program loses the lead, the context of f ends before another program leads. f must then return soon. Lead
 // waits for the next election, and calls f again. Lead returns when f returns while the program leads, with the error
-// of f.
+// of f. To choose the next leader, call [Space.HandOver].
 //
 // term is a fencing token: see [Token]. In all else Lead is like [Space.Lock].
 func (s *Space) Lead(ctx context.Context, name string, f func(ctx context.Context, term Token) error) error {
@@ -71,7 +70,7 @@ func (s *Space) Leader(ctx context.Context, name string) (Leader, error) {
 // leader returns the leader that has the first entry of an election; the zero value: there is none.
 func (r *roster) leader(t ticket) (l Leader, err error) {
 	if t.version != 0 {
-		_ = json.Unmarshal([]byte(t.value), &l.Name) // an operator may have changed it
+		l.Name = t.program()
 		l.Term, err = r.token(t)
 	}
 	return l, err

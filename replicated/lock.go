@@ -101,8 +101,7 @@ func (s *Space) lead(ctx context.Context, c claim, f func(context.Context, Token
 		at, token, err := m.waitFirst(ctx, c.try)
 		if err == nil {
 			defer m.leave(ctx)
-			always := func(*standing) bool { return true }
-			return m.run(ctx, at, always, func(ctx context.Context) error {
+			return m.serve(ctx, c, at, token, func(ctx context.Context, token Token) error {
 				running.Store(true)
 				defer running.Store(false)
 				return f(ctx, token)
@@ -117,6 +116,23 @@ func (s *Space) lead(ctx context.Context, c claim, f func(context.Context, Token
 		}
 		// The entry has ended with the session.
 	}
+}
+
+// serve calls f for an entrant that is first. After a handover, it waits in line and calls f again.
+func (m *entrant) serve(ctx context.Context, c claim, at standing, token Token, f func(context.Context, Token) error,
+) (lost bool, err error) {
+	for err == nil {
+		var resigned bool
+		lost, resigned, err = m.runTerm(ctx, at, func(ctx context.Context) error { return f(ctx, token) })
+		if lost || !resigned || c.try {
+			return lost || resigned, err
+		}
+		err = m.stepBack(ctx, at.own)
+		if err == nil {
+			at, token, err = m.waitFirst(ctx, false)
+		}
+	}
+	return true, err // Lead joins again, or reports why it cannot
 }
 
 // joinEmpty adds an entry to a roster that has none. It reads first, so that calls which find the lock held write
@@ -165,6 +181,11 @@ func (m *entrant) waitFirst(ctx context.Context, try bool) (s standing, token To
 			return s, 0, ErrHeld
 		case try && !time.Now().Before(limit):
 			return s, 0, m.space.noMajority()
+		case !s.first && m.isInTheWay(s.own):
+			if m.stepBack(ctx, s.own) != nil {
+				return s, 0, ErrLost
+			}
+			continue
 		case !s.first:
 			s.kept = nil // only the first entry needs the lease, and the roster shows when an entry ends
 		}

@@ -44,6 +44,9 @@ import (
 // Apply panics stops as well. Correct Apply, and start the program again. In your tests, evensongtest.CheckMachine
 // finds such faults.
 //
+// The program logs stopped copies, the stack of a panic, and problems with snapshots. It uses the Logger of an embedded
+// daemon, and otherwise slog.Default.
+//
 // # Snapshots
 //
 // New programs begin with a snapshot of the state. Programs write one from time to time, as JSON. For another format,

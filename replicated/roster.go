@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"container/list"
 	"context"
+	"encoding/json"
 	"maps"
 	"reflect"
 	"slices"
@@ -33,6 +34,7 @@ type roster struct {
 	shown   map[string]*list.Element // of line, by key
 	signals map[string]chan struct{} // by key: closed when that entry changes, or becomes the first one
 	err     error                    // why the copy has ended; nil: it has not
+	hasWish bool                     // the leader waits for a successor to be next, so each change concerns it
 }
 
 // anyEntry is the key of the signal for all changes. No entry has this key.
@@ -51,6 +53,12 @@ func (t ticket) compare(u ticket) int {
 	return cmp.Or(cmp.Compare(t.version, u.version), cmp.Compare(t.key, u.key))
 }
 
+// program returns the name of the program that has a ticket of a lock or an election.
+func (t ticket) program() (name string) {
+	_ = json.Unmarshal([]byte(t.value), &name) // an operator may have changed it
+	return name
+}
+
 // ticketOf returns the ticket in an element of a line, which may be nil.
 func ticketOf(e *list.Element) ticket {
 	if e == nil {
@@ -65,9 +73,11 @@ func newRoster() *roster {
 
 func (r *roster) base() *object { return r.object }
 
+func rosterKey(name string) mapKey { return mapKey{name, "", reflect.TypeFor[roster]()} }
+
 // openRoster returns when the program has a copy of a roster, which may be old. The caller closes it.
 func (s *Space) openRoster(ctx context.Context, name string) (*roster, error) {
-	r := s.openMap(mapKey{name, "", reflect.TypeFor[roster]()}, func() openMap {
+	r := s.openMap(rosterKey(name), func() openMap {
 		r := newRoster()
 		r.space, r.object = s, &object{contents: r, kind: data.Map, name: name}
 		return r
@@ -176,7 +186,7 @@ func (r *roster) show() {
 		r.apply(t)
 	}
 	r.changes = nil
-	if r.line.Front() != before {
+	if r.line.Front() != before || r.hasWish {
 		r.tell(ticketOf(r.line.Front()).key)
 	}
 	r.tell(anyEntry)

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// HandOver passes the lead of an election to the program that has the name to: see [WithName]. Any program may call it.
+// It returns nil when [Space.Leader] names that program, also if the program was leading already.
+//
+// The calls of [Space.Lead] that wait before the successor go to the end of the line. When the successor is next, the
+// context of the leader's function ends. The successor leads after that function has returned, with a higher token. The
+// old leader's Lead then waits for its next turn, and [Space.TryLead] returns [ErrLost]. If the successor has died
+// unnoticed, the next program leads after a lease.
+//
+// A leader's function that calls HandOver must pass its own context. HandOver then returns nil as soon as the leader
+// has resigned, and the function must return.
+//
+// The error matches [ErrNotFound] if no call in the election has the name, and [ErrHeld] during another HandOver.
+// HandOver also refuses a name that several calls have. The request ends with the leader's term, or after one lease.
+// The error then matches [ErrUnknown], because the leader may have resigned, and only return late.
+//
+// Go programs before 0.5.0, Python programs and "evensong elect" can be successors, but they ignore the request. If one
+// of them leads or waits before the successor, the leader stays, and HandOver fails after one lease.
+func (s *Space) HandOver(ctx context.Context, election, to string) error {
+	object, err := rosterName("lead", election)
+	if err != nil {
+		return err
+	}
+	err = s.handOver(ctx, object, to)
+	if err != nil {
+		return fmt.Errorf("hand over %q to %q: %w", election, to, err)
+	}
+	return nil
+}
+
+func (s *Space) handOver(ctx context.Context, object, to string) error {
+	ctx, end, err := s.hold(ctx)
+	if err != nil {
+		return err
+	}
+	defer end()
+	r, err := s.openRoster(ctx, object)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	err = s.latest(ctx, r.object)
+	if err != nil {
+		return err
+	}
+	h, err := planHandover(r, to)
+	if err != nil || h.successor == h.leader {
+		return err
+	}
+	err = h.request(ctx)
+	if errors.Is(context.Cause(ctx), resignation{h.successor.key}) { // the successor waits for this caller
+		return nil
+	}
+	return err
+}
+
+// A handover is a call of [Space.HandOver], for the term of one leader.
+type handover struct {
+	*roster
+	leader, successor ticket
+}
+
+// planHandover finds the leader, and the only entry with a name.
+func planHandover(r *roster, to string) (*handover, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var named []ticket
+	for _, e := range r.shown {
+		t := ticketOf(e)
+		if t.program() == to && !strings.HasPrefix(t.key, data.BrokenPrefix) {
+			named = append(named, t)
+		}
+	}
+	if len(named) == 0 {
+		return nil, fmt.Errorf("no program with this name takes part in the election (%w)", ErrNotFound)
+	}
+	if len(named) > 1 {
+		return nil, fmt.Errorf("%d calls in the election have this name; give each program its own by WithName, "+
+			"or wait for a lease if the program has restarted", len(named))
+	}
+	return &handover{roster: r, leader: ticketOf(r.line.Front()), successor: named[0]}, nil
+}
+
+// request keeps a wish until the outcome is known. The wish is ephemeral, so it also ends if this program dies.
+func (h *handover) request(ctx context.Context) error {
+	s := h.space
+	value, err := json.Marshal(h.successor.key)
+	if err != nil {
+		return err
+	}
+	wish := &entrant{roster: s.followWishes().roster, key: h.wishKey(h.leader), stop: s.keepSession()}
+	isOnly := []data.Check{{Kind: data.Map, Object: wishMap, Key: wish.key}}
+	_, err = s.transact(ctx, isOnly, wish.put(value))
+	if err == nil || errors.Is(err, ErrUnknown) {
+		defer wish.leave(ctx)
+	} else {
+		wish.release()
+	}
+	if errors.Is(err, errConflict) {
+		return fmt.Errorf("a handover is under way: %w", ErrHeld)
+	}
+	if err != nil {
+		return err
+	}
+	return h.await(ctx)
+}
+
+// await waits for at most one lease until the successor leads.
+func (h *handover) await(ctx context.Context) error {
+	s := h.space
+	s.mu.Lock()
+	lease := cmp.Or(s.terms.grantedLease(), data.MinLease)
+	s.mu.Unlock()
+	late := time.NewTimer(lease)
+	defer late.Stop()
+	for {
+		changed, err := h.progress()
+		if changed == nil {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-late.C:
+			return fmt.Errorf("%w: after %v, %w", ErrUnknown, lease, err)
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", ErrUnknown, s.why(ctx))
+		}
+	}
+}
+
+// progress returns why the successor does not lead, or nil. Unless that is final, the channel signals the next change.
+func (h *handover) progress() (changed <-chan struct{}, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	first := ticketOf(h.line.Front())
+	successor := h.shown[h.successor.key]
+	switch {
+	case h.err != nil:
+		return nil, fmt.Errorf("%w: %w", ErrUnknown, h.err)
+	case first.key == h.successor.key:
+		return nil, nil
+	case successor == nil: // it may have led for a moment
+		return nil, fmt.Errorf("%w: the successor has left the election", ErrUnknown)
+	case first.version != h.leader.version:
+		return nil, fmt.Errorf("%w: the term has ended, and %q is first in line", ErrUnknown, first.program())
+	}
+	return h.signal(anyEntry), fmt.Errorf("%q has not made way; it is slow or disconnected, or it is no Go program of "+
+		"0.5.0 or later", ticketOf(successor.Prev()).program())
+}
