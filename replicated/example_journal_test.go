@@ -4,7 +4,7 @@ package replicated_test
 
 import (
 	"context"
-	"encoding/json"
+	"encoding/gob"
 	"fmt"
 	"io"
 	"log"
@@ -22,11 +22,14 @@ func (j *Journal) Apply(at replicated.Moment, line string) int {
 	return len(j.lines)
 }
 
-// Snapshot writes the state.
-func (j *Journal) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode(j.lines) }
+// Freeze returns at once. Its result writes the state as it was, beside later calls of Apply.
+func (j *Journal) Freeze() func(io.Writer) error {
+	lines := j.lines // Apply only appends, so these lines never change
+	return func(w io.Writer) error { return gob.NewEncoder(w).Encode(lines) }
+}
 
 // Restore replaces the state.
-func (j *Journal) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&j.lines) }
+func (j *Journal) Restore(r io.Reader) error { return gob.NewDecoder(r).Decode(&j.lines) }
 
 // Write snapshots in your own format.
 func ExampleMachine() {

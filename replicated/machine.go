@@ -72,7 +72,7 @@ import (
 //	// Freeze returns at once. Its result writes the state as it was, beside later calls of Apply.
 //	func (j *Journal) Freeze() (write func(io.Writer) error) {
 //		lines := j.lines // Apply only appends, so these lines never change
-//		return func(w io.Writer) error { return gob.NewEncoder(w).Encode(lines) }
+//		return func(w io.Writer) error { return json.NewEncoder(w).Encode(lines) }
 //	}
 //
 // Nothing else uses the state during Freeze. write runs exactly once, and returns before the next Freeze. It must
