@@ -30,9 +30,12 @@ type comparison struct {
 	apply      func(machine any, at replicated.Moment, operation []byte) (result []byte, err error)
 	operations [][]byte
 
-	begin   []byte   // snapshot of a new state machine
-	results [][]byte // of the first copy
-	end     []byte   // snapshot of the first copy
+	begin   *snapshot // of a new state machine
+	results [][]byte  // of the first copy
+	end     *snapshot // of the first copy
+
+	freezes        bool // the machine has the method Freeze, so equal states can have different bytes
+	isIncomparable bool // its restored states differ in memory too, so only results count
 }
 
 // difference is an error that describes how a copy differs, and the cause.
@@ -77,31 +80,43 @@ func because(err error, cause string) error {
 // run makes one experiment after the other. Each has one more reason for copies to differ. So the first failure shows
 // the cause.
 func (c *comparison) run() (err error) {
-	if c.begin, err = statecodec.TakeSnapshot(c.fresh()); err != nil {
+	x := c.newInstance()
+	_, c.freezes = x.machine.(statecodec.Freezer)
+	c.begin, err = x.snapshot()
+	x.discard()
+	if err != nil {
 		return err
 	}
 	time.Sleep(shift)
 	for range c.copies(c.begin) {
-		if err := c.compare("two new state machines differ", c.begin, c.fresh()); err != nil {
+		x = c.newInstance()
+		err = x.compare("two new state machines differ", c.begin)
+		x.discard()
+		if err != nil {
 			return because(err, "A new state machine must always have the same state.")
 		}
 	}
-	first, err := c.play(nil)
+	first := c.newInstance()
+	defer first.discard()
+	err = first.play(nil)
 	if err != nil {
 		return err
 	}
-	if c.end, err = statecodec.TakeSnapshot(first.machine); err != nil {
+	c.end, err = first.snapshot()
+	if err != nil {
 		return err
 	}
 	copies := c.copies(c.end)
 	for range copies {
-		if err := c.compare("two snapshots of the same state differ", c.end, first.machine); err != nil {
-			return because(err, "Snapshot depends on the order of a map, or changes the state.")
+		err = first.compare("two snapshots of the same state differ", c.end)
+		if err != nil {
+			return because(err, "Snapshot depends on the order of a map, or changes the state. "+
+				"A format with varying bytes needs the method Freeze.")
 		}
 	}
 	for _, e := range []struct {
 		copies int
-		before func(*instance) error // each operation
+		before func(*instance) error // each operation, and the end
 		cause  string
 	}{
 		{copies, nil, "Apply depends on the order of a map, on random numbers, or on a variable outside of the state. " +
@@ -109,9 +124,14 @@ func (c *comparison) run() (err error) {
 		{fewCopies, (*instance).wait, "Apply depends on the clock. Use Moment.Time."},
 		{1, (*instance).save, "Snapshot changes the state."},
 		{1, (*instance).restore, "This copy continued from a snapshot. The snapshot lacks a part of the state, or Restore does not read it."},
+		{1, (*instance).freeze, "The function that Freeze returns sees later operations. " +
+			"Let Freeze copy the parts of the state that Apply changes."},
 	} {
 		for range e.copies {
-			if _, err := c.play(e.before); err != nil {
+			x = c.newInstance()
+			err = x.play(e.before)
+			x.discard()
+			if err != nil {
 				return because(err, e.cause)
 			}
 		}
@@ -124,18 +144,9 @@ func (c *comparison) run() (err error) {
 
 const sharedMemory = "Copies share memory. Look for variables outside of the state."
 
-// copies returns the number of copies to compare in an experiment. snapshot is the snapshot of one copy.
-func (c *comparison) copies(snapshot []byte) int {
-	return max(fewCopies, min(mostCopies, mostOperations/len(c.operations), mostBytes/max(1, len(snapshot))))
-}
-
-// compare compares the snapshot of a state machine with an earlier one.
-func (c *comparison) compare(what string, want []byte, machine any) error {
-	b, err := statecodec.TakeSnapshot(machine)
-	if err != nil {
-		return err
-	}
-	return differ(what, want, b)
+// copies returns the number of copies to compare in an experiment. s is the snapshot of one copy.
+func (c *comparison) copies(s *snapshot) int {
+	return max(fewCopies, min(mostCopies, mostOperations/len(c.operations), mostBytes/max(1, len(s.Bytes)+len(s.Table))))
 }
 
 // instance is a copy of the state machine.
@@ -146,16 +157,20 @@ type instance struct {
 	source  rand.PCG
 }
 
-// start returns a new copy.
-func (c *comparison) start() (*instance, error) {
-	x := &instance{comparison: c, machine: c.fresh()}
-	return x, because(c.compare("a new state machine has changes of an earlier one", c.begin, x.machine), sharedMemory)
+// newInstance returns a new copy, which the caller discards.
+func (c *comparison) newInstance() *instance { return &instance{comparison: c, machine: c.fresh()} }
+
+func (x *instance) discard() { statecodec.Discard(x.machine) }
+
+// checkNew checks a copy before its first operation.
+func (x *instance) checkNew() error {
+	return because(x.compare("a new state machine has changes of an earlier one", x.begin), sharedMemory)
 }
 
 // play performs all operations on a new copy.
-func (c *comparison) play(before func(*instance) error) (*instance, error) {
-	x, err := c.start()
-	for err == nil && x.done < len(c.operations) {
+func (x *instance) play(before func(*instance) error) error {
+	err := x.checkNew()
+	for err == nil && x.done < len(x.operations) {
 		if before != nil {
 			err = before(x)
 		}
@@ -163,10 +178,21 @@ func (c *comparison) play(before func(*instance) error) (*instance, error) {
 			err = x.step()
 		}
 	}
-	if err == nil && c.end != nil {
-		err = c.compare("the states differ after the last operation", c.end, x.machine)
+	if err == nil && before != nil {
+		err = before(x)
 	}
-	return x, err
+	if err == nil && x.end != nil {
+		err = x.compare("the states differ after the last operation", x.end)
+	}
+	return err
+}
+
+// advance performs operations until the copy has done so many.
+func (x *instance) advance(done int) (err error) {
+	for err == nil && x.done < done {
+		err = x.step()
+	}
+	return err
 }
 
 // together performs the operations on several copies side by side. Each copy is one operation later than the previous
@@ -174,8 +200,10 @@ func (c *comparison) play(before func(*instance) error) (*instance, error) {
 func (c *comparison) together() error {
 	var copies [3]*instance
 	for i := range copies {
-		var err error
-		if copies[i], err = c.start(); err != nil {
+		copies[i] = c.newInstance()
+		defer copies[i].discard()
+		err := copies[i].checkNew()
+		if err != nil {
 			return err
 		}
 	}
@@ -190,7 +218,8 @@ func (c *comparison) together() error {
 		}
 	}
 	for _, x := range copies {
-		if err := c.compare("the states differ after the last operation", c.end, x.machine); err != nil {
+		err := x.compare("the states differ after the last operation", c.end)
+		if err != nil {
 			return err
 		}
 	}
@@ -234,31 +263,4 @@ func (x *instance) wait() error {
 	}
 	time.Sleep(time.Duration(time.Now().YearDay()) * 1234567 * time.Microsecond)
 	return nil
-}
-
-// pauses reports whether the copy makes a pause for a snapshot.
-func (x *instance) pauses() bool { return x.done%(len(x.operations)/mostSnapshots+1) == 0 }
-
-// save sometimes takes a snapshot.
-func (x *instance) save() error {
-	if !x.pauses() {
-		return nil
-	}
-	_, err := statecodec.TakeSnapshot(x.machine)
-	return err
-}
-
-// restore sometimes replaces the copy by its snapshot.
-func (x *instance) restore() error {
-	if !x.pauses() {
-		return nil
-	}
-	b, err := statecodec.TakeSnapshot(x.machine)
-	if err != nil {
-		return err
-	}
-	if x.machine, err = statecodec.RestoreSnapshot(x.fresh(), b); err != nil {
-		return fmt.Errorf("restore a snapshot: %w", err)
-	}
-	return x.compare(fmt.Sprintf("the state differs from its snapshot after %d operations", x.done), b, x.machine)
 }

@@ -17,7 +17,12 @@ import (
 //
 //   - Apply depends on the order of a map, the clock, random numbers, or variables outside of the state,
 //   - a snapshot lacks a part of the state,
+//   - fields share memory in a way that a snapshot cannot record, as overlapping slices do,
+//   - the function that Freeze returns sees later operations,
 //   - copies share memory.
+//
+// With Freeze, equal states can have different bytes, so CheckMachine compares the restored states. If these always
+// differ in memory, for example in an open file, it compares only results. It calls Discard once on each such state.
 //
 // Choose operations that reach all parts of Apply. CheckMachine cannot find causes that stay the same while the test
 // runs: the name of the host, files, and variables that are set when the program starts.

@@ -59,7 +59,8 @@ const largeSuffix = "/large"
 //	}
 //
 // Ask returns the answers in the order of the ranks. An encoded answer has up to 1 MiB, and a question 750 KiB.
-// Operations wait in all programs until their Answer has returned.
+// Operations wait in all programs until their Answer has returned. If JSON would lose content of an answer, such as
+// an error or an unexported field, Ask returns an error that names it.
 //
 // If a program fails meanwhile, Ask asks the others again. If ctx ends first, Ask returns the answers that it has, and
 // an [IncompleteError] with the names of the other programs.
@@ -120,7 +121,7 @@ func (p *machineRules[M, Op, R]) answer(share Share, question []byte) (b []byte,
 	if err := p.codec.Unmarshal(question, q.Interface()); err != nil {
 		return nil, err
 	}
-	return p.codec.Marshal(f.Call([]reflect.Value{reflect.ValueOf(share), q.Elem()})[0].Interface())
+	return statecodec.EncodeAnswer(p.codec, f.Call([]reflect.Value{reflect.ValueOf(share), q.Elem()})[0])
 }
 
 // answer answers a question for this program, in the state in which the copy is. Only run calls it.

@@ -2,34 +2,53 @@
 
 package replicated
 
-import "reflect"
+import (
+	"reflect"
+
+	"evensong/internal/shared/statecodec"
+)
 
 // A result is the result of Apply.
 type result struct {
-	value   any    // if callers can share it; nil: decode it
+	value   any    // for the caller; nil: decode it
 	encoded []byte // equal in all copies
-	err     error  // why it cannot be encoded
+	err     error  // why the caller cannot decode it
 }
 
 // results carries the results of Apply to the callers of Do.
 type results[R any] struct {
 	codec       Codec
-	isImmutable bool // callers can share a result with the state
+	isImmutable bool                // callers can share a result with the state
+	json        *statecodec.Results // nil: another codec, which has other rules
 }
 
 func newResults[M, R any](codec Codec) results[R] {
-	return results[R]{codec: codec, isImmutable: immutable(reflect.TypeFor[R]())}
+	p := results[R]{codec: codec, isImmutable: immutable(reflect.TypeFor[R]())}
+	_, isJSON := codec.(statecodec.JSON)
+	if isJSON {
+		p.json = statecodec.NewResults(reflect.TypeFor[M](), reflect.TypeFor[R]())
+	}
+	return p
 }
 
 // encode must run before the next operation, because the value can point into the state. isOwn means that the caller
 // is in this program.
 func (p *results[R]) encode(value R, isOwn bool) (r result) {
-	r.encoded, r.err = p.codec.Marshal(value)
+	boxed := any(value)
+	if p.json != nil {
+		r.encoded, r.err = statecodec.Marshal(boxed)
+	} else {
+		r.encoded, r.err = p.codec.Marshal(boxed)
+	}
 	if r.err != nil {
 		r.encoded = []byte(r.err.Error())
 	}
-	if isOwn && p.isImmutable {
-		r.value = value
+	switch {
+	case !isOwn:
+	case p.isImmutable:
+		r.value = boxed
+	case p.json != nil && r.err == nil:
+		r.value, r.err = p.json.Rescue(boxed, r.encoded)
 	}
 	return r
 }

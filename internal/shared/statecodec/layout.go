@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
+	"unicode/utf8"
 )
 
 // A layout says how encoding/json treats a type.
@@ -21,6 +23,7 @@ type layout struct {
 	decodes        bool // a pointer to it has its own conversion from JSON
 	stored         []field
 	lost           []field // fields that the author expects to be stored
+	unexported     []field
 }
 
 // A field is a field of a struct, or of a struct that it embeds.
@@ -31,6 +34,8 @@ type field struct {
 	tagged bool   // the name is from a tag
 	quoted bool   // it is a number that JSON stores as a string
 	why    string // it gets lost
+
+	omitEmpty, omitZero, asString bool // the options of its tag
 }
 
 // layouts has a *layout for each reflect.Type.
@@ -45,7 +50,11 @@ func layoutOf(t reflect.Type) *layout {
 	l := &layout{encodes: encodes(t), pointerEncodes: encodes(pointer)}
 	l.decodes = pointer.Implements(reflect.TypeFor[json.Unmarshaler]())
 	if t.Kind() == reflect.Struct {
-		l.stored, l.lost = resolveNames(flatten(t, field{}, nil))
+		l.stored, l.lost = resolveNames(l.flatten(t, field{}, nil))
+		_, isProtobuf := pointer.MethodByName("ProtoReflect")
+		if isProtobuf { // its unexported fields are the bookkeeping of that library
+			l.unexported = nil
+		}
 		if l.pointerEncodes {
 			l.lost = besideEncoder(t, maxDepth)
 		}
@@ -73,7 +82,8 @@ func embedded(f reflect.StructField) reflect.Type {
 }
 
 // flatten returns the fields that JSON considers in a struct. outer is the field that embeds it in the parents.
-func flatten(t reflect.Type, outer field, parents []reflect.Type) (fields []field) {
+// It adds the unexported fields to l.
+func (l *layout) flatten(t reflect.Type, outer field, parents []reflect.Type) (fields []field) {
 	if slices.Contains(parents, t) {
 		return nil
 	}
@@ -81,17 +91,77 @@ func flatten(t reflect.Type, outer field, parents []reflect.Type) (fields []fiel
 		f := t.Field(i)
 		tag, inner := f.Tag.Get("json"), embedded(f)
 		name, options, _ := strings.Cut(tag, ",")
+		if strings.ContainsFunc(name, isReserved) {
+			name = ""
+		}
+		has := func(option string) bool { return slices.Contains(strings.Split(options, ","), option) }
 		this := field{index: []int{i}, path: f.Name, name: cmp.Or(name, f.Name), tagged: name != ""}.below(outer)
-		this.quoted = isInteger(f.Type) && slices.Contains(strings.Split(options, ","), "string")
+		this.omitEmpty = has("omitempty")
+		this.omitZero = has("omitzero")
+		this.asString = has("string")
+		this.quoted = isInteger(f.Type) && this.asString
 		switch {
-		case tag == "-" || !f.IsExported() && inner == nil:
+		case tag == "-":
+		case !f.IsExported() && inner == nil:
+			l.unexported = append(l.unexported, this)
 		case inner != nil && name == "":
-			fields = append(fields, flatten(inner, this, append(parents, t))...)
+			fields = append(fields, l.flatten(inner, this, append(parents, t))...)
 		default:
 			fields = append(fields, this)
 		}
 	}
 	return fields
+}
+
+// isReserved reports whether a character makes JSON ignore the name in a tag.
+func isReserved(c rune) bool {
+	if c >= utf8.RuneSelf {
+		return !unicode.IsLetter(c) && !unicode.IsDigit(c)
+	}
+	return unicode.IsControl(c) || strings.ContainsRune("\"'`\\", c)
+}
+
+// isOmitted reports whether JSON leaves out the field with this value.
+func (f *field) isOmitted(v reflect.Value) bool {
+	if f.omitZero && isZero(v) {
+		return true
+	}
+	switch v.Kind() {
+	case reflect.Struct, reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
+		return false
+	case reflect.Slice, reflect.Map, reflect.Array:
+		return f.omitEmpty && v.Len() == 0
+	default:
+		return f.omitEmpty && v.IsZero()
+	}
+}
+
+// isZero is the test of the option omitzero, which prefers a method IsZero.
+func isZero(v reflect.Value) bool {
+	type zeroer interface{ IsZero() bool }
+	method := reflect.TypeFor[zeroer]()
+	switch {
+	case v.Type().Implements(method):
+		if v.Kind() == reflect.Interface {
+			v = v.Elem()
+		}
+		return !reflect.Indirect(v).IsValid() || v.Interface().(zeroer).IsZero()
+	case reflect.PointerTo(v.Type()).Implements(method):
+		return variable(v).Addr().Interface().(zeroer).IsZero()
+	}
+	return v.IsZero()
+}
+
+// variable returns a new variable with a shallow copy of v.
+func variable(v reflect.Value) reflect.Value {
+	c := reflect.New(v.Type()).Elem()
+	c.Set(v)
+	return c
+}
+
+// isBytes reports whether JSON writes a type as base64, unless it has its own conversion.
+func isBytes(t reflect.Type) bool {
+	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8 && !layoutOf(t.Elem()).pointerEncodes
 }
 
 // isInteger reports whether a type is an integer without its own conversion, or a pointer to one.

@@ -3,6 +3,7 @@
 package statecodec
 
 import (
+	"errors"
 	"io"
 	"reflect"
 )
@@ -55,16 +56,28 @@ func save(codec Codec, machine any, w io.Writer, wantsSide bool) (side Side, err
 	case snapshotter:
 		return side, m.Snapshot(w)
 	}
-	b, err := codec.Marshal(machine)
-	if err == nil {
-		_, err = w.Write(b)
+	var main []byte
+	var g *graph
+	if IsCustom(codec, machine) {
+		main, err = codec.Marshal(machine)
+	} else {
+		main, g, err = encodeState(machine)
 	}
-	return side, err
+	if err == nil {
+		_, err = w.Write(main)
+	}
+	if err != nil || g == nil || !wantsSide {
+		return side, err
+	}
+	return g.side()
 }
 
 // Load returns the machine of a snapshot. It never discards fresh: after an error, the caller does.
 func Load(codec Codec, fresh any, r io.Reader, table []byte) (machine any, err error) {
 	defer catch(&err)
+	if IsCustom(codec, fresh) && len(table) > 0 && table[0] != tablePatch {
+		return nil, errors.New("the state is in the side table of the snapshot, which only the default format reads")
+	}
 	m, restores := fresh.(restorer)
 	if restores {
 		return fresh, m.Restore(r)
@@ -74,7 +87,11 @@ func Load(codec Codec, fresh any, r io.Reader, table []byte) (machine any, err e
 		return nil, err
 	}
 	empty := reflect.New(reflect.TypeOf(fresh)) // a decoder would keep what fresh has in its maps
-	err = codec.Unmarshal(b, empty.Interface())
+	if IsCustom(codec, fresh) {
+		err = codec.Unmarshal(b, empty.Interface())
+	} else {
+		err = decodeState(empty.Elem(), b, table, maxSpare)
+	}
 	return empty.Elem().Interface(), err
 }
 

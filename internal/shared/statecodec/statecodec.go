@@ -66,24 +66,22 @@ func take(codec Codec, machine any) (Snapshot, error) {
 }
 
 // TakeSnapshot returns a snapshot with the default codec. It refuses machines that replicated.OpenMachine refuses.
-func TakeSnapshot(machine any) ([]byte, error) {
+func TakeSnapshot(machine any) (Snapshot, error) {
 	apply := reflect.ValueOf(machine).MethodByName("Apply")
 	if apply.IsValid() && apply.Type().NumIn() == 2 && apply.Type().NumOut() == 1 {
 		if err := CheckValues(JSON{}, apply.Type().In(1), apply.Type().Out(0)); err != nil {
-			return nil, err
+			return Snapshot{}, err
 		}
 	}
 	if err := checkState(JSON{}, machine); err != nil {
-		return nil, err
+		return Snapshot{}, err
 	}
-	var b bytes.Buffer
-	err := SaveValues(JSON{}, machine, &b)
-	return b.Bytes(), err
+	return take(JSON{}, machine)
 }
 
 // RestoreSnapshot returns the machine of a snapshot from TakeSnapshot. fresh is a new machine.
-func RestoreSnapshot(fresh any, snapshot []byte) (any, error) {
-	return Load(JSON{}, fresh, bytes.NewReader(snapshot), nil)
+func RestoreSnapshot(fresh any, s Snapshot) (any, error) {
+	return Load(JSON{}, fresh, bytes.NewReader(s.Bytes), s.Table)
 }
 
 // CheckMachine checks the fields of a new machine. Then it restores a snapshot of that machine, and compares.

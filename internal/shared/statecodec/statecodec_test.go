@@ -74,16 +74,16 @@ func TestLostEntries(t *testing.T) {
 // Package evensongtest takes and restores snapshots as programs do.
 func TestSnapshotsForTests(t *testing.T) {
 	b, err := TakeSnapshot(&plainState{Words: map[string]int{"b": 2, "a": 1}})
-	if string(b) != `{"Words":{"a":1,"b":2}}` || err != nil {
-		t.Error(string(b), err)
+	if string(b.Bytes) != `{"Words":{"a":1,"b":2}}` || err != nil {
+		t.Error(string(b.Bytes), err)
 	}
 	// What a new machine has does not mix with the snapshot.
 	m, err := RestoreSnapshot(&plainState{Words: map[string]int{"c": 3}}, b)
 	if fmt.Sprint(m) != "&{map[a:1 b:2]}" || err != nil {
 		t.Error(m, err)
 	}
-	if b, err = TakeSnapshot(&ownState{7}); string(b) != "7" || err != nil {
-		t.Error(string(b), err)
+	if b, err = TakeSnapshot(&ownState{7}); string(b.Bytes) != "7" || err != nil {
+		t.Error(string(b.Bytes), err)
 	}
 	if m, err = RestoreSnapshot(&ownState{}, b); fmt.Sprint(m) != "&{7}" || err != nil {
 		t.Error(m, err)

@@ -20,20 +20,33 @@ func Encode[V any](codec Codec, value V) ([]byte, error) {
 		return b, err
 	}
 	t := reflect.TypeFor[V]()
-	if isPlain(t) && !bytes.Contains(b, []byte(`\ufffd`)) && !bytes.Contains(b, []byte("\ufffd")) {
+	if isPlain(t) && !hasReplacement(b) {
 		return b, nil
 	}
+	err = findChange(t, value, target{})
+	if err != nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+func hasReplacement(b []byte) bool {
+	return bytes.Contains(b, []byte(escapedReplacement)) || bytes.Contains(b, []byte("\ufffd"))
+}
+
+// findChange describes a change in a value that JSON has encoded for a variable of type t; nil: there is none.
+func findChange(t reflect.Type, value any, to target) error {
 	var c *change
 	v := reflect.ValueOf(value)
 	if t.Kind() == reflect.Interface {
-		c = inInterface(t, v, typed)
+		c = inInterface(t, v, to)
 	} else {
-		c = inValue(v, typed)
+		c = inValue(v, to)
 	}
 	if c != nil {
-		return nil, fmt.Errorf("the value%s %s", c.path, c.why)
+		return fmt.Errorf("the value%s %s", c.path, c.why)
 	}
-	return b, nil
+	return nil
 }
 
 // plainTypes has the result of isPlain for each reflect.Type.
@@ -79,12 +92,17 @@ func hasPlainParts(t reflect.Type, seen map[reflect.Type]bool) bool {
 type change struct{ path, why string }
 
 // A target is what decodes a part of a value.
-type target uint8
+type target struct {
+	decoder  decoder
+	isResult bool // unexported fields count as content, and so does being an error
+}
+
+type decoder uint8
 
 const (
-	typed   target = iota // a variable of the same type
-	untyped               // a variable of type any, in which numbers become float64
-	custom                // a method UnmarshalJSON of an enclosing type
+	typed   decoder = iota // a variable of the same type
+	untyped                // a variable of type any, in which numbers become float64
+	custom                 // a method UnmarshalJSON of an enclosing type
 )
 
 // inValue finds a change in a value that JSON has encoded, so it has no cycle; nil: there is none.
@@ -99,8 +117,8 @@ func inValue(v reflect.Value, to target) *change {
 	default:
 	}
 	l := layoutOf(v.Type())
-	if l.decodes && to == typed {
-		to = custom
+	if l.decodes && to.decoder == typed {
+		to.decoder = custom
 	}
 	if l.encodes || l.pointerEncodes && v.CanAddr() {
 		return inEncoder(v, l, to)
@@ -129,14 +147,22 @@ func inValue(v reflect.Value, to target) *change {
 // inInterface finds a change in the contents of an interface of type t.
 func inInterface(t reflect.Type, v reflect.Value, to target) *change {
 	switch {
-	case !v.IsValid() || to == custom:
+	case !v.IsValid() || to.decoder == custom:
 		return inValue(v, to)
-	case to == typed && t.NumMethod() > 0:
+	case to.decoder == typed && t.NumMethod() > 0:
 		return &change{why: fmt.Sprintf("cannot be read again, because %s is an interface; use a string or a struct", t)}
-	case v.Type().Implements(reflect.TypeFor[error]()) && isOpaque(reflect.Indirect(v)):
+	case isError(v) && isOpaque(reflect.Indirect(v)), to.isResult && isError(v) && hasEmptyJSON(v):
 		return &change{why: "is an error, whose text JSON does not store; use a string"}
 	}
-	return inValue(v, untyped)
+	to.decoder = untyped
+	return inValue(v, to)
+}
+
+func isError(v reflect.Value) bool { return v.Type().Implements(reflect.TypeFor[error]()) }
+
+func hasEmptyJSON(v reflect.Value) bool {
+	b, err := marshal(v)
+	return err == nil && string(b) == "{}"
 }
 
 // isOpaque reports whether JSON stores nothing of a value.
@@ -200,10 +226,27 @@ func inStruct(v reflect.Value, l *layout, to target) *change {
 			return c
 		}
 	}
+	if to.isResult && to.decoder != custom {
+		c := inUnexported(v, l)
+		if c != nil {
+			return c
+		}
+	}
 	if l.pointerEncodes { // l.lost is about the method, which JSON has not called
 		return nil
 	}
 	return inLost(v, l)
+}
+
+// inUnexported finds an unexported field that has a value.
+func inUnexported(v reflect.Value, l *layout) *change {
+	for _, f := range l.unexported {
+		part, err := v.FieldByIndexErr(f.index)
+		if err == nil && !part.IsZero() {
+			return &change{"." + f.path, "would get lost, because its name begins with a small letter"}
+		}
+	}
+	return nil
 }
 
 func inMap(v reflect.Value, to target) *change {
@@ -222,7 +265,7 @@ func inMap(v reflect.Value, to target) *change {
 
 func inList(v reflect.Value, to target) *change {
 	kind := v.Type().Elem().Kind()
-	if kind == reflect.Uint8 || to != untyped && kind <= reflect.Float64 { // these numbers come back
+	if kind == reflect.Uint8 || (to.decoder != untyped && kind <= reflect.Float64) { // these numbers come back
 		return nil
 	}
 	for i := range v.Len() {
@@ -243,7 +286,7 @@ func isShort(v reflect.Value) bool {
 
 // inNumbers finds a number in the JSON of a value that its target would round.
 func inNumbers(v reflect.Value, to target) *change {
-	if to != untyped || !v.CanInterface() || isShort(v) {
+	if to.decoder != untyped || !v.CanInterface() || isShort(v) {
 		return nil
 	}
 	b, err := marshal(v)

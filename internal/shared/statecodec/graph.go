@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statecodec
+
+import (
+	"encoding/json"
+	"math"
+	"reflect"
+	"strings"
+	"unicode/utf8"
+)
+
+const (
+	// maxNesting is the depth of JSON that encoding/json decodes. A deeper state has no JSON.
+	maxNesting = 10_000
+	// maxChain bounds the recursion of a scan. A state with a longer chain of references has no JSON.
+	maxChain = 4 * maxNesting
+	// maxSize is where the sum of sizes saturates.
+	maxSize = 1 << 60
+)
+
+// A graph is the memory of a state, as a scan has found it.
+type graph struct {
+	*schema
+	want  traits
+	index map[identity]*node
+	nodes []*node // with JSON, each comes after the nodes that it refers to
+	top   *node   // the variable that holds the machine
+
+	needsTable  bool // JSON does not restore everything
+	keysCollide bool // JSON makes two keys of a map equal
+	hasNoJSON   bool // JSON cannot write or read the state. That depends on its values only
+
+	chain   int     // references that the scan is in
+	delayed []*node // without JSON, the scan does not recurse
+}
+
+// A node is the memory behind a reference.
+type node struct {
+	value  reflect.Value // the reference
+	plan   *plan
+	member *member // that has led to it first; nil: it is the machine
+	size
+	place  int // in graph.nodes
+	number int // of its record in the table; zero: none yet
+
+	isDone     bool // the scan has left it
+	isShared   bool // several references lead to it
+	overlaps   bool // with another node
+	isAnchored bool // the table has its place within another node
+	hasRecord  bool
+}
+
+// identity is equal for references that are interchangeable.
+type identity struct {
+	address          uintptr // Go does not move values on the heap
+	length, capacity int
+	class            int
+}
+
+func identify(v reflect.Value, p *plan) identity {
+	id := identity{address: v.Pointer(), class: p.class}
+	if p.kind == reflect.Slice {
+		id.length = v.Len()
+		id.capacity = v.Cap()
+	}
+	return id
+}
+
+// size estimates the JSON of a value from below.
+type size struct {
+	own     int64 // bytes, up to the next references
+	behind  int64 // bytes behind them, with all repetitions
+	nesting int
+}
+
+func (s *size) add(part size) {
+	s.own += part.own
+	s.behind = min(s.behind+part.behind, maxSize)
+	s.nesting = max(s.nesting, part.nesting)
+}
+
+// scan visits each node of a state once, and inspects the values with the wanted traits.
+func scan(s *schema, machine any, want traits) *graph {
+	g := &graph{schema: s, want: want, index: map[identity]*node{}}
+	g.top = g.visit(variable(reflect.ValueOf(machine)).Addr(), s.root, nil)
+	for len(g.delayed) > 0 {
+		n := g.delayed[0]
+		g.delayed = g.delayed[1:]
+		g.enter(n)
+	}
+	g.hasNoJSON = g.hasNoJSON || g.top.nesting > maxNesting
+	return g
+}
+
+// visit returns the node of a reference that is not nil.
+func (g *graph) visit(v reflect.Value, p *plan, in *member) *node {
+	id := identify(v, p)
+	n := g.index[id]
+	if n != nil {
+		g.hasNoJSON = g.hasNoJSON || !n.isDone // a cycle
+		if n.extent() > 0 {                    // values without a size have equal addresses by chance
+			n.isShared = true
+			g.record(n)
+		}
+		return n
+	}
+	n = &node{value: reflect.ValueOf(v.Interface()), plan: p, member: in} // v can be a variable of entriesOf
+	g.index[id] = n
+	g.hasNoJSON = g.hasNoJSON || g.chain > maxChain
+	if g.hasNoJSON {
+		g.delayed = append(g.delayed, n)
+		return n
+	}
+	g.chain++
+	g.enter(n)
+	g.chain--
+	return n
+}
+
+// record gives a node a record, also if JSON restores its contents.
+func (g *graph) record(n *node) {
+	n.hasRecord = true
+	g.needsTable = true
+}
+
+func (g *graph) enter(n *node) {
+	v, p := n.value, n.plan
+	switch {
+	case p.isOpaque:
+	case p.isBytes:
+		n.own = int64(v.Len())
+	case p.kind == reflect.Slice:
+		n.size = g.elements(v, p, n.member)
+	case p.kind == reflect.Map:
+		n.size = g.entries(v, p, n.member)
+	default:
+		n.size = g.value(v.Elem(), p.elem, n.member)
+		if p.elem.isReference() && v.Elem().IsNil() { // JSON restores null as a nil pointer
+			g.record(n)
+		}
+	}
+	n.isDone = true
+	n.place = len(g.nodes)
+	g.nodes = append(g.nodes, n)
+}
+
+func (g *graph) value(v reflect.Value, p *plan, in *member) size {
+	switch {
+	case p.traits&g.want == 0:
+	case p.isReference() && !v.IsNil():
+		n := g.visit(v, p, in)
+		return size{behind: n.own + n.behind, nesting: n.nesting}
+	case g.isOdd(v, p):
+		g.needsTable = true
+		g.hasNoJSON = g.hasNoJSON || (v.CanFloat() && v.Float() != 0)
+	case p.isOpaque:
+	case p.kind == reflect.Struct:
+		return g.fields(v, p)
+	case p.kind == reflect.Array:
+		return g.elements(v, p, in)
+	case p.kind == reflect.String:
+		return size{own: int64(v.Len())}
+	}
+	return size{own: 1}
+}
+
+// isOdd reports whether JSON may change or refuse a value that has no parts.
+func (s *schema) isOdd(v reflect.Value, p *plan) bool {
+	switch p.traits {
+	case hasText:
+		return !utf8.ValidString(v.String())
+	case hasNumber:
+		return v.Len() == 0
+	case hasFloat:
+		f := v.Float()
+		isNegativeZero := f == 0 && math.Signbit(f)
+		return math.IsNaN(f) || math.IsInf(f, 0) || (isNegativeZero && s.omitsFloats)
+	default:
+		return p.t == reflect.TypeFor[json.RawMessage]() && v.IsNil() // it comes back as the text null
+	}
+}
+
+func (g *graph) fields(v reflect.Value, p *plan) (sum size) {
+	for _, m := range p.members {
+		part := m.of(v)
+		if m.isSkipped(part) {
+			continue
+		}
+		s := g.value(part, m.plan, m)
+		isAbsent := m.isOmitted(part)
+		switch {
+		case m.isEmbedded: // its fields are in the same object
+			s.nesting--
+			sum.add(s)
+			isAbsent = s.behind == 0
+		case !isAbsent:
+			s.own += int64(len(m.name) + len(`"":,`))
+			sum.add(s)
+		}
+		if isAbsent && m.plan.isReference() && !part.IsNil() { // JSON would restore nil
+			g.record(g.index[identify(part, m.plan)])
+		}
+	}
+	sum.nesting++
+	return sum
+}
+
+func (g *graph) elements(v reflect.Value, p *plan, in *member) (sum size) {
+	sum.own = int64(v.Len())
+	if p.elem.traits&g.want != 0 {
+		for i := range v.Len() {
+			sum.add(g.value(v.Index(i), p.elem, in))
+		}
+	}
+	sum.nesting++
+	return sum
+}
+
+func (g *graph) entries(v reflect.Value, p *plan, in *member) (sum size) {
+	g.hasNoJSON = g.hasNoJSON || (p.elem.needsAddress && v.Len() > 0)
+	if (p.elem.traits|hasText)&g.want == 0 {
+		return sum
+	}
+	suspects := map[string]bool{} // the names with a replacement character in JSON
+	for key, value := range entriesOf(v) {
+		name, _ := keyName(key) // the encoder reports the error
+		if strings.ContainsRune(name, utf8.RuneError) {
+			after := replaced(name)
+			g.needsTable = g.needsTable || after != name
+			g.keysCollide = g.keysCollide || suspects[after]
+			suspects[after] = true
+		}
+		sum.own += int64(len(name) + len(`"":,`))
+		sum.add(g.value(value, p.elem, in))
+	}
+	sum.nesting++
+	return sum
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statecodec
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"reflect"
+)
+
+// A state has no JSON if that would exceed maxExpanded, and be maxRepetition times as large as its distinct values.
+// Release 0.4.0 cannot store so large a snapshot.
+const (
+	maxExpanded   = 256 << 20
+	maxRepetition = 8
+)
+
+// encodeState returns the main bytes of a state with the default codec, and the graph for its table.
+func encodeState(machine any) ([]byte, *graph, error) {
+	s := schemaOf(reflect.TypeOf(machine))
+	if s.isFlat {
+		return encodeFlat(s, machine)
+	}
+	g := scan(s, machine, allTraits)
+	if g.hasNoJSON || g.top.behind > maxExpanded {
+		main, distinct, err := g.digest()
+		g.hasNoJSON = g.hasNoJSON || g.top.behind > maxRepetition*distinct
+		if g.hasNoJSON {
+			return main, g, err
+		}
+	}
+	main, err := Marshal(machine)
+	return main, g, err
+}
+
+// encodeFlat inspects the elements of collections only if the JSON shows an odd value, or could hide one.
+func encodeFlat(s *schema, machine any) ([]byte, *graph, error) {
+	main, err := Marshal(machine)
+	want := hasReference | hasNumber
+	if err != nil || s.omitsFloats {
+		want |= hasFloat
+	}
+	if bytes.Contains(main, []byte(escapedReplacement)) {
+		want |= hasText
+	}
+	g := scan(s, machine, want)
+	if g.hasNoJSON {
+		main, _, err = g.digest()
+	}
+	return main, g, err
+}
+
+// decodeState sets a zero variable to the state of a snapshot. spare is the limit that maxSpare describes.
+func decodeState(v reflect.Value, main, table []byte, spare int) error {
+	if len(table) == 0 {
+		if bytes.HasPrefix(main, []byte(digestPrefix)) {
+			return errors.New("the snapshot lacks its side table, which the commands of release 0.4.0 drop; " +
+				"export and import the data with a newer command")
+		}
+		return json.Unmarshal(main, v.Addr().Interface())
+	}
+	t, err := parseTable(table)
+	if err != nil {
+		return err
+	}
+	e := &editor{table: t, schema: schemaOf(v.Type()), spare: spare, anchors: map[nodeKey][]anchor{}}
+	if t.isWhole {
+		return e.run(v)
+	}
+	err = json.Unmarshal(main, v.Addr().Interface())
+	if err != nil {
+		return err
+	}
+	if e.schema.hasDecoder {
+		return patchChecked(e, v, main)
+	}
+	return e.run(v)
+}
+
+// patchChecked refuses a table that changes the JSON of a state. That happens if a method UnmarshalJSON has moved
+// values, so that the table would join the wrong ones.
+func patchChecked(e *editor, v reflect.Value, main []byte) error {
+	before, _, errBefore := encodeState(v.Interface())
+	err := e.run(v)
+	if err != nil {
+		return err
+	}
+	after, _, errAfter := encodeState(v.Interface())
+	if !bytes.Equal(main, after) && !bytes.Equal(before, after) && !EqualJSON(before, after) {
+		return errors.New("a method UnmarshalJSON changes values that are shared, or not valid UTF-8; change them in Apply")
+	}
+	return cmp.Or(errBefore, errAfter)
+}
