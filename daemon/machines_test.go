@@ -184,6 +184,51 @@ func TestDivergedCopyIsVisible(t *testing.T) {
 	})
 }
 
+// Failing snapshots are logged once, and fail the probe until a snapshot succeeds.
+func TestFailingSnapshotsAreVisible(t *testing.T) {
+	watch(t, func(w *watched) {
+		b := &bugs{}
+		m := must(w.openStock(b))
+		write := func(operations int) {
+			for range operations {
+				must(m.Do(w.t.Context(), strings.Repeat("x", 600<<10)))
+				time.Sleep(time.Second)
+			}
+		}
+		b.cannotSave.Store(true)
+		write(4)
+		w.wantProblem("snapshot", "private failure")
+		w.wantLogged("level=ERROR", "private failure")
+		b.cannotSave.Store(false)
+		write(2)
+		w.wantProblem("", "")
+	})
+}
+
+// heap is a state machine that keeps its operations.
+type heap struct{ Items []string }
+
+func (m *heap) Apply(_ replicated.Moment, item string) int {
+	m.Items = append(m.Items, item)
+	return len(m.Items)
+}
+
+// The warning about capacity passes the probe, and ends with the state machine.
+func TestLowCapacityIsVisible(t *testing.T) {
+	watch(t, func(w *watched) {
+		ctx := w.t.Context()
+		m := must(replicated.OpenMachine(ctx, w.space, "stock", func() *heap { return &heap{} }))
+		for len(must(w.Status(ctx)).Problems) == 0 {
+			must(m.Do(ctx, strings.Repeat("x", 128<<10)))
+			time.Sleep(100 * time.Millisecond)
+		}
+		w.wantProblem("capacity", "raise DataLimit")
+		w.wantLogged("level=WARN", "raise DataLimit")
+		check(w.space.DeleteMachine(ctx, "stock"))
+		w.wantProblem("", "")
+	})
+}
+
 func TestIntendedStopsAreNoProblems(t *testing.T) {
 	watch(t, func(w *watched) {
 		ctx := w.t.Context()

@@ -76,8 +76,8 @@ func isFault(why error) bool {
 	if matches(client.ErrClosed, errDeleted, errRestored, errImporting, errOutdated) {
 		return false
 	}
-	isUnserved := matches(context.Canceled, context.DeadlineExceeded, ErrNoMajority, ErrUnknown, ErrFull, client.ErrAuth)
-	return matches(ErrStopped) || !isUnserved
+	isOutage := matches(context.Canceled, context.DeadlineExceeded, ErrNoMajority, ErrUnknown, ErrFull, client.ErrAuth)
+	return matches(ErrStopped) || !isOutage
 }
 
 // reportStop is report for a state machine that has no copy.

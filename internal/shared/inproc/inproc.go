@@ -3,8 +3,8 @@
 // Package inproc connects a daemon to the clients in its own process. Package replicated thus imports no daemon, and
 // needs no exported names for one.
 //
-//	inproc.go  what a space knows of its daemon     pipe.go    a connection in memory
-//	holders.go the spaces that a daemon waits for   stream.go  one direction of it
+//	inproc.go   what a space knows of its daemon     pipe.go    a connection in memory
+//	holders.go  the spaces that a daemon waits for   stream.go  one direction of it
 //	problems.go the problems of state machines
 package inproc
 
