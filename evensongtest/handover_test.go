@@ -143,10 +143,13 @@ func TestHandOverRefusesNames(t *testing.T) {
 // The leader keeps its entry while it finishes its work, even beyond the wish. A second wish is refused.
 func TestHandOverAwaitsLeader(t *testing.T) {
 	inElection(t, evensongtest.Config{}, func(e *election) {
-		e.enterWith("a", "p", func(ctx context.Context, _ *replicated.Space) {
+		e.enterWith("a", "p", func(ctx context.Context, s *replicated.Space) {
 			<-ctx.Done()
 			e.handOver("q", replicated.ErrHeld)
-			e.handOver("q", replicated.ErrHeld) // the refused call has left the wish alone
+			err := s.HandOver(e.t.Context(), "x", "q")
+			if !errors.Is(err, replicated.ErrHeld) {
+				t.Error("HANDOVER: the wish of another program gives ", err)
+			}
 			time.Sleep(8 * time.Second)
 		})
 		e.enter("b", "qr")

@@ -105,19 +105,24 @@ func (h *handover) request(ctx context.Context) error {
 	}
 	wish := &entrant{roster: s.followWishes().roster, key: h.wishKey(h.leader), stop: s.keepSession()}
 	isOnly := []data.Check{{Kind: data.Map, Object: wishMap, Key: wish.key}}
-	_, err = s.transact(ctx, isOnly, wish.put(value))
-	if err == nil || errors.Is(err, ErrUnknown) {
+	op := &operation{verb: transact, inner: true, checks: isOnly, writes: wish.put(value)}
+	_, err = s.try(ctx, op)
+	if err == nil {
 		defer wish.leave(ctx)
-	} else {
-		wish.release()
+		return h.await(ctx)
 	}
-	if errors.Is(err, errConflict) {
-		return fmt.Errorf("a handover is under way: %w", ErrHeld)
-	}
-	if err != nil {
+	if errors.Is(err, ErrUnknown) {
+		wish.leave(ctx) // perhaps it exists
 		return err
 	}
-	return h.await(ctx)
+	wish.release()
+	// The daemons protect the wish of another program before they check the condition. In etcd's space, a refusal can
+	// also come from the roles.
+	isProtected := op.answer.outcome == data.Refused && s.name != data.StoreSpace
+	if isProtected || errors.Is(err, errConflict) {
+		return fmt.Errorf("a handover is under way: %w", ErrHeld)
+	}
+	return err
 }
 
 // await waits for at most one lease until the successor leads.

@@ -27,7 +27,7 @@ func TestCostOfWishes(t *testing.T) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if len(s.objects) != want || s.needsSession() != (want > 0) {
-				t.Errorf("%d copies and %d users of the session, want %d copies", len(s.objects), s.keepalive.users, want)
+				t.Errorf("%d copies and %d session users, want %d copies", len(s.objects), s.keepalive.users, want)
 			}
 		}
 		for i := range elections {
