@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"evensong/internal/proto/data"
+)
+
+// tallies reaches each number by two paths.
+type tallies struct {
+	List   []*int
+	ByName map[string]*int
+}
+
+// Apply adds to a number through the map, and returns the sum of the list. Each name ends inside a character.
+func (x *tallies) Apply(_ Moment, text string) (sum int) {
+	name := text[:2]
+	if x.ByName[name] == nil {
+		x.ByName[name] = new(int)
+		x.List = append(x.List, x.ByName[name])
+	}
+	*x.ByName[name]++
+	for _, n := range x.List {
+		sum += *n
+	}
+	return sum
+}
+
+func newTallies() *tallies { return &tallies{ByName: map[string]*int{}} }
+
+// Copies that were restored at different positions stay equal, and each of them can write the next snapshot. A damaged
+// side table is an error.
+func TestSideTable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		var copies []*Object[*tallies, string, int]
+		for i := range 60 {
+			if i%20 == 0 {
+				copies = append(copies, openAlbum(t, c.open(), newTallies))
+			}
+			sum, err := copies[i/20].Do(t.Context(), string(rune('a'+i%7))+"é"+page)
+			if sum != i+1 || err != nil {
+				t.Fatalf("EQUAL: operation %d gives %d: %v", i, sum, err)
+			}
+			synctest.Wait()
+		}
+		o := copies[0]
+		base := o.replay.base
+		if err := errors.Join(o.Err(), copies[1].Err()); err != nil || base.Writer != copies[2].replay.self {
+			t.Fatalf("EQUAL: %v; the snapshot is %+v", err, base)
+		}
+		damage := []data.Write{o.piece(base.Position, base.Pieces, []byte("x"))}
+		_, err := o.space.transact(t.Context(), nil, damage)
+		if err == nil {
+			_, err = OpenMachine(t.Context(), c.open(), "album", newTallies)
+		}
+		if !errors.Is(err, errDamaged) {
+			t.Errorf("with a damaged table: %v", err)
+		}
+	})
+}
