@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	answerTime = 40 * time.Second // for an answer of a child
-	endTime    = 5 * time.Second  // for its end, before it is killed
+	answerTime = 2 * time.Minute // for an answer of a child
+	endTime    = 5 * time.Second // for its end, before it is killed
 )
 
 // Child is a process that a measuring program started.
