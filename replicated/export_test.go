@@ -25,3 +25,9 @@ func Break(ctx context.Context, s *Space, name string) error {
 	_, err = s.transact(ctx, nil, []data.Write{{Do: data.WriteBreak, Kind: data.Map, Object: name, Key: holder.key}})
 	return err
 }
+
+// Capacity returns the fields of the space's capacity.
+func Capacity(ctx context.Context, s *Space) (free, limit int, isShared bool, err error) {
+	c, err := s.capacity(ctx)
+	return c.free, c.limit, c.isShared, err
+}

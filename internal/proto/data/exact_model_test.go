@@ -53,10 +53,10 @@ func (w *modelTest) exactStep(name string) (ExactStep, Outcome) {
 	case g == nil && w.r.IntN(4) == 0:
 		return ExactStep{Do: ExactCommit, ID: 1}, Conflict
 	case g == nil || w.r.IntN(30) == 0:
-		g = &modelImport{id: m.at, machines: w.r.IntN(2) == 0, ends: m.clock + 30500, space: modelSpace{}}
+		g = &modelImport{id: m.at, machines: w.r.IntN(2) == 0, ends: m.begun() + 30000, space: modelSpace{}}
 		g.rest = w.file(g.machines)
 		step := ExactStep{Do: ExactBegin, ID: g.id, Size: ExactSize(name, slices.Values(g.rest)), Machines: g.machines}
-		if step.Size > int64(m.room) {
+		if step.Size > int64(m.room) && (m.rules < 5 || !g.machines) {
 			return step, Full
 		}
 		m.imports[name] = g
@@ -81,7 +81,7 @@ func (w *modelTest) exactStep(name string) (ExactStep, Outcome) {
 		more = w.r.IntN(8) > 0 && (e.Kind != Log || len(e.Key) > 0)
 	}
 	g.batches++
-	g.ends = m.clock + 30500
+	g.ends = m.begun() + 30000
 	return step, Done
 }
 
@@ -100,6 +100,9 @@ func (g *modelImport) add(e *ExactEntry, at uint64) {
 
 // commit replaces a space, unless the file disturbs the data that stays.
 func (m *model) commit(name string, g *modelImport) Outcome {
+	if m.boundedSize(g.space, name) > m.room {
+		return Full
+	}
 	sp := m.spaces[name].clone()
 	for object, o := range sp {
 		if o.kind == Log && !g.machines {
@@ -126,7 +129,7 @@ func (m *model) commit(name string, g *modelImport) Outcome {
 		for key, e := range o.entries {
 			e.version = cmp.Or(e.version, m.at)
 			if e.ends != 0 {
-				e.ends += m.clock + 500
+				e.ends += m.begun()
 			}
 			sp[object].entries[key] = e
 		}

@@ -79,6 +79,16 @@ func (sp modelSpace) size(name string) int {
 	return n + counters
 }
 
+// boundedSize returns the bytes that count against the limit of a space.
+func (m *model) boundedSize(sp modelSpace, name string) int {
+	if m.rules < 5 || len(sp) == 0 {
+		return sp.size(name)
+	}
+	sp = maps.Clone(sp)
+	maps.DeleteFunc(sp, func(_ string, o *modelObject) bool { return o.kind == Log })
+	return max(sp.size(name), spaceCost+len(name))
+}
+
 func (m *model) tidy() {
 	for name, sp := range m.spaces {
 		maps.DeleteFunc(sp, func(_ string, o *modelObject) bool { return o.version == 0 && len(o.entries) == 0 })
@@ -139,12 +149,12 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 		case WriteEphemeral:
 			o.entries[w.Key] = modelEntry{string(w.Value), m.at, client, 0}
 		case WriteExpiring:
-			o.entries[w.Key] = modelEntry{string(w.Value), m.at, 0, m.clock + 500 + uint64(w.TTL.Milliseconds())}
+			o.entries[w.Key] = modelEntry{string(w.Value), m.at, 0, m.begun() + uint64(w.TTL.Milliseconds())}
 		case WriteDeleteRange:
 			maps.DeleteFunc(o.entries, func(key string, _ modelEntry) bool { return inRange(key, w.Key, w.End) })
 		case WriteBreak:
 			if e := o.entries[w.Key]; e.client != 0 {
-				o.entries[fmt.Sprintf("!broken/%x", e.version)] = modelEntry{e.value, e.version, 0, m.clock + 500 + 3300}
+				o.entries[fmt.Sprintf("!broken/%x", e.version)] = modelEntry{e.value, e.version, 0, m.begun() + 3300}
 				delete(o.entries, w.Key)
 			}
 		default:
@@ -155,7 +165,8 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 		return !slices.Contains([]WriteVerb{WriteDelete, WriteTrim, WriteBreak}, w.Do) &&
 			(w.Do != WriteEphemeral || w.Kind != Map || w.Object != modelLock)
 	})
-	if n := sp.size(name); n > m.room && n > m.spaces[name].size(name) && !reserve {
+	n := m.boundedSize(sp, name)
+	if n > m.room && n > m.boundedSize(m.spaces[name], name) && !reserve {
 		return Full
 	}
 	anyEphemeral := m.ephemerals(client) > 0
@@ -194,6 +205,14 @@ func (sp modelSpace) refuses(client Registration, w Write) bool {
 		}
 	}
 	return false
+}
+
+// begun returns the clock from which a new time to live counts.
+func (m *model) begun() uint64 {
+	if m.rules >= 4 {
+		return m.clock + 750
+	}
+	return m.clock + 500
 }
 
 // tick moves the clock if it shows seen, and an entry has a time to live or an import is under way.
@@ -577,7 +596,10 @@ func TestModel(t *testing.T) {
 		w.m.imports = map[string]*modelImport{}
 		w.s.Apply(AppendRules(nil, w.m.rules))
 		w.s.spaceLimit, w.s.listedLimit = w.m.room, 3*listedCost
-		for step := range 600 {
+		for step := range 800 {
+			if step == 600 {
+				w.upgrade(t, seed)
+			}
 			err := w.step()
 			if err == nil {
 				err = cmp.Or(w.missed, w.c.compare(w.m), w.list(), w.s.CheckInvariants())
@@ -599,13 +621,20 @@ func TestModel(t *testing.T) {
 			s.spaceLimit, s.listedLimit = w.s.spaceLimit, w.s.listedLimit
 			w.s = s
 		}
-		if w.m.rules == 3 && w.imported == 0 {
-			t.Errorf("seed %d: no exact import has committed", seed)
-		}
 	}
 	for _, o := range []Outcome{Done, Conflict, Full, WrongKind, Invalid, Refused} {
 		if testseed.Several() && ended[o] < 50*runs/20 {
 			t.Errorf("%d transactions ended with %v", ended[o], o)
 		}
 	}
+}
+
+// upgrade ends the steps with older rules.
+func (w *modelTest) upgrade(t *testing.T, seed uint64) {
+	if w.m.rules == 3 && w.imported == 0 {
+		t.Errorf("seed %d: no exact import has committed", seed)
+	}
+	w.m.at++
+	w.m.rules = 5
+	w.s.Apply(AppendRules(nil, 5))
 }

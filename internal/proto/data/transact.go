@@ -198,6 +198,7 @@ func (s *State) trim(o *object, from, end []byte) {
 		if bytes.Compare(e.key, end) >= 0 {
 			return false
 		}
+		s.meter.count()
 		size += o.sizeOf(&e)
 		if e.client != 0 {
 			keys = append(keys, bytes.Clone(e.key))

@@ -115,8 +115,10 @@ func (v verb) needsRules() uint64 {
 	}
 }
 
-// isUnbounded reports whether the verb can remove any number of keys.
-func (v verb) isUnbounded() bool { return v == verbTick || v == verbTimedTick || v == verbExact }
+// isUnbounded reports whether the verb can touch any number of keys.
+func (v verb) isUnbounded() bool {
+	return v == verbTick || v == verbTimedTick || v == verbExact || v == verbRules
+}
 
 // deletes reports whether the verb makes nothing.
 func (v verb) deletes() bool { return v == verbDelete || v == verbRemove || v == verbDrop }
@@ -343,8 +345,8 @@ func IsUpkeep(update []byte) bool {
 	return err == nil && u.space == nil && u.verb != verbInvalid
 }
 
-// Work estimates the time that an update takes, as a number of keys that it checks or writes. A tick, an exact import
-// or the delete of a range can remove any number, and counts as more than any other update.
+// Work estimates the time that an update takes, as a number of keys that it checks or writes. A tick, an exact import,
+// an upgrade, a trim or the delete of a range can touch any number, and counts as more than any other update.
 func Work(update []byte) int {
 	const unbounded = MaxChecks + MaxWrites + 1
 	_, update = splitCaller(update)
@@ -364,8 +366,12 @@ func Work(update []byte) int {
 	}
 	ahead := r
 	checks, writes := ahead.Uint16(), skipChecks(&r)
-	if writes == 1 && WriteVerb(r.Byte()) == WriteDeleteRange {
-		return unbounded
+	for range min(writes, MaxWrites) {
+		var w write
+		w.read(&r)
+		if w.isUnbounded() {
+			return unbounded
+		}
 	}
 	return max(int(checks)+int(writes), 1)
 }

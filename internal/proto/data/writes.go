@@ -3,6 +3,7 @@
 package data
 
 import (
+	"bytes"
 	"encoding/binary"
 	"time"
 
@@ -181,6 +182,11 @@ func (w *write) readArguments(r *binfmt.Reader) {
 		w.delta = int64(r.Uint64())
 	case WriteDelete, WriteBreak:
 	}
+}
+
+// isUnbounded reports whether a write can remove any number of entries. A question has only one answer per program.
+func (w *write) isUnbounded() bool {
+	return w.do == WriteDeleteRange || (w.do == WriteTrim && !bytes.HasSuffix(w.object, []byte(AnswersSuffix)))
 }
 
 func (w *write) isValid() bool {

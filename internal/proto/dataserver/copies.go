@@ -348,7 +348,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 		return frame.AppendNativeCopy(b, stream, &p)
 	})
 	m.part = p.Entries
-	if cap(m.part) > 4*partBytes {
+	if cap(m.part) > 8*partBytes { // the pieces of a state machine's snapshot fit
 		m.part = nil
 	}
 	c.credit--

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"evensong/daemon"
+	"evensong/evensongtest"
+	"evensong/internal/proto/data"
+	"evensong/internal/server/setup"
+	"evensong/internal/testing/testwait"
+	"evensong/replicated"
+)
+
+// checkCapacity checks that the capacity exceeds the limit of a space, and includes the program's last write.
+func checkCapacity(t *testing.T, s *replicated.Space) {
+	const size = 100_000
+	m, err := replicated.OpenMap[string](t.Context(), s, "m")
+	if err == nil {
+		err = m.Put(t.Context(), "k", strings.Repeat("x", size))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	free, limit, isShared, err := replicated.Capacity(t.Context(), s)
+	hasWrite := limit-free > size && limit-free < 2*size
+	if err != nil || !isShared || limit <= data.SpaceBytes || !hasWrite {
+		t.Errorf("%d of %d bytes are free, shared: %v: %v", free, limit, isShared, err)
+	}
+}
+
+func TestCapacityInVirtualTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { checkCapacity(t, evensongtest.Start(t, "a", "b", "c").Open("b", "shop")) })
+}
+
+func TestCapacityWithRightsToOneSpace(t *testing.T) {
+	ctx := setup.WithNewCluster(testwait.Context(t))
+	d, err := daemon.Start(ctx, daemon.Config{
+		Name: "a", Voters: []string{"a"}, Bind: loopback, DataLimit: 300 << 20, AccessRules: "allow read,change space=shop",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	s, err := d.Open(ctx, "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkCapacity(t, s)
+}
