@@ -23,7 +23,13 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if os.Getenv(memberVariable) != "" {
+		serveMember()
+		return
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // cluster starts n daemons on loopback that know each other.
 func cluster(t *testing.T, n int) []*Daemon {
