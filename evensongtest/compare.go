@@ -146,7 +146,8 @@ const sharedMemory = "Copies share memory. Look for variables outside of the sta
 
 // copies returns the number of copies to compare in an experiment. s is the snapshot of one copy.
 func (c *comparison) copies(s *snapshot) int {
-	return max(fewCopies, min(mostCopies, mostOperations/len(c.operations), mostBytes/max(1, len(s.Bytes)+len(s.Table))))
+	size := max(1, len(s.Bytes)+len(s.Table))
+	return max(fewCopies, min(mostCopies, mostOperations/len(c.operations), mostBytes/size))
 }
 
 // instance is a copy of the state machine.

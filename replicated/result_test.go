@@ -43,7 +43,9 @@ func TestResultsKeepContent(t *testing.T) {
 			}
 		}
 	}
-	for name, want := range map[string]string{"error": "is an error", "cut": "UTF-8", "func": "lost", "number": "[7 7]"} {
+	for name, want := range map[string]string{
+		"error": "is an error", "cut": "UTF-8", "func": "lost", "number": "[7 7]",
+	} {
 		got := fmt.Sprint(Ask(ctx, a, name))
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", name, got, want)

@@ -109,7 +109,8 @@ func (c *classic) converted(v reflect.Value, t reflect.Type) error {
 		err = json.Compact(&compact, text)
 	}
 	if err != nil {
-		name := strings.Replace(t.String(), reflect.TypeFor[json.RawMessage]().String(), "json.RawMessage", 1) // an alias
+		raw := reflect.TypeFor[json.RawMessage]() // version 2 makes it an alias of another name
+		name := strings.Replace(t.String(), raw.String(), "json.RawMessage", 1)
 		return fmt.Errorf("json: error calling MarshalJSON for type %s: %w", name, err)
 	}
 	out := bytes.NewBuffer(c.out)

@@ -172,8 +172,8 @@ func (c *copier) list(v reflect.Value, isPrivate bool) bool {
 }
 
 const (
-	// errorReach is how many pointers reachesState follows from each error. Farther memory belongs to libraries, such as
-	// the descriptors of a protobuf message, and other goroutines may change it.
+	// errorReach is how many pointers reachesState follows from each error. Farther memory belongs to libraries, such
+	// as the descriptors of a protobuf message, and other goroutines may change it.
 	errorReach = 3
 	// maxErrorDepth ends the search in an error with a cycle, which is then copied.
 	maxErrorDepth = 200

@@ -89,7 +89,8 @@ func patchChecked(e *editor, v reflect.Value, main []byte) error {
 	}
 	after, _, errAfter := encodeState(v.Interface())
 	if !bytes.Equal(main, after) && !bytes.Equal(before, after) && !EqualJSON(before, after) {
-		return errors.New("a method UnmarshalJSON changes values that are shared, or not valid UTF-8; change them in Apply")
+		return errors.New("a method UnmarshalJSON changes values that are shared, or not valid UTF-8; " +
+			"change them in Apply")
 	}
 	return cmp.Or(errBefore, errAfter)
 }
