@@ -3,8 +3,8 @@
 package replicated
 
 import (
-	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"evensong/internal/proto/data"
@@ -16,6 +16,7 @@ const budgetInterval = 5 * time.Second
 // A budget is the capacity for a state machine's log and snapshots: the bytes that they have, and the free ones.
 type budget struct {
 	bytes    int
+	limit    int  // the setting that bounds it
 	isShared bool // only DataLimit bounds it, and not the limit of a space
 }
 
@@ -41,13 +42,18 @@ type usage struct {
 	snapshot, log int
 	writer        uint64 // position of the last writer's entry
 	isWriting     bool
+
+	base, baseVersion uint64 // positions of the snapshot, and of the entry that describes it
 }
 
 func (f *machineCopy) usage() usage {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	r := f.replay
-	return usage{snapshot: sizeOf(&r.base), log: r.bytes, writer: r.written, isWriting: r.writer != ""}
+	return usage{
+		snapshot: sizeOf(&r.base), log: r.bytes, writer: r.written, isWriting: r.writer != "",
+		base: r.base.Position, baseVersion: r.baseVersion,
+	}
 }
 
 // measureBeside updates the budget of the writer, which has stored so many bytes of the next snapshot. It returns the
@@ -62,7 +68,7 @@ func (f *machineCopy) measureBeside(stored int) (free int, err error) {
 	if c == (capacity{}) { // the daemon is too old to tell
 		c.free = data.SpaceBytes - used
 	}
-	f.replay.measured.Store(&budget{c.free + used, c.isShared})
+	f.replay.measured.Store(&budget{c.free + used, c.limit, c.isShared})
 	return c.free, nil
 }
 
@@ -81,7 +87,7 @@ func (f *machineCopy) measure() (isExact bool) {
 	if u.writer != before.writer || u.isWriting != before.isWriting {
 		return false
 	}
-	b := budget{c.free + u.snapshot + u.log, c.isShared}
+	b := budget{c.free + u.snapshot + u.log, c.limit, c.isShared}
 	if u.isWriting {
 		b.bytes = max(b.bytes, f.replay.budget().bytes)
 	}
@@ -106,6 +112,7 @@ func (f *machineCopy) noteGrowth() {
 
 // watchBudget keeps the budget and the warning about it up to date, until the copy stops.
 func (f *machineCopy) watchBudget() {
+	var swept usage // at the last removal of orphaned pieces
 	for {
 		select {
 		case <-f.grown:
@@ -113,32 +120,45 @@ func (f *machineCopy) watchBudget() {
 		case <-f.ended:
 			return
 		}
-		if f.measure() {
-			f.warn(f.usage().snapshot)
-			f.maybeRetry()
+		if !f.measure() {
+			continue
 		}
+		u := f.usage()
+		mayHaveOrphans := u.writer != swept.writer || u.base != swept.base
+		if mayHaveOrphans && f.replay.budget().warning(u.snapshot) != nil {
+			swept = u
+			f.dropOrphans(u)
+			f.measure()
+		}
+		f.report(problemCapacity, f.replay.budget().warning(u.snapshot))
+		f.maybeRetry()
 	}
 }
 
-// warn reports whether two snapshots of a size need three quarters of the budget.
-func (f *machineCopy) warn(size int) {
-	b := f.replay.budget()
-	var warning error
-	if most := max(b.bytes/2, 0); size > most/4*3 {
-		warning = fmt.Errorf("its snapshot has %d MiB, and snapshots fail above about %d MiB; %s",
-			size>>20, most>>20, b.remedy())
+// dropOrphans removes the pieces of crashed writers, unless a further snapshot has begun or ended since u.
+func (f *machineCopy) dropOrphans(u usage) {
+	checks := append(f.writes(0), data.Check{Kind: data.Log, Object: f.name, Key: data.BaseKey, Version: u.baseVersion})
+	f.space.insist(checks, []data.Write{f.dropPieces(u.base+1, math.MaxUint64)})
+}
+
+// warning returns an error if two snapshots of a size need three quarters of the budget.
+func (b budget) warning(size int) error {
+	most := max(b.bytes/2, 0)
+	if size <= most/4*3 {
+		return nil
 	}
-	f.report(problemCapacity, warning)
+	return fmt.Errorf("its snapshot has %d MiB, and snapshots fail above about %d MiB; %s", size>>20, most>>20, b.remedy())
 }
 
 // maybeRetry repeats a snapshot that did not fit once the budget has grown, so that the problem also ends in an idle
 // program.
 func (f *machineCopy) maybeRetry() {
-	last := f.snapshotError.Load()
-	if last == nil || !errors.Is(last.err, ErrFull) {
+	then := f.tooSmall.Load()
+	if then == nil {
 		return
 	}
-	hasGrown := f.replay.budget().bytes-last.budget > max(minLog, last.budget/16)
+	b := f.replay.budget()
+	hasGrown := b.limit > then.limit || b.bytes-then.bytes > max(minLog, then.bytes/16)
 	if hasGrown && f.storing.CompareAndSwap(false, true) {
 		f.spawn(f.claim)
 	}

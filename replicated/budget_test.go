@@ -70,7 +70,7 @@ func TestLogBounds(t *testing.T) {
 	} {
 		r := replay{base: data.SnapshotInfo{Bytes: row.state << 19, SideBytes: row.state << 19}}
 		r.members = map[string]program{"a": r.own(), "b": {Large: !row.hasRelease}}
-		r.measured.Store(&budget{row.budget << 20, true})
+		r.measured.Store(&budget{bytes: row.budget << 20, isShared: true})
 		if r.logRoom() != row.room<<20 || r.logLimit() != row.limit<<20 {
 			t.Errorf("FULL: %+v: the room is %d MiB, and the limit %d", row, r.logRoom()>>20, r.logLimit()>>20)
 		}
@@ -89,5 +89,29 @@ func TestNewCopyOfLongLog(t *testing.T) {
 		if n := addPages(t, openAlbum(t, c.open(), f.newAlbum), 1); n != 11 {
 			t.Errorf("LOST: a new copy has %d pages", n)
 		}
+	})
+}
+
+// The pieces of a crashed writer cause no warning. A late attempt to drop them spares a newer snapshot.
+func TestOrphanedPieces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		c := newCluster(t, 1)
+		c.apply(data.AppendLimit(nil, 4<<20))
+		o := openAlbum(t, c.open(), f.newAlbum)
+		outdated := o.usage()
+		addPages(t, o, 17)
+		for i := range 8 {
+			orphan := o.piece(o.usage().base+1, i, make([]byte, pieceBytes))
+			if _, err := o.space.transact(t.Context(), nil, []data.Write{orphan}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(2 * budgetInterval)
+		if got := problemText(o.space); got != "" || c.size() > 2*minLog {
+			t.Errorf("FULL: the space has %d bytes: %s", c.size(), got)
+		}
+		o.dropOrphans(outdated)
+		openAlbum(t, c.open(), f.newAlbum)
 	})
 }

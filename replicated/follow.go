@@ -48,6 +48,9 @@ type machineCopy struct {
 	announcing    atomic.Bool // this program writes its ephemeral entry
 	announced     bool        // once. Only run uses it
 	snapshotError atomic.Pointer[failedSnapshot]
+	tooSmall      atomic.Pointer[budget] // the last snapshot did not fit into it; nil: that is not the problem
+	notedBase     uint64                 // see noteBase
+	reported      map[problemKind]bool   // this copy's problems. The lock of the space guards it
 
 	longestLog atomic.Int64  // of replay, for the goroutine that queues entries
 	watching   sync.Once     // starts watchBudget
@@ -256,8 +259,8 @@ func (f *machineCopy) advance(e *logEntry) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStopped, err)
 	}
-	if e.start || fx.stored {
-		f.longestLog.Store(int64(f.replay.longestLog()))
+	if f.replay.baseVersion != f.notedBase {
+		f.noteBase()
 	}
 	if fx.fetch {
 		f.move() // callers in awaitIdle must not wait for the daemons without their timeout
@@ -273,8 +276,6 @@ func (f *machineCopy) advance(e *logEntry) error {
 	switch {
 	case fx.write:
 		f.beginSnapshot()
-	case fx.stored:
-		f.noteSuccess()
 	case fx.hash:
 		f.replay.compareState()
 	case fx.ask != nil:

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -270,6 +271,57 @@ func TestStreamGivesUp(t *testing.T) {
 		}
 		if got := problemText(o.space); !strings.Contains(got, "raise DataLimit") {
 			t.Errorf("the problem is %q", got)
+		}
+	})
+}
+
+// The test of a snapshot does not roll back memory that all states share.
+func TestLinkedStates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		shared := map[int]string{}
+		o := openAlbum(t, c.open(), func() *album { return &album{shared, new(albumFaults)} })
+		c.delay = time.Millisecond
+		addPages(t, o, 15)
+		var last sync.WaitGroup
+		last.Go(func() { o.Do(t.Context(), page) })
+		for !o.storing.Load() {
+			time.Sleep(c.delay / 10)
+		}
+		time.Sleep(c.delay / 10)
+		_, err := o.Do(t.Context(), "")
+		last.Wait()
+		time.Sleep(time.Second)
+		if n := addPages(t, o, 1); n != 1 || err != nil {
+			t.Errorf("LOST: the state has %d pages: %v", n, err)
+		}
+	})
+}
+
+// A copy that stops while it claims a snapshot does not remain the writer.
+func TestStoppedClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		s := newCluster(t, 1).open()
+		openNotes(t, s) // it keeps the session
+		stopped := openAlbum(t, s, f.newAlbum)
+		stopped.fail(ErrSlow)
+		stopped.claim()
+		if openAlbum(t, s, f.newAlbum).usage().isWriting {
+			t.Error("FULL: the stopped copy is the writer")
+		}
+	})
+}
+
+// A snapshot that is missing because its machine was deleted is no fault.
+func TestDeletedDuringFetch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := openAlbum(t, newCluster(t, 1).open(), new(albumFaults).newAlbum)
+		late := newMachineCopy(o.space, o.name, o.rules, 0, 0)
+		late.born.Store(o.born.Load())
+		err := errors.Join(o.space.DeleteMachine(t.Context(), o.name), late.catchUp())
+		if !errors.Is(err, errRestored) {
+			t.Error(err)
 		}
 	})
 }

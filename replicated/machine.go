@@ -205,6 +205,7 @@ func newMachineCopy(s *Space, name string, r rules, version int, shape uint32) *
 	f := &machineCopy{space: s, name: name, queue: newQueue(), calls: map[uint64]chan result{}}
 	f.replay = newReplay(r, programName(), version, shape)
 	f.replay.holds = s.holdsVersions
+	f.reported = map[problemKind]bool{}
 	f.grown = make(chan struct{}, 1)
 	f.sender = []byte(f.replay.self)
 	f.object = &object{contents: f, kind: data.Log, name: name}

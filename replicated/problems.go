@@ -47,11 +47,18 @@ const maxReason = 1000
 func (f *machineCopy) report(kind problemKind, err error) {
 	s := f.space
 	s.mu.Lock()
-	isNew := f.object.err == nil && s.recordProblem(f.name, kind, err)
+	isNew := f.object.err == nil && f.record(kind, err)
 	s.mu.Unlock()
 	if isNew {
 		s.logProblem(f.name, kind, err)
 	}
+}
+
+// record is recordProblem for this copy, which clears only the kinds that it has reported.
+func (f *machineCopy) record(kind problemKind, err error) (isNew bool) {
+	isOwn := err != nil || f.reported[kind]
+	f.reported[kind] = err != nil
+	return isOwn && f.space.recordProblem(f.name, kind, err)
 }
 
 // stop implements contents. It records the reason under the lock of the space, so that the record cannot come after the
@@ -59,7 +66,7 @@ func (f *machineCopy) report(kind problemKind, err error) {
 func (f *machineCopy) stop(why error) {
 	s := f.space
 	for _, kind := range []problemKind{problemSnapshot, problemCapacity, problemSharing} {
-		s.recordProblem(f.name, kind, nil)
+		f.record(kind, nil)
 	}
 	if isFault(why) && s.recordProblem(f.name, problemStopped, why) {
 		s.work.Go(func() { s.logProblem(f.name, problemStopped, why) })

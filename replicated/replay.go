@@ -78,7 +78,8 @@ type replay struct {
 	retry     int    // bytes at which this program tries to become the writer
 	hash      string // of the own snapshot at the position of writer
 
-	measured atomic.Pointer[budget] // nil: not known
+	baseVersion uint64                 // position of the entry that describes base
+	measured    atomic.Pointer[budget] // nil: not known
 
 	moment Moment
 	random rand.PCG
@@ -125,6 +126,7 @@ func (r *replay) clear() {
 	r.members, r.questions = map[string]program{}, map[string]bool{}
 	r.writer, r.hash = "", ""
 	r.permitted = 0
+	r.baseVersion = 0
 	r.base, r.bytes, r.claimed, r.retry = data.SnapshotInfo{}, 0, 0, minLog
 }
 
@@ -136,7 +138,6 @@ type effects struct {
 	claim  bool      // become the writer of a snapshot
 	write  bool      // write a snapshot of the state as it is
 	hash   bool      // only hash it
-	stored bool      // a program has finished a snapshot
 	ask    *question // answer it in this state
 	missed bool      // the copy has never been in the state that the question is about
 }
@@ -227,7 +228,7 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 			return fmt.Errorf("the state at position %d differs from that of %s, which has written a snapshot; %w%s",
 				base.Position, base.Writer, errDiffers, r.states.orderAdvice())
 		}
-		fx.stored = r.fresh
+		r.baseVersion = e.at
 		r.base, r.bytes, r.claimed, r.retry = base, r.bytes-r.claimed, 0, minLog
 	}
 	return nil

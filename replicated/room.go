@@ -30,9 +30,8 @@ const largeSnapshot = 120 << 20
 
 // failedSnapshot is an attempt to write a snapshot that has failed.
 type failedSnapshot struct {
-	err    error
-	at     time.Time
-	budget int // in bytes, at that time
+	err error
+	at  time.Time
 }
 
 // longestLog returns the bytes of operations that the log may have with ample capacity. A snapshot begins at half of
@@ -165,11 +164,10 @@ func (f *machineCopy) awaitSnapshot(ctx context.Context, patience time.Duration)
 	}
 }
 
-// dropPieces returns the write that removes the pieces of invalid snapshots before a position. Only the writer of the
-// next snapshot may use it.
-func (f *machineCopy) dropPieces(end uint64) data.Write {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	from := data.PositionKey(f.replay.base.Position + 1)
-	return data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.SnapshotSuffix, Key: from, End: data.PositionKey(end)}
+// dropPieces returns the write that removes the pieces of the snapshots from one position up to another.
+func (f *machineCopy) dropPieces(from, end uint64) data.Write {
+	w := data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.SnapshotSuffix}
+	w.Key = data.PositionKey(from)
+	w.End = data.PositionKey(end)
+	return w
 }

@@ -20,10 +20,11 @@ type states struct {
 	show    func(any) // passes a new current state to Apply and Peek
 	current *countedState
 
-	streams  bool        // the type has the method Freeze
-	isCustom bool        // the user's code chooses the bytes of snapshots
-	isReused bool        // fresh always returns the same pointer, so Restore would overwrite the current state
-	isFrozen atomic.Bool // the function from Freeze has not returned
+	streams   bool        // the type has the method Freeze
+	isCustom  bool        // the user's code chooses the bytes of snapshots
+	isReused  bool        // fresh always returns the same pointer, so Restore would overwrite the current state
+	areLinked bool        // results of fresh share memory, so Restore must not run beside Apply. Never with Freeze
+	isFrozen  atomic.Bool // the function from Freeze has not returned
 }
 
 // A countedState is discarded when it is neither current nor frozen.
@@ -48,11 +49,43 @@ func newStates(codec Codec, fresh func() any, show func(any)) (*states, error) {
 	hasIdentity := t.Kind() == reflect.Pointer && t.Elem().Size() > 0
 	s.isReused = s.isCustom && hasIdentity && probe == machine
 	if s.isReused && s.streams {
-		return nil, fmt.Errorf("the function that creates the state returns the same %T twice; return a new one", machine)
+		return nil, errReused
 	}
+	s.areLinked = s.isCustom && !s.streams && shareMemory(reflect.ValueOf(probe), reflect.ValueOf(machine), linkDepth)
 	statecodec.Discard(probe)
 	s.replace(machine)
 	return s, nil
+}
+
+var errReused = errors.New("the function that creates the state returns the same value twice; return a new one")
+
+// linkDepth bounds the pointers and fields that shareMemory follows.
+const linkDepth = 8
+
+// shareMemory reports whether two values have the same pointer, map or slice in the same place.
+func shareMemory(a, b reflect.Value, depth int) bool {
+	areAlike := a.IsValid() && b.IsValid() && a.Type() == b.Type()
+	if !areAlike || depth == 0 {
+		return false
+	}
+	switch a.Kind() {
+	case reflect.Map:
+		return !a.IsNil() && a.Pointer() == b.Pointer()
+	case reflect.Slice:
+		return a.Cap() > 0 && a.Pointer() == b.Pointer()
+	case reflect.Pointer:
+		return !a.IsNil() && (a.Pointer() == b.Pointer() || shareMemory(a.Elem(), b.Elem(), depth-1))
+	case reflect.Interface:
+		return shareMemory(a.Elem(), b.Elem(), depth-1)
+	case reflect.Struct:
+		for i := range a.NumField() {
+			if shareMemory(a.Field(i), b.Field(i), depth-1) {
+				return true
+			}
+		}
+	default:
+	}
+	return false
 }
 
 // replace makes a state the current one. The caller excludes all readers.

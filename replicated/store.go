@@ -16,7 +16,7 @@ import (
 
 // claim tries to become the program that writes the next snapshot.
 func (f *machineCopy) claim() {
-	_, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{f.entry(data.WriteEphemeral, data.WriterKey, []byte(f.replay.self))})
+	at, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{f.entry(data.WriteEphemeral, data.WriterKey, []byte(f.replay.self))})
 	if errors.Is(err, errConflict) {
 		f.reach(f.space.ctx) // operations that wait must see the other writer
 	}
@@ -28,6 +28,15 @@ func (f *machineCopy) claim() {
 	if f.reach(f.space.ctx) != nil || !f.isWriter() {
 		f.stopStoring() // a failed snapshot ends the entry too, and its error must stay
 	}
+	if f.why() != nil { // run may never come to the entry
+		f.resign(at)
+	}
+}
+
+// resign removes this program's entry as the writer of a position, and its pieces. Operations wait for a writer, so the
+// entry must not stay.
+func (f *machineCopy) resign(at uint64) {
+	f.space.insist(f.writes(at), []data.Write{f.entry(data.WriteDelete, data.WriterKey, nil), f.dropPieces(at, at+1)})
 }
 
 func (f *machineCopy) isWriter() bool {
@@ -45,8 +54,7 @@ func (f *machineCopy) settled(err error) {
 		mine, at := f.replay.writer == f.replay.self, f.replay.written
 		f.mu.RUnlock()
 		if mine {
-			// Operations wait for a writer, so it must not stay.
-			f.space.insist(f.writes(at), []data.Write{f.entry(data.WriteDelete, data.WriterKey, nil), f.dropPieces(at + 1)})
+			f.resign(at)
 		}
 	}
 	f.stopStoring()
@@ -54,19 +62,27 @@ func (f *machineCopy) settled(err error) {
 
 // noteFailure keeps the reason of a failed snapshot for refused operations. It also reports it, unless it is an outage.
 func (f *machineCopy) noteFailure(err error) {
-	f.snapshotError.Store(&failedSnapshot{err, time.Now(), f.replay.budget().bytes})
+	f.snapshotError.Store(&failedSnapshot{err, time.Now()})
 	isOutage := passes(err) || errors.Is(err, errFrozen) || errors.Is(err, client.ErrAuth)
-	if !isOutage {
-		f.report(problemSnapshot, err)
+	if isOutage {
+		return
 	}
+	f.tooSmall.Store(nil)
+	if errors.Is(err, ErrFull) {
+		f.tooSmall.Store(new(f.replay.budget()))
+	}
+	f.report(problemSnapshot, err)
 }
 
-// noteSuccess ends the problem of failed snapshots, because a program has finished one. Only run calls it.
-func (f *machineCopy) noteSuccess() {
+// noteBase takes a new snapshot of any program into account, which ends the problem of failed ones. Only run calls it.
+func (f *machineCopy) noteBase() {
+	f.notedBase = f.replay.baseVersion
+	f.longestLog.Store(int64(f.replay.longestLog()))
 	f.snapshotError.Store(nil)
+	f.tooSmall.Store(nil)
 	f.report(problemSnapshot, nil)
 	if f.replay.measured.Load() != nil {
-		f.warn(sizeOf(&f.replay.base))
+		f.report(problemCapacity, f.replay.budget().warning(sizeOf(&f.replay.base)))
 	}
 }
 
@@ -75,6 +91,11 @@ func (f *machineCopy) beginSnapshot() {
 	unlock := f.lockForSnapshot()
 	s, err := f.replay.snapshot()
 	unlock()
+	if err == nil && f.replay.states.areLinked {
+		f.mu.Lock()
+		err = f.replay.states.verify(s)
+		f.mu.Unlock()
+	}
 	// Not spawn, because the function from Freeze must also run in a closed space. Close still waits for run.
 	f.space.work.Go(func() {
 		if err == nil {
@@ -143,6 +164,9 @@ func (f *machineCopy) store(s *snapshot) error {
 	ctx, p := f.space.ctx, s.info.Position
 	mine := f.writes(p)
 	f.reportSharing(s)
+	if f.replay.states.isReused {
+		f.report(problemSharing, fmt.Errorf("its snapshots are not tested, because %w", errReused))
+	}
 	if err := f.upload(s); err != nil {
 		return err
 	}
@@ -154,7 +178,7 @@ func (f *machineCopy) store(s *snapshot) error {
 	if err != nil {
 		return err
 	}
-	old := data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.SnapshotSuffix, End: data.PositionKey(p)}
+	old := f.dropPieces(0, p)
 	trim := f.entry(data.WriteTrim, data.PositionKey(0), nil)
 	trim.End = data.PositionKey(p + 1)
 	_, err = f.space.transact(ctx, mine, append(valid, old, f.entry(data.WriteDelete, data.WriterKey, nil),
@@ -233,6 +257,9 @@ func (f *machineCopy) catchUp() error {
 		if f.why() != nil {
 			return f.why()
 		}
+		if errors.Is(err, errDamaged) && f.isReplaced() {
+			return fmt.Errorf("%w: %w", ErrStopped, errRestored)
+		}
 		if !f.opened.Load() {
 			return err
 		}
@@ -245,4 +272,10 @@ func (f *machineCopy) catchUp() error {
 			return fmt.Errorf("%w: %w; open the state machine again", ErrStopped, err)
 		}
 	}
+}
+
+// isReplaced reports whether the state machine was deleted or imported. The copy must be about to stop.
+func (f *machineCopy) isReplaced() bool {
+	_, err := f.space.transact(f.space.ctx, f.same(), []data.Write{f.removeEntry()})
+	return errors.Is(err, errConflict)
 }

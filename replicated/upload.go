@@ -47,7 +47,9 @@ func (f *machineCopy) upload(s *snapshot) error {
 	if sizeOf(&s.info) > free {
 		return f.noRoom(sizeOf(&s.info))
 	}
-	u.err = f.replay.states.verify(s)
+	if !f.replay.states.areLinked { // otherwise beginSnapshot has done that
+		u.err = f.replay.states.verify(s)
+	}
 	for _, piece := range s.allPieces() {
 		u.put(piece)
 	}
@@ -57,7 +59,8 @@ func (f *machineCopy) upload(s *snapshot) error {
 
 // prepare removes the pieces that a crashed writer has left, and returns the free capacity.
 func (u *upload) prepare() (free int) {
-	_, u.err = u.space.transact(u.space.ctx, u.writes(u.position), []data.Write{u.dropPieces(u.position)})
+	orphans := u.dropPieces(min(u.usage().base+1, u.position), u.position)
+	_, u.err = u.space.transact(u.space.ctx, u.writes(u.position), []data.Write{orphans})
 	return u.free()
 }
 
