@@ -22,7 +22,8 @@ import (
 //   - copies share memory.
 //
 // With Freeze, equal states can have different bytes, so CheckMachine compares the restored states. If these always
-// differ in memory, for example in an open file, it compares only results. It calls Discard once on each such state.
+// differ in memory, for example in an open file, it relies on results. If the bytes or their length do not vary,
+// a restore must not change them either. Each state with Freeze gets one call of Discard.
 //
 // Choose operations that reach all parts of Apply. CheckMachine cannot find causes that stay the same while the test
 // runs: the name of the host, files, and variables that are set when the program starts.

@@ -20,7 +20,7 @@ type snapshot struct {
 	done int
 }
 
-// snapshot fails if the state has sharing that a snapshot cannot record.
+// snapshot fails if the state has a part that a snapshot cannot record.
 func (x *instance) snapshot() (*snapshot, error) {
 	s, err := statecodec.TakeSnapshot(x.machine)
 	if err == nil && len(s.Unrecorded) > 0 {
@@ -124,7 +124,38 @@ func (x *instance) restore() error {
 	if err != nil {
 		return err
 	}
-	return x.compare(fmt.Sprintf("the state differs from its snapshot after %d operations", x.done), s)
+	what := fmt.Sprintf("the state differs from its snapshot after %d operations", x.done)
+	err = x.compare(what, s)
+	if err != nil || !x.freezes {
+		return err
+	}
+	sameLength := func(a, b []byte) bool { return len(a) == len(b) }
+	return cmp.Or(x.compareBytes(what, s, bytes.Equal), x.compareBytes(what, s, sameLength))
+}
+
+// compareBytes finds a part that Restore drops, which two restored states would both lack. The restored copy differs if
+// its snapshots are never like the wanted one, although those of a copy without Restore always are.
+func (x *instance) compareBytes(what string, want *snapshot, isAlike func(a, b []byte) bool) (err error) {
+	var got *snapshot
+	for range fewCopies {
+		got, err = x.snapshot()
+		if err != nil || isAlike(want.Bytes, got.Bytes) {
+			return err
+		}
+	}
+	original := x.newInstance()
+	defer original.discard()
+	err = original.advance(x.done)
+	if err != nil {
+		return err
+	}
+	for range x.copies(want) {
+		s, err := original.snapshot()
+		if err != nil || !isAlike(want.Bytes, s.Bytes) {
+			return err
+		}
+	}
+	return differ(what, want.Bytes, got.Bytes)
 }
 
 // freeze sometimes checks that a snapshot has the state of this copy, although it is written after all operations.

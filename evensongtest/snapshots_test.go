@@ -121,13 +121,14 @@ func (m *frozenWords) Discard() {
 
 func TestCheckMachineFreeze(t *testing.T) {
 	for traits, want := range map[string]string{
-		"right":       "",
-		"file":        "",
-		"locking":     "",
-		"live silent": "sees later operations",
-		"live file":   "sees later operations",
-		"forgetful":   "lacks a part",
-		"failing":     "restore a snapshot",
+		"right":            "",
+		"file":             "",
+		"locking":          "",
+		"live silent":      "sees later operations",
+		"live file":        "sees later operations",
+		"forgetful":        "lacks a part",
+		"forgetful silent": "lacks a part",
+		"failing":          "restore a snapshot",
 	} {
 		t.Run(traits, func(t *testing.T) {
 			var all []*frozenWords

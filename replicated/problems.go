@@ -36,7 +36,7 @@ var problemLines = map[problemKind]struct {
 	problemStopped:  {slog.LevelError, "the copy of a state machine has stopped", true},
 	problemSnapshot: {slog.LevelError, "the snapshots of a state machine fail", false},
 	problemCapacity: {slog.LevelWarn, "a state machine is running out of capacity", false},
-	problemSharing:  {slog.LevelWarn, "the snapshots of a state machine cannot record shared memory", true},
+	problemSharing:  {slog.LevelWarn, "the snapshots of a state machine cannot record a part of its state", true},
 }
 
 // maxReason bounds the characters of an error in a daemon's status. The log has the whole error.

@@ -16,7 +16,7 @@ const (
 	ProblemStopped  ProblemKind = "stopped"  // a copy has stopped
 	ProblemSnapshot ProblemKind = "snapshot" // snapshots fail
 	ProblemCapacity ProblemKind = "capacity" // the next snapshot needs most of its capacity
-	ProblemSharing  ProblemKind = "sharing"  // a snapshot cannot record shared memory; only the log shows this
+	ProblemSharing  ProblemKind = "sharing"  // a snapshot cannot record a part of the state; only the log shows this
 )
 
 // Problem identifies a problem of a state machine.

@@ -21,11 +21,14 @@ const digestRounds = 16
 // nodes that it refers to. A node and its duplicate get the same hash, so the set of hashes ignores sharing.
 func (g *graph) digest() (main []byte, distinct int64, err error) {
 	w := &writer{graph: g, isWhole: true, isDigest: true}
+	w.opaqueSums = map[identity][sha256.Size]byte{}
+	w.opaqueSizes = map[[sha256.Size]byte]int{}
 	hashes := make([]uint64, len(g.nodes))
 	starts := make([]int, len(g.nodes)+1) // of each node in w.targets
 	for i, n := range g.nodes {
 		w.out = w.out[:0]
-		if !n.plan.isOpaque { // the edit that refers to it has its JSON
+		isEmpty := n.plan.isBytes && n.value.Len() == 0
+		if !n.plan.isOpaque && !isEmpty { // see hashOpaque
 			w.contents(n)
 		}
 		if len(w.out) > 0 {
@@ -53,6 +56,9 @@ func (g *graph) digest() (main []byte, distinct int64, err error) {
 	for h, size := range sizes {
 		set += h
 		distinct += size
+	}
+	for _, size := range w.opaqueSizes {
+		distinct += int64(size)
 	}
 	return fmt.Appendf(nil, "%s%016x%016x\n", digestPrefix, hashes[g.top.place], set), distinct, w.err
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -200,6 +201,10 @@ func (e *editor) resize(v reflect.Value, r *record, most int) {
 }
 
 func (e *editor) fields(v reflect.Value, p *plan, in *input) (err error) {
+	var added []*member // the members that the writer's type lacks, if they can have defaults
+	if e.isWhole && p.decodes {
+		added = slices.Clone(p.members)
+	}
 	for err == nil && len(in.rest) > 0 {
 		label := in.uint(len(e.names) - 1)
 		edit := in.bytes()
@@ -208,6 +213,7 @@ func (e *editor) fields(v reflect.Value, p *plan, in *input) (err error) {
 		}
 		name := e.names[label]
 		m := p.find(name)
+		added = slices.DeleteFunc(added, func(a *member) bool { return a == m })
 		switch {
 		case m != nil && m.plan != nil:
 			err = e.edit(m.of(v), m.plan, edit)
@@ -220,7 +226,25 @@ func (e *editor) fields(v reflect.Value, p *plan, in *input) (err error) {
 			err = fmt.Errorf("%s lacks the stored field %s, and the snapshot has no JSON for UnmarshalJSON", p.t, name)
 		}
 	}
-	return err
+	if err != nil || len(added) == 0 {
+		return err
+	}
+	return setDefaults(v, added)
+}
+
+// setDefaults gives members the values that the struct's method UnmarshalJSON has for missing fields.
+func setDefaults(v reflect.Value, members []*member) error {
+	defaults := reflect.New(v.Type()).Elem()
+	err := setJSON(defaults, []byte("{}"))
+	if err != nil {
+		return fmt.Errorf("decode {} as %s, for the defaults of its new fields: %w", v.Type(), err)
+	}
+	for _, m := range members {
+		if !m.isEmbedded && m.of(v).IsZero() {
+			m.of(v).Set(m.of(defaults))
+		}
+	}
+	return nil
 }
 
 // find returns the member with a name; nil: there is none. As in JSON, the case of letters can differ.
@@ -315,11 +339,17 @@ func (e *editor) leaf(v reflect.Value, p *plan, kind byte, b []byte) error {
 		return nil
 	case kind == editString:
 		stored = string(b)
-	case kind == editBytes && p.isBytes && !p.isOpaque:
+	case kind == editBytes && p.isBytes && (!p.isOpaque || p.isRaw()):
 		v.SetBytes(bytes.Clone(b))
 		return nil
 	case kind == editBytes:
 		stored = b
+	case kind == editBinary:
+		second, isBinary := v.Addr().Interface().(binaryValue)
+		if !isBinary {
+			return e.mismatch(p)
+		}
+		return second.UnmarshalBinary(b)
 	case kind == editFloat && len(b) == 8:
 		f := math.Float64frombits(binary.LittleEndian.Uint64(b))
 		if p.traits == hasFloat {

@@ -3,7 +3,6 @@
 package statecodec
 
 import (
-	"encoding/json"
 	"math"
 	"reflect"
 	"strings"
@@ -27,9 +26,10 @@ type graph struct {
 	nodes []*node // with JSON, each comes after the nodes that it refers to
 	top   *node   // the variable that holds the machine
 
-	needsTable  bool // JSON does not restore everything
-	keysCollide bool // JSON makes two keys of a map equal
-	hasNoJSON   bool // JSON cannot write or read the state. That depends on its values only
+	needsTable bool            // JSON does not restore everything
+	needsWhole bool            // JSON drops values, for example because it makes two keys equal
+	hasNoJSON  bool            // JSON cannot write or read the state. That depends on its values only
+	losses     map[string]bool // sentences for Side.Unrecorded
 
 	chain   int     // references that the scan is in
 	delayed []*node // without JSON, the scan does not recurse
@@ -49,6 +49,8 @@ type node struct {
 	overlaps   bool // with another node
 	isAnchored bool // the table has its place within another node
 	hasRecord  bool
+	isCut      bool // it overlaps with a group of several slices
+	needsLeaf  bool // JSON does not restore its value, which has its own conversion
 }
 
 // identity is equal for references that are interchangeable.
@@ -72,17 +74,20 @@ type size struct {
 	own     int64 // bytes, up to the next references
 	behind  int64 // bytes behind them, with all repetitions
 	nesting int
+
+	needsAddress bool // of a part before the next references: see plan
 }
 
 func (s *size) add(part size) {
 	s.own += part.own
 	s.behind = min(s.behind+part.behind, maxSize)
 	s.nesting = max(s.nesting, part.nesting)
+	s.needsAddress = s.needsAddress || part.needsAddress
 }
 
 // scan visits each node of a state once, and inspects the values with the wanted traits.
 func scan(s *schema, machine any, want traits) *graph {
-	g := &graph{schema: s, want: want, index: map[identity]*node{}}
+	g := &graph{schema: s, want: want, index: map[identity]*node{}, losses: map[string]bool{}}
 	g.top = g.visit(variable(reflect.ValueOf(machine)).Addr(), s.root, nil)
 	for len(g.delayed) > 0 {
 		n := g.delayed[0]
@@ -128,12 +133,15 @@ func (g *graph) enter(n *node) {
 	v, p := n.value, n.plan
 	switch {
 	case p.isOpaque:
+		g.enterOpaque(n, variable(v), p)
 	case p.isBytes:
 		n.own = int64(v.Len())
 	case p.kind == reflect.Slice:
 		n.size = g.elements(v, p, n.member)
 	case p.kind == reflect.Map:
 		n.size = g.entries(v, p, n.member)
+	case p.elem.isOpaque && !p.elem.isReference():
+		g.enterOpaque(n, v.Elem(), p.elem)
 	default:
 		n.size = g.value(v.Elem(), p.elem, n.member)
 		if p.elem.isReference() && v.Elem().IsNil() { // JSON restores null as a nil pointer
@@ -155,6 +163,11 @@ func (g *graph) value(v reflect.Value, p *plan, in *member) size {
 		g.needsTable = true
 		g.hasNoJSON = g.hasNoJSON || (v.CanFloat() && v.Float() != 0)
 	case p.isOpaque:
+		s := size{own: 1, needsAddress: p.needsAddress}
+		if g.want&hasConversion != 0 {
+			s.own = int64(len(g.convert(v, p, in)))
+		}
+		return s
 	case p.kind == reflect.Struct:
 		return g.fields(v, p)
 	case p.kind == reflect.Array:
@@ -177,7 +190,7 @@ func (s *schema) isOdd(v reflect.Value, p *plan) bool {
 		isNegativeZero := f == 0 && math.Signbit(f)
 		return math.IsNaN(f) || math.IsInf(f, 0) || (isNegativeZero && s.omitsFloats)
 	default:
-		return p.t == reflect.TypeFor[json.RawMessage]() && v.IsNil() // it comes back as the text null
+		return p.isRaw() && v.IsNil() // it comes back as the text null
 	}
 }
 
@@ -194,6 +207,7 @@ func (g *graph) fields(v reflect.Value, p *plan) (sum size) {
 			s.nesting--
 			sum.add(s)
 			isAbsent = s.behind == 0
+			g.needsWhole = g.needsWhole || (m.isRecursive && !part.IsNil())
 		case !isAbsent:
 			s.own += int64(len(m.name) + len(`"":,`))
 			sum.add(s)
@@ -218,22 +232,31 @@ func (g *graph) elements(v reflect.Value, p *plan, in *member) (sum size) {
 }
 
 func (g *graph) entries(v reflect.Value, p *plan, in *member) (sum size) {
-	g.hasNoJSON = g.hasNoJSON || (p.elem.needsAddress && v.Len() > 0)
-	if (p.elem.traits|hasText)&g.want == 0 {
+	hasTextKeys := isTextKey(p.t.Key())
+	if (p.elem.traits|hasText)&g.want == 0 && !hasTextKeys {
 		return sum
 	}
 	suspects := map[string]bool{} // the names with a replacement character in JSON
+	texts := map[string]bool{}
 	for key, value := range entriesOf(v) {
-		name, _ := keyName(key) // the encoder reports the error
+		name, _ := storedName(key) // the encoder reports the error
+		if hasTextKeys {
+			texts[name] = true
+		}
 		if strings.ContainsRune(name, utf8.RuneError) {
 			after := replaced(name)
 			g.needsTable = g.needsTable || after != name
-			g.keysCollide = g.keysCollide || suspects[after]
+			g.needsWhole = g.needsWhole || suspects[after]
 			suspects[after] = true
 		}
 		sum.own += int64(len(name) + len(`"":,`))
 		sum.add(g.value(value, p.elem, in))
 	}
+	if hasTextKeys && len(texts) < v.Len() {
+		g.losses[in.String()+" has different keys with the same text, and a snapshot keeps only one; "+
+			"use strings or numbers as keys"] = true
+	}
+	g.hasNoJSON = g.hasNoJSON || sum.needsAddress
 	sum.nesting++
 	return sum
 }

@@ -20,10 +20,10 @@ type entry struct {
 }
 
 // sortedEntries returns the entries of a map in the order of JSON.
-func sortedEntries(m reflect.Value) ([]entry, error) {
+func sortedEntries(m reflect.Value, nameOf func(reflect.Value) (string, error)) ([]entry, error) {
 	entries := make([]entry, 0, m.Len())
 	for key, value := range m.Seq2() {
-		name, err := keyName(key)
+		name, err := nameOf(key)
 		if err != nil {
 			return nil, err
 		}
@@ -72,13 +72,33 @@ func keyName(key reflect.Value) (string, error) {
 	return "", &json.UnsupportedTypeError{Type: key.Type()}
 }
 
-// parseKey is the inverse of keyName.
+// storedName returns the name of a key in a table.
+func storedName(key reflect.Value) (string, error) {
+	name, err := keyName(key)
+	if err == nil {
+		return name, nil
+	}
+	second, isBinary := variable(key).Addr().Interface().(binaryValue)
+	if !isBinary {
+		return "", err
+	}
+	b, err := second.MarshalBinary()
+	return binaryPrefix + string(b), err
+}
+
+// binaryPrefix begins the name of a key that has no text.
+const binaryPrefix = "\xffbinary:"
+
+// parseKey is the inverse of storedName.
 func parseKey(t reflect.Type, name string) (key reflect.Value, err error) {
 	p := reflect.New(t)
 	text, isText := p.Interface().(encoding.TextUnmarshaler)
+	second, isBinary := p.Interface().(binaryValue)
 	switch {
 	case t.Kind() == reflect.String:
 		p.Elem().SetString(name)
+	case isBinary && strings.HasPrefix(name, binaryPrefix):
+		err = second.UnmarshalBinary([]byte(name[len(binaryPrefix):]))
 	case isText:
 		err = text.UnmarshalText([]byte(name))
 	default:

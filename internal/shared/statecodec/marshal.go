@@ -174,7 +174,7 @@ func (c *classic) fields(v reflect.Value, l *layout) error {
 }
 
 func (c *classic) entries(v reflect.Value) error {
-	entries, err := sortedEntries(v)
+	entries, err := sortedEntries(v, keyName)
 	if err != nil {
 		return fmt.Errorf("json: encoding error for type %q: %q", v.Type().String(), err.Error())
 	}

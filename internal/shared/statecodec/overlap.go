@@ -44,32 +44,43 @@ func (g *graph) findOverlaps() (groups [][]span) {
 		}
 		if count > 1 {
 			groups = append(groups, spans[:count])
-			for _, s := range spans[:count] {
-				s.overlaps = true
-				g.record(s.node)
-			}
+			g.markOverlap(spans[:count])
 		}
 		spans = spans[count:]
 	}
 	return groups
 }
 
-// unrecorded names the fields of the groups that a table cannot join again. It can if all nodes but one have an anchor.
-func unrecorded(groups [][]span) []string {
-	sentences := map[string]bool{}
+func (g *graph) markOverlap(group []span) {
+	lists := 0
+	for _, s := range group {
+		if s.plan.kind == reflect.Slice {
+			lists++
+		}
+	}
+	for _, s := range group {
+		s.overlaps = true
+		s.isCut = lists > 1 // otherwise each part of a buffer would be restored with the capacity of the rest
+		g.record(s.node)
+	}
+}
+
+// unrecorded returns the losses of a state, with the groups that a table cannot join again. It can join a group if all
+// nodes but one have an anchor.
+func (g *graph) unrecorded(groups [][]span) []string {
 	for _, group := range groups {
 		var titles []string
 		for _, s := range group {
 			if !s.isAnchored {
-				titles = append(titles, cmp.Or(s.member, &member{title: "the state"}).title)
+				titles = append(titles, s.member.String())
 			}
 		}
 		if len(titles) > 1 {
 			slices.Sort(titles)
 			fields := strings.Join(slices.Compact(titles), " and ")
-			sentences["values in "+fields+" overlap in memory, but a snapshot restores them separately; "+
+			g.losses["values in "+fields+" overlap in memory, but a snapshot restores them separately; "+
 				"copy them, for example with slices.Clone"] = true
 		}
 	}
-	return slices.Sorted(maps.Keys(sentences))
+	return append(slices.Sorted(maps.Keys(g.losses)), g.warnings...)
 }

@@ -14,6 +14,8 @@ type Results struct {
 	isPlain  bool
 	targets  map[reflect.Type]bool // the types that a pointer into the state can have as its target
 	elements map[reflect.Type]bool // the types of the elements in the state's slices and arrays
+	home     string                // the package of the machine
+	isOpen   bool                  // the state has an interface, which can hold further types
 }
 
 // NewResults returns the Results for a type that CheckValues accepts.
@@ -21,6 +23,10 @@ func NewResults(machine, result reflect.Type) *Results {
 	r := &Results{t: result, isPlain: isPlain(result)}
 	r.targets = map[reflect.Type]bool{}
 	r.elements = map[reflect.Type]bool{}
+	r.home = machine.PkgPath()
+	if machine.Kind() == reflect.Pointer {
+		r.home = machine.Elem().PkgPath()
+	}
 	r.addType(machine)
 	return r
 }
@@ -34,7 +40,12 @@ func (r *Results) addType(t reflect.Type) {
 	case reflect.Slice, reflect.Array:
 		r.elements[t.Elem()] = true
 		r.addType(t.Elem())
-	case reflect.Pointer, reflect.Map:
+	case reflect.Interface:
+		r.isOpen = r.isOpen || t.NumMethod() == 0 || t.PkgPath() == r.home
+	case reflect.Map:
+		r.targets[reflect.MapOf(t.Key(), t.Elem())] = true
+		r.addType(t.Elem())
+	case reflect.Pointer:
 		r.addType(t.Elem())
 	case reflect.Struct:
 		if isConstant(t) {
@@ -44,6 +55,23 @@ func (r *Results) addType(t reflect.Type) {
 			r.addType(f.Type)
 		}
 	default:
+	}
+}
+
+// mayBeInState reports whether the type of a reference can point into the state. An interface is taken to hold maps,
+// slices and the types of the machine's package, but neither errors nor their stack traces.
+func (r *Results) mayBeInState(v reflect.Value) bool {
+	elem := v.Type().Elem()
+	isOfError := isError(v) || elem == reflect.TypeFor[error]() || elem.Kind() == reflect.Uintptr
+	fitsInterface := r.isOpen && !isOfError
+	switch v.Kind() {
+	case reflect.Map:
+		return fitsInterface || r.targets[reflect.MapOf(v.Type().Key(), elem)]
+	case reflect.Slice:
+		return fitsInterface || r.elements[elem]
+	default:
+		isLocal := elem.PkgPath() == r.home || elem.PkgPath() == ""
+		return (fitsInterface && isLocal) || r.targets[elem]
 	}
 }
 
@@ -131,7 +159,7 @@ func (c *copier) reference(v reflect.Value, isPrivate bool) bool {
 		v.Set(known)
 		return true
 	}
-	isForeign := v.Kind() == reflect.Pointer && !c.targets[v.Type().Elem()] && !isError(v)
+	isForeign := v.Kind() == reflect.Pointer && !c.mayBeInState(v) && !isError(v)
 	if c.chain == maxNesting || (isPrivate && isForeign) { // such as a file, which other goroutines may use
 		return false
 	}
@@ -195,7 +223,7 @@ func (r *Results) reachesState(v reflect.Value, pointers, depth int) bool {
 	case reflect.Interface:
 		return r.reachesState(v.Elem(), pointers, depth-1)
 	case reflect.Pointer:
-		return r.targets[t.Elem()] || (pointers > 0 && r.reachesState(v.Elem(), pointers-1, depth-1))
+		return r.mayBeInState(v) || (pointers > 0 && r.reachesState(v.Elem(), pointers-1, depth-1))
 	case reflect.Struct:
 		for i := 0; i < v.NumField() && !isConstant(t); i++ {
 			if r.reachesState(v.Field(i), pointers, depth-1) {
@@ -203,7 +231,7 @@ func (r *Results) reachesState(v reflect.Value, pointers, depth int) bool {
 			}
 		}
 	case reflect.Map, reflect.Slice, reflect.Array:
-		if (v.Kind() == reflect.Map && r.targets[t]) || (v.Kind() == reflect.Slice && r.elements[t.Elem()]) {
+		if v.Kind() != reflect.Array && r.mayBeInState(v) {
 			return true
 		}
 		for _, part := range v.Seq2() {

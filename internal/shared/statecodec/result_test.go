@@ -80,3 +80,31 @@ func TestResultsShareNoMemory(t *testing.T) {
 		t.Error("RESULT:", got)
 	}
 }
+
+type countsError struct{ counts map[string]int }
+
+func (countsError) Error() string { return "counts" }
+
+func TestErrorsShareNoHiddenMemory(t *testing.T) {
+	rescueFrom := func(state any, result error) any {
+		got, _ := NewResults(reflect.TypeOf(state), reflect.TypeFor[any]()).Rescue(result, []byte("{}"))
+		return got
+	}
+	untyped := pairOf[any](nil, 0)
+	for _, state := range []any{tags{}, untyped} {
+		counts := tags{}
+		got := rescueFrom(state, countsError{counts})
+		counts["later"]++
+		if len(got.(countsError).counts) > 0 {
+			t.Errorf("RESULT: the error shares a map with %T", state)
+		}
+	}
+	inner := &link{}
+	joined := errors.Join(io.EOF)
+	if rescueFrom(untyped, &linkError{link: inner}).(*linkError).link == inner {
+		t.Error("RESULT: the error shares a pointer")
+	}
+	if rescueFrom(untyped, joined) != any(joined) {
+		t.Error("RESULT: the error has lost its identity")
+	}
+}

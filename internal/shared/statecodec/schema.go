@@ -4,6 +4,7 @@ package statecodec
 
 import (
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -12,11 +13,12 @@ import (
 
 // A schema has the plans of all types in a state. It does not change after schemaOf has returned it.
 type schema struct {
-	root    *plan // of a pointer to the variable that holds the machine
-	plans   map[reflect.Type]*plan
-	classes map[reflect.Type]int
-	names   []string // of all fields; a table refers to them by index
-	pending []*plan  // references whose elem is not set yet
+	root     *plan // of a pointer to the variable that holds the machine
+	plans    map[reflect.Type]*plan
+	classes  map[reflect.Type]int
+	names    []string // of all fields; a table refers to them by index
+	pending  []*plan  // references whose elem is not set yet
+	warnings []string // about types that no snapshot can have
 
 	isFlat      bool // the type bounds the number of references, so no state has a cycle, or grows by repetition
 	omitsFloats bool // JSON can leave out a negative zero
@@ -37,7 +39,7 @@ type plan struct {
 	isOpaque     bool // the type has its own conversion, so a walk does not enter it
 	isBytes      bool
 	decodes      bool
-	needsAddress bool // JSON stores nothing of a part that lies in a map, such as a big.Int
+	needsAddress bool // JSON stores nothing of a value that lies in a map, as with big.Int
 }
 
 // traits say what a value can contain without following a reference. A walk skips values without the wanted traits.
@@ -48,18 +50,22 @@ const (
 	hasText
 	hasFloat
 	hasNumber // a json.Number, which JSON restores as "0" if it is empty
+	hasConversion
+	hasPointerMethod // see needsAddress
+	hasNull          // no plan has it: a scan wants it if a conversion may have returned null
 	hasOther
-	allTraits = hasReference | hasText | hasFloat | hasNumber | hasOther
+	allTraits = ^traits(0)
 )
 
 // A member is a field that JSON stores, or an embedded struct with such fields. The fields of an embedded value are
 // members of the outer struct, so that a later version can move them.
 type member struct {
 	field
-	plan       *plan
-	label      int    // index in schema.names
-	title      string // for people
-	isEmbedded bool
+	plan        *plan
+	label       int    // index in schema.names
+	title       string // for people
+	isEmbedded  bool
+	isRecursive bool // an embedded pointer leads back to its struct, where JSON stops
 }
 
 // embeddedPrefix begins the name of an embedded member. No name from a tag has a comma.
@@ -78,6 +84,10 @@ func schemaOf(t reflect.Type) *schema {
 	for i := 0; i < len(s.pending); i++ {
 		p := s.pending[i]
 		p.elem = s.planOf(p.t.Elem())
+		if p.kind == reflect.Map && !isKey(p.t.Key()) {
+			s.warnings = append(s.warnings, fmt.Sprintf("snapshots fail as soon as the state has a %s; "+
+				"give its keys the methods MarshalText and UnmarshalText", p.t))
+		}
 	}
 	s.isFlat = s.root.isFlat(maxDepth)
 	schemas.Store(t, s)
@@ -106,14 +116,19 @@ func (s *schema) planOf(t reflect.Type) *plan {
 	case p.isOpaque:
 		isHidden := p.kind == reflect.Struct && len(l.stored) == 0
 		p.needsAddress = isHidden && !l.encodes && Converts(t)
+		p.traits = hasConversion
+		if p.needsAddress {
+			p.traits |= hasPointerMethod
+		}
 	case p.kind == reflect.Struct:
 		p.byName = map[string]*member{}
 		for _, f := range l.stored {
 			s.addField(p, f)
 		}
+		s.addRecursive(p)
 	case p.kind == reflect.Array:
 		p.elem = s.planOf(t.Elem())
-		p.include(p.elem)
+		p.traits |= p.elem.traits
 	case t == reflect.TypeFor[json.Number]():
 		p.traits = hasNumber
 	case p.kind == reflect.String:
@@ -155,6 +170,32 @@ func (s *schema) addField(p *plan, f field) {
 	s.addMember(p, f)
 }
 
+// addRecursive adds the embedded pointers that lead back to a struct.
+func (s *schema) addRecursive(p *plan) {
+	for f := range p.t.Fields() {
+		if f.Type.Kind() == reflect.Pointer && embeds(f, p.t, maxDepth) {
+			m := s.addMember(p, field{index: f.Index, path: f.Name, name: embeddedPrefix + f.Name})
+			m.isEmbedded = true
+			m.isRecursive = true
+		}
+	}
+}
+
+// embeds reports whether a field without a name in JSON embeds a struct, also through others.
+func embeds(f reflect.StructField, t reflect.Type, depth int) bool {
+	inner := embedded(f)
+	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+	if inner == nil || name != "" || depth == 0 {
+		return false
+	}
+	for g := range inner.Fields() {
+		if embeds(g, t, depth-1) {
+			return true
+		}
+	}
+	return inner == t
+}
+
 func (s *schema) addMember(p *plan, f field) *member {
 	m := p.byName[f.name]
 	if m != nil {
@@ -169,14 +210,11 @@ func (s *schema) addMember(p *plan, f field) *member {
 	}
 	p.members = append(p.members, m)
 	p.byName[f.name] = m
-	p.include(m.plan)
+	p.traits |= m.plan.traits
 	return m
 }
 
-func (p *plan) include(part *plan) {
-	p.traits |= part.traits
-	p.needsAddress = p.needsAddress || part.needsAddress
-}
+func (p *plan) isRaw() bool { return p.t == reflect.TypeFor[json.RawMessage]() }
 
 func (p *plan) isReference() bool {
 	return p.kind == reflect.Pointer || p.kind == reflect.Map || p.kind == reflect.Slice
@@ -191,6 +229,14 @@ func (p *plan) isFlat(pointers int) bool {
 		return p.elem.traits&hasReference == 0
 	}
 	return !slices.ContainsFunc(p.members, func(m *member) bool { return !m.plan.isFlat(pointers) })
+}
+
+// String names a member for people. A nil member is the machine itself.
+func (m *member) String() string {
+	if m == nil {
+		return "the state"
+	}
+	return m.title
 }
 
 // of returns the member of a struct variable. It allocates embedded pointers on the way, which only a member without a
@@ -221,6 +267,9 @@ func allocate(v reflect.Value) reflect.Value {
 func (m *member) isSkipped(v reflect.Value) bool {
 	if m.isEmbedded {
 		return m.plan.kind == reflect.Struct
+	}
+	if m.plan.isOpaque && m.isOmitted(v) && v.IsZero() { // its conversion may refuse the zero value
+		return true
 	}
 	return m.omitZero && !v.IsZero() && isZero(v)
 }

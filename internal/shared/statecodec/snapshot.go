@@ -27,7 +27,7 @@ type snapshotter interface {
 // Side is the part of a snapshot that copies do not compare.
 type Side struct {
 	Table      []byte   // for Load; nil: the state needs none. Equal states can have different tables
-	Unrecorded []string // sentences about fields whose shared memory a restored state does not share
+	Unrecorded []string // sentences about fields that a restore changes, for example because they overlap
 }
 
 // IsCustom reports whether the machine's own methods, or another codec than JSON, write its snapshots.

@@ -32,20 +32,32 @@ func encodeState(machine any) ([]byte, *graph, error) {
 		}
 	}
 	main, err := Marshal(machine)
-	return main, g, err
+	return g.orDigest(main, err)
 }
 
 // encodeFlat inspects the elements of collections only if the JSON shows an odd value, or could hide one.
 func encodeFlat(s *schema, machine any) ([]byte, *graph, error) {
 	main, err := Marshal(machine)
-	want := hasReference | hasNumber
-	if err != nil || s.omitsFloats {
+	want := hasReference | hasNumber | hasPointerMethod
+	if s.omitsFloats {
 		want |= hasFloat
 	}
 	if bytes.Contains(main, []byte(escapedReplacement)) {
-		want |= hasText
+		want |= hasText | hasConversion
 	}
-	g := scan(s, machine, want)
+	if bytes.Contains(main, []byte("null")) {
+		want |= hasNull
+	}
+	if err != nil {
+		want = allTraits
+	}
+	return scan(s, machine, want).orDigest(main, err)
+}
+
+// orDigest replaces the outcome of Marshal if the state has no JSON. An unsupported type stays an error.
+func (g *graph) orDigest(main []byte, err error) ([]byte, *graph, error) {
+	_, isType := errors.AsType[*json.UnsupportedTypeError](err)
+	g.hasNoJSON = g.hasNoJSON || (err != nil && !isType)
 	if g.hasNoJSON {
 		main, _, err = g.digest()
 	}

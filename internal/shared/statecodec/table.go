@@ -3,8 +3,8 @@
 package statecodec
 
 import (
-	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
 	"hash/crc32"
 	"math"
@@ -41,6 +41,7 @@ const (
 	editFloat
 	editJSON
 	editNil
+	editBinary
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -56,16 +57,19 @@ type writer struct {
 	current *node
 	numbers int   // of records so far
 	targets []int // for a digest: the places of the nodes that the edits refer to
+
+	opaqueSums  map[identity][sha256.Size]byte // see hashOpaque
+	opaqueSizes map[[sha256.Size]byte]int
 }
 
 // side returns the table of a state.
 func (g *graph) side() (Side, error) {
 	groups := g.findOverlaps()
-	w := &writer{graph: g, isWhole: g.hasNoJSON || g.keysCollide, out: []byte{tablePatch}}
+	w := &writer{graph: g, isWhole: g.hasNoJSON || g.needsWhole, out: []byte{tablePatch}}
 	if w.isWhole {
 		w.out[0] = tableWhole
 	} else if !g.needsTable {
-		return Side{}, nil
+		return Side{Unrecorded: g.unrecorded(nil)}, nil
 	}
 	w.uint(len(g.names))
 	for _, name := range g.names {
@@ -77,7 +81,7 @@ func (g *graph) side() (Side, error) {
 		w.node(n)
 	}
 	table := binary.LittleEndian.AppendUint32(w.out, crc32.Checksum(w.out, castagnoli))
-	return Side{Table: table, Unrecorded: unrecorded(groups)}, w.err
+	return Side{Table: table, Unrecorded: g.unrecorded(groups)}, w.err
 }
 
 func (w *writer) numberOf(n *node) int {
@@ -94,7 +98,7 @@ func (w *writer) node(n *node) {
 	switch {
 	case n.plan.kind == reflect.Slice:
 		spare := 0
-		if n.isShared || n.overlaps { // then the capacity decides when append ends the sharing
+		if (n.isShared || n.overlaps) && !n.isCut { // then the capacity decides when append ends the sharing
 			spare = n.value.Cap() - n.value.Len()
 		}
 		w.uint(recordSlice)
@@ -141,7 +145,7 @@ func (w *writer) contents(n *node) {
 	v, p := n.value, n.plan
 	switch {
 	case p.isOpaque || p.isBytes:
-		if w.isWhole {
+		if w.isWhole || w.current.needsLeaf {
 			w.leaf(variable(v), p)
 		}
 	case p.kind == reflect.Slice:
@@ -157,8 +161,8 @@ func (w *writer) contents(n *node) {
 func (w *writer) value(v reflect.Value, p *plan) {
 	w.anchor(v, p)
 	switch {
-	case p.isOpaque && w.isDigest: // only the JSON counts, because the conversion can turn nil into empty
-		w.leaf(v, p)
+	case p.isOpaque && p.isReference() && w.isDigest:
+		w.hashOpaque(v, p)
 	case p.isReference() && !v.IsNil():
 		w.reference(w.index[identify(v, p)])
 	case p.isReference():
@@ -166,7 +170,7 @@ func (w *writer) value(v reflect.Value, p *plan) {
 			w.uint(editNil)
 		}
 	case p.isOpaque:
-		if w.isWhole {
+		if w.isWhole || w.current.needsLeaf {
 			w.leaf(v, p)
 		}
 	case p.kind == reflect.Struct:
@@ -210,7 +214,7 @@ func (w *writer) fields(v reflect.Value, p *plan) {
 		}
 		start := len(w.out)
 		w.uint(m.label)
-		w.part(start, false, func() {
+		w.part(start, w.isWhole && !w.isDigest, func() {
 			switch {
 			case !m.isSkipped(part):
 				w.value(part, m.plan)
@@ -243,7 +247,7 @@ func (w *writer) elements(v reflect.Value, p *plan) {
 func (w *writer) entries(v reflect.Value, p *plan) {
 	switch {
 	case w.isDigest:
-		entries, err := sortedEntries(v)
+		entries, err := sortedEntries(v, storedName)
 		w.err = cmp.Or(w.err, err)
 		value := reflect.New(p.elem.t).Elem()
 		for _, e := range entries {
@@ -252,7 +256,7 @@ func (w *writer) entries(v reflect.Value, p *plan) {
 		}
 	case w.wants(p.elem.traits | hasText):
 		for key, value := range entriesOf(v) {
-			name, err := keyName(key)
+			name, err := storedName(key)
 			w.err = cmp.Or(w.err, err)
 			w.entry(name, value, p.elem)
 		}
@@ -269,12 +273,7 @@ func (w *writer) entry(name string, v reflect.Value, p *plan) {
 func (w *writer) leaf(v reflect.Value, p *plan) {
 	switch {
 	case p.isOpaque:
-		text, err := Marshal(v.Addr().Interface())
-		w.err = cmp.Or(w.err, err)
-		if w.isDigest && hasReplacement(text) { // the type's own conversion restores an invalid byte so
-			text = bytes.ReplaceAll(text, []byte(escapedReplacement), []byte("\ufffd"))
-		}
-		w.out = append(append(w.out, editJSON), text...)
+		w.opaque(v, p)
 	case p.isBytes:
 		w.out = append(append(w.out, editBytes), v.Bytes()...)
 	case p.kind == reflect.String:
