@@ -19,7 +19,7 @@ import (
 type wordSet struct{ words []string }
 
 func (s wordSet) MarshalJSON() ([]byte, error) {
-	return json.Marshal(append([]string(nil), s.words...))
+	return Marshal(append([]string(nil), s.words...))
 }
 
 func (s *wordSet) UnmarshalJSON(b []byte) error {
