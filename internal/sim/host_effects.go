@@ -51,7 +51,8 @@ func (h *host) performOne() bool {
 		}
 	}
 	if learns := h.node.Learning(); learns != h.learns {
-		if h.learns = learns; learns {
+		h.learns = learns
+		if learns {
 			w.stats.Steps[learnedTables]++
 		}
 	}
@@ -160,11 +161,14 @@ func (h *host) sendLater() {
 // token and packets of the ring. The invariants of the other layers cost more than the handling of a token.
 func (h *host) changed() bool {
 	fx := &h.fx
-	if len(fx.Trace) > 1 || len(fx.Trace) == 1 && fx.Trace[0].Kind != evs.TraceToken {
+	if len(fx.Trace) > 1 || (len(fx.Trace) == 1 && fx.Trace[0].Kind != evs.TraceToken) {
 		return true
 	}
 	for i := range fx.Sends {
-		if k := fx.Sends[i].Kind; k != packet.KindToken && k != packet.KindData && k != packet.KindHurry && k != packet.KindReach && k != packet.KindSize && k != packet.KindAck && k != packet.KindDirect {
+		switch fx.Sends[i].Kind {
+		case packet.KindToken, packet.KindData, packet.KindHurry, packet.KindReach, packet.KindSize, packet.KindAck,
+			packet.KindDirect:
+		default:
 			return true
 		}
 	}
