@@ -122,9 +122,14 @@ func (m *ShelfMember) maybeHang() {
 func (m *ShelfMember) Start(s ShelfSettings, address *string) (err error) {
 	m.settings = s
 	ctx := setup.WithEdit(context.Background(), func(c *setup.Config) { c.NewCluster = s.IsNew })
+	states := int64(6) // an exact import needs capacity for two machines
+	if s.IsNew {
+		states = 4
+	}
 	m.daemon, err = Start(ctx, Config{
 		Name: s.Name, Voters: []string{"a", "b", "c"}, StateDir: s.StateDir, Bind: s.Bind, Peers: s.Peers,
-		Listen: []netip.AddrPort{loopback}, DataLimit: 4*int64(s.Blocks)*blockBytes + 48<<20, Logger: slog.Default(),
+		Listen: []netip.AddrPort{loopback}, Logger: slog.Default(),
+		DataLimit: states*int64(s.Blocks)*blockBytes + 48<<20,
 	})
 	if err == nil {
 		*address = m.daemon.ListenAddrs()[0].String()

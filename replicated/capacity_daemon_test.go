@@ -39,7 +39,8 @@ func TestCapacityInVirtualTime(t *testing.T) {
 func TestCapacityWithRightsToOneSpace(t *testing.T) {
 	ctx := setup.WithNewCluster(testwait.Context(t))
 	d, err := daemon.Start(ctx, daemon.Config{
-		Name: "a", Voters: []string{"a"}, Bind: loopback, DataLimit: 300 << 20, AccessRules: "allow read,change space=shop",
+		Name: "a", Voters: []string{"a"}, Bind: loopback, DataLimit: 300 << 20,
+		AccessRules: "allow read,change space=shop",
 	})
 	if err != nil {
 		t.Fatal(err)

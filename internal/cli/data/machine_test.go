@@ -93,7 +93,7 @@ func TestImportChecksSideTable(t *testing.T) {
 	}
 }
 
-// The checks before an import exempt state machines from the limit of a space if the data does, and never other entries.
+// The checks before an import exempt state machines from the limit of a space if the data does, but no other entries.
 func TestImportOfLargeMachine(t *testing.T) {
 	m := &machine{name: "m", pieces: slices.Repeat([][]byte{make([]byte, 1<<20)}, 300)}
 	for _, x := range []struct {

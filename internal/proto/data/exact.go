@@ -177,8 +177,8 @@ func (s *State) overfillsSpace(g *staging) bool {
 }
 
 func (s *State) spaceLimitText(space string, size int64) string {
-	return fmt.Sprintf("the file has %s for the space %q, but the limit of a space is %s; move entries to another space",
-		sizeText(size), space, sizeText(s.limitOf(space)))
+	return fmt.Sprintf("the file has %s for the space %q, but the limit of a space is %s; "+
+		"move entries to another space", sizeText(size), space, sizeText(s.limitOf(space)))
 }
 
 // stagedText names an unfinished import that holds room, for the end of an error. It skips one import.
