@@ -96,8 +96,8 @@ type continued struct{ *os.File }
 // Rename renames a file or a directory. The new name is on disk after Sync.
 func (f Folder) Rename(from, to string) error { return rename(f.path(from), f.path(to)) }
 
-// Remove removes a file.
-func (f Folder) Remove(name string) error { return os.Remove(f.path(name)) }
+// Remove removes a file. On a disk with ample space, the blocks of a large file may become free a little later.
+func (f Folder) Remove(name string) error { return remove(f.path(name)) }
 
 // Sync writes the names to disk.
 func (f Folder) Sync() error { return syncNames(string(f)) }
