@@ -69,7 +69,8 @@ func (e *election) begin(ctx context.Context, name string, token replicated.Toke
 	if token <= e.token {
 		e.t.Errorf("DATA-9: %s has token %d after %d", name, token, e.token)
 	}
-	e.active, e.token = ctx, token
+	e.active = ctx
+	e.token = token
 	e.terms += name
 }
 

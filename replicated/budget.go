@@ -13,7 +13,7 @@ import (
 // budgetInterval is how often an idle copy measures its budget, which other programs and the operator can change.
 const budgetInterval = 5 * time.Second
 
-// A budget is the capacity for a state machine's log and snapshots: the bytes that they have, and the free ones.
+// A budget is the capacity for a state machine's log and snapshots: their size plus the free bytes.
 type budget struct {
 	bytes    int
 	limit    int  // the setting that bounds it
@@ -147,7 +147,8 @@ func (b budget) warning(size int) error {
 	if size <= most/4*3 {
 		return nil
 	}
-	return fmt.Errorf("its snapshot has %d MiB, and snapshots fail above about %d MiB; %s", size>>20, most>>20, b.remedy())
+	return fmt.Errorf("its snapshot has %d MiB, and snapshots fail above about %d MiB; %s",
+		size>>20, most>>20, b.remedy())
 }
 
 // maybeRetry repeats a snapshot that did not fit once the budget has grown, so that the problem also ends in an idle

@@ -27,7 +27,7 @@ import (
 //
 // The error matches [ErrNotFound] if no call in the election has the name, and [ErrHeld] during another HandOver.
 // HandOver also refuses a name that several calls have. The request ends with the leader's term, or after one lease.
-// The error then matches [ErrUnknown], because the leader may have resigned, and only return late.
+// The error then matches [ErrUnknown], because the leader may have resigned while its function still runs.
 //
 // Go programs before 0.5.0, Python programs and "evensong elect" can be successors, but they ignore the request. If one
 // of them leads or waits before the successor, the leader stays, and HandOver fails after one lease.
@@ -90,7 +90,7 @@ func planHandover(r *roster, to string) (*handover, error) {
 		return nil, fmt.Errorf("no program with this name takes part in the election (%w)", ErrNotFound)
 	}
 	if len(named) > 1 {
-		return nil, fmt.Errorf("%d calls in the election have this name; give each program its own by WithName, "+
+		return nil, fmt.Errorf("%d calls in the election have this name; give each program its own with WithName, "+
 			"or wait for a lease if the program has restarted", len(named))
 	}
 	return &handover{roster: r, leader: ticketOf(r.line.Front()), successor: named[0]}, nil
@@ -164,6 +164,6 @@ func (h *handover) progress() (changed <-chan struct{}, err error) {
 	case first.version != h.leader.version:
 		return nil, fmt.Errorf("%w: the term has ended, and %q is first in line", ErrUnknown, first.program())
 	}
-	return h.signal(anyEntry), fmt.Errorf("%q has not made way; it is slow or disconnected, or it is no Go program of "+
-		"0.5.0 or later", ticketOf(successor.Prev()).program())
+	return h.signal(anyEntry), fmt.Errorf("%q has not made way; it is slow or disconnected, or it is not a Go "+
+		"program of 0.5.0 or later", ticketOf(successor.Prev()).program())
 }

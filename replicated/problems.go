@@ -74,7 +74,7 @@ func (f *machineCopy) stop(why error) {
 	f.queue.stop(why)
 }
 
-// isFault reports whether the reason for the end of a copy is a problem. An intended end is none, and neither is an
+// isFault reports whether the reason for the end of a copy is a problem. An intended end is not, and neither is an
 // OpenMachine that the daemons did not serve.
 func isFault(why error) bool {
 	matches := func(targets ...error) bool {

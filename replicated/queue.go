@@ -20,7 +20,7 @@ type queue struct {
 	waiting []logEntry
 	taken   []logEntry // the result of take, whose memory waiting gets next
 	bytes   int
-	copied  int           // of bytes, those of the last new copy. They are no sign of a slow Apply
+	copied  int           // the part of bytes that came with the last new copy; it does not mean that Apply is slow
 	ready   chan struct{} // has an element if something waits
 	ended   chan struct{}
 	err     error // why it has ended

@@ -24,7 +24,8 @@ func (*oracle) Answer(_ Share, name string) any { return oracleValues[name] }
 
 // No result changes in silence, and the copies agree although only the caller's one inspects a result.
 func TestResultsKeepContent(t *testing.T) {
-	c, ctx := newCluster(t, 1), t.Context()
+	c := newCluster(t, 1)
+	ctx := t.Context()
 	fresh := func() *oracle { return &oracle{} }
 	a, errA := OpenMachine(ctx, c.open(), "oracle", fresh)
 	b, errB := OpenMachine(ctx, c.open(), "oracle", fresh)

@@ -142,7 +142,7 @@ func (f *machineCopy) throttle(ctx context.Context, l *logState) {
 	}
 }
 
-// awaitSnapshot waits while the log is crowded and a program writes a snapshot, at most for some time.
+// awaitSnapshot waits while the log is crowded and a program writes a snapshot, until patience runs out.
 func (f *machineCopy) awaitSnapshot(ctx context.Context, patience time.Duration) (logState, error) {
 	late := time.After(patience)
 	for {

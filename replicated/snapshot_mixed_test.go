@@ -86,7 +86,8 @@ func (c *oddCluster) newForm() {
 // Each operation carries the sum of its sender's results, and a copy with another sum stops. So does a copy whose state
 // has another hash than a snapshot.
 func (c *oddCluster) results() {
-	old, p := c.start(c.released, "json"), c.start(c.today, "json")
+	old := c.start(c.released, "json")
+	p := c.start(c.today, "json")
 	old.want("share", "done")
 	for _, x := range []struct{ operation, today, released string }{
 		{"refuse", "refused", `map\[\]`},

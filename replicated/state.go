@@ -147,7 +147,7 @@ func (s *states) load(r io.Reader, table []byte) (machine any, err error) {
 	return machine, nil
 }
 
-// verify does what a later reader of the snapshot will do, so that no unusable snapshot replaces the log.
+// verify restores and compares a snapshot as a later reader will, so that no unusable snapshot replaces the log.
 func (s *states) verify(taken *snapshot) error {
 	if s.isReused {
 		return nil

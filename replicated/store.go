@@ -16,7 +16,8 @@ import (
 
 // claim tries to become the program that writes the next snapshot.
 func (f *machineCopy) claim() {
-	at, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{f.entry(data.WriteEphemeral, data.WriterKey, []byte(f.replay.self))})
+	writer := f.entry(data.WriteEphemeral, data.WriterKey, []byte(f.replay.self))
+	at, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{writer})
 	if errors.Is(err, errConflict) {
 		f.reach(f.space.ctx) // operations that wait must see the other writer
 	}
@@ -96,7 +97,7 @@ func (f *machineCopy) beginSnapshot() {
 		err = f.replay.states.verify(s)
 		f.mu.Unlock()
 	}
-	// Not spawn, because the function from Freeze must also run in a closed space. Close still waits for run.
+	// This avoids spawn, because the function from Freeze must also run in a closed space. Close still waits for run.
 	f.space.work.Go(func() {
 		if err == nil {
 			err = f.store(s)

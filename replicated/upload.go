@@ -23,8 +23,8 @@ const (
 type upload struct {
 	*machineCopy
 	position uint64
-	pieces   int // that were sent
-	sent     int // bytes of them
+	pieces   int // pieces sent so far
+	sent     int // bytes sent so far
 	pending  int // pieces without an answer
 	answers  chan error
 	err      error
@@ -47,7 +47,7 @@ func (f *machineCopy) upload(s *snapshot) error {
 	if sizeOf(&s.info) > free {
 		return f.noRoom(sizeOf(&s.info))
 	}
-	if !f.replay.states.areLinked { // otherwise beginSnapshot has done that
+	if !f.replay.states.areLinked { // otherwise beginSnapshot has verified it
 		u.err = f.replay.states.verify(s)
 	}
 	for _, piece := range s.allPieces() {
@@ -97,8 +97,8 @@ func (u *upload) await(pending int) {
 	}
 }
 
-// checkCapacity fails the upload unless a further piece fits beside the reserve. Other updates use the same capacity, so
-// the checks become more frequent toward its end.
+// checkCapacity fails the upload unless a further piece fits beside the reserve. Other updates use the same capacity,
+// so the checks become more frequent toward its end.
 func (u *upload) checkCapacity(bytes int) {
 	if u.sent+bytes <= u.allowed {
 		return

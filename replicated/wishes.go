@@ -68,11 +68,11 @@ func (w *wishes) successor(election *roster) (key string) {
 		return ""
 	}
 	wish := ticketOf(w.shown[election.wishKey(ticketOf(election.line.Front()))])
-	_ = json.Unmarshal([]byte(wish.value), &key) // any other value is no wish
+	_ = json.Unmarshal([]byte(wish.value), &key) // any other value is ignored
 	return key
 }
 
-// wished returns the entry of the wished successor, or the zero value, and whether it stands right behind the leader.
+// wished returns the entry of the chosen successor, or the zero value, and whether it stands right behind the leader.
 func (m *entrant) wished() (successor ticket, isNext bool) {
 	if m.wishes == nil {
 		return ticket{}, false
@@ -84,7 +84,7 @@ func (m *entrant) wished() (successor ticket, isNext bool) {
 	return ticketOf(e), e != nil && e.Prev() == m.line.Front()
 }
 
-// isInTheWay reports whether a waiter stands before the wished successor.
+// isInTheWay reports whether a waiter stands before the chosen successor.
 func (m *entrant) isInTheWay(own ticket) bool {
 	successor, _ := m.wished()
 	return own.compare(successor) < 0
@@ -108,8 +108,8 @@ type resignation struct{ successor string }
 func (resignation) Error() string { return "the lead is being handed over" }
 func (resignation) Unwrap() error { return ErrLost }
 
-// runTerm is run for the first entry of a lock or an election. It also ends the context of f when a wished successor is
-// next. The entry stays, so the successor cannot lead before f has returned.
+// runTerm calls run for the first entry of a lock or an election. It also ends the context of f when a chosen successor
+// is next. The entry stays, so the successor cannot lead before f has returned.
 func (m *entrant) runTerm(ctx context.Context, s standing, f func(context.Context) error,
 ) (lost, resigned bool, err error) {
 	term, resign := context.WithCancelCause(ctx)

@@ -145,7 +145,9 @@ var alertCases = []struct {
 	{"DiskFull", series{"data_disk_full{}": "1x40", "data_disk_failing{}": "1x40"}},
 	{"DiskFails", series{"data_disk_failing{}": "1x40"}},
 	{"DataNearlyFull", series{"data_bytes{}": "95x40"}},
-	{"MachineFails", series{`machine_problems{kind="stopped"}`: "0x9 1x30", `machine_problems{kind="capacity"}`: "0x40"}},
+	{"MachineFails", series{
+		`machine_problems{kind="stopped"}`: "0x9 1x30", `machine_problems{kind="capacity"}`: "0x40",
+	}},
 	{"MachineFails", series{`machine_problems{kind="snapshot"}`: "2x40", `machine_problems{kind="stopped"}`: "0x40"}},
 	{"MachineNearlyFull", series{`machine_problems{kind="capacity"}`: "1x40"}},
 	{"CommitsSlow", series{`data_commit_seconds_bucket{le="0.5"}`: "0+50x40"}},

@@ -298,7 +298,8 @@ func whyNotLive(st Status) string {
 // a new cluster. first=false removes that exception: a daemon that finds no peer may only have outdated addresses.
 // With machines=true, the state machines of a program that embeds the daemon must work, too.
 func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
-	query, asked := r.URL.Query(), map[string]bool{"data": false, "first": true, "machines": false}
+	query := r.URL.Query()
+	asked := map[string]bool{"data": false, "first": true, "machines": false}
 	for name := range asked {
 		value, err := strconv.ParseBool(query.Get(name))
 		if err == nil {

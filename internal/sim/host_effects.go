@@ -92,7 +92,8 @@ func (h *host) performOne() bool {
 	}
 	for _, s := range fx.Stores {
 		h.writes = append(h.writes, write{s.ID, s.RingSeq})
-		w.events.Push(w.now+h.diskDelay+time.Duration(w.rnd.Uint64N(uint64(h.diskDelay))), event{kind: evStored, a: int32(h.i), b: int32(h.life), n: s.ID})
+		delay := h.diskDelay + time.Duration(w.rnd.Uint64N(uint64(h.diskDelay)))
+		w.events.Push(w.now+delay, event{kind: evStored, a: int32(h.i), b: int32(h.life), n: s.ID})
 	}
 	if fx.KnownVoters != nil && !h.diskFails {
 		h.known = *fx.KnownVoters
@@ -135,7 +136,8 @@ type later struct {
 // putOff delays datagrams that no daemon waits for, at every other input, until output for clients was written. The
 // real host does so when it has time.
 func (h *host) putOff(sends []packet.Send) bool {
-	if len(h.w.traps) > 0 || h.w.stats.Inputs%2 != 0 || slices.ContainsFunc(sends, func(s packet.Send) bool { return !s.Calm }) {
+	isUrgent := func(s packet.Send) bool { return !s.Calm }
+	if len(h.w.traps) > 0 || h.w.stats.Inputs%2 != 0 || slices.ContainsFunc(sends, isUrgent) {
 		return false
 	}
 	for _, s := range sends {
@@ -191,7 +193,8 @@ func (h *host) watch(t *evs.Trace) {
 	switch t.Kind {
 	case evs.TraceConf:
 		if t.Conf.Kind == evs.Regular {
-			h.conf, h.confID = t.Members, t.Conf.New
+			h.conf = t.Members
+			h.confID = t.Conf.New
 			h.count++
 			h.w.stats.Installs++
 			h.decided(t.Conf.New)

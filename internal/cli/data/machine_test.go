@@ -84,7 +84,8 @@ func TestImportKeepsSideTable(t *testing.T) {
 
 func TestImportChecksSideTable(t *testing.T) {
 	for _, pieces := range [][]string{{"state"}, {"state", "ta"}, {"state", "ta", "lly"}} {
-		from, to := newUsersCluster(t), newUsersCluster(t)
+		from := newUsersCluster(t)
+		to := newUsersCluster(t)
 		must(0, withSideTable(t, pieces...).write(t.Context(), from, "main", false))(t)
 		err := Import(t.Context(), to, strings.NewReader(exportAll(t, from)), ImportOptions{}, io.Discard)
 		if err == nil || !strings.Contains(err.Error(), "side table") || to.changes > 0 {

@@ -14,6 +14,7 @@ import (
 
 func TestLateDaemon(t *testing.T) {
 	answered := ping.Path{To: "b", Name: "b", Delay: 0.5, Sent: 100, Answered: 100}
+	forbidden := ping.Path{To: "b", Sent: 100, Fault: transport.FaultForbidden}
 	for name, row := range map[string]struct {
 		path               ping.Path
 		late, verdict, err string
@@ -21,7 +22,7 @@ func TestLateDaemon(t *testing.T) {
 		"other daemon":   {answered, "b", "late", "answers late"},
 		"this daemon":    {answered, "a", "late", "answers late"},
 		"pings time out": {ping.Path{To: "b", Sent: 100, Heard: true}, "b", "late", "answers late"},
-		"firewall":       {ping.Path{To: "b", Sent: 100, Fault: transport.FaultForbidden}, "b", Failure, "cannot reach"},
+		"firewall":       {forbidden, "b", Failure, "cannot reach"},
 	} {
 		trips := map[string]admin.Duration{"b": admin.Duration(500 * time.Millisecond)}
 		s := &admin.Status{Late: []string{row.late}, RoundTrips: trips}

@@ -81,8 +81,8 @@ type SnapshotInfo struct {
 	Hash     string // SHA-256
 	Writer   string
 
-	// The side table has what the state's JSON cannot express. Its pieces follow those of the state, from number Pieces
-	// on. Programs up to 0.4.0 ignore it.
+	// The side table has the sharing and the values that JSON loses. Its pieces follow those of the state, from number
+	// Pieces on. Programs up to 0.4.0 ignore it.
 	SideBytes  int    `json:",omitempty"`
 	SidePieces int    `json:",omitempty"`
 	SideHash   string `json:",omitempty"` // SHA-256

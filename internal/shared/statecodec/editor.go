@@ -80,7 +80,8 @@ func (e *editor) edit(v reflect.Value, p *plan, edit []byte) error {
 	}
 	e.depth++
 	defer func() { e.depth-- }()
-	kind, in := edit[0], &input{rest: edit[1:]}
+	kind := edit[0]
+	in := &input{rest: edit[1:]}
 	switch {
 	case kind == editReference || kind == editAnchor:
 		number := in.uint(len(e.records) - 1)

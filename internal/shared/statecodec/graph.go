@@ -39,7 +39,7 @@ type graph struct {
 type node struct {
 	value  reflect.Value // the reference
 	plan   *plan
-	member *member // that has led to it first; nil: it is the machine
+	member *member // the first field that led to the node; nil: the node is the machine
 	size
 	place  int // in graph.nodes
 	number int // of its record in the table; zero: none yet
@@ -69,7 +69,7 @@ func identify(v reflect.Value, p *plan) identity {
 	return id
 }
 
-// size estimates the JSON of a value from below.
+// size is a lower bound for the JSON of a value.
 type size struct {
 	own     int64 // bytes, up to the next references
 	behind  int64 // bytes behind them, with all repetitions
@@ -130,7 +130,8 @@ func (g *graph) record(n *node) {
 }
 
 func (g *graph) enter(n *node) {
-	v, p := n.value, n.plan
+	v := n.value
+	p := n.plan
 	switch {
 	case p.isOpaque:
 		g.enterOpaque(n, variable(v), p)

@@ -236,7 +236,8 @@ func appendScalar(b []byte, v reflect.Value) ([]byte, error) {
 
 // appendText appends the JSON of a string.
 func appendText(b []byte, s string) []byte {
-	const escaped, letters = "\"\\\b\f\n\r\t", `"\bfnrt`
+	const escaped = "\"\\\b\f\n\r\t"
+	const letters = `"\bfnrt`
 	b = append(b, '"')
 	for i, c := range s {
 		switch c {

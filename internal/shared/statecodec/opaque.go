@@ -63,7 +63,8 @@ func (w *writer) opaque(v reflect.Value, p *plan) {
 	switch {
 	case p.isRaw() && (err != nil || !w.isDigest):
 		kind = editBytes
-		b, err = v.Bytes(), nil
+		b = v.Bytes()
+		err = nil
 	case err != nil && isBinary:
 		kind = editBinary
 		b, err = second.MarshalBinary()
@@ -74,8 +75,8 @@ func (w *writer) opaque(v reflect.Value, p *plan) {
 	w.out = append(append(w.out, kind), b...)
 }
 
-// hashOpaque writes the hash of a map or slice with its own conversion into a digest. It is no reference there, because
-// the conversion can turn nil into empty.
+// hashOpaque writes the hash of a map or slice with its own conversion into a digest. It is not a reference there,
+// because the conversion can turn nil into empty.
 func (w *writer) hashOpaque(v reflect.Value, p *plan) {
 	id := identify(v, p)
 	sum, isKnown := w.opaqueSums[id]

@@ -100,7 +100,8 @@ func patchChecked(e *editor, v reflect.Value, main []byte) error {
 		return err
 	}
 	after, _, errAfter := encodeState(v.Interface())
-	if !bytes.Equal(main, after) && !bytes.Equal(before, after) && !EqualJSON(before, after) {
+	keepsValues := bytes.Equal(main, after) || bytes.Equal(before, after) || EqualJSON(before, after)
+	if !keepsValues {
 		return errors.New("a method UnmarshalJSON changes values that are shared, or not valid UTF-8; " +
 			"change them in Apply")
 	}

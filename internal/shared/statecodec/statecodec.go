@@ -2,7 +2,14 @@
 
 // Package statecodec takes and restores snapshots of programs' state machines, and refuses types and values that would
 // lose data on the way. Packages replicated and evensongtest share it, so a user's test treats a machine as a program
-// does.
+// does. docs/protocol/snapshot-encoding.md describes the format.
+//
+//	snapshot.go  Save and Load                  state.go    the default format
+//	schema.go    how to walk each type          graph.go    the scan of a state's memory
+//	table.go     writes the side table          parse.go    parses it
+//	editor.go    applies it to a state          digest.go   the main bytes of a state without JSON
+//	overlap.go   memory that overlaps           opaque.go   types with their own conversion
+//	marshal.go   the JSON of Go 1.26            result.go   results whose content JSON would lose
 package statecodec
 
 import (

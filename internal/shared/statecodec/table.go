@@ -142,7 +142,8 @@ func (w *writer) list(kind int, parts func()) {
 
 func (w *writer) contents(n *node) {
 	w.current = n
-	v, p := n.value, n.plan
+	v := n.value
+	p := n.plan
 	switch {
 	case p.isOpaque || p.isBytes:
 		if w.isWhole || w.current.needsLeaf {
