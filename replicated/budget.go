@@ -147,8 +147,8 @@ func (b budget) warning(size int) error {
 	if size <= most/4*3 {
 		return nil
 	}
-	return fmt.Errorf("its snapshot has %d MiB, and snapshots fail above about %d MiB; %s",
-		size>>20, most>>20, b.remedy())
+	return fmt.Errorf("its snapshot has %.1f MiB, and snapshots fail above about %.1f MiB; %s",
+		float64(size)/(1<<20), float64(most)/(1<<20), b.remedy())
 }
 
 // maybeRetry repeats a snapshot that did not fit once the budget has grown, so that the problem also ends in an idle

@@ -115,3 +115,22 @@ func TestOrphanedPieces(t *testing.T) {
 		openAlbum(t, c.open(), f.newAlbum)
 	})
 }
+
+// A machine that has filled the data continues when an operation has made its state smaller.
+func TestShrinkingInFullData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.apply(data.AppendLimit(nil, 4<<20))
+		o := openAlbum(t, c.open(), new(albumFaults).newAlbum)
+		var err error
+		for err == nil {
+			_, err = o.Do(t.Context(), page)
+			synctest.Wait()
+		}
+		time.Sleep(snapshotPause)
+		_, err = o.Do(t.Context(), "")
+		if n := addPages(t, o, 2); n != 2 || err != nil || problemText(o.space) != "" {
+			t.Errorf("FULL: %d pages: %v; %s", n, err, problemText(o.space))
+		}
+	})
+}

@@ -52,6 +52,7 @@ type machineCopy struct {
 	notedBase     uint64                 // see noteBase
 	reported      map[problemKind]bool   // this copy's problems. The lock of the space guards it
 
+	triedLog   atomic.Int64  // see shortenLog
 	longestLog atomic.Int64  // of replay, for the goroutine that queues entries
 	watching   sync.Once     // starts watchBudget
 	grown      chan struct{} // wakes it
@@ -387,7 +388,11 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 	}
 	number, done := f.beginCall()
 	defer f.endCall(number, done)
-	if err := f.append(ctx, number, operation); err != nil {
+	err = f.append(ctx, number, operation)
+	if errors.Is(err, ErrFull) && f.shortenLog(ctx) {
+		err = f.append(ctx, number, operation)
+	}
+	if err != nil {
 		return result{}, err
 	}
 	select {

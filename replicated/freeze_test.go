@@ -280,7 +280,12 @@ func TestLinkedStates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		shared := map[int]string{}
-		o := openAlbum(t, c.open(), func() *album { return &album{shared, new(albumFaults)} })
+		var f albumFaults
+		_, err := OpenMachine(t.Context(), c.open(), "other", func() *frozenAlbum { return &frozenAlbum{shared, &f} })
+		if err == nil || !strings.Contains(err.Error(), "its own map") {
+			t.Errorf("with Freeze: %v", err)
+		}
+		o := openAlbum(t, c.open(), func() *album { return &album{shared, &f} })
 		c.delay = time.Millisecond
 		addPages(t, o, 15)
 		var last sync.WaitGroup
@@ -289,11 +294,18 @@ func TestLinkedStates(t *testing.T) {
 			time.Sleep(c.delay / 10)
 		}
 		time.Sleep(c.delay / 10)
-		_, err := o.Do(t.Context(), "")
+		_, err = o.Do(t.Context(), "")
 		last.Wait()
 		time.Sleep(time.Second)
 		if n := addPages(t, o, 1); n != 1 || err != nil {
 			t.Errorf("LOST: the state has %d pages: %v", n, err)
+		}
+		f.loses.Store(true)
+		for i := 0; i < 40 && err == nil; i++ {
+			_, err = o.Do(t.Context(), page)
+		}
+		if !errors.Is(err, ErrStopped) {
+			t.Errorf("LOST: after Restore has changed the state: %v", err)
 		}
 	})
 }

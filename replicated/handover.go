@@ -87,7 +87,8 @@ func planHandover(r *roster, to string) (*handover, error) {
 		}
 	}
 	if len(named) == 0 {
-		return nil, fmt.Errorf("no program with this name takes part in the election (%w)", ErrNotFound)
+		return nil, fmt.Errorf("no program with this name takes part in the election (%w); "+
+			"check the election, and the name that the program has set by WithName", ErrNotFound)
 	}
 	if len(named) > 1 {
 		return nil, fmt.Errorf("%d calls in the election have this name; give each program its own with WithName, "+

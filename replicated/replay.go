@@ -357,19 +357,9 @@ func (r *replay) restore(s *snapshot) error {
 	if err := r.knows(i.Version); err != nil {
 		return err
 	}
-	state := s.reader()
-	isCompared := i.Shape == r.shape && !r.states.streams
-	if !isCompared {
-		s.pieces = nil // so that the reader frees each piece after its use
-	}
-	machine, err := r.states.load(state, s.side.Table)
+	machine, err := r.states.restore(s, i.Shape == r.shape)
 	if err != nil {
-		return fmt.Errorf("%w; open the state machine with the type that has written it", err)
-	}
-	if isCompared {
-		if err := r.states.compare(machine, s); err != nil {
-			return err
-		}
+		return err
 	}
 	r.states.replace(machine)
 	r.skipped, r.resumed = r.at, i.Position

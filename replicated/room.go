@@ -89,6 +89,11 @@ type logState struct {
 func (l *logState) isCrowded() bool { return l.bytes > l.room }
 func (l *logState) isFull() bool    { return l.bytes > l.limit }
 
+// patience returns how long an operation waits for a snapshot.
+func (l *logState) patience() time.Duration {
+	return snapshotWait * time.Duration(1+l.snapshot/largeSnapshot)
+}
+
 func (f *machineCopy) logState(ctx context.Context) (logState, error) {
 	storing := f.storing.Load()
 	if err := f.rlock(ctx); err != nil {
@@ -109,23 +114,45 @@ func (f *machineCopy) awaitRoom(ctx context.Context) error {
 		f.throttle(ctx, &l)
 		return nil
 	}
-	last := f.snapshotError.Load()
-	paused := last != nil && time.Since(last.at) < snapshotPause
-	isStuck := l.isFull() && !l.isWriting
-	if isStuck && !paused && f.storing.CompareAndSwap(false, true) {
-		f.spawn(f.claim) // without operations, nothing else begins a snapshot
+	if l.isFull() {
+		f.maybeClaim(&l)
 	}
-	l, err = f.awaitSnapshot(ctx, snapshotWait*time.Duration(1+l.snapshot/largeSnapshot))
+	l, err = f.awaitSnapshot(ctx, l.patience(), (*logState).isCrowded)
 	if err != nil || !l.isFull() {
 		return err
 	}
 	err = fullError(fmt.Sprintf("the log has %d MiB of operations, because no program could write a snapshot",
 		l.limit>>20))
-	last = f.snapshotError.Load()
+	last := f.snapshotError.Load()
 	if last != nil {
 		return fmt.Errorf("%w: %w", err, last.err)
 	}
 	return err
+}
+
+// maybeClaim begins a snapshot for a refused operation, because without operations nothing else begins one.
+func (f *machineCopy) maybeClaim(l *logState) bool {
+	last := f.snapshotError.Load()
+	paused := last != nil && time.Since(last.at) < snapshotPause
+	begins := !l.isWriting && !paused && f.storing.CompareAndSwap(false, true)
+	if begins {
+		f.spawn(f.claim)
+	}
+	return begins
+}
+
+// shortenLog tries a snapshot in full data, because operations may have made the state smaller. It tries once for each
+// length of the log, and reports whether the log has become shorter.
+func (f *machineCopy) shortenLog(ctx context.Context) bool {
+	before, err := f.logState(ctx)
+	isWorthwhile := before.bytes > pieceBytes && int64(before.bytes) != f.triedLog.Load()
+	if err != nil || !isWorthwhile || !f.maybeClaim(&before) {
+		return false
+	}
+	f.triedLog.Store(int64(before.bytes))
+	isAsLong := func(l *logState) bool { return l.bytes >= before.bytes }
+	after, err := f.awaitSnapshot(ctx, before.patience(), isAsLong)
+	return err == nil && !isAsLong(&after)
 }
 
 // throttle delays an operation in the last quarter of the log's room, so that a streamed snapshot can end before
@@ -142,14 +169,15 @@ func (f *machineCopy) throttle(ctx context.Context, l *logState) {
 	}
 }
 
-// awaitSnapshot waits while the log is crowded and a program writes a snapshot, until patience runs out.
-func (f *machineCopy) awaitSnapshot(ctx context.Context, patience time.Duration) (logState, error) {
+// awaitSnapshot waits while the log is too long and a program writes a snapshot, until patience runs out.
+func (f *machineCopy) awaitSnapshot(ctx context.Context, patience time.Duration, isTooLong func(*logState) bool,
+) (logState, error) {
 	late := time.After(patience)
 	for {
 		moved := f.moves()
 		l, err := f.logState(ctx)
 		err = cmp.Or(err, f.unusable())
-		if err != nil || !l.isCrowded() || !l.isWriting {
+		if err != nil || !isTooLong(&l) || !l.isWriting {
 			return l, err
 		}
 		select {

@@ -3,7 +3,9 @@
 package replicated
 
 import (
+	"encoding/json"
 	"errors"
+	"io"
 	"testing"
 	"testing/synctest"
 
@@ -60,6 +62,34 @@ func TestSideTable(t *testing.T) {
 		}
 		if !errors.Is(err, errDamaged) {
 			t.Errorf("with a damaged table: %v", err)
+		}
+	})
+}
+
+// ownTallies has the fields of tallies, and its own snapshots.
+type ownTallies struct{ tallies }
+
+func (x *ownTallies) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode(x) }
+func (x *ownTallies) Restore(r io.Reader) error  { return json.NewDecoder(r).Decode(x) }
+
+// widerTallies also has another field.
+type widerTallies struct {
+	ownTallies
+	Extra int
+}
+
+// A type that gets its own format keeps the sharing of the stored snapshot. With other fields, the log reports the loss.
+func TestFormatAddedLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		addPages(t, openAlbum(t, c.open(), newTallies), 20)
+		own := openAlbum(t, c.open(), func() *ownTallies { return &ownTallies{} })
+		if sum := addPages(t, own, 1); sum != 21 {
+			t.Errorf("EQUAL: the sum is %d", sum)
+		}
+		wider := openAlbum(t, c.open(), func() *widerTallies { return &widerTallies{} })
+		if wider.space.problems().Count(problemSharing) != 1 {
+			t.Error("the loss of sharing is not reported")
 		}
 	})
 }

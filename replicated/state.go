@@ -51,6 +51,12 @@ func newStates(codec Codec, fresh func() any, show func(any)) (*states, error) {
 	if s.isReused && s.streams {
 		return nil, errReused
 	}
+	if field := sharedMap(probe, machine); s.streams && field != "" {
+		statecodec.Discard(probe)
+		statecodec.Discard(machine)
+		return nil, fmt.Errorf("all new states have the same map in the field %s, so Restore could overwrite the "+
+			"current state; give each state its own map", field)
+	}
 	s.areLinked = s.isCustom && !s.streams && shareMemory(reflect.ValueOf(probe), reflect.ValueOf(machine), linkDepth)
 	statecodec.Discard(probe)
 	s.replace(machine)
@@ -58,6 +64,21 @@ func newStates(codec Codec, fresh func() any, show func(any)) (*states, error) {
 }
 
 var errReused = errors.New("the function that creates the state returns the same value twice; return a new one")
+
+// sharedMap returns the name of a field in which two states have the same map, or an empty string.
+func sharedMap(first, second any) string {
+	a := reflect.Indirect(reflect.ValueOf(first))
+	b := reflect.Indirect(reflect.ValueOf(second))
+	if a.Kind() != reflect.Struct {
+		return ""
+	}
+	for i := range a.NumField() {
+		if a.Field(i).Kind() == reflect.Map && shareMemory(a.Field(i), b.Field(i), 1) {
+			return a.Type().Field(i).Name
+		}
+	}
+	return ""
+}
 
 // linkDepth bounds the pointers and fields that shareMemory follows.
 const linkDepth = 8
@@ -145,6 +166,31 @@ func (s *states) load(r io.Reader, table []byte) (machine any, err error) {
 		return nil, fmt.Errorf("restore a snapshot: %w", err)
 	}
 	return machine, nil
+}
+
+// restore returns the state of a stored snapshot. isSameShape says that its writer had the same types and version.
+func (s *states) restore(from *snapshot, isSameShape bool) (any, error) {
+	if s.isCustom && len(from.side.Table) > 0 { // Restore cannot read the table
+		machine := statecodec.LoadDefault(reflect.TypeOf(s.current.machine), bytes.Join(from.pieces, nil), from.side.Table)
+		if machine != nil {
+			return machine, nil
+		}
+		from.side.Unrecorded = []string{"Restore has received the JSON of an older snapshot, " +
+			"without its shared pointers and its bytes that are not UTF-8"}
+	}
+	r := from.reader()
+	isCompared := isSameShape && !s.streams
+	if !isCompared {
+		from.pieces = nil // so that the reader frees each piece after its use
+	}
+	machine, err := s.load(r, from.side.Table)
+	if err != nil {
+		return nil, fmt.Errorf("%w; open the state machine with the type that has written it", err)
+	}
+	if isCompared {
+		err = s.compare(machine, from)
+	}
+	return machine, err
 }
 
 // verify restores and compares a snapshot as a later reader will, so that no unusable snapshot replaces the log.

@@ -93,9 +93,7 @@ func (f *machineCopy) beginSnapshot() {
 	s, err := f.replay.snapshot()
 	unlock()
 	if err == nil && f.replay.states.areLinked {
-		f.mu.Lock()
-		err = f.replay.states.verify(s)
-		f.mu.Unlock()
+		err = f.verifyLinked(s)
 	}
 	// This avoids spawn, because the function from Freeze must also run in a closed space. Close still waits for run.
 	f.space.work.Go(func() {
@@ -104,6 +102,19 @@ func (f *machineCopy) beginSnapshot() {
 		}
 		f.settled(err)
 	})
+}
+
+// verifyLinked tests a snapshot while nothing uses the state. The copy stops if a faulty Restore has changed its state.
+func (f *machineCopy) verifyLinked(s *snapshot) error {
+	states := f.replay.states
+	f.mu.Lock()
+	err := states.verify(s)
+	isDamaged := err != nil && states.compare(states.current.machine, s) != nil
+	f.mu.Unlock()
+	if isDamaged {
+		f.fail(fmt.Errorf("%w: Restore may have changed memory that all states share: %w", ErrStopped, err))
+	}
+	return err
 }
 
 // lockForSnapshot locks the state. Freeze may change it, for example to mark its parts as shared.
@@ -248,6 +259,7 @@ func (f *machineCopy) catchUp() error {
 	for {
 		s, err := f.fetch(f.space.ctx)
 		if err == nil {
+			defer f.reportSharing(s)
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			if err = f.replay.restore(s); err != nil {

@@ -147,12 +147,12 @@ func TestGrowReplaceRestore(t *testing.T) {
 
 	s.start("a b c d e", "d", "e")
 	for _, name := range []string{"d", "e"} {
-		s.until(name, "GET /evensong/readyz?data=true&first=false")
+		s.until(name, "GET /evensong/readyz?data=true&first=false&machines=true")
 		s.must("a", "PUT /voters/"+name, "")
 	}
 	s.stop["b"]()
 	s.start("a c d e f", "f")
-	s.until("f", "GET /evensong/readyz?data=true&first=false")
+	s.until("f", "GET /evensong/readyz?data=true&first=false&machines=true")
 	s.must("f", "DELETE /voters/b", "")
 	s.must("f", "PUT /voters/f", "")
 	s.stop["c"]()

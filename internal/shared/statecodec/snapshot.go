@@ -3,6 +3,7 @@
 package statecodec
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"reflect"
@@ -93,6 +94,21 @@ func Load(codec Codec, fresh any, r io.Reader, table []byte) (machine any, err e
 		err = decodeState(empty.Elem(), b, table, maxSpare)
 	}
 	return empty.Elem().Interface(), err
+}
+
+// LoadDefault reads a snapshot of the default format for a type that has since got its own format. It returns nil
+// unless the type's fields hold exactly the stored values.
+func LoadDefault(t reflect.Type, main, table []byte) (machine any) {
+	defer func() { _ = recover() }() // the method Restore gets its turn
+	state := reflect.New(t).Elem()
+	if checkFields(t, false, nil, map[reflect.Type]bool{}) != nil || decodeState(state, main, table, maxSpare) != nil {
+		return nil
+	}
+	again, _, err := encodeState(state.Interface())
+	if err != nil || !bytes.Equal(main, again) {
+		return nil
+	}
+	return state.Interface()
 }
 
 // Discard calls the optional method Discard of a Freezer. In other machines, that name can have another meaning.
