@@ -118,6 +118,9 @@ func isShort(list []dataserver.Input) bool {
 		case dataserver.InputEntries:
 			for _, e := range in.Entries {
 				keys, bytes = keys+data.Work(e), bytes+len(e)
+				if keys > loopKeys { // data.Work parses each entry
+					return false
+				}
 			}
 		case dataserver.InputClient, dataserver.InputRegister, dataserver.InputRead, dataserver.InputKeepalive,
 			dataserver.InputReadIndex:
