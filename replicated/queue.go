@@ -49,7 +49,8 @@ func (q *queue) set(key, value []byte, version uint64, deleted bool) {
 		}
 	}
 	if !deleted {
-		e.value = append([]byte{}, value...)
+		e.value = make([]byte, len(value))
+		copy(e.value, value)
 	}
 	if q.copy && e.key != "" {
 		q.kept[e.key] = e

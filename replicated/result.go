@@ -54,11 +54,12 @@ func (p *results[R]) encode(value R, isOwn bool) (r result) {
 }
 
 // decode returns the value for the caller.
-func (p *results[R]) decode(res result) (r R, err error) {
+func (p *results[R]) decode(res result) (R, error) {
 	if res.value != nil {
 		return res.value.(R), nil
 	}
-	err = res.err
+	var r R // it escapes, so only this path allocates it
+	err := res.err
 	if err == nil {
 		err = p.codec.Unmarshal(res.encoded, &r)
 	}

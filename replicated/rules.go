@@ -26,6 +26,7 @@ type machineRules[M Machine[Op, R], Op, R any] struct {
 	states  *states
 	machine M // the current one of states
 	results results[R]
+	reused  *Op               // decodes all operations; nil: an operation could point into its own variable
 	strict  statecodec.Strict // decodes operations in place of the default codec
 }
 
@@ -38,6 +39,9 @@ func newRules[M Machine[Op, R], Op, R any](codec Codec, fresh func() M) (*machin
 	if err := statecodec.CheckMachine(codec, func() any { return fresh() }); err != nil {
 		return nil, err
 	}
+	if immutable(reflect.TypeFor[Op]()) {
+		p.reused = new(Op)
+	}
 	var err error
 	p.states, err = newStates(codec, func() any { return fresh() }, func(m any) { p.machine = m.(M) })
 	return p, err
@@ -49,16 +53,26 @@ func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte, isOwn bool) (
 			err = fmt.Errorf("%w; mend Apply, and start the program again", statecodec.Panicked(v))
 		}
 	}()
-	var op Op
+	op := p.emptyOperation()
 	if _, ok := p.codec.(statecodec.JSON); ok {
-		err = p.strict.Unmarshal(operation, &op)
+		err = p.strict.Unmarshal(operation, op)
 	} else {
-		err = p.codec.Unmarshal(operation, &op)
+		err = p.codec.Unmarshal(operation, op)
 	}
 	if err != nil {
 		return r, fmt.Errorf("this program does not understand it (%w); update the program, or open the state machine with its own type", err)
 	}
-	return p.results.encode(p.machine.Apply(m, op), isOwn), nil
+	return p.results.encode(p.machine.Apply(m, *op), isOwn), nil
 }
 
 func (p *machineRules[M, Op, R]) untyped() *states { return p.states }
+
+// emptyOperation returns a zero variable for the next operation.
+func (p *machineRules[M, Op, R]) emptyOperation() *Op {
+	if p.reused == nil {
+		return new(Op)
+	}
+	var zero Op
+	*p.reused = zero
+	return p.reused
+}

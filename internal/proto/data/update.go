@@ -366,6 +366,9 @@ func Work(update []byte) int {
 	}
 	ahead := r
 	checks, writes := ahead.Uint16(), skipChecks(&r)
+	if writes == 1 && bytes.HasPrefix(r.Rest, []byte{byte(WriteAppend)}) { // a state machine's operation
+		return int(checks) + 1
+	}
 	for range min(writes, MaxWrites) {
 		var w write
 		w.read(&r)
