@@ -78,7 +78,7 @@ type widerTallies struct {
 	Extra int
 }
 
-// A type that gets its own format keeps the sharing of the stored snapshot. With other fields, the log reports the loss.
+// A type that gets its own format keeps the sharing of the stored snapshot. With other fields, it logs the loss.
 func TestFormatAddedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
