@@ -103,12 +103,14 @@ func (f *machineCopy) noteGrowth() {
 		return
 	}
 	f.measuredAt = size
-	f.watching.Do(func() { f.spawn(f.watchBudget) })
+	f.startWatcher()
 	select {
 	case f.grown <- struct{}{}:
 	default:
 	}
 }
+
+func (f *machineCopy) startWatcher() { f.watching.Do(func() { f.spawn(f.watchBudget) }) }
 
 // watchBudget keeps the budget and the warning about it up to date, until the copy stops.
 func (f *machineCopy) watchBudget() {

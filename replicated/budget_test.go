@@ -134,3 +134,22 @@ func TestShrinkingInFullData(t *testing.T) {
 		}
 	})
 }
+
+// A machine that is too small for regular measurements also notices a raised limit.
+func TestSmallMachineInFullData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.apply(data.AppendLimit(nil, 1<<20))
+		o := openAlbum(t, c.open(), new(albumFaults).newAlbum)
+		var err error
+		for err == nil {
+			_, err = o.Do(t.Context(), page)
+		}
+		before := problemText(o.space)
+		c.apply(data.AppendLimit(nil, 8<<20))
+		time.Sleep(2 * budgetInterval)
+		if after := problemText(o.space); before == "" || after != "" {
+			t.Errorf("FULL: the problem is %q, and with a higher limit %q", before, after)
+		}
+	})
+}

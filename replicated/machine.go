@@ -322,6 +322,13 @@ func (f *machineCopy) rlockLatest(ctx context.Context) error {
 	if err == nil {
 		err = f.rlock(ctx)
 	}
+	if err != nil {
+		return err
+	}
+	err = f.why() // the copy may have stopped while this call waited for the lock
+	if err != nil {
+		f.mu.RUnlock()
+	}
 	return err
 }
 

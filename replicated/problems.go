@@ -114,7 +114,7 @@ func (s *Space) recordProblem(machine string, kind problemKind, err error) (isNe
 }
 
 func (s *Space) problems() *inproc.Problems {
-	if s.embedded != nil {
+	if s.embedded != nil && s.embedded.Problems != nil {
 		return s.embedded.Problems
 	}
 	return &s.ownProblems

@@ -141,17 +141,19 @@ func (f *machineCopy) maybeClaim(l *logState) bool {
 	return begins
 }
 
-// shortenLog tries a snapshot in full data, because operations may have made the state smaller. It tries once for each
-// length of the log, and reports whether the log has become shorter.
+// shortenLog tries a snapshot in full data, because operations may have made the state smaller. A failure counts until
+// the log changes. It reports whether the log has become shorter.
 func (f *machineCopy) shortenLog(ctx context.Context) bool {
 	before, err := f.logState(ctx)
 	isWorthwhile := before.bytes > pieceBytes && int64(before.bytes) != f.triedLog.Load()
 	if err != nil || !isWorthwhile || !f.maybeClaim(&before) {
 		return false
 	}
-	f.triedLog.Store(int64(before.bytes))
 	isAsLong := func(l *logState) bool { return l.bytes >= before.bytes }
 	after, err := f.awaitSnapshot(ctx, before.patience(), isAsLong)
+	if last := f.snapshotError.Load(); last != nil && !passes(last.err) {
+		f.triedLog.Store(int64(before.bytes))
+	}
 	return err == nil && !isAsLong(&after)
 }
 

@@ -71,6 +71,7 @@ func (f *machineCopy) noteFailure(err error) {
 	f.tooSmall.Store(nil)
 	if errors.Is(err, ErrFull) {
 		f.tooSmall.Store(new(f.replay.budget()))
+		f.startWatcher()
 	}
 	f.report(problemSnapshot, err)
 }
@@ -78,6 +79,7 @@ func (f *machineCopy) noteFailure(err error) {
 // noteBase takes a new snapshot of any program into account, which ends the problem of failed ones. Only run calls it.
 func (f *machineCopy) noteBase() {
 	f.notedBase = f.replay.baseVersion
+	f.triedLog.Store(0)
 	f.longestLog.Store(int64(f.replay.longestLog()))
 	f.snapshotError.Store(nil)
 	f.tooSmall.Store(nil)
@@ -108,9 +110,9 @@ func (f *machineCopy) beginSnapshot() {
 func (f *machineCopy) verifyLinked(s *snapshot) error {
 	states := f.replay.states
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	err := states.verify(s)
 	isDamaged := err != nil && states.compare(states.current.machine, s) != nil
-	f.mu.Unlock()
 	if isDamaged {
 		f.fail(fmt.Errorf("%w: Restore may have changed memory that all states share: %w", ErrStopped, err))
 	}

@@ -69,7 +69,7 @@ func decodeState(v reflect.Value, main, table []byte, spare int) error {
 	if len(table) == 0 {
 		if bytes.HasPrefix(main, []byte(digestPrefix)) {
 			return errors.New("the snapshot lacks its side table, which the commands of release 0.4.0 drop; " +
-				"export and import the data with a newer command")
+				"import the backup again with a newer command")
 		}
 		return json.Unmarshal(main, v.Addr().Interface())
 	}
