@@ -28,10 +28,12 @@ func TestHandOverInFullData(t *testing.T) {
 		name := strings.Repeat("e", 250)
 		for _, program := range []string{"p", "q", "r"} {
 			own := must(d.Open(ctx, "shop", replicated.WithName(program)))
-			go own.Lead(ctx, name, func(ctx context.Context, _ replicated.Token) error {
-				<-ctx.Done()
-				return nil
-			})
+			go func() {
+				_ = own.Lead(ctx, name, func(ctx context.Context, _ replicated.Token) error {
+					<-ctx.Done()
+					return nil
+				})
+			}()
 			time.Sleep(defaultLease)
 		}
 		err := s.HandOver(ctx, name, "r")

@@ -49,14 +49,16 @@ func (e *election) enter(daemon, names string) {
 // enterWith adds a program that calls work in each of its terms.
 func (e *election) enterWith(daemon, name string, work func(context.Context, *replicated.Space)) {
 	s := e.Open(daemon, "demo", replicated.WithName(name))
-	go s.Lead(e.t.Context(), "x", func(ctx context.Context, token replicated.Token) error {
-		e.begin(ctx, name, token)
-		work(ctx, s)
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.active = nil
-		return nil
-	})
+	go func() {
+		_ = s.Lead(e.t.Context(), "x", func(ctx context.Context, token replicated.Token) error {
+			e.begin(ctx, name, token)
+			work(ctx, s)
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			e.active = nil
+			return nil
+		})
+	}()
 	time.Sleep(e.pause)
 }
 
@@ -214,7 +216,8 @@ func TestHandOverStaleWish(t *testing.T) {
 	inElection(t, evensongtest.Config{}, func(e *election) {
 		leaveLead := e.enterDeaf("old leader")
 		e.enter("b", "pq")
-		go e.Open("c", "demo").HandOver(e.t.Context(), "x", "q")
+		another := e.Open("c", "demo")
+		go func() { _ = another.HandOver(e.t.Context(), "x", "q") }()
 		time.Sleep(e.pause)
 		e.Partition("a b", "c")
 		leaveLead()

@@ -23,11 +23,13 @@ func ExampleSpace_HandOver() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		go s.Lead(ctx, "worker", func(ctx context.Context, _ replicated.Token) error {
-			leaders <- name
-			<-ctx.Done() // work until then
-			return nil
-		})
+		go func() {
+			_ = s.Lead(ctx, "worker", func(ctx context.Context, _ replicated.Token) error {
+				leaders <- name
+				<-ctx.Done() // work until then
+				return nil
+			})
+		}()
 		return s
 	}
 	db1 := run("db1")

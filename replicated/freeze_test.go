@@ -289,7 +289,7 @@ func TestLinkedStates(t *testing.T) {
 		c.delay = time.Millisecond
 		addPages(t, o, 15)
 		var last sync.WaitGroup
-		last.Go(func() { o.Do(t.Context(), page) })
+		last.Go(func() { _, _ = o.Do(t.Context(), page) })
 		for !o.storing.Load() {
 			time.Sleep(c.delay / 10)
 		}

@@ -30,11 +30,13 @@ func TestHandOverWithRelease(t *testing.T) {
 	}
 	defer s.Close()
 	terms := make(chan uint64, 2)
-	go s.Lead(ctx, "x", func(ctx context.Context, term replicated.Token) error {
-		terms <- uint64(term)
-		<-ctx.Done()
-		return nil
-	})
+	go func() {
+		_ = s.Lead(ctx, "x", func(ctx context.Context, term replicated.Token) error {
+			terms <- uint64(term)
+			<-ctx.Done()
+			return nil
+		})
+	}()
 	first := <-terms
 	old := startContender(ctx, t, program, addrs[0], "lead", filepath.Join(t.TempDir(), "held"))
 	old.proceed()

@@ -31,10 +31,11 @@ func TestCostOfWishes(t *testing.T) {
 			}
 		}
 		for i := range elections {
-			go s.Lead(ctx, fmt.Sprint(i), work)
+			go func() { _ = s.Lead(ctx, fmt.Sprint(i), work) }()
 		}
 		wantCopies(elections + 1)
-		go c.open(WithName("second")).Lead(ctx, "0", work)
+		another := c.open(WithName("second"))
+		go func() { _ = another.Lead(ctx, "0", work) }()
 		time.Sleep(time.Second)
 
 		other, err := s.openRoster(ctx, "lead:1")
