@@ -114,6 +114,12 @@ func addPages[M Machine[string, int]](t *testing.T, o *Object[M, string, int], n
 	return pages
 }
 
+func (c *cluster) setDelay(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.delay = d
+}
+
 // problemText returns all problems that a space knows.
 func problemText(s *Space) string {
 	synctest.Wait()
@@ -259,7 +265,7 @@ func TestStreamGivesUp(t *testing.T) {
 		c.apply(data.AppendLimit(nil, limit))
 		o := openAlbum(t, c.open(), new(albumFaults).newFrozen)
 		o.Peek(func(a *frozenAlbum) { a.pages[0] = strings.Repeat("x", limit) })
-		c.delay = 10 * time.Millisecond
+		c.setDelay(10 * time.Millisecond)
 		addPages(t, o, 16)
 		peak := 0
 		for range 2000 {
@@ -286,7 +292,7 @@ func TestLinkedStates(t *testing.T) {
 			t.Errorf("with Freeze: %v", err)
 		}
 		o := openAlbum(t, c.open(), func() *album { return &album{shared, &f} })
-		c.delay = time.Millisecond
+		c.setDelay(time.Millisecond)
 		addPages(t, o, 15)
 		var last sync.WaitGroup
 		last.Go(func() { _, _ = o.Do(t.Context(), page) })

@@ -175,17 +175,26 @@ func TestMachineDeadWriter(t *testing.T) {
 			return state.Len("test", object)
 		}
 		done := 0
-		for first := length("notes" + data.SnapshotSuffix); length("notes"+data.SnapshotSuffix) == first; done++ {
+		first := length("notes" + data.SnapshotSuffix)
+		for ; !a.storing.Load(); done++ {
 			if _, err := a.Do(t.Context(), long); err != nil {
 				t.Fatal(err)
 			}
+			synctest.Wait()
+		}
+		for length("notes"+data.SnapshotSuffix) == first {
+			time.Sleep(10 * time.Microsecond)
 		}
 		c.mu.Lock()
 		_, head := state.Value("test", "notes"+data.SnapshotSuffix, data.HeadKey)
 		_, born := state.Value("test", "notes", data.BornKey)
-		c.drop = 1 // the program says no goodbye
+		c.drop = 2 * uploadWindow // the program sends no further piece, and says no goodbye
 		c.mu.Unlock()
 		dies.Close()
+		time.Sleep(100 * time.Millisecond)
+		c.mu.Lock()
+		c.drop = 0
+		c.mu.Unlock()
 		if head != born || length("notes") < done {
 			t.Fatalf("the snapshot is complete; %d entries after %d operations", length("notes"), done)
 		}
