@@ -36,6 +36,7 @@ func record(path string, list ...*Event) *Log {
 		l.Add(e)
 	}
 	l.Close()
+	<-l.done // Close does not wait for a slow disk
 	return l
 }
 
