@@ -47,7 +47,7 @@ func (r *replay) longestLog() int {
 func (r *replay) spare(budget int) int { return budget - spareBytes - 2*sizeOf(&r.base) }
 
 // logLimit returns the bytes of operations above which the log is full. It is at least maxLog, so that operations can
-// still make a state smaller whose snapshots fail.
+// still shrink a state whose snapshots fail.
 func (r *replay) logLimit() int {
 	limit := min(r.longestLog(), r.spare(r.budget().bytes))
 	if limit <= maxLog {
@@ -141,8 +141,8 @@ func (f *machineCopy) maybeClaim(l *logState) bool {
 	return begins
 }
 
-// shortenLog tries a snapshot in full data, because operations may have made the state smaller. A failure counts until
-// the log changes. It reports whether the log has become shorter.
+// shortenLog tries a snapshot in full data, because operations may have made the state smaller. After a failure, it
+// does not try again until the log changes. It reports whether the log has become shorter.
 func (f *machineCopy) shortenLog(ctx context.Context) bool {
 	before, err := f.logState(ctx)
 	isWorthwhile := before.bytes > pieceBytes && int64(before.bytes) != f.triedLog.Load()

@@ -96,7 +96,7 @@ func Load(codec Codec, fresh any, r io.Reader, table []byte) (machine any, err e
 	return empty.Elem().Interface(), err
 }
 
-// LoadDefault reads a snapshot of the default format for a type that has since got its own format. It returns nil
+// LoadDefault reads a snapshot of the default format for a type that has since gained its own format. It returns nil
 // unless the type's fields hold exactly the stored values.
 func LoadDefault(t reflect.Type, main, table []byte) (machine any) {
 	defer func() { _ = recover() }() // the method Restore gets its turn
