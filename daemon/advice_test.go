@@ -50,9 +50,9 @@ func TestAdviceFitsEmbedders(t *testing.T) {
 	a := (&Config{}).advice()
 	for _, name := range strings.Fields(`admin/findings admin/api_data server/control/voters server/control/await
 		server/host/lock_unix proto/replica/advice proto/replica/recover proto/replica/voters proto/node/data_status
-		proto/node/data_operator proto/node/data_voters proto/node/reach proto/datajson/import cli/data/export
-		cli/data/import cli/data/exact cli/data/file cli/data/machine cli/data/packed cli/data/revisions
-		cli/data/users_import cli/data/store proto/data/room proto/data/rosters proto/dataserver/guard
+		proto/node/data_operator proto/node/data_voters proto/node/reach proto/datajson/import backup/export
+		backup/import backup/exact backup/file backup/machine backup/packed backup/revisions
+		backup/users_import backup/store proto/data/room proto/data/rosters proto/dataserver/guard
 		proto/dataserver/large proto/dataserver/sessions_terms proto/session/reason`) {
 		file := must(parser.ParseFile(token.NewFileSet(), "../internal/"+name+".go", nil, 0))
 		ast.Inspect(file, func(n ast.Node) bool {

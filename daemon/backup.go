@@ -11,9 +11,8 @@ import (
 	"strings"
 
 	"evensong/client"
-	"evensong/internal/cli"
-	"evensong/internal/cli/data"
-	"evensong/internal/cli/kv"
+	"evensong/internal/backup"
+	"evensong/internal/shared/dataclient"
 )
 
 // ExportOptions are the options of [Daemon.Export]. The zero value saves everything.
@@ -33,13 +32,13 @@ type ExportOptions struct {
 // Export waits for a majority as long as ctx lasts. It fails if there is no data, or if [Config.AccessRules] hide a
 // space. After an error, discard the output: [Daemon.Import] refuses an incomplete backup.
 func (d *Daemon) Export(ctx context.Context, w io.Writer, o ExportOptions) error {
-	return d.failure("export", d.withSession(ctx, !o.Stale, func(ctx context.Context, s *kv.Session) (err error) {
-		var x data.Exported
-		options := data.ExportOptions{Stale: o.Stale, WithoutUsers: o.WithoutUsers}
+	return d.failure("export", d.withSession(ctx, !o.Stale, func(ctx context.Context, s *dataclient.Session) (err error) {
+		var x backup.Exported
+		options := backup.ExportOptions{Stale: o.Stale, WithoutUsers: o.WithoutUsers}
 		if o.Space == "" {
-			x, err = data.ExportAll(ctx, s, options, w)
+			x, err = backup.ExportAll(ctx, s, options, w)
 		} else {
-			x, err = data.Export(ctx, s, o.Space, options, w)
+			x, err = backup.Export(ctx, s, o.Space, options, w)
 		}
 		if err == nil && x.HiddenUsers {
 			err = errors.New("this process may not read etcd's users and roles; set the option WithoutUsers")
@@ -78,14 +77,14 @@ type ImportOptions struct {
 // about that size. If an import is interrupted, repeat it. [Config.AccessRules] must permit the reads and changes.
 func (d *Daemon) Import(ctx context.Context, r io.Reader, o ImportOptions) error {
 	var notes, summary strings.Builder
-	options := data.ImportOptions{
+	options := backup.ImportOptions{
 		File: "the backup", Space: o.Space, Exact: o.Exact, Replace: o.Replace, Keep: o.Keep, Edited: o.Edited,
-		WithoutUsers: o.WithoutUsers, Revisions: cmp.Or(data.Revisions(o.Revisions), data.LiftRevision), Notes: &notes,
+		WithoutUsers: o.WithoutUsers, Revisions: cmp.Or(backup.Revisions(o.Revisions), backup.LiftRevision), Notes: &notes,
 	}
 	err := options.Check()
 	if err == nil {
-		err = d.withSession(ctx, true, func(ctx context.Context, s *kv.Session) error {
-			return data.Import(ctx, s, r, options, &summary)
+		err = d.withSession(ctx, true, func(ctx context.Context, s *dataclient.Session) error {
+			return backup.Import(ctx, s, r, options, &summary)
 		})
 	}
 	log := d.host.Config().Logger
@@ -100,7 +99,7 @@ func (d *Daemon) Import(ctx context.Context, r io.Reader, o ImportOptions) error
 
 // withSession calls use with a session for requests. If ctx ends, the error matches ctx.Err.
 func (d *Daemon) withSession(ctx context.Context, needsMajority bool,
-	use func(context.Context, *kv.Session) error,
+	use func(context.Context, *dataclient.Session) error,
 ) error {
 	if needsMajority {
 		err := d.host.Control().AwaitUpdates(ctx)
@@ -117,7 +116,7 @@ func (d *Daemon) withSession(ctx context.Context, needsMajority bool,
 	untimed, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	err = use(untimed, kv.NewSession(conn, cli.Options{}))
+	err = use(untimed, dataclient.NewSession(conn))
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", ctx.Err(), err)

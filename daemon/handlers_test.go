@@ -17,8 +17,8 @@ import (
 	"testing/synctest"
 
 	"evensong/internal/admin"
+	"evensong/internal/backup"
 	"evensong/internal/cli"
-	"evensong/internal/cli/data"
 	"evensong/internal/cli/kv"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/proto/datajson"
@@ -146,7 +146,7 @@ func TestAdminSocket(t *testing.T) {
 	session := must(kv.Open(ctx, cli.Options{Address: must(reach.Embedded(ctx, noDefault))}))
 	defer session.Close()
 	must(session.Ask(ctx, datajson.Request{Do: datajson.DoAdd, Counter: "n"}))
-	must(data.ExportAll(ctx, session, data.ExportOptions{}, &out))
+	must(backup.ExportAll(ctx, session, backup.ExportOptions{}, &out))
 	for _, entry := range must(os.ReadDir(dir)) {
 		if runtime.GOOS != "windows" && must(entry.Info()).Mode() != fs.ModeSocket|0o600 {
 			t.Errorf("SOCKET: other users can open %s", entry.Name())

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/backup"
 	"evensong/internal/cli"
-	backup "evensong/internal/cli/data"
 	"evensong/internal/cli/kv"
 	"evensong/internal/proto/datajson"
 )

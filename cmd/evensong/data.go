@@ -11,11 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/backup"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/cli/data"
 	"evensong/internal/cli/kv"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/amount"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -46,26 +47,26 @@ func dataSession(cmd *cobra.Command) (open func(ctx context.Context) (*kv.Sessio
 }
 
 // dataSource is dataSession for commands that can also read a directory.
-func dataSource(cmd *cobra.Command) (open func(ctx context.Context, stale bool) (data.Session, error)) {
+func dataSource(cmd *cobra.Command) (open func(ctx context.Context, stale bool) (backup.Session, error)) {
 	dir := cmd.Flags().String("dir", "", "read the state `DIRECTORY` of a stopped daemon, instead of asking a running one")
 	_ = cmd.MarkFlagDirname("dir")
 	session := dataSession(cmd)
-	return func(ctx context.Context, stale bool) (data.Session, error) {
+	return func(ctx context.Context, stale bool) (backup.Session, error) {
 		if *dir == "" {
 			return session(ctx)
 		}
-		d, err := data.OpenDirectory(*dir, stale)
+		d, err := backup.OpenDirectory(*dir, stale)
 		if err == nil && d.Damage != nil {
 			cmd.PrintErrf("warning: %v\nLater updates are missing here. To list them: evensong data dropped --dir %s\n", d.Damage, *dir)
 		}
-		return d, err
+		return d, kv.Exit(err)
 	}
 }
 
 func dataExport() *cobra.Command {
 	var space, file string
 	var all bool
-	var o data.ExportOptions
+	var o backup.ExportOptions
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Write a space, or all replicated data, to a file",
@@ -112,7 +113,7 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 		space = spaceOrDefault(cmd, space)
 		ctx, stop := interruptible(cmd)
 		defer stop()
-		var s data.Session
+		var s backup.Session
 		if etcd == nil {
 			s, err = open(ctx, o.Stale)
 			if err != nil {
@@ -121,7 +122,7 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 			defer s.Close()
 		}
 		o.Progress = exportProgress(cmd, file)
-		var x data.Exported
+		var x backup.Exported
 		what := fmt.Sprintf("the space %q", space)
 		export := func(w io.Writer) (err error) {
 			switch {
@@ -129,16 +130,16 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 				x, err = exportEtcd(ctx, *etcd, o, w)
 				what = etcd.URL
 			case all:
-				x, err = data.ExportAll(ctx, s, o, w)
+				x, err = backup.ExportAll(ctx, s, o, w)
 				what = amount.Of(x.Spaces, "space")
 			default:
-				x, err = data.Export(ctx, s, space, o, w)
+				x, err = backup.Export(ctx, s, space, o, w)
 			}
 			return err
 		}
 		switch out := cmd.OutOrStdout(); {
 		case file != "-":
-			err = data.WriteFile(file, export)
+			err = backup.WriteFile(file, export)
 		case isTerminal(out):
 			err = export(termsafe.Writer(out))
 		default:
@@ -152,19 +153,19 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 			cmd.PrintErrf("this export leaves out %s; to save everything, use --all\n", x.Omitted)
 		}
 		if err == nil && x.HiddenUsers {
-			advice := data.OnlyRoot
+			advice := backup.OnlyRoot.String()
 			if etcd != nil {
 				advice = "to save them, log in as a user with the role root"
 			}
 			cmd.PrintErrf("this export leaves out etcd's users and roles; %s\n", advice)
 		}
-		return err
+		return kv.Exit(err)
 	}
 	return cmd
 }
 
 // exportProgress returns the progress of an export; nil: the standard error is the output file.
-func exportProgress(cmd *cobra.Command, file string) *data.Progress {
+func exportProgress(cmd *cobra.Command, file string) *backup.Progress {
 	target := infoOf(cmd.OutOrStdout())
 	if file != "-" {
 		target, _ = os.Stat(file) // a new file is not the standard error
@@ -175,8 +176,8 @@ func exportProgress(cmd *cobra.Command, file string) *data.Progress {
 	return newProgress(cmd)
 }
 
-func newProgress(cmd *cobra.Command) *data.Progress {
-	return data.NewProgress(cmd.ErrOrStderr(), isTerminal(cmd.ErrOrStderr()))
+func newProgress(cmd *cobra.Command) *backup.Progress {
+	return backup.NewProgress(cmd.ErrOrStderr(), isTerminal(cmd.ErrOrStderr()))
 }
 
 // infoOf describes the file of an input or output; nil: it has none.
@@ -218,7 +219,7 @@ func dataSpaces() *cobra.Command {
 }
 
 func dataImport() *cobra.Command {
-	var o data.ImportOptions
+	var o backup.ImportOptions
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
 		Short: "Restore an export, or a snapshot of etcd",
@@ -261,7 +262,7 @@ stay closed to clients without a login. Repeat the command as root at a daemon's
 	cmd.Flags().BoolVar(&o.Exact, "exact", false, "replace each space of the file as a whole: delete what the file lacks")
 	cmd.Flags().BoolVar(&o.Edited, "edited", false, "accept a file that you have edited: ignore its checksum")
 	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave etcd's users and roles as they are")
-	revisions := []string{string(data.LiftRevision), string(data.KeepRevision), string(data.RenumberKeys)}
+	revisions := []string{string(backup.LiftRevision), string(backup.KeepRevision), string(backup.RenumberKeys)}
 	cmd.Flags().StringVar((*string)(&o.Revisions), "revisions", revisions[0],
 		"`MODE` for the revisions of etcd's keys: lift, keep or renumber")
 	_ = cmd.RegisterFlagCompletionFunc("revisions",
@@ -271,7 +272,7 @@ stay closed to clients without a login. Repeat the command as root at a daemon's
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := o.Check()
 		if err != nil {
-			return err
+			return kv.Exit(err)
 		}
 		o.EmptySpace, o.Notes = needSpace(cmd) != nil, cmd.ErrOrStderr()
 		in := cmd.InOrStdin()
@@ -290,7 +291,7 @@ stay closed to clients without a login. Repeat the command as root at a daemon's
 		switch {
 		case info == nil:
 		case info.IsDir() && len(args) > 0:
-			return data.DirectoryError(args[0])
+			return kv.Exit(data.DirectoryError(args[0]))
 		case info.Mode().IsRegular():
 			o.FileBytes = info.Size()
 		}
@@ -303,7 +304,7 @@ stay closed to clients without a login. Repeat the command as root at a daemon's
 		defer s.Close()
 		o.Progress = newProgress(cmd)
 		defer o.Progress.Clear()
-		return importAny(ctx, s, in, o, cmd.OutOrStdout())
+		return kv.Exit(importAny(ctx, s, in, o, cmd.OutOrStdout()))
 	}
 	return cmd
 }

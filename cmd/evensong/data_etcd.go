@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/cmd/evensong/internal/frometcd"
+	"evensong/internal/backup"
 	"evensong/internal/cli"
-	"evensong/internal/cli/data"
 )
 
 // etcdSource adds the flags with which "data export" reads an etcd. The function returns nil without --etcd. It reads
@@ -55,21 +55,21 @@ func etcdSource(cmd *cobra.Command) func() (*frometcd.Options, error) {
 }
 
 // exportEtcd writes an export of an etcd.
-func exportEtcd(ctx context.Context, from frometcd.Options, o data.ExportOptions, w io.Writer) (data.Exported, error) {
+func exportEtcd(ctx context.Context, from frometcd.Options, o backup.ExportOptions, w io.Writer) (backup.Exported, error) {
 	from.Progress = o.Progress
 	c, err := frometcd.Dial(ctx, from)
 	if err != nil {
-		return data.Exported{}, err
+		return backup.Exported{}, err
 	}
 	defer c.Close()
-	return data.ExportEtcd(ctx, c, o, w)
+	return backup.ExportEtcd(ctx, c, o, w)
 }
 
 // importAny imports an export, or a snapshot of etcd.
-func importAny(ctx context.Context, t data.Target, in io.Reader, o data.ImportOptions, out io.Writer) error {
+func importAny(ctx context.Context, t backup.Target, in io.Reader, o backup.ImportOptions, out io.Writer) error {
 	file := frometcd.NewInput(in)
 	if !file.IsSnapshot() {
-		return data.Import(ctx, t, file, o, out)
+		return backup.Import(ctx, t, file, o, out)
 	}
 	file.WithoutUsers = o.WithoutUsers
 	file.Progress = o.Progress
@@ -81,10 +81,10 @@ func importAny(ctx context.Context, t data.Target, in io.Reader, o data.ImportOp
 				"so a damaged value would go unnoticed. "+
 				"After a crash, the database of an etcd can also lack the last writes.\n", o.File)
 		}
-		return data.ImportSnapshot(ctx, t, &s.EtcdSnapshot, o, out)
+		return backup.ImportSnapshot(ctx, t, &s.EtcdSnapshot, o, out)
 	})
 	if err != nil && !wasRead {
-		return data.Unreadable(o.File, err)
+		return backup.Unreadable(o.File, err)
 	}
 	return err
 }

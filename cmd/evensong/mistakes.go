@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"evensong/internal/cli/amount"
 	"evensong/internal/server/config"
+	"evensong/internal/shared/amount"
 )
 
 // These functions explain typing mistakes: the mistake, its place, and the correct text. The errors of cobra and pflag

@@ -29,6 +29,9 @@ var moved = strings.NewReplacer(
 	"json internal/config.", "json internal/server/config.", "json internal/events.", "json internal/admin/history.",
 	"json internal/ping.", "json internal/admin/ping.", "json internal/proto/serve.", "json internal/proto/datajson.",
 	"json internal/proto/dataserver.", "json internal/proto/datajson.",
+	"json internal/cli/data.dropped", "json internal/cli/data.dropped", "json internal/cli/data.", "json internal/backup.",
+	"json internal/tools/data.dropped", "json internal/cli/data.dropped",
+	"json internal/tools/data.", "json internal/backup.",
 	"json internal/tools/link.", "json internal/cli/udptest.", "json internal/tools/", "json internal/cli/",
 	" events.", " history.", "]events.", "]history.", "*events.", "*history.", "*link.", "*udptest.",
 )

@@ -28,10 +28,10 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/cli/load"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/server/host"
+	"evensong/internal/shared/amount"
 )
 
 // Defaults of Config.

@@ -12,8 +12,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"evensong/internal/cli/amount"
 	"evensong/internal/cli/latency"
+	"evensong/internal/shared/amount"
 )
 
 // Report is the result of a benchmark. Times are in seconds.

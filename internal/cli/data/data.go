@@ -1,17 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package data is the logic of backups of replicated data, for "evensong data" and for package daemon.
-//
-//	export.go  writes a backup                  file.go       reads one, and knows its form
-//	import.go  restores it                      directory.go  reads the data of a stopped daemon
-//	dropped.go lists dropped updates            machine.go    restores state machines
-//	etcd.go    takes data of an etcd            store.go      restores the keys of etcd's clients
-//	exact.go   replaces whole spaces            users*.go     saves and restores etcd's users and roles
-//	room.go    checks that an import fits       revisions.go  chooses the revisions of etcd's keys
-//	compare.go compares the file with a space   write.go      writes maps and counters
-//	space.go   keeps the entries of a file      table.go      sorts these entries
-//	packed.go  recognizes compressed files      spool.go      keeps the sorted entries in a temporary file
-//	progress.go reports the progress
+// Package data prints the lists of "evensong data". Package backup has the logic of exports and imports.
 package data
 
 import (
@@ -19,11 +8,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"text/tabwriter"
 
+	"evensong/internal/backup"
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/dataclient"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -31,19 +23,11 @@ func fail(code int, format string, a ...any) error {
 	return cli.Exit(code, fmt.Errorf(format, a...))
 }
 
-// Entries returns a number of entries as text.
-func Entries(n int) string {
-	if n == 1 {
-		return "1 entry"
-	}
-	return fmt.Sprintf("%d entries", n)
-}
-
 // Spaces lists the spaces that have data, as a table or in JSON.
-func Spaces(ctx context.Context, s Session, asJSON bool, w io.Writer) error {
-	all, _, err := kv.ListSpaces(ctx, s)
+func Spaces(ctx context.Context, s dataclient.Asker, asJSON bool, w io.Writer) error {
+	all, _, err := dataclient.ListSpaces(ctx, s)
 	if err != nil {
-		return err
+		return kv.Exit(err)
 	}
 	if asJSON {
 		return json.NewEncoder(w).Encode(all)
@@ -56,10 +40,15 @@ func Spaces(ctx context.Context, s Session, asJSON bool, w io.Writer) error {
 	return tw.Flush()
 }
 
-// name is an entry as users see it.
-func name(l *datajson.Line) string {
-	if l.Counter != "" {
-		return termsafe.Name(l.Counter)
+// DirectoryError returns the error for the import of a directory. It names the file to import.
+func DirectoryError(path string) error {
+	for _, inside := range []string{"member/snap/db", "snap/db", "db"} {
+		file := filepath.Join(path, inside)
+		info, err := os.Stat(file)
+		if err == nil && info.Mode().IsRegular() {
+			return backup.Unreadable(path, fmt.Errorf("it is a directory of etcd; stop that etcd, and import %s", file))
+		}
 	}
-	return termsafe.Name(l.Map + "/" + l.Key)
+	return backup.Unreadable(path, fmt.Errorf("it is a directory; name an export, a snapshot or etcd's member/snap/db. "+
+		"For the state directory of a daemon, first run: evensong data export --all --dir %s -f FILE", path))
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"evensong/internal/backup"
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
@@ -49,16 +50,17 @@ var operations = map[store.WriteVerb]string{
 }
 
 // Dropped lists the updates that a daemon has dropped from its log, as a table or in JSON. If the list itself is
-// damaged, the error follows its intact part. path is as for OpenDirectory.
+// damaged, the error follows its intact part. path is as for backup.OpenDirectory.
 func Dropped(path string, asJSON bool, w io.Writer) error {
-	items, err := wal.ReadDropped(wal.Folder(dataFiles(path)))
+	items, err := wal.ReadDropped(wal.Folder(backup.DataFiles(path)))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return fail(cli.ExitFailure, "there is no directory %s", path)
 	case err != nil && !errors.Is(err, wal.ErrDamaged):
 		return fail(cli.ExitFailure, "%s: %w", path, err)
 	}
-	if owner, _ := wal.Owner(wal.Folder(dataFiles(path))); owner == 0 && len(items) == 0 && err == nil {
+	owner, _ := wal.Owner(wal.Folder(backup.DataFiles(path)))
+	if owner == 0 && len(items) == 0 && err == nil {
 		return fail(cli.ExitFailure, "%s has no replicated data", path)
 	}
 	changes := []droppedChange{}

@@ -3,6 +3,7 @@
 package data
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -65,7 +66,8 @@ func TestDropped(t *testing.T) {
 	shorten("dropped")
 	err = Dropped(dir, true, &out)
 	want = `{"began":"1970-01-01T00:00:01Z","position":12,"operation":"put","space":"main","object":"m","key":"b","text":"paid","conditional":true}`
-	if status(err) != cli.ExitFailure || !strings.Contains(out.String(), want) {
+	exit, _ := errors.AsType[*cli.ExitError](err)
+	if exit == nil || exit.Code != cli.ExitFailure || !strings.Contains(out.String(), want) {
 		t.Errorf("a damaged list: %v\n%s", err, &out)
 	}
 	if err := Dropped(filepath.Join(dir, "typo"), false, &out); err == nil || !strings.Contains(err.Error(), "there is no directory") {

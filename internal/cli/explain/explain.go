@@ -15,9 +15,9 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/proto/evs"
+	"evensong/internal/shared/amount"
 )
 
 // The summary of a change in a large cluster has at most so many causes of one kind, and so many events for each.

@@ -18,9 +18,9 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/cli/load"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/amount"
 )
 
 // Defaults: the values of Spread.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/cli/amount"
 	"evensong/internal/cli/latency"
+	"evensong/internal/shared/amount"
 )
 
 // Report is the result of a flood. Times are in seconds.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/cli/amount"
 	"evensong/internal/cli/latency"
 	"evensong/internal/cli/load"
+	"evensong/internal/shared/amount"
 )
 
 // Types of a flood's messages.

@@ -18,9 +18,9 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/amount"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -154,23 +154,6 @@ func (s *Session) entries(ctx context.Context, r datajson.Request) ([]datajson.E
 		}
 	}
 	return all, nil
-}
-
-// ListSpaces returns the spaces that have data. hidden says that there are others, which the session may not read.
-func ListSpaces(ctx context.Context, s Asker) (all []datajson.Entry, hidden bool, err error) {
-	all = []datajson.Entry{}
-	r := datajson.Request{Do: datajson.DoSpaces, Limit: datajson.MaxPage}
-	for more := true; more; {
-		a, err := s.Ask(ctx, r)
-		if err != nil {
-			return nil, false, err
-		}
-		all, hidden = append(all, a.Entries...), hidden || a.Hidden
-		if more = a.More && len(a.Entries) > 0; more {
-			r.After = all[len(all)-1].Space
-		}
-	}
-	return all, hidden, nil
 }
 
 // List prints the entries of a map, or without one the maps and counters of the space, and returns their number. It

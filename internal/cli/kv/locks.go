@@ -17,6 +17,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/dataclient"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -120,7 +121,8 @@ func (s *Session) Locks(ctx context.Context, space string, o Output) error {
 	if space == "" {
 		var hidden bool
 		var err error
-		if spaces, hidden, err = ListSpaces(ctx, s); err != nil {
+		spaces, hidden, err = dataclient.ListSpaces(ctx, s)
+		if err != nil {
 			return err
 		}
 		if hidden {
@@ -225,7 +227,7 @@ func (s *Session) Break(ctx context.Context, space, object string, o Output) err
 // elsewhere names the other spaces that have a lock or an election, one on each line. It is only a hint, so it skips
 // the spaces that it cannot read.
 func (s *Session) elsewhere(ctx context.Context, space, object string) string {
-	spaces, _, _ := ListSpaces(ctx, s)
+	spaces, _, _ := dataclient.ListSpaces(ctx, s)
 	var lines []string
 	for _, e := range spaces {
 		a, err := s.Ask(ctx, datajson.Request{Do: datajson.DoList, Space: e.Space, Map: object, Limit: 1, Stale: true})

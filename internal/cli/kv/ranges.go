@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/amount"
 	"evensong/internal/shared/termsafe"
 )
 

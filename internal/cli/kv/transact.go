@@ -19,6 +19,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/dataclient"
 	"evensong/internal/shared/termsafe"
 	"evensong/internal/shared/textfile"
 )
@@ -305,7 +306,7 @@ func (s *Session) find(ctx context.Context, t *Transaction, e expected) (datajso
 	default:
 		return a, err
 	}
-	return a, Outcome(&a)
+	return a, Exit(dataclient.Outcome(&a))
 }
 
 // equals compares the value of an answer. Programs can write the same JSON in different ways.

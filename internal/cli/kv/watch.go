@@ -14,8 +14,8 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/amount"
 	"evensong/internal/shared/termsafe"
 	"evensong/replicated"
 )

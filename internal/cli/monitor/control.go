@@ -15,7 +15,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 )
 
 // ParseComponents parses a partition such as a,b/c. Slashes separate components, and commas separate daemons.

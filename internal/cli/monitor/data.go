@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 )
 
 // dataText describes the state of the replicated data. Without voters, it says how to set them.

@@ -13,8 +13,8 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/server/config"
+	"evensong/internal/shared/amount"
 )
 
 // Members prints the configuration, and the daemons of the file that are not in it.

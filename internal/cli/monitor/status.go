@@ -15,10 +15,10 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/path"
 	"evensong/internal/server/config"
+	"evensong/internal/shared/amount"
 )
 
 // Status prints the status of daemons: once, or repeatedly every interval until ctx ends.

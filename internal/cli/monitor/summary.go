@@ -12,8 +12,8 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
-	"evensong/internal/cli/amount"
 	"evensong/internal/proto/path"
+	"evensong/internal/shared/amount"
 )
 
 // A person at a terminal gets at most ten lines about a healthy cluster of any size. Each trouble adds its lines.

@@ -13,7 +13,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 )
 
 // Report is the status of one daemon, or the reason for its absence.

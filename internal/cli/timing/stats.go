@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 )
 
 // Stats describes some times, in seconds.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 )
 
 // Defaults: the values of Spread.

@@ -11,7 +11,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 	"evensong/internal/shared/termsafe"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/amount"
 )
 
 // Publication holds the settings of "evensong pub". It sends one message, or a message for each line of an input.

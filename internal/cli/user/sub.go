@@ -13,7 +13,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 )
 
 // Format is how a subscription prints events.

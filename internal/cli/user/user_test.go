@@ -22,7 +22,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 	"evensong/internal/testing/testwait"
 )
 

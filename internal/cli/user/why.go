@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"evensong/client"
-	"evensong/internal/cli/amount"
+	"evensong/internal/shared/amount"
 	"evensong/internal/shared/termsafe"
 )
 

@@ -24,6 +24,7 @@ const everything = "everything above"
 //
 // Tests are free, except that the language forbids cycles: a test of the client may start a daemon.
 var policy = []struct{ name, dir, may string }{
+	{"advice", "internal/proto/advice", ""},
 	{"prefetch", "internal/proto/prefetch", ""},
 	{"shares", "internal/proto/shares", ""},
 	{"buf", "internal/proto/buf", ""},
@@ -86,11 +87,11 @@ var policy = []struct{ name, dir, may string }{
 	{"statecodec", "internal/shared/statecodec", ""},
 	{"replicated", "replicated", "vsync data inproc statecodec"},
 	{"cli", "internal/cli", "client config"},
-	{"amount", "internal/cli/amount", ""},
+	{"amount", "internal/shared/amount", ""},
 	{"scratch", "internal/shared/scratch", ""},
-	{"kv", "internal/cli/kv", "cli amount replicated termsafe"},
-	{"backup", "internal/cli/data", "kv scratch wal"},
-	{"daemon", "daemon", "setup backup"},
+	{"dataclient", "internal/shared/dataclient", "client datajson advice"},
+	{"backup", "internal/backup", "dataclient dataserver amount password scratch termsafe textfile wal"},
+	{"daemon", "daemon", "setup backup replicated"},
 	{"evensongtest", "evensongtest", "sim replicated"},
 
 	{"docs", "docs", ""},                                                    // the manual's pages, for the program
@@ -126,7 +127,8 @@ var forbidden = []struct{ from, to, why string }{
 	{"session", "groups", "a session is one client's conversation; node routes between the two"},
 	{"ring", "membership", "a ring orders within a membership that somebody else agreed on"},
 	{"client", "host", "an application does not carry a daemon"},
-	{"daemon", "commands", "an embedded daemon shares only the logic of backups with the commands"},
+	{"daemon", "cli", "the library sits below the commands, and has no exit codes"},
+	{"daemon", "commands", "the library sits below the commands"},
 	{"host", "sim", "what runs in production does not know that it can be simulated"},
 }
 

@@ -69,7 +69,7 @@ func readRevision(b []byte) (revision int64, isDelete bool, err error) {
 	return int64(binary.BigEndian.Uint64(b)), isDelete, nil
 }
 
-// history implements data.EtcdSnapshot.History. A key whose lease is missing never ends in etcd, so it loses that
+// history implements backup.EtcdSnapshot.History. A key whose lease is missing never ends in etcd, so it loses that
 // lease.
 func (d *database) history(ctx context.Context, leases []store.LeaseInfo,
 	visit func(*store.KeyValue, bool) error,

@@ -28,8 +28,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"evensong/internal/backup"
 	"evensong/internal/cli"
-	"evensong/internal/cli/data"
 	store "evensong/internal/proto/data"
 	"evensong/internal/shared/scratch"
 	"evensong/internal/shared/termsafe"
@@ -48,7 +48,7 @@ type Options struct {
 	TLS            cli.TLS
 	User, Password string
 	Timeout        time.Duration // of connecting
-	Progress       *data.Progress
+	Progress       *backup.Progress
 }
 
 // advice has the next steps after errors, by a part of their texts. The first match counts.
@@ -66,7 +66,7 @@ var advice = [][2]string{
 	{"connection error", "use https:// in the URL if etcd uses TLS, and otherwise http://; check --cert and --key"},
 }
 
-// A Client is a connection to an etcd. It implements data.Etcd.
+// A Client is a connection to an etcd. It implements backup.Etcd.
 type Client struct {
 	Options
 	conn  *grpc.ClientConn
@@ -186,7 +186,7 @@ func (c *Client) explain(err error) error {
 	return e
 }
 
-// Leases implements data.Etcd.
+// Leases implements backup.Etcd.
 func (c *Client) Leases(ctx context.Context) (ids []int64, err error) {
 	var a pb.LeaseLeasesResponse
 	err = c.call(ctx, pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{}, &a)
@@ -196,22 +196,22 @@ func (c *Client) Leases(ctx context.Context) (ids []int64, err error) {
 	return ids, c.explain(err)
 }
 
-// Lease implements data.Etcd.
+// Lease implements backup.Etcd.
 func (c *Client) Lease(ctx context.Context, id int64) (granted, left int64, err error) {
 	var a pb.LeaseTimeToLiveResponse
 	err = c.call(ctx, pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{ID: id}, &a)
 	return a.GrantedTTL, a.TTL, c.explain(err)
 }
 
-// Range implements data.Etcd.
-func (c *Client) Range(ctx context.Context, from []byte, limit int, revision int64) (data.EtcdPage, error) {
+// Range implements backup.Etcd.
+func (c *Client) Range(ctx context.Context, from []byte, limit int, revision int64) (backup.EtcdPage, error) {
 	var a pb.RangeResponse
 	q := &pb.RangeRequest{Key: from, RangeEnd: []byte{0}, Limit: int64(limit), Revision: revision}
 	err := c.call(ctx, pb.KV_Range_FullMethodName, q, &a)
 	if status.Code(err) == codes.ResourceExhausted && limit > 1 {
-		return data.EtcdPage{}, data.ErrLargeAnswer
+		return backup.EtcdPage{}, backup.ErrLargeAnswer
 	}
-	page := data.EtcdPage{Revision: a.GetHeader().GetRevision(), More: a.More}
+	page := backup.EtcdPage{Revision: a.GetHeader().GetRevision(), More: a.More}
 	for _, kv := range a.Kvs {
 		page.Keys = append(page.Keys, store.KeyValue{
 			Key: kv.Key, Value: kv.Value, Lease: kv.Lease,
@@ -221,7 +221,7 @@ func (c *Client) Range(ctx context.Context, from []byte, limit int, revision int
 	return page, c.explain(err)
 }
 
-// Auth implements data.Etcd. Only a snapshot has the hashes of the passwords, so it takes one if there are any users or
+// Auth implements backup.Etcd. Only a snapshot has the hashes of the passwords, so it takes one if there are any users or
 // roles. Lists and snapshots both need the role root.
 func (c *Client) Auth(ctx context.Context) (*store.Auth, error) {
 	var users pb.AuthUserListResponse

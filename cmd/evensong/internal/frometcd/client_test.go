@@ -24,8 +24,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"evensong/internal/backup"
 	"evensong/internal/cli"
-	"evensong/internal/cli/data"
 	"evensong/internal/testing/testcert"
 )
 
@@ -105,13 +105,13 @@ func (e *fakeEtcd) serve(_ any, stream grpc.ServerStream) error {
 	return stream.SendMsg(a)
 }
 
-func export(t *testing.T, o Options, w io.Writer) (data.Exported, error) {
+func export(t *testing.T, o Options, w io.Writer) (backup.Exported, error) {
 	c, err := Dial(t.Context(), o)
 	if err != nil {
-		return data.Exported{}, err
+		return backup.Exported{}, err
 	}
 	defer c.Close()
-	return data.ExportEtcd(t.Context(), c, data.ExportOptions{}, w)
+	return backup.ExportEtcd(t.Context(), c, backup.ExportOptions{}, w)
 }
 
 func TestExport(t *testing.T) {

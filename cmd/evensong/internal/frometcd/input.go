@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/bbolt"
 	bberrors "go.etcd.io/bbolt/errors"
 
-	"evensong/internal/cli/data"
+	"evensong/internal/backup"
 	"evensong/internal/shared/scratch"
 )
 
@@ -43,7 +43,7 @@ func damaged(format string, a ...any) error {
 
 // A Snapshot is the content of a file.
 type Snapshot struct {
-	data.EtcdSnapshot
+	backup.EtcdSnapshot
 	HasChecksum bool
 }
 
@@ -51,7 +51,7 @@ type Snapshot struct {
 type Input struct {
 	// WithoutUsers leaves out the users and roles of a snapshot, also those that the daemons would refuse.
 	WithoutUsers bool
-	Progress     *data.Progress
+	Progress     *backup.Progress
 	*bufio.Reader
 	from io.Reader
 }
@@ -116,7 +116,7 @@ type database struct {
 }
 
 // readDatabase checks a file, and calls use. It may close the file.
-func readDatabase(ctx context.Context, f *os.File, ignoresChecksum bool, progress *data.Progress,
+func readDatabase(ctx context.Context, f *os.File, ignoresChecksum bool, progress *backup.Progress,
 	use func(*database) error,
 ) (err error) {
 	info, err := f.Stat()

@@ -13,7 +13,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"evensong/internal/cli/data"
+	"evensong/internal/backup"
 )
 
 // bbolt trusts its pages. A wrong offset makes it read other memory, and a cycle makes it allocate without end. Its own
@@ -119,7 +119,7 @@ type checker struct {
 type file struct {
 	io.ReaderAt
 	size     int64
-	progress *data.Progress // counts the bytes of the pages
+	progress *backup.Progress // counts the bytes of the pages
 }
 
 // A tree is the state of the walk through one bucket.

@@ -1,0 +1,218 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/cli"
+	"evensong/internal/cli/kv"
+	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/config"
+	"evensong/internal/server/setup"
+	"evensong/internal/server/wal"
+	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testwait"
+)
+
+// startDaemon starts a daemon without package daemon, which imports this package.
+func startDaemon(t *testing.T, dir string) *setup.Daemon {
+	c := setup.Loopback("export", []uint16{0}, func(int) string { return "d" })
+	c.Local = config.Local{Listen: []string{"127.0.0.1:0"}, UnixSockets: []string{}, StateDir: dir}
+	cfg, build, err := setup.Assemble(&c, 0, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return must(setup.Start(cfg, build))(t)
+}
+
+func open(t *testing.T, d *setup.Daemon) *kv.Session {
+	s, err := kv.Open(t.Context(), cli.Options{Address: d.ListenAddrs()[0].String(), Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// TestDirectory: the state directory of a daemon has the daemon's data, with and without snapshots. Reading changes
+// nothing there.
+func TestDirectory(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := OpenDirectory(dir, false); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "has no replicated data") {
+		t.Errorf("an empty directory: %v", err)
+	}
+	value := []byte(`"` + strings.Repeat("x", 1e6) + `"`)
+	for round := range testlong.Size(t, 1, 2) { // only the second round has a snapshot
+		d := startDaemon(t, dir)
+		s := open(t, d)
+		for i := range 3 + 15*round { // the second time more than the log keeps, in few entries
+			r := datajson.Request{Do: datajson.DoPut, Map: fmt.Sprint("m", round), Key: fmt.Sprint("k", i%2), Value: value}
+			if _, err := s.Ask(t.Context(), r); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "visits"}); err != nil {
+			t.Fatal(err)
+		}
+		entries := func(s Session) string {
+			var out strings.Builder
+			if _, err := Export(t.Context(), s, "main", ExportOptions{}, &out); err != nil {
+				t.Fatal(err)
+			}
+			lines := strings.SplitAfter(out.String(), "\n")
+			return strings.Join(lines[1:len(lines)-2], "")
+		}
+		want := entries(s)
+		testwait.Until(t, func() bool {
+			files, _ := filepath.Glob(filepath.Join(dir, "data", "snapshot-*"))
+			return len(files) == round
+		}, round, " snapshots")
+		s.Close()
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
+		paths := []string{dir, filepath.Join(dir, "data"), dir}
+		for _, path := range paths[:3-2*round] { // much data takes long with the race detector
+			stored, err := OpenDirectory(path, false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := entries(stored); got != want {
+				t.Errorf("round %d: %s has %d bytes, want %d", round, path, len(got), len(want))
+			}
+		}
+	}
+}
+
+// TestDamagedDirectory: on request, the data before a damage on the disk can be saved.
+func TestDamagedDirectory(t *testing.T) {
+	dir := t.TempDir()
+	d := startDaemon(t, dir)
+	s := open(t, d)
+	for i := range 20 {
+		r := datajson.Request{Do: datajson.DoPut, Map: "m", Key: fmt.Sprint("k", i), Bytes: bytes.Repeat([]byte("x"), 1000)}
+		if _, err := s.Ask(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Close()
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	files, err := filepath.Glob(filepath.Join(dir, "data", "log-*"))
+	if err != nil || len(files) == 0 {
+		t.Fatal(files, err)
+	}
+	content, err := os.ReadFile(files[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	copy(content[len(content)/2:], "damaged")
+	if err := os.WriteFile(files[0], content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := OpenDirectory(dir, false); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "add --stale") {
+		t.Errorf("%v", err)
+	}
+	stored, err := OpenDirectory(dir, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	if x, err := Export(t.Context(), stored, "main", ExportOptions{Stale: true}, &out); err != nil || x.Entries < 5 || x.Entries > 15 {
+		t.Errorf("%+v, %v", x, err)
+	}
+}
+
+// TestMissingSnapshot: a directory without its snapshot counts as damaged, not as missing.
+func TestMissingSnapshot(t *testing.T) {
+	dir := t.TempDir()
+	log, _, err := wal.Open(wal.Folder(dir), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := replica.Nothing()
+	c.Epoch, c.Committed, c.From, c.Snapshot = 1, 5, 5, &replica.Snapshot{At: 5}
+	if err := log.Write(c); err != nil {
+		t.Fatal(err)
+	}
+	log.Close()
+	files, _ := filepath.Glob(filepath.Join(dir, "snapshot-*"))
+	if len(files) != 1 || os.Remove(files[0]) != nil {
+		t.Fatal(files)
+	}
+	if _, err := OpenDirectory(dir, false); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "damaged") {
+		t.Error(err)
+	}
+}
+
+// TestWhileWritten: a program changes the first entry of a space and then the last one, again and again. In each
+// export of a real daemon, the first one is at most one change ahead.
+func TestWhileWritten(t *testing.T) {
+	d := startDaemon(t, "")
+	defer d.Close()
+	reader, writer := open(t, d), open(t, d)
+	defer reader.Close()
+	defer writer.Close()
+	var file strings.Builder
+	file.WriteString(`{"format":"evensong data 1","space":"main"}` + "\n")
+	for i := range 2000 { // several pages
+		fmt.Fprintf(&file, `{"map":"m","key":"k%d","value":"%s"}`+"\n", i, strings.Repeat("x", 1000))
+	}
+	if err := Import(t.Context(), writer, strings.NewReader(file.String()), ImportOptions{Edited: true}, &strings.Builder{}); err != nil {
+		t.Fatal(err)
+	}
+	stop, written := make(chan struct{}), make(chan int64, 1)
+	go func() {
+		n := int64(0)
+		for {
+			select {
+			case <-stop:
+				written <- n
+				return
+			default:
+			}
+			n++
+			for _, name := range []string{"a", "z"} {
+				if _, err := writer.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: name}); err != nil {
+					t.Error(err)
+				}
+			}
+		}
+	}()
+	var last int64
+	for range 5 {
+		var out bytes.Buffer
+		if _, err := Export(t.Context(), reader, "main", ExportOptions{}, &out); err != nil {
+			t.Fatal(err)
+		}
+		b, err := read(t, &out, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		count := func(name string) int64 {
+			for c := b.spaces[0].cursor(t.Context(), ""); c.next(); {
+				if c.Counter == name {
+					return c.Count
+				}
+			}
+			return 0
+		}
+		if a, z := count("a"), count("z"); a != z && a != z+1 || a < last {
+			t.Errorf("the first entry is %d, and the last one %d", a, z)
+		} else {
+			last = a
+		}
+	}
+	close(stop)
+	if n := <-written; last == 0 || n <= last {
+		t.Errorf("%d changes, the last export has %d", n, last)
+	}
+}

@@ -1,0 +1,390 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"evensong/internal/proto/advice"
+	store "evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
+	"evensong/internal/server/wal"
+	"evensong/internal/shared/amount"
+	"evensong/internal/shared/dataclient"
+	"evensong/internal/shared/errno"
+	"evensong/internal/shared/termsafe"
+)
+
+// Session is a session with a daemon, or a Directory.
+type Session interface {
+	Ask(ctx context.Context, r datajson.Request) (datajson.Answer, error)
+	Close() error
+}
+
+// Exported describes a finished export.
+type Exported struct {
+	Entries  int // of maps, and counters
+	Spaces   int
+	Machines int    // in the file
+	Leases   int    // that etcd's clients have granted
+	Omitted  string // names the data that the file lacks; empty: there is none
+
+	Users, Roles int  // of etcd's clients
+	HiddenUsers  bool // there may be users and roles, but the exporter may not read them
+}
+
+// ExportOptions are the options of an export.
+type ExportOptions struct {
+	Stale        bool // use the daemon's own copy, however old it is
+	WithoutUsers bool // leave out etcd's users and roles
+	Progress     *Progress
+}
+
+// exporter writes a backup.
+type exporter struct {
+	Exported
+	s     Session
+	out   io.Writer // the file and sum
+	sum   hash.Hash
+	lines int    // with entries, also those of state machines
+	users []byte // lines with etcd's users and roles
+
+	progress *Progress
+}
+
+func newExporter(s Session, o ExportOptions, w io.Writer) *exporter {
+	sum := sha256.New()
+	return &exporter{s: s, out: io.MultiWriter(w, sum), sum: sum, progress: o.Progress}
+}
+
+// Export writes the maps and counters of a space, as they were at one position of the order. If there are none, it
+// fails.
+func Export(ctx context.Context, s Session, space string, o ExportOptions, w io.Writer) (Exported, error) {
+	x := newExporter(s, o, w)
+	if space == store.StoreSpace {
+		err := x.askUsers(ctx, o)
+		if err != nil {
+			return x.Exported, err
+		}
+	}
+	err := x.space(ctx, datajson.Request{Space: space, Stale: o.Stale}, func(a *datajson.Answer) error {
+		format := formatOne
+		if a.Format > 1 { // 0.1.0 must refuse the file
+			format = formatTwo
+		}
+		return writeJSON(x.out, &header{Format: x.format(format), Space: space, Position: a.Version, Time: now()})
+	})
+	if err != nil {
+		return x.Exported, err
+	}
+	machines, err := listMachines(ctx, s, space)
+	switch {
+	case err != nil:
+		return x.Exported, err
+	case x.Spaces == 0 && len(machines) > 0:
+		return x.Exported, fail(dataclient.Failed, "the space %q has only state machines; to export them, %s",
+			space, advice.AllSpaces)
+	case x.Spaces == 0 && x.HiddenUsers:
+		return x.Exported, fail(dataclient.Refused, "the space %q has only users and roles; %s", space, OnlyRoot)
+	case x.Spaces == 0:
+		return x.Exported, fail(dataclient.Failed, "the space %q has no data%s", space, advice.ListSpaces)
+	}
+	x.Omitted = omitted(ctx, s, space, machines)
+	return x.Exported, x.finish()
+}
+
+// listMachines returns the names of the state machines in a space, as users see them.
+func listMachines(ctx context.Context, s Session, space string) (names []string, err error) {
+	r := datajson.Request{Do: datajson.DoList, Space: space, Limit: datajson.MaxPage, Stale: true}
+	for {
+		a, err := s.Ask(ctx, r)
+		for _, e := range a.Entries {
+			r.After = e.Map + e.Counter
+			if e.Machine && !strings.HasSuffix(e.Map, store.SnapshotSuffix) && !strings.HasSuffix(e.Map, store.AnswersSuffix) {
+				names = append(names, termsafe.Name(e.Map))
+			}
+		}
+		if err != nil || !a.More || len(a.Entries) == 0 {
+			return names, err
+		}
+	}
+}
+
+// omitted names the data that an export of one space lacks.
+func omitted(ctx context.Context, s Session, space string, machines []string) string {
+	var parts, others []string
+	if len(machines) > 0 {
+		parts = append(parts, fmt.Sprintf("%s (%s)", amount.Of(len(machines), "state machine"), list(machines, len(machines))))
+	}
+	all, hidden, err := dataclient.ListSpaces(ctx, s)
+	for _, e := range all {
+		if e.Space != space {
+			others = append(others, termsafe.Name(e.Space))
+		}
+	}
+	switch {
+	case len(others) > 0:
+		parts = append(parts, fmt.Sprintf("%s (%s)", amount.Of(len(others), "other space"), list(others, len(others))))
+	case hidden || err != nil:
+		parts = append(parts, "other spaces")
+	}
+	return strings.Join(parts, " and ")
+}
+
+// ExportAll writes all spaces with their state machines, each as it was at one position. If there are none, it fails.
+func ExportAll(ctx context.Context, s Session, o ExportOptions, w io.Writer) (Exported, error) {
+	x := newExporter(s, o, w)
+	done := map[string]bool{}
+	err := x.askUsers(ctx, o)
+	if err != nil {
+		return x.Exported, err
+	}
+	// The list comes from the daemon's own copy. That is up to date after an export, so a second list has all spaces.
+	for range 2 {
+		all, hidden, err := dataclient.ListSpaces(ctx, s)
+		if err != nil {
+			return x.Exported, err
+		}
+		if hidden {
+			return x.Exported, fail(dataclient.Refused, "this client may not read all spaces; "+
+				"%s, or export single spaces with %s", advice.AsRoot, advice.Space)
+		}
+		for _, e := range all {
+			if done[e.Space] {
+				continue
+			}
+			done[e.Space] = true
+			r := datajson.Request{Space: e.Space, Stale: o.Stale, Machines: true}
+			err := x.space(ctx, r, func(a *datajson.Answer) error { return x.section(e.Space, a.Version) })
+			if err != nil {
+				return x.Exported, err
+			}
+		}
+	}
+	if x.Spaces == 0 {
+		return x.Exported, fail(dataclient.Failed, "no space has data, so there is nothing to export")
+	}
+	return x.Exported, x.finish()
+}
+
+// section begins a space in a backup of all spaces.
+func (x *exporter) section(space string, position uint64) error {
+	if x.Spaces == 0 {
+		err := writeJSON(x.out, &headerAll{x.format(formatTwo), now()})
+		if err != nil {
+			return err
+		}
+	}
+	return writeJSON(x.out, &section{space, position})
+}
+
+// space writes the entries of a space, and calls begin before the first one.
+func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*datajson.Answer) error) error {
+	began := false
+	x.progress.Begin(fmt.Sprintf("exporting %.32q", r.Space), 0)
+	outcome, err := pages(ctx, x.s, r, func(a *datajson.Answer) error {
+		hasUsers := r.Space == store.StoreSpace && len(x.users) > 0
+		if !began && (len(a.Lines) > 0 || hasUsers) {
+			err := begin(a)
+			if err == nil && hasUsers {
+				err = x.writeUsers()
+			}
+			if err != nil {
+				return err
+			}
+			began = true
+			x.Spaces++
+		}
+		return x.writeLines(r.Space, a.Lines)
+	})
+	switch {
+	case outcome == datajson.NoMajority:
+		err = adviseStale(err)
+	case outcome == datajson.Invalid && r.Machines:
+		err = fail(dataclient.Failed, "%w\nupgrade the daemon%s", errOlder, advice.ReadDirectory)
+	}
+	return err
+}
+
+// writeLines writes a page.
+func (x *exporter) writeLines(space string, lines []byte) error {
+	err := x.count(space, lines)
+	if err == nil && space == store.StoreSpace {
+		lines, err = withoutJSONValues(lines)
+	}
+	if err == nil {
+		_, err = x.out.Write(lines)
+	}
+	x.progress.Add(len(lines))
+	return err
+}
+
+// withoutJSONValues returns the lines of etcd's space with "text" in place of each "value". Daemons up to 0.3.0 send
+// such values.
+func withoutJSONValues(lines []byte) (rewritten []byte, err error) {
+	if !bytes.Contains(lines, []byte(`,"value":`)) { // a text has a backslash before each quote
+		return lines, nil
+	}
+	for line := range bytes.Lines(lines) {
+		l, err := datajson.ParseLine(line)
+		if err != nil {
+			return nil, fail(dataclient.Failed, "the daemon's answer is invalid: %w", err)
+		}
+		rewritten = l.AppendFor(rewritten, store.StoreSpace)
+	}
+	return rewritten, nil
+}
+
+func adviseStale(err error) error {
+	return fail(dataclient.Refused, "%w\nto export the data that this daemon has, add %s", err, advice.Stale)
+}
+
+// errOlder is about a daemon that refuses requests about state machines.
+var errOlder = errors.New("this daemon runs an older release, which has no backups of state machines")
+
+// count counts the entries and state machines of a page. It refuses a state machine that is not whole.
+func (x *exporter) count(space string, lines []byte) error {
+	for line := range bytes.Lines(lines) {
+		x.lines++
+		switch {
+		case bytes.HasPrefix(line, []byte(`{"lease":`)):
+			x.Leases++
+			continue
+		case bytes.HasPrefix(line, []byte(`{"revision":`)):
+			continue
+		case !bytes.HasPrefix(line, []byte(`{"machine":`)):
+			x.Entries++
+			continue
+		case !bytes.Contains(line, []byte(`"key":"!`)): // an operation, or a piece of a snapshot
+			continue
+		}
+		l, err := datajson.ParseLine(line)
+		switch {
+		case err != nil:
+			return fail(dataclient.Failed, "the daemon's answer is invalid: %w", err)
+		case l.Key == store.BornKey:
+			x.Machines++
+		case l.Key == store.BaseKey && string(l.Value) == store.Importing:
+			return fail(dataclient.Failed, "an import has not finished the state machine %q of the space %q; "+
+				"wait for that import, or repeat it", l.Map, space)
+		}
+	}
+	return nil
+}
+
+func (x *exporter) finish() error {
+	return writeJSON(x.out, &end{Entries: x.lines, Sum: hex.EncodeToString(x.sum.Sum(nil))})
+}
+
+// Contents names the entries, state machines, leases, users and roles of the export.
+func (x *Exported) Contents() string {
+	text := contents(x.Entries, x.Machines)
+	if x.Leases > 0 {
+		text += " with " + amount.Of(x.Leases, "lease")
+	}
+	if x.Users+x.Roles > 0 {
+		text += ", " + usersAndRoles(x.Users, x.Roles)
+	}
+	return text
+}
+
+func contents(entries, machines int) string {
+	if machines == 0 {
+		return Entries(entries)
+	}
+	return Entries(entries) + " and " + amount.Of(machines, "state machine")
+}
+
+func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
+
+// pages calls page for each page of the export that r asks for. outcome is the outcome of the last request.
+func pages(ctx context.Context, s Session, r datajson.Request, page func(*datajson.Answer) error) (outcome string, err error) {
+	for r.Do, r.Page = datajson.DoExport, 1; ; r.Page++ {
+		a, err := s.Ask(ctx, r)
+		if a.Outcome == datajson.Refused && a.Format == newestFormat { // a daemon of 0.1.0 refuses the field
+			r.Format = newestFormat
+			a, err = s.Ask(ctx, r)
+		}
+		if err == nil {
+			err = page(&a)
+		}
+		if err != nil || !a.More {
+			return a.Outcome, err
+		}
+	}
+}
+
+func writeJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	return e.Encode(v)
+}
+
+// WriteFile writes a file with the content from write. An existing file stays unchanged until the new content is
+// complete and on disk. Only its owner can read the file, because values may be secrets.
+func WriteFile(path string, write func(io.Writer) error) error {
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		path = real
+	}
+	var f *os.File
+	info, err := os.Stat(path)
+	switch {
+	case err == nil && !info.Mode().IsRegular(): // a pipe or a device
+		f, err = os.OpenFile(path, os.O_WRONLY, 0)
+	case err == nil || errors.Is(err, fs.ErrNotExist):
+		f, err = os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return &fs.PathError{Op: "write", Path: path, Err: e.Err} // the user does not know the other file
+	}
+	if err != nil {
+		return err
+	}
+	regular := f.Name() != path
+	b := bufio.NewWriterSize(f, 1<<20)
+	err = write(b)
+	if err == nil {
+		err = b.Flush()
+	}
+	if err == nil && regular {
+		err = f.Sync()
+	}
+	if e := f.Close(); err == nil {
+		err = e
+	}
+	if regular && err == nil {
+		err = publish(f.Name(), path)
+	}
+	if regular && err != nil {
+		os.Remove(f.Name())
+	}
+	return err
+}
+
+// publish renames a file within its directory, and writes the name to disk. Not each directory can be synced, so only
+// the error of a failing disk counts there.
+func publish(from, to string) error {
+	dir := wal.Folder(filepath.Dir(to))
+	if err := dir.Rename(filepath.Base(from), filepath.Base(to)); err != nil {
+		return err
+	}
+	if err := dir.Sync(); errno.Is(err, syscall.EIO) {
+		return err
+	}
+	return nil
+}

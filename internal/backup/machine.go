@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+
+	"evensong/internal/proto/advice"
+	store "evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/dataclient"
+)
+
+// A backup has a state machine in its stored form: a snapshot, and the operations after it. That form has positions of
+// the order, which mean nothing in other data. So an import puts the snapshot before all positions, and appends the
+// operations again. It needs no program, and never decodes a state or an operation.
+
+// storedMachines has the entries of state machines, by object and key.
+type storedMachines map[string]map[string][]byte
+
+func (s storedMachines) add(l *datajson.Line) {
+	if s[l.Map] == nil {
+		s[l.Map] = map[string][]byte{}
+	}
+	s[l.Map][l.Key] = append([]byte{}, l.Value...)
+}
+
+// machine is a state machine without positions.
+type machine struct {
+	name       string
+	base       []byte   // describes the snapshot; nil: no program has written one yet
+	version    []byte   // the value of VersionKey; nil: there is none
+	pieces     [][]byte // of the state, and then of its side table
+	operations [][]byte
+	damage     error // its entries make no state machine
+}
+
+var errPartial = errors.New("an import has not finished it")
+
+// assemble returns the state machines, by name.
+func (s storedMachines) assemble() (all []*machine) {
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		log := s[name]
+		if log[store.BornKey] == nil {
+			continue // it has the pieces of a snapshot
+		}
+		m := &machine{name: name, version: log[store.VersionKey], damage: errPartial}
+		if string(log[store.BaseKey]) != store.Importing {
+			m.damage = errors.Join(m.readSnapshot(log[store.BaseKey], s[name+store.SnapshotSuffix]), m.readOperations(log))
+		}
+		all = append(all, m)
+	}
+	return all
+}
+
+func (m *machine) readSnapshot(base []byte, pieces map[string][]byte) error {
+	if base == nil {
+		return nil
+	}
+	var info store.SnapshotInfo
+	err := json.Unmarshal(base, &info)
+	if err != nil {
+		return err
+	}
+	hash := m.readPieces(pieces, info.Position, info.Pieces)
+	if len(m.pieces) != info.Pieces || hash != info.Hash {
+		return errors.New("its snapshot has another checksum")
+	}
+	hash = m.readPieces(pieces, info.Position, info.SidePieces)
+	hasSide := info.SidePieces != 0 || info.SideHash != ""
+	if hasSide && (len(m.pieces)-info.Pieces != info.SidePieces || hash != info.SideHash) {
+		return errors.New("the side table of its snapshot has another checksum")
+	}
+	info.Position = store.FirstPosition
+	m.base, err = json.Marshal(&info)
+	return err
+}
+
+// readPieces takes the next pieces of the snapshot at a position, at most count, and returns their checksum.
+func (m *machine) readPieces(pieces map[string][]byte, at uint64, count int) string {
+	sum := sha256.New()
+	for range min(count, len(pieces)) {
+		piece := pieces[store.PieceKey(at, len(m.pieces))]
+		m.pieces = append(m.pieces, piece)
+		sum.Write(piece)
+	}
+	return hex.EncodeToString(sum.Sum(nil))
+}
+
+func (m *machine) readOperations(log map[string][]byte) error {
+	for _, key := range slices.Sorted(maps.Keys(log)) {
+		if key[0] == '!' {
+			continue
+		}
+		e, err := store.ParseEnvelope(log[key])
+		if err != nil {
+			return advice.Errorf("operation %s: %w", key, err)
+		}
+		if e.Number != 0 { // otherwise it has only results
+			e.Results = store.Results{}
+			m.operations = append(m.operations, e.Append(nil))
+		}
+	}
+	return nil
+}
+
+func (m *machine) equal(o *machine) bool {
+	return m.damage == nil && bytes.Equal(m.base, o.base) && slices.EqualFunc(m.operations, o.operations, bytes.Equal)
+}
+
+// writeMachines writes the state machines that are missing or differ, and returns their number.
+func (r *restore) writeMachines(ctx context.Context, t Target) (written int, err error) {
+	for _, m := range r.machines {
+		old := r.found[m.name]
+		if old != nil && old.equal(m) {
+			continue
+		}
+		err := m.write(ctx, t, r.name, old != nil)
+		if err != nil {
+			return written, advice.Errorf("state machine %q: %w", m.name, err)
+		}
+		written++
+	}
+	return written, nil
+}
+
+// write writes a state machine. Until the last transaction, programs cannot open it, and a further import begins again.
+func (m *machine) write(ctx context.Context, t Target, space string, replace bool) error {
+	var born uint64 // each transaction depends on it
+	transact := func(steps ...datajson.Step) datajson.Request {
+		same := datajson.Condition{Map: m.name, Machine: true, Key: store.BornKey, Version: new(born)}
+		return datajson.Request{Do: datajson.DoTransact, Space: space, If: []datajson.Condition{same}, Then: steps}
+	}
+	done := func(_ *datajson.Request, a *datajson.Answer) error {
+		if a.Outcome == datajson.Conflict {
+			return advice.Errorf("another program has opened or deleted it meanwhile; stop that program, and add %s",
+				advice.Replace)
+		}
+		return dataclient.Outcome(a)
+	}
+
+	// The requests travel together, so that a program has little time to begin a fresh state between them.
+	var first []datajson.Request
+	mark := put(m.name, store.BaseKey, []byte(store.Importing))
+	if replace {
+		remove := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true}
+		for _, step := range []datajson.Step{mark, remove} { // copies stop at the mark, and report an import
+			first = append(first, datajson.Request{Do: datajson.DoTransact, Space: space, Then: []datajson.Step{step}})
+		}
+	}
+	first = append(first, transact(put(m.name, store.BornKey, nil), mark))
+	err := t.AskAll(ctx, slices.Values(first), func(q *datajson.Request, a *datajson.Answer) error {
+		born = max(born, a.Version)
+		return done(q, a)
+	})
+	if err != nil {
+		return err
+	}
+
+	// A transaction can append one operation. The daemon keeps the order of a session's requests.
+	err = t.AskAll(ctx, func(yield func(datajson.Request) bool) {
+		for i, piece := range m.pieces {
+			if !yield(transact(put(m.name+store.SnapshotSuffix, store.PieceKey(store.FirstPosition, i), piece))) {
+				return
+			}
+		}
+		for _, operation := range m.operations {
+			if !yield(transact(put(m.name, "", operation))) {
+				return
+			}
+		}
+	}, done)
+	if err != nil {
+		return err
+	}
+
+	last := transact(put(m.name+store.SnapshotSuffix, store.HeadKey, m.base), put(m.name, store.BaseKey, m.base))
+	if m.base == nil {
+		unmark := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true, Key: store.BaseKey}
+		last = transact(unmark, put(m.name, store.WantedKey, nil))
+	}
+	if m.version != nil {
+		last.Then = append(last.Then, put(m.name, store.VersionKey, m.version))
+	}
+	return t.AskAll(ctx, slices.Values([]datajson.Request{last}), done)
+}
+
+// put returns the step that writes an entry of a state machine. Without a key, it appends an operation.
+func put(object, key string, value []byte) datajson.Step {
+	return datajson.Step{Do: datajson.DoPut, Map: object, Machine: true, Key: key, Bytes: append([]byte{}, value...)}
+}

@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	store "evensong/internal/proto/data"
+	"evensong/replicated"
+)
+
+// third is a state machine with version 3 of its rules. Its result is the version in force.
+type third struct{ N int }
+
+func (*third) Version() int                          { return 3 }
+func (*third) Apply(at replicated.Moment, _ int) int { return at.Version }
+
+// A backup keeps the permitted version of a state machine, also before an operation has put it in force.
+func TestImportKeepsPermittedVersion(t *testing.T) {
+	fresh := func() *third { return &third{} }
+	d, s := newDaemon(t)
+	must(replicated.OpenMachine(t.Context(), openSpace(t, d, "main"), "m", fresh))(t)
+	file := exportAll(t, s)
+	for _, o := range []ImportOptions{{}, {Exact: true}} {
+		d, s := newDaemon(t)
+		err := Import(t.Context(), s, strings.NewReader(file), o, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		space := must(replicated.Open(t.Context(), d.ListenAddrs()[0].String(), "main", replicated.WithHeldVersion()))(t)
+		t.Cleanup(func() { _ = space.Close() })
+		m := must(replicated.OpenMachine(t.Context(), space, "m", fresh))(t)
+		version := must(m.Do(t.Context(), 0))(t)
+		if version != 3 {
+			t.Errorf("%+v: the operation follows version %d", o, version)
+		}
+	}
+}
+
+// withSideTable returns a machine whose snapshot has these pieces. The right ones are "state", "ta" and "ble".
+func withSideTable(t *testing.T, pieces ...string) *machine {
+	hash := func(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
+	m := &machine{name: "m"}
+	m.base = must(json.Marshal(store.SnapshotInfo{
+		Position: store.FirstPosition, Bytes: 5, Pieces: 1, Hash: hash("state"),
+		SideBytes: 5, SidePieces: 2, SideHash: hash("table"),
+	}))(t)
+	for _, piece := range pieces {
+		m.pieces = append(m.pieces, []byte(piece))
+	}
+	return m
+}
+
+func TestImportKeepsSideTable(t *testing.T) {
+	dir := t.TempDir()
+	d := startDaemon(t, dir)
+	s := open(t, d)
+	m := withSideTable(t, "state", "ta", "ble")
+	must(0, m.write(t.Context(), s, "main", false))(t)
+	live := exportAll(t, s)
+	s.Close()
+	d.Close()
+	for _, file := range []string{live, exportAll(t, must(OpenDirectory(dir, false))(t))} {
+		for _, o := range []ImportOptions{{}, {Exact: true}} {
+			c := newUsersCluster(t)
+			must(0, Import(t.Context(), c, strings.NewReader(file), o, io.Discard))(t)
+			got := ""
+			c.s.Scan("main", "m"+store.SnapshotSuffix, "", func(_, value []byte, _ uint64) bool {
+				got += string(value)
+				return true
+			})
+			if got != "statetable"+string(m.base) {
+				t.Errorf("%+v: the snapshot has %s", o, got)
+			}
+		}
+	}
+}
+
+func TestImportChecksSideTable(t *testing.T) {
+	for _, pieces := range [][]string{{"state"}, {"state", "ta"}, {"state", "ta", "lly"}} {
+		from := newUsersCluster(t)
+		to := newUsersCluster(t)
+		must(0, withSideTable(t, pieces...).write(t.Context(), from, "main", false))(t)
+		err := Import(t.Context(), to, strings.NewReader(exportAll(t, from)), ImportOptions{}, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), "side table") || to.changes > 0 {
+			t.Errorf("%q: %v, after %d changes", pieces, err, to.changes)
+		}
+	}
+}
+
+// The checks before an import exempt state machines from the limit of a space if the data does, but no other entries.
+func TestImportOfLargeMachine(t *testing.T) {
+	m := &machine{name: "m", pieces: slices.Repeat([][]byte{make([]byte, 1<<20)}, 300)}
+	for _, x := range []struct {
+		rules  uint64
+		others int64
+		want   string
+	}{{4, 0, "evensong data upgrade"}, {5, 200 << 20, "<nil>"}, {5, 300 << 20, "limit"}} {
+		c := newStoreCluster(t)
+		c.s.Apply(store.AppendRules(nil, x.rules))
+		c.s.Apply(store.AppendLimit(nil, 1<<30))
+		r := &restore{space: &space{name: "main", machines: []*machine{m}}}
+		r.growth = x.others
+		begin := store.ExactStep{Size: r.totalGrowth(), Machines: true}
+		_, exactErr := checkExact(t.Context(), c, []*exact{{space: r.space, begin: begin, boundedSize: x.others}})
+		for _, err := range []error{checkRoom(t.Context(), c, []*restore{r}), exactErr} {
+			if !strings.Contains(fmt.Sprint(err), x.want) {
+				t.Errorf("%+v: %v", x, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"evensong/internal/testing/testtext"
+)
+
+// An export has the same meaning and checksum in each encoding.
+func TestSavedExports(t *testing.T) {
+	from := filled(t)
+	for name, form := range testtext.Forms(from.file("main")) {
+		to := newCluster(t)
+		err := Import(t.Context(), to, strings.NewReader(form), ImportOptions{File: "FILE"}, io.Discard)
+		if err != nil || to.export("main") != from.export("main") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// The refusal of an edited export names the cause.
+func TestCausesInExports(t *testing.T) {
+	const (
+		head  = `{"format":"evensong data 1","space":"main"}` + "\n"
+		entry = `{"map":"m","key":"k","value":1}`
+		last  = `{"entries":1,"sha256":"00"}` + "\n"
+	)
+	for _, c := range []struct {
+		file   string
+		edited bool
+		want   string
+	}{
+		{entry + "\n", true, "lacks the first line"},
+		{entry + "\n" + last, false, "lacks the first line"},
+		{`{"counter":"c","value":1}`, true, "lacks the first line"},
+		{`{"space":"main","position":8}` + "\n" + entry, true, "lacks the first line"},
+		{last, true, "lacks the first line"},
+		{entry[9:] + "\n" + entry + "\n", true, "lacks the first line"},
+		{"2:" + entry + "\n", true, "lacks the first line"},
+		{head + entry + "\n", false, "if you have cut it, add --edited"},
+		{"\n" + head + entry, false, "line 1 is blank"},
+		{"# a note\n" + head, true, "line 1: an export has no comments"},
+		{"# K\xf6ln\n" + head, true, "line 1: an export has no comments"},
+		{head + "; a note\n", true, "line 2: an export has no comments"},
+		{head + "/* a note */\n", false, "line 2: an export has no comments"},
+		{head + entry + " // a note\n", true, "line 2: an export has no comments"},
+		{head + entry + "\n--\n", true, "line 3: an export has no comments"},
+		{head + `{"map":"m","key":"a;b","vaule":"c # d"}`, true, "unknown field"},
+		{head + `{"map":"m","key":"K` + "\xf6" + `ln","value":1}`, true, "line 2: the line is not UTF-8, but perhaps"},
+		{`{"format":"evensong data 1","space":"K` + "\xf6" + `ln"}` + "\n" + entry, true, "not UTF-8"},
+		{head + testtext.Forms(entry)["UTF-16LE without mark"], true, "UTF-16"},
+		{testtext.Forms(head + entry + "\n" + last)["UTF-16LE with mark"], false, "PowerShell"},
+	} {
+		_, err := read(t, strings.NewReader(c.file), c.edited)
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%q: %v; want %s", c.file, err, c.want)
+		}
+	}
+}
