@@ -19,6 +19,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 )
@@ -87,7 +88,7 @@ func (s *server) passOf(ctx context.Context, at access.Point) (dataserver.Pass, 
 	if err != nil {
 		return dataserver.Pass{}, c, err
 	}
-	caller := data.Caller{User: c.Cert.User()}
+	caller := update.Caller{User: c.Cert.User()}
 	if l != nil {
 		caller = l.caller
 		c.Name = l.name

@@ -18,6 +18,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/password"
 )
 
@@ -67,7 +68,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, err
 	}
 	a := s.Access()
-	l := &login{name: r.Name, caller: data.Lapsed}
+	l := &login{name: r.Name, caller: update.Lapsed}
 	usesFile := !c.Auth.Enabled && a.HasPasswords()
 	switch u := c.Auth.User(r.Name); {
 	case c.Status.Err != nil && !usesFile:

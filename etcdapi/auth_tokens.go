@@ -21,6 +21,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/setup"
 )
 
@@ -43,15 +44,15 @@ const (
 // A login is the content of a token.
 type login struct {
 	name      string
-	caller    data.Caller // data.Lapsed for a user of the password file: the roles need a login of their own
-	issued    int64       // seconds since 1970; zero: the token never expires
+	caller    update.Caller // data.Lapsed for a user of the password file: the roles need a login of their own
+	issued    int64         // seconds since 1970; zero: the token never expires
 	enabledAt uint64
 
 	access atomic.Pointer[setup.EtcdAccess] // the settings with which the MAC was right
 	used   atomic.Int64                     // time of the last use, since server.began
 }
 
-func (l *login) isInFile() bool { return l.caller == data.Lapsed }
+func (l *login) isInFile() bool { return l.caller == update.Lapsed }
 
 // hash returns the hash of the login's password; empty: the login has lapsed.
 func (l *login) hash(a *setup.EtcdAccess, auth *data.Auth) string {
@@ -88,16 +89,16 @@ func parseToken(token string) *login {
 	}
 	b = b[sha256.Size:]
 	if !expires {
-		return &login{name: string(b), caller: data.Lapsed}
+		return &login{name: string(b), caller: update.Lapsed}
 	}
 	const numberBytes = 24
 	if len(b) <= numberBytes || binary.BigEndian.Uint64(b) == 0 {
 		return nil
 	}
-	l := &login{name: string(b[numberBytes:]), caller: data.Lapsed, issued: int64(binary.BigEndian.Uint64(b))}
+	l := &login{name: string(b[numberBytes:]), caller: update.Lapsed, issued: int64(binary.BigEndian.Uint64(b))}
 	l.enabledAt = binary.BigEndian.Uint64(b[16:])
-	if since := binary.BigEndian.Uint64(b[8:]); since != data.Lapsed.Since {
-		l.caller = data.Caller{User: l.name, Since: since}
+	if since := binary.BigEndian.Uint64(b[8:]); since != update.Lapsed.Since {
+		l.caller = update.Caller{User: l.name, Since: since}
 	}
 	return l
 }

@@ -15,13 +15,14 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
 )
 
 var (
 	oneUser = &data.Auth{Enabled: true, Users: []data.User{{Name: "alice", Hash: "hash"}, {Name: "none", NoPassword: true}}}
-	alice   = &login{name: "alice", caller: data.Caller{User: "alice"}, issued: 1}
+	alice   = &login{name: "alice", caller: update.Caller{User: "alice"}, issued: 1}
 )
 
 func accessWithKeys(keys ...string) *setup.EtcdAccess {
@@ -51,7 +52,7 @@ func TestTokensNeedClusterKey(t *testing.T) {
 func FuzzToken(f *testing.F) {
 	valid := alice.token(nil, "hash")
 	for _, name := range []string{"eve", "none", ""} {
-		f.Add((&login{name: name, caller: data.Caller{User: name}, issued: 1}).token(nil, ""))
+		f.Add((&login{name: name, caller: update.Caller{User: name}, issued: 1}).token(nil, ""))
 	}
 	for _, s := range []string{valid, valid[1:], valid[2:], valid + "\n", "alice"} {
 		f.Add(s)

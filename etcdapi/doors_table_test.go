@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	native "evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testcert"
 )
 
@@ -156,7 +156,7 @@ func TestLoginsWaitForUsers(t *testing.T) {
 		s.check(d.Close())
 	}
 	s.start(0)
-	token := (&login{name: "ann", caller: data.Caller{User: "ann", Since: 1}, issued: 1}).token(nil, "hash")
+	token := (&login{name: "ann", caller: update.Caller{User: "ann", Since: 1}, issued: 1}).token(nil, "hash")
 	c := s.dial(0, nil)
 	ann := &guest{at: "native", user: "ann"}
 	_, err := native.Dial(s.ctx, ann.address(s), ann.options(s)...)

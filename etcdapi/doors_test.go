@@ -27,8 +27,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	native "evensong/client"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/inproc"
 	"evensong/replicated"
 )
@@ -235,13 +235,13 @@ func (g *guest) options(s *site) (list []native.Option) {
 
 // open returns a copy of the keys below shop/, which ends with ctx.
 func (g *guest) open(ctx context.Context, s *site) (*replicated.Map[string], error) {
-	space, err := replicated.Open(ctx, g.address(s), data.StoreSpace, replicated.WithCodec(replicated.Raw{}),
+	space, err := replicated.Open(ctx, g.address(s), update.StoreSpace, replicated.WithCodec(replicated.Raw{}),
 		replicated.WithClient(g.options(s)...))
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = space.Close() })
-	return replicated.OpenPrefix[string](ctx, space, data.StoreMap, "shop/")
+	return replicated.OpenPrefix[string](ctx, space, update.StoreMap, "shop/")
 }
 
 // asking returns the door of a request in JSON about the store.

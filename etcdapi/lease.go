@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 )
 
 const leastTTL = 2 // seconds
@@ -26,7 +27,7 @@ func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
 // LeaseGrant makes a lease.
 func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
-	if r.TTL > seconds(data.MaxTTL) {
+	if r.TTL > seconds(update.MaxTTL) {
 		return nil, cmp.Or(s.require(ctx, dataserver.NeedLogin), rpctypes.ErrGRPCLeaseTTLTooLarge)
 	}
 	// As in etcd, the shortest lease grows with the timers: it must outlast its renewals.

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/replicated"
 )
 
@@ -26,10 +27,10 @@ func bothDoors(t *testing.T) (*site, *grpc.ClientConn, func() (*replicated.Space
 	s.want(nil, getting(s.ctx, c))
 	return s, c, func() (*replicated.Space, *replicated.Map[string]) {
 		address := s.daemons[0].ListenAddrs()[0].String()
-		space, err := replicated.Open(s.ctx, address, data.StoreSpace, replicated.WithCodec(replicated.Raw{}))
+		space, err := replicated.Open(s.ctx, address, update.StoreSpace, replicated.WithCodec(replicated.Raw{}))
 		s.check(err)
 		t.Cleanup(func() { _ = space.Close() })
-		m, err := replicated.OpenMap[string](s.ctx, space, data.StoreMap)
+		m, err := replicated.OpenMap[string](s.ctx, space, update.StoreMap)
 		s.check(err)
 		return space, m
 	}

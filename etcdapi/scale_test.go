@@ -13,7 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"evensong/daemon"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/replicated"
 )
 
@@ -96,11 +96,11 @@ func BenchmarkTenfold(b *testing.B) {
 func BenchmarkPeek(b *testing.B) {
 	r := newRig(b, func(c *daemon.Config) { c.Listen = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")} })
 	r.put("key", "value")
-	space := must(replicated.Open(r.ctx, r.ListenAddrs()[0].String(), data.StoreSpace, replicated.WithCodec(replicated.Raw{})))
+	space := must(replicated.Open(r.ctx, r.ListenAddrs()[0].String(), update.StoreSpace, replicated.WithCodec(replicated.Raw{})))
 	defer space.Close()
 	reads := func(name string) func() {
 		m := must(replicated.OpenMap[string](r.ctx, space, name))
-		if name != data.StoreMap {
+		if name != update.StoreMap {
 			must(0, m.Put(r.ctx, "key", "value"))
 		}
 		return func() {
@@ -109,5 +109,5 @@ func BenchmarkPeek(b *testing.B) {
 			}
 		}
 	}
-	compare(b, reads("other"), reads(data.StoreMap))
+	compare(b, reads("other"), reads(update.StoreMap))
 }

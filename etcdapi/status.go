@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"evensong/internal/admin"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -41,7 +41,7 @@ type portStatus struct {
 
 // askStatus asks the daemon for its status. That also keeps the port announced.
 func (s *server) askStatus(ctx context.Context) (*dataserver.Call, error) {
-	c := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: s.URL, Guarded: s.Access().Guarded}}
+	c := &dataserver.Call{Do: dataserver.CallStatus, Port: update.Port{URL: s.URL, Guarded: s.Access().Guarded}}
 	err := s.submit(ctx, c, nil, 0)
 	if err == nil {
 		err = c.Finish()
@@ -215,7 +215,7 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 }
 
 // memberOf describes the daemon of a port. Its peer URL has the address for datagrams from other daemons.
-func memberOf(p data.Port, known []admin.Member) *pb.Member {
+func memberOf(p update.Port, known []admin.Member) *pb.Member {
 	m := &pb.Member{ID: idOf(p.Name), Name: p.Name, ClientURLs: []string{p.URL}}
 	i := slices.IndexFunc(known, func(d admin.Member) bool { return d.Name == p.Name })
 	if i < 0 {

@@ -17,7 +17,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"evensong/daemon"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/replicated"
 )
 
@@ -41,9 +41,9 @@ func BenchmarkBesideWatchers(b *testing.B) {
 		{"delete", func(r *rig, _ int64) { r.deletePrefix("k") }},
 		{"revoke", func(r *rig, lease int64) { must(r.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{ID: lease})) }},
 		{"native", func(r *rig, _ int64) {
-			space := must(replicated.Open(r.ctx, r.ListenAddrs()[0].String(), data.StoreSpace))
+			space := must(replicated.Open(r.ctx, r.ListenAddrs()[0].String(), update.StoreSpace))
 			defer space.Close()
-			must(space.DeleteMap(r.ctx, data.StoreMap))
+			must(space.DeleteMap(r.ctx, update.StoreMap))
 		}},
 	} {
 		b.Run(c.name, func(b *testing.B) {

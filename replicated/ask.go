@@ -15,7 +15,7 @@ import (
 	"strings"
 	"sync"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -143,25 +143,25 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 		return
 	}
 	f.spawn(func() {
-		open := []data.Check{{Kind: data.Log, Object: f.name, Key: key, Version: at}}
+		open := []update.Check{{Kind: update.Log, Object: f.name, Key: key, Version: at}}
 		_, _ = f.space.transact(f.space.ctx, open, writes) // without a majority, the question ends too
 	})
 }
 
 // replyWrites returns the writes that store a reply.
-func (f *machineCopy) replyWrites(key string, r reply) (writes []data.Write, err error) {
-	write := func(key string, value []byte) data.Write {
-		object := f.name + data.AnswersSuffix
-		return data.Write{Do: data.WriteEphemeral, Kind: data.Log, Object: object, Key: key, Value: value}
+func (f *machineCopy) replyWrites(key string, r reply) (writes []update.Write, err error) {
+	write := func(key string, value []byte) update.Write {
+		object := f.name + update.AnswersSuffix
+		return update.Write{Do: update.WriteEphemeral, Kind: update.Log, Object: object, Key: key, Value: value}
 	}
 	value, err := json.Marshal(&r)
-	if err == nil && len(value) > data.MaxValue {
+	if err == nil && len(value) > update.MaxValue {
 		n := len(r.Answer)
-		short := reply{Error: fmt.Sprintf("the encoded answer has %d bytes; return at most %d", n, data.MaxValue)}
+		short := reply{Error: fmt.Sprintf("the encoded answer has %d bytes; return at most %d", n, update.MaxValue)}
 		switch {
 		case r.Error != "":
 			short.Error = fmt.Sprintf("%.1000s", r.Error)
-		case n <= data.MaxValue:
+		case n <= update.MaxValue:
 			short.Large = true
 			short.Error = fmt.Sprintf("the encoded answer has %d bytes; update the program that asks", n)
 			writes = append(writes, write(key+largeSuffix, r.Answer))
@@ -176,7 +176,7 @@ func answerKey(name string, rank int) string { return fmt.Sprintf("%s/%06d", nam
 // ask asks all programs, until all that were asked have answered. It returns the answers in the order of the ranks.
 func (f *machineCopy) ask(ctx context.Context, q []byte) ([][]byte, error) {
 	a := &answers{got: map[string][]byte{}, news: make(chan struct{}, 1)}
-	o := &object{contents: a, kind: data.Log, name: f.name + data.AnswersSuffix}
+	o := &object{contents: a, kind: update.Log, name: f.name + update.AnswersSuffix}
 	defer f.space.drop(o)
 	if err := f.space.open(ctx, o); err != nil {
 		return nil, err
@@ -195,11 +195,11 @@ func (f *machineCopy) ask(ctx context.Context, q []byte) ([][]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(value) > data.MaxValue { // it travels as base64, beside the names of the programs
+		if len(value) > update.MaxValue { // it travels as base64, beside the names of the programs
 			rest := len(value) - base64.StdEncoding.EncodedLen(len(q))
-			return nil, fmt.Errorf("the encoded question has %d bytes; use at most %d", len(q), (data.MaxValue-rest)/4*3)
+			return nil, fmt.Errorf("the encoded question has %d bytes; use at most %d", len(q), (update.MaxValue-rest)/4*3)
 		}
-		if _, err := f.space.transact(ctx, nil, []data.Write{f.entry(data.WriteEphemeral, questionKey+name, value)}); err != nil {
+		if _, err := f.space.transact(ctx, nil, []update.Write{f.entry(update.WriteEphemeral, questionKey+name, value)}); err != nil {
 			if errors.Is(err, ErrUnknown) { // the question may be there
 				f.spawn(func() { f.forget(a, name) })
 			}
@@ -261,15 +261,15 @@ func (f *machineCopy) collect(ctx context.Context, a *answers, name string, prog
 
 // forget removes a question and its answers, and those to questions whose program has gone.
 func (f *machineCopy) forget(a *answers, name string) {
-	trim := func(n string) data.Write {
-		return data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.AnswersSuffix, Key: n + "/", End: n + "0"}
+	trim := func(n string) update.Write {
+		return update.Write{Do: update.WriteTrim, Kind: update.Log, Object: f.name + update.AnswersSuffix, Key: n + "/", End: n + "0"}
 	}
-	w := []data.Write{f.entry(data.WriteDelete, questionKey+name, nil), trim(name)}
+	w := []update.Write{f.entry(update.WriteDelete, questionKey+name, nil), trim(name)}
 	names := a.names()
 	if f.reach(f.space.ctx) == nil { // then the copy knows all these questions, if they are open
 		f.mu.RLock()
 		for _, n := range names {
-			if n != name && !f.replay.questions[n] && len(w) < data.MaxWrites {
+			if n != name && !f.replay.questions[n] && len(w) < update.MaxWrites {
 				w = append(w, trim(n))
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -50,7 +50,7 @@ func TestAsk(t *testing.T) {
 		synctest.Wait()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if n := c.daemons[0].state.Len("test", "notes"+data.AnswersSuffix); n != 0 {
+		if n := c.daemons[0].state.Len("test", "notes"+update.AnswersSuffix); n != 0 {
 			t.Errorf("%d answers stay", n)
 		}
 	})
@@ -173,11 +173,11 @@ func TestAskMissed(t *testing.T) {
 		{true, 51, false, false},
 	} {
 		if step.copies {
-			base := []logEntry{{at: 50, key: data.BaseKey, value: []byte(`{"Position":50}`)}}
+			base := []logEntry{{at: 50, key: update.BaseKey, value: []byte(`{"Position":50}`)}}
 			if fx := apply(logEntry{start: true, first: base}); fx.fetch != (step.at == 20) {
 				t.Errorf("at %d, the copy fetches the snapshot: %t", step.at, fx.fetch)
 			} else if fx.fetch {
-				stored := &snapshot{info: data.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
+				stored := &snapshot{info: update.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
 				if err := r.restore(stored); err != nil {
 					t.Fatal(err)
 				}

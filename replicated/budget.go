@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // budgetInterval is how often an idle copy measures its budget, which other programs and the operator can change.
@@ -25,7 +25,7 @@ func (r *replay) budget() budget {
 	if b := r.measured.Load(); b != nil {
 		return *b
 	}
-	return budget{bytes: data.SpaceBytes}
+	return budget{bytes: update.SpaceBytes}
 }
 
 // remedy says how the owner gets more capacity.
@@ -34,7 +34,7 @@ func (b budget) remedy() string {
 		return "raise DataLimit"
 	}
 	return fmt.Sprintf("raise DataLimit, and lift the limit of %d MiB for a space with UpgradeData or "+
-		`"evensong data upgrade"`, data.SpaceBytes>>20)
+		`"evensong data upgrade"`, update.SpaceBytes>>20)
 }
 
 // usage is the size of a state machine in the data, without a snapshot under way.
@@ -66,7 +66,7 @@ func (f *machineCopy) measureBeside(stored int) (free int, err error) {
 	u := f.usage()
 	used := u.snapshot + u.log + stored
 	if c == (capacity{}) { // the daemon is too old to tell
-		c.free = data.SpaceBytes - used
+		c.free = update.SpaceBytes - used
 	}
 	f.replay.measured.Store(&budget{c.free + used, c.limit, c.isShared})
 	return c.free, nil
@@ -139,8 +139,9 @@ func (f *machineCopy) watchBudget() {
 
 // dropOrphans removes the pieces of crashed writers, unless a further snapshot has begun or ended since u.
 func (f *machineCopy) dropOrphans(u usage) {
-	checks := append(f.writes(0), data.Check{Kind: data.Log, Object: f.name, Key: data.BaseKey, Version: u.baseVersion})
-	f.space.insist(checks, []data.Write{f.dropPieces(u.base+1, math.MaxUint64)})
+	checks := append(f.writes(0), update.Check{Kind: update.Log, Object: f.name, Key: update.BaseKey,
+		Version: u.baseVersion})
+	f.space.insist(checks, []update.Write{f.dropPieces(u.base+1, math.MaxUint64)})
 }
 
 // warning returns an error if two snapshots of a size need three quarters of the budget.

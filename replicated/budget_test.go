@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The owner of a growing machine is warned before snapshots fail, and continues by raising the limit.
@@ -25,8 +26,8 @@ func TestGrowingMachine(t *testing.T) {
 func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64) {
 	const limit = 16 << 20
 	c := newCluster(t, 1)
-	c.apply(data.AppendRules(nil, rules))
-	c.apply(data.AppendLimit(nil, limit))
+	c.apply(update.AppendRules(nil, rules))
+	c.apply(update.AppendLimit(nil, limit))
 	o := openAlbum(t, c.open(), fresh)
 	pages := 0
 	for problemText(o.space) == "" {
@@ -43,7 +44,7 @@ func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64)
 	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "raise DataLimit") || namesUpgrade != (rules < 5) {
 		t.Errorf("with rules %d: %v", rules, err)
 	}
-	c.apply(data.AppendLimit(nil, 4*limit))
+	c.apply(update.AppendLimit(nil, 4*limit))
 	time.Sleep(2 * budgetInterval)
 	if got := problemText(o.space); got != "" {
 		t.Errorf("FULL: with a higher limit: %s", got)
@@ -68,7 +69,7 @@ func TestLogBounds(t *testing.T) {
 		{state: 500, budget: 1000, room: 2, limit: 64},
 		{state: 20, budget: 64, room: 10, limit: 64},
 	} {
-		r := replay{base: data.SnapshotInfo{Bytes: row.state << 19, SideBytes: row.state << 19}}
+		r := replay{base: update.SnapshotInfo{Bytes: row.state << 19, SideBytes: row.state << 19}}
 		r.members = map[string]program{"a": r.own(), "b": {Large: !row.hasRelease}}
 		r.measured.Store(&budget{bytes: row.budget << 20, isShared: true})
 		if r.logRoom() != row.room<<20 || r.logLimit() != row.limit<<20 {
@@ -97,13 +98,13 @@ func TestOrphanedPieces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults
 		c := newCluster(t, 1)
-		c.apply(data.AppendLimit(nil, 4<<20))
+		c.apply(update.AppendLimit(nil, 4<<20))
 		o := openAlbum(t, c.open(), f.newAlbum)
 		outdated := o.usage()
 		addPages(t, o, 17)
 		for i := range 8 {
 			orphan := o.piece(o.usage().base+1, i, make([]byte, pieceBytes))
-			if _, err := o.space.transact(t.Context(), nil, []data.Write{orphan}); err != nil {
+			if _, err := o.space.transact(t.Context(), nil, []update.Write{orphan}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -120,7 +121,7 @@ func TestOrphanedPieces(t *testing.T) {
 func TestShrinkingInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(data.AppendLimit(nil, 4<<20))
+		c.apply(update.AppendLimit(nil, 4<<20))
 		o := openAlbum(t, c.open(), new(albumFaults).newAlbum)
 		var err error
 		for err == nil {
@@ -139,14 +140,14 @@ func TestShrinkingInFullData(t *testing.T) {
 func TestSmallMachineInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(data.AppendLimit(nil, 1<<20))
+		c.apply(update.AppendLimit(nil, 1<<20))
 		o := openAlbum(t, c.open(), new(albumFaults).newAlbum)
 		var err error
 		for err == nil {
 			_, err = o.Do(t.Context(), page)
 		}
 		before := problemText(o.space)
-		c.apply(data.AppendLimit(nil, 8<<20))
+		c.apply(update.AppendLimit(nil, 8<<20))
 		time.Sleep(2 * budgetInterval)
 		if after := problemText(o.space); before == "" || after != "" {
 			t.Errorf("FULL: the problem is %q, and with a higher limit %q", before, after)

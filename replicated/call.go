@@ -5,7 +5,7 @@ package replicated
 import (
 	"fmt"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A call waits for the daemons. The mutex of its space guards it until done has a value.
@@ -33,9 +33,9 @@ type operation struct {
 	value      []byte // may be the caller's own memory
 	envelope   []byte // memory for an operation of a state machine
 	delta      int64
-	version    uint64       // for swap: the version that the key must have
-	checks     []data.Check // for transact
-	writes     []data.Write
+	version    uint64         // for swap: the version that the key must have
+	checks     []update.Check // for transact
+	writes     []update.Write
 	firstTouch [1]string // memory for touches
 	recreates  bool      // the space recreates its ephemeral entries after a gap between sessions
 	inner      bool      // part of another call; errors name that call instead
@@ -85,7 +85,7 @@ const (
 
 // answer is the result of an operation.
 type answer struct {
-	outcome data.Outcome
+	outcome update.Outcome
 	version uint64
 	value   []byte
 }
@@ -103,8 +103,8 @@ func (op *operation) size() int {
 }
 
 // encode appends the update.
-func (op *operation) encode(b []byte, client data.Registration, confirmed uint64, space string) []byte {
-	o := data.Operation{Client: client, Number: op.number, Confirmed: confirmed, Space: space, Object: op.name}
+func (op *operation) encode(b []byte, client update.Registration, confirmed uint64, space string) []byte {
+	o := update.Operation{Client: client, Number: op.number, Confirmed: confirmed, Space: space, Object: op.name}
 	if op.canceled {
 		return o.AppendCancel(b)
 	}

@@ -7,7 +7,7 @@ import (
 	"math"
 	"sync"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // capacity says how far the state machines of a space can grow. It is zero if the daemon cannot tell.
@@ -20,7 +20,7 @@ type capacity struct {
 // capacity asks the program's daemon, which asks no other. The result includes the program's finished writes.
 func (s *Space) capacity(ctx context.Context) (capacity, error) {
 	c := &capacityCopy{}
-	o := &object{contents: c, kind: data.Counter, name: data.CapacityName}
+	o := &object{contents: c, kind: update.Counter, name: update.CapacityName}
 	defer s.drop(o)
 	err := s.open(ctx, o)
 	c.mu.Lock()
@@ -42,11 +42,11 @@ func (c *capacityCopy) set(key, value []byte, _ uint64, _ bool) {
 	const most = math.MaxInt / 2 // so that a 32-bit program can add the size of a machine
 	n := int(min(max(number(value), -most), most))
 	switch string(key) {
-	case data.CapacityExempt:
+	case update.CapacityExempt:
 		c.next.isShared = n != 0
-	case data.CapacityFree:
+	case update.CapacityFree:
 		c.next.free = n
-	case data.CapacityLimit:
+	case update.CapacityLimit:
 		c.next.limit = n
 	}
 }

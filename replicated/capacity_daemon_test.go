@@ -9,7 +9,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/evensongtest"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
@@ -27,7 +27,7 @@ func checkCapacity(t *testing.T, s *replicated.Space) {
 	}
 	free, limit, isShared, err := replicated.Capacity(t.Context(), s)
 	hasWrite := limit-free > size && limit-free < 2*size
-	if err != nil || !isShared || limit <= data.SpaceBytes || !hasWrite {
+	if err != nil || !isShared || limit <= update.SpaceBytes || !hasWrite {
 		t.Errorf("%d of %d bytes are free, shared: %v: %v", free, limit, isShared, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Counter is a number that all programs of a space share. It starts at zero. All methods may be called concurrently.
@@ -76,7 +76,7 @@ func (c *Counter) get(ctx context.Context) (int64, error) {
 	}
 	// A copy for this call alone. The daemon gives one that is as new as all frames that the program has seen.
 	v := &count{}
-	o := &object{contents: v, kind: data.Counter, name: c.name}
+	o := &object{contents: v, kind: update.Counter, name: c.name}
 	if !s.isLatest(o, "") {
 		if err := s.askDaemon(ctx, nil); err != nil {
 			return 0, err

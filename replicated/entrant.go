@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // An entrant is a call of [Space.Lock], [Space.Lead] or [Space.Split] that takes part: it has an ephemeral entry in the
@@ -21,10 +21,10 @@ import (
 type entrant struct {
 	*roster
 	key    string
-	client data.Registration // registration with whose session the entry ends
-	stop   func()            // the session is kept until then
-	splits bool              // its standing has all entries, and changes with each of them
-	wishes *wishes           // nil except in an election
+	client update.Registration // registration with whose session the entry ends
+	stop   func()              // the session is kept until then
+	splits bool                // its standing has all entries, and changes with each of them
+	wishes *wishes             // nil except in an election
 }
 
 // join adds an entry to a roster. It waits while there is no majority.
@@ -43,13 +43,13 @@ func passes(err error) bool {
 }
 
 // tryJoin makes one attempt to add an entry, in one transaction with further writes.
-func (s *Space) tryJoin(ctx context.Context, name string, value []byte, also ...data.Write) (*entrant, error) {
+func (s *Space) tryJoin(ctx context.Context, name string, value []byte, also ...update.Write) (*entrant, error) {
 	r, err := s.openRoster(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	m := &entrant{roster: r, key: newKey(), stop: s.keepSession()}
-	if strings.HasPrefix(name, data.LeadPrefix) {
+	if strings.HasPrefix(name, update.LeadPrefix) {
 		m.wishes = s.followWishes()
 	}
 	for m.client == 0 {
@@ -73,12 +73,13 @@ func (s *Space) tryJoin(ctx context.Context, name string, value []byte, also ...
 // newKey returns a key that is never used again. It ends with the Unix time, which "evensong locks" shows as an age.
 func newKey() string { return fmt.Sprintf("%s@%d", rand.Text(), time.Now().Unix()) }
 
-func (m *entrant) put(value []byte) []data.Write {
-	return []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: m.object.name, Key: m.key, Value: value}}
+func (m *entrant) put(value []byte) []update.Write {
+	return []update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: m.object.name, Key: m.key,
+		Value: value}}
 }
 
-func (m *entrant) remove() []data.Write {
-	return []data.Write{{Do: data.WriteDelete, Kind: data.Map, Object: m.object.name, Key: m.key}}
+func (m *entrant) remove() []update.Write {
+	return []update.Write{{Do: update.WriteDelete, Kind: update.Map, Object: m.object.name, Key: m.key}}
 }
 
 // leave removes the entry. It waits for that while the session holds, unless ctx ends. Then it continues in the
@@ -117,7 +118,7 @@ func (m *entrant) release() {
 
 // insist repeats a transaction until the daemons have accepted or refused it, so its writes must do no harm twice. It
 // gives up when the space closes.
-func (s *Space) insist(checks []data.Check, writes []data.Write) {
+func (s *Space) insist(checks []update.Check, writes []update.Write) {
 	for {
 		if _, err := s.transact(s.ctx, checks, writes); err == nil || !passes(err) {
 			return
@@ -139,7 +140,7 @@ type standing struct {
 // standing checks the session first: when that begins again after a gap, the copy already shows which entries have
 // ended.
 func (m *entrant) standing() (s standing) {
-	var client data.Registration
+	var client update.Registration
 	var err error
 	client, s.until, s.kept = m.space.sessionHolds()
 	if m.splits {

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // PutEphemeral sets the value of a key for as long as this program runs. The entry is deleted when the program closes
@@ -36,18 +36,19 @@ func (m *Map[V]) PutEphemeral(ctx context.Context, key string, value V) error {
 
 // PutEphemeral is like Put, but the entry is deleted when this program ends. See [Map.PutEphemeral].
 func (t TxMap[V]) PutEphemeral(key string, value V) {
-	t.put(data.Write{Do: data.WriteEphemeral, Key: key}, value)
+	t.put(update.Write{Do: update.WriteEphemeral, Key: key}, value)
 }
 
 // makeEphemeral makes an operation put an entry that ends with the program's session.
 func (op *operation) makeEphemeral(value []byte) {
 	op.verb, op.value, op.recreates = transact, nil, true
-	op.writes = []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: op.name, Key: op.key, Value: value}}
+	op.writes = []update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: op.name, Key: op.key,
+		Value: value}}
 }
 
 // putsEphemeral reports whether a write of the operation puts an entry that the space recreates.
-func (op *operation) putsEphemeral(w *data.Write) bool {
-	return op.recreates && w.Do == data.WriteEphemeral
+func (op *operation) putsEphemeral(w *update.Write) bool {
+	return op.recreates && w.Do == update.WriteEphemeral
 }
 
 // ephemeral is an entry that ends with the program's session.
@@ -70,7 +71,7 @@ func (s *Space) trackPuts(op *operation) {
 	for _, w := range op.writes {
 		p := place{w.Object, w.Key}
 		_, tracked := s.puts[p]
-		if w.Do == data.WriteEphemeral && !tracked {
+		if w.Do == update.WriteEphemeral && !tracked {
 			s.puts[p] = puts{}
 		}
 	}
@@ -113,7 +114,7 @@ func (s *Space) notePuts(o *object, c *frame.NativeChangeInfo) {
 // caller has waited for it. The caller holds the lock.
 func (s *Space) noteEphemerals(op *operation) {
 	matters := len(s.ephemerals) > 0 || op.recreates
-	if !matters || op.answer.outcome != data.Done {
+	if !matters || op.answer.outcome != update.Done {
 		return
 	}
 	if op.verb != transact {
@@ -122,7 +123,7 @@ func (s *Space) noteEphemerals(op *operation) {
 	for _, w := range op.writes {
 		p := place{w.Object, w.Key}
 		switch {
-		case w.Do == data.WriteDeleteRange:
+		case w.Do == update.WriteDeleteRange:
 			s.forgetRange(&w)
 		case !op.putsEphemeral(&w):
 			delete(s.ephemerals, p)
@@ -149,7 +150,7 @@ func (s *Space) noteUnknown(op *operation) {
 		e, exists := s.ephemerals[p]
 		isCertain := len(op.checks) == 0 || bytes.Equal(w.Value, e.value) // no failed check can make the value wrong
 		switch {
-		case w.Do == data.WriteDeleteRange:
+		case w.Do == update.WriteDeleteRange:
 			s.forgetRange(&w)
 		case exists && op.putsEphemeral(&w) && isCertain:
 			e.value = w.Value
@@ -161,7 +162,7 @@ func (s *Space) noteUnknown(op *operation) {
 }
 
 // forgetRange forgets the ephemeral entries that a write of deleteRange deletes. The caller holds the lock.
-func (s *Space) forgetRange(w *data.Write) {
+func (s *Space) forgetRange(w *update.Write) {
 	maps.DeleteFunc(s.ephemerals, func(p place, _ ephemeral) bool { return p.deletedBy(w) })
 }
 
@@ -204,7 +205,7 @@ func (s *Space) checkEphemerals(gap bool) {
 		default:
 			e.lost = true
 			s.ephemerals[p] = e
-			op := &operation{name: p.object, key: p.key, checks: []data.Check{{Kind: data.Map, Object: p.object, Key: p.key}}}
+			op := &operation{name: p.object, key: p.key, checks: []update.Check{{Kind: update.Map, Object: p.object, Key: p.key}}}
 			op.makeEphemeral(e.value)
 			op.since = s.tick
 			s.submit(op)
@@ -235,7 +236,7 @@ func (s *Space) copyFor(p place, last *object) *object {
 	if o != nil {
 		return o
 	}
-	o = &object{contents: newTable[struct{}](s.codec, &s.view), kind: data.Map, name: p.object}
+	o = &object{contents: newTable[struct{}](s.codec, &s.view), kind: update.Map, name: p.object}
 	if last != nil {
 		o.prefix = last.prefix
 	}
@@ -262,7 +263,7 @@ func (s *Space) underWay() map[place]bool {
 			out[place{op.name, op.key}] = true
 			for _, w := range op.writes {
 				out[place{w.Object, w.Key}] = true
-				if w.Do == data.WriteDeleteRange {
+				if w.Do == update.WriteDeleteRange {
 					for p := range s.ephemerals {
 						out[p] = out[p] || p.deletedBy(&w)
 					}

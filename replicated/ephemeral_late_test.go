@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A lateUpdate changes the key "a", whose ephemeral entry has the value 1.
@@ -138,7 +138,7 @@ func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 			c.drop = 1
 		}
 		if f.forgotten {
-			c.commit(data.AppendLeave(nil, client))
+			c.commit(update.AppendLeave(nil, client))
 		}
 	})
 	time.Sleep(20 * time.Second)
@@ -211,7 +211,7 @@ func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 				time.Sleep(5 * time.Second)
 			}
 			c.mu.Lock()
-			c.commit(data.AppendLeave(nil, client))
+			c.commit(update.AppendLeave(nil, client))
 			c.mu.Unlock()
 			time.Sleep(5 * time.Second)
 			if got, err := m.Get(t.Context(), "a"); got != 3 {

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // An ephemeral entry lives as long as its program, also if that loses its daemon.
@@ -78,9 +78,9 @@ func TestEphemeral(t *testing.T) {
 func TestEphemeralFull(t *testing.T) {
 	s, ctx := newCluster(t, 1).open(), t.Context()
 	m := openInts(t, s, "m")
-	for i := range data.MaxEphemerals / data.MaxWrites {
+	for i := range update.MaxEphemerals / update.MaxWrites {
 		err := s.Transact(ctx, func(tx *Tx) error {
-			for k := range data.MaxWrites {
+			for k := range update.MaxWrites {
 				m.In(tx).PutEphemeral(fmt.Sprint(i, "-", k), k)
 			}
 			return nil
@@ -151,7 +151,7 @@ func TestEphemeralLateAnswer(t *testing.T) {
 		client, _, _ := s.sessionHolds()
 		c.mu.Lock()
 		_, since, _, _ := c.daemons[0].state.Session(client)
-		c.commit(data.AppendPart(nil, client, since))
+		c.commit(update.AppendPart(nil, client, since))
 		c.mu.Unlock()
 		synctest.Wait()
 		s.mu.Lock()

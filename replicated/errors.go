@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Errors. Test for them with errors.Is. After [ErrUnknown] an update may have taken effect. After any other error it
@@ -56,7 +56,7 @@ const eitherLimit = "the space is full, or all spaces together have reached Data
 
 // errEphemerals names the limits of ephemeral entries.
 var errEphemerals = fullError(fmt.Sprintf("too many ephemeral entries; a program can have %d, and %d programs can have some",
-	data.MaxEphemerals, data.MaxHolders))
+	update.MaxEphemerals, update.MaxHolders))
 
 // errReplaced is the reason if the data began anew.
 var errReplaced = fmt.Errorf("%w: the daemons have replaced the data; open the object again", ErrStopped)
@@ -69,18 +69,18 @@ var errMapClosed = fmt.Errorf("the program has closed the map: %w", client.ErrCl
 
 // failure returns the error for the answer of an operation; nil if it took effect. e may be nil.
 func (op *operation) failure(e *embedding) error {
-	if op.answer.outcome == data.Done {
+	if op.answer.outcome == update.Done {
 		return nil
 	}
 	text := e.reword(string(op.answer.value))
 	switch op.answer.outcome {
-	case data.Full:
+	case update.Full:
 		return fullError(cmp.Or(text, eitherLimit))
-	case data.TooManyEphemerals:
+	case update.TooManyEphemerals:
 		return errEphemerals
-	case data.Frozen:
+	case update.Frozen:
 		return fmt.Errorf("a fault in the daemons has frozen the object (%s); use another name", text)
-	case data.WrongKind:
+	case update.WrongKind:
 		return errors.New("an object of another kind has this name; use another name")
 	default:
 		return fmt.Errorf("the daemon refused the update: %s", cmp.Or(text, op.whyRefused()))
@@ -89,11 +89,11 @@ func (op *operation) failure(e *embedding) error {
 
 // whyRefused explains a failure for which the daemon has sent no reason.
 func (op *operation) whyRefused() string {
-	isNew := func(w data.Write) bool { return w.Do.NeedsRules() > 1 }
+	isNew := func(w update.Write) bool { return w.Do.NeedsRules() > 1 }
 	switch {
-	case op.answer.outcome == data.Refused:
+	case op.answer.outcome == update.Refused:
 		return "it would disturb a lock or a state machine"
-	case op.answer.outcome == data.Invalid && slices.ContainsFunc(op.writes, isNew):
+	case op.answer.outcome == update.Invalid && slices.ContainsFunc(op.writes, isNew):
 		return "its release has no times to live and no deletes of many keys; upgrade the daemons"
 	}
 	return op.answer.outcome.String()

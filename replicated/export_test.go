@@ -5,7 +5,7 @@ package replicated
 import (
 	"context"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // IsLatest reports whether the program knows without its daemon that its copy of a map is as new as this call.
@@ -22,7 +22,8 @@ func Break(ctx context.Context, s *Space, name string) error {
 		return err
 	}
 	holder, _, _ := r.first()
-	_, err = s.transact(ctx, nil, []data.Write{{Do: data.WriteBreak, Kind: data.Map, Object: name, Key: holder.key}})
+	_, err = s.transact(ctx, nil, []update.Write{{Do: update.WriteBreak, Kind: update.Map, Object: name,
+		Key: holder.key}})
 	return err
 }
 

@@ -21,6 +21,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 func TestMain(m *testing.M) {
@@ -32,17 +33,17 @@ type cluster struct {
 	t testing.TB
 
 	mu      sync.Mutex
-	epoch   data.Epoch
+	epoch   update.Epoch
 	commits bool
 	advice  string
 	log     [][]byte
 	daemons []*fakeDaemon
-	drop    int                       // so many updates get lost
-	forbid  bool                      // the access rules permit no update
-	refused int                       // requests that they have refused
-	shared  int                       // operations that came in shared updates
-	delay   time.Duration             // longest, of a frame to a daemon and from it
-	keeps   map[data.Registration]int // by client: how often its session was kept
+	drop    int                         // so many updates get lost
+	forbid  bool                        // the access rules permit no update
+	refused int                         // requests that they have refused
+	shared  int                         // operations that came in shared updates
+	delay   time.Duration               // longest, of a frame to a daemon and from it
+	keeps   map[update.Registration]int // by client: how often its session was kept
 }
 
 type fakeDaemon struct {
@@ -59,9 +60,9 @@ type fakeDaemon struct {
 	lag      int  // updates that it applies later
 	state    *data.State
 	sessions map[*fakeSession]bool
-	last     map[data.Registration]*fakeSession // by client: the session that sent last
-	marks    map[data.Registration]func(at uint64)
-	owner    data.Owner // of its sessions
+	last     map[update.Registration]*fakeSession // by client: the session that sent last
+	marks    map[update.Registration]func(at uint64)
+	owner    update.Owner // of its sessions
 }
 
 type fakeSession struct {
@@ -87,7 +88,7 @@ func (o *fakeCopy) has(key []byte) bool {
 const began = 1_000_000
 
 func newCluster(t testing.TB, daemons int) *cluster {
-	c := &cluster{t: t, epoch: began, commits: true, keeps: map[data.Registration]int{}}
+	c := &cluster{t: t, epoch: began, commits: true, keeps: map[update.Registration]int{}}
 	// Virtual time stops with the test, so the delayed writes of closed sessions must end before it.
 	t.Cleanup(func() { time.Sleep(100 * c.delay) })
 	for i := range daemons {
@@ -100,9 +101,9 @@ func newCluster(t testing.TB, daemons int) *cluster {
 func (d *fakeDaemon) reset() {
 	d.state = data.New(d.c.epoch)
 	d.sessions = map[*fakeSession]bool{}
-	d.last = map[data.Registration]*fakeSession{}
-	d.marks = map[data.Registration]func(uint64){}
-	d.owner = data.Owner(rand.Uint64() | 1)
+	d.last = map[update.Registration]*fakeSession{}
+	d.marks = map[update.Registration]func(uint64){}
+	d.owner = update.Owner(rand.Uint64() | 1)
 }
 
 // open opens a space at the first daemon.
@@ -269,7 +270,7 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 	}
 	switch t {
 	case frame.NativeUpdate:
-		if data.IsShared(body) {
+		if update.IsShared(body) {
 			s.handleShared(body)
 			return
 		}
@@ -292,8 +293,8 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		if d.c.drop > 0 {
 			d.c.drop--
 		} else if d.c.commits {
-			if !d.plain && data.NeedsRules(body) > d.state.Rules() {
-				d.c.commit(data.AppendRules(nil, 2))
+			if !d.plain && update.NeedsRules(body) > d.state.Rules() {
+				d.c.commit(update.AppendRules(nil, 2))
 			}
 			d.c.commit(body)
 		}
@@ -306,7 +307,7 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		if n, client, _ := frame.ParseNativeKeep(body); d.c.forbid {
 			s.refuse(t, n)
 		} else if d.c.commits {
-			s.keep(n, data.Registration(client))
+			s.keep(n, update.Registration(client))
 		}
 	case frame.NativeOpen:
 		o, _ := frame.ParseNativeOpen(body)
@@ -346,12 +347,12 @@ func (s *fakeSession) refuse(t frame.NativeType, request uint32) {
 }
 
 // handleShared handles the operations of a shared update one by one.
-func (s *fakeSession) handleShared(update []byte) {
-	if _, err := data.Inspect(update); err != nil || s.d.plain {
+func (s *fakeSession) handleShared(encoded []byte) {
+	if _, err := update.Inspect(encoded); err != nil || s.d.plain {
 		s.d.c.t.Errorf("SHARED: a shared update for a daemon of 0.1.0 (%t), or a malformed one: %v", s.d.plain, err)
 		return
 	}
-	for operation := range data.Split(nil, update) {
+	for operation := range update.Split(nil, encoded) {
 		s.d.c.shared++
 		s.handle(frame.NativeUpdate, operation)
 	}
@@ -360,20 +361,20 @@ func (s *fakeSession) handleShared(update []byte) {
 // mark calls f when the daemon has applied all updates until now.
 func (d *fakeDaemon) mark(f func(at uint64)) {
 	id := rand.Uint64()
-	d.marks[data.Registration(id)] = f
-	d.c.commit(data.AppendLeave(nil, data.Registration(id)))
+	d.marks[update.Registration(id)] = f
+	d.c.commit(update.AppendLeave(nil, update.Registration(id)))
 }
 
 // sessionTime is how long a session holds.
 const sessionTime = 3 * time.Second
 
 // keep keeps the session of a client, and ends it some time after the last promise.
-func (s *fakeSession) keep(request uint32, client data.Registration) {
+func (s *fakeSession) keep(request uint32, client update.Registration) {
 	d := s.d
 	if owner, _, _, _ := d.state.Session(client); owner != d.owner {
-		d.c.commit(data.AppendAttach(nil, client, d.owner))
+		d.c.commit(update.AppendAttach(nil, client, d.owner))
 	}
-	d.c.commit(data.AppendKeepalive(nil, d.owner, 0))
+	d.c.commit(update.AppendKeepalive(nil, d.owner, 0))
 	d.c.keeps[client]++
 	kept := d.c.keeps[client]
 	d.mark(func(at uint64) {
@@ -386,22 +387,22 @@ func (s *fakeSession) keep(request uint32, client data.Registration) {
 			d.c.mu.Lock()
 			defer d.c.mu.Unlock()
 			if _, since, _, _ := d.state.Session(client); d.c.keeps[client] == kept {
-				d.c.commit(data.AppendPart(nil, client, since))
+				d.c.commit(update.AppendPart(nil, client, since))
 			}
 		})
 	})
 }
 
 // clientOf reads the client of an operation; for a registration, the id. See package data for the layout.
-func clientOf(update []byte) (data.Registration, bool) {
-	if len(update) < 9 {
+func clientOf(encoded []byte) (update.Registration, bool) {
+	if len(encoded) < 9 {
 		return 0, false
 	}
 	n := uint64(0)
-	for _, b := range update[1:9] {
+	for _, b := range encoded[1:9] {
 		n = n<<8 | uint64(b)
 	}
-	return data.Registration(n), true
+	return update.Registration(n), true
 }
 
 // commit appends an update, and lets the daemons apply what their lag allows.
@@ -421,7 +422,7 @@ func (d *fakeDaemon) apply(to int) {
 		}
 		who := a.Client
 		if a.Number == 0 {
-			who = data.Registration(a.Answer.Version)
+			who = update.Registration(a.Answer.Version)
 		}
 		if s := d.last[who]; s != nil && d.sessions[s] && a.Answer.Outcome != 0 {
 			s.send(frame.AppendNativeAnswer(nil, 1, &frame.NativeAnswerInfo{Client: uint64(a.Client), Number: a.Number, Position: at, Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value}))
@@ -458,14 +459,14 @@ func (d *fakeDaemon) answerOpens() {
 			if d.noCopies || o.following || o.Epoch == uint64(d.c.epoch) && o.Position > d.state.At() {
 				continue
 			}
-			if k := d.state.Kind(string(o.Space), string(o.Object)); k != 0 && k != data.Kind(o.Kind) {
+			if k := d.state.Kind(string(o.Space), string(o.Object)); k != 0 && k != update.Kind(o.Kind) {
 				s.send(frame.AppendNativeReject(nil, &frame.NativeRejectInfo{Request: o.Copy, Code: frame.ErrIllegalMessage, Type: frame.NativeOpen, Sentence: "this is a " + k.String()}))
 				delete(s.opens, o.Copy)
 				continue
 			}
 			o.following = true
 			o.rest = d.parts(o)
-			if string(o.Object) == data.CapacityName && !d.plain {
+			if string(o.Object) == update.CapacityName && !d.plain {
 				o.rest = make([]frame.NativeEntries, 1)
 				d.state.ScanCapacity(string(o.Space), func(key string, value []byte) {
 					o.rest[0] = o.rest[0].Append(d.state.At(), key, value)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // maxQueued is how many bytes of operations a copy may be behind, or twice its longest log if that is more.
@@ -126,7 +126,7 @@ func (f *machineCopy) abandon() {
 func (f *machineCopy) maintainEntry() {
 	if f.unusable() != nil {
 		if f.releaseSession() {
-			f.spawn(func() { f.space.insist(nil, []data.Write{f.removeEntry()}) })
+			f.spawn(func() { f.space.insist(nil, []update.Write{f.removeEntry()}) })
 		}
 		return
 	}
@@ -288,8 +288,8 @@ func (f *machineCopy) advance(e *logEntry) error {
 }
 
 // entry is a write of an entry of the log that only the copies see.
-func (f *machineCopy) entry(do data.WriteVerb, key string, value []byte) data.Write {
-	return data.Write{Do: do, Kind: data.Log, Object: f.name, Key: key, Value: value}
+func (f *machineCopy) entry(do update.WriteVerb, key string, value []byte) update.Write {
+	return update.Write{Do: do, Kind: update.Log, Object: f.name, Key: key, Value: value}
 }
 
 // announce tells the other programs that this one has a copy.
@@ -299,13 +299,13 @@ func (f *machineCopy) announce(ctx context.Context) error {
 		return err
 	}
 	same := f.same()
-	w := []data.Write{own}
+	w := []update.Write{own}
 	if same[0].Version == 0 { // this program is the first one
 		first, err := f.first()
 		if err != nil {
 			return err
 		}
-		w = append(append(w, f.entry(data.WritePut, data.BornKey, nil)), first...)
+		w = append(append(w, f.entry(update.WritePut, update.BornKey, nil)), first...)
 		if f.replay.supported > 0 { // a new state machine has no earlier version to hold
 			w = append(w, f.permit())
 		}
@@ -315,16 +315,16 @@ func (f *machineCopy) announce(ctx context.Context) error {
 }
 
 // same is the condition that the state machine was not deleted.
-func (f *machineCopy) same() []data.Check {
-	return []data.Check{{Kind: data.Log, Object: f.name, Key: data.BornKey, Version: f.born.Load()}}
+func (f *machineCopy) same() []update.Check {
+	return []update.Check{{Kind: update.Log, Object: f.name, Key: update.BornKey, Version: f.born.Load()}}
 }
 
 // leave stops a copy that does not continue. The other programs need not wait for its answers. If it differs from them,
 // it needs a new snapshot to begin again.
 func (f *machineCopy) leave(why error) {
 	f.fail(why)
-	var same []data.Check
-	w := []data.Write{f.removeEntry()}
+	var same []update.Check
+	w := []update.Write{f.removeEntry()}
 	if errors.Is(why, errDiffers) {
 		same, w = f.same(), append(w, f.want()) // in one transaction, so that the next snapshot comes later
 	}
@@ -332,13 +332,13 @@ func (f *machineCopy) leave(why error) {
 }
 
 // removeEntry tells the other programs that this one has no copy.
-func (f *machineCopy) removeEntry() data.Write {
-	return f.entry(data.WriteDelete, data.CopyKey+f.replay.self, nil)
+func (f *machineCopy) removeEntry() update.Write {
+	return f.entry(update.WriteDelete, update.CopyKey+f.replay.self, nil)
 }
 
 // want asks the other programs for a snapshot.
-func (f *machineCopy) want() data.Write {
-	return f.entry(data.WritePut, data.WantedKey, []byte(f.replay.self))
+func (f *machineCopy) want() update.Write {
+	return f.entry(update.WritePut, update.WantedKey, []byte(f.replay.self))
 }
 
 // envelope appends an operation to b, or without one only the sum of the results.
@@ -348,7 +348,7 @@ func (f *machineCopy) envelope(ctx context.Context, b []byte, number uint64, ope
 	}
 	defer f.mu.RUnlock()
 	r := f.replay
-	e := data.Envelope{Time: time.Now().UnixNano(), Version: r.proposal(), Results: r.results(), Number: number, Sender: f.sender, Operation: operation}
+	e := update.Envelope{Time: time.Now().UnixNano(), Version: r.proposal(), Results: r.results(), Number: number, Sender: f.sender, Operation: operation}
 	return e.Append(slices.Grow(b, 64+len(f.sender)+len(operation))), nil
 }
 
@@ -360,7 +360,7 @@ func (f *machineCopy) append(ctx context.Context, number uint64, operation []byt
 		return err
 	}
 	op.verb, op.inner, op.envelope = transact, true, value
-	op.checks, op.writes = append(op.checks, f.same()...), append(op.writes, f.entry(data.WriteAppend, "", value))
+	op.checks, op.writes = append(op.checks, f.same()...), append(op.writes, f.entry(update.WriteAppend, "", value))
 	_, err = f.space.try(ctx, op)
 	f.space.recycle(op)
 	return f.explainConflict(ctx, err)

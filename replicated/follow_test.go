@@ -8,14 +8,14 @@ import (
 	"testing/synctest"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A copy stops when an import has replaced its state machine. A call that is under way must not reach the new one.
 func TestStoppedCopyKeepsItsCondition(t *testing.T) {
 	f := &machineCopy{replay: &replay{}}
 	start := func(born uint64) error {
-		return f.advance(&logEntry{start: true, first: []logEntry{{key: data.BornKey, at: born}}})
+		return f.advance(&logEntry{start: true, first: []logEntry{{key: update.BornKey, at: born}}})
 	}
 	if err := start(7); err != nil {
 		t.Fatal(err)

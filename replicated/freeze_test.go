@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // album is a state machine whose snapshots have the order of a map.
@@ -261,8 +262,8 @@ func TestStreamGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 8 << 20
 		c := newCluster(t, 1)
-		c.apply(data.AppendRules(nil, data.Rules))
-		c.apply(data.AppendLimit(nil, limit))
+		c.apply(update.AppendRules(nil, data.Rules))
+		c.apply(update.AppendLimit(nil, limit))
 		o := openAlbum(t, c.open(), new(albumFaults).newFrozen)
 		o.Peek(func(a *frozenAlbum) { a.pages[0] = strings.Repeat("x", limit) })
 		c.setDelay(10 * time.Millisecond)

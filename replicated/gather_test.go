@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/datalink"
 )
 
@@ -74,7 +74,7 @@ func (p *tap) count() int {
 func (p *tap) answer() {
 	s := p.s
 	s.mu.Lock()
-	a := frame.NativeAnswerInfo{Client: uint64(s.client), Number: s.confirmed + 1, Outcome: uint8(data.Done)}
+	a := frame.NativeAnswerInfo{Client: uint64(s.client), Number: s.confirmed + 1, Outcome: uint8(update.Done)}
 	operations := p.last - s.confirmed
 	ready := frame.NativeReadyInfo{Request: s.request}
 	isReading := len(s.reading) > 0

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // HandOver passes the lead of an election to the program that has the name to: see [WithName]. Any program may call it.
@@ -82,7 +82,7 @@ func planHandover(r *roster, to string) (*handover, error) {
 	var named []ticket
 	for _, e := range r.shown {
 		t := ticketOf(e)
-		if t.program() == to && !strings.HasPrefix(t.key, data.BrokenPrefix) {
+		if t.program() == to && !strings.HasPrefix(t.key, update.BrokenPrefix) {
 			named = append(named, t)
 		}
 	}
@@ -105,7 +105,7 @@ func (h *handover) request(ctx context.Context) error {
 		return err
 	}
 	wish := &entrant{roster: s.followWishes().roster, key: h.wishKey(h.leader), stop: s.keepSession()}
-	isOnly := []data.Check{{Kind: data.Map, Object: wishMap, Key: wish.key}}
+	isOnly := []update.Check{{Kind: update.Map, Object: wishMap, Key: wish.key}}
 	op := &operation{verb: transact, inner: true, checks: isOnly, writes: wish.put(value)}
 	_, err = s.try(ctx, op)
 	if err == nil {
@@ -119,7 +119,7 @@ func (h *handover) request(ctx context.Context) error {
 	wish.release()
 	// The daemons protect the wish of another program before they check the condition. In etcd's space, a refusal can
 	// also come from the roles.
-	isProtected := op.answer.outcome == data.Refused && s.name != data.StoreSpace
+	isProtected := op.answer.outcome == update.Refused && s.name != update.StoreSpace
 	if isProtected || errors.Is(err, errConflict) {
 		return fmt.Errorf("a handover is under way: %w", ErrHeld)
 	}
@@ -130,7 +130,7 @@ func (h *handover) request(ctx context.Context) error {
 func (h *handover) await(ctx context.Context) error {
 	s := h.space
 	s.mu.Lock()
-	lease := cmp.Or(s.terms.grantedLease(), data.MinLease)
+	lease := cmp.Or(s.terms.grantedLease(), update.MinLease)
 	s.mu.Unlock()
 	late := time.NewTimer(lease)
 	defer late.Stop()

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/datalink"
 	"evensong/internal/shared/shm"
 )
@@ -160,7 +160,7 @@ func (s *Space) isLatest(o *object, key string) bool {
 		v, ok = s.readSlots(n, o, key)
 	}
 	hasUpdates := ok && epoch == v.Epoch && shown >= v.Position
-	isWhole := o.follows.Load() || o.kind == data.Counter
+	isWhole := o.follows.Load() || o.kind == update.Counter
 	if !hasUpdates || !isWhole {
 		return false
 	}

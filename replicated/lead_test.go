@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A program that loses the lead stops its function, and is elected again later. Others see the leader.
@@ -136,7 +137,7 @@ func TestLeadNewData(t *testing.T) {
 		c.change(func() {
 			c.epoch += 5_000_000
 			c.log = nil
-			c.daemons[0].state, c.daemons[0].last = data.New(c.epoch), map[data.Registration]*fakeSession{}
+			c.daemons[0].state, c.daemons[0].last = data.New(c.epoch), map[update.Registration]*fakeSession{}
 			for s := range c.daemons[0].sessions {
 				clear(s.opens)
 			}

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/datalink"
 )
 
@@ -31,14 +31,14 @@ type link struct {
 	movedAt   int                // tick at which the space has last left a silent daemon
 	slowLink  bool               // the space has left two silent daemons without an answer in between
 
-	epoch    data.Epoch // epoch of the copies; zero: not known yet
-	position uint64     // position of the last update that the copies include
+	epoch    update.Epoch // epoch of the copies; zero: not known yet
+	position uint64       // position of the last update that the copies include
 
 	// The registration as a client. Operations have numbers in it.
-	client    data.Registration // zero: the space is not registered
-	id        uint64            // random id by which the space recognizes its new registration
-	last      uint64            // number of the newest operation
-	confirmed uint64            // the space has all answers up to this number
+	client    update.Registration // zero: the space is not registered
+	id        uint64              // random id by which the space recognizes its new registration
+	last      uint64              // number of the newest operation
+	confirmed uint64              // the space has all answers up to this number
 
 	sent    []*operation // operations from number confirmed+1 on
 	waiting []*operation // operations that are not sent yet
@@ -206,7 +206,7 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 	s.status = Status{
 		Majority: d.Flags&frame.NativeDataCommits != 0, Flushed: d.Flags&frame.NativeDataOnDisk != 0, Advice: d.Sentence,
 	}
-	epoch := data.Epoch(d.Epoch)
+	epoch := update.Epoch(d.Epoch)
 	// A daemon with earlier data has not learned of ours yet, unless a majority continues with them.
 	if epoch > s.epoch || epoch != 0 && epoch != s.epoch && s.status.Majority {
 		if s.epoch != 0 {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // Only the daemon on the program's machine can watch its process, or share its page. A space that needs one of these
@@ -65,11 +65,11 @@ func (s *Space) nextReturnPause() time.Duration {
 }
 
 // epoch returns the epoch of the daemon's data; zero: it has none.
-func (c *candidate) epoch() data.Epoch {
+func (c *candidate) epoch() update.Epoch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d, _ := frame.ParseNativeData(c.report)
-	return data.Epoch(d.Epoch)
+	return update.Epoch(d.Epoch)
 }
 
 // hasCaughtUp reports whether a daemon answers a READ. One that still loads the data would let the lease run out.

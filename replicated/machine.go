@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -134,7 +134,7 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
-	if most := data.MaxName - len(data.SnapshotSuffix); len(name) > most {
+	if most := update.MaxName - len(update.SnapshotSuffix); len(name) > most {
 		return nil, fmt.Errorf("the name has %d bytes; use at most %d", len(name), most)
 	}
 	rules, err := newRules(s.codec, fresh)
@@ -192,7 +192,7 @@ func (f *machineCopy) endOpen(err error) (isUnused bool) {
 func (s *Space) DeleteMachine(ctx context.Context, name string) error {
 	err := checkName(name)
 	if err == nil {
-		_, err = s.transact(ctx, nil, data.DeleteMachine(name))
+		_, err = s.transact(ctx, nil, update.DeleteMachine(name))
 	}
 	if err != nil {
 		return fmt.Errorf("delete state machine %q: %w", name, err)
@@ -208,7 +208,7 @@ func newMachineCopy(s *Space, name string, r rules, version int, shape uint32) *
 	f.reported = map[problemKind]bool{}
 	f.grown = make(chan struct{}, 1)
 	f.sender = []byte(f.replay.self)
-	f.object = &object{contents: f, kind: data.Log, name: name}
+	f.object = &object{contents: f, kind: update.Log, name: name}
 	return f
 }
 
@@ -263,7 +263,7 @@ func (f *machineCopy) await(ctx context.Context) error {
 	if err != nil || !wanted {
 		return err
 	}
-	if _, err := f.space.transact(ctx, f.same(), []data.Write{f.want()}); err != nil {
+	if _, err := f.space.transact(ctx, f.same(), []update.Write{f.want()}); err != nil {
 		return nil // this program may only read
 	}
 	late := time.After(awaitTime)
@@ -349,7 +349,7 @@ func (o *Object[M, Op, R]) perform(ctx context.Context, operation Op) (r R, err 
 	if err != nil {
 		return r, err
 	}
-	if most := data.MaxValue - 1024; len(b) > most {
+	if most := update.MaxValue - 1024; len(b) > most {
 		return r, fmt.Errorf("the encoded operation has %d bytes; use at most %d", len(b), most)
 	}
 	res, err := o.do(ctx, b)

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -126,8 +126,8 @@ func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, head := c.daemons[0].state.Value("test", "order"+data.SnapshotSuffix, data.HeadKey)
-	if _, born := c.daemons[0].state.Value("test", "order", data.BornKey); head > born {
+	_, head := c.daemons[0].state.Value("test", "order"+update.SnapshotSuffix, update.HeadKey)
+	if _, born := c.daemons[0].state.Value("test", "order", update.BornKey); head > born {
 		return 1
 	}
 	return 0

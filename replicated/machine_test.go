@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -143,7 +143,7 @@ func TestMachineSnapshot(t *testing.T) {
 		}
 		synctest.Wait()
 		c.mu.Lock()
-		size, pieces := c.daemons[0].state.Len("test", "notes"), c.daemons[0].state.Len("test", "notes"+data.SnapshotSuffix)
+		size, pieces := c.daemons[0].state.Len("test", "notes"), c.daemons[0].state.Len("test", "notes"+update.SnapshotSuffix)
 		c.mu.Unlock()
 		if size > 130 || pieces < 5 {
 			t.Errorf("%d entries in the log, %d in the snapshot", size, pieces)
@@ -175,19 +175,19 @@ func TestMachineDeadWriter(t *testing.T) {
 			return state.Len("test", object)
 		}
 		done := 0
-		first := length("notes" + data.SnapshotSuffix)
+		first := length("notes" + update.SnapshotSuffix)
 		for ; !a.storing.Load(); done++ {
 			if _, err := a.Do(t.Context(), long); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 		}
-		for length("notes"+data.SnapshotSuffix) == first {
+		for length("notes"+update.SnapshotSuffix) == first {
 			time.Sleep(10 * time.Microsecond)
 		}
 		c.mu.Lock()
-		_, head := state.Value("test", "notes"+data.SnapshotSuffix, data.HeadKey)
-		_, born := state.Value("test", "notes", data.BornKey)
+		_, head := state.Value("test", "notes"+update.SnapshotSuffix, update.HeadKey)
+		_, born := state.Value("test", "notes", update.BornKey)
 		c.drop = 2 * uploadWindow // the program sends no further piece, and says no goodbye
 		c.mu.Unlock()
 		dies.Close()
@@ -660,14 +660,14 @@ func TestMachineTypes(t *testing.T) {
 
 // Malformed operations are errors, not panics.
 func FuzzEnvelope(f *testing.F) {
-	e := data.Envelope{Time: 5, Version: 2, Results: data.Results{Since: 1, Seen: 2, Sum: 3, Shape: 4}, Number: 9, Sender: []byte("me"), Operation: []byte("{}")}
+	e := update.Envelope{Time: 5, Version: 2, Results: update.Results{Since: 1, Seen: 2, Sum: 3, Shape: 4}, Number: 9, Sender: []byte("me"), Operation: []byte("{}")}
 	f.Add(e.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		e, err := data.ParseEnvelope(b)
+		e, err := update.ParseEnvelope(b)
 		if err != nil {
 			return
 		}
-		if again, err := data.ParseEnvelope(e.Append(nil)); err != nil || fmt.Sprint(again) != fmt.Sprint(e) {
+		if again, err := update.ParseEnvelope(e.Append(nil)); err != nil || fmt.Sprint(again) != fmt.Sprint(e) {
 			t.Errorf("%v, %v, want %v", again, err, e)
 		}
 	})
@@ -683,7 +683,7 @@ func TestSnapshotPieces(t *testing.T) {
 		s.Write(b)
 	}
 	for _, p := range s.pieces {
-		if len(p) > pieceBytes || len(p) > data.MaxValue {
+		if len(p) > pieceBytes || len(p) > update.MaxValue {
 			t.Errorf("a piece has %d bytes", len(p))
 		}
 	}

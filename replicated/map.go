@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"unicode/utf8"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -75,7 +75,7 @@ func openKeys[V any](ctx context.Context, s *Space, name, prefix string) (*Map[V
 	m := s.openMap(mapKey{name, prefix, reflect.TypeFor[V]()}, func() openMap {
 		t := newTable[V](s.codec, &s.view)
 		t.prefix = prefix
-		o := &object{contents: t, kind: data.Map, name: name, prefix: prefix}
+		o := &object{contents: t, kind: update.Map, name: name, prefix: prefix}
 		return &Map[V]{space: s, name: name, names: []string{name}, table: t, object: o}
 	}).(*Map[V])
 	err = s.open(ctx, m.object)
@@ -215,11 +215,11 @@ func checkSize(key string, value []byte) error {
 	if key == "" || !utf8.ValidString(key) {
 		return fmt.Errorf("the key %q is empty or not valid UTF-8", key)
 	}
-	if len(key) > data.MaxKey {
-		return fmt.Errorf("the key has %d bytes; use at most %d", len(key), data.MaxKey)
+	if len(key) > update.MaxKey {
+		return fmt.Errorf("the key has %d bytes; use at most %d", len(key), update.MaxKey)
 	}
-	if len(value) > data.MaxValue {
-		return fmt.Errorf("the encoded value has %d bytes; use at most %d", len(value), data.MaxValue)
+	if len(value) > update.MaxValue {
+		return fmt.Errorf("the encoded value has %d bytes; use at most %d", len(value), update.MaxValue)
 	}
 	return nil
 }
@@ -309,7 +309,7 @@ func (m *Map[V]) update(ctx context.Context, key string, change func(V) (V, erro
 		if err := m.space.do(ctx, op); err != nil {
 			return zero, err
 		}
-		if op.answer.outcome == data.Done {
+		if op.answer.outcome == update.Done {
 			m.space.recycle(op)
 			return value, nil
 		}

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Moment is what Apply of a [Machine] may know besides its state and the operation. It is equal in all copies. So use
@@ -25,7 +25,7 @@ type Moment struct {
 }
 
 // set fills m for an operation. It reuses the source of random numbers.
-func (m *Moment) set(e *data.Envelope, random *rand.PCG) {
+func (m *Moment) set(e *update.Envelope, random *rand.PCG) {
 	m.Time = time.Unix(0, e.Time).UTC()
 	if m.Sender != string(e.Sender) {
 		m.Sender = string(e.Sender)

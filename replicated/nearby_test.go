@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/shm"
 )
 
@@ -62,15 +62,15 @@ func TestIsLatest(t *testing.T) {
 // updateLog is a log for a slots.Marker.
 type updateLog [][]byte
 
-func (l updateLog) Len() data.Position            { return data.Position(len(l)) }
-func (l updateLog) Update(p data.Position) []byte { return l[p] }
+func (l updateLog) Len() update.Position            { return update.Position(len(l)) }
+func (l updateLog) Update(p update.Position) []byte { return l[p] }
 
 // While a put is under way, only the reads of its key and of its whole map ask the daemon.
 func TestIsLatestBySlots(t *testing.T) {
 	var marker slots.Marker
 	var fx slots.Effects
 	secret := marker.AddReader(1, "shop", rand.New(rand.NewPCG(1, 2)))
-	put := data.Operation{Client: 1, Number: 1, Space: "shop", Object: "m"}
+	put := update.Operation{Client: 1, Number: 1, Space: "shop", Object: "m"}
 	log := updateLog{nil, put.AppendPut(nil, "a", nil)}
 	marker.Follow(log[:0], 0, &fx)
 	marker.Follow(log, 0, &fx)
@@ -81,7 +81,7 @@ func TestIsLatestBySlots(t *testing.T) {
 	n.shown.Store(1)
 	s := &Space{name: "shop"}
 	s.nearby.Store(n)
-	m := &object{kind: data.Map, name: "m"}
+	m := &object{kind: update.Map, name: "m"}
 	m.follows.Store(true)
 	transaction := func(keys ...string) bool {
 		tx := &Tx{space: s, reads: map[place]read{}}
@@ -99,7 +99,7 @@ func TestIsLatestBySlots(t *testing.T) {
 		{slots.Secret{}, "false false false false false false"},
 	} {
 		s.handleSecret(c.secret)
-		counter := &object{kind: data.Counter, name: "n"}
+		counter := &object{kind: update.Counter, name: "n"}
 		got := fmt.Sprint(s.isLatest(m, "a"), s.isLatest(m, "b"), s.isLatest(m, ""), s.isLatest(counter, ""),
 			transaction("b", "a", "c"), transaction("b", "c"))
 		if got != c.want {

@@ -11,14 +11,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // An object is a copy that the program keeps. The mutex of its space guards it, except for contents.
 type object struct {
 	contents
-	kind         data.Kind
+	kind         update.Kind
 	name         string
 	prefix       string // of the keys in the copy of a map
 	id           uint32 // names the copy in the session
@@ -92,7 +92,7 @@ func (s *Space) open(ctx context.Context, o *object) error {
 func (s *Space) attach(o *object) {
 	// Frames about a copy can arrive after its end, so its number is used again only after 2^31 others.
 	for o.id == 0 || s.objects[o.id] != nil {
-		if o.kind == data.Counter {
+		if o.kind == update.Counter {
 			s.lastGet++
 			o.id = 1<<31 | s.lastGet
 		} else {
@@ -101,7 +101,7 @@ func (s *Space) attach(o *object) {
 		}
 	}
 	s.objects[o.id] = o
-	if o.kind != data.Counter {
+	if o.kind != update.Counter {
 		s.named[o.name] = append(s.named[o.name], o)
 	}
 	if s.usable {
@@ -114,7 +114,7 @@ func (s *Space) sendOpen(o *object) {
 	s.enter(o, asked)
 	i := frame.NativeOpenInfo{Copy: o.id, Kind: uint8(o.kind), Epoch: uint64(s.epoch), Position: s.position, Space: []byte(s.name), Object: []byte(o.name)}
 	if s.openFlags { // an older daemon would close the connection; it sends all keys
-		i.From, i.End = []byte(o.prefix), []byte(data.PrefixEnd(o.prefix))
+		i.From, i.End = []byte(o.prefix), []byte(update.PrefixEnd(o.prefix))
 		_, i.Marks = o.contents.(atomicContents)
 	}
 	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeOpen(b, &i) })
@@ -228,7 +228,7 @@ func (s *Space) handleCopy(c *frame.NativeCopyPart) {
 	s.position = max(s.position, c.Position)
 	s.enter(o, following)
 	s.resume(o)
-	if data.HasHolder(o.name) {
+	if update.HasHolder(o.name) {
 		s.tellSession() // see leaseWith
 	}
 	o.shown = true

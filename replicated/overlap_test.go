@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // An ephemeral entry returns after the ephemeral entry of another program, however short that was. It stays away after
@@ -86,7 +86,7 @@ func TestOverlapBeforeAnswer(t *testing.T) {
 	later := frame.NativeChanges(nil).Append(&frame.NativeChanged{Position: 9, Key: []byte("k"), Ephemeral: true})
 	s.untrackPuts()
 	s.notePuts(m.object, &frame.NativeChangeInfo{Changes: later})
-	if got := s.puts[place{"m", "k"}]; got.ephemeral != 9 || op.answer.outcome == data.Done {
+	if got := s.puts[place{"m", "k"}]; got.ephemeral != 9 || op.answer.outcome == update.Done {
 		t.Error(got)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // OpenPrefix is like [OpenMap], but the copy has only the keys that begin with a prefix. So a program needs memory and
@@ -30,8 +30,8 @@ func checkPrefix(prefix string) error {
 	if !utf8.ValidString(prefix) {
 		return errors.New("the prefix is not valid UTF-8")
 	}
-	if len(prefix) > data.MaxKey {
-		return fmt.Errorf("the prefix has %d bytes; use at most %d", len(prefix), data.MaxKey)
+	if len(prefix) > update.MaxKey {
+		return fmt.Errorf("the prefix has %d bytes; use at most %d", len(prefix), update.MaxKey)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func (m *Map[V]) DeletePrefix(ctx context.Context, prefix string) (n int, err er
 		err = cmp.Or(checkPrefix(prefix), checkInside(m.object.prefix, prefix))
 	}
 	if err == nil {
-		n, err = m.space.deleteRange(ctx, m.object, data.DeletePrefix(m.name, prefix))
+		n, err = m.space.deleteRange(ctx, m.object, update.DeletePrefix(m.name, prefix))
 	}
 	if err != nil {
 		return 0, m.fail("delete prefix", prefix, err)
@@ -70,7 +70,7 @@ func (m *Map[V]) DeletePrefix(ctx context.Context, prefix string) (n int, err er
 func (s *Space) DeleteMap(ctx context.Context, name string) (n int, err error) {
 	err = checkName(name)
 	if err == nil {
-		n, err = s.deleteRange(ctx, nil, data.DeletePrefix(name, ""))
+		n, err = s.deleteRange(ctx, nil, update.DeletePrefix(name, ""))
 	}
 	if err != nil {
 		return 0, fmt.Errorf("delete map %q: %w", name, err)
@@ -87,7 +87,7 @@ func (s *Space) DeleteAll(ctx context.Context) (n int, err error) {
 	if s.unnamed {
 		return 0, fmt.Errorf("delete space: Open got an empty name; to delete %q, open it by that name", s.name)
 	}
-	n, err = s.deleteRange(ctx, nil, data.DeleteSpace())
+	n, err = s.deleteRange(ctx, nil, update.DeleteSpace())
 	if err != nil {
 		return 0, fmt.Errorf("delete space %q: %w", s.name, err)
 	}
@@ -96,8 +96,8 @@ func (s *Space) DeleteAll(ctx context.Context) (n int, err error) {
 
 // deleteRange makes a write that deletes a range, and returns the number of deleted keys. o is the caller's copy, or
 // nil.
-func (s *Space) deleteRange(ctx context.Context, o *object, w data.Write) (int, error) {
-	op := &operation{verb: transact, inner: true, writes: []data.Write{w}}
+func (s *Space) deleteRange(ctx context.Context, o *object, w update.Write) (int, error) {
+	op := &operation{verb: transact, inner: true, writes: []update.Write{w}}
 	op.object, op.touchesAll = o, w.Object == ""
 	_, err := s.try(ctx, op)
 	if err != nil {
@@ -107,6 +107,6 @@ func (s *Space) deleteRange(ctx context.Context, o *object, w data.Write) (int, 
 }
 
 // deletedBy reports whether a write of deleteRange deletes an entry.
-func (p place) deletedBy(w *data.Write) bool {
+func (p place) deletedBy(w *update.Write) bool {
 	return w.Object == "" || w.Object == p.object && strings.HasPrefix(p.key, w.Key)
 }

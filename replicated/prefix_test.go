@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // openPrefix opens a part of the map "m".
@@ -136,7 +137,7 @@ func TestPrefixAndTTLMistakes(t *testing.T) {
 	s, ctx := newCluster(t, 1).open(), t.Context()
 	m := openInts(t, s, "m")
 	must(t, m.Put(ctx, "k", 1))
-	for prefix, text := range map[string]string{"\xff": "UTF-8", strings.Repeat("k", data.MaxKey+1): "at most 1024"} {
+	for prefix, text := range map[string]string{"\xff": "UTF-8", strings.Repeat("k", update.MaxKey+1): "at most 1024"} {
 		wantText(t, second(OpenPrefix[int](ctx, s, "m", prefix)), text)
 		wantText(t, second(m.DeletePrefix(ctx, prefix)), text)
 	}
@@ -144,14 +145,14 @@ func TestPrefixAndTTLMistakes(t *testing.T) {
 	wantText(t, second(s.DeleteMap(ctx, "")), "the name is empty")
 	must(t, second(s.Counter("n").Add(ctx, 1)))
 	wantText(t, second(s.DeleteMap(ctx, "n")), "another kind")
-	for _, ttl := range []time.Duration{0, -1, data.MaxTTL + 1} {
+	for _, ttl := range []time.Duration{0, -1, update.MaxTTL + 1} {
 		wantText(t, m.PutTTL(ctx, "k", 2, ttl), "the time to live is")
 		wantText(t, s.Transact(ctx, func(tx *Tx) error {
 			m.In(tx).PutTTL("k", 2, ttl)
 			return nil
 		}), "the time to live is")
 	}
-	must(t, m.PutTTL(ctx, "short", 2, 1), m.PutTTL(ctx, "long", 3, data.MaxTTL))
+	must(t, m.PutTTL(ctx, "short", 2, 1), m.PutTTL(ctx, "long", 3, update.MaxTTL))
 	wantAll(t, m, "k:1 long:3 short:2")
 }
 
@@ -164,13 +165,13 @@ func TestRefusalTexts(t *testing.T) {
 	for _, err := range []error{m.PutTTL(ctx, "k", 1, time.Hour), second(m.DeletePrefix(ctx, "k")), second(s.DeleteAll(ctx))} {
 		wantText(t, err, "upgrade the daemons")
 	}
-	c.change(func() { c.commit(data.AppendRules(nil, data.Rules)) })
+	c.change(func() { c.commit(update.AppendRules(nil, data.Rules)) })
 	wantText(t, openInts(t, s, "lock:l").Put(ctx, "k", 1), "belongs to a lock")
 	must(t, s.Lock(ctx, "l", func(context.Context, Token) error {
 		wantText(t, second(s.DeleteAll(ctx)), "lock --break")
 		return nil
 	}))
-	op := &operation{answer: answer{outcome: data.Invalid, value: []byte("upgrade b first")}}
+	op := &operation{answer: answer{outcome: update.Invalid, value: []byte("upgrade b first")}}
 	wantText(t, op.failure(nil), "upgrade b first")
 }
 

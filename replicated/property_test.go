@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -178,7 +179,7 @@ func (c *cluster) disturb(r *rand.Rand, stop <-chan struct{}) {
 		case 5: // the daemons forget a program
 			c.mu.Lock()
 			for client := range c.daemons[r.IntN(3)].last {
-				c.commit(data.AppendLeave(nil, client))
+				c.commit(update.AppendLeave(nil, client))
 				break
 			}
 			c.mu.Unlock()
@@ -341,7 +342,7 @@ func TestPrefixCopies(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
 			c.delay, c.daemons[1].plain = 10*time.Millisecond, true
-			c.commit(data.AppendRules(nil, data.Rules))
+			c.commit(update.AppendRules(nil, data.Rules))
 			var work, faults sync.WaitGroup
 			stop := make(chan struct{})
 			for p := range uint64(3) {

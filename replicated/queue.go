@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A queue has the entries that the copy has not applied.
@@ -69,7 +69,7 @@ func (q *queue) show() {
 		for _, e := range q.kept {
 			switch {
 			case e.deleted:
-			case e.key == data.BaseKey || e.key == data.BornKey || strings.HasPrefix(e.key, data.CopyKey):
+			case e.key == update.BaseKey || e.key == update.BornKey || strings.HasPrefix(e.key, update.CopyKey):
 				start.first = append(start.first, e)
 			default:
 				q.fresh = append(q.fresh, e)

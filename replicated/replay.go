@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -72,7 +72,7 @@ type replay struct {
 	wanted    bool               // a copy that has stopped needs a newer snapshot
 	writer    string             // program that writes a snapshot
 	written   uint64             // position of that
-	base      data.SnapshotInfo
+	base      update.SnapshotInfo
 	bytes     int    // of the operations behind base
 	claimed   int    // of them up to the position of the snapshot that writer writes
 	retry     int    // bytes at which this program tries to become the writer
@@ -127,7 +127,10 @@ func (r *replay) clear() {
 	r.writer, r.hash = "", ""
 	r.permitted = 0
 	r.baseVersion = 0
-	r.base, r.bytes, r.claimed, r.retry = data.SnapshotInfo{}, 0, 0, minLog
+	r.base = update.SnapshotInfo{}
+	r.bytes = 0
+	r.claimed = 0
+	r.retry = minLog
 }
 
 // effects are the tasks of the program after an entry.
@@ -188,7 +191,7 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 	if e.deleted {
 		return r.drop(e.key)
 	}
-	name, isCopy := strings.CutPrefix(e.key, data.CopyKey)
+	name, isCopy := strings.CutPrefix(e.key, update.CopyKey)
 	asked, isQuestion := strings.CutPrefix(e.key, questionKey)
 	switch {
 	case isQuestion:
@@ -204,23 +207,23 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 			return err
 		}
 		r.members[name] = m
-	case e.key == data.VersionKey:
+	case e.key == update.VersionKey:
 		return json.Unmarshal(e.value, &r.permitted)
-	case e.key == data.WriterKey:
+	case e.key == update.WriterKey:
 		r.writer, r.hash, r.written, r.claimed = string(e.value), "", e.at, r.bytes
 		fx.write = r.fresh && r.writer == r.self
 		isCompared := !r.states.streams && sizeOf(&r.base) <= maxCompared
 		fx.hash = r.fresh && !fx.write && isCompared
-	case e.key == data.WantedKey:
+	case e.key == update.WantedKey:
 		r.wanted = true
 		_, joined := r.members[r.self]
 		fx.claim = r.fresh && r.writer == "" && joined
-	case e.key == data.BornKey:
+	case e.key == update.BornKey:
 		r.born = e.at
-	case e.key == data.BaseKey && string(e.value) == data.Importing:
+	case e.key == update.BaseKey && string(e.value) == update.Importing:
 		return errImporting
-	case e.key == data.BaseKey:
-		var base data.SnapshotInfo
+	case e.key == update.BaseKey:
+		var base update.SnapshotInfo
 		if err := json.Unmarshal(e.value, &base); err != nil {
 			return err
 		}
@@ -237,22 +240,22 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 // drop handles the deletion of an entry that is no operation.
 func (r *replay) drop(key string) error {
 	switch key {
-	case data.BornKey:
+	case update.BornKey:
 		return errDeleted
-	case data.WriterKey:
+	case update.WriterKey:
 		r.writer, r.hash = "", ""
-	case data.WantedKey:
+	case update.WantedKey:
 		r.wanted = false
 	default:
 		delete(r.questions, strings.TrimPrefix(key, questionKey))
-		delete(r.members, strings.TrimPrefix(key, data.CopyKey))
+		delete(r.members, strings.TrimPrefix(key, update.CopyKey))
 	}
 	return nil
 }
 
 // operate applies an operation.
 func (r *replay) operate(e *logEntry, fx *effects) error {
-	o, err := data.ParseEnvelope(e.value)
+	o, err := update.ParseEnvelope(e.value)
 	if err != nil {
 		return fmt.Errorf("operation at position %d: %w", e.at, err)
 	}
@@ -289,13 +292,14 @@ var sumTable = crc32.MakeTable(crc32.Castagnoli)
 
 // results are those after agreed. If recent does not reach back so far, they are those that it has: otherwise no copy
 // could compare them, and the copies would never agree again.
-func (r *replay) results() data.Results {
-	return data.Results{Since: max(r.agreed, r.recent[0].at), Seen: r.at, Sum: r.sum - r.recent[0].sum, Shape: r.shape}
+func (r *replay) results() update.Results {
+	return update.Results{Since: max(r.agreed, r.recent[0].at), Seen: r.at, Sum: r.sum - r.recent[0].sum,
+		Shape: r.shape}
 }
 
 // compare compares the results of another copy. Before this program is a member, it replays operations alone: then a
 // difference is no reason to stop, because the other program may be long gone.
-func (r *replay) compare(theirs *data.Results) error {
+func (r *replay) compare(theirs *update.Results) error {
 	if theirs.Since < r.recent[0].at { // the usual case under load: the copies have agreed on later results
 		return nil
 	}
@@ -343,8 +347,8 @@ func (r *replay) compareState() {
 }
 
 // info describes a snapshot of the present state.
-func (r *replay) info() data.SnapshotInfo {
-	i := data.SnapshotInfo{Position: r.at, Version: r.version, Shape: r.shape, Writer: r.self}
+func (r *replay) info() update.SnapshotInfo {
+	i := update.SnapshotInfo{Position: r.at, Version: r.version, Shape: r.shape, Writer: r.self}
 	if r.states.streams {
 		i.Shape = ^r.shape // the bytes may vary, so programs without Freeze must not compare them either
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 	"evensong/internal/testing/testseed"
 )
@@ -37,7 +37,7 @@ type model struct {
 	at      uint64
 	entries map[string]logEntry
 	copies  []*modelCopy
-	all     []data.Envelope // every operation ever
+	all     []update.Envelope // every operation ever
 	named   int
 	stored  *snapshot // the newest valid one
 }
@@ -61,7 +61,7 @@ func (m *model) update(writes ...logEntry) {
 		e := &writes[i]
 		e.at = m.at
 		if e.key == "" {
-			m.entries[data.PositionKey(m.at)] = *e
+			m.entries[update.PositionKey(m.at)] = *e
 		} else if e.deleted {
 			delete(m.entries, e.key)
 		} else {
@@ -104,7 +104,8 @@ func (m *model) join() *modelCopy {
 	m.copies = append(m.copies, c)
 	m.open(c)
 	c.advance()
-	m.update(logEntry{key: data.CopyKey + c.replay.self, value: fmt.Appendf(nil, `{"Version":%d}`, c.replay.supported)})
+	m.update(logEntry{key: update.CopyKey + c.replay.self,
+		value: fmt.Appendf(nil, `{"Version":%d}`, c.replay.supported)})
 	return c
 }
 
@@ -114,7 +115,7 @@ func (c *modelCopy) deliver(n int, shows bool) {
 		for _, e := range c.arrives[0] {
 			key := e.key
 			if key == "" {
-				key = data.PositionKey(e.at)
+				key = update.PositionKey(e.at)
 			}
 			c.set([]byte(key), e.value, e.at, e.deleted)
 		}
@@ -127,7 +128,7 @@ func (c *modelCopy) deliver(n int, shows bool) {
 
 // append sends an operation of a copy, or for -1 only the sum of its results.
 func (m *model) append(c *modelCopy, n int) {
-	e := data.Envelope{Time: int64(m.r.Uint64()), Version: c.replay.proposal(), Results: c.replay.results(), Sender: []byte(c.replay.self)}
+	e := update.Envelope{Time: int64(m.r.Uint64()), Version: c.replay.proposal(), Results: c.replay.results(), Sender: []byte(c.replay.self)}
 	if n >= 0 {
 		c.sent++
 		e.Number, e.Operation = c.sent, fmt.Append(nil, n)
@@ -170,12 +171,12 @@ func (c *modelCopy) advance() {
 // quit ends a program, and with it its ephemeral entries.
 func (c *modelCopy) quit(wanted bool) {
 	c.copies = slices.DeleteFunc(c.copies, func(other *modelCopy) bool { return other == c })
-	ends := []logEntry{{key: data.CopyKey + c.replay.self, deleted: true}}
-	if string(c.entries[data.WriterKey].value) == c.replay.self {
-		ends = append(ends, logEntry{key: data.WriterKey, deleted: true})
+	ends := []logEntry{{key: update.CopyKey + c.replay.self, deleted: true}}
+	if string(c.entries[update.WriterKey].value) == c.replay.self {
+		ends = append(ends, logEntry{key: update.WriterKey, deleted: true})
 	}
 	if wanted {
-		ends = append(ends, logEntry{key: data.WantedKey, value: []byte("x")})
+		ends = append(ends, logEntry{key: update.WantedKey, value: []byte("x")})
 	}
 	c.update(ends...)
 }
@@ -183,7 +184,7 @@ func (c *modelCopy) quit(wanted bool) {
 // store makes the snapshot of a writer valid, if it still is the writer, and the copies agree.
 func (c *modelCopy) store() {
 	s := c.write
-	if c.entries[data.WriterKey].at != s.info.Position {
+	if c.entries[update.WriterKey].at != s.info.Position {
 		c.write = nil
 		return
 	}
@@ -196,7 +197,7 @@ func (c *modelCopy) store() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	writes := []logEntry{{key: data.BaseKey, value: info}, {key: data.WriterKey, deleted: true}, {key: data.WantedKey, deleted: true}}
+	writes := []logEntry{{key: update.BaseKey, value: info}, {key: update.WriterKey, deleted: true}, {key: update.WantedKey, deleted: true}}
 	for k, e := range c.entries {
 		if k[0] != '!' && e.at <= s.info.Position {
 			writes = append(writes, logEntry{key: k, deleted: true})
@@ -226,8 +227,8 @@ func (m *model) step() {
 	case n < 90:
 		m.open(c) // after a lost connection
 	case n < 94:
-		if m.entries[data.WriterKey].value == nil {
-			m.update(logEntry{key: data.WriterKey, value: []byte(c.replay.self)})
+		if m.entries[update.WriterKey].value == nil {
+			m.update(logEntry{key: update.WriterKey, value: []byte(c.replay.self)})
 		}
 	default:
 		if c.write != nil {
@@ -361,11 +362,11 @@ func TestForeignEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newReplay(rules, "me", 0, 1)
-	stored := &snapshot{info: data.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
+	stored := &snapshot{info: update.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
 	if err := r.restore(stored); err != nil {
 		t.Fatal(err)
 	}
-	backwards := data.Envelope{Results: data.Results{Since: 60, Seen: 10, Shape: 1}}
+	backwards := update.Envelope{Results: update.Results{Since: 60, Seen: 10, Shape: 1}}
 	if _, err := r.apply(&logEntry{at: 61, value: backwards.Append(nil)}); err != nil {
 		t.Error(err)
 	}
@@ -383,19 +384,19 @@ func TestManyUnderWay(t *testing.T) {
 	}
 	r := newReplay(rules, "me", 0, 1)
 	at := uint64(0)
-	apply := func(e data.Envelope) {
+	apply := func(e update.Envelope) {
 		t.Helper()
 		at++
 		if _, err := r.apply(&logEntry{at: at, value: e.Append(nil)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	early := data.Envelope{Number: 1, Operation: []byte("1"), Results: r.results()}
+	early := update.Envelope{Number: 1, Operation: []byte("1"), Results: r.results()}
 	for range maxRecent + 10 {
 		apply(early)
 	}
 	last := at
-	apply(data.Envelope{Results: r.results()})
+	apply(update.Envelope{Results: r.results()})
 	if r.agreed < last {
 		t.Errorf("the copies agree on %d of %d operations", r.agreed, last)
 	}

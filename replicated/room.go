@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A state machine needs capacity for the log, the last snapshot and the next one. So the log is short near the end of
@@ -69,7 +69,7 @@ func (r *replay) logRoom() int {
 		room /= 2 // the operations may also make the state larger
 	}
 	if sizeOf(&r.base) <= largeSnapshot {
-		room = min(room, r.spare(data.SpaceBytes))
+		room = min(room, r.spare(update.SpaceBytes))
 	}
 	return min(r.logLimit(), max(room, 2*minLog))
 }
@@ -195,9 +195,9 @@ func (f *machineCopy) awaitSnapshot(ctx context.Context, patience time.Duration,
 }
 
 // dropPieces returns the write that removes the pieces of the snapshots from one position up to another.
-func (f *machineCopy) dropPieces(from, end uint64) data.Write {
-	w := data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.SnapshotSuffix}
-	w.Key = data.PositionKey(from)
-	w.End = data.PositionKey(end)
+func (f *machineCopy) dropPieces(from, end uint64) update.Write {
+	w := update.Write{Do: update.WriteTrim, Kind: update.Log, Object: f.name + update.SnapshotSuffix}
+	w.Key = update.PositionKey(from)
+	w.End = update.PositionKey(end)
 	return w
 }

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // bulk is a state machine whose snapshot has a size, from its first operation on. Its operations are bytes, too.
@@ -93,9 +93,9 @@ func TestLargeMachine(t *testing.T) {
 // The log leaves room for the next snapshot, and a snapshot begins before the log has used that room.
 func TestLogRoom(t *testing.T) {
 	for _, state := range []int{0, 10, 65, 96, 110, 124} {
-		r := replay{base: data.SnapshotInfo{Bytes: state << 20}, retry: minLog}
+		r := replay{base: update.SnapshotInfo{Bytes: state << 20}, retry: minLog}
 		r.bytes = r.logRoom()
-		if !r.needsSnapshot() || r.bytes > maxLog || 2*r.base.Bytes+r.bytes > data.SpaceBytes {
+		if !r.needsSnapshot() || r.bytes > maxLog || 2*r.base.Bytes+r.bytes > update.SpaceBytes {
 			t.Errorf("FULL: a state of %d MiB has room for %d bytes; snapshot: %t", state, r.bytes, r.needsSnapshot())
 		}
 	}
@@ -128,7 +128,7 @@ func TestFullLog(t *testing.T) {
 func TestSnapshotWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(data.AppendLimit(nil, 6<<20))
+		c.apply(update.AppendLimit(nil, 6<<20))
 		do := openBulk(t, c.open(), 8<<20, new(atomic.Bool))
 		for i := range 8 {
 			err := do()
@@ -143,8 +143,8 @@ func TestSnapshotWithoutRoom(t *testing.T) {
 func TestLocksInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := newCluster(t, 1), t.Context()
-		c.apply(data.AppendRules(nil, 2))
-		c.apply(data.AppendLimit(nil, 1<<20))
+		c.apply(update.AppendRules(nil, 2))
+		c.apply(update.AppendLimit(nil, 1<<20))
 		s := c.open()
 		openNotes(t, s)
 		cache, err := OpenMap[string](ctx, s, "cache")

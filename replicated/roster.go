@@ -12,7 +12,7 @@ import (
 	"slices"
 	"sync"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A roster is the program's copy of the entries of a lock, an election or a split. Each call of [Space.Lock],
@@ -79,7 +79,7 @@ func rosterKey(name string) mapKey { return mapKey{name, "", reflect.TypeFor[ros
 func (s *Space) openRoster(ctx context.Context, name string) (*roster, error) {
 	r := s.openMap(rosterKey(name), func() openMap {
 		r := newRoster()
-		r.space, r.object = s, &object{contents: r, kind: data.Map, name: name}
+		r.space, r.object = s, &object{contents: r, kind: update.Map, name: name}
 		return r
 	}).(*roster)
 	if err := s.open(ctx, r.object); err != nil {

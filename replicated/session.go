@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // The daemons keep the session of a program for a lease after its last KEEP, also if its connection is lost. Ephemeral
@@ -51,7 +51,7 @@ func (s *Space) keepSession() (stop func()) {
 
 // sessionHolds returns the registration that ephemeral entries belong to, and until when they hold at least. A zero
 // time means that they may have ended. The channel closes when one of the two changes.
-func (s *Space) sessionHolds() (client data.Registration, until time.Time, changed <-chan struct{}) {
+func (s *Space) sessionHolds() (client update.Registration, until time.Time, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.keepalive.changed == nil {

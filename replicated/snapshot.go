@@ -15,7 +15,7 @@ import (
 	"slices"
 	"sync"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -24,7 +24,7 @@ const pieceBytes = 256 << 10
 
 // A snapshot is written by a state machine.
 type snapshot struct {
-	info   data.SnapshotInfo
+	info   update.SnapshotInfo
 	keep   bool
 	pieces [][]byte
 	hash   hash.Hash
@@ -55,7 +55,7 @@ func (s *snapshot) Write(b []byte) (int, error) {
 func (s *snapshot) sum() string { return hex.EncodeToString(s.hash.Sum(nil)) }
 
 // sizeOf returns the bytes of a snapshot with its side table.
-func sizeOf(i *data.SnapshotInfo) int { return i.Bytes + i.SideBytes }
+func sizeOf(i *update.SnapshotInfo) int { return i.Bytes + i.SideBytes }
 
 // hashOf returns the checksum of some pieces.
 func hashOf(pieces ...[]byte) string {
@@ -164,7 +164,7 @@ func (p *pieces) whole() (*snapshot, error) {
 	defer clear(p.shown)
 	s := &snapshot{}
 	i := &s.info
-	if err := json.Unmarshal(p.shown[data.HeadKey].value, i); err != nil {
+	if err := json.Unmarshal(p.shown[update.HeadKey].value, i); err != nil {
 		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	s.pieces = p.values(i.Position, 0, i.Pieces)
@@ -180,7 +180,7 @@ func (p *pieces) whole() (*snapshot, error) {
 // values returns some pieces of the snapshot at a position. The caller holds the lock.
 func (p *pieces) values(at uint64, first, count int) (list [][]byte) {
 	for n := range min(count, len(p.shown)) {
-		list = append(list, p.shown[data.PieceKey(at, first+n)].value)
+		list = append(list, p.shown[update.PieceKey(at, first+n)].value)
 	}
 	return list
 }

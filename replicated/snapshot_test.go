@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // tallies reaches each number by two paths.
@@ -55,7 +55,7 @@ func TestSideTable(t *testing.T) {
 		if err := errors.Join(o.Err(), copies[1].Err()); err != nil || base.Writer != copies[2].replay.self {
 			t.Fatalf("EQUAL: %v; the snapshot is %+v", err, base)
 		}
-		damage := []data.Write{o.piece(base.Position, base.Pieces, []byte("x"))}
+		damage := []update.Write{o.piece(base.Position, base.Pieces, []byte("x"))}
 		_, err := o.space.transact(t.Context(), nil, damage)
 		if err == nil {
 			_, err = OpenMachine(t.Context(), c.open(), "album", newTallies)

@@ -14,8 +14,8 @@ import (
 	"unicode/utf8"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/inproc"
 )
 
@@ -309,7 +309,7 @@ func (s *Space) shut(reason error) bool {
 	s.problems().Withdraw(s)
 	if s.client != 0 {
 		s.push(func(b []byte, _ func() uint16) []byte {
-			return frame.AppendNativeUpdate(b, 0, data.AppendLeave(nil, s.client))
+			return frame.AppendNativeUpdate(b, 0, update.AppendLeave(nil, s.client))
 		})
 	}
 	for _, id := range sortedKeys(s.objects) {
@@ -336,8 +336,8 @@ func checkName(name string) error {
 	switch {
 	case name == "":
 		return errors.New("the name is empty")
-	case len(name) > data.MaxName:
-		return fmt.Errorf("the name has %d bytes; use at most %d", len(name), data.MaxName)
+	case len(name) > update.MaxName:
+		return fmt.Errorf("the name has %d bytes; use at most %d", len(name), update.MaxName)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r == '/' || unicode.IsControl(r) }):
 		return fmt.Errorf("the name %q has an invalid character; use UTF-8 without '/' and control characters", name)
 	}

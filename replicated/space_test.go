@@ -14,6 +14,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 type limit struct{ PerSecond int }
@@ -54,7 +55,7 @@ func TestCounter(t *testing.T) {
 
 // TestKeyMistakes: a key that other languages could not write is refused at once.
 func TestKeyMistakes(t *testing.T) {
-	for _, key := range []string{"", "\xff", strings.Repeat("x", data.MaxKey+1)} {
+	for _, key := range []string{"", "\xff", strings.Repeat("x", update.MaxKey+1)} {
 		if checkSize(key, nil) == nil {
 			t.Errorf("%.10q is a key", key)
 		}
@@ -358,7 +359,7 @@ func TestForgotten(t *testing.T) {
 		forget := func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.commit(data.AppendLeave(nil, s.client))
+			c.commit(update.AppendLeave(nil, s.client))
 		}
 		n.Add(t.Context(), 1)
 		forget()
@@ -435,7 +436,7 @@ func testOtherData(t *testing.T, next uint64) {
 		t.Fatal(err)
 	}
 	c.change(func() {
-		c.epoch, c.log = data.Epoch(next), nil
+		c.epoch, c.log = update.Epoch(next), nil
 		c.daemons[0].state = data.New(c.epoch)
 	})
 	for w, err := range m.Watch(ctx) {

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Split divides work among all programs that call it with the same name. It calls f with a [Share]: f does the work
@@ -72,7 +72,7 @@ func (m *entrant) work(ctx context.Context, f func(context.Context, Share) error
 		membership, share, ready := divide(s.entries, m.key)
 		switch {
 		case s.own.value != membership:
-			check := []data.Check{{Kind: data.Map, Object: m.object.name, Key: m.key, Version: s.own.version}}
+			check := []update.Check{{Kind: update.Map, Object: m.object.name, Key: m.key, Version: s.own.version}}
 			_, err := m.space.transact(ctx, check, m.put([]byte(membership)))
 			if err != nil && !errors.Is(err, errConflict) {
 				return false, err

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // The stand-in for a broken entry has an old version. It comes first in line, and does not hold the position back.
@@ -20,13 +20,13 @@ func TestStandIn(t *testing.T) {
 	must(t, err, s.latest(t.Context(), r.object))
 	for _, changes := range [][]frame.NativeChanged{
 		{{Position: 10, Key: []byte("holder")}, {Position: 11, Key: []byte("waiter")}},
-		{{Position: 12, Key: []byte("holder"), Deleted: true}, {Position: 10, Key: []byte(data.BrokenPrefix + "a")}},
+		{{Position: 12, Key: []byte("holder"), Deleted: true}, {Position: 10, Key: []byte(update.BrokenPrefix + "a")}},
 	} {
 		b := frame.JoinNativeChange(frame.AppendNativeChange(nil, 1, r.object.id, false, &changes[0]), 0, false, &changes[1])
 		(&handler{s: s}).Frame(frame.NativeChange, b[frame.NativeHeaderSize:])
 	}
 	holder, _, _ := r.first()
-	if holder.key != data.BrokenPrefix+"a" || s.position != 12 {
+	if holder.key != update.BrokenPrefix+"a" || s.position != 12 {
 		t.Error(holder, s.position)
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // claim tries to become the program that writes the next snapshot.
 func (f *machineCopy) claim() {
-	writer := f.entry(data.WriteEphemeral, data.WriterKey, []byte(f.replay.self))
-	at, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{writer})
+	writer := f.entry(update.WriteEphemeral, update.WriterKey, []byte(f.replay.self))
+	at, err := f.space.transact(f.space.ctx, f.writes(0), []update.Write{writer})
 	if errors.Is(err, errConflict) {
 		f.reach(f.space.ctx) // operations that wait must see the other writer
 	}
@@ -37,7 +37,8 @@ func (f *machineCopy) claim() {
 // resign removes this program's entry as the writer of a position, and its pieces. Operations wait for a writer, so the
 // entry must not stay.
 func (f *machineCopy) resign(at uint64) {
-	f.space.insist(f.writes(at), []data.Write{f.entry(data.WriteDelete, data.WriterKey, nil), f.dropPieces(at, at+1)})
+	f.space.insist(f.writes(at), []update.Write{f.entry(update.WriteDelete, update.WriterKey, nil),
+		f.dropPieces(at, at+1)})
 }
 
 func (f *machineCopy) isWriter() bool {
@@ -145,8 +146,8 @@ func (f *machineCopy) stopStoring() {
 }
 
 // writes is the condition that this program writes the snapshot of a position; 0: that no program writes one.
-func (f *machineCopy) writes(at uint64) []data.Check {
-	return append(f.same(), data.Check{Kind: data.Log, Object: f.name, Key: data.WriterKey, Version: at})
+func (f *machineCopy) writes(at uint64) []update.Check {
+	return append(f.same(), update.Check{Kind: update.Log, Object: f.name, Key: update.WriterKey, Version: at})
 }
 
 // maxAgree is how often a program reports its results for a snapshot. Once is usually enough.
@@ -193,24 +194,25 @@ func (f *machineCopy) store(s *snapshot) error {
 		return err
 	}
 	old := f.dropPieces(0, p)
-	trim := f.entry(data.WriteTrim, data.PositionKey(0), nil)
-	trim.End = data.PositionKey(p + 1)
-	_, err = f.space.transact(ctx, mine, append(valid, old, f.entry(data.WriteDelete, data.WriterKey, nil),
-		f.entry(data.WriteDelete, data.WantedKey, nil), trim))
+	trim := f.entry(update.WriteTrim, update.PositionKey(0), nil)
+	trim.End = update.PositionKey(p + 1)
+	_, err = f.space.transact(ctx, mine, append(valid, old, f.entry(update.WriteDelete, update.WriterKey, nil),
+		f.entry(update.WriteDelete, update.WantedKey, nil), trim))
 	return err
 }
 
 // piece returns the write of a piece of the snapshot at a position.
-func (f *machineCopy) piece(at uint64, i int, value []byte) data.Write {
-	object := f.name + data.SnapshotSuffix
-	return data.Write{Do: data.WritePut, Kind: data.Log, Object: object, Key: data.PieceKey(at, i), Value: value}
+func (f *machineCopy) piece(at uint64, i int, value []byte) update.Write {
+	object := f.name + update.SnapshotSuffix
+	return update.Write{Do: update.WritePut, Kind: update.Log, Object: object, Key: update.PieceKey(at, i),
+		Value: value}
 }
 
 // valid returns the writes that make a snapshot valid.
-func (f *machineCopy) valid(s *snapshot) ([]data.Write, error) {
+func (f *machineCopy) valid(s *snapshot) ([]update.Write, error) {
 	info, err := json.Marshal(&s.info)
-	head := data.Write{Do: data.WritePut, Kind: data.Log, Object: f.name + data.SnapshotSuffix, Key: data.HeadKey, Value: info}
-	return []data.Write{head, f.entry(data.WritePut, data.BaseKey, info)}, err
+	head := update.Write{Do: update.WritePut, Kind: update.Log, Object: f.name + update.SnapshotSuffix, Key: update.HeadKey, Value: info}
+	return []update.Write{head, f.entry(update.WritePut, update.BaseKey, info)}, err
 }
 
 // maxFirst is the size of a first snapshot that fits into one transaction with its description.
@@ -219,7 +221,7 @@ const maxFirst = 3 * pieceBytes
 // first returns the writes that store the state before the first operation. So the next program begins with this state,
 // and not with its own new state. That can be another one in a later release. A larger snapshot follows the
 // transaction.
-func (f *machineCopy) first() (writes []data.Write, err error) {
+func (f *machineCopy) first() (writes []update.Write, err error) {
 	unlock := f.lockForSnapshot()
 	s, err := f.replay.snapshot()
 	if err == nil && s.write != nil {
@@ -234,10 +236,10 @@ func (f *machineCopy) first() (writes []data.Write, err error) {
 		return nil, err
 	}
 	if sizeOf(&s.info) > maxFirst {
-		return []data.Write{f.want()}, nil
+		return []update.Write{f.want()}, nil
 	}
 	f.reportSharing(s)
-	s.info.Position = data.FirstPosition
+	s.info.Position = update.FirstPosition
 	for i, piece := range s.allPieces() {
 		writes = append(writes, f.piece(s.info.Position, i, piece))
 	}
@@ -248,7 +250,7 @@ func (f *machineCopy) first() (writes []data.Write, err error) {
 // fetch reads the newest snapshot.
 func (f *machineCopy) fetch(ctx context.Context) (*snapshot, error) {
 	p := &pieces{}
-	o := &object{contents: p, kind: data.Log, name: f.name + data.SnapshotSuffix}
+	o := &object{contents: p, kind: update.Log, name: f.name + update.SnapshotSuffix}
 	defer f.space.drop(o)
 	if err := f.space.open(ctx, o); err != nil {
 		return nil, err
@@ -291,6 +293,6 @@ func (f *machineCopy) catchUp() error {
 
 // isReplaced reports whether the state machine was deleted or imported. The copy must be about to stop.
 func (f *machineCopy) isReplaced() bool {
-	_, err := f.space.transact(f.space.ctx, f.same(), []data.Write{f.removeEntry()})
+	_, err := f.space.transact(f.space.ctx, f.same(), []update.Write{f.removeEntry()})
 	return errors.Is(err, errConflict)
 }

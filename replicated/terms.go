@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/datalink"
 )
 
@@ -70,9 +70,9 @@ type terms struct {
 func newTerms(o *options, addresses []string) (terms, error) {
 	t := terms{onExit: o.onExit}
 	if o.lease != nil {
-		t.lease = min(*o.lease, data.MaxLease)
-		if t.lease < data.MinShortLease {
-			return t, fmt.Errorf("WithLease(%v): use at least %v", t.lease, data.MinShortLease)
+		t.lease = min(*o.lease, update.MaxLease)
+		if t.lease < update.MinShortLease {
+			return t, fmt.Errorf("WithLease(%v): use at least %v", t.lease, update.MinShortLease)
 		}
 	}
 	if t.onExit && o.daemon != nil {

@@ -2,7 +2,7 @@
 
 package replicated
 
-import "evensong/internal/proto/data"
+import "evensong/internal/proto/update"
 
 // Token is a fencing token: the number of a holder of a lock, or of a leader. Each later one has a higher token, also
 // after all daemons have lost their data.
@@ -18,4 +18,4 @@ type Token int64
 
 // newToken is the token of an entry: its position plus the epoch, a time in microseconds. New data begins later
 // by more than one microsecond for each update of the old data, so tokens grow.
-func newToken(epoch data.Epoch, version uint64) Token { return Token(epoch.Plus(version)) }
+func newToken(epoch update.Epoch, version uint64) Token { return Token(epoch.Plus(version)) }

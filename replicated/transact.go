@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // errConflict means that a condition of a transaction did not hold, and nothing has changed. The open copies include
@@ -17,7 +17,9 @@ var errConflict = errors.New("another update came first")
 
 // transact makes all writes if all checks hold, and otherwise none. It returns the version of the written keys. By
 // then, the open copies include them.
-func (s *Space) transact(ctx context.Context, checks []data.Check, writes []data.Write) (version uint64, err error) {
+func (s *Space) transact(
+	ctx context.Context, checks []update.Check, writes []update.Write,
+) (version uint64, err error) {
 	return s.try(ctx, &operation{verb: transact, inner: true, checks: checks, writes: writes})
 }
 
@@ -32,19 +34,19 @@ func (s *Space) try(ctx context.Context, op *operation) (version uint64, err err
 		op.touch(writes[i].Object)
 	}
 	switch {
-	case len(checks) > data.MaxChecks:
-		return 0, op.wrap(fmt.Errorf("it reads %d keys; use at most %d", len(checks), data.MaxChecks))
-	case len(writes) > data.MaxWrites:
-		return 0, op.wrap(fmt.Errorf("it writes %d keys; use at most %d", len(writes), data.MaxWrites))
-	case op.size() > data.MaxUpdate/2: // then count exactly
-		if n := len(op.encode(nil, 0, 0, s.name)); n > data.MaxUpdate {
-			return 0, op.wrap(fmt.Errorf("it has %d bytes; use at most %d", n, data.MaxUpdate))
+	case len(checks) > update.MaxChecks:
+		return 0, op.wrap(fmt.Errorf("it reads %d keys; use at most %d", len(checks), update.MaxChecks))
+	case len(writes) > update.MaxWrites:
+		return 0, op.wrap(fmt.Errorf("it writes %d keys; use at most %d", len(writes), update.MaxWrites))
+	case op.size() > update.MaxUpdate/2: // then count exactly
+		if n := len(op.encode(nil, 0, 0, s.name)); n > update.MaxUpdate {
+			return 0, op.wrap(fmt.Errorf("it has %d bytes; use at most %d", n, update.MaxUpdate))
 		}
 	}
 	if err := s.do(ctx, op); err != nil {
 		return 0, err
 	}
-	if op.answer.outcome == data.Conflict {
+	if op.answer.outcome == update.Conflict {
 		return op.answer.version, errConflict
 	}
 	return op.answer.version, nil
@@ -111,7 +113,7 @@ type Tx struct {
 	since         int        // tick from which on it waits
 	shows         uint64     // of the view, when the reads were valid
 	op            *operation // has the memory for the writes; nil: there are none
-	writes        []data.Write
+	writes        []update.Write
 	written       map[place]int // index in writes; nil: there are few
 	hasEphemerals bool          // some writes are ephemeral
 
@@ -172,7 +174,7 @@ func (tx *Tx) isCurrent() bool {
 const fewWrites = 16
 
 // find returns the write of an entry; nil: there is none.
-func (tx *Tx) find(object, key string) *data.Write {
+func (tx *Tx) find(object, key string) *update.Write {
 	if tx.written != nil {
 		if i, ok := tx.written[place{object, key}]; ok {
 			return &tx.writes[i]
@@ -188,9 +190,9 @@ func (tx *Tx) find(object, key string) *data.Write {
 }
 
 // write adds a write, or replaces the earlier write of the same entry.
-func (tx *Tx) write(w data.Write) {
+func (tx *Tx) write(w update.Write) {
 	tx.use()
-	tx.hasEphemerals = tx.hasEphemerals || w.Do == data.WriteEphemeral
+	tx.hasEphemerals = tx.hasEphemerals || w.Do == update.WriteEphemeral
 	if old := tx.find(w.Object, w.Key); old != nil {
 		w.Delta += old.Delta
 		*old = w
@@ -293,7 +295,7 @@ func (tx *Tx) commit(ctx context.Context) error {
 	op.since, op.verb, op.writes, op.recreates = tx.since, transact, tx.writes, tx.hasEphemerals
 	op.checks = slices.Grow(op.checks, len(tx.reads))
 	for p, r := range tx.reads {
-		op.checks = append(op.checks, data.Check{Kind: r.object.kind, Object: p.object, Key: p.key, Version: r.version})
+		op.checks = append(op.checks, update.Check{Kind: r.object.kind, Object: p.object, Key: p.key, Version: r.version})
 	}
 	_, err := s.try(ctx, op)
 	s.recycle(op) // only after success, which ends the transaction
@@ -362,7 +364,7 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 		return v, err
 	}
 	if w := t.tx.find(t.m.name, key); w != nil {
-		if w.Do != data.WriteDelete {
+		if w.Do != update.WriteDelete {
 			return t.m.table.decode(w.Value)
 		}
 		return v, ErrNotFound
@@ -389,10 +391,10 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 
 // Put sets the value of a key. If the value cannot be stored, the transaction has no effect, and Transact returns the
 // error.
-func (t TxMap[V]) Put(key string, value V) { t.put(data.Write{Do: data.WritePut, Key: key}, value) }
+func (t TxMap[V]) Put(key string, value V) { t.put(update.Write{Do: update.WritePut, Key: key}, value) }
 
 // put completes a write with its map and its value, and adds it.
-func (t TxMap[V]) put(w data.Write, value V) {
+func (t TxMap[V]) put(w update.Write, value V) {
 	key := w.Key
 	b, err := t.m.encode(put, key, value)
 	if err != nil {
@@ -407,7 +409,9 @@ func (t TxMap[V]) put(w data.Write, value V) {
 			return
 		}
 	}
-	w.Kind, w.Object, w.Value = data.Map, t.m.name, b
+	w.Kind = update.Map
+	w.Object = t.m.name
+	w.Value = b
 	t.tx.write(w)
 }
 
@@ -417,7 +421,7 @@ func (t TxMap[V]) Delete(key string) {
 		t.tx.fail(err)
 		return
 	}
-	t.tx.write(data.Write{Do: data.WriteDelete, Kind: data.Map, Object: t.m.name, Key: key})
+	t.tx.write(update.Write{Do: update.WriteDelete, Kind: update.Map, Object: t.m.name, Key: key})
 }
 
 // TxCounter adds to a counter in a transaction. [Counter.In] returns it. A transaction cannot read a counter. If it
@@ -439,5 +443,5 @@ func (c *Counter) In(tx *Tx) TxCounter {
 
 // Add adds delta, which may be negative, when the transaction takes effect.
 func (t TxCounter) Add(delta int64) {
-	t.tx.write(data.Write{Do: data.WriteAdd, Kind: data.Counter, Object: t.c.name, Delta: delta})
+	t.tx.write(update.Write{Do: update.WriteAdd, Kind: update.Counter, Object: t.c.name, Delta: delta})
 }

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -456,22 +456,22 @@ func TestInternalTransact(t *testing.T) {
 	c := newCluster(t, 1)
 	s, ctx := c.open(), t.Context()
 	l := &logContents{}
-	o := &object{contents: l, kind: data.Log, name: "l"}
+	o := &object{contents: l, kind: update.Log, name: "l"}
 	if err := s.open(ctx, o); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
-		version, err := s.transact(ctx, nil, []data.Write{{Do: data.WriteAppend, Kind: data.Log, Object: "l", Value: fmt.Append(nil, i)}})
+		version, err := s.transact(ctx, nil, []update.Write{{Do: update.WriteAppend, Kind: update.Log, Object: "l", Value: fmt.Append(nil, i)}})
 		if err != nil || len(l.shown) != i+1 || l.shown[i] != fmt.Sprintf("%016x=%d", version, i) {
 			t.Error(version, err, l.shown)
 		}
 	}
 	key := l.shown[0][:16]
-	if version, err := s.transact(ctx, []data.Check{{Kind: data.Log, Object: "l", Key: key}}, nil); err != errConflict || version == 0 {
+	if version, err := s.transact(ctx, []update.Check{{Kind: update.Log, Object: "l", Key: key}}, nil); err != errConflict || version == 0 {
 		t.Error(version, err)
 	}
 	again := &logContents{}
-	if err := s.open(ctx, &object{contents: again, kind: data.Log, name: "l"}); err != nil || fmt.Sprint(again.shown) != fmt.Sprint(l.shown) {
+	if err := s.open(ctx, &object{contents: again, kind: update.Log, name: "l"}); err != nil || fmt.Sprint(again.shown) != fmt.Sprint(l.shown) {
 		t.Error(err, again.shown, l.shown)
 	}
 }

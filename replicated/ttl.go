@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // PutTTL sets the value of a key for a time to live. After that time the daemons delete the entry, whether this program
@@ -29,7 +29,7 @@ func (m *Map[V]) PutTTL(ctx context.Context, key string, value V, ttl time.Durat
 	if op.err == nil {
 		op.err = op.wrap(checkTTL(ttl))
 	}
-	op.writes = []data.Write{{Do: data.WriteExpiring, Kind: data.Map, Object: m.name, Key: key, Value: op.value, TTL: ttl}}
+	op.writes = []update.Write{{Do: update.WriteExpiring, Kind: update.Map, Object: m.name, Key: key, Value: op.value, TTL: ttl}}
 	op.verb, op.value = transact, nil
 	return m.space.do(ctx, op)
 }
@@ -41,11 +41,11 @@ func (t TxMap[V]) PutTTL(key string, value V, ttl time.Duration) {
 		t.tx.fail(t.m.fail("put", key, err))
 		return
 	}
-	t.put(data.Write{Do: data.WriteExpiring, Key: key, TTL: ttl}, value)
+	t.put(update.Write{Do: update.WriteExpiring, Key: key, TTL: ttl}, value)
 }
 
 func checkTTL(ttl time.Duration) error {
-	if ttl <= 0 || ttl > data.MaxTTL {
+	if ttl <= 0 || ttl > update.MaxTTL {
 		return fmt.Errorf("the time to live is %v; use more than zero and at most 285 years, or Put for a permanent entry", ttl)
 	}
 	return nil

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // maxSent bounds the operations that were sent and not answered. The daemons keep 10,000 answers of a client.
@@ -27,7 +27,7 @@ func (s *Space) resend(op *operation) {
 func (s *Space) buffer(op *operation) {
 	op.sends++
 	s.scratch = op.encode(s.scratch[:0], s.client, s.confirmed, s.name)
-	if s.conn != nil && len(s.scratch) < data.MaxSharedBytes {
+	if s.conn != nil && len(s.scratch) < update.MaxSharedBytes {
 		s.gather.bytes += len(s.scratch)
 		s.conn.Extend(s.joiner)
 		return
@@ -54,7 +54,7 @@ func (s *Space) joinUpdate(b []byte, sent uint64) []byte {
 	endsBuffer := last.from >= sent && last.to == sent+uint64(len(b)) && last.to > 0
 	if s.shares && endsBuffer {
 		at := int(last.from - sent)
-		b, joined = data.Join(b, at+frame.NativeHeaderSize, s.scratch)
+		b, joined = update.Join(b, at+frame.NativeHeaderSize, s.scratch)
 		b = frame.EndNativeUpdate(b, at)
 	}
 	if !joined {
@@ -105,7 +105,7 @@ func (s *Space) register() {
 
 func (s *Space) sendRegister() {
 	s.push(func(b []byte, _ func() uint16) []byte {
-		return frame.AppendNativeUpdate(b, 0, data.AppendRegister(nil, s.id))
+		return frame.AppendNativeUpdate(b, 0, update.AppendRegister(nil, s.id))
 	})
 }
 
@@ -145,24 +145,27 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	s.position = max(s.position, a.Position)
 	if a.Number == 0 {
 		if s.client == 0 && a.Version == s.id && s.id != 0 {
-			s.client, s.last, s.confirmed, s.progress = data.Registration(a.Client), 0, 0, s.tick
+			s.client = update.Registration(a.Client)
+			s.last = 0
+			s.confirmed = 0
+			s.progress = s.tick
 			s.tellSession()
 			s.sendWaiting()
 			s.sendKeepalive()
 		}
 		return
 	}
-	if data.Registration(a.Client) != s.client || a.Number <= s.confirmed || a.Number > s.last {
+	if update.Registration(a.Client) != s.client || a.Number <= s.confirmed || a.Number > s.last {
 		return
 	}
 	op := s.sent[a.Number-s.confirmed-1]
-	switch outcome := data.Outcome(a.Outcome); {
+	switch outcome := update.Outcome(a.Outcome); {
 	case op.answered || outcome == 0: // answered before
 		return
-	case outcome == data.Gone:
+	case outcome == update.Gone:
 		s.registerAgain()
 		return
-	case outcome == data.Early:
+	case outcome == update.Early:
 		// An earlier operation was lost. One answer for each of its successors says so.
 		s.resendDue = s.resent == s.tick
 		if !s.resendDue {
@@ -181,9 +184,9 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 		s.confirmed++
 	}
 	switch {
-	case op.answer.outcome == data.Done && op.number <= s.confirmed && !op.finished && s.incomplete(&op.call) == nil:
+	case op.answer.outcome == update.Done && op.number <= s.confirmed && !op.finished && s.incomplete(&op.call) == nil:
 		s.finishReusable(op)
-	case op.answer.outcome == data.Conflict:
+	case op.answer.outcome == update.Conflict:
 		op.reads = true // the caller tries again, with the conflicting value
 		s.finishWhenVisible(&op.call, nil)
 	default:
@@ -291,7 +294,7 @@ func (s *Space) handleReject(r *frame.NativeRejectInfo) {
 func (s *Space) giveUp(op *operation, why error) {
 	switch {
 	case op.finished:
-	case op.answered && op.answer.outcome != data.Conflict:
+	case op.answered && op.answer.outcome != update.Conflict:
 		s.finish(&op.call, op.wrap(op.failure(s.embedded)))
 	case op.answered:
 		s.finish(&op.call, op.wrap(why))

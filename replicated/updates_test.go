@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/datalink"
 	"evensong/internal/shared/statecodec"
 )
@@ -164,7 +164,7 @@ func TestPutAllocations(t *testing.T) {
 	must(t, m.Put(ctx, "k", 1))
 	s.mu.Lock()
 	conn := &answering{Conn: s.conn, sent: make(chan struct{}, 1)}
-	a := frame.NativeAnswerInfo{Client: uint64(s.client), Number: s.last, Outcome: uint8(data.Done)}
+	a := frame.NativeAnswerInfo{Client: uint64(s.client), Number: s.last, Outcome: uint8(update.Done)}
 	s.conn = conn
 	s.mu.Unlock()
 	defer close(conn.sent)
@@ -234,7 +234,7 @@ func TestAnswerSkipped(t *testing.T) {
 			synctest.Wait()
 			if i == 0 {
 				c.mu.Lock()
-				c.commit(data.AppendLeave(nil, s.client))
+				c.commit(update.AppendLeave(nil, s.client))
 				c.mu.Unlock()
 			}
 		}

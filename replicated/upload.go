@@ -8,7 +8,7 @@ import (
 	"io"
 	"slices"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -60,7 +60,7 @@ func (f *machineCopy) upload(s *snapshot) error {
 // prepare removes the pieces that a crashed writer has left, and returns the free capacity.
 func (u *upload) prepare() (free int) {
 	orphans := u.dropPieces(min(u.usage().base+1, u.position), u.position)
-	_, u.err = u.space.transact(u.space.ctx, u.writes(u.position), []data.Write{orphans})
+	_, u.err = u.space.transact(u.space.ctx, u.writes(u.position), []update.Write{orphans})
 	return u.free()
 }
 
@@ -85,7 +85,7 @@ func (u *upload) put(piece []byte) {
 	u.sent += len(piece)
 	u.pending++
 	go func() {
-		_, err := u.space.transact(u.space.ctx, u.writes(u.position), []data.Write{w})
+		_, err := u.space.transact(u.space.ctx, u.writes(u.position), []update.Write{w})
 		u.answers <- err
 	}()
 }

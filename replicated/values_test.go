@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Each way to write refuses a value that JSON would change, and leaves the entry alone.
@@ -96,26 +96,26 @@ func (*filler) Answer(_ Share, question string) string { return strings.Repeat("
 // The stated limits of Ask hold, also with the longest name.
 func TestAskLimits(t *testing.T) {
 	s, ctx := newCluster(t, 1).open(), t.Context()
-	name := strings.Repeat("n", data.MaxName-len(data.SnapshotSuffix))
+	name := strings.Repeat("n", update.MaxName-len(update.SnapshotSuffix))
 	o, err := OpenMachine(ctx, s, name, func() *filler { return &filler{} })
 	if err != nil {
 		t.Fatal(err)
 	}
-	answers, err := Ask(ctx, o, strings.Repeat("q", data.MaxValue/4))
-	if err != nil || len(answers) != 1 || len(answers[0]) != data.MaxValue-2 {
+	answers, err := Ask(ctx, o, strings.Repeat("q", update.MaxValue/4))
+	if err != nil || len(answers) != 1 || len(answers[0]) != update.MaxValue-2 {
 		t.Error(len(answers), err)
 	}
 	for size, want := range map[int]string{
-		data.MaxValue/4 + 1: "answer has 1048580 bytes; return at most 1048576",
-		750<<10 - 2:         "answer has",
-		800_000:             "question has 800002 bytes; use at most 786",
+		update.MaxValue/4 + 1: "answer has 1048580 bytes; return at most 1048576",
+		750<<10 - 2:           "answer has",
+		800_000:               "question has 800002 bytes; use at most 786",
 	} {
 		if _, err := Ask(ctx, o, strings.Repeat("q", size)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Error(size, err)
 		}
 	}
 	// A program of 0.1.0 reads only the last entry. It must not take a large answer for an empty one.
-	writes, err := o.replyWrites("key", reply{Answer: make([]byte, data.MaxValue)})
+	writes, err := o.replyWrites("key", reply{Answer: make([]byte, update.MaxValue)})
 	var old struct{ Error string }
 	if err != nil || json.Unmarshal(writes[len(writes)-1].Value, &old) != nil || old.Error == "" {
 		t.Error(old, err)

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The version of a state machine's rules rises with the first operation that has a higher one. Its sender chooses the
@@ -46,7 +46,7 @@ func (f *machineCopy) upgrade(ctx context.Context) error {
 	if isPermitted || err != nil {
 		return err
 	}
-	_, err = f.space.transact(ctx, f.same(), []data.Write{f.permit()})
+	_, err = f.space.transact(ctx, f.same(), []update.Write{f.permit()})
 	if err != nil {
 		return f.explainConflict(ctx, err)
 	}
@@ -55,8 +55,8 @@ func (f *machineCopy) upgrade(ctx context.Context) error {
 }
 
 // permit returns the write that permits the version of this program.
-func (f *machineCopy) permit() data.Write {
-	return f.entry(data.WritePut, data.VersionKey, []byte(strconv.Itoa(f.replay.supported)))
+func (f *machineCopy) permit() update.Write {
+	return f.entry(update.WritePut, update.VersionKey, []byte(strconv.Itoa(f.replay.supported)))
 }
 
 // program is the value of a program's entry.
@@ -76,11 +76,11 @@ func (r *replay) own() program {
 }
 
 // ownEntry returns the write of this program's entry.
-func (f *machineCopy) ownEntry() (data.Write, error) {
+func (f *machineCopy) ownEntry() (update.Write, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	value, err := json.Marshal(f.replay.own())
-	return f.entry(data.WriteEphemeral, data.CopyKey+f.replay.self, value), err
+	return f.entry(update.WriteEphemeral, update.CopyKey+f.replay.self, value), err
 }
 
 // proposal is the version of the rules for the next operation. It does not wait until the programs have renewed their

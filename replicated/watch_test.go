@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -59,8 +59,8 @@ func TestWatch(t *testing.T) {
 		c.mu.Unlock()
 		c.cut(0)
 		c.mu.Lock()
-		c.commit(data.AppendRegister(nil, 1))
-		w := data.Operation{Client: c.daemons[0].state.Registration(1), Number: 1, Space: "test", Object: "limits"}
+		c.commit(update.AppendRegister(nil, 1))
+		w := update.Operation{Client: c.daemons[0].state.Registration(1), Number: 1, Space: "test", Object: "limits"}
 		c.commit(w.AppendPut(nil, "eu", []byte(`{"PerSecond":4}`)))
 		w.Number++
 		c.commit(w.AppendPut(nil, "eu", []byte(`{"PerSecond":5}`)))

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A wish asks the calls of an election to let one of them lead next. It only makes calls give up their own entries, so
@@ -19,7 +19,7 @@ import (
 
 // wishMap has the wishes for all elections of a space, so that a program needs only one further copy. It is named like
 // a split, because the daemons then protect its entries, and accept them in full data.
-const wishMap = data.SplitPrefix + "!handover"
+const wishMap = update.SplitPrefix + "!handover"
 
 // wishKey is the key of the wish for a leader's term. The name of an election has no slash.
 func (r *roster) wishKey(leader ticket) string {
@@ -34,7 +34,7 @@ func (s *Space) followWishes() *wishes {
 	return s.openMap(mapKey{wishMap, "", reflect.TypeFor[wishes]()}, func() openMap {
 		w := &wishes{newRoster()}
 		w.space = s
-		w.object = &object{contents: w, kind: data.Map, name: wishMap}
+		w.object = &object{contents: w, kind: update.Map, name: wishMap}
 		if !s.closed {
 			s.attach(w.object)
 		}

@@ -13,8 +13,8 @@ import (
 	"evensong/bench/run"
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -96,13 +96,13 @@ func fill(ctx context.Context, at cli.Options, first, end int, due time.Time) er
 		return err
 	}
 	defer s.Close()
-	for ; first < end; first += data.MaxWrites {
+	for ; first < end; first += update.MaxWrites {
 		left := time.Until(due)
 		if left < calm {
 			return errors.New("the puts take too long; raise -ttl")
 		}
 		r := datajson.Request{Do: datajson.DoTransact, Space: space}
-		for i := first; i < min(first+data.MaxWrites, end); i++ {
+		for i := first; i < min(first+update.MaxWrites, end); i++ {
 			r.Then = append(r.Then, datajson.Step{
 				Do: datajson.DoPut, Map: expiring, Key: strconv.Itoa(i), Value: []byte("1"),
 				TTL: new(datajson.SecondsOf(left)),

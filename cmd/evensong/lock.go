@@ -14,8 +14,8 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	"evensong/internal/cli/lock"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/replicated"
 )
 
@@ -145,9 +145,9 @@ func breakLock(cmd *cobra.Command, o cli.Options, j *lock.Job, name string) erro
 		return err
 	}
 	defer s.Close()
-	prefix := data.LockPrefix
+	prefix := update.LockPrefix
 	if j.Elect {
-		prefix = data.LeadPrefix
+		prefix = update.LeadPrefix
 	}
 	return s.Break(ctx, j.Space, prefix+name, kv.Output{Writer: cmd.OutOrStdout()})
 }

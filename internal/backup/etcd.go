@@ -11,6 +11,7 @@ import (
 
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 )
 
@@ -57,7 +58,7 @@ type EtcdSnapshot struct {
 func ImportSnapshot(ctx context.Context, t Target, from *EtcdSnapshot, o ImportOptions, out io.Writer) error {
 	b := newBackup(&o)
 	defer b.spool.close()
-	err := b.newSpace(store.StoreSpace).readSnapshot(ctx, from)
+	err := b.newSpace(update.StoreSpace).readSnapshot(ctx, from)
 	if err != nil {
 		return Unreadable(o.File, err)
 	}
@@ -148,7 +149,7 @@ func (x *etcdExport) addLease(ctx context.Context, id int64, hasKey bool) error 
 	if err != nil || left < 0 && !hasKey {
 		return err
 	}
-	ttl := min(max(granted, 1), int64(store.MaxTTL/time.Second))
+	ttl := min(max(granted, 1), int64(update.MaxTTL/time.Second))
 	info := store.LeaseInfo{ID: id, TTL: time.Duration(ttl) * time.Second}
 	info.Left = max(time.Duration(min(left, ttl-1)+1)*time.Second, time.Millisecond)
 	line := datajson.LeaseLine(info)
@@ -204,7 +205,7 @@ func (x *etcdExport) begin(p *EtcdPage) error {
 	}
 	line := datajson.Line{StoreFields: datajson.StoreFields{Revision: x.revision}}
 	x.text = slices.Concat(line.Append(nil), x.text)
-	h := header{Format: x.format(formatTwo), Space: store.StoreSpace, Position: uint64(x.revision), Time: now()}
+	h := header{Format: x.format(formatTwo), Space: update.StoreSpace, Position: uint64(x.revision), Time: now()}
 	err := writeJSON(x.out, &h)
 	if err != nil {
 		return err
@@ -228,9 +229,9 @@ func (x *etcdExport) write(ctx context.Context, p *EtcdPage, from []byte) error 
 			return err
 		}
 		line := datajson.KeyLine(&store.StoredKey{KeyValue: kv})
-		x.text = line.AppendFor(x.text, store.StoreSpace)
+		x.text = line.AppendFor(x.text, update.StoreSpace)
 	}
-	err := x.writeLines(store.StoreSpace, x.text)
+	err := x.writeLines(update.StoreSpace, x.text)
 	x.text = x.text[:0]
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/advice"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/amount"
 	"evensong/internal/shared/dataclient"
 	"evensong/internal/shared/termsafe"
@@ -44,7 +45,7 @@ func (b *backup) importExact(ctx context.Context, t Target, users *usersPlan, o 
 			return unchanged(err)
 		}
 		x.begin.Machines = b.all
-		x.isLast = users.closesStore && s.name == store.StoreSpace
+		x.isLast = users.closesStore && s.name == update.StoreSpace
 		all = append(all, x)
 	}
 	others, err := checkExact(ctx, t, all)
@@ -95,7 +96,7 @@ func (s *space) exact(ctx context.Context, t Target, o ImportOptions) (*exact, e
 	}
 	if revision != 0 && s.storeMap != "" && s.storeMap != kindMap {
 		return nil, fail(dataclient.Failed, "the file has the %s %q, but etcd's keys need this name; "+
-			"rename it in the file, and add %s", s.storeMap, store.StoreMap, advice.Edited)
+			"rename it in the file, and add %s", s.storeMap, update.StoreMap, advice.Edited)
 	}
 	x := &exact{space: s, begin: store.ExactStep{Do: store.ExactBegin, ID: rand.Uint64() | 1, Revision: revision}}
 	x.begin.Size, x.boundedSize = store.ExactSizes(s.name, func(yield func(store.ExactEntry) bool) {
@@ -122,7 +123,7 @@ func (s *space) eachExact(ctx context.Context, stage string, visit func(store.Ex
 	}
 	slices.SortStableFunc(logs, compareLogs)
 	err = s.each(ctx, stage, func(l *datajson.Line) error {
-		if l.TTL > 0 && store.IsRoster(l.Map) {
+		if l.TTL > 0 && update.IsRoster(l.Map) {
 			return fail(dataclient.Failed, "%s has a time to live, but its map belongs to a lock, "+
 				"an election or a split; remove it from the file, and add %s", name(l), advice.Edited)
 		}
@@ -147,11 +148,11 @@ func exactEntry(l *datajson.Line, inStore bool) store.ExactEntry {
 	switch {
 	case l.Granted != 0:
 	case l.Counter != "":
-		e.Kind = store.Counter
+		e.Kind = update.Counter
 		e.Object = l.Counter
 		e.Value = binary.BigEndian.AppendUint64(nil, uint64(l.Count))
 	default:
-		e.Kind = store.Map
+		e.Kind = update.Map
 		e.Object = l.Map
 		e.Key = []byte(l.Key)
 		e.Value = l.Value
@@ -167,23 +168,23 @@ func exactEntry(l *datajson.Line, inStore bool) store.ExactEntry {
 // appendExact appends the entries that write leaves.
 func (m *machine) appendExact(entries []store.ExactEntry) []store.ExactEntry {
 	add := func(object, key string, value []byte) {
-		e := store.ExactEntry{Kind: store.Log, Object: object}
+		e := store.ExactEntry{Kind: update.Log, Object: object}
 		e.Key = []byte(key)
 		e.Value = value
 		entries = append(entries, e)
 	}
-	add(m.name, store.BornKey, nil)
+	add(m.name, update.BornKey, nil)
 	if m.version != nil {
-		add(m.name, store.VersionKey, m.version)
+		add(m.name, update.VersionKey, m.version)
 	}
 	if m.base == nil {
-		add(m.name, store.WantedKey, nil)
+		add(m.name, update.WantedKey, nil)
 	} else {
-		add(m.name, store.BaseKey, m.base)
-		add(m.name+store.SnapshotSuffix, store.HeadKey, m.base)
+		add(m.name, update.BaseKey, m.base)
+		add(m.name+update.SnapshotSuffix, update.HeadKey, m.base)
 	}
 	for i, piece := range m.pieces {
-		add(m.name+store.SnapshotSuffix, store.PieceKey(store.FirstPosition, i), piece)
+		add(m.name+update.SnapshotSuffix, update.PieceKey(update.FirstPosition, i), piece)
 	}
 	for _, operation := range m.operations {
 		add(m.name, "", operation)
@@ -191,7 +192,7 @@ func (m *machine) appendExact(entries []store.ExactEntry) []store.ExactEntry {
 	return entries
 }
 
-func isOperation(e *store.ExactEntry) bool { return e.Kind == store.Log && len(e.Key) == 0 }
+func isOperation(e *store.ExactEntry) bool { return e.Kind == update.Log && len(e.Key) == 0 }
 
 // compareLogs orders the entries of state machines. Operations are equal, and follow the other entries of their log.
 func compareLogs(a, b store.ExactEntry) int {
@@ -246,7 +247,7 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 		check.Do = store.ExactCheck
 		check.Growth = growth
 		requests = append(requests, x.request(&check))
-		if check.Machines && x.boundedSize > store.SpaceBytes { // with rules 5, only the commit would find that
+		if check.Machines && x.boundedSize > update.SpaceBytes { // with rules 5, only the commit would find that
 			check.Machines = false
 			check.Size = x.boundedSize
 			requests = append(requests, x.request(&check))

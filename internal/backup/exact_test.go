@@ -13,8 +13,8 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
@@ -38,7 +38,7 @@ func TestExactImportRefusesCutFile(t *testing.T) {
 // changedSince returns a cluster of rules 3 that has changed after an export, with that file and its entries.
 func changedSince(t *testing.T) (c *cluster, file, entries string) {
 	c = filled(t)
-	c.s.Apply(store.AppendRules(nil, 3))
+	c.s.Apply(update.AppendRules(nil, 3))
 	file = c.file("main")
 	entries = c.export("main")
 	c.put("limits/eu", "2")
@@ -77,7 +77,7 @@ func TestExactImportIsKilledAtEachStep(t *testing.T) {
 	testlong.Test(t, "an import of 1 MB for each step")
 	for steps := 0; ; steps++ {
 		c, file, want := changedSince(t)
-		c.s.Apply(store.AppendLimit(nil, uint64(2*c.s.Bytes())))
+		c.s.Apply(update.AppendLimit(nil, uint64(2*c.s.Bytes())))
 		old := c.export("main")
 		_, version := c.s.Value("main", "limits", "eu")
 		k := &killed{c, steps}
@@ -117,8 +117,8 @@ func TestExactImportIsRefused(t *testing.T) {
 		{3, section("main", 1) + `{"space":"etcd"}` + "\n" + revisionLine(5) + `{"counter":"keys","value":1}`, "need this name"},
 	} {
 		c := newCluster(t)
-		c.s.Apply(store.AppendRules(nil, test.rules))
-		c.s.Apply(store.AppendLimit(nil, 1<<20))
+		c.s.Apply(update.AppendRules(nil, test.rules))
+		c.s.Apply(update.AppendLimit(nil, 1<<20))
 		c.put("m/k", strings.Repeat("y", 600_000))
 		before := c.s.Bytes()
 		_, err := importExact(t, c, header+test.file)
@@ -132,8 +132,8 @@ func TestExactImportIsRefused(t *testing.T) {
 // Spaces that shrink make room for the others, whatever their order in the file.
 func TestExactImportOfSeveralSpaces(t *testing.T) {
 	c := newCluster(t)
-	c.s.Apply(store.AppendRules(nil, 3))
-	c.s.Apply(store.AppendLimit(nil, 1<<20))
+	c.s.Apply(update.AppendRules(nil, 3))
+	c.s.Apply(update.AppendLimit(nil, 1<<20))
 	put := func(space string, bytes int) {
 		must(c.Ask(t.Context(), datajson.Request{Do: datajson.DoPut, Space: space, Map: "m", Key: "k", Bytes: make([]byte, bytes)}))(t)
 	}
@@ -152,7 +152,7 @@ func TestExactImportOfSeveralSpaces(t *testing.T) {
 
 func TestExactImportOfStore(t *testing.T) {
 	c := newStoreCluster(t)
-	c.s.Apply(store.AppendRules(nil, 3))
+	c.s.Apply(update.AppendRules(nil, 3))
 	must(c.importStore(`{"lease":"9","granted":5,"ttl":5}`+"\n"+`{"map":"keys","key":"later","lease":"9","text":""}`, ImportOptions{}))(t)
 	c.putKey("a", "later")
 	c.clock += 1000

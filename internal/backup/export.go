@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"evensong/internal/proto/advice"
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/amount"
 	"evensong/internal/shared/dataclient"
@@ -76,7 +76,7 @@ func newExporter(s Session, o ExportOptions, w io.Writer) *exporter {
 // fails.
 func Export(ctx context.Context, s Session, space string, o ExportOptions, w io.Writer) (Exported, error) {
 	x := newExporter(s, o, w)
-	if space == store.StoreSpace {
+	if space == update.StoreSpace {
 		err := x.askUsers(ctx, o)
 		if err != nil {
 			return x.Exported, err
@@ -115,7 +115,7 @@ func listMachines(ctx context.Context, s Session, space string) (names []string,
 		a, err := s.Ask(ctx, r)
 		for _, e := range a.Entries {
 			r.After = e.Map + e.Counter
-			if e.Machine && !strings.HasSuffix(e.Map, store.SnapshotSuffix) && !strings.HasSuffix(e.Map, store.AnswersSuffix) {
+			if e.Machine && !strings.HasSuffix(e.Map, update.SnapshotSuffix) && !strings.HasSuffix(e.Map, update.AnswersSuffix) {
 				names = append(names, termsafe.Name(e.Map))
 			}
 		}
@@ -198,7 +198,7 @@ func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*da
 	began := false
 	x.progress.Begin(fmt.Sprintf("exporting %.32q", r.Space), 0)
 	outcome, err := pages(ctx, x.s, r, func(a *datajson.Answer) error {
-		hasUsers := r.Space == store.StoreSpace && len(x.users) > 0
+		hasUsers := r.Space == update.StoreSpace && len(x.users) > 0
 		if !began && (len(a.Lines) > 0 || hasUsers) {
 			err := begin(a)
 			if err == nil && hasUsers {
@@ -224,7 +224,7 @@ func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*da
 // writeLines writes a page.
 func (x *exporter) writeLines(space string, lines []byte) error {
 	err := x.count(space, lines)
-	if err == nil && space == store.StoreSpace {
+	if err == nil && space == update.StoreSpace {
 		lines, err = withoutJSONValues(lines)
 	}
 	if err == nil {
@@ -245,7 +245,7 @@ func withoutJSONValues(lines []byte) (rewritten []byte, err error) {
 		if err != nil {
 			return nil, fail(dataclient.Failed, "the daemon's answer is invalid: %w", err)
 		}
-		rewritten = l.AppendFor(rewritten, store.StoreSpace)
+		rewritten = l.AppendFor(rewritten, update.StoreSpace)
 	}
 	return rewritten, nil
 }
@@ -277,9 +277,9 @@ func (x *exporter) count(space string, lines []byte) error {
 		switch {
 		case err != nil:
 			return fail(dataclient.Failed, "the daemon's answer is invalid: %w", err)
-		case l.Key == store.BornKey:
+		case l.Key == update.BornKey:
 			x.Machines++
-		case l.Key == store.BaseKey && string(l.Value) == store.Importing:
+		case l.Key == update.BaseKey && string(l.Value) == update.Importing:
 			return fail(dataclient.Failed, "an import has not finished the state machine %q of the space %q; "+
 				"wait for that import, or repeat it", l.Map, space)
 		}

@@ -13,8 +13,8 @@ import (
 	"slices"
 
 	"evensong/internal/proto/advice"
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 )
 
@@ -48,12 +48,12 @@ var errPartial = errors.New("an import has not finished it")
 func (s storedMachines) assemble() (all []*machine) {
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		log := s[name]
-		if log[store.BornKey] == nil {
+		if log[update.BornKey] == nil {
 			continue // it has the pieces of a snapshot
 		}
-		m := &machine{name: name, version: log[store.VersionKey], damage: errPartial}
-		if string(log[store.BaseKey]) != store.Importing {
-			m.damage = errors.Join(m.readSnapshot(log[store.BaseKey], s[name+store.SnapshotSuffix]), m.readOperations(log))
+		m := &machine{name: name, version: log[update.VersionKey], damage: errPartial}
+		if string(log[update.BaseKey]) != update.Importing {
+			m.damage = errors.Join(m.readSnapshot(log[update.BaseKey], s[name+update.SnapshotSuffix]), m.readOperations(log))
 		}
 		all = append(all, m)
 	}
@@ -64,7 +64,7 @@ func (m *machine) readSnapshot(base []byte, pieces map[string][]byte) error {
 	if base == nil {
 		return nil
 	}
-	var info store.SnapshotInfo
+	var info update.SnapshotInfo
 	err := json.Unmarshal(base, &info)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (m *machine) readSnapshot(base []byte, pieces map[string][]byte) error {
 	if hasSide && (len(m.pieces)-info.Pieces != info.SidePieces || hash != info.SideHash) {
 		return errors.New("the side table of its snapshot has another checksum")
 	}
-	info.Position = store.FirstPosition
+	info.Position = update.FirstPosition
 	m.base, err = json.Marshal(&info)
 	return err
 }
@@ -87,7 +87,7 @@ func (m *machine) readSnapshot(base []byte, pieces map[string][]byte) error {
 func (m *machine) readPieces(pieces map[string][]byte, at uint64, count int) string {
 	sum := sha256.New()
 	for range min(count, len(pieces)) {
-		piece := pieces[store.PieceKey(at, len(m.pieces))]
+		piece := pieces[update.PieceKey(at, len(m.pieces))]
 		m.pieces = append(m.pieces, piece)
 		sum.Write(piece)
 	}
@@ -99,12 +99,12 @@ func (m *machine) readOperations(log map[string][]byte) error {
 		if key[0] == '!' {
 			continue
 		}
-		e, err := store.ParseEnvelope(log[key])
+		e, err := update.ParseEnvelope(log[key])
 		if err != nil {
 			return advice.Errorf("operation %s: %w", key, err)
 		}
 		if e.Number != 0 { // otherwise it has only results
-			e.Results = store.Results{}
+			e.Results = update.Results{}
 			m.operations = append(m.operations, e.Append(nil))
 		}
 	}
@@ -135,7 +135,7 @@ func (r *restore) writeMachines(ctx context.Context, t Target) (written int, err
 func (m *machine) write(ctx context.Context, t Target, space string, replace bool) error {
 	var born uint64 // each transaction depends on it
 	transact := func(steps ...datajson.Step) datajson.Request {
-		same := datajson.Condition{Map: m.name, Machine: true, Key: store.BornKey, Version: new(born)}
+		same := datajson.Condition{Map: m.name, Machine: true, Key: update.BornKey, Version: new(born)}
 		return datajson.Request{Do: datajson.DoTransact, Space: space, If: []datajson.Condition{same}, Then: steps}
 	}
 	done := func(_ *datajson.Request, a *datajson.Answer) error {
@@ -148,14 +148,14 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 
 	// The requests travel together, so that a program has little time to begin a fresh state between them.
 	var first []datajson.Request
-	mark := put(m.name, store.BaseKey, []byte(store.Importing))
+	mark := put(m.name, update.BaseKey, []byte(update.Importing))
 	if replace {
 		remove := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true}
 		for _, step := range []datajson.Step{mark, remove} { // copies stop at the mark, and report an import
 			first = append(first, datajson.Request{Do: datajson.DoTransact, Space: space, Then: []datajson.Step{step}})
 		}
 	}
-	first = append(first, transact(put(m.name, store.BornKey, nil), mark))
+	first = append(first, transact(put(m.name, update.BornKey, nil), mark))
 	err := t.AskAll(ctx, slices.Values(first), func(q *datajson.Request, a *datajson.Answer) error {
 		born = max(born, a.Version)
 		return done(q, a)
@@ -167,7 +167,7 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 	// A transaction can append one operation. The daemon keeps the order of a session's requests.
 	err = t.AskAll(ctx, func(yield func(datajson.Request) bool) {
 		for i, piece := range m.pieces {
-			if !yield(transact(put(m.name+store.SnapshotSuffix, store.PieceKey(store.FirstPosition, i), piece))) {
+			if !yield(transact(put(m.name+update.SnapshotSuffix, update.PieceKey(update.FirstPosition, i), piece))) {
 				return
 			}
 		}
@@ -181,13 +181,13 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 		return err
 	}
 
-	last := transact(put(m.name+store.SnapshotSuffix, store.HeadKey, m.base), put(m.name, store.BaseKey, m.base))
+	last := transact(put(m.name+update.SnapshotSuffix, update.HeadKey, m.base), put(m.name, update.BaseKey, m.base))
 	if m.base == nil {
-		unmark := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true, Key: store.BaseKey}
-		last = transact(unmark, put(m.name, store.WantedKey, nil))
+		unmark := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true, Key: update.BaseKey}
+		last = transact(unmark, put(m.name, update.WantedKey, nil))
 	}
 	if m.version != nil {
-		last.Then = append(last.Then, put(m.name, store.VersionKey, m.version))
+		last.Then = append(last.Then, put(m.name, update.VersionKey, m.version))
 	}
 	return t.AskAll(ctx, slices.Values([]datajson.Request{last}), done)
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	store "evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/replicated"
 )
 
@@ -47,8 +48,8 @@ func TestImportKeepsPermittedVersion(t *testing.T) {
 func withSideTable(t *testing.T, pieces ...string) *machine {
 	hash := func(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 	m := &machine{name: "m"}
-	m.base = must(json.Marshal(store.SnapshotInfo{
-		Position: store.FirstPosition, Bytes: 5, Pieces: 1, Hash: hash("state"),
+	m.base = must(json.Marshal(update.SnapshotInfo{
+		Position: update.FirstPosition, Bytes: 5, Pieces: 1, Hash: hash("state"),
 		SideBytes: 5, SidePieces: 2, SideHash: hash("table"),
 	}))(t)
 	for _, piece := range pieces {
@@ -71,7 +72,7 @@ func TestImportKeepsSideTable(t *testing.T) {
 			c := newUsersCluster(t)
 			must(0, Import(t.Context(), c, strings.NewReader(file), o, io.Discard))(t)
 			got := ""
-			c.s.Scan("main", "m"+store.SnapshotSuffix, "", func(_, value []byte, _ uint64) bool {
+			c.s.Scan("main", "m"+update.SnapshotSuffix, "", func(_, value []byte, _ uint64) bool {
 				got += string(value)
 				return true
 			})
@@ -103,8 +104,8 @@ func TestImportOfLargeMachine(t *testing.T) {
 		want   string
 	}{{4, 0, "evensong data upgrade"}, {5, 200 << 20, "<nil>"}, {5, 300 << 20, "limit"}} {
 		c := newStoreCluster(t)
-		c.s.Apply(store.AppendRules(nil, x.rules))
-		c.s.Apply(store.AppendLimit(nil, 1<<30))
+		c.s.Apply(update.AppendRules(nil, x.rules))
+		c.s.Apply(update.AppendLimit(nil, 1<<30))
 		r := &restore{space: &space{name: "main", machines: []*machine{m}}}
 		r.growth = x.others
 		begin := store.ExactStep{Size: r.totalGrowth(), Machines: true}

@@ -14,6 +14,7 @@ import (
 	"evensong/internal/proto/advice"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 )
 
@@ -40,7 +41,7 @@ func (b *backup) fitRevisions(ctx context.Context, how Revisions) error {
 		return nil
 	case i < 0:
 		return advice.Errorf("it brings no revision of etcd's keys into the space %q; omit %s",
-			store.StoreSpace, advice.Revisions)
+			update.StoreSpace, advice.Revisions)
 	case how == RenumberKeys:
 		return b.spaces[i].renumber(ctx)
 	case store.Lifted(b.spaces[i].revision, 0) > store.MaxLift:
@@ -112,11 +113,11 @@ type storeStatus struct {
 // planRevision returns the revision that the import asks for; zero: neither the file nor the space has one. isResumed
 // says that a comparison has found no keys in the store except those of the file.
 func (s *space) planRevision(ctx context.Context, t Target, o ImportOptions, isResumed bool) (int64, error) {
-	if s.name != store.StoreSpace {
+	if s.name != update.StoreSpace {
 		return 0, nil
 	}
 	// The list waits until the daemon has the newest data. Only then does the status have the rules of new data.
-	a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoList, Space: s.name, Map: store.StoreMap, Limit: 1})
+	a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoList, Space: s.name, Map: update.StoreMap, Limit: 1})
 	mayNotRead := a.Outcome == datajson.Refused && s.revision != 0 && o.Revisions.lifts()
 	isAnswered := err == nil || a.Revision != 0 || a.Outcome == datajson.WrongKind
 	switch {
@@ -183,7 +184,7 @@ func (s *space) checkUnlifted(ctx context.Context, t Target, st *storeStatus, o 
 		return fail(dataclient.Refused, "%s %s with %s needs data of rules 4; omit %[3]s",
 			advice.Revisions, o.Revisions, advice.Exact)
 	case st.revision == 0: // in recovered data, the store begins with a lift
-		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoImport, Space: s.name, Map: store.StoreMap})
+		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoImport, Space: s.name, Map: update.StoreMap})
 		if err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -23,7 +24,7 @@ const (
 func newClusterOf(t *testing.T, rules, clock uint64) *cluster {
 	c := newStoreCluster(t)
 	c.s.Skip() // otherwise the odd epoch marks the data as recovered
-	c.s.Apply(store.AppendRules(nil, rules))
+	c.s.Apply(update.AppendRules(nil, rules))
 	c.clock = clock
 	return c
 }
@@ -117,7 +118,7 @@ func TestRevisionsWithoutLift(t *testing.T) {
 	} {
 		for _, exact := range []bool{false, true} {
 			c := newClusterOf(t, 4, testClock+second)
-			c.s.Apply(store.AppendRaise(nil, c.clock))
+			c.s.Apply(update.AppendRaise(nil, c.clock))
 			notes := must(c.importFile(file, ImportOptions{Revisions: how, Exact: exact, spoolBytes: 50}))(t)
 			if c.export("etcd") != want {
 				t.Errorf("%s, exact %t:\n%s", how, exact, c.export("etcd"))
@@ -140,7 +141,7 @@ func TestRevisionsNeedUnusedStore(t *testing.T) {
 		"a lift": {func(c *cluster) { c.liftTo(testSteps) }, "has the revision 1638720000000"},
 		"a leap": {func(c *cluster) { c.liftTo(100 + store.RevisionLeap) }, "has the revision"},
 		"recovered data without a store": {
-			func(c *cluster) { c.s.Apply(store.AppendBegin(nil, testClock+1)) }, "has the revision",
+			func(c *cluster) { c.s.Apply(update.AppendBegin(nil, testClock+1)) }, "has the revision",
 		},
 		"its lifted import": {func(c *cluster) { must(c.importFile(file, ImportOptions{}))(t) }, "never raised"},
 	} {

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/advice"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 )
 
@@ -33,7 +34,7 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 		total += growth
 		left = int64(room.All)
 		shared = room.Others
-		if r.name == store.StoreSpace {
+		if r.name == update.StoreSpace {
 			ofStore = growth
 		}
 		err = r.checkSpaceLimit(room)

@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"evensong/internal/cli"
-	store "evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 func TestImportAboveLimit(t *testing.T) {
 	c := newStoreCluster(t)
-	c.s.Apply(store.AppendLimit(nil, 1<<20))
+	c.s.Apply(update.AppendLimit(nil, 1<<20))
 	// load imports keys of 100 kB into each of some spaces.
 	load := func(o ImportOptions, keys int, letter string, spaces ...string) error {
 		file := `{"format":"evensong data 2"}` + "\n"
@@ -41,8 +41,8 @@ func TestImportAboveLimit(t *testing.T) {
 	}
 	// Beside a closed store, each of these spaces would fit alone.
 	c = newUsersCluster(t)
-	c.s.Apply(store.AppendLimit(nil, 1<<20))
-	c.s.Apply(store.Port{Name: "a", URL: "https://a", Guarded: true}.Append(nil))
+	c.s.Apply(update.AppendLimit(nil, 1<<20))
+	c.s.Apply(update.Port{Name: "a", URL: "https://a", Guarded: true}.Append(nil))
 	err := load(ImportOptions{}, 3, "a", "one", "two")
 	if status(err) != cli.ExitRefused || c.changes > 0 {
 		t.Errorf("%v, after %d changes", err, c.changes)

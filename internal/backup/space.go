@@ -11,8 +11,8 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // An import parses its file once, and keeps the entries of maps and counters in a table, in the order of an export.
@@ -89,7 +89,7 @@ func (s *space) add(l *datajson.Line, n int) error {
 	}
 	s.stored.add(l)
 	s.logs[l.Map] = true
-	if l.Map == store.StoreMap {
+	if l.Map == update.StoreMap {
 		s.storeMap = kindMachine
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/amount"
 	"evensong/internal/shared/dataclient"
 )
@@ -73,7 +74,7 @@ func (s *space) noteEntry(l *datajson.Line) error {
 		s.largestBytes = len(l.Value)
 	}
 	s.hasTTL = s.hasTTL || l.TTL > 0 || granted
-	if objectOf(l) == store.StoreMap {
+	if objectOf(l) == update.StoreMap {
 		s.storeMap = kindOf(l)
 	}
 	return checkSize(l.Key, len(l.Value))
@@ -81,12 +82,12 @@ func (s *space) noteEntry(l *datajson.Line) error {
 
 // fit turns the keys of the store into ordinary entries, if they go to another space.
 func (s *space) fit() error {
-	if s.name == store.StoreSpace && s.revision != 0 {
+	if s.name == update.StoreSpace && s.revision != 0 {
 		return nil
 	}
 	if s.needsStore != "" {
 		return fmt.Errorf("%.100s has a binary key, a key above 1 KiB or a value above 1 MiB; "+
-			"that needs the space %q, and a line with its revision", s.needsStore, store.StoreSpace)
+			"that needs the space %q, and a line with its revision", s.needsStore, update.StoreSpace)
 	}
 	left := map[int64]time.Duration{}
 	for _, l := range s.leases {
@@ -109,7 +110,7 @@ func (s *space) convert(l *datajson.Line, numbers *cursor) error {
 }
 
 // inStore reports whether an entry goes into the store.
-func (s *space) inStore(l *datajson.Line) bool { return s.revision != 0 && l.Map == store.StoreMap }
+func (s *space) inStore(l *datajson.Line) bool { return s.revision != 0 && l.Map == update.StoreMap }
 
 // observe notes a line of the space.
 func (r *restore) observe(l *datajson.Line) {
@@ -126,7 +127,7 @@ func (r *restore) keepsNumbers() bool { return r.before.keys == r.before.importe
 
 // hasKeys reports whether the file has etcd's keys for the space, with or without their revision.
 func (s *space) hasKeys() bool {
-	return s.revision != 0 || (s.name == store.StoreSpace && s.storeMap == kindMap)
+	return s.revision != 0 || (s.name == update.StoreSpace && s.storeMap == kindMap)
 }
 
 // writeStore writes the leases and keys of etcd's clients.
@@ -139,7 +140,7 @@ func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error 
 			r.granted++
 		}
 	}
-	q := datajson.Request{Do: datajson.DoImport, Space: r.name, Map: store.StoreMap, Revision: r.lifted}
+	q := datajson.Request{Do: datajson.DoImport, Space: r.name, Map: update.StoreMap, Revision: r.lifted}
 	isComplete := r.granted+r.keysToWrite == 0
 	if isComplete || !r.keepsNumbers() {
 		a, err := t.Ask(ctx, q)
@@ -222,7 +223,7 @@ func (r *restore) countBatch(b *batch, a *datajson.Answer) error {
 	for _, k := range b.keys {
 		switch {
 		case len(a.Entries) > 0 && a.Entries[0].AnyKey() == k.key:
-			r.late.add(name(&datajson.Line{Map: store.StoreMap, Key: k.key}))
+			r.late.add(name(&datajson.Line{Map: update.StoreMap, Key: k.key}))
 			a.Entries = a.Entries[1:]
 		case k.is == different:
 			r.replaced++

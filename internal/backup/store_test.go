@@ -14,6 +14,7 @@ import (
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 const storeHeader = `{"format":"evensong data 2","space":"etcd"}` + "\n"
@@ -34,7 +35,7 @@ func revisionLine(n int64) string { return fmt.Sprintf(`{"revision":%d}`+"\n", n
 // newStoreCluster returns a cluster with rules 2, whose store has not begun.
 func newStoreCluster(t *testing.T) *cluster {
 	c := newCluster(t)
-	c.s.Apply(store.AppendRules(nil, 2))
+	c.s.Apply(update.AppendRules(nil, 2))
 	t.Cleanup(func() {
 		if err := c.s.CheckInvariants(); err != nil {
 			t.Error(err)
@@ -97,7 +98,7 @@ func TestImportKeepsNumbers(t *testing.T) {
 
 func TestImportBesideKeys(t *testing.T) {
 	c := newStoreCluster(t)
-	c.s.Apply(store.Port{Name: "d", URL: "http://d"}.Append(nil))
+	c.s.Apply(update.Port{Name: "d", URL: "http://d"}.Append(nil))
 	c.putKey("a", "mine")
 	if _, err := c.importStore(storeLines, ImportOptions{}); status(err) != cli.ExitRefused {
 		t.Errorf("another value: %v", err)
@@ -213,7 +214,7 @@ func TestBadLinesOfStore(t *testing.T) {
 
 func TestImportThatStoreRefuses(t *testing.T) {
 	for want, prepare := range map[string]func(*cluster){
-		"DataLimit": func(c *cluster) { c.s.Apply(store.AppendLimit(nil, 1000)) },
+		"DataLimit": func(c *cluster) { c.s.Apply(update.AppendLimit(nil, 1000)) },
 		"uses the ID of an imported lease": func(c *cluster) {
 			for i := range 7 {
 				r := datajson.Request{Do: datajson.DoPut, Space: "etcd", Map: "m", Key: fmt.Sprint(i)}
@@ -234,7 +235,7 @@ func TestImportThatStoreRefuses(t *testing.T) {
 // An unused store, as in "evensong dev", is in no export, and older commands can export all spaces.
 func TestUnusedStore(t *testing.T) {
 	c := newStoreCluster(t)
-	c.s.Apply(store.Port{Name: "d", URL: "http://d"}.Append(nil))
+	c.s.Apply(update.Port{Name: "d", URL: "http://d"}.Append(nil))
 	c.put("m/k", "1")
 	var out bytes.Buffer
 	if x, err := Export(t.Context(), c, "main", ExportOptions{}, &out); err != nil || x.Omitted != "" {

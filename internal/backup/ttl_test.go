@@ -7,14 +7,14 @@ import (
 	"testing"
 
 	"evensong/internal/cli"
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // A backup keeps times to live. Only such a file has a format that 0.1.0 refuses.
 func TestTimesToLive(t *testing.T) {
 	c := newCluster(t)
-	c.s.Apply(store.AppendRules(nil, 2))
+	c.s.Apply(update.AppendRules(nil, 2))
 	c.put("m/a", "1")
 	permanent := c.file("main")
 	c.ask(datajson.Request{Do: datajson.DoPut, Map: "m", Key: "a", Value: []byte("1"), TTL: new(datajson.Seconds(30))})
@@ -53,7 +53,7 @@ func TestPermanentEntryOfLock(t *testing.T) {
 	for _, upgraded := range []bool{false, true} {
 		c := newCluster(t)
 		if upgraded {
-			c.s.Apply(store.AppendRules(nil, 2))
+			c.s.Apply(update.AppendRules(nil, 2))
 		}
 		var out strings.Builder
 		err := Import(t.Context(), c, strings.NewReader(file), ImportOptions{Edited: true}, &out)
@@ -67,7 +67,7 @@ func TestPermanentEntryOfLock(t *testing.T) {
 func TestWhatDiffers(t *testing.T) {
 	for _, row := range []struct{ b, want string }{{"1", "another time to live"}, {"2", "another value or time to live"}} {
 		c := newCluster(t)
-		c.s.Apply(store.AppendRules(nil, 2))
+		c.s.Apply(update.AppendRules(nil, 2))
 		c.put("m/a", "1")
 		c.put("m/b", "1")
 		file := c.file("main")

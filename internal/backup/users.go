@@ -9,6 +9,7 @@ import (
 	"evensong/internal/proto/advice"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/amount"
 	"evensong/internal/shared/dataclient"
 )
@@ -26,7 +27,7 @@ func usersAndRoles(users, roles int) string {
 // askUsers returns the answer to an export of users and roles. auth is nil if the answer has none, also from a daemon
 // of an older release.
 func askUsers(ctx context.Context, s Session, stale bool) (auth *store.Auth, a datajson.Answer, err error) {
-	a, err = s.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: store.StoreSpace, Users: true, Stale: stale})
+	a, err = s.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: update.StoreSpace, Users: true, Stale: stale})
 	switch {
 	case a.Reason == datajson.ReasonUnsupported:
 		return nil, a, nil

@@ -12,6 +12,7 @@ import (
 
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // The space of etcd's clients can begin with their users and roles. Keys that are not text are in base64, as
@@ -75,8 +76,8 @@ type usersFile struct {
 
 // addUsers reads a line with a user, a role, or the state of authentication.
 func (s *space) addUsers(line []byte, kind lineKind) error {
-	if s.name != store.StoreSpace {
-		return fmt.Errorf("only the space %q has users and roles", store.StoreSpace)
+	if s.name != update.StoreSpace {
+		return fmt.Errorf("only the space %q has users and roles", update.StoreSpace)
 	}
 	s.users = cmp.Or(s.users, &usersFile{})
 	f := s.users

@@ -16,6 +16,7 @@ import (
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/password"
 	"evensong/internal/shared/dataclient"
 )
@@ -58,7 +59,7 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (*use
 	s := b.spaces[i]
 	file := &s.users.Auth
 	contents := usersAndRoles(len(file.Users), len(file.Roles))
-	if o.WithoutUsers || s.name != store.StoreSpace {
+	if o.WithoutUsers || s.name != update.StoreSpace {
 		return &usersPlan{summary: "left out " + contents}, nil
 	}
 	why := whyBadHashes(file, o.Edited)
@@ -150,7 +151,7 @@ func isSameAuth(a, b *store.Auth) bool {
 }
 
 func replaceUsers(ctx context.Context, t Target, auth *store.Auth) error {
-	q := datajson.Request{Do: datajson.DoImport, Space: store.StoreSpace, Map: store.StoreMap}
+	q := datajson.Request{Do: datajson.DoImport, Space: update.StoreSpace, Map: update.StoreMap}
 	q.Auth = auth.Append(nil)
 	_, err := t.Ask(ctx, q)
 	return err
@@ -158,7 +159,7 @@ func replaceUsers(ctx context.Context, t Target, auth *store.Auth) error {
 
 // begin writes the users that precede the keys. Call it before the first change that the clients of a space can see.
 func (p *usersPlan) begin(ctx context.Context, t Target, space string) error {
-	if p.first == nil || space != store.StoreSpace {
+	if p.first == nil || space != update.StoreSpace {
 		return nil
 	}
 	err := replaceUsers(ctx, t, p.first)
@@ -199,7 +200,7 @@ func (p *usersPlan) finish(ctx context.Context, t Target, r advice.Reader, out i
 
 // removeMark deletes one role, and so keeps each change that an operator has made meanwhile.
 func removeMark(ctx context.Context, t Target, mark string) error {
-	q := datajson.Request{Do: datajson.DoImport, Space: store.StoreSpace, Map: store.StoreMap, Unmark: mark}
+	q := datajson.Request{Do: datajson.DoImport, Space: update.StoreSpace, Map: update.StoreMap, Unmark: mark}
 	a, err := t.Ask(ctx, q)
 	if a.Reason != datajson.ReasonUnsupported {
 		return err

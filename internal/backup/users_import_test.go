@@ -16,6 +16,7 @@ import (
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 )
 
 // stepper is a session that calls a function after each change. An error of that function kills the import.
@@ -57,7 +58,7 @@ func (c *cluster) exportAs(pass dataserver.Pass) string {
 	c.useSession(1000, pass)
 	defer c.useSession(from, own)
 	var file strings.Builder
-	_, _ = Export(c.t.Context(), c, store.StoreSpace, ExportOptions{WithoutUsers: true}, &file)
+	_, _ = Export(c.t.Context(), c, update.StoreSpace, ExportOptions{WithoutUsers: true}, &file)
 	return file.String()
 }
 

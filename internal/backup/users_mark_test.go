@@ -13,6 +13,7 @@ import (
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 )
 
 // interceptor is a session that sees each single request before the daemon does. It may answer the request itself.
@@ -122,7 +123,7 @@ func TestImporterIsJudgedWhenUpdateApplies(t *testing.T) {
 		replaces bool
 	}{{3, "$x", false}, {3, "$x", true}, {3, "$y", true}, {4, "$x", false}, {4, "$y", false}, {4, "$y", true}} {
 		c := newUsersCluster(t)
-		c.s.Apply(store.AppendRules(nil, row.rules))
+		c.s.Apply(update.AppendRules(nil, row.rules))
 		must(c.importStore(userLines+admin, ImportOptions{}))(t)
 		c.useSession(1, c.loginOf("x"))
 		c.before = func(int) error { return errKilled }
@@ -166,10 +167,10 @@ func TestExactImportChecksBeforeItReplacesUsers(t *testing.T) {
 
 	must(c.importStore(old, ImportOptions{Replace: true}))(t)
 	old = c.users()
-	op := store.Operation{Number: 1, Space: "etcd"}
-	op.Client = c.s.Apply(store.AppendRegister(nil, 77)).Client
-	machine := []store.Write{{Do: store.WriteAppend, Kind: store.Log, Object: "other"}}
-	c.s.Apply(op.AppendTransact(store.Root.Append(nil), nil, machine))
+	op := update.Operation{Number: 1, Space: "etcd"}
+	op.Client = c.s.Apply(update.AppendRegister(nil, 77)).Client
+	machine := []update.Write{{Do: update.WriteAppend, Kind: update.Log, Object: "other"}}
+	c.s.Apply(op.AppendTransact(update.Root.Append(nil), nil, machine))
 	err = importSecrets(t, c, ImportOptions{Exact: true})
 	if !strings.Contains(fmt.Sprint(err), "is in use") || c.users() != old {
 		t.Errorf("%v\n%s", err, c.users())

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 )
 
 const userLines = `{"auth":true,"auth_revision":7}
@@ -22,7 +22,7 @@ const newKey = `{"map":"keys","key":"new","value":1}` + "\n"
 // newUsersCluster returns a cluster with rules 3.
 func newUsersCluster(t *testing.T) *cluster {
 	c := newStoreCluster(t)
-	c.s.Apply(store.AppendRules(nil, 3))
+	c.s.Apply(update.AppendRules(nil, 3))
 	return c
 }
 

@@ -10,8 +10,8 @@ import (
 	"strconv"
 
 	"evensong/internal/proto/advice"
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 )
 
@@ -155,7 +155,7 @@ func (r *restore) put(l *datajson.Line, ifAbsent bool) datajson.Request {
 	if l.TTL > 0 {
 		q.TTL = new(datajson.SecondsOf(l.TTL))
 	}
-	if l.TTL > 0 || r.older || !store.IsRoster(l.Map) {
+	if l.TTL > 0 || r.older || !update.IsRoster(l.Map) {
 		return q
 	}
 	// The map of a lock refuses a put, but an export of older data can have permanent entries there.

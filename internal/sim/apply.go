@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 )
 
 // A real daemon applies updates in a goroutine that lags behind its log, or in its loop if there is little to do. The
@@ -20,8 +21,8 @@ const lagged = "long waits for the applying"
 type applier struct {
 	*dataserver.Machine
 	queue []dataserver.Input
-	epoch data.Epoch // of the state after the last input
-	busy  bool       // the goroutine has taken inputs, or is about to
+	epoch update.Epoch // of the state after the last input
+	busy  bool         // the goroutine has taken inputs, or is about to
 
 	isStepwise bool // see dataserver.Machine.SetStepwise
 

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
 )
 
@@ -140,7 +141,7 @@ func (f *follower) status(i *frame.NativeDataInfo) {
 	case f.conn != f.c.conn:
 		f.conn = f.c.conn
 		f.c.push(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
-			Copy: 1, Kind: uint8(data.Map), Epoch: f.began, Position: f.position, Space: []byte(ledgerSpace), Object: []byte(ledgerMap),
+			Copy: 1, Kind: uint8(update.Map), Epoch: f.began, Position: f.position, Space: []byte(ledgerSpace), Object: []byte(ledgerMap),
 		}))
 	}
 }
@@ -226,7 +227,7 @@ func (d *damage) recover() {
 // which may have changed after the choice (DATA-19).
 func (d *damage) isChoiceUnwritten(unsound int) bool {
 	voters := d.w.hosts[:len(d.w.voters)]
-	newest := data.Epoch(0)
+	newest := update.Epoch(0)
 	for _, h := range d.w.hosts {
 		newest = max(newest, h.data.expected.written.epoch)
 	}

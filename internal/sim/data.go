@@ -5,11 +5,11 @@ package sim
 import (
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // keeper is a daemon that keeps replicated data. Those of 0.0.1 do not.
@@ -25,9 +25,9 @@ type keeper interface {
 // replicaView is the part of a replica that the schedules read, in this source and in a release.
 type replicaView interface {
 	State() replica.State
-	Epoch() data.Epoch
-	Len() data.Position
-	Committed() data.Position
+	Epoch() update.Epoch
+	Len() update.Position
+	Committed() update.Position
 	Complete() bool
 	Snapshot() *replica.Snapshot
 	Unsound(replica.Health) []string
@@ -37,8 +37,8 @@ type replicaView interface {
 // logView is the part of a replica that the checks of reads need, in this source and in 0.4.0.
 type logView interface {
 	replicaView
-	Update(data.Position) []byte
-	TermStart() data.Position
+	Update(update.Position) []byte
+	TermStart() update.Position
 }
 
 // presentReplica returns the replica of a daemon of this source.
@@ -88,7 +88,7 @@ func (h *host) update() {
 	h.deliver()
 	if k, ok := h.node.(keeper); ok && !h.paused {
 		h.w.changes++
-		k.Update(h.clock(), data.AppendLeave(nil, data.Registration(h.w.changes)), &h.fx)
+		k.Update(h.clock(), update.AppendLeave(nil, update.Registration(h.w.changes)), &h.fx)
 		h.perform()
 	}
 }
@@ -98,7 +98,7 @@ const updated = "updates after all faults"
 
 // kept requires that a settled cluster keeps its data, if a daemon has them, and that all daemons get them.
 func (w *World) kept() {
-	least := data.Position(1)
+	least := update.Position(1)
 	started := func() (some, all bool) {
 		all = true
 		for _, h := range w.hosts {

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
 )
 
@@ -28,9 +28,9 @@ const (
 
 // logEnd identifies a durable state. The zero logEnd belongs to an empty disk.
 type logEnd struct {
-	epoch    data.Epoch
+	epoch    update.Epoch
 	lastTerm evs.RingID
-	length   data.Position
+	length   update.Position
 }
 
 func endOfState(s *replica.DurableState) logEnd {

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 )
 
 // These schedules check how long times to live last, with slow disks, distant hosts and one fault at a time. Probes
@@ -103,7 +104,7 @@ func (x *timing) plan(seed uint64) {
 	w := x.w
 	x.renews = !x.hasOldRules() || x.r.IntN(4) == 0
 	for _, h := range w.hosts {
-		h.call(&dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: h.name}}, func() {})
+		h.call(&dataserver.Call{Do: dataserver.CallStatus, Port: update.Port{URL: h.name}}, func() {})
 	}
 	x.put(x.someHost(), longestLife)
 	for range 4 {

@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/update"
 )
 
 // lookPause is the time between two looks at the states.
@@ -23,7 +24,7 @@ type expirable struct {
 	lease    int64 // zero: it is an entry
 	ttl      time.Duration
 	earliest time.Duration // when its time is over by the fastest clock
-	epoch    data.Epoch    // of the first state that had it
+	epoch    update.Epoch  // of the first state that had it
 	version  uint64        // a state had it at this position; zero: none has had it
 	begun    time.Duration // when its put or its last renewal had committed
 	excused  time.Duration // time since begun in which faults have delayed updates

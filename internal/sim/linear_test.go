@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/shm"
 	"evensong/internal/testing/testlinear"
 	"evensong/internal/testing/testseed"
@@ -272,7 +273,7 @@ func (w *World) playLinear(r *rand.Rand, end time.Duration, counts *linearCounts
 	}
 	w.addStranger(testlinear.NewStranger(&h, r), users, r, end)
 	w.committed = func(m logView, position uint64) {
-		isFirst := h.Commit(m, data.Position(position))
+		isFirst := h.Commit(m, update.Position(position))
 		if isFirst { // a stale read is most likely at this moment
 			for _, u := range users {
 				u.ReadLocally()

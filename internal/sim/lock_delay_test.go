@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -115,7 +115,7 @@ func (c *contest) strand() *locker {
 	c.runWhile(c.between(0, 5*time.Second), func() bool { return p.until == until }) // a new lease lasts longest
 	p.retire()
 	c.counts.stranded.Add(1)
-	if p.until > p.clock()+data.MinLease {
+	if p.until > p.clock()+update.MinLease {
 		c.counts.long.Add(1)
 	}
 	if c.w.hosts[p.c.host].isReleased() {
@@ -245,7 +245,7 @@ func TestLockDelays(t *testing.T) {
 		return ""
 	})
 	t.Logf("%d holders were stranded, %d with more than %v of their lease, %d at a released daemon",
-		n.stranded.Load(), n.long.Load(), data.MinLease, n.released.Load())
+		n.stranded.Load(), n.long.Load(), update.MinLease, n.released.Load())
 	lacksReleased := compiled != nil && n.released.Load() == 0
 	if testseed.Several() && (n.long.Load() == 0 || lacksReleased) {
 		t.Error("too few")

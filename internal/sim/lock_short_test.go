@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -27,7 +27,7 @@ type mixture struct {
 type handle struct {
 	h      *host
 	life   int
-	client data.Registration
+	client update.Registration
 }
 
 func (m *mixture) prepare(o *office, end time.Duration) {
@@ -62,7 +62,7 @@ func (m *mixture) hitHolder(isLong bool, fault func(*locker)) {
 	wants, until := p.wants, m.w.now+3*time.Second
 	p.wants = func() bool { return m.w.now < until || wants() }
 	if h := m.w.hosts[p.c.host]; h.node != nil && h.applier.State() != nil {
-		if h.applier.State().ShortLease(data.Registration(p.client)) != 0 {
+		if h.applier.State().ShortLease(update.Registration(p.client)) != 0 {
 			m.short++
 		}
 	}
@@ -71,7 +71,7 @@ func (m *mixture) hitHolder(isLong bool, fault func(*locker)) {
 
 // kill ends the process of the holder. Daemons with its handle learn that soon, and another process begins.
 func (m *mixture) kill(p *locker) {
-	client := data.Registration(p.client)
+	client := update.Registration(p.client)
 	p.c.hang(true)
 	p.forget(p.began)
 	p.c.dialLater(time.Second)

@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // sharedLock is the map of the lock that all lockers take.
@@ -33,7 +33,7 @@ type locker struct {
 	commits         bool
 	id, client      uint64 // registration
 	last            uint64 // number of the last operation
-	open            []data.Write
+	open            []update.Write
 	mine            uint64 // version of its entry; zero: it has none
 	copy, shown     map[string]uint64
 	whole           bool // copy is; then it is shown
@@ -116,7 +116,7 @@ func (p *locker) frame(t frame.NativeType, body []byte) {
 			p.copy = map[string]uint64{}
 			p.sendTerms()
 			p.c.push(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
-				Copy: 1, Kind: uint8(data.Map), Epoch: p.began, Position: p.position,
+				Copy: 1, Kind: uint8(update.Map), Epoch: p.began, Position: p.position,
 				Space: []byte("main"), Object: []byte(sharedLock),
 			}))
 		}
@@ -179,13 +179,13 @@ func (p *locker) register() {
 
 // send sends a request without an answer.
 func (p *locker) send() {
-	o := data.Operation{Client: data.Registration(p.client), Number: p.last, Confirmed: p.last - 1, Space: "main"}
+	o := update.Operation{Client: update.Registration(p.client), Number: p.last, Confirmed: p.last - 1, Space: "main"}
 	switch {
 	case !p.commits:
 	case p.id == 0:
 		p.register()
 	case p.client == 0:
-		p.c.push(frame.AppendNativeUpdate(nil, 0, data.AppendRegister(nil, p.id)))
+		p.c.push(frame.AppendNativeUpdate(nil, 0, update.AppendRegister(nil, p.id)))
 	case p.open != nil:
 		p.c.push(frame.AppendNativeUpdate(nil, 0, o.AppendTransact(nil, nil, p.open)))
 	}
@@ -195,11 +195,11 @@ func (p *locker) answer(a *frame.NativeAnswerInfo) {
 	switch {
 	case a.Number == 0 && a.Version == p.id:
 		p.client = a.Client
-	case a.Client != p.client || a.Number != p.last || p.open == nil || data.Outcome(a.Outcome) == data.Early:
-	case data.Outcome(a.Outcome) == data.Gone:
+	case a.Client != p.client || a.Number != p.last || p.open == nil || update.Outcome(a.Outcome) == update.Early:
+	case update.Outcome(a.Outcome) == update.Gone:
 		p.register()
 	default:
-		if p.open[0].Do == data.WriteEphemeral {
+		if p.open[0].Do == update.WriteEphemeral {
 			p.mine = a.Version
 		}
 		p.open = nil
@@ -226,12 +226,12 @@ func (p *locker) act() {
 	if !p.commits || p.client == 0 || p.open != nil || p.wants() == (p.mine != 0) {
 		return
 	}
-	w := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: sharedLock, Key: p.name}
+	w := update.Write{Do: update.WriteEphemeral, Kind: update.Map, Object: sharedLock, Key: p.name}
 	if p.mine != 0 {
-		w.Do, p.mine = data.WriteDelete, 0
+		w.Do, p.mine = update.WriteDelete, 0
 	}
 	p.last++
-	p.open = []data.Write{w}
+	p.open = []update.Write{w}
 	p.send()
 	if p.asked == 0 {
 		p.keep()

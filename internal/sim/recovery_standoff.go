@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // An operator recovers at a daemon that is cut off. Programs write on both sides. Then the daemons meet in any order,
@@ -33,11 +33,11 @@ type standoff struct {
 	*recoveryRun
 	lonely    *host
 	old       []*host
-	oldEpoch  data.Epoch
-	newKeys   []string             // of the chosen data; recoveryRun.keys has those of the old data
-	isWritten bool                 // a program has changed the chosen data
-	protected map[*host]data.Epoch // the data that each host must keep until an operator's next command
-	promised  map[*host]bool       // its status has said at the last look that no data is replaced
+	oldEpoch  update.Epoch
+	newKeys   []string               // of the chosen data; recoveryRun.keys has those of the old data
+	isWritten bool                   // a program has changed the chosen data
+	protected map[*host]update.Epoch // the data that each host must keep until an operator's next command
+	promised  map[*host]bool         // its status has said at the last look that no data is replaced
 }
 
 // chooseBesideFaults cuts off one voter, recovers there, and lets both sides meet.
@@ -46,7 +46,7 @@ func (r *recoveryRun) chooseBesideFaults() {
 	if !r.upgradeAll() || !r.write(w.hosts[0], 1, 10, &r.keys) || !r.heals("DATA-1") {
 		return
 	}
-	s := &standoff{recoveryRun: r, protected: map[*host]data.Epoch{}, promised: map[*host]bool{}}
+	s := &standoff{recoveryRun: r, protected: map[*host]update.Epoch{}, promised: map[*host]bool{}}
 	s.lonely = w.hosts[r.rnd.IntN(len(w.voters))]
 	s.old = slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == s.lonely })
 	s.oldEpoch = replicaOf(s.lonely).Epoch()

@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/update"
 	"evensong/internal/sim/check"
 )
 
@@ -52,7 +53,7 @@ type storeRun struct {
 	w       *World
 	r       *rand.Rand
 	fastest int64 // rate of the fastest clock, as host.rate
-	states  map[data.Epoch]*data.State
+	states  map[update.Epoch]*data.State
 	stores  map[uint64]*check.Store // by ID
 	ports   []*storePort            // by host
 	values  int                     // puts so far
@@ -80,7 +81,7 @@ type storePort struct {
 func (w *World) planStore(end time.Duration) {
 	r := w.updates
 	x := &storeRun{
-		w: w, r: r, states: map[data.Epoch]*data.State{}, stores: map[uint64]*check.Store{},
+		w: w, r: r, states: map[update.Epoch]*data.State{}, stores: map[uint64]*check.Store{},
 		ports: make([]*storePort, len(w.hosts)), revoked: map[int64]bool{},
 	}
 	w.store, w.committed, w.mixed = x, x.commit, false
@@ -122,7 +123,7 @@ func (x *storeRun) commit(m logView, position uint64) {
 		s = data.New(m.Epoch())
 		x.states[m.Epoch()] = s
 	}
-	if data.Position(position) != s.Index() {
+	if update.Position(position) != s.Index() {
 		return
 	}
 	var leases []int64
@@ -136,8 +137,8 @@ func (x *storeRun) commit(m logView, position uint64) {
 		}
 	}
 	var changes []check.StoreKey
-	update := m.Update(s.Index())
-	applied := s.Apply(update)
+	encoded := m.Update(s.Index())
+	applied := s.Apply(encoded)
 	for _, c := range applied.Changes {
 		changes = append(changes, check.StoreKey{Key: string(c.Key), Value: string(c.Value)})
 	}
@@ -150,13 +151,13 @@ func (x *storeRun) commit(m logView, position uint64) {
 	}
 	checker := x.stores[st.ID()]
 	switch {
-	case x.commitImport(checker, s, update, &applied):
+	case x.commitImport(checker, s, encoded, &applied):
 	case applied.Ticker != 0 && s.Rules() >= 3:
 		x.commitTick(checker, st.Revision(), changes, leaseOf)
 	default:
 		checker.Commit(st.Revision(), changes)
 	}
-	beginsTerm := bytes.HasPrefix(update, data.AppendRaise(nil, 0)[:1])
+	beginsTerm := bytes.HasPrefix(encoded, update.AppendRaise(nil, 0)[:1])
 	if beginsTerm {
 		x.w.stats.Steps[storeTerms]++
 	}
@@ -192,7 +193,7 @@ func (x *storeRun) port(i int) *storePort {
 		x.ports[i] = &storePort{storeRun: x, h: h, life: h.life, spans: map[dataserver.SpanID][]data.Event{}}
 		memory := max(watcherMemories[x.r.IntN(len(watcherMemories))], x.leastWatcherBytes)
 		h.soon(0, func() { h.applier.SetWatcherBytes(memory) })
-		status := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: h.name}}
+		status := &dataserver.Call{Do: dataserver.CallStatus, Port: update.Port{URL: h.name}}
 		x.ports[i].call(status, func(*check.Store) {})
 	}
 	return x.ports[i]

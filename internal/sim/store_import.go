@@ -10,6 +10,7 @@ import (
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/update"
 	"evensong/internal/sim/check"
 )
 
@@ -41,7 +42,7 @@ func (x *storeRun) newFile() []data.ExactStep {
 	var file []check.StoreKey
 	steps := []data.ExactStep{{Do: data.ExactBegin, ID: id, Size: 1 << 16, Revision: int64(id+1) << 40}}
 	for key := 'a'; key < 'a'+storeKeys; key += 1 + x.r.Int32N(5) {
-		e := data.ExactEntry{Kind: data.Map, Object: data.StoreMap}
+		e := data.ExactEntry{Kind: update.Map, Object: update.StoreMap}
 		e.KeyValue = data.KeyValue{Key: []byte{byte(key)}, Value: fmt.Append(nil, "file ", id), Create: 1, Mod: mod, Version: 2}
 		steps = append(steps, data.ExactStep{Do: data.ExactAdd, ID: id, Batches: len(file), Entries: data.AppendExactEntry(nil, &e, "")})
 		file = append(file, storeKey(&e.KeyValue))
@@ -53,7 +54,7 @@ func (x *storeRun) newFile() []data.ExactStep {
 // importStep gives a step to the daemon. The importer does not wait for the answer.
 func (p *storePort) importStep(step *data.ExactStep) {
 	h := p.h
-	r := datajson.Request{Do: datajson.DoImport, Space: data.StoreSpace, Exact: step.Append(nil)}
+	r := datajson.Request{Do: datajson.DoImport, Space: update.StoreSpace, Exact: step.Append(nil)}
 	h.soon(0, func() {
 		h.node.(keeper).HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside, Body: r.Encode(), Most: 1000}, &h.fx)
 		h.perform()

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -27,22 +27,23 @@ func sendPuts(h *host, r *rand.Rand, id uint64) {
 	if s == nil {
 		return
 	}
-	o := data.Operation{Client: s.Registration(id), Space: data.StoreSpace}
+	o := update.Operation{Client: s.Registration(id), Space: update.StoreSpace}
 	if o.Client == 0 {
-		submitIfReady(h, data.AppendRegister(nil, id))
+		submitIfReady(h, update.AppendRegister(nil, id))
 		return
 	}
 	o.Number, _ = s.Client(o.Client, id)
 	o.Confirmed = o.Number
-	object := []string{"m", data.StoreMap}[r.IntN(2)]
+	object := []string{"m", update.StoreMap}[r.IntN(2)]
 	transacts := r.IntN(3) == 0
 	for range 1 + r.IntN(20) {
 		o.Number++
-		var writes []data.Write
+		var writes []update.Write
 		for range 2 {
 			value := bytes.Repeat([]byte{byte(r.Uint32())}, 8+r.IntN(10)/9)
 			writes = append(writes,
-				data.Write{Do: data.WritePut, Kind: data.Map, Object: object, Key: fmt.Sprint(r.IntN(8)), Value: value})
+				update.Write{Do: update.WritePut, Kind: update.Map, Object: object, Key: fmt.Sprint(r.IntN(8)),
+					Value: value})
 		}
 		update := o.AppendTransact(nil, nil, writes)
 		if !transacts {
@@ -87,7 +88,7 @@ func runWays(seed uint64, pairs *atomic.Int64) (bad string) {
 			if a.Sum() != b.Sum() || !bytes.Equal(snapshotOf(h), snapshotOf(other)) {
 				return fmt.Sprintf("WAYS: %s and %s differ at position %d", h.name, other.name, a.Index())
 			}
-			if h.applier.isStepwise != other.applier.isStepwise && a.Len(data.StoreSpace, "m") > 0 {
+			if h.applier.isStepwise != other.applier.isStepwise && a.Len(update.StoreSpace, "m") > 0 {
 				pairs.Add(1)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/termsafe"
 )
@@ -43,10 +44,11 @@ type droppedChange struct {
 // opTail is the operation of the bytes of an incomplete record.
 const opTail = "tail"
 
-var operations = map[store.WriteVerb]string{
-	store.WritePut: "put", store.WriteDelete: "delete", store.WriteEphemeral: "put-ephemeral", store.WriteAdd: "add",
-	store.WriteAppend: "append", store.WriteTrim: "trim", store.WriteExpiring: "put",
-	store.WriteDeleteRange: "delete-range", store.WriteBreak: "break", store.WriteRestore: "restore",
+var operations = map[update.WriteVerb]string{
+	update.WritePut: "put", update.WriteDelete: "delete", update.WriteEphemeral: "put-ephemeral",
+	update.WriteAdd:    "add",
+	update.WriteAppend: "append", update.WriteTrim: "trim", update.WriteExpiring: "put",
+	update.WriteDeleteRange: "delete-range", update.WriteBreak: "break", update.WriteRestore: "restore",
 }
 
 // Dropped lists the updates that a daemon has dropped from its log, as a table or in JSON. If the list itself is
@@ -104,9 +106,10 @@ func changeOf(i *store.Intent) droppedChange {
 func (c *droppedChange) setValue(i *store.Intent) {
 	compact, err := json.Marshal(json.RawMessage(i.Value))
 	switch {
-	case i.Do == store.WriteAdd:
+	case i.Do == update.WriteAdd:
 		c.Value = strconv.AppendInt(nil, i.Delta, 10)
-	case i.Do == store.WriteDelete, i.Do == store.WriteTrim, i.Do == store.WriteDeleteRange, i.Do == store.WriteBreak:
+	case i.Do == update.WriteDelete, i.Do == update.WriteTrim, i.Do == update.WriteDeleteRange,
+		i.Do == update.WriteBreak:
 	case !utf8.Valid(i.Value):
 		c.Bytes = i.Value
 	case err == nil && string(compact) == string(i.Value): // the encoder keeps its bytes
@@ -138,11 +141,11 @@ func (c *droppedChange) cell() string {
 func (c *droppedChange) keys() string {
 	key, end := c.Key+string(c.KeyBytes), c.End+string(c.EndBytes)
 	switch {
-	case c.Operation != operations[store.WriteDeleteRange]:
+	case c.Operation != operations[update.WriteDeleteRange]:
 		return optional(key)
 	case key+end == "":
 		return "(all)"
-	case end == store.PrefixEnd(key):
+	case end == update.PrefixEnd(key):
 		return fmt.Sprintf("(prefix %q)", key)
 	case end == "":
 		return fmt.Sprintf("(from %q on)", key)

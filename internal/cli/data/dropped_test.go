@@ -14,6 +14,7 @@ import (
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
 )
 
@@ -23,16 +24,17 @@ func TestDropped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, all := store.Operation{Client: 1, Number: 1, Space: "main", Object: "m"}, store.Operation{Client: 1, Number: 1, Space: "s"}
+	o, all := update.Operation{Client: 1, Number: 1, Space: "main", Object: "m"}, update.Operation{Client: 1, Number: 1, Space: "s"}
 	c := replica.Nothing()
 	c.Epoch = 1_000_000
-	for i, update := range [][]byte{
-		o.AppendPut(nil, "a", []byte(`{"n":1}`)), store.AppendKeepalive(nil, 1, 1), o.AppendSwap(nil, "b", 3, []byte("paid")), o.AppendAdd(nil, -2),
-		all.AppendTransact(nil, nil, []store.Write{
-			{Do: store.WriteDelete, Kind: store.Map, Object: "m", Key: "c"}, {Do: store.WritePut, Kind: store.Map, Object: "n", Key: "d", Value: []byte{255}},
+	for i, encoded := range [][]byte{
+		o.AppendPut(nil, "a", []byte(`{"n":1}`)), update.AppendKeepalive(nil, 1, 1), o.AppendSwap(nil, "b", 3, []byte("paid")), o.AppendAdd(nil, -2),
+		all.AppendTransact(nil, nil, []update.Write{
+			{Do: update.WriteDelete, Kind: update.Map, Object: "m", Key: "c"}, {Do: update.WritePut, Kind: update.Map, Object: "n", Key: "d", Value: []byte{255}},
 		}),
 	} {
-		c.Dropped = append(c.Dropped, replica.Dropped{Epoch: c.Epoch, Position: store.Position(10 + i), Update: update})
+		c.Dropped = append(c.Dropped, replica.Dropped{Epoch: c.Epoch, Position: update.Position(10 + i),
+			Update: encoded})
 	}
 	last := &replica.Change{Epoch: c.Epoch, Entries: slices.Values([][]byte{o.AppendPut([]byte{0}, "e", []byte("1")), []byte("\x00torn")})}
 	for _, c := range []*replica.Change{c, last} {
@@ -78,14 +80,14 @@ func TestDropped(t *testing.T) {
 // The writes of rules 2 have names, and a range shows its keys.
 func TestDroppedRangesAndTimes(t *testing.T) {
 	var changes []droppedChange
-	for _, w := range []store.Write{
-		{Do: store.WriteExpiring, Kind: store.Map, Object: "m", Key: "a", Value: []byte("1"), TTL: 30 * time.Second},
-		store.DeletePrefix("m", "app/"), store.DeletePrefix("m", ""), store.DeleteSpace(),
-		{Do: store.WriteBreak, Kind: store.Map, Object: "lock:l", Key: "k"},
-		{Do: store.WriteRestore, Kind: store.Map, Object: "lock:l", Key: "k", Value: []byte("2")},
+	for _, w := range []update.Write{
+		{Do: update.WriteExpiring, Kind: update.Map, Object: "m", Key: "a", Value: []byte("1"), TTL: 30 * time.Second},
+		update.DeletePrefix("m", "app/"), update.DeletePrefix("m", ""), update.DeleteSpace(),
+		{Do: update.WriteBreak, Kind: update.Map, Object: "lock:l", Key: "k"},
+		{Do: update.WriteRestore, Kind: update.Map, Object: "lock:l", Key: "k", Value: []byte("2")},
 	} {
-		o := store.Operation{Client: 1, Number: 1, Space: "s"}
-		for _, i := range store.Describe(o.AppendTransact(nil, nil, []store.Write{w})) {
+		o := update.Operation{Client: 1, Number: 1, Space: "s"}
+		for _, i := range store.Describe(o.AppendTransact(nil, nil, []update.Write{w})) {
 			changes = append(changes, changeOf(&i))
 		}
 	}
@@ -109,7 +111,7 @@ func TestDroppedBinaryKeys(t *testing.T) {
 		{Kind: store.OpDelete, Keys: store.Keys{Key: []byte("\xfe"), End: []byte{0}}},
 	}
 	u := store.StoreUpdate{Do: store.StoreTxn, Txn: store.Txn{Then: ops}}
-	o := store.Operation{Client: 1, Number: 1, Space: store.StoreSpace}
+	o := update.Operation{Client: 1, Number: 1, Space: update.StoreSpace}
 	var got []string
 	for _, i := range store.Describe(o.AppendStore(nil, u.Append(nil))) {
 		c := changeOf(&i)

@@ -18,8 +18,8 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/cli"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/amount"
 	"evensong/internal/shared/termsafe"
 )
@@ -224,9 +224,9 @@ func (s *Session) List(ctx context.Context, space, name, prefix string, o Output
 // program with the oldest entry has the lock.
 func standings(name string, all []datajson.Entry) []string {
 	has := "has the lock"
-	if strings.HasPrefix(name, data.LeadPrefix) {
+	if strings.HasPrefix(name, update.LeadPrefix) {
 		has = "leads"
-	} else if !strings.HasPrefix(name, data.LockPrefix) {
+	} else if !strings.HasPrefix(name, update.LockPrefix) {
 		return nil
 	}
 	states, first := make([]string, len(all)), 0

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 	"evensong/replicated"
 )
 
@@ -135,10 +136,10 @@ func TestCommands(t *testing.T) {
 	if err := s.Do(t.Context(), put("names/long", strings.Repeat("x", 150)), Output{}); err != nil {
 		t.Fatal(err)
 	}
-	f.s.Apply(data.AppendRegister(nil, 99))
-	o := data.Operation{Client: f.s.Registration(99), Number: 1, Space: "main"}
-	f.s.Apply(o.AppendTransact(nil, nil, []data.Write{
-		{Do: data.WriteAppend, Kind: data.Log, Object: "bank"}, {Do: data.WriteAppend, Kind: data.Log, Object: "bank:snapshot"},
+	f.s.Apply(update.AppendRegister(nil, 99))
+	o := update.Operation{Client: f.s.Registration(99), Number: 1, Space: "main"}
+	f.s.Apply(o.AppendTransact(nil, nil, []update.Write{
+		{Do: update.WriteAppend, Kind: update.Log, Object: "bank"}, {Do: update.WriteAppend, Kind: update.Log, Object: "bank:snapshot"},
 	}))
 	for _, c := range []struct {
 		name string
@@ -158,15 +159,15 @@ func TestCommands(t *testing.T) {
 }
 
 // enter writes an entry as a program does. Each entry takes one position, and the first one also the registration.
-func (f *fake) enter(do data.WriteVerb, space, name, value string) {
+func (f *fake) enter(do update.WriteVerb, space, name, value string) {
 	const id = 99
 	if f.s.Registration(id) == 0 {
-		f.s.Apply(data.AppendRegister(nil, id))
+		f.s.Apply(update.AppendRegister(nil, id))
 	}
 	last, _ := f.s.Client(f.s.Registration(id), id)
-	o, r := data.Operation{Client: f.s.Registration(id), Number: last + 1, Space: space}, Name(space, name)
-	w := data.Write{Do: do, Kind: data.Map, Object: r.Map, Key: r.Key, Value: []byte(value)}
-	if a := f.s.Apply(o.AppendTransact(nil, nil, []data.Write{w})); a.Answer.Outcome != data.Done {
+	o, r := update.Operation{Client: f.s.Registration(id), Number: last + 1, Space: space}, Name(space, name)
+	w := update.Write{Do: do, Kind: update.Map, Object: r.Map, Key: r.Key, Value: []byte(value)}
+	if a := f.s.Apply(o.AppendTransact(nil, nil, []update.Write{w})); a.Answer.Outcome != update.Done {
 		f.t.Fatalf("%s: %v", name, a.Answer.Outcome)
 	}
 }
@@ -178,7 +179,7 @@ func TestHolder(t *testing.T) {
 	s := NewSession(f, cli.Options{})
 	keys := []string{"lock:l/b", "lock:l/a", "lead:l/c"}
 	for _, key := range keys {
-		f.enter(data.WriteEphemeral, "demo", key, `"ada"`)
+		f.enter(update.WriteEphemeral, "demo", key, `"ada"`)
 	}
 	for _, key := range keys {
 		r := Name("demo", key)

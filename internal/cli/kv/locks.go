@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"evensong/internal/cli"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 	"evensong/internal/shared/termsafe"
 )
@@ -83,7 +83,7 @@ func newEntrant(e datajson.Entry) entrant {
 
 // isStandIn reports whether an entry keeps the place of a broken one.
 func isStandIn(e *datajson.Entry) bool {
-	return e.TTL > 0 && strings.HasPrefix(e.Key, data.BrokenPrefix)
+	return e.TTL > 0 && strings.HasPrefix(e.Key, update.BrokenPrefix)
 }
 
 // lock reads the map of a lock or an election. The result is nil if that has no entries.
@@ -109,10 +109,10 @@ func (s *Session) lock(ctx context.Context, space, object string) (*lockInfo, er
 
 // splitRoster returns the kind and the name of the lock or election that has this map.
 func splitRoster(object string) (kind, name string) {
-	if name, ok := strings.CutPrefix(object, data.LeadPrefix); ok {
+	if name, ok := strings.CutPrefix(object, update.LeadPrefix); ok {
 		return "election", name
 	}
-	return "lock", strings.TrimPrefix(object, data.LockPrefix)
+	return "lock", strings.TrimPrefix(object, update.LockPrefix)
 }
 
 // Locks prints the locks and elections of a space. Without a space, it takes all that the session may read.
@@ -136,7 +136,7 @@ func (s *Session) Locks(ctx context.Context, space string, o Output) error {
 			return err
 		}
 		for _, object := range objects {
-			if object.Machine || !data.HasHolder(object.Map) {
+			if object.Machine || !update.HasHolder(object.Map) {
 				continue
 			}
 			l, err := s.lock(ctx, sp.Space, object.Map)

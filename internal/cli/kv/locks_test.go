@@ -12,6 +12,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // The list shows each state of a lock, and a break says what it has done.
@@ -19,13 +20,13 @@ func TestLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t)
 		s := NewSession(f, cli.Options{})
-		f.enter(data.WriteEphemeral, "main", fmt.Sprint("lock:report/Z@", time.Now().Unix()-90), `"db1 process 7"`)
-		f.enter(data.WriteEphemeral, "main", "lock:report/A", `"db2 process 8"`)
-		f.enter(data.WritePut, "main", "lock:backup/note@1", `"paused"`)
-		f.enter(data.WriteEphemeral, "shop", "lead:cron/OLD", `"\u001b[2J"`)
-		f.enter(data.WritePut, "shop", "lead:cron/note", "\xff")
-		f.enter(data.WriteEphemeral, "shop", "split:work/A", `1`)
-		f.s.Apply(data.AppendRules(nil, 2))
+		f.enter(update.WriteEphemeral, "main", fmt.Sprint("lock:report/Z@", time.Now().Unix()-90), `"db1 process 7"`)
+		f.enter(update.WriteEphemeral, "main", "lock:report/A", `"db2 process 8"`)
+		f.enter(update.WritePut, "main", "lock:backup/note@1", `"paused"`)
+		f.enter(update.WriteEphemeral, "shop", "lead:cron/OLD", `"\u001b[2J"`)
+		f.enter(update.WritePut, "shop", "lead:cron/note", "\xff")
+		f.enter(update.WriteEphemeral, "shop", "split:work/A", `1`)
+		f.s.Apply(update.AppendRules(nil, 2))
 		var out strings.Builder
 		want := func(err error, text string) {
 			t.Helper()
@@ -59,8 +60,8 @@ main   lock  report  db1 process 7  db1   -    1        broken; passes on in 4s`
 func TestLockWithEmptyName(t *testing.T) {
 	f := newFake(t)
 	s := NewSession(f, cli.Options{})
-	f.enter(data.WriteEphemeral, "main", "lock:/A", `"py"`)
-	f.s.Apply(data.AppendRules(nil, 2))
+	f.enter(update.WriteEphemeral, "main", "lock:/A", `"py"`)
+	f.s.Apply(update.AppendRules(nil, 2))
 	var out strings.Builder
 	err := s.Locks(t.Context(), "", Output{Writer: &out})
 	if err == nil {
@@ -93,7 +94,7 @@ func TestHostOfHolder(t *testing.T) {
 func TestTimeLeft(t *testing.T) {
 	f := newFake(t)
 	s := NewSession(f, cli.Options{})
-	f.s.Apply(data.AppendRules(nil, 2))
+	f.s.Apply(update.AppendRules(nil, 2))
 	x, err := ParseTransaction("main", []string{"put --ttl 1m30s m/a x", "put m/b y"})
 	if err == nil {
 		err = s.Transact(t.Context(), x, Output{})
@@ -121,7 +122,7 @@ func TestTimeLeft(t *testing.T) {
 // In new data, the first program in line does not run yet.
 func TestLocksInNewData(t *testing.T) {
 	f := newFake(t)
-	f.enter(data.WriteEphemeral, "main", "lock:report/A", `"db1 process 7"`)
+	f.enter(update.WriteEphemeral, "main", "lock:report/A", `"db1 process 7"`)
 	f.s.Apply(data.AppendLockWait(nil))
 	for isJSON, want := range map[bool]string{
 		false: "held; starts after the wait for new data\n",

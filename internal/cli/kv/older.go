@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"evensong/internal/cli"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 )
 
@@ -16,7 +16,7 @@ import (
 // guardOlder refuses to delete the entry of a lock at a daemon that would permit it. The holder's command would
 // continue for a moment beside that of the next holder.
 func (s *Session) guardOlder(ctx context.Context, space, m, key string) error {
-	if !data.IsRoster(m) {
+	if !update.IsRoster(m) {
 		return nil
 	}
 	older, err := dataclient.IsOlder(ctx, s, space)

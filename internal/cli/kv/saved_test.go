@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testtext"
 )
 
@@ -58,7 +58,7 @@ func TestSavedSteps(t *testing.T) {
 		{input: "delete m/k # a note", refusal: "a comment needs its own line"},
 		{input: "{\n// a note\n\"then\":[]}", refusal: "JSON has no comments"},
 		{input: "add n\n" + testtext.Forms("add m\n")["UTF-16LE without mark"], refusal: "UTF-16"},
-		{input: strings.Repeat("# a note\n", data.MaxUpdate/4) + "add n", refusal: "larger than"},
+		{input: strings.Repeat("# a note\n", update.MaxUpdate/4) + "add n", refusal: "larger than"},
 		{input: "put m/k 5 // a note", warning: "a comment needs its own line"},
 		{input: "if m/k = 5 # a note", warning: "a comment needs its own line"},
 		{input: "put m/k K\xf6ln", warning: "Latin-1"},

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"evensong/internal/cli"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 	"evensong/internal/shared/termsafe"
 	"evensong/internal/shared/textfile"
@@ -40,7 +40,7 @@ type expected struct {
 }
 
 // maxStepsBytes bounds the input of a transaction. ReadSteps refuses a larger one.
-const maxStepsBytes = 2 * data.MaxUpdate
+const maxStepsBytes = 2 * update.MaxUpdate
 
 // ReadSteps reads the steps of a transaction from an input: one on each line. Lines that begin with # are comments. A
 // transaction in JSON is one step.

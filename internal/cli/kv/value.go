@@ -13,19 +13,19 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/cli"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/textfile"
 )
 
 // ReadValue reads a value from an input. A raw value keeps all its bytes, and so does a binary one: exact is true then.
 // The newline after a text is not part of it.
 func ReadValue(in io.Reader, raw bool) (value []byte, exact bool, err error) {
-	value, err = io.ReadAll(io.LimitReader(in, data.MaxValue+2))
+	value, err = io.ReadAll(io.LimitReader(in, update.MaxValue+2))
 	switch {
 	case err != nil:
 		return nil, false, err
-	case len(value) > data.MaxValue+1:
-		return nil, false, cli.Exit(cli.ExitUsage, fmt.Errorf("the value is larger than %d bytes", data.MaxValue))
+	case len(value) > update.MaxValue+1:
+		return nil, false, cli.Exit(cli.ExitUsage, fmt.Errorf("the value is larger than %d bytes", update.MaxValue))
 	case raw || isBinary(value):
 		return value, true, nil
 	}

@@ -6,21 +6,23 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+
+	"evensong/internal/proto/update"
 )
 
 // change applies an operation to its object, which it finds or creates.
-func (s *State) change(u *update) Answer {
-	o, outcome := s.find(u.space, u.object, u.verb.kind())
-	if o == nil && u.verb.deletes() { // it needs no room
-		if u.version != 0 {
-			return Answer{Outcome: Conflict}
+func (s *State) change(u *update.Parsed) Answer {
+	o, outcome := s.find(u.Space, u.Object, u.Verb.Kind())
+	if o == nil && u.Verb.Deletes() { // it needs no room
+		if u.Version != 0 {
+			return Answer{Outcome: update.Conflict}
 		}
-		return Answer{Outcome: Done}
+		return Answer{Outcome: update.Done}
 	}
 	if o == nil {
-		o, outcome = s.create(u.space, u.object, u.verb.kind())
+		o, outcome = s.create(u.Space, u.Object, u.Verb.Kind())
 	}
-	if outcome != Done {
+	if outcome != update.Done {
 		return Answer{Outcome: outcome, Value: s.frozen(u)}
 	}
 	return s.changeObject(o, u)
@@ -28,12 +30,12 @@ func (s *State) change(u *update) Answer {
 
 // changeObject applies an operation to an object that accepts it. A panic would happen in every daemon, at the same
 // position. So it freezes only this object.
-func (s *State) changeObject(o *object, u *update) (a Answer) {
+func (s *State) changeObject(o *object, u *update.Parsed) (a Answer) {
 	defer func() {
 		if p := recover(); p != nil {
 			s.changes = s.changes[:0]
 			s.freeze(o, p)
-			a = Answer{Outcome: Frozen, Value: []byte(o.frozen)}
+			a = Answer{Outcome: update.Frozen, Value: []byte(o.frozen)}
 		}
 	}()
 	a = s.operateOn(o, u)
@@ -42,40 +44,40 @@ func (s *State) changeObject(o *object, u *update) (a Answer) {
 }
 
 // operateOn applies an operation that is about one object.
-func (s *State) operateOn(o *object, u *update) Answer {
-	key := keyIn(o.kind, u.object, u.key)
+func (s *State) operateOn(o *object, u *update.Parsed) Answer {
+	key := keyIn(o.kind, u.Object, u.Key)
 	p := o.entries.locate(key)
-	if u.verb == verbPut && s.canOverwrite(o, p, key, u.value) {
-		s.overwrite(o, p, key, u.value)
-		return Answer{Outcome: Done, Version: s.at}
+	if u.Verb == update.VerbPut && s.canOverwrite(o, p, key, u.Value) {
+		s.overwrite(o, p, key, u.Value)
+		return Answer{Outcome: update.Done, Version: s.at}
 	}
-	e := entry{key: key, value: u.value, version: s.at}
+	e := entry{key: key, value: u.Value, version: s.at}
 	old := o.entries.get(p)
-	if u.verb == verbAdd {
-		e.value = encodeCount(count(old.value) + u.delta)
+	if u.Verb == update.VerbAdd {
+		e.value = encodeCount(count(old.value) + u.Delta)
 	}
 	switch {
-	case (u.verb == verbSwap || u.verb == verbRemove) && old.version != u.version:
-		return Answer{Outcome: Conflict, Version: old.version}
-	case u.verb.deletes():
+	case (u.Verb == update.VerbSwap || u.Verb == update.VerbRemove) && old.version != u.Version:
+		return Answer{Outcome: update.Conflict, Version: old.version}
+	case u.Verb.Deletes():
 		s.delete(o, e.key, p, &old)
-		return Answer{Outcome: Done}
+		return Answer{Outcome: update.Done}
 	case !s.put(o, p, &old, &e):
-		return Answer{Outcome: Full, Version: old.version}
-	case u.verb == verbAdd:
-		return Answer{Done, s.at, e.value}
+		return Answer{Outcome: update.Full, Version: old.version}
+	case u.Verb == update.VerbAdd:
+		return Answer{update.Done, s.at, e.value}
 	}
-	return Answer{Outcome: Done, Version: s.at}
+	return Answer{Outcome: update.Done, Version: s.at}
 }
 
 // find returns the object that an operation changes; nil: there is none. If the object refuses the operation, the
 // outcome says why.
-func (s *State) find(space, name []byte, kind Kind) (*object, Outcome) {
+func (s *State) find(space, name []byte, kind update.Kind) (*object, update.Outcome) {
 	o := s.lastObject
 	if o == nil || o.name != string(name) || o.space.name != string(space) {
 		o = s.spaces[string(space)].find(name, kind)
 		if o == nil {
-			return nil, Done
+			return nil, update.Done
 		}
 		s.lastObject = o
 	}
@@ -83,26 +85,26 @@ func (s *State) find(space, name []byte, kind Kind) (*object, Outcome) {
 }
 
 // create makes an object that find has not found.
-func (s *State) create(space, name []byte, kind Kind) (*object, Outcome) {
+func (s *State) create(space, name []byte, kind update.Kind) (*object, update.Outcome) {
 	sp := s.spaces[string(space)]
 	if sp == nil {
 		sp = newSpace(string(space))
 		if !s.grow(sp, sp.cost()) {
-			return nil, Full
+			return nil, update.Full
 		}
 		s.add(sp)
 	}
 	o := newObject(string(name), kind)
-	if kind == Counter {
+	if kind == update.Counter {
 		o.name = ""
 	}
 	o.space = sp
 	if !s.growObject(o, o.cost()) {
 		s.dropSpaceIfEmpty(sp)
-		return nil, Full
+		return nil, update.Full
 	}
 	sp.add(o)
-	return o, Done
+	return o, update.Done
 }
 
 func (s *State) add(sp *space) {
@@ -111,14 +113,14 @@ func (s *State) add(sp *space) {
 }
 
 // accepts returns Done if an object accepts operations of a kind, else the reason.
-func (o *object) accepts(kind Kind) Outcome {
+func (o *object) accepts(kind update.Kind) update.Outcome {
 	switch {
 	case o.frozen != "":
-		return Frozen
+		return update.Frozen
 	case o.kind != kind:
-		return WrongKind
+		return update.WrongKind
 	}
-	return Done
+	return update.Done
 }
 
 // dropIfEmpty deletes an object without content, and a space without objects. So unused names take no room, and the
@@ -152,7 +154,7 @@ func (s *State) changed(o *object, key, value []byte, version uint64) *Change {
 	s.changes = append(s.changes, Change{})
 	c := &s.changes[len(s.changes)-1]
 	c.Space, c.Object, c.Kind, c.Key, c.Value, c.Version = o.space.name, o.name, o.kind, key, value, version
-	if o.kind == Counter {
+	if o.kind == update.Counter {
 		c.Object, c.Key = string(key), nil
 	}
 	return c
@@ -270,11 +272,11 @@ func (s *State) freeze(o *object, reason any) {
 }
 
 // frozen returns the reason why an object is frozen; nil: it is not.
-func (s *State) frozen(u *update) []byte {
-	if u.verb == verbTransact {
+func (s *State) frozen(u *update.Parsed) []byte {
+	if u.Verb == update.VerbTransact {
 		return s.frozenOf(u)
 	}
-	if o, _ := s.find(u.space, u.object, u.verb.kind()); o != nil && o.frozen != "" {
+	if o, _ := s.find(u.Space, u.Object, u.Verb.Kind()); o != nil && o.frozen != "" {
 		return []byte(o.frozen)
 	}
 	return nil

@@ -2,27 +2,25 @@
 
 package data
 
-import "encoding/binary"
+import (
+	"encoding/binary"
 
-// Registration names a client in its operations, from its update "register" on; zero: none.
-type Registration uint64
-
-// Owner names the run of a daemon that keeps a client's session alive; zero: none.
-type Owner uint64
+	"evensong/internal/proto/update"
+)
 
 // client is a row of the table.
 type client struct {
-	registration Registration
+	registration update.Registration
 	id           uint64 // that the client chose, to find its registration
 	last         uint64 // number of its last operation
 	first        uint64 // number of the operation of answers[0]
 	answers      []answer
 
-	owner      Owner       // where its session is; zero: nowhere
-	since      uint64      // position at which it was attached there
-	lease      ShortLease  // of its session
-	ephemerals []ephemeral // in their order
-	holds      bool        // it is in table.holders
+	owner      update.Owner      // where its session is; zero: nowhere
+	since      uint64            // position at which it was attached there
+	lease      update.ShortLease // of its session
+	ephemerals []ephemeral       // in their order
+	holds      bool              // it is in table.holders
 
 	older, newer *client // by last operation
 }
@@ -32,7 +30,7 @@ type client struct {
 type answer struct {
 	version uint64
 	count   uint64 // the new value of a counter
-	outcome Outcome
+	outcome update.Outcome
 	counter bool
 	refused bool // see refusal.go; snapshots do not have it
 }
@@ -45,7 +43,7 @@ func (c *client) answer(number uint64) Answer {
 	}
 	k := &c.answers[number-c.first]
 	if k.refused {
-		return Answer{Outcome: Full, Value: []byte(refusalText)}
+		return Answer{Outcome: update.Full, Value: []byte(refusalText)}
 	}
 	a := Answer{Outcome: k.outcome, Version: k.version}
 	if k.counter {
@@ -56,7 +54,7 @@ func (c *client) answer(number uint64) Answer {
 
 // table has the clients. Its bounds depend on nothing but the updates, so all daemons drop the same rows.
 type table struct {
-	rows    map[Registration]*client
+	rows    map[update.Registration]*client
 	ids     map[uint64]*client
 	answers int // of all clients
 
@@ -66,10 +64,12 @@ type table struct {
 	held          int // clients in holders
 }
 
-func newTable() table { return table{rows: map[Registration]*client{}, ids: map[uint64]*client{}} }
+func newTable() table {
+	return table{rows: map[update.Registration]*client{}, ids: map[uint64]*client{}}
+}
 
 // find returns a client; nil: there is none.
-func (t *table) find(registration Registration) *client {
+func (t *table) find(registration update.Registration) *client {
 	if c := t.ring.older; c != nil && c != &t.ring && c.registration == registration { // operations come in runs
 		return c
 	}
@@ -93,11 +93,11 @@ func (t *table) register(id, at uint64) *client {
 
 // registrationOf is the number of a client in its operations. Only the client knows its random id, so no other client
 // can guess the number, and send operations in its place. This is the last step of SplitMix64.
-func registrationOf(id, at uint64) Registration {
+func registrationOf(id, at uint64) update.Registration {
 	z := id + at*0x9e3779b97f4a7c15
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
 	z = (z ^ z>>27) * 0x94d049bb133111eb
-	return Registration(z ^ z>>31)
+	return update.Registration(z ^ z>>31)
 }
 
 // insert adds a row with the newest last operation.
@@ -196,10 +196,13 @@ func (t *table) confirm(c *client, through uint64) {
 func (t *table) add(c *client, a Answer) {
 	c.last++
 	k := answer{outcome: a.Outcome, version: a.Version}
-	k.counter = a.Outcome == Done && len(a.Value) == 8
+	k.counter = a.Outcome == update.Done && len(a.Value) == 8
 	if k.counter {
 		k.count = binary.BigEndian.Uint64(a.Value)
 	}
 	c.answers = append(c.answers, k)
 	t.answers++
 }
+
+// Answers returns the number of answers that clients have not confirmed. An update adds at most one.
+func (s *State) Answers() int { return s.table.answers }

@@ -5,6 +5,8 @@ package data
 import (
 	"encoding/binary"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // The state has a clock of its own, so that leases end at one position for all daemons. Only ticks move it, and it
@@ -82,20 +84,20 @@ type Tick struct {
 
 // Append appends the tick. It needs rules 4.
 func (t Tick) Append(b []byte) []byte {
-	return appendNumbers(b, verbTimedTick, t.Daemon, t.Seen, t.Step, t.Commit)
+	return update.AppendNumbers(b, update.VerbTimedTick, t.Daemon, t.Seen, t.Step, t.Commit)
 }
 
 // AppendTick appends a Tick with the step TickTime, for all rules. With rules 1 it changes nothing.
 func AppendTick(b []byte, daemon, seen uint64) []byte {
-	return appendNumbers(b, verbTick, daemon, seen)
+	return update.AppendNumbers(b, update.VerbTick, daemon, seen)
 }
 
 // tickOf returns the tick in an update.
-func tickOf(u *update) Tick {
-	if u.verb == verbTick {
-		return Tick{Daemon: u.id, Seen: u.version, Step: tickMillis}
+func tickOf(u *update.Parsed) Tick {
+	if u.Verb == update.VerbTick {
+		return Tick{Daemon: u.ID, Seen: u.Version, Step: tickMillis}
 	}
-	return Tick{Daemon: u.id, Seen: u.version, Step: u.number, Commit: u.confirmed}
+	return Tick{Daemon: u.ID, Seen: u.Version, Step: u.Number, Commit: u.Confirmed}
 }
 
 // tick applies a tick, and reports whether it has changed anything.

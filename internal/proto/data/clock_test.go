@@ -7,6 +7,8 @@ import (
 	"math"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // No tick ends a lease that has begun while the tick was under way, however long its step is.
@@ -21,7 +23,7 @@ func TestStride(t *testing.T) {
 	if c.s.Clock() != want || from != want.Now {
 		t.Errorf("the clock is %+v, want %+v; the lease counts from %d", c.s.Clock(), want, from)
 	}
-	c.transact(nil, DeleteSpace())
+	c.transact(nil, update.DeleteSpace())
 	if c.s.Clock().Commit != 0 {
 		t.Errorf("without leases, the clock keeps the time of old commits: %+v", c.s.Clock())
 	}

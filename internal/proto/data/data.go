@@ -7,7 +7,7 @@
 // it has not confirmed. So an operation counts once, however often the client sends it, and the answer to it is
 // certain.
 //
-//	data.go      applies updates             update.go, writes.go      the encoding of updates
+//	data.go      applies updates             work.go                   the cost of an update
 //	change.go    operations on one object    objects.go                counters, maps and logs
 //	transact.go  transactions                entries.go, keys.go       entries of a map; names in order
 //	clients.go   the table of clients        snapshot.go, restore.go   the whole state as bytes
@@ -18,28 +18,22 @@
 //	hints.go     finds keys without search   preload.go                loads entries before their updates
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
-//	shared.go    several operations in a message   exact*.go   imports that replace a space
+//	exact*.go    imports that replace a space
 //	run.go       consecutive puts            transact_puts.go          transactions without undo
-//	forecast.go  what an update may change   sessions_short.go         sessions with a short lease
+//	sessions_short.go  sessions with a short lease
 //	store*.go    the map of etcd's clients, with its history
 //	room_machines.go   the capacity of state machines
 package data
 
 import (
-	"errors"
-	"fmt"
 	"math"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
-// Limits. An update that would exceed one is refused, at all daemons alike.
+// Limits of the whole state. Package update has those of one update, client or space.
 const (
-	MaxName      = 255       // bytes of the name of a space or an object
-	MaxKey       = 1 << 10   // bytes of a key
-	MaxValue     = 1 << 20   // bytes of a value
-	MaxOpen      = 10000     // operations of a client without a confirmed answer; the next one ends its registration
-	SpaceBytes   = 256 << 20 // bytes of a space, with the costs below; with rules 5, without its state machines
 	DefaultBytes = 512 << 20 // bytes of all spaces together, until an update sets another limit
 
 	// A further client ends the registration whose last operation is the oldest.
@@ -54,74 +48,33 @@ const (
 	spaceCost  = 512
 )
 
-// Outcome says how an operation has ended.
-type Outcome uint8
-
-const (
-	// Done: the operation took effect.
-	Done Outcome = iota + 1
-	// Conflict: a condition of the operation did not hold. It changed nothing.
-	Conflict
-	// Full: the space has no room, or all spaces together have none. The operation changed nothing.
-	Full
-	// WrongKind: the object is of another kind. The operation changed nothing.
-	WrongKind
-	// Frozen: the object failed at an earlier update, at all daemons alike. It takes no more operations.
-	Frozen
-	// Canceled: the client gave the operation up before it took effect.
-	Canceled
-	// Invalid: the update is malformed, or exceeds a limit.
-	Invalid
-	// Gone: there is no such registration, or it ended because of MaxOpen. How open operations of this client ended is
-	// unknown forever. The client registers again.
-	Gone
-	// Early: an earlier operation of the client is missing. The client sends all open ones again, in order.
-	Early
-	// TooManyEphemerals: the client has MaxEphemerals ephemeral entries, or MaxHolders clients have some. The operation
-	// changed nothing.
-	TooManyEphemerals
-	// Refused: the operation would disturb a lock or a state machine, or etcd's roles forbid it. It changed nothing.
-	Refused
-)
-
-var outcomes = [...]string{"", "done", "conflict", "full", "wrong kind", "frozen", "canceled", "invalid", "gone", "early",
-	"too many ephemeral entries", "refused"}
-
-// String is the outcome as operators read it.
-func (o Outcome) String() string {
-	if int(o) >= len(outcomes) {
-		return fmt.Sprintf("outcome %d", uint8(o))
-	}
-	return outcomes[o]
-}
-
 // Answer is the answer to an operation of a client.
 type Answer struct {
-	Outcome Outcome
+	Outcome update.Outcome
 	Version uint64 // position of the last change of the key or counter; zero: it does not exist
 	Value   []byte // the result; with Full, Frozen and Refused, the reason
 }
 
 // Applied describes the effects of one update.
 type Applied struct {
-	Client   Registration // registration of the client; zero: none
-	Number   uint64       // of its operation; zero: the update is about a registration or a session
-	Answer   Answer       // to a registration: the version is the id that the client chose
-	Changes  []Change     // in their order, all with the position of the update. Valid until the next update
-	Unlisted *Range       // the update has deleted this range, with too many keys for Changes
-	Result   *Result      // of an update of the store, when it is applied for the first time
-	Ticker   uint64       // the daemon whose tick has moved the clock, or has ended leases
-	Begun    uint64       // the clock from which the update's new or renewed leases count; zero: it has none
-	Clock    uint64       // of a keepalive
-	Owner    Owner        // the owner that has got a session, has sent a keepalive, or is lost
-	Report   Report       // of a daemon
-	Lost     bool         // the client has the answer to an operation that the daemons have lost
+	Client   update.Registration // registration of the client; zero: none
+	Number   uint64              // of its operation; zero: the update is about a registration or a session
+	Answer   Answer              // to a registration: the version is the id that the client chose
+	Changes  []Change            // in their order, all with the position of the update. Valid until the next update
+	Unlisted *Range              // the update has deleted this range, with too many keys for Changes
+	Result   *Result             // of an update of the store, when it is applied for the first time
+	Ticker   uint64              // the daemon whose tick has moved the clock, or has ended leases
+	Begun    uint64              // the clock from which the update's new or renewed leases count; zero: it has none
+	Clock    uint64              // of a keepalive
+	Owner    update.Owner        // the owner that has got a session, has sent a keepalive, or is lost
+	Report   Report              // of a daemon
+	Lost     bool                // the client has the answer to an operation that the daemons have lost
 }
 
 // Change is a new value of an object, or of one key of a map or a log.
 type Change struct {
 	Space, Object string
-	Kind          Kind
+	Kind          update.Kind
 	Key           []byte
 	End           []byte // not nil: all keys from Key up to End are gone, without End
 	Value         []byte // nil: the key is gone
@@ -129,24 +82,9 @@ type Change struct {
 	Ephemeral     bool   // the new entry ends with a session
 }
 
-// Epoch identifies a data set. It is the time when the data began, in microseconds; zero: there is no data. Positions
-// and registrations of one epoch mean nothing in another.
-type Epoch uint64
-
-// IsRecovered reports whether an operator has let the data of this epoch take the place of older data. Package replica
-// chooses odd epochs for that.
-func (e Epoch) IsRecovered() bool { return e&1 == 1 }
-
-// Plus returns the sum of the epoch and a position. For the version of an entry, that is its fencing token.
-func (e Epoch) Plus(position uint64) uint64 { return uint64(e) + position }
-
-// Position is a place in the log: the number of entries before it. Programs see versions instead, which are plain
-// numbers, and can be greater: see versions.go.
-type Position uint64
-
 // State is the state at one position. Methods must not be called concurrently.
 type State struct {
-	epoch         Epoch
+	epoch         update.Epoch
 	rules         uint64 // see Rules
 	at            uint64 // position after the last update
 	bytes         int64  // size of all spaces
@@ -157,7 +95,7 @@ type State struct {
 	table         table
 	spaces        map[string]*space
 	names         keys[*space]
-	owners        map[Owner]*owner
+	owners        map[update.Owner]*owner
 	lastKeepalive uint64 // see LastKeepalive
 	locks         Locks
 	sessionLease  SessionLease // zero: the shortest one
@@ -196,9 +134,9 @@ type State struct {
 	puts       plainPuts // reused memory for readPuts
 	isStepwise bool      // see SetStepwise
 
-	lastObject  *object              // the last result of find; nil: an object has gone since
-	preloaded   uint16               // see entries.preload
-	positionKey [positionDigits]byte // the key of the last update's appends
+	lastObject  *object                     // the last result of find; nil: an object has gone since
+	preloaded   uint16                      // see entries.preload
+	positionKey [update.PositionDigits]byte // the key of the last update's appends
 
 	snapshots uint64 // number of snapshots taken: see leaf
 	meter     meter
@@ -206,13 +144,13 @@ type State struct {
 
 // New is the state before the first update. epoch is when the data began, in microseconds. Registrations depend on it,
 // so a number from earlier data names no client of these.
-func New(epoch Epoch) *State {
-	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, spaceLimit: SpaceBytes, listedLimit: listedBytes,
-		table: newTable(), spaces: map[string]*space{}, owners: map[Owner]*owner{}}
+func New(epoch update.Epoch) *State {
+	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, spaceLimit: update.SpaceBytes, listedLimit: listedBytes,
+		table: newTable(), spaces: map[string]*space{}, owners: map[update.Owner]*owner{}}
 }
 
 // Epoch returns the epoch for programs. It can differ from the epoch of the log: see versions.go.
-func (s *State) Epoch() Epoch { return s.epoch }
+func (s *State) Epoch() update.Epoch { return s.epoch }
 
 // At is the position after the last update applied, as programs count it: the version of that update.
 func (s *State) At() uint64 { return s.at }
@@ -250,9 +188,9 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.advance()
 	s.moveCeiling()
 	s.moveOthersCeiling()
-	var u update
-	err := u.parse(encoded)
-	isTooNew := u.verb.needsRules() > s.rules || u.hasCaller && s.rules < 3 // older daemons know no such update
+	var u update.Parsed
+	err := u.Parse(encoded)
+	isTooNew := u.Verb.NeedsRules() > s.rules || (u.HasCaller && s.rules < 3) // older daemons know no such update
 	if err != nil || isTooNew {
 		return Applied{}
 	}
@@ -263,8 +201,8 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 }
 
 // prepare does the work that precedes each update.
-func (s *State) prepare(u *update, encoded []byte) {
-	if cap(s.changes) > 2*MaxWrites {
+func (s *State) prepare(u *update.Parsed, encoded []byte) {
+	if cap(s.changes) > 2*update.MaxWrites {
 		s.changes = nil
 	}
 	s.changes, s.unlisted = s.changes[:0], nil
@@ -275,7 +213,7 @@ func (s *State) prepare(u *update, encoded []byte) {
 }
 
 // conclude does the work that follows each update, and completes its effects.
-func (s *State) conclude(u *update, encoded []byte, a *Applied) {
+func (s *State) conclude(u *update.Parsed, encoded []byte, a *Applied) {
 	if s.store != nil && s.store.changes > 0 {
 		s.endRevision()
 		s.boundChanges(len(encoded))
@@ -289,136 +227,136 @@ func (s *State) conclude(u *update, encoded []byte, a *Applied) {
 	a.Changes, a.Unlisted = s.changes, s.unlisted
 	a.Begun = s.leasesFrom
 	switch { // these texts are no part of the state or its sum
-	case a.Answer.Outcome == Full && a.Answer.Value == nil:
+	case a.Answer.Outcome == update.Full && a.Answer.Value == nil:
 		a.Answer.Value = s.whyFull(u)
-	case a.Answer.Outcome == Refused:
+	case a.Answer.Outcome == update.Refused:
 		a.Answer.Value = []byte(s.whyRefused(u))
 	}
 }
 
-func (s *State) apply(u *update, a *Applied) {
-	switch u.verb {
-	case verbRegister:
-		c := s.table.register(u.id, s.epoch.Plus(s.at))
+func (s *State) apply(u *update.Parsed, a *Applied) {
+	switch u.Verb {
+	case update.VerbRegister:
+		c := s.table.register(u.ID, s.epoch.Plus(s.at))
 		s.touch(c)
-		*a = Applied{Client: c.registration, Answer: Answer{Outcome: Done, Version: u.id}}
-	case verbLeave:
-		s.remove(s.table.rows[u.client])
-		*a = Applied{Client: u.client}
-	case verbAttach:
-		s.attach(u.client, Owner(u.id), 0)
-		*a = Applied{Client: u.client, Owner: Owner(u.id)}
-	case verbAttachShort:
-		s.attachShort(u.client, Owner(u.id), u.lease, u.version)
-		*a = Applied{Client: u.client, Owner: Owner(u.id)}
-	case verbLostShort:
-		s.lostShort(Owner(u.id), u.version, u.lease)
-		*a = Applied{Owner: Owner(u.id)}
-	case verbKeepalive:
-		s.keepalive(Owner(u.id))
-		*a = Applied{Owner: Owner(u.id), Clock: u.version}
-	case verbPart:
-		s.part(u.client, u.version)
-		*a = Applied{Client: u.client}
-	case verbLost:
-		s.lost(Owner(u.id), u.version)
-		*a = Applied{Owner: Owner(u.id)}
-	case verbRules:
-		s.upgrade(u.id)
+		*a = Applied{Client: c.registration, Answer: Answer{Outcome: update.Done, Version: u.ID}}
+	case update.VerbLeave:
+		s.remove(s.table.rows[u.Client])
+		*a = Applied{Client: u.Client}
+	case update.VerbAttach:
+		s.attach(u.Client, update.Owner(u.ID), 0)
+		*a = Applied{Client: u.Client, Owner: update.Owner(u.ID)}
+	case update.VerbAttachShort:
+		s.attachShort(u.Client, update.Owner(u.ID), u.Lease, u.Version)
+		*a = Applied{Client: u.Client, Owner: update.Owner(u.ID)}
+	case update.VerbLostShort:
+		s.lostShort(update.Owner(u.ID), u.Version, u.Lease)
+		*a = Applied{Owner: update.Owner(u.ID)}
+	case update.VerbKeepalive:
+		s.keepalive(update.Owner(u.ID))
+		*a = Applied{Owner: update.Owner(u.ID), Clock: u.Version}
+	case update.VerbPart:
+		s.part(u.Client, u.Version)
+		*a = Applied{Client: u.Client}
+	case update.VerbLost:
+		s.lost(update.Owner(u.ID), u.Version)
+		*a = Applied{Owner: update.Owner(u.ID)}
+	case update.VerbRules:
+		s.upgrade(u.ID)
 		s.readBound = s.readBound.after(u, s.Index())
-	case verbReadBound:
+	case update.VerbReadBound:
 		s.readBound = s.readBound.after(u, s.Index())
-	case verbSum:
-		*a = Applied{Report: Report{Daemon: u.id, At: Position(u.version), Sum: u.number}}
-	case verbLimit:
-		s.limit = int64(min(u.id, math.MaxInt64))
-	case verbBegin:
-		s.begin(u.id)
-	case verbSessionLease:
-		s.setSessionLease(u.id)
-	case verbSettle:
-		s.settle(u.id)
-	case verbRaise:
-		s.raise(u.id)
-	case verbTick, verbTimedTick:
+	case update.VerbSum:
+		*a = Applied{Report: Report{Daemon: u.ID, At: update.Position(u.Version), Sum: u.Number}}
+	case update.VerbLimit:
+		s.limit = int64(min(u.ID, math.MaxInt64))
+	case update.VerbBegin:
+		s.begin(u.ID)
+	case update.VerbSessionLease:
+		s.setSessionLease(u.ID)
+	case update.VerbSettle:
+		s.settle(u.ID)
+	case update.VerbRaise:
+		s.raise(u.ID)
+	case update.VerbTick, update.VerbTimedTick:
 		if s.tick(tickOf(u)) {
-			a.Ticker = u.id
+			a.Ticker = u.ID
 		}
-	case verbPort:
-		s.announce(readPort(&binfmt.Reader{Rest: u.value}))
+	case update.VerbPort:
+		s.announce(update.ReadPort(&binfmt.Reader{Rest: u.Value}))
 	default:
 		s.applyOperation(u, a)
 	}
 }
 
 // applyOperation applies an operation if it is the next one of its client.
-func (s *State) applyOperation(u *update, a *Applied) {
-	a.Client, a.Number = u.client, u.number
-	c := s.table.find(u.client)
+func (s *State) applyOperation(u *update.Parsed, a *Applied) {
+	a.Client, a.Number = u.Client, u.Number
+	c := s.table.find(u.Client)
 	if c == nil {
-		a.Answer.Outcome = Gone
+		a.Answer.Outcome = update.Gone
 		return
 	}
-	if u.confirmed > c.last && s.rules >= 2 { // no later operation could ever take effect
+	if u.Confirmed > c.last && s.rules >= 2 { // no later operation could ever take effect
 		s.remove(c)
-		a.Answer.Outcome, a.Lost = Gone, true
+		a.Answer.Outcome, a.Lost = update.Gone, true
 		return
 	}
-	s.table.confirm(c, u.confirmed)
+	s.table.confirm(c, u.Confirmed)
 	switch {
-	case u.number > c.last+1:
-		a.Answer.Outcome = Early
+	case u.Number > c.last+1:
+		a.Answer.Outcome = update.Early
 		return
-	case u.number <= c.last:
-		a.Answer = c.answer(u.number)
-		if a.Answer.Outcome == Frozen {
+	case u.Number <= c.last:
+		a.Answer = c.answer(u.Number)
+		if a.Answer.Outcome == update.Frozen {
 			a.Answer.Value = s.frozen(u)
 		}
 		return
-	case len(c.answers) >= MaxOpen: // a client that confirms nothing must not push out others
+	case len(c.answers) >= update.MaxOpen: // a client that confirms nothing must not push out others
 		s.remove(c)
-		a.Answer.Outcome = Gone
+		a.Answer.Outcome = update.Gone
 		return
-	case u.verb == verbCancel:
-		a.Answer.Outcome = Canceled
-	case u.verb == verbStore:
-		s.applyStore(u.value, u.caller, a)
+	case u.Verb == update.VerbCancel:
+		a.Answer.Outcome = update.Canceled
+	case u.Verb == update.VerbStore:
+		s.applyStore(u.Value, u.Caller, a)
 	case s.denial(u) != nil:
-		a.Answer.Outcome = Refused
-	case u.verb == verbExact:
+		a.Answer.Outcome = update.Refused
+	case u.Verb == update.VerbExact:
 		a.Answer = Answer{Outcome: s.applyExact(u), Version: s.at}
-	case u.verb == verbInvalid:
-		a.Answer.Outcome = Invalid
+	case u.Verb == update.VerbInvalid:
+		a.Answer.Outcome = update.Invalid
 	default:
 		a.Answer = s.applyWrites(u, c)
 	}
 	s.table.add(c, a.Answer)
 	s.touch(c)
 	s.digest(a)
-	if u.refusal {
+	if u.Refusal {
 		a.Answer = s.explainRefusal(c)
 	}
 }
 
 // applyWrites applies a valid operation on objects, unless it would disturb a lock or a state machine.
-func (s *State) applyWrites(u *update, c *client) Answer {
+func (s *State) applyWrites(u *update.Parsed, c *client) Answer {
 	puts := s.readPuts(u)
 	if puts == nil && s.rules >= 2 && s.refusal(u) != "" {
-		return Answer{Outcome: Refused}
+		return Answer{Outcome: update.Refused}
 	}
-	if u.verb == verbTransact {
+	if u.Verb == update.VerbTransact {
 		defer clear(s.puts.list) // it refers to leaves
 		return s.transact(u, c, puts)
 	}
 	a := s.change(u)
-	if u.verb == verbPut && a.Outcome == Done {
+	if u.Verb == update.VerbPut && a.Outcome == update.Done {
 		s.lastPut = s.at
 	}
 	return a
 }
 
 // Registration returns the registration with the id that a client chose; zero: there is none.
-func (s *State) Registration(id uint64) (registration Registration) {
+func (s *State) Registration(id uint64) (registration update.Registration) {
 	if c := s.table.ids[id]; c != nil {
 		return c.registration
 	}
@@ -426,7 +364,7 @@ func (s *State) Registration(id uint64) (registration Registration) {
 }
 
 // Client returns the last operation of a client; ok is false if its registration has ended.
-func (s *State) Client(registration Registration, id uint64) (last uint64, ok bool) {
+func (s *State) Client(registration update.Registration, id uint64) (last uint64, ok bool) {
 	c := s.table.rows[registration]
 	if c == nil || c.id != id {
 		return 0, false
@@ -435,11 +373,9 @@ func (s *State) Client(registration Registration, id uint64) (last uint64, ok bo
 }
 
 // Answer returns the answer to an operation that has ended and is not confirmed.
-func (s *State) Answer(registration Registration, number uint64) Answer {
+func (s *State) Answer(registration update.Registration, number uint64) Answer {
 	if c := s.table.rows[registration]; c != nil {
 		return c.answer(number)
 	}
 	return Answer{}
 }
-
-var errMalformed = errors.New("data: malformed update")

@@ -11,20 +11,22 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // session is a client of a test, which numbers its operations.
 type session struct {
 	s *State
-	Operation
+	update.Operation
 }
 
 func enter(s *State, id uint64) *session {
-	row := s.Apply(AppendRegister(nil, id)).Client
-	return &session{s, Operation{Client: row, Space: "main", Object: "m"}}
+	row := s.Apply(update.AppendRegister(nil, id)).Client
+	return &session{s, update.Operation{Client: row, Space: "main", Object: "m"}}
 }
 
-func (c *session) next(object string) *Operation {
+func (c *session) next(object string) *update.Operation {
 	c.Number++
 	c.Object = object
 	return &c.Operation
@@ -76,7 +78,7 @@ func TestOnce(t *testing.T) {
 	second := c.next("n").AppendAdd(nil, 10)
 	c.Confirmed = 1
 	third := c.next("n").AppendAdd(nil, 100)
-	if a := s.Apply(second); a.Answer.Outcome != Early {
+	if a := s.Apply(second); a.Answer.Outcome != update.Early {
 		t.Errorf("without the first operation the second is %v", a.Answer.Outcome)
 	}
 	for _, u := range [][]byte{first, first, second, first, third, second, third} {
@@ -85,14 +87,14 @@ func TestOnce(t *testing.T) {
 	if v, _ := s.Value("main", "n", ""); v[7] != 111 {
 		t.Errorf("the counter is %d, want 111", v[7])
 	}
-	if a := s.Apply(second); a.Answer.Outcome != Done || a.Answer.Value[7] != 11 {
+	if a := s.Apply(second); a.Answer.Outcome != update.Done || a.Answer.Value[7] != 11 {
 		t.Errorf("the answer to the second operation is %+v, want 11", a.Answer)
 	}
 	if a := s.Apply(first); a.Answer.Outcome != 0 {
 		t.Errorf("a confirmed answer is still there: %+v", a.Answer)
 	}
-	s.Apply(AppendLeave(nil, c.Client))
-	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != Gone || len(a.Changes) > 0 {
+	s.Apply(update.AppendLeave(nil, c.Client))
+	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != update.Gone || len(a.Changes) > 0 {
 		t.Errorf("a client that has left changes the data: %+v", a)
 	}
 }
@@ -105,24 +107,24 @@ func TestFrozen(t *testing.T) {
 	s.spaces["main"].objects["bad"].entries.leaves[0] = nil // the next put panics
 	for range 2 {
 		a := s.Apply(c.next("bad").AppendPut(nil, "k", nil))
-		if a.Answer.Outcome != Frozen || !strings.Contains(string(a.Answer.Value), "update 3: runtime error: invalid memory address") {
+		if a.Answer.Outcome != update.Frozen || !strings.Contains(string(a.Answer.Value), "update 3: runtime error: invalid memory address") {
 			t.Errorf("%v %s", a.Answer.Outcome, a.Answer.Value)
 		}
 	}
 	if _, err := Restore(s.Snapshot(), nil); err != nil {
 		t.Errorf("with a frozen object: %v", err)
 	}
-	if a := s.Apply(c.next("good").AppendPut(nil, "k", nil)); a.Answer.Outcome != Done {
+	if a := s.Apply(c.next("good").AppendPut(nil, "k", nil)); a.Answer.Outcome != update.Done {
 		t.Errorf("another object: %v", a.Answer.Outcome)
 	}
 	s.Apply(c.next("n").AppendAdd(nil, 1))
 	s.spaces["main"].objects[""].entries.leaves[0] = nil
 	for _, name := range []string{"n", "new"} {
-		if a := s.Apply(c.next(name).AppendAdd(nil, 1)); a.Answer.Outcome != Frozen {
+		if a := s.Apply(c.next(name).AppendAdd(nil, 1)); a.Answer.Outcome != update.Frozen {
 			t.Errorf("the counter %s: %v", name, a.Answer.Outcome)
 		}
 	}
-	if a := s.Apply(c.next("n").AppendPut(nil, "k", nil)); a.Answer.Outcome != Done {
+	if a := s.Apply(c.next("n").AppendPut(nil, "k", nil)); a.Answer.Outcome != update.Done {
 		t.Errorf("a map beside frozen counters: %v", a.Answer.Outcome)
 	}
 }
@@ -134,7 +136,7 @@ func TestFull(t *testing.T) {
 	value := make([]byte, 10000)
 	full := 0
 	for i := range 120 {
-		if s.Apply(c.next("m").AppendPut(nil, fmt.Sprint(i), value)).Answer.Outcome == Full {
+		if s.Apply(c.next("m").AppendPut(nil, fmt.Sprint(i), value)).Answer.Outcome == update.Full {
 			full++
 		}
 		c.Confirmed = c.Number
@@ -142,10 +144,10 @@ func TestFull(t *testing.T) {
 	if full == 0 || s.spaces["main"].bytes > s.spaceLimit {
 		t.Errorf("%d refused, %d bytes in the space", full, s.spaces["main"].bytes)
 	}
-	if a := s.Apply(c.next("m").AppendDelete(nil, "1")); a.Answer.Outcome != Done {
+	if a := s.Apply(c.next("m").AppendDelete(nil, "1")); a.Answer.Outcome != update.Done {
 		t.Errorf("delete in a full space: %v", a.Answer.Outcome)
 	}
-	if a := s.Apply(c.next("m").AppendPut(nil, "again", value[:1000])); a.Answer.Outcome != Done {
+	if a := s.Apply(c.next("m").AppendPut(nil, "again", value[:1000])); a.Answer.Outcome != update.Done {
 		t.Errorf("put into the room: %v", a.Answer.Outcome)
 	}
 }
@@ -153,39 +155,39 @@ func TestFull(t *testing.T) {
 // One limit counts for all spaces together. If the data already exceeds it, only operations that need room are refused.
 func TestLimit(t *testing.T) {
 	s := New(1000)
-	s.Apply(AppendLimit(nil, 1<<20))
+	s.Apply(update.AppendLimit(nil, 1<<20))
 	c := enter(s, 1)
 	count := func() { c.Space = fmt.Sprint("s", c.Number) }
-	put := func(key string, bytes int) Outcome {
+	put := func(key string, bytes int) update.Outcome {
 		return s.Apply(c.next("m").AppendPut(nil, key, make([]byte, bytes))).Answer.Outcome
 	}
-	last := Done
-	for count(); last == Done; count() {
+	last := update.Done
+	for count(); last == update.Done; count() {
 		last = put("k", 1000)
 	}
-	if last != Full || s.Bytes() > 1<<20 || s.Bytes() < 1<<20-2000 || len(s.spaces) != int(c.Number)-1 {
+	if last != update.Full || s.Bytes() > 1<<20 || s.Bytes() < 1<<20-2000 || len(s.spaces) != int(c.Number)-1 {
 		t.Fatalf("%v at %d bytes, %d spaces after %d updates", last, s.Bytes(), len(s.spaces), c.Number)
 	}
 	c.Space = "s0"
 	s.Apply(c.next("n").AppendAdd(nil, 1))
-	s.Apply(AppendLimit(nil, 1000))
+	s.Apply(update.AppendLimit(nil, 1000))
 	if c, err := Restore(s.Snapshot(), nil); err != nil || c.Limit() != 1000 || c.Bytes() != s.Bytes() {
 		t.Errorf("restored: %v, limit %d, %d bytes instead of %d", err, c.Limit(), c.Bytes(), s.Bytes())
 	}
 	for _, x := range []struct {
 		name string
-		got  Outcome
-		want Outcome
+		got  update.Outcome
+		want update.Outcome
 	}{
-		{"larger value", put("k", 1001), Full},
-		{"smaller value", put("k", 999), Done},
-		{"another key", put("l", 0), Full},
-		{"old counter", s.Apply(c.next("n").AppendAdd(nil, 1)).Answer.Outcome, Done},
-		{"delete what does not exist", s.Apply(c.next("none").AppendDelete(nil, "k")).Answer.Outcome, Done},
-		{"the same, of one version", s.Apply(c.next("none").AppendRemove(nil, "k", 7)).Answer.Outcome, Conflict},
-		{"a counter that does not exist", s.Apply(c.next("none").AppendDrop(nil)).Answer.Outcome, Done},
-		{"new counter", s.Apply(c.next("o").AppendAdd(nil, 1)).Answer.Outcome, Full},
-		{"delete", s.Apply(c.next("m").AppendDelete(nil, "k")).Answer.Outcome, Done},
+		{"larger value", put("k", 1001), update.Full},
+		{"smaller value", put("k", 999), update.Done},
+		{"another key", put("l", 0), update.Full},
+		{"old counter", s.Apply(c.next("n").AppendAdd(nil, 1)).Answer.Outcome, update.Done},
+		{"delete what does not exist", s.Apply(c.next("none").AppendDelete(nil, "k")).Answer.Outcome, update.Done},
+		{"the same, of one version", s.Apply(c.next("none").AppendRemove(nil, "k", 7)).Answer.Outcome, update.Conflict},
+		{"a counter that does not exist", s.Apply(c.next("none").AppendDrop(nil)).Answer.Outcome, update.Done},
+		{"new counter", s.Apply(c.next("o").AppendAdd(nil, 1)).Answer.Outcome, update.Full},
+		{"delete", s.Apply(c.next("m").AppendDelete(nil, "k")).Answer.Outcome, update.Done},
 	} {
 		if x.got != x.want {
 			t.Errorf("%s: %v, want %v", x.name, x.got, x.want)
@@ -204,15 +206,18 @@ func TestLimit(t *testing.T) {
 // random applies n random updates.
 func random(s *State, r *rand.Rand, n int) {
 	for range n {
-		row, number, steps := Registration(0), uint64(1), r.IntN(10)
+		row := update.Registration(0)
+		number := uint64(1)
+		steps := r.IntN(10)
 		for c := s.table.ring.newer; c != nil && c != &s.table.ring && steps >= 0; c, steps = c.newer, steps-1 {
 			row, number = c.registration, c.last+1
 		}
-		o := Operation{row, number, number / 2, []string{"a", "b"}[r.IntN(2)], fmt.Sprint(r.IntN(3))}
+		o := update.Operation{Client: row, Number: number, Confirmed: number / 2, Space: []string{"a", "b"}[r.IntN(2)],
+			Object: fmt.Sprint(r.IntN(3))}
 		key, value := fmt.Sprint(r.IntN(5)), make([]byte, r.IntN(30))
 		switch r.IntN(8) {
 		case 0:
-			s.Apply(AppendRegister(nil, r.Uint64()))
+			s.Apply(update.AppendRegister(nil, r.Uint64()))
 		case 1:
 			s.Apply(o.AppendAdd(nil, r.Int64()))
 		case 2:
@@ -221,7 +226,7 @@ func random(s *State, r *rand.Rand, n int) {
 			s.Apply(o.AppendSwap(nil, key, uint64(r.IntN(int(s.At())+1)), value))
 		case 4:
 			s.Skip()
-			s.Apply(AppendLimit(nil, r.Uint64N(5000)))
+			s.Apply(update.AppendLimit(nil, r.Uint64N(5000)))
 		default:
 			s.Apply(o.AppendPut(nil, key, value))
 		}
@@ -253,44 +258,52 @@ func TestSnapshot(t *testing.T) {
 
 // FuzzUpdate applies any update of a client to a state with some data. Unless it is done, it changes nothing.
 func FuzzUpdate(f *testing.F) {
-	o := Operation{1, 1, 0, "main", "m"}
+	o := update.Operation{Client: 1, Number: 1, Confirmed: 0, Space: "main", Object: "m"}
 	all := o
 	all.Object = ""
-	checks := []Check{{Map, "m", "k", 2}, {Counter, "n", "", 0}, {Log, "l", "k", 0}}
-	writes := []Write{
-		put("m", "l", "v"), {Do: WriteDelete, Kind: Map, Object: "m", Key: "k"}, putEphemeral("m", "t"), {Do: WriteAdd, Kind: Counter, Object: "n", Delta: -1},
-		{Do: WriteAppend, Kind: Log, Object: "l", Value: []byte("v")}, {Do: WriteTrim, Kind: Log, Object: "l", Key: "a", End: "b"},
+	checks := []update.Check{{Kind: update.Map, Object: "m", Key: "k", Version: 2},
+		{Kind: update.Counter, Object: "n", Key: "", Version: 0}, {Kind: update.Log, Object: "l", Key: "k", Version: 0}}
+	writes := []update.Write{
+		put("m", "l", "v"), {Do: update.WriteDelete, Kind: update.Map, Object: "m", Key: "k"}, putEphemeral("m", "t"),
+		{Do: update.WriteAdd, Kind: update.Counter, Object: "n", Delta: -1},
+		{Do: update.WriteAppend, Kind: update.Log, Object: "l", Value: []byte("v")},
+		{Do: update.WriteTrim, Kind: update.Log, Object: "l", Key: "a", End: "b"},
 	}
 	for _, b := range [][]byte{
-		AppendRegister(nil, 1), AppendLeave(nil, 1), o.AppendAdd(nil, 1), o.AppendPut(nil, "k", nil), o.AppendDelete(nil, "k"),
+		update.AppendRegister(nil, 1), update.AppendLeave(nil, 1), o.AppendAdd(nil, 1), o.AppendPut(nil, "k", nil), o.AppendDelete(nil, "k"),
 		o.AppendSwap(nil, "k", 1, nil), o.AppendRemove(nil, "k", 1), o.AppendCancel(nil), o.AppendDrop(nil),
 		all.AppendTransact(nil, checks, writes), all.AppendTransact(nil, nil, writes[:1]), all.AppendTransact(nil, checks[:1], writes[4:]),
-		all.AppendTransact(nil, nil, []Write{expiring("m", "k", time.Second), {Do: WriteBreak, Kind: Map, Object: "lock:l", Key: "k"}}),
-		all.AppendTransact(nil, nil, []Write{DeletePrefix("m", "k")}), all.AppendTransact(nil, nil, []Write{DeleteSpace()}),
-		AppendTick(nil, 1, 0), AppendAttach(nil, 1, 2), AppendPart(nil, 1, 0), AppendLost(nil, 2, 9),
-		AppendAttachShort(nil, 1, 2, short1, 0), AppendLostShort(nil, 2, 9, short1),
-		Port{Name: "a", URL: "u"}.Append(nil), Port{Name: "a", URL: "ur"}.Append(nil), o.AppendStore(nil, []byte{1, 0, 0, 0}),
+		all.AppendTransact(nil, nil, []update.Write{expiring("m", "k", time.Second),
+			{Do: update.WriteBreak, Kind: update.Map, Object: "lock:l", Key: "k"}}),
+		all.AppendTransact(nil, nil, []update.Write{update.DeletePrefix("m", "k")}),
+		all.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()}),
+		AppendTick(nil, 1, 0), update.AppendAttach(nil, 1, 2), update.AppendPart(nil, 1, 0),
+		update.AppendLost(nil, 2, 9),
+		update.AppendAttachShort(nil, 1, 2, short1, 0), update.AppendLostShort(nil, 2, 9, short1),
+		update.Port{Name: "a", URL: "u"}.Append(nil), update.Port{Name: "a", URL: "ur"}.Append(nil), o.AppendStore(nil, []byte{1, 0, 0, 0}),
 	} {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := New(1000)
-		s.Apply(AppendRules(nil, 1+uint64(len(b)%Rules)))
+		s.Apply(update.AppendRules(nil, 1+uint64(len(b)%Rules)))
 		c, other := enter(s, 1), enter(s, 2)
 		other.transact(nil, expiring("m", "e", time.Second), putEphemeral("lock:l", "k"))
-		other.transact(nil, put("m", "k", "v"), putEphemeral("m", "t"), Write{Do: WriteAppend, Kind: Log, Object: "l"}, Write{Do: WriteEphemeral, Kind: Log, Object: "l", Key: "a"})
+		other.transact(nil, put("m", "k", "v"), putEphemeral("m", "t"),
+			update.Write{Do: update.WriteAppend, Kind: update.Log, Object: "l"},
+			update.Write{Do: update.WriteEphemeral, Kind: update.Log, Object: "l", Key: "a"})
 		if len(b) > 8 {
 			b = append(binary.BigEndian.AppendUint64(b[:1:1], uint64(c.Client)), b[9:]...) // of a client that there is
 		}
 		before := show(s)
-		_, err := Inspect(b)
+		_, err := update.Inspect(b)
 		appendKeys(make([][]byte, 0, 2), b, "m")
 		Work(b)
 		a := s.Apply(b)
-		if a.Lost && a.Answer.Outcome == Gone { // it has confirmed an answer that it cannot have: its registration ends
+		if a.Lost && a.Answer.Outcome == update.Gone { // it has confirmed an answer that it cannot have: its registration ends
 			before = strings.Replace(before, fmt.Sprintf("%x at 0 since 0, 0 ephemerals\n", uint64(c.Client)), "", 1)
 		}
-		if a.Number > 0 && a.Answer.Outcome != Done && (show(s) != before || len(a.Changes) > 0) {
+		if a.Number > 0 && a.Answer.Outcome != update.Done && (show(s) != before || len(a.Changes) > 0) {
 			t.Errorf("%v, but it has changed\n%s\nto\n%s", a.Answer.Outcome, before, show(s))
 		}
 		if err == nil && a.Answer.Outcome == 0 && len(a.Changes) == 0 && a.Client == 0 {
@@ -336,14 +349,14 @@ func TestTable(t *testing.T) {
 		t.Errorf("registrations %d and %d with one id, %d with another", alive.Client, again.Client, old.Client)
 	}
 	for id := range uint64(MaxClients - 1) {
-		s.Apply(AppendRegister(nil, 3+id))
+		s.Apply(update.AppendRegister(nil, 3+id))
 		s.Apply(alive.next("n").AppendAdd(nil, 1))
 		alive.Confirmed = alive.Number
 	}
-	if a := s.Apply(old.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != Gone || a.Client != old.Client || len(s.table.rows) != MaxClients {
+	if a := s.Apply(old.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != update.Gone || a.Client != old.Client || len(s.table.rows) != MaxClients {
 		t.Errorf("%v, with %d clients", a.Answer.Outcome, len(s.table.rows))
 	}
-	if a := s.Apply(alive.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != Done {
+	if a := s.Apply(alive.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != update.Done {
 		t.Errorf("%v for the client that is alive", a.Answer.Outcome)
 	}
 	s.table.answers += MaxAnswers - 10 // as if others had them
@@ -365,7 +378,7 @@ func TestNothingMade(t *testing.T) {
 	if len(s.spaces) != 0 {
 		t.Errorf("there are %d spaces", len(s.spaces))
 	}
-	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != Done {
+	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != update.Done {
 		t.Errorf("a counter of this name: %v", a.Answer.Outcome)
 	}
 }
@@ -374,13 +387,13 @@ func TestNothingMade(t *testing.T) {
 func TestUnconfirmed(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
-	for range MaxOpen {
-		if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != Done {
+	for range update.MaxOpen {
+		if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != update.Done {
 			t.Fatalf("operation %d: %v", a.Number, a.Answer.Outcome)
 		}
 	}
 	for range 10 {
-		if a := s.Apply(c.next("n").AppendCancel(nil)); a.Answer.Outcome != Gone {
+		if a := s.Apply(c.next("n").AppendCancel(nil)); a.Answer.Outcome != update.Gone {
 			t.Errorf("operation %d: %v", a.Number, a.Answer.Outcome)
 		}
 	}
@@ -394,17 +407,17 @@ func TestInvalid(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
 	b := c.next("").AppendAdd(nil, 1)
-	if a := s.Apply(b); a.Answer.Outcome != Invalid || a.Number != 1 {
+	if a := s.Apply(b); a.Answer.Outcome != update.Invalid || a.Number != 1 {
 		t.Errorf("%+v", a)
 	}
-	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != Done {
+	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != update.Done {
 		t.Errorf("the next operation: %v", a.Answer.Outcome)
 	}
-	if i, err := Inspect(b); err != nil || i.Client != c.Client || i.Number != 1 || string(i.Space) != "main" {
+	if i, err := update.Inspect(b); err != nil || i.Client != c.Client || i.Number != 1 || string(i.Space) != "main" {
 		t.Errorf("%+v, %v", i, err)
 	}
-	for _, bad := range [][]byte{nil, {200}, AppendLimit(nil, 1), b[:25], append(c.AppendPut(nil, "k", make([]byte, MaxValue)), make([]byte, 4000)...)} {
-		if _, err := Inspect(bad); err == nil {
+	for _, bad := range [][]byte{nil, {200}, update.AppendLimit(nil, 1), b[:25], append(c.AppendPut(nil, "k", make([]byte, update.MaxValue)), make([]byte, 4000)...)} {
+		if _, err := update.Inspect(bad); err == nil {
 			t.Errorf("%.30x is an update of a client", bad)
 		}
 	}
@@ -416,11 +429,14 @@ func TestNames(t *testing.T) {
 	c := enter(s, 1)
 	for _, x := range []struct {
 		name, key string
-		want      Outcome
+		want      update.Outcome
 	}{
-		{"limits", "eu", Done}, {"é", "a/b \n", Done}, {"m", strings.Repeat("x", MaxKey), Done},
-		{"a/b", "k", Invalid}, {"a\n", "k", Invalid}, {"a\u0080", "k", Invalid}, {"\xff", "k", Invalid}, {"", "k", Invalid},
-		{"m", "", Invalid}, {"m", "\xff", Invalid}, {"m", strings.Repeat("x", MaxKey+1), Invalid},
+		{"limits", "eu", update.Done}, {"é", "a/b \n", update.Done},
+		{"m", strings.Repeat("x", update.MaxKey), update.Done},
+		{"a/b", "k", update.Invalid}, {"a\n", "k", update.Invalid}, {"a\u0080", "k", update.Invalid},
+		{"\xff", "k", update.Invalid}, {"", "k", update.Invalid},
+		{"m", "", update.Invalid}, {"m", "\xff", update.Invalid},
+		{"m", strings.Repeat("x", update.MaxKey+1), update.Invalid},
 	} {
 		for _, u := range [][]byte{c.next(x.name).AppendPut(nil, x.key, nil), c.next(x.name).AppendDelete(nil, x.key)} {
 			if a := s.Apply(u); a.Answer.Outcome != x.want {

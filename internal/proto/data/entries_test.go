@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -161,7 +162,7 @@ func TestMemory(t *testing.T) {
 			if i%1000 == 0 {
 				*c = *enter(c.s, uint64(i+2))
 			}
-			return c.next("").AppendTransact(nil, nil, []Write{putEphemeral("m", fmt.Sprint(order[i]))})
+			return c.next("").AppendTransact(nil, nil, []update.Write{putEphemeral("m", fmt.Sprint(order[i]))})
 		}},
 		{"spaces", func(c *session, i int) []byte {
 			c.Space = fmt.Sprint(i)
@@ -172,7 +173,7 @@ func TestMemory(t *testing.T) {
 		s := New(1000)
 		c := enter(s, 1)
 		for i := range n {
-			if a := s.Apply(x.update(c, i)); a.Answer.Outcome != Done {
+			if a := s.Apply(x.update(c, i)); a.Answer.Outcome != update.Done {
 				t.Fatal(a.Answer.Outcome)
 			}
 			c.Confirmed = c.Number

@@ -6,14 +6,15 @@ import (
 	"encoding/binary"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // entry is a key with its value.
 type entry struct {
 	key, value []byte
-	version    uint64       // position of the update that wrote it; zero: there is no such key
-	client     Registration // whose session it ends with; zero: it is not ephemeral
-	lease      leaseID      // the lease that ends it; zero: it has no time to live
+	version    uint64              // position of the update that wrote it; zero: there is no such key
+	client     update.Registration // whose session it ends with; zero: it is not ephemeral
+	lease      leaseID             // the lease that ends it; zero: it has no time to live
 	revisions
 }
 
@@ -77,7 +78,7 @@ func readEntry(r *binfmt.Reader) (e entry) {
 	}
 	e.version = v >> 1
 	if v&1 != 0 {
-		e.client = Registration(r.Uint64())
+		e.client = update.Registration(r.Uint64())
 	}
 	e.value = r.Take(int(min(r.Uvarint(), leafMost)))
 	return e

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // An exact import gives a space the entries of a file, and no others. It needs rules 3. Its batches wait beside the
@@ -63,16 +65,16 @@ func (s *State) Imported(space string) uint64 {
 }
 
 // applyExact applies a step. Conflict means that the import has ended, or lacks a batch.
-func (s *State) applyExact(u *update) Outcome {
-	x, ok := ParseExactStep(u.value)
-	space := string(u.space)
-	isTooLong := s.rules < 4 && len(u.value) > MaxStoreUpdate
-	if !ok || isTooLong || (x.Revision != 0 && space != StoreSpace) {
-		return Invalid
+func (s *State) applyExact(u *update.Parsed) update.Outcome {
+	x, ok := ParseExactStep(u.Value)
+	space := string(u.Space)
+	isTooLong := s.rules < 4 && len(u.Value) > MaxStoreUpdate
+	if !ok || isTooLong || (x.Revision != 0 && space != update.StoreSpace) {
+		return update.Invalid
 	}
 	if x.Do == ExactCheck || x.Do == ExactBegin {
 		outcome, _ := s.ExactObstacle(space, &x)
-		if outcome == Done && x.Do == ExactBegin {
+		if outcome == update.Done && x.Do == ExactBegin {
 			s.beginExact(space, &x)
 		}
 		return outcome
@@ -80,23 +82,23 @@ func (s *State) applyExact(u *update) Outcome {
 	g := s.staging(space)
 	if x.Do == ExactCancel {
 		s.dropStagings(func(other *staging) bool { return other == g && (x.ID == 0 || x.ID == g.id) })
-		return Done
+		return update.Done
 	}
 	if g == nil || g.id != x.ID || len(g.batches) != x.Batches {
-		return Conflict
+		return update.Conflict
 	}
 	if x.Do == ExactCommit {
 		outcome, _ := s.ExactObstacle(space, &x)
-		if outcome != Done {
+		if outcome != update.Done {
 			return outcome
 		}
 		return s.commitExact(g)
 	}
 	if !s.stage(g, batch{s.at, bytes.Clone(x.Entries)}) {
-		return Invalid
+		return update.Invalid
 	}
 	g.deadline = s.deadline(uint64(ExactPatience.Milliseconds()))
-	return Done
+	return update.Done
 }
 
 func (s *State) beginExact(space string, x *ExactStep) {
@@ -115,28 +117,28 @@ func (s *State) dropStagings(ends func(*staging) bool) {
 }
 
 // ExactObstacle returns why a check, a beginning or a commit fails in this state, and what to do; Done: it does not.
-func (s *State) ExactObstacle(space string, x *ExactStep) (outcome Outcome, why string) {
+func (s *State) ExactObstacle(space string, x *ExactStep) (outcome update.Outcome, why string) {
 	for _, o := range s.objectsIn(&Range{Space: space}) {
 		if o.frozen != "" {
-			return Frozen, fmt.Sprintf("an operation has failed on all daemons in %s; import into another space", o.whyFrozen())
+			return update.Frozen, fmt.Sprintf("an operation has failed on all daemons in %s; import into another space", o.whyFrozen())
 		}
 	}
 	own := s.staging(space)
 	switch {
 	case x.Do == ExactCommit && s.overfillsSpace(own):
-		return Full, s.spaceLimitText(space, own.size-own.machineSize)
+		return update.Full, s.spaceLimitText(space, own.size-own.machineSize)
 	case x.Do == ExactCommit:
 		why = s.whyInUse(own)
 	case own == nil && len(s.stagings) == maxStagings:
 		why = fmt.Sprintf("%d other exact imports are under way; try again later", maxStagings)
 	default:
 		why = s.whyNoRoom(space, x)
-		outcome = Full
+		outcome = update.Full
 	}
 	if why == "" {
-		return Done, ""
+		return update.Done, ""
 	}
-	return cmp.Or(outcome, Refused), why
+	return cmp.Or(outcome, update.Refused), why
 }
 
 // whyNoRoom returns why the data has no room for an import; empty: it has.
@@ -221,19 +223,19 @@ func (g *staging) isValid(e *ExactEntry, leases []leaseID) bool {
 		hasTime := e.TTL > 0 && e.TTL <= e.Granted
 		return g.revision != 0 && e.Lease != 0 && hasTime && len(e.Key)+len(e.Value) == 0
 	}
-	if g.revision != 0 && e.Object == StoreMap {
+	if g.revision != 0 && e.Object == update.StoreMap {
 		return g.isValidInStore(e, leases)
 	}
-	if e.hasNumbers() || e.Lease != 0 || len(e.Value) > MaxValue {
+	if e.hasNumbers() || e.Lease != 0 || len(e.Value) > update.MaxValue {
 		return false
 	}
 	switch e.Kind {
-	case Counter:
+	case update.Counter:
 		return len(e.Key) == 0 && len(e.Value) == 8 && e.TTL == 0
-	case Map:
-		return isKey(e.Key) && (e.TTL == 0 || !IsRoster(e.Object))
-	case Log:
-		return g.machines && isKey(e.Key) && e.TTL == 0
+	case update.Map:
+		return update.IsKey(e.Key) && (e.TTL == 0 || !update.IsRoster(e.Object))
+	case update.Log:
+		return g.machines && update.IsKey(e.Key) && e.TTL == 0
 	}
 	return false
 }
@@ -241,7 +243,7 @@ func (g *staging) isValid(e *ExactEntry, leases []leaseID) bool {
 func (g *staging) isValidInStore(e *ExactEntry, leases []leaseID) bool {
 	_, isGranted := slices.BinarySearch(leases, leaseID(e.Lease))
 	switch {
-	case e.Kind != Map, len(e.Key) == 0, len(e.Key) > MaxStoreKey, len(e.Value) > MaxLargeValue:
+	case e.Kind != update.Map, len(e.Key) == 0, len(e.Key) > MaxStoreKey, len(e.Value) > MaxLargeValue:
 		return false
 	case e.Lease != 0 && (!isGranted || e.TTL > 0):
 		return false
@@ -272,7 +274,7 @@ func (r *joined) stagings(s *State) bool {
 		space := r.string()
 		x, ok := ParseExactStep(r.take(r.count()))
 		hasRoom := s.staging(space) == nil && len(s.stagings) < maxStagings
-		if !ok || !hasRoom || (x.Revision != 0 && space != StoreSpace) {
+		if !ok || !hasRoom || (x.Revision != 0 && space != update.StoreSpace) {
 			return false
 		}
 		s.beginExact(space, &x)

@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+
+	"evensong/internal/proto/update"
 )
 
 // An exact import replaces all that its file could have. The rest stays: entries that end with a session, so that a
@@ -13,7 +15,7 @@ import (
 
 // outlastsImport reports whether an entry of a map stays: it ends with a session, or stands in for such an entry.
 func (o *object) outlastsImport(e *entry) bool {
-	return o.kind == Map && (e.client != 0 || (e.lease != 0 && IsRoster(o.name)))
+	return o.kind == update.Map && (e.client != 0 || (e.lease != 0 && update.IsRoster(o.name)))
 }
 
 // whyInUse returns why the commit would disturb data that stays; empty: it would not. The import may be nil.
@@ -21,7 +23,7 @@ func (s *State) whyInUse(g *staging) string {
 	if g == nil || s.spaces[g.space] == nil {
 		return ""
 	}
-	keepsMachine := !g.machines && s.Kind(g.space, StoreMap) == Log
+	keepsMachine := !g.machines && s.Kind(g.space, update.StoreMap) == update.Log
 	if g.revision != 0 && keepsMachine {
 		return s.StoreObstacle()
 	}
@@ -51,11 +53,11 @@ func (s *State) whyInUse(g *staging) string {
 }
 
 // disturbs reports whether an object stays, and cannot take the file's entries of a kind.
-func (g *staging) disturbs(o *object, kind Kind) bool {
-	if o.kind == Log {
+func (g *staging) disturbs(o *object, kind update.Kind) bool {
+	if o.kind == update.Log {
 		return !g.machines
 	}
-	if kind == Map && !IsRoster(o.name) {
+	if kind == update.Map && !update.IsRoster(o.name) {
 		return false
 	}
 	stays := o.store != nil
@@ -69,12 +71,12 @@ func (g *staging) disturbs(o *object, kind Kind) bool {
 // isOfRoster reports whether a row of space.leased is for the entry of a roster.
 func isOfRoster(row []byte) bool {
 	object, _ := leasedEntry(row)
-	return isRoster(object)
+	return update.IsRosterName(object)
 }
 
 // commitExact replaces a space. Copies begin again, and the store drops its history. A panic freezes the space's
 // objects, so that no client takes them for the file.
-func (s *State) commitExact(g *staging) (outcome Outcome) {
+func (s *State) commitExact(g *staging) (outcome update.Outcome) {
 	s.dropStagings(func(other *staging) bool { return other == g })
 	s.unlisted = &Range{Space: g.space}
 	s.inTransaction = true // the import has reserved the room
@@ -88,11 +90,11 @@ func (s *State) commitExact(g *staging) (outcome Outcome) {
 		for _, o := range s.objectsIn(s.unlisted) {
 			s.freeze(o, p)
 		}
-		outcome = Frozen
+		outcome = update.Frozen
 	}()
 	var st *Store
 	var old entries // of the store
-	if g.space == StoreSpace && s.store != nil {
+	if g.space == update.StoreSpace && s.store != nil {
 		st = s.store
 		old = st.keys.entries
 	}
@@ -127,7 +129,7 @@ func (s *State) commitExact(g *staging) (outcome Outcome) {
 		sp.imported = s.at
 		s.installLeases(sp, &g.prepared, ids)
 	}
-	return Done
+	return update.Done
 }
 
 // emptySpace deletes all that an import replaces, without changes and without records in the history.
@@ -138,7 +140,7 @@ func (s *State) emptySpace(g *staging) {
 	}
 	s.emptyLeases(sp, g)
 	for _, o := range s.objectsIn(&Range{Space: g.space}) {
-		if o.kind == Log && !g.machines {
+		if o.kind == update.Log && !g.machines {
 			continue
 		}
 		o.entries.removeIf(s.snapshots, func(e entry) bool {
@@ -166,9 +168,9 @@ func (s *State) putExact(space string, x *ExactEntry, version uint64, old *entri
 	}
 	e := entry{key: x.Key, value: x.Value, version: s.at, lease: leaseID(x.Lease)}
 	switch {
-	case x.Kind == Counter:
+	case x.Kind == update.Counter:
 		e.key = []byte(x.Object)
-	case x.Kind == Log && string(x.Key) == PositionKey(version):
+	case x.Kind == update.Log && string(x.Key) == update.PositionKey(version):
 		e.version = version
 	}
 	if o.store != nil {

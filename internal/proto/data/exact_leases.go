@@ -5,6 +5,8 @@ package data
 import (
 	"encoding/binary"
 	"slices"
+
+	"evensong/internal/proto/update"
 )
 
 // Sorting many leases into their tables takes seconds, and all updates would wait for it. So each batch of an exact
@@ -105,7 +107,7 @@ func (t *leaseTables) renumber(start uint64, newID func(leaseID) leaseID) {
 // outlasts an import.
 func (sp *space) rosterLeases(yield func(o *object, e *entry)) {
 	for o := range sp.names.from("") {
-		if !IsRoster(o.name) {
+		if !update.IsRoster(o.name) {
 			continue
 		}
 		o.entries.from(nil, func(e entry) bool {

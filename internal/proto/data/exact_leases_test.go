@@ -10,6 +10,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // stageMany adds the batches of an import with n entries, and returns its commit. Their times are in no order. times
@@ -32,7 +34,7 @@ func (c *session) stageMany(n int, times string) ExactStep {
 		add(ExactEntry{Granted: 2 * time.Hour, StoredKey: StoredKey{KeyValue{Lease: int64(1+i) << 32}, ttl(i)}}, false)
 	}
 	for i := range n {
-		e := exactEntry(Map, StoreMap, fmt.Sprintf("key%07d", i), "value")
+		e := exactEntry(update.Map, update.StoreMap, fmt.Sprintf("key%07d", i), "value")
 		switch times {
 		case "own":
 			e.TTL = ttl(i)
@@ -56,7 +58,7 @@ func TestExactCommitFindsLeasesPrepared(t *testing.T) {
 			outcome := c.exact(commit).Answer.Outcome
 			runtime.ReadMemStats(&after)
 			allocations := after.Mallocs - before.Mallocs
-			if outcome != Done || allocations > n/10 {
+			if outcome != update.Done || allocations > n/10 {
 				t.Errorf("%s: the commit is %v, with %d allocations", times, outcome, allocations)
 			}
 		}
@@ -72,13 +74,13 @@ func mixedFile(r *rand.Rand, lastLease leaseID) (entries []ExactEntry) {
 		entries = append(entries, ExactEntry{Granted: time.Minute, StoredKey: StoredKey{KeyValue{Lease: id}, ttl()}})
 	}
 	leases := len(entries)
-	for _, object := range []string{StoreMap, "m"} {
+	for _, object := range []string{update.StoreMap, "m"} {
 		for i := range r.IntN(600) {
-			e := exactEntry(Map, object, fmt.Sprintf("%04d", i), "")
+			e := exactEntry(update.Map, object, fmt.Sprintf("%04d", i), "")
 			switch kind := r.IntN(3); {
 			case kind == 0:
 				e.TTL = ttl()
-			case kind == 1 && object == StoreMap && leases > 0:
+			case kind == 1 && object == update.StoreMap && leases > 0:
 				e.Lease = entries[r.IntN(leases)].Lease
 			}
 			entries = append(entries, e)
@@ -95,9 +97,9 @@ func TestExactLeasesAsReleased(t *testing.T) {
 	for i := range 20 {
 		c.Space = "other"
 		c.transact(nil, expiring("m", "k", time.Second))
-		c.Space = StoreSpace
+		c.Space = update.StoreSpace
 		c.transact(nil, putEphemeral("lock:l", "k"))
-		c.transact(nil, Write{Do: WriteBreak, Kind: Map, Object: "lock:l", Key: "k"})
+		c.transact(nil, update.Write{Do: update.WriteBreak, Kind: update.Map, Object: "lock:l", Key: "k"})
 		c.stage(mixedFile(r, c.s.lastLease)...)
 		advanceClock(c.s, TickTime)
 		if i%2 == 0 {
@@ -109,7 +111,7 @@ func TestExactLeasesAsReleased(t *testing.T) {
 		advanceClock(c.s, 2*time.Second)
 		digest.Write(snapshotOf(c.s))
 		err = cmp.Or(err, c.s.CheckInvariants())
-		if outcome != Done || err != nil {
+		if outcome != update.Done || err != nil {
 			t.Fatalf("import %d: DATA-22: the commit is %v: %v", i, outcome, err)
 		}
 	}
@@ -128,13 +130,13 @@ func BenchmarkExactCommit(b *testing.B) {
 				var took [2]time.Duration
 				for b.Loop() {
 					c := enterStore(begun(1000, Rules), 1)
-					c.s.Apply(AppendLimit(nil, 1<<40))
+					c.s.Apply(update.AppendLimit(nil, 1<<40))
 					for i := range took {
 						commit := c.stageMany(n, times)
 						start := time.Now()
 						outcome := c.exact(commit).Answer.Outcome
 						took[i] += time.Since(start)
-						if outcome != Done || c.s.Len(StoreSpace, StoreMap) != n {
+						if outcome != update.Done || c.s.Len(update.StoreSpace, update.StoreMap) != n {
 							b.Fatal(outcome)
 						}
 					}

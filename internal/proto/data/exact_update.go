@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // A step of an exact import is an operation of a daemon's own client, with these arguments. Numbers are uvarint, and
@@ -56,15 +57,10 @@ type ExactStep struct {
 // its batch as key and version, so a batch has at most one for each log. A lease has Lease, Granted, and as TTL the
 // time left.
 type ExactEntry struct {
-	Kind    Kind // zero: a lease
+	Kind    update.Kind // zero: a lease
 	Object  string
 	Granted time.Duration
 	StoredKey
-}
-
-// AppendExact appends a step, with arguments from ExactStep.Append. Only daemons may send it.
-func (o *Operation) AppendExact(b, arguments []byte) []byte {
-	return append(o.append(b, verbExact), arguments...)
 }
 
 // Append appends the arguments of the step.
@@ -128,8 +124,8 @@ func (b batch) all() iter.Seq[*ExactEntry] {
 				yield(nil)
 				return
 			}
-			if e.Kind == Log && len(e.Key) == 0 {
-				e.Key = appendPositionKey(nil, b.at)
+			if e.Kind == update.Log && len(e.Key) == 0 {
+				e.Key = update.AppendPositionKey(nil, b.at)
 			}
 			if !yield(&e) {
 				return
@@ -140,10 +136,10 @@ func (b batch) all() iter.Seq[*ExactEntry] {
 
 // exactEntry reads an entry into the previous one.
 func (r *storeReader) exactEntry(e *ExactEntry) {
-	e.Kind = Kind(r.Byte())
+	e.Kind = update.Kind(r.Byte())
 	object := r.bytes()
 	if len(object) > 0 {
-		r.demand(len(object) <= MaxName && isName(object))
+		r.demand(len(object) <= update.MaxName && update.IsName(object))
 		e.Object = string(object)
 	}
 	e.Key = r.bytes()
@@ -163,9 +159,9 @@ func (e *ExactEntry) hasNumbers() bool { return e.Create|e.Mod|e.Version != 0 }
 // tally adds up the entries of an exact import, and checks their order.
 type tally struct {
 	size     int64
-	counters bool      // the entries include a counter
-	leases   []leaseID // sorted
-	kind     Kind      // of the last entry
+	counters bool        // the entries include a counter
+	leases   []leaseID   // sorted
+	kind     update.Kind // of the last entry
 	object   string
 	key      []byte
 
@@ -214,21 +210,21 @@ func (t *tally) add(space string, e *ExactEntry) {
 	case e.Kind == 0:
 		size = leaseCost
 		t.leases = append(t.leases, leaseID(e.Lease))
-	case e.Kind == Counter:
+	case e.Kind == update.Counter:
 		size += len(e.Object)
 		if !t.counters {
 			size += objectCost
 		}
 		t.counters = true
-	case e.Kind == Log && len(e.Key) == 0:
-		size += positionDigits
+	case e.Kind == update.Log && len(e.Key) == 0:
+		size += update.PositionDigits
 	case e.TTL > 0 || e.Lease != 0:
 		size += leaseCost + len(space) + len(e.Object) + len(e.Key)
 	}
-	if e.Kind > Counter && e.Object != t.object {
+	if e.Kind > update.Counter && e.Object != t.object {
 		size += objectCost + len(e.Object)
 	}
-	if e.Kind == Log {
+	if e.Kind == update.Log {
 		t.machineSize += int64(size)
 	}
 	if t.size == 0 {

@@ -8,16 +8,17 @@ import (
 	"slices"
 	"testing"
 
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
 // applyForeseen applies an update. The error names a change that the forecast has missed.
-func applyForeseen(f *Forecast, s *State, update []byte) (Applied, error) {
-	targets, isBounded := f.Targets(update)
-	a := s.Apply(update)
+func applyForeseen(f *update.Forecast, s *State, encoded []byte) (Applied, error) {
+	targets, isBounded := f.Targets(encoded)
+	a := s.Apply(encoded)
 	// An empty object or key needs a target for all of them.
 	isForeseen := func(space, object string, key []byte) bool {
-		return !isBounded || slices.ContainsFunc(targets, func(t Target) bool {
+		return !isBounded || slices.ContainsFunc(targets, func(t update.Target) bool {
 			hasObject := len(t.Object) == 0 || string(t.Object) == object
 			return string(t.Space) == space && hasObject && (len(t.Key) == 0 || string(t.Key) == string(key))
 		})
@@ -47,14 +48,15 @@ func TestForecastOfNumbers(t *testing.T) {
 	for seed := range testseed.Of(t, 200, 2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := New(1000)
-		s.Apply(AppendRules(nil, Rules))
+		s.Apply(update.AppendRules(nil, Rules))
 		c := enter(s, 7)
-		s.Apply(c.next("").AppendTransact(nil, nil, []Write{{Do: WriteEphemeral, Kind: Map, Object: "m", Key: "e"}}))
-		var f Forecast
+		s.Apply(c.next("").AppendTransact(nil, nil,
+			[]update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m", Key: "e"}}))
+		var f update.Forecast
 		for range 30 {
 			switch r.IntN(10) {
 			case 0:
-				f = Forecast{}
+				f = update.Forecast{}
 			case 1:
 				c.Number = r.Uint64N(c.Number + 3)
 			case 2, 3, 4:
@@ -76,25 +78,26 @@ func TestForecastOfNumbers(t *testing.T) {
 func TestForecastOfOpenOperations(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 7)
-	s.Apply(c.next("").AppendTransact(nil, nil, []Write{{Do: WriteEphemeral, Kind: Map, Object: "m", Key: "e"}}))
+	s.Apply(c.next("").AppendTransact(nil, nil,
+		[]update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m", Key: "e"}}))
 	for range 10 {
 		s.Apply(c.next("m").AppendDelete(nil, "k"))
 	}
-	var f, checked Forecast
+	var f, checked update.Forecast
 	unbounded := 0
-	for i := range 100 + MaxOpen {
+	for i := range 100 + update.MaxOpen {
 		if i < 100 {
 			c.Confirmed = c.Number - 5
 		}
-		update := c.next("m").AppendDelete(nil, "k")
-		if _, isBounded := f.Targets(update); !isBounded {
+		encoded := c.next("m").AppendDelete(nil, "k")
+		if _, isBounded := f.Targets(encoded); !isBounded {
 			unbounded++
 		}
-		a, err := applyForeseen(&checked, s, update)
+		a, err := applyForeseen(&checked, s, encoded)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a.Answer.Outcome == Gone {
+		if a.Answer.Outcome == update.Gone {
 			if unbounded != 7 || len(a.Changes) != 1 {
 				t.Errorf("%d operations may change anything; the last one has the changes %v", unbounded, a.Changes)
 			}
@@ -109,17 +112,18 @@ func TestForecastOfOldNumbers(t *testing.T) {
 	for name, register := range map[string]uint64{"upgrade": 1001, "registration": 1004} {
 		client := registrationOf(7, register)
 		cancel := func(number, confirmed uint64) []byte {
-			o := Operation{Client: client, Number: number, Confirmed: confirmed, Space: "main", Object: "m"}
+			o := update.Operation{Client: client, Number: number, Confirmed: confirmed, Space: "main", Object: "m"}
 			return o.AppendCancel(nil)
 		}
-		first := Operation{Client: client, Number: 1, Space: "main"}
-		put := first.AppendTransact(nil, nil, []Write{{Do: WriteEphemeral, Kind: Map, Object: "m", Key: "e"}})
-		updates := [][]byte{AppendRegister(nil, 7), put, cancel(6, 5), AppendRules(nil, 2), cancel(7, 5)}
+		first := update.Operation{Client: client, Number: 1, Space: "main"}
+		put := first.AppendTransact(nil, nil,
+			[]update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m", Key: "e"}})
+		updates := [][]byte{update.AppendRegister(nil, 7), put, cancel(6, 5), update.AppendRules(nil, 2), cancel(7, 5)}
 		if name == "registration" {
-			updates = [][]byte{AppendRules(nil, 2), cancel(1, 0), cancel(2, 0), AppendRegister(nil, 7), put, cancel(3, 2)}
+			updates = [][]byte{update.AppendRules(nil, 2), cancel(1, 0), cancel(2, 0), update.AppendRegister(nil, 7), put, cancel(3, 2)}
 		}
 		s := New(1000)
-		var f Forecast
+		var f update.Forecast
 		for i, update := range updates {
 			a, err := applyForeseen(&f, s, update)
 			if err != nil || (i == len(updates)-1 && len(a.Changes) != 1) {
@@ -130,15 +134,16 @@ func TestForecastOfOldNumbers(t *testing.T) {
 }
 
 func FuzzForecast(f *testing.F) {
-	o := Operation{Client: registrationOf(7, 1002), Number: 1, Space: "main"}
-	f.Add(o.AppendTransact(nil, []Check{{Map, "m", "k", 0}}, []Write{{Do: WritePut, Kind: Map, Object: "m", Key: "k"}}))
-	f.Fuzz(func(t *testing.T, update []byte) {
+	o := update.Operation{Client: registrationOf(7, 1002), Number: 1, Space: "main"}
+	f.Add(o.AppendTransact(nil, []update.Check{{Kind: update.Map, Object: "m", Key: "k", Version: 0}},
+		[]update.Write{{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "k"}}))
+	f.Fuzz(func(t *testing.T, encoded []byte) {
 		s := New(1000)
-		s.Apply(AppendRules(nil, Rules))
+		s.Apply(update.AppendRules(nil, Rules))
 		if enter(s, 7).Client != o.Client {
 			t.Fatal("the seed names no client")
 		}
-		if _, err := applyForeseen(&Forecast{}, s, update); err != nil {
+		if _, err := applyForeseen(&update.Forecast{}, s, encoded); err != nil {
 			t.Error(err)
 		}
 	})

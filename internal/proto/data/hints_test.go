@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // Hints, preloads and overwrites change no result. The digest covers all answers, changes and snapshots of a run with a
@@ -17,7 +19,7 @@ import (
 func TestShortcuts(t *testing.T) {
 	const want = 0x6ed1cd0db752f44d
 	r, s, digest := rand.New(rand.NewPCG(1, 1)), New(1000), fnv.New64a()
-	s.Apply(AppendRules(nil, 2))
+	s.Apply(update.AppendRules(nil, 2))
 	c := enter(s, 1)
 	var snapshot [][]byte
 	for round := range 1500 {
@@ -27,7 +29,7 @@ func TestShortcuts(t *testing.T) {
 			updates = append(updates, randomPuts(r, c))
 		}
 		if round%500 == 499 {
-			updates = append(updates, c.next("").AppendTransact(nil, nil, []Write{DeletePrefix("m", fmt.Sprint(round%9))}))
+			updates = append(updates, c.next("").AppendTransact(nil, nil, []update.Write{update.DeletePrefix("m", fmt.Sprint(round%9))}))
 		}
 		for len(updates) > 0 {
 			n := s.Preload(updates)
@@ -55,8 +57,9 @@ func TestShortcuts(t *testing.T) {
 
 // randomPuts returns an update of the map m. Most values have the same length, and some keys come often.
 func randomPuts(r *rand.Rand, c *session) []byte {
-	next := func() Write {
-		w := Write{Do: WritePut, Kind: Map, Object: "m", Key: fmt.Sprint(r.IntN([]int{30, 3 * cachedKeys / 2}[r.IntN(2)]))}
+	next := func() update.Write {
+		w := update.Write{Do: update.WritePut, Kind: update.Map, Object: "m",
+			Key: fmt.Sprint(r.IntN([]int{30, 3 * cachedKeys / 2}[r.IntN(2)]))}
 		size := 20
 		switch r.IntN(50) {
 		case 0:
@@ -64,11 +67,13 @@ func randomPuts(r *rand.Rand, c *session) []byte {
 		case 1:
 			size = copiedBytes + 1
 		case 2:
-			w.Do, size = WriteEphemeral, size-8 // the entry has the usual size
+			w.Do, size = update.WriteEphemeral, size-8 // the entry has the usual size
 		case 3:
-			w.Do, w.TTL, size = WriteExpiring, time.Second, size-3
+			w.Do = update.WriteExpiring
+			w.TTL = time.Second
+			size = size - 3
 		case 4:
-			w.Do = WriteDelete
+			w.Do = update.WriteDelete
 		}
 		w.Value = bytes.Repeat([]byte{byte(r.Uint32())}, size)
 		return w
@@ -77,7 +82,7 @@ func randomPuts(r *rand.Rand, c *session) []byte {
 		w := next()
 		return c.next("m").AppendPut(nil, w.Key, w.Value)
 	}
-	var writes []Write
+	var writes []update.Write
 	for range 1 + r.IntN(8) {
 		writes = append(writes, next())
 	}
@@ -114,7 +119,7 @@ func TestPreloadOfDamagedLeaf(t *testing.T) {
 		s.lastObject.entries.run(0)[0] = damaged
 		put := c.next("m").AppendPut(nil, "0", nil)
 		s.Preload([][]byte{put})
-		if damaged == nil && s.Apply(put).Answer.Outcome != Frozen {
+		if damaged == nil && s.Apply(put).Answer.Outcome != update.Frozen {
 			t.Error("the map is not frozen")
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"evensong/internal/proto/update"
 )
 
 // CheckInvariants returns an error if the parts of the state contradict each other. It reads the whole state, so it is
@@ -173,7 +175,7 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 			frozen = true
 			continue
 		}
-		if o.space != sp || o.isEmpty() || (o.kind == Counter) != (o.name == "") {
+		if o.space != sp || o.isEmpty() || (o.kind == update.Counter) != (o.name == "") {
 			return 0, fmt.Errorf("the %v %q is empty, or misplaced", o.kind, o.name)
 		}
 		n, tracked, err := s.checkEntries(o)
@@ -181,7 +183,7 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 			return 0, fmt.Errorf("%v %q: %w", o.kind, o.name, err)
 		}
 		size, ephemerals = size+o.cost()+n, ephemerals+tracked
-		if o.kind == Log && s.rules >= 5 {
+		if o.kind == update.Log && s.rules >= 5 {
 			machineBytes += o.cost() + n
 		}
 	}
@@ -284,7 +286,7 @@ func (s *State) checkTable() error {
 
 // checkOwners checks that each session has an owner, and each owner counts its sessions.
 func (s *State) checkOwners() error {
-	counted := map[Owner]owner{}
+	counted := map[update.Owner]owner{}
 	for _, c := range slices.Concat(s.table.holders.all(), s.table.ring.all()) {
 		switch h := s.owners[c.owner]; {
 		case c.owner == 0 && len(c.ephemerals) == 0 && c.lease == 0:
@@ -299,7 +301,7 @@ func (s *State) checkOwners() error {
 		}
 	}
 	var err error
-	s.Owners(func(id Owner, _ uint64) bool {
+	s.Owners(func(id update.Owner, _ uint64) bool {
 		actual, stored := counted[id], s.owners[id]
 		if actual.clients == 0 || actual.clients != stored.clients || !maps.Equal(actual.leases, stored.leases) {
 			err = fmt.Errorf("owner %x has %d clients, but counts %d; their short leases are %v, counted as %v",

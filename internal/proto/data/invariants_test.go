@@ -5,6 +5,8 @@ package data
 import (
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 // CheckInvariants notices each kind of broken state.
@@ -22,7 +24,7 @@ func TestCheckInvariants(t *testing.T) {
 		{func() { sp.bytes++; s.bytes++ }, "bytes, but counts"},
 		{func() { s.names.remove("main") }, "in the sorted list"},
 		{func() { delete(sp.objects, "m") }, "or unknown"},
-		{func() { sp.add(&object{name: "e", kind: Map}) }, "is empty"},
+		{func() { sp.add(&object{name: "e", kind: update.Map}) }, "is empty"},
 		{func() { s.add(newSpace("e")) }, "is empty"},
 		{func() { m.entries.count++ }, "entries, but counts"},
 		{func() { m.entries.leaves[0].ends[0]++ }, "is damaged"},
@@ -43,7 +45,8 @@ func TestCheckInvariants(t *testing.T) {
 		s = New(1000)
 		c := enter(s, 1)
 		enter(s, 2)
-		c.transact(nil, put("m", "a", "1"), putEphemeral("m", "b"), putEphemeral("m", "c"), Write{Do: WriteAdd, Kind: Counter, Object: "n"})
+		c.transact(nil, put("m", "a", "1"), putEphemeral("m", "b"), putEphemeral("m", "c"),
+			update.Write{Do: update.WriteAdd, Kind: update.Counter, Object: "n"})
 		sp, holder = s.spaces["main"], s.table.rows[c.Client]
 		m = sp.objects["m"]
 		err := s.CheckInvariants()

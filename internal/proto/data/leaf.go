@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -61,7 +62,7 @@ func (l *leaf) entry(i int) (e entry) {
 	}
 	e.version = v >> 1
 	if v&1 != 0 {
-		e.client = Registration(binary.BigEndian.Uint64(b))
+		e.client = update.Registration(binary.BigEndian.Uint64(b))
 		b = b[8:]
 	}
 	n, b = number(b)

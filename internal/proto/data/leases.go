@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // An entry with a time to live has a lease. The lease belongs to the entry's space, and ends its entries when the
@@ -20,9 +21,6 @@ import (
 //	space.leased   id 8 · object, name · key
 //	space.due      deadline 8 · id 8
 //	State.due      deadline 8 · id 8 · space, only for the first row of each space.due
-
-// MaxTTL is the longest time to live: 285 years.
-const MaxTTL = 9_000_000_000 * time.Second
 
 // leaseCost is the cost of a lease beside the names in its tables. Each entry with a lease counts it.
 const leaseCost = 96
@@ -174,7 +172,7 @@ func (s *State) dropUnusedLeases() {
 	}
 	clear(s.detached)
 	s.detached = s.detached[:0]
-	if cap(s.detached) > 2*MaxWrites {
+	if cap(s.detached) > 2*update.MaxWrites {
 		s.detached = nil
 	}
 }
@@ -208,7 +206,7 @@ func (s *State) dropLeasesIn(sp *space, r *Range) {
 	})
 	unused := func(key []byte) bool {
 		_, found := slices.BinarySearch(used, leaseIn(key))
-		return !found && (sp.name != StoreSpace || !sp.lease(leaseIn(key)).granted)
+		return !found && (sp.name != update.StoreSpace || !sp.lease(leaseIn(key)).granted)
 	}
 	sp.due.removeIf(s.snapshots, func(row entry) bool { return unused(row.key[8:]) })
 	s.listFirstDue(sp)
@@ -259,7 +257,7 @@ func (s *State) HasTTL(space string) bool {
 	found := false
 	sp.leased.from(nil, func(row entry) bool {
 		object, _ := leasedEntry(row.key)
-		found = !isRoster(object)
+		found = !update.IsRosterName(object)
 		return !found
 	})
 	return found
@@ -277,7 +275,8 @@ func (r *joined) leases(s *State, sp *space) bool {
 			return false
 		}
 		id, l := leaseIn(row.key), readLease(row.value)
-		if id == 0 || l.ttl == 0 || l.granted && sp.name != StoreSpace || !l.granted && id > s.lastLease {
+		isImpossible := (l.granted && sp.name != update.StoreSpace) || (!l.granted && id > s.lastLease)
+		if id == 0 || l.ttl == 0 || isImpossible {
 			return false
 		}
 		s.addLease(sp, id, l)

@@ -9,20 +9,23 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
-func expiring(object, key string, ttl time.Duration) Write {
-	return Write{Do: WriteExpiring, Kind: Map, Object: object, Key: key, Value: []byte("value"), TTL: ttl}
+func expiring(object, key string, ttl time.Duration) update.Write {
+	return update.Write{Do: update.WriteExpiring, Kind: update.Map, Object: object, Key: key, Value: []byte("value"),
+		TTL: ttl}
 }
 
 // withLeases returns a state whose map "m" has n entries with a time to live. Their keys do not come in order.
 func withLeases(n int, ttl time.Duration) (*State, *session) {
 	s := New(1000)
-	s.Apply(AppendRules(nil, 2))
+	s.Apply(update.AppendRules(nil, 2))
 	c := enter(s, 1)
 	for i := 0; i < n; {
-		var writes []Write
-		for ; i < n && len(writes) < MaxWrites; i++ {
+		var writes []update.Write
+		for ; i < n && len(writes) < update.MaxWrites; i++ {
 			writes = append(writes, expiring("m", fmt.Sprintf("key%07d", i*7919%n), ttl))
 		}
 		c.Confirmed = c.Number
@@ -55,14 +58,14 @@ func TestTickIsBounded(t *testing.T) {
 // A program renews its entry in full data, as it can overwrite a permanent one.
 func TestRenewalNeedsNoRoom(t *testing.T) {
 	s, c := withLeases(1, time.Second)
-	s.Apply(AppendLimit(nil, uint64(s.Bytes())))
+	s.Apply(update.AppendLimit(nil, uint64(s.Bytes())))
 	for _, x := range []struct {
-		write Write
-		want  Outcome
+		write update.Write
+		want  update.Outcome
 	}{
-		{expiring("m", "key0000000", time.Hour), Done},
-		{expiring("m", "other", time.Hour), Full},
-		{DeletePrefix("m", "other"), Done},
+		{expiring("m", "key0000000", time.Hour), update.Done},
+		{expiring("m", "other", time.Hour), update.Full},
+		{update.DeletePrefix("m", "other"), update.Done},
 	} {
 		got := c.transact(nil, x.write).Answer.Outcome
 		if got != x.want || s.TTL("main", "m", "key0000000") != time.Hour || s.CheckInvariants() != nil {
@@ -81,15 +84,15 @@ func TestFrozenLeases(t *testing.T) {
 	if err != nil || s.CheckInvariants() != nil || s.Clock().Leases || again.Kind("main", "sound") != 0 {
 		t.Errorf("%v, %v, %+v:\n%s", err, s.CheckInvariants(), s.Clock(), show(s))
 	}
-	a := c.transact(nil, DeleteSpace()).Answer
-	if a.Outcome != Frozen || !strings.HasPrefix(string(a.Value), `"m": update`) {
+	a := c.transact(nil, update.DeleteSpace()).Answer
+	if a.Outcome != update.Frozen || !strings.HasPrefix(string(a.Value), `"m": update`) {
 		t.Errorf("deleting the space: %v %s", a.Outcome, a.Value)
 	}
 }
 
 func TestPrefixEnd(t *testing.T) {
 	for prefix, want := range map[string]string{"": "", "a/": "a0", "ü": "\xc3\xbd", "a\xff": "b", "\xff\xff": ""} {
-		if got := PrefixEnd(prefix); got != want {
+		if got := update.PrefixEnd(prefix); got != want {
 			t.Errorf("PrefixEnd(%q) = %q, want %q", prefix, got, want)
 		}
 	}

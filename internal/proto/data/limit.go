@@ -5,6 +5,8 @@ package data
 import (
 	"hash/crc32"
 	"math"
+
+	"evensong/internal/proto/update"
 )
 
 // The limit of all data is an operator's setting, or a default that follows the memory of one voter. Daemons must know
@@ -52,7 +54,7 @@ func Capacity(bytes int64) int64 {
 }
 
 // Append appends the update that sets the limit.
-func (l Limit) Append(b []byte) []byte { return AppendLimit(b, uint64(l.Bytes-int64(l.Voter))) }
+func (l Limit) Append(b []byte) []byte { return update.AppendLimit(b, uint64(l.Bytes-int64(l.Voter))) }
 
 // LimitInForce returns the limit with its origin.
 func (s *State) LimitInForce() Limit { return parseLimit(s.limit) }
@@ -66,12 +68,12 @@ func parseLimit(number int64) Limit {
 }
 
 // SetsCapacity reports whether an update sets a default of at least DefaultBytes. New data gets that by itself.
-func SetsCapacity(update []byte) bool {
-	u, err := parse(update)
-	if err != nil || u.verb != verbLimit {
+func SetsCapacity(encoded []byte) bool {
+	u, err := update.Parse(encoded)
+	if err != nil || u.Verb != update.VerbLimit {
 		return false
 	}
-	l := parseLimit(int64(u.id))
+	l := parseLimit(int64(u.ID))
 	return l.Voter != 0 && l.Bytes >= DefaultBytes
 }
 

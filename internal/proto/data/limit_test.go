@@ -5,6 +5,8 @@ package data
 import (
 	"fmt"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 // The state knows whose default its limit is. It takes no setting for a default.
@@ -39,7 +41,7 @@ func TestHistoryLimit(t *testing.T) {
 		{3, raised, 512<<20 - 2},
 	} {
 		s := New(1)
-		s.Apply(AppendRules(nil, r.rules))
+		s.Apply(update.AppendRules(nil, r.rules))
 		s.Apply(r.limit.Append(nil))
 		if s.historyLimit() != r.want {
 			t.Errorf("LIMIT: rules %d, %+v: the history has %d bytes, want %d",
@@ -51,15 +53,15 @@ func TestHistoryLimit(t *testing.T) {
 // Limits and reservations beyond 32 bits count alike on all systems. Run this test with GOARCH=386, too.
 func TestSizesBeyond32Bits(t *testing.T) {
 	c := withStore(DefaultBytes)
-	c.s.Apply(AppendRules(nil, Rules))
+	c.s.Apply(update.AppendRules(nil, Rules))
 	c.s.Apply(Setting(8 << 30).Append(nil))
 	step := &ExactStep{Do: ExactBegin, ID: 1, Size: 5 << 30, Revision: 2}
-	outcome, why := c.s.ExactObstacle(StoreSpace, step)
-	if outcome != Done {
+	outcome, why := c.s.ExactObstacle(update.StoreSpace, step)
+	if outcome != update.Done {
 		t.Fatalf("LIMIT: 5 GiB do not fit into 8 GiB: %s", why)
 	}
 	before := c.s.bytes
-	c.s.beginExact(StoreSpace, step)
+	c.s.beginExact(update.StoreSpace, step)
 	c.s.Apply(nil)
 	s, err := Restore(c.s.Snapshot(), nil)
 	if err != nil {

@@ -2,7 +2,11 @@
 
 package data
 
-import "strings"
+import (
+	"strings"
+
+	"evensong/internal/proto/update"
+)
 
 // A lock is a map with an entry for its holder, and one for each waiter. The state counts them as they change, so that
 // metrics need not read the data. The counts are no part of a snapshot.
@@ -16,8 +20,8 @@ type Locks struct {
 // Locks returns the number of locks that programs hold, and of the programs' requests that wait for one.
 func (s *State) Locks() Locks { return s.locks }
 
-func newObject(name string, kind Kind) *object {
-	return &object{name: name, kind: kind, isLock: kind == Map && strings.HasPrefix(name, LockPrefix)}
+func newObject(name string, kind update.Kind) *object {
+	return &object{name: name, kind: kind, isLock: kind == update.Map && strings.HasPrefix(name, update.LockPrefix)}
 }
 
 // add adds a lock with so many entries. With sign -1, it removes the lock.

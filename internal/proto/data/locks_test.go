@@ -2,7 +2,11 @@
 
 package data
 
-import "testing"
+import (
+	"testing"
+
+	"evensong/internal/proto/update"
+)
 
 // The counts follow each way in which an entry of a lock begins and ends, and a snapshot restores them.
 func TestLocks(t *testing.T) {
@@ -21,8 +25,8 @@ func TestLocks(t *testing.T) {
 		{func() { c.transact(nil, putEphemeral("lock:x", "c")) }, Locks{2, 2}},
 		{func() { c.Space = "other"; c.transact(nil, putEphemeral("lock:x", "c")) }, Locks{3, 2}},
 		{func() { s.Apply(b.next("lock:x").AppendDelete(nil, "b")) }, Locks{3, 1}},
-		{func() { s.Apply(AppendLeave(nil, a.Client)) }, Locks{2, 0}},
-		{func() { s.Apply(AppendBegin(nil, 2000)) }, Locks{}},
+		{func() { s.Apply(update.AppendLeave(nil, a.Client)) }, Locks{2, 0}},
+		{func() { s.Apply(update.AppendBegin(nil, 2000)) }, Locks{}},
 	} {
 		step.do()
 		restored, err := Restore(s.Snapshot(), nil)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -23,7 +24,7 @@ type model struct {
 	rules   uint64
 	clock   uint64
 	spaces  map[string]modelSpace
-	clients map[Registration]*modelClient
+	clients map[update.Registration]*modelClient
 	kept    map[uint64]uint64       // by owner
 	imports map[string]*modelImport // by space
 }
@@ -31,7 +32,7 @@ type model struct {
 type modelSpace map[string]*modelObject
 
 type modelObject struct {
-	kind    Kind
+	kind    update.Kind
 	count   int64
 	version uint64
 	entries map[string]modelEntry
@@ -40,7 +41,7 @@ type modelObject struct {
 type modelEntry struct {
 	value   string
 	version uint64
-	client  Registration
+	client  update.Registration
 	ends    uint64 // by the clock; zero: never
 }
 
@@ -57,7 +58,7 @@ func (sp modelSpace) clone() modelSpace {
 func (sp modelSpace) size(name string) int {
 	n, counters := 0, 0
 	for object, o := range sp {
-		if o.kind == Counter { // all of them have one object
+		if o.kind == update.Counter { // all of them have one object
 			n += entryCost + len(object) + 8
 			counters = objectCost
 			continue
@@ -85,7 +86,7 @@ func (m *model) boundedSize(sp modelSpace, name string) int {
 		return sp.size(name)
 	}
 	sp = maps.Clone(sp)
-	maps.DeleteFunc(sp, func(_ string, o *modelObject) bool { return o.kind == Log })
+	maps.DeleteFunc(sp, func(_ string, o *modelObject) bool { return o.kind == update.Log })
 	return max(sp.size(name), spaceCost+len(name))
 }
 
@@ -98,61 +99,67 @@ func (m *model) tidy() {
 	}
 }
 
-func (m *model) transact(client Registration, name string, checks []Check, writes []Write) Outcome {
+func (m *model) transact(
+	client update.Registration, name string, checks []update.Check, writes []update.Write,
+) update.Outcome {
 	sp := m.spaces[name].clone()
-	if m.rules >= 2 && slices.ContainsFunc(writes, func(w Write) bool { return sp.refuses(client, w) }) {
-		return Refused
+	if m.rules >= 2 && slices.ContainsFunc(writes, func(w update.Write) bool { return sp.refuses(client, w) }) {
+		return update.Refused
 	}
 	for _, c := range checks {
 		o := sp[c.Object]
 		switch {
 		case o == nil && c.Version == 0:
 		case o == nil:
-			return Conflict
+			return update.Conflict
 		case o.kind != c.Kind:
-			return WrongKind
-		case c.Kind == Counter && o.version != c.Version, c.Kind != Counter && o.entries[c.Key].version != c.Version:
-			return Conflict
+			return update.WrongKind
+		case c.Kind == update.Counter && o.version != c.Version, c.Kind != update.Counter &&
+			o.entries[c.Key].version != c.Version:
+			return update.Conflict
 		}
 	}
 	for _, w := range writes {
-		if w.Do > WriteTrim && m.rules < 2 || (w.Do == WriteDeleteRange || w.Do == WriteBreak) && len(writes) > 1 {
-			return Invalid
+		standsAlone := w.Do == update.WriteDeleteRange || w.Do == update.WriteBreak
+		if (w.Do > update.WriteTrim && m.rules < 2) || (standsAlone && len(writes) > 1) {
+			return update.Invalid
 		}
 		if w.Object == "" {
 			clear(sp)
 		}
 		o := sp[w.Object]
 		if o == nil {
-			if w.Do == WriteDelete || w.Do == WriteTrim || w.Do == WriteDeleteRange || w.Do == WriteBreak {
+			if w.Do == update.WriteDelete || w.Do == update.WriteTrim || w.Do == update.WriteDeleteRange ||
+				w.Do == update.WriteBreak {
 				continue
 			}
 			o = &modelObject{kind: w.Kind, entries: map[string]modelEntry{}}
 			sp[w.Object] = o
 		}
-		if w.Do == WriteAppend {
+		if w.Do == update.WriteAppend {
 			w.Key = fmt.Sprintf("%016x", m.at)
 		}
 		if o.kind != w.Kind {
-			return WrongKind
+			return update.WrongKind
 		}
-		if o.version == m.at || w.Do != WriteTrim && w.Do != WriteBreak && o.entries[w.Key].version == m.at {
-			return Invalid
+		if o.version == m.at || (w.Do != update.WriteTrim && w.Do != update.WriteBreak &&
+			o.entries[w.Key].version == m.at) {
+			return update.Invalid
 		}
 		switch w.Do {
-		case WriteAdd:
+		case update.WriteAdd:
 			o.count, o.version = o.count+w.Delta, m.at
-		case WriteDelete:
+		case update.WriteDelete:
 			delete(o.entries, w.Key)
-		case WriteTrim:
+		case update.WriteTrim:
 			maps.DeleteFunc(o.entries, func(key string, _ modelEntry) bool { return w.Key <= key && key < w.End })
-		case WriteEphemeral:
+		case update.WriteEphemeral:
 			o.entries[w.Key] = modelEntry{string(w.Value), m.at, client, 0}
-		case WriteExpiring:
+		case update.WriteExpiring:
 			o.entries[w.Key] = modelEntry{string(w.Value), m.at, 0, m.begun() + uint64(w.TTL.Milliseconds())}
-		case WriteDeleteRange:
+		case update.WriteDeleteRange:
 			maps.DeleteFunc(o.entries, func(key string, _ modelEntry) bool { return inRange(key, w.Key, w.End) })
-		case WriteBreak:
+		case update.WriteBreak:
 			if e := o.entries[w.Key]; e.client != 0 {
 				o.entries[fmt.Sprintf("!broken/%x", e.version)] = modelEntry{e.value, e.version, 0, m.begun() + 3300}
 				delete(o.entries, w.Key)
@@ -161,13 +168,13 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 			o.entries[w.Key] = modelEntry{string(w.Value), m.at, 0, 0}
 		}
 	}
-	reserve := m.rules >= 2 && !slices.ContainsFunc(writes, func(w Write) bool {
-		return !slices.Contains([]WriteVerb{WriteDelete, WriteTrim, WriteBreak}, w.Do) &&
-			(w.Do != WriteEphemeral || w.Kind != Map || w.Object != modelLock)
+	reserve := m.rules >= 2 && !slices.ContainsFunc(writes, func(w update.Write) bool {
+		return !slices.Contains([]update.WriteVerb{update.WriteDelete, update.WriteTrim, update.WriteBreak}, w.Do) &&
+			(w.Do != update.WriteEphemeral || w.Kind != update.Map || w.Object != modelLock)
 	})
 	n := m.boundedSize(sp, name)
 	if n > m.room && n > m.boundedSize(m.spaces[name], name) && !reserve {
-		return Full
+		return update.Full
 	}
 	anyEphemeral := m.ephemerals(client) > 0
 	m.spaces[name] = sp
@@ -176,7 +183,7 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 		c.owner, c.since = cmp.Or(c.owner, uint64(client)), m.at
 		m.kept[c.owner] = m.at
 	}
-	return Done
+	return update.Done
 }
 
 // modelLock is the only roster of the test.
@@ -185,21 +192,22 @@ const modelLock = "lock:l"
 func inRange(key, from, end string) bool { return from <= key && (end == "" || key < end) }
 
 // refuses reports whether a write would disturb a lock or a state machine.
-func (sp modelSpace) refuses(client Registration, w Write) bool {
-	if w.Object == modelLock && (w.Do == WritePut || w.Do == WriteExpiring) {
+func (sp modelSpace) refuses(client update.Registration, w update.Write) bool {
+	if w.Object == modelLock && (w.Do == update.WritePut || w.Do == update.WriteExpiring) {
 		return true
 	}
 	for name, o := range sp {
-		if w.Object == "" && o.kind == Log {
+		if w.Object == "" && o.kind == update.Log {
 			return true
 		}
-		if name != modelLock || w.Object != "" && w.Object != name || w.Do == WriteBreak {
+		if name != modelLock || (w.Object != "" && w.Object != name) || w.Do == update.WriteBreak {
 			continue
 		}
 		for key, e := range o.entries {
 			held := e.client != 0 || e.ends != 0
-			if held && (w.Do == WriteDeleteRange && inRange(key, w.Key, w.End) ||
-				w.Do != WriteDeleteRange && key == w.Key && e.client != client) {
+			isInRange := w.Do == update.WriteDeleteRange && inRange(key, w.Key, w.End)
+			isForeign := w.Do != update.WriteDeleteRange && key == w.Key && e.client != client
+			if held && (isInRange || isForeign) {
 				return true
 			}
 		}
@@ -238,7 +246,7 @@ func (m *model) tick(seen uint64) {
 	m.tidy()
 }
 
-func (m *model) endSession(client Registration) {
+func (m *model) endSession(client update.Registration) {
 	for _, sp := range m.spaces {
 		for _, o := range sp {
 			maps.DeleteFunc(o.entries, func(_ string, e modelEntry) bool { return e.client == client })
@@ -261,7 +269,7 @@ func (m *model) forget(owner uint64) {
 	delete(m.kept, owner)
 }
 
-func (m *model) ephemerals(client Registration) (n int) {
+func (m *model) ephemerals(client update.Registration) (n int) {
 	for _, sp := range m.spaces {
 		for _, o := range sp {
 			for _, e := range o.entries {
@@ -307,7 +315,7 @@ func show(s *State) string {
 		fmt.Fprintf(&b, "%s: %d bytes\n", name, s.Size(name))
 		s.Objects(name, "", func(object string) bool {
 			kind := s.Kind(name, object)
-			if kind == Counter {
+			if kind == update.Counter {
 				v, version := s.Value(name, object, "")
 				fmt.Fprintf(&b, " %s: %v %d@%d\n", object, kind, count(v), version)
 				return true
@@ -327,7 +335,7 @@ func show(s *State) string {
 		owner, since, ephemerals, _ := s.Session(row)
 		fmt.Fprintf(&b, "%x at %d since %d, %d ephemerals\n", row, owner, since, ephemerals)
 	}
-	s.Owners(func(owner Owner, aliveAt uint64) bool {
+	s.Owners(func(owner update.Owner, aliveAt uint64) bool {
 		fmt.Fprintf(&b, "owner %d kept %d\n", owner, aliveAt)
 		return true
 	})
@@ -341,7 +349,7 @@ func (c copies) apply(changes []Change, at uint64) error {
 	for _, x := range changes {
 		k := [3]string{x.Space, x.Object, string(x.Key)}
 		switch {
-		case x.Version != at && !strings.HasPrefix(k[2], BrokenPrefix):
+		case x.Version != at && !strings.HasPrefix(k[2], update.BrokenPrefix):
 			return fmt.Errorf("a change of %v has version %d in update %d", k, x.Version, at)
 		case x.End != nil:
 			maps.DeleteFunc(c, func(o [3]string, _ string) bool {
@@ -368,7 +376,7 @@ func (c copies) compare(m *model) error {
 	n := 0
 	for space, sp := range m.spaces {
 		for name, o := range sp {
-			if o.kind == Counter {
+			if o.kind == update.Counter {
 				n++
 				if got, want := c[[3]string{space, name, ""}], string(binary.BigEndian.AppendUint64(nil, uint64(o.count))); got != want {
 					return fmt.Errorf("a copy of the counter %s has %x, want %x", name, got, want)
@@ -390,38 +398,38 @@ func (c copies) compare(m *model) error {
 
 // modelTest applies random updates to a state and to the model.
 type modelTest struct {
-	forecast Forecast
+	forecast update.Forecast
 	missed   error // by the forecast
 
 	r       *rand.Rand
 	s       *State
 	m       *model
 	c       copies
-	numbers map[Registration]uint64
-	ended   map[Outcome]int
+	numbers map[update.Registration]uint64
+	ended   map[update.Outcome]int
 
 	imported int // exact imports that have committed
 }
 
-func (w *modelTest) transaction() (checks []Check, writes []Write) {
+func (w *modelTest) transaction() (checks []update.Check, writes []update.Write) {
 	r := w.r
 	key := func() string { return string(rune('a' + r.IntN(8))) }
-	object := func(kind Kind) string {
+	object := func(kind update.Kind) string {
 		if r.IntN(40) == 0 {
-			kind = Counter
+			kind = update.Counter
 		}
 		return fmt.Sprint(kind, r.IntN(2))
 	}
 	for range r.IntN(3) {
-		c := Check{Kind: Map + Kind(r.IntN(2)), Key: key()}
+		c := update.Check{Kind: update.Map + update.Kind(r.IntN(2)), Key: key()}
 		if r.IntN(4) == 0 {
-			c.Kind, c.Key = Counter, ""
+			c.Kind, c.Key = update.Counter, ""
 		}
 		c.Object = object(c.Kind)
 		for _, sp := range w.m.spaces { // often the right version
 			if o := sp[c.Object]; o != nil && r.IntN(3) > 0 {
 				c.Version = o.entries[c.Key].version
-				if c.Kind == Counter {
+				if c.Kind == update.Counter {
 					c.Version = o.version
 				}
 			}
@@ -429,33 +437,39 @@ func (w *modelTest) transaction() (checks []Check, writes []Write) {
 		checks = append(checks, c)
 	}
 	for range 1 + r.IntN(5) {
-		x := Write{Do: WriteVerb(1 + r.IntN(6)), Kind: Map + Kind(r.IntN(2)), Key: key(), Value: []byte(strings.Repeat(key(), r.IntN(30)))}
+		x := update.Write{Do: update.WriteVerb(1 + r.IntN(6)), Kind: update.Map + update.Kind(r.IntN(2)), Key: key(),
+			Value: []byte(strings.Repeat(key(), r.IntN(30)))}
 		switch x.Do {
-		case WriteAdd:
-			x.Kind, x.Key, x.Delta = Counter, "", r.Int64N(100)
-		case WriteAppend:
-			x.Kind, x.Key = Log, ""
-		case WriteTrim:
-			x.Kind, x.End = Log, cmp.Or(strings.Repeat(key(), r.IntN(2)), fmt.Sprintf("%016x", r.Uint64N(w.m.at+1)))
+		case update.WriteAdd:
+			x.Kind = update.Counter
+			x.Key = ""
+			x.Delta = r.Int64N(100)
+		case update.WriteAppend:
+			x.Kind, x.Key = update.Log, ""
+		case update.WriteTrim:
+			x.Kind, x.End = update.Log, cmp.Or(strings.Repeat(key(), r.IntN(2)),
+				fmt.Sprintf("%016x", r.Uint64N(w.m.at+1)))
 			if r.IntN(2) == 0 {
 				x.Key = ""
 			}
 		default:
 		}
 		x.Object = object(x.Kind)
-		if x.Kind == Map && r.IntN(20) < 1+10*int(min(w.m.rules, 2)-1) {
+		if x.Kind == update.Map && r.IntN(20) < 1+10*int(min(w.m.rules, 2)-1) {
 			w.vary(&x)
 		}
 		writes = append(writes, x)
 	}
-	if i := slices.IndexFunc(writes, func(x Write) bool { return x.Do == WriteBreak }); i >= 0 && r.IntN(4) > 0 {
+	if i := slices.IndexFunc(writes, func(x update.Write) bool { return x.Do == update.WriteBreak }); i >= 0 &&
+		r.IntN(4) > 0 {
 		return checks, writes[i : i+1]
 	}
 	if r.IntN(15) == 0 {
-		x := Write{Do: WriteDeleteRange, Kind: Map, Object: object(Map), Key: key()[:r.IntN(2)], End: key()[:r.IntN(2)]}
+		x := update.Write{Do: update.WriteDeleteRange, Kind: update.Map, Object: object(update.Map),
+			Key: key()[:r.IntN(2)], End: key()[:r.IntN(2)]}
 		x.Object = []string{x.Object, x.Object, modelLock, ""}[r.IntN(4)]
 		if x.Object == "" {
-			x = DeleteSpace()
+			x = update.DeleteSpace()
 		}
 		writes = append(writes[:r.IntN(10)/9], x)
 	}
@@ -463,16 +477,17 @@ func (w *modelTest) transaction() (checks []Check, writes []Write) {
 }
 
 // vary gives a write of a map a time to live, or turns it to a lock.
-func (w *modelTest) vary(x *Write) {
+func (w *modelTest) vary(x *update.Write) {
 	switch w.r.IntN(12) {
 	case 0:
-		x.Object, x.Do = modelLock, WriteBreak
+		x.Object, x.Do = modelLock, update.WriteBreak
 	case 1:
-		x.Object, x.Do = modelLock, []WriteVerb{WriteRestore, WriteExpiring, WritePut, WriteDelete}[w.r.IntN(4)]
+		x.Object, x.Do = modelLock, []update.WriteVerb{update.WriteRestore, update.WriteExpiring, update.WritePut,
+			update.WriteDelete}[w.r.IntN(4)]
 	case 2, 3:
-		x.Object, x.Do = modelLock, WriteEphemeral
+		x.Object, x.Do = modelLock, update.WriteEphemeral
 	default:
-		x.Do = WriteExpiring
+		x.Do = update.WriteExpiring
 	}
 	x.TTL = time.Duration(1+w.r.IntN(8000)) * time.Millisecond
 }
@@ -484,7 +499,7 @@ func (w *modelTest) step() error {
 	clients := slices.Sorted(maps.Keys(m.clients))
 	owner := 1 + r.Uint64N(3)
 	if len(clients) == 0 || r.IntN(50) == 0 {
-		a := w.apply(AppendRegister(nil, r.Uint64()))
+		a := w.apply(update.AppendRegister(nil, r.Uint64()))
 		m.clients[a.Client] = &modelClient{}
 		return w.c.apply(a.Changes, m.at)
 	}
@@ -496,28 +511,28 @@ func (w *modelTest) step() error {
 	var a Applied
 	switch r.IntN(20) {
 	case 0:
-		a = w.apply(AppendLeave(nil, row))
+		a = w.apply(update.AppendLeave(nil, row))
 		m.endSession(row)
 		delete(m.clients, row)
 	case 1, 2:
-		a = w.apply(AppendAttach(nil, row, Owner(owner)))
+		a = w.apply(update.AppendAttach(nil, row, update.Owner(owner)))
 		old := c.owner
 		c.owner, c.since, m.kept[owner] = owner, m.at, m.at
 		m.forget(old)
 	case 3:
-		a = w.apply(AppendKeepalive(nil, Owner(owner), 5))
+		a = w.apply(update.AppendKeepalive(nil, update.Owner(owner), 5))
 		if m.kept[owner] != 0 {
 			m.kept[owner] = m.at
 		}
 	case 4:
 		since := c.since + r.Uint64N(2)
-		a = w.apply(AppendPart(nil, row, since))
+		a = w.apply(update.AppendPart(nil, row, since))
 		if since == c.since {
 			m.endSession(row)
 		}
 	case 5:
 		aliveAt := m.kept[owner] + r.Uint64N(3) - 1
-		a = w.apply(AppendLost(nil, Owner(owner), aliveAt))
+		a = w.apply(update.AppendLost(nil, update.Owner(owner), aliveAt))
 		if m.kept[owner] != 0 && m.kept[owner] <= aliveAt {
 			for id, c := range m.clients {
 				if c.owner == owner {
@@ -532,18 +547,19 @@ func (w *modelTest) step() error {
 	default:
 		checks, writes := w.transaction()
 		w.numbers[row]++
-		o := Operation{Client: row, Number: w.numbers[row], Confirmed: w.numbers[row] - 1, Space: fmt.Sprint("s", r.IntN(2))}
+		o := update.Operation{Client: row, Number: w.numbers[row], Confirmed: w.numbers[row] - 1, Space: fmt.Sprint("s", r.IntN(2))}
 		u := o.AppendTransact(nil, checks, writes)
-		if writes[0].Do <= WriteTrim && (writes[0].Object != modelLock || writes[0].Do != WriteEphemeral) &&
+		if writes[0].Do <= update.WriteTrim &&
+			(writes[0].Object != modelLock || writes[0].Do != update.WriteEphemeral) &&
 			r.IntN(4) == 0 { // the older form of the same update
 			o.Object, checks, writes = writes[0].Object, nil, writes[:1]
 			switch x := &writes[0]; x.Do {
-			case WritePut:
-				x.Kind, u = Map, o.AppendPut(nil, x.Key, x.Value)
-			case WriteDelete:
-				x.Kind, u = Map, o.AppendDelete(nil, x.Key)
+			case update.WritePut:
+				x.Kind, u = update.Map, o.AppendPut(nil, x.Key, x.Value)
+			case update.WriteDelete:
+				x.Kind, u = update.Map, o.AppendDelete(nil, x.Key)
 			default:
-				*x = Write{Do: WriteAdd, Kind: Counter, Object: x.Object, Delta: x.Delta}
+				*x = update.Write{Do: update.WriteAdd, Kind: update.Counter, Object: x.Object, Delta: x.Delta}
 				u = o.AppendAdd(nil, x.Delta)
 			}
 		}
@@ -553,7 +569,7 @@ func (w *modelTest) step() error {
 		if a.Unlisted != nil {
 			w.c.copyAgain(w.s, a.Unlisted)
 		}
-		if a.Answer.Outcome != want || len(a.Changes) > 0 && want != Done {
+		if a.Answer.Outcome != want || (len(a.Changes) > 0 && want != update.Done) {
 			return fmt.Errorf("%v with %d changes, want %v: %+v %+v", a.Answer.Outcome, len(a.Changes), want, checks, writes)
 		}
 		if again := w.s.Answer(row, o.Number); again.Outcome != want || again.Version != a.Answer.Version {
@@ -584,17 +600,17 @@ func (w *modelTest) list() error {
 // TestModel compares the state after random updates, snapshots and restores with a plain model, and with copies that
 // learn only the changes.
 func TestModel(t *testing.T) {
-	runs, ended := 0, map[Outcome]int{}
+	runs, ended := 0, map[update.Outcome]int{}
 	for seed := range testseed.Of(t, 5, 20) {
 		runs++
 		w := &modelTest{
-			r: rand.New(rand.NewPCG(seed, 1)), s: New(1000), c: copies{}, numbers: map[Registration]uint64{}, ended: ended,
-			m: &model{room: 2000 + int(seed%3)*1500, spaces: map[string]modelSpace{}, clients: map[Registration]*modelClient{}, kept: map[uint64]uint64{}},
+			r: rand.New(rand.NewPCG(seed, 1)), s: New(1000), c: copies{}, numbers: map[update.Registration]uint64{}, ended: ended,
+			m: &model{room: 2000 + int(seed%3)*1500, spaces: map[string]modelSpace{}, clients: map[update.Registration]*modelClient{}, kept: map[uint64]uint64{}},
 		}
 		w.m.at = 1
 		w.m.rules = []uint64{1, 2, 3, 2}[seed%4]
 		w.m.imports = map[string]*modelImport{}
-		w.s.Apply(AppendRules(nil, w.m.rules))
+		w.s.Apply(update.AppendRules(nil, w.m.rules))
 		w.s.spaceLimit, w.s.listedLimit = w.m.room, 3*listedCost
 		for step := range 800 {
 			if step == 600 {
@@ -622,7 +638,8 @@ func TestModel(t *testing.T) {
 			w.s = s
 		}
 	}
-	for _, o := range []Outcome{Done, Conflict, Full, WrongKind, Invalid, Refused} {
+	for _, o := range []update.Outcome{update.Done, update.Conflict, update.Full, update.WrongKind, update.Invalid,
+		update.Refused} {
 		if testseed.Several() && ended[o] < 50*runs/20 {
 			t.Errorf("%d transactions ended with %v", ended[o], o)
 		}
@@ -636,5 +653,5 @@ func (w *modelTest) upgrade(t *testing.T, seed uint64) {
 	}
 	w.m.at++
 	w.m.rules = 5
-	w.s.Apply(AppendRules(nil, 5))
+	w.s.Apply(update.AppendRules(nil, 5))
 }

@@ -5,22 +5,9 @@ package data
 import (
 	"encoding/binary"
 	"fmt"
+
+	"evensong/internal/proto/update"
 )
-
-// Kind is the kind of an object.
-type Kind uint8
-
-const (
-	// Counter is a number.
-	Counter Kind = iota + 1
-	// Map has a value for each key.
-	Map
-	// Log is stored like a map. Programs append to it, and trim it: it has the operations of their own state machines.
-	Log
-)
-
-// String is the kind as users read it.
-func (k Kind) String() string { return [...]string{"", "counter", "map", "state machine"}[k] }
 
 // space is a space: package replicated opens it by its name.
 type space struct {
@@ -42,7 +29,7 @@ type space struct {
 type object struct {
 	space   *space
 	name    string
-	kind    Kind
+	kind    update.Kind
 	isLock  bool
 	counted int32  // entries of a lock, as State.locks has them
 	frozen  string // why it takes no more operations
@@ -61,8 +48,8 @@ func (sp *space) add(o *object) {
 func (sp *space) cost() int { return spaceCost + len(sp.name) }
 
 // is reports whether this is the map or log with a name.
-func (o *object) is(kind Kind, name []byte) bool {
-	return o.kind == kind && kind != Counter && o.name == string(name)
+func (o *object) is(kind update.Kind, name []byte) bool {
+	return o.kind == kind && kind != update.Counter && o.name == string(name)
 }
 
 func (o *object) cost() int { return objectCost + len(o.name) }
@@ -75,7 +62,7 @@ func (o *object) isEmpty() bool { return o.entries.count == 0 && o.frozen == "" 
 
 // find returns the object for an operation of a kind, or an object of another kind with that name; nil: there is none.
 // Readers pass kind zero.
-func (sp *space) find(name []byte, kind Kind) *object {
+func (sp *space) find(name []byte, kind update.Kind) *object {
 	if sp == nil {
 		return nil
 	}
@@ -83,7 +70,7 @@ func (sp *space) find(name []byte, kind Kind) *object {
 		return o
 	}
 	switch c := sp.objects[""]; {
-	case c == nil || kind == Counter:
+	case c == nil || kind == update.Counter:
 		return c
 	case c.frozen != "" && kind != 0: // the daemons may have different entries there
 		return nil
@@ -94,8 +81,8 @@ func (sp *space) find(name []byte, kind Kind) *object {
 }
 
 // keyIn returns the key that an operation uses in an object of a kind.
-func keyIn(kind Kind, object, key []byte) []byte {
-	if kind == Counter {
+func keyIn(kind update.Kind, object, key []byte) []byte {
+	if kind == update.Counter {
 		return object
 	}
 	return key

@@ -2,7 +2,10 @@
 
 package data
 
-import "evensong/internal/proto/binfmt"
+import (
+	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
+)
 
 // Even with a hint, a put into a large map waits for memory three times: for the bucket, for the leaf's list of ends,
 // and for the entry. A processor can wait for many loads at once. So Preload reads that memory for several keys
@@ -32,16 +35,16 @@ func (s *State) Preload(updates [][]byte) (n int) {
 // appendKeys appends the keys that an update writes in an object, as far as the capacity of the list allows.
 func appendKeys(keys [][]byte, encoded []byte, object string) [][]byte {
 	r := binfmt.Reader{Rest: encoded}
-	v, name := readHead(&r)
-	if v == verbPut && string(name) == object {
+	v, name := update.ReadHead(&r)
+	if v == update.VerbPut && string(name) == object {
 		return append(keys, r.Take(int(r.Uint16())))
 	}
-	if v == verbTransact {
-		for range min(int(skipChecks(&r)), cap(keys)-len(keys)) {
-			var w write
-			w.read(&r)
-			if string(w.object) == object {
-				keys = append(keys, w.key)
+	if v == update.VerbTransact {
+		for range min(int(update.SkipChecks(&r)), cap(keys)-len(keys)) {
+			var w update.ParsedWrite
+			w.Read(&r)
+			if string(w.Object) == object {
+				keys = append(keys, w.Key)
 			}
 		}
 	}

@@ -5,6 +5,8 @@ package data
 import (
 	"bytes"
 	"slices"
+
+	"evensong/internal/proto/update"
 )
 
 // A Range is the keys of a map from From up to End, without End. An empty End is no end. Without an Object, the range
@@ -13,27 +15,6 @@ type Range struct {
 	Space, Object string
 	From, End     string
 }
-
-// PrefixEnd returns the end of the range of all keys that begin with a prefix.
-func PrefixEnd(prefix string) string {
-	end := []byte(prefix)
-	for len(end) > 0 && end[len(end)-1] == 0xff {
-		end = end[:len(end)-1]
-	}
-	if len(end) > 0 {
-		end[len(end)-1]++
-	}
-	return string(end)
-}
-
-// DeletePrefix returns the write that deletes the keys of a map that begin with a prefix. The empty prefix deletes the
-// map.
-func DeletePrefix(name, prefix string) Write {
-	return Write{Do: WriteDeleteRange, Kind: Map, Object: name, Key: prefix, End: PrefixEnd(prefix)}
-}
-
-// DeleteSpace returns the write that deletes all maps and counters of a space.
-func DeleteSpace() Write { return Write{Do: WriteDeleteRange, Kind: Map} }
 
 func (r *Range) contains(object, key []byte) bool {
 	return r.Object == "" || r.Object == string(object) && r.From <= string(key) && r.endsAfter(key)
@@ -47,8 +28,8 @@ func (r *Range) scan(o *object, yield func(entry) bool) {
 }
 
 // rangeOf returns the range of a WriteDeleteRange.
-func rangeOf(u *update, w *write) *Range {
-	return &Range{Space: string(u.space), Object: string(w.object), From: string(w.key), End: string(w.end)}
+func rangeOf(u *update.Parsed, w *update.ParsedWrite) *Range {
+	return &Range{Space: string(u.Space), Object: string(w.Object), From: string(w.Key), End: string(w.End)}
 }
 
 // objectsIn returns the objects that have a part of a range, in their order.
@@ -82,10 +63,10 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 	objects := s.objectsIn(r)
 	for _, o := range objects {
 		if o.frozen != "" {
-			return Answer{Outcome: Frozen, Value: o.whyFrozen()}
+			return Answer{Outcome: update.Frozen, Value: o.whyFrozen()}
 		}
-		if r.Object != "" && o.kind != Map {
-			return Answer{Outcome: WrongKind}
+		if r.Object != "" && o.kind != update.Map {
+			return Answer{Outcome: update.WrongKind}
 		}
 	}
 	count, listed, leased := 0, 0, 0
@@ -117,12 +98,12 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 		s.dropIfEmpty(o)
 	}
 	*present = nil
-	if s.store != nil && r.Space == StoreSpace && r.Object == "" { // granted leases have outlasted their entries
+	if s.store != nil && r.Space == update.StoreSpace && r.Object == "" { // granted leases have outlasted their entries
 		for _, id := range s.Leases() {
 			s.endLease(s.store.keys.space, leaseID(id))
 		}
 	}
-	return Answer{Outcome: Done, Value: encodeCount(int64(count))}
+	return Answer{Outcome: update.Done, Value: encodeCount(int64(count))}
 }
 
 // deleteEach deletes the entries of an object that are in a range, with a change for each.

@@ -2,6 +2,8 @@
 
 package data
 
+import "evensong/internal/proto/update"
+
 // named returns the object with a name, or the object that has the counter with this name; nil: there is none.
 func (s *State) named(space, name string) *object {
 	if name == "" {
@@ -28,7 +30,7 @@ func (s *State) Scan(space, object, from string, yield func(key, value []byte, v
 
 // ScanLasting is Scan without the entries that end with the session of a client, or stand in for such an entry.
 func (s *State) ScanLasting(space, object, from string, yield func(key, value []byte, version uint64) bool) {
-	roster := IsRoster(object)
+	roster := update.IsRoster(object)
 	s.scan(space, object, from, func(e entry) bool {
 		return e.client != 0 || roster && e.lease != 0 || yield(e.key, e.value, e.version)
 	})
@@ -37,7 +39,7 @@ func (s *State) ScanLasting(space, object, from string, yield func(key, value []
 // IsPermanent reports whether a map has an entry that only a write can end.
 func (s *State) IsPermanent(space, object, key string) bool {
 	o := s.named(space, object)
-	if o == nil || o.kind != Map {
+	if o == nil || o.kind != update.Map {
 		return false
 	}
 	e := o.entries.get(o.entries.find([]byte(key)))
@@ -47,7 +49,7 @@ func (s *State) IsPermanent(space, object, key string) bool {
 func (s *State) scan(space, object, from string, yield func(entry) bool) {
 	switch o := s.named(space, object); {
 	case o == nil:
-	case o.kind != Counter:
+	case o.kind != update.Counter:
 		o.entries.from([]byte(from), yield)
 	case from == "":
 		v, version := s.Value(space, object, "")
@@ -56,7 +58,7 @@ func (s *State) scan(space, object, from string, yield func(entry) bool) {
 }
 
 // Kind returns the kind of an object; zero if there is none.
-func (s *State) Kind(space, object string) Kind {
+func (s *State) Kind(space, object string) update.Kind {
 	if o := s.named(space, object); o != nil {
 		return o.kind
 	}
@@ -65,7 +67,7 @@ func (s *State) Kind(space, object string) Kind {
 
 // Len returns the number of keys of a map or a log.
 func (s *State) Len(space, object string) int {
-	if o := s.named(space, object); o != nil && o.kind != Counter {
+	if o := s.named(space, object); o != nil && o.kind != update.Counter {
 		return o.entries.count
 	}
 	return 0

@@ -2,7 +2,11 @@
 
 package data
 
-import "time"
+import (
+	"time"
+
+	"evensong/internal/proto/update"
+)
 
 // With rules 5, the log bounds the read leases of daemons. A daemon that restarts has forgotten these leases, and waits
 // for the bound instead. Package replica needs the bound before the state has applied the log, so it follows the
@@ -17,49 +21,41 @@ const (
 
 // ReadBound bounds the read leases. It is zero before rules 5.
 type ReadBound struct {
-	Length  time.Duration // no new lease is longer
-	Longest time.Duration // no running lease is longer
-	Since   Position      // after the update that has set this bound
-}
-
-// AppendRaiseReadBound appends an update that permits read leases of some length.
-func AppendRaiseReadBound(b []byte, length time.Duration) []byte {
-	return AppendLowerReadBound(b, length, 0)
-}
-
-// AppendLowerReadBound appends an update that replaces the bound with this Since, and no other. The leases from before
-// that bound must have run out.
-func AppendLowerReadBound(b []byte, length time.Duration, since Position) []byte {
-	return appendNumbers(b, verbReadBound, uint64(length.Milliseconds()), uint64(since))
+	Length  time.Duration   // no new lease is longer
+	Longest time.Duration   // no running lease is longer
+	Since   update.Position // after the update that has set this bound
 }
 
 // ConcernsReadBound reports whether an update may change the bound.
-func ConcernsReadBound(update []byte) bool {
-	return len(update) > 0 && (verb(update[0]) == verbReadBound || verb(update[0]) == verbRules)
+func ConcernsReadBound(encoded []byte) bool {
+	return len(encoded) > 0 && (update.Verb(encoded[0]) == update.VerbReadBound ||
+		update.Verb(encoded[0]) == update.VerbRules)
 }
 
 // SetsReadBound reports whether an update raises or lowers the bound.
-func SetsReadBound(update []byte) bool { return len(update) > 0 && verb(update[0]) == verbReadBound }
+func SetsReadBound(encoded []byte) bool {
+	return len(encoded) > 0 && update.Verb(encoded[0]) == update.VerbReadBound
+}
 
 // After returns the bound after an update. end is the position after that update.
-func (b ReadBound) After(encoded []byte, end Position) ReadBound {
-	u, err := parse(encoded)
+func (b ReadBound) After(encoded []byte, end update.Position) ReadBound {
+	u, err := update.Parse(encoded)
 	if err != nil {
 		return b
 	}
 	return b.after(&u, end)
 }
 
-func (b ReadBound) after(u *update, end Position) ReadBound {
+func (b ReadBound) after(u *update.Parsed, end update.Position) ReadBound {
 	hasRules := b != ReadBound{}
-	if !hasRules && u.verb == verbRules && u.id >= 5 {
+	if !hasRules && u.Verb == update.VerbRules && u.ID >= 5 {
 		return ReadBound{MinReadLease, MinReadLease, end}
 	}
-	if !hasRules || u.verb != verbReadBound {
+	if !hasRules || u.Verb != update.VerbReadBound {
 		return b
 	}
-	length := readLeaseOf(u.id)
-	since := Position(u.version)
+	length := readLeaseOf(u.ID)
+	since := update.Position(u.Version)
 	switch {
 	case since == 0 && length > b.Length:
 		return ReadBound{length, max(length, b.Longest), end}
@@ -94,5 +90,5 @@ func (w *writer) readBound(b ReadBound) {
 }
 
 func (r *joined) readBound() ReadBound {
-	return ReadBound{readLeaseOf(r.uvarint()), readLeaseOf(r.uvarint()), Position(r.uvarint())}
+	return ReadBound{readLeaseOf(r.uvarint()), readLeaseOf(r.uvarint()), update.Position(r.uvarint())}
 }

@@ -6,6 +6,8 @@ import (
 	"math"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // The log alone gives the same bound as the snapshots of a state that is restored after each update.
@@ -17,23 +19,23 @@ func TestReadBound(t *testing.T) {
 		update []byte
 		want   ReadBound
 	}{
-		{AppendRules(nil, 4), ReadBound{}},
-		{AppendRaiseReadBound(nil, second), ReadBound{}},
-		{AppendRules(nil, 5), ReadBound{least, least, 3}},
-		{AppendRaiseReadBound(nil, 2*second), ReadBound{2 * second, 2 * second, 4}},
-		{AppendRaiseReadBound(nil, second), ReadBound{2 * second, 2 * second, 4}},
-		{AppendRules(nil, 5), ReadBound{2 * second, 2 * second, 4}},
-		{AppendLowerReadBound(nil, 0, 4), ReadBound{least, 2 * second, 7}},
-		{AppendLowerReadBound(nil, 0, 4), ReadBound{least, 2 * second, 7}},
-		{AppendRaiseReadBound(nil, second), ReadBound{second, 2 * second, 9}},
-		{AppendBegin(nil, 5001), ReadBound{second, 2 * second, 9}},
-		{AppendLowerReadBound(nil, second, 9), ReadBound{second, second, 11}},
-		{AppendRaiseReadBound(nil, 2*second)[:12], ReadBound{second, second, 11}},
-		{appendNumbers(nil, verbReadBound, math.MaxUint64, 0), ReadBound{MaxReadLease, MaxReadLease, 13}},
+		{update.AppendRules(nil, 4), ReadBound{}},
+		{update.AppendRaiseReadBound(nil, second), ReadBound{}},
+		{update.AppendRules(nil, 5), ReadBound{least, least, 3}},
+		{update.AppendRaiseReadBound(nil, 2*second), ReadBound{2 * second, 2 * second, 4}},
+		{update.AppendRaiseReadBound(nil, second), ReadBound{2 * second, 2 * second, 4}},
+		{update.AppendRules(nil, 5), ReadBound{2 * second, 2 * second, 4}},
+		{update.AppendLowerReadBound(nil, 0, 4), ReadBound{least, 2 * second, 7}},
+		{update.AppendLowerReadBound(nil, 0, 4), ReadBound{least, 2 * second, 7}},
+		{update.AppendRaiseReadBound(nil, second), ReadBound{second, 2 * second, 9}},
+		{update.AppendBegin(nil, 5001), ReadBound{second, 2 * second, 9}},
+		{update.AppendLowerReadBound(nil, second, 9), ReadBound{second, second, 11}},
+		{update.AppendRaiseReadBound(nil, 2*second)[:12], ReadBound{second, second, 11}},
+		{update.AppendNumbers(nil, update.VerbReadBound, math.MaxUint64, 0), ReadBound{MaxReadLease, MaxReadLease, 13}},
 	} {
 		s.Apply(step.update)
 		if ConcernsReadBound(step.update) {
-			bound = bound.After(step.update, Position(i+1))
+			bound = bound.After(step.update, update.Position(i+1))
 		}
 		stored := ReadBoundOf(s.Snapshot())
 		if bound != step.want || stored != step.want {

@@ -9,12 +9,14 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 // A releasedLog is a sequence of updates that a test of release 0.4.0 has applied to a new state.
 type releasedLog struct {
 	Test    string
-	Epoch   Epoch
+	Epoch   update.Epoch
 	Updates [][]byte // nil: Skip
 	Rules   uint64   // of the last state
 	Digest  string   // what replay returns in the release

@@ -5,6 +5,8 @@ package data
 import (
 	"encoding/binary"
 	"errors"
+
+	"evensong/internal/proto/update"
 )
 
 // ErrSnapshot is the error for bytes that are no snapshot.
@@ -18,7 +20,7 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 		r.left += len(p)
 	}
 	rules := r.uvarint()
-	s := New(Epoch(r.uvarint()))
+	s := New(update.Epoch(r.uvarint()))
 	s.SetProgress(progress)
 	switch s.rules = rules; {
 	case rules == 0:
@@ -42,7 +44,7 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 	}
 	s.unsummed = cursor{r.string(), r.string(), r.string()}
 	for range r.count() {
-		s.owners[Owner(r.uvarint())] = &owner{aliveAt: r.uvarint()}
+		s.owners[update.Owner(r.uvarint())] = &owner{aliveAt: r.uvarint()}
 	}
 	if !r.clients(s, true) || !r.clients(s, false) {
 		return nil, ErrSnapshot
@@ -89,13 +91,13 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 // clients reads rows of the table. holds says whether they have ephemeral entries.
 func (r *joined) clients(s *State, holds bool) bool {
 	for range r.count() {
-		c := &client{registration: Registration(r.uvarint()), id: r.uvarint(), last: r.uvarint(),
-			first: r.uvarint(), owner: Owner(r.uvarint()), since: r.uvarint()}
+		c := &client{registration: update.Registration(r.uvarint()), id: r.uvarint(), last: r.uvarint(),
+			first: r.uvarint(), owner: update.Owner(r.uvarint()), since: r.uvarint()}
 		if s.rules >= 4 {
-			c.lease = shortLeaseOf(r.uvarint())
+			c.lease = update.ShortLeaseOf(r.uvarint())
 		}
 		for range r.count() {
-			c.answers = append(c.answers, answer{outcome: Outcome(r.byte()), counter: r.byte() == 1, version: r.uvarint(), count: r.uvarint()})
+			c.answers = append(c.answers, answer{outcome: update.Outcome(r.byte()), counter: r.byte() == 1, version: r.uvarint(), count: r.uvarint()})
 		}
 		if s.table.rows[c.registration] != nil || s.table.ids[c.id] != nil || c.first == 0 || c.last-c.first+1 != uint64(len(c.answers)) {
 			return false
@@ -127,18 +129,19 @@ func (s *State) hasSessions() bool {
 
 // object reads an object into a space.
 func (r *joined) object(s *State, sp *space) bool {
-	o := newObject(r.string(), Kind(r.byte()))
-	if o.kind < Counter || o.kind > Log || (o.kind == Counter) != (o.name == "") || sp.objects[o.name] != nil {
+	o := newObject(r.string(), update.Kind(r.byte()))
+	if o.kind < update.Counter || o.kind > update.Log || (o.kind == update.Counter) != (o.name == "") ||
+		sp.objects[o.name] != nil {
 		return false
 	}
 	sp.add(o)
 	o.frozen = r.string()
 	for range r.count() {
 		e := r.entry()
-		if e.version == 0 || e.lease != 0 && (o.kind != Map || len(o.name) > MaxName) {
+		if e.version == 0 || (e.lease != 0 && (o.kind != update.Map || len(o.name) > update.MaxName)) {
 			return false
 		}
-		if (o.kind == Counter && len(e.value) != 8) || !r.add(&e) {
+		if (o.kind == update.Counter && len(e.value) != 8) || !r.add(&e) {
 			return false
 		}
 		if e.lease != 0 {
@@ -174,7 +177,7 @@ func (r *joined) entry() entry {
 	}
 	e.version = v >> 1
 	if v&1 != 0 {
-		e.client = Registration(r.uint64())
+		e.client = update.Registration(r.uint64())
 	}
 	e.value = r.take(r.count())
 	return e

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // Full data must not stop the programs that could make room. So with rules 2, the entries by which programs coordinate
@@ -41,12 +42,12 @@ func (s *State) fitsData(sp *space, n int64) bool {
 
 // admits reports whether the limits permit a transaction that has changed the size of its space by growth. A limit
 // refuses only a transaction that has added to the bytes which it bounds.
-func (s *State) admits(u *update, growth int64) bool {
+func (s *State) admits(u *update.Parsed, growth int64) bool {
 	boundedGrowth := growth - s.machineGrowth
 	if growth <= 0 && boundedGrowth <= 0 {
 		return true
 	}
-	sp := s.spaces[string(u.space)]
+	sp := s.spaces[string(u.Space)]
 	var excess int64 // above the limit of the space
 	if boundedGrowth > 0 {
 		excess = int64(sp.boundedBytes()) - s.limitOf(sp.name)
@@ -58,40 +59,40 @@ func (s *State) admits(u *update, growth int64) bool {
 		return false
 	}
 	hasReserve := excess <= ReserveBytes && s.bytes-ReserveBytes <= s.ceiling
-	return s.rules >= 2 && hasReserve && u.coordinates()
+	return s.rules >= 2 && hasReserve && coordinates(u)
 }
 
 // coordinates reports whether an update adds only entries that may use the reserve.
-func (u *update) coordinates() bool {
-	return u.addsOnly(func(w write) bool { return w.coordinates() })
+func coordinates(u *update.Parsed) bool {
+	return addsOnly(u, isCoordination)
 }
 
 // addsOnly reports whether an update is a transaction in which all writes but the deletes meet a condition.
-func (u *update) addsOnly(meets func(write) bool) bool {
-	if u.verb != verbTransact {
+func addsOnly(u *update.Parsed, meets func(update.ParsedWrite) bool) bool {
+	if u.Verb != update.VerbTransact {
 		return false
 	}
-	r := binfmt.Reader{Rest: u.value}
-	for range skipChecks(&r) {
-		var w write
-		w.read(&r)
-		if !w.do.deletes() && !meets(w) {
+	r := binfmt.Reader{Rest: u.Value}
+	for range update.SkipChecks(&r) {
+		var w update.ParsedWrite
+		w.Read(&r)
+		if !w.Do.Deletes() && !meets(w) {
 			return false
 		}
 	}
 	return true
 }
 
-// coordinates reports whether a write puts an ephemeral entry into a roster, or one that the copies of a state machine
-// keep for themselves.
-func (w *write) coordinates() bool {
-	if w.do != WriteEphemeral || len(w.key)+len(w.value) > reserveEntry {
+// isCoordination reports whether a write puts an ephemeral entry into a roster, or one that the copies of a state
+// machine keep for themselves.
+func isCoordination(w update.ParsedWrite) bool {
+	if w.Do != update.WriteEphemeral || len(w.Key)+len(w.Value) > reserveEntry {
 		return false
 	}
-	if w.kind == Log {
-		return bytes.HasPrefix(w.key, []byte("!"))
+	if w.Kind == update.Log {
+		return bytes.HasPrefix(w.Key, []byte("!"))
 	}
-	return isRoster(w.object)
+	return update.IsRosterName(w.Object)
 }
 
 // A bound is one of the limits of a space's growth.
@@ -109,7 +110,7 @@ const (
 )
 
 // tightest returns the limit that leaves the least capacity to a space's objects of a kind.
-func (s *State) tightest(space string, kind Kind) bound {
+func (s *State) tightest(space string, kind update.Kind) bound {
 	b := bound{boundOfData, s.limit - s.bytes, s.LimitInForce().Bytes}
 	free := s.limitOf(space) - int64(s.spaces[space].boundedBytes())
 	if free < b.free && !s.isExempt(kind) {
@@ -123,11 +124,11 @@ func (s *State) tightest(space string, kind Kind) bound {
 }
 
 // RoomOf returns the bytes by which the limits let the maps and counters of a space grow.
-func (s *State) RoomOf(space string) int { return clamp(max(s.tightest(space, Map).free, 0)) }
+func (s *State) RoomOf(space string) int { return clamp(max(s.tightest(space, update.Map).free, 0)) }
 
 // WhyFull names the limit that leaves a space's objects of a kind the least room, and says what to do. It explains the
 // outcome Full.
-func (s *State) WhyFull(space string, kind Kind) string {
+func (s *State) WhyFull(space string, kind update.Kind) string {
 	b := s.tightest(space, kind)
 	if b.kind == boundOfOthers {
 		return s.storeRoomText()
@@ -138,21 +139,21 @@ func (s *State) WhyFull(space string, kind Kind) string {
 	}
 	why := fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
 		"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
-	if kind == Log {
+	if kind == update.Log {
 		why += UpgradeForMachines
 	}
 	return why
 }
 
 // whyFull explains the outcome Full of an operation.
-func (s *State) whyFull(u *update) []byte {
-	kind := Map
-	if u.addsOnly(func(w write) bool { return w.kind == Log }) {
-		kind = Log
+func (s *State) whyFull(u *update.Parsed) []byte {
+	kind := update.Map
+	if addsOnly(u, func(w update.ParsedWrite) bool { return w.Kind == update.Log }) {
+		kind = update.Log
 	}
-	why := s.WhyFull(string(u.space), kind)
+	why := s.WhyFull(string(u.Space), kind)
 	switch {
-	case !u.coordinates():
+	case !coordinates(u):
 	case s.rules < 2:
 		why += ". To get a reserve for locks and elections, run: evensong data upgrade"
 	default:

@@ -2,6 +2,8 @@
 
 package data
 
+import "evensong/internal/proto/update"
+
 // A state machine keeps its log and up to two snapshots in its space, and only an operation can make its state smaller.
 // A fixed limit would stop it for good. So with rules 5, logs are exempt from the limit of their space. They count only
 // against the limit of all data, which an operator can raise.
@@ -10,7 +12,7 @@ package data
 const UpgradeForMachines = ". To exempt state machines from this limit, run: evensong data upgrade"
 
 // isExempt reports whether objects of a kind are exempt from the limit of their space.
-func (s *State) isExempt(kind Kind) bool { return kind == Log && s.rules >= 5 }
+func (s *State) isExempt(kind update.Kind) bool { return kind == update.Log && s.rules >= 5 }
 
 // boundedBytes returns the bytes that count against the limit of the space. sp may be nil.
 func (sp *space) boundedBytes() int {
@@ -33,7 +35,7 @@ func (s *State) growObject(o *object, n int) bool {
 func (s *State) exemptMachines() {
 	for sp := range s.names.from("") {
 		for o := range sp.names.from("") {
-			if o.kind != Log || o.frozen != "" {
+			if o.kind != update.Log || o.frozen != "" {
 				continue
 			}
 			sp.machineBytes += o.cost()
@@ -46,17 +48,8 @@ func (s *State) exemptMachines() {
 	}
 }
 
-// A program asks for the capacity of its state machines by opening the counter CapacityName, which no update can write.
-// The copy has an entry for each of the keys below, encoded like a counter. Daemons up to 0.4.0 send an empty copy.
-const (
-	CapacityName   = "/capacity"
-	CapacityExempt = "exempt" // 1: the limit of the space does not apply
-	CapacityFree   = "free"   // bytes by which the machines can grow; negative above a lowered limit
-	CapacityLimit  = "limit"  // the limit that leaves them the least capacity
-)
-
 // ExemptsMachines reports whether state machines are exempt from the limit of their space.
-func (s *State) ExemptsMachines() bool { return s.isExempt(Log) }
+func (s *State) ExemptsMachines() bool { return s.isExempt(update.Log) }
 
 // ScanCapacity calls visit for the entries of a space's CapacityName, in the order of their keys.
 func (s *State) ScanCapacity(space string, visit func(key string, value []byte)) {
@@ -64,8 +57,8 @@ func (s *State) ScanCapacity(space string, visit func(key string, value []byte))
 	if s.ExemptsMachines() {
 		exempt = 1
 	}
-	b := s.tightest(space, Log)
-	visit(CapacityExempt, encodeCount(exempt))
-	visit(CapacityFree, encodeCount(b.free))
-	visit(CapacityLimit, encodeCount(b.limit))
+	b := s.tightest(space, update.Log)
+	visit(update.CapacityExempt, encodeCount(exempt))
+	visit(update.CapacityFree, encodeCount(b.free))
+	visit(update.CapacityLimit, encodeCount(b.limit))
 }

@@ -2,7 +2,11 @@
 
 package data
 
-import "fmt"
+import (
+	"fmt"
+
+	"evensong/internal/proto/update"
+)
 
 // All spaces share one limit, and the other spaces can be open to clients that the store refuses. So with rules 3, the
 // other spaces get only half of the room that the store leaves, while the store demands credentials. Their locks have
@@ -14,7 +18,7 @@ func (s *State) keepsStoreRoom() bool { return s.rules >= 3 && s.store.IsClosed(
 // others returns the size of the other spaces together, and their limit. The store must have begun.
 func (s *State) others() (bytes, limit int64) {
 	own := int64(s.store.keys.space.bytes)
-	importing := s.staging(StoreSpace)
+	importing := s.staging(update.StoreSpace)
 	if importing != nil {
 		own += importing.reserved
 	}
@@ -32,7 +36,7 @@ func (s *State) RoomOfOthers() *int {
 
 // takesStoreRoom reports whether a space would take room from the store if it grew by n bytes.
 func (s *State) takesStoreRoom(space string, n int64) bool {
-	if !s.keepsStoreRoom() || space == StoreSpace {
+	if !s.keepsStoreRoom() || space == update.StoreSpace {
 		return false
 	}
 	bytes, limit := s.others()

@@ -8,37 +8,16 @@ import (
 	"strings"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // A roster is the map of a lock, an election or a split. Each program that takes part has an ephemeral entry there,
 // and the lowest version holds the lock. A permanent entry would hold it forever. A deleted entry would let the next
 // holder begin while the last one still works. So with rules 2, only its own session can write or delete an entry.
 
-// The names of rosters begin with these.
-const (
-	LockPrefix  = "lock:"
-	LeadPrefix  = "lead:"
-	SplitPrefix = "split:"
-)
-
-// BrokenPrefix begins the key of an entry that stands in for a broken one: see WriteBreak.
-const BrokenPrefix = "!broken/"
-
-// IsRoster reports whether a map belongs to a lock, an election or a split.
-func IsRoster(name string) bool { return isRoster([]byte(name)) }
-
-func isRoster(name []byte) bool { return hasHolder(name) || bytes.HasPrefix(name, []byte(SplitPrefix)) }
-
-// HasHolder reports whether a map belongs to a lock or an election.
-func HasHolder(name string) bool { return hasHolder([]byte(name)) }
-
-func hasHolder(name []byte) bool {
-	return bytes.HasPrefix(name, []byte(LockPrefix)) || bytes.HasPrefix(name, []byte(LeadPrefix))
-}
-
 // Refusal returns why the locks or the roles refuse an operation in this state, and what to do; empty: they do not.
-func (s *State) Refusal(update []byte) string {
-	u, err := parse(update)
+func (s *State) Refusal(encoded []byte) string {
+	u, err := update.Parse(encoded)
 	if err != nil {
 		return ""
 	}
@@ -46,7 +25,7 @@ func (s *State) Refusal(update []byte) string {
 }
 
 // whyRefused explains the outcome Refused.
-func (s *State) whyRefused(u *update) string {
+func (s *State) whyRefused(u *update.Parsed) string {
 	denial := s.denial(u)
 	if denial != nil {
 		return DenialText(denial)
@@ -54,19 +33,21 @@ func (s *State) whyRefused(u *update) string {
 	return s.refusal(u)
 }
 
-func (s *State) refusal(u *update) string {
-	switch u.verb {
-	case verbPut, verbSwap:
-		if isRoster(u.object) {
-			return s.refusalOf(u, &write{do: WritePut, kind: Map, object: u.object, key: u.key})
+func (s *State) refusal(u *update.Parsed) string {
+	switch u.Verb {
+	case update.VerbPut, update.VerbSwap:
+		if update.IsRosterName(u.Object) {
+			return s.refusalOf(u, &update.ParsedWrite{Do: update.WritePut, Kind: update.Map, Object: u.Object,
+				Key: u.Key})
 		}
-	case verbDelete, verbRemove:
-		return s.refusalOf(u, &write{do: WriteDelete, kind: Map, object: u.object, key: u.key})
-	case verbTransact:
-		r := binfmt.Reader{Rest: u.value}
-		for range skipChecks(&r) {
-			var w write
-			w.read(&r)
+	case update.VerbDelete, update.VerbRemove:
+		return s.refusalOf(u, &update.ParsedWrite{Do: update.WriteDelete, Kind: update.Map, Object: u.Object,
+			Key: u.Key})
+	case update.VerbTransact:
+		r := binfmt.Reader{Rest: u.Value}
+		for range update.SkipChecks(&r) {
+			var w update.ParsedWrite
+			w.Read(&r)
 			if r.Short {
 				break
 			}
@@ -81,22 +62,22 @@ func (s *State) refusal(u *update) string {
 }
 
 // refusalOf returns why a write is refused; empty: it is not.
-func (s *State) refusalOf(u *update, w *write) string {
+func (s *State) refusalOf(u *update.Parsed, w *update.ParsedWrite) string {
 	switch {
-	case w.do == WriteDeleteRange:
+	case w.Do == update.WriteDeleteRange:
 		return s.refusalOfRange(rangeOf(u, w))
-	case w.kind != Map || w.do == WriteBreak || !isRoster(w.object):
+	case w.Kind != update.Map || w.Do == update.WriteBreak || !update.IsRosterName(w.Object):
 		return ""
-	case w.do == WritePut || w.do == WriteExpiring:
+	case w.Do == update.WritePut || w.Do == update.WriteExpiring:
 		return fmt.Sprintf("%q belongs to a lock, an election or a split, and takes only the entries of running programs; "+
-			"use \"evensong lock\" or \"evensong elect\", or another name for the map", w.object)
+			"use \"evensong lock\" or \"evensong elect\", or another name for the map", w.Object)
 	}
-	o, _ := s.find(u.space, w.object, Map)
-	if o == nil || o.kind != Map {
+	o, _ := s.find(u.Space, w.Object, update.Map)
+	if o == nil || o.kind != update.Map {
 		return ""
 	}
-	e := o.entries.get(o.entries.find(w.key))
-	if e.isPermanent() || e.client == u.client && e.lease == 0 {
+	e := o.entries.get(o.entries.find(w.Key))
+	if e.isPermanent() || (e.client == u.Client && e.lease == 0) {
 		return ""
 	}
 	return whyHeld(o)
@@ -105,11 +86,11 @@ func (s *State) refusalOf(u *update, w *write) string {
 // refusalOfRange returns why the delete of a range is refused; empty: it is not.
 func (s *State) refusalOfRange(r *Range) (why string) {
 	for _, o := range s.objectsIn(r) {
-		if o.kind == Log && r.Object == "" {
+		if o.kind == update.Log && r.Object == "" {
 			return fmt.Sprintf("the space has the state machine %q; stop its programs, and delete it first with "+
 				"\"evensong kv delete --machine\"", o.name)
 		}
-		if o.kind == Map && IsRoster(o.name) {
+		if o.kind == update.Map && update.IsRoster(o.name) {
 			r.scan(o, func(e entry) bool {
 				if !e.isPermanent() {
 					why = whyHeld(o)
@@ -127,9 +108,9 @@ func (s *State) refusalOfRange(r *Range) (why string) {
 func whyHeld(o *object) string {
 	why := fmt.Sprintf("%q has an entry that ends with its program; end that program", o.name)
 	switch {
-	case strings.HasPrefix(o.name, LockPrefix):
+	case strings.HasPrefix(o.name, update.LockPrefix):
 		why += `, or use "evensong lock --break". "evensong locks" names it`
-	case strings.HasPrefix(o.name, LeadPrefix):
+	case strings.HasPrefix(o.name, update.LeadPrefix):
 		why += `, or use "evensong elect --break". "evensong locks" names it`
 	}
 	return why
@@ -145,7 +126,7 @@ func (s *State) breakEntry(o *object, key []byte) {
 	longest := s.SessionLease().Longest
 	ttl := longest + longest/10 // by the slowest clock
 	e := entry{
-		key: fmt.Appendf(nil, "%s%x", BrokenPrefix, held.version), value: bytes.Clone(held.value), version: held.version,
+		key: fmt.Appendf(nil, "%s%x", update.BrokenPrefix, held.version), value: bytes.Clone(held.value), version: held.version,
 		lease: s.grant(o.space, uint64(ttl.Milliseconds())),
 	}
 	p := o.entries.find(e.key)

@@ -2,8 +2,6 @@
 
 package data
 
-import "evensong/internal/proto/binfmt"
-
 // Rules is the version of the rules by which this package applies updates. A snapshot has the version of its state. A
 // release that changes the meaning of an update, or adds one, has the next version. Its daemons use the new rules only
 // after an update with this version (AppendRules). They send that update only when all members offer the version as a
@@ -31,9 +29,6 @@ import "evensong/internal/proto/binfmt"
 // They exempt state machines from the limit of a space (room_machines.go).
 const Rules = 5
 
-// AppendRules appends an update. The updates after it follow the rules of this version.
-func AppendRules(b []byte, version uint64) []byte { return appendNumbers(b, verbRules, version) }
-
 // upgrade applies that update.
 func (s *State) upgrade(version uint64) {
 	if s.rules < 3 && version >= 3 {
@@ -52,36 +47,6 @@ func (s *State) upgrade(version uint64) {
 
 // Rules returns the version of the rules that the state follows.
 func (s *State) Rules() uint64 { return s.rules }
-
-// NeedsRules returns the lowest version of the rules that knows all writes of an update. A shared update must be
-// well-formed.
-func NeedsRules(update []byte) uint64 {
-	if IsShared(update) {
-		rules := uint64(1)
-		for operation := range Split(nil, update) {
-			rules = max(rules, NeedsRules(operation))
-		}
-		return rules
-	}
-	u, err := parse(update)
-	if err != nil {
-		return 1
-	}
-	if u.verb != verbTransact {
-		return u.verb.needsRules()
-	}
-	rules := uint64(1)
-	r := binfmt.Reader{Rest: u.value}
-	for range skipChecks(&r) {
-		var w write
-		w.read(&r)
-		if r.Short || !w.isValid() {
-			return 1 // all rules refuse it
-		}
-		rules = max(rules, w.do.NeedsRules())
-	}
-	return rules
-}
 
 // Known reports whether this package knows the rules of the state. If not, updates change nothing, because the result
 // could differ from the state of a later release.

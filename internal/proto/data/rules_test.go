@@ -2,18 +2,22 @@
 
 package data
 
-import "testing"
+import (
+	"testing"
+
+	"evensong/internal/proto/update"
+)
 
 // After an update with unknown rules, the state stays as it is. A snapshot of a later release has no other effect.
 func TestRules(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
-	s.Apply(AppendRules(nil, Rules))
-	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != Done || !s.Known() {
+	s.Apply(update.AppendRules(nil, Rules))
+	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != update.Done || !s.Known() {
 		t.Errorf("%v with known rules", a.Answer.Outcome)
 	}
-	later := AppendRules(nil, Rules+1)
-	if _, err := Inspect(later); err == nil {
+	later := update.AppendRules(nil, Rules+1)
+	if _, err := update.Inspect(later); err == nil {
 		t.Error("a client can send it")
 	}
 	s.Apply(later)

@@ -2,7 +2,11 @@
 
 package data
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"evensong/internal/proto/update"
+)
 
 // The puts of a shared update are consecutive in the log, and usually have the same map. Apply checks the client, the
 // names and the rights for the first one. A Run applies the others without these checks, and with the same result.
@@ -14,7 +18,7 @@ type Run struct {
 	client  *client
 	object  *object
 	head    []byte // the first put, up to its key
-	put     update
+	put     update.Parsed
 	applied Applied
 }
 
@@ -24,27 +28,27 @@ func (s *State) SetStepwise(on bool) { s.isStepwise = on }
 // Begin starts a run, and reports whether it can. last must be the update that s has applied last, and must not change
 // during the run. A put that names its caller starts no run, because roles judge each key.
 func (r *Run) Begin(s *State, last []byte) bool {
-	if s.isStepwise || s.lastPut != s.at || len(last) == 0 || verb(last[0]) != verbPut {
+	if s.isStepwise || s.lastPut != s.at || len(last) == 0 || update.Verb(last[0]) != update.VerbPut {
 		return false
 	}
 	be := binary.BigEndian
-	object := headerSize(last)
+	object := update.HeaderSize(last)
 	r.state = s
-	r.client = s.table.find(Registration(be.Uint64(last[clientAt:])))
-	if be.Uint64(last[confirmedAt:]) >= r.client.last { // with rules 1, each put would confirm the one before
+	r.client = s.table.find(update.Registration(be.Uint64(last[update.ClientAt:])))
+	if be.Uint64(last[update.ConfirmedAt:]) >= r.client.last { // with rules 1, each put would confirm the one before
 		return false
 	}
 	r.head = last[:object+1+int(last[object])]
-	r.put.verb = verbPut
-	r.put.space = last[spaceAt+1 : object]
-	r.put.object = r.head[object+1:]
-	r.object, _ = s.find(r.put.space, r.put.object, Map)
+	r.put.Verb = update.VerbPut
+	r.put.Space = last[update.SpaceAt+1 : object]
+	r.put.Object = r.head[object+1:]
+	r.object, _ = s.find(r.put.Space, r.put.Object, update.Map)
 	r.applied.Client = r.client.registration
 	return true
 }
 
 // Client returns the registration of the puts.
-func (r *Run) Client() Registration { return r.client.registration }
+func (r *Run) Client() update.Registration { return r.client.registration }
 
 // Apply is State.Apply for the next put of the run. For any other update it changes nothing, and returns nil. The
 // result is valid until the next update, and has at most one change.
@@ -60,7 +64,7 @@ func (r *Run) Apply(encoded []byte) *Applied {
 	s.prepare(&r.put, encoded)
 	a.Number = r.client.last + 1
 	a.Answer = s.changeObject(r.object, &r.put)
-	if a.Answer.Outcome == Done {
+	if a.Answer.Outcome == update.Done {
 		s.lastPut = s.at
 	}
 	s.table.add(r.client, a.Answer)
@@ -74,7 +78,7 @@ func (r *Run) Apply(encoded []byte) *Applied {
 func (r *Run) hasRoom() bool {
 	s := r.state
 	hasSum := (s.Index()+1)%SumEvery == 0
-	hasManyAnswers := len(r.client.answers) >= MaxOpen || s.table.answers >= MaxAnswers
+	hasManyAnswers := len(r.client.answers) >= update.MaxOpen || s.table.answers >= MaxAnswers
 	return !hasSum && !hasManyAnswers && r.object.frozen == ""
 }
 
@@ -83,18 +87,18 @@ func (r *Run) read(encoded []byte) bool {
 	be := binary.BigEndian
 	head := r.head
 	keyAt := len(head) + 2
-	if len(encoded) < keyAt || be.Uint64(encoded[numberAt:]) != r.client.last+1 {
+	if len(encoded) < keyAt || be.Uint64(encoded[update.NumberAt:]) != r.client.last+1 {
 		return false
 	}
-	hasSameClient := encoded[0] == head[0] && be.Uint64(encoded[clientAt:]) == be.Uint64(head[clientAt:])
-	if !hasSameClient || string(encoded[confirmedAt:len(head)]) != string(head[confirmedAt:]) {
+	hasSameClient := encoded[0] == head[0] && be.Uint64(encoded[update.ClientAt:]) == be.Uint64(head[update.ClientAt:])
+	if !hasSameClient || string(encoded[update.ConfirmedAt:len(head)]) != string(head[update.ConfirmedAt:]) {
 		return false
 	}
 	valueAt := keyAt + int(be.Uint16(encoded[len(head):]))
 	if valueAt > len(encoded) {
 		return false
 	}
-	r.put.key = encoded[keyAt:valueAt:valueAt]
-	r.put.value = encoded[valueAt:len(encoded):len(encoded)]
-	return isKey(r.put.key) && len(r.put.value) <= MaxValue
+	r.put.Key = encoded[keyAt:valueAt:valueAt]
+	r.put.Value = encoded[valueAt:len(encoded):len(encoded)]
+	return update.IsKey(r.put.Key) && len(r.put.Value) <= update.MaxValue
 }

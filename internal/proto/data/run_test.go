@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -26,7 +27,7 @@ type twins struct {
 func newTwins(rules uint64) *twins {
 	w := &twins{plain: New(1000), short: New(1000)}
 	w.plain.SetStepwise(true)
-	w.apply(AppendRules(nil, rules))
+	w.apply(update.AppendRules(nil, rules))
 	return w
 }
 
@@ -82,15 +83,15 @@ func isSameSnapshot(a, b *State) bool {
 }
 
 // next returns the next operation of the client with an id. It registers the client if necessary.
-func (w *twins) next(id uint64, space, object string) Operation {
+func (w *twins) next(id uint64, space, object string) update.Operation {
 	if w.plain.Registration(id) == 0 {
-		w.apply(AppendRegister(nil, id))
+		w.apply(update.AppendRegister(nil, id))
 	}
 	c := w.plain.table.ids[id]
-	return Operation{Client: c.registration, Number: c.last + 1, Space: space, Object: object}
+	return update.Operation{Client: c.registration, Number: c.last + 1, Space: space, Object: object}
 }
 
-func (w *twins) put(id uint64, key string) Outcome {
+func (w *twins) put(id uint64, key string) update.Outcome {
 	o := w.next(id, "main", "m")
 	return w.apply(o.AppendPut(nil, key, []byte("value"))).Answer.Outcome
 }
@@ -98,7 +99,8 @@ func (w *twins) put(id uint64, key string) Outcome {
 // burst applies some puts or transactions of one client and map. A few of them deviate in one respect.
 func (w *twins) burst(r *rand.Rand) {
 	id := 1 + r.Uint64N(3)
-	names := [][2]string{{"main", "m"}, {"main", "n"}, {"mail", "m"}, {"main", "lock:l"}, {StoreSpace, StoreMap}}
+	names := [][2]string{{"main", "m"}, {"main", "n"}, {"mail", "m"}, {"main", "lock:l"},
+		{update.StoreSpace, update.StoreMap}}
 	name := names[r.IntN(len(names))]
 	confirmed := w.next(id, "", "").Number - 1
 	if r.IntN(20) == 0 {
@@ -131,7 +133,7 @@ func (w *twins) burst(r *rand.Rand) {
 		case 1:
 			u = append(u, 0)
 		case 2:
-			u = append(Root.Append(nil), u...)
+			u = append(update.Root.Append(nil), u...)
 		}
 		w.apply(u)
 	}
@@ -151,7 +153,7 @@ func randomKeyAndValue(r *rand.Rand) (key string, value []byte) {
 	return key, bytes.Repeat([]byte{byte(r.Uint32())}, size)
 }
 
-func randomPut(r *rand.Rand, o *Operation) []byte {
+func randomPut(r *rand.Rand, o *update.Operation) []byte {
 	key, value := randomKeyAndValue(r)
 	if r.IntN(30) == 0 {
 		return o.AppendDelete(nil, key)
@@ -160,27 +162,28 @@ func randomPut(r *rand.Rand, o *Operation) []byte {
 }
 
 // randomPutsOfMap returns a transaction. Most of its writes are puts into the map of the operation.
-func randomPutsOfMap(r *rand.Rand, o Operation, s *State) []byte {
-	var checks []Check
-	writes := make([]Write, 1+r.IntN(4))
+func randomPutsOfMap(r *rand.Rand, o update.Operation, s *State) []byte {
+	var checks []update.Check
+	writes := make([]update.Write, 1+r.IntN(4))
 	for i := range writes {
 		x := &writes[i]
-		*x = Write{Do: WritePut, Kind: Map, Object: o.Object}
+		*x = update.Write{Do: update.WritePut, Kind: update.Map, Object: o.Object}
 		x.Key, x.Value = randomKeyAndValue(r)
 		switch r.IntN(30) {
 		case 0, 1:
-			x.Do = WriteEphemeral
+			x.Do = update.WriteEphemeral
 		case 2:
-			x.Do, x.TTL = WriteExpiring, time.Second
+			x.Do, x.TTL = update.WriteExpiring, time.Second
 		case 3:
-			x.Do = WriteRestore
+			x.Do = update.WriteRestore
 		case 4:
-			x.Kind = Log
+			x.Kind = update.Log
 		case 5:
 			x.Object = "n"
 		case 6, 7:
 			_, version := s.Value(o.Space, o.Object, x.Key)
-			checks = append(checks, Check{Kind: Map, Object: o.Object, Key: x.Key, Version: version + r.Uint64N(2)})
+			checks = append(checks, update.Check{Kind: update.Map, Object: o.Object, Key: x.Key,
+				Version: version + r.Uint64N(2)})
 		}
 	}
 	o.Object = ""
@@ -195,9 +198,9 @@ func TestBothWays(t *testing.T) {
 			w.burst(r)
 			switch r.IntN(50) {
 			case 0:
-				w.apply(Port{Name: "a", URL: "http://a", Guarded: r.IntN(2) == 0}.Append(nil))
+				w.apply(update.Port{Name: "a", URL: "http://a", Guarded: r.IntN(2) == 0}.Append(nil))
 			case 1:
-				w.apply(AppendLimit(nil, uint64(w.plain.Bytes()*(2+r.IntN(6))/4)))
+				w.apply(update.AppendLimit(nil, uint64(w.plain.Bytes()*(2+r.IntN(6))/4)))
 			case 2:
 				w.apply(AppendTick(nil, 1, w.plain.clock))
 			case 3, 4, 5, 6:
@@ -215,34 +218,34 @@ func TestBothWays(t *testing.T) {
 // These cases are too rare for random updates. Each continues a run.
 func TestBothWaysAtLimits(t *testing.T) {
 	damage := func(s *State) { s.spaces["main"].objects["m"].entries.leaves[0] = nil }
-	for name, test := range map[string]func(*twins) (got, want Outcome){
-		"open answers of a client": func(w *twins) (_, _ Outcome) {
-			for range MaxOpen - 2 {
+	for name, test := range map[string]func(*twins) (got, want update.Outcome){
+		"open answers of a client": func(w *twins) (_, _ update.Outcome) {
+			for range update.MaxOpen - 2 {
 				w.put(1, "k")
 			}
-			return w.put(1, "k"), Gone
+			return w.put(1, "k"), update.Gone
 		},
-		"open answers of all clients": func(w *twins) (_, _ Outcome) {
+		"open answers of all clients": func(w *twins) (_, _ update.Outcome) {
 			w.both(func(s *State) { s.table.answers = MaxAnswers - 1 })
 			w.put(1, "k")
-			return w.put(1, "k"), Done
+			return w.put(1, "k"), update.Done
 		},
-		"long value": func(w *twins) (_, _ Outcome) {
+		"long value": func(w *twins) (_, _ update.Outcome) {
 			o := w.next(1, "main", "m")
-			return w.apply(o.AppendPut(nil, "k", make([]byte, MaxValue+1))).Answer.Outcome, Invalid
+			return w.apply(o.AppendPut(nil, "k", make([]byte, update.MaxValue+1))).Answer.Outcome, update.Invalid
 		},
-		"panic in a run": func(w *twins) (_, _ Outcome) {
+		"panic in a run": func(w *twins) (_, _ update.Outcome) {
 			w.both(damage)
 			w.put(1, "k")
-			return w.put(1, "k"), Frozen
+			return w.put(1, "k"), update.Frozen
 		},
-		"panic in a transaction": func(w *twins) (_, _ Outcome) {
+		"panic in a transaction": func(w *twins) (_, _ update.Outcome) {
 			w.both(damage)
-			return w.transactPut("value"), Frozen
+			return w.transactPut("value"), update.Frozen
 		},
-		"transaction in a frozen map": func(w *twins) (_, _ Outcome) {
+		"transaction in a frozen map": func(w *twins) (_, _ update.Outcome) {
 			w.both(func(s *State) { s.spaces["main"].objects["m"].frozen = "by the test" })
-			return w.transactPut("value"), Frozen
+			return w.transactPut("value"), update.Frozen
 		},
 	} {
 		w := newTwins(Rules)
@@ -257,9 +260,9 @@ func TestBothWaysAtLimits(t *testing.T) {
 	}
 }
 
-func (w *twins) transactPut(value string) Outcome {
+func (w *twins) transactPut(value string) update.Outcome {
 	o := w.next(1, "main", "")
-	writes := []Write{{Do: WritePut, Kind: Map, Object: "m", Key: "k", Value: []byte(value)}}
+	writes := []update.Write{{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "k", Value: []byte(value)}}
 	return w.apply(o.AppendTransact(nil, nil, writes)).Answer.Outcome
 }
 
@@ -274,9 +277,9 @@ func FuzzBothWays(f *testing.F) {
 	o := begin().next(1, "main", "m")
 	f.Add(o.AppendPut(nil, "k", []byte("other")))
 	o.Object = ""
-	f.Add(o.AppendTransact(nil, nil, []Write{
-		{Do: WritePut, Kind: Map, Object: "m", Key: "k", Value: []byte("other")},
-		{Do: WritePut, Kind: Map, Object: "m", Key: "l", Value: []byte("other")},
+	f.Add(o.AppendTransact(nil, nil, []update.Write{
+		{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "k", Value: []byte("other")},
+		{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "l", Value: []byte("other")},
 	}))
 	f.Fuzz(func(t *testing.T, update []byte) {
 		w := begin()

@@ -7,23 +7,19 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"evensong/internal/proto/update"
 )
 
 // The ephemeral entries of a client end with its session. The daemons watch the sessions, and end them with an
 // update. The update has the position up to which its daemon knew the session. It does nothing if the session was
 // attached after that, or its owner has sent a keepalive.
 
-// Limits of ephemeral entries.
-const (
-	MaxEphemerals = 10000 // of a client
-	MaxHolders    = 90000 // clients with ephemeral entries. The table always has others to drop
-)
-
 // owner is the record of an Owner at which clients have sessions.
 type owner struct {
 	aliveAt uint64 // position at which it was alive
 	clients int
-	leases  map[ShortLease]int // counts the clients with each short lease
+	leases  map[update.ShortLease]int // counts the clients with each short lease
 }
 
 // ephemeral is an entry that ends with the session of a client.
@@ -41,7 +37,7 @@ func (a ephemeral) compare(b ephemeral) int {
 
 // Owners calls yield for the owners where clients have sessions, in their order, until it returns false. aliveAt is the
 // position at which an owner was alive.
-func (s *State) Owners(yield func(owner Owner, aliveAt uint64) bool) {
+func (s *State) Owners(yield func(owner update.Owner, aliveAt uint64) bool) {
 	for _, id := range slices.Sorted(maps.Keys(s.owners)) {
 		if !yield(id, s.owners[id].aliveAt) {
 			return
@@ -55,7 +51,7 @@ func (s *State) LastKeepalive() uint64 { return s.lastKeepalive }
 
 // Session returns the owner of a client's session, the position of the attach, and the number of ephemeral entries.
 // owner is zero if the client is not attached. ok is false if its registration has ended.
-func (s *State) Session(client Registration) (owner Owner, since uint64, ephemerals int, ok bool) {
+func (s *State) Session(client update.Registration) (owner update.Owner, since uint64, ephemerals int, ok bool) {
 	if c := s.table.rows[client]; c != nil {
 		return c.owner, c.since, len(c.ephemerals), true
 	}
@@ -63,7 +59,7 @@ func (s *State) Session(client Registration) (owner Owner, since uint64, ephemer
 }
 
 // attach moves the session of a client to an owner. It also proves that the owner is alive.
-func (s *State) attach(client Registration, id Owner, lease ShortLease) {
+func (s *State) attach(client update.Registration, id update.Owner, lease update.ShortLease) {
 	c := s.table.rows[client]
 	if c == nil || id == 0 {
 		return
@@ -81,7 +77,7 @@ func (s *State) attach(client Registration, id Owner, lease ShortLease) {
 }
 
 // standIn returns the owner of a session that has ephemeral entries before a daemon has attached it.
-func (c *client) standIn() Owner { return Owner(c.registration) }
+func (c *client) standIn() update.Owner { return update.Owner(c.registration) }
 
 // detach removes a client from the owner of its session.
 func (s *State) detach(c *client) {
@@ -95,19 +91,19 @@ func (s *State) detach(c *client) {
 	c.lease = 0
 }
 
-func (s *State) keepalive(id Owner) {
+func (s *State) keepalive(id update.Owner) {
 	if h := s.owners[id]; h != nil {
 		h.aliveAt, s.lastKeepalive = s.at, s.at
 	}
 }
 
-func (s *State) part(client Registration, since uint64) {
+func (s *State) part(client update.Registration, since uint64) {
 	if c := s.table.rows[client]; c != nil && c.since == since {
 		s.endSession(c)
 	}
 }
 
-func (s *State) lost(id Owner, aliveAt uint64) {
+func (s *State) lost(id update.Owner, aliveAt uint64) {
 	if h := s.owners[id]; h != nil && h.aliveAt <= aliveAt {
 		s.endSessions(func(c *client) bool { return c.owner == id })
 	}
@@ -206,4 +202,9 @@ func (s *State) untrackEphemerals(o *object) {
 			s.table.touch(c)
 		}
 	}
+}
+
+// isAtEphemeralLimit reports whether a client may have no further ephemeral entry.
+func (s *State) isAtEphemeralLimit(c *client) bool {
+	return len(c.ephemerals) >= update.MaxEphemerals || (!c.holds && s.table.held >= update.MaxHolders)
 }

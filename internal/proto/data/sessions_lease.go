@@ -2,20 +2,17 @@
 
 package data
 
-import "time"
+import (
+	"time"
+
+	"evensong/internal/proto/update"
+)
 
 // With rules 2, the state has the length of the sessions' lease, so all daemons use the same one. A longer lease counts
 // at once. A shorter one takes two updates, because programs still count on earlier promises:
 //
 //	lease   sets the length that daemons promise from here on
 //	settle  says that the promises before that update have run out
-
-const (
-	// MinLease is the shortest lease, and the only one of rules 1.
-	MinLease = 3 * time.Second
-	// MaxLease is the longest lease.
-	MaxLease = 24 * time.Hour
-)
 
 // SessionLease is the lease of all sessions.
 type SessionLease struct {
@@ -24,19 +21,10 @@ type SessionLease struct {
 	Since   uint64        // position of the last change of Length
 }
 
-// AppendSessionLease sets the length of the lease, in whole milliseconds from MinLease to MaxLease. With rules 1 it
-// changes nothing.
-func AppendSessionLease(b []byte, length time.Duration) []byte {
-	return appendNumbers(b, verbSessionLease, uint64(length.Milliseconds()))
-}
-
-// AppendSettle says that no program counts on a lease from before since, unless the length has changed again.
-func AppendSettle(b []byte, since uint64) []byte { return appendNumbers(b, verbSettle, since) }
-
 // SessionLease returns the lease of all sessions.
 func (s *State) SessionLease() SessionLease {
 	if s.sessionLease == (SessionLease{}) {
-		return SessionLease{Length: MinLease, Longest: MinLease}
+		return SessionLease{Length: update.MinLease, Longest: update.MinLease}
 	}
 	return s.sessionLease
 }
@@ -56,7 +44,7 @@ func (s *State) settle(since uint64) {
 
 // leaseOf returns the permitted lease that is nearest to a number of milliseconds.
 func leaseOf(millis uint64) time.Duration {
-	return max(time.Duration(min(millis, uint64(MaxLease/time.Millisecond)))*time.Millisecond, MinLease)
+	return max(time.Duration(min(millis, uint64(update.MaxLease/time.Millisecond)))*time.Millisecond, update.MinLease)
 }
 
 func (w *writer) sessionLease(s *State) {

@@ -6,6 +6,8 @@ import (
 	"math"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 func TestLease(t *testing.T) {
@@ -15,16 +17,17 @@ func TestLease(t *testing.T) {
 		update []byte
 		want   SessionLease
 	}{
-		{AppendSessionLease(nil, 9*second), SessionLease{3 * second, 3 * second, 0}}, // rules 1
-		{AppendSettle(nil, 0), SessionLease{3 * second, 3 * second, 0}},
-		{AppendRules(nil, 2), SessionLease{3 * second, 3 * second, 0}},
-		{AppendSessionLease(nil, 9*second), SessionLease{9 * second, 9 * second, 4}},
-		{AppendSessionLease(nil, 5*second), SessionLease{5 * second, 9 * second, 5}},
-		{AppendSessionLease(nil, 5*second), SessionLease{5 * second, 9 * second, 5}},
-		{AppendSessionLease(nil, second), SessionLease{3 * second, 9 * second, 7}},
-		{AppendSettle(nil, 5), SessionLease{3 * second, 9 * second, 7}}, // too late
-		{AppendSettle(nil, 7), SessionLease{3 * second, 3 * second, 7}},
-		{appendNumbers(nil, verbSessionLease, math.MaxUint64), SessionLease{MaxLease, MaxLease, 10}},
+		{update.AppendSessionLease(nil, 9*second), SessionLease{3 * second, 3 * second, 0}}, // rules 1
+		{update.AppendSettle(nil, 0), SessionLease{3 * second, 3 * second, 0}},
+		{update.AppendRules(nil, 2), SessionLease{3 * second, 3 * second, 0}},
+		{update.AppendSessionLease(nil, 9*second), SessionLease{9 * second, 9 * second, 4}},
+		{update.AppendSessionLease(nil, 5*second), SessionLease{5 * second, 9 * second, 5}},
+		{update.AppendSessionLease(nil, 5*second), SessionLease{5 * second, 9 * second, 5}},
+		{update.AppendSessionLease(nil, second), SessionLease{3 * second, 9 * second, 7}},
+		{update.AppendSettle(nil, 5), SessionLease{3 * second, 9 * second, 7}}, // too late
+		{update.AppendSettle(nil, 7), SessionLease{3 * second, 3 * second, 7}},
+		{update.AppendNumbers(nil, update.VerbSessionLease, math.MaxUint64),
+			SessionLease{update.MaxLease, update.MaxLease, 10}},
 	} {
 		s.Apply(step.update)
 		if got := s.SessionLease(); got != step.want {

@@ -4,7 +4,8 @@ package data
 
 import (
 	"math"
-	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // With rules 4, a session can have a short lease. The state then promises that no program counts on this session for
@@ -16,46 +17,8 @@ import (
 // A program may still count on a longer lease from before an attach. So an attach never lowers the lease, unless it
 // names the session's previous attach. The owner sends such an update when the longer leases have run out.
 
-// MinShortLease is the shortest lease that a program can ask for.
-const MinShortLease = time.Second
-
-// A ShortLease is the length of one session's lease. Zero means the lease of all sessions, which is the longest.
-type ShortLease time.Duration
-
-// Exceeds reports whether l is longer than other.
-func (l ShortLease) Exceeds(other ShortLease) bool { return other != 0 && (l == 0 || l > other) }
-
-// Within returns the length of l, given the lease of all sessions.
-func (l ShortLease) Within(all time.Duration) time.Duration {
-	if l == 0 {
-		return all
-	}
-	return min(time.Duration(l), all)
-}
-
-func (l ShortLease) millis() uint64 { return uint64(time.Duration(l).Milliseconds()) }
-
-// shortLeaseOf converts milliseconds to a lease. A number out of range means the lease of all sessions.
-func shortLeaseOf(millis uint64) ShortLease {
-	if millis < uint64(MinShortLease.Milliseconds()) || millis > uint64(MaxLease.Milliseconds()) {
-		return 0
-	}
-	return ShortLease(time.Duration(millis) * time.Millisecond)
-}
-
-// AppendAttachShort is like AppendAttach for a session with a short lease, in whole milliseconds. If settled is the
-// position of the session's last attach, the update says that no program counts on a longer lease.
-func AppendAttachShort(b []byte, client Registration, owner Owner, lease ShortLease, settled uint64) []byte {
-	return appendNumbers(b, verbAttachShort, uint64(client), uint64(owner), lease.millis(), settled)
-}
-
-// AppendLostShort is like AppendLost, but ends only the sessions with at most this short lease.
-func AppendLostShort(b []byte, owner Owner, aliveAt uint64, lease ShortLease) []byte {
-	return appendNumbers(b, verbLostShort, uint64(owner), aliveAt, lease.millis())
-}
-
 // ShortLease returns the short lease of a client's session.
-func (s *State) ShortLease(client Registration) ShortLease {
+func (s *State) ShortLease(client update.Registration) update.ShortLease {
 	if c := s.table.rows[client]; c != nil {
 		return c.lease
 	}
@@ -63,12 +26,12 @@ func (s *State) ShortLease(client Registration) ShortLease {
 }
 
 // ShortestLease returns the shortest lease among the sessions of an owner.
-func (s *State) ShortestLease(id Owner) ShortLease {
+func (s *State) ShortestLease(id update.Owner) update.ShortLease {
 	h := s.owners[id]
 	if h == nil || len(h.leases) == 0 {
 		return 0
 	}
-	shortest := ShortLease(math.MaxInt64)
+	shortest := update.ShortLease(math.MaxInt64)
 	for lease := range h.leases {
 		shortest = min(shortest, lease)
 	}
@@ -76,7 +39,7 @@ func (s *State) ShortestLease(id Owner) ShortLease {
 }
 
 // attachShort applies the update of AppendAttachShort.
-func (s *State) attachShort(client Registration, id Owner, lease ShortLease, settled uint64) {
+func (s *State) attachShort(client update.Registration, id update.Owner, lease update.ShortLease, settled uint64) {
 	c := s.table.rows[client]
 	if c == nil {
 		return
@@ -89,7 +52,7 @@ func (s *State) attachShort(client Registration, id Owner, lease ShortLease, set
 }
 
 // lostShort applies the update of AppendLostShort.
-func (s *State) lostShort(id Owner, aliveAt uint64, lease ShortLease) {
+func (s *State) lostShort(id update.Owner, aliveAt uint64, lease update.ShortLease) {
 	h := s.owners[id]
 	if h == nil || h.aliveAt > aliveAt || lease == 0 {
 		return
@@ -99,13 +62,13 @@ func (s *State) lostShort(id Owner, aliveAt uint64, lease ShortLease) {
 }
 
 // count adds a session to the counts of an owner. With sign -1, it removes the session.
-func (h *owner) count(lease ShortLease, sign int) {
+func (h *owner) count(lease update.ShortLease, sign int) {
 	h.clients += sign
 	if lease == 0 {
 		return
 	}
 	if h.leases == nil {
-		h.leases = map[ShortLease]int{}
+		h.leases = map[update.ShortLease]int{}
 	}
 	h.leases[lease] += sign
 	if h.leases[lease] == 0 {

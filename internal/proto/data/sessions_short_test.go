@@ -5,11 +5,13 @@ package data
 import (
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 const (
-	short1 = ShortLease(time.Second)
-	short2 = ShortLease(2 * time.Second)
+	short1 = update.ShortLease(time.Second)
+	short2 = update.ShortLease(2 * time.Second)
 )
 
 // checkedCopy returns the state of a snapshot, and checks both states.
@@ -31,7 +33,9 @@ func checkedCopy(t *testing.T, s *State) *State {
 func TestAttachShort(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
-	attach := func(lease ShortLease, settled uint64) { s.Apply(AppendAttachShort(nil, c.Client, 7, lease, settled)) }
+	attach := func(lease update.ShortLease, settled uint64) {
+		s.Apply(update.AppendAttachShort(nil, c.Client, 7, lease, settled))
+	}
 	since := func() uint64 {
 		_, since, _, _ := s.Session(c.Client)
 		return since
@@ -39,18 +43,19 @@ func TestAttachShort(t *testing.T) {
 	for _, step := range []struct {
 		what string
 		do   func()
-		want ShortLease
+		want update.ShortLease
 	}{
-		{"rules 3", func() { s.Apply(AppendRules(nil, 3)); attach(short1, 0) }, 0},
-		{"a first entry", func() { s.Apply(AppendRules(nil, 4)); c.transact(nil, putEphemeral("m", "k")) }, 0},
+		{"rules 3", func() { s.Apply(update.AppendRules(nil, 3)); attach(short1, 0) }, 0},
+		{"a first entry", func() { s.Apply(update.AppendRules(nil, 4)); c.transact(nil, putEphemeral("m", "k")) }, 0},
 		{"a first owner", func() { attach(short1, 0) }, short1},
 		{"a longer lease", func() { attach(short2, 0) }, short2},
 		{"a shorter lease", func() { attach(short1, 0) }, short2},
 		{"an earlier attach is settled", func() { attach(short1, since()-1) }, short2},
 		{"the last attach is settled", func() { attach(short1, since()) }, short1},
-		{"a plain attach", func() { s.Apply(AppendAttach(nil, c.Client, 8)) }, 0},
+		{"a plain attach", func() { s.Apply(update.AppendAttach(nil, c.Client, 8)) }, 0},
 		{"a move from there", func() { attach(short1, 0) }, 0},
-		{"after the session's end", func() { s.Apply(AppendPart(nil, c.Client, since())); attach(short2, 0) }, short2},
+		{"after the session's end", func() { s.Apply(update.AppendPart(nil, c.Client, since())); attach(short2, 0) },
+			short2},
 		{"a first entry again", func() { c.transact(nil, putEphemeral("m", "k")) }, short2},
 		{"an impossible lease", func() { attach(short1/2, since()) }, 0},
 	} {
@@ -66,26 +71,26 @@ func TestAttachShort(t *testing.T) {
 // The sessions of a silent owner end in the order of their leases.
 func TestLostShort(t *testing.T) {
 	s := New(1000)
-	s.Apply(AppendRules(nil, 4))
-	for i, lease := range []ShortLease{short1, short2, 0, short1} {
+	s.Apply(update.AppendRules(nil, 4))
+	for i, lease := range []update.ShortLease{short1, short2, 0, short1} {
 		c := enter(s, uint64(i+1))
-		s.Apply(AppendAttachShort(nil, c.Client, Owner(7+i/3), lease, 0))
+		s.Apply(update.AppendAttachShort(nil, c.Client, update.Owner(7+i/3), lease, 0))
 		c.transact(nil, putEphemeral("m", string(rune('a'+i))))
 	}
 	aliveAt := s.owners[7].aliveAt
 	for _, step := range []struct {
 		aliveAt uint64
-		lease   ShortLease
+		lease   update.ShortLease
 		ended   string
-		next    ShortLease
+		next    update.ShortLease
 	}{
 		{aliveAt - 1, short2, "", short1},
 		{aliveAt, 0, "", short1},
 		{aliveAt, short1, "main/m/a ", short2},
-		{aliveAt, ShortLease(MaxLease), "main/m/b ", 0},
+		{aliveAt, update.ShortLease(update.MaxLease), "main/m/b ", 0},
 	} {
 		s = checkedCopy(t, s)
-		ended := keysOf(s.Apply(AppendLostShort(nil, 7, step.aliveAt, step.lease)).Changes)
+		ended := keysOf(s.Apply(update.AppendLostShort(nil, 7, step.aliveAt, step.lease)).Changes)
 		if ended != step.ended || s.ShortestLease(7) != step.next {
 			t.Errorf("%+v: %q has ended, and the next lease is %v", step, ended, time.Duration(s.ShortestLease(7)))
 		}
@@ -94,13 +99,13 @@ func TestLostShort(t *testing.T) {
 
 // Local reads wait for the end of a session, but not for the updates that keep it.
 func TestForecastOfShortLeases(t *testing.T) {
-	var f Forecast
-	for _, update := range [][]byte{AppendAttachShort(nil, 1, 7, short1, 0), AppendKeepalive(nil, 7, 1)} {
+	var f update.Forecast
+	for _, update := range [][]byte{update.AppendAttachShort(nil, 1, 7, short1, 0), update.AppendKeepalive(nil, 7, 1)} {
 		if targets, isBounded := f.Targets(update); len(targets) > 0 || !isBounded {
 			t.Errorf("reads wait for the update %x", update)
 		}
 	}
-	if _, isBounded := f.Targets(AppendLostShort(nil, 7, 1, short1)); isBounded {
+	if _, isBounded := f.Targets(update.AppendLostShort(nil, 7, 1, short1)); isBounded {
 		t.Error("DATA-10: reads do not wait for the end of sessions")
 	}
 }

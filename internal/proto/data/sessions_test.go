@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 // keysOf are the keys of changes, each with its space and object.
@@ -21,9 +23,9 @@ func keysOf(changes []Change) string {
 func TestEphemerals(t *testing.T) {
 	s := New(1000)
 	a, b, c := enter(s, 1), enter(s, 2), enter(s, 3)
-	s.Apply(AppendAttach(nil, a.Client, 7))
-	s.Apply(AppendAttach(nil, b.Client, 7))
-	s.Apply(AppendAttach(nil, c.Client, 8))
+	s.Apply(update.AppendAttach(nil, a.Client, 7))
+	s.Apply(update.AppendAttach(nil, b.Client, 7))
+	s.Apply(update.AppendAttach(nil, c.Client, 8))
 	a.transact(nil, putEphemeral("n", "k"), putEphemeral("m", "z"), putEphemeral("m", "a"), putEphemeral("m", "mine"), putEphemeral("m", "stays"))
 	b.Space = "first"
 	b.transact(nil, putEphemeral("n", "k"))
@@ -31,7 +33,7 @@ func TestEphemerals(t *testing.T) {
 	b.transact(nil, putEphemeral("m", "mine"), putEphemeral("m", "b"))
 	c.transact(nil, putEphemeral("m", "c"), put("m", "stays", ""))
 	sum := s.Sum()
-	if got := keysOf(s.Apply(AppendLost(nil, 7, s.At())).Changes); got != "first/n/k main/m/a main/m/b main/m/mine main/m/z main/n/k " {
+	if got := keysOf(s.Apply(update.AppendLost(nil, 7, s.At())).Changes); got != "first/n/k main/m/a main/m/b main/m/mine main/m/z main/n/k " {
 		t.Errorf("ended: %s", got)
 	}
 	if s.Sum() == sum {
@@ -40,11 +42,11 @@ func TestEphemerals(t *testing.T) {
 	if got := show(s); !strings.Contains(got, " m: map 0@0 c=") || !strings.Contains(got, "owner 8") || strings.Contains(got, "owner 7") {
 		t.Errorf("\n%s", got)
 	}
-	if got := keysOf(s.Apply(AppendLeave(nil, c.Client)).Changes); got != "main/m/c " {
+	if got := keysOf(s.Apply(update.AppendLeave(nil, c.Client)).Changes); got != "main/m/c " {
 		t.Errorf("ended with leave: %s", got)
 	}
 	a.transact(nil, putEphemeral("m", "new"))
-	if got := keysOf(s.Apply(AppendBegin(nil, 2000)).Changes); got != "main/m/new " {
+	if got := keysOf(s.Apply(update.AppendBegin(nil, 2000)).Changes); got != "main/m/new " {
 		t.Errorf("ended when data began: %s", got)
 	}
 }
@@ -53,32 +55,32 @@ func TestEphemerals(t *testing.T) {
 func TestSessions(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
-	s.Apply(AppendAttach(nil, c.Client, 7))
+	s.Apply(update.AppendAttach(nil, c.Client, 7))
 	c.transact(nil, putEphemeral("m", "k"))
 	_, since, _, _ := s.Session(c.Client)
-	s.Apply(AppendAttach(nil, c.Client, 7)) // it has come back
+	s.Apply(update.AppendAttach(nil, c.Client, 7)) // it has come back
 	aliveAt := s.At()
 	for _, x := range []struct {
 		name       string
 		update     []byte
 		ephemerals int
 	}{
-		{"part of the old session", AppendPart(nil, c.Client, since), 1},
-		{"unknown owner", AppendLost(nil, 8, 1000), 1},
-		{"attach without registration", AppendAttach(nil, 77, 7), 1},
-		{"keep", AppendKeepalive(nil, 7, 5), 1},
-		{"owner that was kept", AppendLost(nil, 7, aliveAt), 1},
-		{"part", AppendPart(nil, c.Client, aliveAt), 0},
+		{"part of the old session", update.AppendPart(nil, c.Client, since), 1},
+		{"unknown owner", update.AppendLost(nil, 8, 1000), 1},
+		{"attach without registration", update.AppendAttach(nil, 77, 7), 1},
+		{"keep", update.AppendKeepalive(nil, 7, 5), 1},
+		{"owner that was kept", update.AppendLost(nil, 7, aliveAt), 1},
+		{"part", update.AppendPart(nil, c.Client, aliveAt), 0},
 	} {
 		s.Apply(x.update)
 		if _, _, ephemerals, _ := s.Session(c.Client); ephemerals != x.ephemerals {
 			t.Errorf("%s: %d ephemerals, want %d", x.name, ephemerals, x.ephemerals)
 		}
-		if _, err := Inspect(x.update); err == nil {
+		if _, err := update.Inspect(x.update); err == nil {
 			t.Errorf("%s: a client can send it", x.name)
 		}
 	}
-	s.Owners(func(owner Owner, _ uint64) bool {
+	s.Owners(func(owner update.Owner, _ uint64) bool {
 		t.Errorf("owner %d is left", owner)
 		return true
 	})
@@ -89,19 +91,19 @@ func TestFirstEphemeral(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
 	c.transact(nil, putEphemeral("m", "k"))
-	if owner, since, _, _ := s.Session(c.Client); owner != Owner(c.Client) || since != s.At() {
+	if owner, since, _, _ := s.Session(c.Client); owner != update.Owner(c.Client) || since != s.At() {
 		t.Errorf("without a daemon the owner is %d since %d", owner, since)
 	}
-	s.Apply(AppendLost(nil, Owner(c.Client), s.At()))
+	s.Apply(update.AppendLost(nil, update.Owner(c.Client), s.At()))
 	if _, _, ephemerals, ok := s.Session(c.Client); ephemerals != 0 || !ok {
 		t.Errorf("%d ephemerals are left, registered: %t", ephemerals, ok)
 	}
-	s.Apply(AppendAttach(nil, c.Client, 7))
+	s.Apply(update.AppendAttach(nil, c.Client, 7))
 	since := s.At()
 	c.transact(nil, putEphemeral("m", "k"))
 	c.transact(nil, putEphemeral("m", "l"))
-	s.Apply(AppendPart(nil, c.Client, since))
-	s.Apply(AppendLost(nil, 7, since))
+	s.Apply(update.AppendPart(nil, c.Client, since))
+	s.Apply(update.AppendLost(nil, 7, since))
 	if owner, now, ephemerals, _ := s.Session(c.Client); owner != 7 || now != since+1 || ephemerals != 2 {
 		t.Errorf("owner %d since %d with %d ephemerals", owner, now, ephemerals)
 	}
@@ -110,23 +112,23 @@ func TestFirstEphemeral(t *testing.T) {
 func TestManyEphemerals(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
-	for i := range MaxEphemerals {
+	for i := range update.MaxEphemerals {
 		c.Confirmed = c.Number
 		c.transact(nil, putEphemeral("m", fmt.Sprint(i)))
 	}
-	if a := c.transact(nil, putEphemeral("m", "more")); a.Answer.Outcome != TooManyEphemerals {
-		t.Errorf("%d ephemerals, and then %v", MaxEphemerals, a.Answer.Outcome)
+	if a := c.transact(nil, putEphemeral("m", "more")); a.Answer.Outcome != update.TooManyEphemerals {
+		t.Errorf("%d ephemerals, and then %v", update.MaxEphemerals, a.Answer.Outcome)
 	}
-	if a := c.transact(nil, putEphemeral("m", "17")); a.Answer.Outcome != Done {
+	if a := c.transact(nil, putEphemeral("m", "17")); a.Answer.Outcome != update.Done {
 		t.Errorf("the same tie again: %v", a.Answer.Outcome)
 	}
 	for id := range uint64(MaxClients + 10) { // others go first, though c is the oldest
-		s.Apply(AppendRegister(nil, 3+id))
+		s.Apply(update.AppendRegister(nil, 3+id))
 	}
-	if _, _, ephemerals, _ := s.Session(c.Client); ephemerals != MaxEphemerals {
+	if _, _, ephemerals, _ := s.Session(c.Client); ephemerals != update.MaxEphemerals {
 		t.Errorf("%d ephemerals are left", ephemerals)
 	}
-	if a := s.Apply(AppendLeave(nil, c.Client)); len(a.Changes) != MaxEphemerals || s.Bytes() != 0 {
+	if a := s.Apply(update.AppendLeave(nil, c.Client)); len(a.Changes) != update.MaxEphemerals || s.Bytes() != 0 {
 		t.Errorf("%d entries ended, %d bytes are left", len(a.Changes), s.Bytes())
 	}
 }

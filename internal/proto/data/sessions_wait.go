@@ -2,7 +2,11 @@
 
 package data
 
-import "bytes"
+import (
+	"bytes"
+
+	"evensong/internal/proto/update"
+)
 
 // A new epoch ends all sessions at once, but a program that is cut off still counts on its lease. So the replicas begin
 // each epoch with a mark, and daemons give no lease while the mark exists. A daemon removes it after the wait.
@@ -13,10 +17,10 @@ import "bytes"
 const lockWaitID = 0x6c6f636b77616974 // "lockwait"
 
 // AppendLockWait appends the update that sets the mark. AppendLeave removes it.
-func AppendLockWait(b []byte) []byte { return AppendRegister(b, lockWaitID) }
+func AppendLockWait(b []byte) []byte { return update.AppendRegister(b, lockWaitID) }
 
 // LockWait returns the mark, which differs in each epoch; zero: there is none.
-func (s *State) LockWait() Registration { return s.Registration(lockWaitID) }
+func (s *State) LockWait() update.Registration { return s.Registration(lockWaitID) }
 
 // SetsLockWait reports whether an update sets the mark. A client must not send it.
 func SetsLockWait(update []byte) bool {
@@ -25,8 +29,8 @@ func SetsLockWait(update []byte) bool {
 }
 
 // ConcernsLockWait reports whether an update is of a kind that daemons send during the wait for earlier leases.
-func ConcernsLockWait(update []byte) bool {
-	u, err := parse(update)
-	ofWait := u.verb == verbLeave || u.verb == verbSessionLease || u.verb == verbSettle
-	return (err == nil && ofWait) || SetsLockWait(update)
+func ConcernsLockWait(encoded []byte) bool {
+	u, err := update.Parse(encoded)
+	ofWait := u.Verb == update.VerbLeave || u.Verb == update.VerbSessionLease || u.Verb == update.VerbSettle
+	return (err == nil && ofWait) || SetsLockWait(encoded)
 }

@@ -5,6 +5,8 @@ package data
 import (
 	"encoding/binary"
 	"slices"
+
+	"evensong/internal/proto/update"
 )
 
 // Snapshot returns the whole state as bytes, in pieces. Equal states give equal bytes. The pieces share memory with the
@@ -35,7 +37,7 @@ func (s *State) Snapshot() [][]byte {
 	w.string(s.unsummed.object)
 	w.string(s.unsummed.key)
 	w.uint64(uint64(len(s.owners)))
-	s.Owners(func(id Owner, aliveAt uint64) bool {
+	s.Owners(func(id update.Owner, aliveAt uint64) bool {
 		w.uint64(uint64(id))
 		w.uint64(aliveAt)
 		return true
@@ -82,7 +84,7 @@ func (w *writer) clients(ring *client, rules uint64) {
 		w.uint64(uint64(c.owner))
 		w.uint64(c.since)
 		if rules >= 4 {
-			w.uint64(c.lease.millis())
+			w.uint64(c.lease.Millis())
 		}
 		w.uint64(uint64(len(c.answers)))
 		for _, a := range c.answers {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // The store is the data that etcd's clients see. It is an ordinary map with a history, so native programs copy and
@@ -21,12 +22,6 @@ import (
 //	store_events.go   events for watchers                      store_compact.go  compaction
 //	store_auth*.go    users and roles                          store_rights.go   the rights of a caller
 
-// The names of the store's map.
-const (
-	StoreSpace = "etcd"
-	StoreMap   = "keys"
-)
-
 // Limits of the store. Native writes to its map keep MaxKey and MaxValue.
 const (
 	MaxStoreKey   = 1<<16 - 1 // the frames of copies have two bytes for its length
@@ -39,11 +34,11 @@ type Store struct {
 	keys      *object
 	id        uint64
 	revision  int64
-	compacted int64  // the history is complete from this revision on; -1: nothing is compacted
-	requested Moment // with rules 3: the last compaction of a client, or -1, and its next record to strip
-	changes   uint32 // changes of keys in the present revision
-	ports     []Port // sorted by name
-	auth      *Auth  // nil: see noAuth
+	compacted int64         // the history is complete from this revision on; -1: nothing is compacted
+	requested Moment        // with rules 3: the last compaction of a client, or -1, and its next record to strip
+	changes   uint32        // changes of keys in the present revision
+	ports     []update.Port // sorted by name
+	auth      *Auth         // nil: see noAuth
 	isView    bool
 
 	isGuarded     bool  // at least one port demands credentials
@@ -51,13 +46,6 @@ type Store struct {
 
 	byKey, byTime entries // see store_history.go
 	historyBytes  int
-}
-
-// A Port is the port of one daemon for etcd's clients.
-type Port struct {
-	Name    string // of the daemon
-	URL     string // at most MaxName bytes; empty: the daemon has no port
-	Guarded bool   // its clients need credentials; with rules 3, this outlasts the port
 }
 
 // Store returns the store; nil: it has not begun. The receiver may be nil.
@@ -90,16 +78,16 @@ func (st *Store) HistoryBytes() int {
 func (st *Store) Frozen() string { return st.keys.frozen }
 
 // Ports returns the announced ports, sorted by name. A withdrawn one can stay without its URL. The list never changes.
-func (st *Store) Ports() []Port { return st.ports }
+func (st *Store) Ports() []update.Port { return st.ports }
 
 // Port returns the port of a daemon. Its URL is empty if there is none. The receiver may be nil.
-func (st *Store) Port(name string) Port {
+func (st *Store) Port(name string) update.Port {
 	if st != nil {
 		if i, found := st.findPort(name); found {
 			return st.ports[i]
 		}
 	}
-	return Port{Name: name}
+	return update.Port{Name: name}
 }
 
 // IsGuarded reports whether any port demands credentials. The receiver may be nil.
@@ -108,28 +96,18 @@ func (st *Store) IsGuarded() bool { return st != nil && st.isGuarded }
 // IsClosed reports whether a port or the roles demand credentials. The receiver may be nil.
 func (st *Store) IsClosed() bool { return st.IsGuarded() || st.Auth().Enabled }
 
-func (st *Store) setPorts(ports []Port) {
+func (st *Store) setPorts(ports []update.Port) {
 	st.ports = ports
-	st.isGuarded = slices.ContainsFunc(ports, func(p Port) bool { return p.Guarded })
+	st.isGuarded = slices.ContainsFunc(ports, func(p update.Port) bool { return p.Guarded })
 }
 
 func (st *Store) findPort(name string) (int, bool) {
-	return slices.BinarySearchFunc(st.ports, name, func(p Port, name string) int { return cmp.Compare(p.Name, name) })
-}
-
-// Append appends the update that announces the port, or withdraws it. With rules 1 it changes nothing.
-func (p Port) Append(b []byte) []byte { return p.encode(append(b, byte(verbPort))) }
-
-func (p Port) encode(b []byte) []byte {
-	return append(binfmt.AppendName(binfmt.AppendName(b, p.Name), p.URL), flags(p.Guarded))
-}
-
-func readPort(r *binfmt.Reader) Port {
-	return Port{Name: string(r.Name()), URL: string(r.Name()), Guarded: r.Byte() != 0}
+	return slices.BinarySearchFunc(st.ports, name,
+		func(p update.Port, name string) int { return cmp.Compare(p.Name, name) })
 }
 
 // announce applies the update of a port.
-func (s *State) announce(p Port) {
+func (s *State) announce(p update.Port) {
 	if s.store == nil && p.URL != "" && s.rules >= 2 && s.StoreObstacle() == "" {
 		s.startStore()
 	}
@@ -140,7 +118,7 @@ func (s *State) announce(p Port) {
 	if p.URL == "" { // only an open port of that daemon opens the keys again
 		p.Guarded = s.rules >= 3 && st.Port(p.Name).Guarded
 	}
-	st.ports = slices.DeleteFunc(slices.Clone(st.ports), func(old Port) bool { return old.Name == p.Name })
+	st.ports = slices.DeleteFunc(slices.Clone(st.ports), func(old update.Port) bool { return old.Name == p.Name })
 	if p.URL != "" || p.Guarded {
 		st.ports = st.ports[max(len(st.ports)+1-maxPorts, 0):]
 		i, _ := st.findPort(p.Name)
@@ -151,12 +129,12 @@ func (s *State) announce(p Port) {
 
 // StoreObstacle returns why the store cannot begin, and what to do; empty: it can.
 func (s *State) StoreObstacle() string {
-	kind := s.Kind(StoreSpace, StoreMap)
-	if kind == 0 || kind == Map {
+	kind := s.Kind(update.StoreSpace, update.StoreMap)
+	if kind == 0 || kind == update.Map {
 		return ""
 	}
 	return fmt.Sprintf("%q in the space %q is a %v, but etcd's keys need this name; delete it with \"evensong kv delete\"",
-		StoreMap, StoreSpace, kind)
+		update.StoreMap, update.StoreSpace, kind)
 }
 
 // IsStoreUnused reports whether the space of the store exists only because the store has begun.
@@ -170,10 +148,10 @@ func (s *State) IsStoreUnused() bool {
 
 // startStore gives the map a history. Its entries count as written once, at revision 1.
 func (s *State) startStore() {
-	o, _ := s.find([]byte(StoreSpace), []byte(StoreMap), Map)
+	o, _ := s.find([]byte(update.StoreSpace), []byte(update.StoreMap), update.Map)
 	if o == nil {
 		s.inTransaction = true // clients must be able to read and delete in full data, too
-		o, _ = s.create([]byte(StoreSpace), []byte(StoreMap), Map)
+		o, _ = s.create([]byte(update.StoreSpace), []byte(update.StoreMap), update.Map)
 		s.inTransaction = false
 	}
 	s.store = &Store{keys: o, id: uint64(registrationOf(uint64(s.epoch), s.at)), revision: 1, compacted: -1}
@@ -195,7 +173,7 @@ func (s *State) StoreView() *Store {
 
 // limitOf returns the limit of a space. The limit of all data alone bounds the space of the store.
 func (s *State) limitOf(space string) int64 {
-	if s.store != nil && space == StoreSpace {
+	if s.store != nil && space == update.StoreSpace {
 		return max(s.limit, int64(s.spaceLimit))
 	}
 	return int64(s.spaceLimit)
@@ -213,7 +191,7 @@ func (w *writer) store(st *Store, rules uint64) {
 	w.uint64(st.id)
 	w.uint64(uint64(len(st.ports)))
 	for _, p := range st.ports {
-		w.string(string(p.encode(nil)))
+		w.string(string(p.Encode(nil)))
 	}
 	w.uint64(uint64(st.byKey.count))
 	w.entries(&st.byKey)
@@ -230,13 +208,14 @@ func (r *joined) store(s *State) bool {
 	if revision == 0 {
 		return true
 	}
-	st := &Store{keys: s.named(StoreSpace, StoreMap), revision: revision, compacted: int64(r.uvarint()) - 1, id: r.uvarint()}
-	if st.keys == nil || st.keys.kind != Map || revision < 0 || st.compacted < -1 || st.compacted > revision {
+	st := &Store{keys: s.named(update.StoreSpace, update.StoreMap), revision: revision, compacted: int64(r.uvarint()) - 1, id: r.uvarint()}
+	hasMap := st.keys != nil && st.keys.kind == update.Map
+	if !hasMap || revision < 0 || st.compacted < -1 || st.compacted > revision {
 		return false
 	}
 	s.store, st.keys.store = st, st
 	for range r.count() {
-		st.ports = append(st.ports, readPort(&binfmt.Reader{Rest: r.take(r.count())}))
+		st.ports = append(st.ports, update.ReadPort(&binfmt.Reader{Rest: r.take(r.count())}))
 	}
 	st.setPorts(st.ports)
 	if !r.history(st) {

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // With rules 3, the store has etcd's users and roles. store_auth_change.go changes them, and store_rights.go applies
@@ -116,7 +117,7 @@ func (u *User) Has(role string) bool {
 }
 
 // Login returns the caller that the user's password proves. It lapses with the password.
-func (u *User) Login() Caller { return Caller{User: u.Name, Since: u.since} }
+func (u *User) Login() update.Caller { return update.Caller{User: u.Name, Since: u.since} }
 
 // isValid reports whether the grant has a right and at least one key.
 func (g *Grant) isValid() bool {

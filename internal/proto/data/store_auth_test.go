@@ -12,31 +12,32 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
 // guardedStore returns a client of new data of rules 3, whose store has a port that demands credentials.
 func guardedStore(limit uint64) *session {
 	s := New(1000)
-	s.Apply(AppendRules(nil, 3))
-	s.Apply(AppendLimit(nil, limit))
-	s.Apply(Port{Name: "a", URL: "https://a", Guarded: true}.Append(nil))
+	s.Apply(update.AppendRules(nil, 3))
+	s.Apply(update.AppendLimit(nil, limit))
+	s.Apply(update.Port{Name: "a", URL: "https://a", Guarded: true}.Append(nil))
 	return enterStore(s, 1)
 }
 
 // as applies an operation with a caller.
-func (c *session) as(caller Caller, encode func(b []byte, o *Operation) []byte) Applied {
+func (c *session) as(caller update.Caller, encode func(b []byte, o *update.Operation) []byte) Applied {
 	c.Confirmed = c.Number
-	return c.s.Apply(encode(caller.Append(nil), c.next(StoreMap)))
+	return c.s.Apply(encode(caller.Append(nil), c.next(update.StoreMap)))
 }
 
-func (c *session) storeAs(caller Caller, u StoreUpdate) *Result {
+func (c *session) storeAs(caller update.Caller, u StoreUpdate) *Result {
 	u.WithReads = true
-	return c.as(caller, func(b []byte, o *Operation) []byte { return o.AppendStore(b, u.Append(nil)) }).Result
+	return c.as(caller, func(b []byte, o *update.Operation) []byte { return o.AppendStore(b, u.Append(nil)) }).Result
 }
 
 func (c *session) changeAuth(change AuthChange) error {
-	return c.storeAs(Root, StoreUpdate{Do: StoreAuth, Auth: &change}).Err
+	return c.storeAs(update.Root, StoreUpdate{Do: StoreAuth, Auth: &change}).Err
 }
 
 // withUsers returns a client of a store with authentication, whose user ann has the roles r0, r1 and r2.
@@ -130,34 +131,35 @@ func (w rightsTest) txn(depth int) (t Txn, may bool) {
 }
 
 // native makes an operation of a native program, and returns whether it has passed, and whether it should.
-func (w rightsTest) native(caller Caller) (passed, may bool) {
+func (w rightsTest) native(caller update.Caller) (passed, may bool) {
 	key, keys := string(w.key()), w.keys()
 	one := Keys{Key: []byte(key)}
 	from, end := keys.Bounds()
-	var checks []Check
-	write := Write{Do: WritePut, Kind: Map, Object: StoreMap, Key: key}
+	var checks []update.Check
+	write := update.Write{Do: update.WritePut, Kind: update.Map, Object: update.StoreMap, Key: key}
 	may = w.may(one, true)
-	encode := func(b []byte, o *Operation) []byte {
+	encode := func(b []byte, o *update.Operation) []byte {
 		o.Object = ""
-		return o.AppendTransact(b, checks, []Write{write})
+		return o.AppendTransact(b, checks, []update.Write{write})
 	}
 	switch w.IntN(6) {
 	case 0:
-		encode = func(b []byte, o *Operation) []byte { return o.AppendPut(b, key, nil) }
+		encode = func(b []byte, o *update.Operation) []byte { return o.AppendPut(b, key, nil) }
 	case 1:
-		encode = func(b []byte, o *Operation) []byte { return o.AppendRemove(b, key, 7) }
+		encode = func(b []byte, o *update.Operation) []byte { return o.AppendRemove(b, key, 7) }
 		may = may && w.may(one, false)
 	case 2:
-		checks = []Check{{Kind: Map, Object: StoreMap, Key: string(from)}}
+		checks = []update.Check{{Kind: update.Map, Object: update.StoreMap, Key: string(from)}}
 		may = may && w.may(Keys{Key: from}, false)
 	case 3:
-		write = Write{Do: WriteDeleteRange, Kind: Map, Object: StoreMap, Key: string(from), End: string(end)}
+		write = update.Write{Do: update.WriteDeleteRange, Kind: update.Map, Object: update.StoreMap, Key: string(from),
+			End: string(end)}
 		may = w.may(keys, true)
 	case 4:
 		write.Object = "other"
 		may = w.may(AllKeys, true)
 	}
-	return w.as(caller, encode).Answer.Outcome != Refused, may
+	return w.as(caller, encode).Answer.Outcome != update.Refused, may
 }
 
 func (w rightsTest) step() string {
@@ -176,8 +178,8 @@ func (w rightsTest) step() string {
 	case n < 7:
 		_ = w.changeAuth(AuthChange{Do: []AuthVerb{AuthGrantRole, AuthGrantRole, AuthRevokeRole}[w.IntN(3)], User: "ann", Role: role})
 	case n < 9:
-		w.storeAs(Root, StoreUpdate{Do: StoreGrant, Lease: lease, TTL: time.Hour})
-		w.storeAs(Root, StoreUpdate{Do: StoreTxn, Txn: Txn{Then: []Op{{Kind: OpPut, Keys: Keys{Key: w.key()}, Lease: lease}}}})
+		w.storeAs(update.Root, StoreUpdate{Do: StoreGrant, Lease: lease, TTL: time.Hour})
+		w.storeAs(update.Root, StoreUpdate{Do: StoreTxn, Txn: Txn{Then: []Op{{Kind: OpPut, Keys: Keys{Key: w.key()}, Lease: lease}}}})
 	case n < 10:
 		what, may = "renewal", w.mayLease(lease)
 		passed = len(w.storeAs(ann, StoreUpdate{Do: StoreRenew, Leases: []int64{lease}}).Denied) == 0
@@ -232,8 +234,8 @@ func TestLoginsLapse(t *testing.T) {
 		for _, change := range append(changes, AuthChange{Do: AuthGrantRole, User: "ann", Role: RootName}) {
 			_ = c.changeAuth(change)
 		}
-		for caller, want := range map[Caller]error{
-			old: ErrLapsed, Lapsed: ErrLapsed, {}: ErrNoUser, {User: "eve"}: ErrDenied,
+		for caller, want := range map[update.Caller]error{
+			old: ErrLapsed, update.Lapsed: ErrLapsed, {}: ErrNoUser, {User: "eve"}: ErrDenied,
 			{User: "ann"}: nil, c.s.store.Auth().User("ann").Login(): nil,
 		} {
 			if err := c.storeAs(caller, put).Err; !errors.Is(err, want) {
@@ -258,7 +260,7 @@ func TestLoginOutlastsBreak(t *testing.T) {
 func TestOnlyRootAdministers(t *testing.T) {
 	c := withUsers(t)
 	_ = c.changeAuth(AuthChange{Do: AuthGrantKeys, Role: "r0", Grant: Grant{Keys: AllKeys, Read: true, Write: true}})
-	ann := Caller{User: "ann"}
+	ann := update.Caller{User: "ann"}
 	for _, u := range []StoreUpdate{
 		{Do: StoreAuth, Auth: &AuthChange{Do: AuthDisable}}, {Do: StoreCompact, Revision: 1},
 		{Do: StoreImport, Import: &Import{}}, {Do: StoreAuth, Auth: &AuthChange{Do: AuthReplace, All: &Auth{}}},
@@ -268,7 +270,7 @@ func TestOnlyRootAdministers(t *testing.T) {
 		}
 	}
 	step := (&ExactStep{Do: ExactBegin, ID: 1}).Append(nil)
-	if a := c.as(ann, func(b []byte, o *Operation) []byte { return o.AppendExact(b, step) }).Answer; a.Outcome != Refused {
+	if a := c.as(ann, func(b []byte, o *update.Operation) []byte { return o.AppendExact(b, step) }).Answer; a.Outcome != update.Refused {
 		t.Errorf("ADMIN: an exact import: %+v", a)
 	}
 }
@@ -280,11 +282,14 @@ func TestUsersNeedRules3(t *testing.T) {
 		{Do: StoreAuth, Auth: &AuthChange{Do: AuthAddRole, Role: "r"}},
 		{Do: StoreTxn, Txn: Txn{Then: []Op{{Kind: OpRange, Keys: AllKeys}}}, WithReads: true},
 	} {
-		if a := c.storeUpdate(u).Answer; a.Outcome != Invalid {
+		if a := c.storeUpdate(u).Answer; a.Outcome != update.Invalid {
 			t.Errorf("%+v: %+v", u, a)
 		}
 	}
-	if a := c.as(Root, func(b []byte, o *Operation) []byte { return o.AppendPut(b, "k", nil) }); a.Client != 0 {
+	if a := c.as(update.Root, func(b []byte,
+		o *update.Operation) []byte {
+		return o.AppendPut(b, "k", nil)
+	}); a.Client != 0 {
 		t.Errorf("%+v", a)
 	}
 }
@@ -329,7 +334,7 @@ func TestStoreKeepsRoom(t *testing.T) {
 	fill := func() (why string) {
 		for size := 1 << 19; size > 0; other.Confirmed = other.Number {
 			a := c.s.Apply(other.next("m").AppendPut(nil, fmt.Sprint(other.Number), make([]byte, size))).Answer
-			if a.Outcome == Full {
+			if a.Outcome == update.Full {
 				size, why = size/2, string(a.Value)
 			}
 		}
@@ -341,15 +346,15 @@ func TestStoreKeepsRoom(t *testing.T) {
 		t.Fatalf("ROOM: the other space has %d bytes with %d locks: %s", size, locks, why)
 	}
 	step := (&ExactStep{Do: ExactBegin, ID: 1, Size: 1 << 20}).Append(nil)
-	if a := c.s.Apply(other.next("").AppendExact(nil, step)).Answer; a.Outcome != Full {
+	if a := c.s.Apply(other.next("").AppendExact(nil, step)).Answer; a.Outcome != update.Full {
 		t.Errorf("ROOM: an exact import: %+v", a)
 	}
-	c.s.Apply(AppendLeave(nil, other.Client))
+	c.s.Apply(update.AppendLeave(nil, other.Client))
 	for c.storeOps(putOp(fmt.Sprint(c.Number), 1<<19)).Result.Err == nil {
 	}
 	other = enter(c.s, 3)
-	if n, _ := lockAll(other); c.s.Size(StoreSpace) < limit/2-1<<20 || n < locks*9/10 {
-		t.Errorf("ROOM: a full store has %d bytes, and leaves room for %d locks", c.s.Size(StoreSpace), n)
+	if n, _ := lockAll(other); c.s.Size(update.StoreSpace) < limit/2-1<<20 || n < locks*9/10 {
+		t.Errorf("ROOM: a full store has %d bytes, and leaves room for %d locks", c.s.Size(update.StoreSpace), n)
 	}
 }
 
@@ -357,9 +362,10 @@ func TestStoreKeepsRoom(t *testing.T) {
 func TestGuardOutlastsPort(t *testing.T) {
 	s := guardedStore(DefaultBytes).s
 	for _, x := range []struct {
-		port Port
+		port update.Port
 		want bool
-	}{{Port{Name: "a"}, true}, {Port{Name: "b", URL: "http://b"}, true}, {Port{Name: "a", URL: "http://a"}, false}} {
+	}{{update.Port{Name: "a"}, true}, {update.Port{Name: "b", URL: "http://b"}, true},
+		{update.Port{Name: "a", URL: "http://a"}, false}} {
 		s.Apply(x.port.Append(nil))
 		if s = restored(t, s); s.store.IsGuarded() != x.want {
 			t.Errorf("after %+v, guarded is not %v", x.port, x.want)

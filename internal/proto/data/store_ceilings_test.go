@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 func TestCeilingsFollowTheRules(t *testing.T) {
-	put := func(sizes ...int) func(*session) Outcome {
-		return func(c *session) Outcome {
+	put := func(sizes ...int) func(*session) update.Outcome {
+		return func(c *session) update.Outcome {
 			var ops []Op
 			for i, size := range sizes {
 				ops = append(ops, putOp(fmt.Sprint(i), size))
@@ -18,50 +20,51 @@ func TestCeilingsFollowTheRules(t *testing.T) {
 			return c.storeOps(ops...).Answer.Outcome
 		}
 	}
-	ranges := func(n int) func(*session) Outcome {
-		return func(c *session) Outcome {
+	ranges := func(n int) func(*session) update.Outcome {
+		return func(c *session) update.Outcome {
 			inner := &Txn{Else: slices.Repeat([]Op{{Kind: OpRange}}, n-1)}
 			return c.storeOps(Op{Kind: OpTxn, Txn: inner}).Answer.Outcome
 		}
 	}
-	imported := func(size int) func(*session) Outcome {
-		return func(c *session) Outcome {
+	imported := func(size int) func(*session) update.Outcome {
+		return func(c *session) update.Outcome {
 			keys := []StoredKey{{KeyValue: KeyValue{Key: []byte("k"), Value: make([]byte, size)}}}
 			return c.storeUpdate(&StoreUpdate{Do: StoreImport, Import: &Import{Keys: keys}}).Answer.Outcome
 		}
 	}
-	staged := func(sizes ...int) func(*session) Outcome {
-		return func(c *session) Outcome {
+	staged := func(sizes ...int) func(*session) update.Outcome {
+		return func(c *session) update.Outcome {
 			var entries []ExactEntry
 			for i, size := range sizes {
-				entries = append(entries, exactEntry(Map, StoreMap, fmt.Sprint(i), string(make([]byte, size))))
+				entries = append(entries,
+					exactEntry(update.Map, update.StoreMap, fmt.Sprint(i), string(make([]byte, size))))
 			}
 			return c.stage(entries...)
 		}
 	}
 	for i, row := range []struct {
-		apply                func(*session) Outcome
-		byRules3, fromRules4 Outcome
+		apply                func(*session) update.Outcome
+		byRules3, fromRules4 update.Outcome
 	}{
-		{put(MaxStoreValue), Done, Done},
-		{put(MaxStoreValue + 1), Invalid, Done},
-		{put(MaxValue, MaxValue), Invalid, Done},
-		{put(MaxLargeValue), Invalid, Done},
-		{put(MaxLargeValue + 1), Invalid, Invalid},
-		{put(MaxLargeValue, MaxValue), Invalid, Invalid},
-		{ranges(MaxTxnItems), Done, Done},
-		{ranges(MaxTxnItems + 1), Done, Invalid},
-		{imported(MaxStoreValue + 1), Invalid, Done},
-		{imported(MaxLargeValue), Invalid, Done},
-		{imported(MaxLargeValue + 1), Invalid, Invalid},
-		{staged(MaxStoreValue + 1), Invalid, Done},
-		{staged(MaxValue, MaxValue), Invalid, Done},
-		{staged(MaxLargeValue), Invalid, Done},
-		{staged(MaxLargeValue + 1), Invalid, Invalid},
+		{put(MaxStoreValue), update.Done, update.Done},
+		{put(MaxStoreValue + 1), update.Invalid, update.Done},
+		{put(update.MaxValue, update.MaxValue), update.Invalid, update.Done},
+		{put(MaxLargeValue), update.Invalid, update.Done},
+		{put(MaxLargeValue + 1), update.Invalid, update.Invalid},
+		{put(MaxLargeValue, update.MaxValue), update.Invalid, update.Invalid},
+		{ranges(MaxTxnItems), update.Done, update.Done},
+		{ranges(MaxTxnItems + 1), update.Done, update.Invalid},
+		{imported(MaxStoreValue + 1), update.Invalid, update.Done},
+		{imported(MaxLargeValue), update.Invalid, update.Done},
+		{imported(MaxLargeValue + 1), update.Invalid, update.Invalid},
+		{staged(MaxStoreValue + 1), update.Invalid, update.Done},
+		{staged(update.MaxValue, update.MaxValue), update.Invalid, update.Done},
+		{staged(MaxLargeValue), update.Invalid, update.Done},
+		{staged(MaxLargeValue + 1), update.Invalid, update.Invalid},
 	} {
-		for rules, want := range map[uint64]Outcome{3: row.byRules3, 4: row.fromRules4} {
+		for rules, want := range map[uint64]update.Outcome{3: row.byRules3, 4: row.fromRules4} {
 			c := withStore(DefaultBytes)
-			c.s.Apply(AppendRules(nil, rules))
+			c.s.Apply(update.AppendRules(nil, rules))
 			got := row.apply(c)
 			_, err := Restore(c.s.Snapshot(), nil)
 			if got != want || err != nil {
@@ -75,7 +78,7 @@ func TestCeilingsFollowTheRules(t *testing.T) {
 func TestRightsOfManyPutsAreLinear(t *testing.T) {
 	const keys, lease = 200, 7
 	c := withUsers(t)
-	c.storeAs(Root, StoreUpdate{Do: StoreGrant, Lease: lease, TTL: MaxTTL})
+	c.storeAs(update.Root, StoreUpdate{Do: StoreGrant, Lease: lease, TTL: update.MaxTTL})
 	var txn Txn
 	for i := range keys {
 		op := putOp(fmt.Sprint("k", i), 1)
@@ -86,10 +89,10 @@ func TestRightsOfManyPutsAreLinear(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.storeAs(Root, StoreUpdate{Do: StoreTxn, Txn: txn})
+	c.storeAs(update.Root, StoreUpdate{Do: StoreTxn, Txn: txn})
 	st := c.s.Store()
 	allocations := testing.AllocsPerRun(1, func() {
-		err := st.CheckTxn(st.Auth().RightsOf(Caller{User: "ann"}), &txn)
+		err := st.CheckTxn(st.Auth().RightsOf(update.Caller{User: "ann"}), &txn)
 		if err != nil {
 			t.Error(err)
 		}

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // A compaction only moves a number. Each later update removes some of the records before that revision, so none takes
@@ -53,7 +54,7 @@ func (s *State) compact(revision int64) error {
 
 // trimHistory removes some compacted records, and compacts a history that is too large. It runs before an update, so
 // the answer to the previous update has already read its records. The newest revision always stays.
-func (s *State) trimHistory(u *update, encoded []byte) {
+func (s *State) trimHistory(u *update.Parsed, encoded []byte) {
 	st := s.store
 	hasWork := st.hasCompactedRecords() || st.hasRequestedRecords() || s.ExcessHistory() > 0
 	if !hasWork {
@@ -93,11 +94,11 @@ func (s *State) dueExcess(excess int) int {
 }
 
 // operationsOf counts the operations of an update, for its step through the history.
-func operationsOf(u *update, encoded []byte) int {
-	if u.verb != verbStore {
+func operationsOf(u *update.Parsed, encoded []byte) int {
+	if u.Verb != update.VerbStore {
 		return Work(encoded)
 	}
-	r := storeReader{Reader: binfmt.Reader{Rest: u.value}, skims: true}
+	r := storeReader{Reader: binfmt.Reader{Rest: u.Value}, skims: true}
 	verb := StoreVerb(r.Byte())
 	if verb == StoreTxn {
 		r.txn(&Txn{}, 1)

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 // trim sends empty updates until no compacted history is left, and returns their number.
@@ -21,7 +23,7 @@ func TestCompactionOfFullStore(t *testing.T) {
 	const limit, size = 400 << 10, 1 << 10
 	for rules := uint64(2); rules <= 3; rules++ {
 		c := withStore(limit)
-		c.s.Apply(AppendRules(nil, rules))
+		c.s.Apply(update.AppendRules(nil, rules))
 		st := c.s.Store()
 		for i := 0; c.storeOps(putOp(fmt.Sprint(i), size)).Result.Err == nil; {
 			i++
@@ -29,7 +31,7 @@ func TestCompactionOfFullStore(t *testing.T) {
 		c.storeOps(Op{Kind: OpDelete, Keys: allKeys})
 		compact := &StoreUpdate{Do: StoreCompact, Revision: st.Revision()}
 		a := c.storeUpdate(compact)
-		if a.Result.Err != nil || (a.Answer.Outcome == Done) != (rules == 3) { // the outcome is part of the state
+		if a.Result.Err != nil || (a.Answer.Outcome == update.Done) != (rules == 3) { // the outcome is part of the state
 			t.Errorf("rules %d: the compaction ends with %v, %v", rules, a.Answer.Outcome, a.Result.Err)
 		}
 		before := readStore(c.s)
@@ -48,7 +50,7 @@ func TestCompactionOfFullStore(t *testing.T) {
 
 func TestCompactionStripsItsRevision(t *testing.T) {
 	c := withStore(DefaultBytes)
-	c.s.Apply(AppendRules(nil, 3))
+	c.s.Apply(update.AppendRules(nil, 3))
 	st := c.s.Store()
 	c.storeOps(putOp("k", 3*compactedStep), putOp("l", 3*compactedStep))
 	c.storeOps(putOp("k", 1), putOp("k", 2), putOp("l", 3))

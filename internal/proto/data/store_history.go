@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // The history has a record for each change of a key, with the entry that the change has replaced. So the store has
@@ -223,15 +224,15 @@ func (s *State) boundChanges(size int) {
 		}
 	}
 	if s.unlisted == nil && (keyBytes > s.listedLimit || valueBytes > max(MaxStoreUpdate, size)) {
-		s.unlisted = &Range{Space: StoreSpace, Object: StoreMap}
+		s.unlisted = &Range{Space: update.StoreSpace, Object: update.StoreMap}
 	}
-	if r := s.unlisted; r != nil && r.Space == StoreSpace {
-		s.changes = slices.DeleteFunc(s.changes, func(c Change) bool { return c.InStore() && r.contains([]byte(StoreMap), c.Key) })
+	if r := s.unlisted; r != nil && r.Space == update.StoreSpace {
+		s.changes = slices.DeleteFunc(s.changes, func(c Change) bool { return c.InStore() && r.contains([]byte(update.StoreMap), c.Key) })
 	}
 }
 
 // InStore reports whether the change is in the map of the store.
-func (c *Change) InStore() bool { return c.Object == StoreMap && c.Space == StoreSpace }
+func (c *Change) InStore() bool { return c.Object == update.StoreMap && c.Space == update.StoreSpace }
 
 // restart continues with a revision, and without a history.
 func (st *Store) restart(revision int64) {

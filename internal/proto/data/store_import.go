@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // An export has the keys of the store with their numbers, and the granted leases. An import brings them back in several
@@ -17,7 +19,7 @@ import (
 
 const (
 	// MaxImported bounds the keys and leases of one update. Copies can take so many changes at once.
-	MaxImported = MaxWrites
+	MaxImported = update.MaxWrites
 	// MaxRevision bounds the revision of an export, far below an overflow.
 	MaxRevision = 1 << 61
 )
@@ -47,7 +49,7 @@ func (m *Import) Check() error {
 		return fmt.Errorf("an import has at most %d keys and leases", MaxImported)
 	}
 	for _, l := range m.Leases {
-		if l.ID == 0 || l.Left < time.Millisecond || l.Left > l.TTL || l.TTL > MaxTTL {
+		if l.ID == 0 || l.Left < time.Millisecond || l.Left > l.TTL || l.TTL > update.MaxTTL {
 			return fmt.Errorf("the lease %x needs an ID, and a time left within its time to live", uint64(l.ID))
 		}
 	}
@@ -57,7 +59,7 @@ func (m *Import) Check() error {
 			return fmt.Errorf("a key has 1 to %d bytes, and a value at most %d", MaxStoreKey, MaxLargeValue)
 		case i > 0 && bytes.Compare(m.Keys[i-1].Key, k.Key) >= 0:
 			return fmt.Errorf("the key %.100q is out of order", k.Key)
-		case k.TTL < 0 || k.TTL > MaxTTL || k.TTL > 0 && k.Lease != 0:
+		case k.TTL < 0 || k.TTL > update.MaxTTL || (k.TTL > 0 && k.Lease != 0):
 			return fmt.Errorf("the key %.100q has a time to live that is out of range, or beside a lease", k.Key)
 		case k.Create|k.Mod|k.Version != 0 && (min(k.Create, k.Version) < 1 || k.Create > k.Mod || k.Mod >= m.Revision):
 			return fmt.Errorf("the numbers of the key %.100q do not fit the revision", k.Key)
@@ -81,7 +83,7 @@ func (m *Import) append(b []byte) []byte {
 
 func (r *storeReader) millis() time.Duration {
 	n := r.int()
-	r.demand(n >= 0 && n <= MaxTTL.Milliseconds())
+	r.demand(n >= 0 && n <= update.MaxTTL.Milliseconds())
 	return time.Duration(n) * time.Millisecond
 }
 
@@ -177,7 +179,8 @@ func (s *State) importedEntry(k *StoredKey) (p place, old, e entry) {
 
 // HasStoreData reports whether an export of a space needs the revision of the store.
 func (s *State) HasStoreData(space string) bool {
-	return space == StoreSpace && s.store != nil && s.store.keys.entries.count+s.store.keys.space.leases.count > 0
+	return space == update.StoreSpace && s.store != nil &&
+		s.store.keys.entries.count+s.store.keys.space.leases.count > 0
 }
 
 // ScanStore is ScanLasting for the map of the store.

@@ -5,6 +5,8 @@ package data
 import (
 	"slices"
 	"strings"
+
+	"evensong/internal/proto/update"
 )
 
 // An import writes its users and roles before its first key, so that no client without a login sees that key. Until the
@@ -61,12 +63,12 @@ func (a *Auth) WithoutImportMarks(marks ...string) *Auth {
 
 // Importer returns the caller for the updates of the import that has written these users and roles. It has all rights
 // until they change. It needs rules 4: older rules take it for a lapsed login.
-func (a *Auth) Importer() Caller { return Caller{Since: a.Revision} }
+func (a *Auth) Importer() update.Caller { return update.Caller{Since: a.Revision} }
 
 // rightsOf returns the rights of an update's caller.
-func (s *State) rightsOf(c Caller) Rights {
+func (s *State) rightsOf(c update.Caller) Rights {
 	a := s.store.Auth()
-	isImporter := s.Rules() >= 4 && c == a.Importer() && c.Since != 0 && c != Lapsed
+	isImporter := s.Rules() >= 4 && c == a.Importer() && c.Since != 0 && c != update.Lapsed
 	if isImporter && a.HasImportMark() {
 		return Rights{all: true}
 	}

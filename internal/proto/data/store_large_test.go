@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 // largeKey returns one of many keys of 30 bytes. Consecutive numbers give scattered keys.
@@ -16,8 +18,8 @@ func largeKey(prefix string, i int) string {
 // storeOf returns a client of a store with rules 4.
 func storeOf(limit uint64) *session {
 	s := begun(1000, 4)
-	s.Apply(AppendLimit(nil, limit))
-	s.Apply(Port{Name: "a", URL: "http://a"}.Append(nil))
+	s.Apply(update.AppendLimit(nil, limit))
+	s.Apply(update.Port{Name: "a", URL: "http://a"}.Append(nil))
 	return enterStore(s, 1)
 }
 

@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"math"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // Clients of the store grant leases, which last without entries. They are leases of the store's space like those that
@@ -40,7 +42,7 @@ func (s *State) Leases() (ids []int64) {
 func (s *State) LeasedKeys(id int64) (keys [][]byte) {
 	s.store.keys.space.leased.from(leaseID(id).key(), func(row entry) bool {
 		object, key := leasedEntry(row.key)
-		if leaseIn(row.key) == leaseID(id) && string(object) == StoreMap {
+		if leaseIn(row.key) == leaseID(id) && string(object) == update.StoreMap {
 			keys = append(keys, bytes.Clone(key))
 		}
 		return leaseIn(row.key) == leaseID(id)

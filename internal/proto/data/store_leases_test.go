@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // Many leases run out at once. A tick ends a bounded number, and lists their keys for copies, unless they are too many.
@@ -19,7 +21,7 @@ func TestLeasesEndTogether(t *testing.T) {
 		c := withStore(DefaultBytes)
 		s := c.s
 		st := s.Store()
-		s.Apply(AppendRules(nil, x.rules))
+		s.Apply(update.AppendRules(nil, x.rules))
 		s.listedLimit = x.listed
 		for id := int64(1); id <= leases; id++ {
 			c.storeUpdate(&StoreUpdate{Do: StoreGrant, Lease: id, TTL: TickTime})
@@ -31,9 +33,9 @@ func TestLeasesEndTogether(t *testing.T) {
 		c.storeUpdate(&StoreUpdate{Do: StoreGrant, Lease: leases + 1, TTL: TickTime}) // without keys, it ends last
 		first := st.Revision()
 		for s.Clock().Leases {
-			keys := s.Len(StoreSpace, StoreMap)
+			keys := s.Len(update.StoreSpace, update.StoreMap)
 			a := s.Apply(AppendTick(nil, 1, s.Clock().Now))
-			gone := keys - s.Len(StoreSpace, StoreMap)
+			gone := keys - s.Len(update.StoreSpace, update.StoreMap)
 			isTooLong := gone*listedCost >= x.listed
 			lacksChanges := !isTooLong && len(a.Changes) != gone
 			if gone > tickEntries || isTooLong != (a.Unlisted != nil) || lacksChanges {

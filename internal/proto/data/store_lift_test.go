@@ -6,17 +6,19 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 // someClock is a time in 2027, in microseconds.
 const someClock = 1_800_000_000_000_000
 
 // begun returns data after its first term has begun, as package replica begins it.
-func begun(epoch Epoch, rules uint64) *State {
+func begun(epoch update.Epoch, rules uint64) *State {
 	s := New(epoch)
-	s.Apply(AppendBegin(nil, epoch))
-	s.Apply(AppendRules(nil, rules))
-	s.Apply(AppendRaise(nil, uint64(epoch)))
+	s.Apply(update.AppendBegin(nil, epoch))
+	s.Apply(update.AppendRules(nil, rules))
+	s.Apply(update.AppendRaise(nil, uint64(epoch)))
 	return s
 }
 
@@ -29,7 +31,7 @@ func restored(t *testing.T, s *State) *State {
 	return c
 }
 
-func announcePort(s *State) { s.Apply(Port{Name: "a", URL: "http://a"}.Append(nil)) }
+func announcePort(s *State) { s.Apply(update.Port{Name: "a", URL: "http://a"}.Append(nil)) }
 
 func TestLifted(t *testing.T) {
 	for _, c := range []struct{ revision, clock, want int64 }{
@@ -51,9 +53,9 @@ func TestRecoveriesRepeatNoRevision(t *testing.T) {
 	s := begun(someClock, 3)
 	announcePort(s)
 	seen := s.Store().Revision()
-	for _, epoch := range []Epoch{someClock + 1001, someClock + 2001} {
+	for _, epoch := range []update.Epoch{someClock + 1001, someClock + 2001} {
 		c := restored(t, s)
-		c.Apply(AppendBegin(nil, epoch))
+		c.Apply(update.AppendBegin(nil, epoch))
 		st := c.Store()
 		if st.Compacted() <= seen+1 || st.Revision() != int64(epoch) {
 			t.Errorf("after revision %d, the store has %d, and is compacted at %d", seen, st.Revision(), st.Compacted())
@@ -66,7 +68,7 @@ func TestRecoveriesRepeatNoRevision(t *testing.T) {
 // A store that begins after a recovery follows the clock, too. Other stores begin at 1, as in etcd.
 func TestStoreBeginsAfterRecovery(t *testing.T) {
 	withoutStore := begun(someClock, 3)
-	withoutStore.Apply(AppendBegin(nil, someClock+1001))
+	withoutStore.Apply(update.AppendBegin(nil, someClock+1001))
 	for name, c := range map[string]struct {
 		s      *State
 		lifted bool
@@ -100,10 +102,10 @@ func TestTerm(t *testing.T) {
 			skipsNot bool // a snapshot of rules 2 has a lower term
 		}{
 			{"the first term", nil, someClock, false},
-			{"a later one", [][]byte{AppendRaise(nil, someClock+9000)}, someClock + 9000, false},
-			{"a clock that is behind", [][]byte{AppendRaise(nil, someClock)}, 0, true},
-			{"a recovery", [][]byte{AppendBegin(nil, someClock+20001), AppendRaise(nil, someClock)}, someClock + 20001, true},
-			{"the next term", [][]byte{AppendRaise(nil, someClock+30000)}, someClock + 30000, false},
+			{"a later one", [][]byte{update.AppendRaise(nil, someClock+9000)}, someClock + 9000, false},
+			{"a clock that is behind", [][]byte{update.AppendRaise(nil, someClock)}, 0, true},
+			{"a recovery", [][]byte{update.AppendBegin(nil, someClock+20001), update.AppendRaise(nil, someClock)}, someClock + 20001, true},
+			{"the next term", [][]byte{update.AppendRaise(nil, someClock+30000)}, someClock + 30000, false},
 		} {
 			for _, u := range step.updates {
 				s.Apply(u)
@@ -128,12 +130,12 @@ func TestTerm(t *testing.T) {
 // Daemons that differ in the term of rules 2 agree after the upgrade.
 func TestTermAfterUpgrade(t *testing.T) {
 	s := begun(someClock, 2)
-	s.Apply(AppendBegin(nil, someClock+1001))
-	s.Apply(AppendRaise(nil, someClock))
+	s.Apply(update.AppendBegin(nil, someClock+1001))
+	s.Apply(update.AppendRaise(nil, someClock))
 	before := s.Term()
 	c := restored(t, s)
-	s.Apply(AppendRules(nil, 3))
-	c.Apply(AppendRules(nil, 3))
+	s.Apply(update.AppendRules(nil, 3))
+	c.Apply(update.AppendRules(nil, 3))
 	if s.Term() < before || !bytes.Equal(slices.Concat(s.Snapshot()...), slices.Concat(c.Snapshot()...)) {
 		t.Errorf("the term %d has become %d at one daemon, and %d at another", before, s.Term(), c.Term())
 	}
@@ -158,7 +160,7 @@ func TestRecoveryKeepsRevisionShort(t *testing.T) {
 		s := begun(1000, c.rules)
 		announcePort(s)
 		s.Store().restart(c.before)
-		s.Apply(AppendBegin(nil, Epoch(c.clock)))
+		s.Apply(update.AppendBegin(nil, update.Epoch(c.clock)))
 		if s.Store().Revision() != c.want || s.Store().Compacted() != c.want {
 			t.Errorf("DATA-20: %s: revision %d follows %d, want %d", name, s.Store().Revision(), c.before, c.want)
 		}

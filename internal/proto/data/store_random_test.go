@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
 // storeTest gives the same random updates to a state, to its model, and to a replica that no client reads.
 type storeTest struct {
-	forecast Forecast
+	forecast update.Forecast
 
 	t           *testing.T
 	r           *rand.Rand
@@ -32,11 +33,11 @@ type storeTest struct {
 func newStoreTest(t *testing.T, seed uint64, seen map[string]int) *storeTest {
 	w := &storeTest{t: t, r: rand.New(rand.NewPCG(seed, 7)), s: New(1000), seen: seen}
 	rules := 2 + seed%2
-	w.s.Apply(AppendRules(nil, rules))
-	w.s.Apply(AppendLimit(nil, []uint64{DefaultBytes, 60000, 6000}[seed%3]))
+	w.s.Apply(update.AppendRules(nil, rules))
+	w.s.Apply(update.AppendLimit(nil, []uint64{DefaultBytes, 60000, 6000}[seed%3]))
 	w.own, w.native = enterStore(w.s, 1), enterStore(w.s, 2)
-	w.native.transact(nil, put(StoreMap, "a", "old"), put(StoreMap, "bb", "old"))
-	w.s.Apply(Port{Name: "a", URL: "http://a"}.Append(nil))
+	w.native.transact(nil, put(update.StoreMap, "a", "old"), put(update.StoreMap, "bb", "old"))
+	w.s.Apply(update.Port{Name: "a", URL: "http://a"}.Append(nil))
 	w.copy = map[string]string{"a": "old", "bb": "old"}
 	keys := plainKeys{}
 	for key, value := range w.copy {
@@ -82,7 +83,7 @@ const anyLetters, nativeLetters = "\x00ab\xff", "\x00ab"
 
 func (w *storeTest) keys() Keys {
 	k := Keys{Key: w.key(anyLetters)}
-	k.End = [][]byte{nil, nil, {0}, w.key(anyLetters), []byte(PrefixEnd(string(k.Key)))}[w.r.IntN(5)]
+	k.End = [][]byte{nil, nil, {0}, w.key(anyLetters), []byte(update.PrefixEnd(string(k.Key)))}[w.r.IntN(5)]
 	return k
 }
 
@@ -151,10 +152,10 @@ func (w *storeTest) txn(depth int, writes bool) *Txn {
 }
 
 // apply applies an update at both replicas, and follows the compaction that the state has made before it.
-func (w *storeTest) apply(update []byte, compacts bool) Applied {
+func (w *storeTest) apply(encoded []byte, compacts bool) Applied {
 	excess, bytes := w.s.ExcessHistory(), w.s.Bytes()
-	w.replica.Apply(update)
-	a, err := applyForeseen(&w.forecast, w.s, update)
+	w.replica.Apply(encoded)
+	a, err := applyForeseen(&w.forecast, w.s, encoded)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -173,7 +174,10 @@ func (w *storeTest) apply(update []byte, compacts bool) Applied {
 	}
 	if a.Unlisted != nil {
 		w.seen["unlisted"]++
-		maps.DeleteFunc(w.copy, func(key, _ string) bool { return a.Unlisted.contains([]byte(StoreMap), []byte(key)) })
+		maps.DeleteFunc(w.copy, func(key,
+			_ string) bool {
+			return a.Unlisted.contains([]byte(update.StoreMap), []byte(key))
+		})
 		a.Unlisted.scan(w.s.store.keys, func(e entry) bool {
 			w.copy[string(e.key)] = string(e.value)
 			return true
@@ -184,7 +188,7 @@ func (w *storeTest) apply(update []byte, compacts bool) Applied {
 
 func (w *storeTest) update(u *StoreUpdate) *Result {
 	w.own.Confirmed = w.own.Number
-	update := w.own.next(StoreMap).AppendStore(nil, u.Append(nil))
+	update := w.own.next(update.StoreMap).AppendStore(nil, u.Append(nil))
 	out := w.apply(update, u.Do == StoreCompact).Result
 	w.seen[fmt.Sprint(out.Err)]++
 	return out
@@ -257,8 +261,8 @@ func (w *storeTest) changeLease() {
 }
 
 func (w *storeTest) compact() {
-	w.apply(AppendLeave(nil, 0), false)
-	w.apply(AppendLeave(nil, 0), false) // now the state needs no compaction of its own
+	w.apply(update.AppendLeave(nil, 0), false)
+	w.apply(update.AppendLeave(nil, 0), false) // now the state needs no compaction of its own
 	revision := w.revision()
 	var want error
 	last := w.m.requested
@@ -279,39 +283,40 @@ func (w *storeTest) compact() {
 
 // writeNative makes a transaction of a native program. Some fail at their last write.
 func (w *storeTest) writeNative() {
-	var writes []Write
+	var writes []update.Write
 	for i := range 1 + w.r.IntN(4) {
-		x := Write{Do: WriteVerb(1 + w.r.IntN(3)), Kind: Map, Object: StoreMap, Key: string(w.key(nativeLetters))}
+		x := update.Write{Do: update.WriteVerb(1 + w.r.IntN(3)), Kind: update.Map, Object: update.StoreMap,
+			Key: string(w.key(nativeLetters))}
 		if i == 0 && w.oneIn(2) {
-			x.Do, x.TTL = WriteExpiring, time.Second
+			x.Do, x.TTL = update.WriteExpiring, time.Second
 		}
 		x.Value = w.value()
 		writes = append(writes, x)
 	}
 	if w.oneIn(4) {
-		writes = append(writes, Write{})
+		writes = append(writes, update.Write{})
 	} else if w.oneIn(8) {
-		writes = []Write{DeletePrefix(StoreMap, string(w.key(nativeLetters)[:w.r.IntN(2)]))}
+		writes = []update.Write{update.DeletePrefix(update.StoreMap, string(w.key(nativeLetters)[:w.r.IntN(2)]))}
 	}
 	w.native.Confirmed = w.native.Number
 	a := w.apply(w.native.next("").AppendTransact(nil, nil, writes), false)
-	if a.Answer.Outcome != Done {
+	if a.Answer.Outcome != update.Done {
 		w.seen["rollback"]++
 		return
 	}
 	m := w.m
 	for _, x := range writes {
 		switch x.Do {
-		case WriteDelete:
+		case update.WriteDelete:
 			m.deleteIf(func(kv KeyValue) bool { return string(kv.Key) == x.Key })
-		case WriteDeleteRange:
+		case update.WriteDeleteRange:
 			m.deleteIf(func(kv KeyValue) bool { return bytes.HasPrefix(kv.Key, []byte(x.Key)) })
-		case WriteExpiring:
+		case update.WriteExpiring:
 			m.leases[int64(w.s.lastLease)] = lease{ttl: 1000, deadline: m.clock + tickMillis + 1000}
 			m.put(x.Key, x.Value, int64(w.s.lastLease))
 		default:
 			m.put(x.Key, x.Value, 0)
-			m.ephemeral[x.Key] = x.Do == WriteEphemeral
+			m.ephemeral[x.Key] = x.Do == update.WriteEphemeral
 		}
 	}
 }
@@ -351,11 +356,11 @@ func (w *storeTest) step() {
 		w.compact()
 	case x < 74:
 		_, since, _, _ := w.s.Session(w.native.Client)
-		w.apply(AppendPart(nil, w.native.Client, since), false)
+		w.apply(update.AppendPart(nil, w.native.Client, since), false)
 		w.m.deleteIf(func(kv KeyValue) bool { return w.m.ephemeral[string(kv.Key)] })
 	case x < 78:
 		key, value := string(w.key(nativeLetters)), w.value()
-		if w.apply(w.native.next(StoreMap).AppendPut(nil, key, value), false).Answer.Outcome == Done {
+		if w.apply(w.native.next(update.StoreMap).AppendPut(nil, key, value), false).Answer.Outcome == update.Done {
 			w.m.put(key, value, 0)
 		}
 	default:

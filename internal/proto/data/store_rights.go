@@ -6,10 +6,10 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"math"
 	"slices"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // While authentication is enabled, each request about the space of the store needs a role. The daemon of a client
@@ -22,39 +22,6 @@ var (
 	ErrLapsed = errors.New("the client's login has expired, or its password has changed")
 	ErrDenied = errors.New("no role of the user permits this")
 )
-
-// A Caller is the sender of a request. The zero value is anonymous.
-type Caller struct {
-	User   string // the name that the client has proved
-	Since  uint64 // see User.Login; zero: a certificate or the password file has proved the name
-	IsRoot bool   // the daemon itself, or its operator
-}
-
-var (
-	// Root has all rights.
-	Root = Caller{IsRoot: true}
-	// Lapsed is a client with an invalid token.
-	Lapsed = Caller{Since: math.MaxUint64}
-)
-
-// Append appends the head of an operation by this caller. Only daemons may send it.
-func (c Caller) Append(b []byte) []byte {
-	b = append(b, byte(verbAs), flags(c.IsRoot))
-	return appendStrings(appendInts(b, int64(c.Since)), c.User)
-}
-
-// splitCaller returns the caller of an update, and the update without it. A malformed update becomes empty.
-func splitCaller(update []byte) (Caller, []byte) {
-	if len(update) == 0 || verb(update[0]) != verbAs {
-		return Caller{}, update
-	}
-	r := storeReader{Reader: binfmt.Reader{Rest: update[1:]}}
-	c := Caller{IsRoot: r.Byte() != 0, Since: r.Uvarint(), User: r.string()}
-	if r.Short {
-		return Caller{}, nil
-	}
-	return c, r.Rest
-}
 
 // A span is a range of keys that includes from and excludes end. With a nil end, it has no upper bound.
 type span struct{ from, end []byte }
@@ -101,7 +68,7 @@ func KeysBetween(from, end string) Keys {
 // NativeKeys returns the keys that a role must cover before a native program may use keys of an object. Roles know only
 // the map of the store. So each other object in its space needs the right to all keys.
 func NativeKeys(object string, keys Keys) Keys {
-	if object != StoreMap {
+	if object != update.StoreMap {
 		return AllKeys
 	}
 	return keys
@@ -116,7 +83,7 @@ type Rights struct {
 }
 
 // RightsOf returns the rights of a caller.
-func (a *Auth) RightsOf(c Caller) Rights {
+func (a *Auth) RightsOf(c update.Caller) Rights {
 	if !a.Enabled || c.IsRoot {
 		return Rights{all: true}
 	}
@@ -208,7 +175,7 @@ func (st *Store) CheckLease(r Rights, id int64, writes bool) error {
 	if r.check(AllKeys, writes) == nil {
 		return nil
 	}
-	inMap := binfmt.AppendName(leaseID(id).key(), StoreMap)
+	inMap := binfmt.AppendName(leaseID(id).key(), update.StoreMap)
 	for next := leaseID(id).key(); ; {
 		var row []byte
 		st.keys.space.leased.from(next, func(e entry) bool {
@@ -225,7 +192,7 @@ func (st *Store) CheckLease(r Rights, id int64, writes bool) error {
 		}
 		next = slices.Concat(inMap, end)
 		if end == nil {
-			next = []byte(PrefixEnd(string(inMap)))
+			next = []byte(update.PrefixEnd(string(inMap)))
 		}
 	}
 }
@@ -288,20 +255,20 @@ func (st *Store) checkUpdate(r Rights, u *StoreUpdate) error {
 }
 
 // denial returns why the roles refuse the operation of a native program; nil: they do not.
-func (s *State) denial(u *update) error {
-	if !s.store.Auth().Enabled || string(u.space) != StoreSpace {
+func (s *State) denial(u *update.Parsed) error {
+	if !s.store.Auth().Enabled || string(u.Space) != update.StoreSpace {
 		return nil
 	}
-	r := s.rightsOf(u.caller)
-	keys := NativeKeys(string(u.object), Keys{Key: u.key})
-	switch u.verb {
-	case verbPut, verbDelete, verbDrop:
+	r := s.rightsOf(u.Caller)
+	keys := NativeKeys(string(u.Object), Keys{Key: u.Key})
+	switch u.Verb {
+	case update.VerbPut, update.VerbDelete, update.VerbDrop:
 		return r.Write(keys)
-	case verbAdd, verbSwap, verbRemove:
+	case update.VerbAdd, update.VerbSwap, update.VerbRemove:
 		return cmp.Or(r.Write(keys), r.Read(keys))
-	case verbTransact:
-		return r.checkTransaction(u.value)
-	case verbExact:
+	case update.VerbTransact:
+		return r.checkTransaction(u.Value)
+	case update.VerbExact:
 		return r.Admin()
 	default:
 		return nil
@@ -313,17 +280,17 @@ func (r Rights) checkTransaction(arguments []byte) error {
 	in := binfmt.Reader{Rest: arguments}
 	err := r.Login()
 	for n := in.Uint16(); n > 0 && err == nil; n-- {
-		c := readCheck(&in)
-		err = r.Read(NativeKeys(string(c.object), Keys{Key: c.key}))
+		c := update.ReadCheck(&in)
+		err = r.Read(NativeKeys(string(c.Object), Keys{Key: c.Key}))
 	}
 	for n := in.Uint16(); n > 0 && err == nil; n-- {
-		var w write
-		w.read(&in)
-		keys := Keys{Key: w.key}
-		if w.do == WriteDeleteRange || w.do == WriteTrim {
-			keys = KeysBetween(string(w.key), string(w.end))
+		var w update.ParsedWrite
+		w.Read(&in)
+		keys := Keys{Key: w.Key}
+		if w.Do == update.WriteDeleteRange || w.Do == update.WriteTrim {
+			keys = KeysBetween(string(w.Key), string(w.End))
 		}
-		err = r.Write(NativeKeys(string(w.object), keys))
+		err = r.Write(NativeKeys(string(w.Object), keys))
 	}
 	return err
 }
@@ -340,16 +307,16 @@ func DenialText(why error) string {
 
 // ChangesRights reports whether an entry of the log can take the right to the store from a client.
 func ChangesRights(entry []byte) bool {
-	_, entry = splitCaller(entry)
-	if len(entry) == 0 || verb(entry[0]) != verbPort && verb(entry[0]) != verbStore {
+	_, entry = update.SplitCaller(entry)
+	if len(entry) == 0 || (update.Verb(entry[0]) != update.VerbPort && update.Verb(entry[0]) != update.VerbStore) {
 		return false
 	}
-	u, err := parse(entry)
-	if err != nil || len(u.value) == 0 {
+	u, err := update.Parse(entry)
+	if err != nil || len(u.Value) == 0 {
 		return false
 	}
-	if u.verb == verbPort {
-		return readPort(&binfmt.Reader{Rest: u.value}).Guarded
+	if u.Verb == update.VerbPort {
+		return update.ReadPort(&binfmt.Reader{Rest: u.Value}).Guarded
 	}
-	return StoreVerb(u.value[0]) == StoreAuth
+	return StoreVerb(u.Value[0]) == StoreAuth
 }

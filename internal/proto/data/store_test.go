@@ -10,28 +10,30 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 var allKeys = Keys{Key: []byte{0}, End: []byte{0}}
 
 func enterStore(s *State, id uint64) *session {
 	c := enter(s, id)
-	c.Space = StoreSpace
+	c.Space = update.StoreSpace
 	return c
 }
 
 // withStore returns a client of new data with a store.
 func withStore(limit uint64) *session {
 	s := New(1000)
-	s.Apply(AppendRules(nil, 2))
-	s.Apply(AppendLimit(nil, limit))
-	s.Apply(Port{Name: "a", URL: "http://a"}.Append(nil))
+	s.Apply(update.AppendRules(nil, 2))
+	s.Apply(update.AppendLimit(nil, limit))
+	s.Apply(update.Port{Name: "a", URL: "http://a"}.Append(nil))
 	return enterStore(s, 1)
 }
 
 func (c *session) storeUpdate(u *StoreUpdate) Applied {
 	c.Confirmed = c.Number
-	return c.s.Apply(c.next(StoreMap).AppendStore(nil, u.Append(nil)))
+	return c.s.Apply(c.next(update.StoreMap).AppendStore(nil, u.Append(nil)))
 }
 
 func (c *session) storeOps(ops ...Op) Applied {
@@ -94,15 +96,16 @@ func FuzzStoreUpdate(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, arguments []byte) {
 		c := usedStore()
-		s, update := c.s, c.next(StoreMap).AppendStore(nil, arguments)
+		s, encoded := c.s, c.next(update.StoreMap).AppendStore(nil, arguments)
 		before := readStore(s)
-		Work(update)
-		WithoutRoom(update)
-		if _, err := Inspect(update); err == nil {
+		Work(encoded)
+		WithoutRoom(encoded)
+		if _, err := update.Inspect(encoded); err == nil {
 			t.Error("a program may send an update of the store")
 		}
-		a := s.Apply(update)
-		if o := a.Answer.Outcome; o == Frozen || o != Done && (readStore(s) != before || len(a.Changes) > 0) {
+		a := s.Apply(encoded)
+		if o := a.Answer.Outcome; o == update.Frozen ||
+			(o != update.Done && (readStore(s) != before || len(a.Changes) > 0)) {
 			t.Errorf("%v %s, and the store has changed from\n%s\nto\n%s", o, a.Answer.Value, before, readStore(s))
 		}
 		r, err := Restore(s.Snapshot(), nil)
@@ -118,9 +121,9 @@ func TestStoreKeepsRules1(t *testing.T) {
 	s, r, digest := New(1000), rand.New(rand.NewPCG(1, 1)), fnv.New64a()
 	c := enterStore(s, 1)
 	for i := range 100 {
-		s.Apply(c.next(StoreMap).AppendPut(nil, fmt.Sprint(i%7), []byte("v")))
+		s.Apply(c.next(update.StoreMap).AppendPut(nil, fmt.Sprint(i%7), []byte("v")))
 		random(s, r, 50)
-		s.Apply(Port{Name: "a", URL: "http://a"}.Append(nil))
+		s.Apply(update.Port{Name: "a", URL: "http://a"}.Append(nil))
 		o := c.Operation
 		o.Number++
 		s.Apply(o.AppendStore(nil, storeUpdates()[i%7].Append(nil)))
@@ -145,7 +148,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	for c.storeOps(putOp(fmt.Sprint(keys), size)).Result.Err == nil {
 		keys++
 	}
-	c.s.Apply(AppendLimit(nil, limit/2))
+	c.s.Apply(update.AppendLimit(nil, limit/2))
 	if a := c.storeOps(Op{Kind: OpDelete, Keys: allKeys}); a.Result.Err != nil || keys < limit/size-2 {
 		t.Fatalf("the delete of %d keys in full data: %v", keys, a.Result.Err)
 	}
@@ -200,7 +203,7 @@ func TestFrozenStore(t *testing.T) {
 	st.keys.entries.leaves[0] = nil // the next put panics
 	for range 2 {
 		a := c.storeOps(putOp("k", 1))
-		if a.Answer.Outcome != Frozen || a.Result != nil || !strings.Contains(st.Frozen(), "runtime error") {
+		if a.Answer.Outcome != update.Frozen || a.Result != nil || !strings.Contains(st.Frozen(), "runtime error") {
 			t.Fatalf("%v %s", a.Answer.Outcome, a.Answer.Value)
 		}
 	}
@@ -218,13 +221,13 @@ func TestFrozenStore(t *testing.T) {
 func TestStoreAfterRecovery(t *testing.T) {
 	c := usedStore()
 	st := c.s.Store()
-	c.transact(nil, putEphemeral(StoreMap, "e"))
+	c.transact(nil, putEphemeral(update.StoreMap, "e"))
 	id, before := st.ID(), st.Revision()
-	c.s.Apply(AppendBegin(nil, 5000))
+	c.s.Apply(update.AppendBegin(nil, 5000))
 	if st.Revision() != before+RevisionLeap || st.Compacted() != st.Revision() || st.ID() != id {
 		t.Errorf("revision %d has become %d, and %d is compacted", before, st.Revision(), st.Compacted())
 	}
-	if err := c.s.CheckInvariants(); err != nil || c.s.Len(StoreSpace, StoreMap) != 2 {
+	if err := c.s.CheckInvariants(); err != nil || c.s.Len(update.StoreSpace, update.StoreMap) != 2 {
 		t.Errorf("%v; %s", err, readStore(c.s))
 	}
 }
@@ -232,9 +235,9 @@ func TestStoreAfterRecovery(t *testing.T) {
 func TestDeleteSpaceEndsGrantedLeases(t *testing.T) {
 	c := usedStore()
 	c.storeUpdate(&StoreUpdate{Do: StoreGrant, TTL: time.Second})
-	c.transact(nil, DeletePrefix(StoreMap, ""))
+	c.transact(nil, update.DeletePrefix(update.StoreMap, ""))
 	kept := c.s.Leases()
-	c.transact(nil, DeleteSpace())
+	c.transact(nil, update.DeleteSpace())
 	if err := c.s.CheckInvariants(); err != nil || len(kept) != 2 || len(c.s.Leases()) > 0 {
 		t.Errorf("%v; the leases are %d without the map, and %d without the space", err, kept, c.s.Leases())
 	}
@@ -242,7 +245,7 @@ func TestDeleteSpaceEndsGrantedLeases(t *testing.T) {
 
 // An update can delete an unlisted range, and also end the session of a client that the table has no room for.
 func TestChangesBesideUnlistedRange(t *testing.T) {
-	for _, unlisted := range []Range{{Space: "other"}, {Space: StoreSpace, Object: StoreMap, From: "x"}} {
+	for _, unlisted := range []Range{{Space: "other"}, {Space: update.StoreSpace, Object: update.StoreMap, From: "x"}} {
 		c := withStore(DefaultBytes)
 		c.storeOps(putOp("a", 1))
 		s := c.s

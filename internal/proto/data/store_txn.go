@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+
+	"evensong/internal/proto/update"
 )
 
 // Every request about keys is a Txn. All daemons decide its conditions, check it, and make its writes. They note the
@@ -276,13 +278,13 @@ func (s *State) writeStore(op *Op) {
 		s.put(o, p, &old, &e)
 	case OpDelete:
 		from, end := op.Bounds()
-		r := &Range{Space: StoreSpace, Object: StoreMap, From: string(from), End: string(end)}
+		r := &Range{Space: update.StoreSpace, Object: update.StoreMap, From: string(from), End: string(end)}
 		if o.entries.between(from, end)*listedCost <= s.listedLimit {
 			s.deleteEach(o, r)
 			return
 		}
 		s.cutRange(o, r, false)
-		s.unlisted = &Range{Space: StoreSpace, Object: StoreMap}
+		s.unlisted = &Range{Space: update.StoreSpace, Object: update.StoreMap}
 	case OpRange, OpTxn:
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // An update of the store is an operation of a daemon's own client, with these arguments. Numbers are uvarint, and bytes
@@ -59,11 +60,6 @@ type StoreUpdate struct {
 	Auth     *AuthChange
 	// WithReads says that the encoding of Txn has the keys that it reads. That needs rules 3.
 	WithReads bool
-}
-
-// AppendStore appends an update of the store, with arguments from StoreUpdate.Append. Only daemons may send it.
-func (o *Operation) AppendStore(b, arguments []byte) []byte {
-	return append(o.append(b, verbStore), arguments...)
 }
 
 // Append appends the arguments of the update.
@@ -195,7 +191,7 @@ func parseStoreUpdate(b []byte) (u StoreUpdate, ok bool) {
 	case StoreGrant:
 		u.Lease = r.int()
 		ttl := r.int()
-		r.demand(ttl > 0 && ttl <= MaxTTL.Milliseconds())
+		r.demand(ttl > 0 && ttl <= update.MaxTTL.Milliseconds())
 		u.TTL = time.Duration(ttl) * time.Millisecond
 	case StoreRevoke:
 		u.Lease = r.int()
@@ -298,7 +294,7 @@ func storeWork(arguments []byte) (work int, isShort bool) {
 }
 
 // applyStore applies an update of the store. The table of clients keeps only its outcome. A panic freezes the map.
-func (s *State) applyStore(arguments []byte, caller Caller, a *Applied) {
+func (s *State) applyStore(arguments []byte, caller update.Caller, a *Applied) {
 	u, ok := parseStoreUpdate(arguments)
 	needsRules3 := u.Do == StoreAuth || u.WithReads
 	ok = ok && (s.rules >= 3 || !needsRules3) && s.fitsRules(&u, len(arguments))
@@ -308,7 +304,7 @@ func (s *State) applyStore(arguments []byte, caller Caller, a *Applied) {
 	}
 	st := s.store
 	if st == nil || !ok {
-		a.Answer.Outcome = Invalid
+		a.Answer.Outcome = update.Invalid
 		return
 	}
 	defer func() {
@@ -318,7 +314,7 @@ func (s *State) applyStore(arguments []byte, caller Caller, a *Applied) {
 			s.freeze(st.keys, p)
 		}
 		if st.keys.frozen != "" {
-			a.Answer, a.Result = Answer{Outcome: Frozen, Value: []byte(st.keys.frozen)}, nil
+			a.Answer, a.Result = Answer{Outcome: update.Frozen, Value: []byte(st.keys.frozen)}, nil
 		}
 	}()
 	if st.keys.frozen != "" {
@@ -332,9 +328,9 @@ func (s *State) applyStore(arguments []byte, caller Caller, a *Applied) {
 		out.Err = s.updateStore(&u, rights, out)
 	}
 	out.Revision = st.pending()
-	a.Answer, a.Result = Answer{Outcome: Done, Version: s.at}, out
+	a.Answer, a.Result = Answer{Outcome: update.Done, Version: s.at}, out
 	if out.Err != nil {
-		a.Answer.Outcome = Conflict
+		a.Answer.Outcome = update.Conflict
 	}
 	if s.rules < 3 && u.Do == StoreCompact && u.Revision == st.revision {
 		out.Err = nil // the store may have compacted itself; the result is no part of the state

@@ -5,6 +5,8 @@ package data
 import (
 	"hash/crc32"
 	"slices"
+
+	"evensong/internal/proto/update"
 )
 
 // Daemons compare the sums of their states, to find one whose data has changed through a bug or damaged memory. A sum
@@ -25,13 +27,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Report is the sum of a daemon at a position.
 type Report struct {
 	Daemon uint64
-	At     Position
+	At     update.Position
 	Sum    uint64
 }
 
 // AppendReport appends an update that reports a sum to the other daemons.
 func AppendReport(b []byte, r Report) []byte {
-	return appendNumbers(b, verbSum, r.Daemon, uint64(r.At), r.Sum)
+	return update.AppendNumbers(b, update.VerbSum, r.Daemon, uint64(r.At), r.Sum)
 }
 
 // Sum is a digest of all answers, and of some entries.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // undo has the data that a write of a transaction has replaced: an entry, or a whole object.
@@ -21,7 +22,7 @@ type undo struct {
 
 // transact makes all writes of a transaction if all of its checks hold. Otherwise it changes nothing. A panic freezes
 // the object that it comes from. puts has the writes if they are plain, and is nil otherwise.
-func (s *State) transact(u *update, c *client, puts *plainPuts) (a Answer) {
+func (s *State) transact(u *update.Parsed, c *client, puts *plainPuts) (a Answer) {
 	var o *object // that a step works on
 	before, anyEphemeral := s.bytes, len(c.ephemerals) > 0
 	s.inTransaction = true
@@ -32,9 +33,9 @@ func (s *State) transact(u *update, c *client, puts *plainPuts) (a Answer) {
 				panic(p)
 			}
 			s.freeze(o, p)
-			a = Answer{Outcome: Frozen, Value: s.frozenOf(u)}
+			a = Answer{Outcome: update.Frozen, Value: s.frozenOf(u)}
 		}
-		if a.Outcome != Done {
+		if a.Outcome != update.Done {
 			s.rollBack()
 		}
 		if o != nil {
@@ -43,21 +44,21 @@ func (s *State) transact(u *update, c *client, puts *plainPuts) (a Answer) {
 		s.tidyAll()
 		s.inTransaction = false
 	}()
-	r := binfmt.Reader{Rest: u.value}
+	r := binfmt.Reader{Rest: u.Value}
 	a = s.check(u, &r, &o)
-	if a.Outcome == Done && puts != nil && s.overwriteAll(u, puts, &o) {
-		return Answer{Outcome: Done, Version: s.at}
+	if a.Outcome == update.Done && puts != nil && s.overwriteAll(u, puts, &o) {
+		return Answer{Outcome: update.Done, Version: s.at}
 	}
-	if a.Outcome == Done {
+	if a.Outcome == update.Done {
 		a = s.writeAll(u, &r, &o, c)
 	}
 	switch {
-	case a.Outcome != Done:
+	case a.Outcome != update.Done:
 		return a
 	case !r.Done():
-		return Answer{Outcome: Invalid}
+		return Answer{Outcome: update.Invalid}
 	case !s.admits(u, s.bytes-before):
-		return Answer{Outcome: Full}
+		return Answer{Outcome: update.Full}
 	case !anyEphemeral && len(c.ephemerals) > 0:
 		// An update that is about to end the session does not know these ephemeral entries.
 		s.attach(c.registration, cmp.Or(c.owner, c.standIn()), c.lease)
@@ -67,116 +68,119 @@ func (s *State) transact(u *update, c *client, puts *plainPuts) (a Answer) {
 }
 
 // check reports whether all checks of a transaction hold. o is the present object.
-func (s *State) check(u *update, r *binfmt.Reader, o **object) Answer {
+func (s *State) check(u *update.Parsed, r *binfmt.Reader, o **object) Answer {
 	checks := r.Uint16()
-	if checks > MaxChecks {
-		return Answer{Outcome: Invalid}
+	if checks > update.MaxChecks {
+		return Answer{Outcome: update.Invalid}
 	}
 	for range checks {
-		k := readCheck(r)
-		if r.Short || !k.isValid() {
-			return Answer{Outcome: Invalid}
+		k := update.ReadCheck(r)
+		if r.Short || !k.IsValid() {
+			return Answer{Outcome: update.Invalid}
 		}
-		var out Outcome
-		*o, out = s.find(u.space, k.object, k.kind)
-		if out != Done {
+		var out update.Outcome
+		*o, out = s.find(u.Space, k.Object, k.Kind)
+		if out != update.Done {
 			return Answer{Outcome: out, Value: s.frozenOf(u)}
 		}
 		version := uint64(0)
 		if *o != nil {
-			version = (*o).entries.get((*o).entries.locate(keyIn(k.kind, k.object, k.key))).version
+			version = (*o).entries.get((*o).entries.locate(keyIn(k.Kind, k.Object, k.Key))).version
 		}
-		if version != k.version {
-			return Answer{Outcome: Conflict, Version: s.at}
+		if version != k.Version {
+			return Answer{Outcome: update.Conflict, Version: s.at}
 		}
 	}
-	return Answer{Outcome: Done}
+	return Answer{Outcome: update.Done}
 }
 
 // writeAll makes all writes of a transaction. o is the object that it works on.
-func (s *State) writeAll(u *update, r *binfmt.Reader, o **object, c *client) Answer {
+func (s *State) writeAll(u *update.Parsed, r *binfmt.Reader, o **object, c *client) Answer {
 	writes := r.Uint16()
-	if writes > MaxWrites {
-		return Answer{Outcome: Invalid}
+	if writes > update.MaxWrites {
+		return Answer{Outcome: update.Invalid}
 	}
 	for range writes {
-		var w write
-		w.read(r)
-		if r.Short || !w.isValid() || w.do.NeedsRules() > s.rules {
-			return Answer{Outcome: Invalid}
+		var w update.ParsedWrite
+		w.Read(r)
+		if r.Short || !w.IsValid() || w.Do.NeedsRules() > s.rules {
+			return Answer{Outcome: update.Invalid}
 		}
-		if (w.do == WriteDeleteRange || w.do == WriteBreak) && (writes > 1 || !r.Done()) {
-			return Answer{Outcome: Invalid}
+		if (w.Do == update.WriteDeleteRange || w.Do == update.WriteBreak) && (writes > 1 || !r.Done()) {
+			return Answer{Outcome: update.Invalid}
 		}
-		if w.do == WriteDeleteRange {
+		if w.Do == update.WriteDeleteRange {
 			return s.deleteRange(rangeOf(u, &w), o)
 		}
-		out := Done
-		if *o == nil || !(*o).is(w.kind, w.object) { // most writes are in the same map as the one before
-			*o, out = s.find(u.space, w.object, w.kind)
+		out := update.Done
+		if *o == nil || !(*o).is(w.Kind, w.Object) { // most writes are in the same map as the one before
+			*o, out = s.find(u.Space, w.Object, w.Kind)
 			if *o == nil {
-				if w.do.deletes() {
+				if w.Do.Deletes() {
 					continue
 				}
-				*o, out = s.create(u.space, w.object, w.kind)
+				*o, out = s.create(u.Space, w.Object, w.Kind)
 			}
 		}
-		if out == Done {
+		if out == update.Done {
 			out = s.write(*o, &w, c)
 		}
-		if out != Done {
+		if out != update.Done {
 			return Answer{Outcome: out, Value: s.frozenOf(u)}
 		}
 	}
-	return Answer{Outcome: Done}
+	return Answer{Outcome: update.Done}
 }
 
 // write makes one write of a transaction.
-func (s *State) write(o *object, w *write, c *client) Outcome {
-	key, p, lease := keyIn(w.kind, w.object, w.key), place{}, leaseID(0)
-	switch w.do {
-	case WriteTrim:
-		s.trim(o, w.key, w.end)
-		return Done
-	case WriteBreak:
-		s.breakEntry(o, w.key)
-		return Done
-	case WriteAppend:
-		key = appendPositionKey(s.positionKey[:0], s.at)
+func (s *State) write(o *object, w *update.ParsedWrite, c *client) update.Outcome {
+	key := keyIn(w.Kind, w.Object, w.Key)
+	p := place{}
+	lease := leaseID(0)
+	switch w.Do {
+	case update.WriteTrim:
+		s.trim(o, w.Key, w.End)
+		return update.Done
+	case update.WriteBreak:
+		s.breakEntry(o, w.Key)
+		return update.Done
+	case update.WriteAppend:
+		key = update.AppendPositionKey(s.positionKey[:0], s.at)
 		p = o.entries.findLast(key)
-	case WriteExpiring:
-		lease = s.grant(o.space, w.ttl)
+	case update.WriteExpiring:
+		lease = s.grant(o.space, w.TTL)
 		fallthrough
-	case WritePut, WriteEphemeral, WriteDelete, WriteAdd, WriteRestore, WriteDeleteRange:
+	case update.WritePut, update.WriteEphemeral, update.WriteDelete, update.WriteAdd, update.WriteRestore,
+		update.WriteDeleteRange:
 		p = o.entries.locate(key)
 	}
-	small := len(key)+len(w.value) <= copiedBytes/2 // so remember copies the old entry
-	if w.do == WritePut && small && s.canOverwrite(o, p, key, w.value) {
+	small := len(key)+len(w.Value) <= copiedBytes/2 // so remember copies the old entry
+	if w.Do == update.WritePut && small && s.canOverwrite(o, p, key, w.Value) {
 		s.remember(o, key, p)
-		s.overwrite(o, p, key, w.value)
-		return Done
+		s.overwrite(o, p, key, w.Value)
+		return update.Done
 	}
-	e := entry{key: key, value: w.value, version: s.at, lease: lease}
-	if w.do == WriteEphemeral {
+	e := entry{key: key, value: w.Value, version: s.at, lease: lease}
+	if w.Do == update.WriteEphemeral {
 		e.client = c.registration
 	}
 	old := o.entries.get(p)
-	if w.do == WriteAdd {
-		e.value = encodeCount(count(old.value) + w.delta)
+	if w.Do == update.WriteAdd {
+		e.value = encodeCount(count(old.value) + w.Delta)
 	}
 	switch {
 	case old.version == s.at:
-		return Invalid // a second write of the key would give clients two values of one version
-	case w.do == WriteEphemeral && old.client != c.registration && (len(c.ephemerals) >= MaxEphemerals || !c.holds && s.table.held >= MaxHolders):
-		return TooManyEphemerals
+		return update.Invalid // a second write of the key would give clients two values of one version
+	case w.Do == update.WriteEphemeral && old.client != c.registration && s.isAtEphemeralLimit(c):
+		return update.TooManyEphemerals
 	}
 	s.remember(o, e.key, p)
-	if w.do == WriteDelete {
+	if w.Do == update.WriteDelete {
 		s.delete(o, e.key, p, &old)
 	} else {
 		s.put(o, p, &old, &e)
 	}
-	return Done
+	return update.Done
 }
 
 // remember keeps the entry with a key for undo.
@@ -270,27 +274,27 @@ func (s *State) tidyAll() {
 }
 
 // frozenOf names the first object of a transaction that is frozen, and says why; nil: there is none.
-func (s *State) frozenOf(u *update) []byte {
-	r := binfmt.Reader{Rest: u.value}
-	of := func(name []byte, kind Kind) []byte {
-		if o, _ := s.find(u.space, name, kind); o != nil && o.frozen != "" {
+func (s *State) frozenOf(u *update.Parsed) []byte {
+	r := binfmt.Reader{Rest: u.Value}
+	of := func(name []byte, kind update.Kind) []byte {
+		if o, _ := s.find(u.Space, name, kind); o != nil && o.frozen != "" {
 			return fmt.Appendf(nil, "%q: %s", name, o.frozen)
 		}
 		return nil
 	}
 	for range r.Uint16() {
-		k := readCheck(&r)
-		if why := of(k.object, k.kind); why != nil {
+		k := update.ReadCheck(&r)
+		if why := of(k.Object, k.Kind); why != nil {
 			return why
 		}
 	}
 	for range r.Uint16() {
-		var w write
-		w.readHead(&r)
-		if w.do.NeedsRules() <= s.rules { // older daemons read no arguments here, and must get the same text
-			w.readArguments(&r)
+		var w update.ParsedWrite
+		w.ReadHead(&r)
+		if w.Do.NeedsRules() <= s.rules { // older daemons read no arguments here, and must get the same text
+			w.ReadArguments(&r)
 		}
-		if why := of(w.object, w.kind); why != nil {
+		if why := of(w.Object, w.Kind); why != nil {
 			return why
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/update"
 )
 
 // Many transactions only replace some values of one map by others of the same size. Once all keys are found, such a
@@ -27,20 +28,20 @@ type plainPut struct {
 
 // readPuts returns the writes of a transaction if they are plain; otherwise nil. The result is valid until the next
 // update.
-func (s *State) readPuts(u *update) *plainPuts {
-	if u.verb != verbTransact || s.isStepwise {
+func (s *State) readPuts(u *update.Parsed) *plainPuts {
+	if u.Verb != update.VerbTransact || s.isStepwise {
 		return nil
 	}
-	r := binfmt.Reader{Rest: u.value}
-	n := int(skipChecks(&r))
+	r := binfmt.Reader{Rest: u.Value}
+	n := int(update.SkipChecks(&r))
 	b := r.Rest
-	isPut := WriteVerb(r.Byte()) == WritePut && Kind(r.Byte()) == Map
+	isPut := update.WriteVerb(r.Byte()) == update.WritePut && update.Kind(r.Byte()) == update.Map
 	if !isPut || n == 0 || n > fewPuts {
 		return nil
 	}
 	p := &s.puts
 	p.object = r.Name()
-	if r.Short || !isName(p.object) || isRoster(p.object) {
+	if r.Short || !update.IsName(p.object) || update.IsRosterName(p.object) {
 		return nil
 	}
 	head := b[:len(b)-len(r.Rest)]
@@ -66,7 +67,7 @@ func (p *plainPut) read(b, head []byte) []byte {
 		return nil
 	}
 	size := binary.BigEndian.Uint32(b[keyEnd:])
-	if size > MaxValue || int(size) > len(b)-valueAt || !isKey(b[keyAt:keyEnd]) {
+	if size > update.MaxValue || int(size) > len(b)-valueAt || !update.IsKey(b[keyAt:keyEnd]) {
 		return nil
 	}
 	end := valueAt + int(size)
@@ -77,9 +78,9 @@ func (p *plainPut) read(b, head []byte) []byte {
 
 // overwriteAll makes all puts if each can overwrite an entry of its own. Otherwise it changes nothing, and returns
 // false. present is the object that the transaction works on.
-func (s *State) overwriteAll(u *update, puts *plainPuts, present **object) bool {
-	o, outcome := s.find(u.space, puts.object, Map)
-	if o == nil || outcome != Done {
+func (s *State) overwriteAll(u *update.Parsed, puts *plainPuts, present **object) bool {
+	o, outcome := s.find(u.Space, puts.object, update.Map)
+	if o == nil || outcome != update.Done {
 		return false
 	}
 	*present = o

@@ -2,7 +2,11 @@
 
 package data
 
-import "slices"
+import (
+	"slices"
+
+	"evensong/internal/proto/update"
+)
 
 // A fencing token is the sum of the epoch and a version. It must not fall, even if the daemons have lost updates, or
 // have worked with other data in between. So with rules 2, each term raises the versions until this sum reaches its
@@ -17,12 +21,8 @@ const maxGaps = 128
 // gap is a range of skipped versions, without the last one.
 type gap struct{ from, to uint64 }
 
-// AppendRaise appends an update that raises the versions to a clock in microseconds. Daemons make this update of the
-// log's own entries. With rules 1 it changes nothing.
-func AppendRaise(b []byte, clock uint64) []byte { return appendNumbers(b, verbRaise, clock) }
-
 // Index is the number of entries of the log that the state has applied. At is greater by the skipped versions.
-func (s *State) Index() Position { return Position(s.at - s.skipped) }
+func (s *State) Index() update.Position { return update.Position(s.at - s.skipped) }
 
 // Skipped reports whether a recent term has skipped a version.
 func (s *State) Skipped(version uint64) bool {
@@ -51,11 +51,11 @@ func (s *State) begin(clock uint64) {
 	s.endSessions(func(*client) bool { return true }) // programs may have seen updates of these clients that are not here
 	s.table = newTable()
 	if s.rules < 2 {
-		s.epoch = Epoch(clock)
+		s.epoch = update.Epoch(clock)
 		return
 	}
 	// The versions go on. With the clock as the epoch, tokens would be ahead of the clock by the age of the data.
-	s.epoch = Epoch(max(clock, s.epoch.Plus(s.at)+1) - s.at)
+	s.epoch = update.Epoch(max(clock, s.epoch.Plus(s.at)+1) - s.at)
 	s.gaps = nil
 	s.recovered = s.rules >= 3
 	s.liftStore()

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/update"
 )
 
 // dump is all that a state shows of a space.
@@ -26,11 +28,11 @@ func dump(s *State, space string) string {
 // TestView: a view shows one space as it was, in spite of later updates.
 func TestView(t *testing.T) {
 	s := New(7)
-	id := s.Apply(AppendRegister(nil, 1)).Client
+	id := s.Apply(update.AppendRegister(nil, 1)).Client
 	number := uint64(0)
-	operation := func(space, object string) *Operation {
+	operation := func(space, object string) *update.Operation {
 		number++
-		return &Operation{Client: id, Number: number, Confirmed: number - 1, Space: space, Object: object}
+		return &update.Operation{Client: id, Number: number, Confirmed: number - 1, Space: space, Object: object}
 	}
 	for i := range 2000 {
 		s.Apply(operation("main", "m").AppendPut(nil, fmt.Sprint("k", i), fmt.Append(nil, "value ", i)))

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Outcome returns the answer to a change that the state has answered. result is nil unless the state has applied the
@@ -29,11 +30,12 @@ func (r *Request) Outcome(s *data.State, a data.Answer, result *data.Result) Ans
 
 // outcome returns the answer to an ordinary operation.
 func (r *Request) outcome(s *data.State, a data.Answer) Answer {
-	if r.Do == DoTransact && (a.Outcome == data.Conflict || a.Outcome == data.WrongKind || a.Outcome == data.Frozen) {
+	if r.Do == DoTransact && (a.Outcome == update.Conflict || a.Outcome == update.WrongKind ||
+		a.Outcome == update.Frozen) {
 		return r.transactionOutcome(s, a)
 	}
 	switch a.Outcome {
-	case data.Done:
+	case update.Done:
 		out := Answer{Outcome: Done, Version: a.Version}
 		if r.Do == DoAdd {
 			out.Value = number(a.Value)
@@ -42,18 +44,18 @@ func (r *Request) outcome(s *data.State, a data.Answer) Answer {
 			out.Deleted = new(int64(binary.BigEndian.Uint64(a.Value)))
 		}
 		return out
-	case data.Conflict:
+	case update.Conflict:
 		if _, isWrite := r.write(); isWrite { // a transaction answers with its own position
 			_, a.Version = s.Value(r.Space, r.Map, r.Key)
 		}
 		return r.conflict(a.Version)
-	case data.Refused:
+	case update.Refused:
 		return Answer{Outcome: Refused, Text: cmp.Or(s.Refusal(r.Update()), "the change would disturb a lock; try again")}
-	case data.Full:
-		return Answer{Outcome: Full, Text: cmp.Or(string(a.Value), s.WhyFull(r.Space, data.Map))}
-	case data.WrongKind:
+	case update.Full:
+		return Answer{Outcome: Full, Text: cmp.Or(string(a.Value), s.WhyFull(r.Space, update.Map))}
+	case update.WrongKind:
 		return r.wrongKind(s)
-	case data.Frozen:
+	case update.Frozen:
 		return Answer{Outcome: Frozen, Text: fmt.Sprintf("%q accepts no more operations, because an operation failed on all daemons: %s", r.Object(), a.Value)}
 	default:
 		return Answer{Outcome: Invalid, Text: fmt.Sprintf("the daemons refused the operation (%v)", a.Outcome)}
@@ -68,15 +70,16 @@ func (r *Request) conflict(version uint64) Answer {
 	return Answer{Outcome: Conflict, Version: version, Text: fmt.Sprintf("%s has version %d", r.name(), version)}
 }
 
-var kindReasons = map[data.Kind]string{data.Counter: ReasonCounter, data.Map: ReasonMap, data.Log: ReasonMachine}
+var kindReasons = map[update.Kind]string{update.Counter: ReasonCounter, update.Map: ReasonMap,
+	update.Log: ReasonMachine}
 
 func (r *Request) wrongKind(s *data.State) Answer {
 	kind := s.Kind(r.Space, r.Object())
 	text := fmt.Sprintf("%q is a %v", r.Object(), kind)
 	switch {
-	case kind == data.Log && r.Do == DoDelete:
+	case kind == update.Log && r.Do == DoDelete:
 		text += fmt.Sprintf("; to delete all of it: evensong kv delete --machine %s", r.Object())
-	case kind == data.Log:
+	case kind == update.Log:
 		text += "; only programs that open it can read and change it"
 	}
 	return Answer{Outcome: WrongKind, Text: text, Reason: kindReasons[kind]}
@@ -104,7 +107,7 @@ func (r *Request) read(s *data.State, most int) Answer {
 	switch kind := s.Kind(r.Space, r.Object()); {
 	case r.Do == DoList && r.Map == "":
 		return r.listSpace(s, most)
-	case r.Counter != "" && kind > data.Counter, r.Map != "" && kind == data.Counter:
+	case r.Counter != "" && kind > update.Counter, r.Map != "" && kind == update.Counter:
 		return r.wrongKind(s)
 	case r.Tree:
 		return r.listTree(s, most)
@@ -114,11 +117,11 @@ func (r *Request) read(s *data.State, most int) Answer {
 	key := r.Key + string(r.KeyBytes)
 	v, version := s.Value(r.Space, r.Object(), key)
 	switch {
-	case version == 0 && s.Kind(r.Space, r.Object()) == data.Log:
+	case version == 0 && s.Kind(r.Space, r.Object()) == update.Log:
 		return r.wrongKind(s)
-	case version == 0 && r.Space == data.StoreSpace && s.Store() != nil && r.Counter != "":
+	case version == 0 && r.Space == update.StoreSpace && s.Store() != nil && r.Counter != "":
 		return Answer{Outcome: NotFound, Text: fmt.Sprintf("%s does not exist; the keys of etcd's clients are in the map "+
-			"%[2]s, as in %[2]s/%[1]s", r.name(), data.StoreMap)}
+			"%[2]s, as in %[2]s/%[1]s", r.name(), update.StoreMap)}
 	case version == 0:
 		return Answer{Outcome: NotFound, Text: r.name() + " does not exist"}
 	case r.Counter != "":
@@ -219,7 +222,7 @@ func (r *Request) entry(s *data.State, key, v []byte, version uint64) Entry {
 		e.Value, e.Bytes = r.value(v)
 	}
 	e.TTL = SecondsOf(s.TTL(r.Space, r.Map, e.AnyKey()))
-	e.Permanent = data.HasHolder(r.Map) && s.IsPermanent(r.Space, r.Map, e.Key)
+	e.Permanent = update.HasHolder(r.Map) && s.IsPermanent(r.Space, r.Map, e.Key)
 	return e
 }
 
@@ -233,8 +236,8 @@ func (r *Request) listSpace(s *data.State, most int) Answer {
 		if name == r.After {
 			return true
 		}
-		e := Entry{Map: name, Size: s.Len(r.Space, name), Machine: s.Kind(r.Space, name) == data.Log}
-		if s.Kind(r.Space, name) == data.Counter {
+		e := Entry{Map: name, Size: s.Len(r.Space, name), Machine: s.Kind(r.Space, name) == update.Log}
+		if s.Kind(r.Space, name) == update.Counter {
 			v, version := s.Value(r.Space, name, "")
 			e = Entry{Counter: name, Version: version, Value: number(v)}
 		}
@@ -248,7 +251,7 @@ func (r *Request) ListSpaces(s *data.State, mayRead func(space string) bool, mos
 	l := newList(r, 0, most)
 	l.room -= len(`,"hidden":true`)
 	s.Spaces(r.After, func(name string) bool {
-		if name == data.StoreSpace && s.IsStoreUnused() {
+		if name == update.StoreSpace && s.IsStoreUnused() {
 			return true
 		}
 		ok := mayRead(name)

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // An Export returns the entries of a space as lines, page by page. It leaves out entries that end with a session.
@@ -68,15 +69,15 @@ func (e *Export) Next(most int) (lines []byte) {
 			e.key = ""
 		}
 		switch kind := e.view.Kind(e.space, object); {
-		case kind == data.Counter:
+		case kind == update.Counter:
 			value, _ := e.view.Value(e.space, object, "")
 			add(Line{Counter: object, Count: int64(binary.BigEndian.Uint64(value))})
-		case hasStore && object == data.StoreMap:
+		case hasStore && object == update.StoreMap:
 			e.view.ScanStore(e.key, func(k data.StoredKey) bool { return add(KeyLine(&k)) })
-		case kind == data.Map || e.machines:
+		case kind == update.Map || e.machines:
 			e.view.ScanLasting(e.space, object, e.key, func(key, value []byte, _ uint64) bool {
 				ttl := e.view.TTL(e.space, object, string(key))
-				return add(Line{Map: object, Key: string(key), Value: value, Machine: kind == data.Log, TTL: ttl})
+				return add(Line{Map: object, Key: string(key), Value: value, Machine: kind == update.Log, TTL: ttl})
 			})
 		}
 		return e.done

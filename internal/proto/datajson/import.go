@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // An import brings leases and keys of an export into the map of etcd's clients: see data.Import. Their lines follow the
@@ -27,7 +28,7 @@ func limitOf(request []byte) int {
 // readImport turns the lines of a request into an update of the store.
 func (r *Request) readImport(lines []byte) error {
 	if !IsStore(r.Space, r.Map) {
-		return fmt.Errorf(`import is only for the map %q of the space %q; use put`, data.StoreMap, data.StoreSpace)
+		return fmt.Errorf(`import is only for the map %q of the space %q; use put`, update.StoreMap, update.StoreSpace)
 	}
 	if r.Revision > data.MaxLift {
 		return fmt.Errorf("the revision %d is out of range: revisions must stay below 2^53", r.Revision)
@@ -42,7 +43,7 @@ func (r *Request) readImport(lines []byte) error {
 			return m.Check()
 		case l.Granted != 0:
 			m.Leases = append(m.Leases, data.LeaseInfo{ID: l.Lease, TTL: l.Granted, Left: l.TTL})
-		case l.Map != data.StoreMap || l.Machine:
+		case l.Map != update.StoreMap || l.Machine:
 			return errors.New("the lines of an import are leases, and keys of its map")
 		default:
 			kv := data.KeyValue{Key: []byte(l.Key), Value: l.Value, Lease: l.Lease}
@@ -67,14 +68,14 @@ func (r *Request) IsLarge() bool { return r.isLarge }
 // importOutcome returns the answer to an import.
 func (r *Request) importOutcome(s *data.State, a data.Answer, result *data.Result) Answer {
 	switch {
-	case a.Outcome == data.Invalid:
+	case a.Outcome == update.Invalid:
 		return Answer{Outcome: Refused, Text: "the daemons have refused the import"}
-	case a.Outcome != data.Done && a.Outcome != data.Conflict:
+	case a.Outcome != update.Done && a.Outcome != update.Conflict:
 		return r.outcome(s, a)
 	case result == nil:
 		return Answer{Outcome: Unknown, Text: "the outcome is unknown, and the change may have taken effect"}
 	case errors.Is(result.Err, data.ErrFull):
-		return Answer{Outcome: Full, Text: s.WhyFull(r.Space, data.Map)}
+		return Answer{Outcome: Full, Text: s.WhyFull(r.Space, update.Map)}
 	case errors.Is(result.Err, data.ErrUnknownRole): // the mark is gone already
 	case result.Err != nil && (r.Auth != nil || r.Unmark != ""):
 		return Answer{Outcome: Refused, Text: result.Err.Error()}

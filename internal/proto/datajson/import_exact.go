@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A request for an exact import has one step in the encoding of its update: see data.ExactStep.
@@ -30,25 +31,25 @@ func (r *Request) checkExact(lines []byte) error {
 func (r *Request) exactOutcome(s *data.State, a data.Answer) Answer {
 	x, _ := data.ParseExactStep(r.Exact)
 	why := string(a.Value) // the disks are full
-	if why == "" && a.Outcome != data.Done && x.Do != data.ExactAdd {
+	if why == "" && a.Outcome != update.Done && x.Do != data.ExactAdd {
 		_, why = s.ExactObstacle(r.Space, &x)
 	}
 	why = cmp.Or(why, "the space could not take the import a moment ago; try again")
 	switch a.Outcome {
-	case data.Done:
+	case update.Done:
 		out := Answer{Outcome: Done, Version: a.Version}
-		if r.Space == data.StoreSpace && s.Store() != nil {
+		if r.Space == update.StoreSpace && s.Store() != nil {
 			out.Revision = s.Store().Revision()
 		}
 		return out
-	case data.Conflict:
+	case update.Conflict:
 		return Answer{Outcome: Conflict, Text: fmt.Sprintf("the daemons have canceled the import: another one of the space %q "+
 			"has begun, or this one has lost a batch or has stopped for %v", r.Space, data.ExactPatience)}
-	case data.Full:
+	case update.Full:
 		return Answer{Outcome: Full, Text: why}
-	case data.Frozen:
+	case update.Frozen:
 		return Answer{Outcome: Frozen, Text: why}
-	case data.Refused:
+	case update.Refused:
 		return Answer{Outcome: Refused, Text: why}
 	default:
 		return r.outcome(s, a)

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // An exported entry is a line of JSON. People read and compare these lines, and each value keeps its bytes:
@@ -79,7 +80,7 @@ func (l *Line) AppendFor(b []byte, space string) []byte {
 	if l.TTL > 0 {
 		b = append(appendSeconds(append(b, `"ttl":`...), l.TTL), ',')
 	}
-	if space != data.StoreSpace && isLine(l.Value) {
+	if space != update.StoreSpace && isLine(l.Value) {
 		b = append(append(b, `"value":`...), l.Value...)
 		return append(b, "}\n"...)
 	}
@@ -142,8 +143,8 @@ func ParseLine(b []byte) (l Line, err error) {
 		return l, err
 	}
 	l = Line{Map: j.Map, Key: j.Key, Counter: j.Counter, Machine: j.Machine != ""}
-	if len(j.Map) > data.MaxName || len(j.Counter) > data.MaxName {
-		return l, fmt.Errorf("the name has %d bytes; at most %d are allowed", max(len(j.Map), len(j.Counter)), data.MaxName)
+	if len(j.Map) > update.MaxName || len(j.Counter) > update.MaxName {
+		return l, fmt.Errorf("the name has %d bytes; at most %d are allowed", max(len(j.Map), len(j.Counter)), update.MaxName)
 	}
 	if j.TTL != nil {
 		if l.Machine || j.Counter != "" {
@@ -181,8 +182,8 @@ func ParseLine(b []byte) (l Line, err error) {
 		l.Value = j.Bytes
 		values++
 	}
-	maxKey, maxValue := data.MaxKey, data.MaxValue
-	if j.Map == data.StoreMap && !l.Machine { // the importer knows the space, and asks NeedsStore
+	maxKey, maxValue := update.MaxKey, update.MaxValue
+	if j.Map == update.StoreMap && !l.Machine { // the importer knows the space, and asks NeedsStore
 		maxKey = data.MaxStoreKey
 		maxValue = data.MaxLargeValue
 	}

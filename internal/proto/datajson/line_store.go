@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The map of etcd's clients has further lines and fields. An ID is hexadecimal, as etcdctl shows it. As a number, it
@@ -41,7 +42,7 @@ type storeJSON struct {
 // KeyLine returns the line of a key of the store.
 func KeyLine(k *data.StoredKey) Line {
 	fields := StoreFields{Lease: k.Lease, Create: k.Create, Mod: k.Mod, Puts: k.Version}
-	return Line{Map: data.StoreMap, Key: string(k.Key), Value: k.Value, TTL: k.TTL, StoreFields: fields}
+	return Line{Map: update.StoreMap, Key: string(k.Key), Value: k.Value, TTL: k.TTL, StoreFields: fields}
 }
 
 // LeaseLine returns the line of a granted lease.
@@ -53,7 +54,7 @@ func LeaseLine(l data.LeaseInfo) Line {
 func (l *Line) IsEntry() bool { return l.Revision == 0 && l.Granted == 0 }
 
 // NeedsStore reports whether no other map can take the key or the value of the line.
-func (l *Line) NeedsStore() bool { return IsBinary([]byte(l.Key)) || len(l.Value) > data.MaxValue }
+func (l *Line) NeedsStore() bool { return IsBinary([]byte(l.Key)) || len(l.Value) > update.MaxValue }
 
 // append appends the fields of a key or a lease, each with a comma behind it.
 func (f *StoreFields) append(b []byte) []byte {
@@ -93,8 +94,8 @@ func (j *lineJSON) readStore(l *Line) error {
 			return errors.New(`a lease has only a "lease", its "granted" seconds, and as "ttl" those that are left`)
 		}
 	case !numbered && l.Lease == 0 && j.KeyBytes == nil:
-	case j.Map != data.StoreMap || l.Machine:
-		return fmt.Errorf(`only the map %q has revisions, leases and "key_bytes"`, data.StoreMap)
+	case j.Map != update.StoreMap || l.Machine:
+		return fmt.Errorf(`only the map %q has revisions, leases and "key_bytes"`, update.StoreMap)
 	case j.Key != "" && j.KeyBytes != nil, l.Lease != 0 && l.TTL != 0:
 		return errors.New(`an entry has either a "key" or "key_bytes", and either a "lease" or a "ttl"`)
 	case numbered && (j.Create < 1 || j.Create > j.Mod || j.Puts < 1):

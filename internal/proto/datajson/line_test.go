@@ -8,7 +8,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // FuzzExportedValue: each value comes back from its line with the same bytes.
@@ -17,7 +17,7 @@ func FuzzExportedValue(f *testing.F) {
 		f.Add("key", []byte(v))
 	}
 	f.Fuzz(func(t *testing.T, key string, value []byte) {
-		if key == "" || !utf8.ValidString(key) || len(key) > data.MaxKey || len(value) > data.MaxValue {
+		if key == "" || !utf8.ValidString(key) || len(key) > update.MaxKey || len(value) > update.MaxValue {
 			return
 		}
 		b := (&Line{Map: "m", Key: key, Value: value}).Append(nil)

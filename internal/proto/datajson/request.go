@@ -19,7 +19,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Values of Request.Do.
@@ -81,7 +81,7 @@ const (
 	DefaultPage = 100
 	maxID       = 255 // bytes
 	// MaxRequest has room for the largest key and value.
-	MaxRequest = 4*data.MaxValue/3 + 8*data.MaxKey + 4096
+	MaxRequest = 4*update.MaxValue/3 + 8*update.MaxKey + 4096
 )
 
 // Request is a request of a program. In JSON, fields that are zero may be missing.
@@ -361,7 +361,7 @@ func (r *Request) check() error {
 	for _, f := range []struct {
 		name, value string
 		limit       int
-	}{{"space", r.Space, data.MaxName}, {"map", r.Map, data.MaxName}, {"counter", r.Counter, data.MaxName}, {"key", r.Key, data.MaxKey}, {"after", r.After, data.MaxKey}} {
+	}{{"space", r.Space, update.MaxName}, {"map", r.Map, update.MaxName}, {"counter", r.Counter, update.MaxName}, {"key", r.Key, update.MaxKey}, {"after", r.After, update.MaxKey}} {
 		if len(f.value) > f.limit {
 			return fmt.Errorf("%q has %d bytes; at most %d are allowed", f.name, len(f.value), f.limit)
 		}
@@ -419,13 +419,13 @@ func (r *Request) checkVerb() error {
 			return errors.New(`"value" and "bytes" cannot be combined`)
 		case r.Bytes == nil && r.Value == nil:
 			return errors.New(`put needs a "value"`)
-		case n > data.MaxValue:
-			return fmt.Errorf("the value has %d bytes; at most %d are allowed", n, data.MaxValue)
+		case n > update.MaxValue:
+			return fmt.Errorf("the value has %d bytes; at most %d are allowed", n, update.MaxValue)
 		}
 		return r.needsKey()
 	case DoBreak:
-		if !data.HasHolder(r.Map) {
-			return fmt.Errorf(`break needs a "map" that begins with %q or %q`, data.LockPrefix, data.LeadPrefix)
+		if !update.HasHolder(r.Map) {
+			return fmt.Errorf(`break needs a "map" that begins with %q or %q`, update.LockPrefix, update.LeadPrefix)
 		}
 		return r.needsKey()
 	case DoAdd:
@@ -466,8 +466,8 @@ func checkName(name string) error {
 }
 
 func (r *Request) needsKey() error {
-	if r.Map == "" && r.Space == data.StoreSpace {
-		return fmt.Errorf(`%s needs a "map" and a "key"; etcd's keys are in the map %s, as in %[2]s//registry/x`, r.Do, data.StoreMap)
+	if r.Map == "" && r.Space == update.StoreSpace {
+		return fmt.Errorf(`%s needs a "map" and a "key"; etcd's keys are in the map %s, as in %[2]s//registry/x`, r.Do, update.StoreMap)
 	}
 	if r.Map == "" || r.Key == "" && len(r.KeyBytes) == 0 {
 		return fmt.Errorf(`%s needs a "map" and a "key"`, r.Do)
@@ -490,7 +490,7 @@ func (r *Request) stored() []byte {
 }
 
 // AppendUpdate appends the request as the operation o.
-func (r *Request) AppendUpdate(b []byte, o *data.Operation) []byte {
+func (r *Request) AppendUpdate(b []byte, o *update.Operation) []byte {
 	w, isWrite := r.write()
 	switch {
 	case isWrite:

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // These are the fields of a request that need rules 2 of the data: times to live, ranges, and breaking a lock.
@@ -28,9 +28,9 @@ func (s Seconds) Duration() time.Duration {
 
 // checkTTL checks a time to live; nil is none.
 func checkTTL(ttl *Seconds) error {
-	if ttl != nil && (*ttl <= 0 || *ttl > SecondsOf(data.MaxTTL)) {
+	if ttl != nil && (*ttl <= 0 || *ttl > SecondsOf(update.MaxTTL)) {
 		return fmt.Errorf(`"ttl" is a number of seconds above 0 and up to %d, not %v; omit it for a permanent entry`,
-			data.MaxTTL/time.Second, *ttl)
+			update.MaxTTL/time.Second, *ttl)
 	}
 	return nil
 }
@@ -50,8 +50,8 @@ func (r *Request) checkOptions() error {
 		return checkTTL(r.TTL)
 	case r.Key != "" || r.Counter != "" || r.Version != nil || r.Prefix != nil && r.All:
 		return errors.New(`"prefix" and "all" cannot be combined with each other, nor with "key", "counter" or "version"`)
-	case len(r.prefix()) > data.MaxKey:
-		return fmt.Errorf(`"prefix" has %d bytes; at most %d are allowed`, len(r.prefix()), data.MaxKey)
+	case len(r.prefix()) > update.MaxKey:
+		return fmt.Errorf(`"prefix" has %d bytes; at most %d are allowed`, len(r.prefix()), update.MaxKey)
 	case r.Do == DoDelete && !r.All && (r.Map == "" || r.prefix() == ""):
 		return errors.New(`delete needs a "map" and a "prefix" that is not empty; to delete all keys, set "all" to true`)
 	}
@@ -79,31 +79,32 @@ func (r *Request) prefix() string {
 func (r *Request) deletesRange() bool { return r.Do == DoDelete && (r.All || r.Prefix != nil) }
 
 // write returns the write of a request that needs rules 2; ok is false for all others.
-func (r *Request) write() (w data.Write, ok bool) {
+func (r *Request) write() (w update.Write, ok bool) {
 	switch {
 	case r.deletesRange():
-		return data.DeletePrefix(r.Map, r.prefix()), true // without a map, that is the space
+		return update.DeletePrefix(r.Map, r.prefix()), true // without a map, that is the space
 	case r.Do == DoBreak:
-		return data.Write{Do: data.WriteBreak, Kind: data.Map, Object: r.Map, Key: r.Key}, true
+		return update.Write{Do: update.WriteBreak, Kind: update.Map, Object: r.Map, Key: r.Key}, true
 	case r.TTL != nil:
-		return data.Write{
-			Do: data.WriteExpiring, Kind: data.Map, Object: r.Map, Key: r.Key, Value: r.stored(), TTL: r.TTL.Duration(),
+		return update.Write{
+			Do: update.WriteExpiring, Kind: update.Map, Object: r.Map, Key: r.Key, Value: r.stored(),
+			TTL: r.TTL.Duration(),
 		}, true
 	}
 	return w, false
 }
 
 // appendWrite appends the request as a transaction with one write.
-func (r *Request) appendWrite(b []byte, o data.Operation, w data.Write) []byte {
-	var checks []data.Check
+func (r *Request) appendWrite(b []byte, o update.Operation, w update.Write) []byte {
+	var checks []update.Check
 	if r.Version != nil {
-		checks = []data.Check{{Kind: data.Map, Object: r.Map, Key: r.Key, Version: *r.Version}}
+		checks = []update.Check{{Kind: update.Map, Object: r.Map, Key: r.Key, Version: *r.Version}}
 	}
 	o.Object = ""
-	return o.AppendTransact(b, checks, []data.Write{w})
+	return o.AppendTransact(b, checks, []update.Write{w})
 }
 
 // Update returns the request as an update of no client, to ask the state about it.
 func (r *Request) Update() []byte {
-	return r.AppendUpdate(nil, &data.Operation{Number: 1, Space: r.Space, Object: r.Object()})
+	return r.AppendUpdate(nil, &update.Operation{Number: 1, Space: r.Space, Object: r.Object()})
 }

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The map of etcd's clients differs from other maps in JSON. Answers have its revision. It can also have binary keys:
@@ -19,10 +20,10 @@ import (
 const MaxSkipped = 20000
 
 // IsStore reports whether a map is that of etcd's clients.
-func IsStore(space, name string) bool { return space == data.StoreSpace && name == data.StoreMap }
+func IsStore(space, name string) bool { return space == update.StoreSpace && name == update.StoreMap }
 
 // IsBinary reports whether JSON carries a key only in base64.
-func IsBinary(key []byte) bool { return len(key) > data.MaxKey || !utf8.Valid(key) }
+func IsBinary(key []byte) bool { return len(key) > update.MaxKey || !utf8.Valid(key) }
 
 // SplitKey returns a key for JSON: as text, or else as bytes.
 func SplitKey(key string) (text string, binary []byte) {
@@ -58,7 +59,7 @@ func ParseValueFor(space, name string, text []byte) (value json.RawMessage, othe
 func (r *Request) checkBinary() error {
 	switch {
 	case r.KeyBytes != nil && r.Changes():
-		return fmt.Errorf("only etcd's clients can change a key that is not UTF-8, or above %d bytes", data.MaxKey)
+		return fmt.Errorf("only etcd's clients can change a key that is not UTF-8, or above %d bytes", update.MaxKey)
 	case r.KeyBytes != nil && (r.Do != DoGet || r.Key != "" || r.Map == ""):
 		return errors.New(`"key_bytes" is only for get, with a "map" and in place of "key"`)
 	case r.AfterBytes != nil && (r.Do != DoList || r.After != "" || r.Map == ""):
@@ -74,12 +75,12 @@ func (r *Request) checkBinary() error {
 // addRevision completes an answer about the map of etcd's clients.
 func (r *Request) addRevision(s *data.State, a Answer) Answer {
 	st := s.Store()
-	if st == nil || r.Space != data.StoreSpace {
+	if st == nil || r.Space != update.StoreSpace {
 		return a
 	}
-	about := r.Map == data.StoreMap
+	about := r.Map == update.StoreMap
 	for i := range r.Then {
-		about = about || r.Then[i].Map == data.StoreMap
+		about = about || r.Then[i].Map == update.StoreMap
 	}
 	if about {
 		a.Revision = st.Revision()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // TestKeysInJSON: a key is stored as its sender wrote it, or refused.
@@ -76,7 +77,7 @@ func TestCheck(t *testing.T) {
 // Programs decide by reasons. The texts of released daemons give the same ones, and released programs find their texts.
 func TestReasons(t *testing.T) {
 	s := data.New(1)
-	o := data.Operation{Client: s.Apply(data.AppendRegister(nil, 1)).Client, Number: 1, Space: DefaultSpace, Object: "m"}
+	o := update.Operation{Client: s.Apply(update.AppendRegister(nil, 1)).Client, Number: 1, Space: DefaultSpace, Object: "m"}
 	s.Apply(o.AppendPut(nil, "k", []byte("1")))
 	for request, want := range map[string]string{
 		`{"do":"status","new":1}`: ReasonUnsupported, `{"do":"new"}`: ReasonUnsupported, `{"do":"get"}`: "",

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Backups carry etcd's users and roles in two requests of their own, as a whole and in the encoding of data.Auth.
@@ -24,17 +25,17 @@ func (r *Request) checkUsers() error {
 		return errors.New(`"users" is only for export, and has no pages`)
 	case r.Auth != nil && (r.Do != DoImport || r.Exact != nil):
 		return errors.New(`"auth" is only for an import without "exact"`)
-	case r.Space != data.StoreSpace:
-		return fmt.Errorf("only the space %q has users and roles", data.StoreSpace)
+	case r.Space != update.StoreSpace:
+		return fmt.Errorf("only the space %q has users and roles", update.StoreSpace)
 	}
 	return nil
 }
 
 // readAuth turns an import's change of the users and roles into an update of the store.
 func (r *Request) readAuth(lines []byte) (err error) {
-	hasMore := r.Map != data.StoreMap || r.Revision != 0 || r.Replace || len(lines) > 0
+	hasMore := r.Map != update.StoreMap || r.Revision != 0 || r.Replace || len(lines) > 0
 	if hasMore {
-		return fmt.Errorf(`an import with "auth" or "unmark" takes only the "space" and the "map" %q`, data.StoreMap)
+		return fmt.Errorf(`an import with "auth" or "unmark" takes only the "space" and the "map" %q`, update.StoreMap)
 	}
 	change := &data.AuthChange{Do: data.AuthDeleteRole, Role: r.Unmark}
 	if r.Auth != nil {

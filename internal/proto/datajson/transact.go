@@ -10,6 +10,7 @@ import (
 	"fmt"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Condition is a version that a key or a counter must have for a transaction.
@@ -61,7 +62,7 @@ func (n *length) UnmarshalJSON(b []byte) error {
 // checkCounts refuses a request with too many conditions or changes before it is decoded. Each would take fifty times
 // the bytes of an empty object.
 func (r *Request) checkCounts(b []byte) error {
-	if bytes.Count(b, []byte(",")) <= 8*(data.MaxChecks+data.MaxWrites) {
+	if bytes.Count(b, []byte(",")) <= 8*(update.MaxChecks+update.MaxWrites) {
 		return nil
 	}
 	var lists struct {
@@ -78,12 +79,12 @@ func (r *Request) checkCounts(b []byte) error {
 
 func checkLengths(conditions, changes int) error {
 	switch {
-	case conditions > data.MaxChecks:
+	case conditions > update.MaxChecks:
 		return fmt.Errorf(`"if" has %d conditions; at most %d are allowed, so split the transaction`,
-			conditions, data.MaxChecks)
-	case changes > data.MaxWrites:
+			conditions, update.MaxChecks)
+	case changes > update.MaxWrites:
 		return fmt.Errorf(`"then" has %d changes; at most %d are allowed, so split the transaction`,
-			changes, data.MaxWrites)
+			changes, update.MaxWrites)
 	}
 	return nil
 }
@@ -128,9 +129,9 @@ func (r *Request) checkTransaction() error {
 			return fmt.Errorf(`change %d of "then": %w`, i+1, err)
 		}
 	}
-	n := len(r.AppendUpdate(nil, &data.Operation{Space: r.Space}))
-	if n > data.MaxUpdate {
-		return fmt.Errorf("the transaction has %d bytes; at most %d are allowed", n, data.MaxUpdate)
+	n := len(r.AppendUpdate(nil, &update.Operation{Space: r.Space}))
+	if n > update.MaxUpdate {
+		return fmt.Errorf("the transaction has %d bytes; at most %d are allowed", n, update.MaxUpdate)
 	}
 	return nil
 }
@@ -139,7 +140,7 @@ func (r *Request) checkTransaction() error {
 func (s *Step) request() (Request, error) {
 	r := Request{Do: s.Do, Map: s.Map, Counter: s.Counter, Key: s.Key, Value: s.Value, Bytes: s.Bytes, TTL: s.TTL}
 	if s.Machine {
-		r.Key = cmp.Or(s.Key, data.PositionKey(0)) // stands for the key that the daemons choose
+		r.Key = cmp.Or(s.Key, update.PositionKey(0)) // stands for the key that the daemons choose
 	}
 	switch {
 	case s.Machine && s.Map == "":
@@ -157,11 +158,11 @@ func (s *Step) request() (Request, error) {
 }
 
 // appendTransaction appends the request as the operation o.
-func (r *Request) appendTransaction(b []byte, o *data.Operation) []byte {
-	checks, writes := make([]data.Check, len(r.If)), make([]data.Write, 0, len(r.Then))
+func (r *Request) appendTransaction(b []byte, o *update.Operation) []byte {
+	checks, writes := make([]update.Check, len(r.If)), make([]update.Write, 0, len(r.Then))
 	for i := range r.If {
 		c := &r.If[i]
-		checks[i] = data.Check{Kind: kindOf(c.Counter, c.Machine), Object: c.Map + c.Counter, Key: c.Key, Version: *c.Version}
+		checks[i] = update.Check{Kind: kindOf(c.Counter, c.Machine), Object: c.Map + c.Counter, Key: c.Key, Version: *c.Version}
 	}
 	for i := range r.Then {
 		writes = r.Then[i].appendWrites(writes)
@@ -169,23 +170,23 @@ func (r *Request) appendTransaction(b []byte, o *data.Operation) []byte {
 	return o.AppendTransact(b, checks, writes)
 }
 
-func (s *Step) appendWrites(writes []data.Write) []data.Write {
+func (s *Step) appendWrites(writes []update.Write) []update.Write {
 	q, _ := s.request()
-	w := data.Write{Do: data.WritePut, Kind: kindOf(s.Counter, s.Machine), Object: q.Object(), Key: s.Key}
+	w := update.Write{Do: update.WritePut, Kind: kindOf(s.Counter, s.Machine), Object: q.Object(), Key: s.Key}
 	whole := s.Machine && s.Key == ""
 	switch {
 	case s.Do == DoAdd:
-		w.Do, w.Delta = data.WriteAdd, q.delta
+		w.Do, w.Delta = update.WriteAdd, q.delta
 	case s.Do == DoDelete && whole:
-		return append(writes, data.DeleteMachine(s.Map)...)
+		return append(writes, update.DeleteMachine(s.Map)...)
 	case s.Do == DoDelete:
-		w.Do = data.WriteDelete
+		w.Do = update.WriteDelete
 	case whole:
-		w.Do, w.Value = data.WriteAppend, q.stored()
+		w.Do, w.Value = update.WriteAppend, q.stored()
 	case s.TTL != nil:
 		w, _ = q.write()
 	case s.Restore:
-		w.Do, w.Value = data.WriteRestore, q.stored()
+		w.Do, w.Value = update.WriteRestore, q.stored()
 	default:
 		w.Value = q.stored()
 	}
@@ -193,20 +194,20 @@ func (s *Step) appendWrites(writes []data.Write) []data.Write {
 }
 
 // kindOf returns the kind of an object. The name of the counter is empty for a map.
-func kindOf(counter string, machine bool) data.Kind {
+func kindOf(counter string, machine bool) update.Kind {
 	switch {
 	case counter != "":
-		return data.Counter
+		return update.Counter
 	case machine:
-		return data.Log
+		return update.Log
 	}
-	return data.Map
+	return update.Map
 }
 
 // transactionOutcome returns the answer to a transaction that changed nothing.
 func (r *Request) transactionOutcome(s *data.State, a data.Answer) Answer {
 	switch a.Outcome {
-	case data.Conflict:
+	case update.Conflict:
 		for i := range r.If {
 			c := &r.If[i]
 			q := Request{Space: r.Space, Map: c.Map, Counter: c.Counter, Key: c.Key}
@@ -215,7 +216,7 @@ func (r *Request) transactionOutcome(s *data.State, a data.Answer) Answer {
 			}
 		}
 		return Answer{Outcome: Conflict, Text: "a key has changed; read the keys again"}
-	case data.WrongKind:
+	case update.WrongKind:
 		for i := range r.If {
 			q := &Request{Space: r.Space, Map: r.If[i].Map, Counter: r.If[i].Counter}
 			if !r.If[i].Machine && q.isWrongKind(s) {

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A list with Tree shows one level of etcd's keys. A folder stands for the keys with a common prefix that ends with a
@@ -66,7 +67,7 @@ func (r *Request) listTree(s *data.State, most int) Answer {
 
 // firstKey returns the lowest of etcd's keys that has a prefix and is not below from.
 func firstKey(s *data.State, prefix, from string) (key string, found bool) {
-	s.Scan(data.StoreSpace, data.StoreMap, from, func(k, _ []byte, _ uint64) bool {
+	s.Scan(update.StoreSpace, update.StoreMap, from, func(k, _ []byte, _ uint64) bool {
 		key = string(k)
 		found = strings.HasPrefix(key, prefix)
 		return false

@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 func TestTree(t *testing.T) {
 	s := data.New(1)
-	client := s.Apply(data.AppendRegister(nil, 1)).Client
+	client := s.Apply(update.AppendRegister(nil, 1)).Client
 	for i, key := range strings.Fields("/r/pods/a/1 /r/pods/a/2 /r/pods/b/1 /r/pods/ /r/pods0 /r/one/deep/key top x/ x/y") {
-		o := data.Operation{Client: client, Number: uint64(i + 1), Space: data.StoreSpace, Object: data.StoreMap}
+		o := update.Operation{Client: client, Number: uint64(i + 1), Space: update.StoreSpace, Object: update.StoreMap}
 		s.Apply(o.AppendPut(nil, key, []byte("v")))
 	}
 	for prefix, want := range map[string]string{
@@ -24,7 +25,7 @@ func TestTree(t *testing.T) {
 		"none":     "",
 	} {
 		for _, limit := range []int{1, 100} {
-			r := Request{Do: DoList, Space: data.StoreSpace, Map: data.StoreMap, Prefix: &prefix, Tree: true, Limit: limit}
+			r := Request{Do: DoList, Space: update.StoreSpace, Map: update.StoreMap, Prefix: &prefix, Tree: true, Limit: limit}
 			var got []string
 			for more := true; more; {
 				a := r.Read(s, 1<<20)

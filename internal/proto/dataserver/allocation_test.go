@@ -8,18 +8,19 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // putter sends updates of one object to a machine. Its connection has a copy of the object, and gets the answers.
 type putter struct {
 	m       *Machine
 	fx      Effects
-	o       data.Operation
-	kind    data.Kind
+	o       update.Operation
+	kind    update.Kind
 	keys    string // each has keyBytes, in random order
 	next    int
 	value   []byte
-	writes  []data.Write // of a transaction; none: the putter sends puts
+	writes  []update.Write // of a transaction; none: the putter sends puts
 	log     []byte
 	entries [][]byte
 }
@@ -29,15 +30,15 @@ const (
 	together = 32 // updates in an input
 )
 
-func newPutter(kind data.Kind, keys, writes int) *putter {
-	w := &putter{m: New(1), kind: kind, value: make([]byte, 100), writes: make([]data.Write, writes)}
+func newPutter(kind update.Kind, keys, writes int) *putter {
+	w := &putter{m: New(1), kind: kind, value: make([]byte, 100), writes: make([]update.Write, writes)}
 	w.m.HandleInputs(0, []Input{
 		{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1 << 20},
 		{Kind: InputConnOpened, Conn: 1},
 		{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(kind), Space: "main", Object: "values"}},
-		{Kind: InputEntries, Entries: [][]byte{data.AppendRules(nil, data.Rules), data.AppendRegister(nil, 7)}},
+		{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, data.Rules), update.AppendRegister(nil, 7)}},
 	}, &w.fx)
-	w.o = data.Operation{Client: w.m.state.Registration(7), Space: "main"}
+	w.o = update.Operation{Client: w.m.state.Registration(7), Space: "main"}
 	w.m.HandleInput(&Input{Kind: InputClient, Conn: 1, Client: w.o.Client}, &w.fx)
 	var all []byte
 	for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(keys) {
@@ -58,9 +59,11 @@ func (w *putter) run() {
 		w.o.Number++
 		at := len(w.log)
 		for i := range w.writes {
-			w.writes[i] = data.Write{Do: data.WriteAppend, Kind: data.Log, Object: "values", Value: w.value}
-			if x := &w.writes[i]; w.kind == data.Map {
-				x.Do, x.Kind, x.Key = data.WritePut, data.Map, key()
+			w.writes[i] = update.Write{Do: update.WriteAppend, Kind: update.Log, Object: "values", Value: w.value}
+			if x := &w.writes[i]; w.kind == update.Map {
+				x.Do = update.WritePut
+				x.Kind = update.Map
+				x.Key = key()
 			}
 		}
 		if len(w.writes) > 0 {
@@ -78,7 +81,7 @@ func (w *putter) run() {
 // Puts of existing keys allocate nothing, alone or in transactions.
 func TestPutsDoNotAllocate(t *testing.T) {
 	for _, writes := range []int{0, 10} {
-		w := newPutter(data.Map, 300, writes)
+		w := newPutter(update.Map, 300, writes)
 		for range 20 {
 			w.run()
 		}

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The port for etcd's clients turns their requests into calls. The gateway carries them out: an
@@ -68,7 +69,7 @@ type Call struct {
 	WithKeys bool
 	Pass     Pass // of the client; for a watcher, see WatchRequest
 	Need     Need // beside the rights to the keys
-	Port     data.Port
+	Port     update.Port
 	Stream   uint64 // a number that the caller chooses
 	Watch    *WatchRequest
 	Missed   error // why the client has not got the events of the last poll's span; it cancels that watcher
@@ -129,7 +130,7 @@ func (c *Call) IsShort() bool {
 
 // ReadAt carries out a short read at once, if the state has an epoch and a position as programs count it. It reports
 // whether it has. It is no input, and changes no later effect.
-func (m *Machine) ReadAt(c *Call, epoch data.Epoch, position uint64) bool {
+func (m *Machine) ReadAt(c *Call, epoch update.Epoch, position uint64) bool {
 	st := m.state.Store()
 	if st == nil || st.Frozen() != "" || m.compare.differs || m.state.Epoch() != epoch || m.state.At() < position {
 		return false
@@ -159,7 +160,7 @@ func (m *Machine) handleCall(in *Input, fx *Effects) {
 	}
 }
 
-func (g *Gateway) handleCall(now time.Duration, c *Call, position data.Position, fx *Effects) {
+func (g *Gateway) handleCall(now time.Duration, c *Call, position update.Position, fx *Effects) {
 	size := 0
 	if c.Do == CallUpdate {
 		size = len(g.arguments(c))
@@ -221,9 +222,9 @@ func (c *Call) judge(g *Gateway, fx *Effects) verdict {
 	return refused
 }
 
-func (*Call) target() (space, object string) { return data.StoreSpace, data.StoreMap }
+func (*Call) target() (space, object string) { return update.StoreSpace, update.StoreMap }
 
-func (c *Call) encode(g *Gateway, o data.Operation) []byte {
+func (c *Call) encode(g *Gateway, o update.Operation) []byte {
 	const headBytes = 64 // of an operation of the store, with a caller
 	arguments := g.arguments(c)
 	b := make([]byte, 0, headBytes+len(c.Pass.User)+len(arguments))
@@ -327,9 +328,9 @@ func (g *Gateway) answerTxn(c *Call) {
 func (g *Gateway) settleCall(c *Call, a data.Answer, result *data.Result) {
 	c.Result = result
 	switch u := &c.Update; {
-	case a.Outcome == data.Full:
+	case a.Outcome == update.Full:
 		c.Err = data.ErrFull
-	case a.Outcome == data.Invalid || a.Outcome == data.Frozen:
+	case a.Outcome == update.Invalid || a.Outcome == update.Frozen:
 		c.Err = cmp.Or(g.whyNoStore(), fmt.Errorf("%w: the daemons have refused the update", ErrFailed))
 	case result == nil: // a snapshot has skipped that moment
 		c.Err = ErrUnknown

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // porter is a daemon with a port. Its updates and read indexes wait until the test lets them commit.
@@ -27,7 +28,7 @@ type porter struct {
 
 var (
 	everyKey = data.Keys{Key: []byte{0}, End: []byte{0}}
-	portOfA  = data.Port{Name: "a", URL: "http://a"}
+	portOfA  = update.Port{Name: "a", URL: "http://a"}
 )
 
 // newPorter returns a daemon with data of rules 1, which has announced nothing.
@@ -72,8 +73,8 @@ func (w *porter) commit() {
 		updates, indexes := w.updates, w.indexes
 		w.updates, w.indexes = nil, nil
 		for _, u := range updates {
-			if data.NeedsRules(u) > w.m.state.Rules() {
-				w.apply(data.AppendRules(nil, 2))
+			if update.NeedsRules(u) > w.m.state.Rules() {
+				w.apply(update.AppendRules(nil, 2))
 			}
 			w.apply(u)
 		}
@@ -309,20 +310,20 @@ func TestPortIsAnnounced(t *testing.T) {
 	w.input(w.status)
 	w.commit()
 	for _, name := range []string{"b", "c", "gone"} {
-		w.apply(data.Port{Name: name, URL: "http://" + name}.Append(nil))
+		w.apply(update.Port{Name: name, URL: "http://" + name}.Append(nil))
 	}
-	status := func(p data.Port) string {
+	status := func(p update.Port) string {
 		w.do(&Call{Do: CallStatus, Port: p})
 		s := w.do(&Call{Do: CallStatus, Port: p}).Status
 		return fmt.Sprint(s.Err, " ", s.Leader, s.Ports)
 	}
 	for _, c := range []struct {
-		port data.Port
+		port update.Port
 		want string
 	}{
 		{portOfA, "<nil> a[{a http://a false} {b http://b false} {c http://c false}]"},
-		{data.Port{URL: "new", Guarded: true}, "<nil> a[{a new true} {b http://b false} {c http://c false}]"},
-		{data.Port{}, "<nil> c[{b http://b false} {c http://c false}]"},
+		{update.Port{URL: "new", Guarded: true}, "<nil> a[{a new true} {b http://b false} {c http://c false}]"},
+		{update.Port{}, "<nil> c[{b http://b false} {c http://c false}]"},
 	} {
 		if got := status(c.port); got != c.want {
 			t.Errorf("%s, want %s", got, c.want)
@@ -369,7 +370,7 @@ func TestReadAt(t *testing.T) {
 	at = w.m.state.At()
 	for name, x := range map[string]struct {
 		keys     data.Keys
-		epoch    data.Epoch
+		epoch    update.Epoch
 		position uint64
 		want     bool
 	}{
@@ -442,7 +443,7 @@ func TestReadBehindLargeReadsIsBusy(t *testing.T) {
 func TestLearnersAndLeader(t *testing.T) {
 	w := openPorter(t)
 	for _, name := range []string{"b", "c"} {
-		w.apply(data.Port{Name: name, URL: "http://" + name}.Append(nil))
+		w.apply(update.Port{Name: name, URL: "http://" + name}.Append(nil))
 	}
 	for voters, want := range map[string]string{
 		"a b c": "a []",

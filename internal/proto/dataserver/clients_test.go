@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -23,7 +24,7 @@ type site struct {
 	r       *rand.Rand
 	m       *Machine
 	state   *data.State // nil: none yet
-	epoch   data.Epoch
+	epoch   update.Epoch
 	clients map[uint64]*program
 	next    uint64   // number of the next session
 	late    [][]byte // committed, and not handed over
@@ -46,7 +47,7 @@ type program struct {
 	copies map[uint32]*replicaOf
 	number uint32
 	reads  map[uint32]uint64 // position of the state when the client asked
-	row    data.Registration
+	row    update.Registration
 	last   uint64 // number of the last operation
 	open   []open // operations without an answer
 	sure   uint64 // position up to which all changes must have come
@@ -63,7 +64,7 @@ type open struct {
 
 type replicaOf struct {
 	object object
-	kind   data.Kind
+	kind   update.Kind
 	keyRange
 	marks bool
 	since uint64 // it must be at least this new
@@ -128,7 +129,7 @@ func (p *program) frame(typ frame.NativeType, body []byte) {
 		p.w.answers++
 		switch {
 		case a.Number == 0 && p.row == 0:
-			p.row, p.last = data.Registration(a.Client), 0
+			p.row, p.last = update.Registration(a.Client), 0
 		case a.Number == 0:
 		case a.Client != uint64(p.row):
 			t.Fatalf("answer to client %d, want %d", a.Client, p.row)
@@ -262,7 +263,7 @@ func (w *site) commit(n int) {
 	for len(w.finds) > 0 && w.state != nil {
 		id := w.finds[0]
 		w.finds = w.finds[1:]
-		w.input(Input{Kind: InputReadIndex, ReadID: id, Position: w.m.State().Index() + data.Position(len(w.late))})
+		w.input(Input{Kind: InputReadIndex, ReadID: id, Position: w.m.State().Index() + update.Position(len(w.late))})
 	}
 	n = min(n, len(w.late))
 	if n == 0 || w.state == nil {
@@ -291,7 +292,7 @@ func (w *site) status(commits bool) {
 // begin lets the data begin anew.
 func (w *site) begin() {
 	w.epoch += 1 << 20
-	w.state, w.late = data.New(w.epoch), [][]byte{data.AppendRules(nil, 2)}
+	w.state, w.late = data.New(w.epoch), [][]byte{update.AppendRules(nil, 2)}
 	for _, p := range w.clients {
 		for n := range p.reads {
 			p.reads[n] = 0 // asked for the old data, and served all the same
@@ -305,7 +306,7 @@ func (w *site) begin() {
 func (p *program) resend() {
 	if p.row == 0 {
 		p.w.input(Input{Kind: InputRegister, Conn: ConnID(p.id), ClientID: p.id})
-		p.w.late = append(p.w.late, data.AppendRegister(nil, p.id))
+		p.w.late = append(p.w.late, update.AppendRegister(nil, p.id))
 	}
 	for _, o := range p.open {
 		p.w.late = append(p.w.late, o.update)
@@ -333,15 +334,15 @@ func (w *site) step() {
 			return
 		}
 		p.number++
-		kind := data.Map
+		kind := update.Map
 		if w.r.IntN(5) == 0 {
-			kind = data.Counter
+			kind = update.Counter
 		}
 		c := &replicaOf{object: w.object(), kind: kind}
 		if w.r.IntN(4) == 0 {
 			c.since = w.m.State().At() + uint64(w.r.IntN(5))
 		}
-		if kind == data.Map && w.r.IntN(2) == 0 {
+		if kind == update.Map && w.r.IntN(2) == 0 {
 			c.from, c.end = w.rangeEnd(), w.rangeEnd()
 		}
 		c.marks = w.r.IntN(2) == 0
@@ -398,24 +399,24 @@ func (w *site) step() {
 		w.input(Input{Kind: InputClient, Conn: ConnID(p.id), Client: p.row})
 		for range 1 + w.r.IntN(5) {
 			p.last++
-			o := data.Operation{Client: p.row, Number: p.last, Confirmed: 0, Space: "main", Object: w.object().name}
+			o := update.Operation{Client: p.row, Number: p.last, Confirmed: 0, Space: "main", Object: w.object().name}
 			key := fmt.Sprint(w.r.IntN(12))
 			var u []byte
 			switch w.r.IntN(9) {
 			case 8:
-				x := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: o.Object, Key: key, Value: []byte(ephemeralValue)}
+				x := update.Write{Do: update.WriteEphemeral, Kind: update.Map, Object: o.Object, Key: key, Value: []byte(ephemeralValue)}
 				if w.r.IntN(3) == 0 {
-					x = data.DeletePrefix(o.Object, w.rangeEnd())
+					x = update.DeletePrefix(o.Object, w.rangeEnd())
 				}
 				o.Object = ""
-				u = o.AppendTransact(nil, nil, []data.Write{x})
+				u = o.AppendTransact(nil, nil, []update.Write{x})
 			case 0:
 				u = o.AppendAdd(nil, 1)
 			case 6, 7:
 				o.Object = ""
-				var writes []data.Write
+				var writes []update.Write
 				for i := range 1 + w.r.IntN(4) {
-					writes = append(writes, data.Write{Do: data.WritePut, Kind: data.Map, Object: w.object().name, Key: fmt.Sprint(key, i), Value: []byte{byte(i)}})
+					writes = append(writes, update.Write{Do: update.WritePut, Kind: update.Map, Object: w.object().name, Key: fmt.Sprint(key, i), Value: []byte{byte(i)}})
 				}
 				u = o.AppendTransact(nil, nil, writes)
 			case 1:
@@ -495,14 +496,15 @@ func TestLargeDelete(t *testing.T) {
 	w.input(Input{Kind: InputConnOpened, Conn: 1})
 	w.begin()
 	w.commit(len(w.late))
-	o := data.Operation{Client: p.row, Space: "main"}
-	transact := func(writes ...data.Write) {
+	o := update.Operation{Client: p.row, Space: "main"}
+	transact := func(writes ...update.Write) {
 		o.Number++
 		w.late = append(w.late, o.AppendTransact(nil, nil, writes))
 		w.commit(1)
 	}
 	for i := range 1500 {
-		transact(data.Write{Do: data.WritePut, Kind: data.Map, Object: "m", Key: fmt.Sprintf("%d/%01000d", i%5/4, i)})
+		transact(update.Write{Do: update.WritePut, Kind: update.Map, Object: "m",
+			Key: fmt.Sprintf("%d/%01000d", i%5/4, i)})
 	}
 	settle := func() {
 		for p.askMore() || w.due {
@@ -510,13 +512,13 @@ func TestLargeDelete(t *testing.T) {
 		}
 	}
 	for i, keys := range []keyRange{{}, {"0/", "00"}, {"1/", ""}} {
-		p.copies[uint32(i)] = &replicaOf{object: object{"main", "m"}, kind: data.Map, keyRange: keys}
+		p.copies[uint32(i)] = &replicaOf{object: object{"main", "m"}, kind: update.Map, keyRange: keys}
 		w.input(Input{Kind: InputOpen, Conn: 1, Open: &Open{
-			Copy: uint32(i), Kind: uint8(data.Map), Space: "main", Object: "m", From: keys.from, End: keys.end,
+			Copy: uint32(i), Kind: uint8(update.Map), Space: "main", Object: "m", From: keys.from, End: keys.end,
 		}})
 	}
 	settle()
-	transact(data.DeletePrefix("m", "0/"))
+	transact(update.DeletePrefix("m", "0/"))
 	if p.copies[0].whole || p.copies[1].whole || !p.copies[2].whole {
 		t.Error("exactly the first two copies must begin again")
 	}
@@ -530,9 +532,9 @@ func TestLargeDelete(t *testing.T) {
 // entries follow bit by bit.
 func TestManyCopiesAgain(t *testing.T) {
 	s := data.New(1000)
-	id := s.Apply(data.AppendRegister(nil, 1)).Client
+	id := s.Apply(update.AppendRegister(nil, 1)).Client
 	for i := range uint64(60) {
-		o := data.Operation{Client: id, Number: i + 1, Confirmed: i, Space: "main", Object: "m"}
+		o := update.Operation{Client: id, Number: i + 1, Confirmed: i, Space: "main", Object: "m"}
 		s.Apply(o.AppendPut(nil, string(rune('a'+i)), make([]byte, 1000)))
 	}
 	m := New(1 << 32)
@@ -554,7 +556,7 @@ func TestManyCopiesAgain(t *testing.T) {
 	const clients = 500
 	for i := range uint64(clients) {
 		input(Input{Kind: InputConnOpened, Conn: ConnID(i + 1)})
-		input(Input{Kind: InputOpen, Conn: ConnID(i + 1), Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "main", Object: "m"}})
+		input(Input{Kind: InputOpen, Conn: ConnID(i + 1), Open: &Open{Copy: 1, Kind: uint8(update.Map), Space: "main", Object: "m"}})
 	}
 	s.Skip()
 	frames, bytes := input(status())
@@ -577,11 +579,12 @@ func TestManyCopiesAgain(t *testing.T) {
 func TestLeaseWaitsForLockCopy(t *testing.T) {
 	s := withLock(2).s
 	holder := s.Registration(99)
-	o := data.Operation{Client: holder, Number: 1, Space: "locks"}
+	o := update.Operation{Client: holder, Number: 1, Space: "locks"}
 	for i := range 100 { // more than the first part of a copy
 		o.Number++
-		wait := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: "lock:l", Key: fmt.Sprintf("%01000d", i)}
-		s.Apply(o.AppendTransact(nil, nil, []data.Write{wait}))
+		wait := update.Write{Do: update.WriteEphemeral, Kind: update.Map, Object: "lock:l",
+			Key: fmt.Sprintf("%01000d", i)}
+		s.Apply(o.AppendTransact(nil, nil, []update.Write{wait}))
 	}
 	m := New(1 << 32)
 	var fx Effects
@@ -604,7 +607,7 @@ func TestLeaseWaitsForLockCopy(t *testing.T) {
 	}
 	input(Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Snapshot: s.Snapshot()})
 	input(Input{Kind: InputConnOpened, Conn: 1})
-	input(Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "locks", Object: "lock:l"}})
+	input(Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(update.Map), Space: "locks", Object: "lock:l"}})
 	input(Input{Kind: InputKeepalive, Conn: 1, Client: holder})
 	early := slices.Contains(types, frame.NativeKept)
 	input(Input{Kind: InputTime})

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // comparing finds out whether this daemon has other data than the others. Each daemon reports the sum of its state at
@@ -25,7 +26,7 @@ type comparing struct {
 
 // compared is the sum of this daemon at a position, with the reports that differ.
 type compared struct {
-	at     data.Position
+	at     update.Position
 	sum    uint64
 	others []data.Report
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -69,7 +70,7 @@ func (w *panel) start(d *juror) {
 // configure begins another configuration with all daemons.
 func (w *panel) configure() {
 	for _, d := range w.daemons {
-		w.input(d, Input{Kind: InputStatus, Epoch: panelData, Status: Status{Commits: true}, Committed: data.Position(len(w.log)), Daemons: len(w.daemons)})
+		w.input(d, Input{Kind: InputStatus, Epoch: panelData, Status: Status{Commits: true}, Committed: update.Position(len(w.log)), Daemons: len(w.daemons)})
 	}
 }
 
@@ -143,9 +144,9 @@ func compareDaemons(t *testing.T, seed uint64) (found int) {
 		w.most = 2
 	}
 	s := data.New(panelData)
-	row := s.Apply(data.AppendRegister(nil, 1)).Client
-	o := data.Operation{Client: row, Number: 1, Space: "main", Object: "m"}
-	w.log = [][]byte{data.AppendRegister(nil, 1), o.AppendPut(nil, "k", []byte("a good value"))}
+	row := s.Apply(update.AppendRegister(nil, 1)).Client
+	o := update.Operation{Client: row, Number: 1, Space: "main", Object: "m"}
+	w.log = [][]byte{update.AppendRegister(nil, 1), o.AppendPut(nil, "k", []byte("a good value"))}
 	for range 2 + seed%2 {
 		w.daemons = append(w.daemons, &juror{})
 	}

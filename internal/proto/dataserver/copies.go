@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/shares"
+	"evensong/internal/proto/update"
 )
 
 // A copy begins with its parts, and the client sets the pace. Changes continue meanwhile. Each part has the state of
@@ -32,7 +33,7 @@ type object struct{ space, name string }
 
 // watch is an object with copies at clients.
 type watch struct {
-	kind      data.Kind
+	kind      update.Kind
 	audiences rangeTree[audience]
 }
 
@@ -48,13 +49,13 @@ type copying struct {
 	conn   *connection
 	id     uint32
 	object object
-	kind   data.Kind
+	kind   update.Kind
 	keys   keyRange
-	marks  bool       // see Open
-	epoch  data.Epoch // the newest epoch that the client has seen
-	at     uint64     // its newest position in that epoch; it gets nothing older
-	late   bool       // in Machine.late
-	next   string     // key from which the next part begins
+	marks  bool         // see Open
+	epoch  update.Epoch // the newest epoch that the client has seen
+	at     uint64       // its newest position in that epoch; it gets nothing older
+	late   bool         // in Machine.late
+	next   string       // key from which the next part begins
 	whole  bool
 	credit int // parts that the client can take
 
@@ -113,7 +114,7 @@ func (c *copying) audience() rangeID {
 }
 
 // isPartialLock reports whether this is an incomplete copy of a lock or an election.
-func (c *copying) isPartialLock() bool { return !c.whole && data.HasHolder(c.object.name) }
+func (c *copying) isPartialLock() bool { return !c.whole && update.HasHolder(c.object.name) }
 
 // awaitsLock reports whether a client may still look at its old copy of a lock. It gets no lease meanwhile: an operator
 // may have broken the lock, and the next holder waits only for earlier leases.
@@ -147,15 +148,15 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("the clients of this daemon have "+
 			"opened %d objects, which is its limit; use another daemon", allCopies))
 		return
-	case o.Kind == 0 || o.Kind > uint8(data.Log):
+	case o.Kind == 0 || o.Kind > uint8(update.Log):
 		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy, fmt.Sprintf("this daemon does not support objects of kind %d; upgrade it", o.Kind))
 		return
-	case o.From+o.End != "" && o.Kind != uint8(data.Map) || max(len(o.From), len(o.End)) > data.MaxKey:
+	case (o.From+o.End != "" && o.Kind != uint8(update.Map)) || max(len(o.From), len(o.End)) > update.MaxKey:
 		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy,
-			fmt.Sprintf("only a map has ranges, and their ends have at most %d bytes", data.MaxKey))
+			fmt.Sprintf("only a map has ranges, and their ends have at most %d bytes", update.MaxKey))
 		return
 	}
-	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
+	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: update.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
 	c.keys, c.marks = keyRange{o.From, o.End}, o.Marks
 	most := shares.Copies.Of(m.gateway.memory)
 	if len(conn.copies) >= fewCopies {
@@ -190,7 +191,7 @@ func (m *Machine) postpone(c *copying) {
 
 // older reports whether the state is too old for a copy. Its client has seen newer data, or may lack its right there.
 func (m *Machine) older(c *copying) bool {
-	if c.object.space == data.StoreSpace && !m.gateway.knowsRights() && !c.conn.pass.IsRoot {
+	if c.object.space == update.StoreSpace && !m.gateway.knowsRights() && !c.conn.pass.IsRoot {
 		return true
 	}
 	return m.state == nil || m.state.Epoch() < c.epoch || m.state.Epoch() == c.epoch && m.state.At() < c.at
@@ -247,7 +248,7 @@ func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
 	m.sendPart(c, frame.NativeCopyFirst, entries, fx)
 }
 
-func (m *Machine) wrongKind(c *copying, is data.Kind) {
+func (m *Machine) wrongKind(c *copying, is update.Kind) {
 	m.reject(c.conn, frame.ErrIllegalParam, frame.NativeOpen, c.id, fmt.Sprintf("%q in the space %q is a %v", c.object.name, c.object.space, is))
 	m.drop(c)
 }
@@ -312,7 +313,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Epoch: uint64(m.state.Epoch()), Position: m.state.At(), Entries: m.part[:0]}
 	c.whole = entries
 	c.lacks = 0
-	if entries && c.object.name == data.CapacityName {
+	if entries && c.object.name == update.CapacityName {
 		m.state.ScanCapacity(c.object.space, func(key string, value []byte) {
 			p.Entries = p.Entries.Append(p.Position, key, value)
 		})
@@ -359,7 +360,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 const copyHead = 24
 
 // endWrong ends a connection's copies of an object that is of another kind.
-func (m *Machine) endWrong(conn *connection, o object, is data.Kind) {
+func (m *Machine) endWrong(conn *connection, o object, is update.Kind) {
 	for _, id := range slices.Sorted(maps.Keys(conn.copies)) {
 		if c := conn.copies[id]; c.object == o {
 			m.wrongKind(c, is)

@@ -35,6 +35,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // Limits of a connection.
@@ -48,11 +49,11 @@ const (
 
 // Machine has the state of the data at one daemon. Methods must not be called concurrently.
 type Machine struct {
-	state      *data.State   // nil: there is no data yet
-	epoch      data.Epoch    // epoch of the log
-	epochStart data.Position // position from which the state has the epoch for clients; zero: it has it already
-	reported   Status        // the status that the node has reported
-	status     Status        // the status in force; it can differ until the state has its epoch
+	state      *data.State     // nil: there is no data yet
+	epoch      update.Epoch    // epoch of the log
+	epochStart update.Position // position from which the state has the epoch for clients; zero: it has it already
+	reported   Status          // the status that the node has reported
+	status     Status          // the status in force; it can differ until the state has its epoch
 	gateway    *Gateway
 	announced  frame.NativeDataInfo // the last DATA to all connections
 	conns      map[ConnID]*connection
@@ -61,7 +62,7 @@ type Machine struct {
 	buffers    [][]byte      // spare buffers for that field
 
 	// Connections that get the answers, by registration, and by the id of a registration under way.
-	clients     map[data.Registration]*connection
+	clients     map[update.Registration]*connection
 	registering map[uint64]*connection
 
 	watches    map[object]*watch
@@ -101,13 +102,13 @@ type connection struct {
 	lastAnswer  lastAnswer
 	shares      bool // its client has sent a shared update, so it knows shared answers
 	reads       int
-	clients     []data.Registration // registrations whose answers it gets
+	clients     []update.Registration // registrations whose answers it gets
 	registering []uint64
 	copies      map[uint32]*copying
 	pass        Pass
-	keepalives  int                 // KEEPs that wait
-	leased      []data.Registration // clients of its KEEPs
-	terms       *Terms              // nil: it has sent no TERMS
+	keepalives  int                   // KEEPs that wait
+	leased      []update.Registration // clients of its KEEPs
+	terms       *Terms                // nil: it has sent no TERMS
 	granted     frame.NativeGrantInfo
 
 	suspensions int // see fanout.go
@@ -123,8 +124,8 @@ type connection struct {
 // must have other numbers.
 func New(id uint64) *Machine {
 	return &Machine{gateway: NewGateway(id + 1<<31), conns: map[ConnID]*connection{},
-		clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{},
-		watches: map[object]*watch{}, leases: newLeases(data.Owner(id + 1)), compare: comparing{daemon: id},
+		clients: map[update.Registration]*connection{}, registering: map[uint64]*connection{},
+		watches: map[object]*watch{}, leases: newLeases(update.Owner(id + 1)), compare: comparing{daemon: id},
 		watchers: newWatchers()}
 }
 
@@ -336,7 +337,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	if a.Ticker != 0 || a.Begun != 0 {
 		m.observeClock(now, &a)
 	}
-	if a.Answer.Outcome == data.Invalid && data.NeedsRules(entry) > m.state.Rules() {
+	if a.Answer.Outcome == update.Invalid && update.NeedsRules(entry) > m.state.Rules() {
 		a.Answer.Value = []byte(whyNoRules(m.gateway.noUpgrade))
 	}
 	conn := m.clients[a.Client]

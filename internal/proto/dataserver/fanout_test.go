@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/shares"
+	"evensong/internal/proto/update"
 )
 
 const smallMemory = 128 << 20
@@ -28,9 +28,9 @@ func smallSite(t *testing.T) *site {
 }
 
 func (p *program) openMap(number uint32, name string) {
-	p.copies[number] = &replicaOf{object: object{"main", name}, kind: data.Map}
+	p.copies[number] = &replicaOf{object: object{"main", name}, kind: update.Map}
 	p.w.input(Input{Kind: InputOpen, Conn: ConnID(p.id), Open: &Open{
-		Copy: number, Kind: uint8(data.Map), Space: "main", Object: name,
+		Copy: number, Kind: uint8(update.Map), Space: "main", Object: name,
 	}})
 }
 
@@ -46,7 +46,7 @@ func TestCostlyChanges(t *testing.T) {
 		for i := range uint32(200) {
 			greedy.openMap(2+i, "m")
 		}
-		o := data.Operation{Client: modest.row, Space: "main", Object: "m"}
+		o := update.Operation{Client: modest.row, Space: "main", Object: "m"}
 		for i := range puts {
 			o.Number++
 			w.late = append(w.late, o.AppendPut(nil, fmt.Sprint(i), make([]byte, 50000/puts)))
@@ -78,10 +78,10 @@ func TestMemoryForCopies(t *testing.T) {
 		m.HandleInput(&in, &fx)
 	}
 	input(Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Memory: smallMemory})
-	long := strings.Repeat("k", data.MaxKey)
+	long := strings.Repeat("k", update.MaxKey)
 	open := func(conn ConnID, number uint32) {
 		input(Input{Kind: InputOpen, Conn: conn, Open: &Open{
-			Copy: number, Kind: uint8(data.Map), Space: "main", Object: "m", From: long, End: long,
+			Copy: number, Kind: uint8(update.Map), Space: "main", Object: "m", From: long, End: long,
 		}})
 	}
 	input(Input{Kind: InputConnOpened, Conn: 1})

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -54,7 +55,7 @@ type writer interface {
 	// target returns the object that the update changes.
 	target() (space, object string)
 	// encode returns the update, as the operation o.
-	encode(g *Gateway, o data.Operation) []byte
+	encode(g *Gateway, o update.Operation) []byte
 	// finish answers with the outcome. result is nil unless the state has applied the update just now.
 	finish(g *Gateway, a data.Answer, result *data.Result, fx *Effects)
 }
@@ -109,24 +110,24 @@ type write struct {
 // operation in the state. Methods must not be called concurrently. now never goes back.
 type Gateway struct {
 	seed         uint64
-	epoch        data.Epoch
+	epoch        update.Epoch
 	epochChanges uint64 // the epoch of the data, and how often it has changed
 	id           uint64 // by which the state finds the registration; see HandleState
 	state        *data.State
 	view         *data.Store // that the long reads of the present state share; nil: there was none
 	status       Status
-	noUpgrade    string        // see Input
-	current      data.Position // likewise
-	isAside      bool          // see Input.Aside
-	rightsKnown  data.Position // likewise
+	noUpgrade    string          // see Input
+	current      update.Position // likewise
+	isAside      bool            // see Input.Aside
+	rightsKnown  update.Position // likewise
 
-	client      data.Registration // registration; zero: none
-	registering bool              // an update that registers is under way
-	number      uint64            // of the last operation
-	waiting     queue[write]      // not sent, until updates commit and there is a registration
-	open        queue[write]      // sent, with the numbers up to number
-	abandoned   int               // counts the oldest open writes, whose senders have given up
-	retry       backoff           // of the updates under way
+	client      update.Registration // registration; zero: none
+	registering bool                // an update that registers is under way
+	number      uint64              // of the last operation
+	waiting     queue[write]        // not sent, until updates commit and there is a registration
+	open        queue[write]        // sent, with the numbers up to number
+	abandoned   int                 // counts the oldest open writes, whose senders have given up
+	retry       backoff             // of the updates under way
 
 	importer importer
 
@@ -208,7 +209,7 @@ func (g *Gateway) HandleStatus(now time.Duration, s Status, fx *Effects) {
 // HandleState gives the gateway another state: new data has begun, or this daemon has copied the data. It is nil if
 // there is no data. Data of another epoch may begin with the log of the present data, and apply it again. The gateway
 // has another id there. Otherwise it would take its old operations for those that wait.
-func (g *Gateway) HandleState(now time.Duration, epoch data.Epoch, s *data.State, fx *Effects) {
+func (g *Gateway) HandleState(now time.Duration, epoch update.Epoch, s *data.State, fx *Effects) {
 	if epoch != g.epoch {
 		g.epoch, g.epochChanges = epoch, g.epochChanges+1
 	}
@@ -227,7 +228,7 @@ func (g *Gateway) HandleApplied(now time.Duration, a *data.Applied, fx *Effects)
 	g.view = nil
 	if a.Client != 0 && a.Client == g.client || a.Client != 0 && a.Number == 0 && a.Answer.Version == g.id {
 		g.settle(now, a, fx)
-		if a.Answer.Outcome == data.Early && a.Number == g.number {
+		if a.Answer.Outcome == update.Early && a.Number == g.number {
 			g.resend(now, g.open.len(), fx) // once for all operations that came too early
 		}
 		g.sendWrites(now, fx)
@@ -316,7 +317,7 @@ func (g *Gateway) sendWrites(now time.Duration, fx *Effects) {
 	}
 	if g.client == 0 && !g.registering {
 		g.registering = true
-		g.send(now, data.AppendRegister(nil, g.id), fx)
+		g.send(now, update.AppendRegister(nil, g.id), fx)
 	}
 	for g.client != 0 && g.waiting.len() > 0 {
 		// A large update can get a lane of its own. If it overtook earlier ones, all would have to be retransmitted.
@@ -348,7 +349,7 @@ func (g *Gateway) send(now time.Duration, update []byte, fx *Effects) {
 // later.
 func (g *Gateway) update(i int) []byte {
 	w := &g.open.all()[i]
-	o := data.Operation{Client: g.client, Number: g.oldest() + uint64(i), Confirmed: g.oldest() - 1}
+	o := update.Operation{Client: g.client, Number: g.oldest() + uint64(i), Confirmed: g.oldest() - 1}
 	if w.writer == nil {
 		o.Space = w.cancel.space
 		o.Object = w.cancel.name
@@ -361,7 +362,7 @@ func (g *Gateway) update(i int) []byte {
 // resend repeats at most n operations that have no answer.
 func (g *Gateway) resend(now time.Duration, n int, fx *Effects) {
 	if g.registering {
-		g.send(now, data.AppendRegister(nil, g.id), fx)
+		g.send(now, update.AppendRegister(nil, g.id), fx)
 	}
 	for i := range n {
 		g.send(now, g.update(i), fx)

@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -178,14 +179,14 @@ func TestOutcomes(t *testing.T) {
 			case 1:
 				w.pass(time.Duration(r.Int64N(int64(3 * time.Second))))
 			case 2:
-				w.s.Apply(data.AppendLeave(nil, w.g.client)) // as if others had pushed it out
+				w.s.Apply(update.AppendLeave(nil, w.g.client)) // as if others had pushed it out
 			case 3: // this daemon misses updates, and fetches the state
 				for _, u := range w.fx.Updates {
 					w.s.Apply(u)
 				}
 				w.fx.Updates = nil
 				if r.IntN(2) == 0 {
-					w.s.Apply(data.AppendLeave(nil, w.g.client))
+					w.s.Apply(update.AppendLeave(nil, w.g.client))
 				}
 				s, err := data.Restore(w.s.Snapshot(), nil)
 				if err != nil {
@@ -248,21 +249,22 @@ func TestReadsAreNew(t *testing.T) {
 	// Another client's change is done after the answer to that question, and before the next read.
 	readID, position := w.fx.ReadIndexes[0], w.s.At()
 	w.fx.ReadIndexes = nil
-	w.s.Apply(data.AppendRegister(nil, 99))
-	o := data.Operation{Client: w.s.Registration(99), Number: 1, Space: "main", Object: "c"}
+	w.s.Apply(update.AppendRegister(nil, 99))
+	o := update.Operation{Client: w.s.Registration(99), Number: 1, Space: "main", Object: "c"}
 	w.s.Apply(o.AppendAdd(nil, 5))
 	w.g.HandleJSONRequest(w.now, &JSONRequest{From: 10, Body: []byte(`{"do":"get","counter":"c"}`), Most: 1 << 20}, &w.fx)
-	w.g.HandleReadIndex(w.now, readID, data.Position(position), &w.fx)
+	w.g.HandleReadIndex(w.now, readID, update.Position(position), &w.fx)
 	if w.answers(t); len(w.got) != 1 || len(w.fx.ReadIndexes) != 1 {
 		t.Fatalf("%d answers, %d questions", len(w.got), len(w.fx.ReadIndexes))
 	}
 	// The state here is after the position.
 	readID, position = w.fx.ReadIndexes[0], w.s.At()+1
 	w.fx.ReadIndexes = nil
-	if w.g.HandleReadIndex(w.now, readID, data.Position(position), &w.fx); len(w.fx.Replies) > 0 {
+	w.g.HandleReadIndex(w.now, readID, update.Position(position), &w.fx)
+	if len(w.fx.Replies) > 0 {
 		t.Fatal("a read did not wait for the updates before it")
 	}
-	w.s.Apply(data.AppendRegister(nil, 98))
+	w.s.Apply(update.AppendRegister(nil, 98))
 	w.g.HandleEntries(w.now, &w.fx)
 	w.run()
 	if w.answers(t); len(w.got) != 11 || string(w.got[10].Value) != "5" {
@@ -313,7 +315,7 @@ func TestStalledCommits(t *testing.T) {
 func TestLargeReads(t *testing.T) {
 	const reads = 20
 	w := newWorld(1)
-	w.ask(`{"do":"put","map":"m","key":"k","value":"`+strings.Repeat("x", data.MaxValue/2)+`"}`, nil, 1<<20)
+	w.ask(`{"do":"put","map":"m","key":"k","value":"`+strings.Repeat("x", update.MaxValue/2)+`"}`, nil, 1<<20)
 	w.fx.Replies = nil
 	for i := range uint64(reads) {
 		w.g.HandleJSONRequest(w.now, &JSONRequest{From: i, Body: []byte(`{"do":"get","map":"m","key":"k"}`), Most: 1 << 20}, &w.fx)

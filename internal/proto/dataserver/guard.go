@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // A request about the space of the store passes two checks after the access rules. The guard stands while a port for
@@ -27,13 +28,13 @@ var ErrGuarded = errors.New("the port of another daemon demands credentials")
 
 // A Pass has the daemon's knowledge of a client. The zero value is a client without credentials.
 type Pass struct {
-	data.Caller
+	update.Caller
 	Reads, Changes bool // the guard lets it read; lets it change
 	OwnGuard       bool // the port of this daemon demands credentials
 }
 
 // RootPass is the pass of the daemon itself, and of its operators.
-var RootPass = Pass{Caller: data.Root, Reads: true, Changes: true}
+var RootPass = Pass{Caller: update.Root, Reads: true, Changes: true}
 
 // Admits reports whether the guard lets the client read or change, if the guard stands.
 func (p *Pass) Admits(at access.Point) bool {
@@ -68,7 +69,7 @@ func (p *Pass) refusal(st *data.Store, keys data.Keys) string {
 }
 
 // NeedsName reports whether the client's updates must name their caller. rules is the version of the data's rules.
-func (p *Pass) NeedsName(rules uint64) bool { return rules >= 3 && p.Caller != data.Caller{} }
+func (p *Pass) NeedsName(rules uint64) bool { return rules >= 3 && p.Caller != update.Caller{} }
 
 // appendCaller appends the head that the client's update of the store needs.
 func (p *Pass) appendCaller(b []byte, s *data.State) []byte {
@@ -82,7 +83,7 @@ func (p *Pass) appendCaller(b []byte, s *data.State) []byte {
 func GuardText(at access.Point) string {
 	return fmt.Sprintf("a port for etcd's clients demands credentials, and so does the space %q; to %v it, "+
 		"connect as root through the Unix socket, or with all that this daemon's port demands. With TLSClientCA, that is "+
-		`a certificate, also beside a password. See "evensong help security"`, data.StoreSpace, at)
+		`a certificate, also beside a password. See "evensong help security"`, update.StoreSpace, at)
 }
 
 // rightsUnknown is the text for a read that Gateway.knowsRights refuses.
@@ -101,7 +102,7 @@ type rightsView struct {
 // endRefused ends a copy if the guard or the roles refuse it, and reports whether it did. It judges a late copy when
 // that begins.
 func (m *Machine) endRefused(c *copying) bool {
-	if c.object.space != data.StoreSpace || c.late {
+	if c.object.space != update.StoreSpace || c.late {
 		return false
 	}
 	keys := data.NativeKeys(c.object.name, data.KeysBetween(c.keys.from, c.keys.end))

@@ -2,7 +2,10 @@
 
 package dataserver
 
-import "evensong/internal/proto/data"
+import (
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
+)
 
 // An importer is the session that has closed the store for an import: see data.ImportMark. The imported users can take
 // its rights away, so it has all rights until users or roles change again. That gives it no new power, because it has
@@ -30,7 +33,7 @@ func (im *importer) promotes(r *jsonRequest, s *data.State) bool {
 }
 
 // root returns the login of the imported user root.
-func (im *importer) root() data.Caller { return im.auth.User(data.RootName).Login() }
+func (im *importer) root() update.Caller { return im.auth.User(data.RootName).Login() }
 
 // passOf returns the pass for the update of a request.
 func (im *importer) passOf(r *jsonRequest, s *data.State) Pass {

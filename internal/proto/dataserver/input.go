@@ -10,6 +10,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // InputKind is the kind of an Input.
@@ -75,12 +76,12 @@ type Input struct {
 	Conn     ConnID
 	Request  uint32 // number that the client gave its frame
 	Copy     uint32 // number that the client gave its copy
-	Client   data.Registration
-	Shares   bool          // the connection has sent a shared update
-	ClientID uint64        // random id by which a client finds its new registration
-	ReadID   uint64        // one of Effects.ReadIndexes
-	Position data.Position // a read must see all entries before it; zero: request a read index
-	Began    time.Duration // when the daemon received a latest read; zero for other reads
+	Client   update.Registration
+	Shares   bool            // the connection has sent a shared update
+	ClientID uint64          // random id by which a client finds its new registration
+	ReadID   uint64          // one of Effects.ReadIndexes
+	Position update.Position // a read must see all entries before it; zero: request a read index
+	Began    time.Duration   // when the daemon received a latest read; zero for other reads
 	Open     *Open
 	Terms    *Terms
 	JSON     *JSONRequest
@@ -91,21 +92,21 @@ type Input struct {
 
 	// The remaining fields belong to InputStatus.
 	Status       Status
-	Epoch        data.Epoch    // zero: there is no data
-	EpochStart   data.Position // position after the entry that has changed the epoch; zero: the log has none
-	Committed    data.Position // position after the last committed entry
-	Current      data.Position // a state at this position has all updates that were done when updates began to commit
-	RightsKnown  data.Position // position after the last entry that can take rights: see data.ChangesRights
-	Snapshot     [][]byte      // in pieces: the state that the next entries continue; nil: the present one
-	Limit        uint64        // the operator's setting: see limiting
-	DefaultLimit *DefaultLimit // counts without a setting
-	Memory       int64         // bytes that the daemon may use; zero: unknown
-	Daemons      int           // members of the configuration
-	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
-	Shortest     time.Duration // shortest lease that these timers permit: see ShortestLeaseFor
-	Delay        time.Duration // the part of the ring's longest pause that the network's delay causes
-	Earlier      time.Duration // see EarlierLease
-	NoUpgrade    string        // why the data cannot get newer rules, and what to do; empty: it can
+	Epoch        update.Epoch    // zero: there is no data
+	EpochStart   update.Position // position after the entry that has changed the epoch; zero: the log has none
+	Committed    update.Position // position after the last committed entry
+	Current      update.Position // a state at this position has all updates that were done when updates began to commit
+	RightsKnown  update.Position // position after the last entry that can take rights: see data.ChangesRights
+	Snapshot     [][]byte        // in pieces: the state that the next entries continue; nil: the present one
+	Limit        uint64          // the operator's setting: see limiting
+	DefaultLimit *DefaultLimit   // counts without a setting
+	Memory       int64           // bytes that the daemon may use; zero: unknown
+	Daemons      int             // members of the configuration
+	Lease        time.Duration   // length that the timers of the ring need: see LeaseFor
+	Shortest     time.Duration   // shortest lease that these timers permit: see ShortestLeaseFor
+	Delay        time.Duration   // the part of the ring's longest pause that the network's delay causes
+	Earlier      time.Duration   // see EarlierLease
+	NoUpgrade    string          // why the data cannot get newer rules, and what to do; empty: it can
 	Names        *Names
 	NoLockWait   bool // a member runs a release, so a new epoch has no mark: see sessions_wait.go
 	Aside        bool // the data is set aside: see package replica
@@ -123,7 +124,7 @@ type Names struct {
 type Open struct {
 	Copy          uint32
 	Kind          uint8 // a data.Kind
-	Epoch         data.Epoch
+	Epoch         update.Epoch
 	Position      uint64 // as programs count it
 	Space, Object string
 	From, End     string // range of the keys of a map; an empty End is no end
@@ -225,8 +226,8 @@ func (u Usage) Size() int { return int(min(int64(u.Bytes)+int64(u.History), math
 
 // Snapshot is a state as bytes, in pieces.
 type Snapshot struct {
-	Epoch data.Epoch
-	At    data.Position
+	Epoch update.Epoch
+	At    update.Position
 	State [][]byte
 }
 

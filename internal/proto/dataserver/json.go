@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // JSONRequest is a request of package datajson, with the rights of its sender.
@@ -149,12 +150,12 @@ func (r *jsonRequest) askRules(at access.Point, space string) (ok bool, by *acce
 
 // isGuarded reports whether the guard refuses the request.
 func (r *jsonRequest) isGuarded(s *data.State, at access.Point) bool {
-	return r.Space == data.StoreSpace && r.sender.Pass.IsStopped(at, s.Store().IsGuarded())
+	return r.Space == update.StoreSpace && r.sender.Pass.IsStopped(at, s.Store().IsGuarded())
 }
 
 // whyHidden returns why the guard or the roles refuse the read of a space; empty: they do not.
 func (r *jsonRequest) whyHidden(s *data.State, space string) string {
-	if space != data.StoreSpace {
+	if space != update.StoreSpace {
 		return ""
 	}
 	keys := data.AllKeys
@@ -162,7 +163,7 @@ func (r *jsonRequest) whyHidden(s *data.State, space string) string {
 	case r.Do == datajson.DoGet:
 		keys = data.NativeKeys(r.Map, data.Keys{Key: []byte(r.Key + string(r.KeyBytes))})
 	case r.Do == datajson.DoList && r.Prefix != nil:
-		keys = data.NativeKeys(r.Map, data.KeysBetween(*r.Prefix, data.PrefixEnd(*r.Prefix)))
+		keys = data.NativeKeys(r.Map, data.KeysBetween(*r.Prefix, update.PrefixEnd(*r.Prefix)))
 	}
 	return r.sender.Pass.refusal(s.Store(), keys)
 }
@@ -201,11 +202,11 @@ func (r *jsonRequest) read(g *Gateway, now time.Duration, fx *Effects) (cost int
 	case r.Do == datajson.DoSpaces:
 		r.reply(r.ListSpaces(g.state, func(space string) bool {
 			ok, _ := r.askRules(access.Read, space)
-			return ok && r.whyHidden(g.state, space) == "" && (!isUnsure || space != data.StoreSpace)
+			return ok && r.whyHidden(g.state, space) == "" && (!isUnsure || space != update.StoreSpace)
 		}, r.sender.Most), fx)
 	case hidden != "":
 		r.refuse(datajson.Refused, hidden, fx)
-	case isUnsure && r.Stale && r.Space == data.StoreSpace:
+	case isUnsure && r.Stale && r.Space == update.StoreSpace:
 		r.refuse(datajson.NoMajority, rightsUnknown, fx)
 	case r.Do == datajson.DoExport:
 		r.reply(g.export(now, r), fx)
@@ -216,7 +217,7 @@ func (r *jsonRequest) read(g *Gateway, now time.Duration, fx *Effects) (cost int
 }
 
 func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
-	mayBeGuarded := !r.sender.Pass.Changes && r.Space == data.StoreSpace
+	mayBeGuarded := !r.sender.Pass.Changes && r.Space == update.StoreSpace
 	if mayBeGuarded && g.state.Index() < g.current { // a guard may be still to come
 		return postponed
 	}
@@ -237,8 +238,8 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 // commitObstacle returns why the store's exact import cannot commit; empty: it can, or there is none. That import
 // replaces the users just before its commit, and must not do so in vain.
 func commitObstacle(s *data.State) string {
-	outcome, why := s.ExactObstacle(data.StoreSpace, &data.ExactStep{Do: data.ExactCommit})
-	if outcome != data.Refused {
+	outcome, why := s.ExactObstacle(update.StoreSpace, &data.ExactStep{Do: data.ExactCommit})
+	if outcome != update.Refused {
 		return ""
 	}
 	return why
@@ -261,8 +262,8 @@ func (r *jsonRequest) importObstacle(g *Gateway) string {
 
 func (r *jsonRequest) target() (space, object string) { return r.Space, r.Object() }
 
-func (r *jsonRequest) encode(g *Gateway, o data.Operation) []byte {
-	if r.Space != data.StoreSpace {
+func (r *jsonRequest) encode(g *Gateway, o update.Operation) []byte {
+	if r.Space != update.StoreSpace {
 		return r.AppendUpdate(nil, &o)
 	}
 	pass := g.importer.passOf(r, g.state)
@@ -274,13 +275,13 @@ func (r *jsonRequest) finish(g *Gateway, a data.Answer, result *data.Result, fx 
 	switch {
 	case result != nil && (IsRefusal(result.Err) || errors.Is(result.Err, data.ErrUnknownUser)): // of an import
 		why = data.DenialText(result.Err)
-	case a.Outcome == data.Refused && r.Space == data.StoreSpace:
-		o := data.Operation{Number: 1, Space: r.Space, Object: r.Object()}
+	case a.Outcome == update.Refused && r.Space == update.StoreSpace:
+		o := update.Operation{Number: 1, Space: r.Space, Object: r.Object()}
 		why = g.state.Refusal(r.encode(g, o))
-	case a.Outcome != data.Invalid:
+	case a.Outcome != update.Invalid:
 	case r.Do == datajson.DoImport:
 		why = r.importObstacle(g)
-	case data.NeedsRules(r.Update()) > g.state.Rules():
+	case update.NeedsRules(r.Update()) > g.state.Rules():
 		why = whyNoRules(g.noUpgrade)
 	}
 	if why != "" {

@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 func largePut(bytes int) *Call {
@@ -25,14 +26,14 @@ func TestLargeWritesNeedRules4(t *testing.T) {
 		return []*Call{largePut(data.MaxStoreValue + 1), largePut(data.MaxLargeValue), writeCall(many...)}
 	}
 	line := fmt.Sprintf(`{"map":"keys","key":"new","text":%q}`, strings.Repeat("v", data.MaxStoreValue+1))
-	entry := &data.ExactEntry{Kind: data.Map, Object: data.StoreMap}
+	entry := &data.ExactEntry{Kind: update.Map, Object: update.StoreMap}
 	entry.KeyValue = data.KeyValue{Key: []byte("k"), Value: make([]byte, data.MaxStoreValue+1)}
 	step := data.ExactStep{Do: data.ExactAdd, Entries: data.AppendExactEntry(nil, entry, "")}
 	imports := []string{
 		`{"do":"import","space":"etcd","map":"keys"}` + "\n" + line,
 		fmt.Sprintf(`{"do":"import","space":"etcd","exact":%q}`, base64.StdEncoding.EncodeToString(step.Append(nil))),
 	}
-	w.apply(data.AppendRules(nil, 3))
+	w.apply(update.AppendRules(nil, 3))
 	w.put("small")
 	for _, c := range calls() {
 		w.wantError(w.do(c), ErrLargeForRules)
@@ -49,7 +50,7 @@ func TestLargeWritesNeedRules4(t *testing.T) {
 		}
 	}
 	w.wantError(w.do(largePut(data.MaxStoreValue)), nil)
-	w.apply(data.AppendRules(nil, 4))
+	w.apply(update.AppendRules(nil, 4))
 	for _, c := range calls() {
 		w.wantError(w.do(c), nil)
 	}
@@ -57,7 +58,7 @@ func TestLargeWritesNeedRules4(t *testing.T) {
 
 func TestLargeWriteIsNotRepeatedEarly(t *testing.T) {
 	w := openPorter(t)
-	w.apply(data.AppendRules(nil, 4))
+	w.apply(update.AppendRules(nil, 4))
 	w.put("small")
 	w.begin(largePut(data.MaxLargeValue))
 	w.wait(2 * time.Second)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // DefaultLimit describes the default limit of a voter.
@@ -39,11 +40,11 @@ type limiting struct {
 	setting  int64        // zero: there is none
 	defaults DefaultLimit // zero: this daemon is no voter, or does not know its memory
 
-	raises   bool          // the state has rules 4
-	open     bool          // the setting or the memory is not compared with the log yet
-	accepted data.Limit    // needs no proposal
-	behind   data.Position // position that the state must reach before its limit counts
-	proposed data.Limit    // since the last status, and not applied; an older proposal may be lost
+	raises   bool            // the state has rules 4
+	open     bool            // the setting or the memory is not compared with the log yet
+	accepted data.Limit      // needs no proposal
+	behind   update.Position // position that the state must reach before its limit counts
+	proposed data.Limit      // since the last status, and not applied; an older proposal may be lost
 }
 
 // set takes the setting and the memory of an InputStatus.

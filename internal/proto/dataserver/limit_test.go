@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A daemon brings its setting into the log once: at its start, when it changes, and when new data begin.
@@ -23,11 +24,11 @@ func TestLimit(t *testing.T) {
 			log = append(log, uint64(s.Limit()))
 		}
 	}
-	status := func(epoch data.Epoch, committed data.Position, limit uint64, commits bool) Input {
+	status := func(epoch update.Epoch, committed update.Position, limit uint64, commits bool) Input {
 		return Input{Kind: InputStatus, Epoch: epoch, Committed: committed, Limit: limit, Status: Status{Commits: commits}}
 	}
 	entry := func(limit uint64) Input {
-		return Input{Kind: InputEntries, Entries: [][]byte{data.AppendLimit(nil, limit)}}
+		return Input{Kind: InputEntries, Entries: [][]byte{update.AppendLimit(nil, limit)}}
 	}
 	const other, mine, next = 3 << 20, 5 << 20, 7 << 20
 	for i, x := range []struct {
@@ -43,7 +44,8 @@ func TestLimit(t *testing.T) {
 		{entry(other), "[]"}, // another daemon has started later
 		{status(9, 4, mine, true), "[]"},
 		{status(9, 4, next, true), "[7340032]"},
-		{Input{Kind: InputEntries, Entries: [][]byte{data.AppendLimit(nil, next), data.AppendLimit(nil, other)}}, "[]"},
+		{Input{Kind: InputEntries, Entries: [][]byte{update.AppendLimit(nil, next), update.AppendLimit(nil, other)}},
+			"[]"},
 		{status(9, 6, next, true), "[]"},
 		{status(9, 6, 0, true), "[]"},
 		{status(10, 0, 0, true), "[]"},

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The store lists the daemons with a port for etcd's clients. Each daemon keeps its own entry right: it announces its
@@ -17,15 +17,15 @@ import (
 type PortStatus struct {
 	Delay time.Duration // see Input.Delay
 
-	Err         error       // why the daemon cannot serve the newest state; nil: it can
-	Ports       []data.Port // of the connected daemons and of all voters
-	Leader      string      // the first connected daemon with a port, a voter if possible; empty: updates wait
-	Learners    []string    // the daemons in Ports without a vote; none if no voter has a port
-	Bytes       int         // of the keys and their history
-	Limit       int64       // Bytes and the room for further keys. The history takes none of that room
-	Untrimmed   int64       // see data.Store.Untrimmed
-	Compacted   int64       // see data.Store.Compacted
-	Index       data.Position
+	Err         error         // why the daemon cannot serve the newest state; nil: it can
+	Ports       []update.Port // of the connected daemons and of all voters
+	Leader      string        // the first connected daemon with a port, a voter if possible; empty: updates wait
+	Learners    []string      // the daemons in Ports without a vote; none if no voter has a port
+	Bytes       int           // of the keys and their history
+	Limit       int64         // Bytes and the room for further keys. The history takes none of that room
+	Untrimmed   int64         // see data.Store.Untrimmed
+	Compacted   int64         // see data.Store.Compacted
+	Index       update.Position
 	KnowsRights bool     // see Input.RightsKnown
 	Guards      []string // the daemons whose ports demand credentials, or have demanded them
 	Rules       uint64   // of the data; zero: there is none
@@ -36,9 +36,9 @@ type PortStatus struct {
 
 // announcing is a daemon's state about its port.
 type announcing struct {
-	port              data.Port // its name is empty before the first status
-	connected, absent []string  // daemons; voters
-	expected          bool      // the daemon has a port, but its first CallStatus may be still to come
+	port              update.Port // its name is empty before the first status
+	connected, absent []string    // daemons; voters
+	expected          bool        // the daemon has a port, but its first CallStatus may be still to come
 	retry             time.Duration
 }
 
@@ -84,7 +84,7 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.KnowsRights = m.gateway.knowsRights()
 		s.Full = m.whyFull(c.DisksFull)
 		s.Pending = m.gateway.waiting.len() + m.gateway.open.len() - m.gateway.abandoned
-		s.Bytes = max(m.state.Size(data.StoreSpace)+st.HistoryBytes(), 1) // etcdctl divides by it
+		s.Bytes = max(m.state.Size(update.StoreSpace)+st.HistoryBytes(), 1) // etcdctl divides by it
 		room := m.state.LimitInForce().Bytes - int64(m.state.Bytes())
 		s.Limit = max(int64(s.Bytes)+room, 1) // for clients, zero means the default
 		s.Untrimmed = st.Untrimmed()

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // A read of the newest state waits for a read index, and then until the state has all entries before it. One read index
@@ -27,9 +27,9 @@ const (
 type read struct {
 	reader
 	load     load
-	until    time.Duration // zero: it waits as long as its connection lasts
-	position data.Position // it must see all entries before it
-	stale    bool          // any state answers it
+	until    time.Duration   // zero: it waits as long as its connection lasts
+	position update.Position // it must see all entries before it
+	stale    bool            // any state answers it
 }
 
 // readQueue has the reads that wait. A read goes through the queues in this order.
@@ -104,7 +104,7 @@ func (q *readQueue) ask(now time.Duration, fx *Effects) {
 }
 
 // HandleReadIndex takes the answer to one of Effects.ReadIndexes.
-func (g *Gateway) HandleReadIndex(now time.Duration, id uint64, position data.Position, fx *Effects) {
+func (g *Gateway) HandleReadIndex(now time.Duration, id uint64, position update.Position, fx *Effects) {
 	q := &g.reads
 	if id != q.id {
 		return

@@ -7,16 +7,16 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // withLock returns a world in which a program holds the lock "l".
 func withLock(rules uint64) *world {
 	w := newWorld(1)
-	w.s.Apply(data.AppendRules(nil, rules))
-	o := data.Operation{Client: w.s.Apply(data.AppendRegister(nil, 99)).Client, Number: 1, Space: "locks"}
-	hold := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: "lock:l", Key: "k", Value: []byte("1")}
-	w.s.Apply(o.AppendTransact(nil, nil, []data.Write{hold}))
+	w.s.Apply(update.AppendRules(nil, rules))
+	o := update.Operation{Client: w.s.Apply(update.AppendRegister(nil, 99)).Client, Number: 1, Space: "locks"}
+	hold := update.Write{Do: update.WriteEphemeral, Kind: update.Map, Object: "lock:l", Key: "k", Value: []byte("1")}
+	w.s.Apply(o.AppendTransact(nil, nil, []update.Write{hold}))
 	return w
 }
 

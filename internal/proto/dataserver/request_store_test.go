@@ -11,13 +11,14 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // newStoreWorld returns a world in which the store has begun.
 func newStoreWorld() *world {
 	w := newWorld(1)
-	w.s.Apply(data.AppendRules(nil, 2))
-	w.s.Apply(data.Port{Name: "d", URL: "http://d"}.Append(nil))
+	w.s.Apply(update.AppendRules(nil, 2))
+	w.s.Apply(update.Port{Name: "d", URL: "http://d"}.Append(nil))
 	return w
 }
 
@@ -48,7 +49,7 @@ func TestRequestsAboutTheStore(t *testing.T) {
 	if got := w.ask(`{"do":"spaces"}`, nil, 1<<20); got != `{"outcome":"done","entries":[]}` {
 		t.Errorf("an unused store: %s", got)
 	}
-	w.putKeys(t, nil, 0, "a", "a\xff", "b", "b"+strings.Repeat("x", data.MaxKey), "\xfe")
+	w.putKeys(t, nil, 0, "a", "a\xff", "b", "b"+strings.Repeat("x", update.MaxKey), "\xfe")
 	const keys = `"space":"etcd","map":"keys"`
 	for _, row := range [][2]string{
 		{`{"do":"get",` + keys + `,"key":"a"}`, `"bytes":"","revision":2}`},
@@ -86,7 +87,7 @@ func TestPagesOfBinaryKeys(t *testing.T) {
 	w.putKeys(t, bytes.Repeat([]byte{0xff}, data.MaxStoreValue), 0, "b")
 	for _, binary := range []bool{false, true} {
 		for _, limit := range []int{1, 2, 100} {
-			r := datajson.Request{Do: datajson.DoList, Space: data.StoreSpace, Map: data.StoreMap, Limit: limit, Binary: binary}
+			r := datajson.Request{Do: datajson.DoList, Space: update.StoreSpace, Map: update.StoreMap, Limit: limit, Binary: binary}
 			var got []string
 			skipped := 0
 			for more := true; more; {
@@ -117,7 +118,7 @@ func TestPagesOfBinaryKeys(t *testing.T) {
 
 func TestSkippingIsBounded(t *testing.T) {
 	w := newStoreWorld()
-	w.s.Apply(data.AppendRules(nil, 4)) // for so many keys at once
+	w.s.Apply(update.AppendRules(nil, 4)) // for so many keys at once
 	keys := []string{"a", "z"}
 	for i := range datajson.MaxSkipped + 1 {
 		keys = append(keys, fmt.Sprintf("k%05d\xff", i))

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"evensong/internal/proto/access"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // TestRequests: requests and their answers, as programs see them. All are for one gateway, one after the other.
@@ -52,9 +52,9 @@ func TestRequests(t *testing.T) {
 // TestStateMachine: a state machine is not taken for a map or a missing key.
 func TestStateMachine(t *testing.T) {
 	w := newWorld(1)
-	w.s.Apply(data.AppendRegister(nil, 99))
-	o := data.Operation{Client: w.s.Registration(99), Number: 1, Space: "main"}
-	w.s.Apply(o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteAppend, Kind: data.Log, Object: "bank", Value: []byte("x")}}))
+	w.s.Apply(update.AppendRegister(nil, 99))
+	o := update.Operation{Client: w.s.Registration(99), Number: 1, Space: "main"}
+	w.s.Apply(o.AppendTransact(nil, nil, []update.Write{{Do: update.WriteAppend, Kind: update.Log, Object: "bank", Value: []byte("x")}}))
 	for _, c := range []struct{ request, want string }{
 		{`{"do":"list"}`, `{"outcome":"done","entries":[{"map":"bank","size":1,"machine":true}]}`},
 		{`{"do":"get","counter":"bank"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; only programs that open it can read and change it","reason":"machine"}`},
@@ -99,7 +99,7 @@ func TestRequestMistakes(t *testing.T) {
 		{`{"do":"list","map":"m","limit":1001}`, "a number from 1 to 1000"},
 		{`{"do":"get","map":"m","key":"` + long + `"}`, `"key" has 2000 bytes; at most 1024 are allowed`},
 		{`{"do":"get","map":"` + long + `","key":"k"}`, `"map" has 2000 bytes; at most 255 are allowed`},
-		{`{"do":"put","map":"m","key":"k","value":"` + strings.Repeat("x", data.MaxValue) + `"}`, "the value has 1048578 bytes; at most 1048576"},
+		{`{"do":"put","map":"m","key":"k","value":"` + strings.Repeat("x", update.MaxValue) + `"}`, "the value has 1048578 bytes; at most 1048576"},
 		{strings.Repeat(" ", datajson.MaxRequest+1), "at most"},
 		{`{"do":"transact"}`, `transact needs "then", a list of changes such as`},
 		{`{"do":"transact","map":"m","key":"k","value":1}`, `transact takes only "if" and "then"`},
@@ -115,8 +115,8 @@ func TestRequestMistakes(t *testing.T) {
 		{`{"do":"transact","if":[{"map":"m","key":"k"}]}`, `condition 1 of "if": it needs the "version"`},
 		{`{"do":"transact","if":[{"map":"m","version":0}]}`, `condition 1 of "if": it needs a "map" and a "key"`},
 		{`{"do":"transact","if":[{"counter":"c","key":"k","version":0}]}`, `a counter has no "key"`},
-		{`{"do":"transact","if":[` + strings.Repeat("{},", data.MaxChecks) + `{}]}`, `"if" has 1001 conditions; at most 1000`},
-		{`{"do":"transact","then":[` + strings.Repeat("{},", data.MaxWrites) + `{}]}`, `"then" has 1001 changes; at most 1000`},
+		{`{"do":"transact","if":[` + strings.Repeat("{},", update.MaxChecks) + `{}]}`, `"if" has 1001 conditions; at most 1000`},
+		{`{"do":"transact","then":[` + strings.Repeat("{},", update.MaxWrites) + `{}]}`, `"then" has 1001 changes; at most 1000`},
 		{`{"do":"transact","then":[{"do":"put","map":"m","key":"a","value":"` + half + `"},{"do":"put","map":"m","key":"b","value":"` + half + `"}]}`, "the transaction has 1200"},
 		{`{"do":"status","id":"` + long + `"}`, "the id is longer than 255 bytes"},
 	} {
@@ -217,8 +217,8 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := datajson.ParseRequest(b)
 		if err == nil && r.Changes() {
-			o := data.Operation{Client: 1, Number: 1, Space: r.Space, Object: r.Object()}
-			info, err := data.Inspect(r.AppendUpdate(nil, &o))
+			o := update.Operation{Client: 1, Number: 1, Space: r.Space, Object: r.Object()}
+			info, err := update.Inspect(r.AppendUpdate(nil, &o))
 			if err != nil || string(info.Space) != r.Space {
 				t.Errorf("%q: an update for %+v, %v", b, info, err)
 			}

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -44,18 +45,19 @@ func TestBothWays(t *testing.T) {
 		w := &twins{machines: [2]*Machine{New(1), New(1)}}
 		w.machines[0].SetStepwise(true)
 		w.input(Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1 << 20})
-		w.apply(data.AppendRules(nil, data.Rules), data.AppendRegister(nil, 7))
-		w.apply(data.Port{Name: "a", URL: "http://a"}.Append(nil))
+		w.apply(update.AppendRules(nil, data.Rules), update.AppendRegister(nil, 7))
+		w.apply(update.Port{Name: "a", URL: "http://a"}.Append(nil))
 		state := w.machines[0].state
-		o := data.Operation{Client: state.Registration(7)}
-		names := []object{{"main", "whole"}, {"main", "parts"}, {"main", "uncopied"}, {data.StoreSpace, data.StoreMap}}
+		o := update.Operation{Client: state.Registration(7)}
+		names := []object{{"main", "whole"}, {"main", "parts"}, {"main", "uncopied"},
+			{update.StoreSpace, update.StoreMap}}
 		for i, open := range []Open{
 			{Space: "main", Object: "whole"},
 			{Space: "main", Object: "parts", End: "5"},
 			{Space: "main", Object: "parts", From: "3"},
-			{Space: data.StoreSpace, Object: data.StoreMap},
+			{Space: update.StoreSpace, Object: update.StoreMap},
 		} {
-			open.Copy, open.Kind = 1, uint8(data.Map)
+			open.Copy, open.Kind = 1, uint8(update.Map)
 			w.input(Input{Kind: InputConnOpened, Conn: ConnID(1 + i)})
 			w.input(Input{Kind: InputOpen, Conn: ConnID(1 + i), Open: &open})
 		}
@@ -73,7 +75,7 @@ func TestBothWays(t *testing.T) {
 			w.apply(entries...)
 			switch r.IntN(20) {
 			case 0:
-				w.apply(data.AppendLimit(nil, uint64(state.Bytes()+r.IntN(2000))))
+				w.apply(update.AppendLimit(nil, uint64(state.Bytes()+r.IntN(2000))))
 			case 1: // as if a write of etcd's clients had lacked room
 				for _, m := range w.machines {
 					m.fullness.needed = state.Room() + 100

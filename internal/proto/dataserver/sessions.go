@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // An ephemeral entry ends with the session of its client. A session outlasts a
@@ -32,7 +33,7 @@ import (
 const (
 	// SessionTime is the shortest lease of all sessions. A lease begins when the daemon sends a keepalive, and counts
 	// once that is applied. sessions_length.go sets its length, and sessions_short.go that of a single session.
-	SessionTime = data.MinLease
+	SessionTime = update.MinLease
 	// renewals is how many keepalives an owner sends during a lease, at least.
 	renewals = 3
 	// freshParts divides a lease. The answer to a KEEP lacks at most one such part, so that the rest outlasts a pause.
@@ -57,7 +58,7 @@ const longAgo = time.Duration(math.MinInt64 / 2)
 
 // leases has the sessions of a daemon's clients, beside the state.
 type leases struct {
-	owner   data.Owner    // the number of this run of the daemon
+	owner   update.Owner  // the number of this run of the daemon
 	began   time.Duration // when it sent its newest keepalive that is applied
 	length  time.Duration // of the lease that this keepalive gives
 	sent    time.Duration // when it sent the last keepalive
@@ -76,21 +77,21 @@ type leases struct {
 	pausedAt time.Duration // when that pause began
 	grace    time.Duration // no session ends before: clients come back after a time without updates
 
-	clients   map[data.Registration]*lease // includes all clients whose sessions this daemon owns
-	connected int                          // counts the leases with a connection
-	checks    checks                       // one or more for each client
-	waiting   []*lease                     // leases with unanswered KEEPs
-	news      bool                         // waiting KEEPs may have an answer
+	clients   map[update.Registration]*lease // includes all clients whose sessions this daemon owns
+	connected int                            // counts the leases with a connection
+	checks    checks                         // one or more for each client
+	waiting   []*lease                       // leases with unanswered KEEPs
+	news      bool                           // waiting KEEPs may have an answer
 
-	owners        map[data.Owner]seen // other owners, at the last look
-	lastKeepalive uint64              // State.LastKeepalive at that time
+	owners        map[update.Owner]seen // other owners, at the last look
+	lastKeepalive uint64                // State.LastKeepalive at that time
 	looked        time.Duration
 	lookAt        time.Duration // time of the next look; zero: none
 }
 
 // lease is the lease of one client.
 type lease struct {
-	client     data.Registration
+	client     update.Registration
 	conn       *connection   // that sent the last KEEP; nil: it has ended
 	heard      time.Duration // when the last KEEP came
 	pinged     bool          // the daemon has sent a ping after that KEEP
@@ -117,7 +118,7 @@ type keepalive struct {
 // check says when to look whether a session has ended.
 type check struct {
 	at     time.Duration
-	client data.Registration
+	client update.Registration
 }
 
 // checks is a heap: the first one is the soonest.
@@ -138,12 +139,12 @@ func (c *checks) Pop() any {
 	return x
 }
 
-func newLeases(owner data.Owner) leases {
-	return leases{owner: owner, began: longAgo, sent: longAgo, paused: true, pausedAt: longAgo, clients: map[data.Registration]*lease{}}
+func newLeases(owner update.Owner) leases {
+	return leases{owner: owner, began: longAgo, sent: longAgo, paused: true, pausedAt: longAgo, clients: map[update.Registration]*lease{}}
 }
 
 // lease returns the lease of a client. If there is none, it makes one, and checks it at a time.
-func (l *leases) lease(client data.Registration, at time.Duration) *lease {
+func (l *leases) lease(client update.Registration, at time.Duration) *lease {
 	c := l.clients[client]
 	if c == nil {
 		c = &lease{client: client}
@@ -229,7 +230,7 @@ func (m *Machine) renew(now time.Duration, fx *Effects) {
 	}
 	m.proposeLength(now, fx) // first, so that it counts for this keepalive
 	l.sent, l.next = now, now+m.lease().Length/renewals
-	fx.Updates = append(fx.Updates, data.AppendKeepalive(nil, l.owner, uint64(now)))
+	fx.Updates = append(fx.Updates, update.AppendKeepalive(nil, l.owner, uint64(now)))
 }
 
 // lease returns the lease of all sessions.
@@ -405,7 +406,7 @@ func (m *Machine) checkSession(now time.Duration, c *lease, fx *Effects) {
 		}
 		if m.status.Commits {
 			c.parted = since
-			fx.Updates = append(fx.Updates, data.AppendPart(nil, c.client, since))
+			fx.Updates = append(fx.Updates, update.AppendPart(nil, c.client, since))
 		}
 	}
 	l.check(now+retryTime, c)
@@ -426,7 +427,7 @@ func (m *Machine) probe(now time.Duration, c *lease, fx *Effects) time.Duration 
 }
 
 // releaseLease notes that a connection no longer asks for the lease of a client.
-func (m *Machine) releaseLease(conn *connection, client data.Registration) {
+func (m *Machine) releaseLease(conn *connection, client update.Registration) {
 	c := m.leases.clients[client]
 	if c == nil {
 		return
@@ -454,7 +455,9 @@ func (l *leases) deadline(commits bool) time.Duration {
 
 // checkInvariants returns an error if the leases contradict each other.
 func (l *leases) checkInvariants() error {
-	checked, listed, connected := map[data.Registration]bool{}, map[*lease]bool{}, 0
+	checked := map[update.Registration]bool{}
+	listed := map[*lease]bool{}
+	connected := 0
 	for i, k := range l.checks {
 		if i > 0 && l.checks.Less(i, (i-1)/2) {
 			return fmt.Errorf("dataserver: check %d of the leases is before its parent in the heap", i)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The length of the lease follows the timers of the ring, and stands in the log. The timers of two daemons can differ.
@@ -15,7 +16,7 @@ import (
 // LeaseFor returns the lease for a ring with this longest expected pause. It outlasts three pauses.
 func LeaseFor(pause time.Duration) time.Duration {
 	whole := (3*pause + time.Second - 1).Truncate(time.Second) // so that small changes cause no update
-	return min(max(whole, data.MinLease), data.MaxLease)
+	return min(max(whole, update.MinLease), update.MaxLease)
 }
 
 // lengths brings the length of the lease into the log.
@@ -30,7 +31,9 @@ type lengths struct {
 
 // set takes the wish of an InputStatus. An earlier proposal may be lost.
 func (l *lengths) set(wanted time.Duration) {
-	l.wanted, l.mayLower, l.retry = max(wanted, data.MinLease), true, 0
+	l.wanted = max(wanted, update.MinLease)
+	l.mayLower = true
+	l.retry = 0
 }
 
 // leaseOfLocks returns the lease that a lock has, or gets as soon as the log has followed the timers.
@@ -67,9 +70,9 @@ func (m *Machine) proposeLength(now time.Duration, fx *Effects) {
 	}
 	if change {
 		l.mayLower = false
-		fx.Updates = append(fx.Updates, data.AppendSessionLease(nil, l.wanted))
+		fx.Updates = append(fx.Updates, update.AppendSessionLease(nil, l.wanted))
 	} else {
-		fx.Updates = append(fx.Updates, data.AppendSettle(nil, lease.Since))
+		fx.Updates = append(fx.Updates, update.AppendSettle(nil, lease.Since))
 	}
 	l.retry = now + retryTime
 	l.due = l.retry

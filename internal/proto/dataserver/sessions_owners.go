@@ -5,8 +5,8 @@ package dataserver
 import (
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // lookTime is the least time between two looks that new keepalives cause. A look takes time for each owner.
@@ -18,7 +18,7 @@ type seen struct {
 	at      time.Duration // when this daemon has noticed that
 	retry   time.Duration // a lost is under way until then
 
-	shortest data.ShortLease // the shortest lease of its sessions
+	shortest update.ShortLease // the shortest lease of its sessions
 }
 
 // watch follows new entries or a new status: it notes the keepalives of other owners, and the length of the lease.
@@ -39,7 +39,7 @@ func (m *Machine) watch(now time.Duration, fx *Effects) {
 // look looks for owners that are lost.
 func (m *Machine) look(now time.Duration, fx *Effects) {
 	l := &m.leases
-	owners := map[data.Owner]seen{}
+	owners := map[update.Owner]seen{}
 	l.lastKeepalive, l.looked, l.lookAt = m.state.LastKeepalive(), now, 0
 	for owner, aliveAt := range m.state.Owners {
 		if owner == l.owner {
@@ -60,9 +60,9 @@ func (m *Machine) look(now time.Duration, fx *Effects) {
 			due = now + retryTime
 			h.retry = due
 			if now >= h.at+later(longest) {
-				fx.Updates = append(fx.Updates, data.AppendLost(nil, owner, aliveAt))
+				fx.Updates = append(fx.Updates, update.AppendLost(nil, owner, aliveAt))
 			} else {
-				fx.Updates = append(fx.Updates, data.AppendLostShort(nil, owner, aliveAt, shortest))
+				fx.Updates = append(fx.Updates, update.AppendLostShort(nil, owner, aliveAt, shortest))
 			}
 		}
 		owners[owner] = h

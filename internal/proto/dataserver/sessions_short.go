@@ -5,7 +5,7 @@ package dataserver
 import (
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A client can ask for a short lease. The state has a bound for each session (data.ShortLease), and the other daemons
@@ -20,32 +20,32 @@ const leaseStep = 100 * time.Millisecond
 
 // ShortestLeaseFor returns the shortest lease for a ring with this longest expected pause. It outlasts two pauses.
 func ShortestLeaseFor(pause time.Duration) time.Duration {
-	return max((2*pause + leaseStep - 1).Truncate(leaseStep), data.MinShortLease)
+	return max((2*pause + leaseStep - 1).Truncate(leaseStep), update.MinShortLease)
 }
 
 // A lowering is an update under way that lowers the bound of a session. It may take effect at any moment.
 type lowering struct {
 	since uint64 // position of the attachment for which it counts
-	lease data.ShortLease
+	lease update.ShortLease
 }
 
 // shorten returns the permitted lease that is nearest to the requested one.
 func (m *Machine) shorten(requested time.Duration) time.Duration {
-	return max(requested.Truncate(leaseStep), m.leases.shortest, data.MinShortLease)
+	return max(requested.Truncate(leaseStep), m.leases.shortest, update.MinShortLease)
 }
 
 // shortLeaseFor returns the lease that a client gets for its request. Zero means the lease of all sessions.
-func (m *Machine) shortLeaseFor(requested time.Duration) data.ShortLease {
+func (m *Machine) shortLeaseFor(requested time.Duration) update.ShortLease {
 	lease := m.shorten(requested)
 	if requested == 0 || m.state == nil || m.state.Rules() < 4 || lease >= m.lease().Length {
 		return 0
 	}
-	return data.ShortLease(lease)
+	return update.ShortLease(lease)
 }
 
 // attach sends the update that a session needs for a lease, if there is one. It reports whether this daemon may promise
 // that lease.
-func (m *Machine) attach(now time.Duration, c *lease, wanted data.ShortLease, fx *Effects) bool {
+func (m *Machine) attach(now time.Duration, c *lease, wanted update.ShortLease, fx *Effects) bool {
 	owner, since, _, _ := m.state.Session(c.client)
 	inState := m.state.ShortLease(c.client)
 	bound := inState
@@ -66,15 +66,15 @@ func (m *Machine) attach(now time.Duration, c *lease, wanted data.ShortLease, fx
 }
 
 // sendAttach sends an attach, unless one is under way.
-func (m *Machine) sendAttach(c *lease, wanted data.ShortLease, settled uint64, fx *Effects) {
+func (m *Machine) sendAttach(c *lease, wanted update.ShortLease, settled uint64, fx *Effects) {
 	if c.attaching || !m.status.Commits {
 		return
 	}
 	c.attaching = true
 	if wanted == 0 {
-		fx.Updates = append(fx.Updates, data.AppendAttach(nil, c.client, m.leases.owner))
+		fx.Updates = append(fx.Updates, update.AppendAttach(nil, c.client, m.leases.owner))
 	} else {
-		fx.Updates = append(fx.Updates, data.AppendAttachShort(nil, c.client, m.leases.owner, wanted, settled))
+		fx.Updates = append(fx.Updates, update.AppendAttachShort(nil, c.client, m.leases.owner, wanted, settled))
 	}
 }
 

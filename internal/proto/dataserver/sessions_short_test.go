@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -38,10 +38,10 @@ func TestShortSessions(t *testing.T) {
 		for i, lease := range []time.Duration{0, time.Second, 2 * time.Second, time.Second, 1500 * time.Millisecond} {
 			w.programs[i].requested = lease
 		}
-		w.commit(data.AppendRules(nil, 3))
+		w.commit(update.AppendRules(nil, 3))
 		for step := range 80 {
 			if step == int(seed%10) {
-				w.commit(data.AppendRules(nil, 4))
+				w.commit(update.AppendRules(nil, 4))
 			}
 			w.trouble()
 			w.changeShortest()
@@ -90,9 +90,9 @@ func (w *cluster) checkShortAgain(seed uint64) {
 }
 
 // newestDaemon returns a daemon whose data has rules 4, and a holder. Its timers are the default ones.
-func newestDaemon(t *testing.T) (*oneDaemon, data.Registration) {
+func newestDaemon(t *testing.T) (*oneDaemon, update.Registration) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRules(nil, 4)}})
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, 4)}})
 	return w, w.holder(time.Minute, 7)
 }
 
@@ -148,7 +148,7 @@ func TestShortLeaseNeedsRules(t *testing.T) {
 	got := w.answers(time.Second, Input{Kind: InputTerms, Conn: 1, Terms: &Terms{Lease: time.Second}})
 	for rules := range uint64(2) {
 		now := time.Duration(2+rules) * time.Second
-		got += w.answers(now, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRules(nil, 3+rules)}})
+		got += w.answers(now, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, 3+rules)}})
 		got += w.keep(now, 1, client)
 	}
 	if got != `[][grant 3000 false "a short lease needs rules 4"][kept 1 3000][grant 1000 false ""][kept 1 1000]` {
@@ -180,7 +180,7 @@ func TestSilentShortClient(t *testing.T) {
 func TestExit(t *testing.T) {
 	w, client := newestDaemon(t)
 	other := w.holder(time.Minute, 8)
-	w.input(time.Minute, Input{Kind: InputEntries, Entries: [][]byte{data.AppendAttach(nil, client, 99)}})
+	w.input(time.Minute, Input{Kind: InputEntries, Entries: [][]byte{update.AppendAttach(nil, client, 99)}})
 	w.input(time.Minute, Input{Kind: InputStatus, Epoch: 1000})
 	w.input(time.Minute, Input{Kind: InputExit, Client: client})
 	w.input(time.Minute, Input{Kind: InputExit, Client: 12345})

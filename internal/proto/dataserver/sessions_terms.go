@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // With TERMS, a client asks for a short lease, or for the end of its session with its process. GRANT names the terms
@@ -85,7 +85,7 @@ func (m *Machine) grant(conn *connection) {
 
 // takeExit ends the registration of a process that has ended. No program counts on its lease, so the daemon does not
 // wait, even if the session has moved to another daemon.
-func (m *Machine) takeExit(now time.Duration, client data.Registration, fx *Effects) {
+func (m *Machine) takeExit(now time.Duration, client update.Registration, fx *Effects) {
 	c := m.leases.lease(client, now)
 	c.hasExited = true
 	m.checkExited(now, c, fx)
@@ -103,7 +103,7 @@ func (m *Machine) checkExited(now time.Duration, c *lease, fx *Effects) {
 		return
 	}
 	if m.status.Commits {
-		fx.Updates = append(fx.Updates, data.AppendLeave(nil, c.client))
+		fx.Updates = append(fx.Updates, update.AppendLeave(nil, c.client))
 	}
 	c.overdue = true
 	l.check(now+retryTime, c)

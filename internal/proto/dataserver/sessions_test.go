@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -26,7 +27,7 @@ type cluster struct {
 	now      time.Duration
 	state    *data.State // after all updates
 	log      [][]byte
-	epoch    data.Epoch
+	epoch    update.Epoch
 	ids      uint64
 	daemons  []*fakeDaemon
 	programs []*fakeClient
@@ -83,7 +84,7 @@ type sentUpdate struct {
 
 // fakeClient is a program that keeps its session.
 type fakeClient struct {
-	client     data.Registration
+	client     update.Registration
 	id         uint64
 	number     uint64
 	clock      clock
@@ -107,7 +108,7 @@ func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Du
 	for range programs {
 		w.ids++
 		p := &fakeClient{id: w.ids, clock: w.clock()}
-		p.client = w.commit(data.AppendRegister(nil, p.id)).Client
+		p.client = w.commit(update.AppendRegister(nil, p.id)).Client
 		w.programs = append(w.programs, p)
 	}
 	return w
@@ -171,7 +172,7 @@ func (w *cluster) input(d *fakeDaemon, in Input) {
 			w.sent = append(w.sent, sentUpdate{w.now + time.Duration(w.r.Int64N(int64(late))), d, u})
 		}
 		for _, p := range w.programs { // some come back just when their session is about to end
-			if _, since, _, _ := w.state.Session(p.client); !p.dead && p.at == nil && bytes.Equal(u, data.AppendPart(nil, p.client, since)) && w.r.IntN(2) == 0 {
+			if _, since, _, _ := w.state.Session(p.client); !p.dead && p.at == nil && bytes.Equal(u, update.AppendPart(nil, p.client, since)) && w.r.IntN(2) == 0 {
 				w.late = append(w.late, func() { w.connect(p, d) })
 			}
 		}
@@ -238,8 +239,8 @@ func (w *cluster) disconnect(p *fakeClient) {
 // tie makes an ephemeral entry, and puts it directly into the log.
 func (w *cluster) tie(p *fakeClient) {
 	p.number++
-	o := data.Operation{Client: p.client, Number: p.number, Confirmed: p.number - 1, Space: "main"}
-	w.commit(o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: "locks", Key: fmt.Sprint(p.id), Value: []byte("x")}}))
+	o := update.Operation{Client: p.client, Number: p.number, Confirmed: p.number - 1, Space: "main"}
+	w.commit(o.AppendTransact(nil, nil, []update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "locks", Key: fmt.Sprint(p.id), Value: []byte("x")}}))
 }
 
 // step lets a little time pass.
@@ -392,7 +393,7 @@ func TestSessions(t *testing.T) {
 		}
 		w := newCluster(t, seed, 3, 4, margin)
 		if seed%2 == 0 {
-			w.commit(data.AppendRules(nil, 2))
+			w.commit(update.AppendRules(nil, 2))
 		}
 		for range 60 {
 			w.trouble()
@@ -537,7 +538,7 @@ func (w *oneDaemon) input(now time.Duration, in Input) {
 	}
 }
 
-func (w *oneDaemon) keep(now time.Duration, request uint64, client data.Registration) string {
+func (w *oneDaemon) keep(now time.Duration, request uint64, client update.Registration) string {
 	w.got = nil
 	w.input(now, Input{Kind: InputKeepalive, Conn: 1, Request: uint32(request), Client: client})
 	return fmt.Sprint(w.got)
@@ -545,7 +546,7 @@ func (w *oneDaemon) keep(now time.Duration, request uint64, client data.Registra
 
 func TestKeep(t *testing.T) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}})
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRegister(nil, 7)}})
 	client := w.m.State().Registration(7)
 	if got := w.keep(time.Second, 1, client); got != "[kept 1 3000]" || len(w.sent) != 2 {
 		t.Errorf("the first KEEP sends %d updates and gets %s", len(w.sent), got)
@@ -583,7 +584,7 @@ func TestManySessions(t *testing.T) {
 	const programs = 10000
 	var entries [][]byte
 	for i := range uint64(programs) {
-		entries = append(entries, data.AppendRegister(nil, 10+i))
+		entries = append(entries, update.AppendRegister(nil, 10+i))
 	}
 	w.input(time.Second, Input{Kind: InputEntries, Entries: entries})
 	for i := range uint64(programs) {
@@ -609,14 +610,15 @@ func TestManySessions(t *testing.T) {
 // A client comes from another daemon, which has promised a lease, and goes again before it gets an answer.
 func TestOtherPromise(t *testing.T) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}})
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRegister(nil, 7)}})
 	client := w.m.State().Registration(7)
-	o := data.Operation{Client: client, Number: 1, Space: "main"}
-	tie := o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: "m", Key: "k"}})
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendAttach(nil, client, 99), tie}})
+	o := update.Operation{Client: client, Number: 1, Space: "main"}
+	tie := o.AppendTransact(nil, nil, []update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m",
+		Key: "k"}})
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendAttach(nil, client, 99), tie}})
 	const came = time.Minute
 	w.m.HandleInput(&Input{Kind: InputKeepalive, Now: came, Conn: 1, Client: client}, &w.fx)
-	attach := w.fx.Updates[slices.IndexFunc(w.fx.Updates, func(u []byte) bool { return bytes.Equal(u, data.AppendAttach(nil, client, w.m.leases.owner)) })]
+	attach := w.fx.Updates[slices.IndexFunc(w.fx.Updates, func(u []byte) bool { return bytes.Equal(u, update.AppendAttach(nil, client, w.m.leases.owner)) })]
 	w.fx.Reset() // the rest is lost
 	w.input(came, Input{Kind: InputEntries, Entries: [][]byte{attach}})
 	w.input(came, Input{Kind: InputConnClosed, Conn: 1})
@@ -634,7 +636,8 @@ func TestOtherPromise(t *testing.T) {
 func TestUnknownSessions(t *testing.T) {
 	w := newDaemon(t)
 	for i := range uint64(2 * maxRoutes) {
-		if got, want := w.keep(time.Second, i, data.Registration(1000+i)), fmt.Sprintf("[kept %d 0]", i); got != want {
+		if got, want := w.keep(time.Second, i, update.Registration(1000+i)),
+			fmt.Sprintf("[kept %d 0]", i); got != want {
 			t.Fatalf("%s, want %s", got, want)
 		}
 	}
@@ -653,7 +656,7 @@ func TestUnknownSessions(t *testing.T) {
 // A client goes while its session is being attached, and the update that does this is lost. The client comes back.
 func TestLostAttach(t *testing.T) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7), data.AppendRegister(nil, 8)}})
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRegister(nil, 7), update.AppendRegister(nil, 8)}})
 	client, other := w.m.State().Registration(7), w.m.State().Registration(8)
 	w.m.HandleInput(&Input{Kind: InputKeepalive, Now: time.Second, Conn: 1, Client: client}, &w.fx)
 	w.fx.Reset()
@@ -670,7 +673,7 @@ func TestLostAttach(t *testing.T) {
 // A client that connects again and again leaves nothing behind, with and without a majority.
 func TestConnectAgain(t *testing.T) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}})
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRegister(nil, 7)}})
 	client := w.m.State().Registration(7)
 	for i := range uint64(100) {
 		w.input(time.Second, Input{Kind: InputConnOpened, Conn: ConnID(10 + i)})

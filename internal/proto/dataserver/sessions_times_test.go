@@ -8,20 +8,20 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // holder registers a client that has an ephemeral entry.
-func (w *oneDaemon) holder(now time.Duration, id uint64) (client data.Registration) {
-	w.input(now, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, id)}})
+func (w *oneDaemon) holder(now time.Duration, id uint64) (client update.Registration) {
+	w.input(now, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRegister(nil, id)}})
 	client = w.m.State().Registration(id)
-	o := data.Operation{Client: client, Number: 1, Space: "main"}
-	tie := o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: "m", Key: fmt.Sprint(id)}})
+	o := update.Operation{Client: client, Number: 1, Space: "main"}
+	tie := o.AppendTransact(nil, nil, []update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m", Key: fmt.Sprint(id)}})
 	w.input(now, Input{Kind: InputEntries, Entries: [][]byte{tie}})
 	return client
 }
 
-func (w *oneDaemon) holds(client data.Registration) bool {
+func (w *oneDaemon) holds(client update.Registration) bool {
 	_, _, ephemerals, _ := w.m.State().Session(client)
 	return ephemerals > 0
 }
@@ -32,7 +32,7 @@ func TestShortPauses(t *testing.T) {
 	w := newDaemon(t)
 	here, there := w.holder(began, 7), w.holder(began, 8)
 	w.keep(began, 1, here)
-	w.input(began, Input{Kind: InputEntries, Entries: [][]byte{data.AppendAttach(nil, there, 99)}})
+	w.input(began, Input{Kind: InputEntries, Entries: [][]byte{update.AppendAttach(nil, there, 99)}})
 	w.input(began, Input{Kind: InputConnClosed, Conn: 1})
 	for now := began; now <= began+3500*time.Millisecond; now += 50 * time.Millisecond {
 		switch (now - began) % time.Second {
@@ -106,7 +106,7 @@ func TestLateKeep(t *testing.T) {
 func TestLeaseFollowsTimers(t *testing.T) {
 	for rules, want := range map[uint64]string{1: "[kept 1 3000]", 2: "[kept 1 27000]"} {
 		w := newDaemon(t)
-		w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRules(nil, rules)}})
+		w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, rules)}})
 		w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Lease: LeaseFor(9 * time.Second)})
 		if len(w.sent) > 0 {
 			t.Errorf("rules %d: %d updates without a session", rules, len(w.sent))

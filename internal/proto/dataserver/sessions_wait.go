@@ -5,8 +5,8 @@ package dataserver
 import (
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // After data has begun or was recovered, a program that is cut off may still hold a lock of the earlier data. So the
@@ -25,17 +25,17 @@ const (
 
 // lockWait is one daemon's state of the wait for the leases of earlier data.
 type lockWait struct {
-	mark   data.Registration // in the state; zero: none
-	seenAt time.Duration     // when this daemon has first seen that mark
-	length time.Duration     // the longest earlier lease that this daemon knows
-	retry  time.Duration     // the daemon proposes nothing before this time
-	due    time.Duration     // when the next proposal is due; zero: never
+	mark   update.Registration // in the state; zero: none
+	seenAt time.Duration       // when this daemon has first seen that mark
+	length time.Duration       // the longest earlier lease that this daemon knows
+	retry  time.Duration       // the daemon proposes nothing before this time
+	due    time.Duration       // when the next proposal is due; zero: never
 
 	earlier     time.Duration // the longest lease in this daemon's previous state
 	assumed     time.Duration // see EarlierLease
 	unmarked    time.Duration // the end of a wait without a mark: see Machine.noteClientEpoch
 	answerAt    time.Duration // when a KEEP has waited for expiredDelay; zero: none waits
-	clientEpoch data.Epoch    // the epoch that clients were told last
+	clientEpoch update.Epoch  // the epoch that clients were told last
 	lacksMarks  bool          // see Input.NoLockWait
 }
 
@@ -52,7 +52,7 @@ func (w *lockWait) deadline() time.Duration { return evs.Sooner(w.due, w.answerA
 
 // noteClientEpoch starts a local wait when the epoch changes beside a released daemon, because that epoch has no mark.
 // Other daemons may give leases meanwhile. So this one answers no KEEP, and its clients move to them.
-func (m *Machine) noteClientEpoch(now time.Duration, epoch data.Epoch) {
+func (m *Machine) noteClientEpoch(now time.Duration, epoch update.Epoch) {
 	w := &m.leases.wait
 	if epoch == 0 {
 		return
@@ -68,7 +68,7 @@ func (m *Machine) noteClientEpoch(now time.Duration, epoch data.Epoch) {
 func (m *Machine) watchLockWait(now time.Duration, fx *Effects) {
 	w := &m.leases.wait
 	w.due = 0
-	var mark data.Registration
+	var mark update.Registration
 	if m.state != nil {
 		mark = m.state.LockWait()
 	}
@@ -97,10 +97,10 @@ func (m *Machine) watchLockWait(now time.Duration, fx *Effects) {
 		return
 	}
 	if now < over {
-		fx.Updates = append(fx.Updates, data.AppendSessionLease(nil, w.length))
+		fx.Updates = append(fx.Updates, update.AppendSessionLease(nil, w.length))
 		m.leases.lengths.mayLower = true // only the wait needs that length
 	} else {
-		fx.Updates = append(fx.Updates, data.AppendLeave(nil, mark))
+		fx.Updates = append(fx.Updates, update.AppendLeave(nil, mark))
 	}
 	w.retry = now + retryTime
 	w.due = w.retry

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // waitRig is one daemon whose updates commit at once, with a client that sends a KEEP twice a second.
@@ -64,7 +65,7 @@ func (r *waitRig) commit(updates ...[]byte) {
 }
 
 // begin gives the daemon a log of an epoch. If the log has an earlier epoch, start is the position after the change.
-func (r *waitRig) begin(epoch data.Epoch, start data.Position, log ...[]byte) {
+func (r *waitRig) begin(epoch update.Epoch, start update.Position, log ...[]byte) {
 	r.log = nil
 	r.do(Input{
 		Kind: InputStatus, Epoch: epoch, Status: Status{Commits: true}, EpochStart: start, Lease: r.timers,
@@ -74,7 +75,7 @@ func (r *waitRig) begin(epoch data.Epoch, start data.Position, log ...[]byte) {
 }
 
 // restart replaces the daemon by one that gets a snapshot.
-func (r *waitRig) restart(epoch data.Epoch) {
+func (r *waitRig) restart(epoch update.Epoch) {
 	snapshot := r.m.State().Snapshot()
 	r.m = New(2 << 32)
 	r.do(Input{Kind: InputStatus, Epoch: epoch, Status: Status{Commits: true}, Snapshot: snapshot, Lease: r.timers})
@@ -86,7 +87,7 @@ func (r *waitRig) wantLeaseAfter(want time.Duration) {
 	began := r.now
 	r.leaseAt = 0
 	r.expired = 0
-	r.commit(data.AppendRegister(nil, uint64(r.now)))
+	r.commit(update.AppendRegister(nil, uint64(r.now)))
 	client := r.m.State().Registration(uint64(r.now))
 	r.do(Input{Kind: InputConnOpened, Conn: 1})
 	for ; r.leaseAt == 0 && r.now < began+2*time.Minute; r.now += 10 * time.Millisecond {
@@ -109,14 +110,14 @@ func (r *waitRig) wantLeaseAfter(want time.Duration) {
 }
 
 // newData returns the first updates of an epoch.
-func newData(epoch data.Epoch, rules uint64) [][]byte {
-	return [][]byte{data.AppendBegin(nil, epoch), data.AppendRules(nil, rules), data.AppendLockWait(nil)}
+func newData(epoch update.Epoch, rules uint64) [][]byte {
+	return [][]byte{update.AppendBegin(nil, epoch), update.AppendRules(nil, rules), data.AppendLockWait(nil)}
 }
 
 // After data has begun, no program gets a lease while one from before can last.
 func TestLockWait(t *testing.T) {
 	const long = 60 * time.Second // more than MaxKeepalives KEEPs
-	old := [][]byte{data.AppendBegin(nil, 1000), data.AppendRules(nil, 3), data.AppendSessionLease(nil, long)}
+	old := [][]byte{update.AppendBegin(nil, 1000), update.AppendRules(nil, 3), update.AppendSessionLease(nil, long)}
 	t.Run("all rules", func(t *testing.T) {
 		for rules := uint64(1); rules <= data.Rules; rules++ {
 			r := newWaitRig(t, 0)
@@ -150,14 +151,14 @@ func TestLockWait(t *testing.T) {
 	t.Run("return after the wait", func(t *testing.T) {
 		r := newWaitRig(t, 0)
 		r.begin(1000, 0, old[0])
-		r.begin(9000, 2, old[0], data.AppendBegin(nil, 9000))
+		r.begin(9000, 2, old[0], update.AppendBegin(nil, 9000))
 		r.wantLeaseAfter(0)
 	})
 	t.Run("no mark beside a release", func(t *testing.T) {
 		r := newWaitRig(t, 0)
 		r.released = true
 		r.begin(1000, 0, old[0])
-		r.begin(9000, 2, old[0], data.AppendBegin(nil, 9000))
+		r.begin(9000, 2, old[0], update.AppendBegin(nil, 9000))
 		r.wantLeaseAfter(later(SessionTime))
 	})
 }

@@ -5,8 +5,8 @@ package dataserver
 import (
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // Clients know the data by the epoch that its state has (data.State.Epoch). When the replicas begin a new epoch, the
@@ -17,11 +17,11 @@ const Synchronizing = "the daemons are synchronizing the data; updates resume wh
 
 // Progress says how far the state is. The node needs it to give programs positions without a request to this package.
 type Progress struct {
-	Index   data.Position // entries of the log that are applied
-	Epoch   data.Epoch    // as programs know it
-	Skipped uint64        // a position for programs is greater by this than the one in the log
-	Rules   uint64        // see data.Rules; zero: there is no data
-	Answers int           // see data.State.Answers
+	Index   update.Position // entries of the log that are applied
+	Epoch   update.Epoch    // as programs know it
+	Skipped uint64          // a position for programs is greater by this than the one in the log
+	Rules   uint64          // see data.Rules; zero: there is no data
+	Answers int             // see data.State.Answers
 }
 
 func (m *Machine) progress() Progress {
@@ -70,7 +70,7 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 			m.status = Status{Text: Synchronizing}
 		}
 	}
-	m.noteClientEpoch(now, data.Epoch(info.Epoch))
+	m.noteClientEpoch(now, update.Epoch(info.Epoch))
 	m.gateway.HandleStatus(now, m.status, fx)
 	m.setLeaseStatus(now, fx)
 	m.watch(now, fx)

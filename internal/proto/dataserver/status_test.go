@@ -8,11 +8,12 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // A client that has seen a lost update begins again, and ends with the right identity and status.
 func TestStartOver(t *testing.T) {
-	entries := [][]byte{data.AppendBegin(nil, 1000), data.AppendRules(nil, 2), data.AppendRegister(nil, 7), data.AppendRaise(nil, 5000)}
+	entries := [][]byte{update.AppendBegin(nil, 1000), update.AppendRules(nil, 2), update.AppendRegister(nil, 7), update.AppendRaise(nil, 5000)}
 	later := data.New(1000)
 	for _, e := range entries {
 		later.Apply(e)
@@ -21,10 +22,10 @@ func TestStartOver(t *testing.T) {
 	copied := commits
 	copied.Snapshot = later.Snapshot()
 	open := func(position uint64) Input {
-		return Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Epoch: 1000, Position: position, Space: "s", Object: "m"}}
+		return Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(update.Map), Epoch: 1000, Position: position, Space: "s", Object: "m"}}
 	}
 	all := Input{Kind: InputEntries, Entries: entries}
-	o := data.Operation{Client: later.Registration(7), Number: 2, Confirmed: 1, Space: "s", Object: "n"}
+	o := update.Operation{Client: later.Registration(7), Number: 2, Confirmed: 1, Space: "s", Object: "n"}
 	for name, x := range map[string]struct {
 		inputs []Input
 		lost   bool

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // While entries have a time to live, the daemons move the clock of the state with ticks. The sender of the last
@@ -51,7 +52,7 @@ type ticking struct {
 }
 
 func millis(n uint64) time.Duration {
-	return time.Duration(min(n, uint64(data.MaxTTL/time.Millisecond))) * time.Millisecond
+	return time.Duration(min(n, uint64(update.MaxTTL/time.Millisecond))) * time.Millisecond
 }
 
 // countTime brings the origin up to date, and returns the clock of the state.

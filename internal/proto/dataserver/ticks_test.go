@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // ticker is a daemon whose updates commit when the test says so.
 type ticker struct {
 	*Machine
 	now      time.Duration
-	put      data.Operation
+	put      update.Operation
 	underWay [][]byte
 }
 
@@ -21,8 +22,8 @@ type ticker struct {
 func newTicker(rules uint64) *ticker {
 	w := &ticker{Machine: New(1 << 32), now: time.Second}
 	w.setCommits(true)
-	w.apply(data.AppendRules(nil, rules), data.AppendRegister(nil, 1))
-	w.put = data.Operation{Client: w.state.Registration(1), Space: "main"}
+	w.apply(update.AppendRules(nil, rules), update.AppendRegister(nil, 1))
+	w.put = update.Operation{Client: w.state.Registration(1), Space: "main"}
 	w.putTTL("long", time.Hour)
 	w.run(2 * time.Second)
 	return w
@@ -43,8 +44,8 @@ func (w *ticker) apply(updates ...[]byte) { w.input(Input{Kind: InputEntries, En
 
 func (w *ticker) putTTL(key string, ttl time.Duration) {
 	w.put.Number++
-	write := data.Write{Do: data.WriteExpiring, Kind: data.Map, Object: "m", Key: key, TTL: ttl}
-	w.apply(w.put.AppendTransact(nil, nil, []data.Write{write}))
+	write := update.Write{Do: update.WriteExpiring, Kind: update.Map, Object: "m", Key: key, TTL: ttl}
+	w.apply(w.put.AppendTransact(nil, nil, []update.Write{write}))
 }
 
 // pass lets time pass, and commits nothing.

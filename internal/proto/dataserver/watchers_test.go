@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // listener is a stream of watchers at a porter.
@@ -424,7 +425,7 @@ func TestWatchOfOtherData(t *testing.T) {
 	s := newListener(t)
 	s.put("a")
 	s.create(WatchRequest{}, "0 created at 2")
-	s.apply(data.AppendBegin(nil, 5000))
+	s.apply(update.AppendBegin(nil, 5000))
 	s.expect("0 canceled below 1000000002")
 
 	s.create(WatchRequest{}, "1 created at 1000000002")
@@ -443,17 +444,17 @@ func TestWatchWhenRecoveredDataYields(t *testing.T) {
 	const clock = 1_800_000_000_000_000 // in 2027
 	for _, rules := range []uint64{2, 3, 4} {
 		s := newListener(t)
-		s.apply(data.AppendRules(nil, rules))
+		s.apply(update.AppendRules(nil, rules))
 		s.put("a")
-		epoch := data.Epoch(5001)
+		epoch := update.Epoch(5001)
 		if rules == 4 {
-			s.apply(data.AppendRaise(nil, clock))
+			s.apply(update.AppendRaise(nil, clock))
 			epoch += clock
 		}
 		older := s.status
 		older.Snapshot = s.m.state.Snapshot()
 		older.Current = s.m.state.Index()
-		s.apply(data.AppendBegin(nil, epoch))
+		s.apply(update.AppendBegin(nil, epoch))
 		recovered := s.m.state.Store().Revision()
 		s.create(WatchRequest{}, fmt.Sprint("0 created at ", recovered))
 

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // payloads are those by which group communication systems are compared.
@@ -183,10 +183,10 @@ func BenchmarkUpdate(b *testing.B) {
 				s.ids = append(s.ids, s.m.HandleAccept(s.now, true, netip.AddrPort{}, &s.fx))
 				hello := frame.NativeHello{User: fmt.Sprint("u", i), Capabilities: []string{frame.NativeCapData}}
 				s.input(s.ids[i], frame.AppendNativeChoice(hello.Append(nil), frame.AuthNull))
-				s.input(s.ids[i], frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Space: []byte("s"), Object: []byte("m")}))
+				s.input(s.ids[i], frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(update.Map), Space: []byte("s"), Object: []byte("m")}))
 			}
-			s.input(s.ids[0], frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 7)))
-			o := data.Operation{Client: s.serve.State().Registration(7), Space: "s", Object: "m"}
+			s.input(s.ids[0], frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 7)))
+			o := update.Operation{Client: s.serve.State().Registration(7), Space: "s", Object: "m"}
 			value := make([]byte, 100)
 			keys := make([]string, 100)
 			for i := range keys {

@@ -7,9 +7,9 @@ import (
 	"net/netip"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/update"
 )
 
 // conn is one client connection.
@@ -21,14 +21,14 @@ type conn struct {
 	open    bool   // established
 	listed  bool   // in Effects.Outputs already
 	stalled bool
-	data    bool              // it has the capability
-	client  data.Registration // registration of its last update
-	shares  bool              // it has sent a shared update
-	refused bool              // the access rules or the guard have refused one of its requests
-	closing bool              // the machine has closed it; the last bytes are being written
-	over    bool              // over its budget, and not caught up since
+	data    bool                // it has the capability
+	client  update.Registration // registration of its last update
+	shares  bool                // it has sent a shared update
+	refused bool                // the access rules or the guard have refused one of its requests
+	closing bool                // the machine has closed it; the last bytes are being written
+	over    bool                // over its budget, and not caught up since
 	timer   time.Duration
-	login   data.Caller      // the user of the store whose password it has proved; zero: none
+	login   update.Caller    // the user of the store whose password it has proved; zero: none
 	pending *pendingLogin    // nil: no password waits for its verdict
 	pass    *dataserver.Pass // nil: see passOf
 

@@ -5,10 +5,10 @@ package node
 import (
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
+	"evensong/internal/proto/update"
 )
 
 // The node connects clients, the order, the replica and package dataserver. One Put of a program takes this path:
@@ -68,7 +68,7 @@ type dataFeed struct {
 	// The last InputStatus had these values.
 	reported bool // false before the first one
 	status   dataserver.Status
-	epoch    data.Epoch
+	epoch    update.Epoch
 	ring     evs.RingID
 	limit    uint64        // Config.DataLimit
 	lease    time.Duration // length of the lease that the timers need
@@ -79,14 +79,14 @@ type dataFeed struct {
 	resets   uint64 // how often the replica had replaced its whole log
 
 	// Package dataserver lags behind by these amounts.
-	next            data.Position // position of the next entry to hand over
-	unapplied       int           // bytes of entries that are not applied; see unappliedBytes
-	inFlight        int           // inputs that it has not handled yet
-	statuses        int           // status inputs among them
-	stale           int           // inputs among them from before the replica replaced its log
-	snapshotPending bool          // an InputSnapshot has no answer yet
-	replacements    uint64        // of the replica, as the log has reported them
-	checkpoint      data.Position // of the last InputSnapshot for a checkpoint
+	next            update.Position // position of the next entry to hand over
+	unapplied       int             // bytes of entries that are not applied; see unappliedBytes
+	inFlight        int             // inputs that it has not handled yet
+	statuses        int             // status inputs among them
+	stale           int             // inputs among them from before the replica replaced its log
+	snapshotPending bool            // an InputSnapshot has no answer yet
+	replacements    uint64          // of the replica, as the log has reported them
+	checkpoint      update.Position // of the last InputSnapshot for a checkpoint
 
 	// Package dataserver has reported these values last.
 	deadline time.Duration // when dataserver.InputTime is due; zero: never

@@ -5,7 +5,7 @@ package node
 import (
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // CommitBounds are the upper bounds of the buckets of CommitTimes.
@@ -43,7 +43,7 @@ type commitTimer struct {
 type timedBatch struct {
 	at               time.Duration // time of the submission
 	updates, ordered uint32
-	position         data.Position // in the log, after its last update
+	position         update.Position // in the log, after its last update
 }
 
 func (t *commitTimer) batch(i uint) *timedBatch { return &t.batches[i%timedBatches] }
@@ -61,7 +61,7 @@ func (t *commitTimer) submit(now time.Duration) {
 }
 
 // order notes that an update of this daemon was delivered. length is that of the log afterwards.
-func (t *commitTimer) order(length data.Position) {
+func (t *commitTimer) order(length update.Position) {
 	if t.logged == t.end {
 		return
 	}
@@ -74,7 +74,7 @@ func (t *commitTimer) order(length data.Position) {
 }
 
 // commit counts the batches that are committed. It drops batches that the log has lost.
-func (t *commitTimer) commit(now time.Duration, committed, length data.Position) {
+func (t *commitTimer) commit(now time.Duration, committed, length update.Position) {
 	for ; t.first != t.logged; t.first++ {
 		b := t.batch(t.first)
 		switch {

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // above returns the number of updates that took longer than a bound. With zero, it returns all.
@@ -38,7 +38,7 @@ func TestCommitTimes(t *testing.T) {
 	x, id := c.dialData(0, "x"), uint64(0)
 	update := func() {
 		id++
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, id)))
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, id)))
 	}
 	for round := range 2 {
 		for range 5 {
@@ -76,7 +76,7 @@ func TestCommitTimerBounds(t *testing.T) {
 	const n = 3 * timedBatches
 	for i := range uint64(n) {
 		timer.submit(time.Duration(i))
-		timer.order(data.Position(i + 1))
+		timer.order(update.Position(i + 1))
 	}
 	timer.commit(time.Second, n, n)
 	timer.submit(time.Second)

@@ -6,9 +6,9 @@ import (
 	"cmp"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // A client on this host can pass a handle of its own process. The host checks and keeps the handle, and the node tells
@@ -18,16 +18,16 @@ import (
 // A Binding says that a registration ends with the process of a connection. It replaces earlier ones of the connection.
 type Binding struct {
 	Session uint64
-	Client  data.Registration
+	Client  update.Registration
 	HasLeft bool // the client has ended the registration itself, so it needs no handle
 }
 
 // process describes the process of a connection.
 type process struct {
-	isWatched bool              // the host has its handle
-	refusal   string            // why the host has refused the handle
-	isBinding bool              // the client has asked for the release on exit, and the process is watched
-	client    data.Registration // of the last Binding
+	isWatched bool                // the host has its handle
+	refusal   string              // why the host has refused the handle
+	isBinding bool                // the client has asked for the release on exit, and the process is watched
+	client    update.Registration // of the last Binding
 }
 
 // noHandle is the refusal if the client has passed no handle.
@@ -43,7 +43,7 @@ func (m *Machine) HandleProcess(id uint64, refusal string) {
 }
 
 // HandleExit ends the registration of a Binding. Call it only if the kernel has proved that the process has ended.
-func (m *Machine) HandleExit(now time.Duration, client data.Registration, fx *Effects) {
+func (m *Machine) HandleExit(now time.Duration, client update.Registration, fx *Effects) {
 	m.begin()
 	if m.data.fault == dataserver.NoFault {
 		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputExit, Client: client})
@@ -63,7 +63,7 @@ func (p *process) takeTerms(asked frame.NativeTermsInfo) *dataserver.Terms {
 }
 
 // bind tells the host the registration of a KEEP, if it is to end with the process.
-func (p *process) bind(session uint64, client data.Registration, fx *Effects) {
+func (p *process) bind(session uint64, client update.Registration, fx *Effects) {
 	if p.isBinding && client != p.client {
 		p.client = client
 		fx.Bindings = append(fx.Bindings, Binding{Session: session, Client: client})
@@ -71,7 +71,7 @@ func (p *process) bind(session uint64, client data.Registration, fx *Effects) {
 }
 
 // unbind tells the host that the client has ended a registration. If that update is lost, the lease ends the session.
-func (p *process) unbind(session uint64, client data.Registration, fx *Effects) {
+func (p *process) unbind(session uint64, client update.Registration, fx *Effects) {
 	if p.isBinding {
 		p.client = 0
 		fx.Bindings = append(fx.Bindings, Binding{Session: session, Client: client, HasLeft: true})

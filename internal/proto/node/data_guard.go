@@ -8,6 +8,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 )
 
 // The node makes the pass of each client, and refuses its updates of a guarded store. Package dataserver judges the
@@ -15,10 +16,10 @@ import (
 
 // guarding says whether the node can judge such updates.
 type guarding struct {
-	current data.Position // length of the log when updates began to commit
-	rights  data.Position // see dataserver.Input.RightsKnown
-	knows   bool          // the state has reached current
-	dropped bool          // an update came before
+	current update.Position // length of the log when updates began to commit
+	rights  update.Position // see dataserver.Input.RightsKnown
+	knows   bool            // the state has reached current
+	dropped bool            // an update came before
 }
 
 // passOf returns the pass of a client whose session is open.
@@ -31,9 +32,9 @@ func (m *Machine) passOf(c *conn) *dataserver.Pass {
 	cert, _ := c.session.TLS()
 	isOperator := p.HasUID && (p.UID == 0 || p.UID == cfg.OwnerUID)
 	c.pass = &dataserver.Pass{
-		Caller:   cmp.Or(c.login, data.Caller{User: cmp.Or(p.Name, cert.User())}),
-		Reads:    isOperator || cfg.Rules.Admits(*p, access.Read, data.StoreSpace, cfg.EtcdDemands),
-		Changes:  isOperator || cfg.Rules.Admits(*p, access.Change, data.StoreSpace, cfg.EtcdDemands),
+		Caller:   cmp.Or(c.login, update.Caller{User: cmp.Or(p.Name, cert.User())}),
+		Reads:    isOperator || cfg.Rules.Admits(*p, access.Read, update.StoreSpace, cfg.EtcdDemands),
+		Changes:  isOperator || cfg.Rules.Admits(*p, access.Change, update.StoreSpace, cfg.EtcdDemands),
 		OwnGuard: cfg.EtcdDemands.Any(),
 	}
 	c.pass.IsRoot = isOperator && c.login.User == "" // an operator that logs in as etcd's user wants that user's rights
@@ -42,19 +43,19 @@ func (m *Machine) passOf(c *conn) *dataserver.Pass {
 
 // isGuarded reports whether the guard refuses a client a space.
 func (m *Machine) isGuarded(c *conn, at access.Point, space []byte) bool {
-	return string(space) == data.StoreSpace && m.passOf(c).IsStopped(at, m.data.usage.Guarded)
+	return string(space) == update.StoreSpace && m.passOf(c).IsStopped(at, m.data.usage.Guarded)
 }
 
 // needsName reports whether the updates of a client for a space must name their caller.
 func (m *Machine) needsName(c *conn, space []byte) bool {
-	return string(space) == data.StoreSpace && m.passOf(c).NeedsName(m.DataRules())
+	return string(space) == update.StoreSpace && m.passOf(c).NeedsName(m.DataRules())
 }
 
 // dropsUnjudged reports whether the node must drop an update. The entries that the state has not applied yet may have a
 // guard, or the rules that the name of a caller needs.
 func (m *Machine) dropsUnjudged(c *conn, space []byte) bool {
 	g := &m.data.guard
-	if g.knows || string(space) != data.StoreSpace {
+	if g.knows || string(space) != update.StoreSpace {
 		return false
 	}
 	p := m.passOf(c)

@@ -15,12 +15,13 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/update"
 )
 
 // announcePort lets a daemon announce a port for etcd's clients.
 func (c *cluster) announcePort(node int, guarded bool) {
 	n := c.nodes[node]
-	call := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: "https://a:2379", Guarded: guarded}}
+	call := &dataserver.Call{Do: dataserver.CallStatus, Port: update.Port{URL: "https://a:2379", Guarded: guarded}}
 	n.m.HandleCalls(c.Now, []*dataserver.Call{call}, &n.fx)
 	n.fx.Calls = nil
 	c.after(node)
@@ -29,7 +30,7 @@ func (c *cluster) announcePort(node int, guarded bool) {
 
 func (c *cluster) openKeys(k *nativeConn, id uint32) {
 	c.send(k.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
-		Copy: id, Kind: uint8(data.Map), Space: []byte(data.StoreSpace), Object: []byte(data.StoreMap),
+		Copy: id, Kind: uint8(update.Map), Space: []byte(update.StoreSpace), Object: []byte(update.StoreMap),
 	}))
 }
 
@@ -50,9 +51,9 @@ func TestGuard(t *testing.T) {
 	c := dataCluster(t, "a", "b", "c")
 	x, plain := c.dialData(1, "x"), c.connect(1, "plain", false)
 	c.announcePort(0, false)
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.wantEvents(x, "answer 0")
-	o := data.Operation{Client: c.registration(77), Number: 1, Space: data.StoreSpace, Object: data.StoreMap}
+	o := update.Operation{Client: c.registration(77), Number: 1, Space: update.StoreSpace, Object: update.StoreMap}
 	put := func() { c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v")))) }
 	c.openKeys(x, 1)
 	put()
@@ -139,7 +140,7 @@ func TestGuardAfterPartition(t *testing.T) {
 		c := dataCluster(t, "a", "b", "c")
 		x, plain := c.dialData(2, "x"), c.connect(2, "plain", false)
 		c.announcePort(0, false)
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 		c.askPlain(plain, "#plain#c", `{"do":"add","counter":"n"}`)
 		c.wantEvents(x, "answer 0")
 		c.answers(plain, "#!data#c")
@@ -162,7 +163,7 @@ func TestGuardAfterPartition(t *testing.T) {
 		}
 		c.side[2] = 0
 		work(0, 1)
-		o := data.Operation{Client: c.registration(77), Number: 1, Space: data.StoreSpace, Object: data.StoreMap}
+		o := update.Operation{Client: c.registration(77), Number: 1, Space: update.StoreSpace, Object: update.StoreMap}
 		put := frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "native", []byte("1")))
 		c.send(x.testConn, put)
 		work(0, 1, 2)
@@ -172,7 +173,7 @@ func TestGuardAfterPartition(t *testing.T) {
 		c.send(x.testConn, put)
 		work(0, 1, 2)
 		for _, key := range []string{"native", "json"} {
-			if _, version := c.nodes[0].serve.State().Value(data.StoreSpace, data.StoreMap, key); version == 0 != guarded {
+			if _, version := c.nodes[0].serve.State().Value(update.StoreSpace, update.StoreMap, key); version == 0 != guarded {
 				t.Errorf("guarded %v: the key %q has version %d", guarded, key, version)
 			}
 		}
@@ -240,7 +241,7 @@ func TestImportOfUsersNeedsBothRights(t *testing.T) {
 	c := dataCluster(t, "a")
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Allow: true, Points: access.PointsOf(access.Change)}}}, session.Null())
 	k := c.connect(0, "x", false)
-	r := datajson.Request{Do: datajson.DoImport, Space: data.StoreSpace, Map: data.StoreMap, Auth: (&data.Auth{}).Append(nil)}
+	r := datajson.Request{Do: datajson.DoImport, Space: update.StoreSpace, Map: update.StoreMap, Auth: (&data.Auth{}).Append(nil)}
 	c.askPlain(k, "#x#a", string(r.Encode()))
 	c.Pass(50 * time.Millisecond)
 	if got := fmt.Sprint(c.answers(k, "#!data#a")); !strings.Contains(got, "permits this client to read") {

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -103,13 +103,13 @@ func TestAsksUnderRules(t *testing.T) {
 func TestNoRights(t *testing.T) {
 	c := dataCluster(t, "a")
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.dataEvents(x)
 	client := c.registration(77)
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Points: access.PointsOf(access.Join), Group: []access.Pattern{"secret"}}}}, session.Null())
-	o := data.Operation{Client: client, Number: 1, Space: "main", Object: "m"}
-	for _, u := range [][]byte{data.AppendRegister(nil, 78), data.AppendLeave(nil, client), o.AppendCancel(nil)} {
+	o := update.Operation{Client: client, Number: 1, Space: "main", Object: "m"}
+	for _, u := range [][]byte{update.AppendRegister(nil, 78), update.AppendLeave(nil, client), o.AppendCancel(nil)} {
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, u))
 	}
 	c.send(x.testConn, frame.AppendNativeRead(nil, 9))
@@ -127,7 +127,7 @@ func TestRightsEnd(t *testing.T) {
 	c := dataCluster(t, "a")
 	x := c.dialData(0, "x")
 	for i, space := range []string{"main", "other"} {
-		c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: uint32(i), Kind: uint8(data.Map), Space: []byte(space), Object: []byte("m")}))
+		c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: uint32(i), Kind: uint8(update.Map), Space: []byte(space), Object: []byte("m")}))
 	}
 	c.dataEvents(x)
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Allow: true, Points: access.SpacePoints, Space: []access.Pattern{"main"}}}}, session.Null())
@@ -220,14 +220,14 @@ func TestDataUnderRules(t *testing.T) {
 	c := dataCluster(t, "a")
 	x := c.dialData(0, "x")
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Allow: true, Points: access.SpacePoints, Space: []access.Pattern{"main"}}}}, session.Null())
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
-	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
+	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
 	o.Number, o.Space = 2, "other"
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendCancel(nil)))
-	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 5, Kind: uint8(data.Map), Space: []byte("other"), Object: []byte("m")}))
+	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 5, Kind: uint8(update.Map), Space: []byte("other"), Object: []byte("m")}))
 	c.Pass(50 * time.Millisecond)
 	got := slices.DeleteFunc(c.dataEvents(x), func(s string) bool { return strings.HasPrefix(s, "data ") })
 	slices.Sort(got)

@@ -5,7 +5,7 @@ package node
 import (
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -22,12 +22,12 @@ type lag struct{ marks []lagMark }
 
 // A lagMark stands for the updates before a position. at is the time when the first of them committed.
 type lagMark struct {
-	end data.Position
+	end update.Position
 	at  time.Duration
 }
 
 // follow takes the positions of the log and of the state.
-func (l *lag) follow(now time.Duration, committed, applied data.Position) {
+func (l *lag) follow(now time.Duration, committed, applied update.Position) {
 	hasOtherLog := len(l.marks) > 0 && l.marks[len(l.marks)-1].end > committed
 	if applied >= committed || hasOtherLog {
 		l.marks = l.marks[:0]

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // Under steady load the state is always behind. Only the age of its oldest missing update counts.
@@ -18,7 +18,7 @@ func TestLagUnderLoad(t *testing.T) {
 	for behind, want := range isTooLong {
 		var l lag
 		for now := time.Duration(0); now < 3*time.Minute; now += step {
-			l.follow(now, data.Position(now/step), data.Position(max(now-behind-step, 0)/step))
+			l.follow(now, update.Position(now/step), update.Position(max(now-behind-step, 0)/step))
 			if (now > mostLag+step && l.isTooLong(now) != want) || len(l.marks) > mostMarks {
 				t.Fatalf("%v behind: at %v, the lag is too long: %v, with %d marks", behind, now, !want, len(l.marks))
 			}
@@ -34,7 +34,7 @@ func TestUnreadyWhileBehind(t *testing.T) {
 	n := c.nodes[0]
 	x := c.dialData(0, "x")
 	c.lags = true
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	for _, isReady := range []bool{true, false} {
 		c.Pass(3 * time.Second)
 		if why := n.m.DataUnready(c.Now); (why == "") != isReady {

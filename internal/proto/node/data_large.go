@@ -7,6 +7,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/update"
 )
 
 // Large values fill at most half of the hard limit of a queue, and half of the memory of all queues. So they close no
@@ -58,9 +59,9 @@ func (m *Machine) dataExtent(frames []byte) (session.Extent, *buf.Buffer) {
 const largeLane = adminLane - 1
 
 // laneOf returns the lane for an update of package dataserver. The operations after a large one keep their order.
-func (m *Machine) laneOf(update []byte) uint64 {
-	followsLarge := m.order.Queued(largeLane) > 0 && !data.IsUpkeep(update)
-	if len(update) > data.LargeBytes || followsLarge {
+func (m *Machine) laneOf(encoded []byte) uint64 {
+	followsLarge := m.order.Queued(largeLane) > 0 && !update.IsUpkeep(encoded)
+	if len(encoded) > data.LargeBytes || followsLarge {
 		return largeLane
 	}
 	return replicaLane

@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 const largeValue = 3 << 20
@@ -64,7 +65,7 @@ type largeReader struct {
 func (c *cluster) openStore(number uint32) *largeReader {
 	r := &largeReader{nativeConn: c.dialData(0, fmt.Sprint("r", number))}
 	c.send(r.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
-		Copy: number, Kind: uint8(data.Map), Space: []byte(data.StoreSpace), Object: []byte(data.StoreMap),
+		Copy: number, Kind: uint8(update.Map), Space: []byte(update.StoreSpace), Object: []byte(update.StoreMap),
 	}))
 	return r
 }
@@ -226,7 +227,7 @@ func TestLargePutDelaysNoKeepalive(t *testing.T) {
 	}, "a", "b")
 	c.announcePort(0, false)
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.putLarge("a")
 	c.dataEvents(x)
 	n := c.nodes[0]

@@ -9,6 +9,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/shares"
+	"evensong/internal/proto/update"
 )
 
 // The default limit of the data follows the memory of the daemons. The node collects the facts, and package dataserver
@@ -19,7 +20,7 @@ import (
 type limitState struct {
 	handed *dataserver.DefaultLimit // the last default for package dataserver
 	isNew  bool                     // a reload may have changed the default
-	since  data.Position            // of the list of voters in handed
+	since  update.Position          // of the list of voters in handed
 
 	// capacities has the members, and former members that are voters, or named in the configuration. So the limit does
 	// not rise while a small daemon restarts. Zero: the daemon has a setting, or has named no capacity.

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // listedCluster starts the voters a and b, and c and d without a vote, from one file. Each has 16 GiB.
@@ -64,7 +65,7 @@ func TestLimitAtUpgrade(t *testing.T) {
 		c.restartWith(3, func(cfg *Config) { cfg.Membership.Features = evs.AllFeatures })
 		c.wantLimit("before the upgrade", 512)
 		length := c.nodes[0].m.replica.Len()
-		c.update(data.AppendRules(nil, 4))
+		c.update(update.AppendRules(nil, 4))
 		c.wantLimit("after the upgrade", want)
 		updates := c.nodes[0].m.replica.Len() - length
 		if setting != 0 && updates != 2 {

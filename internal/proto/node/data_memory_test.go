@@ -12,9 +12,9 @@ import (
 	"time"
 	"weak"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // memoryCluster starts daemons a, b, ... with so many MiB of memory. The first ones vote.
@@ -52,8 +52,8 @@ func (c *cluster) update(b []byte) {
 
 // writer returns a function that gives the keys from one number up to another values of 256 KiB, or deletes them.
 func (c *cluster) writer() func(from, end int, put bool) {
-	c.update(data.AppendRegister(nil, 77))
-	o := data.Operation{Client: c.registration(77), Space: "main", Object: "m"}
+	c.update(update.AppendRegister(nil, 77))
+	o := update.Operation{Client: c.registration(77), Space: "main", Object: "m"}
 	return func(from, end int, put bool) {
 		for key := from; key < end; key++ {
 			o.Confirmed = o.Number
@@ -254,10 +254,10 @@ func TestFirstLogIsFreed(t *testing.T) {
 // The history of etcd's keys takes memory too. While it has the deleted values, a snapshot would free nothing.
 func TestHistoryCounts(t *testing.T) {
 	c := memoryCluster(t, 1, 0)
-	c.update(data.Port{Name: "other", URL: "http://other"}.Append(nil))
-	c.update(data.AppendRegister(nil, 77))
+	c.update(update.Port{Name: "other", URL: "http://other"}.Append(nil))
+	c.update(update.AppendRegister(nil, 77))
 	m := c.nodes[0].m
-	o := data.Operation{Client: c.registration(77), Space: data.StoreSpace, Object: data.StoreMap}
+	o := update.Operation{Client: c.registration(77), Space: update.StoreSpace, Object: update.StoreMap}
 	for _, put := range []bool{true, false} {
 		for key := range 8 {
 			o.Confirmed, o.Number = o.Number, o.Number+1

@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // HandleDataNotice reports whether the daemon has given up updates, and no operator has acknowledged that.
@@ -47,7 +48,7 @@ func (m *Machine) UpgradeData(now time.Duration, fx *Effects) (rules uint64, err
 		return 0, errors.New(why)
 	}
 	if m.DataRules() < rules {
-		m.Update(now, data.AppendRules(nil, rules), fx)
+		m.Update(now, update.AppendRules(nil, rules), fx)
 	}
 	return rules, nil
 }
@@ -80,11 +81,11 @@ func (m *Machine) whyNoUpgrade(rules uint64) string {
 const automaticRules = 2
 
 // needsUpgrade reports whether the data should get automaticRules for an update. Without them it refuses the update.
-func (m *Machine) needsUpgrade(update []byte) bool {
+func (m *Machine) needsUpgrade(encoded []byte) bool {
 	if m.DataRules() >= automaticRules {
 		return false
 	}
-	return data.NeedsRules(update) == automaticRules && m.whyNoUpgrade(automaticRules) == ""
+	return update.NeedsRules(encoded) == automaticRules && m.whyNoUpgrade(automaticRules) == ""
 }
 
 // AddVoter and RemoveVoter propose another list of voters for the replicated data.

@@ -5,10 +5,10 @@ package node
 import (
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // readLatest begins a latest read. It returns false if the read must go through the order.
@@ -54,7 +54,7 @@ const renewBefore = 50 * time.Millisecond
 // state, and last the clock.
 func ReadByPage(c *dataserver.Call, page *replica.Page, server *dataserver.Machine, clock func() time.Duration) bool {
 	isRead := c.Do == dataserver.CallRead && c.IsShort()
-	if !isRead || !server.ReadAt(c, data.Epoch(page.Epoch), page.Position) {
+	if !isRead || !server.ReadAt(c, update.Epoch(page.Epoch), page.Position) {
 		return false
 	}
 	if clock() >= page.Until-renewBefore {
@@ -119,7 +119,7 @@ func (m *Machine) handReadIndexes() {
 const readyBytes = frame.NativeHeaderSize + 24
 
 // isServed reports whether clients have been sent all changes before a position.
-func (m *Machine) isServed(position data.Position) bool {
+func (m *Machine) isServed(position update.Position) bool {
 	d := &m.data
 	return d.inFlight == 0 && len(d.queue) == 0 && d.epoch == m.replica.Epoch() && d.next >= max(position, m.replica.TermStart())
 }

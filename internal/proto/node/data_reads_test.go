@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // A daemon with a lease answers a latest read at once. Without one it asks the others, so it gives no answer when it is
@@ -69,7 +69,7 @@ func stalledCluster(t *testing.T) (c *cluster, x *nativeConn) {
 		}
 	}
 	x = c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.writeLog(0)
 	c.dataEvents(x)

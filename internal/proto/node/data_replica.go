@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // The replica of a daemon reads all messages that the order delivers. Its own messages are ordered like those of
@@ -156,9 +156,9 @@ func (m *Machine) traceCommits(fx *Effects) {
 
 // isTraced reports whether the owner has the trace of all entries before a position. The owner may read the entries
 // when it reads the trace.
-func (m *Machine) isTraced(position data.Position, fx *Effects) bool {
+func (m *Machine) isTraced(position update.Position, fx *Effects) bool {
 	return position <= m.traced && !slices.ContainsFunc(fx.Trace, func(t evs.Trace) bool {
-		return t.Kind == evs.TraceCommit && data.Position(t.Number) < position
+		return t.Kind == evs.TraceCommit && update.Position(t.Number) < position
 	})
 }
 

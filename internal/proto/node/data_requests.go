@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/update"
 )
 
 // An update goes from its connection straight into the order. All other frames are inputs of package dataserver.
@@ -62,7 +63,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		}
 		in.Kind, in.Request = dataserver.InputKeepalive, op.Request
 		_, client, _ := frame.ParseNativeKeep(op.Data)
-		in.Client = data.Registration(client)
+		in.Client = update.Registration(client)
 		c.process.bind(c.id, in.Client, fx)
 	case frame.NativeTerms:
 		terms, _ := frame.ParseNativeTerms(op.Data)
@@ -86,7 +87,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 			return
 		}
 		in.Kind = dataserver.InputOpen
-		in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position,
+		in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: update.Epoch(o.Epoch), Position: o.Position,
 			Space: string(o.Space), Object: string(o.Object), From: string(o.From), End: string(o.End), Marks: o.Marks}
 		in.Pass = m.passOf(c)
 	default:
@@ -97,14 +98,14 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 
 // update submits an update of a client, in its session's send queue (lane). While updates do not commit, the node
 // drops it. The client retransmits its unanswered operations when a DATA frame says that updates commit.
-func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects) {
-	u, err := data.Inspect(update)
-	if err != nil || data.SetsLockWait(update) {
+func (m *Machine) update(now time.Duration, c *conn, encoded []byte, fx *Effects) {
+	u, err := update.Inspect(encoded)
+	if err != nil || data.SetsLockWait(encoded) {
 		c.session.Close(now, session.ReasonMalformed, &m.sfx)
 		return
 	}
 	if u.Shared > 0 && !m.staysWhole(c, u.Space) {
-		m.splitUpdate(now, c, update, fx)
+		m.splitUpdate(now, c, encoded, fx)
 		return
 	}
 	if !c.session.MaySome(access.Change) {
@@ -131,9 +132,9 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 		m.queueInput(c, dataserver.Input{Kind: dataserver.InputClient, Client: u.Client, Shares: c.shares})
 	}
 	if m.needsName(c, u.Space) {
-		update = append(c.pass.Append(nil), update...)
+		encoded = append(c.pass.Append(nil), encoded...)
 	}
-	m.submitUpdate(now, c.id, update, max(u.Shared, 1))
+	m.submitUpdate(now, c.id, encoded, max(u.Shared, 1))
 	isLeave := u.Client != 0 && u.Number == 0
 	if isLeave && m.data.status.Commits {
 		c.process.unbind(c.id, u.Client, fx)
@@ -151,7 +152,7 @@ func (m *Machine) authorize(now time.Duration, c *conn, at access.Point, space [
 }
 
 // submitUpdate submits an update that makes a number of entries.
-func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte, entries int) {
+func (m *Machine) submitUpdate(now time.Duration, lane uint64, encoded []byte, entries int) {
 	if m.replica.State() != replica.StateStarted || m.data.full || m.data.fault != dataserver.NoFault {
 		return
 	}
@@ -160,13 +161,13 @@ func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte, en
 		return
 	}
 	if m.replica.LacksRoom() {
-		update = data.WithoutRoom(update)
+		encoded = data.WithoutRoom(encoded)
 	}
-	if m.needsUpgrade(update) {
+	if m.needsUpgrade(encoded) {
 		m.data.upgrading = m.DataRules() == 1
-		m.orderUpdate(lane, data.AppendRules(nil, automaticRules)) // in the same lane, so that it comes first
+		m.orderUpdate(lane, update.AppendRules(nil, automaticRules)) // in the same lane, so that it comes first
 	}
-	m.orderUpdate(lane, update)
+	m.orderUpdate(lane, encoded)
 	for range entries {
 		m.data.timer.submit(now)
 	}

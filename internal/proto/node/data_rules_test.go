@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // olderCluster returns three daemons, of which c knows only rules 1 if older is set.
@@ -27,13 +27,13 @@ func olderCluster(t *testing.T, older *bool) *cluster {
 func TestOlderDaemonKeepsRules(t *testing.T) {
 	c := olderCluster(t, new(true))
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
-	o := data.Operation{Client: c.registration(77), Space: "main"}
+	o := update.Operation{Client: c.registration(77), Space: "main"}
 	for _, want := range []string{"upgrade c first", "start c first"} {
 		c.dataEvents(x)
 		o.Number++
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()})))
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()})))
 		c.Pass(50 * time.Millisecond)
 		got := strings.Join(c.dataEvents(x), "\n")
 		if !strings.Contains(got, "invalid") || !strings.Contains(got, hex.EncodeToString([]byte(want))) {
@@ -51,24 +51,25 @@ func TestOlderDaemonKeepsRules(t *testing.T) {
 func TestRangesAndTTL(t *testing.T) {
 	c := olderCluster(t, new(false))
 	x, y := c.dialData(0, "x"), c.dialData(2, "y")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
-	o := data.Operation{Client: c.registration(77), Space: "main"}
-	write := func(do data.WriteVerb, keys ...string) {
-		var writes []data.Write
+	o := update.Operation{Client: c.registration(77), Space: "main"}
+	write := func(do update.WriteVerb, keys ...string) {
+		var writes []update.Write
 		for _, key := range keys {
-			writes = append(writes, data.Write{Do: do, Kind: data.Map, Object: "m", Key: key, TTL: 2 * time.Second})
+			writes = append(writes, update.Write{Do: do, Kind: update.Map, Object: "m", Key: key, TTL: 2 * time.Second})
 		}
 		o.Number++
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, writes)))
 		c.Pass(50 * time.Millisecond)
 	}
-	write(data.WritePut, "a", "b1", "c")
+	write(update.WritePut, "a", "b1", "c")
 	c.send(y.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
-		Copy: 4, Kind: uint8(data.Map), Space: []byte("main"), Object: []byte("m"), From: []byte("b"), End: []byte("c"),
+		Copy: 4, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m"), From: []byte("b"),
+		End: []byte("c"),
 	}))
 	c.Pass(50 * time.Millisecond)
-	write(data.WriteExpiring, "a", "b2", "c")
+	write(update.WriteExpiring, "a", "b2", "c")
 	c.Pass(1900 * time.Millisecond)
 	c.wantData(y, "copy 4 flags 3 at 5: b1=/5", "change 4 at 6: b2= false")
 	c.Pass(time.Second)
@@ -142,10 +143,10 @@ func TestAutomaticUpgradeEndsAtRules2(t *testing.T) {
 		c.restartWith(2, func(cfg *Config) { cfg.Membership.Features = next })
 		c.Pass(5 * time.Second)
 		x := c.dialData(0, "x")
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 		c.Pass(50 * time.Millisecond)
-		o := data.Operation{Client: c.registration(77), Number: 1, Space: "main"}
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()})))
+		o := update.Operation{Client: c.registration(77), Number: 1, Space: "main"}
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()})))
 		c.Pass(50 * time.Millisecond)
 		got := c.nodes[0].m.DataRules()
 		if got != 2 {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A shared update goes into the order as one message if its operations need no decision of their own. Otherwise the
@@ -20,8 +20,8 @@ func (m *Machine) staysWhole(c *conn, space []byte) bool {
 }
 
 // splitUpdate handles each operation of a shared update.
-func (m *Machine) splitUpdate(now time.Duration, c *conn, update []byte, fx *Effects) {
-	for operation := range data.Split(nil, update) {
+func (m *Machine) splitUpdate(now time.Duration, c *conn, encoded []byte, fx *Effects) {
+	for operation := range update.Split(nil, encoded) {
 		if c.closing { // too many rejects can end the session
 			return
 		}

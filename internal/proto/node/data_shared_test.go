@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/update"
 )
 
 // Each operation of a shared update has its own outcome. Only a client that shares gets shared answers.
@@ -45,7 +45,7 @@ func TestShared(t *testing.T) {
 	} {
 		c := olderCluster(t, &x.older)
 		k := c.dialData(0, "x")
-		c.send(k.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+		c.send(k.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 		if x.prepare != nil {
 			x.prepare(c)
 		}
@@ -67,9 +67,9 @@ func TestShared(t *testing.T) {
 var eventDetails = regexp.MustCompile(` at \d+:| \d+( and )| \d+ [0-9a-f]*$| UPDATE.*`)
 
 // eightOperations returns the UPDATE frames of operations with various outcomes.
-func eightOperations(client data.Registration, share bool) (b []byte) {
-	o := data.Operation{Client: client, Space: "main", Object: "m"}
-	next := func() *data.Operation {
+func eightOperations(client update.Registration, share bool) (b []byte) {
+	o := update.Operation{Client: client, Space: "main", Object: "m"}
+	next := func() *update.Operation {
 		o.Number++
 		return &o
 	}
@@ -79,7 +79,7 @@ func eightOperations(client data.Registration, share bool) (b []byte) {
 		next().AppendPut(nil, "b", nil), next().AppendDelete(nil, "k"),
 	} {
 		if i > 0 && share {
-			b, _ = data.Join(b, frame.NativeHeaderSize, operation)
+			b, _ = update.Join(b, frame.NativeHeaderSize, operation)
 			b = frame.EndNativeUpdate(b, 0)
 		} else {
 			b = frame.AppendNativeUpdate(b, 0, operation)

@@ -10,6 +10,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
 )
 
 // secretOf returns the last secret that a client has got since the previous call.
@@ -79,8 +80,8 @@ func TestSlotsInUse(t *testing.T) {
 		t.Error("the slots are in use without a lease")
 	}
 
-	c.update(data.AppendRegister(nil, 77))
-	o := data.Operation{Client: c.registration(77), Number: 1, Space: "shop", Object: "m"}
+	c.update(update.AppendRegister(nil, 77))
+	o := update.Operation{Client: c.registration(77), Number: 1, Space: "shop", Object: "m"}
 	c.update(o.AppendPut(nil, "k", nil))
 	want("with one open answer", true)
 	c.lags = true

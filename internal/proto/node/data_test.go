@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/update"
 )
 
 func dataCluster(t *testing.T, names ...string) *cluster {
@@ -30,7 +31,7 @@ func (c *cluster) dialData(node int, user string) *nativeConn {
 }
 
 // registration returns the registration of the client with an id.
-func (c *cluster) registration(id uint64) data.Registration {
+func (c *cluster) registration(id uint64) update.Registration {
 	return c.nodes[0].serve.State().Registration(id)
 }
 
@@ -49,7 +50,7 @@ func (c *cluster) dataEvents(k *nativeConn) (list []string) {
 		case frame.NativeAnswer:
 			var a frame.NativeAnswerInfo
 			a, fault = frame.ParseNativeAnswer(b.b)
-			text = fmt.Sprintf("answer %d at %d: %v %d %x", a.Number, a.Position, data.Outcome(a.Outcome), a.Version, a.Value)
+			text = fmt.Sprintf("answer %d at %d: %v %d %x", a.Number, a.Position, update.Outcome(a.Outcome), a.Version, a.Value)
 			if a.More > 0 {
 				text += fmt.Sprintf("and %d more", a.More)
 			}
@@ -99,14 +100,14 @@ func (c *cluster) wantData(k *nativeConn, want ...string) {
 func TestDataOfClients(t *testing.T) {
 	c := dataCluster(t, "a", "b", "c")
 	x, y := c.dialData(0, "x"), c.dialData(2, "y")
-	open := frame.NativeOpenInfo{Copy: 4, Kind: uint8(data.Map), Space: []byte("main"), Object: []byte("m")}
+	open := frame.NativeOpenInfo{Copy: 4, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m")}
 	c.send(y.testConn, frame.AppendNativeOpen(nil, &open))
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.wantData(x, "answer 0 at 4: done 77 ")
 	c.wantData(y, "copy 4 flags 3 at 3:")
 
-	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
+	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
 	o.Number, o.Object = 2, "n"
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendAdd(nil, 5)))
@@ -117,7 +118,7 @@ func TestDataOfClients(t *testing.T) {
 	c.send(y.testConn, frame.AppendNativeRead(nil, 9))
 	open.Copy = 5
 	c.send(x.testConn, frame.AppendNativeOpen(nil, &open))
-	open.Kind = uint8(data.Counter)
+	open.Kind = uint8(update.Counter)
 	c.send(x.testConn, frame.AppendNativeOpen(nil, &open))
 	c.Pass(50 * time.Millisecond)
 	c.wantData(y, "ready 9 at 6")
@@ -130,7 +131,7 @@ func TestDataWaits(t *testing.T) {
 	x := c.dialData(0, "x")
 	c.side[0] = 1
 	c.Pass(5 * time.Second)
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(time.Second)
 	c.side[0] = 0
 	c.Pass(5 * time.Second)
@@ -145,7 +146,7 @@ func TestDataLost(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	c := dataCluster(t, names...)
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	restart := func(nodes ...int) {
 		for _, i := range nodes {
@@ -192,13 +193,13 @@ func TestDataRights(t *testing.T) {
 		{Allow: true, Points: access.PointsOf(access.Change), Space: []access.Pattern{"mine"}},
 	}}, session.Null())
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.dataEvents(x)
-	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
+	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", nil)))
-	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 7, Kind: uint8(data.Map), Space: []byte("main"), Object: []byte("m")}))
-	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 8, Kind: uint8(data.Map), Space: []byte("other"), Object: []byte("m")}))
+	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 7, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m")}))
+	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 8, Kind: uint8(update.Map), Space: []byte("other"), Object: []byte("m")}))
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendCancel(nil)))
 	c.Pass(50 * time.Millisecond)
 	got := c.dataEvents(x)
@@ -221,17 +222,17 @@ func TestDataOnFullDisks(t *testing.T) {
 	}
 	write()
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	write()
 	c.dataEvents(x)
-	o := data.Operation{Client: c.registration(77), Space: "main", Object: "m"}
+	o := update.Operation{Client: c.registration(77), Space: "main", Object: "m"}
 	for range 80 {
 		o.Number++
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, data.MaxValue))))
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, update.MaxValue))))
 		c.Pass(50 * time.Millisecond)
 	}
-	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true most voters cannot write") || n.m.replica.Uncommitted() > uncommittedBytes+2*data.MaxValue {
+	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true most voters cannot write") || n.m.replica.Uncommitted() > uncommittedBytes+2*update.MaxValue {
 		t.Errorf("%q; %d bytes are not committed", got, n.m.replica.Uncommitted())
 	}
 	write()
@@ -319,7 +320,7 @@ func TestFailedLog(t *testing.T) {
 	c.partition(map[string]int{"a": 0, "b": 1}, time.Second)
 	c.Pass(20 * time.Second)
 	at := b.m.Replica().Committed()
-	b.m.Update(c.Now, data.AppendLeave(nil, 1), &b.fx)
+	b.m.Update(c.Now, update.AppendLeave(nil, 1), &b.fx)
 	c.after(1)
 	c.Pass(time.Second)
 	if b.m.Replica().Committed() == at || c.members(1) != "[a b]" {
@@ -333,11 +334,11 @@ func TestLaterRules(t *testing.T) {
 	x, y := c.dialData(0, "x"), c.connect(1, "y", true)
 	c.dataEvents(x)
 	a, b := c.nodes[0].m, c.nodes[1]
-	b.m.Update(c.Now, data.AppendRules(nil, data.Rules+1), &b.fx)
+	b.m.Update(c.Now, update.AppendRules(nil, data.Rules+1), &b.fx)
 	c.after(1)
 	c.Pass(50 * time.Millisecond)
 	committed := a.Replica().Committed()
-	b.m.Update(c.Now, data.AppendLeave(nil, 1), &b.fx)
+	b.m.Update(c.Now, update.AppendLeave(nil, 1), &b.fx)
 	c.after(1)
 	c.send(y, frame.AppendJoin(nil, "#y#b", "g"))
 	c.Pass(50 * time.Millisecond)
@@ -360,20 +361,20 @@ func TestLaterRules(t *testing.T) {
 func TestWrongData(t *testing.T) {
 	c := dataCluster(t, "a", "b", "c")
 	b := c.nodes[1]
-	update := func(u []byte) {
+	change := func(u []byte) {
 		b.m.Update(c.Now, u, &b.fx)
 		c.after(1)
 	}
-	update(data.AppendRegister(nil, 77))
+	change(update.AppendRegister(nil, 77))
 	c.Pass(50 * time.Millisecond)
-	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
-	update(o.AppendPut(nil, "k", []byte("value")))
+	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
+	change(o.AppendPut(nil, "k", []byte("value")))
 	c.Pass(50 * time.Millisecond)
 	v, _ := c.nodes[0].serve.State().Value("main", "m", "k")
 	v[0]++
 	for sent := 0; sent < data.SumEvery; sent += 100 {
 		for range 100 {
-			update(data.AppendLeave(nil, 1))
+			change(update.AppendLeave(nil, 1))
 		}
 		c.Pass(50 * time.Millisecond)
 	}
@@ -396,12 +397,12 @@ func TestForeignOperations(t *testing.T) {
 	}
 	c.setAccess(0, &access.Rules{List: []access.Rule{rule("x", "main"), rule("y", "other")}}, session.Null())
 	x, y := c.dialData(0, "x"), c.dialData(0, "y")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.dataEvents(x)
-	o := data.Operation{Number: 1, Space: "other", Object: "m"}
+	o := update.Operation{Number: 1, Space: "other", Object: "m"}
 	for i := range uint64(10) { // y knows when the data began, and can count positions
-		o.Client = data.Registration(c.nodes[0].m.replica.Epoch().Plus(i))
+		o.Client = update.Registration(c.nodes[0].m.replica.Epoch().Plus(i))
 		c.send(y.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", nil)))
 	}
 	c.Pass(50 * time.Millisecond)
@@ -421,7 +422,7 @@ func TestDataFail(t *testing.T) {
 	c.nodes[0].m.HandleDataFailed(c.Now, &c.nodes[0].fx)
 	c.after(0)
 	z := c.dialData(0, "z")
-	c.send(z.testConn, append(frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)), frame.AppendNativeRead(nil, 1)...))
+	c.send(z.testConn, append(frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)), frame.AppendNativeRead(nil, 1)...))
 	c.send(y, frame.AppendJoin(nil, "#y#a", "g"))
 	c.Pass(50 * time.Millisecond)
 	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 false an internal error has stopped the replicated data") {
@@ -450,11 +451,11 @@ func TestDataLags(t *testing.T) {
 	}
 	x, y := c.dialData(0, "x"), c.connect(0, "y", true)
 	work()
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	work()
 	c.dataEvents(x)
-	o := data.Operation{Client: n.serve.State().Registration(77), Space: "main", Object: "m"}
+	o := update.Operation{Client: n.serve.State().Registration(77), Space: "main", Object: "m"}
 	for range 40 {
 		o.Number++
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, 100_000))))

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // The membership leaves out no daemon that the majority of the data needs. This file tells it those voters.
@@ -25,7 +25,7 @@ type voterWatch struct {
 	voters    []replica.Voter
 	isUsed    bool
 	ring      evs.RingID
-	committed data.Position
+	committed update.Position
 	movedAt   time.Duration // when the ring or the position last changed, or no update waited
 
 	isCompared  bool   // noteVoters has compared the present voters with the configuration

@@ -31,7 +31,6 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/buf"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/groups"
@@ -40,6 +39,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/session"
 	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
 )
 
 // Stats counts what happened since the start.
@@ -111,9 +111,9 @@ type Machine struct {
 	reach      reachWatch
 
 	// With Config.Trace: entries before traced of tracedEpoch are written down, and the state at tracedState.
-	traced       data.Position
-	tracedEpoch  data.Epoch
-	tracedState  data.Position
+	traced       update.Position
+	tracedEpoch  update.Epoch
+	tracedState  update.Position
 	tracedResets uint64
 
 	ofx   order.Effects

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // withOlder returns a cluster of three voters, in which one daemon does not offer FeatureDataChecks.
@@ -28,9 +28,9 @@ func withOlder(t *testing.T, older string, names ...string) *cluster {
 func TestAnswersAfterReset(t *testing.T) {
 	c := withOlder(t, "d", "a", "b", "c", "d")
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
-	o := data.Operation{Client: c.registration(77), Space: "main", Object: "m"}
+	o := update.Operation{Client: c.registration(77), Space: "main", Object: "m"}
 	put := func() []string {
 		o.Number++
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
@@ -54,7 +54,7 @@ func TestAnswersAfterReset(t *testing.T) {
 // Package dataserver lags, and offers the snapshot of a log that the replica has replaced.
 func TestSnapshotBeforeReset(t *testing.T) {
 	c := withOlder(t, "c", "a", "b", "c")
-	c.send(c.dialData(0, "x").testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.send(c.dialData(0, "x").testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	cfg := c.nodes[2].m.cfg
 	cfg.DataDurableState, _, _ = c.nodes[2].m.replica.DurableState()

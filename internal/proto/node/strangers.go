@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // dataIdentity has the family and the voters that tellData last passed to the membership.
 type dataIdentity struct {
-	family data.Epoch
+	family update.Epoch
 	voters []replica.Voter
 }
 

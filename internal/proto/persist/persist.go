@@ -18,9 +18,9 @@ package persist
 import (
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -49,8 +49,8 @@ type Replica interface {
 	Since(replica.Mark) (*replica.Change, replica.Mark)
 	State() replica.State
 	Health() replica.Health
-	Epoch() data.Epoch
-	Committed() data.Position
+	Epoch() update.Epoch
+	Committed() update.Position
 	Uncommitted() int
 	Snapshot() *replica.Snapshot
 	Size() replica.Size

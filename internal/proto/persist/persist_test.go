@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -21,15 +21,15 @@ const (
 
 // model is a replica whose log only grows, by entries of modelEntry bytes.
 type model struct {
-	length, committed data.Position
+	length, committed update.Position
 	snapshot          *replica.Snapshot
-	written           data.Position // the snapshot of the last mark that the disk has reported
+	written           update.Position // the snapshot of the last mark that the disk has reported
 	health            replica.Health
 	state             replica.State
 	replaces          bool
 }
 
-func (r *model) base() data.Position {
+func (r *model) base() update.Position {
 	if r.snapshot == nil {
 		return 0
 	}
@@ -57,8 +57,8 @@ func (r *model) Since(mark replica.Mark) (*replica.Change, replica.Mark) {
 
 func (r *model) State() replica.State        { return r.state }
 func (r *model) Health() replica.Health      { return r.health }
-func (r *model) Epoch() data.Epoch           { return 1 }
-func (r *model) Committed() data.Position    { return r.committed }
+func (r *model) Epoch() update.Epoch         { return 1 }
+func (r *model) Committed() update.Position  { return r.committed }
 func (r *model) Uncommitted() int            { return 0 }
 func (r *model) Snapshot() *replica.Snapshot { return r.snapshot }
 func (r *model) OnDisk() bool                { return true }
@@ -85,7 +85,7 @@ type rig struct {
 	space   Space
 	now     time.Duration
 	fx      Effects
-	writing data.Position // the replica's snapshot when the last write began
+	writing update.Position // the replica's snapshot when the last write began
 	notes   []string
 }
 
@@ -110,7 +110,7 @@ func describe(w *Write) string {
 	if c.Epoch == 0 {
 		return fmt.Sprint("clear", word(" replaces", c.Replaces))
 	}
-	to := c.From + data.Position(len(slices.Collect(c.Entries)))
+	to := c.From + update.Position(len(slices.Collect(c.Entries)))
 	return fmt.Sprint("write", word(fmt.Sprint(" compact ", w.Compact.At), w.Compact.At > 0), word(" discard", w.Discard),
 		word(" whole", c.Whole), word(" snapshot", c.Snapshot != nil), word(" replaces", c.Replaces),
 		fmt.Sprintf(" %d-%d", c.From, to), word(" filler", w.Filler))
@@ -164,7 +164,7 @@ func (r *rig) update(effects string) {
 	r.want(effects)
 }
 
-func (r *rig) compact(at data.Position, effects string) {
+func (r *rig) compact(at update.Position, effects string) {
 	r.t.Helper()
 	r.replica.snapshot = &replica.Snapshot{At: at, Length: int(r.data.Bytes)}
 	r.want(effects)

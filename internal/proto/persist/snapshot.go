@@ -3,20 +3,20 @@
 package persist
 
 import (
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // SnapshotID is the position of a snapshot in an epoch. The zero SnapshotID stands for none.
 type SnapshotID struct {
-	Epoch data.Epoch
-	At    data.Position
+	Epoch update.Epoch
+	At    update.Position
 }
 
 // Snapshot asks the owner to write a snapshot beside the log. The log keeps its old entries until a Write compacts it.
 type Snapshot struct {
-	Epoch    data.Epoch
+	Epoch    update.Epoch
 	Snapshot *replica.Snapshot // it never changes
 }
 

@@ -3,8 +3,8 @@
 package replica
 
 import (
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // acquire gets the chosen log. The replica adopts it at once unless it must download entries.
@@ -112,7 +112,7 @@ func (m *Machine) hasBest() bool {
 }
 
 // clear forgets the log. It returns the position of its first entry.
-func (m *Machine) clear() (base data.Position) {
+func (m *Machine) clear() (base update.Position) {
 	base = m.base()
 	m.committed, m.content, m.cleared = 0, content{}, m.version+1
 	m.use = lastUse{}
@@ -133,7 +133,7 @@ func (m *Machine) install(s *Snapshot) {
 }
 
 // truncate keeps the log up to position p.
-func (m *Machine) truncate(p data.Position) {
+func (m *Machine) truncate(p update.Position) {
 	if p < m.committed {
 		panic("replica: a committed entry would be lost")
 	}
@@ -141,7 +141,7 @@ func (m *Machine) truncate(p data.Position) {
 }
 
 // keeps returns how much of its log this replica can keep. ok is false if the best log may have another beginning.
-func (m *Machine) keeps() (length data.Position, ok bool) {
+func (m *Machine) keeps() (length update.Position, ok bool) {
 	switch own := m.logSummary(); {
 	case m.epoch != m.nextEpoch || m.health == Damaged || m.committed > m.best.length:
 		return 0, false

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"slices"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // A cluster bootstraps automatically with the configured voters, or at an operator's command with one voter. Both
@@ -40,14 +40,14 @@ func (m *Machine) bootstrap() bool {
 	if len(list) == 0 {
 		return false
 	}
-	epoch := data.Epoch(0)
+	epoch := update.Epoch(0)
 	for i := range m.states {
 		s := &m.states[i]
 		epoch = max(epoch, s.epoch+1)
 		// Another daemon may read this configuration late, when the voters have bootstrapped in the next one. Its clock
 		// would make this bootstrap the newer one.
 		if slices.Contains(list, Voter{s.name, s.id}) {
-			epoch = max(epoch, data.Epoch(s.clock))
+			epoch = max(epoch, update.Epoch(s.clock))
 		}
 	}
 	m.begin(logSummary{}, bootstrapEpoch(epoch), List{Voters: list})
@@ -121,7 +121,7 @@ func (m *Machine) takeBootstrap(from string, clock uint64, fx *Effects) {
 	if !m.isOpenToCommands() {
 		return
 	}
-	epoch := data.Epoch(clock)
+	epoch := update.Epoch(clock)
 	for i := range m.states {
 		epoch = max(epoch, m.states[i].epochAfter())
 	}

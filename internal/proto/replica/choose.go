@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // All replicas of a configuration have the same states, and choose the same log from them.
@@ -45,7 +46,7 @@ func (m *Machine) decide(fx *Effects) bool {
 // families groups the states that have a log, from the oldest family to the newest. In each, the greatest log is first.
 func (m *Machine) families() (families [][]*stateOf) {
 	var logs []*stateOf
-	oldest := map[data.Epoch]data.Epoch{} // the family of each epoch; a replica without its lineage knows only the epoch
+	oldest := map[update.Epoch]update.Epoch{} // the family of each epoch; a replica without its lineage knows only the epoch
 	for i := range m.states {
 		s := &m.states[i]
 		if s.votes {
@@ -112,7 +113,7 @@ func (e *logSummary) hasQuorum(logs []*stateOf) bool {
 
 // join continues the best log of a family, in a new epoch if programs may have seen other entries.
 func (m *Machine) join(best *logSummary, logs []*stateOf, fx *Effects) {
-	newEpoch, epoch := false, data.Epoch(m.clock(best.list))
+	newEpoch, epoch := false, update.Epoch(m.clock(best.list))
 	for _, s := range logs {
 		conflicts := s.conflicts(best)
 		if conflicts {
@@ -131,7 +132,7 @@ func (m *Machine) join(best *logSummary, logs []*stateOf, fx *Effects) {
 }
 
 // begin begins a new family with the log of from, which may be empty.
-func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
+func (m *Machine) begin(from logSummary, epoch update.Epoch, list List) {
 	first := [][]byte{appendBegin(nil, epoch, list)}
 	singleAmongOthers := len(list.Voters) == 1 && len(m.members) > 1
 	if m.recovery && from.length == 0 && singleAmongOthers {
@@ -159,7 +160,7 @@ func (m *Machine) NewRules() uint64 { return m.rulesFor(m.best.list) }
 
 // open makes the choice of a log final. The term continues it with the first entries, the one that names the
 // term, and the updates of this configuration. With first entries, an epoch begins, and locks must wait.
-func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byte) {
+func (m *Machine) open(best logSummary, epoch, family update.Epoch, first ...[]byte) {
 	m.transition(StateCopying)
 	m.best, m.nextEpoch, m.family = best, epoch, family
 	begins := len(first) > 0
@@ -185,7 +186,7 @@ func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byt
 }
 
 // isFirstData reports whether no data can have existed before an epoch that begins with this log.
-func (m *Machine) isFirstData(best logSummary, epoch data.Epoch) bool {
+func (m *Machine) isFirstData(best logSummary, epoch update.Epoch) bool {
 	hasRunBefore := func(s stateOf) bool { return !s.newCluster }
 	return best.length == 0 && !epoch.IsRecovered() && !slices.ContainsFunc(m.states, hasRunBefore)
 }

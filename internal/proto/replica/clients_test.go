@@ -6,18 +6,19 @@ import (
 	"encoding/binary"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A client has a session at a daemon. It submits operations, repeats them at will, and learns from the state of the
 // daemon how they ended. Each adds one to a counter.
 type client struct {
-	at        int               // daemon; -1: no session
-	seen      data.Position     // position of the newest state that it has read,
-	epoch     data.Epoch        // of these data
-	id        uint64            // that it registers with; a new one when the registration is gone
-	row       data.Registration // its registration; zero: none known
-	next      uint64            // number of the next operation
-	first     uint64            // oldest one without an outcome
+	at        int                 // daemon; -1: no session
+	seen      update.Position     // position of the newest state that it has read,
+	epoch     update.Epoch        // of these data
+	id        uint64              // that it registers with; a new one when the registration is gone
+	row       update.Registration // its registration; zero: none known
+	next      uint64              // number of the next operation
+	first     uint64              // oldest one without an outcome
 	confirmed uint64
 }
 
@@ -27,15 +28,15 @@ type op struct{ id, number uint64 }
 // judge knows which operations took effect, and the answers of clients.
 type judge struct {
 	sums    []uint64 // of the states after each position
-	effects map[op]data.Position
+	effects map[op]update.Position
 	invoked map[op]int // positions that were shown when it was submitted
-	told    map[op]data.Outcome
+	told    map[op]update.Outcome
 }
 
-func (w *world) judgeOf(epoch data.Epoch) *judge {
+func (w *world) judgeOf(epoch update.Epoch) *judge {
 	j := w.judges[epoch]
 	if j == nil {
-		j = &judge{effects: map[op]data.Position{}, invoked: map[op]int{}, told: map[op]data.Outcome{}}
+		j = &judge{effects: map[op]update.Position{}, invoked: map[op]int{}, told: map[op]update.Outcome{}}
 		w.judges[epoch] = j
 	}
 	return j
@@ -62,7 +63,7 @@ func (w *world) apply(d int) {
 		u := m.Update(p)
 		if u == nil {
 			s.Skip()
-		} else if a := s.Apply(u); p == data.Position(len(j.sums)) && len(a.Changes) > 0 {
+		} else if a := s.Apply(u); p == update.Position(len(j.sums)) && len(a.Changes) > 0 {
 			o := op{w.ids[row{m.epoch, a.Client}], a.Number}
 			if j.effects[o] != 0 {
 				w.fail("DATA-3: operation %v takes effect at %d and %d", o, j.effects[o], p)
@@ -78,7 +79,7 @@ func (w *world) apply(d int) {
 			w.ids[row{m.epoch, a.Client}] = binary.BigEndian.Uint64(u[1:])
 		}
 		w.judgeToken(m.log.at(p), s)
-		if p == data.Position(len(j.sums)) {
+		if p == update.Position(len(j.sums)) {
 			j.sums = append(j.sums, s.Sum())
 		} else if j.sums[p] != s.Sum() {
 			w.fail("STATE: daemon %s has another state than others after position %d", w.names[d], p)
@@ -87,8 +88,8 @@ func (w *world) apply(d int) {
 }
 
 type row struct {
-	epoch  data.Epoch
-	client data.Registration
+	epoch  update.Epoch
+	client update.Registration
 }
 
 // submit sends the next operation.
@@ -102,7 +103,7 @@ func (w *world) submit(c *client) {
 }
 
 func (w *world) operation(c *client, number uint64, cancel bool) {
-	o := data.Operation{Client: c.row, Number: number, Confirmed: c.confirmed, Space: "main", Object: "n"}
+	o := update.Operation{Client: c.row, Number: number, Confirmed: c.confirmed, Space: "main", Object: "n"}
 	if cancel {
 		w.send(c.at, o.AppendCancel(nil))
 	} else {
@@ -120,7 +121,7 @@ func (w *world) repeat(c *client) {
 		return
 	}
 	if c.row == 0 {
-		w.send(c.at, data.AppendRegister(nil, c.id))
+		w.send(c.at, update.AppendRegister(nil, c.id))
 		return
 	}
 	for n := c.first; n < c.next; n++ {
@@ -156,7 +157,7 @@ func (w *world) follow(c *client) {
 	for ; c.first <= last; c.first++ {
 		o := op{c.id, c.first}
 		outcome := s.Answer(c.row, c.first).Outcome
-		if (outcome == data.Done) != (j.effects[o] != 0) {
+		if (outcome == update.Done) != (j.effects[o] != 0) {
 			w.fail("HONEST: the client of operation %v is told %v; it took effect at %d", o, outcome, j.effects[o])
 		}
 		if j.told[o] = outcome; w.r.IntN(2) == 0 {
@@ -197,7 +198,7 @@ var clientActions = []action{
 	}},
 	{1, func(w *world, d int) {
 		if c := w.anyClient(); c.row != 0 {
-			w.send(d, data.AppendLeave(nil, c.row)) // it may still be alive
+			w.send(d, update.AppendLeave(nil, c.row)) // it may still be alive
 		}
 	}},
 }

@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // content is a log with its snapshot, and the facts that follow from their entries.
@@ -17,10 +18,10 @@ type content struct {
 	lists      []List           // of voters, by position; the last one counts
 	bounds     []data.ReadBound // of read leases, by position
 	lineage    Lineage
-	epochStart data.Position // see Machine.EpochStart
+	epochStart update.Position // see Machine.EpochStart
 
 	// usedThrough has read the entries before scanned, and has returned lastUse.
-	scanned, lastUse data.Position
+	scanned, lastUse update.Position
 }
 
 // contentOf returns a log without entries that continues a snapshot.
@@ -46,7 +47,7 @@ func (c *content) clone() content {
 }
 
 // base is the position of the first entry of the log.
-func (c *content) base() data.Position {
+func (c *content) base() update.Position {
 	if c.snapshot == nil {
 		return 0
 	}
@@ -116,7 +117,7 @@ func (c *content) enlist(entry []byte) {
 }
 
 // cut removes the entries from position p on.
-func (c *content) cut(p data.Position) {
+func (c *content) cut(p update.Position) {
 	if p == c.log.length {
 		return
 	}
@@ -145,7 +146,7 @@ func (c *content) compact(s *Snapshot) {
 }
 
 // firstUpdate returns the entry that gives new data its rules. Data of rules 1 has none.
-func firstUpdate(rules uint64) []byte { return data.AppendRules([]byte{byte(kindUpdate)}, rules) }
+func firstUpdate(rules uint64) []byte { return update.AppendRules([]byte{byte(kindUpdate)}, rules) }
 
 // isFirstUpdate reports whether an entry gives data its rules.
 func isFirstUpdate(entry []byte) bool {
@@ -200,10 +201,10 @@ func (c *content) hasFirstVoter() bool {
 
 // usedThrough returns the position after the last update of a user; zero: there is none. A snapshot from the disk
 // or from another replica may have any update.
-func (c *content) usedThrough() data.Position {
+func (c *content) usedThrough() update.Position {
 	for p := c.log.length; p > c.scanned; p-- {
 		e := c.log.at(p - 1)
-		if kind(e[0]) == kindUpdate && !data.IsUpkeep(e[1:]) {
+		if kind(e[0]) == kindUpdate && !update.IsUpkeep(e[1:]) {
 			c.lastUse = p
 			break
 		}
@@ -214,7 +215,7 @@ func (c *content) usedThrough() data.Position {
 
 // isUnused reports whether no user has changed the data or its voters. Programs may have registered.
 func (c *content) isUnused() bool {
-	return c.hasOnly(func(e []byte) bool { return kind(e[0]) == kindUpdate && data.IsUpkeep(e[1:]) })
+	return c.hasOnly(func(e []byte) bool { return kind(e[0]) == kindUpdate && update.IsUpkeep(e[1:]) })
 }
 
 // hasOnly reports whether each entry begins the data, begins a term, or is harmless. A snapshot may have any entry.
@@ -225,7 +226,7 @@ func (c *content) hasOnly(harmless func(entry []byte) bool) bool {
 	if c.snapshot != nil {
 		return false
 	}
-	first := data.Position(1)
+	first := update.Position(1)
 	if c.hasFirstVoter() {
 		first = c.lists[len(c.lists)-1].Since
 	}

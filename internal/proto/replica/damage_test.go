@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // Disks lose data in ways that their daemons notice. All rules of the model still hold, and the judge demands that
@@ -197,7 +198,7 @@ func (w *world) judgeChange(d int, c *Change) {
 		w.judgeTrace(d, c)
 		return
 	}
-	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n data.Epoch) bool { return n != c.Epoch }) {
+	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n update.Epoch) bool { return n != c.Epoch }) {
 		w.fail("ALARM: daemon %s keeps a copy of data that goes on", w.names[d])
 	}
 }

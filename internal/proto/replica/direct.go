@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // With evs.FeatureDirect, an update on disk waits for the token only once:
@@ -39,12 +39,12 @@ const ToAll = -1
 
 // directState is the state of early writes and direct holds in the present configuration.
 type directState struct {
-	directHolds bool          // the configuration uses early writes and direct holds
-	early       data.Position // number of undelivered entries at the end of the log
-	onDisk      data.Position // position of this replica's newest hold
-	sentThrough data.Position // position of the newest hold that it has sent
-	repeatAt    time.Duration // when it sends the newest hold through the order; zero: it has done so
-	repeatBy    time.Duration // later direct holds postpone repeatAt up to this time
+	directHolds bool            // the configuration uses early writes and direct holds
+	early       update.Position // number of undelivered entries at the end of the log
+	onDisk      update.Position // position of this replica's newest hold
+	sentThrough update.Position // position of the newest hold that it has sent
+	repeatAt    time.Duration   // when it sends the newest hold through the order; zero: it has done so
+	repeatBy    time.Duration   // later direct holds postpone repeatAt up to this time
 }
 
 // SetRetransmit sets the time after which a direct datagram counts as lost.
@@ -71,7 +71,7 @@ func (m *Machine) HandleReceived(b []byte) bool {
 }
 
 // Delivered is the position after the last entry that the order has delivered.
-func (m *Machine) Delivered() data.Position { return m.log.length - m.early }
+func (m *Machine) Delivered() update.Position { return m.log.length - m.early }
 
 // HandleDirect takes a datagram of another replica.
 func (m *Machine) HandleDirect(now time.Duration, d evs.Direct, fx *Effects) {
@@ -81,7 +81,7 @@ func (m *Machine) HandleDirect(now time.Duration, d evs.Direct, fx *Effects) {
 	m.now = now
 	switch d.Verb {
 	case evs.VerbHold:
-		m.raiseHold(m.members[d.Sender], data.Position(d.Number))
+		m.raiseHold(m.members[d.Sender], update.Position(d.Number))
 		m.maybeTellHold(fx)
 	case evs.VerbAsk:
 		m.sendDirect(int(d.Sender), evs.VerbConfirm, d.Number, fx)
@@ -100,7 +100,7 @@ func (m *Machine) mayHoldDirectly() bool {
 }
 
 // holdDirectly acknowledges a write without the token.
-func (m *Machine) holdDirectly(through data.Position, fx *Effects) {
+func (m *Machine) holdDirectly(through update.Position, fx *Effects) {
 	m.onDisk = through
 	m.raiseHold(m.cfg.Me, through)
 	if m.repeatAt == 0 {
@@ -128,7 +128,7 @@ func (m *Machine) repeatHold(fx *Effects) {
 }
 
 // raiseHold takes a direct hold.
-func (m *Machine) raiseHold(from string, through data.Position) {
+func (m *Machine) raiseHold(from string, through update.Position) {
 	i := slices.IndexFunc(m.holders, func(h holder) bool { return h.Name == from })
 	if i >= 0 && through > m.holders[i].through {
 		m.holders[i].through = through

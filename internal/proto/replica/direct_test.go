@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // retransmit is the time after which the replicas of tests consider a datagram lost.
@@ -84,7 +84,7 @@ func (w *world) askIndex(d int) {
 
 func (w *world) judgeIndex(d int, f ReadIndexResult) {
 	w.indexes++
-	if a := w.asked[f.ID]; a.epoch == w.daemons[d].replica.epoch && f.Position < data.Position(a.least) {
+	if a := w.asked[f.ID]; a.epoch == w.daemons[d].replica.epoch && f.Position < update.Position(a.least) {
 		w.fail("DATA-2: the read index of daemon %s is %d, but a program has seen %d entries before",
 			w.names[d], f.Position, a.least)
 	}
@@ -234,7 +234,7 @@ func TestReadWithFullDisks(t *testing.T) {
 }
 
 // orderedIndex returns the read index of a replica that must ask through the order.
-func (r *ringOf) orderedIndex(m *Machine) data.Position {
+func (r *ringOf) orderedIndex(m *Machine) update.Position {
 	r.t.Helper()
 	var read, out Effects
 	m.ReadIndex(r.now(), 1, 0, &read)

@@ -5,8 +5,8 @@ package replica
 import (
 	"slices"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // A voter that cannot write updates to disk tells the others. So each daemon can tell operators and clients why updates
@@ -64,7 +64,7 @@ func (m *Machine) HandleRoom(short bool, fx *Effects) {
 }
 
 func (m *Machine) tellRoom(fx *Effects) {
-	through := data.Position(0)
+	through := update.Position(0)
 	if m.lowSpace {
 		through = 1
 	}

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // All replicas see the requests and parts of a copy. While it makes progress, they keep their snapshots and the entries
@@ -48,8 +49,8 @@ type Transfer struct {
 // transfer is a copy of any replica, this one included.
 type transfer struct {
 	Transfer
-	stallAt  time.Duration // zero: it has stalled
-	snapshot data.Position // of the last request that named one
+	stallAt  time.Duration   // zero: it has stalled
+	snapshot update.Position // of the last request that named one
 }
 
 // donorState is the state of a replica about copies. It lasts from one configuration to the next.
@@ -57,9 +58,9 @@ type donorState struct {
 	transfers []transfer
 	released  bool // the next snapshot may replace the present one all the same
 
-	checkpoint     data.Position // where the owner should make a snapshot; zero: nowhere
-	lastCheckpoint data.Position // the latest snapshot that was a checkpoint
-	answerAt       time.Duration // when requests stop waiting for the checkpoint; zero: none waits
+	checkpoint     update.Position // where the owner should make a snapshot; zero: nowhere
+	lastCheckpoint update.Position // the latest snapshot that was a checkpoint
+	answerAt       time.Duration   // when requests stop waiting for the checkpoint; zero: none waits
 }
 
 // request is a request that waits for this replica's own copy, or for its checkpoint.
@@ -108,7 +109,7 @@ func (m *Machine) report(t *transfer, why Trouble, fx *Effects) {
 }
 
 // Checkpoint returns the position at which the owner should make a snapshot; zero: there is none.
-func (m *Machine) Checkpoint() data.Position { return m.checkpoint }
+func (m *Machine) Checkpoint() update.Position { return m.checkpoint }
 
 // noteProgress returns the copy of a replica, which has just made progress.
 func (m *Machine) noteProgress(name string) *transfer {
@@ -193,7 +194,7 @@ func (m *Machine) maybeCheckpoint(from string, p *message) {
 }
 
 // noteSnapshot reports whether a snapshot may replace the present one, and notes that it does.
-func (m *Machine) noteSnapshot(at data.Position) bool {
+func (m *Machine) noteSnapshot(at update.Position) bool {
 	switch {
 	case at == m.checkpoint:
 		m.lastCheckpoint = at

@@ -6,8 +6,8 @@ import (
 	"hash/crc32"
 	"slices"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // A replica that lacks the chosen log downloads it: first a snapshot if the donor has dropped the entries, then the
@@ -24,9 +24,9 @@ type download struct {
 
 	// The pieces belong to the log of this term. It continues the log that source describes.
 	term    evs.RingID
-	epoch   data.Epoch
+	epoch   update.Epoch
 	lineage Lineage
-	length  data.Position // of the term's log, as far as this replica has seen it
+	length  update.Position // of the term's log, as far as this replica has seen it
 	source  logSummary
 }
 
@@ -58,7 +58,7 @@ func (m *Machine) beginDownload() {
 }
 
 // validPieces returns the position up to which the chosen log has the pieces of an earlier configuration.
-func (m *Machine) validPieces() data.Position {
+func (m *Machine) validPieces() update.Position {
 	d := &m.download
 	if !m.recovery || d.epoch != m.nextEpoch {
 		return 0
@@ -92,7 +92,7 @@ func (m *Machine) suspendDownload() {
 
 // firstGap returns the first entries that the replica lacks. from equals until if it has the whole log. later is the
 // index of the first run after the gap.
-func (m *Machine) firstGap() (from, until data.Position, later int) {
+func (m *Machine) firstGap() (from, until update.Position, later int) {
 	d := &m.download
 	from = m.fetching.kept
 	if d.hasSnapshot() {

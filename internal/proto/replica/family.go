@@ -5,11 +5,11 @@ package replica
 import (
 	"cmp"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Family returns the first epoch of the data, which identifies it; zero: the replica has no data.
-func (m *Machine) Family() data.Epoch {
+func (m *Machine) Family() update.Epoch {
 	if len(m.lists) == 0 {
 		return 0
 	}

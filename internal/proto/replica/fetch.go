@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // A replica fetches its download in batches of parts, one request at a time. The parts share the ring with updates,
@@ -32,17 +32,17 @@ const (
 
 // fetching is the state of the requests in the present configuration.
 type fetching struct {
-	active  bool          // the replica downloads the chosen log
-	anew    bool          // it keeps nothing of its own log
-	kept    data.Position // otherwise the entries before this position
-	restart bool          // see RestartDownload
+	active  bool            // the replica downloads the chosen log
+	anew    bool            // it keeps nothing of its own log
+	kept    update.Position // otherwise the entries before this position
+	restart bool            // see RestartDownload
 
 	donor    string   // the member that got the last request
 	answered bool     // the donor has given a part of its snapshot
 	tried    []string // donors that could not go on with the present snapshot
 
-	until       data.Position // end of the entries that the last request has asked for
-	asked       int           // number of parts in that request
+	until       update.Position // end of the entries that the last request has asked for
+	asked       int             // number of parts in that request
 	askedAt     time.Duration
 	received    int           // number of parts that have arrived for it
 	firstAt     time.Duration // when the first of them came

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -34,17 +34,17 @@ type forks struct {
 // past is what a daemon has applied.
 type past struct {
 	applied []string
-	name    data.Epoch
+	name    update.Epoch
 	version uint64
 	owes    bool // its next change must keep the old data
 }
 
 // entries returns the entries of a log before a position, with those that its snapshot replaces.
-func (f *forks) entries(c *content, end data.Position) (all []string) {
+func (f *forks) entries(c *content, end update.Position) (all []string) {
 	if c.snapshot != nil {
 		all = slices.Clone(f.states[binary.BigEndian.Uint64(slices.Concat(c.snapshot.State...))])
 	}
-	for p := c.base(); p < data.Position(end); p++ {
+	for p := c.base(); p < update.Position(end); p++ {
 		all = append(all, string(c.log.at(p)))
 	}
 	return all
@@ -69,10 +69,10 @@ func (w *world) judgeForks(d int) {
 		dm.applied = nil
 	}
 	dm.name, dm.resets, dm.version = m.epoch, m.Resets(), m.version
-	if data.Position(len(dm.applied)) < m.base() {
+	if update.Position(len(dm.applied)) < m.base() {
 		dm.applied = f.entries(&m.content, m.base())
 	}
-	for p := data.Position(len(dm.applied)); data.Position(p) < m.Committed(); p++ {
+	for p := update.Position(len(dm.applied)); update.Position(p) < m.Committed(); p++ {
 		dm.applied = append(dm.applied, string(m.log.at(p)))
 	}
 	if m.State() != StateStarted {
@@ -100,7 +100,8 @@ func (w *world) judgeTrace(d int, c *Change) {
 	next := f.entries(&dm.replica.content, dm.replica.Len())
 	for p := dm.disk.base(); p < dm.disk.log.length && !c.Replaces; p++ {
 		e := dm.disk.log.at(p)
-		if kind(e[0]) != kindUpdate || p < data.Position(len(next)) && next[p] == string(e) || f.unknown && p < dm.replica.base() {
+		isKept := p < update.Position(len(next)) && next[p] == string(e)
+		if kind(e[0]) != kindUpdate || isKept || (f.unknown && p < dm.replica.base()) {
 			continue
 		}
 		f.dropped++
@@ -116,7 +117,8 @@ func (w *world) compactHistory(d int) {
 	if i < 0 {
 		i, f.states = len(f.states), append(f.states, slices.Clone(dm.applied))
 	}
-	dm.replica.Compact(dm.name, data.Position(len(dm.applied)), [][]byte{binary.BigEndian.AppendUint64(nil, uint64(i))})
+	dm.replica.Compact(dm.name, update.Position(len(dm.applied)),
+		[][]byte{binary.BigEndian.AppendUint64(nil, uint64(i))})
 }
 
 // restore lets some daemons commit updates, and gives one of them an earlier disk. It meets the others first.

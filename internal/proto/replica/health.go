@@ -6,7 +6,7 @@ import (
 	"bytes"
 	"slices"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Health says how far a replica can trust the durable state that its owner has read from the disk. The replica is Sound
@@ -58,7 +58,7 @@ func (m *Machine) Replacements() uint64 { return m.replaced }
 func (m *Machine) Resets() uint64 { return m.cleared }
 
 // noteLosses compares the adopted log with the old one, which own describes. Both have the entries before sure.
-func (m *Machine) noteLosses(own *logSummary, old *log, sure data.Position) {
+func (m *Machine) noteLosses(own *logSummary, old *log, sure update.Position) {
 	if m.loses(own) {
 		m.replaced = m.version
 	}

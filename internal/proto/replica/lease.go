@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // A latest read uses the copy of a program. It sends no message between daemons, and misses no update that any program
@@ -53,16 +54,16 @@ type read struct {
 
 // A horizon has the messages that the daemon had received when a read began. The read waits only for their entries.
 type horizon struct {
-	mark uint64        // counts the messages
-	end  data.Position // all their entries are before it; zero: unknown
+	mark uint64          // counts the messages
+	end  update.Position // all their entries are before it; zero: unknown
 }
 
 // Read is a latest read of a session.
 type Read struct {
 	Conn     uint64
 	Request  uint32
-	Began    time.Duration // for the owner
-	Position data.Position // the copy must have all updates before it. Zero: the configuration ended; read through the order
+	Began    time.Duration   // for the owner
+	Position update.Position // the copy must have all updates before it. Zero: the configuration ended; read through the order
 }
 
 // Read begins a latest read. It returns false if this daemon has no lease; then the owner must read through the order.

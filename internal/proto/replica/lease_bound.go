@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // A read lease above leaseTime needs a bound that the log has committed, because a voter that restarts knows only its
@@ -19,10 +20,10 @@ const reviewTime = 30 * time.Second
 
 // bounding is the state of the bound in the present configuration.
 type bounding struct {
-	raised      data.ReadBound // Length: this replica's proposal; Since: of the bound at that time
-	reviewed    data.Position  // Since of the committed bound that is under review
-	reviewAt    time.Duration  // zero: there is nothing to lower
-	longestTick time.Duration  // the longest lease above leaseTime that a member has asked for in this review
+	raised      data.ReadBound  // Length: this replica's proposal; Since: of the bound at that time
+	reviewed    update.Position // Since of the committed bound that is under review
+	reviewAt    time.Duration   // zero: there is nothing to lower
+	longestTick time.Duration   // the longest lease above leaseTime that a member has asked for in this review
 }
 
 // bound returns the bound at the end of the log.
@@ -63,7 +64,7 @@ func (m *Machine) requestBound(wanted time.Duration, fx *Effects) time.Duration 
 	isProposed := m.raised.Since == b.Since && m.raised.Length >= wanted
 	if wanted > b.Length && !isProposed {
 		m.raised = data.ReadBound{Length: boundFor(min(2*wanted, m.longestLease())), Since: b.Since}
-		fx.send(evs.Safe, AppendUpdate(nil, data.AppendRaiseReadBound(nil, m.raised.Length)))
+		fx.send(evs.Safe, AppendUpdate(nil, update.AppendRaiseReadBound(nil, m.raised.Length)))
 	}
 	return wanted
 }
@@ -96,6 +97,6 @@ func (m *Machine) advanceReview(fx *Effects) {
 	m.longestTick = 0
 	m.reviewAt = m.now + reviewTime
 	if needed < b.Longest && m.state == StateStarted && m.voters().hasName(m.cfg.Me) {
-		fx.send(evs.Safe, AppendUpdate(nil, data.AppendLowerReadBound(nil, needed, b.Since)))
+		fx.send(evs.Safe, AppendUpdate(nil, update.AppendLowerReadBound(nil, needed, b.Since)))
 	}
 }

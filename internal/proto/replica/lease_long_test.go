@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/rtt"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -150,7 +151,7 @@ func TestLongLeaseNeedsRules5(t *testing.T) {
 		r.level1 = step.level1
 		r.form(r.all...)
 		r.pass(waitOf(data.MaxReadLease))
-		r.order(a, &Effects{Sends: []Send{{Payload: AppendUpdate(nil, data.AppendRules(nil, step.rules))}}})
+		r.order(a, &Effects{Sends: []Send{{Payload: AppendUpdate(nil, update.AppendRules(nil, step.rules))}}})
 		got := r.lease(a, time.Hour)
 		if got != step.want {
 			t.Errorf("DATA-10: step %d: the lease lasts %v, want %v", i, got, step.want)
@@ -246,7 +247,7 @@ func TestTickBesideLowerBound(t *testing.T) {
 		wantLease(a, data.MaxReadLease)
 		a.sendTick(r.now(), &tick)
 		lower := func() {
-			update := data.AppendLowerReadBound(nil, leaseTime, b.bound().Since)
+			update := update.AppendLowerReadBound(nil, leaseTime, b.bound().Since)
 			r.order(b, &Effects{Sends: []Send{{Payload: AppendUpdate(nil, update)}}})
 		}
 		if isTickFirst {

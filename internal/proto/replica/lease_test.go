@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // waitTime is the wait for a lease on a local network.
@@ -38,7 +38,7 @@ type shown struct {
 
 // asked is a latest read.
 type asked struct {
-	epoch data.Epoch
+	epoch update.Epoch
 	least int // entries that any program may have seen when it began
 }
 
@@ -138,7 +138,7 @@ func (w *world) judgePages() {
 			continue
 		}
 		w.seen++
-		if least := len(w.committed[data.Epoch(p.Epoch)]); p.Position < uint64(least) {
+		if least := len(w.committed[update.Epoch(p.Epoch)]); p.Position < uint64(least) {
 			w.fail("PAGE: that of daemon %s has position %d, but a program has seen %d entries before", w.names[p.d], p.Position, least)
 		}
 	}
@@ -185,7 +185,7 @@ func (w *world) judgeReads(d int, reads []Read) {
 			continue
 		}
 		w.answered++
-		if a := w.asked[r.Request]; a.epoch == w.daemons[d].replica.epoch && r.Position < data.Position(a.least) {
+		if a := w.asked[r.Request]; a.epoch == w.daemons[d].replica.epoch && r.Position < update.Position(a.least) {
 			w.fail("DATA-10: daemon %s reads up to %d, but a program has seen %d entries before", w.names[d], r.Position, a.least)
 		}
 	}

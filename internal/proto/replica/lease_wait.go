@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // No update commits while an absent daemon may have a read lease. Each quorum has a voter that has seen the tick of
@@ -111,7 +112,7 @@ func (m *Machine) waitBesideReleases() {
 
 // waitForEarlierData lets a new family wait for the leases of absent daemons, because the members may not know their
 // ticks or their bound.
-func (m *Machine) waitForEarlierData(from logSummary, epoch data.Epoch) {
+func (m *Machine) waitForEarlierData(from logSummary, epoch update.Epoch) {
 	mayMissHolder := m.missesDaemon() || m.missesVoter(from, epoch)
 	if m.level1 && mayMissHolder && !m.isFirstData(from, epoch) {
 		m.waitFor(unknown, m.now+waitOf(data.MaxReadLease))

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/binfmt"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Each term begins with an entry that names its ring, and no two rings have one name. A term gives all its
@@ -25,19 +25,19 @@ const maxOrigins = 128
 
 // Lineage says which terms have written a log. The zero Lineage is unknown.
 type Lineage struct {
-	family  data.Epoch    // first epoch of the data; the replicas begin another one after a conflict
-	from    data.Position // origins has all terms that began at this position or later
-	origins []origin      // by position
+	family  update.Epoch    // first epoch of the data; the replicas begin another one after a conflict
+	from    update.Position // origins has all terms that began at this position or later
+	origins []origin        // by position
 }
 
 // origin is the beginning of a term in a log. An entry that begins a new epoch is one, too: older releases write it.
 type origin struct {
-	position data.Position
+	position update.Position
 	hash     uint32 // of the term's first entry
 }
 
 // note takes the entry at a position, which is the last one of the log.
-func (l *Lineage) note(position data.Position, entry []byte) {
+func (l *Lineage) note(position update.Position, entry []byte) {
 	switch kind(entry[0]) {
 	case kindBegin:
 		_, l.family, _ = parseList(entry)
@@ -56,7 +56,7 @@ func (l *Lineage) note(position data.Position, entry []byte) {
 }
 
 // before returns the lineage of the entries before a position, in memory of its own.
-func (l Lineage) before(position data.Position) Lineage {
+func (l Lineage) before(position update.Position) Lineage {
 	k := len(l.origins)
 	for k > 0 && l.origins[k-1].position >= position {
 		k--
@@ -65,7 +65,7 @@ func (l Lineage) before(position data.Position) Lineage {
 }
 
 // end is the position after the first entry of the last term; zero: the lineage has none.
-func (l *Lineage) end() data.Position {
+func (l *Lineage) end() update.Position {
 	if len(l.origins) == 0 {
 		return 0
 	}
@@ -73,8 +73,8 @@ func (l *Lineage) end() data.Position {
 }
 
 // shared returns the position up to which two logs are known to be equal.
-func (e *logSummary) shared(f *logSummary) data.Position {
-	end := func(x *logSummary, i int) data.Position { // the position after the entries of term i
+func (e *logSummary) shared(f *logSummary) update.Position {
+	end := func(x *logSummary, i int) update.Position { // the position after the entries of term i
 		if i+1 < len(x.lineage.origins) {
 			return x.lineage.origins[i+1].position
 		}
@@ -143,7 +143,7 @@ func ParseLineage(b []byte) (l Lineage, ok bool) {
 }
 
 func readLineage(r *binfmt.Reader) Lineage {
-	l := Lineage{family: data.Epoch(r.Uint64()), from: data.Position(r.Uvarint())}
+	l := Lineage{family: update.Epoch(r.Uint64()), from: update.Position(r.Uvarint())}
 	n := r.Uvarint()
 	if n > maxOrigins {
 		r.Short = true
@@ -151,7 +151,7 @@ func readLineage(r *binfmt.Reader) Lineage {
 	}
 	position := l.from
 	for range n {
-		position += data.Position(r.Uvarint())
+		position += update.Position(r.Uvarint())
 		l.origins = append(l.origins, origin{position, r.Uint32()})
 	}
 	return l

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlinear"
 	"evensong/internal/testing/testseed"
 )
@@ -29,14 +29,14 @@ type station struct {
 	told    bool
 	commits bool
 	ring    evs.RingID
-	epoch   data.Epoch
-	next    data.Position
+	epoch   update.Epoch
+	next    update.Position
 	page    *shown
 	resets  uint64
 	state   dataserver.Progress
 
-	notedEpoch data.Epoch
-	noted      data.Position // the history has the entries of data up to this position
+	notedEpoch update.Epoch
+	noted      update.Position // the history has the entries of data up to this position
 }
 
 // user is a program and its session.
@@ -99,13 +99,13 @@ func newLinear(seed uint64, verbose bool) *linear {
 
 // judgedLog has all committed entries of an epoch. A replica can lack some: recovered data can begin with a snapshot.
 type judgedLog struct {
-	epoch   data.Epoch
+	epoch   update.Epoch
 	entries [][]byte
 }
 
-func (j judgedLog) Epoch() data.Epoch { return j.epoch }
+func (j judgedLog) Epoch() update.Epoch { return j.epoch }
 
-func (j judgedLog) Update(p data.Position) []byte { return updateOf(j.entries[p]) }
+func (j judgedLog) Update(p update.Position) []byte { return updateOf(j.entries[p]) }
 
 // station stores the committed updates of a daemon.
 func (l *linear) station(d int) *station {
@@ -218,15 +218,15 @@ func (l *linear) found(d int, f ReadIndexResult) {
 	}
 }
 
-func (l *linear) submit(d int, update []byte) {
+func (l *linear) submit(d int, encoded []byte) {
 	switch m := l.w.daemons[d].replica; {
 	case m.State() != StateStarted:
-	case data.IsShared(update) && !m.Shares():
-		for operation := range data.Split(nil, update) {
+	case update.IsShared(encoded) && !m.Shares():
+		for operation := range update.Split(nil, encoded) {
 			l.w.send(d, operation)
 		}
 	default:
-		l.w.send(d, update)
+		l.w.send(d, encoded)
 	}
 }
 
@@ -279,7 +279,7 @@ func (l *linear) frames(u *user) {
 		in := dataserver.Input{Conn: dataserver.ConnID(u.id)}
 		switch h.Type {
 		case frame.NativeUpdate:
-			i, err := data.Inspect(body)
+			i, err := update.Inspect(body)
 			if err != nil {
 				l.w.fail("PROTOCOL: %v", err)
 				return
@@ -296,7 +296,7 @@ func (l *linear) frames(u *user) {
 		case frame.NativeOpen:
 			o, _ := frame.ParseNativeOpen(body)
 			in.Kind = dataserver.InputOpen
-			in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+			in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: update.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
 		case frame.NativeRead:
 			request, flags, _ := frame.ParseNativeRead(body)
 			if flags&frame.NativeReadLatest != 0 && l.w.read(u.d, Read{Conn: u.id, Request: request}) {
@@ -359,17 +359,17 @@ func (l *linear) deleteInherited() {
 			w.settle(dm.c, 2)
 		}
 	}
-	w.send(d, data.AppendRules(nil, 2)) // rules 1 cannot delete a space
-	w.send(d, data.AppendRegister(nil, id))
+	w.send(d, update.AppendRules(nil, 2)) // rules 1 cannot delete a space
+	w.send(d, update.AppendRegister(nil, id))
 	commit()
-	o := data.Operation{Client: dm.state.Registration(id), Number: 1, Space: "linear"}
-	trim := data.Write{Do: data.WriteTrim, Kind: data.Log, Object: "s", End: "~"}
-	w.send(d, o.AppendTransact(nil, nil, []data.Write{trim})) // a state machine protects its space
+	o := update.Operation{Client: dm.state.Registration(id), Number: 1, Space: "linear"}
+	trim := update.Write{Do: update.WriteTrim, Kind: update.Log, Object: "s", End: "~"}
+	w.send(d, o.AppendTransact(nil, nil, []update.Write{trim})) // a state machine protects its space
 	o.Number++
-	w.send(d, o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()}))
+	w.send(d, o.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()}))
 	commit()
 	outcome := dm.state.Answer(o.Client, o.Number).Outcome
-	if outcome != data.Done {
+	if outcome != update.Done {
 		w.fail("LIVE: the delete of the inherited space has the outcome %q", outcome)
 	}
 }

@@ -5,7 +5,7 @@ package replica
 import (
 	"slices"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Blocks grow with the log up to blockBytes. A larger entry gets a block of its own.
@@ -16,21 +16,21 @@ const (
 
 // block holds consecutive entries in one buffer: a log of millions of entries costs the collector a few pointers.
 type block struct {
-	first data.Position // position of its first entry
-	ends  []uint32      // where each entry ends in buf
+	first update.Position // position of its first entry
+	ends  []uint32        // where each entry ends in buf
 	buf   []byte
 }
 
 // log is a sequence of entries. Positions begin at 0, and count since the beginning of the data.
 type log struct {
-	base   data.Position // position of the first entry that is here
-	length data.Position // position after the last one
-	bytes  int           // of all entries
+	base   update.Position // position of the first entry that is here
+	length update.Position // position after the last one
+	bytes  int             // of all entries
 	blocks []block
 }
 
 // newLog is an empty log that continues at a position.
-func newLog(base data.Position) log { return log{base: base, length: base} }
+func newLog(base update.Position) log { return log{base: base, length: base} }
 
 // append copies an entry to the end.
 func (l *log) append(entry []byte) {
@@ -51,14 +51,14 @@ func (l *log) append(entry []byte) {
 }
 
 // at is the entry at position p, which must be here. It must not be changed, and stays valid when the log continues.
-func (l *log) at(p data.Position) []byte {
+func (l *log) at(p update.Position) []byte {
 	if p < l.base || p >= l.length {
 		panic("replica: no such position in the log")
 	}
 	i := len(l.blocks) - 1 // most readers are at the end
 	if p < l.blocks[i].first {
-		i, _ = slices.BinarySearchFunc(l.blocks, p, func(b block, p data.Position) int {
-			if b.first+data.Position(len(b.ends)) <= p {
+		i, _ = slices.BinarySearchFunc(l.blocks, p, func(b block, p update.Position) int {
+			if b.first+update.Position(len(b.ends)) <= p {
 				return -1
 			}
 			return 1
@@ -74,7 +74,7 @@ func (l *log) at(p data.Position) []byte {
 }
 
 // cut removes the entries from position p on.
-func (l *log) cut(p data.Position) {
+func (l *log) cut(p update.Position) {
 	if p < l.base {
 		panic("replica: the log does not reach back so far")
 	}
@@ -86,7 +86,7 @@ func (l *log) cut(p data.Position) {
 			end = b.ends[keep-1]
 		}
 		l.bytes -= len(b.buf) - int(end)
-		l.length = b.first + data.Position(keep)
+		l.length = b.first + update.Position(keep)
 		if keep == 0 {
 			l.blocks = l.blocks[:len(l.blocks)-1]
 			continue
@@ -97,9 +97,9 @@ func (l *log) cut(p data.Position) {
 }
 
 // drop forgets the entries before position p.
-func (l *log) drop(p data.Position) {
+func (l *log) drop(p update.Position) {
 	k := 0
-	for k < len(l.blocks) && l.blocks[k].first+data.Position(len(l.blocks[k].ends)) <= p {
+	for k < len(l.blocks) && l.blocks[k].first+update.Position(len(l.blocks[k].ends)) <= p {
 		l.bytes -= len(l.blocks[k].buf)
 		k++
 	}

@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -15,7 +16,7 @@ import (
 func (r *ringOf) alone(name string, id uint64, used bool) *Machine {
 	m := New(Config{Me: name, ID: id, Voters: []string{name}}, nil)
 	r.form(m)
-	for _, u := range [][]byte{data.AppendLimit(nil, 1<<20), data.AppendRegister(nil, 7), data.AppendKeepalive(nil, 1, 2)} {
+	for _, u := range [][]byte{update.AppendLimit(nil, 1<<20), update.AppendRegister(nil, 7), update.AppendKeepalive(nil, 1, 2)} {
 		r.order(m, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, u)}}})
 	}
 	if used {
@@ -239,7 +240,7 @@ func (w *world) reload(d int) {
 // data. Older data of several voters that are all present is no contest: it must go on.
 // Newer data on a damaged disk counts like older data.
 func (w *world) isContested(set uint8, newest *logSummary) (contested bool) {
-	sound := map[data.Epoch][]Voter{}
+	sound := map[update.Epoch][]Voter{}
 	var older []*logSummary
 	for d := range w.daemons {
 		m := w.daemons[d].replica

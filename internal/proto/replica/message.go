@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/binfmt"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // Op is the first byte of the payload of ordered messages between replicas. Other layers have other first bytes.
@@ -84,26 +85,26 @@ const (
 type message struct {
 	kind       kind
 	ring       evs.RingID
-	entry      []byte        // update, list
-	logSummary               // state
-	diskError  DiskError     // hold
-	through    data.Position // hold
-	at         time.Duration // tick: when it was sent, on the clock of its sender
-	lease      time.Duration // tick: the length that it asks for
-	open       bool          // notice
-	readID     uint64        // read index: its id
-	from       data.Position // want, copy, snapshot: its position
-	to         string        // want: the donor; copy, snapshot: the receiver; recover: the daemon whose log continues
-	entries    []byte        // copy, snapshot: its bytes
+	entry      []byte          // update, list
+	logSummary                 // state
+	diskError  DiskError       // hold
+	through    update.Position // hold
+	at         time.Duration   // tick: when it was sent, on the clock of its sender
+	lease      time.Duration   // tick: the length that it asks for
+	open       bool            // notice
+	readID     uint64          // read index: its id
+	from       update.Position // want, copy, snapshot: its position
+	to         string          // want: the donor; copy, snapshot: the receiver; recover: the daemon whose log continues
+	entries    []byte          // copy, snapshot: its bytes
 
-	snapshot data.Position // want: position of the snapshot that the sender has in part
-	offset   uint64        // want, snapshot: bytes of the snapshot before this part
-	size     uint64        // snapshot: bytes of the whole snapshot
+	snapshot update.Position // want: position of the snapshot that the sender has in part
+	offset   uint64          // want, snapshot: bytes of the snapshot before this part
+	size     uint64          // snapshot: bytes of the whole snapshot
 
-	until    data.Position // fetch: the end of the entries that the sender lacks
-	parts    int           // want, fetch: how many the donor should send
-	checksum uint32        // fetch: of the bytes before offset
-	verify   bool          // fetch: these bytes may be from another donor
+	until    update.Position // fetch: the end of the entries that the sender lacks
+	parts    int             // want, fetch: how many the donor should send
+	checksum uint32          // fetch: of the bytes before offset
+	verify   bool            // fetch: these bytes may be from another donor
 }
 
 // logSummary describes the log of a replica.
@@ -111,25 +112,25 @@ type logSummary struct {
 	id       uint64 // the sender's Config.ID
 	daemons  uint64 // number of members that its configuration names
 	votes    bool
-	clock    uint64        // wall clock of the sender, in microseconds
-	epoch    data.Epoch    // zero: there is no data
-	lastTerm evs.RingID    // the newest term whose order it holds
-	length   data.Position // length of the sender's log
-	wait     time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
-	list     List          // the newest list of voters in it
+	clock    uint64          // wall clock of the sender, in microseconds
+	epoch    update.Epoch    // zero: there is no data
+	lastTerm evs.RingID      // the newest term whose order it holds
+	length   update.Position // length of the sender's log
+	wait     time.Duration   // for so long, a daemon that is absent may have a lease; microseconds in the message
+	list     List            // the newest list of voters in it
 
 	// Only a checked state has these fields. In other states, the lineage is unknown, and the length decides blank.
 	health    Health
 	blank     bool // see content.isBlank
-	committed data.Position
+	committed update.Position
 	lineage   Lineage
 	previous  List // see Machine.previous
 
 	// Only a full state has these fields. In other states, a log that is not blank counts as used to its end.
-	usedThrough data.Position // see content.usedThrough
-	stray       bool          // see Machine.isStray
-	boundTo     data.Epoch    // see Machine
-	base        data.Position // position of the snapshot
+	usedThrough update.Position // see content.usedThrough
+	stray       bool            // see Machine.isStray
+	boundTo     update.Epoch    // see Machine
+	base        update.Position // position of the snapshot
 
 	// Only a dated state has these fields.
 	Protection
@@ -143,10 +144,12 @@ type logSummary struct {
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
-func (e *logSummary) family() data.Epoch { return cmp.Or(e.lineage.family, e.epoch) }
+func (e *logSummary) family() update.Epoch { return cmp.Or(e.lineage.family, e.epoch) }
 
 // epochAfter is the least epoch that may follow this log. Registrations and tokens come from the epoch plus a position.
-func (e *logSummary) epochAfter() data.Epoch { return data.Epoch(e.epoch.Plus(uint64(e.length)) + 1) }
+func (e *logSummary) epochAfter() update.Epoch {
+	return update.Epoch(e.epoch.Plus(uint64(e.length)) + 1)
+}
 
 // unchecked returns e for replicas that know no damaged disks. They must not count a damaged replica, and must not let
 // new data begin beside it. So it poses as a replica without a vote that has updates.
@@ -159,8 +162,8 @@ func (e *logSummary) unchecked() *logSummary {
 
 // List is a list of voters.
 type List struct {
-	Since  data.Position // it counts after this position; in an entry: the position of the list that it replaces
-	Voters []Voter       // sorted by name
+	Since  update.Position // it counts after this position; in an entry: the position of the list that it replaces
+	Voters []Voter         // sorted by name
 }
 
 // Voter is a daemon that votes. A later daemon with the same name does not count as this voter.
@@ -271,7 +274,7 @@ func flag(set bool) byte {
 	return 0
 }
 
-func appendHold(b []byte, ring evs.RingID, t DiskError, through data.Position) []byte {
+func appendHold(b []byte, ring evs.RingID, t DiskError, through update.Position) []byte {
 	return binary.BigEndian.AppendUint64(append(appendHead(b, kindHold, ring), byte(t)), uint64(through))
 }
 
@@ -282,28 +285,28 @@ func appendTick(ring evs.RingID, at, lease time.Duration) []byte {
 	return binary.BigEndian.AppendUint64(appendHead(nil, kindTick, ring), uint64(at))
 }
 
-func appendRecover(b []byte, ring evs.RingID, epoch data.Epoch, from string, l List) []byte {
+func appendRecover(b []byte, ring evs.RingID, epoch update.Epoch, from string, l List) []byte {
 	b = binary.BigEndian.AppendUint64(appendHead(b, kindRecover, ring), uint64(epoch))
 	return l.Append(binfmt.AppendName(b, from))
 }
 
 // appendBegin appends the entry with which data begins.
-func appendBegin(b []byte, epoch data.Epoch, l List) []byte {
+func appendBegin(b []byte, epoch update.Epoch, l List) []byte {
 	return l.Append(binary.BigEndian.AppendUint64(append(b, byte(kindBegin)), uint64(epoch)))
 }
 
 // appendTerm appends the entry with which a term begins.
-func appendTerm(b []byte, clock uint64, family data.Epoch, ring evs.RingID) []byte {
+func appendTerm(b []byte, clock uint64, family update.Epoch, ring evs.RingID) []byte {
 	b = binary.BigEndian.AppendUint64(append(b, byte(kindTerm)), clock)
 	return appendRing(binary.BigEndian.AppendUint64(b, uint64(family)), ring)
 }
 
-func parseTerm(entry []byte) (clock uint64, family data.Epoch) {
+func parseTerm(entry []byte) (clock uint64, family update.Epoch) {
 	r := newReader(entry[1:])
-	return r.Uint64(), data.Epoch(r.Uint64())
+	return r.Uint64(), update.Epoch(r.Uint64())
 }
 
-func appendTransfer(b []byte, k kind, ring evs.RingID, from data.Position, to string) []byte {
+func appendTransfer(b []byte, k kind, ring evs.RingID, from update.Position, to string) []byte {
 	return binfmt.AppendName(binary.BigEndian.AppendUint64(appendHead(b, k, ring), uint64(from)), to)
 }
 
@@ -329,25 +332,30 @@ func parse(b []byte) (m message, err error) {
 	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State:
 		isDated := m.kind == kindDatedState || m.kind == kindLevel1State
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
-		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), data.Epoch(r.Uint64()), r.ring(), data.Position(r.Uint64())
+		m.clock = r.Uint64()
+		m.epoch = update.Epoch(r.Uint64())
+		m.lastTerm = r.ring()
+		m.length = update.Position(r.Uint64())
 		m.wait = r.wait()
 		m.list, m.blank, m.lineage.from = r.list(), m.length <= 1, m.length
 		if m.kind != kindState {
-			m.health, m.blank, m.committed = min(Health(r.Byte()), Damaged), r.Byte() == 1, data.Position(r.Uint64())
+			m.health = min(Health(r.Byte()), Damaged)
+			m.blank = r.Byte() == 1
+			m.committed = update.Position(r.Uint64())
 			m.lineage = readLineage(&r.Reader)
 			m.previous = r.list()
 		}
 		if m.kind == kindFullState || isDated {
-			m.usedThrough = data.Position(r.Uint64())
+			m.usedThrough = update.Position(r.Uint64())
 			m.stray = r.Byte() == 1
-			m.boundTo = data.Epoch(r.Uint64())
-			m.base = data.Position(r.Uint64())
+			m.boundTo = update.Epoch(r.Uint64())
+			m.base = update.Position(r.Uint64())
 		} else if !m.blank {
 			m.usedThrough = m.length
 		}
 		if isDated {
 			m.UsedAt = r.Uint64()
-			m.Resisted = data.Epoch(r.Uint64())
+			m.Resisted = update.Epoch(r.Uint64())
 			m.newCluster = r.Byte() == 1
 			m.capacity = int64(min(r.Uint64(), uint64(data.MaxDefaultBytes)))
 		}
@@ -372,25 +380,33 @@ func parse(b []byte) (m message, err error) {
 	case kindReadIndex:
 		m.readID = r.Uint64()
 	case kindHold:
-		m.diskError, m.through = min(DiskError(r.Byte()), diskErrors-1), data.Position(r.Uint64())
+		m.diskError, m.through = min(DiskError(r.Byte()), diskErrors-1), update.Position(r.Uint64())
 	case kindWant, kindFetch:
-		m.from, m.to, m.snapshot, m.offset = data.Position(r.Uint64()), r.name(), data.Position(r.Uint64()), r.Uint64()
+		m.from = update.Position(r.Uint64())
+		m.to = r.name()
+		m.snapshot = update.Position(r.Uint64())
+		m.offset = r.Uint64()
 		m.parts = 1
 		if m.kind == kindFetch {
-			m.until = data.Position(r.Uint64())
+			m.until = update.Position(r.Uint64())
 			m.parts = min(int(r.Byte()), maxBatch)
 			m.verify = r.Byte() == 1
 			m.checksum = r.Uint32()
 		}
 	case kindSnapshot:
-		m.from, m.to, m.size, m.offset = data.Position(r.Uint64()), r.name(), r.Uint64(), r.Uint64()
+		m.from = update.Position(r.Uint64())
+		m.to = r.name()
+		m.size = r.Uint64()
+		m.offset = r.Uint64()
 		m.list = r.list()
 		m.entries, r.Rest = r.Rest, nil
 	case kindCopy:
-		m.from, m.to = data.Position(r.Uint64()), r.name()
+		m.from, m.to = update.Position(r.Uint64()), r.name()
 		m.entries, r.Rest = r.Rest, nil
 	case kindRecover:
-		m.epoch, m.to, m.list = data.Epoch(r.Uint64()), r.name(), r.list()
+		m.epoch = update.Epoch(r.Uint64())
+		m.to = r.name()
+		m.list = r.list()
 	case kindUpdate, kindShared, kindList, kindBegin, kindTerm, kinds:
 	}
 	if !r.Done() {
@@ -400,11 +416,11 @@ func parse(b []byte) (m message, err error) {
 }
 
 // parseList reads an entry that may have a list of voters. data is zero unless data begins with it.
-func parseList(entry []byte) (l List, epoch data.Epoch, ok bool) {
+func parseList(entry []byte) (l List, epoch update.Epoch, ok bool) {
 	r := newReader(entry[1:])
 	switch k := kind(entry[0]); {
 	case k == kindBegin:
-		epoch = data.Epoch(r.Uint64())
+		epoch = update.Epoch(r.Uint64())
 	case k != kindList || len(r.Rest) == 0:
 		return l, 0, false
 	}
@@ -435,7 +451,7 @@ func (r *reader) absentLeases() (list []absentLease) {
 }
 
 func (r *reader) list() List {
-	l := List{Since: data.Position(r.Uint64())}
+	l := List{Since: update.Position(r.Uint64())}
 	n := int(r.Byte())
 	if n > MaxVoters {
 		r.Short = true

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // An operator lets new data begin with the log of any daemon, or without updates, when a majority of the voters is
@@ -22,21 +22,21 @@ import (
 
 type operator struct {
 	recoveries int
-	chosen     map[data.Epoch]*copyOf    // by the epoch that begins with it; nil: empty
-	copies     map[evs.RingID][]*copyOf  // what each daemon had when it read a configuration
-	known      map[evs.RingID]data.Epoch // the newest data of an operator's choice among these
-	commits    map[evs.RingID]data.Epoch // the data whose updates a configuration commits
+	chosen     map[update.Epoch]*copyOf    // by the epoch that begins with it; nil: empty
+	copies     map[evs.RingID][]*copyOf    // what each daemon had when it read a configuration
+	known      map[evs.RingID]update.Epoch // the newest data of an operator's choice among these
+	commits    map[evs.RingID]update.Epoch // the data whose updates a configuration commits
 }
 
 // copyOf is the data of a daemon.
 type copyOf struct {
-	epoch data.Epoch
+	epoch update.Epoch
 	order [][]byte
 	stray bool // it has begun with one voter, and the file has others
 }
 
 func newOperator() operator {
-	return operator{0, map[data.Epoch]*copyOf{}, map[evs.RingID][]*copyOf{}, map[evs.RingID]data.Epoch{}, map[evs.RingID]data.Epoch{}}
+	return operator{0, map[update.Epoch]*copyOf{}, map[evs.RingID][]*copyOf{}, map[evs.RingID]update.Epoch{}, map[evs.RingID]update.Epoch{}}
 }
 
 // knows stores the data of a daemon at the moment when it reads a configuration.
@@ -87,7 +87,7 @@ func (w *world) judgeReplaced(m *Machine) {
 			continue
 		}
 		for p, e := range c.order {
-			used := kind(e[0]) == kindUpdate && !data.IsUpkeep(e[1:])
+			used := kind(e[0]) == kindUpdate && !update.IsUpkeep(e[1:])
 			if used && (p >= len(order) || string(order[p]) != string(e)) {
 				w.fail("REPLACED: daemon %s gives up an update of data %d for data %d", w.names[d], c.epoch, m.epoch)
 			}
@@ -97,7 +97,7 @@ func (w *world) judgeReplaced(m *Machine) {
 
 // hasRivals reports whether some daemons have several data, and decide by precedence.
 func (w *world) hasRivals(set uint8) bool {
-	epochs := map[data.Epoch]bool{}
+	epochs := map[update.Epoch]bool{}
 	for d := range w.daemons {
 		m := w.daemons[d].replica
 		if set&(1<<d) != 0 && m.votes {
@@ -152,7 +152,7 @@ func (w *world) settleStranded(c *conf) {
 
 // inherit starts the data that an operator has chosen. The updates in the copy of the chosen daemon count as committed.
 // It is false for data that begins by itself.
-func (w *world) inherit(next data.Epoch) bool {
+func (w *world) inherit(next update.Epoch) bool {
 	from, ok := w.chosen[next]
 	if !ok {
 		return false
@@ -169,7 +169,7 @@ func (w *world) inherit(next data.Epoch) bool {
 	}
 	j.sums = slices.Clone(old.sums[:same])
 	for o, p := range old.effects {
-		if p < data.Position(same) {
+		if p < update.Position(same) {
 			j.effects[o] = p
 		}
 	}
@@ -201,9 +201,9 @@ func (w *world) recover(d int) {
 	if m.Recover(name, w.confs<<16, &fx) != nil {
 		return
 	}
-	w.chosen[data.Epoch(w.confs<<16|1)] = nil
+	w.chosen[update.Epoch(w.confs<<16|1)] = nil
 	if name != "" {
-		w.chosen[data.Epoch(w.confs<<16|1)] = w.copies[m.ring][from]
+		w.chosen[update.Epoch(w.confs<<16|1)] = w.copies[m.ring][from]
 	}
 	w.logf("an operator lets data %d begin with the log of %q, at daemon %s", w.confs<<16|1, name, w.names[d])
 	w.propose(d, &fx)

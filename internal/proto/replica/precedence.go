@@ -5,7 +5,7 @@ package replica
 import (
 	"slices"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Members can bring data of several families. With evs.FeatureDataRecovery, a family goes on if it has a majority of
@@ -27,15 +27,15 @@ import (
 type dataSet struct {
 	logs   []*stateOf  // the greatest is first
 	best   *logSummary // the log to continue; nil: the family has no majority
-	family data.Epoch
+	family update.Epoch
 	used   bool // see stateOf.mayBeUsed
 
 	single    bool // it has only ever had one voter, and no operator has chosen it. Needs evs.Level1
 	aside     bool // it is single, and its voter has recorded that it is set aside
 	lacksFile bool // a daemon with this data has no file. Needs evs.Level1
 
-	dated    bool       // the states have their Protection
-	resisted data.Epoch // the newest Protection.Resisted of all members
+	dated    bool         // the states have their Protection
+	resisted update.Epoch // the newest Protection.Resisted of all members
 }
 
 // clockMargin is by how much an update must precede a choice, in microseconds. It covers errors of the clocks.
@@ -89,7 +89,7 @@ func (m *Machine) noteResistance(sets []*dataSet) {
 }
 
 // newestResisted returns the greatest Protection.Resisted of the members.
-func (m *Machine) newestResisted() (newest data.Epoch) {
+func (m *Machine) newestResisted() (newest update.Epoch) {
 	for i := range m.states {
 		newest = max(newest, m.states[i].Resisted)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -37,7 +38,7 @@ type meeting struct {
 	daemons  []*Machine
 	shelved  []*DurableState // the other disk of each daemon
 	voters   []string        // of the file
-	families map[data.Epoch]history
+	families map[update.Epoch]history
 	puts     int
 	counts   map[string]int
 	aside    map[holder]bool // by daemon, with the family in place of the position
@@ -51,7 +52,7 @@ type history struct {
 
 // holding is the data of a daemon before a configuration.
 type holding struct {
-	epoch data.Epoch // of its family
+	epoch update.Epoch // of its family
 	puts  []string
 	list  List
 	id    uint64
@@ -61,7 +62,7 @@ type holding struct {
 
 const putMark = "put-"
 
-func familyOf(m *Machine) data.Epoch { return m.logSummary().family() }
+func familyOf(m *Machine) update.Epoch { return m.logSummary().family() }
 
 func putsOf(m *Machine) (puts []string) {
 	if m.snapshot != nil {
@@ -77,7 +78,7 @@ func putsOf(m *Machine) (puts []string) {
 }
 
 func newMeeting(t *testing.T, seed uint64, counts map[string]int) *meeting {
-	w := &meeting{t: t, rnd: rand.New(rand.NewPCG(seed, 19)), families: map[data.Epoch]history{}, counts: counts}
+	w := &meeting{t: t, rnd: rand.New(rand.NewPCG(seed, 19)), families: map[update.Epoch]history{}, counts: counts}
 	w.ring = &ringOf{t: t, checks: true, rules3: true, clock: func() uint64 { return w.rnd.Uint64N(1 << 40) }}
 	w.ring.rules4 = seed%2 == 0
 	w.ring.level1 = seed%4 == 0
@@ -191,7 +192,7 @@ func (w *meeting) judgeAside(members []*Machine, before []holding,
 	marks []Mark) (in []*Machine, had []holding, at []Mark) {
 	for i, m := range members {
 		h := before[i]
-		key := holder{Voter{m.cfg.Me, h.id}, data.Position(h.epoch)}
+		key := holder{Voter{m.cfg.Me, h.id}, update.Position(h.epoch)}
 		isOnlyVoter := m.voters().isFirstSingle() && m.voters().hasName(m.cfg.Me)
 		followsOwnVoters := familyOf(m) == h.epoch && !isOnlyVoter
 		switch {
@@ -226,7 +227,7 @@ func (w *meeting) skipCheckpoints(members []*Machine) {
 }
 
 // hasMajority reports whether most voters of a family have brought it.
-func hasMajority(epoch data.Epoch, all []holding) bool {
+func hasMajority(epoch update.Epoch, all []holding) bool {
 	return !slices.ContainsFunc(all, func(h holding) bool {
 		brought := func(v Voter) bool {
 			return slices.ContainsFunc(all, func(o holding) bool { return o.epoch == epoch && o.id == v.ID })
@@ -429,8 +430,8 @@ func TestUnusedMajorityWaitsForUsedData(t *testing.T) {
 	epoch := a.Epoch()
 	empty := []*Machine{replicaOf("a", 4), replicaOf("b", 5), replicaOf("c", 6)}
 	r.form(empty...)
-	port := data.Port{Name: "a", URL: "http://a:2379"}
-	for _, update := range [][]byte{port.Append(nil), data.AppendLimit(nil, 1<<20), data.AppendRegister(nil, 7)} {
+	port := update.Port{Name: "a", URL: "http://a:2379"}
+	for _, update := range [][]byte{port.Append(nil), update.AppendLimit(nil, 1<<20), update.AppendRegister(nil, 7)} {
 		r.order(empty[0], &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, update)}}})
 	}
 	r.form(a, empty[1], empty[2])

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/rtt"
+	"evensong/internal/proto/update"
 )
 
 // A read must see each update that has ended before it began. Such an update was Safe, so this daemon has received it,
@@ -22,8 +22,8 @@ import (
 
 // ReadIndexResult says which entries a read must see. They may not be committed yet.
 type ReadIndexResult struct {
-	ID       uint64        // of the call of ReadIndex
-	Position data.Position // the read must see all entries before it
+	ID       uint64          // of the call of ReadIndex
+	Position update.Position // the read must see all entries before it
 }
 
 const (
@@ -222,11 +222,11 @@ func (m *Machine) takeReadIndex(from string, id uint64, fx *Effects) {
 // committedAnywhere bounds the position that any replica had committed before the present message was sent. Ordered
 // holds come before that message. Direct holds can be missing here, except those of a voter with a disk error: it
 // repeats its hold before it reports the error.
-func (m *Machine) committedAnywhere() data.Position {
+func (m *Machine) committedAnywhere() update.Position {
 	if !m.directHolds {
 		return m.committed
 	}
-	possible := func(h holder) data.Position {
+	possible := func(h holder) update.Position {
 		if m.isFailing(h.Name) {
 			return h.through
 		}

@@ -8,8 +8,8 @@ import (
 	"hash/crc32"
 	"slices"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // When a majority of the voters has lost its durable state, or is gone forever, no replica can know which updates were
@@ -21,7 +21,7 @@ import (
 // that an operator has chosen it. precedence.go decides between the two.
 
 // bootstrapEpoch is the least epoch from n on for data that begins by itself.
-func bootstrapEpoch(n data.Epoch) data.Epoch { return n + n&1 }
+func bootstrapEpoch(n update.Epoch) update.Epoch { return n + n&1 }
 
 // Errors of Recover.
 var (
@@ -86,15 +86,15 @@ const epochSpread = 1_000_000
 //
 // In another partition, a recovery or a conflict may take the least epoch after the same log. Two families with one
 // epoch would pass for one. An offset from the clock and the ring makes such a collision unlikely.
-func (m *Machine) recoveryEpoch(clock uint64) data.Epoch {
+func (m *Machine) recoveryEpoch(clock uint64) update.Epoch {
 	least := m.newestResisted() + 1 // this choice ends those conflicts
 	for i := range m.states {
 		least = max(least, m.states[i].epochAfter())
 	}
-	epoch := data.Epoch(clock)
+	epoch := update.Epoch(clock)
 	if epoch < least {
 		offset := crc32.ChecksumIEEE(appendTerm(nil, clock, least, m.ring)) % epochSpread
-		epoch = least + data.Epoch(offset)
+		epoch = least + update.Epoch(offset)
 	}
 	return epoch | 1
 }
@@ -141,7 +141,7 @@ func (m *Machine) BeganWithoutVoters() bool {
 
 // missesVoter reports whether a voter may be absent from an epoch that begins with a log. An empty recovery does not
 // know the earlier voters, so any named daemon may have been one. With Config.Join, none is named.
-func (m *Machine) missesVoter(from logSummary, epoch data.Epoch) bool {
+func (m *Machine) missesVoter(from logSummary, epoch update.Epoch) bool {
 	isEmptyRecovery := epoch.IsRecovered() && from.length == 0
 	if isEmptyRecovery && (m.cfg.Join || m.missesDaemon()) {
 		return true
@@ -166,9 +166,9 @@ func (m *Machine) missesDaemon() bool {
 // Copy describes a daemon's copy of the data.
 type Copy struct {
 	Name    string
-	Epoch   data.Epoch // when the data began, in microseconds; zero: the daemon has none
-	Updates uint64     // length of its log
-	Newest  bool       // no other copy is newer
+	Epoch   update.Epoch // when the data began, in microseconds; zero: the daemon has none
+	Updates uint64       // length of its log
+	Newest  bool         // no other copy is newer
 	Health  Health
 
 	Blank     bool // no user has changed the data

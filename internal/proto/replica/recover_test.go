@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // ringOf orders the messages of some replicas, and delivers each to all.
@@ -100,7 +100,7 @@ func replicaOf(name string, id uint64) *Machine {
 func started(t *testing.T, want uint64, all ...*Machine) {
 	t.Helper()
 	for _, m := range all {
-		if m.State() != StateStarted || m.Committed() != data.Position(want) {
+		if m.State() != StateStarted || m.Committed() != update.Position(want) {
 			t.Errorf("%s is %v with %d entries committed, want %d", m.cfg.Me, m.State(), m.Committed(), want)
 		}
 	}
@@ -140,8 +140,8 @@ func TestRecover(t *testing.T) {
 	r.order(d, &fx)
 	started(t, 3, c, d) // with the entry that begins the data
 	r.update(c)
-	begins := func(p data.Position, name data.Epoch) bool {
-		return bytes.Equal(c.Update(p), data.AppendBegin(nil, name))
+	begins := func(p update.Position, name update.Epoch) bool {
+		return bytes.Equal(c.Update(p), update.AppendBegin(nil, name))
 	}
 	if c.Epoch() != 5001 || !begins(2, 5001) || !begins(0, 1000) || string(c.Update(1)) != "x" {
 		t.Errorf("the data is %d", c.Epoch())
@@ -324,14 +324,14 @@ func TestRulesBesideAbsentVoter(t *testing.T) {
 	}
 	r.order(a, &fx)
 	got := a.Update(1)
-	if !bytes.Equal(got, data.AppendRules(nil, 2)) {
+	if !bytes.Equal(got, update.AppendRules(nil, 2)) {
 		t.Errorf("without c, the data begins with %x", got)
 	}
 
 	a = replicaOf("a", 1)
 	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
 	got = a.Update(1)
-	if !bytes.Equal(got, data.AppendRules(nil, 3)) {
+	if !bytes.Equal(got, update.AppendRules(nil, 3)) {
 		t.Errorf("with all voters, the data begins with %x", got)
 	}
 }

@@ -43,9 +43,9 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/rtt"
+	"evensong/internal/proto/update"
 )
 
 // Config configures a replica.
@@ -76,37 +76,37 @@ type Machine struct {
 	state State
 
 	// These fields last from one configuration to the next; see DurableState.
-	votes    bool       // the replica has a log
-	health   Health     // health of the durable state that was read from disk; Sound after adopting a log
-	epoch    data.Epoch // identifies the data
-	lastTerm evs.RingID // the newest term whose updates the log has
+	votes    bool         // the replica has a log
+	health   Health       // health of the durable state that was read from disk; Sound after adopting a log
+	epoch    update.Epoch // identifies the data
+	lastTerm evs.RingID   // the newest term whose updates the log has
 	use      lastUse
-	resisted data.Epoch // see Protection
-	aside    bool       // see Protection
+	resisted update.Epoch // see Protection
+	aside    bool         // see Protection
 	content
 
 	attempt // state of the present configuration
 	leases  // read leases of other daemons
 	losses  // lost updates that the disk must record
 
-	download download   // of the log that this replica lacks
-	boundTo  data.Epoch // an operator has chosen this data here, and the replica has not adopted it yet; zero: none
-	accepted data.Epoch // the replica may adopt a log of this family, without the checks of mustAbstain; zero: none
+	download download     // of the log that this replica lacks
+	boundTo  update.Epoch // an operator has chosen this data here, and the replica has not adopted it yet; zero: none
+	accepted update.Epoch // the replica may adopt a log of this family, without the checks of mustAbstain; zero: none
 
-	begun     data.Epoch // the last epoch that this daemon has seen begin
-	isPartial bool       // a voter may have been absent then
+	begun     update.Epoch // the last epoch that this daemon has seen begin
+	isPartial bool         // a voter may have been absent then
 
 	peers Peers // see SetPeers
 	donorState
 
-	version    uint64        // counts replacements of the log
-	committed  data.Position // entries before this position are committed
-	now        time.Duration // time of the last input that has one
-	retransmit time.Duration // see SetRetransmit
-	capacity   int64         // see SetCapacity
-	diskError  DiskError     // the present error of this daemon's disk
-	lowSpace   bool          // the disk is low on space
-	notice     bool          // the owner has a notice of lost data that no operator has acknowledged
+	version    uint64          // counts replacements of the log
+	committed  update.Position // entries before this position are committed
+	now        time.Duration   // time of the last input that has one
+	retransmit time.Duration   // see SetRetransmit
+	capacity   int64           // see SetCapacity
+	diskError  DiskError       // the present error of this daemon's disk
+	lowSpace   bool            // the disk is low on space
+	notice     bool            // the owner has a notice of lost data that no operator has acknowledged
 
 	distance  Distance
 	tickTimes rtt.Estimator // from the sending of a tick to its delivery
@@ -165,17 +165,17 @@ func New(cfg Config, durable *DurableState) *Machine {
 
 // DurableState is the state that a replica needs to vote again after a restart.
 type DurableState struct {
-	Epoch     data.Epoch    // identifies the data
-	LastTerm  evs.RingID    // newest term whose order the log has
-	Committed data.Position // entries before this position are committed
-	Health    Health        // the owner sets it after it has read the disk
+	Epoch     update.Epoch    // identifies the data
+	LastTerm  evs.RingID      // newest term whose order the log has
+	Committed update.Position // entries before this position are committed
+	Health    Health          // the owner sets it after it has read the disk
 	Protection
 	content
 }
 
 // DurableState returns the state to write, or nil if the replica has no log. The owner of a durable replica writes it,
 // and then calls HandleWritten with the same version and length.
-func (m *Machine) DurableState() (durable *DurableState, version uint64, length data.Position) {
+func (m *Machine) DurableState() (durable *DurableState, version uint64, length update.Position) {
 	if !m.votes {
 		return nil, m.version, m.log.length
 	}
@@ -183,12 +183,12 @@ func (m *Machine) DurableState() (durable *DurableState, version uint64, length 
 }
 
 // AppendUpdate appends the payload of a message that carries an update. It must be sent as a Safe message.
-func AppendUpdate(b, update []byte) []byte {
+func AppendUpdate(b, encoded []byte) []byte {
 	k := kindUpdate
-	if data.IsShared(update) {
+	if update.IsShared(encoded) {
 		k = kindShared
 	}
-	return append(append(b, Op, byte(k)), update...)
+	return append(append(b, Op, byte(k)), encoded...)
 }
 
 // HandleConfiguration begins a regular configuration. clock is the wall clock in microseconds. It distinguishes new
@@ -387,7 +387,7 @@ func (m *Machine) takeEntry(p *message) {
 
 // HandleWritten reports that the owner has written the durable state of this version to disk, with all entries before a
 // position.
-func (m *Machine) HandleWritten(now time.Duration, version uint64, length data.Position, fx *Effects) {
+func (m *Machine) HandleWritten(now time.Duration, version uint64, length update.Position, fx *Effects) {
 	m.now = now
 	failed := m.diskError != NoDiskError
 	m.diskError = NoDiskError
@@ -412,7 +412,7 @@ func (m *Machine) commit() {
 }
 
 // Epoch returns the epoch of the data; zero if this replica knows of no committed entry.
-func (m *Machine) Epoch() data.Epoch {
+func (m *Machine) Epoch() update.Epoch {
 	if m.committed == 0 {
 		return 0
 	}
@@ -420,27 +420,27 @@ func (m *Machine) Epoch() data.Epoch {
 }
 
 // EpochStart is the position after the entry that has changed the epoch; zero: the log has none.
-func (m *Machine) EpochStart() data.Position { return m.epochStart }
+func (m *Machine) EpochStart() update.Position { return m.epochStart }
 
 // TermStart is the position after the last entry that may change the epoch for programs, or skip versions.
-func (m *Machine) TermStart() data.Position { return m.lineage.end() }
+func (m *Machine) TermStart() update.Position { return m.lineage.end() }
 
 // Committed is the position after the last committed entry.
-func (m *Machine) Committed() data.Position { return m.committed }
+func (m *Machine) Committed() update.Position { return m.committed }
 
 // Len is the position after the last entry.
-func (m *Machine) Len() data.Position { return m.log.length }
+func (m *Machine) Len() update.Position { return m.log.length }
 
 // Entry is the update at a position. ok is false if the entry there is something else. The bytes stay valid, and must
 // not be changed.
-func (m *Machine) Entry(p data.Position) (update []byte, ok bool) {
+func (m *Machine) Entry(p update.Position) (update []byte, ok bool) {
 	e := m.log.at(p)
 	return e[1:], kind(e[0]) == kindUpdate
 }
 
 // Update returns the update that package data applies for the entry at a position; nil: there is none. The bytes stay
 // valid, and must not be changed.
-func (m *Machine) Update(p data.Position) []byte { return updateOf(m.log.at(p)) }
+func (m *Machine) Update(p update.Position) []byte { return updateOf(m.log.at(p)) }
 
 // updateOf returns the update that package data applies for an entry; nil: there is none.
 func updateOf(e []byte) []byte {
@@ -449,10 +449,10 @@ func updateOf(e []byte) []byte {
 		return e[1:]
 	case kindBegin:
 		_, epoch, _ := parseList(e)
-		return data.AppendBegin(nil, epoch)
+		return update.AppendBegin(nil, epoch)
 	case kindTerm:
 		clock, _ := parseTerm(e)
-		return data.AppendRaise(nil, clock)
+		return update.AppendRaise(nil, clock)
 	default:
 		return nil
 	}

@@ -5,7 +5,7 @@ package replica
 import (
 	"iter"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // One message can carry several operations of a client: see data.Join. Each becomes an entry of its own. So the log,
@@ -33,16 +33,16 @@ func (m *Machine) receiveShared(update []byte) {
 
 // sharedEntries yields the entries that a shared update makes. Each is valid until the next. A malformed update makes
 // none.
-func (m *Machine) sharedEntries(update []byte) iter.Seq[[]byte] {
+func (m *Machine) sharedEntries(encoded []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if !m.Shares() {
 			// The message has waited for the token since an earlier configuration. Older members drop it, so all must.
 			// Its client retransmits the operations.
 			return
 		}
-		if i, err := data.Inspect(update); err == nil && i.Shared > 0 {
+		if i, err := update.Inspect(encoded); err == nil && i.Shared > 0 {
 			m.splitBuffer[0] = byte(kindUpdate)
-			data.Split(m.splitBuffer[:1], update)(yield)
+			update.Split(m.splitBuffer[:1], encoded)(yield)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"math"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Snapshots keep the log short. The owner applies committed entries, and replaces them by a snapshot of the result.
@@ -18,15 +18,15 @@ const MaxSnapshotBytes = math.MaxInt / 2
 
 // Snapshot takes the place of the entries before a position.
 type Snapshot struct {
-	At     data.Position // the position
-	List   List          // the voters there
-	State  [][]byte      // opaque, in pieces; they never change
-	Length int           // of State
+	At     update.Position // the position
+	List   List            // the voters there
+	State  [][]byte        // opaque, in pieces; they never change
+	Length int             // of State
 
 	Lineage Lineage // of the entries that the snapshot replaces
 }
 
-func newSnapshot(at data.Position, l List, lineage Lineage, state [][]byte) *Snapshot {
+func newSnapshot(at update.Position, l List, lineage Lineage, state [][]byte) *Snapshot {
 	s := &Snapshot{At: at, List: l, Lineage: lineage, State: state}
 	for _, b := range state {
 		s.Length += len(b)
@@ -69,7 +69,7 @@ func (m *Machine) Bytes() int { return m.log.bytes }
 func (m *Machine) Uncommitted() (bytes int) {
 	for i := len(m.log.blocks) - 1; i >= 0; i-- {
 		b := &m.log.blocks[i]
-		if b.first+data.Position(len(b.ends)) <= m.committed {
+		if b.first+update.Position(len(b.ends)) <= m.committed {
 			break
 		}
 		bytes += len(b.buf)
@@ -80,7 +80,7 @@ func (m *Machine) Uncommitted() (bytes int) {
 // Compact replaces the entries before a position by a snapshot. They must be committed. data identifies the data of the
 // snapshot: new data may have begun meanwhile. At the position of the present snapshot, state has the same bytes, and
 // shares memory with the owner. While KeepsSnapshot is true, the replica ignores all snapshots but the checkpoint.
-func (m *Machine) Compact(epoch data.Epoch, at data.Position, state [][]byte) {
+func (m *Machine) Compact(epoch update.Epoch, at update.Position, state [][]byte) {
 	if epoch != m.epoch || at < m.base() || at == 0 {
 		return
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // A configuration becomes a term in three steps. Each replica sends its state. When all have done so, and a majority
@@ -28,12 +28,12 @@ type attempt struct {
 	level1   bool     // all members offer evs.Level1
 	rules    uint64   // the newest rules of the data that all members know
 
-	states    []stateOf  // of the members, in the order of arrival
-	best      logSummary // the log to continue
-	nextEpoch data.Epoch // epoch of this term; differs from best.epoch if a new epoch begins
-	family    data.Epoch // family of that epoch
-	chosen    string     // daemon with that log, by an operator's choice; empty: all daemons whose states have it
-	waiting   log        // entries of this configuration, to append to that log
+	states    []stateOf    // of the members, in the order of arrival
+	best      logSummary   // the log to continue
+	nextEpoch update.Epoch // epoch of this term; differs from best.epoch if a new epoch begins
+	family    update.Epoch // family of that epoch
+	chosen    string       // daemon with that log, by an operator's choice; empty: all daemons whose states have it
+	waiting   log          // entries of this configuration, to append to that log
 	fetching  fetching
 	requests  []request // of other replicas, which wait for an answer
 
@@ -42,14 +42,14 @@ type attempt struct {
 
 	holders         []holder
 	failingDisks    []failingDisk
-	lowSpaceDaemons []string      // daemons whose disks are low on space
-	noticed         []string      // daemons with a notice that no operator has acknowledged
-	majorityLength  data.Position // position up to which a majority of the voters has the log
-	claimed         data.Position // the list of voters in which this daemon has asked for its seat; see claimSeat
-	commitAfter     time.Duration // no update commits before: an absent daemon may have a lease
-	forgottenUntil  time.Duration // the end of the leases that restarted members assume
-	lease                         // read lease of this daemon
-	errorsSent      int           // disk errors that this replica has reported, and the order has not delivered
+	lowSpaceDaemons []string        // daemons whose disks are low on space
+	noticed         []string        // daemons with a notice that no operator has acknowledged
+	majorityLength  update.Position // position up to which a majority of the voters has the log
+	claimed         update.Position // the list of voters in which this daemon has asked for its seat; see claimSeat
+	commitAfter     time.Duration   // no update commits before: an absent daemon may have a lease
+	forgottenUntil  time.Duration   // the end of the leases that restarted members assume
+	lease                           // read lease of this daemon
+	errorsSent      int             // disk errors that this replica has reported, and the order has not delivered
 	bounding
 	directState
 	questions
@@ -62,7 +62,7 @@ type stateOf struct {
 
 type holder struct {
 	Voter
-	through data.Position // it has the log up to this position, or inMemory
+	through update.Position // it has the log up to this position, or inMemory
 }
 
 // inMemory is the position that a replica without a disk reports: it has each entry from its delivery on, and votes
@@ -117,12 +117,12 @@ func (m *Machine) owesHold() bool {
 }
 
 // sendHold acknowledges to all replicas that this one has the log up to a position.
-func (m *Machine) sendHold(through data.Position, fx *Effects) {
+func (m *Machine) sendHold(through update.Position, fx *Effects) {
 	m.onDisk, m.sentThrough, m.repeatAt = through, through, 0
 	fx.send(evs.Agreed, appendHold(nil, m.ring, NoDiskError, through))
 }
 
-func (m *Machine) takeHold(from string, t DiskError, through data.Position, fx *Effects) {
+func (m *Machine) takeHold(from string, t DiskError, through update.Position, fx *Effects) {
 	if t == diskShort {
 		m.takeRoom(from, through != 0)
 		return

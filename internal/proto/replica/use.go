@@ -5,7 +5,7 @@ package replica
 import (
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // An operator can choose other data while this replica is away. So the replica stores when users last changed its data,
@@ -21,7 +21,7 @@ type Protection struct {
 	// unknown.
 	UsedAt uint64
 	// Resisted is the newest choice to which used data did not yield, as far as this daemon has seen; zero: none.
-	Resisted data.Epoch
+	Resisted update.Epoch
 	// Aside says that the data has met other data with a quorum of several voters. It is not served, and not replaced,
 	// until an operator decides.
 	Aside bool
@@ -29,12 +29,12 @@ type Protection struct {
 
 // lastUse is the time of the last update of a user.
 type lastUse struct {
-	at        uint64        // see Protection.UsedAt
-	through   data.Position // content.usedThrough at that time
-	committed data.Position // at the last HandleClock
+	at        uint64          // see Protection.UsedAt
+	through   update.Position // content.usedThrough at that time
+	committed update.Position // at the last HandleClock
 
-	storeAt time.Duration // when the disk must learn that updates have committed; zero: none has since the last time
-	due     data.Position // the disk must say that the entries before this position are committed
+	storeAt time.Duration   // when the disk must learn that updates have committed; zero: none has since the last time
+	due     update.Position // the disk must say that the entries before this position are committed
 }
 
 // HandleClock takes the wall clock in microseconds. The owner calls it after each input, before it calls Since.

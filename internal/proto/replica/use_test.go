@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 )
 
@@ -147,7 +147,7 @@ func (w *orderModel) meet(meeting string) {
 	names, puts := strings.CutSuffix(meeting, "+")
 	var old []string
 	var brought []holding
-	var chosen data.Epoch
+	var chosen update.Epoch
 	sawConflict := false
 	for _, name := range strings.Split(names, "") {
 		d := w.daemons[name]

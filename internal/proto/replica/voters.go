@@ -6,8 +6,8 @@ import (
 	"errors"
 	"slices"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // MaxVoters bounds the list of voters.
@@ -95,13 +95,13 @@ func (m *Machine) configured() (l List) {
 }
 
 // majorityHolds is the position up to which a majority of the voters has the log.
-func (m *Machine) majorityHolds() data.Position {
-	return m.majorityOf(m.voters(), func(h holder) data.Position { return h.through })
+func (m *Machine) majorityHolds() update.Position {
+	return m.majorityOf(m.voters(), func(h holder) update.Position { return h.through })
 }
 
 // majorityOf returns the highest position that a majority of a list has reached.
-func (m *Machine) majorityOf(list List, position func(holder) data.Position) data.Position {
-	through := make([]data.Position, 0, MaxVoters)
+func (m *Machine) majorityOf(list List, position func(holder) update.Position) update.Position {
+	through := make([]update.Position, 0, MaxVoters)
 	for i := range m.holders {
 		if slices.ContainsFunc(list.Voters, m.holders[i].is) {
 			through = append(through, position(m.holders[i]))

@@ -15,6 +15,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -29,8 +30,8 @@ type conf struct {
 	members uint8
 	runs    []evs.Incarnation // of all daemons when it formed
 	log     []*sent
-	has     [maxDaemons]int    // received without a gap; no Safe message is delivered that a crashed member never received
-	brought map[int]data.Epoch // the data with which members have entered; zero: none
+	has     [maxDaemons]int      // received without a gap; no Safe message is delivered that a crashed member never received
+	brought map[int]update.Epoch // the data with which members have entered; zero: none
 }
 
 type sent struct {
@@ -57,17 +58,17 @@ type daemon struct {
 	out       []*sent // not ordered yet; a later configuration may order them
 	replica   *Machine
 	disk      *DurableState
-	written   Mark          // what disk has
-	judged    data.Position // committed positions that the judge has seen,
-	epoch     data.Epoch    // of these data
+	written   Mark            // what disk has
+	judged    update.Position // committed positions that the judge has seen,
+	epoch     update.Epoch    // of these data
 	state     *data.State
-	stateOf   data.Epoch   // the data of state
-	reading   *conf        // of the event that the replica has read last,
-	read      int          // and how many of its messages
-	page      *shown       // to programs on its host
-	resets    uint64       // of the replica, when state began
-	names     []data.Epoch // of all data that the replica has had
-	past                   // see forks_test.go
+	stateOf   update.Epoch   // the data of state
+	reading   *conf          // of the event that the replica has read last,
+	read      int            // and how many of its messages
+	page      *shown         // to programs on its host
+	resets    uint64         // of the replica, when state began
+	names     []update.Epoch // of all data that the replica has had
+	past                     // see forks_test.go
 }
 
 type world struct {
@@ -83,16 +84,16 @@ type world struct {
 	durable   []bool
 	confs     uint64
 	updates   uint64
-	late      uint8                   // replicas that read no events at present
-	slow      uint8                   // replicas whose disks hang at present
-	committed map[data.Epoch][][]byte // by the epoch, which begins anew when all voters have lost their memory
+	late      uint8                     // replicas that read no events at present
+	slow      uint8                     // replicas whose disks hang at present
+	committed map[update.Epoch][][]byte // by the epoch, which begins anew when all voters have lost their memory
 	bad       string
 	trace     []string
 	verbose   bool
 	healed    bool
 	changes   int
 	clients   []*client
-	judges    map[data.Epoch]*judge
+	judges    map[update.Epoch]*judge
 	operator
 	timing
 	datagrams
@@ -120,7 +121,7 @@ func newWorld(seed uint64, verbose bool) *world { return newWorldWith(seed, verb
 
 // newWorldWith lets tune change the world before its daemons start.
 func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
-	w := &world{r: rand.New(rand.NewPCG(seed, 7)), verbose: verbose, committed: map[data.Epoch][][]byte{}, judges: map[data.Epoch]*judge{}, ids: map[row]uint64{}, operator: newOperator()}
+	w := &world{r: rand.New(rand.NewPCG(seed, 7)), verbose: verbose, committed: map[update.Epoch][][]byte{}, judges: map[update.Epoch]*judge{}, ids: map[row]uint64{}, operator: newOperator()}
 	voters := 3 + w.r.IntN(4)%3
 	w.daemons = make([]daemon, voters+w.r.IntN(maxDaemons+1-voters))
 	w.timing = newTiming(w.r, len(w.daemons))
@@ -237,11 +238,11 @@ func (w *world) perform(d int, fx *Effects) {
 	}
 	for dm.judged = max(dm.judged, m.base()); dm.judged < m.Committed(); dm.judged++ {
 		e, order := m.log.at(dm.judged), w.committed[m.epoch]
-		if dm.judged == data.Position(len(order)) {
+		if dm.judged == update.Position(len(order)) {
 			order = append(order, e)
 			w.committed[m.epoch] = order
 		}
-		if dm.judged > data.Position(len(order)) || string(order[dm.judged]) != string(e) {
+		if dm.judged > update.Position(len(order)) || string(order[dm.judged]) != string(e) {
 			w.fail("ORDER: daemon %s commits %x at %d, where something else is committed", w.names[d], e, dm.judged)
 			return
 		}
@@ -261,7 +262,7 @@ func (w *world) perform(d int, fx *Effects) {
 
 // begin judges the beginning of data: it must not take the place of updates that a majority of the first voters
 // still has. A replica may read configuration c late. So its members count with the data that they have brought to it.
-func (w *world) begin(next data.Epoch, voters int, c *conf) {
+func (w *world) begin(next update.Epoch, voters int, c *conf) {
 	if w.committed[next] != nil || w.inherit(next) {
 		return
 	}
@@ -410,7 +411,7 @@ func (w *world) step(d int) bool {
 		w.knows(d, e.c.ring)
 		dm.reading, dm.read = e.c, 0
 		if e.c.brought == nil {
-			e.c.brought = map[int]data.Epoch{}
+			e.c.brought = map[int]update.Epoch{}
 		}
 		e.c.brought[d] = m.epoch
 		var members []evs.ProcID
@@ -451,7 +452,7 @@ func (w *world) step(d int) bool {
 // update lets a client of daemon d send an update.
 func (w *world) update(d int) {
 	w.updates++
-	w.send(d, data.AppendLeave(nil, data.Registration(w.updates)))
+	w.send(d, update.AppendLeave(nil, update.Registration(w.updates)))
 }
 
 // save writes the memory of a replica to its disk.
@@ -487,20 +488,22 @@ func (durable *DurableState) follows(o *DurableState) bool {
 	if durable.Epoch != o.Epoch || durable.LastTerm != o.LastTerm || durable.Committed != o.Committed || durable.log.length != o.log.length || durable.log.base < o.log.base {
 		return false
 	}
-	at := data.Position(0)
+	at := update.Position(0)
 	if durable.snapshot != nil {
 		at = durable.snapshot.At
 	}
-	if data.Position(at) != durable.log.base || data.Position(at) == o.log.base && at > 0 && !bytes.Equal(slices.Concat(durable.snapshot.State...), slices.Concat(o.snapshot.State...)) {
+	if update.Position(at) != durable.log.base ||
+		(update.Position(at) == o.log.base && at > 0 &&
+			!bytes.Equal(slices.Concat(durable.snapshot.State...), slices.Concat(o.snapshot.State...))) {
 		return false
 	}
-	for p := at; data.Position(p) < o.log.length; p++ {
+	for p := at; update.Position(p) < o.log.length; p++ {
 		if !bytes.Equal(durable.log.at(p), o.log.at(p)) {
 			return false
 		}
 	}
 	later := func(lists []List) []List { // and the one before them, which still counts
-		for len(lists) > 1 && lists[1].Since <= data.Position(at) {
+		for len(lists) > 1 && lists[1].Since <= update.Position(at) {
 			lists = lists[1:]
 		}
 		return lists
@@ -860,7 +863,9 @@ func (w *world) heal() {
 	c := w.regroup(set)
 	var best logSummary
 	here, voting, sound := map[Voter]bool{}, map[Voter]bool{}, map[Voter]bool{}
-	updates, doubts, chosen := false, false, data.Epoch(0)
+	updates := false
+	doubts := false
+	chosen := update.Epoch(0)
 	for d := range w.daemons {
 		if set&(1<<d) == 0 {
 			continue
@@ -971,7 +976,8 @@ func (w *world) mustCommit(c *conf) {
 		if done {
 			order := w.committed[w.daemons[bits.TrailingZeros8(set)].epoch]
 			if !slices.ContainsFunc(order, func(e []byte) bool {
-				return e[0] == byte(kindUpdate) && bytes.Equal(e[1:], data.AppendLeave(nil, data.Registration(newest)))
+				return e[0] == byte(kindUpdate) &&
+					bytes.Equal(e[1:], update.AppendLeave(nil, update.Registration(newest)))
 			}) {
 				w.fail("LIVE: update %d is lost", newest)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/update"
 )
 
 // The owner of a durable replica writes its state in steps. Since returns the new part, and HandleWritten takes
@@ -17,11 +18,11 @@ import (
 // Mark identifies a moment of the durable state of one Machine. The zero Mark stands for an empty disk.
 type Mark struct {
 	Version   uint64
-	Length    data.Position // for HandleWritten
-	epoch     data.Epoch
-	committed data.Position
-	snapshot  data.Position // position of the log's first entry
-	resisted  data.Epoch
+	Length    update.Position // for HandleWritten
+	epoch     update.Epoch
+	committed update.Position
+	snapshot  update.Position // position of the log's first entry
+	resisted  update.Epoch
 	usedAt    uint64
 	aside     bool
 }
@@ -33,11 +34,11 @@ func (m *Machine) mark() Mark {
 
 // Change is the difference between one durable state and a later one.
 type Change struct {
-	Epoch     data.Epoch       // as in DurableState
+	Epoch     update.Epoch     // as in DurableState
 	LastTerm  evs.RingID       // as in DurableState
-	Committed data.Position    // as in DurableState
+	Committed update.Position  // as in DurableState
 	Snapshot  *Snapshot        // takes the place of the entries before it; nil: as before
-	From      data.Position    // the log keeps the entries before this position,
+	From      update.Position  // the log keeps the entries before this position,
 	Entries   iter.Seq[[]byte] // and continues with these, which have at least one byte each
 	Replaces  bool             // other data replaces updates. The owner must keep the old log, perhaps their only copy
 
@@ -59,8 +60,8 @@ func Nothing() *Change {
 
 // Dropped is an update that has left the log.
 type Dropped struct {
-	Epoch    data.Epoch
-	Position data.Position
+	Epoch    update.Epoch
+	Position update.Position
 	Update   []byte // in the encoding of package data
 }
 
@@ -112,9 +113,9 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 }
 
 // from yields the entries from position p on. Another goroutine may read them, because the log never changes an entry.
-func (l *log) from(p data.Position) iter.Seq[[]byte] {
+func (l *log) from(p update.Position) iter.Seq[[]byte] {
 	i := len(l.blocks)
-	for i > 0 && l.blocks[i-1].first+data.Position(len(l.blocks[i-1].ends)) > p {
+	for i > 0 && l.blocks[i-1].first+update.Position(len(l.blocks[i-1].ends)) > p {
 		i--
 	}
 	part := log{base: l.base, length: l.length, blocks: slices.Clone(l.blocks[i:])}
@@ -123,7 +124,7 @@ func (l *log) from(p data.Position) iter.Seq[[]byte] {
 			b := &part.blocks[i]
 			start := uint32(0)
 			for k, end := range b.ends {
-				if b.first+data.Position(k) >= p && !yield(b.buf[start:end:end]) {
+				if b.first+update.Position(k) >= p && !yield(b.buf[start:end:end]) {
 					return
 				}
 				start = end

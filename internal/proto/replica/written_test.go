@@ -5,14 +5,14 @@ package replica
 import (
 	"testing"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // TestOlderSnapshot: a daemon takes over the log of another one, which begins before the snapshot on the daemon's own
 // disk. The disk must not lose the entries in between.
 func TestOlderSnapshot(t *testing.T) {
 	voters := List{1, []Voter{{"a", 1}}}
-	log := func(version uint64, base, length data.Position) *Machine {
+	log := func(version uint64, base, length update.Position) *Machine {
 		m := &Machine{votes: true, version: version, epoch: 1, committed: 6, content: content{log: newLog(base), lists: []List{voters}}}
 		if base > 0 {
 			m.snapshot = newSnapshot(base, voters, Lineage{}, [][]byte{{byte(base)}})
@@ -28,7 +28,7 @@ func TestOlderSnapshot(t *testing.T) {
 		if err := disk.Apply(change); err != nil {
 			t.Fatal(err)
 		}
-		other := log(2, data.Position(begin), 8)
+		other := log(2, update.Position(begin), 8)
 		for range 3 {
 			if change, mark = other.Since(mark); change != nil {
 				if err := disk.Apply(change); err != nil {

@@ -5,7 +5,7 @@ package slots
 import (
 	"math/rand/v2"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A Marker follows the log of a daemon, and marks the slots of its updates. It marks only spaces that have a reader.
@@ -17,9 +17,9 @@ type Marker struct {
 	readers map[uint64]*space // by connection
 	spaces  map[string]*space
 
-	floor    uint64        // zero: the marker is stopped
-	next     data.Position // of the first entry that is not marked
-	forecast data.Forecast
+	floor    uint64          // zero: the marker is stopped
+	next     update.Position // of the first entry that is not marked
+	forecast update.Forecast
 
 	// The last marked object is cached, because consecutive updates usually change the same one.
 	space  *space
@@ -48,8 +48,8 @@ type Effects struct {
 
 // Log is the log of a replica.
 type Log interface {
-	Len() data.Position
-	Update(data.Position) []byte // nil: the entry is no update
+	Len() update.Position
+	Update(update.Position) []byte // nil: the entry is no update
 }
 
 // AddReader returns the secret of a space for a connection that may read it. A connection reads only one space.
@@ -114,7 +114,7 @@ func (m *Marker) Follow(log Log, skipped uint64, fx *Effects) {
 }
 
 // mark marks the slots of one target.
-func (m *Marker) mark(t *data.Target, position uint64, fx *Effects) {
+func (m *Marker) mark(t *update.Target, position uint64, fx *Effects) {
 	sp := m.space
 	if sp == nil || sp.name != string(t.Space) {
 		sp = m.spaces[string(t.Space)]
@@ -123,7 +123,7 @@ func (m *Marker) mark(t *data.Target, position uint64, fx *Effects) {
 	switch {
 	case sp == nil:
 		return
-	case sp.name == data.StoreSpace:
+	case sp.name == update.StoreSpace:
 		key = nil
 	case len(t.Object) == 0:
 		m.floor = position

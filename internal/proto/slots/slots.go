@@ -12,7 +12,7 @@
 //	siphash.go the hash
 package slots
 
-import "evensong/internal/proto/data"
+import "evensong/internal/proto/update"
 
 // The table has two parts. All reads of keys in an object depend on its range slot, so keys must not share that one.
 const (
@@ -42,7 +42,7 @@ type Object struct {
 //
 // Roles can permit a program only some of etcd's keys. So that space counts as one object, whose keys are all unknown.
 func (s Secret) Object(space, name string) Object {
-	if space == data.StoreSpace {
+	if space == update.StoreSpace {
 		name = ""
 	}
 	h := sipHash(s, name)

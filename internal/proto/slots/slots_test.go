@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The sums are those of Python's hash of bytes, with PYTHONHASHSEED=1.
@@ -37,7 +38,7 @@ func TestSlotsStay(t *testing.T) {
 // page is a marker with its log, and the slots that it has marked.
 type page struct {
 	Marker
-	data.Operation
+	update.Operation
 	rnd   *rand.Rand
 	log   [][]byte
 	slots [Count]uint64
@@ -45,11 +46,11 @@ type page struct {
 }
 
 func newPage() *page {
-	return &page{rnd: rand.New(rand.NewPCG(1, 2)), Operation: data.Operation{Client: 1}}
+	return &page{rnd: rand.New(rand.NewPCG(1, 2)), Operation: update.Operation{Client: 1}}
 }
 
-func (p *page) Len() data.Position             { return data.Position(len(p.log)) }
-func (p *page) Update(at data.Position) []byte { return p.log[at] }
+func (p *page) Len() update.Position             { return update.Position(len(p.log)) }
+func (p *page) Update(at update.Position) []byte { return p.log[at] }
 
 func (p *page) add(update []byte) {
 	p.log = append(p.log, update)
@@ -60,7 +61,7 @@ func (p *page) add(update []byte) {
 	}
 }
 
-func (p *page) next(space, object string) *data.Operation {
+func (p *page) next(space, object string) *update.Operation {
 	p.Confirmed = p.Number
 	p.Number++
 	p.Space = space
@@ -68,7 +69,7 @@ func (p *page) next(space, object string) *data.Operation {
 	return &p.Operation
 }
 
-func (p *page) write(space string, w ...data.Write) []byte {
+func (p *page) write(space string, w ...update.Write) []byte {
 	return p.next(space, "").AppendTransact(nil, nil, w)
 }
 
@@ -82,7 +83,7 @@ func (p *page) waits(o Object, key string) bool {
 func TestReadsThatWait(t *testing.T) {
 	p := newPage()
 	shop := p.AddReader(1, "shop", p.rnd)
-	store := p.AddReader(2, data.StoreSpace, p.rnd)
+	store := p.AddReader(2, update.StoreSpace, p.rnd)
 	p.add(nil)
 	p.add(nil)
 	reads := []struct {
@@ -90,10 +91,10 @@ func TestReadsThatWait(t *testing.T) {
 		object    Object
 	}{
 		{"m/a", "a", shop.Object("shop", "m")}, {"m/b", "b", shop.Object("shop", "m")}, {"m", "", shop.Object("shop", "m")},
-		{"n", "", shop.Object("shop", "n")}, {"etcd", "a", store.Object(data.StoreSpace, data.StoreMap)},
+		{"n", "", shop.Object("shop", "n")}, {"etcd", "a", store.Object(update.StoreSpace, update.StoreMap)},
 	}
 	const all = "[m/a m/b m n etcd]"
-	put := data.Write{Do: data.WritePut, Kind: data.Map, Object: "m", Key: "b"}
+	put := update.Write{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "b"}
 	for _, c := range []struct {
 		name   string
 		update []byte
@@ -104,14 +105,16 @@ func TestReadsThatWait(t *testing.T) {
 		{"another map", p.next("shop", "x").AppendPut(nil, "a", nil), "[]"},
 		{"another space", p.next("other", "m").AppendPut(nil, "a", nil), "[]"},
 		{"counter", p.next("shop", "n").AppendAdd(nil, 1), "[n]"},
-		{"transaction", p.write("shop", put, data.Write{Do: data.WriteAdd, Kind: data.Counter, Object: "n"}), "[m/b m n]"},
-		{"many writes", p.write("shop", slices.Repeat([]data.Write{put}, 256)...), "[m/a m/b m]"},
-		{"range", p.write("shop", data.Write{Do: data.WriteDeleteRange, Kind: data.Map, Object: "m"}), "[m/a m/b m]"},
-		{"delete of another space", p.write("other", data.Write{Do: data.WriteDeleteRange, Kind: data.Map}), "[]"},
-		{"delete of the space", p.write("shop", data.Write{Do: data.WriteDeleteRange, Kind: data.Map}), all},
+		{"transaction", p.write("shop", put, update.Write{Do: update.WriteAdd, Kind: update.Counter, Object: "n"}), "[m/b m n]"},
+		{"many writes", p.write("shop", slices.Repeat([]update.Write{put}, 256)...), "[m/a m/b m]"},
+		{"range", p.write("shop", update.Write{Do: update.WriteDeleteRange, Kind: update.Map, Object: "m"}),
+			"[m/a m/b m]"},
+		{"delete of another space", p.write("other", update.Write{Do: update.WriteDeleteRange, Kind: update.Map}),
+			"[]"},
+		{"delete of the space", p.write("shop", update.Write{Do: update.WriteDeleteRange, Kind: update.Map}), all},
 		{"etcd's client", p.next("", "").AppendStore(nil, nil), "[etcd]"},
-		{"another of etcd's keys", p.next(data.StoreSpace, data.StoreMap).AppendPut(nil, "z", nil), "[etcd]"},
-		{"keepalive", data.AppendKeepalive(nil, 1, 1), "[]"},
+		{"another of etcd's keys", p.next(update.StoreSpace, update.StoreMap).AppendPut(nil, "z", nil), "[etcd]"},
+		{"keepalive", update.AppendKeepalive(nil, 1, 1), "[]"},
 		{"tick", data.AppendTick(nil, 1, 1), all},
 	} {
 		p.add(c.update)

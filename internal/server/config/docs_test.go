@@ -18,7 +18,7 @@ func TestReferenceIsComplete(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := string(data)
-	if *update {
+	if *rewrite {
 		table := regexp.MustCompile(`(?m)^\| directive, flag(.*\n\|)*.*\n`)
 		page = table.ReplaceAllLiteralString(page, Table())
 		if err := os.WriteFile(path, []byte(page), 0o644); err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Etcd has the settings of the port for etcd's clients.
@@ -131,8 +132,8 @@ func ParseEtcdAddress(s string) (a EtcdAddress, err error) {
 	if _, err := netip.ParseAddr(name); err != nil && strings.ContainsFunc(name, isNotInHostName) {
 		return a, fmt.Errorf("%s is neither a host name nor an IP address", shown(name))
 	}
-	if n := len(a.URL()); n > data.MaxName {
-		return a, fmt.Errorf("the URL is too long (%d > %d bytes)", n, data.MaxName)
+	if n := len(a.URL()); n > update.MaxName {
+		return a, fmt.Errorf("the URL is too long (%d > %d bytes)", n, update.MaxName)
 	}
 	return a, nil
 }

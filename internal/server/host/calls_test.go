@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testwait"
 )
 
@@ -42,7 +43,7 @@ func startStore(t *testing.T) *keeper {
 	}
 	t.Cleanup(func() { k.host.Close() })
 	testwait.Until(t, func() bool {
-		c := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{Name: "a", URL: "http://a"}}
+		c := &dataserver.Call{Do: dataserver.CallStatus, Port: update.Port{Name: "a", URL: "http://a"}}
 		return k.submitCall(c)() == nil && c.Status.Err == nil
 	}, "a store\n", &k.log)
 	if err := k.submitCall(keyCall(dataserver.CallUpdate, data.OpPut, "old"))(); err != nil {

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/host"
 )
 
@@ -81,16 +81,16 @@ func (d *dataClient) next(want frame.NativeType) []byte {
 }
 
 // enter waits until updates commit, and registers.
-func (d *dataClient) enter(id uint64) *data.Operation {
+func (d *dataClient) enter(id uint64) *update.Operation {
 	d.t.Helper()
 	for {
 		if i, _ := frame.ParseNativeData(d.next(frame.NativeData)); i.Flags&frame.NativeDataCommits != 0 {
 			break
 		}
 	}
-	d.send(frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, id)))
+	d.send(frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, id)))
 	a, _ := frame.ParseNativeAnswer(d.next(frame.NativeAnswer))
-	return &data.Operation{Client: data.Registration(a.Client), Space: "main"}
+	return &update.Operation{Client: update.Registration(a.Client), Space: "main"}
 }
 
 // A counter and a map at a real daemon, whose goroutine for data serves them.
@@ -98,7 +98,7 @@ func TestDataOfARealDaemon(t *testing.T) {
 	eachLoop(t, func(t *testing.T, loop host.LoopKind) {
 		s := serveTLS(t, loop, "")
 		writer, reader := dialData(t, s.tcp, "w"), dialData(t, s.tcp, "r")
-		reader.send(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Space: []byte("main"), Object: []byte("m")}))
+		reader.send(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m")}))
 		reader.next(frame.NativeCopy)
 		o := writer.enter(1)
 		const updates = 2000
@@ -123,7 +123,8 @@ func TestDataOfARealDaemon(t *testing.T) {
 		}
 		for n := range uint64(2 * updates) {
 			a, _ := frame.ParseNativeAnswer(writer.next(frame.NativeAnswer))
-			if a.Number != n+1 || data.Outcome(a.Outcome) != data.Done || n%2 == 1 && binary.BigEndian.Uint64(a.Value) != n/2+1 {
+			if a.Number != n+1 || update.Outcome(a.Outcome) != update.Done ||
+				(n%2 == 1 && binary.BigEndian.Uint64(a.Value) != n/2+1) {
 				t.Fatalf("answer %d: %+v", n+1, a)
 			}
 		}
@@ -168,7 +169,7 @@ func TestCopiesOfARealDaemon(t *testing.T) {
 
 // follow copies the map m until all keys have the last value.
 func (d *dataClient) follow(keys int, last byte) {
-	d.send(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Space: []byte("main"), Object: []byte("m")}))
+	d.send(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m")}))
 	versions, left := map[string]uint64{}, keys
 	take := func(key, value []byte, version uint64) {
 		if version > versions[string(key)] {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"evensong/daemon"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
@@ -38,18 +38,18 @@ func pair(t *testing.T) (sockets []string) {
 }
 
 // tie ties an entry, and returns until when the session holds.
-func (d *dataClient) tie(o *data.Operation, key string) (until time.Time) {
+func (d *dataClient) tie(o *update.Operation, key string) (until time.Time) {
 	d.t.Helper()
 	o.Number++
-	d.send(frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: "m", Key: key}})))
-	if a, _ := frame.ParseNativeAnswer(d.next(frame.NativeAnswer)); data.Outcome(a.Outcome) != data.Done {
-		d.t.Fatalf("tie %s: %v", key, data.Outcome(a.Outcome))
+	d.send(frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m", Key: key}})))
+	if a, _ := frame.ParseNativeAnswer(d.next(frame.NativeAnswer)); update.Outcome(a.Outcome) != update.Done {
+		d.t.Fatalf("tie %s: %v", key, update.Outcome(a.Outcome))
 	}
 	return d.keep(o.Client)
 }
 
 // keep sends KEEP, and returns until when the session holds.
-func (d *dataClient) keep(client data.Registration) time.Time {
+func (d *dataClient) keep(client update.Registration) time.Time {
 	d.t.Helper()
 	sent := time.Now()
 	d.send(frame.AppendNativeKeep(nil, 5, uint64(client)))
@@ -62,7 +62,7 @@ func (d *dataClient) keep(client data.Registration) time.Time {
 
 // deletions follows the map m, and returns the keys that are deleted.
 func (d *dataClient) deletions() <-chan string {
-	d.send(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Space: []byte("main"), Object: []byte("m")}))
+	d.send(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m")}))
 	d.next(frame.NativeCopy)
 	keys := make(chan string, 10)
 	go func() {

@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testwait"
 )
 
@@ -36,8 +37,8 @@ func TestDataProgress(t *testing.T) {
 
 // The loop leaves updates that can change many entries to the goroutine, however short they are.
 func TestLongUpdatesLeaveTheLoop(t *testing.T) {
-	o := data.Operation{Client: 1, Number: 1, Space: "s"}
-	puts := slices.Repeat([]data.Write{{Do: data.WritePut, Kind: data.Map, Object: "m", Key: "k"}}, loopKeys)
+	o := update.Operation{Client: 1, Number: 1, Space: "s"}
+	puts := slices.Repeat([]update.Write{{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "k"}}, loopKeys)
 	store := func(u data.StoreUpdate) []byte { return o.AppendStore(nil, u.Append(nil)) }
 	txn := func(t data.Txn) []byte { return store(data.StoreUpdate{Do: data.StoreTxn, Txn: t}) }
 	renew := func(n int) []byte { return store(data.StoreUpdate{Do: data.StoreRenew, Leases: make([]int64, n)}) }
@@ -49,10 +50,10 @@ func TestLongUpdatesLeaveTheLoop(t *testing.T) {
 		short  bool
 	}{
 		"no update": {nil, true},
-		"put":       {o.AppendTransact(nil, nil, []data.Write{{Do: data.WritePut, Kind: data.Map, Object: "m", Key: "k"}}), true},
+		"put":       {o.AppendTransact(nil, nil, []update.Write{{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "k"}}), true},
 		"most keys": {o.AppendTransact(nil, nil, puts), true},
-		"more keys": {o.AppendTransact(nil, []data.Check{{Kind: data.Map, Object: "m", Key: "k"}}, puts), false},
-		"range":     {o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()}), false},
+		"more keys": {o.AppendTransact(nil, []update.Check{{Kind: update.Map, Object: "m", Key: "k"}}, puts), false},
+		"range":     {o.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()}), false},
 		"tick":      {data.AppendTick(nil, 1, 0), false},
 
 		"store: write":         {txn(data.Txn{If: []data.Compare{{Keys: key, Field: data.FieldMod}}, Then: put}), true},

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testwait"
@@ -37,7 +37,7 @@ func (k *keeper) crash() {
 }
 
 // filled returns a running daemon with three records of updates in its log.
-func filled(t *testing.T, durability string, pause time.Duration) (k *keeper, committed data.Position) {
+func filled(t *testing.T, durability string, pause time.Duration) (k *keeper, committed update.Position) {
 	k = &keeper{t: t, dir: t.TempDir(), pause: pause}
 	k.run(durability)
 	for range 3 {
@@ -47,20 +47,20 @@ func filled(t *testing.T, durability string, pause time.Duration) (k *keeper, co
 }
 
 // confirmed makes an update, and returns the position after it when it has committed.
-func (k *keeper) confirmed() (committed data.Position) {
+func (k *keeper) confirmed() (committed update.Position) {
 	k.t.Helper()
 	k.n++
-	return k.commit(data.AppendLeave(nil, data.Registration(k.n)))
+	return k.commit(update.AppendLeave(nil, update.Registration(k.n)))
 }
 
-func (k *keeper) commit(update []byte) (committed data.Position) {
+func (k *keeper) commit(encoded []byte) (committed update.Position) {
 	k.t.Helper()
 	k.await("updates", func(s *admin.DataState) bool { return s.Commits })
-	var before data.Position
+	var before update.Position
 	do(k.t, k.host, func() { before = k.node.Replica().Len() })
-	k.submit(update)
+	k.submit(encoded)
 	testwait.Until(k.t, func() bool {
-		var length data.Position
+		var length update.Position
 		do(k.t, k.host, func() { committed, length = k.node.Replica().Committed(), k.node.Replica().Len() })
 		return committed > before && committed == length
 	}, "a commit\n", &k.log)
@@ -104,7 +104,7 @@ func (k *keeper) logged(want string, n int) {
 }
 
 // stored returns the length of the log on disk, which must be Sound.
-func (k *keeper) stored() data.Position {
+func (k *keeper) stored() update.Position {
 	k.t.Helper()
 	mem, err := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir)))
 	if err != nil || mem != nil && mem.Health != replica.Sound {

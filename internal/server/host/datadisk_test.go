@@ -25,6 +25,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/transport"
 	"evensong/internal/server/wal"
@@ -161,8 +162,8 @@ func (k *keeper) start(durability string) error {
 }
 
 // counted returns how many of the first entries of a log begin the data, or come from keeper.update.
-func counted(r *replica.Machine, entries data.Position) uint64 {
-	n, leave := min(entries, 1), data.AppendLeave(nil, 0)
+func counted(r *replica.Machine, entries update.Position) uint64 {
+	n, leave := min(entries, 1), update.AppendLeave(nil, 0)
 	for p := range entries {
 		if u := r.Update(p); len(u) == len(leave) && u[0] == leave[0] {
 			n++
@@ -201,7 +202,7 @@ func (k *keeper) await(what string, wanted func(s *admin.DataState) bool) (s adm
 
 func (k *keeper) update() {
 	k.n++
-	k.submit(data.AppendLeave(nil, data.Registration(k.n)))
+	k.submit(update.AppendLeave(nil, update.Registration(k.n)))
 }
 
 func (k *keeper) submit(update []byte) {
@@ -244,7 +245,7 @@ func TestFullDisk(t *testing.T) {
 			t.Errorf("the log does not say %q:\n%s", want, k.log.String())
 		}
 	}
-	if n := k.stored(); n <= data.Position(before) {
+	if n := k.stored(); n <= update.Position(before) {
 		t.Errorf("%d entries are on disk, want more than %d", n, before)
 	}
 }
@@ -284,7 +285,7 @@ func TestLongLog(t *testing.T) {
 	if err := k.start("disk"); err != nil {
 		t.Fatal(err)
 	}
-	var n data.Position
+	var n update.Position
 	update := func(b []byte) { n = k.commit(b) }
 	log := func(pattern string) []string {
 		files, _ := filepath.Glob(filepath.Join(k.dir, disk.DataDir, pattern))

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/update"
 )
 
 // With its first bytes, a client on a Unix socket can pass a pidfd of its own process. The loop watches it, and tells
@@ -28,8 +28,8 @@ const (
 // A process is the handle of a client's process.
 type process struct {
 	fd     int
-	conn   *client           // nil: its connection has ended
-	client data.Registration // that ends with the process; zero: none
+	conn   *client             // nil: its connection has ended
+	client update.Registration // that ends with the process; zero: none
 }
 
 // processes has the handles that no connection refers to.

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/daemon"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testwait"
 )
 
@@ -61,7 +61,7 @@ func openHandle(t *testing.T, pid, flags int) int {
 
 // dialWithFiles passes files with its hello, registers, and asks for the release on exit.
 func dialWithFiles(t *testing.T, path string, id uint64, files ...int) (
-	*dataClient, *data.Operation, frame.NativeGrantInfo) {
+	*dataClient, *update.Operation, frame.NativeGrantInfo) {
 	t.Helper()
 	c, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path})
 	if err != nil {
@@ -83,8 +83,8 @@ func dialWithFiles(t *testing.T, path string, id uint64, files ...int) (
 }
 
 // leave ends a registration and the connection, as the close of a space does.
-func (d *dataClient) leave(client data.Registration) {
-	d.send(frame.AppendNativeBye(frame.AppendNativeUpdate(nil, 1, data.AppendLeave(nil, client))))
+func (d *dataClient) leave(client update.Registration) {
+	d.send(frame.AppendNativeBye(frame.AppendNativeUpdate(nil, 1, update.AppendLeave(nil, client))))
 	d.next(frame.NativeClose)
 	d.c.Close()
 }

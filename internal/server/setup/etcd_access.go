@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/config"
 )
 
@@ -105,7 +105,7 @@ func (p *parts) etcdDemands(listen string) (d access.Demands) {
 	needsNone := func(m session.AuthMethod) bool { return m.CredentialBytes == 0 && !m.Unlisted }
 	password := passwordMethod(p.access)
 	d.Password = password != nil && (password.Required || !slices.ContainsFunc(p.access.Methods, needsNone))
-	d.ByRules = p.access.Rules.NeedCredentials(data.StoreSpace, config.MethodPassword)
+	d.ByRules = p.access.Rules.NeedCredentials(update.StoreSpace, config.MethodPassword)
 	return d
 }
 
@@ -155,14 +155,14 @@ func (a *EtcdAccess) judge(rules *access.Rules, c EtcdClient, name string, at ac
 	}
 	j := rules.For(&access.Principal{User: name, Addr: c.Addr, Methods: passed, Name: name, Cert: c.Cert.Text})
 	for _, point := range []access.Point{access.Open, at} {
-		switch ok, by := j.May(point, []byte(data.StoreSpace)); {
+		switch ok, by := j.May(point, []byte(update.StoreSpace)); {
 		case ok:
 		case by != nil:
 			return fmt.Errorf("%w: %v", ErrEtcdDenied, by)
 		case point == access.Open:
 			return fmt.Errorf("%w: no rule allows open, and AccessControlPolicy is DENY", ErrEtcdDenied)
 		default:
-			return fmt.Errorf("%w: no rule allows %v space=%s", ErrEtcdDenied, point, data.StoreSpace)
+			return fmt.Errorf("%w: no rule allows %v space=%s", ErrEtcdDenied, point, update.StoreSpace)
 		}
 	}
 	return nil

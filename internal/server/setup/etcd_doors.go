@@ -9,7 +9,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/proto/access"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 	"evensong/internal/server/config"
 )
 
@@ -60,8 +60,8 @@ func openRules(c *config.Config, rules *access.Rules) (doors []admin.Door) {
 		opens := func(p access.Principal) bool {
 			j := rules.For(&p)
 			mayOpen, _ := j.May(access.Open, nil)
-			_, reads := j.May(access.Read, []byte(data.StoreSpace))
-			_, changes := j.May(access.Change, []byte(data.StoreSpace))
+			_, reads := j.May(access.Read, []byte(update.StoreSpace))
+			_, changes := j.May(access.Change, []byte(update.StoreSpace))
 			return mayOpen && (reads == rule || changes == rule)
 		}
 		if rule.Allow && slices.ContainsFunc(strangers(c, rule), opens) {
@@ -161,4 +161,4 @@ func (p *parts) guardProblems(c *config.Config, self int) (out []config.Problem)
 	return out
 }
 
-func isStoreSpace(p access.Pattern) bool { return access.Match(p, data.StoreSpace) }
+func isStoreSpace(p access.Pattern) bool { return access.Match(p, update.StoreSpace) }

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // historyBase is the position of the snapshot of history.
@@ -41,7 +41,7 @@ func reopen(t testing.TB, d Dir) (*Log, *replica.DurableState) {
 // grow writes one more entry.
 func (s *state) grow(t testing.TB, l *Log) {
 	t.Helper()
-	s.committed = data.Position(len(s.log))
+	s.committed = update.Position(len(s.log))
 	s.log = append(s.log, fmt.Sprintf("\x00entry %d", len(s.log)))
 	must(t, l.Write(s.since(len(s.log)-1)))
 }

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // The file "dropped" is the last trace of updates that have left the log. It is a sequence of items, the oldest first.
@@ -27,9 +28,9 @@ const (
 
 // Dropped is an update that has left the log, or a tail.
 type Dropped struct {
-	Epoch    data.Epoch
-	Position data.Position // in its log. That of a tail is zero if the head of its record is damaged
-	Tail     bool          // Bytes are the remains of a record, not an update
+	Epoch    update.Epoch
+	Position update.Position // in its log. That of a tail is zero if the head of its record is damaged
+	Tail     bool            // Bytes are the remains of a record, not an update
 	Bytes    []byte
 }
 
@@ -79,7 +80,7 @@ func (d Dropped) encode() []byte {
 func decodeItem(b []byte) Dropped {
 	fields := b[len(itemMark):]
 	return Dropped{
-		Tail: fields[0] == 1, Epoch: data.Epoch(binary.BigEndian.Uint64(fields[1:])), Position: data.Position(binary.BigEndian.Uint64(fields[9:])),
+		Tail: fields[0] == 1, Epoch: update.Epoch(binary.BigEndian.Uint64(fields[1:])), Position: update.Position(binary.BigEndian.Uint64(fields[9:])),
 		Bytes: b[itemHead : len(b)-4],
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 func droppedUpdates(t *testing.T, d Dir) (updates []string) {
@@ -73,7 +73,7 @@ func TestDroppedIsBounded(t *testing.T) {
 	}
 	for p := range uint64(5) {
 		c := s.since(len(s.log))
-		c.Dropped = []replica.Dropped{{Epoch: 5, Position: data.Position(p), Update: make([]byte, droppedBytes/4)}}
+		c.Dropped = []replica.Dropped{{Epoch: 5, Position: update.Position(p), Update: make([]byte, droppedBytes/4)}}
 		must(t, l.Write(c))
 	}
 	if got := positions(nil); !slices.Equal(got, []uint64{2, 3, 4}) {

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testmutant"
 	"evensong/internal/testing/testseed"
 )
@@ -24,8 +24,8 @@ func TestMutants(t *testing.T) { testmutant.Run(t, "TestModel") }
 
 // state is a memory as the test sees it. The zero state belongs to an empty disk.
 type state struct {
-	epoch     data.Epoch
-	committed data.Position
+	epoch     update.Epoch
+	committed update.Position
 	last      evs.RingID
 	log       []string
 }
@@ -40,7 +40,7 @@ func (s *state) equal(t *state) bool {
 
 // since is the change from the log of an earlier state, of which the entries before from still stand.
 func (s *state) since(from int) *replica.Change {
-	return &replica.Change{Epoch: s.epoch, LastTerm: s.last, Committed: s.committed, From: data.Position(from), Entries: func(yield func([]byte) bool) {
+	return &replica.Change{Epoch: s.epoch, LastTerm: s.last, Committed: s.committed, From: update.Position(from), Entries: func(yield func([]byte) bool) {
 		for _, e := range s.log[from:] {
 			if !yield([]byte(e)) {
 				return
@@ -51,7 +51,7 @@ func (s *state) since(from int) *replica.Change {
 
 // snapshot returns a snapshot at a position. Its state has the entries that it replaces, as in a record.
 func (s *state) snapshot(at int) *replica.Snapshot {
-	snap := &replica.Snapshot{At: data.Position(at), List: replica.List{Since: 3, Voters: []replica.Voter{{Name: "a", ID: 1}, {Name: "bc", ID: 2}}}}
+	snap := &replica.Snapshot{At: update.Position(at), List: replica.List{Since: 3, Voters: []replica.Voter{{Name: "a", ID: 1}, {Name: "bc", ID: 2}}}}
 	b := []byte{}
 	for _, e := range s.log[:at] {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(e))), e...)
@@ -106,7 +106,7 @@ type writer struct {
 	now     state
 	same    int // entries from here on differ from those on disk
 	updates uint32
-	epoch   data.Epoch // name of the newest data
+	epoch   update.Epoch // name of the newest data
 }
 
 // update makes the changes of a replica between two writes.
@@ -138,7 +138,7 @@ func (w *writer) update() {
 		}
 		s.log = append(s.log, string(e))
 	}
-	s.committed += data.Position(w.r.IntN(len(s.log) - int(s.committed) + 1))
+	s.committed += update.Position(w.r.IntN(len(s.log) - int(s.committed) + 1))
 }
 
 // change returns the next write. Sometimes a snapshot replaces old entries: it is written before, if the disk has these
@@ -152,7 +152,7 @@ func (w *writer) change(l *Log) *replica.Change {
 	case at == 0 || k > 1:
 	case k == 0 && at <= w.same:
 		if l.Snapshot(s.epoch, s.snapshot(at)) == nil {
-			l.Compact(s.epoch, data.Position(at))
+			l.Compact(s.epoch, update.Position(at))
 		}
 	default:
 		c := s.since(max(w.same, at))

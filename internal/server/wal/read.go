@@ -13,9 +13,9 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // ErrDamaged marks the reason of a Damaged durable state.
@@ -295,8 +295,8 @@ func parseHead(b []byte, marker uint64) (h recordHeader, ok bool) {
 	for i := range v {
 		v[i] = binary.BigEndian.Uint64(b[8*i:])
 	}
-	return recordHeader{v[0], v[1], data.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])},
-		data.Position(v[5]), data.Position(v[6]), data.Position(v[7]), v[8],
+	return recordHeader{v[0], v[1], update.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])},
+		update.Position(v[5]), update.Position(v[6]), update.Position(v[7]), v[8],
 		binary.BigEndian.Uint32(b[recordHeaderBytes-8:])}, true
 }
 
@@ -315,7 +315,7 @@ func parse(b []byte, marker uint64) *record {
 
 // change returns the change of a record, for a log that begins at a position. It ends before an entry with an
 // impossible length.
-func (r *record) change(start data.Position) *replica.Change {
+func (r *record) change(start update.Position) *replica.Change {
 	return &replica.Change{Epoch: r.epoch, LastTerm: r.lastTerm, Committed: max(r.committed, start), From: max(r.from, start), Entries: func(yield func([]byte) bool) {
 		p := r.from
 		for b := r.entries; len(b) >= 4; p++ {

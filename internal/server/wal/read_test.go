@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // written is a folder with a log of eleven entries, one for each record, in segments of three records.
@@ -26,7 +26,7 @@ func written(t testing.TB) (Folder, *state) {
 	s := &state{epoch: 5}
 	for i := range 11 {
 		s.log = append(s.log, fmt.Sprintf("\x00entry %d", i))
-		s.committed = data.Position(i)
+		s.committed = update.Position(i)
 		if err := l.Write(s.since(i)); err != nil {
 			t.Fatal(err)
 		}

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"sync"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -22,8 +22,8 @@ const (
 
 // snapshotID is the position of a snapshot in an epoch.
 type snapshotID struct {
-	epoch data.Epoch
-	at    data.Position
+	epoch update.Epoch
+	at    update.Position
 }
 
 func (p snapshotID) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.epoch, p.at) }
@@ -36,7 +36,7 @@ func (p snapshotID) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p
 
 // Snapshot writes a snapshot, and returns when it is on disk. It may run beside all other methods. The log uses it from
 // the call of Compact on.
-func (l *Log) Snapshot(epoch data.Epoch, s *replica.Snapshot) error {
+func (l *Log) Snapshot(epoch update.Epoch, s *replica.Snapshot) error {
 	p := snapshotID{epoch, s.At}
 	defer l.attempts.add(p)
 	list := s.List.Append(nil)
@@ -125,7 +125,8 @@ func (l *Log) parseSnapshot(b []byte, p snapshotID) (s *replica.Snapshot, check 
 	state := b[end+4:]
 	check = sumAs(snapshotLine, b[:end])
 	list, ok := replica.ParseList(b[snapshotHead:end])
-	if !ok || check != binary.BigEndian.Uint32(b[end:]) || v[0] != l.id || (snapshotID{data.Epoch(v[1]), data.Position(v[2])}) != p ||
+	isOurs := ok && v[0] == l.id && (snapshotID{update.Epoch(v[1]), update.Position(v[2])}) == p
+	if !isOurs || check != binary.BigEndian.Uint32(b[end:]) ||
 		v[4] != uint64(len(state)) || sum(state) != binary.BigEndian.Uint32(b[snapshotHead-4:]) {
 		return nil, 0, false
 	}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 // An operator can list the intact updates after a damaged record.
@@ -20,9 +20,9 @@ func TestUpdatesAfterDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, update := range []string{"first", "second", "third", "fourth"} {
-		entries := slices.Values([][]byte{[]byte("\x00" + update)})
-		if err := l.Write(&replica.Change{Epoch: 2, From: data.Position(i), Entries: entries}); err != nil {
+	for i, encoded := range []string{"first", "second", "third", "fourth"} {
+		entries := slices.Values([][]byte{[]byte("\x00" + encoded)})
+		if err := l.Write(&replica.Change{Epoch: 2, From: update.Position(i), Entries: entries}); err != nil {
 			t.Fatal(err)
 		}
 	}

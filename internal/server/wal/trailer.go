@@ -5,8 +5,8 @@ package wal
 import (
 	"encoding/binary"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -35,7 +35,7 @@ func (r *record) protection() replica.Protection {
 		if length == trailerMark {
 			return replica.Protection{
 				UsedAt:   binary.BigEndian.Uint64(b[4:]),
-				Resisted: data.Epoch(binary.BigEndian.Uint64(b[12:])),
+				Resisted: update.Epoch(binary.BigEndian.Uint64(b[12:])),
 				Aside:    len(b) > trailerBytes && b[trailerBytes] == 1,
 			}
 		}

@@ -72,9 +72,9 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 const (
@@ -94,10 +94,10 @@ func sum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 // recordHeader is the beginning of a record, without its checksum.
 type recordHeader struct {
 	marker, number  uint64
-	epoch           data.Epoch
+	epoch           update.Epoch
 	lastTerm        evs.RingID
-	committed, base data.Position
-	from            data.Position
+	committed, base update.Position
+	from            update.Position
 	length          uint64 // of the entries, in bytes
 	sum             uint32
 }
@@ -113,8 +113,8 @@ func (h *recordHeader) append(b []byte) []byte {
 
 // segment is a file of the log.
 type segment struct {
-	first  uint64        // number of its first record
-	from   data.Position // least position that a record in it continues from
+	first  uint64          // number of its first record
+	from   update.Position // least position that a record in it continues from
 	marker uint64
 }
 
@@ -253,7 +253,7 @@ func (l *Log) prepareStart(c *replica.Change) error {
 
 // Compact makes the log begin with a snapshot, from the next record on. Then it can remove the entries before it. If
 // the replica has taken other data since the call of Snapshot, it removes the snapshot instead.
-func (l *Log) Compact(epoch data.Epoch, at data.Position) {
+func (l *Log) Compact(epoch update.Epoch, at update.Position) {
 	if p := (snapshotID{epoch, at}); epoch == l.start.epoch {
 		l.beginWith(p)
 	} else {

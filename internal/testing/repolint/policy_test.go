@@ -44,8 +44,9 @@ var policy = []struct{ name, dir, may string }{
 	{"session", "internal/proto/session", "frame access buf"},
 	{"flush", "internal/proto/flush", "evs"},
 	{"binfmt", "internal/proto/binfmt", ""},
-	{"data", "internal/proto/data", "binfmt"},
-	{"slots", "internal/proto/slots", "data"},
+	{"update", "internal/proto/update", "binfmt"},
+	{"data", "internal/proto/data", "update"},
+	{"slots", "internal/proto/slots", "update"},
 	{"replica", "internal/proto/replica", "evs data binfmt rtt"},
 	{"datajson", "internal/proto/datajson", "data"},
 	{"dataserver", "internal/proto/dataserver", "frame datajson access shares"},
@@ -85,7 +86,7 @@ var policy = []struct{ name, dir, may string }{
 	{"client", "client", "frame datalink inbox errno"},
 	{"vsync", "vsync", "client flush"},
 	{"statecodec", "internal/shared/statecodec", ""},
-	{"replicated", "replicated", "vsync data inproc statecodec"},
+	{"replicated", "replicated", "vsync update inproc statecodec"},
 	{"cli", "internal/cli", "client config"},
 	{"amount", "internal/shared/amount", ""},
 	{"scratch", "internal/shared/scratch", ""},
@@ -124,6 +125,7 @@ var policy = []struct{ name, dir, may string }{
 // forbidden pairs stay forbidden through any number of steps, independent of the table above.
 var forbidden = []struct{ from, to, why string }{
 	{"groups", "order", "groups get one stream of messages and configurations; how it comes about is not their business"},
+	{"replicated", "data", "a client needs the encoding of updates, and not the state of a daemon"},
 	{"session", "groups", "a session is one client's conversation; node routes between the two"},
 	{"ring", "membership", "a ring orders within a membership that somebody else agreed on"},
 	{"client", "host", "an application does not carry a daemon"},

@@ -20,7 +20,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // History has the calls of all programs of a cluster. The zero History is empty.
@@ -60,7 +60,7 @@ var verbs = [...]string{"add", "read counter", "put", "remove", "put if", "remov
 // it.
 type call struct {
 	program int
-	epoch   data.Epoch // identity of the data that it belongs to
+	epoch   update.Epoch // identity of the data that it belongs to
 	verb    verb
 	key     string
 	invalid bool   // it is sent with an empty key, so the daemons refuse it
@@ -69,13 +69,13 @@ type call struct {
 	old     string // putIf, removeIf: the value that must be there; empty: none
 	version uint64 // of old; operate: of the operation
 	all     values // transact: those that must be there; readAll: those that are
-	checks  []data.Check
-	writes  []data.Write // operate, snapshot
+	checks  []update.Check
+	writes  []update.Write // operate, snapshot
 
 	begin, end int64
-	outcome    data.Outcome // zero: unknown
-	got        string       // readKey
-	sum        int64        // add, readCounter; operate, readMachine: the state; zero: not known
+	outcome    update.Outcome // zero: unknown
+	got        string         // readKey
+	sum        int64          // add, readCounter; operate, readMachine: the state; zero: not known
 
 	committed int64 // when the first daemon has committed it
 	place     int   // in the order of all updates that took effect; zero: none of the log
@@ -100,7 +100,7 @@ func (c *call) String() string {
 
 func (h *History) space() string {
 	if h.InStore {
-		return data.StoreSpace
+		return update.StoreSpace
 	}
 	return "linear"
 }
@@ -122,7 +122,7 @@ func (h *History) begin(c *call) *call {
 	return c
 }
 
-func (h *History) end(c *call, o data.Outcome) { c.end, c.outcome = h.tick(), o }
+func (h *History) end(c *call, o update.Outcome) { c.end, c.outcome = h.tick(), o }
 
 // Ended is the number of calls with an outcome.
 func (h *History) Ended() (n int) {
@@ -138,7 +138,7 @@ func (h *History) Ended() (n int) {
 // began anew are another history. The error has the calls that have no such order.
 func (h *History) Check() error {
 	type part struct {
-		epoch data.Epoch
+		epoch update.Epoch
 		key   string
 	}
 	parts := map[part][]*call{}
@@ -198,14 +198,15 @@ func (c *call) until() int64 {
 }
 
 // possible are the outcomes that a call may have.
-func (c *call) possible(o data.Outcome) bool {
-	if c.invalid && o != data.Canceled {
-		return o == data.Invalid
+func (c *call) possible(o update.Outcome) bool {
+	if c.invalid && o != update.Canceled {
+		return o == update.Invalid
 	}
-	return o == data.Done || o == data.Canceled && c.cancel || o == data.Conflict && slices.Contains([]verb{putIf, removeIf, transact, snapshot}, c.verb)
+	isConflict := o == update.Conflict && slices.Contains([]verb{putIf, removeIf, transact, snapshot}, c.verb)
+	return o == update.Done || (o == update.Canceled && c.cancel) || isConflict
 }
 
 // isRefused reports whether the answer says that the call has no place in the order.
 func (c *call) isRefused() bool {
-	return c.outcome == data.Canceled || c.outcome == data.Invalid || c.outcome == data.Full
+	return c.outcome == update.Canceled || c.outcome == update.Invalid || c.outcome == update.Full
 }

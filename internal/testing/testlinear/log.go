@@ -7,17 +7,18 @@ import (
 	"slices"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // Log is the replica of a daemon.
 type Log interface {
-	Epoch() data.Epoch
-	Update(position data.Position) []byte
+	Epoch() update.Epoch
+	Update(position update.Position) []byte
 }
 
 // log finds the places of calls.
 type log struct {
-	states  map[data.Epoch]*data.State
+	states  map[update.Epoch]*data.State
 	sent    map[operation]*call
 	places  int
 	newest  *data.State // that has applied the last commit
@@ -26,13 +27,13 @@ type log struct {
 
 // operation names an operation in the log.
 type operation struct {
-	epoch  data.Epoch
-	client data.Registration
+	epoch  update.Epoch
+	client update.Registration
 	number uint64
 }
 
 // send notes under which name a call is sent.
-func (l *log) send(client data.Registration, c *call) {
+func (l *log) send(client update.Registration, c *call) {
 	if l.sent == nil {
 		l.sent = map[operation]*call{}
 	}
@@ -41,12 +42,12 @@ func (l *log) send(client data.Registration, c *call) {
 
 // Commit takes an entry that a daemon has committed, and reports whether it is the first one to do so. The test calls
 // it for all entries of all daemons, when they commit.
-func (h *History) Commit(r Log, position data.Position) (isFirst bool) {
+func (h *History) Commit(r Log, position update.Position) (isFirst bool) {
 	epoch := r.Epoch()
 	s := h.states[epoch]
 	if s == nil {
 		if h.states == nil {
-			h.states = map[data.Epoch]*data.State{}
+			h.states = map[update.Epoch]*data.State{}
 		}
 		s = data.New(epoch)
 		h.states[epoch] = s
@@ -59,17 +60,17 @@ func (h *History) Commit(r Log, position data.Position) (isFirst bool) {
 	}
 	h.newest = s
 	h.changed = h.changed[:0]
-	update := r.Update(position)
-	if update == nil {
+	encoded := r.Update(position)
+	if encoded == nil {
 		s.Skip()
 		return true
 	}
 	before := h.contentsOf(s)
-	a := s.Apply(update)
+	a := s.Apply(encoded)
 	after := h.contentsOf(s)
 	h.changed = after.changedKeys(h.changed, &before)
 	c := h.sent[operation{s.Epoch(), a.Client, a.Number}]
-	hasEffect := a.Answer.Outcome == data.Done || a.Answer.Outcome == data.Conflict
+	hasEffect := a.Answer.Outcome == update.Done || a.Answer.Outcome == update.Conflict
 	if c == nil || c.place != 0 || !hasEffect {
 		h.addChanges(s.Epoch(), &after)
 		return true
@@ -89,14 +90,14 @@ func (h *History) place(c *call) {
 }
 
 // addChanges adds calls for the changes of an update that is no call, such as the end of a session.
-func (h *History) addChanges(epoch data.Epoch, now *contents) {
+func (h *History) addChanges(epoch update.Epoch, now *contents) {
 	for _, key := range h.changed {
 		c := h.begin(&call{program: strangers, epoch: epoch, verb: replace, key: key, all: now.values, sum: now.sum})
 		if key != "" {
 			c.value = now.values[slices.Index(keys[:], key)]
 		}
 		h.place(c)
-		h.end(c, data.Done)
+		h.end(c, update.Done)
 		h.Replaced++
 	}
 }

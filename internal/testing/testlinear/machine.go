@@ -10,7 +10,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The state machine of the programs has a number as its state. Each operation has a name, and mixes it into the state.
@@ -59,11 +59,11 @@ func (p *Program) state(c *call) (state int64) {
 
 // operate begins an operation on the state machine, or replaces some of the old ones by a snapshot.
 func (p *Program) operate() {
-	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: operate, key: machineKey}
+	c := &call{program: p.me, epoch: update.Epoch(p.epoch), verb: operate, key: machineKey}
 	entries := p.copies[machineCopy].entries
 	if len(entries) < 4 || p.r.IntN(4) > 0 {
 		name := binary.BigEndian.AppendUint64(nil, p.h.name())
-		c.writes = []data.Write{{Do: data.WriteAppend, Kind: data.Log, Object: "s", Value: name}}
+		c.writes = []update.Write{{Do: update.WriteAppend, Kind: update.Log, Object: "s", Value: name}}
 		p.waiting = append(p.waiting, p.h.begin(c))
 		p.pump()
 		return
@@ -79,11 +79,11 @@ func (p *Program) operate() {
 		return
 	}
 	c.verb = snapshot
-	c.checks = []data.Check{{Kind: data.Log, Object: "s", Key: baseKey, Version: entries[baseKey].at}}
+	c.checks = []update.Check{{Kind: update.Log, Object: "s", Key: baseKey, Version: entries[baseKey].at}}
 	base := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, last), uint64(state))
-	c.writes = []data.Write{
-		{Do: data.WritePut, Kind: data.Log, Object: "s", Key: baseKey, Value: base},
-		{Do: data.WriteTrim, Kind: data.Log, Object: "s", Key: fmt.Sprintf("%016x", 0), End: fmt.Sprintf("%016x", last+1)},
+	c.writes = []update.Write{
+		{Do: update.WritePut, Kind: update.Log, Object: "s", Key: baseKey, Value: base},
+		{Do: update.WriteTrim, Kind: update.Log, Object: "s", Key: fmt.Sprintf("%016x", 0), End: fmt.Sprintf("%016x", last+1)},
 	}
 	p.waiting = append(p.waiting, c)
 	p.pump()

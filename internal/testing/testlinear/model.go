@@ -8,7 +8,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // arrange returns the only order of calls that can explain the answers, and ranks them. The updates are in the order of
@@ -97,7 +97,7 @@ var entry = porcupine.Model{
 		case readKey:
 			return now == c.got, now
 		case putIf, removeIf:
-			if fits := now == c.old; c.outcome != 0 && fits != (c.outcome == data.Done) {
+			if fits := now == c.old; c.outcome != 0 && fits != (c.outcome == update.Done) {
 				return false, now
 			} else if !fits {
 				return true, now
@@ -125,7 +125,7 @@ var everything = porcupine.Model{
 		case c.verb == replace:
 			return true, contents{c.all, c.sum}
 		case c.verb == transact:
-			if fits := now.values == c.all; c.outcome != 0 && fits != (c.outcome == data.Done) {
+			if fits := now.values == c.all; c.outcome != 0 && fits != (c.outcome == update.Done) {
 				return false, now
 			} else if fits {
 				now = contents{values{c.value, c.value}, now.sum + c.delta}

@@ -3,9 +3,9 @@
 package testlinear
 
 import (
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
 )
 
 // A Page is the shared page of a program's daemon.
@@ -113,7 +113,7 @@ func (p *Program) anyRead() *call {
 
 // readOf returns a read of the calls with a key. It has not begun.
 func (p *Program) readOf(key string) *call {
-	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: readKey, key: key}
+	c := &call{program: p.me, epoch: update.Epoch(p.epoch), verb: readKey, key: key}
 	switch {
 	case p.h.together:
 		c.verb = readAll

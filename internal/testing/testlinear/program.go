@@ -10,9 +10,9 @@ import (
 	"math/rand/v2"
 	"strconv"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
 )
 
 // Limits of a program.
@@ -34,7 +34,7 @@ const (
 
 const (
 	counterName = "n"
-	mapName     = data.StoreMap
+	mapName     = update.StoreMap
 )
 
 var (
@@ -73,7 +73,7 @@ type Program struct {
 	hasAsked        bool // for the secret
 
 	id              uint64
-	client          data.Registration
+	client          update.Registration
 	last, confirmed uint64
 	sent            []*call // number confirmed+1 and on
 	waiting         []*call
@@ -272,7 +272,9 @@ func (p *Program) sendAll() {
 	p.pump()
 }
 
-func (p *Program) enter() { p.Out = frame.AppendNativeUpdate(p.Out, 0, data.AppendRegister(nil, p.id)) }
+func (p *Program) enter() {
+	p.Out = frame.AppendNativeUpdate(p.Out, 0, update.AppendRegister(nil, p.id))
+}
 
 // pump sends updates that wait.
 func (p *Program) pump() {
@@ -298,7 +300,8 @@ func (p *Program) pump() {
 func (p *Program) send(c *call) {
 	c.sends++
 	p.h.send(p.client, c)
-	o := data.Operation{Client: p.client, Number: c.number, Confirmed: p.confirmed, Space: p.h.space(), Object: mapName}
+	o := update.Operation{Client: p.client, Number: c.number, Confirmed: p.confirmed, Space: p.h.space(),
+		Object: mapName}
 	if c.verb == add {
 		o.Object = counterName
 	}
@@ -320,10 +323,10 @@ func (p *Program) send(c *call) {
 		b = o.AppendRemove(nil, c.key, c.version)
 	case c.verb == transact:
 		o.Object = ""
-		b = o.AppendTransact(nil, c.checks, []data.Write{
-			{Do: data.WritePut, Kind: data.Map, Object: mapName, Key: keys[0], Value: []byte(c.value)},
-			{Do: data.WriteAdd, Kind: data.Counter, Object: counterName, Delta: c.delta},
-			{Do: data.WritePut, Kind: data.Map, Object: mapName, Key: keys[1], Value: []byte(c.value)},
+		b = o.AppendTransact(nil, c.checks, []update.Write{
+			{Do: update.WritePut, Kind: update.Map, Object: mapName, Key: keys[0], Value: []byte(c.value)},
+			{Do: update.WriteAdd, Kind: update.Counter, Object: counterName, Delta: c.delta},
+			{Do: update.WritePut, Kind: update.Map, Object: mapName, Key: keys[1], Value: []byte(c.value)},
 		})
 	default:
 		o.Object = ""
@@ -345,10 +348,10 @@ func (p *Program) join(operation []byte) (joined bool) {
 	if last.Type != frame.NativeUpdate {
 		return false
 	}
-	if i, _ := data.Inspect(p.Out[at+frame.NativeHeaderSize:]); i.Client == 0 || i.Number == 0 {
+	if i, _ := update.Inspect(p.Out[at+frame.NativeHeaderSize:]); i.Client == 0 || i.Number == 0 {
 		return false // it is about a registration
 	}
-	p.Out, joined = data.Join(p.Out, at+frame.NativeHeaderSize, operation)
+	p.Out, joined = update.Join(p.Out, at+frame.NativeHeaderSize, operation)
 	p.Out = frame.EndNativeUpdate(p.Out, at)
 	if joined {
 		p.Joined++
@@ -360,34 +363,36 @@ func (p *Program) join(operation []byte) (joined bool) {
 func (p *Program) answer(a *frame.NativeAnswerInfo) error {
 	if a.Number == 0 {
 		if p.client == 0 && p.id != 0 && a.Version == p.id {
-			p.client, p.last, p.confirmed = data.Registration(a.Client), 0, 0
+			p.client = update.Registration(a.Client)
+			p.last = 0
+			p.confirmed = 0
 			p.pump()
 		}
 		return nil
 	}
-	if data.Registration(a.Client) != p.client || a.Number <= p.confirmed || a.Number > p.last {
+	if update.Registration(a.Client) != p.client || a.Number <= p.confirmed || a.Number > p.last {
 		return nil
 	}
-	c, outcome := p.sent[a.Number-p.confirmed-1], data.Outcome(a.Outcome)
+	c, outcome := p.sent[a.Number-p.confirmed-1], update.Outcome(a.Outcome)
 	switch {
-	case c.outcome != 0 || outcome == data.Early: // Act sends all again
+	case c.outcome != 0 || outcome == update.Early: // Act sends all again
 		return nil
-	case outcome == data.Gone:
+	case outcome == update.Gone:
 		p.registerAgain()
 		return nil
-	case p.Refusals && (outcome == data.Full || outcome == data.Invalid): // rules 1 give the latter for full disks
+	case p.Refusals && (outcome == update.Full || outcome == update.Invalid): // rules 1 give the latter for full disks
 	case !c.possible(outcome):
 		return fmt.Errorf("OUTCOME: %v: %v", c, outcome)
 	}
 	p.position = max(p.position, a.Position)
-	if c.verb == add && outcome == data.Done {
+	if c.verb == add && outcome == update.Done {
 		c.sum = int64(binary.BigEndian.Uint64(a.Value))
 	}
 	p.h.end(c, outcome)
-	if c.isRefused() && outcome != data.Canceled {
+	if c.isRefused() && outcome != update.Canceled {
 		p.Refused++
 	}
-	if c.verb == operate && outcome == data.Done {
+	if c.verb == operate && outcome == update.Done {
 		c.version, c.end = a.Version, math.MaxInt64 // the call ends with its result
 		p.read(c)
 	}
@@ -396,7 +401,8 @@ func (p *Program) answer(a *frame.NativeAnswerInfo) error {
 		p.confirmed++
 	}
 	for key, e := range p.copies[mapCopy].entries {
-		if p.copies[mapCopy].whole && e.at < a.Version && (key == c.key || c.verb == transact && outcome == data.Done) {
+		isAnswered := key == c.key || (c.verb == transact && outcome == update.Done)
+		if p.copies[mapCopy].whole && e.at < a.Version && isAnswered {
 			return fmt.Errorf("OWN: %v has version %d, but the copy has version %d", c, a.Version, e.at)
 		}
 	}
@@ -481,7 +487,7 @@ func (p *Program) read(c *call) {
 	}
 	if c.verb == operate || c.verb == readMachine {
 		c.sum = p.state(c)
-		p.h.end(c, data.Done)
+		p.h.end(c, update.Done)
 		return
 	}
 	if c.verb != readKey {
@@ -494,7 +500,7 @@ func (p *Program) read(c *call) {
 	for i, key := range keys {
 		c.all[i] = string(entries[key].value)
 	}
-	p.h.end(c, data.Done)
+	p.h.end(c, update.Done)
 }
 
 func (p *Program) whole() bool {
@@ -524,15 +530,15 @@ func (p *Program) Read() {
 		return
 	}
 	if p.h.together {
-		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.epoch), verb: readAll}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: update.Epoch(p.epoch), verb: readAll}))
 		return
 	}
 	if p.h.machine {
-		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.epoch), verb: readMachine, key: machineKey}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: update.Epoch(p.epoch), verb: readMachine, key: machineKey}))
 	}
-	p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.epoch), verb: readCounter}))
+	p.ask(p.h.begin(&call{program: p.me, epoch: update.Epoch(p.epoch), verb: readCounter}))
 	for _, key := range keys {
-		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.epoch), verb: readKey, key: key}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: update.Epoch(p.epoch), verb: readKey, key: key}))
 	}
 }
 
@@ -554,7 +560,7 @@ func (p *Program) Act() {
 	}
 	switch x := p.r.IntN(40); {
 	case x == 0 && p.client != 0 && p.commits: // daemons also end registrations by themselves
-		p.Out = frame.AppendNativeUpdate(p.Out, 0, data.AppendLeave(nil, p.client))
+		p.Out = frame.AppendNativeUpdate(p.Out, 0, update.AppendLeave(nil, p.client))
 	case x == 1 && len(p.sent) > 0:
 		c := p.sent[p.r.IntN(len(p.sent))]
 		if c.outcome == 0 {
@@ -577,12 +583,12 @@ func (p *Program) Act() {
 // transact begins a transaction.
 func (p *Program) transact() {
 	n := p.h.name()
-	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: transact, value: strconv.FormatUint(n, 10)}
+	c := &call{program: p.me, epoch: update.Epoch(p.epoch), verb: transact, value: strconv.FormatUint(n, 10)}
 	if n < maxAdds {
 		c.delta = 1 << n
 	}
 	for i, key := range keys {
-		check := data.Check{Kind: data.Map, Object: mapName, Key: key}
+		check := update.Check{Kind: update.Map, Object: mapName, Key: key}
 		if e := p.copies[mapCopy].entries[key]; e.value != nil {
 			c.all[i], check.Version = string(e.value), e.at
 		}
@@ -602,7 +608,7 @@ func (p *Program) update() {
 		p.operate()
 		return
 	}
-	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: [...]verb{add, add, put, put, remove, putIf, putIf, removeIf}[p.r.IntN(8)]}
+	c := &call{program: p.me, epoch: update.Epoch(p.epoch), verb: [...]verb{add, add, put, put, remove, putIf, putIf, removeIf}[p.r.IntN(8)]}
 	n := p.h.name()
 	if c.verb == add {
 		if n >= maxAdds {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // A Stranger changes the objects of the programs in all further ways: with sessions, times to live, ranges, imports and
@@ -32,10 +33,10 @@ func (x *Stranger) Updates() [][]byte {
 	}
 	client := s.Registration(x.id)
 	if client == 0 {
-		return [][]byte{data.AppendRegister(nil, x.id)}
+		return [][]byte{update.AppendRegister(nil, x.id)}
 	}
 	last, _ := s.Client(client, x.id)
-	o := data.Operation{Client: client, Number: last + 1, Confirmed: last, Space: x.h.space()}
+	o := update.Operation{Client: client, Number: last + 1, Confirmed: last, Space: x.h.space()}
 	_, _, ephemerals, _ := s.Session(client)
 	switch n := x.r.IntN(10); {
 	case ephemerals > 0 && n < 5:
@@ -57,39 +58,39 @@ func (x *Stranger) value() []byte {
 }
 
 // changeObject returns an update of the map or the counter.
-func (x *Stranger) changeObject(o *data.Operation) []byte {
-	w := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: mapName, Key: x.key(), Value: x.value()}
-	var writes []data.Write
+func (x *Stranger) changeObject(o *update.Operation) []byte {
+	w := update.Write{Do: update.WriteEphemeral, Kind: update.Map, Object: mapName, Key: x.key(), Value: x.value()}
+	var writes []update.Write
 	switch x.r.IntN(8) {
 	case 0:
 		o.Object = counterName
 		return o.AppendDrop(nil)
 	case 1:
-		w.Do = data.WriteDeleteRange
+		w.Do = update.WriteDeleteRange
 		w.Key = ""
 	case 2:
 		for i := range 300 {
-			writes = append(writes, data.Write{Do: data.WriteDelete, Kind: data.Map, Object: mapName, Key: fmt.Sprint(i)})
+			writes = append(writes, update.Write{Do: update.WriteDelete, Kind: update.Map, Object: mapName, Key: fmt.Sprint(i)})
 		}
-		w.Do = data.WriteRestore
+		w.Do = update.WriteRestore
 	case 3, 4:
-		w.Do = data.WriteExpiring
+		w.Do = update.WriteExpiring
 		w.TTL = time.Millisecond
 	}
 	return o.AppendTransact(nil, nil, append(writes, w))
 }
 
 // endSession returns updates that end the session, and so delete its ephemeral entries.
-func (x *Stranger) endSession(s *data.State, o *data.Operation) [][]byte {
+func (x *Stranger) endSession(s *data.State, o *update.Operation) [][]byte {
 	owner, since, _, _ := s.Session(o.Client)
 	o.Object = mapName
 	switch x.r.IntN(5) {
 	case 0:
-		return [][]byte{data.AppendLeave(nil, o.Client)}
+		return [][]byte{update.AppendLeave(nil, o.Client)}
 	case 1:
-		return [][]byte{data.AppendPart(nil, o.Client, since)}
+		return [][]byte{update.AppendPart(nil, o.Client, since)}
 	case 2:
-		return [][]byte{data.AppendLost(nil, owner, s.At())}
+		return [][]byte{update.AppendLost(nil, owner, s.At())}
 	}
 	// The first operation is too early. The second one confirms it, as if the daemons had lost it.
 	o.Number++
@@ -100,11 +101,11 @@ func (x *Stranger) endSession(s *data.State, o *data.Operation) [][]byte {
 }
 
 // replaceSpace returns the delete of the whole space, or the steps of an exact import.
-func (x *Stranger) replaceSpace(o *data.Operation) (updates [][]byte) {
+func (x *Stranger) replaceSpace(o *update.Operation) (updates [][]byte) {
 	if x.r.IntN(2) == 0 {
-		return [][]byte{o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteDeleteRange, Kind: data.Map}})}
+		return [][]byte{o.AppendTransact(nil, nil, []update.Write{{Do: update.WriteDeleteRange, Kind: update.Map}})}
 	}
-	e := data.ExactEntry{Kind: data.Map, Object: mapName}
+	e := data.ExactEntry{Kind: update.Map, Object: mapName}
 	e.Key = []byte(x.key())
 	e.Value = x.value()
 	size := data.ExactSize(o.Space, slices.Values([]data.ExactEntry{e}))
@@ -120,7 +121,7 @@ func (x *Stranger) replaceSpace(o *data.Operation) (updates [][]byte) {
 }
 
 // changeStore returns a put of etcd's clients. An import of no keys begins the store.
-func (x *Stranger) changeStore(s *data.State, o *data.Operation) [][]byte {
+func (x *Stranger) changeStore(s *data.State, o *update.Operation) [][]byte {
 	u := data.StoreUpdate{Do: data.StoreImport, Import: &data.Import{Revision: 1}}
 	if s.Store() != nil {
 		u = data.StoreUpdate{Do: data.StoreTxn}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	store "evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // etcdapi/snapshot_rows.go describes the buckets of etcd's database. The bucket "key" also has the history, so a later
@@ -141,7 +142,7 @@ func (d *database) readLeases(s *Snapshot) error {
 		if !isValid || id == 0 || len(row) != 8 || binary.BigEndian.Uint64(row) != uint64(id) {
 			return damaged("the lease %.8x is invalid", row)
 		}
-		ttl := min(max(m.numbers[2], 1), int64(store.MaxTTL/time.Second))
+		ttl := min(max(m.numbers[2], 1), int64(update.MaxTTL/time.Second))
 		left := ttl
 		if m.numbers[3] > 0 {
 			left = min(m.numbers[3], ttl)

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // The checker needs all committed requests, but snapshots and wipes remove them from the disks. So a run keeps hard
@@ -91,7 +91,7 @@ const trailerMark = 1<<32 - 1
 // A record continues a log at the position from. A snapshot replaces the entries before base.
 type record struct {
 	term                  [16]byte
-	committed, base, from data.Position
+	committed, base, from update.Position
 	entries               [][]byte
 }
 
@@ -100,7 +100,7 @@ func parseSegment(b []byte) (records []record) {
 	castagnoli := crc32.MakeTable(crc32.Castagnoli)
 	for b = b[segmentHeaderBytes:]; len(b) >= recordHeaderBytes; {
 		head, rest := b[:recordHeaderBytes], b[recordHeaderBytes:]
-		position := func(at int) data.Position { return data.Position(binary.BigEndian.Uint64(head[at:])) }
+		position := func(at int) update.Position { return update.Position(binary.BigEndian.Uint64(head[at:])) }
 		length := binary.BigEndian.Uint64(head[64:])
 		if crc32.Checksum(head[:76], castagnoli) != binary.BigEndian.Uint32(head[76:]) || length > uint64(len(rest)) {
 			break
@@ -123,15 +123,15 @@ func parseSegment(b []byte) (records []record) {
 
 // history is the content of all archived logs.
 type history struct {
-	committed map[data.Position][]byte
-	written   map[data.Position][][]byte // the different entries at each position, also uncommitted ones
-	snapshots int                        // that daemons have made themselves
-	copies    int                        // snapshots that daemons have taken from others
+	committed map[update.Position][]byte
+	written   map[update.Position][][]byte // the different entries at each position, also uncommitted ones
+	snapshots int                          // that daemons have made themselves
+	copies    int                          // snapshots that daemons have taken from others
 }
 
 // readArchive fails if two daemons have committed different entries at one position.
 func (r *run) readArchive() history {
-	h := history{committed: map[data.Position][]byte{}, written: map[data.Position][][]byte{}}
+	h := history{committed: map[update.Position][]byte{}, written: map[update.Position][][]byte{}}
 	final := []string{r.archiveOf(0), r.archiveOf(1), r.archiveOf(2)}
 	for _, folder := range glob(r.Dir, "archive-*") {
 		var records []record
@@ -143,7 +143,7 @@ func (r *run) readArchive() history {
 		// No record says that the last entries have committed. The watchers of all daemons have seen the last write.
 		if slices.Contains(final, folder) && len(records) > 0 {
 			last := &records[len(records)-1]
-			last.committed = last.from + data.Position(len(last.entries))
+			last.committed = last.from + update.Position(len(last.entries))
 		}
 		err := h.add(records)
 		if err != nil {
@@ -155,11 +155,11 @@ func (r *run) readArchive() history {
 
 // add takes the committed entries of one state directory.
 func (h *history) add(records []record) error {
-	log := map[data.Position][]byte{}
+	log := map[update.Position][]byte{}
 	var last record
-	var checked data.Position // the entries before it are in the history, or not in this log
+	var checked update.Position // the entries before it are in the history, or not in this log
 	for _, rec := range records {
-		length := last.from + data.Position(len(last.entries))
+		length := last.from + update.Position(len(last.entries))
 		switch {
 		case rec.base <= last.base:
 		case rec.term != last.term && rec.base > length:
@@ -171,7 +171,7 @@ func (h *history) add(records []record) error {
 			checked = max(checked, rec.base)
 		}
 		for i, e := range rec.entries {
-			p := rec.from + data.Position(i)
+			p := rec.from + update.Position(i)
 			log[p] = e
 			if !slices.ContainsFunc(h.written[p], func(other []byte) bool { return bytes.Equal(e, other) }) {
 				h.written[p] = append(h.written[p], e)

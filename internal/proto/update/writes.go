@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package update
 
 import (
 	"bytes"
@@ -56,7 +56,7 @@ const (
 
 	// WriteExpiring sets a key of a map, which ends after TTL. Another write of the key makes it an ordinary one.
 	WriteExpiring
-	// WriteDeleteRange deletes a Range, from Key up to End. It must be the only write of its transaction.
+	// WriteDeleteRange deletes a range, from Key up to End. It must be the only write of its transaction.
 	WriteDeleteRange
 	// WriteBreak takes an ephemeral entry of a lock or an election from its program. An entry with BrokenPrefix keeps
 	// its place and its value for the length of a session's lease. It must be the only write of its transaction.
@@ -65,8 +65,8 @@ const (
 	WriteRestore
 )
 
-// deletes reports whether a write only removes or replaces entries, so that a missing object stays missing.
-func (v WriteVerb) deletes() bool {
+// Deletes reports whether a write only removes or replaces entries, so that a missing object stays missing.
+func (v WriteVerb) Deletes() bool {
 	return v == WriteDelete || v == WriteTrim || v == WriteDeleteRange || v == WriteBreak
 }
 
@@ -92,7 +92,7 @@ type Write struct {
 
 // AppendTransact makes all writes if all checks hold, and otherwise none. The operation has no object.
 func (o *Operation) AppendTransact(b []byte, checks []Check, writes []Write) []byte {
-	b = binary.BigEndian.AppendUint16(o.append(b, verbTransact), uint16(len(checks)))
+	b = binary.BigEndian.AppendUint16(o.append(b, VerbTransact), uint16(len(checks)))
 	for i := range checks {
 		c := &checks[i]
 		b = binary.BigEndian.AppendUint64(binfmt.AppendName(append(b, byte(c.Kind)), c.Object), c.Version)
@@ -118,101 +118,127 @@ func (o *Operation) AppendTransact(b []byte, checks []Check, writes []Write) []b
 	return b
 }
 
-// check is a Check in the encoding of an update.
-type check struct {
-	kind        Kind
-	object, key []byte
-	version     uint64
+// ParsedCheck is a Check in the encoding of an update.
+type ParsedCheck struct {
+	Kind        Kind
+	Object, Key []byte
+	Version     uint64
 }
 
-func readCheck(r *binfmt.Reader) check {
-	return check{kind: Kind(r.Byte()), object: r.Name(), version: r.Uint64(), key: r.Take(int(r.Uint16()))}
+// ReadCheck reads the next check.
+func ReadCheck(r *binfmt.Reader) ParsedCheck {
+	return ParsedCheck{Kind: Kind(r.Byte()), Object: r.Name(), Version: r.Uint64(), Key: r.Take(int(r.Uint16()))}
 }
 
-// skipChecks reads the checks of a transaction, and returns the number of its writes.
-func skipChecks(r *binfmt.Reader) uint16 {
+// SkipChecks reads the checks of a transaction, and returns the number of its writes.
+func SkipChecks(r *binfmt.Reader) uint16 {
 	for range r.Uint16() {
-		readCheck(r)
+		ReadCheck(r)
 	}
 	return r.Uint16()
 }
 
-func (c *check) isValid() bool {
-	switch c.kind {
+// IsValid reports whether the kind, the object and the key fit together.
+func (c *ParsedCheck) IsValid() bool {
+	switch c.Kind {
 	case Counter:
-		return isName(c.object) && len(c.key) == 0
+		return IsName(c.Object) && len(c.Key) == 0
 	case Map, Log:
-		return isName(c.object) && isKey(c.key)
+		return IsName(c.Object) && IsKey(c.Key)
 	}
 	return false
 }
 
-// write is a Write in the encoding of an update.
-type write struct {
-	do               WriteVerb
-	kind             Kind
-	object, key, end []byte
-	value            []byte
-	delta            int64
-	ttl              uint64 // milliseconds
+// ParsedWrite is a Write in the encoding of an update.
+type ParsedWrite struct {
+	Do               WriteVerb
+	Kind             Kind
+	Object, Key, End []byte
+	Value            []byte
+	Delta            int64
+	TTL              uint64 // milliseconds
 }
 
-// read reads the next write into a zero w.
-func (w *write) read(r *binfmt.Reader) {
-	w.readHead(r)
-	w.readArguments(r)
+// Read reads the next write into a zero w.
+func (w *ParsedWrite) Read(r *binfmt.Reader) {
+	w.ReadHead(r)
+	w.ReadArguments(r)
 }
 
-func (w *write) readHead(r *binfmt.Reader) {
-	w.do, w.kind = WriteVerb(r.Byte()), Kind(r.Byte())
-	w.object = r.Take(int(r.Byte()))
-	w.key = r.Take(int(r.Uint16()))
+// ReadHead reads a write up to its key.
+func (w *ParsedWrite) ReadHead(r *binfmt.Reader) {
+	w.Do, w.Kind = WriteVerb(r.Byte()), Kind(r.Byte())
+	w.Object = r.Take(int(r.Byte()))
+	w.Key = r.Take(int(r.Uint16()))
 }
 
-func (w *write) readArguments(r *binfmt.Reader) {
-	switch w.do {
+// ReadArguments reads the rest of a write after ReadHead.
+func (w *ParsedWrite) ReadArguments(r *binfmt.Reader) {
+	switch w.Do {
 	case WriteExpiring:
-		w.ttl = r.Uint64()
+		w.TTL = r.Uint64()
 		fallthrough
 	case WritePut, WriteEphemeral, WriteAppend, WriteRestore:
-		w.value = r.Take(int(r.Uint32()))
+		w.Value = r.Take(int(r.Uint32()))
 	case WriteTrim, WriteDeleteRange:
-		w.end = r.Take(int(r.Uint16()))
+		w.End = r.Take(int(r.Uint16()))
 	case WriteAdd:
-		w.delta = int64(r.Uint64())
+		w.Delta = int64(r.Uint64())
 	case WriteDelete, WriteBreak:
 	}
 }
 
-// isUnbounded reports whether a write can remove any number of entries. A question has only one answer per program.
-func (w *write) isUnbounded() bool {
-	return w.do == WriteDeleteRange || (w.do == WriteTrim && !bytes.HasSuffix(w.object, []byte(AnswersSuffix)))
+// IsUnbounded reports whether a write can remove any number of entries. A question has only one answer per program.
+func (w *ParsedWrite) IsUnbounded() bool {
+	return w.Do == WriteDeleteRange || (w.Do == WriteTrim && !bytes.HasSuffix(w.Object, []byte(AnswersSuffix)))
 }
 
-func (w *write) isValid() bool {
-	if w.do == WriteDeleteRange && len(w.object) == 0 { // the whole space
-		return w.kind == Map && len(w.key)+len(w.end) == 0
+// IsValid reports whether the write is well-formed, and within the limits.
+func (w *ParsedWrite) IsValid() bool {
+	if w.Do == WriteDeleteRange && len(w.Object) == 0 { // the whole space
+		return w.Kind == Map && len(w.Key)+len(w.End) == 0
 	}
-	if !isName(w.object) || len(w.value) > MaxValue {
+	if !IsName(w.Object) || len(w.Value) > MaxValue {
 		return false
 	}
-	switch w.do {
+	switch w.Do {
 	case WritePut, WriteEphemeral, WriteDelete:
-		return (w.kind == Map || w.kind == Log) && isKey(w.key)
+		return (w.Kind == Map || w.Kind == Log) && IsKey(w.Key)
 	case WriteAdd:
-		return w.kind == Counter && len(w.key) == 0
+		return w.Kind == Counter && len(w.Key) == 0
 	case WriteAppend:
-		return w.kind == Log && len(w.key) == 0
+		return w.Kind == Log && len(w.Key) == 0
 	case WriteTrim:
-		return w.kind == Log && (len(w.key) == 0 || isKey(w.key)) && isKey(w.end)
+		return w.Kind == Log && (len(w.Key) == 0 || IsKey(w.Key)) && IsKey(w.End)
 	case WriteExpiring:
-		return w.kind == Map && isKey(w.key) && w.ttl > 0 && w.ttl <= uint64(MaxTTL.Milliseconds())
+		return w.Kind == Map && IsKey(w.Key) && w.TTL > 0 && w.TTL <= uint64(MaxTTL.Milliseconds())
 	case WriteDeleteRange:
-		return w.kind == Map && len(w.key) <= MaxKey && len(w.end) <= MaxKey
+		return w.Kind == Map && len(w.Key) <= MaxKey && len(w.End) <= MaxKey
 	case WriteBreak:
-		return w.kind == Map && isKey(w.key) && hasHolder(w.object)
+		return w.Kind == Map && IsKey(w.Key) && hasHolder(w.Object)
 	case WriteRestore:
-		return w.kind == Map && isKey(w.key)
+		return w.Kind == Map && IsKey(w.Key)
 	}
 	return false
 }
+
+// PrefixEnd returns the end of the range of all keys that begin with a prefix.
+func PrefixEnd(prefix string) string {
+	end := []byte(prefix)
+	for len(end) > 0 && end[len(end)-1] == 0xff {
+		end = end[:len(end)-1]
+	}
+	if len(end) > 0 {
+		end[len(end)-1]++
+	}
+	return string(end)
+}
+
+// DeletePrefix returns the write that deletes the keys of a map that begin with a prefix. The empty prefix deletes the
+// map.
+func DeletePrefix(name, prefix string) Write {
+	return Write{Do: WriteDeleteRange, Kind: Map, Object: name, Key: prefix, End: PrefixEnd(prefix)}
+}
+
+// DeleteSpace returns the write that deletes all maps and counters of a space.
+func DeleteSpace() Write { return Write{Do: WriteDeleteRange, Kind: Map} }

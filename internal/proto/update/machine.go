@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package update
 
 import (
 	"encoding/binary"
@@ -46,14 +46,15 @@ const FirstPosition = 1
 
 // PositionKey returns the key of the operation at a position.
 func PositionKey(at uint64) string {
-	return string(appendPositionKey(make([]byte, 0, positionDigits), at))
+	return string(AppendPositionKey(make([]byte, 0, PositionDigits), at))
 }
 
-// positionDigits is the length of a PositionKey, which is hexadecimal.
-const positionDigits = 16
+// PositionDigits is the length of a PositionKey, which is hexadecimal.
+const PositionDigits = 16
 
-func appendPositionKey(b []byte, at uint64) []byte {
-	for i := positionDigits - 1; i >= 0; i-- {
+// AppendPositionKey appends a PositionKey.
+func AppendPositionKey(b []byte, at uint64) []byte {
+	for i := PositionDigits - 1; i >= 0; i-- {
 		b = append(b, "0123456789abcdef"[at>>(4*i)&15])
 	}
 	return b

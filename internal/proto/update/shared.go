@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package update
 
 import (
 	"bytes"
@@ -33,39 +33,41 @@ func isTooMany(operations, header int) bool {
 
 // Offsets in an operation, and in a shared update.
 const (
-	clientAt    = 1
-	numberAt    = 9
-	confirmedAt = 17
-	spaceAt     = 25
+	ClientAt    = 1
+	NumberAt    = 9
+	ConfirmedAt = 17
+	SpaceAt     = 25
 )
 
 // IsShared reports whether an update carries several operations.
-func IsShared(update []byte) bool { return len(update) > 0 && verb(update[0]) == verbShared }
+func IsShared(update []byte) bool { return len(update) > 0 && Verb(update[0]) == VerbShared }
 
-// headerSize returns the size of an operation or a shared update, up to the end of its space.
-func headerSize(update []byte) int { return spaceAt + 1 + int(update[spaceAt]) }
+// HeaderSize returns the size of an operation or a shared update, up to the end of its space.
+func HeaderSize(update []byte) int { return SpaceAt + 1 + int(update[SpaceAt]) }
 
 // Join adds an operation to the update b[at:], which is an operation or a shared update. Both must be well-formed. If
 // the operation does not fit, or is not the next one of that client and space, Join returns b unchanged, and false.
 func Join(b []byte, at int, operation []byte) (_ []byte, joined bool) {
 	const framing = 2 + 2 + 1 // the count, and length and verb of the first operation
-	be, update, header := binary.BigEndian, b[at:], headerSize(operation)
-	if len(update)+len(operation)+framing > MaxSharedBytes || headerSize(update) != header ||
-		!bytes.Equal(update[clientAt:numberAt], operation[clientAt:numberAt]) ||
-		!bytes.Equal(update[spaceAt:header], operation[spaceAt:header]) {
+	be := binary.BigEndian
+	update := b[at:]
+	header := HeaderSize(operation)
+	if len(update)+len(operation)+framing > MaxSharedBytes || HeaderSize(update) != header ||
+		!bytes.Equal(update[ClientAt:NumberAt], operation[ClientAt:NumberAt]) ||
+		!bytes.Equal(update[SpaceAt:header], operation[SpaceAt:header]) {
 		return b, false
 	}
 	count := uint16(1)
 	if IsShared(update) {
 		count = be.Uint16(update[header:])
 	}
-	if isTooMany(int(count)+1, header) || be.Uint64(update[numberAt:])+uint64(count) != be.Uint64(operation[numberAt:]) {
+	if isTooMany(int(count)+1, header) || be.Uint64(update[NumberAt:])+uint64(count) != be.Uint64(operation[NumberAt:]) {
 		return b, false
 	}
 	if !IsShared(update) {
 		length := 1 + len(update) - header
 		b = slices.Insert(b, at+header, 0, 0, byte(length>>8), byte(length), update[0])
-		b[at] = byte(verbShared)
+		b[at] = byte(VerbShared)
 	}
 	be.PutUint16(b[at+header:], count+1)
 	b = be.AppendUint16(b, uint16(1+len(operation)-header))
@@ -77,13 +79,13 @@ func inspectShared(b []byte) (i Info, err error) {
 	r := binfmt.Reader{Rest: b[1:]}
 	i.Client, i.Number, _ = Registration(r.Uint64()), r.Uint64(), r.Uint64()
 	i.Space, i.Shared = r.Name(), int(r.Uint16())
-	if i.Client == 0 || i.Number == 0 || i.Number > math.MaxUint64-MaxShared ||
-		i.Shared < 2 || isTooMany(i.Shared, spaceAt+1+len(i.Space)) || len(b) > MaxSharedBytes {
+	hasBadNumber := i.Client == 0 || i.Number == 0 || i.Number > math.MaxUint64-MaxShared
+	if hasBadNumber || i.Shared < 2 || isTooMany(i.Shared, SpaceAt+1+len(i.Space)) || len(b) > MaxSharedBytes {
 		return i, errMalformed
 	}
 	for range i.Shared {
 		operation := r.Take(int(r.Uint16()))
-		if len(operation) == 0 || !verb(operation[0]).isOperation() {
+		if len(operation) == 0 || !Verb(operation[0]).isOperation() {
 			return i, errMalformed
 		}
 	}
@@ -94,14 +96,16 @@ func inspectShared(b []byte) (i Info, err error) {
 // the bytes of prefix, whose capacity Split uses. Each one is valid until the next.
 func Split(prefix, shared []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		be, at, header := binary.BigEndian, len(prefix), headerSize(shared)
+		be := binary.BigEndian
+		at := len(prefix)
+		header := HeaderSize(shared)
 		b := append(prefix, shared[:header]...)
-		number := be.Uint64(shared[numberAt:])
+		number := be.Uint64(shared[NumberAt:])
 		for rest := shared[header+2:]; len(rest) > 0; number++ {
 			end := 2 + int(be.Uint16(rest))
 			b = append(b[:at+header], rest[3:end]...)
 			b[at] = rest[2]
-			be.PutUint64(b[at+numberAt:], number)
+			be.PutUint64(b[at+NumberAt:], number)
 			if !yield(b) {
 				return
 			}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package update
 
 import "evensong/internal/proto/binfmt"
 
@@ -14,7 +14,7 @@ type Target struct {
 // A Forecast tells from the log alone what an update may change, before any daemon has applied it. It must get
 // consecutive updates. The zero value can begin at any position.
 //
-// It does not foresee that more than MaxAnswers answers end a registration. Its owner must watch State.Answers.
+// It does not foresee that more than MaxAnswers answers end a registration. Its owner must watch data.State.Answers.
 type Forecast struct {
 	clients map[Registration]*numbering
 	last    *numbering // of the previous operation; operations come in runs
@@ -40,67 +40,67 @@ var storeSpace = []byte(StoreSpace)
 // Targets returns the parts that the next update may change. If isBounded is false, it may change anything. The targets
 // refer to the update, and are valid until the next call.
 func (f *Forecast) Targets(encoded []byte) (_ []Target, isBounded bool) {
-	var u update
-	if u.parse(encoded) != nil {
+	var u Parsed
+	if u.Parse(encoded) != nil {
 		return nil, true
 	}
-	if u.verb == verbAttach || u.verb == verbAttachShort || u.verb == verbKeepalive || u.verb == verbSum {
+	if u.Verb == VerbAttach || u.Verb == VerbAttachShort || u.Verb == VerbKeepalive || u.Verb == VerbSum {
 		return nil, true
 	}
-	if u.verb == verbReadBound {
+	if u.Verb == VerbReadBound {
 		return nil, true
 	}
-	if u.verb == verbRules { // with rules 1, a confirmation proves nothing
+	if u.Verb == VerbRules { // with rules 1, a confirmation proves nothing
 		*f = Forecast{}
 	}
-	isOperation := u.verb.isOperation() || u.verb == verbStore || u.verb == verbExact || u.verb == verbInvalid
+	isOperation := u.Verb.isOperation() || u.Verb == VerbStore || u.Verb == VerbExact || u.Verb == VerbInvalid
 	if !isOperation || f.mayEndSession(&u) {
 		return nil, false
 	}
 	f.targets = f.targets[:0]
-	switch u.verb {
-	case verbCancel, verbInvalid:
-	case verbStore:
+	switch u.Verb {
+	case VerbCancel, VerbInvalid:
+	case VerbStore:
 		f.targets = append(f.targets, Target{Space: storeSpace})
-	case verbExact:
-		f.targets = append(f.targets, Target{Space: u.space})
-	case verbTransact:
+	case VerbExact:
+		f.targets = append(f.targets, Target{Space: u.Space})
+	case VerbTransact:
 		f.addWrites(&u)
 	default:
-		f.targets = append(f.targets, Target{u.space, u.object, u.key})
+		f.targets = append(f.targets, Target{u.Space, u.Object, u.Key})
 	}
 	return f.targets, true
 }
 
 // addWrites adds the targets of a transaction. A malformed one changes nothing.
-func (f *Forecast) addWrites(u *update) {
-	r := binfmt.Reader{Rest: u.value}
-	writes := min(skipChecks(&r), MaxWrites)
+func (f *Forecast) addWrites(u *Parsed) {
+	r := binfmt.Reader{Rest: u.Value}
+	writes := min(SkipChecks(&r), MaxWrites)
 	for range writes {
-		var w write
-		w.read(&r)
+		var w ParsedWrite
+		w.Read(&r)
 		if r.Short {
 			return
 		}
-		hasOtherKeys := w.do == WriteTrim || w.do == WriteDeleteRange || w.do == WriteBreak
+		hasOtherKeys := w.Do == WriteTrim || w.Do == WriteDeleteRange || w.Do == WriteBreak
 		if hasOtherKeys || writes >= manyWrites {
-			w.key = nil
+			w.Key = nil
 		}
-		f.targets = append(f.targets, Target{u.space, w.object, w.key})
+		f.targets = append(f.targets, Target{u.Space, w.Object, w.Key})
 	}
 }
 
 // mayEndSession reports whether an operation may end the registration of its client, with all ephemeral entries. That
 // happens if the client confirms an answer that the state lacks, or leaves too many open: see applyOperation.
-func (f *Forecast) mayEndSession(u *update) bool {
-	n := f.numberingOf(u.client)
-	mayEnd := u.confirmed > n.applied || u.number > u.confirmed+MaxOpen
-	n.applied = max(n.applied, u.confirmed)
-	if u.number != n.to+1 { // the client may also have registered after its earlier operations
-		n.from = u.number
-		n.applied = u.confirmed
+func (f *Forecast) mayEndSession(u *Parsed) bool {
+	n := f.numberingOf(u.Client)
+	mayEnd := u.Confirmed > n.applied || u.Number > u.Confirmed+MaxOpen
+	n.applied = max(n.applied, u.Confirmed)
+	if u.Number != n.to+1 { // the client may also have registered after its earlier operations
+		n.from = u.Number
+		n.applied = u.Confirmed
 	}
-	n.to = u.number
+	n.to = u.Number
 	if n.from <= n.applied+1 { // none of these operations came too early
 		n.applied = max(n.applied, n.to)
 	}
@@ -121,6 +121,3 @@ func (f *Forecast) numberingOf(client Registration) *numbering {
 	}
 	return f.last
 }
-
-// Answers returns the number of answers that clients have not confirmed. An update adds at most one.
-func (s *State) Answers() int { return s.table.answers }

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package update
+
+import "time"
+
+// Limits. An update that would exceed one is refused, at all daemons alike.
+const (
+	MaxName    = 255       // bytes of the name of a space or an object
+	MaxKey     = 1 << 10   // bytes of a key
+	MaxValue   = 1 << 20   // bytes of a value
+	MaxOpen    = 10000     // operations of a client without a confirmed answer; the next one ends its registration
+	SpaceBytes = 256 << 20 // bytes of a space, with the costs of its entries; with rules 5, without its state machines
+)
+
+// MaxTTL is the longest time to live: 285 years.
+const MaxTTL = 9_000_000_000 * time.Second
+
+// Limits of ephemeral entries.
+const (
+	MaxEphemerals = 10000 // of a client
+	MaxHolders    = 90000 // clients with ephemeral entries. The table always has others to drop
+)
+
+const (
+	// MinLease is the shortest lease, and the only one of rules 1.
+	MinLease = 3 * time.Second
+	// MaxLease is the longest lease.
+	MaxLease = 24 * time.Hour
+)
+
+// MinShortLease is the shortest lease that a program can ask for.
+const MinShortLease = time.Second
