@@ -4,6 +4,7 @@ package daemon
 
 import (
 	"crypto/tls"
+	"flag"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -15,7 +16,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
-	"github.com/spf13/pflag"
 
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/ring"
@@ -86,8 +86,8 @@ func TestSameAsServe(t *testing.T) {
 		{"EtcdMaxTxnOps", func(c *Config) { c.EtcdMaxTxnOps = 1000 }, "--etcd-max-txn-ops=1000"},
 	} {
 		tested[r.field] = true
-		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-		values := config.BindFlags(flags)
+		flags := flag.NewFlagSet("serve", flag.ContinueOnError)
+		values := config.NewValues(func(v *config.FlagValue, name, usage string) { flags.Var(v, name, usage) })
 		args := append([]string{"--name=a"}, strings.Fields(r.flags)...)
 		if r.field != "Bind" {
 			args = append(args, "--bind="+bind.String())

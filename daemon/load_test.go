@@ -4,6 +4,7 @@ package daemon
 
 import (
 	"errors"
+	"flag"
 	"io/fs"
 	"net/netip"
 	"os"
@@ -12,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/spf13/pflag"
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -67,8 +67,8 @@ func TestLoadFaults(t *testing.T) {
 // corresponding flags, also after a reload.
 func TestLoadAsServe(t *testing.T) {
 	path, dir := write(t, twoDaemons+"Window = 50\nClientTimeout = 10000\n"), t.TempDir()
-	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	values := config.BindFlags(flags)
+	flags := flag.NewFlagSet("serve", flag.ContinueOnError)
+	values := config.NewValues(func(v *config.FlagValue, name, usage string) { flags.Var(v, name, usage) })
 	if err := flags.Parse([]string{"--name=b", "--bind=127.0.0.2:4803", "--listen=127.0.0.2:4803", "--unix-socket=/x/y", "--max-clients=7", "--client-bytes=1MiB", "--state-dir=" + dir}); err != nil {
 		t.Fatal(err)
 	}

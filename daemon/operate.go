@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"net"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
@@ -32,14 +32,14 @@ var (
 // its disk would create a second cluster. If a connected member has data, the error is [ErrExists]. While a configured
 // peer is not connected, it is [ErrSilentPeers], because that peer may have data. During the first 5 s after the start,
 // Bootstrap waits for other members, unless all peers have answered.
-func (d *Daemon) Bootstrap(ctx context.Context) error { return d.bootstrap(ctx, admin.Bootstrap{}, "") }
+func (d *Daemon) Bootstrap(ctx context.Context) error { return d.bootstrap(ctx, api.Bootstrap{}, "") }
 
 // ForceBootstrap is [Daemon.Bootstrap] for a cluster whose other members do not run yet. It ignores silent peers.
 func (d *Daemon) ForceBootstrap(ctx context.Context) error {
-	return d.bootstrap(ctx, admin.Bootstrap{Force: true}, "forced")
+	return d.bootstrap(ctx, api.Bootstrap{Force: true}, "forced")
 }
 
-func (d *Daemon) bootstrap(ctx context.Context, b admin.Bootstrap, what string) error {
+func (d *Daemon) bootstrap(ctx context.Context, b api.Bootstrap, what string) error {
 	_, err := d.host.Control().Bootstrap(ctx, b)
 	d.host.Control().Server().Audit("bootstrap", what, err)
 	return d.failure("bootstrap", err)
@@ -65,7 +65,7 @@ func (d *Daemon) Voters(ctx context.Context) ([]Voter, error) {
 //
 // Without [Config.Join], add the name to [Config.Voters] of each member afterwards, for its next start.
 func (d *Daemon) AddVoter(ctx context.Context, name string) error {
-	return d.changeVoters(ctx, "add", name, admin.VoterChange{Add: name})
+	return d.changeVoters(ctx, "add", name, api.VoterChange{Add: name})
 }
 
 // RemoveVoter removes a daemon from the voters. It may be this daemon, or one that is gone. A daemon that still runs
@@ -77,10 +77,10 @@ func (d *Daemon) AddVoter(ctx context.Context, name string) error {
 //
 // Without [Config.Join], remove the name from [Config.Voters] of the other members afterwards, for their next start.
 func (d *Daemon) RemoveVoter(ctx context.Context, name string) error {
-	return d.changeVoters(ctx, "remove", name, admin.VoterChange{Remove: name})
+	return d.changeVoters(ctx, "remove", name, api.VoterChange{Remove: name})
 }
 
-func (d *Daemon) changeVoters(ctx context.Context, verb, name string, change admin.VoterChange) error {
+func (d *Daemon) changeVoters(ctx context.Context, verb, name string, change api.VoterChange) error {
 	if name == "" {
 		return fmt.Errorf("%s a voter: the name is empty; use the Config.Name of a daemon", verb)
 	}
@@ -120,7 +120,7 @@ func (d *Daemon) Recover(ctx context.Context, r Recovery) error {
 	if r.Empty {
 		what = "empty"
 	}
-	err := d.host.Control().AwaitRecovery(ctx, admin.Recovery(r))
+	err := d.host.Control().AwaitRecovery(ctx, api.Recovery(r))
 	d.host.Control().Server().Audit("recover", what, err)
 	return d.failure("recover", err)
 }

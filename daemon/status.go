@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -125,7 +125,7 @@ func (d *Daemon) explain(text string) string {
 	return d.advice.reword(d.host.Control().WithLongNames(text))
 }
 
-func copyOf(c admin.DataCopy) Copy {
+func copyOf(c api.DataCopy) Copy {
 	return Copy{
 		Name: c.Name, Began: c.Began, Updates: c.Updates,
 		Newest: c.Newest, Damaged: c.Health == "damaged", Unrelated: c.Unrelated,

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/backup"
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
@@ -78,7 +79,7 @@ func (s *site) openSession(g *guest) *kv.Session {
 	return session
 }
 
-func (s *site) dataState(daemon int) admin.DataState {
+func (s *site) dataState(daemon int) api.DataState {
 	c := admin.NewClient(s.path(daemon, "admin"), admin.DialOptions{})
 	defer c.Close()
 	return must(c.Status(s.ctx)).Data
@@ -107,7 +108,7 @@ func newImportPhase(t *testing.T) *importPhase {
 }
 
 // state returns the state of the data at daemon 1, when that has all updates.
-func (p *importPhase) state() admin.DataState {
+func (p *importPhase) state() api.DataState {
 	p.awaitAll()
 	return p.dataState(1)
 }

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/update"
 )
@@ -215,9 +215,9 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 }
 
 // memberOf describes the daemon of a port. Its peer URL has the address for datagrams from other daemons.
-func memberOf(p update.Port, known []admin.Member) *pb.Member {
+func memberOf(p update.Port, known []api.Member) *pb.Member {
 	m := &pb.Member{ID: idOf(p.Name), Name: p.Name, ClientURLs: []string{p.URL}}
-	i := slices.IndexFunc(known, func(d admin.Member) bool { return d.Name == p.Name })
+	i := slices.IndexFunc(known, func(d api.Member) bool { return d.Name == p.Name })
 	if i < 0 {
 		return m
 	}

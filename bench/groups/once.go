@@ -12,7 +12,7 @@ import (
 
 	"evensong/bench/run"
 	"evensong/client"
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/load"
 )
 
@@ -60,8 +60,8 @@ func (o *options) once(ctx context.Context, b *run.Bench, n int) (_ []value, err
 }
 
 // groups is a condition for run.Daemon.Await.
-func groups(ok func(n int) bool) func(*admin.Status) string {
-	return func(s *admin.Status) string {
+func groups(ok func(n int) bool) func(*api.Status) string {
+	return func(s *api.Status) string {
 		if !ok(s.Clients.Groups) {
 			return fmt.Sprintf("it knows %d groups", s.Clients.Groups)
 		}
@@ -69,7 +69,7 @@ func groups(ok func(n int) bool) func(*admin.Status) string {
 	}
 }
 
-func (t *table) complete() func(*admin.Status) string {
+func (t *table) complete() func(*api.Status) string {
 	return groups(func(n int) bool { return n > t.n }) // the traffic has a group, too
 }
 
@@ -157,7 +157,7 @@ func (t *table) change(ctx context.Context, what, until string, do func() error)
 // heal cuts off the third daemon, then reconnects it.
 func (t *table) heal(ctx context.Context) error {
 	for _, d := range t.ring {
-		if _, err := d.Admin.Partition(ctx, admin.Partition{Components: map[string]int{"d3": 1}}); err != nil {
+		if _, err := d.Admin.Partition(ctx, api.Partition{Components: map[string]int{"d3": 1}}); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/server/seal"
 )
 
@@ -125,7 +125,7 @@ func (r *ring) keepLogs(problem error) error {
 // awaitRing waits until all daemons are in one ring. It returns when the last one installed that ring, and the index of
 // the representative. It asks seldom, because a status costs the daemons processor time.
 func (r *ring) awaitRing(ctx context.Context) (installed time.Time, representative int, err error) {
-	var first admin.Status
+	var first api.Status
 	for i := 0; i < r.size; {
 		d := r.daemons[i]
 		s, err := d.Admin.Status(ctx)

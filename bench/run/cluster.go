@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/replicated"
 )
 
@@ -51,7 +51,7 @@ func (c *Cluster) StartVoters(ctx context.Context, n int, durability string, edi
 
 // AwaitComplete waits until all daemons say that updates take effect, and that all voters have all updates.
 func (c *Cluster) AwaitComplete(ctx context.Context) error {
-	return Await(ctx, c.Daemons, func(s *admin.Status) string {
+	return Await(ctx, c.Daemons, func(s *api.Status) string {
 		if !s.Data.Commits {
 			return "updates wait: " + s.Data.Reason
 		}

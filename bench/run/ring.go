@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/bench"
 	"evensong/internal/testing/testcluster"
 )
@@ -90,8 +91,8 @@ func (b *Bench) Ring(ctx context.Context, n int, edit func(d *Daemon)) (ring []*
 }
 
 // Connected is a condition for Await: the daemon is ready, in a membership of n daemons.
-func Connected(n int) func(*admin.Status) string {
-	return func(s *admin.Status) string {
+func Connected(n int) func(*api.Status) string {
+	return func(s *api.Status) string {
 		if !s.Ready || len(s.Members) != n {
 			return fmt.Sprintf("connected to %d of %d daemons", len(s.Members), n)
 		}
@@ -111,7 +112,7 @@ func (d *Daemon) Start() (err error) {
 }
 
 // Await waits for a state of the daemon, until missing returns no text. It returns the status.
-func (d *Daemon) Await(ctx context.Context, missing func(*admin.Status) string) (s admin.Status, err error) {
+func (d *Daemon) Await(ctx context.Context, missing func(*api.Status) string) (s api.Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()
 	for {
@@ -131,7 +132,7 @@ func (d *Daemon) Await(ctx context.Context, missing func(*admin.Status) string) 
 }
 
 // Await waits for a state of all daemons.
-func Await(ctx context.Context, ring []*Daemon, missing func(*admin.Status) string) error {
+func Await(ctx context.Context, ring []*Daemon, missing func(*api.Status) string) error {
 	for _, d := range ring {
 		if _, err := d.Await(ctx, missing); err != nil {
 			return err

@@ -50,7 +50,7 @@ func (f *configFlags) bind(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&f.path, "config", "c", "", "configuration `FILE` in the format of spread.conf, or - for standard input (default: the first of "+strings.Join(config.SearchPath, ", ")+")")
 	cmd.Flags().BoolVar(&f.resolve, "resolve", false, "look up host names")
 	bindOutput(cmd, &f.output)
-	f.values = config.BindFlags(cmd.Flags())
+	f.values = bindSettings(cmd)
 	_ = cmd.MarkFlagFilename("config", "conf")
 }
 
@@ -309,4 +309,15 @@ func (d *differences) write(w io.Writer, output string) error {
 		}
 	}
 	return err
+}
+
+// bindSettings gives a command the flags of all settings.
+func bindSettings(cmd *cobra.Command) *config.Values {
+	return config.NewValues(func(value *config.FlagValue, name, usage string) {
+		shorthand := ""
+		if name == "name" {
+			shorthand = "n"
+		}
+		cmd.Flags().VarP(value, name, shorthand, usage)
+	})
 }

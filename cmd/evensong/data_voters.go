@@ -10,13 +10,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 )
 
 // dataBootstrap is "evensong data bootstrap".
 func dataBootstrap() *cobra.Command {
 	f := &adminFlags{}
-	var b admin.Bootstrap
+	var b api.Bootstrap
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
 		Short: "Create the data of a new cluster whose daemons run with --join true",
@@ -32,7 +33,7 @@ Exit status: 0 success, 1 failure, existing data or a silent peer, 2 wrong usage
 		Example: "  evensong data bootstrap\n  evensong data bootstrap --force",
 		Args:    arguments(0, 0),
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
-			return monitor.Command(ctx, f.reach, func(c *admin.Client, ctx context.Context) (admin.Done, error) {
+			return monitor.Command(ctx, f.reach, func(c *admin.Client, ctx context.Context) (api.Done, error) {
 				return c.Bootstrap(ctx, b)
 			}, cmd.OutOrStdout())
 		}),
@@ -156,12 +157,12 @@ the data.
 	f.bind(cmd)
 	f.bindOutput(cmd)
 	cmd.AddCommand(
-		changeVoters("add", "Add a daemon to the voters", func(name string) admin.VoterChange { return admin.VoterChange{Add: name} }),
-		changeVoters("remove", "Remove a daemon from the voters", func(name string) admin.VoterChange { return admin.VoterChange{Remove: name} }))
+		changeVoters("add", "Add a daemon to the voters", func(name string) api.VoterChange { return api.VoterChange{Add: name} }),
+		changeVoters("remove", "Remove a daemon from the voters", func(name string) api.VoterChange { return api.VoterChange{Remove: name} }))
 	return cmd
 }
 
-func changeVoters(verb, short string, change func(name string) admin.VoterChange) *cobra.Command {
+func changeVoters(verb, short string, change func(name string) api.VoterChange) *cobra.Command {
 	f := &adminFlags{}
 	cmd := &cobra.Command{
 		Use:   verb + " DAEMON",

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 )
 
@@ -38,7 +38,7 @@ Exit status: 0 daemon stopped, 1 failure, 2 wrong usage, 5 refused by the daemon
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)
-	cmd.Flags().DurationVar(&o.Deadline, "deadline", admin.DefaultDrain, "disconnect the remaining clients after this `DURATION`; 0s disconnects them immediately")
+	cmd.Flags().DurationVar(&o.Deadline, "deadline", api.DefaultDrain, "disconnect the remaining clients after this `DURATION`; 0s disconnects them immediately")
 	zeroIsFine(cmd, "deadline")
 	cmd.Flags().BoolVar(&o.NoWait, "no-wait", false, "start the drain without waiting for it to finish")
 	_ = cmd.RegisterFlagCompletionFunc("deadline", cobra.FixedCompletions([]string{"0s", (30 * time.Second).String(), "5m0s"}, cobra.ShellCompDirectiveNoFileComp))

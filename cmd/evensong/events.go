@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/explain"
 )
 
@@ -36,8 +36,8 @@ Exit status: 0 success, 1 a daemon did not answer, 2 wrong usage, 5 refused by a
 		Args:              arguments(0, 1),
 		ValidArgsFunction: f.complete(true),
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
-			if c.Limit < 1 || c.Limit > admin.MaxPage {
-				return usage(fmt.Errorf("--limit %d: use a number from 1 to %d", c.Limit, admin.MaxPage))
+			if c.Limit < 1 || c.Limit > api.MaxPage {
+				return usage(fmt.Errorf("--limit %d: use a number from 1 to %d", c.Limit, api.MaxPage))
 			}
 			if c.Since < 0 {
 				return usage(fmt.Errorf("--since %v: use a positive duration such as 24h", c.Since))

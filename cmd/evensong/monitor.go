@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 )
 
@@ -90,7 +90,7 @@ the partition. Dangerous: all daemons need DangerousMonitor in their configurati
 		}
 		return monitor.CompleteComponents(typed, f.live(cmd, false)), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	}
-	cmd.Flags().DurationVar(&lease, "lease", admin.DefaultLease, "`DURATION` of the partition")
+	cmd.Flags().DurationVar(&lease, "lease", api.DefaultLease, "`DURATION` of the partition")
 	cmd.Flags().BoolVar(&keep, "keep", false, "renew the partition until you stop this command")
 	toldToAll(cmd)
 	return cmd
@@ -128,7 +128,7 @@ func monitorFlow() *cobra.Command {
 Dangerous: the daemons need DangerousMonitor in their configuration.`,
 		"  evensong monitor flow --all\n  evensong monitor flow --window 200 --personal-window 50 --all", arguments(0, 0),
 		func(ctx context.Context, cmd *cobra.Command, _ []string) error {
-			var s admin.Settings
+			var s api.Settings
 			for _, x := range []struct {
 				flag  string
 				value *int

@@ -19,7 +19,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/testing/testcluster"
 )
@@ -144,15 +144,15 @@ func hostileAnswer[T any]() *T {
 // TestTextsOfDaemonsStayText: the daemon that operators ask answers with hostile texts.
 func TestTextsOfDaemonsStayText(t *testing.T) {
 	dir := testcluster.ShortDir(t)
-	sessions, groups := hostileAnswer[admin.SessionPage](), hostileAnswer[admin.GroupPage]()
+	sessions, groups := hostileAnswer[api.SessionPage](), hostileAnswer[api.GroupPage]()
 	sessions.Next, groups.Next = 0, ""
 	events := hostileAnswer[history.Page]()
 	events.Events[0].Kind = history.Membership
 	answers := map[string]any{
-		"/v1/status": hostileAnswer[admin.Status](), "/v1/members": hostileAnswer[admin.Members](),
-		"/v1/groups": groups, "/v1/groups/g": hostileAnswer[admin.Group](), "/v1/sessions": sessions,
-		"/v1/events": events, "/v1/set": hostileAnswer[admin.Settings](),
-		"/v1/reload": hostileAnswer[admin.Reloaded](),
+		"/v1/status": hostileAnswer[api.Status](), "/v1/members": hostileAnswer[api.Members](),
+		"/v1/groups": groups, "/v1/groups/g": hostileAnswer[api.Group](), "/v1/sessions": sessions,
+		"/v1/events": events, "/v1/set": hostileAnswer[api.Settings](),
+		"/v1/reload": hostileAnswer[api.Reloaded](),
 	}
 	socket := filepath.Join(dir, "a-4803.admin")
 	ln, err := net.Listen("unix", socket)

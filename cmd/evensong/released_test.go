@@ -36,6 +36,9 @@ var moved = strings.NewReplacer(
 	" events.", " history.", "]events.", "]history.", "*events.", "*history.", "*link.", "*udptest.",
 )
 
+// ofAPI matches the package of the admin API's types, in the releases and today. The comparison ignores it.
+var ofAPI = regexp.MustCompile(`\b(admin/api|admin|api)\.([A-Z])`)
+
 // ofEtcd matches the answers of etcd's JSON gateway, which 0.2.0 reads. They are no surface of Evensong.
 var ofEtcd = regexp.MustCompile(`(?m)^json internal/cli/data\.etcd(Error|Lease|Page).*\n((\t.*\n)+}\n)?`)
 
@@ -46,7 +49,8 @@ var record = flag.Bool("record", false, "list the surface of the release anew, f
 //	go test -v -run TestReleasedSurface ./cmd/evensong                   # also lists what is new
 //	go test -v -run TestReleasedSurface ./cmd/evensong -record           # with a list made from the release's source
 func TestReleasedSurface(t *testing.T) {
-	today := strings.Split(strings.Join(surface(t, "../.."), "\n"), "\n") // the type of a field can have several lines
+	all := strings.Join(surface(t, "../.."), "\n")
+	today := strings.Split(ofAPI.ReplaceAllString(all, "$2"), "\n") // the type of a field can have several lines
 	slices.Sort(today)
 	testrelease.Run(t, testrelease.All, func(t *testing.T, commit string) {
 		checkReleasedSurface(t, commit, releasedSurfaces[commit], today)
@@ -62,6 +66,7 @@ func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []
 		t.Fatal(err)
 	}
 	b = ofEtcd.ReplaceAll(b, nil)
+	b = ofAPI.ReplaceAll(b, []byte("$2"))
 	released := strings.Split(strings.TrimSpace(moved.Replace(string(b))), "\n")
 	slices.Sort(released)
 	for _, line := range released {

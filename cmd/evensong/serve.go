@@ -55,7 +55,7 @@ Exit status: 0 graceful stop, 1 failure, 2 wrong usage, 3 wrong configuration, 4
 		Args: arguments(0, 0),
 	}
 	cmd.Flags().StringVarP(&path, "config", "c", "", "configuration `FILE` in the format of spread.conf (default: the first of "+strings.Join(config.SearchPath, ", ")+")")
-	values := config.BindFlags(cmd.Flags())
+	values := bindSettings(cmd)
 	_ = cmd.MarkFlagFilename("config", "conf")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Read(path, values, os.LookupEnv, os.Hostname)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 )
 
@@ -67,7 +67,7 @@ Exit status: 0 success, 1 a daemon failed or did not answer, 2 wrong usage, 5 re
 	return cmd
 }
 
-func parseSettings(args []string) (s admin.Settings, err error) {
+func parseSettings(args []string) (s api.Settings, err error) {
 	for _, a := range args {
 		name, value, ok := strings.Cut(a, "=")
 		if !ok {

@@ -145,7 +145,7 @@ var surfaceTables = []struct{ file, rx, kind string }{
 	{"internal/server/config/rules.go", `(?m)^\t\w+Keyword += "(\w+)"`, "directive"},
 	{"internal/admin/metrics.go", `(?m)^\t\{"(evensong_\w+)", ".*?", (\w+), "(\w*)"`, "metric"},
 	{"internal/admin/handler.go", `"(/(?:v1|debug)/[^"]*|/metrics|/livez|/readyz)"`, "route"},
-	{"internal/admin/api_errors.go", `(?m)^\tCode\w+ += "([\w-]+)"`, "error code"},
+	{"internal/admin/api/errors.go", `(?m)^\tCode\w+ += "([\w-]+)"`, "error code"},
 	{"internal/server/logging/types.go", `(?m)^\t\w+ += "([A-Z_]+)"`, "log event"},
 	{"internal/cli/cli.go", `(?m)^\t(Exit\w+) += (\d+)`, "exit status"},
 }

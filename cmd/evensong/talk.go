@@ -15,6 +15,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli"
 	"evensong/internal/cli/user"
 )
@@ -196,7 +197,7 @@ func groupNames(ctx context.Context, dir string) []string {
 	var names []string
 	for _, s := range admin.Sockets(dir) {
 		c := admin.NewClient(s.Path, admin.DialOptions{})
-		page, err := c.Groups(ctx, "", admin.MaxPage)
+		page, err := c.Groups(ctx, "", api.MaxPage)
 		c.Close()
 		if err != nil {
 			continue // a shell cannot show an error here

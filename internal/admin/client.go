@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/shared/errno"
 )
 
@@ -75,8 +76,8 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 // NoteSilence takes the error of a call. If the daemon has not answered in time, all further calls fail at once with
 // that error. No other call may be under way.
 func (c *Client) NoteSilence(err error) {
-	e, isAnswer := errors.AsType[*Error](err)
-	isSilentInRing := isAnswer && e.Code == CodeUnavailable && strings.Contains(e.Text, silentInRing)
+	e, isAnswer := errors.AsType[*api.Error](err)
+	isSilentInRing := isAnswer && e.Code == api.CodeUnavailable && strings.Contains(e.Text, silentInRing)
 	if isSilentInRing || errors.Is(err, context.DeadlineExceeded) {
 		c.silence = err
 	}
@@ -176,7 +177,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 		return &UnreachableError{c.at, err}
 	}
 	if a.StatusCode != http.StatusOK {
-		e := &Error{}
+		e := &api.Error{}
 		if json.Unmarshal(b, e) != nil || e.Text == "" {
 			if strings.Contains(string(b), "HTTP request to an HTTPS server") {
 				return fmt.Errorf("%s uses TLS; add --admin-tls, and --admin-ca FILE with the authority that signed the daemon's certificate", c.at)
@@ -184,7 +185,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 			return fmt.Errorf("%s answered %q; check that this is the admin address of a daemon", c.at, a.Status)
 		}
 		hasReleasedText := strings.HasPrefix(e.Text, `there is no "/`) || strings.HasPrefix(e.Text, "unknown path")
-		if e.Reason == ReasonUnknownPath || (e.Code == CodeNotFound && hasReleasedText) {
+		if e.Reason == api.ReasonUnknownPath || (e.Code == api.CodeNotFound && hasReleasedText) {
 			e.Text, e.Next = "this daemon runs an older release, which does not have this function", "upgrade the daemon, or choose another one with --admin"
 		}
 		return e
@@ -199,92 +200,92 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 }
 
 // Status returns the state of the daemon.
-func (c *Client) Status(ctx context.Context) (s Status, err error) {
+func (c *Client) Status(ctx context.Context) (s api.Status, err error) {
 	return s, c.call(ctx, http.MethodGet, "/v1/status", nil, &s)
 }
 
 // Members returns the membership.
-func (c *Client) Members(ctx context.Context) (m Members, err error) {
+func (c *Client) Members(ctx context.Context) (m api.Members, err error) {
 	return m, c.call(ctx, http.MethodGet, "/v1/members", nil, &m)
 }
 
 // Groups returns a page of the groups after a name.
-func (c *Client) Groups(ctx context.Context, after string, limit int) (g GroupPage, err error) {
+func (c *Client) Groups(ctx context.Context, after string, limit int) (g api.GroupPage, err error) {
 	q := url.Values{"after": {after}, "limit": {strconv.Itoa(limit)}}
 	return g, c.call(ctx, http.MethodGet, "/v1/groups?"+q.Encode(), nil, &g)
 }
 
 // Group returns one group.
-func (c *Client) Group(ctx context.Context, name string) (g Group, err error) {
+func (c *Client) Group(ctx context.Context, name string) (g api.Group, err error) {
 	return g, c.call(ctx, http.MethodGet, "/v1/groups/"+url.PathEscape(name), nil, &g)
 }
 
 // Sessions returns a page of the sessions after a number.
-func (c *Client) Sessions(ctx context.Context, after uint64, limit int) (s SessionPage, err error) {
+func (c *Client) Sessions(ctx context.Context, after uint64, limit int) (s api.SessionPage, err error) {
 	return s, c.call(ctx, http.MethodGet, fmt.Sprintf("/v1/sessions?after=%d&limit=%d", after, limit), nil, &s)
 }
 
 // CloseSession ends a client's session.
-func (c *Client) CloseSession(ctx context.Context, id uint64) (d Done, err error) {
+func (c *Client) CloseSession(ctx context.Context, id uint64) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, fmt.Sprintf("/v1/session/%d/close", id), nil, &d)
 }
 
 // Set changes settings and returns the present ones.
-func (c *Client) Set(ctx context.Context, s Settings) (now Settings, err error) {
+func (c *Client) Set(ctx context.Context, s api.Settings) (now api.Settings, err error) {
 	return now, c.call(ctx, http.MethodPost, "/v1/set", s, &now)
 }
 
 // Partition makes this daemon ignore other daemons for some time.
-func (c *Client) Partition(ctx context.Context, p Partition) (d Done, err error) {
+func (c *Client) Partition(ctx context.Context, p api.Partition) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/partition", p, &d)
 }
 
 // Heal ends a partition at this daemon.
-func (c *Client) Heal(ctx context.Context) (d Done, err error) {
+func (c *Client) Heal(ctx context.Context) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/heal", nil, &d)
 }
 
 // Reload makes the daemon read its configuration again.
-func (c *Client) Reload(ctx context.Context) (r Reloaded, err error) {
+func (c *Client) Reload(ctx context.Context) (r api.Reloaded, err error) {
 	return r, c.call(ctx, http.MethodPost, "/v1/reload", nil, &r)
 }
 
 // ChangeVoters adds or removes a voter of the replicated data.
-func (c *Client) ChangeVoters(ctx context.Context, v VoterChange) (d Done, err error) {
+func (c *Client) ChangeVoters(ctx context.Context, v api.VoterChange) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/voters", v, &d)
 }
 
 // RecoverData lets new data begin, because a majority of the voters is lost.
-func (c *Client) RecoverData(ctx context.Context, r Recovery) (d Done, err error) {
+func (c *Client) RecoverData(ctx context.Context, r api.Recovery) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/recover", r, &d)
 }
 
 // Bootstrap creates the first data of a cluster.
-func (c *Client) Bootstrap(ctx context.Context, b Bootstrap) (d Done, err error) {
+func (c *Client) Bootstrap(ctx context.Context, b api.Bootstrap) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/bootstrap", b, &d)
 }
 
 // UpgradeData lets the replicated data follow the newest rules.
-func (c *Client) UpgradeData(ctx context.Context) (d Done, err error) {
+func (c *Client) UpgradeData(ctx context.Context) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/upgrade", nil, &d)
 }
 
 // AcknowledgeData ends the notices of the daemon about lost updates.
-func (c *Client) AcknowledgeData(ctx context.Context) (d Done, err error) {
+func (c *Client) AcknowledgeData(ctx context.Context) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/acknowledge", nil, &d)
 }
 
 // Drain begins an orderly stop.
-func (c *Client) Drain(ctx context.Context, d Drain) (done Done, err error) {
+func (c *Client) Drain(ctx context.Context, d api.Drain) (done api.Done, err error) {
 	return done, c.call(ctx, http.MethodPost, "/v1/drain", d, &done)
 }
 
 // Drained waits for the end of a drain, for about a second, and returns its result if it has ended.
-func (c *Client) Drained(ctx context.Context) (d DrainEnd, err error) {
+func (c *Client) Drained(ctx context.Context) (d api.DrainEnd, err error) {
 	return d, c.call(ctx, http.MethodGet, "/v1/drained", nil, &d)
 }
 
 // Terminate stops the daemon immediately, without a graceful shutdown.
-func (c *Client) Terminate(ctx context.Context) (d Done, err error) {
+func (c *Client) Terminate(ctx context.Context) (d api.Done, err error) {
 	return d, c.call(ctx, http.MethodPost, "/v1/terminate", nil, &d)
 }

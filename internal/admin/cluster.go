@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"evensong/internal/admin/api"
 )
 
 // Bounds of requests to other daemons.
@@ -48,7 +50,7 @@ const (
 type Answer struct {
 	Name   string          `json:"name"`
 	Answer json.RawMessage `json:"answer,omitempty"` // text is a string
-	Error  *Error          `json:"error,omitempty"`  // set if Answer is not
+	Error  *api.Error      `json:"error,omitempty"`  // set if Answer is not
 }
 
 // Answers are the answers of all daemons.
@@ -89,7 +91,7 @@ func perform(h http.Handler, r *http.Request) *result {
 	a := &result{header: http.Header{}}
 	if h.ServeHTTP(a, r); a.large {
 		a = &result{header: http.Header{}}
-		reply(a, nil, &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the answer is larger than %d bytes", MaxRingAnswer), Next: "ask for smaller pages with limit=N, or ask on the host of that daemon"})
+		reply(a, nil, &api.Error{Code: api.CodeTooLarge, Text: fmt.Sprintf("the answer is larger than %d bytes", MaxRingAnswer), Next: "ask for smaller pages with limit=N, or ask on the host of that daemon"})
 	}
 	return a
 }
@@ -156,9 +158,9 @@ func mayAsk(path string) error {
 	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/v1/"), "/")
 	switch {
 	case path != "/metrics" && !strings.HasPrefix(path, "/v1/"), first == "daemons", first == "all":
-		return Invalid("see the list of paths: evensong help http-api", "other daemons do not answer %.100q", path)
+		return api.Invalid("see the list of paths: evensong help http-api", "other daemons do not answer %.100q", path)
 	case first == "kv":
-		return Invalid("use /v1/kv/... on this daemon", "replicated data are the same on all daemons")
+		return api.Invalid("use /v1/kv/... on this daemon", "replicated data are the same on all daemons")
 	}
 	return nil
 }
@@ -169,7 +171,7 @@ func (s *Server) ask(here http.Handler, outer *http.Request, p *peer, name, path
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, outer.Method, "http://evensong"+path, body)
 	if err != nil {
-		return nil, Invalid("", "the path is invalid: %v", err)
+		return nil, api.Invalid("", "the path is invalid: %v", err)
 	}
 	if s.cfg.Others == nil || name == s.cfg.Others.Name() {
 		r.Header.Set("Authorization", outer.Header.Get("Authorization"))
@@ -181,21 +183,21 @@ func (s *Server) ask(here http.Handler, outer *http.Request, p *peer, name, path
 	var b bytes.Buffer
 	if err := r.Write(&b); err != nil {
 		if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-			return nil, &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the request is larger than %d bytes", large.Limit)}
+			return nil, &api.Error{Code: api.CodeTooLarge, Text: fmt.Sprintf("the request is larger than %d bytes", large.Limit)}
 		}
 		return nil, err
 	}
 	answer, err := s.cfg.Others.Ask(ctx, name, b.Bytes())
 	if errors.Is(err, context.DeadlineExceeded) {
 		text := fmt.Sprintf("daemon %s %s %v", name, silentInRing, ringTime)
-		return nil, &Error{Code: CodeUnavailable, Text: text, Next: "try again, or read the log of that daemon"}
+		return nil, &api.Error{Code: api.CodeUnavailable, Text: text, Next: "try again, or read the log of that daemon"}
 	}
 	if err != nil {
 		return nil, err
 	}
 	h, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(answer)), r)
 	if err != nil {
-		return nil, &Error{Code: CodeFailed, Text: fmt.Sprintf("daemon %s gave an invalid answer: %v", name, err)}
+		return nil, &api.Error{Code: api.CodeFailed, Text: fmt.Sprintf("daemon %s gave an invalid answer: %v", name, err)}
 	}
 	defer h.Body.Close()
 	return readResult(h)
@@ -224,12 +226,12 @@ func answerOf(name string, a *result, err error) Answer {
 	switch {
 	case err != nil:
 		var ok bool
-		if out.Error, ok = errors.AsType[*Error](err); !ok {
-			out.Error = &Error{Code: CodeFailed, Text: err.Error()}
+		if out.Error, ok = errors.AsType[*api.Error](err); !ok {
+			out.Error = &api.Error{Code: api.CodeFailed, Text: err.Error()}
 		}
 	case a.status != http.StatusOK:
-		if out.Error = new(Error); json.Unmarshal(a.body.Bytes(), out.Error) != nil || out.Error.Text == "" {
-			out.Error = &Error{Code: CodeFailed, Text: fmt.Sprintf("daemon %s answered: %s", name, http.StatusText(a.status))}
+		if out.Error = new(api.Error); json.Unmarshal(a.body.Bytes(), out.Error) != nil || out.Error.Text == "" {
+			out.Error = &api.Error{Code: api.CodeFailed, Text: fmt.Sprintf("daemon %s answered: %s", name, http.StatusText(a.status))}
 		}
 	case json.Valid(a.body.Bytes()):
 		out.Answer = bytes.TrimSpace(a.body.Bytes())
@@ -246,7 +248,7 @@ func (s *Server) Answer(ctx context.Context, from string, request []byte) []byte
 	var a *result
 	r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(request)))
 	if err != nil {
-		err = Invalid("", "the request is invalid: %v", err)
+		err = api.Invalid("", "the request is invalid: %v", err)
 	} else {
 		err = mayAsk(r.URL.Path)
 	}

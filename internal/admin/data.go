@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 )
@@ -37,14 +38,14 @@ type dataQuery struct{ datajson.Request }
 
 // dataErrors are the codes and statuses of outcomes other than "done".
 var dataErrors = map[string]string{
-	datajson.NotFound: CodeNotFound, datajson.Invalid: CodeInvalid, datajson.TooLarge: CodeTooLarge,
-	datajson.Conflict: CodeConflict, datajson.WrongKind: CodeConflict, datajson.Frozen: CodeConflict,
-	datajson.Full: CodeFull, datajson.Busy: CodeUnavailable, datajson.NoMajority: CodeUnavailable,
-	datajson.Unknown: CodeUnknown, datajson.Refused: CodeRefused,
+	datajson.NotFound: api.CodeNotFound, datajson.Invalid: api.CodeInvalid, datajson.TooLarge: api.CodeTooLarge,
+	datajson.Conflict: api.CodeConflict, datajson.WrongKind: api.CodeConflict, datajson.Frozen: api.CodeConflict,
+	datajson.Full: api.CodeFull, datajson.Busy: api.CodeUnavailable, datajson.NoMajority: api.CodeUnavailable,
+	datajson.Unknown: api.CodeUnknown, datajson.Refused: api.CodeRefused,
 }
 
 func (s *Server) handleData(mux *http.ServeMux) {
-	mux.HandleFunc("/v1/spaces", s.known(maxRequestBytes, func(*peer, *http.Request) *Error { return nil }, s.serveSpaces))
+	mux.HandleFunc("/v1/spaces", s.known(maxRequestBytes, func(*peer, *http.Request) *api.Error { return nil }, s.serveSpaces))
 	for _, path := range []string{"/v1/kv/{space}", "/v1/kv/{space}/{map}", "/v1/kv/{space}/{map}/{key...}"} {
 		mux.HandleFunc(path, s.known(maxValueBytes, mayUse, s.serveData))
 	}
@@ -75,7 +76,7 @@ func (s *Server) serveData(w http.ResponseWriter, r *http.Request, p *peer) {
 	case err != nil:
 		reply(w, nil, err)
 	case a.Outcome != datajson.Done:
-		reply(w, nil, &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text, Next: d.advice(&a)})
+		reply(w, nil, &api.Error{Code: cmp.Or(dataErrors[a.Outcome], api.CodeFailed), Text: a.Text, Next: d.advice(&a)})
 	default:
 		reply(owedWriter{w, res}, rawJSON(a.Encode(MaxDataAnswer)), nil)
 	}
@@ -101,7 +102,7 @@ func keepKeys(mux http.Handler) http.Handler {
 		parts := strings.SplitN(rest, "/", 3) // space, map, key
 		for i, part := range parts {
 			if i < 2 && (part == "" || strings.EqualFold(part, "%2F")) { // the mux would not know the path
-				reply(w, nil, Invalid("write /v1/kv/SPACE/MAP/KEY", "the name of the space or of the map is empty, or a slash"))
+				reply(w, nil, api.Invalid("write /v1/kv/SPACE/MAP/KEY", "the name of the space or of the map is empty, or a slash"))
 				return
 			}
 			parts[i] = strings.NewReplacer("/", "%2F", ".", "%2E").Replace(part)
@@ -117,7 +118,7 @@ func keepKeys(mux http.Handler) http.Handler {
 type rawJSON []byte
 
 // mayUse checks the right to a space.
-func mayUse(p *peer, r *http.Request) *Error {
+func mayUse(p *peer, r *http.Request) *api.Error {
 	space, right, patterns := r.PathValue("space"), "read", p.rights.read
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		right, patterns = "change", p.rights.change
@@ -125,7 +126,7 @@ func mayUse(p *peer, r *http.Request) *Error {
 	if fits(patterns, space) {
 		return nil
 	}
-	return &Error{Code: CodeRefused, Text: fmt.Sprintf("the token of %q has no permission to %s the space %q", p.token, right, space),
+	return &api.Error{Code: api.CodeRefused, Text: fmt.Sprintf("the token of %q has no permission to %s the space %q", p.token, right, space),
 		Next: fmt.Sprintf("to permit it, add %s=%s after the token in the daemon's token file", right, space)}
 }
 
@@ -143,7 +144,7 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d dataQuery, err error
 	case d.Key == "" && r.Method == http.MethodDelete:
 		if !r.URL.Query().Has("prefix") && !r.URL.Query().Has("all") {
 			w.Header().Set("Allow", http.MethodGet)
-			return d, &Error{Code: CodeMethod, Text: "the path has no key", Next: manyKeysAdvice}
+			return d, &api.Error{Code: api.CodeMethod, Text: "the path has no key", Next: manyKeysAdvice}
 		}
 		d.Do = datajson.DoDelete
 	case d.Key == "":
@@ -164,7 +165,7 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d dataQuery, err error
 			d.Do = datajson.DoGet
 		default:
 			w.Header().Set("Allow", "GET, PUT, DELETE")
-			return d, &Error{Code: CodeMethod, Text: fmt.Sprintf("this path does not support %.20s", r.Method), Next: "use GET, PUT or DELETE"}
+			return d, &api.Error{Code: api.CodeMethod, Text: fmt.Sprintf("this path does not support %.20s", r.Method), Next: "use GET, PUT or DELETE"}
 		}
 	}
 	err = cmp.Or(d.readOptions(r), d.readTTL(r.URL.Query()), d.readRange(r.URL.Query()))
@@ -180,7 +181,7 @@ func (d *dataQuery) readBody(r *http.Request, res *reservation) error {
 	body, err := res.readBody(r)
 	large, isTooLarge := errors.AsType[*http.MaxBytesError](err)
 	if isTooLarge {
-		return &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the body of the request is larger than %d bytes", large.Limit)}
+		return &api.Error{Code: api.CodeTooLarge, Text: fmt.Sprintf("the body of the request is larger than %d bytes", large.Limit)}
 	}
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
@@ -189,10 +190,10 @@ func (d *dataQuery) readBody(r *http.Request, res *reservation) error {
 	case d.Do == datajson.DoTransact:
 		d.Request, err = datajson.ParseTransaction(d.Space, body)
 		if err != nil {
-			return &Error{Code: CodeInvalid, Text: err.Error()}
+			return &api.Error{Code: api.CodeInvalid, Text: err.Error()}
 		}
 	case kind == "application/json" && !json.Valid(body):
-		return Invalid("correct the value, or omit this Content-Type to store it as a string",
+		return api.Invalid("correct the value, or omit this Content-Type to store it as a string",
 			"the value is not JSON, although its Content-Type says so")
 	case d.Raw:
 		d.Bytes = body
@@ -218,40 +219,40 @@ func (d *dataQuery) readOptions(r *http.Request) (err error) {
 			continue
 		}
 		if *flag.value, err = strconv.ParseBool(q.Get(flag.name)); err != nil {
-			return Invalid("use true or false", "%s=%.20q is invalid", flag.name, q.Get(flag.name))
+			return api.Invalid("use true or false", "%s=%.20q is invalid", flag.name, q.Get(flag.name))
 		}
 	}
 	if d.Raw && (d.Do == datajson.DoDelete || d.Do == datajson.DoTransact) {
-		return Invalid("set raw only for GET and PUT", "%s takes no parameter raw", r.Method)
+		return api.Invalid("set raw only for GET and PUT", "%s takes no parameter raw", r.Method)
 	}
 	listsEtcd := d.Do == datajson.DoList && datajson.IsStore(d.Space, d.Map)
 	if d.Tree && !listsEtcd {
-		return Invalid("set tree only for GET /v1/kv/etcd/keys", "this request takes no parameter tree")
+		return api.Invalid("set tree only for GET /v1/kv/etcd/keys", "this request takes no parameter tree")
 	}
 	if text := q.Get("after_bytes"); text != "" {
 		// A plus in a query arrives as a space.
 		d.AfterBytes, err = base64.StdEncoding.DecodeString(strings.ReplaceAll(text, " ", "+"))
 		if err != nil {
-			return Invalid("use key_bytes of the last entry, which is base64", "after_bytes=%.20q is invalid", text)
+			return api.Invalid("use key_bytes of the last entry, which is base64", "after_bytes=%.20q is invalid", text)
 		}
 	}
 	if q.Has("cut") {
 		d.Cut, err = strconv.Atoi(q.Get("cut"))
 		if err != nil || d.Cut < 1 || d.Do != datajson.DoList {
-			return Invalid("set cut only for a list, to a number of bytes above 0", "cut=%.20q is invalid", q.Get("cut"))
+			return api.Invalid("set cut only for a list, to a number of bytes above 0", "cut=%.20q is invalid", q.Get("cut"))
 		}
 	}
 	if q.Has("version") {
 		n, err := strconv.ParseUint(q.Get("version"), 10, 64)
 		if err != nil || d.Do != datajson.DoPut && d.Do != datajson.DoDelete {
-			return Invalid("set version only for PUT and DELETE, to the version from a previous answer",
+			return api.Invalid("set version only for PUT and DELETE, to the version from a previous answer",
 				"version=%.20q is invalid", q.Get("version"))
 		}
 		d.Version = &n
 	}
 	for _, name := range []string{"If-Match", "If-None-Match", "If-Unmodified-Since"} {
 		if r.Header[name] != nil && d.Do != datajson.DoGet && d.Do != datajson.DoList {
-			return Invalid("use ?version=N, with 0 if the key must not exist", "the header %s is not supported", name)
+			return api.Invalid("use ?version=N, with 0 if the key must not exist", "the header %s is not supported", name)
 		}
 	}
 	return nil
@@ -263,7 +264,7 @@ func (d *dataQuery) readTTL(q url.Values) error {
 		return nil
 	}
 	if d.Do != datajson.DoPut {
-		return Invalid(`set ttl only for PUT; in a transaction, give "ttl" to each put`, "this request takes no ttl")
+		return api.Invalid(`set ttl only for PUT; in a transaction, give "ttl" to each put`, "this request takes no ttl")
 	}
 	text := q.Get("ttl")
 	if strings.Trim(text, "0123456789.") == "" {
@@ -271,7 +272,7 @@ func (d *dataQuery) readTTL(q url.Values) error {
 	}
 	ttl, err := time.ParseDuration(text)
 	if err != nil || ttl <= 0 {
-		return Invalid("use a time above 0, such as 30s or 30, or 24h for one day; omit ttl for a permanent entry",
+		return api.Invalid("use a time above 0, such as 30s or 30, or 24h for one day; omit ttl for a permanent entry",
 			"ttl=%.20q is invalid", q.Get("ttl"))
 	}
 	d.TTL = new(datajson.SecondsOf(ttl))
@@ -288,15 +289,15 @@ func (d *dataQuery) readRange(q url.Values) error {
 	many := d.Do == datajson.DoDelete && d.Key == ""
 	switch {
 	case q.Has("all") && !many:
-		return Invalid("set all only for DELETE of a map or a space", "this request takes no parameter all")
+		return api.Invalid("set all only for DELETE of a map or a space", "this request takes no parameter all")
 	case q.Has("prefix") && !many && d.Do != datajson.DoList:
-		return Invalid("set prefix only for GET or DELETE, on a path without a key", "this request takes no prefix")
+		return api.Invalid("set prefix only for GET or DELETE, on a path without a key", "this request takes no prefix")
 	case !many:
 		return nil
 	case len(q) > 1:
-		return Invalid(manyKeysAdvice, "a DELETE of many keys takes only one parameter")
+		return api.Invalid(manyKeysAdvice, "a DELETE of many keys takes only one parameter")
 	case !d.All && (d.Prefix == nil || d.Map == ""):
-		return Invalid(manyKeysAdvice, "a DELETE of many keys needs all=true, or a map and a prefix that is not empty")
+		return api.Invalid(manyKeysAdvice, "a DELETE of many keys needs all=true, or a map and a prefix that is not empty")
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 )
 
@@ -20,7 +21,7 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, _ *peer) {
 	}
 	q, err := eventQuery(r)
 	if err == nil && s.cfg.Events == nil {
-		err = &Error{Code: CodeNotFound, Text: "this daemon keeps no history"}
+		err = &api.Error{Code: api.CodeNotFound, Text: "this daemon keeps no history"}
 	}
 	if err != nil {
 		reply(w, nil, err)
@@ -43,7 +44,7 @@ func eventQuery(r *http.Request) (q history.Query, err error) {
 	switch q.About = history.About(v.Get("about")); q.About {
 	case "", history.AboutDaemons, history.AboutClients:
 	default:
-		return q, Invalid("use daemons or clients", "about=%.20q is not a kind of events", q.About)
+		return q, api.Invalid("use daemons or clients", "about=%.20q is not a kind of events", q.About)
 	}
 	after := v.Get("after")
 	if last := r.Header.Get("Last-Event-ID"); last != "" { // a browser has reconnected
@@ -52,7 +53,7 @@ func eventQuery(r *http.Request) (q history.Query, err error) {
 	if after != "" {
 		id, err := strconv.ParseUint(after, 10, 64)
 		if err != nil {
-			return q, Invalid("use the value of \"next\" from the previous page", "after=%q is not the ID of an event", after)
+			return q, api.Invalid("use the value of \"next\" from the previous page", "after=%q is not the ID of an event", after)
 		}
 		q.After = &id
 	}
@@ -65,7 +66,7 @@ func (s *Server) record(c *command, err error) {
 	e.Text = "an operator ran: " + e.Command
 	if err != nil {
 		e.Result, e.Reason = "failed", cut(err.Error())
-		if x, ok := errors.AsType[*Error](err); ok {
+		if x, ok := errors.AsType[*api.Error](err); ok {
 			e.Reason = cut(x.Text)
 			if x.Refused() {
 				e.Result = "refused"

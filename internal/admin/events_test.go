@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 )
 
@@ -21,7 +22,7 @@ func TestEvents(t *testing.T) {
 	go l.Run()
 	t.Cleanup(l.Close)
 	c := r.client("")
-	if _, err := c.Set(t.Context(), Settings{LogLevel: "debug"}); err != nil {
+	if _, err := c.Set(t.Context(), api.Settings{LogLevel: "debug"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Terminate(t.Context()); err == nil {

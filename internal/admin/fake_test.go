@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/datajson"
 )
 
@@ -21,7 +22,7 @@ import (
 type fake struct {
 	mu     sync.Mutex
 	did    []string
-	status Status
+	status api.Status
 	data   datajson.Answer
 	err    error
 }
@@ -41,42 +42,46 @@ func (f *fake) asked() []string {
 	return d
 }
 
-func (f *fake) Status(context.Context) (Status, error)   { return f.status, f.err }
-func (f *fake) Members(context.Context) (Members, error) { return Members{Leader: "a"}, f.err }
-func (f *fake) Groups(_ context.Context, after string, limit int) (GroupPage, error) {
-	return GroupPage{Total: limit, Next: after}, f.err
+func (f *fake) Status(context.Context) (api.Status, error)   { return f.status, f.err }
+func (f *fake) Members(context.Context) (api.Members, error) { return api.Members{Leader: "a"}, f.err }
+func (f *fake) Groups(_ context.Context, after string, limit int) (api.GroupPage, error) {
+	return api.GroupPage{Total: limit, Next: after}, f.err
 }
-func (f *fake) Group(_ context.Context, name string) (Group, error) { return Group{Name: name}, f.err }
-func (f *fake) Sessions(_ context.Context, after uint64, limit int) (SessionPage, error) {
-	return SessionPage{Total: limit, Next: after}, f.err
+func (f *fake) Group(_ context.Context, name string) (api.Group, error) {
+	return api.Group{Name: name}, f.err
+}
+func (f *fake) Sessions(_ context.Context, after uint64, limit int) (api.SessionPage, error) {
+	return api.SessionPage{Total: limit, Next: after}, f.err
 }
 func (f *fake) CloseSession(_ context.Context, id uint64) error { return f.note("close %d", id) }
-func (f *fake) Set(_ context.Context, s Settings) (Settings, error) {
+func (f *fake) Set(_ context.Context, s api.Settings) (api.Settings, error) {
 	return s, f.note("set %s", describe(&s))
 }
-func (f *fake) Partition(_ context.Context, p Partition) error {
+func (f *fake) Partition(_ context.Context, p api.Partition) error {
 	return f.note("partition %s for %v", ComponentsText(p.Components), p.Lease)
 }
-func (f *fake) Heal(context.Context) (bool, error)       { return true, f.note("heal") }
-func (f *fake) Reload(context.Context) (Reloaded, error) { return Reloaded{}, f.note("reload") }
+func (f *fake) Heal(context.Context) (bool, error)           { return true, f.note("heal") }
+func (f *fake) Reload(context.Context) (api.Reloaded, error) { return api.Reloaded{}, f.note("reload") }
 func (f *fake) Drain(_ context.Context, wait time.Duration) error {
 	return f.note("drain %v", wait)
 }
-func (f *fake) Drained(ctx context.Context) (DrainEnd, error) {
-	return DrainEnd{Over: true, CutOff: 2, Names: []string{"#x#a"}}, f.err
+func (f *fake) Drained(ctx context.Context) (api.DrainEnd, error) {
+	return api.DrainEnd{Over: true, CutOff: 2, Names: []string{"#x#a"}}, f.err
 }
 func (f *fake) Terminate(context.Context) error { return f.note("terminate") }
-func (f *fake) ChangeVoters(_ context.Context, v VoterChange) (Done, error) {
-	return Done{}, f.note("voters %+v", v)
+func (f *fake) ChangeVoters(_ context.Context, v api.VoterChange) (api.Done, error) {
+	return api.Done{}, f.note("voters %+v", v)
 }
-func (f *fake) Bootstrap(_ context.Context, b Bootstrap) (Done, error) {
-	return Done{}, f.note("bootstrap %+v", b)
+func (f *fake) Bootstrap(_ context.Context, b api.Bootstrap) (api.Done, error) {
+	return api.Done{}, f.note("bootstrap %+v", b)
 }
-func (f *fake) RecoverData(_ context.Context, r Recovery) (Done, error) {
-	return Done{}, f.note("recover %+v", r)
+func (f *fake) RecoverData(_ context.Context, r api.Recovery) (api.Done, error) {
+	return api.Done{}, f.note("recover %+v", r)
 }
-func (f *fake) UpgradeData(context.Context) (Done, error)     { return Done{}, f.note("upgrade") }
-func (f *fake) AcknowledgeData(context.Context) (Done, error) { return Done{}, f.note("acknowledge") }
+func (f *fake) UpgradeData(context.Context) (api.Done, error) { return api.Done{}, f.note("upgrade") }
+func (f *fake) AcknowledgeData(context.Context) (api.Done, error) {
+	return api.Done{}, f.note("acknowledge")
+}
 func (f *fake) Data(_ context.Context, r datajson.Request) (datajson.Answer, error) {
 	what := fmt.Sprintf("%s %s/%s/%s %s", r.Do, r.Space, r.Map, r.Key, string(r.Value)+string(r.Bytes))
 	for _, s := range r.Then {
@@ -131,7 +136,7 @@ const testToken = "0123456789abcdef0123"
 // newRig starts a server on a socket, and with tokens also on TCP.
 func newRig(t *testing.T, dangerous, tokens bool) *rig {
 	t.Helper()
-	r := &rig{t: t, daemon: &fake{status: Status{Name: "a", Ready: true}}, log: &safeBuffer{}}
+	r := &rig{t: t, daemon: &fake{status: api.Status{Name: "a", Ready: true}}, log: &safeBuffer{}}
 	cfg := Config{Dangerous: dangerous, Logger: slog.New(slog.NewTextHandler(r.log, nil))}
 	if tokens {
 		path := filepath.Join(t.TempDir(), "tokens")

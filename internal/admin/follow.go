@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 )
 
@@ -132,7 +133,7 @@ func (s *Server) streamAllEvents(here http.Handler, w http.ResponseWriter, r *ht
 	query := r.URL.Query()
 	positions, bad := url.ParseQuery(cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("after")))
 	if bad != nil {
-		err = Invalid("use the ID of an event of this stream", "the position is invalid: %v", bad)
+		err = api.Invalid("use the ID of an event of this stream", "the position is invalid: %v", bad)
 	}
 	if err != nil {
 		reply(w, nil, err)
@@ -249,7 +250,7 @@ func (c *Client) Follow(ctx context.Context, all bool, position string, limit in
 	}
 	defer a.Body.Close()
 	if a.StatusCode != http.StatusOK {
-		refusal := &Error{}
+		refusal := &api.Error{}
 		if json.NewDecoder(a.Body).Decode(refusal) != nil || refusal.Text == "" {
 			return fmt.Errorf("%s answered %q; check that this is the admin address of a daemon", c.at, a.Status)
 		}

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"evensong/internal/admin/api"
 )
 
 // danger says whether a command needs DangerousMonitor.
@@ -45,8 +47,8 @@ func (s *Server) routes() *http.ServeMux {
 	s.addHealth(mux)
 	s.addProfiles(mux)
 	mux.HandleFunc("/", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
-		reply(w, nil, &Error{
-			Code: CodeNotFound, Reason: ReasonUnknownPath,
+		reply(w, nil, &api.Error{
+			Code: api.CodeNotFound, Reason: api.ReasonUnknownPath,
 			Text: fmt.Sprintf("unknown path %.200q", r.URL.Path), // released commands compare its first words
 			Next: "list the paths with: evensong help http-api",
 		})
@@ -107,7 +109,7 @@ func (s *Server) getSessions(ctx context.Context, r *http.Request) (any, error) 
 	var after uint64
 	if text := r.URL.Query().Get("after"); text != "" {
 		if after, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return nil, Invalid("use the value of \"next\" from the previous page", "after=%q is not a session ID", text)
+			return nil, api.Invalid("use the value of \"next\" from the previous page", "after=%q is not a session ID", text)
 		}
 	}
 	return s.daemon.Sessions(ctx, after, limit)
@@ -131,7 +133,7 @@ func (s *Server) addCommands(mux *http.ServeMux) {
 	})
 	s.command(mux, "/v1/drain", overTCP, s.postDrain)
 	s.command(mux, "/v1/terminate", everywhere, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
-		return Done{"the daemon is stopping immediately, without a graceful shutdown"}, s.daemon.Terminate(ctx)
+		return api.Done{Text: "the daemon is stopping immediately, without a graceful shutdown"}, s.daemon.Terminate(ctx)
 	})
 	s.command(mux, "/v1/voters", overTCP, s.postVoters)
 	s.command(mux, "/v1/bootstrap", overTCP, s.postBootstrap)
@@ -148,22 +150,22 @@ func (s *Server) addCommands(mux *http.ServeMux) {
 func (s *Server) postClose(ctx context.Context, r *http.Request, c *command) (any, error) {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil {
-		return nil, Invalid("list the sessions with: evensong monitor sessions", "%q is not a session ID", r.PathValue("id"))
+		return nil, api.Invalid("list the sessions with: evensong monitor sessions", "%q is not a session ID", r.PathValue("id"))
 	}
 	c.what = fmt.Sprintf("session %d", id)
-	return Done{fmt.Sprintf("session %d is closed", id)}, s.daemon.CloseSession(ctx, id)
+	return api.Done{Text: fmt.Sprintf("session %d is closed", id)}, s.daemon.CloseSession(ctx, id)
 }
 
 // postSet changes windows or the log level. Only the windows are dangerous.
 func (s *Server) postSet(ctx context.Context, r *http.Request, c *command) (any, error) {
-	var set Settings
+	var set api.Settings
 	if err := decode(r, &set); err != nil {
 		return nil, err
 	}
 	c.what = describe(&set)
 	for _, n := range []*int{set.Window, set.PersonalWindow, set.AcceleratedWindow} {
 		if n != nil && *n < 1 {
-			return nil, Invalid("use a positive number of packets", "the window cannot be %d packets", *n)
+			return nil, api.Invalid("use a positive number of packets", "the window cannot be %d packets", *n)
 		}
 	}
 	if set.Windows() {
@@ -176,25 +178,25 @@ func (s *Server) postSet(ctx context.Context, r *http.Request, c *command) (any,
 
 // postPartition partitions the cluster until a lease ends.
 func (s *Server) postPartition(ctx context.Context, r *http.Request, c *command) (any, error) {
-	var p Partition
+	var p api.Partition
 	if err := decode(r, &p); err != nil {
 		return nil, err
 	}
 	if p.Lease == 0 {
-		p.Lease = Duration(DefaultLease)
+		p.Lease = api.Duration(api.DefaultLease)
 	}
 	switch {
 	case len(p.Components) == 0:
-		return nil, Invalid("set \"components\" to the component of each daemon", "the partition names no daemons")
-	case len(p.Components) > MaxComponents:
-		return nil, Invalid("omit the daemons of component 0", "the partition names %d daemons; the limit is %d", len(p.Components), MaxComponents)
-	case p.Lease < 0 || time.Duration(p.Lease) > MaxLease:
-		return nil, Invalid("use a shorter lease, and repeat the request to renew it", "the lease cannot be %v; the limit is %v", p.Lease, MaxLease)
-	case p.Delay < 0 || time.Duration(p.Delay) > MaxDelay:
-		return nil, Invalid("use a shorter delay", "the delay cannot be %v; the limit is %v", p.Delay, MaxDelay)
+		return nil, api.Invalid("set \"components\" to the component of each daemon", "the partition names no daemons")
+	case len(p.Components) > api.MaxComponents:
+		return nil, api.Invalid("omit the daemons of component 0", "the partition names %d daemons; the limit is %d", len(p.Components), api.MaxComponents)
+	case p.Lease < 0 || time.Duration(p.Lease) > api.MaxLease:
+		return nil, api.Invalid("use a shorter lease, and repeat the request to renew it", "the lease cannot be %v; the limit is %v", p.Lease, api.MaxLease)
+	case p.Delay < 0 || time.Duration(p.Delay) > api.MaxDelay:
+		return nil, api.Invalid("use a shorter delay", "the delay cannot be %v; the limit is %v", p.Delay, api.MaxDelay)
 	}
 	c.what = fmt.Sprintf("%s for %v", ComponentsText(p.Components), p.Lease)
-	return Done{"partitioned: " + c.what}, s.daemon.Partition(ctx, p)
+	return api.Done{Text: "partitioned: " + c.what}, s.daemon.Partition(ctx, p)
 }
 
 // postHeal ends an operator's partition.
@@ -204,31 +206,34 @@ func (s *Server) postHeal(ctx context.Context, _ *http.Request, _ *command) (any
 	if ended {
 		text = "the partition has ended"
 	}
-	return Done{text}, err
+	return api.Done{Text: text}, err
 }
+
+// releasedNoWait is the deadline that "evensong drain --deadline 0s" of the first release sends.
+const releasedNoWait = -time.Second
 
 // postDrain starts a drain.
 func (s *Server) postDrain(ctx context.Context, r *http.Request, c *command) (any, error) {
-	var d Drain
+	var d api.Drain
 	if err := decode(r, &d); err != nil {
 		return nil, err
 	}
-	wait := cmp.Or(time.Duration(d.Deadline), DefaultDrain)
+	wait := cmp.Or(time.Duration(d.Deadline), api.DefaultDrain)
 	switch {
 	case wait == releasedNoWait:
 		wait = 0
 	case wait < 0:
-		return nil, Invalid("use 1ms to disconnect all clients immediately", "the deadline cannot be %v", wait)
-	case wait > MaxDrain:
-		return nil, Invalid("use a shorter deadline", "the deadline cannot be %v; the limit is %v", wait, MaxDrain)
+		return nil, api.Invalid("use 1ms to disconnect all clients immediately", "the deadline cannot be %v", wait)
+	case wait > api.MaxDrain:
+		return nil, api.Invalid("use a shorter deadline", "the deadline cannot be %v; the limit is %v", wait, api.MaxDrain)
 	}
 	c.what = "within " + wait.String()
-	return Done{"the daemon accepts no new clients, and will stop within " + wait.String()}, s.daemon.Drain(ctx, wait)
+	return api.Done{Text: "the daemon accepts no new clients, and will stop within " + wait.String()}, s.daemon.Drain(ctx, wait)
 }
 
 // postVoters adds or removes one voter.
 func (s *Server) postVoters(ctx context.Context, r *http.Request, c *command) (any, error) {
-	var v VoterChange
+	var v api.VoterChange
 	if err := decode(r, &v); err != nil {
 		return nil, err
 	}
@@ -236,14 +241,14 @@ func (s *Server) postVoters(ctx context.Context, r *http.Request, c *command) (a
 		c.what = "remove " + v.Remove
 	}
 	if (v.Add == "") == (v.Remove == "") {
-		return nil, Invalid("set one of them to the name of a daemon", "the request needs either \"add\" or \"remove\"")
+		return nil, api.Invalid("set one of them to the name of a daemon", "the request needs either \"add\" or \"remove\"")
 	}
 	return s.daemon.ChangeVoters(ctx, v)
 }
 
 // postBootstrap creates the first data of the cluster.
 func (s *Server) postBootstrap(ctx context.Context, r *http.Request, c *command) (any, error) {
-	var b Bootstrap
+	var b api.Bootstrap
 	if err := decode(r, &b); err != nil {
 		return nil, err
 	}
@@ -255,7 +260,7 @@ func (s *Server) postBootstrap(ctx context.Context, r *http.Request, c *command)
 
 // postRecover recovers the replicated data from one daemon, or starts with empty data.
 func (s *Server) postRecover(ctx context.Context, r *http.Request, c *command) (any, error) {
-	var v Recovery
+	var v api.Recovery
 	if err := decode(r, &v); err != nil {
 		return nil, err
 	}
@@ -263,7 +268,7 @@ func (s *Server) postRecover(ctx context.Context, r *http.Request, c *command) (
 		c.what = "empty"
 	}
 	if v.Empty == (v.From != "") {
-		return nil, Invalid("set \"from\" to the name of a daemon, or \"empty\" to true", "the request needs either \"from\" or \"empty\"")
+		return nil, api.Invalid("set \"from\" to the name of a daemon, or \"empty\" to true", "the request needs either \"from\" or \"empty\"")
 	}
 	return s.daemon.RecoverData(ctx, v)
 }
@@ -287,7 +292,7 @@ func (s *Server) serveMetrics() http.HandlerFunc {
 }
 
 // whyNotLive says why /livez fails. The result is empty if the daemon is live.
-func whyNotLive(st Status) string {
+func whyNotLive(st api.Status) string {
 	if st.Host.Unserved {
 		return st.Host.Storage
 	}
@@ -305,12 +310,12 @@ func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
 		if err == nil {
 			asked[name] = value
 		} else if query.Has(name) { // a probe with a typo must not pass
-			reply(w, nil, Invalid("use true or false", "%s=%.20q is invalid", name, query.Get(name)))
+			reply(w, nil, api.Invalid("use true or false", "%s=%.20q is invalid", name, query.Get(name)))
 			return
 		}
 	}
-	s.health(func(st Status) string {
-		fault := st.MachineProblems.whyNotReady()
+	s.health(func(st api.Status) string {
+		fault := st.MachineProblems.WhyNotReady()
 		switch {
 		case asked["machines"] && fault != "":
 			return fault
@@ -340,7 +345,7 @@ func (s *Server) profile(mux *http.ServeMux, path string, h http.HandlerFunc) {
 		}
 		seconds, _ := strconv.Atoi(r.URL.Query().Get("seconds"))
 		if seconds < 0 || seconds > 300 {
-			reply(w, nil, Invalid("use a shorter time", "a profile cannot take %d seconds; the limit is 300", seconds))
+			reply(w, nil, api.Invalid("use a shorter time", "a profile cannot take %d seconds; the limit is 300", seconds))
 			return
 		}
 		if seconds == 0 {
@@ -354,16 +359,16 @@ func (s *Server) profile(mux *http.ServeMux, path string, h http.HandlerFunc) {
 // admit accepts only operators: on the Unix socket the daemon's user and root, over TCP holders of a token with the
 // right to operate the daemon.
 func (s *Server) admit(h func(http.ResponseWriter, *http.Request, *peer)) http.HandlerFunc {
-	return s.known(maxRequestBytes, func(p *peer, _ *http.Request) *Error {
+	return s.known(maxRequestBytes, func(p *peer, _ *http.Request) *api.Error {
 		if p.rights.operate {
 			return nil
 		}
-		return &Error{Code: CodeRefused, Text: fmt.Sprintf("the token of %q does not permit commands that change a daemon", p.token), Next: "to permit them, add the word operate after the token in the daemon's token file"}
+		return &api.Error{Code: api.CodeRefused, Text: fmt.Sprintf("the token of %q does not permit commands that change a daemon", p.token), Next: "to permit them, add the word operate after the token in the daemon's token file"}
 	}, h)
 }
 
 // known accepts identified peers with a right to their request. most bounds the body, in bytes.
-func (s *Server) known(most int64, right func(*peer, *http.Request) *Error, h func(http.ResponseWriter, *http.Request, *peer)) http.HandlerFunc {
+func (s *Server) known(most int64, right func(*peer, *http.Request) *api.Error, h func(http.ResponseWriter, *http.Request, *peer)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, most)
 		p := peerOf(r)
@@ -376,7 +381,7 @@ func (s *Server) known(most int64, right func(*peer, *http.Request) *Error, h fu
 		}
 		if err != nil {
 			s.noteStranger(p, r, err)
-			if err.Code == CodeAuth {
+			if err.Code == api.CodeAuth {
 				w.Header().Set("WWW-Authenticate", `Bearer realm="evensong"`)
 			}
 			reply(w, nil, err)
@@ -391,14 +396,14 @@ func (s *Server) known(most int64, right func(*peer, *http.Request) *Error, h fu
 	}
 }
 
-func (s *Server) authenticate(p *peer, r *http.Request) *Error {
+func (s *Server) authenticate(p *peer, r *http.Request) *api.Error {
 	if p.daemon != "" { // that daemon has checked that its peer may operate a daemon
 		p.rights = rights{operate: true}
 		return nil
 	}
 	if p.unix {
 		if !p.isOwner() {
-			return &Error{Code: CodeRefused, Text: fmt.Sprintf("user %d has no permission to use the admin API of this daemon", p.uid), Next: "run the command as the daemon's user or as root"}
+			return &api.Error{Code: api.CodeRefused, Text: fmt.Sprintf("user %d has no permission to use the admin API of this daemon", p.uid), Next: "run the command as the daemon's user or as root"}
 		}
 		p.rights = everything
 		return nil
@@ -413,10 +418,10 @@ func (s *Server) authenticate(p *peer, r *http.Request) *Error {
 		return nil
 	}
 	if !hasToken {
-		return &Error{Code: CodeAuth, Text: "the admin API over TCP needs a token", Next: "set --admin-token-file to a file with a token of this daemon"}
+		return &api.Error{Code: api.CodeAuth, Text: "the admin API over TCP needs a token", Next: "set --admin-token-file to a file with a token of this daemon"}
 	}
 	if p.token, p.rights = s.tokens.Load().holder(strings.TrimSpace(text)); p.token == "" {
-		return &Error{Code: CodeAuth, Text: "the daemon does not know this token", Next: "use a token from the daemon's token file"}
+		return &api.Error{Code: api.CodeAuth, Text: "the daemon does not know this token", Next: "use a token from the daemon's token file"}
 	}
 	return nil
 }
@@ -425,7 +430,7 @@ func (s *Server) authenticate(p *peer, r *http.Request) *Error {
 const strangerPause = time.Second
 
 // noteStranger logs a rejected peer.
-func (s *Server) noteStranger(p *peer, r *http.Request, why *Error) {
+func (s *Server) noteStranger(p *peer, r *http.Request, why *api.Error) {
 	n := &s.noise
 	n.Lock()
 	defer n.Unlock()
@@ -465,18 +470,18 @@ func (s *Server) command(mux *http.ServeMux, path string, d danger, do func(cont
 
 // reworded applies Config.Reword to the error of a command.
 func (s *Server) reworded(err error) error {
-	e, ok := errors.AsType[*Error](err)
+	e, ok := errors.AsType[*api.Error](err)
 	if !ok || s.cfg.Reword == nil {
 		return err
 	}
-	return &Error{Code: e.Code, Text: s.cfg.Reword(e.Text), Next: s.cfg.Reword(e.Next), Reason: e.Reason}
+	return &api.Error{Code: e.Code, Text: s.cfg.Reword(e.Text), Next: s.cfg.Reword(e.Next), Reason: e.Reason}
 }
 
 // permit refuses dangerous commands unless the configuration permits them.
 func (s *Server) permit(c *command, d danger) error {
 	if c.peer.daemon != "" && !s.cfg.Sealed && !s.dangerous.Load() {
-		return &Error{
-			Code: CodeRefused, Text: "this daemon takes no commands from other daemons, because messages between daemons are not authenticated",
+		return &api.Error{
+			Code: api.CodeRefused, Text: "this daemon takes no commands from other daemons, because messages between daemons are not authenticated",
 			Next: "give the cluster a key (evensong config key), set DangerousMonitor = true in the file, or run the command on the host of this daemon",
 		}
 	}
@@ -490,7 +495,7 @@ func (s *Server) permit(c *command, d danger) error {
 	if d == overTCP {
 		text += " over TCP"
 	}
-	return &Error{Code: CodeRefused, Text: text, Next: "to permit it, set DangerousMonitor = true in the daemon's file, or start it with --dangerous-monitor true"}
+	return &api.Error{Code: api.CodeRefused, Text: text, Next: "to permit it, set DangerousMonitor = true in the daemon's file, or start it with --dangerous-monitor true"}
 }
 
 // audit logs a command: the operator, the command and the result.
@@ -500,7 +505,7 @@ func (s *Server) audit(c *command, err error) {
 	if c.what != "" {
 		attrs = append(attrs, "what", cut(c.what))
 	}
-	switch e, ok := errors.AsType[*Error](err); {
+	switch e, ok := errors.AsType[*api.Error](err); {
 	case err == nil:
 		s.log.Info("admin command", append(attrs, "result", "done")...)
 	case ok && e.Refused():
@@ -525,7 +530,7 @@ func cut(text string) string {
 
 // health answers probes. livez fails when the daemon's loop does not answer, or the state directory keeps it from
 // serving clients. readyz fails whenever it cannot serve them.
-func (s *Server) health(why func(Status) string) http.HandlerFunc {
+func (s *Server) health(why func(api.Status) string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !methodIs(w, r, http.MethodGet) {
 			return
@@ -557,7 +562,7 @@ func methodIs(w http.ResponseWriter, r *http.Request, method string) bool {
 		return true
 	}
 	w.Header().Set("Allow", method)
-	reply(w, nil, &Error{Code: CodeMethod, Text: fmt.Sprintf("this path does not support %.20s", r.Method), Next: "use " + method})
+	reply(w, nil, &api.Error{Code: api.CodeMethod, Text: fmt.Sprintf("this path does not support %.20s", r.Method), Next: "use " + method})
 	return false
 }
 
@@ -565,11 +570,11 @@ func methodIs(w http.ResponseWriter, r *http.Request, method string) bool {
 func pageLimit(r *http.Request) (int, error) {
 	text := r.URL.Query().Get("limit")
 	if text == "" {
-		return DefaultPage, nil
+		return api.DefaultPage, nil
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > MaxPage {
-		return 0, Invalid("for more entries, request several pages", "limit=%q is not a number from 1 to %d", text, MaxPage)
+	if err != nil || n < 1 || n > api.MaxPage {
+		return 0, api.Invalid("for more entries, request several pages", "limit=%q is not a number from 1 to %d", text, api.MaxPage)
 	}
 	return n, nil
 }
@@ -589,26 +594,26 @@ func decode(r *http.Request, v any) error {
 		err = errors.New("the body has data after the JSON value")
 	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the request is larger than %d bytes", large.Limit)}
+		return &api.Error{Code: api.CodeTooLarge, Text: fmt.Sprintf("the request is larger than %d bytes", large.Limit)}
 	}
-	return Invalid("list the fields with: evensong help http-api", "the request body is invalid: %v", err)
+	return api.Invalid("list the fields with: evensong help http-api", "the request body is invalid: %v", err)
 }
 
 // reply writes the answer, or the error.
 func reply(w http.ResponseWriter, v any, err error) {
 	status := http.StatusOK
 	if err != nil {
-		e, ok := errors.AsType[*Error](err)
+		e, ok := errors.AsType[*api.Error](err)
 		switch {
 		case ok:
 		case errors.Is(err, net.ErrClosed):
-			e = &Error{Code: CodeUnavailable, Text: "the daemon has stopped", Next: "start the daemon again"}
+			e = &api.Error{Code: api.CodeUnavailable, Text: "the daemon has stopped", Next: "start the daemon again"}
 		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-			e = &Error{Code: CodeUnavailable, Text: "the daemon did not answer in time", Next: "try again, or read the daemon's log"}
+			e = &api.Error{Code: api.CodeUnavailable, Text: "the daemon did not answer in time", Next: "try again, or read the daemon's log"}
 		default:
-			e = &Error{Code: CodeFailed, Text: err.Error()}
+			e = &api.Error{Code: api.CodeFailed, Text: err.Error()}
 		}
-		v, status = e, e.status()
+		v, status = e, e.HTTPStatus()
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
@@ -624,7 +629,7 @@ func reply(w http.ResponseWriter, v any, err error) {
 }
 
 // describe lists the changes of a request for settings.
-func describe(s *Settings) string {
+func describe(s *api.Settings) string {
 	var parts []string
 	for _, f := range []struct {
 		name  string

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"evensong/internal/admin/api"
 )
 
 // TestDangerousCommands: the effect of each command, and the peers that may not use it. Each command has one line in
@@ -29,15 +31,15 @@ func TestDangerousCommands(t *testing.T) {
 		audit, reason string
 	}{
 		{"set log level", "set log level debug", harmless, func(ctx context.Context, c *Client) error {
-			_, err := c.Set(ctx, Settings{LogLevel: "debug"})
+			_, err := c.Set(ctx, api.Settings{LogLevel: "debug"})
 			return err
 		}, `command=set what="log level debug"`, ""},
 		{"set window", "set window 80", everywhere, func(ctx context.Context, c *Client) error {
-			_, err := c.Set(ctx, Settings{Window: &n})
+			_, err := c.Set(ctx, api.Settings{Window: &n})
 			return err
 		}, `command=set what="window 80"`, `this daemon does not permit changes to its windows`},
 		{"partition", "partition a,b/c for 1m0s", everywhere, func(ctx context.Context, c *Client) error {
-			_, err := c.Partition(ctx, Partition{Components: map[string]int{"a": 1, "b": 1, "c": 2}})
+			_, err := c.Partition(ctx, api.Partition{Components: map[string]int{"a": 1, "b": 1, "c": 2}})
 			return err
 		}, `command=partition`, `this daemon does not permit \"partition\"`},
 		{"heal", "heal", everywhere, func(ctx context.Context, c *Client) error { _, err := c.Heal(ctx); return err }, `command=heal`, `this daemon does not permit \"heal\"`},
@@ -48,7 +50,7 @@ func TestDangerousCommands(t *testing.T) {
 		{"reload", "reload", overTCP, func(ctx context.Context, c *Client) error { _, err := c.Reload(ctx); return err },
 			`command=reload`, `this daemon does not permit \"reload\" over TCP`},
 		{"drain", "drain 3s", overTCP, func(ctx context.Context, c *Client) error {
-			_, err := c.Drain(ctx, Drain{Deadline: Duration(3 * time.Second)})
+			_, err := c.Drain(ctx, api.Drain{Deadline: api.Duration(3 * time.Second)})
 			return err
 		}, `command=drain`, `this daemon does not permit \"drain\" over TCP`},
 	}
@@ -67,9 +69,9 @@ func TestDangerousCommands(t *testing.T) {
 				err := k.call(t.Context(), c)
 				did, log := r.daemon.asked(), r.log.take()
 				refused := !dangerous && (k.danger == everywhere || k.danger == overTCP && token != "")
-				e, _ := errors.AsType[*Error](err)
+				e, _ := errors.AsType[*api.Error](err)
 				switch {
-				case refused && (e == nil || !e.Refused() || e.Code != CodeRefused || e.Next == "" || len(did) != 0):
+				case refused && (e == nil || !e.Refused() || e.Code != api.CodeRefused || e.Next == "" || len(did) != 0):
 					t.Errorf("%s, dangerous %v, token %q: %v, did %q; want a refusal that says what to do", k.name, dangerous, token, err, did)
 				case !refused && (err != nil || len(did) != 1 || did[0] != k.did):
 					t.Errorf("%s, dangerous %v, token %q: %v, did %q; want %q", k.name, dangerous, token, err, did, k.did)
@@ -100,10 +102,10 @@ func nil2unix(t *testing.T, path string) *net.UnixConn {
 func TestTokens(t *testing.T) {
 	r := newRig(t, true, true)
 	for _, token := range []string{"x", strings.Repeat("y", 600), testToken + "0"} {
-		if _, err := r.client(token).Status(t.Context()); !isCode(err, CodeAuth) {
+		if _, err := r.client(token).Status(t.Context()); !isCode(err, api.CodeAuth) {
 			t.Errorf("token %q: %v, want a refusal", token, err)
 		}
-		if _, err := r.client(token).Terminate(t.Context()); !isCode(err, CodeAuth) || len(r.daemon.asked()) != 0 {
+		if _, err := r.client(token).Terminate(t.Context()); !isCode(err, api.CodeAuth) || len(r.daemon.asked()) != 0 {
 			t.Errorf("token %q terminated the daemon: %v", token, err)
 		}
 	}
@@ -136,7 +138,7 @@ func TestTokens(t *testing.T) {
 }
 
 func isCode(err error, code string) bool {
-	e, ok := errors.AsType[*Error](err)
+	e, ok := errors.AsType[*api.Error](err)
 	return ok && e.Code == code && e.Text != ""
 }
 
@@ -172,7 +174,7 @@ func TestTokenFile(t *testing.T) {
 
 // TestRequests: each mistake of a request has its status, its code and a sentence.
 func TestRequests(t *testing.T) {
-	f := &fake{status: Status{Name: "a"}}
+	f := &fake{status: api.Status{Name: "a"}}
 	h := NewServer(Config{Dangerous: true}, f).handler()
 	for _, row := range []struct {
 		method, path, body string
@@ -181,46 +183,46 @@ func TestRequests(t *testing.T) {
 	}{
 		{"GET", "/v1/status", "", 200, ""},
 		{"HEAD", "/v1/status", "", 200, ""},
-		{"POST", "/v1/status", "", 405, CodeMethod},
-		{"GET", "/v1/terminate", "", 405, CodeMethod},
-		{"DELETE", "/v1/heal", "", 405, CodeMethod},
-		{"GET", "/v2/status", "", 404, CodeNotFound},
-		{"GET", "/page", "", 404, CodeNotFound},
+		{"POST", "/v1/status", "", 405, api.CodeMethod},
+		{"GET", "/v1/terminate", "", 405, api.CodeMethod},
+		{"DELETE", "/v1/heal", "", 405, api.CodeMethod},
+		{"GET", "/v2/status", "", 404, api.CodeNotFound},
+		{"GET", "/page", "", 404, api.CodeNotFound},
 		{"GET", "/v1/groups?limit=10&after=x", "", 200, ""},
-		{"GET", "/v1/groups?limit=0", "", 400, CodeInvalid},
-		{"GET", "/v1/groups?limit=1001", "", 400, CodeInvalid},
-		{"GET", "/v1/groups?limit=x", "", 400, CodeInvalid},
+		{"GET", "/v1/groups?limit=0", "", 400, api.CodeInvalid},
+		{"GET", "/v1/groups?limit=1001", "", 400, api.CodeInvalid},
+		{"GET", "/v1/groups?limit=x", "", 400, api.CodeInvalid},
 		{"GET", "/v1/groups/a%2Fb", "", 200, ""},
-		{"GET", "/v1/sessions?after=-1", "", 400, CodeInvalid},
-		{"POST", "/v1/session/x/close", "", 400, CodeInvalid},
-		{"POST", "/v1/drain", `{"deadline_seconds": -2}`, 400, CodeInvalid},
+		{"GET", "/v1/sessions?after=-1", "", 400, api.CodeInvalid},
+		{"POST", "/v1/session/x/close", "", 400, api.CodeInvalid},
+		{"POST", "/v1/drain", `{"deadline_seconds": -2}`, 400, api.CodeInvalid},
 		// The first release sends -1 for "evensong drain --deadline 0s".
 		{"POST", "/v1/drain", `{"deadline_seconds": -1}`, 200, ""},
-		{"POST", "/v1/drain", `{"deadline_seconds": "-1ms"}`, 400, CodeInvalid},
-		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": -1}`, 400, CodeInvalid},
-		{"POST", "/v1/set", "{", 400, CodeInvalid},
-		{"POST", "/v1/set", `{"windw": 1}`, 400, CodeInvalid},
-		{"POST", "/v1/set", `{"window": 1} {}`, 400, CodeInvalid},
-		{"POST", "/v1/set", `{"window": 0}`, 400, CodeInvalid},
-		{"POST", "/v1/set", `{"personal_window": -5}`, 400, CodeInvalid},
-		{"POST", "/v1/partition", ``, 400, CodeInvalid},
-		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": -1}`, 400, CodeInvalid},
-		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": "2h"}`, 400, CodeInvalid},
+		{"POST", "/v1/drain", `{"deadline_seconds": "-1ms"}`, 400, api.CodeInvalid},
+		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": -1}`, 400, api.CodeInvalid},
+		{"POST", "/v1/set", "{", 400, api.CodeInvalid},
+		{"POST", "/v1/set", `{"windw": 1}`, 400, api.CodeInvalid},
+		{"POST", "/v1/set", `{"window": 1} {}`, 400, api.CodeInvalid},
+		{"POST", "/v1/set", `{"window": 0}`, 400, api.CodeInvalid},
+		{"POST", "/v1/set", `{"personal_window": -5}`, 400, api.CodeInvalid},
+		{"POST", "/v1/partition", ``, 400, api.CodeInvalid},
+		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": -1}`, 400, api.CodeInvalid},
+		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": "2h"}`, 400, api.CodeInvalid},
 		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": "1m"}`, 200, ""},
-		{"POST", "/v1/drain", `{"deadline_seconds": 1e8}`, 400, CodeInvalid},
+		{"POST", "/v1/drain", `{"deadline_seconds": 1e8}`, 400, api.CodeInvalid},
 		{"POST", "/v1/voters", `{"add": "a"}`, 200, ""},
-		{"POST", "/v1/voters", `{"add": "a", "remove": "b"}`, 400, CodeInvalid},
-		{"POST", "/v1/voters", ``, 400, CodeInvalid},
+		{"POST", "/v1/voters", `{"add": "a", "remove": "b"}`, 400, api.CodeInvalid},
+		{"POST", "/v1/voters", ``, 400, api.CodeInvalid},
 		{"POST", "/v1/recover", `{"empty": true}`, 200, ""},
-		{"POST", "/v1/recover", `{"empty": true, "from": "a"}`, 400, CodeInvalid},
+		{"POST", "/v1/recover", `{"empty": true, "from": "a"}`, 400, api.CodeInvalid},
 		{"POST", "/v1/upgrade", ``, 200, ""},
 		{"POST", "/v1/bootstrap", `{"force": true}`, 200, ""},
-		{"POST", "/v1/bootstrap", `{"forced": true}`, 400, CodeInvalid},
+		{"POST", "/v1/bootstrap", `{"forced": true}`, 400, api.CodeInvalid},
 		{"POST", "/v1/acknowledge", ``, 200, ""},
-		{"POST", "/v1/recover", ``, 400, CodeInvalid},
-		{"POST", "/v1/drain", `{"deadline_seconds": 1e300}`, 400, CodeInvalid},
-		{"POST", "/v1/set", `{"log_level": "` + strings.Repeat("x", maxRequestBytes) + `"}`, 413, CodeTooLarge},
-		{"GET", "/debug/pprof/profile?seconds=301", "", 400, CodeInvalid},
+		{"POST", "/v1/recover", ``, 400, api.CodeInvalid},
+		{"POST", "/v1/drain", `{"deadline_seconds": 1e300}`, 400, api.CodeInvalid},
+		{"POST", "/v1/set", `{"log_level": "` + strings.Repeat("x", maxRequestBytes) + `"}`, 413, api.CodeTooLarge},
+		{"GET", "/debug/pprof/profile?seconds=301", "", 400, api.CodeInvalid},
 	} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, fromSocket(httptest.NewRequest(row.method, "http://evensong"+row.path, strings.NewReader(row.body))))
@@ -235,8 +237,8 @@ func TestRequests(t *testing.T) {
 		want int
 		code string
 	}{
-		{net.ErrClosed, 503, CodeUnavailable}, {context.DeadlineExceeded, 503, CodeUnavailable},
-		{errors.New("odd"), 500, CodeFailed}, {&Error{Code: CodeNotFound, Text: "there is no group"}, 404, CodeNotFound},
+		{net.ErrClosed, 503, api.CodeUnavailable}, {context.DeadlineExceeded, 503, api.CodeUnavailable},
+		{errors.New("odd"), 500, api.CodeFailed}, {&api.Error{Code: api.CodeNotFound, Text: "there is no group"}, 404, api.CodeNotFound},
 	} {
 		f.err = row.err
 		w := httptest.NewRecorder()
@@ -267,7 +269,7 @@ func TestOtherUser(t *testing.T) {
 }
 
 func TestHealth(t *testing.T) {
-	f := &fake{status: Status{NotReady: "agreeing on a membership: gather"}}
+	f := &fake{status: api.Status{NotReady: "agreeing on a membership: gather"}}
 	h := NewServer(Config{}, f).handler()
 	get := func(path string) string {
 		w := httptest.NewRecorder()
@@ -282,19 +284,19 @@ func TestHealth(t *testing.T) {
 	}
 	check("/livez", "200 ok")
 	check("/readyz", "503 agreeing on a membership: gather")
-	f.status = Status{Ready: true}
+	f.status = api.Status{Ready: true}
 	check("/readyz", "200 ok")
-	f.status.Data = DataState{Reason: "start b"} // it seems to be the first start
+	f.status.Data = api.DataState{Reason: "start b"} // it seems to be the first start
 	check("/readyz?data=true", "200 ok")
 	check("/readyz?data=true&first=false", "503 start b")
 	if got := get("/readyz?data=true&first=no"); !strings.HasPrefix(got, "400 ") {
 		t.Errorf("a probe with a typo: %s", got)
 	}
-	f.status.Data = DataState{Commits: true, Unready: "still storing"}
+	f.status.Data = api.DataState{Commits: true, Unready: "still storing"}
 	check("/readyz?data=true&first=false", "503 still storing")
 	f.status.Data.Unready = ""
 	check("/readyz?data=true&first=false", "200 ok")
-	f.status = Status{NotReady: "the disk is full", Host: HostState{Storage: "the disk is full"}}
+	f.status = api.Status{NotReady: "the disk is full", Host: api.HostState{Storage: "the disk is full"}}
 	check("/livez", "200 ok") // that may pass in a moment
 	f.status.Host.Unserved = true
 	check("/livez", "503 the disk is full")
@@ -369,7 +371,7 @@ func TestClientErrors(t *testing.T) {
 	// Released daemons send these texts, and no reason.
 	for _, text := range []string{`there is no "/v1/status" here`, `unknown path "/v1/status"`} {
 		old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			reply(w, nil, &Error{Code: CodeNotFound, Text: text, Next: "read the manual"})
+			reply(w, nil, &api.Error{Code: api.CodeNotFound, Text: text, Next: "read the manual"})
 		}))
 		defer old.Close()
 		if _, err := NewClient(strings.TrimPrefix(old.URL, "http://"), DialOptions{}).Status(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "this daemon runs an older release") {

@@ -5,6 +5,8 @@ package admin
 import (
 	"encoding/json"
 	"testing"
+
+	"evensong/internal/admin/api"
 )
 
 // TestMergeMetrics: each family appears once, with the samples of all daemons.
@@ -13,7 +15,7 @@ func TestMergeMetrics(t *testing.T) {
 	got := string(MergeMetrics([]Answer{
 		{Name: "a", Answer: text("# HELP x about x\n# TYPE x counter\nx{to=\"all\"} 1\nx{to=\"one\"} 2\n# HELP y about y\n# TYPE y gauge\ny 3\n")},
 		{Name: "b", Answer: text("# HELP x about x\n# TYPE x counter\nx{to=\"all\"} 4\n")},
-		{Name: "c", Error: &Error{Text: "gone"}},
+		{Name: "c", Error: &api.Error{Text: "gone"}},
 	}))
 	const want = `# HELP evensong_up 1 if the daemon has answered.
 # TYPE evensong_up gauge

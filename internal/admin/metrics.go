@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"evensong/internal/admin/api"
 )
 
 // A metric is one family: its name, and how to get its value from a Status. Labels have few values. All of them come
@@ -21,19 +23,19 @@ type metric struct {
 	kind  prometheus.ValueType
 	label string // empty: none
 	// values calls add for each value. Without a label, it ignores label.
-	values func(s *Status, add func(value float64, label string))
+	values func(s *api.Status, add func(value float64, label string))
 }
 
-func one[T int | int64 | uint64 | float64](f func(s *Status) T) func(*Status, func(float64, string)) {
-	return func(s *Status, add func(float64, string)) { add(float64(f(s)), "") }
+func one[T int | int64 | uint64 | float64](f func(s *api.Status) T) func(*api.Status, func(float64, string)) {
+	return func(s *api.Status, add func(float64, string)) { add(float64(f(s)), "") }
 }
 
-func truth(f func(s *Status) bool) func(*Status, func(float64, string)) {
-	return one(func(s *Status) int { return bit(f(s)) })
+func truth(f func(s *api.Status) bool) func(*api.Status, func(float64, string)) {
+	return one(func(s *api.Status) int { return bit(f(s)) })
 }
 
-func byReason(f func(s *Status) map[string]uint64) func(*Status, func(float64, string)) {
-	return func(s *Status, add func(float64, string)) {
+func byReason(f func(s *api.Status) map[string]uint64) func(*api.Status, func(float64, string)) {
+	return func(s *api.Status, add func(float64, string)) {
 		m := f(s)
 		for _, why := range slices.Sorted(maps.Keys(m)) {
 			add(float64(m[why]), why)
@@ -43,16 +45,23 @@ func byReason(f func(s *Status) map[string]uint64) func(*Status, func(float64, s
 
 // ofData returns one value about replicated data. A daemon without data has no such metric, because an alert would be
 // wrong.
-func ofData[T int | int64 | uint64 | float64](f func(d *DataState) T) func(*Status, func(float64, string)) {
-	return func(s *Status, add func(float64, string)) {
-		if s.Data.exists() {
+func ofData[T int | int64 | uint64 | float64](f func(d *api.DataState) T) func(*api.Status, func(float64, string)) {
+	return func(s *api.Status, add func(float64, string)) {
+		if s.Data.Exists() {
 			add(float64(f(&s.Data)), "")
 		}
 	}
 }
 
-// exists reports whether the daemon keeps replicated data. A daemon with damaged files may not know the voters.
-func (d *DataState) exists() bool { return len(d.Voters) > 0 || d.Damage != "" || len(d.Notices) > 0 }
+// machineProblemValues adds the values of the metric, which only an embedded daemon has.
+func machineProblemValues(s *api.Status, add func(float64, string)) {
+	p := s.MachineProblems
+	if p != nil {
+		add(float64(p.Stopped), "stopped")
+		add(float64(p.Snapshot), "snapshot")
+		add(float64(p.Capacity), "capacity")
+	}
+}
 
 // bit returns 1 for true, and 0 for false.
 func bit(yes bool) int {
@@ -71,139 +80,139 @@ const (
 
 // metrics are all families about Evensong. The table of docs/metrics.md is generated from them: see TestMetricsPage.
 var metrics = []metric{
-	{"evensong_info", "1. The label is the daemon's version.", gauge, "version", func(s *Status, add func(float64, string)) { add(1, s.Version) }},
-	{"evensong_uptime_seconds", "Time since the daemon's start.", gauge, "", one(func(s *Status) float64 { return time.Duration(s.Uptime).Seconds() })},
-	{"evensong_ready", "1 while the daemon serves clients.", gauge, "", truth(func(s *Status) bool { return s.Ready })},
-	{"evensong_draining", "1 while the daemon drains.", gauge, "", truth(func(s *Status) bool { return s.Draining != nil })},
-	{"evensong_partitioned", "1 during an operator's partition.", gauge, "", truth(func(s *Status) bool { return s.Partition != nil })},
+	{"evensong_info", "1. The label is the daemon's version.", gauge, "version", func(s *api.Status, add func(float64, string)) { add(1, s.Version) }},
+	{"evensong_uptime_seconds", "Time since the daemon's start.", gauge, "", one(func(s *api.Status) float64 { return time.Duration(s.Uptime).Seconds() })},
+	{"evensong_ready", "1 while the daemon serves clients.", gauge, "", truth(func(s *api.Status) bool { return s.Ready })},
+	{"evensong_draining", "1 while the daemon drains.", gauge, "", truth(func(s *api.Status) bool { return s.Draining != nil })},
+	{"evensong_partitioned", "1 during an operator's partition.", gauge, "", truth(func(s *api.Status) bool { return s.Partition != nil })},
 
-	{"evensong_configuration_members", "Daemons in the membership.", gauge, "", one(func(s *Status) int { return s.Daemons })},
+	{"evensong_configuration_members", "Daemons in the membership.", gauge, "", one(func(s *api.Status) int { return s.Daemons })},
 	{"evensong_configuration_expected_members", "Daemons in the membership, and missing daemons.", gauge, "",
-		one(func(s *Status) int { return len(s.Members) + len(s.Missing) })},
-	{"evensong_daemon_missing", "1 for each missing daemon.", gauge, "peer", func(s *Status, add func(float64, string)) {
+		one(func(s *api.Status) int { return len(s.Members) + len(s.Missing) })},
+	{"evensong_daemon_missing", "1 for each missing daemon.", gauge, "peer", func(s *api.Status, add func(float64, string)) {
 		for _, m := range s.Missing {
 			add(1, m.Name)
 		}
 	}},
 	{"evensong_daemon_flapping", "1 for each daemon that stays out because it stalls again and again.", gauge, "peer",
-		func(s *Status, add func(float64, string)) {
+		func(s *api.Status, add func(float64, string)) {
 			for _, name := range s.Flapping {
 				add(1, name)
 			}
 		}},
 	{"evensong_daemon_late", "1 for each daemon that stays out because it answers late.", gauge, "peer",
-		func(s *Status, add func(float64, string)) {
+		func(s *api.Status, add func(float64, string)) {
 			for _, name := range s.Late {
 				add(1, name)
 			}
 		}},
 	{"evensong_round_trip_seconds", "Measured round trip to each other daemon.", gauge, "peer",
-		func(s *Status, add func(float64, string)) {
+		func(s *api.Status, add func(float64, string)) {
 			for name, trip := range s.RoundTrips {
 				add(time.Duration(trip).Seconds(), name)
 			}
 		}},
 	{"evensong_token_timeout_seconds", "Token timeout in force.", gauge, "",
-		one(func(s *Status) float64 { return time.Duration(s.Host.TokenTimeout).Seconds() })},
+		one(func(s *api.Status) float64 { return time.Duration(s.Host.TokenTimeout).Seconds() })},
 	{"evensong_timers_too_short", "1 while the configured timers are too short for the round trips.", gauge, "",
-		truth(func(s *Status) bool { return s.Host.NeededTimeout > 0 })},
+		truth(func(s *api.Status) bool { return s.Host.NeededTimeout > 0 })},
 	{"evensong_fast_exclusions_total", "Daemons excluded because they did not answer a roll call.", counter, "",
-		one(func(s *Status) uint64 { return s.Order.FastExclusions })},
-	{"evensong_configuration_segments", "Segments with members.", gauge, "", one(func(s *Status) int { return s.Segments })},
-	{"evensong_primary", "1 while the membership is primary.", gauge, "", truth(func(s *Status) bool { return s.Primary == "yes" })},
-	{"evensong_configuration_older_members", "Members whose release lacks a protocol feature that other members have.", gauge, "", one(func(s *Status) int { return len(OlderMembers(s.Features)) })},
-	{"evensong_configuration_changes_total", "Membership changes.", counter, "", one(func(s *Status) uint64 { return s.Order.MembershipChanges })},
+		one(func(s *api.Status) uint64 { return s.Order.FastExclusions })},
+	{"evensong_configuration_segments", "Segments with members.", gauge, "", one(func(s *api.Status) int { return s.Segments })},
+	{"evensong_primary", "1 while the membership is primary.", gauge, "", truth(func(s *api.Status) bool { return s.Primary == "yes" })},
+	{"evensong_configuration_older_members", "Members whose release lacks a protocol feature that other members have.", gauge, "", one(func(s *api.Status) int { return len(api.OlderMembers(s.Features)) })},
+	{"evensong_configuration_changes_total", "Membership changes.", counter, "", one(func(s *api.Status) uint64 { return s.Order.MembershipChanges })},
 
-	{"evensong_recoveries_total", "Recoveries started by membership changes.", counter, "", one(func(s *Status) uint64 { return s.Order.Attempts })},
-	{"evensong_packets_recovered_total", "Packets received only through recovery.", counter, "", one(func(s *Status) uint64 { return s.Order.Recovered })},
-	{"evensong_messages_withheld_total", "Messages not delivered because an earlier message was lost.", counter, "", one(func(s *Status) uint64 { return s.Order.Withheld })},
+	{"evensong_recoveries_total", "Recoveries started by membership changes.", counter, "", one(func(s *api.Status) uint64 { return s.Order.Attempts })},
+	{"evensong_packets_recovered_total", "Packets received only through recovery.", counter, "", one(func(s *api.Status) uint64 { return s.Order.Recovered })},
+	{"evensong_messages_withheld_total", "Messages not delivered because an earlier message was lost.", counter, "", one(func(s *api.Status) uint64 { return s.Order.Withheld })},
 
-	{"evensong_token_rounds_total", "Token rotations.", counter, "", one(func(s *Status) uint64 { return s.Order.Rounds })},
-	{"evensong_token_repeats_total", "Token retransmissions.", counter, "", one(func(s *Status) uint64 { return s.Order.TokenRepeats })},
-	{"evensong_ring_behind_packets", "Packets from the first missing packet to the newest.", gauge, "", one(func(s *Status) uint64 { return s.Order.Highest - min(s.Order.Highest, s.Order.MyARU) })},
-	{"evensong_ring_unstable_packets", "Packets that not all daemons have acknowledged.", gauge, "", one(func(s *Status) uint64 { return s.Order.Highest - min(s.Order.Highest, s.Order.Stable) })},
-	{"evensong_window_packets", "Flow control windows: global, personal, accelerated.", gauge, "window", func(s *Status, add func(float64, string)) {
+	{"evensong_token_rounds_total", "Token rotations.", counter, "", one(func(s *api.Status) uint64 { return s.Order.Rounds })},
+	{"evensong_token_repeats_total", "Token retransmissions.", counter, "", one(func(s *api.Status) uint64 { return s.Order.TokenRepeats })},
+	{"evensong_ring_behind_packets", "Packets from the first missing packet to the newest.", gauge, "", one(func(s *api.Status) uint64 { return s.Order.Highest - min(s.Order.Highest, s.Order.MyARU) })},
+	{"evensong_ring_unstable_packets", "Packets that not all daemons have acknowledged.", gauge, "", one(func(s *api.Status) uint64 { return s.Order.Highest - min(s.Order.Highest, s.Order.Stable) })},
+	{"evensong_window_packets", "Flow control windows: global, personal, accelerated.", gauge, "window", func(s *api.Status, add func(float64, string)) {
 		add(float64(s.Windows.Global), "global")
 		add(float64(s.Windows.Personal), "personal")
 		add(float64(s.Windows.Accelerated), "accelerated")
 	}},
-	{"evensong_packet_bytes_max", "Size limit of this daemon's data packets.", gauge, "", one(func(s *Status) uint64 { return uint64(s.Windows.PacketBytes) })},
+	{"evensong_packet_bytes_max", "Size limit of this daemon's data packets.", gauge, "", one(func(s *api.Status) uint64 { return uint64(s.Windows.PacketBytes) })},
 
-	{"evensong_packets_sent_total", "Data packets sent, without retransmissions.", counter, "", one(func(s *Status) uint64 { return s.Packets.Sent })},
-	{"evensong_packets_received_total", "Data packets received, without duplicates.", counter, "", one(func(s *Status) uint64 { return s.Packets.Received })},
-	{"evensong_packets_retransmitted_total", "Data packets retransmitted, by destination.", counter, "to", func(s *Status, add func(float64, string)) {
+	{"evensong_packets_sent_total", "Data packets sent, without retransmissions.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.Sent })},
+	{"evensong_packets_received_total", "Data packets received, without duplicates.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.Received })},
+	{"evensong_packets_retransmitted_total", "Data packets retransmitted, by destination.", counter, "to", func(s *api.Status, add func(float64, string)) {
 		add(float64(s.Packets.RetransmittedToOne), "one")
 		add(float64(s.Packets.RetransmittedToSegment), "segment")
 		add(float64(s.Packets.RetransmittedToAll), "all")
 	}},
-	{"evensong_packets_ignored_total", "Packets ignored, by reason.", counter, "reason", byReason(func(s *Status) map[string]uint64 { return s.Packets.Ignored })},
-	{"evensong_packets_delivered_total", "Data packets delivered.", counter, "", one(func(s *Status) uint64 { return s.Order.DeliveredPackets })},
-	{"evensong_messages_delivered_total", "Messages delivered, including messages between daemons.", counter, "", one(func(s *Status) uint64 { return s.Order.DeliveredMessages })},
-	{"evensong_datagrams_sent_total", "Datagrams sent. A multicast counts once.", counter, "", one(func(s *Status) uint64 { return s.Packets.DatagramsSent })},
-	{"evensong_datagrams_received_total", "Datagrams received.", counter, "", one(func(s *Status) uint64 { return s.Packets.DatagramsReceived })},
-	{"evensong_datagrams_sent_bytes_total", "Bytes sent in datagrams.", counter, "", one(func(s *Status) uint64 { return s.Packets.BytesSent })},
-	{"evensong_datagrams_received_bytes_total", "Bytes received in datagrams.", counter, "", one(func(s *Status) uint64 { return s.Packets.BytesReceived })},
-	{"evensong_datagram_send_calls_total", "System calls to send datagrams.", counter, "", one(func(s *Status) uint64 { return s.Packets.SendCalls })},
-	{"evensong_datagram_receive_calls_total", "System calls to receive datagrams.", counter, "", one(func(s *Status) uint64 { return s.Packets.ReceiveCalls })},
-	{"evensong_datagram_runs_sent_total", "Batches sent with segmentation offload.", counter, "", one(func(s *Status) uint64 { return s.Packets.RunsSent })},
-	{"evensong_datagram_runs_sent_datagrams_total", "Datagrams sent with segmentation offload.", counter, "", one(func(s *Status) uint64 { return s.Packets.InRunsSent })},
-	{"evensong_datagram_runs_received_total", "Batches received with receive offload.", counter, "", one(func(s *Status) uint64 { return s.Packets.RunsReceived })},
-	{"evensong_datagram_runs_received_datagrams_total", "Datagrams received with receive offload.", counter, "", one(func(s *Status) uint64 { return s.Packets.InRunsReceived })},
-	{"evensong_datagram_runs_refused_total", "Send batches that the operating system refused.", counter, "", one(func(s *Status) uint64 { return s.Packets.RunsRefused })},
-	{"evensong_datagrams_to_group_total", "Datagrams sent by multicast or broadcast.", counter, "", one(func(s *Status) uint64 { return s.Packets.DatagramsToGroup })},
-	{"evensong_group_address_used", "1 while the daemon uses multicast or broadcast.", gauge, "", truth(func(s *Status) bool { return s.GroupAddress != nil && s.GroupAddress.Used })},
-	{"evensong_group_address_missing", "Daemons that multicast or broadcast does not reach.", gauge, "", one(func(s *Status) int {
+	{"evensong_packets_ignored_total", "Packets ignored, by reason.", counter, "reason", byReason(func(s *api.Status) map[string]uint64 { return s.Packets.Ignored })},
+	{"evensong_packets_delivered_total", "Data packets delivered.", counter, "", one(func(s *api.Status) uint64 { return s.Order.DeliveredPackets })},
+	{"evensong_messages_delivered_total", "Messages delivered, including messages between daemons.", counter, "", one(func(s *api.Status) uint64 { return s.Order.DeliveredMessages })},
+	{"evensong_datagrams_sent_total", "Datagrams sent. A multicast counts once.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.DatagramsSent })},
+	{"evensong_datagrams_received_total", "Datagrams received.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.DatagramsReceived })},
+	{"evensong_datagrams_sent_bytes_total", "Bytes sent in datagrams.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.BytesSent })},
+	{"evensong_datagrams_received_bytes_total", "Bytes received in datagrams.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.BytesReceived })},
+	{"evensong_datagram_send_calls_total", "System calls to send datagrams.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.SendCalls })},
+	{"evensong_datagram_receive_calls_total", "System calls to receive datagrams.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.ReceiveCalls })},
+	{"evensong_datagram_runs_sent_total", "Batches sent with segmentation offload.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.RunsSent })},
+	{"evensong_datagram_runs_sent_datagrams_total", "Datagrams sent with segmentation offload.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.InRunsSent })},
+	{"evensong_datagram_runs_received_total", "Batches received with receive offload.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.RunsReceived })},
+	{"evensong_datagram_runs_received_datagrams_total", "Datagrams received with receive offload.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.InRunsReceived })},
+	{"evensong_datagram_runs_refused_total", "Send batches that the operating system refused.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.RunsRefused })},
+	{"evensong_datagrams_to_group_total", "Datagrams sent by multicast or broadcast.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.DatagramsToGroup })},
+	{"evensong_group_address_used", "1 while the daemon uses multicast or broadcast.", gauge, "", truth(func(s *api.Status) bool { return s.GroupAddress != nil && s.GroupAddress.Used })},
+	{"evensong_group_address_missing", "Daemons that multicast or broadcast does not reach.", gauge, "", one(func(s *api.Status) int {
 		if s.GroupAddress == nil {
 			return 0
 		}
 		return len(s.GroupAddress.Missing)
 	})},
-	{"evensong_datagrams_loss_injected_total", "Received datagrams dropped for a test.", counter, "", one(func(s *Status) uint64 { return s.Packets.LossInjected })},
-	{"evensong_datagram_send_errors_total", "Datagrams that the operating system refused to send.", counter, "", one(func(s *Status) uint64 { return s.Host.SendErrors })},
-	{"evensong_datagram_sends_dropped_total", "Datagrams dropped because the send buffer was full.", counter, "", one(func(s *Status) uint64 { return s.Host.SendsDropped })},
-	{"evensong_datagram_receive_drops_total", "Datagrams dropped because the receive buffer was full.", counter, "", one(func(s *Status) uint64 { return s.Host.ReceiveDrops })},
+	{"evensong_datagrams_loss_injected_total", "Received datagrams dropped for a test.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.LossInjected })},
+	{"evensong_datagram_send_errors_total", "Datagrams that the operating system refused to send.", counter, "", one(func(s *api.Status) uint64 { return s.Host.SendErrors })},
+	{"evensong_datagram_sends_dropped_total", "Datagrams dropped because the send buffer was full.", counter, "", one(func(s *api.Status) uint64 { return s.Host.SendsDropped })},
+	{"evensong_datagram_receive_drops_total", "Datagrams dropped because the receive buffer was full.", counter, "", one(func(s *api.Status) uint64 { return s.Host.ReceiveDrops })},
 
-	{"evensong_sessions", "Connected clients.", gauge, "", one(func(s *Status) int { return s.Clients.Sessions })},
-	{"evensong_sessions_max", "Limit of connected clients.", gauge, "", one(func(s *Status) int { return s.Host.MaxSessions })},
-	{"evensong_sessions_accepted_total", "Client connections accepted.", counter, "", one(func(s *Status) uint64 { return s.Clients.Accepted })},
-	{"evensong_sessions_refused_total", "Client connections refused at a limit.", counter, "", one(func(s *Status) uint64 { return s.Clients.RefusedSessions })},
-	{"evensong_requests_refused_total", "Requests refused by access rules.", counter, "request", byReason(func(s *Status) map[string]uint64 { return s.Clients.RefusedRequests })},
-	{"evensong_sessions_closed_total", "Sessions ended, by reason.", counter, "reason", byReason(func(s *Status) map[string]uint64 { return s.Clients.Closed })},
-	{"evensong_sessions_blocked", "Clients that do not read.", gauge, "", one(func(s *Status) int64 { return s.Clients.BlockedClients })},
-	{"evensong_sessions_waiting", "Clients whose input waits for the token.", gauge, "", one(func(s *Status) int { return s.Clients.WaitingClients })},
-	{"evensong_queued_bytes", "Bytes queued for clients. Shared bytes count once.", gauge, "", one(func(s *Status) int { return s.Clients.QueuedBytes })},
-	{"evensong_sessions_slow", "Slow clients: their queue is larger than --client-bytes.", gauge, "", one(func(s *Status) int { return s.Clients.SlowClients })},
-	{"evensong_sessions_slow_total", "Times that a client became slow.", counter, "", one(func(s *Status) uint64 { return s.Clients.SlowTimes })},
-	{"evensong_messages_dropped_total", "Unreliable messages dropped for slow clients.", counter, "", one(func(s *Status) uint64 { return s.Clients.Dropped })},
-	{"evensong_blocked", "1 while all clients wait for a slow client.", gauge, "", truth(func(s *Status) bool { return s.Clients.Blocked })},
-	{"evensong_blocked_seconds_total", "Time that all clients waited for slow clients.", counter, "", one(func(s *Status) float64 { return time.Duration(s.Clients.BlockedTime).Seconds() })},
-	{"evensong_input_waiting_bytes", "Bytes from clients that wait for the token.", gauge, "", one(func(s *Status) int { return s.Clients.WaitingBytes })},
-	{"evensong_input_stalls_total", "Times that a client's input had to wait.", counter, "", one(func(s *Status) uint64 { return s.Clients.InputStalls })},
-	{"evensong_client_received_bytes_total", "Bytes received from clients.", counter, "", one(func(s *Status) uint64 { return s.Clients.BytesReceived })},
-	{"evensong_client_sent_bytes_total", "Bytes sent to clients.", counter, "", one(func(s *Status) uint64 { return s.Clients.BytesSent })},
-	{"evensong_client_read_calls_total", "System calls to read from clients.", counter, "", one(func(s *Status) uint64 { return s.Clients.ReadCalls })},
-	{"evensong_client_write_calls_total", "System calls to write to clients.", counter, "", one(func(s *Status) uint64 { return s.Clients.WriteCalls })},
-	{"evensong_tls_connections", "Client connections with TLS.", gauge, "", one(func(s *Status) int64 { return s.Clients.TLSConnections })},
-	{"evensong_tls_handshakes_total", "TLS handshakes started.", counter, "", one(func(s *Status) uint64 { return s.Clients.TLSHandshakes })},
-	{"evensong_tls_handshake_failures_total", "TLS handshakes failed.", counter, "", one(func(s *Status) uint64 { return s.Clients.TLSFailures })},
-	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate, in Unix time.", gauge, "", func(s *Status, add func(float64, string)) {
+	{"evensong_sessions", "Connected clients.", gauge, "", one(func(s *api.Status) int { return s.Clients.Sessions })},
+	{"evensong_sessions_max", "Limit of connected clients.", gauge, "", one(func(s *api.Status) int { return s.Host.MaxSessions })},
+	{"evensong_sessions_accepted_total", "Client connections accepted.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.Accepted })},
+	{"evensong_sessions_refused_total", "Client connections refused at a limit.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.RefusedSessions })},
+	{"evensong_requests_refused_total", "Requests refused by access rules.", counter, "request", byReason(func(s *api.Status) map[string]uint64 { return s.Clients.RefusedRequests })},
+	{"evensong_sessions_closed_total", "Sessions ended, by reason.", counter, "reason", byReason(func(s *api.Status) map[string]uint64 { return s.Clients.Closed })},
+	{"evensong_sessions_blocked", "Clients that do not read.", gauge, "", one(func(s *api.Status) int64 { return s.Clients.BlockedClients })},
+	{"evensong_sessions_waiting", "Clients whose input waits for the token.", gauge, "", one(func(s *api.Status) int { return s.Clients.WaitingClients })},
+	{"evensong_queued_bytes", "Bytes queued for clients. Shared bytes count once.", gauge, "", one(func(s *api.Status) int { return s.Clients.QueuedBytes })},
+	{"evensong_sessions_slow", "Slow clients: their queue is larger than --client-bytes.", gauge, "", one(func(s *api.Status) int { return s.Clients.SlowClients })},
+	{"evensong_sessions_slow_total", "Times that a client became slow.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.SlowTimes })},
+	{"evensong_messages_dropped_total", "Unreliable messages dropped for slow clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.Dropped })},
+	{"evensong_blocked", "1 while all clients wait for a slow client.", gauge, "", truth(func(s *api.Status) bool { return s.Clients.Blocked })},
+	{"evensong_blocked_seconds_total", "Time that all clients waited for slow clients.", counter, "", one(func(s *api.Status) float64 { return time.Duration(s.Clients.BlockedTime).Seconds() })},
+	{"evensong_input_waiting_bytes", "Bytes from clients that wait for the token.", gauge, "", one(func(s *api.Status) int { return s.Clients.WaitingBytes })},
+	{"evensong_input_stalls_total", "Times that a client's input had to wait.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.InputStalls })},
+	{"evensong_client_received_bytes_total", "Bytes received from clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.BytesReceived })},
+	{"evensong_client_sent_bytes_total", "Bytes sent to clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.BytesSent })},
+	{"evensong_client_read_calls_total", "System calls to read from clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.ReadCalls })},
+	{"evensong_client_write_calls_total", "System calls to write to clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.WriteCalls })},
+	{"evensong_tls_connections", "Client connections with TLS.", gauge, "", one(func(s *api.Status) int64 { return s.Clients.TLSConnections })},
+	{"evensong_tls_handshakes_total", "TLS handshakes started.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSHandshakes })},
+	{"evensong_tls_handshake_failures_total", "TLS handshakes failed.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSFailures })},
+	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate, in Unix time.", gauge, "", func(s *api.Status, add func(float64, string)) {
 		if s.TLS != nil && !s.TLS.Expires.IsZero() {
 			add(float64(s.TLS.Expires.Unix()), "")
 		}
 	}},
-	{"evensong_deliveries_total", "Messages and views delivered to clients.", counter, "", one(func(s *Status) uint64 { return s.Clients.Deliveries })},
-	{"evensong_groups", "Groups in the cluster.", gauge, "", one(func(s *Status) int { return s.Clients.Groups })},
-	{"evensong_slowest_session_bytes", "Bytes queued for the slowest client.", gauge, "", one(func(s *Status) int {
+	{"evensong_deliveries_total", "Messages and views delivered to clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.Deliveries })},
+	{"evensong_groups", "Groups in the cluster.", gauge, "", one(func(s *api.Status) int { return s.Clients.Groups })},
+	{"evensong_slowest_session_bytes", "Bytes queued for the slowest client.", gauge, "", one(func(s *api.Status) int {
 		if len(s.Slow.Sessions) == 0 {
 			return 0
 		}
 		return s.Slow.Sessions[0].QueuedBytes
 	})},
 
-	{"evensong_data_commits", "1 while updates of replicated data take effect.", gauge, "", ofData(func(d *DataState) int { return bit(d.Commits) })},
-	{"evensong_data_voters", "Voters.", gauge, "", ofData(func(d *DataState) int { return len(d.Voters) })},
-	{"evensong_data_voters_complete", "Voters that have all updates.", gauge, "", ofData((*DataState).CompleteVoters)},
-	{"evensong_data_voter_incomplete", "1 for each other voter.", gauge, "peer", func(s *Status, add func(float64, string)) {
+	{"evensong_data_commits", "1 while updates of replicated data take effect.", gauge, "", ofData(func(d *api.DataState) int { return bit(d.Commits) })},
+	{"evensong_data_voters", "Voters.", gauge, "", ofData(func(d *api.DataState) int { return len(d.Voters) })},
+	{"evensong_data_voters_complete", "Voters that have all updates.", gauge, "", ofData((*api.DataState).CompleteVoters)},
+	{"evensong_data_voter_incomplete", "1 for each other voter.", gauge, "peer", func(s *api.Status, add func(float64, string)) {
 		for _, v := range s.Data.Voters {
 			if !v.Complete {
 				add(1, v.Name)
@@ -211,50 +220,50 @@ var metrics = []metric{
 		}
 	}},
 	{"evensong_data_notices", "Losses of updates at this daemon that no operator has acknowledged.", gauge, "",
-		ofData(func(d *DataState) int { return len(d.Notices) })},
+		ofData(func(d *api.DataState) int { return len(d.Notices) })},
 	{"evensong_data_damaged", "1 while the files of replicated data are damaged.", gauge, "",
-		ofData(func(d *DataState) int { return min(len(d.Damage), 1) })},
+		ofData(func(d *api.DataState) int { return min(len(d.Damage), 1) })},
 	{"evensong_data_disk_full", "1 while the disk lacks room for the data.", gauge, "",
-		ofData(func(d *DataState) int { return bit(d.DiskFull) })},
+		ofData(func(d *api.DataState) int { return bit(d.DiskFull) })},
 	{"evensong_data_disk_failing", "1 while writes to the disk fail.", gauge, "",
-		ofData(func(d *DataState) int { return bit(d.Disk != "") })},
+		ofData(func(d *api.DataState) int { return bit(d.Disk != "") })},
 	{"evensong_data_repairs_total", "Replacements of damaged files by a whole copy.", counter, "",
-		ofData(func(d *DataState) uint64 { return d.Repairs })},
-	{"evensong_data_updates_total", "Updates of replicated data that have taken effect.", counter, "", ofData(func(d *DataState) uint64 { return d.Updates })},
+		ofData(func(d *api.DataState) uint64 { return d.Repairs })},
+	{"evensong_data_updates_total", "Updates of replicated data that have taken effect.", counter, "", ofData(func(d *api.DataState) uint64 { return d.Updates })},
 	{"evensong_data_commit_seconds", "Histogram of the time from submitting an update at this daemon to its commit.",
 		histogram, "", nil},
 	{"evensong_data_locks_held", "Locks that programs hold, in the whole cluster.", gauge, "",
-		ofData(func(d *DataState) int { return d.Locks })},
+		ofData(func(d *api.DataState) int { return d.Locks })},
 	{"evensong_data_lock_waiters", "Requests that wait for these locks.", gauge, "",
-		ofData(func(d *DataState) int { return d.LockWaiters })},
+		ofData(func(d *api.DataState) int { return d.LockWaiters })},
 	{"evensong_data_bytes", "Size of the replicated data.", gauge, "",
-		ofData(func(d *DataState) int64 { return d.Bytes })},
+		ofData(func(d *api.DataState) int64 { return d.Bytes })},
 	{"evensong_data_bytes_max", "Limit of that size, in the whole cluster.", gauge, "",
-		ofData(func(d *DataState) int64 { return d.Limit })},
+		ofData(func(d *api.DataState) int64 { return d.Limit })},
 	{"evensong_data_full", "1 while that limit refuses writes.", gauge, "",
-		ofData(func(d *DataState) int { return bit(d.Full) })},
-	{"evensong_data_copies", "Copies of maps and counters at clients.", gauge, "", ofData(func(d *DataState) int { return d.Copies })},
+		ofData(func(d *api.DataState) int { return bit(d.Full) })},
+	{"evensong_data_copies", "Copies of maps and counters at clients.", gauge, "", ofData(func(d *api.DataState) int { return d.Copies })},
 	{"evensong_data_history_bytes", "History of etcd's keys, besides the data.", gauge, "",
-		ofData(func(d *DataState) int64 { return d.HistoryBytes })},
+		ofData(func(d *api.DataState) int64 { return d.HistoryBytes })},
 	{"evensong_data_watchers", "Watchers of etcd's clients.", gauge, "",
-		ofData(func(d *DataState) int { return d.Watchers })},
+		ofData(func(d *api.DataState) int { return d.Watchers })},
 	{"evensong_data_lease_seconds", "Lease of locks in force.", gauge, "",
-		ofData(func(d *DataState) float64 { return time.Duration(d.Lease).Seconds() })},
+		ofData(func(d *api.DataState) float64 { return time.Duration(d.Lease).Seconds() })},
 	{"evensong_data_log_bytes", "Updates that the daemon keeps in memory besides the data.", gauge, "",
-		ofData(func(d *DataState) int64 { return d.LogBytes })},
-	{"evensong_data_disk_bytes", "Size of the replicated data on disk.", gauge, "", ofData(func(d *DataState) int64 { return d.DiskBytes })},
-	{"evensong_data_writes_total", "Writes of replicated data to disk.", counter, "", ofData(func(d *DataState) uint64 { return d.Writes })},
-	{"evensong_data_write_seconds_total", "Time that these writes took.", counter, "", ofData(func(d *DataState) float64 { return time.Duration(d.WriteTime).Seconds() })},
+		ofData(func(d *api.DataState) int64 { return d.LogBytes })},
+	{"evensong_data_disk_bytes", "Size of the replicated data on disk.", gauge, "", ofData(func(d *api.DataState) int64 { return d.DiskBytes })},
+	{"evensong_data_writes_total", "Writes of replicated data to disk.", counter, "", ofData(func(d *api.DataState) uint64 { return d.Writes })},
+	{"evensong_data_write_seconds_total", "Time that these writes took.", counter, "", ofData(func(d *api.DataState) float64 { return time.Duration(d.WriteTime).Seconds() })},
 	{"evensong_machine_problems", "State machines of an embedded member with a problem: stopped, snapshot, capacity.",
 		gauge, "kind", machineProblemValues},
 
-	{"evensong_wakeups_total", "Wake-ups of the event loop.", counter, "", one(func(s *Status) uint64 { return s.Host.Wakeups })},
-	{"evensong_stalls_total", "Stalls of the event loop, each at least half a token timeout.", counter, "", one(func(s *Status) int64 { return s.Host.Stalls })},
-	{"evensong_longest_stall_seconds", "Longest stall of the event loop.", gauge, "", one(func(s *Status) float64 { return time.Duration(s.Host.LongestStall).Seconds() })},
-	{"evensong_starved", "1 while the daemon gets too little processor time.", gauge, "", truth(func(s *Status) bool { return s.Host.Starved })},
-	{"evensong_slowdown", "Factor by which overload stretches the timers.", gauge, "", one(func(s *Status) int { return s.Host.Slowdown })},
-	{"evensong_log_lines_lost_total", "Log lines dropped.", counter, "", one(func(s *Status) uint64 { return s.Host.LogLines })},
-	{"evensong_store_errors_total", "Failed writes to the state directory.", counter, "", one(func(s *Status) uint64 { return s.Host.StoreErrors })},
+	{"evensong_wakeups_total", "Wake-ups of the event loop.", counter, "", one(func(s *api.Status) uint64 { return s.Host.Wakeups })},
+	{"evensong_stalls_total", "Stalls of the event loop, each at least half a token timeout.", counter, "", one(func(s *api.Status) int64 { return s.Host.Stalls })},
+	{"evensong_longest_stall_seconds", "Longest stall of the event loop.", gauge, "", one(func(s *api.Status) float64 { return time.Duration(s.Host.LongestStall).Seconds() })},
+	{"evensong_starved", "1 while the daemon gets too little processor time.", gauge, "", truth(func(s *api.Status) bool { return s.Host.Starved })},
+	{"evensong_slowdown", "Factor by which overload stretches the timers.", gauge, "", one(func(s *api.Status) int { return s.Host.Slowdown })},
+	{"evensong_log_lines_lost_total", "Log lines dropped.", counter, "", one(func(s *api.Status) uint64 { return s.Host.LogLines })},
+	{"evensong_store_errors_total", "Failed writes to the state directory.", counter, "", one(func(s *api.Status) uint64 { return s.Host.StoreErrors })},
 }
 
 // collector reads a Status for each scrape. In between, the daemon only counts.
@@ -282,7 +291,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for i := range metrics {
 		m, d := &metrics[i], c.descs[i]
 		if m.kind == histogram {
-			if h := &st.Data.CommitTimes; st.Data.exists() {
+			if h := &st.Data.CommitTimes; st.Data.Exists() {
 				ch <- prometheus.MustNewConstHistogram(d, h.Count, h.Seconds, h.UpTo)
 			}
 			continue

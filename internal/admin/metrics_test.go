@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+
+	"evensong/internal/admin/api"
 )
 
 // scrape returns the output of /metrics.
@@ -27,9 +29,9 @@ func scrape(t *testing.T, f *fake) string {
 }
 
 func TestMetrics(t *testing.T) {
-	f := &fake{status: Status{
-		Version: "v1", Ready: true, Daemons: 3, Windows: Windows{160, 40, 20, "as configured", 1472, "as configured", nil}, Order: Order{MyARU: 5, Highest: 7, Stable: 4},
-		Packets: Packets{RetransmittedToAll: 9, Ignored: map[string]uint64{"duplicate": 2}}, Clients: Clients{Closed: map[string]uint64{"kill": 1}, RefusedRequests: map[string]uint64{"join": 3}},
+	f := &fake{status: api.Status{
+		Version: "v1", Ready: true, Daemons: 3, Windows: api.Windows{Global: 160, Personal: 40, Accelerated: 20}, Order: api.Order{MyARU: 5, Highest: 7, Stable: 4},
+		Packets: api.Packets{RetransmittedToAll: 9, Ignored: map[string]uint64{"duplicate": 2}}, Clients: api.Clients{Closed: map[string]uint64{"kill": 1}, RefusedRequests: map[string]uint64{"join": 3}},
 	}}
 	text := scrape(t, f)
 	for _, want := range []string{
@@ -53,7 +55,7 @@ func TestMetrics(t *testing.T) {
 	if strings.Contains(text, "\nevensong_tls_certificate_expiry_seconds") {
 		t.Error("a daemon without a certificate tells when it ends")
 	}
-	f.status.TLS = &TLSState{}
+	f.status.TLS = &api.TLSState{}
 	if strings.Contains(scrape(t, f), "\nevensong_tls_certificate_expiry_seconds") {
 		t.Error("a daemon with certificates of a program tells when one ends")
 	}
@@ -64,14 +66,14 @@ func TestMetrics(t *testing.T) {
 	if strings.Contains(text, "\nevensong_data_") {
 		t.Error("a daemon without replicated data has metrics of them")
 	}
-	f.status.Data = DataState{Commits: true, Updates: 7, Bytes: 5, Voters: []DataVoter{{Name: "a"}}}
+	f.status.Data = api.DataState{Commits: true, Updates: 7, Bytes: 5, Voters: []api.DataVoter{{Name: "a"}}}
 	if text := scrape(t, f); !strings.Contains(text, "\nevensong_data_commits 1\n") || !strings.Contains(text, "\nevensong_data_updates_total 7\n") {
 		t.Errorf("the metrics of replicated data are not in\n%s", text)
 	}
-	f.status.Members, f.status.Missing = []Member{{Name: "a"}}, []Member{{Name: "b"}}
-	f.status.Data = DataState{
-		Voters: []DataVoter{{Name: "a", Complete: true}, {Name: "b"}}, DiskFull: true, Locks: 4, LockWaiters: 6,
-		CommitTimes: Histogram{Count: 3, Seconds: 2.5, UpTo: map[float64]uint64{0.001: 2}},
+	f.status.Members, f.status.Missing = []api.Member{{Name: "a"}}, []api.Member{{Name: "b"}}
+	f.status.Data = api.DataState{
+		Voters: []api.DataVoter{{Name: "a", Complete: true}, {Name: "b"}}, DiskFull: true, Locks: 4, LockWaiters: 6,
+		CommitTimes: api.Histogram{Count: 3, Seconds: 2.5, UpTo: map[float64]uint64{0.001: 2}},
 	}
 	text = scrape(t, f)
 	for _, want := range []string{
@@ -84,7 +86,7 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("no line evensong_%s in\n%s", want, text)
 		}
 	}
-	f.status.Data = DataState{Damage: "bad sum"}
+	f.status.Data = api.DataState{Damage: "bad sum"}
 	if !strings.Contains(scrape(t, f), "\nevensong_data_damaged 1\n") {
 		t.Error("a damaged daemon that knows no voters does not report the damage")
 	}

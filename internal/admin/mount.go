@@ -8,11 +8,13 @@ import (
 	"net/url"
 	"path"
 	"strings"
+
+	"evensong/internal/admin/api"
 )
 
 // A program that embeds a daemon mounts these handlers in its own server, under any prefix.
 
-var errMountedToken = &Error{Code: CodeAuth, Text: "the token is missing or wrong",
+var errMountedToken = &api.Error{Code: api.CodeAuth, Text: "the token is missing or wrong",
 	Next: "send the token of the program's AdminHandler, in the header Authorization: Bearer TOKEN"}
 
 // MetricsHandler returns a handler for the paths that end in /metrics, /livez and /readyz. It asks for no token.
@@ -24,7 +26,7 @@ func (s *Server) MetricsHandler() http.Handler {
 		name := path.Base(r.URL.Path)
 		serve := routes[name]
 		if serve == nil {
-			reply(w, nil, &Error{Code: CodeNotFound, Text: "unknown path", Next: "use metrics, livez or readyz"})
+			reply(w, nil, &api.Error{Code: api.CodeNotFound, Text: "unknown path", Next: "use metrics, livez or readyz"})
 			return
 		}
 		serve(w, mountedRequest(r, "/"+name, &Tokens{}))
@@ -38,7 +40,7 @@ func (s *Server) Handler(token string) (http.Handler, error) {
 		return nil, err
 	}
 	routes := s.routes()
-	api := s.withLongNames(keepKeys(routes))
+	serve := s.withLongNames(keepKeys(routes))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		full := "/" + strings.TrimPrefix(r.URL.EscapedPath(), "/") // http.StripPrefix may have taken the slash
 		inner := mountedRequest(r, full, tokens)
@@ -47,7 +49,7 @@ func (s *Server) Handler(token string) (http.Handler, error) {
 		if route == "/" && hasPrefix { // the path is unknown, and the program has not stripped its prefix
 			inner = mountedRequest(r, "/"+rest, tokens)
 		}
-		api.ServeHTTP(w, inner)
+		serve.ServeHTTP(w, inner)
 	}), nil
 }
 

@@ -8,22 +8,20 @@ import (
 	"io"
 	"net/http"
 	"sync"
+
+	"evensong/internal/admin/api"
 )
 
 // Each answer of another daemon passes the ring, so all daemons receive it. A status also lists all daemons. A request
 // to all daemons therefore costs the cube of their number. Two rules keep it from delaying the token: few daemons
 // answer at a time, and they compress long answers.
 
-const (
-	// AtOnce is the number of daemons that get a request at the same time, in a cluster of up to 64.
-	AtOnce = 16
-	// compressFrom is the length from which an answer for another daemon is compressed, in bytes.
-	compressFrom = 6 << 10
-)
+// compressFrom is the length from which an answer for another daemon is compressed, in bytes.
+const compressFrom = 6 << 10
 
 // atOnce returns the number of daemons that get a request at the same time. Beyond 64 daemons, the token needs more of
 // the processors, and each request causes more datagrams.
-func atOnce(n int) int { return max(1, min(AtOnce, AtOnce*64*64/max(1, n*n))) }
+func atOnce(n int) int { return max(1, min(api.AtOnce, api.AtOnce*64*64/max(1, n*n))) }
 
 // Each calls ask for the numbers of n daemons, a few at a time, and waits for all calls.
 func Each(n int, ask func(i int)) {

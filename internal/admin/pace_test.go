@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"evensong/internal/admin/api"
 )
 
 // crowd is a ring of 128 daemons, for which one server answers.
@@ -52,7 +54,7 @@ func TestAskAllPacesItself(t *testing.T) {
 		c, daemon := &crowd{}, &fake{}
 		names, _ := c.Names(t.Context())
 		for _, name := range names {
-			daemon.status.Members = append(daemon.status.Members, Member{Name: name, Address: "10.0.0.1:4803"})
+			daemon.status.Members = append(daemon.status.Members, api.Member{Name: name, Address: "10.0.0.1:4803"})
 		}
 		c.server = NewServer(Config{Others: c, Logger: slog.New(slog.DiscardHandler)}, daemon)
 		defer c.server.Close()
@@ -62,7 +64,7 @@ func TestAskAllPacesItself(t *testing.T) {
 		}
 		plain := 0
 		for _, a := range all {
-			var s Status
+			var s api.Status
 			if err := json.Unmarshal(a.Answer, &s); err != nil || len(s.Members) != len(names) {
 				t.Fatalf("%s: %v, %v", a.Name, a.Error, err)
 			}

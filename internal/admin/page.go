@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/simui"
 	"evensong/internal/admin/web"
 )
@@ -27,7 +28,7 @@ func (s *Server) handlePage(mux *http.ServeMux) {
 			}
 			defer peerOf(r).conn.serve()()
 			if err := s.checkHost(r); err != nil {
-				http.Error(w, err.Error(), err.status())
+				http.Error(w, err.Error(), err.HTTPStatus())
 				return
 			}
 			serve(w, r)
@@ -37,7 +38,7 @@ func (s *Server) handlePage(mux *http.ServeMux) {
 
 // checkSite refuses requests that a browser sends for the page of another site. Such a page has no token. But it must
 // not find out that a daemon is here, nor try tokens. Programs send none of these headers.
-func (s *Server) checkSite(r *http.Request) *Error {
+func (s *Server) checkSite(r *http.Request) *api.Error {
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 	if origin == "" && site == "" {
 		return nil
@@ -47,7 +48,7 @@ func (s *Server) checkSite(r *http.Request) *Error {
 	}
 	u, err := url.Parse(origin)
 	if origin != "" && (err != nil || u.Host != r.Host) || site == "cross-site" || site == "same-site" {
-		return &Error{Code: CodeRefused, Text: "the admin API does not answer pages of other sites", Next: "open the daemon's own page"}
+		return &api.Error{Code: api.CodeRefused, Text: "the admin API does not answer pages of other sites", Next: "open the daemon's own page"}
 	}
 	return nil
 }
@@ -75,10 +76,10 @@ func hostOf(header string) string {
 
 // checkHost refuses names that are not safe. With TLS, the browser has compared the name with the certificate. A
 // program that mounts the handler must check the names of its own server.
-func (s *Server) checkHost(r *http.Request) *Error {
+func (s *Server) checkHost(r *http.Request) *api.Error {
 	if r.TLS != nil || peerOf(r).mounted != nil || IsSafeHost(r.Host, s.cfg.Hosts) {
 		return nil
 	}
 	host := hostOf(r.Host)
-	return &Error{Code: CodeRefused, Text: fmt.Sprintf("this daemon does not know the host name %.100q as its own", host), Next: "use its IP address, or TLS"}
+	return &api.Error{Code: api.CodeRefused, Text: fmt.Sprintf("this daemon does not know the host name %.100q as its own", host), Next: "use its IP address, or TLS"}
 }

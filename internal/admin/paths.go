@@ -5,6 +5,7 @@ package admin
 import (
 	"context"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 )
 
@@ -16,7 +17,7 @@ type Paths struct {
 // paths measures the paths, which takes about two seconds.
 func (s *Server) paths(ctx context.Context) (Paths, error) {
 	if s.cfg.Measure == nil {
-		return Paths{}, &Error{Code: CodeNotFound, Text: "this daemon does not measure paths"}
+		return Paths{}, &api.Error{Code: api.CodeNotFound, Text: "this daemon does not measure paths"}
 	}
 	p, err := s.cfg.Measure(ctx)
 	return Paths{append([]ping.Path{}, p...)}, err

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"evensong/internal/admin/api"
 )
 
 // parameters lists the query parameters of each path, by its beginning. Other paths below /v1 take none.
@@ -24,7 +26,7 @@ var parameters = map[string][]string{
 }
 
 // checkQuery refuses a query with a part that the daemon would ignore: a mistyped condition must not pass.
-func checkQuery(r *http.Request) *Error {
+func checkQuery(r *http.Request) *api.Error {
 	var known []string
 	for path, names := range parameters {
 		if strings.HasPrefix(r.URL.Path, path) {
@@ -37,16 +39,16 @@ func checkQuery(r *http.Request) *Error {
 	}
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return Invalid("separate parameters by &, and write % as %25", "the query is invalid: %v", err)
+		return api.Invalid("separate parameters by &, and write % as %25", "the query is invalid: %v", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		switch {
 		case known == nil:
-			return Invalid("remove the query", "this path takes no parameter %.40q", name)
+			return api.Invalid("remove the query", "this path takes no parameter %.40q", name)
 		case !slices.Contains(known, name):
-			return Invalid("use "+strings.Join(known, ", "), "this path takes no parameter %.40q", name)
+			return api.Invalid("use "+strings.Join(known, ", "), "this path takes no parameter %.40q", name)
 		case len(query[name]) > 1:
-			return Invalid("set it once", "the query repeats the parameter %s", name)
+			return api.Invalid("set it once", "the query repeats the parameter %s", name)
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/server/budget"
@@ -28,8 +29,8 @@ const (
 	blockBytes = 64 << 10
 )
 
-var errNoMemory = &Error{
-	Code: CodeUnavailable, Text: "other clients use all memory that this daemon has for requests, so it did nothing",
+var errNoMemory = &api.Error{
+	Code: api.CodeUnavailable, Text: "other clients use all memory that this daemon has for requests, so it did nothing",
 	Next: "try again later, or at another daemon",
 }
 

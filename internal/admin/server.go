@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/admin/longname"
 	"evensong/internal/admin/ping"
@@ -40,33 +41,33 @@ const (
 // Daemon is the server's access to its daemon. Methods may be called concurrently. Their cost does not depend on the
 // load of the daemon, but grows with the requested page. An *Error goes to the client unchanged.
 type Daemon interface {
-	Status(ctx context.Context) (Status, error)
-	Members(ctx context.Context) (Members, error)
+	Status(ctx context.Context) (api.Status, error)
+	Members(ctx context.Context) (api.Members, error)
 	// Groups returns at most limit groups whose names come after a name.
-	Groups(ctx context.Context, after string, limit int) (GroupPage, error)
-	Group(ctx context.Context, name string) (Group, error)
+	Groups(ctx context.Context, after string, limit int) (api.GroupPage, error)
+	Group(ctx context.Context, name string) (api.Group, error)
 	// Sessions returns at most limit clients with numbers above after.
-	Sessions(ctx context.Context, after uint64, limit int) (SessionPage, error)
+	Sessions(ctx context.Context, after uint64, limit int) (api.SessionPage, error)
 	CloseSession(ctx context.Context, id uint64) error
-	Set(ctx context.Context, s Settings) (Settings, error)
-	Partition(ctx context.Context, p Partition) error
+	Set(ctx context.Context, s api.Settings) (api.Settings, error)
+	Partition(ctx context.Context, p api.Partition) error
 	Heal(ctx context.Context) (ended bool, err error) // ended: there was a partition
-	Reload(ctx context.Context) (Reloaded, error)
+	Reload(ctx context.Context) (api.Reloaded, error)
 	// Drain begins a drain and returns; Status shows the progress. wait is how long to wait for clients.
 	Drain(ctx context.Context, wait time.Duration) error
 	// Drained waits until a drain is over, or until ctx ends, which is not an error.
-	Drained(ctx context.Context) (DrainEnd, error)
+	Drained(ctx context.Context) (api.DrainEnd, error)
 	Terminate(ctx context.Context) error
 	// ChangeVoters and RecoverData concern the replicated data of the whole cluster. They wait a few seconds for the
 	// end of the change, and report its progress.
-	ChangeVoters(ctx context.Context, v VoterChange) (Done, error)
-	RecoverData(ctx context.Context, r Recovery) (Done, error)
+	ChangeVoters(ctx context.Context, v api.VoterChange) (api.Done, error)
+	RecoverData(ctx context.Context, r api.Recovery) (api.Done, error)
 	// Bootstrap creates the first data of the cluster.
-	Bootstrap(ctx context.Context, b Bootstrap) (Done, error)
+	Bootstrap(ctx context.Context, b api.Bootstrap) (api.Done, error)
 	// UpgradeData lets the replicated data of the cluster follow the newest rules.
-	UpgradeData(ctx context.Context) (Done, error)
+	UpgradeData(ctx context.Context) (api.Done, error)
 	// AcknowledgeData ends the notices of this daemon about lost updates.
-	AcknowledgeData(ctx context.Context) (Done, error)
+	AcknowledgeData(ctx context.Context) (api.Done, error)
 	// Data reads or changes replicated data. The caller has checked the right to do so, but not the request.
 	Data(ctx context.Context, r datajson.Request) (datajson.Answer, error)
 }

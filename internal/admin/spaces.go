@@ -7,6 +7,7 @@ import (
 	"context"
 	"net/http"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/datajson"
 )
 
@@ -55,7 +56,7 @@ func (s *Server) spaces(ctx context.Context, patterns []string, after string, li
 	page.Status.Commits = a.Status.Commits
 	page.Status.Text = a.Status.Text
 	for more := true; more && err == nil; {
-		a, err = s.askSpaces(ctx, datajson.Request{Do: datajson.DoSpaces, After: after, Limit: MaxPage})
+		a, err = s.askSpaces(ctx, datajson.Request{Do: datajson.DoSpaces, After: after, Limit: api.MaxPage})
 		for i := range a.Entries {
 			after = a.Entries[i].Space
 			switch {
@@ -77,7 +78,7 @@ func (s *Server) spaces(ctx context.Context, patterns []string, after string, li
 func (s *Server) askSpaces(ctx context.Context, r datajson.Request) (datajson.Answer, error) {
 	a, err := s.daemon.Data(ctx, r)
 	if err == nil && a.Outcome != datajson.Done {
-		err = &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text}
+		err = &api.Error{Code: cmp.Or(dataErrors[a.Outcome], api.CodeFailed), Text: a.Text}
 	}
 	return a, err
 }

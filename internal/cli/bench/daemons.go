@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 )
 
@@ -85,7 +86,7 @@ func (b *bench) serves(ctx context.Context, c *admin.Client, daemon string) bool
 		ours[s.Conn.PrivateGroup()] = true
 	}
 	for after := uint64(0); ; {
-		page, err := c.Sessions(ctx, after, admin.MaxPage)
+		page, err := c.Sessions(ctx, after, api.MaxPage)
 		if err != nil {
 			return false
 		}
@@ -101,10 +102,10 @@ func (b *bench) serves(ctx context.Context, c *admin.Client, daemon string) bool
 }
 
 // ask returns the status of each target, or nil if it does not answer.
-func (s *sampler) ask(ctx context.Context) []*admin.Status {
+func (s *sampler) ask(ctx context.Context) []*api.Status {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	out := make([]*admin.Status, len(s.targets))
+	out := make([]*api.Status, len(s.targets))
 	var wg sync.WaitGroup
 	for i, t := range s.targets {
 		wg.Go(func() {

@@ -12,6 +12,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // connected reports whether the network lets the hosts of two daemons reach each other. The caller holds the lock.
@@ -122,14 +123,14 @@ func (c *cluster) separate(ctx context.Context, i int) error {
 		return nil
 	}
 	return c.ask(ctx, i, func(ctx context.Context, a *admin.Client) error {
-		_, err := a.Partition(ctx, admin.Partition{Components: cut, Lease: admin.Duration(admin.MaxLease)})
+		_, err := a.Partition(ctx, api.Partition{Components: cut, Lease: api.Duration(api.MaxLease)})
 		return err
 	})
 }
 
 // renew repeats a cut before the daemons' lease expires, until ctx ends.
 func (c *cluster) renew(ctx context.Context, p *printer) {
-	tick := time.NewTicker(admin.MaxLease / 2)
+	tick := time.NewTicker(api.MaxLease / 2)
 	defer tick.Stop()
 	for {
 		select {

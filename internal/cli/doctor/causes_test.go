@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 )
 
@@ -17,7 +17,7 @@ func TestCommonCause(t *testing.T) {
 	type measured struct {
 		from, to int
 		path     *ping.Path
-		status   *admin.Status // of from
+		status   *api.Status // of from
 	}
 	for _, c := range []struct {
 		once, never string
@@ -46,13 +46,13 @@ func TestCommonCause(t *testing.T) {
 			m.status.Host.Starved, m.path.Answered = true, 1
 		}},
 		{"250ms is too short: 128 daemons need 1s", "d100", func(m measured) {
-			m.status.Host.FixedTimers, m.status.Host.TokenTimeout = true, admin.Duration(250*time.Millisecond)
+			m.status.Host.FixedTimers, m.status.Host.TokenTimeout = true, api.Duration(250*time.Millisecond)
 		}},
 		{"d0 1, d1 d2", "d100", func(m measured) { m.status.Version = fmt.Sprint(min(m.from+1, 2)) }},
 	} {
 		daemons := make([]Daemon, 128)
 		for i := range daemons {
-			d := Daemon{Name: fmt.Sprint("d", i), status: &admin.Status{Members: make([]admin.Member, len(daemons))}}
+			d := Daemon{Name: fmt.Sprint("d", i), status: &api.Status{Members: make([]api.Member, len(daemons))}}
 			for k := range daemons {
 				if k != i {
 					p := path(fmt.Sprint("d", k), func(p *ping.Path) { p.Sent, p.Answered = 3, 3 })
@@ -91,7 +91,7 @@ func TestOnlySummaryShortens(t *testing.T) {
 		{"no measurement by " + all, false, func(_ int, d *Daemon) { d.Error = "timed out" }},
 		{strings.Join(versions, ", "), true, func(i int, d *Daemon) { d.status.Version = fmt.Sprint(1 + i/19) }},
 		{"from that of " + all, true, func(_ int, d *Daemon) {
-			d.status.Missing = []admin.Member{{Name: "x", Differs: []string{"Port"}}}
+			d.status.Missing = []api.Member{{Name: "x", Differs: []string{"Port"}}}
 		}},
 		{"the host of " + strings.Join(stopped[:15], ", ") + " rejects", false, func(i int, d *Daemon) {
 			if i == 19 {
@@ -106,7 +106,7 @@ func TestOnlySummaryShortens(t *testing.T) {
 	} {
 		var daemons []Daemon
 		for i, name := range names {
-			d := Daemon{Name: name, status: &admin.Status{}}
+			d := Daemon{Name: name, status: &api.Status{}}
 			c.change(i, &d)
 			daemons = append(daemons, d)
 		}

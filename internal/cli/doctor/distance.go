@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // farTrip is the shortest round trip between daemons at different sites. Zones of one cloud region are closer.
@@ -101,7 +101,7 @@ func sitesOf(trips map[[2]string]time.Duration, limit time.Duration) (sites [][]
 }
 
 // leaseOf returns the longest lease of locks that a daemon reports; zero: none does.
-func leaseOf(daemons []Daemon) (lease admin.Duration) {
+func leaseOf(daemons []Daemon) (lease api.Duration) {
 	for _, d := range daemons {
 		if d.status != nil {
 			lease = max(lease, d.status.Data.Lease)

@@ -8,15 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 )
 
 // onLine returns the daemons a, b, ... at these places. The round trip in milliseconds is their distance.
 func onLine(places ...float64) (daemons []Daemon) {
 	for i, from := range places {
-		d := Daemon{Name: string(rune('a' + i)), status: &admin.Status{}}
-		d.status.Data.Lease = admin.Duration(11 * time.Second)
+		d := Daemon{Name: string(rune('a' + i)), status: &api.Status{}}
+		d.status.Data.Lease = api.Duration(11 * time.Second)
 		for k, to := range places {
 			name := string(rune('a' + k))
 			if k != i {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 )
 
@@ -16,7 +16,7 @@ func isClosed(d Daemon) bool {
 }
 
 // judgeDoors reports the ways by which clients without credentials reach etcd's keys through a daemon.
-func judgeDoors(s *admin.Status) (out []Finding) {
+func judgeDoors(s *api.Status) (out []Finding) {
 	for _, door := range s.Host.EtcdDoors {
 		passesRoles := s.Data.AuthEnabled && door.PassesRoles
 		hasOnlyGuard := s.Data.Guarded && !s.Data.AuthEnabled

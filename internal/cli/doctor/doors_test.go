@@ -7,23 +7,23 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 func TestDoors(t *testing.T) {
-	older := []admin.Feature{{Name: "data-recovery", Lacking: []string{"b", "c"}}}
+	older := []api.Feature{{Name: "data-recovery", Lacking: []string{"b", "c"}}}
 	for _, x := range []struct {
-		data     admin.DataState
-		features []admin.Feature
+		data     api.DataState
+		features []api.Feature
 		want     string
 	}{
-		{admin.DataState{Rules: 2}, older, ""},
-		{admin.DataState{Rules: 3, Guarded: true}, nil, "a: loopback; a: no key; "},
-		{admin.DataState{Rules: 3, Guarded: true, AuthEnabled: true}, nil, "a: no key; "},
-		{admin.DataState{Rules: 2, Guarded: true}, older, "a: loopback; a: no key; b, c: an older; all: with rul; "},
+		{api.DataState{Rules: 2}, older, ""},
+		{api.DataState{Rules: 3, Guarded: true}, nil, "a: loopback; a: no key; "},
+		{api.DataState{Rules: 3, Guarded: true, AuthEnabled: true}, nil, "a: no key; "},
+		{api.DataState{Rules: 2, Guarded: true}, older, "a: loopback; a: no key; b, c: an older; all: with rul; "},
 	} {
-		s := &admin.Status{Data: x.data, Features: x.features}
-		s.Host.EtcdDoors = []admin.Door{{Text: "loopback"}, {Text: "no key", PassesRoles: true}}
+		s := &api.Status{Data: x.data, Features: x.features}
+		s.Host.EtcdDoors = []api.Door{{Text: "loopback"}, {Text: "no key", PassesRoles: true}}
 		var got strings.Builder
 		for _, f := range JudgeHosts([]Daemon{{Name: "a", status: s}}, time.Now(), Text) {
 			got.WriteString(f.Daemon + ": " + f.Text[:min(len(f.Text), 8)] + "; ")

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/data"
 	"evensong/internal/shared/termsafe"
 )
 
 // judgeUsers reports an unfinished import, and names that both etcd and the password file have. It skips a daemon at
 // which updates wait, because its users can be stale.
-func judgeUsers(s *admin.Status) (out []Finding) {
+func judgeUsers(s *api.Status) (out []Finding) {
 	d := &s.Data
 	if !d.Commits {
 		return nil

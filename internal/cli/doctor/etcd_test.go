@@ -7,13 +7,13 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 func TestJudgeURLs(t *testing.T) {
 	daemons := []Daemon{{Name: "silent"}}
 	for i, url := range []string{"http://x:2379", "", "http://y:2379", "", "http://x:2379"} {
-		s := &admin.Status{Host: admin.HostState{EtcdURL: url}}
+		s := &api.Status{Host: api.HostState{EtcdURL: url}}
 		daemons = append(daemons, Daemon{Name: fmt.Sprint("d", i), status: s})
 	}
 	found := judgeURLs(daemons)

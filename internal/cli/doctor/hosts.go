@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 )
@@ -138,7 +138,7 @@ func judgeFiles(daemons []Daemon, format Format) (out []Finding) {
 }
 
 // judgeLinks reports the links that the daemons themselves have found cut or lossy.
-func judgeLinks(s *admin.Status, find func(next, format string, args ...any)) {
+func judgeLinks(s *api.Status, find func(next, format string, args ...any)) {
 	if len(s.CutLinks) > 0 && s.Host.NeededTimeout == 0 { // timers that are too short make healthy links seem cut
 		find("repair these links, or open their firewalls for the daemons' UDP ports", "%s", evs.CutText(s.CutLinks))
 	}
@@ -152,7 +152,7 @@ func judgeLinks(s *admin.Status, find func(next, format string, args ...any)) {
 const moreProcessor = "give the daemons more processor time: stop other work, or raise the limit of their containers"
 
 // judgeTimers reports overload, and timers of a file that are too short for it or for the number of daemons.
-func judgeTimers(s *admin.Status, find func(next, format string, args ...any)) {
+func judgeTimers(s *api.Status, find func(next, format string, args ...any)) {
 	const remove = "remove all timers from the file, so that they follow the number of daemons and their load"
 	h := &s.Host
 	switch {
@@ -170,13 +170,13 @@ func judgeTimers(s *admin.Status, find func(next, format string, args ...any)) {
 		find("if this lasts, "+moreProcessor, "daemons answer late, so timers are longer")
 	}
 	n := len(s.Members) + len(s.Missing)
-	if need := admin.Duration(membership.TokenTimeoutFor(n)); h.FixedTimers && h.TokenTimeout < need {
+	if need := api.Duration(membership.TokenTimeoutFor(n)); h.FixedTimers && h.TokenTimeout < need {
 		find(remove, "the file sets timers, and a token timeout of %v is too short: %d daemons need %v", h.TokenTimeout, n, need)
 	}
 }
 
 // judgeBuffer judges the receive buffer. Half of both numbers is for the system's own bookkeeping.
-func judgeBuffer(h *admin.HostState, find func(next, format string, args ...any)) {
+func judgeBuffer(h *api.HostState, find func(next, format string, args ...any)) {
 	if size, wanted := h.ReceiveBuffer/2, h.ReceiveWanted/2; size > 0 && size < wanted {
 		next := fmt.Sprintf("sysctl -w net.core.rmem_max=%d, the same in /etc/sysctl.d, and restart the daemon", wanted)
 		find(next, "the receive buffer has %d KiB instead of %d, so bursts of packets get lost", size>>10, wanted>>10)
@@ -184,7 +184,7 @@ func judgeBuffer(h *admin.HostState, find func(next, format string, args ...any)
 }
 
 // differs describes how the file of another daemon differs. Empty: it does not.
-func differs(m *admin.Member) string {
+func differs(m *api.Member) string {
 	if m.KeptOut && len(m.Differs) == 0 {
 		return "no other file lists it"
 	}

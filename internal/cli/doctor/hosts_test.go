@@ -7,32 +7,32 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 func TestJudgeHosts(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	fine := func() *admin.Status {
-		return &admin.Status{
-			Version: "1.0", Members: []admin.Member{{Name: "a"}, {Name: "b", Address: "10.0.0.2:4803"}},
-			TLS:  &admin.TLSState{Expires: now.AddDate(1, 0, 0)},
-			Host: admin.HostState{ReceiveBuffer: 8 << 20, ReceiveWanted: 8 << 20},
+	fine := func() *api.Status {
+		return &api.Status{
+			Version: "1.0", Members: []api.Member{{Name: "a"}, {Name: "b", Address: "10.0.0.2:4803"}},
+			TLS:  &api.TLSState{Expires: now.AddDate(1, 0, 0)},
+			Host: api.HostState{ReceiveBuffer: 8 << 20, ReceiveWanted: 8 << 20},
 		}
 	}
-	for want, change := range map[string]func(s *admin.Status){
-		"": func(*admin.Status) {},
-		"b|208 KiB instead of 4096|net.core.rmem_max=4194304": func(s *admin.Status) { s.Host.ReceiveBuffer = 416 << 10 },
-		"b|does not have the address 10.0.0.2:4803":           func(s *admin.Status) { s.Members[1].Foreign = true },
-		"b|shop.example:4803 has no address|DNS": func(s *admin.Status) {
-			s.Missing = []admin.Member{{Name: "c", Address: "shop.example:4803"}}
+	for want, change := range map[string]func(s *api.Status){
+		"": func(*api.Status) {},
+		"b|208 KiB instead of 4096|net.core.rmem_max=4194304": func(s *api.Status) { s.Host.ReceiveBuffer = 416 << 10 },
+		"b|does not have the address 10.0.0.2:4803":           func(s *api.Status) { s.Members[1].Foreign = true },
+		"b|shop.example:4803 has no address|DNS": func(s *api.Status) {
+			s.Missing = []api.Member{{Name: "c", Address: "shop.example:4803"}}
 		},
-		"b|does not list daemon x|add it": func(s *admin.Status) { s.Others = []admin.Member{{Name: "x"}} },
-		"b|daemon x at 10.0.0.9:4803|another cluster|own name or key": func(s *admin.Status) {
-			s.Strangers = []admin.Stranger{{Name: "x", Address: "10.0.0.9:4803"}}
+		"b|does not list daemon x|add it": func(s *api.Status) { s.Others = []api.Member{{Name: "x"}} },
+		"b|daemon x at 10.0.0.9:4803|another cluster|own name or key": func(s *api.Status) {
+			s.Strangers = []api.Stranger{{Name: "x", Address: "10.0.0.9:4803"}}
 		},
-		"a|its file differs from that of b: Port|copy the right file": func(s *admin.Status) { s.Members[0].Differs = []string{"Port"} },
-		"b|ends on 2001-09-1|replace":                                 func(s *admin.Status) { s.TLS.Expires = now.Add(48 * time.Hour) },
-		"all|a 1.0, b 1.1|upgrade":                                    func(s *admin.Status) { s.Version = "1.1" },
+		"a|its file differs from that of b: Port|copy the right file": func(s *api.Status) { s.Members[0].Differs = []string{"Port"} },
+		"b|ends on 2001-09-1|replace":                                 func(s *api.Status) { s.TLS.Expires = now.Add(48 * time.Hour) },
+		"all|a 1.0, b 1.1|upgrade":                                    func(s *api.Status) { s.Version = "1.1" },
 	} {
 		b := fine()
 		change(b)
@@ -54,14 +54,14 @@ func TestJudgeHosts(t *testing.T) {
 		}
 	}
 	one, other := fine(), fine() // c has another file than a and b
-	one.Members = []admin.Member{{Name: "a"}, {Name: "b"}, {Name: "c", Differs: []string{"x"}}}
-	other.Members = []admin.Member{{Name: "a", Differs: []string{"y"}}, {Name: "b", Differs: []string{"y"}}, {Name: "c"}}
+	one.Members = []api.Member{{Name: "a"}, {Name: "b"}, {Name: "c", Differs: []string{"x"}}}
+	other.Members = []api.Member{{Name: "a", Differs: []string{"y"}}, {Name: "b", Differs: []string{"y"}}, {Name: "c"}}
 	files := JudgeHosts([]Daemon{{Name: "a", status: one}, {Name: "b", status: one}, {Name: "c", status: other}}, now, Text)
 	if len(files) != 1 || files[0].Daemon != "c" || files[0].Text != "its file differs from that of a, b: x" {
 		t.Errorf("one file differs from the others: %+v", files)
 	}
 	old := fine()
-	old.Others = []admin.Member{{Name: "x"}}
+	old.Others = []api.Member{{Name: "x"}}
 	if got := JudgeHosts([]Daemon{{Name: "a", status: old}, {Name: "b", status: old}}, now, Text); len(got) != 1 || got[0].Daemon != "a, b" {
 		t.Errorf("what two daemons say: %+v", got)
 	}
@@ -72,27 +72,27 @@ func TestJudgeData(t *testing.T) {
 	for _, c := range []struct {
 		says   string
 		fails  bool
-		change func(*admin.Status)
+		change func(*api.Status)
 	}{
-		{"", false, func(*admin.Status) {}},
-		{"", false, func(s *admin.Status) { s.Data = admin.DataState{Reason: "no voters"} }},
-		{"start b", true, func(s *admin.Status) { s.Data.Commits, s.Data.Reason = false, "start b" }},
-		{"upgrade b", false, func(s *admin.Status) {
+		{"", false, func(*api.Status) {}},
+		{"", false, func(s *api.Status) { s.Data = api.DataState{Reason: "no voters"} }},
+		{"start b", true, func(s *api.Status) { s.Data.Commits, s.Data.Reason = false, "start b" }},
+		{"upgrade b", false, func(s *api.Status) {
 			s.Features[0].Used, s.Data.Rules, s.Data.Commits, s.Data.Reason = false, 0, false, "upgrade b"
 		}},
-		{"bad record", true, func(s *admin.Status) { s.Data.Damage = "bad record" }},
-		{"no space", true, func(s *admin.Status) { s.Data.Disk = "no space" }},
-		{"updates may be lost", true, func(s *admin.Status) { s.Data.Notices = []admin.DataNotice{{}} }},
-		{"evensong data upgrade", false, func(s *admin.Status) { s.Data.KnownRules = 3 }},
-		{"--login root", true, func(s *admin.Status) { s.Data.UnfinishedImport = true }},
-		{"have these users: ann, root", false, func(s *admin.Status) {
+		{"bad record", true, func(s *api.Status) { s.Data.Damage = "bad record" }},
+		{"no space", true, func(s *api.Status) { s.Data.Disk = "no space" }},
+		{"updates may be lost", true, func(s *api.Status) { s.Data.Notices = []api.DataNotice{{}} }},
+		{"evensong data upgrade", false, func(s *api.Status) { s.Data.KnownRules = 3 }},
+		{"--login root", true, func(s *api.Status) { s.Data.UnfinishedImport = true }},
+		{"have these users: ann, root", false, func(s *api.Status) {
 			s.Data.AmbiguousUsers = []string{"ann", "root"}
 		}},
-		{"nearly full", false, func(s *admin.Status) { s.Data.Bytes = 99 }},
-		{"replaced damaged files", false, func(s *admin.Status) { s.Data.Repairs = 1 }},
+		{"nearly full", false, func(s *api.Status) { s.Data.Bytes = 99 }},
+		{"replaced damaged files", false, func(s *api.Status) { s.Data.Repairs = 1 }},
 	} {
-		s := &admin.Status{Members: []admin.Member{{Name: "a"}}, Features: []admin.Feature{{Name: "data", Used: true}},
-			Data: admin.DataState{Commits: true, Rules: 2, KnownRules: 2, Limit: 100, Voters: []admin.DataVoter{{Name: "a"}}}}
+		s := &api.Status{Members: []api.Member{{Name: "a"}}, Features: []api.Feature{{Name: "data", Used: true}},
+			Data: api.DataState{Commits: true, Rules: 2, KnownRules: 2, Limit: 100, Voters: []api.DataVoter{{Name: "a"}}}}
 		c.change(s)
 		var out strings.Builder
 		err := Write(&out, []Daemon{{Name: "a", status: s}}, Text)

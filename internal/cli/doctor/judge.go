@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/server/seal"
 	"evensong/internal/server/transport"
@@ -44,8 +44,8 @@ type Daemon struct {
 	// Connected are the other members of its membership. Released daemons answer no pings, but are members.
 	Connected []string `json:"connected,omitempty"`
 
-	address string        // for datagrams; empty: unknown
-	status  *admin.Status // nil: unknown
+	address string      // for datagrams; empty: unknown
+	status  *api.Status // nil: unknown
 }
 
 // Line is the verdict on a path in one direction.
@@ -177,7 +177,7 @@ func (d *Daemon) isSlow() bool {
 // isOverloaded reports whether a missing daemon is heard, but has slowed down.
 func (d *Daemon) isOverloaded(name string) bool {
 	return d != nil && d.status != nil &&
-		slices.ContainsFunc(d.status.Missing, func(m admin.Member) bool {
+		slices.ContainsFunc(d.status.Missing, func(m api.Member) bool {
 			return m.Name == name && (m.Overloaded || slices.Contains(d.status.Flapping, name))
 		})
 }
@@ -337,7 +337,7 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 		in.next += ". If they are permitted, run on the host of {of}: evensong doctor"
 	}
 	files := from.differences(p.To)
-	isAtAddress := func(s admin.Stranger) bool { return s.Address == p.Address }
+	isAtAddress := func(s api.Stranger) bool { return s.Address == p.Address }
 	switch {
 	case from.status != nil && slices.ContainsFunc(from.status.Strangers, isAtAddress):
 		out.text = "a daemon of another cluster has the address " + p.Address + ", where {of} expects a peer"
@@ -386,8 +386,8 @@ const copyFile = "copy the right file to all hosts, and run there: evensong moni
 
 // fileAdvice says how to repair files with these differences.
 func fileAdvice(differences string) string {
-	if admin.DiffersInOrder(differences) {
-		return admin.OrderAdvice
+	if api.DiffersInOrder(differences) {
+		return api.OrderAdvice
 	}
 	return copyFile
 }
@@ -427,7 +427,7 @@ func judgeKeys(c cause, ignored string) cause {
 
 // isOlderMember reports whether a connected daemon runs an older release.
 func (d *Daemon) isOlderMember(name string) bool {
-	return d.status != nil && slices.Contains(admin.OlderMembers(d.status.Features), name)
+	return d.status != nil && slices.Contains(api.OlderMembers(d.status.Features), name)
 }
 
 // differences describes how the file of another daemon differs. Empty: it does not, or that is unknown.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 )
 
@@ -82,7 +82,7 @@ func TestJudge(t *testing.T) {
 			ds[0].Connected = []string{"d2"}
 		}
 		if c.file != "" {
-			ds[0].status = &admin.Status{Missing: []admin.Member{{Name: "d2", Differs: []string{c.file}}}}
+			ds[0].status = &api.Status{Missing: []api.Member{{Name: "d2", Differs: []string{c.file}}}}
 		}
 		if !c.alone {
 			ds[1] = Daemon{Name: "d2", Paths: []ping.Path{path("d1", c.back)}}
@@ -106,7 +106,7 @@ func TestJudge(t *testing.T) {
 
 // Release 0.1.0 answers no pings behind a host name. That is no fault of the network.
 func TestOlderMemberWithoutFile(t *testing.T) {
-	status := &admin.Status{Features: []admin.Feature{{Name: "data-checks", Lacking: []string{"d2"}}}}
+	status := &api.Status{Features: []api.Feature{{Name: "data-checks", Lacking: []string{"d2"}}}}
 	l := Judge([]Daemon{{Name: "d1", status: status, Paths: []ping.Path{path("d2", silent(nil))}}, {Name: "d2", Paths: []ping.Path{}}})[0]
 	if l.Verdict != Unknown || !strings.Contains(l.Next, "upgrade d2") {
 		t.Errorf("%+v", l)
@@ -123,7 +123,7 @@ func TestNoMTUAdviceUnderLoad(t *testing.T) {
 		"longer timers":    func(ds []Daemon) { ds[1].status.Host.Slowdown = 2 },
 	} {
 		p := path("d2", func(p *ping.Path) { p.MTU, p.Back = 65535, 1400 })
-		ds := []Daemon{{Name: "d1", Paths: []ping.Path{p}, status: &admin.Status{}}, {Name: "d2", status: &admin.Status{}}}
+		ds := []Daemon{{Name: "d1", Paths: []ping.Path{p}, status: &api.Status{}}, {Name: "d2", status: &api.Status{}}}
 		change(ds)
 		for _, l := range Judge(ds) {
 			if l.Verdict != Unknown || l.Bytes != 0 || strings.Contains(l.Next, "mtu") {
@@ -136,7 +136,7 @@ func TestNoMTUAdviceUnderLoad(t *testing.T) {
 // The status can show that a silent daemon runs. The table cannot show in which direction its link is cut.
 func TestSilentDaemonThatRuns(t *testing.T) {
 	d := Daemon{Name: "d1", Paths: []ping.Path{path("d2", silent(nil))},
-		status: &admin.Status{Missing: []admin.Member{{Name: "d2", Running: true}}}}
+		status: &api.Status{Missing: []api.Member{{Name: "d2", Running: true}}}}
 	var out strings.Builder
 	err := Write(&out, []Daemon{d}, Text)
 	got := out.String()

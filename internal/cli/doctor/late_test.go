@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/server/transport"
 )
@@ -24,8 +24,8 @@ func TestLateDaemon(t *testing.T) {
 		"pings time out": {ping.Path{To: "b", Sent: 100, Heard: true}, "b", "late", "answers late"},
 		"firewall":       {forbidden, "b", Failure, "cannot reach"},
 	} {
-		trips := map[string]admin.Duration{"b": admin.Duration(500 * time.Millisecond)}
-		s := &admin.Status{Late: []string{row.late}, RoundTrips: trips}
+		trips := map[string]api.Duration{"b": api.Duration(500 * time.Millisecond)}
+		s := &api.Status{Late: []string{row.late}, RoundTrips: trips}
 		daemons := []Daemon{{Name: "a", Paths: []ping.Path{row.path}, status: s}, {Name: "b", Error: "not connected"}}
 		var out strings.Builder
 		err := Write(&out, daemons, Text)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 const (
@@ -82,7 +82,7 @@ func groupBy(ring []string, zones [][]string) []string {
 }
 
 // orderAdvice says how to change the ring order of a daemon's cluster.
-func orderAdvice(s *admin.Status) string {
+func orderAdvice(s *api.Status) string {
 	const byName = "the ring follows the names, so begin each %s with its zone. " +
 		"A daemon with a new name is a new member"
 	switch {

@@ -8,21 +8,21 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // ringOnLine is onLine for daemons that form one ring, with the given status at the first of them.
-func ringOnLine(s admin.Status, places ...float64) []Daemon {
+func ringOnLine(s api.Status, places ...float64) []Daemon {
 	daemons := onLine(places...)
 	for _, d := range daemons {
-		s.Members = append(s.Members, admin.Member{Name: d.Name})
+		s.Members = append(s.Members, api.Member{Name: d.Name})
 	}
 	daemons[0].status = &s
 	return daemons
 }
 
 func TestRingOrder(t *testing.T) {
-	file := admin.Status{}
+	file := api.Status{}
 	for name, row := range map[string]struct {
 		daemons []Daemon
 		want    string // empty: no finding
@@ -33,11 +33,11 @@ func TestRingOrder(t *testing.T) {
 		"first and last are neighbors": {ringOnLine(file, 0, 2, 2.1, 0.1), ""},
 		"small gain":                   {ringOnLine(file, 0, 2, 0.1, 2.1, 80), ""},
 		"unmeasured paths":             {ringOnLine(file, 0, 2, 0.1, 2.1)[:1], ""},
-		"late member":                  {ringOnLine(admin.Status{Late: []string{"b"}}, 0, 2, 0.1, 2.1), ""},
+		"late member":                  {ringOnLine(api.Status{Late: []string{"b"}}, 0, 2, 0.1, 2.1), ""},
 		"zones alternate":              {ringOnLine(file, 0, 2, 0.1, 2.1), "4ms in a rotation|2.1ms|a c b d|in the file"},
 		"zones in regions":             {ringOnLine(file, 0, 60, 2, 62, 0.1, 60.1), "a e c b f d"},
-		"flags":                        {ringOnLine(admin.Status{RingByName: true}, 0, 2, 0.1, 2.1), "--name"},
-		"embedded":                     {ringOnLine(admin.Status{Embedded: true}, 0, 2, 0.1, 2.1), "Config.Name"},
+		"flags":                        {ringOnLine(api.Status{RingByName: true}, 0, 2, 0.1, 2.1), "--name"},
+		"embedded":                     {ringOnLine(api.Status{Embedded: true}, 0, 2, 0.1, 2.1), "Config.Name"},
 	} {
 		got := ""
 		for _, f := range JudgeHosts(row.daemons, time.Now(), Text) {
@@ -54,7 +54,7 @@ func TestRingOrder(t *testing.T) {
 }
 
 func TestAnotherOrderNeedsRestart(t *testing.T) {
-	s := &admin.Status{Members: []admin.Member{{Name: "b", Differs: []string{"order of daemons differs: a lists"}}}}
+	s := &api.Status{Members: []api.Member{{Name: "b", Differs: []string{"order of daemons differs: a lists"}}}}
 	got := judgeFiles([]Daemon{{Name: "a", status: s}}, Text)
 	if len(got) != 1 || !strings.Contains(got[0].Next, "restart") {
 		t.Errorf("got %+v", got)

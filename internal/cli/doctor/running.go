@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
@@ -63,9 +64,9 @@ func running(ctx context.Context, c *admin.Client) ([]Daemon, error) {
 	if err != nil {
 		return nil, early(err)
 	}
-	status := map[string]*admin.Status{}
+	status := map[string]*api.Status{}
 	for _, a := range statuses {
-		var s admin.Status
+		var s api.Status
 		if a.Error == nil && json.Unmarshal(a.Answer, &s) == nil {
 			status[a.Name] = &s
 		}
@@ -102,7 +103,7 @@ func running(ctx context.Context, c *admin.Client) ([]Daemon, error) {
 // early adds advice to test without a daemon, unless one has answered or the user must choose one.
 func early(err error) error {
 	_, choice := errors.AsType[*cli.ExitError](err)
-	_, answer := errors.AsType[*admin.Error](err)
+	_, answer := errors.AsType[*api.Error](err)
 	if choice || answer {
 		return err
 	}
@@ -191,7 +192,7 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	}
 	isEmbedded := func(d Daemon) bool { return d.status != nil && d.status.Embedded }
 	if len(found)+len(r.Hosts) > 0 && slices.ContainsFunc(daemons, isEmbedded) {
-		fmt.Fprintf(w, "\n%s\n", admin.EmbeddedAdvice)
+		fmt.Fprintf(w, "\n%s\n", api.EmbeddedAdvice)
 	}
 	if mute != nil {
 		fmt.Fprintf(w, "\nno measurement by %s: %s\n  see why: evensong explain\n", format.list(mute), why)

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
@@ -58,7 +58,7 @@ func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON, summa
 	if err != nil {
 		return err
 	}
-	hs, missing := ask(ctx, r, targets, Choice{Limit: admin.MaxPage, about: history.AboutDaemons})
+	hs, missing := ask(ctx, r, targets, Choice{Limit: api.MaxPage, about: history.AboutDaemons})
 	if hs == nil && missing != nil {
 		return missing
 	}
@@ -66,7 +66,7 @@ func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON, summa
 	if found == nil && subject != "" { // groups change too often to list their changes each time
 		list, _ := ask(ctx, r, targets, Choice{Limit: 100, Group: subject})
 		if found = groupChange(list, subject); found != nil {
-			clients, _ := ask(ctx, r, targets, Choice{Limit: admin.MaxPage, about: history.AboutClients})
+			clients, _ := ask(ctx, r, targets, Choice{Limit: api.MaxPage, about: history.AboutClients})
 			hs = join(hs, list, clients)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/server/config"
@@ -134,7 +135,7 @@ func TestExplain(t *testing.T) {
 
 	for _, h := range c.hosts {
 		x := admin.NewClient(h.AdminAddrs()[0], admin.DialOptions{})
-		if _, err := x.Partition(ctx, admin.Partition{Components: map[string]int{"c": 1}}); err != nil {
+		if _, err := x.Partition(ctx, api.Partition{Components: map[string]int{"c": 1}}); err != nil {
 			t.Fatal(err)
 		}
 		x.Close()

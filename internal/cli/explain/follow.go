@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
@@ -55,7 +55,7 @@ func Follow(ctx context.Context, r monitor.Reach, c Choice, asJSON bool, w, note
 			if w, ok := errors.AsType[*writeError](err); ok {
 				return w.error
 			}
-			if e, ok := errors.AsType[*admin.Error](err); ok && e.Refused() {
+			if e, ok := errors.AsType[*api.Error](err); ok && e.Refused() {
 				return monitor.Refusal(err)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/testing/testcluster"
@@ -48,8 +48,8 @@ func TestSilentDaemonIsAskedOnce(t *testing.T) {
 	} {
 		for _, selected := range [][]string{nil, {"a"}, {"a", "PATH"}, {"far"}} {
 			dir := testcluster.ShortDir(t)
-			status := admin.Status{Name: "a", Members: []admin.Member{{Name: "a"}, {Name: "far"}},
-				Missing: []admin.Member{{Name: "b", Address: "127.0.0.2:4803"}}}
+			status := api.Status{Name: "a", Members: []api.Member{{Name: "a"}, {Name: "far"}},
+				Missing: []api.Member{{Name: "b", Address: "127.0.0.2:4803"}}}
 			serveSocket(t, dir, "a", func(w http.ResponseWriter, _ *http.Request) { _ = cli.WriteJSON(w, status) })
 			var asked atomic.Int32
 			path := serveSocket(t, dir, "b", func(_ http.ResponseWriter, r *http.Request) {
@@ -82,7 +82,7 @@ func TestDrainOfSilentDaemon(t *testing.T) {
 			return
 		}
 		drains.Store(r.Method != http.MethodGet)
-		_ = cli.WriteJSON(w, admin.Status{Name: "a"})
+		_ = cli.WriteJSON(w, api.Status{Name: "a"})
 	})
 	// The timeout also applies to the requests before the hang, so it must outlast a stall of the machine.
 	reach := monitor.Reach{Admin: []string{path}, Timeout: 3 * time.Second}

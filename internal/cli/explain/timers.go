@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 )
 
@@ -27,13 +28,13 @@ func (t *ShortTimers) String() string {
 // findShortTimers returns the report of the daemon that needs the longest token timeout; nil if the timers fit. In a
 // large cluster it asks only the first targets, because connected daemons measure the same distance.
 func findShortTimers(ctx context.Context, r monitor.Reach, targets []monitor.Target) *ShortTimers {
-	statuses := make([]admin.Status, min(len(targets), admin.AtOnce))
+	statuses := make([]api.Status, min(len(targets), api.AtOnce))
 	admin.Each(len(statuses), func(i int) {
 		limited, cancel := r.Limit(ctx)
 		defer cancel()
 		statuses[i], _ = targets[i].Client.Status(limited) // the request for events reports silent daemons
 	})
-	byNeed := func(a, b admin.Status) int { return cmp.Compare(a.Host.NeededTimeout, b.Host.NeededTimeout) }
+	byNeed := func(a, b api.Status) int { return cmp.Compare(a.Host.NeededTimeout, b.Host.NeededTimeout) }
 	s := slices.MaxFunc(statuses, byNeed)
 	found := s.TimerFindings()
 	if len(found) == 0 {

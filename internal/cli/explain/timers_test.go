@@ -11,17 +11,17 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli/monitor"
 )
 
 func TestShortTimers(t *testing.T) {
-	const second = admin.Duration(time.Second)
+	const second = api.Duration(time.Second)
 	change := []history.Event{{Kind: history.Membership, Ring: "2.1"}}
 	for name, row := range map[string]struct {
 		events []history.Event
-		needed admin.Duration
+		needed api.Duration
 		asJSON bool
 	}{
 		"text":        {change, 2 * second, false},
@@ -29,8 +29,8 @@ func TestShortTimers(t *testing.T) {
 		"no ring yet": {nil, 2 * second, false},
 		"timers fit":  {change, 0, false},
 	} {
-		s := admin.Status{Name: "a", RoundTrips: map[string]admin.Duration{"b": second / 10}}
-		s.Host = admin.HostState{NeededTimeout: row.needed, TimerSettings: []string{"TimerProfile"}}
+		s := api.Status{Name: "a", RoundTrips: map[string]api.Duration{"b": second / 10}}
+		s.Host = api.HostState{NeededTimeout: row.needed, TimerSettings: []string{"TimerProfile"}}
 		answers := map[string]any{"/v1/status": s, "/v1/events": history.Page{Daemon: "a", Events: row.events}}
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")

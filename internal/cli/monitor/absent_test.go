@@ -9,17 +9,18 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 )
 
 // A status names missing and excluded daemons, different configuration files and foreign addresses, with advice. The
 // note below a table names them, too.
 func TestStatusNamesAbsentDaemons(t *testing.T) {
-	s := &admin.Status{Name: "a", Ready: true,
-		Members: []admin.Member{{Name: "a", Me: true, Address: "192.0.2.1:4803", Foreign: true}, {Name: "b", Differs: []string{"address of c differs"}}},
-		Missing: []admin.Member{{Name: "c"}, {Name: "d"}},
-		Packets: admin.Packets{Ignored: map[string]uint64{"sealed": 40, "key": 2, "token": 1}},
-		Others:  []admin.Member{{Name: "e", KeptOut: true, Differs: []string{"only the other daemon lists e"}}},
+	s := &api.Status{Name: "a", Ready: true,
+		Members: []api.Member{{Name: "a", Me: true, Address: "192.0.2.1:4803", Foreign: true}, {Name: "b", Differs: []string{"address of c differs"}}},
+		Missing: []api.Member{{Name: "c"}, {Name: "d"}},
+		Packets: api.Packets{Ignored: map[string]uint64{"sealed": 40, "key": 2, "token": 1}},
+		Others:  []api.Member{{Name: "e", KeptOut: true, Differs: []string{"only the other daemon lists e"}}},
 	}
 	var b strings.Builder
 	if err := writeStatus(&b, 1000, &Report{Status: s}); err != nil {
@@ -40,7 +41,7 @@ func TestStatusNamesAbsentDaemons(t *testing.T) {
 	if got, want := remark(s, time.Time{}, listAll), "missing c d; a: its configured address is not an address of its machine; b: different configuration file; e: excluded; e: different configuration file"; got != want {
 		t.Errorf("note %q, want %q", got, want)
 	}
-	if got := remark(&admin.Status{Name: "a", Members: []admin.Member{{Name: "a"}}}, time.Time{}, listAll); got != "" {
+	if got := remark(&api.Status{Name: "a", Members: []api.Member{{Name: "a"}}}, time.Time{}, listAll); got != "" {
 		t.Errorf("note of a daemon that is well: %q", got)
 	}
 }
@@ -53,11 +54,11 @@ func TestNotesOfSeveralDaemons(t *testing.T) {
 		err := &admin.UnreachableError{Address: at, Err: fs.ErrPermission}
 		return &Report{Daemon: name, At: at, Error: err.Error(), err: err}
 	}
-	missing := []admin.Member{{Name: "z"}}
+	missing := []api.Member{{Name: "z"}}
 	var b strings.Builder
 	if err := (Output{}).writeTable(&b, []*Report{
-		{Daemon: "a", Status: &admin.Status{Name: "a", Missing: missing}}, closed("b"), closed("c"),
-		{Daemon: "d", Status: &admin.Status{Name: "d", Missing: missing}},
+		{Daemon: "a", Status: &api.Status{Name: "a", Missing: missing}}, closed("b"), closed("c"),
+		{Daemon: "d", Status: &api.Status{Name: "d", Missing: missing}},
 		{Daemon: "e", Error: "daemon e is not connected"}, {Daemon: "f", Error: "daemon f is not connected"},
 	}); err != nil {
 		t.Fatal(err)
@@ -72,16 +73,16 @@ func TestNotesOfSeveralDaemons(t *testing.T) {
 // A status says whether daemons use the group address, and which daemons it does not reach.
 func TestStatusTellsOfTheGroupAddress(t *testing.T) {
 	for _, x := range []struct {
-		g            *admin.GroupAddress
+		g            *api.GroupAddress
 		text, remark string
 	}{
 		{nil, "", ""},
-		{&admin.GroupAddress{Address: "239.1.2.3:4803", Used: true, Reason: "reaches all daemons; the daemon sends each packet once"},
+		{&api.GroupAddress{Address: "239.1.2.3:4803", Used: true, Reason: "reaches all daemons; the daemon sends each packet once"},
 			"239.1.2.3:4803 reaches all daemons; the daemon sends each packet once; 12 datagrams", ""},
-		{&admin.GroupAddress{Address: "239.1.2.3:4803", Missing: []string{"b", "c"}, Reason: "does not reach all daemons; the daemon sends each packet to every daemon separately"},
+		{&api.GroupAddress{Address: "239.1.2.3:4803", Missing: []string{"b", "c"}, Reason: "does not reach all daemons; the daemon sends each packet to every daemon separately"},
 			"239.1.2.3:4803 does not reach all daemons; the daemon sends each packet to every daemon separately (missing b c); 12 datagrams", "239.1.2.3:4803 does not reach b c"},
 	} {
-		s := &admin.Status{Name: "a", GroupAddress: x.g, Packets: admin.Packets{DatagramsToGroup: 12}}
+		s := &api.Status{Name: "a", GroupAddress: x.g, Packets: api.Packets{DatagramsToGroup: 12}}
 		if got := remark(s, time.Time{}, listAll); got != x.remark {
 			t.Errorf("remark %q, want %q", got, x.remark)
 		}
@@ -103,10 +104,10 @@ func TestStatusTellsOfTheGroupAddress(t *testing.T) {
 
 // A pipe gets a note for each daemon, however many have the same one. A summary merges them.
 func TestOnlySummaryMergesNotes(t *testing.T) {
-	s := &admin.Status{}
+	s := &api.Status{}
 	var want []string
 	for name := range strings.FieldsSeq("a b c d e f g h i") {
-		s.Members = append(s.Members, admin.Member{Name: name, Differs: []string{"Port"}})
+		s.Members = append(s.Members, api.Member{Name: name, Differs: []string{"Port"}})
 		want = append(want, name+": different configuration file")
 	}
 	if got := remark(s, time.Time{}, listAll); got != strings.Join(want, "; ") {
@@ -131,7 +132,7 @@ func TestFailedNamesAll(t *testing.T) {
 
 // A status does not advise to start a daemon that runs.
 func TestStatusNamesCutLinks(t *testing.T) {
-	s := &admin.Status{Name: "a", Missing: []admin.Member{{Name: "b", Running: true}, {Name: "c", Running: true}},
+	s := &api.Status{Name: "a", Missing: []api.Member{{Name: "b", Running: true}, {Name: "c", Running: true}},
 		Lossy: []string{"c"}, CutLinks: []evs.Link{{From: "a", To: "b"}}}
 	var b strings.Builder
 	if err := writeStatus(&b, 1000, &Report{Status: s}); err != nil {

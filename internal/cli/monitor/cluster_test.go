@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/testing/testlong"
 )
 
@@ -61,7 +62,7 @@ func TestOverTheRing(t *testing.T) {
 		}
 		var b strings.Builder
 		for _, x := range answers {
-			var s admin.Status
+			var s api.Status
 			if x.Error != nil {
 				fmt.Fprintf(&b, "%s: %v\n", x.Name, x.Error)
 			} else if err := json.Unmarshal(x.Answer, &s); err != nil {
@@ -84,7 +85,7 @@ func TestOverTheRing(t *testing.T) {
 		}
 	}
 
-	if s, err := a.On("c").Set(ctx, admin.Settings{LogLevel: "debug"}); err != nil || s.LogLevel != "debug" {
+	if s, err := a.On("c").Set(ctx, api.Settings{LogLevel: "debug"}); err != nil || s.LogLevel != "debug" {
 		t.Errorf("set at c: %v\n%+v", err, s)
 	}
 	if log := r.log.String(); !strings.Contains(log, `proc=c peer="uid `) || !strings.Contains(log, ` at daemon a" command=set`) {
@@ -149,14 +150,14 @@ func TestNoCommandsOverAnOpenRing(t *testing.T) {
 	}
 	for name, do := range map[string]func(*admin.Client) error{
 		"set": func(c *admin.Client) error {
-			_, err := c.Set(t.Context(), admin.Settings{LogLevel: "warn"})
+			_, err := c.Set(t.Context(), api.Settings{LogLevel: "warn"})
 			return err
 		},
-		"drain":     func(c *admin.Client) error { _, err := c.Drain(t.Context(), admin.Drain{}); return err },
+		"drain":     func(c *admin.Client) error { _, err := c.Drain(t.Context(), api.Drain{}); return err },
 		"terminate": func(c *admin.Client) error { _, err := c.Terminate(t.Context()); return err },
 	} {
 		err := do(a.On("b"))
-		if e, ok := errors.AsType[*admin.Error](err); !ok || !e.Refused() || !strings.Contains(e.Next, "evensong config key") {
+		if e, ok := errors.AsType[*api.Error](err); !ok || !e.Refused() || !strings.Contains(e.Next, "evensong config key") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -202,7 +203,7 @@ func TestThreeHosts(t *testing.T) {
 	if err := Status(ctx, at("x"), Output{}, 0, io.Discard); code(err) != exitUsage {
 		t.Errorf("status of a daemon that is not there: %v", err)
 	}
-	text = run(t, func(w io.Writer) error { return Set(ctx, all, Output{}, admin.Settings{LogLevel: "debug"}, w) })
+	text = run(t, func(w io.Writer) error { return Set(ctx, all, Output{}, api.Settings{LogLevel: "debug"}, w) })
 	if strings.Count(text, "log level debug") != 3 {
 		t.Errorf("set:\n%s", text)
 	}
@@ -239,7 +240,7 @@ func TestThreeHosts(t *testing.T) {
 		t.Errorf("status without c: %v\n%s", err, b.String())
 	}
 	// The daemons that are there can be changed.
-	text = run(t, func(w io.Writer) error { return Set(ctx, all, Output{}, admin.Settings{LogLevel: "info"}, w) })
+	text = run(t, func(w io.Writer) error { return Set(ctx, all, Output{}, api.Settings{LogLevel: "info"}, w) })
 	if strings.Count(text, "log level info") != 2 {
 		t.Errorf("set:\n%s", text)
 	}

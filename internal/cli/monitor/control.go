@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli"
 	"evensong/internal/shared/amount"
 )
@@ -43,9 +44,9 @@ type Outcome struct {
 	Result string `json:"result"` // done, refused, failed, missing
 	Text   string `json:"text"`
 	// The content of Text for programs: the present settings, the changes of a reload, the partition.
-	Settings  *admin.Settings  `json:"settings,omitempty"`
-	Reloaded  *admin.Reloaded  `json:"reloaded,omitempty"`
-	Partition *admin.Partition `json:"partition,omitempty"`
+	Settings  *api.Settings  `json:"settings,omitempty"`
+	Reloaded  *api.Reloaded  `json:"reloaded,omitempty"`
+	Partition *api.Partition `json:"partition,omitempty"`
 
 	err error
 }
@@ -59,7 +60,7 @@ func at(ctx context.Context, r Reach, t Target, f func(context.Context, *admin.C
 	out.Text, err = f(c, t.Client)
 	if err != nil {
 		out.err, out.Result, out.Text = err, "failed", err.Error()
-		if e, ok := errors.AsType[*admin.Error](err); ok && e.Refused() {
+		if e, ok := errors.AsType[*api.Error](err); ok && e.Refused() {
 			out.Result = "refused"
 		}
 	}
@@ -179,7 +180,7 @@ func Partition(ctx context.Context, r Reach, o Output, components map[string]int
 		return err
 	}
 	components = r.asShown(ctx, ts[0], components)
-	p := admin.Partition{Components: components, Lease: admin.Duration(lease)}
+	p := api.Partition{Components: components, Lease: api.Duration(lease)}
 	cut := func(c context.Context, d *admin.Client) (string, error) {
 		done, err := d.Partition(c, p)
 		return done.Text, err
@@ -198,11 +199,11 @@ func Partition(ctx context.Context, r Reach, o Output, components map[string]int
 			}
 			p.Delay = 0
 			if through {
-				p.Delay = admin.Duration(max(time.Until(begin), time.Millisecond))
+				p.Delay = api.Duration(max(time.Until(begin), time.Millisecond))
 			}
 			x := at(ctx, r, t, cut)
 			if x.err == nil {
-				x.Partition = &admin.Partition{Components: components, Lease: admin.Duration(cmp.Or(lease, admin.DefaultLease))}
+				x.Partition = &api.Partition{Components: components, Lease: api.Duration(cmp.Or(lease, api.DefaultLease))}
 			}
 			done[i] = x
 		}
@@ -236,7 +237,7 @@ func Partition(ctx context.Context, r Reach, o Output, components map[string]int
 		fmt.Fprintln(w, "this command renews the partition until you stop it")
 	}
 	near := slices.DeleteFunc(slices.Clone(ts), func(t Target) bool { return isBeyond(ts, &t, components) })
-	return r.keep(ctx, o, near, cmp.Or(lease, admin.DefaultLease), cut, w)
+	return r.keep(ctx, o, near, cmp.Or(lease, api.DefaultLease), cut, w)
 }
 
 // keep renews a partition until ctx ends, and heals then. It stops if the partition is over: another operator has ended
@@ -374,7 +375,7 @@ func Heal(ctx context.Context, r Reach, o Output, w io.Writer) error {
 
 func heal(ctx context.Context, r Reach, o Output, ts []Target, w io.Writer) error {
 	told := map[string]bool{}
-	far := map[string]admin.Duration{}
+	far := map[string]api.Duration{}
 	for i := range ts {
 		s, err := request(ctx, r.timeout(), ts[i].Client.Status)
 		if err != nil {
@@ -393,7 +394,7 @@ func heal(ctx context.Context, r Reach, o Output, ts []Target, w io.Writer) erro
 			return done.Text, err
 		}))
 	}
-	maps.DeleteFunc(far, func(name string, _ admin.Duration) bool { return told[name] })
+	maps.DeleteFunc(far, func(name string, _ api.Duration) bool { return told[name] })
 	back := r.wait(ctx, ts, far)
 	for _, name := range slices.Sorted(maps.Keys(far)) {
 		if back[name] {
@@ -410,7 +411,7 @@ func heal(ctx context.Context, r Reach, o Output, ts []Target, w io.Writer) erro
 const healTime = 10 * time.Second
 
 // wait waits until the daemons beyond a partition are members again, and returns those that have returned.
-func (r *Reach) wait(ctx context.Context, ts []Target, far map[string]admin.Duration) map[string]bool {
+func (r *Reach) wait(ctx context.Context, ts []Target, far map[string]api.Duration) map[string]bool {
 	back := map[string]bool{}
 	for end := time.Now().Add(healTime); len(back) < len(far) && time.Now().Before(end) && ctx.Err() == nil; {
 		for _, t := range ts {
@@ -446,7 +447,7 @@ func change(ctx context.Context, r Reach, o Output, w io.Writer, f func(context.
 }
 
 // Set changes settings of daemons, or shows them if there is no change.
-func Set(ctx context.Context, r Reach, o Output, s admin.Settings, w io.Writer) error {
+func Set(ctx context.Context, r Reach, o Output, s api.Settings, w io.Writer) error {
 	return change(ctx, r, o, w, func(c context.Context, d *admin.Client, x *Outcome) (string, error) {
 		now, err := d.Set(c, s)
 		if err == nil {
@@ -457,7 +458,7 @@ func Set(ctx context.Context, r Reach, o Output, s admin.Settings, w io.Writer) 
 }
 
 // settingsText lists the settings in force.
-func settingsText(s *admin.Settings) string {
+func settingsText(s *api.Settings) string {
 	text := ""
 	if s.Window != nil && s.PersonalWindow != nil && s.AcceleratedWindow != nil {
 		text = fmt.Sprintf("window %d, personal window %d, accelerated window %d", *s.Window, *s.PersonalWindow, *s.AcceleratedWindow)
@@ -479,7 +480,7 @@ func Reload(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	})
 }
 
-func reloadText(x *admin.Reloaded) string {
+func reloadText(x *api.Reloaded) string {
 	text := "reloaded, nothing changed"
 	if len(x.Changed) > 0 {
 		text = "reloaded: " + strings.Join(x.Changed, "; ")
@@ -529,7 +530,7 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 		return err
 	}
 	// zero would mean the default there
-	want := admin.Drain{Deadline: admin.Duration(max(d.Deadline, time.Millisecond))}
+	want := api.Drain{Deadline: api.Duration(max(d.Deadline, time.Millisecond))}
 	x := at(ctx, r, t, func(c context.Context, k *admin.Client) (string, error) {
 		done, err := k.Drain(c, want)
 		return done.Text, err
@@ -552,7 +553,7 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 			return o.outcomes(w, []Outcome{x})
 		}
 		// Without a file, the other daemons forget a daemon that has left.
-		if e, ok := errors.AsType[*admin.Error](err); ok && (e.Code == admin.CodeUnavailable || e.Code == admin.CodeNotFound) {
+		if e, ok := errors.AsType[*api.Error](err); ok && (e.Code == api.CodeUnavailable || e.Code == api.CodeNotFound) {
 			if t.left(ctx, r) {
 				x.Text = text
 				return o.outcomes(w, []Outcome{x})
@@ -587,7 +588,7 @@ func (t *Target) left(ctx context.Context, r Reach) bool {
 	c, cancel := r.Limit(ctx)
 	defer cancel()
 	m, err := t.via.Members(c)
-	return err == nil && !slices.ContainsFunc(m.Members, func(x admin.Member) bool { return x.Name == t.Name })
+	return err == nil && !slices.ContainsFunc(m.Members, func(x api.Member) bool { return x.Name == t.Name })
 }
 
 // CompleteComponents completes a partition on the command line with each daemon that is not in it yet.

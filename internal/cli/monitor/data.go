@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/shared/amount"
 )
 
 // dataText describes the state of the replicated data. Without voters, it says how to set them.
-func dataText(d *admin.DataState) string {
+func dataText(d *api.DataState) string {
 	if len(d.Voters) == 0 {
 		return d.Reason
 	}
@@ -64,13 +64,13 @@ func dataText(d *admin.DataState) string {
 }
 
 // lockWaitText says why the daemon gives no locks, and for how long.
-func lockWaitText(d *admin.DataState) string {
+func lockWaitText(d *api.DataState) string {
 	seconds := (time.Duration(d.LockWait) + time.Second - 1).Truncate(time.Second)
 	return fmt.Sprintf("locks wait for %v more, because a program may still hold a lock of earlier data", seconds)
 }
 
 // fullness says how close the data is to its limit; empty: it has room.
-func fullness(d *admin.DataState) string {
+func fullness(d *api.DataState) string {
 	switch {
 	case d.Full:
 		return "FULL, so writes that need room fail"
@@ -81,7 +81,7 @@ func fullness(d *admin.DataState) string {
 }
 
 // dataWarning says in a few words that data is damaged or lost; empty: it is not.
-func dataWarning(d *admin.DataState) string {
+func dataWarning(d *api.DataState) string {
 	var parts []string
 	if len(d.Unacknowledged) > 0 {
 		parts = append(parts, "UPDATES MAY BE LOST at "+strings.Join(d.Unacknowledged, " "))
@@ -96,7 +96,7 @@ func dataWarning(d *admin.DataState) string {
 }
 
 // dataRemark is the part of the replicated data in the table of all daemons; empty: all is well.
-func dataRemark(d *admin.DataState) string {
+func dataRemark(d *api.DataState) string {
 	var parts []string
 	if !d.Commits && len(d.Voters) > 0 {
 		parts = append(parts, "updates are waiting: "+d.Reason)
@@ -123,12 +123,12 @@ func dataRemark(d *admin.DataState) string {
 }
 
 // dataRows returns labels and texts of the lines that follow the line "data" in the status.
-func dataRows(d *admin.DataState) [][2]string {
+func dataRows(d *api.DataState) [][2]string {
 	return slices.Concat(listRows(d), transferRows(d), leaseRows(d), lossRows(d), rulesRows(d))
 }
 
 // listRows returns the lines about a list of voters that differs from the data's.
-func listRows(d *admin.DataState) (rows [][2]string) {
+func listRows(d *api.DataState) (rows [][2]string) {
 	for _, f := range d.JudgeList() {
 		rows = append(rows, [2]string{"voters", f.Text}, [2]string{"", f.Next})
 	}
@@ -136,7 +136,7 @@ func listRows(d *admin.DataState) (rows [][2]string) {
 }
 
 // transferRows returns a line for each daemon that copies the data.
-func transferRows(d *admin.DataState) (rows [][2]string) {
+func transferRows(d *api.DataState) (rows [][2]string) {
 	for _, t := range d.Transfers {
 		rows = append(rows, [2]string{"data copy", transferText(t)})
 	}
@@ -144,7 +144,7 @@ func transferRows(d *admin.DataState) (rows [][2]string) {
 }
 
 // transferText describes the progress of a copy.
-func transferText(t admin.DataTransfer) string {
+func transferText(t api.DataTransfer) string {
 	text := fmt.Sprintf("%s has %s left to fetch from %s", t.Name, amount.Of(t.Updates, "update"), t.Donor)
 	if t.Updates == 0 && t.Size > 0 {
 		text = fmt.Sprintf("%s has %.1f of %.1f MiB from %s", t.Name, float64(t.Bytes)/(1<<20), float64(t.Size)/(1<<20), t.Donor)
@@ -159,7 +159,7 @@ func transferText(t admin.DataTransfer) string {
 }
 
 // leaseRows returns the line about the lease of locks. Older daemons do not report it.
-func leaseRows(d *admin.DataState) [][2]string {
+func leaseRows(d *api.DataState) [][2]string {
 	if d.Lease == 0 {
 		return nil
 	}
@@ -167,7 +167,7 @@ func leaseRows(d *admin.DataState) [][2]string {
 }
 
 // lossRows returns the lines about damaged files and lost updates.
-func lossRows(d *admin.DataState) (rows [][2]string) {
+func lossRows(d *api.DataState) (rows [][2]string) {
 	if d.Damage != "" {
 		rows = append(rows, [2]string{"damage", d.Damage})
 	}
@@ -175,13 +175,13 @@ func lossRows(d *admin.DataState) (rows [][2]string) {
 		rows = append(rows, [2]string{"loss", fmt.Sprintf("%s: %s; kept in %s", n.Time.Format(time.DateTime), n.Text, n.Path)})
 	}
 	if len(d.Notices) > 0 {
-		rows = append(rows, [2]string{"", admin.NoticeAdvice(d.Notices[0].Path)})
+		rows = append(rows, [2]string{"", api.NoticeAdvice(d.Notices[0].Path)})
 	}
 	return rows
 }
 
 // rulesRows returns the lines about the rules that the data follows.
-func rulesRows(d *admin.DataState) (rows [][2]string) {
+func rulesRows(d *api.DataState) (rows [][2]string) {
 	if d.Rules == 0 {
 		return nil
 	}

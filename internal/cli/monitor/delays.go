@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // writeRoundTrips prints the round trip to each daemon, the longest first.
-func writeRoundTrips(row rowFunc, s *admin.Status) {
+func writeRoundTrips(row rowFunc, s *api.Status) {
 	names := slices.SortedFunc(maps.Keys(s.RoundTrips), func(a, b string) int {
 		return cmp.Or(cmp.Compare(s.RoundTrips[b], s.RoundTrips[a]), cmp.Compare(a, b))
 	})
@@ -28,14 +28,14 @@ func writeRoundTrips(row rowFunc, s *admin.Status) {
 }
 
 // writeDelaySummary prints the longest round trip and the token timeout in one line.
-func writeDelaySummary(row rowFunc, s *admin.Status) {
+func writeDelaySummary(row rowFunc, s *api.Status) {
 	if len(s.RoundTrips) > 0 {
 		row("round trips", "up to %s; token timeout %v", tripText(s.LongestRoundTrip()), s.Host.TokenTimeout)
 	}
 }
 
 // writeDelayTroubles prints late daemons, and timers that are too short.
-func writeDelayTroubles(row rowFunc, s *admin.Status) {
+func writeDelayTroubles(row rowFunc, s *api.Status) {
 	for _, f := range s.LateFindings() {
 		row("late", "%s; %s", f.Text, f.Next)
 	}
@@ -45,7 +45,7 @@ func writeDelayTroubles(row rowFunc, s *admin.Status) {
 }
 
 // timersOrigin says where the timers come from. It is empty for the defaults of older releases.
-func timersOrigin(h *admin.HostState) string {
+func timersOrigin(h *api.HostState) string {
 	switch {
 	case h.TimersRoundTrip > 0:
 		return fmt.Sprintf(", for measured round trips up to %v", h.TimersRoundTrip)
@@ -57,6 +57,6 @@ func timersOrigin(h *admin.HostState) string {
 	return ""
 }
 
-func tripText(trip admin.Duration) string {
+func tripText(trip api.Duration) string {
 	return fmt.Sprintf("%.1fms", time.Duration(trip).Seconds()*1000)
 }

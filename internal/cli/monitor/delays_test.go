@@ -8,21 +8,21 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 func TestDelaysInStatus(t *testing.T) {
-	const ms = admin.Duration(time.Millisecond)
-	trips := map[string]admin.Duration{"b": ms / 2, "c": 60 * ms}
-	tooShort := func(setting string) admin.HostState {
-		return admin.HostState{NeededTimeout: 750 * ms, TimerSettings: []string{setting}}
+	const ms = api.Duration(time.Millisecond)
+	trips := map[string]api.Duration{"b": ms / 2, "c": 60 * ms}
+	tooShort := func(setting string) api.HostState {
+		return api.HostState{NeededTimeout: 750 * ms, TimerSettings: []string{setting}}
 	}
-	for want, s := range map[string]admin.Status{
+	for want, s := range map[string]api.Status{
 		"round trips: c 60.0ms, b 0.5ms":  {RoundTrips: trips},
-		"up to 60.0ms; token timeout 1s":  {RoundTrips: trips, Host: admin.HostState{TokenTimeout: 1000 * ms}},
-		"measured round trips up to 70ms": {Host: admin.HostState{TokenTimeout: ms, TimersRoundTrip: 70 * ms}},
+		"up to 60.0ms; token timeout 1s":  {RoundTrips: trips, Host: api.HostState{TokenTimeout: 1000 * ms}},
+		"measured round trips up to 70ms": {Host: api.HostState{TokenTimeout: ms, TimersRoundTrip: 70 * ms}},
 		"late: c answers late":            {Late: []string{"c"}},
-		"missing: c; late":                {Late: []string{"c"}, Missing: []admin.Member{{Name: "c"}}},
+		"missing: c; late":                {Late: []string{"c"}, Missing: []api.Member{{Name: "c"}}},
 		"remove TimerProfile":             {Host: tooShort("TimerProfile")},
 		"TokenTimeout, to at least 750ms": {Host: tooShort("FormTimeout")},
 		"remove Config.TokenTimeout":      {Host: tooShort("TokenTimeout"), Embedded: true},
@@ -41,7 +41,7 @@ func TestDelaysInStatus(t *testing.T) {
 
 func TestAnotherOrderNeedsRestart(t *testing.T) {
 	for differs, want := range map[string]string{"order of daemons differs": "and restart", "only a": "and reload"} {
-		got := differing([]admin.Member{{Name: "b", Differs: []string{differs}}})
+		got := differing([]api.Member{{Name: "b", Differs: []string{differs}}})
 		if !strings.Contains(got[0], want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -57,9 +57,9 @@ func TestTimeoutThroughRing(t *testing.T) {
 		"distant daemons":   {500 * ms, 3510 * ms, 0, 4 * time.Second},
 		"limit of the user": {500 * ms, 3510 * ms, 2 * time.Second, 2 * time.Second},
 	} {
-		s := &admin.Status{Members: make([]admin.Member, 3)}
-		s.RoundTrips = map[string]admin.Duration{"b": admin.Duration(row.trip)}
-		s.Host.TokenTimeout = admin.Duration(row.token)
+		s := &api.Status{Members: make([]api.Member, 3)}
+		s.RoundTrips = map[string]api.Duration{"b": api.Duration(row.trip)}
+		s.Host.TokenTimeout = api.Duration(row.token)
 		if got := NewWatcher(Reach{Timeout: row.flag}).besideTimeout(s, 2); got != row.want {
 			t.Errorf("%s: got %v, want %v", name, got, row.want)
 		}

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"strings"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // usedFeatures are the names of the protocol features that the configuration uses.
-func usedFeatures(features []admin.Feature) string {
+func usedFeatures(features []api.Feature) string {
 	var used []string
 	for _, f := range features {
 		if f.Used {
@@ -22,8 +22,8 @@ func usedFeatures(features []admin.Feature) string {
 
 // olderRelease lists the daemons to upgrade, and on further lines the features that are unused until then. It returns
 // nothing if there are none.
-func olderRelease(features []admin.Feature) (lines []string) {
-	older := admin.OlderMembers(features)
+func olderRelease(features []api.Feature) (lines []string) {
+	older := api.OlderMembers(features)
 	if len(older) == 0 {
 		return nil
 	}

@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // TestStatusFeatures: a status names the features in use. For the others it has their effects, and the daemons to
 // upgrade.
 func TestStatusFeatures(t *testing.T) {
-	s := &admin.Status{Features: []admin.Feature{
+	s := &api.Status{Features: []api.Feature{
 		{Name: "one", Text: "does this", Used: true},
 		{Name: "two", Text: "does that", Lacking: []string{"b", "c"}},
 		{Name: "feature-9", Lacking: []string{"b"}},
@@ -33,7 +33,7 @@ func TestStatusFeatures(t *testing.T) {
 		t.Errorf("note %q, want %q", got, want)
 	}
 	b.Reset()
-	if err := writeStatus(&b, 1000, &Report{Status: &admin.Status{}}); err != nil || strings.Contains(b.String(), "features") {
+	if err := writeStatus(&b, 1000, &Report{Status: &api.Status{}}); err != nil || strings.Contains(b.String(), "features") {
 		t.Errorf("a daemon of a release without features: %v\n%s", err, b.String())
 	}
 }

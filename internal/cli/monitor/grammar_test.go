@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // TestOneOfEach prints a status in which every number is one, and looks for "1 daemons" and the like.
 func TestOneOfEach(t *testing.T) {
-	s := admin.Status{Slow: admin.Slow{Daemon: "b", Sessions: make([]admin.Session, 1)}, Partition: &admin.PartitionState{}, Draining: &admin.DrainState{}, TLS: &admin.TLSState{Expires: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)}}
+	s := api.Status{Slow: api.Slow{Daemon: "b", Sessions: make([]api.Session, 1)}, Partition: &api.PartitionState{}, Draining: &api.DrainState{}, TLS: &api.TLSState{Expires: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)}}
 	r := &Report{Status: &s, Delta: &Delta{}, when: s.TLS.Expires.Add(-25 * time.Hour)}
 	ones(reflect.ValueOf(r).Elem())
 	var b strings.Builder

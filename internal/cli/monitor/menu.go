@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/shared/textfile"
 )
 
@@ -40,7 +41,7 @@ func Menu(ctx context.Context, r Reach, o MenuOptions, in io.Reader, w io.Writer
 	defer cancel()
 	m := &menu{
 		ctx: ctx, reach: r, o: o, w: w, lines: make(chan string), watcher: NewWatcher(r),
-		components: map[string]int{}, flow: map[string]admin.Settings{},
+		components: map[string]int{}, flow: map[string]api.Settings{},
 	}
 	go func() {
 		defer close(m.lines)
@@ -65,7 +66,7 @@ func Menu(ctx context.Context, r Reach, o MenuOptions, in io.Reader, w io.Writer
 		}
 	}
 	if m.sent != nil {
-		m.say("The partition in force ends within %v.", admin.DefaultLease)
+		m.say("The partition in force ends within %v.", api.DefaultLease)
 	}
 	return nil
 }
@@ -86,7 +87,7 @@ type menu struct {
 	components map[string]int // of the partition as defined
 	sent       map[string]int // in force, renewed; nil: none
 	window     *int           // of the flow control as defined
-	flow       map[string]admin.Settings
+	flow       map[string]api.Settings
 }
 
 func (m *menu) say(format string, a ...any) { fmt.Fprintf(m.w, format+"\n", a...) }
@@ -156,7 +157,7 @@ func (m *menu) choose(line string) bool {
 			x, err := d.Client.Reload(c)
 			return reloadText(&x), err
 		}, nil)
-		m.components, m.sent, m.window, m.flow = map[string]int{}, nil, nil, map[string]admin.Settings{}
+		m.components, m.sent, m.window, m.flow = map[string]int{}, nil, nil, map[string]api.Settings{}
 		m.all, m.watched = false, nil
 	case "9", "q", "Q":
 		return false
@@ -311,7 +312,7 @@ func (m *menu) cut(components map[string]int, told bool) {
 		return
 	}
 	cut := func(c context.Context, d *admin.Client) (string, error) {
-		x, err := d.Partition(c, admin.Partition{Components: components})
+		x, err := d.Partition(c, api.Partition{Components: components})
 		return x.Text, err
 	}
 	done, ts := 0, m.targets()

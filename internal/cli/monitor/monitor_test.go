@@ -23,6 +23,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -336,15 +337,15 @@ func (r *ring) testSettings() {
 	all.All = true
 	n, m := 100, 30
 	text := run(t, func(w io.Writer) error {
-		return Set(ctx, all, Output{}, admin.Settings{Window: &n, PersonalWindow: &m, LogLevel: "debug"}, w)
+		return Set(ctx, all, Output{}, api.Settings{Window: &n, PersonalWindow: &m, LogLevel: "debug"}, w)
 	})
 	if strings.Count(text, "window 100, personal window 30, accelerated window 20, log level debug") != 3 {
 		t.Errorf("set:\n%s", text)
 	}
-	if err := Set(ctx, r.reach("a"), Output{}, admin.Settings{PersonalWindow: &[]int{500}[0]}, io.Discard); code(err) != cli.ExitUsage {
+	if err := Set(ctx, r.reach("a"), Output{}, api.Settings{PersonalWindow: &[]int{500}[0]}, io.Discard); code(err) != cli.ExitUsage {
 		t.Errorf("windows that do not fit: %v", err)
 	}
-	if err := Set(ctx, r.reach(), Output{}, admin.Settings{LogLevel: "info"}, io.Discard); code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "--all") {
+	if err := Set(ctx, r.reach(), Output{}, api.Settings{LogLevel: "info"}, io.Discard); code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "--all") {
 		t.Errorf("set without saying where: %v", err)
 	}
 }
@@ -441,7 +442,7 @@ func TestRefused(t *testing.T) {
 		},
 		"heal":      func(w io.Writer) error { return Heal(ctx, r.reach(), Output{}, w) },
 		"terminate": func(w io.Writer) error { return Terminate(ctx, r.reach(), Output{}, w) },
-		"set":       func(w io.Writer) error { return Set(ctx, r.reach(), Output{}, admin.Settings{Window: &n}, w) },
+		"set":       func(w io.Writer) error { return Set(ctx, r.reach(), Output{}, api.Settings{Window: &n}, w) },
 		"close":     func(w io.Writer) error { return CloseSession(ctx, r.reach(), Output{}, 1, w) },
 	} {
 		r.log.reset()
@@ -453,7 +454,7 @@ func TestRefused(t *testing.T) {
 			t.Errorf("%s: no line in the log: %s", name, r.log)
 		}
 	}
-	if err := Set(ctx, r.reach(), Output{}, admin.Settings{LogLevel: "warn"}, io.Discard); err != nil {
+	if err := Set(ctx, r.reach(), Output{}, api.Settings{LogLevel: "warn"}, io.Discard); err != nil {
 		t.Errorf("the log level is not dangerous: %v", err)
 	}
 	if r.views() != "[a]" {
@@ -466,12 +467,12 @@ func TestOutcomes(t *testing.T) {
 	r := newRing(t, false, "a", "b")
 	ctx, all, n := t.Context(), r.reach(), 100
 	all.All = true
-	err := Set(ctx, all, Output{}, admin.Settings{Window: &n}, io.Discard)
+	err := Set(ctx, all, Output{}, api.Settings{Window: &n}, io.Discard)
 	if code(err) != cli.ExitRefused || !strings.HasPrefix(err.Error(), "daemons a, b: this daemon does not permit") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("refused twice: %v", err)
 	}
 	var outcomes []Outcome
-	text := run(t, func(w io.Writer) error { return Set(ctx, all, Output{JSON: true}, admin.Settings{LogLevel: "warn"}, w) })
+	text := run(t, func(w io.Writer) error { return Set(ctx, all, Output{JSON: true}, api.Settings{LogLevel: "warn"}, w) })
 	if err := json.Unmarshal([]byte(text), &outcomes); err != nil || len(outcomes) != 2 || outcomes[1].Settings == nil || outcomes[1].Settings.LogLevel != "warn" || *outcomes[1].Settings.Window < 1 {
 		t.Errorf("settings: %v\n%s", err, text)
 	}
@@ -533,7 +534,7 @@ func TestMembersSockets(t *testing.T) {
 	}
 	adminOf := func(reach Reach) map[string]string {
 		t.Helper()
-		var m admin.Members
+		var m api.Members
 		if err := json.Unmarshal([]byte(run(t, func(w io.Writer) error { return Members(t.Context(), reach, Output{JSON: true}, w) })), &m); err != nil {
 			t.Fatal(err)
 		}
@@ -582,7 +583,7 @@ func TestTwoClustersOfOneName(t *testing.T) {
 	named := Reach{Dir: dir, Admin: []string{"x"}}
 	for _, err := range []error{
 		Terminate(t.Context(), named, Output{}, io.Discard),
-		Set(t.Context(), named, Output{}, admin.Settings{}, io.Discard),
+		Set(t.Context(), named, Output{}, api.Settings{}, io.Discard),
 	} {
 		if code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "several daemons") || !strings.Contains(err.Error(), "or --admin "+dir) {
 			t.Errorf("by name: %v", err)
@@ -594,7 +595,7 @@ func TestTwoClustersOfOneName(t *testing.T) {
 	}
 	window := 70
 	for what, err := range map[string]error{
-		"set":       Set(t.Context(), Reach{Dir: dir, All: true}, Output{}, admin.Settings{Window: &window}, io.Discard),
+		"set":       Set(t.Context(), Reach{Dir: dir, All: true}, Output{}, api.Settings{Window: &window}, io.Discard),
 		"reload":    Reload(t.Context(), Reach{Dir: dir, All: true}, Output{}, io.Discard),
 		"terminate": Terminate(t.Context(), Reach{Dir: dir, All: true}, Output{}, io.Discard),
 	} {
@@ -603,7 +604,7 @@ func TestTwoClustersOfOneName(t *testing.T) {
 		}
 	}
 	run(t, func(w io.Writer) error {
-		return Set(t.Context(), Reach{Admin: paths[:1]}, Output{}, admin.Settings{}, w)
+		return Set(t.Context(), Reach{Admin: paths[:1]}, Output{}, api.Settings{}, w)
 	})
 }
 
@@ -626,7 +627,7 @@ func TestParseComponents(t *testing.T) {
 func TestDeltas(t *testing.T) {
 	w := NewWatcher(Reach{})
 	report := func(id string, messages uint64) *Report {
-		s := &admin.Status{ID: id, Order: admin.Order{DeliveredMessages: messages}}
+		s := &api.Status{ID: id, Order: api.Order{DeliveredMessages: messages}}
 		r := &Report{Status: s, when: time.Now()}
 		w.compare([]*Report{r})
 		return r

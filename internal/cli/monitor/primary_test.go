@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // TestStatusPrimary: with a rule, the text has yes or no, with the daemon's reason. Without one, it is empty.
@@ -20,7 +20,7 @@ func TestStatusPrimary(t *testing.T) {
 	} {
 		primary, want := x.primary, x.want
 		var b strings.Builder
-		if err := writeStatus(&b, 1000, &Report{Status: &admin.Status{Primary: primary, PrimaryReason: x.reason}}); err != nil {
+		if err := writeStatus(&b, 1000, &Report{Status: &api.Status{Primary: primary, PrimaryReason: x.reason}}); err != nil {
 			t.Fatal(err)
 		}
 		got := ""

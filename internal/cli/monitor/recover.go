@@ -13,11 +13,12 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // RecoverOptions selects the beginning of the new data.
 type RecoverOptions struct {
-	admin.Recovery
+	api.Recovery
 	Yes bool // the operator has seen the losses
 }
 
@@ -43,7 +44,7 @@ func Recover(ctx context.Context, r Reach, o RecoverOptions, w io.Writer) error 
 }
 
 // preview shows the losses of a recovery.
-func preview(w io.Writer, s *admin.Status, r *admin.Recovery) error {
+func preview(w io.Writer, s *api.Status, r *api.Recovery) error {
 	d := &s.Data
 	if d.Commits && len(d.Aside) > 0 {
 		return fmt.Errorf("this daemon accepts updates; to end the wait of %s, run the command there",
@@ -69,7 +70,7 @@ func preview(w io.Writer, s *admin.Status, r *admin.Recovery) error {
 	return usage("nothing is changed; to begin with this data, add --yes")
 }
 
-func writeCopies(w io.Writer, d *admin.DataState) error {
+func writeCopies(w io.Writer, d *api.DataState) error {
 	fmt.Fprintf(w, "updates are waiting: %s\n\n", d.Reason)
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "DAEMON\tUPDATES\tDATA BEGAN\tCOPY")
@@ -97,10 +98,10 @@ func writeCopies(w io.Writer, d *admin.DataState) error {
 }
 
 // missingVoters names the voters that are not connected.
-func missingVoters(d *admin.DataState) string {
+func missingVoters(d *api.DataState) string {
 	var names []string
 	for _, v := range d.Voters {
-		if !slices.ContainsFunc(d.Choices, func(c admin.DataCopy) bool { return c.Name == v.Name }) {
+		if !slices.ContainsFunc(d.Choices, func(c api.DataCopy) bool { return c.Name == v.Name }) {
 			names = append(names, v.Name)
 		}
 	}
@@ -108,7 +109,7 @@ func missingVoters(d *admin.DataState) string {
 }
 
 // othersWithData names the daemons with updates of other data than the chosen one.
-func othersWithData(d *admin.DataState, chosen *admin.DataCopy) string {
+func othersWithData(d *api.DataState, chosen *api.DataCopy) string {
 	var names []string
 	for _, c := range d.Choices {
 		if !c.Empty && !c.Began.IsZero() && (chosen.Empty || !c.Began.Equal(chosen.Began)) {
@@ -119,7 +120,7 @@ func othersWithData(d *admin.DataState, chosen *admin.DataCopy) string {
 }
 
 // losses describes the losses in a sentence.
-func losses(s *admin.Status, r *admin.Recovery) (string, error) {
+func losses(s *api.Status, r *api.Recovery) (string, error) {
 	d := &s.Data
 	if r.Empty {
 		return "all data of these daemons would be lost.", nil
@@ -143,7 +144,7 @@ func losses(s *admin.Status, r *admin.Recovery) (string, error) {
 			"First save it for an import: evensong data export --all --stale -s HOST -f FILE", othersWithData(d, &d.Choices[i]), r.From), nil
 	case d.Choices[i].Health == "damaged":
 		return fmt.Sprintf("the copy of %s is damaged: all updates after the damage would be lost.", r.From), nil
-	case d.Choices[i].Newest && slices.ContainsFunc(d.Choices, func(c admin.DataCopy) bool { return c.Health != "" }):
+	case d.Choices[i].Newest && slices.ContainsFunc(d.Choices, func(c api.DataCopy) bool { return c.Health != "" }):
 		return "updates that only absent daemons have, or that a disk has lost, would be lost.", nil
 	case d.Choices[i].Newest:
 		return "updates that only absent daemons have would be lost.", nil

@@ -7,24 +7,24 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 func TestLosses(t *testing.T) {
 	began := time.Date(2026, 12, 23, 20, 0, 0, 0, time.UTC)
-	d := &admin.DataState{Reason: "b is away", Choices: []admin.DataCopy{{Name: "a", Began: began, Updates: 7, Newest: true}, {Name: "c", Began: began, Updates: 5}, {Name: "d"}}}
+	d := &api.DataState{Reason: "b is away", Choices: []api.DataCopy{{Name: "a", Began: began, Updates: 7, Newest: true}, {Name: "c", Began: began, Updates: 5}, {Name: "d"}}}
 	for _, x := range []struct {
-		r    admin.Recovery
+		r    api.Recovery
 		want string
 	}{
-		{admin.Recovery{From: "a"}, "only absent daemons"},
-		{admin.Recovery{From: "c"}, "not the newest"},
-		{admin.Recovery{From: "d"}, "no copy"},
-		{admin.Recovery{From: "x"}, "not connected"},
-		{admin.Recovery{Empty: true}, "all data"},
-		{admin.Recovery{}, "--from DAEMON"},
+		{api.Recovery{From: "a"}, "only absent daemons"},
+		{api.Recovery{From: "c"}, "not the newest"},
+		{api.Recovery{From: "d"}, "no copy"},
+		{api.Recovery{From: "x"}, "not connected"},
+		{api.Recovery{Empty: true}, "all data"},
+		{api.Recovery{}, "--from DAEMON"},
 	} {
-		text, err := losses(&admin.Status{Data: *d}, &x.r)
+		text, err := losses(&api.Status{Data: *d}, &x.r)
 		if err != nil {
 			text = err.Error()
 		}
@@ -32,12 +32,12 @@ func TestLosses(t *testing.T) {
 			t.Errorf("%+v: %q, want %q", x.r, text, x.want)
 		}
 	}
-	lone := &admin.DataState{Choices: []admin.DataCopy{
+	lone := &api.DataState{Choices: []api.DataCopy{
 		{Name: "a", Began: began, Unrelated: true}, {Name: "b", Began: began.Add(time.Hour), Unrelated: true, Newest: true},
 		{Name: "c", Began: began.Add(2 * time.Hour), Empty: true},
 	}}
 	for from, want := range map[string]string{"a": "all data of b ", "b": "all data of a ", "c": "all data of a, b "} {
-		if text, _ := losses(&admin.Status{Data: *lone}, &admin.Recovery{From: from}); !strings.HasPrefix(text, want) {
+		if text, _ := losses(&api.Status{Data: *lone}, &api.Recovery{From: from}); !strings.HasPrefix(text, want) {
 			t.Errorf("from %s: %q, want %q", from, text, want)
 		}
 	}
@@ -50,15 +50,15 @@ func TestLosses(t *testing.T) {
 // The preview finds a copy by each name that the daemon takes for the recovery itself.
 func TestPreviewFindsNames(t *testing.T) {
 	const long, short = "till.shop.example.com", "till~avminj"
-	s := &admin.Status{Members: []admin.Member{{Name: short, LongName: long}, {Name: "db.x"}, {Name: "db.y"}}}
+	s := &api.Status{Members: []api.Member{{Name: short, LongName: long}, {Name: "db.x"}, {Name: "db.y"}}}
 	for _, m := range s.Members {
-		s.Data.Choices = append(s.Data.Choices, admin.DataCopy{Name: m.Name})
+		s.Data.Choices = append(s.Data.Choices, api.DataCopy{Name: m.Name})
 	}
 	for from, want := range map[string]string{
 		long: "has no copy", short: "has no copy", "TILL": "has no copy", "DB.x": "has no copy",
 		"db": "db.x or db.y", "till.other": "is not connected",
 	} {
-		_, err := losses(s, &admin.Recovery{From: from})
+		_, err := losses(s, &api.Recovery{From: from})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", from, err, want)
 		}

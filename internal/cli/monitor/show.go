@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli"
 	"evensong/internal/server/config"
 	"evensong/internal/shared/amount"
@@ -43,12 +44,12 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 		}
 		return cli.WriteJSON(w, struct {
 			Daemon string `json:"daemon"` // that has answered
-			admin.Members
+			api.Members
 		}{asked, m})
 	}
 	tw := newTable(w)
 	fmt.Fprintln(tw, "DAEMON\tSEGMENT\tADDRESS\tADMIN\tNOTE")
-	line := func(x *admin.Member, note string) {
+	line := func(x *api.Member, note string) {
 		segment := "-"
 		if x.Segment > 0 {
 			segment = fmt.Sprint(x.Segment)
@@ -88,7 +89,7 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 }
 
 // memberNotes returns short remarks about a daemon.
-func memberNotes(x *admin.Member) (notes []string) {
+func memberNotes(x *api.Member) (notes []string) {
 	if x.Foreign {
 		notes = append(notes, "its configured address is not an address of its machine")
 	}
@@ -102,7 +103,7 @@ func memberNotes(x *admin.Member) (notes []string) {
 }
 
 // differing describes the differences of each daemon with another configuration, with advice.
-func differing(lists ...[]admin.Member) (out []string) {
+func differing(lists ...[]api.Member) (out []string) {
 	for _, list := range lists {
 		for _, x := range list {
 			if len(x.Differs) == 0 {
@@ -110,8 +111,8 @@ func differing(lists ...[]admin.Member) (out []string) {
 			}
 			text := strings.Join(x.Differs, "; ")
 			next := `compare the files with "evensong config diff", and reload the daemon that has the old file`
-			if admin.DiffersInOrder(text) {
-				next = admin.OrderAdvice
+			if api.DiffersInOrder(text) {
+				next = api.OrderAdvice
 			}
 			out = append(out, fmt.Sprintf("daemon %s uses a different configuration file: %s; %s", x.Name, text, next))
 		}
@@ -121,7 +122,7 @@ func differing(lists ...[]admin.Member) (out []string) {
 
 // addSockets adds admin sockets on this host for daemons without a known admin address. It asks each socket for its
 // daemon's identity, because a daemon on another host or of another cluster can have the same name and port.
-func (r *Reach) addSockets(ctx context.Context, t Target, m admin.Members) {
+func (r *Reach) addSockets(ctx context.Context, t Target, m api.Members) {
 	sockets := admin.Sockets(r.dir())
 	if strings.ContainsAny(t.At, `/\`) {
 		if dir := filepath.Dir(strings.TrimPrefix(t.At, "unix:")); dir != filepath.Clean(r.dir()) {
@@ -129,7 +130,7 @@ func (r *Reach) addSockets(ctx context.Context, t Target, m admin.Members) {
 		}
 	}
 	cluster := ""
-	for _, list := range [][]admin.Member{m.Members, m.Missing} {
+	for _, list := range [][]api.Member{m.Members, m.Missing} {
 		for i := range list {
 			x := &list[i]
 			for _, s := range sockets {
@@ -183,11 +184,11 @@ func groups(ctx context.Context, r Reach, o Output, name string, w io.Writer) er
 		}
 		return nil
 	}
-	all := []admin.GroupSummary{}
+	all := []api.GroupSummary{}
 	after := ""
 	for {
 		c, cancel := r.Limit(ctx)
-		p, err := t.Client.Groups(c, after, admin.MaxPage)
+		p, err := t.Client.Groups(c, after, api.MaxPage)
 		cancel()
 		if err != nil {
 			return exit(err)
@@ -218,11 +219,11 @@ func sessions(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	all := []admin.Session{}
+	all := []api.Session{}
 	var after uint64
 	for {
 		c, cancel := r.Limit(ctx)
-		p, err := t.Client.Sessions(c, after, admin.MaxPage)
+		p, err := t.Client.Sessions(c, after, api.MaxPage)
 		cancel()
 		if err != nil {
 			return exit(err)
@@ -274,7 +275,7 @@ func Names(ctx context.Context, r Reach, groups bool) []string {
 	defer cancel()
 	var names []string
 	if groups {
-		p, err := t.Client.Groups(ctx, "", admin.MaxPage)
+		p, err := t.Client.Groups(ctx, "", api.MaxPage)
 		if err != nil {
 			return nil
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
 	"evensong/internal/proto/evs"
@@ -64,7 +65,7 @@ func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io
 }
 
 // cutOff returns the daemons that are missing because of an operator's partition, and the other missing ones.
-func cutOff(s *admin.Status) (cut, missing []admin.Member) {
+func cutOff(s *api.Status) (cut, missing []api.Member) {
 	for _, x := range s.Missing {
 		if p := s.Partition; p != nil && p.Components[x.Name] != p.Component {
 			cut = append(cut, x)
@@ -98,7 +99,7 @@ func familiar(state string, by map[string]string) string {
 }
 
 // remark returns the warnings about a daemon in one line.
-func remark(s *admin.Status, now time.Time, list lister) string {
+func remark(s *api.Status, now time.Time, list lister) string {
 	return strings.Join(warnings(s, now, list), "; ")
 }
 
@@ -118,7 +119,7 @@ func (l lister) join(names []string) string {
 }
 
 // overloadText says that a daemon is overloaded, or waits longer for overloaded ones. Otherwise it is empty.
-func overloadText(h *admin.HostState) string {
+func overloadText(h *api.HostState) string {
 	switch {
 	case h.Starved:
 		return "too little processor time; give the daemon more"
@@ -129,7 +130,7 @@ func overloadText(h *admin.HostState) string {
 }
 
 // warnings returns the troubles of a daemon, each in a few words.
-func warnings(s *admin.Status, now time.Time, list lister) (parts []string) {
+func warnings(s *api.Status, now time.Time, list lister) (parts []string) {
 	if s.NotReady != "" {
 		parts = append(parts, s.NotReady)
 	}
@@ -173,7 +174,7 @@ func warnings(s *admin.Status, now time.Time, list lister) (parts []string) {
 	for _, n := range each {
 		parts = append(parts, list.join(n.names)+n.text)
 	}
-	if older := admin.OlderMembers(s.Features); len(older) > 0 {
+	if older := api.OlderMembers(s.Features); len(older) > 0 {
 		parts = append(parts, "older release on "+list.join(older))
 	}
 	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
@@ -206,7 +207,7 @@ func primaryText(primary, reason string) string {
 }
 
 // tlsText describes TLS for clients, with the end of the certificate.
-func tlsText(s *admin.Status, now time.Time) string {
+func tlsText(s *api.Status, now time.Time) string {
 	t := s.TLS
 	text := "enabled for TCP clients"
 	if t.Required {
@@ -229,7 +230,7 @@ func tlsText(s *admin.Status, now time.Time) string {
 }
 
 // expiryNote warns of a certificate that has expired or will soon. Otherwise it is empty.
-func expiryNote(t *admin.TLSState, now time.Time) string {
+func expiryNote(t *api.TLSState, now time.Time) string {
 	switch {
 	case t == nil || t.Expires.IsZero() || now.Add(config.ExpirySoon).Before(t.Expires):
 		return ""
@@ -240,11 +241,11 @@ func expiryNote(t *admin.TLSState, now time.Time) string {
 	if days := int(left.Hours() / 24); days > 0 {
 		return "expires in " + amount.Of(days, "day") + ": renew the certificate"
 	}
-	return "expires in " + admin.Duration(left).String() + ": renew the certificate"
+	return "expires in " + api.Duration(left).String() + ": renew the certificate"
 }
 
 // groupText says whether the daemons use the group address, and why not.
-func groupText(g *admin.GroupAddress) string {
+func groupText(g *api.GroupAddress) string {
 	if len(g.Missing) > 0 {
 		return g.Reason + " (missing " + strings.Join(g.Missing, " ") + ")"
 	}
@@ -282,7 +283,7 @@ func writeStatus(w io.Writer, columns int, r *Report) error {
 // rowFunc prints a field. Without a key, it continues the previous field.
 type rowFunc func(key, format string, a ...any)
 
-func writeMembership(row rowFunc, s *admin.Status) {
+func writeMembership(row rowFunc, s *api.Status) {
 	if s.Ready {
 		row("state", "ready; %s, groups %s", familiar(s.State, states), familiar(s.GroupState, groupStates))
 	} else {
@@ -317,7 +318,7 @@ func writeMembership(row rowFunc, s *admin.Status) {
 }
 
 // writeMemberTroubles prints the daemons that are missing, or need an operator for another reason.
-func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
+func writeMemberTroubles(row rowFunc, s *api.Status, list lister) {
 	if text := overloadText(&s.Host); text != "" {
 		row("overload", "%s", text)
 	}
@@ -358,14 +359,14 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 	}
 	for _, text := range differing(s.Members, s.Missing, s.Others) {
 		if s.Embedded {
-			text += "; " + admin.EmbeddedAdvice
+			text += "; " + api.EmbeddedAdvice
 		}
 		row("differs", "%s", text)
 	}
 }
 
 // writeMissing prints the missing daemons. It does not advise to start those that probably run.
-func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lister) {
+func writeMissing(row rowFunc, s *api.Status, missing []api.Member, list lister) {
 	var late, flapping, heard, running, silent []string
 	for _, m := range missing {
 		switch {
@@ -405,7 +406,7 @@ func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lis
 	}
 }
 
-func writeTraffic(row rowFunc, s *admin.Status) {
+func writeTraffic(row rowFunc, s *api.Status) {
 	if len(s.FastExclusion) > 0 {
 		row("roll call", "may exclude %s; exclusions %d", strings.Join(s.FastExclusion, " "), s.Order.FastExclusions)
 	}
@@ -440,7 +441,7 @@ func writeTraffic(row rowFunc, s *admin.Status) {
 	row("packet size", "at most %s (%s)", amount.Of(s.Windows.PacketBytes, "byte"), why)
 }
 
-func writeClients(row rowFunc, s *admin.Status, now time.Time) {
+func writeClients(row rowFunc, s *api.Status, now time.Time) {
 	row("clients", "sessions %d of %d, groups %d, accepted %d, refused %d, deliveries %d", s.Clients.Sessions, s.Host.MaxSessions, s.Clients.Groups,
 		s.Clients.Accepted, s.Clients.RefusedSessions, s.Clients.Deliveries)
 	if s.TLS != nil {
@@ -459,7 +460,7 @@ func writeClients(row rowFunc, s *admin.Status, now time.Time) {
 	writeSlow(row, s.Slow)
 }
 
-func writeSlow(row rowFunc, slow admin.Slow) {
+func writeSlow(row rowFunc, slow api.Slow) {
 	if slow.Daemon != "" {
 		row("slow", "daemon %s: the ring has waited for its acknowledgment for %s", slow.Daemon, amount.Of(slow.Rounds, "round"))
 	}
@@ -468,7 +469,7 @@ func writeSlow(row rowFunc, slow admin.Slow) {
 	}
 }
 
-func writeHost(row rowFunc, s *admin.Status) {
+func writeHost(row rowFunc, s *api.Status) {
 	row("host", "stalls %d (longest %v), log lines lost %d, store errors %d, process %d, CPU %v, goroutines %d, heap %d MiB", s.Host.Stalls, s.Host.LongestStall,
 		s.Host.LogLines, s.Host.StoreErrors, s.Host.PID, s.Host.CPU, s.Host.Goroutines, s.Host.HeapBytes>>20)
 	if h := &s.Host; h.FixedTimers {
@@ -494,7 +495,7 @@ func writeHost(row rowFunc, s *admin.Status) {
 }
 
 // writeOperations prints the commands of operators that are under way.
-func writeOperations(row rowFunc, s *admin.Status) {
+func writeOperations(row rowFunc, s *api.Status) {
 	if p := s.Partition; p != nil {
 		row("partition", "component %d of %s; ends in %v unless it is renewed", p.Component, admin.ComponentsText(p.Components), p.Remaining)
 	}
@@ -504,9 +505,9 @@ func writeOperations(row rowFunc, s *admin.Status) {
 }
 
 // names lists daemons.
-func names(ms []admin.Member) string { return listAll.join(namesOf(ms)) }
+func names(ms []api.Member) string { return listAll.join(namesOf(ms)) }
 
-func namesOf(ms []admin.Member) (out []string) {
+func namesOf(ms []api.Member) (out []string) {
 	for _, m := range ms {
 		out = append(out, m.Name)
 	}
@@ -521,7 +522,7 @@ func permitted(yes bool) string {
 }
 
 // changeText is one configuration change in words.
-func changeText(c *admin.Change) string {
+func changeText(c *api.Change) string {
 	text := fmt.Sprintf("%v ago: ring %s of %s", c.Age, c.Ring, strings.Join(c.Members, " "))
 	if len(c.Joined) > 0 {
 		came, stayed := history.Sides(c.Members, c.Joined)
@@ -575,7 +576,7 @@ func runs(n, datagrams uint64) string {
 }
 
 // etcdCounts continues the line about etcd's port. Daemons up to 0.2.0 report no counts.
-func etcdCounts(s *admin.Status) string {
+func etcdCounts(s *api.Status) string {
 	e := s.Clients.Etcd
 	if e == nil {
 		return ""

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/proto/path"
 	"evensong/internal/shared/amount"
@@ -62,7 +62,7 @@ func writeSummary(w io.Writer, columns int, r *Report) error {
 }
 
 // writeDataSummary prints the state of the replicated data.
-func writeDataSummary(row rowFunc, d *admin.DataState) {
+func writeDataSummary(row rowFunc, d *api.DataState) {
 	if text := shortDataText(d); text != "" {
 		row("data", "%s", text)
 	}
@@ -90,7 +90,7 @@ func writeDataSummary(row rowFunc, d *admin.DataState) {
 }
 
 // shortDataText is dataText. It has one line if all is well, also with many voters.
-func shortDataText(d *admin.DataState) string {
+func shortDataText(d *api.DataState) string {
 	var voters []string
 	for _, v := range d.Voters {
 		voters = append(voters, v.Name)
@@ -110,7 +110,7 @@ func writeTroubles(row rowFunc, r *Report) {
 	}
 	writeOperations(row, s)
 	slow := s.Slow
-	slow.Sessions = slices.DeleteFunc(slices.Clone(slow.Sessions), func(x admin.Session) bool { return !x.Slow })
+	slow.Sessions = slices.DeleteFunc(slices.Clone(slow.Sessions), func(x api.Session) bool { return !x.Slow })
 	writeSlow(row, slow)
 	if s.Clients.Blocked {
 		row("blocked", "all clients wait for a slow client")
@@ -130,7 +130,7 @@ func writeTroubles(row rowFunc, r *Report) {
 }
 
 // mishaps returns the counters of faults that are not zero.
-func mishaps(s *admin.Status) (list []string) {
+func mishaps(s *api.Status) (list []string) {
 	add := func(n uint64, noun, rest string) {
 		if n > 0 {
 			list = append(list, amount.Of(n, noun)+rest)
@@ -169,7 +169,7 @@ func notesOfOthers(r *Report) (all notes) {
 	for _, other := range r.Cluster {
 		s := other.Status
 		if s == nil {
-			if !slices.ContainsFunc(r.Status.Missing, func(m admin.Member) bool { return m.Name == other.Daemon }) {
+			if !slices.ContainsFunc(r.Status.Missing, func(m api.Member) bool { return m.Name == other.Daemon }) {
 				all.add(silence(other))
 			}
 			continue
@@ -186,7 +186,7 @@ func notesOfOthers(r *Report) (all notes) {
 }
 
 // lastChange describes the last membership change. While no daemon is missing, it has at most so many columns.
-func lastChange(s *admin.Status, columns int) string {
+func lastChange(s *api.Status, columns int) string {
 	c := &s.Changes[0]
 	var parts []string
 	if len(c.Gone) > 0 {

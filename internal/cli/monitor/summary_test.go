@@ -10,30 +10,31 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // healthy returns the reports of a healthy cluster. format makes the name of a daemon from its number.
 func healthy(daemons int, format string) (rs []*Report) {
-	var members []admin.Member
-	var voters []admin.DataVoter
-	change := admin.Change{Age: admin.Duration(time.Hour), Ring: "7.ab3b774f", Causes: []admin.Cause{{Reason: "another ring was heard"}}}
+	var members []api.Member
+	var voters []api.DataVoter
+	change := api.Change{Age: api.Duration(time.Hour), Ring: "7.ab3b774f", Causes: []api.Cause{{Reason: "another ring was heard"}}}
 	for i := range daemons {
 		name := fmt.Sprintf(format, i)
-		members, change.Members = append(members, admin.Member{Name: name}), append(change.Members, name)
+		members, change.Members = append(members, api.Member{Name: name}), append(change.Members, name)
 		if i < 7 {
-			voters = append(voters, admin.DataVoter{Name: name, Complete: true})
+			voters = append(voters, api.DataVoter{Name: name, Complete: true})
 		}
 	}
 	change.Joined = change.Members[daemons/2:]
 	for _, m := range members {
-		s := &admin.Status{
+		s := &api.Status{
 			Name: m.Name, Version: "0.2.0", Ready: true, State: "operational", GroupState: "stable", Ring: change.Ring,
-			Members: members, Changes: []admin.Change{change}, Primary: "yes",
-			Data: admin.DataState{Commits: true, Voters: voters, Rules: 1, Checks: true, Bytes: 1 << 20, Limit: 512 << 20},
-			Host: admin.HostState{ReceiveBuffer: 1, ReceiveWanted: 8 << 20}, // as on most hosts; it is no trouble yet
+			Members: members, Changes: []api.Change{change}, Primary: "yes",
+			Data: api.DataState{Commits: true, Voters: voters, Rules: 1, Checks: true, Bytes: 1 << 20, Limit: 512 << 20},
+			Host: api.HostState{ReceiveBuffer: 1, ReceiveWanted: 8 << 20}, // as on most hosts; it is no trouble yet
 		}
-		s.Data.Lease = admin.Duration(3 * time.Second)
-		s.Slow.Sessions = []admin.Session{{Name: "#busy#" + m.Name, QueuedBytes: 100}}
+		s.Data.Lease = api.Duration(3 * time.Second)
+		s.Slow.Sessions = []api.Session{{Name: "#busy#" + m.Name, QueuedBytes: 100}}
 		rs = append(rs, &Report{Daemon: m.Name, Status: s, when: time.Now()})
 	}
 	return rs
@@ -79,35 +80,35 @@ func TestSummaryHasTenLines(t *testing.T) {
 // TestSummaryShowsTroubles: a summary has each trouble of the daemon. Present troubles of the last of many daemons are
 // in the summary of the first one, and in the table.
 func TestSummaryShowsTroubles(t *testing.T) {
-	type status = admin.Status
+	type status = api.Status
 	for _, c := range []struct {
 		own, other string // other is empty if only the daemon's own summary must have the trouble
 		make       func(s *status)
 	}{
 		{"not ready: leaving", "leaving", func(s *status) { s.Ready, s.NotReady = false, "leaving" }},
 		{"primary no: too few", "", func(s *status) { s.Primary, s.PrimaryReason = "no", "too few" }},
-		{"missing x;", "missing x", func(s *status) { s.Missing = []admin.Member{{Name: "x"}} }},
-		{"excluded x", "x: excluded", func(s *status) { s.Others = []admin.Member{{Name: "x", KeptOut: true}} }},
-		{"file: port", "different conf", func(s *status) { s.Others = []admin.Member{{Name: "x", Differs: []string{"port"}}} }},
-		{"not an address", "not an address", func(s *status) { s.Members = []admin.Member{{Name: "x", Foreign: true}} }},
-		{"x: upgrade", "older release on x", func(s *status) { s.Features = []admin.Feature{{Lacking: []string{"x"}}} }},
+		{"missing x;", "missing x", func(s *status) { s.Missing = []api.Member{{Name: "x"}} }},
+		{"excluded x", "x: excluded", func(s *status) { s.Others = []api.Member{{Name: "x", KeptOut: true}} }},
+		{"file: port", "different conf", func(s *status) { s.Others = []api.Member{{Name: "x", Differs: []string{"port"}}} }},
+		{"not an address", "not an address", func(s *status) { s.Members = []api.Member{{Name: "x", Foreign: true}} }},
+		{"x: upgrade", "older release on x", func(s *status) { s.Features = []api.Feature{{Lacking: []string{"x"}}} }},
 		{"waiting: why", "waiting: why", func(s *status) { s.Data.Commits, s.Data.Reason = false, "why" }},
-		{"not complete at x", "", func(s *status) { s.Data.Voters = []admin.DataVoter{{Name: "x"}} }},
-		{"disk of x is full", "", func(s *status) { s.Data.Voters = []admin.DataVoter{{Name: "x", Complete: true, Disk: "is full"}} }},
+		{"not complete at x", "", func(s *status) { s.Data.Voters = []api.DataVoter{{Name: "x"}} }},
+		{"disk of x is full", "", func(s *status) { s.Data.Voters = []api.DataVoter{{Name: "x", Complete: true, Disk: "is full"}} }},
 		{"no space", "no space", func(s *status) { s.Data.Disk = "no space" }},
 		{"disk no room", "", func(s *status) { s.Data.DiskFull = true }},
 		{"nearly full", "nearly full", func(s *status) { s.Data.Bytes = s.Data.Limit }},
 		{"damage bad sum", "whole copy", func(s *status) { s.Data.Damage = "bad sum" }},
 		{"LOST at x", "LOST at x", func(s *status) { s.Data.Unacknowledged = []string{"x"} }},
-		{"data acknowledge", "", func(s *status) { s.Data.Notices = []admin.DataNotice{{}} }},
+		{"data acknowledge", "", func(s *status) { s.Data.Notices = []api.DataNotice{{}} }},
 		{"do not compare their logs", "", func(s *status) { s.Data.Checks = false }},
-		{"partition component 1", "partitioned", func(s *status) { s.Partition = &admin.PartitionState{Component: 1} }},
-		{"draining 2 sessions", "", func(s *status) { s.Draining = &admin.DrainState{Sessions: 2} }},
+		{"partition component 1", "partitioned", func(s *status) { s.Partition = &api.PartitionState{Component: 1} }},
+		{"draining 2 sessions", "", func(s *status) { s.Draining = &api.DrainState{Sessions: 2} }},
 		{"slow daemon x", "waiting for daemon x", func(s *status) { s.Slow.Daemon = "x" }},
 		{"slow client #busy", "slow client", func(s *status) { s.Slow.Sessions[0].Slow = true }},
 		{"all clients wait", "", func(s *status) { s.Clients.Blocked = true }},
-		{"has expired", "has expired", func(s *status) { s.TLS = &admin.TLSState{Expires: time.Unix(1, 0)} }},
-		{"(missing x)", "does not reach x", func(s *status) { s.GroupAddress = &admin.GroupAddress{Missing: []string{"x"}} }},
+		{"has expired", "has expired", func(s *status) { s.TLS = &api.TLSState{Expires: time.Unix(1, 0)} }},
+		{"(missing x)", "does not reach x", func(s *status) { s.GroupAddress = &api.GroupAddress{Missing: []string{"x"}} }},
 		{"do not reach x", "", func(s *status) { s.Windows.PacketLimits = []string{"x"} }},
 		{"version 0.1.0", "0.1.0", func(s *status) { s.Version = "0.1.0" }},
 		{"2 stalls", "", func(s *status) { s.Host.Stalls = 2 }},
@@ -181,7 +182,7 @@ func TestSummarySparesOverloadedRing(t *testing.T) {
 	for _, summary := range []bool{true, false} {
 		w, r := NewWatcher(Reach{}), healthy(64, "d%d")[0]
 		w.summary, r.Status.Host.Starved = summary, true
-		r.Status.Features = []admin.Feature{{Name: "admin", Used: true}}
+		r.Status.Features = []api.Feature{{Name: "admin", Used: true}}
 		w.beside(t.Context(), Target{Client: admin.NewClient(t.TempDir()+"/none", admin.DialOptions{})}, r)
 		if asked := len(r.Cluster) > 0; asked == summary {
 			t.Errorf("summary %v: the others were asked: %v", summary, asked)
@@ -210,7 +211,7 @@ func TestOverviewDuringChange(t *testing.T) {
 	rs := healthy(19, "d%02d")
 	for _, r := range rs {
 		s := r.Status
-		s.Ready, s.State, s.Missing = false, "commit", []admin.Member{{Name: "d03"}, {Name: "d20"}}
+		s.Ready, s.State, s.Missing = false, "commit", []api.Member{{Name: "d03"}, {Name: "d20"}}
 	}
 	rs[1].Status.Ring = "8.1"
 	rs[3] = &Report{Daemon: "d03", Error: "timed out"}
@@ -227,9 +228,9 @@ func TestStatusAdvisesEmbedder(t *testing.T) {
 	for _, isEmbedded := range []bool{false, true} {
 		rs := healthy(3, "d%d")
 		rs[0].Status.Embedded = isEmbedded
-		rs[0].Status.Others = []admin.Member{{Name: "x", Differs: []string{"port"}}}
+		rs[0].Status.Others = []api.Member{{Name: "x", Differs: []string{"port"}}}
 		one, _ := onTerminal(t, rs)
-		if strings.Contains(oneLine(one), admin.EmbeddedAdvice) != isEmbedded {
+		if strings.Contains(oneLine(one), api.EmbeddedAdvice) != isEmbedded {
 			t.Errorf("embedded is %v, and the status is\n%s", isEmbedded, one)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -70,7 +71,7 @@ func notesOf(rs []*Report, list lister) (all notes) {
 		}
 		// Omit the missing daemons only if all have lines of their own: a part would read as the whole list.
 		rest := *s
-		if !slices.ContainsFunc(s.Missing, func(m admin.Member) bool {
+		if !slices.ContainsFunc(s.Missing, func(m api.Member) bool {
 			return !slices.ContainsFunc(rs, func(r *Report) bool { return r.Daemon == m.Name && r.Status == nil })
 		}) {
 			rest.Missing = nil
@@ -121,7 +122,7 @@ func silence(r *Report) (name, text string) {
 }
 
 // state returns the state in at most nine characters.
-func state(s *admin.Status) string {
+func state(s *api.Status) string {
 	switch {
 	case s.Ready:
 		return "ready"
@@ -147,7 +148,7 @@ func short(n uint64) string {
 }
 
 // age returns a duration in its two largest units.
-func age(d admin.Duration) string {
+func age(d api.Duration) string {
 	const day = 24 * time.Hour
 	t := time.Duration(d)
 	switch {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli"
 	"evensong/internal/server/config"
 )
@@ -78,8 +79,8 @@ func request[T any](ctx context.Context, timeout time.Duration, call func(contex
 }
 
 // statuses asks all targets for their status. A daemon that stays silent is not asked again: its client fails at once.
-func (r *Reach) statuses(ctx context.Context, ts []Target) ([]admin.Status, []error) {
-	all := make([]admin.Status, len(ts))
+func (r *Reach) statuses(ctx context.Context, ts []Target) ([]api.Status, []error) {
+	all := make([]api.Status, len(ts))
 	errs := make([]error, len(ts))
 	admin.Each(len(ts), func(i int) { all[i], errs[i] = request(ctx, r.timeout(), ts[i].Client.Status) })
 	for i, t := range ts {
@@ -281,7 +282,7 @@ func (r *Reach) widen(ctx context.Context, ts, here []Target, o admin.DialOption
 					at = socket.Path
 				}
 			}
-			member := slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Name == x.Name })
+			member := slices.ContainsFunc(s.Members, func(m api.Member) bool { return m.Name == x.Name })
 			asked := slices.IndexFunc(ts[:len(all)], func(t Target) bool { return t.isAt(at) })
 			switch {
 			case asked >= 0 && errs[asked] != nil: // the target did not answer, so its name is missing
@@ -307,10 +308,10 @@ func through(t Target, name string) Target {
 }
 
 // answers reports whether the daemon with a status forwards requests to others.
-func answers(s *admin.Status) bool { return !older(s, s.Name) }
+func answers(s *api.Status) bool { return !older(s, s.Name) }
 
 // older reports whether a daemon runs a release that does not answer others.
-func older(s *admin.Status, name string) bool {
+func older(s *api.Status, name string) bool {
 	for _, f := range s.Features {
 		if f.Name == "admin" {
 			return slices.Contains(f.Lacking, name)
@@ -334,7 +335,7 @@ func (r *Reach) member(ctx context.Context, name string, sockets []Target) (foun
 }
 
 // shownName returns the name that a status has for the daemon that the user calls name.
-func shownName(s *admin.Status, name string) (shown string, known bool) {
+func shownName(s *api.Status, name string) (shown string, known bool) {
 	var names []string
 	for _, m := range slices.Concat(s.Members, s.Missing) {
 		names = append(names, m.Name)
@@ -348,7 +349,7 @@ func shownName(s *admin.Status, name string) (shown string, known bool) {
 
 // findDaemon returns the index in names of the daemon that the user calls name, or -1. As the daemon does, it compares
 // name with all daemons that s knows, in their long forms: see config.FindName.
-func findDaemon(s *admin.Status, names []string, name string) (int, error) {
+func findDaemon(s *api.Status, names []string, name string) (int, error) {
 	all := slices.Clone(names)
 	for _, m := range slices.Concat(s.Members, s.Missing) {
 		all = append(all, cmp.Or(m.LongName, m.Name))
@@ -399,7 +400,7 @@ func (r *Reach) One(ctx context.Context, reading bool) (Target, error) {
 
 // exit is like Refusal, and also treats an invalid request as wrong usage.
 func exit(err error) error {
-	if e, ok := errors.AsType[*admin.Error](err); ok && e.Code == admin.CodeInvalid {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeInvalid {
 		return cli.Exit(cli.ExitUsage, err)
 	}
 	return Refusal(err)
@@ -407,7 +408,7 @@ func exit(err error) error {
 
 // Refusal gives the refusal of a daemon its exit status. It returns other errors unchanged.
 func Refusal(err error) error {
-	if e, ok := errors.AsType[*admin.Error](err); ok && e.Refused() {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Refused() {
 		return cli.Exit(cli.ExitRefused, err)
 	}
 	return err

@@ -7,19 +7,19 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // TestStatusTLS: with a certificate, a row has the TLS settings for clients and the end of the certificate. The table
 // of several daemons only warns.
 func TestStatusTLS(t *testing.T) {
 	end := time.Date(2030, 5, 6, 7, 8, 9, 0, time.UTC)
-	state := func(required bool, clients string) *admin.TLSState {
-		return &admin.TLSState{Required: required, ClientCertificates: clients, Certificate: "db1, 10.0.0.1", Expires: end}
+	state := func(required bool, clients string) *api.TLSState {
+		return &api.TLSState{Required: required, ClientCertificates: clients, Certificate: "db1, 10.0.0.1", Expires: end}
 	}
 	const counts, until = "; connections 3, handshakes 9, failed 2", "; certificate for db1, 10.0.0.1 until 2030-05-06 07:08 UTC"
 	for _, x := range []struct {
-		tls    *admin.TLSState
+		tls    *api.TLSState
 		left   time.Duration
 		row    string
 		remark string
@@ -33,9 +33,9 @@ func TestStatusTLS(t *testing.T) {
 			"TLS certificate expires in 1h30m0s: renew the certificate"},
 		{state(false, "none"), -time.Second, "enabled for TCP clients, without client certificates" + counts + until + "; the certificate has expired, and clients refuse it: renew the certificate",
 			"TLS certificate has expired, and clients refuse it: renew the certificate"},
-		{&admin.TLSState{ClientCertificates: "none"}, 0, "enabled for TCP clients, without client certificates" + counts, ""},
+		{&api.TLSState{ClientCertificates: "none"}, 0, "enabled for TCP clients, without client certificates" + counts, ""},
 	} {
-		s := &admin.Status{TLS: x.tls, Clients: admin.Clients{TLSConnections: 3, TLSHandshakes: 9, TLSFailures: 2}}
+		s := &api.Status{TLS: x.tls, Clients: api.Clients{TLSConnections: 3, TLSHandshakes: 9, TLSFailures: 2}}
 		now := end.Add(-x.left)
 		var b strings.Builder
 		if err := writeStatus(&b, 1000, &Report{Status: s, when: now}); err != nil {

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 func TestTransferText(t *testing.T) {
-	for want, transfer := range map[string]admin.DataTransfer{
+	for want, transfer := range map[string]api.DataTransfer{
 		"c has 50.0 of 200.0 MiB from a":        {Bytes: 50 << 20, Size: 200 << 20},
 		"c has 12 updates left to fetch from a": {Bytes: 200 << 20, Size: 200 << 20, Updates: 12},
 		"(2 restarts); updates came":            {Size: 1, Restarts: 2, Trouble: "outpaced"},
@@ -18,7 +18,7 @@ func TestTransferText(t *testing.T) {
 	} {
 		transfer.Name = "c"
 		transfer.Donor = "a"
-		rows := dataRows(&admin.DataState{Transfers: []admin.DataTransfer{transfer}})
+		rows := dataRows(&api.DataState{Transfers: []api.DataTransfer{transfer}})
 		if len(rows) != 1 || !strings.Contains(rows[0][1], want) {
 			t.Errorf("%+v gives %q, want %q", transfer, rows, want)
 		}

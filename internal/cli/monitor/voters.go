@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli"
 )
 
@@ -39,7 +40,7 @@ func Voters(ctx context.Context, r Reach, o Output, w io.Writer) error {
 }
 
 // writeVoters prints the table of voters.
-func writeVoters(w io.Writer, voters []admin.DataVoter) error {
+func writeVoters(w io.Writer, voters []api.DataVoter) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "VOTER\tCOMPLETE")
 	for _, v := range voters {
@@ -60,12 +61,12 @@ func writeVoters(w io.Writer, voters []admin.DataVoter) error {
 }
 
 // ChangeVoters adds or removes a voter.
-func ChangeVoters(ctx context.Context, r Reach, v admin.VoterChange, w io.Writer) error {
-	return Command(ctx, r, func(c *admin.Client, ctx context.Context) (admin.Done, error) { return c.ChangeVoters(ctx, v) }, w)
+func ChangeVoters(ctx context.Context, r Reach, v api.VoterChange, w io.Writer) error {
+	return Command(ctx, r, func(c *admin.Client, ctx context.Context) (api.Done, error) { return c.ChangeVoters(ctx, v) }, w)
 }
 
 // Command sends a command to a daemon, and prints its answer.
-func Command(ctx context.Context, r Reach, do func(*admin.Client, context.Context) (admin.Done, error), w io.Writer) error {
+func Command(ctx context.Context, r Reach, do func(*admin.Client, context.Context) (api.Done, error), w io.Writer) error {
 	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
 		done, err := do(c, ctx)
 		if err == nil {

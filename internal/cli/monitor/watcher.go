@@ -12,17 +12,18 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli"
 	"evensong/internal/shared/amount"
 )
 
 // Report is the status of one daemon, or the reason for its absence.
 type Report struct {
-	Daemon string        `json:"daemon,omitempty"` // its name, if it is known
-	At     string        `json:"at,omitempty"`     // its admin address
-	Error  string        `json:"error,omitempty"`  // reason for a missing status
-	Status *admin.Status `json:"status,omitempty"`
-	Delta  *Delta        `json:"delta,omitempty"` // since the last report of the same daemon
+	Daemon string      `json:"daemon,omitempty"` // its name, if it is known
+	At     string      `json:"at,omitempty"`     // its admin address
+	Error  string      `json:"error,omitempty"`  // reason for a missing status
+	Status *api.Status `json:"status,omitempty"`
+	Delta  *Delta      `json:"delta,omitempty"` // since the last report of the same daemon
 	// Cluster has all daemons of the cluster, if the command selected only this one.
 	Cluster []*Report `json:"cluster,omitempty"`
 
@@ -90,7 +91,7 @@ func (w *Watcher) compare(rs []*Report) {
 	}
 }
 
-func delta(a, b *admin.Status, d time.Duration) *Delta {
+func delta(a, b *api.Status, d time.Duration) *Delta {
 	return &Delta{
 		Seconds:       d.Seconds(),
 		Messages:      b.Order.DeliveredMessages - a.Order.DeliveredMessages,
@@ -147,7 +148,7 @@ const besideTime = time.Second
 // besideTimeout returns the timeout for so many daemons that the user has not named. A request and its answer take up
 // to four rotations, which the token timeout allows for. The round trips bound that time too, so that a long
 // TokenTimeout on a local network does not make the command wait for a hung daemon.
-func (w *Watcher) besideTimeout(s *admin.Status, daemons int) time.Duration {
+func (w *Watcher) besideTimeout(s *api.Status, daemons int) time.Duration {
 	local := besideTime * time.Duration(1+admin.Turns(daemons)/2)
 	longest := max(s.LongestRoundTrip(), s.Host.TimersRoundTrip)
 	rotation := time.Duration(len(s.Members)) * time.Duration(longest) / 2
@@ -160,7 +161,7 @@ func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
 	if r.Status == nil || !answers(r.Status) || len(r.Status.Members)+len(r.Status.Missing) < 2 {
 		return
 	}
-	if w.summary && len(r.Status.Members) > admin.AtOnce && overloadText(&r.Status.Host) != "" {
+	if w.summary && len(r.Status.Members) > api.AtOnce && overloadText(&r.Status.Host) != "" {
 		return // the answers of so many daemons would add to the overload
 	}
 	if t.via != nil {

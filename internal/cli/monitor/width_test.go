@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // largeCluster is a report with the longest names and largest numbers of a daemon. It has all optional parts of a
@@ -18,23 +18,23 @@ import (
 func largeCluster() *Report {
 	name := func(i int) string { return fmt.Sprintf("long-name-of-host-%d", i) }
 	const n = uint64(1e18)
-	s := admin.Status{
-		Name: name(1), Version: "v0.1.0-rc.1", Uptime: admin.Duration(9999 * 24 * time.Hour), State: "operational", GroupState: "stable",
+	s := api.Status{
+		Name: name(1), Version: "v0.1.0-rc.1", Uptime: api.Duration(9999 * 24 * time.Hour), State: "operational", GroupState: "stable",
 		NotReady: "the daemon waits for " + name(2), Daemons: 9, Segments: 3, Leader: name(1), Ring: "123456.ab3b774f", Protocol: "accelerated",
 		Primary: "yes", PrimaryReason: "9 of 9 configured daemons", DangerousMonitor: true,
-		Partition: &admin.PartitionState{Component: 1, Components: map[string]int{}},
+		Partition: &api.PartitionState{Component: 1, Components: map[string]int{}},
 	}
 	s.Data.Disk = "/var/lib/" + strings.Repeat("evensong", 20) + ": no space left on device"
 	s.Order.DeliveredMessages, s.Order.Rounds, s.Packets.Retransmitted, s.Clients.Sessions = n, n, n, 999999
 	s.Packets.BytesSent, s.Clients.QueuedBytes, s.Host.SendErrors = n, 1<<30, n
 	s.Host.Listen = []string{"[2001:db8:1234:5678:9abc:def0:1234:5678]:4803", "/run/" + strings.Repeat("long/", 30) + "4803"}
-	s.GroupAddress = &admin.GroupAddress{Address: "[ff02::1234:5678:9abc:def0]:4803", Reason: "being tested", Missing: []string{name(3), name(4)}}
-	s.Slow.Sessions = []admin.Session{{Name: "#" + strings.Repeat("ü", 200) + "#" + name(1), Slow: true}}
+	s.GroupAddress = &api.GroupAddress{Address: "[ff02::1234:5678:9abc:def0]:4803", Reason: "being tested", Missing: []string{name(3), name(4)}}
+	s.Slow.Sessions = []api.Session{{Name: "#" + strings.Repeat("ü", 200) + "#" + name(1), Slow: true}}
 	for i := range 9 {
-		s.Members = append(s.Members, admin.Member{Name: name(i)})
+		s.Members = append(s.Members, api.Member{Name: name(i)})
 		s.Partition.Components[name(i)] = i % 3
 	}
-	s.Changes = []admin.Change{{Ring: s.Ring, Members: []string{name(1), name(2)}, Gone: []string{name(3)}, Reason: "the token of " + name(3) + " was lost"}}
+	s.Changes = []api.Change{{Ring: s.Ring, Members: []string{name(1), name(2)}, Gone: []string{name(3)}, Reason: "the token of " + name(3) + " was lost"}}
 	r := &Report{Daemon: s.Name, Status: &s, Delta: &Delta{Seconds: 1, Messages: n}}
 	for i := range 9 {
 		one := s
@@ -78,7 +78,7 @@ func TestShortNumbers(t *testing.T) {
 	}
 	for d, want := range map[time.Duration]string{0: "0s", 59900 * time.Millisecond: "59s", 61 * time.Second: "1m1s", 25 * time.Hour: "1d1h",
 		23*time.Hour + 59*time.Minute: "23h59m", 1000 * 24 * time.Hour: "1000d"} {
-		if got := age(admin.Duration(d)); got != want {
+		if got := age(api.Duration(d)); got != want {
 			t.Errorf("age(%v) = %s, want %s", d, got, want)
 		}
 	}

@@ -13,8 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/spf13/pflag"
 )
 
 // EnvPrefix begins the names of the environment variables: --token-timeout is EVENSONG_TOKEN_TIMEOUT.
@@ -60,27 +58,29 @@ func (c *Config) Origin(key string) Origin {
 
 // Values holds the values of flags, for Assemble.
 type Values struct {
-	flags *pflag.FlagSet
-	given map[string]*values
+	given map[string]*FlagValue
 }
 
-// values is one setting as pflag sees it.
-type values struct {
+// FlagValue is one setting as a parser of flags sees it.
+type FlagValue struct {
 	words []string
+	isSet bool
 	list  bool
 	kind  string
 }
 
-func (v *values) String() string { return strings.Join(v.words, ",") }
+// String returns the given words.
+func (v *FlagValue) String() string { return strings.Join(v.words, ",") }
 
 // Type names the value in the help text.
-func (v *values) Type() string { return v.kind }
+func (v *FlagValue) Type() string { return v.kind }
 
 // Set keeps the text. Assemble checks it, and reports all mistakes at once.
-func (v *values) Set(s string) error {
+func (v *FlagValue) Set(s string) error {
 	if v.kind == "BOOL" && strings.HasPrefix(s, "-") { // the flag has taken the next flag as its value
 		return errors.New("write true or false after the flag")
 	}
+	v.isSet = true
 	if !v.list {
 		v.words = []string{s}
 		return nil
@@ -89,19 +89,14 @@ func (v *values) Set(s string) error {
 	return nil
 }
 
-// BindFlags defines the flags of all settings in fs. Their help has the texts of Settings.
-func BindFlags(fs *pflag.FlagSet) *Values {
-	v := &Values{flags: fs, given: make(map[string]*values)}
+// NewValues calls define for the flag of each setting. The caller's parser then sets the values.
+func NewValues(define func(value *FlagValue, name, usage string)) *Values {
+	v := &Values{given: make(map[string]*FlagValue)}
 	for _, s := range settings {
-		if s.Flag == "" {
-			continue
+		if s.Flag != "" {
+			v.given[s.Flag] = &FlagValue{list: s.field(new(Config)).list, kind: s.Value}
+			define(v.given[s.Flag], s.Flag, s.usage())
 		}
-		shorthand := ""
-		if s.Flag == "name" {
-			shorthand = "n"
-		}
-		v.given[s.Flag] = &values{list: s.field(new(Config)).list, kind: s.Value}
-		fs.VarPF(v.given[s.Flag], s.Flag, shorthand, s.usage()).DefValue = ""
 	}
 	return v
 }
@@ -248,7 +243,7 @@ func (c *Config) lastOrigin(keys []string) string {
 
 // lookup finds the source of greatest precedence above the file.
 func (v *Values) lookup(s *Setting, list bool, getenv func(string) (string, bool)) ([]string, Origin) {
-	if v != nil && v.flags.Changed(s.Flag) {
+	if v != nil && v.given[s.Flag].isSet {
 		return v.given[s.Flag].words, Origin{FromFlag, "--" + s.Flag}
 	}
 	text, ok := getenv(s.Variable())

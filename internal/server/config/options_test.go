@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,8 +17,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/spf13/pflag"
 )
 
 func env(table map[string]string) func(string) (string, bool) {
@@ -32,8 +31,8 @@ func hostAlpha() (string, error) { return "alpha.example.com", nil }
 // flags parses a command line.
 func flags(t *testing.T, args ...string) *Values {
 	t.Helper()
-	fs := pflag.NewFlagSet("test", pflag.ContinueOnError)
-	v := BindFlags(fs)
+	fs := flag.NewFlagSet("test", flag.ContinueOnError)
+	v := NewValues(func(v *FlagValue, name, usage string) { fs.Var(v, name, usage) })
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +246,7 @@ func TestOptionMistakes(t *testing.T) {
 		}
 	}
 	file := mustParse(t, "Spread_Segment unicast { alpha 10.0.0.1 }")
-	if _, err := Assemble(&file, flags(t, "-n", "alhpa"), env(nil), nil); err == nil || !strings.Contains(err.Error(), "did you mean alpha?") {
+	if _, err := Assemble(&file, flags(t, "--name", "alhpa"), env(nil), nil); err == nil || !strings.Contains(err.Error(), "did you mean alpha?") {
 		t.Errorf("a name that is not in the file: %v", err)
 	}
 	_, err = Assemble(nil, nil, env(nil), func() (string, error) { return "a host name", nil })
@@ -258,7 +257,7 @@ func TestOptionMistakes(t *testing.T) {
 
 func TestOptionValues(t *testing.T) {
 	c, err := Assemble(nil, flags(t, "--unix-socket=none", "--client-bytes=2 MiB", "--log-level=debug", "--listen=:0,[::1]:4803", "--cluster=tēst",
-		"--accelerated-ring=off", "--max-clients=7", "-n", "z", "--client-hard-bytes=3MiB", "--all-client-bytes=1GiB", "--slow-client=Block",
+		"--accelerated-ring=off", "--max-clients=7", "--name", "z", "--client-hard-bytes=3MiB", "--all-client-bytes=1GiB", "--slow-client=Block",
 		"--slow-client-stall=2s", "--slow-client-wait=1m", "--max-message=1MiB"), env(nil), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
@@ -39,13 +39,13 @@ func TestAbsent(t *testing.T) {
 		return config.Diff(facts, other.Knowing(known), [2]string{"a", "the other daemon"})
 	}
 	c := &Control{}
-	c.cfg.Store(&Config{Foreign: true, Daemons: []admin.Member{{Name: "a"}, {Name: "b"}, {Name: "c"}}})
+	c.cfg.Store(&Config{Foreign: true, Daemons: []api.Member{{Name: "a"}, {Name: "b"}, {Name: "c"}}})
 	a, b := evs.ProcID{Name: "a", Inc: 1}, evs.ProcID{Rank: 1, Name: "b", Inc: 2}
 	st := node.Status{Me: a, Conf: &evs.Configuration{Members: []evs.ProcID{a, b}},
 		Peers: []membership.Peer{{Name: "b", Facts: theirs}, {Name: "d", KeptOut: true, Facts: theirs}}}
-	var out admin.Status
+	var out api.Status
 	c.configuration(&state{Status: st, cfg: host.Config{Differences: differences}}, &out)
-	names := func(ms []admin.Member) (list []string) {
+	names := func(ms []api.Member) (list []string) {
 		for _, m := range ms {
 			list = append(list, m.Name)
 		}

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
@@ -74,7 +74,7 @@ func (c *Control) AwaitUpdates(ctx context.Context) error {
 
 // AwaitVoters changes the voters, and waits until the change has committed and a new voter is complete. A daemon that
 // is a voter already may be added again. A daemon that stays away for searchTime is an error: its name may be wrong.
-func (c *Control) AwaitVoters(ctx context.Context, v admin.VoterChange) error {
+func (c *Control) AwaitVoters(ctx context.Context, v api.VoterChange) error {
 	var awaySince time.Time
 	var short string
 	var isKnown, isProposed bool
@@ -138,8 +138,8 @@ func isTransient(err error) bool {
 
 // AwaitRecovery recovers the data, and waits until the daemon accepts updates. No operator has seen a preview, so the
 // daemon first searches for the missing voters, and refuses while it hears of one.
-func (c *Control) AwaitRecovery(ctx context.Context, r admin.Recovery) error {
-	var done admin.Done
+func (c *Control) AwaitRecovery(ctx context.Context, r api.Recovery) error {
+	var done api.Done
 	err := await(ctx, func() (bool, error) {
 		s, err := c.Status(ctx)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/host"
@@ -17,7 +17,7 @@ import (
 
 // Bootstrap implements admin.Daemon. It returns when the daemon accepts updates. During the searchTime after its start,
 // the daemon waits for other daemons, unless all its peers have answered.
-func (c *Control) Bootstrap(ctx context.Context, b admin.Bootstrap) (admin.Done, error) {
+func (c *Control) Bootstrap(ctx context.Context, b api.Bootstrap) (api.Done, error) {
 	me := c.host.Config().Name
 	isProposed := false
 	try := func(m *node.Machine, now time.Duration, fx *host.Effects) error {
@@ -37,7 +37,7 @@ func (c *Control) Bootstrap(ctx context.Context, b admin.Bootstrap) (admin.Done,
 		err = m.Bootstrap(now, b.Force, fx)
 		if errors.Is(err, node.ErrSilentPeers) {
 			text := err.Error() + ": " + strings.Join(silent, ", ")
-			return &admin.Error{Code: admin.CodeConflict, Text: text, Cause: err,
+			return &api.Error{Code: api.CodeConflict, Text: text, Cause: err,
 				Next: "start the peers. Only if none of them has data: evensong data bootstrap --force"}
 		}
 		if err == nil { // retry, because a membership change voids the proposal; a duplicate has no effect
@@ -55,7 +55,7 @@ func (c *Control) Bootstrap(ctx context.Context, b admin.Bootstrap) (admin.Done,
 			return true, err
 		}
 		isTransient := errors.Is(refused, replica.ErrComparing) || errors.Is(refused, errSearching)
-		if _, isAdminError := errors.AsType[*admin.Error](refused); refused != nil && !isAdminError {
+		if _, isAdminError := errors.AsType[*api.Error](refused); refused != nil && !isAdminError {
 			refused = refusal("", refused)
 		}
 		return !isTransient, refused
@@ -64,8 +64,8 @@ func (c *Control) Bootstrap(ctx context.Context, b admin.Bootstrap) (admin.Done,
 		err = c.AwaitUpdates(ctx)
 	}
 	if err != nil {
-		return admin.Done{}, err
+		return api.Done{}, err
 	}
-	return admin.Done{Text: "the cluster has empty data, and " + me + " is its only voter. Add each further voter: " +
+	return api.Done{Text: "the cluster has empty data, and " + me + " is its only voter. Add each further voter: " +
 		"evensong data voters add DAEMON"}, nil
 }

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
@@ -158,9 +158,9 @@ func (c *Control) handleMessage(m node.AdminMessage) {
 func (o others) unreached(ctx context.Context, name string, reach node.AdminReach) error {
 	switch reach {
 	case node.AdminOlder:
-		return &admin.Error{Code: admin.CodeUnavailable, Text: fmt.Sprintf("daemon %s runs an older release, which does not answer other daemons", name), Next: "upgrade it, or run the command on its host"}
+		return &api.Error{Code: api.CodeUnavailable, Text: fmt.Sprintf("daemon %s runs an older release, which does not answer other daemons", name), Next: "upgrade it, or run the command on its host"}
 	case node.AdminBusy:
-		return &admin.Error{Code: admin.CodeUnavailable, Text: "too many requests to other daemons are waiting", Next: "try again"}
+		return &api.Error{Code: api.CodeUnavailable, Text: "too many requests to other daemons are waiting", Next: "try again"}
 	case node.AdminAbsent, node.AdminReached:
 	}
 	return o.gone(ctx, name)
@@ -176,7 +176,7 @@ func (o others) lost(ctx context.Context, p evs.ProcID) error {
 	if err := o.gone(ctx, p.Name); err != nil {
 		return err
 	}
-	return &admin.Error{Code: admin.CodeUnavailable, Text: fmt.Sprintf("daemon %s has restarted", p.Name), Next: "try again"}
+	return &api.Error{Code: api.CodeUnavailable, Text: fmt.Sprintf("daemon %s has restarted", p.Name), Next: "try again"}
 }
 
 // gone returns the reason why a daemon is not connected; nil if it is.
@@ -186,9 +186,9 @@ func (o others) gone(ctx context.Context, name string) error {
 		return err
 	}
 	is := func(p evs.ProcID) bool { return p.Name == name }
-	listed := slices.ContainsFunc(o.expected(&st), func(d admin.Member) bool { return d.Name == name })
+	listed := slices.ContainsFunc(o.expected(&st), func(d api.Member) bool { return d.Name == name })
 	heard := slices.ContainsFunc(st.Peers, func(p membership.Peer) bool { return p.Name == name })
-	e := &admin.Error{Code: admin.CodeUnavailable, Text: fmt.Sprintf("daemon %s is not connected", name), Next: "start it, or check the network to its host"}
+	e := &api.Error{Code: api.CodeUnavailable, Text: fmt.Sprintf("daemon %s is not connected", name), Next: "start it, or check the network to its host"}
 	switch {
 	case st.Conf != nil && slices.ContainsFunc(st.Conf.Members, is):
 		return nil
@@ -197,7 +197,7 @@ func (o others) gone(ctx context.Context, name string) error {
 		e.Next = "end the partition with: evensong monitor heal"
 		return e
 	case !listed && !heard:
-		return &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no daemon %.64q", name), Next: "\"evensong members\" lists all daemons"}
+		return &api.Error{Code: api.CodeNotFound, Text: fmt.Sprintf("there is no daemon %.64q", name), Next: "\"evensong members\" lists all daemons"}
 	case slices.Contains(st.Late, name):
 		return late(e, name)
 	case slices.Contains(st.Late, st.Me.Name):
@@ -226,7 +226,7 @@ func (o others) gone(ctx context.Context, name string) error {
 	for _, change := range slices.Backward(st.Changes) {
 		for _, cause := range change.Causes {
 			if slices.ContainsFunc(change.Gone, is) && slices.ContainsFunc(cause.Daemons, is) {
-				e.Text += fmt.Sprintf(": %s, %v ago", cause.Reason, admin.Duration(st.now-change.At))
+				e.Text += fmt.Sprintf(": %s, %v ago", cause.Reason, api.Duration(st.now-change.At))
 				return e
 			}
 		}
@@ -235,21 +235,21 @@ func (o others) gone(ctx context.Context, name string) error {
 }
 
 // late adds to the error about a missing daemon that it, or this daemon, stays out because it answers late.
-func late(e *admin.Error, who string) *admin.Error {
+func late(e *api.Error, who string) *api.Error {
 	e.Text += ": " + who + " " + history.LateText
 	e.Next = history.LateAdvice(who)
 	return e
 }
 
 // lossy adds to the error about a missing daemon that it, or this daemon, stays out because its links lose packets.
-func lossy(e *admin.Error, who string) *admin.Error {
+func lossy(e *api.Error, who string) *api.Error {
 	e.Text += ": " + who + " " + history.LossyText
 	e.Next = "check the network of the host of " + who
 	return e
 }
 
 // flapping adds to the error about a missing daemon that it, or this daemon, stays out.
-func flapping(e *admin.Error, who string) *admin.Error {
+func flapping(e *api.Error, who string) *api.Error {
 	e.Text += ": " + who + " stalls again and again, and stays out until it is steady"
 	e.Next = "check whether the host of " + who + " swaps, or limits its processor time"
 	return e

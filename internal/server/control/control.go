@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
@@ -43,8 +44,8 @@ type state struct {
 	node.Status
 	now  time.Duration
 	cfg  host.Config
-	slow []admin.Session
-	data admin.DataState
+	slow []api.Session
+	data api.DataState
 	auth *data.Auth // nil: there is no data
 	// targets are the other daemons with their present addresses.
 	targets []ping.Target
@@ -53,7 +54,7 @@ type state struct {
 // read asks the loop.
 func (c *Control) read(ctx context.Context) (st state, err error) {
 	err = c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
-		st = state{m.Status(now), now, *c.host.Config(), []admin.Session{}, c.host.DataState(m), nil, c.host.Targets()}
+		st = state{m.Status(now), now, *c.host.Config(), []api.Session{}, c.host.DataState(m), nil, c.host.Targets()}
 		st.auth = m.DataUsage().Auth
 		st.data.Unready = m.DataUnready(now)
 		for _, s := range m.SlowSessions(slowShown) {
@@ -64,20 +65,20 @@ func (c *Control) read(ctx context.Context) (st state, err error) {
 }
 
 // Status implements admin.Daemon.
-func (c *Control) Status(ctx context.Context) (admin.Status, error) {
+func (c *Control) Status(ctx context.Context) (api.Status, error) {
 	st, err := c.read(ctx)
 	if err != nil {
-		return admin.Status{}, err
+		return api.Status{}, err
 	}
 	st.data.DiskBytes = disk.Bytes(st.cfg.StateDir)
 	a := c.cfg.Load()
 	st.data.UnfinishedImport = st.auth.HasImportMark()
 	st.data.AmbiguousUsers = ambiguousUsers(st.auth, a.Access)
-	out := admin.Status{
-		Name: st.Me.Name, ID: st.Me.String(), Cluster: st.cfg.Cluster, Version: host.Version(), Uptime: admin.Duration(st.now),
+	out := api.Status{
+		Name: st.Me.Name, ID: st.Me.String(), Cluster: st.cfg.Cluster, Version: host.Version(), Uptime: api.Duration(st.now),
 		State: st.Membership.String(), GroupState: st.GroupState.String(),
-		DangerousMonitor: a.Dangerous, Draining: c.draining(), Changes: []admin.Change{},
-		Slow: admin.Slow{Sessions: st.slow}, TLS: tlsState(st.cfg.TLS, st.TLSRequired), Data: st.data,
+		DangerousMonitor: a.Dangerous, Draining: c.draining(), Changes: []api.Change{},
+		Slow: api.Slow{Sessions: st.slow}, TLS: tlsState(st.cfg.TLS, st.TLSRequired), Data: st.data,
 		Order: orderOf(&st), Packets: packetsOf(&st, c.host.Stats()), Clients: clientsOf(&st, c.host.Stats()), Host: c.process(&st.cfg),
 	}
 	if c.EtcdURL != "" {
@@ -89,31 +90,31 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	out.Flapping = st.Flapping
 	out.Lossy = st.Lossy
 	for _, s := range st.Strangers {
-		out.Strangers = append(out.Strangers, admin.Stranger{Name: s.Name, Address: s.Addr.String()})
+		out.Strangers = append(out.Strangers, api.Stranger{Name: s.Name, Address: s.Addr.String()})
 	}
 	out.CutLinks = st.Reach.Cuts
 	out.FastExclusion = st.Excludable
 	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown
-	out.Host.TokenTimeout, out.Host.FixedTimers = admin.Duration(st.Timeout), st.FixedTimers
+	out.Host.TokenTimeout, out.Host.FixedTimers = api.Duration(st.Timeout), st.FixedTimers
 	describeDelays(&st, a, &out)
 	if a.Level != nil {
 		out.LogLevel = levelName(a.Level.Level())
 	}
 	c.configuration(&st, &out)
 	for _, ch := range slices.Backward(st.Changes) {
-		k := admin.Change{
-			Age: admin.Duration(st.now - ch.At), Ring: ch.Ring.String(), Members: host.Names(ch.Members), Joined: host.Names(ch.Joined), Gone: host.Names(ch.Gone),
-			Reason: membership.CausesText(ch.Causes), Causes: []admin.Cause{},
+		k := api.Change{
+			Age: api.Duration(st.now - ch.At), Ring: ch.Ring.String(), Members: host.Names(ch.Members), Joined: host.Names(ch.Joined), Gone: host.Names(ch.Gone),
+			Reason: membership.CausesText(ch.Causes), Causes: []api.Cause{},
 		}
 		for _, c := range ch.Causes {
-			k.Causes = append(k.Causes, admin.Cause{Reason: c.Reason.String(), Daemons: host.Names(c.Daemons)})
+			k.Causes = append(k.Causes, api.Cause{Reason: c.Reason.String(), Daemons: host.Names(c.Daemons)})
 		}
 		out.Changes = append(out.Changes, k)
 	}
 	if g := &st.Ring.Group; g.Reach != path.ReachNone && st.Conf != nil {
-		out.GroupAddress = &admin.GroupAddress{Address: g.Addr.String(), Used: g.Reach == path.ReachAll, Missing: g.Missing.Names(st.Conf.Members), Reason: g.Reach.String()}
+		out.GroupAddress = &api.GroupAddress{Address: g.Addr.String(), Used: g.Reach == path.ReachAll, Missing: g.Missing.Names(st.Conf.Members), Reason: g.Reach.String()}
 	}
-	out.Windows = admin.Windows{Global: st.Ring.Global, Personal: st.Ring.Personal, Accelerated: st.Ring.AcceleratedWindow, Reason: st.Ring.Windows.String(), PacketBytes: st.Ring.PacketBytes, PacketReason: st.Ring.Packets.String()}
+	out.Windows = api.Windows{Global: st.Ring.Global, Personal: st.Ring.Personal, Accelerated: st.Ring.AcceleratedWindow, Reason: st.Ring.Windows.String(), PacketBytes: st.Ring.PacketBytes, PacketReason: st.Ring.Packets.String()}
 	if st.Conf != nil && st.Ring.Packets == path.PacketsShort {
 		out.Windows.PacketLimits = st.Ring.Path.Short.Names(st.Conf.Members)
 	}
@@ -121,7 +122,7 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 		out.Slow.Daemon, out.Slow.Rounds = st.Conf.Members[i].Name, st.Ring.Rotations
 	}
 	if st.Partition != nil {
-		out.Partition = &admin.PartitionState{Component: st.Partition[st.Me.Name], Components: st.Partition, Remaining: admin.Duration(st.PartitionUntil - st.now)}
+		out.Partition = &api.PartitionState{Component: st.Partition[st.Me.Name], Components: st.Partition, Remaining: api.Duration(st.PartitionUntil - st.now)}
 	}
 	out.NotReady = notReady(&st.Status, out.Draining)
 	if st.Unstored {
@@ -137,11 +138,11 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 }
 
 // machineProblems counts the problems of state machines. It returns nil unless a program embeds the daemon.
-func (c *Control) machineProblems(cfg *host.Config) *admin.MachineProblems {
+func (c *Control) machineProblems(cfg *host.Config) *api.MachineProblems {
 	if !cfg.BesideProgram {
 		return nil
 	}
-	return &admin.MachineProblems{
+	return &api.MachineProblems{
 		Stopped:  c.Machines.Count(inproc.ProblemStopped),
 		Snapshot: c.Machines.Count(inproc.ProblemSnapshot),
 		Capacity: c.Machines.Count(inproc.ProblemCapacity),
@@ -149,17 +150,17 @@ func (c *Control) machineProblems(cfg *host.Config) *admin.MachineProblems {
 }
 
 // describeDelays fills in the round trips, and their effects.
-func describeDelays(st *state, cfg *Config, out *admin.Status) {
+func describeDelays(st *state, cfg *Config, out *api.Status) {
 	out.Late = st.Late
 	out.RingByName = cfg.NoFile
-	out.RoundTrips = map[string]admin.Duration{}
+	out.RoundTrips = map[string]api.Duration{}
 	for name, trip := range st.Delays.RoundTrips {
-		out.RoundTrips[name] = admin.Duration(trip)
+		out.RoundTrips[name] = api.Duration(trip)
 	}
 	out.Host.MeasuredTimers = st.Delays.Estimates
-	out.Host.TimersRoundTrip = admin.Duration(st.Delays.Distance.RoundTrip)
+	out.Host.TimersRoundTrip = api.Duration(st.Delays.Distance.RoundTrip)
 	out.Host.TimerSettings = cfg.TimerSettings
-	out.Host.NeededTimeout = admin.Duration(st.Delays.Needed)
+	out.Host.NeededTimeout = api.Duration(st.Delays.Needed)
 }
 
 // ambiguousUsers returns the users of etcd that the password file has, too. Both arguments may be nil.
@@ -175,9 +176,9 @@ func ambiguousUsers(auth *data.Auth, file *config.Access) (names []string) {
 	return names
 }
 
-func orderOf(st *state) admin.Order {
+func orderOf(st *state) api.Order {
 	o := &st.Stats.Order
-	return admin.Order{
+	return api.Order{
 		MyARU: uint64(st.Ring.ARU), ARU: uint64(st.Ring.TokenARU), Highest: uint64(st.Ring.High), Stable: uint64(st.Ring.Stable),
 		Rounds: o.Rotations, TokenRepeats: o.TokenRepeats, MembershipChanges: o.Installs, FastExclusions: o.Silences,
 		Attempts: o.Attempts, Recovered: o.Recovered, Withheld: o.Withheld,
@@ -185,9 +186,9 @@ func orderOf(st *state) admin.Order {
 	}
 }
 
-func packetsOf(st *state, x *host.Stats) admin.Packets {
+func packetsOf(st *state, x *host.Stats) api.Packets {
 	o, t := &st.Stats.Order, x.Transport
-	out := admin.Packets{
+	out := api.Packets{
 		Sent: o.Sent, Received: o.Received, Retransmitted: o.Retried - o.TokenRepeats, RetransmittedToAll: o.Retried - o.TokenRepeats,
 		DatagramsSent: t.DatagramsOut.Load(), DatagramsReceived: t.DatagramsIn.Load(), BytesSent: t.BytesOut.Load(), BytesReceived: t.BytesIn.Load(),
 		SendCalls: t.SendCalls.Load(), ReceiveCalls: t.ReceiveCalls.Load(), RunsSent: t.RunsOut.Load(), InRunsSent: t.RunDatagramsOut.Load(),
@@ -204,16 +205,16 @@ func packetsOf(st *state, x *host.Stats) admin.Packets {
 	return out
 }
 
-func clientsOf(st *state, x *host.Stats) admin.Clients {
+func clientsOf(st *state, x *host.Stats) api.Clients {
 	p := &st.Stats.Pressure
-	out := admin.Clients{
+	out := api.Clients{
 		Sessions: st.Stats.Sessions, Groups: st.Groups, Accepted: st.Stats.Accepted, Closed: map[string]uint64{}, RefusedRequests: map[string]uint64{}, Deliveries: st.Stats.Deliveries,
 		WaitingBytes: st.Waiting, WaitingClients: st.Stalled, BlockedClients: x.ClientsBlocked.Load(), InputStalls: st.Stats.InputStalls,
 		BytesReceived: x.ClientBytesIn.Load(), BytesSent: x.ClientBytesOut.Load(),
 		ReadCalls: x.ClientReads.Load(), WriteCalls: x.ClientWrites.Load(), RefusedSessions: x.RejectsSessions.Load() + x.RejectsFiles.Load(),
 		TLSHandshakes: x.TLSHandshakes.Load(), TLSFailures: x.TLSFailures.Load(), TLSConnections: x.TLSConnections.Load(),
 		QueuedBytes: p.Memory, SlowClients: p.Over, SlowTimes: p.Overs, Dropped: p.Dropped,
-		Blocked: p.Blocked, Blocks: p.Waits, BlockedTime: admin.Duration(p.Waited),
+		Blocked: p.Blocked, Blocks: p.Waits, BlockedTime: api.Duration(p.Waited),
 	}
 	for i, n := range st.Stats.Refused {
 		out.RefusedRequests[access.Point(i).String()] = n
@@ -225,8 +226,8 @@ func clientsOf(st *state, x *host.Stats) admin.Clients {
 }
 
 // configuration fills in the members, and the daemons that are missing.
-func (c *Control) configuration(st *state, out *admin.Status) {
-	out.Members, out.Missing, out.Others = []admin.Member{}, []admin.Member{}, []admin.Member{}
+func (c *Control) configuration(st *state, out *api.Status) {
+	out.Members, out.Missing, out.Others = []api.Member{}, []api.Member{}, []api.Member{}
 	out.Features = featuresOf(&st.Status)
 	out.Primary, out.PrimaryReason = st.Primary.String(), primaryReason(&st.Status)
 	defer c.absent(st, out)
@@ -261,14 +262,14 @@ func (c *Control) configuration(st *state, out *admin.Status) {
 }
 
 // featuresOf returns the features that the configuration uses, and the members that prevent others.
-func featuresOf(st *node.Status) []admin.Feature {
-	out := []admin.Feature{}
+func featuresOf(st *node.Status) []api.Feature {
+	out := []api.Feature{}
 	var any evs.Features
 	for _, offer := range st.Offers {
 		any |= offer
 	}
 	for f := range any.Each() {
-		x := admin.Feature{Name: f.String(), Text: f.Text(), Used: st.Conf.Features.Has(f), Lacking: []string{}}
+		x := api.Feature{Name: f.String(), Text: f.Text(), Used: st.Conf.Features.Has(f), Lacking: []string{}}
 		for i, offer := range st.Offers {
 			if !offer.Has(f) {
 				x.Lacking = append(x.Lacking, st.Conf.Members[i].Name)
@@ -280,9 +281,9 @@ func featuresOf(st *node.Status) []admin.Feature {
 }
 
 // absent adds the daemons that are not in the membership, and says how the settings of each daemon differ.
-func (c *Control) absent(st *state, out *admin.Status) {
+func (c *Control) absent(st *state, out *api.Status) {
 	here := func(name string) bool {
-		return slices.ContainsFunc(out.Members, func(m admin.Member) bool { return m.Name == name })
+		return slices.ContainsFunc(out.Members, func(m api.Member) bool { return m.Name == name })
 	}
 	listed := c.expected(st)
 	for _, d := range listed {
@@ -296,12 +297,12 @@ func (c *Control) absent(st *state, out *admin.Status) {
 	var known []string
 	for _, p := range st.Peers {
 		known = append(known, p.Name)
-		if !here(p.Name) && !slices.ContainsFunc(listed, func(d admin.Member) bool { return d.Name == p.Name }) {
+		if !here(p.Name) && !slices.ContainsFunc(listed, func(d api.Member) bool { return d.Name == p.Name }) {
 			out.Others = append(out.Others, c.member(st, p.Name))
 		}
 	}
 	for _, p := range st.Peers {
-		for _, list := range [][]admin.Member{out.Members, out.Missing, out.Others} {
+		for _, list := range [][]api.Member{out.Members, out.Missing, out.Others} {
 			for i := range list {
 				if list[i].Name != p.Name {
 					continue
@@ -330,21 +331,21 @@ func primaryReason(st *node.Status) string {
 }
 
 // expected returns the daemons that belong to the cluster: those of the configuration and, without a file, the voters.
-func (c *Control) expected(st *state) []admin.Member {
+func (c *Control) expected(st *state) []api.Member {
 	a := c.cfg.Load()
 	list := slices.Clone(a.Daemons)
 	for _, v := range st.data.Voters {
-		if a.NoFile && !slices.ContainsFunc(list, func(m admin.Member) bool { return m.Name == v.Name }) {
-			list = append(list, admin.Member{Name: v.Name})
+		if a.NoFile && !slices.ContainsFunc(list, func(m api.Member) bool { return m.Name == v.Name }) {
+			list = append(list, api.Member{Name: v.Name})
 		}
 	}
 	return list
 }
 
 // member is a daemon's entry in the configuration, with its present address and its long name.
-func (c *Control) member(st *state, name string) admin.Member {
-	a, m := c.cfg.Load(), admin.Member{Name: name}
-	if i := slices.IndexFunc(a.Daemons, func(m admin.Member) bool { return m.Name == name }); i >= 0 {
+func (c *Control) member(st *state, name string) api.Member {
+	a, m := c.cfg.Load(), api.Member{Name: name}
+	if i := slices.IndexFunc(a.Daemons, func(m api.Member) bool { return m.Name == name }); i >= 0 {
 		m = a.Daemons[i]
 	}
 	if i := slices.IndexFunc(st.targets, func(t ping.Target) bool { return t.Name == name }); i >= 0 {
@@ -357,7 +358,7 @@ func (c *Control) member(st *state, name string) admin.Member {
 }
 
 // process returns the state of the process.
-func (c *Control) process(cfg *host.Config) admin.HostState {
+func (c *Control) process(cfg *host.Config) api.HostState {
 	h, a := c.host, c.cfg.Load()
 	x, t := h.Stats(), h.Stats().Transport
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
@@ -366,11 +367,11 @@ func (c *Control) process(cfg *host.Config) admin.HostState {
 	if a.LogLost != nil {
 		lost = a.LogLost()
 	}
-	s := admin.HostState{
-		Stalls: x.Stalls(), LongestStall: admin.Duration(x.LongestStall()), SendErrors: t.DropsError.Load(), SendsDropped: t.DropsFull.Load(),
+	s := api.HostState{
+		Stalls: x.Stalls(), LongestStall: api.Duration(x.LongestStall()), SendErrors: t.DropsError.Load(), SendsDropped: t.DropsFull.Load(),
 		LogLines: x.NotesSuppressed.Load() + x.NotesLost.Load() + lost, StoreErrors: x.StoreErrors.Load(), MaxSessions: cfg.MaxSessions,
 		ReceiveBuffer: t.ReceiveBuffer.Load(), ReceiveWanted: 2 * int64(cfg.Transport.WantedBuffer()),
-		ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: admin.Duration(host.ProcessCPU()),
+		ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: api.Duration(host.ProcessCPU()),
 		Goroutines: runtime.NumGoroutine(), HeapBytes: heap[0].Value.Uint64(),
 		Listen: []string{}, Datagrams: h.Addr().String(), DatagramPath: t.Path().String(), AdminSockets: c.Addrs(),
 		EtcdURL: c.EtcdURL, EtcdDoors: a.EtcdDoors,
@@ -391,11 +392,11 @@ func (c *Control) process(cfg *host.Config) admin.HostState {
 }
 
 // tlsState describes the TLS configuration t; nil without TLS.
-func tlsState(t *tls.Config, required bool) *admin.TLSState {
+func tlsState(t *tls.Config, required bool) *api.TLSState {
 	if t == nil {
 		return nil
 	}
-	s := &admin.TLSState{Required: required, ClientCertificates: "optional"}
+	s := &api.TLSState{Required: required, ClientCertificates: "optional"}
 	switch t.ClientAuth {
 	case tls.NoClientCert:
 		s.ClientCertificates = "none"
@@ -425,7 +426,7 @@ func (c *Control) storageText() string {
 }
 
 // notReady says why the daemon cannot serve clients at the moment; empty if it can.
-func notReady(st *node.Status, drain *admin.DrainState) string {
+func notReady(st *node.Status, drain *api.DrainState) string {
 	switch {
 	case drain != nil:
 		return "draining: the daemon accepts no new clients"
@@ -440,19 +441,19 @@ func notReady(st *node.Status, drain *admin.DrainState) string {
 }
 
 // Members implements admin.Daemon.
-func (c *Control) Members(ctx context.Context) (admin.Members, error) {
+func (c *Control) Members(ctx context.Context) (api.Members, error) {
 	st, err := c.read(ctx)
 	if err != nil {
-		return admin.Members{}, err
+		return api.Members{}, err
 	}
-	var s admin.Status
+	var s api.Status
 	c.configuration(&st, &s)
-	return admin.Members{Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason, Members: s.Members, Missing: s.Missing, Others: s.Others}, nil
+	return api.Members{Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason, Members: s.Members, Missing: s.Missing, Others: s.Others}, nil
 }
 
 // Groups implements admin.Daemon.
-func (c *Control) Groups(ctx context.Context, after string, limit int) (admin.GroupPage, error) {
-	p := admin.GroupPage{Groups: []admin.GroupSummary{}}
+func (c *Control) Groups(ctx context.Context, after string, limit int) (api.GroupPage, error) {
+	p := api.GroupPage{Groups: []api.GroupSummary{}}
 	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
 		g := m.Groups()
 		p.Total = g.Count()
@@ -461,7 +462,7 @@ func (c *Control) Groups(ctx context.Context, after string, limit int) (admin.Gr
 				p.Next = p.Groups[k-1].Name
 				break
 			}
-			s := admin.GroupSummary{Name: name}
+			s := api.GroupSummary{Name: name}
 			s.Members, s.Here = g.Size(name)
 			p.Groups = append(p.Groups, s)
 		}
@@ -470,8 +471,8 @@ func (c *Control) Groups(ctx context.Context, after string, limit int) (admin.Gr
 }
 
 // Group implements admin.Daemon.
-func (c *Control) Group(ctx context.Context, name string) (admin.Group, error) {
-	g := admin.Group{Name: name, Names: []string{}}
+func (c *Control) Group(ctx context.Context, name string) (api.Group, error) {
+	g := api.Group{Name: name, Names: []string{}}
 	var found bool
 	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
 		t := m.Groups()
@@ -483,22 +484,22 @@ func (c *Control) Group(ctx context.Context, name string) (admin.Group, error) {
 		g.View = fmt.Sprintf("%08x.%08x.%d", id[0], id[1], id[2])
 		g.Size, g.Here = t.Size(name)
 		for i, x := range t.Members(name) {
-			if i == admin.MaxGroupMembers {
+			if i == api.MaxGroupMembers {
 				break
 			}
 			g.Names = append(g.Names, x.Private)
 		}
 	})
 	if err == nil && !found {
-		err = &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no group %.64q", name), Next: "\"evensong groups\" lists all groups"}
+		err = &api.Error{Code: api.CodeNotFound, Text: fmt.Sprintf("there is no group %.64q", name), Next: "\"evensong groups\" lists all groups"}
 	}
 	return g, err
 }
 
 // sessionOf is a client as the admin plane shows it.
-func sessionOf(m *node.Machine, s *node.SessionStatus, now time.Duration) admin.Session {
-	out := admin.Session{
-		ID: s.ID, Name: s.Name, State: s.State.String(), Dialect: s.Protocol, Age: admin.Duration(now - s.Since),
+func sessionOf(m *node.Machine, s *node.SessionStatus, now time.Duration) api.Session {
+	out := api.Session{
+		ID: s.ID, Name: s.Name, State: s.State.String(), Dialect: s.Protocol, Age: api.Duration(now - s.Since),
 		QueuedBytes: s.QueuedBytes, Queued: s.QueuedMessages, HighBytes: s.HighBytes, Slow: s.OverSince != 0, Dropped: s.Dropped,
 		BytesWritten: s.WrittenBytes, WaitingBytes: s.InputBytes, Waits: s.InputStalled, Groups: []string{},
 	}
@@ -507,7 +508,7 @@ func sessionOf(m *node.Machine, s *node.SessionStatus, now time.Duration) admin.
 		out.Peer = s.Peer.String()
 	}
 	if s.StalledSince != 0 {
-		out.Stalled = admin.Duration(now - s.StalledSince)
+		out.Stalled = api.Duration(now - s.StalledSince)
 	}
 	var names []string
 	names, out.InGroups = m.Groups().GroupsOf(s.ID, groupsShown)
@@ -519,8 +520,8 @@ func sessionOf(m *node.Machine, s *node.SessionStatus, now time.Duration) admin.
 const groupsShown = 20
 
 // Sessions implements admin.Daemon. The clients of etcd's port have the highest IDs.
-func (c *Control) Sessions(ctx context.Context, after uint64, limit int) (admin.SessionPage, error) {
-	p := admin.SessionPage{Sessions: []admin.Session{}}
+func (c *Control) Sessions(ctx context.Context, after uint64, limit int) (api.SessionPage, error) {
+	p := api.SessionPage{Sessions: []api.Session{}}
 	err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
 		p.Total = m.Stats().Sessions
 		page := m.SessionPage(after, limit+1)
@@ -546,13 +547,13 @@ func (c *Control) CloseSession(ctx context.Context, id uint64) error {
 	}
 	err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) { found = m.CloseSession(now, id, fx) })
 	if err == nil && !found {
-		err = &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no session %d", id), Next: "\"evensong monitor sessions\" lists all sessions"}
+		err = &api.Error{Code: api.CodeNotFound, Text: fmt.Sprintf("there is no session %d", id), Next: "\"evensong monitor sessions\" lists all sessions"}
 	}
 	return err
 }
 
 // Partition implements admin.Daemon.
-func (c *Control) Partition(ctx context.Context, p admin.Partition) error {
+func (c *Control) Partition(ctx context.Context, p api.Partition) error {
 	number, components := c.partitions.Add(1), map[string]int{}
 	for name, component := range p.Components {
 		short, _, err := c.findDaemon(ctx, name)
@@ -589,12 +590,12 @@ func (c *Control) Heal(ctx context.Context) (ended bool, err error) {
 }
 
 // Set implements admin.Daemon. The log level changes only if the windows could be.
-func (c *Control) Set(ctx context.Context, s admin.Settings) (admin.Settings, error) {
+func (c *Control) Set(ctx context.Context, s api.Settings) (api.Settings, error) {
 	level := c.cfg.Load().Level
 	var to slog.Level
 	if s.LogLevel != "" {
 		if level == nil {
-			return s, &admin.Error{Code: admin.CodeRefused, Text: "the log level of this daemon cannot be changed while it runs"}
+			return s, &api.Error{Code: api.CodeRefused, Text: "the log level of this daemon cannot be changed while it runs"}
 		}
 		var err error
 		if to, err = parseLevel(s.LogLevel); err != nil {
@@ -610,7 +611,7 @@ func (c *Control) Set(ctx context.Context, s admin.Settings) (admin.Settings, er
 		case err != nil:
 			return s, err
 		case refused != nil:
-			return s, admin.Invalid(fmt.Sprintf("choose values with accelerated-window <= personal-window <= window <= %d", ring.MaxSpan/2), "%v", refused)
+			return s, api.Invalid(fmt.Sprintf("choose values with accelerated-window <= personal-window <= window <= %d", ring.MaxSpan/2), "%v", refused)
 		}
 	}
 	if s.LogLevel != "" {
@@ -618,7 +619,7 @@ func (c *Control) Set(ctx context.Context, s admin.Settings) (admin.Settings, er
 	}
 	st, err := c.Status(ctx)
 	w := st.Windows // in force now, though the ring uses them from its next visit of the token on
-	return admin.Settings{Window: &w.Global, PersonalWindow: &w.Personal, AcceleratedWindow: &w.Accelerated, LogLevel: st.LogLevel}, err
+	return api.Settings{Window: &w.Global, PersonalWindow: &w.Personal, AcceleratedWindow: &w.Accelerated, LogLevel: st.LogLevel}, err
 }
 
 // window returns the machine's value for a window that can stay as it is. Zero and less are no windows.
@@ -631,7 +632,7 @@ func window(n *int) int {
 
 func parseLevel(name string) (l slog.Level, err error) {
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, name) {
-		return 0, admin.Invalid("use debug, info, warn or error", "unknown log level %.20q", name)
+		return 0, api.Invalid("use debug, info, warn or error", "unknown log level %.20q", name)
 	}
 	return l, l.UnmarshalText([]byte(name))
 }
@@ -639,7 +640,7 @@ func parseLevel(name string) (l slog.Level, err error) {
 func levelName(l slog.Level) string { return strings.ToLower(l.String()) }
 
 // Reload implements admin.Daemon.
-func (c *Control) Reload(ctx context.Context) (admin.Reloaded, error) {
+func (c *Control) Reload(ctx context.Context) (api.Reloaded, error) {
 	return c.cfg.Load().Reload(ctx)
 }
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/node"
 )
 
@@ -26,7 +26,7 @@ const (
 type drain struct {
 	since, until atomic.Pointer[time.Time] // nil: there is none
 	over         chan struct{}             // closed at the end of the drain
-	end          admin.DrainEnd            // readable once over is closed
+	end          api.DrainEnd              // readable once over is closed
 	told         chan struct{}             // closed when an operator has learned of the end
 	tellOnce     sync.Once                 // closes told
 }
@@ -96,16 +96,16 @@ func sessionNames(m *node.Machine) (names []string) {
 }
 
 // draining returns the progress of a drain; nil if there is none.
-func (c *Control) draining() *admin.DrainState {
+func (c *Control) draining() *api.DrainState {
 	until, since := c.drain.until.Load(), c.drain.since.Load()
 	if until == nil || since == nil {
 		return nil
 	}
-	return &admin.DrainState{Elapsed: admin.Duration(time.Since(*since)), Remaining: admin.Duration(max(time.Until(*until), 0)), Sessions: c.sessions()}
+	return &api.DrainState{Elapsed: api.Duration(time.Since(*since)), Remaining: api.Duration(max(time.Until(*until), 0)), Sessions: c.sessions()}
 }
 
 // Drained implements admin.Daemon.
-func (c *Control) Drained(ctx context.Context) (admin.DrainEnd, error) {
+func (c *Control) Drained(ctx context.Context) (api.DrainEnd, error) {
 	select {
 	case <-c.drain.over:
 		c.drain.tellOnce.Do(func() { time.AfterFunc(answerTime, func() { close(c.drain.told) }) })
@@ -113,5 +113,5 @@ func (c *Control) Drained(ctx context.Context) (admin.DrainEnd, error) {
 	case <-ctx.Done():
 	case <-c.host.Over():
 	}
-	return admin.DrainEnd{Names: []string{}}, nil
+	return api.DrainEnd{Names: []string{}}, nil
 }

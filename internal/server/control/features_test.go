@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 )
@@ -18,7 +18,7 @@ func TestFeaturesOf(t *testing.T) {
 		Conf:   &evs.Configuration{Members: []evs.ProcID{{Name: "a"}, {Name: "b"}, {Name: "c"}}, Features: evs.FeatureGroupDigests},
 		Offers: []evs.Features{evs.FeatureGroupDigests | evs.FeatureRingLimit, evs.FeatureGroupDigests, evs.FeatureGroupDigests | later},
 	}
-	want := []admin.Feature{
+	want := []api.Feature{
 		{Name: "group-digests", Text: evs.FeatureGroupDigests.Text(), Used: true, Lacking: []string{}},
 		{Name: "ring-limit", Text: evs.FeatureRingLimit.Text(), Lacking: []string{"b", "c"}},
 		{Name: "feature-15", Lacking: []string{"a", "b"}},

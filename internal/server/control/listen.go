@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/longname"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -40,10 +41,10 @@ type Config struct {
 	// Dangerous permits the commands that disturb service.
 	Dangerous bool
 	// Daemons are the daemons of the configuration. Foreign: this machine does not have the daemon's address.
-	Daemons []admin.Member
+	Daemons []api.Member
 	Foreign bool
 	// EtcdDoors and Access are for the status, which reads the users of the password file. Access may be nil.
-	EtcdDoors []admin.Door
+	EtcdDoors []api.Door
 	Access    *config.Access
 	// NoFile means that no file lists the daemons. The voters then say which daemons are missing.
 	NoFile bool
@@ -55,12 +56,12 @@ type Config struct {
 	Level *slog.LevelVar
 	// LogLost returns the number of lines that could not be written to the log. Nil: not known.
 	LogLost func() uint64
-	// Embedded is for admin.Status.
+	// Embedded is for api.Status.
 	Embedded bool
 	// Reword, if not nil, adapts the advice in answers: see config.Config.
 	Reword func(string) string
 	// Reload reads the configuration again.
-	Reload func(context.Context) (admin.Reloaded, error)
+	Reload func(context.Context) (api.Reloaded, error)
 }
 
 // validate returns all errors of a, or nil.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
@@ -96,7 +96,7 @@ func (c *Control) findDaemon(ctx context.Context, name string) (short string, is
 	i, err := config.FindName(names, name)
 	switch {
 	case err != nil:
-		return "", false, admin.Invalid("use one of these names", "%v", err)
+		return "", false, api.Invalid("use one of these names", "%v", err)
 	case i < 0:
 		return config.ShortName(name), false, nil
 	}

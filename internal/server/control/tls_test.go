@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/testing/testcert"
 )
 
@@ -25,12 +25,12 @@ func TestTLSState(t *testing.T) {
 	choose := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &raw, nil }
 	for _, x := range []struct {
 		config *tls.Config
-		want   admin.TLSState
+		want   api.TLSState
 	}{
-		{&tls.Config{Certificates: []tls.Certificate{long.TLS, raw}}, admin.TLSState{Required: true, ClientCertificates: "none", Certificate: "db1", Expires: end}},
-		{&tls.Config{Certificates: []tls.Certificate{raw, long.TLS}, ClientAuth: tls.RequestClientCert}, admin.TLSState{Required: true, ClientCertificates: "optional", Certificate: "db1", Expires: end}},
-		{&tls.Config{GetCertificate: choose, ClientAuth: tls.RequireAnyClientCert}, admin.TLSState{Required: true, ClientCertificates: "required"}},
-		{&tls.Config{Certificates: []tls.Certificate{{}, {Certificate: [][]byte{{1}}}}}, admin.TLSState{Required: true, ClientCertificates: "none"}},
+		{&tls.Config{Certificates: []tls.Certificate{long.TLS, raw}}, api.TLSState{Required: true, ClientCertificates: "none", Certificate: "db1", Expires: end}},
+		{&tls.Config{Certificates: []tls.Certificate{raw, long.TLS}, ClientAuth: tls.RequestClientCert}, api.TLSState{Required: true, ClientCertificates: "optional", Certificate: "db1", Expires: end}},
+		{&tls.Config{GetCertificate: choose, ClientAuth: tls.RequireAnyClientCert}, api.TLSState{Required: true, ClientCertificates: "required"}},
+		{&tls.Config{Certificates: []tls.Certificate{{}, {Certificate: [][]byte{{1}}}}}, api.TLSState{Required: true, ClientCertificates: "none"}},
 	} {
 		if got := tlsState(x.config, true); *got != x.want {
 			t.Errorf("got %+v, want %+v", *got, x.want)

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
@@ -26,20 +26,20 @@ const (
 	agreePause    = 10 * time.Millisecond
 )
 
-var errNotAgreed = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new voters yet",
+var errNotAgreed = &api.Error{Code: api.CodeUnavailable, Text: "the daemons have not agreed on the new voters yet",
 	Next: "run: evensong data voters"}
 
 // ChangeVoters implements admin.Daemon.
-func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.Done, error) {
+func (c *Control) ChangeVoters(ctx context.Context, v api.VoterChange) (api.Done, error) {
 	short, _, err := c.findDaemon(ctx, cmp.Or(v.Add, v.Remove))
 	if err != nil {
-		return admin.Done{}, err
+		return api.Done{}, err
 	}
 	return c.changeVoters(ctx, v, short)
 }
 
 // changeVoters is ChangeVoters for the daemon with a short name.
-func (c *Control) changeVoters(ctx context.Context, v admin.VoterChange, short string) (admin.Done, error) {
+func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, short string) (api.Done, error) {
 	name, change, done := v.Add, (*node.Machine).AddVoter, v.Add+" is a voter"
 	if v.Add == "" {
 		name, change, done = v.Remove, (*node.Machine).RemoveVoter, v.Remove+" is no longer a voter"
@@ -57,14 +57,14 @@ func (c *Control) changeVoters(ctx context.Context, v admin.VoterChange, short s
 	if err == nil && !over {
 		err = errNotAgreed
 	}
-	return admin.Done{Text: done}, err
+	return api.Done{Text: done}, err
 }
 
 // RecoverData implements admin.Daemon.
-func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done, error) {
+func (c *Control) RecoverData(ctx context.Context, r api.Recovery) (api.Done, error) {
 	from, _, err := c.findDaemon(ctx, r.From)
 	if err != nil {
-		return admin.Done{}, err
+		return api.Done{}, err
 	}
 	var rules uint64
 	over, err := c.agree(ctx, r.From, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
@@ -81,11 +81,11 @@ func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done
 	if !over {
 		done = "the daemons are still copying the data; \"evensong status\" shows when they accept updates again"
 	}
-	return admin.Done{Text: done}, err
+	return api.Done{Text: done}, err
 }
 
 // UpgradeData implements admin.Daemon.
-func (c *Control) UpgradeData(ctx context.Context) (admin.Done, error) {
+func (c *Control) UpgradeData(ctx context.Context) (api.Done, error) {
 	var rules uint64
 	upgrade := func(m *node.Machine, now time.Duration, fx *host.Effects) (err error) {
 		rules, err = m.UpgradeData(now, fx)
@@ -94,24 +94,24 @@ func (c *Control) UpgradeData(ctx context.Context) (admin.Done, error) {
 	upgraded := func(m *node.Machine) bool { return m.DataRules() >= rules }
 	over, err := c.agree(ctx, "", upgrade, upgraded)
 	if err == nil && !over {
-		err = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new rules yet",
+		err = &api.Error{Code: api.CodeUnavailable, Text: "the daemons have not agreed on the new rules yet",
 			Next: "run: evensong status"}
 	}
 	if err != nil {
-		return admin.Done{}, err
+		return api.Done{}, err
 	}
 	text := fmt.Sprintf("the data follows rules %d", rules)
 	if rules < data.Rules {
 		text += fmt.Sprintf("; for rules %d, upgrade all daemons and repeat the command", data.Rules)
 	}
-	return admin.Done{Text: text}, nil
+	return api.Done{Text: text}, nil
 }
 
 // AcknowledgeData implements admin.Daemon.
-func (c *Control) AcknowledgeData(ctx context.Context) (admin.Done, error) {
+func (c *Control) AcknowledgeData(ctx context.Context) (api.Done, error) {
 	notices, err := c.host.AcknowledgeData()
 	if err != nil {
-		return admin.Done{}, err
+		return api.Done{}, err
 	}
 	var lines, others []string
 	for _, n := range notices {
@@ -123,12 +123,12 @@ func (c *Control) AcknowledgeData(ctx context.Context) (admin.Done, error) {
 	})
 	switch {
 	case len(notices) > 0:
-		return admin.Done{Text: strings.Join(lines, "\n")}, nil
+		return api.Done{Text: strings.Join(lines, "\n")}, nil
 	case len(others) > 0:
-		return admin.Done{}, &admin.Error{Code: admin.CodeConflict, Text: "this daemon has nothing to acknowledge",
+		return api.Done{}, &api.Error{Code: api.CodeConflict, Text: "this daemon has nothing to acknowledge",
 			Next: "run the command on the host of " + strings.Join(others, ", ") + ", or name the daemon with --admin"}
 	}
-	return admin.Done{Text: "there is nothing to acknowledge"}, err
+	return api.Done{Text: "there is nothing to acknowledge"}, err
 }
 
 // agree requests a change for a daemon. It waits until the change has taken effect, or for agreeTime. If the replica
@@ -183,5 +183,5 @@ func refusal(daemon string, err error) error {
 	if slices.Contains(aboutDaemon, err) {
 		text = fmt.Sprintf("%s: %s", daemon, text)
 	}
-	return &admin.Error{Code: admin.CodeConflict, Text: text, Cause: err}
+	return &api.Error{Code: api.CodeConflict, Text: text, Cause: err}
 }

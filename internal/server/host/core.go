@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
@@ -262,8 +262,8 @@ func (c *core) noteOf(n *evs.Note) {
 				return // another form of the same address
 			}
 			differences := strings.Join(d, "; ")
-			if admin.DiffersInOrder(differences) {
-				text = "a daemon uses a different configuration file; " + admin.OrderAdvice
+			if api.DiffersInOrder(differences) {
+				text = "a daemon uses a different configuration file; " + api.OrderAdvice
 			}
 			a = evs.Attr{Key: "difference", Value: differences}
 		}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/disk"
@@ -55,7 +55,7 @@ func (k *keeper) confirmed() (committed update.Position) {
 
 func (k *keeper) commit(encoded []byte) (committed update.Position) {
 	k.t.Helper()
-	k.await("updates", func(s *admin.DataState) bool { return s.Commits })
+	k.await("updates", func(s *api.DataState) bool { return s.Commits })
 	var before update.Position
 	do(k.t, k.host, func() { before = k.node.Replica().Len() })
 	k.submit(encoded)
@@ -123,7 +123,7 @@ func TestDamagedData(t *testing.T) {
 			k.edit("data/log-*", flipped)
 			for i := range copiesKept + 1 {
 				k.run(durability)
-				k.await("the advice", func(s *admin.DataState) bool { return strings.Contains(s.Reason, "evensong data recover") })
+				k.await("the advice", func(s *api.DataState) bool { return strings.Contains(s.Reason, "evensong data recover") })
 				if why := k.host.DataDamage(); !strings.Contains(why, "log-0") || k.status().Commits {
 					t.Fatalf("start %d: the damage is %q", i, why)
 				}

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"log/slog"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
 )
@@ -94,7 +94,7 @@ func (d *dataDisk) noteCopy(kind disk.CopyKind, path string) {
 
 func noticeAttrs(n disk.Notice) []slog.Attr {
 	return []slog.Attr{slog.String("path", n.Path), slog.String("reason", n.Text),
-		slog.String("next", admin.NoticeAdvice(n.Path))}
+		slog.String("next", api.NoticeAdvice(n.Path))}
 }
 
 // tellNotices lets the other daemons know whether this one has open notices. It belongs to the loop.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/server/disk"
 	"evensong/internal/testing/testwait"
 )
@@ -34,13 +34,13 @@ func TestDiskFilledByOthers(t *testing.T) {
 	k.confirmed()
 	testwait.Until(t, func() bool { return sizeOfFile(k.dir+"/"+reserveFile) == reserveBytes }, "the reserve")
 	k.size.Store(reserveBytes + disk.Bytes(k.dir))
-	k.await("a full disk", func(s *admin.DataState) bool { return s.Voters[0].Disk == "is full" })
+	k.await("a full disk", func(s *api.DataState) bool { return s.Voters[0].Disk == "is full" })
 	k.commit(make([]byte, 100<<10))
 	k.crash()
 	k.run("disk")
 	k.confirmed()
 	k.size.Store(64 << 20)
-	k.await("room", func(s *admin.DataState) bool { return s.Voters[0].Disk == "" })
+	k.await("room", func(s *api.DataState) bool { return s.Voters[0].Disk == "" })
 	testwait.Until(t, func() bool { return sizeOfFile(k.dir+"/"+reserveFile) == reserveBytes }, "the reserve")
 }
 

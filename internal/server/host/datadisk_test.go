@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
@@ -185,7 +185,7 @@ func (k *keeper) commits(n uint64) {
 	}
 }
 
-func (k *keeper) status() (s admin.DataState) {
+func (k *keeper) status() (s api.DataState) {
 	k.t.Helper()
 	if err := k.host.Do(context.Background(), func(time.Duration) { s = k.host.DataState(k.node) }); err != nil {
 		k.t.Fatal(err)
@@ -194,7 +194,7 @@ func (k *keeper) status() (s admin.DataState) {
 }
 
 // await returns the first status that is as wanted.
-func (k *keeper) await(what string, wanted func(s *admin.DataState) bool) (s admin.DataState) {
+func (k *keeper) await(what string, wanted func(s *api.DataState) bool) (s api.DataState) {
 	k.t.Helper()
 	testwait.Until(k.t, func() bool { s = k.status(); return wanted(&s) }, what, "\n", &k.log)
 	return s
@@ -223,20 +223,20 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.confirmed()
-	if s := k.await("a limit", func(s *admin.DataState) bool { return s.Limit > 0 }); s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0 || s.Limit != data.DefaultBytes || disk.Bytes(k.dir) < 100 {
+	if s := k.await("a limit", func(s *api.DataState) bool { return s.Limit > 0 }); s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0 || s.Limit != data.DefaultBytes || disk.Bytes(k.dir) < 100 {
 		t.Errorf("%+v, %d bytes on disk", s, disk.Bytes(k.dir))
 	}
 	before := k.status().Updates
 	k.full.Store(true)
 	k.update()
-	if s := k.await("a full disk", func(s *admin.DataState) bool { return !s.Commits }); !strings.Contains(s.Reason, "the disk of a is full") || s.Durability != "disk" || s.Updates != before || len(s.Voters) != 1 || !s.Voters[0].Complete ||
+	if s := k.await("a full disk", func(s *api.DataState) bool { return !s.Commits }); !strings.Contains(s.Reason, "the disk of a is full") || s.Durability != "disk" || s.Updates != before || len(s.Voters) != 1 || !s.Voters[0].Complete ||
 		s.Voters[0].Disk != "is full" || !strings.Contains(s.Disk, "no space") {
 		t.Errorf("status of a full disk: %+v", s)
 	}
 	k.full.Store(false)
-	updated := func(s *admin.DataState) bool { return s.Updates > before }
+	updated := func(s *api.DataState) bool { return s.Updates > before }
 	k.await("the update", updated)
-	if s := k.await("room on the disk", func(s *admin.DataState) bool { return s.Commits && s.Voters[0].Disk == "" }); s.Disk != "" {
+	if s := k.await("room on the disk", func(s *api.DataState) bool { return s.Commits && s.Voters[0].Disk == "" }); s.Disk != "" {
 		t.Errorf("status when the disk has room again: %+v", s)
 	}
 	k.crash()
@@ -381,16 +381,16 @@ func TestRoomDuringSnapshot(t *testing.T) {
 	defer release()
 	k.commit(make([]byte, 700<<10))
 	k.size.Store(reserveBytes + disk.Bytes(k.dir) + 400<<10)
-	k.await("a full disk and a snapshot", func(s *admin.DataState) bool {
+	k.await("a full disk and a snapshot", func(s *api.DataState) bool {
 		return k.waiting.Load() > 0 && s.Voters[0].Disk == "is full"
 	})
 	k.size.Store(100 << 30)
-	k.await("free space", func(*admin.DataState) bool {
+	k.await("free space", func(*api.DataState) bool {
 		tight := true
 		do(t, k.host, func() { tight = k.node.Disk().IsTight() })
 		return !tight
 	})
 	release()
 	k.confirmed()
-	k.await("room", func(s *admin.DataState) bool { return s.Voters[0].Disk == "" })
+	k.await("room", func(s *api.DataState) bool { return s.Voters[0].Disk == "" })
 }

@@ -5,16 +5,16 @@ package host
 import (
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
 
 // DataState returns the state of the replicated data of m. It must be called in the loop.
-func (h *Host) DataState(m *node.Machine) admin.DataState {
+func (h *Host) DataState(m *node.Machine) api.DataState {
 	s, r := m.DataStatus(), m.Replica()
-	out := admin.DataState{Commits: s.Commits, Reason: s.Text, Durability: "memory", Updates: uint64(r.Committed()), Voters: []admin.DataVoter{}}
+	out := api.DataState{Commits: s.Commits, Reason: s.Text, Durability: "memory", Updates: uint64(r.Committed()), Voters: []api.DataVoter{}}
 	u := m.DataUsage()
 	out.Bytes = int64(u.Bytes)
 	out.Limit = int64(u.Limit)
@@ -27,15 +27,15 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	out.Guarded = u.Guarded
 	out.AuthEnabled = u.Auth != nil && u.Auth.Enabled
 	out.LogWriteTimes = histogramOf(h.core.logWrites)
-	out.Lease = admin.Duration(u.Lease)
-	out.LockWait = admin.Duration(m.LockWait(h.core.now))
-	out.Writes, out.WriteTime = h.stats.DataWrites.Load(), admin.Duration(h.stats.DataWriteTime.Load())
+	out.Lease = api.Duration(u.Lease)
+	out.LockWait = api.Duration(m.LockWait(h.core.now))
+	out.Writes, out.WriteTime = h.stats.DataWrites.Load(), api.Duration(h.stats.DataWriteTime.Load())
 	if s.Disk || !s.Commits && h.core.cfg.DataOnDisk {
 		out.Durability = "disk"
 	}
 	out.Damage, out.Repairs, out.Unacknowledged = h.DataDamage(), h.stats.DataRepairs.Load(), r.Noticed()
 	for _, n := range h.DataNotices() {
-		out.Notices = append(out.Notices, admin.DataNotice{Time: n.Time, Path: n.Path, Text: n.Text})
+		out.Notices = append(out.Notices, api.DataNotice{Time: n.Time, Path: n.Path, Text: n.Text})
 	}
 	out.Rules = m.DataRules()
 	out.KnownRules = m.KnownRules()
@@ -43,7 +43,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 		out.Checks = conf.Features.Has(evs.FeatureDataChecks)
 	}
 	for _, v := range m.DataVoters() {
-		out.Voters = append(out.Voters, admin.DataVoter{
+		out.Voters = append(out.Voters, api.DataVoter{
 			Name: v.Name, Complete: v.Complete, Disk: v.Disk, Outdated: v.Outdated, Vacant: v.Vacant,
 			Unconfirmed: r.State() != replica.StateStarted,
 		})
@@ -53,7 +53,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	out.Aside = r.Aside()
 	out.OtherKey = m.Reach().OtherKey
 	for _, t := range r.Transfers() {
-		out.Transfers = append(out.Transfers, admin.DataTransfer{
+		out.Transfers = append(out.Transfers, api.DataTransfer{
 			Name: t.Name, Donor: t.Donor, Bytes: int64(t.Bytes), Size: int64(t.Size), Updates: t.Entries,
 			Restarts: t.Restarts,
 			Trouble:  t.Trouble.String(),
@@ -61,7 +61,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	}
 	if undecided, _ := r.Undecided(); undecided {
 		for _, c := range r.Copies() {
-			copied := admin.DataCopy{Name: c.Name, Updates: c.Updates, Newest: c.Newest, Empty: c.Blank, Unrelated: c.Unrelated}
+			copied := api.DataCopy{Name: c.Name, Updates: c.Updates, Newest: c.Newest, Empty: c.Blank, Unrelated: c.Unrelated}
 			if c.Health != replica.Sound {
 				copied.Health = c.Health.String()
 			}
@@ -78,8 +78,8 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	return out
 }
 
-func histogramOf(t node.CommitTimes) admin.Histogram {
-	h := admin.Histogram{Seconds: t.Seconds, UpTo: map[float64]uint64{}}
+func histogramOf(t node.CommitTimes) api.Histogram {
+	h := api.Histogram{Seconds: t.Seconds, UpTo: map[float64]uint64{}}
 	for i, n := range t.Buckets {
 		h.Count += n
 		if i < len(node.CommitBounds) {

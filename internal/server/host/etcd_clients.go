@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 )
 
 // firstEtcdID is above the number of any session of the machine, and exact in JavaScript.
@@ -75,10 +75,10 @@ func (cs *EtcdClients) Close(id uint64) bool {
 }
 
 // Summary returns the numbers for a status.
-func (cs *EtcdClients) Summary() admin.EtcdClients {
+func (cs *EtcdClients) Summary() api.EtcdClients {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	out := admin.EtcdClients{
+	out := api.EtcdClients{
 		Connected: len(cs.byID), Accepted: cs.added, Refused: cs.Refused.Load(), FailedLogins: cs.FailedLogins.Load(),
 	}
 	for _, c := range cs.byID {
@@ -88,7 +88,7 @@ func (cs *EtcdClients) Summary() admin.EtcdClients {
 }
 
 // Page returns at most limit clients with IDs above after, in their order, and the number of all clients.
-func (cs *EtcdClients) Page(after uint64, limit int) (page []admin.Session, total int) {
+func (cs *EtcdClients) Page(after uint64, limit int) (page []api.Session, total int) {
 	var later []*EtcdClient
 	cs.mu.Lock()
 	total = len(cs.byID)
@@ -100,10 +100,10 @@ func (cs *EtcdClients) Page(after uint64, limit int) (page []admin.Session, tota
 	cs.mu.Unlock()
 	slices.SortFunc(later, func(a, b *EtcdClient) int { return cmp.Compare(a.id, b.id) })
 	for _, c := range later[:min(limit, len(later))] {
-		page = append(page, admin.Session{
+		page = append(page, api.Session{
 			ID: c.id, State: "open", Peer: c.Peer, Dialect: c.Protocol, TLS: c.TLS, Certificate: c.Certificate,
-			Age: admin.Duration(time.Since(c.since)), BytesWritten: c.Written.Load(), Groups: []string{},
-			Etcd: &admin.EtcdSession{Calls: c.Calls.Load(), Streams: int(c.Streams.Load()), Refused: c.Refused.Load()},
+			Age: api.Duration(time.Since(c.since)), BytesWritten: c.Written.Load(), Groups: []string{},
+			Etcd: &api.EtcdSession{Calls: c.Calls.Load(), Streams: int(c.Streams.Load()), Refused: c.Refused.Load()},
 		})
 	}
 	return page, total

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
@@ -323,7 +323,7 @@ func viewText(e *history.Event) string {
 
 // stall records that the process did not run.
 func (h *recorder) stall(d time.Duration) {
-	h.add(&history.Event{Kind: history.Stall, Seconds: d.Round(time.Millisecond).Seconds(), Text: "the daemon got no processor time for " + admin.Duration(d).String()})
+	h.add(&history.Event{Kind: history.Stall, Seconds: d.Round(time.Millisecond).Seconds(), Text: "the daemon got no processor time for " + api.Duration(d).String()})
 }
 
 // overload records that the daemon gets too little processor time, or enough again.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
@@ -239,7 +239,7 @@ func (c *core) paths(now time.Duration, began time.Time, run *ping.Run, faults m
 // heardByProbes reports whether a peer counts as heard because of its probes. In a large cluster, daemons measure in
 // turns, so the peer may send nothing during this measurement. A fault of its address is newer evidence than a probe.
 func heardByProbes(p *membership.Peer, daemons int, fault string) bool {
-	return daemons > admin.AtOnce && p.Probing && (fault == "" || fault == transport.FaultPort)
+	return daemons > api.AtOnce && p.Probing && (fault == "" || fault == transport.FaultPort)
 }
 
 // await receives from a channel, unless the request or the host ends first.

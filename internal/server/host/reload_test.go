@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
@@ -273,7 +274,7 @@ func TestReloadByOperator(t *testing.T) {
 	}})
 	operator := admin.NewClient(f.socket(), admin.DialOptions{})
 	defer operator.Close()
-	reload := func(text string) (admin.Reloaded, error) {
+	reload := func(text string) (api.Reloaded, error) {
 		f.write(text)
 		return operator.Reload(t.Context())
 	}

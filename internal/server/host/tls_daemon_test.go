@@ -21,6 +21,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -309,7 +310,7 @@ func TestReloadOfTLS(t *testing.T) {
 	}
 	operator := admin.NewClient(f.socket(), admin.DialOptions{})
 	defer operator.Close()
-	shown := func(what string, want *admin.TLSState) {
+	shown := func(what string, want *api.TLSState) {
 		t.Helper()
 		st, err := operator.Status(t.Context())
 		switch {
@@ -324,7 +325,7 @@ func TestReloadOfTLS(t *testing.T) {
 		}
 	}
 	const localhost = "localhost, 127.0.0.1, ::1"
-	shown("the start", &admin.TLSState{ClientCertificates: "none", Certificate: localhost, Expires: first.TLS.Leaf.NotAfter})
+	shown("the start", &api.TLSState{ClientCertificates: "none", Certificate: localhost, Expires: first.TLS.Leaf.NotAfter})
 	reload("the same", "", "")
 
 	if err := os.WriteFile(key, []byte("no key"), 0o600); err != nil {
@@ -344,7 +345,7 @@ func TestReloadOfTLS(t *testing.T) {
 	second.Files(t, dir, "daemon")
 	end := second.TLS.Leaf.NotAfter
 	reload("another certificate", "TLS: certificate for localhost", "")
-	shown("another certificate", &admin.TLSState{ClientCertificates: "none", Certificate: localhost, Expires: end})
+	shown("another certificate", &api.TLSState{ClientCertificates: "none", Certificate: localhost, Expires: end})
 	if err := try(next.Pool); err != nil {
 		t.Errorf("the new certificate is not in force: %v", err)
 	}
@@ -359,10 +360,10 @@ func TestReloadOfTLS(t *testing.T) {
 	if _, err := stays.Groups(testwait.Context(t)); err == nil {
 		t.Error("the session without a certificate stays")
 	}
-	shown("certificates of clients", &admin.TLSState{ClientCertificates: "required", Certificate: localhost, Expires: end})
+	shown("certificates of clients", &api.TLSState{ClientCertificates: "required", Certificate: localhost, Expires: end})
 	f.write(with + fmt.Sprintf("TLSClientCA = %q\nTLSClientAuth = optional\n", next.File(dir)))
 	reload("certificates of clients who want", "TLSClientAuth", "")
-	shown("certificates of clients who want", &admin.TLSState{ClientCertificates: "optional", Certificate: localhost, Expires: end})
+	shown("certificates of clients who want", &api.TLSState{ClientCertificates: "optional", Certificate: localhost, Expires: end})
 	f.write(with + fmt.Sprintf("TLSClientCA = %q\n", next.File(dir)))
 	reload("certificates of clients again", "TLSClientAuth", "")
 	if err := try(next.Pool); !errors.Is(err, client.ErrAuth) || !strings.Contains(err.Error(), "requires a client certificate") {
@@ -376,7 +377,7 @@ func TestReloadOfTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stays.Close()
-	shown("TLS required", &admin.TLSState{Required: true, ClientCertificates: "none", Certificate: localhost, Expires: end})
+	shown("TLS required", &api.TLSState{Required: true, ClientCertificates: "none", Certificate: localhost, Expires: end})
 	if _, err := client.Dial(t.Context(), f.host.ListenAddrs()[0].String()); !errors.Is(err, client.ErrAuth) {
 		t.Errorf("plain: %v", err)
 	}

@@ -16,7 +16,7 @@ import (
 	"strconv"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
@@ -249,7 +249,7 @@ func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 		if neverMeet(c, self, i) {
 			continue
 		}
-		m := admin.Member{Name: d.Name, Segment: d.Segment + 1, Admin: c.AdminPeer(d.Name)}
+		m := api.Member{Name: d.Name, Segment: d.Segment + 1, Admin: c.AdminPeer(d.Name)}
 		if d.Addr.Addr().IsValid() {
 			m.Address = d.Addr.String()
 		} else if d.Host != "" {

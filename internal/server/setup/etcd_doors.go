@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/config"
@@ -15,12 +15,12 @@ import (
 
 // etcdDoors returns the ways by which clients without credentials still reach etcd's keys at daemon self, when any
 // daemon demands credentials.
-func (p *parts) etcdDoors(c *config.Config, self int) (doors []admin.Door) {
+func (p *parts) etcdDoors(c *config.Config, self int) (doors []api.Door) {
 	d := p.node.Session.EtcdDemands
 	isLoopback := c.Daemons[self].Addr.Addr().IsLoopback()
 	hasPeers := len(c.Daemons) > 1 || !c.Ranked
 	if c.Local.KeyFile == "" && p.keys == nil && hasPeers && !isLoopback {
-		doors = append(doors, admin.Door{
+		doors = append(doors, api.Door{
 			Text: "the daemons have no cluster key, so other machines can read etcd's keys from their traffic, " +
 				"or join them",
 			Next:        "set ClusterKeyFile at all daemons",
@@ -38,12 +38,12 @@ func (p *parts) etcdDoors(c *config.Config, self int) (doors []admin.Door) {
 	for _, a := range list {
 		switch {
 		case !a.TLS && a.Host != "" && a.IsLoopback():
-			doors = append(doors, admin.Door{
+			doors = append(doors, api.Door{
 				Text: fmt.Sprintf("each user of this machine can read and change etcd's keys at %s", a.URL()),
 				Next: "if they must not, remove that address from EtcdListen, or enable etcd's authentication",
 			})
 		case !d.Any():
-			doors = append(doors, admin.Door{
+			doors = append(doors, api.Door{
 				Text: fmt.Sprintf("%s demands no credentials, unlike the port of another daemon, so it refuses its clients",
 					a.URL()),
 				Next: "give all daemons the same settings for certificates and passwords",
@@ -54,7 +54,7 @@ func (p *parts) etcdDoors(c *config.Config, self int) (doors []admin.Door) {
 }
 
 // openRules returns a door for each rule that gives etcd's keys to a client without credentials.
-func openRules(c *config.Config, rules *access.Rules) (doors []admin.Door) {
+func openRules(c *config.Config, rules *access.Rules) (doors []api.Door) {
 	for i := range rules.List {
 		rule := &rules.List[i]
 		opens := func(p access.Principal) bool {
@@ -65,7 +65,7 @@ func openRules(c *config.Config, rules *access.Rules) (doors []admin.Door) {
 			return mayOpen && (reads == rule || changes == rule)
 		}
 		if rule.Allow && slices.ContainsFunc(strangers(c, rule), opens) {
-			doors = append(doors, admin.Door{
+			doors = append(doors, api.Door{
 				Text: fmt.Sprintf("a rule gives etcd's keys to clients without credentials: %v", rule),
 				Next: "add cert=NAME, name=NAME or uid=0 to it, or list only other spaces with space=",
 			})
@@ -109,18 +109,18 @@ func hasOpenSocket(c *config.Config) bool {
 }
 
 // otherDoors returns the doors to groups and other spaces, for a daemon without rules and without passwords.
-func otherDoors(c *config.Config, self int) (doors []admin.Door) {
+func otherDoors(c *config.Config, self int) (doors []api.Door) {
 	listen, _ := listenAddrs(c, c.Daemons[self])
 	isReached, _ := reachOf(listen)
 	if isReached && !needsCertificates(c) {
-		doors = append(doors, admin.Door{
+		doors = append(doors, api.Door{
 			Text:        fmt.Sprintf("at %s, other machines can use groups and all spaces but etcd's without credentials", ports(listen)),
 			Next:        "if they must not, set TLSClientCA and TLSRequired = true",
 			PassesRoles: true, SparesKeys: true,
 		})
 	}
 	if hasOpenSocket(c) {
-		doors = append(doors, admin.Door{
+		doors = append(doors, api.Door{
 			Text:        "at the Unix socket, each local user can use groups and all spaces but etcd's",
 			Next:        "if they must not, set UnixSocketMode = 0600",
 			PassesRoles: true, SparesKeys: true,

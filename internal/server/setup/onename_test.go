@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/server/config"
 	"evensong/internal/server/transport"
 )
@@ -84,7 +84,7 @@ func (s *site) sees(d *Daemon, want string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	list := func(ms []admin.Member) (out []string) {
+	list := func(ms []api.Member) (out []string) {
 		for _, m := range ms {
 			out = append(out, strings.Join(append([]string{m.Name + "@" + m.Address}, m.Differs...), " "))
 		}
@@ -198,7 +198,7 @@ func TestLongNames(t *testing.T) {
 				t.Errorf("member %+v", x)
 			}
 		}
-		for _, change := range []admin.VoterChange{{Add: second}, {Remove: second}} {
+		for _, change := range []api.VoterChange{{Add: second}, {Remove: second}} {
 			if _, err := a.control.ChangeVoters(t.Context(), change); err != nil {
 				t.Errorf("%+v: %v", change, err)
 			}
@@ -224,8 +224,8 @@ func TestNoVoters(t *testing.T) {
 			if st, err := c.Status(t.Context()); err != nil || !strings.Contains(st.Data.Reason, "--data-voters") {
 				t.Errorf("peers %s: status %q, %v", peers, st.Data.Reason, err)
 			}
-			_, added := c.ChangeVoters(t.Context(), admin.VoterChange{Add: "b"})
-			_, removed := c.ChangeVoters(t.Context(), admin.VoterChange{Remove: "b"})
+			_, added := c.ChangeVoters(t.Context(), api.VoterChange{Add: "b"})
+			_, removed := c.ChangeVoters(t.Context(), api.VoterChange{Remove: "b"})
 			for _, err := range []error{added, removed} {
 				if !strings.Contains(fmt.Sprint(err), "--data-voters") {
 					t.Errorf("peers %s: %v", peers, err)

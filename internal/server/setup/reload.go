@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/config"
@@ -95,12 +95,12 @@ func (d *Daemon) reloadTokens(r *ReloadReport) {
 }
 
 // reloadByOperator is Reload for the admin API.
-func (d *Daemon) reloadByOperator(ctx context.Context) (admin.Reloaded, error) {
+func (d *Daemon) reloadByOperator(ctx context.Context) (api.Reloaded, error) {
 	r, err := d.Reload(ctx)
 	if errors.Is(err, ErrReload) {
-		return admin.Reloaded{}, &admin.Error{Code: admin.CodeRefused, Text: err.Error()}
+		return api.Reloaded{}, &api.Error{Code: api.CodeRefused, Text: err.Error()}
 	}
-	return admin.Reloaded{Changed: append([]string{}, r.Changed...), Ignored: append([]string{}, r.Restart...),
+	return api.Reloaded{Changed: append([]string{}, r.Changed...), Ignored: append([]string{}, r.Restart...),
 		Earlier: r.Earlier}, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/shares"
 )
 
@@ -171,7 +172,7 @@ func (c *copiers) awaitAll() {
 // lacks says why a daemon is not complete, or returns an empty text.
 func (c *copiers) lacks(d *daemon) string {
 	s, err := c.admins[d.i].Status(c.t.Context())
-	incomplete := slices.ContainsFunc(s.Data.Voters, func(v admin.DataVoter) bool {
+	incomplete := slices.ContainsFunc(s.Data.Voters, func(v api.DataVoter) bool {
 		return v.Name == d.name && !v.Complete
 	})
 	switch {
@@ -208,7 +209,7 @@ func (c *copiers) copyTo(receiver *daemon, disturb func(donor *daemon)) time.Dur
 			c.fatalf("%s has received %d MB besides the writes, and has no copy", receiver.name, traffic/1e6)
 		}
 		flapsSooner := !c.nextFlap.IsZero() && c.size < leastSizeForPeriod
-		isMember := slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Name == c.flapper.name })
+		isMember := slices.ContainsFunc(s.Members, func(m api.Member) bool { return m.Name == c.flapper.name })
 		switch {
 		case !flapsSooner:
 		case !c.flapper.running():
@@ -244,7 +245,7 @@ func (c *copiers) beginCopy(receiver *daemon) (begin time.Time, donor *daemon) {
 }
 
 // status returns the status of a daemon that is known to answer.
-func (c *copiers) status(d *daemon) admin.Status {
+func (c *copiers) status(d *daemon) api.Status {
 	c.t.Helper()
 	s, err := c.admins[d.i].Status(c.t.Context())
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli/explain"
 )
@@ -44,7 +45,7 @@ var causes = []injected{
 	neglect(0, false), neglect(1, true), neglect(2, false),
 	{kind: history.CauseOperator, what: "an operator separates d3", about: names(2), begin: func(c *cluster) {
 		c.operate(func(ctx context.Context, x *admin.Client) error {
-			_, err := x.Partition(ctx, admin.Partition{Components: map[string]int{"d3": 1}})
+			_, err := x.Partition(ctx, api.Partition{Components: map[string]int{"d3": 1}})
 			return err
 		})
 	}, end: func(c *cluster) {
@@ -52,7 +53,7 @@ var causes = []injected{
 	}},
 	stopByCommand("terminates", true, func(ctx context.Context, x *admin.Client) error { _, err := x.Terminate(ctx); return err }),
 	stopByCommand("drains", false, func(ctx context.Context, x *admin.Client) error {
-		_, err := x.Drain(ctx, admin.Drain{Deadline: admin.Duration(time.Microsecond)})
+		_, err := x.Drain(ctx, api.Drain{Deadline: api.Duration(time.Microsecond)})
 		return err
 	}),
 }
@@ -160,7 +161,7 @@ func (d *daemon) event(since time.Time, match func(*history.Event) bool) *histor
 	x := admin.NewClient(d.path(".admin"), admin.DialOptions{})
 	defer x.Close()
 	after := uint64(since.UnixMicro()) // IDs are times unless a clock was set back
-	p, err := x.Events(d.c.t.Context(), history.Query{After: &after, Limit: admin.MaxPage})
+	p, err := x.Events(d.c.t.Context(), history.Query{After: &after, Limit: api.MaxPage})
 	i := slices.IndexFunc(p.Events, func(e history.Event) bool { return match(&e) })
 	if err != nil || i < 0 {
 		return nil

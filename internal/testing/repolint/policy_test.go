@@ -3,6 +3,7 @@
 package repolint
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path"
@@ -69,7 +70,8 @@ var policy = []struct{ name, dir, may string }{
 	{"simui", "internal/admin/simui", ""}, // it has the simulator as a file, and imports none of it
 	{"history", "internal/admin/history", "membership"},
 	{"ping", "internal/admin/ping", "packet"},
-	{"admin", "internal/admin", "errno evs history web ping simui secret textfile longname datajson budget"},
+	{"api", "internal/admin/api", "history"},
+	{"admin", "internal/admin", "errno api web ping simui secret textfile longname datajson budget"},
 	{"password", "internal/server/password", ""},
 	{"seal", "internal/server/seal", ""},
 	{"config", "internal/server/config", "node password seal secret textfile"},
@@ -77,8 +79,8 @@ var policy = []struct{ name, dir, may string }{
 	{"sim", "internal/sim", "check virtual disk"},
 	{"transport", "internal/server/transport", "packet errno"},
 	{"logging", "internal/server/logging", "config termsafe"},
-	{"host", "internal/server/host", "budget password disk transport seal admin inproc version"},
-	{"control", "internal/server/control", "host config"},
+	{"host", "internal/server/host", "budget password disk transport seal api ping inproc version"},
+	{"control", "internal/server/control", "host admin config"},
 	{"setup", "internal/server/setup", "control"},
 
 	{"datalink", "internal/shared/datalink", "frame"},
@@ -122,8 +124,12 @@ var policy = []struct{ name, dir, may string }{
 	{"release", "release", "simui source version"}, // builds archives and packages
 }
 
-// forbidden pairs stay forbidden through any number of steps, independent of the table above.
+// forbidden pairs stay forbidden through any number of steps, independent of the table above. from is a name of that
+// table. to is such a name, or a foreign import path in quotes, which includes the packages below it.
 var forbidden = []struct{ from, to, why string }{
+	{"host", "admin", "the event loop fills the API's types, and knows no server"},
+	{"host", `"net/http"`, "the event loop fills the API's types, and knows no server"},
+	{"daemon", `"github.com/spf13"`, "a library has no command line"},
 	{"groups", "order", "groups get one stream of messages and configurations; how it comes about is not their business"},
 	{"replicated", "data", "a client needs the encoding of updates, and not the state of a daemon"},
 	{"session", "groups", "a session is one client's conversation; node routes between the two"},
@@ -178,6 +184,15 @@ type edge struct {
 	line int
 	path string // as written
 	dir  string // directory inside the module, "" if the package is not ours
+}
+
+// leadsTo reports whether the import is the target of a forbidden pair.
+func (e edge) leadsTo(to string) bool {
+	foreign, err := strconv.Unquote(to)
+	if err == nil {
+		return strings.HasPrefix(e.path+"/", foreign+"/")
+	}
+	return e.dir != "" && named(e.dir) == to
 }
 
 func (t *tree) imports(f *file) []edge {
@@ -280,8 +295,8 @@ func checkForbidden(t *tree) []problem {
 				continue
 			}
 			t.closure(p, func(e edge, r route) {
-				if e.dir != "" && named(e.dir) == rule.to {
-					out = append(out, problem{e.file.path, e.line, fmt.Sprintf("%s -> %s: %s must not reach %s: %s", r, e.dir, rule.from, rule.to, rule.why)})
+				if e.leadsTo(rule.to) {
+					out = append(out, problem{e.file.path, e.line, fmt.Sprintf("%s -> %s: %s must not reach %s: %s", r, cmp.Or(e.dir, e.path), rule.from, rule.to, rule.why)})
 				}
 			})
 		}
@@ -316,7 +331,8 @@ func TestStandardLibraryOnly(t *testing.T) { report(t, checkStdOnly(repository(t
 func TestPolicyKeepsForbidden(t *testing.T) {
 	may := reach()
 	for _, f := range forbidden {
-		if may[f.from] == nil || may[f.to] == nil {
+		isKnown := may[f.to] != nil || strings.HasPrefix(f.to, `"`)
+		if may[f.from] == nil || !isKnown {
 			t.Errorf("forbidden pair %s -> %s names a package that the policy does not know", f.from, f.to)
 		}
 		if may[f.from][f.to] {
@@ -329,6 +345,23 @@ func TestPolicyKeepsForbidden(t *testing.T) {
 			t.Errorf("policy: %s or %s occurs twice or is not a clean path", p.name, p.dir)
 		}
 		seen[p.name], seen[p.dir] = true, true
+	}
+}
+
+// Each forbidden pair is found behind another package.
+func TestEachBanObjects(t *testing.T) {
+	dirs := map[string]string{}
+	for _, p := range policy {
+		dirs[p.name] = strings.Replace(p.dir, "*", "any", 1)
+	}
+	for _, ban := range forbidden {
+		target, err := strconv.Unquote(ban.to)
+		if err != nil {
+			target = "evensong/" + dirs[ban.to]
+		}
+		want := ban.from + " must not reach " + ban.to
+		source := made(dirs[ban.from]+"/a.go", goFile("a", "evensong/between"), "between/a.go", goFile("b", target))
+		object(t, checkForbidden, []row{{want, source, []string{want}}})
 	}
 }
 
@@ -362,8 +395,8 @@ func TestImportPolicyObjects(t *testing.T) {
 	object(t, checkForbidden, []row{
 		{"direct", made("client/a.go", goFile("client", "evensong/internal/server/host"), "internal/server/host/a.go", goFile("host")), []string{"client must not reach host"}},
 		{"two steps", made(
-			"internal/server/host/a.go", goFile("host", "evensong/internal/admin"),
-			"internal/admin/a.go", goFile("admin", "evensong/internal/sim/deep")), []string{"internal/server/host -> internal/admin -> internal/sim/deep"}},
+			"internal/server/host/a.go", goFile("host", "evensong/internal/admin/api"),
+			"internal/admin/api/a.go", goFile("api", "evensong/internal/sim/deep")), []string{"internal/server/host -> internal/admin/api -> internal/sim/deep"}},
 		{"none", made("internal/proto/ring/a.go", goFile("ring", "evensong/internal/proto/packet")), nil},
 	})
 	object(t, checkStdOnly, []row{

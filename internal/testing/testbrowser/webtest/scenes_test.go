@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/admin/web"
 	"evensong/internal/testing/testbrowser"
@@ -87,23 +88,23 @@ func (s *scene) client(i, daemon int) string {
 }
 
 // sessions are the first clients of a daemon. Two lag.
-func (s *scene) sessions(daemon int) []admin.Session {
-	list := []admin.Session{}
+func (s *scene) sessions(daemon int) []api.Session {
+	list := []api.Session{}
 	for i := range min(s.clients, 100) {
-		x := admin.Session{ID: uint64(i + 1), Name: s.client(i, daemon), State: "open"}
+		x := api.Session{ID: uint64(i + 1), Name: s.client(i, daemon), State: "open"}
 		if daemon == 0 && i < 2 {
-			x.QueuedBytes, x.Stalled, x.Slow = 5<<20>>(5*i), admin.Duration(time.Duration(40-39*i)*time.Second), i == 0
+			x.QueuedBytes, x.Stalled, x.Slow = 5<<20>>(5*i), api.Duration(time.Duration(40-39*i)*time.Second), i == 0
 		}
 		list = append(list, x)
 	}
 	return list
 }
 
-func (s *scene) status(i int) admin.Status {
+func (s *scene) status(i int) api.Status {
 	up := time.Since(s.began)
-	st := admin.Status{
-		Name: s.daemon(i), ID: s.daemon(i) + "/1", Cluster: "shop", Uptime: admin.Duration(time.Hour + up), Ready: true,
-		LastEvent: s.history(i).Next, Leader: s.daemon(0), Primary: "yes", Changes: []admin.Change{}, Slow: admin.Slow{Sessions: []admin.Session{}},
+	st := api.Status{
+		Name: s.daemon(i), ID: s.daemon(i) + "/1", Cluster: "shop", Uptime: api.Duration(time.Hour + up), Ready: true,
+		LastEvent: s.history(i).Next, Leader: s.daemon(0), Primary: "yes", Changes: []api.Change{}, Slow: api.Slow{Sessions: []api.Session{}},
 	}
 	st.Ring = strconv.Itoa(4+min(s.missing, 1)) + ".1"
 	n := uint64(up.Milliseconds())
@@ -116,16 +117,16 @@ func (s *scene) status(i int) admin.Status {
 		st.Primary = "no"
 	}
 	for k := range min(s.daemons, 7) {
-		st.Data.Voters = append(st.Data.Voters, admin.DataVoter{Name: s.daemon(k), Complete: true})
+		st.Data.Voters = append(st.Data.Voters, api.DataVoter{Name: s.daemon(k), Complete: true})
 	}
 	for k := range s.daemons - s.missing {
-		st.Members = append(st.Members, admin.Member{Name: s.daemon(k)})
+		st.Members = append(st.Members, api.Member{Name: s.daemon(k)})
 	}
 	if i == 0 && s.clients > 0 {
 		st.Slow.Sessions = s.sessions(0)[:min(s.clients, 2)]
 	}
 	if s.partition {
-		st.Partition = &admin.PartitionState{Components: map[string]int{}, Remaining: admin.Duration(42 * time.Second)}
+		st.Partition = &api.PartitionState{Components: map[string]int{}, Remaining: api.Duration(42 * time.Second)}
 		for k := range s.missing {
 			st.Partition.Components[s.daemon(s.daemons-1-k)] = 1
 		}
@@ -176,9 +177,9 @@ func (s *scene) history(i int) history.Page {
 // all is the answer of all daemons.
 func (s *scene) all(answer func(i int) any) any {
 	type one struct {
-		Name   string       `json:"name"`
-		Answer any          `json:"answer,omitempty"`
-		Error  *admin.Error `json:"error,omitempty"`
+		Name   string     `json:"name"`
+		Answer any        `json:"answer,omitempty"`
+		Error  *api.Error `json:"error,omitempty"`
 	}
 	var list []one
 	for i := range s.daemons {
@@ -186,7 +187,7 @@ func (s *scene) all(answer func(i int) any) any {
 		if i < s.daemons-s.missing {
 			x.Answer = answer(i)
 		} else {
-			x.Error = &admin.Error{Code: admin.CodeUnavailable, Text: "daemon " + x.Name + " is not connected: member stopped responding, 18s ago"}
+			x.Error = &api.Error{Code: api.CodeUnavailable, Text: "daemon " + x.Name + " is not connected: member stopped responding, 18s ago"}
 		}
 		list = append(list, x)
 	}
@@ -221,18 +222,18 @@ func (s *scene) handler(t *testing.T) http.Handler {
 		return s.all(func(i int) any { return s.status(i) })
 	})
 	answer("/v1/all/sessions", func(*http.Request) any {
-		return s.all(func(i int) any { return admin.SessionPage{Total: s.clients, Sessions: s.sessions(i)} })
+		return s.all(func(i int) any { return api.SessionPage{Total: s.clients, Sessions: s.sessions(i)} })
 	})
 	answer("/v1/spaces", func(*http.Request) any { return admin.SpacePage{Entries: []admin.Space{}} })
 	answer("/v1/groups", func(r *http.Request) any {
 		limit, _ := strconv.Atoi(r.URL.Query().Get("limit"))
-		p := admin.GroupPage{Total: s.groups, Groups: []admin.GroupSummary{}}
+		p := api.GroupPage{Total: s.groups, Groups: []api.GroupSummary{}}
 		for i := range min(s.groups, limit) {
-			p.Groups = append(p.Groups, admin.GroupSummary{Name: s.group(i), Members: 1 + i})
+			p.Groups = append(p.Groups, api.GroupSummary{Name: s.group(i), Members: 1 + i})
 		}
 		return p
 	})
-	answer("/v1/groups/{name}", func(*http.Request) any { return admin.Group{Size: 1, Names: []string{s.client(0, 0)}} })
+	answer("/v1/groups/{name}", func(*http.Request) any { return api.Group{Size: 1, Names: []string{s.client(0, 0)}} })
 	answer("/v1/daemons/{name}/events", func(r *http.Request) any {
 		if after := r.URL.Query().Get("after"); after != "" {
 			next, _ := strconv.ParseUint(after, 10, 64)

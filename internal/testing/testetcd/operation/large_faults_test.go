@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testetcd/outside"
 	"evensong/replicated"
@@ -41,7 +42,7 @@ func holdLock(t *testing.T, d *cluster.Daemon) {
 	<-held
 }
 
-func statusOf(t *testing.T, d *cluster.Daemon) admin.Status {
+func statusOf(t *testing.T, d *cluster.Daemon) api.Status {
 	status, err := admin.NewClient(d.Admin, admin.DialOptions{}).Status(t.Context())
 	outside.Check(t, err)
 	return status

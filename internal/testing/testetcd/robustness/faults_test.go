@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
@@ -133,7 +134,7 @@ func (r *run) newestSnapshot(daemon int) string {
 
 // partition separates each of some daemons from all others while hold runs. Their clients still reach them.
 func (r *run) partition(names []string, hold func()) {
-	p := admin.Partition{Components: map[string]int{}, Lease: admin.Duration(5 * time.Minute)}
+	p := api.Partition{Components: map[string]int{}, Lease: api.Duration(5 * time.Minute)}
 	for i, name := range names {
 		p.Components[name] = i + 1
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package admin
+package api
 
 // A Door is a way by which clients without credentials reach etcd's keys, although a port demands credentials.
 type Door struct {

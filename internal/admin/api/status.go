@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package admin
+package api
 
 import (
 	"encoding/json"
@@ -20,6 +20,8 @@ const (
 	MaxGroupMembers = 10_000
 	// MaxComponents bounds the daemons that a partition names.
 	MaxComponents = 1024
+	// AtOnce is the number of daemons that get a request at the same time, in a cluster of up to 64.
+	AtOnce = 16
 	// DefaultLease is how long a partition lasts that is not renewed, MaxLease how long it may.
 	DefaultLease = time.Minute
 	MaxLease     = time.Hour

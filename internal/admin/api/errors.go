@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package admin
+package api
 
 import "fmt"
 
@@ -47,8 +47,8 @@ func (e *Error) Unwrap() error { return e.Cause }
 // Refused reports whether the daemon refused the request, rather than failed.
 func (e *Error) Refused() bool { return e.Code == CodeRefused || e.Code == CodeAuth }
 
-// status returns the HTTP status of the code.
-func (e *Error) status() int {
+// HTTPStatus returns the HTTP status of the code.
+func (e *Error) HTTPStatus() int {
 	switch e.Code {
 	case CodeInvalid:
 		return 400

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package admin
+package api
 
 import (
 	"path/filepath"
@@ -205,3 +205,6 @@ func (d *DataState) CanUpgrade() bool { return d.Rules > 0 && d.Rules < d.knownR
 
 // HasUnknownRules reports whether a connected daemon does not know the rules of the data.
 func (d *DataState) HasUnknownRules() bool { return d.Rules > d.knownRules() }
+
+// Exists reports whether the daemon keeps replicated data. A daemon with damaged files may not know the voters.
+func (d *DataState) Exists() bool { return len(d.Voters) > 0 || d.Damage != "" || len(d.Notices) > 0 }

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package admin
+package api
 
 import (
 	"fmt"
 	"strings"
-	"time"
 )
 
 // Settings are values that can change while the daemon runs. In a request, nil and empty values change nothing. The
@@ -39,9 +38,6 @@ type PartitionState struct {
 	Components map[string]int `json:"components"`
 	Remaining  Duration       `json:"remaining_seconds"` // of the lease
 }
-
-// releasedNoWait is the deadline that "evensong drain --deadline 0s" of the first release sends.
-const releasedNoWait = -time.Second
 
 // Drain is the request to accept no new clients, wait until the connected ones have left, and then stop.
 type Drain struct {

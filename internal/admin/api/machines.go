@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package admin
+package api
 
 // MachineProblems counts the state machines with problems in the program that embeds a daemon. It has no names and no
 // errors, because these can quote the program's data.
@@ -26,22 +26,12 @@ func (p *MachineProblems) Findings() (out []Finding) {
 	return out
 }
 
-// whyNotReady says why /readyz?machines=true fails. The result is empty if it passes.
-func (p *MachineProblems) whyNotReady() string {
+// WhyNotReady says why /readyz?machines=true fails. The result is empty if it passes.
+func (p *MachineProblems) WhyNotReady() string {
 	for _, f := range p.Findings() {
 		if f.Failure {
 			return f.Text + "; " + f.Next
 		}
 	}
 	return ""
-}
-
-// machineProblemValues adds the values of the metric, which only an embedded daemon has.
-func machineProblemValues(s *Status, add func(float64, string)) {
-	p := s.MachineProblems
-	if p != nil {
-		add(float64(p.Stopped), "stopped")
-		add(float64(p.Snapshot), "snapshot")
-		add(float64(p.Capacity), "capacity")
-	}
 }
