@@ -17,7 +17,7 @@ import (
 )
 
 // The port has those series of etcd's published alerts and dashboard that have a true meaning here.
-// docs/wire/etcd.md lists them, and also the absent ones.
+// docs/metrics.md lists them, and also the absent ones.
 
 const (
 	// mostScrapes bounds the scrapes under way, which need no login. Further ones get 503.

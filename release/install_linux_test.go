@@ -104,7 +104,7 @@ func TestDebian(t *testing.T) {
 		h.run(`evensong kv put notes/first early`)
 		const listens = `grep -i ':094B 0*:0000 0A' /proc/net/tcp*` // at port 2379
 		h.run(`! ` + listens)
-		h.run(commands(t, "## The port for etcd's clients", 1)[0])
+		h.run(commands(t, "## Enable etcd's API", 1)[0])
 		h.await(`journalctl -u evensong | grep "etcd's clients is ready"`)
 		h.expect(listens, "0100007F:094B")
 		h.run(`test ! -e /bin/kill; systemctl reload evensong`)

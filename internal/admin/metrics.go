@@ -94,13 +94,13 @@ var metrics = []metric{
 			add(1, m.Name)
 		}
 	}},
-	{"evensong_daemon_flapping", "1 for each daemon that stays out because it stalls again and again.", gauge, "peer",
+	{"evensong_daemon_flapping", "1 for each daemon that is excluded because it stalls repeatedly.", gauge, "peer",
 		func(s *api.Status, add func(float64, string)) {
 			for _, name := range s.Flapping {
 				add(1, name)
 			}
 		}},
-	{"evensong_daemon_late", "1 for each daemon that stays out because it answers late.", gauge, "peer",
+	{"evensong_daemon_late", "1 for each daemon that is excluded because it answers late.", gauge, "peer",
 		func(s *api.Status, add func(float64, string)) {
 			for _, name := range s.Late {
 				add(1, name)
@@ -212,7 +212,7 @@ var metrics = []metric{
 	{"evensong_data_commits", "1 while updates of replicated data take effect.", gauge, "", ofData(func(d *api.DataState) int { return bit(d.Commits) })},
 	{"evensong_data_voters", "Voters.", gauge, "", ofData(func(d *api.DataState) int { return len(d.Voters) })},
 	{"evensong_data_voters_complete", "Voters that have all updates.", gauge, "", ofData((*api.DataState).CompleteVoters)},
-	{"evensong_data_voter_incomplete", "1 for each other voter.", gauge, "peer", func(s *api.Status, add func(float64, string)) {
+	{"evensong_data_voter_incomplete", "1 for each incomplete voter.", gauge, "peer", func(s *api.Status, add func(float64, string)) {
 		for _, v := range s.Data.Voters {
 			if !v.Complete {
 				add(1, v.Name)
@@ -223,7 +223,7 @@ var metrics = []metric{
 		ofData(func(d *api.DataState) int { return len(d.Notices) })},
 	{"evensong_data_damaged", "1 while the files of replicated data are damaged.", gauge, "",
 		ofData(func(d *api.DataState) int { return min(len(d.Damage), 1) })},
-	{"evensong_data_disk_full", "1 while the disk lacks room for the data.", gauge, "",
+	{"evensong_data_disk_full", "1 while the disk lacks space for the data.", gauge, "",
 		ofData(func(d *api.DataState) int { return bit(d.DiskFull) })},
 	{"evensong_data_disk_failing", "1 while writes to the disk fail.", gauge, "",
 		ofData(func(d *api.DataState) int { return bit(d.Disk != "") })},
@@ -260,7 +260,7 @@ var metrics = []metric{
 	{"evensong_wakeups_total", "Wake-ups of the event loop.", counter, "", one(func(s *api.Status) uint64 { return s.Host.Wakeups })},
 	{"evensong_stalls_total", "Stalls of the event loop, each at least half a token timeout.", counter, "", one(func(s *api.Status) int64 { return s.Host.Stalls })},
 	{"evensong_longest_stall_seconds", "Longest stall of the event loop.", gauge, "", one(func(s *api.Status) float64 { return time.Duration(s.Host.LongestStall).Seconds() })},
-	{"evensong_starved", "1 while the daemon gets too little processor time.", gauge, "", truth(func(s *api.Status) bool { return s.Host.Starved })},
+	{"evensong_starved", "1 while the daemon gets too little CPU time.", gauge, "", truth(func(s *api.Status) bool { return s.Host.Starved })},
 	{"evensong_slowdown", "Factor by which overload stretches the timers.", gauge, "", one(func(s *api.Status) int { return s.Host.Slowdown })},
 	{"evensong_log_lines_lost_total", "Log lines dropped.", counter, "", one(func(s *api.Status) uint64 { return s.Host.LogLines })},
 	{"evensong_store_errors_total", "Failed writes to the state directory.", counter, "", one(func(s *api.Status) uint64 { return s.Host.StoreErrors })},

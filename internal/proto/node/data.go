@@ -13,7 +13,7 @@ import (
 
 // The node connects clients, the order, the replica and package dataserver. One Put of a program takes this path:
 //
-//  1. replicated.Space.send writes an UPDATE frame to the program's connection.
+//  1. replicated.Space.sendWaiting writes an UPDATE frame to the program's connection.
 //  2. update checks the access rules, and submitUpdate gives the update to the order as a Safe message.
 //  3. handleReplica runs at every daemon when the order delivers it. The replica appends it to its log.
 //     With data on disk, previewUpdates lets it append the update as soon as it arrives.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shares is the table of all bounds that follow the memory of a daemon. docs/memory.md has the same rows, and
-// says what happens at each bound.
+// Package shares is the table of all bounds that follow the memory of a daemon. docs/protocol/memory.md has the same
+// rows, and says what happens at each bound.
 //
 // The shares add up to more than the memory, because no daemon fills them all at once. The levels guard their sum.
 package shares

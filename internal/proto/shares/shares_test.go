@@ -56,7 +56,7 @@ func (s Share) cell() string {
 }
 
 func TestManualHasTheTable(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/memory.md")
+	page, err := os.ReadFile("../../../docs/protocol/memory.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestManualHasTheTable(t *testing.T) {
 	for use, s := range rows {
 		want := fmt.Sprintf("\n| %s | %s |", use, s.cell())
 		if !strings.Contains(string(page), want) {
-			t.Errorf("docs/memory.md lacks a row that begins with:%s", want)
+			t.Errorf("docs/protocol/memory.md lacks a row that begins with:%s", want)
 		}
 	}
 	inManual := len(regexp.MustCompile(`(?m)^\|[^|]*\| \d+/\d+`).FindAll(page, -1))

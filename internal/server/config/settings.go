@@ -183,7 +183,7 @@ var settings = []Setting{
 		func(c *Config) field { return word(&c.Local.DatagramPath, "auto", "segment", "batch", "single") }},
 
 	{"Replicated data", "DataVoters", "data-voters", "NAME", "all daemons of the file, at most seven. With two daemons, only the first. Without a file, none", OnRestart,
-		"Initial voters for the replicated data: 1 to 7 daemon names, in braces. Updates need more than half of them. Must be the same on all daemons. To change the voters later: evensong data voters.",
+		"Initial voters for the replicated data: 1 to 7 daemon names, in braces. More than half of them are a quorum. Must be the same on all daemons. To change the voters later: evensong data voters.",
 		func(c *Config) field {
 			return list("{ a b c }", c.setDataVoters, func() []string { return c.Data.Voters })
 		}},
@@ -196,7 +196,9 @@ var settings = []Setting{
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},
 	{"Replicated data", "DataLimit", "data-limit", "BYTES",
 		"the value of another daemon, or up to 1/4 of the smallest memory, at most 2GiB", OnReload,
-		"Maximum size of all replicated data, 1MiB to 64GiB. Every daemon needs up to five times as much memory. The value that any daemon read last applies to all, so use the same everywhere.",
+		"Maximum size of all replicated data, 1MiB to 64GiB. A daemon needs four times the data in memory, and " +
+			"four times etcd's history, which adds up to a quarter. The value read last applies to all daemons, so " +
+			"use the same everywhere.",
 		func(c *Config) field { return size(&c.Data.Limit, "1MiB", "64GiB") }},
 	{"Replicated data", "EtcdListen", "etcd-listen", "HOST:PORT", "none", OnRestart,
 		"Addresses for etcd's clients, such as :2379. Write https://:2379 for TLS.",
@@ -208,7 +210,7 @@ var settings = []Setting{
 		"This daemon's URL in etcd's member list.",
 		func(c *Config) field { return text(&c.Etcd.Advertise, checkEtcdAdvertise) }},
 	{"Replicated data", "EtcdReads", "etcd-reads", "WORD", "majority", OnRestart,
-		"How etcd's clients read: majority, or lease, which is faster and needs steady clocks.",
+		"Read mode for etcd's clients: majority (quorum reads) or lease (faster, but needs bounded clock drift).",
 		func(c *Config) field { return word(&c.Etcd.Reads, EtcdByMajority, EtcdByLease) }},
 	{"Replicated data", "EtcdProgressInterval", "etcd-progress-interval", "DURATION", "5 s", OnReload,
 		"Time between two progress notices for an idle watcher of etcd's clients that asks for them, 100 ms to 1 h.",
@@ -217,10 +219,10 @@ var settings = []Setting{
 		"Time after which the unused token of a login at etcd's port expires, 1 s to 7 days.",
 		func(c *Config) field { return durationUpTo(&c.Etcd.TokenTime, time.Second, longestEtcdToken) }},
 	{"Replicated data", "EtcdMaxRequestBytes", "etcd-max-request-bytes", "BYTES", "1.5 MiB", OnReload,
-		"Largest write at etcd's port, 1 KiB to 10 MiB.",
+		"Maximum size of a write at etcd's port, 1 KiB to 10 MiB.",
 		func(c *Config) field { return size(&c.Etcd.RequestBytes, "1KiB", "10MiB") }},
 	{"Replicated data", "EtcdMaxTxnOps", "etcd-max-txn-ops", "NUMBER", "128", OnReload,
-		"Most operations in each list of a transaction there, 1 to 10000.",
+		"Maximum number of operations in each list of an etcd transaction, 1 to 10000.",
 		func(c *Config) field { return number(&c.Etcd.TxnOps, 1, data.MaxTxnOps) }},
 
 	{"Clients", "", "max-clients", "CLIENTS", "20000, or fewer if the limit of open files is lower", OnRestart,

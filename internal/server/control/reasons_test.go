@@ -34,8 +34,8 @@ func TestReasonsAreDocumented(t *testing.T) {
 		page, heading string
 		want          []string
 	}{
-		{"troubleshooting.md", "## Why a client's session ended", closed},
-		{"troubleshooting.md", "## Why the membership changed", changed},
+		{"metrics.md", "## Why a client's session ended", closed},
+		{"metrics.md", "## Why the membership changed", changed},
 		{"metrics.md", "## Reasons", ignored},
 	} {
 		got := firstColumn(t, table.page, table.heading)

@@ -361,7 +361,7 @@ func TestTypesAreThoseOfTheFile(t *testing.T) {
 // TestTypesAreDocumented: the table of the manual has all types and no other, and the daemon writes the lines that it
 // names.
 func TestTypesAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/troubleshooting.md")
+	page, err := os.ReadFile("../../../docs/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -374,7 +374,7 @@ func TestTypesAreDocumented(t *testing.T) {
 	}
 	for _, row := range regexp.MustCompile("(?m)^\\| ([A-Z_]+) \\|.*\\| (?:`(.*)` )?\\|$").FindAllStringSubmatch(section, -1) {
 		if !types[row[1]] {
-			t.Errorf("docs/troubleshooting.md has the type %s twice, or it does not exist", row[1])
+			t.Errorf("docs/metrics.md has the type %s twice, or it does not exist", row[1])
 		}
 		delete(types, row[1])
 		written := row[2] == ""
@@ -382,10 +382,10 @@ func TestTypesAreDocumented(t *testing.T) {
 			written = written || strings.HasPrefix(text, row[2]) && Type(text) == row[1]
 		}
 		if !written {
-			t.Errorf("docs/troubleshooting.md: no line of the type %s begins with %q", row[1], row[2])
+			t.Errorf("docs/metrics.md: no line of the type %s begins with %q", row[1], row[2])
 		}
 	}
 	for name := range types {
-		t.Errorf("docs/troubleshooting.md lacks the type %s of the log", name)
+		t.Errorf("docs/metrics.md lacks the type %s of the log", name)
 	}
 }
