@@ -99,7 +99,7 @@ func (e *Error) Error() string {
 	if e.Code != 0 && !errors.Is(e.Err, e.Code) {
 		add(e.Code.Error())
 	}
-	if !strings.HasPrefix(e.Code.Error(), e.Detail+" (") { // a daemon's sentence may be the code's
+	if e.Detail != frame.Code(e.Code).Text() { // a daemon's sentence may be the code's
 		add(e.Detail)
 	}
 	if e.Err != nil {

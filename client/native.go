@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -287,7 +286,7 @@ func refusal(body []byte) error {
 	}
 	e := refusedWith(Code(c.Code))
 	e.Reason = c.Reason
-	if !strings.HasPrefix(c.Code.Error(), c.Sentence+" (") { // do not repeat the text of the code
+	if c.Sentence != c.Code.Text() { // do not repeat the text of the code
 		e.Detail = c.Sentence
 	}
 	return e

@@ -3,17 +3,25 @@
 package daemon
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/token"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/proto/advice"
+	"evensong/replicated"
 )
 
 var (
 	flagOrCommand = regexp.MustCompile(`(^|[ (])--[a-z-]+|evensong [a-z]+|DataVoters|for DAEMON`)
+	// needsSocket matches the commands that must find a daemon, and have no method.
+	needsSocket = regexp.MustCompile(`evensong (doctor|explain|kv|lock|elect|data import)`)
 	// ownFlag matches a command with a flag of its own, which is no setting of the daemon.
 	ownFlag = regexp.MustCompile(`(evensong (kv delete|lock|elect)) --[a-z]+`)
 	// needsNoDaemon matches the advice that works without a running daemon.
@@ -28,56 +36,61 @@ func commandAdvice(text string) string {
 	return flagOrCommand.FindString(needsNoDaemon.ReplaceAllString(text, ""))
 }
 
-// textOf returns a string literal, or a sum of strings with X for each operand that is no literal.
-func textOf(e ast.Expr) (text string, isText bool) {
-	switch e := e.(type) {
-	case *ast.BasicLit:
-		text, err := strconv.Unquote(e.Value)
-		return text, err == nil
-	case *ast.BinaryExpr:
-		left, isLeft := textOf(e.X)
-		right, isRight := textOf(e.Y)
-		return left + right, e.Op == token.ADD && (isLeft || isRight)
-	}
-	return "X", false
+// Errors name the options of the method, and have the program's names as it wrote them.
+func TestImportKeepsNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		d := newService(t, "a").members["a"]
+		for _, name := range []string{"row--spaced", "%s", "evensong data import", "DataVoters --yes"} {
+			m := must(replicated.OpenMap[int](ctx, must(d.Open(ctx, name)), "m"))
+			check(m.Put(ctx, name, 1))
+			var file bytes.Buffer
+			check(d.Export(ctx, &file, ExportOptions{Space: name}))
+			check(m.Put(ctx, name, 2))
+			text := fmt.Sprint(d.Import(ctx, &file, ImportOptions{}))
+			if strings.Count(text, name) != 2 {
+				t.Errorf("ERROR: the space and the key are %q: %s", name, text)
+			}
+			wantError(t, errors.New(strings.ReplaceAll(text, name, "")), "add the option Replace")
+		}
+		for file, want := range map[string]string{"\n": "the option Edited", "\x1f\x8b": "gunzip", "x": "an export"} {
+			wantError(t, d.Import(ctx, strings.NewReader(file), ImportOptions{}), want)
+		}
+	})
 }
 
-// No text that the methods can return keeps a flag, or a command that cannot find the daemon.
+// The same holds for the status, its findings, the log, and the errors of calls that wait.
 func TestAdviceFitsEmbedders(t *testing.T) {
-	// Only commands reach the texts with these words.
-	onlyCommands := regexp.MustCompile(`^evensong data ([0-9]*|voters X X)$|--space is empty|may not read all spaces|` +
-		`omit --space to import|upgrade the daemon, or read its state`)
-	a := (&Config{}).advice()
-	for _, name := range strings.Fields(`admin/findings admin/api_data server/control/voters server/control/await
-		server/host/lock_unix proto/replica/advice proto/replica/recover proto/replica/voters proto/node/data_status
-		proto/node/data_operator proto/node/data_voters proto/node/reach proto/datajson/import backup/export
-		backup/import backup/exact backup/file backup/machine backup/packed backup/revisions
-		backup/users_import backup/store proto/data/room proto/data/rosters proto/dataserver/guard
-		proto/dataserver/large proto/dataserver/sessions_terms proto/session/reason`) {
-		file := must(parser.ParseFile(token.NewFileSet(), "../internal/"+name+".go", nil, 0))
-		ast.Inspect(file, func(n ast.Node) bool {
-			e, _ := n.(ast.Expr)
-			text, isText := textOf(e)
-			if isText && !onlyCommands.MatchString(text) && commandAdvice(a.reword(text)) != "" {
-				t.Errorf("ERROR: %s: add a phrase to advice.go for: %s", name, a.reword(text))
-			}
-			return !isText
+	synctest.Test(t, func(t *testing.T) {
+		const name = "b--name"
+		var lines lockedLog
+		d := newService(t, "").startWith("a", "ab", func(cfg *Config) {
+			cfg.Voters[1] = name
+			cfg.Logger = slog.New(slog.NewTextHandler(&lines, nil))
 		})
-	}
+		_, openErr := d.Open(within(t, 10*time.Second), "shop")
+		s := must(d.Status(t.Context()))
+		for _, err := range []error{
+			openErr, d.UpgradeData(within(t, time.Second)), d.AddVoter(within(t, time.Second), "c"),
+			d.Export(within(t, time.Second), io.Discard, ExportOptions{}),
+			errors.New(s.Reason), errors.New(fmt.Sprint(s.Problems)), errors.New(lines.take()),
+		} {
+			wantError(t, err, "start "+name+",", "Daemon.Recover with the option Empty")
+		}
+	})
 }
 
 // Operators with commands keep the advice to run them, and a daemon of Load keeps the settings of its file.
 func TestAdviceFollowsConfig(t *testing.T) {
-	const text = "set DataVoters, or run evensong data recover, or evensong explain"
+	text := advice.Textf("set %s, or run %s, or %s", advice.Voters, advice.Recover, advice.Command("evensong explain"))
 	for want, cfg := range map[string]Config{
 		"set Config.Voters, or run Daemon.Recover, or evensong explain (commands need Config.AdminSocket)": {},
 
 		"set Config.Voters, or run evensong data recover, or evensong explain": {AdminSocket: true},
-
-		text: {file: &file{}},
+		"set DataVoters, or run evensong data recover, or evensong explain":    {file: &file{}},
 	} {
-		got := cfg.advice().reword(text)
-		if got != want || cfg.advice().reword(got) != got {
+		got := text.For(cfg.reader())
+		if got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 
 	"evensong/client"
 	"evensong/internal/backup"
+	"evensong/internal/proto/advice"
 	"evensong/internal/shared/dataclient"
 )
 
@@ -79,7 +79,8 @@ func (d *Daemon) Import(ctx context.Context, r io.Reader, o ImportOptions) error
 	var notes, summary strings.Builder
 	options := backup.ImportOptions{
 		File: "the backup", Space: o.Space, Exact: o.Exact, Replace: o.Replace, Keep: o.Keep, Edited: o.Edited,
-		WithoutUsers: o.WithoutUsers, Revisions: cmp.Or(backup.Revisions(o.Revisions), backup.LiftRevision), Notes: &notes,
+		WithoutUsers: o.WithoutUsers, Revisions: cmp.Or(backup.Revisions(o.Revisions), backup.LiftRevision),
+		Notes: &notes, Reader: d.reader,
 	}
 	err := options.Check()
 	if err == nil {
@@ -89,7 +90,7 @@ func (d *Daemon) Import(ctx context.Context, r io.Reader, o ImportOptions) error
 	}
 	log := d.host.Config().Logger
 	if notes.Len() > 0 {
-		log.Warn("import of replicated data", "reason", d.advice.reword(strings.TrimSpace(notes.String())))
+		log.Warn("import of replicated data", "reason", strings.TrimSpace(notes.String()))
 	}
 	if summary.Len() > 0 {
 		log.Info("import of replicated data", "result", strings.TrimSpace(summary.String()))
@@ -119,7 +120,7 @@ func (d *Daemon) withSession(ctx context.Context, needsMajority bool,
 	err = use(untimed, dataclient.NewSession(conn))
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("%w: %w", ctx.Err(), err)
+		return advice.Errorf("%w: %w", ctx.Err(), err)
 	case err != nil && d.exit.stopping.Err() != nil:
 		return errStopped
 	}

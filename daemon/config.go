@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/advice"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
@@ -48,6 +49,17 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	return h, build, err
 }
 
+// reader returns the reader of the daemon's log, of its answers to operators, and of the texts for its clients.
+func (cfg *Config) reader() advice.Reader {
+	switch {
+	case cfg.file != nil:
+		return advice.Operator
+	case cfg.AdminSocket:
+		return advice.Fields
+	}
+	return advice.Fields | advice.Methods | advice.NoSocket
+}
+
 func (cfg *Config) logger() *slog.Logger { return cmp.Or(cfg.Logger, slog.New(lastResort{})) }
 
 // addSockets adds the sockets of Config.AdminSocket. dir may be empty.
@@ -55,7 +67,7 @@ func addSockets(h *setup.Config, dir string) error {
 	dir = admin.Dir(dir)
 	err := admin.MakeDir(dir)
 	if err != nil {
-		return fmt.Errorf("%w: admin socket: %w%s", ErrBind, err, host.IfForbidden(err, "Config.RuntimeDir"))
+		return advice.Errorf("%w: admin socket: %w%s", ErrBind, err, host.IfForbidden(err, advice.RuntimeDir))
 	}
 	h.Admin.Socket = admin.SocketPath(dir, h.Name, h.Transport.Bind.Port())
 	h.UnixPrivate = admin.ClientSocket(h.Admin.Socket)
@@ -101,7 +113,7 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		Sessions: config.Sessions{Timeout: cfg.ClientTimeout},
 		TLS:      config.TLS{Required: cfg.TLSRequired},
 		Admin:    config.Admin{Socket: config.NoSocket},
-		Reword:   cfg.advice().reword,
+		Reader:   cfg.reader(),
 	}
 	cfg.local(&c)
 	if cfg.EtcdLeaseReads {

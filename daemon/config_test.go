@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
@@ -28,7 +29,7 @@ import (
 // nodeOptions compare node configurations. Rules know their place in a file. No method means the method NULL, which is
 // all that an embedded daemon has.
 var nodeOptions = cmp.Options{
-	cmpopts.IgnoreFields(node.Config{}, "Reword"),
+	cmpopts.IgnoreTypes(advice.Operator),
 	cmpopts.IgnoreFields(session.Config{}, "Methods"), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.AddrPort{}),
 	cmp.FilterPath(func(p cmp.Path) bool { return strings.HasSuffix(p.String(), ".Where") }, cmp.Ignore()),
 	cmp.AllowUnexported(node.Config{}, ring.Config{}),

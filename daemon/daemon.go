@@ -60,6 +60,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
@@ -229,8 +230,8 @@ type Config struct {
 type Daemon struct {
 	host   *setup.Daemon
 	exit   exit
-	advice advice       // for the results of methods
-	logger *slog.Logger // nil without Config.Logger
+	reader advice.Reader // of the results of methods
+	logger *slog.Logger  // nil without Config.Logger
 
 	name, cluster string
 	expectsData   bool // see Config.expectsData
@@ -247,7 +248,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	h, build, err := cfg.assemble(ctx)
 	if err != nil {
-		return nil, cfg.advice().forError(err)
+		return nil, &wordedError{cfg.reader().Say(err), err}
 	}
 	switch {
 	case cfg.MaxProcs == 0:
@@ -261,11 +262,10 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if cfg.Logger != nil {
 		d.logger = h.Logger
 	}
-	d.advice = cfg.advice()
-	d.advice.namesMethods = true
+	d.reader = cfg.reader() | advice.Methods
 	d.isLone = len(h.Peers.Fixed)+len(h.Peers.Names) == 0
 	if d.host, err = setup.Start(h, build); err != nil {
-		return nil, cfg.advice().forError(err)
+		return nil, &wordedError{cfg.reader().Say(err), err}
 	}
 	d.watchExit(ctx)
 	return d, nil

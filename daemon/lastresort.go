@@ -5,7 +5,6 @@ package daemon
 import (
 	"context"
 	"log/slog"
-	"strings"
 
 	"evensong/internal/proto/node"
 )
@@ -19,9 +18,12 @@ func (h lastResort) WithAttrs([]slog.Attr) slog.Handler             { return h }
 func (h lastResort) WithGroup(string) slog.Handler                  { return h }
 
 func (lastResort) Handle(ctx context.Context, r slog.Record) error {
-	firstSentence, _, _ := strings.Cut(node.VotersDiffer, ". ") // the second one arrives reworded
+	isAboutVoters := false
+	for a := range r.Attrs {
+		isAboutVoters = isAboutVoters || a.Key == node.ListedKey
+	}
 	h := slog.Default().Handler()
-	if !strings.HasPrefix(r.Message, firstSentence) || !h.Enabled(ctx, r.Level) {
+	if !isAboutVoters || !h.Enabled(ctx, r.Level) {
 		return nil
 	}
 	return h.Handle(ctx, r)

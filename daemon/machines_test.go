@@ -29,7 +29,7 @@ type stock struct {
 	bugs *bugs
 }
 
-// hostileText has a flag that the daemon rewords in its own texts, and a terminal code.
+// hostileText has a flag that must stay unchanged, and a terminal code.
 const hostileText = "private --name \x1b[2J"
 
 func (m *stock) Apply(_ replicated.Moment, operation string) int {

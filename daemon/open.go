@@ -11,12 +11,13 @@ import (
 	"sync"
 
 	"evensong/client"
+	"evensong/internal/proto/advice"
 	"evensong/internal/shared/inproc"
 	"evensong/replicated"
 )
 
 // setVoters is the advice for a daemon that cannot begin replicated data.
-const setVoters = "set Config.Voters to the names of all members, also if there is only one, or set Config.Join"
+var setVoters = advice.SetVoters.For(advice.Fields)
 
 // Open opens a space of replicated data on this daemon. The connection is in memory: see [Daemon.Dial]. With
 // [replicated.WithLatest], most reads need no message, on every system.
@@ -40,7 +41,7 @@ func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Opti
 	own := &inproc.Daemon{
 		Dial:           d.connect,
 		Page:           d.host.Page,
-		Reword:         d.advice.reword,
+		Reader:         d.reader,
 		AwaitsMajority: d.expectsData,
 		Problems:       &d.host.Control().Machines,
 		Logger:         d.logger,

@@ -9,6 +9,7 @@ import (
 	"net"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
@@ -120,7 +121,7 @@ func (d *Daemon) Recover(ctx context.Context, r Recovery) error {
 	if r.Empty {
 		what = "empty"
 	}
-	err := d.host.Control().AwaitRecovery(ctx, api.Recovery(r))
+	err := d.host.Control().AwaitRecovery(ctx, d.reader, api.Recovery(r))
 	d.host.Control().Server().Audit("recover", what, err)
 	return d.failure("recover", err)
 }
@@ -153,9 +154,18 @@ func (d *Daemon) failure(operation string, err error) error {
 	if errors.Is(err, net.ErrClosed) && d.hasEnded() {
 		err = errStopped
 	}
-	err = fmt.Errorf("%s: %w", operation, err)
-	return &advisedError{d.explain(err.Error()), err}
+	err = advice.Errorf("%s: %w", operation, err)
+	return &wordedError{d.host.Control().WithLongNames(d.reader.Say(err)), err}
 }
+
+// wordedError has the text of its cause for the program.
+type wordedError struct {
+	text  string
+	cause error
+}
+
+func (e *wordedError) Error() string { return e.text }
+func (e *wordedError) Unwrap() error { return e.cause }
 
 // hasEnded reports whether the daemon's loop has ended.
 func (d *Daemon) hasEnded() bool {

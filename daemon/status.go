@@ -75,15 +75,16 @@ type Copy struct {
 
 // Status returns the daemon's state at once, also without a majority. It fails if ctx ends or the daemon has ended.
 func (d *Daemon) Status(ctx context.Context) (Status, error) {
-	all, err := d.host.Control().Status(ctx)
+	all, err := d.host.Control().StatusFor(ctx, d.reader)
 	if err != nil {
 		return Status{}, d.failure("status", err)
 	}
 	data := &all.Data
+	withLongNames := d.host.Control().WithLongNames
 	s := Status{
 		VotersDiffer:   len(data.ListedVoters) > 0,
 		AcceptsUpdates: data.Commits,
-		Reason:         d.explain(cmp.Or(data.Reason, data.Unready, all.NotReady)),
+		Reason:         withLongNames(cmp.Or(data.Reason, data.Unready, all.NotReady)),
 		OnDisk:         data.Durability == "disk",
 		Bytes:          data.Bytes,
 		Limit:          data.Limit,
@@ -106,8 +107,8 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	for _, name := range all.Late {
 		s.Late = append(s.Late, long(name))
 	}
-	for _, f := range slices.Concat(all.TimerFindings(), all.LateFindings(), all.DataFindings()) {
-		s.Problems = append(s.Problems, d.explain(f.Text+"; "+f.Next))
+	for _, f := range slices.Concat(all.TimerFindings(), all.LateFindings(), all.DataFindings(d.reader)) {
+		s.Problems = append(s.Problems, withLongNames(f.Text+"; "+f.Next))
 	}
 	for _, text := range d.host.Control().Machines.Texts() {
 		s.Problems = append(s.Problems, termsafe.Escape(text))
@@ -118,11 +119,6 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 		s.Copies = append(s.Copies, copyOf(c))
 	}
 	return s, nil
-}
-
-// explain adapts a text of the daemon to the program: it gets long names, and advice that the program can follow.
-func (d *Daemon) explain(text string) string {
-	return d.advice.reword(d.host.Control().WithLongNames(text))
 }
 
 func copyOf(c api.DataCopy) Copy {

@@ -30,7 +30,6 @@ func (s *stage) numbersByPage(d *daemon) *replicated.Map[int] {
 			return s.dial(ctx, d, "tcp", d.name+":"+portText)
 		},
 		Page:     func(context.Context) (*shm.Reader, error) { return page.Reader(), nil },
-		Reword:   func(text string) string { return text },
 		Stopping: context.Background(),
 		Ended:    context.Background(),
 		Closed:   func() {},

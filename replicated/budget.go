@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/update"
 )
 
@@ -29,12 +30,12 @@ func (r *replay) budget() budget {
 }
 
 // remedy says how the owner gets more capacity.
-func (b budget) remedy() string {
+func (b budget) remedy(r advice.Reader) string {
 	if b.isShared {
 		return "raise DataLimit"
 	}
-	return fmt.Sprintf("raise DataLimit, and lift the limit of %d MiB for a space with UpgradeData or "+
-		`"evensong data upgrade"`, update.SpaceBytes>>20)
+	return r.Sprintf("raise DataLimit, and lift the limit of %d MiB for a space with %s",
+		update.SpaceBytes>>20, advice.Upgrade)
 }
 
 // usage is the size of a state machine in the data, without a snapshot under way.
@@ -127,12 +128,12 @@ func (f *machineCopy) watchBudget() {
 		}
 		u := f.usage()
 		mayHaveOrphans := u.writer != swept.writer || u.base != swept.base
-		if mayHaveOrphans && f.replay.budget().warning(u.snapshot) != nil {
+		if mayHaveOrphans && f.replay.budget().warning(u.snapshot, f.space.reader()) != nil {
 			swept = u
 			f.dropOrphans(u)
 			f.measure()
 		}
-		f.report(problemCapacity, f.replay.budget().warning(u.snapshot))
+		f.report(problemCapacity, f.replay.budget().warning(u.snapshot, f.space.reader()))
 		f.maybeRetry()
 	}
 }
@@ -145,13 +146,13 @@ func (f *machineCopy) dropOrphans(u usage) {
 }
 
 // warning returns an error if two snapshots of a size need three quarters of the budget.
-func (b budget) warning(size int) error {
+func (b budget) warning(size int, r advice.Reader) error {
 	most := max(b.bytes/2, 0)
 	if size <= most/4*3 {
 		return nil
 	}
 	return fmt.Errorf("its snapshot has %.1f MiB, and snapshots fail above about %.1f MiB; %s",
-		float64(size)/(1<<20), float64(most)/(1<<20), b.remedy())
+		float64(size)/(1<<20), float64(most)/(1<<20), b.remedy(r))
 }
 
 // maybeRetry repeats a snapshot that did not fit once the budget has grown, so that the problem also ends in an idle
@@ -172,5 +173,6 @@ func (f *machineCopy) maybeRetry() {
 func (f *machineCopy) noRoom(bytes int) error {
 	b := f.replay.budget()
 	return fullError(fmt.Sprintf("a snapshot of at least %d MiB does not fit beside the last one and the log, "+
-		"in the %d MiB that are left for the state machine; %s", bytes>>20, max(b.bytes, 0)>>20, b.remedy()))
+		"in the %d MiB that are left for the state machine; %s", bytes>>20, max(b.bytes, 0)>>20,
+		b.remedy(f.space.reader())))
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/advice"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/shm"
 )
@@ -38,14 +39,6 @@ func (s *Space) embed(ctx context.Context, d *inproc.Daemon) (err error) {
 		s.embedded.page, err = d.Page(ctx)
 	}
 	return err
-}
-
-// reword replaces the commands that a refusal advises by the methods of the daemon. e may be nil.
-func (e *embedding) reword(refusal string) string {
-	if e == nil {
-		return refusal
-	}
-	return e.Reword(refusal)
 }
 
 // noteMajority wakes Open. e may be nil. The caller holds the lock of the space.
@@ -124,4 +117,12 @@ func (s *Space) keepDaemon() (release func()) {
 		defer s.mu.Unlock()
 		return inproc.Name{Cluster: s.cluster, Daemon: s.daemon}
 	})
+}
+
+// reader returns the reader of the library's own advice.
+func (s *Space) reader() advice.Reader {
+	if s.embedded == nil {
+		return advice.Operator
+	}
+	return s.embedded.Reader
 }

@@ -67,12 +67,12 @@ var errClosed = fmt.Errorf("the program has closed the space: %w", client.ErrClo
 // errMapClosed is the error of the calls of a map after its last Close.
 var errMapClosed = fmt.Errorf("the program has closed the map: %w", client.ErrClosed)
 
-// failure returns the error for the answer of an operation; nil if it took effect. e may be nil.
-func (op *operation) failure(e *embedding) error {
+// failure returns the error for the answer of an operation; nil if it took effect.
+func (op *operation) failure() error {
 	if op.answer.outcome == update.Done {
 		return nil
 	}
-	text := e.reword(string(op.answer.value))
+	text := string(op.answer.value)
 	switch op.answer.outcome {
 	case update.Full:
 		return fullError(cmp.Or(text, eitherLimit))

@@ -172,7 +172,7 @@ func TestRefusalTexts(t *testing.T) {
 		return nil
 	}))
 	op := &operation{answer: answer{outcome: update.Invalid, value: []byte("upgrade b first")}}
-	wantText(t, op.failure(nil), "upgrade b first")
+	wantText(t, op.failure(), "upgrade b first")
 }
 
 // An ephemeral entry is compared with a copy that has its key, also after the program has closed its map.

@@ -125,7 +125,6 @@ func (s *Space) logProblem(machine string, kind problemKind, err error) {
 	if s.embedded != nil {
 		log = cmp.Or(s.embedded.Logger, log)
 	}
-	// The reason can quote the program's data. It stays an error, because the daemon's logger rewords strings.
 	attrs := []slog.Attr{slog.String("space", s.name), slog.String("machine", machine), slog.Any("reason", err)}
 	stack := panicStack(err)
 	if stack != "" {

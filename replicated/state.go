@@ -129,38 +129,30 @@ func (s *states) freeze() (func(io.Writer) error, error) {
 	frozen := s.current
 	frozen.users.Add(1)
 	var write func(io.Writer) error
-	failure := catchPanic(func() error {
+	failure := func() (err error) {
+		defer statecodec.Catch(&err)
 		write = frozen.machine.(statecodec.Freezer).Freeze()
 		return nil
-	})
-	return func(w io.Writer) error {
+	}()
+	return func(w io.Writer) (err error) {
 		defer s.isFrozen.Store(false)
 		defer frozen.release()
 		if failure != nil {
 			return failure
 		}
-		return catchPanic(func() error { return write(w) })
+		defer statecodec.Catch(&err)
+		return write(w)
 	}, nil
-}
-
-// catchPanic turns a panic of the user's code into an error.
-func catchPanic(f func() error) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = statecodec.Panicked(v)
-		}
-	}()
-	return f()
 }
 
 // load restores a snapshot into a new state. It may run beside Apply.
 func (s *states) load(r io.Reader, table []byte) (machine any, err error) {
 	var fresh any
-	err = catchPanic(func() error {
+	func() {
+		defer statecodec.Catch(&err)
 		fresh = s.fresh()
 		machine, err = statecodec.Load(s.codec, fresh, r, table)
-		return err
-	})
+	}()
 	if err != nil {
 		statecodec.Discard(fresh)
 		return nil, fmt.Errorf("restore a snapshot: %w", err)

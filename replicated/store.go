@@ -86,7 +86,7 @@ func (f *machineCopy) noteBase() {
 	f.tooSmall.Store(nil)
 	f.report(problemSnapshot, nil)
 	if f.replay.measured.Load() != nil {
-		f.report(problemCapacity, f.replay.budget().warning(sizeOf(&f.replay.base)))
+		f.report(problemCapacity, f.replay.budget().warning(sizeOf(&f.replay.base), f.space.reader()))
 	}
 }
 

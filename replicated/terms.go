@@ -147,7 +147,6 @@ func (s *Space) sendTerms(daemon frame.NativeDataFlags) {
 
 // handleGrant takes the daemon's answer to the options.
 func (s *Space) handleGrant(g frame.NativeGrantInfo) {
-	g.Sentence = s.embedded.reword(g.Sentence)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.terms.grant = g

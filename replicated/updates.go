@@ -190,7 +190,7 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 		op.reads = true // the caller tries again, with the conflicting value
 		s.finishWhenVisible(&op.call, nil)
 	default:
-		s.finishWhenVisible(&op.call, op.wrap(op.failure(s.embedded)))
+		s.finishWhenVisible(&op.call, op.wrap(op.failure()))
 	}
 }
 
@@ -240,7 +240,7 @@ func (s *Space) registerAgain() {
 func (s *Space) handleReject(r *frame.NativeRejectInfo) {
 	err := fmt.Errorf("the daemon refused the update: %w", client.Code(r.Code))
 	if r.Sentence != "" {
-		err = fmt.Errorf("%s (%w)", s.embedded.reword(r.Sentence), client.Code(r.Code))
+		err = fmt.Errorf("%s (%w)", r.Sentence, client.Code(r.Code))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -295,7 +295,7 @@ func (s *Space) giveUp(op *operation, why error) {
 	switch {
 	case op.finished:
 	case op.answered && op.answer.outcome != update.Conflict:
-		s.finish(&op.call, op.wrap(op.failure(s.embedded)))
+		s.finish(&op.call, op.wrap(op.failure()))
 	case op.answered:
 		s.finish(&op.call, op.wrap(why))
 	case op.number == 0:

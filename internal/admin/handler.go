@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 )
 
 // danger says whether a command needs DangerousMonitor.
@@ -464,17 +465,12 @@ func (s *Server) command(mux *http.ServeMux, path string, d danger, do func(cont
 			v, err = do(ctx, r, c)
 		}
 		s.audit(c, err)
-		reply(w, v, s.reworded(err))
+		e, isAnswer := errors.AsType[*api.Error](err)
+		if isAnswer {
+			err = e.Worded(s.cfg.Reader)
+		}
+		reply(w, v, err)
 	}))
-}
-
-// reworded applies Config.Reword to the error of a command.
-func (s *Server) reworded(err error) error {
-	e, ok := errors.AsType[*api.Error](err)
-	if !ok || s.cfg.Reword == nil {
-		return err
-	}
-	return &api.Error{Code: e.Code, Text: s.cfg.Reword(e.Text), Next: s.cfg.Reword(e.Next), Reason: e.Reason}
 }
 
 // permit refuses dangerous commands unless the configuration permits them.
@@ -482,7 +478,7 @@ func (s *Server) permit(c *command, d danger) error {
 	if c.peer.daemon != "" && !s.cfg.Sealed && !s.dangerous.Load() {
 		return &api.Error{
 			Code: api.CodeRefused, Text: "this daemon takes no commands from other daemons, because messages between daemons are not authenticated",
-			Next: "give the cluster a key (evensong config key), set DangerousMonitor = true in the file, or run the command on the host of this daemon",
+			Next: s.cfg.Reader.Sprintf("%s, or %s this daemon", advice.KeyOrDangerous, advice.RunAt),
 		}
 	}
 	if d == harmless || (d == overTCP && c.peer.isLocal()) || s.dangerous.Load() {
@@ -495,7 +491,7 @@ func (s *Server) permit(c *command, d danger) error {
 	if d == overTCP {
 		text += " over TCP"
 	}
-	return &api.Error{Code: api.CodeRefused, Text: text, Next: "to permit it, set DangerousMonitor = true in the daemon's file, or start it with --dangerous-monitor true"}
+	return &api.Error{Code: api.CodeRefused, Text: text, Next: "to permit it, set " + advice.Dangerous.For(s.cfg.Reader)}
 }
 
 // audit logs a command: the operator, the command and the result.
@@ -511,7 +507,7 @@ func (s *Server) audit(c *command, err error) {
 	case ok && e.Refused():
 		s.log.Warn("admin command", append(attrs, "result", "refused", "reason", e.Text)...)
 	default:
-		s.log.Warn("admin command", append(attrs, "result", "failed", "reason", err.Error())...)
+		s.log.Warn("admin command", append(attrs, "result", "failed", "reason", s.cfg.Reader.Say(err))...)
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"evensong/internal/admin/history"
 	"evensong/internal/admin/longname"
 	"evensong/internal/admin/ping"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/server/budget"
 )
@@ -86,8 +87,8 @@ type Config struct {
 	// FindDaemon returns the short name of the daemon that an operator means. Nil: names must be exact.
 	FindDaemon func(ctx context.Context, name string) (string, error)
 	Budget     *budget.Budget // memory for requests for data; nil means a budget of its own
-	// Reword, if not nil, adapts the advice in the answers to commands.
-	Reword func(string) string
+	// Reader chooses the wording of the answers to commands.
+	Reader advice.Reader
 	// Measure measures the paths to the other daemons. Nil: this daemon cannot.
 	Measure func(ctx context.Context) ([]ping.Path, error)
 }

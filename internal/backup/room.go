@@ -62,7 +62,7 @@ func (r *restore) checkSpaceLimit(room *datajson.Room) error {
 	case room.Exempt:
 		growth -= machines
 	case machines > 0:
-		upgrade = advice.Textf(". To exempt state machines from this limit, run: %s", advice.Upgrade)
+		upgrade = store.UpgradeForMachines
 	}
 	if growth <= int64(room.Space) || room.Space >= room.All {
 		return nil

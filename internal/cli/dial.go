@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"evensong/client"
@@ -112,15 +111,16 @@ func OffersIP(err error) bool {
 	return ok && e.Reason == "wants-ip"
 }
 
-// advice removes the library's advice for Go programs from errors. Users of commands get a hint instead.
-var advice = strings.NewReplacer(
-	"; add that authority to RootCAs in the tls.Config for WithTLS", "",
-	", or set ServerName in the tls.Config for WithTLS", "",
-	"; set Certificates in the tls.Config for WithTLS", "",
-	": see WithTLS", "",
-	"; choose another name, or dial again shortly", "",
-	"; dial another daemon", "",
-)
+// adviceForGo has the endings of client.Error.Detail that advise Go programs. Users of commands get a hint instead. That
+// released field is a finished sentence, in which no name follows the advice.
+var adviceForGo = []string{
+	"; add that authority to RootCAs in the tls.Config for WithTLS",
+	", or set ServerName in the tls.Config for WithTLS",
+	"; set Certificates in the tls.Config for WithTLS",
+	": see WithTLS",
+	"; choose another name, or dial again shortly",
+	"; dial another daemon",
+}
 
 // Explain adds the exit code and the next step to an error of a session with options o. It removes advice for Go
 // programs. It returns an *ExitError unchanged.

@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"evensong/client"
+	"evensong/internal/proto/frame"
 )
 
 // forCommands prints an error of the library in one sentence, without codes, repetitions and advice for Go programs.
 type forCommands struct{ error }
 
 // Error implements error.
-func (e forCommands) Error() string { return advice.Replace(plainly(e.error)) }
+func (e forCommands) Error() string { return plainly(e.error) }
 
 // Unwrap returns the complete error.
 func (e forCommands) Unwrap() error { return e.error }
@@ -23,7 +24,11 @@ func (e forCommands) Unwrap() error { return e.error }
 // plainly returns the text of an error, and shortens the library's errors in it.
 func plainly(err error) string {
 	if e, ok := err.(*client.Error); ok {
-		return Sentence(e)
+		brief := *e
+		for _, ending := range adviceForGo {
+			brief.Detail = strings.TrimSuffix(brief.Detail, ending)
+		}
+		return Sentence(&brief)
 	}
 	text := err.Error()
 	switch e := err.(type) {
@@ -41,7 +46,7 @@ func plainly(err error) string {
 
 // Sentence returns the operation and the reason. It omits codes that say less than the detail.
 func Sentence(e *client.Error) string {
-	code, _, _ := strings.Cut(e.Code.Error(), " (")
+	code := frame.Code(e.Code).Text()
 	detail, cause := e.Detail, causeOf(e)
 	if detail == code {
 		detail = ""

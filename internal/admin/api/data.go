@@ -5,6 +5,8 @@ package api
 import (
 	"path/filepath"
 	"time"
+
+	"evensong/internal/proto/advice"
 )
 
 // DataState is about replicated data.
@@ -101,9 +103,9 @@ type DataNotice struct {
 }
 
 // NoticeAdvice says what to do about a notice with this path.
-func NoticeAdvice(path string) string {
+func NoticeAdvice(r advice.Reader, path string) string {
 	return "on that host, list the lost updates: evensong data dropped --dir " + filepath.Dir(path) +
-		". Save what you need (evensong help keep-data). Then run: evensong data acknowledge"
+		". Save what you need (evensong help keep-data). Then run: " + advice.Acknowledge.For(r)
 }
 
 // IsNearlyFull reports whether the data has used nine tenths of its limit.

@@ -3,10 +3,11 @@
 package api
 
 import (
-	"fmt"
+	"slices"
 	"strings"
 
 	"evensong/internal/admin/history"
+	"evensong/internal/proto/advice"
 )
 
 // LongestRoundTrip returns the longest measured round trip to another daemon; zero without a measurement.
@@ -32,14 +33,20 @@ func (s *Status) TimerFindings() []Finding {
 		return nil
 	}
 	text := "the timers are too short for the measured round trips"
-	first := "upgrade all daemons"
-	if len(h.TimerSettings) > 0 {
-		first = "remove " + strings.Join(h.TimerSettings, " and ") + " at all daemons"
-	}
-	next := fmt.Sprintf("%s, so that the timers follow the round trips. Or set only TokenTimeout, to at least %v",
-		first, h.NeededTimeout)
+	r := advice.Operator
 	if s.Embedded {
-		next = strings.ReplaceAll(next, "TokenTimeout", "Config.TokenTimeout")
+		r = advice.Fields
 	}
+	settings := slices.Clone(h.TimerSettings)
+	i := slices.Index(settings, "TokenTimeout")
+	if i >= 0 {
+		settings[i] = advice.TokenTimeout.For(r)
+	}
+	first := "upgrade all daemons"
+	if len(settings) > 0 {
+		first = "remove " + strings.Join(settings, " and ") + " at all daemons"
+	}
+	next := r.Sprintf("%s, so that the timers follow the round trips. Or set only %s, to at least %v",
+		first, advice.TokenTimeout, h.NeededTimeout)
 	return []Finding{{Text: text, Next: next}}
 }

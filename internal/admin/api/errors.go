@@ -2,7 +2,11 @@
 
 package api
 
-import "fmt"
+import (
+	"fmt"
+
+	"evensong/internal/proto/advice"
+)
 
 // Codes of errors.
 const (
@@ -28,7 +32,25 @@ type Error struct {
 	Reason string `json:"reason,omitempty"`
 	// Cause is for callers inside the daemon's process. It may be nil.
 	Cause error `json:"-"`
+
+	text, next advice.Text // of Advise
 }
+
+// Advise returns an error whose wording depends on its reader. cause may be nil, and next may be empty.
+func Advise(code string, cause error, text, next advice.Text) *Error {
+	return &Error{Code: code, Cause: cause, Text: text.String(), Next: next.String(), text: text, next: next}
+}
+
+// Worded returns the error with the finished sentences for a reader.
+func (e *Error) Worded(r advice.Reader) *Error {
+	if e.text.IsZero() {
+		return e
+	}
+	return &Error{Code: e.Code, Cause: e.Cause, Text: e.text.For(r), Next: e.next.For(r), Reason: e.Reason}
+}
+
+// For returns the sentence and the advice for a reader.
+func (e *Error) For(r advice.Reader) string { return e.Worded(r).Error() }
 
 // ReasonUnknownPath comes with CodeNotFound if this release does not have the path. Daemons up to 0.2.0 send no reason.
 const ReasonUnknownPath = "unknown path"

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"evensong/internal/proto/advice"
 )
 
 // Finding is a problem of the replicated data.
@@ -19,12 +21,12 @@ type Finding struct {
 const EmbeddedAdvice = "an embedded daemon has no file and no service: change its daemon.Config, and restart its program"
 
 // DataFindings returns the problems of the replicated data and its voters, as this daemon sees them.
-func (s *Status) DataFindings() []Finding {
-	return slices.Concat(judgeData(s), s.Data.JudgeList(), judgeVoters(s))
+func (s *Status) DataFindings(r advice.Reader) []Finding {
+	return slices.Concat(judgeData(r, s), s.Data.JudgeList(r), judgeVoters(r, s))
 }
 
 // judgeData reports replicated data that waits, is full, damaged or lost.
-func judgeData(s *Status) (out []Finding) {
+func judgeData(r advice.Reader, s *Status) (out []Finding) {
 	d := &s.Data
 	find := func(failure bool, text, next string) {
 		out = append(out, Finding{Text: text, Next: next, Failure: failure})
@@ -41,7 +43,7 @@ func judgeData(s *Status) (out []Finding) {
 	}
 	if d.CanUpgrade() {
 		find(false, fmt.Sprintf("the replicated data follows rules %d, and the daemons know newer ones", d.Rules),
-			"if you will not go back to an older release, run: evensong data upgrade")
+			"if you will not go back to an older release, run: "+advice.Upgrade.For(r))
 	}
 	for _, t := range d.Transfers {
 		if t.Trouble != "" {
@@ -54,7 +56,7 @@ func judgeData(s *Status) (out []Finding) {
 		find(false, "the replicated data is nearly full", "delete entries, or raise DataLimit")
 	}
 	for _, n := range d.Notices {
-		find(true, fmt.Sprintf("updates may be lost: %s; kept in %s", n.Text, n.Path), NoticeAdvice(n.Path))
+		find(true, fmt.Sprintf("updates may be lost: %s; kept in %s", n.Text, n.Path), NoticeAdvice(r, n.Path))
 	}
 	if d.Disk != "" {
 		find(true, d.Disk, "free some space, or repair the disk")
@@ -69,7 +71,7 @@ func judgeData(s *Status) (out []Finding) {
 }
 
 // JudgeList reports a list of voters in the daemon's settings that differs from the data's voters.
-func (d *DataState) JudgeList() []Finding {
+func (d *DataState) JudgeList(r advice.Reader) []Finding {
 	if len(d.ListedVoters) == 0 {
 		return nil
 	}
@@ -79,10 +81,10 @@ func (d *DataState) JudgeList() []Finding {
 	}
 	text := fmt.Sprintf("the settings list the voters %s, but the data's voters are %s. Only these count for a majority",
 		strings.Join(d.ListedVoters, " "), strings.Join(voters, " "))
-	next := "to keep the data's voters, name them in DataVoters, or Config.Voters in Go"
+	next := "to keep the data's voters, name them in " + advice.VotersAnywhere.For(r)
 	if len(d.ListedVoters) <= maxVoters {
-		add := voterCommands("add", without(d.ListedVoters, voters))
-		remove := voterCommands("remove", without(voters, d.ListedVoters))
+		add := voterCommands(advice.AddVoter.For(r), without(d.ListedVoters, voters))
+		remove := voterCommands(advice.RemoveVoter.For(r), without(voters, d.ListedVoters))
 		next += ". To follow the list: " + strings.Trim(add+"; "+remove, "; ")
 	}
 	return []Finding{{Text: text, Next: next}}
@@ -112,7 +114,7 @@ const oneByOne = "if the data was recovered earlier, start the old voters one by
 
 // judgeVoters reports the voters that are gone, two voters, and a single voter among several daemons. Only a daemon at
 // which updates commit knows the present voters. For other daemons, judgeData says why updates wait.
-func judgeVoters(s *Status) []Finding {
+func judgeVoters(r advice.Reader, s *Status) []Finding {
 	voters := s.Data.Voters
 	if !s.Data.Commits {
 		return nil
@@ -136,7 +138,7 @@ func judgeVoters(s *Status) []Finding {
 	if len(apart) > 0 {
 		text := fmt.Sprintf("voters that run, but are not connected: %s. Connected voters: %d of %d",
 			strings.Join(apart, ", "), connected, len(voters))
-		next := "repair the cause, and they return by themselves: evensong explain"
+		next := "repair the cause, and they return by themselves: " + advice.Command("evensong explain").For(r)
 		out = append(out, Finding{Text: text, Next: next})
 	}
 	if len(gone) > 0 {
@@ -144,7 +146,7 @@ func judgeVoters(s *Status) []Finding {
 			strings.Join(gone, ", "), connected, len(voters))
 		text += vacancyText(voters)
 		next := "start each of them that can return; " + oneByOne + "Replace the others: " +
-			voterCommands("remove", gone) + "; " + addVoters(spare, len(gone))
+			voterCommands(advice.RemoveVoter.For(r), gone) + "; " + addVoters(r, spare, len(gone))
 		return append(out, Finding{Text: text, Next: next})
 	}
 	if len(voters) == 1 && len(s.Members)+len(s.Missing) > 1 {
@@ -153,11 +155,11 @@ func judgeVoters(s *Status) []Finding {
 		if len(s.Missing) > 0 {
 			next = oneByOne + "Use three voters: "
 		}
-		out = append(out, Finding{Text: text, Next: next + addVoters(spare, 2)})
+		out = append(out, Finding{Text: text, Next: next + addVoters(r, spare, 2)})
 	}
 	if len(voters) == 2 {
 		text := voters[0].Name + " and " + voters[1].Name + " are the only voters, so updates wait when either stops"
-		out = append(out, Finding{Text: text, Next: "use three voters: " + addVoters(spare, 1)})
+		out = append(out, Finding{Text: text, Next: "use three voters: " + addVoters(r, spare, 1)})
 	}
 	return out
 }
@@ -177,21 +179,21 @@ func vacancyText(voters []DataVoter) string {
 }
 
 // addVoters says how to get n more voters. spare are the connected daemons without a vote.
-func addVoters(spare []string, n int) string {
-	const each = ", and run for each new voter: evensong data voters add DAEMON"
+func addVoters(r advice.Reader, spare []string, n int) string {
+	each := ", and " + advice.AddEachVoter.For(r)
 	switch lacking := n - len(spare); {
 	case lacking == 1:
 		return "connect 1 more daemon" + each
 	case lacking > 1:
 		return fmt.Sprintf("connect %d more daemons", lacking) + each
 	}
-	return voterCommands("add", spare[:n])
+	return voterCommands(advice.AddVoter.For(r), spare[:n])
 }
 
-func voterCommands(verb string, names []string) string {
+func voterCommands(command string, names []string) string {
 	var commands []string
 	for _, name := range names {
-		commands = append(commands, "evensong data voters "+verb+" "+name)
+		commands = append(commands, command+" "+name)
 	}
 	return strings.Join(commands, "; ")
 }
@@ -201,7 +203,7 @@ const OrderAdvice = "copy the right file to all hosts, and restart the daemons t
 	"one after the other. A reload does not change the order"
 
 // DiffersInOrder reports whether a text with sentences of [Member.Differs] has one about the ring order. Released
-// daemons use the same words.
+// daemons send only these sentences, so their words are a part of the API and must stay.
 func DiffersInOrder(differences string) bool {
 	return strings.Contains(differences, "order of daemons differs")
 }

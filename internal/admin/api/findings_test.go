@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/advice"
 )
 
 func TestJudgeVoters(t *testing.T) {
@@ -30,11 +32,11 @@ func TestJudgeVoters(t *testing.T) {
 		for _, name := range row.missing {
 			s.Missing = append(s.Missing, Member{Name: string(name)})
 		}
-		if early := judgeVoters(s); early != nil {
+		if early := judgeVoters(advice.Operator, s); early != nil {
 			t.Errorf("%+v: a daemon that cannot know the voters says %v", row, early)
 		}
 		s.Data.Commits = true
-		found := judgeVoters(s)
+		found := judgeVoters(advice.Operator, s)
 		for part := range strings.SplitSeq(row.want, "|") {
 			if !strings.Contains(fmt.Sprint(found), part) || (found == nil) != (row.want == "") {
 				t.Errorf("%+v: got %v", row, found)
@@ -48,7 +50,7 @@ func TestVoterThatRunsApart(t *testing.T) {
 	s := &Status{Members: []Member{{Name: "a"}, {Name: "b"}},
 		Missing: []Member{{Name: "c", Running: true}}}
 	s.Data = DataState{Commits: true, Voters: []DataVoter{{Name: "a"}, {Name: "b"}, {Name: "c"}}}
-	got := judgeVoters(s)
+	got := judgeVoters(advice.Operator, s)
 	if len(got) != 1 || got[0].Text != "voters that run, but are not connected: c. Connected voters: 2 of 3" {
 		t.Errorf("got %+v", got)
 	}
@@ -78,7 +80,7 @@ func TestJudgeList(t *testing.T) {
 		s.Data.ListedVoters = strings.Fields(listed)
 		s.Data.Commits = true
 		s.Members = []Member{{Name: "a"}, {Name: "b"}, {Name: "c"}}
-		got := s.DataFindings()
+		got := s.DataFindings(advice.Operator)
 		isRight := got == nil
 		if want != "" {
 			isRight = len(got) == 1 && !got[0].Failure && strings.HasSuffix(got[0].Next, want)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/shared/termsafe"
 )
@@ -23,7 +24,7 @@ func judgeUsers(s *api.Status) (out []Finding) {
 	if d.UnfinishedImport {
 		out = append(out, Finding{
 			Text: "an unfinished import has closed etcd's keys to clients without a login. Keys can be missing",
-			Next: "unless the import still runs, " + data.FinishImportAdvice +
+			Next: "unless the import still runs, " + advice.FinishImport.String() +
 				". To keep the keys as they are, find the role " + data.ImportMark + "-* with " +
 				`"etcdctl --user root role list", and run: etcdctl --user root role delete ROLE`,
 			Failure: true,

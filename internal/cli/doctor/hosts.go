@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 )
@@ -69,7 +70,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		judgeLinks(s, find)
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
-		for _, f := range slices.Concat(s.TimerFindings(), s.DataFindings(), s.MachineProblems.Findings()) {
+		for _, f := range slices.Concat(s.TimerFindings(), s.DataFindings(advice.Operator), s.MachineProblems.Findings()) {
 			add(Finding{Text: f.Text, Next: f.Next, Failure: f.Failure})
 		}
 		for _, f := range slices.Concat(judgeDoors(s), judgeUsers(s)) {

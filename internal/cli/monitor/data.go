@@ -9,20 +9,26 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/shared/amount"
 )
 
 // dataText describes the state of the replicated data. Without voters, it says how to set them.
-func dataText(d *api.DataState) string {
+// With isShort, it has one line if all is well, also with many voters.
+func dataText(d *api.DataState, isShort bool) string {
 	if len(d.Voters) == 0 {
 		return d.Reason
 	}
-	text := "accepts updates, and stores them in memory"
+	accepts := "accepts updates, and stores them"
+	if isShort {
+		accepts = "accepts updates, stored"
+	}
+	text := accepts + " in memory"
 	switch {
 	case !d.Commits:
 		text = "updates are waiting: " + d.Reason
 	case d.Durability == "disk":
-		text = "accepts updates, and stores them on disk"
+		text = accepts + " on disk"
 	}
 	var complete, other []string
 	for _, v := range d.Voters {
@@ -32,8 +38,13 @@ func dataText(d *api.DataState) string {
 			other = append(other, v.Name)
 		}
 	}
+	names := strings.Join(complete, " ")
+	areMany := len(complete) > 1 && len(names) > voterColumns
+	if isShort && areMany && len(other) == 0 {
+		names = fmt.Sprintf("all %d voters", len(complete))
+	}
 	if len(complete) > 0 {
-		text += "; complete at " + strings.Join(complete, " ")
+		text += "; complete at " + names
 	}
 	if len(other) > 0 {
 		text += "; not complete at " + strings.Join(other, " ")
@@ -107,7 +118,7 @@ func dataRemark(d *api.DataState) string {
 	if d.Commits && d.LockWait > 0 {
 		parts = append(parts, lockWaitText(d))
 	}
-	for _, f := range d.JudgeList() {
+	for _, f := range d.JudgeList(advice.Operator) {
 		parts = append(parts, f.Text)
 	}
 	for _, t := range d.Transfers {
@@ -129,7 +140,7 @@ func dataRows(d *api.DataState) [][2]string {
 
 // listRows returns the lines about a list of voters that differs from the data's.
 func listRows(d *api.DataState) (rows [][2]string) {
-	for _, f := range d.JudgeList() {
+	for _, f := range d.JudgeList(advice.Operator) {
 		rows = append(rows, [2]string{"voters", f.Text}, [2]string{"", f.Next})
 	}
 	return rows
@@ -175,7 +186,7 @@ func lossRows(d *api.DataState) (rows [][2]string) {
 		rows = append(rows, [2]string{"loss", fmt.Sprintf("%s: %s; kept in %s", n.Time.Format(time.DateTime), n.Text, n.Path)})
 	}
 	if len(d.Notices) > 0 {
-		rows = append(rows, [2]string{"", api.NoticeAdvice(d.Notices[0].Path)})
+		rows = append(rows, [2]string{"", api.NoticeAdvice(advice.Operator, d.Notices[0].Path)})
 	}
 	return rows
 }

@@ -28,7 +28,7 @@ func TestDataText(t *testing.T) {
 		{api.DataState{Commits: true, Voters: voters[:1], Rules: 2},
 			"accepts updates, and stores them in memory; complete at a; daemons of an older release cannot serve this data: upgrade them"},
 	} {
-		if got := dataText(&x.data); got != x.want {
+		if got := dataText(&x.data, false); got != x.want {
 			t.Errorf("got %q, want %q", got, x.want)
 		}
 	}

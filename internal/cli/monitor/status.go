@@ -294,7 +294,7 @@ func writeMembership(row rowFunc, s *api.Status) {
 		row("primary", "%s", text)
 	}
 	row("members", "%s", names(s.Members))
-	if text := dataText(&s.Data); text != "" {
+	if text := dataText(&s.Data, false); text != "" {
 		row("data", "%s", text)
 	}
 	for _, r := range dataRows(&s.Data) {

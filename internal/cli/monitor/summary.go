@@ -63,7 +63,7 @@ func writeSummary(w io.Writer, columns int, r *Report) error {
 
 // writeDataSummary prints the state of the replicated data.
 func writeDataSummary(row rowFunc, d *api.DataState) {
-	if text := shortDataText(d); text != "" {
+	if text := dataText(d, true); text != "" {
 		row("data", "%s", text)
 	}
 	if len(d.Voters) > 0 && d.Limit > 0 {
@@ -87,19 +87,6 @@ func writeDataSummary(row rowFunc, d *api.DataState) {
 	for _, r := range rows {
 		row(r[0], "%s", r[1])
 	}
-}
-
-// shortDataText is dataText. It has one line if all is well, also with many voters.
-func shortDataText(d *api.DataState) string {
-	var voters []string
-	for _, v := range d.Voters {
-		voters = append(voters, v.Name)
-	}
-	text := strings.Replace(dataText(d), ", and stores them ", ", stored ", 1)
-	if all := strings.Join(voters, " "); len(all) > voterColumns && len(voters) > 1 && d.CompleteVoters() == len(voters) {
-		return strings.Replace(text, "complete at "+all, fmt.Sprintf("complete at all %d voters", len(voters)), 1)
-	}
-	return text
 }
 
 // writeTroubles prints the troubles of a daemon's clients, network and process.
@@ -255,7 +242,7 @@ func (o Output) writeOverview(w io.Writer, rs []*Report) error {
 			whose = "at " + listSome.join(byRing[s.Ring]) + ": "
 		}
 		if s.Data.Commits { // else the notes below the table say why not
-			row("data", "%s%s", whose, shortDataText(&s.Data))
+			row("data", "%s%s", whose, dataText(&s.Data, true))
 		}
 		if len(s.Changes) > 0 {
 			row("last change", "%s%s", whose, lastChange(s, o.columns()-keyColumns))

@@ -15,8 +15,11 @@ import (
 	"strings"
 )
 
-// Reader says which advice the reader of a text can follow. The zero value is the operator of "evensong serve".
+// Reader says which advice the reader of a text can follow.
 type Reader uint8
+
+// Operator is the reader who runs "evensong serve", and has all flags and commands.
+const Operator Reader = 0
 
 // The properties of a Reader.
 const (
@@ -66,6 +69,16 @@ func Textf(format string, args ...any) Text {
 // Plain returns a text that is the same for all readers.
 func Plain(text string) Text { return Text{format: strings.ReplaceAll(text, "%", "%%")} }
 
+// Or returns the first text that is not empty.
+func Or(texts ...Text) Text {
+	for _, t := range texts {
+		if !t.IsZero() {
+			return t
+		}
+	}
+	return Text{}
+}
+
 // IsZero reports whether the text is empty.
 func (t Text) IsZero() bool { return t.format == "" }
 
@@ -78,7 +91,7 @@ func (t Text) For(r Reader) string {
 }
 
 // String returns the text for commands.
-func (t Text) String() string { return t.For(0) }
+func (t Text) String() string { return t.For(Operator) }
 
 // Errorf is fmt.Errorf for a problem. Also use it to wrap such an error, because fmt.Errorf would keep only the wording
 // for commands.

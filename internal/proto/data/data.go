@@ -28,6 +28,7 @@ package data
 import (
 	"math"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
 	"evensong/internal/proto/update"
 )
@@ -140,6 +141,10 @@ type State struct {
 
 	snapshots uint64 // number of snapshots taken: see leaf
 	meter     meter
+
+	// Reader chooses the wording of refusals. Daemons can differ in it, so those texts are no part of the state or
+	// its sum.
+	Reader advice.Reader
 }
 
 // New is the state before the first update. epoch is when the data began, in microseconds. Registrations depend on it,

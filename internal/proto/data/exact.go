@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/update"
 )
 
@@ -148,7 +149,7 @@ func (s *State) whyNoRoom(space string, x *ExactStep) string {
 	case !x.Machines:
 		return s.spaceLimitText(space, x.Size)
 	case !s.ExemptsMachines(): // otherwise the commit checks the size of the other entries
-		return s.spaceLimitText(space, x.Size) + UpgradeForMachines
+		return s.spaceLimitText(space, x.Size) + UpgradeForMachines.For(s.Reader)
 	}
 	used := s.bytes + x.Growth
 	own := s.staging(space)
@@ -165,8 +166,8 @@ func (s *State) whyNoRoom(space string, x *ExactStep) string {
 	why := fmt.Sprintf("the space %q needs %s beside the present %s of all data, and DataLimit is %s; "+
 		"raise DataLimit by at least %d MiB", space, sizeText(x.Size), sizeText(used), sizeText(s.limit), (lacking-1)>>20+1)
 	if lacking <= int64(s.Size(space)) {
-		why += fmt.Sprintf(", or first delete the old data, so that programs find the space empty: "+
-			"evensong kv delete --all --yes --space %q", space)
+		why += s.Reader.Sprintf(", or first delete the old data, so that programs find the space empty: %s",
+			advice.Command(fmt.Sprintf("evensong kv delete --all --yes --space %q", space)))
 	}
 	return why + s.stagedText(own)
 }
@@ -187,8 +188,8 @@ func (s *State) spaceLimitText(space string, size int64) string {
 func (s *State) stagedText(skipped *staging) string {
 	for _, g := range s.stagings {
 		if g != skipped {
-			return fmt.Sprintf(". An unfinished \"data import --exact\" holds %s, until it ends or has stopped for %v",
-				sizeText(g.reserved), ExactPatience)
+			return s.Reader.Sprintf(". An unfinished %s holds %s, until it ends or has stopped for %v",
+				advice.ExactImport, sizeText(g.reserved), ExactPatience)
 		}
 	}
 	return ""

@@ -5,8 +5,8 @@ package data
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/update"
 )
 
@@ -44,8 +44,9 @@ func (s *State) whyInUse(g *staging) string {
 			checked = e.Object
 			o := sp.objects[e.Object]
 			if o != nil && g.disturbs(o, e.Kind) {
-				return fmt.Sprintf("the %v %q is in use, and the file has a %v of this name; "+
-					"end its programs, and delete it with \"evensong kv delete\"", o.kind, o.name, e.Kind)
+				return s.Reader.Sprintf("the %v %q is in use, and the file has a %v of this name; "+
+					"end its programs, and delete it with %s",
+					o.kind, o.name, e.Kind, advice.Command(`"evensong kv delete"`))
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
 	"evensong/internal/proto/update"
 )
@@ -140,7 +141,7 @@ func (s *State) WhyFull(space string, kind update.Kind) string {
 	why := fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
 		"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
 	if kind == update.Log {
-		why += UpgradeForMachines
+		why += UpgradeForMachines.For(s.Reader)
 	}
 	return why
 }
@@ -155,7 +156,7 @@ func (s *State) whyFull(u *update.Parsed) []byte {
 	switch {
 	case !coordinates(u):
 	case s.rules < 2:
-		why += ". To get a reserve for locks and elections, run: evensong data upgrade"
+		why += ". To get a reserve for locks and elections, run: " + advice.Upgrade.For(s.Reader)
 	default:
 		why += fmt.Sprintf(". Locks and elections have used up their reserve of %s", sizeText(ReserveBytes))
 	}

@@ -2,14 +2,17 @@
 
 package data
 
-import "evensong/internal/proto/update"
+import (
+	"evensong/internal/proto/advice"
+	"evensong/internal/proto/update"
+)
 
 // A state machine keeps its log and up to two snapshots in its space, and only an operation can make its state smaller.
 // A fixed limit would stop it for good. So with rules 5, logs are exempt from the limit of their space. They count only
 // against the limit of all data, which an operator can raise.
 
 // UpgradeForMachines ends an error about the limit of a space in data of older rules.
-const UpgradeForMachines = ". To exempt state machines from this limit, run: evensong data upgrade"
+var UpgradeForMachines = advice.Textf(". To exempt state machines from this limit, run: %s", advice.Upgrade)
 
 // isExempt reports whether objects of a kind are exempt from the limit of their space.
 func (s *State) isExempt(kind update.Kind) bool { return kind == update.Log && s.rules >= 5 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
 	"evensong/internal/proto/update"
 )
@@ -69,8 +70,9 @@ func (s *State) refusalOf(u *update.Parsed, w *update.ParsedWrite) string {
 	case w.Kind != update.Map || w.Do == update.WriteBreak || !update.IsRosterName(w.Object):
 		return ""
 	case w.Do == update.WritePut || w.Do == update.WriteExpiring:
-		return fmt.Sprintf("%q belongs to a lock, an election or a split, and takes only the entries of running programs; "+
-			"use \"evensong lock\" or \"evensong elect\", or another name for the map", w.Object)
+		return s.Reader.Sprintf("%q belongs to a lock, an election or a split, and takes only the entries of "+
+			"running programs; use %s, or another name for the map",
+			w.Object, advice.Command(`"evensong lock" or "evensong elect"`))
 	}
 	o, _ := s.find(u.Space, w.Object, update.Map)
 	if o == nil || o.kind != update.Map {
@@ -80,20 +82,20 @@ func (s *State) refusalOf(u *update.Parsed, w *update.ParsedWrite) string {
 	if e.isPermanent() || (e.client == u.Client && e.lease == 0) {
 		return ""
 	}
-	return whyHeld(o)
+	return s.whyHeld(o)
 }
 
 // refusalOfRange returns why the delete of a range is refused; empty: it is not.
 func (s *State) refusalOfRange(r *Range) (why string) {
 	for _, o := range s.objectsIn(r) {
 		if o.kind == update.Log && r.Object == "" {
-			return fmt.Sprintf("the space has the state machine %q; stop its programs, and delete it first with "+
-				"\"evensong kv delete --machine\"", o.name)
+			return s.Reader.Sprintf("the space has the state machine %q; stop its programs, and delete it first "+
+				"with %s", o.name, advice.Command(`"evensong kv delete --machine"`))
 		}
 		if o.kind == update.Map && update.IsRoster(o.name) {
 			r.scan(o, func(e entry) bool {
 				if !e.isPermanent() {
-					why = whyHeld(o)
+					why = s.whyHeld(o)
 				}
 				return why == ""
 			})
@@ -105,13 +107,13 @@ func (s *State) refusalOfRange(r *Range) (why string) {
 	return why
 }
 
-func whyHeld(o *object) string {
+func (s *State) whyHeld(o *object) string {
 	why := fmt.Sprintf("%q has an entry that ends with its program; end that program", o.name)
 	switch {
 	case strings.HasPrefix(o.name, update.LockPrefix):
-		why += `, or use "evensong lock --break". "evensong locks" names it`
+		why += ", or use " + advice.Command(`"evensong lock --break". "evensong locks" names it`).For(s.Reader)
 	case strings.HasPrefix(o.name, update.LeadPrefix):
-		why += `, or use "evensong elect --break". "evensong locks" names it`
+		why += ", or use " + advice.Command(`"evensong elect --break". "evensong locks" names it`).For(s.Reader)
 	}
 	return why
 }

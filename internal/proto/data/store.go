@@ -4,9 +4,9 @@ package data
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
 	"evensong/internal/proto/update"
 )
@@ -133,8 +133,8 @@ func (s *State) StoreObstacle() string {
 	if kind == 0 || kind == update.Map {
 		return ""
 	}
-	return fmt.Sprintf("%q in the space %q is a %v, but etcd's keys need this name; delete it with \"evensong kv delete\"",
-		update.StoreMap, update.StoreSpace, kind)
+	return s.Reader.Sprintf("%q in the space %q is a %v, but etcd's keys need this name; delete it with %s",
+		update.StoreMap, update.StoreSpace, kind, advice.Command(`"evensong kv delete"`))
 }
 
 // IsStoreUnused reports whether the space of the store exists only because the store has begun.

@@ -16,10 +16,6 @@ import (
 // ImportMark begins the name of each such role.
 const ImportMark = "evensong-unfinished-import"
 
-// FinishImportAdvice tells an operator how to finish an import that has left the mark.
-const FinishImportAdvice = "repeat the import as root on a daemon's host, at its Unix socket. " +
-	"From elsewhere, add --login root, with the password that etcd's user root has in the file"
-
 // IsImportMark reports whether a role is a mark.
 func IsImportMark(role string) bool { return strings.HasPrefix(role, ImportMark) }
 

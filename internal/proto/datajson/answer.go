@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 )
@@ -78,7 +79,7 @@ func (r *Request) wrongKind(s *data.State) Answer {
 	text := fmt.Sprintf("%q is a %v", r.Object(), kind)
 	switch {
 	case kind == update.Log && r.Do == DoDelete:
-		text += fmt.Sprintf("; to delete all of it: evensong kv delete --machine %s", r.Object())
+		text += "; to delete all of it: " + advice.Command("evensong kv delete --machine "+r.Object()).For(s.Reader)
 	case kind == update.Log:
 		text += "; only programs that open it can read and change it"
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 )
@@ -81,7 +82,7 @@ func (r *Request) importOutcome(s *data.State, a data.Answer, result *data.Resul
 		return Answer{Outcome: Refused, Text: result.Err.Error()}
 	case result.Err != nil:
 		return Answer{Outcome: Refused, Text: "a key with a time to live uses the ID of an imported lease; " +
-			"wait until that key ends, or delete it, or import with --exact"}
+			"wait until that key ends, or delete it, or import with " + advice.Exact.For(s.Reader)}
 	}
 	out := Answer{Outcome: Done, Version: a.Version, Revision: result.Revision}
 	for _, kv := range result.KVs {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 )
@@ -23,10 +24,10 @@ var (
 	ErrUnknown    = errors.New("the outcome is unknown")
 	ErrBusy       = errors.New("too many requests wait at this daemon")
 	ErrFailed     = errors.New("this daemon cannot serve the keys")
-	ErrOldRules   = errors.New(`users and roles need data of rules 3; when all daemons run this release, run ` +
-		`"evensong data upgrade"`)
-	ErrLargeForRules = errors.New(`a value above 1.5 MiB, and a write above 2 MiB or 8,192 operations, need data of ` +
-		`rules 4; when all daemons run this release, run "evensong data upgrade"`)
+	ErrOldRules   = advice.Errorf(`users and roles need data of rules 3; when all daemons run this release, run %q`,
+		advice.Upgrade)
+	ErrLargeForRules = advice.Errorf(`a value above 1.5 MiB, and a write above 2 MiB or 8,192 operations, need data `+
+		`of rules 4; when all daemons run this release, run %q`, advice.Upgrade)
 )
 
 // CallVerb is the kind of a Call.

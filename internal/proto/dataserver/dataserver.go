@@ -381,6 +381,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	}
 	if m.state != nil {
 		m.state.SetStepwise(m.isStepwise)
+		m.state.Reader = in.Reader
 	}
 	m.observeRights()
 	m.watchers.observe(m.state.Store())

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/shares"
@@ -107,7 +108,7 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 	if len(a.Lines) > most {
 		a = datajson.Answer{Outcome: datajson.TooLarge, Text: fmt.Sprintf("an entry has %d bytes, "+
 			"more than this answer can carry; use the Evensong protocol, "+
-			"and a daemon with the default --max-message and --client-bytes", len(a.Lines))}
+			"and a daemon with the default %s", len(a.Lines), advice.AnswerLimits.For(g.reader))}
 	}
 	g.exports = slices.Delete(g.exports, i, i+1)
 	if a.More {

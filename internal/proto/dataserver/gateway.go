@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
@@ -117,6 +118,7 @@ type Gateway struct {
 	view         *data.Store // that the long reads of the present state share; nil: there was none
 	status       Status
 	noUpgrade    string          // see Input
+	reader       advice.Reader   // likewise
 	current      update.Position // likewise
 	isAside      bool            // see Input.Aside
 	rightsKnown  update.Position // likewise

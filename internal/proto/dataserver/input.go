@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/update"
@@ -107,6 +108,7 @@ type Input struct {
 	Delay        time.Duration   // the part of the ring's longest pause that the network's delay causes
 	Earlier      time.Duration   // see EarlierLease
 	NoUpgrade    string          // why the data cannot get newer rules, and what to do; empty: it can
+	Reader       advice.Reader   // of the texts for clients
 	Names        *Names
 	NoLockWait   bool // a member runs a release, so a new epoch has no mark: see sessions_wait.go
 	Aside        bool // the data is set aside: see package replica

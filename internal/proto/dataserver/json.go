@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/update"
@@ -251,11 +252,12 @@ func (r *jsonRequest) importObstacle(g *Gateway) string {
 	case r.Do != datajson.DoImport:
 		return ""
 	case g.state.Rules() < 4 && r.IsLarge():
-		return ErrLargeForRules.Error()
+		return g.reader.Say(ErrLargeForRules)
 	case r.Exact == nil:
 		return g.storeObstacle()
 	case g.state.Rules() < 3:
-		return `an exact import needs data of rules 3; when all daemons run this release, run "evensong data upgrade"`
+		return g.reader.Sprintf("an exact import needs data of rules 3; when all daemons run this release, run %q",
+			advice.Upgrade)
 	}
 	return ""
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 )
@@ -105,8 +106,8 @@ func (m *Machine) awaitRoom(c *copying) {
 	}
 	const mebibyte = float64(1 << 20)
 	m.reject(c.conn, frame.ErrRejectQuota, frame.NativeOpen, c.id, fmt.Sprintf("the key %.100q has %.1f MiB, but "+
-		"this daemon queues at most %.1f MiB of one value; open a prefix without that key, or raise the daemon's "+
-		"--client-hard-bytes and --all-client-bytes to twice the size", c.next, float64(c.lacks)/mebibyte,
-		float64(m.room.Most)/mebibyte))
+		"this daemon queues at most %.1f MiB of one value; open a prefix without that key, or %s",
+		c.next, float64(c.lacks)/mebibyte,
+		float64(m.room.Most)/mebibyte, advice.RaiseQueues.For(m.gateway.reader)))
 	m.drop(c)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
 )
@@ -71,7 +72,7 @@ func (m *Machine) grant(conn *connection) {
 	case terms.Lease == 0:
 	case basis.rules < 4:
 		g.Sentence = fmt.Sprintf("a short lease needs rules 4, but the replicated data follows rules %d; "+
-			"upgrade all daemons, and run \"evensong data upgrade\"", basis.rules)
+			"upgrade all daemons, and run %q", basis.rules, advice.Upgrade.For(m.gateway.reader))
 	default:
 		lease = min(m.shorten(terms.Lease), lease)
 	}

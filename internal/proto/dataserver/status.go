@@ -40,6 +40,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.leases.wait.retry = 0
 	m.leases.wait.lacksMarks = in.NoLockWait
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost
+	m.gateway.reader = in.Reader
 	m.gateway.current = in.Current
 	m.gateway.isAside = in.Aside
 	m.gateway.rightsKnown = in.RightsKnown

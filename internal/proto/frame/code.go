@@ -103,6 +103,16 @@ func (c Code) Error() string {
 	return fmt.Sprintf("unknown result code %d", int(c))
 }
 
+// Text returns the sentence of Error without the name and the number.
+func (c Code) Text() string {
+	for i := range codes {
+		if codes[i].code == c {
+			return codes[i].text
+		}
+	}
+	return c.Error()
+}
+
 // Byte returns the code as it is sent in a handshake.
 func (c Code) Byte() byte { return byte(c) }
 

@@ -377,7 +377,7 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 			delete(m.names, c.user)
 		}
 	}
-	sentence := why.Sentence()
+	sentence := why.Sentence(m.cfg.Reader)
 	if more := c.session.Detail(); more != "" {
 		sentence += ": " + more
 	}

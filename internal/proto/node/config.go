@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/groups"
@@ -50,8 +51,7 @@ type Config struct {
 	Started      uint64   // wall clock when the machine's time was zero, in microseconds
 	// LongNames are pairs of a daemon's short name and its long name. Texts for clients have the long one.
 	LongNames []string
-	// Reword, if not nil, adapts the advice in DataStatus to the way in which the daemon is operated. It must be pure.
-	Reword func(string) string
+	Reader    advice.Reader // of the log, and of the texts for clients
 
 	// Replicated data (data.go).
 	DataID           uint64                // see replica.Config
@@ -101,6 +101,7 @@ func (c Config) WithDefaults() Config {
 	def(&c.MessageBytes, frame.DefaultNativeMessage)
 	c.Session.MessageLimit = max(min(c.MessageBytes, c.QueueMemory/2), 1)
 	c.Session.Daemon = c.Me.Name
+	c.Session.Reader = c.Reader
 	c.Groups.Me = c.Me
 	if len(c.Session.Methods) == 0 {
 		c.Session.Methods = []session.AuthMethod{session.Null()}

@@ -107,7 +107,7 @@ func (m *Machine) queueStatus() {
 	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
 	noUpgrade := ""
 	if s.Commits {
-		noUpgrade = strings.NewReplacer(m.cfg.LongNames...).Replace(m.whyNoUpgrade(automaticRules))
+		noUpgrade = strings.NewReplacer(m.cfg.LongNames...).Replace(m.whyNoUpgrade(automaticRules).For(m.cfg.Reader))
 	}
 	d.statuses++
 	d.queue = append(d.queue, dataserver.Input{
@@ -115,7 +115,7 @@ func (m *Machine) queueStatus() {
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
 		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4, Shortest: shortest, Aside: m.replica.IsAside(),
-		Delay: delay, Earlier: earlier,
+		Delay: delay, Earlier: earlier, Reader: m.cfg.Reader,
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
 )
@@ -81,26 +82,26 @@ func (m *Machine) awaitsFirstData() bool {
 }
 
 // joinText says which peers a daemon without data waits for.
-func (m *Machine) joinText() string {
-	const bootstrap = "Only if the cluster is new, run at one member: evensong data bootstrap"
+func (m *Machine) joinText() advice.Text {
+	bootstrap := advice.Textf("Only if the cluster is new, run at one member: %s", advice.Bootstrap)
 	silent := evs.Some(m.SilentPeers(), ", ")
 	switch {
 	case m.replica.AwaitsPeer():
-		return "this daemon does not take the data of the connected daemons, because none of its peers has that data " +
-			"(silent peers: " + cmp.Or(silent, "none") + "); if it is the right cluster, " +
-			"add one of its members to the peers"
+		return advice.Textf("this daemon does not take the data of the connected daemons, because none of its peers "+
+			"has that data (silent peers: %s); if it is the right cluster, add one of its members to the peers",
+			cmp.Or(silent, "none"))
 	case silent != "":
-		return "this daemon joins a cluster, and waits for its peers " + silent + "; start them, or " +
-			replica.CheckNetwork + ". " + bootstrap
+		return advice.Textf("this daemon joins a cluster, and waits for its peers %s; start them, or %s. %s",
+			silent, advice.CheckNetwork, bootstrap)
 	}
-	return "this daemon joins a cluster, and no connected daemon has data. " + bootstrap
+	return advice.Textf("this daemon joins a cluster, and no connected daemon has data. %s", bootstrap)
 }
 
 // noteAbstentions logs which peers a daemon without data waits for, and which daemons have set their data aside.
 func (m *Machine) noteAbstentions(fx *Effects) {
 	w := &m.data.join
-	if m.awaitsFirstData() && m.joinText() != w.waiting {
-		w.waiting = m.joinText()
+	if m.awaitsFirstData() && m.joinText().For(m.cfg.Reader) != w.waiting {
+		w.waiting = m.joinText().For(m.cfg.Reader)
 		level := evs.Info
 		if m.replica.AwaitsPeer() {
 			level = evs.Warn

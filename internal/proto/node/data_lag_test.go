@@ -37,7 +37,7 @@ func TestUnreadyWhileBehind(t *testing.T) {
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	for _, isReady := range []bool{true, false} {
 		c.Pass(3 * time.Second)
-		if why := n.m.DataUnready(c.Now); (why == "") != isReady {
+		if why := n.m.DataUnready(c.Now).String(); (why == "") != isReady {
 			t.Errorf("at %v, the reason is %q", c.Now, why)
 		}
 	}
@@ -45,7 +45,7 @@ func TestUnreadyWhileBehind(t *testing.T) {
 		n.apply()
 		c.after(0)
 	}
-	if why := n.m.DataUnready(c.Now); why != "" {
+	if why := n.m.DataUnready(c.Now).String(); why != "" {
 		t.Errorf("the state has caught up, but %s", why)
 	}
 }

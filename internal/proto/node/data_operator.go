@@ -4,11 +4,11 @@ package node
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
@@ -37,15 +37,15 @@ func (m *Machine) KnownRules() uint64 {
 // UpgradeData proposes that the data follows the newest rules that all members know, and returns their version. Daemons
 // of older releases cannot apply the data afterwards, so all voters must be connected.
 func (m *Machine) UpgradeData(now time.Duration, fx *Effects) (rules uint64, err error) {
-	status := m.DataStatus()
-	if !status.Commits {
-		return 0, errors.New("updates are waiting: " + status.Text)
+	why := m.WhyWaiting()
+	if !why.IsZero() {
+		return 0, advice.Errorf("updates are waiting: %s", why)
 	}
 	next := min(max(m.DataRules(), 1)+1, data.Rules)
 	rules = max(m.KnownRules(), next)
-	why := m.whyNoUpgrade(rules)
-	if why != "" {
-		return 0, errors.New(why)
+	why = m.whyNoUpgrade(rules)
+	if !why.IsZero() {
+		return 0, advice.Errorf("%s", why)
 	}
 	if m.DataRules() < rules {
 		m.Update(now, update.AppendRules(nil, rules), fx)
@@ -54,7 +54,7 @@ func (m *Machine) UpgradeData(now time.Duration, fx *Effects) (rules uint64, err
 }
 
 // whyNoUpgrade says why the data cannot follow these rules, and what to do; empty: it can. Updates must commit.
-func (m *Machine) whyNoUpgrade(rules uint64) string {
+func (m *Machine) whyNoUpgrade(rules uint64) advice.Text {
 	if m.KnownRules() < rules {
 		var older []string
 		for _, p := range m.conf.Members {
@@ -62,19 +62,19 @@ func (m *Machine) whyNoUpgrade(rules uint64) string {
 				older = append(older, p.Name)
 			}
 		}
-		return fmt.Sprintf("a connected daemon runs an older release; upgrade %s first", strings.Join(older, ", "))
+		return advice.Textf("a connected daemon runs an older release; upgrade %s first", strings.Join(older, ", "))
 	}
 	absent := m.replica.Absent()
 	for _, name := range absent {
 		if slices.Contains(m.reach.Running, name) {
-			return fmt.Sprintf("voter %s is not connected, and may run an older release; %s",
-				name, replica.CheckNetwork)
+			return advice.Textf("voter %s is not connected, and may run an older release; %s",
+				name, advice.CheckNetwork)
 		}
 	}
 	if len(absent) > 0 {
-		return fmt.Sprintf("start %s first: an absent voter may run an older release", strings.Join(absent, ", "))
+		return advice.Textf("start %s first: an absent voter may run an older release", strings.Join(absent, ", "))
 	}
-	return ""
+	return advice.Text{}
 }
 
 // automaticRules are the rules that older data gets before a write that needs them. Later rules need an operator.
@@ -85,7 +85,7 @@ func (m *Machine) needsUpgrade(encoded []byte) bool {
 	if m.DataRules() >= automaticRules {
 		return false
 	}
-	return update.NeedsRules(encoded) == automaticRules && m.whyNoUpgrade(automaticRules) == ""
+	return update.NeedsRules(encoded) == automaticRules && m.whyNoUpgrade(automaticRules).IsZero()
 }
 
 // AddVoter and RemoveVoter propose another list of voters for the replicated data.

@@ -3,11 +3,11 @@
 package node
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
@@ -24,50 +24,51 @@ func (m *Machine) LockWait(now time.Duration) time.Duration {
 
 // DataStatus says whether updates commit, and if not, why and what to do.
 func (m *Machine) DataStatus() dataserver.Status {
-	s := m.dataStatus()
-	if m.cfg.Reword != nil && s.Text != "" {
-		s.Text = m.cfg.Reword(s.Text)
+	why := m.WhyWaiting()
+	if why.IsZero() {
+		return dataserver.Status{Commits: true, Disk: m.replica.OnDisk()}
 	}
-	return s
+	return dataserver.Status{Text: why.For(m.cfg.Reader)}
 }
 
-func (m *Machine) dataStatus() dataserver.Status {
+// WhyWaiting says why updates do not commit, and what to do. It is empty if they commit.
+func (m *Machine) WhyWaiting() advice.Text {
 	switch {
 	case m.data.fault != dataserver.NoFault:
-		return dataserver.Status{Text: m.faultText()}
+		return advice.Plain(m.faultText())
 	case m.conf == nil:
-		return dataserver.Status{Text: "this daemon has just started, and is searching for the other daemons"}
+		return advice.Textf("this daemon has just started, and is searching for the other daemons")
 	case !m.conf.Features.Has(evs.FeatureData):
-		return dataserver.Status{Text: "a connected daemon runs an older release without replicated data; upgrade or stop it to resume updates"}
+		return advice.Textf("a connected daemon runs an older release without replicated data; upgrade or stop it " +
+			"to resume updates")
 	}
 	if m.replica.Blocked() {
-		return dataserver.Status{Text: m.replica.WhyBlocked()}
+		return advice.Plain(m.replica.WhyBlocked())
 	}
 	switch m.replica.State() {
 	case replica.StateStarted:
 		if m.data.full {
-			return dataserver.Status{Text: "most voters cannot write updates to disk, or are slow; free space on their disks"}
+			return advice.Textf("most voters cannot write updates to disk, or are slow; free space on their disks")
 		}
-		return dataserver.Status{Commits: true, Disk: m.replica.OnDisk()}
+		return advice.Text{}
 	case replica.StateCopying, replica.StateHolding:
-		return dataserver.Status{Text: dataserver.Synchronizing}
+		return advice.Plain(dataserver.Synchronizing)
 	case replica.StateIdle, replica.StateComparing, replica.StateWaiting, replica.StateDraining:
 	}
 	if m.replica.IsAside() {
-		return dataserver.Status{Text: m.replica.WhyWaiting()}
+		return m.replica.WhyWaiting()
 	}
 	if m.awaitsFirstData() {
-		return dataserver.Status{Text: m.joinText()}
+		return m.joinText()
 	}
 	if len(m.cfg.DataVoters) == 0 && !m.cfg.Join && m.replica.Epoch() == 0 {
-		return dataserver.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons " +
-			"with the same configuration file, or with --data-voters"}
+		return advice.Textf("this daemon has no list of voters, so it keeps no data; %s", advice.SetVoters)
 	}
 	why := m.replica.WhyWaiting()
-	if why != "" {
-		why = cmp.Or(m.apartText(), why)
+	if !why.IsZero() {
+		why = advice.Or(m.apartText(), why)
 	}
-	return dataserver.Status{Text: cmp.Or(m.overloadText(), why, dataserver.Synchronizing)}
+	return advice.Or(m.overloadText(), why, advice.Plain(dataserver.Synchronizing))
 }
 
 // overloadInterval is the time between two checks for overload.
@@ -80,7 +81,7 @@ type overload struct {
 	staysOut bool          // it is unsound
 	lossy    bool          // it stays out because most of its links have lost packets
 	others   []string      // daemons that are heard, and have slowed down
-	delay    string        // see delayText
+	delay    advice.Text   // see delayText
 }
 
 // watchOverload checks for overload and cut links, so that programs get a new status when they begin or end.
@@ -100,7 +101,7 @@ func (m *Machine) watchOverload(now time.Duration) {
 	lossy := staysOut && condition&packet.Lossy != 0
 	differs := starved != o.starved || staysOut != o.staysOut || lossy != o.lossy || !slices.Equal(others, o.others)
 	delay := m.delayText(now)
-	if !m.data.status.Commits && (differs || delay != o.delay) {
+	if !m.data.status.Commits && (differs || delay.String() != o.delay.String()) {
 		m.data.changed = true
 	}
 	*o = overload{now + overloadInterval, starved, staysOut, lossy, others, delay}
@@ -108,25 +109,28 @@ func (m *Machine) watchOverload(now time.Duration) {
 
 // overloadText says that overload keeps the voters apart. They probably run, so an operator must neither start them nor
 // recover the data. It is empty without overload, or if no voter is missing.
-func (m *Machine) overloadText() string {
-	const advice = "too little processor time; give the daemons more. Updates resume when the voters are connected"
+func (m *Machine) overloadText() advice.Text {
+	const starved = "too little processor time; give the daemons more. Updates resume when the voters are connected"
 	o := &m.data.overload
 	absent := m.neededDaemons()
 	slow := slices.DeleteFunc(slices.Clone(absent), func(name string) bool { return !slices.Contains(o.others, name) })
 	switch {
-	case o.delay != "":
+	case !o.delay.IsZero():
 		return o.delay
 	case o.staysOut && o.lossy:
-		return "this daemon loses packets on most of its links, and stays out until they work; use another daemon, " +
-			"and check the network of this host"
+		return advice.Textf("this daemon loses packets on most of its links, and stays out until they work; use " +
+			"another daemon, and check the network of this host")
 	case o.staysOut:
-		return "this daemon stalls again and again, and stays out until it is steady; use another daemon"
+		return advice.Textf("this daemon stalls again and again, and stays out until it is steady; use " +
+			"another daemon")
 	case len(absent) > 0 && o.starved:
-		return "too few voters are connected (missing: " + strings.Join(absent, ", ") + "), and this daemon gets " + advice
+		return advice.Textf("too few voters are connected (missing: %s), and this daemon gets %s",
+			strings.Join(absent, ", "), starved)
 	case len(slow) > 0:
-		return "too few voters are connected; this daemon has heard " + strings.Join(slow, ", ") + ", probably with " + advice
+		return advice.Textf("too few voters are connected; this daemon has heard %s, probably with %s",
+			strings.Join(slow, ", "), starved)
 	}
-	return ""
+	return advice.Text{}
 }
 
 // searchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one.
@@ -134,22 +138,24 @@ const searchTime = 5 * time.Second
 
 // DataUnready says why an operator must not stop the next daemon yet; empty: this daemon has all updates, or
 // the cluster starts for the first time. Daemons that start one after the other would otherwise wait forever.
-func (m *Machine) DataUnready(now time.Duration) string {
-	s := m.DataStatus()
+func (m *Machine) DataUnready(now time.Duration) advice.Text {
+	why := m.WhyWaiting()
+	commits := why.IsZero()
 	waiting, _ := m.replica.Undecided()
 	switch {
-	case s.Commits && m.data.lag.isTooLong(now):
-		return "this daemon has been applying old updates, or loading the data, for more than 5 s; use another daemon"
-	case s.Commits && m.replica.Complete():
-		return ""
-	case s.Commits:
-		return "this daemon is still storing its copy of the data"
+	case commits && m.data.lag.isTooLong(now):
+		return advice.Textf("this daemon has been applying old updates, or loading the data, for more than 5 s; use " +
+			"another daemon")
+	case commits && m.replica.Complete():
+		return advice.Text{}
+	case commits:
+		return advice.Textf("this daemon is still storing its copy of the data")
 	case !waiting || m.data.seen || m.data.fault != dataserver.NoFault || len(m.cfg.DataVoters) == 0:
-		return s.Text
+		return why
 	case now-m.data.searching < searchTime:
-		return "this daemon has no data, and is searching for daemons that have it"
+		return advice.Textf("this daemon has no data, and is searching for daemons that have it")
 	}
-	return ""
+	return advice.Text{}
 }
 
 // noteDiverged logs the daemons whose logs conflict with the chosen one.

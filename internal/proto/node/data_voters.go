@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
@@ -103,9 +104,11 @@ func (m *Machine) DifferingVoters() []string {
 	return slices.Sorted(slices.Values(listed))
 }
 
-// VotersDiffer is the text of the note about DifferingVoters.
-const VotersDiffer = "the replicated data has other voters than this daemon's list, and only the data's voters " +
-	"count for a majority. Change the voters with evensong data voters add and remove, or correct DataVoters"
+// ListedKey is the key of the attribute that only the note about DifferingVoters has.
+const ListedKey = "listed"
+
+var votersDiffer = advice.Textf("the replicated data has other voters than this daemon's list, and only the data's "+
+	"voters count for a majority. Change the voters with %s, or correct %s", advice.ChangeVoters, advice.Voters)
 
 // noteVoters logs each new difference between the voters and the configuration, and its end. At the start, it uses
 // the voters from the disk. Later it uses only voters that a majority has confirmed.
@@ -126,8 +129,8 @@ func (m *Machine) noteVoters(fx *Effects) {
 	difference := ""
 	if listed != "" {
 		difference = voters + " # " + listed
-		note = evs.Note{Level: evs.Warn, Text: VotersDiffer}
-		note.Attrs = []evs.Attr{{Key: "voters", Value: voters}, {Key: "listed", Value: listed}}
+		note = evs.Note{Level: evs.Warn, Text: votersDiffer.For(m.cfg.Reader)}
+		note.Attrs = []evs.Attr{{Key: "voters", Value: voters}, {Key: ListedKey, Value: listed}}
 	}
 	if difference != w.reported {
 		w.reported = difference

@@ -280,7 +280,8 @@ func originalNames(names [][]byte) [][]byte {
 // farewell tells the clients whose protocol has a message for it that the daemon stops.
 func (m *Machine) farewell(now time.Duration, fx *Effects) {
 	why := session.ReasonShutdown
-	b := frame.AppendNativeClose(nil, &frame.NativeCloseInfo{Code: frame.ErrConnectionClosed, Reason: why.String(), Sentence: why.Sentence()})
+	b := frame.AppendNativeClose(nil, &frame.NativeCloseInfo{Code: frame.ErrConnectionClosed,
+		Reason: why.String(), Sentence: why.Sentence(m.cfg.Reader)})
 	for _, c := range m.nativeSessions() {
 		m.say(now, c, b, fx)
 	}

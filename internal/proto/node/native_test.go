@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
@@ -558,7 +559,7 @@ func TestSlowReaderHearsWhy(t *testing.T) {
 		t.Fatalf("%d bytes came", len(z.got))
 	}
 	z.got = z.got[frame.NativeHeaderSize+frame.NativeFragment:]
-	c.want(z, nil, "close -8 slow-bytes: "+session.ReasonSlowBytes.Sentence())
+	c.want(z, nil, "close -8 slow-bytes: "+session.ReasonSlowBytes.Sentence(advice.Operator))
 }
 
 // Daemons tell where they listen; one that drains, or has gone, is not in the list.

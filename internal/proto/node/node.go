@@ -153,6 +153,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.arena = session.NewArena(&m.pool)
 	o, orderErr := order.New(order.Config{
 		Me: cfg.Me, Cluster: cfg.Cluster, Ring: cfg.Ring, Membership: cfg.Membership, LeaveTime: cfg.LeaveTime, Trace: cfg.Trace, Buffers: &m.pool,
+		Reader: cfg.Reader,
 	}, rnd, now)
 	m.order = o
 	if err := errors.Join(m.cfg.Session.Validate(), m.cfg.validatePressure(), orderErr); err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/session"
 )
@@ -76,7 +77,9 @@ func (m *Machine) queued(now time.Duration, c *conn, fx *Effects) {
 		m.blockedSince = now
 		m.pressure.Waits++
 	}
-	m.slowNote(fx, evs.TopicSlow, evs.Warn, "client is reading too slowly: its queue is over its limit (--client-bytes)", c, evs.Attr{Key: "policy", Value: m.cfg.SlowPolicy.String()}, evs.Attr{Key: "bytes", Value: c.queue.Bytes()})
+	m.slowNote(fx, evs.TopicSlow, evs.Warn, "client is reading too slowly: its queue is over its limit"+
+		advice.QueueLimit.For(m.cfg.Reader), c, evs.Attr{Key: "policy", Value: m.cfg.SlowPolicy.String()},
+		evs.Attr{Key: "bytes", Value: c.queue.Bytes()})
 	m.arm(c, m.overDeadline(c))
 }
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
-	"evensong/internal/proto/replica"
 )
 
 // Reach is what a daemon knows about the daemons outside its ring. Its lists must not be changed.
@@ -107,7 +107,7 @@ func (w *reachWatch) noteCuts(now time.Duration, cuts []evs.Link, wait time.Dura
 
 // apartText says why updates wait although missing voters run. An operator must neither start them nor recover the
 // data. It is empty if this daemon hears of none of them.
-func (m *Machine) apartText() string {
+func (m *Machine) apartText() advice.Text {
 	r := &m.reach
 	var running, silent []string
 	for _, name := range m.neededDaemons() {
@@ -119,26 +119,26 @@ func (m *Machine) apartText() string {
 	}
 	mayLackKey := len(silent) > 0 && r.OtherKey != ""
 	if mayLackKey && len(r.Majority) == 0 {
-		return "too few of the voters are connected (missing: " + strings.Join(silent, ", ") + "), and the daemon at " +
-			r.OtherKey + " does not have the same cluster key as this one; give all daemons the same key. If that " +
-			"daemon belongs to another cluster, stop it"
+		return advice.Textf("too few of the voters are connected (missing: %s), and the daemon at %s does not have "+
+			"the same cluster key as this one; give all daemons the same key. If that daemon belongs to another "+
+			"cluster, stop it", strings.Join(silent, ", "), r.OtherKey)
 	}
 	if len(running) == 0 {
-		return ""
+		return advice.Text{}
 	}
 	cause := ""
 	if len(r.Cuts) > 0 {
 		cause = ": " + evs.CutText(r.Cuts)
 	}
 	if len(r.Majority) > 0 {
-		return "a majority of the voters works without this daemon" + cause + ". Use another daemon (" +
-			evs.Some(r.Majority, ", ") + "), or " + replica.CheckNetwork
+		return advice.Textf("a majority of the voters works without this daemon%s. Use another daemon (%s), or %s",
+			cause, evs.Some(r.Majority, ", "), advice.CheckNetwork)
 	}
-	text := "too few of the voters are connected, although this daemon hears of " + evs.Some(running, ", ") + cause +
-		"; " + replica.CheckNetwork
+	text := advice.Textf("too few of the voters are connected, although this daemon hears of %s%s; %s",
+		evs.Some(running, ", "), cause, advice.CheckNetwork)
 	if len(silent) > 0 {
-		text += ". This daemon hears nothing of " + strings.Join(silent, ", ") + ", and cannot tell whether they are " +
-			"stopped or cut off; start those that are stopped"
+		return advice.Textf("%s. This daemon hears nothing of %s, and cannot tell whether they are stopped or cut "+
+			"off; start those that are stopped", text, strings.Join(silent, ", "))
 	}
 	return text
 }

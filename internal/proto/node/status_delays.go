@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/membership"
 )
 
@@ -37,16 +38,16 @@ func (m *Machine) delays(now time.Duration) Delays {
 
 // delayText says that a delay keeps this daemon from the voters, so that an operator does not search for a firewall. It
 // is empty if no delay does.
-func (m *Machine) delayText(now time.Duration) string {
+func (m *Machine) delayText(now time.Duration) advice.Text {
 	if slices.Contains(m.order.Membership().Late(now), m.cfg.Me.Name) {
-		return "this daemon answers late, and stays out so that it does not delay the others; use another daemon, " +
-			"and check for a full network link or busy goroutines"
+		return advice.Textf("this daemon answers late, and stays out so that it does not delay the others; use " +
+			"another daemon, and check for a full network link or busy goroutines")
 	}
 	_, areTooShort := m.order.Membership().TimersTooShort()
 	isRunning := func(name string) bool { return slices.Contains(m.reach.Running, name) }
 	if areTooShort && slices.ContainsFunc(m.neededDaemons(), isRunning) {
-		return "too few voters are connected, and the timers are too short for the round trips between them; " +
-			"remove all timer settings, or raise TokenTimeout"
+		return advice.Textf("too few voters are connected, and the timers are too short for the round trips between "+
+			"them; %s", advice.RaiseTimers)
 	}
-	return ""
+	return advice.Text{}
 }

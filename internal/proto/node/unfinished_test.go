@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
@@ -101,7 +102,7 @@ func TestIdleSendersEnd(t *testing.T) {
 	if !idle[0].closed || idle[1].closed {
 		t.Fatalf("UNFINISHED: closed: the first idle session %t, the second %t", idle[0].closed, idle[1].closed)
 	}
-	c.want(idle[0].nativeConn, nil, "close -8 unfinished: "+session.ReasonUnfinished.Sentence())
+	c.want(idle[0].nativeConn, nil, "close -8 unfinished: "+session.ReasonUnfinished.Sentence(advice.Operator))
 }
 
 // A finisher that sends single bytes, or only other messages, loses its session. The senders behind it keep theirs.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 )
@@ -127,7 +128,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text = "this daemon was late, and has returned to the membership"
 	case membership.NoteTimersTooShort:
 		out.Text = "the timers are too short for the round trips between the daemons; " +
-			"remove TokenTimeout, TimerProfile and the other timer settings, or raise TokenTimeout"
+			advice.RaiseNamedTimers.For(m.cfg.Reader)
 		out.Level = evs.Warn
 		need, _ := m.membership.TimersTooShort()
 		add("round_trip", n.RoundTrip.Round(time.Millisecond))
@@ -136,7 +137,8 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text, out.Level = "a daemon uses a different value for AcceleratedRing; set the same value in all files", evs.Warn
 		peer()
 	case membership.NoteFactsDiffer:
-		out.Text, out.Level = "a daemon uses a different configuration file; compare the files with \"evensong config diff\", and reload the daemon that has the old file", evs.Warn
+		out.Text = "a daemon uses " + advice.OtherSettings.For(m.cfg.Reader)
+		out.Level = evs.Warn
 		peer()
 		add(FactsKey, n.Facts)
 	case membership.NoteFactsAgree:
@@ -183,7 +185,8 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		add("missing", strings.Join(n.Missing, " "))
 		isOther := func(name string) bool { return !slices.Contains(n.Missing, name) }
 		if running := slices.DeleteFunc(m.membership.Running(now), isOther); len(running) > 0 {
-			out.Text = "configured daemons are missing, and at least one of them runs. See: evensong status"
+			out.Text = "configured daemons are missing, and at least one of them runs. See: " +
+				advice.Status.For(m.cfg.Reader)
 			add("running", strings.Join(running, " "))
 		}
 	case membership.NoteNumberRefused:

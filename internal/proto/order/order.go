@@ -32,6 +32,7 @@ import (
 	"net/netip"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
@@ -50,6 +51,7 @@ type Config struct {
 	LeaveTime  time.Duration // an orderly leave waits this long for its last messages to become stable; default 50 ms
 	Trace      bool          // write Effects.Trace, at a cost per message
 	Buffers    *buf.Pool     // memory for messages that arrive in parts; nil: a pool of its own
+	Reader     advice.Reader // of the notes
 }
 
 // Machine is the order of one daemon. Methods must not be called concurrently.

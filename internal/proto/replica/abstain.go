@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 )
 
@@ -145,15 +146,15 @@ func (m *Machine) seesOtherData() bool {
 }
 
 // asideText tells the operator of a daemon whose data is set aside what to do.
-func (m *Machine) asideText() string {
-	const keeps = "this daemon keeps data that began with a single voter, and does not serve it, because "
-	const save = " Save it with evensong data export --all --stale. "
+func (m *Machine) asideText() advice.Text {
+	const keeps = "this daemon keeps data that began with a single voter, and does not serve it, because"
+	save := advice.Textf("Save it with %s", advice.ExportStale)
 	hasChosenData := func(s stateOf) bool { return s.votes && s.family() == m.family }
 	i := slices.IndexFunc(m.states, hasChosenData)
 	if !m.abstains || i < 0 || m.family == m.logSummary().family() {
-		return keeps + "it has met a cluster with other data." + save +
-			"Then connect this daemon to a quorum of that cluster's voters"
+		return advice.Textf("%s it has met a cluster with other data. %s. Then connect this daemon to a quorum of "+
+			"that cluster's voters", keeps, save)
 	}
-	return keeps + "the voters " + strings.Join(m.best.list.Counting(), ", ") + " have other data." + save +
-		"To take their data, run at this daemon: evensong data recover --from " + m.states[i].name + " --yes"
+	return advice.Textf("%s the voters %s have other data. %s. To take their data, run at this daemon: %s %s%s",
+		keeps, strings.Join(m.best.list.Counting(), ", "), save, advice.RecoverFrom, m.states[i].name, advice.Yes)
 }

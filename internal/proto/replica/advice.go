@@ -7,17 +7,18 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 )
 
 // WhyWaiting tells operators why the replicas have chosen no log, and what to do. It is empty if they only need time.
-func (m *Machine) WhyWaiting() string {
+func (m *Machine) WhyWaiting() advice.Text {
 	if m.aside {
 		return m.asideText()
 	}
 	absent := m.Absent()
 	undecided, lost := m.Undecided()
-	var distrust, rivalry string
+	var distrust, rivalry advice.Text
 	if undecided { // it compares each log with each other one
 		distrust = m.distrustText()
 		rivalry = m.rivalryText()
@@ -26,43 +27,43 @@ func (m *Machine) WhyWaiting() string {
 	isNew := undecided && !m.SeesData()
 	switch {
 	case undecided && m.lacksChosenData():
-		return "an operator has chosen the data of a daemon that is not connected; start it, or " + orCutOff +
-			". Only if its data is permanently lost, choose again: evensong data recover"
+		return advice.Textf("an operator has chosen the data of a daemon that is not connected; start it, or %s. "+
+			"Only if its data is permanently lost, choose again: %s", orCutOff, advice.Recover)
 	case undecided && m.hasOnlyDataSetAside():
-		return "the data of " + m.newestCopy().name + " is set aside, and no connected daemon has the cluster's " +
-			"data; start its voters, or " + orCutOff
+		return advice.Textf("the data of %s is set aside, and no connected daemon has the cluster's data; start its "+
+			"voters, or %s", m.newestCopy().name, orCutOff)
 	case len(lone) > 0:
 		return loneText(lone, m.Unconnected())
-	case rivalry != "":
+	case !rivalry.IsZero():
 		return rivalry
-	case undecided && m.swapText() != "":
+	case undecided && !m.swapText().IsZero():
 		return m.swapText()
-	case distrust != "":
+	case !distrust.IsZero():
 		return distrust
 	case !undecided && m.IsMajority(m.members):
-		return ""
+		return advice.Text{}
 	case isNew && len(m.differentLists()) > 1:
-		return "the daemons have different lists of voters (" + strings.Join(m.differentLists(), "; ") + "); " + sameVoters
+		return advice.Textf("the daemons have different lists of voters (%s); start all with %s",
+			strings.Join(m.differentLists(), "; "), advice.SameVoters)
 	case isNew && len(absent) > 0:
-		return "no connected daemon has data, and a new cluster needs all its voters once; start " +
-			strings.Join(absent, ", ") + ", or " + orCutOff +
-			". Only if no other daemon has data: evensong data recover --empty"
+		return advice.Textf("no connected daemon has data, and a new cluster needs all its voters once; start %s, "+
+			"or %s. Only if no other daemon has data: %s", strings.Join(absent, ", "), orCutOff, advice.RecoverEmpty)
 	case len(absent) > 0:
 		return absentText(absent)
 	case lost:
-		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
+		return advice.Textf("most voters have lost the data. Choose the copy to continue with: %s", advice.Recover)
 	case undecided && m.Few():
-		return "the cluster has not created its data yet, because too few of its members are connected, and the " +
-			"others may have older data; start " + cmp.Or(evs.Some(m.AbsentNamed(), ", "), "them") + ", or " +
-			orCutOff + ". Only if none of them has data: evensong data recover --empty"
+		return advice.Textf("the cluster has not created its data yet, because too few of its members are "+
+			"connected, and the others may have older data; start %s, or %s. Only if none of them has data: %s",
+			cmp.Or(evs.Some(m.AbsentNamed(), ", "), "them"), orCutOff, advice.RecoverEmpty)
 	case undecided:
-		return "the daemons have different lists of voters; " + sameVoters
+		return advice.Textf("the daemons have different lists of voters; start all with %s", advice.SameVoters)
 	}
-	return ""
+	return advice.Text{}
 }
 
 // swapText names the members that have the state directory of a voter with another name. It is empty if there are none.
-func (m *Machine) swapText() string {
+func (m *Machine) swapText() advice.Text {
 	var swaps []string
 	for _, s := range m.states {
 		for _, v := range s.list.Voters {
@@ -72,14 +73,12 @@ func (m *Machine) swapText() string {
 		}
 	}
 	if len(swaps) == 0 {
-		return ""
+		return advice.Text{}
 	}
-	return "too few voters have their data, because " + strings.Join(swaps, ", and ") +
-		"; start each daemon with its own directory and its earlier name. Only if that is impossible, " +
-		"choose a copy: evensong data recover"
+	return advice.Textf("too few voters have their data, because %s; start each daemon with its own directory and "+
+		"its earlier name. Only if that is impossible, choose a copy: %s",
+		strings.Join(swaps, ", and "), advice.Recover)
 }
-
-const sameVoters = "start all with the same configuration file, or the same --data-voters"
 
 // differentLists describes each list of voters that a member has, and names the first member with it.
 func (m *Machine) differentLists() (texts []string) {
@@ -95,17 +94,16 @@ func (m *Machine) differentLists() (texts []string) {
 	return texts
 }
 
-// CheckNetwork is the advice that comes before a recovery: a daemon that seems lost is more often cut off.
-const CheckNetwork = "check the network and its firewalls with evensong doctor"
-
-// orCutOff follows the advice to start daemons that are silent.
-const orCutOff = CheckNetwork + ". This daemon cannot tell a stopped daemon from one that is cut off"
+// orCutOff follows the advice to start daemons that are silent. It comes before a recovery, because a daemon that
+// seems lost is more often cut off.
+var orCutOff = advice.Textf("%s. This daemon cannot tell a stopped daemon from one that is cut off",
+	advice.CheckNetwork)
 
 // absentText says what to do about voters that are not connected.
-func absentText(absent []string) string {
-	return "too few of the voters that have the data are connected, and this daemon cannot tell whether the " +
-		"others are stopped or cut off; start " + strings.Join(absent, ", ") + ", or " + CheckNetwork +
-		". Only if their data is permanently lost, choose a copy: evensong data recover"
+func absentText(absent []string) advice.Text {
+	return advice.Textf("too few of the voters that have the data are connected, and this daemon cannot tell "+
+		"whether the others are stopped or cut off; start %s, or %s. Only if their data is permanently lost, choose "+
+		"a copy: %s", strings.Join(absent, ", "), advice.CheckNetwork, advice.Recover)
 }
 
 // IsMajority reports whether the daemons with these names are a majority of the voters.
@@ -114,28 +112,28 @@ func (m *Machine) IsMajority(names []string) bool {
 }
 
 // rivalryText says what to do if the members have data of several families. It is empty if they have one.
-func (m *Machine) rivalryText() string {
+func (m *Machine) rivalryText() advice.Text {
 	sets := slices.DeleteFunc(m.dataSets(), func(d *dataSet) bool { return d.aside })
 	if !m.recovery || len(sets) < 2 {
-		return ""
+		return advice.Text{}
 	}
 	heirs := heirsOf(sets)
 	choiceHasAll := len(sets) == 2 && sets[0].supersedes(sets[1]) && sets[1].isContainedIn(sets[0])
 	if len(heirs) == 0 && choiceHasAll {
 		chosen := sets[0].logs[0].name
-		return "the data of " + strings.Join(sets[1].names(), ", ") + " is from before an operator's choice, and has " +
-			"resisted it. None of it is replaced. The data of " + chosen + " has all its updates. To go on with that: " +
-			"evensong data recover --from " + chosen + " --yes"
+		return advice.Textf("the data of %s is from before an operator's choice, and has resisted it. None of it is "+
+			"replaced. The data of %s has all its updates. To go on with that: %s %s%s",
+			strings.Join(sets[1].names(), ", "), chosen, advice.RecoverFrom, chosen, advice.Yes)
 	}
 	if len(heirs) == 0 {
 		var groups []string
 		for _, set := range sets {
 			groups = append(groups, strings.Join(set.names(), ", "))
 		}
-		return "programs have changed different data: that of " + strings.Join(groups, ", and that of ") + ". None of it is " +
-			"replaced. Save each with evensong data export --all --stale. If a daemon has the wrong state directory, " +
-			"stop it. Otherwise, as after a recovery at a daemon that was cut off, choose a copy: " +
-			"evensong data recover --from DAEMON"
+		return advice.Textf("programs have changed different data: that of %s. None of it is replaced. Save each "+
+			"with %s. If a daemon has the wrong state directory, stop it. Otherwise, as after a recovery at a "+
+			"daemon that was cut off, choose a copy: %s DAEMON",
+			strings.Join(groups, ", and that of "), advice.ExportStale, advice.RecoverFrom)
 	}
 	heir := heirs[0]
 	owners := heir.names()
@@ -153,27 +151,31 @@ func (m *Machine) rivalryText() string {
 	case len(absent) > 0:
 		return absentText(absent)
 	case len(displaced) == 0:
-		return ""
+		return advice.Text{}
 	}
-	return "too few voters have the data of " + strings.Join(owners, ", ") + "; restart " + strings.Join(displaced, ", ") +
-		" with the state directories that have it. Only if there are none, choose a copy: evensong data recover"
+	return advice.Textf("too few voters have the data of %s; restart %s with the state directories that have it. "+
+		"Only if there are none, choose a copy: %s",
+		strings.Join(owners, ", "), strings.Join(displaced, ", "), advice.Recover)
 }
 
 // loneText says how to continue with the data that daemons have begun alone. It names a choice only when all voters are
 // connected: that choice would replace the data of an absent one.
-func loneText(lone, absent []string) string {
+func loneText(lone, absent []string) advice.Text {
 	names := strings.Join(lone, ", ")
 	switch {
 	case len(absent) > 0:
-		return "the data of " + names + " has begun with other voters. Start " + strings.Join(absent, ", ") +
-			", which may have data, too, or " + orCutOff + ". To go on without them: evensong data recover"
+		return advice.Textf("the data of %s has begun with other voters. Start %s, which may have data, too, or %s. "+
+			"To go on without them: %s", names, strings.Join(absent, ", "), orCutOff, advice.Recover)
 	case len(lone) == 1:
-		return names + " has data from the time when it ran alone. To carry it into this cluster, run: " +
-			"evensong data recover --from " + names + " --yes"
+		return advice.Textf("%s has data from the time when it ran alone. To carry it into this cluster, run: "+
+			"%s %s%s", names, advice.RecoverFrom, names, advice.Yes)
 	}
-	return names + " have unrelated data, each with a single voter. The cluster can continue with one of them; the " +
-		"others keep theirs for an import. To see what each choice gives up: evensong data recover --from " +
-		strings.Join(lone, ", or --from ")
+	choices := advice.Textf("%s %s", advice.CompareFrom, lone[0])
+	for _, name := range lone[1:] {
+		choices = advice.Textf("%s, or %s %s", choices, advice.From, name)
+	}
+	return advice.Textf("%s have unrelated data, each with a single voter. The cluster can continue with one of "+
+		"them; the others keep theirs for an import. %s", names, choices)
 }
 
 // WhyBlocked names the voters that cannot write to disk.
@@ -189,7 +191,7 @@ func (m *Machine) WhyBlocked() string {
 
 // distrustText names the voters that do not count because of their disks or logs, and says what to do. It is empty if
 // there are none.
-func (m *Machine) distrustText() string {
+func (m *Machine) distrustText() advice.Text {
 	var causes []string
 	if names := m.Unsound(Damaged); len(names) > 0 {
 		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged, or needs more memory")
@@ -201,13 +203,14 @@ func (m *Machine) distrustText() string {
 		causes = append(causes, "the daemons have different updates, as after a restored disk")
 	}
 	if len(causes) == 0 {
-		return ""
+		return advice.Text{}
 	}
-	text := strings.Join(causes, ", and ") + "; "
+	text := strings.Join(causes, ", and ")
 	if absent := m.Absent(); len(absent) > 0 {
 		names := strings.Join(absent, ", ")
-		return text + "start " + names + ", which may have more updates, or " + orCutOff +
-			". To go on without " + names + ": evensong data recover"
+		return advice.Textf("%s; start %s, which may have more updates, or %s. To go on without %s: %s",
+			text, names, orCutOff, names, advice.Recover)
 	}
-	return text + "too few voters have a whole copy. Choose the copy to continue with: evensong data recover"
+	return advice.Textf("%s; too few voters have a whole copy. Choose the copy to continue with: %s",
+		text, advice.Recover)
 }

@@ -56,7 +56,7 @@ func TestBootstrapCountsByName(t *testing.T) {
 	r := level1Ring(t)
 	e := embedded("e", 1, "em")
 	r.form(e, embedded("x", 3, ""))
-	if e.State() != StateWaiting || !strings.Contains(e.WhyWaiting(), "start m,") {
+	if e.State() != StateWaiting || !strings.Contains(e.WhyWaiting().String(), "start m,") {
 		t.Fatalf("LOST: without m, e is %v: %s", e.State(), e.WhyWaiting())
 	}
 	r.form(e, embedded("m", 2, "em"))
@@ -137,7 +137,8 @@ func TestAsideUntilCommand(t *testing.T) {
 	}
 	empty := embedded("e", 5, "")
 	r.form(a, empty)
-	if why := empty.WhyWaiting(); !strings.Contains(why, "of a is set aside") || strings.Contains(why, "recover") {
+	why := empty.WhyWaiting().String()
+	if !strings.Contains(why, "of a is set aside") || strings.Contains(why, "recover") {
 		t.Errorf("ADVICE: at an empty member beside such data: %s", why)
 	}
 	r.form(a, b)
@@ -157,7 +158,7 @@ func TestAsideUntilCommand(t *testing.T) {
 			}
 		}
 	}
-	if !strings.Contains(a.WhyWaiting(), "recover --from b --yes") {
+	if !strings.Contains(a.WhyWaiting().String(), "recover --from b --yes") {
 		t.Errorf("ADVICE: %s", a.WhyWaiting())
 	}
 	if err := r.recoverAt(a, "b"); err != nil || !a.Complete() || a.Epoch() != b.Epoch() || a.Replacements() == 0 {
@@ -210,7 +211,8 @@ func TestJoin(t *testing.T) {
 		t.Errorf("JOIN: beside each other, two empty peers are %v and %v", x.State(), y.State())
 	}
 	r.form(b, x)
-	if why := x.WhyWaiting(); !strings.Contains(why, "start a, c,") {
+	why := x.WhyWaiting().String()
+	if !strings.Contains(why, "start a, c,") {
 		t.Errorf("ADVICE: at an empty member beside a minority: %s", why)
 	}
 	r.form(b)
@@ -327,7 +329,7 @@ func TestSwappedDirectories(t *testing.T) {
 	b.cfg.Me = "c"
 	c.cfg.Me = "b"
 	r.form(a, b, c)
-	why := a.WhyWaiting()
+	why := a.WhyWaiting().String()
 	if !strings.Contains(why, "c has the state directory of b, and b has the state directory of c") {
 		t.Errorf("ADVICE: %s", why)
 	}

@@ -143,7 +143,7 @@ func (w *world) stranded(c *conf) (set uint8) {
 func (w *world) settleStranded(c *conf) {
 	w.settle(c, 20)
 	m := w.daemons[bits.TrailingZeros8(c.members)].replica
-	why := m.WhyWaiting()
+	why := m.WhyWaiting().String()
 	if m.State() == StateWaiting && !strings.Contains(why, "has chosen the data of a daemon that is not connected") {
 		w.fail("LIVE: the chosen data is absent, and the replicas say %q", why)
 	}

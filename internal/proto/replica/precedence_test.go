@@ -203,7 +203,7 @@ func (w *meeting) judgeAside(members []*Machine, before []holding,
 			in = append(in, m)
 			had = append(had, h)
 			at = append(at, marks[i])
-		case !w.ring.level1 || !w.isSingle(h) || !slices.Equal(putsOf(m), h.puts) || m.WhyWaiting() == "":
+		case !w.ring.level1 || !w.isSingle(h) || !slices.Equal(putsOf(m), h.puts) || m.WhyWaiting().IsZero():
 			w.t.Fatalf("ASIDE: %s is %v beside a term, with %+v", m.cfg.Me, m.State(), h)
 		default:
 			w.aside[key] = true
@@ -286,7 +286,7 @@ func (w *meeting) judgeLosses(members []*Machine, before []holding, marks []Mark
 }
 
 func (w *meeting) judgeWait(members []*Machine, before []holding) {
-	if members[0].State() == StateWaiting && members[0].WhyWaiting() == "" {
+	if members[0].State() == StateWaiting && members[0].WhyWaiting().IsZero() {
 		w.t.Fatalf("ADVICE: %s waits without a reason", members[0].cfg.Me)
 	}
 	for _, h := range before {
@@ -435,7 +435,7 @@ func TestUnusedMajorityWaitsForUsedData(t *testing.T) {
 		r.order(empty[0], &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, update)}}})
 	}
 	r.form(a, empty[1], empty[2])
-	why := empty[1].WhyWaiting()
+	why := empty[1].WhyWaiting().String()
 	if !strings.Contains(why, "too few voters have the data of a; restart b, c with") {
 		t.Errorf("REPLACED: b is %v, and says %q", empty[1].State(), why)
 	}
@@ -483,7 +483,7 @@ func TestChoiceOutlastsItsDonor(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.form(b, c)
-	if !strings.Contains(b.WhyWaiting(), "has chosen the data of a daemon that is not connected") {
+	if !strings.Contains(b.WhyWaiting().String(), "has chosen the data of a daemon that is not connected") {
 		t.Errorf("COMMAND: b is %v, and says %q", b.State(), b.WhyWaiting())
 	}
 	r.form(a, b, c)

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -28,7 +29,8 @@ var (
 	ErrComparing = errors.New("the daemons have not compared their data yet; try again in a moment")
 	ErrCommits   = errors.New("a majority of the voters has the data; there is nothing to recover")
 	ErrNoCopy    = errors.New("this daemon has no copy of the data; choose another one")
-	ErrNoSeat    = errors.New("none of the configured voters is connected; start one of them, even without data, or change DataVoters")
+	ErrNoSeat    = advice.Errorf("none of the configured voters is connected; start one of them, even without data, "+
+		"or change %s", advice.Voters)
 )
 
 // Recover proposes that new data begins with the log of a daemon, or without updates if from is empty. clock is the

@@ -338,7 +338,7 @@ func TestDamageLeavesNoConflict(t *testing.T) {
 func TestAdviceForReturnedMajority(t *testing.T) {
 	w := newOrderModel(t, plot{meetings: []string{"c+", "abc"}, skew: time.Microsecond})
 	w.play()
-	why := w.daemons["a"].WhyWaiting()
+	why := w.daemons["a"].WhyWaiting().String()
 	if !strings.HasSuffix(why, "has all its updates. To go on with that: evensong data recover --from c --yes") {
 		t.Errorf("ADVICE: %s", why)
 	}
@@ -348,7 +348,7 @@ func TestAdviceForReturnedMajority(t *testing.T) {
 func TestAdviceForRivals(t *testing.T) {
 	w := newOrderModel(t, plot{meetings: []string{"c+", "ab+", "abc"}, skew: time.Microsecond})
 	w.play()
-	why := w.daemons["a"].WhyWaiting()
+	why := w.daemons["a"].WhyWaiting().String()
 	if !strings.Contains(why, "was cut off") || !strings.HasSuffix(why, "evensong data recover --from DAEMON") {
 		t.Errorf("ADVICE: %s", why)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/frame"
 )
@@ -36,6 +37,8 @@ type Config struct {
 	EtcdDemands access.Demands
 	// OwnerUID is the user that has started the daemon. At the Unix socket it reaches etcd's keys, like root.
 	OwnerUID uint32
+	// Reader chooses the wording of the reasons that clients get.
+	Reader advice.Reader
 	// ConnectTimeout limits the time until the connect message is complete. Zero means 5s.
 	ConnectTimeout time.Duration
 	// AuthTimeout limits the time from the authentication list to acceptance. Zero means 1min.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
@@ -605,8 +606,8 @@ func TestStatesAndInputs(t *testing.T) {
 func TestReasons(t *testing.T) {
 	names := map[string]bool{}
 	for r := Running; int(r) < len(reasonTexts); r++ {
-		if r.String() == "" || r.Sentence() == "" || strings.HasSuffix(r.Sentence(), ".") || names[r.String()] {
-			t.Errorf("reason %d: %q %q", r, r.String(), r.Sentence())
+		if r.String() == "" || r.Sentence(advice.Operator) == "" || strings.HasSuffix(r.Sentence(advice.Operator), ".") || names[r.String()] {
+			t.Errorf("reason %d: %q %q", r, r.String(), r.Sentence(advice.Operator))
 		}
 		names[r.String()] = true
 	}

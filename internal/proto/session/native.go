@@ -536,12 +536,12 @@ func (m *Machine) sayClose(why Reason, fx *Effects) {
 	if code == 0 || why == ReasonStorage || why == ReasonName { // the Spread protocol has no codes for these
 		code = frame.ErrConnectionClosed
 	}
-	sentence := why.Sentence()
+	sentence := why.Sentence(m.cfg.Reader)
 	if o.sentence != "" {
 		sentence = o.sentence
 	}
 	if !utf8.ValidString(sentence) {
-		sentence = why.Sentence()
+		sentence = why.Sentence(m.cfg.Reader)
 	}
 	fx.Out = frame.AppendNativeClose(fx.Out, &frame.NativeCloseInfo{Code: code, Reason: why.String(), Sentence: sentence})
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
@@ -358,7 +359,7 @@ func TestNativeEnds(t *testing.T) {
 			}
 			d.m.Close(d.now, why, &d.fx)
 			d.take()
-			if got := heard(t, d.out); len(got) != 1 || got[0] != fmt.Sprintf("CLOSE -8 %v: %s", why, why.Sentence()) {
+			if got := heard(t, d.out); len(got) != 1 || got[0] != fmt.Sprintf("CLOSE -8 %v: %s", why, why.Sentence(advice.Operator)) {
 				t.Errorf("after %q: %q", in, got)
 			}
 		}

@@ -5,6 +5,7 @@ package session
 import (
 	"strconv"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 )
@@ -102,11 +103,11 @@ var reasonTexts = [...]struct {
 	ReasonMalformed:     {"malformed", "the client violated the Evensong protocol", frame.ErrIllegalMessage},
 	ReasonUnresponsive:  {"unresponsive", "the client stopped responding", 0},
 	ReasonUnfinished:    {"unfinished", "incomplete messages reached their memory limit, and this client had been idle the longest", 0},
-	ReasonSlowBytes:     {"slow-bytes", "the client read too slowly: its queue reached the hard limit (--client-hard-bytes)", 0},
+	ReasonSlowBytes:     {"slow-bytes", "the client read too slowly: its queue reached the hard limit%s", 0},
 	ReasonSlowMessages:  {"slow-messages", "the client read too slowly: its queue reached its message limit (MaxSessionMessages)", 0},
-	ReasonStalled:       {"stalled", "the client stopped reading, and its queue was over its limit (--client-bytes, --slow-client-stall)", 0},
-	ReasonWaited:        {"waited", "the client read too slowly: the other clients waited for it too long (--slow-client-wait)", 0},
-	ReasonCrowded:       {"crowded", "the client read too slowly: all queues together reached their limit (--all-client-bytes), and its queue was among the longest", 0},
+	ReasonStalled:       {"stalled", "the client stopped reading, and its queue was over its limit%s", 0},
+	ReasonWaited:        {"waited", "the client read too slowly: the other clients waited for it too long%s", 0},
+	ReasonCrowded:       {"crowded", "the client read too slowly: all queues together reached their limit%s, and its queue was among the longest", 0},
 	ReasonEvicted:       {"evicted", "an operator closed the session", 0},
 	ReasonShutdown:      {"shutdown", "the daemon is stopping", 0},
 	ReasonStorage:       {"storage", "the daemon cannot write to its state directory and has left the membership; connect to another daemon", frame.ErrRejectQuota},
@@ -121,6 +122,14 @@ var reasonTexts = [...]struct {
 	ReasonUserRemoved: {"user-removed", "an operator removed the session's user from the password file", 0},
 }
 
+// reasonLimits has the setting for each text of reasonTexts that names one.
+var reasonLimits = map[Reason]advice.Phrase{
+	ReasonSlowBytes: advice.HardLimit,
+	ReasonStalled:   advice.StallLimit,
+	ReasonWaited:    advice.WaitLimit,
+	ReasonCrowded:   advice.SharedLimit,
+}
+
 // String returns a short name for logs and metrics, such as "not-unique".
 func (r Reason) String() string {
 	if int(r) < len(reasonTexts) {
@@ -130,7 +139,11 @@ func (r Reason) String() string {
 }
 
 // Sentence returns the reason for people, without a full stop.
-func (r Reason) Sentence() string {
+func (r Reason) Sentence(reader advice.Reader) string {
+	limit, hasLimit := reasonLimits[r]
+	if hasLimit {
+		return reader.Sprintf(reasonTexts[r].text, limit)
+	}
 	if int(r) < len(reasonTexts) {
 		return reasonTexts[r].text
 	}

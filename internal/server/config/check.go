@@ -177,12 +177,11 @@ func (r *reader) checkTimers() {
 	if t.TokenTimeout > 0 {
 		detection = fmt.Sprintf("; the daemons detect a failure after %v", t.TokenTimeout)
 	}
-	r.report(Notice, first, "remove the timers to use the defaults, which detect a failure faster",
-		timersInForce+"%s", detection)
+	r.problems = append(r.problems, r.cfg.placed(Problem{
+		Severity: Notice, Text: "the timers in this file replace the defaults" + detection,
+		Hint: "remove the timers to use the defaults, which detect a failure faster", OfTimers: true,
+	}, first))
 }
-
-// timersInForce begins the notice about slow timers, which Assemble withdraws when a flag replaces them.
-const timersInForce = "the timers in this file replace the defaults"
 
 // decide derives missing settings from the addresses of the first daemons of all segments, as soon as they are known.
 // It runs before Facts are computed, and again with the same result after a reload.

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/seal"
 	"evensong/internal/shared/secret"
@@ -32,7 +32,7 @@ func (c *Config) Unsealed() (p Problem, ok bool) {
 		return p, false
 	}
 	return Problem{Severity: Warning, Text: "the daemons have no cluster key: other machines on the network can read and forge their traffic",
-		Hint: keyHint + ", copy the file to all machines, and set " + keyFileKey + " to its path"}, true
+		Hint: advice.CreateKey.For(c.Reader)}, true
 }
 
 // LoadKeys reads the keys with which daemons encrypt their traffic. It returns nil without ClusterKeyFile, and does not
@@ -71,12 +71,12 @@ func ParseKeys(name, text string) (*seal.Keys, error) {
 	if err := seal.Permitted(); err != nil {
 		return nil, fmt.Errorf("%s: cannot encrypt traffic between daemons: %w; %s", name, err, fipsHint)
 	}
-	keys, problems := parseKeys(name, []byte(text))
+	keys, problems := parseKeys(name, "text", []byte(text))
 	if problems.Errors() == 0 {
 		return keys, nil
 	}
 	return nil, fmt.Errorf("%s, line %d: %s. Use the output of \"openssl rand -hex 32\", the same at all daemons",
-		name, problems[0].Line, strings.Replace(problems[0].Text, "the file", "the text", 1))
+		name, problems[0].Line, problems[0].Text)
 }
 
 // readKeys reads a file of keys. where is the setting that names the file.
@@ -85,11 +85,11 @@ func readKeys(path, where string) (*seal.Keys, Problems) {
 	if err != nil {
 		return nil, Problems{unreadKeys(err, path, where)}
 	}
-	return parseKeys(path, data)
+	return parseKeys(path, "file", data)
 }
 
-// parseKeys reads keys, one on each line. The first one encrypts.
-func parseKeys(file string, data []byte) (*seal.Keys, Problems) {
+// parseKeys reads keys, one on each line. The first one encrypts. Errors call the data by the noun.
+func parseKeys(file, noun string, data []byte) (*seal.Keys, Problems) {
 	r := &accessReader{file: file}
 	var list []seal.Key
 	r.each(data, func(text string, col int) {
@@ -117,7 +117,7 @@ func parseKeys(file string, data []byte) (*seal.Keys, Problems) {
 		return nil, r.problems
 	case len(list) == 0:
 		r.line = max(r.line, 1)
-		r.report(Error, 1, keyHint, "the file has no key")
+		r.report(Error, 1, keyHint, "the %s has no key", noun)
 		return nil, r.problems
 	}
 	keys, err := seal.NewKeys(list...)

@@ -160,7 +160,7 @@ func FuzzKeyFile(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		keys, problems := parseKeys("f", data)
+		keys, problems := parseKeys("f", "file", data)
 		if (keys == nil) != (problems.Errors() > 0) {
 			t.Fatalf("keys %v with problems %v", keys, problems)
 		}

@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/server/seal"
 )
 
@@ -86,8 +87,8 @@ type Config struct {
 
 	// Embedded says that the settings come from the fields of a daemon.Config.
 	Embedded bool
-	// Reword, if not nil, adapts the advice in the daemon's log and status to a program that embeds the daemon.
-	Reword func(string) string
+	// Reader chooses the wording of the daemon's log, of its answers to operators, and of the texts for its clients.
+	Reader advice.Reader
 
 	// Certificate is what TLS comes to, with its files read; nil without TLS, and before Read or LoadTLS.
 	Certificate *Certificate

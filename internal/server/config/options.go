@@ -152,7 +152,7 @@ func assemble(c Config, lookup func(s *Setting, list bool) ([]string, Origin),
 	}
 	c.overridden = map[string]string{}
 	problems := Problems(slices.Clone(c.Warnings))
-	aboutTimers := func(p Problem) bool { return strings.HasPrefix(p.Text, timersInForce) }
+	aboutTimers := func(p Problem) bool { return p.OfTimers }
 	for _, s := range settings {
 		if s.Flag == "" {
 			continue

@@ -54,6 +54,8 @@ type Problem struct {
 	Text string `json:"text"`
 	// Hint says what to do about it; it may be empty.
 	Hint string `json:"hint,omitempty"`
+	// OfTimers marks the notice about slow timers, which Assemble withdraws when a flag replaces them.
+	OfTimers bool `json:"-"`
 }
 
 // String is "file:line:col: severity: text; hint", on one line.

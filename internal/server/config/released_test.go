@@ -26,7 +26,7 @@ func TestReleasedFacts(t *testing.T) {
 
 // A file that "evensong config key" of the release 0.0.1 has written is the same key.
 func TestReleasedKeyFile(t *testing.T) {
-	keys, problems := parseKeys("key", []byte("b97a1c5ed4c97977b9a790aeb300ba29c6132dec6ccddbcd80d019dbbc4c471c\n"))
+	keys, problems := parseKeys("key", "file", []byte("b97a1c5ed4c97977b9a790aeb300ba29c6132dec6ccddbcd80d019dbbc4c471c\n"))
 	if got, want := fmt.Sprint(keys), "encrypts with 7e4568da"; got != want || problems.Errors() > 0 {
 		t.Errorf("%s, %v; want %s", got, problems, want)
 	}

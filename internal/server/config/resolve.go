@@ -13,6 +13,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"evensong/internal/proto/advice"
 )
 
 // Resolver finds the addresses of a host name. *net.Resolver implements it, and tests use a table.
@@ -102,7 +104,8 @@ func (s *search) address(daemon int, host string) netip.Addr {
 func (s *search) problem(daemon int, host string, err error) {
 	hint := "the daemon starts without this host, and keeps trying to resolve the name"
 	if !s.c.Ranked && !s.c.ByName(daemon) {
-		hint = "the daemon cannot find its own address and uses all addresses; choose one with --bind"
+		hint = "the daemon cannot find its own address and uses all addresses; choose one with " +
+			advice.Bind.For(s.c.Reader)
 	}
 	text := fmt.Sprintf("host %q of daemon %q: %v", host, s.c.label(daemon), err)
 	s.problems = append(s.problems, s.c.placed(Problem{Severity: Warning, Text: text, Hint: hint}, s.c.daemonPlace(daemon)))

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"evensong/internal/proto/advice"
 )
 
 // addSelf makes this daemon the first of a cluster without a file. A peer of the same name, or at the address that this
@@ -18,7 +20,8 @@ func (c *Config) addSelf(hostName func() (string, error)) Problems {
 	c.where.segments = nil
 	name, full, err := c.ownName(hostName)
 	if err != nil {
-		return Problems{{File: "--name", Severity: Error, Text: err.Error(), Hint: "set --name"}}
+		setting := advice.Name.For(c.Reader)
+		return Problems{{File: setting, Severity: Error, Text: err.Error(), Hint: "set " + setting}}
 	}
 	name, entry, problems := c.findSelf(name, full, peers)
 	self := Daemon{Addr: netip.AddrPortFrom(netip.Addr{}, DefaultPort)}
@@ -109,7 +112,7 @@ func (c *Config) findSelf(name, full string, peers []Daemon) (spelled string, en
 	add := func(s Severity, hint, format string, args ...any) {
 		problems = append(problems, Problem{Severity: s, Text: fmt.Sprintf(format, args...), Hint: hint})
 	}
-	const hint = "set --name to its name in that list"
+	hint := c.Reader.Sprintf("set %s to its name in that list", advice.Name)
 	switch {
 	case c.VoterNames != nil && err != nil:
 		add(Error, hint, "Voters: %v", err)

@@ -51,7 +51,7 @@ var savedFiles = map[string]func(data []byte) (int, Problems){
 		return len(users), problems
 	},
 	"keys": func(data []byte) (int, Problems) {
-		keys, problems := parseKeys("f", data)
+		keys, problems := parseKeys("f", "file", data)
 		if keys == nil {
 			return 0, problems
 		}

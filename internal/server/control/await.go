@@ -6,11 +6,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
@@ -48,7 +48,7 @@ func await(ctx context.Context, try func() (isFinal bool, err error)) error {
 		if why == nil {
 			return ctx.Err()
 		}
-		return fmt.Errorf("%w: %w", ctx.Err(), why)
+		return advice.Errorf("%w: %w", ctx.Err(), why)
 	}
 }
 
@@ -56,19 +56,18 @@ func await(ctx context.Context, try func() (isFinal bool, err error)) error {
 // finds no data.
 func (c *Control) AwaitUpdates(ctx context.Context) error {
 	return await(ctx, func() (bool, error) {
-		var text string
-		var commits, lacksVoters bool
+		var why advice.Text
+		var lacksVoters bool
 		err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
-			s := m.DataStatus()
-			text, commits = s.Text, s.Commits
+			why = m.WhyWaiting()
 			isWaiting, _ := m.Replica().Undecided()
 			hasVoters := len(m.Replica().VoterStates()) > 0 || m.Replica().Joins()
 			lacksVoters = isWaiting && !hasVoters && now >= searchTime
 		})
-		if err != nil || commits {
+		if err != nil || why.IsZero() {
 			return true, err
 		}
-		return lacksVoters, errors.New("updates are waiting: " + text)
+		return lacksVoters, advice.Errorf("updates are waiting: %s", why)
 	})
 }
 
@@ -138,10 +137,10 @@ func isTransient(err error) bool {
 
 // AwaitRecovery recovers the data, and waits until the daemon accepts updates. No operator has seen a preview, so the
 // daemon first searches for the missing voters, and refuses while it hears of one.
-func (c *Control) AwaitRecovery(ctx context.Context, r api.Recovery) error {
+func (c *Control) AwaitRecovery(ctx context.Context, reader advice.Reader, r api.Recovery) error {
 	var done api.Done
 	err := await(ctx, func() (bool, error) {
-		s, err := c.Status(ctx)
+		s, err := c.StatusFor(ctx, reader)
 		if err != nil {
 			return true, err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/host"
@@ -37,8 +38,8 @@ func (c *Control) Bootstrap(ctx context.Context, b api.Bootstrap) (api.Done, err
 		err = m.Bootstrap(now, b.Force, fx)
 		if errors.Is(err, node.ErrSilentPeers) {
 			text := err.Error() + ": " + strings.Join(silent, ", ")
-			return &api.Error{Code: api.CodeConflict, Text: text, Cause: err,
-				Next: "start the peers. Only if none of them has data: evensong data bootstrap --force"}
+			return api.Advise(api.CodeConflict, err, advice.Plain(text),
+				advice.Textf("start the peers. Only if none of them has data: %s", advice.ForceBootstrap))
 		}
 		if err == nil { // retry, because a membership change voids the proposal; a duplicate has no effect
 			isProposed = true

@@ -13,10 +13,10 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
-	"evensong/internal/proto/replica"
 	"evensong/internal/server/host"
 )
 
@@ -216,12 +216,12 @@ func (o others) gone(ctx context.Context, name string) error {
 		return e
 	case slices.Contains(st.Reach.Running, name) && len(st.Reach.Cuts) > 0:
 		e.Text += ", although it runs: " + evs.CutText(st.Reach.Cuts)
-		e.Next = replica.CheckNetwork
+		e.Next = advice.CheckNetwork.String()
 		return e
 	case st.Starved || slices.Contains(st.Overloaded, name):
 		e.Next = "the daemons get too little processor time; give them more"
 	case slices.Contains(st.Reach.Running, name):
-		e.Next = "it runs; " + replica.CheckNetwork
+		e.Next = "it runs; " + advice.CheckNetwork.String()
 	}
 	for _, change := range slices.Backward(st.Changes) {
 		for _, cause := range change.Causes {

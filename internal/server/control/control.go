@@ -20,6 +20,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/groups"
@@ -49,14 +50,20 @@ type state struct {
 	auth *data.Auth // nil: there is no data
 	// targets are the other daemons with their present addresses.
 	targets []ping.Target
+	// waiting and unready become the Reason and Unready of data.
+	waiting, unready advice.Text
 }
 
 // read asks the loop.
 func (c *Control) read(ctx context.Context) (st state, err error) {
 	err = c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
-		st = state{m.Status(now), now, *c.host.Config(), []api.Session{}, c.host.DataState(m), nil, c.host.Targets()}
+		st = state{
+			Status: m.Status(now), now: now, cfg: *c.host.Config(), slow: []api.Session{}, data: c.host.DataState(m),
+			targets: c.host.Targets(),
+		}
 		st.auth = m.DataUsage().Auth
-		st.data.Unready = m.DataUnready(now)
+		st.waiting = m.WhyWaiting()
+		st.unready = m.DataUnready(now)
 		for _, s := range m.SlowSessions(slowShown) {
 			st.slow = append(st.slow, sessionOf(m, &s, now))
 		}
@@ -66,10 +73,17 @@ func (c *Control) read(ctx context.Context) (st state, err error) {
 
 // Status implements admin.Daemon.
 func (c *Control) Status(ctx context.Context) (api.Status, error) {
+	return c.StatusFor(ctx, c.host.Config().Reader)
+}
+
+// StatusFor returns the status with the advice for a reader.
+func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, error) {
 	st, err := c.read(ctx)
 	if err != nil {
 		return api.Status{}, err
 	}
+	st.data.Reason = st.waiting.For(r)
+	st.data.Unready = st.unready.For(r)
 	st.data.DiskBytes = disk.Bytes(st.cfg.StateDir)
 	a := c.cfg.Load()
 	st.data.UnfinishedImport = st.auth.HasImportMark()

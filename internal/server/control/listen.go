@@ -18,6 +18,7 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/longname"
+	"evensong/internal/proto/advice"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/shared/inproc"
@@ -58,8 +59,6 @@ type Config struct {
 	LogLost func() uint64
 	// Embedded is for api.Status.
 	Embedded bool
-	// Reword, if not nil, adapts the advice in answers: see config.Config.
-	Reword func(string) string
 	// Reload reads the configuration again.
 	Reload func(context.Context) (api.Reloaded, error)
 }
@@ -146,7 +145,7 @@ func (c *Control) Open(h *host.Host) (err error) {
 	a, cfg := c.cfg.Load(), h.Config()
 	sc := admin.Config{
 		Dangerous: a.Dangerous, Logger: cfg.Logger, Events: h.History(), Others: others{c}, Sealed: cfg.Keys != nil, Hosts: a.hosts(cfg.Name),
-		Measure: h.MeasurePaths, Names: a.Names, Budget: h.Budget(), Reword: a.Reword,
+		Measure: h.MeasurePaths, Names: a.Names, Budget: h.Budget(), Reader: cfg.Reader,
 	}
 	sc.FindDaemon = func(ctx context.Context, name string) (string, error) {
 		short, _, err := c.findDaemon(ctx, name)
@@ -237,20 +236,19 @@ func (c *Control) openSocket(a *Config) error {
 	case a.Optional:
 		c.log().Warn("cannot create the admin socket, so \"evensong status\" cannot reach this daemon; choose another path with --admin-socket or --runtime-dir", "reason", err.Error())
 	default:
-		return fmt.Errorf("%w: %w", host.ErrBind, err)
+		return advice.Errorf("%w: %w", host.ErrBind, err)
 	}
 	return nil
 }
 
 // listenUnix makes a socket that only the daemon's user and root can open.
 func listenUnix(path string) (net.Listener, error) {
-	const flags = "--admin-socket or --runtime-dir"
 	if err := admin.MakeDir(filepath.Dir(path)); err != nil {
-		return nil, fmt.Errorf("admin socket: %w%s", err, host.IfForbidden(err, flags))
+		return nil, advice.Errorf("admin socket: %w%s", err, host.IfForbidden(err, advice.AdminSocket))
 	}
 	l, err := host.ListenUnix(path, 0o600, "")
 	if err != nil {
-		return nil, fmt.Errorf("admin socket %s: %w%s", path, err, host.IfForbidden(err, flags))
+		return nil, advice.Errorf("admin socket %s: %w%s", path, err, host.IfForbidden(err, advice.AdminSocket))
 	}
 	return l, nil
 }

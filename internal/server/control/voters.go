@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
@@ -26,8 +27,9 @@ const (
 	agreePause    = 10 * time.Millisecond
 )
 
-var errNotAgreed = &api.Error{Code: api.CodeUnavailable, Text: "the daemons have not agreed on the new voters yet",
-	Next: "run: evensong data voters"}
+var errNotAgreed = api.Advise(api.CodeUnavailable, nil,
+	advice.Plain("the daemons have not agreed on the new voters yet"),
+	advice.Textf("run: %s", advice.ListVoters))
 
 // ChangeVoters implements admin.Daemon.
 func (c *Control) ChangeVoters(ctx context.Context, v api.VoterChange) (api.Done, error) {
@@ -46,7 +48,7 @@ func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, short str
 	}
 	over, err := c.agree(ctx, name, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		if len(m.Replica().VoterStates()) == 0 {
-			return errors.New(m.DataStatus().Text) // it names the setting for the first voters
+			return advice.Errorf("%s", m.WhyWaiting()) // it names the setting for the first voters
 		}
 		return change(m, now, short, fx)
 	}, func(m *node.Machine) bool {
@@ -79,7 +81,8 @@ func (c *Control) RecoverData(ctx context.Context, r api.Recovery) (api.Done, er
 		done = "recovered: the daemons accept updates again, with the data of " + r.From
 	}
 	if !over {
-		done = "the daemons are still copying the data; \"evensong status\" shows when they accept updates again"
+		done = c.host.Config().Reader.Sprintf(
+			"the daemons are still copying the data; %q shows when they accept updates again", advice.Status)
 	}
 	return api.Done{Text: done}, err
 }
@@ -94,8 +97,9 @@ func (c *Control) UpgradeData(ctx context.Context) (api.Done, error) {
 	upgraded := func(m *node.Machine) bool { return m.DataRules() >= rules }
 	over, err := c.agree(ctx, "", upgrade, upgraded)
 	if err == nil && !over {
-		err = &api.Error{Code: api.CodeUnavailable, Text: "the daemons have not agreed on the new rules yet",
-			Next: "run: evensong status"}
+		err = api.Advise(api.CodeUnavailable, nil,
+			advice.Plain("the daemons have not agreed on the new rules yet"),
+			advice.Textf("run: %s", advice.Status))
 	}
 	if err != nil {
 		return api.Done{}, err
@@ -125,8 +129,9 @@ func (c *Control) AcknowledgeData(ctx context.Context) (api.Done, error) {
 	case len(notices) > 0:
 		return api.Done{Text: strings.Join(lines, "\n")}, nil
 	case len(others) > 0:
-		return api.Done{}, &api.Error{Code: api.CodeConflict, Text: "this daemon has nothing to acknowledge",
-			Next: "run the command on the host of " + strings.Join(others, ", ") + ", or name the daemon with --admin"}
+		return api.Done{}, api.Advise(api.CodeConflict, nil,
+			advice.Plain("this daemon has nothing to acknowledge"),
+			advice.Textf("%s %s%s", advice.RunAt, strings.Join(others, ", "), advice.OrAdmin))
 	}
 	return api.Done{Text: "there is nothing to acknowledge"}, err
 }
@@ -176,12 +181,12 @@ func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Mach
 
 // refusal returns the error for an operator when the replica refuses a request about a daemon.
 func refusal(daemon string, err error) error {
-	text := err.Error()
+	text := advice.Textf("%v", err)
 	aboutDaemon := []error{
 		replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter, replica.ErrAbstains,
 	}
 	if slices.Contains(aboutDaemon, err) {
-		text = fmt.Sprintf("%s: %s", daemon, text)
+		text = advice.Textf("%s: %v", daemon, err)
 	}
-	return &api.Error{Code: api.CodeConflict, Text: text, Cause: err}
+	return api.Advise(api.CodeConflict, err, text, advice.Text{})
 }

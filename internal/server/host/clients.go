@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"evensong/internal/proto/advice"
 )
 
 // clients has the connections of a loop; C is the loop's type for them. Their life cycle is the same in both loops.
@@ -144,7 +146,9 @@ func (cs *clients[C]) join(c C, local bool, remote netip.AddrPort) {
 	k := c.common()
 	if cs.isFull() {
 		cs.stats.RejectsSessions.Add(1)
-		cs.note(slog.LevelWarn, "client refused: the daemon has reached its client limit; raise --max-clients", slog.String("reason", "too many clients"), slog.Int("sessions", cs.cfg.MaxSessions))
+		cs.note(slog.LevelWarn, "client refused: the daemon has reached its client limit; raise "+
+			advice.MaxClients.For(cs.cfg.Reader), slog.String("reason", "too many clients"),
+			slog.Int("sessions", cs.cfg.MaxSessions))
 		cs.linger(c)
 		cs.loopOf(c).refuse(c)
 		if k.state < clientClosed && cs.count-len(cs.sessions) > refusedLinger {

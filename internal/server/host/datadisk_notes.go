@@ -5,8 +5,10 @@ package host
 import (
 	"errors"
 	"log/slog"
+	"strconv"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
 )
@@ -58,7 +60,7 @@ func (d *dataDisk) noteFound() {
 	log := d.core.cfg.Logger.With(slog.String("path", d.path()), slog.String("reason", why.Error()))
 	if errors.Is(why, wal.ErrDamaged) {
 		log.Error("the replicated data on disk is damaged. The daemon serves groups, and votes again when it has a " +
-			"whole copy; check the disk, and see \"evensong status\"")
+			"whole copy; check the disk, and see " + strconv.Quote(advice.Status.For(d.core.cfg.Reader)))
 		return
 	}
 	log.Warn("the log of the replicated data has lost its end, as after a loss of power. If there are other voters, " +
@@ -87,14 +89,14 @@ func (d *dataDisk) noteCopy(kind disk.CopyKind, path string) {
 		return
 	}
 	notice := kind.Notice(path)
-	d.postLog(slog.LevelWarn, noticeLine, noticeAttrs(notice)...)
+	d.postLog(slog.LevelWarn, noticeLine, d.core.noticeAttrs(notice)...)
 	d.core.history.loss(notice)
 	d.inLoop(d.tellNotices)
 }
 
-func noticeAttrs(n disk.Notice) []slog.Attr {
+func (c *core) noticeAttrs(n disk.Notice) []slog.Attr {
 	return []slog.Attr{slog.String("path", n.Path), slog.String("reason", n.Text),
-		slog.String("next", api.NoticeAdvice(n.Path))}
+		slog.String("next", api.NoticeAdvice(c.cfg.Reader, n.Path))}
 }
 
 // tellNotices lets the other daemons know whether this one has open notices. It belongs to the loop.

@@ -41,6 +41,7 @@ import (
 
 	"evensong/internal/admin/history"
 	"evensong/internal/admin/ping"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
@@ -179,6 +180,8 @@ type Config struct {
 
 	// Logger gets the machine's notes and the host's. Nil means none.
 	Logger *slog.Logger
+	// Reader chooses the wording of the log.
+	Reader advice.Reader
 	// Differences describes in sentences the differences between another daemon's configuration and this one. known are
 	// names of further daemons that the differences may concern. Nil: notes about differences only name the daemon.
 	Differences func(facts []byte, known []string) []string
@@ -344,7 +347,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	}
 	ls, err := bindListeners(&cfg)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBind, err)
+		return nil, advice.Errorf("%w: %w", ErrBind, err)
 	}
 	undo = append(undo, func() { closeListeners(ls) })
 	h.setAddrs(ls)
@@ -359,7 +362,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	}
 	l, err := newLoop(c, ls)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrBind, err)
+		return nil, advice.Errorf("%w: %w", ErrBind, err)
 	}
 	undo = append(undo, l.release)
 	c.shell, h.addr, h.mail.wake = l, l.localAddr(), l.wake

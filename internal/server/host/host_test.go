@@ -26,6 +26,7 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/order"
@@ -934,10 +935,11 @@ func TestStartErrors(t *testing.T) {
 
 // TestSocketForbidden: where this user may not make a socket the error names the path once, and another way.
 func TestSocketForbidden(t *testing.T) {
-	if text := IfForbidden(fs.ErrNotExist, "--x"); text != "" {
+	if text := IfForbidden(fs.ErrNotExist, advice.Bind); !text.IsZero() {
 		t.Errorf("of what does not exist: %q", text)
 	}
-	if text := IfForbidden(fmt.Errorf("bind: %w", fs.ErrPermission), "--x"); text != "; this user cannot create files in that directory: choose another path with --x" {
+	text := IfForbidden(fmt.Errorf("bind: %w", fs.ErrPermission), advice.Bind).String()
+	if text != "; this user cannot create files in that directory: choose another path with --bind" {
 		t.Errorf("%q", text)
 	}
 	cfg := local(LoopAuto)

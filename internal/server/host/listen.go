@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/shared/errno"
 )
 
@@ -53,14 +54,14 @@ func bindListeners(cfg *Config) (_ []*Listener, err error) {
 	for _, p := range cfg.Unix {
 		l, err := ListenUnix(p, cfg.UnixMode, cfg.UnixGroup)
 		if err != nil {
-			return nil, fmt.Errorf("listen unix %s: %w%s", p, err, IfForbidden(err, "--unix-socket, or none"))
+			return nil, advice.Errorf("listen unix %s: %w%s", p, err, IfForbidden(err, advice.UnixSocket))
 		}
 		ls = append(ls, l)
 	}
 	if cfg.UnixPrivate != "" {
 		l, err := ListenUnix(cfg.UnixPrivate, 0o600, "")
 		if err != nil {
-			return nil, fmt.Errorf("listen unix %s: %w%s", cfg.UnixPrivate, err, IfForbidden(err, "--runtime-dir"))
+			return nil, advice.Errorf("listen unix %s: %w%s", cfg.UnixPrivate, err, IfForbidden(err, advice.RuntimeDir))
 		}
 		ls = append(ls, l)
 	}
@@ -88,9 +89,9 @@ func listenUsual(cfg *Config, others []*Listener) (ls []*Listener, err error) {
 			ls = append(ls, l)
 			continue
 		case errors.Is(err, errRunning):
-			return ls, fmt.Errorf("listen unix %s: %w", p, err)
+			return ls, advice.Errorf("listen unix %s: %w", p, err)
 		case failed == nil:
-			failed = fmt.Errorf("listen unix %s: %w%s", p, err, IfForbidden(err, "--unix-socket"))
+			failed = advice.Errorf("listen unix %s: %w%s", p, err, IfForbidden(err, advice.UnixPath))
 		}
 		cfg.Logger.Warn("cannot create this Unix socket for clients; the daemon is running without it. Choose another path with --unix-socket", "path", p, "reason", err.Error())
 	}
@@ -123,7 +124,7 @@ func listenNetwork(a netip.AddrPort, all []netip.AddrPort) string {
 }
 
 // errRunning: the socket belongs to a running daemon.
-var errRunning = errors.New("another daemon uses this socket; choose another path with --unix-socket, or none")
+var errRunning = advice.Errorf("another daemon uses this socket; choose another path with %s", advice.UnixSocket)
 
 // errOldSocket: a daemon of another user has left a socket, for example in /tmp, where only that user and root can
 // remove it.
@@ -195,12 +196,12 @@ func ListenUnix(path string, mode fs.FileMode, group string) (*Listener, error) 
 	return l, nil
 }
 
-// IfForbidden returns advice about a flag if this user may not create a socket; empty for other errors.
-func IfForbidden(err error, flag string) string {
+// IfForbidden returns advice about a setting if this user may not create a socket; empty for other errors.
+func IfForbidden(err error, setting advice.Phrase) advice.Text {
 	if !errors.Is(err, fs.ErrPermission) {
-		return ""
+		return advice.Text{}
 	}
-	return "; this user cannot create files in that directory: choose another path with " + flag
+	return advice.Textf("; this user cannot create files in that directory: choose another path with %s", setting)
 }
 
 // GroupID returns the number of a group with a number or name; -1 for none.

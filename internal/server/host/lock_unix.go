@@ -10,6 +10,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"evensong/internal/proto/advice"
 )
 
 // lockFile locks path until the file is closed or the process ends.
@@ -21,7 +23,8 @@ func lockFile(path string) (*os.File, error) {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		f.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, errors.New("another daemon uses this directory; stop that daemon, or choose another --state-dir")
+			return nil, advice.Errorf("another daemon uses this directory; stop that daemon, or choose another %s",
+				advice.StateDir)
 		}
 		return nil, fmt.Errorf("lock: %w", err)
 	}

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/windows"
+
+	"evensong/internal/proto/advice"
 )
 
 // lockFile locks path until the file is closed or the process ends.
@@ -20,7 +22,8 @@ func lockFile(path string) (*os.File, error) {
 	if err := windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, new(windows.Overlapped)); err != nil {
 		f.Close()
 		if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
-			return nil, errors.New("another daemon uses this directory; stop that daemon, or choose another --state-dir")
+			return nil, advice.Errorf("another daemon uses this directory; stop that daemon, or choose another %s",
+				advice.StateDir)
 		}
 		return nil, fmt.Errorf("lock: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/node"
@@ -230,7 +231,7 @@ func TestSlowReaderPolicies(t *testing.T) {
 				}
 			}
 			_ = h.Close()
-			for _, want := range []string{"client is reading too slowly", session.ReasonStalled.Sentence()} {
+			for _, want := range []string{"client is reading too slowly", session.ReasonStalled.Sentence(advice.Operator)} {
 				if !strings.Contains(log.String(), want) {
 					t.Errorf("the log does not say %q:\n%s", want, log.String())
 				}

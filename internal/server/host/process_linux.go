@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/update"
 )
@@ -75,7 +76,8 @@ func (l *epollLoop) watchProcess(c *client, fd int) (refusal string) {
 	isWatched := !l.isFull() && l.watch(fd, target{kind: targetProcess, process: p}, unix.EPOLLIN) == nil
 	if !isWatched {
 		unix.Close(fd)
-		return "the daemon has no room to watch the program's process, which counts as a client; raise --max-clients"
+		return "the daemon has no room to watch the program's process, which counts as a client; raise " +
+			advice.MaxClients.For(l.cfg.Reader)
 	}
 	c.process = p
 	l.handles++

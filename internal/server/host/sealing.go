@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/ping"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
@@ -120,13 +121,19 @@ func (c *core) open(from netip.AddrPort, b []byte) []byte {
 }
 
 // refusals are the log texts for datagrams that do not open. Duplicates and new senders are not logged.
-var refusals = map[seal.Verdict]string{
-	seal.Sealed:    "ignoring encrypted datagrams, because this daemon has no cluster key. If the sender belongs to this cluster, copy its key file to this machine, set ClusterKeyFile and restart this daemon. See: evensong help security",
-	seal.Plain:     "ignoring unencrypted datagrams, because this daemon has a cluster key. If the sender belongs to this cluster, copy the key file to its machine, set ClusterKeyFile and restart that daemon. See: evensong help security",
-	seal.OtherKey:  "ignoring datagrams encrypted with a different cluster key. If the sender belongs to this cluster, copy the key file to both machines and reload both daemons. See: evensong help security",
-	seal.Forged:    "ignoring datagrams that the cluster key cannot decrypt; they are damaged or forged",
-	seal.Malformed: "ignoring encrypted datagrams in an unknown format; the sender probably runs a different release",
-	seal.Silent:    "ignoring encrypted datagrams from a daemon that does not answer. Check that it receives datagrams from this daemon. If it does, an attacker may be replaying old datagrams",
+var refusals = map[seal.Verdict]advice.Text{
+	seal.Sealed: advice.Textf("ignoring encrypted datagrams, because this daemon has no cluster key. If the sender "+
+		"belongs to this cluster, %s and restart this daemon. See: evensong help security", advice.TakeKey),
+	seal.Plain: advice.Textf("ignoring unencrypted datagrams, because this daemon has a cluster key. If the sender " +
+		"belongs to this cluster, copy the key file to its machine, set ClusterKeyFile and restart that daemon. " +
+		"See: evensong help security"),
+	seal.OtherKey: advice.Textf("ignoring datagrams encrypted with a different cluster key. If the sender belongs "+
+		"to this cluster, %s. See: evensong help security", advice.ShareKey),
+	seal.Forged: advice.Textf("ignoring datagrams that the cluster key cannot decrypt; they are damaged or forged"),
+	seal.Malformed: advice.Textf("ignoring encrypted datagrams in an unknown format; the sender probably runs a " +
+		"different release"),
+	seal.Silent: advice.Textf("ignoring encrypted datagrams from a daemon that does not answer. Check that it " +
+		"receives datagrams from this daemon. If it does, an attacker may be replaying old datagrams"),
 }
 
 // reportOtherKey tells the machine of a peer with another cluster key. Datagrams of strangers do not count.
@@ -147,7 +154,8 @@ func (c *core) noteRefused(from netip.AddrPort, v seal.Verdict, b []byte) {
 	text := refusals[v]
 	s := &c.sealing
 	key := refusedBy{from.Addr().Unmap(), v}
-	if last, known := s.noted[key]; text == "" || known && c.now-last < refusedNote {
+	last, known := s.noted[key]
+	if text.IsZero() || (known && c.now-last < refusedNote) {
 		return
 	}
 	if s.noted == nil || len(s.noted) >= refusedAddrs {
@@ -161,5 +169,5 @@ func (c *core) noteRefused(from netip.AddrPort, v seal.Verdict, b []byte) {
 	if s.box != nil {
 		attrs = append(attrs, slog.String("own", s.box.Keys().String()))
 	}
-	c.note(slog.LevelWarn, text, attrs...)
+	c.note(slog.LevelWarn, text.For(c.cfg.Reader), attrs...)
 }

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/membership"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
@@ -211,7 +212,7 @@ func openStore(dir string, stats *Stats) (*store, error) {
 	}
 	lock, err := lockFile(filepath.Join(dir, "lock"))
 	if err != nil {
-		return nil, fmt.Errorf("state directory %s: %w", dir, withAdvice(err))
+		return nil, advice.Errorf("state directory %s: %w", dir, withAdvice(err))
 	}
 	cleanState(dir)
 	seq, err := readRing(dir)
@@ -246,7 +247,7 @@ func (c *core) repairState() {
 			"repaired it; check the disk", slog.String("path", filepath.Join(s.dir, name)))
 	}
 	for _, n := range s.copies.Notices() {
-		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, noticeAttrs(n)...)
+		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, c.noticeAttrs(n)...)
 	}
 	least := uint64(0)
 	if c.disk != nil && c.disk.stored != nil && membership.CheckStoredRing(c.disk.stored.LastTerm.Seq) == nil {

@@ -18,6 +18,7 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
@@ -39,7 +40,7 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	log = reworded(Named(log, d.Name), c.Reword)
+	log = Named(log, d.Name)
 	err := checkInterfaces(d)
 	if err != nil {
 		return Config{}, nil, fmt.Errorf("%w: %w", host.ErrConfig, err)
@@ -88,7 +89,8 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	n.Me.Inc = inc
 	n.Membership.Placed = c.Ranked && (bind.Addr().IsUnspecified() || bind == d.Addr) && isHere(d.Addr.Addr())
 	if h.Admin.Foreign = len(c.Local.Bind) == 0 && bind.Addr().IsUnspecified() && isForeign(d.Addr.Addr()); h.Admin.Foreign {
-		log.Warn("the address of this daemon in the file is not an address of this machine. Correct the file or --name. Behind NAT or in a container, set --bind 0.0.0.0",
+		log.Warn(c.Reader.Sprintf("the address of this daemon in the file is not an address of this machine. "+
+			"Correct the file or %s. Behind NAT or in a container, set %s 0.0.0.0", advice.Name, advice.Bind),
 			"address", d.Addr.Addr().String())
 	}
 	build := func(b host.Boot) (host.Machine, error) {
@@ -183,7 +185,7 @@ func load(c *config.Config, self int) (p parts, err error) {
 // hostConfig returns the settings of the host that a reload can change.
 func (p *parts) hostConfig(c *config.Config, self int) host.Config {
 	h := host.Config{
-		Name: c.Daemons[self].Name, Cluster: c.Cluster, Keys: p.keys, TLS: p.certificate.Config(),
+		Name: c.Daemons[self].Name, Cluster: c.Cluster, Keys: p.keys, TLS: p.certificate.Config(), Reader: c.Reader,
 		MaxSessions: host.SessionLimit(c.Sessions.Limit, p.certificate != nil), TokenTimeout: p.node.Ring.TokenTimeout, Differences: p.differences,
 	}
 	for i, d := range c.Daemons {
@@ -240,7 +242,6 @@ func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 		Dangerous: c.DangerousMonitor, NoFile: !c.Ranked, EtcdDoors: p.etcdDoors(c, self), Access: p.access,
 	}
 	a.Embedded = c.Embedded
-	a.Reword = c.Reword
 	a.TimerSettings = c.Timers.Settings()
 	if c.Admin.Socket != config.NoSocket {
 		a.Socket = c.Admin.Socket
@@ -345,7 +346,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	n.Named = c.NamedMembers()
 	n.Join = c.Data.Join
 	n.Membership.PeerDigest = peerDigest(c, self)
-	n.Reword = c.Reword
+	n.Reader = c.Reader
 	n.EtcdPort = c.Etcd.Listen != ""
 	if c.Ranked {
 		n.Listed = c.Names() // without a file, every daemon that connects belongs to the cluster

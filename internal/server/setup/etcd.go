@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/advice"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/shared/errno"
@@ -93,7 +94,7 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	written, _ := config.ParseEtcdListen(c.Etcd.Listen) // etcdAddresses has checked it
 	var bound []string
 	for i, a := range list {
-		l, err := d.listenEtcd(a, "EtcdListen (--etcd-listen)")
+		l, err := d.listenEtcd(a, advice.EtcdListen.For(c.Reader))
 		if err != nil {
 			return err
 		}
@@ -146,12 +147,12 @@ func (d *Daemon) listenEtcd(a config.EtcdAddress, setting string) (EtcdListener,
 	}
 	l, err := listen("tcp", net.JoinHostPort(a.Host, strconv.Itoa(int(a.Port))))
 	if err != nil {
-		advice := "Correct " + setting
+		next := "Correct " + setting
 		if errno.Is(err, syscall.EADDRINUSE) {
-			advice = "If etcd runs on this machine, stop it, or choose another port with " + setting
+			next = "If etcd runs on this machine, stop it, or choose another port with " + setting
 		}
 		// Without the cause in the chain, the command adds no advice about its other ports.
-		return EtcdListener{}, fmt.Errorf("%w: the port for etcd's clients: %s. %s", host.ErrBind, err.Error(), advice)
+		return EtcdListener{}, fmt.Errorf("%w: the port for etcd's clients: %s. %s", host.ErrBind, err.Error(), next)
 	}
 	if a.TLS {
 		return EtcdListener{Listener: l, TLS: d.etcdTLS}, nil
@@ -291,7 +292,7 @@ func (p *parts) etcdWarnings(c *config.Config, self int) (out []config.Problem) 
 	}
 	if len(c.DataVoters()) == 0 && !c.Data.Join {
 		warn(`the replicated data has no voters, so etcd's clients get "no leader" unless another daemon has the data`,
-			"set --data-voters to the names of the daemons; for a single daemon: --data-voters "+c.Daemons[self].Name)
+			advice.NameVoters.For(c.Reader)+" "+c.Daemons[self].Name)
 	}
 	own, _ := listenAddrs(c, c.Daemons[self])
 	takesOwnPort := func(a config.EtcdAddress) bool {

@@ -19,14 +19,6 @@ func Named(log *slog.Logger, daemon string) *slog.Logger {
 	return slog.New(namingHandler{Handler: log.Handler(), name: daemon, long: new(longname.Table)})
 }
 
-// reworded returns a logger that also adapts the advice in its lines. named must be a result of Named, and reword may
-// be nil.
-func reworded(named *slog.Logger, reword func(string) string) *slog.Logger {
-	h := named.Handler().(namingHandler)
-	h.reword = reword
-	return slog.New(h)
-}
-
 // addLongNames adds the long names of a configuration to a table.
 func addLongNames(t *longname.Table, c *config.Config) {
 	for short, long := range c.LongNames() {
@@ -37,22 +29,15 @@ func addLongNames(t *longname.Table, c *config.Config) {
 // namingHandler adds the name to lines that do not have one. It also shows the long names of daemons.
 type namingHandler struct {
 	slog.Handler
-	name   string
-	long   *longname.Table
-	reword func(string) string // see config.Config
+	name string
+	long *longname.Table
 }
 
 // Handle implements slog.Handler. In a text log, long names replace the short ones. Programs read other logs, so there
 // each value stays, and a further key has the long names: "proc_long" for "proc".
 func (h namingHandler) Handle(ctx context.Context, r slog.Record) error {
-	if h.reword != nil {
-		r.Message = h.reword(r.Message)
-	}
 	named, out := false, slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	add := func(a slog.Attr) {
-		if h.reword != nil && a.Key == "reason" && a.Value.Kind() == slog.KindString {
-			a = slog.String(a.Key, h.reword(a.Value.String()))
-		}
 		long, differs := h.withLongNames(a.Value)
 		switch {
 		case !differs, r.Message == "configuration" && a.Key != "proc": // that line explains the short names

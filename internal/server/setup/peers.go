@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/ping"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/config"
@@ -157,8 +158,9 @@ type finder struct {
 	resolver config.Resolver
 	here     func() ([]netip.Addr, error)
 	log      *slog.Logger
-	next     chan *Peers // peers of a new configuration, for run
-	found    func()      // run calls it after the first address of a host; may be nil
+	reader   advice.Reader // of the log
+	next     chan *Peers   // peers of a new configuration, for run
+	found    func()        // run calls it after the first address of a host; may be nil
 }
 
 // newFinder returns a finder that begins with the addresses from before the start.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"evensong/internal/proto/advice"
 )
 
 // reachable returns those of addrs to which a daemon that is bound to bind can send.
@@ -45,8 +47,8 @@ func (f *finder) whyUnusable(addrs, here []netip.Addr) string {
 	reach := reachable(addrs, f.bind)
 	switch {
 	case len(reach) == 0:
-		return fmt.Sprintf("the peer has the %s address %v, but this daemon is bound to %v; change or remove --bind",
-			version, addrs[0], f.bind[0].Addr())
+		return fmt.Sprintf("the peer has the %s address %v, but this daemon is bound to %v; change or remove %s",
+			version, addrs[0], f.bind[0].Addr(), advice.Bind.For(f.reader))
 	case len(ofVersions(reach, here)) == 0:
 		return fmt.Sprintf("the peer has the %s address %v, but this machine has no %[1]s address", version, addrs[0])
 	}

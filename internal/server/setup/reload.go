@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"evensong/internal/admin/api"
@@ -19,6 +18,12 @@ import (
 
 // ErrReload marks a reload that was refused. The daemon keeps its settings.
 var ErrReload = errors.New("cannot reload the configuration; the daemon keeps its old settings")
+
+// reloadError is ErrReload with its cause.
+type reloadError struct{ cause error }
+
+func (e reloadError) Error() string   { return ErrReload.Error() + ": " + e.cause.Error() }
+func (e reloadError) Unwrap() []error { return []error{ErrReload, e.cause} }
 
 // ReloadReport lists the changes of a reload, as sentences. The lists are empty if the files have not changed.
 type ReloadReport struct {
@@ -49,8 +54,9 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 	log.Info("reloading the configuration")
 	r, err := d.reload(ctx, d.cfg.Reread)
 	if err != nil {
-		if errors.Is(err, ErrReload) { // otherwise the daemon or ctx has ended
-			log.Error("configuration not reloaded; the daemon keeps its old settings", "reason", strings.TrimPrefix(err.Error(), ErrReload.Error()+": "))
+		refusal, isRefused := errors.AsType[reloadError](err)
+		if isRefused { // otherwise the daemon or ctx has ended
+			log.Error("configuration not reloaded; the daemon keeps its old settings", "reason", refusal.cause.Error())
 		}
 		return r, err
 	}
@@ -142,7 +148,7 @@ func (d *Daemon) reload(ctx context.Context, read func(context.Context) (config.
 		err = d.prepare(n)
 	}
 	if err != nil {
-		return ReloadReport{}, fmt.Errorf("%w: %w", ErrReload, err)
+		return ReloadReport{}, reloadError{err}
 	}
 	if err = d.apply(ctx, n); err != nil {
 		return ReloadReport{}, err
@@ -277,7 +283,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 		})
 	}
 	if refused != nil {
-		err = fmt.Errorf("%w: %w", ErrReload, refused)
+		err = reloadError{refused}
 	}
 	if err != nil {
 		call(n.discard)

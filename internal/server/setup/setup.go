@@ -111,6 +111,7 @@ func (d *Daemon) open(h *host.Host) error {
 	sockets := cfg.Transport
 	sockets.Bind = h.Addr()
 	d.finder = newFinder(&cfg.Peers, sockets.Addrs(), h.Config().Logger)
+	d.finder.reader = cfg.Reader
 	if cfg.Conn == nil {
 		d.finder.listed = sockets.Listed
 	}

@@ -86,7 +86,7 @@ func (r *Results) Rescue(value any, encoded []byte) (rescued any, err error) {
 	if r.isPlain && !hasReplacement(encoded) {
 		return nil, nil
 	}
-	defer catch(&err) // a panic must not stop the only copy that inspects the result
+	defer Catch(&err) // a panic must not stop the only copy that inspects the result
 	loss := findChange(r.t, value, target{isResult: true})
 	if loss == nil {
 		return nil, nil

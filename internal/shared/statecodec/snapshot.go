@@ -50,7 +50,7 @@ func SaveValues(codec Codec, machine any, w io.Writer) error {
 }
 
 func save(codec Codec, machine any, w io.Writer, wantsSide bool) (side Side, err error) {
-	defer catch(&err)
+	defer Catch(&err)
 	switch m := machine.(type) {
 	case Freezer:
 		return side, m.Freeze()(w)
@@ -75,7 +75,7 @@ func save(codec Codec, machine any, w io.Writer, wantsSide bool) (side Side, err
 
 // Load returns the machine of a snapshot. It never discards fresh: after an error, the caller does.
 func Load(codec Codec, fresh any, r io.Reader, table []byte) (machine any, err error) {
-	defer catch(&err)
+	defer Catch(&err)
 	if IsCustom(codec, fresh) && len(table) > 0 && table[0] != tablePatch {
 		return nil, errors.New("the state is in the side table of the snapshot, which only the default format reads")
 	}
@@ -123,8 +123,8 @@ func Discard(machine any) {
 	}
 }
 
-// catch turns a panic into an error. The caller defers it.
-func catch(err *error) {
+// Catch turns a panic into an error. The caller defers it.
+func Catch(err *error) {
 	v := recover()
 	if v != nil {
 		*err = Panicked(v)

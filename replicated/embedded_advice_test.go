@@ -9,24 +9,27 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/shared/inproc"
 )
 
-// An embedded daemon rewords its refusal of a copy.
-func TestEmbeddedDaemonRewordsRefusal(t *testing.T) {
+// The refusal of an embedded daemon arrives unchanged, and the library's own advice names methods.
+func TestEmbeddedAdvice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.open(inproc.Option[Option](&inproc.Daemon{
 			Dial:     func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dial(ctx, "tcp", "a:1") },
-			Reword:   strings.ToUpper,
+			Reader:   advice.Methods,
 			Stopping: context.Background(),
 			Ended:    context.Background(),
 			Closed:   func() {},
 		}))
 		c.setRights(false, true)
 		_, err := OpenMap[int](t.Context(), s, "m")
-		if err == nil || !strings.Contains(err.Error(), "NO RIGHT") {
+		if err == nil || !strings.Contains(err.Error(), "no right") {
 			t.Error(err)
 		}
+		wantText(t, budget{}.warning(1, s.reader()), "with Daemon.UpgradeData")
+		wantText(t, budget{}.warning(1, c.open().reader()), "evensong data upgrade")
 	})
 }
