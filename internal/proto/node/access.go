@@ -105,7 +105,7 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 		return
 	}
 	m.refused = true // HandleInput checks the queues of all clients
-	m.queued(now, c, fx)
+	m.queued(now, c, len(buf), fx)
 	m.list(c, fx)
 }
 

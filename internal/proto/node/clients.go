@@ -510,7 +510,7 @@ func (m *Machine) push(now time.Duration, c *conn, e session.Extent, fx *Effects
 		m.slow = append(m.slow, slow{c, v.Reason()})
 		return false
 	}
-	m.queued(now, c, fx)
+	m.queued(now, c, e.Len(), fx)
 	m.list(c, fx)
 	return true
 }

@@ -42,11 +42,12 @@ type conn struct {
 	peer       netip.AddrPort // invalid for a Unix socket
 	since      time.Duration  // accepted
 
-	moved     time.Duration // when the peer last took bytes, or had taken all and got more
-	overSince time.Duration // while over
-	inputAt   time.Duration // while over, its input waits until then
-	leftOut   uint64        // Unreliable messages left out since then
-	dropped   uint64        // and in all
+	moved      time.Duration // when the peer last took bytes, or had taken all and got more
+	overSince  time.Duration // while over
+	isReported bool          // while over: the log has the warning
+	inputAt    time.Duration // while over, its input waits until then
+	leftOut    uint64        // Unreliable messages left out since then
+	dropped    uint64        // and in all
 }
 
 // timers is a heap of session deadlines; entries may be out of date.

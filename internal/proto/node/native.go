@@ -90,7 +90,7 @@ func (m *Machine) tell(now time.Duration, c *conn, e session.Extent, fx *Effects
 		c.session.Close(now, v.Reason(), &m.sfx)
 		return
 	}
-	m.queued(now, c, fx)
+	m.queued(now, c, e.Len(), fx)
 	m.list(c, fx)
 }
 

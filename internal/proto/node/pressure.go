@@ -27,6 +27,9 @@ const (
 	// (GRP-17).
 	slowInputBytes = 32 << 10
 	slowInputTime  = 10 * time.Millisecond
+	// largeReadTime delays the warning after a message that exceeds the budget by itself, because such a message also
+	// fills the queue of the fastest reader. The limits apply at once.
+	largeReadTime = 2 * time.Second
 )
 
 // PressureStats counts what slow readers caused.
@@ -56,8 +59,8 @@ func (c *Config) validatePressure() error {
 	return errors.Join(errs...)
 }
 
-// queued handles a new frame in c's queue. From here on the client's progress counts, and the queue may exceed its
-// budget.
+// queued handles a new message of size bytes in c's queue. From here on the client's progress counts, and the queue may
+// exceed its budget.
 //
 //	over its budget                            no message is lost, and its own input is slowed down;
 //	                                           PolicyBlock: all senders wait; PolicyDrop: no Unreliable messages
@@ -66,7 +69,7 @@ func (c *Config) validatePressure() error {
 //	at its hard bound                          it ends: ReasonSlowBytes (deliver)
 //	all together at QueueMemory                the session that is furthest behind ends: ReasonCrowded (relieve)
 //	at half its budget                         it has caught up: all limits end
-func (m *Machine) queued(now time.Duration, c *conn, fx *Effects) {
+func (m *Machine) queued(now time.Duration, c *conn, size int, fx *Effects) {
 	if c.over || !c.queue.Over() {
 		return
 	}
@@ -77,10 +80,19 @@ func (m *Machine) queued(now time.Duration, c *conn, fx *Effects) {
 		m.blockedSince = now
 		m.pressure.Waits++
 	}
+	c.isReported = false
+	if size <= m.cfg.SessionBytes {
+		m.reportSlow(c, fx)
+	}
+	m.arm(c, m.overDeadline(c))
+}
+
+// reportSlow logs that a session is over its budget.
+func (m *Machine) reportSlow(c *conn, fx *Effects) {
+	c.isReported = true
 	m.slowNote(fx, evs.TopicSlow, evs.Warn, "client is reading too slowly: its queue is over its limit"+
 		advice.QueueLimit.For(m.cfg.Reader), c, evs.Attr{Key: "policy", Value: m.cfg.SlowPolicy.String()},
 		evs.Attr{Key: "bytes", Value: c.queue.Bytes()})
-	m.arm(c, m.overDeadline(c))
 }
 
 // blocking reports whether others wait for a session that is over its budget.
@@ -88,9 +100,12 @@ func (m *Machine) blocking() bool {
 	return m.cfg.SlowPolicy == session.PolicyBlock && m.pressure.Over > 0
 }
 
-// overDeadline is when a session that is over its budget must end, as things are.
+// overDeadline is when a session that is over its budget must be reported or end, as things are.
 func (m *Machine) overDeadline(c *conn) time.Duration {
 	at := c.moved + m.cfg.SessionStall
+	if !c.isReported {
+		at = min(at, c.overSince+largeReadTime)
+	}
 	if m.cfg.SlowPolicy == session.PolicyBlock {
 		at = min(at, c.overSince+m.cfg.SessionWait)
 	}
@@ -106,6 +121,9 @@ func (m *Machine) advanceOver(now, due time.Duration, c *conn, fx *Effects) {
 	if now-due >= lateTimer && due >= c.overSince {
 		c.moved = max(c.moved, now-m.cfg.SessionStall/2)
 		c.overSince = max(c.overSince, now-m.cfg.SessionWait/2)
+	}
+	if !c.isReported && now-c.overSince >= largeReadTime {
+		m.reportSlow(c, fx)
 	}
 	why := session.Running
 	switch {
@@ -150,7 +168,10 @@ func (m *Machine) pace(now time.Duration, c *conn, n int) {
 func (m *Machine) progress(now time.Duration, c *conn, fx *Effects) {
 	c.moved = now
 	if c.over && c.queue.CaughtUp() {
-		m.slowNote(fx, evs.TopicCaughtUp, evs.Info, "client has caught up: its queue is below its limit again", c, evs.Attr{Key: "after", Value: now - c.overSince}, evs.Attr{Key: "dropped", Value: c.leftOut})
+		if c.isReported {
+			m.slowNote(fx, evs.TopicCaughtUp, evs.Info, "client has caught up: its queue is below its limit again", c,
+				evs.Attr{Key: "after", Value: now - c.overSince}, evs.Attr{Key: "dropped", Value: c.leftOut})
+		}
 		m.notOver(now, c)
 		m.throttle()
 		m.resume(now, fx)

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -511,6 +512,24 @@ func TestWhatWaitsAtTheEnd(t *testing.T) {
 		c.Pass(20 * time.Millisecond)
 		if len(n.m.conns) != 1 {
 			t.Errorf("%s: %d connections left, want that of the other", e.what, len(n.m.conns))
+		}
+	}
+}
+
+// One message above the budget, such as an export's page with a large value, does not show that its reader is slow.
+func TestLargeMessageIsNoSlowReader(t *testing.T) {
+	for pause, want := range map[time.Duration]int{time.Second: 0, 5 * time.Second: 1} {
+		s := newSlowCluster(t, func(cfg *Config) { cfg.SessionStall = DefaultSessionStall })
+		s.z.deaf = true
+		kind := frame.MulticastType(evs.Agreed, false)
+		s.send(s.x, frame.AppendMulticast(nil, "#x#a", kind, 1, []string{"#z#b"}, make([]byte, slowBudget+1)))
+		s.Pass(pause)
+		s.drinkAll(s.z)
+		s.Pass(5 * time.Second)
+		notes := strings.Join(s.notes, "\n")
+		slow, caughtUp := strings.Count(notes, "too slowly"), strings.Count(notes, "has caught up")
+		if slow != want || caughtUp != want || len(s.messages(s.z)) != 1 {
+			t.Errorf("after a pause of %v: %d warnings and %d ends, want %d", pause, slow, caughtUp, want)
 		}
 	}
 }
