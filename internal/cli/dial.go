@@ -111,8 +111,8 @@ func OffersIP(err error) bool {
 	return ok && e.Reason == "wants-ip"
 }
 
-// adviceForGo has the endings of client.Error.Detail that advise Go programs. Users of commands get a hint instead. That
-// released field is a finished sentence, in which no name follows the advice.
+// adviceForGo has the endings of client.Error.Detail that advise Go programs. Users of commands get a hint instead.
+// That released field is a finished sentence, in which no name follows the advice.
 var adviceForGo = []string{
 	"; add that authority to RootCAs in the tls.Config for WithTLS",
 	", or set ServerName in the tls.Config for WithTLS",

@@ -14,10 +14,11 @@ var (
 	embedderReads = regexp.MustCompile(`^(daemon|replicated)/|^internal/(proto/|backup/|admin/api/|shared/dataclient/|` +
 		`server/host/|server/control/(await|bootstrap|voters))`)
 	flagOrCommand = regexp.MustCompile("[ (\"`]--[a-z]|evensong [a-z]+|DataVoters")
-	// fitsAll matches advice that needs no daemon, the headers of files, and advice for a reader who has used a command.
+	// fitsAll matches advice that needs no daemon, the headers of files, and advice that follows a command or a file.
 	fitsAll = regexp.MustCompile(`evensong (help|data dropped( --dir)?)|--bcrypt-cost|` +
 		`^"evensong (cluster|ring|daemon|voters|data ")|` +
-		`newer evensong command|malformed; use .*|^"evensong data voters add DAEMON"|running without it.*`)
+		`newer evensong command|malformed; use .*|^"evensong data voters add DAEMON"|running without it.*|` +
+		`before a reload.*`)
 )
 
 // checkAdvice finds flags and commands that bypass package advice, and so have no wording for Go.

@@ -221,8 +221,8 @@ func (c *Client) Range(ctx context.Context, from []byte, limit int, revision int
 	return page, c.explain(err)
 }
 
-// Auth implements backup.Etcd. Only a snapshot has the hashes of the passwords, so it takes one if there are any users or
-// roles. Lists and snapshots both need the role root.
+// Auth implements backup.Etcd. Only a snapshot has the hashes of the passwords, so it takes one if there are any
+// users or roles. Lists and snapshots both need the role root.
 func (c *Client) Auth(ctx context.Context) (*store.Auth, error) {
 	var users pb.AuthUserListResponse
 	var roles pb.AuthRoleListResponse
