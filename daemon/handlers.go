@@ -22,9 +22,6 @@ import (
 // For example:
 //
 //	mux.Handle("/evensong/", d.MetricsHandler())
-//
-// Use your own [http.ServeMux]. Packages that the daemon imports add /debug/pprof/ and /debug/vars to
-// [http.DefaultServeMux], without a token.
 func (d *Daemon) MetricsHandler() http.Handler { return d.host.Control().Server().MetricsHandler() }
 
 // AdminHandler returns a handler for the live page and the operators' API, which "evensong help http-api" describes.
@@ -39,6 +36,14 @@ func (d *Daemon) MetricsHandler() http.Handler { return d.host.Control().Server(
 // as %2F and %2E.
 //
 //	mux.Handle("/admin/", h)
+//
+// The handler replaces your server's deadlines: a client has 10 s to send a body, and 20 s for the answer. It stores a
+// whole body or refuses it, also if middleware has unpacked or consumed the body.
+//
+// Give each wrapper of [http.ResponseWriter] an Unwrap method, and mount the handler outside [http.TimeoutHandler].
+// Otherwise it logs one warning to [Config.Logger], and only your server's timeouts disconnect stalled clients. It then
+// serves at most 16 uploads, 8 reads of data and 64 streams at a time. A further request waits for up to 5 s, and then
+// gets status 503. If the handler cannot flush, a stream of events gets status 500.
 func (d *Daemon) AdminHandler(token string) (http.Handler, error) {
 	h, err := d.host.Control().Server().Handler(token)
 	if err != nil {

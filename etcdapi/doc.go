@@ -6,6 +6,14 @@
 //
 // The daemon then opens the port that its setting EtcdListen names. The package is a module of its own, so only
 // programs that import it depend on gRPC and on etcd's modules.
+//
+// # Effects on the process
+//
+// gRPC imports golang.org/x/net/trace, which adds the routes /debug/requests and /debug/events to
+// [net/http.DefaultServeMux]. They answer only clients on loopback, which includes a local reverse proxy. To omit them,
+// build with -tags grpcnotrace. gRPC also fills its own registries of codecs, resolvers and balancers, and etcd's
+// modules register their message types with protobuf. The import adds no other route, no flag, and no metric to
+// Prometheus' registry or to expvar.
 package etcdapi
 
 //	server.go   starts the port; calls to the daemon    kv.go, requests.go  ranges, writes and transactions

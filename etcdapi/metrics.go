@@ -10,31 +10,23 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"google.golang.org/grpc/codes"
+
+	"evensong/internal/admin/scrape"
 )
 
 // The port has those series of etcd's published alerts and dashboard that have a true meaning here.
 // docs/metrics.md lists them, and also the absent ones.
 
-const (
-	// mostScrapes bounds the scrapes under way, which need no login. Further ones get 503.
-	mostScrapes = 4
-	// scrapeTime bounds a scrape, so that a client that does not read frees its place.
-	scrapeTime = 2 * healthTime
-)
+// scrapeTime bounds a scrape, so that a client that does not read frees its place.
+const scrapeTime = 2 * healthTime
 
 func (s *server) newMetricsHandler() http.Handler {
-	r := prometheus.NewRegistry()
-	r.MustRegister(collector{s}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	// A compressor takes a megabyte outside the budget.
-	scrape := promhttp.HandlerFor(r, promhttp.HandlerOpts{MaxRequestsInFlight: mostScrapes, DisableCompression: true})
+	scrapes := &scrape.Handler{Collect: collector{s}.collect} // a compressor would take a megabyte outside the budget
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		_ = control.SetWriteDeadline(time.Now().Add(scrapeTime))
-		scrape.ServeHTTP(w, r)
+		scrapes.ServeHTTP(w, r)
 		_ = control.Flush()
 		_ = control.SetWriteDeadline(time.Time{}) // for the next request of the connection
 	})
@@ -43,14 +35,10 @@ func (s *server) newMetricsHandler() http.Handler {
 // collector reads the counters and the daemon's state for each scrape.
 type collector struct{ *server }
 
-// Describe implements prometheus.Collector. It describes nothing, because the series depend on the daemon's state.
-func (collector) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (c collector) Collect(ch chan<- prometheus.Metric) {
+func (c collector) collect(_ context.Context, set scrape.Set) error {
 	ctx, cancel := context.WithTimeout(c.running, healthTime)
 	defer cancel()
-	out := series{ch: ch}
+	out := series{set: set}
 	c.collectStore(ctx, out)
 	c.collectDaemon(ctx, out)
 	out.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages from clients.",
@@ -59,6 +47,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for name, m := range c.methods {
 		m.collect(name, out)
 	}
+	set.AddProcess()
+	return nil
 }
 
 // collectStore sends the values that Status and Alarm report.
@@ -81,7 +71,7 @@ func (c collector) collectStore(ctx context.Context, out series) {
 	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same size: the store has no holes.", st.Bytes)
 	out.gauge("etcd_server_quota_backend_bytes", "That size plus the room that DataLimit has left.",
 		int(min(st.Limit, math.MaxInt)))
-	out.labels = prometheus.Labels{"server_id": strconv.FormatUint(c.memberID, 16), "alarm_type": "NOSPACE"}
+	out.labels = scrape.Labels{"server_id": strconv.FormatUint(c.memberID, 16), "alarm_type": "NOSPACE"}
 	out.gauge("etcd_debugging_server_alarms", "1 while the store is full.", bit(st.Full != ""))
 }
 
@@ -104,7 +94,7 @@ func (c collector) collectDaemon(ctx context.Context, out series) {
 // collect sends the series of one method. name is /SERVICE/METHOD.
 func (m *method) collect(name string, out series) {
 	service, short, _ := strings.Cut(name[1:], "/")
-	out.labels = prometheus.Labels{"grpc_type": m.kind(), "grpc_service": service, "grpc_method": short}
+	out.labels = scrape.Labels{"grpc_type": m.kind(), "grpc_service": service, "grpc_method": short}
 	out.counter("grpc_server_started_total", "Calls and streams that have begun.", m.counts.started.Load())
 	var count uint64
 	upTo := map[float64]uint64{}
@@ -141,24 +131,20 @@ func (m *method) kind() string {
 
 // series sends values to a scrape, all with the same labels.
 type series struct {
-	ch     chan<- prometheus.Metric
-	labels prometheus.Labels
-}
-
-func (s series) desc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc(name, help, nil, s.labels)
+	set    scrape.Set
+	labels scrape.Labels
 }
 
 func (s series) gauge(name, help string, v int) {
-	s.ch <- prometheus.MustNewConstMetric(s.desc(name, help), prometheus.GaugeValue, float64(v))
+	s.set.Gauge(name, help, s.labels, float64(v))
 }
 
 func (s series) counter(name, help string, v uint64) {
-	s.ch <- prometheus.MustNewConstMetric(s.desc(name, help), prometheus.CounterValue, float64(v))
+	s.set.Counter(name, help, s.labels, float64(v))
 }
 
 func (s series) histogram(name, help string, count uint64, seconds float64, upTo map[float64]uint64) {
-	s.ch <- prometheus.MustNewConstHistogram(s.desc(name, help), count, seconds, upTo)
+	s.set.Histogram(name, help, s.labels, count, seconds, upTo)
 }
 
 // bit returns 1 for true, and 0 for false.

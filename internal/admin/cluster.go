@@ -129,11 +129,13 @@ func (s *Server) handleOthers(mux *http.ServeMux) {
 			return
 		}
 		path, err := innerPath(r, 3)
+		control := http.NewResponseController(w)
+		_ = control.SetWriteDeadline(time.Time{}) // many turns take longer, and HTTP/2 cannot renew a passed deadline
 		var all Answers
 		if err == nil {
 			all.Daemons, err = s.askAll(mux, r, p, path)
 		}
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTime)) // many turns take longer
+		_ = control.SetWriteDeadline(time.Now().Add(answerTime))
 		reply(w, all, err)
 	}))
 }

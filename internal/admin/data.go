@@ -179,14 +179,10 @@ func (d *dataQuery) readBody(r *http.Request, res *reservation) error {
 		return nil
 	}
 	body, err := res.readBody(r)
-	large, isTooLarge := errors.AsType[*http.MaxBytesError](err)
-	if isTooLarge {
-		return &api.Error{Code: api.CodeTooLarge, Text: fmt.Sprintf("the body of the request is larger than %d bytes", large.Limit)}
-	}
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
 	case err != nil:
-		return err
+		return bodyError(err)
 	case d.Do == datajson.DoTransact:
 		d.Request, err = datajson.ParseTransaction(d.Space, body)
 		if err != nil {
@@ -202,6 +198,16 @@ func (d *dataQuery) readBody(r *http.Request, res *reservation) error {
 		d.Value, d.Bytes = datajson.ParseValueFor(d.Space, d.Map, body)
 	}
 	return nil
+}
+
+// bodyError converts the error of a body that is too large. Other errors and nil stay as they are.
+func bodyError(err error) error {
+	large, isTooLarge := errors.AsType[*http.MaxBytesError](err)
+	if !isTooLarge {
+		return err
+	}
+	text := fmt.Sprintf("the body of the request is larger than %d bytes", large.Limit)
+	return &api.Error{Code: api.CodeTooLarge, Text: text}
 }
 
 // readOptions reads the options and the condition of a request.

@@ -83,7 +83,15 @@ func (s *eventStream) send() bool {
 	_ = s.control.SetWriteDeadline(s.at.Add(answerTime))
 	_, err := s.w.Write(s.text)
 	s.text = s.text[:0]
-	return err == nil && s.control.Flush() == nil
+	if err == nil {
+		err = s.control.Flush()
+	}
+	if err != nil {
+		return false
+	}
+	// HTTP/2 also ends an idle stream at its deadline. The next comment comes within two pauses.
+	_ = s.control.SetWriteDeadline(time.Now().Add(2*streamPause + answerTime))
+	return true
 }
 
 // streamEvents sends the page that q selects, and then each later event, until the client disconnects or the daemon

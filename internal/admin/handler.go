@@ -12,15 +12,14 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
 	"evensong/internal/admin/api"
+	"evensong/internal/admin/profiler"
+	"evensong/internal/admin/scrape"
 	"evensong/internal/proto/advice"
 )
 
@@ -284,7 +283,9 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 
 // serveMetrics returns the handler for scrapes. It asks for no token.
 func (s *Server) serveMetrics() http.HandlerFunc {
-	metrics := promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: requestTime})
+	// TimeoutHandler buffers the answer, so a client that does not read takes no place among the concurrent scrapes.
+	scrapes := &scrape.Handler{Collect: s.collect, Compress: true}
+	metrics := http.TimeoutHandler(scrapes, requestTime, "the daemon did not answer in time\n")
 	return func(w http.ResponseWriter, r *http.Request) {
 		if methodIs(w, r, http.MethodGet) {
 			metrics.ServeHTTP(w, r)
@@ -331,11 +332,11 @@ func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
 
 // addProfiles adds the paths of Go's profiler.
 func (s *Server) addProfiles(mux *http.ServeMux) {
-	s.profile(mux, "/debug/pprof/", pprof.Index)
-	s.profile(mux, "/debug/pprof/cmdline", pprof.Cmdline)
-	s.profile(mux, "/debug/pprof/profile", pprof.Profile)
-	s.profile(mux, "/debug/pprof/symbol", pprof.Symbol)
-	s.profile(mux, "/debug/pprof/trace", pprof.Trace)
+	s.profile(mux, "/debug/pprof/", profiler.Named)
+	s.profile(mux, "/debug/pprof/cmdline", profiler.CommandLine)
+	s.profile(mux, "/debug/pprof/profile", profiler.CPU)
+	s.profile(mux, "/debug/pprof/symbol", profiler.Symbols)
+	s.profile(mux, "/debug/pprof/trace", profiler.Trace)
 }
 
 // profile adds one path of the profiler. It extends the write deadline by the duration of the profile.
@@ -344,15 +345,13 @@ func (s *Server) profile(mux *http.ServeMux, path string, h http.HandlerFunc) {
 		if !methodIs(w, r, http.MethodGet) {
 			return
 		}
-		seconds, _ := strconv.Atoi(r.URL.Query().Get("seconds"))
+		seconds := profiler.Seconds(r)
 		if seconds < 0 || seconds > 300 {
-			reply(w, nil, api.Invalid("use a shorter time", "a profile cannot take %d seconds; the limit is 300", seconds))
+			reply(w, nil, api.Invalid("use a shorter time", "a profile cannot take %v seconds; the limit is 300", seconds))
 			return
 		}
-		if seconds == 0 {
-			seconds = 30
-		}
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(time.Duration(seconds)*time.Second + answerTime))
+		duration := cmp.Or(profiler.Duration(r), profiler.DefaultTime)
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(duration + answerTime))
 		h(w, r)
 	}))
 }
@@ -389,6 +388,10 @@ func (s *Server) known(most int64, right func(*peer, *http.Request) *api.Error, 
 			return
 		}
 		if err := checkQuery(r); err != nil {
+			reply(w, nil, err)
+			return
+		}
+		if err := p.guard.admit(w, r); err != nil {
 			reply(w, nil, err)
 			return
 		}

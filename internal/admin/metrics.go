@@ -8,10 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-
 	"evensong/internal/admin/api"
+	"evensong/internal/admin/scrape"
 )
 
 // A metric is one family: its name, and how to get its value from a Status. Labels have few values. All of them come
@@ -20,7 +18,7 @@ import (
 type metric struct {
 	name  string
 	help  string
-	kind  prometheus.ValueType
+	kind  metricKind
 	label string // empty: none
 	// values calls add for each value. Without a label, it ignores label.
 	values func(s *api.Status, add func(value float64, label string))
@@ -71,11 +69,13 @@ func bit(yes bool) int {
 	return 0
 }
 
+type metricKind uint8
+
 const (
-	counter = prometheus.CounterValue
-	gauge   = prometheus.GaugeValue
+	counter metricKind = iota
+	gauge
 	// histogram is the kind of the commit times. Its metric has no function for values.
-	histogram = prometheus.UntypedValue
+	histogram
 )
 
 // metrics are all families about Evensong. The table of docs/metrics.md is generated from them: see TestMetricsPage.
@@ -266,57 +266,37 @@ var metrics = []metric{
 	{"evensong_store_errors_total", "Failed writes to the state directory.", counter, "", one(func(s *api.Status) uint64 { return s.Host.StoreErrors })},
 }
 
-// collector reads a Status for each scrape. In between, the daemon only counts.
-type collector struct {
-	daemon Daemon
-	descs  []*prometheus.Desc
-}
-
-// Describe implements prometheus.Collector.
-func (c *collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range c.descs {
-		ch <- d
-	}
-}
-
-// Collect implements prometheus.Collector. A daemon that does not answer gives an error instead of old values.
-func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTime)
-	defer cancel()
-	st, err := c.daemon.Status(ctx)
+// collect reads a Status for each scrape. In between, the daemon only counts. A daemon that does not answer gives an
+// error instead of old values.
+func (s *Server) collect(ctx context.Context, set scrape.Set) error {
+	st, err := s.daemon.Status(ctx)
 	if err != nil {
-		ch <- prometheus.NewInvalidMetric(c.descs[0], err)
-		return
+		return err
 	}
 	for i := range metrics {
-		m, d := &metrics[i], c.descs[i]
-		if m.kind == histogram {
-			if h := &st.Data.CommitTimes; st.Data.Exists() {
-				ch <- prometheus.MustNewConstHistogram(d, h.Count, h.Seconds, h.UpTo)
-			}
-			continue
-		}
-		m.values(&st, func(v float64, label string) {
-			if m.label == "" {
-				ch <- prometheus.MustNewConstMetric(d, m.kind, v)
-			} else {
-				ch <- prometheus.MustNewConstMetric(d, m.kind, v, label)
-			}
-		})
+		metrics[i].addTo(set, &st)
 	}
+	set.AddRuntime()
+	set.AddProcess()
+	return nil
 }
 
-// newRegistry returns the metrics of the daemon, its process and the Go runtime.
-func newRegistry(d Daemon) *prometheus.Registry {
-	c := &collector{daemon: d}
-	for _, m := range metrics {
-		var labels []string
-		if m.label != "" {
-			labels = []string{m.label}
+func (m *metric) addTo(set scrape.Set, st *api.Status) {
+	if m.kind == histogram {
+		if h := &st.Data.CommitTimes; st.Data.Exists() {
+			set.Histogram(m.name, m.help, nil, h.Count, h.Seconds, h.UpTo)
 		}
-		c.descs = append(c.descs, prometheus.NewDesc(m.name, m.help, labels, nil))
+		return
 	}
-	r := prometheus.NewRegistry()
-	r.MustRegister(c, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return r
+	add := set.Gauge
+	if m.kind == counter {
+		add = set.Counter
+	}
+	m.values(st, func(value float64, label string) {
+		var labels scrape.Labels
+		if m.label != "" {
+			labels = scrape.Labels{m.label: label}
+		}
+		add(m.name, m.help, labels, value)
+	})
 }

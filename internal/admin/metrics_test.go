@@ -17,8 +17,8 @@ import (
 	"evensong/internal/admin/api"
 )
 
-// scrape returns the output of /metrics.
-func scrape(t *testing.T, f *fake) string {
+// metricsOf returns the output of /metrics.
+func metricsOf(t *testing.T, f *fake) string {
 	t.Helper()
 	w := httptest.NewRecorder()
 	NewServer(Config{}, f).handler().ServeHTTP(w, fromSocket(httptest.NewRequest("GET", "/metrics", nil)))
@@ -33,7 +33,7 @@ func TestMetrics(t *testing.T) {
 		Version: "v1", Ready: true, Daemons: 3, Windows: api.Windows{Global: 160, Personal: 40, Accelerated: 20}, Order: api.Order{MyARU: 5, Highest: 7, Stable: 4},
 		Packets: api.Packets{RetransmittedToAll: 9, Ignored: map[string]uint64{"duplicate": 2}}, Clients: api.Clients{Closed: map[string]uint64{"kill": 1}, RefusedRequests: map[string]uint64{"join": 3}},
 	}}
-	text := scrape(t, f)
+	text := metricsOf(t, f)
 	for _, want := range []string{
 		`evensong_info{version="v1"} 1`, "evensong_ready 1", "evensong_draining 0", "evensong_configuration_members 3", `evensong_window_packets{window="personal"} 40`,
 		"evensong_ring_behind_packets 2", "evensong_ring_unstable_packets 3", `evensong_packets_retransmitted_total{to="all"} 9`,
@@ -48,26 +48,24 @@ func TestMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range problems {
-		if strings.HasPrefix(p.Metric, "evensong_") {
-			t.Errorf("%s: %s", p.Metric, p.Text)
-		}
+		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
 	if strings.Contains(text, "\nevensong_tls_certificate_expiry_seconds") {
 		t.Error("a daemon without a certificate tells when it ends")
 	}
 	f.status.TLS = &api.TLSState{}
-	if strings.Contains(scrape(t, f), "\nevensong_tls_certificate_expiry_seconds") {
+	if strings.Contains(metricsOf(t, f), "\nevensong_tls_certificate_expiry_seconds") {
 		t.Error("a daemon with certificates of a program tells when one ends")
 	}
 	f.status.TLS.Expires = time.Unix(1893553445, 0)
-	if text := scrape(t, f); !strings.Contains(text, "\nevensong_tls_certificate_expiry_seconds 1.893553445e+09\n") {
+	if text := metricsOf(t, f); !strings.Contains(text, "\nevensong_tls_certificate_expiry_seconds 1.893553445e+09\n") {
 		t.Errorf("the end of the certificate is not in\n%s", text)
 	}
 	if strings.Contains(text, "\nevensong_data_") {
 		t.Error("a daemon without replicated data has metrics of them")
 	}
 	f.status.Data = api.DataState{Commits: true, Updates: 7, Bytes: 5, Voters: []api.DataVoter{{Name: "a"}}}
-	if text := scrape(t, f); !strings.Contains(text, "\nevensong_data_commits 1\n") || !strings.Contains(text, "\nevensong_data_updates_total 7\n") {
+	if text := metricsOf(t, f); !strings.Contains(text, "\nevensong_data_commits 1\n") || !strings.Contains(text, "\nevensong_data_updates_total 7\n") {
 		t.Errorf("the metrics of replicated data are not in\n%s", text)
 	}
 	f.status.Members, f.status.Missing = []api.Member{{Name: "a"}}, []api.Member{{Name: "b"}}
@@ -75,7 +73,7 @@ func TestMetrics(t *testing.T) {
 		Voters: []api.DataVoter{{Name: "a", Complete: true}, {Name: "b"}}, DiskFull: true, Locks: 4, LockWaiters: 6,
 		CommitTimes: api.Histogram{Count: 3, Seconds: 2.5, UpTo: map[float64]uint64{0.001: 2}},
 	}
-	text = scrape(t, f)
+	text = metricsOf(t, f)
 	for _, want := range []string{
 		"configuration_expected_members 2", `daemon_missing{peer="b"} 1`, "data_voters 2", "data_voters_complete 1",
 		`data_voter_incomplete{peer="b"} 1`, "data_disk_full 1", "data_disk_failing 0", "data_locks_held 4",
@@ -87,7 +85,7 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	f.status.Data = api.DataState{Damage: "bad sum"}
-	if !strings.Contains(scrape(t, f), "\nevensong_data_damaged 1\n") {
+	if !strings.Contains(metricsOf(t, f), "\nevensong_data_damaged 1\n") {
 		t.Error("a damaged daemon that knows no voters does not report the damage")
 	}
 	f.err = context.DeadlineExceeded

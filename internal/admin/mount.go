@@ -29,7 +29,7 @@ func (s *Server) MetricsHandler() http.Handler {
 			reply(w, nil, &api.Error{Code: api.CodeNotFound, Text: "unknown path", Next: "use metrics, livez or readyz"})
 			return
 		}
-		serve(w, mountedRequest(r, "/"+name, &Tokens{}))
+		s.serveMounted(serve, w, withPath(r, "/"+name), &Tokens{})
 	})
 }
 
@@ -43,13 +43,13 @@ func (s *Server) Handler(token string) (http.Handler, error) {
 	serve := s.withLongNames(keepKeys(routes))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		full := "/" + strings.TrimPrefix(r.URL.EscapedPath(), "/") // http.StripPrefix may have taken the slash
-		inner := mountedRequest(r, full, tokens)
+		inner := withPath(r, full)
 		_, route := routes.Handler(inner)
 		rest, hasPrefix := strings.CutPrefix(full, prefixOf(r.Pattern)+"/")
 		if route == "/" && hasPrefix { // the path is unknown, and the program has not stripped its prefix
-			inner = mountedRequest(r, "/"+rest, tokens)
+			inner = withPath(r, "/"+rest)
 		}
-		serve.ServeHTTP(w, inner)
+		s.serveMounted(serve, prefixWriter{w, inner}, inner, tokens)
 	}), nil
 }
 
@@ -59,11 +59,48 @@ func prefixOf(pattern string) string {
 	return strings.TrimSuffix("/"+rest, "/")
 }
 
-// mountedRequest returns a copy of r with another escaped path, and with a peer that these tokens can admit.
-func mountedRequest(r *http.Request, escaped string, tokens *Tokens) *http.Request {
-	r = r.Clone(context.WithValue(r.Context(), peerKey{}, &peer{remote: r.RemoteAddr, mounted: tokens}))
+// serveMounted guards a request, and gives it a peer that these tokens can admit. r is a result of withPath.
+func (s *Server) serveMounted(h http.Handler, w http.ResponseWriter, r *http.Request, tokens *Tokens) {
+	p := &peer{remote: r.RemoteAddr, mounted: tokens, guard: s.mounts.begin(w, r)}
+	defer p.guard.end()
+	h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), peerKey{}, p)))
+}
+
+// withPath returns a copy of r with another escaped path.
+func withPath(r *http.Request, escaped string) *http.Request {
+	r = r.Clone(r.Context())
 	r.Pattern = ""
 	r.URL.RawPath = escaped
 	r.URL.Path, _ = url.PathUnescape(escaped) // cannot fail for a result of EscapedPath
 	return r
 }
+
+// prefixWriter puts the program's prefix back into the redirects of the API's mux.
+type prefixWriter struct {
+	http.ResponseWriter
+	inner *http.Request // its URL lacks the prefix, and its RequestURI has it
+}
+
+// WriteHeader implements http.ResponseWriter.
+func (w prefixWriter) WriteHeader(status int) {
+	target := w.Header().Get("Location")
+	if strings.HasPrefix(target, "/") {
+		w.Header().Set("Location", w.prefix()+target)
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w prefixWriter) prefix() string {
+	outer, err := url.ParseRequestURI(w.inner.RequestURI)
+	if err != nil {
+		return ""
+	}
+	prefix, found := strings.CutSuffix(outer.EscapedPath(), w.inner.URL.EscapedPath())
+	if !found {
+		return ""
+	}
+	return strings.TrimSuffix(path.Clean("/"+prefix), "/") // two leading slashes would name another host
+}
+
+// Unwrap lets http.ResponseController reach the connection.
+func (w prefixWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -24,6 +24,17 @@ type peer struct {
 	conn     *limitedConn
 	// mounted has the tokens of the mounted handler that got the request. It is nil at the daemon's own listeners.
 	mounted *Tokens
+	guard   *guard // nil if mounted is nil
+}
+
+// evict ends the request of a peer that is too slow.
+func (p *peer) evict() {
+	if p.conn != nil {
+		p.conn.Close()
+	}
+	if p.guard != nil {
+		p.guard.evict()
+	}
 }
 
 // String returns the peer for the audit.

@@ -36,19 +36,15 @@ var errNoMemory = &api.Error{
 
 // reservation is the memory of one request for data.
 type reservation struct {
-	conn    *limitedConn // may be nil
+	*peer
 	account *budget.Account
 	hold    *budget.Hold
 }
 
 // reserve waits for the memory of a request. Call release after the answer.
 func (s *Server) reserve(r *http.Request, p *peer, d *datajson.Request) (*reservation, error) {
-	res := &reservation{conn: p.conn}
-	res.account = s.budget.Open(dataCallBytes, func() {
-		if p.conn != nil {
-			p.conn.Close()
-		}
-	})
+	res := &reservation{peer: p}
+	res.account = s.budget.Open(dataCallBytes, p.evict)
 	if res.account == nil {
 		return nil, errNoMemory
 	}
@@ -89,7 +85,7 @@ func (s *Server) askData(ctx context.Context, d *datajson.Request, res *reservat
 	}
 }
 
-// bodyLength returns the most bytes that the server reads of a body.
+// bodyLength returns the expected length of a body. Middleware can unpack it into a longer one.
 func bodyLength(r *http.Request) int {
 	if r.ContentLength < 0 {
 		return maxValueBytes
@@ -110,6 +106,15 @@ func (res *reservation) readBody(r *http.Request) ([]byte, error) {
 	body := make([]byte, 0, length+1) // a further byte shows a body that is too long
 	defer func() { res.account.Pay(cap(body) - len(body)) }()
 	for {
+		if len(body) == cap(body) {
+			size := min(2*len(body), maxValueBytes) + 1 // the reader fails before it fills the last byte
+			isResized := res.hold.TryResize(bodyCopies * size)
+			if !isResized {
+				return nil, errNoMemory
+			}
+			res.account.Owe(size - len(body))
+			body = append(make([]byte, 0, size), body...)
+		}
 		n, err := r.Body.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		res.account.Pay(n)
@@ -132,6 +137,9 @@ type owedWriter struct {
 func (w owedWriter) Write(b []byte) (written int, err error) {
 	defer w.conn.yield()()
 	w.hold.Shrink(cap(b))
+	if w.guard.lacksDeadlines() && len(b) <= readBytes {
+		w.hold.Release() // the budget could not take it back from a stalled client
+	}
 	w.account.Owe(len(b))
 	for written < len(b) && err == nil {
 		var n int

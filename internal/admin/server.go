@@ -15,8 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/admin/longname"
@@ -101,7 +99,7 @@ type Server struct {
 	dangerous atomic.Bool
 	tokens    atomic.Pointer[Tokens]
 	budget    *budget.Budget
-	registry  *prometheus.Registry
+	mounts    *mounts
 	http      *http.Server
 	local     *limiter // connections at the Unix socket, counted separately from TCP
 	remote    *limiter
@@ -123,7 +121,7 @@ func NewServer(cfg Config, d Daemon) *Server {
 	s.budget = cmp.Or(cfg.Budget, budget.New(0))
 	s.dangerous.Store(cfg.Dangerous)
 	s.tokens.Store(cfg.Tokens)
-	s.registry = newRegistry(d)
+	s.mounts = newMounts(s.log)
 	s.http = &http.Server{
 		Handler:           s.withLongNames(s.handler()),
 		ReadHeaderTimeout: headerTime,

@@ -70,8 +70,10 @@ var policy = []struct{ name, dir, may string }{
 	{"simui", "internal/admin/simui", ""}, // it has the simulator as a file, and imports none of it
 	{"history", "internal/admin/history", "membership"},
 	{"ping", "internal/admin/ping", "packet"},
+	{"scrape", "internal/admin/scrape", ""},
+	{"profiler", "internal/admin/profiler", ""},
 	{"api", "internal/admin/api", "history"},
-	{"admin", "internal/admin", "errno api web ping simui secret textfile longname datajson budget"},
+	{"admin", "internal/admin", "errno api scrape profiler web ping simui secret textfile longname datajson budget"},
 	{"password", "internal/server/password", ""},
 	{"seal", "internal/server/seal", ""},
 	{"config", "internal/server/config", "node password seal secret textfile"},
@@ -129,6 +131,10 @@ var policy = []struct{ name, dir, may string }{
 var forbidden = []struct{ from, to, why string }{
 	{"host", "admin", "the event loop fills the API's types, and knows no server"},
 	{"host", `"net/http"`, "the event loop fills the API's types, and knows no server"},
+	{"daemon", `"net/http/pprof"`, "its import publishes /debug/pprof/"},
+	{"daemon", `"expvar"`, "its import publishes /debug/vars"},
+	{"daemon", `"github.com/prometheus/client_golang"`, "it imports expvar, and registers metrics"},
+	{"etcdapi", `"github.com/prometheus/client_golang"`, "it imports expvar, and registers metrics"},
 	{"daemon", `"github.com/spf13"`, "a library has no command line"},
 	{"groups", "order", "groups get one stream of messages and configurations; how it comes about is not their business"},
 	{"replicated", "data", "a client needs the encoding of updates, and not the state of a daemon"},
