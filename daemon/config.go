@@ -36,6 +36,10 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 		return h, nil, err
 	}
 	setup.LogWarnings(h.Logger, c)
+	problem, isUnsealed := c.Unsealed()
+	if isUnsealed && cfg.Logger == nil { // an unset variable for the key must not go unnoticed
+		slog.WarnContext(ctx, "evensong: "+problem.Text+"; "+problem.Hint)
+	}
 	if cfg.file != nil {
 		h.FollowFile(c, self, cfg.reread)
 		return h, build, nil

@@ -170,7 +170,8 @@ type Config struct {
 	// ClusterKey encrypts and authenticates traffic between daemons. It has 32 random bytes, as 64 hexadecimal digits
 	// or in base64: "openssl rand -hex 32" prints one. All daemons need the same key. While you replace a key, write
 	// each key on its own line: the first one encrypts, and all decrypt. If ClusterKey and ClusterKeyFile are empty,
-	// traffic between daemons is neither encrypted nor authenticated.
+	// traffic between daemons is neither encrypted nor authenticated. With peers on other hosts, Start then logs a
+	// warning, to slog.Default if Logger is nil.
 	ClusterKey string
 	// ClusterKeyFile is a file with the same text, in place of ClusterKey. The command "evensong config key" writes it.
 	// Only the file's owner may have access to it.
