@@ -18,6 +18,7 @@ func newMembersCommand() *cobra.Command {
 		Short: "List the connected daemons, and the missing ones",
 		Long: `List the connected daemons in ring order, and the daemons of the file that are missing.
 Without a file, a voter of the replicated data is missing if it is not connected.
+The note "non-voter" marks a daemon that does not count for the data's quorum.
 
 "evensong groups NAME" lists the members of a group.
 

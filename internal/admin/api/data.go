@@ -4,6 +4,7 @@ package api
 
 import (
 	"path/filepath"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/advice"
@@ -77,6 +78,9 @@ type DataState struct {
 
 	Locks       int `json:"locks"`        // locks that programs hold, in the whole cluster
 	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them
+	// Elections and ElectionWaiters count the leaders, and the other candidates. Releases up to 0.4.0 omit them.
+	Elections       int `json:"elections,omitempty"`
+	ElectionWaiters int `json:"election_waiters,omitempty"`
 	// Lease is how long a lock outlasts the connection of its holder. Zero: unknown, or there is no data.
 	Lease Duration `json:"lease,omitempty"`
 	// LockWait is how much longer the daemon gives no lock, because a lease of earlier data may last. Zero: it gives
@@ -119,6 +123,17 @@ func (d *DataState) CompleteVoters() (n int) {
 		}
 	}
 	return n
+}
+
+// NonVoters returns the names of those daemons that certainly have no vote.
+func (d *DataState) NonVoters(daemons []Member) (names []string) {
+	for _, m := range daemons {
+		mayVote := slices.ContainsFunc(d.Voters, func(v DataVoter) bool { return v.Name == m.Name || v.Unconfirmed })
+		if len(d.Voters) > 0 && !mayVote {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }
 
 // DataVoter is a daemon that votes on replicated data.

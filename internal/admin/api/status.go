@@ -212,6 +212,9 @@ type Members struct {
 	Members       []Member `json:"members"`
 	Missing       []Member `json:"missing"` // as in Status
 	Others        []Member `json:"others"`  // neither in the file nor a member
+	// NonVoters names the members and missing daemons that do not vote on the replicated data. It is empty while this
+	// daemon cannot know the voters. Releases up to 0.4.0 omit it.
+	NonVoters []string `json:"non_voters,omitempty"`
 }
 
 // Change is a membership change.

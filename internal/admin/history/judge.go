@@ -401,7 +401,7 @@ func (j *inquiry) joined(peer string) Finding {
 	case before.Kind != CauseUnknown:
 		f.Text += ". Before, probably " + before.Text
 	}
-	return f
+	return j.withReturn(peer, left, f)
 }
 
 // followed reports whether a daemon has joined this one soon after an event, and not only when the process of one of

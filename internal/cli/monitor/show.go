@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"evensong/internal/admin"
@@ -50,6 +51,9 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	tw := newTable(w)
 	fmt.Fprintln(tw, "DAEMON\tSEGMENT\tADDRESS\tADMIN\tNOTE")
 	line := func(x *api.Member, note string) {
+		if slices.Contains(m.NonVoters, x.Name) {
+			note = strings.TrimPrefix(note+", non-voter", ", ")
+		}
 		segment := "-"
 		if x.Segment > 0 {
 			segment = fmt.Sprint(x.Segment)

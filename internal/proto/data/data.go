@@ -99,6 +99,7 @@ type State struct {
 	owners        map[update.Owner]*owner
 	lastKeepalive uint64 // see LastKeepalive
 	locks         Locks
+	elections     Locks
 	sessionLease  SessionLease // zero: the shortest one
 	readBound     ReadBound
 

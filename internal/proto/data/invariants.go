@@ -59,13 +59,16 @@ func (s *State) checkSpaces() error {
 
 // checkLocks checks the counts of the locks.
 func (s *State) checkLocks() error {
-	var locks Locks
+	var locks, elections Locks
 	for sp := range s.names.from("") {
 		for o := range sp.names.from("") {
-			if o.isLock {
-				locks.add(o.entries.count, 1)
+			if o.hasHolder {
+				o.countIn(&locks, &elections).add(o.entries.count, 1)
 			}
 		}
+	}
+	if elections != s.elections {
+		return fmt.Errorf("the elections are %+v, but the state counts %+v", elections, s.elections)
 	}
 	if locks != s.locks {
 		return fmt.Errorf("the locks are %+v, but the state counts %+v", locks, s.locks)

@@ -20,8 +20,11 @@ type Locks struct {
 // Locks returns the number of locks that programs hold, and of the programs' requests that wait for one.
 func (s *State) Locks() Locks { return s.locks }
 
+// Elections is Locks for elections: the leaders, and the candidates that wait.
+func (s *State) Elections() Locks { return s.elections }
+
 func newObject(name string, kind update.Kind) *object {
-	return &object{name: name, kind: kind, isLock: kind == update.Map && strings.HasPrefix(name, update.LockPrefix)}
+	return &object{name: name, kind: kind, hasHolder: kind == update.Map && update.HasHolder(name)}
 }
 
 // add adds a lock with so many entries. With sign -1, it removes the lock.
@@ -34,9 +37,18 @@ func (l *Locks) add(entries, sign int) {
 
 // countLock updates the counts after an object has changed.
 func (s *State) countLock(o *object) {
-	if o.isLock {
-		s.locks.add(int(o.counted), -1)
-		s.locks.add(o.entries.count, 1)
+	if o.hasHolder {
+		counts := o.countIn(&s.locks, &s.elections)
+		counts.add(int(o.counted), -1)
+		counts.add(o.entries.count, 1)
 		o.counted = int32(o.entries.count)
 	}
+}
+
+// countIn chooses the counts for an object with a holder.
+func (o *object) countIn(locks, elections *Locks) *Locks {
+	if strings.HasPrefix(o.name, update.LockPrefix) {
+		return locks
+	}
+	return elections
 }

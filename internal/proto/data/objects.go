@@ -27,14 +27,14 @@ type space struct {
 // its key there. So a snapshot shares a million counters with the state, as it does with a million entries of a map. An
 // error in one of them freezes all.
 type object struct {
-	space   *space
-	name    string
-	kind    update.Kind
-	isLock  bool
-	counted int32  // entries of a lock, as State.locks has them
-	frozen  string // why it takes no more operations
-	entries entries
-	store   *Store // not nil: this is the map of the store
+	space     *space
+	name      string
+	kind      update.Kind
+	hasHolder bool   // it is a lock or an election
+	counted   int32  // its entries, as State.locks or State.elections has them
+	frozen    string // why it takes no more operations
+	entries   entries
+	store     *Store // not nil: this is the map of the store
 }
 
 func newSpace(name string) *space { return &space{name: name, objects: map[string]*object{}} }

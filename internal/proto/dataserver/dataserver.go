@@ -223,6 +223,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
+		fx.Usage.Elections = m.state.Elections()
 		fx.Usage.LocksFrom = m.leases.wait.end()
 		fx.Usage.Guarded = m.rights.isGuarded
 		fx.Usage.HasStore = m.state.Store() != nil

@@ -216,6 +216,7 @@ type Usage struct {
 	WantsRoom    bool // some of them wait for a Room
 	Watchers     int  // of etcd's clients
 	Locks        data.Locks
+	Elections    data.Locks
 	Lease        time.Duration // of locks; zero: there is no state
 	LocksFrom    time.Duration // locks wait until then: see sessions_wait.go
 	Guarded      bool          // see guard.go

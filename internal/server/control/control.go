@@ -462,7 +462,11 @@ func (c *Control) Members(ctx context.Context) (api.Members, error) {
 	}
 	var s api.Status
 	c.configuration(&st, &s)
-	return api.Members{Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason, Members: s.Members, Missing: s.Missing, Others: s.Others}, nil
+	return api.Members{
+		Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason,
+		Members: s.Members, Missing: s.Missing, Others: s.Others,
+		NonVoters: st.data.NonVoters(slices.Concat(s.Members, s.Missing)),
+	}, nil
 }
 
 // Groups implements admin.Daemon.

@@ -20,6 +20,8 @@ func (h *Host) DataState(m *node.Machine) api.DataState {
 	out.Limit = int64(u.Limit)
 	out.Copies = u.Copies
 	out.LogBytes = int64(r.Bytes())
+	out.Elections = u.Elections.Held
+	out.ElectionWaiters = u.Elections.Waiters
 	out.Locks, out.LockWaiters, out.CommitTimes = u.Locks.Held, u.Locks.Waiters, histogramOf(m.CommitTimes())
 	out.HistoryBytes = int64(u.History)
 	out.Watchers = u.Watchers
