@@ -468,20 +468,26 @@ func checkDependencies(t *tree) []problem {
 	return out
 }
 
-// checkListed requires the README to lead to each page of the manual that is directly in docs.
+const manualIndex = "docs/README.md"
+
+// checkListed requires the README to link to the manual's index, and the index to each page that is directly in docs.
+// So each page is within two links of the README.
 func checkListed(t *tree) []problem {
-	readme := t.byPath["README.md"]
-	if readme == nil {
-		return []problem{{"README.md", 0, "missing"}}
-	}
-	listed := map[string]bool{}
-	for _, l := range parsePage(readme.data).links {
-		listed[l.target] = true
-	}
 	var out []problem
 	for _, f := range t.markdown() {
-		if path.Dir(f.path) == "docs" && !listed[f.path] {
-			out = append(out, problem{f.path, 0, "README.md has no link to it"})
+		if path.Dir(f.path) != "docs" {
+			continue
+		}
+		from := manualIndex
+		if f.path == manualIndex {
+			from = "README.md"
+		}
+		if t.byPath[from] == nil {
+			return []problem{{from, 0, "missing"}}
+		}
+		leadsHere := func(l link) bool { return path.Join(path.Dir(from), l.target) == f.path }
+		if !slices.ContainsFunc(parsePage(t.byPath[from].data).links, leadsHere) {
+			out = append(out, problem{f.path, 0, from + " has no link to it"})
 		}
 	}
 	return out
@@ -489,9 +495,13 @@ func checkListed(t *tree) []problem {
 
 func TestListed(t *testing.T) {
 	report(t, checkListed(repository(t)))
+	manual := func(readme, other string) *tree {
+		return made("README.md", readme, manualIndex, "[a](a.md)", "docs/a.md", "", other, "")
+	}
 	object(t, checkListed, []row{
-		{"fine", made("README.md", "[a](docs/a.md)", "docs/a.md", "", "docs/wire/b.md", ""), nil},
-		{"forgotten", made("README.md", "[a](docs/a.md)", "docs/a.md", "", "docs/b.md", ""), []string{"docs/b.md"}},
+		{"fine", manual("[all](docs/README.md)", "docs/wire/b.md"), nil},
+		{"forgotten", manual("[all](docs/README.md)", "docs/b.md"), []string{"docs/b.md"}},
+		{"hidden index", manual("[a](docs/a.md)", "docs/wire/b.md"), []string{manualIndex}},
 	})
 }
 
