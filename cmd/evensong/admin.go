@@ -43,7 +43,7 @@ func (f *adminFlags) bind(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	fs.StringSliceVar(&f.reach.Admin, "admin", nil, "`DAEMON` to ask: its name, the path of its admin socket, or HOST:PORT; repeatable")
 	fs.StringVar(&f.reach.Dir, "runtime-dir", "", "`DIR` with the admin sockets (default: the same as for evensong serve --runtime-dir)")
-	fs.StringVar(&f.reach.TokenFile, "admin-token-file", "", "`FILE` with the token for HOST:PORT, closed to other users")
+	fs.StringVar(&f.reach.TokenFile, "admin-token-file", "", "`FILE` with the token for HOST:PORT, unreadable by other users")
 	fs.BoolVar(&f.reach.TLS, "admin-tls", false, "use TLS for HOST:PORT")
 	fs.StringVar(&f.reach.CAFile, "admin-ca", "", "`FILE` (PEM) with the certificate authorities to trust")
 	fs.DurationVar(&f.reach.Timeout, "timeout", 5*time.Second, "time out a request to a daemon after this `DURATION`")

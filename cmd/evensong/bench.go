@@ -44,8 +44,8 @@ func newBenchCommand() *cobra.Command {
 	var b benchRun
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure rate, latency and CPU; group changes; links",
-		Long: `Measure rate, latency and CPU time of a cluster. The last line has all results in a form that you can compare.
+		Short: "Measure throughput, latency, CPU, view changes and links",
+		Long: `Measure the throughput, latency and CPU time of a cluster. The last line summarizes all results.
 
 By default, one session per daemon sends and receives Agreed messages of 1350 bytes: two seconds at the highest rate, then two seconds at
 half of that rate. Then the benchmark finds the highest rate at which 99 % of the messages take at most 1 ms (--p99).
@@ -307,8 +307,9 @@ func newMembershipCommand() *cobra.Command {
 	var noPause, raw bool
 	cmd := &cobra.Command{
 		Use:   "membership",
-		Short: "Measure the time of a join and a leave",
-		Long: `Measure the time of a join and a leave. One member joins and leaves a group again and again while others stay in it.
+		Short: "Measure the latency of joins and leaves",
+		Long: `Measure the latency of joins and leaves. One member joins and leaves a group repeatedly while others
+stay in it.
 
 A join ends with the view that has the member, a leave when the daemons have ordered it. The report has the total, quartiles,
 extremes, mean and standard deviation, for all samples and without the outer 5 % at each end.
@@ -333,7 +334,7 @@ members have finished.
 	f.IntVar(&c.Measuring, "measuring", 1, "with --role load: stop when `N` measuring members have finished")
 	f.BoolVar(&c.Flush, "flush", false, "use view synchrony: all members must agree (flush) before each new view")
 	f.BoolVar(&noPause, "no-pause", false, "do not pause between changes (default pause: "+timing.DefaultPause.String()+")")
-	f.BoolVar(&raw, "raw", false, "print the time of each join and leave in ms, without statistics")
+	f.BoolVar(&raw, "raw", false, "print the latency of each join and leave in ms, without statistics")
 	bindOutput(cmd, &output)
 	completeNoFiles(cmd, "server", "group", "size", "count", "measuring")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"all", "load", "measure"}, cobra.ShellCompDirectiveNoFileComp))

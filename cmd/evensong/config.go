@@ -86,7 +86,7 @@ func newConfigShowCommand() *cobra.Command {
 	opts := config.TextOptions{}
 	cmd := &cobra.Command{
 		Use:   "show [FILE]",
-		Short: "Show the values in force, and their origin",
+		Short: "Show the effective settings, and their origin",
 		Example: `  evensong config show --origin spread.conf
   evensong config show -c spread.conf --token-timeout 300ms --origin
   EVENSONG_NAME=alpha evensong config show --all -o json`,

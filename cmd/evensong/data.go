@@ -71,12 +71,12 @@ func dataExport() *cobra.Command {
 		Use:   "export",
 		Short: "Write a space, or all replicated data, to a file",
 		Long: `Write the maps and counters of a space to a file, or to the standard output. With --all, write all spaces with their state
-machines. Programs can read and change the data meanwhile: the file has each space as it was at one moment.
+machines. Programs can read and change the data meanwhile: the file has a consistent snapshot of each space.
 
-The file is text with one JSON object in each line, so you can compare two exports. You need the right to read the space.
-A key with a time to live is saved with the time that it has left. Release 0.1.0 cannot import such a file.
+The file is text with one JSON object in each line, so you can compare two exports. You need permission to read the
+space. A key with a time to live is saved with its remaining time. Release 0.1.0 cannot import such a file.
 
---dir reads the state directory of a daemon that does not run, or a directory with replaced data that the log of a daemon names.
+--dir reads the state directory of a stopped daemon, or a directory with replaced data that the log of a daemon names.
 Use it when the cluster has lost data that the directory still has.
 
 The space "etcd" comes with etcd's users and roles, and the hashes of their passwords, if root runs the command at the
@@ -84,7 +84,8 @@ daemon's Unix socket. Release 0.2.0 cannot import such a file.
 
 --etcd reads an etcd 3.4 or later, and writes its keys at one revision and its leases as the space "etcd". It takes
 --cacert, --cert, --key, --user and --password like etcdctl, and also the password from ` + envPassword + `.
-For users and roles, it needs the role root, and room for a snapshot of that etcd in the directory for temporary files.
+For users and roles, it needs the role root, and disk space for a snapshot of that etcd in the directory for temporary
+files.
 
 ` + kvHelp,
 		Example: `  evensong data export --all -f all.backup
@@ -97,7 +98,7 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
 	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
 	cmd.Flags().BoolVar(&o.Stale, "stale", false,
-		"export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")
+		"export the data of this daemon even without a quorum, or from a damaged directory; it can be stale")
 	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave out etcd's users and roles")
 	completeNoFiles(cmd, "space")
 	open := dataSource(cmd)
@@ -224,15 +225,16 @@ func dataImport() *cobra.Command {
 		Use:   "import [FILE]",
 		Short: "Restore an export, or a snapshot of etcd",
 		Long: `Restore the entries of a file that "evensong data export" has written, or of the standard input. Entries that the file does not
-have stay as they are. A time to live begins again at the import, with the time that was left at the export.
+have stay as they are. A time to live resumes with the time that was left at the export.
 
-The command reads the whole file first. If the file is damaged, or if an entry has another value in the cluster, the command
-changes nothing. If it is interrupted, repeat it: it goes on where it stopped. You need the rights to read and to change the space.
-Above 8 MiB, the command keeps the entries in a temporary file of about their size, in TMPDIR or else in /var/tmp.
+The command reads the whole file first. If the file is damaged, or if an entry has a different value in the cluster, the
+command changes nothing. If it is interrupted, repeat it: it resumes where it stopped. You need permission to read and
+to change the space. Above 8 MiB, the command keeps the entries in a temporary file of about their size, in TMPDIR or
+else in /var/tmp.
 
-With --exact, each space gets the content of the file at one moment, and loses all else. Ephemeral entries and held
-locks stay. State machines stay unless the file is from "export --all". The data needs rules 3, and room for the old
-space beside the new one. An interrupted import leaves the space as it was; repeat it.
+With --exact, the content of the file atomically replaces each space. Ephemeral entries and held
+locks stay. State machines stay unless the file is from "export --all". This needs data format version 3, and capacity
+for both the old space and the new one. An interrupted import leaves the space as it was; repeat it.
 
 The keys of etcd's clients keep their revisions with --exact, or if their map is empty. Otherwise the import makes
 ordinary puts. The store's revision jumps above the file's and the clock, so watchers must list the keys again.
@@ -243,10 +245,11 @@ ordinary puts. The store's revision jumps above the file's and the clock, so wat
 
 The file can also be a snapshot of etcd 3.4 to 3.7: from "etcdctl snapshot save", or member/snap/db of a stopped etcd.
 
-etcd's users and roles come as a whole. If the cluster has other ones, the command needs root, and --replace,
---exact or --keep. An import never turns authentication off, and a file without users leaves the users as they are.
-If the file has authentication on, the command writes its users before the first key. After an interruption, the keys
-stay closed to clients without a login. Repeat the command as root at a daemon's Unix socket, or with --login root.
+etcd's users and roles are imported as a whole. If the cluster has different ones, the command needs root, and
+--replace, --exact or --keep. An import never turns authentication off, and a file without users leaves the users as
+they are. If the file has authentication on, the command writes its users before the first key. After an interruption,
+the keys stay closed to clients without a login. Repeat the command as root at a daemon's Unix socket, or with --login
+root.
 
 ` + kvHelp,
 		Example: `  evensong data import all.backup

@@ -17,8 +17,9 @@ func dataDropped() *cobra.Command {
 		Short: "List the updates that a daemon has dropped from its log",
 		Long: `List the updates that a daemon has dropped from its log, the oldest first. The daemon keeps the last 8 MiB of them.
 
-Most of these updates were never acknowledged, and their programs have sent them again. But after a damaged or restored disk,
-the list can be the last trace of acknowledged ones. Compare it with the present data, and redo what is missing.
+Most of these updates were never acknowledged, and their programs have retransmitted them. But after a damaged or
+restored disk, the list can be the last trace of acknowledged ones. Compare it with the current data, and redo what is
+missing.
 
 A "tail" is an incomplete record at the end of the log. The updates that can be read in it follow it, and may be damaged.`,
 		Example: `  evensong data dropped --dir /var/lib/evensong

@@ -20,8 +20,8 @@ func dataBootstrap() *cobra.Command {
 	var b api.Bootstrap
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
-		Short: "Create the data of a new cluster whose daemons run with --join true",
-		Long: `Create the empty data of a new cluster whose daemons run with --join true. Run the command once, at one
+		Short: "Bootstrap a new cluster whose daemons run with --join true",
+		Long: `Bootstrap a new cluster whose daemons run with --join true. Run the command once, at one
 daemon. That daemon becomes the only voter. Add the others with "evensong data voters add".
 
 The command refuses if a connected daemon has data. It also refuses while a configured peer is not connected, because
@@ -41,7 +41,7 @@ Exit status: 0 success, 1 failure, existing data or a silent peer, 2 wrong usage
 	f.bind(cmd)
 	f.reach.Timeout = 10 * time.Second // longer than the daemon's search
 	cmd.Flags().Lookup("timeout").DefValue = f.reach.Timeout.String()
-	cmd.Flags().BoolVar(&b.Force, "force", false, "create the data although configured peers are not connected")
+	cmd.Flags().BoolVar(&b.Force, "force", false, "bootstrap even if configured peers are not connected")
 	return cmd
 }
 
@@ -51,12 +51,13 @@ func dataRecover() *cobra.Command {
 	var o monitor.RecoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Choose the data to continue with when a majority of the voters is lost",
-		Long: `Choose the data to continue with when a majority of the voters has lost the data or is permanently gone, or when programs
-have changed unrelated data at different daemons. Updates wait until then.
+		Short: "Recover from quorum loss by choosing a replica",
+		Long: `Choose the replica to continue with after a permanent loss of quorum, or after a split brain in which
+programs have written to unrelated data sets. Updates wait until then.
 
-Without --yes, the command shows what each connected daemon has, and what would be lost. Daemons that come back later take the
-chosen data, unless they come as a majority of the old voters. Programs get an error for the maps and counters that they have open, and must open them again.
+Without --yes, the command shows what each connected daemon has, and what would be lost. Daemons that return later adopt
+the chosen data, unless they form a quorum of the old voters. Programs get an error for the maps and counters that they
+have open, and must open them again.
 
 First check the network with "evensong doctor", and start the missing daemons: then nothing is lost.
 
@@ -88,8 +89,9 @@ func dataAcknowledge() *cobra.Command {
 	f := &adminFlags{}
 	cmd := &cobra.Command{
 		Use:   "acknowledge",
-		Short: "End the warnings of a daemon about lost updates",
-		Long: `End the warnings of a daemon about lost updates, in its log, in "evensong status", "evensong doctor" and its metrics.
+		Short: "Clear a daemon's warnings about lost updates",
+		Long: `Clear a daemon's warnings about lost updates, in its log, in "evensong status", "evensong doctor" and its
+metrics.
 
 The daemon has kept the old data in its state directory. First save the updates that you need: "evensong help keep-data" says how.
 The command deletes nothing, but the daemon keeps only the last three acknowledged copies.
@@ -113,11 +115,12 @@ func dataUpgrade() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "upgrade",
-		Short: "Let older replicated data follow the newest rules",
-		Long: `Let replicated data of an older release follow the newest rules. "evensong help upgrade" says what they bring.
+		Short: "Upgrade replicated data to the newest format version",
+		Long: `Upgrade replicated data to the newest data format version, which "evensong status -v" shows as "data
+rules". "evensong help upgrade" lists the features of each version.
 
-All voters must be connected. The data gets the newest rules that all connected daemons know. Afterwards you cannot go
-back to a release that lacks these rules. Programs need no change.
+All voters must be connected. The data gets the newest version that all connected daemons support. Afterwards you cannot
+downgrade to a release that lacks this version. Programs need no change.
 
 ` + reachHelp + `
 
@@ -142,10 +145,11 @@ func dataVoters() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "voters",
 		Short: "List or change the daemons that vote on replicated data",
-		Long: `List the daemons that vote on replicated data. An update takes effect when more than half of them have it.
+		Long: `List the daemons that vote on replicated data. An update commits when a quorum, which is a majority of
+the voters, has stored it.
 
-"add" and "remove" change the list. A daemon that takes the place of a voter of the same name votes by itself when it has copied
-the data.
+"add" and "remove" change the list. A daemon that replaces a voter of the same name starts voting automatically once it
+has caught up.
 
 ` + reachHelp,
 		Example: "  evensong data voters\n  evensong data voters add d\n  evensong data voters remove a",
@@ -167,7 +171,7 @@ func changeVoters(verb, short string, change func(name string) api.VoterChange) 
 	cmd := &cobra.Command{
 		Use:   verb + " DAEMON",
 		Short: short,
-		Long: short + `. Updates must take effect meanwhile, and most of the new voters must have the data.
+		Long: short + `. The cluster must have a quorum, and a majority of the new voters must have the data.
 
 ` + reachHelp + `
 

@@ -29,15 +29,14 @@ func newDevCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run three daemons in one process, to try Evensong",
-		Long: `Run three daemons in one process, on loopback, with a conversation that you can watch and join, and data that the daemons
-share.
+		Long: `Run three daemons in one process, on loopback, with replicated data and a group chat that you can join.
 
-On a terminal, keys kill, pause, start and cut off daemons, and the demo shows what each side then sees. In a pipe, lines
-such as "kill c" do the same. Each step waits for the one before.
+On a terminal, keys kill, pause, start and isolate daemons, and the demo shows what each side then sees. In a pipe,
+lines such as "kill c" do the same. Each step waits for the one before.
 
 The daemons serve clients on ports 4803, 4804 and 4805, and on sockets such as /tmp/4803. For etcd's clients, they
 have the ports 2379, 2380 and 2381. If another program uses a port, the daemon takes a free one, and prints it. The data
-is in a temporary directory, and ends with the demo.`,
+is in a temporary directory, and is deleted when the demo exits.`,
 		Example: "  evensong dev\n  evensong dev --for 10s\n  evensong join -u dan -s 4803,4804,4805 demo    # in another terminal\n" +
 			"  (sleep 5; echo kill c; sleep 5; echo start c) | evensong dev --for 20s",
 		Args: arguments(0, 0),

@@ -22,11 +22,11 @@ func newDoctorCommand() *cobra.Command {
 		Use:   "doctor",
 		Short: "Test the network between the daemons, and their data",
 		Long: `Test the network between the daemons. Each daemon sends a few small datagrams to each other one. The table shows delay,
-loss, and the longest IP packet that arrives. Below it, the command says what is wrong and how to repair it.
-If there are voters, it also judges the replicated data.
+loss, and the largest IP packet that arrives (the path MTU). Below it, the command says what is wrong and how to repair
+it. If there are voters, it also checks the replicated data.
 
 It takes two seconds, or up to six if pings are lost, for each 16 daemons.
-Run it on the host of a daemon that is cut off, too.
+Run it on the host of an unreachable daemon, too.
 
 With -c, the command tests from this host before its daemon starts, with the daemon's address and port.
 

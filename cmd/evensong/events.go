@@ -26,8 +26,7 @@ With GROUP, list the changes of that group.
 
 A daemon with a state directory keeps its events when it restarts.
 
-With --follow, also print each event that follows. If the daemon that the command asks stops, the command goes on at
-another one.
+With --follow, also print each event that follows. If its daemon stops, the command fails over to another one.
 
 ` + reachHelp + `
 

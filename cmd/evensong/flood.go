@@ -36,14 +36,16 @@ func newFloodCommand() *cobra.Command {
 	var r floodRun
 	cmd := &cobra.Command{
 		Use:   "flood",
-		Short: "Send at the highest rate, and measure rate and latency",
-		Long: `Send messages at the highest rate of the cluster, and print rate and latency.
+		Short: "Send at full speed, and measure throughput and latency",
+		Long: `Send messages as fast as the cluster accepts them, and print throughput and latency.
 
-Each sender keeps at most --window messages in flight. With several senders, all wait until all are members. No sender gets
-further ahead of the slowest receiver than its window. Repeat --server to spread the senders over several daemons.
+Each sender keeps at most --window messages in flight. With several senders, sending starts when all have joined. No
+sender gets further ahead of the slowest receiver than its window. Repeat --server to spread the senders over several
+daemons.
 
-With --for, the command runs for a time or until Ctrl-C. It prints the rate at intervals, checks every message, and ends with the report of
-"evensong bench". For this report, it asks the daemons for their CPU time and system calls (--admin).
+With --for, the command runs for a time or until Ctrl-C. It prints the throughput at intervals, checks every message,
+and ends with the report of "evensong bench". For this report, it asks the daemons for their CPU time and system calls
+(--admin).
 
 ` + reachHelp + "\n\n" + sessionHelp,
 		Example: `  evensong flood
@@ -136,7 +138,7 @@ func (l *longFlood) bind(cmd *cobra.Command) {
 	f.DurationVar(&l.length, "for", 0, "run for this `DURATION`, or until Ctrl-C")
 	f.StringVar(&l.rate, "rate", "max", "with --for: `RATE` of all senders together, in messages per second, or max")
 	f.IntVar(&l.groups, "groups", 1, "with --for: send to `N` groups in turn")
-	f.DurationVar(&l.every, "every", 10*time.Second, "with --for: print the rate every `DURATION`")
+	f.DurationVar(&l.every, "every", 10*time.Second, "with --for: print the throughput every `DURATION`")
 	f.StringVar(&l.html, "html", "", "with --for: write plots to this HTML `FILE`")
 	example(cmd, "for", "8h")
 	l.reach.bind(cmd)

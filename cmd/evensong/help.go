@@ -24,7 +24,8 @@ func newHelpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND | TOPIC]",
 		Short: "Show the help of a command, or a page of the manual",
-		Long: `Show the help of a command, or a page of the manual. Without an argument, list the commands and the topics.
+		Long: `Show the help of a command, or a page of the manual. Without an argument, list the commands and the
+topics. The topic "index" describes all pages.
 
 On a terminal, a long page opens in $PAGER, or in less if PAGER is not set. PAGER=cat prints it.`,
 		Example: `  evensong help
@@ -62,9 +63,10 @@ func runHelp(cmd *cobra.Command, args []string) error {
 	return about.Help()
 }
 
-// nearTopics returns the commands that a user probably meant, or else the topics.
+// nearTopics returns the commands that a user probably meant and the topics that explain the word, or else the topics
+// with a similar name.
 func nearTopics(root *cobra.Command, word string, topics []manual.Topic) (near []string) {
-	if near = nearCommands(root, word); len(near) > 0 {
+	if near = append(nearCommands(root, word), manual.Lookup(word)...); len(near) > 0 {
 		return near
 	}
 	var names []string

@@ -32,6 +32,44 @@ func TestHelpTopics(t *testing.T) {
 	}
 }
 
+// TestReleasedTopics: the topics of 0.4.0 still resolve, because its messages and users' notes name them.
+func TestReleasedTopics(t *testing.T) {
+	const released = `change-a-cluster choose client-c client-go client-python coming-from-etcd coming-from-spread
+		commands compatibility concepts configuration containers data-performance data-requests embed
+		etcd-api evidence guarantees http-api install keep-data limits memory metrics operate
+		performance replicated security state-machines troubleshooting tutorial upgrade`
+	for name := range strings.FieldsSeq(released) {
+		if code, page, stderr := evensong("help", name); code != 0 || page == "" {
+			t.Errorf("help %s: %d %s", name, code, stderr)
+		}
+	}
+}
+
+// TestTermsFindPages: the index leads from each standard term to a page that uses it, and so does "evensong help".
+func TestTermsFindPages(t *testing.T) {
+	for term, topic := range map[string]string{
+		"quorum":            "replication",
+		"split brain":       "replication",
+		"throughput":        "data-performance",
+		"CPU":               "performance",
+		"consistency":       "guarantees",
+		"deterministic":     "state-machines",
+		"idempotent":        "replicated",
+		"compare-and-swap":  "replicated",
+		"leader election":   "replicated",
+		"service discovery": "replicated",
+		"Totem":             "concepts",
+	} {
+		if _, _, hint := evensong("help", term); !strings.Contains(hint, topic) {
+			t.Errorf("help %q does not suggest %s: %s", term, topic, hint)
+		}
+		_, page, _ := evensong("help", topic)
+		if !strings.Contains(strings.ToLower(strings.Join(strings.Fields(page), " ")), strings.ToLower(term)) {
+			t.Errorf("page %s never says %q", topic, term)
+		}
+	}
+}
+
 // TestTopicsAndCommands: no page of the manual is hidden by a command of its name.
 func TestTopicsAndCommands(t *testing.T) {
 	for _, topic := range manual.Topics() {

@@ -19,7 +19,7 @@ import (
 
 // kvHelp is the common paragraph in the help of these commands.
 const kvHelp = `The variables ` + envServer + `, ` + envUser + `, ` + envPassword + `, ` + envCA + `, ` + envCert + ` and
-` + envKey + ` set the flags of the same names. Flags win. The last three count only with TLS.
+` + envKey + ` set the flags of the same names. Flags take precedence. The last three apply only to TLS.
 
 Exit status: 0 success, 1 no such key, or daemon not reached, 2 wrong usage, 5 refused: nothing was changed, 6 outcome unknown:
 the change may have taken effect, 7 a condition does not hold: nothing was changed.`
@@ -29,7 +29,8 @@ func newKVCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "kv",
 		Short: "Read and change replicated data",
-		Long: `Read and change replicated data: maps and counters that the daemons keep, and that survive the loss of a minority of them.
+		Long: `Read and change replicated data: maps and counters that stay available while a quorum of the voters is
+connected.
 
 MAP/KEY is a key of a map. A name without a slash is a counter. --space selects the data of one application.`,
 		Example: `  evensong kv put limits/eu '{"PerSecond":100}'
@@ -176,9 +177,9 @@ func keyArg(low, high int) cobra.PositionalArgs {
 func kvGet() *cobra.Command {
 	var stale, raw bool
 	cmd := kvCommand("get MAP/KEY", "Print the value of a key, or of a counter",
-		`The value includes all changes that were done before the command began. A string is printed without quotes, and -o json prints
-the value as it is stored, with its version. On a terminal, a value with control characters is quoted, and a note
-shows the time that the key has left.`,
+		`The read is linearizable: it sees all changes that completed before the command began. A string is printed
+without quotes, and -o json prints the value as it is stored, with its version. On a terminal, a value with control
+characters is quoted, and a note shows the key's remaining time to live.`,
 		"  evensong kv get limits/eu\n  evensong kv get -o json limits/eu | jq .value\n  evensong kv get visits", arguments(1, 1),
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
 			r := kv.Name(f.space, args[0])
@@ -189,7 +190,7 @@ shows the time that the key has left.`,
 			return s.Do(ctx, r, out)
 		})
 	cmd.Flags().BoolVar(&raw, "raw", false, "print the stored bytes, and nothing else")
-	cmd.Flags().BoolVar(&stale, "stale", false, "print this daemon's copy even without a majority; the value can be out of date")
+	cmd.Flags().BoolVar(&stale, "stale", false, "print this daemon's copy even without a quorum; the value can be stale")
 	return cmd
 }
 
@@ -261,7 +262,7 @@ func kvDelete() *cobra.Command {
 	var machine, prefix, wholeMap, all, yes bool
 	cmd := kvCommand("delete MAP/KEY", "Remove keys, a counter, a map, a space, or a state machine",
 		`A missing key or counter is not an error, unless you set --if-version. Programs that have the state machine open get an error. The
-next one that opens it begins anew.
+next one that opens it starts with a fresh state.
 
 --prefix, --map and --all delete all their keys in one update, and print the number. --all needs --space and --yes. The
 daemons refuse it while the space has a state machine, or while a program takes part in a lock, an election or a
@@ -332,7 +333,7 @@ func kvAdd() *cobra.Command {
 }
 
 func kvTransact() *cobra.Command {
-	cmd := kvCommand("transact STEP...|-", "Make several changes at once, if all conditions hold",
+	cmd := kvCommand("transact STEP...|-", "Change several keys atomically, if all conditions hold",
 		`Other programs see all of the changes, or none. If a condition does not hold, nothing is changed, and the exit status is 7. Each
 argument is a step. With "-", the command reads the steps from its input, one on each line.
 
@@ -367,8 +368,8 @@ JSON, as "evensong help data-requests" describes it.`,
 func kvList() *cobra.Command {
 	byPrefix := false
 	cmd := kvCommand("list [MAP]", "List the keys of a map, or the maps and counters of a space",
-		`The table cuts long values, and -o json prints them whole. On a terminal and in JSON, keys with a time to live show the
-time that they have left.`,
+		`The table truncates long values, and -o json prints them whole. On a terminal and in JSON, keys with a time to
+live show their remaining time.`,
 		`  evensong kv list
   evensong kv list limits
   evensong kv list --prefix cfg/app/
@@ -405,7 +406,7 @@ func kvWatch() *cobra.Command {
 	var w kv.Watched
 	cmd := kvCommand("watch MAP[/KEY]", "Print the entries of a map, and then each change",
 		`The entries come first, sorted by key. Then each change is a line, until you stop the command. If the daemon fails, the command
-goes on at another one. With -o json, each line has the version of its change.`,
+fails over to another one. With -o json, each line has the version of its change.`,
 		`  evensong kv watch limits
   evensong kv watch limits/eu
   evensong kv watch --prefix --synced cfg/app/
@@ -427,7 +428,7 @@ goes on at another one. With -o json, each line has the version of its change.`,
 			return s.Watch(ctx, w, f.out(cmd))
 		})
 	cmd.Flags().BoolVar(&w.Prefix, "prefix", false, "watch all keys of the map that begin with KEY")
-	cmd.Flags().BoolVar(&w.Synced, "synced", false, `print the line "synced" after the first entries; in JSON, {"synced":true}`)
+	cmd.Flags().BoolVar(&w.Synced, "synced", false, `print the line "synced" after the initial entries; in JSON, {"synced":true}`)
 	cmd.Flags().IntVar(&w.Count, "count", 0, "stop after `N` lines (default: no limit)")
 	completeNoFiles(cmd, "count")
 	return cmd

@@ -21,8 +21,8 @@ import (
 
 // lockHelp is the common paragraph in the help of both commands.
 const lockHelp = `The command has a fencing token in its environment: ` + lock.TokenVariable + `. Each later holder has a higher one. Store it with
-your data, and refuse writes with a lower token: then a machine that was paused does no harm. If your data is a file, put the token
-into its name, and read the file with the highest token.
+your data, and reject writes with a lower token, so that a paused holder cannot overwrite newer data. If your data is a
+file, put the token into its name, and read the file with the highest token.
 
 The command uses the terminal as usual. Ctrl-Z stops it, and it keeps the lock. Signals to this program go to the
 command. SIGHUP, SIGINT and SIGTERM also go to the programs that it has started in its process group. SIGHUP and SIGINT
@@ -46,15 +46,15 @@ connection. The next command starts when the holder's lease has ended. A stopped
 The lease is 3 s, or longer in large rings and with slow timers. "evensong status" shows it as "lock lease".
 
 NAME cannot contain "/".
-If no program has NAME, --break ends with status 1.`
+If no program holds NAME, --break exits with status 1.`
 
 // newLockCommand is "evensong lock".
 func newLockCommand() *cobra.Command {
-	return jobCommand(false, "lock NAME -- COMMAND [ARG]...", "Run a command while no other holds the same lock",
-		`Only one command at a time runs under a lock, on all machines. The others wait, in the order in which they came. The lock ends with
-the command, and also if its machine crashes.
+	return jobCommand(false, "lock NAME -- COMMAND [ARG]...", "Run a command under a distributed lock",
+		`Only one command at a time runs under a lock, on all machines. The others wait, in the order of their requests.
+The lock is released when the command exits or its machine crashes.
 
-If this machine has no connection to a majority of the daemons for a lease, the lock is lost. The
+If this machine cannot reach a quorum for one lease, the lock is lost. The
 command then gets SIGTERM, and 0.1 s later SIGKILL, before another command starts. `+lockHelp,
 		`Exit status: that of the command; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon not reached, 2 wrong
 usage, 5 refused, 6 the lock was lost while the command ran, 7 not free within --wait, 126 or 127 the command cannot be started.`,
@@ -65,13 +65,14 @@ usage, 5 refused, 6 the lock was lost while the command ran, 7 not free within -
 
 // newElectCommand is "evensong elect".
 func newElectCommand() *cobra.Command {
-	return jobCommand(true, "elect NAME -- COMMAND [ARG]...", "Run a command on one of several machines",
-		`Start this on several machines: the command runs on one of them, the leader. If that fails, the command starts on another one.
+	return jobCommand(true, "elect NAME -- COMMAND [ARG]...", "Elect a leader among machines, and run a command there",
+		`Start this on several machines: the command runs on one of them, the leader. If the leader fails, the command
+starts on another one.
 
 COMMAND should run until it is stopped, such as a server. If it ends, with any status, this machine leaves the election, and the
 command starts on the next one. Use "evensong lock" for a job that ends.
 
-A leader that has no connection to a majority of the daemons for a lease leads no more. Its command gets
+A leader that cannot reach a quorum for one lease loses the leadership. Its command gets
 SIGTERM, and 0.1 s later SIGKILL, before another one starts. It starts again when this machine is elected again. `+lockHelp,
 		`Exit status: that of the command, when it ends by itself; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon
 not reached, 2 wrong usage, 5 refused, 7 not elected within --wait, 126 or 127 the command cannot be started.`,

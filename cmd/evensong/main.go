@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Evensong gives programs on several machines one agreed order of events. This is its only program: the daemon, and the
-// tools around it. Under the names of Spread's programs, it accepts their flags.
+// Evensong is group communication with virtual synchrony, and replicated data on top of it. This is its only program:
+// the daemon, and the tools around it. Under the names of Spread's programs, it accepts their flags.
 package main
 
 import (
@@ -99,13 +99,13 @@ func newRootCommand() *cobra.Command {
 	v := thisVersion()
 	root := &cobra.Command{
 		Use:     "evensong",
-		Short:   "Ordered group messages, replicated data and etcd's API for programs on several machines",
+		Short:   "Group communication with virtual synchrony, and replicated data",
 		Version: v.Version,
-		Long: `Evensong gives programs on several machines one agreed order of events. All members of a group receive the same
-messages and the same changes of membership in the same order, also while machines crash and networks split.
+		Long: `Evensong is group communication with virtual synchrony on a token ring, and replicated data on top of it:
+maps, locks, leader election and state machines.
 
-The daemons also keep replicated maps, counters and locks. With --etcd-listen, they serve etcd's API v3 to etcdctl and
-other clients of etcd.`,
+All members of a group receive messages and membership changes in the same order. Updates of the data commit by quorum,
+at any daemon. With --etcd-listen, the daemons also serve etcd's API v3 to etcdctl and other clients of etcd.`,
 		Example: `  evensong dev          # run three daemons on this machine
   evensong join demo    # in a second terminal: talk in a group
   evensong status       # show the state of the daemons`,

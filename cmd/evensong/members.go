@@ -16,7 +16,7 @@ func newMembersCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
 		Short: "List the connected daemons, and the missing ones",
-		Long: `List the connected daemons in ring order, and the daemons of the file that are missing.
+		Long: `List the connected daemons in ring order, and the configured daemons that are missing.
 Without a file, a voter of the replicated data is missing if it is not connected.
 The note "non-voter" marks a daemon that does not count for the data's quorum.
 

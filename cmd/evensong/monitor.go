@@ -123,7 +123,8 @@ func monitorFlow() *cobra.Command {
 	f := &adminFlags{}
 	var window, personal, accelerated int
 	cmd := action(f, "flow", "Change the flow control windows of running daemons",
-		`Without flags, show the values in force. Windows should be the same on all daemons. A restart restores the values of the file.
+		`Without flags, show the current values. Windows should be the same on all daemons. A restart restores the
+configured values.
 
 Dangerous: the daemons need DangerousMonitor in their configuration.`,
 		"  evensong monitor flow --all\n  evensong monitor flow --window 200 --personal-window 50 --all", arguments(0, 0),

@@ -40,7 +40,7 @@ func serveCommand(needsFile bool) *cobra.Command {
 		Long: `Run one daemon in the foreground.
 
 The daemon reads a file in the format of spread.conf. Without a file, flags or EVENSONG_* variables give its name and its
-peers. Flags win over variables, variables over the file, and the file over defaults.
+peers. Flags take precedence over variables, variables over the file, and the file over defaults.
 
 SIGTERM and SIGINT stop the daemon gracefully; a second signal stops it at once. SIGHUP makes it read the file again. If the
 new file has errors, the daemon logs them and keeps the old settings.

@@ -35,7 +35,7 @@ const (
 
 // sessionHelp is the paragraph about these variables in the help of the commands.
 const sessionHelp = `The variables ` + envServer + `, ` + envUser + `, ` + envPassword + `, ` + envCA + `, ` + envCert + ` and
-` + envKey + ` set the flags of the same names. Flags win. The last three apply only to TLS.
+` + envKey + ` set the flags of the same names. Flags take precedence. The last three apply only to TLS.
 
 Exit status: 0 success, 1 daemon not reached or session lost, 2 wrong usage, 5 refused by the daemon.`
 

@@ -23,7 +23,7 @@ func newSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set [NAME=VALUE]...",
 		Short: "Change windows or the log level of running daemons",
-		Long: `Change settings of running daemons. Without arguments, show the values in force.
+		Long: `Change settings of running daemons. Without arguments, show the current values.
 
 Settings:
   window=PACKETS              maximum of packets of all daemons in a token round
@@ -34,7 +34,7 @@ Settings:
 Windows should be the same on all daemons, and the daemons need the setting DangerousMonitor. If you set one, the daemon stops
 tuning all three. The others get their configured values, or else 160, 40 and 20.
 
-A restart restores the values of the file, and so does a reload that changes a setting.
+A restart restores the configured values, and so does a reload that changes a setting.
 
 ` + reachHelp + `
 

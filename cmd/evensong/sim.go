@@ -35,10 +35,11 @@ func newSimCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sim",
 		Short: "Test the protocols in simulated clusters with faults",
-		Long: `Test the protocols: run simulated clusters with clients and faults in virtual time, and check every guarantee.
+		Long: `Test the protocols: run deterministic simulations of clusters with clients and faults in virtual time,
+and check every guarantee.
 
 A schedule is one simulated run. Its seed determines all work, faults and delays. Schedules have consecutive seeds, and the
-report of a failure has the command that repeats it.
+report of a failure has the command that reproduces it.
 
 Profiles:
 ` + strings.Join(lines, "\n"),

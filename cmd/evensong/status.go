@@ -19,7 +19,8 @@ func newStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of daemons, their membership and clients",
-		Long: `Show the state of daemons: version, membership and the reason for its last change, replicated data, clients, and all troubles.
+		Long: `Show the state of daemons: version, membership and the reason for its last change, replicated data,
+clients, and any problems.
 
 On a terminal, the command shows a summary of one daemon, or a table of several. -v shows all fields of each, with traffic and windows. In a pipe, it always shows all fields of a single daemon.
 

@@ -24,10 +24,10 @@ var commandGroups = []struct {
 	commands []string
 }{
 	{"Run a daemon", []string{"dev", "serve", "config"}},
-	{"Talk in groups", []string{"join", "sub", "pub", "user"}},
-	{"Keep data", []string{"kv", "data"}},
-	{"Run one at a time", []string{"lock", "elect", "locks"}},
-	{"Watch and operate", []string{"status", "members", "groups", "events", "explain", "set", "drain", "monitor"}},
+	{"Group communication", []string{"join", "sub", "pub", "user"}},
+	{"Replicated data", []string{"kv", "data"}},
+	{"Locks and leader election", []string{"lock", "elect", "locks"}},
+	{"Monitor and operate", []string{"status", "members", "groups", "events", "explain", "set", "drain", "monitor"}},
 	{"Measure and test", []string{"bench", "flood", "sim"}},
 }
 
@@ -100,19 +100,24 @@ func writeHelp(w io.Writer, cmd *cobra.Command) error {
 	writeFlags(&b, cmd, width)
 	if !cmd.HasParent() {
 		b.WriteString("\nManual pages:\n")
-		names := make([]string, 0, 20)
-		for _, t := range manual.Topics() {
-			names = append(names, t.Name)
-		}
-		for _, line := range manual.Wrap(strings.Join(names, " "), width-2) {
-			b.WriteString("  " + line + "\n")
-		}
+		writeTopics(&b, width)
 		fmt.Fprintf(&b, "\n\"%[1]s COMMAND --help\" explains a command.\n\"%[1]s help TOPIC\" shows a manual page.\n", cmd.CommandPath())
 	} else if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&b, "\n\"%s COMMAND --help\" explains a command.\n", cmd.CommandPath())
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// writeTopics lists the pages of the manual by purpose, as its index does.
+func writeTopics(b *strings.Builder, width int) {
+	rows := [][2]string{{"Contents", manual.Index}}
+	longest := 0
+	for _, s := range manual.Sections() {
+		rows = append(rows, [2]string{s.Title, strings.Join(s.Topics, " ")})
+		longest = max(longest, len(s.Title))
+	}
+	writeRows(b, rows, longest, width)
 }
 
 // writeCommands lists the subcommands by task.

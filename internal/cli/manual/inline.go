@@ -4,7 +4,6 @@ package manual
 
 import (
 	"html"
-	"path"
 	"regexp"
 	"strings"
 )
@@ -98,10 +97,6 @@ func (r renderer) spans(text string) string {
 	return b.String()
 }
 
-// topicFiles maps links between folders of the source to the topics that show their files.
-var topicFiles = strings.NewReplacer("../../docs/", "", "../clients/c/README.md", "client-c.md",
-	"../clients/python/README.md", "client-python.md")
-
 // link returns a link's text with the command that shows its page. For a page about protocols, it names the file.
 func (r renderer) link(text, to string) string {
 	shown := r.spans(text)
@@ -115,11 +110,11 @@ func (r renderer) link(text, to string) string {
 		}
 		return shown + " (" + to + ")"
 	}
-	name, isPage := strings.CutSuffix(topicFiles.Replace(path.Clean(file)), ".md")
-	if strings.HasPrefix(name, "wire/") || strings.HasPrefix(name, "protocol/") {
+	if strings.HasPrefix(file, "wire/") || strings.HasPrefix(file, "protocol/") {
 		return shown + " (docs/" + file + " in the source)"
 	}
-	if !isPage || strings.Contains(name, "/") || name == "README" {
+	name := topicOf(file)
+	if name == "" {
 		return shown // in the source only
 	}
 	command := r.code.on(strings.Join([]string{"evensong", "help", name}, glue))

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"embed"
 	"io/fs"
-	"path"
 	"slices"
 	"strings"
 
@@ -33,7 +32,7 @@ func Topics() []Topic {
 		newTopic("client-python", clients.Pages, "python/README.md"),
 	}
 	for _, name := range names {
-		topics = append(topics, newTopic(strings.TrimSuffix(name, path.Ext(name)), docs.Pages, name))
+		topics = append(topics, newTopic(topicOf(name), docs.Pages, name))
 	}
 	slices.SortFunc(topics, func(a, b Topic) int { return cmp.Compare(a.Name, b.Name) })
 	return topics
