@@ -2,8 +2,9 @@
 
 // Package client connects a Go program to an Evensong daemon, or to a daemon of the Spread toolkit.
 //
-// Through its daemon a program joins process groups, sends messages to them, and learns who the members are. All
-// members of a group receive messages and changes of its members in the same order.
+// It provides group communication with extended virtual synchrony. A program joins process groups, sends messages to
+// them, and learns who the members are. All members of a group receive messages and membership changes in one total
+// order.
 //
 // This program joins a group and prints what happens in it. The command "evensong dev" starts a daemon to try it with.
 //
@@ -24,12 +25,12 @@
 //
 // # Pitfalls
 //
-//   - Requests take effect later. [Conn.Join], [Conn.Leave] and [Conn.Multicast] return when the request is in the send
+//   - Requests are asynchronous. [Conn.Join], [Conn.Leave] and [Conn.Multicast] return when the request is in the send
 //     buffer. A [View], a [SelfLeave] or the message itself shows that it took effect.
 //   - A context limits waiting only. A message that was accepted is sent, even if its context ends afterwards.
 //   - A member that only sends must receive too. Otherwise its queues fill up, and the daemon closes the session.
-//   - A lost session is not replaced. Call [Dial] again, or use a [Roamer].
-//   - When the network splits, each side receives a view of its own and goes on. [WithPrimary] tells which side has
+//   - A lost session does not reconnect. Call [Dial] again, or use a [Roamer].
+//   - In a network partition, each side receives its own view and continues. [WithPrimary] tells which side has
 //     the majority of the daemons.
 //   - Delivery is not a commit. Another member can crash before it handles a message that you have received.
 //   - A message can arrive in a later view than the one in which it was sent. Package vsync prevents that.
@@ -40,7 +41,7 @@
 // begins with "evensong://" selects the Evensong protocol, on the same port. Sessions of both protocols can be members
 // of one group.
 //
-// The Evensong protocol adds longer names and larger messages. It answers requests: [Conn.JoinAcked],
+// The Evensong protocol adds longer names and larger messages. It acknowledges requests: [Conn.JoinAcked],
 // [Conn.MulticastAcked], [Conn.Members]. It gives the reasons why members left and why a session ended: [View.Detail],
 // [Error.Reason].
 //
@@ -73,7 +74,7 @@
 //
 //   - Each message has its own memory, so no receive buffer can be too short.
 //   - In C, the mess_type of a view is the member's index. Use view.Rank(c.PrivateGroup()).
-//   - A name that is too long is an error. C cuts it.
+//   - A name that is too long is an error. C truncates it.
 //   - A message without a group is an error. C returns 0.
 //   - As in C, a Spread daemon drops a message to more than 43 groups: see [MaxGroupsEverywhere].
 //   - A message above 143,120 bytes crashes a Spread daemon. So it is an error, unless [WithMaxMessage] allows it.

@@ -16,13 +16,13 @@
 //	defer d.Close()
 //	s, err := d.Open(ctx, "shop") // waits for the other members
 //
-// Package replicated describes the maps, locks, leaders and state machines of the space s. [Daemon.Dial] opens a
-// session for groups and messages. Embedded daemons and those of "evensong serve" can form one cluster. Members talk
+// Package replicated describes the maps, locks, leader election and state machines of the space s. [Daemon.Dial] opens
+// a session for groups and messages. Embedded daemons and those of "evensong serve" can form one cluster. Members talk
 // over UDP, by default at port 4803.
 //
 // # Operating
 //
-// [Daemon.Status] says whether updates take effect, and lists problems. [Daemon.AddVoter] and [Daemon.RemoveVoter]
+// [Daemon.Status] says whether updates can commit, and lists problems. [Daemon.AddVoter] and [Daemon.RemoveVoter]
 // change the cluster. [Daemon.Export], [Daemon.Import] and [Daemon.Recover] save and restore its data. Mount
 // [Daemon.MetricsHandler] for Prometheus and probes, and [Daemon.AdminHandler] for the live page. With
 // [Config.AdminSocket], the commands of "evensong" work, too.
@@ -40,7 +40,7 @@
 // # Pitfalls
 //
 //   - If your program stops for longer than [Config.TokenTimeout], for example in a debugger, the other daemons
-//     continue without it. Its clients see that as a network split.
+//     continue without it. Its clients see that as a network partition.
 //   - All daemons of a ring wait for the slowest one. Start therefore triples GOMAXPROCS while a daemon runs. The
 //     daemon raises it further for busy goroutines, and logs each change. See [Config.MaxProcs]. It changes no other
 //     setting of the process, and handles no signal. If you size pools of workers by GOMAXPROCS, read it before Start.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package evensongtest tests programs that use Evensong. It runs a cluster of daemons inside the test, on a simulated
-// network that the test can split. The daemons run the protocols of real ones.
+// network that the test can partition. The daemons run the real protocol code.
 //
 // Time is virtual: ten minutes of outage take less than a second. So the test runs in a function that
 // [testing/synctest.Test] calls:
@@ -25,13 +25,13 @@
 //	}
 //
 // Each daemon is on a machine of its own. [Cluster.Open] and [Cluster.Dial] connect a program on the same machine as a
-// daemon. When the network splits, the program is on the side of that daemon. A program that opens its own connection
+// daemon. In a partition, the program is on the side of that daemon. A program that opens its own connection
 // needs one more option: see [Cluster.From].
 //
-// # Find faults
+// # Find timing bugs
 //
-// Many faults need an event at the wrong moment. Run the test with several seeds, and let the event come a little later
-// each time:
+// Many bugs appear only if a fault strikes at a certain moment. Run the test with several seeds, and inject the fault
+// a little later each time:
 //
 //	for seed := range uint64(20) {
 //		synctest.Test(t, func(t *testing.T) {
@@ -46,13 +46,13 @@
 //
 // [CheckMachine] tests state machines of package replicated, without a cluster.
 //
-// # Repeat a run
+// # Reproduce a run
 //
-// The seed decides all delays in the network and all random numbers of the daemons. The same test with the same seed
-// repeats the run. Three things can still differ:
+// The simulation is deterministic: the seed decides all delays in the network and all random numbers of the daemons.
+// The same test with the same seed repeats the run. Three things can still differ:
 //
 //   - the order in which goroutines run that are ready at the same moment,
-//   - the order of a map,
+//   - the iteration order of maps,
 //   - random numbers of the program.
 //
 // # Virtual time
@@ -62,7 +62,7 @@
 // connections that the program itself opens: with an open one, the test ends with the panic "deadlock".
 // [testing/synctest] says more.
 //
-// A test that lasts six hours of virtual time fails, because a call probably waits for ever.
+// A test that lasts six hours of virtual time fails, because a call probably blocks forever.
 //
 // A message needs time to arrive. So synctest.Wait returns before it does: use time.Sleep, or wait for the result.
 package evensongtest

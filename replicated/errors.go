@@ -31,7 +31,7 @@ var (
 	// machine it means that Apply was at least 128 MiB of operations behind. Open it again.
 	ErrSlow = errors.New("the program is too slow")
 	// ErrLost means that the program lost a lock before the function of [Space.Lock] returned. It had no connection to
-	// a majority of the daemons for a lease (3 s with default timers), or was paused for so long. Or an operator
+	// a quorum for a lease (3 s with default timers), or was paused for so long. Or an operator
 	// has broken the lock.
 	ErrLost = errors.New("lost; another program may have taken over")
 	// ErrHeld means that [Space.TryLock] or [Space.TryLead] has not called its function, because another call, of any

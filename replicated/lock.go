@@ -23,14 +23,14 @@ import (
 // To change several entries of maps, call [Space.Transact], with or without a lock. It waits for the daemons once,
 // while each [Map.Put], and each [Map.Get] without [WithLatest], waits separately.
 //
-// Lock waits for as long as necessary, also without a majority of the daemons. Use a context with a timeout to limit
+// Lock waits for as long as necessary, even without a quorum. Use a context with a timeout to limit
 // that: the timeout also ends the context of f. A lock that ctx already has is an error.
 func (s *Space) Lock(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {
 	return s.lock(ctx, claim{kind: "lock", name: name}, f)
 }
 
 // TryLock is like [Space.Lock], but does not wait for a holder. If another call holds the lock or is next in line, the
-// error matches [ErrHeld]. Without a majority of the daemons, it matches [ErrNoMajority] after 5 s.
+// error matches [ErrHeld]. Without a quorum, it matches [ErrNoMajority] after 5 s.
 //
 // In new or recovered data, the daemons give no lock for the length of one lease, or for 22 s if a voter was absent.
 // TryLock waits until that time is over.

@@ -247,7 +247,7 @@ func (s *Space) begin(ctx context.Context, op *operation) error {
 type Status struct {
 	// Majority means that updates take effect. Otherwise calls wait for 5 s, and then return [ErrNoMajority].
 	Majority bool
-	// Flushed means that an update is on the disks of a majority of the daemons when its call returns. Otherwise it is
+	// Flushed means that an update is on the disks of a majority of the voters when its call returns. Otherwise it is
 	// in their memory only.
 	Flushed bool
 	// Advice says why updates wait, and what to do. It is empty while Majority is true.

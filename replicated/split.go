@@ -23,7 +23,7 @@ import (
 // its context ends. Work that f has begun and not finished is for the function that gets the key next.
 //
 // Split returns when f returns before its context has ended, with the error of f. The other programs share the work
-// then. Split waits for as long as necessary, also without a majority of the daemons.
+// then. Split waits for as long as necessary, even without a quorum.
 func (s *Space) Split(ctx context.Context, name string, f func(ctx context.Context, share Share) error) error {
 	object, err := rosterName("split", name)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 // runs or not. ttl must be above zero.
 //
 // The entry never ends early. With rules 4, it ends at most 1 s plus a few commits late. With older rules, each PutTTL
-// or renewal can delay all entries by a commit, and commits above 500 ms slow their clock. Time without a majority of
-// the daemons does not count.
+// or renewal can delay all entries by a commit, and commits above 500 ms slow their clock. Time without a quorum does
+// not count.
 //
 // Another PutTTL of the key begins a new time. Put and Update make the entry permanent, also in a transaction.
 // To change a value and keep it from becoming permanent, use [TxMap.PutTTL].

@@ -3,8 +3,8 @@
 // Package vsync adds view synchrony to a client session.
 //
 // All members that move from one view of a group to the next have received the same messages in between. Each message
-// arrives in the view in which it was sent. So replicas that change their state only by messages are equal whenever a
-// view begins. In package client a message can arrive in a later view.
+// arrives in the view in which it was sent. So replicas that change their state only by messages are identical whenever
+// a view begins. In package client a message can arrive in a later view.
 //
 // Before a view ends, each member receives a [FlushRequest]. It sends its last messages to the old members, and answers
 // with [Conn.Flush]. The new view begins when all members have answered.
@@ -42,7 +42,7 @@
 //   - A program sends in the view that it has received last. While a newer view waits to be received, Send returns
 //     [ErrIllegalState].
 //   - Messages are ordered within each group, not between groups.
-//   - A member that does not receive is stuck, too. Its queue fills up, and it sees no flush request.
+//   - A member that stops receiving also blocks the next view, because it never sees the flush request.
 //
 // # Concurrency and memory
 //
