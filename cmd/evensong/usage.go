@@ -27,7 +27,7 @@ var commandGroups = []struct {
 	{"Group communication", []string{"join", "sub", "pub", "user"}},
 	{"Replicated data", []string{"kv", "data"}},
 	{"Locks and leader election", []string{"lock", "elect", "locks"}},
-	{"Monitor and operate", []string{"status", "members", "groups", "events", "explain", "set", "drain", "monitor"}},
+	{"Monitor and operate", strings.Fields("status members groups events explain doctor set drain monitor")},
 	{"Measure and test", []string{"bench", "flood", "sim"}},
 }
 

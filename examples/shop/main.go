@@ -6,6 +6,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -53,9 +54,10 @@ func member(ctx context.Context, name string, address netip.AddrPort, peer strin
 	check(err)
 	fmt.Println("ready")
 
+	s := shop{d, space, prices}
 	go func() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-			answer, err := command(ctx, space, prices, lines.Text())
+			answer, err := s.command(ctx, lines.Text())
 			if err != nil {
 				answer = err.Error()
 			}
@@ -65,22 +67,33 @@ func member(ctx context.Context, name string, address netip.AddrPort, peer strin
 	<-ctx.Done()
 }
 
+// A shop is the state of one running member.
+type shop struct {
+	daemon *daemon.Daemon
+	space  *replicated.Space
+	prices *replicated.Map[string]
+}
+
 // command runs one typed line, and returns its answer.
-func command(ctx context.Context, space *replicated.Space, prices *replicated.Map[string], line string) (string, error) {
+func (s shop) command(ctx context.Context, line string) (string, error) {
 	verb, arguments, _ := strings.Cut(line, " ")
 	key, value, _ := strings.Cut(arguments, " ")
 	switch verb {
 	case "put":
-		return "committed", prices.Put(ctx, key, value)
+		return "committed", s.prices.Put(ctx, key, value)
 	case "get":
-		return prices.Get(ctx, key)
+		return s.prices.Get(ctx, key)
 	case "lead":
-		go lead(ctx, space)
+		go lead(ctx, s.space)
 		return "candidate", nil
+	case "backup":
+		return "saved", backup(ctx, s.daemon, arguments)
+	case "restore":
+		return "restored", restore(ctx, s.daemon, arguments)
 	case "crash":
 		os.Exit(1) // skips Close, as kill -9 would
 	}
-	return "", errors.New("commands: put KEY VALUE, get KEY, lead, crash")
+	return "", errors.New("commands: put KEY VALUE, get KEY, lead, backup FILE, restore FILE, crash")
 }
 
 // lead takes part in the election until ctx ends.
@@ -93,4 +106,22 @@ func lead(ctx context.Context, space *replicated.Space) {
 	if ctx.Err() == nil {
 		log.Print(err)
 	}
+}
+
+// backup saves all data. It buffers the export, so that a failed one leaves an earlier file intact.
+func backup(ctx context.Context, d *daemon.Daemon, file string) error {
+	var export bytes.Buffer
+	if err := d.Export(ctx, &export, daemon.ExportOptions{}); err != nil {
+		return err
+	}
+	return os.WriteFile(file, export.Bytes(), 0o600)
+}
+
+// restore replaces the data of the whole cluster with a backup.
+func restore(ctx context.Context, d *daemon.Daemon, file string) error {
+	export, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	return d.Import(ctx, bytes.NewReader(export), daemon.ImportOptions{Exact: true})
 }
