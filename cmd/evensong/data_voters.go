@@ -93,7 +93,8 @@ func dataAcknowledge() *cobra.Command {
 		Long: `Clear a daemon's warnings about lost updates, in its log, in "evensong status", "evensong doctor" and its
 metrics.
 
-The daemon has kept the old data in its state directory. First save the updates that you need: "evensong help keep-data" says how.
+The daemon has kept the old data in its state directory. First save the updates that you need:
+"evensong help recovery" says how.
 The command deletes nothing, but the daemon keeps only the last three acknowledged copies.
 
 ` + reachHelp + `

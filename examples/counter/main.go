@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Counter counts the lines that users type into all programs of its group. The tutorial explains it.
+// Counter counts the lines that users type into all programs of its group. The groups tutorial explains it.
 //
 //	go run ./examples/counter ADDRESS NAME
 package main
