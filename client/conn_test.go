@@ -18,6 +18,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testcluster"
 )
 
 func TestRealSockets(t *testing.T) {
@@ -158,7 +159,7 @@ func TestDialUnreachable(t *testing.T) {
 		want Code
 	}{
 		{free, nil, ErrCouldNotConnect},
-		{"unix:" + t.TempDir() + "/none", nil, ErrCouldNotConnect},
+		{"unix:" + testcluster.ShortDir(t) + "/none", nil, ErrCouldNotConnect},
 		{"4803@nohost", []Option{notFound}, ErrIllegalAddress},
 		{"nohost", nil, ErrIllegalAddress},
 		{"evensong://host", nil, ErrIllegalAddress},
@@ -831,7 +832,7 @@ func TestNobodyThere(t *testing.T) {
 	}
 	addr := ln.Addr().String()
 	ln.Close()
-	for _, where := range []string{addr, "unix:" + t.TempDir() + "/none", "evensong://" + addr} {
+	for _, where := range []string{addr, "unix:" + testcluster.ShortDir(t) + "/none", "evensong://" + addr} {
 		if _, err := Dial(t.Context(), where); !errors.Is(err, ErrCouldNotConnect) || !strings.Contains(err.Error(), "start a daemon at this address") {
 			t.Errorf("%s: %v", where, err)
 		}

@@ -7,32 +7,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/testing/testdaemon"
 )
 
 // startDaemon starts a daemon without peers and returns its address for clients.
 func startDaemon(t *testing.T) string {
 	t.Helper()
-	return startDaemonWith(t, daemon.Config{})
-}
-
-// startDaemonWith is like startDaemon, with further settings.
-func startDaemonWith(t *testing.T, cfg daemon.Config) string {
-	t.Helper()
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	cfg.Name, cfg.Cluster, cfg.Bind, cfg.Listen = "d", t.Name(), loopback, []netip.AddrPort{loopback}
-	d, err := daemon.Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
-	return d.ListenAddrs()[0].String()
+	return testdaemon.Listening(t, daemon.Config{})
 }
 
 func within(t *testing.T) context.Context {

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -135,7 +136,7 @@ func TestDirectRead(t *testing.T) {
 	for _, network := range []string{"tcp", "unix"} {
 		address := "127.0.0.1:0"
 		if network == "unix" {
-			address = filepath.Join(t.TempDir(), "s")
+			address = filepath.Join(testcluster.ShortDir(t), "s")
 		}
 		l, err := net.Listen(network, address)
 		if err != nil {

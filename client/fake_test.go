@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testcluster"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -59,7 +60,7 @@ func listen(t testing.TB, network string, script func(p *peer)) string {
 	t.Helper()
 	at := "127.0.0.1:0"
 	if network == "unix" {
-		at = filepath.Join(t.TempDir(), "s")
+		at = filepath.Join(testcluster.ShortDir(t), "s")
 	}
 	ln, err := net.Listen(network, at)
 	if err != nil {

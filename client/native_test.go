@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +14,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
-	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testdaemon"
 )
 
 // cluster starts n daemons that form one ring. It returns them with their addresses for clients.
@@ -26,24 +25,8 @@ func cluster(t *testing.T, n int) ([]*daemon.Daemon, []string) {
 
 func clusterWith(t *testing.T, n int, set func(*daemon.Config)) ([]*daemon.Daemon, []string) {
 	t.Helper()
-	var peers []netip.AddrPort
-	for range n {
-		peers = append(peers, testport.Addr(t))
-	}
-	var ds []*daemon.Daemon
-	var addrs []string
-	for i, p := range peers {
-		// Nothing here waits for the token timeout. It is long, so that a busy machine does not break the ring.
-		cfg := daemon.Config{Name: fmt.Sprintf("d%d", i), Cluster: t.Name(), Bind: p, Peers: peers, TokenTimeout: 10 * time.Second,
-			Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}}
-		set(&cfg)
-		d, err := daemon.Start(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { d.Close() })
-		ds, addrs = append(ds, d), append(addrs, d.ListenAddrs()[0].String())
-	}
+	ds := testdaemon.OnSockets(t).StartAll(testdaemon.Names(n), set)
+	addrs := testdaemon.Addresses(ds)
 	for _, addr := range addrs {
 		c, err := client.Dial(within(t), "evensong://"+addr)
 		if err != nil {

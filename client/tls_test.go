@@ -20,13 +20,16 @@ import (
 	"evensong/internal/proto/session"
 	"evensong/internal/server/host"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testwait"
 )
 
 // TestTLS: a session over TLS works like any other, in both client protocols.
 func TestTLS(t *testing.T) {
 	ca := testcert.New(t)
 	pair := ca.Sign(nil)
-	addr := startDaemonWith(t, daemon.Config{TLS: &tls.Config{Certificates: []tls.Certificate{pair.TLS}}})
+	addr := testdaemon.Listening(t, daemon.Config{TLS: &tls.Config{Certificates: []tls.Certificate{pair.TLS}}})
 	_, port, _ := net.SplitHostPort(addr)
 	trust := client.WithTLS(&tls.Config{RootCAs: ca.Pool})
 	var cs []*client.Conn
@@ -72,7 +75,7 @@ func TestTLS(t *testing.T) {
 
 // startPatientDaemon starts a daemon that gives clients an hour for their handshakes. It heeds only the settings of TLS
 // and MaxSessions.
-func startPatientDaemon(t *testing.T, cfg daemon.Config) string {
+func startPatientDaemon(t testing.TB, cfg daemon.Config) string {
 	t.Helper()
 	loopback := netip.MustParseAddrPort("127.0.0.1:0")
 	inc, random, err := host.NewIdentity()
@@ -85,6 +88,7 @@ func startPatientDaemon(t *testing.T, cfg daemon.Config) string {
 	}
 	shell := host.Config{Listen: []netip.AddrPort{loopback}, TLS: cfg.TLS, MaxSessions: cfg.MaxSessions}
 	shell.Transport.Bind = loopback
+	shell.Slack = testwait.Slack
 	h, err := host.Start(shell, func(host.Boot) (host.Machine, error) { return node.New(machine, random, 0) })
 	if err != nil {
 		t.Fatal(err)
@@ -96,11 +100,11 @@ func startPatientDaemon(t *testing.T, cfg daemon.Config) string {
 // TestTLSErrors: each error names the problem and the solution. It comes at once: a refusal that waits for a timeout of
 // the patient daemon or of the client does not come within the test.
 func TestTLSErrors(t *testing.T) {
-	t.Run("usual", func(t *testing.T) { testTLSErrors(t, startDaemonWith) })
+	t.Run("usual", func(t *testing.T) { testTLSErrors(t, testdaemon.Listening) })
 	t.Run("patient", func(t *testing.T) { testTLSErrors(t, startPatientDaemon) })
 }
 
-func testTLSErrors(t *testing.T, startWith func(*testing.T, daemon.Config) string) {
+func testTLSErrors(t *testing.T, startWith func(testing.TB, daemon.Config) string) {
 	ca, other := testcert.New(t), testcert.New(t)
 	pair := func(edit func(*x509.Certificate)) *tls.Config {
 		return &tls.Config{Certificates: []tls.Certificate{ca.Sign(edit).TLS}, ClientCAs: ca.Pool}
@@ -189,8 +193,8 @@ func testTLSErrors(t *testing.T, startWith func(*testing.T, daemon.Config) strin
 func TestTLSRules(t *testing.T) {
 	ca := testcert.New(t)
 	pair := ca.Sign(nil)
-	unix := t.TempDir() + "/s"
-	addr := startDaemonWith(t, daemon.Config{
+	unix := testcluster.ShortDir(t) + "/s"
+	addr := testdaemon.Listening(t, daemon.Config{
 		TLS: &tls.Config{Certificates: []tls.Certificate{pair.TLS}, ClientCAs: ca.Pool, ClientAuth: tls.VerifyClientCertIfGiven}, TLSRequired: true, Unix: []string{unix},
 		AccessRules: "deny open cert=mallory\nallow join group=alarm cert=ward*\ndeny join group=alarm\nallow open cert=*\nallow open from=unix\n deny open\n",
 	})
@@ -232,17 +236,11 @@ func TestTLSRules(t *testing.T) {
 func TestTLSRoam(t *testing.T) {
 	ca := testcert.New(t)
 	pair := ca.Sign(nil)
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	a, err := daemon.Start(t.Context(), daemon.Config{Name: "a", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}, TLS: &tls.Config{Certificates: []tls.Certificate{pair.TLS}}, TLSRequired: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer a.Close()
-	b, err := daemon.Start(t.Context(), daemon.Config{Name: "b", Cluster: t.Name(), Bind: loopback, Peers: []netip.AddrPort{a.Addr()}, Listen: []netip.AddrPort{loopback}, TLS: &tls.Config{Certificates: []tls.Certificate{pair.TLS}}, TLSRequired: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Close()
+	all := testdaemon.OnSockets(t).StartAll([]string{"a", "b"}, func(c *daemon.Config) {
+		c.TLS = &tls.Config{Certificates: []tls.Certificate{pair.TLS}}
+		c.TLSRequired = true
+	})
+	a, b := all[0], all[1]
 	r, err := client.Roam(within(t), []string{"evensongs://" + a.ListenAddrs()[0].String()}, client.WithTLS(&tls.Config{RootCAs: ca.Pool}))
 	if err != nil {
 		t.Fatal(err)

@@ -15,14 +15,10 @@ import (
 // TestAccessRules: an embedded daemon judges its clients by rules, and refuses to start with wrong ones.
 func TestAccessRules(t *testing.T) {
 	cfg := Config{
-		Name: "a", Cluster: t.Name(), Bind: netip.MustParseAddrPort("127.0.0.1:0"), Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
+		Name: "a", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
 		AccessRules: "allow open user=alice\nallow join group=chat*\n", AccessDeny: true,
 	}
-	d, err := Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := startOnSockets(t.Context(), t, cfg)
 	addr := d.ListenAddrs()[0].String()
 	if _, err := client.Dial(t.Context(), addr, client.WithName("bob")); !errors.Is(err, client.ErrAuth) {
 		t.Errorf("bob: %v", err)

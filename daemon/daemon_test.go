@@ -46,17 +46,11 @@ func keyed(t *testing.T, n int, file string) []*Daemon {
 	}
 	var ds []*Daemon
 	for i, p := range peers {
-		// A busy machine must not look like a broken ring: nothing here waits for the timeout.
-		d, err := Start(t.Context(), Config{
-			TokenTimeout: testwait.TokenTimeout,
-			Name:         fmt.Sprintf("d%d", i), Cluster: t.Name(), Bind: p, Peers: peers,
+		d := startOnSockets(t.Context(), t, Config{
+			Name: fmt.Sprintf("d%d", i), Cluster: t.Name(), Bind: p, Peers: peers,
 			Listen:   []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
 			StateDir: filepath.Join(t.TempDir(), "state"), ClusterKeyFile: file,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { d.Close() })
 		ds = append(ds, d)
 	}
 	return ds
@@ -83,14 +77,10 @@ func TestSealedClusterInOneProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	ds := keyed(t, 3, file)
-	d, err := Start(t.Context(), Config{Name: "d9", Cluster: t.Name(), Bind: netip.MustParseAddrPort("127.0.0.1:0"), Peers: []netip.AddrPort{ds[1].Addr()}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := startWithDefaultTimers(t.Context(), t, Config{Name: "d9", Cluster: t.Name(), Bind: loopback, Peers: []netip.AddrPort{ds[1].Addr()}})
 	serveClients(t, ds)
 	waitMembers(t, d, "d9")
-	if _, err := Start(t.Context(), Config{Name: "x", Bind: netip.MustParseAddrPort("127.0.0.1:0"), ClusterKeyFile: filepath.Join(t.TempDir(), "none")}); !errors.Is(err, ErrConfig) {
+	if _, err := Start(t.Context(), Config{Name: "x", Bind: loopback, ClusterKeyFile: filepath.Join(t.TempDir(), "none")}); !errors.Is(err, ErrConfig) {
 		t.Errorf("a key that is not there: %v", err)
 	}
 }
@@ -208,10 +198,7 @@ func TestGarbage(t *testing.T) {
 
 func TestEndOfContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
-	d, err := Start(ctx, Config{Name: "x", Bind: netip.MustParseAddrPort("127.0.0.1:0")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := startOnSockets(ctx, t, Config{Name: "x", Bind: loopback})
 	cancel()
 	select {
 	case <-d.Done():
@@ -232,26 +219,14 @@ func TestEndOfContext(t *testing.T) {
 // A peer can be given by the name of its host.
 func TestPeerHosts(t *testing.T) {
 	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	a, err := Start(t.Context(), Config{Name: "a", Bind: loopback})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer a.Close()
-	b, err := Start(t.Context(), Config{Name: "b", Bind: loopback, PeerHosts: []string{fmt.Sprintf("localhost:%d", a.Addr().Port())}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Close()
+	a := startWithDefaultTimers(t.Context(), t, Config{Name: "a", Bind: loopback})
+	startWithDefaultTimers(t.Context(), t, Config{Name: "b", Bind: loopback, PeerHosts: []string{fmt.Sprintf("localhost:%d", a.Addr().Port())}})
 	waitMembers(t, a, "a", "b")
 }
 
 func TestStartErrors(t *testing.T) {
 	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := Start(t.Context(), Config{Name: "x", Bind: loopback})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := startOnSockets(t.Context(), t, Config{Name: "x", Bind: loopback})
 	for _, tc := range []struct {
 		cfg  Config
 		want error
@@ -262,11 +237,8 @@ func TestStartErrors(t *testing.T) {
 		{Config{Name: "y", Bind: loopback, MaxSessions: -1}, ErrConfig},
 		{Config{Name: "y", Bind: loopback, PeerHosts: []string{"0.0.0.0:4803"}}, ErrConfig},
 	} {
-		if d, err := Start(t.Context(), tc.cfg); !errors.Is(err, tc.want) {
+		if _, err := Start(t.Context(), tc.cfg); !errors.Is(err, tc.want) {
 			t.Errorf("%+v: %v, want %v", tc.cfg, err, tc.want)
-			if err == nil {
-				d.Close()
-			}
 		}
 	}
 }

@@ -69,7 +69,7 @@ func TestUsualShutdown(t *testing.T) {
 				ever := context.Background()
 				ctx, cancel := context.WithCancel(ever)
 				defer cancel()
-				members := &trio{t: t}
+				members := newTrio(t)
 				a, b := members.startAll(ctx)
 				other := must(b.Open(ever, ""))
 				open := func() *replicated.Space { return must(a.Open(ctx, "")) }
@@ -125,7 +125,7 @@ func TestUsualShutdown(t *testing.T) {
 func TestDaemonStaysForOneLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
-		a, b := (&trio{t: t}).startAll(ctx)
+		a, b := newTrio(t).startAll(ctx)
 		s := must(a.Open(ctx, ""))
 		e := elect(ctx, s, must(b.Open(ctx, "")), time.Minute, func() {})
 		begin := time.Now()
@@ -151,7 +151,7 @@ func TestWaiterStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ever := context.Background()
 		ctx, cancel := context.WithCancel(ever)
-		a, b := (&trio{t: t}).startAll(ctx)
+		a, b := newTrio(t).startAll(ctx)
 		s, other := must(a.Open(ctx, "")), must(b.Open(ctx, ""))
 		m := must(replicated.OpenMap[int](ctx, s, "m"))
 		const puts = 1000
@@ -185,7 +185,7 @@ func TestWaiterStops(t *testing.T) {
 func TestSpaceEndsWithDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		a, _ := (&trio{t: t}).startAll(ctx)
+		a, _ := newTrio(t).startAll(ctx)
 		s := must(a.Open(ctx, ""))
 		m := must(replicated.OpenMap[int](ctx, s, "m"))
 		check(m.Put(ctx, "k", 1))

@@ -177,8 +177,7 @@ func TestMethodsTakeLongNames(t *testing.T) {
 		start := func(i int, voters []string) *Daemon {
 			cfg := Config{Name: strings.ToUpper(names[i]), Voters: voters, Bind: letterAddr(byte(i + 1)), MaxProcs: -1}
 			cfg.Peers = []netip.AddrPort{letterAddr(1)}
-			ctx := setup.WithEdit(context.Background(), func(c *setup.Config) { c.Conn = must(s.net.Open(cfg.Bind)) })
-			s.members[names[i]] = must(Start(ctx, cfg))
+			s.members[names[i]] = startOn(context.Background(), s.t, s.rig, cfg)
 			return s.members[names[i]]
 		}
 		d := start(0, names[:3])

@@ -126,9 +126,7 @@ func TestAdminSocket(t *testing.T) {
 	start := func(cfg Config) *Daemon {
 		cfg.Voters = []string{cfg.Name}
 		cfg.Bind = loopback
-		d := must(Start(ctx, cfg))
-		t.Cleanup(func() { d.Close() })
-		return d
+		return startOnSockets(ctx, t, cfg)
 	}
 	noDefault := func() bool { return false }
 	start(Config{Name: "closed"})

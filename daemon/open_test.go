@@ -43,16 +43,14 @@ func lone(ctx context.Context, t *testing.T, cfg Config) *Daemon {
 	cfg.Name = "a"
 	cfg.Voters = []string{"a"}
 	cfg.Bind = loopback
-	d := must(Start(ctx, cfg))
-	t.Cleanup(func() { d.Close() })
-	return d
+	return startOnSockets(ctx, t, cfg)
 }
 
 // The first member waits for the others as long as its context lasts.
 func TestOpenWaitsForMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		members := &trio{t: t}
+		members := newTrio(t)
 		a := members.start(ctx, "a")
 		short, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
@@ -78,7 +76,7 @@ func TestStopEndsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		_, err := (&trio{t: t}).start(ctx, "a").Open(context.Background(), "")
+		_, err := newTrio(t).start(ctx, "a").Open(context.Background(), "")
 		if !errors.Is(err, errStopped) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
@@ -86,8 +84,7 @@ func TestStopEndsOpen(t *testing.T) {
 }
 
 func TestOpenNeedsVoters(t *testing.T) {
-	d := must(Start(t.Context(), Config{Name: "a", Bind: loopback}))
-	defer d.Close()
+	d := startOnSockets(t.Context(), t, Config{Name: "a", Bind: loopback})
 	if _, err := d.Open(t.Context(), ""); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "Config.Voters") {
 		t.Error(err)
 	}
@@ -97,7 +94,7 @@ func TestOpenNeedsVoters(t *testing.T) {
 func TestSpaceStaysWithDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		members := &trio{t: t}
+		members := newTrio(t)
 		a, _ := members.startAll(ctx)
 		n := must(a.Open(ctx, "")).Counter("n")
 		members.pause("a", 10*time.Second)
@@ -195,7 +192,7 @@ func TestLoopWaitsForNoProgram(t *testing.T) {
 func TestPipeSlowsSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		members := &trio{t: t}
+		members := newTrio(t)
 		a, b := members.startAll(ctx)
 		time.Sleep(time.Second)
 		sender, receiver := must(a.Dial(ctx)), must(b.Dial(ctx, client.WithMembership(false)))
@@ -256,11 +253,10 @@ func TestMembersUnderLoad(t *testing.T) {
 			}
 		}
 		start := func(i int) *Daemon {
-			d := must(Start(ctx, Config{
+			d := startWithDefaultTimers(ctx, t, Config{
 				Name: trioNames[i], Voters: trioNames, Bind: peers[i], Peers: peers, Cluster: t.Name(),
 				StateDir: filepath.Join(dir, trioNames[i]), ClusterKey: strings.Repeat("01", 31) + "02",
-			}))
-			t.Cleanup(func() { d.Close() })
+			})
 			work.Go(func() {
 				s, err := d.Open(ctx, "", replicated.WithLatest())
 				if err != nil {
@@ -312,12 +308,10 @@ func TestClusterKey(t *testing.T) {
 	if err := os.WriteFile(file, []byte(key), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a := must(Start(t.Context(), Config{Name: "a", Bind: loopback, ClusterKeyFile: file}))
-	defer a.Close()
-	b := must(Start(t.Context(), Config{
+	a := startOnSockets(t.Context(), t, Config{Name: "a", Bind: loopback, ClusterKeyFile: file})
+	startOnSockets(t.Context(), t, Config{
 		Name: "b", Bind: loopback, Peers: []netip.AddrPort{a.Addr()}, ClusterKey: key + "\n" + key[2:] + "03\n",
-	}))
-	defer b.Close()
+	})
 	waitMembers(t, a, "a", "b")
 	for _, cfg := range []Config{
 		{ClusterKey: "secret"}, {ClusterKey: key[2:]}, {ClusterKey: " \n"}, {ClusterKey: key, ClusterKeyFile: file},

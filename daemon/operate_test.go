@@ -143,9 +143,9 @@ func TestRecoverSecondHost(t *testing.T) {
 		wantError(t, s.members["b"].Recover(ctx, Recovery{}), "set either From")
 
 		// A member that has just started is alone, although its cluster works.
-		s.net.SetDrop(func(_, _ netip.AddrPort) bool { return true })
+		s.rig.Network.SetDrop(func(_, _ netip.AddrPort) bool { return true })
 		b := s.start("b", "ab")
-		time.AfterFunc(2*time.Second, func() { s.net.SetDrop(nil) })
+		time.AfterFunc(2*time.Second, func() { s.rig.Network.SetDrop(nil) })
 		err := b.Recover(ctx, Recovery{From: "b"})
 		if !errors.Is(err, ErrNothingToRecover) {
 			t.Fatalf("SPLIT: beside a running voter: %v", err)

@@ -4,7 +4,6 @@ package daemon
 
 import (
 	"log/slog"
-	"net/netip"
 	"runtime"
 	"strings"
 	"sync"
@@ -20,11 +19,7 @@ func TestMaxProcs(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	start := func(n int) *Daemon {
 		t.Helper()
-		d, err := Start(t.Context(), Config{Name: "x", Bind: netip.MustParseAddrPort("127.0.0.1:0"), MaxProcs: n})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return d
+		return startWithDefaultTimers(t.Context(), t, Config{Name: "x", Bind: loopback, MaxProcs: n})
 	}
 	want := func(when string, n int) {
 		t.Helper()
@@ -57,7 +52,7 @@ func TestMaxProcsIsLogged(t *testing.T) {
 	for procs, want := range map[int]bool{0: true, -1: false} {
 		var log lockedLog // Close does not wait long for the last lines
 		logger := slog.New(slog.NewTextHandler(&log, nil))
-		d := must(Start(t.Context(), Config{Name: "x", Bind: loopback, MaxProcs: procs, Logger: logger}))
+		d := startWithDefaultTimers(t.Context(), t, Config{Name: "x", Bind: loopback, MaxProcs: procs, Logger: logger})
 		d.Close()
 		lines := log.take()
 		if strings.Contains(lines, "GOMAXPROCS is raised") != want {
@@ -74,7 +69,7 @@ func TestBusyGoroutines(t *testing.T) {
 	for procs, want := range map[int]string{0: "because busy goroutines", 1: "set Config.MaxProcs above"} {
 		var log lockedLog
 		logger := slog.New(slog.NewTextHandler(&log, nil))
-		d := must(Start(t.Context(), Config{Name: "x", Bind: loopback, MaxProcs: procs, Logger: logger}))
+		d := startWithDefaultTimers(t.Context(), t, Config{Name: "x", Bind: loopback, MaxProcs: procs, Logger: logger})
 		var busy sync.WaitGroup
 		var stop atomic.Bool
 		for range goroutines {

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/server/transport"
+	"evensong/internal/testing/testrig"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -56,7 +57,7 @@ func TestLeaseAdvisesUpgrade(t *testing.T) {
 
 // A refusal that advises a command without a method says how commands find the daemon.
 func TestRefusalNamesAdminSocket(t *testing.T) {
-	ctx := setup.WithNewCluster(testwait.Context(t))
+	ctx := testwait.Context(t)
 	d := lone(ctx, t, Config{})
 	s := must(d.Open(ctx, "shop"))
 	check(s.Lock(ctx, "l", func(context.Context, replicated.Token) error {
@@ -79,13 +80,10 @@ func TestCopyResumesAfterReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const both, onlyWriter = "allow read,change", "deny read user=reader\nallow read,change"
 		cfg := Config{Name: "a", Voters: []string{"a"}, Bind: trioAddr("a"), MaxProcs: -1, AccessRules: both}
-		ctx := setup.WithEdit(context.Background(), func(c *setup.Config) {
-			c.Conn = must(new(transport.Mem).Open(cfg.Bind))
+		ctx := context.Background()
+		d := startOn(ctx, t, testrig.New(t), cfg, func(c *setup.Config) {
 			c.Reread = func(context.Context) (config.Config, error) { return *must(cfg.resolved()), nil }
 		})
-		d := must(Start(ctx, cfg))
-		defer time.Sleep(time.Second) // the clock stops with the test, and the budget's sweep may still sleep then
-		defer d.Close()
 		open := func(user string) *replicated.Map[int] {
 			s := must(d.Open(ctx, "", replicated.WithClient(client.WithName(user))))
 			return must(replicated.OpenMap[int](ctx, s, "m"))

@@ -12,15 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/server/setup"
-	"evensong/internal/server/transport"
+	"evensong/internal/testing/testrig"
 	"evensong/internal/testing/testwait"
 )
 
 // service has members with names of one letter, and with state directories. It is for a test in synctest.Test.
 type service struct {
 	t       *testing.T
-	net     transport.Mem
+	rig     *testrig.Rig
 	dir     string
 	members map[string]*Daemon
 
@@ -31,13 +30,7 @@ type service struct {
 
 // newService starts a member for each letter.
 func newService(t *testing.T, names string) *service {
-	s := &service{t: t, dir: t.TempDir(), members: map[string]*Daemon{}}
-	t.Cleanup(func() {
-		for name := range s.members {
-			s.stop(name)
-		}
-		time.Sleep(time.Second) // the clock stops with the test, and the budget's sweep may still sleep then
-	})
+	s := &service{t: t, rig: testrig.New(t), dir: t.TempDir(), members: map[string]*Daemon{}}
 	for name := range strings.SplitSeq(names, "") {
 		s.start(name, names)
 	}
@@ -63,8 +56,7 @@ func (s *service) startWith(name, voters string, edit func(*Config)) *Daemon {
 		cfg.Peers = append(cfg.Peers, letterAddr(letter))
 	}
 	edit(&cfg)
-	ctx := setup.WithEdit(context.Background(), func(c *setup.Config) { c.Conn = must(s.net.Open(cfg.Bind)) })
-	s.members[name] = must(Start(ctx, cfg))
+	s.members[name] = startOn(context.Background(), s.t, s.rig, cfg)
 	return s.members[name]
 }
 

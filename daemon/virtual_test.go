@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/server/setup"
-	"evensong/internal/server/transport"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/testing/testmutant"
+	"evensong/internal/testing/testrig"
 	"evensong/replicated"
 )
 
@@ -40,8 +39,10 @@ const defaultLease = 3 * time.Second
 // trio has the members a, b and c, for a test in synctest.Test. They have no sockets, so they use the portable loop.
 type trio struct {
 	t   *testing.T
-	net transport.Mem
+	rig *testrig.Rig
 }
+
+func newTrio(t *testing.T) *trio { return &trio{t: t, rig: testrig.New(t)} }
 
 var trioNames = []string{"a", "b", "c"}
 
@@ -50,16 +51,10 @@ func trioAddr(name string) netip.AddrPort {
 }
 
 func (c *trio) start(ctx context.Context, name string) *Daemon {
-	ctx = setup.WithEdit(ctx, func(s *setup.Config) {
-		s.Conn = must(c.net.Open(trioAddr(name)))
-		s.NewCluster = true
-	})
-	d := must(Start(ctx, Config{
+	return startOn(ctx, c.t, c.rig, Config{
 		Name: name, Cluster: c.t.Name(), Voters: trioNames, Bind: trioAddr(name), MaxProcs: -1,
 		Peers: []netip.AddrPort{trioAddr("a"), trioAddr("b"), trioAddr("c")},
-	}))
-	c.t.Cleanup(func() { d.Close() })
-	return d
+	}, testrig.NewCluster)
 }
 
 // startAll starts a with the context, and the others with a context that never ends.
@@ -70,8 +65,8 @@ func (c *trio) startAll(ctx context.Context) (a, b *Daemon) {
 
 // pause cuts a member off for some time.
 func (c *trio) pause(name string, d time.Duration) {
-	c.net.SetDrop(func(from, to netip.AddrPort) bool { return (from == trioAddr(name)) != (to == trioAddr(name)) })
-	time.AfterFunc(d, func() { c.net.SetDrop(nil) })
+	c.rig.Network.SetDrop(func(from, to netip.AddrPort) bool { return (from == trioAddr(name)) != (to == trioAddr(name)) })
+	time.AfterFunc(d, func() { c.rig.Network.SetDrop(nil) })
 }
 
 // openAsSocket opens a space that the daemon does not track, like a space that connects through a socket.

@@ -26,8 +26,9 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testport"
-	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -44,6 +45,7 @@ type site struct {
 	ctx     context.Context
 	dir     string
 	segment string
+	fixture *testdaemon.Fixture
 	daemons []*setup.Daemon
 	log     rig  // has the log of all daemons
 	isHost  bool // the daemons have state directories and Unix sockets
@@ -58,7 +60,12 @@ func newSiteWith(t *testing.T, isHost bool, files map[string]string, settings ..
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	s := &site{t: t, ctx: ctx, dir: t.TempDir(), daemons: make([]*setup.Daemon, len(settings)), isHost: isHost}
+	s := &site{t: t, ctx: ctx, dir: testcluster.ShortDir(t), isHost: isHost}
+	s.daemons = make([]*setup.Daemon, len(settings))
+	s.fixture = testdaemon.OnSockets(t)
+	if isHost { // these tests use attempt, which waits out a change of the ring
+		s.fixture.WithDefaultTimers()
+	}
 	for i := range settings {
 		s.segment += fmt.Sprintf("Spread_Segment unicast:%d { d%d 127.0.0.1 }\n", testport.Reserve(t), i)
 	}
@@ -87,10 +94,6 @@ func (s *site) write(name, text string) {
 }
 
 func (s *site) configure(i int, text string) {
-	// The ring must hold beside heavy tests. Tests of hosts use attempt, which waits out a change of the ring.
-	if len(s.daemons) > 1 && !s.isHost {
-		text = fmt.Sprintf("TokenTimeout = %d; %s", testwait.TokenTimeout.Milliseconds(), text)
-	}
 	s.write(fmt.Sprint(i, ".conf"), s.segment+strings.ReplaceAll(text, "; ", "\n")+"\n")
 }
 
@@ -108,13 +111,8 @@ func (s *site) start(i int) {
 	}
 	c, err := read()
 	s.check(err)
-	h, build, err := setup.Assemble(&c, i, slog.New(slog.NewTextHandler(&s.log, nil)))
-	s.check(err)
-	h.FollowFile(&c, i, read)
-	d, err := setup.Start(h, build)
-	s.check(err)
-	s.t.Cleanup(func() { _ = d.Close() })
-	s.daemons[i] = d
+	follow := func(h *setup.Config) { h.FollowFile(&c, i, read) }
+	s.daemons[i] = s.fixture.Serve(c, i, slog.New(slog.NewTextHandler(&s.log, nil)), follow)
 }
 
 func (s *site) path(i int, name string) string { return filepath.Join(s.dir, fmt.Sprint(i, ".", name)) }

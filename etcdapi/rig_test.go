@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -24,7 +23,8 @@ import (
 	"evensong/daemon"
 	"evensong/internal/server/budget"
 	"evensong/internal/server/setup"
-	"evensong/internal/server/transport"
+	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testrig"
 	"evensong/internal/testing/testwait"
 )
 
@@ -92,14 +92,12 @@ type rig struct {
 func newRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 	t.Helper()
 	r := &rig{t: t, connect: new(net.Dialer).DialContext}
-	r.start(context.Background(), changes)
+	r.start(testdaemon.OnSockets(t), changes)
 	return r
 }
 
-// newVirtualRig is newRig for a test in synctest.Test. The daemon has no sockets, and so it uses the portable loop.
-//
-// The clock advances only while all goroutines wait. So no deadline depends on the machine, but a timer cannot fire in
-// the middle of a computation. A test that needs such a race, or the buffers of the kernel, must use newRig.
+// newVirtualRig is newRig for a test in synctest.Test. A test that needs a timer in the middle of a computation, or
+// the buffers of the kernel, must use newRig.
 func newVirtualRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 	t.Helper()
 	return newVirtualRigWith(t, func(*setup.Config) {}, changes...)
@@ -108,19 +106,18 @@ func newVirtualRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 // newVirtualRigWith also lets edit change the settings that daemon.Config does not have.
 func newVirtualRigWith(t testing.TB, edit func(*setup.Config), changes ...func(*daemon.Config)) *rig {
 	t.Helper()
-	// The clock stops with the test, and the budget's sweep may still sleep then.
-	t.Cleanup(func() { time.Sleep(time.Second) })
 	l := newMemoryListener()
 	r := &rig{t: t, connect: l.dial}
-	r.start(setup.WithEdit(context.Background(), func(c *setup.Config) {
-		c.Conn = must(new(transport.Mem).Open(netip.MustParseAddrPort("127.0.0.1:4803")))
+	listen := func(c *setup.Config) {
 		c.ListenEtcd = func(string, string) (net.Listener, error) { return l, nil }
-		edit(c)
-	}), changes)
+	}
+	fixture := testdaemon.New(t)
+	fixture.TokenTimeout = 3 * time.Second // fewer timers fire while a test sleeps
+	r.start(fixture, changes, listen, edit)
 	return r
 }
 
-func (r *rig) start(ctx context.Context, changes []func(*daemon.Config)) {
+func (r *rig) start(fixture *testdaemon.Fixture, changes []func(*daemon.Config), edits ...testrig.Edit) {
 	t := r.t
 	t.Helper()
 	var cancel func()
@@ -128,13 +125,12 @@ func (r *rig) start(ctx context.Context, changes []func(*daemon.Config)) {
 	t.Cleanup(cancel)
 	r.web = &http.Client{Transport: &http.Transport{DialContext: r.connect}}
 	cfg := daemon.Config{
-		Name: "a", Voters: []string{"a"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), EtcdListen: "127.0.0.1:0",
-		TokenTimeout: testwait.TokenTimeout, Logger: slog.New(slog.NewTextHandler(r, nil)),
+		Name: "a", Voters: []string{"a"}, EtcdListen: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(r, nil)),
 	}
 	for _, change := range changes {
 		change(&cfg)
 	}
-	r.Daemon = must(daemon.Start(ctx, cfg))
+	r.Daemon = fixture.Start(cfg, edits...)
 	b := r.budget() // a test may stop the daemon, which removes its server
 	t.Cleanup(func() {
 		r.web.CloseIdleConnections()

@@ -7,7 +7,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 )
 
@@ -159,12 +159,7 @@ func count(t *testing.T, counter string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(ctx, daemon.Config{Name: "a", Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).Start(daemon.Config{Name: "a"})
 	cmd := exec.CommandContext(ctx, counter, d.ListenAddrs()[0].String(), "ann")
 	cmd.Stdin, cmd.Stderr = strings.NewReader("a line\n"), t.Output()
 	out, err := cmd.StdoutPipe()

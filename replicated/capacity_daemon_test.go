@@ -10,7 +10,7 @@ import (
 	"evensong/daemon"
 	"evensong/evensongtest"
 	"evensong/internal/proto/update"
-	"evensong/internal/server/setup"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -37,18 +37,12 @@ func TestCapacityInVirtualTime(t *testing.T) {
 }
 
 func TestCapacityWithRightsToOneSpace(t *testing.T) {
-	ctx := setup.WithNewCluster(testwait.Context(t))
-	d, err := daemon.Start(ctx, daemon.Config{
-		Name: "a", Voters: []string{"a"}, Bind: loopback, DataLimit: 300 << 20,
-		AccessRules: "allow read,change space=shop",
+	synctest.Test(t, func(t *testing.T) {
+		cfg := daemon.Config{Voters: []string{"d"}, DataLimit: 300 << 20, AccessRules: "allow read,change space=shop"}
+		s, err := testdaemon.New(t).Start(cfg).Open(testwait.Context(t), "shop")
+		if err != nil {
+			t.Fatal(err)
+		}
+		checkCapacity(t, s)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
-	s, err := d.Open(ctx, "shop")
-	if err != nil {
-		t.Fatal(err)
-	}
-	checkCapacity(t, s)
 }

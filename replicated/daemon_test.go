@@ -15,6 +15,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -36,35 +37,13 @@ func startDaemonsIn(t testing.TB, dir string) []*daemon.Daemon {
 // startEdited also lets edit change the settings that daemon.Config does not have.
 func startEdited(t testing.TB, dir string, edit func(*setup.Config)) []*daemon.Daemon {
 	t.Helper()
-	ctx := setup.WithEdit(t.Context(), func(c *setup.Config) {
-		c.NewCluster = true
-		edit(c)
-	})
-	var all []*daemon.Daemon
-	var peers []netip.AddrPort
-	for _, name := range []string{"a", "b", "c"} {
-		var sockets []string
+	names := []string{"a", "b", "c"}
+	return testdaemon.OnSockets(t).StartAll(names, func(c *daemon.Config) {
+		c.Voters = names
 		if dir != "" {
-			sockets = []string{filepath.Join(dir, name)}
+			c.Unix = []string{filepath.Join(dir, c.Name)}
 		}
-		d, err := daemon.Start(ctx, daemon.Config{
-			Unix: sockets, Name: name, Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}, Peers: peers,
-			Voters: []string{"a", "b", "c"}, TokenTimeout: testwait.TokenTimeout,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { d.Close() })
-		all, peers = append(all, d), append(peers, d.Addr())
-	}
-	testwait.Until(t, func() bool {
-		members, err := all[0].Members(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		return len(members) == len(all)
-	}, "a ring of all daemons")
-	return all
+	}, edit)
 }
 
 // A daemon leaves while programs update. No update is lost, and none counts twice.

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -130,20 +131,14 @@ func TestLatestReturns(t *testing.T) {
 	t.Parallel()
 	ctx := testwait.Context(t)
 	socket := filepath.Join(testcluster.ShortDir(t), "local")
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
+	fixture := testdaemon.OnSockets(t)
 	start := func(cfg daemon.Config) *daemon.Daemon {
-		cfg.Cluster = t.Name()
-		cfg.Bind = loopback
 		cfg.Voters = []string{"a", "b"} // only the first one votes
-		d, err := daemon.Start(ctx, cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { d.Close() })
-		return d
+		return fixture.Start(cfg)
 	}
-	other := start(daemon.Config{Name: "a", Listen: []netip.AddrPort{loopback}})
+	other := start(daemon.Config{Name: "a"})
 	cfg := daemon.Config{Name: "b", Peers: []netip.AddrPort{other.Addr()}, Unix: []string{socket}}
+	cfg.Listen = []netip.AddrPort{}
 	local := start(cfg)
 	s, err := replicated.Open(ctx, "unix:"+socket, "", replicated.WithLatest())
 	if err != nil {

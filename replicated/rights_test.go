@@ -5,26 +5,22 @@ package replicated_test
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/testing/testdaemon"
 	"evensong/replicated"
 )
 
 // TestRights: programs learn which rule forbids an update, and the whole update has no effect. A program that has
 // waited in vain would get another error.
 func TestRights(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Voters: []string{"d"}, Bind: loopback, Listen: []netip.AddrPort{loopback},
-		AccessRules: "allow read,change user=writer* space=main\nallow read space=main\n"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).Start(daemon.Config{
+		Voters: []string{"d"}, AccessRules: "allow read,change user=writer* space=main\nallow read space=main\n",
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	open := func(user, space string) *replicated.Space {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +15,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
-	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testdaemon"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -30,13 +29,7 @@ func testContext(t testing.TB) context.Context {
 // alone starts a daemon without peers and returns its address for clients.
 func alone(t testing.TB, voters ...string) string {
 	t.Helper()
-	d, err := daemon.Start(context.Background(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: netip.MustParseAddrPort("127.0.0.1:0"), Voters: voters,
-		Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
-	return d.ListenAddrs()[0].String()
+	return testdaemon.Listening(t, daemon.Config{Voters: voters})
 }
 
 func dial(t testing.TB, addr, name string, opts ...Option) *Conn {
@@ -453,17 +446,7 @@ func TestDialAndWrap(t *testing.T) {
 // Two daemons have members of one group. They send messages of all services while the view changes. Then one daemon
 // stops.
 func TestTwoDaemons(t *testing.T) {
-	here := netip.MustParseAddrPort("127.0.0.1:0")
-	peers := []netip.AddrPort{testport.Addr(t), testport.Addr(t)}
-	var ds []*daemon.Daemon
-	for i, at := range peers {
-		// Nothing here waits for the token timeout. It is long, so that a busy machine does not break the ring.
-		d, err := daemon.Start(context.Background(), daemon.Config{Name: fmt.Sprintf("d%d", i), Cluster: t.Name(), Bind: at, Peers: peers, TokenTimeout: 10 * time.Second,
-			Listen: []netip.AddrPort{here}})
-		must(t, err)
-		defer d.Close()
-		ds = append(ds, d)
-	}
+	ds := testdaemon.OnSockets(t).StartAll(testdaemon.Names(2), nil)
 	ctx := testContext(t)
 	other, err := client.Dial(ctx, "evensong://"+ds[0].ListenAddrs()[0].String())
 	must(t, err)

@@ -6,7 +6,6 @@ package c_test
 import (
 	"fmt"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 )
 
@@ -182,12 +182,6 @@ func number(t *testing.T) string {
 func start(t *testing.T) (unix, tcp string) {
 	t.Helper()
 	unix = number(t)
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback},
-		Unix: []string{"/tmp/" + unix}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
+	d := testdaemon.OnSockets(t).Start(daemon.Config{Unix: []string{"/tmp/" + unix}})
 	return unix, fmt.Sprintf("%d@127.0.0.1", d.ListenAddrs()[0].Port())
 }

@@ -17,6 +17,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/evs"
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 )
 
@@ -94,11 +95,7 @@ func TestDaemonProcess(t *testing.T) {
 	if peer := os.Getenv("EVENSONG_C_PEER"); peer != "" {
 		config.Peers = []netip.AddrPort{netip.MustParseAddrPort(peer)}
 	}
-	d, err := daemon.Start(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).WithDefaultTimers().Start(config)
 	fmt.Printf("%d@127.0.0.1 %v\n", d.ListenAddrs()[0].Port(), d.Addr())
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }

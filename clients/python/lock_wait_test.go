@@ -3,12 +3,12 @@
 package python_test
 
 import (
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 )
 
@@ -30,15 +30,9 @@ with evensong.Space(sys.argv[1]) as space:
 func TestLockInNewData(t *testing.T) {
 	testlong.Test(t, "waits for a lease")
 	t.Parallel()
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{
-		Name: "a", Voters: []string{"a"}, Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback},
-		TokenTimeout: 2 * time.Second,
+	d := testdaemon.OnSockets(t).WithDefaultTimers().Start(daemon.Config{
+		Name: "a", Voters: []string{"a"}, TokenTimeout: 2 * time.Second,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = d.Close() })
 	out, err := python(t, "-c", waitScript, d.ListenAddrs()[0].String()).CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(out), "the data is new") || !strings.HasSuffix(string(out), "held\n") {
 		t.Errorf("%v: %s", err, out)

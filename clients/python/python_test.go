@@ -19,6 +19,8 @@ import (
 	"evensong/daemon"
 	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 )
 
@@ -59,19 +61,10 @@ func TestUnits(t *testing.T) {
 		if required {
 			cfg.TLS.ClientAuth, cfg.AccessRules, cfg.AccessDeny = tls.RequireAndVerifyClientCert, "allow all cert=alice", true
 		}
-		d, err := daemon.Start(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { d.Close() })
+		d := testdaemon.OnSockets(t).WithDefaultTimers().Start(cfg)
 		return d.ListenAddrs()[0].String()
 	}
-	alone, err := daemon.Start(t.Context(), daemon.Config{Name: "a", Voters: []string{"a", "b", "c"}, Cluster: t.Name(),
-		Bind: netip.MustParseAddrPort("127.0.0.1:0"), Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { alone.Close() })
+	alone := testdaemon.OnSockets(t).WithDefaultTimers().Start(daemon.Config{Name: "a", Voters: []string{"a", "b", "c"}})
 	withTLS := dir + "," + secure(false) + "," + secure(true)
 	files, err := filepath.Glob("test_*.py")
 	if err != nil || len(files) == 0 {
@@ -141,7 +134,7 @@ func TestSimpleMistakes(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"unix:" + t.TempDir() + "/none"}, "cannot connect: there is no socket"},
+		{[]string{"unix:" + testcluster.ShortDir(t) + "/none"}, "cannot connect: there is no socket"},
 		{[]string{"localhost"}, "use 4803@localhost"},
 		{[]string{addrs[0], "taken"}, "the name is in use at this daemon: choose another"},
 		{[]string{addrs[0]}, "no line to send"},

@@ -31,9 +31,9 @@ import (
 	"evensong/docs"
 	"evensong/internal/testing/repolint/docscript"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testport"
-	"evensong/internal/testing/testwait"
 )
 
 // TestDocuments runs the marked commands of all documents (package docscript). Each document has its own daemon "d",
@@ -106,7 +106,7 @@ func runDocument(t *testing.T, blocks []docscript.Block) {
 	if checkout {
 		linkSource(t, dir)
 		// A busy machine must not look like a crashed daemon.
-		env = append(env, trimmed, "EVENSONG_TOKEN_TIMEOUT="+testwait.TokenTimeout.String(), pauseVariable+"=100ms",
+		env = append(env, trimmed, "EVENSONG_TOKEN_TIMEOUT=3s", pauseVariable+"=100ms",
 			envRuntimeDir+"="+filepath.Join(dir, "run"))
 		copyProgram(t, dir)
 	} else {
@@ -246,10 +246,7 @@ func documentDaemon(t *testing.T, dir string) string {
 	pair.Files(t, dir, "daemon")
 	ca.Named("alice").Files(t, dir, "alice")
 	secure := &tls.Config{Certificates: []tls.Certificate{pair.TLS}, ClientCAs: ca.Pool, ClientAuth: tls.VerifyClientCertIfGiven}
-	addr, err := startDaemonWith(t.Cleanup, daemon.Config{TLS: secure, Voters: []string{"d"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	addr := testdaemon.Listening(t, daemon.Config{TLS: secure, Voters: []string{"d"}})
 	return addr
 }
 

@@ -34,7 +34,7 @@ func newJobCluster(t *testing.T) *jobCluster {
 	testwait.Until(t, func() bool { return isReady() || !owner.Running() }, "a network namespace")
 	if !isReady() {
 		t.Log("only one daemon: partitions between daemons need root, ip and nft")
-		return &jobCluster{t: t, addrs: []string{jobDaemon(t, 0)}}
+		return &jobCluster{t: t, addrs: []string{hastyDaemon(t)}}
 	}
 	c := &jobCluster{t: t, enter: []string{"nsenter", "--net", "--target", fmt.Sprint(owner.PID())}}
 	for i, d := range testcluster.New(t, "evensong", "d1", "d2", "d3").Daemons {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
@@ -134,14 +135,10 @@ func together[T any](t *testing.T, cases []T, name func(T) string, test func(*te
 	all.Wait()
 }
 
-// jobDaemon starts a daemon for jobs, and returns its address. A long token timeout makes leases outlast the stalls of
-// a busy machine. Zero is the default.
-func jobDaemon(t *testing.T, tokenTimeout time.Duration) string {
-	addr, err := startDaemonWith(t.Cleanup, daemon.Config{Voters: []string{"d"}, TokenTimeout: tokenTimeout})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return addr
+// hastyDaemon is startDaemon with the default leases, for tests that wait for the end of one.
+func hastyDaemon(t *testing.T) string {
+	d := testdaemon.OnSockets(t).WithDefaultTimers().Start(daemon.Config{Voters: []string{"d"}})
+	return d.ListenAddrs()[0].String()
 }
 
 // needJobShell skips the test unless bash, flock, setsid, timeout and the further programs exist.
@@ -186,7 +183,7 @@ func TestLockBesideFlock(t *testing.T) {
 	testlong.Test(t, "bash, flock and hundreds of processes")
 	needJobShell(t)
 	t.Parallel()
-	addr := jobDaemon(t, testwait.TokenTimeout)
+	addr := startDaemon(t)
 	// In new data, the first job waits for one lease and says so. That line must not become the output of a form.
 	jobForm{script: "$W true"}.run(t, addr, "evensong")
 	together(t, jobForms(), func(f jobForm) string { return f.name }, func(t *testing.T, f jobForm) {
@@ -222,7 +219,7 @@ func TestLockAsFirstProcess(t *testing.T) {
 	if err := exec.Command("unshare", "--pid", "--fork", "--mount-proc", "true").Run(); err != nil {
 		t.Skip("no right to make a process namespace: ", err)
 	}
-	addr := jobDaemon(t, testwait.TokenTimeout)
+	addr := startDaemon(t)
 	jobForm{want: "143\n1", script: `unshare --pid --fork --kill-child --mount-proc $W sh -c '
 		(sh -c "echo \$\$ >pid; : >ready" &); await ready; while [ -e /proc/$(cat pid) ]; do sleep .02; done
 		kill 1; await end'; echo $?
@@ -237,7 +234,7 @@ func TestLockHiddenCommand(t *testing.T) {
 	if err := exec.Command("unshare", "--pid", "--fork", "--mount-proc", "true").Run(); err != nil {
 		t.Skip("no right to make a process namespace: ", err)
 	}
-	addr := jobDaemon(t, testwait.TokenTimeout)
+	addr := startDaemon(t)
 	const start = `cp /bin/sh hidden; chmod 111 hidden; cat >script <<'END'
 		hide() { $W ./hidden -c ". ./lib; echo \$\$ >pid; $1" & await ready; cat /proc/$(<pid)/stat; }
 		gone() { while kill -0 $(<$1); do sleep .02; done; echo gone; }

@@ -15,7 +15,6 @@ import (
 
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/testing/testlong"
-	"evensong/internal/testing/testwait"
 )
 
 // A dialog is a session at an interactive bash. Its lines alternate: keys to type, and text that must then appear.
@@ -76,11 +75,11 @@ func TestLockOnTerminal(t *testing.T) {
 	testlong.Test(t, "bash and flock")
 	needJobShell(t)
 	t.Parallel()
-	patient := jobDaemon(t, testwait.TokenTimeout)
+	patient := startDaemon(t)
 	together(t, dialogs, func(d dialog) string { return d.name }, func(t *testing.T, d dialog) {
 		addr := patient
 		if slices.Contains(d.lines, pastLease) {
-			addr = jobDaemon(t, 0)
+			addr = hastyDaemon(t)
 		}
 		d.run(t, addr, "evensong")
 		if d.own {

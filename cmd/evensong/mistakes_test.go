@@ -18,6 +18,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
 	"evensong/internal/sim"
+	"evensong/internal/testing/testcluster"
 )
 
 // TestMistyped: the errors about mistyped commands, flags and values. None needs a daemon.
@@ -190,7 +191,7 @@ func TestDevPortTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	t.Setenv(envRuntimeDir, t.TempDir())
+	t.Setenv(envRuntimeDir, testcluster.ShortDir(t))
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	code, _, stderr := evensong("dev", "--port", port, "--for", "1s")
 	if code != cli.ExitBind || !strings.Contains(stderr, "in use\nchoose another port with --port; without --port") {

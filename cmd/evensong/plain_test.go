@@ -22,6 +22,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 )
 
 // What names and messages can have to harm a terminal or a page: marks for the direction of text, HTML, terminal codes.
@@ -48,10 +49,7 @@ func checkPlain(t *testing.T, command []string, out string) {
 func TestTextsInGroupsStayText(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	addr, err := startDaemonWith(t.Cleanup, daemon.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	addr := testdaemon.Listening(t, daemon.Config{})
 	t.Setenv(envServer, "evensong://"+addr)
 	group := "room" + hostileName
 	eve, err := client.Dial(ctx, "evensong://"+addr, client.WithName("eve"+hostileName))

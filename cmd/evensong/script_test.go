@@ -5,11 +5,8 @@ package main
 import (
 	"context"
 	"errors"
-	"evensong/client"
 	"fmt"
-	"log/slog"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,9 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"evensong/client"
+
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 )
 
@@ -36,7 +37,7 @@ func TestMain(m *testing.M) {
 type alone struct{ *testing.M }
 
 func (m alone) Run() int {
-	dir, err := os.MkdirTemp("", "evensong")
+	dir, err := os.MkdirTemp(testcluster.ShortBase(), "evensong")
 	if err == nil {
 		defer os.RemoveAll(dir)
 		err = errors.Join(os.Setenv("XDG_RUNTIME_DIR", dir), os.Setenv(envServer, "unix:"+filepath.Join(dir, "none")))
@@ -59,10 +60,7 @@ func TestScripts(t *testing.T) {
 		RequireUniqueNames:  true,
 		Cmds:                commands,
 		Setup: func(env *testscript.Env) error {
-			addr, err := startDaemon(env.Defer)
-			if err != nil {
-				return err
-			}
+			addr := startDaemon(env.T().(testing.TB))
 			sink, err := net.ListenPacket("udp4", "127.0.0.1:0")
 			if err != nil {
 				return err
@@ -76,23 +74,9 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// startDaemon starts a daemon "d" on loopback and returns its address for clients. cleanup gets the function that stops
-// it.
-func startDaemon(cleanup func(func())) (addr string, err error) {
-	// With this token timeout, the lease of a lock outlasts the stalls of a busy machine.
-	return startDaemonWith(cleanup, daemon.Config{Voters: []string{"d"}, TokenTimeout: testwait.TokenTimeout})
-}
-
-// startDaemonWith is startDaemon with further settings.
-func startDaemonWith(cleanup func(func()), cfg daemon.Config) (addr string, err error) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	cfg.Name, cfg.Cluster, cfg.Bind, cfg.Listen, cfg.Logger = "d", "script", loopback, []netip.AddrPort{loopback}, slog.New(slog.DiscardHandler)
-	d, err := daemon.Start(context.Background(), cfg)
-	if err != nil {
-		return "", err
-	}
-	cleanup(func() { d.Close() })
-	return d.ListenAddrs()[0].String(), nil
+// startDaemon starts a daemon "d" with replicated data, and returns its address for clients.
+func startDaemon(t testing.TB) string {
+	return testdaemon.Listening(t, daemon.Config{Voters: []string{"d"}})
 }
 
 // commands are those that scripts may use beside the usual ones.

@@ -111,7 +111,7 @@ DebugFlags = { PRINT EXIT STATUS }
 
 // TestDevIntoHead: when no program reads its output, dev ends in order and removes its sockets.
 func TestDevIntoHead(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "run")
+	dir := filepath.Join(testcluster.ShortDir(t), "run")
 	ctx := testwait.Context(t)
 	cmd := exec.CommandContext(ctx, "evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t)))
 	cmd.Env = append(os.Environ(), envRuntimeDir+"="+dir)

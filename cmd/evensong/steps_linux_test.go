@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 )
 
@@ -60,7 +61,7 @@ func TestDevKeys(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, "evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t)))
-		cmd.Env = append(os.Environ(), "TERM=xterm", envRuntimeDir+"="+filepath.Join(t.TempDir(), "run"))
+		cmd.Env = append(os.Environ(), "TERM=xterm", envRuntimeDir+"="+filepath.Join(testcluster.ShortDir(t), "run"))
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = program, program, program
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 		if err := cmd.Start(); err != nil {

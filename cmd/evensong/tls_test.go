@@ -13,6 +13,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 )
 
@@ -29,14 +30,8 @@ func TestTLSFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	secure := &tls.Config{Certificates: []tls.Certificate{pair.TLS}, ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert}
-	addr, err := startDaemonWith(t.Cleanup, daemon.Config{TLS: secure, TLSRequired: true, AccessRules: "allow open cert=alice\ndeny open"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	plain, err := startDaemon(t.Cleanup)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addr := testdaemon.Listening(t, daemon.Config{TLS: secure, TLSRequired: true, AccessRules: "allow open cert=alice\ndeny open"})
+	plain := startDaemon(t)
 	_, port, _ := strings.Cut(plain, ":")
 	const alice = " --ca ca.crt --cert alice.crt --key alice.key "
 	inEnv := []string{"EVENSONG_CA=ca.crt", "EVENSONG_CERT=alice.crt", "EVENSONG_KEY=alice.key"}

@@ -21,6 +21,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -81,10 +82,7 @@ func refuseUser(t *testing.T) string {
 }
 
 func TestSpuserSession(t *testing.T) {
-	addr, err := startDaemon(t.Cleanup)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addr := startDaemon(t)
 	var out, errOut bytes.Buffer
 	status := runSpuser([]string{"-u", "bob", "-s", addr}, strings.NewReader("d\nj chat\nr\nq\n"), &out, &errOut)
 	if status != 0 || !strings.Contains(out.String(), "view of chat: you joined; 1 member: #bob#d (you)") || errOut.Len() > 0 {
@@ -101,7 +99,7 @@ func TestSpuserFailures(t *testing.T) {
 		{[]string{"-q"}, 2, "usage: spuser"},
 		{[]string{"-s", "nohost"}, 2, "PORT@HOST"},
 		{[]string{"-u", "much too long"}, 2, "1 to 10 characters"},
-		{[]string{"-s", "unix:" + t.TempDir() + "/none"}, 1, "start a daemon there, or"},
+		{[]string{"-s", "unix:" + testcluster.ShortDir(t) + "/none"}, 1, "start a daemon there, or"},
 		{[]string{"-u", "taken", "-s", refuseUser(t)}, 5, "different name with -u"},
 	}
 	for _, tt := range tests {
@@ -115,10 +113,7 @@ func TestSpuserFailures(t *testing.T) {
 
 func TestUserCommand(t *testing.T) {
 	t.Setenv(envUser, "envname")
-	addr, err := startDaemon(t.Cleanup)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addr := startDaemon(t)
 	t.Setenv(envServer, addr)
 	cmd := newUserCommand()
 	var out bytes.Buffer
@@ -133,7 +128,7 @@ func TestUserCommand(t *testing.T) {
 	cmd.SilenceErrors = true
 	cmd.SetOut(&out)
 	cmd.SetArgs([]string{"-u", "taken", "-s", refuseUser(t)})
-	err = cmd.Execute()
+	err := cmd.Execute()
 	var exit interface{ ExitCode() int }
 	if !errors.As(err, &exit) || exit.ExitCode() != 5 || !errors.Is(err, client.ErrNotUnique) {
 		t.Errorf("name in use: %v", err)
@@ -142,10 +137,7 @@ func TestUserCommand(t *testing.T) {
 
 // TestUserStopped: SIGINT, which ends the context, ends the session like q, also during a wait.
 func TestUserStopped(t *testing.T) {
-	addr, err := startDaemon(t.Cleanup)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addr := startDaemon(t)
 	for _, args := range [][]string{{"-s", addr}, {"--flush", "-s", addr}} {
 		ctx, stop := context.WithCancel(t.Context())
 		in, typed := io.Pipe()
@@ -192,10 +184,7 @@ func TestUserStopped(t *testing.T) {
 
 // TestFloodWaits: a program that waits for members of other programs reports that, also without a terminal.
 func TestFloodWaits(t *testing.T) {
-	addr, err := startDaemon(t.Cleanup)
-	if err != nil {
-		t.Fatal(err)
-	}
+	addr := startDaemon(t)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	shown, errOut := io.Pipe()

@@ -4,21 +4,17 @@ package main
 
 import (
 	"bytes"
-	"net/netip"
 	"strings"
 	"testing"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 )
 
 // TestSimple runs the program against a daemon.
 func TestSimple(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).Start(daemon.Config{})
 	var out bytes.Buffer
 	if err := run(t.Context(), []string{d.ListenAddrs()[0].String(), "alice"}, strings.NewReader("hello\n"), &out); err != nil {
 		t.Fatal(err)
@@ -43,7 +39,7 @@ func TestMistakes(t *testing.T) {
 	for want, args := range map[string][]string{
 		"see --help":          {"-x"},
 		"expected at most an": {"4803", "alice", "hello"},
-		"no such file":        {"unix:" + t.TempDir() + "/none"},
+		"no such file":        {"unix:" + testcluster.ShortDir(t) + "/none"},
 	} {
 		var out bytes.Buffer
 		if err := run(t.Context(), args, strings.NewReader(""), &out); err == nil || !strings.Contains(err.Error(), want) || out.Len() > 0 {

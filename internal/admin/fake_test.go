@@ -16,6 +16,7 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/testing/testcluster"
 )
 
 // fake is a daemon that records its requests.
@@ -150,7 +151,7 @@ func newRig(t *testing.T, dangerous, tokens bool) *rig {
 	}
 	r.server = NewServer(cfg, r.daemon)
 	t.Cleanup(r.server.Close)
-	r.socket = filepath.Join(t.TempDir(), "a.admin")
+	r.socket = filepath.Join(testcluster.ShortDir(t), "a.admin")
 	l, err := net.Listen("unix", r.socket)
 	if err != nil {
 		t.Fatal(err)

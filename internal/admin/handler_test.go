@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/testing/testcluster"
 )
 
 // TestDangerousCommands: the effect of each command, and the peers that may not use it. Each command has one line in
@@ -358,7 +359,7 @@ func TestLimiter(t *testing.T) {
 }
 
 func TestClientErrors(t *testing.T) {
-	c := NewClient(t.TempDir()+"/none.admin", DialOptions{})
+	c := NewClient(testcluster.ShortDir(t)+"/none.admin", DialOptions{})
 	_, err := c.Status(t.Context())
 	if u, ok := errors.AsType[*UnreachableError](err); !ok || !u.Refused() || !strings.Contains(err.Error(), "check that the daemon is running") {
 		t.Errorf("no socket: %v", err)

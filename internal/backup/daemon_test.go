@@ -19,6 +19,7 @@ import (
 	"evensong/internal/server/setup"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testrig"
 	"evensong/internal/testing/testwait"
 )
 
@@ -26,11 +27,7 @@ import (
 func startDaemon(t *testing.T, dir string) *setup.Daemon {
 	c := setup.Loopback("export", []uint16{0}, func(int) string { return "d" })
 	c.Local = config.Local{Listen: []string{"127.0.0.1:0"}, UnixSockets: []string{}, StateDir: dir}
-	cfg, build, err := setup.Assemble(&c, 0, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return must(setup.Start(cfg, build))(t)
+	return testrig.OnSockets(t).Serve(c, 0, nil)
 }
 
 func open(t *testing.T, d *setup.Daemon) *kv.Session {

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net/netip"
 	"os"
 	"os/exec"
 	"slices"
@@ -28,6 +27,7 @@ import (
 	"evensong/internal/cli/latency"
 	"evensong/internal/cli/load"
 	"evensong/internal/cli/monitor"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 )
 
@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	if os.Getenv(ringDaemon) != "" {
-		if Daemon(os.Stdin, os.Stdout, slog.New(slog.DiscardHandler)) != nil {
+		if runDaemon(os.Stdin, os.Stdout, slog.New(slog.DiscardHandler), testwait.TokenTimeout) != nil {
 			os.Exit(1)
 		}
 		return
@@ -48,17 +48,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// serve starts a daemon and returns where it serves clients.
-func serve(t *testing.T) string {
-	t.Helper()
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
-	return d.ListenAddrs()[0].String()
-}
+// serve starts a daemon and returns its address for clients.
+func serve(t *testing.T) string { return testdaemon.Listening(t, daemon.Config{}) }
 
 func limited(t *testing.T) context.Context { return testwait.Context(t) }
 
@@ -260,7 +251,8 @@ func TestMeasuredBefore(t *testing.T) {
 	t.Parallel() // it waits
 	for _, first := range []bool{true, false} {
 		ctx, cancel := context.WithCancel(limited(t))
-		c := Config{Session: cli.Options{Address: serve(t)}, Bytes: []int{100, 200}, Rates: []Rate{{PerSecond: 100}}, Warm: -1, Time: 1500 * time.Millisecond, NoDaemons: true}
+		c := Config{Session: cli.Options{Address: serve(t)}, Bytes: []int{100, 200}, Rates: []Rate{{PerSecond: 100}}, Warm: -1, NoDaemons: true}
+		c.Time = 1500*time.Millisecond + testwait.Slack // a report of progress must come before the end
 		c.Progress = func(p Progress) {
 			if first || strings.Contains(p.Load, "200") {
 				cancel()

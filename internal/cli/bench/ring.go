@@ -172,7 +172,10 @@ func (r *Ring) Close() {
 const ready = "ready\n"
 
 // Daemon runs one daemon of a temporary ring. It reads its place, prints ready, and ends with its input.
-func Daemon(in io.Reader, out io.Writer, log *slog.Logger) error {
+func Daemon(in io.Reader, out io.Writer, log *slog.Logger) error { return runDaemon(in, out, log, 0) }
+
+// runDaemon is Daemon with a token timeout. Zero keeps the default timers.
+func runDaemon(in io.Reader, out io.Writer, log *slog.Logger, tokenTimeout time.Duration) error {
 	lines := bufio.NewReader(in)
 	line, err := lines.ReadBytes('\n')
 	if err != nil {
@@ -188,6 +191,7 @@ func Daemon(in io.Reader, out io.Writer, log *slog.Logger) error {
 	cluster := filepath.Base(p.Dir) // unique and short
 	c := setup.Loopback(cluster, p.Ports, func(i int) string { return place{Index: i}.name() })
 	c.Local.Listen, c.Local.UnixSockets = []string{"127.0.0.1:0"}, []string{p.socket()}
+	c.Timers.TokenTimeout = tokenTimeout
 	stop, err := Profile(p.profile())
 	if err != nil {
 		return err

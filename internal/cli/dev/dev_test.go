@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/client"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 )
 
@@ -52,7 +53,7 @@ func TestRun(t *testing.T) {
 	out := &output{port: make(chan string, 1)}
 	done := make(chan error, 1)
 	go func() {
-		done <- Run(ctx, Options{RuntimeDir: t.TempDir(), Port: port, Pause: 20 * time.Millisecond}, out)
+		done <- Run(ctx, Options{RuntimeDir: testcluster.ShortDir(t), Port: port, Pause: 20 * time.Millisecond}, out)
 	}()
 
 	var at string
@@ -135,7 +136,7 @@ func (o *transcript) String() string {
 func open3(t *testing.T, restart time.Duration) *stage {
 	in, steps := io.Pipe()
 	s := &stage{t: t, steps: steps, heard: &transcript{}, done: make(chan error, 1)}
-	o := Options{RuntimeDir: t.TempDir(), Port: testport.Reserve(t), Pause: 20 * time.Millisecond, Restart: restart, In: in}
+	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), Pause: 20 * time.Millisecond, Restart: restart, In: in}
 	go func() { s.done <- Run(t.Context(), o, s.heard) }()
 	return s
 }
@@ -300,7 +301,7 @@ func TestCrash(t *testing.T) {
 	defer cancel()
 	out := &transcript{}
 	p := &printer{w: out, stop: cancel}
-	c, err := start(Options{RuntimeDir: t.TempDir()})
+	c, err := start(Options{RuntimeDir: testcluster.ShortDir(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -374,7 +375,7 @@ func TestPortTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	err = Run(context.Background(), Options{RuntimeDir: t.TempDir(), Port: l.Addr().(*net.TCPAddr).Port}, &output{port: make(chan string, 9)})
+	err = Run(context.Background(), Options{RuntimeDir: testcluster.ShortDir(t), Port: l.Addr().(*net.TCPAddr).Port}, &output{port: make(chan string, 9)})
 	if err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("with the port taken: %v, want an error that says so", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 )
 
@@ -24,7 +25,7 @@ func TestEtcdPorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer etcd.Close()
-	o := Options{RuntimeDir: t.TempDir(), Port: testport.Reserve(t), EtcdPort: etcd.Addr().(*net.TCPAddr).Port}
+	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), EtcdPort: etcd.Addr().(*net.TCPAddr).Port}
 	c, err := start(o)
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -24,6 +23,7 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -31,44 +31,35 @@ import (
 // cluster is three daemons of this process. Each has a runtime and a state directory of its own, as on a host of its
 // own.
 type cluster struct {
-	t     *testing.T
-	dir   string
-	conf  config.Config
-	hosts map[string]*setup.Daemon
+	fixture *testdaemon.Fixture
+	t       *testing.T
+	dir     string
+	conf    config.Config
+	hosts   map[string]*setup.Daemon
 }
 
-func (c *cluster) start(i int) error {
+func (c *cluster) start(i int) {
 	name := c.conf.Daemons[i].Name
 	conf := c.conf
 	conf.Local.RuntimeDir, conf.Local.StateDir = filepath.Join(c.dir, name), filepath.Join(c.dir, name, "state")
-	cfg, build, err := setup.Assemble(&conf, i, nil)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	cfg.Admin.UseDefaultSocket(&conf, i)
-	h, err := setup.Start(cfg, build)
-	if err == nil {
-		c.hosts[name] = h
-	}
-	return err
+	addSocket := func(cfg *setup.Config) { cfg.Admin.UseDefaultSocket(&conf, i) }
+	c.hosts[name] = c.fixture.Serve(conf, i, nil, addSocket)
 }
 
 func newCluster(t *testing.T) *cluster {
 	dir := testcluster.ShortDir(t)
-	c := &cluster{t: t, dir: dir, hosts: map[string]*setup.Daemon{}}
+	c := &cluster{fixture: testdaemon.OnSockets(t), t: t, dir: dir, hosts: map[string]*setup.Daemon{}}
 	t.Cleanup(c.stop)
 	c.conf = config.Config{Cluster: dir, Ranked: true, DangerousMonitor: true}
 	c.conf.Local.UnixSockets = []string{}
 	c.conf.Local.Listen = []string{"127.0.0.1:0"}
-	c.conf.Timers.TokenTimeout = 3 * time.Second // a token that a busy machine loses would be the last change
 	for i, name := range []string{"a", "b", "c"} {
 		at := testport.Addr(t)
 		c.conf.Daemons = append(c.conf.Daemons, config.Daemon{Name: name, Addr: at, Segment: i})
 		c.conf.Segments = append(c.conf.Segments, config.Segment{Addr: at, Kind: config.Unicast, Daemons: []int{i}})
 	}
-	err := errors.Join(c.start(0), c.start(1), c.start(2))
-	if err != nil {
-		t.Fatal(err)
+	for i := range c.conf.Daemons {
+		c.start(i)
 	}
 	return c
 }
@@ -156,9 +147,7 @@ func TestExplain(t *testing.T) {
 	<-c.hosts["b"].Done()
 	c.members("a", 2)
 	c.explained("", "unknown: b does not answer")
-	if err := c.start(1); err != nil {
-		t.Fatal(err)
-	}
+	c.start(1)
 	c.members("a", 3)
 	c.explained("", "b started")
 	c.explained("", "before that:\nchange ")
@@ -254,9 +243,8 @@ func TestFollow(t *testing.T) {
 	if err := c.hosts["c"].Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(c.start(0), c.start(2)); err != nil {
-		t.Fatal(err)
-	}
+	c.start(0)
+	c.start(2)
 	for _, d := range []string{"a", "c"} {
 		count(d, history.Stop, 1)
 		count(d, history.Start, 2)

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -19,22 +18,14 @@ import (
 	"evensong/daemon"
 	"evensong/internal/cli"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve starts a daemon and returns where it serves clients.
-func serve(t *testing.T) string {
-	t.Helper()
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
-	return d.ListenAddrs()[0].String()
-}
+// serve starts a daemon and returns its address for clients.
+func serve(t *testing.T) string { return testdaemon.Listening(t, daemon.Config{}) }
 
 func limited(t *testing.T) context.Context { return testwait.Context(t) }
 
@@ -218,12 +209,7 @@ func TestServers(t *testing.T) {
 	if _, err = Run(limited(t), Config{Servers: []string{addr, "unix:/nowhere/here"}}); err == nil || !strings.Contains(err.Error(), "dial unix:/nowhere/here") {
 		t.Errorf("one that nobody serves: %v", err)
 	}
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "e", Cluster: "other", Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).Start(daemon.Config{Name: "e", Cluster: "other"})
 	second := d.ListenAddrs()[0].String()
 	joined := make(chan struct{})
 	var once sync.Once

@@ -115,9 +115,7 @@ func TestRestartDuringRequest(t *testing.T) {
 	r.wait("the request at b", func() bool { return isRunning(t, "control.(*Control).Drained") })
 	r.hosts["b"].Stop()
 	<-r.hosts["b"].Done()
-	if err := r.begin(1); err != nil {
-		t.Fatal(err)
-	}
+	r.begin(1)
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "restarted") && !strings.Contains(err.Error(), "not connected") {
 		t.Errorf("got %v", err)
 	}

@@ -29,6 +29,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -82,10 +83,7 @@ func startRing(t *testing.T, r *ring, dangerous bool) *ring {
 	dir := testcluster.ShortDir(t)
 	r.t, r.dir, r.hosts, r.log = t, dir, map[string]*setup.Daemon{}, &lines{}
 	t.Cleanup(r.stop)
-	err := r.start(dangerous)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r.start(dangerous)
 	r.wait("together", func() bool { return r.views() == strings.Repeat(fmt.Sprint(r.names), len(r.names)) })
 	r.wait("ready", r.ready)
 	return r
@@ -104,9 +102,9 @@ func (r *ring) ready() bool {
 	return true
 }
 
-func (r *ring) start(dangerous bool) error {
+func (r *ring) start(dangerous bool) {
 	c := config.Config{Cluster: "monitor " + r.dir, Ranked: true, Ring: config.Ring{Accelerated: true}, DangerousMonitor: dangerous}
-	c.Timers.TokenTimeout, c.Timers.Lookup = testwait.TokenTimeout, 200*time.Millisecond
+	c.Timers.Lookup = 200 * time.Millisecond
 	for i, name := range r.names {
 		addr := testport.Addr(r.t)
 		c.Daemons = append(c.Daemons, config.Daemon{Name: name, Addr: addr, Segment: i})
@@ -115,33 +113,23 @@ func (r *ring) start(dangerous bool) error {
 	c.Local.UnixSockets, c.Local.Listen, c.Local.RuntimeDir = []string{}, []string{"127.0.0.1:0"}, r.dir
 	r.conf = c
 	for i := range r.names {
-		if err := r.begin(i); err != nil {
-			return err
-		}
+		r.begin(i)
 	}
 	r.hasRun = true
-	return nil
 }
 
-func (r *ring) begin(i int) error {
+func (r *ring) begin(i int) {
 	c, name := r.conf, r.names[i]
 	if r.apart {
 		c.Local.RuntimeDir = filepath.Join(r.dir, name)
 	}
 	level := new(slog.LevelVar)
 	log := slog.New(slog.NewTextHandler(r.log, &slog.HandlerOptions{Level: level})).With("proc", name)
-	hc, build, err := setup.Assemble(&c, i, log)
-	if err != nil {
-		return err
-	}
-	hc.Admin.UseDefaultSocket(&c, i)
-	hc.Admin.Level = level
-	hc.NewCluster = !r.hasRun
-	h, err := setup.Start(hc, build)
-	if err == nil {
-		r.hosts[name] = h
-	}
-	return err
+	r.hosts[name] = testdaemon.OnSockets(r.t).Serve(c, i, log, func(hc *setup.Config) {
+		hc.Admin.UseDefaultSocket(&c, i)
+		hc.Admin.Level = level
+		hc.NewCluster = !r.hasRun
+	})
 }
 
 func (r *ring) stop() {

@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/api"
+	"evensong/internal/testing/testcluster"
 )
 
 // healthy returns the reports of a healthy cluster. format makes the name of a daemon from its number.
@@ -183,7 +184,7 @@ func TestSummarySparesOverloadedRing(t *testing.T) {
 		w, r := NewWatcher(Reach{}), healthy(64, "d%d")[0]
 		w.summary, r.Status.Host.Starved = summary, true
 		r.Status.Features = []api.Feature{{Name: "admin", Used: true}}
-		w.beside(t.Context(), Target{Client: admin.NewClient(t.TempDir()+"/none", admin.DialOptions{})}, r)
+		w.beside(t.Context(), Target{Client: admin.NewClient(testcluster.ShortDir(t)+"/none", admin.DialOptions{})}, r)
 		if asked := len(r.Cluster) > 0; asked == summary {
 			t.Errorf("summary %v: the others were asked: %v", summary, asked)
 		}

@@ -23,7 +23,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/server/config"
-	"evensong/internal/server/setup"
+	"evensong/internal/testing/testdaemon"
 )
 
 // TestTCP connects to a real daemon over TCP, without and with TLS: with its token, with another one, and without.
@@ -49,14 +49,7 @@ func TestTCP(t *testing.T) {
 			c.Admin.CertFile, c.Admin.KeyFile = certFile, keyFile
 		}
 		log := &lines{}
-		hc, build, err := setup.Assemble(&c, 0, slog.New(slog.NewTextHandler(log, nil)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		h, err := setup.Start(hc, build)
-		if err != nil {
-			t.Fatal(err)
-		}
+		h := testdaemon.OnSockets(t).Serve(c, 0, slog.New(slog.NewTextHandler(log, nil)))
 		reach := Reach{Dir: dir, Admin: h.AdminAddrs(), TokenFile: token}
 		if secure {
 			reach.CAFile = certFile

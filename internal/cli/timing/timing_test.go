@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"math"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -15,21 +14,14 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func serve(t *testing.T) string {
-	t.Helper()
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
-	return d.ListenAddrs()[0].String()
-}
+// serve starts a daemon and returns its address for clients.
+func serve(t *testing.T) string { return testdaemon.Listening(t, daemon.Config{}) }
 
 func limited(t *testing.T) context.Context { return testwait.Context(t) }
 

@@ -5,13 +5,13 @@ package user
 import (
 	"errors"
 	"io"
-	"net/netip"
 	"strings"
 	"testing"
 
 	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 	"evensong/vsync"
 )
@@ -19,12 +19,7 @@ import (
 // TestFlush has a person and a program in a group with view synchrony: the program's join and leave wait for the person
 // to flush.
 func TestFlush(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).Start(daemon.Config{})
 	addr := d.ListenAddrs()[0].String()
 	ctx := testwait.Context(t)
 	in, write := io.Pipe()

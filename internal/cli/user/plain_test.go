@@ -5,7 +5,6 @@ package user
 import (
 	"errors"
 	"net"
-	"net/netip"
 	"os"
 	"strings"
 	"syscall"
@@ -14,6 +13,8 @@ import (
 	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 )
 
 // TestPlainErrors: a command reports an error once, with advice. Codes and causes need -v.
@@ -43,13 +44,8 @@ func TestPlainErrors(t *testing.T) {
 // TestSeveralAddresses: the first daemon that accepts the session is used. If none does, the error names each. If a
 // daemon needs no password, the error says so.
 func TestSeveralAddresses(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
-	there, none := d.ListenAddrs()[0].String(), "unix:"+t.TempDir()+"/none"
+	d := testdaemon.OnSockets(t).Start(daemon.Config{})
+	there, none := d.ListenAddrs()[0].String(), "unix:"+testcluster.ShortDir(t)+"/none"
 	o := cli.Options{Address: none + "," + there}
 	conn, err := o.Connect(t.Context())
 	if err != nil || o.Address != there {
@@ -70,12 +66,7 @@ func TestSeveralAddresses(t *testing.T) {
 
 // TestGroupsAsClient: any client may request the groups, and gets those that the rules permit it to see.
 func TestGroupsAsClient(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}, AccessRules: "deny see group=secret"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).Start(daemon.Config{AccessRules: "deny see group=secret"})
 	o := cli.Options{Address: d.ListenAddrs()[0].String(), Name: "x"}
 	conn, err := cli.Dial(t.Context(), o)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -21,13 +22,9 @@ import (
 // TestRefusedByADaemon: in a pipe refusals are errors in both client protocols and with view synchrony, also if the
 // policy refuses the session's farewell to itself.
 func TestRefusedByADaemon(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback},
-		AccessRules: "deny join group=secret*\ndeny send user=mute group=\"#mute#*\"\n"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).Start(daemon.Config{
+		AccessRules: "deny join group=secret*\ndeny send user=mute group=\"#mute#*\"\n",
+	})
 	ctx := testwait.Context(t)
 	for _, prefix := range []string{"", "evensong://"} {
 		for _, name := range []string{"alice", "mute"} {
@@ -63,12 +60,7 @@ func TestAnotherDaemon(t *testing.T) {
 	other := testport.Addr(t)
 	loopback := netip.MustParseAddrPort("127.0.0.1:0")
 	start := func(name string, bind netip.AddrPort, peers ...netip.AddrPort) *daemon.Daemon {
-		d, err := daemon.Start(t.Context(), daemon.Config{Name: name, Cluster: t.Name(), Bind: bind, Peers: peers, Listen: []netip.AddrPort{loopback}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { d.Close() })
-		return d
+		return testdaemon.OnSockets(t).WithDefaultTimers().Start(daemon.Config{Name: name, Bind: bind, Peers: peers})
 	}
 	d := start("d", loopback, other)
 	ctx, cancel := context.WithCancel(testwait.Context(t))

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"log/slog"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -15,18 +13,14 @@ import (
 	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 )
 
 // alone starts a daemon in a cluster of its own.
 func alone(t *testing.T, name string) (d *daemon.Daemon, address string) {
 	t.Helper()
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: name, Cluster: t.Name() + name, Bind: loopback,
-		Listen: []netip.AddrPort{loopback}, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
+	d = testdaemon.OnSockets(t).Start(daemon.Config{Name: name, Cluster: t.Name() + name})
 	return d, d.ListenAddrs()[0].String()
 }
 
@@ -160,7 +154,7 @@ func TestPublicationInterrupted(t *testing.T) {
 	defer input.Close()
 	told, done := make(notices, 10), make(chan error, 1)
 	go func() {
-		_, err := Publish(ctx, Publication{Options: cli.Options{Address: first + ",unix:" + t.TempDir() + "/none"},
+		_, err := Publish(ctx, Publication{Options: cli.Options{Address: first + ",unix:" + testcluster.ShortDir(t) + "/none"},
 			Groups: []string{"chat"}, Lines: lines, Service: client.Agreed, Notices: told})
 		done <- err
 	}()

@@ -5,7 +5,6 @@ package user
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/cli"
 	"evensong/internal/proto/flush"
+	"evensong/internal/testing/testdaemon"
 	"evensong/vsync"
 )
 
@@ -104,16 +104,11 @@ func TestPlainly(t *testing.T) {
 
 // TestBeforeTheFirstView: a user who receives manually learns what is missing until there is a view.
 func TestBeforeTheFirstView(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	d, err := daemon.Start(t.Context(), daemon.Config{Name: "d", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
+	d := testdaemon.OnSockets(t).Start(daemon.Config{})
 	var out, errOut strings.Builder
 	script := "l chat\nj chat\nj chat\nr\nj chat\nf chat\nl chat\nl chat\nr\ns chat\nhi\nq\n"
 	o := cli.Options{Address: d.ListenAddrs()[0].String(), Name: "alice", Timeout: time.Minute}
-	err = FlushMain(t.Context(), o, false, strings.NewReader(script), &out, &errOut)
+	err := FlushMain(t.Context(), o, false, strings.NewReader(script), &out, &errOut)
 	if exit, _ := errors.AsType[*cli.ExitError](err); exit == nil || exit.Code != cli.ExitUsage {
 		t.Error(err)
 	}

@@ -404,7 +404,7 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 		return
 	}
 	c.timer = 0
-	m.arm(c, now+lastBytes)
+	m.arm(c, now+lastBytes+m.cfg.Slack)
 }
 
 // wanted reports whether the client still gets its queue when the session ends. A queue over its budget is dropped.

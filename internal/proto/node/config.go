@@ -42,6 +42,7 @@ type Config struct {
 	MaxSessions   int                    // clients served at once; default 20000
 	InputBytes    int                    // bytes of one client that may wait for the token; default 256 KiB
 	LeaveTime     time.Duration          // see order.Config
+	Slack         time.Duration          // see host.Config; it replaces a shorter LeaveTime
 	// MessageBytes bounds the data of one message in the Evensong protocol: default 16 MiB, at most 64 MiB and half of
 	// QueueMemory.
 	MessageBytes int

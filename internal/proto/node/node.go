@@ -152,8 +152,8 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.groups.Open(evs.AdminSession, evs.AdminUser, false)
 	m.arena = session.NewArena(&m.pool)
 	o, orderErr := order.New(order.Config{
-		Me: cfg.Me, Cluster: cfg.Cluster, Ring: cfg.Ring, Membership: cfg.Membership, LeaveTime: cfg.LeaveTime, Trace: cfg.Trace, Buffers: &m.pool,
-		Reader: cfg.Reader,
+		Me: cfg.Me, Cluster: cfg.Cluster, Ring: cfg.Ring, Membership: cfg.Membership,
+		LeaveTime: max(cfg.LeaveTime, cfg.Slack), Trace: cfg.Trace, Buffers: &m.pool, Reader: cfg.Reader,
 	}, rnd, now)
 	m.order = o
 	if err := errors.Join(m.cfg.Session.Validate(), m.cfg.validatePressure(), orderErr); err != nil {

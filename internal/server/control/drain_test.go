@@ -25,6 +25,7 @@ func start(t *testing.T, loop host.LoopKind) (*host.Host, *Control) {
 	t.Helper()
 	at := netip.MustParseAddrPort("127.0.0.1:0")
 	cfg := host.Config{Name: "a", Loop: loop, Transport: transport.Config{Bind: at}, Listen: []netip.AddrPort{at}}
+	cfg.Slack = testwait.Slack
 	c, err := New(&Config{}, &cfg)
 	if err != nil {
 		t.Fatal(err)

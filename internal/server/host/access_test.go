@@ -21,6 +21,8 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 )
 
@@ -50,20 +52,13 @@ func serve(t *testing.T, directives string) (tcp, unix string, log *logBuffer, s
 	if err != nil {
 		t.Fatal(err)
 	}
-	unix = filepath.Join(t.TempDir(), "s")
+	unix = filepath.Join(testcluster.ShortDir(t), "s")
 	c.Local.UnixSockets, c.Local.Listen = []string{unix}, []string{"127.0.0.1:0"}
 	c.Admin.Socket = unix + ".admin"
 	c.Local.Bind = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}
 	log = &logBuffer{}
-	h, build, err := setup.Assemble(&c, 0, slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})))
-	if err != nil {
-		t.Fatal(err)
-	}
-	h.NewCluster = true
-	d, err := setup.Start(h, build)
-	if err != nil {
-		t.Fatal(err)
-	}
+	logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	d := testdaemon.OnSockets(t).Serve(c, 0, logger)
 	stop = func() {
 		if err := d.Close(); err != nil {
 			t.Error(err)

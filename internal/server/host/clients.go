@@ -183,7 +183,8 @@ func (cs *clients[C]) beginClose(c C) {
 
 // linger gives a connection time for its last bytes.
 func (cs *clients[C]) linger(c C) {
-	c.common().state, c.common().deadline = clientFlushing, cs.now+lingerTime
+	c.common().state = clientFlushing
+	c.common().deadline = cs.now + lingerTime + cs.cfg.Slack
 	cs.closing = append(cs.closing, c)
 	cs.stats.Closing.Add(1)
 }

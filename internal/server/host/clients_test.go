@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
 )
 
 // TestClientAddresses: with a file, a daemon listens for clients at all addresses (N8), unless the file or the command
@@ -55,11 +56,7 @@ func TestUsualSockets(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the usual places are others")
 	}
-	dir, err := os.MkdirTemp("/tmp", "evensong")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
+	dir := testcluster.ShortDir(t)
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -344,7 +344,7 @@ func (c *core) leave() {
 	}
 	c.leaving = true
 	c.turnAway()
-	c.leaveEnd = c.now + leaveTime
+	c.leaveEnd = c.now + leaveTime + c.cfg.Slack
 	c.m.Leave(c.now, &c.fx)
 	c.perform()
 }
@@ -368,7 +368,7 @@ func (c *core) begin() {
 // isOver reports whether the loop must end, and the error that ends it. Both loops call it before they wait.
 func (c *core) isOver() (over bool, err error) {
 	if c.stopped && c.leaving && c.farewell == 0 {
-		c.farewell = c.now + farewellTime
+		c.farewell = c.now + farewellTime + c.cfg.Slack
 		c.shell.closeAll()
 	}
 	switch {

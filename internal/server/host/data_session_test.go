@@ -3,7 +3,6 @@
 package host_test
 
 import (
-	"net/netip"
 	"path/filepath"
 	"testing"
 	"time"
@@ -11,29 +10,20 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
-	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
-	"evensong/internal/testing/testwait"
 )
 
-// pair starts two daemons with the same data. Each has a Unix socket. The token timeout gives sessions a lease of 16 s,
-// which a program can renew on a busy machine, too.
+// pair starts two daemons with the same data. Each has a Unix socket.
 func pair(t *testing.T) (sockets []string) {
 	t.Helper()
-	bind := netip.MustParseAddrPort("127.0.0.1:0")
-	var peers []netip.AddrPort
-	for _, name := range []string{"a", "b"} {
-		path := filepath.Join(t.TempDir(), "s")
-		d, err := daemon.Start(setup.WithNewCluster(t.Context()), daemon.Config{
-			Name: name, Cluster: t.Name(), Bind: bind, Peers: peers, Voters: []string{"a", "b"}, Unix: []string{path},
-			TokenTimeout: testwait.TokenTimeout,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { d.Close() })
-		peers, sockets = append(peers, d.Addr()), append(sockets, path)
-	}
+	names := []string{"a", "b"}
+	testdaemon.OnSockets(t).StartAll(names, func(c *daemon.Config) {
+		c.Voters = names
+		c.Unix = []string{filepath.Join(testcluster.ShortDir(t), "s")}
+		sockets = append(sockets, c.Unix...)
+	})
 	return sockets
 }
 

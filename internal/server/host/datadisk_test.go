@@ -136,6 +136,7 @@ func (k *keeper) start(durability string) error {
 	cfg := Config{
 		Name: "a", Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")}, StateDir: k.dir, DataOnDisk: durability == "disk",
 		Logger:     slog.New(slog.NewTextHandler(&k.log, nil)),
+		Slack:      testwait.Slack,
 		checkPause: k.pause,
 		editDisk: func(c *disk.Config) {
 			c.Files = moody{c.Files.(wal.Folder), &k.full, &k.snap, &k.waiting}

@@ -205,6 +205,9 @@ type Config struct {
 	Memory Memory
 	// NewCluster says that no daemon of the cluster has run before: see replica.Config.
 	NewCluster bool
+	// Slack extends the deadlines of closing connections and of the daemon's exit. Tests in real time set it, so that a
+	// pause of their process loses no last bytes, log lines or writes.
+	Slack time.Duration
 	// DataOnDisk says that updates of replicated data wait for the disk.
 	DataOnDisk bool
 	// Loading is called, if not nil, after each part of the replicated data that Start has read from the disk.
@@ -260,8 +263,9 @@ type Boot struct {
 	DataNeeds int64
 	// KnownVoters are those of the state directory; zero without one.
 	KnownVoters membership.KnownVoters
-	// NewCluster is from Config.
+	// NewCluster and Slack are from Config.
 	NewCluster bool
+	Slack      time.Duration
 }
 
 // Configure completes the configuration of a daemon's machine.
@@ -271,6 +275,7 @@ func (b *Boot) Configure(n *node.Config) {
 	n.KnownVoters = b.KnownVoters
 	n.DataNeeds = b.DataNeeds
 	n.NewCluster = b.NewCluster
+	n.Slack = b.Slack
 }
 
 // Host is a running machine. Its methods may be called concurrently.
@@ -321,6 +326,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	if !cfg.Alone {
 		c.notes.cacheLevels()
 	}
+	c.notes.slack = cfg.Slack
 	c.closing = make(chan struct{})
 	h.core = c
 	h.budget = budget.New(cfg.Memory.Bytes)
@@ -414,6 +420,7 @@ func (c *core) openState() (err error) {
 	if c.store, err = openStore(c.cfg.StateDir, c.stats); err != nil {
 		return err
 	}
+	c.store.slack = c.cfg.Slack
 	if c.store.made {
 		c.cfg.Logger.Warn("state directory created; if this daemon has run before, check the path", "path", c.cfg.StateDir)
 	}
@@ -433,6 +440,7 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	}
 	boot := Boot{Addr: h.addr, Stable: c.store != nil, NoGroup: groupErr != nil, Listen: h.tcp, Segments: c.stats.Transport.Path() == transport.PathSegment}
 	boot.NewCluster = c.cfg.NewCluster
+	boot.Slack = c.cfg.Slack
 	if c.store != nil {
 		boot.RingSeq, boot.DataNeeds = c.store.last, c.needs
 		boot.KnownVoters = c.openVoters()

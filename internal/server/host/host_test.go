@@ -33,6 +33,7 @@ import (
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/session"
 	"evensong/internal/server/transport"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -347,6 +348,7 @@ func forEachLoop(t *testing.T, f func(t *testing.T, cfg Config)) {
 func local(kind LoopKind) Config {
 	return Config{
 		Loop:      kind,
+		Slack:     testwait.Slack,
 		Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")},
 		Listen:    []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
 	}
@@ -404,7 +406,7 @@ func pattern(n int) []byte {
 
 func TestEchoOnEveryKindOfSocket(t *testing.T) {
 	forEachLoop(t, func(t *testing.T, cfg Config) {
-		path := filepath.Join(t.TempDir(), "sub", "sock")
+		path := filepath.Join(testcluster.ShortDir(t), "sub", "sock")
 		cfg.Unix = []string{path}
 		if c, err := net.Listen("tcp6", "[::1]:0"); err == nil {
 			c.Close()
@@ -543,6 +545,7 @@ func TestCloseDeliversLastBytes(t *testing.T) {
 func TestCloseIsBounded(t *testing.T) {
 	forEachLoop(t, func(t *testing.T, cfg Config) {
 		t.Parallel()
+		cfg.Slack = 0
 		m := &echo{farewell: make([]byte, 32<<20)}
 		h := start(t, cfg, m)
 		c := dial(t, h)
@@ -571,7 +574,7 @@ func TestLastWordsOfAClient(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			forEachLoop(t, func(t *testing.T, cfg Config) {
-				path := filepath.Join(t.TempDir(), "s")
+				path := filepath.Join(testcluster.ShortDir(t), "s")
 				cfg.Unix = []string{path}
 				m := m()
 				h := start(t, cfg, m)
@@ -689,7 +692,7 @@ func TestDatagramsWhileAClientFloods(t *testing.T) {
 // A loop without work sleeps, in all states of its connections.
 func TestIdleLoopSleeps(t *testing.T) {
 	forEachLoop(t, func(t *testing.T, cfg Config) {
-		path := filepath.Join(t.TempDir(), "s")
+		path := filepath.Join(testcluster.ShortDir(t), "s")
 		cfg.Unix = []string{path}
 		m := &echo{limit: 1000}
 		h := start(t, cfg, m)
@@ -868,6 +871,8 @@ func TestEndings(t *testing.T) {
 		})
 		t.Run("machine does not stop", func(t *testing.T) {
 			t.Parallel()
+			cfg := cfg
+			cfg.Slack = 0
 			h := start(t, cfg, &echo{stay: true})
 			began := time.Now()
 			if err := h.Close(); !errors.Is(err, ErrLeaveTimeout) {
@@ -982,7 +987,7 @@ func TestBootSegments(t *testing.T) {
 func TestUnixSocketFile(t *testing.T) {
 	forEachLoop(t, func(t *testing.T, cfg Config) {
 		build := func(Boot) (Machine, error) { return &echo{}, nil }
-		path := filepath.Join(t.TempDir(), "4803")
+		path := filepath.Join(testcluster.ShortDir(t), "4803")
 		cfg.Unix, cfg.UnixMode = []string{path}, 0o600
 
 		h := start(t, cfg, &echo{})

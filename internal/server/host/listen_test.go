@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testcluster"
 )
 
 // TestUnixSocketOwner: the socket gets the configured group, by number or name. An unknown group is an error.
@@ -21,7 +23,7 @@ func TestUnixSocketOwner(t *testing.T) {
 		t.Skip("no groups of files")
 	}
 	forEachLoop(t, func(t *testing.T, cfg Config) {
-		path := filepath.Join(t.TempDir(), "4803")
+		path := filepath.Join(testcluster.ShortDir(t), "4803")
 		cfg.Unix, cfg.UnixMode, cfg.UnixGroup = []string{path}, 0o660, strconv.Itoa(os.Getgid())
 		h := start(t, cfg, &echo{})
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o660 {
@@ -47,7 +49,7 @@ func TestUserOfUnixSocket(t *testing.T) {
 		t.Skip("the system does not tell")
 	}
 	forEachLoop(t, func(t *testing.T, cfg Config) {
-		path := filepath.Join(t.TempDir(), "s")
+		path := filepath.Join(testcluster.ShortDir(t), "s")
 		cfg.Unix = []string{path}
 		m := &echo{}
 		h := start(t, cfg, m)

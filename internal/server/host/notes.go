@@ -42,6 +42,8 @@ type notes struct {
 	recheck   chan struct{} // makes run check the levels; nil: the loop asks the handler
 	least     atomic.Int64  // lowest level that the handler accepts
 	checkedAt time.Duration
+
+	slack time.Duration // see Config.Slack
 }
 
 type noteCount struct {
@@ -112,7 +114,7 @@ func (n *notes) close() {
 	n.closed = true
 	close(n.queue)
 	n.mu.Unlock()
-	timer := time.NewTimer(noteFarewell)
+	timer := time.NewTimer(noteFarewell + n.slack)
 	defer timer.Stop()
 	select {
 	case <-n.done:

@@ -24,6 +24,8 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
@@ -91,19 +93,13 @@ func servePressure(t *testing.T, kind host.LoopKind, limits config.Sessions) (h 
 	if err != nil {
 		t.Fatal(err)
 	}
-	path = filepath.Join(t.TempDir(), "s")
+	path = filepath.Join(testcluster.ShortDir(t), "s")
 	c.Local.UnixSockets, c.Local.Listen = []string{path}, []string{"127.0.0.1:0"}
 	c.Local.Bind = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}
 	c.Sessions = limits
 	log = &logBuffer{}
-	hc, build, err := setup.Assemble(&c, 0, slog.New(slog.NewTextHandler(log, nil)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	hc.Loop = kind
-	if h, err = setup.Start(hc, build); err != nil {
-		t.Fatal(err)
-	}
+	logger := slog.New(slog.NewTextHandler(log, nil))
+	h = testdaemon.OnSockets(t).Serve(c, 0, logger, func(c *setup.Config) { c.Loop = kind })
 	t.Cleanup(func() {
 		if err := h.Close(); err != nil {
 			t.Error(err)

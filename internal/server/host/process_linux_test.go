@@ -5,7 +5,6 @@ package host_test
 import (
 	"bufio"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,20 +17,17 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
 )
 
 // watcherOfProcesses starts a daemon whose leases outlast the test, and returns its socket.
 func watcherOfProcesses(t *testing.T, maxSessions int) string {
-	path := filepath.Join(t.TempDir(), "s")
-	d, err := daemon.Start(t.Context(), daemon.Config{
-		Name: "a", Cluster: t.Name(), Bind: netip.MustParseAddrPort("127.0.0.1:0"), Voters: []string{"a"},
-		Unix: []string{path}, MaxSessions: maxSessions, TokenTimeout: time.Minute,
+	path := filepath.Join(testcluster.ShortDir(t), "s")
+	testdaemon.OnSockets(t).Start(daemon.Config{
+		Name: "a", Voters: []string{"a"}, Unix: []string{path}, MaxSessions: maxSessions, TokenTimeout: time.Minute,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { d.Close() })
 	return path
 }
 

@@ -22,6 +22,7 @@ import (
 // of the loopback network and reaches all. 127.0.0.255 looks like one and reaches no daemon, so tokens arrive, but
 // packets to that address do not. Clients exchange messages in both cases, and the daemons stay together.
 func TestGroupAddress(t *testing.T) {
+	testport.NeedAddrs(t, "127.0.0.2", "127.0.0.3")
 	t.Parallel()
 	for _, r := range []struct {
 		addr   string

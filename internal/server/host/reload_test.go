@@ -22,6 +22,7 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -45,7 +46,7 @@ func startFiled(t *testing.T, name, text string, parts ...setup.Reloadable) *fil
 // they are not nil.
 func startChanged(t *testing.T, name, text string, change func(*setup.Config), wrap func(*node.Machine) host.Machine, parts ...setup.Reloadable) *filed {
 	t.Helper()
-	f := &filed{t: t, path: filepath.Join(t.TempDir(), "spread.conf"), log: &logBuffer{}}
+	f := &filed{t: t, path: filepath.Join(testcluster.ShortDir(t), "spread.conf"), log: &logBuffer{}}
 	f.write(text)
 	read := func(ctx context.Context) (config.Config, error) {
 		c, err := config.Read(f.path, nil, func(string) (string, bool) { return "", false }, os.Hostname)
@@ -66,6 +67,7 @@ func startChanged(t *testing.T, name, text string, change func(*setup.Config), w
 	}
 	cfg.Reread, cfg.Admin.Level, cfg.Admin.Socket = read, level, f.socket()
 	cfg.Reloadables = parts
+	cfg.Slack = testwait.Slack
 	if change != nil {
 		change(&cfg)
 	}

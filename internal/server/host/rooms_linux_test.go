@@ -39,6 +39,7 @@ func (m *lent) HandleDatagram(now time.Duration, from netip.AddrPort, b []byte, 
 // buffer is delivered unchanged. This includes retransmitted packets, and packets that have waited for others.
 // The test runs alone, because it keeps all processors busy.
 func TestRooms(t *testing.T) {
+	testport.NeedAddrs(t, "127.0.0.2")
 	const each, size = 150, 30_000
 	for name, line := range map[string]string{"as they are": "", "sealed": keyLine(t, secretA)} {
 		t.Run(name, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 // If the system takes runs of datagrams as one, the daemons use datagrams that must not be fragmented, otherwise
 // ordinary ones.
 func TestLargerPackets(t *testing.T) {
+	testport.NeedAddrs(t, "127.0.0.2", "127.0.0.3")
 	t.Parallel()
 	for _, r := range []struct {
 		path string

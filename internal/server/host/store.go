@@ -194,6 +194,8 @@ type store struct {
 	last           uint64                  // content of ringFile
 	unwritten      *membership.KnownVoters // nil: votersFile has the newest ones
 	hasVotersError bool                    // the last write of votersFile has failed
+
+	slack time.Duration // see Config.Slack
 }
 
 // storeJob is a ring sequence number to write, with the ID for its result.
@@ -355,6 +357,6 @@ func (s *store) close(writers ...<-chan struct{}) {
 	s.mu.Unlock()
 	select {
 	case <-s.done:
-	case <-time.After(storeEnd):
+	case <-time.After(storeEnd + s.slack):
 	}
 }

@@ -27,6 +27,8 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -46,18 +48,12 @@ func serveTLS(t *testing.T, loop host.LoopKind, directives string) *secured {
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(t.TempDir(), "s")
+	path := filepath.Join(testcluster.ShortDir(t), "s")
 	c.Local.UnixSockets, c.Local.Listen, c.Admin.Socket = []string{path}, []string{"127.0.0.1:0"}, path+".admin"
 	c.Local.Bind = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}
 	s := &secured{log: &logBuffer{}}
-	h, build, err := setup.Assemble(&c, 0, slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
-	if err != nil {
-		t.Fatal(err)
-	}
-	h.Loop = loop
-	if s.host, err = setup.Start(h, build); err != nil {
-		t.Fatal(err)
-	}
+	logger := slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	s.host = testdaemon.OnSockets(t).Serve(c, 0, logger, func(c *setup.Config) { c.Loop = loop })
 	t.Cleanup(func() {
 		if err := s.host.Close(); err != nil {
 			t.Error(err)

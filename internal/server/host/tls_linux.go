@@ -25,6 +25,7 @@ type terminal struct {
 	config *tls.Config   // of the handshake
 	tls    *tls.Conn
 	gate   *gated
+	linger time.Duration
 	// secured and failed report the result of the handshake to the loop. secured returns when the loop has it; false:
 	// the loop has ended.
 	secured func(cert access.CertName) bool
@@ -115,6 +116,7 @@ func (l *epollLoop) newTerminal(c *client, config *tls.Config) (t *terminal, nea
 		return nil, -1, err
 	}
 	t = &terminal{side: l.tls, config: config, outer: outer.(*net.TCPConn), inner: far.(*net.UnixConn)}
+	t.linger = lingerTime + l.cfg.Slack
 	_ = t.outer.SetKeepAliveConfig(keepalive(l.cfg.ClientTimeout).KeepAliveConfig)
 	t.tls, t.gate = l.tls.server(t.outer, config)
 	return t, pair[0], nil
@@ -168,7 +170,7 @@ func (t *terminal) run() {
 // dismiss ends a connection after a failed handshake. It discards the client's further bytes, because closing a
 // connection with unread bytes could lose the alert with the reason.
 func (t *terminal) dismiss() {
-	if t.outer.CloseWrite() != nil || t.outer.SetReadDeadline(time.Now().Add(lingerTime)) != nil || t.over.Load() {
+	if t.outer.CloseWrite() != nil || t.outer.SetReadDeadline(time.Now().Add(t.linger)) != nil || t.over.Load() {
 		return
 	}
 	_, _ = io.CopyN(io.Discard, t.outer, lingerBytes)
@@ -178,6 +180,6 @@ func (t *terminal) dismiss() {
 func (t *terminal) end() {
 	t.over.Store(true)
 	now := time.Now()
-	_ = t.outer.SetWriteDeadline(now.Add(lingerTime))
+	_ = t.outer.SetWriteDeadline(now.Add(t.linger))
 	_ = t.outer.SetReadDeadline(now)
 }

@@ -308,6 +308,7 @@ func TestTLSCloseDeliversLastBytes(t *testing.T) {
 func TestTLSCloseIsBounded(t *testing.T) {
 	forEachTLS(t, func(t *testing.T, cfg Config, config *tls.Config) {
 		t.Parallel()
+		cfg.Slack = 0
 		m := &echo{farewell: make([]byte, 32<<20)}
 		h := start(t, cfg, m)
 		c := dialTLS(t, h, config)

@@ -48,12 +48,6 @@ func WithEdit(ctx context.Context, edit func(*Config)) context.Context {
 	return context.WithValue(ctx, editKey{}, edit)
 }
 
-// WithNewCluster returns a context with which daemon.Start sets NewCluster. Tests use it for the first start of all
-// daemons, so that their first lock does not wait.
-func WithNewCluster(ctx context.Context) context.Context {
-	return WithEdit(ctx, func(c *Config) { c.NewCluster = true })
-}
-
 // Edit calls the function that WithEdit has put into ctx, if there is one.
 func (c *Config) Edit(ctx context.Context) {
 	edit, found := ctx.Value(editKey{}).(func(*Config))

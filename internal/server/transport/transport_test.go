@@ -251,6 +251,7 @@ func TestGroups(t *testing.T) {
 				if _, err := net.InterfaceByName(tc.iface); err != nil {
 					t.Skip("the loopback interface has another name here")
 				}
+				testport.NeedAddrs(t, tc.b, tc.c)
 				// One port for all: the addresses differ.
 				port := testport.Addr(t).Port()
 				at := func(s string) netip.AddrPort { return netip.AddrPortFrom(netip.MustParseAddr(s), port) }
@@ -461,6 +462,7 @@ func TestMem(t *testing.T) {
 }
 
 func TestSeveralAddresses(t *testing.T) {
+	testport.NeedAddrs(t, "127.0.0.2", "127.0.0.3", "127.0.0.4")
 	forEachKind(t, func(t *testing.T, open func(Config) opened) {
 		port := testport.Addr(t).Port()
 		at := func(s string) netip.AddrPort { return netip.AddrPortFrom(netip.MustParseAddr(s), port) }

@@ -20,6 +20,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/server/host"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testwait"
 )
 
 // workers is how many cases run at a time; they wait for answers most of the time.
@@ -60,6 +61,8 @@ func startServer(name, dir string, set func(*host.Config, *node.Config)) (*serve
 		hc.Listen = append(hc.Listen, netip.MustParseAddrPort("[::1]:0"))
 	}
 	nc := node.Config{Me: evs.ProcID{Name: name}, Cluster: name, Accelerated: true}
+	hc.Slack = testwait.Slack
+	nc.Slack = testwait.Slack
 	if set != nil {
 		set(&hc, &nc)
 	}
@@ -117,7 +120,7 @@ func runAll(m *testing.M) (status int, err error) {
 	} else {
 		l.Close()
 	}
-	dir, err := os.MkdirTemp("", "conf")
+	dir, err := os.MkdirTemp(testcluster.ShortBase(), "conf")
 	if err != nil {
 		return 1, err
 	}

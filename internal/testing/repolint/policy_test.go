@@ -99,10 +99,9 @@ var policy = []struct{ name, dir, may string }{
 	{"daemon", "daemon", "setup backup replicated"},
 	{"evensongtest", "evensongtest", "sim replicated"},
 
-	{"docs", "docs", ""},                                                    // the manual's pages, for the program
-	{"testport", "internal/testing/testport", ""},                           // reserves ports for tests
-	{"interop", "internal/testing/interop", "client daemon check testport"}, // daemons and histories for those tests
-	{"clients", "clients", ""},                                              // clients in other languages, with their manuals and tests
+	{"docs", "docs", ""},                          // the manual's pages, for the program
+	{"testport", "internal/testing/testport", ""}, // reserves ports for tests
+	{"clients", "clients", ""},                    // clients in other languages, with their manuals and tests
 	{"commands", "internal/cli/*", everything},
 	{"etcdapi", "etcdapi", everything}, // below cli: the root module must not import it
 	{"cmd", "cmd", everything},
@@ -111,7 +110,6 @@ var policy = []struct{ name, dir, may string }{
 	{"source", "release/source", ""}, // files of a commit
 	{"repolint", "internal/testing/repolint", ""},
 	{"testcert", "internal/testing/testcert", ""},                // certificates for tests
-	{"testwait", "internal/testing/testwait", ""},                // waits for conditions in tests
 	{"testtext", "internal/testing/testtext", ""},                // texts in the encodings of editors
 	{"testcluster", "internal/testing/testcluster", "testport"},  // starts the processes of tests and benchmarks
 	{"testseed", "internal/testing/testseed", ""},                // chooses the seeds of random tests
@@ -120,6 +118,11 @@ var policy = []struct{ name, dir, may string }{
 	{"testmutant", "internal/testing/testmutant", "testcache"},   // plants errors in the source of a package under test
 	{"testlinear", "internal/testing/testlinear", "frame slots"}, // programs whose calls must be linearizable
 	{"conformance", "internal/testing/conformance", ""},          // its tests start daemons, and speak to them without our codec
+	{"testwait", "internal/testing/testwait", ""},
+	{"testpause", "internal/testing/testpause", ""},
+	{"testrig", "internal/testing/testrig", "setup testwait"},
+	{"testdaemon", "internal/testing/testdaemon", "daemon testrig testport"},
+	{"interop", "internal/testing/interop", "client testdaemon check testlong"},
 	{"testrelease", "internal/testing/testrelease", "source testcluster testlong"},
 	{"e2e", "internal/testing/e2e", everything},
 	{"examples", "examples", "client vsync replicated daemon evensongtest"},

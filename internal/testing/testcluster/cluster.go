@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"evensong/internal/testing/testport"
@@ -76,10 +77,19 @@ func New(t testing.TB, program string, names ...string) *Cluster {
 // ShortDir returns a directory that ends with the test. The paths of t.TempDir are too long for Unix sockets.
 func ShortDir(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "evensong")
+	dir, err := os.MkdirTemp(ShortBase(), "evensong")
 	check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir
+}
+
+// ShortBase returns the parent of each [ShortDir]. On macOS, TMPDIR takes half of the 104 bytes of a socket's path.
+func ShortBase() string {
+	const longest = 24
+	if len(os.TempDir()) > longest && runtime.GOOS != "windows" {
+		return "/tmp"
+	}
+	return os.TempDir()
 }
 
 // Command returns a call of the cluster's program that finds the admin sockets of its daemons.

@@ -60,6 +60,18 @@ func Addr(t testing.TB) netip.AddrPort {
 	return loopback(Reserve(t))
 }
 
+// NeedAddrs skips the test unless it can bind these IP addresses. The loopback interface of macOS has only 127.0.0.1.
+func NeedAddrs(t testing.TB, addrs ...string) {
+	t.Helper()
+	for _, addr := range addrs {
+		c, err := net.ListenPacket("udp", net.JoinHostPort(addr, "0"))
+		if err != nil {
+			t.Skipf("It needs the address %s: %v", addr, err)
+		}
+		_ = c.Close() // it has sent nothing
+	}
+}
+
 func loopback(port int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port))
 }

@@ -19,7 +19,10 @@ const (
 
 // TokenTimeout is for daemons on real sockets whose ring must hold. Daemons separate if they do not hear each other for
 // two fifths of the token timeout, and a busy machine must not look like a broken network.
-const TokenTimeout = 3 * time.Second
+const TokenTimeout = 5 * time.Second
+
+// Slack extends a short deadline in real time. It is twice as long as a pause of the program testpause.
+const Slack = 3 * time.Second
 
 // Context returns a context for one step of a test. It ends after a minute, or with the test.
 func Context(t testing.TB) context.Context {

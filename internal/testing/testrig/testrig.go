@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package testrig decides the clock, the network and the deadlines of a test's daemons. Most tests use it through
+// package testdaemon. The tests inside package daemon, and those of its imports, cannot import that package.
+package testrig
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/server/config"
+	"evensong/internal/server/setup"
+	"evensong/internal/server/transport"
+	"evensong/internal/testing/testwait"
+)
+
+// An Edit changes the assembled settings of a daemon, after the rig has made its own changes.
+type Edit = func(*setup.Config)
+
+// NewCluster is an [Edit] for the first start of all daemons, so that their first lock does not wait for a lease.
+func NewCluster(c *setup.Config) { c.NewCluster = true }
+
+// A Rig is the environment of the daemons of one cluster.
+type Rig struct {
+	// Network carries the datagrams in virtual time. It is nil on sockets.
+	Network *transport.Mem
+	// TokenTimeout is for daemons whose settings have none. Zero keeps the product's timers.
+	TokenTimeout time.Duration
+
+	t testing.TB
+
+	mu      sync.Mutex
+	started map[string]bool // by name
+	ports   uint16          // assigned in Network
+}
+
+// New returns a rig in virtual time, with the product's deadlines. Call it in synctest.Test.
+//
+// The clock advances only while all goroutines wait. So no deadline depends on the machine, but a timer cannot fire in
+// the middle of a computation. The daemons have no sockets, and so they use the portable loop.
+func New(t testing.TB) *Rig {
+	synctest.Wait() // it panics in real time
+	// The clock stops with the test, and the budget's sweep may still sleep then.
+	t.Cleanup(func() { time.Sleep(time.Second) })
+	return &Rig{Network: new(transport.Mem), t: t, started: map[string]bool{}}
+}
+
+// OnSockets returns a rig in real time, for tests of sockets or processes. Its deadlines outlast a pause of the
+// process. The timers of the membership and the leases follow [testwait.TokenTimeout]. The deadlines of closing
+// connections and of a daemon's exit get [testwait.Slack].
+func OnSockets(t testing.TB) *Rig {
+	return &Rig{TokenTimeout: testwait.TokenTimeout, t: t, started: map[string]bool{}}
+}
+
+// Context returns a context with which daemon.Start uses the rig. The caller sets the daemon's token timeout.
+func (r *Rig) Context(ctx context.Context, edits ...Edit) context.Context {
+	return setup.WithEdit(ctx, func(c *setup.Config) {
+		r.apply(c, edits)
+		c.Edit(ctx)
+	})
+}
+
+// Serve starts daemon number self of a configuration, as "evensong serve" does. It stops with the test. log may be nil.
+func (r *Rig) Serve(c config.Config, self int, log *slog.Logger, edits ...Edit) *setup.Daemon {
+	r.t.Helper()
+	r.stretch(&c)
+	cfg, build, err := setup.Assemble(&c, self, log)
+	r.check(err)
+	r.apply(&cfg, edits)
+	reread := cfg.Reread
+	if reread != nil {
+		cfg.Reread = func(ctx context.Context) (config.Config, error) {
+			next, err := reread(ctx)
+			r.stretch(&next)
+			return next, err
+		}
+	}
+	d, err := setup.Start(cfg, build)
+	r.check(err)
+	r.t.Cleanup(func() { _ = d.Close() }) // a test may have terminated the daemon
+	return d
+}
+
+func (r *Rig) stretch(c *config.Config) {
+	c.Timers.TokenTimeout = cmp.Or(c.Timers.TokenTimeout, r.TokenTimeout)
+}
+
+func (r *Rig) apply(c *setup.Config, edits []Edit) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// The first lock would wait for a whole stretched lease.
+	c.NewCluster = r.TokenTimeout != 0 && !r.started[c.Name]
+	r.started[c.Name] = true
+	if r.Network == nil {
+		c.Slack = testwait.Slack
+	} else {
+		c.Conn = r.open(c.Transport.Bind)
+		c.MaxProcs = 0 // GOMAXPROCS stays
+	}
+	for _, edit := range edits {
+		edit(c)
+	}
+}
+
+// open binds an address in the network. Port 0 selects a free port.
+func (r *Rig) open(at netip.AddrPort) transport.Conn {
+	const firstFreePort = 49152
+	if at.Port() == 0 {
+		at = netip.AddrPortFrom(at.Addr(), firstFreePort+r.ports)
+		r.ports++
+	}
+	conn, err := r.Network.Open(at)
+	r.check(err)
+	return conn
+}
+
+func (r *Rig) check(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
