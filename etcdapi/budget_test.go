@@ -156,7 +156,11 @@ func TestFarTooManyOperations(t *testing.T) {
 
 func TestCompressedRequests(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	synctest.Test(t, testCompressedRequests)
+}
+
+func testCompressedRequests(t *testing.T) {
+	r := newVirtualRig(t)
 	compress := grpc.UseCompressor(gzip.Name)
 	must(r.Put(r.ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}, compress))
 	got := must(r.Range(r.ctx, everything(), compress)).Kvs

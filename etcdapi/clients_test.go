@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -112,7 +113,11 @@ func TestVersionsAndCiphers(t *testing.T) {
 
 func TestReboundName(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	synctest.Test(t, testReboundName)
+}
+
+func testReboundName(t *testing.T) {
+	r := newVirtualRig(t)
 	for _, c := range []struct {
 		host, origin string
 		want         int

@@ -141,7 +141,11 @@ func TestFailedLockKeepsHolder(t *testing.T) {
 
 func TestElection(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	synctest.Test(t, testElection)
+}
+
+func testElection(t *testing.T) {
+	r := newVirtualRig(t)
 	e, which := electionpb.NewElectionClient(r.conn), &electionpb.LeaderRequest{Name: []byte("e")}
 	campaign := func(lease int64, value string) *electionpb.LeaderKey {
 		q := &electionpb.CampaignRequest{Name: which.Name, Lease: lease, Value: []byte(value)}

@@ -73,7 +73,11 @@ func withFile(t *testing.T, name, settings string) func(*daemon.Config) {
 
 func TestProbesNeedNoRule(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *daemon.Config) { c.AccessRules = "deny open" })
+	synctest.Test(t, testProbesNeedNoRule)
+}
+
+func testProbesNeedNoRule(t *testing.T) {
+	r := newVirtualRig(t, func(c *daemon.Config) { c.AccessRules = "deny open" })
 	wantError(t, failure(r.Put(r.ctx, &pb.PutRequest{Key: []byte("k")})), rpctypes.ErrGRPCPermissionDenied)
 	wantAnswer(t, r.request("POST", "/v3/kv/range", strings.NewReader("{}")), 403, "permission denied")
 	testwait.Until(t, func() bool { return r.metric("etcd_server_has_leader") == 1 }, "the store")
@@ -88,7 +92,11 @@ func TestProbesNeedNoRule(t *testing.T) {
 
 func TestRefusedLockCounts(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *daemon.Config) { c.AccessRules = "deny change" })
+	synctest.Test(t, testRefusedLockCounts)
+}
+
+func testRefusedLockCounts(t *testing.T) {
+	r := newVirtualRig(t, func(c *daemon.Config) { c.AccessRules = "deny change" })
 	wantAnswer(t, r.request("POST", "/v3/lock/unlock", strings.NewReader(`{"key":"aw=="}`)), 500, "permission denied")
 	refused := must(r.admin().Status(r.ctx)).Clients.Etcd.Refused
 	if refused != 1 {
@@ -98,7 +106,11 @@ func TestRefusedLockCounts(t *testing.T) {
 
 func TestHealthPaths(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	synctest.Test(t, testHealthPaths)
+}
+
+func testHealthPaths(t *testing.T) {
+	r := newVirtualRig(t)
 	r.put("k", "v")
 	for _, row := range []struct {
 		method, path string
@@ -197,8 +209,12 @@ func TestFullStore(t *testing.T) {
 
 func TestMetrics(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testMetrics)
+}
+
+func testMetrics(t *testing.T) {
 	dir := t.TempDir()
-	r := newRig(t, func(c *daemon.Config) { c.StateDir = dir })
+	r := newVirtualRig(t, func(c *daemon.Config) { c.StateDir = dir })
 	r.put("k", strings.Repeat("v", 1000))
 	r.request("POST", "/v3/kv/put", strings.NewReader(`{"key":"aw=="}`))
 	wantError(t, failure(r.Put(r.ctx, &pb.PutRequest{})), rpctypes.ErrGRPCEmptyKey)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -21,7 +22,11 @@ import (
 
 func TestKeysAndTheirErrors(t *testing.T) {
 	t.Parallel()
-	r, key := newRig(t), []byte("k")
+	synctest.Test(t, testKeysAndTheirErrors)
+}
+
+func testKeysAndTheirErrors(t *testing.T) {
+	r, key := newVirtualRig(t), []byte("k")
 	if revision := r.put("k", "1"); revision != 2 { // also the first call of a new port succeeds
 		t.Errorf("the first put has revision %d", revision)
 	}
@@ -57,7 +62,11 @@ func TestKeysAndTheirErrors(t *testing.T) {
 
 func TestLeaseService(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	synctest.Test(t, testLeaseService)
+}
+
+func testLeaseService(t *testing.T) {
+	r := newVirtualRig(t)
 	id := r.lease()
 	must(r.Put(r.ctx, &pb.PutRequest{Key: []byte("k"), Lease: id}))
 	renewals := must(r.LeaseKeepAlive(r.ctx))
@@ -81,7 +90,11 @@ func TestLeaseService(t *testing.T) {
 
 func TestOtherServices(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	synctest.Test(t, testOtherServices)
+}
+
+func testOtherServices(t *testing.T) {
+	r := newVirtualRig(t)
 	r.put("k", "")
 	members := must(pb.NewClusterClient(r.conn).MemberList(r.ctx, &pb.MemberListRequest{Linearizable: true})).Members
 	m := pb.NewMaintenanceClient(r.conn)

@@ -102,7 +102,11 @@ func withStateDir(dir string) func(*daemon.Config) {
 
 func TestSnapshotRows(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	synctest.Test(t, testSnapshotRows)
+}
+
+func testSnapshotRows(t *testing.T) {
+	r := newVirtualRig(t)
 	check := func(want ...string) {
 		t.Helper()
 		got := r.savedRows()
@@ -217,7 +221,11 @@ func TestSnapshotLeavesDiskToLog(t *testing.T) {
 
 func TestHashes(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	synctest.Test(t, testHashes)
+}
+
+func testHashes(t *testing.T) {
+	r := newVirtualRig(t)
 	m := pb.NewMaintenanceClient(r.conn)
 	hashKV := func(revision int64) uint32 { return must(m.HashKV(r.ctx, &pb.HashKVRequest{Revision: revision})).Hash }
 	r.put("gone", "1")

@@ -112,8 +112,12 @@ func statusOverTime(t *testing.T) {
 // Patroni takes a member with a lower term for stale. Each kind of answer must have the same one.
 func TestTermInAnswers(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testTermInAnswers)
+}
+
+func testTermInAnswers(t *testing.T) {
 	began := uint64(time.Now().UnixMicro())
-	r := newRig(t)
+	r := newVirtualRig(t)
 	key := []byte("k")
 	term := must(r.Put(r.ctx, &pb.PutRequest{Key: key})).Header.RaftTerm
 	if term < began-uint64(time.Second.Microseconds()) {

@@ -155,7 +155,7 @@ func TestDistantNarrowLink(t *testing.T) {
 	const byteTime = 400 * time.Nanosecond // 20 Mbit/s
 	const length = 15 * time.Second
 	const valueBytes = 10_000
-	for _, trip := range millis(20, 60, 100) {
+	for _, trip := range testlong.Cases(t, 3, millis(20, 60, 100)) {
 		synctest.Test(t, func(t *testing.T) {
 			r := startDistantRing(t, trip, false)
 			r.inject(func(d *daemon) { d.faults.out = lane{byteTime: byteTime, queue: time.Second} }, r.daemons[0])

@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/health"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -102,7 +103,7 @@ func (x *lateTrial) expect(when string, isIn bool) {
 
 // LIVE-16: one late daemon does not stop the others. The times are round trips.
 func TestLateDaemon(t *testing.T) {
-	for i, trip := range millis(20, 66, 100, 200, 300, 700, 2000, 4000) {
+	for i, trip := range testlong.Cases(t, 5, millis(20, 66, 100, 200, 300, 700, 2000, 4000)) {
 		t.Run(trip.String(), func(t *testing.T) {
 			t.Parallel()
 			for seed := range testseed.Of(t, 1, 42) {
@@ -252,7 +253,8 @@ func TestLateMemberKeepsTimers(t *testing.T) {
 
 // LIVE-16: answers that arrive just at the end of a roll call do not part the accusers.
 func TestLateAnswerToRollCall(t *testing.T) {
-	for seed := range testseed.Of(t, 12, 300) {
+	few := testlong.Size[uint64](t, 2, 12)
+	for seed := range testseed.Of(t, few, 300) {
 		synctest.Test(t, func(t *testing.T) {
 			x := newLateTrial(t, shapeOf(seed/12), 4*seed-1)
 			x.inject(delayed(0, 20*time.Millisecond+time.Duration(seed/4%4)*2500*time.Microsecond), x.late)
@@ -263,7 +265,8 @@ func TestLateAnswerToRollCall(t *testing.T) {
 
 // LIVE-16: the start and the end of a random delay stop no other daemon.
 func TestLateAtRandom(t *testing.T) {
-	for seed := range testseed.Of(t, 3, 500) {
+	few := testlong.Size[uint64](t, 1, 3)
+	for seed := range testseed.Of(t, few, 500) {
 		synctest.Test(t, func(t *testing.T) {
 			x := newLateTrial(t, shapeOf(seed), seed%126)
 			r := rand.New(rand.NewPCG(seed, 3))

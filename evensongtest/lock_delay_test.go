@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
@@ -31,6 +32,7 @@ func holdDuring(t *testing.T, s *replicated.Space, f func()) {
 // A commit takes over a second among seven distant daemons. Programs stay at their daemon, and keep their locks, also
 // while another daemon fails.
 func TestLocksAtDistance(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	synctest.Test(t, func(t *testing.T) {
 		c := Config{Delay: 150 * time.Millisecond}.Start(t, strings.Fields("a b c d e f g")...)
 		for _, options := range [][]replicated.Option{nil, {replicated.WithLease(time.Second)}} {

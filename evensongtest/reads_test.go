@@ -15,6 +15,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/shm"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
@@ -65,7 +66,7 @@ func (w waits) shareBelow(limit time.Duration) float64 {
 
 // Each daemon has a reader with the page, and a program writes another key. A local read takes no virtual time.
 func TestLatestReadsStayLocal(t *testing.T) {
-	for _, daemons := range []int{3, 5, 7} {
+	for _, daemons := range testlong.Cases(t, 3, []int{3, 5, 7}) {
 		for _, roundTrip := range []time.Duration{6 * ms, 20 * ms, 60 * ms, 150 * ms} {
 			t.Run(fmt.Sprintf("%d at %v", daemons, roundTrip), func(t *testing.T) {
 				t.Parallel()
@@ -118,7 +119,8 @@ func TestReadsPassTicks(t *testing.T) {
 
 func TestQuorumReadsWithLoss(t *testing.T) {
 	const roundTrip = 20 * ms
-	for _, row := range []struct{ daemons, percent, roundTrips int }{{3, 1, 3}, {5, 1, 3}, {7, 1, 3}, {3, 10, 5}} {
+	rows := []struct{ daemons, percent, roundTrips int }{{3, 1, 3}, {5, 1, 3}, {7, 1, 3}, {3, 10, 5}}
+	for _, row := range testlong.Cases(t, 3, rows) {
 		onStage(t, Config{Delay: roundTrip / 2}, row.daemons, func(s *stage) {
 			m := s.numbers(s.daemons[1])
 			s.locked(func() {
@@ -154,7 +156,8 @@ func TestFastestQuorumAnswers(t *testing.T) {
 
 // A reader's daemon on a local network becomes late. Its lease must not grow with its slow ticks.
 func TestLateReader(t *testing.T) {
-	for _, late := range []time.Duration{20 * ms, 100 * ms, 200 * ms, 400 * ms, 2 * time.Second} {
+	rows := []time.Duration{20 * ms, 100 * ms, 200 * ms, 400 * ms, 2 * time.Second}
+	for _, late := range testlong.Cases(t, 3, rows) {
 		onStage(t, Config{}, 3, func(s *stage) {
 			m := s.numbers(s.daemons[0])
 			reader := s.numbersByPage(s.daemons[2])

@@ -11,6 +11,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/membership"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
@@ -52,9 +53,17 @@ func TestRollCallEndsPause(t *testing.T) {
 	}
 }
 
+// moments returns the times from first on that lie before end.
+func moments(first, end, step time.Duration) (all []time.Duration) {
+	for at := first; at < end; at += step {
+		all = append(all, at)
+	}
+	return all
+}
+
 // TestHangDuringTick: a daemon hangs while it asks for a read lease. The others deliver its tick only with the change.
 func TestHangDuringTick(t *testing.T) {
-	for at := time.Duration(0); at < 2*ms; at += 100 * time.Microsecond {
+	for _, at := range testlong.Cases(t, 5, moments(0, 2*ms, 100*time.Microsecond)) {
 		onStage(t, Config{Seed: 1}, 5, func(s *stage) {
 			m := s.numbers(s.daemons[0])
 			s.readLatest(s.daemons[2], ms)
@@ -79,7 +88,8 @@ func (s *stage) readLatest(at *daemon, length time.Duration) {
 
 // TestRollCallWithRepeatedStalls lets one daemon stall for a time in each period.
 func TestRollCallWithRepeatedStalls(t *testing.T) {
-	for _, row := range [][2]time.Duration{{50, 500}, {200, 1000}, {500, 2000}, {1000, 1500}, {2000, 5000}} {
+	rows := [][2]time.Duration{{50, 500}, {200, 1000}, {500, 2000}, {1000, 1500}, {2000, 5000}}
+	for _, row := range testlong.Cases(t, 5, rows) {
 		t.Run(fmt.Sprintf("%d in %d", row[0], row[1]), func(t *testing.T) {
 			t.Parallel()
 			prompt, longest := 100.0, time.Duration(0)
@@ -120,7 +130,8 @@ func TestRollCallAccusesNoSoundDaemon(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			for seed := range testseed.Of(t, 4, 40) {
+			few := testlong.Size[uint64](t, 1, 4)
+			for seed := range testseed.Of(t, few, 40) {
 				onStage(t, Config{Seed: seed}, 3+2*int(seed%2), func(s *stage) {
 					m := s.numbers(s.daemons[0])
 					s.locked(func() { begin(s) })
@@ -220,7 +231,7 @@ func TestRollCallIsUnseen(t *testing.T) {
 
 // TestVerdictExcludesNoOtherDaemon: a daemon with a group member stalls during the changes that a roll call causes.
 func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
-	for at := 120 * ms; at < 165*ms; at += 1300 * time.Microsecond {
+	for _, at := range testlong.Cases(t, 7, moments(120*ms, 165*ms, 1300*time.Microsecond)) {
 		onStage(t, Config{Seed: uint64(at)}, 5, func(s *stage) {
 			sound, silent, spared := s.daemons[0], s.daemons[1], s.daemons[3]
 			m := s.numbers(sound)

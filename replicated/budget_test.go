@@ -11,10 +11,12 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // The owner of a growing machine is warned before snapshots fail, and continues by raising the limit.
 func TestGrowingMachine(t *testing.T) {
+	testlong.Test(t, "large data")
 	shortMaxLog(t)
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 const (
@@ -180,6 +182,8 @@ func TestAlerts(t *testing.T) {
 	tested := map[string]bool{}
 	for _, c := range alertCases {
 		tested[c.alert] = true
+	}
+	for _, c := range testlong.Cases(t, 8, alertCases) {
 		own := maps.Clone(healthySeries)
 		maps.Copy(own, c.changes)
 		want := []object{}

@@ -185,7 +185,7 @@ func TestTwoExactImports(t *testing.T) {
 
 // State machines go back to the file and work there, also after a snapshot. A held lock stays with its holder.
 func TestExactImportBesidePrograms(t *testing.T) {
-	for _, pad := range []string{"", strings.Repeat("x", 100_000)} {
+	for _, pad := range testlong.Cases(t, 2, []string{"", strings.Repeat("x", 100_000)}) {
 		ctx := t.Context()
 		d, s := newDaemon(t)
 		space := openSpace(t, d, "main")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -232,7 +233,8 @@ func (c *contest) play(episode func()) {
 // TestLockDelays demands one holder while the lease follows the network's delay.
 func TestLockDelays(t *testing.T) {
 	var n contestCounts
-	testseed.Each(t, 10, 200, func(seed uint64) string {
+	few := testlong.Size[uint64](t, 2, 10)
+	testseed.Each(t, few, 200, func(seed uint64) string {
 		c := newContest(seed, &n)
 		episodes := [...]func(){c.loseHolder, c.loseHolder, c.loseHolder, c.recoverBesideAbsent, c.bootstrapAgain}
 		c.w.guard(func() { c.play(episodes[seed%uint64(len(episodes))]) })

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -131,7 +132,8 @@ func (m *mixture) move(p *locker) {
 // TestMixedLeases is TestLocks for programs with short leases and the release on exit, beside others (DATA-8).
 func TestMixedLeases(t *testing.T) {
 	var turns, exits, short atomic.Int64
-	testseed.Each(t, 4, 20, func(seed uint64) string {
+	few := testlong.Size[uint64](t, 1, 4)
+	testseed.Each(t, few, 20, func(seed uint64) string {
 		var m mixture
 		n, _, bad := runLocks(seed, m.prepare)
 		turns.Add(int64(n))

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 // TestScripts runs the schedules of testdata/scripts. Those named p.. are the pitfalls of docs/protocol/rules.md,
@@ -18,6 +20,8 @@ func TestScripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			isLarge := strings.Contains(file, "timeout-by-size") || strings.Contains(file, "many-start-together")
+			testlong.Case(t, isLarge, "a long simulation")
 			t.Parallel()
 			text, err := os.ReadFile(file)
 			if err != nil {

@@ -117,7 +117,8 @@ func TestRepeatable(t *testing.T) {
 	t.Parallel()
 	var used Arena
 	for seed := range testseed.Of(t, 1, 3) {
-		for _, profile := range []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved", "etcd", "disk"} {
+		rows := []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved", "etcd", "disk"}
+		for _, profile := range testlong.Cases(t, 4, rows) {
 			first, err := Run(seed, profile)
 			if err != nil {
 				t.Fatal(err)

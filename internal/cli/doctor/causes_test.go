@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
+	"evensong/internal/testing/testlong"
 )
 
 // The report about 128 daemons names a common cause once, and stays short.
@@ -19,7 +20,7 @@ func TestCommonCause(t *testing.T) {
 		path     *ping.Path
 		status   *api.Status // of from
 	}
-	for _, c := range []struct {
+	rows := []struct {
 		once, never string
 		change      func(m measured)
 	}{
@@ -49,7 +50,8 @@ func TestCommonCause(t *testing.T) {
 			m.status.Host.FixedTimers, m.status.Host.TokenTimeout = true, api.Duration(250*time.Millisecond)
 		}},
 		{"d0 1, d1 d2", "d100", func(m measured) { m.status.Version = fmt.Sprint(min(m.from+1, 2)) }},
-	} {
+	}
+	for _, c := range testlong.Cases(t, 4, rows) {
 		daemons := make([]Daemon, 128)
 		for i := range daemons {
 			d := Daemon{Name: fmt.Sprint("d", i), status: &api.Status{Members: make([]api.Member, len(daemons))}}

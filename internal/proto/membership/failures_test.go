@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testlong"
 )
 
 // One link loses all tokens of one kind. A majority forms a ring without that link.
@@ -45,7 +46,7 @@ func TestTwoFailuresBlameNoLink(t *testing.T) {
 // A large cluster ignores one failed attempt, unless the daemon is starved. It then slows down, and gives up a link
 // only after two failures at the longest timers.
 func TestIgnoredAttemptsAreBounded(t *testing.T) {
-	for _, row := range []struct {
+	rows := []struct {
 		failures int
 		delay    time.Duration // of the daemon's timers
 		slowdown int
@@ -53,7 +54,8 @@ func TestIgnoredAttemptsAreBounded(t *testing.T) {
 	}{
 		{1, 0, 1, false}, {2, 0, 2, false}, {3, 0, 4, false}, {4, 0, 4, false}, {5, 0, 4, true},
 		{1, 5 * time.Millisecond, 2, false},
-	} {
+	}
+	for _, row := range testlong.Cases(t, 4, rows) {
 		d := startedCluster(t, 24, nil).nodes[0]
 		m := d.m
 		for range 20 {

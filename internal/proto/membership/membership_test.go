@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -44,6 +45,7 @@ func coldStart(t *testing.T, seed uint64, n int) *cluster {
 }
 
 func TestMerge32(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	c := coldStart(t, 3, 32)
 	c.Cut = halves(15)
 	c.Pass(2 * time.Second)

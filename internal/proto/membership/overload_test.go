@@ -133,12 +133,13 @@ func TestCrowdedDaemonAddsNoProbes(t *testing.T) {
 
 // A member that hangs during an attempt of a large cluster does not slow the others down.
 func TestHangDuringAttempt(t *testing.T) {
-	for _, row := range []struct {
+	rows := []struct {
 		victim, witness int // the victim hangs when the witness reaches the state
 		state           State
 	}{
 		{12, 0, StateCommit}, {22, 0, StateCommit}, {12, 14, StateCommit}, {0, 14, StateCommit}, {12, 14, StateRecover},
-	} {
+	}
+	for _, row := range testlong.Cases(t, 5, rows) {
 		c := startedCluster(t, 24, nil)
 		c.kill(23)
 		for end := c.Now + time.Second; c.nodes[row.witness].m.State() != row.state; c.Pass(100 * time.Microsecond) {

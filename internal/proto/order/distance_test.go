@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testlong"
 )
 
 // Seven members 300 ms apart work without a warning or a copy of the token. A member that leaves sends its last
 // messages first, and the recovery loses none of the others.
 func TestDistantLeave(t *testing.T) {
-	for leaver := range 7 {
+	for _, leaver := range testlong.Cases(t, 7, []int{0, 1, 2, 3, 4, 5, 6}) {
 		w := newTeamApart(t, evs.AllFeatures, 150*time.Millisecond, slices.Repeat([]int{1472}, 7)...)
 		w.handled = func(p *player) {
 			for _, n := range p.fx.Notes {

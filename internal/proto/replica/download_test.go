@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -41,7 +42,8 @@ func TestModelRecovers(t *testing.T) {
 		}
 		return newWorldWith(seed, verbose, withSmallParts).play(slices.Concat(copyActions, actions))
 	}
-	testseed.Each(t, 900, 30_000, func(seed uint64) string {
+	few := testlong.Size[uint64](t, 150, 900)
+	testseed.Each(t, few, 30_000, func(seed uint64) string {
 		w := play(seed, false)
 		resumed.Add(int64(len(w.resumed)))
 		if w.bad != "" {

@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -214,7 +215,8 @@ func runForks(seed uint64, verbose bool) (w *world) {
 // TestForks plays random schedules with disks that lose updates unnoticed.
 func TestForks(t *testing.T) {
 	var renamed, dropped atomic.Int64
-	testseed.Each(t, 500, 5000, func(seed uint64) string {
+	few := testlong.Size[uint64](t, 150, 500)
+	testseed.Each(t, few, 5000, func(seed uint64) string {
 		w := runForks(seed, false)
 		renamed.Add(int64(w.forks.renamed))
 		dropped.Add(int64(w.forks.dropped))

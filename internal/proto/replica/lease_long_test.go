@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/rtt"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -73,7 +74,8 @@ func TestModelLongLeases(t *testing.T) {
 			w.ordered = 0
 		}).play(slices.Concat([]action{{4, (*world).abandon}}, actions))
 	}
-	testseed.Each(t, 150, 5000, func(seed uint64) string {
+	few := testlong.Size[uint64](t, 30, 150)
+	testseed.Each(t, few, 5000, func(seed uint64) string {
 		bad := play(seed, false).bad
 		if bad != "" {
 			bad += "\n" + strings.Join(play(seed, true).trace, "\n")

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -995,7 +996,8 @@ func (w *world) mustCommit(c *conf) {
 func TestModel(t *testing.T) {
 	committed, healed, changes, outcomes, recoveries, repairs, reads, pages := 0, 0, 0, 0, 0, 0, 0, 0
 	directs, previews, indexes := 0, 0, 0
-	for seed := range testseed.Of(t, 1000, 10_000) {
+	few := testlong.Size[uint64](t, 200, 1000)
+	for seed := range testseed.Of(t, few, 10_000) {
 		w := run(seed, false)
 		if w.bad != "" {
 			for _, l := range run(seed, true).trace {
@@ -1041,7 +1043,8 @@ func TestModelLevel1(t *testing.T) {
 			}
 		}).play(actions)
 	}
-	testseed.Each(t, 600, 30_000, func(seed uint64) string {
+	few := testlong.Size[uint64](t, 100, 600)
+	testseed.Each(t, few, 30_000, func(seed uint64) string {
 		bad := play(seed, false).bad
 		if bad != "" {
 			bad += "\n" + strings.Join(play(seed, true).trace, "\n")

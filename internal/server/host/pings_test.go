@@ -30,7 +30,7 @@ func TestMeasurePaths(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer keep.Close()
-			text := "TokenTimeout = 3000\n" // a test machine may be busy
+			text := "TokenTimeout = 5000\n" // a test machine may be busy
 			for i, n := range []string{"a", "b", "gone"} {
 				text = segment(n, addrs[i]) + text
 			}

@@ -39,7 +39,11 @@ func TestGroupAddress(t *testing.T) {
 			t.Parallel()
 			text := fmt.Sprintf("Spread_Segment %s:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\n", r.addr, testport.Addr(t).Port())
 			// The log waits for 20 token timeouts. With more frequent probes, a short stall would end the ring.
-			text += "TokenTimeout = 1000\nLookupTimeout = 400\n"
+			if r.silent > 0 {
+				text += "TokenTimeout = 1000\nLookupTimeout = 400\n"
+			} else {
+				text += "TokenTimeout = 5000\n"
+			}
 			var daemons []*filed
 			var conns []*client.Conn
 			for _, name := range []string{"a", "b", "c"} {

@@ -215,7 +215,7 @@ func TestReload(t *testing.T) {
 func TestReloadAddsAndRemoves(t *testing.T) {
 	t.Parallel()
 	a, b, c := testport.Addr(t), testport.Addr(t), testport.Addr(t)
-	timers := "TokenTimeout = 3000\n" // a ring that is lost because the machine is busy would be a configuration more
+	timers := "TokenTimeout = 5000\n" // a ring that is lost because the machine is busy would be a configuration more
 	two := segment("a", a) + segment("b", b) + timers
 	three := segment("a", a) + segment("c", c) + segment("b", b) + timers
 	da, db := startFiled(t, "a", two), startFiled(t, "b", two)

@@ -94,7 +94,7 @@ func exchange(t *testing.T, cs []*client.Conn, round string) {
 func TestSealedCluster(t *testing.T) {
 	t.Parallel()
 	addrs := []netip.AddrPort{testport.Addr(t), testport.Addr(t), testport.Addr(t)}
-	text := "TokenTimeout = 3000\n" // a test machine may be busy
+	text := "TokenTimeout = 5000\n" // a test machine may be busy
 	names := []string{"a", "b", "c"}
 	for i, n := range names {
 		text = segment(n, addrs[i]) + text
@@ -202,7 +202,7 @@ func TestSealedCluster(t *testing.T) {
 
 // steady has timers for a ring that holds on a busy machine, and often looks for missing daemons.
 // It does not suit tests that count configurations during a change: a pause of a few probes can add one.
-const steady = "TokenTimeout = 3000\nLookupTimeout = 80\n"
+const steady = "TokenTimeout = 5000\nLookupTimeout = 80\n"
 
 // Daemons with different keys, or of which only one has a key, are never one ring, and each says why and what to do.
 func TestKeysThatDiffer(t *testing.T) {

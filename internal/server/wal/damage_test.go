@@ -17,6 +17,7 @@ import (
 
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // historyBase is the position of the snapshot of history.
@@ -86,7 +87,7 @@ func TestEachDamage(t *testing.T) {
 		files, _ := list(good)
 		last := files.segments[len(files.segments)-1].name()
 		for _, name := range good.sorted() {
-			for i, b := range harms(good.now[name].now) {
+			for i, b := range testlong.Cases(t, 7, harms(good.now[name].now)) {
 				d := good.clone(nil)
 				running, _ := reopen(t, d)
 				d.put(name, b)

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// patience is the time limit for each step of a case. No case passes because of it.
-const patience = 20 * time.Second
+// patience is the time limit for a connection of a case. No case passes because of it.
+const patience = 2 * time.Minute
 
 // splitBytes is how many bytes of one send go byte by byte, in cases that do so. The rest follows in pieces of
 // oddPiece, because a large message would take a system call for each of its bytes.

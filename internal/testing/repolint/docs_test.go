@@ -3,6 +3,7 @@
 package repolint
 
 import (
+	"bytes"
 	"fmt"
 	"net/url"
 	"path"
@@ -260,6 +261,12 @@ func rulesOf(cell string) (rules []string, bad string) {
 	return rules, ""
 }
 
+// hasWord reports whether a text has a whole word. A pattern alone would be slow in all text before its first place.
+func hasWord(text []byte, word string) bool {
+	first := bytes.Index(text, []byte(word))
+	return first >= 0 && regexp.MustCompile(`\b`+word+`\b`).Match(text[max(first-1, 0):])
+}
+
 // checkCheckers requires each page about a layer to name the layer's rules and the package that checks them. That
 // package must know each of them. Each rule of protocol/rules.md must be on one of these pages, so that each has a
 // checker. A package without code is not checked.
@@ -287,7 +294,7 @@ func checkCheckers(t *tree) []problem {
 			}
 			for _, rule := range rules {
 				checked[rule] = true
-				if code[m[1]] != nil && !regexp.MustCompile(`\b`+rule+`\b`).Match(code[m[1]]) {
+				if code[m[1]] != nil && !hasWord(code[m[1]], rule) {
 					out = append(out, problem{f.path, i + 1, fmt.Sprintf("%s has no checker for %s", m[1], rule)})
 				}
 			}

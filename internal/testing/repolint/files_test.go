@@ -107,6 +107,7 @@ var common = strings.Fields("/ /tmp /var/tmp /home /root /src /usr/src /usr/loca
 // A trace pattern matches text that only the author's machine has.
 type tracePattern struct {
 	what string
+	part string // of each match; a search for it is much faster than the pattern
 	re   *regexp.Regexp
 }
 
@@ -120,14 +121,16 @@ func tracePatterns(root, goproxy string) []tracePattern {
 		skip = skip || above == c
 	}
 	if !skip {
-		list = append(list, tracePattern{"the directory of a checkout", regexp.MustCompile(`(?m)(?:^|[^\w./-])` + regexp.QuoteMeta(above) + `(?:/|$)`)})
+		list = append(list, tracePattern{"the directory of a checkout", above,
+			regexp.MustCompile(`(?m)(?:^|[^\w./-])` + regexp.QuoteMeta(above) + `(?:/|$)`)})
 	}
 	for _, entry := range strings.FieldsFunc(goproxy, func(r rune) bool { return r == ',' || r == '|' }) {
 		u, err := url.Parse(entry)
 		if err != nil || u.Hostname() == "" {
 			continue // off, direct, a directory
 		}
-		list = append(list, tracePattern{"a module proxy", regexp.MustCompile(`(?i)(?:^|[^\w.-])` + regexp.QuoteMeta(u.Host))})
+		list = append(list, tracePattern{"a module proxy", u.Host,
+			regexp.MustCompile(`(?i)(?:^|[^\w.-])` + regexp.QuoteMeta(u.Host))})
 	}
 	return list
 }
@@ -137,7 +140,11 @@ func checkTraces(patterns []tracePattern) func(t *tree) []problem {
 	return func(t *tree) []problem {
 		var out []problem
 		for _, f := range t.files {
+			lower := bytes.ToLower(f.data)
 			for _, p := range patterns {
+				if !bytes.Contains(lower, []byte(strings.ToLower(p.part))) {
+					continue
+				}
 				if at := p.re.FindIndex(f.data); at != nil {
 					out = append(out, problem{f.path, 1 + bytes.Count(f.data[:at[1]-1], []byte("\n")), "mentions " + p.what})
 				}

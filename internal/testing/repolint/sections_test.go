@@ -41,6 +41,9 @@ func checkSections(t *tree) []problem {
 			continue
 		}
 		for i, line := range strings.Split(string(f.data), "\n") {
+			if !strings.Contains(line, "-protocol") { // much faster than the pattern
+				continue
+			}
 			for _, m := range sectionCited.FindAllStringSubmatch(line, -1) {
 				for _, n := range sectionNumber.FindAllString(ruleCited.ReplaceAllString(m[2], ""), -1) {
 					if !sections[m[1]][n] {

@@ -4,13 +4,14 @@
 // large data or a long simulation. EVENSONG_LONG selects them:
 //
 //	all     runs the long tests and cases beside the short ones
-//	only    also skips the short cases of [Case], because another step of CI has run them
+//	only    also skips the short cases of [Case] and [Cases], because another step of CI has run them
 //
-// CI finds the long tests by their calls of [Test], [Case] and [Size]. These calls must stand in the body of a test
-// function. A call in a helper turns the lane red.
+// CI finds the long tests by their calls of [Test], [Case], [Cases] and [Size]. These calls must stand in the body of
+// a test function. A call in a helper turns the lane red.
 package testlong
 
 import (
+	"iter"
 	"os"
 	"testing"
 )
@@ -32,6 +33,25 @@ func Case(t testing.TB, isLong bool, need string) {
 		t.Skipf("It needs %s. Set %s=all to run it.", need, variable)
 	case !isLong && mode == "only":
 		t.Skipf("It is short, and %s=only omits short cases.", variable)
+	}
+}
+
+// Cases divides a table of similar cases: each n-th one is short, beginning with the first, and the others are long. It
+// yields those that run, with their places in the table.
+func Cases[T any](t testing.TB, n int, table []T) iter.Seq2[int, T] {
+	t.Helper()
+	mode := selected(t)
+	if mode == "" {
+		t.Logf("This is the short form, with one case in %d. Set %s=all to run all %d.", n, variable, len(table))
+	}
+	return func(yield func(int, T) bool) {
+		for i, c := range table {
+			isShort := i%n == 0
+			runs := mode == "all" || isShort == (mode == "")
+			if runs && !yield(i, c) {
+				return
+			}
+		}
 	}
 }
 

@@ -43,3 +43,17 @@ func TestModes(t *testing.T) {
 		}
 	}
 }
+
+// The steps of CI together run each case once.
+func TestEachCaseRunsOnce(t *testing.T) {
+	for mode, want := range map[string]string{"": "ad", "only": "bce", "all": "abcde"} {
+		t.Setenv(variable, mode)
+		var got []byte
+		for _, c := range Cases(t, 3, []byte("abcde")) {
+			got = append(got, c)
+		}
+		if string(got) != want {
+			t.Errorf("%s=%s runs %s, want %s", variable, mode, got, want)
+		}
+	}
+}
