@@ -54,10 +54,8 @@ func TestLoadFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 		set(&cfg)
-		if d, err := Start(t.Context(), cfg); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
-			if err == nil {
-				d.Close()
-			}
+		_, err = Start(t.Context(), cfg)
+		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}

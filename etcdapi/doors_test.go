@@ -221,6 +221,7 @@ func (g *guest) options(s *site) (list []native.Option) {
 		connect := func(ctx context.Context, _, _ string) (net.Conn, error) { return d.Connect(ctx) }
 		list = append(list, native.WithDialFunc(connect))
 	}
+	list = append(list, native.WithConnectTimeout(testTime)) // a login may wait seconds for a majority
 	if g.secure != nil {
 		list = append(list, native.WithTLS(g.secure))
 	}

@@ -24,6 +24,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/admin"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -56,9 +57,10 @@ func (r *rig) admin() admin.Daemon { return r.server().Admin }
 
 // withFile gives the daemon of a rig a configuration file with further settings.
 func withFile(t *testing.T, name, settings string) func(*daemon.Config) {
-	path := filepath.Join(t.TempDir(), "conf")
+	path := filepath.Join(testcluster.ShortDir(t), "conf")
 	text := fmt.Sprintf("Spread_Segment unicast:%d { %s 127.0.0.1 }\nEtcdListen = 127.0.0.1:0\nRuntimeDir = %q\n%s\n",
 		testport.Addr(t).Port(), name, filepath.Dir(path), settings)
+	text += fmt.Sprintln("TokenTimeout =", testwait.TokenTimeout.Milliseconds())
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

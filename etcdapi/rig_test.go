@@ -130,7 +130,11 @@ func (r *rig) start(fixture *testdaemon.Fixture, changes []func(*daemon.Config),
 	for _, change := range changes {
 		change(&cfg)
 	}
-	r.Daemon = fixture.Start(cfg, edits...)
+	start := fixture.Start
+	if cfg.EtcdListen == "" { // see withFile
+		start = fixture.StartLoaded
+	}
+	r.Daemon = start(cfg, edits...)
 	b := r.budget() // a test may stop the daemon, which removes its server
 	t.Cleanup(func() {
 		r.web.CloseIdleConnections()

@@ -56,6 +56,7 @@ func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		Deadline:            time.Now().Add(5 * time.Minute), // the default is the deadline of the package
+		WorkdirRoot:         testcluster.ShortDir(t),
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Cmds:                commands,

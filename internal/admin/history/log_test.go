@@ -95,6 +95,7 @@ func TestLimit(t *testing.T) {
 		l.Add(&Event{Kind: Group, Text: long})
 	}
 	l.Close()
+	<-l.done
 	info, err := os.Stat(path)
 	if err != nil || info.Size() > fileBytes+2*shelfBytes {
 		t.Errorf("%v, %v", info, err)
@@ -116,6 +117,7 @@ func TestSlowDisk(t *testing.T) {
 	}
 	go l.Run()
 	l.Close()
+	<-l.done
 	got := texts(t, l, Query{Limit: 2000})
 	if want := "5 events were not recorded, because the disk was too slow"; len(got) != queueEvents+1 || got[queueEvents] != want {
 		t.Errorf("%d events, the last one is %q", len(got), got[len(got)-1])

@@ -495,7 +495,7 @@ func TestReach(t *testing.T) {
 // TestSaidOnce: the reason for a missing status appears in one place: in the error if there is only one daemon, else in
 // the table.
 func TestSaidOnce(t *testing.T) {
-	dir := t.TempDir()
+	dir := testcluster.ShortDir(t)
 	const why = "check that the daemon is running"
 	for _, row := range []struct {
 		admin       []string
@@ -506,7 +506,8 @@ func TestSaidOnce(t *testing.T) {
 	} {
 		var b bytes.Buffer
 		err := Status(t.Context(), Reach{Dir: dir, Admin: row.admin}, Output{}, 0, &b)
-		if err == nil || strings.Count(b.String(), why) != row.table || strings.Count(err.Error(), why) != row.errs {
+		table := strings.Join(strings.Fields(b.String()), " ") // the path decides where lines wrap
+		if err == nil || strings.Count(table, why) != row.table || strings.Count(err.Error(), why) != row.errs {
 			t.Errorf("%d daemons: error %v, output\n%s", len(row.admin), err, b.String())
 		}
 	}

@@ -40,7 +40,7 @@ func TestTCP(t *testing.T) {
 	cert, key := certificate(t)
 	certFile, keyFile := write("cert.pem", cert), write("key.pem", key)
 	for _, secure := range []bool{false, true} {
-		c := config.Config{Cluster: "tcp " + dir}
+		c := config.Config{Cluster: t.Name()}
 		c.Daemons = []config.Daemon{{Name: "solo", Addr: netip.MustParseAddrPort("127.0.0.1:0")}}
 		c.Segments = []config.Segment{{Addr: c.Daemons[0].Addr, Kind: config.Unicast, Daemons: []int{0}}}
 		c.Local.UnixSockets, c.Local.Listen = []string{}, []string{"127.0.0.1:0"}

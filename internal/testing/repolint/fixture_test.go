@@ -17,6 +17,7 @@ var starters = []string{"daemon.Start", "setup.Start", "setup.Run", "host.Start"
 // ownStarts are patterns for the test files that may start daemons without package testdaemon, each with its reason.
 var ownStarts = map[string]string{
 	"*/example*_test.go":                        "examples show the code of users",
+	"etcdapi/embedded_test.go":                  "it is an example, too",
 	"daemon/fixture_test.go":                    "testdaemon imports this package, so this file uses testrig",
 	"daemon/large_member_test.go":               "a child process starts the member, outside any test",
 	"daemon/refusal_test.go":                    "it builds a machine with the features of an older release",
@@ -24,6 +25,9 @@ var ownStarts = map[string]string{
 	"internal/server/control/drain_test.go":     "the fixture imports this package",
 	"internal/server/setup/*_test.go":           "the fixture imports this package",
 	"internal/server/host/host_test.go":         "the fixture imports this package, and the machine is an echo",
+	"internal/server/host/epoll_linux_test.go":  "as host_test.go",
+	"internal/server/host/listen_test.go":       "as host_test.go",
+	"internal/server/host/store_test.go":        "as host_test.go",
 	"internal/server/host/datadisk_test.go":     "the fixture imports this package, and the disk is a fake",
 	"internal/server/host/clients_test.go":      "it tests starts that may fail",
 	"internal/server/host/reload_test.go":       "it wraps the machine, and tests changes of the timers",

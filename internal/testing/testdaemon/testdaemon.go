@@ -8,11 +8,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"hash/crc32"
 	"net/netip"
 	"testing"
 
 	"evensong/daemon"
+	"evensong/internal/server/config"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testrig"
 	"evensong/internal/testing/testwait"
@@ -39,18 +39,23 @@ func (f *Fixture) WithDefaultTimers() *Fixture {
 
 var anyPort = netip.MustParseAddrPort("127.0.0.1:0")
 
-// Start starts a daemon. By default, it has the name "d", a cluster name of this test, and a free port of loopback. On
+// Start starts a daemon. By default, it has the name "d", the test's name as cluster, and a free port of loopback. On
 // sockets, it listens for clients at another free port.
 func (f *Fixture) Start(cfg daemon.Config, edits ...testrig.Edit) *daemon.Daemon {
 	f.t.Helper()
 	cfg.Name = cmp.Or(cfg.Name, "d")
-	// The name of a test may be too long for a cluster.
-	cfg.Cluster = cmp.Or(cfg.Cluster, fmt.Sprintf("test-%x", crc32.ChecksumIEEE([]byte(f.t.Name()))))
+	cfg.Cluster = cmp.Or(cfg.Cluster, fmt.Sprintf("%.*s", config.MaxClusterName, f.t.Name()))
 	cfg.Bind = cmp.Or(cfg.Bind, anyPort)
 	cfg.TokenTimeout = cmp.Or(cfg.TokenTimeout, f.TokenTimeout)
 	if cfg.Listen == nil && f.Network == nil {
 		cfg.Listen = []netip.AddrPort{anyPort}
 	}
+	return f.StartLoaded(cfg, edits...)
+}
+
+// StartLoaded is Start without defaults, for a result of daemon.Load. The file sets the token timeout.
+func (f *Fixture) StartLoaded(cfg daemon.Config, edits ...testrig.Edit) *daemon.Daemon {
+	f.t.Helper()
 	d, err := daemon.Start(f.Context(context.Background(), edits...), cfg)
 	if err != nil {
 		f.t.Fatal(err)

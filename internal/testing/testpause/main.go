@@ -60,36 +60,35 @@ func (s schedule) run(cmd *exec.Cmd, log io.Writer) int {
 		fmt.Fprintln(log, "testpause:", err)
 		return 2
 	}
-	moments, err := s.disturb(cmd, signals)
+	pauses, err := s.disturb(cmd, signals)
 	if err == nil {
 		return 0
 	}
 	dir, _ := os.Getwd() // only for the advice
-	fmt.Fprintf(log, "testpause: %v, after pauses at %v. To repeat:\n", err, moments)
+	fmt.Fprintf(log, "testpause: %v, after %d pauses. To repeat:\n", err, pauses)
 	fmt.Fprintln(log, "\tgo build -o /tmp/testpause evensong/internal/testing/testpause")
 	fmt.Fprintf(log, "\tgo test -exec '/tmp/testpause -seed %d -pause %v -gap %v' %q\n", s.seed, s.pause, s.gap, dir)
 	return max(cmd.ProcessState.ExitCode(), 1)
 }
 
-// disturb pauses a running program until it ends, and forwards signals to it between the pauses. It returns the moments
-// of the pauses, and the program's result.
-func (s schedule) disturb(cmd *exec.Cmd, signals <-chan os.Signal) (moments []time.Duration, err error) {
+// disturb pauses a running program until it ends, and forwards signals to it between the pauses. It returns the number
+// of pauses, and the program's result.
+func (s schedule) disturb(cmd *exec.Cmd, signals <-chan os.Signal) (pauses int, err error) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	send := func(sig os.Signal) { _ = cmd.Process.Signal(sig) } // it fails only after the program's end
 	name := crc32.ChecksumIEEE([]byte(filepath.Base(cmd.Path)))
 	random := rand.New(rand.NewPCG(s.seed, uint64(name)))
 	draw := func() time.Duration { return time.Duration(random.Int64N(int64(s.gap))) }
-	began := time.Now()
 	// Many programs end within a second, so the first pause comes early.
 	for wait := draw() / 8; ; wait = s.gap/2 + draw() {
 		select {
 		case err = <-ended:
-			return moments, err
+			return pauses, err
 		case sig := <-signals:
 			send(sig)
 		case <-time.After(wait):
-			moments = append(moments, time.Since(began).Round(10*time.Millisecond))
+			pauses++
 			send(syscall.SIGSTOP)
 			time.Sleep(s.pause)
 			send(syscall.SIGCONT)
