@@ -77,10 +77,13 @@ func TestSealedClusterInOneProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	ds := keyed(t, 3, file)
-	d := startWithDefaultTimers(t.Context(), t, Config{Name: "d9", Cluster: t.Name(), Bind: loopback, Peers: []netip.AddrPort{ds[1].Addr()}})
+	d := startWithDefaultTimers(t.Context(), t, Config{
+		Name: "d9", Cluster: t.Name(), Bind: loopback, Peers: []netip.AddrPort{ds[1].Addr()},
+	})
 	serveClients(t, ds)
 	waitMembers(t, d, "d9")
-	if _, err := Start(t.Context(), Config{Name: "x", Bind: loopback, ClusterKeyFile: filepath.Join(t.TempDir(), "none")}); !errors.Is(err, ErrConfig) {
+	_, err := Start(t.Context(), Config{Name: "x", Bind: loopback, ClusterKeyFile: filepath.Join(t.TempDir(), "none")})
+	if !errors.Is(err, ErrConfig) {
 		t.Errorf("a key that is not there: %v", err)
 	}
 }
@@ -220,7 +223,9 @@ func TestEndOfContext(t *testing.T) {
 func TestPeerHosts(t *testing.T) {
 	loopback := netip.MustParseAddrPort("127.0.0.1:0")
 	a := startWithDefaultTimers(t.Context(), t, Config{Name: "a", Bind: loopback})
-	startWithDefaultTimers(t.Context(), t, Config{Name: "b", Bind: loopback, PeerHosts: []string{fmt.Sprintf("localhost:%d", a.Addr().Port())}})
+	startWithDefaultTimers(t.Context(), t, Config{
+		Name: "b", Bind: loopback, PeerHosts: []string{fmt.Sprintf("localhost:%d", a.Addr().Port())},
+	})
 	waitMembers(t, a, "a", "b")
 }
 

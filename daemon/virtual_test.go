@@ -65,7 +65,9 @@ func (c *trio) startAll(ctx context.Context) (a, b *Daemon) {
 
 // pause cuts a member off for some time.
 func (c *trio) pause(name string, d time.Duration) {
-	c.rig.Network.SetDrop(func(from, to netip.AddrPort) bool { return (from == trioAddr(name)) != (to == trioAddr(name)) })
+	c.rig.Network.SetDrop(func(from, to netip.AddrPort) bool {
+		return (from == trioAddr(name)) != (to == trioAddr(name))
+	})
 	time.AfterFunc(d, func() { c.rig.Network.SetDrop(nil) })
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/proto/data"
+	"evensong/internal/testing/testlong"
 )
 
 func withHighestLimits(c *daemon.Config) {
@@ -35,6 +36,7 @@ func putOps(n int) (ops []*pb.RequestOp) {
 
 // This test is not parallel, because encoding its values would starve the daemons of other tests.
 func TestLargestValue(t *testing.T) {
+	testlong.Test(t, "large data")
 	r := newRig(t, withHighestLimits)
 	key := []byte("k")
 	value := bytes.Repeat([]byte{0xff}, data.MaxLargeValue-8) // the rest is for the key, and two lengths

@@ -30,7 +30,9 @@ func TestTLSFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	secure := &tls.Config{Certificates: []tls.Certificate{pair.TLS}, ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert}
-	addr := testdaemon.Listening(t, daemon.Config{TLS: secure, TLSRequired: true, AccessRules: "allow open cert=alice\ndeny open"})
+	addr := testdaemon.Listening(t, daemon.Config{
+		TLS: secure, TLSRequired: true, AccessRules: "allow open cert=alice\ndeny open",
+	})
 	plain := startDaemon(t)
 	_, port, _ := strings.Cut(plain, ":")
 	const alice = " --ca ca.crt --cert alice.crt --key alice.key "

@@ -30,7 +30,8 @@ func TestRead(t *testing.T) {
 	if err := keys.Put(ctx, "greeting", "hello"); err != nil {
 		t.Fatal(err)
 	}
-	if value, err := read(ctx, "unix:"+testcluster.ShortDir(t)+"/none,"+address, "greeting"); value != "hello" || err != nil {
+	value, err := read(ctx, "unix:"+testcluster.ShortDir(t)+"/none,"+address, "greeting")
+	if value != "hello" || err != nil {
 		t.Errorf("got %q, %v; want hello", value, err)
 	}
 	if _, err := read(ctx, address, "other"); !errors.Is(err, replicated.ErrNotFound) {

@@ -13,6 +13,7 @@ import (
 
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testlong"
 )
 
 // fakeEtcd has two leases, of which one has ended.
@@ -107,6 +108,7 @@ func historyOf(keys ...store.KeyValue) func(func(*store.KeyValue, bool) error) e
 }
 
 func TestLargestValueMovesIn(t *testing.T) {
+	testlong.Test(t, "large data")
 	snapshot := func(bytes int) *EtcdSnapshot {
 		value := slices.Repeat([]byte(`"`), bytes) // as text, it would be twice as long
 		key := store.KeyValue{Key: []byte("a"), Value: value, Create: 2, Mod: 2, Version: 1}

@@ -251,7 +251,9 @@ func TestMeasuredBefore(t *testing.T) {
 	t.Parallel() // it waits
 	for _, first := range []bool{true, false} {
 		ctx, cancel := context.WithCancel(limited(t))
-		c := Config{Session: cli.Options{Address: serve(t)}, Bytes: []int{100, 200}, Rates: []Rate{{PerSecond: 100}}, Warm: -1, NoDaemons: true}
+		c := Config{Session: cli.Options{Address: serve(t)}, Bytes: []int{100, 200}, Rates: []Rate{{PerSecond: 100}}}
+		c.Warm = -1
+		c.NoDaemons = true
 		c.Time = 1500*time.Millisecond + testwait.Slack // a report of progress must come before the end
 		c.Progress = func(p Progress) {
 			if first || strings.Contains(p.Load, "200") {

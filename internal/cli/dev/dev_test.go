@@ -136,7 +136,10 @@ func (o *transcript) String() string {
 func open3(t *testing.T, restart time.Duration) *stage {
 	in, steps := io.Pipe()
 	s := &stage{t: t, steps: steps, heard: &transcript{}, done: make(chan error, 1)}
-	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), Pause: 20 * time.Millisecond, Restart: restart, In: in}
+	o := Options{
+		RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), Pause: 20 * time.Millisecond,
+		Restart: restart, In: in,
+	}
 	go func() { s.done <- Run(t.Context(), o, s.heard) }()
 	return s
 }
@@ -375,7 +378,8 @@ func TestPortTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	err = Run(context.Background(), Options{RuntimeDir: testcluster.ShortDir(t), Port: l.Addr().(*net.TCPAddr).Port}, &output{port: make(chan string, 9)})
+	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: l.Addr().(*net.TCPAddr).Port}
+	err = Run(context.Background(), o, &output{port: make(chan string, 9)})
 	if err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("with the port taken: %v, want an error that says so", err)
 	}

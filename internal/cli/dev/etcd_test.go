@@ -25,7 +25,8 @@ func TestEtcdPorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer etcd.Close()
-	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), EtcdPort: etcd.Addr().(*net.TCPAddr).Port}
+	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t)}
+	o.EtcdPort = etcd.Addr().(*net.TCPAddr).Port
 	c, err := start(o)
 	if err != nil {
 		t.Fatal(err)

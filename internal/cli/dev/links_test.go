@@ -28,7 +28,8 @@ func TestLinksInSight(t *testing.T) {
 			in, steps := io.Pipe()
 			s := &stage{t: t, steps: steps, heard: &transcript{}, done: make(chan error, 1)}
 			o := Options{
-				RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), Pause: 20 * time.Millisecond, In: in, Screen: screen,
+				RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), Pause: 20 * time.Millisecond,
+				In: in, Screen: screen,
 			}
 			go func() { s.done <- Run(t.Context(), o, s.heard) }()
 			at := s.see(0, `Next: kill c(.*\n){50}`)

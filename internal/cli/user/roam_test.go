@@ -154,7 +154,8 @@ func TestPublicationInterrupted(t *testing.T) {
 	defer input.Close()
 	told, done := make(notices, 10), make(chan error, 1)
 	go func() {
-		_, err := Publish(ctx, Publication{Options: cli.Options{Address: first + ",unix:" + testcluster.ShortDir(t) + "/none"},
+		addresses := first + ",unix:" + testcluster.ShortDir(t) + "/none"
+		_, err := Publish(ctx, Publication{Options: cli.Options{Address: addresses},
 			Groups: []string{"chat"}, Lines: lines, Service: client.Agreed, Notices: told})
 		done <- err
 	}()

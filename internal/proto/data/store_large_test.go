@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // largeKey returns one of many keys of 30 bytes. Consecutive numbers give scattered keys.
@@ -85,6 +86,7 @@ func TestTrimIsBounded(t *testing.T) {
 
 // The bounded steps keep up with each kind of update. Only short ones that record long values use the data's room.
 func TestTrimKeepsUp(t *testing.T) {
+	testlong.Test(t, "large data")
 	const limit = 16 << 20
 	var tiny []Op
 	for i := range 5000 {

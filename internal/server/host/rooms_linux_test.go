@@ -44,7 +44,8 @@ func TestRooms(t *testing.T) {
 	for name, line := range map[string]string{"as they are": "", "sealed": keyLine(t, secretA)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1  b 127.0.0.2 }\nDatagramPath = segment\nTokenTimeout = 5000\n%s", testport.Addr(t).Port(), line)
+			text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1  b 127.0.0.2 }\n", testport.Addr(t).Port())
+			text += "DatagramPath = segment\nTokenTimeout = 5000\n" + line
 			machines := make([]lent, 2)
 			var ds []*filed
 			for i, n := range []string{"a", "b"} {

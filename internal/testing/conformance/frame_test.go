@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 // A stage is a group with two members: s acts, and r sees the effects.
@@ -93,7 +95,7 @@ func twice(of func(order string, big bool) []testCase) []testCase {
 
 // TestTypeWord has every class of bits of the type word.
 func TestTypeWord(t *testing.T) {
-	run(t, twice(func(order string, big bool) (cases []testCase) {
+	run(t, testlong.Cases(t, waysPerShort, ways()), twice(func(order string, big bool) (cases []testCase) {
 		word := func(typ uint32) func(st *stage) []byte {
 			return func(st *stage) []byte {
 				f := st.message(typ, "odd")
@@ -147,7 +149,7 @@ func TestByteOrder(t *testing.T) {
 			return f
 		})
 	}
-	run(t, []testCase{
+	run(t, testlong.Cases(t, waysPerShort, ways()), []testCase{
 		with("little", marks, func(f *frame) { f.hint = hint(0x1234) }),
 		with("big", marks, func(f *frame) { f.big, f.hint = true, hintBig(0x1234) }),
 		with("hint-big-in-little", marks+", 4.6; features D44", func(f *frame) { f.hint = hintBig(0x1234) }),
@@ -210,7 +212,7 @@ func TestHint(t *testing.T) {
 			return f.bytes()
 		}))
 	}
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }
 
 func TestNameField(t *testing.T) {
@@ -253,7 +255,7 @@ func TestNameField(t *testing.T) {
 		st.s.send(f.bytes())
 		st.passes(want)
 	}})
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }
 
 func TestCounts(t *testing.T) {
@@ -298,7 +300,7 @@ func TestCounts(t *testing.T) {
 		ignores("data-most-without-groups", "client-protocol 3.5, 4.4", func(st *stage) []byte {
 			return st.s.message(fifo, strings.Repeat("y", maxBody)).bytes()
 		}))
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }
 
 // TestPieces has frames that arrive otherwise than in one piece.
@@ -346,5 +348,5 @@ func TestPieces(t *testing.T) {
 			return slicesJoin(st.s.message(fifo, "to nobody", "nobody").bytes(), st.message(0, "").bytes(), st.message(fifo, "never").bytes())
 		}),
 	)
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }

@@ -5,6 +5,8 @@ package conformance
 import (
 	"fmt"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 // answer is a case in which a client sends in and gets out. Then it has a session, or is closed.
@@ -81,7 +83,7 @@ func TestVersions(t *testing.T) {
 		refused("version-3.14-illegal-name", "client-protocol 2.1 rule 8, 2.6", func(c *conversation) []byte { return connectAs(3, 14, 0, 1, "a b") }, rejectIllegalName),
 		refused("version-3.15-long-name", "client-protocol 2.1 rule 5, 2.6", func(c *conversation) []byte { return connectAs(3, 15, 0, 1, "01234567890") }, rejectIllegalName),
 	)
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }
 
 func TestConnect(t *testing.T) {
@@ -178,5 +180,5 @@ func TestConnect(t *testing.T) {
 		func(*conversation) []byte { return slicesJoin(list("NULL"), reject(rejectAuth)) })
 	ends("ends-behind-choice", "client-protocol 2.2, 2.4", func(c *conversation) []byte { return slicesJoin(said(c), choice("NULL")) },
 		func(c *conversation) []byte { return slicesJoin(list("NULL"), accept(c.private("a"))) })
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }

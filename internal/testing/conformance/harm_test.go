@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/node"
 	"evensong/internal/server/host"
+	"evensong/internal/testing/testlong"
 )
 
 // TestAbrupt: a client may send anything, and disconnect at any point and in any way. The daemon's other clients notice
@@ -80,7 +81,7 @@ func TestAbrupt(t *testing.T) {
 			}})
 		}
 	}
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }
 
 // TestNoise: random bytes as a first word, and after an acceptance.
@@ -112,7 +113,7 @@ func TestNoise(t *testing.T) {
 			st.stays()
 		}})
 	}
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }
 
 // TestSlowReader: client-protocol 6; features W6. The daemon disconnects a session that does not read, and others

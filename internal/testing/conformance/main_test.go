@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"iter"
 	"net"
 	"net/netip"
 	"os"
@@ -147,9 +148,14 @@ func runAll(m *testing.M) (status int, err error) {
 	return m.Run(), nil
 }
 
+// waysPerShort leaves three ways to a plain go test: the portable loop, split bytes at a Unix socket, and IPv6.
+const waysPerShort = 3
+
 // ways are the ways in which each case runs.
 func ways() []way {
-	all := []way{{"tcp", false}, {"tcp", true}, {"unix", false}, {"unix", true}, {"portable", false}, {"portable", true}}
+	all := []way{
+		{"portable", false}, {"portable", true}, {"unix", false}, {"unix", true}, {"tcp", false}, {"tcp", true},
+	}
 	if shared.noIPv6 == nil {
 		all = append(all, way{"tcp6", false}, way{"tcp6", true})
 	}
@@ -157,7 +163,7 @@ func ways() []way {
 }
 
 // run runs cases in several ways each, several at a time.
-func run(t *testing.T, cases []testCase) {
+func run(t *testing.T, chosen iter.Seq2[int, way], cases []testCase) {
 	t.Helper()
 	seen := map[string]bool{}
 	var wg sync.WaitGroup
@@ -167,7 +173,7 @@ func run(t *testing.T, cases []testCase) {
 			t.Errorf("%s: two cases of this name, or no place cited", tc.name)
 		}
 		seen[tc.name] = true
-		for _, w := range ways() {
+		for _, w := range chosen {
 			turns <- struct{}{}
 			wg.Go(func() {
 				defer func() { <-turns }()

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 var services = []struct {
@@ -43,7 +45,7 @@ func TestServices(t *testing.T) {
 			}},
 		)
 	}
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }
 
 func TestDestinations(t *testing.T) {
@@ -169,5 +171,5 @@ func TestDestinations(t *testing.T) {
 			q.nothing()
 		}},
 	)
-	run(t, cases)
+	run(t, testlong.Cases(t, waysPerShort, ways()), cases)
 }

@@ -5,6 +5,8 @@ package conformance
 import (
 	"bytes"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 // notUnique requests the name of p.
@@ -45,7 +47,7 @@ func takeName(c *conversation, s string) *peer {
 }
 
 func TestNames(t *testing.T) {
-	run(t, []testCase{
+	run(t, testlong.Cases(t, waysPerShort, ways()), []testCase{
 		{"in-use", "client-protocol 2.1 rule 9; features G3", func(c *conversation) {
 			p := c.open("a")
 			notUnique(c, c.user("a"))
@@ -145,7 +147,7 @@ func TestAuthentication(t *testing.T) {
 		}}
 	}
 	const checks = "client-protocol 2.3; features S1"
-	run(t, []testCase{
+	run(t, testlong.Cases(t, waysPerShort, ways()), []testCase{
 		chosen("one", checks, choice("NULL"), true),
 		chosen("twice", checks, choice("NULL", "NULL"), true),
 		chosen("all-slots", checks, choice("NULL", "NULL", "NULL"), true),

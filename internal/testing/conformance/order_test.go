@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 // next returns the next frame.
@@ -31,7 +33,7 @@ func bodySize(h []byte) int {
 }
 
 func TestViews(t *testing.T) {
-	run(t, []testCase{
+	run(t, testlong.Cases(t, waysPerShort, ways()), []testCase{
 		{"members-in-order-of-names", "client-protocol 5.3; features G29", func(c *conversation) {
 			g := c.group("g")
 			joins(g, c.open("m"), c.open("z"), c.open("B"), c.open("a"), c.open("$"), c.open("~"))
@@ -187,7 +189,7 @@ func TestOrder(t *testing.T) {
 			inOrder(c, got, x, y, z)
 		}})
 	}
-	run(t, append(cases,
+	run(t, testlong.Cases(t, waysPerShort, ways()), append(cases,
 		testCase{"one-order-of-mixed-services", "client-protocol 3.6; features D8", func(c *conversation) {
 			r, q := c.open("r"), c.open("q")
 			g := c.group("g")

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 func TestJoin(t *testing.T) {
@@ -25,7 +27,7 @@ func TestJoin(t *testing.T) {
 	ignored := func(name string, group string) testCase {
 		return ignores(name, odd, func(st *stage) []byte { return st.s.request(join, group) })
 	}
-	run(t, []testCase{
+	run(t, testlong.Cases(t, waysPerShort, ways()), []testCase{
 		joined("first-member", "client-protocol 4.1, 5.3; features G20, G22", func(st *stage) ([]byte, string) {
 			g := st.conversation.group("other")
 			return st.s.request(join, g), g
@@ -110,7 +112,7 @@ func TestJoin(t *testing.T) {
 
 func TestLeave(t *testing.T) {
 	const odd = "client-protocol 4.2, 4.6"
-	run(t, []testCase{
+	run(t, testlong.Cases(t, waysPerShort, ways()), []testCase{
 		{"member", "client-protocol 4.2, 5.5; features G21, G23, G26", func(c *conversation) {
 			st := c.stage()
 			st.s.send(st.s.request(leave, st.group))
@@ -212,7 +214,7 @@ func TestDisconnect(t *testing.T) {
 		st.r.wantView(view{cause: byDisconnect, group: st.group, members: []string{st.r.me}, who: st.s.me})
 		st.r.nothing()
 	}
-	run(t, []testCase{
+	run(t, testlong.Cases(t, waysPerShort, ways()), []testCase{
 		drops("kill", kills, func(st *stage) []byte { return st.s.request(kill, st.s.me) }),
 		drops("kill-no-group", kills, func(st *stage) []byte { return st.s.message(kill, "").bytes() }),
 		drops("kill-foreign-group", kills+": nobody else", func(st *stage) []byte { return st.s.request(kill, st.r.me) }),
