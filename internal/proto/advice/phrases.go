@@ -59,8 +59,8 @@ var (
 	RaiseTimers      = field("remove all timer settings, or raise TokenTimeout", "remove or raise Config.TokenTimeout")
 	RaiseNamedTimers = field("remove TokenTimeout, TimerProfile and the other timer settings, or raise TokenTimeout",
 		"remove or raise Config.TokenTimeout")
-	OtherSettings = field(`a different configuration file; compare the files with "evensong config diff", `+
-		"and reload the daemon that has the old file", "other settings; restart the daemon that has the old Config")
+	OtherSettings = field(` file; compare the files with "evensong config diff", `+
+		"and reload the daemon that has the old file", "; restart the daemon that has the old Config")
 
 	Dangerous = field("DangerousMonitor = true in the daemon's file, or start it with --dangerous-monitor true",
 		"Config.DangerousMonitor")

@@ -137,7 +137,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text, out.Level = "a daemon uses a different value for AcceleratedRing; set the same value in all files", evs.Warn
 		peer()
 	case membership.NoteFactsDiffer:
-		out.Text = "a daemon uses " + advice.OtherSettings.For(m.cfg.Reader)
+		out.Text = "a daemon uses a different configuration" + advice.OtherSettings.For(m.cfg.Reader)
 		out.Level = evs.Warn
 		peer()
 		add(FactsKey, n.Facts)

@@ -8,6 +8,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	gotypes "go/types"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -268,6 +269,10 @@ func spoken(t *testing.T, dirs ...string) map[string]string {
 	texts := map[string]string{}
 	logs := map[string]bool{"note": true, "slowNote": true, "put": true, "log": true, "trouble": true, "Debug": true, "Info": true, "Warn": true, "Error": true}
 	add := func(e ast.Expr, where string) bool {
+		sum, isSum := e.(*ast.BinaryExpr)
+		if isSum && strings.Contains(gotypes.ExprString(sum.Y), "advice.") {
+			e = sum.X // the beginning of a text decides its type
+		}
 		lit, ok := e.(*ast.BasicLit)
 		if !ok || lit.Kind != token.STRING {
 			return false

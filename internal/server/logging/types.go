@@ -53,6 +53,7 @@ var kinds = []struct{ prefix, event string }{
 	{"this daemon answers late", Membership},
 	{"a daemon is slowed by", Membership},
 	{"this daemon is slowed by", Membership},
+	{"the timers are too short", Membership},
 	{"this daemon was late", Membership},
 	{"a daemon stalls again and again", Membership},
 	{"this daemon stalls again and again", Membership},

@@ -89,8 +89,9 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	n.Me.Inc = inc
 	n.Membership.Placed = c.Ranked && (bind.Addr().IsUnspecified() || bind == d.Addr) && isHere(d.Addr.Addr())
 	if h.Admin.Foreign = len(c.Local.Bind) == 0 && bind.Addr().IsUnspecified() && isForeign(d.Addr.Addr()); h.Admin.Foreign {
-		log.Warn(c.Reader.Sprintf("the address of this daemon in the file is not an address of this machine. "+
-			"Correct the file or %s. Behind NAT or in a container, set %s 0.0.0.0", advice.Name, advice.Bind),
+		log.Warn("the address of this daemon in the file is not an address of this machine. "+
+			c.Reader.Sprintf("Correct the file or %s. Behind NAT or in a container, set %s 0.0.0.0",
+				advice.Name, advice.Bind),
 			"address", d.Addr.Addr().String())
 	}
 	build := func(b host.Boot) (host.Machine, error) {
