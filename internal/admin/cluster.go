@@ -228,11 +228,14 @@ func answerOf(name string, a *result, err error) Answer {
 	switch {
 	case err != nil:
 		var ok bool
-		if out.Error, ok = errors.AsType[*api.Error](err); !ok {
+		out.Error, ok = errors.AsType[*api.Error](err)
+		if !ok {
 			out.Error = &api.Error{Code: api.CodeFailed, Text: err.Error()}
 		}
 	case a.status != http.StatusOK:
-		if out.Error = new(api.Error); json.Unmarshal(a.body.Bytes(), out.Error) != nil || out.Error.Text == "" {
+		out.Error = new(api.Error)
+		err = json.Unmarshal(a.body.Bytes(), out.Error)
+		if err != nil || out.Error.Text == "" {
 			out.Error = &api.Error{Code: api.CodeFailed, Text: fmt.Sprintf("daemon %s answered: %s", name, http.StatusText(a.status))}
 		}
 	case json.Valid(a.body.Bytes()):

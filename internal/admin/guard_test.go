@@ -46,7 +46,10 @@ type program struct {
 	client http.Client
 }
 
-const keyPath = "/v1/kv/s/m/k?raw=true"
+const (
+	keyPath = "/v1/kv/s/m/k?raw=true"
+	stream  = "Accept: text/event-stream"
+)
 
 // eachProgram runs a test for each kind of middleware, with both versions of HTTP.
 func eachProgram(t *testing.T, test func(p *program)) {
@@ -63,7 +66,8 @@ func newProgram(t *testing.T, layer string, isHTTP2 bool) *program {
 	p := &program{T: t, layer: layer}
 	p.daemon.data.Outcome = datajson.Done
 	log := slog.New(slog.NewTextHandler(&p.log, nil))
-	p.server = NewServer(Config{Budget: budget.New(256 << 20), Logger: log, Events: history.Open("a", "", log)}, &p.daemon)
+	cfg := Config{Budget: budget.New(256 << 20), Logger: log, Events: history.Open("a", "", log)}
+	p.server = NewServer(cfg, &p.daemon)
 	h, err := p.server.Handler(testToken)
 	p.check(err)
 	var protocols http.Protocols
@@ -239,7 +243,6 @@ func TestMountedStalledReaders(t *testing.T) {
 
 // Streams and profiles outlast the deadlines of other requests. A stream that cannot work gets an error.
 func TestMountedLongAnswers(t *testing.T) {
-	const stream = "Accept: text/event-stream"
 	eachProgram(t, func(p *program) {
 		p.want(200, "GET", "/debug/pprof/threadcreate?seconds=60", "", nil)
 		for _, path := range []string{"/v1/events", "/v1/all/events"} {
@@ -254,6 +257,16 @@ func TestMountedLongAnswers(t *testing.T) {
 				p.check(err)
 			}
 		}
+	})
+}
+
+func TestMountedStreamsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newProgram(t, "flushing", false)
+		for range maxStreams {
+			p.want(200, "GET", "/v1/events", stream, nil)
+		}
+		p.want(503, "GET", "/v1/events", stream, nil)
 	})
 }
 

@@ -71,8 +71,9 @@ func TestDangerousCommands(t *testing.T) {
 				did, log := r.daemon.asked(), r.log.take()
 				refused := !dangerous && (k.danger == everywhere || k.danger == overTCP && token != "")
 				e, _ := errors.AsType[*api.Error](err)
+				isRefusal := e != nil && e.Refused() && e.Code == api.CodeRefused
 				switch {
-				case refused && (e == nil || !e.Refused() || e.Code != api.CodeRefused || e.Next == "" || len(did) != 0):
+				case refused && (!isRefusal || e.Next == "" || len(did) != 0):
 					t.Errorf("%s, dangerous %v, token %q: %v, did %q; want a refusal that says what to do", k.name, dangerous, token, err, did)
 				case !refused && (err != nil || len(did) != 1 || did[0] != k.did):
 					t.Errorf("%s, dangerous %v, token %q: %v, did %q; want %q", k.name, dangerous, token, err, did, k.did)

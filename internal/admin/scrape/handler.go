@@ -5,6 +5,7 @@ package scrape
 import (
 	"compress/gzip"
 	"context"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -32,7 +33,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	running := h.running.Add(1)
 	defer h.running.Add(-1)
 	if running > mostScrapes {
-		http.Error(w, "too many concurrent scrapes; try again later", http.StatusServiceUnavailable)
+		text := fmt.Sprintf("%d scrapes are under way; try again later", mostScrapes)
+		http.Error(w, text, http.StatusServiceUnavailable)
 		return
 	}
 	set := Set{}

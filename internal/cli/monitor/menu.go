@@ -157,7 +157,10 @@ func (m *menu) choose(line string) bool {
 			x, err := d.Client.Reload(c)
 			return reloadText(&x), err
 		}, nil)
-		m.components, m.sent, m.window, m.flow = map[string]int{}, nil, nil, map[string]api.Settings{}
+		m.components = map[string]int{}
+		m.sent = nil
+		m.window = nil
+		m.flow = map[string]api.Settings{}
 		m.all, m.watched = false, nil
 	case "9", "q", "Q":
 		return false

@@ -212,7 +212,9 @@ func TestOverviewDuringChange(t *testing.T) {
 	rs := healthy(19, "d%02d")
 	for _, r := range rs {
 		s := r.Status
-		s.Ready, s.State, s.Missing = false, "commit", []api.Member{{Name: "d03"}, {Name: "d20"}}
+		s.Ready = false
+		s.State = "commit"
+		s.Missing = []api.Member{{Name: "d03"}, {Name: "d20"}}
 	}
 	rs[1].Status.Ring = "8.1"
 	rs[3] = &Report{Daemon: "d03", Error: "timed out"}

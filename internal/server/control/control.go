@@ -241,7 +241,9 @@ func clientsOf(st *state, x *host.Stats) api.Clients {
 
 // configuration fills in the members, and the daemons that are missing.
 func (c *Control) configuration(st *state, out *api.Status) {
-	out.Members, out.Missing, out.Others = []api.Member{}, []api.Member{}, []api.Member{}
+	out.Members = []api.Member{}
+	out.Missing = []api.Member{}
+	out.Others = []api.Member{}
 	out.Features = featuresOf(&st.Status)
 	out.Primary, out.PrimaryReason = st.Primary.String(), primaryReason(&st.Status)
 	defer c.absent(st, out)

@@ -224,14 +224,18 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.confirmed()
-	if s := k.await("a limit", func(s *api.DataState) bool { return s.Limit > 0 }); s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0 || s.Limit != data.DefaultBytes || disk.Bytes(k.dir) < 100 {
+	s := k.await("a limit", func(s *api.DataState) bool { return s.Limit > 0 })
+	lacksCounts := s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0
+	if lacksCounts || s.Limit != data.DefaultBytes || disk.Bytes(k.dir) < 100 {
 		t.Errorf("%+v, %d bytes on disk", s, disk.Bytes(k.dir))
 	}
 	before := k.status().Updates
 	k.full.Store(true)
 	k.update()
-	if s := k.await("a full disk", func(s *api.DataState) bool { return !s.Commits }); !strings.Contains(s.Reason, "the disk of a is full") || s.Durability != "disk" || s.Updates != before || len(s.Voters) != 1 || !s.Voters[0].Complete ||
-		s.Voters[0].Disk != "is full" || !strings.Contains(s.Disk, "no space") {
+	s = k.await("a full disk", func(s *api.DataState) bool { return !s.Commits })
+	isMisreported := !strings.Contains(s.Reason, "the disk of a is full") || s.Durability != "disk" || s.Updates != before
+	hasFullVoter := len(s.Voters) == 1 && s.Voters[0].Complete && s.Voters[0].Disk == "is full"
+	if isMisreported || !hasFullVoter || !strings.Contains(s.Disk, "no space") {
 		t.Errorf("status of a full disk: %+v", s)
 	}
 	k.full.Store(false)

@@ -93,7 +93,9 @@ func (s *scene) sessions(daemon int) []api.Session {
 	for i := range min(s.clients, 100) {
 		x := api.Session{ID: uint64(i + 1), Name: s.client(i, daemon), State: "open"}
 		if daemon == 0 && i < 2 {
-			x.QueuedBytes, x.Stalled, x.Slow = 5<<20>>(5*i), api.Duration(time.Duration(40-39*i)*time.Second), i == 0
+			x.QueuedBytes = 5 << 20 >> (5 * i)
+			x.Stalled = api.Duration(time.Duration(40-39*i) * time.Second)
+			x.Slow = i == 0
 		}
 		list = append(list, x)
 	}
