@@ -46,7 +46,8 @@
 //     setting of the process, and handles no signal. If you size pools of workers by GOMAXPROCS, read it before Start.
 //   - The daemon has all data in memory, and each open map is a further copy. The daemon derives its limits from the
 //     memory of the whole process: the least of the machine's, the container's and GOMEMLIMIT at the start. It does not
-//     know your program's share. In a container, set GOMEMLIMIT, because only "evensong serve" does that by itself.
+//     know your program's share, and full data can take all of that memory, so set [Config.DataLimit].
+//     In a container, set GOMEMLIMIT, because only "evensong serve" does that by itself.
 //   - By default anyone who can reach [Config.Bind] and knows the cluster's name can join the cluster, and read and
 //     forge messages and data. See [Config.ClusterKey].
 package daemon
