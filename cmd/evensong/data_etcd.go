@@ -55,7 +55,8 @@ func etcdSource(cmd *cobra.Command) func() (*frometcd.Options, error) {
 }
 
 // exportEtcd writes an export of an etcd.
-func exportEtcd(ctx context.Context, from frometcd.Options, o backup.ExportOptions, w io.Writer) (backup.Exported, error) {
+func exportEtcd(ctx context.Context, from frometcd.Options, o backup.ExportOptions, w io.Writer,
+) (backup.Exported, error) {
 	from.Progress = o.Progress
 	c, err := frometcd.Dial(ctx, from)
 	if err != nil {

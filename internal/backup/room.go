@@ -43,13 +43,15 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 		}
 	}
 	if total > left {
-		return fail(dataclient.Refused, "nothing was changed: the import needs %.5g MiB, but DataLimit leaves %.5g MiB; "+
-			"raise DataLimit, or delete keys that are not needed", float64(total)/mebibyte, float64(left)/mebibyte)
+		return fail(dataclient.Refused,
+			"nothing was changed: the import needs %.5g MiB, but DataLimit leaves %.5g MiB; "+
+				"raise DataLimit, or delete keys that are not needed", float64(total)/mebibyte, float64(left)/mebibyte)
 	}
 	others := total - ofStore
 	if shared != nil && others > 0 && others+ofStore/2 > int64(*shared) {
-		return fail(dataclient.Refused, "nothing was changed: the other spaces would grow by %.5g MiB, but they get only half "+
-			"of the room that etcd's keys leave; raise DataLimit, or delete keys that are not needed", float64(others)/mebibyte)
+		return fail(dataclient.Refused,
+			"nothing was changed: the other spaces would grow by %.5g MiB, but they get only half "+
+				"of the room that etcd's keys leave; raise DataLimit, or delete keys that are not needed", float64(others)/mebibyte)
 	}
 	return nil
 }
@@ -84,9 +86,10 @@ func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) er
 		}
 		most := max(cmp.Or(a.Room, &datajson.Room{}).Value, store.MaxStoreValue)
 		if s.largestBytes > most {
-			return fail(dataclient.Refused, "nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
-				"Larger values need data of rules 4: see %q. They also need a daemon whose "+
-				"%slimits for clients are not lowered",
+			return fail(dataclient.Refused,
+				"nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
+					"Larger values need data of rules 4: see %q. They also need a daemon whose "+
+					"%slimits for clients are not lowered",
 				s.largest, s.largestBytes, most, advice.Upgrade, advice.MaxMessage)
 		}
 		fmt.Fprintf(notes, "note: %.100s has %d bytes; if etcd's clients write such values, check that "+

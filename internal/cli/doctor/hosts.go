@@ -70,7 +70,8 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		judgeLinks(s, find)
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
-		for _, f := range slices.Concat(s.TimerFindings(), s.DataFindings(advice.Operator), s.MachineProblems.Findings()) {
+		ofData := s.DataFindings(advice.Operator)
+		for _, f := range slices.Concat(s.TimerFindings(), ofData, s.MachineProblems.Findings()) {
 			add(Finding{Text: f.Text, Next: f.Next, Failure: f.Failure})
 		}
 		for _, f := range slices.Concat(judgeDoors(s), judgeUsers(s)) {

@@ -148,6 +148,7 @@ func isFromOlder(a *datajson.Answer) bool { return a.Reason == datajson.ReasonUn
 // olderError advises an upgrade, for an answer that isFromOlder has matched.
 func (s *Session) olderError(a *datajson.Answer) error {
 	name := s.daemon[strings.LastIndexByte(s.daemon, '#')+1:]
-	a.Text = fmt.Sprintf("the daemon %s runs an older release, which does not know this request; upgrade the daemons", name)
+	a.Text = fmt.Sprintf("the daemon %s runs an older release, which does not know this request; "+
+		"upgrade the daemons", name)
 	return &Error{Refused, errors.New(a.Text)}
 }
