@@ -216,6 +216,10 @@ func listSource(t *testing.T, root string, add func(string, ...any)) {
 					if s, ok := n.Type.(*ast.StructType); ok {
 						listJSON(fset, "json "+filepath.ToSlash(rel)+"."+n.Name.Name, s, add)
 					}
+				case *ast.ValueSpec:
+					if n.Names[0].Name == "ListedKey" { // a key that two packages share
+						add("log key %s", strings.Trim(n.Values[0].(*ast.BasicLit).Value, `"`))
+					}
 				case *ast.BasicLit:
 					if v := regexp.MustCompile(`^"(EVENSONG_[A-Z_]+)"$`).FindStringSubmatch(n.Value); v != nil {
 						add("variable %s", v[1])

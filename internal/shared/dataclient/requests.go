@@ -23,7 +23,8 @@ func ListSpaces(ctx context.Context, s Asker) (all []datajson.Entry, hidden bool
 			return nil, false, err
 		}
 		all, hidden = append(all, a.Entries...), hidden || a.Hidden
-		if more = a.More && len(a.Entries) > 0; more {
+		more = a.More && len(a.Entries) > 0
+		if more {
 			r.After = all[len(all)-1].Space
 		}
 	}
