@@ -4,7 +4,10 @@
 // it for updates, for messages between replicas, and on disk.
 package binfmt
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"math/bits"
+)
 
 // Reader takes fields off the front of Rest. Once Rest is too short, it returns zeros.
 type Reader struct {
@@ -78,3 +81,6 @@ func (r *Reader) Name() []byte { return r.Take(int(r.Byte())) }
 
 // AppendName appends a name of at most 255 bytes.
 func AppendName(b []byte, name string) []byte { return append(append(b, byte(len(name))), name...) }
+
+// UvarintBytes returns the length of a number as a uvarint.
+func UvarintBytes[N int | uint64](n N) int { return (bits.Len64(uint64(n)|1) + 6) / 7 }

@@ -3,10 +3,10 @@
 package data
 
 import (
-	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -46,26 +46,26 @@ func (s *State) changeObject(o *object, u *update.Parsed) (a Answer) {
 // operateOn applies an operation that is about one object.
 func (s *State) operateOn(o *object, u *update.Parsed) Answer {
 	key := keyIn(o.kind, u.Object, u.Key)
-	p := o.entries.locate(key)
+	p := o.entries.Locate(key)
 	if u.Verb == update.VerbPut && s.canOverwrite(o, p, key, u.Value) {
 		s.overwrite(o, p, key, u.Value)
 		return Answer{Outcome: update.Done, Version: s.at}
 	}
-	e := entry{key: key, value: u.Value, version: s.at}
-	old := o.entries.get(p)
+	e := btree.Entry{Key: key, Value: u.Value, Version: s.at}
+	old := o.entries.Get(p)
 	if u.Verb == update.VerbAdd {
-		e.value = encodeCount(count(old.value) + u.Delta)
+		e.Value = encodeCount(count(old.Value) + u.Delta)
 	}
 	switch {
-	case (u.Verb == update.VerbSwap || u.Verb == update.VerbRemove) && old.version != u.Version:
-		return Answer{Outcome: update.Conflict, Version: old.version}
+	case (u.Verb == update.VerbSwap || u.Verb == update.VerbRemove) && old.Version != u.Version:
+		return Answer{Outcome: update.Conflict, Version: old.Version}
 	case u.Verb.Deletes():
-		s.delete(o, e.key, p, &old)
+		s.delete(o, e.Key, p, &old)
 		return Answer{Outcome: update.Done}
 	case !s.put(o, p, &old, &e):
-		return Answer{Outcome: update.Full, Version: old.version}
+		return Answer{Outcome: update.Full, Version: old.Version}
 	case u.Verb == update.VerbAdd:
-		return Answer{update.Done, s.at, e.value}
+		return Answer{update.Done, s.at, e.Value}
 	}
 	return Answer{Outcome: update.Done, Version: s.at}
 }
@@ -161,9 +161,9 @@ func (s *State) changed(o *object, key, value []byte, version uint64) *Change {
 }
 
 // put gives a key another entry, if there is room. p is its place, and old the entry that is there.
-func (s *State) put(o *object, p place, old, e *entry) bool {
+func (s *State) put(o *object, p btree.Place, old, e *btree.Entry) bool {
 	grows := o.sizeOf(e)
-	if old.version != 0 {
+	if old.Version != 0 {
 		grows -= o.sizeOf(old)
 	}
 	if !s.growObject(o, grows) {
@@ -173,73 +173,62 @@ func (s *State) put(o *object, p place, old, e *entry) bool {
 		s.recordPut(old, e)
 	}
 	s.untrack(o, old)
-	s.entry = appendEntry(s.entry[:0], e)
-	o.entries.put(p, s.entry, s.snapshots)
-	if e.client != 0 {
+	s.entry = btree.AppendEntry(s.entry[:0], e)
+	o.entries.Put(p, s.entry, s.snapshots)
+	if e.Client != 0 {
 		s.trackEphemeral(o, e)
 	}
-	if e.lease != 0 {
+	if e.Lease != 0 {
 		s.attachEntry(o, e)
 	}
-	s.changed(o, e.key, e.value, e.version).Ephemeral = e.client != 0
+	s.changed(o, e.Key, e.Value, e.Version).Ephemeral = e.Client != 0
 	return true
 }
 
-// canOverwrite reports whether a put can change an entry in place. An earlier update must have written that entry, as
-// a permanent one of the same size. No snapshot may share its leaf.
-func (s *State) canOverwrite(o *object, p place, key, value []byte) bool {
-	if !p.found || o.store != nil {
-		return false
-	}
-	l := p.leaf
-	b := l.buf[l.start(p.i)+numberBytes(len(key))+len(key) : l.ends[p.i]]
-	v, n := binary.Uvarint(b)
-	return l.snapshots == s.snapshots && v != 0 && v&1 == 0 && v>>1 != s.at &&
-		n == numberBytes(s.at<<1) && len(b)-n == numberBytes(len(value))+len(value)
+// canOverwrite reports whether a put can change an entry in place. The store must record each change.
+func (s *State) canOverwrite(o *object, p btree.Place, key, value []byte) bool {
+	return o.store == nil && p.CanOverwrite(key, value, s.at, s.snapshots)
 }
 
 // overwrite is put for an entry that canOverwrite has accepted. Sizes, sessions and leases stay as they are.
-func (s *State) overwrite(o *object, p place, key, value []byte) {
-	l := p.leaf
-	b := l.buf[l.start(p.i)+numberBytes(len(key))+len(key) : l.ends[p.i]]
-	binary.PutUvarint(b, s.at<<1)
-	copy(b[len(b)-len(value):], value)
+func (s *State) overwrite(o *object, p btree.Place, key, value []byte) {
+	p.Overwrite(key, value, s.at)
 	s.changed(o, key, value, s.at)
 }
 
 // untrack takes an entry that is about to go from its session or its lease.
-func (s *State) untrack(o *object, old *entry) {
-	if old.client != 0 {
+func (s *State) untrack(o *object, old *btree.Entry) {
+	if old.Client != 0 {
 		s.untrackEphemeral(o, old)
 	}
-	if old.lease != 0 {
+	if old.Lease != 0 {
 		s.detachEntry(o, old)
 	}
 }
 
 // delete removes a key, if it is there.
-func (s *State) delete(o *object, key []byte, p place, old *entry) {
-	if old.version == 0 {
+func (s *State) delete(o *object, key []byte, p btree.Place, old *btree.Entry) {
+	if old.Version == 0 {
 		return
 	}
 	s.retire(o, old)
-	o.entries.remove(p, s.snapshots)
+	o.entries.Remove(p, s.snapshots)
 	s.changed(o, key, nil, s.at)
 }
 
 // retire does all for the delete of an entry, except for removing it from its leaf.
-func (s *State) retire(o *object, old *entry) {
+func (s *State) retire(o *object, old *btree.Entry) {
 	s.growObject(o, -o.sizeOf(old))
 	s.untrack(o, old)
 	if o.store != nil {
-		s.record(deleted, old.key, old)
+		s.record(deleted, old.Key, old)
 	}
 }
 
 // deleteKey is delete for a caller that has not looked the key up.
 func (s *State) deleteKey(o *object, key []byte) {
-	p := o.entries.find(key)
-	old := o.entries.get(p)
+	p := o.entries.Find(key)
+	old := o.entries.Get(p)
 	s.delete(o, key, p, &old)
 }
 
@@ -262,7 +251,7 @@ func (s *State) expire(o *object, key []byte) {
 // freeze stops an object that has failed. Its entries stay even when their sessions or leases end.
 func (s *State) freeze(o *object, reason any) {
 	o.frozen = fmt.Sprintf("update %d: %v", s.at, reason)
-	o.entries.repair(s.snapshots)
+	o.entries.Repair(s.snapshots)
 	s.countLock(o)
 	s.untrackEphemerals(o)
 	s.detachObject(o)

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -50,7 +51,7 @@ func (s *State) Clock() Clock {
 	return Clock{Now: s.clock, Leases: s.needsTicks(), Due: s.firstDeadline(), Commit: s.commitMillis, Lag: s.lag()}
 }
 
-func (s *State) needsTicks() bool { return s.due.count > 0 || len(s.stagings) > 0 }
+func (s *State) needsTicks() bool { return s.due.Len() > 0 || len(s.stagings) > 0 }
 
 // stride returns the longest step of the next tick.
 func (s *State) stride() uint64 {
@@ -130,9 +131,9 @@ func (s *State) tick(t Tick) (changed bool) {
 
 // firstDue returns the lease with the earliest deadline, and whether the clock has reached that.
 func (s *State) firstDue() (r leaseRef, due bool) {
-	s.due.from(nil, func(row entry) bool {
-		r = leaseRef{s.spaces[string(row.key[16:])], leaseIn(row.key[8:])}
-		due = binary.BigEndian.Uint64(row.key) <= s.clock
+	s.due.From(nil, func(row btree.Entry) bool {
+		r = leaseRef{s.spaces[string(row.Key[16:])], leaseIn(row.Key[8:])}
+		due = binary.BigEndian.Uint64(row.Key) <= s.clock
 		return false
 	})
 	return r, due
@@ -140,8 +141,8 @@ func (s *State) firstDue() (r leaseRef, due bool) {
 
 // firstDeadline returns the earliest deadline of a lease; zero: there is no lease.
 func (s *State) firstDeadline() uint64 {
-	if s.due.count == 0 {
+	if s.due.Len() == 0 {
 		return 0
 	}
-	return binary.BigEndian.Uint64(s.due.firstKey())
+	return binary.BigEndian.Uint64(s.due.FirstKey())
 }

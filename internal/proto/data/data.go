@@ -9,13 +9,13 @@
 //
 //	data.go      applies updates             work.go                   the cost of an update
 //	change.go    operations on one object    objects.go                counters, maps and logs
-//	transact.go  transactions                entries.go, keys.go       entries of a map; names in order
+//	transact.go  transactions                keys.go                   names in order
 //	clients.go   the table of clients        snapshot.go, restore.go   the whole state as bytes
 //	sessions.go  entries of a session        read.go, view.go          reads of daemons and programs
 //	rules.go     versions of the rules       sum.go                    finds replicas that differ
 //	versions.go  versions follow the clock   room.go, invariants.go    the reserve of full data; checks for tests
 //	limit.go     the limit of all data       refusal.go, describe.go   full disks; updates for operators
-//	hints.go     finds keys without search   preload.go                loads entries before their updates
+//	preload.go   loads entries before their updates
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
 //	exact*.go    imports that replace a space
@@ -30,6 +30,7 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -103,12 +104,12 @@ type State struct {
 	sessionLease  SessionLease // zero: the shortest one
 	readBound     ReadBound
 
-	clock        uint64     // in milliseconds: see clock.go
-	commitMillis uint64     // see Tick.Commit
-	leasesFrom   uint64     // see Applied.Begun
-	lastLease    leaseID    // the newest one
-	due          entries    // the first deadline of each space: see leases.go
-	detached     []leaseRef // leases that the present update may leave without entries
+	clock        uint64        // in milliseconds: see clock.go
+	commitMillis uint64        // see Tick.Commit
+	leasesFrom   uint64        // see Applied.Begun
+	lastLease    btree.LeaseID // the newest one
+	due          btree.Table   // the first deadline of each space: see leases.go
+	detached     []leaseRef    // leases that the present update may leave without entries
 
 	store    *Store     // nil: it has not begun
 	stagings []*staging // exact imports under way, the oldest first
@@ -137,10 +138,10 @@ type State struct {
 	isStepwise bool      // see SetStepwise
 
 	lastObject  *object                     // the last result of find; nil: an object has gone since
-	preloaded   uint16                      // see entries.preload
+	preloaded   uint16                      // see btree.Table.Preload
 	positionKey [update.PositionDigits]byte // the key of the last update's appends
 
-	snapshots uint64 // number of snapshots taken: see leaf
+	snapshots uint64 // number of snapshots taken: see package btree
 	meter     meter
 
 	// Reader chooses the wording of refusals. Daemons can differ in it, so those texts are no part of the state or

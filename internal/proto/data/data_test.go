@@ -104,10 +104,10 @@ func TestFrozen(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
 	s.Apply(c.next("bad").AppendPut(nil, "k", nil))
-	s.spaces["main"].objects["bad"].entries.leaves[0] = nil // the next put panics
+	corrupt(s.spaces["main"].objects["bad"]) // the next put panics
 	for range 2 {
 		a := s.Apply(c.next("bad").AppendPut(nil, "k", nil))
-		if a.Answer.Outcome != update.Frozen || !strings.Contains(string(a.Answer.Value), "update 3: runtime error: invalid memory address") {
+		if a.Answer.Outcome != update.Frozen || !strings.Contains(string(a.Answer.Value), "update 3: runtime error: slice bounds") {
 			t.Errorf("%v %s", a.Answer.Outcome, a.Answer.Value)
 		}
 	}
@@ -118,7 +118,7 @@ func TestFrozen(t *testing.T) {
 		t.Errorf("another object: %v", a.Answer.Outcome)
 	}
 	s.Apply(c.next("n").AppendAdd(nil, 1))
-	s.spaces["main"].objects[""].entries.leaves[0] = nil
+	corrupt(s.spaces["main"].objects[""])
 	for _, name := range []string{"n", "new"} {
 		if a := s.Apply(c.next(name).AppendAdd(nil, 1)); a.Answer.Outcome != update.Frozen {
 			t.Errorf("the counter %s: %v", name, a.Answer.Outcome)
@@ -481,4 +481,13 @@ func TestKeys(t *testing.T) {
 	if len(k.blocks) != 0 {
 		t.Errorf("%d blocks are left", len(k.blocks))
 	}
+}
+
+// corrupt damages the memory of an object's first entries, so that an access to them panics.
+func corrupt(o *object) {
+	b := slices.Collect(o.entries.Pieces)[0]
+	for i := range b {
+		b[i] = 0xff
+	}
+	b[len(b)-1] = 0x7f // ends a length that is far too large
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -219,7 +220,7 @@ func (s *State) stage(g *staging, b batch) bool {
 }
 
 // isValid reports whether the space can have an entry. leases are those that the import grants.
-func (g *staging) isValid(e *ExactEntry, leases []leaseID) bool {
+func (g *staging) isValid(e *ExactEntry, leases []btree.LeaseID) bool {
 	if e.Kind == 0 {
 		hasTime := e.TTL > 0 && e.TTL <= e.Granted
 		return g.revision != 0 && e.Lease != 0 && hasTime && len(e.Key)+len(e.Value) == 0
@@ -241,8 +242,8 @@ func (g *staging) isValid(e *ExactEntry, leases []leaseID) bool {
 	return false
 }
 
-func (g *staging) isValidInStore(e *ExactEntry, leases []leaseID) bool {
-	_, isGranted := slices.BinarySearch(leases, leaseID(e.Lease))
+func (g *staging) isValidInStore(e *ExactEntry, leases []btree.LeaseID) bool {
+	_, isGranted := slices.BinarySearch(leases, btree.LeaseID(e.Lease))
 	switch {
 	case e.Kind != update.Map, len(e.Key) == 0, len(e.Key) > MaxStoreKey, len(e.Value) > MaxLargeValue:
 		return false

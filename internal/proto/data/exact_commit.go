@@ -7,6 +7,7 @@ import (
 	"cmp"
 
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -14,8 +15,8 @@ import (
 // held lock stays held, and state machines unless the file has those, too.
 
 // outlastsImport reports whether an entry of a map stays: it ends with a session, or stands in for such an entry.
-func (o *object) outlastsImport(e *entry) bool {
-	return o.kind == update.Map && (e.client != 0 || (e.lease != 0 && update.IsRoster(o.name)))
+func (o *object) outlastsImport(e *btree.Entry) bool {
+	return o.kind == update.Map && (e.Client != 0 || (e.Lease != 0 && update.IsRoster(o.name)))
 }
 
 // whyInUse returns why the commit would disturb data that stays; empty: it would not. The import may be nil.
@@ -29,8 +30,8 @@ func (s *State) whyInUse(g *staging) string {
 	}
 	sp := s.spaces[g.space]
 	isTaken := false
-	sp.rosterLeases(func(_ *object, e *entry) {
-		isTaken = isTaken || (g.grants(e.lease) && isOfRoster(sp.firstLeased(e.lease)))
+	sp.rosterLeases(func(_ *object, e *btree.Entry) {
+		isTaken = isTaken || (g.grants(e.Lease) && isOfRoster(sp.firstLeased(e.Lease)))
 	})
 	if isTaken {
 		return "a broken lock uses the ID of an imported lease; try again when the lock has passed on"
@@ -62,7 +63,7 @@ func (g *staging) disturbs(o *object, kind update.Kind) bool {
 		return false
 	}
 	stays := o.store != nil
-	o.entries.from(nil, func(e entry) bool {
+	o.entries.From(nil, func(e btree.Entry) bool {
 		stays = stays || o.outlastsImport(&e)
 		return !stays
 	})
@@ -94,7 +95,7 @@ func (s *State) commitExact(g *staging) (outcome update.Outcome) {
 		outcome = update.Frozen
 	}()
 	var st *Store
-	var old entries // of the store
+	var old btree.Table // of the store
 	if g.space == update.StoreSpace && s.store != nil {
 		st = s.store
 		old = st.keys.entries
@@ -110,7 +111,7 @@ func (s *State) commitExact(g *staging) (outcome update.Outcome) {
 		s.mix(uint64(st.revision))
 	}
 	ids := s.freeIDs(g)
-	var expiring leaseID // counts the entries with a time to live
+	var expiring btree.LeaseID // counts the entries with a time to live
 	for i, b := range g.batches {
 		for e := range b.all() {
 			if e.Kind == 0 {
@@ -144,12 +145,12 @@ func (s *State) emptySpace(g *staging) {
 		if o.kind == update.Log && !g.machines {
 			continue
 		}
-		o.entries.removeIf(s.snapshots, func(e entry) bool {
+		o.entries.RemoveIf(s.snapshots, func(e btree.Entry) bool {
 			if o.outlastsImport(&e) {
 				return false
 			}
 			s.growObject(o, -o.sizeOf(&e))
-			if e.client != 0 {
+			if e.Client != 0 {
 				s.untrackEphemeral(o, &e)
 			}
 			return true
@@ -159,7 +160,7 @@ func (s *State) emptySpace(g *staging) {
 }
 
 // putExact adds an entry of the batch with a version, but not its lease. old has the store's keys before the import.
-func (s *State) putExact(space string, x *ExactEntry, version uint64, old *entries) {
+func (s *State) putExact(space string, x *ExactEntry, version uint64, old *btree.Table) {
 	o := s.lastObject
 	if o == nil || o.name != x.Object || o.space.name != space {
 		o, _ = s.find([]byte(space), []byte(x.Object), x.Kind)
@@ -167,35 +168,35 @@ func (s *State) putExact(space string, x *ExactEntry, version uint64, old *entri
 	if o == nil {
 		o, _ = s.create([]byte(space), []byte(x.Object), x.Kind)
 	}
-	e := entry{key: x.Key, value: x.Value, version: s.at, lease: leaseID(x.Lease)}
+	e := btree.Entry{Key: x.Key, Value: x.Value, Version: s.at, Lease: btree.LeaseID(x.Lease)}
 	switch {
 	case x.Kind == update.Counter:
-		e.key = []byte(x.Object)
+		e.Key = []byte(x.Object)
 	case x.Kind == update.Log && string(x.Key) == update.PositionKey(version):
-		e.version = version
+		e.Version = version
 	}
 	if o.store != nil {
-		e.revisions = o.store.importedNumbers(x, old)
+		e.Revisions = o.store.importedNumbers(x, old)
 	}
-	p := o.entries.findLast(e.key)
-	ephemeral := o.entries.get(p) // the file's entry takes its place, as a put would
-	if p.found {
+	p := o.entries.FindLast(e.Key)
+	ephemeral := o.entries.Get(p) // the file's entry takes its place, as a put would
+	if p.Found() {
 		s.growObject(o, -o.sizeOf(&ephemeral))
 		s.untrack(o, &ephemeral)
 	}
 	s.growObject(o, o.sizeOf(&e))
-	s.entry = appendEntry(s.entry[:0], &e)
-	o.entries.put(p, s.entry, s.snapshots)
+	s.entry = btree.AppendEntry(s.entry[:0], &e)
+	o.entries.Put(p, s.entry, s.snapshots)
 	s.countLock(o)
 }
 
 // importedNumbers returns the revisions of an imported key. It keeps those of the file, unless the store has had
 // another value with the same mod revision. A condition on that revision must fail.
-func (st *Store) importedNumbers(x *ExactEntry, old *entries) revisions {
-	numbers := revisions{create: cmp.Or(x.Create, st.revision), mod: cmp.Or(x.Mod, st.revision), puts: cmp.Or(x.Version, 1)}
-	was := old.get(old.find(x.Key))
-	if was.version != 0 && was.numbers().mod == x.Mod && !bytes.Equal(was.value, x.Value) {
-		numbers.mod = st.revision
+func (st *Store) importedNumbers(x *ExactEntry, old *btree.Table) btree.Revisions {
+	numbers := btree.Revisions{Create: cmp.Or(x.Create, st.revision), Mod: cmp.Or(x.Mod, st.revision), Puts: cmp.Or(x.Version, 1)}
+	was := old.Get(old.Find(x.Key))
+	if was.Version != 0 && etcdNumbers(was.Revisions).Mod == x.Mod && !bytes.Equal(was.Value, x.Value) {
+		numbers.Mod = st.revision
 	}
 	return numbers
 }

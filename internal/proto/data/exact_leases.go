@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -24,94 +25,86 @@ type stagedLeases struct {
 func (s *State) prepareLease(g *staging, x *ExactEntry) {
 	ttl := uint64(x.TTL.Milliseconds())
 	tables := &g.prepared.granted
-	id := leaseID(x.Lease)
+	id := btree.LeaseID(x.Lease)
 	switch {
 	case x.Kind == 0:
 		s.putLease(tables, id, lease{ttl: uint64(x.Granted.Milliseconds()), deadline: ttl, granted: true})
 		return
 	case ttl > 0:
 		tables = &g.prepared.own
-		id = leaseID(tables.leases.count + 1)
+		id = btree.LeaseID(tables.leases.Len() + 1)
 		s.putLease(tables, id, lease{ttl: ttl, deadline: ttl})
 	case id == 0:
 		return
 	}
-	s.setRow(&tables.leased, leasedKey(x.Object, &entry{key: x.Key, lease: id}), nil)
+	s.setRow(&tables.leased, leasedKey(x.Object, &btree.Entry{Key: x.Key, Lease: id}), nil)
 }
 
 // freeIDs are the IDs that grant would choose, one after the other.
 type freeIDs struct {
-	last   leaseID   // the ID before the first free one
-	before []leaseID // for each taken ID above last: the number of free IDs before it
+	last   btree.LeaseID   // the ID before the first free one
+	before []btree.LeaseID // for each taken ID above last: the number of free IDs before it
 }
 
 // freeIDs returns the IDs for the entries of an import.
 func (s *State) freeIDs(g *staging) freeIDs {
 	from, _ := slices.BinarySearch(g.leases, s.lastLease+1)
-	to, _ := slices.BinarySearch(g.leases, s.lastLease+1+leaseID(len(g.leases)+g.prepared.own.leases.count))
+	to, _ := slices.BinarySearch(g.leases, s.lastLease+1+btree.LeaseID(len(g.leases)+g.prepared.own.leases.Len()))
 	f := freeIDs{last: s.lastLease}
 	for i, taken := range g.leases[from:to] {
-		f.before = append(f.before, taken-f.last-1-leaseID(i))
+		f.before = append(f.before, taken-f.last-1-btree.LeaseID(i))
 	}
 	return f
 }
 
 // nth returns the nth free ID, counted from 1.
-func (f freeIDs) nth(n leaseID) leaseID {
+func (f freeIDs) nth(n btree.LeaseID) btree.LeaseID {
 	skipped, _ := slices.BinarySearch(f.before, n)
-	return f.last + n + leaseID(skipped)
+	return f.last + n + btree.LeaseID(skipped)
 }
 
 // installLeases gives a space the leases of its import.
 func (s *State) installLeases(sp *space, p *stagedLeases, ids freeIDs) {
-	if p.granted.leases.count+p.own.leases.count == 0 {
+	if p.granted.leases.Len()+p.own.leases.Len() == 0 {
 		return
 	}
-	s.grow(sp, leaseCost*p.granted.leases.count)
+	s.grow(sp, leaseCost*p.granted.leases.Len())
 	start := s.deadline(0)
-	p.granted.renumber(start, func(id leaseID) leaseID { return id })
+	p.granted.renumber(start, func(id btree.LeaseID) btree.LeaseID { return id })
 	p.own.renumber(start, ids.nth)
 	for _, t := range []*leaseTables{&p.granted, &p.own} {
-		sp.leases.merge(&t.leases, s.snapshots)
-		sp.leased.merge(&t.leased, s.snapshots)
-		sp.due.merge(&t.due, s.snapshots)
+		sp.leases.Merge(&t.leases, s.snapshots)
+		sp.leased.Merge(&t.leased, s.snapshots)
+		sp.due.Merge(&t.due, s.snapshots)
 	}
 	s.listFirstDue(sp)
 }
 
 // renumber adds start to all deadlines, and replaces all IDs. newID must keep their order. No snapshot may share the
 // tables.
-func (t *leaseTables) renumber(start uint64, newID func(leaseID) leaseID) {
+func (t *leaseTables) renumber(start uint64, newID func(btree.LeaseID) btree.LeaseID) {
 	setID := func(b []byte) { binary.BigEndian.PutUint64(b, uint64(newID(leaseIn(b)))) }
 	setDeadline := func(b []byte) { binary.BigEndian.PutUint64(b, start+binary.BigEndian.Uint64(b)) }
-	for l := range t.leases.allLeaves {
-		for i, end := range l.ends {
-			setID(l.key(i))
-			setDeadline(l.buf[end-leaseBytes+8:])
-		}
-	}
-	for l := range t.leased.allLeaves {
-		for i := range l.ends {
-			setID(l.key(i))
-		}
-	}
-	for l := range t.due.allLeaves {
-		for i := range l.ends {
-			setDeadline(l.key(i))
-			setID(l.key(i)[8:])
-		}
-	}
+	t.leases.Raw(func(key, row []byte) {
+		setID(key)
+		setDeadline(row[len(row)-leaseBytes+8:])
+	})
+	t.leased.Raw(func(key, _ []byte) { setID(key) })
+	t.due.Raw(func(key, _ []byte) {
+		setDeadline(key)
+		setID(key[8:])
+	})
 }
 
 // rosterLeases calls yield for each entry of a roster that has a lease. Such an entry stands in for a broken lock, and
 // outlasts an import.
-func (sp *space) rosterLeases(yield func(o *object, e *entry)) {
+func (sp *space) rosterLeases(yield func(o *object, e *btree.Entry)) {
 	for o := range sp.names.from("") {
 		if !update.IsRoster(o.name) {
 			continue
 		}
-		o.entries.from(nil, func(e entry) bool {
-			if e.lease != 0 {
+		o.entries.From(nil, func(e btree.Entry) bool {
+			if e.Lease != 0 {
 				yield(o, &e)
 			}
 			return true
@@ -120,7 +113,7 @@ func (sp *space) rosterLeases(yield func(o *object, e *entry)) {
 }
 
 // grants reports whether the import has a lease of the store with this ID.
-func (g *staging) grants(id leaseID) bool {
+func (g *staging) grants(id btree.LeaseID) bool {
 	_, found := slices.BinarySearch(g.leases, id)
 	return found
 }
@@ -130,9 +123,9 @@ func (s *State) emptyLeases(sp *space, g *staging) {
 	old := sp.leaseTables
 	sp.leaseTables = leaseTables{}
 	s.grow(sp, -leaseCost*old.grantedCount())
-	sp.rosterLeases(func(o *object, e *entry) {
-		if !g.grants(e.lease) {
-			s.putLease(&sp.leaseTables, e.lease, old.lease(e.lease))
+	sp.rosterLeases(func(o *object, e *btree.Entry) {
+		if !g.grants(e.Lease) {
+			s.putLease(&sp.leaseTables, e.Lease, old.lease(e.Lease))
 		}
 		s.attachEntry(o, e)
 	})
@@ -140,10 +133,6 @@ func (s *State) emptyLeases(sp *space, g *staging) {
 }
 
 func (t *leaseTables) grantedCount() (n int) {
-	for l := range t.leases.allLeaves {
-		for _, end := range l.ends {
-			n += int(l.buf[end-1])
-		}
-	}
+	t.leases.Raw(func(_, row []byte) { n += int(row[len(row)-1]) })
 	return n
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -66,7 +67,7 @@ func TestExactCommitFindsLeasesPrepared(t *testing.T) {
 }
 
 // mixedFile returns leases, and keys with all kinds of times. Some IDs are those that the other keys would get.
-func mixedFile(r *rand.Rand, lastLease leaseID) (entries []ExactEntry) {
+func mixedFile(r *rand.Rand, lastLease btree.LeaseID) (entries []ExactEntry) {
 	ttl := func() time.Duration { return time.Duration(1+r.IntN(3000)) * time.Millisecond }
 	id := int64(lastLease)
 	for range r.IntN(600) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -159,9 +160,9 @@ func (e *ExactEntry) hasNumbers() bool { return e.Create|e.Mod|e.Version != 0 }
 // tally adds up the entries of an exact import, and checks their order.
 type tally struct {
 	size     int64
-	counters bool        // the entries include a counter
-	leases   []leaseID   // sorted
-	kind     update.Kind // of the last entry
+	counters bool            // the entries include a counter
+	leases   []btree.LeaseID // sorted
+	kind     update.Kind     // of the last entry
 	object   string
 	key      []byte
 
@@ -198,7 +199,7 @@ func (t *tally) follows(e *ExactEntry) bool {
 	case e.Kind != t.kind:
 		return false
 	case e.Kind == 0:
-		return len(t.leases) == 0 || leaseID(e.Lease) > t.leases[len(t.leases)-1]
+		return len(t.leases) == 0 || btree.LeaseID(e.Lease) > t.leases[len(t.leases)-1]
 	}
 	return bytes.Compare(e.Key, t.key) > 0
 }
@@ -209,7 +210,7 @@ func (t *tally) add(space string, e *ExactEntry) {
 	switch {
 	case e.Kind == 0:
 		size = leaseCost
-		t.leases = append(t.leases, leaseID(e.Lease))
+		t.leases = append(t.leases, btree.LeaseID(e.Lease))
 	case e.Kind == update.Counter:
 		size += len(e.Object)
 		if !t.counters {

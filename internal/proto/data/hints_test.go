@@ -11,8 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
+
+// largeMapKeys is the size of a map that needs preloads.
+const largeMapKeys = 1 << 12
 
 // Hints, preloads and overwrites change no result. The digest covers all answers, changes and snapshots of a run with a
 // large map. It comes from a state that searches each key, and encodes each entry anew.
@@ -50,7 +54,7 @@ func TestShortcuts(t *testing.T) {
 	if err := s.CheckInvariants(); err != nil || digest.Sum64() != want {
 		t.Errorf("SAME: the digest is %#x, want %#x; %v", digest.Sum64(), uint64(want), err)
 	}
-	if n := s.Len("main", "m"); n < cachedKeys {
+	if n := s.Len("main", "m"); !s.named("main", "m").entries.NeedsPreload() {
 		t.Errorf("%d keys need no preload", n)
 	}
 }
@@ -59,19 +63,19 @@ func TestShortcuts(t *testing.T) {
 func randomPuts(r *rand.Rand, c *session) []byte {
 	next := func() update.Write {
 		w := update.Write{Do: update.WritePut, Kind: update.Map, Object: "m",
-			Key: fmt.Sprint(r.IntN([]int{30, 3 * cachedKeys / 2}[r.IntN(2)]))}
+			Key: fmt.Sprint(r.IntN([]int{30, 3 * largeMapKeys / 2}[r.IntN(2)]))}
 		size := 20
 		switch r.IntN(50) {
 		case 0:
 			size = r.IntN(200)
 		case 1:
-			size = copiedBytes + 1
+			size = btree.CopiedBytes + 1
 		case 2:
 			w.Do, size = update.WriteEphemeral, size-8 // the entry has the usual size
 		case 3:
 			w.Do = update.WriteExpiring
 			w.TTL = time.Second
-			size = size - 3
+			size -= 3
 		case 4:
 			w.Do = update.WriteDelete
 		}
@@ -89,38 +93,18 @@ func randomPuts(r *rand.Rand, c *session) []byte {
 	return c.next("").AppendTransact(nil, nil, writes)
 }
 
-// A key with the tag of another one does not get its place.
-func TestHintOfAnotherKey(t *testing.T) {
-	var e entries
-	for i := range hintedKeys {
-		key := fmt.Append(nil, i)
-		e.put(e.find(key), appendEntry(nil, &entry{key: key, version: 1}), 0)
+// Preload does not panic on a damaged map. The update freezes it.
+func TestPreloadOfDamagedMap(t *testing.T) {
+	s := New(1000)
+	c := enter(s, 1)
+	for i := range largeMapKeys + 2 {
+		s.Apply(c.next("m").AppendPut(nil, fmt.Sprint(i%largeMapKeys), nil))
 	}
-	key := []byte("7")
-	e.locate(key)
-	b, tag := e.hints.of(key)
-	for _, h := range []hint{{tag, 0, 0}, {tag, 1, 0}, {tag, 0, hintedKeys}} {
-		b[0] = h
-		if got, want := e.locate(key), e.find(key); got != want || b[0] == h {
-			t.Errorf("with the hint %v, the place is %v, want %v; the new hint is %v", h, got, want, b[0])
-		}
-	}
-}
-
-// Preload does not panic on a damaged leaf. If the leaf is missing, the update freezes the map.
-func TestPreloadOfDamagedLeaf(t *testing.T) {
-	for _, damaged := range []*leaf{nil, {}, {ends: []uint32{7}}} {
-		s := New(1000)
-		c := enter(s, 1)
-		for i := range cachedKeys + 2 {
-			s.Apply(c.next("m").AppendPut(nil, fmt.Sprint(i%cachedKeys), nil))
-		}
-		s.Apply(c.next("m").AppendPut(nil, "0", nil)) // the key gets a hint
-		s.lastObject.entries.run(0)[0] = damaged
-		put := c.next("m").AppendPut(nil, "0", nil)
-		s.Preload([][]byte{put})
-		if damaged == nil && s.Apply(put).Answer.Outcome != update.Frozen {
-			t.Error("the map is not frozen")
-		}
+	s.Apply(c.next("m").AppendPut(nil, "0", nil)) // the key gets a hint
+	corrupt(s.lastObject)
+	put := c.next("m").AppendPut(nil, "0", nil)
+	s.Preload([][]byte{put})
+	if s.Apply(put).Answer.Outcome != update.Frozen {
+		t.Error("the map is not frozen")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -63,7 +64,7 @@ func (s *State) checkLocks() error {
 	for sp := range s.names.from("") {
 		for o := range sp.names.from("") {
 			if o.hasHolder {
-				o.countIn(&locks, &elections).add(o.entries.count, 1)
+				o.countIn(&locks, &elections).add(o.entries.Len(), 1)
 			}
 		}
 	}
@@ -82,40 +83,40 @@ func (s *State) checkLeases() error {
 	for sp := range s.names.from("") {
 		leased, missing := 0, 0
 		for o := range sp.names.from("") {
-			o.entries.from(nil, func(e entry) bool {
-				if e.lease != 0 && o.frozen == "" {
+			o.entries.From(nil, func(e btree.Entry) bool {
+				if e.Lease != 0 && o.frozen == "" {
 					leased++
-					if !sp.leased.find(leasedKey(o.name, &e)).found {
+					if !sp.leased.Find(leasedKey(o.name, &e)).Found() {
 						missing++
 					}
 				}
 				return true
 			})
 		}
-		sp.leases.from(nil, func(row entry) bool {
-			if !sp.due.find(dueKey(leaseIn(row.key), readLease(row.value))).found {
+		sp.leases.From(nil, func(row btree.Entry) bool {
+			if !sp.due.Find(dueKey(leaseIn(row.Key), readLease(row.Value))).Found() {
 				missing++
 			}
 			return true
 		})
-		if missing > 0 || leased != sp.leased.count || !sp.hasOnlyUsedLeases() {
+		if missing > 0 || leased != sp.leased.Len() || !sp.hasOnlyUsedLeases() {
 			return fmt.Errorf("space %q: %d entries have leases, but the tables list %d entries and %d leases, and lack %d rows",
-				sp.name, leased, sp.leased.count, sp.leases.count, missing)
+				sp.name, leased, sp.leased.Len(), sp.leases.Len(), missing)
 		}
-		if sp.leases.count != sp.due.count {
-			return fmt.Errorf("space %q has %d leases, but %d deadlines", sp.name, sp.leases.count, sp.due.count)
+		if sp.leases.Len() != sp.due.Len() {
+			return fmt.Errorf("space %q has %d leases, but %d deadlines", sp.name, sp.leases.Len(), sp.due.Len())
 		}
-		if sp.due.count == 0 {
+		if sp.due.Len() == 0 {
 			continue
 		}
 		listed++
-		first := slices.Concat(sp.due.firstKey(), []byte(sp.name))
-		if !bytes.Equal(first, sp.firstDue) || !s.due.find(first).found {
+		first := slices.Concat(sp.due.FirstKey(), []byte(sp.name))
+		if !bytes.Equal(first, sp.firstDue) || !s.due.Find(first).Found() {
 			return fmt.Errorf("the state does not list the first deadline of space %q", sp.name)
 		}
 	}
-	if listed != s.due.count {
-		return fmt.Errorf("%d spaces have leases, but the state lists %d deadlines", listed, s.due.count)
+	if listed != s.due.Len() {
+		return fmt.Errorf("%d spaces have leases, but the state lists %d deadlines", listed, s.due.Len())
 	}
 	return nil
 }
@@ -127,17 +128,17 @@ func (s *State) checkStore() error {
 		return nil
 	}
 	size, wrong := 0, 0
-	st.byKey.from(nil, func(row entry) bool {
-		twin := st.byTime.get(st.byTime.find(momentOf(row.key).append(nil)))
-		if !st.isRecord(&row) || !bytes.Equal(twin.value, slices.Concat(row.value[:1], keyOf(row.key))) {
+	st.byKey.From(nil, func(row btree.Entry) bool {
+		twin := st.byTime.Get(st.byTime.Find(momentOf(row.Key).append(nil)))
+		if !st.isRecord(&row) || !bytes.Equal(twin.Value, slices.Concat(row.Value[:1], keyOf(row.Key))) {
 			wrong++
 		}
-		size += recordCost + 2*len(row.key) + len(row.value)
+		size += recordCost + 2*len(row.Key) + len(row.Value)
 		return true
 	})
-	if wrong > 0 || size != st.historyBytes || st.byKey.count != st.byTime.count || st.changes > 0 {
+	if wrong > 0 || size != st.historyBytes || st.byKey.Len() != st.byTime.Len() || st.changes > 0 {
 		return fmt.Errorf("the history has %d and %d rows, %d wrong ones, %d open changes, and %d bytes, but counts %d",
-			st.byKey.count, st.byTime.count, wrong, st.changes, size, st.historyBytes)
+			st.byKey.Len(), st.byTime.Len(), wrong, st.changes, size, st.historyBytes)
 	}
 	return nil
 }
@@ -167,8 +168,8 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 	}
 	size, frozen := sp.cost(), false
 	machineBytes := 0
-	sp.leases.from(nil, func(row entry) bool {
-		if readLease(row.value).granted {
+	sp.leases.From(nil, func(row btree.Entry) bool {
+		if readLease(row.Value).granted {
 			size += leaseCost
 		}
 		return true
@@ -203,56 +204,24 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 
 // checkEntries returns the size of the entries of a sound object, and how many are ephemeral.
 func (s *State) checkEntries(o *object) (size, ephemerals int, err error) {
-	var last []byte
-	count := 0
-	for l := range o.entries.allLeaves {
-		if l == nil || !l.isSound() {
-			return 0, 0, fmt.Errorf("the leaf after the key %q is damaged", last)
+	err = o.entries.Check()
+	if err != nil {
+		return 0, 0, err
+	}
+	for it := o.entries.Seek(nil); it.IsValid(); it.Next() {
+		e := it.Entry()
+		switch {
+		case e.Version == 0 || e.Version > s.at:
+			return 0, 0, fmt.Errorf("the key %q has version %d", e.Key, e.Version)
+		case e.Client == 0:
+		case !s.table.rows[e.Client].hasEphemeral(ephemeral{o, string(e.Key)}):
+			return 0, 0, fmt.Errorf("the client of the ephemeral key %q does not list it", e.Key)
+		default:
+			ephemerals++
 		}
-		for i := range l.ends {
-			e := l.entry(i)
-			switch {
-			case bytes.Compare(last, e.key) >= 0:
-				return 0, 0, fmt.Errorf("the key %q follows %q", e.key, last)
-			case e.version == 0 || e.version > s.at:
-				return 0, 0, fmt.Errorf("the key %q has version %d", e.key, e.version)
-			case e.client == 0:
-			case !s.table.rows[e.client].hasEphemeral(ephemeral{o, string(e.key)}):
-				return 0, 0, fmt.Errorf("the client of the ephemeral key %q does not list it", e.key)
-			default:
-				ephemerals++
-			}
-			last, size, count = e.key, size+o.sizeOf(&e), count+1
-		}
+		size += o.sizeOf(&e)
 	}
-	if count != o.entries.count {
-		return 0, 0, fmt.Errorf("it has %d entries, but counts %d", count, o.entries.count)
-	}
-	_, err = o.entries.checkNodes()
-	return size, ephemerals, err
-}
-
-// checkNodes checks the counts, degrees and depths in a tree, and returns its height.
-func (t *tree) checkNodes() (height int, err error) {
-	if *t == (tree{}) {
-		return 0, nil
-	}
-	want := treeOf(t.leaves, t.children, 0)
-	if t.width != want.width || t.count != want.count || t.degree() > fanout {
-		return 0, fmt.Errorf("a node of degree %d counts %d leaves and %d entries, but has %d and %d",
-			t.degree(), t.width, t.count, want.width, want.count)
-	}
-	for j := range t.children {
-		below, err := t.children[j].checkNodes()
-		if err != nil {
-			return 0, err
-		}
-		if t.children[j].width == 0 || (j > 0 && below+1 != height) {
-			return 0, fmt.Errorf("child %d of a node is empty, or has another height", j)
-		}
-		height = below + 1
-	}
-	return height, nil
+	return size, ephemerals, nil
 }
 
 // hasEphemeral reports whether a client exists and lists an ephemeral entry.

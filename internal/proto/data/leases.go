@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -25,16 +26,13 @@ import (
 // leaseCost is the cost of a lease beside the names in its tables. Each entry with a lease counts it.
 const leaseCost = 96
 
-// leaseID identifies a lease in its space; zero: none.
-type leaseID uint64
-
-func (id leaseID) key() []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
+func leaseKey(id btree.LeaseID) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
 
 // leaseIn returns the id with which a key of a table begins.
-func leaseIn(key []byte) leaseID { return leaseID(binary.BigEndian.Uint64(key)) }
+func leaseIn(key []byte) btree.LeaseID { return btree.LeaseID(binary.BigEndian.Uint64(key)) }
 
 // leaseTables are the tables of one space.
-type leaseTables struct{ leases, leased, due entries }
+type leaseTables struct{ leases, leased, due btree.Table }
 
 // lease is a row of space.leases.
 type lease struct {
@@ -48,30 +46,30 @@ const leaseBytes = 17
 // leaseRef names a lease of any space.
 type leaseRef struct {
 	space *space
-	id    leaseID
+	id    btree.LeaseID
 }
 
 // lease returns a lease of the space; zero: there is none.
-func (t *leaseTables) lease(id leaseID) lease {
-	row := t.leases.get(t.leases.find(id.key()))
-	if row.version == 0 {
+func (t *leaseTables) lease(id btree.LeaseID) lease {
+	row := t.leases.Get(t.leases.Find(leaseKey(id)))
+	if row.Version == 0 {
 		return lease{}
 	}
-	return readLease(row.value)
+	return readLease(row.Value)
 }
 
 func readLease(b []byte) lease {
 	return lease{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), b[16] != 0}
 }
 
-func dueKey(id leaseID, l lease) []byte {
+func dueKey(id btree.LeaseID, l lease) []byte {
 	key := binary.BigEndian.AppendUint64(make([]byte, 0, 16), l.deadline)
 	return binary.BigEndian.AppendUint64(key, uint64(id))
 }
 
-func leasedKey(object string, e *entry) []byte {
-	key := binary.BigEndian.AppendUint64(make([]byte, 0, 9+len(object)+len(e.key)), uint64(e.lease))
-	return append(binfmt.AppendName(key, object), e.key...)
+func leasedKey(object string, e *btree.Entry) []byte {
+	key := binary.BigEndian.AppendUint64(make([]byte, 0, 9+len(object)+len(e.Key)), uint64(e.Lease))
+	return append(binfmt.AppendName(key, object), e.Key...)
 }
 
 // leasedEntry returns the names in a key of space.leased.
@@ -82,7 +80,7 @@ func leasedEntry(row []byte) (object, key []byte) {
 }
 
 // grant makes a lease for the entry that the caller puts next.
-func (s *State) grant(sp *space, ttl uint64) leaseID {
+func (s *State) grant(sp *space, ttl uint64) btree.LeaseID {
 	s.lastLease++
 	for sp.lease(s.lastLease) != (lease{}) { // a client of the store has chosen this ID
 		s.lastLease++
@@ -92,23 +90,23 @@ func (s *State) grant(sp *space, ttl uint64) leaseID {
 	return s.lastLease
 }
 
-func (s *State) addLease(sp *space, id leaseID, l lease) {
+func (s *State) addLease(sp *space, id btree.LeaseID, l lease) {
 	s.putLease(&sp.leaseTables, id, l)
 	s.listFirstDue(sp)
 }
 
-func (s *State) putLease(t *leaseTables, id leaseID, l lease) {
+func (s *State) putLease(t *leaseTables, id btree.LeaseID, l lease) {
 	row := [leaseBytes]byte{16: flags(l.granted)}
 	binary.BigEndian.PutUint64(row[:], l.ttl)
 	binary.BigEndian.PutUint64(row[8:], l.deadline)
-	s.setRow(&t.leases, id.key(), row[:])
+	s.setRow(&t.leases, leaseKey(id), row[:])
 	s.setRow(&t.due, dueKey(id, l), nil)
 }
 
 // listFirstDue updates State.due after a change of space.due.
 func (s *State) listFirstDue(sp *space) {
 	old := sp.firstDue
-	first := sp.due.firstKey()
+	first := sp.due.FirstKey()
 	if first != nil && bytes.HasPrefix(old, first) {
 		return
 	}
@@ -123,21 +121,21 @@ func (s *State) listFirstDue(sp *space) {
 }
 
 // setRow stores a row in a table.
-func (s *State) setRow(table *entries, key, value []byte) {
-	s.entry = appendEntry(s.entry[:0], &entry{key: key, value: value, version: 1})
-	table.put(table.find(key), s.entry, s.snapshots)
+func (s *State) setRow(table *btree.Table, key, value []byte) {
+	s.entry = btree.AppendEntry(s.entry[:0], &btree.Entry{Key: key, Value: value, Version: 1})
+	table.Put(table.Find(key), s.entry, s.snapshots)
 }
 
 // deleteRow removes a row from a table, if it is there.
-func (s *State) deleteRow(table *entries, key []byte) {
-	p := table.find(key)
-	if p.found {
-		table.remove(p, s.snapshots)
+func (s *State) deleteRow(table *btree.Table, key []byte) {
+	p := table.Find(key)
+	if p.Found() {
+		table.Remove(p, s.snapshots)
 	}
 }
 
 // attachEntry lets an entry end with its lease. The entries of a frozen object never end.
-func (s *State) attachEntry(o *object, e *entry) {
+func (s *State) attachEntry(o *object, e *btree.Entry) {
 	if o.frozen == "" {
 		s.setRow(&o.space.leased, leasedKey(o.name, e), nil)
 	}
@@ -145,19 +143,19 @@ func (s *State) attachEntry(o *object, e *entry) {
 
 // detachEntry takes an entry off its lease. The lease stays until dropUnusedLeases: a transaction may put the entry
 // back.
-func (s *State) detachEntry(o *object, e *entry) {
+func (s *State) detachEntry(o *object, e *btree.Entry) {
 	s.deleteRow(&o.space.leased, leasedKey(o.name, e))
-	s.detached = append(s.detached, leaseRef{o.space, e.lease})
+	s.detached = append(s.detached, leaseRef{o.space, e.Lease})
 }
 
 // detachObject takes all entries of an object off their leases without reading them.
 func (s *State) detachObject(o *object) {
-	o.space.leased.removeIf(s.snapshots, func(row entry) bool {
-		object, _ := leasedEntry(row.key)
+	o.space.leased.RemoveIf(s.snapshots, func(row btree.Entry) bool {
+		object, _ := leasedEntry(row.Key)
 		if string(object) != o.name {
 			return false
 		}
-		s.detached = append(s.detached, leaseRef{o.space, leaseIn(row.key)})
+		s.detached = append(s.detached, leaseRef{o.space, leaseIn(row.Key)})
 		return true
 	})
 }
@@ -177,17 +175,17 @@ func (s *State) dropUnusedLeases() {
 	}
 }
 
-func (s *State) dropLease(sp *space, id leaseID, l lease) {
-	s.deleteRow(&sp.leases, id.key())
+func (s *State) dropLease(sp *space, id btree.LeaseID, l lease) {
+	s.deleteRow(&sp.leases, leaseKey(id))
 	s.deleteRow(&sp.due, dueKey(id, l))
 	s.listFirstDue(sp)
 }
 
 // firstLeased returns the first row of space.leased for a lease; nil: the lease has no entries.
-func (sp *space) firstLeased(id leaseID) (first []byte) {
-	sp.leased.from(id.key(), func(row entry) bool {
-		if leaseIn(row.key) == id {
-			first = row.key
+func (sp *space) firstLeased(id btree.LeaseID) (first []byte) {
+	sp.leased.From(leaseKey(id), func(row btree.Entry) bool {
+		if leaseIn(row.Key) == id {
+			first = row.Key
 		}
 		return false
 	})
@@ -196,11 +194,11 @@ func (sp *space) firstLeased(id leaseID) (first []byte) {
 
 // dropLeasesIn is detachEntry and dropUnusedLeases for all entries in a range. It takes one pass over each table.
 func (s *State) dropLeasesIn(sp *space, r *Range) {
-	var used []leaseID // sorted
-	sp.leased.removeIf(s.snapshots, func(row entry) bool {
-		gone := r.contains(leasedEntry(row.key))
+	var used []btree.LeaseID // sorted
+	sp.leased.RemoveIf(s.snapshots, func(row btree.Entry) bool {
+		gone := r.contains(leasedEntry(row.Key))
 		if !gone {
-			used = append(used, leaseIn(row.key))
+			used = append(used, leaseIn(row.Key))
 		}
 		return gone
 	})
@@ -208,13 +206,13 @@ func (s *State) dropLeasesIn(sp *space, r *Range) {
 		_, found := slices.BinarySearch(used, leaseIn(key))
 		return !found && (sp.name != update.StoreSpace || !sp.lease(leaseIn(key)).granted)
 	}
-	sp.due.removeIf(s.snapshots, func(row entry) bool { return unused(row.key[8:]) })
+	sp.due.RemoveIf(s.snapshots, func(row btree.Entry) bool { return unused(row.Key[8:]) })
 	s.listFirstDue(sp)
-	sp.leases.removeIf(s.snapshots, func(row entry) bool { return unused(row.key) })
+	sp.leases.RemoveIf(s.snapshots, func(row btree.Entry) bool { return unused(row.Key) })
 }
 
 // endLease deletes the entries of a lease, and with them the lease. It returns their number.
-func (s *State) endLease(sp *space, id leaseID) (n int) {
+func (s *State) endLease(sp *space, id btree.LeaseID) (n int) {
 	for row := sp.firstLeased(id); row != nil; row = sp.firstLeased(id) {
 		row = bytes.Clone(row)
 		s.deleteRow(&sp.leased, row) // the loop ends even if a fault has lost the entry
@@ -233,10 +231,10 @@ func (s *State) endLease(sp *space, id leaseID) (n int) {
 // TTL returns the time that an entry of a map has left, rounded up to a stride; zero: it has no time to live.
 func (s *State) TTL(space, object, key string) time.Duration {
 	o := s.named(space, object)
-	if o == nil || o.space.leases.count == 0 {
+	if o == nil || o.space.leases.Len() == 0 {
 		return 0
 	}
-	return s.timeLeft(o.space.lease(o.entries.get(o.entries.find([]byte(key))).lease))
+	return s.timeLeft(o.space.lease(o.entries.Get(o.entries.Find([]byte(key))).Lease))
 }
 
 // timeLeft is TTL for a lease, which may be zero.
@@ -255,8 +253,8 @@ func (s *State) HasTTL(space string) bool {
 		return false
 	}
 	found := false
-	sp.leased.from(nil, func(row entry) bool {
-		object, _ := leasedEntry(row.key)
+	sp.leased.From(nil, func(row btree.Entry) bool {
+		object, _ := leasedEntry(row.Key)
 		found = !update.IsRosterName(object)
 		return !found
 	})
@@ -264,23 +262,23 @@ func (s *State) HasTTL(space string) bool {
 }
 
 func (w *writer) leases(sp *space) {
-	w.uint64(uint64(sp.leases.count))
+	w.uint64(uint64(sp.leases.Len()))
 	w.entries(&sp.leases)
 }
 
 func (r *joined) leases(s *State, sp *space) bool {
 	for n := range int(r.count()) {
 		row := r.entry()
-		if len(row.key) != 8 || len(row.value) != leaseBytes {
+		if len(row.Key) != 8 || len(row.Value) != leaseBytes {
 			return false
 		}
-		id, l := leaseIn(row.key), readLease(row.value)
+		id, l := leaseIn(row.Key), readLease(row.Value)
 		isImpossible := (l.granted && sp.name != update.StoreSpace) || (!l.granted && id > s.lastLease)
 		if id == 0 || l.ttl == 0 || isImpossible {
 			return false
 		}
 		s.addLease(sp, id, l)
-		if sp.leases.count != n+1 {
+		if sp.leases.Len() != n+1 {
 			return false
 		}
 	}
@@ -289,15 +287,15 @@ func (r *joined) leases(s *State, sp *space) bool {
 
 // hasOnlyUsedLeases reports whether the leases of a space are exactly those of its entries, and granted ones.
 func (sp *space) hasOnlyUsedLeases() bool {
-	var used, all []leaseID
-	sp.leased.from(nil, func(row entry) bool {
-		used = append(used, leaseIn(row.key))
+	var used, all []btree.LeaseID
+	sp.leased.From(nil, func(row btree.Entry) bool {
+		used = append(used, leaseIn(row.Key))
 		return true
 	})
-	sp.leases.from(nil, func(row entry) bool {
-		all = append(all, leaseIn(row.key))
-		if readLease(row.value).granted {
-			used = append(used, leaseIn(row.key))
+	sp.leases.From(nil, func(row btree.Entry) bool {
+		all = append(all, leaseIn(row.Key))
+		if readLease(row.Value).granted {
+			used = append(used, leaseIn(row.Key))
 		}
 		return true
 	})

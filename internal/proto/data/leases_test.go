@@ -78,7 +78,7 @@ func TestRenewalNeedsNoRoom(t *testing.T) {
 func TestFrozenLeases(t *testing.T) {
 	s, c := withLeases(3, time.Second)
 	c.transact(nil, expiring("sound", "k", 2*time.Second))
-	s.spaces["main"].objects["m"].entries.leaves[0] = nil // the first tick that ends an entry panics
+	corrupt(s.spaces["main"].objects["m"]) // the first tick that ends an entry panics
 	advanceClock(s, 3*time.Second)
 	again, err := Restore(s.Snapshot(), nil)
 	if err != nil || s.CheckInvariants() != nil || s.Clock().Leases || again.Kind("main", "sound") != 0 {

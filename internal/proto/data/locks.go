@@ -40,8 +40,8 @@ func (s *State) countLock(o *object) {
 	if o.hasHolder {
 		counts := o.countIn(&s.locks, &s.elections)
 		counts.add(int(o.counted), -1)
-		counts.add(o.entries.count, 1)
-		o.counted = int32(o.entries.count)
+		counts.add(o.entries.Len(), 1)
+		o.counted = int32(o.entries.Len())
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
@@ -321,9 +322,9 @@ func show(s *State) string {
 				return true
 			}
 			fmt.Fprintf(&b, " %s: %v 0@0", object, kind)
-			s.scan(name, object, "", func(e entry) bool {
-				fmt.Fprintf(&b, " %s=%s@%d/%x until %d", e.key, e.value, e.version, e.client,
-					s.spaces[name].lease(e.lease).deadline)
+			s.scan(name, object, "", func(e btree.Entry) bool {
+				fmt.Fprintf(&b, " %s=%s@%d/%x until %d", e.Key, e.Value, e.Version, e.Client,
+					s.spaces[name].lease(e.Lease).deadline)
 				return true
 			})
 			b.WriteByte('\n')

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -33,7 +34,7 @@ type object struct {
 	hasHolder bool   // it is a lock or an election
 	counted   int32  // its entries, as State.locks or State.elections has them
 	frozen    string // why it takes no more operations
-	entries   entries
+	entries   btree.Table
 	store     *Store // not nil: this is the map of the store
 }
 
@@ -58,7 +59,7 @@ func (o *object) cost() int { return objectCost + len(o.name) }
 func (o *object) whyFrozen() []byte { return fmt.Appendf(nil, "%q: %s", o.name, o.frozen) }
 
 // isEmpty reports whether nothing is lost without the object.
-func (o *object) isEmpty() bool { return o.entries.count == 0 && o.frozen == "" && o.store == nil }
+func (o *object) isEmpty() bool { return o.entries.Len() == 0 && o.frozen == "" && o.store == nil }
 
 // find returns the object for an operation of a kind, or an object of another kind with that name; nil: there is none.
 // Readers pass kind zero.
@@ -74,7 +75,7 @@ func (sp *space) find(name []byte, kind update.Kind) *object {
 		return c
 	case c.frozen != "" && kind != 0: // the daemons may have different entries there
 		return nil
-	case c.entries.find(name).found:
+	case c.entries.Find(name).Found():
 		return c
 	}
 	return nil
@@ -96,4 +97,17 @@ func count(value []byte) int64 {
 		return 0
 	}
 	return int64(binary.BigEndian.Uint64(value))
+}
+
+// sizeOf returns the bytes that an entry counts against the limits. An ephemeral entry counts twice, because its client
+// lists it.
+func (o *object) sizeOf(e *btree.Entry) int {
+	n := entryCost + len(e.Key) + len(e.Value)
+	if e.Lease != 0 {
+		n += leaseCost + len(o.space.name) + len(o.name) + len(e.Key)
+	}
+	if e.Client != 0 {
+		n *= 2
+	}
+	return n
 }

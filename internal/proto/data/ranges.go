@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"slices"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -23,8 +24,8 @@ func (r *Range) contains(object, key []byte) bool {
 func (r *Range) endsAfter(key []byte) bool { return r.End == "" || string(key) < r.End }
 
 // scan yields the entries of an object that are in the range.
-func (r *Range) scan(o *object, yield func(entry) bool) {
-	o.entries.from([]byte(r.From), func(e entry) bool { return r.endsAfter(e.key) && yield(e) })
+func (r *Range) scan(o *object, yield func(btree.Entry) bool) {
+	o.entries.From([]byte(r.From), func(e btree.Entry) bool { return r.endsAfter(e.Key) && yield(e) })
 }
 
 // rangeOf returns the range of a WriteDeleteRange.
@@ -71,9 +72,9 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 	}
 	count, listed, leased := 0, 0, 0
 	for _, *present = range objects {
-		r.scan(*present, func(e entry) bool {
-			listed += listedCost + len(e.key)
-			if e.lease != 0 {
+		r.scan(*present, func(e btree.Entry) bool {
+			listed += listedCost + len(e.Key)
+			if e.Lease != 0 {
 				leased++
 			}
 			return true
@@ -82,25 +83,25 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 	if listed > s.listedLimit {
 		s.unlisted = r
 	}
-	inOnePass := s.unlisted != nil && leased > 0 && leased > s.spaces[r.Space].leases.count/passGain
+	inOnePass := s.unlisted != nil && leased > 0 && leased > s.spaces[r.Space].leases.Len()/passGain
 	if inOnePass {
 		s.dropLeasesIn(s.spaces[r.Space], r)
 	}
 	for _, *present = range objects {
 		o := *present
-		count += o.entries.count
+		count += o.entries.Len()
 		if s.unlisted != nil {
 			s.cutRange(o, r, inOnePass)
 		} else {
 			s.deleteEach(o, r)
 		}
-		count -= o.entries.count
+		count -= o.entries.Len()
 		s.dropIfEmpty(o)
 	}
 	*present = nil
 	if s.store != nil && r.Space == update.StoreSpace && r.Object == "" { // granted leases have outlasted their entries
 		for _, id := range s.Leases() {
-			s.endLease(s.store.keys.space, leaseID(id))
+			s.endLease(s.store.keys.space, btree.LeaseID(id))
 		}
 	}
 	return Answer{Outcome: update.Done, Value: encodeCount(int64(count))}
@@ -109,8 +110,8 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 // deleteEach deletes the entries of an object that are in a range, with a change for each.
 func (s *State) deleteEach(o *object, r *Range) {
 	var keys [][]byte
-	r.scan(o, func(e entry) bool {
-		keys = append(keys, bytes.Clone(e.key))
+	r.scan(o, func(e btree.Entry) bool {
+		keys = append(keys, bytes.Clone(e.Key))
 		return true
 	})
 	for _, key := range keys {
@@ -121,15 +122,15 @@ func (s *State) deleteEach(o *object, r *Range) {
 // cutRange deletes the entries of an object that are in a range, without changes. detached says that their leases are
 // gone already.
 func (s *State) cutRange(o *object, r *Range, detached bool) {
-	r.scan(o, func(e entry) bool {
+	r.scan(o, func(e btree.Entry) bool {
 		if detached && o.store == nil { // the history keeps the lease of an entry
 			s.growObject(o, -o.sizeOf(&e))
-			e.lease = 0
+			e.Lease = 0
 			s.untrack(o, &e)
 		} else {
 			s.retire(o, &e)
 		}
 		return true
 	})
-	o.entries.cut([]byte(r.From), []byte(r.End), s.snapshots)
+	o.entries.Cut([]byte(r.From), []byte(r.End), s.snapshots)
 }

@@ -2,7 +2,10 @@
 
 package data
 
-import "evensong/internal/proto/update"
+import (
+	"evensong/internal/proto/btree"
+	"evensong/internal/proto/update"
+)
 
 // named returns the object with a name, or the object that has the counter with this name; nil: there is none.
 func (s *State) named(space, name string) *object {
@@ -16,8 +19,8 @@ func (s *State) named(space, name string) *object {
 // is valid until the next update, and must not be changed.
 func (s *State) Value(space, name, key string) (value []byte, version uint64) {
 	if o := s.named(space, name); o != nil {
-		e := o.entries.get(o.entries.find(keyIn(o.kind, []byte(name), []byte(key))))
-		return e.value, e.version
+		e := o.entries.Get(o.entries.Find(keyIn(o.kind, []byte(name), []byte(key))))
+		return e.Value, e.Version
 	}
 	return nil, 0
 }
@@ -25,14 +28,14 @@ func (s *State) Value(space, name, key string) (value []byte, version uint64) {
 // Scan calls yield for the entries of a map or a log from a key on, in the order of the keys, until it returns false. A
 // counter has one entry with an empty key. Keys and values are valid until the next update, and must not be changed.
 func (s *State) Scan(space, object, from string, yield func(key, value []byte, version uint64) bool) {
-	s.scan(space, object, from, func(e entry) bool { return yield(e.key, e.value, e.version) })
+	s.scan(space, object, from, func(e btree.Entry) bool { return yield(e.Key, e.Value, e.Version) })
 }
 
 // ScanLasting is Scan without the entries that end with the session of a client, or stand in for such an entry.
 func (s *State) ScanLasting(space, object, from string, yield func(key, value []byte, version uint64) bool) {
 	roster := update.IsRoster(object)
-	s.scan(space, object, from, func(e entry) bool {
-		return e.client != 0 || roster && e.lease != 0 || yield(e.key, e.value, e.version)
+	s.scan(space, object, from, func(e btree.Entry) bool {
+		return e.Client != 0 || (roster && e.Lease != 0) || yield(e.Key, e.Value, e.Version)
 	})
 }
 
@@ -42,18 +45,18 @@ func (s *State) IsPermanent(space, object, key string) bool {
 	if o == nil || o.kind != update.Map {
 		return false
 	}
-	e := o.entries.get(o.entries.find([]byte(key)))
-	return e.version != 0 && e.isPermanent()
+	e := o.entries.Get(o.entries.Find([]byte(key)))
+	return e.Version != 0 && e.IsPermanent()
 }
 
-func (s *State) scan(space, object, from string, yield func(entry) bool) {
+func (s *State) scan(space, object, from string, yield func(btree.Entry) bool) {
 	switch o := s.named(space, object); {
 	case o == nil:
 	case o.kind != update.Counter:
-		o.entries.from([]byte(from), yield)
+		o.entries.From([]byte(from), yield)
 	case from == "":
 		v, version := s.Value(space, object, "")
-		yield(entry{value: v, version: version})
+		yield(btree.Entry{Value: v, Version: version})
 	}
 }
 
@@ -68,7 +71,7 @@ func (s *State) Kind(space, object string) update.Kind {
 // Len returns the number of keys of a map or a log.
 func (s *State) Len(space, object string) int {
 	if o := s.named(space, object); o != nil && o.kind != update.Counter {
-		return o.entries.count
+		return o.entries.Len()
 	}
 	return 0
 }
@@ -85,11 +88,11 @@ func (s *State) Objects(space, from string, yield func(name string) bool) {
 	before := func(o *object) bool {
 		more := true
 		if counters != nil {
-			counters.entries.from([]byte(from), func(e entry) bool {
-				if o != nil && string(e.key) > o.name {
+			counters.entries.From([]byte(from), func(e btree.Entry) bool {
+				if o != nil && string(e.Key) > o.name {
 					return false
 				}
-				more = yield(string(e.key))
+				more = yield(string(e.Key))
 				return more
 			})
 		}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -37,7 +38,7 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 		r.versions(s)
 		r.sessionLease(s)
 		s.ceiling = int64(r.uvarint())
-		s.clock, s.lastLease = r.uvarint(), leaseID(r.uvarint())
+		s.clock, s.lastLease = r.uvarint(), btree.LeaseID(r.uvarint())
 	}
 	if s.rules >= 4 {
 		s.commitMillis = min(r.uvarint(), maxCommitMillis)
@@ -138,48 +139,48 @@ func (r *joined) object(s *State, sp *space) bool {
 	o.frozen = r.string()
 	for range r.count() {
 		e := r.entry()
-		if e.version == 0 || (e.lease != 0 && (o.kind != update.Map || len(o.name) > update.MaxName)) {
+		if e.Version == 0 || (e.Lease != 0 && (o.kind != update.Map || len(o.name) > update.MaxName)) {
 			return false
 		}
-		if (o.kind == update.Counter && len(e.value) != 8) || !r.add(&e) {
+		if (o.kind == update.Counter && len(e.Value) != 8) || !r.add(&e) {
 			return false
 		}
-		if e.lease != 0 {
+		if e.Lease != 0 {
 			s.attachEntry(o, &e)
 		}
-		if e.client != 0 && o.frozen == "" {
-			c := s.table.rows[e.client]
+		if e.Client != 0 && o.frozen == "" {
+			c := s.table.rows[e.Client]
 			if c == nil || !c.holds {
 				return false
 			}
-			c.ephemerals = append(c.ephemerals, ephemeral{o, string(e.key)}) // in their order, as the snapshot has them
+			c.ephemerals = append(c.ephemerals, ephemeral{o, string(e.Key)}) // in their order, as the snapshot has them
 		}
 	}
-	o.entries = r.table.finish()
+	o.entries = r.table.Finish()
 	s.countLock(o)
 	return true
 }
 
 // add adds an entry to the table under way, and reports whether its key is new.
-func (r *joined) add(e *entry) bool {
-	r.encoded = appendEntry(r.encoded[:0], e)
-	return r.table.addAny(e.key, r.encoded)
+func (r *joined) add(e *btree.Entry) bool {
+	r.encoded = btree.AppendEntry(r.encoded[:0], e)
+	return r.table.AddAny(e.Key, r.encoded)
 }
 
 // entry reads an entry in the encoding of a leaf.
-func (r *joined) entry() entry {
+func (r *joined) entry() btree.Entry {
 	r.meter.count()
-	e := entry{key: r.take(r.count())}
+	e := btree.Entry{Key: r.take(r.count())}
 	v := r.uvarint()
 	if v == 0 {
-		e.readLong(r.uvarint)
+		e.ReadLong(r.uvarint)
 		v = r.uvarint()
 	}
-	e.version = v >> 1
+	e.Version = v >> 1
 	if v&1 != 0 {
-		e.client = update.Registration(r.uint64())
+		e.Client = update.Registration(r.uint64())
 	}
-	e.value = r.take(r.count())
+	e.Value = r.take(r.count())
 	return e
 }
 
@@ -190,7 +191,7 @@ type joined struct {
 	left  int // bytes in all of them
 	short bool
 
-	table   builder
+	table   btree.Builder
 	encoded []byte // reused memory for an entry
 	meter   meter
 }

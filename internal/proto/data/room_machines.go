@@ -4,6 +4,7 @@ package data
 
 import (
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -42,7 +43,7 @@ func (s *State) exemptMachines() {
 				continue
 			}
 			sp.machineBytes += o.cost()
-			o.entries.from(nil, func(e entry) bool {
+			o.entries.From(nil, func(e btree.Entry) bool {
 				sp.machineBytes += o.sizeOf(&e)
 				s.meter.count()
 				return true

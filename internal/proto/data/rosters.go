@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -78,8 +79,8 @@ func (s *State) refusalOf(u *update.Parsed, w *update.ParsedWrite) string {
 	if o == nil || o.kind != update.Map {
 		return ""
 	}
-	e := o.entries.get(o.entries.find(w.Key))
-	if e.isPermanent() || (e.client == u.Client && e.lease == 0) {
+	e := o.entries.Get(o.entries.Find(w.Key))
+	if e.IsPermanent() || (e.Client == u.Client && e.Lease == 0) {
 		return ""
 	}
 	return s.whyHeld(o)
@@ -93,8 +94,8 @@ func (s *State) refusalOfRange(r *Range) (why string) {
 				"with %s", o.name, advice.Command(`"evensong kv delete --machine"`))
 		}
 		if o.kind == update.Map && update.IsRoster(o.name) {
-			r.scan(o, func(e entry) bool {
-				if !e.isPermanent() {
+			r.scan(o, func(e btree.Entry) bool {
+				if !e.IsPermanent() {
 					why = s.whyHeld(o)
 				}
 				return why == ""
@@ -121,20 +122,20 @@ func (s *State) whyHeld(o *object) string {
 // breakEntry takes an entry of a lock or an election from its program. A program that is cut off learns that only
 // when its session's lease ends. Until then, another entry with the same version keeps the next holder waiting.
 func (s *State) breakEntry(o *object, key []byte) {
-	held := o.entries.get(o.entries.find(key))
-	if held.client == 0 {
+	held := o.entries.Get(o.entries.Find(key))
+	if held.Client == 0 {
 		return
 	}
 	longest := s.SessionLease().Longest
 	ttl := longest + longest/10 // by the slowest clock
-	e := entry{
-		key: fmt.Appendf(nil, "%s%x", update.BrokenPrefix, held.version), value: bytes.Clone(held.value), version: held.version,
-		lease: s.grant(o.space, uint64(ttl.Milliseconds())),
+	e := btree.Entry{
+		Key: fmt.Appendf(nil, "%s%x", update.BrokenPrefix, held.Version), Value: bytes.Clone(held.Value), Version: held.Version,
+		Lease: s.grant(o.space, uint64(ttl.Milliseconds())),
 	}
-	p := o.entries.find(e.key)
-	old := o.entries.get(p)
-	s.remember(o, e.key, p)
+	p := o.entries.Find(e.Key)
+	old := o.entries.Get(p)
+	s.remember(o, e.Key, p)
 	s.put(o, p, &old, &e)
-	s.remember(o, key, o.entries.find(key))
+	s.remember(o, key, o.entries.Find(key))
 	s.deleteKey(o, key) // last, because programs of 0.1.0 take their position from the last change
 }

@@ -217,7 +217,7 @@ func TestBothWays(t *testing.T) {
 
 // These cases are too rare for random updates. Each continues a run.
 func TestBothWaysAtLimits(t *testing.T) {
-	damage := func(s *State) { s.spaces["main"].objects["m"].entries.leaves[0] = nil }
+	damage := func(s *State) { corrupt(s.spaces["main"].objects["m"]) }
 	for name, test := range map[string]func(*twins) (got, want update.Outcome){
 		"open answers of a client": func(w *twins) (_, _ update.Outcome) {
 			for range update.MaxOpen - 2 {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -161,12 +162,12 @@ func (s *State) deleteEphemerals(ephemerals []ephemeral) {
 }
 
 // trackEphemeral adds an entry to the list of its client.
-func (s *State) trackEphemeral(o *object, e *entry) {
-	c := s.table.rows[e.client]
+func (s *State) trackEphemeral(o *object, e *btree.Entry) {
+	c := s.table.rows[e.Client]
 	if c == nil || o.frozen != "" {
 		return
 	}
-	t := ephemeral{o, string(e.key)}
+	t := ephemeral{o, string(e.Key)}
 	if i, found := slices.BinarySearchFunc(c.ephemerals, t, ephemeral.compare); !found {
 		c.ephemerals = slices.Insert(c.ephemerals, i, t)
 	}
@@ -176,12 +177,12 @@ func (s *State) trackEphemeral(o *object, e *entry) {
 }
 
 // untrackEphemeral removes an entry from the list of its client. When a session ends, that list is already empty.
-func (s *State) untrackEphemeral(o *object, e *entry) {
-	c := s.table.rows[e.client]
+func (s *State) untrackEphemeral(o *object, e *btree.Entry) {
+	c := s.table.rows[e.Client]
 	if c == nil || len(c.ephemerals) == 0 {
 		return
 	}
-	i, found := slices.BinarySearchFunc(c.ephemerals, ephemeral{o, string(e.key)}, ephemeral.compare)
+	i, found := slices.BinarySearchFunc(c.ephemerals, ephemeral{o, string(e.Key)}, ephemeral.compare)
 	if !found {
 		return
 	}

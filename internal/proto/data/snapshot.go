@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -132,13 +133,13 @@ func (w *writer) object(o *object) {
 	w.string(o.name)
 	w.b = append(w.b, byte(o.kind))
 	w.string(o.frozen)
-	w.uint64(uint64(o.entries.count))
+	w.uint64(uint64(o.entries.Len()))
 	w.entries(&o.entries)
 }
 
-func (w *writer) entries(e *entries) {
-	for l := range e.allLeaves {
-		w.share(l.buf)
+func (w *writer) entries(e *btree.Table) {
+	for piece := range e.Pieces {
+		w.share(piece)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -44,7 +45,7 @@ type Store struct {
 	isGuarded     bool  // at least one port demands credentials
 	othersCeiling int64 // see room_store.go
 
-	byKey, byTime entries // see store_history.go
+	byKey, byTime btree.Table // see store_history.go
 	historyBytes  int
 }
 
@@ -143,7 +144,7 @@ func (s *State) IsStoreUnused() bool {
 		return false
 	}
 	o := s.store.keys
-	return o.entries.count == 0 && o.frozen == "" && o.space.leases.count == 0 && len(o.space.objects) == 1
+	return o.entries.Len() == 0 && o.frozen == "" && o.space.leases.Len() == 0 && len(o.space.objects) == 1
 }
 
 // startStore gives the map a history. Its entries count as written once, at revision 1.
@@ -166,8 +167,10 @@ func (s *State) startStore() {
 func (s *State) StoreView() *Store {
 	s.snapshots++
 	v := *s.store
-	v.keys = &object{entries: v.keys.entries.clone()}
-	v.byKey, v.byTime, v.isView = v.byKey.clone(), v.byTime.clone(), true
+	v.keys = &object{entries: v.keys.entries.Clone()}
+	v.byKey = v.byKey.Clone()
+	v.byTime = v.byTime.Clone()
+	v.isView = true
 	return &v
 }
 
@@ -193,7 +196,7 @@ func (w *writer) store(st *Store, rules uint64) {
 	for _, p := range st.ports {
 		w.string(string(p.Encode(nil)))
 	}
-	w.uint64(uint64(st.byKey.count))
+	w.uint64(uint64(st.byKey.Len()))
 	w.entries(&st.byKey)
 	if rules >= 3 {
 		w.uint64(uint64(st.requested.Revision + 1))

@@ -67,7 +67,7 @@ func (s *State) trimHistory(u *update.Parsed, encoded []byte) {
 		mostCost = mostRecordCost
 	}
 	for step > 0 && st.hasCompactedRecords() {
-		step -= min(s.removeRecord(st.byTime.first()), mostCost)
+		step -= min(s.removeRecord(st.byTime.First()), mostCost)
 	}
 	for step > 0 && st.hasRequestedRecords() { // no older record is left
 		step -= min(s.stripRecord(), mostCost)
@@ -76,7 +76,7 @@ func (s *State) trimHistory(u *update.Parsed, encoded []byte) {
 	due := s.dueExcess(excess)
 	for excess > 0 && max(step, due) > 0 && st.hasOlderRecords() {
 		st.compacted = max(st.compacted, st.oldest()+1)
-		size := s.removeRecord(st.byTime.first())
+		size := s.removeRecord(st.byTime.First())
 		excess -= size
 		due -= size
 		step -= min(size, mostCost)
@@ -109,34 +109,34 @@ func operationsOf(u *update.Parsed, encoded []byte) int {
 }
 
 // hasOlderRecords reports whether the history has more than the newest revision.
-func (st *Store) hasOlderRecords() bool { return st.byTime.count > 0 && st.oldest() < st.revision }
+func (st *Store) hasOlderRecords() bool { return st.byTime.Len() > 0 && st.oldest() < st.revision }
 
-func (st *Store) hasCompactedRecords() bool { return st.byTime.count > 0 && st.oldest() < st.compacted }
+func (st *Store) hasCompactedRecords() bool { return st.byTime.Len() > 0 && st.oldest() < st.compacted }
 
 // hasRequestedRecords reports whether the history begins with the revision of a client's compaction, and stripRecord
 // has not passed all its records.
 func (st *Store) hasRequestedRecords() bool {
 	var row [momentBytes]byte
-	mayHaveMore := st.requested.Index != allStripped && st.byTime.count > 0
-	return mayHaveMore && st.oldest() == st.requested.Revision && st.byTime.find(st.requested.append(row[:0])).found
+	mayHaveMore := st.requested.Index != allStripped && st.byTime.Len() > 0
+	return mayHaveMore && st.oldest() == st.requested.Revision && st.byTime.Find(st.requested.append(row[:0])).Found()
 }
 
 // stripRecord takes the replaced entry out of the next record of a client's compaction. It returns the record's former
 // size. If a revision changes a key twice, the second record stays whole: it has the value of the first event.
 func (s *State) stripRecord() int {
 	st := s.store
-	twin := st.byTime.get(st.byTime.find(st.requested.append(nil)))
+	twin := st.byTime.Get(st.byTime.Find(st.requested.append(nil)))
 	st.requested.Index++
 	if !st.hasRequestedRecords() {
 		st.requested.Index = allStripped
 	}
-	records := recordsOf(twin.value[1:])
-	first := st.byKey.seek(records)
-	row := st.byKey.get(st.byKey.find(append(records, twin.key...)))
-	size := recordSize(row.key, row.value)
-	if bytes.Equal(first.key(), row.key) {
-		st.historyBytes -= len(row.value) - 1
-		s.setRow(&st.byKey, row.key, row.value[:1])
+	records := recordsOf(twin.Value[1:])
+	first := st.byKey.Seek(records)
+	row := st.byKey.Get(st.byKey.Find(append(records, twin.Key...)))
+	size := recordSize(row.Key, row.Value)
+	if bytes.Equal(first.Key(), row.Key) {
+		st.historyBytes -= len(row.Value) - 1
+		s.setRow(&st.byKey, row.Key, row.Value[:1])
 	}
 	return size
 }
@@ -153,4 +153,4 @@ func (st *Store) Untrimmed() int64 {
 func (s *State) ExcessHistory() int { return s.store.HistoryBytes() - clamp(s.historyLimit()) }
 
 // oldest returns the revision of the first record.
-func (st *Store) oldest() int64 { return momentOf(st.byTime.firstKey()).Revision }
+func (st *Store) oldest() int64 { return momentOf(st.byTime.FirstKey()).Revision }

@@ -9,6 +9,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"evensong/internal/proto/btree"
 )
 
 // dumpRowBytes is the memory of a dumpRow.
@@ -18,7 +20,7 @@ const dumpRowBytes = 32
 // goroutine may use it. Call SortAt or SortLasting once, before Keys.
 type Dump struct {
 	view   *Store
-	leases entries
+	leases btree.Table
 	bytes  int // of the space
 	total  int // of the state
 
@@ -37,7 +39,7 @@ type dumpRow struct {
 func (s *State) Dump() *Dump {
 	sp := s.store.keys.space
 	total := s.Bytes() + s.store.historyBytes
-	return &Dump{view: s.StoreView(), leases: sp.leases.clone(), bytes: sp.bytes, total: total}
+	return &Dump{view: s.StoreView(), leases: sp.leases.Clone(), bytes: sp.bytes, total: total}
 }
 
 // Sizes returns the size of the store's space, and the size of all data with the history.
@@ -53,11 +55,11 @@ func (d *Dump) Memory(revision int64) (sorting, kept int) {
 	if revision < d.view.revision {
 		kept += d.view.historyBytes
 	}
-	return dumpRowBytes * (d.view.keys.entries.count + d.changesFrom(revision)), kept
+	return dumpRowBytes * (d.view.keys.entries.Len() + d.changesFrom(revision)), kept
 }
 
 func (d *Dump) changesFrom(revision int64) int {
-	return d.view.byTime.between(Moment{Revision: revision}.append(nil), nil)
+	return d.view.byTime.Between(Moment{Revision: revision}.append(nil), nil)
 }
 
 // SortAt selects the keys that a read at a revision returns.
@@ -69,10 +71,10 @@ func (d *Dump) SortAt(revision int64) error {
 	case revision > st.revision:
 		return ErrFuture
 	}
-	d.rows = make([]dumpRow, 0, st.keys.entries.count+d.changesFrom(revision+1))
+	d.rows = make([]dumpRow, 0, st.keys.entries.Len()+d.changesFrom(revision+1))
 	d.at = Moment{Revision: revision + 1}
 	r := reader{Store: st, left: math.MaxInt}
-	r.scan(AllKeys, d.at, func(kv KeyValue, _ *leaf) bool {
+	r.scan(AllKeys, d.at, func(kv KeyValue, _ btree.Ref) bool {
 		d.rows = append(d.rows, dumpRow{kv.Mod, kv.Key})
 		return true
 	})
@@ -83,17 +85,17 @@ func (d *Dump) SortAt(revision int64) error {
 // SortLasting selects the present keys, except for those that end with a session.
 func (d *Dump) SortLasting() {
 	st := d.view
-	d.rows = make([]dumpRow, 0, st.keys.entries.count)
+	d.rows = make([]dumpRow, 0, st.keys.entries.Len())
 	d.at = Moment{Revision: st.revision + 1}
-	st.keys.entries.from(nil, func(e entry) bool {
-		if e.client == 0 {
-			d.rows = append(d.rows, dumpRow{e.numbers().mod, e.key})
+	st.keys.entries.From(nil, func(e btree.Entry) bool {
+		if e.Client == 0 {
+			d.rows = append(d.rows, dumpRow{etcdNumbers(e.Revisions).Mod, e.Key})
 		}
 		return true
 	})
 	d.deleted = make([][]byte, 0, d.changesFrom(st.revision))
 	for key := range st.ChangedKeys(st.revision) {
-		if !st.keys.entries.find(key).found {
+		if !st.keys.entries.Find(key).Found() {
 			d.deleted = append(d.deleted, key)
 		}
 	}
@@ -105,8 +107,8 @@ func (d *Dump) SortLasting() {
 func (d *Dump) sort() {
 	st := d.view
 	if d.at.Revision > st.revision {
-		st.byKey = entries{}
-		st.byTime = entries{}
+		st.byKey = btree.Table{}
+		st.byTime = btree.Table{}
 	}
 	slices.SortFunc(d.rows, func(a, b dumpRow) int {
 		if a.mod != b.mod {
@@ -135,8 +137,8 @@ func (d *Dump) Deleted() [][]byte { return d.deleted }
 // The IDs ascend as unsigned numbers.
 func (d *Dump) Leases() iter.Seq2[int64, time.Duration] {
 	return func(yield func(int64, time.Duration) bool) {
-		d.leases.from(nil, func(row entry) bool {
-			return yield(int64(leaseIn(row.key)), time.Duration(readLease(row.value).ttl)*time.Millisecond)
+		d.leases.From(nil, func(row btree.Entry) bool {
+			return yield(int64(leaseIn(row.Key)), time.Duration(readLease(row.Value).ttl)*time.Millisecond)
 		})
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"math"
 	"slices"
+
+	"evensong/internal/proto/btree"
 )
 
 // A Watch selects events.
@@ -27,7 +29,7 @@ type Event struct {
 // next update.
 func (st *Store) ChangedKeys(from int64) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		st.byTime.from(Moment{Revision: from}.append(nil), func(row entry) bool { return yield(row.value[1:]) })
+		st.byTime.From(Moment{Revision: from}.append(nil), func(row btree.Entry) bool { return yield(row.Value[1:]) })
 	}
 }
 
@@ -69,7 +71,7 @@ func (st *Store) changesOf(k Keys, from Moment, last int64, work int) (iter.Seq2
 		return st.changesOfKey(k.Key, from, last), 0
 	}
 	// Each call sorts all records of the range, but passes only work/rowWork of them. A scan passes each change once.
-	scan := st.byTime.between(from.append(nil), Moment{Revision: last + 1}.append(nil))
+	scan := st.byTime.Between(from.append(nil), Moment{Revision: last + 1}.append(nil))
 	most := min(scan/rowWork, int(math.Sqrt(float64(scan)*float64(max(work, 0))))/rowWork, ShortWork)
 	rows, isFew := st.fewRecords(k, most)
 	if !isFew {
@@ -93,8 +95,8 @@ func (st *Store) changesOf(k Keys, from Moment, last int64, work int) (iter.Seq2
 func (st *Store) changesOfKey(key []byte, from Moment, last int64) iter.Seq2[Moment, []byte] {
 	return func(yield func(Moment, []byte) bool) {
 		records := recordsOf(key)
-		for i := st.byKey.seek(from.append(records)); i.isValid() && bytes.HasPrefix(i.key(), records); i.next() {
-			at := momentOf(i.key())
+		for i := st.byKey.Seek(from.append(records)); i.IsValid() && bytes.HasPrefix(i.Key(), records); i.Next() {
+			at := momentOf(i.Key())
 			if at.Revision > last || !yield(at, key) {
 				return
 			}
@@ -104,9 +106,9 @@ func (st *Store) changesOfKey(key []byte, from Moment, last int64) iter.Seq2[Mom
 
 func (st *Store) allChanges(from Moment, last int64) iter.Seq2[Moment, []byte] {
 	return func(yield func(Moment, []byte) bool) {
-		st.byTime.from(from.append(nil), func(row entry) bool {
-			at := momentOf(row.key)
-			return at.Revision <= last && yield(at, row.value[1:])
+		st.byTime.From(from.append(nil), func(row btree.Entry) bool {
+			at := momentOf(row.Key)
+			return at.Revision <= last && yield(at, row.Value[1:])
 		})
 	}
 }
@@ -121,13 +123,13 @@ func (st *Store) fewRecords(k Keys, most int) (rows [][]byte, isFew bool) {
 		end = recordsOf(end)
 	}
 	begin = recordsOf(begin)
-	n := st.byKey.between(begin, end)
+	n := st.byKey.Between(begin, end)
 	if n >= most {
 		return nil, false
 	}
 	rows = make([][]byte, 0, n)
-	for i := st.byKey.seek(begin); len(rows) < n; i.next() {
-		rows = append(rows, i.key())
+	for i := st.byKey.Seek(begin); len(rows) < n; i.Next() {
+		rows = append(rows, i.Key())
 	}
 	return rows, true
 }
@@ -135,7 +137,7 @@ func (st *Store) fewRecords(k Keys, most int) (rows [][]byte, isFew bool) {
 // event returns the event of a change.
 func (r *reader) event(key []byte, at Moment, w *Watch) Event {
 	after := r.get(key, Moment{at.Revision, at.Index + 1})
-	e := Event{KeyValue: KeyValue{Key: r.keep(key, nil), Mod: at.Revision}, Deleted: true}
+	e := Event{KeyValue: KeyValue{Key: r.keep(key, noEntry), Mod: at.Revision}, Deleted: true}
 	if after != nil {
 		e = Event{KeyValue: *after}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -84,46 +85,46 @@ func keyOf(row []byte) []byte {
 
 // replacedBy returns the entry in the value of a row in byKey. Its version is zero if there was none, or if
 // stripRecord has taken it.
-func replacedBy(value []byte) entry {
+func replacedBy(value []byte) btree.Entry {
 	if effect(value[0]) == created || len(value) == 1 {
-		return entry{}
+		return btree.Entry{}
 	}
-	return readEntry(&binfmt.Reader{Rest: value[1:]})
+	return btree.ReadEntry(&binfmt.Reader{Rest: value[1:]})
 }
 
 // isRecord reports whether a row of a snapshot can be in byKey.
-func (st *Store) isRecord(row *entry) bool {
-	if len(row.key) <= 2+momentBytes || len(row.value) == 0 {
+func (st *Store) isRecord(row *btree.Entry) bool {
+	if len(row.Key) <= 2+momentBytes || len(row.Value) == 0 {
 		return false
 	}
-	at, e := momentOf(row.key), effect(row.value[0])
+	at, e := momentOf(row.Key), effect(row.Value[0])
 	var room [rowBytes]byte
-	isEscaped := bytes.Equal(at.append(appendRecordsOf(room[:0], keyOf(row.key))), row.key)
+	isEscaped := bytes.Equal(at.append(appendRecordsOf(room[:0], keyOf(row.Key))), row.Key)
 	isPast := at.Revision > 0 && at.Revision <= st.revision
 	return isEscaped && isPast && e >= created && e <= deleted
 }
 
 // recordPut gives the new entry of a key its revisions, and records the change. old is the entry that it replaces.
-func (s *State) recordPut(old, e *entry) {
-	if next := s.store.revision + 1; e.version == s.at && e.mod == 0 { // else a failed transaction puts it back
-		e.revisions = revisions{create: next, mod: next, puts: 1}
-		if old.version != 0 {
-			was := old.numbers()
-			e.create, e.puts = was.create, was.puts+1
+func (s *State) recordPut(old, e *btree.Entry) {
+	if next := s.store.revision + 1; e.Version == s.at && e.Mod == 0 { // else a failed transaction puts it back
+		e.Revisions = btree.Revisions{Create: next, Mod: next, Puts: 1}
+		if old.Version != 0 {
+			was := etcdNumbers(old.Revisions)
+			e.Create, e.Puts = was.Create, was.Puts+1
 		}
 	}
-	if old.version == 0 {
-		s.record(created, e.key, old)
+	if old.Version == 0 {
+		s.record(created, e.Key, old)
 	} else {
-		s.record(updated, e.key, old)
+		s.record(updated, e.Key, old)
 	}
 }
 
 // record adds a change of the present update to the history.
-func (s *State) record(e effect, key []byte, old *entry) {
+func (s *State) record(e effect, key []byte, old *btree.Entry) {
 	value := append(s.recorded[:0], byte(e))
 	if e != created {
-		value = appendEntry(value, &entry{value: old.value, version: old.version, lease: old.lease, revisions: old.revisions})
+		value = btree.AppendEntry(value, &btree.Entry{Value: old.Value, Version: old.Version, Lease: old.Lease, Revisions: old.Revisions})
 	}
 	s.recorded = value
 	var rowRoom [rowBytes]byte
@@ -136,15 +137,15 @@ func (s *State) addRecord(row, value []byte) {
 	st := s.store
 	s.setRow(&st.byKey, row, value)
 	s.entry = appendTwin(s.entry[:0], row, value)
-	st.byTime.put(st.byTime.findLast(row[len(row)-momentBytes:]), s.entry, s.snapshots)
+	st.byTime.Put(st.byTime.FindLast(row[len(row)-momentBytes:]), s.entry, s.snapshots)
 	st.historyBytes += recordSize(row, value)
 }
 
 // appendTwin appends the entry in byTime for a row of byKey.
 func appendTwin(b, row, value []byte) []byte {
 	var room [rowBytes]byte
-	twin := entry{key: row[len(row)-momentBytes:], value: append(append(room[:0], value[0]), keyOf(row)...), version: 1}
-	return appendEntry(b, &twin)
+	twin := btree.Entry{Key: row[len(row)-momentBytes:], Value: append(append(room[:0], value[0]), keyOf(row)...), Version: 1}
+	return btree.AppendEntry(b, &twin)
 }
 
 // recordSize returns the size of a record by its row in byKey.
@@ -153,46 +154,45 @@ func recordSize(row, value []byte) int { return recordCost + 2*len(row) + len(va
 // history reads the table byKey of a snapshot, and makes byTime from it.
 func (r *joined) history(st *Store) bool {
 	type record struct {
-		at   Moment
-		leaf *leaf
-		i    int
+		at  Moment
+		row btree.Ref
 	}
 	for range r.count() {
 		row := r.entry()
-		if !st.isRecord(&row) || !r.add(&entry{key: row.key, value: row.value, version: 1}) {
+		if !st.isRecord(&row) || !r.add(&btree.Entry{Key: row.Key, Value: row.Value, Version: 1}) {
 			return false
 		}
-		st.historyBytes += recordSize(row.key, row.value)
+		st.historyBytes += recordSize(row.Key, row.Value)
 	}
-	st.byKey = r.table.finish()
-	records := make([]record, 0, st.byKey.count)
-	for it := st.byKey.seek(nil); it.isValid(); it.next() {
-		records = append(records, record{momentOf(it.key()), it.leaf(), it.i})
+	st.byKey = r.table.Finish()
+	records := make([]record, 0, st.byKey.Len())
+	for it := st.byKey.Seek(nil); it.IsValid(); it.Next() {
+		records = append(records, record{momentOf(it.Key()), it.Ref()})
 	}
 	slices.SortFunc(records, func(a, b record) int { return a.at.compare(b.at) })
 	for n, rec := range records {
 		if n > 0 && rec.at == records[n-1].at {
 			return false
 		}
-		row := rec.leaf.entry(rec.i)
-		r.encoded = appendTwin(r.encoded[:0], row.key, row.value)
-		r.table.add(r.encoded)
+		row := rec.row.Entry()
+		r.encoded = appendTwin(r.encoded[:0], row.Key, row.Value)
+		r.table.Add(r.encoded)
 		r.meter.count()
 	}
-	st.byTime = r.table.finish()
+	st.byTime = r.table.Finish()
 	return true
 }
 
 // removeRecord removes the record at a place in byTime, and returns its size.
-func (s *State) removeRecord(p place) int {
+func (s *State) removeRecord(p btree.Place) int {
 	st := s.store
-	twin := p.leaf.entry(p.i)
+	twin := st.byTime.Get(p)
 	var room [rowBytes]byte
-	q := st.byKey.find(append(appendRecordsOf(room[:0], twin.value[1:]), twin.key...))
-	row := st.byKey.get(q)
-	size := recordSize(row.key, row.value)
-	st.byKey.remove(q, s.snapshots)
-	st.byTime.remove(p, s.snapshots)
+	q := st.byKey.Find(append(appendRecordsOf(room[:0], twin.Value[1:]), twin.Key...))
+	row := st.byKey.Get(q)
+	size := recordSize(row.Key, row.Value)
+	st.byKey.Remove(q, s.snapshots)
+	st.byTime.Remove(p, s.snapshots)
 	st.historyBytes -= size
 	s.meter.count()
 	return size
@@ -201,9 +201,7 @@ func (s *State) removeRecord(p place) int {
 // undoRecords removes the records of a transaction that has failed.
 func (s *State) undoRecords() {
 	for st := s.store; st != nil && st.changes > 0; st.changes-- {
-		last := st.byTime.end()
-		last.i--
-		s.removeRecord(last)
+		s.removeRecord(st.byTime.Last())
 	}
 }
 
@@ -237,5 +235,7 @@ func (c *Change) InStore() bool { return c.Object == update.StoreMap && c.Space 
 // restart continues with a revision, and without a history.
 func (st *Store) restart(revision int64) {
 	st.revision, st.compacted, st.changes = revision, revision, 0
-	st.byKey, st.byTime, st.historyBytes = entries{}, entries{}, 0
+	st.byKey = btree.Table{}
+	st.byTime = btree.Table{}
+	st.historyBytes = 0
 }

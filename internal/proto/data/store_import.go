@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -113,22 +114,22 @@ func (s *State) importStore(m *Import, out *Result) error {
 		st.revision = max(st.revision+1, m.Revision-1)
 	}
 	for _, l := range m.Leases {
-		if sp.lease(leaseID(l.ID)) == (lease{}) {
+		if sp.lease(btree.LeaseID(l.ID)) == (lease{}) {
 			s.grow(sp, leaseCost)
 			ttl, left := uint64(l.TTL.Milliseconds()), uint64(l.Left.Milliseconds())
-			s.addLease(sp, leaseID(l.ID), lease{ttl: ttl, deadline: s.deadline(left), granted: true})
+			s.addLease(sp, btree.LeaseID(l.ID), lease{ttl: ttl, deadline: s.deadline(left), granted: true})
 		}
 	}
 	for i := range m.Keys {
 		k := &m.Keys[i]
 		p, old, e := s.importedEntry(k)
 		switch {
-		case old.version != 0 && !m.Replace:
+		case old.Version != 0 && !m.Replace:
 			out.KVs = append(out.KVs, KeyValue{Key: bytes.Clone(k.Key)})
 		case k.TTL > 0:
-			e.lease = s.grant(sp, uint64(k.TTL.Milliseconds()))
+			e.Lease = s.grant(sp, uint64(k.TTL.Milliseconds()))
 			s.put(st.keys, p, &old, &e)
-		case k.Lease == 0 || sp.lease(e.lease).granted: // else the lease has ended meanwhile, and with it the key
+		case k.Lease == 0 || sp.lease(e.Lease).granted: // else the lease has ended meanwhile, and with it the key
 			s.put(st.keys, p, &old, &e)
 		}
 	}
@@ -143,7 +144,7 @@ func (s *State) importStore(m *Import, out *Result) error {
 func (s *State) checkImport(m *Import) error {
 	o, growth := s.store.keys, 0
 	for _, l := range m.Leases {
-		switch old := o.space.lease(leaseID(l.ID)); {
+		switch old := o.space.lease(btree.LeaseID(l.ID)); {
 		case old == (lease{}):
 			growth += leaseCost
 		case !old.granted:
@@ -153,9 +154,9 @@ func (s *State) checkImport(m *Import) error {
 	for i := range m.Keys {
 		_, old, e := s.importedEntry(&m.Keys[i])
 		if m.Keys[i].TTL > 0 {
-			e.lease = 1 // only its size counts here
+			e.Lease = 1 // only its size counts here
 		}
-		if old.version == 0 {
+		if old.Version == 0 {
 			growth += o.sizeOf(&e)
 		} else if m.Replace {
 			growth += o.sizeOf(&e) - o.sizeOf(&old)
@@ -168,11 +169,11 @@ func (s *State) checkImport(m *Import) error {
 }
 
 // importedEntry returns the place of a key, the entry there, and the new entry.
-func (s *State) importedEntry(k *StoredKey) (p place, old, e entry) {
+func (s *State) importedEntry(k *StoredKey) (p btree.Place, old, e btree.Entry) {
 	p, old, e = s.entryFor(&Op{Keys: Keys{Key: k.Key}, Value: k.Value, Lease: k.Lease})
-	e.revisions = revisions{create: k.Create, mod: k.Mod, puts: k.Version}
-	if e.value == nil {
-		e.value = []byte{} // in a Change, nil means deleted
+	e.Revisions = btree.Revisions{Create: k.Create, Mod: k.Mod, Puts: k.Version}
+	if e.Value == nil {
+		e.Value = []byte{} // in a Change, nil means deleted
 	}
 	return p, old, e
 }
@@ -180,26 +181,26 @@ func (s *State) importedEntry(k *StoredKey) (p place, old, e entry) {
 // HasStoreData reports whether an export of a space needs the revision of the store.
 func (s *State) HasStoreData(space string) bool {
 	return space == update.StoreSpace && s.store != nil &&
-		s.store.keys.entries.count+s.store.keys.space.leases.count > 0
+		s.store.keys.entries.Len()+s.store.keys.space.leases.Len() > 0
 }
 
 // ScanStore is ScanLasting for the map of the store.
 func (s *State) ScanStore(from string, yield func(StoredKey) bool) {
 	o := s.store.keys
-	o.entries.from([]byte(from), func(e entry) bool {
-		k := StoredKey{KeyValue: e.keyValue()}
-		if l := o.space.lease(e.lease); e.lease != 0 && !l.granted {
+	o.entries.From([]byte(from), func(e btree.Entry) bool {
+		k := StoredKey{KeyValue: keyValueOf(&e)}
+		if l := o.space.lease(e.Lease); e.Lease != 0 && !l.granted {
 			k.Lease, k.TTL = 0, s.timeLeft(l)
 		}
-		return e.client != 0 || yield(k)
+		return e.Client != 0 || yield(k)
 	})
 }
 
 // ScanLeases yields the granted leases from an ID on, in the order of unsigned numbers. Left is rounded up to a tick.
 func (s *State) ScanLeases(from int64, yield func(LeaseInfo) bool) {
-	s.store.keys.space.leases.from(leaseID(from).key(), func(row entry) bool {
-		l := readLease(row.value)
+	s.store.keys.space.leases.From(leaseKey(btree.LeaseID(from)), func(row btree.Entry) bool {
+		l := readLease(row.Value)
 		ttl := time.Duration(l.ttl) * time.Millisecond
-		return !l.granted || yield(LeaseInfo{ID: int64(leaseIn(row.key)), TTL: ttl, Left: s.timeLeft(l)})
+		return !l.granted || yield(LeaseInfo{ID: int64(leaseIn(row.Key)), TTL: ttl, Left: s.timeLeft(l)})
 	})
 }

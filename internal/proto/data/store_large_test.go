@@ -73,9 +73,9 @@ func TestTrimIsBounded(t *testing.T) {
 	c.storeOps(Op{Kind: OpDelete, Keys: prefixKeys("events")})
 	puts := 0
 	for ; c.s.ExcessHistory() > 0 && puts <= keys; puts++ {
-		records := st.byTime.count
+		records := st.byTime.Len()
 		c.storeOps(putOp("k", 1))
-		if gone := records - st.byTime.count; gone > 10 {
+		if gone := records - st.byTime.Len(); gone > 10 {
 			t.Fatalf("STEP: put %d has removed %d records", puts, gone)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -22,7 +23,7 @@ type LeaseInfo struct {
 
 // Lease returns a lease.
 func (s *State) Lease(id int64) LeaseInfo {
-	l := s.store.keys.space.lease(leaseID(id))
+	l := s.store.keys.space.lease(btree.LeaseID(id))
 	counted := s.clock + s.lag() // the daemons may have counted this time already
 	left := max(l.deadline, counted) - counted
 	left = min(left, max(l.ttl, 1)-1) // and some time has passed since the renewal
@@ -31,8 +32,8 @@ func (s *State) Lease(id int64) LeaseInfo {
 
 // Leases returns the IDs of all leases of the store.
 func (s *State) Leases() (ids []int64) {
-	s.store.keys.space.leases.from(nil, func(row entry) bool {
-		ids = append(ids, int64(leaseIn(row.key)))
+	s.store.keys.space.leases.From(nil, func(row btree.Entry) bool {
+		ids = append(ids, int64(leaseIn(row.Key)))
 		return true
 	})
 	return ids
@@ -40,18 +41,18 @@ func (s *State) Leases() (ids []int64) {
 
 // LeasedKeys returns the keys of the store that end with a lease, in their order.
 func (s *State) LeasedKeys(id int64) (keys [][]byte) {
-	s.store.keys.space.leased.from(leaseID(id).key(), func(row entry) bool {
-		object, key := leasedEntry(row.key)
-		if leaseIn(row.key) == leaseID(id) && string(object) == update.StoreMap {
+	s.store.keys.space.leased.From(leaseKey(btree.LeaseID(id)), func(row btree.Entry) bool {
+		object, key := leasedEntry(row.Key)
+		if leaseIn(row.Key) == btree.LeaseID(id) && string(object) == update.StoreMap {
 			keys = append(keys, bytes.Clone(key))
 		}
-		return leaseIn(row.key) == leaseID(id)
+		return leaseIn(row.Key) == btree.LeaseID(id)
 	})
 	return keys
 }
 
 // grantLease makes a lease that lasts without entries. For the ID zero, it chooses one.
-func (s *State) grantLease(id leaseID, ttl uint64, out *Result) error {
+func (s *State) grantLease(id btree.LeaseID, ttl uint64, out *Result) error {
 	sp := s.store.keys.space
 	if id != 0 && sp.lease(id) != (lease{}) {
 		return ErrLeaseExists
@@ -60,7 +61,7 @@ func (s *State) grantLease(id leaseID, ttl uint64, out *Result) error {
 		return ErrFull
 	}
 	for n := uint64(0); id == 0 || sp.lease(id) != (lease{}); n++ {
-		id = leaseID(registrationOf(uint64(s.epoch)+n, s.at)) & math.MaxInt64
+		id = btree.LeaseID(registrationOf(uint64(s.epoch)+n, s.at)) & math.MaxInt64
 	}
 	s.grow(sp, leaseCost)
 	s.addLease(sp, id, lease{ttl: ttl, deadline: s.deadline(ttl), granted: true})
@@ -69,7 +70,7 @@ func (s *State) grantLease(id leaseID, ttl uint64, out *Result) error {
 }
 
 // renewLease gives a lease its whole time to live again, if it exists.
-func (s *State) renewLease(id leaseID) {
+func (s *State) renewLease(id btree.LeaseID) {
 	sp := s.store.keys.space
 	l := sp.lease(id)
 	if l != (lease{}) && l.deadline != s.deadline(l.ttl) {
@@ -80,7 +81,7 @@ func (s *State) renewLease(id leaseID) {
 }
 
 // revokeLease ends a lease with its keys.
-func (s *State) revokeLease(id leaseID) error {
+func (s *State) revokeLease(id btree.LeaseID) error {
 	sp := s.store.keys.space
 	if sp.lease(id) == (lease{}) {
 		return ErrNoLease

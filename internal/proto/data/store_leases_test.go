@@ -58,9 +58,9 @@ func TestRenewalWithinTick(t *testing.T) {
 	c := withStore(DefaultBytes)
 	c.storeUpdate(&StoreUpdate{Do: StoreGrant, Lease: 1, TTL: time.Minute})
 	c.s.Snapshot()
-	before := &c.s.store.keys.space.due.leaves[0].buf[0]
+	before := &c.s.store.keys.space.due.FirstKey()[0]
 	c.storeUpdate(&StoreUpdate{Do: StoreRenew, Leases: []int64{1}})
-	if before != &c.s.store.keys.space.due.leaves[0].buf[0] {
+	if before != &c.s.store.keys.space.due.FirstKey()[0] {
 		t.Error("the renewal has copied the table of deadlines")
 	}
 }

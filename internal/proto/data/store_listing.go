@@ -5,6 +5,9 @@ package data
 import (
 	"iter"
 	"math"
+
+	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 )
 
 // A view does not collect the keys of a long range. It only measures them, so that the caller can reserve memory
@@ -34,9 +37,9 @@ const mostNumberBytes = 3 + 4 + 3*8 + 10
 
 // size returns the bytes of kv in a Size.
 func (kv *KeyValue) size() int {
-	lengths := numberBytes(len(kv.Key)) + numberBytes(len(kv.Value))
-	revisions := numberBytes(uint64(kv.Create)) + numberBytes(uint64(kv.Mod)) + numberBytes(uint64(kv.Version))
-	return len(kv.Key) + len(kv.Value) + lengths + revisions + numberBytes(uint64(kv.Lease))
+	lengths := binfmt.UvarintBytes(len(kv.Key)) + binfmt.UvarintBytes(len(kv.Value))
+	revisions := binfmt.UvarintBytes(uint64(kv.Create)) + binfmt.UvarintBytes(uint64(kv.Mod)) + binfmt.UvarintBytes(uint64(kv.Version))
+	return len(kv.Key) + len(kv.Value) + lengths + revisions + binfmt.UvarintBytes(uint64(kv.Lease))
 }
 
 // Size measures the keys of a result and of its operations.
@@ -87,7 +90,7 @@ func (l *listing) each(yield func(*KeyValue) bool) {
 		return
 	}
 	var next KeyValue
-	r.scan(l.keys, l.query.moment(l.at), func(kv KeyValue, _ *leaf) bool {
+	r.scan(l.keys, l.query.moment(l.at), func(kv KeyValue, _ btree.Ref) bool {
 		if !l.query.admits(&kv) {
 			return true
 		}
@@ -114,7 +117,7 @@ func (r *reader) list(k Keys, q *Query, at Moment, out *Result) {
 	out.listing = &listing{view: r.Store, keys: k, query: *q, at: at}
 	size := &out.listing.size
 	largest := 0
-	whole := r.scan(k, q.moment(at), func(kv KeyValue, _ *leaf) bool {
+	whole := r.scan(k, q.moment(at), func(kv KeyValue, _ btree.Ref) bool {
 		out.Count++
 		if !q.admits(&kv) {
 			return true

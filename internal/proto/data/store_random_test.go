@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
@@ -88,7 +89,7 @@ func (w *storeTest) keys() Keys {
 }
 
 func (w *storeTest) value() []byte {
-	return bytes.Repeat([]byte{byte('a' + w.r.IntN(26))}, []int{0, 1, 1, 5, 5, 300, copiedBytes + 200}[w.r.IntN(7)])
+	return bytes.Repeat([]byte{byte('a' + w.r.IntN(26))}, []int{0, 1, 1, 5, 5, 300, btree.CopiedBytes + 200}[w.r.IntN(7)])
 }
 
 // revision returns a revision near those that the store has.
@@ -163,7 +164,7 @@ func (w *storeTest) apply(encoded []byte, compacts bool) Applied {
 		w.m.compacted = c
 		w.seen["self-compaction"]++
 	}
-	if w.s.Bytes() > max(bytes, w.s.Limit()+4*copiedBytes) { // a key that is put twice can hide some growth
+	if w.s.Bytes() > max(bytes, w.s.Limit()+4*btree.CopiedBytes) { // a key that is put twice can hide some growth
 		w.t.Fatalf("STORE: %d bytes exceed the limit", w.s.Bytes())
 	}
 	for _, c := range a.Changes {
@@ -178,8 +179,8 @@ func (w *storeTest) apply(encoded []byte, compacts bool) Applied {
 			_ string) bool {
 			return a.Unlisted.contains([]byte(update.StoreMap), []byte(key))
 		})
-		a.Unlisted.scan(w.s.store.keys, func(e entry) bool {
-			w.copy[string(e.key)] = string(e.value)
+		a.Unlisted.scan(w.s.store.keys, func(e btree.Entry) bool {
+			w.copy[string(e.Key)] = string(e.Value)
 			return true
 		})
 	}

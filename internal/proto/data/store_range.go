@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+
+	"evensong/internal/proto/btree"
 )
 
 // A read counts its work. A short one runs between two updates. A longer one gives up, and its caller repeats it on a
@@ -56,9 +58,17 @@ type KeyValue struct {
 	Lease       int64
 }
 
-func (e *entry) keyValue() KeyValue {
-	n := e.numbers()
-	return KeyValue{Key: e.key, Value: e.value, Create: n.create, Mod: n.mod, Version: n.puts, Lease: int64(e.lease)}
+// etcdNumbers returns the revisions as etcd's clients see them.
+func etcdNumbers(r btree.Revisions) btree.Revisions {
+	if r.Mod == 0 {
+		return btree.Revisions{Create: 1, Mod: 1, Puts: 1}
+	}
+	return r
+}
+
+func keyValueOf(e *btree.Entry) KeyValue {
+	n := etcdNumbers(e.Revisions)
+	return KeyValue{Key: e.Key, Value: e.Value, Create: n.Create, Mod: n.Mod, Version: n.Puts, Lease: int64(e.Lease)}
 }
 
 // A Field is a field of a KeyValue.
@@ -129,17 +139,20 @@ type reader struct {
 
 // mostWork bounds the work of any request: eight passes over the store. Only a transaction can need more.
 func (st *Store) mostWork() int {
-	return ShortWork<<8 + 8*rowWork*(st.keys.entries.count+st.byTime.count)
+	return ShortWork<<8 + 8*rowWork*(st.keys.entries.Len()+st.byTime.Len())
 }
 
-// keep returns bytes of the store so that no update changes them. It shares large ones with their leaf, if it has one.
-func (r *reader) keep(b []byte, l *leaf) []byte {
+// noEntry tells keep to copy.
+var noEntry btree.Ref
+
+// keep returns bytes of the store so that no update changes them. It shares large ones with their entry, if any.
+func (r *reader) keep(b []byte, source btree.Ref) []byte {
 	if r.isView || len(b) == 0 {
 		return b
 	}
 	r.left -= len(b) / workBytes
-	if l != nil && len(b) > copiedBytes {
-		l.snapshots = kept
+	if source != noEntry && len(b) > btree.CopiedBytes {
+		source.Pin()
 		return b
 	}
 	if len(b) > cap(r.memory)-len(r.memory) {
@@ -152,59 +165,59 @@ func (r *reader) keep(b []byte, l *leaf) []byte {
 
 // get returns a key as it was before the change of a moment; nil: it did not exist.
 func (r *reader) get(key []byte, at Moment) *KeyValue {
-	i := r.keys.entries.seek(key)
-	var e entry
-	if i.isValid() && bytes.Equal(i.key(), key) {
-		e = i.entry()
+	i := r.keys.entries.Seek(key)
+	var e btree.Entry
+	if i.IsValid() && bytes.Equal(i.Key(), key) {
+		e = i.Entry()
 	}
-	if e.version == 0 || e.mod >= at.Revision || e.mod == 0 { // else it has not changed since then
+	if e.Version == 0 || e.Mod >= at.Revision || e.Mod == 0 { // else it has not changed since then
 		records := recordsOf(key)
-		if past := r.byKey.seek(at.append(records)); past.isValid() && bytes.HasPrefix(past.key(), records) {
-			i, e = past, replacedBy(past.entry().value)
+		if past := r.byKey.Seek(at.append(records)); past.IsValid() && bytes.HasPrefix(past.Key(), records) {
+			i, e = past, replacedBy(past.Entry().Value)
 		}
 	}
 	r.left -= rowWork
-	if e.version == 0 {
+	if e.Version == 0 {
 		return nil
 	}
-	e.key, e.value = r.keep(key, nil), r.keep(e.value, i.leaf())
-	return new(e.keyValue())
+	e.Key, e.Value = r.keep(key, noEntry), r.keep(e.Value, i.Ref())
+	return new(keyValueOf(&e))
 }
 
-// scan yields the keys as they were before the change of a moment, each with the leaf of its value. It merges the
+// scan yields the keys as they were before the change of a moment, each with the entry of its value. It merges the
 // present entries with the history. It reports whether it has reached the end.
-func (r *reader) scan(k Keys, at Moment, yield func(KeyValue, *leaf) bool) bool {
-	present := r.keys.entries.seek(k.Key)
-	past := iterator{}
+func (r *reader) scan(k Keys, at Moment, yield func(KeyValue, btree.Ref) bool) bool {
+	present := r.keys.entries.Seek(k.Key)
+	past := btree.Iterator{}
 	if at.compare(r.now()) < 0 {
-		past = r.byKey.seek(recordsOf(k.Key))
+		past = r.byKey.Seek(recordsOf(k.Key))
 	}
 	for ; r.left >= 0; r.left -= rowWork {
-		var e entry
-		var l *leaf
+		var e btree.Entry
+		var source btree.Ref
 		var recorded []byte
-		if past.isValid() {
-			recorded = keyOf(past.key())
+		if past.IsValid() {
+			recorded = keyOf(past.Key())
 		}
 		key := recorded
-		if present.isValid() && (recorded == nil || bytes.Compare(present.key(), recorded) <= 0) {
-			e, l = present.entry(), present.leaf()
-			key = e.key
-			present.next()
+		if present.IsValid() && (recorded == nil || bytes.Compare(present.Key(), recorded) <= 0) {
+			e, source = present.Entry(), present.Ref()
+			key = e.Key
+			present.Next()
 		}
 		if key == nil || !k.Contains(key) {
 			return true
 		}
 		if bytes.Equal(key, recorded) {
 			records := recordsOf(key)
-			past.skipTo(at.append(records))
-			if past.isValid() && bytes.HasPrefix(past.key(), records) {
-				e, l = replacedBy(past.entry().value), past.leaf()
-				past.skipTo(append(records, 0xff))
+			past.SkipTo(at.append(records))
+			if past.IsValid() && bytes.HasPrefix(past.Key(), records) {
+				e, source = replacedBy(past.Entry().Value), past.Ref()
+				past.SkipTo(append(records, 0xff))
 			}
 		}
-		e.key = key
-		if e.version != 0 && !yield(e.keyValue(), l) {
+		e.Key = key
+		if e.Version != 0 && !yield(keyValueOf(&e), source) {
 			return false
 		}
 	}
@@ -214,19 +227,19 @@ func (r *reader) scan(k Keys, at Moment, yield func(KeyValue, *leaf) bool) bool 
 // count returns the number of keys before the change of a moment. It counts the present ones by their leaves, and
 // undoes the later changes. A scan would make the pages of a long list quadratic.
 func (r *reader) count(k Keys, at Moment) int64 {
-	n := int64(r.keys.entries.between(k.Bounds()))
+	n := int64(r.keys.entries.Between(k.Bounds()))
 	if r.isScanCheaper(k, at, n) {
 		n = 0
-		r.scan(k, at, func(KeyValue, *leaf) bool {
+		r.scan(k, at, func(KeyValue, btree.Ref) bool {
 			n++
 			return true
 		})
 		return n
 	}
-	r.byTime.from(at.append(nil), func(row entry) bool {
-		if e := effect(row.value[0]); e == created && k.Contains(row.value[1:]) {
+	r.byTime.From(at.append(nil), func(row btree.Entry) bool {
+		if e := effect(row.Value[0]); e == created && k.Contains(row.Value[1:]) {
 			n--
-		} else if e == deleted && k.Contains(row.value[1:]) {
+		} else if e == deleted && k.Contains(row.Value[1:]) {
 			n++
 		}
 		r.left--
@@ -238,7 +251,7 @@ func (r *reader) count(k Keys, at Moment) int64 {
 // isScanCheaper reports whether a range has few keys, compared with the changes from a moment on. Undoing these
 // changes for each count would make a long transaction quadratic.
 func (r *reader) isScanCheaper(k Keys, at Moment, present int64) bool {
-	most := min(r.byTime.between(at.append(nil), nil)/(2*rowWork), ShortWork)
+	most := min(r.byTime.Between(at.append(nil), nil)/(2*rowWork), ShortWork)
 	if present >= int64(most) {
 		return false
 	}
@@ -264,7 +277,7 @@ func (r *reader) query(k Keys, q *Query, at Moment, out *Result) {
 			out.KVs, out.More = out.KVs[:q.Limit], true
 		}
 	}
-	whole := r.scan(k, at, func(kv KeyValue, l *leaf) bool {
+	whole := r.scan(k, at, func(kv KeyValue, source btree.Ref) bool {
 		out.Count++
 		if q.CountOnly || !q.admits(&kv) {
 			return !q.CountOnly || len(k.End) == 0
@@ -272,7 +285,7 @@ func (r *reader) query(k Keys, q *Query, at Moment, out *Result) {
 		if q.KeysOnly && q.SortBy != FieldValue {
 			kv.Value = nil
 		}
-		kv.Key, kv.Value = r.keep(kv.Key, nil), r.keep(kv.Value, l)
+		kv.Key, kv.Value = r.keep(kv.Key, noEntry), r.keep(kv.Value, source)
 		if len(out.KVs) == fewKeys {
 			out.KVs = slices.Grow(out.KVs, max(r.expected, int(min(q.Limit, pageKeys))+1, fewKeys)-fewKeys)
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -175,14 +176,14 @@ func (st *Store) CheckLease(r Rights, id int64, writes bool) error {
 	if r.check(AllKeys, writes) == nil {
 		return nil
 	}
-	inMap := binfmt.AppendName(leaseID(id).key(), update.StoreMap)
-	for next := leaseID(id).key(); ; {
+	inMap := binfmt.AppendName(leaseKey(btree.LeaseID(id)), update.StoreMap)
+	for next := leaseKey(btree.LeaseID(id)); ; {
 		var row []byte
-		st.keys.space.leased.from(next, func(e entry) bool {
-			row = e.key
+		st.keys.space.leased.From(next, func(e btree.Entry) bool {
+			row = e.Key
 			return false
 		})
-		if row == nil || leaseIn(row) != leaseID(id) {
+		if row == nil || leaseIn(row) != btree.LeaseID(id) {
 			return nil
 		}
 		key, isInMap := bytes.CutPrefix(row, inMap)

@@ -174,11 +174,11 @@ func TestCompactionIsGradual(t *testing.T) {
 	}
 	c.storeUpdate(&StoreUpdate{Do: StoreCompact, Revision: st.Revision()})
 	updates := 0
-	for ; st.byTime.count > 1 && updates < 100; updates++ {
+	for ; st.byTime.Len() > 1 && updates < 100; updates++ {
 		c.storeOps()
 	}
-	if updates != 25 || st.byTime.count != 1 {
-		t.Errorf("%d records are left after %d updates", st.byTime.count, updates)
+	if updates != 25 || st.byTime.Len() != 1 {
+		t.Errorf("%d records are left after %d updates", st.byTime.Len(), updates)
 	}
 }
 
@@ -200,7 +200,7 @@ func TestFrozenStore(t *testing.T) {
 	c := usedStore()
 	s, st := c.s, c.s.Store()
 	next := st.Revision() + 1
-	st.keys.entries.leaves[0] = nil // the next put panics
+	corrupt(st.keys) // the next put panics
 	for range 2 {
 		a := c.storeOps(putOp("k", 1))
 		if a.Answer.Outcome != update.Frozen || a.Result != nil || !strings.Contains(st.Frozen(), "runtime error") {

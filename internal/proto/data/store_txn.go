@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -173,7 +174,7 @@ func (r *reader) holds(c *Compare) bool {
 		return order < 0 && c.Less || order == 0 && c.Equal || order > 0 && c.Greater
 	}
 	found := false
-	all := r.scan(c.Keys, r.now(), func(kv KeyValue, _ *leaf) bool {
+	all := r.scan(c.Keys, r.now(), func(kv KeyValue, _ btree.Ref) bool {
 		found = true
 		return test(&kv)
 	})
@@ -218,9 +219,9 @@ func (s *State) transactStore(t *Txn, out *Result) error {
 		}
 		_, old, e := s.entryFor(op)
 		switch {
-		case op.Lease != 0 && st.keys.space.lease(leaseID(op.Lease)) == (lease{}):
+		case op.Lease != 0 && st.keys.space.lease(btree.LeaseID(op.Lease)) == (lease{}):
 			return ErrNoLease
-		case old.version != 0:
+		case old.Version != 0:
 			growth -= st.keys.sizeOf(&old)
 		case op.KeepValue || op.KeepLease:
 			return ErrNoKey
@@ -250,15 +251,15 @@ func (s *State) transactStore(t *Txn, out *Result) error {
 func (st *Store) pending() int64 { return st.revision + int64(min(st.changes, 1)) }
 
 // entryFor returns the place of a put, the entry there, and the new entry.
-func (s *State) entryFor(op *Op) (p place, old, e entry) {
+func (s *State) entryFor(op *Op) (p btree.Place, old, e btree.Entry) {
 	table := &s.store.keys.entries
-	p = table.locate(op.Key)
-	old, e = table.get(p), entry{key: op.Key, value: op.Value, version: s.at, lease: leaseID(op.Lease)}
+	p = table.Locate(op.Key)
+	old, e = table.Get(p), btree.Entry{Key: op.Key, Value: op.Value, Version: s.at, Lease: btree.LeaseID(op.Lease)}
 	if op.KeepValue {
-		e.value = old.value
+		e.Value = old.Value
 	}
 	if op.KeepLease {
-		e.lease = old.lease
+		e.Lease = old.Lease
 	}
 	return p, old, e
 }
@@ -270,16 +271,16 @@ func (s *State) writeStore(op *Op) {
 	case OpPut:
 		p, old, e := s.entryFor(op)
 		if op.KeepValue {
-			e.value = bytes.Clone(e.value) // the put changes its leaf
+			e.Value = bytes.Clone(e.Value) // the put changes its leaf
 		}
-		if e.value == nil {
-			e.value = []byte{} // in a Change, nil means deleted
+		if e.Value == nil {
+			e.Value = []byte{} // in a Change, nil means deleted
 		}
 		s.put(o, p, &old, &e)
 	case OpDelete:
 		from, end := op.Bounds()
 		r := &Range{Space: update.StoreSpace, Object: update.StoreMap, From: string(from), End: string(end)}
-		if o.entries.between(from, end)*listedCost <= s.listedLimit {
+		if o.entries.Between(from, end)*listedCost <= s.listedLimit {
 			s.deleteEach(o, r)
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -345,9 +346,9 @@ func (s *State) updateStore(u *StoreUpdate, rights Rights, out *Result) error {
 	case StoreCompact:
 		return s.compact(u.Revision)
 	case StoreGrant:
-		return s.grantLease(leaseID(u.Lease), uint64(u.TTL.Milliseconds()), out)
+		return s.grantLease(btree.LeaseID(u.Lease), uint64(u.TTL.Milliseconds()), out)
 	case StoreRevoke:
-		return s.revokeLease(leaseID(u.Lease))
+		return s.revokeLease(btree.LeaseID(u.Lease))
 	case StoreRenew:
 		for _, id := range u.Leases {
 			err := s.store.CheckLease(rights, id, true)
@@ -355,7 +356,7 @@ func (s *State) updateStore(u *StoreUpdate, rights Rights, out *Result) error {
 				out.Denied = append(out.Denied, id)
 				continue
 			}
-			s.renewLease(leaseID(id))
+			s.renewLease(btree.LeaseID(id))
 		}
 	case StoreImport:
 		return s.importStore(u.Import, out)

@@ -4,7 +4,6 @@ package data
 
 import (
 	"hash/crc32"
-	"slices"
 
 	"evensong/internal/proto/update"
 )
@@ -21,8 +20,6 @@ const (
 	// sumObject is the cost of an object beside its entries.
 	sumObject = 512
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Report is the sum of a daemon at a position.
 type Report struct {
@@ -86,7 +83,7 @@ func (s *State) sumEntries() {
 			if o.frozen != "" {
 				continue // the update that froze it may have left different entries at each daemon
 			}
-			sum, n, next := o.entries.sum([]byte(from.key), max(left, 1))
+			sum, n, next := o.entries.Sum([]byte(from.key), max(left, 1))
 			s.mix(uint64(o.kind), uint64(sum))
 			left -= n
 			if next != nil {
@@ -96,25 +93,4 @@ func (s *State) sumEntries() {
 		}
 	}
 	s.unsummed = cursor{}
-}
-
-// sum returns the checksum of the entries from a key on that begin in the first most bytes. next is the key after them;
-// nil: there is none. The result does not depend on the leaves.
-func (e *entries) sum(from []byte, most int) (sum uint32, n int, next []byte) {
-	for it := e.seek(from); it.isValid(); it.nextLeaf() {
-		l := it.leaf()
-		i := it.i
-		if n >= most {
-			return sum, n, l.key(i)
-		}
-		start := l.start(i)
-		last, _ := slices.BinarySearch(l.ends[i:], uint32(start+most-n))
-		end := min(i+last+1, len(l.ends))
-		b := l.buf[start:l.start(end)]
-		sum, n = crc32.Update(sum, castagnoli, b), n+len(b)
-		if end < len(l.ends) {
-			return sum, n, l.key(end)
-		}
-	}
-	return sum, n, nil
 }

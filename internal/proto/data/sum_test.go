@@ -4,6 +4,7 @@ package data
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 )
 
@@ -39,8 +40,12 @@ func TestSum(t *testing.T) {
 		return false
 	}
 	for name, damage := range map[string]func(o *object){
-		"a value":    func(o *object) { l := o.entries.leaves[len(o.entries.leaves)/2]; l.buf[len(l.buf)-1]++ },
-		"a lost key": func(o *object) { o.entries.remove(o.entries.find([]byte("0")), 0) },
+		"a value": func(o *object) {
+			pieces := slices.Collect(o.entries.Pieces)
+			b := pieces[len(pieces)/2]
+			b[len(b)-1]++
+		},
+		"a lost key": func(o *object) { o.entries.Remove(o.entries.Find([]byte("0")), 0) },
 	} {
 		for _, space := range []string{"s0", "s3"} {
 			good, bad := restored(), restored()

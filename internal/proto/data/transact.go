@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -85,7 +86,7 @@ func (s *State) check(u *update.Parsed, r *binfmt.Reader, o **object) Answer {
 		}
 		version := uint64(0)
 		if *o != nil {
-			version = (*o).entries.get((*o).entries.locate(keyIn(k.Kind, k.Object, k.Key))).version
+			version = (*o).entries.Get((*o).entries.Locate(keyIn(k.Kind, k.Object, k.Key))).Version
 		}
 		if version != k.Version {
 			return Answer{Outcome: update.Conflict, Version: s.at}
@@ -135,8 +136,8 @@ func (s *State) writeAll(u *update.Parsed, r *binfmt.Reader, o **object, c *clie
 // write makes one write of a transaction.
 func (s *State) write(o *object, w *update.ParsedWrite, c *client) update.Outcome {
 	key := keyIn(w.Kind, w.Object, w.Key)
-	p := place{}
-	lease := leaseID(0)
+	p := btree.Place{}
+	lease := btree.LeaseID(0)
 	switch w.Do {
 	case update.WriteTrim:
 		s.trim(o, w.Key, w.End)
@@ -146,37 +147,37 @@ func (s *State) write(o *object, w *update.ParsedWrite, c *client) update.Outcom
 		return update.Done
 	case update.WriteAppend:
 		key = update.AppendPositionKey(s.positionKey[:0], s.at)
-		p = o.entries.findLast(key)
+		p = o.entries.FindLast(key)
 	case update.WriteExpiring:
 		lease = s.grant(o.space, w.TTL)
 		fallthrough
 	case update.WritePut, update.WriteEphemeral, update.WriteDelete, update.WriteAdd, update.WriteRestore,
 		update.WriteDeleteRange:
-		p = o.entries.locate(key)
+		p = o.entries.Locate(key)
 	}
-	small := len(key)+len(w.Value) <= copiedBytes/2 // so remember copies the old entry
+	small := len(key)+len(w.Value) <= btree.CopiedBytes/2 // so remember copies the old entry
 	if w.Do == update.WritePut && small && s.canOverwrite(o, p, key, w.Value) {
 		s.remember(o, key, p)
 		s.overwrite(o, p, key, w.Value)
 		return update.Done
 	}
-	e := entry{key: key, value: w.Value, version: s.at, lease: lease}
+	e := btree.Entry{Key: key, Value: w.Value, Version: s.at, Lease: lease}
 	if w.Do == update.WriteEphemeral {
-		e.client = c.registration
+		e.Client = c.registration
 	}
-	old := o.entries.get(p)
+	old := o.entries.Get(p)
 	if w.Do == update.WriteAdd {
-		e.value = encodeCount(count(old.value) + w.Delta)
+		e.Value = encodeCount(count(old.Value) + w.Delta)
 	}
 	switch {
-	case old.version == s.at:
+	case old.Version == s.at:
 		return update.Invalid // a second write of the key would give clients two values of one version
-	case w.Do == update.WriteEphemeral && old.client != c.registration && s.isAtEphemeralLimit(c):
+	case w.Do == update.WriteEphemeral && old.Client != c.registration && s.isAtEphemeralLimit(c):
 		return update.TooManyEphemerals
 	}
-	s.remember(o, e.key, p)
+	s.remember(o, e.Key, p)
 	if w.Do == update.WriteDelete {
-		s.delete(o, e.key, p, &old)
+		s.delete(o, e.Key, p, &old)
 	} else {
 		s.put(o, p, &old, &e)
 	}
@@ -184,10 +185,10 @@ func (s *State) write(o *object, w *update.ParsedWrite, c *client) update.Outcom
 }
 
 // remember keeps the entry with a key for undo.
-func (s *State) remember(o *object, key []byte, p place) {
+func (s *State) remember(o *object, key []byte, p btree.Place) {
 	var old []byte
-	if p.found {
-		old, s.memory = o.entries.keep(p, s.memory)
+	if p.Found() {
+		old, s.memory = o.entries.Keep(p, s.memory)
 	}
 	s.undo = append(s.undo, undo{})
 	u := &s.undo[len(s.undo)-1]
@@ -198,32 +199,32 @@ func (s *State) remember(o *object, key []byte, p place) {
 func (s *State) trim(o *object, from, end []byte) {
 	size := 0
 	var keys [][]byte
-	o.entries.from(from, func(e entry) bool {
-		if bytes.Compare(e.key, end) >= 0 {
+	o.entries.From(from, func(e btree.Entry) bool {
+		if bytes.Compare(e.Key, end) >= 0 {
 			return false
 		}
 		s.meter.count()
 		size += o.sizeOf(&e)
-		if e.client != 0 {
-			keys = append(keys, bytes.Clone(e.key))
+		if e.Client != 0 {
+			keys = append(keys, bytes.Clone(e.Key))
 			size -= o.sizeOf(&e)
 		}
 		return true
 	})
 	for _, key := range keys {
-		p := o.entries.find(key)
-		old := o.entries.get(p)
+		p := o.entries.Find(key)
+		old := o.entries.Get(p)
 		s.remember(o, key, p)
 		s.delete(o, key, p, &old)
 	}
 	if size == 0 {
 		return
 	}
-	was := &object{entries: o.entries.clone()}
+	was := &object{entries: o.entries.Clone()}
 	s.snapshots++ // later writes copy the entries that both objects share
 	s.undo = append(s.undo, undo{object: o, was: was, size: size})
 	s.growObject(o, -size)
-	o.entries.cut(from, end, s.snapshots)
+	o.entries.Cut(from, end, s.snapshots)
 	s.changes = append(s.changes, Change{Space: o.space.name, Object: o.name, Kind: o.kind, Key: from, End: end, Version: s.at})
 }
 
@@ -248,13 +249,13 @@ func (s *State) revert(u *undo) {
 		s.growObject(o, u.size)
 		return
 	}
-	p := o.entries.find(u.key)
-	now := o.entries.get(p)
+	p := o.entries.Find(u.key)
+	now := o.entries.Get(p)
 	if u.entry == nil {
 		s.delete(o, u.key, p, &now)
 		return
 	}
-	old := readEntry(&binfmt.Reader{Rest: u.entry})
+	old := btree.ReadEntry(&binfmt.Reader{Rest: u.entry})
 	s.put(o, p, &now, &old)
 }
 

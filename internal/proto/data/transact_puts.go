@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
@@ -23,7 +24,7 @@ type plainPuts struct {
 
 type plainPut struct {
 	key, value []byte
-	place      place
+	place      btree.Place
 }
 
 // readPuts returns the writes of a transaction if they are plain; otherwise nil. The result is valid until the next
@@ -87,12 +88,12 @@ func (s *State) overwriteAll(u *update.Parsed, puts *plainPuts, present **object
 	list := puts.list
 	for i := range list {
 		p := &list[i]
-		p.place = o.entries.locate(p.key)
+		p.place = o.entries.Locate(p.key)
 		if !s.canOverwrite(o, p.place, p.key, p.value) {
 			return false
 		}
 		for j := range i {
-			if list[j].place.i == p.place.i && list[j].place.k == p.place.k {
+			if list[j].place == p.place {
 				return false
 			}
 		}

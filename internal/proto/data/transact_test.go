@@ -102,7 +102,7 @@ func TestTransactFrozen(t *testing.T) {
 		other.transact(nil, putEphemeral("bad", "tied"))
 		s.Snapshot()
 		before := show(s)
-		s.spaces["main"].objects["bad"].entries.leaves[0] = nil // the next access panics
+		corrupt(s.spaces["main"].objects["bad"]) // the next access panics
 		writes := []update.Write{put("m", "a", "2"), put("m", "b", "2"), put("m", "c", "2"), put("new", "k", "2"), log,
 			{Do: update.WriteTrim, Kind: update.Log, Object: "log", End: "c"},
 			{Do: update.WriteAdd, Kind: update.Counter, Object: "n"}}

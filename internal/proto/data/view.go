@@ -2,6 +2,8 @@
 
 package data
 
+import "evensong/internal/proto/btree"
+
 // View returns a state with one space, and without clients. Later updates do not change it: s copies the entries that
 // they change. So a view of much data takes little time and memory.
 func (s *State) View(name string) *State {
@@ -16,11 +18,11 @@ func (s *State) View(name string) *State {
 	sp.bytes = from.bytes
 	sp.machineBytes = from.machineBytes
 	v.bytes = int64(from.bytes)
-	sp.leases = from.leases.clone()
+	sp.leases = from.leases.Clone()
 	v.add(sp)
 	for o := range from.names.from("") {
 		c := *o
-		c.space, c.entries = sp, o.entries.clone()
+		c.space, c.entries = sp, o.entries.Clone()
 		sp.add(&c)
 		if st := o.store; st != nil {
 			v.store = &Store{keys: &c, id: st.id, auth: st.auth, isView: true}
@@ -35,11 +37,11 @@ func (s *State) View(name string) *State {
 func (s *State) Replaced(view *State) (bytes int) {
 	for name, sp := range view.spaces { // it has at most one
 		for old := range sp.names.from("") {
-			present := &entries{}
+			present := &btree.Table{}
 			if s != nil && s.spaces[name] != nil && s.spaces[name].objects[old.name] != nil {
 				present = &s.spaces[name].objects[old.name].entries
 			}
-			bytes += old.entries.bytesOutside(&present.tree)
+			bytes += old.entries.UnsharedBytes(present)
 		}
 	}
 	return bytes

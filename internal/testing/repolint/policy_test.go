@@ -46,7 +46,8 @@ var policy = []struct{ name, dir, may string }{
 	{"flush", "internal/proto/flush", "evs"},
 	{"binfmt", "internal/proto/binfmt", ""},
 	{"update", "internal/proto/update", "binfmt"},
-	{"data", "internal/proto/data", "update advice"},
+	{"btree", "internal/proto/btree", "update"},
+	{"data", "internal/proto/data", "btree advice"},
 	{"slots", "internal/proto/slots", "update"},
 	{"replica", "internal/proto/replica", "evs data binfmt rtt"},
 	{"datajson", "internal/proto/datajson", "data"},
@@ -109,15 +110,15 @@ var policy = []struct{ name, dir, may string }{
 	// Not part of the program: this package, end-to-end tests, and small programs like those of users.
 	{"source", "release/source", ""}, // files of a commit
 	{"repolint", "internal/testing/repolint", ""},
-	{"testcert", "internal/testing/testcert", ""},                // certificates for tests
-	{"testtext", "internal/testing/testtext", ""},                // texts in the encodings of editors
-	{"testcluster", "internal/testing/testcluster", "testport"},  // starts the processes of tests and benchmarks
-	{"testseed", "internal/testing/testseed", ""},                // chooses the seeds of random tests
-	{"testlong", "internal/testing/testlong", ""},                // marks the tests that a plain go test skips
-	{"testcache", "internal/testing/testcache", ""},              // tells Go's test cache the inputs of child processes
-	{"testmutant", "internal/testing/testmutant", "testcache"},   // plants errors in the source of a package under test
-	{"testlinear", "internal/testing/testlinear", "frame slots"}, // programs whose calls must be linearizable
-	{"conformance", "internal/testing/conformance", ""},          // its tests start daemons, and speak to them without our codec
+	{"testcert", "internal/testing/testcert", ""},                     // certificates for tests
+	{"testtext", "internal/testing/testtext", ""},                     // texts in the encodings of editors
+	{"testcluster", "internal/testing/testcluster", "testport"},       // starts the processes of tests and benchmarks
+	{"testseed", "internal/testing/testseed", ""},                     // chooses the seeds of random tests
+	{"testlong", "internal/testing/testlong", ""},                     // marks the tests that a plain go test skips
+	{"testcache", "internal/testing/testcache", ""},                   // tells Go's test cache the inputs of child processes
+	{"testmutant", "internal/testing/testmutant", "testcache"},        // plants errors in the source of a package under test
+	{"testlinear", "internal/testing/testlinear", "frame slots data"}, // programs whose calls must be linearizable
+	{"conformance", "internal/testing/conformance", ""},               // its tests start daemons, and speak to them without our codec
 	{"testwait", "internal/testing/testwait", ""},
 	{"testpause", "internal/testing/testpause", ""},
 	{"testrig", "internal/testing/testrig", "setup testwait"},

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package btree
 
 import (
 	"bytes"
 	"encoding/binary"
 	"math"
-	"math/bits"
 	"slices"
 
 	"evensong/internal/proto/binfmt"
@@ -16,8 +15,8 @@ import (
 const (
 	// leafBytes is the usual size of a leaf. A change moves half of it, and copies it if a snapshot has it.
 	leafBytes = 8 << 10
-	// copiedBytes is the size of the largest entry that keep copies.
-	copiedBytes = leafBytes / 8
+	// copiedBytes is the size of the largest entry that Keep copies.
+	CopiedBytes = leafBytes / 8
 	// kept is a value of leaf.snapshots that no state has. So the next change of the leaf copies it.
 	kept = math.MaxUint64
 )
@@ -32,7 +31,7 @@ const (
 type leaf struct {
 	buf       []byte
 	ends      []uint32 // where each entry ends in buf
-	snapshots uint64   // State.snapshots when the leaf was made: later snapshots and views refer to it
+	snapshots uint64   // the number of snapshots when the leaf was made: later snapshots and views refer to it
 }
 
 func (l *leaf) start(i int) int {
@@ -51,29 +50,29 @@ func (l *leaf) key(i int) []byte {
 	return b[:n]
 }
 
-func (l *leaf) entry(i int) (e entry) {
+func (l *leaf) entry(i int) (e Entry) {
 	b := l.buf[l.start(i):l.ends[i]]
 	n, b := number(b)
-	e.key = b[:n:n]
+	e.Key = b[:n:n]
 	b = b[n:]
 	v, b := number(b)
 	if v == 0 {
 		return l.longEntry(i)
 	}
-	e.version = v >> 1
+	e.Version = v >> 1
 	if v&1 != 0 {
-		e.client = update.Registration(binary.BigEndian.Uint64(b))
+		e.Client = update.Registration(binary.BigEndian.Uint64(b))
 		b = b[8:]
 	}
 	n, b = number(b)
-	e.value = b[:n:n]
+	e.Value = b[:n:n]
 	return e
 }
 
 // longEntry decodes an entry that has a lease or revisions.
-func (l *leaf) longEntry(i int) entry {
+func (l *leaf) longEntry(i int) Entry {
 	r := binfmt.Reader{Rest: l.buf[l.start(i):l.ends[i]]}
-	e := readEntry(&r)
+	e := ReadEntry(&r)
 	if r.Short {
 		panic("a leaf is damaged")
 	}
@@ -88,9 +87,6 @@ func number(b []byte) (n uint64, rest []byte) {
 	n, k := binary.Uvarint(b)
 	return n, b[k:]
 }
-
-// numberBytes returns the length of a number as a uvarint.
-func numberBytes[N int | uint64](n N) int { return (bits.Len64(uint64(n)|1) + 6) / 7 }
 
 // search returns the index of the entry with a key, or else the index where it belongs.
 func (l *leaf) search(key []byte) (i int, found bool) {
@@ -151,7 +147,7 @@ func (l *leaf) splice(i, end int, entry []byte, snapshots uint64) *leaf {
 
 // roomFor returns the capacity of a leaf. A leaf with large entries gets no spare room.
 func roomFor(size, count int) int {
-	if size > copiedBytes*count {
+	if size > CopiedBytes*count {
 		return size
 	}
 	return min(size+size/4, max(size, leafBytes))
@@ -181,7 +177,7 @@ func (l *leaf) join(next *leaf, snapshots uint64) *leaf {
 func (l *leaf) isSound() bool {
 	r := binfmt.Reader{Rest: l.buf}
 	for _, end := range l.ends {
-		readEntry(&r)
+		ReadEntry(&r)
 		if r.Short || len(l.buf)-len(r.Rest) != int(end) {
 			return false
 		}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package btree
 
 import (
 	"bytes"
@@ -25,7 +25,7 @@ type tree struct {
 type node struct {
 	leaves    []*leaf // at the lowest level; each has at least one entry
 	children  []tree  // above it
-	snapshots uint64  // State.snapshots when the node was made
+	snapshots uint64  // the number of snapshots when the node was made
 	hints     *hints  // only of the root; nil: updates have found no key yet, or there are few
 }
 
@@ -73,8 +73,8 @@ func (t *tree) run(k int) []*leaf {
 
 func (t *tree) leaf(k int) *leaf { return t.run(k)[0] }
 
-// firstKey returns the lowest key; nil: there is none.
-func (t *tree) firstKey() []byte {
+// FirstKey returns the lowest key; nil: there is none.
+func (t *tree) FirstKey() []byte {
 	if t.node == nil {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (t *tree) searchNode(key []byte) int {
 		if t.children == nil {
 			first = t.leaves[half].key(0)
 		} else {
-			first = t.children[half].firstKey()
+			first = t.children[half].FirstKey()
 		}
 		if bytes.Compare(first, key) <= 0 {
 			j = half + 1
@@ -184,7 +184,7 @@ func (t *tree) bytesOutside(other *tree) (n int) {
 
 // hasNode reports whether the root of part is a node of t.
 func (t *tree) hasNode(part *tree) bool {
-	key := part.firstKey()
+	key := part.FirstKey()
 	for t.node != nil && t.node != part.node && t.children != nil {
 		t = &t.children[t.searchNode(key)]
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package data
+package btree
 
 import (
 	"bytes"
@@ -18,7 +18,9 @@ const (
 	bucketHints = 8  // the size of a bucket
 
 	// Keys for each bucket, in a new table and at its limits. So hints take 10 to 24 bytes for each key.
-	newLoad, leastLoad, mostLoad = 3, 2, 5
+	newLoad   = 3
+	leastLoad = 2
+	mostLoad  = 5
 )
 
 // A hint is a place, with some bits of the hash of its key. Numbers that do not fit make a stale hint.
@@ -46,21 +48,21 @@ func (b *bucket) index(tag uint16) (j int) {
 }
 
 // hinted returns the place of a hint. The place counts as found if it has an entry, whatever its key.
-func (e *entries) hinted(h hint) place {
+func (e *Table) hinted(h hint) Place {
 	if int(h.k) >= e.width {
-		return place{}
+		return Place{}
 	}
 	l := e.leaf(int(h.k))
-	return place{leaf: l, k: int(h.k), i: int(h.i), found: int(h.i) < len(l.ends)}
+	return Place{leaf: l, k: int(h.k), i: int(h.i), found: int(h.i) < len(l.ends)}
 }
 
-// locate is find for updates, which often have the keys of earlier ones.
-func (e *entries) locate(key []byte) place {
+// Locate is Find for updates, which often have the keys of earlier ones.
+func (e *Table) Locate(key []byte) Place {
 	if e.count < hintedKeys || e.width > math.MaxUint16 {
-		return e.find(key)
+		return e.Find(key)
 	}
 	if e.hints == nil {
-		p := e.find(key)
+		p := e.Find(key)
 		if p.found {
 			e.hints = &hints{make([]bucket, e.count/newLoad)}
 		}
@@ -74,7 +76,7 @@ func (e *entries) locate(key []byte) place {
 			return p
 		}
 	}
-	p := e.find(key)
+	p := e.Find(key)
 	if p.found {
 		copy(b[1:], b[:j])
 		b[0] = hint{tag, uint16(p.k), uint16(p.i)}
@@ -83,7 +85,7 @@ func (e *entries) locate(key []byte) place {
 }
 
 // resized drops the hints if the number of keys has changed too much for them.
-func (e *entries) resized() {
+func (e *Table) resized() {
 	if e.node == nil {
 		return
 	}
@@ -106,4 +108,57 @@ func hashKey(key []byte) uint64 {
 		sum = bits.RotateLeft64(sum, 8) ^ uint64(c)
 	}
 	return fold(fold(sum))
+}
+
+// Even with a hint, a put into a large map waits for memory three times: for the bucket, for the leaf's list of ends,
+// and for the entry. A processor can wait for many loads at once. So Preload reads that memory for several keys
+// together, in short loops.
+
+// MaxPreload bounds the keys of one Preload.
+const MaxPreload = 64
+
+const (
+	cacheLine  = 64      // bytes
+	cachedKeys = 1 << 12 // a smaller map stays in the processor's caches
+)
+
+// NeedsPreload reports whether Preload can save time.
+func (e *Table) NeedsPreload() bool { return e.count >= cachedKeys && e.hints != nil }
+
+// Preload reads the memory that Locate and Overwrite need for some keys. The caller must store the result, or the
+// compiler would drop the loads. It skips a damaged leaf, because only an update may freeze the object.
+// NeedsPreload must be true.
+func (e *Table) Preload(keys [][]byte) (loaded uint16) {
+	var (
+		buckets [MaxPreload]*bucket
+		found   [MaxPreload]hint
+		leaves  [MaxPreload]*leaf
+		ends    [MaxPreload]int
+	)
+	for j, key := range keys {
+		buckets[j], found[j].tag = e.hints.of(key)
+	}
+	for _, b := range buckets[:len(keys)] {
+		loaded += b[0].tag + b[bucketHints-1].i
+	}
+	for j, b := range buckets[:len(keys)] {
+		found[j] = b[b.index(found[j].tag)]
+	}
+	for j, h := range found[:len(keys)] { // the walk mispredicts branches, so it stays apart from the slow loads
+		if int(h.k) < e.width {
+			leaves[j] = e.leaf(int(h.k))
+		}
+	}
+	for j, l := range leaves[:len(keys)] {
+		if l != nil && int(found[j].i) < len(l.ends) {
+			ends[j] = min(int(l.ends[found[j].i]), len(l.buf))
+		}
+	}
+	for j, end := range ends[:len(keys)] {
+		if end > 0 {
+			b := leaves[j].buf
+			loaded += uint16(b[end-1] + b[max(end-1-cacheLine, 0)] + b[max(end-1-2*cacheLine, 0)])
+		}
+	}
+	return loaded
 }
