@@ -324,3 +324,22 @@ func compressedStreamCostsLittle(t *testing.T) {
 		t.Errorf("the stream has %d bytes", used)
 	}
 }
+
+// A transaction that reads too many keys says whether it has written.
+func TestTooManyReads(t *testing.T) { synctest.Test(t, tooManyReads) }
+
+func tooManyReads(t *testing.T) {
+	r := newVirtualRig(t)
+	r.fill("k", 2560, 1)
+	all := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything()}}
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("p")}}}
+	reads := slices.Repeat([]*pb.RequestOp{all}, 127)
+	const limit = "the transaction reads too many keys; use fewer or smaller ranges"
+	_, err := r.Txn(r.ctx, &pb.TxnRequest{Success: reads, Failure: []*pb.RequestOp{put}})
+	wantError(t, err, status.Error(codes.ResourceExhausted, limit))
+	_, err = r.Txn(r.ctx, &pb.TxnRequest{Success: append(reads, put)})
+	wantError(t, err, status.Error(codes.ResourceExhausted, "the writes have taken effect, but "+limit))
+	if n := r.count(); n != 2561 {
+		t.Errorf("the store has %d keys", n)
+	}
+}

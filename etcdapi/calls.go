@@ -86,22 +86,32 @@ func (s *server) doUpdate(ctx context.Context, r *request, c *dataserver.Call) e
 	if err == nil {
 		err = s.carryOut(ctx, c, r.bytes)
 	}
-	if err == nil && c.IsLong() {
-		err = acquire(ctx, r.client.longResult, 1)
+	if err != nil {
+		return err
+	}
+	err = s.finishUpdate(ctx, r, c)
+	code := status.Code(err)
+	hasClientLeft := code == codes.Canceled || code == codes.DeadlineExceeded
+	if err != nil && !hasClientLeft && c.HasWritten() { // else the client would repeat the writes
+		return status.Error(code, "the writes have taken effect, but "+status.Convert(err).Message())
+	}
+	return err
+}
+
+// finishUpdate completes the answer to an update that the daemons have applied, and reserves its memory.
+func (s *server) finishUpdate(ctx context.Context, r *request, c *dataserver.Call) error {
+	if c.IsLong() {
+		err := acquire(ctx, r.client.longResult, 1)
 		if err != nil {
 			return err
 		}
 		defer r.client.longResult.Release(1)
 		err = s.scan(ctx, r.client, c, c)
+		if err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return err
-	}
-	err = r.reserve(ctx, budget.Event, r.resultCost(c))
-	if status.Code(err) == codes.ResourceExhausted {
-		return status.Error(codes.ResourceExhausted, "the writes have taken effect, but "+status.Convert(err).Message())
-	}
-	return err
+	return r.reserve(ctx, budget.Event, r.resultCost(c))
 }
 
 // doRead never waits with a result, which would keep old data alive. It drops the result, and reads again.

@@ -349,7 +349,8 @@ func (p *storePort) writeWith(lease int64, ending string, more []data.Op) {
 	c := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreTxn, Txn: t}}
 	p.call(c, func(st *check.Store) {
 		switch {
-		case errors.Is(c.Err, dataserver.ErrUnknown):
+		case errors.Is(c.Err, dataserver.ErrUnknown), errors.Is(c.Err, dataserver.ErrAnswerLost),
+			c.Err != nil && c.HasWritten():
 			p.w.stats.Steps[storeUnknown]++
 		case st == nil:
 		case errors.Is(c.Err, dataserver.ErrFailed):

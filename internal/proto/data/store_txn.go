@@ -108,6 +108,20 @@ func (t *Txn) Writes() bool {
 	return t.has(func(op *Op) bool { return op.Kind == OpPut || op.Kind == OpDelete })
 }
 
+// HasWritten reports whether the branches that a result has chosen have a put or a delete.
+func (t *Txn) HasWritten(out *Result) (writes bool) {
+	_ = walk(t, out, func(op *Op, _ *Result) error {
+		writes = writes || op.Kind == OpPut || op.Kind == OpDelete
+		return nil
+	})
+	return writes
+}
+
+// IsConditional reports whether the transaction has a comparison, at any depth.
+func (t *Txn) IsConditional() bool {
+	return len(t.If) > 0 || t.has(func(op *Op) bool { return op.Kind == OpTxn && len(op.Txn.If) > 0 })
+}
+
 // IsShort reports whether the transaction is about a few single keys, so that it takes little time in any store.
 // It puts no large value either.
 func (t *Txn) IsShort() bool {

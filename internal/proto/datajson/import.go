@@ -73,8 +73,12 @@ func (r *Request) importOutcome(s *data.State, a data.Answer, result *data.Resul
 		return Answer{Outcome: Refused, Text: "the daemons have refused the import"}
 	case a.Outcome != update.Done && a.Outcome != update.Conflict:
 		return r.outcome(s, a)
-	case result == nil:
-		return Answer{Outcome: Unknown, Text: "the outcome is unknown, and the change may have taken effect"}
+	case result == nil && a.Outcome == update.Conflict:
+		return Answer{Outcome: Busy, Text: "this step of the import has changed nothing, and this daemon lost the " +
+			"reason while it caught up; try again"}
+	case result == nil: // only the result has the revision, and the existing keys that the import has skipped
+		return Answer{Outcome: Unknown, Text: "the daemons have applied this step of the import, but this daemon " +
+			"lost the answer while it caught up"}
 	case errors.Is(result.Err, data.ErrFull):
 		return Answer{Outcome: Full, Text: s.WhyFull(r.Space, update.Map)}
 	case errors.Is(result.Err, data.ErrUnknownRole): // the mark is gone already

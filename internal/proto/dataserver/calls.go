@@ -28,6 +28,10 @@ var (
 		advice.Upgrade)
 	ErrLargeForRules = advice.Errorf(`a value above 1.5 MiB, and a write above 2 MiB or 8,192 operations, need data `+
 		`of rules 4; when all daemons run this release, run %q`, advice.Upgrade)
+
+	ErrAnswerLost = errors.New("the writes have taken effect, but this daemon lost the answer while it caught up")
+	ErrReasonLost = errors.New("the request has changed nothing, and this daemon lost the reason while it caught up; " +
+		"try again")
 )
 
 // CallVerb is the kind of a Call.
@@ -108,15 +112,27 @@ func (c *Call) IsLong() bool { return c.view != nil }
 // goroutine does the work of a long read.
 func (c *Call) Finish() error {
 	if c.view != nil {
-		c.Result, c.view = c.view.Answer(&c.Update.Txn, c.Result), nil
-		if c.Do == CallUpdate && c.Result.Err != nil { // only the answer is too long; the writes are made
-			c.Err = ErrUnknown
+		out := c.view.Answer(&c.Update.Txn, c.Result)
+		c.view = nil
+		if out.Err != nil && c.HasWritten() {
+			c.Err = out.Err
+		} else {
+			c.Result = out
 		}
 	}
 	if c.Err == nil && c.Result != nil {
 		c.Err = c.Result.Err
 	}
 	return c.Err
+}
+
+// HasWritten reports whether the result of a call shows that its writes have taken effect. An error of Finish then
+// concerns only the answer.
+func (c *Call) HasWritten() bool {
+	if c.Do != CallUpdate || c.Result == nil || c.Result.Err != nil {
+		return false
+	}
+	return c.Update.Do != data.StoreTxn || c.Update.Txn.HasWritten(c.Result)
 }
 
 // NeedsReadIndex reports whether the call reads the newest state.
@@ -334,7 +350,7 @@ func (g *Gateway) settleCall(c *Call, a data.Answer, result *data.Result) {
 	case a.Outcome == update.Invalid || a.Outcome == update.Frozen:
 		c.Err = cmp.Or(g.whyNoStore(), fmt.Errorf("%w: the daemons have refused the update", ErrFailed))
 	case result == nil: // a snapshot has skipped that moment
-		c.Err = ErrUnknown
+		c.Err = skippedError(a.Outcome, &u.Txn)
 	case result.Err != nil:
 	case u.Do == data.StoreTxn:
 		g.answerTxn(c)
@@ -345,4 +361,15 @@ func (g *Gateway) settleCall(c *Call, a data.Answer, result *data.Result) {
 			c.Leases = append(c.Leases, g.state.Lease(id))
 		}
 	}
+}
+
+// skippedError returns the error for an update whose outcome the daemon knows only from a snapshot.
+func skippedError(outcome update.Outcome, t *data.Txn) error {
+	switch {
+	case outcome == update.Conflict:
+		return ErrReasonLost
+	case outcome == update.Done && !t.IsConditional(): // a snapshot does not say which branch has run
+		return ErrAnswerLost
+	}
+	return ErrUnknown
 }

@@ -233,8 +233,15 @@ func TestSnapshotSkipsCall(t *testing.T) {
 	w := openPorter(t)
 	w.put("a")
 	c := w.begin(writeCall(putsOf("b")...))
+	never := []data.Compare{{Keys: everyKey, Field: data.FieldMod, Less: true}}
+	conditional := w.begin(writeCall(data.Op{Kind: data.OpTxn, Txn: &data.Txn{If: never, Then: putsOf("c")}}))
+	withoutLease := putsOf("d")
+	withoutLease[0].Lease = 7
+	failed := w.begin(writeCall(withoutLease...))
 	w.skip()
-	w.wantError(c, ErrUnknown)
+	w.wantError(c, ErrAnswerLost)
+	w.wantError(conditional, ErrUnknown)
+	w.wantError(failed, ErrReasonLost)
 	w.commit()
 	if got := w.do(readCall(1)).Revision; got != 3 {
 		t.Errorf("the revision is %d", got)
@@ -265,13 +272,20 @@ func TestLongReads(t *testing.T) {
 	}
 }
 
-// A transaction whose answer is too long has made its writes. Its error must not deny that.
+// A transaction whose answer is too long has made its writes. The call must not deny that.
 func TestTooLongAnswer(t *testing.T) {
 	w := openPorter(t)
 	w.fill(2500)
 	read := readCall(127)
 	w.wantError(w.do(read), data.ErrTooMuch)
-	w.wantError(w.do(writeCall(append(putsOf("a"), read.Update.Txn.Then...)...)), ErrUnknown)
+	done := w.do(writeCall(append(putsOf("a"), read.Update.Txn.Then...)...))
+	w.wantError(done, data.ErrTooMuch)
+	otherBranch := writeCall(read.Update.Txn.Then...)
+	otherBranch.Update.Txn.Else = putsOf("b")
+	w.wantError(w.do(otherBranch), data.ErrTooMuch)
+	if !done.HasWritten() || otherBranch.HasWritten() {
+		t.Errorf("OUTCOME: written: %t with a put, and %t without one", done.HasWritten(), otherBranch.HasWritten())
+	}
 }
 
 func TestLeaseCalls(t *testing.T) {
