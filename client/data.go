@@ -38,6 +38,9 @@ func (s dataConn) TakeFile(take func(file int)) bool {
 	return true
 }
 
+// ProcessError implements [datalink.Conn].
+func (s dataConn) ProcessError() error { return s.c.native.processErr }
+
 // Heard implements [datalink.Conn].
 func (s dataConn) Heard() bool { return s.c.heard.Swap(false) }
 

@@ -36,6 +36,8 @@ type nativeSession struct {
 	welcome frame.NativeWelcomeInfo
 	ping    time.Duration // interval in force; zero: none
 
+	processErr error // see dataConn.ProcessError
+
 	stream   uint16 // of the last message in pieces; under the lock of the outbox
 	sentSize uint64 // accepted bytes of the outbox when beat ran last; only beat uses it
 
@@ -119,8 +121,11 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 		hello.Capabilities = append(hello.Capabilities, frame.NativeCapData)
 	}
 	unsent := hello.Append(nil)
+	var processErr error
 	if o.passProcess {
-		unsent = unsent[writeWithProcess(h.nc, unsent[:1]):]
+		var n int
+		n, processErr = writeWithProcess(h.nc, unsent[:1])
+		unsent = unsent[n:]
 	}
 	if _, err := h.nc.Write(unsent); err != nil {
 		return nil, &Error{Code: ErrLost, Detail: "handshake", Err: err}
@@ -139,7 +144,7 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 	if body, err = h.expect(frame.NativeWelcome); err != nil {
 		return nil, err
 	}
-	s := &nativeSession{asked: map[uint32]chan answer{}}
+	s := &nativeSession{asked: map[uint32]chan answer{}, processErr: processErr}
 	if s.welcome, fault = frame.ParseNativeWelcome(body); fault != frame.NativeFine {
 		return nil, nativeIllegal(frame.NativeWelcome, fault)
 	}

@@ -4,7 +4,12 @@
 
 package client
 
-import "net"
+import (
+	"errors"
+	"net"
+)
 
 // writeWithProcess writes nothing: only Linux can pass a process handle through a socket.
-func writeWithProcess(net.Conn, []byte) int { return 0 }
+func writeWithProcess(net.Conn, []byte) (int, error) {
+	return 0, errors.New("only Linux lets a daemon in another process watch this one")
+}

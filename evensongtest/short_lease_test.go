@@ -127,9 +127,10 @@ func TestRefusedOptions(t *testing.T) {
 			{"", replicated.WithLease(999 * time.Millisecond), "use at least 1s"},
 			{"a:4803", replicated.WithReleaseOnExit(), "a daemon on this machine"},
 			{"", replicated.WithReleaseOnExit(), "a daemon in another process"},
+			{"", replicated.WithReleaseOnExit(), "the release on exit cannot work: "},
 		} {
 			_, err := replicated.Open(t.Context(), test.address, "", test.option, replicated.WithClient(c.From("a")))
-			isUnsupported := strings.Contains(test.want, "daemon")
+			isUnsupported := !strings.Contains(test.want, "at least")
 			saysWhy := err != nil && strings.Contains(err.Error(), test.want)
 			if !saysWhy || errors.Is(err, errors.ErrUnsupported) != isUnsupported {
 				t.Errorf("%q: %v, want %q", test.address, err, test.want)

@@ -149,6 +149,11 @@ func (s *Space) sendTerms(daemon frame.NativeDataFlags) {
 func (s *Space) handleGrant(g frame.NativeGrantInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	isRefused := g.Sentence != "" && s.conn != nil && isLocal(s.route.here)
+	if isRefused && s.conn.ProcessError() != nil { // the daemon sees only that the handle is missing
+		g.Sentence = fmt.Sprintf("the release on exit cannot work: %v; ask for a short lease instead",
+			s.conn.ProcessError())
+	}
 	s.terms.grant = g
 	s.terms.isGranted = true
 	s.finishOpening()

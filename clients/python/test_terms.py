@@ -5,6 +5,9 @@ from __future__ import annotations
 
 import asyncio
 import datetime
+import os
+import socket
+import sys
 import time
 import unittest
 from typing import Any
@@ -13,7 +16,8 @@ from unittest import mock
 import evensong
 import test_async
 import test_space
-from evensong import DataError, Terms, _engine
+from evensong import DataError, Terms, _engine, _terms
+from evensong._native import _Fields
 from test_evensong import DAEMONS, WAIT
 from test_takeover import until
 
@@ -30,6 +34,29 @@ class TestArguments(unittest.TestCase):
         with self.assertRaisesRegex(DataError, "on this machine") as caught:
             evensong.AsyncSpace("localhost:4803", release_on_exit=True)
         self.assertEqual(caught.exception.outcome, "unsupported")
+
+
+@unittest.skipUnless(sys.platform == "linux", "only Linux has pidfds")
+class TestWithoutPidfdOpen(unittest.TestCase):
+    def setUp(self) -> None:
+        self.ours, self.theirs = socket.socketpair()
+        self.addCleanup(self.ours.close)
+        self.addCleanup(self.theirs.close)
+        if hasattr(os, "pidfd_open"):
+            self.addCleanup(setattr, os, "pidfd_open", vars(os).pop("pidfd_open"))
+
+    def test_system_call(self) -> None:
+        self.assertEqual(_terms._send_with_process(self.ours, b"x"), (1, ""))
+        handle = socket.recv_fds(self.theirs, 1, 1)[1][0]
+        self.addCleanup(os.close, handle)
+        self.assertIn("pidfd", os.readlink("/proc/self/fd/%d" % handle))
+
+    def test_cause(self) -> None:
+        with mock.patch.dict(sys.modules, ctypes=None):
+            sent, cause = _terms._send_with_process(self.ours, b"x")
+        self.assertEqual(sent, 0)
+        with self.assertRaisesRegex(DataError, "this build of Python"):
+            _terms._Negotiation(None, True, ["unix:/a"]).take_grant(_Fields(bytes(8) + b"no handle"), cause)
 
 
 @unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")

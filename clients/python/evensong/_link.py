@@ -86,6 +86,7 @@ class _Link:
         self._sock: Union[socket.socket, _Secure] = sock
         self._out: queue.SimpleQueue[bytes] = queue.SimpleQueue()  # frames; an empty one ends the writer
         self.heard = time.monotonic()  # when the last byte came
+        self.process_error = ""  # why the hello has no pidfd in spite of passes_process
         try:
             with _opening(sock.close):
                 _watch(sock)
@@ -94,7 +95,9 @@ class _Link:
                     self._sock.handshake(lambda: None if until is None else max(until - time.monotonic(), 0.001))
                     sock.settimeout(timeout)
                 hello = self._hello(auth)
-                sent = _send_with_process(sock, hello[:1]) if passes_process and at.path else 0
+                sent = 0
+                if passes_process and at.path:
+                    sent, self.process_error = _send_with_process(sock, hello[:1])
                 self._sock.sendall(hello[sent:])
                 self.frames: list[tuple[int, bytes]] = []
                 self._welcome(until)

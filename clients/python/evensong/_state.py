@@ -223,7 +223,7 @@ class _State(abc.ABC):
             self.negotiation.take_old_daemon()
 
     def _on_grant(self, f: _Fields) -> None:
-        self.negotiation.take_grant(f)
+        self.negotiation.take_grant(f, self._link.process_error if self._link else "")
         self._ring_all()
 
     def _lose_data(self) -> None:

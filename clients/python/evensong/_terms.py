@@ -6,12 +6,12 @@ Numbers in comments are sections of docs/wire/evensong-protocol.md."""
 from __future__ import annotations
 
 import array
-import contextlib
 import dataclasses
 import datetime
 import os
 import socket
 import struct
+import sys
 from collections.abc import Sequence
 from typing import Optional
 
@@ -24,6 +24,7 @@ _SHORTEST = 1.0  # seconds of a lease
 _USUAL = 3.0
 _LONGEST = 86400.0
 _RENEWALS = 6  # KEEPs during a short lease
+_SYS_PIDFD_OPEN = 434  # the number of the system call
 
 _NEEDS_NEW_DAEMON = "the daemon's release has no short leases and no release on exit; upgrade it"
 _NEEDS_LOCAL = "the release on exit needs the Unix socket of a daemon on this machine"
@@ -46,16 +47,37 @@ def _is_local(address: str) -> bool:
     return bool(_parse_address(address).path)
 
 
-def _send_with_process(sock: socket.socket, data: bytes) -> int:
-    """Sends bytes with a pidfd of this process, and returns their number. It sends nothing if it cannot pass a pidfd.
-    The daemon then reports that it does not watch the process."""
-    with contextlib.suppress(AttributeError, OSError):  # only Linux has pidfd_open
-        handle = os.pidfd_open(os.getpid())
-        try:
-            return sock.sendmsg([data], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [handle]))])
-        finally:
-            os.close(handle)
-    return 0
+def _open_process() -> int:
+    """Returns a pidfd of this process, or raises OSError."""
+    if sys.platform != "linux":
+        raise OSError("only Linux has it")
+    if hasattr(os, "pidfd_open"):
+        return os.pidfd_open(os.getpid())
+    try:  # builds for old systems lack that function, such as those of conda-forge and uv
+        import ctypes
+
+        syscall = ctypes.CDLL(None, use_errno=True).syscall
+    except (ImportError, AttributeError, OSError) as e:
+        raise OSError("this build of Python has neither os.pidfd_open nor a working ctypes") from e
+    handle: int = syscall(ctypes.c_long(_SYS_PIDFD_OPEN), ctypes.c_long(os.getpid()), ctypes.c_long(0))
+    if handle < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return handle
+
+
+def _send_with_process(sock: socket.socket, data: bytes) -> tuple[int, str]:
+    """Sends bytes with a pidfd of this process, and returns their number. If it cannot pass a pidfd, it sends nothing,
+    and also returns the reason. The daemon then reports that it does not watch the process."""
+    try:
+        handle = _open_process()
+    except OSError as e:
+        return 0, "pidfd_open: %s" % e
+    try:
+        return sock.sendmsg([data], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [handle]))]), ""
+    except OSError as e:
+        return 0, "sendmsg: %s" % e
+    finally:
+        os.close(handle)
 
 
 class _Negotiation:
@@ -83,9 +105,12 @@ class _Negotiation:
         milliseconds = round(1000 * min(self.lease or 0, _LONGEST))
         return struct.pack("<IB3x", milliseconds, self.on_exit and _is_local(address))
 
-    def take_grant(self, f: _Fields) -> None:
+    def take_grant(self, f: _Fields, process_error: str) -> None:
         milliseconds, flags = f.numbers("IB3x")
-        self._take(Terms(milliseconds / 1000, bool(flags & 1), f.rest().decode()))
+        fallback = f.rest().decode()
+        if fallback and process_error:  # the daemon sees only that the pidfd is missing
+            fallback = "the release on exit cannot work: %s; ask for a short lease instead" % process_error
+        self._take(Terms(milliseconds / 1000, bool(flags & 1), fallback))
 
     def take_old_daemon(self) -> None:
         self._take(Terms(fallback=_NEEDS_NEW_DAEMON))

@@ -20,6 +20,8 @@ type Conn interface {
 	// TakeFile makes the session take one file that the daemon passes. take gets its descriptor, in the goroutine that
 	// reads from the daemon, before the frames that came with it. It returns false if the connection cannot pass files.
 	TakeFile(take func(file int)) bool
+	// ProcessError returns why the connection has passed no handle in spite of [Options.PassProcess], or nil.
+	ProcessError() error
 	// Heard reports whether bytes have come from the daemon since the last call.
 	Heard() bool
 	// Break closes the connection, as if it was lost. It does not wait.
