@@ -23,6 +23,9 @@ import (
 // To change several entries of maps, call [Space.Transact], with or without a lock. It waits for the daemons once,
 // while each [Map.Put], and each [Map.Get] without [WithLatest], waits separately.
 //
+// Each waiting [Space] receives every change of the queue, so keep them to a few hundred for one lock. Goroutines that
+// share a Space also share that cost.
+//
 // Lock waits for as long as necessary, even without a quorum. Use a context with a timeout to limit
 // that: the timeout also ends the context of f. A lock that ctx already has is an error.
 func (s *Space) Lock(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {

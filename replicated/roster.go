@@ -20,7 +20,7 @@ import (
 // or with the session of its program.
 //
 // All calls of a program share one roster for each name. It changes in place, and a change wakes only the calls that it
-// concerns. So a waiter costs the same however many wait.
+// concerns. So a waiter costs the same however many wait in its program. But each program receives all changes.
 type roster struct {
 	space  *Space
 	object *object
