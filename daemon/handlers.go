@@ -19,7 +19,7 @@ import (
 // In a rolling restart, wait for readyz?data=true&first=false&machines=true. The probe knows only the state machines
 // that the program has tried to open, so ask it after replicated.OpenMachine has returned.
 //
-// For example:
+// The handler replaces your server's deadlines, as [Daemon.AdminHandler] does. Mount it like this:
 //
 //	mux.Handle("/evensong/", d.MetricsHandler())
 func (d *Daemon) MetricsHandler() http.Handler { return d.host.Control().Server().MetricsHandler() }
@@ -38,7 +38,8 @@ func (d *Daemon) MetricsHandler() http.Handler { return d.host.Control().Server(
 //	mux.Handle("/admin/", h)
 //
 // The handler replaces your server's deadlines: a client has 10 s to send a body, and 20 s for the answer. It stores a
-// whole body or refuses it, also if middleware has unpacked or consumed the body.
+// whole body or refuses it, also if middleware has unpacked the body. It detects that middleware has cut or consumed a
+// body by Content-Length, so a chunked or compressed body must reach it in full.
 //
 // Give each wrapper of [http.ResponseWriter] an Unwrap method, and mount the handler outside [http.TimeoutHandler].
 // Otherwise it logs one warning to [Config.Logger], and only your server's timeouts disconnect stalled clients. It then

@@ -67,8 +67,6 @@ func (s *Server) serveData(w http.ResponseWriter, r *http.Request, p *peer) {
 		}
 		return
 	}
-	// The body is read. The rest of its time limit must not end the wait for the answer.
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(dataTime + time.Second))
 	ctx, cancel := context.WithTimeout(r.Context(), dataTime)
 	defer cancel()
 	a, err := s.askData(ctx, &d.Request, res)

@@ -81,7 +81,7 @@ func (m *mounts) begin(w http.ResponseWriter, r *http.Request) *guard {
 	readErr := g.control.SetReadDeadline(readBy)
 	writeErr := g.control.SetWriteDeadline(time.Now().Add(answerTime))
 	g.hasDeadlines = readErr == nil && writeErr == nil
-	r.Body = newWholeBody(r)
+	r.Body = newWholeBody(r, g.clearReadDeadline)
 	return g
 }
 
@@ -113,6 +113,16 @@ func (g *guard) evict() {
 		past := time.Now().Add(-time.Second)
 		_ = g.control.SetWriteDeadline(past)
 		_ = g.control.SetReadDeadline(past)
+	}
+}
+
+// clearReadDeadline runs at the end of the body. A deadline that passed later would cancel the context of the
+// connection, and so all its later requests. The server clears it too, unless middleware has buffered the body.
+func (g *guard) clearReadDeadline() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.control != nil {
+		_ = g.control.SetReadDeadline(time.Time{})
 	}
 }
 
@@ -176,11 +186,12 @@ func (g *guard) bufferBody(r *http.Request) error {
 // A wholeBody fails at its end if middleware has cut or consumed it.
 type wholeBody struct {
 	io.ReadCloser
-	missing int64 // the least number of bytes that must still come
+	missing int64  // the least number of bytes that must still come
+	atEnd   func() // runs after a complete body
 }
 
-func newWholeBody(r *http.Request) *wholeBody {
-	b := &wholeBody{ReadCloser: r.Body}
+func newWholeBody(r *http.Request, atEnd func()) *wholeBody {
+	b := &wholeBody{ReadCloser: r.Body, atEnd: atEnd}
 	if r.Body == nil {
 		b.ReadCloser = http.NoBody
 	}
@@ -200,6 +211,9 @@ func (b *wholeBody) Read(p []byte) (int, error) {
 	b.missing -= int64(n)
 	if err == io.EOF && b.missing > 0 {
 		return n, errShortBody
+	}
+	if err == io.EOF {
+		b.atEnd()
 	}
 	return n, err
 }

@@ -97,6 +97,12 @@ func (p *program) middleware(h http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case r.Context().Err() != nil:
+			http.Error(w, "an earlier request has canceled the connection's context", http.StatusGone)
+			return
+		case r.Header.Get("Buffer") != "":
+			body, _ := io.ReadAll(r.Body)
+			r.Body = io.NopCloser(bytes.NewReader(body))
 		case r.Header.Get("Content-Encoding") == "gzip":
 			r.Body, _ = gzip.NewReader(r.Body)
 		case r.Header.Get("Cut") != "":
@@ -238,6 +244,23 @@ func TestMountedStalledReaders(t *testing.T) {
 			p.Errorf("MOUNT: stalled readers keep %d bytes", used)
 		}
 		p.want(status, "GET", keyPath, "", nil)
+	})
+}
+
+// A read deadline that passes after the body cancels all later requests of the connection, also the program's own.
+func TestMountedDeadlinesSpareLaterRequests(t *testing.T) {
+	eachProgram(t, func(p *program) {
+		p.daemon.data.Bytes = largeValue[:4*blockBytes]
+		for _, row := range []struct{ method, header, body string }{
+			{"GET", "", ""}, {"PUT", "", "tea"}, {"PUT", "Buffer: yes", "tea"},
+		} {
+			answer := p.want(200, row.method, keyPath, row.header, strings.NewReader(row.body))
+			time.Sleep(answerTime - time.Second)
+			_, err := io.Copy(io.Discard, answer)
+			p.check(err)
+			synctest.Wait()
+			p.want(200, "HEAD", "/livez", "", nil)
+		}
 	})
 }
 
