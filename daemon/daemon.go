@@ -221,8 +221,9 @@ type Config struct {
 	MaxProcs int
 
 	// Logger receives the daemon's log. Nil means no log. A slow handler loses lines, and does not delay the ring.
-	// Without a Logger, the daemon still warns at slog.Default if Voters differs from the data's voters, and about
-	// the problems of state machines. A state machine waits for the handler when it logs a problem.
+	// Without a Logger, the daemon still warns at slog.Default if Voters differs from the data's voters, if
+	// ClusterKey is missing, and about the problems of state machines. A state machine waits for the handler when it
+	// logs a problem.
 	Logger *slog.Logger
 
 	file *file // of Load
