@@ -390,7 +390,7 @@ func (j *inquiry) joined(peer string) Finding {
 	}
 	f := Finding{Kind: CauseReturn, Daemons: []string{peer}, Certain: j.of[peer] != nil, Text: fmt.Sprintf("%s and %s reach each other again", j.me, peer)}
 	if left == nil {
-		return f
+		return j.withReturn(peer, nil, f)
 	}
 	switch before := newInquiry(j.hs, j.me, left).gone(peer, why); {
 	case len(before.Evidence) > 0 && before.Evidence[0].Kind == Cut: // their own link may have worked all the time

@@ -19,7 +19,7 @@ func TestWhyReturned(t *testing.T) {
 		millis int
 		want   bool
 	}{
-		{Flapping, 19_900, true}, {Lossy, 19_900, true}, {Late, 20_200, true},
+		{Flapping, 19_900, true}, {Lossy, 19_900, true}, {Late, 19_800, true}, {Late, 20_200, true},
 		{Flapping, 14_000, false}, {Flapping, 22_000, false}, {Late, 14_000, false}, {Overload, 19_900, false},
 	} {
 		got := causesOfLast([]told{
@@ -30,5 +30,9 @@ func TestWhyReturned(t *testing.T) {
 		if len(got) != 1 || strings.HasSuffix(got[0].Text, "b had stayed out, and reports: steady") != row.want {
 			t.Errorf("%+v: got %+v", row, got)
 		}
+	}
+	got := causesOfLast([]told{{"b", 19_900, Event{Kind: Lossy, Over: true, Text: "steady"}}, {"a", 20_000, merge}}, nil)
+	if len(got) != 1 || !strings.HasSuffix(got[0].Text, "steady") {
+		t.Errorf("without a record of the departure: got %+v", got)
 	}
 }

@@ -195,7 +195,7 @@ func (m *Machine) watchDelays(now time.Duration, fx *Effects) {
 		case r.delay.isNoted && m.confSet.has(s) && m.isMajority(m.confSet):
 			r.delay.isNoted = false
 			if s == 0 {
-				fx.Notes = append(fx.Notes, Note{Kind: NoteLateEnds})
+				fx.Notes = append(fx.Notes, m.lateEndsNote())
 			}
 		}
 	}
@@ -226,6 +226,14 @@ func (m *Machine) lateNote(r *row) Note {
 		return Note{Kind: NoteLate, Peer: r.id, RoundTrip: r.delay.Trip().Present()}
 	}
 	return Note{Kind: NoteLate, RoundTrip: m.rows[m.lowest(m.latePaths())].delay.Trip().Present()}
+}
+
+// lateEndsNote returns the note that this daemon is a member again, although it was late or still is.
+func (m *Machine) lateEndsNote() Note {
+	if m.describeOthers().Need {
+		return Note{Kind: NoteNeeded, Reason: ReasonLate}
+	}
+	return Note{Kind: NoteLateEnds}
 }
 
 // isKeptOutLate reports whether a majority goes on without r because r is late. r may be this daemon.

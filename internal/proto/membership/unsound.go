@@ -127,7 +127,7 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 		m.rows[s].forgive()
 	}
 	kind := NoteSteady
-	if why == health.Needed {
+	if why == health.Needed || m.describeOthers().Need { // with only one link left, a lossy daemon seems steady
 		kind = NoteNeeded
 	}
 	if m.isVoteNeeded() {

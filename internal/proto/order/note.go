@@ -111,6 +111,10 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Topic = topicBack(n.Reason)
 		out.Text = "this daemon returns to the membership although it stalls or loses packets, " +
 			"because the majority or its clients need it, or the others lack processor time too"
+		if n.Reason == membership.ReasonLate {
+			out.Text = "this daemon returns to the membership although it may still answer late, " +
+				"because the others need it for a quorum, or are slow too"
+		}
 		out.Level = evs.Warn
 	case membership.NoteLate:
 		who := "a daemon"
