@@ -21,6 +21,7 @@ import (
 	"evensong/client"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
@@ -224,6 +225,7 @@ func TestPipeSlowsSender(t *testing.T) {
 
 // Members with a key and disks stop and crash under load. No update is lost, and none counts twice.
 func TestMembersUnderLoad(t *testing.T) {
+	testlong.Test(t, "seconds of load at real daemons")
 	eachLoop(t, func(t *testing.T, ctx context.Context) {
 		dir := t.TempDir()
 		peers := []netip.AddrPort{testport.Addr(t), testport.Addr(t), testport.Addr(t)}

@@ -21,6 +21,7 @@ import (
 	native "evensong/client"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testlong"
 )
 
 const (
@@ -206,6 +207,7 @@ func cheapHash(user string) string {
 
 // Daemon 0 has certificates, daemon 1 no setting for security, and daemon 2 a rule that lets clients only read.
 func TestDoorsWithRoles(t *testing.T) {
+	testlong.Test(t, "many password hashes")
 	ca := testcert.New(t)
 	s := newSiteWith(t, true, tlsFiles(ca), threeVoters+withCertificate+"TLSClientCA = DIR/ca; "+networkPort,
 		threeVoters+networkPort,

@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -120,6 +121,7 @@ const fiveVoters = "d00 d01 d02 d03 d04"
 
 // TestCutsAfterChanges checks LIVE-15 while daemons have old lists of voters, and different configured lists.
 func TestCutsAfterChanges(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, daemons := range []int{5, 7, 9} {
 		t.Run(fmt.Sprint(daemons), func(t *testing.T) {
 			t.Parallel()

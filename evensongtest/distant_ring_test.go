@@ -93,6 +93,7 @@ func (r *distantRing) keepBusy(members, callers int, value string) *atomic.Int64
 
 // A lost datagram of any kind costs a busy caller a few round trips.
 func TestDistantPutsUnderLoss(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, isDurable := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			r := startDistantRing(t, 20*time.Millisecond, isDurable)
@@ -118,6 +119,7 @@ func TestDistantLoneCaller(t *testing.T) {
 // Beside a busy caller, a put of another member takes two round trips, as on an idle ring. At worst it takes a rotation
 // and a round trip, as with a token that never rests.
 func TestDistantOthersDoNotWait(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	synctest.Test(t, func(t *testing.T) {
 		r := startDistantRing(t, 20*time.Millisecond, false)
 		r.keepBusy(1, 1, "value")

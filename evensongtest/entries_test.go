@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/evensongtest"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -82,6 +83,7 @@ func TestOverlap(t *testing.T) {
 // After each kind of delete, all copies of the program show it, and a watch has each key. With many keys, the copies
 // begin again, and the changes exceed the 8 MiB of a watch.
 func TestDeleteMany(t *testing.T) {
+	testlong.Test(t, "large data")
 	for _, test := range []struct {
 		kind       string
 		keys, more int // keys with the prefix, and further deleted ones

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/evensongtest"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -74,6 +75,7 @@ func isMixed(t *testing.T, seed uint64, keep func(context.Context, *replicated.S
 }
 
 func TestLedger(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	begin := time.Now()
 	if seed, ok := search(func(seed uint64) bool { return isMixed(t, seed, keepLedgerWrong) }); !ok {
 		t.Error("no seed finds the fault")

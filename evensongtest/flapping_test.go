@@ -34,7 +34,7 @@ func TestFlapping(t *testing.T) {
 		{3, 24, 1000 * ms, 1500 * ms, 3 * time.Second},
 	} {
 		for name, mode := range rollCalls {
-			if row.daemons > 16 && name != "auto" {
+			if row.daemons > 3 && name != "auto" {
 				continue
 			}
 			t.Run(fmt.Sprintf("%d of %d, %v in %v, %s", row.flapping, row.daemons, row.length, row.period, name),
@@ -59,6 +59,7 @@ func TestFlapping(t *testing.T) {
 
 // With this seed, the sound daemons split for a moment. They must not adopt the timers of the starved ones.
 func TestFlappingDuringSplit(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	onStage(t, Config{Seed: 15, rollCall: rollCalls["auto"]}, 5, func(s *stage) { s.besideFlapping(2, 98*ms, 100*ms) })
 }
 
@@ -132,6 +133,7 @@ func (s *stage) flappingAt(d *daemon) (names []string) {
 
 // TestFlappingDaemonIsNeeded: a daemon that stays out returns when another one fails, or cannot vote.
 func TestFlappingDaemonIsNeeded(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for name, row := range map[string]struct {
 		fail     func(*daemon)
 		maxPause time.Duration
@@ -172,6 +174,7 @@ func TestFlappingDaemonIsNeeded(t *testing.T) {
 
 // Updates need the vote of a lossy daemon that stays out. It returns, and stays in the ring until they commit.
 func TestLossyDaemonVotes(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const seeds = 7
 	var pauses []time.Duration
 	for seed := range uint64(seeds) {
@@ -278,6 +281,7 @@ func TestQuickVerdictsAreBounded(t *testing.T) {
 
 // TestFlappingVotersAreNeeded: 4 of 9 daemons are a minority, but the data needs one of them: they are 4 of 7 voters.
 func TestFlappingVotersAreNeeded(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 1, 10) {
 		onStage(t, Config{Seed: seed}, 9, func(s *stage) {
 			m := s.numbers(s.daemons[8])

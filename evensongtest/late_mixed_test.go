@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/health"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -18,6 +19,7 @@ import (
 
 // LIVE-16: when a delay ends, no daemon takes the farthest healthy one for the late one.
 func TestLateBesideDistant(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 3, 12) {
 		synctest.Test(t, func(t *testing.T) {
 			x := newLateTrial(t, shape{3, true}, seed)

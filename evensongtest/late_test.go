@@ -133,6 +133,7 @@ func TestLateDaemon(t *testing.T) {
 
 // LIVE-16: a download that fills one daemon's link does not stop the others.
 func TestFullLink(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 2, 42) {
 		synctest.Test(t, func(t *testing.T) {
 			x := newLateTrial(t, shapeOf(seed), seed)
@@ -161,6 +162,7 @@ func TestLateOnOnePath(t *testing.T) {
 
 // LIVE-16: a late daemon returns at once when the others need it, and leaves again when they do not.
 func TestLateDaemonIsNeeded(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const trip = 600 * time.Millisecond
 	faults := map[string][2]func(*daemon){
 		"crash":     {(*daemon).crash, (*daemon).start},

@@ -24,6 +24,7 @@ const (
 
 // TestRollCallEndsPause lets each daemon hang, in a cluster of its own.
 func TestRollCallEndsPause(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	t.Parallel()
 	for _, limit := range []time.Duration{maxHang, maxHangLeased} {
 		var worst time.Duration
@@ -195,6 +196,7 @@ func TestRollCallKeepsMajority(t *testing.T) {
 
 // TestRollCallIsUnseen: by default, programs get the same events as without roll calls.
 func TestRollCallIsUnseen(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	programs := map[string]func(s *stage, here, there *daemon) *client.Conn{
 		"a member there": func(s *stage, here, there *daemon) *client.Conn {
 			s.join(s.Dial(there.name))

@@ -441,6 +441,7 @@ func (x *trial) run() (got outcome) {
 
 // With slow timers, a host that hangs costs no program its lock, and a dead holder is replaced after the longer lease.
 func TestTimesWithSlowTimers(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	leases := map[time.Duration]time.Duration{2 * time.Second: 11 * time.Second, 5 * time.Second: 27 * time.Second}
 	for seed := range testseed.Of(t, 2, 20) {
 		for timeout, lease := range leases {

@@ -7,9 +7,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 func TestLicensesOfTheProgram(t *testing.T) {
+	testlong.Test(t, "many runs of the go command")
 	packages, err := linked("..")
 	if err != nil {
 		t.Fatal(err)

@@ -145,6 +145,7 @@ func TestLibrariesRequireNoEtcd(t *testing.T) {
 
 // TestModulesStandAlone: in the workspace, a module can use the requirements of another one. Its users cannot.
 func TestModulesStandAlone(t *testing.T) {
+	testlong.Test(t, "many runs of the go command")
 	joined := strings.Fields(script(t, "..", `go list -m`))
 	if len(joined) != len(modules) {
 		t.Errorf("go.work has the modules %q, but a copy gets only %q", joined, modules)

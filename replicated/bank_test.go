@@ -208,6 +208,7 @@ func TestBankOfDaemons(t *testing.T) {
 
 // The same while daemons crash and pause, and the network splits.
 func TestBankWithOutages(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 1, 5) {
 		synctest.Test(t, func(t *testing.T) { bankWithOutages(t, seed) })
 	}

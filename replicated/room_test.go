@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // bulk is a state machine whose snapshot has a size, from its first operation on. Its operations are bytes, too.
@@ -76,6 +77,7 @@ func (c *cluster) apply(update []byte) {
 
 // A state that is larger than the longest log goes on, also if operations come faster than its snapshots.
 func TestLargeMachine(t *testing.T) {
+	testlong.Test(t, "large data")
 	shortMaxLog(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -126,6 +128,7 @@ func TestFullLog(t *testing.T) {
 
 // A snapshot without room leaves no pieces behind.
 func TestSnapshotWithoutRoom(t *testing.T) {
+	testlong.Test(t, "large data")
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.apply(update.AppendLimit(nil, 6<<20))

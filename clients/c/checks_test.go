@@ -100,6 +100,7 @@ func TestLinks(t *testing.T) {
 
 // TestLinksOfMovedLibrary: the command finds the library beside itself. Without one it makes nothing.
 func TestLinksOfMovedLibrary(t *testing.T) {
+	testlong.Test(t, "a build of the C library")
 	t.Parallel()
 	dir, root := build(t), t.TempDir()
 	command(t, dir, nil, "make", "install", "PREFIX=/usr", "DESTDIR="+filepath.Join(root, "first"))

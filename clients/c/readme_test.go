@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 )
 
 // example compiles the program of the README that includes a header. It connects to the daemon at the address.
@@ -68,6 +69,7 @@ func TestReadme(t *testing.T) {
 // TestReadmeFlush runs the program with virtual synchrony three times. After the view, each member's mailbox is
 // readable without a message for the program. Still each one reads its input.
 func TestReadmeFlush(t *testing.T) {
+	testlong.Test(t, "a build of the C library")
 	t.Parallel()
 	_, tcp := start(t)
 	program := example(t, "fl.h", tcp)

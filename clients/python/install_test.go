@@ -103,6 +103,7 @@ func TestInstall(t *testing.T) {
 
 // TestWholePackage: a copy of the folder, the wheel and the source archive each have the whole package.
 func TestWholePackage(t *testing.T) {
+	testlong.Test(t, "many Python processes")
 	py, beside, dist := interpreter(t), t.TempDir(), t.TempDir()
 	if err := os.CopyFS(filepath.Join(beside, "evensong"), os.DirFS("evensong")); err != nil {
 		t.Fatal(err)

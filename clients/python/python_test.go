@@ -124,6 +124,7 @@ func TestSimple(t *testing.T) {
 
 // TestSimpleMistakes: common mistakes give one line with advice, without a traceback.
 func TestSimpleMistakes(t *testing.T) {
+	testlong.Test(t, "many Python processes")
 	_, addrs := interop.Cluster(t, 1)
 	taken, err := client.Dial(t.Context(), addrs[0], client.WithName("taken"))
 	if err != nil {

@@ -153,6 +153,7 @@ func TestMissingSnapshot(t *testing.T) {
 // TestWhileWritten: a program changes the first entry of a space and then the last one, again and again. In each
 // export of a real daemon, the first one is at most one change ahead.
 func TestWhileWritten(t *testing.T) {
+	testlong.Test(t, "large data")
 	d := startDaemon(t, "")
 	defer d.Close()
 	reader, writer := open(t, d), open(t, d)

@@ -13,6 +13,7 @@ import (
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 const (
@@ -184,6 +185,7 @@ func TestRepeatedExactImportWithoutLift(t *testing.T) {
 
 // The keys of an interrupted import do not keep the same command from finishing it.
 func TestInterruptedImportWithoutLift(t *testing.T) {
+	testlong.Test(t, "large data")
 	var pairs, ranks []int64
 	for i := range int64(2500) {
 		pairs = append(pairs, testSteps-3*i, testSteps-3*i)

@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testtext"
 )
 
 // An export has the same meaning and checksum in each encoding.
 func TestSavedExports(t *testing.T) {
+	testlong.Test(t, "large data")
 	from := filled(t)
 	for name, form := range testtext.Forms(from.file("main")) {
 		to := newCluster(t)

@@ -15,6 +15,7 @@ import (
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 const storeHeader = `{"format":"evensong data 2","space":"etcd"}` + "\n"
@@ -139,6 +140,7 @@ func largeLines() string {
 }
 
 func TestInterruptedImportOfStore(t *testing.T) {
+	testlong.Test(t, "large data")
 	lines := largeLines()
 	c := newStoreCluster(t)
 	c.most = 16 << 20

@@ -16,6 +16,7 @@ import (
 
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/testing/testlong"
 )
 
 // FuzzTable compares a table with a stable sort in memory. Each word is a key, and its index the value.
@@ -113,6 +114,7 @@ func liveBytes() int64 {
 
 // At its first write, an import holds only a small part of its data in memory.
 func TestImportMemory(t *testing.T) {
+	testlong.Test(t, "large data")
 	const keys, valueBytes = 20_000, 200
 	history := func(visit func(*store.KeyValue, bool) error) (err error) {
 		value := bytes.Repeat([]byte("x"), valueBytes)

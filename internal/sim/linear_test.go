@@ -19,7 +19,6 @@ import (
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/shm"
 	"evensong/internal/testing/testlinear"
-	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -360,8 +359,7 @@ func (w *World) demandWait(h *host) {
 func TestLinearDelays(t *testing.T) {
 	var n linearCounts
 	var cuts atomic.Int64
-	few := testlong.Size[uint64](t, 1, 3)
-	testseed.Each(t, few, 12, func(seed uint64) string {
+	testseed.Each(t, 3, 12, func(seed uint64) string {
 		r := rand.New(rand.NewPCG(seed, 0xde1a))
 		w, end := newDataWorldOf("delay", seed, r, 0)
 		w.isWide = compiled != nil && seed%2 == 0

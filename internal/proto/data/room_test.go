@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // filled returns a state in which the space "web" has no room for another entry.
@@ -78,6 +79,7 @@ func TestReserve(t *testing.T) {
 
 // The reserve ends, whatever an operator does with the limit, and returns when its entries end.
 func TestReserveIsBounded(t *testing.T) {
+	testlong.Test(t, "large data")
 	for _, x := range []struct{ limit, room, lowered int }{
 		{8 << 20, update.SpaceBytes, 8 << 20}, {8 << 20, update.SpaceBytes, 1 << 20},
 		{DefaultBytes, 1 << 20, DefaultBytes},

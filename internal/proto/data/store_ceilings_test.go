@@ -8,9 +8,11 @@ import (
 	"testing"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 func TestCeilingsFollowTheRules(t *testing.T) {
+	testlong.Test(t, "large data")
 	put := func(sizes ...int) func(*session) update.Outcome {
 		return func(c *session) update.Outcome {
 			var ops []Op

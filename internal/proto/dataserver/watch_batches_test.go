@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 // A second reading at the same cursor can end earlier than the first one. A later watcher must not skip the rest.
 func TestShorterBatchIsNotExtended(t *testing.T) {
+	testlong.Test(t, "large data")
 	const keys = 300
 	s := newListener(t)
 	for i := range keys {

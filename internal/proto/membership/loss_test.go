@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -128,6 +129,7 @@ func TestLossEndsAtTheOthers(t *testing.T) {
 // A member has crashed, and the network loses Commit tokens. The members that wait for a copy keep the earlier holders
 // in their proposals. Otherwise attempts would fail until the daemons give up sound links.
 func TestLostCommitTokensSplitNoRing(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, seed := range []uint64{4, 7, 10, 22, 44} {
 		c := seeded(t, seed, 15)
 		c.Loss = 0.05
@@ -164,6 +166,7 @@ func lightlyLossy(t *testing.T, seed uint64, daemons int) *cluster {
 }
 
 func TestSplitHealsDespiteLightLoss(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 2, 20) {
 		for _, daemons := range []int{5, 14} {
 			c := lightlyLossy(t, seed, daemons)
@@ -177,6 +180,7 @@ func TestSplitHealsDespiteLightLoss(t *testing.T) {
 
 // One failed link must not begin a chain of vetoes.
 func TestFailedLinkBesideLightLoss(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 2, 10) {
 		c := lightlyLossy(t, seed, 14)
 		c.Cut = func(from, to int) bool { return from == 3 && to == 9 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testlong"
 )
 
 // A daemon notes the missing daemons once for a configuration, after some seconds. It repeats the note only if others
@@ -73,6 +75,7 @@ func TestMissing(t *testing.T) {
 
 // A running peer counts as probing. A killed peer stops to count long before the daemon forgets it.
 func TestPeerProbing(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const daemons = 20
 	c := newCluster(t, 1, daemons)
 	for i := range daemons {

@@ -165,6 +165,7 @@ func TestOtherTimeoutIsNoSlowdown(t *testing.T) {
 
 // Size stretches the token timeout and the lease, unless the file sets timers. Neither does overload then.
 func TestFixedTimers(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for fixed, want := range map[bool]Pace{
 		false: {2 * defaultTokenTimeout, defaultTokenTimeout, 1.25, 2.5, Distance{}},
 		true:  {defaultTokenTimeout, defaultTokenTimeout, 1, 1, Distance{}},
@@ -182,6 +183,7 @@ func TestFixedTimers(t *testing.T) {
 
 // In a large cluster, most Joins and probes are brief. Daemons without the feature get whole ones.
 func TestBriefPackets(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const older = 7
 	c := newCluster(t, 1, 40)
 	c.quiet = true

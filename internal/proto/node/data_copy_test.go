@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/testing/testlong"
 )
 
 // A voter goes back to a release that does not know the rules of the data.
@@ -50,6 +51,7 @@ func slowCopy(t *testing.T, tune func(*Config)) (c *cluster, receiver *Machine, 
 
 // The link is so slow that updates outpace a copy. No daemon holds more of them than its limit.
 func TestOutpacedCopy(t *testing.T) {
+	testlong.Test(t, "large data")
 	c, receiver, overwrite := slowCopy(t, func(*Config) {})
 	const most = 5*256<<10 + 1<<10 // twice the snapshot, and the update that exceeds that
 	queued := 0
@@ -71,6 +73,7 @@ func TestOutpacedCopy(t *testing.T) {
 
 // The donors keep more updates than the receiver can hold. It gets a newer snapshot, and does not give up its data.
 func TestCopyWithLessMemory(t *testing.T) {
+	testlong.Test(t, "large data")
 	c, receiver, overwrite := slowCopy(t, func(cfg *Config) {
 		cfg.DataLimit = 1 << 20
 		if cfg.Me.Name == "c" {

@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 const largeValue = 3 << 20
@@ -126,6 +127,7 @@ func (c *cluster) wantKeys(r *largeReader, keys string) {
 
 // A reader that keeps up gets changes. One that pauses gets a new copy, at its own pace.
 func TestLargeValuesAndSlowReader(t *testing.T) {
+	testlong.Test(t, "large data")
 	c := largeCluster(t, 8<<20, 512<<20)
 	fast, slow := c.openStore(1), c.openStore(2)
 	c.readCopies(fast, slow)
@@ -141,6 +143,7 @@ func TestLargeValuesAndSlowReader(t *testing.T) {
 
 // Copies with different numbers share no frames, so they take turns in the memory of all queues.
 func TestLargeValuesAndManyReaders(t *testing.T) {
+	testlong.Test(t, "large data")
 	c := largeCluster(t, 64<<20, 12<<20)
 	c.putLarge("a")
 	var readers []*largeReader

@@ -10,11 +10,13 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testlong"
 )
 
 // TestArrivedBy: no message seems to arrive before it was sent, also with loss and during changes. The wait for a read
 // lease relies on this.
 func TestArrivedBy(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	r := rand.New(rand.NewPCG(1, 2))
 	w := newTeam(t, 1472, 1472, 1472, 1472)
 	cutOff := -1

@@ -164,7 +164,7 @@ func TestHandlesAreBounded(t *testing.T) {
 	for i := range (maxSessions-orphans)/2 + 1 {
 		_, _, grant := dialWithFiles(t, path, 1, handle)
 		hasRoom := orphans+2*(i+1) <= maxSessions
-		if grant.OnExit != hasRoom || strings.Contains(grant.Sentence, "--max-clients") == hasRoom {
+		if grant.OnExit != hasRoom || strings.Contains(grant.Sentence, "Config.MaxSessions") == hasRoom {
 			t.Errorf("client %d: %+v", i+1, grant)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/session"
 	"evensong/internal/server/host"
+	"evensong/internal/testing/testlong"
 )
 
 // A capture is a conversation between real clients and a real daemon of Spread (testdata/vectors).
@@ -72,7 +73,7 @@ func TestCaptures(t *testing.T) {
 		{"address", "05", []session.AuthMethod{session.Null(), nobody}},
 		{"flush", "23 24 25 26", nil},
 	} {
-		for _, w := range ways() {
+		for _, w := range testlong.Cases(t, waysPerShort, ways()) {
 			if w.socket == "portable" {
 				continue // the daemon is one for this test
 			}
