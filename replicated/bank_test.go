@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/daemon"
 	"evensong/evensongtest"
+	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/internal/testing/testwait"
@@ -142,7 +144,11 @@ func (p *teller) ends(ctx context.Context) <-chan string {
 func TestBankOfDaemons(t *testing.T) {
 	testlong.Test(t, "20 s of load at real daemons")
 	t.Parallel() // it waits for the end of a session
-	daemons := startDaemons(t)
+	names := []string{"a", "b", "c"}
+	daemons := testdaemon.OnSockets(t).StartAll(names, func(c *daemon.Config) {
+		c.Voters = names
+		c.TokenTimeout = 3 * time.Second // the lease is 16 s
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var tellers []*teller
