@@ -51,6 +51,12 @@ class TestWithoutPidfdOpen(unittest.TestCase):
         self.addCleanup(os.close, handle)
         self.assertIn("pidfd", os.readlink("/proc/self/fd/%d" % handle))
 
+    def test_other_numbering(self) -> None:
+        with mock.patch.object(os, "uname", return_value=mock.Mock(machine="mips64")):
+            sent, cause = _terms._send_with_process(self.ours, b"x")
+        self.assertEqual(sent, 0)
+        self.assertIn("this build of Python", cause)
+
     def test_cause(self) -> None:
         with mock.patch.dict(sys.modules, ctypes=None):
             sent, cause = _terms._send_with_process(self.ours, b"x")

@@ -25,6 +25,7 @@ _USUAL = 3.0
 _LONGEST = 86400.0
 _RENEWALS = 6  # KEEPs during a short lease
 _SYS_PIDFD_OPEN = 434  # the number of the system call
+_OTHER_NUMBERING = ("alpha", "ia64", "mips")  # architectures where that number means something else
 
 _NEEDS_NEW_DAEMON = "the daemon's release has no short leases and no release on exit; upgrade it"
 _NEEDS_LOCAL = "the release on exit needs the Unix socket of a daemon on this machine"
@@ -53,6 +54,8 @@ def _open_process() -> int:
         raise OSError("only Linux has it")
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(os.getpid())
+    if os.uname().machine.startswith(_OTHER_NUMBERING):
+        raise OSError("this build of Python lacks os.pidfd_open")
     try:  # builds for old systems lack that function, such as those of conda-forge and uv
         import ctypes
 
