@@ -30,7 +30,7 @@ import (
 // where it has not been used for some time. The monotonic clock measures that time. The wall clock counts only once,
 // when a daemon first sees a token that it has not issued.
 //
-//	"2." · in base64: MAC 32 · seconds since 1970 8 · data.Caller.Since 8 · data.Auth.EnabledAt 8 · name
+//	"2." · in base64: MAC 32 · seconds since 1970 8 · update.Caller.Since 8 · data.Auth.EnabledAt 8 · name
 //
 // Release 0.2.0 knows only tokens without these numbers and the prefix. They never expire. The port uses them while
 // the data has rules 2, because such a daemon can be in the ring.
@@ -44,7 +44,7 @@ const (
 // A login is the content of a token.
 type login struct {
 	name      string
-	caller    update.Caller // data.Lapsed for a user of the password file: the roles need a login of their own
+	caller    update.Caller // update.Lapsed for a user of the password file: the roles need a login of their own
 	issued    int64         // seconds since 1970; zero: the token never expires
 	enabledAt uint64
 

@@ -349,9 +349,11 @@ func (p *storePort) writeWith(lease int64, ending string, more []data.Op) {
 	c := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreTxn, Txn: t}}
 	p.call(c, func(st *check.Store) {
 		switch {
-		case errors.Is(c.Err, dataserver.ErrUnknown), errors.Is(c.Err, dataserver.ErrAnswerLost),
-			c.Err != nil && c.HasWritten():
+		case errors.Is(c.Err, dataserver.ErrUnknown):
 			p.w.stats.Steps[storeUnknown]++
+		case errors.Is(c.Err, dataserver.ErrAnswerLost), c.Err != nil && c.HasWritten():
+			p.w.stats.Steps[storeUnknown]++
+			p.checkWritten(value)
 		case st == nil:
 		case errors.Is(c.Err, dataserver.ErrFailed):
 			p.w.fail("DATA-17", "%s refuses a valid write: %v", p.h.name, c.Err)
@@ -365,6 +367,16 @@ func (p *storePort) writeWith(lease int64, ending string, more []data.Op) {
 			checkRange(st, c.Result.Revision, k, &c.Result.Results[len(t.Then)-1])
 		}
 	})
+}
+
+// checkWritten checks the claim of an error that a put has taken effect. The daemon may have another store by then.
+func (p *storePort) checkWritten(value string) {
+	for _, st := range p.stores {
+		if st.HasPut(value) {
+			return
+		}
+	}
+	p.w.fail("DATA-12", "%s says that the put of %q has taken effect, but no revision has it", p.h.name, value)
 }
 
 // read reads the present or the past. A long read repeats its range very often.

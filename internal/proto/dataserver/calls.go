@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/access"
@@ -18,7 +19,7 @@ import (
 // update counts once across changes of the ring, and a read waits for a read index. watchers.go has the calls of
 // watches, and port.go the others.
 
-// Errors of a call, beside those of a data.Result. Only ErrUnknown means "perhaps done".
+// Errors of a call, beside those of a data.Result. Only ErrUnknown means "perhaps done", and ErrAnswerLost "done".
 var (
 	ErrNoMajority = errors.New("updates are waiting")
 	ErrUnknown    = errors.New("the outcome is unknown")
@@ -350,7 +351,7 @@ func (g *Gateway) settleCall(c *Call, a data.Answer, result *data.Result) {
 	case a.Outcome == update.Invalid || a.Outcome == update.Frozen:
 		c.Err = cmp.Or(g.whyNoStore(), fmt.Errorf("%w: the daemons have refused the update", ErrFailed))
 	case result == nil: // a snapshot has skipped that moment
-		c.Err = skippedError(a.Outcome, &u.Txn)
+		c.Err = skippedError(a.Outcome, u)
 	case result.Err != nil:
 	case u.Do == data.StoreTxn:
 		g.answerTxn(c)
@@ -364,12 +365,24 @@ func (g *Gateway) settleCall(c *Call, a data.Answer, result *data.Result) {
 }
 
 // skippedError returns the error for an update whose outcome the daemon knows only from a snapshot.
-func skippedError(outcome update.Outcome, t *data.Txn) error {
+func skippedError(outcome update.Outcome, u *data.StoreUpdate) error {
 	switch {
 	case outcome == update.Conflict:
 		return ErrReasonLost
-	case outcome == update.Done && !t.IsConditional(): // a snapshot does not say which branch has run
+	case u.Do == data.StoreGrant: // the client may lack the ID, or wait for a lock, so it must try again
+	case u.Do == data.StoreTxn && !alwaysWrites(&u.Txn): // a snapshot does not say which branch has run
+	case outcome == update.Done:
 		return ErrAnswerLost
 	}
 	return ErrUnknown
+}
+
+// alwaysWrites reports whether a transaction has no comparison, and reaches a put or a delete.
+func alwaysWrites(t *data.Txn) bool {
+	return !t.IsConditional() && slices.ContainsFunc(t.Then, func(op data.Op) bool {
+		if op.Kind == data.OpTxn {
+			return alwaysWrites(op.Txn)
+		}
+		return op.Kind == data.OpPut || op.Kind == data.OpDelete
+	})
 }

@@ -238,7 +238,11 @@ func TestSnapshotSkipsCall(t *testing.T) {
 	withoutLease := putsOf("d")
 	withoutLease[0].Lease = 7
 	failed := w.begin(writeCall(withoutLease...))
+	otherBranch := w.begin(writeCall(data.Op{Kind: data.OpTxn, Txn: &data.Txn{Else: putsOf("e")}}))
+	grant := w.begin(&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreGrant, TTL: time.Minute}})
 	w.skip()
+	w.wantError(otherBranch, ErrUnknown)
+	w.wantError(grant, ErrUnknown)
 	w.wantError(c, ErrAnswerLost)
 	w.wantError(conditional, ErrUnknown)
 	w.wantError(failed, ErrReasonLost)

@@ -8,7 +8,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// A client can ask for a short lease. The state has a bound for each session (data.ShortLease), and the other daemons
+// A client can ask for a short lease. The state has a bound for each session (update.ShortLease), and the other daemons
 // end the session of a silent owner after that bound. So the owner never promises more than the bound:
 //
 //   - For a longer lease, it attaches the session again, and answers no KEEP meanwhile.

@@ -153,6 +153,9 @@ func (s *Store) Wrote(value string, revision int64) {
 	}
 }
 
+// HasPut reports whether the put of a value is committed.
+func (s *Store) HasPut(value string) bool { return s.values[value] > 0 }
+
 // Refused takes the answer that a put has changed nothing.
 func (s *Store) Refused(value string) {
 	if at := s.values[value]; at != 0 {
