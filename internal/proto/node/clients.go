@@ -478,7 +478,10 @@ func (m *Machine) deliverIn(now time.Duration, d *groups.Delivery, native bool, 
 		if id == evs.AdminSession && !native {
 			m.handleAdmin(d, fx)
 		}
-		if c == nil || c.closing || c.session.Native() != native || d.Kind == groups.KindData && m.leaveOut(c, d.Service) {
+		if c == nil || c.closing || c.session.Native() != native {
+			continue
+		}
+		if d.Kind == groups.KindData && m.leaveOut(c, d.Service, fx) {
 			continue
 		}
 		if d.Kind == groups.KindSelfLeave && !native && !c.session.Info().Membership {

@@ -192,9 +192,12 @@ func (m *Machine) notOver(now time.Duration, c *conn) {
 }
 
 // leaveOut reports whether a message is not for c, because c is slow and it may be lost.
-func (m *Machine) leaveOut(c *conn, service evs.Service) bool {
+func (m *Machine) leaveOut(c *conn, service evs.Service, fx *Effects) bool {
 	if !c.over || service != evs.Unreliable || m.cfg.SlowPolicy != session.PolicyDrop {
 		return false
+	}
+	if !c.isReported { // a loss must not wait for largeReadTime
+		m.reportSlow(c, fx)
 	}
 	c.leftOut++
 	c.dropped++

@@ -533,3 +533,21 @@ func TestLargeMessageIsNoSlowReader(t *testing.T) {
 		}
 	}
 }
+
+// The log reports dropped messages, also if the client catches up before the delayed warning.
+func TestDropsBehindLargeMessageAreLogged(t *testing.T) {
+	s := newSlowCluster(t, func(cfg *Config) { cfg.SlowPolicy = session.PolicyDrop })
+	s.z.deaf = true
+	kind := frame.MulticastType(evs.Agreed, false)
+	s.send(s.x, frame.AppendMulticast(nil, "#x#a", kind, 1, []string{"#z#b"}, make([]byte, slowBudget+1)))
+	s.Pass(100 * time.Millisecond)
+	s.say(evs.Unreliable, 3)
+	s.Pass(100 * time.Millisecond)
+	s.drinkAll(s.z)
+	notes := strings.Join(s.notes, "\n")
+	isLogged := strings.Contains(notes, "too slowly") && strings.Contains(notes, "has caught up")
+	delivered := len(s.messages(s.z))
+	if !isLogged || delivered != 1 {
+		t.Errorf("%d of 4 messages have arrived, and the log has:\n%s", delivered, notes)
+	}
+}
