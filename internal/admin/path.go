@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"evensong/internal/proto/advice"
 )
 
 // socketSuffix ends the names of admin sockets: NAME-PORT.admin, so that daemons of several clusters share a directory.
@@ -100,7 +102,8 @@ func MakeDir(dir string) error {
 			return err
 		}
 		if uid, ok := owner(link); ok && (uid != os.Geteuid() || link.Mode()&fs.ModeSymlink != 0 || link.Mode().Perm()&0o022 != 0) {
-			return fmt.Errorf("other users can change %s; remove the directory, or choose another one with --runtime-dir", dir)
+			return advice.Errorf("other users can change %s; remove the directory, or choose another one with %s",
+				dir, advice.RuntimeDir)
 		}
 	}
 	return nil
