@@ -80,8 +80,7 @@ func (h *history) note(d *daemon, n *evs.Note) {
 func (h *history) data(d *daemon, s *dataserver.Status) {
 	text := "updates of replicated data take effect"
 	if !s.Commits {
-		why, _, _ := strings.Cut(s.Text, ";") // advice for operators follows
-		text = "updates of replicated data wait: " + why
+		text = "updates of replicated data wait: " + s.Text
 	}
 	if text == d.status {
 		return

@@ -264,17 +264,28 @@ func nameOf(id string) string {
 	return id
 }
 
+// memberFaults has the history's sentence for each reason that is about one member.
+var memberFaults = map[string]string{
+	membership.ReasonTokenLost.String():       "the token did not come from %s",
+	membership.ReasonRestarted.String():       "daemon %s was restarted",
+	membership.ReasonVanished.String():        "daemon %s stopped responding",
+	membership.ReasonHearsNobody.String():     "daemon %s is receiving nothing from the other daemons",
+	membership.ReasonStranger.String():        "daemon %s belongs to another cluster",
+	membership.ReasonFailedToReceive.String(): "daemon %s could not receive a packet",
+	membership.ReasonFlapping.String():        "daemon %s stalls again and again",
+	membership.ReasonLate.String():            "daemon %s answers late",
+	membership.ReasonChangedMind.String():     "daemon %s proposed a different membership",
+}
+
 // faultText describes why the daemon gives up its ring. It names the member that the reason is about, because the
 // daemon that notices a fault is seldom its cause.
 func faultText(peer, reason string) string {
-	rest, ofMember := strings.CutPrefix(reason, "member ")
+	format, isOfMember := memberFaults[reason]
 	switch {
 	case peer == "":
 		return "the daemon noticed a fault of the ring: " + reason
-	case reason == membership.ReasonTokenLost.String():
-		return "the token did not come from " + peer
-	case ofMember:
-		return "daemon " + peer + " " + rest
+	case isOfMember:
+		return fmt.Sprintf(format, peer)
 	}
 	return fmt.Sprintf("the daemon noticed a fault of the ring at %s: %s", peer, reason)
 }

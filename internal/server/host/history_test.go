@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/admin/history"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 )
 
 // Groups that change thousands of times in a second cost the log little, and the log says how much it lacks.
@@ -72,6 +73,18 @@ func TestChangeText(t *testing.T) {
 			Causes: []history.Cause{{Reason: "why", Daemons: []string{row.named}}}}
 		if got := changeText(e); got != row.want+" (why); connected: "+row.members {
 			t.Errorf("%+v: got %q", row, got)
+		}
+	}
+}
+
+// The history names the member in each reason for a fault that is about one member.
+func TestFaultTextNamesMember(t *testing.T) {
+	for r := range membership.ReasonTableFull + 1 {
+		rest, isOfMember := strings.CutPrefix(r.String(), "member ")
+		isFault := r != membership.ReasonMemberLeft && r != membership.ReasonMemberLeaving
+		got := faultText("b", r.String())
+		if isOfMember && isFault && got != "daemon b "+rest {
+			t.Errorf("%v: %s", r, got)
 		}
 	}
 }
