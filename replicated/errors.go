@@ -18,8 +18,8 @@ var (
 	// ErrUnknown means that the update was sent, but no answer came in time. It may or may not have taken effect. Read
 	// the value to find out.
 	ErrUnknown = errors.New("the outcome is unknown")
-	// ErrNoMajority means that the call waited for 5 s, but the daemons could not serve it. The rest of the error says
-	// why, and what to do.
+	// ErrNoMajority means that the call waited for 5 s, but no quorum could serve it. A quorum is a majority of the
+	// voters, so other daemons do not count. The rest of the error says why, and what to do.
 	ErrNoMajority = errors.New("no majority of the daemons")
 	// ErrNotFound means that the map has no such key, or the election no such program.
 	ErrNotFound = errors.New("no such key")
