@@ -58,6 +58,7 @@ func run(t *testing.T, program string) (io.Writer, *bufio.Reader) {
 
 // TestReadme runs the first program of the README.
 func TestReadme(t *testing.T) {
+	testlong.Test(t, "a build of the C library")
 	t.Parallel()
 	_, tcp := start(t)
 	_, out := run(t, example(t, "sp.h", tcp))

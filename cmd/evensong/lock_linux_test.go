@@ -184,7 +184,7 @@ func TestLockBesideFlock(t *testing.T) {
 	needJobShell(t)
 	t.Parallel()
 	addr := startDaemon(t)
-	// In new data, the first job waits for one lease and says so. That line must not become the output of a form.
+	// A line about the start of the data must not become the output of a form.
 	jobForm{script: "$W true"}.run(t, addr, "evensong")
 	together(t, jobForms(), func(f jobForm) string { return f.name }, func(t *testing.T, f jobForm) {
 		wrappers := []string{"evensong", "flock"}
