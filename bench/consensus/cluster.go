@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/bench/run"
+	"evensong/internal/cli/latency"
 	"evensong/internal/testing/testcluster"
 )
 
@@ -54,6 +55,18 @@ func host(w *testcluster.Network, member int) string {
 		return fmt.Sprintf("127.9.%d.%d", os.Getpid()%250, member+1) // so that the ports are free
 	}
 	return testcluster.Address(member)
+}
+
+// network returns the delayed links of a setting, or nil for loopback. After an error they must still be removed.
+func (s setting) network() (*testcluster.Network, error) {
+	if s.Trip == 0 {
+		return nil, nil
+	}
+	w, err := testcluster.NewNetwork(s.Members)
+	if err != nil {
+		return nil, err
+	}
+	return w, w.Delay(s.Trip/2, latency.Nap)
 }
 
 // startCluster starts the members. After an error the cluster must still be stopped.
@@ -114,13 +127,13 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *t
 				return c, err
 			}
 			m = append(m, server)
-		case raftName, gatherName, forwardName, embeddedName, noRaiseName:
+		case raftName, gatherName, forwardName, pipelineName, embeddedName, noRaiseName:
 			address = strings.Join(peers, ",")
 			if !s.Disk {
 				dir = ""
 			}
 		}
-		args := w.In(i, c.program, "program", role, strconv.Itoa(i), address, dir)
+		args := w.In(i, c.program, "program", role, strconv.Itoa(i), address, dir, c.timeout.String())
 		if m[0], err = c.StartProgram("program", args...); err != nil {
 			return c, err
 		}

@@ -6,12 +6,14 @@ import (
 	"context"
 
 	"evensong/bench/run"
+	"evensong/client"
 	"evensong/replicated"
 )
 
 // song is a program with a copy of a map.
 type song struct {
 	open    opener
+	dial    dialer
 	space   *replicated.Space
 	values  *replicated.Map[string]
 	leased  *song                   // has only a space with WithLatest, and another map
@@ -21,6 +23,17 @@ type song struct {
 
 // An opener opens a space at the daemon of a member.
 type opener func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error)
+
+// A dialer connects a client of groups to the daemon of a member.
+type dialer func(ctx context.Context, opts ...client.Option) (*client.Conn, error)
+
+// openBeside opens the data at a separate daemon.
+func openBeside(ctx context.Context, address string) (store, error) {
+	dial := func(ctx context.Context, opts ...client.Option) (*client.Conn, error) {
+		return client.Dial(ctx, address, opts...)
+	}
+	return openEvensong(ctx, dialing(address), dial)
+}
 
 func dialing(address string) opener {
 	return func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
@@ -38,11 +51,12 @@ func openRaw(ctx context.Context, open opener, name string, opts ...replicated.O
 	return s, err
 }
 
-func openEvensong(ctx context.Context, open opener) (store, error) {
+func openEvensong(ctx context.Context, open opener, dial dialer) (store, error) {
 	s, err := openRaw(ctx, open, "values")
 	if err != nil {
 		return nil, err
 	}
+	s.dial = dial
 	s.leased, err = openRaw(ctx, open, "leased", replicated.WithLatest())
 	if err != nil {
 		return nil, err
@@ -95,6 +109,19 @@ func (s *song) peek(_ context.Context, key string) (int, error) {
 func (s *song) leads(ctx context.Context) bool { return s.values.Put(ctx, "key", value) == nil }
 
 func (s *song) withClocks() store { return s.leased }
+
+// joinGroup gives the daemon a member of a group, until the program ends.
+func (s *song) joinGroup(ctx context.Context) error {
+	c, err := s.dial(ctx)
+	if err != nil {
+		return err
+	}
+	go func() {
+		for range c.Events(ctx) {
+		}
+	}()
+	return c.Join(ctx, "members")
+}
 
 // underLock reads and writes each key while it holds a lock.
 func (s *song) underLock(ctx context.Context, keys []string) error {

@@ -88,10 +88,9 @@ func (c *cluster) fault(ctx context.Context, f fault) (time.Duration, error) {
 	if f.dies {
 		callers = slices.Delete(slices.Clone(callers), at, at+1)
 	}
-	for _, m := range callers {
-		if err := m.program().Tell(fmt.Sprintf("try %v", calmTime+faultTime)); err != nil {
-			return 0, err
-		}
+	_, err := run.Ask(ctx, programs(callers), fmt.Sprint("try ", calmTime+faultTime))
+	if err != nil {
+		return 0, err
 	}
 	if err := run.Pause(ctx, calmTime); err != nil {
 		return 0, err
@@ -106,7 +105,11 @@ func (c *cluster) fault(ctx context.Context, f fault) (time.Duration, error) {
 			return 0, err
 		}
 	}
-	acked, err := run.Reports[[]int64](ctx, programs(callers), "")
+	err = run.Pause(ctx, time.Until(time.UnixMilli(begin).Add(faultTime)))
+	if err != nil {
+		return 0, err
+	}
+	acked, err := run.Reports[[]int64](ctx, programs(callers), "acked")
 	longest, sum := waits(slices.Concat(acked...), begin)
 	if f.again {
 		return sum, err

@@ -21,24 +21,28 @@ type forwarder struct {
 	*raftMember
 	gathering      *gatherMember
 	members        int
-	updates, reads link // a read does not wait behind an update
+	updates, reads links      // a read does not wait behind an update
+	catchingUp     sync.Mutex // only one goroutine can wait for the log
 }
 
 // A request has a proposal, or asks for a read index. Its head has the term in eight bytes, then the number of
-// operations and the length of the proposal in four each. An answer is a count and that many numbers, all as varints:
-// the results of the operations, or the read index. After an error the leader closes the connection.
+// operations and the length of the proposal in four each, then 1 for a lease read or else 0. An answer is a count and
+// that many numbers, all as varints: the results of the operations, or the read index. After an error the leader closes
+// the connection.
 type request struct {
 	term       uint64 // of a follower that asks for a read index
 	operations int
 	proposal   []byte
+	isLeased   bool
 }
 
-const requestHead = 16
+const requestHead = 17
 
 func (r request) write(w io.Writer) error {
 	head := binary.BigEndian.AppendUint64(make([]byte, 0, requestHead), r.term)
 	head = binary.BigEndian.AppendUint32(head, uint32(r.operations))
 	head = binary.BigEndian.AppendUint32(head, uint32(len(r.proposal)))
+	head, _ = binary.Append(head, binary.BigEndian, r.isLeased) // a bool has a fixed size
 	_, err := (&net.Buffers{head, r.proposal}).WriteTo(w)
 	return err
 }
@@ -53,6 +57,7 @@ func readRequest(in io.Reader) (r request, err error) {
 	r.term = binary.BigEndian.Uint64(head[:])
 	r.operations = int(binary.BigEndian.Uint32(head[8:]))
 	r.proposal = make([]byte, binary.BigEndian.Uint32(head[12:]))
+	r.isLeased = head[16] == 1
 	_, err = io.ReadFull(in, r.proposal)
 	return r, err
 }
@@ -97,7 +102,7 @@ func (f *forwarder) answer(r request) ([]int, error) {
 	switch {
 	case len(r.proposal) == 0:
 		// Of three members, the leader and the follower that asks in its term are a majority. They need no heartbeat.
-		index, err := f.readIndex(r.term, f.members > 3)
+		index, err := f.readIndex(r.term, f.members > 3 && !r.isLeased)
 		return []int{int(index)}, err
 	case len(r.proposal) < 2*valueBytes: // a lone update would only wait for the goroutine that gathers
 		return f.propose(r.proposal, r.operations)
@@ -119,16 +124,16 @@ func (f *forwarder) readIndex(term uint64, needsHeartbeat bool) (uint64, error) 
 
 // awaitReadIndex returns when this member's copy has all updates that were committed before the call. The leader waits
 // too, because a follower's copy can be ahead of the leader's.
-func (f *forwarder) awaitReadIndex() error {
+func (f *forwarder) awaitReadIndex(isLeased bool) error {
 	term := f.raft.CurrentTerm()
 	if f.raft.State() == raft.Leader {
-		index, err := f.readIndex(term, true)
+		index, err := f.readIndex(term, !isLeased)
 		if err != nil {
 			return err
 		}
 		return f.catchUp(index, term)
 	}
-	numbers, err := f.reads.ask(f.raft, request{term: term})
+	numbers, err := f.reads.ask(f.raft, request{term: term, isLeased: isLeased})
 	if err != nil {
 		return err
 	}
@@ -136,8 +141,10 @@ func (f *forwarder) awaitReadIndex() error {
 }
 
 // catchUp applies this member's log up to an index that the leader of a term has committed. The library would tell a
-// follower of the commit only with the next entry, or after 50 ms. It has one caller at a time.
+// follower of the commit only with the next entry, or after 50 ms.
 func (f *forwarder) catchUp(index, term uint64) error {
+	f.catchingUp.Lock()
+	defer f.catchingUp.Unlock()
 	var entry raft.Log
 	for f.log.GetLog(index, &entry) != nil {
 		select {
@@ -186,9 +193,30 @@ func (l signalingLog) StoreLogs(entries []*raft.Log) error {
 // IsMonotonic implements [raft.MonotonicLogStore], because raft-wal allows no gaps.
 func (signalingLog) IsMonotonic() bool { return true }
 
-// link is a connection to the leader, with one request at a time. Meanwhile the callers gather the next one.
+// links has a connection to the leader for each request in flight.
+type links struct {
+	mu   sync.Mutex
+	idle []*link
+}
+
+// ask uses the connection that was used last, because TCP shrinks the window of an idle one.
+func (pool *links) ask(member *raft.Raft, r request) ([]int, error) {
+	l := &link{}
+	pool.mu.Lock()
+	if last := len(pool.idle) - 1; last >= 0 {
+		l = pool.idle[last]
+		pool.idle = pool.idle[:last]
+	}
+	pool.mu.Unlock()
+	numbers, err := l.ask(member, r)
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	pool.idle = append(pool.idle, l)
+	return numbers, err
+}
+
+// link is a connection to the leader, with one request at a time.
 type link struct {
-	mu     sync.Mutex
 	leader raft.ServerAddress // empty without a working connection
 	conn   net.Conn
 	in     *bufio.Reader
@@ -196,8 +224,6 @@ type link struct {
 
 // ask sends a request to the present leader, and returns the numbers of the answer.
 func (l *link) ask(member *raft.Raft, r request) ([]int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	leader, _ := member.LeaderWithID()
 	if leader == "" {
 		return nil, raft.ErrNotLeader

@@ -20,7 +20,7 @@ import (
 func startForwarders(t *testing.T) (members []*gatherMember) {
 	addresses := []string{host(nil, 0) + ":7000", host(nil, 1) + ":7000", host(nil, 2) + ":7000"}
 	for i, address := range addresses {
-		m, err := openRaft("", i, addresses)
+		m, err := openRaft("", i, addresses, raftTuning{depth: 1 + i})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -30,7 +30,7 @@ func startForwarders(t *testing.T) (members []*gatherMember) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { l.Close() })
-		g := newGatherMember(m)
+		g := newGatherMember(m, 1+i)
 		g.startForwarding(l, len(addresses))
 		members = append(members, g)
 	}
@@ -65,6 +65,19 @@ func TestForwarding(t *testing.T) {
 			}
 		}
 	})
+	t.Run("a lease read at a follower sees the last put", func(t *testing.T) {
+		for i, follower := range stores[2:] {
+			key := fmt.Sprint("leased", i)
+			err := stores[0].put(ctx, []string{key}, value)
+			if err != nil {
+				t.Fatal(err)
+			}
+			size, err := follower.(library).withClocks().get(ctx, key)
+			if err != nil || size != valueBytes {
+				t.Errorf("%s has %d bytes, %v", key, size, err)
+			}
+		}
+	})
 	t.Run("each operation has its own result", func(t *testing.T) {
 		var all sync.WaitGroup
 		for size := range 300 {
@@ -87,9 +100,9 @@ func TestForwarding(t *testing.T) {
 		if !errors.Is(err, raft.ErrNotLeader) {
 			t.Errorf("read index from a follower: %v", err)
 		}
-		_, err = members[1].withClocks().get(ctx, "key")
+		_, err = members[1].forwarder.answer(request{term: term, isLeased: true})
 		if !errors.Is(err, raft.ErrNotLeader) {
-			t.Errorf("unconfirmed read at a follower: %v", err)
+			t.Errorf("read index by lease from a follower: %v", err)
 		}
 	})
 }

@@ -32,22 +32,29 @@ func (p *pack) Error() error {
 	return p.err
 }
 
-// newGatherer calls send for one pack at a time. Meanwhile callers gather the next one.
-func newGatherer(send func(*pack)) *gatherer {
+// newGatherer calls send for at most depth packs at a time. Meanwhile callers gather the next one.
+func newGatherer(depth int, send func(*pack)) *gatherer {
 	g := &gatherer{wake: make(chan struct{}, 1)}
-	go func() {
-		for range g.wake {
-			runtime.Gosched() // callers that are ready to run join the pack
-			g.mu.Lock()
-			p := g.open
-			g.open = nil
-			g.mu.Unlock()
-			send(p)
-			close(p.done)
-		}
-	}()
+	for range depth {
+		go g.sendPacks(send)
+	}
 	return g
 }
+
+func (g *gatherer) sendPacks(send func(*pack)) {
+	for range g.wake {
+		runtime.Gosched() // callers that are ready to run join the pack
+		g.mu.Lock()
+		p := g.open
+		g.open = nil
+		g.mu.Unlock()
+		send(p)
+		close(p.done)
+	}
+}
+
+// share waits for the next call, and adds nothing to it.
+func (g *gatherer) share() error { return g.join(func(*pack) {}).Error() }
 
 // join lets add append to the pack that is sent next.
 func (g *gatherer) join(add func(*pack)) *pack {
@@ -64,17 +71,19 @@ func (g *gatherer) join(add func(*pack)) *pack {
 // gatherMember is a member of Raft whose concurrent callers share a log entry, or the confirmation of a read.
 type gatherMember struct {
 	*raftMember
-	updates, reads *gatherer
+	updates, reads, leaseReads *gatherer
 }
 
 // packBytes is the first capacity of a proposal.
 const packBytes = 8 << 10
 
-func newGatherMember(m *raftMember) *gatherMember {
-	// Several entries under way would be smaller, and an update would cost more processor time.
+// newGatherMember keeps up to depth batches of each kind in flight. A depth of one makes the largest batches, which cost
+// the least CPU time. With more, a caller need not wait for the round trip of the previous batch.
+func newGatherMember(m *raftMember, depth int) *gatherMember {
 	propose := func(p *pack) { p.results, p.err = m.propose(p.bytes, p.operations) }
 	confirm := func(p *pack) { p.err = m.confirm() }
-	return &gatherMember{m, newGatherer(propose), newGatherer(confirm)}
+	askLeader := func(p *pack) { p.err = m.askLeaseHolder() }
+	return &gatherMember{m, newGatherer(depth, propose), newGatherer(depth, confirm), newGatherer(depth, askLeader)}
 }
 
 func (g *gatherMember) begin(keys []string, value string) raft.Future {
@@ -120,10 +129,10 @@ func (g *gatherMember) propose(proposal []byte, operations int) ([]int, error) {
 	return p.results[place:][:operations], nil
 }
 
-func (g *gatherMember) withClocks() store { return unconfirmed{g, g.raftMember} }
+func (g *gatherMember) withClocks() store { return unconfirmed{g, g.raftMember, g.leaseReads.share} }
 
 func (g *gatherMember) get(ctx context.Context, key string) (int, error) {
-	if err := g.reads.join(func(*pack) {}).Error(); err != nil {
+	if err := g.reads.share(); err != nil {
 		return 0, err
 	}
 	return g.peek(ctx, key)

@@ -27,13 +27,13 @@ type load struct {
 }
 
 var (
-	rafts     = []string{raftName, gatherName, forwardName}
+	rafts     = []string{raftName, gatherName, forwardName, pipelineName}
 	grpcKinds = []string{etcdName, portName, leasedPortName}
 	ownKind   = []string{evensongName}
 	libraries = slices.Concat(ownKind, rafts) // etcd has no such call, or answers too late
 	allKinds  = slices.Concat(libraries, grpcKinds)
 	// One caller has nothing to gather.
-	loneKinds = slices.Concat([]string{evensongName, raftName, forwardName}, grpcKinds)
+	loneKinds = slices.Concat([]string{evensongName, raftName, forwardName, pipelineName}, grpcKinds)
 )
 
 const (

@@ -3,6 +3,12 @@
 // Consensus compares Evensong's replicated data with the Raft library hashicorp/raft and with the etcd server, which it
 // builds from the Go module. It needs Linux, and for links with a delay also root and iproute2.
 //
+//	go run -C bench ./consensus deployments -o markdown
+//	go run -C bench ./consensus deployments -parts latency -in 3-1ms -writes 5 -system evensong
+//
+// These commands measure what people deploy, with requests at all members, delayed links and data on disk.
+// docs/data-performance.md has the method. The other commands measure single kinds of calls:
+//
 //	go run -C bench ./consensus -o markdown
 //	go run -C bench ./consensus -in 3 -rows mixes -systems evensong,raft-gather,raft-forward
 //	go run -C bench ./consensus -systems embedded,evensong
@@ -20,7 +26,7 @@
 // With hashicorp/raft the program is the member. In "raft-gather", its concurrent callers share log entries and calls
 // of VerifyLeader. Both have all callers at the leader, as etcd has. "raft-forward" gathers too, but has callers at all
 // members, as Evensong has, and a lone caller at a follower. In the rows that rely on clocks, Evensong has WithLatest,
-// and Raft's leader does not confirm its reads.
+// and Raft's leader does not confirm its reads. "raft-pipeline" forwards too, with several batches in flight.
 //
 // The system "embedded" is Evensong with each daemon inside its program. That triples GOMAXPROCS, unlike in
 // "embedded-noraise".
@@ -37,6 +43,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -86,10 +94,10 @@ func (s setting) String() string {
 	switch {
 	case s.Faults:
 		text += "-faults"
-	case s.Disk:
-		text += "-disk"
 	case s.Trip > 0:
 		text += "-" + s.Trip.String()
+	case s.Disk:
+		text += "-disk"
 	}
 	return text
 }
@@ -110,7 +118,12 @@ func (s setting) title() string {
 }
 
 func main() {
-	run.Main("consensus", &options{}, map[string]run.Role{"program": {Args: 4, Run: runProgram}})
+	if len(os.Args) > 1 && os.Args[1] == "deployments" {
+		os.Args = slices.Delete(os.Args, 1, 2)
+		run.Main("consensus deployments", &deployments{}, nil)
+		return
+	}
+	run.Main("consensus", &options{}, map[string]run.Role{"program": {Args: 5, Run: runProgram}})
 }
 
 // These names select several rows.

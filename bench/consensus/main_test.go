@@ -86,8 +86,9 @@ func TestProgram(t *testing.T) {
 		if len(f.values) != hotKeys {
 			t.Errorf("%d keys, want %d", len(f.values), hotKeys)
 		}
-		answer, err := do("try 1s")
-		time.Sleep(time.Second) // until the last calls end
+		_, _ = do("try 1s")
+		time.Sleep(2 * time.Second) // until the last calls end
+		answer, err := do("acked")
 		if n := strings.Count(answer, ","); err != nil || n < 190 || n > 200 {
 			t.Errorf("try: %d updates took effect in 1 s, %v; want one each %v", n, err, tryInterval)
 		}
@@ -230,7 +231,7 @@ func TestLongestWait(t *testing.T) {
 // TestGatherer: callers share a pack, but never one whose call has begun.
 func TestGatherer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGatherer(func(*pack) { time.Sleep(time.Second) })
+		g := newGatherer(1, func(*pack) { time.Sleep(time.Second) })
 		defer close(g.wake)
 		join := func() *pack { return g.join(func(p *pack) { p.operations++ }) }
 		first := join()

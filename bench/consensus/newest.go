@@ -32,7 +32,7 @@ func openEmbedded(ctx context.Context, system, dir string, me int, peers []strin
 	if err != nil {
 		return nil, err
 	}
-	return openEvensong(ctx, d.Open)
+	return openEvensong(ctx, d.Open, d.Dial)
 }
 
 func (s *song) stand(ctx context.Context, option string, report func(leads bool)) error {

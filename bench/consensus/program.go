@@ -59,8 +59,8 @@ const (
 	startTime  = 30 * time.Second // of a system
 )
 
-// program is the role "program": SYSTEM ME ADDRESS DIR. It says "ready", reads commands, and answers each with a line.
-// It ends with its input.
+// program is the role "program": SYSTEM ME ADDRESS DIR TIMEOUT. It says "ready", reads commands, and answers each with
+// a line. It ends with its input.
 //
 //	leads                  "true" if updates are fastest from here
 //	keys ROW N             use so many keys in a load, and put them unless they exist
@@ -71,8 +71,12 @@ const (
 //	compact                lets Raft take a snapshot
 //	stand OPTION           takes part in an election: see elections
 //	elected                since when the program has led it, in Unix microseconds; 0: it does not lead
-//	try TIME               put a value each few milliseconds, without waiting for earlier ones. The answer is
-//	                       when updates took effect, as JSON in Unix milliseconds
+//	try TIME               begins to put a value each few milliseconds, without waiting for earlier ones
+//	acked                  when those puts took effect, in Unix milliseconds
+//	read                   begins to read by lease, often enough to keep the lease
+//	join                   joins a group
+//	strain TIME            "true" if Raft held an election, in spite of healthy members
+//	serve JSON             serves the requests of a deployment: see traffic
 type program struct {
 	store  store
 	me     int
@@ -81,6 +85,9 @@ type program struct {
 	scene  *scene               // the open one, or nil
 
 	leadsSince *atomic.Int64 // see the command "elected"
+
+	mu    sync.Mutex
+	acked []int64 // see the command "acked"
 }
 
 // dataset names the keys of a load.
@@ -106,14 +113,18 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	if err != nil {
 		return err
 	}
+	timeout, err := time.ParseDuration(args[4])
+	if err != nil {
+		return err
+	}
 	var s store
 	switch args[0] {
 	case evensongName:
-		s, err = openEvensong(ctx, dialing(args[2]))
+		s, err = openBeside(ctx, args[2])
 	case embeddedName, noRaiseName:
 		s, err = openEmbedded(ctx, args[0], args[3], me, strings.Split(args[2], ","))
-	case raftName, gatherName, forwardName:
-		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","))
+	case raftName, gatherName, forwardName, pipelineName:
+		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","), timeout)
 	case etcdName, portName, leasedPortName:
 		s, err = openEtcd(args[2])
 	}
@@ -166,7 +177,20 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 	case "elected":
 		return p.leadsSince.Load(), nil
 	case "try":
-		return p.try(ctx, duration(0)), nil
+		go p.try(ctx, duration(0))
+		return nil, nil
+	case "acked":
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return slices.Clone(p.acked), nil
+	case "read":
+		return nil, p.keepReading(ctx)
+	case "join":
+		return nil, p.store.(*song).joinGroup(ctx)
+	case "strain":
+		return p.strain(ctx, duration(0)), nil
+	case "serve":
+		return p.serve(ctx, strings.Join(args, " "))
 	}
 	panic("unknown command " + verb)
 }
@@ -273,22 +297,17 @@ func (p *program) rate(ctx context.Context, l load, n int, d time.Duration) (cou
 // tryInterval is how exactly try measures.
 const tryInterval = 5 * time.Millisecond
 
-func (p *program) try(ctx context.Context, d time.Duration) []int64 {
-	var mu sync.Mutex
-	acked := []int64{}
+func (p *program) try(ctx context.Context, d time.Duration) {
 	tick := time.NewTicker(tryInterval)
 	defer tick.Stop()
 	for end, i := time.Now().Add(d), 0; time.Now().Before(end); i++ {
 		<-tick.C
 		go func() {
 			if p.store.put(ctx, p.keys[i%hotKeys:][:1], value) == nil { // else this member takes no updates now
-				mu.Lock()
-				defer mu.Unlock()
-				acked = append(acked, time.Now().UnixMilli())
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				p.acked = append(p.acked, time.Now().UnixMilli())
 			}
 		}()
 	}
-	mu.Lock()
-	defer mu.Unlock()
-	return append([]int64{}, acked...)
 }

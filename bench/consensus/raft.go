@@ -11,7 +11,6 @@ import (
 	"maps"
 	"math"
 	"net"
-	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -39,14 +38,18 @@ func newRaftMember() *raftMember {
 	return &raftMember{values: map[string][]byte{}, machine: newMachine(), early: map[uint64]any{}}
 }
 
-// openRaftKind starts member me of a system of the kinds in rafts.
-func openRaftKind(kind, dir string, me int, addresses []string) (store, error) {
-	m, err := openRaft(dir, me, addresses)
+// openRaftKind starts member me of a system of the kinds in rafts. A timeout of zero means the library's defaults.
+func openRaftKind(kind, dir string, me int, addresses []string, timeout time.Duration) (store, error) {
+	tuning := raftTuning{timeout: timeout}
+	if kind == pipelineName {
+		tuning.depth = pipelineDepth
+	}
+	m, err := openRaft(dir, me, addresses, tuning)
 	if err != nil || kind == raftName {
 		return m, err
 	}
-	g := newGatherMember(m)
-	if kind == forwardName {
+	g := newGatherMember(m, max(1, tuning.depth))
+	if kind != gatherName {
 		l, err := net.Listen("tcp", forwardAddress(addresses[me]))
 		if err != nil {
 			return nil, err
@@ -56,14 +59,26 @@ func openRaftKind(kind, dir string, me int, addresses []string) (store, error) {
 	return g, nil
 }
 
+// raftTuning has the settings in which the systems differ. Zero means the library's default.
+type raftTuning struct {
+	timeout time.Duration // for heartbeats, elections and the leader's contact with a quorum
+	depth   int           // messages in flight to each follower
+}
+
 // openRaft starts member me. Without a directory the log is in memory.
-func openRaft(dir string, me int, addresses []string) (*raftMember, error) {
+func openRaft(dir string, me int, addresses []string, tuning raftTuning) (*raftMember, error) {
 	c := raft.DefaultConfig()
 	c.LocalID, c.LogLevel, c.NoLegacyTelemetry = raft.ServerID(strconv.Itoa(me)), "ERROR", true
 	// Many updates share a message to the followers, and a write to the disk.
 	c.BatchApplyCh, c.MaxAppendEntries = true, raftBatch
 	c.SnapshotThreshold, c.TrailingLogs = math.MaxUint64, 2*raftBatch // only compact takes snapshots
-	transport, err := raft.NewTCPTransport(addresses[me], nil, len(addresses), patience, os.Stderr)
+	if tuning.timeout > 0 {
+		c.HeartbeatTimeout = tuning.timeout
+		c.ElectionTimeout = tuning.timeout
+		c.LeaderLeaseTimeout = tuning.timeout
+	}
+	network := &raft.NetworkTransportConfig{MaxPool: len(addresses), MaxRPCsInFlight: tuning.depth, Timeout: patience}
+	transport, err := raft.NewTCPTransportWithConfig(addresses[me], nil, network)
 	if err != nil {
 		return nil, err
 	}
@@ -98,6 +113,8 @@ func openRaft(dir string, me int, addresses []string) (*raftMember, error) {
 const (
 	// raftBatch is how many updates a message to a follower has at most.
 	raftBatch = 512
+	// pipelineDepth is enough that no request at the fixed rate waits for an earlier one, at a round trip of 20 ms.
+	pipelineDepth = 32
 	// patience bounds a call of the library.
 	patience = 10 * time.Second
 )
@@ -233,7 +250,7 @@ func (m *raftMember) apply(b []byte) any {
 // other members whether this one still leads, as the documentation of VerifyLeader recommends.
 func (m *raftMember) confirm() error {
 	if m.forwarder != nil {
-		return m.forwarder.awaitReadIndex()
+		return m.forwarder.awaitReadIndex(false)
 	}
 	return m.raft.VerifyLeader().Error()
 }
@@ -246,18 +263,30 @@ func (m *raftMember) get(ctx context.Context, key string) (int, error) {
 	return m.peek(ctx, key)
 }
 
-func (m *raftMember) withClocks() store { return unconfirmed{m, m} }
+func (m *raftMember) withClocks() store { return unconfirmed{m, m, m.askLeaseHolder} }
+
+// askLeaseHolder is like confirm at a follower, but the leader answers without asking a quorum.
+func (m *raftMember) askLeaseHolder() error {
+	if m.forwarder == nil {
+		return raft.ErrNotLeader
+	}
+	return m.forwarder.awaitReadIndex(true)
+}
 
 // unconfirmed is a leader that reads its copy without asking, as a lease would allow. The library has no lease, so
 // this leader neither renews one nor reads a clock.
 type unconfirmed struct {
 	store
-	member *raftMember
+	member    *raftMember
+	askLeader func() error // brings a follower's copy up to date
 }
 
 func (u unconfirmed) get(ctx context.Context, key string) (int, error) {
 	if !u.member.leads(ctx) {
-		return 0, raft.ErrNotLeader
+		err := u.askLeader()
+		if err != nil {
+			return 0, err
+		}
 	}
 	return u.member.peek(ctx, key)
 }

@@ -9,24 +9,15 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	"evensong/internal/cli/latency"
 	"evensong/internal/testing/testcluster"
 )
 
 // rates compares the systems under load.
 func (b *bench) rates(ctx context.Context, s setting) error {
-	var w *testcluster.Network
-	if s.Trip > 0 {
-		var err error
-		w, err = testcluster.NewNetwork(s.Members)
-		if err != nil {
-			return err
-		}
-		defer w.Remove()
-		err = w.Delay(s.Trip/2, latency.Nap)
-		if err != nil {
-			return err
-		}
+	w, err := s.network()
+	defer w.Remove()
+	if err != nil {
+		return err
 	}
 	// Many keys get new clusters, because a large heap changes the cost of the other rows.
 	for _, keys := range []int{mixKeys, 0, manyKeys} {
@@ -133,11 +124,12 @@ func (b *bench) slowReads(ctx context.Context, c *cluster, l load, s setting) er
 
 // calling returns the members whose programs have the callers of a load.
 func (c *cluster) calling(l load) []member {
-	callsEverywhere := c.kind == evensongName || c.kind == forwardName
+	forwards := c.kind == forwardName || c.kind == pipelineName
+	callsEverywhere := c.kind == evensongName || forwards
 	switch {
 	case callsEverywhere && l.callers != 1:
 		return c.members
-	case c.kind == forwardName: // a follower
+	case forwards: // a follower
 		return c.members[(c.first+1)%len(c.members):][:1]
 	}
 	return c.members[c.first:][:1]

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"evensong/bench/run"
 	"evensong/internal/testing/testcluster"
@@ -22,6 +23,7 @@ const (
 	raftName     = "raft"
 	gatherName   = "raft-gather"
 	forwardName  = "raft-forward"
+	pipelineName = "raft-pipeline"
 	etcdName     = "etcd"
 	// These are daemons of Evensong with etcd's clients. The second kind reads by lease.
 	portName       = "port"
@@ -39,7 +41,8 @@ const etcdPackage = "go.etcd.io/etcd/server/v3"
 // system is one side of a comparison.
 type system struct {
 	name, kind string
-	path       string // Evensong's source or program, if it is not from this checkout
+	path       string        // Evensong's source or program, if it is not from this checkout
+	timeout    time.Duration // of Raft; zero: the library's defaults
 	// The executables; build sets them. Without a server, Evensong runs the daemon of this checkout.
 	server, program string
 }

@@ -64,7 +64,9 @@ func (b *Bench) Start(dir, name string, env []string, args ...string) (*Child, e
 	c := &Child{Name: name, lines: make(chan string, 4)}
 	go func() {
 		defer out.Close()
-		for s := bufio.NewScanner(out); s.Scan(); {
+		s := bufio.NewScanner(out)
+		s.Buffer(nil, 64<<20) // an answer can list the latency of each request
+		for s.Scan() {
 			c.lines <- s.Text()
 		}
 		close(c.lines)

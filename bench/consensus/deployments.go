@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/bench/run"
+)
+
+// deployments is the program "consensus deployments". Requests arrive evenly at all members, the links have a delay,
+// and the data is on disk.
+type deployments struct {
+	parts  []string
+	in     []setting
+	writes []int
+	own    string // name of Evensong's system
+	rounds int
+	load   time.Duration
+	rate   float64
+
+	bench          *bench
+	evensong, etcd system
+	sheet          *sheet
+}
+
+// The values of the flag -parts.
+const (
+	throughputPart = "throughput"
+	latencyPart    = "latency"
+	failoverPart   = "failover"
+	loopbackPart   = "loopback"
+)
+
+func (d *deployments) Flags(f *flag.FlagSet) {
+	parts := []string{throughputPart, latencyPart, failoverPart, loopbackPart}
+	run.List(f, &d.parts, "parts", strings.Join(parts, ","), "`PARTS` to measure", run.OneOf(parts...))
+	run.List(f, &d.in, "in", "3-1ms,3-20ms,5-1ms,5-20ms",
+		"`SETTINGS`: members and round trip; the first one also gets the hot key and the failovers", parseDeployment)
+	run.List(f, &d.writes, "writes", "1,5,50,100", "`PERCENTAGES` of writes", run.Between(1, 100))
+	f.StringVar(&d.own, "system", embeddedName, "`SYSTEM`: "+embeddedName+", or "+evensongName+" for separate daemons")
+	f.IntVar(&d.rounds, "rounds", 3, "`ROUNDS` of each measurement")
+	f.DurationVar(&d.load, "time", time.Second, "`TIME` of each load; up to four times as long for rare writes")
+	f.Float64Var(&d.rate, "rate", 1500, "`REQUESTS` a second at all members together, for latencies")
+}
+
+func parseDeployment(text string) (setting, error) {
+	s, err := parseSetting(text)
+	if err != nil || s.Trip == 0 {
+		return s, fmt.Errorf("%s: want 3 to 7 members and a round trip, as in 3-1ms", text)
+	}
+	s.Disk = true
+	return s, nil
+}
+
+func (d *deployments) Check() error {
+	isPositive := d.rounds > 0 && d.load > 0 && d.rate > 0
+	if !isPositive {
+		return errors.New("-rounds, -time and -rate must be positive")
+	}
+	if d.own != embeddedName && d.own != evensongName {
+		return fmt.Errorf("-system %s: want %s or %s", d.own, embeddedName, evensongName)
+	}
+	return nil
+}
+
+func (d *deployments) has(part string) bool { return slices.Contains(d.parts, part) }
+
+func raftSystem(kind string) system { return system{name: kind, kind: kind, program: run.Self()} }
+
+func (d *deployments) Measure(ctx context.Context, rb *run.Bench) (run.Result, error) {
+	d.bench = &bench{Bench: rb}
+	d.sheet = &sheet{Origin: rb.Origin}
+	d.evensong = system{name: d.own, kind: evensongName, program: run.Self()}
+	d.etcd = system{name: etcdName, kind: etcdName}
+	err := d.bench.build(ctx, &d.etcd)
+	if err != nil {
+		return nil, err
+	}
+	var failed []error // the other parts still count
+	if d.has(throughputPart) || d.has(latencyPart) {
+		for _, s := range d.in {
+			failed = append(failed, d.compareLoads(ctx, s))
+		}
+	}
+	if d.has(failoverPart) {
+		failed = append(failed, d.compareFailovers(ctx, d.in[0]))
+	}
+	if d.has(loopbackPart) {
+		failed = append(failed, d.compareOnLoopback(ctx))
+	}
+	return d.sheet, errors.Join(failed...)
+}
+
+// loopbackRows are the loads in which Raft is strongest.
+var loopbackRows = []struct{ load, title string }{
+	{"mix5-85-lease", "5 % writes, lease reads"},
+	{"mix5-85-get", "5 % writes, quorum reads"},
+	{"lease", "lease reads, one caller"},
+	{"get1", "quorum reads, one caller"},
+	{"put1", "writes, one caller"},
+	{"put", "writes"},
+	{"async", "asynchronous writes"},
+	{"txn", "values in transactions of ten"},
+	{"do", "operations of a state machine"},
+}
+
+// compareOnLoopback measures three members without delay or disk. All of Raft's callers are at its leader.
+func (d *deployments) compareOnLoopback(ctx context.Context) error {
+	b := d.bench
+	s := setting{Members: 3}
+	b.o = &options{rounds: d.rounds, load: d.load / 2}
+	b.o.systems = []system{d.evensong, raftSystem(raftName), raftSystem(gatherName)}
+	for _, row := range loopbackRows {
+		b.o.rows = append(b.o.rows, row.load)
+	}
+	b.r = &result{o: b.o}
+	err := b.rates(ctx, s)
+	if err != nil {
+		return err
+	}
+	for _, row := range loopbackRows {
+		for i, column := range []string{"Evensong", "plain Raft", "Raft with batching"} {
+			found := b.r.shown(perSecond, loadNamed(row.load), s, b.o.systems[i])
+			if found != nil {
+				d.sheet.add(entry{Table: loopbackTable, Row: row.title, Column: column, Values: found.Values})
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"evensong/bench/run"
+)
+
+// The first cell of a table is its name, by which the program picture finds it in the manual.
+const (
+	throughputTable   = "thousand requests a second"
+	loneCallerTable   = "requests a second at the slowest member"
+	usualLatencyTable = "latency in ms, p50 / p99"
+	failoverTable     = "pause in ms"
+	loopbackTable     = "thousands a second on loopback"
+)
+
+func latencyTable(kind, mode string) string { return kind + " in " + mode + " mode, ms" }
+
+// An entry has the measurements for one cell of a table.
+type entry struct {
+	Table, Row, Column string
+	Values             []float64 // the cell shows their median
+	Tail               []float64 `json:",omitempty"` // and after a slash, the 99th percentile of these
+}
+
+func single(table, row, column string, value float64) entry {
+	return entry{Table: table, Row: row, Column: column, Values: []float64{value}}
+}
+
+func (e entry) String() string {
+	text := rounded(run.Median(e.Values))
+	if e.Tail != nil {
+		sorted := slices.Sorted(slices.Values(e.Tail))
+		text += " / " + rounded(sorted[(len(sorted)*99+99)/100-1])
+	}
+	return text
+}
+
+// rounded has two significant digits, because runs differ by more than a third digit would show.
+func rounded(v float64) string {
+	v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'g', 2, 64), 64) // the text is a number
+	if v >= 1000 {
+		return strings.ReplaceAll(run.Number(v), " ", ",")
+	}
+	return strconv.FormatFloat(v, 'f', -1, 64)
+}
+
+// A sheet has the results of the deployments. Tables, rows and columns appear in the order of their first entries.
+type sheet struct {
+	run.Origin
+	Entries []entry
+}
+
+// find returns the entry of a cell, or nil.
+func (s *sheet) find(table, row, column string) *entry {
+	for i, e := range s.Entries {
+		if e.Table == table && e.Row == row && e.Column == column {
+			return &s.Entries[i]
+		}
+	}
+	return nil
+}
+
+func (s *sheet) add(entries ...entry) {
+	for _, e := range entries {
+		old := s.find(e.Table, e.Row, e.Column)
+		if old == nil {
+			s.Entries = append(s.Entries, e)
+			continue
+		}
+		old.Values = slices.Concat(old.Values, e.Values)
+		old.Tail = slices.Concat(old.Tail, e.Tail)
+	}
+}
+
+func appendNew(list []string, name string) []string {
+	if slices.Contains(list, name) {
+		return list
+	}
+	return append(list, name)
+}
+
+func (s *sheet) table(name string) run.Table {
+	var rows, columns []string
+	for _, e := range s.Entries {
+		if e.Table == name {
+			rows = appendNew(rows, e.Row)
+			columns = appendNew(columns, e.Column)
+		}
+	}
+	t := run.Table{append([]string{name}, columns...)}
+	for _, row := range rows {
+		cells := slices.Repeat([]string{"–"}, len(columns))
+		for i, column := range columns {
+			if e := s.find(name, row, column); e != nil {
+				cells[i] = e.String()
+			}
+		}
+		t = addRow(t, row, cells)
+	}
+	return t
+}
+
+func (s *sheet) tables() (list []run.Table) {
+	var names []string
+	for _, e := range s.Entries {
+		names = appendNew(names, e.Table)
+	}
+	for _, name := range names {
+		list = append(list, s.table(name))
+	}
+	return list
+}
+
+// Markdown implements [run.Result].
+func (s *sheet) Markdown() string { return s.InMarkdown(s.tables()...) }
+
+// Text implements [run.Result].
+func (s *sheet) Text() string { return s.InText(s.tables()...) }
