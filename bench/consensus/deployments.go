@@ -98,10 +98,26 @@ func (d *deployments) Measure(ctx context.Context, rb *run.Bench) (run.Result, e
 	return d.sheet, errors.Join(failed...)
 }
 
+// attempts bounds the tries of a measurement. An election under overload must not cost a whole run.
+const attempts = 3
+
+// retry reports each failure that it repeats.
+func (d *deployments) retry(ctx context.Context, measure func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := measure()
+		isLast := attempt == attempts || ctx.Err() != nil
+		if err == nil || isLast {
+			return err
+		}
+		d.bench.Note("repeating with new clusters: %v", err)
+	}
+}
+
 // loopbackRows are the loads in which Raft is strongest.
 var loopbackRows = []struct{ load, title string }{
-	{"mix5-85-lease", "5 % writes, lease reads"},
 	{"mix5-85-get", "5 % writes, quorum reads"},
+	{"mix5-85-lease", "5 % writes, lease reads"},
+	{"peek", "stale reads, one caller"},
 	{"lease", "lease reads, one caller"},
 	{"get1", "quorum reads, one caller"},
 	{"put1", "writes, one caller"},
@@ -111,12 +127,12 @@ var loopbackRows = []struct{ load, title string }{
 	{"do", "operations of a state machine"},
 }
 
-// compareOnLoopback measures three members without delay or disk. All of Raft's callers are at its leader.
+// compareOnLoopback measures three members without delay or disk.
 func (d *deployments) compareOnLoopback(ctx context.Context) error {
 	b := d.bench
 	s := setting{Members: 3}
 	b.o = &options{rounds: d.rounds, load: d.load / 2}
-	b.o.systems = []system{d.evensong, raftSystem(raftName), raftSystem(gatherName)}
+	b.o.systems = []system{d.evensong, raftSystem(raftName), raftSystem(gatherName), raftSystem(forwardName)}
 	for _, row := range loopbackRows {
 		b.o.rows = append(b.o.rows, row.load)
 	}
@@ -126,7 +142,7 @@ func (d *deployments) compareOnLoopback(ctx context.Context) error {
 		return err
 	}
 	for _, row := range loopbackRows {
-		for i, column := range []string{"Evensong", "plain Raft", "Raft with batching"} {
+		for i, column := range []string{"Evensong", "plain Raft", "Raft with batching", "Raft with forwarding"} {
 			found := b.r.shown(perSecond, loadNamed(row.load), s, b.o.systems[i])
 			if found != nil {
 				d.sheet.add(entry{Table: loopbackTable, Row: row.title, Column: column, Values: found.Values})

@@ -5,11 +5,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
@@ -45,32 +43,32 @@ func (d *deployments) compareFailovers(ctx context.Context, s setting) error {
 	if err != nil {
 		return err
 	}
-	tuned, err := d.tuneRaft(ctx, s, network)
-	if err != nil {
-		return err
-	}
 	contenders := []contender{
 		{"Evensong, quorum reads", d.evensong, nil},
 		{"Evensong, lease reads", d.evensong, []string{"read"}},
 		{"Evensong, lease reads and groups", d.evensong, []string{"read", "join"}},
-		{"Raft, default timeouts", raftSystem(raftName), nil},
-		{fmt.Sprintf("Raft, timeouts of %g ms", milliseconds(tuned.timeout)), tuned, nil},
 		{"etcd, default timeouts", d.etcd, nil},
+		{"Raft, default timeouts", raftSystem(raftName), nil},
 	}
+	tuned, err := d.tuneRaft(ctx, s, network)
+	if err != nil {
+		return err
+	}
+	contenders = append(contenders, tuned...)
 	for round, i := range run.Turns(d.rounds, len(contenders)) {
-		who := contenders[i]
+		next := contenders[i]
 		for _, f := range failures {
-			err := d.withCluster(ctx, who.system, s, network, func(c *cluster) error {
-				pause, err := c.failOver(ctx, f, who.commands)
-				if err == nil {
-					d.bench.Say("round %d of %d, %s, %s: %v", round+1, d.rounds, who.row, f.column, pause)
-					d.sheet.add(single(failoverTable, who.row, f.column, milliseconds(pause)))
-				}
+			var pause time.Duration
+			measure := func(c *cluster) (err error) {
+				pause, err = c.failOver(ctx, f, next.commands)
 				return err
-			})
+			}
+			err := d.retry(ctx, func() error { return d.withCluster(ctx, next.system, s, network, measure) })
 			if err != nil {
 				return fmt.Errorf("%s: %w", f.column, err)
 			}
+			d.bench.Say("round %d of %d, %s, %s: %v", round+1, d.rounds, next.row, f.column, pause)
+			d.sheet.add(single(failoverTable, next.row, f.column, milliseconds(pause)))
 		}
 	}
 	return nil
@@ -132,7 +130,7 @@ func (c *cluster) failOver(ctx context.Context, f failure, commands []string) (t
 }
 
 // longestPause returns the longest gap between completed writes from begin on, and for how long writes have succeeded
-// since its end. A gap up to shortWait does not interrupt that time. The arguments are in Unix milliseconds.
+// since its end. If no gap exceeds shortWait, that time counts from begin. The arguments are in Unix milliseconds.
 func longestPause(acked []int64, begin int64) (pause, steady time.Duration) {
 	slices.Sort(acked)
 	last := begin
@@ -162,50 +160,4 @@ func (p *program) keepReading(ctx context.Context) error {
 		}
 	}()
 	return nil
-}
-
-const (
-	shortestTimeout = 5 * time.Millisecond // that the library accepts
-	strainTime      = 20 * time.Second
-	strainCallers   = 256
-)
-
-// tuneRaft doubles Raft's timeouts until a healthy cluster holds no election in strainTime.
-func (d *deployments) tuneRaft(ctx context.Context, s setting, network *testcluster.Network) (system, error) {
-	tuned := raftSystem(raftName)
-	// An election needs a round trip and several writes to disk, so shorter timeouts may never elect a leader.
-	for tuned.timeout = max(2*shortestTimeout, 4*s.Trip); tuned.timeout < time.Second; tuned.timeout *= 2 {
-		d.bench.Say("trying Raft with timeouts of %v", tuned.timeout)
-		var elected []bool
-		err := d.withCluster(ctx, tuned, s, network, func(c *cluster) (err error) {
-			elected, err = run.Reports[bool](ctx, programs(c.members), fmt.Sprint("strain ", strainTime))
-			return err
-		})
-		if err != nil || !slices.Contains(elected, true) {
-			return tuned, err
-		}
-	}
-	return tuned, errors.New("each timeout below Raft's default causes false elections: use a quieter machine")
-}
-
-// strain is the command of a program. The leader writes at full speed until the term changes.
-func (p *program) strain(ctx context.Context, d time.Duration) (hasElected bool) {
-	m := p.store.(*raftMember)
-	time.Sleep(calmTime) // the followers learn the first term
-	term := m.raft.CurrentTerm()
-	end := time.Now().Add(d)
-	isCalm := func() bool { return m.raft.CurrentTerm() == term && time.Now().Before(end) }
-	var callers sync.WaitGroup
-	for i := range strainCallers {
-		callers.Go(func() {
-			for m.leads(ctx) && isCalm() {
-				_ = m.put(ctx, p.keys[i%hotKeys:][:1], value) // the term shows a lost leadership
-			}
-		})
-	}
-	callers.Wait()
-	for isCalm() {
-		time.Sleep(calmTime)
-	}
-	return m.raft.CurrentTerm() != term
 }

@@ -77,8 +77,8 @@ type gatherMember struct {
 // packBytes is the first capacity of a proposal.
 const packBytes = 8 << 10
 
-// newGatherMember keeps up to depth batches of each kind in flight. A depth of one makes the largest batches, which cost
-// the least CPU time. With more, a caller need not wait for the round trip of the previous batch.
+// newGatherMember keeps up to depth batches of each kind in flight. A depth of one makes the largest batches, which
+// cost the least CPU time. With more, a caller need not wait for the round trip of the previous batch.
 func newGatherMember(m *raftMember, depth int) *gatherMember {
 	propose := func(p *pack) { p.results, p.err = m.propose(p.bytes, p.operations) }
 	confirm := func(p *pack) { p.err = m.confirm() }

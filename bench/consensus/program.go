@@ -75,7 +75,7 @@ const (
 //	acked                  when those puts took effect, in Unix milliseconds
 //	read                   begins to read by lease, often enough to keep the lease
 //	join                   joins a group
-//	strain TIME            "true" if Raft held an election, in spite of healthy members
+//	soak CALLERS           "true" if Raft held an election, in spite of healthy members
 //	serve JSON             serves the requests of a deployment: see traffic
 type program struct {
 	store  store
@@ -187,8 +187,8 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 		return nil, p.keepReading(ctx)
 	case "join":
 		return nil, p.store.(*song).joinGroup(ctx)
-	case "strain":
-		return p.strain(ctx, duration(0)), nil
+	case "soak":
+		return p.soak(ctx, number(0)), nil
 	case "serve":
 		return p.serve(ctx, strings.Join(args, " "))
 	}

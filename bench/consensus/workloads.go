@@ -5,12 +5,8 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -43,7 +39,19 @@ type side struct {
 	product  string
 	isLeased bool
 	clusters []*cluster // configurations of the product, of which the best counts
-	callers  []int      // for each member, of which the best counts
+}
+
+// callers returns the numbers of callers for each member, of which the best counts.
+func (s side) callers(w workload) []int {
+	switch {
+	case s.product == etcdName:
+		return []int{256} // they already use both cores
+	case w.in.Trip < 10*time.Millisecond:
+		return []int{256, 4096}
+	case w.writePercent > usualWrites:
+		return []int{1024, 4096}
+	}
+	return []int{4096, 16384} // a caller at a follower completes one read in each round trip
 }
 
 func (s side) mode() string {
@@ -58,48 +66,69 @@ func (s side) column(role string) string {
 	return strings.TrimSpace(s.product+" "+role) + ", " + s.mode()
 }
 
-// compareLoads measures all workloads of a setting. The clusters run beside each other, one of them with a load.
+// A step measures one row of one kind.
+type step struct {
+	workload
+	kind trialMaker
+}
+
+// compareLoads measures all workloads of a setting.
 func (d *deployments) compareLoads(ctx context.Context, s setting) error {
+	var steps []step
+	// Latencies come first, because an overload leaves garbage and longer timers behind.
+	for _, kind := range []trialMaker{d.latencyTrials, d.loneCallerTrials, d.throughputTrials} {
+		for _, w := range d.workloads(s) {
+			steps = append(steps, step{w, kind})
+		}
+	}
+	return d.retry(ctx, func() error {
+		done, err := d.takeSteps(ctx, s, steps)
+		steps = steps[done:]
+		return err
+	})
+}
+
+// takeSteps returns the number of completed steps. New clusters run beside each other, one of them with a load.
+func (d *deployments) takeSteps(ctx context.Context, s setting, steps []step) (int, error) {
 	network, err := s.network()
 	defer network.Remove()
 	if err != nil {
-		return err
+		return 0, err
 	}
-	var clusters []*cluster
+	var all []*cluster
+	byKind := map[string][]*cluster{}
 	for _, system := range []system{d.evensong, raftSystem(forwardName), raftSystem(pipelineName), d.etcd} {
 		d.bench.Say("%s: starting %s", s.title(), system.name)
 		c, err := d.bench.startCluster(ctx, system, s, network)
 		defer c.stop()
 		if err != nil {
-			return err
+			return 0, err
 		}
-		clusters = append(clusters, c)
+		all = append(all, c)
+		byKind[c.kind] = []*cluster{c}
 	}
-	err = fillClusters(ctx, clusters)
+	err = fillClusters(ctx, all)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	many := []int{256, 4096}
+	bothRafts := slices.Concat(byKind[forwardName], byKind[pipelineName])
 	sides := []side{
-		{"Evensong", true, clusters[:1], many},
-		{"Raft", true, clusters[1:3], many},
-		{"Evensong", false, clusters[:1], many},
-		{"Raft", false, clusters[1:3], many},
-		{"etcd", false, clusters[3:], []int{64, 256}}, // these callers already use both cores
+		{"Evensong", true, byKind[evensongName]},
+		{"Raft", true, bothRafts},
+		{"Evensong", false, byKind[evensongName]},
+		{"Raft", false, bothRafts},
+		{etcdName, false, byKind[etcdName]},
 	}
-	// Latencies come first, because an overload leaves garbage and longer timers behind.
-	for _, kind := range []trialMaker{d.latencyTrials, d.loneCallerTrials, d.throughputTrials} {
-		for _, w := range d.workloads(s) {
-			err := d.compare(ctx, w, sides, kind)
-			if err == nil {
-				err = compactLogs(ctx, clusters)
-			}
-			if err != nil {
-				return fmt.Errorf("%v: %w", w, err)
-			}
+	for i, next := range steps {
+		err := d.compare(ctx, next.workload, sides, next.kind)
+		if err == nil {
+			err = compactLogs(ctx, all)
+		}
+		if err != nil {
+			return i, fmt.Errorf("%v: %w", next.workload, err)
 		}
 	}
-	return nil
+	return len(steps), nil
 }
 
 func (d *deployments) workloads(s setting) (list []workload) {
@@ -132,175 +161,4 @@ func fillClusters(ctx context.Context, clusters []*cluster) error {
 	}
 	all.Wait()
 	return errors.Join(errs...)
-}
-
-// A trial measures one configuration of a side. The best configuration has the highest score.
-type trial func(ctx context.Context) (figures []entry, score float64, err error)
-
-// A trialMaker returns the trials of one kind of measurement, or none if the side has no figure for the workload.
-type trialMaker func(workload, side) []trial
-
-// compare lets the sides take turns. The first round tries each configuration, and later rounds repeat the best one.
-func (d *deployments) compare(ctx context.Context, w workload, sides []side, kind trialMaker) error {
-	trials := make([][]trial, len(sides))
-	for i, s := range sides {
-		if w.writePercent < 100 || !s.isLeased { // without reads, both modes are the same
-			trials[i] = kind(w, s)
-		}
-	}
-	for round, i := range run.Turns(d.rounds, len(sides)) {
-		if trials[i] == nil {
-			continue
-		}
-		d.bench.Say("%v: round %d of %d, %s", w, round+1, d.rounds, sides[i].column(""))
-		winner, figures, err := bestTrial(ctx, trials[i])
-		if err != nil {
-			return err
-		}
-		trials[i] = []trial{winner}
-		d.sheet.add(figures...)
-	}
-	return nil
-}
-
-func bestTrial(ctx context.Context, trials []trial) (winner trial, best []entry, err error) {
-	highest := math.Inf(-1)
-	for _, t := range trials {
-		figures, score, err := t(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		if score > highest {
-			highest = score
-			winner = t
-			best = figures
-		}
-	}
-	return winner, best, nil
-}
-
-// serve sends the same traffic to all members, and returns their answers with the leader's first.
-func (c *cluster) serve(ctx context.Context, w workload, t traffic, d time.Duration) ([]served, error) {
-	err := c.findLeader(ctx)
-	if err != nil {
-		return nil, c.explain(err)
-	}
-	warmUp := warm + 10*w.in.Trip
-	if t.Callers > 1 { // the windows of TCP and of the ring must open
-		warmUp *= 2
-	}
-	t.WritePercent = w.writePercent
-	t.Keys = w.keys
-	t.Begin = time.Now().Add(warmUp)
-	t.End = t.Begin.Add(d)
-	text, err := json.Marshal(t)
-	if err != nil {
-		return nil, err
-	}
-	leaderFirst := slices.Concat(c.members[c.first:], c.members[:c.first])
-	answers, err := run.Reports[served](ctx, programs(leaderFirst), "serve "+string(text))
-	return answers, c.explain(err)
-}
-
-func slowestThroughput(answers []served) float64 {
-	return slices.MinFunc(answers, func(a, b served) int { return cmp.Compare(a.Throughput, b.Throughput) }).Throughput
-}
-
-// throughputTrials count the slowest member's throughput for each member, so that a faster member adds nothing.
-func (d *deployments) throughputTrials(w workload, s side) (list []trial) {
-	if !d.has(throughputPart) {
-		return nil
-	}
-	for _, c := range s.clusters {
-		for _, callers := range s.callers {
-			list = append(list, func(ctx context.Context) ([]entry, float64, error) {
-				t := traffic{IsLeased: s.isLeased, Callers: callers, Counters: filepath.Join(c.state, "counters")}
-				err := os.WriteFile(t.Counters, make([]byte, w.in.Members*counterBytes), 0o600)
-				if err != nil {
-					return nil, 0, err
-				}
-				answers, err := c.serve(ctx, w, t, d.load)
-				if err != nil {
-					return nil, 0, err
-				}
-				thousands := slowestThroughput(answers) * float64(w.in.Members) / 1000
-				d.bench.Say("%s with %d callers at each member: %.0f thousand a second", c.name, callers, thousands)
-				return []entry{single(throughputTable, w.String(), s.column(""), thousands)}, thousands, nil
-			})
-		}
-	}
-	return list
-}
-
-// loneCallerTrials have one caller at each member, which no other member holds back.
-func (d *deployments) loneCallerTrials(w workload, s side) (list []trial) {
-	if !d.has(throughputPart) || !w.isUsual() {
-		return nil
-	}
-	for _, c := range s.clusters {
-		list = append(list, func(ctx context.Context) ([]entry, float64, error) {
-			answers, err := c.serve(ctx, w, traffic{IsLeased: s.isLeased, Callers: 1}, d.load)
-			if err != nil {
-				return nil, 0, err
-			}
-			slowest := slowestThroughput(answers)
-			figures := []entry{single(loneCallerTable, w.String(), s.column(""), slowest)}
-			if slices.Contains(rafts, c.kind) {
-				figures = append(figures, single(loneCallerTable, w.String(), s.column("leader"), answers[0].Throughput))
-			}
-			return figures, slowest, nil
-		})
-	}
-	return list
-}
-
-// latencyTrials run at the fixed rate. The best configuration has the lowest product of its median latencies.
-func (d *deployments) latencyTrials(w workload, s side) (list []trial) {
-	if !d.has(latencyPart) {
-		return nil
-	}
-	t := traffic{IsLeased: s.isLeased, Rate: d.rate / float64(w.in.Members)}
-	stretch := time.Duration(min(4, max(1, 10/w.writePercent))) // a percentile needs enough writes
-	for _, c := range s.clusters {
-		list = append(list, func(ctx context.Context) ([]entry, float64, error) {
-			answers, err := c.serve(ctx, w, t, d.load*stretch)
-			if err != nil {
-				return nil, 0, err
-			}
-			figures := d.latencyFigures(w, s, "", answers)
-			cost := 1.0
-			for _, e := range figures {
-				cost *= run.Median(e.Values)
-			}
-			if slices.Contains(rafts, c.kind) {
-				figures = append(figures, d.latencyFigures(w, s, "leader", answers[:1])...)
-				figures = append(figures, d.latencyFigures(w, s, "followers", answers[1:])...)
-			}
-			return figures, -cost, nil
-		})
-	}
-	return list
-}
-
-// latencyFigures pools the requests of the members that have a role.
-func (d *deployments) latencyFigures(w workload, s side, role string, answers []served) (figures []entry) {
-	for _, kind := range []string{"reads", "writes"} {
-		e := entry{Table: latencyTable(kind, s.mode()), Row: w.String(), Column: s.column(role)}
-		for _, a := range answers {
-			l := a.Reads
-			if kind == "writes" {
-				l = a.Writes
-			}
-			e.Values = append(e.Values, l.FromCall...)
-			e.Tail = append(e.Tail, l.FromDue...)
-		}
-		if e.Values == nil {
-			continue
-		}
-		figures = append(figures, e)
-		if w.isUsual() && w.in == d.in[0] {
-			figures = append(figures, entry{usualLatencyTable, e.Column, kind, e.Values, e.Tail})
-		}
-	}
-	return figures
 }

@@ -5,23 +5,22 @@ package main
 import (
 	"fmt"
 	"html"
-	"io/fs"
 	"math"
 	"strings"
 )
 
 // Lengths are in pixels. Bars have a logarithmic scale.
 const (
-	minWidth  = 740
+	minWidth  = 840
 	labelRoom = 60 // after the longest bar
 	rowHeight = 22
-	axis      = 440 // the x at which both systems are equal
-	tenfold   = 140 // the length of a bar for a ratio of 10
+	axis      = 540 // the x at which both systems are equal
+	tenfold   = 90  // the length of a bar for a ratio of 10
 )
 
 const head = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" width="%[1]d" height="%[2]d" role="img">
   <!-- SPDX-License-Identifier: Apache-2.0 -->
-  <title>How many times better or worse Evensong is than etcd, Raft and Corosync, on a logarithmic scale</title>
+  <title>How many times better or worse Evensong is than hashicorp/raft, on a logarithmic scale</title>
   <style>
     text { font: 14px system-ui, "Segoe UI", Helvetica, Arial, sans-serif; fill: #1f2328 }
     .strong { font-weight: 600 } .end { text-anchor: end }
@@ -34,22 +33,18 @@ const head = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" 
   <path class="axis" d="M%[3]d 10V%[2]d"/>
 `
 
-// draw returns the picture as SVG, with the figures of the repository's manual.
-func draw(repository fs.FS) (string, error) {
+// draw returns the picture as SVG, with the figures of the tables in pages.
+func draw(pages string) (string, error) {
 	var body strings.Builder
 	y := rowHeight
 	width := minWidth
-	writeText(&body, "worse strong end", axis-8, y, "Evensong is worse")
+	writeText(&body, "worse strong end", axis-8, y, "hashicorp/raft is better")
 	writeText(&body, "better strong", axis+8, y, "Evensong is better (logarithmic scale)")
-	for _, p := range peers {
+	for _, p := range sections {
 		y += rowHeight * 3 / 2
 		writeText(&body, "strong", 8, y, p.title)
-		for _, c := range p.rows {
-			page, err := fs.ReadFile(repository, c.page)
-			if err != nil {
-				return "", err
-			}
-			ratio, err := c.ratio(string(page))
+		for _, c := range p.bars {
+			ratio, err := c.ratio(pages)
 			if err != nil {
 				return "", err
 			}

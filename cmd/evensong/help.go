@@ -66,7 +66,8 @@ func runHelp(cmd *cobra.Command, args []string) error {
 // nearTopics returns the commands that a user probably meant and the topics that explain the word, or else the topics
 // with a similar name.
 func nearTopics(root *cobra.Command, word string, topics []manual.Topic) (near []string) {
-	if near = append(nearCommands(root, word), manual.Lookup(word)...); len(near) > 0 {
+	near = append(nearCommands(root, word), manual.Lookup(word)...)
+	if len(near) > 0 {
 		return near
 	}
 	var names []string
