@@ -28,7 +28,7 @@ func (s *Space) capacity(ctx context.Context) (capacity, error) {
 	return c.shown, err
 }
 
-// capacityCopy is the contents of [data.CapacityName].
+// capacityCopy is the contents of [update.CapacityName].
 type capacityCopy struct {
 	next capacity
 

@@ -52,7 +52,7 @@ type replay struct {
 	holds     bool   // see WithHeldVersion
 	shape     uint32 // of its types
 
-	born    uint64 // position of the entry under data.BornKey; zero: not known
+	born    uint64 // position of the entry under update.BornKey; zero: not known
 	at      uint64 // all entries up to this position have been applied
 	fresh   bool   // and those at this position were new
 	skipped uint64 // instead of the entries after this position,
@@ -67,7 +67,7 @@ type replay struct {
 	recent []sum  // from the last operation up to agreed
 
 	members   map[string]program // the programs with a copy, by name
-	permitted int                // version under data.VersionKey
+	permitted int                // version under update.VersionKey
 	questions map[string]bool    // names of those without all answers
 	wanted    bool               // a copy that has stopped needs a newer snapshot
 	writer    string             // program that writes a snapshot

@@ -15,7 +15,7 @@ import (
 const (
 	// leafBytes is the usual size of a leaf. A change moves half of it, and copies it if a snapshot has it.
 	leafBytes = 8 << 10
-	// copiedBytes is the size of the largest entry that Keep copies.
+	// CopiedBytes is the size of the largest entry that Keep copies.
 	CopiedBytes = leafBytes / 8
 	// kept is a value of leaf.snapshots that no state has. So the next change of the leaf copies it.
 	kept = math.MaxUint64

@@ -23,7 +23,7 @@ import (
 //	{"map":"files","key":"logo","bytes":"iVBORw0KGgo="}        everything else
 //	{"map":"logins","key":"ann","ttl":29.5,"value":true}       with the seconds that it has left
 //	{"counter":"visits","value":17}
-//	{"machine":"jobs","key":"!born","text":""}                 in its stored form: see data.Envelope
+//	{"machine":"jobs","key":"!born","text":""}                 in its stored form: see update.Envelope
 //
 // Tools such as jq round the numbers of a "value", and drop its spaces. To etcd's clients a value is bytes, so their
 // space has only "text" and "bytes".

@@ -34,7 +34,7 @@ const (
 	DoStatus = "status"
 	// DoTransact makes several changes, or none.
 	DoTransact = "transact"
-	// DoBreak takes an entry of a lock or an election from its program: see data.WriteBreak.
+	// DoBreak takes an entry of a lock or an election from its program: see update.WriteBreak.
 	DoBreak = "break"
 	// DoImport adds the lines of an export to the map of etcd's clients, or is a step of an exact import.
 	DoImport = "import"

@@ -13,7 +13,7 @@ import (
 )
 
 // The map of etcd's clients differs from other maps in JSON. Answers have its revision. It can also have binary keys:
-// these are not UTF-8, or longer than data.MaxKey. Requests and answers carry them in base64, and only on request,
+// these are not UTF-8, or longer than update.MaxKey. Requests and answers carry them in base64, and only on request,
 // because a program that does not know them would ask for the same page forever.
 
 // MaxSkipped bounds the binary keys that one list skips. Other requests wait meanwhile.

@@ -31,7 +31,7 @@ type Step struct {
 	Value   json.RawMessage `json:"value,omitempty"`
 	Bytes   []byte          `json:"bytes,omitzero"`
 	TTL     *Seconds        `json:"ttl,omitempty"`
-	// Restore lets an import put a permanent entry into the map of a lock: see data.WriteRestore.
+	// Restore lets an import put a permanent entry into the map of a lock: see update.WriteRestore.
 	Restore bool `json:"restore,omitempty"`
 	// Machine says that Map is an object of a state machine. Imports write its stored form. Without a Key, put appends
 	// an operation, and delete deletes the state machine.

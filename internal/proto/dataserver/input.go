@@ -125,7 +125,7 @@ type Names struct {
 // Open asks for a copy of an object.
 type Open struct {
 	Copy          uint32
-	Kind          uint8 // a update.Kind
+	Kind          uint8 // an update.Kind
 	Epoch         update.Epoch
 	Position      uint64 // as programs count it
 	Space, Object string

@@ -89,7 +89,7 @@ func ParseNativeNumber(body []byte) (n uint32, fault NativeFault) {
 // Only a daemon that has sent NativeDataOpenFlags takes From, End and Marks.
 type NativeOpenInfo struct {
 	Copy          uint32 // the client's number for the copy, in all frames about it
-	Kind          uint8  // a data.Kind
+	Kind          uint8  // an update.Kind
 	Epoch         uint64 // identity of the data in the client's old copy; zero without an old copy
 	Position      uint64 // of the old copy; the new one is at least as new
 	Space, Object []byte
@@ -198,7 +198,7 @@ type NativeAnswerInfo struct {
 	Number   uint64 // of the operation; zero: Client is the new registration for the id in Version
 	Position uint64 // after the update: a copy at this position includes it
 	Version  uint64 // of the key or counter after the operation; zero: it does not exist
-	Outcome  uint8  // a data.Outcome
+	Outcome  uint8  // an update.Outcome
 	// More operations have the same outcome and no value. Number, Position and Version grow by 1 from each to the next.
 	// Only a session that has sent a shared update gets such answers.
 	More  uint16
@@ -291,7 +291,7 @@ const (
 type NativeCopyPart struct {
 	Copy     uint32
 	Flags    NativeCopyFlags
-	Kind     uint8  // a data.Kind
+	Kind     uint8  // an update.Kind
 	Epoch    uint64 // identity of the data
 	Position uint64 // of the state that the entries belong to
 	Entries  NativeEntries

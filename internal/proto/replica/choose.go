@@ -127,7 +127,7 @@ func (m *Machine) join(best *logSummary, logs []*stateOf, fx *Effects) {
 		m.open(*best, best.epoch, best.family())
 		return
 	}
-	epoch = bootstrapEpoch(epoch) | best.epoch&1 // replicas of older releases read the last bit: see data.Epoch.IsRecovered
+	epoch = bootstrapEpoch(epoch) | best.epoch&1 // older releases read the last bit: see update.Epoch.IsRecovered
 	m.open(*best, epoch, best.family(), appendBegin(nil, epoch, best.list))
 }
 

@@ -172,7 +172,7 @@ func (m *Machine) endReads(fx *Effects) {
 // Page tells programs on this host whether their own copies are new enough for a latest read.
 type Page struct {
 	Until    time.Duration // end of the lease, on the clock of this daemon; zero: there is no lease
-	Epoch    uint64        // a data.Epoch, as the page has it
+	Epoch    uint64        // an update.Epoch, as the page has it
 	Position uint64        // the copy must have all updates before this position
 }
 

@@ -8,7 +8,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// One message can carry several operations of a client: see data.Join. Each becomes an entry of its own. So the log,
+// One message can carry several operations of a client: see update.Join. Each becomes an entry of its own. So the log,
 // its copies and the disks have nothing that an older release cannot read.
 
 // Shares reports whether all members of the configuration know shared updates. If not, the owner splits them.
