@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"mime"
 	"net/http"
 	"net/url"
@@ -198,8 +199,11 @@ func (d *dataQuery) readBody(r *http.Request, res *reservation) error {
 	return nil
 }
 
-// bodyError converts the error of a body that is too large. Other errors and nil stay as they are.
+// bodyError converts the error of a body that is too large or incomplete. Other errors and nil stay as they are.
 func bodyError(err error) error {
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return api.Invalid("send the request again", "the body is incomplete, so the request had no effect")
+	}
 	large, isTooLarge := errors.AsType[*http.MaxBytesError](err)
 	if !isTooLarge {
 		return err

@@ -188,7 +188,7 @@ func TestMountedBodies(t *testing.T) {
 			{unpack, bytes.NewReader(small), 200, "tea"},
 			{unpack, bytes.NewReader(fits), 200, largest},
 			{unpack, bytes.NewReader(exceeds), 413, ""},
-			{unpack, bytes.NewReader(small[:len(small)-4]), 500, ""},
+			{unpack, bytes.NewReader(small[:len(small)-4]), 400, ""},
 			{"Cut: yes", strings.NewReader("tea"), 400, ""},
 			{form, strings.NewReader("tea"), 400, ""},
 			{form, iotest.OneByteReader(strings.NewReader("tea")), 400, ""},
