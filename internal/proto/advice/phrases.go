@@ -133,6 +133,7 @@ var (
 	TheFlag      = method("the flag", "the option")
 
 	AllSpaces = method("use --all", "leave the option Space empty")
+	DeleteAll = method("evensong kv delete --all --yes --space", "Space.DeleteAll in the space")
 	AnExport  = method(`"evensong data export"`, "an export")
 	AsRoot    = method("run the command as root on a daemon's host, at its Unix socket",
 		"call it at a member whose Config.AccessRules permit that")

@@ -167,8 +167,8 @@ func (s *State) whyNoRoom(space string, x *ExactStep) string {
 	why := fmt.Sprintf("the space %q needs %s beside the present %s of all data, and DataLimit is %s; "+
 		"raise DataLimit by at least %d MiB", space, sizeText(x.Size), sizeText(used), sizeText(s.limit), (lacking-1)>>20+1)
 	if lacking <= int64(s.Size(space)) {
-		why += s.Reader.Sprintf(", or first delete the old data, so that programs find the space empty: %s",
-			advice.Command(fmt.Sprintf("evensong kv delete --all --yes --space %q", space)))
+		why += s.Reader.Sprintf(", or first delete the old data, so that programs find the space empty: %s %q",
+			advice.DeleteAll, space)
 	}
 	return why + s.stagedText(own)
 }
