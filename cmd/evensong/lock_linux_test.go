@@ -69,7 +69,7 @@ func jobForms() []jobForm {
 			unlike: "flock has the statuses of sysexits.h"},
 		{name: "reload under nohup", want: "a", unlike: flockKeepsSignals,
 			script: `nohup $W env --default-signal sh -c '. ./lib; trap "echo a; exit" HUP; idle' & await ready
-			until kill -HUP $! && sleep .2 && ! kill -0 $!; do :; done`},
+			while kill -HUP $!; do sleep .2; done`},
 		{name: "ignored SIGTERM", script: `trap '' TERM; $W sh -c 'kill $$; echo a'; echo $?`, want: "143", own: true,
 			unlike: "the Go runtime forgets that a signal was ignored, except SIGHUP, SIGINT and those that stop"},
 		{name: "each signal once", want: "group\ngroup\nprocess", own: true, unlike: flockKeepsSignals,
