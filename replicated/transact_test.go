@@ -467,7 +467,8 @@ func TestInternalTransact(t *testing.T) {
 		}
 	}
 	key := l.shown[0][:16]
-	if version, err := s.transact(ctx, []update.Check{{Kind: update.Log, Object: "l", Key: key}}, nil); err != errConflict || version == 0 {
+	version, err := s.transact(ctx, []update.Check{{Kind: update.Log, Object: "l", Key: key}}, nil)
+	if !errors.Is(err, errConflict) || version == 0 {
 		t.Error(version, err)
 	}
 	again := &logContents{}

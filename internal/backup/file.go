@@ -140,9 +140,9 @@ func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (
 			return errInterrupted
 		case errors.Is(err, io.EOF) && b.format == "":
 			return errors.New("the file is empty")
-		case err == io.EOF && edited:
+		case errors.Is(err, io.EOF) && edited:
 			return nil
-		case err == io.EOF:
+		case errors.Is(err, io.EOF):
 			return advice.Errorf("the file is truncated: the last line is missing; if you have cut it, add %s",
 				advice.Edited)
 		case err != nil:
@@ -258,7 +258,7 @@ func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
 			return b, nil
 		case bytes.HasSuffix(b, []byte("\r\n")):
 			return append(b[:len(b)-2], '\n'), nil
-		case err != bufio.ErrBufferFull:
+		case !errors.Is(err, bufio.ErrBufferFull):
 			return b, err
 		}
 	}

@@ -45,7 +45,7 @@ func (f *forks) entries(c *content, end update.Position) (all []string) {
 	if c.snapshot != nil {
 		all = slices.Clone(f.states[binary.BigEndian.Uint64(slices.Concat(c.snapshot.State...))])
 	}
-	for p := c.base(); p < update.Position(end); p++ {
+	for p := c.base(); p < end; p++ {
 		all = append(all, string(c.log.at(p)))
 	}
 	return all
@@ -73,7 +73,7 @@ func (w *world) judgeForks(d int) {
 	if update.Position(len(dm.applied)) < m.base() {
 		dm.applied = f.entries(&m.content, m.base())
 	}
-	for p := update.Position(len(dm.applied)); update.Position(p) < m.Committed(); p++ {
+	for p := update.Position(len(dm.applied)); p < m.Committed(); p++ {
 		dm.applied = append(dm.applied, string(m.log.at(p)))
 	}
 	if m.State() != StateStarted {

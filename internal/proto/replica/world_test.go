@@ -493,18 +493,18 @@ func (durable *DurableState) follows(o *DurableState) bool {
 	if durable.snapshot != nil {
 		at = durable.snapshot.At
 	}
-	if update.Position(at) != durable.log.base ||
-		(update.Position(at) == o.log.base && at > 0 &&
+	if at != durable.log.base ||
+		(at == o.log.base && at > 0 &&
 			!bytes.Equal(slices.Concat(durable.snapshot.State...), slices.Concat(o.snapshot.State...))) {
 		return false
 	}
-	for p := at; update.Position(p) < o.log.length; p++ {
+	for p := at; p < o.log.length; p++ {
 		if !bytes.Equal(durable.log.at(p), o.log.at(p)) {
 			return false
 		}
 	}
 	later := func(lists []List) []List { // and the one before them, which still counts
-		for len(lists) > 1 && lists[1].Since <= update.Position(at) {
+		for len(lists) > 1 && lists[1].Since <= at {
 			lists = lists[1:]
 		}
 		return lists
