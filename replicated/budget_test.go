@@ -42,7 +42,7 @@ func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64)
 	for ; err == nil; pages++ {
 		_, err = o.Do(t.Context(), page)
 	}
-	namesUpgrade := strings.Contains(err.Error(), "UpgradeData")
+	namesUpgrade := strings.Contains(err.Error(), "evensong data upgrade")
 	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "raise DataLimit") || namesUpgrade != (rules < 5) {
 		t.Errorf("with rules %d: %v", rules, err)
 	}
