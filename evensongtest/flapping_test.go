@@ -34,12 +34,12 @@ func TestFlapping(t *testing.T) {
 		{3, 24, 1000 * ms, 1500 * ms, 3 * time.Second},
 	} {
 		for name, mode := range rollCalls {
-			if row.daemons > 3 && name != "auto" {
+			if row.daemons > 16 && name != "auto" {
 				continue
 			}
 			t.Run(fmt.Sprintf("%d of %d, %v in %v, %s", row.flapping, row.daemons, row.length, row.period, name),
 				func(t *testing.T) {
-					testlong.Case(t, row.daemons > 16, "a long simulation")
+					testlong.Case(t, row.daemons > 3, "a long simulation")
 					t.Parallel()
 					var worst time.Duration
 					for seed := range testseed.Of(t, 1, 20) {
