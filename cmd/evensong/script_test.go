@@ -14,10 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/client"
-
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"

@@ -118,7 +118,7 @@ func TestRepeatable(t *testing.T) {
 	var used Arena
 	for seed := range testseed.Of(t, 1, 3) {
 		rows := []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved", "etcd", "disk"}
-		for _, profile := range testlong.Cases(t, 4, rows) {
+		for _, profile := range rows[:testlong.Size(t, 3, len(rows))] {
 			first, err := Run(seed, profile)
 			if err != nil {
 				t.Fatal(err)

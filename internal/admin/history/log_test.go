@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -110,14 +111,15 @@ func TestLimit(t *testing.T) {
 }
 
 // No caller waits for a disk: events that do not fit are counted.
-func TestSlowDisk(t *testing.T) {
+func TestSlowDisk(t *testing.T) { synctest.Test(t, testSlowDisk) }
+
+func testSlowDisk(t *testing.T) {
 	l := Open("a", "", slog.New(slog.DiscardHandler))
 	for i := range queueEvents + 5 { // before Run stores them
 		l.Add(&Event{Kind: Stall, Text: fmt.Sprint(i)})
 	}
 	go l.Run()
 	l.Close()
-	<-l.done
 	got := texts(t, l, Query{Limit: 2000})
 	if want := "5 events were not recorded, because the disk was too slow"; len(got) != queueEvents+1 || got[queueEvents] != want {
 		t.Errorf("%d events, the last one is %q", len(got), got[len(got)-1])

@@ -219,7 +219,10 @@ func sequences(items []string, length int) [][]string {
 }
 
 func TestChoiceInEachOrder(t *testing.T) {
-	orders := sequences([]string{"c+", "ab", "ab+", "ac", "bc+", "abc", "abc+"}, testlong.Size(t, 1, 3))
+	var orders [][]string
+	for _, length := range testlong.Cases(t, 3, []int{1, 2, 3}) {
+		orders = append(orders, sequences([]string{"c+", "ab", "ab+", "ac", "bc+", "abc", "abc+"}, length)...)
+	}
 	for _, missed := range []time.Duration{0, time.Second, time.Minute} {
 		for _, skew := range []time.Duration{0, -time.Hour, time.Hour} {
 			for flags := range 4 {

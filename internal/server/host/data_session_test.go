@@ -78,7 +78,7 @@ func (d *dataClient) deletions() <-chan string {
 
 // The entries of a killed program end with its lease. Those of a program that moves to another daemon stay.
 func TestSessionsOfRealDaemons(t *testing.T) {
-	testlong.Test(t, "20 s for the end of a lease")
+	testlong.Test(t, "30 s for the end of a lease")
 	t.Parallel()
 	sockets := pair(t)
 	killed, moving, watcher := dialData(t, sockets[0], "killed"), dialData(t, sockets[0], "moving"), dialData(t, sockets[1], "watcher")

@@ -64,6 +64,7 @@ func startServer(name, dir string, set func(*host.Config, *node.Config)) (*serve
 	nc := node.Config{Me: evs.ProcID{Name: name}, Cluster: name, Accelerated: true}
 	hc.Slack = testwait.Slack
 	nc.Slack = testwait.Slack
+	nc.Session.AuthTimeout = 2 * patience // its refusal must not pass for the one that a test expects
 	if set != nil {
 		set(&hc, &nc)
 	}
