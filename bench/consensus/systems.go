@@ -118,7 +118,7 @@ func (b *bench) build(ctx context.Context, s *system) error {
 	for _, step := range [][]string{
 		{module, "cp", "go.mod", "go.sum", dir},
 		{module, "go", "mod", "edit", "-replace", "evensong=" + s.path, work},
-		{module, "env", "GOWORK=off", "go", "build", "-modfile", work, "-overlay", overlay,
+		{module, "env", "GOWORK=off", "go", "build", "-mod=mod", "-modfile", work, "-overlay", overlay,
 			"-tags", "older", "-o", s.program, "./consensus"},
 	} {
 		if err := run.Command(ctx, step[0], step[1:]...); err != nil {
@@ -129,7 +129,7 @@ func (b *bench) build(ctx context.Context, s *system) error {
 }
 
 // lendLauncher writes an overlay for "go build" that adds this checkout's testcluster and testport to another
-// checkout. The releases lack these packages.
+// checkout. The releases lack these packages, and have the types of the admin API in another one.
 func lendLauncher(top, other, overlay string) error {
 	replace := map[string]string{}
 	for _, name := range []string{"testcluster", "testport"} {
@@ -137,6 +137,11 @@ func lendLauncher(top, other, overlay string) error {
 		for _, file := range files {
 			replace[filepath.Join(other, file)] = filepath.Join(top, file)
 		}
+	}
+	const api = "internal/admin/api"
+	_, err := os.Stat(filepath.Join(other, api))
+	if err != nil {
+		replace[filepath.Join(other, api, "api.go")] = filepath.Join(top, "bench/consensus/testdata/api.go.txt")
 	}
 	text, _ := json.Marshal(map[string]any{"Replace": replace}) // has only strings
 	return os.WriteFile(overlay, text, 0o644)
