@@ -109,6 +109,12 @@ func (l *epollLoop) waitParked(until time.Duration) (int, syscall.Errno) {
 	return p.n, p.errno
 }
 
+// replacePoller wakes another thread of the runtime, which finds no more work and then waits in Go's poller. The thread
+// that waited there has left to run the parked loop, and does not return while the loop waits in the kernel. Without a
+// replacement, all other sockets and timers of the process would wait 10 ms or more for the runtime's monitor.
+// runtime.Gosched would also wake a thread, but it would queue the loop behind busy goroutines.
+func replacePoller() { go func() {}() }
+
 // watch makes Go's poller watch our epoll, or not.
 func (p *park) watch(ep int, events uint32) syscall.Errno {
 	e := unix.EpollEvent{Events: events}

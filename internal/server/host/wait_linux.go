@@ -90,6 +90,7 @@ func (l *epollLoop) wait(until time.Duration) (int, syscall.Errno) {
 			l.dog.rest()
 		} else {
 			l.dog.work()
+			replacePoller()
 			l.procs = processors()
 		}
 	}
