@@ -15,7 +15,7 @@ func dataDropped() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dropped --dir DIRECTORY",
 		Short: "List the updates that a daemon has dropped from its log",
-		Long: `List the updates that a daemon has dropped from its log, the oldest first. The daemon keeps the last 8 MiB of them.
+		Long: `List the updates that a daemon has dropped from its log, the oldest first. The daemon keeps the last 12 MiB.
 
 Most of these updates were never acknowledged, and their programs have retransmitted them. But after a damaged or
 restored disk, the list can be the last trace of acknowledged ones. Compare it with the current data, and redo what is

@@ -66,8 +66,9 @@ func Dropped(path string, asJSON bool, w io.Writer) error {
 		return fail(cli.ExitFailure, "%s has no replicated data", path)
 	}
 	changes := []droppedChange{}
+	listed := map[logEntry]bool{}
 	for _, item := range items {
-		changes = append(changes, changesOf(item)...)
+		changes = append(changes, changesOf(item, listed)...)
 	}
 	if err != nil {
 		err = fail(cli.ExitFailure, "%s: %w", path, err)
@@ -78,12 +79,25 @@ func Dropped(path string, asJSON bool, w io.Writer) error {
 	return errors.Join(err, droppedTable(changes, w))
 }
 
-func changesOf(item wal.Dropped) (list []droppedChange) {
+// logEntry identifies an update in a log. Several records can hold it, for example after a restart or a new view.
+type logEntry struct {
+	epoch    update.Epoch
+	position update.Position
+	content  string
+}
+
+// changesOf returns the changes of the item's updates that are not yet listed, and adds those updates to listed.
+func changesOf(item wal.Dropped, listed map[logEntry]bool) (list []droppedChange) {
 	began := time.UnixMicro(int64(item.Epoch)).UTC()
 	if item.Tail {
 		list = append(list, droppedChange{Began: began, Position: uint64(item.Position), Operation: opTail, Bytes: item.Bytes, Incomplete: true})
 	}
 	for _, u := range item.Updates() {
+		entry := logEntry{u.Epoch, u.Position, string(u.Update)}
+		if listed[entry] {
+			continue
+		}
+		listed[entry] = true
 		for _, i := range store.Describe(u.Update) {
 			c := changeOf(&i)
 			c.Began, c.Position, c.Incomplete = began, uint64(u.Position), item.Tail
@@ -162,7 +176,8 @@ func optional(name string) string {
 
 func droppedTable(changes []droppedChange, w io.Writer) error {
 	if len(changes) == 0 {
-		_, err := fmt.Fprintln(w, "this directory lists no dropped updates of programs. If it is a copy of old data, also try the state directory")
+		_, err := fmt.Fprintln(w, "this directory lists no dropped updates of programs. "+
+			"The state directory and each copy of old data in it have their own list")
 		return err
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -3,6 +3,7 @@
 package data
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -74,6 +75,46 @@ func TestDropped(t *testing.T) {
 	}
 	if err := Dropped(filepath.Join(dir, "typo"), false, &out); err == nil || !strings.Contains(err.Error(), "there is no directory") {
 		t.Error(err)
+	}
+}
+
+// Several records can hold the same entry. An operator who reapplies the list must not repeat its update.
+func TestDroppedListsUpdateOnce(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir := t.TempDir()
+	log, _, err := wal.Open(wal.Folder(dir), 1)
+	check(err)
+	write := func(from update.Position, entries ...[]byte) {
+		check(log.Write(&replica.Change{Epoch: 1, From: from, Entries: slices.Values(entries)}))
+	}
+	add := func(delta int64) []byte {
+		o := update.Operation{Client: 1, Number: 1, Space: "s", Object: "c"}
+		return o.AppendAdd([]byte{0}, delta)
+	}
+	write(0, []byte("\x00intact"))
+	write(1, add(5))
+	write(1, add(5), add(6))
+	write(2, add(7))
+	log.Close()
+	segment := filepath.Join(dir, "log-0000000000000001")
+	content, err := os.ReadFile(segment)
+	check(err)
+	check(os.WriteFile(segment, bytes.Replace(content, []byte("intact"), []byte("broken"), 1), 0o600))
+
+	const want = `POSITION  OPERATION  SPACE  OBJECT  KEY  VALUE
+1         add        s      c       -    5
+2         add        s      c       -    6
+2         add        s      c       -    7
+`
+	var out strings.Builder
+	check(Dropped(dir, false, &out))
+	if out.String() != want {
+		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }
 
