@@ -39,7 +39,7 @@ func draw(pages string) (string, error) {
 	y := rowHeight
 	width := minWidth
 	writeText(&body, "worse strong end", axis-8, y, "hashicorp/raft is better")
-	writeText(&body, "better strong", axis+8, y, "Evensong is better (logarithmic scale)")
+	writeText(&body, "better strong", axis+8, y, "Evensong is better (log scale)")
 	for _, p := range sections {
 		y += rowHeight * 3 / 2
 		writeText(&body, "strong", 8, y, p.title)

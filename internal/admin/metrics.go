@@ -209,7 +209,7 @@ var metrics = []metric{
 		return s.Slow.Sessions[0].QueuedBytes
 	})},
 
-	{"evensong_data_commits", "1 while updates of replicated data take effect.", gauge, "", ofData(func(d *api.DataState) int { return bit(d.Commits) })},
+	{"evensong_data_commits", "1 while writes of replicated data can commit.", gauge, "", ofData(func(d *api.DataState) int { return bit(d.Commits) })},
 	{"evensong_data_voters", "Voters.", gauge, "", ofData(func(d *api.DataState) int { return len(d.Voters) })},
 	{"evensong_data_voters_complete", "Voters that have all updates.", gauge, "", ofData((*api.DataState).CompleteVoters)},
 	{"evensong_data_voter_incomplete", "1 for each incomplete voter.", gauge, "peer", func(s *api.Status, add func(float64, string)) {

@@ -138,7 +138,7 @@ var settings = []Setting{
 		func(c *Config) field { return duration(&c.Timers.TokenTimeout, time.Millisecond) }},
 	{"Timers", "FastExclusion", "fast-exclusion", "WORD", "auto", OnReload,
 		"Exclude a hung daemon long before TokenTimeout, in clusters of 3 to 16: auto, on or off. " +
-			"auto does so only where no program notices it. off at one daemon turns it off for all.",
+			"auto does so only if no group view changes. off at one daemon turns it off for all.",
 		func(c *Config) field { return choice(&c.Timers.FastExclusion, "auto", "on", "off") }},
 	{"Timers", "TimerProfile", "timer-profile", "PROFILE", "auto", OnReload,
 		"auto lets the timers follow the measured round trips, unless a timer is set. " +
@@ -173,7 +173,7 @@ var settings = []Setting{
 		"Maximum number of packets that a daemon sends after passing the token on, 0 to 999999, at most PersonalWindow. 0 disables AcceleratedRing.",
 		func(c *Config) field { return number(&c.Ring.AcceleratedWindow, 0, maxWindow) }},
 	{"Ring", "AcceleratedRing", "accelerated-ring", "BOOL", "true if all daemons are in one network", OnReload,
-		"Pass the token on before sending the last packets. Should be the same on all daemons: the representative decides.",
+		"Pass the token on before sending the last packets. Should be the same on all daemons: the first member decides.",
 		func(c *Config) field { return ringVariant(c) }},
 	{"Ring", "PacketBytes", "packet-bytes", "BYTES", "1472, or more if all daemons receive larger datagrams", OnRestart,
 		"Maximum datagram size, 512 to 65507. Set 8972 if the whole network supports frames of 9000 bytes. Should be the same on all daemons.",
