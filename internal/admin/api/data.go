@@ -109,7 +109,7 @@ type DataNotice struct {
 // NoticeAdvice says what to do about a notice with this path.
 func NoticeAdvice(r advice.Reader, path string) string {
 	return "on that host, list the lost updates: evensong data dropped --dir " + filepath.Dir(path) +
-		" and evensong data dropped --dir " + path +
+		". Also run: evensong data dropped --dir " + path +
 		". Save what you need (evensong help recovery). Then run: " + advice.Acknowledge.For(r)
 }
 

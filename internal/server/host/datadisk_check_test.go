@@ -166,7 +166,8 @@ func TestUnconfirmedTail(t *testing.T) {
 				k.run(durability)
 				k.confirmed()
 				k.logged(noticeLine, starts)
-				k.logged("evensong data dropped --dir "+k.dir, starts)
+				k.logged("evensong data dropped --dir "+k.dir+". ", starts)
+				k.logged("evensong data dropped --dir "+filepath.Join(k.dir, "data."), starts)
 				list := k.host.DataNotices()
 				if len(list) != 1 || time.Since(list[0].Time) > time.Hour || !strings.Contains(list[0].Text, "incomplete record") {
 					t.Fatalf("the notices are %+v", list)

@@ -33,7 +33,11 @@ func TestProgramRunsAfterParking(t *testing.T) {
 			return events
 		}
 		_, _ = readNow(l.event, make([]byte, 8)) // the signal for this function
-		defer time.AfterFunc(100*time.Millisecond, l.wake).Stop()
+		fired := make(chan struct{})
+		time.AfterFunc(100*time.Millisecond, func() {
+			l.wake()
+			close(fired)
+		})
 		wait(longSleep, 50*time.Millisecond)
 		l.park.fired()
 		withoutPreemption(t, func() {
@@ -41,6 +45,7 @@ func TestProgramRunsAfterParking(t *testing.T) {
 				t.Error("the program's timer did not fire while the loop waited in the kernel")
 			}
 		})
+		<-fired
 	})
 }
 
