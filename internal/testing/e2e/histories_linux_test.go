@@ -20,25 +20,6 @@ import (
 	"evensong/replicated"
 )
 
-// entry is the effect of one call on an entry of a map. A read changes nothing: keep is 1, add is 0.
-type entry struct {
-	keep, add int64
-	after     int64 // the value that the call returned; -1: none
-}
-
-// change is the value that the call makes of x.
-func (e entry) change(x int64) int64 { return (e.keep*x + e.add) % math.MaxInt32 }
-
-// entries is the model of one entry.
-var entries = porcupine.Model{
-	Init: func() any { return int64(0) },
-	Step: func(state, input, _ any) (bool, any) {
-		e := input.(entry)
-		x := e.change(state.(int64))
-		return e.after < 0 || e.after == x, x
-	},
-}
-
 // TestReplicatedHistories lets programs read and change entries while daemons are killed and paused, and cables cut.
 // One order of all calls must explain their answers: the data are linearizable.
 func TestReplicatedHistories(t *testing.T) {
@@ -138,7 +119,7 @@ func (c *cluster) judgeEntries(ctx context.Context, maps []*replicated.Map[int64
 	close(stop)
 	work.Wait()
 	for key, ops := range calls {
-		if result := porcupine.CheckOperationsTimeout(entries, ops, time.Minute); result != porcupine.Ok {
+		if result := linearize(ops); result != porcupine.Ok {
 			var b strings.Builder
 			for _, o := range ops {
 				fmt.Fprintf(&b, "\n%d-%d program %d: %+v", o.Call, o.Return, o.ClientId, o.Input)
