@@ -158,6 +158,10 @@ func (w *meeting) meet(members []*Machine) {
 	}
 	w.ring.form(members...)
 	w.skipCheckpoints(members)
+	isNew := func(m *Machine) bool { return m.isInTerm() && m.best.length == 0 }
+	if slices.ContainsFunc(members, isNew) {
+		w.outlastLeases(members)
+	}
 	if slices.ContainsFunc(members, isStarted) {
 		members, before, marks = w.judgeAside(members, before, marks)
 	}
@@ -223,6 +227,13 @@ func (w *meeting) skipCheckpoints(members []*Machine) {
 		var fx Effects
 		members[i].Advance(members[i].answerAt, &fx)
 		w.ring.order(members[i], &fx)
+	}
+}
+
+// outlastLeases ends the wait for the read leases of absent daemons, which follows a bootstrap or a recovery.
+func (w *meeting) outlastLeases(members []*Machine) {
+	if slices.ContainsFunc(members, func(m *Machine) bool { return m.isInTerm() && m.commitAfter > w.ring.now() }) {
+		w.ring.pass(waitOf(data.MaxReadLease))
 	}
 }
 
@@ -340,9 +351,7 @@ func (w *meeting) recover(members []*Machine, before []holding) {
 		w.counts["interrupted recoveries"]++
 	}
 	w.skipCheckpoints(members)
-	if members[0].commitAfter > w.ring.now() { // absent daemons may have read leases
-		w.ring.pass(waitOf(data.MaxReadLease))
-	}
+	w.outlastLeases(members)
 	for _, m := range members {
 		if m.State() != StateStarted || !slices.Equal(putsOf(m), want) {
 			w.t.Fatalf("COMMAND: after a recovery from %q, %s is %v with %v, want %v", from, m.cfg.Me, m.State(), putsOf(m), want)
@@ -377,6 +386,14 @@ func TestPrecedence(t *testing.T) {
 // the same entry for their new epoch, at the same position.
 func TestForksWithEqualEpochs(t *testing.T) {
 	w := newMeeting(t, 66803, map[string]int{})
+	for range 40 {
+		w.step()
+	}
+}
+
+// With this seed, a replica forgets an unused log that was set aside. It then has nothing to keep, and must take part.
+func TestForgottenLogIsNotAside(t *testing.T) {
+	w := newMeeting(t, 59460, map[string]int{})
 	for range 40 {
 		w.step()
 	}

@@ -159,6 +159,7 @@ func New(cfg Config, durable *DurableState) *Machine {
 	}
 	if m.isOutgrown() {
 		m.votes, m.epoch, m.lastTerm, m.committed, m.content = false, 0, evs.RingID{}, 0, content{}
+		m.aside = false
 	}
 	return m
 }

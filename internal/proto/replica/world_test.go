@@ -957,7 +957,8 @@ func (w *world) mustCommit(c *conf) {
 	newest := w.updates
 	for range w.rounds(60) {
 		w.pass(waitTime / 10)
-		if w.level1 && (w.distant || w.recoveries > 0) {
+		followsOtherData := w.recoveries > 0 || len(w.committed) > 1 // the read leases of that data must end
+		if w.level1 && (w.distant || followsOtherData) {
 			w.pass(data.MaxReadLease / 10)
 		}
 		// The owners of this model often apply beyond a checkpoint.
