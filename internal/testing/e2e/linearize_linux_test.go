@@ -30,8 +30,8 @@ var entries = porcupine.Model{
 	},
 }
 
-// linearize gives the verdict of the model entries. A plain search tries all permutations of the unanswered writes,
-// which are too many in a slow cluster. This one begins with the orders in which few of them take effect in a row.
+// linearize gives the verdict of the entries model. Unanswered calls must return at math.MaxInt64. A plain search tries
+// all their permutations. This one begins with the orders in which few of them take effect in a row.
 func linearize(calls []porcupine.Operation) porcupine.CheckResult {
 	answered := 0
 	for _, call := range calls {
@@ -39,8 +39,10 @@ func linearize(calls []porcupine.Operation) porcupine.CheckResult {
 			answered++
 		}
 	}
+	deadline := time.Now().Add(time.Minute)
 	for longest := range len(calls) - answered + 1 {
-		result := porcupine.CheckOperationsTimeout(boundedEntries(answered, longest), calls, time.Minute)
+		limit := max(time.Until(deadline), 1) // zero would mean no limit
+		result := porcupine.CheckOperationsTimeout(boundedEntries(answered, longest), calls, limit)
 		if result != porcupine.Illegal {
 			return result
 		}
@@ -48,8 +50,8 @@ func linearize(calls []porcupine.Operation) porcupine.CheckResult {
 	return porcupine.Illegal
 }
 
-// boundedEntries restricts the model entries until the last answered call. At most longest unanswered writes follow
-// each other, and no put overwrites one. Nobody would see that write, so it can just as well come at the end.
+// boundedEntries restricts the entries model until the last answered call. At most longest unanswered writes follow
+// each other, and no put overwrites one. No call observes that write, so it can just as well come at the end.
 func boundedEntries(answered, longest int) porcupine.Model {
 	type progress struct {
 		value    any
