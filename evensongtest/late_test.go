@@ -75,7 +75,7 @@ func (x *lateTrial) watchReturn(trip time.Duration) {
 	x.watch(health.SteadyTime-6*time.Second, maxPause)
 	pause := maxPause
 	if trip <= farthest {
-		pause = max(pause, 9*trip)
+		pause = max(pause, 9*trip+updateInterval) // a gap includes the writer's sleep
 	}
 	x.watch(10*time.Second, pause)
 	x.updates.mu.Lock()
