@@ -63,6 +63,12 @@ func TestFlappingDuringSplit(t *testing.T) {
 	onStage(t, Config{Seed: 15, rollCall: rollCalls["auto"]}, 5, func(s *stage) { s.besideFlapping(2, 98*ms, 100*ms) })
 }
 
+// With this seed, an idle daemon does not notice its first stalls, and reports them as distance.
+func TestFlappingIsNotDistance(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	onStage(t, Config{Seed: 18, rollCall: rollCalls["auto"]}, 5, func(s *stage) { s.besideFlapping(2, 98*ms, 100*ms) })
+}
+
 // besideFlapping lets some daemons stall for 15 s, checks LIVE-13, and returns the longest pause of updates.
 func (s *stage) besideFlapping(n int, length, period time.Duration) time.Duration {
 	daemons := slices.Clone(s.daemons)

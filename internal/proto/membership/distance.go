@@ -61,8 +61,11 @@ func (m *Machine) ownTrips(c set) (longest, next time.Duration) {
 }
 
 // allowanceFor returns the round trip to r for which the timers allow. For a late member, it is the usual round trip.
+// So it is on each path of a starved minority, whose first stalls may have passed for distance (LIVE-13).
 func (m *Machine) allowanceFor(r *row) time.Duration {
-	if m.late.has(r.slot) && m.Estimates() {
+	isDispensable := m.endsAtStarvedMinority(r) && !m.areVotesNeeded
+	keepsUsual := m.late.has(r.slot) || isDispensable
+	if keepsUsual && m.Estimates() {
 		return r.delay.Usual()
 	}
 	return r.delay.Allowance()

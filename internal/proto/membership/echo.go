@@ -109,11 +109,15 @@ func (m *Machine) takeTiming(now time.Duration, r *row, t *packet.Timing, slots 
 // takeSample records a round trip to r. The waits of a starved minority lengthen no timer (LIVE-13).
 func (m *Machine) takeSample(now time.Duration, r *row, sample time.Duration, mayHaveWaited bool) {
 	trip := r.delay.Trip()
-	isOfMinority := m.ignored.has(0) || m.ignored.has(r.slot)
-	if mayHaveWaited && isOfMinority && trip.Known() {
+	if mayHaveWaited && m.endsAtStarvedMinority(r) && trip.Known() {
 		sample = min(sample, trip.Present())
 	}
 	r.delay.Note(now, sample, mayHaveWaited, m.limitsFor(now, r))
+}
+
+// endsAtStarvedMinority reports whether either end of the path to r is starved beside a sound majority.
+func (m *Machine) endsAtStarvedMinority(r *row) bool {
+	return m.ignored.has(0) || m.ignored.has(r.slot)
 }
 
 // hasRunLate reports whether packets may lately have waited for this daemon to run.

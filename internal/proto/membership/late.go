@@ -121,6 +121,7 @@ func (m *Machine) findLate(now time.Duration) {
 		}
 	}
 	m.late = late
+	m.areVotesNeeded = !needed.empty()
 }
 
 // arePromptWithoutMe reports whether other daemons have a majority with no late path among them.

@@ -153,6 +153,7 @@ type delays struct {
 	isLateItself     bool          // they have the majority, and keep this daemon out too
 	limits           health.Limits // see limitsAmong
 	votesNeededUntil time.Duration // until then no voter counts as late
+	areVotesNeeded   bool          // the last findLate came before that time
 	arrivals         arrivals
 	neededTimeout    time.Duration // see TimersTooShort
 }
