@@ -152,7 +152,7 @@ func (w *World) repair(h *host) {
 	h.diskFails, h.diskDelay = false, 200*time.Microsecond
 	h.data.release()
 	if h.data.size > 0 {
-		h.data.size = roomyDisk
+		h.data.size = max(h.data.size, roomyDisk)
 	}
 	h.held = false
 	if h.paused {
