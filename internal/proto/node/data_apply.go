@@ -171,7 +171,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 	}
 	if out.Doubt {
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data of half of the daemons " +
-			"differs from that of this one; find out which is right, as \"evensong help keep-data\" says"})
+			"differs from that of this one; find out which is right, as \"evensong help recovery\" says"})
 	}
 	if out.Lost {
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "a program has seen an update that the daemons " +
