@@ -19,10 +19,10 @@ import (
 // partsAfter is how many Joins or probes in a row must say that their sender does not hear this daemon.
 const partsAfter = 6
 
-// Some paths carry less than a packet.BaseDatagram. So after shortPartsAfter such probes, packets go in parts of
-// shortPart bytes.
+// Some paths carry less than a packet.BaseDatagram. So after shortPartsAfter versions of a row that lack this daemon,
+// packets go in parts of shortPart bytes.
 const (
-	shortPartsAfter = 3 * partsAfter
+	shortPartsAfter = 2 * partsAfter
 	shortPart       = 512
 )
 
@@ -37,14 +37,37 @@ func (m *Machine) noteHearing(now time.Duration, r *row, silence time.Duration) 
 		r.unheard++
 	}
 	r.inParts = r.inParts || r.unheard >= partsAfter || silence > m.windowOf(r)
-	isExplained := r.condition&packet.StaysOut != 0 || r.delay.IsLate() || r.state != packet.StateOperational
-	if r.heard.has(0) || isExplained {
+}
+
+// noteShortPath counts the versions of r's row that lack me, and begins to send short parts after too many. Relayed
+// rows count too: if a path is short in both directions, no other news arrives.
+func (m *Machine) noteShortPath(now time.Duration, r *row) {
+	if m.isLarge() || m.Starved(now) {
+		return
+	}
+	// On a short path, a daemon outside my ring still hears me whenever my probes happen to have few rows.
+	isMutualMember := r.heard.has(0) && m.confSet.has(r.slot)
+	isExplained := r.condition&packet.StaysOut != 0 || r.delay.IsLate()
+	switch {
+	case isMutualMember || isExplained:
 		r.unexplained = 0
-	} else {
+	case !r.heard.has(0) && r.state == packet.StateOperational:
 		r.unexplained++
 	}
-	if r.unexplained >= shortPartsAfter && r.features.Has(evs.FeatureParts) && !m.isLarge() {
+	takesParts := r.features.Has(evs.FeatureParts) || r.offersLevel1() // relayed rows have no features
+	if r.unexplained >= shortPartsAfter && takesParts {
 		r.inShortParts = true
+	}
+}
+
+// EndShortParts reports that a packet.BaseDatagram reaches these daemons. A cut link looks like a short path, and
+// needless parts would multiply its loss.
+func (m *Machine) EndShortParts(members []evs.ProcID) {
+	for _, id := range members {
+		if r := m.lookup(id.Inc); r != nil {
+			r.inShortParts = false
+			r.unexplained = 0
+		}
 	}
 }
 

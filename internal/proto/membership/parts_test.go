@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"testing"
@@ -40,21 +41,39 @@ func TestLongJoinsOnPathsThatDropThem(t *testing.T) {
 	}
 }
 
-// One daemon's paths carry less than the Joins of seven daemons. It joins all the same.
+// Some paths carry less than the Joins of seven daemons, which form one ring all the same. Joins grow with each daemon
+// that their sender hears of, so each limit stops them at another stage.
 func TestJoinsOnVeryShortPaths(t *testing.T) {
-	c := newCluster(t, 1, 7)
-	c.quiet = true
-	c.allOffer()
-	c.Carries = func(from, _ int) int {
-		if from == 0 {
-			return shortPart
-		}
-		return 1 << 16
+	paths := map[string]func(from, to int) bool{
+		"from one daemon": func(from, _ int) bool { return from == 0 },
+		"to one daemon":   func(_, to int) bool { return to == 0 },
+		"both ways":       func(from, to int) bool { return from == 0 || to == 0 },
+		"one link":        func(from, to int) bool { return from+to == 1 },
+		"two sites":       func(from, to int) bool { return from%2 != to%2 },
+		"all":             func(_, _ int) bool { return true },
 	}
-	c.startAll(100 * time.Millisecond)
-	c.Pass(15 * time.Second)
-	if !c.together(c.all()...) {
-		t.Error("LIVE-1: the daemons are apart")
+	for name, isShort := range paths {
+		bound := 10 * time.Second // the simulator allows this for LIVE-1
+		if name == "all" {
+			bound *= 3 // rows arrive only after others have aged
+		}
+		for _, limit := range []int{shortPart, 537, 562} {
+			t.Run(fmt.Sprintf("%s/%d", name, limit), func(t *testing.T) {
+				for seed := range testseed.Of(t, 1, 20) {
+					c := newCluster(t, seed, 7)
+					c.quiet = true
+					c.allOffer()
+					c.Carries = func(from, to int) int {
+						if isShort(from, to) {
+							return limit
+						}
+						return 1 << 16
+					}
+					c.startAll(time.Second)
+					c.within(bound, "LIVE-1", func() bool { return c.together(c.all()...) })
+				}
+			})
+		}
 	}
 }
 

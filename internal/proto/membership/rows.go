@@ -137,7 +137,7 @@ type row struct {
 	features       evs.Features  // the features it offers
 	unheard        int           // how many of its packets in a row said that it does not hear me
 	inParts        bool          // long packets go to it in parts (parts.go)
-	unexplained    int           // how many of its probes in a row lacked me without a known reason
+	unexplained    int           // how many versions of its row lacked me without a known reason
 	inShortParts   bool          // shorter packets go to it in parts too
 	placed         bool          // it is at the address that its configuration gives it
 	timeout, probe time.Duration // token timeout and probe interval; zero: it has sent nothing yet
@@ -335,6 +335,7 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 	if q := &p.Quorum; q.Voters != nil {
 		r.quorum = quorumView{true, q.Standing, q.Version, q.Count, slots.of(q.Voters)}
 	}
+	m.noteShortPath(now, r)
 	return true
 }
 

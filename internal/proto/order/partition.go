@@ -77,6 +77,9 @@ func (m *Machine) isCutOff(now time.Duration, h *packet.Header, body []byte, fx 
 		m.expirePartition(now, fx)
 		return false
 	}
+	if h.Kind == packet.KindPart {
+		return false // the reassembled packet is judged
+	}
 	name, ok := m.membership.Name(h.Sender)
 	if !ok && (h.Kind == packet.KindJoin || h.Kind == packet.KindProbe) && packet.ReadJoin(body, &m.join) == nil {
 		name, ok = m.join.Procs[0].ID.Name, true

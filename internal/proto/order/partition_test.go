@@ -28,3 +28,18 @@ func TestPartitionExpiresInSilence(t *testing.T) {
 		t.Errorf("the partition has ended at %v, not at %v", a.now, end)
 	}
 }
+
+// The news that a partition has ended crosses it also in a probe that arrives in parts.
+func TestHealingArrivesInParts(t *testing.T) {
+	const daemons = 8
+	w := newTeam(t, slices.Repeat([]int{1472}, daemons)...)
+	for i, p := range w.players[:2] { // the others relay the rows of these two
+		p.m.Partition(w.Now, w.Now+time.Minute, map[string]int{w.players[1-i].m.cfg.Me.Name: 1}, &p.fx)
+		w.after(i)
+	}
+	w.Pass(8 * time.Second)
+	w.players[0].m.Heal(w.Now, &w.players[0].fx)
+	w.after(0)
+	w.Pass(5 * time.Second)
+	w.want(0, daemons)
+}

@@ -39,6 +39,14 @@ func (m *Machine) ringConfigFor(f evs.Features) ring.Config {
 	return c
 }
 
+// handlePath takes the result of a ring's search for its longest packets.
+func (m *Machine) handlePath(p path.Limit, members []evs.ProcID, fx *Effects) {
+	if p.Bytes-m.cfg.Ring.Overhead >= packet.BaseDatagram {
+		m.membership.EndShortParts(members)
+	}
+	m.notePath(p, members, fx)
+}
+
 // notePath notes which daemons packets of the usual length do not reach, once for each daemon, and when they reach it
 // again.
 func (m *Machine) notePath(p path.Limit, members []evs.ProcID, fx *Effects) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
 )
 
 // pathNotes returns a daemon's notes about path lengths.
@@ -54,5 +55,31 @@ func TestPathThatStopsToCarryLongPackets(t *testing.T) {
 		if features == 0 && more > 1 || features != 0 && more > 0 {
 			t.Errorf("features %v: %d configurations more", features, more)
 		}
+	}
+}
+
+// A cut link looks like a short path. Parts multiply the loss of a link, so they must end after the cut.
+func TestShortPartsEndAfterCut(t *testing.T) {
+	const daemons = 8
+	w := newTeam(t, slices.Repeat([]int{1472}, daemons)...)
+	parts := 0
+	isCut := true
+	w.Drop = func(from, to int, s *packet.Send) bool {
+		if s.Kind == packet.KindPart {
+			parts++
+		}
+		return isCut && from+to == 1
+	}
+	w.Pass(8 * time.Second)
+	if parts == 0 {
+		t.Fatal("the daemons have not tried short parts")
+	}
+	isCut = false
+	w.Pass(5 * time.Second)
+	w.want(0, daemons)
+	parts = 0
+	w.Pass(time.Second)
+	if parts > 0 {
+		t.Errorf("the daemons still send %d parts per second", parts)
 	}
 }

@@ -147,7 +147,7 @@ func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 		noteReach(reach, r.Status().Group, members, fx)
 	}
 	if path {
-		m.notePath(r.Status().Path, members, fx)
+		m.handlePath(r.Status().Path, members, fx)
 	}
 	if lost == 0 {
 		return
