@@ -60,8 +60,8 @@ func (m *Machine) noteShortPath(now time.Duration, r *row) {
 	}
 }
 
-// EndShortParts reports that a packet.BaseDatagram reaches these daemons. A cut link looks like a short path, and
-// needless parts would multiply its loss.
+// EndShortParts stops short parts to daemons that a packet.BaseDatagram has reached. A cut link looks like a short
+// path, and needless parts would multiply its loss.
 func (m *Machine) EndShortParts(members []evs.ProcID) {
 	for _, id := range members {
 		if r := m.lookup(id.Inc); r != nil {

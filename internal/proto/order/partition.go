@@ -70,7 +70,7 @@ func (m *Machine) Partitioned(now time.Duration) (components map[string]int, unt
 
 // isCutOff reports whether the partition keeps a packet out. It decides by the sender's name, so that a restart or a
 // second address does not avoid the partition. While the sender's name is unknown, only packets that contain it can
-// pass.
+// pass. Parts always pass, because the reassembled packet comes here again.
 func (m *Machine) isCutOff(now time.Duration, h *packet.Header, body []byte, fx *Effects) bool {
 	p := &m.partition
 	if now >= p.until {
@@ -78,7 +78,7 @@ func (m *Machine) isCutOff(now time.Duration, h *packet.Header, body []byte, fx 
 		return false
 	}
 	if h.Kind == packet.KindPart {
-		return false // the reassembled packet is judged
+		return false
 	}
 	name, ok := m.membership.Name(h.Sender)
 	if !ok && (h.Kind == packet.KindJoin || h.Kind == packet.KindProbe) && packet.ReadJoin(body, &m.join) == nil {
