@@ -74,7 +74,7 @@ func (s *site) openSession(g *guest) *kv.Session {
 		o.Login = g.user
 		o.Password = passwordOf(g.user)
 	}
-	session, err := kv.Open(s.ctx, o)
+	session, err := untilDecided(func() (*kv.Session, error) { return kv.Open(s.ctx, o) })
 	s.check(err)
 	return session
 }

@@ -315,17 +315,24 @@ func (s *site) tryDoors(phase string, onlyStale bool, rows ...expectation) {
 	}
 }
 
-func (s *site) attempt(d door, g *guest) (err error) {
-	for range 100 {
+func (s *site) attempt(d door, g *guest) error {
+	return errorOf(untilDecided(func() (any, error) {
 		ctx, cancel := context.WithCancel(s.ctx)
-		err = d.try(ctx, s, g)
-		cancel()
+		defer cancel()
+		return nil, d.try(ctx, s, g)
+	}))
+}
+
+// untilDecided repeats a call until it succeeds or is refused. While the ring changes, a daemon postpones logins.
+func untilDecided[T any](call func() (T, error)) (result T, err error) {
+	for range 100 {
+		result, err = call()
 		if err == nil || isRefusal(err) {
 			break
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	return err
+	return result, err
 }
 
 // A follower is an older connection with a watcher or a copy of doorKey. It returns the value when that has changed to
@@ -334,7 +341,7 @@ type follower func(want string) error
 
 func (s *site) follow(g *guest) follower {
 	if g.at == "port" {
-		w, err := g.watch(s.ctx, s)
+		w, err := untilDecided(func() (pb.Watch_WatchClient, error) { return g.watch(s.ctx, s) })
 		s.check(err)
 		return func(want string) error {
 			for {
@@ -345,7 +352,7 @@ func (s *site) follow(g *guest) follower {
 			}
 		}
 	}
-	keys, err := g.open(s.ctx, s)
+	keys, err := untilDecided(func() (*replicated.Map[string], error) { return g.open(s.ctx, s) })
 	s.check(err)
 	return func(want string) error {
 		_, err := keys.Get(s.ctx, doorKey)
