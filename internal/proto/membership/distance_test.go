@@ -87,3 +87,26 @@ func TestDistantTwinWaits(t *testing.T) {
 		}
 	}
 }
+
+// The timers ignore the round trip to a starved minority, but not while updates need all voters.
+func TestAllowanceForNeededVoter(t *testing.T) {
+	const trip = 300 * time.Millisecond
+	d := startedCluster(t, 3, nil).nodes[0]
+	m := d.m
+	starved := m.rows[1]
+	m.dataVoters = m.namesOf(m.confSet)
+	now := d.local()
+	for range 3 {
+		now += trip
+		m.takeSample(now, starved, trip, false)
+	}
+	m.ignored.add(starved.slot)
+	if got := m.allowanceFor(starved); got >= trip/2 {
+		t.Errorf("the timers allow %v for a starved minority", got)
+	}
+	m.votesNeededUntil = now + time.Second
+	m.findLate(now)
+	if got := m.allowanceFor(starved); got < trip {
+		t.Errorf("the timers allow %v for a needed voter at %v", got, trip)
+	}
+}
