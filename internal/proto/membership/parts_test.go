@@ -71,6 +71,10 @@ func TestJoinsOnVeryShortPaths(t *testing.T) {
 					}
 					c.startAll(time.Second)
 					c.within(bound, "LIVE-1", func() bool { return c.together(c.all()...) })
+					c.Pass(bound + 5*time.Second - c.Now)
+					if !c.together(c.all()...) {
+						t.Error("LIVE-1: the daemons are apart again")
+					}
 				}
 			})
 		}
