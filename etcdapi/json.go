@@ -104,6 +104,8 @@ func (m *marshaler) Marshal(v any) (b []byte, err error) {
 			"code": st.GetCode(), "message": st.GetMessage(),
 			"grpc_code": st.GetCode(), "http_code": code, "http_status": http.StatusText(code),
 		}})
+	case proto.Message:
+		b, err = m.MarshalAppend(jsonBuffer(v), v)
 	default:
 		b, err = m.JSONPb.Marshal(v)
 	}

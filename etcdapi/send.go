@@ -211,7 +211,7 @@ func (r *request) send(m *outgoing) error {
 }
 
 func (r *request) sendJSON(m *outgoing) error {
-	answer := pipeAnswer{message: slices.Concat(slices.Concat(m.own, m.shared)...)}
+	answer := pipeAnswer{message: joinParts(slices.Concat(m.own, m.shared))}
 	m.end()
 	if !m.continues {
 		answer.release = r.pipe.releaseOf(r.answer)
