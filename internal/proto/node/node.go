@@ -222,6 +222,18 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	m.finish(now, fx)
 }
 
+// AdvanceRing handles only the due timers of the ring and the membership. An owner calls it while clients still wait to
+// be served, because Advance would count that delay against them.
+func (m *Machine) AdvanceRing(now time.Duration, fx *Effects) {
+	due := m.order.Deadline()
+	if due == 0 || now < due {
+		return
+	}
+	m.begin()
+	m.order.Advance(now, &m.ofx)
+	m.finish(now, fx)
+}
+
 // Deadline is when Advance must be called; zero if never. While the group layer has work left that is at once, but
 // datagrams, the token among them, may come first.
 func (m *Machine) Deadline() time.Duration {

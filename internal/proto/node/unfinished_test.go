@@ -192,6 +192,35 @@ func TestUnfinishedAfterPause(t *testing.T) {
 	}
 }
 
+// A busyNode is in one long turn of its loop, so only the ring's timers run.
+type busyNode struct{ *testNode }
+
+func (n busyNode) Deadline() time.Duration { return n.m.order.Deadline() }
+
+func (n busyNode) Advance() {
+	n.m.AdvanceRing(n.c.Now, &n.fx)
+	n.c.after(n.i)
+}
+
+// A long turn of the daemon's loop neither ends the ring nor makes a sender idle.
+func TestUnfinishedAfterLongTurn(t *testing.T) {
+	c := newTunedCluster(t, func(cfg *Config) { cfg.UnfinishedMemory = testShare }, "a", "b")
+	holders := c.fillUnfinished()
+	n := c.nodes[0]
+	ring := n.m.Configuration().ID
+	c.Hosts[0] = busyNode{n}
+	c.Pass(2 * patience)
+	c.Hosts[0] = n
+	for _, s := range holders {
+		c.sendNext(s, len(s.unsent))
+		c.Pass(time.Second)
+		c.wantReceipt(s)
+	}
+	if n.m.Configuration().ID != ring {
+		t.Error("the membership has changed")
+	}
+}
+
 // Parts of single frames count, too, in both client protocols. The daemon does not end sessions that send at the same
 // time, only those without progress.
 func TestUnfinishedFrames(t *testing.T) {

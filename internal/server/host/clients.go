@@ -46,7 +46,7 @@ type clientLoop[C connection] interface {
 	stopInput(c C)                  // drops refused input, and stops reading
 	lost(c C)                       // ends the session of a client that has disconnected
 	cut(c C)                        // closes a connection whose peer does not read the last bytes
-	breathe() error                 // checks the datagram sockets if it is time
+	breathe() error                 // checks the datagram sockets and the ring's timers if it is time
 }
 
 // loopOf returns the code that moves the bytes of a connection.

@@ -36,6 +36,9 @@ const (
 	// waiting.
 	opsPerBreath   = 8
 	bytesPerBreath = 32 << 10
+	// timerInterval is the time between two checks of the ring's timers within a turn. A turn with many busy clients can
+	// outlast the token timeout, and an idle token stays here until a timer releases it.
+	timerInterval = 5 * time.Millisecond
 	// modestReadBytes limits one read of a client while modest clients are active, because their messages wait as long
 	// as its processing takes (GRP-17). A modest client counts as active for modestTime.
 	modestReadBytes = 16 << 10
@@ -69,6 +72,7 @@ type epollLoop struct {
 	modest    [2]lastRead   // the last two modest clients that were read, the later one first
 	ops       int           // operations on clients since the last check of datagrams
 	opBytes   int           // bytes read from and written to them
+	timersAt  time.Duration // when breathe next checks the ring's timers
 	restTotal int           // bytes of refused input kept
 	restMost  int           // limit from which reads become short
 	swept     int           // the next descriptor for sweep
@@ -318,6 +322,7 @@ func readNow(fd int, b []byte) (int, error) {
 // token, they come before datagrams, which may include the token, within the limits of breathe.
 func (l *epollLoop) turn(events []unix.EpollEvent) error {
 	l.mail.listens.Store(false)
+	l.timersAt = l.now + timerInterval
 	datagrams := len(l.udp.FDs()) // the first socket with datagrams
 	clients := l.gated
 	for i := range events {
@@ -447,13 +452,25 @@ func (l *epollLoop) receive(first, batches int) error {
 	return nil
 }
 
-// breathe counts an operation on a client, and checks the datagram sockets if it is time.
+// breathe counts an operation on a client, and checks the datagram sockets and the ring's timers if it is time.
 func (l *epollLoop) breathe() error {
 	if l.ops++; l.ops < opsPerBreath && l.opBytes < bytesPerBreath {
 		return nil
 	}
 	l.tick()
-	return l.receive(0, 1)
+	if l.now < l.timersAt {
+		return l.receive(0, 1)
+	}
+	err := l.receive(0, batchesPerTurn) // a token that has arrived must not time out
+	if err != nil {
+		return err
+	}
+	if !l.stopped {
+		l.m.AdvanceRing(l.now, &l.fx)
+		l.perform()
+	}
+	l.timersAt = l.now + timerInterval
+	return nil
 }
 
 // dropsEvery is the time between two counts of the datagrams that the system dropped.

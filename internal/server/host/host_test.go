@@ -322,6 +322,8 @@ func (e *echo) Advance(now time.Duration, fx *Effects) {
 	}
 }
 
+func (e *echo) AdvanceRing(now time.Duration, _ *Effects) { e.tick(now) }
+
 func (e *echo) Deadline() time.Duration {
 	switch {
 	case e.lateAt == 0:

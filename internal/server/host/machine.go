@@ -71,6 +71,8 @@ type Machine interface {
 	// Leave begins the orderly exit, which ends with Effects.Stopped.
 	Leave(now time.Duration, fx *Effects)
 	Advance(now time.Duration, fx *Effects)
+	// AdvanceRing handles only the ring's timers, if any are due.
+	AdvanceRing(now time.Duration, fx *Effects)
 	// Deadline is when Advance must be called next; zero if never.
 	Deadline() time.Duration
 	// TokenNear reports whether the machine cannot use clients' input before the next datagram, which should come
