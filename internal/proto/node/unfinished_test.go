@@ -205,6 +205,8 @@ func (n busyNode) Advance() {
 // A long turn of the daemon's loop neither ends the ring nor makes a sender idle.
 func TestUnfinishedAfterLongTurn(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) { cfg.UnfinishedMemory = testShare }, "a", "b")
+	last := c.longSender("last", 100) // the daemon of the last sender holds the idle token
+	c.sendNext(last, len(last.unsent))
 	holders := c.fillUnfinished()
 	n := c.nodes[0]
 	ring := n.m.Configuration().ID
