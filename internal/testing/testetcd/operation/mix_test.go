@@ -88,6 +88,7 @@ func runMix(t *testing.T, mib int, hasNative bool, length time.Duration, seed ui
 	changes := m.logged("membership changed")
 
 	m.alive = m.watchDaemons()
+	finishProbe := m.startProbe()
 	ctx, stop := context.WithTimeout(m.alive, length)
 	defer stop()
 	var running sync.WaitGroup
@@ -97,15 +98,15 @@ func runMix(t *testing.T, mib int, hasNative bool, length time.Duration, seed ui
 	if hasNative {
 		running.Go(func() { m.runNative(ctx, seed) })
 	}
-	reads, events := m.probe(ctx)
+	measured, err := finishProbe(ctx)
 	running.Wait()
-	outside.Check(t, context.Cause(m.alive))
+	outside.Check(t, cmp.Or(context.Cause(m.alive), err))
 
 	for _, outcome := range slices.Sorted(maps.Keys(m.outcomes)) {
 		t.Logf("%6d %s", m.outcomes[outcome], outcome)
 	}
 	t.Logf("%d clients were closed as slow", m.logged("closes its connection"))
-	p99 := max(m.report("reads", reads), m.report("events", events))
+	p99 := max(m.report("reads", measured.Reads), m.report("events", measured.Events))
 	if p99 >= time.Second && !hasNative {
 		t.Error("the reads or events of the healthy client take a second or more at p99")
 	}
@@ -208,65 +209,6 @@ func (m *mix) putChurn(ctx context.Context, lease clientv3.LeaseID) error {
 		}
 	}
 	return nil
-}
-
-// probe is the healthy client. It begins a read and a put every 20 ms, so a pause counts for all calls that it delays.
-// The time of an event begins before its put.
-func (m *mix) probe(ctx context.Context) (reads, events []time.Duration) {
-	healthy := outside.Client(m.t, m.d.URL)
-	lasting, end := context.WithCancel(m.alive)
-	defer end()
-	changes := healthy.Watch(lasting, "/healthy", clientv3.WithCreatedNotify())
-	<-changes
-	var mu sync.Mutex
-	began := map[int64]time.Time{}
-	arrived := map[int64]time.Time{}
-	go func() {
-		for change := range changes {
-			if change.Err() != nil && lasting.Err() == nil {
-				m.t.Errorf("the healthy watcher: %v", change.Err())
-			}
-			mu.Lock()
-			for _, e := range change.Events {
-				arrived[e.Kv.ModRevision] = time.Now()
-			}
-			mu.Unlock()
-		}
-	}()
-	var calls sync.WaitGroup
-	for ; ctx.Err() == nil && !m.t.Failed(); time.Sleep(20 * time.Millisecond) {
-		start := time.Now()
-		patient, cancel := context.WithTimeout(lasting, 20*time.Second)
-		calls.Go(func() {
-			defer cancel()
-			_, err := healthy.Get(patient, "/healthy")
-			read := time.Since(start)
-			start := time.Now()
-			put, putErr := healthy.Put(patient, "/healthy", "1")
-			mu.Lock()
-			defer mu.Unlock()
-			err = cmp.Or(err, putErr)
-			if err != nil {
-				m.t.Errorf("the healthy client: %v", err)
-				return
-			}
-			reads = append(reads, read)
-			began[put.Header.Revision] = start
-		})
-	}
-	calls.Wait()
-	time.Sleep(5 * time.Second)
-	mu.Lock()
-	defer mu.Unlock()
-	for revision, start := range began {
-		at, hasArrived := arrived[revision]
-		if !hasArrived {
-			m.t.Errorf("the healthy watcher has missed revision %d; it has %d of %d", revision, len(arrived), len(began))
-			break
-		}
-		events = append(events, at.Sub(start))
-	}
-	return reads, events
 }
 
 func prefixRange(prefix string) *pb.RangeRequest {

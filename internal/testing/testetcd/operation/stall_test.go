@@ -20,8 +20,6 @@ import (
 	"evensong/internal/testing/testetcd/outside"
 )
 
-func TestMain(m *testing.M) { cluster.Main(m) }
-
 // TestStalledDisk freezes the file system of each daemon in turn, for longer than the leases live. Clients renew them
 // at all daemons, also at the stalled one. The test needs root.
 func TestStalledDisk(t *testing.T) {
