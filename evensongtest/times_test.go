@@ -460,7 +460,8 @@ func TestTimesWithSlowTimers(t *testing.T) {
 					time.Sleep(time.Duration(r.Int64N(int64(2 * lease))))
 					c.Resume(name)
 				}
-				time.Sleep(2 * lease) // a majority that needs a starved daemon grants leases of this length
+				// A majority that needs a starved daemon doubles its leases, until the ring has been calm for 8 timeouts.
+				time.Sleep(8*timeout + 2*lease)
 				for i, h := range append(holders, dead.first) {
 					if h.began.Load() == nil || h.lost.Load() != nil {
 						t.Errorf("seed %d, token timeout %v: KEPT: program %d has lost its lock", seed, timeout, i)
