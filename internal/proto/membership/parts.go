@@ -60,6 +60,21 @@ func (m *Machine) noteShortPath(now time.Duration, r *row) {
 	}
 }
 
+// BeginShortParts starts short parts to members that the ring's long packets do not reach. Otherwise those would miss
+// this daemon's probes, and end the ring before noteShortPath has counted enough rows.
+func (m *Machine) BeginShortParts(names []string) {
+	if m.isLarge() {
+		return
+	}
+	for _, s := range m.order {
+		r := m.rows[s]
+		isNamedMember := m.confSet.has(s) && slices.Contains(names, r.id.Name)
+		if isNamedMember && r.features.Has(evs.FeatureParts) {
+			r.inShortParts = true
+		}
+	}
+}
+
 // EndShortParts stops short parts to daemons that a packet.BaseDatagram has reached. A cut link looks like a short
 // path, and needless parts would multiply its loss.
 func (m *Machine) EndShortParts(members []evs.ProcID) {

@@ -43,6 +43,8 @@ func (m *Machine) ringConfigFor(f evs.Features) ring.Config {
 func (m *Machine) handlePath(p path.Limit, members []evs.ProcID, fx *Effects) {
 	if p.Bytes-m.cfg.Ring.Overhead >= packet.BaseDatagram {
 		m.membership.EndShortParts(members)
+	} else {
+		m.membership.BeginShortParts(p.Short.Names(members))
 	}
 	m.notePath(p, members, fx)
 }
