@@ -460,7 +460,7 @@ func TestTimesWithSlowTimers(t *testing.T) {
 					time.Sleep(time.Duration(r.Int64N(int64(2 * lease))))
 					c.Resume(name)
 				}
-				// A majority that needs a starved daemon doubles its leases, until the ring has been calm for 8 timeouts.
+				// A quorum that needs a starved daemon doubles its leases, until 8 token timeouts have been calm.
 				time.Sleep(8*timeout + 2*lease)
 				for i, h := range append(holders, dead.first) {
 					if h.began.Load() == nil || h.lost.Load() != nil {
