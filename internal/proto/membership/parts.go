@@ -60,18 +60,13 @@ func (m *Machine) noteShortPath(now time.Duration, r *row) {
 	}
 }
 
-// BeginShortParts starts short parts to members that the ring's long packets do not reach. Otherwise those would miss
-// this daemon's probes, and end the ring before noteShortPath has counted enough rows.
-func (m *Machine) BeginShortParts(names []string) {
-	if m.isLarge() {
-		return
-	}
-	for _, s := range m.order {
-		r := m.rows[s]
-		isNamedMember := m.confSet.has(s) && slices.Contains(names, r.id.Name)
-		if isNamedMember && r.features.Has(evs.FeatureParts) {
-			r.inShortParts = true
-		}
+// BeginShortParts starts short parts to a member that the ring's long packets do not reach. Otherwise that member would
+// miss this daemon's probes, and end the ring before noteShortPath has counted enough rows.
+func (m *Machine) BeginShortParts(member evs.ProcID) {
+	r := m.lookup(member.Inc)
+	takesParts := r != nil && r.features.Has(evs.FeatureParts)
+	if takesParts && !m.isLarge() {
+		r.inShortParts = true
 	}
 }
 

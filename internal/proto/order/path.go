@@ -44,7 +44,9 @@ func (m *Machine) handlePath(p path.Limit, members []evs.ProcID, fx *Effects) {
 	if p.Bytes-m.cfg.Ring.Overhead >= packet.BaseDatagram {
 		m.membership.EndShortParts(members)
 	} else {
-		m.membership.BeginShortParts(p.Short.Names(members))
+		for _, i := range p.Short {
+			m.membership.BeginShortParts(members[i])
+		}
 	}
 	m.notePath(p, members, fx)
 }
