@@ -36,8 +36,8 @@ const (
 	// waiting.
 	opsPerBreath   = 8
 	bytesPerBreath = 32 << 10
-	// timerInterval is the time between two checks of the ring's timers within a turn. A turn with many busy clients can
-	// outlast the token timeout, and an idle token stays here until a timer releases it.
+	// timerInterval is the time between two checks of the ring's timers within a turn. A turn with many busy clients
+	// can outlast the token timeout, and an idle token stays here until a timer releases it.
 	timerInterval = 5 * time.Millisecond
 	// modestReadBytes limits one read of a client while modest clients are active, because their messages wait as long
 	// as its processing takes (GRP-17). A modest client counts as active for modestTime.
