@@ -460,7 +460,7 @@ func TestTimesWithSlowTimers(t *testing.T) {
 					time.Sleep(time.Duration(r.Int64N(int64(2 * lease))))
 					c.Resume(name)
 				}
-				// A quorum that needs a starved daemon doubles its leases, until 8 token timeouts have been calm.
+				// A quorum that needs a starved daemon doubles its leases, for 8 token timeouts after the stall.
 				time.Sleep(8*timeout + 2*lease)
 				for i, h := range append(holders, dead.first) {
 					if h.began.Load() == nil || h.lost.Load() != nil {

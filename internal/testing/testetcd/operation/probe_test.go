@@ -150,7 +150,8 @@ func (p *probe) printLatencies() error {
 	for revision, start := range p.began {
 		at, hasArrived := p.arrived[revision]
 		if !hasArrived {
-			return fmt.Errorf("the watcher has missed revision %d; it has %d of %d", revision, len(p.arrived), len(p.began))
+			return fmt.Errorf("the watcher has missed revision %d; it has %d of %d",
+				revision, len(p.arrived), len(p.began))
 		}
 		measured.Events = append(measured.Events, at.Sub(start))
 	}
