@@ -19,7 +19,12 @@ import (
 // releasedPackets are the packets of testdata/2c9308f.txt by form.
 func releasedPackets(t testing.TB) map[string][]byte {
 	t.Helper()
-	text, err := os.ReadFile("testdata/2c9308f.txt")
+	return recordedPackets(t, "testdata/2c9308f.txt")
+}
+
+func recordedPackets(t testing.TB, path string) map[string][]byte {
+	t.Helper()
+	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"archive/zip"
+	"io/fs"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/testing/testwait"
+)
+
+// releasedService returns a stopped service with state directories that release 0.5.0 has written. Never change the
+// archive. It omits the files boot, events, lock and reserve, which have no replicated data.
+func releasedService(t *testing.T, folder string) *service {
+	s := newService(t, "")
+	archive := must(zip.OpenReader("testdata/139d1700.zip"))
+	defer archive.Close()
+	s.check(os.CopyFS(s.dir, must(fs.Sub(archive, folder))))
+	time.Sleep(time.Hour) // the recording began at the same virtual time
+	return s
+}
+
+// Voters b and c have only the absent voter a as their peer. They meet at the addresses that 0.5.0 has stored.
+func TestVotersOfRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := releasedService(t, "voters")
+		s.join("b", "a", &lockedLog{})
+		s.join("c", "a", &lockedLog{})
+		s.add("b", 1, 2)
+	})
+}
+
+// Data that 0.5.0 has set aside in [TestWipedFirstMember] stays so, until an operator decides.
+func TestSetAsideByRelease(t *testing.T) {
+	captureLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := releasedService(t, "aside")
+		ctx := testwait.Context(t)
+		a := s.start("a", "a")
+		_, err := a.Open(within(t, 10*time.Second), "shop")
+		wantError(t, err, "does not serve it")
+		var saved strings.Builder
+		s.check(a.Export(ctx, &saved, ExportOptions{Stale: true}))
+		if !strings.Contains(saved.String(), "7654321") {
+			t.Errorf("ASIDE: the export is %s", &saved)
+		}
+		s.start("b", "abc")
+		s.start("c", "abc")
+		time.Sleep(3 * time.Second)
+		s.check(a.Recover(ctx, Recovery{From: "b"}))
+		s.add("a", 1, 3)
+	})
+}
