@@ -17,9 +17,15 @@ import (
 	"evensong/daemon"
 )
 
-// Both ports keep each series of 0.4.0, with its type, labels and buckets. The files are scrapes of that release on
+// Both ports keep each series since 0.4.0, with its type, labels and buckets. The files are scrapes of the releases on
 // Linux, after one put, without help texts and values. Package scrape tests process_* on other systems.
 func TestReleasedScrapes(t *testing.T) {
+	for _, commit := range []string{"5ccaf3e3", "139d1700"} {
+		t.Run(commit, func(t *testing.T) { checkScrapes(t, "testdata/"+commit) })
+	}
+}
+
+func checkScrapes(t *testing.T, prefix string) {
 	values := regexp.MustCompile(`(?m) [-\d]\S*$|(version|server_id)="[^"]*"`)
 	synctest.Test(t, func(t *testing.T) {
 		r := newVirtualRig(t, func(c *daemon.Config) { c.StateDir = t.TempDir() })
@@ -29,7 +35,7 @@ func TestReleasedScrapes(t *testing.T) {
 		r.MetricsHandler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 		for port, body := range map[string]io.Reader{"admin": w.Body, "etcd": r.request("GET", "/metrics", nil).Body} {
 			today := values.ReplaceAllString(string(must(io.ReadAll(body))), "$1")
-			for line := range strings.Lines(string(must(os.ReadFile("testdata/5ccaf3e3-" + port + "-scrape.txt")))) {
+			for line := range strings.Lines(string(must(os.ReadFile(prefix + "-" + port + "-scrape.txt")))) {
 				applies := runtime.GOOS == "linux" || !strings.Contains(line, "process_")
 				if applies && !strings.Contains(today, "\n"+line) {
 					t.Errorf("the %s port lacks %s", port, line)

@@ -93,6 +93,7 @@ func TestBreakWithRelease(t *testing.T) {
 }
 
 func breakWithRelease(t *testing.T, commit string) {
+	testrelease.Mix(t, commit)
 	released := testrelease.Program(t, commit, "testdata/broken")
 	_, addrs := interop.Cluster(t, 2)
 	for _, cut := range []bool{false, true} {

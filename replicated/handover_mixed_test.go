@@ -21,6 +21,7 @@ import (
 // A program of 0.4.0 can be the successor. As a leader, it ignores the wish.
 func TestHandOverWithRelease(t *testing.T) {
 	testlong.Test(t, "releases from the history")
+	testrelease.Mix(t, testrelease.WithSlots)
 	program := testrelease.Program(t, testrelease.WithSlots, "testdata/contender")
 	_, addrs := interop.Cluster(t, 1)
 	ctx := testwait.Context(t)

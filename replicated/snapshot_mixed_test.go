@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -28,17 +29,47 @@ func TestSnapshotsWithRelease(t *testing.T) {
 		story(&oddCluster{t, daemons[0], addresses[0], released, today})
 	}
 	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
-		run(t, commit, (*oddCluster).storedCutString)
+		for name, story := range storiesOf(commit) {
+			t.Run(name, func(t *testing.T) { run(t, commit, story) })
+		}
 	})
-	for name, story := range map[string]func(*oddCluster){
-		"side table":          (*oddCluster).sideTable,
-		"new form":            (*oddCluster).newForm,
-		"results":             (*oddCluster).results,
-		"JSON gains Freeze":   func(c *oddCluster) { c.gainsFreeze("json") },
-		"custom gains Freeze": func(c *oddCluster) { c.gainsFreeze("custom") },
-	} {
-		t.Run(name, func(t *testing.T) { run(t, testrelease.WithSlots, story) })
+}
+
+// storiesOf returns the stories that apply to a release. Releases before 0.5.0 know no side tables and no streams.
+func storiesOf(commit string) map[string]func(*oddCluster) {
+	stories := map[string]func(*oddCluster){}
+	if slices.Contains(testrelease.Since(testrelease.WithLevel), commit) {
+		stories["from the release"] = func(c *oddCluster) { c.passTables(c.released, c.today) }
+		stories["to the release"] = func(c *oddCluster) { c.passTables(c.today, c.released) }
+		stories["streams"] = func(c *oddCluster) { c.gainsFreeze("freeze") }
+		stories["results"] = func(c *oddCluster) { c.results(true) }
+	} else {
+		stories["cut string"] = (*oddCluster).storedCutString
 	}
+	if commit == testrelease.WithSlots {
+		stories["side table"] = (*oddCluster).sideTable
+		stories["new form"] = (*oddCluster).newForm
+		stories["results"] = func(c *oddCluster) { c.results(false) }
+	}
+	if slices.Contains(testrelease.Since(testrelease.WithSlots), commit) {
+		stories["JSON gains Freeze"] = func(c *oddCluster) { c.gainsFreeze("json") }
+		stories["custom gains Freeze"] = func(c *oddCluster) { c.gainsFreeze("custom") }
+	}
+	return stories
+}
+
+// One program writes a side table with a patch, and then one with the whole state. The other program opens both.
+func (c *oddCluster) passTables(writer, reader string) {
+	p := c.start(writer, "json")
+	p.want("share", "done")
+	p.want("cut", "caf.")
+	c.snapshot(p)
+	c.once(reader, "run", "1")
+	p.want("nan", "done")
+	c.snapshot(p)
+	p.stop()
+	c.once(reader, "run", "2")
+	c.once(reader, "show", `"caf\\xc3" NaN`)
 }
 
 // A release has stored a snapshot that it cannot open itself.
@@ -84,8 +115,8 @@ func (c *oddCluster) newForm() {
 }
 
 // Each operation carries the sum of its sender's results, and a copy with another sum stops. So does a copy whose state
-// has another hash than a snapshot.
-func (c *oddCluster) results() {
+// has another hash than a snapshot. isLossless says that the release returns the same results as this source.
+func (c *oddCluster) results(isLossless bool) {
 	old := c.start(c.released, "json")
 	p := c.start(c.today, "json")
 	old.want("share", "done")
@@ -95,6 +126,9 @@ func (c *oddCluster) results() {
 		{"cut", "caf.", "caf."},
 		{"infinite", ".*Inf.*", "error: .*Inf"},
 	} {
+		if isLossless {
+			x.released = x.today
+		}
 		p.want(x.operation, x.today)
 		old.want(x.operation, x.released)
 	}

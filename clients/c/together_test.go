@@ -24,7 +24,7 @@ func TestTogether(t *testing.T) {
 func TestTogetherWithRelease(t *testing.T) {
 	testlong.Test(t, "a release from the history")
 	needs(t, "make", "cc")
-	source := testrelease.Source(t, testrelease.WithSlots, "clients/c")
+	source := testrelease.Source(t, testrelease.Previous, "clients/c")
 	dir := filepath.Join(source, "clients", "c")
 	command(t, dir, nil, "make", "CFLAGS=-O0", "build/libevensong.a")
 	together(t, dir, false)

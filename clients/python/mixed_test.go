@@ -26,8 +26,10 @@ func TestMixed(t *testing.T) {
 		testrelease.WithEtcd:  {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 		testrelease.WithUsers: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 		testrelease.WithSlots: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
+		testrelease.WithLevel: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 	}
 	testrelease.RunAtOnce(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
+		testrelease.Mix(t, commit)
 		r := releases[commit]
 		source := testrelease.Source(t, commit)
 		lone := testrelease.Program(t, commit, "testdata/lone")

@@ -28,6 +28,7 @@ var releasedProfiles = map[string][]string{
 	testrelease.WithEtcd:  {"mixed", "restart", "damage", "disk", "recovery", "expiry"},
 	testrelease.WithUsers: {"mixed", "disk", "recovery", "expiry"},
 	testrelease.WithSlots: {"mixed", "restart", "disk", "recovery", "delay"},
+	testrelease.WithLevel: {"mixed", "restart", "disk", "recovery", "delay"},
 }
 
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the
@@ -40,6 +41,7 @@ func TestReleasedDaemons(t *testing.T) {
 	}
 	testcache.DependOnSource(t)
 	testrelease.Run(t, slices.Sorted(maps.Keys(releasedProfiles)), func(t *testing.T, commit string) {
+		testrelease.Mix(t, commit)
 		program := testrelease.Build(t, "-overlay", overlayOf(t, commit), "./internal/sim/releaseddriver")
 		var mu sync.Mutex
 		proofs := map[string]int{}
@@ -76,13 +78,14 @@ func TestReleasedDaemons(t *testing.T) {
 	})
 }
 
-// TestDelaysWithReleasedDaemons runs the tests of leases under changing delays with daemons of 0.4.0. EVENSONG_RELEASED
-// chooses their seeds.
+// TestDelaysWithReleasedDaemons runs the tests of leases under changing delays with daemons of 0.4.0, which do not
+// measure round trips. EVENSONG_RELEASED chooses their seeds.
 func TestDelaysWithReleasedDaemons(t *testing.T) {
 	seeds := os.Getenv("EVENSONG_RELEASED")
 	if seeds == "" {
 		t.Skip("EVENSONG_RELEASED is not set")
 	}
+	testrelease.Mix(t, testrelease.WithSlots)
 	testcache.DependOnSource(t)
 	program := testrelease.BuildTest(t, "-overlay", overlayOf(t, testrelease.WithSlots), "./internal/sim")
 	for _, name := range []string{"TestLockDelays", "TestLinearDelays"} {
@@ -111,6 +114,7 @@ var copyHooks = map[string][]string{
 	},
 	testrelease.WithUsers: resumingHooks,
 	testrelease.WithSlots: resumingHooks,
+	testrelease.WithLevel: resumingHooks,
 }
 
 // resumingHooks are those of the releases that resume copies.
@@ -145,7 +149,7 @@ func overlayOf(t *testing.T, commit string) string {
 	rewrites = append(rewrites, copyHooks[commit]...)
 	packages := strings.Fields(`proto/seq proto/packet proto/frame proto/binfmt proto/ring proto/membership proto/path
 		proto/order proto/groups proto/access proto/session proto/node proto/data proto/dataserver proto/replica
-		proto/datajson proto/persist proto/slots proto/health server/wal`)
+		proto/datajson proto/persist proto/slots proto/health proto/update proto/rtt proto/btree server/wal`)
 	for _, p := range append(packages, "proto/prefetch") {
 		rewrites = append(rewrites, `"evensong/internal/`+p+`"`, `"evensong/internal/released/`+path.Base(p)+`"`)
 	}

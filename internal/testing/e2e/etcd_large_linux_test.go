@@ -46,7 +46,7 @@ func TestLargestRequestsOfEtcd(t *testing.T) {
 		{"", testrelease.Build(t, "./internal/testing/e2e/testdata/largereader")},
 		{"../../../clients/python", "python3", "-S", "-c", largeReader},
 	}
-	for _, commit := range testrelease.Since(testrelease.WithData) {
+	for _, commit := range testrelease.Mixed(t, testrelease.Since(testrelease.WithData)) {
 		python := filepath.Join(testrelease.Source(t, commit, "clients/python"), "clients/python")
 		programs = append(programs, []string{"", testrelease.Program(t, commit, "testdata/largereader")},
 			[]string{python, "python3", "-S", "-c", largeReader})

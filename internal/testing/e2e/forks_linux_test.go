@@ -24,6 +24,7 @@ func TestRestoredDirectory(t *testing.T) {
 		"rules 2":      testrelease.WithEtcd,
 		"rules 3":      testrelease.WithUsers,
 		"rules 4":      testrelease.WithSlots,
+		"rules 5":      testrelease.WithLevel,
 		"newest rules": "",
 	}
 	for rules, commit := range beginners {

@@ -299,7 +299,7 @@ func TestLargeRingDoctor(t *testing.T) {
 // clients send, and the history passes the checkers. The ring has at most 32 daemons: the releases form no larger one.
 func TestLargeRingUpgrade(t *testing.T) {
 	var programs []string
-	for _, commit := range testrelease.All {
+	for _, commit := range testrelease.Mixed(t, testrelease.All) {
 		programs = append(programs, released(t, commit))
 	}
 	programs = append(programs, "")

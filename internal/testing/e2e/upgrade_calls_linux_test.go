@@ -92,13 +92,9 @@ func (o *operator) holdLock(d *daemon, bin, name string) *exec.Cmd {
 // After a break, the next job does not begin while a process of the last one is left. The kernel is the judge.
 func TestBreak(t *testing.T) {
 	t.Parallel()
-	programs := map[string]string{
-		"running": setup.binary,
-		"stopped": setup.binary,
-		"0.1.0":   released(t, testrelease.WithData),
-		"0.2.0":   released(t, testrelease.WithEtcd),
-		"0.3.0":   released(t, testrelease.WithUsers),
-		"0.4.0":   released(t, testrelease.WithSlots),
+	programs := map[string]string{"running": setup.binary, "stopped": setup.binary}
+	for _, commit := range testrelease.Mixed(t, testrelease.Since(testrelease.WithData)) {
+		programs[commit[:8]] = released(t, commit)
 	}
 	o := newOperator(t, 3, "")
 	a, b := o.daemons[0], o.daemons[1]

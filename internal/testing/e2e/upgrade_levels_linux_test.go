@@ -25,6 +25,7 @@ var offersOf = map[string]evs.Features{
 	testrelease.WithEtcd:  evs.FeatureDataRecovery - 1,
 	testrelease.WithUsers: evs.FeatureRules4 - 1,
 	testrelease.WithSlots: evs.Level0,
+	testrelease.WithLevel: evs.Level1,
 }
 
 // hasNewestRules reports whether a release knows the rules that this source gives new data.
@@ -36,6 +37,7 @@ func hasNewestRules(commit string) bool { return replica.RulesOf(offersOf[commit
 func TestReleaseAtEachPosition(t *testing.T) {
 	t.Parallel()
 	testrelease.RunAtOnce(t, testrelease.All, func(t *testing.T, commit string) {
+		testrelease.Mix(t, commit)
 		old, k := released(t, commit), newKeepers(t, 3)
 		hasData := offersOf[commit].Has(evs.FeatureData)
 		for _, d := range k.daemons {
@@ -74,12 +76,18 @@ func TestReleaseAtEachPosition(t *testing.T) {
 // counter. The operator waits only as docs/upgrade.md says. No update fails, is lost, or counts twice.
 func TestClusterInMemory(t *testing.T) {
 	t.Parallel()
-	old := released(t, testrelease.WithSlots)
+	testrelease.Run(t, testrelease.Since(testrelease.WithSlots), clusterInMemory)
+}
+
+func clusterInMemory(t *testing.T, commit string) {
+	testrelease.Mix(t, commit)
+	t.Parallel()
+	old := released(t, commit)
 	rounds := map[string][]string{ // the program of each round; the first one begins the data
 		"begun by the release": {old, "", "", old, old, ""},
 		"begun by this source": {"", "", ""},
 	}
-	if hasNewestRules(testrelease.WithSlots) {
+	if hasNewestRules(commit) {
 		rounds["begun by this source"] = []string{"", "", old, ""}
 	}
 	for name, programs := range rounds {

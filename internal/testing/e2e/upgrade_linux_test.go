@@ -39,6 +39,7 @@ func released(t *testing.T, commit string) string {
 func TestRollingUpgrade(t *testing.T) {
 	commits := append([]string{testrelease.First}, testrelease.Since(testrelease.WithEtcd)...)
 	testrelease.Run(t, commits, func(t *testing.T, commit string) {
+		testrelease.Mix(t, commit)
 		rollingUpgrade(t, released(t, commit), offersOf[commit])
 	})
 }
@@ -208,6 +209,7 @@ func TestClientsOfBothReleases(t *testing.T) {
 }
 
 func clientsOfBothReleases(t *testing.T, commit string) {
+	testrelease.Mix(t, commit)
 	old := released(t, commit)
 	c := newCluster(t, 2)
 	c.daemons[0].bin = old

@@ -20,6 +20,7 @@ func TestConcurrentCallersDuringUpgrade(t *testing.T) {
 	enabled(t)
 	today := testrelease.Build(t, "./internal/testing/e2e/testdata/crowd")
 	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
+		testrelease.Mix(t, commit)
 		callersDuringUpgrade(t, commit, today)
 	})
 }

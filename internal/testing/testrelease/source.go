@@ -22,10 +22,14 @@ const (
 	WithEtcd  = "83c4866687cef02c0b61ccb1d94d12d08a132b1f" // 0.2.0, the first one with etcd's API
 	WithUsers = "2de819a7056cdfb2c468594cabdd8b172dce5a99" // 0.3.0, the first one with etcd's users
 	WithSlots = "5ccaf3e3b74011a80768aae5137c4824a4203227" // 0.4.0, the first one with slots for local reads
+	WithLevel = "139d1700a1797424768133f154d131cbe4be87a6" // 0.5.0, the first one with a protocol level
 )
 
 // All has the commits of all releases, the oldest first.
-var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots}
+var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots, WithLevel}
+
+// Previous is the newest release, which precedes this source.
+var Previous = All[len(All)-1]
 
 // Since returns the commits of a release and of all later ones.
 func Since(commit string) []string { return All[slices.Index(All, commit):] }
