@@ -6,24 +6,20 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"testing"
 
 	"evensong/internal/testing/testmutant"
+	"evensong/internal/testing/testseed"
 )
 
-// The mutants of this package are errors in any layer. Each needs a script that fails with it, or these words:
-//
-//	profile NAME
-//	schedules N               within so many schedules,
-//	from SEED                 of which this is the first: where it is known to be found soon
+// The mutants of this package are errors in any layer. Each needs a script that fails with it, or a profile.
 func TestMutantsMatch(t *testing.T) {
-	testmutant.Match(t, "script", "profile", "schedules")
+	testmutant.Match(t, "script", "profile")
 }
 
 func TestMutants(t *testing.T) { testmutant.Run(t, "TestPlanted") }
 
-// TestPlanted demands that the simulator finds nothing, while a mutant is switched on.
+// TestPlanted demands that the simulator finds no violation of a mutant's rules.
 func TestPlanted(t *testing.T) {
 	m := testmutant.Planted(t)
 	if script := m.Words["script"]; script != "" {
@@ -36,13 +32,8 @@ func TestPlanted(t *testing.T) {
 		}
 		return
 	}
-	count, err := strconv.ParseUint(m.Words["schedules"], 10, 64)
-	if err != nil {
-		t.Fatalf("schedules: %v", err)
-	}
-	var others []string
 	a := Arena{Unchecked: true}
-	for seed := m.From; seed < m.From+count; seed++ {
+	for seed := range testseed.Of(t, 1, 1) {
 		r, err := a.Run(seed, m.Words["profile"])
 		if err != nil {
 			t.Fatal(err)
@@ -51,10 +42,6 @@ func TestPlanted(t *testing.T) {
 			if slices.Contains(m.Rules, v.Rule) {
 				t.Fatalf("schedule %d: %s: %s", seed, v.Rule, v.Text)
 			}
-			if !slices.Contains(others, v.Rule) {
-				others = append(others, v.Rule)
-			}
 		}
 	}
-	t.Logf("%d schedules violate none of %v, but %v", count, m.Rules, others)
 }

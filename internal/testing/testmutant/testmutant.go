@@ -6,7 +6,8 @@
 //	# description of the error
 //	killed by RULE ...        the test must name one of these rules
 //	test NAME                 finds it; without this line the package's usual test
-//	from SEED                 the first seed to try; a seed that finds the error saves the search
+//	from SEED                 the first seed to try; [Run] can find and write it
+//	schedules N               the number of seeds within which the test must find it; 40,000 by default
 //	WORD VALUE                for the test, which reads it with Planted
 //	file PATH                 from the directory of the package; from here on once for each change
 //	--- old                   text that occurs exactly once
@@ -18,17 +19,14 @@
 package testmutant
 
 import (
-	"cmp"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-
-	"evensong/internal/testing/testcache"
 )
 
 // Mutant is one planted error.
@@ -36,16 +34,18 @@ type Mutant struct {
 	Name  string
 	Rules []string          // one of them must find it
 	Words map[string]string // for the test
-	From  uint64            // the first seed to try
-	test  string
-	edits []edit
+
+	from      uint64 // the first seed to try
+	schedules uint64 // the number of seeds to try
+	test      string
+	edits     []edit
 }
 
 // edit is one change to a file.
 type edit struct{ file, old, new string }
 
 func parse(name, text string) (*Mutant, error) {
-	m := &Mutant{Name: name, Words: map[string]string{}, From: 1}
+	m := &Mutant{Name: name, Words: map[string]string{}, from: 1, schedules: maxSeeds}
 	var file string
 	var into *string
 	for line := range strings.Lines(strings.ReplaceAll(text, "\r\n", "\n")) {
@@ -66,12 +66,18 @@ func parse(name, text string) (*Mutant, error) {
 			m.Rules = f[2:]
 		case f[0] == "test" && len(f) == 2:
 			m.test = f[1]
-		case f[0] == "from" && len(f) == 2:
+		case f[0] == "from" && len(f) == 2 && file == "":
 			seed, err := strconv.ParseUint(f[1], 10, 64)
 			if err != nil {
 				return nil, fmt.Errorf("%s: from: %w", name, err)
 			}
-			m.From = seed
+			m.from = seed
+		case f[0] == "schedules" && len(f) == 2:
+			count, err := strconv.ParseUint(f[1], 10, 64)
+			if err != nil || count == 0 {
+				return nil, fmt.Errorf("%s: schedules %s: want a positive number", name, f[1])
+			}
+			m.schedules = count
 		case f[0] == "file" && len(f) == 2:
 			file = f[1]
 		case len(f) == 2:
@@ -86,9 +92,28 @@ func parse(name, text string) (*Mutant, error) {
 	return m, nil
 }
 
+func fileOf(name string) string { return filepath.Join("testdata", "mutants", name+".txt") }
+
+// seedPlace matches the line with a mutant's seed. Without one, it first matches the start of the changes.
+var seedPlace = regexp.MustCompile(`(?m)^from .*\n|^file `)
+
+// writeSeed sets the line "from" in the file of a mutant that has been read.
+func writeSeed(name string, seed uint64) error {
+	b, err := os.ReadFile(fileOf(name))
+	if err != nil {
+		return err
+	}
+	at := seedPlace.FindIndex(b)
+	rest := string(b[at[0]:])
+	if strings.HasPrefix(rest, "from ") {
+		rest = string(b[at[1]:])
+	}
+	return os.WriteFile(fileOf(name), fmt.Appendf(nil, "%sfrom %d\n%s", b[:at[0]], seed, rest), 0o644)
+}
+
 func read(t *testing.T, name string) *Mutant {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join("testdata", "mutants", name+".txt"))
+	b, err := os.ReadFile(fileOf(name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,63 +152,5 @@ func Match(t *testing.T, words ...string) {
 	}
 	if _, err := switches(all); err != nil {
 		t.Error(err)
-	}
-}
-
-// Planted returns the mutant that is switched on in this process. Without one it skips the test.
-func Planted(t *testing.T) *Mutant {
-	t.Helper()
-	name := os.Getenv(planted)
-	if name == "" {
-		t.Skip("no mutant is switched on")
-	}
-	return read(t, name)
-}
-
-// planted is the environment variable that switches one mutant on.
-const planted = "EVENSONG_MUTANT"
-
-// Run builds the package's tests with its mutants, switches on one after the other, and demands that its test fails by
-// one of its rules. A mutant without a test of its own gets the usual one. Run needs EVENSONG_MUTANTS: "all", or a part
-// of the names.
-func Run(t *testing.T, usual string) {
-	t.Helper()
-	RunBuilt(t, usual, func(overlay string) (string, []string) { return build(t, overlay), nil })
-}
-
-// RunBuilt is Run for mutants in a program that the tests start. compile builds that program with the overlay. It
-// returns the test program, and further variables for it.
-func RunBuilt(t *testing.T, usual string, compile func(overlay string) (program string, env []string)) {
-	t.Helper()
-	part := os.Getenv("EVENSONG_MUTANTS")
-	if part == "" {
-		t.Skip("EVENSONG_MUTANTS is not set")
-	}
-	if part == "all" {
-		part = ""
-	}
-	testcache.DependOnSource(t)
-	all := readAll(t, part)
-	program, env := compile(writeOverlay(t, all))
-	for _, m := range all {
-		t.Run(m.Name, func(t *testing.T) {
-			t.Parallel()
-			cmd := exec.Command(program, "-test.run=^"+cmp.Or(m.test, usual)+"$", "-test.timeout=10m")
-			// Some errors show in one of thousands of runs only.
-			seeds := fmt.Sprintf("EVENSONG_SEEDS=%d-%d", m.From, m.From+40_000-1)
-			cmd.Env = append(os.Environ(), planted+"="+m.Name, seeds, "EVENSONG_LONG=all")
-			cmd.Env = append(cmd.Env, env...)
-			out, err := cmd.CombinedOutput()
-			if err == nil {
-				t.Fatalf("survived: %s", out)
-			}
-			for line := range strings.Lines(string(out)) {
-				if slices.ContainsFunc(m.Rules, func(rule string) bool { return strings.Contains(line, ": "+rule+":") }) {
-					t.Logf("%.200s", strings.TrimSpace(line))
-					return
-				}
-			}
-			t.Fatalf("want a violation of one of %v:\n%s", m.Rules, out[max(0, len(out)-3000):])
-		})
 	}
 }
