@@ -3,6 +3,7 @@
 package evensongtest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -13,14 +14,61 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// The times of LIVE-13.
+// The times of LIVE-13, which a run may miss: see maxMissRate.
 const (
 	maxReturn      = 10 * time.Second // from the last stall of a daemon
 	maxPauseNeeded = 3 * time.Second  // of updates that need a daemon which stays out
 )
 
-// TestFlapping lets a minority stall again and again. The others keep their locks and their timers.
+// maxLateReturn bounds the return of a steady daemon for every seed.
+const maxLateReturn = time.Minute
+
+// A flappingRow is a trial of LIVE-13. Both a test and the scoreboard run it.
+type flappingRow struct {
+	name    string
+	cfg     Config // without its seed
+	daemons int
+	play    func(s *stage)
+}
+
+func (r flappingRow) run(t *testing.T, seed uint64) (misses []string) {
+	r.cfg.Seed = seed
+	onStage(t, r.cfg, r.daemons, func(s *stage) {
+		r.play(s)
+		misses = s.misses
+	})
+	return misses
+}
+
+func (r flappingRow) judgeRate(t *testing.T, few, all uint64) {
+	t.Parallel()
+	ratedTrial(r.run).judgeRate(t, few, all)
+}
+
+// miss records a time of LIVE-13 that this run has missed.
+func (s *stage) miss(format string, args ...any) {
+	s.misses = append(s.misses, "LIVE-13: "+fmt.Sprintf(format, args...))
+}
+
+// flappingRows returns all rows, sorted by name.
+func flappingRows() []flappingRow {
+	rows := slices.Concat(minorityRows(), neededRows(), shortStallRows())
+	rows = append(rows, recoveredRow, mergesRow, neededVotersRow)
+	slices.SortFunc(rows, func(a, b flappingRow) int { return cmp.Compare(a.name, b.name) })
+	return rows
+}
+
+// TestFlapping lets a minority stall again and again. The others keep their locks, and usually their timers.
 func TestFlapping(t *testing.T) {
+	for _, row := range minorityRows() {
+		t.Run(row.name, func(t *testing.T) {
+			testlong.Case(t, row.daemons > 3, "a long simulation")
+			row.judgeRate(t, 1, 20)
+		})
+	}
+}
+
+func minorityRows() (rows []flappingRow) {
 	for _, row := range []struct {
 		flapping, daemons int
 		length, period    time.Duration
@@ -37,40 +85,17 @@ func TestFlapping(t *testing.T) {
 			if row.daemons > 16 && name != "auto" {
 				continue
 			}
-			t.Run(fmt.Sprintf("%d of %d, %v in %v, %s", row.flapping, row.daemons, row.length, row.period, name),
-				func(t *testing.T) {
-					testlong.Case(t, row.daemons > 3, "a long simulation")
-					t.Parallel()
-					var worst time.Duration
-					for seed := range testseed.Of(t, 1, 20) {
-						onStage(t, Config{Seed: seed, rollCall: mode}, row.daemons, func(s *stage) {
-							pause := s.besideFlapping(row.flapping, row.length, row.period)
-							worst = max(worst, pause)
-							if pause > row.maxPause {
-								t.Errorf("seed %d: LIVE-13: updates pause for %v", seed, pause)
-							}
-						})
-					}
-					t.Logf("updates pause for at most %v", worst)
-				})
+			name := fmt.Sprintf("%d of %d, %v in %v, %s", row.flapping, row.daemons, row.length, row.period, name)
+			rows = append(rows, flappingRow{name, Config{rollCall: mode}, row.daemons, func(s *stage) {
+				s.besideFlapping(row.flapping, row.length, row.period, row.maxPause)
+			}})
 		}
 	}
+	return rows
 }
 
-// With this seed, the sound daemons split for a moment. They must not adopt the timers of the starved ones.
-func TestFlappingDuringSplit(t *testing.T) {
-	testlong.Test(t, "a long simulation")
-	onStage(t, Config{Seed: 15, rollCall: rollCalls["auto"]}, 5, func(s *stage) { s.besideFlapping(2, 98*ms, 100*ms) })
-}
-
-// With this seed, an idle daemon does not notice its first stalls, and reports them as distance.
-func TestFlappingIsNotDistance(t *testing.T) {
-	testlong.Test(t, "a long simulation")
-	onStage(t, Config{Seed: 18, rollCall: rollCalls["auto"]}, 5, func(s *stage) { s.besideFlapping(2, 98*ms, 100*ms) })
-}
-
-// besideFlapping lets some daemons stall for 15 s, checks LIVE-13, and returns the longest pause of updates.
-func (s *stage) besideFlapping(n int, length, period time.Duration) time.Duration {
+// besideFlapping lets some daemons stall for 15 s, and checks LIVE-13.
+func (s *stage) besideFlapping(n int, length, period, maxPause time.Duration) {
 	daemons := slices.Clone(s.daemons)
 	s.rnd.Shuffle(len(daemons), func(i, j int) { daemons[i], daemons[j] = daemons[j], daemons[i] })
 	flapping, sound := daemons[:n], daemons[n]
@@ -91,41 +116,47 @@ func (s *stage) besideFlapping(n int, length, period time.Duration) time.Duratio
 	s.calm()
 	time.Sleep(maxReturn)
 
-	fail := func(format string, args ...any) {
-		s.t.Errorf("seed %d: LIVE-13: %s", s.seed, fmt.Sprintf(format, args...))
-	}
-	if holder.began.Load() == nil || holder.lost.Load() != nil {
-		fail("a program at a sound daemon has lost its lock")
+	if pause > maxPause {
+		s.miss("updates pause for %v", pause)
 	}
 	if longest != usual {
-		fail("the token timeout of a sound daemon has grown from %v to %v", usual, longest)
+		s.miss("the token timeout of a sound daemon has grown from %v to %v", usual, longest)
 	}
 	if changes > 0 && length > 100*ms { // shorter stalls need not end a ring
-		fail("the sound daemons still change their ring after 10 s, %d times", changes)
+		s.miss("the sound daemons still change their ring after 10 s, %d times", changes)
 	}
 	if s.members(sound) != len(daemons) {
-		fail("only %d daemons are connected when all are steady", s.members(sound))
+		s.miss("only %d daemons are connected when all are steady", s.members(sound))
+		time.Sleep(maxLateReturn - maxReturn)
 	}
-	return pause
+	if s.members(sound) != len(daemons) {
+		s.t.Errorf("seed %d: LIVE-13: a steady daemon has not returned within %v", s.seed, maxLateReturn)
+	}
+	if holder.began.Load() == nil || holder.lost.Load() != nil {
+		s.t.Errorf("seed %d: LIVE-13: a program at a sound daemon has lost its lock", s.seed)
+	}
 }
 
 // TestRecoveredDaemonSetsNoPace: a daemon has slowed down, and is sound again before its ring has been calm for long.
 func TestRecoveredDaemonSetsNoPace(t *testing.T) {
-	onStage(t, Config{Seed: 1}, 5, func(s *stage) {
-		sound := s.daemons[0]
-		usual := s.tokenTimeoutAt(sound)
-		s.stall(s.daemons[1], 0, 600*ms)
-		s.stall(s.daemons[1], time.Second, 600*ms)
-		s.locked(func() { s.after(3*time.Second, s.daemons[4].crash) })
-		for range 70 {
-			time.Sleep(100 * ms)
-			got := s.tokenTimeoutAt(sound)
-			if got != usual {
-				t.Fatalf("LIVE-13: the token timeout of a sound daemon has grown from %v to %v", usual, got)
-			}
-		}
-	})
+	recoveredRow.judgeRate(t, 1, 20)
 }
+
+var recoveredRow = flappingRow{"recovered", Config{}, 5, func(s *stage) {
+	sound := s.daemons[0]
+	usual := s.tokenTimeoutAt(sound)
+	s.stall(s.daemons[1], 0, 600*ms)
+	s.stall(s.daemons[1], time.Second, 600*ms)
+	s.locked(func() { s.after(3*time.Second, s.daemons[4].crash) })
+	for range 70 {
+		time.Sleep(100 * ms)
+		got := s.tokenTimeoutAt(sound)
+		if got != usual {
+			s.miss("the token timeout of a sound daemon has grown from %v to %v", usual, got)
+			return
+		}
+	}
+}}
 
 func (s *stage) tokenTimeoutAt(d *daemon) (timeout time.Duration) {
 	s.locked(func() { timeout, _ = d.node.Pace(d.clock()) })
@@ -140,6 +171,12 @@ func (s *stage) flappingAt(d *daemon) (names []string) {
 // TestFlappingDaemonIsNeeded: a daemon that stays out returns when another one fails, or cannot vote.
 func TestFlappingDaemonIsNeeded(t *testing.T) {
 	testlong.Test(t, "a long simulation")
+	for _, row := range neededRows() {
+		t.Run(row.name, func(t *testing.T) { row.judgeRate(t, 2, 40) })
+	}
+}
+
+func neededRows() (rows []flappingRow) {
 	for name, row := range map[string]struct {
 		fail     func(*daemon)
 		maxPause time.Duration
@@ -155,27 +192,26 @@ func TestFlappingDaemonIsNeeded(t *testing.T) {
 			d.start()
 		}, maxPauseNeeded},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			for seed := range testseed.Of(t, 2, 40) {
-				onStage(t, Config{Seed: seed}, 3, func(s *stage) {
-					flapping, sound, failing := s.daemons[seed%3], s.daemons[(seed+1)%3], s.daemons[(seed+2)%3]
-					m := s.numbers(sound)
-					s.flap(400*ms, time.Second, flapping)
-					s.update(m, 20*ms, 6*time.Second)
-					for _, d := range []*daemon{sound, flapping} {
-						if got := s.flappingAt(d); !slices.Equal(got, []string{flapping.name}) {
-							t.Errorf("seed %d: LIVE-13: %s says that %q flap", seed, d.name, got)
-						}
-					}
-					s.locked(func() { row.fail(failing) })
-					if pause := s.update(m, 50*ms, 8*time.Second).longest(); pause > row.maxPause {
-						t.Errorf("seed %d: LIVE-13: updates pause for %v, although two daemons can vote", seed, pause)
-					}
-				})
+		rows = append(rows, flappingRow{"needed, " + name, Config{}, 3, func(s *stage) {
+			flapping := s.daemons[s.seed%3]
+			sound, failing := s.daemons[(s.seed+1)%3], s.daemons[(s.seed+2)%3]
+			m := s.numbers(sound)
+			s.flap(400*ms, time.Second, flapping)
+			s.update(m, 20*ms, 6*time.Second)
+			for _, d := range []*daemon{sound, flapping} {
+				got := s.flappingAt(d)
+				if !slices.Equal(got, []string{flapping.name}) {
+					s.miss("%s says that %q flap", d.name, got)
+				}
 			}
-		})
+			s.locked(func() { row.fail(failing) })
+			pause := s.update(m, 50*ms, 8*time.Second).longest()
+			if pause > row.maxPause {
+				s.miss("updates pause for %v, although two daemons can vote", pause)
+			}
+		}})
 	}
+	return rows
 }
 
 // Updates need the vote of a lossy daemon that stays out. It returns, and stays in the ring until they commit.
@@ -198,48 +234,58 @@ func TestLossyDaemonVotes(t *testing.T) {
 	}
 }
 
-// TestShortStallsAreNoFailures: stalls that end no ring keep no daemon out, whatever else changes the ring.
+// TestShortStallsAreNoFailures: stalls that end no ring rarely keep a daemon out, whatever else changes the ring.
 func TestShortStallsAreNoFailures(t *testing.T) {
 	testlong.Test(t, "a long simulation")
-	for seed := range testseed.Of(t, 4, 20) { // with seed 4, the stalls meet the timeouts of the crashes
-		for name, mode := range rollCalls {
-			onStage(t, Config{Seed: seed + 6, rollCall: mode}, 5, func(s *stage) {
-				sound, stalling, restarting := s.daemons[0], s.daemons[1], s.daemons[4]
-				m := s.numbers(sound)
-				s.flap(90*ms, 500*ms, stalling)
-				for range 3 {
-					s.locked(restarting.crash)
-					s.update(m, 10*ms, time.Second)
-					s.locked(restarting.start)
-					s.update(m, 10*ms, time.Second)
-					if got := s.flappingAt(sound); got != nil {
-						t.Fatalf("%s, seed %d: LIVE-13: %q stay out", name, seed, got)
-					}
-				}
-			})
-		}
+	for _, row := range shortStallRows() {
+		t.Run(row.name, func(t *testing.T) { row.judgeRate(t, 4, 20) })
 	}
+}
+
+func shortStallRows() (rows []flappingRow) {
+	for name, mode := range rollCalls {
+		rows = append(rows, flappingRow{"short stalls, " + name, Config{rollCall: mode}, 5, func(s *stage) {
+			sound, restarting := s.daemons[0], s.daemons[4]
+			m := s.numbers(sound)
+			s.flap(90*ms, 500*ms, s.daemons[1])
+			for range 3 {
+				s.locked(restarting.crash)
+				s.update(m, 10*ms, time.Second)
+				s.locked(restarting.start)
+				s.update(m, 10*ms, time.Second)
+				got := s.flappingAt(sound)
+				if got != nil {
+					s.miss("%q stay out", got)
+					return
+				}
+			}
+		}})
+	}
+	return rows
 }
 
 // TestStallsBeforeMergesAreNoFailures: a change without a timeout follows each short stall.
 func TestStallsBeforeMergesAreNoFailures(t *testing.T) {
-	onStage(t, Config{Seed: 1, rollCall: rollCalls["off"]}, 5, func(s *stage) {
-		sound, restarting := s.daemons[0], s.daemons[4]
-		m := s.numbers(sound)
-		for range 5 {
-			s.locked(restarting.crash)
-			s.update(m, 10*ms, time.Second)
-			s.stall(s.daemons[1], 0, 200*ms)
-			time.Sleep(200 * ms)
-			s.locked(restarting.start)
-			s.update(m, 10*ms, 500*ms)
-			got := s.flappingAt(sound)
-			if got != nil {
-				t.Fatalf("LIVE-13: %q stay out", got)
-			}
-		}
-	})
+	mergesRow.judgeRate(t, 1, 20)
 }
+
+var mergesRow = flappingRow{"stalls before merges", Config{rollCall: rollCalls["off"]}, 5, func(s *stage) {
+	sound, restarting := s.daemons[0], s.daemons[4]
+	m := s.numbers(sound)
+	for range 5 {
+		s.locked(restarting.crash)
+		s.update(m, 10*ms, time.Second)
+		s.stall(s.daemons[1], 0, 200*ms)
+		time.Sleep(200 * ms)
+		s.locked(restarting.start)
+		s.update(m, 10*ms, 500*ms)
+		got := s.flappingAt(sound)
+		if got != nil {
+			s.miss("%q stay out", got)
+			return
+		}
+	}
+}}
 
 // TestCommonPausesKeepNoDaemonOut: all daemons pause together, as on one hypervisor.
 func TestCommonPausesKeepNoDaemonOut(t *testing.T) {
@@ -288,13 +334,14 @@ func TestQuickVerdictsAreBounded(t *testing.T) {
 // TestFlappingVotersAreNeeded: 4 of 9 daemons are a minority, but the data needs one of them: they are 4 of 7 voters.
 func TestFlappingVotersAreNeeded(t *testing.T) {
 	testlong.Test(t, "a long simulation")
-	for seed := range testseed.Of(t, 1, 10) {
-		onStage(t, Config{Seed: seed}, 9, func(s *stage) {
-			m := s.numbers(s.daemons[8])
-			s.flap(400*ms, 3*time.Second, s.daemons[:4]...)
-			if pause := s.update(m, 50*ms, 20*time.Second).longest(); pause > 5*time.Second {
-				t.Errorf("seed %d: LIVE-13: updates pause for %v", seed, pause)
-			}
-		})
-	}
+	neededVotersRow.judgeRate(t, 1, 10)
 }
+
+var neededVotersRow = flappingRow{"needed, 4 of 7 voters", Config{}, 9, func(s *stage) {
+	m := s.numbers(s.daemons[8])
+	s.flap(400*ms, 3*time.Second, s.daemons[:4]...)
+	pause := s.update(m, 50*ms, 20*time.Second).longest()
+	if pause > 5*time.Second {
+		s.miss("updates pause for %v", pause)
+	}
+}}

@@ -43,7 +43,7 @@ func newLateTrial(t *testing.T, s shape, seed uint64) *lateTrial {
 	if seed/2%2 == 0 { // roll calls spare the daemon of this client
 		x.Dial(x.late.name)
 	}
-	time.Sleep(3*time.Second + time.Duration(seed)*7*time.Millisecond)
+	time.Sleep(3*time.Second + time.Duration(seed%1200)*7*time.Millisecond)
 	return x
 }
 

@@ -260,3 +260,28 @@ func TestScoreboard(t *testing.T) {
 		})
 	}
 }
+
+// TestScoreboardOfFlapping prints how often each row misses a time of LIVE-13, and fails if that is too often.
+func TestScoreboardOfFlapping(t *testing.T) {
+	first, last := scoreboardSeeds(t)
+	rows := flappingRows()
+	lines := make([]string, len(rows))
+	t.Cleanup(func() { fmt.Printf("%-30s  missed\n%s", "flapping", strings.Join(lines, "")) })
+	for i, r := range rows {
+		t.Run(r.name, func(t *testing.T) {
+			t.Parallel()
+			missed, runs := 0, int(last-first+1)
+			for seed := first; seed <= last; seed++ {
+				misses := r.run(t, seed)
+				if misses != nil {
+					missed++
+					t.Logf("seed %d: %s", seed, strings.Join(misses, "; "))
+				}
+			}
+			lines[i] = fmt.Sprintf("%-30s %5.1f %%\n", r.name, 100*float64(missed)/float64(runs))
+			if exceedsMissRate(missed, runs) {
+				t.Errorf("LIVE-13: %d of %d runs miss a time", missed, runs)
+			}
+		})
+	}
+}

@@ -23,6 +23,8 @@ type stage struct {
 	t       *testing.T
 	rnd     *rand.Rand
 	stalled bool // daemons that stall again and again go on with that
+
+	misses []string // the times that a flappingRow has missed
 }
 
 // onStage runs a test with daemons that have worked for a while.

@@ -339,16 +339,27 @@ func TestTimes(t *testing.T) {
 	for i, f := range testlong.Cases(t, 5, minorityFaults) {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
-			for seed := range testseed.Of(t, 1, 4) {
+			run := ratedTrial(func(t *testing.T, seed uint64) (misses []string) {
 				synctest.Test(t, func(t *testing.T) {
-					for _, miss := range newTrial(t, f, seed, 3+2*int((seed+uint64(i))%2), false).run().misses {
-						t.Errorf("seed %d: %s", seed, miss)
-					}
+					misses = newTrial(t, f, seed, 3+2*int((seed+uint64(i))%2), false).run().misses
 				})
+				return misses
+			})
+			if slices.Contains(heavyLosses, f.name) {
+				run.judgeRate(t, 1, 4)
+				return
+			}
+			for seed := range testseed.Of(t, 1, 4) {
+				for _, miss := range run(t, seed) {
+					t.Errorf("seed %d: %s", seed, miss)
+				}
 			}
 		})
 	}
 }
+
+// heavyLosses are the faults in which a daemon drops most packets. The manual allows rare exceptions for them.
+var heavyLosses = []string{"loses 70 %", "loses 90 %", "receives 30 %", "sends 30 %"}
 
 // A trial is a cluster with programs at a daemon that gets a fault, and at a sound one.
 type trial struct {

@@ -140,7 +140,7 @@ func TestInputs(t *testing.T) {
 			step(d)
 		}
 		if d.StaysOut() != row.out {
-			t.Errorf("%s: the daemon stays out: %t", row.name, d.StaysOut())
+			t.Errorf("%s: LIVE-13: the daemon stays out: %t", row.name, d.StaysOut())
 		}
 	}
 }
