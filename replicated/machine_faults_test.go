@@ -45,7 +45,7 @@ func TestMachineFaults(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { snapshots += testMachineFaults(t, seed) })
 		runs++
 	}
-	if snapshots < runs/2 {
+	if testseed.Several() && snapshots < runs/2 {
 		t.Errorf("%d of %d runs had a snapshot", snapshots, runs)
 	}
 }

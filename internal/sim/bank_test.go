@@ -120,6 +120,7 @@ func runBank(seed uint64) (done int, bad string) {
 		w.at(time.Duration(r.Int64N(int64(end))), b.move)
 	}
 	w.endFaults(end)
+	w.net.losesDirect = false // with that loss, chance decides how long a read takes
 	read := 0
 	for range 10 { // all faults are over
 		w.after(0, func() { b.list(false, func([]datajson.Entry) { read++ }) })

@@ -22,7 +22,8 @@ func TestWideIsSteady(t *testing.T) {
 	for seed := range testseed.Of(t, 2, 5) {
 		w := newWorld(seed)
 		end := w.build(&p)
-		w.runUntil(end)
+		w.endFaults(end)
+		w.landMessages()
 		if r := w.judge(); r.Failed() {
 			failed(t, r)
 		}

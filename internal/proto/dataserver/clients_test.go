@@ -478,7 +478,8 @@ func TestClients(t *testing.T) {
 		w := crowd(t, seed, 500)
 		whole, readies, answers, joined = whole+w.whole, readies+w.readies, answers+w.answers, joined+w.joined
 	}
-	if whole < 10000*runs/30 || readies < 500*runs/30 || answers < 5000*runs/30 || joined < 500*runs/30 {
+	isSparse := whole < 10000*runs/30 || readies < 500*runs/30 || answers < 5000*runs/30 || joined < 500*runs/30
+	if testseed.Several() && isSparse {
 		t.Errorf("%d whole copies, %d reads, %d answers, %d changes with others", whole, readies, answers, joined)
 	}
 }

@@ -193,7 +193,7 @@ func TestCompare(t *testing.T) {
 		runs++
 		found += compareDaemons(t, seed)
 	}
-	if found < 20*runs/60 {
+	if testseed.Several() && found < 20*runs/60 {
 		t.Errorf("wrong data were found %d times", found)
 	}
 }

@@ -68,7 +68,7 @@ func TestNewAddress(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 10) {
 		c := twins(t, seed, false)
 		c.kill(1)
-		c.Pass(time.Duration(seed) * 30 * time.Millisecond)
+		c.Pass(time.Duration(seed%100) * 30 * time.Millisecond)
 		c.start(4)
 		took := c.within(2500*time.Millisecond, "from another address", func() bool { return c.together(0, 2, 3, 4) })
 		for _, i := range []int{0, 2, 3, 4} {

@@ -83,7 +83,7 @@ func TestWindowsGoDown(t *testing.T) {
 	losses := []float64{0.02, 0.15, 0}
 	var means [3][3]float64 // by loss and member
 	looks := 0.0
-	for seed := range testseed.Of(t, 2, 6) {
+	for seed := range testseed.Of(t, 6, 6) {
 		looks += 200
 		w := tuned(t, seed, 3, 0, 1, 2)
 		for k, loss := range losses {
@@ -100,6 +100,9 @@ func TestWindowsGoDown(t *testing.T) {
 				}
 			}
 		}
+	}
+	if !testseed.Several() {
+		return
 	}
 	for i := range 3 {
 		for k := range means {

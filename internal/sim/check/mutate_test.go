@@ -60,10 +60,25 @@ func finalRing(recs []evs.Trace) evs.RingID {
 	}
 }
 
+// atQuietEnd returns a test for the records that a second daemon can contradict: both run in the final ring until the
+// history ends. A transitional configuration does not count, because a daemon can be alone in it.
+func atQuietEnd(recs []evs.Trace) func(*evs.Trace) bool {
+	r := finalRing(recs)
+	running := distinctProcs(recs, r)
+	for i := range recs {
+		if recs[i].Kind == evs.TraceFail {
+			delete(running, recs[i].Proc)
+		}
+	}
+	return func(t *evs.Trace) bool {
+		return len(running) > 1 && running[t.Proc] && t.Conf.New == r && t.Conf.Kind == evs.Regular
+	}
+}
+
 var damages = []damage{
 	{"drop a delivery at the quiet end", []string{"EVS-10", "EVS-9"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
-		r := finalRing(recs)
-		i := pick(rnd, recs, func(i int) bool { return recs[i].Kind == evs.TraceDeliver && recs[i].Conf.New == r })
+		isComparable := atQuietEnd(recs)
+		i := pick(rnd, recs, func(i int) bool { return recs[i].Kind == evs.TraceDeliver && isComparable(&recs[i]) })
 		if i < 0 {
 			return nil
 		}
@@ -84,9 +99,9 @@ var damages = []damage{
 		return slices.Insert(recs, i+1, recs[i])
 	}},
 	{"swap two ordered deliveries", []string{"EVS-13", "EVS-11", "EVS-12"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
-		r := finalRing(recs)
+		isComparable := atQuietEnd(recs)
 		ordered := func(t *evs.Trace) bool {
-			return t.Kind == evs.TraceDeliver && t.Service >= evs.Causal && t.Conf.New == r
+			return t.Kind == evs.TraceDeliver && t.Service >= evs.Causal && isComparable(t)
 		}
 		j := -1
 		i := pick(rnd, recs, func(i int) bool {
@@ -96,7 +111,7 @@ var damages = []damage{
 			j = nextOf(recs, i, ordered, isConf)
 			return j >= 0
 		})
-		if i < 0 || j < 0 || len(distinctProcs(recs, r)) < 2 {
+		if i < 0 || j < 0 {
 			return nil
 		}
 		recs[i], recs[j] = recs[j], recs[i]

@@ -2,9 +2,11 @@
 
 // Package testseed chooses the seeds of random tests. go test tries a few. EVENSONG_SEEDS changes that:
 //
-//	all       as many as the nightly lane of CI
+//	all       a larger number, which each test chooses
 //	100000    the seeds from 1 to 100,000
 //	17-17     only seed 17
+//
+// A test must pass with any seed, because the command testsearch runs it with fresh ones, of up to ten digits.
 //
 // Random tests make much garbage, and their heaps are small. So the package also lets the heap grow further before each
 // collection.
@@ -15,6 +17,7 @@ import (
 	"fmt"
 	"iter"
 	"os"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strconv"
@@ -60,10 +63,11 @@ func chosen(t testing.TB, few, all uint64) (from, to uint64) {
 	return from, to
 }
 
-// Several reports whether there are enough seeds to demand what not each of them shows.
+// Several reports whether there are enough seeds to demand what not each of them shows. That needs the test's
+// own seeds, which begin with 1: a sample of other seeds may lack a rare event.
 func Several() bool {
 	from, to, _ := span(os.Getenv(variable), 2, 2)
-	return from < to
+	return from == 1 && to > 1
 }
 
 // Range returns the first seed and their number, for a test that passes them on.
@@ -79,9 +83,18 @@ func again(t testing.TB, seed uint64) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		path = strings.TrimSuffix(info.Path, ".test")
 	}
-	name := strings.ReplaceAll(t.Name(), "'", ".")                                // for the shell
-	const format = "to repeat: EVENSONG_LONG=all %s=%d-%d go test -run '^%s$' %s" // the test may be a long one
-	return fmt.Sprintf(format, variable, seed, seed, name, path)
+	return "to repeat: " + Command(path, t.Name(), seed, seed)
+}
+
+// Command returns the shell command that runs a test of a package with a range of seeds.
+func Command(pkg, test string, first, last uint64) string {
+	pattern := strings.ReplaceAll(Pattern(test), "'", ".") // for the shell
+	return fmt.Sprintf("EVENSONG_LONG=all %s=%d-%d go test -run '%s' %s", variable, first, last, pattern, pkg)
+}
+
+// Pattern returns the argument of go test -run that selects exactly one test or subtest.
+func Pattern(test string) string {
+	return "^" + strings.ReplaceAll(regexp.QuoteMeta(test), "/", "$/^") + "$"
 }
 
 // Of returns the seeds from 1 to few, or to all. It ends with the first seed that fails, and says how to repeat it.
