@@ -5,14 +5,15 @@ on:
   pull_request:
   schedule:
     - cron: "17 2 * * *"
+  workflow_dispatch: # a maintainer starts the lane release
 permissions:
   contents: read
 env:
   LANE: >-
-    ${{ github.event_name == 'schedule' && 'nightly' ||
+    ${{ github.event_name == 'schedule' && 'nightly' || github.event_name == 'workflow_dispatch' && 'release' ||
     (github.event_name == 'pull_request' || github.ref_name == 'main') && 'full' || 'quick' }}
   RESULTS: /tmp/results
-  # Modules; compiled packages and results of deterministic tests; linters and released programs.
+  # Modules; compiled packages; linters and released programs.
   CACHES: |
     /go/pkg/mod
     ~/.cache/go-build
@@ -50,11 +51,11 @@ jobs:
           restore-keys: ${{ matrix.step }}-
       - run: .ci/run ${{ matrix.step }}
       - uses: actions/cache/save@v4
-        if: github.event_name == 'push' && github.ref_name == 'main' # more copies would evict each other
+        if: github.event_name != 'workflow_dispatch' && github.ref_name == 'main' # more copies would evict each other
         with:
           path: ${{ env.CACHES }}
           key: ${{ matrix.step }}-${{ github.sha }}
-      - name: Keep the failing seeds and inputs as a patch
+      - name: Keep the failing inputs as a patch
         if: failure()
         run: |
           git ls-files --others '*/testdata/fuzz/*' | xargs -r git add --intent-to-add

@@ -15,7 +15,6 @@ import (
 	"sync"
 	"testing"
 
-	"evensong/internal/testing/testcache"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -39,7 +38,6 @@ func TestReleasedDaemons(t *testing.T) {
 	if seeds == "" {
 		t.Skip("EVENSONG_RELEASED is not set")
 	}
-	testcache.DependOnSource(t)
 	testrelease.Run(t, slices.Sorted(maps.Keys(releasedProfiles)), func(t *testing.T, commit string) {
 		testrelease.Mix(t, commit)
 		program := testrelease.Build(t, "-overlay", overlayOf(t, commit), "./internal/sim/releaseddriver")
@@ -86,7 +84,6 @@ func TestDelaysWithReleasedDaemons(t *testing.T) {
 		t.Skip("EVENSONG_RELEASED is not set")
 	}
 	testrelease.Mix(t, testrelease.WithSlots)
-	testcache.DependOnSource(t)
 	program := testrelease.BuildTest(t, "-overlay", overlayOf(t, testrelease.WithSlots), "./internal/sim")
 	for _, name := range []string{"TestLockDelays", "TestLinearDelays"} {
 		t.Run(name, func(t *testing.T) {

@@ -27,7 +27,9 @@ func failed(t *testing.T, r *Result) {
 		}
 		t.Errorf("%v", v)
 	}
-	t.Logf("repeat: %s", r.Repeat())
+	if r.Profile != "" { // no command repeats a world that the test has built itself
+		t.Logf("repeat: %s", r.Repeat())
+	}
 	name := filepath.Join(t.ArtifactDir(), fmt.Sprintf("%s-%d.txt", r.Profile, r.Seed))
 	var b bytes.Buffer
 	if err := WriteHistory(&b, r.History); err == nil && os.WriteFile(name, b.Bytes(), 0o644) == nil {
@@ -40,52 +42,50 @@ func failed(t *testing.T, r *Result) {
 func TestSchedules(t *testing.T) {
 	for _, x := range []struct {
 		profile string
-		// The numbers of schedules: in a plain go test, among the long tests, and with all seeds.
-		short, long, all uint64
-		steps            []string
+		// The numbers of schedules: in a plain go test, and with all seeds.
+		few, all uint64
+		steps    []string
 	}{
-		{"mixed", 2, 2000, 60, []string{mixedRing}},
-		{"calm", 2, 2, 15, nil},
-		{"partition", 2, 2, 25, nil},
-		{"restart", 2, 2, 25, nil},
-		{"asym", 2, 2, 10, nil},
-		{"churn", 2, 2, 15, nil},
-		{"reload", 2, 2, 25, nil},
-		{"primary", 2, 2, 25, nil},
+		{"mixed", 2, 60, []string{mixedRing}},
+		{"calm", 2, 15, nil},
+		{"partition", 2, 25, nil},
+		{"restart", 2, 25, nil},
+		{"asym", 2, 10, nil},
+		{"churn", 2, 15, nil},
+		{"reload", 2, 25, nil},
+		{"primary", 2, 25, nil},
 		// All possible events of a slow reader, above all for GRP-16.
-		{"pressure", 2, 27, 72, []string{
+		{"pressure", 2, 72, []string{
 			"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled",
 			"closed: waited", "closed: slow-bytes", "closed: crowded",
 		}},
 		// Daemons that use the group address, and daemons that know not to.
-		{"group", 5, 5, 37, []string{"group address known: true", "group address known: false"}},
-		{"strangers", 2, 2, 25, nil},
-		{"table", 2, 2, 20, []string{slicedWork, learnedTables}},
-		{"path", 2, 2, 25, nil},
-		{"damage", 2, 250, 60, []string{damaged, unnoticed, lostKept, lagged}},
-		{"disk", 2, 400, 60, []string{
+		{"group", 5, 37, []string{"group address known: true", "group address known: false"}},
+		{"strangers", 2, 25, nil},
+		{"table", 2, 20, []string{slicedWork, learnedTables}},
+		{"path", 2, 25, nil},
+		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
+		{"disk", 2, 60, []string{
 			tornWrites, tornSnapshots, powerLosses, snapshotsBeside, compactions, fillerWrites, tightWrites, shortWrites,
 			fullWrites, discards, repairs, reopened, recovered, killedTails, doubtedTails,
 		}},
-		{"recovery", 2, 200, 60, []string{lateWrites, seenConflicts, deadYields, locksAcross, limitsFollowed}},
-		{"lifecycle", 2, 150, 60, []string{replaced, setAside, neighbors, cloned, reunited}},
-		{"etcd", 2, 200, 60, []string{
+		{"recovery", 2, 60, []string{lateWrites, seenConflicts, deadYields, locksAcross, limitsFollowed}},
+		{"lifecycle", 2, 60, []string{replaced, setAside, neighbors, cloned, reunited}},
+		{"etcd", 2, 60, []string{
 			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,
 			storeReplaced, storeTerms, storeBatches, storeTogether, storeShared, storeSpans, storePaged,
 		}},
-		{"bulk", 0, 2, 6, []string{storeLarge, storeWide}},
-		{"wide", 2, 100, 10, nil},
-		{"delay", 2, 25, 25, []string{queueDrops}},
-		{"starved", 1, 50, 25, []string{overloaded, slowedDown}},
-		{"big", 0, 0, 1, nil}, // as slow as ten others
-		{"large", 0, 6, 2, []string{overloaded}},
+		{"bulk", 0, 6, []string{storeLarge, storeWide}},
+		{"wide", 2, 10, nil},
+		{"delay", 2, 25, []string{queueDrops}},
+		{"starved", 1, 25, []string{overloaded, slowedDown}},
+		{"big", 0, 1, nil}, // as slow as ten others
+		{"large", 0, 2, []string{overloaded}},
 	} {
 		t.Run(x.profile, func(t *testing.T) {
-			few := testlong.Size(t, x.short, x.long)
-			testlong.Case(t, few > x.short, "many schedules") // no step of CI repeats the short schedules alone
 			t.Parallel()
-			first, n := testseed.Range(t, few, x.all)
-			isSample := uint64(n) == x.short && x.short < x.long // too few schedules for rare steps
+			first, n := testseed.Range(t, x.few, x.all)
+			isSample := uint64(n) < x.all // too few schedules for rare steps
 			batch := Batch{Seed: first, Schedules: n, Profile: x.profile, Workers: runtime.GOMAXPROCS(0)}
 			batch.Each = func(r *Result) {
 				if r.Failed() {

@@ -115,11 +115,11 @@ var policy = []struct{ name, dir, may string }{
 	{"testcluster", "internal/testing/testcluster", "testport"},       // starts the processes of tests and benchmarks
 	{"testseed", "internal/testing/testseed", ""},                     // chooses the seeds of random tests
 	{"testlong", "internal/testing/testlong", ""},                     // marks the tests that a plain go test skips
-	{"testcache", "internal/testing/testcache", ""},                   // tells Go's test cache the inputs of child processes
-	{"testmutant", "internal/testing/testmutant", "testcache"},        // plants errors in the source of a package under test
+	{"testmutant", "internal/testing/testmutant", ""},                 // plants errors in the source of a package under test
 	{"testlinear", "internal/testing/testlinear", "frame slots data"}, // programs whose calls must be linearizable
 	{"conformance", "internal/testing/conformance", ""},               // its tests start daemons, and speak to them without our codec
 	{"testwait", "internal/testing/testwait", ""},
+	{"testsearch", "internal/testing/testsearch", "testseed"},
 	{"testpause", "internal/testing/testpause", ""},
 	{"testrig", "internal/testing/testrig", "setup testwait"},
 	{"testdaemon", "internal/testing/testdaemon", "daemon testrig testport"},

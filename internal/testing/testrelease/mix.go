@@ -10,7 +10,8 @@ import (
 )
 
 // Mix declares that a test only mixes running daemons or clients of a release with those of this source. With
-// EVENSONG_RELEASES=previous, it skips the test unless the release is [Previous]. Call it before any build.
+// EVENSONG_RELEASES=previous, it skips the test unless the release is [Previous]. Call it before any build, and in
+// the file of the test, where the nightly lane looks for it.
 //
 // Tests of a release's stored data or API must not call it, because they always cover all releases.
 func Mix(t testing.TB, commit string) {
