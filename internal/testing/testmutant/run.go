@@ -21,8 +21,11 @@ const (
 	subject = "EVENSONG_MUTANT_SUBJECT" // names the mutant for Planted, also in its control
 )
 
-// maxSeeds bounds the search for a seed. Some errors show only in one of thousands of runs.
-const maxSeeds = 40_000
+// The bounds of the search for a seed. Some errors show only in one of thousands of runs.
+const (
+	maxSeeds  = 40_000
+	timeLimit = "10m"
+)
 
 // Planted returns the mutant that this process tests. In the control it is switched off. Without a mutant, Planted
 // skips the test.
@@ -64,7 +67,7 @@ func RunBuilt(t *testing.T, usual string, compile func(overlay string) (program 
 	all := readAll(t, part)
 	program, env := compile(writeOverlay(t, all))
 	j := judge{reseeds: reseed != "", test: func(m *Mutant, isOn bool, s seeds) (string, error) {
-		cmd := exec.Command(program, "-test.run=^"+cmp.Or(m.test, usual)+"$", "-test.timeout=10m")
+		cmd := exec.Command(program, "-test.run=^"+cmp.Or(m.test, usual)+"$", "-test.timeout="+timeLimit)
 		cmd.Env = slices.Concat(os.Environ(), env, []string{subject + "=" + m.Name, s.String(), "EVENSONG_LONG=all"})
 		if isOn {
 			cmd.Env = append(cmd.Env, planted+"="+m.Name)
@@ -98,50 +101,66 @@ type judge struct {
 
 // catch returns the line in which the test reports the mutant, or the reason why the mutant does not count as caught.
 func (j *judge) catch(m *Mutant) (string, error) {
+	all := seeds{m.from, m.from + m.schedules - 1}
+	if j.reseeds {
+		all.last = m.from + maxSeeds - 1
+	}
 	// The recorded seed runs alone first. Otherwise each subtest that cannot see the mutant would try all seeds.
-	tried := seeds{m.from, m.from}
-	out, err := j.test(m, true, tried)
-	if err == nil {
-		tried.last = m.from + m.schedules - 1
-		if j.reseeds {
-			tried.last = m.from + maxSeeds - 1
+	for tried := (seeds{m.from, m.from}); tried.first <= all.last; tried = (seeds{tried.last + 1, all.last}) {
+		out, err := j.test(m, true, tried)
+		if err == nil {
+			continue
 		}
-		out, err = j.test(m, true, tried)
+		violation, rest := findViolation(out, m.Rules)
+		if violation != "" {
+			return violation, j.confirm(m, failingSeeds(rest, tried))
+		}
+		if strings.Contains(out, "panic: test timed out") {
+			return "", fmt.Errorf("the test has not caught the mutant within %s, with %v", timeLimit, tried)
+		}
+		if !j.reseeds || !repeatedSeed.MatchString(out) {
+			return "", fmt.Errorf("want a violation of one of %v:\n%s", m.Rules, tail(out))
+		}
+		tried = failingSeeds(out, tried) // this seed breaks another rule, so the search continues behind it
 	}
-	if err == nil {
-		return "", fmt.Errorf("the mutant survives %v; repair its checker, or find a seed with EVENSONG_RESEED=1", tried)
+	if j.reseeds {
+		return "", fmt.Errorf("the mutant survives %v: it is harmless, or its checker needs a repair", all)
 	}
-	violation, failing := findViolation(out, m.Rules, tried)
-	if violation == "" {
-		return "", fmt.Errorf("want a violation of one of %v:\n%s", m.Rules, tail(out))
+	return "", fmt.Errorf("the mutant survives %v; repair its checker, or find a seed with EVENSONG_RESEED=1", all)
+}
+
+// confirm runs the control for the seeds with which the mutant has failed, and records a new seed.
+func (j *judge) confirm(m *Mutant, s seeds) error {
+	err := j.control(m, s)
+	isNew := s.first == s.last && s.first != m.from
+	if err == nil && j.reseeds && isNew {
+		return writeSeed(m.Name, s.first)
 	}
-	err = j.control(m, failing)
-	if err == nil && j.reseeds && failing.first != m.from {
-		err = writeSeed(m.Name, failing.first)
-	}
-	return violation, err
+	return err
 }
 
 // repeatedSeed matches the command that package testseed prints after a failure.
 var repeatedSeed = regexp.MustCompile(`EVENSONG_SEEDS=(\d+)-`)
 
-// findViolation returns the first line that names one of the rules, and its seed. If the test names no seed, any of the
-// tried ones may have failed.
-func findViolation(out string, rules []string, tried seeds) (string, seeds) {
-	for out != "" {
-		line, rest, _ := strings.Cut(out, "\n")
-		out = rest
-		if !slices.ContainsFunc(rules, func(rule string) bool { return strings.Contains(line, ": "+rule+":") }) {
-			continue
-		}
-		match := repeatedSeed.FindStringSubmatch(rest)
-		if match != nil {
-			seed, _ := strconv.ParseUint(match[1], 10, 64)
-			tried = seeds{seed, seed}
-		}
-		return strings.TrimSpace(line), tried
+// failingSeeds returns the first seed that the output names. Without one, any of the tried seeds may have failed.
+func failingSeeds(out string, tried seeds) seeds {
+	match := repeatedSeed.FindStringSubmatch(out)
+	if match == nil {
+		return tried
 	}
-	return "", tried
+	seed, _ := strconv.ParseUint(match[1], 10, 64)
+	return seeds{seed, seed}
+}
+
+// findViolation returns the first line that names one of the rules, and the output after it.
+func findViolation(out string, rules []string) (line, rest string) {
+	for out != "" {
+		line, out, _ = strings.Cut(out, "\n")
+		if slices.ContainsFunc(rules, func(rule string) bool { return strings.Contains(line, ": "+rule+":") }) {
+			return strings.TrimSpace(line), out
+		}
+	}
+	return "", ""
 }
 
 // control runs the mutant's test without the mutant.

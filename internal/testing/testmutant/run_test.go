@@ -70,3 +70,11 @@ func TestControlIsPerSeed(t *testing.T) {
 		}
 	}
 }
+
+func TestReseedPassesOtherRules(t *testing.T) {
+	j := judge{reseeds: true, test: failingAt(7, 0, "B")}
+	_, err := j.catch(&Mutant{Rules: []string{"A"}, from: 1})
+	if !strings.Contains(fmt.Sprint(err), "survives EVENSONG_SEEDS=1-40000") {
+		t.Errorf("got %v, want a search of all seeds", err)
+	}
+}
