@@ -25,10 +25,10 @@ type batch struct {
 }
 
 type result struct {
-	cpu     time.Duration
-	output  string
-	failure error
-	stopped bool // the search ended before the batch
+	cpu, wall time.Duration
+	output    string
+	failure   error
+	stopped   bool // the search ended before the batch
 }
 
 func (b batch) last() uint64 { return b.first + b.count - 1 }
@@ -41,8 +41,9 @@ func (b batch) run(ctx context.Context, program string) result {
 	seeds := fmt.Sprintf("EVENSONG_SEEDS=%d-%d", b.first, b.last())
 	cmd.Env = append(cmd.Environ(), seeds, "EVENSONG_LONG=all", "GOMAXPROCS=1")
 	cmd.WaitDelay = 10 * time.Second // a child of a stopped test may hold the pipe
+	began := time.Now()
 	out, err := cmd.CombinedOutput()
-	r := result{output: string(out), failure: err}
+	r := result{wall: time.Since(began), output: string(out), failure: err}
 	r.stopped = err != nil && ctx.Err() != nil && !strings.Contains(r.output, "--- FAIL")
 	if cmd.ProcessState != nil {
 		r.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()

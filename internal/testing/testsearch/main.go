@@ -6,7 +6,7 @@
 //	go run ./internal/testing/testsearch MINUTES [PATTERN]
 //
 // The minutes begin when the tests are compiled. The pattern is a regular expression for "PACKAGE TEST". The exit code
-// is 1 if a test has failed, and 2 if the search could not run.
+// is 1 if a test has failed, and 2 if the search could not run or was interrupted.
 package main
 
 import (
@@ -77,7 +77,10 @@ func parseArgs(args []string) (time.Duration, *regexp.Regexp, error) {
 		return 0, nil, fmt.Errorf("%q is not a number of minutes: use one such as 10 or 0.5", args[0])
 	}
 	only, err := regexp.Compile(strings.Join(args[1:], ""))
-	return length, only, err
+	if err != nil {
+		return 0, nil, fmt.Errorf("use a regular expression as the pattern: %w", err)
+	}
+	return length, only, nil
 }
 
 // compile builds the test programs in a directory, and returns their paths by package.
@@ -122,15 +125,19 @@ func search(ctx context.Context, out io.Writer, plan schedule, workers int, run 
 	return all
 }
 
+// maxReports is the number of failed batches that the search prints for one test. It only counts further ones.
+const maxReports = 10
+
 // report prints a batch that has failed, and returns the commands that repeat its failures.
 func report(out io.Writer, b batch, r result) []string {
-	if r.failure == nil {
+	if r.failure == nil || b.failures > maxReports {
 		return nil
 	}
 	commands := b.commands(r.output)
 	if r.stopped {
-		if r.cpu > 6*longBatch { // the test may be in an endless loop
-			fmt.Fprintf(out, "unfinished after %.0f s of CPU time: %s\n", r.cpu.Seconds(), commands[0])
+		if r.wall > 6*longBatch { // the test may hang, or the machine may be busy
+			fmt.Fprintf(out, "unfinished after %.0f s, with %.0f s of CPU time: %s\n",
+				r.wall.Seconds(), r.cpu.Seconds(), commands[0])
 		}
 		return nil
 	}
@@ -142,20 +149,21 @@ func report(out io.Writer, b batch, r result) []string {
 // summarize prints how far the search has come in each row, and returns its verdict.
 func summarize(out io.Writer, plan schedule, commands []string) error {
 	var total uint64
-	fmt.Fprintln(out, "weight  CPU time  passed seeds  tests tried  for example")
+	fmt.Fprintln(out, "weight  CPU time  passed seeds  failures  tests tried  one of these tests")
 	for _, s := range plan {
 		var sum target
 		tried := 0
 		for _, t := range s.targets {
 			sum.spent += t.spent
 			sum.seeds += t.seeds
+			sum.failures += t.failures
 			if t.spent > 0 {
 				tried++
 			}
 		}
 		total += sum.seeds
-		fmt.Fprintf(out, "%6d %7.0f s %13d %6d of %2d  %v\n",
-			s.weight, sum.spent.Seconds(), sum.seeds, tried, len(s.targets), s.targets[0])
+		fmt.Fprintf(out, "%6d %7.0f s %13d %9d %6d of %2d  %v\n",
+			s.weight, sum.spent.Seconds(), sum.seeds, sum.failures, tried, len(s.targets), s.targets[0])
 	}
 	switch {
 	case len(commands) > 0:
@@ -163,5 +171,6 @@ func summarize(out io.Writer, plan schedule, commands []string) error {
 	case total == 0:
 		return errors.New("no test has ended in this time: give the search more minutes")
 	}
+	fmt.Fprintln(out, "no test has failed")
 	return nil
 }

@@ -81,5 +81,7 @@ func (b batch) end(r result) {
 	b.spent += r.cpu
 	if r.failure == nil {
 		b.seeds += b.count
+	} else if !r.stopped {
+		b.failures++
 	}
 }

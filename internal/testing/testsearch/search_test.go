@@ -100,8 +100,8 @@ func TestSearch(t *testing.T) {
 	}
 	slices.Sort(commands)
 	distinct := len(slices.Compact(commands))
-	if distinct < 1000 {
-		t.Errorf("only %d failures have seeds of their own", distinct)
+	if distinct != maxReports || failing.failures < 1000 {
+		t.Errorf("it reports %d distinct seeds for %d failures", distinct, failing.failures)
 	}
 }
 

@@ -18,6 +18,7 @@ type target struct {
 	dir, test string
 	spent     time.Duration // the CPU time of its batches that have ended
 	seeds     uint64        // the seeds of its batches that have passed
+	failures  int           // its batches that have failed
 	running   int           // its batches that have not ended
 }
 
