@@ -343,6 +343,9 @@ func TestTimes(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					misses = newTrial(t, f, seed, 3+2*int((seed+uint64(i))%2), false).run().misses
 				})
+				if slices.ContainsFunc(misses, func(miss string) bool { return strings.HasPrefix(miss, "KEPT") }) {
+					t.Fatalf("seed %d: %s", seed, strings.Join(misses, "; also: "))
+				}
 				return misses
 			})
 			if slices.Contains(heavyLosses, f.name) {
@@ -358,7 +361,8 @@ func TestTimes(t *testing.T) {
 	}
 }
 
-// heavyLosses are the faults in which a daemon drops most packets. The manual allows rare exceptions for them.
+// heavyLosses are the faults in which a daemon drops most packets. The manual allows rare exceptions for them, so
+// TestTimes judges their times as a rate.
 var heavyLosses = []string{"loses 70 %", "loses 90 %", "receives 30 %", "sends 30 %"}
 
 // A trial is a cluster with programs at a daemon that gets a fault, and at a sound one.
