@@ -270,7 +270,7 @@ func (w *world) begin(next update.Epoch, voters int, c *conf) {
 	for old, order := range w.committed {
 		isOfUser := func(e []byte) bool {
 			if voters == 1 && update.IsUpkeep(e[1:]) {
-				return false // the data of a lone voter may begin again while programs have only come and gone
+				return false // a single voter may bootstrap again if its log has only upkeep entries
 			}
 			isLockWait := w.level1 && data.ConcernsLockWait(e[1:]) // only rules 4 have it
 			return e[0] == byte(kindUpdate) && !isFirstUpdate(e) && !isLockWait && !data.SetsReadBound(e[1:])

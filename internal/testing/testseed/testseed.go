@@ -63,7 +63,7 @@ func chosen(t testing.TB, few, all uint64) (from, to uint64) {
 	return from, to
 }
 
-// Several reports whether there are enough seeds to demand what not each of them shows. That needs the test's
+// Several reports whether there are enough seeds to demand a rare event or a mean. That needs the test's
 // own seeds, which begin with 1: a sample of other seeds may lack a rare event.
 func Several() bool {
 	from, to, _ := span(os.Getenv(variable), 2, 2)
