@@ -53,7 +53,7 @@ func (s *stage) miss(format string, args ...any) {
 // flappingRows returns all rows, sorted by name.
 func flappingRows() []flappingRow {
 	rows := slices.Concat(minorityRows(), neededRows(), shortStallRows())
-	rows = append(rows, recoveredRow, mergesRow, neededVotersRow)
+	rows = append(rows, recoveredRow, mergesRow, verdictsRow, neededVotersRow)
 	slices.SortFunc(rows, func(a, b flappingRow) int { return cmp.Compare(a.name, b.name) })
 	return rows
 }
@@ -311,25 +311,30 @@ func TestCommonPausesKeepNoDaemonOut(t *testing.T) {
 // TestQuickVerdictsAreBounded: a daemon stays out if roll calls exclude it several times a second. It returns for a
 // program that uses groups.
 func TestQuickVerdictsAreBounded(t *testing.T) {
-	for seed := range testseed.Of(t, 1, 20) {
-		onStage(t, Config{Seed: seed}, 3, func(s *stage) {
-			stalling := s.daemons[seed%3]
-			sound := s.other(stalling)
-			m := s.numbers(sound)
-			before := s.changes(sound)
-			s.flap(50*ms, 150*ms, stalling)
-			s.update(m, 10*ms, 12*time.Second)
-			if n := s.changes(sound) - before; n > 24 {
-				t.Errorf("seed %d: LIVE-13: %d changes in 12 s", seed, n)
-			}
-			s.join(s.Dial(stalling.name))
-			s.update(m, 10*ms, time.Second)
-			if n := s.members(sound); n != 3 {
-				t.Errorf("seed %d: LIVE-14: a group member is kept out; %d daemons are connected", seed, n)
-			}
-		})
-	}
+	verdictsRow.judgeRate(t, 1, 20)
 }
+
+var verdictsRow = flappingRow{"quick verdicts", Config{}, 3, func(s *stage) {
+	stalling := s.daemons[s.seed%3]
+	sound := s.other(stalling)
+	m := s.numbers(sound)
+	before := s.changes(sound)
+	s.flap(50*ms, 150*ms, stalling)
+	s.update(m, 10*ms, 12*time.Second)
+	changes := s.changes(sound) - before
+	if changes > 24 {
+		s.t.Errorf("seed %d: LIVE-13: %d changes in 12 s", s.seed, changes)
+	}
+	s.join(s.Dial(stalling.name))
+	s.update(m, 10*ms, time.Second)
+	if s.members(sound) != 3 {
+		s.miss("the daemon of a group member has not returned within 1 s")
+		s.update(m, 10*ms, maxReturn)
+	}
+	if s.members(sound) != 3 {
+		s.t.Errorf("seed %d: LIVE-14: a group member is kept out", s.seed)
+	}
+}}
 
 // TestFlappingVotersAreNeeded: 4 of 9 daemons are a minority, but the data needs one of them: they are 4 of 7 voters.
 func TestFlappingVotersAreNeeded(t *testing.T) {

@@ -475,8 +475,9 @@ func TestTimesWithSlowTimers(t *testing.T) {
 					time.Sleep(time.Duration(r.Int64N(int64(2 * lease))))
 					c.Resume(name)
 				}
-				// A quorum that needs a starved daemon doubles its leases, for 8 token timeouts after the stall.
-				time.Sleep(8*timeout + 2*lease)
+				// A quorum that needs a starved daemon doubles its timers and leases up to twice. Each 8 token timeouts
+				// of calm halve them again.
+				time.Sleep(2*8*timeout + 2*lease)
 				for i, h := range append(holders, dead.first) {
 					if h.began.Load() == nil || h.lost.Load() != nil {
 						t.Errorf("seed %d, token timeout %v: KEPT: program %d has lost its lock", seed, timeout, i)
