@@ -5,7 +5,6 @@ package client
 import (
 	"fmt"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,7 +42,8 @@ type Conn struct {
 
 	readerDone, writerDone, beatDone chan struct{}
 
-	closeOnce sync.Once
+	closing   atomic.Bool
+	closeDone chan struct{}
 	closeErr  error
 }
 
@@ -59,6 +59,7 @@ func newConn(nc net.Conn, o options, privateGroup string, v Version, rest []byte
 		readerDone:   make(chan struct{}),
 		writerDone:   make(chan struct{}),
 		beatDone:     make(chan struct{}),
+		closeDone:    make(chan struct{}),
 		native:       native,
 	}
 	c.in.Init(o.receiveQueue, received, nil)
@@ -99,14 +100,24 @@ func (c *Conn) RemoteAddr() net.Addr { return c.nc.RemoteAddr() }
 // before, because Next and the sending methods report the loss. Further calls wait for the first one and return its
 // result.
 func (c *Conn) Close() error {
-	c.closeOnce.Do(func() { c.closeErr = c.close(c.opts.closeTimeout, true) })
+	c.closeOnce(c.opts.closeTimeout, true)
 	return c.closeErr
 }
 
 // Abort closes the connection at once. Messages in the send buffer are lost. The other members receive the same
 // [View] as after Close. In the Evensong protocol its Detail is [DetailLost].
 func (c *Conn) Abort() {
-	c.closeOnce.Do(func() { c.closeErr = c.close(0, false) })
+	c.closeOnce(0, false)
+}
+
+// closeOnce lets further callers wait on a channel. Waiting in a sync.Once would stop the virtual time of
+// testing/synctest, which the first caller needs to finish.
+func (c *Conn) closeOnce(timeout time.Duration, goodBye bool) {
+	if c.closing.CompareAndSwap(false, true) {
+		c.closeErr = c.close(timeout, goodBye)
+		close(c.closeDone)
+	}
+	<-c.closeDone
 }
 
 func (c *Conn) close(timeout time.Duration, goodBye bool) error {
