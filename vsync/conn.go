@@ -9,6 +9,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"evensong/client"
@@ -43,6 +44,8 @@ type Conn struct {
 
 	in       inbox.Inbox[Event]
 	received received
+	// replicated is the group of the session's Replica, or nil.
+	replicated atomic.Pointer[string]
 
 	// ctx ends with the session. It limits the messages of the flush protocol.
 	ctx    context.Context

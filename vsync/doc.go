@@ -31,6 +31,8 @@
 //
 // With [WithAutoFlush] the package answers the requests, and the program sees none.
 //
+// A [Replica] transfers the state of a group to new members, and chooses one state when partitions merge.
+//
 // # Pitfalls
 //
 //   - All members of a group must use this package or Spread's flush library. A member that uses package client never

@@ -79,6 +79,10 @@ func (c *Conn) Multicast(ctx context.Context, group string, service client.Servi
 
 // MulticastParts is like Multicast, but joins several pieces of data into one message.
 func (c *Conn) MulticastParts(ctx context.Context, group string, service client.Service, messType int16, parts [][]byte) error {
+	err := c.mayUpdate(group, service, messType)
+	if err != nil {
+		return err
+	}
 	return c.cast(ctx, "multicast to", group, parts, func() error {
 		return c.machine.Multicast(group, flush.Service(service), messType, nil, &c.fx)
 	})

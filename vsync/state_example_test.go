@@ -4,98 +4,83 @@ package vsync_test
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"log"
-	"slices"
 	"strconv"
 
-	"evensong/client"
 	"evensong/vsync"
 )
 
-// stateType marks the message that carries the state. Other messages carry a number to add.
-const stateType = 1
-
-// counter is a sum that all members of a group keep.
+// counter is a sum that all members of a group keep. Each message carries a number to add.
 type counter struct {
 	*vsync.Conn
-	sum     int
-	ready   bool             // sum equals that of the group
-	waiting []*vsync.Message // arrived before the state
+	sum   int
+	ready bool // sum is the group's sum
 }
 
-func newCounter(ctx context.Context, addr, name string) *counter {
-	c, err := vsync.Dial(ctx, addr, vsync.WithAutoFlush(), vsync.WithClient(client.WithName(name)))
+func newCounter(ctx context.Context, addr string) *counter {
+	c, err := vsync.Dial(ctx, addr, vsync.WithAutoFlush())
 	if err != nil {
 		log.Fatal(err)
 	}
-	c.Join(ctx, "sum")
 	return &counter{Conn: c}
 }
 
-// run handles events until done returns true or the session ends.
-func (c *counter) run(ctx context.Context, done func() bool) {
-	for ev, err := range c.Events(ctx) {
-		if err != nil {
-			return
-		}
-		switch ev := ev.(type) {
-		case *vsync.View:
-			c.view(ctx, ev)
-		case *vsync.Message:
-			c.message(ev)
-		}
-		if done() {
-			return
+// run keeps the sum up to date. It calls changed with each new sum, and leaves the group when changed returns true.
+func (c *counter) run(ctx context.Context, changed func() (done bool)) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	notify := func() {
+		if c.ready && changed() {
+			cancel()
 		}
 	}
-}
-
-// view sends the state to new members. The first of the old members does it, so they receive it once.
-func (c *counter) view(ctx context.Context, v *vsync.View) {
-	if len(v.Members) == 1 {
-		c.ready = true
-	}
-	newcomers := slices.DeleteFunc(slices.Clone(v.Members), func(m string) bool { return slices.Contains(v.Came, m) })
-	if c.ready && len(newcomers) > 0 && v.Came[0] == c.PrivateGroup() {
-		state := strconv.Itoa(c.sum)
-		c.Subgroupcast(ctx, v.Group, newcomers, client.Agreed, stateType, []byte(state))
-	}
-}
-
-// message adds a number. A new member keeps the numbers that arrive before the state.
-func (c *counter) message(m *vsync.Message) {
-	n, _ := strconv.Atoi(string(m.Data))
-	switch {
-	case m.Type == stateType && !c.ready:
-		c.sum, c.ready = n, true
-		for _, m := range c.waiting {
-			c.message(m)
-		}
-	case m.Type == stateType: // known already
-	case c.ready:
+	add := func(m *vsync.Message) {
+		n, _ := strconv.Atoi(string(m.Data))
 		c.sum += n
-	default:
-		c.waiting = append(c.waiting, m)
+		notify()
+	}
+	ready := func() {
+		c.ready = true
+		notify()
+	}
+	replica := vsync.Replica{
+		Apply: add,
+		Save:  func(w io.Writer) error { return json.NewEncoder(w).Encode(c.sum) },
+		Load:  func(r io.Reader) error { return json.NewDecoder(r).Decode(&c.sum) },
+		Ready: ready,
+	}
+	err := replica.Run(ctx, c.Conn, "sum")
+	if err != nil && !errors.Is(err, context.Canceled) {
+		log.Print(err)
 	}
 }
 
-// A new member receives the state of a group exactly as it was when its first view began.
-func Example_stateTransfer() {
+// Bob joins after Alice has changed the state, and receives it from her.
+func ExampleReplica() {
 	addr, stop := start()
 	defer stop()
 	ctx := context.Background()
 
-	alice := newCounter(ctx, addr, "alice")
+	alice := newCounter(ctx, addr)
 	defer alice.Close()
-	alice.run(ctx, func() bool { return alice.ready })
+	sums := make(chan int)
+	go alice.run(ctx, func() bool {
+		sums <- alice.sum
+		return false
+	})
+	fmt.Println("alice starts with", <-sums)
 	alice.Send(ctx, "sum", []byte("5"))
-	alice.run(ctx, func() bool { return alice.sum == 5 })
-	go alice.run(ctx, func() bool { return false })
+	fmt.Println("alice has", <-sums)
 
-	bob := newCounter(ctx, addr, "bob")
-	defer bob.Close()
-	bob.run(ctx, func() bool { return bob.ready })
+	bob := newCounter(ctx, addr)
+	bob.run(ctx, func() bool { return true })
 	fmt.Println("bob starts with", bob.sum)
-	// Output: bob starts with 5
+	// Output:
+	// alice starts with 0
+	// alice has 5
+	// bob starts with 5
 }

@@ -1,0 +1,226 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transfer
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testmutant"
+)
+
+func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
+
+func TestMutants(t *testing.T) { testmutant.Run(t, "TestFlowControl") }
+
+// A link connects machines by one queue with a bandwidth and a delay. The tests of package vsync use whole daemons.
+type link struct {
+	machines       map[string]*Machine
+	members        []string
+	views          uint32
+	chunks         int
+	perByte, delay time.Duration
+
+	now, busyUntil time.Duration
+	queue          []packet
+	longestWait    time.Duration
+	longestQueue   int
+	saves          int
+	failed         error
+}
+
+type packet struct {
+	Effect
+	from string
+	at   time.Duration
+}
+
+func newLink(chunks int) *link { return &link{machines: map[string]*Machine{}, chunks: chunks} }
+
+func (l *link) input(name string, give func(*Machine, *Effects)) {
+	m := l.machines[name]
+	var fx Effects
+	give(m, &fx)
+	for i := 0; i < len(fx); i++ {
+		switch e := fx[i]; e.Action {
+		case Send:
+			l.busyUntil = max(l.busyUntil, l.now) + time.Duration(len(e.Data))*l.perByte
+			l.queue = append(l.queue, packet{e, name, l.busyUntil + l.delay})
+			l.longestWait = max(l.longestWait, l.busyUntil-l.now)
+			l.longestQueue = max(l.longestQueue, len(l.queue))
+		case Choose:
+			m.HandleChoice(0, &fx)
+		case Save:
+			l.saves++
+			m.HandleSaved(l.now, slices.Repeat([][]byte{make([]byte, ChunkBytes)}, l.chunks), nil, &fx)
+		case Fail:
+			l.failed = e.Err
+		case Apply, Replace, Load, Ready, Warn:
+		}
+	}
+}
+
+// view begins a view, and loses the messages in flight.
+func (l *link) view(members ...string) {
+	l.members, l.queue = members, nil
+	l.views++
+	for _, name := range members {
+		if l.machines[name] == nil {
+			l.machines[name] = New(Config{Private: name, Timeout: time.Minute, BacklogBytes: 1 << 20})
+		}
+		l.input(name, func(m *Machine, fx *Effects) { m.HandleView(l.now, evs.ViewID{l.views}, members, nil, fx) })
+	}
+}
+
+func (l *link) update(at ...string) {
+	for _, name := range at {
+		l.input(name, func(m *Machine, fx *Effects) { m.HandleUpdate("a", 0, nil, nil, fx) })
+	}
+}
+
+func (l *link) deliver(packets int) {
+	for ; packets > 0 && len(l.queue) > 0 && l.failed == nil; packets-- {
+		p := l.queue[0]
+		l.queue, l.now = l.queue[1:], max(l.now, p.at)
+		for _, name := range l.members {
+			if p.To == nil || slices.Contains(p.To, name) {
+				l.input(name, func(m *Machine, fx *Effects) { m.HandleMessage(l.now, p.from, p.Data, fx) })
+			}
+			l.input(name, func(m *Machine, fx *Effects) { m.Advance(l.now, fx) })
+		}
+	}
+}
+
+// settle delivers all messages, and demands equal states and released buffers.
+func (l *link) settle(t *testing.T) {
+	t.Helper()
+	l.deliver(100_000)
+	for _, name := range l.members {
+		m := l.machines[name]
+		if l.failed != nil || m.phase != current || m.history != l.machines[l.members[0]].history {
+			t.Fatalf("EQUAL: %s has phase %d and history %v; failure %v", name, m.phase, m.history, l.failed)
+		}
+		if m.in != nil || m.out != nil || m.backlog != nil {
+			t.Fatalf("BOUNDED: %s keeps a snapshot or a backlog", name)
+		}
+	}
+}
+
+func TestFlowControl(t *testing.T) {
+	for _, tc := range []struct{ perByte, delay, wait, total time.Duration }{
+		{8000, 20 * time.Millisecond, 800 * time.Millisecond, 160 * time.Second}, // 1 Mbit/s
+		{800, 20 * time.Millisecond, 200 * time.Millisecond, 16 * time.Second},   // 10 Mbit/s
+		{8, 50 * time.Millisecond, 10 * time.Millisecond, 3 * time.Second},       // 1 Gbit/s
+	} {
+		l := newLink(1000)
+		l.perByte, l.delay = tc.perByte, tc.delay
+		l.view("a", "b")
+		l.settle(t)
+		t.Logf("%v a byte: 16 MB take %v, and a message waits up to %v", tc.perByte, l.now, l.longestWait)
+		if l.longestWait > tc.wait || l.now > tc.total || l.longestQueue > 64 {
+			t.Errorf("BOUNDED: %d messages in flight; want a wait of %v and a total of %v",
+				l.longestQueue, tc.wait, tc.total)
+		}
+	}
+}
+
+// The members beyond maxReceivers wait for longer than the timeout.
+func TestQueuedMembers(t *testing.T) {
+	l := newLink(30)
+	l.delay = 8 * time.Second
+	var names []string
+	for i := range maxReceivers + 5 {
+		names = append(names, fmt.Sprint(i))
+	}
+	l.view(names...)
+	l.settle(t)
+	if l.saves != 2 {
+		t.Errorf("%d snapshots, want 2", l.saves)
+	}
+}
+
+func TestReceiverMissesAnUpdate(t *testing.T) {
+	l := newLink(100)
+	l.view("a", "b")
+	l.deliver(20)
+	l.update("a")
+	l.view("a", "b")
+	l.settle(t)
+}
+
+// Updates and a view change at any step of a merge must not let the untouched side win.
+func TestUntouchedStateStaysUntouched(t *testing.T) {
+	for steps := range 30 {
+		l := newLink(5)
+		l.view("z")
+		l.settle(t)
+		l.update("z")
+		l.view("a", "b")
+		l.settle(t)
+		l.view("a", "b", "z")
+		l.deliver(steps)
+		l.update("a", "b", "z")
+		l.view("a", "b", "z")
+		l.settle(t)
+		if got := l.machines["a"].history.applied; got != 2 {
+			t.Fatalf("CHOICE: after %d steps the winner has %d updates, want 2", steps, got)
+		}
+	}
+}
+
+func TestViewsDoNotHideASilentMember(t *testing.T) {
+	l := newLink(1)
+	for range 8 {
+		l.view("a", "b")
+		l.deliver(1)
+		l.now += 10 * time.Second
+	}
+	if !errors.Is(l.failed, ErrTimeout) {
+		t.Fatalf("REPORTED: got %v", l.failed)
+	}
+}
+
+func TestWireVector(t *testing.T) {
+	l := newLink(1)
+	l.view("a")
+	l.settle(t)
+	l.update("a")
+	l.view("a")
+	const want = "45535401" + "01" + "03" + "000000020000000000000000" + // magic, status, touched holder, view
+		"0000000000000001" + "7209120b0f0a8e82" + "0000000000000000" + "00000000" // applied, digest, stream, index
+	if got := hex.EncodeToString(l.queue[0].Data); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// FuzzMessage parses a message, and injects it at some step of a transfer.
+func FuzzMessage(f *testing.F) {
+	seed := newLink(3)
+	seed.view("a", "b")
+	for step := uint8(0); len(seed.queue) > 0; step++ {
+		f.Add(seed.queue[0].Data[:headerBytes], step, seed.queue[0].from)
+		seed.deliver(1)
+	}
+	f.Fuzz(func(t *testing.T, data []byte, steps uint8, from string) {
+		msg, ok := parse(data)
+		if ok && !bytes.Equal(msg.encode(), data) {
+			t.Fatalf("%x encodes as %x", data, msg.encode())
+		}
+		l := newLink(3)
+		l.view("a", "b")
+		l.deliver(int(steps % 12))
+		l.queue = slices.Insert(l.queue, 0, packet{Effect: Effect{Data: data}, from: from})
+		if !ok {
+			l.settle(t)
+		}
+		l.deliver(int(steps / 12))
+		l.view("a", "b")
+		l.deliver(100)
+	})
+}
