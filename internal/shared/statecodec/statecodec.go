@@ -10,6 +10,9 @@
 //	editor.go    applies it to a state          digest.go   the main bytes of a state without JSON
 //	overlap.go   memory that overlaps           opaque.go   types with their own conversion
 //	marshal.go   the JSON of Go 1.26            result.go   results whose content JSON would lose
+//	outline.go   the fields of a type           changes.go  a state type against a snapshot
+//	operation.go operations and unset fields    cursor.go   walks through JSON
+//	sharing.go   stores that new states share
 package statecodec
 
 import (
@@ -90,6 +93,9 @@ func TakeSnapshot(machine any) (Snapshot, error) {
 func RestoreSnapshot(fresh any, s Snapshot) (any, error) {
 	return Load(JSON{}, fresh, bytes.NewReader(s.Bytes), s.Table)
 }
+
+// CheckState refuses a machine whose fields or methods do not suit snapshots. It calls none of the methods.
+func CheckState(codec Codec, machine any) error { return checkState(codec, machine) }
 
 // CheckMachine checks the fields of a new machine. Then it restores a snapshot of that machine, and compares.
 func CheckMachine(codec Codec, fresh func() any) error {

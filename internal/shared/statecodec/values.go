@@ -13,13 +13,15 @@ import (
 
 // Encode encodes a value. With the default codec, it refuses a value that would not come back as it is. Unexported
 // fields, fields with the tag json:"-", and the results of a type's own conversion count as intended.
-func Encode[V any](codec Codec, value V) ([]byte, error) {
+func Encode[V any](codec Codec, value V) ([]byte, error) { return encode(codec, reflect.TypeFor[V](), value) }
+
+// encode is Encode for a variable of type t.
+func encode(codec Codec, t reflect.Type, value any) ([]byte, error) {
 	b, err := codec.Marshal(value)
 	_, isJSON := codec.(JSON)
 	if err != nil || !isJSON { // another codec has other rules
 		return b, err
 	}
-	t := reflect.TypeFor[V]()
 	if isPlain(t) && !hasReplacement(b) {
 		return b, nil
 	}
