@@ -230,15 +230,28 @@ func (c *comparison) together() error {
 // senders take turns.
 var senders = []string{"host1:1:test", "host2:2:test"}
 
+// momentOf returns the Moment of an operation. The recordings of users depend on it, so it must not change.
+func momentOf(i, version int, source *rand.PCG) replicated.Moment {
+	source.Seed(uint64(i), 0)
+	return replicated.Moment{
+		Time: time.Unix(1<<30+int64(i), 0).UTC(), Rand: rand.New(source), Sender: senders[i%len(senders)],
+		Version: version,
+	}
+}
+
+func versionOf(machine any) int {
+	v, ok := machine.(interface{ Version() int })
+	if !ok {
+		return 0
+	}
+	return v.Version()
+}
+
 // step performs the next operation.
 func (x *instance) step() error {
 	i := x.done
 	x.done++
-	at := replicated.Moment{Time: time.Unix(1<<30+int64(i), 0).UTC(), Rand: rand.New(&x.source), Sender: senders[i%len(senders)]}
-	if v, ok := x.machine.(interface{ Version() int }); ok {
-		at.Version = v.Version()
-	}
-	x.source.Seed(uint64(i), 0)
+	at := momentOf(i, versionOf(x.machine), &x.source)
 	result, err := x.apply(x.machine, at, x.operations[i])
 	if err != nil {
 		return fmt.Errorf("%s: %w", x.name(i), err)

@@ -41,9 +41,11 @@ func CheckMachine[M replicated.Machine[Op, R], Op, R any](t *testing.T, fresh fu
 	}
 }
 
+var errNoOperation = errors.New("there is no operation; give at least one")
+
 func checkMachine[M replicated.Machine[Op, R], Op, R any](fresh func() M, operations []Op) error {
 	if len(operations) == 0 {
-		return errors.New("there is no operation; give at least one")
+		return errNoOperation
 	}
 	c := &comparison{
 		fresh: func() any { return fresh() },
