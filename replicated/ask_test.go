@@ -146,7 +146,7 @@ func TestAnswersTrimmed(t *testing.T) {
 // A copy that has restored a later snapshot says that it cannot answer. Questions after the snapshot reach it as
 // usual.
 func TestAskMissed(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, newDiary)
+	rules, err := newRules(statecodec.JSON{}, newDiary, false)
 	if err != nil {
 		t.Fatal(err)
 	}

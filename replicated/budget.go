@@ -140,9 +140,7 @@ func (f *machineCopy) watchBudget() {
 
 // dropOrphans removes the pieces of crashed writers, unless a further snapshot has begun or ended since u.
 func (f *machineCopy) dropOrphans(u usage) {
-	checks := append(f.writes(0), update.Check{Kind: update.Log, Object: f.name, Key: update.BaseKey,
-		Version: u.baseVersion})
-	f.space.insist(checks, []update.Write{f.dropPieces(u.base+1, math.MaxUint64)})
+	f.space.insist(f.isIdleAt(u.baseVersion), []update.Write{f.dropPieces(u.base+1, math.MaxUint64)})
 }
 
 // warning returns an error if two snapshots of a size need three quarters of the budget.
@@ -164,8 +162,8 @@ func (f *machineCopy) maybeRetry() {
 	}
 	b := f.replay.budget()
 	hasGrown := b.limit > then.limit || b.bytes-then.bytes > max(minLog, then.bytes/16)
-	if hasGrown && f.storing.CompareAndSwap(false, true) {
-		f.spawn(f.claim)
+	if hasGrown {
+		f.startStoring(f.delegate)
 	}
 }
 

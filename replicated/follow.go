@@ -43,8 +43,12 @@ type machineCopy struct {
 	refusal    atomic.Pointer[error] // object.refusal, for callers without the lock of the space
 	endSession func()                // nil: the copy needs no session, because it is suspended. Only run uses it
 
+	opening chan struct{} // has an element while a caller of OpenMachine works
+	halted  chan struct{} // closed when the copy has stopped, and Apply has returned
+
 	opened        atomic.Bool // OpenMachine has returned the copy, so it must outlast outages
 	storing       atomic.Bool // this program claims or writes a snapshot
+	hasClaimed    atomic.Bool // at any time
 	announcing    atomic.Bool // this program writes its ephemeral entry
 	announced     bool        // once. Only run uses it
 	snapshotError atomic.Pointer[failedSnapshot]
@@ -155,7 +159,7 @@ func (f *machineCopy) releaseSession() bool {
 
 // announceAgain renews the program's entry: after its session or its right was lost, or after an upgrade.
 func (f *machineCopy) announceAgain() {
-	err := f.announce(f.space.ctx)
+	err := f.announce(f.space.ctx, f.same())
 	if errors.Is(err, client.ErrAuth) {
 		f.awaitRetry()
 	}
@@ -226,6 +230,25 @@ func (f *machineCopy) waitUntil(ctx context.Context, ready func() bool) error {
 	}
 }
 
+// waitFor is waitUntil with a time limit. It reports whether ready has returned true.
+func (f *machineCopy) waitFor(ctx context.Context, limit time.Duration, ready func() bool) (bool, error) {
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := f.waitUntil(limited, ready)
+	return err == nil, cmp.Or(ctx.Err(), f.why())
+}
+
+// within calls read with the state locked for reading.
+func (f *machineCopy) within(ctx context.Context, read func()) error {
+	err := f.rlock(ctx)
+	if err != nil {
+		return err
+	}
+	defer f.mu.RUnlock()
+	read()
+	return nil
+}
+
 // look calls ready once, unless ctx or the copy has ended, or the copy is suspended.
 func (f *machineCopy) look(ctx context.Context, ready func() bool) (bool, error) {
 	err := f.rlock(ctx)
@@ -281,8 +304,14 @@ func (f *machineCopy) advance(e *logEntry) error {
 		f.replay.compareState()
 	case fx.ask != nil:
 		f.answer(e.key, e.at, fx.ask, fx.missed)
-	case fx.claim && f.storing.CompareAndSwap(false, true):
-		f.spawn(f.claim)
+	case fx.report:
+		f.answerRequest()
+	}
+	if fx.asked {
+		base := f.replay.baseVersion
+		f.startStoring(func() { f.claimAfter(base) })
+	} else if fx.claim {
+		f.startStoring(f.delegate)
 	}
 	return nil
 }
@@ -290,28 +319,6 @@ func (f *machineCopy) advance(e *logEntry) error {
 // entry is a write of an entry of the log that only the copies see.
 func (f *machineCopy) entry(do update.WriteVerb, key string, value []byte) update.Write {
 	return update.Write{Do: do, Kind: update.Log, Object: f.name, Key: key, Value: value}
-}
-
-// announce tells the other programs that this one has a copy.
-func (f *machineCopy) announce(ctx context.Context) error {
-	own, err := f.ownEntry()
-	if err != nil {
-		return err
-	}
-	same := f.same()
-	w := []update.Write{own}
-	if same[0].Version == 0 { // this program is the first one
-		first, err := f.first()
-		if err != nil {
-			return err
-		}
-		w = append(append(w, f.entry(update.WritePut, update.BornKey, nil)), first...)
-		if f.replay.supported > 0 { // a new state machine has no earlier version to hold
-			w = append(w, f.permit())
-		}
-	}
-	_, err = f.space.transact(ctx, same, w)
-	return err
 }
 
 // same is the condition that the state machine was not deleted.
@@ -323,12 +330,16 @@ func (f *machineCopy) same() []update.Check {
 // it needs a new snapshot to begin again.
 func (f *machineCopy) leave(why error) {
 	f.fail(why)
+	close(f.halted)
 	var same []update.Check
 	w := []update.Write{f.removeEntry()}
 	if errors.Is(why, errDiffers) {
 		same, w = f.same(), append(w, f.want()) // in one transaction, so that the next snapshot comes later
 	}
 	f.space.insist(same, w)
+	if f.hasClaimed.Load() {
+		f.withdrawClaim()
+	}
 }
 
 // removeEntry tells the other programs that this one has no copy.
@@ -383,6 +394,9 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 	}
 	f.awaitIdle(ctx)
 	err = f.awaitRoom(ctx)
+	if err == nil {
+		err = f.checkReaders(ctx, operation)
+	}
 	if err != nil {
 		return result{}, err
 	}

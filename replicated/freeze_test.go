@@ -136,8 +136,19 @@ func TestUnusableSnapshot(t *testing.T) {
 		if f.living.Load() != 0 {
 			t.Error("a type without Freeze was discarded")
 		}
-		tryUnusable(t, f.newFrozen, &f.refuses, "unreadable")
+		tryUnusable(t, func() *privateAlbum { return &privateAlbum{*new(albumFaults).newFrozen()} },
+			&privateRefuses, "unreadable")
 	})
+}
+
+// privateAlbum shares no memory with other states, so its snapshots are tested.
+type privateAlbum struct{ frozenAlbum }
+
+var privateRefuses atomic.Bool
+
+func (a *privateAlbum) Restore(r io.Reader) error {
+	a.refuses.Store(privateRefuses.Load())
+	return a.frozenAlbum.Restore(r)
 }
 
 func tryUnusable[M Machine[string, int]](t *testing.T, fresh func() M, fault *atomic.Bool, want string) {
@@ -250,11 +261,34 @@ func TestReusedState(t *testing.T) {
 		if n := addPages(t, o, 20); n != 20 {
 			t.Errorf("LOST: the state has %d pages", n)
 		}
-		_, err := OpenMachine(t.Context(), s, "other", func() *frozenAlbum { return (*frozenAlbum)(only) })
-		if err == nil || !strings.Contains(err.Error(), "return a new one") {
-			t.Error(err)
-		}
 	})
+}
+
+// A type with Freeze whose states may share a store gets no call of Restore as a test, and the log says so once.
+func TestSharedStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		f.refuses.Store(true)
+		only := f.newFrozen()
+		trySharedStore(t, f.newFrozen)
+		trySharedStore(t, func() *frozenAlbum { return only })
+		trySharedStore(t, func() *frozenAlbum {
+			a := new(albumFaults).newFrozen()
+			a.refuses.Store(true)
+			return a
+		}, WithSharedStore())
+	})
+}
+
+func trySharedStore(t *testing.T, fresh func() *frozenAlbum, opts ...Option) {
+	logged := captureLog(t)
+	s := newCluster(t, 1).open(opts...)
+	openAlbum(t, s, fresh)
+	o := openAlbum(t, s, fresh)
+	n := addPages(t, o, 20)
+	if n != 20 || o.usage().snapshot < minLog || strings.Count(logged(), "are not tested") != 1 {
+		t.Errorf("LOST: the state has %d pages, the usage is %+v, and the log has %q", n, o.usage(), logged())
+	}
 }
 
 // A stream that does not fit leaves capacity for other programs, and drops its pieces.
@@ -288,10 +322,6 @@ func TestLinkedStates(t *testing.T) {
 		c := newCluster(t, 1)
 		shared := map[int]string{}
 		var f albumFaults
-		_, err := OpenMachine(t.Context(), c.open(), "other", func() *frozenAlbum { return &frozenAlbum{shared, &f} })
-		if err == nil || !strings.Contains(err.Error(), "its own map") {
-			t.Errorf("with Freeze: %v", err)
-		}
 		o := openAlbum(t, c.open(), func() *album { return &album{shared, &f} })
 		c.setDelay(time.Millisecond)
 		addPages(t, o, 15)
@@ -301,7 +331,7 @@ func TestLinkedStates(t *testing.T) {
 			time.Sleep(c.delay / 10)
 		}
 		time.Sleep(c.delay / 10)
-		_, err = o.Do(t.Context(), "")
+		_, err := o.Do(t.Context(), "")
 		last.Wait()
 		time.Sleep(time.Second)
 		if n := addPages(t, o, 1); n != 1 || err != nil {
@@ -326,6 +356,25 @@ func TestStoppedClaim(t *testing.T) {
 		stopped := openAlbum(t, s, f.newAlbum)
 		stopped.fail(ErrSlow)
 		stopped.claim()
+		if openAlbum(t, s, f.newAlbum).usage().isWriting {
+			t.Error("FULL: the stopped copy is the writer")
+		}
+	})
+}
+
+// Nor does a copy that stops while the outcome of its claim is unknown.
+func TestStoppedClaimWithoutQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f albumFaults
+		c := newCluster(t, 1)
+		s := c.open()
+		openNotes(t, s) // it keeps the session
+		stopped := openAlbum(t, s, f.newAlbum)
+		c.change(func() { c.daemons[0].lag = 1000 })
+		stopped.claim()
+		stopped.fail(ErrSlow)
+		c.catchUp()
+		time.Sleep(time.Second)
 		if openAlbum(t, s, f.newAlbum).usage().isWriting {
 			t.Error("FULL: the stopped copy is the writer")
 		}

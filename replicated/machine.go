@@ -10,11 +10,8 @@ import (
 	"os"
 	"reflect"
 	"strconv"
-	"time"
 
-	"evensong/client"
 	"evensong/internal/proto/update"
-	"evensong/internal/shared/statecodec"
 )
 
 // Machine is a state machine: a type of yours whose state changes only in Apply. [OpenMachine] replicates it.
@@ -83,11 +80,22 @@ import (
 // each state that the program drops, after its write has returned. It is never called for the state that Peek reads,
 // not even after the copy has stopped.
 //
-// # New rules
+// All states of such a type may wrap one store, as is usual with Raft. Restore must then replace the whole content of
+// the store, and Discard must leave it alone. The program tests no snapshots if two new states have the same pointer,
+// map, slice or channel, or have a function or an empty struct. Standard loggers and time zones do not count. Declare a
+// store that is not in a field with [WithSharedStore].
+//
+// # New releases
 //
 // To change the rules while programs run, write the method Version() int, and return a higher number than before. In
 // Apply, follow the rules of the version in [Moment]. That rises when all programs with a copy support the new version.
 // From then on, older programs cannot open the state machine. To choose that moment yourself, use [WithHeldVersion].
+// A snapshot follows the rise, so the next release can drop the old rules.
+//
+// You can add and remove fields. In the stored state, an added field is zero, so an added map is nil. A program logs
+// the stored fields that it lacks, and leaves the snapshots to a running copy that has them. To rename a field, keep
+// its old name in a json tag. The manual has a table of all changes (docs/state-machine-releases.md), and
+// evensongtest.CheckRecording tests a release against an earlier one.
 type Machine[Op, R any] interface {
 	Apply(at Moment, operation Op) R
 }
@@ -106,7 +114,7 @@ func (o *Object[M, Op, R]) base() *object { return o.object }
 // fresh returns the state before the first operation. Only the first program begins with that state, and later ones
 // begin with the stored state. So change the data by an operation, and not in fresh. Each program calls fresh more than
 // once, also after OpenMachine has returned: to check the type, and for each snapshot that it writes or restores. So
-// fresh must return a new value each time, and have no other effect. It may run beside Apply.
+// fresh should return a new value each time, and must have no other effect. It may run beside Apply.
 //
 //	bank, err := replicated.OpenMachine(ctx, s, "bank", func() *Bank {
 //		return &Bank{Balance: map[string]int{"ada": 100}}
@@ -117,12 +125,16 @@ func (o *Object[M, Op, R]) base() *object { return o.object }
 //	refused, err := bank.Do(ctx, Transfer{From: "ada", To: "ben", Amount: 30})
 //
 // Fields of the state, of operations and of results must be exported, and of a type that encoding/json restores.
-// Otherwise OpenMachine names the field. You can add fields later. In the stored state, they are zero. First update all
-// programs, then set the field: a program that does not know a field of an operation stops.
+// Otherwise OpenMachine names the field. It also refuses a program that lacks a field which logged operations set, or
+// that seems to rename a field of a running copy: see [WithDroppedFields].
+//
+// The program replays the operations since the last snapshot. Unless running copies confirm the results, it asks them
+// for a fresh snapshot. After a known difference, it waits for that until ctx ends. Without a running copy, it opens
+// with its own results, and logs a difference.
 func OpenMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, name string, fresh func() M) (*Object[M, Op, R], error) {
-	o, err := openMachine(ctx, s, name, fresh)
-	for errors.Is(err, errOutdated) || errors.Is(err, errDeleted) || errors.Is(err, errRestored) {
-		o, err = openMachine(ctx, s, name, fresh)
+	o, err := openMachine(ctx, s, name, fresh, false)
+	for beginsAgain(err) {
+		o, err = openMachine(ctx, s, name, fresh, errors.Is(err, errOutdated))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open state machine %q: %w", name, err)
@@ -130,14 +142,50 @@ func OpenMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 	return o, nil
 }
 
-func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, name string, fresh func() M) (*Object[M, Op, R], error) {
+// beginsAgain reports whether another copy can succeed where a new copy has stopped.
+func beginsAgain(err error) bool {
+	return errors.Is(err, errOutdated) || errors.Is(err, errOvertaken) ||
+		errors.Is(err, errDeleted) || errors.Is(err, errRestored)
+}
+
+// openMachine makes one attempt. For isFresh, see machineCopy.open.
+func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, name string, fresh func() M, isFresh bool,
+) (*Object[M, Op, R], error) {
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
 	if most := update.MaxName - len(update.SnapshotSuffix); len(name) > most {
 		return nil, fmt.Errorf("the name has %d bytes; use at most %d", len(name), most)
 	}
-	rules, err := newRules(s.codec, fresh)
+	o, err := useMachine(s, name, fresh)
+	if err != nil {
+		return nil, err
+	}
+	o.warnOnce("the snapshots of a state machine are not tested", o.rules.states.untested)
+	err = o.open(ctx, isFresh)
+	if isUnused := o.endOpen(err); isUnused {
+		o.abandon()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return o, nil
+}
+
+// useMachine adds a user to the program's copy, which it makes if there is none. Only then does it check the type,
+// because the checks call Restore.
+func useMachine[M Machine[Op, R], Op, R any](s *Space, name string, fresh func() M) (*Object[M, Op, R], error) {
+	key := mapKey{name, "", reflect.TypeFor[*Object[M, Op, R]]()}
+	s.mu.Lock()
+	o, isOpen := s.maps[key].(*Object[M, Op, R])
+	if isOpen {
+		o.object.users++
+	}
+	s.mu.Unlock()
+	if isOpen {
+		return o, nil
+	}
+	rules, err := newRules(s.codec, fresh, s.machines.sharesStore)
 	if panicStack(err) != "" {
 		s.reportStop(name, err)
 	}
@@ -149,8 +197,10 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 		version = v.Version()
 	}
 	shape := shapeOf(version, reflect.TypeFor[M](), reflect.TypeFor[R]())
-	o := s.openMap(mapKey{name, "", reflect.TypeFor[*Object[M, Op, R]]()}, func() openMap {
+	fields := newFields(rules.operations.Outline, rules.states.outline(), s.machines.dropped)
+	o = s.openMap(key, func() openMap {
 		o := &Object[M, Op, R]{machineCopy: newMachineCopy(s, name, rules, version, shape), rules: rules}
+		o.replay.fields = fields
 		if s.closed {
 			o.abandon() // in place of run
 		} else {
@@ -158,15 +208,8 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 		}
 		return o
 	}).(*Object[M, Op, R])
-	if o.rules != rules { // the machine is open already
+	if o.rules != rules { // another caller was faster
 		rules.states.current.release()
-	}
-	err = o.open(ctx)
-	if isUnused := o.endOpen(err); isUnused {
-		o.abandon()
-	}
-	if err != nil {
-		return nil, err
 	}
 	return o, nil
 }
@@ -180,7 +223,6 @@ func (f *machineCopy) endOpen(err error) (isUnused bool) {
 		s.release(f.object, err)
 		return f.object.users == 0
 	}
-	f.opened.Store(true)
 	if f.object.err == nil {
 		s.recordProblem(f.name, problemStopped, nil)
 	}
@@ -204,7 +246,9 @@ func (s *Space) DeleteMachine(ctx context.Context, name string) error {
 func newMachineCopy(s *Space, name string, r rules, version int, shape uint32) *machineCopy {
 	f := &machineCopy{space: s, name: name, queue: newQueue(), calls: map[uint64]chan result{}}
 	f.replay = newReplay(r, programName(), version, shape)
-	f.replay.holds = s.holdsVersions
+	f.replay.holds = s.machines.holdsVersions
+	f.opening = make(chan struct{}, 1)
+	f.halted = make(chan struct{})
 	f.reported = map[problemKind]bool{}
 	f.grown = make(chan struct{}, 1)
 	f.sender = []byte(f.replay.self)
@@ -218,88 +262,6 @@ func programName() string {
 	random := strconv.FormatUint(rand.Uint64()|1<<63, 36)
 	return fmt.Sprintf("%.100s:%d:%s", host, os.Getpid(), random[len(random)-8:])
 }
-
-// open waits until the copy is whole, and the other programs know of it.
-func (f *machineCopy) open(ctx context.Context) error {
-	if err := f.space.open(ctx, f.object); err != nil {
-		return err
-	}
-	if err := f.reach(ctx); err != nil {
-		return err
-	}
-	if err := f.rlock(ctx); err != nil {
-		return err
-	}
-	_, announced := f.replay.members[f.replay.self]
-	f.mu.RUnlock()
-	if announced {
-		return nil
-	}
-	if err := f.await(ctx); err != nil {
-		return err
-	}
-	err := f.announce(ctx)
-	for errors.Is(err, errConflict) { // another program has opened it first, or has deleted it
-		if err = f.reach(ctx); err == nil {
-			err = f.announce(ctx)
-		}
-	}
-	if errors.Is(err, client.ErrAuth) { // a program without the right to change the space can read
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return f.reach(ctx)
-}
-
-// errOutdated means that a new copy must begin with a newer snapshot.
-var errOutdated = errors.New("a newer snapshot has replaced the copy")
-
-// await waits for a new snapshot if a copy has stopped because it differed. Applying the same operations once more
-// could lead to the same difference. Without other programs there is no state to agree with.
-func (f *machineCopy) await(ctx context.Context) error {
-	wanted, err := f.isWanted(ctx)
-	if err != nil || !wanted {
-		return err
-	}
-	if _, err := f.space.transact(ctx, f.same(), []update.Write{f.want()}); err != nil {
-		return nil // this program may only read
-	}
-	late := time.After(awaitTime)
-	for {
-		moved := f.moves()
-		wanted, err := f.isWanted(ctx)
-		if err != nil {
-			return err
-		}
-		if !wanted {
-			f.fail(errOutdated)
-			return errOutdated
-		}
-		select {
-		case <-moved:
-		case <-late:
-			return nil
-		case <-f.ended:
-			return f.why()
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// isWanted reports whether a stopped copy has asked other programs for a snapshot.
-func (f *machineCopy) isWanted(ctx context.Context) (bool, error) {
-	if err := f.rlock(ctx); err != nil {
-		return false, err
-	}
-	defer f.mu.RUnlock()
-	return f.replay.wanted && len(f.replay.members) > 0, nil
-}
-
-// awaitTime is how long a new copy waits for a snapshot. If none comes, the copy may stop later.
-const awaitTime = 5 * time.Second
 
 // reach waits until the copy has applied all entries that are here. It fails if the copy is suspended.
 func (f *machineCopy) reach(ctx context.Context) error {
@@ -335,6 +297,10 @@ func (f *machineCopy) rlockLatest(ctx context.Context) error {
 // Do performs an operation, and returns its result. A nil error means that the operation took effect, in all programs
 // at the same place of the order. A business "no", such as a lack of money, is a result.
 //
+// Do refuses an operation that cannot be decoded. It returns [errors.ErrUnsupported] if the operation sets a field that
+// a running copy lacks. A field is unset if it has Go's zero value. Programs built with Evensong 0.5.0 or older cause
+// no refusal, and stop at any unknown field, so give new fields the tag `json:",omitzero"` while such programs may run.
+//
 // The result belongs to the caller. Apply must not call Do, which would wait until ctx ends or the space closes.
 func (o *Object[M, Op, R]) Do(ctx context.Context, operation Op) (R, error) {
 	r, err := o.perform(ctx, operation)
@@ -345,12 +311,9 @@ func (o *Object[M, Op, R]) Do(ctx context.Context, operation Op) (R, error) {
 }
 
 func (o *Object[M, Op, R]) perform(ctx context.Context, operation Op) (r R, err error) {
-	b, err := statecodec.Encode(o.rules.codec, operation)
+	b, err := o.rules.operations.Encode(operation, update.MaxValue-1024)
 	if err != nil {
 		return r, err
-	}
-	if most := update.MaxValue - 1024; len(b) > most {
-		return r, fmt.Errorf("the encoded operation has %d bytes; use at most %d", len(b), most)
 	}
 	res, err := o.do(ctx, b)
 	if err != nil {

@@ -644,18 +644,18 @@ func TestMachineTypes(t *testing.T) {
 		}
 	}
 	rules := func(_ any, err error) error { return err }
-	check(rules(newRules(statecodec.JSON{}, func() *hidden1 { return &hidden1{total: 1} })), "field hidden1.total would get lost")
-	check(rules(newRules(statecodec.JSON{}, func() *holdsAny { return &holdsAny{} })), "holdsAny.Any is an interface")
-	check(rules(newRules(statecodec.JSON{}, func() *skipped { return &skipped{} })), "skipped.Cache would get lost")
-	check(rules(newRules(statecodec.JSON{}, func() *omitted { return &omitted{} })), "remove omitempty")
-	check(rules(newRules(statecodec.JSON{}, func() *half { return &half{} })), "write both")
-	check(rules(newRules(statecodec.JSON{}, newStock(false, false))), "empty the maps of the state first")
-	check(rules(newRules(statecodec.JSON{}, newStock(false, true))), "")
-	check(rules(newRules(statecodec.JSON{}, func() *tree { return &tree{Left: &tree{}} })), "")
-	check(rules(newRules(statecodec.JSON{}, func() *returns[error] { return &returns[error]{} })), "error is an interface")
-	check(rules(newRules(statecodec.JSON{}, func() *returns[secret] { return &returns[secret]{} })), "secret.amount")
-	check(rules(newRules(statecodec.JSON{}, func() *returns[chan int] { return &returns[chan int]{} })), "cannot be encoded")
-	check(rules(newRules(statecodec.JSON{}, func() *returns[*tree] { return &returns[*tree]{} })), "")
+	check(rules(newRules(statecodec.JSON{}, func() *hidden1 { return &hidden1{total: 1} }, false)), "field hidden1.total would get lost")
+	check(rules(newRules(statecodec.JSON{}, func() *holdsAny { return &holdsAny{} }, false)), "holdsAny.Any is an interface")
+	check(rules(newRules(statecodec.JSON{}, func() *skipped { return &skipped{} }, false)), "skipped.Cache would get lost")
+	check(rules(newRules(statecodec.JSON{}, func() *omitted { return &omitted{} }, false)), "remove omitempty")
+	check(rules(newRules(statecodec.JSON{}, func() *half { return &half{} }, false)), "write both")
+	check(rules(newRules(statecodec.JSON{}, newStock(false, false), false)), "empty the maps of the state first")
+	check(rules(newRules(statecodec.JSON{}, newStock(false, true), false)), "")
+	check(rules(newRules(statecodec.JSON{}, func() *tree { return &tree{Left: &tree{}} }, false)), "")
+	check(rules(newRules(statecodec.JSON{}, func() *returns[error] { return &returns[error]{} }, false)), "error is an interface")
+	check(rules(newRules(statecodec.JSON{}, func() *returns[secret] { return &returns[secret]{} }, false)), "secret.amount")
+	check(rules(newRules(statecodec.JSON{}, func() *returns[chan int] { return &returns[chan int]{} }, false)), "cannot be encoded")
+	check(rules(newRules(statecodec.JSON{}, func() *returns[*tree] { return &returns[*tree]{} }, false)), "")
 }
 
 // Malformed operations are errors, not panics.

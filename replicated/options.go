@@ -23,9 +23,16 @@ type options struct {
 	name   string
 	daemon *inproc.Daemon // nil: the space dials addresses
 
-	holdsVersions bool           // see WithHeldVersion
-	lease         *time.Duration // see WithLease
-	onExit        bool           // see WithReleaseOnExit
+	machines machineOptions
+	lease    *time.Duration // see WithLease
+	onExit   bool           // see WithReleaseOnExit
+}
+
+// machineOptions apply to all state machines of a space.
+type machineOptions struct {
+	holdsVersions bool     // see WithHeldVersion
+	sharesStore   bool     // see WithSharedStore
+	dropped       []string // see WithDroppedFields
 }
 
 // Codec converts values to bytes and back. All programs of a space need the same codec. Its methods may be called

@@ -80,7 +80,7 @@ func isFault(why error) bool {
 	matches := func(targets ...error) bool {
 		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(why, target) })
 	}
-	if matches(client.ErrClosed, errDeleted, errRestored, errImporting, errOutdated) {
+	if matches(client.ErrClosed, errDeleted, errRestored, errImporting, errOutdated, errOvertaken) {
 		return false
 	}
 	isOutage := matches(context.Canceled, context.DeadlineExceeded, ErrNoMajority, ErrUnknown, ErrFull, client.ErrAuth)
@@ -120,7 +120,26 @@ func (s *Space) problems() *inproc.Problems {
 	return &s.ownProblems
 }
 
+// warn logs an event that is no lasting problem, unless the reason is nil.
+func (f *machineCopy) warn(message string, reason error) {
+	if reason != nil {
+		f.space.logLine(slog.LevelWarn, message, f.name, reason)
+	}
+}
+
+// warnOnce is warn for a fact about the program's types. A space logs it once, however often it opens the machine.
+func (f *machineCopy) warnOnce(message string, reason error) {
+	_, isKnown := f.space.warned.LoadOrStore([2]string{f.name, fmt.Sprint(reason)}, true)
+	if !isKnown {
+		f.warn(message, reason)
+	}
+}
+
 func (s *Space) logProblem(machine string, kind problemKind, err error) {
+	s.logLine(problemLines[kind].level, problemLines[kind].message, machine, err)
+}
+
+func (s *Space) logLine(level slog.Level, message, machine string, err error) {
 	log := slog.Default()
 	if s.embedded != nil {
 		log = cmp.Or(s.embedded.Logger, log)
@@ -130,8 +149,7 @@ func (s *Space) logProblem(machine string, kind problemKind, err error) {
 	if stack != "" {
 		attrs = append(attrs, slog.String("stack", stack))
 	}
-	line := problemLines[kind]
-	log.LogAttrs(context.Background(), line.level, line.message, attrs...)
+	log.LogAttrs(context.Background(), level, message, attrs...)
 }
 
 // panicStack returns the stack of the panic that caused an error. It is empty for other errors.

@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -81,8 +82,32 @@ type replay struct {
 	baseVersion uint64                 // position of the entry that describes base
 	measured    atomic.Pointer[budget] // nil: not known
 
+	fields     fields
+	hasReaders atomic.Bool // fields.readers is not empty
+	isBrief    atomic.Bool // the program's entry lists no fields, because full data takes only small entries
+
+	// The sums of all results at the restored snapshot, at base, and at the last writer.
+	restored, atBase, atWriter mark
+	isDue                      bool // the version has risen, and no snapshot has begun since
+
+	// A new copy needs these until it has joined: see opening.go.
+	hasOrigin    bool             // the state comes from a stored snapshot, or this program has stored its initial state
+	hasReplayed  bool             // the copy has applied an operation
+	difference   *differenceError // the first one
+	doubt        error            // the first difference from a program with other types
+	comparison   comparison
+	mustAgree    bool  // a difference stops the copy, also while it has no entry
+	restoredFrom peers // the writer of the restored snapshot
+	mostPeers    peers // the copy must begin again if more than these join before it
+
 	moment Moment
 	random rand.PCG
+}
+
+// A mark is the sum of all results up to a position.
+type mark struct {
+	at  uint64
+	sum uint32
 }
 
 // sum is the sum of all results up to an operation.
@@ -116,6 +141,8 @@ func (s *sum) String() string {
 func newReplay(r rules, self string, supported int, shape uint32) *replay {
 	p := &replay{rules: r, states: r.untyped(), self: self, supported: supported, shape: shape, recent: []sum{{}}}
 	p.moment.Rand = rand.New(&p.random)
+	p.atBase.at = update.FirstPosition
+	p.mostPeers = alikePeers
 	p.clear()
 	return p
 }
@@ -138,7 +165,9 @@ type effects struct {
 	number uint64 // of an operation of this program; zero: none
 	result result
 	fetch  bool      // the newest snapshot: the log does not have all operations that this copy lacks
-	claim  bool      // become the writer of a snapshot
+	claim  bool      // begin a snapshot, or ask a better writer
+	asked  bool      // become the writer of a snapshot
+	report bool      // answer a request for a report
 	write  bool      // write a snapshot of the state as it is
 	hash   bool      // only hash it
 	ask    *question // answer it in this state
@@ -162,7 +191,8 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 		default:
 			return fx, errRestored
 		}
-		fx.fetch = r.base.Position > r.at
+		r.noteMembers()
+		fx.fetch = fx.fetch || r.base.Position > r.at
 		return fx, nil
 	}
 	// The entries of an update have the same position. Entries before the copy's position only repeat the contents of
@@ -183,7 +213,16 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 	if fx.claim {
 		r.retry = r.bytes + max(minLog, r.bytes/8)
 	}
+	if r.isDue && r.writer == "" && r.isJoined() {
+		r.isDue = r.betterWriters() == nil
+		fx.asked = fx.asked || r.isDue
+	}
 	return fx, err
+}
+
+func (r *replay) isJoined() bool {
+	_, ok := r.members[r.self]
+	return ok
 }
 
 // keep handles an entry that is no operation.
@@ -202,37 +241,74 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 			return json.Unmarshal(e.value, fx.ask)
 		}
 	case isCopy:
-		var m program
-		if err := json.Unmarshal(e.value, &m); err != nil {
-			return err
-		}
-		r.members[name] = m
+		return r.addMember(name, e.value)
+	case e.key == update.RequestKey && r.fresh:
+		return r.handleRequest(e.value, fx)
+	case e.key == update.ReportKey && r.fresh:
+		return r.handleReport(e.value)
 	case e.key == update.VersionKey:
 		return json.Unmarshal(e.value, &r.permitted)
 	case e.key == update.WriterKey:
 		r.writer, r.hash, r.written, r.claimed = string(e.value), "", e.at, r.bytes
+		if r.fresh {
+			r.atWriter, r.isDue = mark{e.at, r.sum}, false
+		}
 		fx.write = r.fresh && r.writer == r.self
 		isCompared := !r.states.streams && sizeOf(&r.base) <= maxCompared
 		fx.hash = r.fresh && !fx.write && isCompared
 	case e.key == update.WantedKey:
 		r.wanted = true
-		_, joined := r.members[r.self]
-		fx.claim = r.fresh && r.writer == "" && joined
+		fx.asked = r.fresh && r.writer == "" && r.isJoined() && r.betterWriters() == nil
 	case e.key == update.BornKey:
 		r.born = e.at
 	case e.key == update.BaseKey && string(e.value) == update.Importing:
 		return errImporting
 	case e.key == update.BaseKey:
-		var base update.SnapshotInfo
-		if err := json.Unmarshal(e.value, &base); err != nil {
-			return err
-		}
-		if r.hash != "" && r.hash != base.Hash && r.shape == base.Shape {
-			return fmt.Errorf("the state at position %d differs from that of %s, which has written a snapshot; %w%s",
-				base.Position, base.Writer, errDiffers, r.states.orderAdvice())
-		}
-		r.baseVersion = e.at
-		r.base, r.bytes, r.claimed, r.retry = base, r.bytes-r.claimed, 0, minLog
+		err := r.setBase(e)
+		fx.fetch = !r.hasOrigin && !r.hasReplayed // the program has attached before the initial state was stored
+		return err
+	}
+	return nil
+}
+
+// addMember handles the entry of a program.
+func (r *replay) addMember(name string, value []byte) error {
+	var m program
+	err := json.Unmarshal(value, &m)
+	if err != nil {
+		return err
+	}
+	r.members[name] = m
+	r.noteMembers()
+	if r.mostPeers < alikePeers && r.peers() > r.mostPeers {
+		return errOvertaken
+	}
+	if name == r.self {
+		r.mostPeers = alikePeers
+	}
+	return nil
+}
+
+// setBase handles the description of a new snapshot.
+func (r *replay) setBase(e *logEntry) error {
+	var base update.SnapshotInfo
+	err := json.Unmarshal(e.value, &base)
+	if err != nil {
+		return err
+	}
+	if base.Position == r.atWriter.at {
+		r.atBase = r.atWriter
+	}
+	if base.Fields != "" && base.Fields != r.base.Fields {
+		r.fields.stored = statecodec.ParseOutline(base.Fields)
+	}
+	r.hasOrigin = r.hasOrigin || base.Writer == r.self
+	r.baseVersion = e.at
+	r.base, r.bytes, r.claimed, r.retry = base, r.bytes-r.claimed, 0, minLog
+	isCompared := r.hash != "" && (r.hasOrigin || r.hasReplayed)
+	if isCompared && r.hash != base.Hash && r.shape == base.Shape {
+		return r.differ(&differenceError{advice: r.states.orderAdvice(), finding: fmt.Sprintf(
+			"the state at position %d differs from that of %s, which has written a snapshot", base.Position, base.Writer)})
 	}
 	return nil
 }
@@ -248,7 +324,11 @@ func (r *replay) drop(key string) error {
 		r.wanted = false
 	default:
 		delete(r.questions, strings.TrimPrefix(key, questionKey))
-		delete(r.members, strings.TrimPrefix(key, update.CopyKey))
+		name, isCopy := strings.CutPrefix(key, update.CopyKey)
+		if isCopy {
+			delete(r.members, name)
+			r.noteMembers()
+		}
 	}
 	return nil
 }
@@ -267,7 +347,9 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 			return err
 		}
 		r.version = o.Version
+		r.isDue = r.hasReplayed || r.base.Position > update.FirstPosition // a new state machine has no earlier rules
 	}
+	r.hasReplayed = true
 	r.moment.set(&o, &r.random)
 	r.moment.Version = r.version
 	res, err := r.rules.apply(r.moment, o.Operation, string(o.Sender) == r.self)
@@ -276,7 +358,8 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 	}
 	done := newSum(e.at, r.sum, o.Operation)
 	if err != nil {
-		return fmt.Errorf("operation %s: %w", done.String(), err)
+		return fmt.Errorf("operation %s, which exports list under the key %s: %w",
+			done.String(), update.PositionKey(e.at), err)
 	}
 	if len(r.recent) >= maxRecent {
 		r.recent = slices.Delete(r.recent, 0, maxRecent/2)
@@ -297,8 +380,7 @@ func (r *replay) results() update.Results {
 		Shape: r.shape}
 }
 
-// compare compares the results of another copy. Before this program is a member, it replays operations alone: then a
-// difference is no reason to stop, because the other program may be long gone.
+// compare compares the results of another copy.
 func (r *replay) compare(theirs *update.Results) error {
 	if theirs.Since < r.recent[0].at { // the usual case under load: the copies have agreed on later results
 		return nil
@@ -308,20 +390,47 @@ func (r *replay) compare(theirs *update.Results) error {
 		return sort.Search(len(r.recent), func(i int) bool { return r.recent[i].at > at }) - 1
 	}
 	from, to := find(theirs.Since), find(theirs.Seen)
-	if to < from || theirs.Shape != r.shape {
+	if to < from {
 		return nil
 	}
-	ours, first := &r.recent[to], &r.recent[min(from+1, to)]
-	_, joined := r.members[r.self]
-	if joined && ours.sum-r.recent[from].sum != theirs.Sum {
-		if n := to - from; n > 1 {
-			return fmt.Errorf("operation %v or one of the next %d had another result in another program; %w", first, n-1, errDiffers)
-		}
-		return fmt.Errorf("operation %v had another result in another program; %w", first, errDiffers)
+	isAlike := theirs.Shape == r.shape
+	var err error
+	switch {
+	case r.recent[to].sum-r.recent[from].sum == theirs.Sum:
+	case isAlike:
+		err = r.differ(&differenceError{finding: r.otherResult(from, to)})
+	case r.doubt == nil:
+		r.doubt = errors.New(r.otherResult(from, to) + "; Apply or the type of its results has changed")
 	}
-	r.recent, r.agreed = slices.Delete(r.recent, 0, to), theirs.Seen
+	if isAlike {
+		r.recent, r.agreed = slices.Delete(r.recent, 0, to), theirs.Seen
+	}
+	return err
+}
+
+// otherResult names the operations between two indexes of recent.
+func (r *replay) otherResult(from, to int) string {
+	first := &r.recent[min(from+1, to)]
+	if n := to - from; n > 1 {
+		return fmt.Sprintf("operation %v or one of the next %d had another result in another program", first, n-1)
+	}
+	return fmt.Sprintf("operation %v had another result in another program", first)
+}
+
+// differ returns the difference if it stops the copy. A new copy only records it, because it can begin again.
+func (r *replay) differ(d *differenceError) error {
+	if r.mustAgree || r.isJoined() {
+		return d
+	}
+	r.difference = cmp.Or(r.difference, d)
 	return nil
 }
+
+// A differenceError says how two copies differ. It matches errDiffers.
+type differenceError struct{ finding, advice string }
+
+func (d *differenceError) Error() string { return d.finding + "; " + errDiffers.Error() + d.advice }
+func (d *differenceError) Unwrap() error { return errDiffers }
 
 // errDiffers means that the copies are not equal.
 var errDiffers = errors.New("let Apply depend on nothing but the state, the operation and the Moment, and open the state machine again")
@@ -339,20 +448,31 @@ var errImporting = errors.New("an import is restoring the state machine; open it
 	"or repeat the import")
 
 // compareState keeps the hash of the present state until the writer's snapshot is there.
-func (r *replay) compareState() {
+func (r *replay) compareState() { r.hash = r.hashState() }
+
+// hashState returns the hash of the present state. It is empty after an error, which the writer of a snapshot reports.
+func (r *replay) hashState() string {
 	s := newSnapshot(false)
-	if statecodec.SaveValues(r.states.codec, r.states.current.machine, s) == nil { // the writer finds out why it fails
-		r.hash = s.sum()
+	err := statecodec.SaveValues(r.states.codec, r.states.current.machine, s)
+	if err != nil {
+		return ""
 	}
+	return s.sum()
 }
 
 // info describes a snapshot of the present state.
 func (r *replay) info() update.SnapshotInfo {
 	i := update.SnapshotInfo{Position: r.at, Version: r.version, Shape: r.shape, Writer: r.self}
+	i.Fields = r.fields.stateText
 	if r.states.streams {
 		i.Shape = ^r.shape // the bytes may vary, so programs without Freeze must not compare them either
 	}
 	return i
+}
+
+// hasShape reports whether the writer of a snapshot had this program's shape.
+func (r *replay) hasShape(i *update.SnapshotInfo) bool {
+	return i.Shape == r.shape || i.Shape == ^r.shape
 }
 
 // restore continues with a snapshot that is newer than the copy.
@@ -369,5 +489,12 @@ func (r *replay) restore(s *snapshot) error {
 	r.skipped, r.resumed = r.at, i.Position
 	r.at, r.version = i.Position, i.Version
 	r.agreed, r.recent = i.Position, []sum{{at: i.Position, sum: r.sum}}
+	r.restored = mark{i.Position, r.sum}
+	r.atBase = r.restored
+	r.hasOrigin, r.restoredFrom = true, otherPeers
+	if r.hasShape(i) {
+		r.restoredFrom = alikePeers
+	}
+	r.difference, r.doubt = nil, nil
 	return nil
 }

@@ -94,7 +94,7 @@ func (m *model) open(c *modelCopy) {
 }
 
 func (m *model) join() *modelCopy {
-	rules, err := newRules(statecodec.JSON{}, newDiary)
+	rules, err := newRules(statecodec.JSON{}, newDiary, false)
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -357,7 +357,7 @@ func TestForeignEntries(t *testing.T) {
 	if q.show(); len(q.waiting) > 0 {
 		t.Errorf("%d entries wait", len(q.waiting))
 	}
-	rules, err := newRules(statecodec.JSON{}, newDiary)
+	rules, err := newRules(statecodec.JSON{}, newDiary, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -378,7 +378,7 @@ func TestForeignEntries(t *testing.T) {
 // Programs can have more operations under way than a copy keeps results. After them, the copies agree again. No
 // snapshot becomes valid without that.
 func TestManyUnderWay(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, newDiary)
+	rules, err := newRules(statecodec.JSON{}, newDiary, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -134,11 +134,7 @@ func (f *machineCopy) awaitRoom(ctx context.Context) error {
 func (f *machineCopy) maybeClaim(l *logState) bool {
 	last := f.snapshotError.Load()
 	paused := last != nil && time.Since(last.at) < snapshotPause
-	begins := !l.isWriting && !paused && f.storing.CompareAndSwap(false, true)
-	if begins {
-		f.spawn(f.claim)
-	}
-	return begins
+	return !l.isWriting && !paused && f.startStoring(f.delegate)
 }
 
 // shortenLog tries a snapshot in full data, because operations may have made the state smaller. After a failure, it

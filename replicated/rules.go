@@ -22,28 +22,28 @@ type rules interface {
 
 // machineRules are the rules of the user's type.
 type machineRules[M Machine[Op, R], Op, R any] struct {
-	codec   Codec
-	states  *states
-	machine M // the current one of states
-	results results[R]
-	reused  *Op               // decodes all operations; nil: an operation could point into its own variable
-	strict  statecodec.Strict // decodes operations in place of the default codec
+	codec      Codec
+	states     *states
+	machine    M // the current one of states
+	results    results[R]
+	operations *statecodec.Operations[Op]
+	reused     *Op               // decodes all operations; nil: an operation could point into its own variable
+	strict     statecodec.Strict // decodes operations in place of the default codec
 }
 
 // newRules checks the types, so that a mistake shows at the first start and not at the first snapshot.
-func newRules[M Machine[Op, R], Op, R any](codec Codec, fresh func() M) (*machineRules[M, Op, R], error) {
+func newRules[M Machine[Op, R], Op, R any](codec Codec, fresh func() M, sharesStore bool,
+) (*machineRules[M, Op, R], error) {
 	p := &machineRules[M, Op, R]{codec: codec, results: newResults[M, R](codec)}
 	if err := statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()); err != nil {
 		return nil, err
 	}
-	if err := statecodec.CheckMachine(codec, func() any { return fresh() }); err != nil {
-		return nil, err
-	}
+	p.operations = statecodec.NewOperations[Op](codec)
 	if immutable(reflect.TypeFor[Op]()) {
 		p.reused = new(Op)
 	}
 	var err error
-	p.states, err = newStates(codec, func() any { return fresh() }, func(m any) { p.machine = m.(M) })
+	p.states, err = newStates(codec, func() any { return fresh() }, func(m any) { p.machine = m.(M) }, sharesStore)
 	return p, err
 }
 
@@ -54,11 +54,7 @@ func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte, isOwn bool) (
 		}
 	}()
 	op := p.emptyOperation()
-	if _, ok := p.codec.(statecodec.JSON); ok {
-		err = p.strict.Unmarshal(operation, op)
-	} else {
-		err = p.codec.Unmarshal(operation, op)
-	}
+	err = p.operations.Decode(&p.strict, operation, op)
 	if err != nil {
 		return r, fmt.Errorf("this program does not understand it (%w); update the program, or open the state machine with its own type", err)
 	}

@@ -96,6 +96,7 @@ func checkReleasedSnapshot[M Machine[string, int]](t *testing.T, log [][]byte, f
 		got := snapshotAliases(t, newCluster(t, 1), fresh).replay.base
 		want := released.replay.base
 		got.Position, got.Writer = want.Position, want.Writer
+		got.Fields = "" // the release ignores it
 		if got != want || want.Pieces+want.SidePieces != 2 {
 			t.Errorf("FROZEN: the snapshot is %+v, want %+v", got, want)
 		}

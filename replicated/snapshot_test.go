@@ -87,6 +87,7 @@ func TestFormatAddedLater(t *testing.T) {
 		if sum := addPages(t, own, 1); sum != 21 {
 			t.Errorf("EQUAL: the sum is %d", sum)
 		}
+		own.space.Close() // otherwise it could write the snapshot for the next copy
 		wider := openAlbum(t, c.open(), func() *widerTallies { return &widerTallies{} })
 		if wider.space.problems().Count(problemSharing) != 1 {
 			t.Error("the loss of sharing is not reported")

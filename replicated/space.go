@@ -39,7 +39,8 @@ type Space struct {
 	unnamed     bool       // Open got an empty name
 	embedded    *embedding // nil: the space uses sockets
 
-	holdsVersions bool // see WithHeldVersion
+	machines machineOptions
+	warned   sync.Map // see warnOnce
 
 	view  view
 	turns turns // of Update and Transact
@@ -98,7 +99,7 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	s.unnamed = unnamed
 	s.turns.limit = turnTime
 	s.gather.release = s.endGathering
-	s.holdsVersions = o.holdsVersions
+	s.machines = o.machines
 	s.tick = 1
 	s.holders.name = o.name
 	s.objects, s.named, s.awaited = map[uint32]*object{}, map[string][]*object{}, map[*object]bool{}

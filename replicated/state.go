@@ -13,6 +13,11 @@ import (
 	"evensong/internal/shared/statecodec"
 )
 
+// WithSharedStore declares that all states of the program's state machines use one store, such as a global variable or
+// a file. A type with Freeze then gets a call of Restore only to replace its state, and never as a test. Other types
+// are tested while Apply waits. [OpenMachine] detects a store in a field by itself. See [Machine].
+func WithSharedStore() Option { return func(o *options) { o.machines.sharesStore = true } }
+
 // states creates, restores and discards the values of the user's type.
 type states struct {
 	codec   Codec
@@ -23,24 +28,26 @@ type states struct {
 	streams   bool        // the type has the method Freeze
 	isCustom  bool        // the user's code chooses the bytes of snapshots
 	isReused  bool        // fresh always returns the same pointer, so Restore would overwrite the current state
-	areLinked bool        // results of fresh share memory, so Restore must not run beside Apply. Never with Freeze
+	areLinked bool        // results of fresh may share a store, so Restore must not run beside Apply. Never with Freeze
+	untested  error       // why Restore never runs as a test; nil: it does
 	isFrozen  atomic.Bool // the function from Freeze has not returned
 }
 
 // A countedState is discarded when it is neither current nor frozen.
 type countedState struct {
-	machine any
-	users   atomic.Int32
+	machine  any
+	isReused bool // the next state is the same value
+	users    atomic.Int32
 }
 
 func (s *countedState) release() {
-	if s != nil && s.users.Add(-1) == 0 {
+	if s != nil && s.users.Add(-1) == 0 && !s.isReused {
 		statecodec.Discard(s.machine)
 	}
 }
 
-// newStates begins with a fresh state.
-func newStates(codec Codec, fresh func() any, show func(any)) (*states, error) {
+// newStates checks the type, and begins with a fresh state.
+func newStates(codec Codec, fresh func() any, show func(any), sharesStore bool) (*states, error) {
 	probe := fresh()
 	machine := fresh()
 	s := &states{codec: codec, fresh: fresh, show: show, isCustom: statecodec.IsCustom(codec, machine)}
@@ -48,71 +55,64 @@ func newStates(codec Codec, fresh func() any, show func(any)) (*states, error) {
 	t := reflect.TypeOf(machine)
 	hasIdentity := t.Kind() == reflect.Pointer && t.Elem().Size() > 0
 	s.isReused = s.isCustom && hasIdentity && probe == machine
-	if s.isReused && s.streams {
-		return nil, errReused
+	link := ""
+	switch {
+	case !s.isCustom:
+	case sharesStore:
+		link = "as WithSharedStore declares"
+	default:
+		if part := statecodec.SharedStore(probe, machine); part != "" {
+			link = "through " + part
+		}
 	}
-	if field := sharedMap(probe, machine); s.streams && field != "" {
-		statecodec.Discard(probe)
-		statecodec.Discard(machine)
-		return nil, fmt.Errorf("all new states have the same map in the field %s, so Restore could overwrite the "+
-			"current state; give each state its own map", field)
+	s.areLinked = link != "" && !s.streams
+	if s.isReused || (link != "" && s.streams) {
+		s.untested = fmt.Errorf("new states may share a store, %s, so a test could overwrite the current state; "+
+			"make sure in your own tests that Restore replaces the whole state", link)
 	}
-	s.areLinked = s.isCustom && !s.streams && shareMemory(reflect.ValueOf(probe), reflect.ValueOf(machine), linkDepth)
-	statecodec.Discard(probe)
+	s.discard(probe)
+	err := statecodec.CheckState(codec, machine)
+	if err == nil && (link == "" || !s.streams) {
+		err = statecodec.CheckMachine(codec, fresh)
+	}
+	if err != nil {
+		s.discard(machine)
+		return nil, err
+	}
+	if s.areLinked { // the checks may have changed the store
+		machine = fresh()
+	}
 	s.replace(machine)
 	return s, nil
 }
 
-var errReused = errors.New("the function that creates the state returns the same value twice; return a new one")
-
-// sharedMap returns the name of a field in which two states have the same map, or an empty string.
-func sharedMap(first, second any) string {
-	a := reflect.Indirect(reflect.ValueOf(first))
-	b := reflect.Indirect(reflect.ValueOf(second))
-	if a.Kind() != reflect.Struct {
-		return ""
+// discard drops a state that has never been the current one.
+func (s *states) discard(machine any) {
+	if !s.isReused {
+		statecodec.Discard(machine)
 	}
-	for i := range a.NumField() {
-		if a.Field(i).Kind() == reflect.Map && shareMemory(a.Field(i), b.Field(i), 1) {
-			return a.Type().Field(i).Name
-		}
-	}
-	return ""
 }
 
-// linkDepth bounds the pointers and fields that shareMemory follows.
-const linkDepth = 8
+// outline returns the fields of the state, or nil if they do not decide its snapshots.
+func (s *states) outline() statecodec.Outline {
+	if s.isCustom {
+		return nil
+	}
+	return statecodec.OutlineOf(reflect.TypeOf(s.current.machine))
+}
 
-// shareMemory reports whether two values have the same pointer, map or slice in the same place.
-func shareMemory(a, b reflect.Value, depth int) bool {
-	areAlike := a.IsValid() && b.IsValid() && a.Type() == b.Type()
-	if !areAlike || depth == 0 {
-		return false
+// nilMaps returns the maps that a new state has, and the current one lacks. The caller keeps it from changing.
+func (s *states) nilMaps() []string {
+	if s.isCustom {
+		return nil
 	}
-	switch a.Kind() {
-	case reflect.Map:
-		return !a.IsNil() && a.Pointer() == b.Pointer()
-	case reflect.Slice:
-		return a.Cap() > 0 && a.Pointer() == b.Pointer()
-	case reflect.Pointer:
-		return !a.IsNil() && (a.Pointer() == b.Pointer() || shareMemory(a.Elem(), b.Elem(), depth-1))
-	case reflect.Interface:
-		return shareMemory(a.Elem(), b.Elem(), depth-1)
-	case reflect.Struct:
-		for i := range a.NumField() {
-			if shareMemory(a.Field(i), b.Field(i), depth-1) {
-				return true
-			}
-		}
-	default:
-	}
-	return false
+	return statecodec.NilMaps(s.fresh(), s.current.machine)
 }
 
 // replace makes a state the current one. The caller excludes all readers.
 func (s *states) replace(machine any) {
 	old := s.current
-	s.current = &countedState{machine: machine}
+	s.current = &countedState{machine: machine, isReused: s.isReused}
 	s.current.users.Store(1)
 	s.show(machine)
 	old.release()
@@ -154,7 +154,7 @@ func (s *states) load(r io.Reader, table []byte) (machine any, err error) {
 		machine, err = statecodec.Load(s.codec, fresh, r, table)
 	}()
 	if err != nil {
-		statecodec.Discard(fresh)
+		s.discard(fresh)
 		return nil, fmt.Errorf("restore a snapshot: %w", err)
 	}
 	return machine, nil
@@ -187,7 +187,7 @@ func (s *states) restore(from *snapshot, isSameShape bool) (any, error) {
 
 // verify restores and compares a snapshot as a later reader will, so that no unusable snapshot replaces the log.
 func (s *states) verify(taken *snapshot) error {
-	if s.isReused {
+	if s.untested != nil {
 		return nil
 	}
 	machine, err := s.load(taken.reader(), taken.side.Table)
@@ -195,6 +195,19 @@ func (s *states) verify(taken *snapshot) error {
 		return err
 	}
 	return s.compare(machine, taken)
+}
+
+// verifyStream restores the output of Freeze as a test, and reads it to its end.
+func (s *states) verifyStream(r io.Reader) error {
+	if s.untested == nil {
+		machine, err := s.load(r, nil)
+		if err != nil {
+			return err
+		}
+		s.discard(machine)
+	}
+	_, err := io.Copy(io.Discard, r)
+	return err
 }
 
 // compare checks that a restored state has the contents of its snapshot.

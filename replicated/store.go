@@ -14,23 +14,55 @@ import (
 	"evensong/internal/proto/update"
 )
 
+// startStoring begins an attempt at a snapshot in the background, unless this program has one under way.
+func (f *machineCopy) startStoring(attempt func()) bool {
+	begins := f.storing.CompareAndSwap(false, true)
+	if begins {
+		f.spawn(attempt)
+	}
+	return begins
+}
+
 // claim tries to become the program that writes the next snapshot.
-func (f *machineCopy) claim() {
+func (f *machineCopy) claim() { f.claimAfter(f.usage().baseVersion) }
+
+// claimAfter is claim, unless another snapshot has replaced the one with this version.
+func (f *machineCopy) claimAfter(base uint64) {
+	f.hasClaimed.Store(true)
 	writer := f.entry(update.WriteEphemeral, update.WriterKey, []byte(f.replay.self))
-	at, err := f.space.transact(f.space.ctx, f.writes(0), []update.Write{writer})
+	_, err := f.space.transact(f.space.ctx, f.isIdleAt(base), []update.Write{writer})
 	if errors.Is(err, errConflict) {
 		f.reach(f.space.ctx) // operations that wait must see the other writer
 	}
 	if err != nil {
 		f.settled(err)
-		return
 	}
 	// run writes the snapshot when it comes to the entry, unless that has ended with a session.
-	if f.reach(f.space.ctx) != nil || !f.isWriter() {
+	if err == nil && (f.reach(f.space.ctx) != nil || !f.isWriter()) {
 		f.stopStoring() // a failed snapshot ends the entry too, and its error must stay
 	}
 	if f.why() != nil { // run may never come to the entry
-		f.resign(at)
+		f.withdrawClaim()
+	}
+}
+
+// isIdleAt is the condition that the snapshot has a version, and that no program writes the next one.
+func (f *machineCopy) isIdleAt(base uint64) []update.Check {
+	return append(f.writes(0), update.Check{Kind: update.Log, Object: f.name, Key: update.BaseKey, Version: base})
+}
+
+// withdrawClaim resigns for a copy that has stopped. It looks the writer up, because a claim with an unknown outcome
+// can have taken effect after the stop.
+func (f *machineCopy) withdrawClaim() {
+	for {
+		f.space.insist(nil, []update.Write{f.removeEntry()}) // it follows all claims
+		p, err := f.read(f.space.ctx, f.name, update.WriterKey)
+		if err == nil && string(p.shown[update.WriterKey].value) == f.replay.self {
+			f.resign(p.shown[update.WriterKey].version)
+		}
+		if !errors.Is(err, ErrNoMajority) {
+			return
+		}
 	}
 }
 
@@ -80,6 +112,7 @@ func (f *machineCopy) noteFailure(err error) {
 // noteBase takes a new snapshot of any program into account, which ends the problem of failed ones. Only run calls it.
 func (f *machineCopy) noteBase() {
 	f.notedBase = f.replay.baseVersion
+	f.replay.isBrief.Store(false)
 	f.triedLog.Store(0)
 	f.longestLog.Store(int64(f.replay.longestLog()))
 	f.snapshotError.Store(nil)
@@ -179,9 +212,6 @@ func (f *machineCopy) store(s *snapshot) error {
 	ctx, p := f.space.ctx, s.info.Position
 	mine := f.writes(p)
 	f.reportSharing(s)
-	if f.replay.states.isReused {
-		f.report(problemSharing, fmt.Errorf("its snapshots are not tested, because %w", errReused))
-	}
 	if err := f.upload(s); err != nil {
 		return err
 	}
@@ -196,8 +226,11 @@ func (f *machineCopy) store(s *snapshot) error {
 	old := f.dropPieces(0, p)
 	trim := f.entry(update.WriteTrim, update.PositionKey(0), nil)
 	trim.End = update.PositionKey(p + 1)
-	_, err = f.space.transact(ctx, mine, append(valid, old, f.entry(update.WriteDelete, update.WriterKey, nil),
-		f.entry(update.WriteDelete, update.WantedKey, nil), trim))
+	valid = append(valid, old)
+	for _, key := range []string{update.WriterKey, update.WantedKey, update.RequestKey, update.ReportKey} {
+		valid = append(valid, f.entry(update.WriteDelete, key, nil))
+	}
+	_, err = f.space.transact(ctx, mine, append(valid, trim))
 	return err
 }
 
@@ -235,7 +268,8 @@ func (f *machineCopy) first() (writes []update.Write, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if sizeOf(&s.info) > maxFirst {
+	outlines := 2 * (len(f.replay.fields.operationText) + 3*len(s.info.Fields)) // at most, with their escapes
+	if sizeOf(&s.info)+outlines > maxFirst {
 		return []update.Write{f.want()}, nil
 	}
 	f.reportSharing(s)
@@ -249,13 +283,19 @@ func (f *machineCopy) first() (writes []update.Write, err error) {
 
 // fetch reads the newest snapshot.
 func (f *machineCopy) fetch(ctx context.Context) (*snapshot, error) {
-	p := &pieces{}
-	o := &object{contents: p, kind: update.Log, name: f.name + update.SnapshotSuffix}
-	defer f.space.drop(o)
-	if err := f.space.open(ctx, o); err != nil {
+	p, err := f.read(ctx, f.name+update.SnapshotSuffix, "")
+	if err != nil {
 		return nil, err
 	}
 	return p.whole()
+}
+
+// read returns at least those entries of an object whose keys have a prefix.
+func (f *machineCopy) read(ctx context.Context, name, prefix string) (*pieces, error) {
+	p := &pieces{}
+	o := &object{contents: p, kind: update.Log, name: name, prefix: prefix}
+	defer f.space.drop(o)
+	return p, f.space.open(ctx, o)
 }
 
 // catchUp continues with the newest snapshot.
@@ -263,13 +303,7 @@ func (f *machineCopy) catchUp() error {
 	for {
 		s, err := f.fetch(f.space.ctx)
 		if err == nil {
-			defer f.reportSharing(s)
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			if err = f.replay.restore(s); err != nil {
-				return fmt.Errorf("%w: %w", ErrStopped, err)
-			}
-			return nil
+			return f.restore(s)
 		}
 		if f.why() != nil {
 			return f.why()
@@ -289,6 +323,20 @@ func (f *machineCopy) catchUp() error {
 			return fmt.Errorf("%w: %w; open the state machine again", ErrStopped, err)
 		}
 	}
+}
+
+// restore replaces the state by a snapshot. Only run calls it.
+func (f *machineCopy) restore(s *snapshot) error {
+	f.mu.Lock()
+	lost := f.replay.inspect(s)
+	err := f.replay.restore(s)
+	f.mu.Unlock()
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrStopped, err)
+	}
+	f.reportSharing(s)
+	f.reportChanges(lost)
+	return nil
 }
 
 // isReplaced reports whether the state machine was deleted or imported. The copy must be about to stop.

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"evensong/internal/proto/update"
-	"evensong/internal/shared/statecodec"
 )
 
 const (
@@ -116,11 +115,7 @@ func (u *upload) stream(s *snapshot) error {
 	r, w := io.Pipe()
 	restored := make(chan error, 1)
 	go func() {
-		machine, err := u.replay.states.load(r, nil)
-		statecodec.Discard(machine)
-		if err == nil {
-			_, err = io.Copy(io.Discard, r) // a decoder need not read to the end
-		}
+		err := u.replay.states.verifyStream(r)
 		r.CloseWithError(err)
 		restored <- err
 	}()

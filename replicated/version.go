@@ -21,7 +21,7 @@ import (
 //
 // The hold lasts while a program with this option has a copy, so give it to all programs. During the hold, snapshots
 // must keep a format that the older programs read. A new state machine begins with the version of its first program.
-func WithHeldVersion() Option { return func(o *options) { o.holdsVersions = true } }
+func WithHeldVersion() Option { return func(o *options) { o.machines.holdsVersions = true } }
 
 // Upgrade ends the hold of [WithHeldVersion] in all programs, for the version of this program. Later operations follow
 // the new rules. After the first of them, older programs cannot open the state machine.
@@ -65,14 +65,24 @@ type program struct {
 	Held    int `json:",omitempty"` // the version that it supports and holds back; zero: none
 	// Large says that the program follows a log above maxLog. Programs before 0.5.0 do not.
 	Large bool `json:",omitempty"`
+
+	// Programs up to 0.5.0 have none of the following.
+	Answers   bool   `json:",omitempty"` // the program answers requests
+	Shape     uint32 `json:",omitempty"`
+	Operation string `json:",omitempty"` // the outline of that type
+	State     string `json:",omitempty"` // the outline of that type
 }
 
 // own returns the entry that this program must have.
 func (r *replay) own() program {
+	p := program{Version: r.supported, Large: true, Answers: true, Shape: r.shape}
 	if r.holds && r.permitted < r.supported {
-		return program{Version: r.permitted, Held: r.supported, Large: true}
+		p.Version, p.Held = r.permitted, r.supported
 	}
-	return program{Version: r.supported, Large: true}
+	if !r.isBrief.Load() {
+		p.Operation, p.State = r.fields.operationText, r.fields.stateText
+	}
+	return p
 }
 
 // ownEntry returns the write of this program's entry.

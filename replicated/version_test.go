@@ -94,7 +94,8 @@ func TestHeldVersionEntry(t *testing.T) {
 			err := o.Read(t.Context(), func(*ruled) {})
 			synctest.Wait()
 			o.Peek(func(*ruled) {
-				if got := o.replay.members[o.replay.self]; got != want {
+				got := o.replay.members[o.replay.self]
+				if (program{Version: got.Version, Held: got.Held, Large: got.Large}) != want {
 					t.Errorf("RENEWED: the entry is %+v, want %+v", got, want)
 				}
 			})

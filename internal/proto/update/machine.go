@@ -26,6 +26,12 @@ const (
 // of older releases ignore the entry.
 const VersionKey = "!version"
 
+// Copies ask each other for snapshots and for reports of their results. Programs up to 0.5.0 ignore both entries.
+const (
+	RequestKey = "!request"
+	ReportKey  = "!report"
+)
+
 // Importing is the value of BaseKey until an import has written the whole state machine. No program can open it
 // meanwhile, because this is no SnapshotInfo.
 const Importing = `"importing"`
@@ -87,6 +93,9 @@ type SnapshotInfo struct {
 	SideBytes  int    `json:",omitempty"`
 	SidePieces int    `json:",omitempty"`
 	SideHash   string `json:",omitempty"` // SHA-256
+
+	// Fields is the outline of a state type in the default format. Programs up to 0.5.0 ignore it.
+	Fields string `json:",omitempty"`
 }
 
 // An Envelope is an operation as the log has it. Nothing in it depends on its place in the log.

@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/testing/testseed"
+)
+
+// captureLog returns a function that reads the default log, until the test ends.
+func captureLog(t *testing.T) func() string {
+	var text strings.Builder
+	before := log.Writer()
+	log.SetOutput(&text)
+	t.Cleanup(func() { log.SetOutput(before) })
+	return func() string {
+		synctest.Wait()
+		return text.String()
+	}
+}
+
+// start starts a program with the state machine "service".
+func start[M Machine[Op, R], Op, R any](c *cluster, fresh func() M, opts ...Option) *Object[M, Op, R] {
+	c.t.Helper()
+	o, err := OpenMachine(c.t.Context(), c.open(opts...), "service", fresh)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return o
+}
+
+// perform returns the result of the last operation.
+func perform[M Machine[Op, R], Op, R any](t *testing.T, o *Object[M, Op, R], operations ...Op) (r R) {
+	t.Helper()
+	for _, operation := range operations {
+		var err error
+		r, err = o.Do(t.Context(), operation)
+		if err != nil {
+			t.Fatalf("RUNNING: %v", err)
+		}
+	}
+	return r
+}
+
+// openOverCable opens a space whose program crashes when the cable is pulled.
+func (c *cluster) openOverCable(opts ...Option) (*Space, *Cable) {
+	cable := &Cable{To: c.dial}
+	opts = append(opts, WithClient(client.WithDialFunc(cable.Dial), client.WithCloseTimeout(time.Second)))
+	s, err := Open(c.t.Context(), "a:1", "test", opts...)
+	c.check(err)
+	c.t.Cleanup(func() { s.Close() })
+	return s, cable
+}
+
+// registry draws its initial state. With padding, its second snapshot takes a minute.
+type registry struct {
+	id                 string
+	padding, snapshots int
+}
+
+func (x *registry) Apply(Moment, int) string { return x.id }
+
+func (x *registry) Restore(r io.Reader) error {
+	_, err := fmt.Fscan(r, &x.id)
+	return err
+}
+
+func (x *registry) Freeze() func(io.Writer) error {
+	x.snapshots++
+	isSlow := x.padding > 0 && x.snapshots == 2
+	return func(w io.Writer) error {
+		if isSlow {
+			time.Sleep(time.Minute)
+		}
+		_, err := io.WriteString(w, x.id+strings.Repeat(" ", x.padding))
+		return err
+	}
+}
+
+// Programs that start together get one initial state, also if it is large, or its first writer has crashed.
+func TestOneInitialState(t *testing.T) {
+	for seed := range testseed.Of(t, 6, 60) {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1)
+			c.delay = time.Duration(seed/3%2) * 10 * time.Millisecond
+			fresh := func() *registry { return &registry{id: rand.Text(), padding: int(min(seed%3, 1)) << 20} }
+			if seed%3 == 2 {
+				s, cable := c.openOverCable()
+				time.AfterFunc(time.Second, cable.Pull)
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+				defer cancel()
+				_, err := OpenMachine(ctx, s, "service", fresh)
+				if err == nil {
+					t.Error("INITIAL: a state machine opens before its initial state is stored")
+				}
+			}
+			var ids [4]string
+			var programs sync.WaitGroup
+			for i := range ids {
+				programs.Go(func() { start(c, fresh).Peek(func(x *registry) { ids[i] = x.id }) })
+			}
+			programs.Wait()
+			late := perform(t, start(c, fresh), 1)
+			if ids != [4]string{late, late, late, late} {
+				t.Errorf("INITIAL: the programs have %v, and a later one has %s", ids, late)
+			}
+		})
+	}
+}
+
+func drifting(wrong int) func() *drift { return func() *drift { return &drift{wrong: wrong} } }
+
+// quietSum hides its state from the results, and doubledSum is its next release.
+type (
+	quietSum   struct{ Sum int }
+	doubledSum quietSum
+)
+
+func (s *quietSum) Apply(_ Moment, n int) bool   { s.Sum += n; return true }
+func (s *doubledSum) Apply(_ Moment, n int) bool { s.Sum += 2 * n; return true }
+
+// widerDrift has another shape than drift.
+type widerDrift struct{ drift }
+
+// A changed Apply begins with the acknowledged state, wherever the difference shows. An equal one needs no snapshot.
+func TestChangedApply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		running := func(operations ...int) *cluster {
+			c := newCluster(t, 1)
+			perform(t, start(c, drifting(0)), operations...)
+			return c
+		}
+		var sums [5]int
+		sums[0] = perform(t, start(running(13, 1), drifting(1)), 0)
+		sums[1] = perform(t, start(running(1, 13), drifting(1)), 0)
+		sums[2] = perform(t, start(running(13, 1), func() *widerDrift { return &widerDrift{drift{wrong: 1}} }), 0)
+		c := newCluster(t, 1)
+		perform(t, start(c, func() *quietSum { return &quietSum{} }), 14)
+		start(c, func() *doubledSum { return &doubledSum{} }).Peek(func(s *doubledSum) { sums[3] = s.Sum })
+		equal := start(running(1, 13), drifting(0))
+		sums[4] = perform(t, equal, 0)
+		if sums != [5]int{14, 14, 14, 14, 14} || equal.usage().base > 1 {
+			t.Errorf("ACKNOWLEDGED: the sums are %v; the usage after a restart is %+v", sums, equal.usage())
+		}
+	})
+}
+
+// Without a running copy, a changed Apply opens and reports the difference. Two releases that open together agree.
+func TestChangedApplyAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logged := captureLog(t)
+		c := newCluster(t, 1)
+		old := start(c, drifting(0))
+		perform(t, old, 13, 1)
+		old.space.Close()
+		changed := start(c, drifting(1))
+		if perform(t, changed, 0) != 15 || !strings.Contains(logged(), "(13) had another result") {
+			t.Errorf("the log has %q", logged())
+		}
+		changed.space.Close()
+		c.setDelay(10 * time.Millisecond)
+		var sums [6]int
+		var programs sync.WaitGroup
+		for i := range sums {
+			programs.Go(func() { start(c, drifting(i)).Peek(func(d *drift) { sums[i] = d.Sum }) })
+		}
+		programs.Wait()
+		for _, sum := range sums {
+			if sum != sums[0] {
+				t.Fatalf("ACKNOWLEDGED: programs that start together have %v", sums)
+			}
+		}
+	})
+}
+
+// After a known difference, a copy waits for the snapshot. Otherwise a silent program delays it only briefly.
+func TestSilentDonor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		old := start(c, drifting(0))
+		perform(t, old, 13, 1)
+		resume := old.pause()
+		began := time.Now()
+		start(c, drifting(0)).space.Close()
+		start(c, func() *widerDrift { return &widerDrift{} }).space.Close()
+		if took := time.Since(began); took > reactionTime+awaitTime+time.Second {
+			t.Errorf("two starts take %v", took)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		_, err := OpenMachine(ctx, c.open(), "service", drifting(1))
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), waitAdvice) {
+			t.Errorf("ACKNOWLEDGED: without a snapshot: %v", err)
+		}
+		time.AfterFunc(time.Minute, resume)
+		if sum := perform(t, start(c, drifting(1)), 0); sum != 14 {
+			t.Errorf("ACKNOWLEDGED: the sum is %d", sum)
+		}
+	})
+}
+
+// pause keeps a copy from applying entries, while its session lasts.
+func (f *machineCopy) pause() (resume func()) {
+	paused, resume := context.WithCancel(f.space.ctx)
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	f.waiting = append(f.waiting, logEntry{reached: func() { <-paused.Done() }})
+	f.wake()
+	return resume
+}
+
+// After a rise of the version, no program needs the old rules.
+func TestSnapshotAfterRise(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		old := c.mustOpenRuled(1)
+		perform(t, old, 1)
+		old.space.Close()
+		next := c.mustOpenRuled(2)
+		before := next.usage().base
+		perform(t, next, 1)
+		synctest.Wait()
+		if before > 1 || next.replay.base.Version != 2 {
+			t.Errorf("VERSION: the snapshot was at %d, and is %+v", before, next.replay.base)
+		}
+	})
+}

@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"evensong/internal/shared/statecodec"
+)
+
+// A snapshot has only the fields of its writer's type. So programs with different types choose the writer.
+
+// A loss counts the fields that the snapshots of a program lack.
+type loss struct {
+	stored  int // of the last snapshot
+	running int // of the types of all copies
+}
+
+// losses returns the loss of each state type, by its text. A program that lists no fields may have the stored ones.
+func (r *replay) losses() map[string]loss {
+	if r.fields.stateText == "" {
+		return nil
+	}
+	types := map[string]statecodec.Outline{r.fields.stateText: r.fields.state}
+	for _, m := range r.members {
+		if types[m.State] == nil {
+			types[m.State] = statecodec.ParseOutline(m.State)
+		}
+	}
+	losses := map[string]loss{}
+	for text, outline := range types {
+		l := loss{stored: len(outline.Lacks(r.fields.stored))}
+		for _, other := range types {
+			l.running += len(outline.Lacks(other))
+		}
+		if outline == nil {
+			l.running = math.MaxInt
+		}
+		losses[text] = l
+	}
+	return losses
+}
+
+// bestWriters returns the programs whose snapshots lose least. The order is total, so some program may always write.
+func (r *replay) bestWriters(programs []string) []string {
+	if len(programs) <= 1 {
+		return programs
+	}
+	losses := r.losses()
+	lossOf := func(name string) loss {
+		if name == r.self {
+			return losses[r.fields.stateText]
+		}
+		return losses[r.members[name].State]
+	}
+	best := slices.MinFunc(programs, func(a, b string) int {
+		x, y := lossOf(a), lossOf(b)
+		return cmp.Or(cmp.Compare(x.stored, y.stored), cmp.Compare(x.running, y.running))
+	})
+	return slices.DeleteFunc(programs, func(name string) bool { return lossOf(name) != lossOf(best) })
+}
+
+// isAlike reports whether a program has the types and the version of this one.
+func (r *replay) isAlike(name string) bool {
+	return r.members[name].Answers && r.members[name].Shape == r.shape
+}
+
+func (r *replay) alikeOf(programs []string) []string {
+	return slices.DeleteFunc(slices.Clone(programs), func(name string) bool { return !r.isAlike(name) })
+}
+
+// donors returns the programs that a new copy asks for a snapshot: the best writers, and of these preferably those with
+// its shape. If the best writers lack fields of this program, dropped fields are no reason to prefer them.
+func (r *replay) donors() []string {
+	own := &r.fields
+	candidates := r.bestWriters(r.others())
+	if len(candidates) == 0 {
+		return nil
+	}
+	alike := r.alikeOf(candidates)
+	needsMore := len(statecodec.ParseOutline(r.members[candidates[0]].State).Lacks(own.state)) > 0
+	if needsMore && len(own.withoutDropped(own.state.Lacks(own.stored))) == 0 {
+		alike = r.alikeOf(r.others())
+	}
+	if len(alike) > 0 {
+		return alike
+	}
+	return candidates
+}
+
+// betterWriters returns the programs that should write the snapshots in place of this one.
+func (r *replay) betterWriters() []string {
+	best := r.bestWriters(append(r.others(), r.self))
+	if slices.Contains(best, r.self) {
+		return nil
+	}
+	return best
+}
+
+// witnesses returns the programs whose report can confirm a replay, and whether they have this program's shape.
+// Programs with another shape qualify only if their snapshot would drop stored fields that this program has.
+func (r *replay) witnesses() (programs []string, areAlike bool) {
+	programs = r.alikeOf(r.others())
+	if len(programs) > 0 {
+		return programs, true
+	}
+	programs = r.bestWriters(r.others())
+	losses := r.losses()
+	if len(programs) > 0 && losses[r.members[programs[0]].State].stored > losses[r.fields.stateText].stored {
+		return programs, false
+	}
+	return nil, false
+}
+
+// delegate begins a snapshot: by another program if that keeps more fields, and otherwise by this one. If the others
+// fail, this program writes it before the log refuses operations.
+func (f *machineCopy) delegate() {
+	ctx, r := f.space.ctx, f.replay
+	base := f.usage().baseVersion
+	l, err := f.logState(ctx)
+	if err == nil {
+		isStored := func() bool { return r.baseVersion != base }
+		err = f.obtainSnapshot(ctx, patience{snapshotWait / 2, l.patience()}, isStored, r.betterWriters)
+	}
+	l, _ = f.logState(ctx) // after an error, the log does not count as crowded
+	isUrgent := errors.Is(err, errNoSnapshot) && (l.isCrowded() || errors.Is(err, ErrFull))
+	if isUrgent {
+		var lost []string
+		_ = f.within(ctx, func() { lost = r.fields.state.Lacks(r.fields.stored) })
+		f.warn("a snapshot of a state machine lacks fields that other copies have",
+			fmt.Errorf("%w; this program writes it, without the stored fields %v", err, lost))
+	}
+	if isUrgent || errors.Is(err, errNoPeer) {
+		f.claimAfter(base)
+		return
+	}
+	f.stopStoring()
+}
