@@ -52,6 +52,13 @@ func (s *snapshot) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// Rewind implements [statecodec.Sink].
+func (s *snapshot) Rewind() {
+	s.hash.Reset()
+	s.info.Bytes = 0
+	s.pieces = nil
+}
+
 func (s *snapshot) sum() string { return hex.EncodeToString(s.hash.Sum(nil)) }
 
 // sizeOf returns the bytes of a snapshot with its side table.
@@ -69,11 +76,20 @@ func hashOf(pieces ...[]byte) string {
 // reader returns the contents, without the side table.
 func (s *snapshot) reader() io.Reader {
 	var parts []io.Reader
+	r := &sizedReader{}
 	for _, p := range s.pieces {
 		parts = append(parts, bytes.NewReader(p))
+		r.N += int64(len(p))
 	}
-	return io.MultiReader(parts...)
+	r.R = io.MultiReader(parts...)
+	return r
 }
+
+// A sizedReader tells [statecodec.Load] how large a buffer it needs.
+type sizedReader struct{ io.LimitedReader }
+
+// Len returns the number of unread bytes.
+func (r *sizedReader) Len() int { return int(r.N) }
 
 // allPieces returns the pieces of the contents, and then those of the side table.
 func (s *snapshot) allPieces() [][]byte {

@@ -22,12 +22,14 @@ type entry struct {
 // sortedEntries returns the entries of a map in the order of JSON.
 func sortedEntries(m reflect.Value, nameOf func(reflect.Value) (string, error)) ([]entry, error) {
 	entries := make([]entry, 0, m.Len())
-	for key, value := range m.Seq2() {
+	key := reflect.New(m.Type().Key()).Elem()
+	for i := m.MapRange(); i.Next(); {
+		key.SetIterKey(i)
 		name, err := nameOf(key)
 		if err != nil {
 			return nil, err
 		}
-		entries = append(entries, entry{name, value})
+		entries = append(entries, entry{name, i.Value()})
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.name, b.name) })
 	return entries, nil

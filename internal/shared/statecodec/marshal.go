@@ -40,6 +40,7 @@ func marshalClassic(v any) ([]byte, error) {
 
 // classic encodes values as Go 1.26 does.
 type classic struct {
+	stream
 	out    []byte
 	chain  int            // references that the encoder is in
 	inside map[visit]bool // the references beyond uncheckedChain
@@ -69,6 +70,9 @@ func (c *classic) value(v reflect.Value, isQuoted bool) (err error) {
 	if !v.IsValid() || (isIndirect && v.IsNil()) {
 		c.out = append(c.out, "null"...)
 		return nil
+	}
+	if (c.isDeep() || c.isLeaf(v)) && !isQuoted && v.CanInterface() {
+		return c.delegate(v)
 	}
 	l := layoutOf(v.Type())
 	switch {
@@ -178,6 +182,7 @@ func (c *classic) entries(v reflect.Value) error {
 	if err != nil {
 		return fmt.Errorf("json: encoding error for type %q: %q", v.Type().String(), err.Error())
 	}
+	defer c.leave(c.enter(v))
 	c.out = append(c.out, '{')
 	for i := 0; err == nil && i < len(entries); i++ {
 		err = c.pair(entries[i].name, entries[i].value, false)
@@ -189,15 +194,19 @@ func (c *classic) entries(v reflect.Value) error {
 func (c *classic) pair(name string, v reflect.Value, isQuoted bool) error {
 	c.out = append(appendText(c.out, name), ':')
 	err := c.value(v, isQuoted)
-	c.out = append(c.out, ',')
+	c.separate()
 	return err
 }
 
 func (c *classic) elements(v reflect.Value) (err error) {
+	defer c.leave(c.enter(v))
+	if c.isDeep() && v.Kind() == reflect.Slice {
+		return c.batches(v)
+	}
 	c.out = append(c.out, '[')
 	for i := 0; err == nil && i < v.Len(); i++ {
 		err = c.value(v.Index(i), false)
-		c.out = append(c.out, ',')
+		c.separate()
 	}
 	c.end(']')
 	return err
@@ -234,11 +243,24 @@ func appendScalar(b []byte, v reflect.Value) ([]byte, error) {
 	return append(b, text...), err
 }
 
+// isUnescaped has the ASCII characters that stand for themselves in a string.
+var isUnescaped = func() (set [256]bool) {
+	for c := ' '; c < utf8.RuneSelf; c++ {
+		set[c] = !strings.ContainsRune(`"\<>&`, c)
+	}
+	return set
+}()
+
 // appendText appends the JSON of a string.
 func appendText(b []byte, s string) []byte {
 	const escaped = "\"\\\b\f\n\r\t"
 	const letters = `"\bfnrt`
-	b = append(b, '"')
+	plain := 0
+	for plain < len(s) && isUnescaped[s[plain]] {
+		plain++
+	}
+	b = append(append(b, '"'), s[:plain]...)
+	s = s[plain:]
 	for i, c := range s {
 		switch c {
 		case '"', '\\', '\b', '\f', '\n', '\r', '\t':

@@ -59,12 +59,16 @@ func save(codec Codec, machine any, w io.Writer, wantsSide bool) (side Side, err
 	}
 	var main []byte
 	var g *graph
-	if IsCustom(codec, machine) {
+	sink, isSink := w.(Sink)
+	switch {
+	case IsCustom(codec, machine):
 		main, err = codec.Marshal(machine)
-	} else {
+	case isSink:
+		g, err = writeState(machine, sink)
+	default:
 		main, g, err = encodeState(machine)
 	}
-	if err == nil {
+	if err == nil && len(main) > 0 {
 		_, err = w.Write(main)
 	}
 	if err != nil || g == nil || !wantsSide {
@@ -83,7 +87,7 @@ func Load(codec Codec, fresh any, r io.Reader, table []byte) (machine any, err e
 	if restores {
 		return fresh, m.Restore(r)
 	}
-	b, err := io.ReadAll(r)
+	b, err := readAll(r)
 	if err != nil {
 		return nil, err
 	}

@@ -19,49 +19,63 @@ const (
 
 // encodeState returns the main bytes of a state with the default codec, and the graph for its table.
 func encodeState(machine any) ([]byte, *graph, error) {
+	var main bufferSink
+	g, err := writeState(machine, &main)
+	return main.Bytes(), g, err
+}
+
+// writeState is encodeState for an empty sink.
+func writeState(machine any, w Sink) (*graph, error) {
 	s := schemaOf(reflect.TypeOf(machine))
 	if s.isFlat {
-		return encodeFlat(s, machine)
+		return writeFlat(s, machine, w)
 	}
 	g := scan(s, machine, allTraits)
 	if g.hasNoJSON || g.top.behind > maxExpanded {
 		main, distinct, err := g.digest()
 		g.hasNoJSON = g.hasNoJSON || g.top.behind > maxRepetition*distinct
 		if g.hasNoJSON {
-			return main, g, err
+			_, _ = w.Write(main)
+			return g, err
 		}
 	}
-	main, err := Marshal(machine)
-	return g.orDigest(main, err)
+	err := marshalParts(machine, func(part []byte) { _, _ = w.Write(part) })
+	return g, g.orDigest(w, err)
 }
 
-// encodeFlat inspects the elements of collections only if the JSON shows an odd value, or could hide one.
-func encodeFlat(s *schema, machine any) ([]byte, *graph, error) {
-	main, err := Marshal(machine)
+// writeFlat inspects the elements of collections only if the JSON shows an odd value, or could hide one.
+func writeFlat(s *schema, machine any, w Sink) (*graph, error) {
 	want := hasReference | hasNumber | hasPointerMethod
 	if s.omitsFloats {
 		want |= hasFloat
 	}
-	if bytes.Contains(main, []byte(escapedReplacement)) {
-		want |= hasText | hasConversion
-	}
-	if bytes.Contains(main, []byte("null")) {
-		want |= hasNull
-	}
+	err := marshalParts(machine, func(part []byte) {
+		_, _ = w.Write(part)
+		if bytes.Contains(part, []byte(escapedReplacement)) {
+			want |= hasText | hasConversion
+		}
+		if bytes.Contains(part, []byte("null")) {
+			want |= hasNull
+		}
+	})
 	if err != nil {
 		want = allTraits
 	}
-	return scan(s, machine, want).orDigest(main, err)
+	g := scan(s, machine, want)
+	return g, g.orDigest(w, err)
 }
 
-// orDigest replaces the outcome of Marshal if the state has no JSON. An unsupported type stays an error.
-func (g *graph) orDigest(main []byte, err error) ([]byte, *graph, error) {
+// orDigest replaces the outcome of marshalParts if the state has no JSON. An unsupported type stays an error.
+func (g *graph) orDigest(w Sink, err error) error {
 	_, isType := errors.AsType[*json.UnsupportedTypeError](err)
 	g.hasNoJSON = g.hasNoJSON || (err != nil && !isType)
-	if g.hasNoJSON {
-		main, _, err = g.digest()
+	if !g.hasNoJSON {
+		return err
 	}
-	return main, g, err
+	main, _, err := g.digest()
+	w.Rewind()
+	_, _ = w.Write(main)
+	return err
 }
 
 // decodeState sets a zero variable to the state of a snapshot. spare is the limit that maxSpare describes.

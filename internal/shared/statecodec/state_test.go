@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"math/big"
@@ -290,6 +289,9 @@ func BenchmarkSnapshots(b *testing.B) {
 			}
 			return s
 		})
+		benchmarkState(b, fmt.Sprint("times/", n), func() *[]pair[int, time.Time] {
+			return new(slices.Repeat([]pair[int, time.Time]{{n, time.Unix(1e9, 0).UTC()}}, n))
+		})
 		benchmarkState(b, fmt.Sprint("list/", n), func() *link { return newList(n, true) })
 	}
 }
@@ -308,7 +310,7 @@ func benchmarkState[T any](b *testing.B, name string, build func() *T) {
 				b.ReportMetric(float64(len(s.Table)), "table-B")
 			})
 		}
-		run("Save", func() { _, _ = Save(JSON{}, state, io.Discard) })
+		run("Save", func() { _, _ = Save(JSON{}, state, &largestWrite{}) })
 		run("Load", func() { mustRestore[T](b, s) })
 		if json.Valid(s.Bytes) {
 			run("Marshal", func() { _, _ = json.Marshal(state) })
