@@ -26,10 +26,11 @@ type graph struct {
 	nodes []*node // with JSON, each comes after the nodes that it refers to
 	top   *node   // the variable that holds the machine
 
-	needsTable bool            // JSON does not restore everything
-	needsWhole bool            // JSON drops values, for example because it makes two keys equal
-	hasNoJSON  bool            // JSON cannot write or read the state. That depends on its values only
-	losses     map[string]bool // sentences for Side.Unrecorded
+	needsTable bool             // JSON does not restore everything
+	needsWhole bool             // JSON drops values, for example because it makes two keys equal
+	hasNoJSON  bool             // JSON cannot write or read the state. That depends on its values only
+	losses     map[string]bool  // sentences for Side.Unrecorded
+	zoned      map[*member]bool // fields that noteZone has reported
 
 	chain   int     // references that the scan is in
 	delayed []*node // without JSON, the scan does not recurse
@@ -88,6 +89,7 @@ func (s *size) add(part size) {
 // scan visits each node of a state once, and inspects the values with the wanted traits.
 func scan(s *schema, machine any, want traits) *graph {
 	g := &graph{schema: s, want: want, index: map[identity]*node{}, losses: map[string]bool{}}
+	g.zoned = map[*member]bool{}
 	g.top = g.visit(variable(reflect.ValueOf(machine)).Addr(), s.root, nil)
 	for len(g.delayed) > 0 {
 		n := g.delayed[0]
@@ -164,6 +166,9 @@ func (g *graph) value(v reflect.Value, p *plan, in *member) size {
 		g.needsTable = true
 		g.hasNoJSON = g.hasNoJSON || (v.CanFloat() && v.Float() != 0)
 	case p.isOpaque:
+		if p.traits&hasTime != 0 {
+			g.noteZone(v, in)
+		}
 		s := size{own: 1, needsAddress: p.needsAddress}
 		if g.want&hasConversion != 0 {
 			s.own = int64(len(g.convert(v, p, in)))
@@ -243,6 +248,9 @@ func (g *graph) entries(v reflect.Value, p *plan, in *member) (sum size) {
 		name, _ := storedName(key) // the encoder reports the error
 		if hasTextKeys {
 			texts[name] = true
+		}
+		if key.Type() == timeType {
+			g.noteZone(key, in)
 		}
 		if strings.ContainsRune(name, utf8.RuneError) {
 			after := replaced(name)

@@ -9,7 +9,6 @@ import (
 	"encoding"
 	"fmt"
 	"reflect"
-	"time"
 )
 
 // binaryValue is a type with a second conversion. A whole table uses it where the first one fails, as that of time.Time
@@ -24,7 +23,7 @@ var anyTime = []byte(`"2006-01-02T15:04:05Z"`)
 
 // convert returns the JSON of a variable with its own conversion, and notes if that loses bytes.
 func (g *graph) convert(v reflect.Value, p *plan, in *member) []byte {
-	if p.t == reflect.TypeFor[time.Time]() {
+	if p.t == timeType {
 		return anyTime
 	}
 	text, _ := Marshal(v.Addr().Interface()) // the encoder reports the error
@@ -44,6 +43,9 @@ func hasInvalidByte(text []byte) bool {
 // enterOpaque scans a node whose contents have their own conversion. JSON reformats a RawMessage, and restores a
 // pointer to null as nil.
 func (g *graph) enterOpaque(n *node, v reflect.Value, p *plan) {
+	if p.traits&hasTime != 0 {
+		g.noteZone(v, n.member)
+	}
 	if g.want&(hasConversion|hasNull) == 0 && !p.isRaw() {
 		return
 	}

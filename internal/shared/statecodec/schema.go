@@ -43,7 +43,7 @@ type plan struct {
 }
 
 // traits say what a value can contain without following a reference. A walk skips values without the wanted traits.
-type traits uint8
+type traits uint16
 
 const (
 	hasReference traits = 1 << iota
@@ -53,6 +53,7 @@ const (
 	hasConversion
 	hasPointerMethod // see needsAddress
 	hasNull          // no plan has it: a scan wants it if a conversion may have returned null
+	hasTime          // a time.Time, whose zone the JSON does not show
 	hasOther
 	allTraits = ^traits(0)
 )
@@ -117,6 +118,9 @@ func (s *schema) planOf(t reflect.Type) *plan {
 		isHidden := p.kind == reflect.Struct && len(l.stored) == 0
 		p.needsAddress = isHidden && !l.encodes && Converts(t)
 		p.traits = hasConversion
+		if t == timeType {
+			p.traits |= hasTime
+		}
 		if p.needsAddress {
 			p.traits |= hasPointerMethod
 		}

@@ -45,7 +45,7 @@ func writeState(machine any, w Sink) (*graph, error) {
 
 // writeFlat inspects the elements of collections only if the JSON shows an odd value, or could hide one.
 func writeFlat(s *schema, machine any, w Sink) (*graph, error) {
-	want := hasReference | hasNumber | hasPointerMethod
+	want := hasReference | hasNumber | hasPointerMethod | hasTime
 	if s.omitsFloats {
 		want |= hasFloat
 	}
