@@ -86,6 +86,9 @@ func checkFields(t reflect.Type, values bool, path []string, seen map[reflect.Ty
 			tag := f.Tag.Get("json")
 			embedded := f.Anonymous && f.Type.Kind() == reflect.Struct // its exported fields count
 			switch name := strings.Join(path, "."); {
+			case !f.IsExported() && !embedded && isProtobuf(t):
+				return fmt.Errorf("%s is a protobuf message, which the default codec JSON cannot store; "+
+					"open the space with replicated.WithCodec, and a codec that calls proto.Marshal", t)
 			case !f.IsExported() && !embedded:
 				return fmt.Errorf("the field %s would get lost, because its name begins with a small letter", name)
 			case tag == "-" && !values:
@@ -169,6 +172,12 @@ func lostField(t reflect.Type, path string) (first error) {
 		}
 	}
 	return first
+}
+
+// isProtobuf reports whether a struct is a generated protobuf message.
+func isProtobuf(t reflect.Type) bool {
+	_, ok := reflect.PointerTo(t).MethodByName("ProtoReflect")
+	return ok
 }
 
 // encodes reports whether a type has its own conversion to JSON.

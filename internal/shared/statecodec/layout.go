@@ -51,8 +51,7 @@ func layoutOf(t reflect.Type) *layout {
 	l.decodes = pointer.Implements(reflect.TypeFor[json.Unmarshaler]())
 	if t.Kind() == reflect.Struct {
 		l.stored, l.lost = resolveNames(l.flatten(t, field{}, nil))
-		_, isProtobuf := pointer.MethodByName("ProtoReflect")
-		if isProtobuf { // its unexported fields are the bookkeeping of that library
+		if isProtobuf(t) { // its unexported fields are the bookkeeping of that library
 			l.unexported = nil
 		}
 		if l.pointerEncodes {
