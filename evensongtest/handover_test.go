@@ -311,3 +311,25 @@ func (e *election) failAtRandom(rnd *rand.Rand) {
 	}
 	wait()
 }
+
+// Further calls leave the wish of the first one alone, at whichever moment they time out.
+func TestHandOverOutlastsImpatientCalls(t *testing.T) {
+	inElection(t, evensongtest.Config{Delay: time.Millisecond}, func(e *election) {
+		e.enter("a", "p")
+		leaveLine := e.enterDeaf("old waiter")
+		e.enter("b", "q")
+		callers := []*replicated.Space{e.caller, e.Open("c", "demo")}
+		var first sync.WaitGroup
+		first.Go(func() { e.handOver("q", nil) })
+		time.Sleep(e.pause)
+		for i := range 60 {
+			ctx, cancel := context.WithTimeout(e.t.Context(), time.Duration(i)*time.Millisecond/2)
+			_ = callers[i%2].HandOver(ctx, "x", "q")
+			cancel()
+		}
+		time.Sleep(e.pause)
+		leaveLine()
+		first.Wait()
+		e.wantTerms("pq")
+	})
+}

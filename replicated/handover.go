@@ -97,6 +97,8 @@ func planHandover(r *roster, to string) (*handover, error) {
 	return &handover{roster: r, leader: ticketOf(r.line.Front()), successor: named[0]}, nil
 }
 
+var errUnderWay = fmt.Errorf("a handover is under way: %w", ErrHeld)
+
 // request keeps a wish until the outcome is known. The wish is ephemeral, so it also ends if this program dies.
 func (h *handover) request(ctx context.Context) error {
 	s := h.space
@@ -104,7 +106,15 @@ func (h *handover) request(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	wish := &entrant{roster: s.followWishes().roster, key: h.wishKey(h.leader), stop: s.keepSession()}
+	all := s.followWishes()
+	wish := &entrant{roster: all.roster, key: h.wishKey(h.leader), stop: s.keepSession()}
+	// A call with an unknown outcome deletes the key, and the daemons protect only the wishes of other programs.
+	_, isTaken := all.own.LoadOrStore(wish.key, nil)
+	if isTaken {
+		wish.release()
+		return errUnderWay
+	}
+	defer all.own.Delete(wish.key)
 	isOnly := []update.Check{{Kind: update.Map, Object: wishMap, Key: wish.key}}
 	op := &operation{verb: transact, inner: true, checks: isOnly, writes: wish.put(value)}
 	_, err = s.try(ctx, op)
@@ -121,7 +131,7 @@ func (h *handover) request(ctx context.Context) error {
 	// also come from the roles.
 	isProtected := op.answer.outcome == update.Refused && s.name != update.StoreSpace
 	if isProtected || errors.Is(err, errConflict) {
-		return fmt.Errorf("a handover is under way: %w", ErrHeld)
+		return errUnderWay
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"evensong/internal/proto/update"
 )
@@ -27,12 +28,15 @@ func (r *roster) wishKey(leader ticket) string {
 }
 
 // wishes is the program's copy of wishMap. The value of a wish is the key of the successor, in JSON.
-type wishes struct{ *roster }
+type wishes struct {
+	*roster
+	own sync.Map // has the key of each wish that a call of this program makes
+}
 
 // followWishes does not wait for the copy, so that it delays no election. The caller closes it.
 func (s *Space) followWishes() *wishes {
 	return s.openMap(mapKey{wishMap, "", reflect.TypeFor[wishes]()}, func() openMap {
-		w := &wishes{newRoster()}
+		w := &wishes{roster: newRoster()}
 		w.space = s
 		w.object = &object{contents: w, kind: update.Map, name: wishMap}
 		if !s.closed {
