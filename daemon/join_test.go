@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -143,4 +144,26 @@ func TestSwitchToJoin(t *testing.T) {
 		}
 		s.wantVoters("a", "abc")
 	})
+}
+
+// A member without peers waits for a former cluster only at an address which that cluster can know.
+func TestLoneBootstrap(t *testing.T) {
+	for bind, waits := range map[string]bool{"127.0.0.1:0": false, "127.0.0.1:97": true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newService(t, "")
+			began := time.Now()
+			a := s.startWith("a", "", func(cfg *Config) {
+				cfg.Voters = nil
+				cfg.Join = true
+				cfg.Bind = netip.MustParseAddrPort(bind)
+			})
+			s.check(a.Bootstrap(testwait.Context(t)))
+			took := time.Since(began)
+			t.Logf("at %s, Bootstrap takes %v", bind, took)
+			if waits != (took >= 5*time.Second) {
+				t.Error("want a wait: ", waits)
+			}
+			s.add("a", 1, 1)
+		})
+	}
 }

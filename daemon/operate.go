@@ -32,7 +32,8 @@ var (
 // Call it once, at one member, and only at an operator's request. Do not call it at each start: a member that has lost
 // its disk would create a second cluster. If a connected member has data, the error is [ErrExists]. While a configured
 // peer is not connected, it is [ErrSilentPeers], because that peer may have data. During the first 5 s after the start,
-// Bootstrap waits for other members, unless all peers have answered.
+// Bootstrap waits for other members, unless all peers have answered. A member without peers waits too, so that a former
+// cluster can find it, unless [Config.Bind] has port 0.
 func (d *Daemon) Bootstrap(ctx context.Context) error { return d.bootstrap(ctx, api.Bootstrap{}, "") }
 
 // ForceBootstrap is [Daemon.Bootstrap] for a cluster whose other members do not run yet. It ignores silent peers.

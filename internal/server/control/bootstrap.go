@@ -17,9 +17,12 @@ import (
 )
 
 // Bootstrap implements admin.Daemon. It returns when the daemon accepts updates. During the searchTime after its start,
-// the daemon waits for other daemons, unless all its peers have answered.
+// the daemon waits for other daemons, unless all its peers have answered. That includes a daemon without peers: it may
+// have lost its disk, and its former cluster finds it at its address or by multicast.
 func (c *Control) Bootstrap(ctx context.Context, b api.Bootstrap) (api.Done, error) {
 	me := c.host.Config().Name
+	udp := c.host.Config().Transport
+	isUnknown := udp.Bind.Port() == 0 && len(udp.Groups) == 0 // no former cluster can find a port that is new
 	isProposed := false
 	try := func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		r := m.Replica()
@@ -31,7 +34,7 @@ func (c *Control) Bootstrap(ctx context.Context, b api.Bootstrap) (api.Done, err
 			return err
 		}
 		silent := m.SilentPeers()
-		hasHeardAll := len(silent) == 0 && len(m.Configuration().Members) > 1
+		hasHeardAll := len(silent) == 0 && (len(m.Configuration().Members) > 1 || isUnknown)
 		if !hasHeardAll && now < searchTime {
 			return errSearching
 		}
