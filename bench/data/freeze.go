@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/netip"
 	"runtime"
 	"runtime/metrics"
 	"slices"
@@ -21,7 +20,6 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	"evensong/daemon"
 	"evensong/replicated"
 )
 
@@ -39,7 +37,7 @@ type freezeReport struct {
 	LiveHeap    uint64 // the most bytes
 }
 
-// freeze measures the writer of a state machine with Freeze, first beside a daemon, and then with an embedded one.
+// freeze measures the writer of a state machine with Freeze, beside a separate daemon.
 func (b *bench) freeze(ctx context.Context, c *cluster) error {
 	programs, err := c.startPrograms(ctx, "freezer")
 	if err != nil {
@@ -47,7 +45,7 @@ func (b *bench) freeze(ctx context.Context, c *cluster) error {
 	}
 	state := float64(b.o.state << 20)
 	b.Say("freeze: %d snapshots of %d MiB", freezeSnapshots, b.o.state)
-	reports, err := run.Reports[freezeReport](ctx, programs[:1], fmt.Sprint("separate ", b.o.state))
+	reports, err := run.Reports[freezeReport](ctx, programs[:1], strconv.Itoa(b.o.state))
 	if err != nil {
 		return err
 	}
@@ -55,18 +53,15 @@ func (b *bench) freeze(ctx context.Context, c *cluster) error {
 	b.r.Add(fmt.Sprintf("snapshots of %d MiB: longest call", b.o.state), "ms", "<250", r.LongestCall.Seconds()*1000)
 	b.r.Add("... throughput", "calls/s", "", r.PerSecond)
 	b.r.Add("... live heap of the writer", "times the state", "<4", float64(r.LiveHeap)/state)
-	member := programs[len(programs)-1]
-	_, err = member.Ask(ctx, fmt.Sprint("embedded ", b.o.state))
-	_, peak := member.Memory()
-	b.r.Add("... peak memory of an embedded member", "times the state", "", peak/state)
-	return err
+	return nil
 }
 
 // rows is a state machine with many small strings.
-type rows struct {
-	all      []string
-	restored func() // Restore has read a snapshot
-}
+type rows struct{ all []string }
+
+// restores counts the snapshots that Restore has read. It is not a field of rows, because states that share memory get
+// no test restore.
+var restores atomic.Int64
 
 // Apply replaces or appends rows. An operation has the index of its first row, and then the rows.
 func (r *rows) Apply(_ replicated.Moment, operation []byte) string {
@@ -100,7 +95,8 @@ func (r *rows) Restore(from io.Reader) error {
 	for {
 		_, err := io.ReadFull(b, row)
 		if errors.Is(err, io.EOF) {
-			r.restored()
+			runtime.GC() // to measure the live heap when it is largest
+			restores.Add(1)
 			return nil
 		}
 		if err != nil {
@@ -117,31 +113,19 @@ func rowsAt(first, n int) []byte {
 	return operation
 }
 
-// runFreezer is the role "freezer". Its commands are "separate MIB" and "embedded MIB", and answer with a freezeReport.
+// runFreezer is the role "freezer". A command is the size of the state in MiB, and the answer a freezeReport.
 func runFreezer(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
-	raw := replicated.WithCodec(replicated.Raw{})
-	open := func(where string) (*replicated.Space, error) {
-		if where == "separate" {
-			return replicated.Open(ctx, args[0], space, raw)
-		}
-		loopback := netip.MustParseAddrPort("127.0.0.1:0")
-		d, err := daemon.Start(ctx, daemon.Config{Name: "a", Voters: []string{"a"}, Bind: loopback})
-		if err != nil {
-			return nil, err
-		}
-		return d.Open(ctx, space, raw)
-	}
 	return run.Answer(in, out, func(words []string) (string, error) {
-		mebibytes, err := strconv.Atoi(words[len(words)-1])
+		mebibytes, err := strconv.Atoi(words[0])
 		if err != nil {
 			return "", err
 		}
-		s, err := open(words[0])
+		s, err := replicated.Open(ctx, args[0], space, replicated.WithCodec(replicated.Raw{}))
 		if err != nil {
 			return "", err
 		}
 		defer s.Close()
-		report, err := writeRows(ctx, s, mebibytes<<20/rowBytes, words[0] == "separate")
+		report, err := writeRows(ctx, s, mebibytes<<20/rowBytes)
 		if err != nil {
 			return "", err
 		}
@@ -150,17 +134,10 @@ func runFreezer(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	})
 }
 
-// writeRows fills a state machine, and then replaces random rows during some snapshots. With collects, it forces a
-// garbage collection at the end of each Restore, when the live heap is largest.
-func writeRows(ctx context.Context, s *replicated.Space, count int, collects bool) (*freezeReport, error) {
-	var snapshots, calls atomic.Int64
-	restored := func() {
-		if collects {
-			runtime.GC()
-		}
-		snapshots.Add(1)
-	}
-	fresh := func() *rows { return &rows{restored: restored} }
+// writeRows fills a state machine, and then replaces random rows during some snapshots.
+func writeRows(ctx context.Context, s *replicated.Space, count int) (*freezeReport, error) {
+	var calls atomic.Int64
+	fresh := func() *rows { return &rows{} }
 	m, err := replicated.OpenMachine(ctx, s, "rows", fresh)
 	for i := 0; i < count && err == nil; i += 1000 {
 		_, err = m.Do(ctx, rowsAt(i, min(1000, count-i)))
@@ -168,7 +145,7 @@ func writeRows(ctx context.Context, s *replicated.Space, count int, collects boo
 	if err != nil {
 		return nil, err
 	}
-	snapshots.Store(0)
+	restores.Store(0)
 	var longest [freezeCallers]time.Duration
 	var errs [freezeCallers + 1]error
 	report := &freezeReport{}
@@ -177,7 +154,7 @@ func writeRows(ctx context.Context, s *replicated.Space, count int, collects boo
 	var callers sync.WaitGroup
 	for i := range freezeCallers {
 		callers.Go(func() {
-			for snapshots.Load() <= freezeSnapshots && errs[i] == nil {
+			for restores.Load() <= freezeSnapshots && errs[i] == nil {
 				start := time.Now()
 				_, errs[i] = m.Do(ctx, rowsAt(rand.N(count-rowsPerOperation), rowsPerOperation))
 				longest[i] = max(longest[i], time.Since(start))

@@ -11,6 +11,7 @@
 //	go run -C bench ./data -part ask                # a search by two programs, compared with one
 //	go run -C bench ./data -part latest             # reads of the newest value: a round trip to the daemon, a Go map
 //	go run -C bench ./data -part freeze             # calls and memory during the snapshots of a large state machine
+//	go run -C bench ./data -part peaks -state 64    # peak memory and disk space of a lone voter
 //	go run -C bench ./data -o markdown              # the figures as a table in Markdown
 //
 // Part updates: one program at each daemon. All put values of -bytes into a map as fast as they can, and each has a
@@ -28,6 +29,8 @@
 // Part ask: the state machine has -texts texts of 16 bytes.
 //
 // Part freeze: 16 callers replace rows of 100 bytes, ten at a time, in a state of -state MiB.
+//
+// Part peaks: 64 callers fill each of -stores with -state MiB in values of 1 KiB, and overwrite each value twice.
 package main
 
 import (
@@ -42,6 +45,7 @@ import (
 
 type options struct {
 	parts      []string
+	stores     []string
 	daemons    []int
 	bytes      int
 	pairs      int
@@ -60,13 +64,15 @@ func main() {
 	run.Main("data", &options{}, map[string]run.Role{
 		"member": run.EvensongMember, "program": {Args: 3, Run: runProgram},
 		"holder": {Args: 2, Run: runHolder}, "searcher": {Args: 3, Run: runSearcher},
-		"freezer": {Args: 3, Run: runFreezer},
+		"freezer": {Args: 3, Run: runFreezer}, "embedded": {Args: 3, Run: runEmbedded},
 	})
 }
 
 func (o *options) Flags(f *flag.FlagSet) {
-	run.List(f, &o.parts, "part", "updates,rolling,kills,sessions,ask,latest,expiry,freeze", "`PARTS` to measure",
-		run.OneOf("updates", "rolling", "kills", "sessions", "ask", "latest", "expiry", "freeze"))
+	run.List(f, &o.parts, "part", "updates,rolling,kills,sessions,ask,latest,expiry,freeze,peaks", "`PARTS` to measure",
+		run.OneOf("updates", "rolling", "kills", "sessions", "ask", "latest", "expiry", "freeze", "peaks"))
+	run.List(f, &o.stores, "stores", "daemon,etcd,maps,machine,freeze", "peaks: `STORES` to fill",
+		run.OneOf("daemon", "etcd", "maps", "machine", "freeze"))
 	run.List(f, &o.daemons, "daemons", "3,4", "`NUMBERS` of daemons; parts other than updates use the first", run.Between(1, 7))
 	f.IntVar(&o.bytes, "bytes", 100, "`BYTES` of a value, and of a message")
 	f.IntVar(&o.pairs, "pairs", 9, "updates, ask, latest: `PAIRS` of runs")
@@ -76,7 +82,7 @@ func (o *options) Flags(f *flag.FlagSet) {
 	f.IntVar(&o.sessions, "sessions", 2000, "sessions: `SESSIONS` with one daemon")
 	f.IntVar(&o.texts, "texts", 10_000_000, "ask: `TEXTS` to search")
 	f.IntVar(&o.entries, "entries", 1_000_000, "expiry: `ENTRIES` with a time to live")
-	f.IntVar(&o.state, "state", 100, "freeze: `MIB` of the state")
+	f.IntVar(&o.state, "state", 100, "freeze, peaks: `MIB` of the state")
 	f.DurationVar(&o.ttl, "ttl", time.Minute, "expiry: `TIME` from the first put until all entries end")
 	f.StringVar(&o.durability, "durability", "memory", "where daemons keep the data: `memory or disk`")
 }
@@ -106,7 +112,7 @@ func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error
 	parts := map[string]func(context.Context) error{
 		"updates": b.updates, "rolling": b.on(n, b.rolling), "kills": b.on(n, b.kills),
 		"sessions": b.on(n, b.sessions), "ask": b.on(2, b.ask), "latest": b.on(n, b.latest),
-		"expiry": b.on(n, b.expiry), "freeze": b.on(n, b.freeze),
+		"expiry": b.on(n, b.expiry), "freeze": b.on(n, b.freeze), "peaks": b.peaks,
 	}
 	for _, name := range o.parts {
 		if err := parts[name](ctx); err != nil {

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"strconv"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"evensong/replicated"
+)
+
+// These are the loads of the part "peaks".
+
+// spaceMebibytes of values stay below the limit for the maps of one space.
+const spaceMebibytes = 200
+
+var peakValue = strings.Repeat("x", peakRowBytes)
+
+// An opener opens a space at a separate or an embedded daemon.
+type opener func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error)
+
+func openAt(address string) opener {
+	return func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
+		return replicated.Open(ctx, address, space, opts...)
+	}
+}
+
+func loadMaps(ctx context.Context, open opener, mebibytes int) error {
+	all := make([]*replicated.Map[string], 1+mebibytes/spaceMebibytes)
+	for i := range all {
+		s, err := open(ctx, fmt.Sprint(space, i))
+		if err != nil {
+			return err
+		}
+		defer s.Close()
+		all[i], err = replicated.OpenMap[string](ctx, s, "rows")
+		if err != nil {
+			return err
+		}
+	}
+	return writePasses(mebibytes, func(i int) error { return all[i%len(all)].Put(ctx, strconv.Itoa(i), peakValue) })
+}
+
+func loadEtcd(ctx context.Context, address string, mebibytes int) error {
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	kv := pb.NewKVClient(conn)
+	return writePasses(mebibytes, func(i int) error {
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(strconv.Itoa(i)), Value: []byte(peakValue)})
+		return err
+	})
+}
+
+func loadMachine[M interface {
+	Apply(replicated.Moment, tableRow) bool
+}](fresh func() M) func(context.Context, opener, int) error {
+	return func(ctx context.Context, open opener, mebibytes int) error {
+		s, err := open(ctx, space)
+		if err != nil {
+			return err
+		}
+		defer s.Close()
+		m, err := replicated.OpenMachine(ctx, s, "rows", fresh)
+		if err != nil {
+			return err
+		}
+		return writePasses(mebibytes, func(i int) error {
+			_, err := m.Do(ctx, tableRow{strconv.Itoa(i), peakValue})
+			return err
+		})
+	}
+}
+
+// A table is a state machine with default snapshots.
+type table struct{ Rows map[string]string }
+
+type tableRow struct{ Key, Value string }
+
+func newTable() *table { return &table{Rows: map[string]string{}} }
+
+// Apply stores a row.
+func (t *table) Apply(_ replicated.Moment, r tableRow) bool {
+	t.Rows[r.Key] = r.Value
+	return true
+}
+
+// A freezingTable streams its snapshots.
+type freezingTable struct{ table }
+
+func newFreezingTable() *freezingTable { return &freezingTable{*newTable()} }
+
+// Freeze copies only the references, because strings never change.
+func (t *freezingTable) Freeze() func(io.Writer) error {
+	frozen := maps.Clone(t.Rows)
+	return func(w io.Writer) error {
+		e := gob.NewEncoder(w)
+		for key, value := range frozen {
+			err := e.Encode(tableRow{key, value})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// Restore reads the rows.
+func (t *freezingTable) Restore(from io.Reader) error {
+	d := gob.NewDecoder(from)
+	for {
+		var r tableRow
+		err := d.Decode(&r)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		t.Rows[r.Key] = r.Value
+	}
+}
