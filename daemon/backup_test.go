@@ -4,6 +4,9 @@ package daemon
 
 import (
 	"bytes"
+	"fmt"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -68,5 +71,50 @@ func TestRestore(t *testing.T) {
 		}
 		s.check(x.UpgradeData(ctx))
 		s.check(x.AcknowledgeLoss(ctx))
+	})
+}
+
+// fragileSum panics at a negative number.
+type fragileSum struct{ sum }
+
+func (m *fragileSum) Apply(at replicated.Moment, n int) int {
+	if n < 0 {
+		panic("negative")
+	}
+	return m.sum.Apply(at, n)
+}
+
+// These are the steps of "An operation stops all copies" in docs/recovery.md.
+func TestDeleteOperationFromExport(t *testing.T) {
+	captureLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newService(t, "abc")
+		ctx := testwait.Context(t)
+		a := s.members["a"]
+		add := func(n int) (int, error) {
+			space := must(a.Open(ctx, "jobs"))
+			defer space.Close()
+			m, err := replicated.OpenMachine(ctx, space, "sum", func() *fragileSum { return &fragileSum{} })
+			if err != nil {
+				return 0, err
+			}
+			return m.Do(ctx, n)
+		}
+		must(add(5))
+		_, err := add(-1)
+		wantError(t, err, "negative")
+		_, err = add(1)
+		wantError(t, err, "negative")
+		position := must(strconv.Atoi(regexp.MustCompile(`operation (\d+)`).FindStringSubmatch(err.Error())[1]))
+
+		var backup strings.Builder
+		s.check(a.Export(ctx, &backup, ExportOptions{}))
+		line := regexp.MustCompile(fmt.Sprintf(`.*"%016x".*\n`, position))
+		edited := line.ReplaceAllString(backup.String(), "")
+		s.check(a.Import(ctx, strings.NewReader(edited), ImportOptions{Exact: true, Edited: true}))
+		got, err := add(2)
+		if got != 7 {
+			t.Errorf("DATA: the sum is %d, want 7: %v", got, err)
+		}
 	})
 }
