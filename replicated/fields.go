@@ -28,9 +28,9 @@ type fields struct {
 	operationText, stateText string
 	dropped                  []string // see WithDroppedFields
 
-	stored  statecodec.Outline // of the last snapshot that had or showed its fields
-	renamed []string           // of the restored snapshot
-	readers map[string]reader  // the other operation types of running copies, by their text
+	stored        statecodec.Outline // of the last snapshot that had or showed its fields
+	lost, renamed []string           // of the restored snapshot
+	readers       map[string]reader  // the other operation types of running copies, by their text
 }
 
 // A reader is an operation type that differs from this program's.
@@ -92,28 +92,52 @@ func (r *replay) checkReaders(operation []byte) error {
 	return nil
 }
 
-// inspect compares the state type with a snapshot before its restore, and returns the lost fields.
-func (r *replay) inspect(s *snapshot) (lost []string) {
+// inspect compares the state type with a snapshot before its restore.
+func (r *replay) inspect(s *snapshot) {
 	own := &r.fields
 	changes := statecodec.Changes{Stored: own.state}
 	if own.state != nil && s.info.Shape != r.shape {
-		changes = own.state.Changes(statecodec.ParseOutline(s.info.Fields), s.pieces, s.side.Table)
+		changes = own.changes(s)
 	}
 	own.stored = changes.Stored
 	own.renamed = own.withoutDropped(changes.Renamed)
-	return own.withoutDropped(changes.Lost)
+	own.lost = own.withoutDropped(changes.Lost)
 }
 
 func (x *fields) withoutDropped(titles []string) []string {
 	return slices.DeleteFunc(titles, func(title string) bool { return slices.Contains(x.dropped, title) })
 }
 
-// reportChanges logs how a restored state differs from the stored one, and from a new one.
-func (f *machineCopy) reportChanges(lost []string) {
+// reportDrops logs the stored values that this program's snapshot is about to drop. The restored snapshot may not have
+// had them yet.
+func (f *machineCopy) reportDrops(ctx context.Context) {
+	own := &f.replay.fields
+	var missing []string
+	_ = f.within(ctx, func() { missing = own.withoutDropped(own.state.Lacks(own.stored)) })
+	if len(missing) == 0 {
+		return
+	}
+	s, err := f.fetch(ctx)
+	if err == nil {
+		missing = own.withoutDropped(own.changes(s).Lost)
+	}
+	f.reportLost(missing)
+}
+
+func (x *fields) changes(s *snapshot) statecodec.Changes {
+	return x.state.Changes(statecodec.ParseOutline(s.info.Fields), s.pieces, s.side.Table)
+}
+
+func (f *machineCopy) reportLost(lost []string) {
 	for _, title := range lost {
 		f.warnOnce("the type of a state machine lacks a stored field", fmt.Errorf("snapshots drop the values of %s "+
 			"once no running copy has that field; %s", title, renameAdvice(title)))
 	}
+}
+
+// reportChanges logs how a restored state differs from the stored one, and from a new one.
+func (f *machineCopy) reportChanges() {
+	f.reportLost(f.replay.fields.lost)
 	for _, title := range f.replay.states.nilMaps() {
 		f.warnOnce("a map of a state machine is nil", fmt.Errorf("the constructor makes %s, but the stored state "+
 			"has no such map; make it in Apply instead, before its first use", title))

@@ -209,3 +209,46 @@ func TestManyFieldsInFullData(t *testing.T) {
 		}
 	})
 }
+
+// A program also names a field that was still empty when it opened.
+func TestFieldFilledLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logged := captureLog(t)
+		c := newCluster(t, 1)
+		old, next := start(c, zero[withFees]), start(c, zero[counts[string]])
+		addPages(t, old, 20)
+		old.space.Close()
+		addPages(t, next, 20)
+		if !strings.Contains(logged(), "values of counts.Fees") {
+			t.Errorf("KEPT: the log has %q", logged())
+		}
+	})
+}
+
+// onlyCharges has other results than withFees.
+type onlyCharges struct{ Charges int }
+
+func (x *onlyCharges) Apply(Moment, string) int { x.Charges++; return x.Charges }
+
+// A starting program requests no snapshot that would erase its own field.
+func TestStartKeepsField(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1) // a rollback after a rename
+		old := start(c, zero[withFees])
+		addPages(t, old, 20)
+		old.space.Close()
+		start(c, zero[onlyCharges])
+		wantFees(t, c, 20)
+
+		c = newCluster(t, 1) // the restart of a canary
+		start(c, zero[counts[string]])
+		canary := start(c, zero[withFees])
+		perform(t, canary, "", "")
+		canary.space.Close()
+		wantFees(t, c, 2)
+
+		c = newCluster(t, 1) // the second program of a release that also removes an empty field
+		start(c, zero[withVisits])
+		wantFees(t, c, addPages(t, start(c, zero[withFees]), 20))
+	})
+}

@@ -331,6 +331,7 @@ func (f *machineCopy) same() []update.Check {
 func (f *machineCopy) leave(why error) {
 	f.fail(why)
 	close(f.halted)
+	f.space.storeUsers.CompareAndDelete(f.object.key, f.halted)
 	var same []update.Check
 	w := []update.Write{f.removeEntry()}
 	if errors.Is(why, errDiffers) {

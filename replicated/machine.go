@@ -157,7 +157,7 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 	if most := update.MaxName - len(update.SnapshotSuffix); len(name) > most {
 		return nil, fmt.Errorf("the name has %d bytes; use at most %d", len(name), most)
 	}
-	o, err := useMachine(s, name, fresh)
+	o, err := useMachine(ctx, s, name, fresh)
 	if err != nil {
 		return nil, err
 	}
@@ -174,16 +174,25 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 
 // useMachine adds a user to the program's copy, which it makes if there is none. Only then does it check the type,
 // because the checks call Restore.
-func useMachine[M Machine[Op, R], Op, R any](s *Space, name string, fresh func() M) (*Object[M, Op, R], error) {
+func useMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, name string, fresh func() M,
+) (*Object[M, Op, R], error) {
 	key := mapKey{name, "", reflect.TypeFor[*Object[M, Op, R]]()}
 	s.mu.Lock()
 	o, isOpen := s.maps[key].(*Object[M, Op, R])
 	if isOpen {
 		o.object.users++
 	}
+	previous, sharesStore := s.storeUsers.Load(key)
 	s.mu.Unlock()
 	if isOpen {
 		return o, nil
+	}
+	if sharesStore { // the Apply of a stopped copy may still run
+		select {
+		case <-previous.(chan struct{}):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("wait for Apply in the previous copy, which may use the same store: %w", ctx.Err())
+		}
 	}
 	rules, err := newRules(s.codec, fresh, s.machines.sharesStore)
 	if panicStack(err) != "" {
@@ -203,9 +212,12 @@ func useMachine[M Machine[Op, R], Op, R any](s *Space, name string, fresh func()
 		o.replay.fields = fields
 		if s.closed {
 			o.abandon() // in place of run
-		} else {
-			s.work.Go(o.run)
+			return o
 		}
+		if rules.states.areLinked || rules.states.untested != nil {
+			s.storeUsers.Store(key, o.halted)
+		}
+		s.work.Go(o.run)
 		return o
 	}).(*Object[M, Op, R])
 	if o.rules != rules { // another caller was faster

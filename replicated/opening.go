@@ -22,9 +22,12 @@ var (
 	errOutdated = errors.New("a newer snapshot has replaced the copy")
 )
 
-// awaitTime is how long a new copy waits until a running copy begins a snapshot, unless it is known to differ. The
-// entries of crashed programs remain for a lease, so no answer may come.
-const awaitTime = 5 * time.Second
+// awaitTime is how long a copy waits for another one to react, if it can do without. A busy copy can take seconds, and
+// the entry of a crashed program ends after its lease.
+const awaitTime = 15 * time.Second
+
+// refusalPause is the time until a copy repeats a required request that has failed.
+const refusalPause = 5 * time.Second
 
 // open waits until the copy has the state of the other programs, and these know of it. isFresh says that the stored
 // snapshot was written after the call of OpenMachine.
@@ -146,7 +149,7 @@ func (f *machineCopy) verify(ctx context.Context, isFresh bool) error {
 				refusal = fmt.Errorf("%s; to change Apply, return a higher number from Version, and keep the old "+
 					"behavior while Moment.Version is lower", r.difference.finding)
 			}
-			if v == needsNothing {
+			if v == needsNothing && refusal == nil {
 				warning = r.admit(checked)
 			}
 		})
@@ -156,7 +159,7 @@ func (f *machineCopy) verify(ctx context.Context, isFresh bool) error {
 		case refusal != nil:
 			return fmt.Errorf("%w: %w", ErrStopped, refusal)
 		case v == needsRestart:
-			return f.restart(ctx, errOvertaken)
+			return f.restart(errOvertaken)
 		case v == needsNothing:
 			f.warn("a state machine opens with other results than its log records", warning)
 			return nil
@@ -177,7 +180,7 @@ func (f *machineCopy) verify(ctx context.Context, isFresh bool) error {
 // admit ends the opening, and returns the difference to report. The caller holds the lock for reading, and is the only
 // goroutine beside run that uses these fields.
 func (r *replay) admit(checked peers) (warning error) {
-	r.mustAgree = true
+	r.mustAgree, r.comparison.isDone = true, true
 	r.mostPeers = checked
 	if r.peers() > noPeers {
 		return nil
@@ -189,15 +192,10 @@ func (r *replay) admit(checked peers) (warning error) {
 		"stop it and start the previous release", r.difference.finding)
 }
 
-// restart ends a copy that OpenMachine replaces. It waits for Apply, because the next copy may use the same store.
-func (f *machineCopy) restart(ctx context.Context, why error) error {
+// restart ends a copy that OpenMachine replaces.
+func (f *machineCopy) restart(why error) error {
 	f.fail(why)
-	select {
-	case <-f.halted:
-		return why
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return why
 }
 
 // compareWithRunning asks running copies for the sum of their results, and returns the verdict. The error is
@@ -205,18 +203,18 @@ func (f *machineCopy) restart(ctx context.Context, why error) error {
 func (f *machineCopy) compareWithRunning(ctx context.Context) (verdict, error) {
 	r := f.replay
 	var witnesses []string
-	var areAlike bool
 	var w []update.Write
 	err := f.within(ctx, func() {
-		witnesses, areAlike = r.witnesses()
-		witnesses = choose(witnesses)
+		witnesses = choose(r.witnesses())
 		w = f.requestOf(request{To: witnesses})
 	})
 	if err != nil || len(witnesses) == 0 {
 		return prefersSnapshot, err
 	}
-	began := time.Now()
 	at, err := f.space.transact(ctx, f.same(), w)
+	if errors.Is(err, ErrFull) {
+		f.warn(uncomparedMessage, err)
+	}
 	if errors.Is(err, client.ErrAuth) || errors.Is(err, ErrFull) { // only the recorded results count
 		return needsNothing, nil
 	}
@@ -224,7 +222,7 @@ func (f *machineCopy) compareWithRunning(ctx context.Context) (verdict, error) {
 		return needsNothing, err
 	}
 	var c comparison
-	hasEnded, err := f.waitFor(ctx, bounded(ctx, reactionTime+4*time.Since(began)), func() bool {
+	hasEnded, err := f.waitFor(ctx, bounded(ctx, awaitTime), func() bool {
 		if r.comparison.own.Seen == at {
 			c = r.comparison
 		}
@@ -235,16 +233,18 @@ func (f *machineCopy) compareWithRunning(ctx context.Context) (verdict, error) {
 		return c.verdict, err
 	case hasEnded:
 		return needsNothing, errNoPeer
-	case areAlike: // most likely they have crashed, and this is their restart
-		f.warn(uncomparedMessage, errSilent)
-		return needsNothing, nil
 	}
-	return prefersSnapshot, nil
+	f.warn(uncomparedMessage, errSilent)
+	return needsNothing, nil
 }
 
 const uncomparedMessage = "a state machine opens with a replay that no running copy has confirmed"
 
-var errSilent = errors.New("the other programs have crashed or are busy; this matters only if Apply has changed")
+var (
+	errSilent = errors.New("the other programs do not answer; this matters only if Apply has changed")
+	errLossy  = errors.New("a snapshot of the running copies would drop stored fields; if their results differ " +
+		"from this program's, stop one of the two releases")
+)
 
 // bounded shortens an optional wait, so that OpenMachine can still succeed before the deadline of ctx.
 func bounded(ctx context.Context, wait time.Duration) time.Duration {
@@ -263,6 +263,15 @@ func (f *machineCopy) awaitFreshSnapshot(ctx context.Context, at uint64, isRequi
 	if err != nil {
 		return err
 	}
+	isLossy := false
+	err = f.within(ctx, func() { isLossy = r.donorsLose() })
+	if err != nil {
+		return err
+	}
+	if isLossy && !isRequired {
+		f.warn(uncomparedMessage, errLossy)
+		return nil
+	}
 	p := patience{toBegin: bounded(ctx, awaitTime), toEnd: bounded(ctx, l.patience())}
 	if f.usage().base == 0 { // the first snapshot is the initial state
 		at = update.FirstPosition
@@ -273,14 +282,14 @@ func (f *machineCopy) awaitFreshSnapshot(ctx context.Context, at uint64, isRequi
 		if isFirst {
 			f.warn("a state machine waits for a snapshot of a running copy", fmt.Errorf("%w; %s", err, waitAdvice))
 		}
-		_, err = f.waitFor(ctx, awaitTime, func() bool { return isStored() || len(r.others()) == 0 })
+		_, err = f.waitFor(ctx, refusalPause, func() bool { return isStored() || len(r.others()) == 0 })
 		if err == nil {
 			err = f.obtainSnapshot(ctx, patience{snapshotWait, l.patience()}, isStored, r.donors)
 		}
 	}
 	switch {
 	case err == nil:
-		return f.restart(ctx, errOutdated)
+		return f.restart(errOutdated)
 	case errors.Is(err, errNoSnapshot):
 		f.warn(uncomparedMessage, err)
 		return nil
@@ -307,7 +316,7 @@ func (f *machineCopy) awaitInitialState(ctx context.Context) error {
 		case err != nil || isOwn:
 			return err
 		case isStored:
-			return f.restart(ctx, errOvertaken)
+			return f.restart(errOvertaken)
 		case last != nil && errors.Is(last.err, ErrNoMajority):
 			return last.err
 		case last != nil && !passes(last.err):

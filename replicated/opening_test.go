@@ -185,7 +185,7 @@ func TestChangedApplyAlone(t *testing.T) {
 	})
 }
 
-// After a known difference, a copy waits for the snapshot. Otherwise a silent program delays it only briefly.
+// After a known difference, a copy waits for the snapshot. Otherwise a silent program delays it for a limited time.
 func TestSilentDonor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -195,7 +195,7 @@ func TestSilentDonor(t *testing.T) {
 		began := time.Now()
 		start(c, drifting(0)).space.Close()
 		start(c, func() *widerDrift { return &widerDrift{} }).space.Close()
-		if took := time.Since(began); took > reactionTime+awaitTime+time.Second {
+		if took := time.Since(began); took > 2*awaitTime+time.Second {
 			t.Errorf("two starts take %v", took)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -234,6 +234,69 @@ func TestSnapshotAfterRise(t *testing.T) {
 		synctest.Wait()
 		if before > 1 || next.replay.base.Version != 2 {
 			t.Errorf("VERSION: the snapshot was at %d, and is %+v", before, next.replay.base)
+		}
+	})
+}
+
+// Another program writes that snapshot if its writer leaves.
+func TestWriterLeavesAfterRise(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		old := c.mustOpenRuled(1)
+		perform(t, old, 1)
+		old.space.Close()
+		a, b := c.mustOpenRuled(2), c.mustOpenRuled(2)
+		c.setDelay(10 * time.Millisecond)
+		resume := b.pause()
+		perform(t, a, 1)
+		c.check(a.waitUntil(t.Context(), func() bool { return a.replay.writer != "" }))
+		a.pause() // so that it cannot finish
+		resume()
+		time.Sleep(time.Second)
+		a.space.Close()
+		time.Sleep(time.Minute)
+		if b.usage().base <= 1 {
+			t.Error("VERSION: there is no snapshot")
+		}
+	})
+}
+
+// A busy copy is not taken for a crashed one.
+func TestBusyWitness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		old := start(c, drifting(0))
+		perform(t, old, 1, 13)
+		time.AfterFunc(10*time.Second, old.pause())
+		if sum := perform(t, start(c, drifting(1)), 0); sum != 14 {
+			t.Errorf("ACKNOWLEDGED: the sum is %d", sum)
+		}
+	})
+}
+
+// slowStore wraps the one store of its program. Its operations take a while.
+type slowStore struct{ *drift }
+
+func (s slowStore) Apply(at Moment, n int) int {
+	time.Sleep(2 * time.Second)
+	return s.drift.Apply(at, n)
+}
+
+// A repeated OpenMachine waits for the Apply of the first attempt, which would change the restored store.
+func TestRetryWithSharedStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		old := start(c, drifting(0))
+		perform(t, old, 5)
+		old.space.Close()
+		s, store := c.open(), &drift{}
+		fresh := func() slowStore { return slowStore{store} }
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, first := OpenMachine(ctx, s, "service", fresh)
+		_, second := OpenMachine(t.Context(), s, "service", fresh)
+		if first == nil || second != nil || store.Sum != 5 {
+			t.Errorf("the store has %d after the errors %v and %v", store.Sum, first, second)
 		}
 	})
 }

@@ -88,17 +88,19 @@ type replay struct {
 
 	// The sums of all results at the restored snapshot, at base, and at the last writer.
 	restored, atBase, atWriter mark
-	isDue                      bool // the version has risen, and no snapshot has begun since
+	risen                      uint64 // position of the last rise of the version that needs a snapshot
+	isDue                      bool   // that snapshot has not begun, or its writer may have left
 
 	// A new copy needs these until it has joined: see opening.go.
-	hasOrigin    bool             // the state comes from a stored snapshot, or this program has stored its initial state
-	hasReplayed  bool             // the copy has applied an operation
-	difference   *differenceError // the first one
-	doubt        error            // the first difference from a program with other types
-	comparison   comparison
-	mustAgree    bool  // a difference stops the copy, also while it has no entry
-	restoredFrom peers // the writer of the restored snapshot
-	mostPeers    peers // the copy must begin again if more than these join before it
+	hasOrigin      bool             // the state comes from a stored snapshot, or this program has stored its initial state
+	hasReplayed    bool             // the copy has applied an operation
+	hasAlikeSender bool             // one of them came from a program with this shape
+	difference     *differenceError // the first one
+	doubt          error            // the first difference from a program with other types
+	comparison     comparison
+	mustAgree      bool  // a difference stops the copy, also while it has no entry
+	restoredFrom   peers // the writer of the restored snapshot
+	mostPeers      peers // the copy must begin again if more than these join before it
 
 	moment Moment
 	random rand.PCG
@@ -214,7 +216,7 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 		r.retry = r.bytes + max(minLog, r.bytes/8)
 	}
 	if r.isDue && r.writer == "" && r.isJoined() {
-		r.isDue = r.betterWriters() == nil
+		r.isDue = r.risen > r.base.Position && r.betterWriters() == nil
 		fx.asked = fx.asked || r.isDue
 	}
 	return fx, err
@@ -327,6 +329,7 @@ func (r *replay) drop(key string) error {
 		name, isCopy := strings.CutPrefix(key, update.CopyKey)
 		if isCopy {
 			delete(r.members, name)
+			r.isDue = r.risen > r.base.Position
 			r.noteMembers()
 		}
 	}
@@ -347,9 +350,12 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 			return err
 		}
 		r.version = o.Version
-		r.isDue = r.hasReplayed || r.base.Position > update.FirstPosition // a new state machine has no earlier rules
+		if r.hasReplayed || r.base.Position > update.FirstPosition { // a new state machine has no earlier rules
+			r.risen, r.isDue = e.at, true
+		}
 	}
 	r.hasReplayed = true
+	r.hasAlikeSender = r.hasAlikeSender || o.Shape == r.shape
 	r.moment.set(&o, &r.random)
 	r.moment.Version = r.version
 	res, err := r.rules.apply(r.moment, o.Operation, string(o.Sender) == r.self)

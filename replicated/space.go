@@ -39,8 +39,9 @@ type Space struct {
 	unnamed     bool       // Open got an empty name
 	embedded    *embedding // nil: the space uses sockets
 
-	machines machineOptions
-	warned   sync.Map // see warnOnce
+	machines   machineOptions
+	warned     sync.Map // see warnOnce
+	storeUsers sync.Map // by mapKey: the channel halted of a copy whose states may share a store
 
 	view  view
 	turns turns // of Update and Transact

@@ -212,6 +212,7 @@ func (f *machineCopy) store(s *snapshot) error {
 	ctx, p := f.space.ctx, s.info.Position
 	mine := f.writes(p)
 	f.reportSharing(s)
+	f.reportDrops(ctx)
 	if err := f.upload(s); err != nil {
 		return err
 	}
@@ -328,14 +329,14 @@ func (f *machineCopy) catchUp() error {
 // restore replaces the state by a snapshot. Only run calls it.
 func (f *machineCopy) restore(s *snapshot) error {
 	f.mu.Lock()
-	lost := f.replay.inspect(s)
+	f.replay.inspect(s)
 	err := f.replay.restore(s)
 	f.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStopped, err)
 	}
 	f.reportSharing(s)
-	f.reportChanges(lost)
+	f.reportChanges()
 	return nil
 }
 

@@ -74,7 +74,7 @@ func (r *replay) alikeOf(programs []string) []string {
 }
 
 // donors returns the programs that a new copy asks for a snapshot: the best writers, and of these preferably those with
-// its shape. If the best writers lack fields of this program, dropped fields are no reason to prefer them.
+// its shape. If the best writers lack fields of this program, empty and dropped fields are no reason to prefer them.
 func (r *replay) donors() []string {
 	own := &r.fields
 	candidates := r.bestWriters(r.others())
@@ -83,7 +83,7 @@ func (r *replay) donors() []string {
 	}
 	alike := r.alikeOf(candidates)
 	needsMore := len(statecodec.ParseOutline(r.members[candidates[0]].State).Lacks(own.state)) > 0
-	if needsMore && len(own.withoutDropped(own.state.Lacks(own.stored))) == 0 {
+	if needsMore && len(own.lost) == 0 {
 		alike = r.alikeOf(r.others())
 	}
 	if len(alike) > 0 {
@@ -101,19 +101,21 @@ func (r *replay) betterWriters() []string {
 	return best
 }
 
-// witnesses returns the programs whose report can confirm a replay, and whether they have this program's shape.
-// Programs with another shape qualify only if their snapshot would drop stored fields that this program has.
-func (r *replay) witnesses() (programs []string, areAlike bool) {
-	programs = r.alikeOf(r.others())
-	if len(programs) > 0 {
-		return programs, true
+// donorsLose reports whether a donor's snapshot would drop more stored fields than this program's.
+func (r *replay) donorsLose() bool {
+	donors, losses := r.donors(), r.losses()
+	return len(donors) > 0 && losses[r.members[donors[0]].State].stored > losses[r.fields.stateText].stored
+}
+
+// witnesses returns the programs whose report can confirm a replay. Programs with another shape qualify only if their
+// snapshot could lose values: stored ones, or those that an alike program has computed.
+func (r *replay) witnesses() []string {
+	alike := r.alikeOf(r.others())
+	mayLose := r.donorsLose() || r.hasAlikeSender
+	if len(alike) > 0 || !mayLose {
+		return alike
 	}
-	programs = r.bestWriters(r.others())
-	losses := r.losses()
-	if len(programs) > 0 && losses[r.members[programs[0]].State].stored > losses[r.fields.stateText].stored {
-		return programs, false
-	}
-	return nil, false
+	return slices.DeleteFunc(r.donors(), func(name string) bool { return !r.members[name].Answers })
 }
 
 // delegate begins a snapshot: by another program if that keeps more fields, and otherwise by this one. If the others
@@ -124,7 +126,7 @@ func (f *machineCopy) delegate() {
 	l, err := f.logState(ctx)
 	if err == nil {
 		isStored := func() bool { return r.baseVersion != base }
-		err = f.obtainSnapshot(ctx, patience{snapshotWait / 2, l.patience()}, isStored, r.betterWriters)
+		err = f.obtainSnapshot(ctx, patience{awaitTime, l.patience()}, isStored, r.betterWriters)
 	}
 	l, _ = f.logState(ctx) // after an error, the log does not count as crowded
 	isUrgent := errors.Is(err, errNoSnapshot) && (l.isCrowded() || errors.Is(err, ErrFull))

@@ -81,8 +81,8 @@ type Replica struct {
 	Warn func(err error)
 
 	// Timeout limits the wait for an answer of another member, not the whole transfer. It must exceed the time of Save
-	// and Load, and be the same at all members. Then Run fails before the first Ready, and calls Warn after it. Zero
-	// means one minute.
+	// and Load, and be the same at all members. After a timeout, Run fails before the first Ready, and calls Warn after
+	// it. Zero means one minute.
 	Timeout time.Duration
 	// MaxBacklog limits the bytes of messages that this member buffers while it receives a snapshot. Each message
 	// counts 256 bytes more than its data. Zero means 64 MiB.
