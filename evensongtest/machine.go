@@ -25,6 +25,8 @@ import (
 // differ in memory, for example in an open file, it relies on results. If the bytes or their length do not vary,
 // a restore must not change them either. Each state with Freeze gets one call of Discard.
 //
+// If your machine wraps a store, fresh must make a new store for each copy here.
+//
 // Choose operations that reach all parts of Apply. CheckMachine cannot find causes that stay the same while the test
 // runs: the name of the host, files, and variables that are set when the program starts.
 //

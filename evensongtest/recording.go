@@ -46,8 +46,8 @@ func RecordMachine[M replicated.Machine[Op, R], Op, R any](t testing.TB, file st
 //   - the constructor makes a map that stays nil in the recorded state,
 //   - Apply panics in that state, also under the version of this release.
 //
-// Fields that only one of the releases has are not compared. With Freeze, only results are. dropped names the fields
-// that you have removed on purpose, as for [replicated.WithDroppedFields].
+// It does not test a rollback. Fields that only one of the releases has are not compared. With Freeze, only results
+// are. dropped names the fields that you have removed on purpose, as for [replicated.WithDroppedFields].
 func CheckRecording[M replicated.Machine[Op, R], Op, R any](t testing.TB, file string, fresh func() M,
 	dropped ...string,
 ) {
@@ -162,7 +162,7 @@ func (r *release[M, Op, R]) play(machine M, operations []string, n, version int)
 		var operation Op
 		err = r.operations.Decode(new(statecodec.Strict), []byte(text), &operation)
 		if err != nil {
-			return results, err
+			return results, fmt.Errorf("%w. Keep a field and its type until a release has stopped setting it", err)
 		}
 		at := momentOf(n*len(operations)+i, version, new(rand.PCG))
 		result, failure := statecodec.Marshal(machine.Apply(at, operation))

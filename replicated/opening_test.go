@@ -64,7 +64,7 @@ func (c *cluster) openOverCable(opts ...Option) (*Space, *Cable) {
 	return s, cable
 }
 
-// registry draws its initial state. With padding, its second snapshot takes a minute.
+// registry draws its initial state. With padding, its snapshots take a while, and the second one a minute.
 type registry struct {
 	id                 string
 	padding, snapshots int
@@ -81,6 +81,7 @@ func (x *registry) Freeze() func(io.Writer) error {
 	x.snapshots++
 	isSlow := x.padding > 0 && x.snapshots == 2
 	return func(w io.Writer) error {
+		time.Sleep(time.Duration(x.padding))
 		if isSlow {
 			time.Sleep(time.Minute)
 		}

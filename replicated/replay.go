@@ -439,7 +439,8 @@ func (d *differenceError) Error() string { return d.finding + "; " + errDiffers.
 func (d *differenceError) Unwrap() error { return errDiffers }
 
 // errDiffers means that the copies are not equal.
-var errDiffers = errors.New("let Apply depend on nothing but the state, the operation and the Moment, and open the state machine again")
+var errDiffers = errors.New("let Apply depend on nothing but the state, the operation and the Moment, and open the " +
+	"state machine again. A changed Apply needs a higher Version, and a store in a global variable WithSharedStore")
 
 // errDeleted means that another program has called DeleteMachine.
 var errDeleted = errors.New("the state machine was deleted; open it again to begin with a fresh state")

@@ -56,7 +56,8 @@ func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte, isOwn bool) (
 	op := p.emptyOperation()
 	err = p.operations.Decode(&p.strict, operation, op)
 	if err != nil {
-		return r, fmt.Errorf("this program does not understand it (%w); update the program, or open the state machine with its own type", err)
+		return r, fmt.Errorf("this program does not understand it (%w); update the program, or open the state "+
+			"machine with its own type. Keep a field until a release has stopped setting it, and raised Version", err)
 	}
 	return p.results.encode(p.machine.Apply(m, *op), isOwn), nil
 }

@@ -258,13 +258,10 @@ const maxFirst = 3 * pieceBytes
 func (f *machineCopy) first() (writes []update.Write, err error) {
 	unlock := f.lockForSnapshot()
 	s, err := f.replay.snapshot()
+	unlock()
 	if err == nil && s.write != nil {
 		err = s.write(s)
 		s.seal()
-	}
-	unlock()
-	if errors.Is(err, errFrozen) { // another caller has created the state machine meanwhile
-		return nil, errConflict
 	}
 	if err != nil {
 		return nil, err

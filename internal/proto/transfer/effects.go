@@ -6,7 +6,8 @@ import "errors"
 
 // These errors are the causes of [Warn] and [Fail].
 var (
-	ErrLost      = errors.New("all members that had the state are gone or unreachable")
+	ErrLost = errors.New("all members that had the state are gone or unreachable; " +
+		"reconnect them, or run the replica again to begin with the initial state")
 	ErrTimeout   = errors.New("state transfer timed out")
 	ErrBacklog   = errors.New("too many messages arrived during the state transfer")
 	ErrSave      = errors.New("the donor cannot save its state")

@@ -12,7 +12,8 @@
 //	marshal.go   the JSON of Go 1.26            result.go   results whose content JSON would lose
 //	outline.go   the fields of a type           changes.go  a state type against a snapshot
 //	operation.go operations and unset fields    cursor.go   walks through JSON
-//	sharing.go   stores that new states share
+//	sharing.go   stores that new states share   stream.go   JSON in pieces
+//	zone.go      times in named zones
 package statecodec
 
 import (
