@@ -23,6 +23,10 @@ var hasClassicJSON = func() bool {
 // Marshal returns the JSON, or an error with the text, that Go 1.26 has by default. Copies compare both, so they must
 // not depend on the compiler.
 func Marshal(v any) ([]byte, error) {
+	switch v.(type) {
+	case bool, int, int64, uint64: // usual results, which each copy encodes
+		return appendScalar(nil, reflect.ValueOf(v))
+	}
 	if hasClassicJSON {
 		return json.Marshal(v)
 	}

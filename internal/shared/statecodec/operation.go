@@ -67,12 +67,12 @@ func (o *Operations[Op]) Encode(operation Op, most int) ([]byte, error) {
 		return nil, fmt.Errorf("the encoded operation has %d bytes; use at most %d", len(b), most)
 	}
 	if !o.alwaysDecodes {
-		err = o.Decode(new(Strict), b, new(Op))
+		err = o.tryDecoding(b)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the encoded operation cannot be decoded, so it was not sent: %w", err)
 	}
-	if o.Outline == nil {
+	if o.Outline == nil || hasOnlySetScalars(reflect.ValueOf(boxed)) {
 		return b, nil
 	}
 	m := marker{cursor: cursor{text: b}}
@@ -80,13 +80,17 @@ func (o *Operations[Op]) Encode(operation Op, most int) ([]byte, error) {
 	return m.finish(len(b)+m.count <= most), nil
 }
 
-// Decode decodes an operation into a zero variable. It refuses a field that is set, and that the type lacks.
-func (o *Operations[Op]) Decode(strict *Strict, b []byte, into *Op) (err error) {
+func (o *Operations[Op]) tryDecoding(b []byte) (err error) {
 	defer Catch(&err)
+	return o.Decode(new(Strict), b, new(Op))
+}
+
+// Decode decodes an operation into a zero variable. It refuses a field that is set, and that the type lacks.
+func (o *Operations[Op]) Decode(strict *Strict, b []byte, into *Op) error {
 	if o.Outline == nil {
 		return o.codec.Unmarshal(b, into)
 	}
-	err = strict.Unmarshal(b, into)
+	err := strict.Unmarshal(b, into)
 	if err == nil || !json.Valid(b) {
 		return err
 	}
@@ -132,6 +136,20 @@ func (o Outline) unknownField(c *cursor, index int) (title string) {
 		c.skip()
 	}
 	return title
+}
+
+// hasOnlySetScalars reports whether a value is a flat struct without a zero field, which needs no marker.
+func hasOnlySetScalars(v reflect.Value) bool {
+	if v.Kind() != reflect.Struct {
+		return false
+	}
+	for i := range v.NumField() {
+		f := v.Field(i)
+		if !isScalar(f.Kind()) || f.IsZero() {
+			return false
+		}
+	}
+	return true
 }
 
 // A marker walks through a value and its JSON, and marks the unset fields.

@@ -13,7 +13,9 @@ import (
 
 // Encode encodes a value. With the default codec, it refuses a value that would not come back as it is. Unexported
 // fields, fields with the tag json:"-", and the results of a type's own conversion count as intended.
-func Encode[V any](codec Codec, value V) ([]byte, error) { return encode(codec, reflect.TypeFor[V](), value) }
+func Encode[V any](codec Codec, value V) ([]byte, error) {
+	return encode(codec, reflect.TypeFor[V](), value)
+}
 
 // encode is Encode for a variable of type t.
 func encode(codec Codec, t reflect.Type, value any) ([]byte, error) {
