@@ -126,7 +126,6 @@ func TestBetterWriterHangs(t *testing.T) {
 
 func TestRenamedField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		logged := captureLog(t)
 		c := newCluster(t, 1)
 		old := start(c, zero[withFees])
 		perform(t, old, "")
@@ -140,7 +139,7 @@ func TestRenamedField(t *testing.T) {
 		old.space.Close()
 		wantFees(t, c, n)
 
-		logged = captureLog(t)
+		logged := captureLog(t)
 		s, cable := c.openOverCable()
 		alone, err := OpenMachine(t.Context(), s, "service", zero[withCharges])
 		if err != nil || !strings.Contains(logged(), "withCharges.Fees") {

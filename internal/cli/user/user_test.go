@@ -405,7 +405,8 @@ func (w *watchedBuffer) waitFor(t *testing.T, part string) {
 // TestAdvice: no command advises to write Go. The advice of the libraries is either translated, or about options that
 // no command has.
 func TestAdvice(t *testing.T) {
-	ours := regexp.MustCompile(`WithMaxMessage\(|WithFlushTimeout\(|WithMembership\(|With(Read|Send)Buffer|WithReceiveQueue|WithDialFunc\(`)
+	ours := regexp.MustCompile(`WithMaxMessage\(|WithFlushTimeout\(|WithMembership\(|With(Read|Send)Buffer|WithReceiveQueue|` +
+		`WithDialFunc\(|session with WithAutoFlush`)
 	option := regexp.MustCompile(`\bWith[A-Z]`)
 	found := 0
 	for _, dir := range []string{"client", "vsync"} {

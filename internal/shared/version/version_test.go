@@ -41,7 +41,7 @@ func TestBuilds(t *testing.T) {
 // Python and C are built without Go, so they repeat the number. So do the manual's commands.
 func TestOneVersion(t *testing.T) {
 	for name, before := range map[string]string{
-		"CHANGELOG.md":                        `\A# Changelog\s+## `,
+		"CHANGELOG.md":                        `\A# Changelog\s+(?s:## Unreleased\n.*?\n)?## `,
 		"CONTRIBUTING.md":                     "[`/]v",
 		"clients/c/include/evensong/sp.h":     `EVENSONG_VERSION "`,
 		"clients/python/evensong/_version.py": `__version__ = "`,
