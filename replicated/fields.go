@@ -110,18 +110,22 @@ func (x *fields) withoutDropped(titles []string) []string {
 
 // reportDrops logs the stored values that this program's snapshot is about to drop. The restored snapshot may not have
 // had them yet.
-func (f *machineCopy) reportDrops(ctx context.Context) {
+func (f *machineCopy) reportDrops(ctx context.Context) error {
 	own := &f.replay.fields
 	var missing []string
-	_ = f.within(ctx, func() { missing = own.withoutDropped(own.state.Lacks(own.stored)) })
+	err := f.within(ctx, func() { missing = own.withoutDropped(own.state.Lacks(own.stored)) })
 	if len(missing) == 0 {
-		return
+		return err
 	}
 	s, err := f.fetch(ctx)
-	if err == nil {
+	switch {
+	case err == nil:
 		missing = own.withoutDropped(own.changes(s).Lost)
+	case !errors.Is(err, errDamaged): // a new snapshot repairs a damaged one
+		return err
 	}
 	f.reportLost(missing)
+	return nil
 }
 
 func (x *fields) changes(s *snapshot) statecodec.Changes {

@@ -212,7 +212,9 @@ func (f *machineCopy) store(s *snapshot) error {
 	ctx, p := f.space.ctx, s.info.Position
 	mine := f.writes(p)
 	f.reportSharing(s)
-	f.reportDrops(ctx)
+	if err := f.reportDrops(ctx); err != nil {
+		return err
+	}
 	if err := f.upload(s); err != nil {
 		return err
 	}
