@@ -355,6 +355,7 @@ func TestStoppedClaim(t *testing.T) {
 		openNotes(t, s) // it keeps the session
 		stopped := openAlbum(t, s, f.newAlbum)
 		stopped.fail(ErrSlow)
+		synctest.Wait()
 		stopped.claim()
 		if openAlbum(t, s, f.newAlbum).usage().isWriting {
 			t.Error("FULL: the stopped copy is the writer")

@@ -148,6 +148,7 @@ func TestMachineSnapshot(t *testing.T) {
 		if size > 130 || pieces < 5 {
 			t.Errorf("%d entries in the log, %d in the snapshot", size, pieces)
 		}
+		c.check(a.space.Close(), b.space.Close()) // otherwise their fresh snapshot would hide a loss
 		late := openNotes(t, c.open())
 		if n := c.length(t, late); n != 200 {
 			t.Errorf("LOST: %d texts", n)
