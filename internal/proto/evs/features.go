@@ -74,10 +74,12 @@ const (
 		FeatureRules4
 	// Level1 has the changes of release 0.5.0.
 	Level1 = Level0 | 1<<flagBits
+	// Level2 has the changes of release 0.6.0.
+	Level2 = Level1 | 2<<flagBits
 )
 
 // AllFeatures are the features that a daemon of this version offers.
-const AllFeatures = Level1
+const AllFeatures = Level2
 
 // The bits of a set: first the flags, then the levels.
 const (
@@ -121,6 +123,7 @@ var features = [...]struct{ name, text string }{
 	{"roll-call", "daemons find a hung daemon before the token timeout, and one that flaps stays out"},
 	{"rules-4", "a recovery never replaces data that programs have changed since, and the data can follow rules 4"},
 	flagBits: {text: "the data of a single voter never stops a quorum of several, and members can join a cluster"},
+	{text: "a state directory from before a change of the voters never replaces the cluster's data"},
 }
 
 // Has reports whether all features of g are in f.

@@ -18,10 +18,11 @@ func (m *Machine) WhyWaiting() advice.Text {
 	}
 	absent := m.Absent()
 	undecided, lost := m.Undecided()
-	var distrust, rivalry advice.Text
+	var distrust, rivalry, outdated advice.Text
 	if undecided { // it compares each log with each other one
 		distrust = m.distrustText()
 		rivalry = m.rivalryText()
+		outdated = m.outdatedText()
 	}
 	lone := m.Lone()
 	isNew := undecided && !m.SeesData()
@@ -32,6 +33,8 @@ func (m *Machine) WhyWaiting() advice.Text {
 	case undecided && m.hasOnlyDataSetAside():
 		return advice.Textf("the data of %s is set aside, and no connected daemon has the cluster's data; start its "+
 			"voters, or %s", m.newestCopy().name, orCutOff)
+	case !outdated.IsZero():
+		return outdated
 	case len(lone) > 0:
 		return loneText(lone, m.Unconnected())
 	case !rivalry.IsZero():

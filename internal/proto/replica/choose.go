@@ -73,7 +73,7 @@ func (m *Machine) families() (families [][]*stateOf) {
 // lacks committed entries. A damaged log can lack any entry, whatever term it names.
 func choose(logs []*stateOf) *logSummary {
 	for _, s := range logs {
-		if s.health == Damaged {
+		if s.health == Damaged || s.isOutdatedAmong(logs) {
 			continue
 		}
 		if s.hasQuorum(logs) {
@@ -107,7 +107,7 @@ func (e *logSummary) hasQuorum(logs []*stateOf) bool {
 		}
 		removed := s.lastTerm == e.lastTerm && s.length >= e.list.Since
 		absent := slices.ContainsFunc(e.list.Voters, isAbsent) || !removed && slices.ContainsFunc(e.previous.Voters, isAbsent)
-		return (s.health == Sound || !absent) && !s.conflicts(e)
+		return (s.health == Sound || !absent) && !s.divergesFrom(e)
 	})
 }
 
@@ -115,7 +115,7 @@ func (e *logSummary) hasQuorum(logs []*stateOf) bool {
 func (m *Machine) join(best *logSummary, logs []*stateOf, fx *Effects) {
 	newEpoch, epoch := false, update.Epoch(m.clock(best.list))
 	for _, s := range logs {
-		conflicts := s.conflicts(best)
+		conflicts := s.divergesFrom(best)
 		if conflicts {
 			fx.Diverged = append(fx.Diverged, s.name)
 		}

@@ -105,7 +105,7 @@ func (m *Machine) loses(own *logSummary) bool {
 	case own.length <= 1 || own.blank:
 		return false
 	case own.family() == m.family:
-		return own.conflicts(&m.best)
+		return own.divergesFrom(&m.best)
 	case own.epoch == m.best.epoch && own.length <= m.best.length:
 		return own.conflicts(&m.best)
 	}

@@ -98,7 +98,10 @@ func (m *Machine) Lone() (names []string) {
 	}
 	owns := func(s stateOf) bool {
 		hasOneVoter := len(s.list.Voters) == 1 && s.id != 0 && s.list.Voters[0].ID == s.id
-		return s.health != Damaged && !s.Aside && hasOneVoter
+		isOutdated := slices.ContainsFunc(m.states, func(o stateOf) bool {
+			return hasOneVoter && o.family() == s.family() && o.outdates(&s.logSummary)
+		})
+		return s.health != Damaged && !s.Aside && hasOneVoter && !isOutdated
 	}
 	for _, s := range m.states {
 		switch {

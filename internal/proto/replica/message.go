@@ -35,6 +35,7 @@ const Op = 65
 //	                                                     with FeatureRules4
 //	level 1 state      as dated state, then aside 1 · few 1 · has file 1 · count 2 ·
 //	                   per absent lease: holder 8, wait 4; with evs.Level1
+//	level 2 state      as level 1 state, then changed 8; with evs.Level2
 //	bootstrap  ring · clock 8                            the first data begins, with the sender as its voter
 //	abstain    ring · aside 1                            the sender does not take the chosen log; with evs.Level1
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
@@ -78,6 +79,7 @@ const (
 	kindBootstrap                // an operator's command to bootstrap
 	kindAbstain                  // the sender does not take the chosen log: see abstain.go
 	kindLongTick                 // a tick that names the length of its lease
+	kindLevel2State              // a level 1 state with the facts for outdated.go
 	kinds
 )
 
@@ -141,6 +143,9 @@ type logSummary struct {
 	few     bool          // see Machine.lacksNamed
 	hasFile bool          // see Config
 	absent  []absentLease // the reasons for wait; empty: unknown
+
+	// Only a state of level 2 has this field.
+	changed update.Position // see Machine.lastChange
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
@@ -246,7 +251,10 @@ func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	for _, l := range e.absent {
 		b = appendMicros(binary.BigEndian.AppendUint64(b, uint64(l.holder)), l.rest)
 	}
-	return b
+	if k == kindLevel1State {
+		return b
+	}
+	return binary.BigEndian.AppendUint64(b, uint64(e.changed))
 }
 
 // appendMicros appends a duration in microseconds, rounded up.
@@ -329,8 +337,9 @@ func parse(b []byte) (m message, err error) {
 		m.ring = r.ring()
 	}
 	switch m.kind {
-	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State:
-		isDated := m.kind == kindDatedState || m.kind == kindLevel1State
+	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State, kindLevel2State:
+		hasLevel := m.kind == kindLevel1State || m.kind == kindLevel2State
+		isDated := m.kind == kindDatedState || hasLevel
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
 		m.clock = r.Uint64()
 		m.epoch = update.Epoch(r.Uint64())
@@ -359,11 +368,14 @@ func parse(b []byte) (m message, err error) {
 			m.newCluster = r.Byte() == 1
 			m.capacity = int64(min(r.Uint64(), uint64(data.MaxDefaultBytes)))
 		}
-		if m.kind == kindLevel1State {
+		if hasLevel {
 			m.Aside = r.Byte() == 1
 			m.few = r.Byte() == 1
 			m.hasFile = r.Byte() == 1
 			m.absent = r.absentLeases()
+		}
+		if m.kind == kindLevel2State {
+			m.changed = update.Position(r.Uint64())
 		}
 	case kindAbstain:
 		m.Aside = r.Byte() == 1

@@ -187,6 +187,8 @@ func (e *logSummary) compareCopies(f *logSummary) int {
 		return cmp.Compare(flag(e.hasMoreThan(f)), flag(f.hasMoreThan(e)))
 	case e.family() != f.family():
 		return cmp.Compare(e.family(), f.family())
+	case e.outdates(f) != f.outdates(e):
+		return cmp.Compare(flag(e.outdates(f)), flag(f.outdates(e)))
 	case e.health == Damaged && f.health == Damaged:
 		return cmp.Compare(e.length, f.length)
 	case e.health == Damaged && e.length <= f.length:
@@ -197,9 +199,13 @@ func (e *logSummary) compareCopies(f *logSummary) int {
 	return e.compare(f)
 }
 
-// isUnrelated reports whether two logs are of other families, and each has updates of users that the other lacks.
+// isUnrelated reports whether two logs are of other families or have forked with other voters, and each has updates of
+// users that the other lacks.
 func (e *logSummary) isUnrelated(o stateOf) bool {
-	return o.votes && e.family() != o.family() && e.hasMoreThan(&o.logSummary) && o.hasMoreThan(e)
+	f := &o.logSummary
+	haveForked := (e.outdates(f) && f.divergesFrom(e)) || (f.outdates(e) && e.divergesFrom(f))
+	areApart := e.family() != f.family() || haveForked
+	return o.votes && areApart && e.hasMoreThan(f) && f.hasMoreThan(e)
 }
 
 // newestCopy returns the state with the most updates; nil: no member has a log. Data that is set aside comes last.

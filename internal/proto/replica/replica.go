@@ -21,6 +21,7 @@
 //	recover.go  what an operator does when a majority of the voters is lost
 //	lone.go     data that a daemon has begun alone
 //	bootstrap.go  how a cluster creates its first data
+//	outdated.go logs from before a change of the voters
 //	seats.go    how a daemon takes the seat of its predecessor
 //	abstain.go  replicas that do not adopt the chosen log
 //	family.go   the identity of the data and its past voters, which keep clusters apart
@@ -204,6 +205,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	m.recovery = m.checks && conf.Features.Has(evs.FeatureDataRecovery)
 	m.dated = m.recovery && conf.Features.Has(evs.FeatureRules4)
 	m.level1 = conf.Features.Has(evs.Level1)
+	m.level2 = conf.Features.Has(evs.Level2)
 	m.rules = RulesOf(conf.Features)
 	m.directReads = conf.Features.Has(evs.FeatureDirect)
 	m.paths = make([]path, len(conf.Members))
@@ -243,6 +245,8 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 // fullStateKind returns the longest kind of state that all members know.
 func (m *Machine) fullStateKind() kind {
 	switch {
+	case m.level2:
+		return kindLevel2State
 	case m.level1:
 		return kindLevel1State
 	case m.dated:
@@ -293,7 +297,7 @@ func (m *Machine) HandleMessage(now, arrivedBy time.Duration, from string, b []b
 		return nil // it speaks of an earlier configuration
 	}
 	switch p.kind {
-	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State:
+	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State, kindLevel2State:
 		m.takeState(from, &p.logSummary, fx)
 	case kindAbstain:
 		m.abstainers = append(m.abstainers, abstainer{from, p.Aside})

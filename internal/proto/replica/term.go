@@ -26,6 +26,7 @@ type attempt struct {
 	recovery bool     // all members also offer FeatureDataRecovery
 	dated    bool     // all members also offer FeatureRules4, so their states have a Protection
 	level1   bool     // all members offer evs.Level1
+	level2   bool     // all members offer evs.Level2
 	rules    uint64   // the newest rules of the data that all members know
 
 	states    []stateOf    // of the members, in the order of arrival
@@ -88,7 +89,7 @@ func (m *Machine) logSummary() *logSummary {
 	return &logSummary{
 		id: m.reportedID(), daemons: uint64(len(m.cfg.Named)), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm,
 		length: m.log.length, list: m.voters(), health: m.health, blank: m.health == Sound && m.isBlank(),
-		committed: m.committed, lineage: m.lineage, previous: m.previous(),
+		committed: m.committed, lineage: m.lineage, previous: m.previous(), changed: m.lastChange(),
 	}
 }
 

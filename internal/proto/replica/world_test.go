@@ -80,6 +80,7 @@ type world struct {
 	names     []string
 	voters    []string
 	level1    bool   // rings without an older daemon have evs.Level1, and each run has an ID
+	level2    bool   // these rings also have evs.Level2
 	pausedRun uint64 // the next daemon continues this run; zero: it begins a new one
 	listed    int    // daemons of the file; zero: there is no file
 	durable   []bool
@@ -432,7 +433,7 @@ func (w *world) step(d int) bool {
 			conf.Features |= evs.FeatureDataRecovery
 		}
 		if w.level1 && e.c.members&(w.older|w.released|w.ordered) == 0 {
-			conf.Features = evs.Level1
+			conf.Features = evs.NewFeatures(evs.Level0.Flags(), 1+flag(w.level2))
 		}
 		m.HandleConfiguration(w.clock(d), conf, w.confs<<16, &fx) // fewer updates than microseconds: see data.New
 	case e.hole:
@@ -1033,12 +1034,12 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestModelLevel1 plays the schedules with level 1. In half of them, two processes of a name take turns, also without
-// state directories.
+// TestModelLevel1 plays the schedules with level 1 or 2. In half of them, two processes of a name take turns, also
+// without state directories.
 func TestModelLevel1(t *testing.T) {
 	play := func(seed uint64, verbose bool) *world {
 		return newWorldWith(seed, verbose, func(w *world) {
-			w.level1 = true
+			w.level1, w.level2 = true, seed%4 < 2
 			if seed%2 == 0 {
 				w.named = true
 				w.older = 0
