@@ -25,14 +25,15 @@ type Status struct {
 
 	// AcceptsUpdates says that the daemon is connected to a majority of the voters, so updates take effect.
 	AcceptsUpdates bool
-	// Complete says that the daemon also has all updates, and its vote if it is a voter. Wait for Complete before you
-	// restart the next member. It says nothing about state machines: see [Daemon.MetricsHandler] for their probe.
+	// Complete says that the daemon also has all updates. A voter must have its vote, and a disk that neither fails nor
+	// hangs. Wait for Complete before you restart the next member. It says nothing about state machines: see
+	// [Daemon.MetricsHandler] for their probe.
 	Complete bool
 	// Reason says why Complete is false, and what to do.
 	Reason string
 	// Problems are the findings of "evensong doctor" about the data, each with advice. Examples are lost voters, a full
-	// disk, lost updates, late members, timers that are too short, and VotersDiffer. The texts are for people, and can
-	// change.
+	// disk, lost updates, diverged replicas, late members, timers that are too short, and VotersDiffer. The texts are
+	// for people, and can change.
 	//
 	// The list also has the state machines in the spaces of [Daemon.Open] whose copy has stopped, whose snapshots fail,
 	// or whose capacity is running out. These texts can quote an operation, and the log has the stack of a panic. A
@@ -59,7 +60,7 @@ type Status struct {
 type Voter struct {
 	Name      string
 	Connected bool // it is in Status.Members
-	Complete  bool // it has all updates, and votes
+	Complete  bool // it has all updates, votes, and can write
 }
 
 // Copy describes the replicated data of a connected daemon.
@@ -84,7 +85,7 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	s := Status{
 		VotersDiffer:   len(data.ListedVoters) > 0,
 		AcceptsUpdates: data.Commits,
-		Reason:         withLongNames(cmp.Or(data.Reason, data.Unready, all.NotReady)),
+		Reason:         withLongNames(cmp.Or(all.WhyIncomplete(), all.NotReady)),
 		OnDisk:         data.Durability == "disk",
 		Bytes:          data.Bytes,
 		Limit:          data.Limit,

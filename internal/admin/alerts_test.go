@@ -146,6 +146,8 @@ var alertCases = []struct {
 	{"DataRepaired", series{"uptime_seconds{}": "10+60x40"}}, // before the first scrape
 	{"DiskFull", series{"data_disk_full{}": "1x40", "data_disk_failing{}": "1x40"}},
 	{"DiskFails", series{"data_disk_failing{}": "1x40"}},
+	{"DataDiverged", series{"data_diverged{}": "0x9 1x30"}},
+	{"DataFull", series{"data_full{}": "0x9 1x30"}},
 	{"DataNearlyFull", series{"data_bytes{}": "95x40"}},
 	{"MachineFails", series{
 		`machine_problems{kind="stopped"}`: "0x9 1x30", `machine_problems{kind="capacity"}`: "0x40",

@@ -45,6 +45,8 @@ type DialOptions struct {
 	TLS   *tls.Config // nil: plain
 	// LongNames asks for the long names of daemons in place of their short forms.
 	LongNames bool
+	// Dial, if not nil, opens the connections to HOST:PORT. Tests in virtual time use it.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // NewClient returns a client of the daemon at address: the path of a Unix socket (with a slash, or after "unix:"), or
@@ -60,6 +62,7 @@ func NewClient(address string, o DialOptions) *Client {
 			return d.DialContext(ctx, "unix", path)
 		}
 	default:
+		t.DialContext = o.Dial
 		c.token = o.Token
 		c.base = "http://" + address
 		if o.TLS != nil {

@@ -28,7 +28,8 @@
 //	GET  /metrics               Prometheus
 //	GET  /livez, /readyz        200 or 503 and a line of text; they need no token
 //	GET  /readyz?data=true      the same; 503 also until this daemon has a complete copy of the replicated data.
-//	                            With &first=false, also if the daemon seems to start a new cluster
+//	                            With &first=false, also if the daemon seems to start a new cluster, or is a
+//	                            voter that cannot write
 //	GET  /readyz?machines=true  503 also while a state machine in this process is stopped, or its snapshots fail
 //	GET  /debug/pprof/          profiles of the Go runtime
 //

@@ -303,6 +303,7 @@ func whyNotLive(st api.Status) string {
 
 // serveReady answers /readyz. With data=true, the daemon also needs a complete copy of the data, or must seem to start
 // a new cluster. first=false removes that exception: a daemon that finds no peer may only have outdated addresses.
+// It is the probe of a rolling restart, so it also fails at a voter that cannot write.
 // With machines=true, the state machines of a program that embeds the daemon must work, too.
 func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
@@ -323,8 +324,8 @@ func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
 			return fault
 		case !asked["data"]:
 			return st.NotReady
-		case !asked["first"] && !st.Data.Commits:
-			return cmp.Or(st.NotReady, st.Data.Reason)
+		case !asked["first"]:
+			return cmp.Or(st.NotReady, st.WhyIncomplete())
 		}
 		return cmp.Or(st.NotReady, st.Data.Unready)
 	})(w, r)

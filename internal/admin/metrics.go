@@ -211,7 +211,8 @@ var metrics = []metric{
 
 	{"evensong_data_commits", "1 while writes of replicated data can commit.", gauge, "", ofData(func(d *api.DataState) int { return bit(d.Commits) })},
 	{"evensong_data_voters", "Voters.", gauge, "", ofData(func(d *api.DataState) int { return len(d.Voters) })},
-	{"evensong_data_voters_complete", "Voters that have all updates.", gauge, "", ofData((*api.DataState).CompleteVoters)},
+	{"evensong_data_voters_complete", "Voters that have all updates, and can write.", gauge, "",
+		ofData((*api.DataState).CompleteVoters)},
 	{"evensong_data_voter_incomplete", "1 for each incomplete voter.", gauge, "peer", func(s *api.Status, add func(float64, string)) {
 		for _, v := range s.Data.Voters {
 			if !v.Complete {
@@ -223,9 +224,11 @@ var metrics = []metric{
 		ofData(func(d *api.DataState) int { return len(d.Notices) })},
 	{"evensong_data_damaged", "1 while the files of replicated data are damaged.", gauge, "",
 		ofData(func(d *api.DataState) int { return min(len(d.Damage), 1) })},
+	{"evensong_data_diverged", "1 while half of the daemons are known to have other data than this one.", gauge, "",
+		ofData(func(d *api.DataState) int { return bit(d.Diverged) })},
 	{"evensong_data_disk_full", "1 while the disk lacks space for the data.", gauge, "",
 		ofData(func(d *api.DataState) int { return bit(d.DiskFull) })},
-	{"evensong_data_disk_failing", "1 while writes to the disk fail.", gauge, "",
+	{"evensong_data_disk_failing", "1 while writes to the disk fail, or one has hung for 8 s.", gauge, "",
 		ofData(func(d *api.DataState) int { return bit(d.Disk != "") })},
 	{"evensong_data_repairs_total", "Replacements of damaged files by a whole copy.", counter, "",
 		ofData(func(d *api.DataState) uint64 { return d.Repairs })},

@@ -122,8 +122,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} cannot count on voter {{ $labels.peer }}, which lacks updates. Run
-            "evensong status" on that voter, and stop no other voter meanwhile.
+            {{ $labels.instance }} cannot count on voter {{ $labels.peer }}, which lacks updates or cannot write.
+            Run "evensong status" on that voter, and stop no other voter meanwhile.
 
       - alert: EvensongUpdatesLost
         expr: evensong_data_notices > 0
@@ -141,6 +141,14 @@ groups:
           summary: >-
             The data files of {{ $labels.instance }} are damaged. Keep them. Check the disk, and run "evensong status"
             there for the next step.
+
+      - alert: EvensongDataDiverged
+        expr: evensong_data_diverged == 1
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Half of the daemons have other data than {{ $labels.instance }}. Find out which is right, as
+            "evensong help recovery" says.
 
       # A repair at the start comes before the first scrape, so it need not be an increase.
       - alert: EvensongDataRepaired
@@ -168,6 +176,15 @@ groups:
           summary: >-
             {{ $labels.instance }} cannot write its data. Run "evensong status" there for the error, and repair the
             disk or its permissions.
+
+      - alert: EvensongDataFull
+        expr: evensong_data_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The data at {{ $labels.instance }} has reached its limit, so writes fail. Delete entries, or raise
+            DataLimit.
 
       - alert: EvensongDataNearlyFull
         expr: evensong_data_bytes > 0.9 * evensong_data_bytes_max

@@ -16,7 +16,7 @@ type DataState struct {
 	Reason     string `json:"reason,omitempty"` // why they do not, and what to do
 	Durability string `json:"durability"`       // disk or memory: where a majority must have an update
 	Updates    uint64 `json:"updates"`          // that have taken effect, with changes of the voters
-	// Voters are the daemons that count for the majority. Complete ones have all updates.
+	// Voters are the daemons that count for the majority. Complete ones have all updates, and can write.
 	Voters []DataVoter `json:"voters"`
 	// ListedVoters are the voters in this daemon's settings, if they differ from Voters. They have no effect.
 	ListedVoters []string `json:"listed_voters,omitempty"`
@@ -39,6 +39,8 @@ type DataState struct {
 	// DiskFull says that the disk of this daemon lacks room for a snapshot, or for the last write.
 	DiskFull bool `json:"disk_full,omitempty"`
 
+	// Diverged says that half of the daemons have other data than this one. An operator must find out which is right.
+	Diverged bool `json:"diverged,omitempty"`
 	// Damage says what is wrong with the files of this daemon. Empty: nothing, or the daemon has a whole copy again.
 	Damage string `json:"damage,omitempty"`
 	// Repairs counts how often this daemon has replaced damaged files.
@@ -152,6 +154,11 @@ type DataVoter struct {
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
+// CannotWrite reports whether the voter is incomplete, with a disk that fails, hangs or is full.
+func (v DataVoter) CannotWrite() bool {
+	return !v.Complete && (v.Disk == "fails" || v.Disk == "is full")
+}
+
 // DataTransfer is the progress of a daemon that copies the replicated data.
 type DataTransfer struct {
 	Name     string `json:"name"`
@@ -224,5 +231,21 @@ func (d *DataState) CanUpgrade() bool { return d.Rules > 0 && d.Rules < d.knownR
 // HasUnknownRules reports whether a connected daemon does not know the rules of the data.
 func (d *DataState) HasUnknownRules() bool { return d.Rules > d.knownRules() }
 
-// Exists reports whether the daemon keeps replicated data. A daemon with damaged files may not know the voters.
-func (d *DataState) Exists() bool { return len(d.Voters) > 0 || d.Damage != "" || len(d.Notices) > 0 }
+// Exists reports whether the daemon keeps replicated data, or waits for it. A daemon with damaged files may not know
+// the voters.
+func (d *DataState) Exists() bool {
+	return len(d.Voters) > 0 || d.Join || d.Damage != "" || len(d.Notices) > 0
+}
+
+// WhyIncomplete says why a rolling restart must wait for the data of this daemon. It is empty if it need not.
+func (s *Status) WhyIncomplete() string {
+	d := &s.Data
+	if !d.Commits {
+		return d.Reason
+	}
+	isMe := func(v DataVoter) bool { return v.Name == s.Name }
+	if d.Disk != "" && slices.ContainsFunc(d.Voters, isMe) {
+		return "this voter cannot write updates; repair its disk before you stop another voter: " + d.Disk
+	}
+	return d.Unready
+}

@@ -60,6 +60,13 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 	}
 	if d.Disk != "" {
 		find(true, d.Disk, "free some space, or repair the disk")
+	} else if d.DiskFull {
+		find(true, "the disk of the state directory is nearly full. While most voters have this problem, writes that "+
+			"need room fail", "free some space, or delete entries")
+	}
+	if d.Diverged {
+		find(true, "the replicated data of half of the daemons differs from this replica",
+			"find out which is right: evensong help recovery")
 	}
 	if d.Damage != "" {
 		find(true, d.Damage, "check the disk. The daemon copies the data when a majority of sound voters is connected")
@@ -134,6 +141,13 @@ func judgeVoters(r advice.Reader, s *Status) []Finding {
 		}
 	}
 	var out []Finding
+	for _, v := range voters {
+		if v.CannotWrite() && v.Name != s.Name { // judgeData reports the daemon's own disk
+			out = append(out, Finding{
+				Text: "the disk of voter " + v.Name + " " + v.Disk, Next: "repair it before you stop another voter",
+			})
+		}
+	}
 	connected := len(voters) - len(gone) - len(apart)
 	if len(apart) > 0 {
 		text := fmt.Sprintf("voters that run, but are not connected: %s. Connected voters: %d of %d",

@@ -100,6 +100,9 @@ func dataWarning(d *api.DataState) string {
 	if d.Damage != "" {
 		parts = append(parts, "this daemon waits for a whole copy of the data")
 	}
+	if d.Diverged {
+		parts = append(parts, "DIVERGED: half of the daemons have other data: see evensong help recovery")
+	}
 	if d.HasUnknownRules() {
 		parts = append(parts, "daemons of an older release cannot serve this data: upgrade them")
 	}
@@ -109,8 +112,13 @@ func dataWarning(d *api.DataState) string {
 // dataRemark is the part of the replicated data in the table of all daemons; empty: all is well.
 func dataRemark(d *api.DataState) string {
 	var parts []string
-	if !d.Commits && len(d.Voters) > 0 {
+	if !d.Commits && d.Exists() {
 		parts = append(parts, "updates are waiting: "+d.Reason)
+	}
+	if d.Disk != "" {
+		parts = append(parts, "the disk fails: "+d.Disk)
+	} else if d.DiskFull {
+		parts = append(parts, "the disk is nearly full")
 	}
 	if full := fullness(d); full != "" {
 		parts = append(parts, "the data is "+full)

@@ -11,6 +11,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -47,6 +48,8 @@ type Reach struct {
 	missing bool
 	// Timeout is how long one request may take. Zero means five seconds.
 	Timeout time.Duration
+	// Dial is admin.DialOptions.Dial.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Target is a daemon that gets requests.
@@ -110,6 +113,7 @@ func local(sockets []admin.Socket, o admin.DialOptions) (ts []Target) {
 // options returns the options of clients.
 func (r *Reach) options() (o admin.DialOptions, err error) {
 	o.LongNames = r.LongNames
+	o.Dial = r.Dial
 	if r.TokenFile != "" {
 		if o.Token, err = admin.FirstToken(r.TokenFile); err != nil {
 			return o, fmt.Errorf("token file: %w", err)

@@ -54,6 +54,8 @@ func writeVoters(w io.Writer, voters []api.DataVoter) error {
 			complete = "no: it does not count for the majority until it has connected"
 		case v.Outdated:
 			complete = "no: its release cannot apply the data's rules; upgrade it"
+		case v.CannotWrite():
+			complete = "no: its disk " + v.Disk
 		}
 		fmt.Fprintf(tw, "%s\t%s\n", v.Name, complete)
 	}

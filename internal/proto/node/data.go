@@ -107,6 +107,9 @@ type dataFeed struct {
 
 	distanceAt time.Duration // of the last tellDistance
 
+	outage     outageWatch
+	divergence divergence
+
 	join     joinWatch
 	memory   memoryState
 	defaults limitState

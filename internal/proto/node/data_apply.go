@@ -170,6 +170,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		return
 	}
 	if out.Doubt {
+		m.data.divergence = divergence{m.replica.Epoch(), slices.Clone(m.conf.Members)}
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data of half of the daemons " +
 			"differs from that of this one; find out which is right, as \"evensong help recovery\" says"})
 	}

@@ -83,6 +83,8 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 		m.checkMemory(now, fx)
 		m.feedData(fx)
 	}
+	m.noteOutage(now, fx)
+	m.noteFull(now, fx)
 
 	fx.Sends = append(fx.Sends, o.Sends...)
 	fx.Trace = append(fx.Trace, o.Trace...)

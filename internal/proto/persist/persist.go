@@ -26,9 +26,15 @@ import (
 const (
 	// slowWrite is the duration above which a write counts as slow.
 	slowWrite = time.Second
+	// hungWrite is the duration above which a write counts as failed, until it returns. Network storage often hangs
+	// and reports no error. The write continues, so a disk that is only slow loses none of its work.
+	hungWrite = 8 * time.Second
 	// retryDelay is the pause after a write that failed.
 	retryDelay = time.Second
 )
+
+// HungText says why a daemon cannot write in StateHung.
+const HungText = "a write to disk has not returned for 8 s or more"
 
 // Config describes the disk at the start of the daemon.
 type Config struct {
@@ -120,7 +126,7 @@ type Machine struct {
 	mark    replica.Mark // how much of the durable state is on disk
 	pending pending      // the write that is under way
 	wrote   bool         // a write has succeeded, and has removed the snapshots and the damage of an earlier process
-	failing bool         // the last write has failed
+	failing bool         // the last write has failed or hangs
 
 	// A snapshot beside the log passes through these fields. Zero: none.
 	unsaved SnapshotID // it is not on disk
@@ -168,12 +174,21 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	if m.deadline == 0 || now < m.deadline {
 		return
 	}
-	if m.state == StateFailed {
+	switch m.state {
+	case StateFailed:
 		m.transition(now, StateIdle)
-		return
+	case StateWriting:
+		m.transition(now, StateSlow)
+		if !m.failing { // a slow retry does not end the failure
+			m.reportError(replica.DiskSlow, fx)
+		}
+	case StateSlow:
+		m.transition(now, StateHung)
+		m.noteFailure(HungText, fx)
+		m.failing = true
+		m.reportError(replica.DiskFails, fx)
+	case StateIdle, StateHung, StateStopped: // they have no timer
 	}
-	m.transition(now, StateSlow)
-	m.reportError(replica.DiskSlow, fx)
 }
 
 // reportError lets the other daemons know why this one does not write, if updates wait for that.

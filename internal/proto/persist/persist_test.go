@@ -226,6 +226,12 @@ func TestTable(t *testing.T) {
 			r.update("write 10-11 filler")
 			r.wait(slowWrite, "slow")
 		},
+		StateHung: func(r *rig) {
+			r.update("write 10-11 filler")
+			r.wait(slowWrite, "slow")
+			r.wait(hungWrite-slowWrite-1, "")
+			r.wait(1, "fails")
+		},
 		StateFailed: func(r *rig) {
 			r.update("write 10-11 filler")
 			r.fail(false, "fails")
@@ -245,7 +251,8 @@ func TestTable(t *testing.T) {
 	for from, row := range map[State][5]State{
 		StateIdle:    {StateWriting, impossible, impossible, StateIdle, StateStopped},
 		StateWriting: {StateWriting, StateIdle, StateFailed, StateSlow, StateStopped},
-		StateSlow:    {StateSlow, StateIdle, StateFailed, StateSlow, StateStopped},
+		StateSlow:    {StateSlow, StateIdle, StateFailed, StateHung, StateStopped},
+		StateHung:    {StateHung, StateIdle, StateFailed, StateHung, StateStopped},
 		StateFailed:  {StateFailed, impossible, impossible, StateIdle, StateStopped},
 		StateStopped: {StateStopped, StateStopped, StateStopped, StateStopped, impossible},
 	} {
@@ -288,6 +295,28 @@ func TestRetry(t *testing.T) {
 	r.fail(false, "fails")
 	r.wait(retryDelay, "write 10-12 filler")
 	r.succeed("written 12")
+	if len(r.notes) != 2 {
+		t.Errorf("want one note for the failures and one for their end: %q", r.notes)
+	}
+}
+
+func TestPauseIsNoFailure(t *testing.T) {
+	r := newRig(t, Config{Durable: true})
+	r.update("write 10-11 filler")
+	r.wait(time.Hour, "slow")
+	r.wait(0, "")
+	r.succeed("written 11")
+}
+
+// A disk that reports each error after a long timeout fails without a break.
+func TestSlowRetry(t *testing.T) {
+	r := newRig(t, Config{Durable: true})
+	r.update("write 10-11 filler")
+	r.fail(false, "fails")
+	r.wait(retryDelay, "write 10-11 filler")
+	r.wait(slowWrite, "")
+	r.wait(hungWrite, "fails")
+	r.succeed("written 11")
 	if len(r.notes) != 2 {
 		t.Errorf("want one note for the failures and one for their end: %q", r.notes)
 	}

@@ -14,7 +14,8 @@ import (
 //	state    data     write ended   timer   stop
 //	Idle     Writing  impossible    none    Stopped
 //	Writing  wait     Idle, Failed  Slow    Stopped
-//	Slow     wait     Idle, Failed  none    Stopped
+//	Slow     wait     Idle, Failed  Hung    Stopped
+//	Hung     wait     Idle, Failed  none    Stopped
 //	Failed   wait     impossible    Idle    Stopped
 //	Stopped  ignore   ignore        none    impossible
 //
@@ -28,13 +29,15 @@ const (
 	StateWriting
 	// StateSlow: the write has taken longer than slowWrite, and the replica knows that.
 	StateSlow
+	// StateHung: the write has taken longer than hungWrite, and the disk counts as failing.
+	StateHung
 	// StateFailed: the last write has failed. The next one waits for retryDelay.
 	StateFailed
 	// StateStopped: the owner has the last write of an orderly stop.
 	StateStopped
 )
 
-var stateNames = [...]string{"idle", "writing", "slow", "failed", "stopped"}
+var stateNames = [...]string{"idle", "writing", "slow", "hung", "failed", "stopped"}
 
 // String is the name of the state.
 func (s State) String() string { return stateNames[s] }
@@ -43,7 +46,8 @@ func (s State) String() string { return stateNames[s] }
 var moves = [...][]State{
 	StateIdle:    {StateWriting, StateStopped},
 	StateWriting: {StateIdle, StateSlow, StateFailed, StateStopped},
-	StateSlow:    {StateIdle, StateFailed, StateStopped},
+	StateSlow:    {StateIdle, StateHung, StateFailed, StateStopped},
+	StateHung:    {StateIdle, StateFailed, StateStopped},
 	StateFailed:  {StateIdle, StateStopped},
 	StateStopped: {},
 }
@@ -57,9 +61,11 @@ func (m *Machine) transition(now time.Duration, to State) {
 	switch to {
 	case StateWriting:
 		m.deadline = now + slowWrite
+	case StateSlow: // counted from now, so that a pause of the process during a fast write is no failure
+		m.deadline = now + hungWrite - slowWrite
 	case StateFailed:
 		m.deadline = now + retryDelay
-	case StateIdle, StateSlow, StateStopped:
+	case StateIdle, StateHung, StateStopped:
 		m.deadline = 0
 	}
 }
@@ -68,7 +74,9 @@ func (m *Machine) transition(now time.Duration, to State) {
 func (m *Machine) State() State { return m.state }
 
 // isWriting reports whether a write is under way.
-func (m *Machine) isWriting() bool { return m.state == StateWriting || m.state == StateSlow }
+func (m *Machine) isWriting() bool {
+	return m.state == StateWriting || m.state == StateSlow || m.state == StateHung
+}
 
 // files says whether a write can build on the files.
 type files uint8
@@ -82,7 +90,7 @@ const (
 
 // CheckInvariants checks the conditions that must hold between inputs.
 func (m *Machine) CheckInvariants() error {
-	timed := m.state == StateWriting || m.state == StateFailed
+	timed := m.state == StateWriting || m.state == StateSlow || m.state == StateFailed
 	replacing := m.isWriting() && m.pending.whole
 	beside := m.unsaved.At > 0 || m.saving.At > 0 || m.saved.At > 0
 	switch {

@@ -165,7 +165,7 @@ func diskErrorOf(r *Result) replica.DiskError {
 	return replica.DiskFails
 }
 
-// noteResult tells the operator of a write that was unusual. It notes only the first of several failures.
+// noteResult tells the operator of a write that was unusual.
 func (m *Machine) noteResult(r *Result, fx *Effects) {
 	if r.Discarded {
 		fx.note(evs.Warn, "the disk is full; the daemon has removed its old files, which the other voters have, and "+
@@ -178,9 +178,16 @@ func (m *Machine) noteResult(r *Result, fx *Effects) {
 	switch {
 	case r.Err == nil && m.failing:
 		fx.note(evs.Info, "the daemon can write replicated data to disk again")
-	case r.Err != nil && !m.failing:
+	case r.Err != nil:
+		m.noteFailure(r.Err.Error(), fx)
+	}
+}
+
+// noteFailure tells the operator of the first of several failures.
+func (m *Machine) noteFailure(reason string, fx *Effects) {
+	if !m.failing {
 		fx.note(evs.Error, "cannot write replicated data to disk; check its free space and permissions. "+
-			"Updates wait while most voters have this problem", evs.Attr{Key: "reason", Value: r.Err.Error()})
+			"Updates wait while most voters have this problem", evs.Attr{Key: "reason", Value: reason})
 	}
 }
 

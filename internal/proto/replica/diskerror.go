@@ -20,7 +20,7 @@ const (
 	NoDiskError DiskError = iota
 	// DiskFull: there is no space.
 	DiskFull
-	// DiskFails: writes fail for another reason.
+	// DiskFails: writes fail for another reason, or one hangs.
 	DiskFails
 	// DiskSlow: a write takes long.
 	DiskSlow
@@ -107,9 +107,10 @@ func (m *Machine) diskErrorOf(name string) DiskError {
 }
 
 // Blocked reports whether updates wait for disks that do not write: without their voters, there is no majority. Slow
-// disks do not count: clients send all open updates again after each interruption.
+// disks do not count: clients send all open updates again after each interruption. Nor does any disk count while the
+// members cannot choose a log, because its repair would not end that wait.
 func (m *Machine) Blocked() bool {
-	return len(m.failingDisks) > 0 && !m.voters().majority(m.canWrite)
+	return len(m.failingDisks) > 0 && m.state != StateWaiting && !m.voters().majority(m.canWrite)
 }
 
 func (m *Machine) canWrite(v Voter) bool {

@@ -11,7 +11,7 @@ import (
 // VoterState is the state of a voter.
 type VoterState struct {
 	Name     string
-	Complete bool   // it holds the data in the present configuration, and votes
+	Complete bool   // it holds the data in the present configuration, votes, and can write
 	Disk     string // "is full", "fails" or "is slow"; empty: the disk works
 	Vacant   bool   // it does not count for the majority until it connects, as after a recovery
 }
@@ -28,7 +28,7 @@ func (m *Machine) VoterStates() []VoterState {
 		l = m.best.list
 	}
 	for _, v := range l.Voters {
-		complete := !m.isEnded() && m.holds(v) && !m.isAboutToVacate(v)
+		complete := !m.isEnded() && m.holds(v) && !m.isAboutToVacate(v) && m.canWrite(v)
 		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)], v.ID == vacant})
 	}
 	return out
@@ -120,7 +120,8 @@ func (m *Machine) Needed() bool {
 }
 
 // Complete reports whether updates commit, and this replica has stored the whole log. A voter must also have its seat.
-// Then the data survives the loss of another voter, if a majority remains.
+// Then the data survives the loss of another voter, if a majority remains. VoterStates also considers whether this
+// voter can write further updates.
 func (m *Machine) Complete() bool {
 	hasLog := m.state == StateStarted && m.holds(m.voter(m.cfg.Me))
 	return hasLog && m.Agreed() && !slices.ContainsFunc(m.voters().Voters, m.awaitsClaim)

@@ -84,7 +84,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 	}
 	st.data.Reason = st.waiting.For(r)
 	st.data.Unready = st.unready.For(r)
-	st.data.DiskBytes = disk.Bytes(st.cfg.StateDir)
+	st.data.DiskBytes = c.diskSize.get(func() int64 { return disk.Bytes(st.cfg.StateDir) })
 	a := c.cfg.Load()
 	st.data.UnfinishedImport = st.auth.HasImportMark()
 	st.data.AmbiguousUsers = ambiguousUsers(st.auth, a.Access)

@@ -123,6 +123,7 @@ type Control struct {
 	calls      calls
 	changed    chan struct{} // has a value after a membership change
 	drain      drain
+	diskSize   diskSize
 	partitions atomic.Uint64 // commands about partitions: a new one cancels one that is delayed
 }
 

@@ -5,7 +5,6 @@ package disk
 import (
 	"fmt"
 	"math"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -41,13 +40,14 @@ type space struct {
 	free, files, margin atomic.Int64
 	starved             atomic.Bool
 
-	mu       sync.Mutex    // held during a write
+	busy     chan struct{} // full during a write; a mutex would stop the virtual clock of a test with a hung disk
 	reserve  int64         // size of the file
 	wanted   int64         // its full size
 	measured time.Duration // by a write
 }
 
 func (s *space) open(volume Volume, log *wal.Log, slack int64) {
+	s.busy = make(chan struct{}, 1)
 	s.volume = volume
 	s.log = log
 	s.slack = slack
@@ -97,8 +97,8 @@ func (s *space) measure() {
 // use calls a function that writes so many bytes, and gives it a part of the reserve if it needs one. It refuses a
 // write that cannot succeed, which would take the last space of the disk for nothing.
 func (s *space) use(now time.Duration, bytes int64, write func() error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.busy <- struct{}{}
+	defer func() { <-s.busy }()
 	before := s.last()
 	if !before.Holds(bytes) {
 		s.measure()
@@ -142,8 +142,8 @@ func (s *space) release(bytes int64) bool {
 // measurement: an idle daemon with much space stays asleep. It may run beside all other methods.
 func (w *Writer) Refill() (matters bool) {
 	s := &w.space
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.busy <- struct{}{}
+	defer func() { <-s.busy }()
 	before := s.last()
 	s.refill()
 	return isScarce(before) || isScarce(s.last())

@@ -87,8 +87,8 @@ func (d *dataDisk) open() error {
 		defer func() { folder.progress = nil }()
 		files.Files = folder
 	}
-	if cfg.editDisk != nil {
-		cfg.editDisk(&files)
+	if cfg.EditDisk != nil {
+		cfg.EditDisk(&files)
 	}
 	err := files.Volume.MakeDir()
 	if err != nil {

@@ -138,7 +138,7 @@ func (k *keeper) start(durability string) error {
 		Logger:     slog.New(slog.NewTextHandler(&k.log, nil)),
 		Slack:      testwait.Slack,
 		checkPause: k.pause,
-		editDisk: func(c *disk.Config) {
+		EditDisk: func(c *disk.Config) {
 			c.Files = moody{c.Files.(wal.Folder), &k.full, &k.snap, &k.waiting}
 			c.Volume = sized{c.Volume, k.dir, &k.size}
 			if k.editDisk != nil {

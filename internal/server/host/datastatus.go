@@ -8,6 +8,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
 )
 
@@ -76,6 +77,10 @@ func (h *Host) DataState(m *node.Machine) api.DataState {
 	if err := h.stats.DataError.Load(); err != nil {
 		out.Disk = *err
 	}
+	if m.Disk() != nil && m.Disk().State() == persist.StateHung {
+		out.Disk = persist.HungText
+	}
+	out.Diverged = m.HasDiverged()
 	out.DiskFull = m.Disk() != nil && m.Disk().IsFull()
 	return out
 }

@@ -216,8 +216,8 @@ type Config struct {
 	ownMemory bool // Alone, and the user has not set GOGC
 	// ownProc says that the loop may keep a processor of the Go runtime while it waits: see epollLoop.block.
 	ownProc bool
-	// editDisk lets a test replace the storage of replicated data, unless it is nil.
-	editDisk func(*disk.Config)
+	// EditDisk lets a test replace the storage of replicated data, unless it is nil.
+	EditDisk func(*disk.Config)
 	// checkPause replaces the constant with this name, unless it is zero.
 	checkPause time.Duration
 }
