@@ -27,6 +27,7 @@ import (
 	"evensong/internal/shared/amount"
 	"evensong/internal/shared/dataclient"
 	"evensong/internal/shared/errno"
+	"evensong/internal/shared/scratch"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -336,7 +337,8 @@ func writeJSON(w io.Writer, v any) error {
 }
 
 // WriteFile writes a file with the content from write. An existing file stays unchanged until the new content is
-// complete and on disk. Only its owner can read the file, because values may be secrets.
+// complete and on disk. Only its owner can read the file, because values may be secrets. It first removes the
+// partial files that killed writers of the same path have left.
 func WriteFile(path string, write func(io.Writer) error) error {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		path = real
@@ -347,7 +349,12 @@ func WriteFile(path string, write func(io.Writer) error) error {
 	case err == nil && !info.Mode().IsRegular(): // a pipe or a device
 		f, err = os.OpenFile(path, os.O_WRONLY, 0)
 	case err == nil || errors.Is(err, fs.ErrNotExist):
-		f, err = os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+		var partial scratch.Partial
+		partial, err = scratch.CreatePartial(path)
+		if err == nil {
+			f = partial.File
+			defer partial.Release()
+		}
 	}
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return &fs.PathError{Op: "write", Path: path, Err: e.Err} // the user does not know the other file
