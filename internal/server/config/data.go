@@ -5,6 +5,8 @@ package config
 import (
 	"errors"
 	"fmt"
+	"net/netip"
+	"regexp"
 	"slices"
 
 	"evensong/internal/proto/replica"
@@ -121,6 +123,12 @@ func (c *Config) dataProblems() (out []keyedProblem) {
 			refuse("remove one of them", shown(c.Data.Voters[first])+" and "+shown(n)+" are the same daemon")
 		}
 	}
+	odd := slices.IndexFunc(c.Data.Voters, c.isFromTemplate)
+	if odd >= 0 && !c.Ranked { // a file refuses unknown voters
+		text := "DataVoters: the name " + shown(c.Data.Voters[odd]) + " has characters that no host name has"
+		hint := "write only the daemons' names, such as db1,db2,db3, without brackets, quotes, ports or variables"
+		out = append(out, keyedProblem{Problem{Severity: Warning, Text: text, Hint: hint}, keys})
+	}
 	if n := len(c.Data.Voters); n > 0 && n%2 == 0 {
 		out = append(out,
 			keyedProblem{Problem{Severity: Notice,
@@ -128,6 +136,15 @@ func (c *Config) dataProblems() (out []keyedProblem) {
 				Hint: "list 1, 3, 5 or 7 daemons"}, keys})
 	}
 	return out
+}
+
+// usualName matches host names and their short forms.
+var usualName = regexp.MustCompile(`^[\w.~-]+$`)
+
+// isFromTemplate reports whether a voter's name seems to include the syntax of another program's list.
+func (c *Config) isFromTemplate(name string) bool {
+	_, err := netip.ParseAddr(name)
+	return err != nil && !usualName.MatchString(name) && indexName(c.Names(), name) < 0
 }
 
 // ErrNoStateDir is about a daemon that shall write replicated data to disk and has no place for it.

@@ -80,3 +80,18 @@ func TestDataOnDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestVariablesFromTemplates(t *testing.T) {
+	for list, warns := range map[string]bool{
+		"[a b c]": true, "['a', 'b', 'c']": true, "'a,b,c'": true, "a;b;c": true, "a:4803,b:4803,c:4803": true,
+		"$(VOTERS)": true, "${VOTERS}": true, "{a,b,c}\n": false, "a,db_2.example-1.org,fd00::3": false,
+	} {
+		c, err := Assemble(nil, nil, env(map[string]string{
+			"EVENSONG_NAME": "a\n", "EVENSONG_TOKEN_TIMEOUT": " 2s ", "EVENSONG_DATA_VOTERS": list,
+		}), hostAlpha)
+		said := Problems(c.Warnings).Error()
+		if err != nil || strings.Contains(said, "no host name has") != warns {
+			t.Errorf("%q: error %v, warnings %q", list, err, said)
+		}
+	}
+}

@@ -253,6 +253,12 @@ func (v *Values) lookup(s *Setting, list bool, getenv func(string) (string, bool
 	case list:
 		return splitList(text), Origin{FromEnv, s.Variable()}
 	}
+	// Templates leave white space around values. These two settings can include it, and a daemon must still find its
+	// data and its cluster after an upgrade.
+	isLiteral := s.Flag == "state-dir" || s.Flag == "cluster"
+	if !isLiteral && strings.TrimSpace(text) != "" {
+		text = strings.TrimSpace(text)
+	}
 	return []string{text}, Origin{FromEnv, s.Variable()}
 }
 
