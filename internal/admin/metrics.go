@@ -195,11 +195,12 @@ var metrics = []metric{
 	{"evensong_tls_connections", "Client connections with TLS.", gauge, "", one(func(s *api.Status) int64 { return s.Clients.TLSConnections })},
 	{"evensong_tls_handshakes_total", "TLS handshakes started.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSHandshakes })},
 	{"evensong_tls_handshake_failures_total", "TLS handshakes failed.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSFailures })},
-	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate, in Unix time.", gauge, "", func(s *api.Status, add func(float64, string)) {
-		if s.TLS != nil && !s.TLS.Expires.IsZero() {
-			add(float64(s.TLS.Expires.Unix()), "")
-		}
-	}},
+	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate, its chain or TLSClientCA, in Unix time.",
+		gauge, "", func(s *api.Status, add func(float64, string)) {
+			if s.TLS != nil && !s.TLS.Expires.IsZero() {
+				add(float64(s.TLS.Expires.Unix()), "")
+			}
+		}},
 	{"evensong_deliveries_total", "Messages and views delivered to clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.Deliveries })},
 	{"evensong_groups", "Groups in the cluster.", gauge, "", one(func(s *api.Status) int { return s.Clients.Groups })},
 	{"evensong_slowest_session_bytes", "Bytes queued for the slowest client.", gauge, "", one(func(s *api.Status) int {

@@ -99,8 +99,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The TLS certificate of {{ $labels.instance }} has less than 14 days left. Renew it, and run
-            "evensong monitor reload".
+            The TLS certificate of {{ $labels.instance }}, or one of its authorities, has less than 14 days left. Run
+            "evensong status" there to see which, and renew it.
 
   - name: evensong-data
     rules:

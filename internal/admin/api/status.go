@@ -310,6 +310,8 @@ type TLSState struct {
 	// certificate for each client.
 	Certificate string    `json:"certificate,omitempty"`
 	Expires     time.Time `json:"expires,omitzero"`
+	// ExpiringAuthority describes an intermediate or client authority that ends earlier. Expires is its end then.
+	ExpiringAuthority string `json:"expiring_authority,omitempty"`
 }
 
 // HostState describes the process and the system.

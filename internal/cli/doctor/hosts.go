@@ -78,8 +78,12 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 			add(f)
 		}
 		if t := s.TLS; t != nil && !t.Expires.IsZero() && t.Expires.Sub(now) < certificateTime {
+			which := fmt.Sprintf("%q", t.Certificate)
+			if t.ExpiringAuthority != "" {
+				which = "of the " + t.ExpiringAuthority
+			}
 			find("replace the certificate's files; the daemon reads them by itself",
-				"the certificate %q ends on %s", t.Certificate, t.Expires.Format(time.DateOnly))
+				"the certificate %s ends on %s", which, t.Expires.Format(time.DateOnly))
 		}
 		version := cmp.Or(s.Version, "?")
 		versions[version] = append(versions[version], d.Name)

@@ -223,6 +223,9 @@ func tlsText(s *api.Status, now time.Time) string {
 	if !t.Expires.IsZero() {
 		text += fmt.Sprintf("; certificate for %s until %s UTC", t.Certificate, t.Expires.UTC().Format("2006-01-02 15:04"))
 	}
+	if t.ExpiringAuthority != "" {
+		text += ", when an authority ends"
+	}
 	if note := expiryNote(t, now); note != "" {
 		text += "; the certificate " + note
 	}
@@ -231,17 +234,21 @@ func tlsText(s *api.Status, now time.Time) string {
 
 // expiryNote warns of a certificate that has expired or will soon. Otherwise it is empty.
 func expiryNote(t *api.TLSState, now time.Time) string {
-	switch {
-	case t == nil || t.Expires.IsZero() || now.Add(config.ExpirySoon).Before(t.Expires):
+	if t == nil || t.Expires.IsZero() || now.Add(config.ExpirySoon).Before(t.Expires) {
 		return ""
-	case now.After(t.Expires):
-		return "has expired, and clients refuse it: renew the certificate"
+	}
+	whose, effect := "", "clients refuse it"
+	if t.ExpiringAuthority != "" {
+		whose, effect = "of the "+t.ExpiringAuthority+" ", "clients cannot connect"
+	}
+	if now.After(t.Expires) {
+		return whose + "has expired, and " + effect + ": renew the certificate"
 	}
 	left := t.Expires.Sub(now)
 	if days := int(left.Hours() / 24); days > 0 {
-		return "expires in " + amount.Of(days, "day") + ": renew the certificate"
+		return whose + "expires in " + amount.Of(days, "day") + ": renew the certificate"
 	}
-	return "expires in " + api.Duration(left).String() + ": renew the certificate"
+	return whose + "expires in " + api.Duration(left).String() + ": renew the certificate"
 }
 
 // groupText says whether the daemons use the group address, and why not.

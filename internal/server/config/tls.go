@@ -83,6 +83,8 @@ type Certificate struct {
 	Warnings []Problem
 	// Skipped are the warnings about parts of the files that the daemon cannot read.
 	Skipped Problems
+
+	clientExpiry Expiry
 }
 
 // Config returns the configuration for crypto/tls; nil without a certificate.
@@ -126,6 +128,7 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 			out.Text = certificateText(&pair)
 			_, out.Skipped = readBundle(t.CertFile, cert)
 			problems = append(problems, leafProblems(t.CertFile, pair.Leaf, now)...)
+			problems = append(problems, ChainExpiry(&pair).problems(t.CertFile, now)...)
 			problems = append(problems, exposed(t.KeyFile, "key", "")...)
 		}
 	}
@@ -134,6 +137,8 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 			pool, skipped := ReadAuthorities(t.ClientCAFile, data)
 			out.Skipped = append(out.Skipped, skipped...)
 			out.TLS.ClientCAs = pool
+			out.clientExpiry = bundleExpiry(data)
+			problems = append(problems, out.clientExpiry.problems(t.ClientCAFile, now)...)
 			out.TLS.ClientAuth = tls.RequireAndVerifyClientCert
 			if t.ClientAuth == clientAuthOptional {
 				out.TLS.ClientAuth = tls.VerifyClientCertIfGiven

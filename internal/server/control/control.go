@@ -92,7 +92,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		Name: st.Me.Name, ID: st.Me.String(), Cluster: st.cfg.Cluster, Version: host.Version(), Uptime: api.Duration(st.now),
 		State: st.Membership.String(), GroupState: st.GroupState.String(),
 		DangerousMonitor: a.Dangerous, Draining: c.draining(), Changes: []api.Change{},
-		Slow: api.Slow{Sessions: st.slow}, TLS: tlsState(st.cfg.TLS, st.TLSRequired), Data: st.data,
+		Slow: api.Slow{Sessions: st.slow}, TLS: tlsState(st.cfg.TLS, st.cfg.ClientExpiry, st.TLSRequired), Data: st.data,
 		Order: orderOf(&st), Packets: packetsOf(&st, c.host.Stats()), Clients: clientsOf(&st, c.host.Stats()), Host: c.process(&st.cfg),
 	}
 	if c.EtcdURL != "" {
@@ -408,7 +408,7 @@ func (c *Control) process(cfg *host.Config) api.HostState {
 }
 
 // tlsState describes the TLS configuration t; nil without TLS.
-func tlsState(t *tls.Config, required bool) *api.TLSState {
+func tlsState(t *tls.Config, clients config.Expiry, required bool) *api.TLSState {
 	if t == nil {
 		return nil
 	}
@@ -419,16 +419,24 @@ func tlsState(t *tls.Config, required bool) *api.TLSState {
 	case tls.RequireAnyClientCert, tls.RequireAndVerifyClientCert:
 		s.ClientCertificates = "required"
 	}
+	var first config.Expiry
 	for i := range t.Certificates { // a program may give several; the first that ends is the one to renew
 		pair := &t.Certificates[i]
 		leaf := pair.Leaf
 		if leaf == nil && len(pair.Certificate) > 0 {
 			leaf, _ = x509.ParseCertificate(pair.Certificate[0])
 		}
-		if leaf != nil && (s.Expires.IsZero() || leaf.NotAfter.Before(s.Expires)) {
-			s.Certificate, s.Expires = config.CertificateNames(leaf), leaf.NotAfter.UTC()
+		if leaf == nil {
+			continue
+		}
+		end := first.Sooner(config.Expiry{At: leaf.NotAfter}).Sooner(config.ChainExpiry(pair))
+		if end != first {
+			first = end
+			s.Certificate = config.CertificateNames(leaf)
 		}
 	}
+	first = first.Sooner(clients)
+	s.Expires, s.ExpiringAuthority = first.At.UTC(), first.Authority
 	return s
 }
 

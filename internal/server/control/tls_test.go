@@ -5,10 +5,13 @@ package control
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/server/config"
 	"evensong/internal/testing/testcert"
 )
 
@@ -32,11 +35,44 @@ func TestTLSState(t *testing.T) {
 		{&tls.Config{GetCertificate: choose, ClientAuth: tls.RequireAnyClientCert}, api.TLSState{Required: true, ClientCertificates: "required"}},
 		{&tls.Config{Certificates: []tls.Certificate{{}, {Certificate: [][]byte{{1}}}}}, api.TLSState{Required: true, ClientCertificates: "none"}},
 	} {
-		if got := tlsState(x.config, true); *got != x.want {
+		if got := tlsState(x.config, config.Expiry{}, true); *got != x.want {
 			t.Errorf("got %+v, want %+v", *got, x.want)
 		}
 	}
-	if got := tlsState(nil, false); got != nil {
+	if got := tlsState(nil, config.Expiry{}, false); got != nil {
 		t.Errorf("without TLS: %+v", got)
+	}
+}
+
+// The status has the date from which clients fail, and the configuration warns of the same certificate.
+func TestExpiryOfAuthorities(t *testing.T) {
+	ca := testcert.New(t)
+	long := ca.Sign(nil)
+	short := ca.Sign(func(c *x509.Certificate) { c.NotAfter, c.Subject.CommonName = time.Now().Add(time.Hour), "old" })
+	both := slices.Concat(long.Cert, short.Cert)
+	for _, x := range []struct {
+		chain, clients []byte
+		first          testcert.Pair
+		authority      string
+	}{
+		{both, ca.PEM, short, `intermediate authority "CN=old"`},
+		{long.Cert, short.Cert, short, `client authority "CN=old"`},
+		{slices.Concat(long.Cert, ca.PEM), both, long, ""}, // a replaced authority of clients
+	} {
+		var c config.Config
+		c.TLS.CertFile, c.TLS.KeyFile = testcert.Pair{Cert: x.chain, Key: long.Key}.Files(t, t.TempDir(), "daemon")
+		c.TLS.ClientCAFile, _ = testcert.Pair{Cert: x.clients}.Files(t, t.TempDir(), "clients")
+		loaded, err := config.LoadTLS(&c, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := tlsState(loaded.TLS, loaded.ClientExpiry(), true)
+		if got.ExpiringAuthority != x.authority || !got.Expires.Equal(x.first.TLS.Leaf.NotAfter) {
+			t.Errorf("%s: the state is %+v", x.authority, got)
+		}
+		said := config.Problems(loaded.Warnings).Error()
+		if strings.Contains(said, x.authority+" expires soon") != (x.authority != "") {
+			t.Errorf("%s: the warnings are %q", x.authority, said)
+		}
 	}
 }

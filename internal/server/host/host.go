@@ -161,6 +161,11 @@ type Config struct {
 	// 1.3 in any case. The name in a verified client's certificate is the cert of access rules. The machine decides
 	// whether TLS is required.
 	TLS *tls.Config
+	// ClientExpiry is the end of the authorities in TLS.ClientCAs, for the status. Zero: unknown.
+	ClientExpiry struct {
+		At        time.Time
+		Authority string
+	}
 
 	// StateDir is the directory in which the ring sequence number survives a crash. Empty means none.
 	StateDir string
@@ -685,6 +690,7 @@ func (h *Host) Reconfigure(next *Config) {
 		c.cfg.Keys = next.Keys
 	}
 	c.cfg.TLS, c.cfg.MaxSessions, c.cfg.Differences, c.cfg.Daemons = next.TLS, next.MaxSessions, next.Differences, next.Daemons
+	c.cfg.ClientExpiry = next.ClientExpiry
 	c.tls.set(next.TLS)
 	c.stall.Store(int64(next.TokenTimeout / 2))
 }

@@ -188,6 +188,7 @@ func (p *parts) hostConfig(c *config.Config, self int) host.Config {
 	h := host.Config{
 		Name: c.Daemons[self].Name, Cluster: c.Cluster, Keys: p.keys, TLS: p.certificate.Config(), Reader: c.Reader,
 		MaxSessions: host.SessionLimit(c.Sessions.Limit, p.certificate != nil), TokenTimeout: p.node.Ring.TokenTimeout, Differences: p.differences,
+		ClientExpiry: p.certificate.ClientExpiry(),
 	}
 	for i, d := range c.Daemons {
 		if i != self && d.Host == "" && d.Addr.Addr().IsValid() && !neverMeet(c, self, i) && !isOwnPeer(c, self, i) {
