@@ -39,6 +39,8 @@ type DataState struct {
 	// DiskFull says that the disk of this daemon lacks room for a snapshot, or for the last write.
 	DiskFull bool `json:"disk_full,omitempty"`
 
+	// Stopped says that this daemon serves no data until its restart: see Reason. It may not know the voters then.
+	Stopped bool `json:"stopped,omitempty"`
 	// Diverged says that half of the daemons have other data than this one. An operator must find out which is right.
 	Diverged bool `json:"diverged,omitempty"`
 	// Damage says what is wrong with the files of this daemon. Empty: nothing, or the daemon has a whole copy again.
@@ -234,7 +236,8 @@ func (d *DataState) HasUnknownRules() bool { return d.Rules > d.knownRules() }
 // Exists reports whether the daemon keeps replicated data, or waits for it. A daemon with damaged files may not know
 // the voters.
 func (d *DataState) Exists() bool {
-	return len(d.Voters) > 0 || d.Join || d.Damage != "" || len(d.Notices) > 0
+	hasTrouble := d.Stopped || d.Damage != "" || len(d.Notices) > 0
+	return len(d.Voters) > 0 || d.Join || hasTrouble
 }
 
 // WhyIncomplete says why a rolling restart must wait for the data of this daemon. It is empty if it need not.

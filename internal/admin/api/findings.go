@@ -31,7 +31,7 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 	find := func(failure bool, text, next string) {
 		out = append(out, Finding{Text: text, Next: next, Failure: failure})
 	}
-	if !d.Commits && (len(d.Voters) > 0 || d.Join) {
+	if !d.Commits && (len(d.Voters) > 0 || d.Join || d.Stopped) {
 		// During an upgrade from a release without replicated data, no program can depend on the data yet.
 		used := d.Rules > 0 || slices.ContainsFunc(s.Features, func(f Feature) bool { return f.Name == "data" && f.Used })
 		find(used, "updates of replicated data are waiting", d.Reason)

@@ -77,3 +77,6 @@ func (m *Machine) HasDiverged() bool {
 	isGone := func(p evs.ProcID) bool { return !slices.Contains(m.conf.Members, p) }
 	return len(d.members) > 0 && d.epoch == m.replica.Epoch() && !slices.ContainsFunc(d.members, isGone)
 }
+
+// HasDataFault reports whether the daemon serves no data until its restart. WhyWaiting has the reason.
+func (m *Machine) HasDataFault() bool { return m.data.fault != dataserver.NoFault }

@@ -80,6 +80,7 @@ func (h *Host) DataState(m *node.Machine) api.DataState {
 	if m.Disk() != nil && m.Disk().State() == persist.StateHung {
 		out.Disk = persist.HungText
 	}
+	out.Stopped = m.HasDataFault()
 	out.Diverged = m.HasDiverged()
 	out.DiskFull = m.Disk() != nil && m.Disk().IsFull()
 	return out
