@@ -4,6 +4,7 @@ package frame
 
 import (
 	"encoding/binary"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -31,7 +32,14 @@ type NativeHello struct {
 	User         string   // user part of the private name; if it is empty, the daemon chooses one
 	Program      string   // name of the client's program, for logs
 	Capabilities []string // capabilities that the client needs
+
+	// ChecksCluster says that the client compares the cluster's name at each address that it learns.
+	ChecksCluster bool
 }
+
+// checksCluster ends the program's name if ChecksCluster is set. Released daemons refuse unknown flags and
+// capabilities.
+const checksCluster = " +cluster"
 
 const nativeMembership = 1
 
@@ -72,7 +80,8 @@ func ParseNativeHello(b []byte) (h NativeHello, n int, fault NativeFault) {
 			return h, 0, NativeFaultText
 		}
 	}
-	return NativeHello{flags&nativeMembership != 0, ping, string(user), string(program), caps.Strings()}, n, NativeFine
+	name, checks := strings.CutSuffix(string(program), checksCluster)
+	return NativeHello{flags&nativeMembership != 0, ping, string(user), name, caps.Strings(), checks}, n, NativeFine
 }
 
 // Append writes the hello. Texts have at most 255 bytes. There are at most 30 capabilities.
@@ -86,7 +95,11 @@ func (h *NativeHello) Append(dst []byte) []byte {
 	}
 	dst = append(dst, flags, byte(len(h.Capabilities)), 0, 0)
 	dst = binary.LittleEndian.AppendUint32(dst, h.PingMillis)
-	dst = appendText(appendText(dst, h.User), h.Program)
+	program := h.Program
+	if h.ChecksCluster {
+		program += checksCluster
+	}
+	dst = appendText(appendText(dst, h.User), program)
 	for _, c := range h.Capabilities {
 		dst = appendText(dst, c)
 	}

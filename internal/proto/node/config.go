@@ -48,6 +48,7 @@ type Config struct {
 	MessageBytes int
 	Program      string   // program and version, for clients of the Evensong protocol
 	Listeners    []string // where clients can connect, for clients of other daemons; see SetListeners
+	WildcardPort uint16   // of a listener on all addresses, if the daemon does not know its own; zero: none
 	Trace        bool     // write Effects.Trace
 	Started      uint64   // wall clock when the machine's time was zero, in microseconds
 	// LongNames are pairs of a daemon's short name and its long name. Texts for clients have the long one.

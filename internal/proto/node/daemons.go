@@ -4,6 +4,7 @@ package node
 
 import (
 	"cmp"
+	"encoding/binary"
 	"net/netip"
 	"slices"
 	"time"
@@ -17,7 +18,10 @@ import (
 // reconnect there when their daemon fails. Each daemon announces its addresses in an ordered message. It does so when
 // the group state of a configuration is complete, and after each change: docs/decisions/0008-listeners-announced.md.
 //
-//	+0 64 · number of addresses 1 · per address: length 1, bytes
+//	+0 64 · number of addresses 1 · per address: length 1, bytes · with evs.Level2, optional: wildcard port 2
+//
+// Each receiver combines the wildcard port with the address at which it sees the sender. Another cluster can get that
+// address later, so only named clusters announce the port, and only clients that check the name learn the address.
 //
 // This is not a message of the group layer: the first bytes of those are all below 64.
 const announceOp = 64
@@ -29,13 +33,14 @@ const MaxListeners = 16
 type listeners struct {
 	proc  evs.ProcID
 	addrs []string
+	seen  netip.AddrPort // from the wildcard port; invalid: none
 }
 
 // SetListeners sets the addresses for new clients, as "host:port". Without addresses the daemon drains: no new clients
 // shall come. The clients of the other daemons learn the change in order.
 func (m *Machine) SetListeners(now time.Duration, addrs []string, fx *Effects) {
 	m.begin()
-	m.announced = cutListeners(addrs)
+	m.announced, m.wildcard = cutListeners(addrs), 0
 	if m.conf != nil && !m.groups.Exchanging() {
 		m.announce(true)
 	}
@@ -53,7 +58,8 @@ func cutListeners(addrs []string) (list []string) {
 
 // announce submits the own addresses; none only if that is news.
 func (m *Machine) announce(news bool) {
-	if len(m.announced) == 0 && !news {
+	hasPort := m.wildcard != 0 && m.cfg.Cluster != "" && m.conf.Features.Has(evs.Level2)
+	if len(m.announced) == 0 && !hasPort && !news {
 		return
 	}
 	p, buf := m.order.Begin(order.ControlLane, evs.Agreed)
@@ -61,13 +67,16 @@ func (m *Machine) announce(news bool) {
 	for _, a := range m.announced {
 		buf = append(append(buf, byte(len(a))), a...)
 	}
+	if hasPort {
+		buf = binary.BigEndian.AppendUint16(buf, m.wildcard)
+	}
 	m.order.End(p, buf)
 	m.wake = true
 }
 
 // handleAnnounce handles the announcement of a daemon.
 func (m *Machine) handleAnnounce(from evs.ProcID, p []byte) {
-	addrs, ok := parseAnnounce(p)
+	addrs, port, ok := parseAnnounce(p)
 	if !ok {
 		m.stats.GroupDrops++
 		return
@@ -75,34 +84,43 @@ func (m *Machine) handleAnnounce(from evs.ProcID, p []byte) {
 	if from == m.cfg.Me {
 		return
 	}
+	var seen netip.AddrPort
+	ip := m.AddrOf(from).Addr().Unmap()
+	if port != 0 && ip.IsValid() && ip.Zone() == "" { // a zone has a meaning only on this machine
+		seen = netip.AddrPortFrom(ip, port)
+	}
+	isEmpty := len(addrs) == 0 && !seen.IsValid()
 	i, found := m.listenersOf(from)
 	switch {
-	case found && slices.Equal(m.daemons[i].addrs, addrs), !found && len(addrs) == 0:
+	case found && slices.Equal(m.daemons[i].addrs, addrs) && m.daemons[i].seen == seen, !found && isEmpty:
 		return
-	case found && len(addrs) == 0:
+	case found && isEmpty:
 		m.daemons = slices.Delete(m.daemons, i, i+1)
 	case found:
-		m.daemons[i].addrs = addrs
+		m.daemons[i] = listeners{from, addrs, seen}
 	default:
-		m.daemons = slices.Insert(m.daemons, i, listeners{from, addrs})
+		m.daemons = slices.Insert(m.daemons, i, listeners{from, addrs, seen})
 	}
 	m.daemonsNews = true
 }
 
-func parseAnnounce(p []byte) (addrs []string, ok bool) {
+func parseAnnounce(p []byte) (addrs []string, port uint16, ok bool) {
 	if len(p) < 2 || int(p[1]) > MaxListeners {
-		return nil, false
+		return nil, 0, false
 	}
 	rest := p[2:]
 	for range p[1] {
 		if len(rest) == 0 || rest[0] == 0 || len(rest) < 1+int(rest[0]) {
-			return nil, false
+			return nil, 0, false
 		}
 		end := 1 + int(rest[0])
 		addrs = append(addrs, string(rest[1:end]))
 		rest = rest[end:]
 	}
-	return addrs, len(rest) == 0
+	if len(rest) == 2 {
+		return addrs, binary.BigEndian.Uint16(rest), true
+	}
+	return addrs, 0, len(rest) == 0
 }
 
 func (m *Machine) listenersOf(p evs.ProcID) (int, bool) {
@@ -116,12 +134,20 @@ func (m *Machine) forgetDaemons(conf *evs.Configuration) {
 	m.daemonsNews = m.daemonsNews || len(m.daemons) < n
 }
 
+// A listKind says which addresses a client gets.
+type listKind struct{ far, checksCluster bool }
+
+func (c *conn) listKind() listKind { return listKind{c.far(), c.session.Info().ChecksCluster} }
+
 // others is the list for clients. Clients on another machine (far) get no loopback addresses, which mean their own
 // machine.
-func (m *Machine) others(far bool) (list []frame.NativeDaemon) {
+func (m *Machine) others(to listKind) (list []frame.NativeDaemon) {
 	for _, l := range m.daemons {
 		addrs := l.addrs
-		if far {
+		if to.checksCluster && l.seen.IsValid() {
+			addrs = append(slices.Clip(addrs), l.seen.String())
+		}
+		if to.far {
 			addrs = slices.DeleteFunc(slices.Clone(addrs), func(s string) bool {
 				a, err := netip.ParseAddrPort(s)
 				return err == nil && a.Addr().IsLoopback()
@@ -147,11 +173,11 @@ func (m *Machine) tellDaemons(now time.Duration, fx *Effects) {
 	if len(list) == 0 {
 		return
 	}
-	for _, far := range []bool{false, true} {
-		b := frame.AppendNativeDaemons(nil, m.others(far))
+	for _, to := range []listKind{{false, false}, {true, false}, {false, true}, {true, true}} {
+		b := frame.AppendNativeDaemons(nil, m.others(to))
 		e := m.arena.End(append(m.arena.Begin(len(b)), b...))
 		for _, c := range list {
-			if c.far() == far {
+			if c.listKind() == to {
 				m.push(now, c, e, fx)
 			}
 		}

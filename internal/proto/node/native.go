@@ -30,7 +30,7 @@ func (m *Machine) welcome(now time.Duration, c *conn, info *session.Info, fx *Ef
 		Version: frame.NativeVersion, PingMillis: uint32(info.Ping / time.Millisecond), MessageLimit: uint32(info.MessageLimit),
 		GroupsLimit: frame.MaxNativeGroups, Session: c.id, Private: info.Private,
 		Short:  evs.ShortPrivate(info.Private, c.user, c.id, m.cfg.Me.Name),
-		Daemon: m.cfg.Me.Name, Program: m.cfg.Program, Cluster: m.cfg.Cluster, Capabilities: info.Capabilities, Daemons: m.others(c.far()),
+		Daemon: m.cfg.Me.Name, Program: m.cfg.Program, Cluster: m.cfg.Cluster, Capabilities: info.Capabilities, Daemons: m.others(c.listKind()),
 	}
 	b := frame.AppendNativeWelcome(nil, &w)
 	if wantsPrimary(c) {

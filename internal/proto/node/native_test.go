@@ -596,7 +596,7 @@ func TestLoopbackNotTold(t *testing.T) {
 		cfg.Listeners = map[string][]string{"b": {"127.0.0.1:4804"}, "c": {"[::1]:4805", "10.0.0.1:4805", "c:1"}}[cfg.Me.Name]
 	}, "a", "b", "c")
 	for far, want := range map[bool]string{false: "[{b [127.0.0.1:4804]} {c [[::1]:4805 10.0.0.1:4805 c:1]}]", true: "[{c [10.0.0.1:4805 c:1]}]"} {
-		if got := fmt.Sprint(c.nodes[0].m.others(far)); got != want {
+		if got := fmt.Sprint(c.nodes[0].m.others(listKind{far: far})); got != want {
 			t.Errorf("far %v: %s, want %s", far, got, want)
 		}
 	}
@@ -604,11 +604,11 @@ func TestLoopbackNotTold(t *testing.T) {
 
 func TestAnnounceOdd(t *testing.T) {
 	for _, p := range [][]byte{{announceOp}, {announceOp, 1}, {announceOp, 1, 0}, {announceOp, 1, 2, 'a'}, {announceOp, 0, 1}, {announceOp, MaxListeners + 1}} {
-		if a, ok := parseAnnounce(p); ok {
+		if a, _, ok := parseAnnounce(p); ok {
 			t.Errorf("%x is read as %q", p, a)
 		}
 	}
-	if a, ok := parseAnnounce([]byte{announceOp, 2, 1, 'a', 2, 'b', 'c'}); !ok || fmt.Sprint(a) != "[a bc]" {
+	if a, _, ok := parseAnnounce([]byte{announceOp, 2, 1, 'a', 2, 'b', 'c'}); !ok || fmt.Sprint(a) != "[a bc]" {
 		t.Errorf("%q %v", a, ok)
 	}
 }

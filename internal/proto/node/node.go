@@ -94,6 +94,7 @@ type Machine struct {
 	audience    audience
 	natives     int            // open sessions of the Evensong protocol
 	announced   []string       // where clients can connect here
+	wildcard    uint16         // Config.WildcardPort, until SetListeners replaces it
 	daemons     []listeners    // and at the others, by ProcID
 	daemonsNews bool           // clients do not know a change yet
 	stopped     bool           // farewell was sent
@@ -140,7 +141,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.pool.Overwrite = cfg.Trace // simulations check that no effect refers to free memory
 	m.cfg.Session.Buffers = &m.pool
 	m.sessions = m.sessionConfig()
-	m.announced = cutListeners(cfg.Listeners)
+	m.announced, m.wildcard = cutListeners(cfg.Listeners), cfg.WildcardPort
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
 	m.replica = replica.New(cfg.replicaConfig(now), cfg.DataDurableState)
 	m.cfg.DataDurableState = nil // the replica frees it with the next snapshot

@@ -121,6 +121,8 @@ type Info struct {
 	Capabilities []string      // in force
 	Ping         time.Duration // interval in force; zero: none
 	MessageLimit int           // maximum size of a message's data, in bytes
+
+	ChecksCluster bool // see frame.NativeHello
 }
 
 // NoteKind is the kind of an ignored request.

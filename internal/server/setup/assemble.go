@@ -216,7 +216,9 @@ func booted(n node.Config, c *config.Config, self int, b host.Boot) node.Config 
 	b.Configure(&n)
 	n.DataDurable = b.Stable && c.DataOnDisk()
 	n.Ring.Larger, n.Ring.LargerCut = largerPackets(c, b.Segments, n.Ring.PacketBytes)
-	n.Listeners = announced(b.Listen, c.Daemons[self].Addr.Addr())
+	own := c.Daemons[self].Addr.Addr()
+	n.Listeners = append(announced(b.Listen, own), announcedNames(c, self, b.Listen)...)
+	n.WildcardPort = wildcardPort(b.Listen, own)
 	return n
 }
 
