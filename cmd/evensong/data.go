@@ -37,12 +37,12 @@ func newDataCommand() *cobra.Command {
 }
 
 // dataSession adds the flags of a session to a command, and returns the function that opens it.
-func dataSession(cmd *cobra.Command) (open func(ctx context.Context) (*kv.Session, error)) {
+func dataSession(cmd *cobra.Command) (open func(ctx context.Context, stale bool) (*kv.Session, error)) {
 	o := &cli.Options{}
 	f := bindSession(cmd, o, "")
-	return func(ctx context.Context) (*kv.Session, error) {
+	return func(ctx context.Context, stale bool) (*kv.Session, error) {
 		f.read(cmd)
-		return kv.Open(ctx, *o)
+		return kv.OpenFor(ctx, *o, stale)
 	}
 }
 
@@ -53,7 +53,7 @@ func dataSource(cmd *cobra.Command) (open func(ctx context.Context, stale bool) 
 	session := dataSession(cmd)
 	return func(ctx context.Context, stale bool) (backup.Session, error) {
 		if *dir == "" {
-			return session(ctx)
+			return session(ctx, stale)
 		}
 		d, err := backup.OpenDirectory(*dir, stale)
 		if err == nil && d.Damage != nil {
@@ -300,7 +300,7 @@ root.
 		}
 		ctx, stop := interruptible(cmd)
 		defer stop()
-		s, err := open(ctx)
+		s, err := open(ctx, false)
 		if err != nil {
 			return err
 		}

@@ -83,7 +83,8 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 		f.space = spaceOrDefault(cmd, f.space)
 		ctx, stop := interruptible(cmd)
 		defer stop()
-		s, err := kv.Open(ctx, f.o)
+		stale, _ := cmd.Flags().GetBool("stale") // false for commands without this flag
+		s, err := kv.OpenFor(ctx, f.o, stale)
 		if err != nil {
 			return err
 		}

@@ -121,6 +121,7 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 			return lock.StandIn()
 		}
 		j.Space = spaceOrDefault(cmd, j.Space)
+		j.MayMove = len(cli.Addresses(o.Address)) > 1
 		j.Once = j.Wait == 0 && cmd.Flags().Changed("wait")
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
@@ -141,7 +142,7 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 func breakLock(cmd *cobra.Command, o cli.Options, j *lock.Job, name string) error {
 	ctx, stop := interruptible(cmd)
 	defer stop()
-	s, err := kv.Open(ctx, o)
+	s, err := kv.OpenFor(ctx, o, false)
 	if err != nil {
 		return err
 	}

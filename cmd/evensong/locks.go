@@ -42,7 +42,7 @@ its map holds it. Release 0.1.0 and imports can write such entries.
 		}
 		ctx, stop := interruptible(cmd)
 		defer stop()
-		s, err := open(ctx)
+		s, err := open(ctx, false)
 		if err != nil {
 			return err
 		}

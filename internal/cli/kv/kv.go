@@ -17,23 +17,21 @@ import (
 
 // Session sends requests to a daemon. Its errors have exit codes.
 type Session struct {
-	requests *dataclient.Session
-	o        cli.Options
+	requests    *dataclient.Session
+	o           cli.Options
+	untried     []string // given addresses to which the session may still move
+	dialOptions []client.Option
 }
 
-// Open opens a session. It always uses the Evensong protocol, because only this protocol supports all values.
+// Open opens a session that stays at the first daemon that accepts it. It always uses the Evensong protocol, because
+// only this protocol supports all values.
 func Open(ctx context.Context, o cli.Options) (*Session, error) {
-	o.Address = cli.NativeAddress(o.Address)
-	conn, err := cli.Dial(ctx, o, client.WithMembership(false))
-	if err != nil {
-		return nil, cli.Explain(err, o)
-	}
-	return NewSession(conn, o), nil
+	return OpenFor(ctx, o, true)
 }
 
 // NewSession returns a session on a connection with the Evensong protocol. Errors give advice for the options o.
 func NewSession(conn dataclient.Conn, o cli.Options) *Session {
-	return &Session{dataclient.NewSession(conn), o}
+	return &Session{requests: dataclient.NewSession(conn), o: o}
 }
 
 // Close ends the session.
@@ -42,6 +40,10 @@ func (s *Session) Close() error { return s.requests.Close() }
 // Ask is [dataclient.Session.Ask] with an *cli.ExitError.
 func (s *Session) Ask(ctx context.Context, r datajson.Request) (datajson.Answer, error) {
 	a, err := s.requests.Ask(ctx, r)
+	for a.Outcome == datajson.NoMajority && s.move(ctx) {
+		a, err = s.requests.Ask(ctx, r)
+	}
+	s.untried = nil // further requests can depend on this daemon's answer
 	return a, s.explain(err)
 }
 
@@ -49,6 +51,7 @@ func (s *Session) Ask(ctx context.Context, r datajson.Request) (datajson.Answer,
 func (s *Session) AskAll(ctx context.Context, requests iter.Seq[datajson.Request],
 	done func(*datajson.Request, *datajson.Answer) error,
 ) error {
+	s.untried = nil
 	return s.explain(s.requests.AskAll(ctx, requests, done))
 }
 

@@ -45,6 +45,8 @@ const (
 	// tellTime is the time between two checks of a waiting job whether the daemons give locks. If not, it prints the
 	// reason once.
 	tellTime = 3 * time.Second
+	// moveTime is the least time that a job with several addresses gives its space to find a daemon with a quorum.
+	moveTime = 2500 * time.Millisecond
 	// lookTime is the time between two checks of a job whether they have ended.
 	lookTime = 10 * time.Millisecond
 )
@@ -65,6 +67,7 @@ type Job struct {
 	Elect    bool          // lead instead of lock: the command starts again when this program is elected again
 	Wait     time.Duration // give up if the command has not started after this time; zero: no limit
 	Once     bool          // give up at once if another program has the lock
+	MayMove  bool          // further addresses are given, so the first daemon need not have a quorum
 	Command  []string
 	Stdin    io.Reader
 	Stdout   io.Writer
@@ -162,7 +165,11 @@ func (r *runner) acquire(ctx context.Context) error {
 	if r.Once || r.Wait > 0 {
 		// The first attempt may take longer than Wait, so that a free lock never counts as taken.
 		limit := time.Now().Add(r.Wait)
-		defer time.AfterFunc(r.Wait, r.needMajority).Stop()
+		patience := r.Wait
+		if r.MayMove {
+			patience = max(patience, moveTime)
+		}
+		defer time.AfterFunc(patience, r.needMajority).Stop()
 		attempt, endAttempt := context.WithCancel(ctx)
 		if !r.Once {
 			go r.limitNewData(attempt)

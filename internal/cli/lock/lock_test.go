@@ -373,3 +373,17 @@ func TestNewData(t *testing.T) {
 		t.Errorf("a single attempt does not outlast the wait: %d, %v", status, err)
 	}
 }
+
+// Only a job with several addresses gives its space time to find a quorum.
+func TestTimeToMove(t *testing.T) {
+	for mayMove, want := range map[bool]time.Duration{false: 0, true: moveTime} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			j := Job{Once: true, MayMove: mayMove, tellTime: time.Hour}
+			status, err := new(output).run(t, &space{delay: time.Minute}, j, "print")
+			if status != cli.ExitRefused || time.Since(began) != want {
+				t.Errorf("status %d after %v, want %v: %v", status, time.Since(began), want, err)
+			}
+		})
+	}
+}
