@@ -114,6 +114,7 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 	h.parts.Limit = maxNativeHandshake
 	hello := frame.NativeHello{Membership: o.membership, PingMillis: uint32(o.ping.Milliseconds()), User: o.name, Program: "evensong client for Go",
 		Capabilities: []string{frame.NativeCapEvict, frame.NativeCapQuery, frame.NativeCapReceipt}}
+	hello.ChecksCluster = o.checksCluster || o.data != nil // package replicated checks it too
 	if o.primary {
 		hello.Capabilities = append(hello.Capabilities, frame.NativeCapPrimary)
 	}

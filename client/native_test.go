@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -327,6 +328,38 @@ func TestWithPing(t *testing.T) {
 		c := dialDaemon(t, "evensong://"+addrs[0], fmt.Sprint("c", i), client.WithPing(row.asked))
 		if s, ok := c.Session(); !ok || s.Ping != row.want {
 			t.Errorf("WithPing(%v): interval %v, %v, want %v", row.asked, s.Ping, ok, row.want)
+		}
+	}
+}
+
+// Another cluster takes over an address. A Roamer moves there only if the program has given that address.
+func TestRoamerStaysInCluster(t *testing.T) {
+	stranger := testdaemon.Listening(t, daemon.Config{Cluster: "staging"})
+	for given := 1; given <= 2; given++ {
+		ds, addrs := cluster(t, 2)
+		ctx, cancel := context.WithCancel(within(t))
+		defer cancel()
+		visits := 0
+		dial := client.WithDialFunc(func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address == addrs[1] {
+				address = stranger
+				visits++
+			}
+			if visits == 2 {
+				cancel()
+			}
+			return new(net.Dialer).DialContext(ctx, network, address)
+		})
+		r, err := client.Roam(ctx, []string{"evensong://" + addrs[0], "evensong://" + addrs[1]}[:given], dial)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		_ = ds[0].Close()
+		next[*client.Lost](t, r)
+		event, err := r.Next(ctx)
+		if visits == 0 || (err == nil) != (given == 2) {
+			t.Errorf("%d given addresses, %d visits: %v, %v", given, visits, event, err)
 		}
 	}
 }

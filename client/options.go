@@ -39,6 +39,8 @@ type DialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 
 // options are the settings of a session. They do not change after Dial.
 type options struct {
+	checksCluster bool // see frame.NativeHello
+
 	name           string
 	membership     bool
 	priority       int

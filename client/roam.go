@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -25,8 +26,10 @@ const (
 // The new session is another member: it has another private group, and misses what happened in between. A message that
 // the old session sent shortly before the loss may or may not have been delivered. A Roamer never sends it again.
 //
-// If it was given evensong:// or evensongs:// addresses, a Roamer also learns the addresses of other daemons. Only one
-// goroutine may receive. Other methods may be called concurrently. Call Close when you are done.
+// If it was given evensong:// or evensongs:// addresses, a Roamer also learns the addresses of other daemons. At such
+// an address, it accepts only the name of the cluster that announced it.
+//
+// Only one goroutine may receive. Other methods may be called concurrently. Call Close when you are done.
 type Roamer struct {
 	opts []Option
 
@@ -39,6 +42,8 @@ type Roamer struct {
 	wants  []string
 	queue  []Event // events that Next returns first
 	closed bool
+
+	cluster string // name of the cluster that has announced the learned addresses
 }
 
 // Lost reports that a [Roamer] has lost its session. Events after the next [*Moved] belong to the new session.
@@ -84,13 +89,13 @@ func Roam(ctx context.Context, addrs []string, opts ...Option) (*Roamer, error) 
 	if len(addrs) == 0 {
 		return nil, &Error{Op: "roam", Code: ErrIllegalAddress, Detail: "no address; give at least one"}
 	}
+	opts = append(slices.Clip(opts), func(o *options) { o.checksCluster = true })
 	r := &Roamer{opts: opts, addrs: slices.Clone(addrs), given: len(addrs)}
 	var errs roamError
 	for i, a := range r.addrs {
 		c, err := Dial(ctx, a, opts...)
 		if err == nil {
-			r.conn, r.at = c, i
-			r.learn(c.Peers())
+			r.adopt(c, i)
 			return r, nil
 		}
 		if errs = append(errs, err); ctx.Err() != nil {
@@ -243,7 +248,7 @@ func (r *Roamer) move(ctx context.Context) error {
 		r.mu.Unlock()
 		for k := range addrs {
 			i := (first + k) % len(addrs)
-			c, err := Dial(ctx, addrs[i], r.opts...)
+			c, err := r.dial(ctx, addrs[i])
 			if ctx.Err() != nil {
 				if c != nil {
 					c.Abort()
@@ -262,7 +267,7 @@ func (r *Roamer) move(ctx context.Context) error {
 			}
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(pause - rand.N(pause/4)):
 		case <-ctx.Done():
 			return ended()
 		}
@@ -273,6 +278,35 @@ func (r *Roamer) move(ctx context.Context) error {
 			return wrap("receive", errClosed)
 		}
 	}
+}
+
+// dial opens a session. Another cluster may have taken over a learned address, so it checks the name there.
+func (r *Roamer) dial(ctx context.Context, addr string) (*Conn, error) {
+	c, err := Dial(ctx, addr, r.opts...)
+	if err != nil {
+		return nil, err
+	}
+	r.mu.Lock()
+	cluster, isGiven := r.cluster, slices.Contains(r.addrs[:r.given], addr)
+	r.mu.Unlock()
+	s, _ := c.Session()
+	if isGiven || s.Cluster == cluster {
+		return c, nil
+	}
+	c.Abort()
+	detail := fmt.Sprintf("the daemon belongs to the cluster %q, not to %q", s.Cluster, cluster)
+	return nil, &Error{Op: "dial " + addr, Code: ErrCouldNotConnect, Detail: detail}
+}
+
+// adopt makes c the current session. at is the index of its address. The caller holds the lock, or is the only user
+// of r.
+func (r *Roamer) adopt(c *Conn, at int) {
+	r.conn, r.at = c, at
+	s, ok := c.Session()
+	if ok && s.Cluster != r.cluster {
+		r.cluster, r.addrs = s.Cluster, r.addrs[:r.given]
+	}
+	r.learn(c.Peers())
 }
 
 // moved joins the wanted groups in c, then makes c the current session. Before that, Join and Leave send nothing: they
@@ -309,8 +343,7 @@ func (r *Roamer) moved(ctx context.Context, c *Conn, addr string) error {
 		c.Abort()
 		return wrap("receive", errClosed)
 	}
-	r.conn, r.at = c, max(slices.Index(r.addrs, addr), 0)
-	r.learn(c.Peers())
+	r.adopt(c, max(slices.Index(r.addrs, addr), 0))
 	r.queue = append(r.queue, &Moved{Address: addr, PrivateGroup: c.PrivateGroup(), Rejoins: joined})
 	r.queue = append(r.queue, refused...)
 	return nil
@@ -327,11 +360,17 @@ func (r *Roamer) learn(list []Peer) {
 		with = secureScheme // never continue without TLS
 	}
 	known := []string{here}
+	var further []string // they come last, so that a silent daemon delays the next daemon only once
 	for _, p := range list {
-		for _, a := range p.Addresses {
-			known = append(known, with+a)
+		for i, a := range p.Addresses {
+			if i == 0 {
+				known = append(known, with+a)
+			} else {
+				further = append(further, with+a)
+			}
 		}
 	}
+	known = append(known, further...)
 	learned := slices.DeleteFunc(r.addrs[r.given:], func(a string) bool { return !slices.Contains(known, a) })
 	r.addrs = r.addrs[:r.given+len(learned)]
 	for _, a := range known {

@@ -49,6 +49,7 @@ type cluster struct {
 type fakeDaemon struct {
 	c        *cluster
 	name     string
+	cluster  string
 	down     bool // refuses sessions
 	silent   bool // accepts, and does not answer
 	alone    bool // cannot reach the others
@@ -207,6 +208,7 @@ func (s *fakeSession) serve() {
 			w.Daemons = append(w.Daemons, frame.NativeDaemon{Name: d.name, Addresses: []string{d.name + ":1"}})
 		}
 	}
+	w.Cluster = s.d.cluster
 	s.send(frame.AppendNativeWelcome(nil, w))
 	s.d.sessions[s] = true
 	s.tell()

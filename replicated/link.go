@@ -99,6 +99,9 @@ func (s *Space) start(c *candidate) *handler {
 	s.shares, s.lastUpdate, s.joiner = false, span{}, s.joinUpdate
 	s.daemon, s.route.here = c.daemon(), c.address
 	session, _ := c.conn.Session()
+	if session.Cluster != s.cluster {
+		s.route.learned, s.route.former = nil, nil // another cluster has announced them
+	}
 	s.cluster = session.Cluster
 	s.route.learn(c.conn.Peers())
 	s.takePage(c.dataConn)

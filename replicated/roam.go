@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"evensong/client"
 )
@@ -101,8 +102,13 @@ func (s *Space) seekBetter() {
 	ctx, cancel := context.WithCancel(s.ctx)
 	s.endSearch = cancel
 	addresses := s.route.others()
+	p := betterPlan
+	p.polled = new(sync.Map)
+	if !s.isUnresponsive() {
+		p.polled.Store(s.daemon, "") // it reports its majority in the present session
+	}
 	s.work.Go(func() {
-		c := s.search(ctx, addresses, betterPlan, func([]error) {})
+		c := s.search(ctx, addresses, p, func([]error) {})
 		if c != nil && !s.moveTo(ctx, c) {
 			c.conn.Abort()
 		}

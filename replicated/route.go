@@ -38,11 +38,17 @@ func (r *route) learn(list []client.Peer) {
 		scheme = "evensongs://" // never continue without TLS
 	}
 	learned := []string{r.here}
+	var further []string // they come last, so that a silent daemon delays the next daemon only once
 	for _, p := range list {
-		for _, a := range p.Addresses {
-			learned = append(learned, scheme+a)
+		for i, a := range p.Addresses {
+			if i == 0 {
+				learned = append(learned, scheme+a)
+			} else {
+				further = append(further, scheme+a)
+			}
 		}
 	}
+	learned = append(learned, further...)
 	former := slices.DeleteFunc(slices.Concat(r.learned, r.former), func(a string) bool { return slices.Contains(learned, a) })
 	r.learned, r.former, r.listed = learned, former[:min(len(former), maxFormer)], time.Now()
 }

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ type plan struct {
 	headStart time.Duration // of each address before the next one
 	maxPause  time.Duration // between two attempts at one address; zero: there is only one attempt
 	majority  bool          // the daemon must have one
+	polled    *sync.Map     // for each daemon that was no better, the address at which the search polls it
 }
 
 var (
@@ -39,7 +41,43 @@ var (
 // firstPause is the time before the second attempt at an address. Each further pause is a quarter longer.
 const firstPause = 100 * time.Millisecond
 
-var errNoBetter = errors.New("the daemon is no better than the present one")
+// The retries of a search take turns, so that many clients do not flood daemons that are slow. The first attempt at an
+// address needs no turn.
+const (
+	// retryTurn is the longest time for which a retry delays the next one, because its daemon may never answer.
+	retryTurn = 500 * time.Millisecond
+	// An address is silent if its last attempt has taken silentAttempt. Such addresses have a queue of their own, so
+	// that they do not delay daemons that answer.
+	silentAttempt = 2 * time.Second
+)
+
+// retryQueues has an element for each retry that has the turn.
+type retryQueues struct{ answering, silent chan struct{} }
+
+// await waits for a turn. last is the duration of the failed attempt. It returns nil if ctx ends.
+func (q retryQueues) await(ctx context.Context, last time.Duration) (endTurn func()) {
+	queue := q.answering
+	if last >= silentAttempt {
+		queue = q.silent
+	}
+	select {
+	case queue <- struct{}{}:
+	case <-ctx.Done():
+		return nil
+	}
+	limit := time.AfterFunc(retryTurn, func() { <-queue })
+	return func() {
+		if limit.Stop() {
+			<-queue
+		}
+	}
+}
+
+var (
+	errNoBetter     = errors.New("the daemon is no better than the present one")
+	errRedundant    = errors.New("the space already reaches this daemon in another way")
+	errOtherCluster = errors.New("the daemon belongs to another cluster")
+)
 
 // A candidate is a session that the space does not use yet. It passes frames on once the space has adopted it.
 type candidate struct {
@@ -123,6 +161,10 @@ func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, e
 	if err != nil {
 		return nil, err
 	}
+	if !s.mayUse(c) {
+		c.conn.Abort()
+		return nil, errOtherCluster
+	}
 	if !p.majority {
 		return c, nil
 	}
@@ -135,7 +177,19 @@ func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, e
 	case <-ctx.Done():
 	}
 	c.conn.Abort()
+	first, _ := p.polled.LoadOrStore(c.daemon(), address)
+	if first != address {
+		return nil, errRedundant
+	}
 	return nil, errNoBetter
+}
+
+// mayUse reports whether a candidate has a given address, or belongs to the cluster that has announced its address.
+func (s *Space) mayUse(c *candidate) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	session, _ := c.conn.Session()
+	return session.Cluster == s.cluster || slices.Contains(s.route.given, c.address)
 }
 
 // attempt is the result of dialing the address with an index.
@@ -151,11 +205,12 @@ func (s *Space) search(ctx context.Context, addresses []string, p plan, failed f
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	attempts := make(chan attempt)
+	queues := retryQueues{make(chan struct{}, 1), make(chan struct{}, 1)}
 	errs := make([]error, len(addresses))
 	for next, running := 0, 0; running > 0 || next < len(addresses) && found == nil; {
 		var turn <-chan time.Time
 		if next < len(addresses) && found == nil {
-			go s.redial(ctx, addresses[next], next, p, attempts)
+			go s.redial(ctx, addresses[next], next, p, queues, attempts)
 			next, running, turn = next+1, running+1, time.After(p.headStart)
 		}
 		select {
@@ -182,17 +237,28 @@ func (s *Space) search(ctx context.Context, addresses []string, p plan, failed f
 }
 
 // redial dials one address of a search. It reports each error, and in the end an attempt without one.
-func (s *Space) redial(ctx context.Context, address string, i int, p plan, attempts chan<- attempt) {
-	for pause := firstPause; ; pause = min(pause+pause/4, p.maxPause) {
+func (s *Space) redial(ctx context.Context, address string, i int, p plan, queues retryQueues, attempts chan<- attempt) {
+	endTurn := func() {}
+	for pause := firstPause; endTurn != nil; pause = min(pause+pause/4, p.maxPause) {
+		began := time.Now()
 		c, err := s.dial(ctx, address, p)
-		if err != nil {
-			attempts <- attempt{i: i, err: err}
-		}
-		if err == nil || p.maxPause == 0 || !sleep(ctx, pause) {
-			attempts <- attempt{i: i, c: c}
+		if err == nil {
+			attempts <- attempt{i: i, c: c} // it keeps the turn, because the search ends
 			return
 		}
+		endTurn()
+		took := time.Since(began)
+		attempts <- attempt{i: i, err: err}
+		if errors.Is(err, errRedundant) {
+			pause = p.maxPause
+		}
+		jittered := min(pause*3/4+rand.N(pause/2), p.maxPause)
+		if p.maxPause == 0 || !sleep(ctx, jittered) {
+			break
+		}
+		endTurn = queues.await(ctx, took)
 	}
+	attempts <- attempt{i: i}
 }
 
 // sleep waits, and reports whether ctx has lasted so long.

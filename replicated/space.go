@@ -69,7 +69,7 @@ type Space struct {
 // Open connects to the daemon at an address, and returns when the daemon has the data of the cluster. An empty address
 // means the daemon on this machine. Otherwise use "host", "host:4803", or another form that [client.Dial] accepts. With
 // several addresses, separated by commas, Open uses the first daemon that answers. The space learns the addresses of
-// the other daemons by itself.
+// the other daemons by itself. At a learned address, it accepts only the name of the cluster that announced it.
 //
 // A space is a name for counters and maps that belong together. It exists as soon as a program writes into it. Programs
 // that open the same space share its data. An empty name means "main". ctx limits Open only.

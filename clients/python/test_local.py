@@ -48,6 +48,7 @@ class TestEpoch(test_space.Spaces):
         space = self.space()
         space.put("m", "k", 1)
         engine = space._engine
+        engine._route._given += (target,)  # as each local address is
 
         def connect(address: str) -> _Link:
             link = engine._connect(target)

@@ -2,8 +2,10 @@
 """How a Space finds another daemon."""
 
 import socket
+import threading
 import time
 import unittest
+import unittest.mock
 
 import evensong
 from test_evensong import DAEMONS, WAIT
@@ -28,6 +30,42 @@ class TestSearch(unittest.TestCase):
                 s.updates.commits, s._listed = commits, time.monotonic() - age
                 s._learn(here, {name: [name + ":1"] for name in listed})
                 self.assertEqual(s._others(here), [name + ":1" for name in want] + [here])
+
+    def test_other_cluster(self) -> None:
+        """Only a given address may lead to a cluster with another name, also in a forked child."""
+        learned = "evensong://" + DAEMONS[0]
+        with evensong.Space(DAEMONS[0]) as space, space._engine.mutex:
+            parent = space._engine
+            parent._learn(DAEMONS[0], {"b": [learned, DAEMONS[0]]})
+            parent._connect(learned).close()
+            parent._route.cluster = b"another"
+            with unittest.mock.patch.object(parent, "owner"):
+                child = parent.here()
+            self.assertIsNot(child, parent)
+            for engine in (parent, child):
+                engine._connect(DAEMONS[0]).close()
+                with self.assertRaisesRegex(evensong.Error, "another cluster"):
+                    engine._connect(learned)
+
+    def test_retries_take_turns(self) -> None:
+        """Each address gets its first attempt, but only one retry is under way."""
+        attempts: list[str] = []
+        retries, end = threading.Semaphore(0), threading.Event()
+
+        def connect(address: str) -> evensong._link._Link:
+            attempts.append(address)
+            if attempts.count(address) > 1:
+                retries.release()
+                end.wait()
+            raise evensong.Error(evensong.Code.COULD_NOT_CONNECT)
+
+        with unittest.mock.patch.multiple(evensong._link, _TURN=WAIT, _SILENT_ATTEMPT=WAIT):
+            search = evensong._link._Search("abc", connect, 0, 1)
+            self.addCleanup(end.set)
+            self.addCleanup(search.end)
+            self.assertTrue(retries.acquire(timeout=WAIT))
+            self.assertFalse(retries.acquire(timeout=0.3))
+            self.assertEqual(set(attempts), set("abc"))
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from ._errors import _LOST, Code, Error
 from ._events import Event, Service
 from ._fork import _Owner
 from ._handshake import NULL, Auth, Handshake
-from ._roamer import Lost, Moved, RoamerEvent, _no_session, _Route, _tolerate_loss
+from ._roamer import Lost, Moved, RoamerEvent, _jitter, _no_session, _Route, _tolerate_loss
 from ._session import _Inbox
 from ._sockets import _CLOSE_TIMEOUT, _context, _no_daemon, _opening, _tls_error, _watch
 
@@ -297,7 +297,7 @@ class AsyncRoamer:
         """Connects to the next daemon, and joins the groups."""
         while True:
             address, pause = self._route.next()
-            await asyncio.sleep(pause)
+            await asyncio.sleep(_jitter(pause))
             try:
                 session = await self._connect(address)
             except Error as e:

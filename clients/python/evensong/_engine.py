@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import os
 import ssl
 import struct
@@ -78,6 +79,7 @@ class _Engine(_Reader):
             return self
         asked = self.negotiation
         heir = _Engine(self._route.addresses, self.space, *self._options, asked.lease, asked.on_exit)
+        heir._route = copy.copy(self._route)  # learned addresses must not become given ones
         heir.closed = self.closed and self._refusal is None
         return self._heirs.setdefault(os.getpid(), heir)  # threads that race get the same one
 

@@ -35,7 +35,7 @@ from ._native import (
     _native_name,
     _NativeDecoder,
 )
-from ._roamer import _PAUSE
+from ._roamer import _PAUSE, _jitter
 from ._sockets import _context, _dial, _opening, _readable, _Secure, _watch
 from ._terms import _send_with_process
 from ._version import __version__
@@ -53,6 +53,8 @@ _STUCK = 2.0  # the same, until it sends its changes again
 _FORGET = 10.0  # for which a majority works without a daemon, until the program forgets its addresses
 _UNSENT = 5.0  # until a call fails if no daemon accepts its change
 _ASK = 0.45  # between requests about the session
+_TURN = 0.5  # for which a retry delays the next one at most
+_SILENT_ATTEMPT = 2.0  # of a failed attempt, from which its address counts as silent
 # The most addresses of daemons that have left.
 _MOST_FORMER = 256
 
@@ -112,7 +114,7 @@ class _Link:
         rest = (
             struct.pack("<BBHI", 0, 1, 0, 5000)
             + b"\0"
-            + _native_name("evensong.py " + __version__)
+            + _native_name("evensong.py " + __version__ + " +cluster")  # it checks the name at learned addresses (6.4)
             + _native_name("data")
         )
         out = b"EVS\1" + struct.pack("<I", len(rest)) + rest
@@ -147,7 +149,9 @@ class _Link:
                     f.name()
                     self.daemon = f.name()
                     self.data = "#!data#" + self.daemon
-                    for _ in range(2 + count):
+                    f.name()
+                    self.cluster = f.take(f.take(1)[0])
+                    for _ in range(count):
                         f.name()
                     self.peers = f.daemons()
                     return
@@ -221,6 +225,26 @@ class _Link:
         self._sock.close()
 
 
+class _RedundantError(Error):
+    """The program already reaches this daemon in another way, so a search rarely tries the address again."""
+
+
+class _Turns:
+    """Lets retries run one at a time, so that many programs do not flood daemons that are slow."""
+
+    def __init__(self) -> None:
+        self._line = threading.Lock()  # the next retry holds it
+        self._ended = threading.Event()  # of the present turn
+        self._until = 0.0
+
+    def take(self) -> threading.Event:
+        """Waits for a turn. The caller sets the result to end it."""
+        with self._line:
+            self._ended.wait(max(self._until - time.monotonic(), 0))
+            self._ended, self._until = threading.Event(), time.monotonic() + _TURN
+            return self._ended
+
+
 class _Search:
     """Connects to daemons one shortly after the other, and takes the first that answers. So daemons that are silent
     cost little time. connect may raise Error. Without a longest pause, each address gets one attempt."""
@@ -233,6 +257,7 @@ class _Search:
         longest_pause: Optional[float],
     ) -> None:
         self._connect, self._longest_pause = connect, longest_pause
+        self._answering, self._silent = _Turns(), _Turns()  # silent addresses must not delay the others
         self._news = threading.Condition()  # guards what follows
         self._errors: list[Optional[Error]] = [None] * len(addresses)
         self._link: Optional[_Link] = None
@@ -255,17 +280,24 @@ class _Search:
         with self._news:
             self._news.wait_for(lambda: self._over or all(self._errors[:i]), delay)
         pause = 2 * _PAUSE
+        turn = threading.Event()  # the first attempt waits for none
         while not self._over:
+            began = time.monotonic()
             try:
                 link = self._connect(address)
             except Error as e:
+                turn.set()
+                turns = self._silent if time.monotonic() - began >= _SILENT_ATTEMPT else self._answering
                 with self._news:
                     self._errors[i] = e
                     self._news.notify_all()
                     if self._longest_pause is None:
                         return
-                    self._news.wait_for(lambda: self._over, pause)
+                    if isinstance(e, _RedundantError):
+                        pause = self._longest_pause
+                    self._news.wait_for(lambda: self._over, _jitter(pause))
                 pause = min(1.25 * pause, self._longest_pause)
+                turn = turns.take()
                 continue
             with self._news:
                 if self._over:
@@ -273,6 +305,7 @@ class _Search:
                 else:
                     self._link, self._over = link, True
                 self._news.notify_all()
+        turn.set()
 
     def take(self, timeout: float) -> Optional[_Link]:
         """Returns the connection, or None after a timeout. It returns early if no attempt is left."""

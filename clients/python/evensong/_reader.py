@@ -3,6 +3,8 @@
 
 from __future__ import annotations
 
+import functools
+import itertools
 import ssl
 import struct
 import threading
@@ -26,6 +28,7 @@ from ._link import (
     _TICK,
     _UNSENT,
     _Link,
+    _RedundantError,
     _Search,
 )
 from ._local import _Return
@@ -134,19 +137,24 @@ class _Reader(_State):
 
     def _connect(self, address: str) -> _Link:
         """The caller does not hold the mutex."""
-        return _Link(address, *self._options, self.negotiation.on_exit)
+        link = _Link(address, *self._options, self.negotiation.on_exit)
+        if not self._route.admits(address, link.cluster):
+            link.close()
+            raise Error(Code.COULD_NOT_CONNECT, "the daemon at %s belongs to another cluster" % address)
+        return link
 
-    def _connect_better(self, address: str, daemon: str) -> _Link:
+    def _connect_better(self, address: str, daemon: str, polled: dict[str, str]) -> _Link:
         """Connects to a daemon that is a reason to leave the present one. If that one answers and reports a majority,
         changes may wait at all daemons. Then only its absence from the other's ring is a reason. The caller does not
-        hold the mutex."""
+        hold the mutex. For each daemon that was no better, polled has the address at which the search polls it."""
         link = self._connect(address)
         try:
             if link.has_majority(_UNSENT):
                 with self.mutex:
                     if not self.updates.commits or self._is_deaf(time.monotonic()) or not link.lists(daemon):
                         return link
-            raise Error(Code.CONNECTION_CLOSED, "the daemon is no better than the present one")
+            kind = Error if polled.setdefault(link.daemon, address) == address else _RedundantError
+            raise kind(Code.CONNECTION_CLOSED, "the daemon is no better than the present one")
         except Error:
             link.close()
             raise
@@ -175,7 +183,8 @@ class _Reader(_State):
         needs just their addresses then. So it keeps them for some time."""
         self._forget_addresses()
         before = (*self._route.addresses, *self._former)
-        self._route.learn(here, [a for addresses in daemons.values() for a in addresses])
+        # The first address of each daemon comes first, so that a silent daemon delays the next daemon only once.
+        self._route.learn(here, [a for rank in itertools.zip_longest(*daemons.values()) for a in rank if a])
         self._former = [a for a in before if a not in self._route.addresses][:_MOST_FORMER]
         self._listed = time.monotonic()
 
@@ -195,6 +204,9 @@ class _Reader(_State):
     def _follow(self, link: _Link) -> None:
         """Handles the frames of a daemon until it is lost or useless."""
         with self.mutex:
+            if link.cluster != self._route.cluster:
+                self._route.enter(link.cluster)
+                self._former = []
             self._learn(link.address, link.peers)
             self._pinged, self._asked = None, None
             self._served = self._waited = self._last_ping = time.monotonic()
@@ -262,9 +274,9 @@ class _Reader(_State):
             self._stop_searching()  # begin again, so that the other daemons get their head start
         self._deaf = self._is_deaf(now)
         if self._search is None:
-            self._search = _Search(
-                self._others(link.address), lambda a: self._connect_better(a, link.daemon), _PAUSE, 2 * _LONGEST_PAUSE
-            )
+            polled = {} if self._deaf else {link.daemon: ""}  # it reports its majority in the present session
+            connect = functools.partial(self._connect_better, daemon=link.daemon, polled=polled)
+            self._search = _Search(self._others(link.address), connect, _PAUSE, 2 * _LONGEST_PAUSE)
         self._spare = self._search.take(0)
         if self._spare is not None:
             if self._deaf:

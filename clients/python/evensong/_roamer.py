@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import random
 import socket
 import ssl
 import threading
@@ -28,6 +29,11 @@ _PAUSE, _LONGEST_PAUSE = 0.05, 2.0
 
 # Another attempt would not change these refusals.
 _LASTING = (Code.REJECT_NO_NAME, Code.REJECT_ILLEGAL_NAME, Code.REJECT_VERSION, Code.REJECT_AUTH)
+
+
+def _jitter(pause: float) -> float:
+    """Shortens a pause by up to a quarter, so that programs do not retry together. The program's seed has no effect."""
+    return pause * random.SystemRandom().uniform(0.75, 1)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -76,6 +82,7 @@ class _Route:
         for address in addresses:
             _parse_address(address)
         self.addresses = self._given = tuple(addresses)
+        self.cluster = b""  # the name of the cluster that has announced the other addresses
         self._at = -1
         self._refusals = 0  # of this round
         self._pause = 0.0  # before the next round
@@ -98,6 +105,15 @@ class _Route:
     def arrive(self) -> None:
         """Begins anew, because there is a session."""
         self._refusals, self._pause, self.why = 0, 0.0, ""
+
+    def admits(self, address: str, cluster: bytes) -> bool:
+        """Reports whether an address is given, or still belongs to the cluster that has announced it."""
+        return address in self._given or cluster == self.cluster
+
+    def enter(self, cluster: bytes) -> None:
+        """Forgets the learned addresses, because a given one has led to a cluster with another name."""
+        self.addresses = self._given
+        self.cluster = cluster
 
     def learn(self, here: str, others: Sequence[str]) -> None:
         """Replaces the addresses that the program has not given."""
@@ -294,7 +310,7 @@ class Roamer:
             while not self._closed:
                 address, pause = self._route.next()
                 with self._changed:
-                    self._changed.wait_for(lambda: self._closed, pause)
+                    self._changed.wait_for(lambda: self._closed, _jitter(pause))
                 try:
                     session = self._connect(address)
                 except Error as e:
