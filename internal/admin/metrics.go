@@ -195,8 +195,8 @@ var metrics = []metric{
 	{"evensong_tls_connections", "Client connections with TLS.", gauge, "", one(func(s *api.Status) int64 { return s.Clients.TLSConnections })},
 	{"evensong_tls_handshakes_total", "TLS handshakes started.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSHandshakes })},
 	{"evensong_tls_handshake_failures_total", "TLS handshakes failed.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSFailures })},
-	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate, its chain or TLSClientCA, in Unix time.",
-		gauge, "", func(s *api.Status, add func(float64, string)) {
+	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate or an authority, in Unix time.", gauge, "",
+		func(s *api.Status, add func(float64, string)) {
 			if s.TLS != nil && !s.TLS.Expires.IsZero() {
 				add(float64(s.TLS.Expires.Unix()), "")
 			}
