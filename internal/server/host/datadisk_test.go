@@ -234,7 +234,7 @@ func TestFullDisk(t *testing.T) {
 	k.update()
 	s = k.await("a full disk", func(s *api.DataState) bool { return !s.Commits })
 	isMisreported := !strings.Contains(s.Reason, "the disk of a is full") || s.Durability != "disk" || s.Updates != before
-	hasFullVoter := len(s.Voters) == 1 && s.Voters[0].Complete && s.Voters[0].Disk == "is full"
+	hasFullVoter := len(s.Voters) == 1 && !s.Voters[0].Complete && s.Voters[0].Disk == "is full"
 	if isMisreported || !hasFullVoter || !strings.Contains(s.Disk, "no space") {
 		t.Errorf("status of a full disk: %+v", s)
 	}
