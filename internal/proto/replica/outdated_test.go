@@ -163,7 +163,7 @@ func TestOldDirectories(t *testing.T) {
 		recoveries.Add(int64(w.recoveries))
 		return w
 	}
-	testseed.Each(t, testlong.Size[uint64](t, 40, 300), 3000, func(seed uint64) string {
+	testseed.Each(t, testlong.Size[uint64](t, 100, 300), 3000, func(seed uint64) string {
 		bad := play(seed, false).bad
 		if bad != "" {
 			bad += "\n" + strings.Join(play(seed, true).trace, "\n")
@@ -178,7 +178,12 @@ func TestOldDirectories(t *testing.T) {
 
 // Writes wait if the newer list lacks its quorum, or if both logs have changed their lists. An operator ends that.
 func TestOldDirectoryWaits(t *testing.T) {
-	const a, b, c, d = 1, 2, 4, 8
+	const (
+		a = 1 << iota
+		b
+		c
+		d
+	)
 	for _, changesToo := range []bool{false, true} {
 		w := newOldDirectoryWorld(0, false)
 		for seed := uint64(1); len(w.daemons) != 4 || len(w.voters) != 1; seed++ {
