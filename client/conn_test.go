@@ -850,7 +850,7 @@ func TestPostponedLogin(t *testing.T) {
 	})
 	_, err := Dial(testContext(t), addr, WithAuth(AuthPassword("ann", "secret")))
 	e, _ := errors.AsType[*Error](err)
-	if !errors.Is(err, ErrQuota) || e.Reason != "login-later" || !strings.Contains(e.Detail, "majority") {
+	if !errors.Is(err, ErrQuota) || e.Reason != "login-later" || !strings.Contains(e.Detail, "quorum") {
 		t.Error(err)
 	}
 }

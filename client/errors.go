@@ -151,7 +151,7 @@ func refusedWith(code Code) *Error {
 func loginLater() *Error {
 	return &Error{
 		Code: ErrQuota, Reason: "login-later",
-		Detail: "the daemon cannot check the password now, usually for lack of a majority; " +
+		Detail: "the daemon cannot check the password now, usually for lack of a quorum; " +
 			"try again, or use another daemon",
 	}
 }

@@ -55,7 +55,7 @@ func TestStrangersKeyAllowsRecovery(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		s.check(s.members["c"].Recover(testwait.Context(t), Recovery{From: "c"}))
 		problems := fmt.Sprint(must(s.members["c"].Status(t.Context())).Problems)
-		wantError(t, errors.New(problems), "1 of 3. Until the others connect, updates need a majority of c;")
+		wantError(t, errors.New(problems), "1 of 3. Until the others connect, updates need a quorum of c;")
 	})
 }
 

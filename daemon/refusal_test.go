@@ -50,7 +50,7 @@ func TestLeaseAdvisesUpgrade(t *testing.T) {
 	ctx := testwait.Context(t)
 	d := lone(ctx, t, Config{StateDir: beginOlderData(t)})
 	_, err := d.Open(ctx, "", replicated.WithLease(time.Second))
-	wantError(t, err, "rules 4", "Daemon.UpgradeData")
+	wantError(t, err, "data format version 4", "Daemon.UpgradeData")
 	check(d.UpgradeData(ctx))
 	must(d.Open(ctx, "", replicated.WithLease(time.Second)))
 }

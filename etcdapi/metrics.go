@@ -54,7 +54,7 @@ func (c collector) collect(_ context.Context, set scrape.Set) error {
 // collectStore sends the values that Status and Alarm report.
 func (c collector) collectStore(ctx context.Context, out series) {
 	call, err := c.askCopy(ctx)
-	out.gauge("etcd_server_has_leader", "1 while the daemon has a copy and a majority.",
+	out.gauge("etcd_server_has_leader", "1 while the daemon has a copy and a quorum.",
 		bit(err == nil && call.Status.Err == nil))
 	out.counter("etcd_server_leader_changes_seen_total", "Changes of the member that Status calls the leader.",
 		c.counts.leaderChanges.Load())

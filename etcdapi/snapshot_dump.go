@@ -67,7 +67,7 @@ func (s *server) askDump(ctx context.Context) (*dataserver.Call, error) {
 	}
 	c := &dataserver.Call{Do: dataserver.CallDump, Need: dataserver.NeedAdmin, Stale: s.status.Load().isCutOff}
 	if c.Stale && s.dumping.staleLog.allows(time.Second) {
-		s.log.Warn("the port for etcd's clients has no majority, so its snapshots and hashes can lack the last writes")
+		s.log.Warn("the port for etcd's clients has no quorum, so its snapshots and hashes can lack the last writes")
 	}
 	c.Pass, err = s.authorize(ctx, access.Read) // the client can have lost its rights during a wait
 	if err != nil {

@@ -20,7 +20,7 @@ var (
 	ErrUnknown = errors.New("the outcome is unknown")
 	// ErrNoMajority means that the call waited for 5 s, but no quorum could serve it. A quorum is a majority of the
 	// voters, so other daemons do not count. The rest of the error says why, and what to do.
-	ErrNoMajority = errors.New("no majority of the daemons")
+	ErrNoMajority = errors.New("no quorum of the daemons")
 	// ErrNotFound means that the map has no such key, or the election no such program.
 	ErrNotFound = errors.New("no such key")
 	// ErrFull means that the space has reached its maximum size, or all spaces together have reached DataLimit, or this

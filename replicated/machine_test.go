@@ -278,7 +278,7 @@ func TestMachinePanic(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = o.Do(t.Context(), note{Text: "b", Fail: true})
-		for _, part := range []string{`"Text":"b"`, "machine_test.go", "out of range", "; mend Apply"} {
+		for _, part := range []string{`"Text":"b"`, "machine_test.go", "out of range", "; fix Apply"} {
 			if !errors.Is(err, ErrUnknown) || !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), part) {
 				t.Errorf("%v: lacks %s", err, part)
 			}
@@ -294,7 +294,7 @@ func TestMachinePanic(t *testing.T) {
 		// Opening it again does not help, so no error may advise that.
 		_, again := OpenMachine(t.Context(), s, "notes", func() *notes { return &notes{} })
 		_, other := OpenMachine(t.Context(), s, "notes", func() *plainSum { return &plainSum{} })
-		for want, err := range map[string]error{"mend Apply": again, "with the type that has written it": other} {
+		for want, err := range map[string]error{"fix Apply": again, "with the type that has written it": other} {
 			if !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "object again") {
 				t.Errorf("%v, want %s", err, want)
 			}

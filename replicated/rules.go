@@ -50,7 +50,7 @@ func newRules[M Machine[Op, R], Op, R any](codec Codec, fresh func() M, sharesSt
 func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte, isOwn bool) (r result, err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			err = fmt.Errorf("%w; mend Apply, and start the program again", statecodec.Panicked(v))
+			err = fmt.Errorf("%w; fix Apply, and start the program again", statecodec.Panicked(v))
 		}
 	}()
 	op := p.emptyOperation()

@@ -6,7 +6,7 @@ slows all of them alike.
     python3 bench.py /tmp/released.py evensong/__init__.py
 
 The messages come from a made-up daemon over a Unix socket, as fast as the program takes them. Each figure is the median of the
-runs: messages a second, and microseconds of processor time for a message."""
+runs: messages a second, and microseconds of CPU time for a message."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ class TestMinority(unittest.TestCase):
                 t.start()
             with self.assertRaises(TimeoutError), s.lock("l", timeout=0.1):
                 self.fail("a lock without a majority")
-            with self.assertRaisesRegex(TimeoutError, "^no majority"), s.lock("l", timeout=0):
+            with self.assertRaisesRegex(TimeoutError, "^no quorum"), s.lock("l", timeout=0):
                 self.fail("a lock without a majority")
             for t in threads:
                 t.join(WAIT)

@@ -25,7 +25,7 @@ func newDataCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "data",
 		Short: "Back up, restore and recover replicated data",
-		Long:  `Back up and restore replicated data while the cluster runs, and recover it when a majority of the voters is lost. To read and change single entries, use "evensong kv".`,
+		Long:  `Back up and restore replicated data while the cluster runs, and recover it when the quorum is lost. To read and change single entries, use "evensong kv".`,
 		Example: `  evensong data export --all -f all.backup
   evensong data import all.backup`,
 		Args: knownCommand,

@@ -78,7 +78,7 @@ func (m *manager) watch(h watched, every time.Duration) {
 		steps, moving, err := h.Progress(ctx)
 		cancel()
 		if err != nil || !p.well(steps, moving) {
-			m.log.Error("the daemon is stuck or getting no processor time; the service manager will restart it", "moving", moving, "steps", steps)
+			m.log.Error("the daemon is stuck or getting no CPU time; the service manager will restart it", "moving", moving, "steps", steps)
 			continue
 		}
 		stalled++
@@ -86,7 +86,7 @@ func (m *manager) watch(h watched, every time.Duration) {
 			stalled = 0
 		}
 		if stalled >= dataChecks {
-			m.log.Error("the daemon is stuck or getting no processor time; the service manager will restart it",
+			m.log.Error("the daemon is stuck or getting no CPU time; the service manager will restart it",
 				"reason", "it applies no updates of the replicated data", "steps", data.steps)
 			continue
 		}

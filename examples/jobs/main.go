@@ -84,7 +84,7 @@ func routes(d *daemon.Daemon, w *worker) http.Handler {
 	handle("POST /jobs", func(ctx context.Context, out http.ResponseWriter, r *http.Request) error {
 		q, text := w.queue.Load(), r.FormValue("text")
 		if q == nil || text == "" {
-			return errors.New("a job needs a text, and this member needs a majority")
+			return errors.New("a job needs a text, and this member needs a quorum")
 		}
 		number, err := q.Do(ctx, Op{Add: text})
 		if err == nil {

@@ -181,7 +181,7 @@ func (s *space) checkUnlifted(ctx context.Context, t Target, st *storeStatus, o 
 	case st.hasKeys && !isResumed:
 		return refuse(errors.New("this one has keys"))
 	case o.Exact && st.rules < 4:
-		return fail(dataclient.Refused, "%s %s with %s needs data of rules 4; omit %[3]s",
+		return fail(dataclient.Refused, "%s %s with %s needs data format version 4; omit %[3]s",
 			advice.Revisions, o.Revisions, advice.Exact)
 	case st.revision == 0: // in recovered data, the store begins with a lift
 		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoImport, Space: s.name, Map: update.StoreMap})

@@ -88,7 +88,7 @@ func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) er
 		if s.largestBytes > most {
 			return fail(dataclient.Refused,
 				"nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
-					"Larger values need data of rules 4: see %q. They also need a daemon whose "+
+					"Larger values need data format version 4: see %q. They also need a daemon whose "+
 					"%slimits for clients are not lowered",
 				s.largest, s.largestBytes, most, advice.Upgrade, advice.MaxMessage)
 		}

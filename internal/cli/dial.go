@@ -160,7 +160,7 @@ func Explain(err error, o Options) error {
 		e.Code = ExitRefused
 		e.Hint = "connect to another daemon with -s. \"evensong status\" shows why this daemon accepts no more sessions"
 		if isPostponed(said) {
-			e.Hint = "choose another daemon with -s. \"evensong status\" shows whether this daemon has a majority"
+			e.Hint = "choose another daemon with -s. \"evensong status\" shows whether this daemon has a quorum"
 		}
 	case client.ErrAuth:
 		e.Code = ExitRefused

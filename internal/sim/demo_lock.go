@@ -157,10 +157,10 @@ func (d *Demo) describeLock(host int, s lockState) {
 		d.event("lock", "%s gets the lock, %s after %s has stopped using it.",
 			who, tenths(now-l.ended), title(DemoHosts[l.last].User))
 	case holds && !held:
-		d.event("lock", "%s holds the lock. A majority of the daemons must renew its lease within %s.",
+		d.event("lock", "%s holds the lock. A quorum of the daemons must renew its lease within %s.",
 			who, tenths(p.until-now))
 	case holds && s.Minority && !p.told.Minority:
-		d.event("trouble", "Daemon %s has no majority, so it cannot renew %s's lease. That ends in %s.",
+		d.event("trouble", "Daemon %s has no quorum, so it cannot renew %s's lease. That ends in %s.",
 			DemoHosts[host].Daemon, who, tenths(p.until-now))
 	}
 }

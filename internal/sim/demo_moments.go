@@ -43,7 +43,7 @@ func Moments() []Moment {
 		{
 			"lock", "A minority loses its lock", "Dee holds a lock, and Ada waits for it. Then d and e are cut off. " +
 				"Two of five daemons cannot renew Dee's lease, so she gives up when it ends. " +
-				"The majority waits longer, and only then gives the lock to Ada.",
+				"The quorum waits longer, and only then gives the lock to Ada.",
 			1, "0data,20lock.d,250lock.a,500cut.de,4200heal", 4700,
 		},
 	}

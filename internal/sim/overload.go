@@ -19,7 +19,7 @@ const (
 
 // Counts in the summary about overload.
 const (
-	overloaded = "rings formed with little processor time"
+	overloaded = "rings formed with little CPU time"
 	slowedDown = "timers back to normal"
 )
 

@@ -85,7 +85,7 @@ func Profiles() []Profile {
 		{Name: "large", Text: "64 daemons share 2 cores, and start together", hosts: [2]int{64, 64}, clients: [2]int{8, 16}, messages: [2]int{20, 40}, faults: [2]int{1, 2},
 			length: 3 * time.Second, kinds: 1, together: true, calm: true, cores: 2, asym: 0.05,
 			weights: [faultEnd]int{faultCrashQuick: 3, faultCrashSlow: 3, faultLeave: 1, faultHang: 4, faultPartition: 2, faultOneWay: 2, faultHeal: 1}},
-		{Name: "starved", Text: "some daemons or all get little processor time, for a while or for good", hosts: [2]int{3, 24}, clients: [2]int{4, 12}, messages: [2]int{60, 100}, faults: [2]int{3, 6},
+		{Name: "starved", Text: "some daemons or all get little CPU time, for a while or for good", hosts: [2]int{3, 24}, clients: [2]int{4, 12}, messages: [2]int{60, 100}, faults: [2]int{3, 6},
 			length: 8 * time.Second, kinds: 2, calm: true, starved: true,
 			weights: [faultEnd]int{faultStarve: 12, faultCrashQuick: 2, faultCrashSlow: 2, faultLeave: 1, faultPause: 2, faultHang: 1, faultPartition: 2, faultOneWay: 1, faultHeal: 2, faultWeather: 1, faultTrap: 1, faultClientGone: 1}},
 		{Name: "group", Text: "a group address for all, which does not reach some daemons, from the start or later", hosts: [2]int{3, 7}, clients: [2]int{6, 20}, messages: [2]int{200, 300}, faults: [2]int{5, 9},

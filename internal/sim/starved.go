@@ -87,7 +87,7 @@ func (w *World) checkRingStays() bool {
 	switch {
 	case w.stats.Installs == installs:
 	case len(starved) == 0:
-		w.complain("LIVE-12", "the daemons do not keep their ring although they have enough processor time")
+		w.complain("LIVE-12", "the daemons do not keep their ring although they have enough CPU time")
 	default:
 		w.watchStarved((boundOverload-boundKeep)*w.ring.TokenTimeout, starved)
 		for i, h := range w.hosts {
@@ -106,7 +106,7 @@ func (w *World) checkSoundTogether() {
 		for _, o := range w.hosts {
 			sound := h.throttle.period == 0 && o.throttle.period == 0
 			if sound && !slices.Contains(h.conf, o.me) && len(w.live) == 0 {
-				w.complain("LIVE-12", "%s goes on without %s, and both have enough processor time", h.name, o.name)
+				w.complain("LIVE-12", "%s goes on without %s, and both have enough CPU time", h.name, o.name)
 			}
 		}
 	}

@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: >-
             {{ $labels.peer }} stalls again and again, and stays out of the membership. Check whether its host swaps,
-            or limits its processor time.
+            or limits its CPU time.
 
       - alert: EvensongStalls
         expr: increase(evensong_stalls_total[15m]) > 3
@@ -56,7 +56,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} lacks processor time. Give it more.
+            {{ $labels.instance }} lacks CPU time. Give it more.
 
       - alert: EvensongPacketLoss
         expr: >-

@@ -153,7 +153,7 @@ class _Engine(_Reader):
         if op.outcome:
             raise op.failure()
         if op.number:
-            raise UnknownOutcome("unknown", "no majority has confirmed the change, and it may have taken effect")
+            raise UnknownOutcome("unknown", "no quorum has confirmed the change, and it may have taken effect")
         raise self.over() if self.closed else DataError("no majority", "nothing was done: " + self._why)
 
     async def _read(self, bell: _Bell, request: dict[str, Any], until: float) -> dict[str, Any]:

@@ -219,10 +219,10 @@ class _Claim:
         """Says why the program does not have the lock, as far as it knows."""
         held = "another program " + ("holds the lock" if self._kind == "lock" else "leads")
         if self._engine.stalls():
-            return "no majority of the daemons is reachable"
+            return "no quorum of the daemons is reachable"
         if self._engine.withheld and not self._is_blocked():
             return "the data is new, and the daemons give no lock until the leases of earlier data are over"
-        return held if self._is_blocked() else held + ", or no majority of the daemons is connected"
+        return held if self._is_blocked() else held + ", or no quorum of the daemons is connected"
 
     def _is_settled(self) -> bool:
         return self._holds() or self._is_gone()

@@ -180,7 +180,7 @@ func (t DataTransfer) Advice() string {
 	case "outpaced":
 		return "updates came faster than the copy: write less for a while, or give the daemons more memory"
 	case "no room":
-		return "this daemon's disk had no room for the updates meanwhile: free space on it"
+		return "this daemon's disk was too full for the updates meanwhile: free space on it"
 	}
 	return "it has stalled: check both daemons and the network"
 }

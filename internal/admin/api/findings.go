@@ -42,7 +42,7 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 			"neither votes nor serves data", "follow the advice in the status of "+names)
 	}
 	if d.CanUpgrade() {
-		find(false, fmt.Sprintf("the replicated data follows rules %d, and the daemons know newer ones", d.Rules),
+		find(false, fmt.Sprintf("the replicated data has format version %d, and the daemons know newer ones", d.Rules),
 			"if you will not go back to an older release, run: "+advice.Upgrade.For(r))
 	}
 	for _, t := range d.Transfers {
@@ -61,7 +61,7 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 	if d.Disk != "" {
 		find(true, d.Disk, "free some space, or repair the disk")
 	} else if d.DiskFull {
-		find(true, "the disk of the state directory is nearly full. While most voters have this problem, writes that "+
+		find(true, "the disk of the state directory is nearly full. Without a quorum of healthy disks, writes that "+
 			"need room fail", "free some space, or delete entries")
 	}
 	if d.Diverged {
@@ -69,7 +69,7 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 			"find out which is right: evensong help recovery")
 	}
 	if d.Damage != "" {
-		find(true, d.Damage, "check the disk. The daemon copies the data when a majority of sound voters is connected")
+		find(true, d.Damage, "check the disk. The daemon copies the data when a quorum of healthy voters is connected")
 	} else if d.Repairs > 0 {
 		find(false, "since its start, the daemon has replaced damaged files of replicated data",
 			"check the disk; the log names the files. You can remove data.damaged-* from the state directory")
@@ -86,7 +86,8 @@ func (d *DataState) JudgeList(r advice.Reader) []Finding {
 	for _, v := range d.Voters {
 		voters = append(voters, v.Name)
 	}
-	text := fmt.Sprintf("the settings list the voters %s, but the data's voters are %s. Only these count for a majority",
+	text := fmt.Sprintf("the settings list the voters %s, but the data's voters are %s. "+
+		"Only these count toward the quorum",
 		strings.Join(d.ListedVoters, " "), strings.Join(voters, " "))
 	next := "to keep the data's voters, name them in " + advice.VotersAnywhere.For(r)
 	if len(d.ListedVoters) <= maxVoters {
@@ -189,7 +190,7 @@ func vacancyText(voters []DataVoter) string {
 	if len(counting) == len(voters) {
 		return ""
 	}
-	return ". Until the others connect, updates need a majority of " + strings.Join(counting, ", ")
+	return ". Until the others connect, updates need a quorum of " + strings.Join(counting, ", ")
 }
 
 // addVoters says how to get n more voters. spare are the connected daemons without a vote.

@@ -9,7 +9,7 @@ func (j *inquiry) advice(f *Finding) string {
 	const network = "test the network: evensong doctor"
 	switch f.Kind {
 	case CauseProcess:
-		return "free processor time on the machine of " + evs.Some(f.Daemons, ", ") +
+		return "free CPU time on the machine of " + evs.Some(f.Daemons, ", ") +
 			". Without timers in the file, daemons wait longer for each other by themselves"
 	case CauseToken, CauseLink:
 		return network

@@ -256,13 +256,13 @@ func (j *inquiry) overload() *Finding {
 	if f.Daemons == nil {
 		return nil
 	}
-	f.Text = evs.Some(f.Daemons, " ") + " got too little processor time"
+	f.Text = evs.Some(f.Daemons, " ") + " got too little CPU time"
 	return f
 }
 
 func stalled(e *Record) *Finding {
 	return &Finding{Kind: CauseProcess, Daemons: []string{e.Daemon}, Evidence: []Record{*e},
-		Text: fmt.Sprintf("the process of %s got no processor time for %.2gs: it was paused, or its machine is overloaded", e.Daemon, e.Seconds)}
+		Text: fmt.Sprintf("the process of %s got no CPU time for %.2gs: it was paused, or its machine is overloaded", e.Daemon, e.Seconds)}
 }
 
 // stall is a pause of a daemon's process during which another daemon noticed that the token was missing. waited: the

@@ -219,7 +219,7 @@ func TestReturn(t *testing.T) {
 		want   string
 	}{
 		{append(gone, stall("b", 3000, 2.2), waiting(3000, without("b", 3200, "3.b", membership.ReasonUnreachable, "a", "c")), back(3300)),
-			". Before, the process of b got no processor time for 2.2s: it was paused, or its machine is overloaded"},
+			". Before, the process of b got no CPU time for 2.2s: it was paused, or its machine is overloaded"},
 		{append(gone, without("b", 1100, "3.b", vanished, "a", "c"), back(3300)),
 			". Before, probably the network did not carry packets between a and b; both daemons were running"},
 		{append(gone, back(3300)), ""}, // nothing is known
@@ -252,7 +252,7 @@ func TestOverloadIsTheCause(t *testing.T) {
 		without("b", 1300, "3.b", membership.ReasonVanished, "a"),
 		without("c", 1300, "3.b", membership.ReasonVanished, "a"),
 	}
-	if got := causesOfLast(list, nil); len(got) != 1 || got[0].Text != "b c got too little processor time" {
+	if got := causesOfLast(list, nil); len(got) != 1 || got[0].Text != "b c got too little CPU time" {
 		t.Errorf("%+v", got)
 	}
 	list = append(list, told{"b", 500, Event{Kind: Overload, Over: true}}, told{"c", 500, Event{Kind: Overload, Over: true}})

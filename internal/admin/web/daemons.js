@@ -5,7 +5,7 @@
 import { $, count, duration, empty, fill, list, make, number, rate, say, sentence } from "./dom.js";
 import * as ring from "./ring.js";
 
-const starved = "too little processor time";
+const starved = "too little CPU time";
 
 let before = new Map(); // counters of the last answer, by the daemon's ID
 let few = 16; // daemons to list

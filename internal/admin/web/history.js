@@ -73,8 +73,10 @@ function single(daemon, e, time) {
 function words(h) {
   if (!h.said) return { ...h, detail: [...h.detail] };
   const who = (h.daemons.length > 1 ? "daemons " : "daemon ") + list(h.daemons);
+  // The verb agrees with one daemon, so several become "each of the daemons".
+  const subject = h.daemons.length > 1 && /^the daemon \w+s\b/.test(h.said) ? "each of the " + who : who;
   const about = h.said.startsWith("the daemon ");
-  const text = sentence(about ? who + h.said.slice("the daemon".length) : h.said);
+  const text = sentence(about ? subject + h.said.slice("the daemon".length) : h.said);
   const detail = [h.client, about ? "" : "at " + who, h.by ? "by " + h.by : ""].filter(Boolean).join(", ");
   return { ...h, text, detail: detail ? [h.client ? detail : sentence(detail)] : [] };
 }

@@ -196,23 +196,23 @@ func TestSteps(t *testing.T) {
 	}{
 		{"kill a", []string{
 			`(    ben cem  new view: |ada ben cem  new view: ada@b, )ben@b, cem@c.*`, // ada may join again first
-			`ada ben cem  2 of 3 daemons: a majority\..*`,
+			`ada ben cem  2 of 3 daemons: a quorum\..*`,
 			`             As a crashed, ada sent \d+ more messages, not shown here\.`,
 			`    ben cem  .* reached both\.`,
 			`             Its program joins again .* as a new member\.`,
 			`Next: start a`}},
 		{"kill a", []string{`daemon a does not run; start it first`}},
-		{"start a", []string{`ada ben cem  3 of 3 daemons: a majority\..*`, `Next: cut c`}},
+		{"start a", []string{`ada ben cem  3 of 3 daemons: a quorum\..*`, `Next: cut c`}},
 		{"cut c", []string{
-			`ada ben      2 of 3 daemons: a majority\. .* goes on, .*`,
-			`        cem  1 of 3 daemons: no majority\. .* waits, .*`,
+			`ada ben      2 of 3 daemons: a quorum\. .* continues, .*`,
+			`        cem  1 of 3 daemons: no quorum\. .* waits, .*`,
 			`Next: heal`,
-			`        cem  cem: No majority here.*`}},
+			`        cem  cem: No quorum here.*`}},
 		{"cut c", []string{`daemon c is cut off already`}},
 		{"cut a", []string{
-			`ada          1 of 3 daemons: no majority\. .*`,
-			`    ben      1 of 3 daemons: no majority\. .*`,
-			`        cem  1 of 3 daemons: no majority\. .*`,
+			`ada          1 of 3 daemons: no quorum\. .*`,
+			`    ben      1 of 3 daemons: no quorum\. .*`,
+			`        cem  1 of 3 daemons: no quorum\. .*`,
 			`Next: heal`}},
 		{"heal", []string{`ada ben cem  3 of 3 daemons: .*`, `Next: pause b`}},
 		{"pause b", []string{
@@ -225,8 +225,8 @@ func TestSteps(t *testing.T) {
 		{"kill a", []string{`Next: kill b`}},
 		{"kill b", []string{`Next: kill c`}},
 		{"kill c", []string{`             No daemon runs\..*`, `Next: start a`}},
-		{"start a", []string{`ada ben cem  1 of 3 daemons: no majority\..*`, `Next: start b`}},
-		{"start b", []string{`ada ben cem  2 of 3 daemons: a majority\..*`, `Next: start c`}},
+		{"start a", []string{`ada ben cem  1 of 3 daemons: no quorum\..*`, `Next: start b`}},
+		{"start b", []string{`ada ben cem  2 of 3 daemons: a quorum\..*`, `Next: start c`}},
 		{"start c", []string{`ada ben cem  3 of 3 daemons: .*`, `Next: what you like\. quit ends the demo`}},
 		{"heal", []string{`the network has no cut; try: cut c`}},
 		{"dance", []string{`unknown step "dance".*`}},
@@ -278,9 +278,9 @@ func TestAllDie(t *testing.T) {
 	}
 	at = s.see(at, `No daemon runs`)
 	s.say("start b")
-	at = s.see(at, `ada ben cem  1 of 3 daemons: no majority(.*\n)*?ada ben cem  (ada|ben|cem): No majority here`)
+	at = s.see(at, `ada ben cem  1 of 3 daemons: no quorum(.*\n)*?ada ben cem  (ada|ben|cem): No quorum here`)
 	s.say("start a")
-	s.see(at, `ada ben cem  2 of 3 daemons: a majority. .* at \d\d+\.`)
+	s.see(at, `ada ben cem  2 of 3 daemons: a quorum. .* at \d\d+\.`)
 	s.end()
 }
 

@@ -265,17 +265,17 @@ func (w *lastWords) tell(ms []*member, now *scene) []remark {
 func lesson(what step, before, now *scene) string {
 	switch {
 	case len(now.sides()) == 0:
-		return "A majority that starts again knows the newest count."
+		return "A quorum that starts again knows the newest count."
 	case !now.anyMajority():
-		return "A majority may go on elsewhere. So a minority changes no data."
+		return "A quorum may continue elsewhere. So a minority changes no data."
 	case !before.anyMajority():
-		return "A majority is back. It has each line that was counted before."
+		return "A quorum is back. It has each line that was counted before."
 	case what.verb == "kill" && now.talkers[what.daemon].at < 0:
 		return "Its program joins again when it reaches a daemon."
 	case what.verb == "kill":
 		return "Its program joins again through another daemon, as a new member."
 	case what.verb == "pause":
-		return "Paused or crashed? The others cannot tell, and go on without it."
+		return "Paused or crashed? The others cannot tell, and continue without it."
 	case what.verb == "start" && before.daemons[what.daemon] == paused && before.talkers[what.daemon].at == what.daemon:
 		return "Its member never receives what the others said meanwhile."
 	case what.verb == "start":

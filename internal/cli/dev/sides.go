@@ -150,9 +150,9 @@ func (s *scene) describe() (out []remark) {
 		}
 		here := fmt.Sprintf("%d of %d daemons", len(side), len(names))
 		if isMajority(side) {
-			r.text = fmt.Sprintf("%s: a majority. The count of lines goes on, at %d.", here, total)
+			r.text = fmt.Sprintf("%s: a quorum. The count of lines continues, at %d.", here, total)
 		} else {
-			r.text = fmt.Sprintf("%s: no majority. The count of lines waits, at %d.", here, total)
+			r.text = fmt.Sprintf("%s: no quorum. The count of lines waits, at %d.", here, total)
 		}
 		out = append(out, r)
 	}

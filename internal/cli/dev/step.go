@@ -24,7 +24,7 @@ const (
 const help = `
   keys   line      the daemon or network
   k c    kill c    crashes
-  p c    pause c   gets no processor time
+  p c    pause c   gets no CPU time
   s c    start c   starts, or goes on
   c c    cut c     is cut off from the others
   h      heal      is whole again

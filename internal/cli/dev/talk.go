@@ -250,7 +250,7 @@ func (m *member) speak(ctx context.Context, c *cluster, turn int) bool {
 	n, ok := m.tally.look()
 	switch {
 	case ok && !n.majority && !look(c, nil).hasMajority(at): // the daemons may be about to agree on a majority
-		text = "No majority here. Our count of lines waits."
+		text = "No quorum here. Our count of lines waits."
 	case text != "":
 	case ok:
 		text = fmt.Sprintf("We have said %d lines. Our daemons keep this count.", n.total)

@@ -28,7 +28,7 @@ func TestCommonCause(t *testing.T) {
 		{"packets of all daemons to the group address", "d100", func(m measured) {
 			m.path.Group, m.path.GroupSent = "225.0.0.1:4803", 9
 		}},
-		{"pings between d7 and", "processor", func(m measured) { // one lost ping on some paths of d7
+		{"pings between d7 and", "CPU", func(m measured) { // one lost ping on some paths of d7
 			if (m.from == 7 || m.to == 7) && (m.from+m.to)%4 == 0 {
 				m.path.Answered--
 			}
@@ -43,7 +43,7 @@ func TestCommonCause(t *testing.T) {
 				silent(func(p *ping.Path) { p.Fault = "refused" })(m.path)
 			}
 		}},
-		{"others: too little processor time", "ip -s link", func(m measured) {
+		{"others: too little CPU time", "ip -s link", func(m measured) {
 			m.status.Host.Starved, m.path.Answered = true, 1
 		}},
 		{"250ms is too short: 128 daemons need 1s", "d100", func(m measured) {

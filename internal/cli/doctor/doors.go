@@ -39,7 +39,7 @@ func judgeOldDoors(daemons []Daemon) (out []Finding) {
 			out = append(out, Finding{
 				Daemon: strings.Join(f.Lacking, ", "),
 				Text: "an older release serves etcd's keys without credentials at an open port of its own, to a name that a " +
-					"rule with user= fits, and after a start without a majority",
+					"rule with user= fits, and after a start without a quorum",
 				Next: "upgrade it: evensong help upgrade",
 			})
 		}
@@ -47,8 +47,9 @@ func judgeOldDoors(daemons []Daemon) (out []Finding) {
 	if s.Data.Rules < 3 {
 		out = append(out, Finding{
 			Daemon: "all",
-			Text:   "with rules 2, clients of other spaces can take all room of etcd's keys, and tokens do not expire",
-			Next:   "when all daemons run this release, run: evensong data upgrade",
+			Text: "with data format version 2, clients of other spaces can take all capacity of etcd's keys, " +
+				"and tokens do not expire",
+			Next: "when all daemons run this release, run: evensong data upgrade",
 		})
 	}
 	return out

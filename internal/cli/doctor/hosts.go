@@ -155,7 +155,7 @@ func judgeLinks(s *api.Status, find func(next, format string, args ...any)) {
 }
 
 // moreProcessor is the advice about overload.
-const moreProcessor = "give the daemons more processor time: stop other work, or raise the limit of their containers"
+const moreProcessor = "give the daemons more CPU time: stop other work, or raise the limit of their containers"
 
 // judgeTimers reports overload, and timers of a file that are too short for it or for the number of daemons.
 func judgeTimers(s *api.Status, find func(next, format string, args ...any)) {
@@ -163,15 +163,15 @@ func judgeTimers(s *api.Status, find func(next, format string, args ...any)) {
 	h := &s.Host
 	switch {
 	case slices.Contains(s.Flapping, s.Name):
-		find("check whether its host swaps, or limits its processor time",
+		find("check whether its host swaps, or limits its CPU time",
 			"stalls again and again, and stays out until it is steady")
 	case len(s.Flapping) > 0:
-		find("check whether their hosts swap, or limit the processor time",
-			"goes on without daemons that stall again and again: %s", strings.Join(s.Flapping, " "))
+		find("check whether their hosts swap, or limit the CPU time",
+			"excludes daemons that stall again and again: %s", strings.Join(s.Flapping, " "))
 	case h.Starved && h.FixedTimers:
-		find(moreProcessor+". Also "+remove, "too little processor time")
+		find(moreProcessor+". Also "+remove, "too little CPU time")
 	case h.Starved:
-		find(moreProcessor, "too little processor time")
+		find(moreProcessor, "too little CPU time")
 	case h.Slowdown > 1:
 		find("if this lasts, "+moreProcessor, "daemons answer late, so timers are longer")
 	}

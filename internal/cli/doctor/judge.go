@@ -194,7 +194,7 @@ func blameOverload(lines []Line, byName map[string]*Daemon) {
 		}
 		if late && (starved(l.From) || starved(l.To) || byName[l.From].isOverloaded(l.To)) {
 			l.find(l.Verdict, cause{of: l.From, at: l.To, next: moreProcessor + ". Then test again",
-				text: "{at} did not answer {of} in time, probably because of too little processor time"})
+				text: "{at} did not answer {of} in time, probably because of too little CPU time"})
 		}
 	}
 }

@@ -164,8 +164,8 @@ func TestStatus(t *testing.T) {
 		t.Error(status, err)
 	}
 	for want, s := range map[string]replicated.Status{
-		"evensong locks --space s\" shows":         {Majority: true},
-		"no majority of the daemons: b is missing": {Advice: "b is missing"},
+		"evensong locks --space s\" shows":       {Majority: true},
+		"no quorum of the daemons: b is missing": {Advice: "b is missing"},
 	} {
 		if status, err := o.run(t, &space{wait: true, status: s}, Job{Wait: time.Millisecond}, "print"); (status == cli.ExitConflict) != s.Majority || !strings.Contains(err.Error(), want) {
 			t.Error(status, err)
@@ -290,7 +290,7 @@ func testNoMajority(t *testing.T) {
 	var said bytes.Buffer
 	s := &space{wait: true, status: replicated.Status{Advice: "start b"}}
 	j := Job{Wait: 100 * time.Millisecond, Stderr: &said, tellTime: time.Millisecond}
-	if status, err := new(output).run(t, s, j, "print"); status != 5 || said.String() != "evensong: waiting: no majority of the daemons: start b\n" {
+	if status, err := new(output).run(t, s, j, "print"); status != 5 || said.String() != "evensong: waiting: no quorum of the daemons: start b\n" {
 		t.Errorf("status %d, %v; said %q", status, err, &said)
 	}
 }

@@ -50,7 +50,7 @@ func dataText(d *api.DataState, isShort bool) string {
 		text += "; not complete at " + strings.Join(other, " ")
 	}
 	if d.Voters[0].Unconfirmed {
-		text += "; no majority has confirmed these voters"
+		text += "; no quorum has confirmed these voters"
 	}
 	if d.Commits && d.LockWait > 0 {
 		text += "; " + lockWaitText(d)
@@ -204,7 +204,7 @@ func rulesRows(d *api.DataState) (rows [][2]string) {
 	if d.Rules == 0 {
 		return nil
 	}
-	text := fmt.Sprintf("%d: you cannot go back to a release that knows only rules %d", d.Rules, d.Rules-1)
+	text := fmt.Sprintf("%d: you cannot go back to a release that knows only version %d", d.Rules, d.Rules-1)
 	switch d.Rules {
 	case 1:
 		text = "1: you can go back to release 0.1.0"

@@ -65,7 +65,8 @@ func preview(w io.Writer, s *api.Status, r *api.Recovery) error {
 	}
 	fmt.Fprintln(w, lost)
 	if names := missingVoters(d); names != "" {
-		fmt.Fprintf(w, "First check the network to %s. If they still run, stop them: they would go on with other data.\n", names)
+		fmt.Fprintf(w, "First check the network to %s. If they still run, stop them: "+
+			"they would continue with other data.\n", names)
 	}
 	return usage("nothing is changed; to begin with this data, add --yes")
 }

@@ -122,9 +122,9 @@ func (l lister) join(names []string) string {
 func overloadText(h *api.HostState) string {
 	switch {
 	case h.Starved:
-		return "too little processor time; give the daemon more"
+		return "too little CPU time; give the daemon more"
 	case h.Slowdown > 1:
-		return "daemons answer late, so timers are longer; if this lasts, they have too little processor time"
+		return "daemons answer late, so timers are longer; if this lasts, they have too little CPU time"
 	}
 	return ""
 }
@@ -331,7 +331,7 @@ func writeMemberTroubles(row rowFunc, s *api.Status, list lister) {
 	}
 	if len(s.Flapping) > 0 {
 		row("flapping", "%s. A daemon that stalls again and again stays out until it is steady. "+
-			"Check whether its host swaps, or limits its processor time", list.join(s.Flapping))
+			"Check whether its host swaps, or limits its CPU time", list.join(s.Flapping))
 	}
 	if len(s.Lossy) > 0 {
 		row("lossy", "%s. A daemon that loses packets on most of its links stays out until they work. "+
@@ -396,7 +396,7 @@ func writeMissing(row rowFunc, s *api.Status, missing []api.Member, list lister)
 		row("missing", "%s; flapping", list.join(flapping))
 	}
 	if len(heard) > 0 {
-		row("missing", "%s; heard lately, but probably with too little processor time", list.join(heard))
+		row("missing", "%s; heard lately, but probably with too little CPU time", list.join(heard))
 	}
 	if len(running) > 0 {
 		row("missing", "%s; running, but not connected. Test the network: evensong doctor", list.join(running))
@@ -404,7 +404,7 @@ func writeMissing(row rowFunc, s *api.Status, missing []api.Member, list lister)
 	switch {
 	case len(silent) == 0:
 	case slices.Contains(s.Flapping, s.Name), slices.Contains(s.Lossy, s.Name), slices.Contains(s.Late, s.Name):
-		row("missing", "%s; they go on without this daemon", list.join(silent))
+		row("missing", "%s; they continue without this daemon", list.join(silent))
 	case s.Host.Starved:
 		row("missing", "%s; the overload can be the cause", list.join(silent))
 	default:

@@ -93,7 +93,7 @@ func writeDataSummary(row rowFunc, d *api.DataState) {
 func writeTroubles(row rowFunc, r *Report) {
 	s := r.Status
 	if s.Data.DiskFull { // the line about the data names only the disks of voters
-		row("disk", "no room for the data; free space on it, or delete entries")
+		row("disk", "too full for the data; free space on it, or delete entries")
 	}
 	writeOperations(row, s)
 	slow := s.Slow

@@ -154,7 +154,7 @@ func TestSummaryOfLargeCluster(t *testing.T) {
 	rs[77].Status.Host.Starved = true
 	one, all := onTerminal(t, rs)
 	for _, text := range []string{one, all} {
-		if strings.Count(text, "\n") > 32 || !strings.Contains(text, "d077: too little processor time") || !strings.Contains(text, "d100") {
+		if strings.Count(text, "\n") > 32 || !strings.Contains(text, "d077: too little CPU time") || !strings.Contains(text, "d100") {
 			t.Errorf("want a short text with d077 and d100:\n%s", text)
 		}
 	}

@@ -51,7 +51,7 @@ func writeVoters(w io.Writer, voters []api.DataVoter) error {
 		case v.Unconfirmed:
 			complete = "no: unconfirmed; this daemon cannot know the voters until it accepts updates"
 		case v.Vacant:
-			complete = "no: it does not count for the majority until it has connected"
+			complete = "no: it does not count toward the quorum until it has connected"
 		case v.Outdated:
 			complete = "no: its release cannot apply the data's rules; upgrade it"
 		case v.CannotWrite():

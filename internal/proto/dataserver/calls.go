@@ -25,10 +25,11 @@ var (
 	ErrUnknown    = errors.New("the outcome is unknown")
 	ErrBusy       = errors.New("too many requests wait at this daemon")
 	ErrFailed     = errors.New("this daemon cannot serve the keys")
-	ErrOldRules   = advice.Errorf(`users and roles need data of rules 3; when all daemons run this release, run %q`,
+	ErrOldRules   = advice.Errorf(`users and roles need data format version 3; `+
+		`when all daemons run this release, run %q`,
 		advice.Upgrade)
 	ErrLargeForRules = advice.Errorf(`a value above 1.5 MiB, and a write above 2 MiB or 8,192 operations, need data `+
-		`of rules 4; when all daemons run this release, run %q`, advice.Upgrade)
+		`format version 4; when all daemons run this release, run %q`, advice.Upgrade)
 
 	ErrAnswerLost = errors.New("the writes have taken effect, but this daemon lost the answer while it caught up")
 	ErrReasonLost = errors.New("the request has changed nothing, and this daemon lost the reason while it caught up; " +
@@ -297,7 +298,7 @@ func (g *Gateway) whyNoStore() error {
 // storeObstacle returns why neither a port nor an import can start the store; empty: they can, or it has begun.
 func (g *Gateway) storeObstacle() string {
 	if g.state.Rules() < 2 && g.noUpgrade != "" {
-		return "etcd's keys need data of rules 2: " + g.noUpgrade
+		return "etcd's keys need data format version 2: " + g.noUpgrade
 	}
 	return g.state.StoreObstacle()
 }

@@ -35,7 +35,7 @@ func (m *Machine) whyFull(disksFull bool) string {
 	case m.fullness.isFull(m.state):
 		return "the data has reached DataLimit; delete keys, or raise DataLimit"
 	case disksFull:
-		return "the disks of most voters are nearly full; free space on them"
+		return "the disks of too many voters are nearly full; free space on them"
 	}
 	return ""
 }

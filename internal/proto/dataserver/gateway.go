@@ -424,7 +424,7 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 
 // abandon tells the sender of an open operation that the outcome is unknown, and frees its request.
 func (g *Gateway) abandon(w *write, fx *Effects) {
-	text := fmt.Sprintf("no majority has confirmed the change within %v, and it may have taken effect; "+
+	text := fmt.Sprintf("no quorum has confirmed the change within %v, and it may have taken effect; "+
 		"read the value before you try again", patience)
 	space, name := w.target()
 	g.fail(w.writer, w.load, failure{unknown: true, text: text}, fx)

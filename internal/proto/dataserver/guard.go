@@ -88,7 +88,7 @@ func GuardText(at access.Point) string {
 
 // rightsUnknown is the text for a read that Gateway.knowsRights refuses.
 const rightsUnknown = "this daemon has not applied the last change of the rights to etcd's keys yet; " +
-	"start a majority of the voters, or use another daemon"
+	"start a quorum of the voters, or use another daemon"
 
 // knowsRights reports whether the state has all changes of rights that this daemon may have enforced before.
 func (g *Gateway) knowsRights() bool { return g.state == nil || g.state.Index() >= g.rightsKnown }

@@ -256,7 +256,7 @@ func (r *jsonRequest) importObstacle(g *Gateway) string {
 	case r.Exact == nil:
 		return g.storeObstacle()
 	case g.state.Rules() < 3:
-		return g.reader.Sprintf("an exact import needs data of rules 3; when all daemons run this release, run %q",
+		return g.reader.Sprintf("an exact import needs data format version 3; when all daemons run this release, run %q",
 			advice.Upgrade)
 	}
 	return ""
@@ -321,7 +321,7 @@ func (r *jsonRequest) reply(a datajson.Answer, fx *Effects) {
 		reply.Body = a.Encode(r.sender.Most)
 	}
 	if len(reply.Body) > data.LargeBytes {
-		busy := datajson.Answer{ID: r.ID, Outcome: datajson.Busy, Text: "the daemon has no room for a large answer, " +
+		busy := datajson.Answer{ID: r.ID, Outcome: datajson.Busy, Text: "the daemon has no memory for a large answer, " +
 			"because clients have not read earlier ones; try again, and read fewer large values at a time"}
 		reply.Busy = busy.Encode(r.sender.Most)
 	}
@@ -330,7 +330,7 @@ func (r *jsonRequest) reply(a datajson.Answer, fx *Effects) {
 
 // whyNoRules explains why the data refuses an update that needs rules 2.
 func whyNoRules(obstacle string) string {
-	const why = "times to live, deletes of many keys and breaking a lock need data of rules 2"
+	const why = "times to live, deletes of many keys and breaking a lock need data format version 2"
 	if obstacle == "" {
 		return why + "; try again"
 	}

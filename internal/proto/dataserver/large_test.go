@@ -45,7 +45,7 @@ func TestLargeWritesNeedRules4(t *testing.T) {
 			t.Fatalf("no answer to %.50s", body)
 		}
 		got := string(fx.Replies[0].Body)
-		if !strings.Contains(got, datajson.Refused) || !strings.Contains(got, "rules 4") {
+		if !strings.Contains(got, datajson.Refused) || !strings.Contains(got, "version 4") {
 			t.Errorf("%.50s: %s", body, got)
 		}
 	}

@@ -151,7 +151,7 @@ func TestShortLeaseNeedsRules(t *testing.T) {
 		got += w.answers(now, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, 3+rules)}})
 		got += w.keep(now, 1, client)
 	}
-	if got != `[][grant 3000 false "a short lease needs rules 4"][kept 1 3000][grant 1000 false ""][kept 1 1000]` {
+	if got != `[][grant 3000 false "a short lease needs data format version 4"][kept 1 3000][grant 1000 false ""][kept 1 1000]` {
 		t.Error(got)
 	}
 }

@@ -71,7 +71,7 @@ func (m *Machine) grant(conn *connection) {
 	switch {
 	case terms.Lease == 0:
 	case basis.rules < 4:
-		g.Sentence = fmt.Sprintf("a short lease needs rules 4, but the replicated data follows rules %d; "+
+		g.Sentence = fmt.Sprintf("a short lease needs data format version 4, but the data has version %d; "+
 			"upgrade all daemons, and run %q", basis.rules, advice.Upgrade.For(m.gateway.reader))
 	default:
 		lease = min(m.shorten(terms.Lease), lease)

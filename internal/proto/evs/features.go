@@ -121,7 +121,7 @@ var features = [...]struct{ name, text string }{
 	{"direct", "reads of the replicated data, and confirmations of writes to disk, do not wait for the token"},
 	{"data-recovery", "copies of the replicated data resume, and used data is never replaced without a command"},
 	{"roll-call", "daemons find a hung daemon before the token timeout, and one that flaps stays out"},
-	{"rules-4", "a recovery never replaces data that programs have changed since, and the data can follow rules 4"},
+	{"rules-4", "a recovery never replaces data that programs have changed since; data format version 4"},
 	flagBits: {text: "the data of a single voter never stops a quorum of several, and members can join a cluster"},
 	{text: "a state directory from before a change of the voters never replaces the cluster's data"},
 }

@@ -222,8 +222,9 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 	m.sendReplica()
 	if m.DataRules() == 1 && out.Progress.Rules > 1 && m.data.upgrading {
 		m.data.upgrading = false
-		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "a program has used a feature that needs rules 2, so " +
-			"the replicated data follows them; you cannot go back to a release that knows only rules 1"})
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "a program has used a feature that needs " +
+			"data format version 2, so " +
+			"the replicated data was upgraded; you cannot go back to a release that knows only version 1"})
 	}
 	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
 	m.noteSize(now, done)

@@ -66,7 +66,7 @@ var troubleTexts = map[replica.Trouble]string{
 		"for it; check that daemon and the network",
 	replica.Outpaced: "updates come faster than a daemon copies the replicated data, so its copy begins again; " +
 		"write less for a while, or give the daemons more memory or bandwidth",
-	replica.NoRoom: "the disk has no room for the updates that come while a daemon copies the replicated data, so its " +
+	replica.NoRoom: "the disk has no space for the updates that come while a daemon copies the data, so its " +
 		"copy begins again; free space on the disk",
 }
 

@@ -43,7 +43,7 @@ func TestOlderDaemonKeepsRules(t *testing.T) {
 		c.Pass(5 * time.Second)
 	}
 	if rules := c.nodes[0].m.DataRules(); rules != 1 {
-		t.Errorf("the data follows rules %d", rules)
+		t.Errorf("the data has format version %d", rules)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestRulesOfNewData(t *testing.T) {
 		c.Pass(time.Second)
 		got := c.nodes[0].m.DataRules()
 		if got != uint64(i+1) {
-			t.Errorf("beside a daemon with the features %#x, new data follows rules %d, want %d", features, got, i+1)
+			t.Errorf("beside a daemon with the features %#x, new data has format version %d, want %d", features, got, i+1)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestUpgradeStepByStep(t *testing.T) {
 		rules, err := a.m.UpgradeData(c.Now, &a.fx)
 		c.Pass(time.Second)
 		if err != nil || rules != uint64(i+2) || a.m.DataRules() != rules {
-			t.Fatalf("the command returns %d, %v, and the data follows rules %d, want %d", rules, err, a.m.DataRules(), i+2)
+			t.Fatalf("the command returns %d, %v, and the data has format version %d, want %d", rules, err, a.m.DataRules(), i+2)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func TestAutomaticUpgradeEndsAtRules2(t *testing.T) {
 		c.Pass(50 * time.Millisecond)
 		got := c.nodes[0].m.DataRules()
 		if got != 2 {
-			t.Errorf("beside a daemon with the features %#x, the data follows rules %d", next, got)
+			t.Errorf("beside a daemon with the features %#x, the data has format version %d", next, got)
 		}
 	}
 }

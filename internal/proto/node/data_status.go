@@ -48,7 +48,7 @@ func (m *Machine) WhyWaiting() advice.Text {
 	switch m.replica.State() {
 	case replica.StateStarted:
 		if m.data.full {
-			return advice.Textf("most voters cannot write updates to disk, or are slow; free space on their disks")
+			return advice.Textf("too many voters cannot write updates to disk, or are slow; free space on their disks")
 		}
 		return advice.Text{}
 	case replica.StateCopying, replica.StateHolding:
@@ -110,7 +110,7 @@ func (m *Machine) watchOverload(now time.Duration) {
 // overloadText says that overload keeps the voters apart. They probably run, so an operator must neither start them nor
 // recover the data. It is empty without overload, or if no voter is missing.
 func (m *Machine) overloadText() advice.Text {
-	const starved = "too little processor time; give the daemons more. Updates resume when the voters are connected"
+	const starved = "too little CPU time; give the daemons more. Updates resume when the voters are connected"
 	o := &m.data.overload
 	absent := m.neededDaemons()
 	slow := slices.DeleteFunc(slices.Clone(absent), func(name string) bool { return !slices.Contains(o.others, name) })
@@ -162,8 +162,8 @@ func (m *Machine) DataUnready(now time.Duration) advice.Text {
 func (m *Machine) noteDiverged(fx *Effects) {
 	for _, name := range m.rfx.Diverged {
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Attrs: []evs.Attr{{Key: "peer", Value: name}},
-			Text: "a daemon has acknowledged updates that the majority lacks, because a disk was damaged or " +
-				"restored. The data of the majority goes on, and programs open their copies again. That daemon keeps " +
+			Text: "a daemon has acknowledged updates that the quorum lacks, because a disk was damaged or " +
+				"restored. The quorum's data is kept, and programs open their copies again. That daemon keeps " +
 				"its old data in its state directory"})
 	}
 	m.rfx.Diverged = nil

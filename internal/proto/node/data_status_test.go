@@ -33,7 +33,7 @@ func TestDataWaitsUnderOverload(t *testing.T) {
 			c.Hosts[i] = sluggish{c.nodes[i]}
 		}
 		c.Pass(10 * time.Second)
-		if got := last(); !strings.Contains(got, name) || !strings.Contains(got, "too little processor time") ||
+		if got := last(); !strings.Contains(got, name) || !strings.Contains(got, "too little CPU time") ||
 			strings.Contains(got, "recover") {
 			t.Errorf("%s: %q", name, got)
 		}

@@ -162,7 +162,7 @@ func TestDataLost(t *testing.T) {
 	}
 	restart(1, 2)
 	for i, n := range c.nodes {
-		if s := n.m.DataStatus(); s.Text != "most voters have lost the data. Choose the copy to continue with: evensong data recover" {
+		if s := n.m.DataStatus(); s.Text != "too many voters have lost the data. Choose the copy to continue with: evensong data recover" {
 			t.Errorf("daemon %s: %+v", names[i], s)
 		}
 	}
@@ -232,7 +232,7 @@ func TestDataOnFullDisks(t *testing.T) {
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, update.MaxValue))))
 		c.Pass(50 * time.Millisecond)
 	}
-	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true most voters cannot write") || n.m.replica.Uncommitted() > uncommittedBytes+2*update.MaxValue {
+	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true too many voters cannot write") || n.m.replica.Uncommitted() > uncommittedBytes+2*update.MaxValue {
 		t.Errorf("%q; %d bytes are not committed", got, n.m.replica.Uncommitted())
 	}
 	write()

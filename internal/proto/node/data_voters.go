@@ -108,7 +108,7 @@ func (m *Machine) DifferingVoters() []string {
 const ListedKey = "listed"
 
 var votersDiffer = advice.Textf("the replicated data has other voters than this daemon's list, and only the data's "+
-	"voters count for a majority. Change the voters with %s, or correct %s", advice.ChangeVoters, advice.Voters)
+	"voters count toward the quorum. Change the voters with %s, or correct %s", advice.ChangeVoters, advice.Voters)
 
 // noteVoters logs each new difference between the voters and the configuration, and its end. At the start, it uses
 // the voters from the disk. Later it uses only voters that a majority has confirmed.

@@ -56,7 +56,7 @@ func (m *Machine) readUsers(now time.Duration, c *conn, fx *Effects) {
 	status := m.DataStatus()
 	isSyncing := status.Text == dataserver.Synchronizing && m.data.usage.Auth != nil // the read waits for the sync
 	if !status.Commits && !isSyncing {
-		p.whyLater = "a login of etcd's users needs a majority: " + status.Text
+		p.whyLater = "a login of etcd's users needs a quorum: " + status.Text
 		m.continueLogin(now, c, fx)
 		return
 	}

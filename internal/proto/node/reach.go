@@ -131,7 +131,7 @@ func (m *Machine) apartText() advice.Text {
 		cause = ": " + evs.CutText(r.Cuts)
 	}
 	if len(r.Majority) > 0 {
-		return advice.Textf("a majority of the voters works without this daemon%s. Use another daemon (%s), or %s",
+		return advice.Textf("a quorum works without this daemon%s. Use another daemon (%s), or %s",
 			cause, evs.Some(r.Majority, ", "), advice.CheckNetwork)
 	}
 	text := advice.Textf("too few of the voters are connected, although this daemon hears of %s%s; %s",

@@ -36,7 +36,7 @@ func TestStatusNamesCutLinks(t *testing.T) {
 		want                         []string
 	}{
 		{"outside a majority", "a b c d e", "e", "ac ca ad da", []string{
-			"a majority of the voters works without this daemon: packets do not pass " +
+			"a quorum works without this daemon: packets do not pass " +
 				"between a and c, nor between a and d.",
 			"Use another daemon (b, c, d)"}},
 		{"one direction", "a b c", "", "ab ac", []string{

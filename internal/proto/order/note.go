@@ -83,7 +83,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text, out.Level = "a daemon uses a different token timeout; set TokenTimeout to the same value in all files", evs.Warn
 		peer()
 	case membership.NoteOverloaded:
-		out.Text = "the daemons answer late, so this one waits longer for them; if this lasts, give them more processor time"
+		out.Text = "the daemons answer late, so this one waits longer for them; if this lasts, give them more CPU time"
 		out.Level = evs.Warn
 	case membership.NoteOverloadEnded:
 		out.Text = "the daemons answer in time again; the timers are back to normal"
@@ -110,7 +110,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 	case membership.NoteNeeded:
 		out.Topic = topicBack(n.Reason)
 		out.Text = "this daemon returns to the membership although it stalls or loses packets, " +
-			"because the majority or its clients need it, or the others lack processor time too"
+			"because the majority or its clients need it, or the others lack CPU time too"
 		if n.Reason == membership.ReasonLate {
 			out.Text = "this daemon returns to the membership although it may still answer late, " +
 				"because the others need it for a quorum, or are slow too"
@@ -270,7 +270,7 @@ func topicBack(why membership.Reason) evs.Topic {
 func whyOut(why membership.Reason) string {
 	if why == membership.ReasonFlapping {
 		return "stalls again and again, so it stays out of the membership until it is steady; " +
-			"check whether its host swaps, or limits its processor time"
+			"check whether its host swaps, or limits its CPU time"
 	}
 	if why == membership.ReasonLate {
 		return "is slowed by the program that embeds it, so it stays out of the membership until the program " +

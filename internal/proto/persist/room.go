@@ -129,7 +129,7 @@ func (m *Machine) setShort(short bool, free, needed int64, fx *Effects) {
 		fx.note(evs.Info, "the disk of the state directory has room again")
 		return
 	}
-	fx.note(evs.Error, "the disk of the state directory is nearly full. While most voters have this problem, updates "+
+	fx.note(evs.Error, "the disk of the state directory is nearly full. Without a quorum of healthy disks, updates "+
 		"that need room are refused; delete entries, or free space on the disk",
 		evs.Attr{Key: "path", Value: m.cfg.Path}, evs.Attr{Key: "free", Value: max(free, 0)},
 		evs.Attr{Key: "needed", Value: needed})

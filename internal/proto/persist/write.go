@@ -187,7 +187,7 @@ func (m *Machine) noteResult(r *Result, fx *Effects) {
 func (m *Machine) noteFailure(reason string, fx *Effects) {
 	if !m.failing {
 		fx.note(evs.Error, "cannot write replicated data to disk; check its free space and permissions. "+
-			"Updates wait while most voters have this problem", evs.Attr{Key: "reason", Value: reason})
+			"Updates wait without a quorum of healthy disks", evs.Attr{Key: "reason", Value: reason})
 	}
 }
 

@@ -54,7 +54,7 @@ func (m *Machine) WhyWaiting() advice.Text {
 	case len(absent) > 0:
 		return absentText(absent)
 	case lost:
-		return advice.Textf("most voters have lost the data. Choose the copy to continue with: %s", advice.Recover)
+		return advice.Textf("too many voters have lost the data. Choose the copy to continue with: %s", advice.Recover)
 	case undecided && m.Few():
 		return advice.Textf("the cluster has not created its data yet, because too few of its members are "+
 			"connected, and the others may have older data; start %s, or %s. Only if none of them has data: %s",
@@ -124,8 +124,8 @@ func (m *Machine) rivalryText() advice.Text {
 	choiceHasAll := len(sets) == 2 && sets[0].supersedes(sets[1]) && sets[1].isContainedIn(sets[0])
 	if len(heirs) == 0 && choiceHasAll {
 		chosen := sets[0].logs[0].name
-		return advice.Textf("the data of %s is from before an operator's choice, and has resisted it. None of it is "+
-			"replaced. The data of %s has all its updates. To go on with that: %s %s%s",
+		return advice.Textf("the data of %s is from before an operator's choice, and was kept. None of it is "+
+			"replaced. The data of %s has all its updates. To continue with that: %s %s%s",
 			strings.Join(sets[1].names(), ", "), chosen, advice.RecoverFrom, chosen, advice.Yes)
 	}
 	if len(heirs) == 0 {
@@ -168,7 +168,7 @@ func loneText(lone, absent []string) advice.Text {
 	switch {
 	case len(absent) > 0:
 		return advice.Textf("the data of %s has begun with other voters. Start %s, which may have data, too, or %s. "+
-			"To go on without them: %s", names, strings.Join(absent, ", "), orCutOff, advice.Recover)
+			"To continue without them: %s", names, strings.Join(absent, ", "), orCutOff, advice.Recover)
 	case len(lone) == 1:
 		return advice.Textf("%s has data from the time when it ran alone. To carry it into this cluster, run: "+
 			"%s %s%s", names, advice.RecoverFrom, names, advice.Yes)
@@ -211,7 +211,7 @@ func (m *Machine) distrustText() advice.Text {
 	text := strings.Join(causes, ", and ")
 	if absent := m.Absent(); len(absent) > 0 {
 		names := strings.Join(absent, ", ")
-		return advice.Textf("%s; start %s, which may have more updates, or %s. To go on without %s: %s",
+		return advice.Textf("%s; start %s, which may have more updates, or %s. To continue without %s: %s",
 			text, names, orCutOff, names, advice.Recover)
 	}
 	return advice.Textf("%s; too few voters have a whole copy. Choose the copy to continue with: %s",

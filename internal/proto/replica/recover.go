@@ -27,7 +27,7 @@ func bootstrapEpoch(n update.Epoch) update.Epoch { return n + n&1 }
 // Errors of Recover.
 var (
 	ErrComparing = errors.New("the daemons have not compared their data yet; try again in a moment")
-	ErrCommits   = errors.New("a majority of the voters has the data; there is nothing to recover")
+	ErrCommits   = errors.New("a quorum has the data; there is nothing to recover")
 	ErrNoCopy    = errors.New("this daemon has no copy of the data; choose another one")
 	ErrNoSeat    = advice.Errorf("none of the configured voters is connected; start one of them, even without data, "+
 		"or change %s", advice.Voters)

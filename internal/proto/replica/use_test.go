@@ -342,7 +342,7 @@ func TestAdviceForReturnedMajority(t *testing.T) {
 	w := newOrderModel(t, plot{meetings: []string{"c+", "abc"}, skew: time.Microsecond})
 	w.play()
 	why := w.daemons["a"].WhyWaiting().String()
-	if !strings.HasSuffix(why, "has all its updates. To go on with that: evensong data recover --from c --yes") {
+	if !strings.HasSuffix(why, "has all its updates. To continue with that: evensong data recover --from c --yes") {
 		t.Errorf("ADVICE: %s", why)
 	}
 }

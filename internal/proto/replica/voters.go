@@ -124,10 +124,10 @@ func (m *Machine) OnDisk() bool {
 
 // Errors of AddVoter and RemoveVoter.
 var (
-	ErrNotStarted = errors.New("this daemon has no majority, and cannot know the voters; try again when it has one")
+	ErrNotStarted = errors.New("this daemon has no quorum, and cannot know the voters; try again when it has one")
 	ErrCopying    = errors.New("this daemon still copies the data, and cannot know the voters; try another daemon")
 	ErrChanging   = errors.New("the last change of the voters is not committed yet; try again")
-	ErrNoMajority = errors.New("most of the new voters do not hold the data yet; wait until they are complete")
+	ErrNoMajority = errors.New("no quorum of the new voters holds the data yet; wait until they are complete")
 	ErrAway       = errors.New("this daemon is not connected; start it, then try again")
 	ErrVoters     = errors.New("a cluster has 1 to 7 voters; to replace the only voter, add another one first")
 	ErrVotes      = errors.New("this daemon is already a voter; it votes as soon as it has copied the data")

@@ -116,7 +116,7 @@ var reasonTexts = [...]struct {
 
 	ReasonLoginLater: {
 		"login-later",
-		"the daemon cannot check the password now, usually for lack of a majority; try again, or use another daemon",
+		"the daemon cannot check the password now, usually for lack of a quorum; try again, or use another daemon",
 		frame.ErrRejectQuota,
 	},
 	ReasonUserRemoved: {"user-removed", "an operator removed the session's user from the password file", 0},

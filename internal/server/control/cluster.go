@@ -219,7 +219,7 @@ func (o others) gone(ctx context.Context, name string) error {
 		e.Next = advice.CheckNetwork.String()
 		return e
 	case st.Starved || slices.Contains(st.Overloaded, name):
-		e.Next = "the daemons get too little processor time; give them more"
+		e.Next = "the daemons get too little CPU time; give them more"
 	case slices.Contains(st.Reach.Running, name):
 		e.Next = "it runs; " + advice.CheckNetwork.String()
 	}
@@ -251,6 +251,6 @@ func lossy(e *api.Error, who string) *api.Error {
 // flapping adds to the error about a missing daemon that it, or this daemon, stays out.
 func flapping(e *api.Error, who string) *api.Error {
 	e.Text += ": " + who + " stalls again and again, and stays out until it is steady"
-	e.Next = "check whether the host of " + who + " swaps, or limits its processor time"
+	e.Next = "check whether the host of " + who + " swaps, or limits its CPU time"
 	return e
 }

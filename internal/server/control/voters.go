@@ -75,7 +75,7 @@ func (c *Control) RecoverData(ctx context.Context, r api.Recovery) (api.Done, er
 		rules = m.Replica().NewRules()
 		return m.Replica().State() == replica.StateStarted
 	})
-	done := fmt.Sprintf("recovered: the daemons accept updates again, and the data is empty. It follows rules %d; "+
+	done := fmt.Sprintf("recovered: the daemons accept updates again, and the data is empty. It has format version %d; "+
 		"if an absent voter's release lacks these rules, upgrade that voter before you start it", rules)
 	if r.From != "" {
 		done = "recovered: the daemons accept updates again, with the data of " + r.From
@@ -104,9 +104,9 @@ func (c *Control) UpgradeData(ctx context.Context) (api.Done, error) {
 	if err != nil {
 		return api.Done{}, err
 	}
-	text := fmt.Sprintf("the data follows rules %d", rules)
+	text := fmt.Sprintf("the data has format version %d", rules)
 	if rules < data.Rules {
-		text += fmt.Sprintf("; for rules %d, upgrade all daemons and repeat the command", data.Rules)
+		text += fmt.Sprintf("; for version %d, upgrade all daemons and repeat the command", data.Rules)
 	}
 	return api.Done{Text: text}, nil
 }

@@ -296,7 +296,7 @@ func (c *core) watchDrops() {
 	}
 	if !c.runsRefused && t.RunsRefused.Load() > 0 {
 		c.runsRefused = true // once, because it depends on a route and affects only the speed
-		c.note(slog.LevelInfo, "the operating system refuses segmentation offload; the daemon sends single datagrams, which takes more processor time", slog.Any("reason", t.LastRefusal()))
+		c.note(slog.LevelInfo, "the operating system refuses segmentation offload; the daemon sends single datagrams, which takes more CPU time", slog.Any("reason", t.LastRefusal()))
 	}
 }
 
@@ -324,7 +324,7 @@ func (c *core) bufferText(t *transport.Stats) string {
 	wanted := int64(c.cfg.Transport.WantedBuffer())
 	size := t.ReceiveBuffer.Load() / 2 // half is for the system's own bookkeeping
 	if size >= wanted {
-		return fmt.Sprintf("the buffer has its full size, %d KiB, but the daemon is getting too little processor time; use a faster or less busy machine", size>>10)
+		return fmt.Sprintf("the buffer has its full size, %d KiB, but the daemon is getting too little CPU time; use a faster or less busy machine", size>>10)
 	}
 	return fmt.Sprintf("the operating system limits the receive buffer to %d KiB: set net.core.rmem_max to %d (sysctl -w, and in /etc/sysctl.d), and restart the daemon", size>>10, wanted)
 }

@@ -334,7 +334,7 @@ func viewText(e *history.Event) string {
 
 // stall records that the process did not run.
 func (h *recorder) stall(d time.Duration) {
-	h.add(&history.Event{Kind: history.Stall, Seconds: d.Round(time.Millisecond).Seconds(), Text: "the daemon got no processor time for " + api.Duration(d).String()})
+	h.add(&history.Event{Kind: history.Stall, Seconds: d.Round(time.Millisecond).Seconds(), Text: "the daemon got no CPU time for " + api.Duration(d).String()})
 }
 
 // overload records that the daemon gets too little processor time, or enough again.
@@ -343,9 +343,9 @@ func (h *recorder) overload(starved bool) {
 		return
 	}
 	h.starved = starved
-	e := &history.Event{Kind: history.Overload, Over: !starved, Text: "the daemon gets too little processor time"}
+	e := &history.Event{Kind: history.Overload, Over: !starved, Text: "the daemon gets too little CPU time"}
 	if e.Over {
-		e.Text = "the daemon gets enough processor time again"
+		e.Text = "the daemon gets enough CPU time again"
 	}
 	h.add(e)
 }

@@ -478,7 +478,7 @@ func (h *Host) run(l loop) {
 	c.dog = newWatchdog(func() time.Duration { return time.Duration(c.stall.Load()) }, &h.stats, func(d time.Duration) {
 		h.mail.post(func() {
 			c.history.stall(d)
-			c.note(slog.LevelWarn, "the daemon got no processor time", slog.Duration("for", d), slog.String("reason", stallReason))
+			c.note(slog.LevelWarn, "the daemon got no CPU time", slog.Duration("for", d), slog.String("reason", stallReason))
 		})
 	})
 	side.Go(func() { c.dog.run(ctx.Done()) })

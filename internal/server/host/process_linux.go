@@ -76,7 +76,7 @@ func (l *epollLoop) watchProcess(c *client, fd int) (refusal string) {
 	isWatched := !l.isFull() && l.watch(fd, target{kind: targetProcess, process: p}, unix.EPOLLIN) == nil
 	if !isWatched {
 		unix.Close(fd)
-		return "the daemon has no room to watch the program's process, which counts as a client; raise " +
+		return "the daemon has no capacity to watch the program's process, which counts as a client; raise " +
 			advice.MaxClients.For(l.cfg.Reader)
 	}
 	c.process = p

@@ -16,7 +16,7 @@ const (
 
 // stallReason explains a stall in the log.
 const stallReason = "the process was paused, or the machine is overloaded; if this repeats, give the daemon more " +
-	"processor time. Without timers in the file, daemons wait longer for each other by themselves"
+	"CPU time. Without timers in the file, daemons wait longer for each other by themselves"
 
 // watchdog notices when the process itself was stopped or starved. Then a lost token does not indicate a network fault,
 // and the log should say so. The watchdog repeatedly sleeps for the duration limit. If it sleeps longer, the process

@@ -124,7 +124,7 @@ func carry(link *os.File) {
 					latency.Nap(time.Until(p.at))
 					if late := time.Since(p.at); late > time.Second && time.Since(warned) > time.Second {
 						warned = time.Now()
-						fmt.Fprintln(os.Stderr, "the carrier got no processor time for", late)
+						fmt.Fprintln(os.Stderr, "the carrier got no CPU time for", late)
 					}
 					if cutOff.Load()&(1<<from|1<<to) == 0 {
 						_, _ = link.Write(p.bytes) // the test may have ended

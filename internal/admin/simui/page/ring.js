@@ -124,7 +124,7 @@ class Picture {
       set(station.halo, "opacity", halo[i].toFixed(2));
       set(station.chosen, "opacity", chosen[i] ? 1 : 0);
       const lock = run.lock(i, time), left = `${((lock.until - time) / 1e6).toFixed(1)} s`;
-      say(station.state, lock.minority && !host.paused ? "no majority" : stateText(host));
+      say(station.state, lock.minority && !host.paused ? "no quorum" : stateText(host));
       say(station.claim, { holds: `lease: ${left}`, waits: "waits for the lock" }[lock.state] ?? "");
       station.padlock.style.display = lock.state === "holds" ? "" : "none";
     });

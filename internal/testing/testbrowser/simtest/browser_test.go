@@ -136,13 +136,13 @@ func TestLock(t *testing.T) {
 	holders := `[...document.querySelectorAll("#ring .padlock")].filter((e) => e.style.display !== "none")
 		.map((e) => e.parentElement.querySelector(".name").textContent).join()`
 	for _, step := range []struct{ name, event, holder, sees string }{
-		{"cut", "Daemon d has no majority", "Dee", "waits for the lock"},
+		{"cut", "Daemon d has no quorum", "Dee", "waits for the lock"},
 		{"free", "Dee stops working and gives up the lock", "", "gives up"},
 		{"passed", "Ada gets the lock", "Ada", "lease: "},
 	} {
 		p.Wait(fmt.Sprintf(`document.getElementById("events").textContent.includes(%q) ||
 			document.getElementById("next").click()`, step.event))
-		p.See(step.sees, "no majority")
+		p.See(step.sees, "no quorum")
 		var holder string
 		if p.Eval(holders, &holder); holder != step.holder {
 			t.Errorf("at %q, the picture has the holder %q, want %q", step.event, holder, step.holder)

@@ -122,7 +122,7 @@ func TestPage(t *testing.T) {
 		p.See("All 3 daemons are connected.", "3 groups", "#ada#b")
 		p.Wait("!document.querySelector('.old')")
 	}
-	p.See("Daemon a got no processor time for")
+	p.See("Daemon a got no CPU time for")
 
 	p.Click("Forget token")
 	p.Wait("!document.getElementById('ask').hidden")

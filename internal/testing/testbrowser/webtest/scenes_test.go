@@ -54,7 +54,7 @@ var scenes = []scene{
 	{name: "long", daemons: 4, missing: 1, clients: 4, groups: 9, long: true, sees: []string{"customer0#frankfurt-rack17-d0", "Missing: frankfurt-rack17-d3."}},
 	{name: "hundred", daemons: 100, missing: 2, clients: 1, groups: 1, sees: []string{"98 of 100 daemons connected. Missing: node-98, node-99."}},
 	{name: "overload", daemons: 128, missing: 1, starved: 3, clients: 1, groups: 1,
-		sees: []string{"Too little processor time: node-00, node-01, node-02.", "It asks the others every 1 min"}},
+		sees: []string{"Too little CPU time: node-00, node-01, node-02.", "It asks the others every 1 min"}},
 }
 
 func (s *scene) daemon(i int) string {
@@ -158,10 +158,10 @@ func (s *scene) history(i int) history.Page {
 		add(8*time.Minute, history.Event{Kind: history.Operator, Command: "set", By: "token " + nasty + " from 10.0.0.7:40312", Result: "refused", Text: "an operator ran: set window 200 (refused: \x1b[31mthis daemon does not permit changes to its windows" + nasty + ")"})
 		if s.groups == 300 {
 			for k := range 15 {
-				add(time.Duration(400-k)*time.Second, history.Event{Kind: history.Stall, Text: fmt.Sprintf("the daemon got no processor time for %ds", k+1)})
+				add(time.Duration(400-k)*time.Second, history.Event{Kind: history.Stall, Text: fmt.Sprintf("the daemon got no CPU time for %ds", k+1)})
 			}
 		}
-		add(7*time.Minute, history.Event{Kind: history.Stall, Seconds: 1.2, Text: "the daemon got no processor time for 1.2s"})
+		add(7*time.Minute, history.Event{Kind: history.Stall, Seconds: 1.2, Text: "the daemon got no CPU time for 1.2s"})
 	}
 	if gone := all[s.daemons-s.missing:]; len(gone) > 0 {
 		reason := "member stopped responding"
