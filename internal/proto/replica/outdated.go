@@ -31,7 +31,8 @@ func (m *Machine) lastChange() update.Position {
 // outdates reports whether e has committed a change of the voters that f lacks. Both are logs of one family. If they
 // conflict, and their lineages do not reach back to the fork, each change that is not known to be in f counts.
 func (e *logSummary) outdates(f *logSummary) bool {
-	if e.changed == 0 || !e.conflicts(f) || e.changed <= e.shared(f) {
+	lacksEntries := f.list.Since < e.changed || e.conflicts(f)
+	if e.changed == 0 || !lacksEntries || e.changed <= e.shared(f) {
 		return false
 	}
 	beginsEpoch := slices.ContainsFunc(e.lineage.origins, func(o origin) bool { return o.position+1 == e.changed })
@@ -68,21 +69,22 @@ func (m *Machine) outdatedText() advice.Text {
 		}
 	}
 	if current == nil {
-		return advice.Textf("two parts of the cluster have changed the voters independently, as after a restored "+
-			"state directory (%s). No data is replaced. Save each part with %s. Then stop the daemons with the wrong "+
-			"directory, or choose a copy: %s DAEMON",
+		return advice.Textf("two parts of the cluster seem to have changed the voters independently, as after a "+
+			"restored state directory (%s). No data is replaced. Save each part with %s. Then stop the daemons with "+
+			"the wrong directory, or choose a copy: %s DAEMON",
 			strings.Join(m.differentLists(), "; "), advice.ExportStale, advice.RecoverFrom)
 	}
 	if len(refused) == 0 {
 		return advice.Text{}
 	}
 	slices.Sort(refused)
-	remedy := "restart it with its current directory"
+	remedy := "restart that daemon with its newest directory"
 	absent := m.absentOf(current.list.Counting())
 	if len(absent) > 0 {
 		remedy += ", or start " + strings.Join(absent, ", ")
 	}
 	return advice.Textf("the data of %s is from before a change of the voters, as after a restored state directory, "+
-		"and the newer data has no quorum; %s. Only if that is impossible, choose the newer data: %s %s",
-		strings.Join(refused, ", "), remedy, advice.RecoverFrom, current.name)
+		"and the newer data has no quorum. Save the older data with %s. Then %s. "+
+		"Only if that is impossible, choose the newer data: %s %s",
+		strings.Join(refused, ", "), advice.ExportStale, remedy, advice.RecoverFrom, current.name)
 }

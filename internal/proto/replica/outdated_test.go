@@ -130,7 +130,11 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	witness := &w.daemons[bits.TrailingZeros8(rest)]
 	hasQuorum := w.converge(rest)
 	w.revert(d, backups[w.r.IntN(1+w.r.IntN(len(backups)))])
-	for range w.r.IntN(4) {
+	terms := w.r.IntN(4)
+	if w.daemons[d].replica.lastChange() == 0 && w.r.IntN(20) == 0 {
+		terms = 2 * maxOrigins // its lineage forgets the fork
+	}
+	for range terms {
 		wasSplit = w.converge(1<<d) && hasQuorum
 	}
 	old, before := w.daemons[d].replica, slices.Clone(witness.applied)
@@ -176,6 +180,33 @@ func TestOldDirectories(t *testing.T) {
 	}
 }
 
+// grownAndReverted returns four daemons. The voters have grown from a to a, b and c, and a has its old directory again.
+func grownAndReverted() *world {
+	w := newOldDirectoryWorld(0, false)
+	for seed := uint64(1); len(w.daemons) != 4 || len(w.voters) != 1; seed++ {
+		w = newOldDirectoryWorld(seed, false)
+	}
+	w.converge(0b1111)
+	old := backup{w.daemons[0].disk.copyWith(Sound), 1000}
+	w.converge(0b111)
+	w.changeVoter(0, "b")
+	w.changeVoter(0, "c")
+	w.revert(0, old)
+	return w
+}
+
+// An old directory also loses if it has begun so many terms alone that its lineage has forgotten the fork.
+func TestOldDirectoryAfterManyTerms(t *testing.T) {
+	w := grownAndReverted()
+	for range 2 * maxOrigins {
+		w.converge(1)
+	}
+	before := slices.Clone(w.daemons[1].applied)
+	if !w.converge(0b111) || !isPrefix(before, w.daemons[1].applied) || w.bad != "" {
+		t.Errorf("DATA-28: the quorum stops, or loses updates: %s", w.bad)
+	}
+}
+
 // Writes wait if the newer list lacks its quorum, or if both logs have changed their lists. An operator ends that.
 func TestOldDirectoryWaits(t *testing.T) {
 	const (
@@ -185,16 +216,7 @@ func TestOldDirectoryWaits(t *testing.T) {
 		d
 	)
 	for _, changesToo := range []bool{false, true} {
-		w := newOldDirectoryWorld(0, false)
-		for seed := uint64(1); len(w.daemons) != 4 || len(w.voters) != 1; seed++ {
-			w = newOldDirectoryWorld(seed, false)
-		}
-		w.converge(a | b | c | d)
-		old := backup{w.daemons[0].disk.copyWith(Sound), 1000}
-		w.converge(a | b | c)
-		w.changeVoter(0, "b")
-		w.changeVoter(0, "c")
-		w.revert(0, old)
+		w := grownAndReverted()
 		w.converge(a | d)
 		set, want := uint8(a|b), "the data of a is from before a change of the voters"
 		if changesToo {
