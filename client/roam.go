@@ -7,11 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"evensong/internal/shared/jitter"
 )
 
 // Pauses between rounds of attempts to connect: the first, and the longest.
@@ -267,7 +268,7 @@ func (r *Roamer) move(ctx context.Context) error {
 			}
 		}
 		select {
-		case <-time.After(pause - rand.N(pause/4)):
+		case <-time.After(jitter.Shorten(pause)):
 		case <-ctx.Done():
 			return ended()
 		}

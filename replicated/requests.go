@@ -7,11 +7,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/jitter"
 )
 
 // Copies ask each other for snapshots and for reports of their results. Only the write of such an entry counts, so all
@@ -101,7 +101,7 @@ func (f *machineCopy) answerRequest() {
 
 // choose returns the programs to ask, out of several that are equally good.
 func choose(programs []string) []string {
-	rand.Shuffle(len(programs), func(i, j int) { programs[i], programs[j] = programs[j], programs[i] })
+	jitter.Rand().Shuffle(len(programs), func(i, j int) { programs[i], programs[j] = programs[j], programs[i] })
 	return programs[:min(len(programs), maxAsked)]
 }
 

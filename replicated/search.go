@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/frame"
 	"evensong/internal/shared/datalink"
+	"evensong/internal/shared/jitter"
 )
 
 // A search dials the daemons one shortly after the other, and takes the first that answers. So daemons that are silent
@@ -76,7 +76,7 @@ func (q retryQueues) await(ctx context.Context, last time.Duration) (endTurn fun
 var (
 	errNoBetter     = errors.New("the daemon is no better than the present one")
 	errRedundant    = errors.New("the space already reaches this daemon in another way")
-	errOtherCluster = errors.New("the daemon belongs to another cluster")
+	errOtherCluster = errors.New("the learned address belongs to another cluster")
 )
 
 // A candidate is a session that the space does not use yet. It passes frames on once the space has adopted it.
@@ -252,8 +252,7 @@ func (s *Space) redial(ctx context.Context, address string, i int, p plan, queue
 		if errors.Is(err, errRedundant) {
 			pause = p.maxPause
 		}
-		jittered := min(pause*3/4+rand.N(pause/2), p.maxPause)
-		if p.maxPause == 0 || !sleep(ctx, jittered) {
+		if p.maxPause == 0 || !sleep(ctx, jitter.Shorten(pause)) {
 			break
 		}
 		endTurn = queues.await(ctx, took)

@@ -89,7 +89,8 @@ var policy = []struct{ name, dir, may string }{
 
 	{"datalink", "internal/shared/datalink", "frame"},
 	{"inbox", "internal/shared/inbox", ""},
-	{"client", "client", "frame datalink inbox errno"},
+	{"jitter", "internal/shared/jitter", ""},
+	{"client", "client", "frame datalink inbox errno jitter"},
 	{"vsync", "vsync", "client flush transfer"},
 	{"statecodec", "internal/shared/statecodec", ""},
 	{"replicated", "replicated", "vsync update inproc statecodec"},
