@@ -229,7 +229,7 @@ func (r *request) end() {
 var advice = []struct{ prefix, text string }{
 	{"Cluster/", `daemons join by their configuration; change the voters with "evensong data voters"`},
 	{"Maintenance/MoveLeader", `the daemons have no leader; to take one out, use "evensong drain"`},
-	{"Maintenance/Downgrade", `the data changes its rules only upward; see "evensong data upgrade"`},
+	{"Maintenance/Downgrade", `the data format version can only rise; see "evensong data upgrade"`},
 	{"Maintenance/Alarm", `the only alarm is NOSPACE, which a full store raises by itself`},
 	{"", `see "evensong help coming-from-etcd"`},
 }

@@ -102,7 +102,7 @@ var outages = []outage{{
 			_ = s.write()
 		}
 	},
-	text: "(?i)full, so writes that need room fail", alerts: []string{"DataFull"}, failing: []string{probeHealth},
+	text: "(?i)full, so writes that add data fail", alerts: []string{"DataFull"}, failing: []string{probeHealth},
 }, {
 	name:   "a new cluster lacks a voter",
 	cause:  func(s *trio) { s.start("a") },

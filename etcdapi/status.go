@@ -149,7 +149,7 @@ func (m *majority) noteRoom(st *dataserver.PortStatus) {
 	switch {
 	case st.Full != "" && !m.loggedFull && m.spaceLog.allows(time.Minute):
 		m.loggedFull = true
-		m.log.Error("the store of etcd's clients is full; writes that need room fail (alarm NOSPACE)", "reason", st.Full)
+		m.log.Error("the store of etcd's clients is full; writes that add data fail (alarm NOSPACE)", "reason", st.Full)
 	case st.Full == "" && m.loggedFull && st.HasCopy:
 		m.loggedFull = false
 		m.log.Info("the store of etcd's clients has room again")

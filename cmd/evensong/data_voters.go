@@ -172,7 +172,7 @@ func changeVoters(verb, short string, change func(name string) api.VoterChange) 
 	cmd := &cobra.Command{
 		Use:   verb + " DAEMON",
 		Short: short,
-		Long: short + `. The cluster must have a quorum, and a majority of the new voters must have the data.
+		Long: short + `. The cluster must have a quorum, and a quorum of the new voters must have the data.
 
 ` + reachHelp + `
 

@@ -165,7 +165,7 @@ func (st *storeStatus) whyLong(ofFile int64) string {
 	case ofFile+store.RevisionLeap >= store.LongRevision:
 		return "the file has such a revision"
 	case st.rules < 4:
-		return "the daemon or the rules of its data are older than release 0.4.0"
+		return "the daemon or its data format is older than release 0.4.0"
 	}
 	return fmt.Sprintf("the daemon's clock shows the year %d", time.UnixMicro(int64(st.clock)).Year())
 }

@@ -186,7 +186,7 @@ var momentEvents = map[string][]string{
 	"cut": {"The network is cut", "New view of Dee and Eli.", "New view of Ada, Ben and Cem.", "Dee and Eli have received e1", "Ada, Ben and Cem have received a1",
 		"The network is whole again", "New view of all five"},
 	"pause": {"Daemon b is paused", "New view of Ada, Cem, Dee and Eli.", "Daemon b goes on", "New view of all five"},
-	"lock": {"Dee holds the lock.", "Ada asks for the lock.", "The network is cut", "Daemon d has no majority",
+	"lock": {"Dee holds the lock.", "Ada asks for the lock.", "The network is cut", "Daemon d has no quorum",
 		"Dee stops working and gives up the lock.", "Ada gets the lock", "New view of all five"},
 }
 

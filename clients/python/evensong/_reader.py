@@ -140,7 +140,7 @@ class _Reader(_State):
         link = _Link(address, *self._options, self.negotiation.on_exit)
         if not self._route.admits(address, link.cluster):
             link.close()
-            raise Error(Code.COULD_NOT_CONNECT, "the daemon at %s belongs to another cluster" % address)
+            raise Error(Code.COULD_NOT_CONNECT, "the learned address %s belongs to another cluster" % address)
         return link
 
     def _connect_better(self, address: str, daemon: str, polled: dict[str, str]) -> _Link:

@@ -36,6 +36,11 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 		used := d.Rules > 0 || slices.ContainsFunc(s.Features, func(f Feature) bool { return f.Name == "data" && f.Used })
 		find(used, "updates of replicated data are waiting", d.Reason)
 	}
+	odd := slices.IndexFunc(d.Voters, func(v DataVoter) bool { return strings.ContainsAny(v.Name, `[]{}()"'$`) })
+	if !d.Commits && odd >= 0 {
+		find(false, fmt.Sprintf("the name of the voter %q has the syntax of a template", d.Voters[odd].Name),
+			"write only the daemons' names in "+advice.VotersAnywhere.For(r))
+	}
 	if d.Commits && len(d.Aside) > 0 {
 		names := strings.Join(d.Aside, ", ")
 		find(true, "the data of "+names+" is set aside, because it was created outside the cluster. Such a daemon "+
@@ -51,7 +56,7 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 		}
 	}
 	if d.Full {
-		find(true, "the replicated data is full, so writes that need room fail", "delete entries, or raise DataLimit")
+		find(true, "the replicated data is full, so writes that add data fail", "delete entries, or raise DataLimit")
 	} else if d.IsNearlyFull() {
 		find(false, "the replicated data is nearly full", "delete entries, or raise DataLimit")
 	}
@@ -59,10 +64,10 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 		find(true, fmt.Sprintf("updates may be lost: %s; kept in %s", n.Text, n.Path), NoticeAdvice(r, n.Path))
 	}
 	if d.Disk != "" {
-		find(true, d.Disk, "free some space, or repair the disk")
+		find(true, d.Disk, "repair the disk, or free space if it is full")
 	} else if d.DiskFull {
 		find(true, "the disk of the state directory is nearly full. Without a quorum of healthy disks, writes that "+
-			"need room fail", "free some space, or delete entries")
+			"add data fail", "free some space, or delete entries")
 	}
 	if d.Diverged {
 		find(true, "the replicated data of half of the daemons differs from this replica",

@@ -90,3 +90,11 @@ func TestJudgeList(t *testing.T) {
 		}
 	}
 }
+
+func TestVoterFromTemplate(t *testing.T) {
+	s := Status{Data: DataState{Voters: []DataVoter{{Name: "[a"}, {Name: "b]"}}}}
+	found := judgeData(advice.Operator, &s)
+	if len(found) != 2 || !strings.Contains(found[1].Text, `"[a"`) {
+		t.Errorf("the findings are %+v", found)
+	}
+}

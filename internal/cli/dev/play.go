@@ -275,7 +275,7 @@ func lesson(what step, before, now *scene) string {
 	case what.verb == "kill":
 		return "Its program joins again through another daemon, as a new member."
 	case what.verb == "pause":
-		return "Paused or crashed? The others cannot tell, and continue without it."
+		return "Paused or crashed? The others cannot tell, and exclude it."
 	case what.verb == "start" && before.daemons[what.daemon] == paused && before.talkers[what.daemon].at == what.daemon:
 		return "Its member never receives what the others said meanwhile."
 	case what.verb == "start":

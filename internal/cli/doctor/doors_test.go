@@ -20,7 +20,7 @@ func TestDoors(t *testing.T) {
 		{api.DataState{Rules: 2}, older, ""},
 		{api.DataState{Rules: 3, Guarded: true}, nil, "a: loopback; a: no key; "},
 		{api.DataState{Rules: 3, Guarded: true, AuthEnabled: true}, nil, "a: no key; "},
-		{api.DataState{Rules: 2, Guarded: true}, older, "a: loopback; a: no key; b, c: an older; all: with rul; "},
+		{api.DataState{Rules: 2, Guarded: true}, older, "a: loopback; a: no key; b, c: an older; all: with dat; "},
 	} {
 		s := &api.Status{Data: x.data, Features: x.features}
 		s.Host.EtcdDoors = []api.Door{{Text: "loopback"}, {Text: "no key", PassesRoles: true}}

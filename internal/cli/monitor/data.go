@@ -84,7 +84,7 @@ func lockWaitText(d *api.DataState) string {
 func fullness(d *api.DataState) string {
 	switch {
 	case d.Full:
-		return "FULL, so writes that need room fail"
+		return "FULL, so writes that add data fail"
 	case d.IsNearlyFull():
 		return "nearly full"
 	}
@@ -216,7 +216,7 @@ func rulesRows(d *api.DataState) (rows [][2]string) {
 		text = "4: you can go back to release 0.4.0"
 	}
 	if d.CanUpgrade() {
-		text += ". For the newer rules: evensong data upgrade"
+		text += ". For the newer version: evensong data upgrade"
 	}
 	rows = append(rows, [2]string{"data rules", text})
 	if !d.Checks {

@@ -143,6 +143,9 @@ func losses(s *api.Status, r *api.Recovery) (string, error) {
 	case (d.Choices[i].Empty || d.Choices[i].Unrelated) && othersWithData(d, &d.Choices[i]) != "":
 		return fmt.Sprintf("all data of %s would leave the cluster: the copy of %s lacks its updates.\n"+
 			"First save it for an import: evensong data export --all --stale -s HOST -f FILE", othersWithData(d, &d.Choices[i]), r.From), nil
+	case d.Choices[i].Unrelated:
+		return fmt.Sprintf("the copies have forked: updates that the copy of %s lacks would leave the cluster.\n"+
+			"First save the others for an import: evensong data export --all --stale -s HOST -f FILE", r.From), nil
 	case d.Choices[i].Health == "damaged":
 		return fmt.Sprintf("the copy of %s is damaged: all updates after the damage would be lost.", r.From), nil
 	case d.Choices[i].Newest && slices.ContainsFunc(d.Choices, func(c api.DataCopy) bool { return c.Health != "" }):

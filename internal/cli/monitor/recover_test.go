@@ -41,6 +41,10 @@ func TestLosses(t *testing.T) {
 			t.Errorf("from %s: %q, want %q", from, text, want)
 		}
 	}
+	lone.Choices[1].Began = began
+	if text, _ := losses(&api.Status{Data: *lone}, &api.Recovery{From: "b"}); !strings.Contains(text, "have forked") {
+		t.Errorf("beside an old directory: %q", text)
+	}
 	var b strings.Builder
 	if err := writeCopies(&b, d); err != nil || !strings.Contains(b.String(), "c       5        2026-12-23 20:00:00  older\n") {
 		t.Errorf("%v\n%s", err, &b)

@@ -81,7 +81,7 @@ func writeDataSummary(row rowFunc, d *api.DataState) {
 	case !d.Checks:
 		rows = append(rows, rulesRows(d)...)
 	case d.CanUpgrade():
-		text := fmt.Sprintf("%d: for the newer rules, run evensong data upgrade", d.Rules)
+		text := fmt.Sprintf("%d: for the newer version, run evensong data upgrade", d.Rules)
 		rows = append(rows, [2]string{"data rules", text})
 	}
 	for _, r := range rows {

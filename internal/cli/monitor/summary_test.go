@@ -97,7 +97,7 @@ func TestSummaryShowsTroubles(t *testing.T) {
 		{"not complete at x", "", func(s *status) { s.Data.Voters = []api.DataVoter{{Name: "x"}} }},
 		{"disk of x is full", "", func(s *status) { s.Data.Voters = []api.DataVoter{{Name: "x", Complete: true, Disk: "is full"}} }},
 		{"no space", "no space", func(s *status) { s.Data.Disk = "no space" }},
-		{"disk no room", "", func(s *status) { s.Data.DiskFull = true }},
+		{"disk too full", "", func(s *status) { s.Data.DiskFull = true }},
 		{"nearly full", "nearly full", func(s *status) { s.Data.Bytes = s.Data.Limit }},
 		{"damage bad sum", "whole copy", func(s *status) { s.Data.Damage = "bad sum" }},
 		{"LOST at x", "LOST at x", func(s *status) { s.Data.Unacknowledged = []string{"x"} }},

@@ -53,7 +53,7 @@ func writeVoters(w io.Writer, voters []api.DataVoter) error {
 		case v.Vacant:
 			complete = "no: it does not count toward the quorum until it has connected"
 		case v.Outdated:
-			complete = "no: its release cannot apply the data's rules; upgrade it"
+			complete = "no: its release cannot apply the data's format; upgrade it"
 		case v.CannotWrite():
 			complete = "no: its disk " + v.Disk
 		}

@@ -30,7 +30,7 @@ type PortStatus struct {
 	Guards      []string // the daemons whose ports demand credentials, or have demanded them
 	Rules       uint64   // of the data; zero: there is none
 	HasCopy     bool     // the daemon has the store, however old
-	Full        string   // why writes that need room fail, with advice; empty: they do not
+	Full        string   // why writes that add data fail, with advice; empty: they do not
 	Pending     int      // writes of this daemon without an outcome
 }
 

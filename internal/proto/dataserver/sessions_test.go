@@ -517,7 +517,7 @@ func (w *oneDaemon) input(now time.Duration, in Input) {
 					w.got = append(w.got, fmt.Sprintf("kept %d %d", k.Request, k.Time))
 				case frame.NativeGrant:
 					g, _ := frame.ParseNativeGrant(body)
-					w.got = append(w.got, fmt.Sprintf("grant %d %t %.27q", g.LeaseMillis, g.OnExit, g.Sentence))
+					w.got = append(w.got, fmt.Sprintf("grant %d %t %.41q", g.LeaseMillis, g.OnExit, g.Sentence))
 				case frame.NativePing:
 					w.got = append(w.got, "ping")
 				case frame.NativeReject:

@@ -60,7 +60,7 @@ func (m *Machine) noteFull(now time.Duration, fx *Effects) {
 		w.isFull = true
 		w.fullAt = now + outagePause
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn,
-			Text: "the replicated data is full, so writes that need room fail; delete entries, or raise DataLimit"})
+			Text: "the replicated data is full, so writes that add data fail; delete entries, or raise DataLimit"})
 	}
 }
 

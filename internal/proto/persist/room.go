@@ -130,7 +130,7 @@ func (m *Machine) setShort(short bool, free, needed int64, fx *Effects) {
 		return
 	}
 	fx.note(evs.Error, "the disk of the state directory is nearly full. Without a quorum of healthy disks, updates "+
-		"that need room are refused; delete entries, or free space on the disk",
+		"that add data are refused; delete entries, or free space on the disk",
 		evs.Attr{Key: "path", Value: m.cfg.Path}, evs.Attr{Key: "free", Value: max(free, 0)},
 		evs.Attr{Key: "needed", Value: needed})
 }

@@ -186,7 +186,7 @@ func (m *Machine) noteResult(r *Result, fx *Effects) {
 // noteFailure tells the operator of the first of several failures.
 func (m *Machine) noteFailure(reason string, fx *Effects) {
 	if !m.failing {
-		fx.note(evs.Error, "cannot write replicated data to disk; check its free space and permissions. "+
+		fx.note(evs.Error, "cannot write replicated data to disk; check its health, space and permissions. "+
 			"Updates wait without a quorum of healthy disks", evs.Attr{Key: "reason", Value: reason})
 	}
 }

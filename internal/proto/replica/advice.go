@@ -189,7 +189,8 @@ func (m *Machine) WhyBlocked() string {
 			list = append(list, "the disk of "+v.Name+" "+v.Disk)
 		}
 	}
-	return "too few voters can write updates: " + strings.Join(list, ", ") + "; free some space there, or repair the disk"
+	return "too few voters can write updates: " + strings.Join(list, ", ") +
+		"; repair the disk, or free space if it is full"
 }
 
 // distrustText names the voters that do not count because of their disks or logs, and says what to do. It is empty if

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -110,6 +111,7 @@ var errIncomplete = errors.New("the new voter is still copying the data")
 func (c *Control) checkSettled(ctx context.Context, added, short string) error {
 	var why error
 	isComplete := func(v node.DataVoter) bool { return v.Name == short && v.Complete }
+	cannotWrite := func(v node.DataVoter) bool { return v.Name == short && v.Disk != "" && !v.Complete }
 	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
 		_, isConnected := m.Member(short)
 		switch {
@@ -118,6 +120,8 @@ func (c *Control) checkSettled(ctx context.Context, added, short string) error {
 		case added == "":
 		case !isConnected:
 			why = refusal(added, replica.ErrAway)
+		case slices.ContainsFunc(m.DataVoters(), cannotWrite):
+			why = fmt.Errorf("%w, but cannot write it; check its disk", errIncomplete)
 		case !slices.ContainsFunc(m.DataVoters(), isComplete):
 			why = errIncomplete
 		}

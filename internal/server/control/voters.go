@@ -76,7 +76,7 @@ func (c *Control) RecoverData(ctx context.Context, r api.Recovery) (api.Done, er
 		return m.Replica().State() == replica.StateStarted
 	})
 	done := fmt.Sprintf("recovered: the daemons accept updates again, and the data is empty. It has format version %d; "+
-		"if an absent voter's release lacks these rules, upgrade that voter before you start it", rules)
+		"if an absent voter's release lacks that version, upgrade that voter before you start it", rules)
 	if r.From != "" {
 		done = "recovered: the daemons accept updates again, with the data of " + r.From
 	}
@@ -98,7 +98,7 @@ func (c *Control) UpgradeData(ctx context.Context) (api.Done, error) {
 	over, err := c.agree(ctx, "", upgrade, upgraded)
 	if err == nil && !over {
 		err = api.Advise(api.CodeUnavailable, nil,
-			advice.Plain("the daemons have not agreed on the new rules yet"),
+			advice.Plain("the daemons have not agreed on the new version yet"),
 			advice.Textf("run: %s", advice.Status))
 	}
 	if err != nil {

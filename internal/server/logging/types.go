@@ -141,6 +141,7 @@ var kinds = []struct{ prefix, event string }{
 	{"cannot write to the state directory", Status},
 	{"the daemon can write to its state directory", Status},
 	{"the replicated data", Status},
+	{"updates of replicated data", Status},
 	{"waiting for the replicated data", Status},
 	{"the daemons have accepted a recovery", Status},
 	{"a daemon keeps other data", Status},
