@@ -348,6 +348,8 @@ type HostState struct {
 	ReceiveWanted int64    `json:"receive_wanted"` // bytes requested
 	ReceiveDrops  uint64   `json:"receive_drops"`  // datagrams dropped because this buffer was full
 	SendBuffer    int64    `json:"send_buffer"`    // as receive_buffer
+	SendWanted    int64    `json:"send_wanted"`    // as receive_wanted; 0 if unknown
+	System        string   `json:"system"`         // the operating system, such as linux; empty if unknown
 	Wakeups       uint64   `json:"wakeups"`        // of the event loop
 	PID           int      `json:"pid"`            // several daemons can share a process
 	CPU           Duration `json:"cpu_seconds"`    // user and system time of the process

@@ -33,7 +33,7 @@ type Finding struct {
 	Failure bool `json:"failure,omitempty"`
 }
 
-// JudgeHosts compares the daemons' reports: addresses, files, receive buffers, certificates, versions.
+// JudgeHosts compares the daemons' reports: addresses, files, socket buffers, certificates, versions.
 func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) {
 	versions := map[string][]string{}
 	var list []string // each daemon with its version
@@ -181,11 +181,14 @@ func judgeTimers(s *api.Status, find func(next, format string, args ...any)) {
 	}
 }
 
-// judgeBuffer judges the receive buffer. Half of both numbers is for the system's own bookkeeping.
+// judgeBuffer judges both socket buffers.
 func judgeBuffer(h *api.HostState, find func(next, format string, args ...any)) {
-	if size, wanted := h.ReceiveBuffer/2, h.ReceiveWanted/2; size > 0 && size < wanted {
-		next := fmt.Sprintf("sysctl -w net.core.rmem_max=%d, the same in /etc/sysctl.d, and restart the daemon", wanted)
-		find(next, "the receive buffer has %d KiB instead of %d, so bursts of packets get lost", size>>10, wanted>>10)
+	receive, send := h.Buffers()
+	for _, b := range []api.Buffer{receive, send} {
+		if b.IsSmall() {
+			find(b.Remedy(), "the %s buffer has %d KiB instead of %d, so bursts of packets get lost",
+				b.Name, b.Size>>10, b.Wanted>>10)
+		}
 	}
 }
 

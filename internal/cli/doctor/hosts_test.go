@@ -22,7 +22,14 @@ func TestJudgeHosts(t *testing.T) {
 	for want, change := range map[string]func(s *api.Status){
 		"": func(*api.Status) {},
 		"b|208 KiB instead of 4096|net.core.rmem_max=4194304": func(s *api.Status) { s.Host.ReceiveBuffer = 416 << 10 },
-		"b|does not have the address 10.0.0.2:4803":           func(s *api.Status) { s.Members[1].Foreign = true },
+		"b|send buffer has 208 KiB instead of 8192|net.core.wmem_max=8388608": func(s *api.Status) {
+			s.Host.SendBuffer, s.Host.SendWanted = 416<<10, 16<<20
+		},
+		"b|receive buffer has 1024 KiB|kern.ipc.maxsockbuf=16777216": func(s *api.Status) {
+			s.Host.System = "freebsd"
+			s.Host.ReceiveBuffer, s.Host.SendWanted = 2<<20, 16<<20
+		},
+		"b|does not have the address 10.0.0.2:4803": func(s *api.Status) { s.Members[1].Foreign = true },
 		"b|shop.example:4803 has no address|DNS": func(s *api.Status) {
 			s.Missing = []api.Member{{Name: "c", Address: "shop.example:4803"}}
 		},

@@ -424,12 +424,13 @@ func writeTraffic(row rowFunc, s *api.Status) {
 		s.Packets.DatagramsReceived, amount.Of(s.Packets.BytesReceived, "byte"), s.Host.SendErrors, s.Host.SendsDropped)
 	row("", "mode %s: %s to send, %d to receive; batches: %s sent, %s received, %d refused", s.Host.DatagramPath, amount.Of(s.Packets.SendCalls, "call"), s.Packets.ReceiveCalls,
 		runs(s.Packets.RunsSent, s.Packets.InRunsSent), runs(s.Packets.RunsReceived, s.Packets.InRunsReceived), s.Packets.RunsRefused)
-	if b, want := s.Host.ReceiveBuffer/2, s.Host.ReceiveWanted/2; b > 0 {
-		advice := ""
-		if b < want {
-			advice = fmt.Sprintf("; for %d KiB set net.core.rmem_max to %d", want>>10, want)
-		}
-		row("buffer", "%d KiB, %s lost because it was full%s", b>>10, amount.Of(s.Host.ReceiveDrops, "datagram"), advice)
+	receive, send := s.Host.Buffers()
+	if receive.Size > 0 {
+		row("buffer", "%d KiB, %s lost because it was full%s", receive.Size>>10,
+			amount.Of(s.Host.ReceiveDrops, "datagram"), bufferHint(receive))
+	}
+	if send.Size > 0 {
+		row("send buffer", "%d KiB%s", send.Size>>10, bufferHint(send))
 	}
 	if k := s.Host.ClusterKeys; len(k) > 0 {
 		row("encryption", "with the key %s%s", k[0], others(k[1:]))

@@ -123,13 +123,12 @@ func mishaps(s *api.Status) (list []string) {
 			list = append(list, amount.Of(n, noun)+rest)
 		}
 	}
-	h, ignored, advice := &s.Host, s.Packets.Ignored, ""
-	if h.ReceiveBuffer < h.ReceiveWanted {
-		advice = fmt.Sprintf(" (set net.core.rmem_max to %d)", h.ReceiveWanted/2)
-	}
+	h, ignored := &s.Host, s.Packets.Ignored
+	receive, send := h.Buffers()
 	add(uint64(h.Stalls), "stall", fmt.Sprintf(" of the process (longest %v)", h.LongestStall))
-	add(h.ReceiveDrops, "datagram", " lost in a full receive buffer"+advice)
-	add(h.SendErrors+h.SendsDropped, "datagram", " not sent")
+	add(h.ReceiveDrops, "datagram", " lost in a full receive buffer"+bufferHint(receive))
+	add(h.SendErrors, "datagram", " not sent")
+	add(h.SendsDropped, "datagram", " not sent because of a full send buffer"+bufferHint(send))
 	if n := s.Packets.Retransmitted; n > max(s.Packets.Sent/100, 100) {
 		add(n, "retransmission", fmt.Sprintf(" for %d packets", s.Packets.Sent))
 	}
@@ -321,4 +320,12 @@ func versions(rs []*Report) string {
 		}
 	}
 	return strings.Join(list, "; ")
+}
+
+// bufferHint says how to enlarge a small buffer.
+func bufferHint(b api.Buffer) string {
+	if !b.IsSmall() {
+		return ""
+	}
+	return " (" + b.Hint() + ")"
 }

@@ -32,7 +32,7 @@ func healthy(daemons int, format string) (rs []*Report) {
 			Name: m.Name, Version: "0.2.0", Ready: true, State: "operational", GroupState: "stable", Ring: change.Ring,
 			Members: members, Changes: []api.Change{change}, Primary: "yes",
 			Data: api.DataState{Commits: true, Voters: voters, Rules: 1, Checks: true, Bytes: 1 << 20, Limit: 512 << 20},
-			Host: api.HostState{ReceiveBuffer: 1, ReceiveWanted: 8 << 20}, // as on most hosts; it is no trouble yet
+			Host: api.HostState{ReceiveBuffer: 2, ReceiveWanted: 8 << 20}, // as on most hosts; it is no trouble yet
 		}
 		s.Data.Lease = api.Duration(3 * time.Second)
 		s.Slow.Sessions = []api.Session{{Name: "#busy#" + m.Name, QueuedBytes: 100}}
@@ -114,6 +114,10 @@ func TestSummaryShowsTroubles(t *testing.T) {
 		{"version 0.1.0", "0.1.0", func(s *status) { s.Version = "0.1.0" }},
 		{"2 stalls", "", func(s *status) { s.Host.Stalls = 2 }},
 		{"rmem_max to 4194304", "", func(s *status) { s.Host.ReceiveDrops = 2 }},
+		{"wmem_max to 8388608", "", func(s *status) {
+			s.Host.SendsDropped = 2
+			s.Host.SendBuffer, s.Host.SendWanted = 416<<10, 16<<20
+		}},
 		{"2 datagrams not sent", "", func(s *status) { s.Host.SendErrors = 2 }},
 		{"500 retransmissions", "", func(s *status) { s.Packets.Sent, s.Packets.Retransmitted = 1000, 500 }},
 		{"wrong cluster key", "", func(s *status) { s.Packets.Ignored = map[string]uint64{"key": 1} }},

@@ -387,6 +387,7 @@ func (c *Control) process(cfg *host.Config) api.HostState {
 		Stalls: x.Stalls(), LongestStall: api.Duration(x.LongestStall()), SendErrors: t.DropsError.Load(), SendsDropped: t.DropsFull.Load(),
 		LogLines: x.NotesSuppressed.Load() + x.NotesLost.Load() + lost, StoreErrors: x.StoreErrors.Load(), MaxSessions: cfg.MaxSessions,
 		ReceiveBuffer: t.ReceiveBuffer.Load(), ReceiveWanted: 2 * int64(cfg.Transport.WantedBuffer()),
+		SendWanted: 2 * int64(cfg.Transport.WantedSendBuffer()), System: runtime.GOOS,
 		ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: api.Duration(host.ProcessCPU()),
 		Goroutines: runtime.NumGoroutine(), HeapBytes: heap[0].Value.Uint64(),
 		Listen: []string{}, Datagrams: h.Addr().String(), DatagramPath: t.Path().String(), AdminSockets: c.Addrs(),

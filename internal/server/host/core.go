@@ -3,7 +3,6 @@
 package host
 
 import (
-	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -16,7 +15,6 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
-	"evensong/internal/server/transport"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/shm"
 )
@@ -285,14 +283,16 @@ func (c *core) known() (names []string) {
 // watchDrops logs datagrams that could not be sent. The protocol repairs the loss, but an operator may have caused it.
 func (c *core) watchDrops() {
 	t := c.stats.Transport
+	receive, send := c.buffers()
 	if begins := c.watch(&c.refused, t.DropsError.Load(), t.DatagramsOut.Load(), "the operating system is sending datagrams again"); begins {
 		c.trouble(false, "the operating system is refusing to send datagrams; check the network of this machine. The daemon will log when this ends", slog.Any("reason", t.LastError()))
 	}
 	if begins := c.watch(&c.noRoom, t.DropsFull.Load(), t.DatagramsOut.Load(), "the send buffer has space again"); begins {
-		c.trouble(false, "dropping datagrams, because the send buffer is full; the daemon will log when this ends")
+		c.trouble(false, "dropping datagrams, because the send buffer is full; the daemon will log when this ends",
+			slog.String("reason", bufferText(send)))
 	}
 	if begins := c.watch(&c.overflow, t.DropsReceive.Load(), t.DatagramsIn.Load(), "the receive buffer has space again"); begins {
-		c.trouble(false, "losing datagrams, because the receive buffer is full; other daemons retransmit them. The daemon will log when this ends", slog.String("reason", c.bufferText(t)))
+		c.trouble(false, "losing datagrams, because the receive buffer is full; other daemons retransmit them. The daemon will log when this ends", slog.String("reason", bufferText(receive)))
 	}
 	if !c.runsRefused && t.RunsRefused.Load() > 0 {
 		c.runsRefused = true // once, because it depends on a route and affects only the speed
@@ -317,24 +317,6 @@ func (c *core) trouble(over bool, text string, attrs ...slog.Attr) {
 	}
 	c.note(level, text, attrs...)
 	c.history.trouble(over, text, attrs...)
-}
-
-// bufferText describes the size of the receive buffer, and how to enlarge it.
-func (c *core) bufferText(t *transport.Stats) string {
-	wanted := int64(c.cfg.Transport.WantedBuffer())
-	size := t.ReceiveBuffer.Load() / 2 // half is for the system's own bookkeeping
-	if size >= wanted {
-		return fmt.Sprintf("the buffer has its full size, %d KiB, but the daemon is getting too little CPU time; use a faster or less busy machine", size>>10)
-	}
-	return fmt.Sprintf("the operating system limits the receive buffer to %d KiB: set net.core.rmem_max to %d (sysctl -w, and in /etc/sysctl.d), and restart the daemon", size>>10, wanted)
-}
-
-// CheckBuffer warns if the system limits the receive buffer so much that datagrams of other daemons will be lost.
-func (h *Host) CheckBuffer() {
-	t, wanted := h.stats.Transport, int64(h.core.cfg.Transport.WantedBuffer())
-	if size := t.ReceiveBuffer.Load(); !h.addr.Addr().IsLoopback() && size > 0 && size/2 < wanted {
-		h.core.cfg.Logger.Warn("the receive buffer is small; under load, this daemon will lose datagrams, and other daemons must retransmit them", "reason", h.core.bufferText(t))
-	}
 }
 
 // leave begins the orderly exit.

@@ -428,7 +428,7 @@ func TestLooksLikeTLS(t *testing.T) {
 	look(false, true)
 }
 
-// TestSmallBuffer: a daemon that others can reach warns of a small receive buffer, and names the sysctl.
+// TestSmallBuffer: a daemon that others can reach warns of small buffers, and names the sysctls.
 func TestSmallBuffer(t *testing.T) {
 	for _, r := range []struct {
 		wanted  int
@@ -436,10 +436,10 @@ func TestSmallBuffer(t *testing.T) {
 		addr    string
 		warning string
 	}{
-		{0, 208 << 10, "0.0.0.0:0", "limits the receive buffer to 208 KiB: set net.core.rmem_max to 4194304"},
+		{0, 208 << 10, "0.0.0.0:0", "limits the receive buffer to 208 KiB: sysctl -w net.core.rmem_max=4194304"},
 		{0, 208 << 10, "127.0.0.1:0", ""},
 		{0, 4 << 20, "0.0.0.0:0", ""},
-		{8 << 20, 4 << 20, "0.0.0.0:0", "limits the receive buffer to 4096 KiB: set net.core.rmem_max to 8388608"},
+		{8 << 20, 4 << 20, "0.0.0.0:0", "limits the receive buffer to 4096 KiB: sysctl -w net.core.rmem_max=8388608"},
 		{8 << 20, 8 << 20, "0.0.0.0:0", ""},
 	} {
 		var log bytes.Buffer
@@ -449,9 +449,13 @@ func TestSmallBuffer(t *testing.T) {
 		cfg.Transport.BufferBytes = r.wanted
 		h := start(t, cfg, &echo{})
 		h.stats.Transport.ReceiveBuffer.Store(2 * r.granted)
+		h.stats.Transport.SendBuffer.Store(4 * r.granted)
 		h.CheckBuffer()
 		h.Close()
 		warns := strings.Contains(log.String(), "the receive buffer is small")
+		if warns != strings.Contains(log.String(), "net.core.wmem_max=") {
+			t.Errorf("%+v: the send buffer is judged differently: %s", r, &log)
+		}
 		if warns != (r.warning != "") || !strings.Contains(log.String(), r.warning) {
 			t.Errorf("%+v: %s", r, &log)
 		}

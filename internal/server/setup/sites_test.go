@@ -47,9 +47,13 @@ func TestSysctlPermitsWideBuffer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := fmt.Sprint("net.core.rmem_max=", 2*transport.DefaultBufferBytes)
-		if !strings.Contains(strings.ReplaceAll(string(b), " ", ""), want) {
-			t.Errorf("%s does not set %s", file, want)
+		for _, want := range []string{
+			fmt.Sprint("net.core.rmem_max=", 2*transport.DefaultBufferBytes),
+			fmt.Sprint("net.core.wmem_max=", transport.Config{}.WantedSendBuffer()),
+		} {
+			if !strings.Contains(strings.ReplaceAll(string(b), " ", ""), want) {
+				t.Errorf("%s does not set %s", file, want)
+			}
 		}
 	}
 }

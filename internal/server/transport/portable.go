@@ -85,12 +85,7 @@ func OpenPortable(cfg Config) (*Portable, error) {
 		p.Close()
 		return nil, err
 	}
-	for _, c := range p.conns {
-		// The kernel may have a lower limit. Then it sets that, or refuses and keeps the default.
-		_ = c.SetReadBuffer(cfg.WantedBuffer())
-		_ = c.SetWriteBuffer(cfg.WantedBuffer())
-		_ = c.SetWriteBuffer(2 * cfg.WantedBuffer()) // for the large visits of a distant ring
-	}
+	p.setBuffers(cfg)
 	return p, nil
 }
 

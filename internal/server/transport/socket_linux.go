@@ -77,8 +77,7 @@ func (b *Batch) socket(cfg Config, addr netip.AddrPort, shared bool) error {
 	}
 	keepAnswers(fd)
 	bufferOption(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, cfg.WantedBuffer())
-	// The send buffer takes a copy of a visit for each receiver: 512 packets for eight on a distant ring.
-	bufferOption(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, 2*cfg.WantedBuffer())
+	bufferOption(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, cfg.WantedSendBuffer())
 	var sa unix.Sockaddr
 	if is4 {
 		sa = &unix.SockaddrInet4{Port: int(addr.Port()), Addr: addr.Addr().As4()}

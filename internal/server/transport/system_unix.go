@@ -30,3 +30,7 @@ func allowNeighbor(c *net.UDPConn) {
 	}
 	_ = raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) })
 }
+
+func socketOption(fd uintptr, option int) (int, error) {
+	return syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, option)
+}

@@ -23,3 +23,7 @@ func isNetworkError(err error) bool {
 
 // allowNeighbor has nothing to do: a wildcard address may stand beside a specific one here.
 func allowNeighbor(*net.UDPConn) {}
+
+func socketOption(fd uintptr, option int) (int, error) {
+	return windows.GetsockoptInt(windows.Handle(fd), windows.SOL_SOCKET, option)
+}

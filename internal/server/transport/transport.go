@@ -32,7 +32,7 @@ import (
 	"evensong/internal/proto/packet"
 )
 
-// DefaultBufferBytes is the requested size of each socket's receive and send buffer. A whole window of packets may
+// DefaultBufferBytes is the requested size of each socket's receive buffer. A whole window of packets may
 // arrive while the daemon is busy with clients. If the kernel cannot hold them, the lost ones must be retransmitted.
 const DefaultBufferBytes = 4 << 20
 
@@ -53,7 +53,7 @@ type Config struct {
 	// Path is how the transport exchanges datagrams with the kernel. Zero selects the best way that the kernel
 	// supports.
 	Path Path
-	// BufferBytes is wanted for the socket buffers; the kernel may grant less. Zero means DefaultBufferBytes.
+	// BufferBytes is wanted for the receive buffers; the kernel may grant less. Zero means DefaultBufferBytes.
 	BufferBytes int
 	// Groups are the multicast or broadcast addresses that reach several daemons at once. None means unicast only. One
 	// that the system refuses is not used (Stats.GroupError).
@@ -184,7 +184,7 @@ func anyIPv6(port uint16) netip.AddrPort { return netip.AddrPortFrom(netip.IPv6U
 // isIPv6 reports whether a datagram to a needs IPv6.
 func isIPv6(a netip.Addr) bool { return a.Is6() && !a.Is4In6() }
 
-// WantedBuffer returns the size in bytes that the transport requests for each socket buffer.
+// WantedBuffer returns the size in bytes that the transport requests for each receive buffer.
 func (c Config) WantedBuffer() int {
 	if c.BufferBytes == 0 {
 		return DefaultBufferBytes
@@ -225,7 +225,7 @@ type Stats struct {
 	// DropsReceive counts datagrams that the system dropped because the receive buffer was full. Batch.CountDrops
 	// updates it.
 	DropsReceive atomic.Uint64
-	// ReceiveBuffer and SendBuffer are the sizes in bytes that the kernel granted; zero where unknown.
+	// ReceiveBuffer and SendBuffer are twice the granted bytes, as Linux reports them; zero where unknown.
 	ReceiveBuffer, SendBuffer atomic.Int64
 
 	path        atomic.Uint32
