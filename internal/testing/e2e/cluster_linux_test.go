@@ -192,6 +192,7 @@ func (d *daemon) command() []string {
 	if key := os.Getenv("EVENSONG_E2E_KEY"); key != "" {
 		args = append(args, "--cluster-key-file", key)
 	}
+	args = testcluster.OrdinaryBuffers(args)
 	if d.c.net != nil {
 		args = d.c.net.In(d.i, args...)
 	}

@@ -106,7 +106,7 @@ func (c *Cluster) command(line []string) *exec.Cmd {
 // Start starts the daemon with Args. It does not wait. All starts write to one log.
 func (d *Daemon) Start() {
 	d.c.t.Helper()
-	p, err := Start(d.c.command(d.Args), filepath.Join(d.c.Dir, d.Name+".log"))
+	p, err := Start(d.c.command(OrdinaryBuffers(d.Args)), filepath.Join(d.c.Dir, d.Name+".log"))
 	check(d.c.t, err)
 	d.Process = p
 	d.started = true

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,6 +38,15 @@ func Command(line []string, env ...string) *exec.Cmd {
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Env = append(Environment(), env...)
 	return cmd
+}
+
+// OrdinaryBuffers returns a command line whose program gets the socket buffers of an ordinary user. On Linux, root
+// could exceed the system's limits, which would hide losses that a service has.
+func OrdinaryBuffers(line []string) []string {
+	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
+		return line
+	}
+	return append([]string{"setpriv", "--bounding-set", "-net_admin", "--inh-caps", "-net_admin"}, line...)
 }
 
 // Start starts a command, and appends to the file log each output that has no other destination. On Linux, the process
