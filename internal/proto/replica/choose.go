@@ -169,7 +169,7 @@ func (m *Machine) open(best logSummary, epoch, family update.Epoch, first ...[]b
 	}
 	if begins {
 		m.begun = epoch
-		m.isPartial = m.missesVoter(best, epoch)
+		m.isPartial = m.mayMissHolder(best, epoch)
 	}
 	followsOtherData := begins && !m.isFirstData(best, epoch)
 	if m.dated && followsOtherData {

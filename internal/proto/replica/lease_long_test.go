@@ -205,6 +205,9 @@ func TestLongLeaseBeforeBootstrap(t *testing.T) {
 	}
 	r.form(voters...)
 	r.mustOutlast(d)
+	if !voters[0].BeganWithoutVoters() {
+		t.Error("locks do not wait for the lease of the absent daemon")
+	}
 }
 
 // Updates wait neither for the bound, nor for a daemon that has returned, nor for the restart of one voter.

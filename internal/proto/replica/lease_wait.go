@@ -113,7 +113,7 @@ func (m *Machine) waitBesideReleases() {
 // waitForEarlierData lets a new family wait for the leases of absent daemons, because the members may not know their
 // ticks or their bound.
 func (m *Machine) waitForEarlierData(from logSummary, epoch update.Epoch) {
-	mayMissHolder := m.missesDaemon() || m.missesVoter(from, epoch)
+	mayMissHolder := m.mayMissHolder(from, epoch)
 	if m.level1 && mayMissHolder && !m.isFirstData(from, epoch) {
 		m.waitFor(unknown, m.now+waitOf(data.MaxReadLease))
 	}

@@ -132,8 +132,9 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	m.acquire(fx)
 }
 
-// BeganWithoutVoters reports whether a voter may have been absent when the present epoch began. Its log may have a
-// longer lease for locks than any connected daemon knows. A daemon that has not seen a recovery begin assumes so.
+// BeganWithoutVoters reports whether a voter, or another named daemon, may have been absent when the present epoch
+// began. Its log may have a longer lease for locks than any connected daemon knows. A daemon that has not seen a
+// recovery begin assumes so.
 func (m *Machine) BeganWithoutVoters() bool {
 	if m.epoch == m.begun {
 		return m.isPartial
@@ -141,11 +142,11 @@ func (m *Machine) BeganWithoutVoters() bool {
 	return m.epoch.IsRecovered()
 }
 
-// missesVoter reports whether a voter may be absent from an epoch that begins with a log. An empty recovery does not
-// know the earlier voters, so any named daemon may have been one. With Config.Join, none is named.
-func (m *Machine) missesVoter(from logSummary, epoch update.Epoch) bool {
+// mayMissHolder reports whether a daemon with leases may be absent from an epoch that begins with a log. An empty
+// recovery does not know the earlier voters, and with Config.Join, none is named.
+func (m *Machine) mayMissHolder(from logSummary, epoch update.Epoch) bool {
 	isEmptyRecovery := epoch.IsRecovered() && from.length == 0
-	if isEmptyRecovery && (m.cfg.Join || m.missesDaemon()) {
+	if m.missesDaemon() || (isEmptyRecovery && m.cfg.Join) {
 		return true
 	}
 	names := from.list.Names()

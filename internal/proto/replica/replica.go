@@ -95,7 +95,7 @@ type Machine struct {
 	accepted update.Epoch // the replica may adopt a log of this family, without the checks of mustAbstain; zero: none
 
 	begun     update.Epoch // the last epoch that this daemon has seen begin
-	isPartial bool         // a voter may have been absent then
+	isPartial bool         // a daemon may have been absent then
 
 	peers Peers // see SetPeers
 	donorState
