@@ -333,12 +333,23 @@ func (d *daemon) settled() bool {
 		if o.node == nil || o.paused || o.part != d.part {
 			continue
 		}
-		if n++; !slices.Contains(conf.Members, o.me) {
+		switch {
+		case slices.Contains(conf.Members, o.me):
+			n++
+		case !d.staysOut() && !o.staysOut():
 			return false
 		}
 	}
 	undecided, _ := m.Replica().Undecided()
 	return n == len(conf.Members) && len(d.inputs) == 0 && (m.DataStatus().Commits || undecided)
+}
+
+// staysOut reports whether the daemon is kept out of the membership because it is late.
+func (d *daemon) staysOut() bool {
+	return slices.ContainsFunc(d.c.daemons, func(o *daemon) bool {
+		isInReach := o.node != nil && !o.paused && o.part == d.part
+		return isInReach && slices.Contains(o.node.Order().Membership().Late(o.clock()), d.me.Name)
+	})
 }
 
 // send transmits a datagram.
