@@ -198,7 +198,7 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	if bytes > data.MaxStoreValue { // small writes and renewals must not wait behind a queue of large ones
 		room = s.largeUpdates
 	}
-	if c.Stale { // a stale read does not wait in the daemon
+	if c.Stale || c.IsRenewal() { // a stale read does not wait in the daemon, and renewAll bounds the renewals
 		room = nil
 	} else {
 		err = s.enter(ctx, room, n)

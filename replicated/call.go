@@ -41,6 +41,7 @@ type operation struct {
 	inner      bool      // part of another call; errors name that call instead
 
 	number   uint64 // zero: not sent
+	counted  int    // its bytes in the window
 	sends    int    // more than one: it may have taken effect without an answer
 	canceled bool   // the caller has gone: send a cancellation instead
 	answered bool   // the daemon has answered

@@ -43,6 +43,7 @@ type link struct {
 	sent    []*operation // operations from number confirmed+1 on
 	waiting []*operation // operations that are not sent yet
 	bytes   int          // size of the operations in sent and waiting
+	window  window       // of the operations in sent
 	scratch []byte       // buffer for encoding an operation
 
 	lastUpdate span                        // the last UPDATE frame that a further operation can join

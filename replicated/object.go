@@ -184,6 +184,7 @@ func (s *Space) stopAll() {
 	s.reading, s.toRead = nil, nil
 	s.generation++
 	s.sent, s.waiting, s.bytes, s.position = nil, nil, 0, 0
+	s.window = window{}
 	s.client, s.id, s.last, s.confirmed = 0, 0, 0, 0
 	clear(s.ephemerals)
 	clear(s.puts)

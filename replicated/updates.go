@@ -75,11 +75,13 @@ func (s *Space) sendWaiting() {
 		s.register()
 		return
 	}
-	n := min(len(s.waiting), maxSent-len(s.sent))
-	for _, op := range s.waiting[:n] {
+	n := 0
+	for ; n < len(s.waiting) && s.maySend(); n++ {
+		op := s.waiting[n]
 		s.last++
 		op.number = s.last
 		s.sent = append(s.sent, op)
+		s.window.add(op)
 		s.buffer(op)
 	}
 	s.waiting = dropFirst(s.waiting, n)
@@ -179,6 +181,7 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	s.progress = s.tick
 	for len(s.sent) > 0 && s.sent[0].answered {
 		s.bytes -= s.sent[0].size()
+		s.window.confirm(s.sent[0], s.terms.grantedLease())
 		s.noteEphemerals(s.sent[0]) // in the order of the operations, because answers can be reordered
 		s.sent = dropFirst(s.sent, 1)
 		s.confirmed++
@@ -230,6 +233,7 @@ func (s *Space) registerAgain() {
 		}
 	}
 	s.waiting, s.sent = append(again, s.waiting...), nil
+	s.window = window{}
 	s.client, s.id, s.last, s.confirmed = 0, 0, 0, 0
 	s.endSession()
 	s.sendWaiting()

@@ -79,7 +79,7 @@ class _State(abc.ABC):
         self._numbers = itertools.count(1)
         self._reads: dict[str, tuple[_Call, bytes, _Bell]] = {}
 
-        self.updates = _Updates(self._name, self._push)
+        self.updates = _Updates(self._name, self._push, self._needed_lease)
         self._copies: dict[int, _Copy] = {}
         self.rosters: dict[str, _Roster] = {}  # of the locks that callers hold or wait for, by map
         self._ephemerals = _Ephemerals(self.updates, self.open, self.drop)
@@ -159,6 +159,10 @@ class _State(abc.ABC):
 
     def _needs_session(self) -> bool:
         return len(self.rosters) > 0 or len(self._ephemerals) > 0
+
+    def _needed_lease(self) -> float:
+        """Returns the lease, or zero if the program needs no session. No lease is shorter than a second."""
+        return max(self._lease, 1.0) if self._needs_session() else 0.0
 
     def _keep(self, now: float) -> None:
         """Asks how long ephemeral entries stay, or repeats the question (7.5)."""

@@ -40,6 +40,10 @@ from ._values import _raw
 # Operations without an answer. The daemons keep 10,000 answers for a program.
 _MOST_SENT = 4096
 
+# The bounds of the window, in bytes (7.5). The answer to an operation should take at most one part of the lease.
+_LEAST_WINDOW, _MOST_WINDOW = 192 << 10, 4 << 20
+_WINDOW_PARTS = 6
+
 # The writes of a transaction (7.2).
 _WRITE_PUT, _WRITE_DELETE, _WRITE_EPHEMERAL, _WRITE_ADD, _WRITE_EXPIRING, _WRITE_RANGE = 1, 2, 3, 4, 7, 8
 
@@ -58,6 +62,8 @@ class _Operation:
         self.restores: Optional[int] = None  # it puts that entry again, if the key has this version
         self.bell = _Bell()  # of the caller that waits for the outcome
         self.number = self.sends = 0
+        self.offset = 0  # the bytes that were sent before it
+        self.ahead = 0  # the bytes under way, if it has filled the window
         self.since = 0.0  # when it was first sent
         self.over = False  # the caller has stopped waiting, so it must not take effect later
         self.answered = False
@@ -68,6 +74,10 @@ class _Operation:
     def encode(self, space: bytes, client: int, confirmed: int) -> bytes:
         verb, arguments = (_CANCEL, b"") if self.over else (self.verb, self.arguments)
         return struct.pack(">BQQQ", verb, client, self.number, confirmed) + space + self.name + arguments
+
+    def size(self) -> int:
+        """Returns about how many bytes the daemon counts for the operation."""
+        return 64 + len(self.name) + len(self.arguments)
 
     def covers(self, map: str, key: str) -> bool:
         """Reports whether a key is in the range that the operation deletes."""
@@ -174,8 +184,10 @@ def _step(s: dict[str, Any]) -> bytes:
 class _Updates:
     """The registration of a program, and its operations without an answer (7.2). The mutex of the engine guards it."""
 
-    def __init__(self, space: bytes, push: Callable[[int, bytes], None]) -> None:
+    def __init__(self, space: bytes, push: Callable[[int, bytes], None], lease: Callable[[], float]) -> None:
         self._space, self._push = space, push
+        self._lease = lease  # in seconds; zero: the program needs no session
+        self._window = _LEAST_WINDOW  # with a session, further bytes wait here, where a KEEP can pass them
         self.commits = False  # the daemon has the program's data, and takes changes
         self.client = 0  # the registration; zero: there is none
         self._id = 0  # with which the program registers
@@ -220,10 +232,26 @@ class _Updates:
             # An interrupt can end this loop at any step. No number may then be missing or double.
             op = next(iter(self.waiting))
             if not self.sent or self.sent[-1] is not op:
+                ahead = self._bytes_under_way()
+                if ahead >= self._window and self._lease():
+                    return
+                op.offset = self.sent[0].offset + ahead if self.sent else 0
+                ahead += op.size()
+                op.ahead = ahead if ahead >= self._window else 0
                 op.number = self._confirmed + len(self.sent) + 1
                 self.sent.append(op)
             del self.waiting[op]
             self._send(op)
+
+    def _bytes_under_way(self) -> int:
+        return self.sent[-1].offset + self.sent[-1].size() - self.sent[0].offset if self.sent else 0
+
+    def _adapt_window(self, op: _Operation) -> None:
+        """Lets the window follow the throughput that an answer shows. It at most doubles."""
+        target = self._lease() / _WINDOW_PARTS
+        if op.ahead and target:
+            fits = int(op.ahead * target / max(self.moved - op.since, target / 2))
+            self._window = min(max(fits, _LEAST_WINDOW), _MOST_WINDOW)
 
     def _send(self, op: _Operation) -> None:
         if op.sends == 0:
@@ -286,6 +314,7 @@ class _Updates:
         """Notes that an operation has its answer. Answers can come in any order, but note gets the operations in the
         order of their numbers."""
         op.answered, op.client, self.moved = True, self.client, time.monotonic()
+        self._adapt_window(op)
         while self.sent and self.sent[0].answered:
             note(self.sent.popleft())
             self._confirmed += 1

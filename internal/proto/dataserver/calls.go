@@ -137,6 +137,9 @@ func (c *Call) HasWritten() bool {
 	return c.Update.Do != data.StoreTxn || c.Update.Txn.HasWritten(c.Result)
 }
 
+// IsRenewal reports whether the call renews leases. It does not wait for earlier calls of other kinds.
+func (c *Call) IsRenewal() bool { return c.Do == CallUpdate && c.Update.Do == data.StoreRenew }
+
 // NeedsReadIndex reports whether the call reads the newest state.
 func (c *Call) NeedsReadIndex() bool { return c.Do >= CallRead && c.Do <= CallLeases && !c.Stale }
 
@@ -173,7 +176,11 @@ func (m *Machine) handleCall(in *Input, fx *Effects) {
 	case CallWatch, CallPoll, CallHangUp, CallEvents, CallNotify:
 		m.watchers.handleCall(c, fx)
 	case CallUpdate, CallRead, CallLease, CallDump, CallLeases:
-		m.gateway.handleCall(in.Now, c, in.Position, fx)
+		g := m.gateway
+		if c.IsRenewal() {
+			g = m.renewer
+		}
+		g.handleCall(in.Now, c, in.Position, fx)
 	default:
 		panic("dataserver: impossible call")
 	}

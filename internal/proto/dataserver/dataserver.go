@@ -82,6 +82,7 @@ type Machine struct {
 	part       frame.NativeEntries // memory for the entries of a part
 
 	limit    limiting
+	renewer  *Gateway // only renews etcd's leases, because the operations of one gateway cannot pass each other
 	leases   leases
 	ticks    ticking
 	compare  comparing
@@ -126,7 +127,7 @@ func New(id uint64) *Machine {
 	return &Machine{gateway: NewGateway(id + 1<<31), conns: map[ConnID]*connection{},
 		clients: map[update.Registration]*connection{}, registering: map[uint64]*connection{},
 		watches: map[object]*watch{}, leases: newLeases(update.Owner(id + 1)), compare: comparing{daemon: id},
-		watchers: newWatchers()}
+		watchers: newWatchers(), renewer: NewGateway(id + 1<<31 + 1<<63)}
 }
 
 // SetProgress makes the machine call a function after each part of long work on the data, such as loading a snapshot.
@@ -160,6 +161,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 			m.announce(in.Now, fx)
 		}
 		m.gateway.HandleEntries(in.Now, fx)
+		m.renewer.HandleEntries(in.Now, fx)
 		m.watch(in.Now, fx)
 		m.openLate(fx)
 		m.limit.propose(m, fx)
@@ -191,6 +193,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		m.gateway.RepeatReads(in.Now, fx)
 	case InputTime:
 		m.gateway.Advance(in.Now, fx)
+		m.renewer.Advance(in.Now, fx)
 		m.advanceLeases(in.Now, fx)
 		m.advanceCopies(fx)
 	case InputMemoryShortage:
@@ -215,6 +218,8 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	m.flush(fx)
 	fx.Deadline = evs.Sooner(evs.Sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
 	fx.Deadline = evs.Sooner(fx.Deadline, m.roomAt)
+	fx.Deadline = evs.Sooner(fx.Deadline, m.renewer.Deadline())
+	fx.Renewer = m.renewer.client
 	if m.scheduled.len > 0 || streamsWait {
 		fx.Deadline = 1 // at once
 	}
@@ -327,6 +332,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	m.observeRights()
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
+	m.renewer.HandleApplied(now, &a, fx)
 	if m.room != nil && len(entry) > data.LargeBytes {
 		m.makeRoom(a.Changes)
 	}

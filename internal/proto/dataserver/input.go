@@ -106,6 +106,7 @@ type Input struct {
 	Lease        time.Duration   // length that the timers of the ring need: see LeaseFor
 	Shortest     time.Duration   // shortest lease that these timers permit: see ShortestLeaseFor
 	Delay        time.Duration   // the part of the ring's longest pause that the network's delay causes
+	DelayIsOver  bool            // the timers still allow for a delay that the network no longer has
 	Earlier      time.Duration   // see EarlierLease
 	NoUpgrade    string          // why the data cannot get newer rules, and what to do; empty: it can
 	Reader       advice.Reader   // of the texts for clients
@@ -149,6 +150,8 @@ type Effects struct {
 	Deadline time.Duration
 	Usage    Usage    // after the last input
 	Progress Progress // likewise
+	// Renewer is the client of the updates that renew etcd's leases; zero: none. They may pass all other updates.
+	Renewer update.Registration
 	// Snapshot is the state of the data of an epoch, at position At. It answers InputSnapshot. After an input
 	// with a Snapshot it is the same state, in memory that this package needs anyway.
 	Snapshot *Snapshot

@@ -84,6 +84,7 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.KnowsRights = m.gateway.knowsRights()
 		s.Full = m.whyFull(c.DisksFull)
 		s.Pending = m.gateway.waiting.len() + m.gateway.open.len() - m.gateway.abandoned
+		s.Pending += m.renewer.pending.requests
 		s.Bytes = max(m.state.Size(update.StoreSpace)+st.HistoryBytes(), 1) // etcdctl divides by it
 		room := m.state.LimitInForce().Bytes - int64(m.state.Bytes())
 		s.Limit = max(int64(s.Bytes)+room, 1) // for clients, zero means the default

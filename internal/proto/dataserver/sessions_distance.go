@@ -31,18 +31,22 @@ func EarlierLease(pause, delay time.Duration, lacksVoters bool) time.Duration {
 // setTimers takes the times of an InputStatus or an InputTimers.
 func (m *Machine) setTimers(in *Input) {
 	m.leases.lengths.set(in.Lease)
+	m.leases.lengths.isDelayOver = in.DelayIsOver
 	m.leases.shortest = in.Shortest
 	m.leases.setDelay(in.Now, in.Delay, m.reported.Commits)
 	m.leases.wait.assumed = in.Earlier
 }
 
 // setDelay takes Input.Delay. After a rise, a lease can run out before the longer one has committed. So no session ends
-// until its owner has had the time to renew it.
+// until its owner has had the time to renew it. Once the delay is over, one lease is enough for that.
 func (l *leases) setDelay(now, delay time.Duration, commits bool) {
 	l.isSlower = l.isSlower || delay > l.delay
 	l.delay = delay
 	if l.isSlower && commits {
 		l.isSlower = false
-		l.grace = max(l.grace, now+delay)
+		l.grace = max(l.grace, now+min(delay, MaxEstimatedLease))
+	}
+	if l.lengths.isDelayOver && l.grace > now {
+		l.grace = min(l.grace, now+later(max(l.lengths.seen.Length, SessionTime)))
 	}
 }

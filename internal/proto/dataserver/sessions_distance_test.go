@@ -56,3 +56,18 @@ func TestRisingDelayEndsNoSession(t *testing.T) {
 		}
 	}
 }
+
+// That time has the bound of a lease, and shrinks when the delay is over.
+func TestGraceIsBounded(t *testing.T) {
+	const began = time.Minute
+	l := newLeases(1)
+	l.setDelay(began, time.Hour, true)
+	if l.grace != began+MaxEstimatedLease {
+		t.Errorf("the grace is %v", l.grace-began)
+	}
+	l.lengths.isDelayOver = true
+	l.setDelay(began, time.Hour, true)
+	if l.grace != began+later(SessionTime) {
+		t.Errorf("after the delay, the grace is %v", l.grace-began)
+	}
+}

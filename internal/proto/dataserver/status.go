@@ -45,11 +45,14 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.gateway.isAside = in.Aside
 	m.gateway.rightsKnown = in.RightsKnown
 	m.gateway.memory = in.Memory
+	m.renewer.noUpgrade = in.NoUpgrade
+	m.renewer.current = in.Current
 	m.port.set(in)
 	m.compare.begin(in.Daemons)
 	if in.Snapshot != nil || in.Epoch != m.epoch {
 		m.setState(in, fx)
 		m.gateway.HandleState(in.Now, in.Epoch, m.state, fx)
+		m.renewer.HandleState(in.Now, in.Epoch, m.state, fx)
 	}
 	m.announce(in.Now, fx)
 	m.openLate(fx) // late copies may have waited for an entry that the log has lost
@@ -73,6 +76,7 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 	}
 	m.noteClientEpoch(now, update.Epoch(info.Epoch))
 	m.gateway.HandleStatus(now, m.status, fx)
+	m.renewer.HandleStatus(now, m.status, fx)
 	m.setLeaseStatus(now, fx)
 	m.watch(now, fx)
 	info.Sentence = m.status.Text

@@ -487,6 +487,9 @@ func ParseNativeChange(body []byte) (c NativeChangeInfo, fault NativeFault) {
 	return c, r.end()
 }
 
+// NativeKeepWindow is how many bytes of updates a daemon reads ahead on a connection with KEEPs, if it has the memory.
+const NativeKeepWindow = 4 << 20
+
 // AppendNativeKeep writes the KEEP frame. It asks how long a client's session stays valid, and with it the session's
 // ephemeral entries. KEPT with the same request answers. client is a registration.
 //

@@ -104,7 +104,7 @@ func (m *Machine) HandleInput(now time.Duration, id uint64, b []byte, fx *Effect
 	taken := 0
 	for {
 		c.session.HoldPieces(!m.takesPieces(c))
-		n := c.session.HandleInput(now, b[taken:], m.roomNow(now, c), &m.sfx)
+		n := m.readInput(now, c, b[taken:])
 		taken += n
 		m.pace(now, c, n)
 		ops := len(m.sfx.Ops)
@@ -140,7 +140,7 @@ func (m *Machine) room(c *conn) int {
 	}
 	queued := m.order.QueuedAll() - m.order.Queued(largeLane)
 	ofAll := m.senderMemory(m.cfg.InputMemory) - queued - m.unhandled
-	return min(m.inputBytes()-m.order.Queued(c.id)-c.unhandled, ofAll)
+	return min(m.readAhead(c, ofAll)-m.order.Queued(c.id)-c.unhandled, ofAll)
 }
 
 // inputBytes returns how many bytes of one client may wait for the token. On a distant ring, they grow with the window,

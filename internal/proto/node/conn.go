@@ -36,7 +36,11 @@ type conn struct {
 	slotSpace string // the space of its SLOTS frames
 	process   process
 
-	unhandled  int // its part of Machine.unhandled
+	unhandled int // its part of Machine.unhandled
+
+	renews      bool // it has sent a KEEP
+	reserveUsed int  // of reserveBytes
+
 	unfinished unfinishedPart
 	lastWord   bool           // it has the reason for the end in its queue, and shall still get it
 	peer       netip.AddrPort // invalid for a Unix socket

@@ -75,6 +75,7 @@ type dataFeed struct {
 	shortest time.Duration // shortest lease that the timers permit
 	delay    time.Duration // see dataserver.Input
 	earlier  time.Duration // see dataserver.EarlierLease
+	isOver   bool          // see dataserver.Input.DelayIsOver
 	distance membership.Distance
 	resets   uint64 // how often the replica had replaced its whole log
 

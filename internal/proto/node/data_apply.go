@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/session"
 )
 
@@ -47,6 +48,16 @@ func (m *Machine) watchDistance() {
 		m.data.distance = distance
 		m.data.changed = true
 	}
+}
+
+// isDelayOver reports whether the timers allow for a far longer rotation than the token needs at present. They do so
+// for some time after a spike. The delay of a daemon that is about to join is not over.
+func (m *Machine) isDelayOver() bool {
+	const factor = 8 // more than the margin of the timers
+	members := m.order.Membership()
+	allowed := members.ExpectedDistance()
+	isStable := members.State() == membership.StateOperational && allowed == members.Pace().Distance
+	return isStable && m.conf != nil && factor*m.order.Ring().Travel() < allowed.Rotation
 }
 
 // queueStatus queues an InputStatus if the status, the ring, the epoch, the snapshot or a setting has changed. Each
@@ -89,6 +100,9 @@ func (m *Machine) queueStatus() {
 	earlier := dataserver.EarlierLease(pause, delay, m.replica.BeganWithoutVoters())
 	delay = delay.Truncate(time.Second / 4) // so that noise causes no input
 	sameTimers := lease == d.lease && shortest == d.shortest && delay == d.delay && earlier == d.earlier
+	isOver := m.isDelayOver()
+	sameTimers = sameTimers && isOver == d.isOver
+	d.isOver = isOver
 	d.lease, d.shortest = lease, shortest
 	d.delay = delay
 	d.earlier = earlier
@@ -97,6 +111,7 @@ func (m *Machine) queueStatus() {
 		if !sameTimers {
 			d.queue = append(d.queue, dataserver.Input{
 				Kind: dataserver.InputTimers, Lease: lease, Shortest: shortest, Delay: delay, Earlier: earlier,
+				DelayIsOver: isOver,
 			})
 		}
 		return
@@ -115,7 +130,7 @@ func (m *Machine) queueStatus() {
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
 		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4, Shortest: shortest, Aside: m.replica.IsAside(),
-		Delay: delay, Earlier: earlier, Reader: m.cfg.Reader,
+		Delay: delay, Earlier: earlier, Reader: m.cfg.Reader, DelayIsOver: isOver,
 	})
 }
 
@@ -211,7 +226,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		m.data.snapshotPending = false
 	}
 	for _, u := range out.Updates {
-		m.submitUpdate(now, m.laneOf(u), u, 1)
+		m.submitUpdate(now, m.laneOf(u, out.Renewer), u, 1)
 	}
 	for _, id := range out.Suspects {
 		fx.Suspects = append(fx.Suspects, uint64(id))

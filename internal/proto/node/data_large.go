@@ -54,12 +54,15 @@ func (m *Machine) dataExtent(frames []byte) (session.Extent, *buf.Buffer) {
 	return head.With(b, len(frames)-1), b
 }
 
-// largeLane has the large updates of the gateway. So keepalives and ticks need not wait until they have crossed the
+// largeLane has the large updates of the gateway. So ticks need not wait until they have crossed the
 // network. Its bytes do not count as input of the sessions either, which would stop their keepalives.
 const largeLane = adminLane - 1
 
 // laneOf returns the lane for an update of package dataserver. The operations after a large one keep their order.
-func (m *Machine) laneOf(encoded []byte) uint64 {
+func (m *Machine) laneOf(encoded []byte, renewer update.Registration) uint64 {
+	if isRenewal(encoded, renewer) {
+		return renewalLane
+	}
 	followsLarge := m.order.Queued(largeLane) > 0 && !update.IsUpkeep(encoded)
 	if len(encoded) > data.LargeBytes || followsLarge {
 		return largeLane

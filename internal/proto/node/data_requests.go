@@ -64,6 +64,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		in.Kind, in.Request = dataserver.InputKeepalive, op.Request
 		_, client, _ := frame.ParseNativeKeep(op.Data)
 		in.Client = update.Registration(client)
+		c.renews = true
 		c.process.bind(c.id, in.Client, fx)
 	case frame.NativeTerms:
 		terms, _ := frame.ParseNativeTerms(op.Data)

@@ -85,6 +85,19 @@ func (m *Machine) HoldPieces(hold bool) {
 // AwaitsPiece reports whether the next input is a piece at which HoldPieces has stopped the session.
 func (m *Machine) AwaitsPiece() bool { return m.native != nil && m.native.awaitsPiece }
 
+// IsShortNext reports whether the next frame is a whole request with a body of at most so many bytes. b is the further
+// input. While the header is incomplete, the frame counts as short.
+func (m *Machine) IsShortNext(b []byte, most int) bool {
+	var header [frame.NativeHeaderSize]byte
+	n := copy(header[:], m.received())
+	n += copy(header[n:], b)
+	if n < len(header) {
+		return true
+	}
+	h, _ := frame.ParseNativeHeader(header[:]) // HandleInput reports a fault
+	return h.Stream == 0 && h.Length <= most
+}
+
 // Detail explains the reason why the session ended. It can be empty.
 func (m *Machine) Detail() string {
 	if m.native == nil || m.native.sentence == "" {
