@@ -615,4 +615,15 @@ func TestLeaseWaitsForLockCopy(t *testing.T) {
 	if early || types[len(types)-1] != frame.NativeKept {
 		t.Errorf("the frames are %v; KEPT must follow the last part of the copy", types)
 	}
+	// The first copy with a further number delays no lease, but its replacement does.
+	further := &Open{Copy: 2, Kind: uint8(update.Map), Space: "locks", Object: "lock:l"}
+	for _, isNew := range []bool{true, false} {
+		types = nil
+		input(Input{Kind: InputOpen, Conn: 1, Open: further})
+		input(Input{Kind: InputKeepalive, Conn: 1, Client: holder})
+		if slices.Contains(types, frame.NativeKept) != isNew {
+			t.Errorf("new copy %t: the frames are %v", isNew, types)
+		}
+		input(Input{Kind: InputTime})
+	}
 }

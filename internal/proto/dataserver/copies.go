@@ -57,7 +57,8 @@ type copying struct {
 	late   bool         // in Machine.late
 	next   string       // key from which the next part begins
 	whole  bool
-	credit int // parts that the client can take
+	isNew  bool // see connection.noteLock; false once it has been whole
+	credit int  // parts that the client can take
 
 	scheduled bool // in Machine.scheduled, or in Machine.crowded
 	lacks     int  // the room for which it waits in Machine.crowded; zero: none
@@ -120,11 +121,21 @@ func (c *copying) isPartialLock() bool { return !c.whole && update.HasHolder(c.o
 // may have broken the lock, and the next holder waits only for earlier leases.
 func (conn *connection) awaitsLock() bool {
 	for _, c := range conn.copies {
-		if c.isPartialLock() {
+		if c.isPartialLock() && !c.isNew {
 			return true
 		}
 	}
 	return false
+}
+
+// noteLock finds out whether the copy of a lock replaces no older one, so that a long queue of waiters need not delay
+// the lease of the client's other locks. A client opens its old copies before the first KEEP of a connection, and later
+// under the same numbers.
+func (conn *connection) noteLock(c *copying) {
+	if update.HasHolder(c.object.name) {
+		c.isNew = len(conn.leased) > 0 && c.id > conn.lastLock
+		conn.lastLock = max(conn.lastLock, c.id)
+	}
 }
 
 // overlaps reports whether a copy can have keys of a range.
@@ -168,6 +179,7 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 			"this one more memory", m.copies, most>>20))
 		return
 	}
+	conn.noteLock(c)
 	m.keep(c)
 	if m.older(c) {
 		m.postpone(c)
@@ -342,6 +354,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 		return
 	}
 	if c.whole {
+		c.isNew = false
 		p.Flags |= frame.NativeCopyLast
 		m.leases.news = m.leases.news || c.conn.keepalives > 0 // see awaitsLock
 	}

@@ -106,6 +106,7 @@ type connection struct {
 	clients     []update.Registration // registrations whose answers it gets
 	registering []uint64
 	copies      map[uint32]*copying
+	lastLock    uint32 // highest number of a copy of a lock
 	pass        Pass
 	keepalives  int                   // KEEPs that wait
 	leased      []update.Registration // clients of its KEEPs
