@@ -31,6 +31,7 @@ type mtu struct {
 	limitAt time.Duration // when it was found, or last tested
 	short   Members       // members that the full length does not reach
 
+	visits    int // of the token in this ring
 	searching bool
 	further   bool          // the search looks for more than limit
 	round     uint32        // number of the search: acknowledgments of earlier ones do not count
@@ -58,6 +59,8 @@ const (
 	// Rings of more than staggerAbove members probe less often. Their members send their first probes in turn,
 	// within the second and third token timeout. All at once would delay the new configuration.
 	staggerAbove = 32
+	// The probes of fewMembers fit any queue.
+	fewMembers = 3
 
 	// probeMark distinguishes acknowledgments of these probes from answers about larger packets. Below it, a question's
 	// number has the number of the search and the length, 16 bits.
@@ -103,8 +106,15 @@ func (m *Machine) search(now time.Duration, further bool) {
 	}
 }
 
+// hasTurn reports whether this member may probe at the present visit. Between sites, about one member probes in each
+// rotation, because the probes of a whole site would overflow the queue of its uplink, and displace the token.
+func (m *Machine) hasTurn() bool {
+	return !m.cfg.Distant || !m.cfg.Parts || m.n <= fewMembers || m.mtu.visits%m.n == m.me
+}
+
 func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 	p := &m.mtu
+	p.visits++
 	switch {
 	case m.n < 2:
 		return
@@ -129,7 +139,7 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 	case reached >= p.above-1 && reached >= MinPacket:
 		m.endSearch(now, reached, fx)
 		return
-	case now < p.probeAt:
+	case now < p.probeAt || !m.hasTurn():
 		return
 	case p.tries < maxTries && (first || reached < p.lengths[len(p.lengths)-1]):
 	case first && !p.further && p.limit > 0 && reached >= p.limit:
