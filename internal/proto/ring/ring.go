@@ -245,6 +245,7 @@ func New(cfg Config, id evs.RingID, members []evs.ProcID, addrs []netip.AddrPort
 	m.path = path.New(path.Config{
 		Group: cfg.Group, PacketBytes: cfg.PacketBytes, Larger: cfg.Larger, LargerCut: cfg.LargerCut, Overhead: cfg.Overhead,
 		Parts: cfg.Parts, TokenTimeout: cfg.TokenTimeout,
+		Distant: cfg.Rotation > 0,
 	}, id, me, m.addrs, m.others, sealer, now)
 	return m
 }

@@ -77,7 +77,8 @@ func (m *Machine) begin(now time.Duration, t *packet.Token, fx *Effects) bool {
 	m.flow.loss = muchLost(t, m.last.seq)
 	v := &m.visit
 	v.begun, v.sent = true, m.answer(t, fx)
-	v.alone = m.newest.seq == t.Seq && m.newest.foreign <= m.line.shown && v.sent == 0 && len(t.RTR) == 0
+	hasAll := m.win.ARU() == t.Seq && m.newest.seq == t.Seq
+	v.alone = hasAll && m.newest.foreign <= m.line.shown && v.sent == 0 && len(t.RTR) == 0
 	t.FCC -= min(t.FCC, m.last.sent) // it still includes the packets of the last visit
 	return true
 }
