@@ -238,16 +238,24 @@ func TestLateVoterBootstraps(t *testing.T) {
 	})
 }
 
-// LIVE-16: a late member that the token tolerates stays in, but lengthens no timer and no lease, not even its own.
-func TestLateMemberKeepsTimers(t *testing.T) {
+// LIVE-16: timers and leases allow for a late member, until its round trip has grown by a token timeout.
+func TestGradualDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newLateTrial(t, shape{members: 3}, 1)
-		x.inject(delayed(50*time.Millisecond, 50*time.Millisecond), x.late)
-		x.watch(5*time.Second, maxPause)
-		x.expect("with a client of groups", true)
-		for _, d := range x.daemons {
-			if more := askMembership(d, (*membership.Machine).DistancePause); more != 0 {
-				t.Errorf("LIVE-16: the timers of %s have grown by %v", d.name, more)
+		var trip time.Duration
+		for _, limit := range millis(200, 300) {
+			for ; trip <= limit; trip += 10 * time.Millisecond {
+				x.inject(delayed(trip/2, trip/2), x.late)
+				x.watch(300*time.Millisecond, maxPause)
+			}
+			x.watch(3*time.Second, maxPause)
+			isIn := limit < 250*time.Millisecond
+			x.expect("at "+limit.String(), isIn)
+			for _, d := range x.daemons {
+				more := askMembership(d, (*membership.Machine).DistancePause)
+				if (more > 0) != isIn {
+					t.Errorf("LIVE-16: at %v, the timers of %s have grown by %v", limit, d.name, more)
+				}
 			}
 		}
 	})
@@ -281,4 +289,33 @@ func TestLateAtRandom(t *testing.T) {
 			x.watch(3*time.Second+2*trip, maxPause)
 		})
 	}
+}
+
+// LIVE-16: slow disks do not call a late voter back, because updates commit without it.
+func TestSlowDisksBesideLateDaemon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newLateTrial(t, shape{members: 3}, 2)
+		x.inject(delayed(time.Second/2, time.Second/2), x.late)
+		x.watch(6*time.Second, maxPause)
+		x.inject(func(d *daemon) { d.faults.slowDisk = 900 * time.Millisecond }, x.healthy...)
+		time.Sleep(3 * time.Second)
+		x.inject(func(d *daemon) { d.faults.slowDisk = 0 }, x.healthy...)
+		x.holders = nil                        // such writes alone can outlast a lease
+		x.watch(15*time.Second, 2*time.Second) // an update can wait for two writes
+	})
+}
+
+// The methods of a cluster do not wait for a daemon that stays out.
+func TestChangeBesideLateDaemon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := Config{Delay: 10 * time.Millisecond}.Start(t, "a", "b", "c")
+		c.SetDelay("a", "c", 500*time.Millisecond)
+		time.Sleep(5 * time.Second)
+		c.Crash("b")
+		c.Restart("b")
+		_, err := c.Open("b", "").Counter("n").Add(t.Context(), 1)
+		if err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -98,15 +98,3 @@ func TestLockFailoverAfterSpike(t *testing.T) {
 		}
 	})
 }
-
-// Crash and Restart do not wait for a daemon that stays out.
-func TestRestartBesideLateDaemon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := Config{Delay: 10 * time.Millisecond}.Start(t, "a", "b", "c")
-		c.SetDelay("a", "c", 500*time.Millisecond)
-		time.Sleep(5 * time.Second)
-		c.Crash("b")
-		c.Restart("b")
-		keepLock(t, c.Open("b", "shop"), "job")
-	})
-}

@@ -285,3 +285,47 @@ func TestLockWaitOfLoneRecovery(t *testing.T) {
 		t.Errorf("%v; %d holders had a long lease", w.failure, n.long.Load())
 	}
 }
+
+// DATA-8: new data waits for the wide leases that a group between sites has caused, although the group is gone. It also
+// waits for the lease of an absent daemon without a vote.
+func TestLockWaitAfterGroups(t *testing.T) {
+	var n contestCounts
+	testseed.Each(t, 6, 150, func(seed uint64) string {
+		c := newContest(seed, &n)
+		c.w.guard(func() { c.play(func() { c.replaceDataOfSites(seed) }) })
+		if c.w.failure != nil {
+			return c.w.failure.String()
+		}
+		return ""
+	})
+	if testseed.Several() && n.long.Load() == 0 {
+		t.Error("no holder had a long lease")
+	}
+}
+
+// replaceDataOfSites strands a holder beside a group. Then all daemons bootstrap or recover, or all but a distant one.
+func (c *contest) replaceDataOfSites(seed uint64) {
+	w := c.w
+	c.delays.separate(c.between(8*time.Millisecond, 40*time.Millisecond))
+	last := w.hosts[len(w.hosts)-1]
+	w.groups = []string{"g"}
+	member := w.addClient("member", c.anyOf(w.hosts).i)
+	member.dialLater(time.Second)
+	c.addProgram(last)
+	c.programs[0].terms.LeaseMillis = 0
+	c.awaitHolder(turnTime)
+	w.runUntil(w.now + 2*time.Second) // the member connects
+	member.join(0)
+	w.runUntil(w.now + 5*time.Second)
+	c.strand()
+	member.retired = true
+	member.hang(true)
+	if seed%3 == 0 && len(w.hosts) > len(w.voters) {
+		c.cutOff(last)
+		w.endDelays()
+	}
+	if c.beginNewData(seed%3 == 1) {
+		w.runUntil(w.now + time.Duration(seed/3%2)*4*time.Second) // no client reminds the daemons of the wait
+		c.addProgram(w.hosts[0])
+	}
+}

@@ -215,6 +215,8 @@ type Members struct {
 	// NonVoters names the members and missing daemons that do not vote on the replicated data. It is empty while this
 	// daemon cannot know the voters. Releases up to 0.4.0 omit it.
 	NonVoters []string `json:"non_voters,omitempty"`
+	// Departed has the daemons that have ended without notice, and count for no quorum. It is empty with a file.
+	Departed []Member `json:"departed,omitempty"`
 }
 
 // Change is a membership change.

@@ -76,6 +76,9 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	for _, x := range m.Others {
 		line(&x, strings.Join(append([]string{"not in the file"}, memberNotes(&x)...), ", "))
 	}
+	for _, x := range m.Departed {
+		line(&x, "departed")
+	}
 	if err := tw.Flush(); err != nil {
 		return err
 	}

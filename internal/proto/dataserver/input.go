@@ -106,7 +106,6 @@ type Input struct {
 	Lease        time.Duration   // length that the timers of the ring need: see LeaseFor
 	Shortest     time.Duration   // shortest lease that these timers permit: see ShortestLeaseFor
 	Delay        time.Duration   // the part of the ring's longest pause that the network's delay causes
-	DelayIsOver  bool            // the timers still allow for a delay that the network no longer has
 	Earlier      time.Duration   // see EarlierLease
 	NoUpgrade    string          // why the data cannot get newer rules, and what to do; empty: it can
 	Reader       advice.Reader   // of the texts for clients

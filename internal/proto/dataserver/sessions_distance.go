@@ -19,34 +19,32 @@ func EstimatedLease(pause, delay time.Duration) time.Duration {
 	return max(LeaseFor(pause-delay), min(LeaseFor(pause), MaxEstimatedLease))
 }
 
-// EarlierLease returns the lease that earlier data may have given. Absent voters may have measured any delay. Connected
-// ones have measured about the present delay, and the result allows for half as much again.
-func EarlierLease(pause, delay time.Duration, lacksVoters bool) time.Duration {
+// EarlierLease returns the lease that earlier data may have given. Absent daemons may have measured any delay.
+// Connected ones have measured about the present delay, and the result allows for half as much again. margin is the
+// further pause that clients of groups may have caused.
+func EarlierLease(pause, delay, margin time.Duration, lacksVoters bool) time.Duration {
 	if lacksVoters {
 		return MaxEstimatedLease
 	}
-	return EstimatedLease(pause+delay/2, delay+delay/2)
+	margin = max(margin, delay/2)
+	return EstimatedLease(pause+margin, delay+margin)
 }
 
 // setTimers takes the times of an InputStatus or an InputTimers.
 func (m *Machine) setTimers(in *Input) {
 	m.leases.lengths.set(in.Lease)
-	m.leases.lengths.isDelayOver = in.DelayIsOver
 	m.leases.shortest = in.Shortest
 	m.leases.setDelay(in.Now, in.Delay, m.reported.Commits)
 	m.leases.wait.assumed = in.Earlier
 }
 
 // setDelay takes Input.Delay. After a rise, a lease can run out before the longer one has committed. So no session ends
-// until its owner has had the time to renew it. Once the delay is over, one lease is enough for that.
+// until its owner has had the time to renew it.
 func (l *leases) setDelay(now, delay time.Duration, commits bool) {
 	l.isSlower = l.isSlower || delay > l.delay
 	l.delay = delay
 	if l.isSlower && commits {
 		l.isSlower = false
 		l.grace = max(l.grace, now+min(delay, MaxEstimatedLease))
-	}
-	if l.lengths.isDelayOver && l.grace > now {
-		l.grace = min(l.grace, now+later(max(l.lengths.seen.Length, SessionTime)))
 	}
 }

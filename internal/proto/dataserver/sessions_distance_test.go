@@ -19,7 +19,7 @@ func TestEstimatedLease(t *testing.T) {
 		{9 * s, s, 27 * s, 27 * s},
 	} {
 		pause := x.set + x.delay
-		lease, earlier := EstimatedLease(pause, x.delay), EarlierLease(pause, x.delay, false)
+		lease, earlier := EstimatedLease(pause, x.delay), EarlierLease(pause, x.delay, 0, false)
 		if lease != x.lease || earlier != x.earlier {
 			t.Errorf("%+v: the lease is %v, and the earlier one %v", x, lease, earlier)
 		}
@@ -57,17 +57,12 @@ func TestRisingDelayEndsNoSession(t *testing.T) {
 	}
 }
 
-// That time has the bound of a lease, and shrinks when the delay is over.
+// That time has the bound of a lease.
 func TestGraceIsBounded(t *testing.T) {
 	const began = time.Minute
 	l := newLeases(1)
 	l.setDelay(began, time.Hour, true)
 	if l.grace != began+MaxEstimatedLease {
 		t.Errorf("the grace is %v", l.grace-began)
-	}
-	l.lengths.isDelayOver = true
-	l.setDelay(began, time.Hour, true)
-	if l.grace != began+later(SessionTime) {
-		t.Errorf("after the delay, the grace is %v", l.grace-began)
 	}
 }

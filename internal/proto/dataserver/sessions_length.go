@@ -11,8 +11,7 @@ import (
 
 // The length of the lease follows the timers of the ring, and stands in the log. The timers of two daemons can differ.
 // So a daemon raises the length whenever it is too short for its own timers, but lowers it only once after each
-// status. The longest wish wins. Daemons raise the length only while there are sessions, and only for a delay
-// that still exists, because a longer lease slows the failover until it has run out.
+// status. The longest wish wins. Daemons raise the length only while there are sessions.
 
 // LeaseFor returns the lease for a ring with this longest expected pause. It outlasts three pauses.
 func LeaseFor(pause time.Duration) time.Duration {
@@ -28,8 +27,6 @@ type lengths struct {
 	seenAt   time.Duration     // when this daemon has noticed it
 	retry    time.Duration     // no further proposal before
 	due      time.Duration     // of the next proposal; zero: none
-
-	isDelayOver bool // see Input.DelayIsOver
 }
 
 // set takes the wish of an InputStatus. An earlier proposal may be lost.
@@ -59,8 +56,7 @@ func (m *Machine) proposeLength(now time.Duration, fx *Effects) {
 		l.seen, l.seenAt, l.retry = lease, now, 0
 	}
 	inUse := len(m.leases.clients) > 0 || len(m.leases.owners) > 0
-	raises := l.wanted > lease.Length && inUse && !l.isDelayOver
-	change := raises || (l.wanted < lease.Length && l.mayLower)
+	change := (l.wanted > lease.Length && inUse) || (l.wanted < lease.Length && l.mayLower)
 	switch {
 	case change:
 		l.due = max(l.retry, now)

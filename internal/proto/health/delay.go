@@ -3,6 +3,7 @@
 package health
 
 import (
+	"cmp"
 	"time"
 
 	"evensong/internal/proto/rtt"
@@ -27,6 +28,9 @@ const (
 	floorTime = 2 * time.Second
 	// cpuHeadroom is the part of such a sample that makes no path late: a CPU quota can hold up both ends for 100 ms.
 	cpuHeadroom = 200 * time.Millisecond
+	// A path becomes distant above NearRoundTrip, and near again below surelyNear.
+	NearRoundTrip = 5 * time.Millisecond
+	surelyNear    = 4 * time.Millisecond
 )
 
 // Limits are the round trips against which a Delay judges its path.
@@ -50,6 +54,9 @@ type Delay struct {
 	low, high  time.Duration // the extremes of the mean since steadyFrom
 	steadyFrom time.Duration
 
+	isDistant bool
+	nearAt    time.Duration // see NearAt
+
 	isLate           bool
 	lateFrom, lateAt time.Duration // the first and the last long round trip of a late path
 }
@@ -72,8 +79,25 @@ func (d *Delay) Note(now, sample time.Duration, mayHaveWaited bool, limits Limit
 		limits.Headroom += cpuHeadroom
 	}
 	d.sampledAt = now
+	isFirst := !d.trip.Known()
 	d.add(now, sample, limits)
+	if isFirst || !d.MayBeDistant() {
+		d.isDistant, d.nearAt = false, now
+	}
+	d.isDistant = d.isDistant || (d.trip.Confirmed() && !mayHaveWaited && d.floor() > NearRoundTrip)
 }
+
+// floor returns the round trip without queues. A path that has always been too long for a distance has no usual one.
+func (d *Delay) floor() time.Duration { return min(d.trip.Least(), cmp.Or(d.usual, d.trip.Least())) }
+
+// IsDistant reports whether the path leads to another site. Neither a queue nor a wait for the CPU makes it so.
+func (d *Delay) IsDistant() bool { return d.isDistant }
+
+// MayBeDistant reports whether no sample rules that out.
+func (d *Delay) MayBeDistant() bool { return !d.trip.Known() || d.floor() >= surelyNear }
+
+// NearAt returns when the path was last near, or had its first sample.
+func (d *Delay) NearAt() time.Duration { return d.nearAt }
 
 func (d *Delay) add(now, sample time.Duration, limits Limits) {
 	isNew := !d.trip.Confirmed()

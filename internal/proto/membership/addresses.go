@@ -124,12 +124,14 @@ func (m *Machine) sendRows(now time.Duration, kind packet.Kind, fx *Effects) {
 	}
 	m.rows[0].version++
 	m.refreshSelf(now)
-	if to := m.targets(); len(to) > largeAt && m.cfg.Features.Has(evs.FeatureBrief) {
+	to, silent := m.splitSilent(now, m.targets())
+	if len(to) > largeAt && m.cfg.Features.Has(evs.FeatureBrief) {
 		m.sendBrief(now, kind, to, fx)
 	} else if len(to) > 0 {
-		m.sendJoin(now, to, kind, m.wholeJoin(kind, m.fresh(now)), fx)
+		m.sendToSites(now, kind, to, fx)
 	}
 	m.introduce(now, fx)
+	m.probeSilent(now, silent, fx)
 }
 
 // fresh lists the slots that a Join describes, mine first. The result is valid until the next call.
@@ -157,40 +159,46 @@ func (m *Machine) fresh(now time.Duration) []int {
 }
 
 // sendJoin sends a Join or probe. Only daemons that are known to offer evs.FeatureRules4 get its extension, and only
-// those that are known to offer evs.Level1 get the fields of that level.
+// those that are known to offer a level get its fields.
 func (m *Machine) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.Kind, j *packet.Join, fx *Effects) {
-	clear(m.addrScratch)
+	const (
+		plain = iota
+		extended
+		level1
+		level2
+	)
+	forms := m.formScratch
+	clear(forms)
 	for _, s := range m.order {
 		r := m.rows[s]
 		isPresent := r.usable() && now-r.rowAt <= m.windowOf(r) // another daemon can take the address of a silent one
-		if j.Poor != nil && isPresent && (r.lists != 0 || r.features.Has(evs.FeatureRules4)) {
-			m.addrScratch[r.addr] = j.Level1 && r.offersLevel1()
-		}
-	}
-	var level1, extended, plain []netip.AddrPort
-	for _, a := range to {
-		offersLevel1, offersRules4 := m.addrScratch[a]
+		offersRules4 := r.lists != 0 || r.features.Has(evs.FeatureRules4)
 		switch {
-		case offersLevel1:
-			level1 = append(level1, a)
-		case offersRules4:
-			extended = append(extended, a)
+		case j.Poor == nil || !isPresent || !offersRules4:
+		case (m.cfg.Features & r.features).Has(evs.Level2):
+			forms[r.addr] = level2
+		case j.Level1 && r.offersLevel1():
+			forms[r.addr] = level1
 		default:
-			plain = append(plain, a)
+			forms[r.addr] = extended
 		}
 	}
-	if len(level1) > 0 {
-		m.sendLong(now, level1, m.seal(now, kind, j), kind, fx)
+	var byForm [level2 + 1][]netip.AddrPort
+	for _, a := range to {
+		byForm[forms[a]] = append(byForm[forms[a]], a)
 	}
-	j.TokenTimeout = m.timeoutForReleases()
-	if len(extended) > 0 {
-		j.Level1 = false
-		m.sendLong(now, extended, m.seal(now, kind, j), kind, fx)
+	send := func(form int) {
+		if len(byForm[form]) > 0 {
+			m.sendLong(now, byForm[form], m.seal(now, kind, j), kind, fx)
+		}
 	}
-	if len(plain) > 0 {
-		j.Poor = nil
-		m.sendLong(now, plain, m.seal(now, kind, j), kind, fx)
-	}
+	send(level2)
+	j.Timing.NoGroups, j.Timing.Stretch = false, 0
+	send(level1)
+	j.TokenTimeout, j.Level1 = m.timeoutForReleases(), false
+	send(extended)
+	j.Poor = nil
+	send(plain)
 }
 
 // wholeJoin returns a Join or probe of the rows in slots. The first is mine.
@@ -236,7 +244,7 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 	level := m.health.Level()
 	j := &packet.Join{
 		State: m.rows[0].state, Accelerated: m.cfg.Accelerated,
-		TokenTimeout: m.timeoutMillis(level), ProbeInterval: millis(m.timers.toldProbe) << level,
+		TokenTimeout: m.timeoutForLevels(), ProbeInterval: millis(m.timers.toldProbe) << level,
 		Proposal: bitsOf(proposal), Listed: bitsOf(listed), Procs: make([]packet.ProcInfo, rows),
 	}
 	for i, s := range slots[:rows] {

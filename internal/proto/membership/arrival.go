@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"time"
 
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 )
 
@@ -36,6 +37,9 @@ func (m *Machine) findArrivals(now time.Duration, d Distance) {
 	for _, s := range m.order {
 		r := m.rows[s]
 		trip := r.delay.Allowance()
+		if mayHaveLeases && m.awaitsSample(now, r) {
+			m.arrivals.waiting.add(s)
+		}
 		isDistant := mayHaveLeases && trip > d.Rotation+arrivalMargin
 		if !isDistant || !m.mayArrive(now, r) {
 			r.delay.arrivesAt = 0
@@ -52,6 +56,39 @@ func (m *Machine) findArrivals(now time.Duration, d Distance) {
 		m.arrivals.distance.RoundTrip = max(m.arrivals.distance.RoundTrip, trip)
 		m.arrivals.distance.Rotation += trip
 	}
+}
+
+// awaitsSample reports whether r is a newcomer whose distance will soon be known. Its first packets have no stamp. A
+// wait that began only with the stamps would spoil a merge that is under way.
+func (m *Machine) awaitsSample(now time.Duration, r *row) bool {
+	mayStamp := r.offersLevel1() && m.cfg.Features.Has(evs.Level1)
+	if !mayStamp || r.delay.Trip().Known() || m.isLarge() || !m.mayArrive(now, r) {
+		return false
+	}
+	r.delay.stampDue = cmp.Or(r.delay.stampDue, now+m.timers.window)
+	return r.delay.stampAt != 0 || now < r.delay.stampDue
+}
+
+// lastingDistance returns ExpectedDistance without a delay that has ended. The timers allow for that a while longer,
+// but a lease that rose now would delay the failover of locks for its whole length.
+func (m *Machine) lastingDistance(now time.Duration) Distance {
+	d := m.ExpectedDistance()
+	var most time.Duration // no path between two other daemons is longer than the detour through this one
+	for _, s := range m.order {
+		r := m.rows[s]
+		trip := r.delay.Trip().Present()
+		isJustInstalled := now-m.since < longProbes*m.cfg.ProbeInterval
+		if isJustInstalled && m.confSet.has(s) { // the samples are older than the rotations of the recovery
+			trip = min(trip, m.recoveryTime)
+		}
+		if m.isExpected(now, r) {
+			most = max(most, trip*9/4)
+		}
+	}
+	if most >= d.RoundTrip {
+		return d
+	}
+	return Distance{most, time.Duration(float64(d.Rotation) * float64(most) / float64(d.RoundTrip))}
 }
 
 // mayArrive reports whether r is outside this daemon's majority, and has no reason to stay out.

@@ -4,6 +4,7 @@ package membership
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -22,19 +23,19 @@ const relayTargets = 3
 
 // sendBrief sends a Join or probe to more than largeAt addresses.
 func (m *Machine) sendBrief(now time.Duration, kind packet.Kind, to []netip.AddrPort, fx *Effects) {
-	slots, version := m.fresh(now), m.rows[0].version
+	slots := m.fresh(now)
 	peers := m.byAddress()
-	var whole, brief, silent []netip.AddrPort
+	var whole, brief []netip.AddrPort
 	if m.relayAt == 0 {
 		m.relayAt = 1 + m.rnd.IntN(len(to)) // so that daemons which start together relay to different ones
 	}
 	for i, a := range to {
-		switch r := peers[a]; {
-		case r == nil:
-			silent = append(silent, a)
-		case len(slots) <= largeAt || !r.features.Has(evs.FeatureBrief) || (i+m.relayAt)%len(to) < relayTargets:
+		r := peers[a]
+		takesBrief := r != nil && r.features.Has(evs.FeatureBrief)
+		takesBrief = takesBrief || (r == nil && m.offersLevel1At(a))
+		if len(slots) <= largeAt || !takesBrief || (i+m.relayAt)%len(to) < relayTargets {
 			whole = append(whole, a)
-		default:
+		} else {
 			brief = append(brief, a)
 		}
 	}
@@ -45,13 +46,14 @@ func (m *Machine) sendBrief(now time.Duration, kind packet.Kind, to []netip.Addr
 	if len(whole) > 0 {
 		m.sendJoin(now, whole, kind, m.wholeJoin(kind, slots), fx)
 	}
-	// An address from which nothing has come gets only a probe of one row, and not more often than in an idle ring. A
-	// daemon that starts there sends its own.
-	if len(silent) > 0 && now-m.silentProbedAt >= m.cfg.ProbeInterval/2 {
-		m.silentProbedAt = now
-		b := m.encodeProbe(now, []int{0}, version-1) // for the version, see introduce
-		fx.Sends = append(fx.Sends, packet.Send{To: silent, Bytes: b, Kind: packet.KindProbe})
-	}
+}
+
+// offersLevel1At reports whether a row, which may be relayed, shows a daemon of evs.Level1 at an address.
+func (m *Machine) offersLevel1At(a netip.AddrPort) bool {
+	return slices.ContainsFunc(m.order, func(s int) bool {
+		r := m.rows[s]
+		return r.addr == a && r.usable() && r.offersLevel1()
+	})
 }
 
 // briefJoin returns a Join or probe with my row alone. The other slots give its bits their meaning.

@@ -15,15 +15,16 @@ import (
 
 // attempt is a ring that is being formed.
 type attempt struct {
-	ring    evs.RingID
-	set     set
-	me      int            // my index in ring order
-	token   *packet.Commit // as I forward it; nil until my entry is in it
-	mine    packet.CommitEntry
-	second  bool // token is the one of the second rotation
-	sent    bool // token was forwarded, and is repeated until something shows that it arrived
-	copies  int  // ticks since the token was forwarded
-	through bool // the ring's own token was seen
+	ring         evs.RingID
+	set          set
+	me           int            // my index in ring order
+	token        *packet.Commit // as I forward it; nil until my entry is in it
+	mine         packet.CommitEntry
+	second       bool // token is the one of the second rotation
+	sent         bool // token was forwarded, and is repeated until something shows that it arrived
+	copies       int  // ticks since the token was forwarded
+	recoversFrom time.Duration
+	through      bool // the ring's own token was seen
 }
 
 // startCommit forms the ring of my proposal, as its representative (membership.md, Commit). The entries are order's to
@@ -221,6 +222,7 @@ func (m *Machine) recover(now time.Duration, fx *Effects) {
 		a.through = true // nothing to repeat
 	}
 	probeAt := m.probeAt
+	m.attempt.recoversFrom = now
 	m.transition(now, StateRecover, ReasonAllKnown, evs.ProcID{}, fx)
 	m.limitAt = now + m.recoverTimeout()
 	if m.isLarge() {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
 
@@ -15,7 +16,7 @@ import (
 // about the same distance. timers.go derives the times from it.
 
 // nearRoundTrip is the longest round trip of a local network.
-const nearRoundTrip = 5 * time.Millisecond
+const nearRoundTrip = health.NearRoundTrip
 
 // Distance is the delay of the network that the timers allow for. Both times are zero on a local network.
 type Distance struct {
@@ -60,12 +61,11 @@ func (m *Machine) ownTrips(c set) (longest, next time.Duration) {
 	return longest, m.allowanceFor(m.neighbor(c, 1))
 }
 
-// allowanceFor returns the round trip to r for which the timers allow. For a late member, it is the usual round trip.
-// So it is on each path of a starved minority, whose first stalls may have passed for distance (LIVE-13).
+// allowanceFor returns the round trip to r for which the timers allow. It is the usual round trip on each path of a
+// starved minority, whose first stalls may have passed for distance (LIVE-13). So it is for a member that must leave.
 func (m *Machine) allowanceFor(r *row) time.Duration {
 	isDispensable := m.endsAtStarvedMinority(r) && !m.areVotesNeeded
-	keepsUsual := m.late.has(r.slot) || isDispensable
-	if keepsUsual && m.Estimates() {
+	if (isDispensable || m.mustLeave(r.slot)) && m.Estimates() {
 		return r.delay.Usual()
 	}
 	return r.delay.Allowance()
@@ -78,7 +78,7 @@ func (m *Machine) distanceOf(c set) Distance {
 		r := m.rows[s]
 		switch {
 		case !c.has(s):
-		case m.late.has(s): // it may not know that yet
+		case m.mustLeave(s): // it may not know that yet
 			hops += m.allowanceFor(r)
 		default:
 			longest = max(longest, r.delay.report.longest)

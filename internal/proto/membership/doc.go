@@ -77,7 +77,7 @@
 // 4T/5. With more than 16 daemons these grow, so that the traffic stays bounded. The Commit timeout is 2T/5 and T/25
 // per member. Silence means deafness after six probe intervals; if the peer is known to gather, after one and a half
 // consensus timeouts. timers.go has the table of the times in force. They also follow the round trips that echo.go
-// measures (distance.go), except those of late daemons, which stay out (late.go).
+// measures (distance.go), and sites.go adapts them to uplinks. Late daemons stay out (late.go).
 //
 // The consensus timeout is below the token timeout, against the warning of P-23. It is safe here: a Join of any member
 // makes all others gather at once, so no member notices the loss a token timeout later.

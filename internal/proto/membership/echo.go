@@ -34,13 +34,15 @@ type delay struct {
 	isNoted bool // the log says that it is late
 
 	arrivesAt time.Duration // until then it waits as a distant newcomer; zero: it is not a newcomer
+	stampDue  time.Duration // until then it waits as a newcomer without a stamp
 }
 
 // delayReport is a daemon's report about its own paths. See packet.Timing.
 type delayReport struct {
-	longest, next time.Duration
-	late          set
-	isSlow        bool
+	longest, next    time.Duration
+	late             set
+	isSlow, noGroups bool
+	stretch          uint8
 }
 
 // RoundTrip returns the estimate for the path to another daemon. It has no sample for a daemon below level 1.
@@ -66,6 +68,7 @@ func (m *Machine) timingOf(now time.Duration, slots []int, isBrief bool) packet.
 	counted := m.counted(now)
 	t := packet.Timing{Stalled: m.hasRunLate(now), Slow: m.health.BlamesProgram(), Sent: packet.StampOf(now)}
 	t.Chosen = !m.Estimates()
+	t.NoGroups, t.Stretch = !m.usesGroups(now), m.timers.toldStretch
 	t.Longest, t.Next = m.ownTrips(counted)
 	before := m.neighbor(counted, -1) // it reports the path to this daemon as a part of the rotation
 	turn := int(m.rows[0].version * briefEchoes % uint64(len(slots)))
@@ -87,7 +90,7 @@ func (m *Machine) takeTiming(now time.Duration, r *row, t *packet.Timing, slots 
 	was := *d
 	d.stamp = t.Sent
 	d.stampAt = now
-	d.report = delayReport{isSlow: t.Slow}
+	d.report = delayReport{isSlow: t.Slow, noGroups: t.NoGroups, stretch: t.Stretch}
 	if !t.Chosen || !m.Estimates() {
 		d.report.longest = min(t.Longest, maxRoundTrip)
 		d.report.next = min(t.Next, maxRoundTrip)
@@ -101,7 +104,11 @@ func (m *Machine) takeTiming(now time.Duration, r *row, t *packet.Timing, slots 
 	}
 	hasRisen := max(d.Allowance(), d.report.longest) > max(m.timers.distance.RoundTrip, nearRoundTrip)
 	hasChanged := d.report != was.report || d.Allowance() != was.Allowance()
-	if d.IsLate() != was.IsLate() || d.report.late != was.report.late || (hasChanged && hasRisen) {
+	changesLate := d.IsLate() != was.IsLate() || d.report.late != was.report.late
+	changesBudget := d.IsDistant() != was.IsDistant() || d.report.stretch != was.report.stretch
+	changesWait := !was.Trip().Known() && !m.isLarge() // see awaitsSample
+	isUrgent := changesLate || changesBudget || changesWait
+	if isUrgent || (hasChanged && hasRisen) {
 		m.keepPace(now) // other changes can wait for the next tick
 	}
 }

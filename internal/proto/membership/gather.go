@@ -188,7 +188,7 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 		return
 	}
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
-	isSlow := m.timers.shared > m.cfg.TokenTimeout || m.timers.isDistant
+	isSlow := m.timers.shared > m.cfg.TokenTimeout || m.timers.isDistant || m.timers.slowestStretch > 1
 	lacksPartner := !m.settled && isSlow && !m.core.subsetOf(m.proposal)
 	mayWait := lacksPartner || (m.settled && now < m.partnerUntil)
 	if mayWait && m.hasBusyPartner(now) {

@@ -242,7 +242,8 @@ func (m *Machine) review(now time.Duration, r *row, hearing bool, fx *Effects) {
 		if m.maybeMerge(now, r, fx) || m.maybeRegroup(now, r, fx) {
 			return
 		}
-		if hearing {
+		needsStamp := m.arrivals.waiting.has(r.slot) && m.awaitsSample(now, r) && now < r.delay.stampDue
+		if hearing || needsStamp {
 			// The others must know which daemons I hear before they can tell that we are mutual.
 			m.sendSoon(now, m.timers.probe/8, fx)
 		}

@@ -147,21 +147,22 @@ func (m *Machine) shouldSeek(v VoterAddr) bool {
 	})
 }
 
-// seekVoters sends a request to the remembered address of each voter that has not answered since the start.
-func (m *Machine) seekVoters(now time.Duration, fx *Effects) {
-	if now-m.soughtAt < m.cfg.ProbeInterval/2 || !m.established() {
-		return
-	}
-	m.soughtAt = now
+// soughtVoters returns the voters that have not answered since the start.
+func (m *Machine) soughtVoters() (sought []VoterAddr) {
 	for _, v := range m.knownVoters.Addrs {
-		if !m.shouldSeek(v) {
-			continue
+		if m.exchangesRosters() && m.established() && m.shouldSeek(v) {
+			sought = append(sought, v)
 		}
-		p := packet.Roster{Asks: true, Family: m.family, Name: m.cfg.Me.Name, Seeks: v.Name}
-		b := packet.AppendRoster(make([]byte, packet.HeaderSize), &p)
-		m.sealer.Seal(b, packet.KindRoster)
-		fx.Sends = append(fx.Sends, packet.Send{To: []netip.AddrPort{v.Addr}, Bytes: b, Kind: packet.KindRoster})
 	}
+	return sought
+}
+
+// seek sends a request to the remembered address of a voter.
+func (m *Machine) seek(v VoterAddr, fx *Effects) {
+	p := packet.Roster{Asks: true, Family: m.family, Name: m.cfg.Me.Name, Seeks: v.Name}
+	b := packet.AppendRoster(make([]byte, packet.HeaderSize), &p)
+	m.sealer.Seal(b, packet.KindRoster)
+	fx.Sends = append(fx.Sends, packet.Send{To: []netip.AddrPort{v.Addr}, Bytes: b, Kind: packet.KindRoster})
 }
 
 // maybeMarkFound lets Joins and probes go to c, if it is a sought voter.

@@ -15,8 +15,8 @@ import (
 // decide that itself, because its decision would arrive late too. So the others keep it out: their rows say that they
 // do not hear it, and their timers ignore it. It does the same to them once it knows that it is the late one.
 //
-// Delay alone ends no ring. A late member stays until the token times out, a roll call excludes it, or the ring changes
-// for another reason.
+// The timers allow for a late member while it is in the ring. It leaves when its round trip has grown by a token
+// timeout, when it blocks a merge, or when the ring changes for another reason.
 
 // maxDistance is the longest round trip that counts as distance without settings: 300 ms, and a margin for jitter.
 const maxDistance = 330 * time.Millisecond
@@ -36,6 +36,9 @@ func (m *Machine) limitsAmong(living set) health.Limits {
 	c.slowest = m.pace.Slowest
 	c.distance = Distance{Rotation: max(longest, sum/2)}
 	limits.Headroom = c.commitTimeout(&m.cfg, living.len())/2 - c.distance.Rotation
+	if c.base > c.plainBase { // groups wait for a delay as long as for the token
+		limits.Headroom = max(limits.Headroom, c.base)
+	}
 	if m.cfg.Wide { // releases form a ring up to this round trip
 		c.slowest = WideTokenTimeout
 		c.distance = Distance{}
@@ -98,22 +101,25 @@ func (m *Machine) slowEnds(now time.Duration, living set) set {
 	return slow
 }
 
-// findLate updates the set of late daemons. If the others have no majority, it lets the nearest ones in first.
+// findLate updates the set of late daemons. If the others have no majority, no daemon that counts is late.
 func (m *Machine) findLate(now time.Duration) {
 	living := m.living(now)
 	m.limits = m.limitsAmong(living)
 	late := m.slowEnds(now, living)
+	voters := m.quorumOf(m.dataVoters).of
 	var needed set
 	if now < m.votesNeededUntil {
-		needed = m.quorumOf(m.dataVoters).of
+		needed = voters
 	}
 	lacksMajority := func() bool { return !late.and(living).empty() && !m.haveMajority(living.minus(late)) }
 	m.isLateItself = !needed.has(0) && lacksMajority() && m.arePromptWithoutMe(living)
 	if !m.isLateItself {
 		late = late.minus(needed)
 	}
-	for !m.isLateItself && lacksMajority() {
-		late = late.minus(m.nearest(late.and(living)))
+	for _, helpers := range []set{voters, living} {
+		if !m.isLateItself && lacksMajority() {
+			late = late.minus(helpers)
+		}
 	}
 	for _, s := range m.order {
 		if m.late.has(s) && !late.has(s) {
@@ -138,22 +144,6 @@ func (m *Machine) arePromptWithoutMe(living set) bool {
 	return m.haveMajority(prompt.minus(late))
 }
 
-// nearest returns the nearest daemon of c, and those for which that daemon's timers are long enough.
-func (m *Machine) nearest(c set) (found set) {
-	least := maxRoundTrip
-	for _, s := range m.order {
-		if c.has(s) {
-			least = min(least, m.rows[s].delay.Trip().Present())
-		}
-	}
-	for _, s := range m.order {
-		if c.has(s) && m.rows[s].delay.Trip().Present() <= 2*least+m.limits.Headroom {
-			found.add(s)
-		}
-	}
-	return found
-}
-
 // shuns reports whether this daemon keeps r out because r is late, or waits as an arrival.
 func (m *Machine) shuns(r *row) bool {
 	switch {
@@ -165,8 +155,13 @@ func (m *Machine) shuns(r *row) bool {
 	return m.state != StateOperational || !m.confSet.has(r.slot)
 }
 
-// maybeReplaceLate ends a ring with a late member if other daemons wait to join it, because they may shun that member.
-// It reports whether it has ended the ring.
+// mustLeave reports whether a daemon is late, and its round trip has grown by a token timeout.
+func (m *Machine) mustLeave(slot int) bool {
+	return m.late.has(slot) && m.rows[slot].delay.Growth() >= m.pace.Slowest
+}
+
+// maybeReplaceLate ends a ring with a member that must leave. Any late member must leave if other daemons wait to
+// join, because they may shun it. It reports whether it has ended the ring.
 func (m *Machine) maybeReplaceLate(now time.Duration, fx *Effects) bool {
 	late := m.late.and(m.confSet)
 	if late.empty() || m.isLateItself {
@@ -174,7 +169,8 @@ func (m *Machine) maybeReplaceLate(now time.Duration, fx *Effects) bool {
 	}
 	prompt := m.confSet.minus(late)
 	newcomers := m.extend(prompt, m.rows[0].heard.minus(late)).minus(prompt)
-	if newcomers.empty() {
+	isTooLate := func(s int) bool { return late.has(s) && m.mustLeave(s) }
+	if newcomers.empty() && !slices.ContainsFunc(m.order, isTooLate) {
 		return false
 	}
 	m.enterGather(now, ReasonLate, m.rows[m.lowest(late)].id, newcomers, nil, fx)
@@ -219,6 +215,16 @@ func (m *Machine) maybeCallVoters(now time.Duration) {
 		}
 		m.votesNeededUntil = now + health.Memory*(m.cfg.TokenTimeout+longest)
 	}
+}
+
+// LateTrip returns the longest round trip to a late daemon, or zero.
+func (m *Machine) LateTrip() (longest time.Duration) {
+	for _, s := range m.order {
+		if m.late.has(s) {
+			longest = max(longest, m.rows[s].delay.Trip().Present())
+		}
+	}
+	return longest
 }
 
 // lateNote returns the note that r is late. r may be this daemon.

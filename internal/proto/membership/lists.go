@@ -37,7 +37,9 @@ func (m *Machine) takeLists(r *row, j *packet.Join, slots *slotMap, fx *Effects)
 	timeout, probe := time.Duration(m.timeoutIn(j))*time.Millisecond, time.Duration(j.ProbeInterval)*time.Millisecond
 	starving := (r.condition^j.Condition)&packet.Starved != 0
 	m.takeCondition(r, j.Condition, fx)
-	if timeout != r.timeout || probe != r.probe || starving {
+	asksWide := m.asksWide(j) || (r.asksWide && !j.Level1)
+	if timeout != r.timeout || probe != r.probe || starving || asksWide != r.asksWide {
+		r.asksWide = asksWide
 		r.timeout, r.probe = timeout, probe
 		m.keepPace(r.heardAt)
 	}

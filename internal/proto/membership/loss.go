@@ -55,8 +55,8 @@ func (m *Machine) measureLoss(now time.Duration, r *row, version uint64, rows in
 // HandleStall: the ring has retransmitted its token. An additional probe lets the others measure the loss while it
 // matters. The probe waits a little, so that it does not share the fate of the token in a short burst.
 func (m *Machine) HandleStall(now time.Duration) {
-	if m.isStarved(now) {
-		return // the token is probably only slow, and more probes would add to the overload
+	if m.isStarved(now) || !m.sites.distant.empty() {
+		return // the token is probably only slow, and more probes would add to the overload of the host or the link
 	}
 	if m.soonAt == 0 && (m.state == StateOperational || m.state == StateRecover) {
 		m.soonAt = now + m.timers.announce

@@ -12,7 +12,7 @@ import (
 // A quorum is more than half of one list of names. These are all majorities that the membership knows:
 //
 //   - A configuration is primary with a quorum of each list in primary.go.
-//   - A majority has a quorum of the listed daemons, and of each list of voters. It can go on without the others.
+//   - A majority can go on without the other daemons: see isMajority.
 //   - Rings are ranked by their quorums of the listed daemons and of the data's voters (prefer.go).
 //
 // Package replica counts the votes for updates itself, because these belong to copies of the data, and not to names.
@@ -93,24 +93,51 @@ func (m *Machine) quorumViewOf(slot int) quorumView {
 	return q
 }
 
-// isMajority reports whether c has a quorum of the listed daemons, and of each list of voters. Without a list of
-// daemons, all known ones count.
+// isMajority reports whether c can go on without the other daemons. It needs a quorum of each list of voters, and of
+// the daemons that count. Safety does not depend on the answer.
 func (m *Machine) isMajority(c set) bool {
-	need := moreThanHalf(len(m.cfg.Listed))
-	if m.cfg.Listed == nil {
-		known := 0
-		for _, s := range m.order {
-			if m.rows[s].usable() {
-				known++
-			}
-		}
-		need = moreThanHalf(known)
-	}
-	if c.len() < need {
+	if !m.hasMostDaemons(c) && !m.hasMostUsers(c) {
 		return false
 	}
-	lists := append([][]string{m.cfg.Listed, m.cfg.Voters, m.dataVoters}, m.pastVoters...)
+	lists := append([][]string{m.cfg.Voters, m.dataVoters}, m.pastVoters...)
 	return !slices.ContainsFunc(lists, func(names []string) bool { return !m.quorumOf(names).isIn(c) })
+}
+
+// hasMostDaemons reports whether c has a quorum of the listed daemons. Without a list, all known ones count until they
+// have departed.
+func (m *Machine) hasMostDaemons(c set) bool {
+	if m.cfg.Listed != nil {
+		return c.len() >= moreThanHalf(len(m.cfg.Listed)) && m.quorumOf(m.cfg.Listed).isIn(c)
+	}
+	known := 0
+	for _, s := range m.order {
+		if m.rows[s].usable() && !m.rows[s].hasDeparted {
+			known++
+		}
+	}
+	return c.len() >= moreThanHalf(known)
+}
+
+// hasMostUsers is the test for used data with several voters. Beside the voters, only living daemons with clients of
+// groups count, because all other daemons catch up after an exclusion.
+func (m *Machine) hasMostUsers(c set) bool {
+	me := m.rows[0]
+	if !me.lists.IsUsed() || len(m.dataVoters) < 2 {
+		return false
+	}
+	voters := m.quorumOf(m.dataVoters).of
+	users := m.others(func(r *row) bool { return !r.delay.report.noGroups })
+	if m.usesGroups(me.rowAt) {
+		users.add(0)
+	}
+	return quorum{voters.union(users), moreThanHalf(len(m.dataVoters) + users.minus(voters).len())}.isIn(c)
+}
+
+// areSoundMajority is haveMajority for the daemons that have enough CPU time. They must also be most of the living
+// ones, so that two voters do not isolate many starved daemons (LIVE-12).
+func (m *Machine) areSoundMajority(sound set) bool {
+	living := 1 + m.others(func(*row) bool { return true }).len()
+	return 2*sound.len() > living && m.haveMajority(sound)
 }
 
 // IsMajority reports whether some members of the ring are a majority. members has a bit for each, in ring order.
@@ -130,7 +157,7 @@ func (m *Machine) IsMajority(members uint16) bool {
 
 // haveMajority reports whether some daemons would form a ring with a majority.
 func (m *Machine) haveMajority(cand set) bool {
-	if cand.len() < moreThanHalf(len(m.cfg.Listed)) {
+	if !m.isMajority(cand) {
 		return false
 	}
 	for c := range m.cliques(cand) {

@@ -47,16 +47,18 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 			byNamed: map[evs.Incarnation]int{cfg.Me.Inc & packet.NamedMask: 0},
 		},
 		gathering: gathering{agreedAt: never},
-		deadlines: deadlines{sentAt: never, silentProbedAt: never},
+		deadlines: deadlines{sentAt: never},
+		silence:   silence{paidUntil: never, triedAt: map[netip.AddrPort]time.Duration{}},
 		scratch:   scratch{addrScratch: map[netip.AddrPort]bool{}, nameScratch: map[string]bool{}},
 		timers:    timers{conditions: conditions{living: largeAt}},
 		health:    health.New(),
 		links:     links{lossAt: never},
 	}
 	m.admission = admission{
-		contactByInc: map[evs.Incarnation]*contact{}, soughtAt: never,
-		knownVoters: cfg.KnownVoters.forPeers(cfg.PeerDigest),
+		contactByInc: map[evs.Incarnation]*contact{},
+		knownVoters:  cfg.KnownVoters.forPeers(cfg.PeerDigest),
 	}
+	m.formScratch = map[netip.AddrPort]uint8{}
 	m.describeLists(false)
 	m.keepPace(now)
 	m.updateRoster(now)
@@ -138,6 +140,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	gone := m.prevConf.minus(members)
 	m.lastCauses, m.deaf = m.causes(now, members), set{}
 	m.ring, m.confSet, m.since = conf.ID.New, members, now
+	m.recoveryTime = now - m.attempt.recoversFrom
 	m.tellInstalled(now, gone)
 	m.rememberAddrs()
 	for _, s := range m.order {
@@ -335,8 +338,9 @@ func (m *Machine) sendNow(now time.Duration, fx *Effects) {
 		kind = packet.KindJoin
 	}
 	m.sendRows(now, kind, fx)
-	m.tickContacts(now, fx)
+	m.tickContacts(now)
 	m.toldCondition = m.Condition(now)
+	m.noteStretchTold()
 	m.noteAnnounced(now, fx)
 }
 
@@ -351,6 +355,7 @@ func (m *Machine) takeCensus(now time.Duration) {
 	m.timers.living = max(n, largeAt)
 	m.keepPace(now)
 	m.forgetTheDead(now)
+	m.noteDepartures(now)
 }
 
 func millis(d time.Duration) uint32 { return uint32(d / time.Millisecond) }

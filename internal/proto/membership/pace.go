@@ -41,7 +41,15 @@ func (m *Machine) keepPace(now time.Duration) {
 		living: m.timers.living, slowdown: m.health.SharedLevel(), fixed: m.cfg.FixedTimers,
 		own: t, base: m.baseTimeout(now), quickest: t, distance: m.timers.distance,
 	}
+	c.plainBase = c.base
+	if m.chooseWidth(now) {
+		c.base = WideTokenTimeout
+	}
 	c.slowest = c.base
+	m.chooseStretch(now, &c)
+	if c.stretch < m.timers.stretch && m.tickAt != 0 { // the next packet announces the shorter intervals
+		m.tickAt = min(m.tickAt, now+m.cfg.JoinInterval)
+	}
 	m.timers = newTimers(&m.cfg, c) // for windowOf
 	m.ignored = m.starvedMinority(now)
 	for _, s := range m.order {
@@ -71,7 +79,7 @@ func (m *Machine) keepPace(now time.Duration) {
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
 	}
 	if !m.followsDistance() {
-		m.pace.Repeat *= float64(c.base / t) // a released member holds an idle token by its own timers
+		m.pace.Repeat *= float64(c.plainBase / t) // a released member holds an idle token by its own timers
 	}
 	m.findLate(now)
 	c.distance = m.distanceInForce(now)
@@ -84,8 +92,7 @@ func (m *Machine) keepPace(now time.Duration) {
 		c.slowest = max(c.slowest, t*patientHalves/2)
 	}
 	m.timers = newTimers(&m.cfg, c)
-	m.timers.pause = m.pauseAt(m.ExpectedDistance())
-	m.timers.nearPause = m.pauseAt(Distance{})
+	m.setPauses(now)
 	if hasShrunk && m.limitAt != 0 && m.waitEnd() != 0 {
 		m.limitAt = max(m.waitEnd(), now)
 	}
@@ -99,15 +106,14 @@ func (m *Machine) starvedMinority(now time.Duration) (starved set) {
 			starved.add(s)
 		}
 	}
-	areTooMany := len(m.order)-starved.len() < moreThanHalf(len(m.cfg.Listed))
-	if starved.empty() || areTooMany || !m.cfg.Features.Has(evs.FeatureRollCall) {
+	if starved.empty() || !m.cfg.Features.Has(evs.FeatureRollCall) {
 		return set{}
 	}
 	sound := m.others(func(r *row) bool { return !m.isStarvedPeer(r) })
 	if !starved.has(0) {
 		sound.add(0)
 	}
-	if !m.haveMajority(sound) {
+	if !m.areSoundMajority(sound) {
 		return set{}
 	}
 	return starved

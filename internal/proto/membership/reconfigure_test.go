@@ -50,7 +50,7 @@ func TestReconfigureInEveryState(t *testing.T) {
 			continue
 		case StateGather, StateOperational:
 		}
-		for range 20 { // packets to all reach the new peer, with the new facts
+		for range 20 { // the new peer gets probes, and daemons that have answered get the new facts
 			d.now = d.m.Deadline()
 			d.do(d.m.Advance)
 			for _, x := range d.fx.Sends {
@@ -62,10 +62,15 @@ func TestReconfigureInEveryState(t *testing.T) {
 					t.Fatal(err)
 				}
 				j, err := packet.ParseJoin(body)
-				if err != nil || !slices.Contains(x.To, virtual.Address(12)) || string(j.Facts) != "y" || j.TokenTimeout != 1000 || !j.Accelerated {
+				if err != nil || j.TokenTimeout != 1000 || !j.Accelerated {
 					t.Fatalf("%v: to %v: %+v, %v", s, x.To, j, err)
 				}
-				s = 0
+				if !slices.Contains(x.To, virtual.Address(12)) && string(j.Facts) != "y" {
+					t.Fatalf("%v: to %v: the facts are %q", s, x.To, j.Facts)
+				}
+				if slices.Contains(x.To, virtual.Address(12)) {
+					s = 0
+				}
 			}
 		}
 		if s != 0 {

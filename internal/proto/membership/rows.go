@@ -108,6 +108,7 @@ type row struct {
 	spokeAt       time.Duration // when it last sent anything to me; like heardAt, but never reset
 	proposed      bool          // it sent a Join in this gather, with proposal
 	proposal      set
+	hasDeparted   bool // it counts for no majority (absent.go)
 
 	// dead: a later incarnation of the name has appeared. lateWords counts this one's packets since then: a delayed
 	// packet of a former incarnation may have deceived us.
@@ -141,6 +142,7 @@ type row struct {
 	inShortParts   bool          // shorter packets go to it in parts too
 	placed         bool          // it is at the address that its configuration gives it
 	timeout, probe time.Duration // token timeout and probe interval; zero: it has sent nothing yet
+	asksWide       bool          // for the sake of its groups (sites.go)
 	listed         set           // the daemons it lists
 	mine           bool          // I list it
 	unlistedAt     time.Duration // since when no list that counts names it; never: one does
@@ -290,6 +292,7 @@ func (m *Machine) forget(slot int) {
 	m.sought.del(slot)
 	m.deaf.del(slot)
 	m.late.del(slot)
+	m.sites.distant.del(slot)
 	m.blamed.del(slot)
 	m.lastFailed.del(slot)
 }
@@ -330,7 +333,7 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 		r.ringAt = now
 	}
 	r.version, r.state, r.ringSeq, r.ring, r.rowAt = p.Version, p.State, p.RingSeq, p.Ring, now
-	r.heard = slots.of(p.Heard)
+	r.heard, r.hasDeparted = slots.of(p.Heard), false
 	r.lists = cmp.Or(p.Lists, r.lists)
 	if q := &p.Quorum; q.Voters != nil {
 		r.quorum = quorumView{true, q.Standing, q.Version, q.Count, slots.of(q.Voters)}

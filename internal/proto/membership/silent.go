@@ -36,6 +36,8 @@ const (
 type Audience struct {
 	OfThis bool // of this daemon: they use groups or messages
 	OfAny  bool // of any daemon: they ask for the primary mark, or many groups make each change slow
+
+	UsesGroups bool // one of them has joined a group or sent a message, unlike the commands for status and data
 }
 
 // audience has the programs that notice exclusions. They count for health.CalmTime longer, so that short sessions do
@@ -43,6 +45,7 @@ type Audience struct {
 type audience struct {
 	Audience
 	ofThisUntil, ofAnyUntil time.Duration
+	groupsUntil             time.Duration // see siteMemory
 	busyUntil               time.Duration // until then, the daemon's own work can explain its silence
 }
 
@@ -55,7 +58,15 @@ func (m *Machine) SetAudience(now time.Duration, a Audience, fx *Effects) {
 	if was.OfAny {
 		was.ofAnyUntil = now + health.CalmTime*m.cfg.TokenTimeout
 	}
+	if was.UsesGroups {
+		was.groupsUntil = now + siteMemory
+	}
+	begins := a.UsesGroups && !m.usesGroups(now)
 	was.Audience = a
+	if begins && !m.sites.distant.empty() {
+		m.keepPace(now)
+		m.announceSoon(now)
+	}
 	m.tellWithdrawal(now, fx)
 }
 

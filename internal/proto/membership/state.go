@@ -38,6 +38,8 @@ type Machine struct {
 	pace     Pace
 	health   health.Monitor
 	audience audience
+	sites    sites
+	silence  silence
 
 	ignored set // starved daemons whose timers do not count, because the others are a sound majority
 
@@ -49,11 +51,12 @@ type Machine struct {
 
 // installed has the configuration that was installed last, and the one before it.
 type installed struct {
-	ring     evs.RingID // zero until the first configuration
-	confSet  set
-	since    time.Duration // when it was installed
-	prevRing evs.RingID
-	prevConf set
+	ring         evs.RingID // zero until the first configuration
+	confSet      set
+	since        time.Duration // when it was installed
+	recoveryTime time.Duration // how long its recovery took
+	prevRing     evs.RingID
+	prevConf     set
 }
 
 // storage has the ring numbers and their stable writes (stores.go, numbers.go).
@@ -97,8 +100,7 @@ type admission struct {
 	family        uint64   // see Data
 	presentVoters []string // the present voters of the data
 	knownVoters   KnownVoters
-	isUnsaved     bool          // knownVoters have changed since TakeKnownVoters
-	soughtAt      time.Duration // when the remembered addresses last got a request
+	isUnsaved     bool // knownVoters have changed since TakeKnownVoters
 }
 
 // gathering is the search for the next membership (gather.go).
@@ -170,14 +172,13 @@ type absences struct {
 
 // deadlines has the running timers; zero: not set.
 type deadlines struct {
-	limitAt        time.Duration // the time limit of the state
-	waitFrom       time.Duration // in Gather and Commit: when the wait for that limit began
-	tickAt         time.Duration // the next periodic packet
-	soonAt         time.Duration // a packet that is wanted at once but would follow the previous one too closely
-	probeAt        time.Duration // in Commit and Recover: the next probe
-	sentAt         time.Duration // when the last Join or probe to all went out
-	silentProbedAt time.Duration // when silent addresses last got a probe
-	byes           int           // good-byes still to send
+	limitAt  time.Duration // the time limit of the state
+	waitFrom time.Duration // in Gather and Commit: when the wait for that limit began
+	tickAt   time.Duration // the next periodic packet
+	soonAt   time.Duration // a packet that is wanted at once but would follow the previous one too closely
+	probeAt  time.Duration // in Commit and Recover: the next probe
+	sentAt   time.Duration // when the last Join or probe to all went out
+	byes     int           // good-byes still to send
 }
 
 // scratch is memory that calls use again.
@@ -185,6 +186,7 @@ type scratch struct {
 	slotScratch   []int
 	joinScratch   []int
 	addrScratch   map[netip.AddrPort]bool
+	formScratch   map[netip.AddrPort]uint8
 	nameScratch   map[string]bool
 	mutualScratch [maxRows]set
 }

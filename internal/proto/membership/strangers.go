@@ -122,8 +122,8 @@ func (m *Machine) renewRoster(now time.Duration) {
 	}
 }
 
-// tickContacts expires silent contacts, chooses the sponsor again, and seeks absent voters.
-func (m *Machine) tickContacts(now time.Duration, fx *Effects) {
+// tickContacts expires silent contacts, and chooses the sponsor again.
+func (m *Machine) tickContacts(now time.Duration) {
 	if !m.exchangesRosters() {
 		return
 	}
@@ -133,7 +133,6 @@ func (m *Machine) tickContacts(now time.Duration, fx *Effects) {
 	if !hasOwnVoters(&m.roster) {
 		m.updateRoster(now)
 	}
-	m.seekVoters(now, fx)
 }
 
 // advanceContacts judges all contacts, if my roster has changed.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
 )
 
 // timers has the times in force. Those of Config suit up to largeAt daemons with equal files and enough processor time.
@@ -34,6 +35,7 @@ type timers struct {
 	isDistant    bool          // the distance lengthens a change
 
 	pause, nearPause time.Duration // see Pause; the same without the distance
+	wideMargin       time.Duration // see WideMargin
 }
 
 // conditions are what the timers follow.
@@ -41,11 +43,15 @@ type conditions struct {
 	living            int           // daemons alive at the last tick, at least largeAt
 	slowdown          uint8         // doublings for overload that this daemon has announced (overload.go)
 	own               time.Duration // the token timeout of this daemon's file
-	base              time.Duration // see baseTimeout
+	base              time.Duration // see BaseTimeout
+	plainBase         time.Duration // see baseTimeout
 	distance          Distance      // see distanceInForce
 	slowest, quickest time.Duration // see Pace
 	shared            time.Duration // slowest, without an overload of this daemon that the majority ignores
 	fixed             bool          // Config.FixedTimers
+
+	// The factors for the budget (sites.go): in use, announced, and the greatest of all daemons. Zero means 1.
+	stretch, toldStretch, slowestStretch uint8
 }
 
 // factors says which conditions a timer follows. N is the number of living daemons.
@@ -57,12 +63,15 @@ const (
 	byRotation factors = 1 << iota
 	// byTraffic is N/16, so that each daemon receives packets at a bounded rate.
 	byTraffic
-	// bySlowest is the slowest token timeout to the own one: this daemon waits for the slowest.
+	// bySlowest is the slowest token timeout to the own one: this daemon waits for the slowest. It is at least the
+	// greatest stretch, because these waits are for Joins and probes.
 	bySlowest
 	// byQuickest is the quickest token timeout to the own one: the quickest daemon waits for this one.
 	byQuickest
 	// byOverload is 1, 2 or 4.
 	byOverload
+	// byBudget is this daemon's stretch.
+	byBudget
 )
 
 func newTimers(cfg *Config, c conditions) timers {
@@ -70,17 +79,17 @@ func newTimers(cfg *Config, c conditions) timers {
 	t := timers{
 		conditions:   c,
 		token:        c.scale(cfg.TokenTimeout, byRotation),
-		join:         c.scale(cfg.JoinInterval, bySize|byQuickest|byOverload),
-		announce:     c.scale(cfg.JoinInterval, byTraffic),
+		join:         c.scale(cfg.JoinInterval, bySize|byQuickest|byOverload|byBudget),
+		announce:     c.scale(cfg.JoinInterval, byTraffic|byBudget),
 		goodbye:      min(c.scale(cfg.JoinInterval, byQuickest), goodbyeInterval),
 		startHold:    c.scale(cfg.StartHold, bySize|bySlowest),
 		gather:       c.scale(cfg.ConsensusTimeout, bySize|bySlowest),
 		firstCopy:    c.scale(cfg.JoinInterval, byQuickest|byOverload),
-		laterCopy:    c.scale(cfg.JoinInterval, c.unlessFixed(byTraffic)|byQuickest|byOverload),
-		formingProbe: c.scale(cfg.ConsensusTimeout, bySize|byOverload) / 2,
-		probe:        c.scale(cfg.ProbeInterval, bySize|byOverload),
-		quickProbe:   c.scale(cfg.ProbeInterval, byTraffic),
-		toldProbe:    c.scale(cfg.ProbeInterval, byRotation),
+		laterCopy:    c.scale(cfg.JoinInterval, c.unlessFixed(byTraffic)|byQuickest|byOverload|byBudget),
+		formingProbe: c.scale(cfg.ConsensusTimeout, bySize|byOverload|byBudget) / 2,
+		probe:        c.scale(cfg.ProbeInterval, bySize|byOverload|byBudget),
+		quickProbe:   c.scale(cfg.ProbeInterval, byTraffic|byBudget),
+		toldProbe:    c.scale(cfg.ProbeInterval, byRotation) * time.Duration(max(c.toldStretch, 1)),
 		reach:        c.scale(cfg.ReachTimeout, bySize|bySlowest),
 	}
 	t.window = longProbes * c.scale(t.toldProbe, byTraffic)
@@ -113,8 +122,7 @@ func (d Distance) gather(near time.Duration) time.Duration {
 	return atDistance(near, gatherTrips*d.RoundTrip)
 }
 
-// allowForDistance lengthens the waits for other daemons. The intervals of Joins and probes stay, because daemons
-// outside the ring expect them.
+// allowForDistance lengthens the waits for other daemons.
 func (t *timers) allowForDistance(cfg *Config) {
 	d := t.distance
 	t.nearStall = t.scale(t.base, byRotation)
@@ -143,8 +151,13 @@ func (c *conditions) scale(d time.Duration, by factors) time.Duration {
 	if by&byTraffic != 0 {
 		d = d * time.Duration(c.living) / largeAt
 	}
-	if by&bySlowest != 0 && c.slowest != c.own {
-		d = time.Duration(float64(d) * (float64(c.slowest) / float64(c.own)))
+	overload := min(c.slowest/max(c.base, 1), 1<<health.MaxLevel)
+	slowest := max(c.slowest, min(c.own, defaultTokenTimeout)*time.Duration(c.slowestStretch)*overload)
+	if by&bySlowest != 0 && slowest != c.own {
+		d = time.Duration(float64(d) * (float64(slowest) / float64(c.own)))
+	}
+	if by&byBudget != 0 {
+		d *= time.Duration(max(c.stretch, 1))
 	}
 	if by&byQuickest != 0 && c.quickest != c.own {
 		d = time.Duration(float64(d) * (float64(c.quickest) / float64(c.own)))
@@ -181,7 +194,7 @@ func (m *Machine) joinInterval() time.Duration {
 func (m *Machine) changeGap() time.Duration {
 	switch {
 	case !m.isLarge():
-		return m.cfg.JoinInterval / 4
+		return m.timers.scale(m.cfg.JoinInterval, byBudget) / 4
 	case m.hold:
 		return m.timers.join
 	}
@@ -228,11 +241,40 @@ func (m *Machine) Pause() time.Duration { return m.timers.pause }
 // DistancePause returns the part of Pause that follows from measured round trips.
 func (m *Machine) DistancePause() time.Duration { return m.timers.pause - m.timers.nearPause }
 
-func (m *Machine) pauseAt(d Distance) time.Duration {
-	c, cfg := m.timers.conditions, &m.cfg
-	c.distance = d
+// WideMargin returns how much longer Pause can be with clients of groups, and with half as much delay again. It is zero
+// on a local network. Earlier data may have given such leases, although these clients are absent now.
+func (m *Machine) WideMargin() time.Duration { return m.timers.wideMargin }
+
+// setPauses computes the pauses from the other timers.
+func (m *Machine) setPauses(now time.Duration) {
+	t := &m.timers
+	near := t.conditions
+	near.distance, near.slowestStretch = Distance{}, 1
+	near.base = t.plainBase
+	near.shared = max(t.shared/(t.base/t.plainBase), t.plainBase)
+	t.nearPause = m.pauseIn(near)
+
+	c := t.conditions
+	c.distance = m.lastingDistance(now)
+	wide := c
+	wide.base = max(c.base, WideTokenTimeout)
+	wide.shared = max(c.shared, WideTokenTimeout)
+	if now < m.sites.leasesUntil {
+		c = wide
+	}
+	t.pause = m.pauseIn(c)
+
+	t.wideMargin = 0
+	if m.sites.mayBeDistant {
+		wide.distance = Distance{c.distance.RoundTrip * 3 / 2, c.distance.Rotation * 3 / 2}
+		t.wideMargin = m.pauseIn(wide) - t.pause
+	}
+}
+
+func (m *Machine) pauseIn(c conditions) time.Duration {
+	cfg := &m.cfg
 	c.slowest = c.shared
-	pause := c.distance.token(c.scale(cfg.TokenTimeout, byRotation|bySlowest))
+	pause := c.distance.token(c.scale(c.slowest, byRotation))
 	pause += c.distance.gather(c.scale(cfg.ConsensusTimeout, byRotation|byTraffic|bySlowest))
 	if !m.isLarge() {
 		return pause + atDistance(c.scale(cfg.CommitTimeout, bySlowest), commitRotations*c.distance.Rotation)

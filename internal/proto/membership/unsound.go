@@ -24,7 +24,7 @@ func (m *Machine) describeOthers() health.Others {
 	able := m.others(func(r *row) bool { return r.condition&(packet.StaysOut|packet.Lossy) == 0 })
 	weak := m.others(func(r *row) bool { return r.condition&packet.Failing != 0 || m.isStarvedPeer(r) })
 	return health.Others{
-		Sound: m.haveMajority(able.minus(weak)),
+		Sound: m.areSoundMajority(able.minus(weak)),
 		Need:  m.isVoteNeeded() || !m.haveMajority(able),
 	}
 }

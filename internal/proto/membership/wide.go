@@ -24,7 +24,7 @@ func (r *row) isReleased() bool { return r.timeout != 0 && !r.offersLevel1() }
 func (m *Machine) baseTimeout(now time.Duration) time.Duration {
 	isReleasedPeer := func(s int) bool {
 		r := m.rows[s]
-		return r.isReleased() && (m.confSet.has(s) || m.isLiving(now, r))
+		return r.isReleased() && m.isExpected(now, r)
 	}
 	if m.cfg.Wide && slices.ContainsFunc(m.order, isReleasedPeer) {
 		return WideTokenTimeout
@@ -32,7 +32,7 @@ func (m *Machine) baseTimeout(now time.Duration) time.Duration {
 	return m.cfg.TokenTimeout
 }
 
-// BaseTimeout returns the last result of baseTimeout.
+// BaseTimeout returns the last result of baseTimeout, or WideTokenTimeout while groups need that (sites.go).
 func (m *Machine) BaseTimeout() time.Duration { return m.timers.base }
 
 // timeoutForReleases returns the token timeout for a packet without the fields of evs.Level1, in milliseconds. A
@@ -41,17 +41,36 @@ func (m *Machine) timeoutForReleases() uint32 {
 	if m.cfg.Wide {
 		return announced(WideTokenTimeout, m.health.Level())
 	}
+	return m.timeoutForLevels()
+}
+
+// timeoutForLevels returns the token timeout for a packet with the fields of evs.Level1, in milliseconds.
+func (m *Machine) timeoutForLevels() uint32 {
+	if m.sites.asksWide {
+		return announced(WideTokenTimeout, m.health.Level())
+	}
 	return m.timeoutMillis(m.health.Level())
 }
 
-// timeoutIn returns the token timeout of a packet's sender in milliseconds. It undoes timeoutForReleases.
+// asksWide reports whether the sender of a packet announces WideTokenTimeout for the sake of its groups.
+func (m *Machine) asksWide(j *packet.Join) bool {
+	hasLevel := j.Level1 && (m.cfg.Features & j.Features).Has(evs.Level2)
+	return hasLevel && !j.Timing.Chosen && j.TokenTimeout >= millis(WideTokenTimeout)
+}
+
+// timeoutIn returns the token timeout of a packet's sender in milliseconds. It undoes the two functions above.
 func (m *Machine) timeoutIn(j *packet.Join) uint32 {
-	if j.Level1 || (!m.cfg.Wide && !j.Features.Has(evs.Level1)) {
+	isForReleases := !j.Level1 && (m.cfg.Wide || j.Features.Has(evs.Level1))
+	if !isForReleases && !m.asksWide(j) {
 		return j.TokenTimeout
+	}
+	file := defaultTokenTimeout
+	if isForReleases {
+		file = m.cfg.TokenTimeout
 	}
 	for level := range uint8(health.MaxLevel + 1) {
 		if j.TokenTimeout == announced(WideTokenTimeout, level) {
-			return m.timeoutMillis(level)
+			return announced(file, level)
 		}
 	}
 	return j.TokenTimeout

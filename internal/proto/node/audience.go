@@ -14,6 +14,7 @@ const manyGroups = 2000
 // audience counts the sessions that would notice a roll call's verdict.
 type audience struct {
 	messaging int // sessions that use groups or messages
+	grouping  int // those of them that have joined a group or sent a message
 	primary   int // sessions that ask for the primary mark
 	told      membership.Audience
 }
@@ -36,8 +37,20 @@ func (m *Machine) countMessaging(c *conn) {
 	}
 }
 
+// countGrouping counts a session that joins a group or sends a message.
+func (m *Machine) countGrouping(c *conn) {
+	if !c.grouping {
+		c.grouping = true
+		m.audience.grouping++
+		m.countMessaging(c)
+	}
+}
+
 // uncountSession follows the end of an accepted session.
 func (m *Machine) uncountSession(c *conn) {
+	if c.grouping {
+		m.audience.grouping--
+	}
 	if c.messaging {
 		m.audience.messaging--
 	}
@@ -50,6 +63,7 @@ func (m *Machine) uncountSession(c *conn) {
 func (m *Machine) tellAudience(now time.Duration) {
 	a := &m.audience
 	present := membership.Audience{OfThis: a.messaging > 0, OfAny: a.primary > 0 || m.groups.Count() > manyGroups}
+	present.UsesGroups = a.grouping > 0
 	if present != a.told {
 		a.told = present
 		m.order.SetAudience(now, present, &m.ofx)

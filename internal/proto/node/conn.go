@@ -33,6 +33,7 @@ type conn struct {
 	pass    *dataserver.Pass // nil: see passOf
 
 	messaging bool   // it counts in audience.messaging
+	grouping  bool   // it has joined a group or sent a message
 	slotSpace string // the space of its SLOTS frames
 	process   process
 

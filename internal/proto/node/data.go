@@ -70,14 +70,13 @@ type dataFeed struct {
 	status   dataserver.Status
 	epoch    update.Epoch
 	ring     evs.RingID
-	limit    uint64        // Config.DataLimit
-	lease    time.Duration // length of the lease that the timers need
-	shortest time.Duration // shortest lease that the timers permit
-	delay    time.Duration // see dataserver.Input
-	earlier  time.Duration // see dataserver.EarlierLease
-	isOver   bool          // see dataserver.Input.DelayIsOver
-	distance membership.Distance
-	resets   uint64 // how often the replica had replaced its whole log
+	limit    uint64           // Config.DataLimit
+	lease    time.Duration    // length of the lease that the timers need
+	shortest time.Duration    // shortest lease that the timers permit
+	delay    time.Duration    // see dataserver.Input
+	earlier  time.Duration    // see dataserver.EarlierLease
+	pauses   [3]time.Duration // see watchDistance
+	resets   uint64           // how often the replica had replaced its whole log
 
 	// Package dataserver lags behind by these amounts.
 	next            update.Position // position of the next entry to hand over

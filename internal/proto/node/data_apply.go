@@ -11,7 +11,6 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/session"
 )
 
@@ -43,21 +42,12 @@ func (m *Machine) feedData(fx *Effects) {
 
 // watchDistance lets the leases follow the network's delay, also while no update or request comes.
 func (m *Machine) watchDistance() {
-	distance := m.order.Membership().ExpectedDistance()
-	if distance != m.data.distance {
-		m.data.distance = distance
+	timers := m.order.Membership()
+	pauses := [...]time.Duration{timers.Pause(), timers.DistancePause(), timers.WideMargin()}
+	if pauses != m.data.pauses {
+		m.data.pauses = pauses
 		m.data.changed = true
 	}
-}
-
-// isDelayOver reports whether the timers allow for a far longer rotation than the token needs at present. They do so
-// for some time after a spike. The delay of a daemon that is about to join is not over.
-func (m *Machine) isDelayOver() bool {
-	const factor = 8 // more than the margin of the timers
-	members := m.order.Membership()
-	allowed := members.ExpectedDistance()
-	isStable := members.State() == membership.StateOperational && allowed == members.Pace().Distance
-	return isStable && m.conf != nil && factor*m.order.Ring().Travel() < allowed.Rotation
 }
 
 // queueStatus queues an InputStatus if the status, the ring, the epoch, the snapshot or a setting has changed. Each
@@ -97,12 +87,10 @@ func (m *Machine) queueStatus() {
 	pause := m.order.Membership().Pause()
 	delay := m.order.Membership().DistancePause()
 	lease, shortest := dataserver.EstimatedLease(pause, delay), dataserver.ShortestLeaseFor(pause)
-	earlier := dataserver.EarlierLease(pause, delay, m.replica.BeganWithoutVoters())
+	margin := m.order.Membership().WideMargin()
+	earlier := dataserver.EarlierLease(pause, delay, margin, m.replica.BeganWithoutAll())
 	delay = delay.Truncate(time.Second / 4) // so that noise causes no input
 	sameTimers := lease == d.lease && shortest == d.shortest && delay == d.delay && earlier == d.earlier
-	isOver := m.isDelayOver()
-	sameTimers = sameTimers && isOver == d.isOver
-	d.isOver = isOver
 	d.lease, d.shortest = lease, shortest
 	d.delay = delay
 	d.earlier = earlier
@@ -111,7 +99,6 @@ func (m *Machine) queueStatus() {
 		if !sameTimers {
 			d.queue = append(d.queue, dataserver.Input{
 				Kind: dataserver.InputTimers, Lease: lease, Shortest: shortest, Delay: delay, Earlier: earlier,
-				DelayIsOver: isOver,
 			})
 		}
 		return
@@ -130,7 +117,7 @@ func (m *Machine) queueStatus() {
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
 		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4, Shortest: shortest, Aside: m.replica.IsAside(),
-		Delay: delay, Earlier: earlier, Reader: m.cfg.Reader, DelayIsOver: isOver,
+		Delay: delay, Earlier: earlier, Reader: m.cfg.Reader,
 	})
 }
 

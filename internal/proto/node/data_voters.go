@@ -83,7 +83,8 @@ func (m *Machine) watchVoters(now time.Duration) {
 		w.committed = committed
 		w.movedAt = now
 	}
-	long := now-w.movedAt >= lackTime*m.order.Membership().StallTime()
+	// A late voter helps only if it answers sooner than the present disks do.
+	long := now-w.movedAt >= lackTime*m.order.Membership().StallTime()+m.order.Membership().LateTrip()
 	m.order.Membership().SetLacksVoters(long && len(m.replica.Absent()) > 0)
 }
 

@@ -44,6 +44,7 @@ type Status struct {
 	Slowdown    int      // factor by which overload has stretched this daemon's timers
 	Starved     bool     // its timers have lately run late again and again
 	Overloaded  []string // other daemons that are heard, and have stretched their timers
+	Departed    []membership.Departure
 	Flapping    []string // daemons that stay out because they stall again and again, this one included
 	Lossy       []string // daemons that stay out because most of their links lose packets, this one included
 	Late        []string // daemons that stay out because they answer late, this one included
@@ -78,6 +79,7 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Slowdown, s.Starved = m.order.Membership().Slowdown(), m.order.Membership().Starved(now)
 	s.Overloaded, s.Timeout = m.order.Membership().Overloaded(now), m.order.Membership().TokenTimeout()
 	s.Flapping = m.order.Membership().Flapping(now)
+	s.Departed = m.order.Membership().Departed()
 	s.Lossy = m.order.Membership().Lossy(now)
 	s.Late = m.order.Membership().Late(now)
 	s.Delays = m.delays(now)

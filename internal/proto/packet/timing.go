@@ -4,6 +4,7 @@ package packet
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 )
 
@@ -37,7 +38,8 @@ const BriefEchoes = 13
 //	+14 echoes: proc 1 · stamp 4
 //	    late ⌈n/8⌉, only with flag 4
 //
-// Flag 1 is Stalled, flag 2 is Slow, and flag 8 is Chosen.
+// Flag 1 is Stalled, flag 2 is Slow, and flag 8 is Chosen. With evs.Level2, flag 16 is NoGroups, and the three highest
+// bits select the Stretch from stretches.
 type Timing struct {
 	Stalled bool          // the sender has run late, so its echoes may include a wait for the CPU
 	Slow    bool          // the sender stays out because its own program slows it
@@ -47,19 +49,44 @@ type Timing struct {
 	Next    time.Duration // the same for the path to its successor in the ring
 	Echoes  []Echo        // fewer than MaxProcs
 	Late    Bits          // daemons to which the sender's path is late, as indices into the Join; nil: none
+
+	// These fields must be zero for a receiver below evs.Level2.
+	NoGroups bool  // the sender's clients use neither groups nor messages
+	Stretch  uint8 // the factor of the sender's intervals, a result of StretchUpTo; a factor of 1 is read as zero
+}
+
+// MaxStretch is the greatest Timing.Stretch.
+const MaxStretch = 16
+
+var stretches = [8]uint8{0, 2, 3, 4, 6, 8, 12, MaxStretch}
+
+// StretchUpTo returns the greatest factor up to n that a packet can carry, and at least 1.
+func StretchUpTo(n int) uint8 {
+	factor := uint8(1)
+	for _, f := range stretches[1:] {
+		if int(f) <= n {
+			factor = f
+		}
+	}
+	return factor
 }
 
 // The flags of a Timing.
 const (
-	timingStalled = 1
-	timingSlow    = 2
-	timingLate    = 4
-	timingChosen  = 8
+	timingStalled  = 1
+	timingSlow     = 2
+	timingLate     = 4
+	timingChosen   = 8
+	timingNoGroups = 16
+	stretchShift   = 5
 )
 
 func appendTiming(b []byte, t *Timing) []byte {
 	le := binary.LittleEndian
-	var flags byte
+	flags := byte(max(slices.Index(stretches[:], t.Stretch), 0)) << stretchShift
+	if t.NoGroups {
+		flags |= timingNoGroups
+	}
 	if t.Stalled {
 		flags |= timingStalled
 	}
@@ -85,7 +112,8 @@ func appendTiming(b []byte, t *Timing) []byte {
 // timing reads the Timing of a Join that names n daemons. It appends to t.Echoes.
 func (r *reader) timing(t *Timing, n int) {
 	flags := r.u8()
-	r.bad = r.bad || flags >= 2*timingChosen
+	t.NoGroups = flags&timingNoGroups != 0
+	t.Stretch = stretches[flags>>stretchShift]
 	t.Stalled = flags&timingStalled != 0
 	t.Slow = flags&timingSlow != 0
 	t.Chosen = flags&timingChosen != 0

@@ -205,7 +205,7 @@ func TestLongLeaseBeforeBootstrap(t *testing.T) {
 	}
 	r.form(voters...)
 	r.mustOutlast(d)
-	if !voters[0].BeganWithoutVoters() {
+	if !voters[0].BeganWithoutAll() {
 		t.Error("locks do not wait for the lease of the absent daemon")
 	}
 }

@@ -132,10 +132,10 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	m.acquire(fx)
 }
 
-// BeganWithoutVoters reports whether a voter, or another named daemon, may have been absent when the present epoch
+// BeganWithoutAll reports whether a voter, or another named daemon, may have been absent when the present epoch
 // began. Its log may have a longer lease for locks than any connected daemon knows. A daemon that has not seen a
 // recovery begin assumes so.
-func (m *Machine) BeganWithoutVoters() bool {
+func (m *Machine) BeganWithoutAll() bool {
 	if m.epoch == m.begun {
 		return m.isPartial
 	}

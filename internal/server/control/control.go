@@ -473,9 +473,13 @@ func (c *Control) Members(ctx context.Context) (api.Members, error) {
 	}
 	var s api.Status
 	c.configuration(&st, &s)
+	var departed []api.Member
+	for _, d := range st.Departed {
+		departed = append(departed, api.Member{Name: d.Name, Address: d.Addr.String()})
+	}
 	return api.Members{
 		Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason,
-		Members: s.Members, Missing: s.Missing, Others: s.Others,
+		Members: s.Members, Missing: s.Missing, Others: s.Others, Departed: departed,
 		NonVoters: st.data.NonVoters(slices.Concat(s.Members, s.Missing)),
 	}, nil
 }
