@@ -43,6 +43,14 @@ func (c *Cluster) travelTime(from, to *daemon, bytes int) (took time.Duration, a
 	if !leaves || !enters {
 		return 0, false
 	}
+	if from.faults.uplink != to.faults.uplink {
+		const headerBytes = 28 // of IP and UDP
+		wait, passes := from.faults.uplink.pass(c.now(), bytes+headerBytes)
+		if !passes {
+			return 0, false
+		}
+		up += wait
+	}
 	l := c.link(from, to)
 	took = c.delay() + l.delay + up + down + from.faults.far + to.faults.far
 	if jitter := max(from.faults.jitter, to.faults.jitter); jitter > 0 {

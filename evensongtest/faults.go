@@ -19,6 +19,7 @@ type faults struct {
 	far       time.Duration       // added to the way of each datagram from or to this machine
 	jitter    time.Duration       // the maximum random delay of each such datagram
 	in, out   lane                // of the datagrams to and from this machine
+	uplink    *lane               // shared by the machines of a site, for datagrams to other sites
 	configure func(*node.Config)  // changes the configuration of the next processes; nil: none does
 	observe   func(*node.Effects) // sees the effects of each input before the network does; nil: none does
 }
@@ -29,10 +30,12 @@ type lane struct {
 	byteTime time.Duration // how long one byte occupies the lane; zero: the bandwidth has no limit
 	queue    time.Duration // a datagram that would wait longer is lost
 	freeAt   time.Duration // when the queue is empty
+	offered  int           // bytes so far
 }
 
 // pass returns how long the lane delays a datagram, and whether its queue has room for it.
 func (l *lane) pass(now time.Duration, bytes int) (took time.Duration, ok bool) {
+	l.offered += bytes
 	wait := max(l.freeAt-now, 0)
 	if wait > l.queue {
 		return 0, false

@@ -10,12 +10,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"evensong/client"
 	"evensong/internal/proto/replica"
 )
 
@@ -75,6 +73,7 @@ type score struct {
 	soundOut   time.Duration // the longest time for which a daemon without a fault was outside the majority's ring
 	faultyOut  time.Duration // the same for a running daemon during its fault
 	views      int           // of a group with a member at each daemon; -1: the trial has no group
+	messages   int64         // that the members of that group have missed
 }
 
 const (
@@ -83,6 +82,8 @@ const (
 	sampleTime = 11 * time.Millisecond
 	// busyTime is how long programs send many updates after a fault has begun. Updates are most of a trial's cost.
 	busyTime = 3 * time.Second
+	// messageInterval is the time between two messages to the group.
+	messageInterval = 200 * time.Millisecond
 )
 
 // timeOutside is how long a running daemon was outside the majority's ring, during its fault and without one.
@@ -111,27 +112,18 @@ func (x *trial) sample(r *row, got *score, out map[*daemon]*timeOutside) {
 	}
 }
 
-// joinGroup gives a group a member at each daemon, and counts the views at the sound one.
-func (x *trial) joinGroup() *atomic.Int32 {
-	views := new(atomic.Int32)
+// joinGroup gives a group a member at each daemon.
+func (x *trial) joinGroup() (members []*groupMember) {
 	for _, d := range x.daemons {
-		c := x.Dial(d.name)
-		err := c.Join(x.t.Context(), "g")
-		if err != nil {
-			x.t.Fatal(err)
-		}
-		go func() {
-			for e := range c.Events(x.t.Context()) {
-				_, isView := e.(*client.View)
-				if isView && d == x.sound {
-					views.Add(1)
-				}
-			}
-		}()
+		m := &groupMember{Conn: x.Dial(d.name)}
+		members = append(members, m)
+		go m.count(x.t)
 	}
 	time.Sleep(10 * time.Millisecond)
-	views.Store(0)
-	return views
+	for _, m := range members {
+		m.views.Store(0)
+	}
+	return members
 }
 
 // repair ends all faults, and waits until the daemons are together.
@@ -151,6 +143,7 @@ func (x *trial) repair() {
 			d.resume()
 		}
 	})
+	x.awaitAll()
 }
 
 // play runs one trial. Half of the trials have a group, because roll calls spare the daemons of its members.
@@ -160,9 +153,11 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 		if r.ofAll {
 			x.faulty = x.daemons
 		}
-		var views *atomic.Int32
+		var members []*groupMember
+		stop := func() int64 { return 0 }
 		if seed/2%2 == 0 {
-			views = x.joinGroup()
+			members = x.joinGroup()
+			stop = members[x.sound.i].sendEvery(t, messageInterval)
 		}
 		out := map[*daemon]*timeOutside{}
 		for _, d := range x.daemons {
@@ -174,24 +169,26 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 		x.after(busyTime, func() { x.calm.Store(true) })
 		x.mu.Unlock()
 		result := x.run()
+		sent := stop()
 		x.repair()
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		got.outcome = result
 		got.views = -1
-		if views != nil {
-			got.views = int(views.Load())
+		if members != nil {
+			got.views = int(members[x.sound.i].views.Load())
+			got.messages = missedBy(members, sent)
 		}
 	})
 	return got
 }
 
 const scoreboardHead = "fault                        missed  pause p99  longest  " +
-	"no majority  sound out  faulty out  views"
+	"no majority  sound out  faulty out  views  messages"
 
 // summarize returns the line of a row. All columns after the pauses are means.
 func summarize(name string, scores []score) string {
-	var missed, groups, views float64
+	var missed, groups, views, messages float64
 	var noMajority, soundOut, faultyOut time.Duration
 	var pauses []time.Duration
 	for _, s := range scores {
@@ -203,14 +200,16 @@ func summarize(name string, scores []score) string {
 		if s.views >= 0 {
 			groups++
 			views += float64(s.views)
+			messages += float64(s.messages)
 		}
 	}
 	slices.Sort(pauses)
 	n := float64(len(scores))
 	p99 := pauses[(len(pauses)*99+99)/100-1]
-	return fmt.Sprintf("%-27s %5.1f %% %8.2f s %6.2f s %10.2f s %8.2f s %9.2f s %6.1f",
+	return fmt.Sprintf("%-27s %5.1f %% %8.2f s %6.2f s %10.2f s %8.2f s %9.2f s %6.1f %9.1f",
 		name, 100*missed/n, p99.Seconds(), pauses[len(pauses)-1].Seconds(),
-		noMajority.Seconds()/n, soundOut.Seconds()/n, faultyOut.Seconds()/n, views/max(groups, 1))
+		noMajority.Seconds()/n, soundOut.Seconds()/n, faultyOut.Seconds()/n, views/max(groups, 1),
+		messages/max(groups, 1))
 }
 
 // scoreboardSeeds returns the seeds that EVENSONG_SCOREBOARD names: a number of them, or a range such as 301-600.
