@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/order"
 	"evensong/internal/proto/update"
 )
 
@@ -14,7 +15,7 @@ import (
 
 const (
 	// renewalLane has the updates that keep sessions and etcd's leases alive.
-	renewalLane = largeLane - 1
+	renewalLane = order.UrgentLane
 	// reserveBytes bounds the frames that a connection can send while the input is full. Further ones wait.
 	reserveBytes = 4 << 10
 	// reserveCost is added for each of these frames, and so bounds their number.

@@ -5,6 +5,7 @@ package order
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
@@ -24,6 +25,9 @@ const streams = 255
 // ControlLane is the lane of the daemon's own messages. It goes before all others, and it alone is served while the
 // group state is exchanged (GRP-14).
 const ControlLane = 0
+
+// UrgentLane gets the next turn when a message finds it empty. A flood in it takes turns like any other.
+const UrgentLane = 1 << 63
 
 // backlog holds accepted messages until the token arrives. Each session has a lane, so that a client that floods does
 // not delay the others (GRP-17). The lanes take turns by bytes (deficit round robin). A message stays until its last
@@ -104,7 +108,12 @@ func (b *backlog) end(l *lane, buf []byte, start int) {
 	}
 	binary.LittleEndian.PutUint32(buf[start+1:], uint32(n))
 	if l.count == 0 && l != b.control {
-		b.active = append(b.active, l)
+		place := len(b.active)
+		if l.id == UrgentLane {
+			b.turn = min(b.turn, place) % max(place, 1)
+			place = b.turn
+		}
+		b.active = slices.Insert(b.active, place, l)
 		l.deficit = quantum
 	}
 	l.buf = buf

@@ -214,3 +214,34 @@ func TestIdleLanesKeepLittle(t *testing.T) {
 		}
 	}
 }
+
+// An urgent message is the first of the next packet, and the busy lanes keep their turns.
+func TestBacklogUrgentLane(t *testing.T) {
+	b := newBacklog()
+	b.open = true
+	submit := func(lane uint64, n int) {
+		l, buf, start := b.begin(lane, evs.Agreed)
+		b.end(l, append(buf, make([]byte, n)...), start)
+	}
+	for i := range uint64(1000) {
+		submit(1+i%10, 1000)
+	}
+	var first uint64
+	served := map[uint64]bool{}
+	b.ended = func(_ seq.Num, index uint32, l *lane, _ evs.Service, _ []byte) {
+		served[l.id] = true
+		if index == 0 {
+			first = l.id
+		}
+	}
+	for i := range 200 {
+		submit(UrgentLane, 20)
+		b.Fill(seq.Num(i), make([]byte, 1400), true)
+		if first != UrgentLane {
+			t.Fatalf("packet %d begins with lane %d", i, first)
+		}
+	}
+	if len(served) != 11 {
+		t.Errorf("GRP-17: %d of 11 lanes have had a turn", len(served))
+	}
+}
