@@ -258,6 +258,9 @@ func TestGradualDelay(t *testing.T) {
 				}
 			}
 		}
+		if !x.hasLogged("gone: b c  reason: member answers late (a)") {
+			t.Error("LIVE-16: the late daemon does not know why it is alone")
+		}
 	})
 }
 
