@@ -296,6 +296,9 @@ func TestLockWaitAfterGroups(t *testing.T) {
 		if c.w.failure != nil {
 			return c.w.failure.String()
 		}
+		if len(c.w.live) > 0 {
+			return c.w.live[0].String()
+		}
 		return ""
 	})
 	if testseed.Several() && n.long.Load() == 0 {
@@ -321,11 +324,31 @@ func (c *contest) replaceDataOfSites(seed uint64) {
 	member.retired = true
 	member.hang(true)
 	if seed%3 == 0 && len(w.hosts) > len(w.voters) {
-		c.cutOff(last)
-		w.endDelays()
+		c.bootstrapWithout(last)
+		return
 	}
 	if c.beginNewData(seed%3 == 1) {
 		w.runUntil(w.now + time.Duration(seed/3%2)*4*time.Second) // no client reminds the daemons of the wait
 		c.addProgram(w.hosts[0])
 	}
+}
+
+// bootstrapWithout replaces the disks of all daemons but one that their files list, and asks for the lock.
+func (c *contest) bootstrapWithout(absent *host) {
+	w := c.w
+	c.cutOff(absent)
+	w.endDelays()
+	var names []string
+	for _, h := range w.hosts {
+		names = append(names, h.name)
+	}
+	for _, h := range w.hosts {
+		h.crash()
+		if h != absent {
+			h.file.listed = names
+			h.swapVolume(nil)
+			h.start()
+		}
+	}
+	c.addProgram(w.hosts[0])
 }
