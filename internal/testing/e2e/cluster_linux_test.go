@@ -348,7 +348,7 @@ func (c *cluster) stalls(since time.Time) []string {
 	for _, d := range c.daemons {
 		for life := uint64(1); life <= d.life.Load(); life++ {
 			for _, l := range logLines(d.logOf(life)) {
-				if (l.Msg == "the daemon got no CPU time" || l.Msg == "not scheduled") && l.Time.After(since) {
+				if (strings.HasPrefix(l.Msg, "the daemon got no ") || l.Msg == "not scheduled") && l.Time.After(since) {
 					out = append(out, d.name+": "+l.For)
 				}
 			}

@@ -148,7 +148,7 @@ func replaceOneByOne(t *testing.T, o *operator, commit string) {
 	o.bin = old
 	o.until(a, "", "data export -f "+backup)
 	o.bin = setup.binary
-	o.until(a, fmt.Sprint("rules ", data.Rules), "data upgrade --yes")
+	o.until(a, fmt.Sprint("format version ", data.Rules), "data upgrade --yes")
 	o.until(c, "you cannot go back", "status")
 	o.until(a, "", "data import --space again "+backup)
 	if got := o.until(c, "", "kv get --space again visits"); got != strconv.Itoa(visits) {
