@@ -242,8 +242,8 @@ const uncomparedMessage = "a state machine opens with a replay that no running c
 
 var (
 	errSilent = errors.New("the other programs do not answer; this matters only if Apply has changed")
-	errLossy  = errors.New("a snapshot of the running copies would drop stored fields; if their results differ " +
-		"from this program's, stop one of the two releases")
+	errLossy  = errors.New("a snapshot of the running copies would drop stored fields or shared pointers; " +
+		"if their results differ from this program's, stop one of the two releases")
 )
 
 // bounded shortens an optional wait, so that OpenMachine can still succeed before the deadline of ctx.
@@ -264,7 +264,7 @@ func (f *machineCopy) awaitFreshSnapshot(ctx context.Context, at uint64, isRequi
 		return err
 	}
 	isLossy := false
-	err = f.within(ctx, func() { isLossy = r.donorsLose() })
+	err = f.within(ctx, func() { isLossy = r.donorsLose() || r.donorsLackTables() })
 	if err != nil {
 		return err
 	}

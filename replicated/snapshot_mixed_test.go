@@ -118,8 +118,8 @@ func (c *oddCluster) newForm() {
 // has another hash than a snapshot. isLossless says that the release returns the same results as this source.
 func (c *oddCluster) results(isLossless bool) {
 	old := c.start(c.released, "json")
-	p := c.start(c.today, "json")
 	old.want("share", "done")
+	p := c.start(c.today, "json") // it must not prefer a snapshot without the shared pointer
 	for _, x := range []struct{ operation, today, released string }{
 		{"refuse", "refused", `map\[\]`},
 		{"wrap", "wrapped: EOF", `map\[\]`},

@@ -107,6 +107,16 @@ func (r *replay) donorsLose() bool {
 	return len(donors) > 0 && losses[r.members[donors[0]].State].stored > losses[r.fields.stateText].stored
 }
 
+// donorsLackTables reports whether the state needs a side table, which donors before 0.5.0 do not write.
+func (r *replay) donorsLackTables() bool {
+	isOld := func(name string) bool { return !r.members[name].Large }
+	if r.states.isCustom || r.states.streams || !slices.ContainsFunc(r.donors(), isOld) {
+		return false
+	}
+	s, err := r.snapshot()
+	return err == nil && len(s.side.Table) > 0
+}
+
 // witnesses returns the programs whose report can confirm a replay. Programs with another shape qualify only if their
 // snapshot could lose values: stored ones, or those that an alike program has computed.
 func (r *replay) witnesses() []string {
