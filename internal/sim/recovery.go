@@ -30,6 +30,8 @@ type recoveryRun struct {
 	rnd     *rand.Rand
 	replies []func() // by request: called if the put is acknowledged
 	keys    []string // acknowledged keys that the cluster must have
+
+	wasDistant bool // the links have had copyLinkDelay
 }
 
 // planRecovery makes three daemons the voters, and plans puts during the random faults.

@@ -50,6 +50,7 @@ func (r *recoveryRun) copyBesideWrites() {
 	}
 	c.receiver.swapVolume(nil)
 	w.net.now.Delay = copyLinkDelay
+	r.wasDistant = true
 	c.receiver.start()
 	if r.mayRecover() {
 		c.disturb()

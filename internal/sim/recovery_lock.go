@@ -19,6 +19,10 @@ const locksAcross = "locks across new data"
 // lockAcrossNewData replaces the data while a program that is cut off holds a lock.
 func (r *recoveryRun) lockAcrossNewData() {
 	w := r.w
+	if r.wasDistant { // its leases linger, and DATA-8 excepts a delay that ends together with the data
+		defer func(usual time.Duration) { w.net.now.Delay = usual }(w.net.now.Delay)
+		w.net.now.Delay = copyLinkDelay
+	}
 	if r.rnd.IntN(2) == 0 && !r.upgradeAll() {
 		return
 	}
@@ -52,7 +56,8 @@ func (r *recoveryRun) lockAcrossNewData() {
 	}
 	limit := healTime
 	hasRestarted := r.restartSome()
-	if isRecovered && hasRestarted { // the daemon has not seen that the recovery had all voters
+	mayMissVoter := isRecovered && hasRestarted // the daemon has not seen that the recovery had all voters
+	if mayMissVoter || r.wasDistant {
 		limit += dataserver.MaxEstimatedLease - dataserver.SessionTime
 	}
 	nextHolds := func() bool { return slices.ContainsFunc(programs[1:], (*locker).holds) }

@@ -31,6 +31,7 @@ func (r *recoveryRun) copyAcrossDowngrade() {
 	}
 	c.receiver.swapVolume(nil)
 	w.net.now.Delay = copyLinkDelay
+	r.wasDistant = true
 	c.receiver.startWith(evs.AllFeatures)
 	c.keepWriting()
 	if !c.awaitUnderWay() {
