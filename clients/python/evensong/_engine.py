@@ -136,15 +136,17 @@ class _Engine(_Reader):
 
     async def do(self, bell: _Bell, op: _Operation, until: float) -> None:
         """Carries out a change. If the caller leaves early, the change is not sent afterwards."""
-        op.bell, unsent = bell, min(time.monotonic() + _UNSENT, until)
+        op.bell, began = bell, time.monotonic()
         try:
             with self.mutex:
                 self.start()
                 if op.ephemeral is not None:
                     self._ephemerals.track(*op.writes[0])
                 self.updates.submit(op)
-            await self.wait(bell, lambda: op.outcome, unsent)
-            await self.wait(bell, lambda: op.outcome or op.number == 0, until)
+            await self.wait(bell, lambda: op.outcome, min(began + _UNSENT, until))
+            with self.mutex:
+                is_queued = bool(self.updates.sent) and self.updates.moved > began  # it waits for the send window
+            await self.wait(bell, lambda: op.outcome or (op.number == 0 and not is_queued), until)
         finally:
             with self.mutex:
                 self.updates.withdraw(op)
@@ -154,7 +156,8 @@ class _Engine(_Reader):
             raise op.failure()
         if op.number:
             raise UnknownOutcome("unknown", "no quorum has confirmed the change, and it may have taken effect")
-        raise self.over() if self.closed else DataError("no majority", "nothing was done: " + self._why)
+        why = "earlier changes of this program are still waiting" if is_queued and self.updates.commits else self._why
+        raise self.over() if self.closed else DataError("no majority", "nothing was done: " + why)
 
     async def _read(self, bell: _Bell, request: dict[str, Any], until: float) -> dict[str, Any]:
         """Asks a daemon, and the next one if it is lost."""
