@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"container/heap"
 	"fmt"
 	"net/netip"
@@ -138,9 +139,14 @@ func (m *Machine) room(c *conn) int {
 	if m.blocking() {
 		return 0
 	}
-	queued := m.order.QueuedAll() - m.order.Queued(largeLane)
-	ofAll := m.senderMemory(m.cfg.InputMemory) - queued - m.unhandled
+	ofAll := m.freeInput()
 	return min(m.readAhead(c, ofAll)-m.order.Queued(c.id)-c.unhandled, ofAll)
+}
+
+// freeInput returns the unused part of the input memory of all clients. It can be negative.
+func (m *Machine) freeInput() int {
+	queued := m.order.QueuedAll() - m.order.Queued(largeLane)
+	return m.senderMemory(m.cfg.InputMemory) - queued - m.unhandled
 }
 
 // inputBytes returns how many bytes of one client may wait for the token. On a distant ring, they grow with the window,
@@ -154,11 +160,13 @@ func (m *Machine) inputBytes() int {
 // start and stop reading with every message.
 func (m *Machine) resume(now time.Duration, fx *Effects) {
 	m.maybeChooseFinisher()
+	first := len(fx.Resumes)
 	kept := m.stalled[:0]
 	for _, c := range m.stalled {
 		logsIn := c.session.State() == session.StateLogin
 		lacksMemory := c.session.AwaitsPiece() && !m.takesPieces(c)
-		waits := logsIn || lacksMemory || m.room(c) < m.cfg.InputBytes/2 || c.paced(now)
+		lacksRoom := m.room(c) < m.cfg.InputBytes/2 && !m.regainsReserve(c)
+		waits := logsIn || lacksMemory || lacksRoom || c.paced(now)
 		if waits && !c.closing {
 			kept = append(kept, c)
 			continue
@@ -170,6 +178,15 @@ func (m *Machine) resume(now time.Duration, fx *Effects) {
 	}
 	clear(m.stalled[len(kept):])
 	m.stalled = kept
+	m.takeTurns(fx.Resumes[first:])
+}
+
+// takeTurns sorts resumed connections by their last turn if the free input memory cannot serve them all. Otherwise the
+// same connections would get it each time (GRP-17).
+func (m *Machine) takeTurns(ids []uint64) {
+	if len(ids) > 1 && m.freeInput()/len(ids) < m.inputBytes() {
+		slices.SortStableFunc(ids, func(a, b uint64) int { return cmp.Compare(m.conns[a].turnAt, m.conns[b].turnAt) })
+	}
 }
 
 // HandleEnd handles the end of a client's input. The client may still read: it gets its queued messages, then

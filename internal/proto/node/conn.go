@@ -39,8 +39,9 @@ type conn struct {
 
 	unhandled int // its part of Machine.unhandled
 
-	renews      bool // it has sent a KEEP
-	reserveUsed int  // of reserveBytes
+	renews      bool          // it has sent a KEEP
+	reserveUsed int           // the part of reserveBytes that it has used
+	turnAt      time.Duration // when the node last had room for its input
 
 	unfinished unfinishedPart
 	lastWord   bool           // it has the reason for the end in its queue, and shall still get it

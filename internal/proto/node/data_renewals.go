@@ -22,7 +22,7 @@ const (
 	reserveCost = 64
 )
 
-// isRenewal reports whether an update of package dataserver belongs into renewalLane. For renewer, see
+// isRenewal reports whether an update of package dataserver belongs in renewalLane. For renewer, see
 // dataserver.Effects.
 func isRenewal(encoded []byte, renewer update.Registration) bool {
 	u, _ := update.Parse(encoded) // the daemon has encoded it
@@ -43,10 +43,18 @@ func (m *Machine) readAhead(c *conn, free int) int {
 	return m.inputBytes()
 }
 
+// regainsReserve reports whether c has used its reserve, and none of its frames waits in the node any more.
+func (m *Machine) regainsReserve(c *conn) bool {
+	return c.reserveUsed > 0 && m.order.Queued(c.id)+c.unhandled == 0
+}
+
 // readInput gives a session as much of b as it may take, and returns that count.
 func (m *Machine) readInput(now time.Duration, c *conn, b []byte) int {
 	room := m.roomNow(now, c)
-	if room > 0 || m.order.Queued(c.id)+c.unhandled == 0 {
+	if room > 0 {
+		c.turnAt = now
+	}
+	if room > 0 || m.regainsReserve(c) {
 		c.reserveUsed = 0
 	}
 	hasReserve := c.renews && !c.over && !m.blocking()
