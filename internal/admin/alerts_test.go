@@ -134,6 +134,7 @@ var alertCases = []struct {
 	{"DaemonFlaps", series{`daemon_flapping{peer="b"}`: "1x40"}},
 	{"Stalls", series{"stalls_total{}": "0+1x40"}},
 	{"PacketLoss", series{`packets_retransmitted_total{to="one"}`: "0+600x40"}},
+	{"SendBufferFull", series{"datagram_sends_dropped_total{}": "0+1x40"}},
 	{"ReceiveBufferFull", series{"datagram_receive_drops_total{}": "0+1x40"}},
 	{"WrongKey", series{`packets_ignored_total{reason="key"}`: "0+1x40"}},
 	{"SlowClient", series{"sessions_slow{}": "1x40"}},

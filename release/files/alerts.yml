@@ -76,6 +76,14 @@ groups:
           summary: >-
             {{ $labels.instance }} keeps losing datagrams. Set net.core.rmem_max to 8388608, and restart the daemon.
 
+      - alert: EvensongSendBufferFull
+        expr: rate(evensong_datagram_sends_dropped_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} keeps dropping datagrams. Set net.core.wmem_max to 8388608, and restart the daemon.
+
       - alert: EvensongWrongKey
         expr: >-
           sum without (reason) (rate(evensong_packets_ignored_total{reason=~"sealed|unsealed|key|forged"}[5m])) > 0

@@ -163,7 +163,7 @@ func TestAlerts(t *testing.T) {
 
 	// A busy machine can cause the alerts about processor time, disk speed and lost packets with good reason.
 	const alerts = `ALERTS{alertname!~"Evensong(Stalls|DaemonFlaps|MembershipUnstable|` +
-		`CommitsSlow|PacketLoss|ReceiveBufferFull)"}`
+		`CommitsSlow|PacketLoss|ReceiveBufferFull|SendBufferFull)"}`
 	p.await(time.Minute, fmt.Sprintf("count(evensong_ready == 1) == %d", len(p.targets)), "")
 	p.await(time.Minute, alerts)
 	healthy.showLocks(p)
