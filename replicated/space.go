@@ -310,7 +310,7 @@ func (s *Space) shut(reason error) bool {
 	s.closedBy = reason
 	s.problems().Withdraw(s)
 	if s.client != 0 {
-		s.sendWaiting() // the window has held them back
+		s.sendWaiting() // operations that the window has held back go before the leave
 		s.push(func(b []byte, _ func() uint16) []byte {
 			return frame.AppendNativeUpdate(b, 0, update.AppendLeave(nil, s.client))
 		})

@@ -21,12 +21,12 @@ const (
 
 // window limits the bytes that were sent and not confirmed. It times one operation after the other.
 type window struct {
-	bytes int // under way
-	limit int // minWindow applies if that is more
+	bytes int // in flight
+	limit int // for bytes; a limit below minWindow has no effect
 
-	timed   uint64 // number of the operation; zero: none
+	timed   uint64 // number of the operation that is being timed; zero: none
 	timedAt time.Time
-	ahead   int // bytes that were under way with it
+	ahead   int // bytes in flight when that operation was sent
 }
 
 // isFull reports whether the next operation must wait. So the last one can exceed the limit.

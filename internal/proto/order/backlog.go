@@ -110,7 +110,9 @@ func (b *backlog) end(l *lane, buf []byte, start int) {
 	if l.count == 0 && l != b.control {
 		place := len(b.active)
 		if l.id == UrgentLane {
-			b.turn = min(b.turn, place) % max(place, 1)
+			if b.turn >= len(b.active) {
+				b.turn = 0
+			}
 			place = b.turn
 		}
 		b.active = slices.Insert(b.active, place, l)
