@@ -146,6 +146,7 @@ func (s *trio) run(names string, changes ...func(*daemon.Config)) {
 	s.start(names, changes...)
 	time.Sleep(2 * time.Second)
 	s.rigs[rune(names[0])].put(names, "a good value")
+	time.Sleep(time.Second / 3) // all disks finish, and the next step does not race with the timers of full seconds
 }
 
 func (s *trio) stop(names string) {

@@ -185,6 +185,9 @@ func breakDisks(names string, f diskFault) func(*trio) {
 	return func(s *trio) {
 		s.run("abc")
 		s.setDisks(names, f)
+		if f == diskFull {
+			_ = s.write() // each disk fails before its daemon measures the space, and refuses further writes
+		}
 		time.Sleep(2 * time.Second) // the daemons measure the free space
 	}
 }
