@@ -31,6 +31,7 @@ type lane struct {
 	queue    time.Duration // a datagram that would wait longer is lost
 	freeAt   time.Duration // when the queue is empty
 	offered  int           // bytes so far
+	dropped  int           // bytes that have found the queue full
 }
 
 // pass returns how long the lane delays a datagram, and whether its queue has room for it.
@@ -38,6 +39,7 @@ func (l *lane) pass(now time.Duration, bytes int) (took time.Duration, ok bool) 
 	l.offered += bytes
 	wait := max(l.freeAt-now, 0)
 	if wait > l.queue {
+		l.dropped += bytes
 		return 0, false
 	}
 	wait += time.Duration(bytes) * l.byteTime

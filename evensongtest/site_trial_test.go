@@ -40,14 +40,19 @@ type groupMember struct {
 	isClosed        atomic.Bool
 }
 
-// start starts all daemons together, behind their uplinks. They have no data, unless tune is nil.
-func (l layout) start(t *testing.T, seed uint64, tune func(*node.Config)) *siteTrial {
-	var names []string
+// names returns the names of the daemons. Their first letter is the site.
+func (l layout) names() (names []string) {
 	for site, size := range l.sizes {
 		for i := range size {
 			names = append(names, fmt.Sprintf("%c%d", 'a'+site, i+1))
 		}
 	}
+	return names
+}
+
+// start starts all daemons together, behind their uplinks. They have no data, unless tune is nil.
+func (l layout) start(t *testing.T, seed uint64, tune func(*node.Config)) *siteTrial {
+	names := l.names()
 	x := &siteTrial{Cluster: Config{Seed: seed}.Start(t, names...), layout: l, t: t}
 	x.uplinks = make([]lane, len(l.sizes))
 	x.Crash(names...)
