@@ -146,7 +146,9 @@ func (s *trio) run(names string, changes ...func(*daemon.Config)) {
 	s.start(names, changes...)
 	time.Sleep(2 * time.Second)
 	s.rigs[rune(names[0])].put(names, "a good value")
-	time.Sleep(time.Second / 3) // all disks finish, and the next step does not race with the timers of full seconds
+	// Each daemon stores the commit a moment later, and the end of the wait for earlier locks. It measures its disk at
+	// full seconds. A fault must race with none of these.
+	time.Sleep(5100 * time.Millisecond)
 }
 
 func (s *trio) stop(names string) {
