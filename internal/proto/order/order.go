@@ -168,7 +168,7 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 	}
 	switch h.Kind {
 	case packet.KindData:
-		m.handleData(now, b, body, room, fx)
+		m.handleData(now, &h, b, body, room, fx)
 	case packet.KindToken:
 		m.handleToken(now, body, fx)
 	case packet.KindHurry:
@@ -179,6 +179,8 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 		}
 	case packet.KindReach, packet.KindSize:
 		m.handleQuestion(&h, body, fx)
+	case packet.KindOffer:
+		m.handleOffer(&h, body, fx)
 	case packet.KindAck:
 		m.handleAck(&h, body, fx)
 	case packet.KindDirect:
@@ -235,7 +237,7 @@ func (m *Machine) noteForeignCluster(now time.Duration, from netip.AddrPort, fx 
 	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "ignoring packets from a different cluster. If the sender belongs to this cluster, set the same cluster name on both daemons", Attrs: []evs.Attr{{Key: "peer", Value: from.String()}}})
 }
 
-func (m *Machine) handleData(now time.Duration, b, body []byte, room *buf.Buffer, fx *Effects) {
+func (m *Machine) handleData(now time.Duration, h *packet.Header, b, body []byte, room *buf.Buffer, fx *Effects) {
 	var d packet.Data
 	if packet.ParseData(body, &d) != nil {
 		m.drop(DropPacket)
@@ -263,6 +265,7 @@ func (m *Machine) handleData(now time.Duration, b, body []byte, room *buf.Buffer
 		m.stats.Received++
 		m.cursor.arrivals[d.Sender] = now
 		m.more = m.more || d.Seq <= m.ring.ARU()
+		m.maybeRepeat(h, &d, len(b), fx)
 		if m.ring.Owes() {
 			m.acknowledge(fx)
 		}

@@ -45,6 +45,9 @@ func (m *Machine) recover(now time.Duration, s *membership.Step, fx *Effects) {
 		ring:   ring.New(m.ringConfigFor(c.Features), c.Ring, members, s.Addrs, s.Me, c.Accelerated, m.sealer, m.pool, now),
 		owed:   packet.MakeBits(len(m.conf.Members)),
 	}
+	if c.Features.Has(evs.Level2) {
+		a.ring.AllowRepeaters()
+	}
 	a.cursor = newCursor(a.ring, len(members), m.cfg.Buffers)
 	low := ^seq.Num(0)
 	for i, e := range c.Entries {

@@ -86,6 +86,8 @@ const (
 	KindDirect
 	// KindRoster has the voters that its sender knows. Only daemons that offer evs.Level1 take it.
 	KindRoster
+	// KindOffer offers to repeat packets in a segment, or answers that. Only daemons that offer evs.Level2 take it.
+	KindOffer
 
 	kindEnd
 )
@@ -93,7 +95,7 @@ const (
 var kindNames = [...]string{
 	KindData: "data", KindToken: "token", KindJoin: "join", KindProbe: "probe", KindCommit: "commit",
 	KindHurry: "hurry", KindReach: "reach", KindSize: "size", KindPart: "part", KindClaim: "claim", KindAck: "ack",
-	KindDirect: "direct", KindRoster: "roster",
+	KindDirect: "direct", KindRoster: "roster", KindOffer: "offer",
 }
 
 // String is the lower-case name.

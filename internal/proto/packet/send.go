@@ -17,6 +17,9 @@ import "net/netip"
 //
 // Calm means that no daemon is known to wait for the datagram. The host may first deliver messages and write to
 // clients. Bytes stays valid until then.
+//
+// Repeated marks a packet that a repeater passes on. The host may copy Bytes, and first handle further datagrams that
+// have already arrived. To stays valid.
 type Send struct {
 	To     []netip.AddrPort
 	Bytes  []byte
@@ -25,4 +28,6 @@ type Send struct {
 	Whole  bool
 	Single bool
 	Calm   bool
+
+	Repeated bool
 }

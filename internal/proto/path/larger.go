@@ -58,6 +58,9 @@ func (r PacketReason) String() string {
 // PacketBytes returns how long a packet may be. far says that a member is far behind. Packets then have the usual
 // length, since every member keeps what one lacks.
 func (m *Machine) PacketBytes(far bool) int {
+	if m.usesRepeaters() {
+		return min(m.mtu.bytes, m.route.bytes)
+	}
 	if m.larger.open && !m.Single() && !far {
 		return m.cfg.Larger
 	}

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package path probes how the datagrams of one member of a ring reach the others: whether a group address reaches all
-// of them, how long packets may be, and whether packets that are larger than usual get through.
+// of them, how long packets may be, and whether packets that are larger than usual get through. It also
+// finds the repeaters that pass packets on in other segments.
 //
 // Package ring calls Visit at each visit of the token, before it sends packets. The answers hold for all packets of
 // that visit. Probes are questions that each receiver answers to the sender alone. Each member probes for itself, since
@@ -50,6 +51,9 @@ type Machine struct {
 	group  group
 	mtu    mtu
 	larger larger
+
+	repeater repeater
+	route    route
 }
 
 // New returns the machine of member me of ring id, whose members have these addresses. others lacks that of me.
@@ -67,6 +71,8 @@ func (m *Machine) Visit(now time.Duration, operational bool, load int, fx *Effec
 	m.visitMTU(now, fx)
 	if operational {
 		m.visitLarger(now, load, fx)
+		m.visitRepeater(now, fx)
+		m.visitRoute()
 	}
 }
 
@@ -85,7 +91,12 @@ func (m *Machine) Retransmitted(bytes int, again bool) {
 // if it has no group address or larger packets itself: the question has arrived.
 func (m *Machine) HandleQuestion(k packet.Kind, p packet.Question, fx *Effects) {
 	q := &m.group.questions
-	if k == packet.KindSize {
+	switch {
+	case k == packet.KindOffer:
+		q = &m.repeater.offer
+	case k == packet.KindSize && p.Number&repeatMark != 0:
+		q = &m.repeater.probe
+	case k == packet.KindSize:
 		q = &m.larger.questions
 	}
 	from, asker := int(p.Sender), int(p.Asker)

@@ -79,8 +79,9 @@ type core struct {
 	closes []Close // for settle
 
 	sends       []packet.Send // no daemon waits for these, so clients get their output first
-	undelivered int           // bytes of datagrams since the last deliver
-	busy        bool          // the loop hardly sleeps
+	repeats     repeats
+	undelivered int  // bytes of datagrams since the last deliver
+	busy        bool // the loop hardly sleeps
 
 	refused, noRoom, overflow trouble // with datagrams
 	runsRefused               bool    // the log has the refusal of runs of datagrams
@@ -117,6 +118,7 @@ const undeliveredMost = 48 << 10
 
 // deliver makes the machine deliver messages until none are left.
 func (c *core) deliver() {
+	c.sendRepeats()
 	c.undelivered = 0
 	for c.m.Deliver(c.now, &c.fx) || c.data != nil && c.data.applyInLoop() {
 		c.performOne()
@@ -130,6 +132,7 @@ func (c *core) deliver() {
 // sendAll sends the postponed datagrams.
 func (c *core) sendAll() {
 	if len(c.sends) > 0 {
+		c.sendRepeats()
 		c.send(c.sends)
 		clear(c.sends)
 		c.sends = c.sends[:0]
@@ -143,8 +146,9 @@ func (c *core) performOne() {
 		c.page.Show(shm.Values(fx.Page), fx.Slots)
 	}
 	c.ownPage.show(fx.Page)
-	c.sends = append(c.sends, fx.Sends...)
-	if slices.ContainsFunc(fx.Sends, func(s packet.Send) bool { return !s.Calm }) {
+	sends := c.collectRepeats(fx.Sends)
+	c.sends = append(c.sends, sends...)
+	if slices.ContainsFunc(sends, func(s packet.Send) bool { return !s.Calm }) {
 		c.sendAll()
 	}
 	for _, id := range fx.Outputs {
