@@ -124,7 +124,7 @@ type batch struct {
 // fill sends new packets, as many as the windows allow (step 5).
 func (m *Machine) fill(t *packet.Token, src Source, fx *Effects) (b batch) {
 	allowed, length := m.allowance(t), m.longest(t)
-	send := packet.Send{To: m.others, Kind: packet.KindData, Ring: m.path.ToGroup(), Single: m.path.Single()}
+	send := packet.Send{To: m.path.Receivers(), Kind: packet.KindData, Ring: m.path.ToGroup(), Single: m.path.Single()}
 	for b.units < allowed {
 		room := (allowed - b.units) * m.cfg.PacketBytes
 		send.Bytes = m.originate(t, src, min(room, length), room > length)
