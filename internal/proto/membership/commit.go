@@ -165,6 +165,7 @@ func (m *Machine) continueCommit(now time.Duration, c *packet.Commit, me int, mi
 		}
 	case me == 0 && c.Round == 1 && !a.second:
 		c.Round = 2
+		c.Accelerated = c.Accelerated || (m.cfg.AutoVariant && c.Features.Has(evs.Level2))
 		a.token = c
 		a.second = true
 		a.sent = false

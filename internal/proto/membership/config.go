@@ -18,6 +18,7 @@ type Config struct {
 	Me            evs.ProcID
 	Peers         []netip.AddrPort // configured addresses of daemons; my own may be among them
 	Accelerated   bool             // the ring variant if I am representative
+	AutoVariant   bool             // no operator has chosen the variant, so rings of evs.Level2 are accelerated
 	TokenTimeout  time.Duration    // zero means 250ms; at least 12ms. All other timers derive from it.
 	FixedTimers   bool             // an operator has set timers; timers.go says which factors still apply
 	RollCall      RollCall         // whether rings with this daemon call the roll (silent.go)

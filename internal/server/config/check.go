@@ -216,6 +216,10 @@ func (c *Config) decide() {
 	}
 }
 
+// AutoVariant reports whether the daemons choose the variant of the ring. Ring.Accelerated then applies only beside
+// daemons below protocol level 2, which compare it with their own. All other rings are accelerated.
+func (c *Config) AutoVariant() bool { return c.origins["AcceleratedRing"].Where == derivedFromNetwork }
+
 // derivedFromNetwork is the origin of a value that decide has derived.
 const derivedFromNetwork = "whether all segments are in one network"
 

@@ -302,7 +302,7 @@ type Ring struct {
 	PacketBytes int
 	// Accelerated selects the accelerated ring. All daemons of a cluster must agree. The default is the accelerated
 	// ring, unless the configuration is Wide. Resolve decides once, before Facts are computed, so a reload changes
-	// nothing.
+	// nothing. See also Config.AutoVariant.
 	Accelerated bool
 }
 

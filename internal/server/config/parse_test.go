@@ -421,6 +421,10 @@ func TestNetworkDecisions(t *testing.T) {
 		if c := mustParse(t, row.file); c.Wide != row.wide || c.Ring.Accelerated != row.accelerated {
 			t.Errorf("%q: wide %v, accelerated %v", row.file, c.Wide, c.Ring.Accelerated)
 		}
+		c := mustParse(t, row.file)
+		if got := c.AutoVariant(); got == strings.HasPrefix(row.file, "Accelerated") {
+			t.Errorf("%q: the daemons choose the variant: %v", row.file, got)
+		}
 	}
 }
 
