@@ -209,6 +209,9 @@ func (h *host) config() node.Config {
 	if h.file.edited {
 		cfg.Ring = h.file.ring
 	}
+	if s := w.net.segments; s != nil {
+		cfg.Ring.Group = s.of[h.i]
+	}
 	if h.stable {
 		cfg.StoredRingSeq = h.disk
 		cfg.KnownVoters = h.known

@@ -67,6 +67,8 @@ type network struct {
 	sized   map[lane]size // likewise the last ring in which probes of long packets arrived, and their length
 	grouped int           // data that went there
 
+	segments *segments // nil: all hosts are in one network
+
 	dups    uint64
 	corrupt uint64
 }
@@ -156,6 +158,7 @@ func (w *World) send(from int, s *packet.Send) {
 			w.outside(from, to, s)
 			continue
 		}
+		s := w.inSegments(from, i, s)
 		if !w.maySend(from, i, s) {
 			return
 		}
@@ -329,7 +332,7 @@ func (w *World) sendLong(from, to int, s *packet.Send) bool {
 // sendGroup checks that no daemon uses the group address for host to without proof that it arrives there. LIVE-10.
 func (w *World) sendGroup(from, to int, s *packet.Send) bool {
 	switch {
-	case w.ring.Group == nil:
+	case w.ring.Group == nil && w.net.segments == nil:
 		w.fail("LIVE-10", "%s sends %s to a group address; there is none", w.hosts[from].name, s.Kind)
 		return false
 	case s.Kind == packet.KindReach, s.Kind == packet.KindSize:

@@ -31,6 +31,7 @@ type Profile struct {
 	edits                            float64       // how often files change in addition to the other faults
 	primary                          float64       // how often files have a rule for primary configurations
 	group                            bool          // a group address, which may not reach all daemons
+	segments                         bool          // several networks with a group address each
 	limits                           float64       // how often paths drop long packets in addition to the other faults
 	strangers                        float64       // how often daemons and datagrams from outside of the cluster appear
 	pressure                         bool          // small budgets for readers, a policy for slow ones, many messages
@@ -125,6 +126,13 @@ func Profiles() []Profile {
 		{Name: "delay", Text: "round trips of up to 300 ms, late daemons and narrow links, without timer settings",
 			hosts: [2]int{3, 7}, clients: [2]int{4, 10}, messages: [2]int{60, 100}, faults: [2]int{1, 4},
 			length: 30 * time.Second, weights: everything, kinds: 1, calm: true, delays: 6},
+		{Name: "segments", Text: "several multicast segments, whose repeaters crash, hang or lose their multicast",
+			hosts: [2]int{5, 8}, clients: [2]int{6, 20}, messages: [2]int{200, 300}, faults: [2]int{4, 8},
+			length: 8 * time.Second, kinds: 2, segments: true,
+			weights: [faultEnd]int{
+				faultUnheard: 8, faultPartition: 2, faultOneWay: 1, faultHeal: 3, faultCrashQuick: 3, faultCrashSlow: 2,
+				faultPause: 3, faultWeather: 3, faultTrap: 2, faultLastWords: 2,
+			}},
 	}
 }
 
@@ -178,6 +186,9 @@ func (w *World) build(p *Profile) time.Duration {
 		w.net = newNetwork(n+maxStrangers, q)
 	} else {
 		w.net = newNetwork(n, q)
+	}
+	if p.segments {
+		w.divide(n)
 	}
 	if p.group {
 		w.shareAddress(n)

@@ -105,6 +105,10 @@ func (w *World) sendOffered(from, to int, s *packet.Send) bool {
 		w.fail("FEATURES", "%s sends a direct packet to %s, which does not offer that feature", w.host(from).name, h.name)
 		return false
 	}
+	if s.Kind == packet.KindOffer && !h.offered.Has(evs.Level2) {
+		w.fail("FEATURES", "%s sends an offer to %s, which is below level 2", w.host(from).name, h.name)
+		return false
+	}
 	if isExtended(s) && !h.offered.Has(evs.FeatureRules4) {
 		w.fail("FEATURES", "%s sends an extended %v to %s, which does not offer rules 4",
 			w.host(from).name, s.Kind, h.name)

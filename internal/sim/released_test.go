@@ -27,7 +27,7 @@ var releasedProfiles = map[string][]string{
 	testrelease.WithEtcd:  {"mixed", "restart", "damage", "disk", "recovery", "expiry"},
 	testrelease.WithUsers: {"mixed", "disk", "recovery", "expiry"},
 	testrelease.WithSlots: {"mixed", "restart", "disk", "recovery", "delay"},
-	testrelease.WithLevel: {"mixed", "restart", "disk", "recovery", "delay"},
+	testrelease.WithLevel: {"mixed", "restart", "disk", "recovery", "delay", "segments"},
 }
 
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the

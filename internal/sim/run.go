@@ -138,6 +138,9 @@ func (w *World) play(p *Profile, end time.Duration) {
 	if w.failure == nil && len(w.live) == 0 && p.group {
 		w.guard(w.finds)
 	}
+	if w.failure == nil && len(w.live) == 0 && p.segments {
+		w.guard(w.findsRepeaters)
+	}
 	if w.failure == nil && len(w.live) == 0 && p.limits > 0 && (p.limits == 1 || w.limits.IntN(10) == 0) {
 		w.guard(w.narrow)
 	}

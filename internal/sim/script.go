@@ -139,7 +139,7 @@ func (s *script) guard(f []string) (err error) {
 
 // packetKind returns the kind of packet with a name.
 func packetKind(name string) (packet.Kind, error) {
-	for k := packet.KindData; k <= packet.KindRoster; k++ {
+	for k := packet.KindData; k <= packet.KindOffer; k++ {
 		if k.String() == name {
 			return k, nil
 		}

@@ -61,6 +61,7 @@ func TestSchedules(t *testing.T) {
 		}},
 		// Daemons that use the group address, and daemons that know not to.
 		{"group", 5, 37, []string{"group address known: true", "group address known: false"}},
+		{"segments", 3, 30, []string{repeatedPackets, oneCopy, directCopies}},
 		{"strangers", 2, 25, nil},
 		{"table", 2, 20, []string{slicedWork, learnedTables}},
 		{"path", 2, 25, nil},

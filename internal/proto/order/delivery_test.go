@@ -110,7 +110,7 @@ func TestDeliverInPortions(t *testing.T) {
 	first := from.ring.Packet(1).Buf
 	packet.PutDataHeader(first, &packet.Data{Ring: m.conf.ID.New, Seq: 1, Count: 1})
 	fx := &Effects{}
-	m.handleData(0, first, first[packet.HeaderSize:], nil, fx)
+	m.handleData(0, &packet.Header{}, first, first[packet.HeaderSize:], nil, fx)
 	got := []string{texts(fx)}
 	for m.Deliver(fx) {
 		got = append(got, texts(fx))

@@ -54,17 +54,27 @@ func newTeamOffering(t *testing.T, f evs.Features, packetBytes ...int) *team {
 // newTeamApart is newTeamOffering with an additional delay of each datagram.
 func newTeamApart(t *testing.T, f evs.Features, delay time.Duration, packetBytes ...int) *team {
 	t.Helper()
-	w := &team{Network: virtual.NewNetwork(1, len(packetBytes)), t: t}
+	return newTeamWith(t, len(packetBytes), delay, func(i int, c *Config) {
+		c.Ring.PacketBytes, c.Membership.Features = packetBytes[i], f
+	})
+}
+
+// newTeamWith starts n machines with edited configurations, and waits until they have one ring.
+func newTeamWith(t *testing.T, n int, delay time.Duration, edit func(i int, c *Config)) *team {
+	t.Helper()
+	w := &team{Network: virtual.NewNetwork(1, n), t: t}
 	w.Delay += delay
 	var peers []netip.AddrPort
-	for i := range packetBytes {
+	for i := range n {
 		peers = append(peers, virtual.Address(i))
 	}
-	for i, n := range packetBytes {
+	for i := range n {
 		cfg := Config{
 			Me: evs.ProcID{Rank: uint16(i), Name: fmt.Sprintf("d%d", i), Inc: evs.Incarnation(100 + i)}, Cluster: "team",
-			Ring: ring.Config{PacketBytes: n, WholeVisit: 1}, Membership: membership.Config{Peers: peers, Accelerated: true, Features: f},
+			Ring:       ring.Config{WholeVisit: 1},
+			Membership: membership.Config{Peers: peers, Accelerated: true, Features: evs.AllFeatures},
 		}
+		edit(i, &cfg)
 		m, err := New(cfg, rand.New(rand.NewPCG(1, uint64(i))), 0)
 		if err != nil {
 			t.Fatal(err)
@@ -76,7 +86,7 @@ func newTeamApart(t *testing.T, f evs.Features, delay time.Duration, packetBytes
 	}
 	w.Pass(time.Second + 140*delay)
 	for i := range w.players {
-		w.want(i, len(packetBytes))
+		w.want(i, n)
 	}
 	return w
 }

@@ -233,7 +233,12 @@ func FuzzRing(f *testing.F) {
 	f.Add(AppendAck(nil, Ack{Ring: evs.RingID{Seq: 1, Rep: 2}, ARU: 5, Stable: 4, Sender: 1}))
 	f.Add(AppendDirect(nil, evs.Direct{Ring: evs.RingID{Seq: 1, Rep: 2}, Number: 5, Sender: 1, Verb: evs.VerbHold}))
 	f.Add(append(AppendQuestion(nil, Question{Ring: evs.RingID{Seq: 1, Rep: 2}, Sender: 2, Asker: 2, Number: 3}), 0))
+	f.Add(AppendOffer(nil, Offer{Question{Sender: 2, Asker: 2, Number: 3}, 1472, Bits{0x18}}))
+	f.Add(append(AppendQuestion(nil, Question{Number: 3}), 0, 0, 1))
 	f.Fuzz(func(t *testing.T, b []byte) {
+		if o, err := ParseOffer(b); err == nil && !bytes.Equal(AppendOffer(nil, o), b) {
+			t.Fatalf("another encoding of %+v", o)
+		}
 		var k Token
 		if ParseToken(b, &k) == nil {
 			if again := AppendToken(nil, &k); !bytes.Equal(again, b) {

@@ -595,7 +595,7 @@ func unixPaths(c *config.Config, port uint16) []string {
 // groupsOf returns the multicast or broadcast address that saves copies of packets. That is the address of the daemon's
 // segment, if the segment has other members. Members of other segments get unicast datagrams, because a multicast
 // address can mean something else in another network. The ring tests whether the address reaches all members
-// (ring.Config.Group).
+// (ring.Config.Group), and finds the members that repeat packets in other segments.
 func groupsOf(c *config.Config, self int) []transport.Group {
 	s := c.Segments[c.Daemons[self].Segment]
 	own := c.Daemons[self].Addr

@@ -104,7 +104,7 @@ func (c *cluster) talk(rounds int) {
 }
 
 // TestSegments has one segment with IP multicast, one with broadcast and one of a single daemon, each in its own
-// network. Within a segment, one datagram carries data to all; other daemons get unicast.
+// network. Within a segment, one datagram carries data to all; other segments get unicast.
 func TestSegments(t *testing.T) { threeSegments(t, "") }
 
 // TestSealedSegments is the same with a key: datagrams sealed once for all arrive, too.

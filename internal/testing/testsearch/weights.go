@@ -26,7 +26,7 @@ var weights = []row{
 	profiles(11, "wide", "delay", "damage", "disk", "recovery", "lifecycle", "etcd"),
 	profiles(5, "starved", "large", "big", "bulk"),
 	profiles(4, "calm", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "strangers",
-		"table", "path"),
+		"table", "path", "segments"),
 	packages(6, "internal/sim", "internal/sim/check"),
 	packages(15, "evensongtest"),
 	packages(6, "internal/proto/replica"),
