@@ -62,8 +62,19 @@ func (w *World) inSegments(from, to int, s *packet.Send) *packet.Send {
 	return &way
 }
 
-// findsRepeaters checks that a daemon that sends uses exactly the repeaters that reach their segments. LIVE-10.
+// findsRepeaters checks the routes as the faults have left them, with working multicast, and without any. LIVE-10.
 func (w *World) findsRepeaters() {
+	w.awaitRoutes()
+	for _, isUnheard := range []bool{false, true} {
+		for i := range w.net.unheard {
+			w.net.unheard[i] = isUnheard
+		}
+		w.awaitRoutes()
+	}
+}
+
+// awaitRoutes checks that a daemon that sends comes to use exactly the repeaters that reach their segments.
+func (w *World) awaitRoutes() {
 	c := w.someClient()
 	if c == nil || w.ring.LargerCut { // a daemon may prefer fragments
 		return
