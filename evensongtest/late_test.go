@@ -240,16 +240,25 @@ func TestLateVoterBootstraps(t *testing.T) {
 
 // LIVE-16: timers and leases allow for a late member, until its round trip has grown by a token timeout.
 func TestGradualDelay(t *testing.T) {
+	t.Run("groups", func(t *testing.T) { delayGradually(t, true, millis(200, 300)) })
+	t.Run("data", func(t *testing.T) { delayGradually(t, false, millis(110, 160)) })
+}
+
+// delayGradually raises a member's round trip to a limit at which it stays, and then to one at which it leaves.
+func delayGradually(t *testing.T, hasGroups bool, limits []time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newLateTrial(t, shape{members: 3}, 1)
+		if hasGroups {
+			go (&groupMember{Conn: x.Dial(x.late.name)}).count(t)
+		}
 		var trip time.Duration
-		for _, limit := range millis(200, 300) {
+		for _, limit := range limits {
 			for ; trip <= limit; trip += 10 * time.Millisecond {
 				x.inject(delayed(trip/2, trip/2), x.late)
 				x.watch(300*time.Millisecond, maxPause)
 			}
 			x.watch(3*time.Second, maxPause)
-			isIn := limit < 250*time.Millisecond
+			isIn := limit == limits[0]
 			x.expect("at "+limit.String(), isIn)
 			for _, d := range x.daemons {
 				more := askMembership(d, (*membership.Machine).DistancePause)

@@ -15,8 +15,8 @@ import (
 // decide that itself, because its decision would arrive late too. So the others keep it out: their rows say that they
 // do not hear it, and their timers ignore it. It does the same to them once it knows that it is the late one.
 //
-// The timers allow for a late member while it is in the ring. It leaves when its round trip has grown by a token
-// timeout, when it blocks a merge, or when the ring changes for another reason.
+// The timers allow for a late member while it is in the ring. It leaves when its round trip has grown too much
+// (mustLeave), when it blocks a merge, or when the ring changes for another reason.
 
 // maxDistance is the longest round trip that counts as distance without settings: 300 ms, and a margin for jitter.
 const maxDistance = 330 * time.Millisecond
@@ -155,9 +155,18 @@ func (m *Machine) shuns(r *row) bool {
 	return m.state != StateOperational || !m.confSet.has(r.slot)
 }
 
-// mustLeave reports whether a daemon is late, and its round trip has grown by a token timeout.
+// mustLeave reports whether a daemon is late, and its round trip has grown by a token timeout. Without clients of
+// groups, half of that is enough, because the daemon catches up afterwards.
 func (m *Machine) mustLeave(slot int) bool {
-	return m.late.has(slot) && m.rows[slot].delay.Growth() >= m.pace.Slowest
+	d, most := &m.rows[slot].delay, m.pace.Slowest
+	hasGroups := !d.report.noGroups
+	if m.isLateItself {
+		hasGroups = m.usesGroups(m.rows[0].rowAt)
+	}
+	if !hasGroups {
+		most /= 2
+	}
+	return m.late.has(slot) && d.Growth() >= most
 }
 
 // maybeReplaceLate ends a ring with a member that must leave. Any late member must leave if other daemons wait to
