@@ -26,12 +26,13 @@ type faults struct {
 
 // A lane is one direction of a machine's connection to the network. The zero lane delays nothing.
 type lane struct {
-	delay    time.Duration
-	byteTime time.Duration // how long one byte occupies the lane; zero: the bandwidth has no limit
-	queue    time.Duration // a datagram that would wait longer is lost
-	freeAt   time.Duration // when the queue is empty
-	offered  int           // bytes so far
-	dropped  int           // bytes that have found the queue full
+	delay     time.Duration
+	byteTime  time.Duration // how long one byte occupies the lane; zero: the bandwidth has no limit
+	queue     time.Duration // a datagram that would wait longer is lost
+	isPoliced bool          // queue is the depth of a token bucket, so datagrams pass at once or are lost
+	freeAt    time.Duration // when the queue is empty
+	offered   int           // bytes so far
+	dropped   int           // bytes that have found the queue full
 }
 
 // pass returns how long the lane delays a datagram, and whether its queue has room for it.
@@ -44,6 +45,9 @@ func (l *lane) pass(now time.Duration, bytes int) (took time.Duration, ok bool) 
 	}
 	wait += time.Duration(bytes) * l.byteTime
 	l.freeAt = now + wait
+	if l.isPoliced {
+		wait = 0
+	}
 	return wait + l.delay, true
 }
 

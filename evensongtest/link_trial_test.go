@@ -91,7 +91,10 @@ func (x *linkTrial) upload(window float64, calmAt time.Duration) {
 
 func (x *linkTrial) limit(d *daemon) {
 	l := d.faults.uplink
-	l.delay, l.queue, l.byteTime = x.trip/2, x.queue, 8*time.Microsecond/time.Duration(x.mbit)
+	l.delay = x.trip/2
+	l.queue = x.queue
+	l.byteTime = 8*time.Microsecond/time.Duration(x.mbit)
+	l.isPoliced = x.variant == "policed"
 	d.faults.drops = func(from, to *daemon) bool {
 		return from == d && to.faults.uplink != l && x.c.rnd.IntN(100) < x.loss
 	}
@@ -195,8 +198,11 @@ func (r linkRow) play(t *testing.T, seed uint64) (got linkScore) {
 		}
 		x.load(t, senders)
 		got = x.score(x.measure()[:len(senders)], loaded)
-		if configurationAt(c.daemons[0]).ID != ring {
-			got.views, got.goodput, got.least = 1, 0, 0
+		if slices.ContainsFunc(c.daemons, func(d *daemon) bool { return configurationAt(d).ID != ring }) {
+			got.views = 1
+			got.goodput = 0
+			got.least = 0
+			c.inject(func(*daemon) { c.history.log(t, seed) }, c.daemons[0])
 		}
 		if holder.began.Load() == nil || holder.lost.Load() != nil {
 			got.locks = 1

@@ -38,6 +38,7 @@ func linkRows(sizes []int, isFromAll bool) map[string][]linkRow {
 				add("one has fixed windows", "fixed", mbit, 20, queue, 0)
 			}
 		}
+		add("policed", "policed", mbit, 20, 20, 0)
 		add("loss of 5 %", "lossy", mbit, 20, 200, 5)
 		add("queue of 3 ms", "shallow", mbit, 20, 3, 0)
 	}
@@ -72,12 +73,15 @@ func printLinkScores(scores map[string][]linkScore) {
 	fmt.Printf("%-24s runs goodput worst dropped worst views locks small/ms fairness\n", "medians")
 	for _, line := range slices.Sorted(maps.Keys(scores)) {
 		var goodput, dropped, latency []float64
-		views, locks, fairness := 0.0, 0.0, 1.0
+		var views, locks float64
+		fairness := 1.0
 		for _, s := range scores[line] {
 			goodput = append(goodput, s.goodput)
 			dropped = append(dropped, s.dropped)
 			latency = append(latency, s.latency)
-			views, locks, fairness = views+s.views, locks+s.locks, min(fairness, s.fairness)
+			views += s.views
+			locks += s.locks
+			fairness = min(fairness, s.fairness)
 		}
 		fmt.Printf("%-24s %4d %7.1f %5.0f %7.1f %5.1f %5.0f %5.0f %8.1f %8.2f\n", line, len(goodput), medianOf(goodput),
 			slices.Min(goodput), medianOf(dropped), slices.Max(dropped), views, locks, medianOf(latency), fairness)

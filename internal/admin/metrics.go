@@ -136,6 +136,12 @@ var metrics = []metric{
 		add(float64(s.Windows.Personal), "personal")
 		add(float64(s.Windows.Accelerated), "accelerated")
 	}},
+	{"evensong_ring_bottleneck", "1 for the cause that limits the ring's throughput: link, cpu, setting or distance.",
+		gauge, "cause", func(s *api.Status, add func(float64, string)) {
+			for _, cause := range []string{"link", "cpu", "setting", "distance"} {
+				add(float64(bit(s.Windows.Bottleneck == cause)), cause)
+			}
+		}},
 	{"evensong_packet_bytes_max", "Size limit of this daemon's data packets.", gauge, "", one(func(s *api.Status) uint64 { return uint64(s.Windows.PacketBytes) })},
 
 	{"evensong_packets_sent_total", "Data packets sent, without retransmissions.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.Sent })},

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/groups"
+	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
 )
 
@@ -189,6 +190,7 @@ func (w *World) build(p *Profile) time.Duration {
 	}
 	if p.segments {
 		w.divide(n)
+		w.tuneWindows()
 	}
 	if p.group {
 		w.shareAddress(n)
@@ -333,6 +335,15 @@ func (w *World) vote(begin, length time.Duration) {
 	for _, h := range w.hosts {
 		h.voters = first
 		w.at(begin+time.Duration(r.Int64N(int64(length-time.Second/2))), func() { h.vote(then) })
+	}
+}
+
+// tuneWindows selects the automatic windows of a daemon without settings, unless vary has drawn smaller ones.
+func (w *World) tuneWindows() {
+	if c := &w.ring; c.GlobalWindow == ringDefaults(c.TokenTimeout).GlobalWindow {
+		c.Tune = ring.DefaultTune
+		c.TuneLong = ring.DefaultTuneLong
+		c.TuneGlobal = ring.DefaultTuneGlobal
 	}
 }
 

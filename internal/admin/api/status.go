@@ -287,6 +287,8 @@ type Windows struct {
 	Accelerated int `json:"accelerated"` // of one daemon, after it has passed the token
 	// Reason is what set the windows last.
 	Reason string `json:"reason"`
+	// Bottleneck is why messages wait: link, cpu, setting or distance. It is empty if they do not.
+	Bottleneck string `json:"bottleneck,omitempty"`
 	// PacketBytes is the maximum size of this daemon's packets, and PacketReason the reason. A large packet counts as
 	// several.
 	PacketBytes  int    `json:"packet_bytes"`

@@ -442,6 +442,7 @@ func writeTraffic(row rowFunc, s *api.Status) {
 	row("order", "my aru %d, aru %d, highest %d, stable %d", s.Order.MyARU, s.Order.ARU, s.Order.Highest, s.Order.Stable)
 	row("delivered", "messages %d, packets %d; recovered packets %d, withheld messages %d", s.Order.DeliveredMessages, s.Order.DeliveredPackets, s.Order.Recovered, s.Order.Withheld)
 	row("windows", "%s of all daemons in a round, %d of one daemon, %d of them after the token (%s)", amount.Of(s.Windows.Global, "packet"), s.Windows.Personal, s.Windows.Accelerated, s.Windows.Reason)
+	writeBottleneck(row, s)
 	why := s.Windows.PacketReason
 	if len(s.Windows.PacketLimits) > 0 {
 		why += ": " + strings.Join(s.Windows.PacketLimits, " ")

@@ -108,11 +108,26 @@ func writeTroubles(row rowFunc, r *Report) {
 	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
 		row("group address", "%s %s", g.Address, groupText(g))
 	}
+	writeBottleneck(row, s)
 	if short := s.Windows.PacketLimits; len(short) > 0 {
 		row("packet size", "packets above %d bytes do not reach %s", s.Windows.PacketBytes, strings.Join(short, " "))
 	}
 	if list := mishaps(s); len(list) > 0 {
 		row("since start", "%s", strings.Join(list, "; "))
+	}
+}
+
+var bottleneckTexts = map[string]string{
+	"link":     "a network link is full; add bandwidth, or send less",
+	"cpu":      "the daemons lack CPU time",
+	"setting":  "the configured windows are full; raise them, or remove the settings",
+	"distance": "the largest automatic window is full; order the ring by zone, or send through more daemons",
+}
+
+// writeBottleneck says why messages wait, if they do.
+func writeBottleneck(row rowFunc, s *api.Status) {
+	if text := bottleneckTexts[s.Windows.Bottleneck]; text != "" {
+		row("bottleneck", "%s", text)
 	}
 }
 

@@ -110,6 +110,7 @@ func TestSummaryShowsTroubles(t *testing.T) {
 		{"all clients wait", "", func(s *status) { s.Clients.Blocked = true }},
 		{"has expired", "has expired", func(s *status) { s.TLS = &api.TLSState{Expires: time.Unix(1, 0)} }},
 		{"(missing x)", "does not reach x", func(s *status) { s.GroupAddress = &api.GroupAddress{Missing: []string{"x"}} }},
+		{"a network link is full", "", func(s *status) { s.Windows.Bottleneck = "link" }},
 		{"do not reach x", "", func(s *status) { s.Windows.PacketLimits = []string{"x"} }},
 		{"version 0.1.0", "0.1.0", func(s *status) { s.Version = "0.1.0" }},
 		{"2 stalls", "", func(s *status) { s.Host.Stalls = 2 }},

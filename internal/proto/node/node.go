@@ -180,6 +180,9 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 	m.finish(now, fx)
 }
 
+// SetSocketWait tells how long the next datagrams have waited in this host.
+func (m *Machine) SetSocketWait(d time.Duration) { m.order.SetSocketWait(d) }
+
 // HandleStored handles the end of a store.
 func (m *Machine) HandleStored(now time.Duration, id uint64, err error, fx *Effects) {
 	m.begin()

@@ -89,6 +89,7 @@ type Machine struct {
 	lastMine       seq.Num // position of my last packet in the current ring
 	sent           uint64  // messages originated, for the trace
 	token          packet.Token
+	socketWait     time.Duration // see SetSocketWait
 	foreignAt      time.Duration // last note about another cluster
 	partition      partition     // by an operator
 	join           packet.Join   // the last one read

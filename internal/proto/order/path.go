@@ -36,6 +36,7 @@ func (m *Machine) handlePart(now time.Duration, from netip.AddrPort, h *packet.H
 func (m *Machine) ringConfigFor(f evs.Features) ring.Config {
 	c := m.ringConfig()
 	c.Parts, c.Acks = f.Has(evs.FeatureParts), f.Has(evs.FeatureAcks)
+	c.Feedback = f.Has(evs.Level2)
 	return c
 }
 

@@ -5,11 +5,15 @@ package order
 import (
 	"time"
 
+	"evensong/internal/proto/congestion"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/ring"
 )
+
+// SetSocketWait tells how long the next datagrams have waited in this host.
+func (m *Machine) SetSocketWait(d time.Duration) { m.socketWait = max(d, 0) }
 
 func (m *Machine) handleToken(now time.Duration, body []byte, fx *Effects) {
 	t := &m.token
@@ -28,6 +32,7 @@ func (m *Machine) handleToken(now time.Duration, body []byte, fx *Effects) {
 		return
 	}
 	wait, timeout := r.Wait(now)
+	r.AddHostTime(t, m.socketWait)
 	verdict := r.Accept(now, t)
 	if verdict == ring.Dropped {
 		m.drop(DropToken)
@@ -86,7 +91,7 @@ func (m *Machine) visit(now time.Duration, r *ring.Machine, fx *Effects) {
 		} else if r == m.ring {
 			if r.Away() {
 				m.more = true
-				if r.Quiet() {
+				if r.Quiet() && r.Bottleneck() == congestion.None { // probes must not follow a burst into its queue
 					m.membership.Awake(now, &m.mfx)
 				}
 				return
@@ -126,7 +131,9 @@ func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 	m.stats.Retried += uint64(e.Retried)
 	m.stats.TokenRepeats += uint64(e.Repeats)
 	if e.Repeats > 0 {
-		m.membership.HandleStall(now)
+		if r.Bottleneck() != congestion.Link { // further probes would fill it even more
+			m.membership.HandleStall(now)
+		}
 		wait, timeout := r.Wait(now)
 		if wait > timeout/2 {
 			m.membership.HandleOverdue(now)

@@ -25,6 +25,7 @@ func TestTokenRoundTrip(t *testing.T) {
 		want := someToken()
 		want.RTR = want.RTR[:0]
 		want.Seq = 10 * MaxRanges
+		want.InHosts, want.Bottleneck = uint32(ranges/2), uint8(ranges/2)
 		for i := range ranges {
 			want.RTR = append(want.RTR, Range{First: want.Seq - 10*MaxRanges + 1 + 2*seq.Num(i), Count: 1})
 		}

@@ -26,8 +26,9 @@ const NoMember = 1<<16 - 1
 //
 //	+0  ring sequence 8 · ring representative 8
 //	+16 token seq 8     +24 seq 8       +32 aru 8      +40 install 8
-//	+48 aru id 2 · sender 2 · fcc 4     +56 backlog 4 · flags 1 · zero 1 · number of ranges 2
+//	+48 aru id 2 · sender 2 · fcc 4     +56 backlog 4 · flags 1 · bottleneck 1 · number of ranges 2
 //	+64 ranges: first 8 · count 4
+//	then, with flag 2: time in hosts 4
 //
 // TokenSeq counts the hops of the ring, skipped members included. Divided by the number of members, it is the number of
 // complete rotations. Install is the install point of recovery, valid with HasInstall, a flag and not a special number
@@ -42,21 +43,27 @@ type Token struct {
 	Sender     uint16 // index of the member that sent this copy
 	FCC        uint32 // packets sent in the last round, retransmissions included
 	Backlog    uint32
+	InHosts    uint32 // µs that the token has waited for busy members since the ring began; it wraps, and needs level 2
+	Bottleneck uint8  // a congestion.Bottleneck; it needs level 2
 	HasInstall bool
 	RTR        []Range // ascending, disjoint
 }
 
 const (
-	tokenFixed = 64
-	rangeSize  = 12
+	tokenFixed  = 64
+	rangeSize   = 12
+	inHostsSize = 4
+
+	tokenHasInstall = 1
+	tokenHasInHosts = 2
 )
 
 // MaxTokenSize is the length of the body of a token with MaxRanges requests.
-const MaxTokenSize = tokenFixed + rangeSize*MaxRanges
+const MaxTokenSize = tokenFixed + rangeSize*MaxRanges + inHostsSize
 
 // RangesIn is how many requests a token can have in a datagram of so many bytes.
 func RangesIn(bytes int) int {
-	return min(max(bytes-HeaderSize-tokenFixed, 0)/rangeSize, MaxRanges)
+	return min(max(bytes-HeaderSize-tokenFixed-inHostsSize, 0)/rangeSize, MaxRanges)
 }
 
 // AppendToken appends t's body to b, which has space for the outer header.
@@ -74,13 +81,19 @@ func AppendToken(b []byte, t *Token) []byte {
 	b = le.AppendUint32(b, t.Backlog)
 	var flags byte
 	if t.HasInstall {
-		flags = 1
+		flags = tokenHasInstall
 	}
-	b = append(b, flags, 0)
+	if t.InHosts != 0 {
+		flags |= tokenHasInHosts
+	}
+	b = append(b, flags, t.Bottleneck)
 	b = le.AppendUint16(b, uint16(len(t.RTR)))
 	for _, r := range t.RTR {
 		b = le.AppendUint64(b, uint64(r.First))
 		b = le.AppendUint32(b, r.Count)
+	}
+	if t.InHosts != 0 {
+		b = le.AppendUint32(b, t.InHosts)
 	}
 	return b
 }
@@ -92,7 +105,15 @@ func ParseToken(body []byte, t *Token) error {
 	}
 	le := binary.LittleEndian
 	n := int(le.Uint16(body[62:]))
-	if n > MaxRanges || len(body) != tokenFixed+rangeSize*n || body[60] > 1 || body[61] != 0 {
+	length, known := tokenFixed+rangeSize*n, body[60]&tokenHasInstall
+	var inHosts uint32
+	if len(body) == length+inHostsSize {
+		inHosts = le.Uint32(body[length:])
+	}
+	if inHosts != 0 {
+		length, known = length+inHostsSize, known|tokenHasInHosts
+	}
+	if n > MaxRanges || len(body) != length || body[60] != known {
 		return ErrBody
 	}
 	rtr := t.RTR[:0]
@@ -106,7 +127,9 @@ func ParseToken(body []byte, t *Token) error {
 		Sender:     le.Uint16(body[50:]),
 		FCC:        le.Uint32(body[52:]),
 		Backlog:    le.Uint32(body[56:]),
-		HasInstall: body[60] == 1,
+		InHosts:    inHosts,
+		Bottleneck: body[61],
+		HasInstall: body[60]&tokenHasInstall != 0,
 	}
 	var last seq.Num
 	for i := range n {

@@ -44,6 +44,7 @@ type mtu struct {
 	endedAt   time.Duration // end of the last search
 	doubt     bool          // a packet of this member was retransmitted after the search began
 	urgent    bool          // a retransmission has failed, too
+	congested bool          // a full link explains the loss of packets
 	full      []byte        // a probe of the full length
 }
 
@@ -61,6 +62,9 @@ const (
 	staggerAbove = 32
 	// The probes of fewMembers fit any queue.
 	fewMembers = 3
+
+	// congestedRest is the time between searches on a full link, because probes would displace further packets.
+	congestedRest = 30 * time.Second
 
 	// probeMark distinguishes acknowledgments of these probes from answers about larger packets. Below it, a question's
 	// number has the number of the search and the length, 16 bits.
@@ -171,6 +175,8 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 // causes a first retransmission of most packets, so only a further one is urgent.
 func (m *Machine) searchRest() time.Duration {
 	switch {
+	case m.mtu.congested && m.cfg.Parts:
+		return congestedRest
 	case m.n > staggerAbove && m.cfg.Parts && !m.mtu.urgent:
 		return m.cfg.TokenTimeout * time.Duration(m.n) / 4
 	case !m.cfg.Parts && m.mtu.urgent:
@@ -178,6 +184,9 @@ func (m *Machine) searchRest() time.Duration {
 	}
 	return m.cfg.TokenTimeout / 2
 }
+
+// SetCongested tells whether the ring fills a link.
+func (m *Machine) SetCongested(is bool) { m.mtu.congested = is }
 
 // DoubtMTU reports that a retransmission of this member has not arrived. Another search follows soon.
 func (m *Machine) DoubtMTU() { m.mtu.doubt, m.mtu.urgent = true, true }

@@ -42,7 +42,7 @@ func (m *Machine) askAcks(t *packet.Token, b batch) {
 	load := time.Duration(int(t.FCC)+b.units) * ackPacket
 	isQuick := m.away.busyRotation != 0 && m.away.busyRotation < load
 	isLoaded := b.waiting > 0 || isQuick
-	needsNoHelp := isLoaded && m.distance() <= tuneRotation // on a long path, the token is slow under any load
+	needsNoHelp := isLoaded && m.distance() <= farRotation // on a long path, the token is slow under any load
 	// Safety depends on this: a request tells the others that this member has all packets up to it (EVS-15).
 	lacksPacket := m.win.ARU() < t.Seq
 	if lacksPacket || needsNoHelp || m.flow.throttled || len(t.RTR) > 0 {

@@ -50,17 +50,6 @@ func (m *Machine) Travel() time.Duration {
 	return max(m.distance(), min(m.cfg.Rotation, m.away.rotation))
 }
 
-// unloadedTimeout is about the token timeout that the ring would have without queues. Config.Rotation includes the
-// queues that the ring's own windows cause, so windows that followed it would raise themselves.
-func (m *Machine) unloadedTimeout() time.Duration {
-	c := &m.cfg
-	if c.Rotation == 0 {
-		return c.TokenTimeout
-	}
-	near := 10 * c.TokenRetransmit // by default, the token timeout on a local network
-	return min(c.TokenTimeout, max(near, near/2+4*m.distance()))
-}
-
 // idleRotation is the longest rotation with a hold. The hold itself never exceeds Config.Hold, because other members
 // may learn of a shorter route first, and shorten their token timeout.
 func (m *Machine) idleRotation() time.Duration {

@@ -36,7 +36,7 @@ func (w *net) window(rotations int) int {
 	return w.members[1].m.Status().Personal
 }
 
-// The largest window follows the rotation time, and a long path reaches it in few rotations.
+// Only a long path gets the largest window, and reaches it in few rotations.
 func TestFarWindows(t *testing.T) {
 	for _, x := range []struct {
 		rotation        time.Duration
@@ -44,7 +44,7 @@ func TestFarWindows(t *testing.T) {
 	}{
 		{200 * time.Millisecond, 15, farWindow},
 		{800 * time.Millisecond, 15, farWindow},
-		{20 * time.Millisecond, 15, 2 * DefaultTune},
+		{20 * time.Millisecond, 15, farWindow},
 		{4 * time.Millisecond, 60, DefaultTune},
 	} {
 		w := farNet(t, x.rotation)
@@ -55,15 +55,20 @@ func TestFarWindows(t *testing.T) {
 	}
 }
 
-// Rotations that become slow show load, not distance.
-func TestFarIsNotLoad(t *testing.T) {
+// Slow rotations first lower the window. If the delay remains, the route is longer, and the window returns.
+func TestFarAfterLongerRoute(t *testing.T) {
 	for _, rotation := range []time.Duration{4 * time.Millisecond, 200 * time.Millisecond} {
 		w := farNet(t, rotation)
 		w.submit(1, 1<<20)
-		w.window(30)
+		before := w.window(30)
 		w.Delay += 100 * time.Millisecond
-		if got := w.window(40); got != 40 {
-			t.Errorf("far-load: the window is %d after rotations of %v became 400 ms longer", got, rotation)
+		least := before
+		for range 8 {
+			least = min(least, w.window(1))
+		}
+		if got := w.window(40); 2*least > before || got != farWindow {
+			t.Errorf("far-load: rotations of %v become 400 ms longer; the windows are %d, %d and %d",
+				rotation, before, least, got)
 		}
 	}
 }
@@ -89,19 +94,6 @@ func TestFarAfterHandOver(t *testing.T) {
 		if got := m.m.distance(); got != rotation {
 			t.Errorf("far-skip: member %d measures %v, want %v", i, got, rotation)
 		}
-	}
-}
-
-// After congestion, windows grow as slowly as on a short path.
-func TestFarAfterCongestion(t *testing.T) {
-	w := farNet(t, 200*time.Millisecond)
-	w.submit(1, 1<<20)
-	w.window(15)
-	w.Delay += 100 * time.Millisecond
-	w.window(40)
-	w.Delay -= 100 * time.Millisecond
-	if got := w.window(15); got <= 40 || got > 100 {
-		t.Errorf("far-congestion: the window is %d, want 41 to 100", got)
 	}
 }
 

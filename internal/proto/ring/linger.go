@@ -23,7 +23,7 @@ const (
 func (m *Machine) lingers(b batch) bool {
 	v := &m.visit
 	isFew := b.units > 0 && b.units <= lingerBurst && b.waiting == 0
-	hasRoom := v.originated < min(lingerPackets, m.flow.personal)
+	hasRoom := v.originated < min(lingerPackets, m.flow.personal) && b.units <= m.burstWindow()
 	isWanted := !v.alone || v.noHold || m.rest.hurried || m.flow.throttled
 	mayHold := m.n > 1 && m.phase == Operational
 	return isFew && hasRoom && !isWanted && mayHold
@@ -42,7 +42,6 @@ func (m *Machine) linger(now time.Duration, b batch, fx *Effects) {
 	}
 	if m.awaitsAcks(b) {
 		until = max(until, now+m.ackWait())
-		m.visit.awaited = true
 	}
 	m.hold(until)
 }

@@ -152,13 +152,13 @@ func TestTooLongWithoutParts(t *testing.T) {
 
 // A token has as many requests as fit the limit.
 func TestRequestsFitThePath(t *testing.T) {
-	for bytes, want := range map[int]int{packet.HeaderSize: 0, path.MinPacket: 34, packet.BaseDatagram: 88, 1472: packet.MaxRanges} {
-		tok := packet.Token{Seq: 1000}
+	for bytes, want := range map[int]int{packet.HeaderSize: 0, path.MinPacket: 33, packet.BaseDatagram: 88, 1472: packet.MaxRanges} {
+		tok := packet.Token{Seq: 1000, InHosts: 1}
 		for i := range packet.MaxRanges {
 			tok.RTR = append(tok.RTR, packet.Range{First: seq.Num(2*i + 1), Count: 1})
 		}
 		(&Machine{}).trimRequests(&tok, bytes)
-		if n := len(packet.AppendToken(make([]byte, packet.HeaderSize), &tok)); len(tok.RTR) != want || n > max(bytes, packet.HeaderSize+64) {
+		if n := len(packet.AppendToken(make([]byte, packet.HeaderSize), &tok)); len(tok.RTR) != want || n > max(bytes, packet.HeaderSize+68) {
 			t.Errorf("%d requests in %d bytes, a token of %d; want %d", len(tok.RTR), bytes, n, want)
 		}
 	}

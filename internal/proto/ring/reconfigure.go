@@ -80,9 +80,13 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config) {
 	old := m.cfg
 	cfg.PacketBytes, cfg.Larger, cfg.LargerCut, cfg.Group = old.PacketBytes, old.Larger, old.LargerCut, old.Group
 	cfg.Overhead, cfg.Parts, cfg.Acks = old.Overhead, old.Parts, old.Acks
+	cfg.Feedback = old.Feedback
 	m.cfg = cfg
 	m.path.SetTokenTimeout(cfg.TokenTimeout)
-	m.startWindows()
+	if cfg.Tune != old.Tune {
+		m.startControl()
+	}
+	m.setWindows()
 	// A longer timeout counts from the last sign of life, a shorter one from now.
 	m.away.lossAt = min(m.away.lossAt+max(cfg.TokenTimeout-old.TokenTimeout, 0), now+cfg.TokenTimeout)
 	sooner := func(at *time.Duration, d time.Duration) {

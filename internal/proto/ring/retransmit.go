@@ -32,16 +32,20 @@ func (m *Machine) answer(t *packet.Token, fx *Effects) int {
 			if n <= m.line.stable {
 				continue // every member has it, and may have forgotten it
 			}
+			if last := m.repair.answered[n]; last.isPaced && m.accepted == last.visit+uint64(m.n) {
+				continue // the token has overtaken the answer
+			}
 			if m.repair.answered[n].times > 1 {
 				failed++
 			}
 			p := m.Packet(n)
 			vain := m.stuck.rotations >= vainRotations || !m.cfg.Parts && m.repair.answered[n].times > 1
-			if p == nil || sent >= m.cfg.GlobalWindow || m.restsFrom(n) || vain && tries == 0 {
+			mustWait := sent >= m.repairWindow() || (vain && tries == 0)
+			if p == nil || m.restsFrom(n) || mustWait {
 				left = addRange(left, n)
 				continue
 			}
-			if m.maybeYield(n) {
+			if m.maybeYield(p) {
 				left = addRange(left, n)
 				continue
 			}
@@ -49,8 +53,13 @@ func (m *Machine) answer(t *packet.Token, fx *Effects) int {
 			if vain {
 				tries--
 			}
-			m.repair.answered[n] = reply{m.accepted, times}
-			m.resend(p, times, fx)
+			isPaced := sent >= m.burstWindow()
+			m.repair.answered[n] = reply{m.accepted, times, isPaced}
+			if isPaced {
+				m.postpone(p)
+			} else {
+				m.resend(p, times, fx)
+			}
 			sent += m.units(len(p.Buf))
 			fx.Retried++
 		}
@@ -91,8 +100,9 @@ type repair struct {
 
 // reply notes the last retransmission of a packet.
 type reply struct {
-	visit uint64
-	times uint8 // zero if this member has only yielded
+	visit   uint64
+	times   uint8 // zero if this member has only yielded
+	isPaced bool  // the retransmission has followed the token
 }
 
 // restsFrom reports whether this member leaves a request for n to others. It has retransmitted the packet, and the
@@ -104,13 +114,18 @@ func (m *Machine) restsFrom(n seq.Num) bool {
 	return ok && m.n > 2 && m.accepted < r.visit+uint64(m.n)<<r.times
 }
 
-// maybeYield leaves the first request for n to the others if this member probably has a dead path. Otherwise each such
+// maybeYield leaves the first request for p to the others if this member probably has a dead path. Otherwise each such
 // member would retransmit every packet twice in vain (LIVE-9). It reports whether it yields. If the request returns,
 // this member may answer at its next visit.
-func (m *Machine) maybeYield(n seq.Num) bool {
+//
+// On a full link, the originator answers first, because its window has room for that.
+func (m *Machine) maybeYield(p *Packet) bool {
+	n := p.Seq
 	_, isKnown := m.repair.answered[n]
 	isUrgent := m.stuck.rotations >= urgentRotations // the others may all have dead paths, and take each later request
-	if isKnown || isUrgent || m.accepted >= m.repair.yieldsUntil {
+	hasDeadPath := !isUrgent && m.accepted < m.repair.yieldsUntil
+	isForeign := int(p.Sender) != m.me && m.isCongested()
+	if isKnown || (!hasDeadPath && !isForeign) {
 		return false
 	}
 	m.repair.answered[n] = reply{visit: m.accepted}
@@ -132,13 +147,20 @@ func (m *Machine) resend(p *Packet, times uint8, fx *Effects) {
 	}
 	packet.PutDataHeader(p.Buf, &d)
 	m.sealer.Seal(p.Buf, packet.KindData)
+	to := m.others
+	// A short queue always drops the last copies of a burst. So the member that holds the aru back gets its own.
+	id := int(m.token.ARUID)
+	holdsBack := p.Seq == m.token.ARU+1 && id < m.n && id != m.me
+	if each && holdsBack && m.isCongested() {
+		to = m.addrs[id : id+1]
+	}
 	if n, must := m.path.PartBytes(times); m.cfg.Parts && len(p.Buf) > n && (each || must || len(p.Buf) > m.longest(&m.token)) {
 		for _, part := range m.sealer.Split(p.Buf, n) {
-			fx.Sends = append(fx.Sends, packet.Send{To: m.others, Bytes: part, Kind: packet.KindPart, Single: true})
+			fx.Sends = append(fx.Sends, packet.Send{To: to, Bytes: part, Kind: packet.KindPart, Single: true})
 		}
 		return
 	}
-	fx.Sends = append(fx.Sends, packet.Send{To: m.others, Bytes: p.Buf, Kind: packet.KindData, Ring: m.path.ToGroup() && !each, Single: each || m.path.Single()})
+	fx.Sends = append(fx.Sends, packet.Send{To: to, Bytes: p.Buf, Kind: packet.KindData, Ring: m.path.ToGroup() && !each, Single: each || m.path.Single()})
 }
 
 // request adds the packets that this member lacks to the requests of the token, the lowest first (ring.md, step 7). On

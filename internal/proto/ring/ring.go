@@ -56,6 +56,7 @@ type Config struct {
 	Overhead          int           // bytes that the shell adds to each datagram, for operators
 	Parts             bool          // all members reassemble datagrams that come in parts (evs.FeatureParts)
 	Acks              bool          // all members acknowledge packets that ask for it (evs.FeatureAcks)
+	Feedback          bool          // tokens may have InHosts and Bottleneck (evs.Level2)
 	TokenTimeout      time.Duration // the ring is lost without a token or new data for so long; default 250 ms
 	TokenRetransmit   time.Duration // retransmit the token after so long; default TokenTimeout/10
 	FixedRetransmit   bool          // an operator has set TokenRetransmit, so the distance does not lengthen it
@@ -217,6 +218,7 @@ type Machine struct {
 	away     away
 
 	flow     flow
+	pacer    pacer
 	acks     acks
 	repair   repair
 	stuck    stuck
@@ -241,7 +243,9 @@ func New(cfg Config, id evs.RingID, members []evs.ProcID, addrs []netip.AddrPort
 		acks:   acks{has: make([]seq.Num, len(members)), buf: make([]byte, packet.HeaderSize+packet.AckSize)},
 		repair: repair{answered: map[seq.Num]reply{}, sinceReorder: reorderVisits, sinceLoss: lossVisits},
 	}
-	m.startWindows()
+	m.flow.visits = make([]heardVisit, m.n)
+	m.startControl()
+	m.setWindows()
 	m.path = path.New(path.Config{
 		Group: cfg.Group, PacketBytes: cfg.PacketBytes, Larger: cfg.Larger, LargerCut: cfg.LargerCut, Overhead: cfg.Overhead,
 		Parts: cfg.Parts, TokenTimeout: cfg.TokenTimeout,
@@ -349,6 +353,7 @@ func (m *Machine) HandleData(now time.Duration, d *packet.Data, datagram []byte,
 	}
 	if d.Flags&packet.FlagRetransmit != 0 {
 		m.repair.sinceLoss = 0
+		m.flow.sample.Lost++
 		if int(d.Sender) == m.me {
 			m.path.Retransmitted(0, false)
 		}
@@ -357,6 +362,7 @@ func (m *Machine) HandleData(now time.Duration, d *packet.Data, datagram []byte,
 		return false
 	}
 	m.watchOrder(d)
+	m.countHeard(d, len(datagram))
 	if d.Flags&packet.FlagAck != 0 {
 		m.owe(d)
 	}
@@ -403,7 +409,7 @@ func (m *Machine) longest(t *packet.Token) int {
 }
 
 // avoidsFragments reports whether larger packets would travel in fragments over a long path, which often loses them.
-func (m *Machine) avoidsFragments() bool { return m.cfg.LargerCut && m.distance() > tuneRotation }
+func (m *Machine) avoidsFragments() bool { return m.cfg.LargerCut && m.distance() > farRotation }
 
 // units is how much of a window a packet of n bytes takes.
 func (m *Machine) units(n int) int { return (n + m.cfg.PacketBytes - 1) / m.cfg.PacketBytes }
@@ -417,7 +423,7 @@ func (m *Machine) Deadline() time.Duration {
 		return m.rest.until
 	}
 	d := m.away.lossAt
-	for _, t := range [...]time.Duration{m.away.retryAt, m.rest.hurryAt} {
+	for _, t := range [...]time.Duration{m.away.retryAt, m.rest.hurryAt, m.pacer.at, m.pacer.copyAt} {
 		if t != 0 {
 			d = min(d, t)
 		}
@@ -440,7 +446,7 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("ring %v: stable line %d above the local aru %d (P-1)", m.id, m.line.stable, m.win.ARU())
 	case m.recovery.known && m.phase == Recovering && m.line.stable > m.recovery.install:
 		return fmt.Errorf("ring %v: stable line %d passed the install point %d before installation (EVS-16)", m.id, m.line.stable, m.recovery.install)
-	case m.flow.personal < m.cfg.PersonalWindow, m.flow.personal > largest,
+	case m.flow.personal < 1, m.flow.personal > largest,
 		m.flow.accelerated > m.flow.personal, m.flow.global < m.flow.personal:
 		return fmt.Errorf("ring %v: windows %+v of %d, tuned up to %d", m.id, m.flow, m.cfg.PersonalWindow, largest)
 	case m.rest.held && m.phase != Operational:

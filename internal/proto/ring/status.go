@@ -5,6 +5,7 @@ package ring
 import (
 	"time"
 
+	"evensong/internal/proto/congestion"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/path"
 	"evensong/internal/proto/seq"
@@ -21,9 +22,11 @@ type Status struct {
 	Lagging     int     // member that holds the token's aru down; -1: none
 	Rotations   int     // how often the token came round with this aru
 
-	Personal, Global, AcceleratedWindow int          // windows in force, in packets
-	Windows                             WindowReason // reason for them
-	PacketBytes                         int          // maximum length of datagrams with packets of this member; see Packets
+	Personal, Global, AcceleratedWindow int    // windows in force, in packets
+	Windows                             string // reason for them
+	PacketBytes                         int    // maximum length of datagrams with packets of this member; see Packets
+
+	Bottleneck congestion.Bottleneck // why messages wait
 	path.Status
 }
 
@@ -47,11 +50,27 @@ func (m *Machine) Status() Status {
 	s := Status{
 		Accelerated: !m.noAccel, Phase: m.phase, ARU: m.win.ARU(), TokenARU: m.line.aru, High: m.win.High(), Stable: m.line.stable,
 		Lagging:  -1,
-		Personal: m.flow.personal, Global: m.flow.global, AcceleratedWindow: m.flow.accelerated, Windows: m.flow.reason,
+		Personal: m.flow.personal, Global: m.flow.global, AcceleratedWindow: m.flow.accelerated, Windows: m.windowReason(),
 		PacketBytes: m.longest(&m.token) + m.cfg.Overhead, Status: m.path.Status(),
 	}
 	if id := m.token.ARUID; m.n > 1 && id != packet.NoMember && int(id) < m.n && m.token.ARU < m.token.Seq {
 		s.Lagging, s.Rotations = int(id), m.stuck.rotations
 	}
+	s.Bottleneck = m.Bottleneck()
 	return s
+}
+
+// windowReason explains the windows to operators.
+func (m *Machine) windowReason() string {
+	if m.cfg.Tune == 0 {
+		return "as configured"
+	}
+	return [...]string{
+		congestion.Initial: "automatic: initial value",
+		congestion.Raised:  "raised, because messages were waiting",
+		congestion.Loss:    "lowered, because packets were lost",
+		congestion.Queue:   "lowered, because packets waited for a link",
+		congestion.Hosts:   "lowered, because token rotations were slow",
+		congestion.Ceiling: "at the automatic maximum",
+	}[m.flow.control.Reason()]
 }

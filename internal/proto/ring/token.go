@@ -36,6 +36,7 @@ type away struct {
 	lossAt       time.Duration // when the ring counts as lost
 	trip         trip
 	rotation     time.Duration // duration of the last rotation
+	inHosts      time.Duration // the part of it that the token has waited for busy members
 	busyRotation time.Duration // duration of the last rotation in which no member held the token; zero: unknown
 	rotations    rtt.Estimator // of full rotations, see measurePath
 	loaded       bool          // this member has sent new packets at its last visit, or the others have sent many
@@ -74,11 +75,19 @@ func (m *Machine) Accept(now time.Duration, t *packet.Token) Verdict {
 	if t.Seq < m.win.High() || t.Seq > m.win.Base()+storeSpan {
 		return Dropped
 	}
+	m.away.inHosts = min(time.Duration(t.InHosts-m.token.InHosts)*time.Microsecond, now-m.away.since)
 	rtr := append(m.token.RTR[:0], t.RTR...)
 	m.token = *t
 	m.token.RTR = rtr
 	m.take(now, t.TokenSeq)
 	return m.judge(now)
+}
+
+// AddHostTime adds to t how long it has waited in this host. Accept follows.
+func (m *Machine) AddHostTime(t *packet.Token, waited time.Duration) {
+	if m.cfg.Feedback {
+		t.InHosts += uint32(waited.Microseconds())
+	}
 }
 
 // judge decides what to do with the accepted token: install, hold, or visit.
@@ -296,6 +305,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) bool {
 	if m.away.retryAt != 0 && now >= m.away.retryAt {
 		m.sendCopy(now, fx)
 	}
+	m.advancePacer(now, fx)
 	if m.rest.hurryAt != 0 && now >= m.rest.hurryAt {
 		m.sendHurry(now, fx)
 	}

@@ -19,7 +19,6 @@ type visit struct {
 	sent       int     // units of new packets and retransmissions
 	alone      bool    // no other member has sent anything for a while, and no member lacks a packet
 	noHold     bool    // the token must go on at once
-	awaited    bool    // the token has waited for acknowledgments, see awaitsAcks
 }
 
 // visited is what this member remembers of its last visit.
@@ -52,13 +51,14 @@ func (m *Machine) Visit(now time.Duration, src Source, fx *Effects) {
 	}
 	m.putLine(t)              // 6, 10
 	m.request(t, m.visit.seq) // 7
-	last := m.countSent(t)    // 8
-	m.passOn(t, b.waiting)    // 9
+	m.putBottleneck(now, t, b)
+	last := m.countSent(t) // 8
+	m.passOn(t, b.waiting) // 9
 	if m.n > 1 {
 		m.forward(now, t, b, last.quiet, fx)
 	}
 	fx.Released++
-	m.tune(now, b.full, m.last.quiet || m.visit.awaited, src.Mean())
+	m.noteVisit(src.Mean())
 	m.last = last
 }
 
@@ -73,8 +73,11 @@ func (m *Machine) begin(now time.Duration, t *packet.Token, fx *Effects) bool {
 	if m.avoidsFragments() {
 		load = 0 // so the path asks for no larger packets
 	}
+	m.flushPacer(fx) // before the route can change
+	m.path.SetCongested(m.isCongested())
 	m.path.Visit(now, m.phase == Operational, load, &fx.Effects)
-	m.flow.loss = muchLost(t, m.last.seq)
+	m.tune(t)
+	m.shareGap(t)
 	v := &m.visit
 	v.begun, v.sent = true, m.answer(t, fx)
 	hasAll := m.win.ARU() == t.Seq && m.newest.seq == t.Seq
@@ -89,29 +92,15 @@ func (m *Machine) allowance(t *packet.Token) int {
 	// Retransmissions count against the personal window, so that a visit stays short. A quarter is reserved for new
 	// packets, or a member that retransmits a lot could never send its own.
 	personal := m.flow.personal - min(v.sent-v.originated, m.flow.personal*3/4) - v.originated
+	if m.cfg.Tune != 0 && m.flow.personal == 1 && v.sent > 0 && m.last.originated > 0 {
+		return 0 // the smallest window has room for both only in every second visit
+	}
 	allowed := min(personal, m.flow.global-int(t.FCC)-v.sent)
 	if t.FCC < throttle {
 		// Deviation: the members that sent first would otherwise keep the whole window for good.
 		allowed = max(allowed, min(personal, m.flow.global/m.n-v.sent))
 	}
 	return int(min(int64(allowed), m.gapRoom(t)))
-}
-
-// On a distant ring, large windows leave the last part of the gap free: an eighth. A member may use reserveShare
-// packets of it in one visit.
-const (
-	reserveParts = 8
-	reserveShare = 8
-)
-
-// gapRoom is how many new packets fit into the gap between the ring's aru and its newest packet. On a distant ring, a
-// lost packet holds the aru back while members with large windows fill the gap. The reserve lets the others send.
-func (m *Machine) gapRoom(t *packet.Token) int64 {
-	room := int64(t.ARU) + int64(m.cfg.MaxGap) - int64(t.Seq)
-	if m.WindowScale() == 1 {
-		return room
-	}
-	return max(room-int64(m.cfg.MaxGap/reserveParts), min(room, int64(reserveShare-m.visit.originated)))
 }
 
 // batch is the new packets of one call of Visit. They are the last ones of Effects.Sends.
@@ -123,8 +112,8 @@ type batch struct {
 
 // fill sends new packets, as many as the windows allow (step 5).
 func (m *Machine) fill(t *packet.Token, src Source, fx *Effects) (b batch) {
-	allowed, length := m.allowance(t), m.longest(t)
-	send := packet.Send{To: m.path.Receivers(), Kind: packet.KindData, Ring: m.path.ToGroup(), Single: m.path.Single()}
+	allowed, length := m.allowance(t), m.fitLength(m.longest(t))
+	send := m.newSend()
 	for b.units < allowed {
 		room := (allowed - b.units) * m.cfg.PacketBytes
 		send.Bytes = m.originate(t, src, min(room, length), room > length)
@@ -143,6 +132,11 @@ func (m *Machine) fill(t *packet.Token, src Source, fx *Effects) (b batch) {
 	b.waiting = src.Pending()
 	b.full = b.packets > 0 && b.units >= allowed && b.waiting > 0
 	return b
+}
+
+// newSend returns the addresses of a new packet.
+func (m *Machine) newSend() packet.Send {
+	return packet.Send{To: m.path.Receivers(), Kind: packet.KindData, Ring: m.path.ToGroup(), Single: m.path.Single()}
 }
 
 // originate fills the next packet, of at most room bytes, and returns its bytes; nil if the source has nothing.
@@ -228,20 +222,29 @@ func (m *Machine) maybeRest(waiting int) bool {
 func (m *Machine) forward(now time.Duration, t *packet.Token, b batch, quiet bool, fx *Effects) {
 	first := len(fx.Sends) - b.packets
 	before := m.beforeToken(fx.Sends[first:], b.units)
-	if b.waiting == 0 && m.WindowScale() > 1 {
+	if b.waiting == 0 && m.isFar() {
 		// The clients wait for these packets, and not for the window. Packets behind the token would keep the next
 		// member from asking for acknowledgments, which costs it a long rotation or two.
 		before = b.packets
+	}
+	paced := m.pacedPackets(fx.Sends[first:], b)
+	if paced > 0 {
+		before = b.packets - paced
 	}
 	// After an idle visit, a few packets are probably the reason why the token is under way. They need no hurry.
 	calm := m.last.quiet && b.packets > 0 && b.units <= lingerBurst && b.waiting == 0 && len(t.RTR) == 0 && m.phase == Operational
 	m.sealNew(fx.Sends[first:], before, calm)
 	m.buildCopy(t)
 	token := packet.Send{To: m.away.to, Bytes: m.away.copy, Kind: packet.KindToken, Single: m.path.Single(), Calm: calm}
-	fx.Sends = slices.Insert(fx.Sends, first+before, token)
-	if m.repair.sinceLoss < lossVisits {
-		// Deviation: the papers send a token again when no sign of life comes. All members wait for that, and a copy is
-		// cheap. Behind the last packets, it is not lost together with the first one.
+	fx.Sends = slices.Insert(fx.Sends[:len(fx.Sends)-paced], first+before, token)
+	m.startPacer(now, paced, fx)
+	// Deviation: the papers send a token again when no sign of life comes. All members wait for that, and a copy is
+	// cheap. Behind the last packets, it is not lost together with the first one, except in a full queue.
+	switch {
+	case m.repair.sinceLoss >= lossVisits:
+	case m.isCongested():
+		m.pacer.copyAt = now + min(m.away.rotation/4, farRotation)
+	default:
 		fx.Sends = append(fx.Sends, token)
 	}
 

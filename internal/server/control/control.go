@@ -128,7 +128,8 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 	if g := &st.Ring.Group; g.Reach != path.ReachNone && st.Conf != nil {
 		out.GroupAddress = &api.GroupAddress{Address: g.Addr.String(), Used: g.Reach == path.ReachAll, Missing: g.Missing.Names(st.Conf.Members), Reason: g.Reach.String()}
 	}
-	out.Windows = api.Windows{Global: st.Ring.Global, Personal: st.Ring.Personal, Accelerated: st.Ring.AcceleratedWindow, Reason: st.Ring.Windows.String(), PacketBytes: st.Ring.PacketBytes, PacketReason: st.Ring.Packets.String()}
+	out.Windows = api.Windows{Global: st.Ring.Global, Personal: st.Ring.Personal, Accelerated: st.Ring.AcceleratedWindow, Reason: st.Ring.Windows, PacketBytes: st.Ring.PacketBytes, PacketReason: st.Ring.Packets.String()}
+	out.Windows.Bottleneck = st.Ring.Bottleneck.String()
 	if st.Conf != nil && st.Ring.Packets == path.PacketsShort {
 		out.Windows.PacketLimits = st.Ring.Path.Short.Names(st.Conf.Members)
 	}

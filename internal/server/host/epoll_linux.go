@@ -433,16 +433,7 @@ func (l *epollLoop) receive(first, batches int) error {
 				return err
 			}
 			taken += len(ds)
-			l.tick() // after the datagrams: the others' leases count from here, and this process may have been paused
-			for j := range ds {
-				if l.stopped {
-					break
-				}
-				if j%datagramsPerTick == datagramsPerTick-1 {
-					l.tick()
-				}
-				l.handleDatagram(ds[j].From, ds[j].Bytes, ds[j].Room)
-			}
+			l.handleBatch(ds)
 			if !l.udp.Full() || taken >= datagramsPerTurn {
 				break
 			}
@@ -450,6 +441,22 @@ func (l *epollLoop) receive(first, batches int) error {
 	}
 	l.deliver()
 	return nil
+}
+
+// handleBatch passes datagrams to the machine.
+func (l *epollLoop) handleBatch(ds []transport.Datagram) {
+	l.tick() // after the datagrams: the others' leases count from here, and this process may have been paused
+	var clock int64
+	for j := 0; j < len(ds) && !l.stopped; j++ {
+		if j%datagramsPerTick == 0 {
+			now := time.Now()
+			l.now, clock = now.Sub(l.start), now.UnixNano()
+		}
+		if ds[j].Arrived != 0 {
+			l.m.SetSocketWait(time.Duration(clock - ds[j].Arrived))
+		}
+		l.handleDatagram(ds[j].From, ds[j].Bytes, ds[j].Room)
+	}
 }
 
 // breathe counts an operation on a client, and checks the datagram sockets and the ring's timers if it is time.

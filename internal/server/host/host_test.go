@@ -105,6 +105,8 @@ func (e *echo) MakeRoom(now time.Duration, fx *Effects) uint64 {
 
 func (e *echo) TokenAsked() bool { return e.asked }
 
+func (e *echo) SetSocketWait(time.Duration) {}
+
 func (e *echo) tick(now time.Duration) {
 	if now < e.now {
 		panic("time went back")

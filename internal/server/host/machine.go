@@ -33,6 +33,9 @@ type Machine interface {
 	// HandleDatagram borrows b, which is writable, until it returns. If room is not nil, it has b, and the machine may
 	// retain it to keep b.
 	HandleDatagram(now time.Duration, from netip.AddrPort, b []byte, room *buf.Buffer, fx *Effects)
+	// SetSocketWait tells how long the next datagrams have waited in this host, so that a busy daemon does not look
+	// like a full link.
+	SetSocketWait(d time.Duration)
 	// HandleAccept opens a session and returns its number, which is never zero; local says that it came through a Unix
 	// socket.
 	HandleAccept(now time.Duration, local bool, remote netip.AddrPort, fx *Effects) (id uint64)

@@ -20,6 +20,7 @@ type datagram struct {
 	from netip.AddrPort
 	b    []byte
 	n    int
+	at   time.Duration // when its reader got it
 	free chan<- []byte
 }
 
@@ -64,7 +65,7 @@ func (l *portableLoop) readDatagrams(s transport.Source) {
 			}
 		}
 		select {
-		case l.udp <- datagram{from: from, b: b, n: n, free: free}:
+		case l.udp <- datagram{from: from, b: b, n: n, at: time.Since(l.start), free: free}:
 		case <-l.over:
 			return
 		}
@@ -88,6 +89,7 @@ func (l *portableLoop) drainDatagrams() {
 
 func (l *portableLoop) datagram(d datagram) {
 	if !l.stopped {
+		l.m.SetSocketWait(l.now - d.at)
 		l.handleDatagram(d.from, d.b[:d.n], nil)
 	}
 	d.free <- d.b // it has capacity for all slots

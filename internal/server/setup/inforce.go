@@ -62,8 +62,8 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 	if rc.Tune > 0 {
 		top := rc.LargestWindow()
 		out["Window"] = fmt.Sprintf("tuned, up to %d", rc.TuneGlobal)
-		out["PersonalWindow"] = fmt.Sprintf("tuned, %d to %d", rc.PersonalWindow, top)
-		out["AcceleratedWindow"] = fmt.Sprintf("tuned, %d to %d", rc.AcceleratedWindow, rc.AcceleratedWindow*top/rc.PersonalWindow)
+		out["PersonalWindow"] = fmt.Sprintf("tuned, up to %d", top)
+		out["AcceleratedWindow"] = fmt.Sprintf("tuned, up to %d", top)
 	}
 	if self < 0 {
 		return out, nil

@@ -29,7 +29,7 @@ func TestInForce(t *testing.T) {
 		"name": "b", "bind": "127.0.0.2:4810", "listen": "127.0.0.2:4810",
 		"HurryTimeout": n.Ring.TokenRetransmit.String(), "GatherTimeout": m.ConsensusTimeout.String(), "LookupTimeout": m.ProbeInterval.String(),
 		"FormTimeout": (400 * time.Millisecond).String(), "client-bytes": "8388608", "slow-client": "close",
-		"PersonalWindow": "tuned, 40 to 512",
+		"PersonalWindow": "tuned, up to 512",
 	} {
 		if got[key] != want {
 			t.Errorf("%s is %q, want %q", key, got[key], want)

@@ -69,7 +69,7 @@ type Batch struct {
 		hdrs     [batchIn]mmsghdr
 		iovs     [batchIn]unix.Iovec
 		names    [batchIn]unix.RawSockaddrInet6 // holds either family
-		controls [batchIn]control
+		controls [batchIn]receiveControl
 		rooms    [batchIn]*buf.Buffer // what iovs says
 		pool     buf.Pool             // of rooms
 		turns    int                  // receives since the last Trim

@@ -58,15 +58,15 @@ func (b *Batch) Receive(i int) ([]Datagram, error) {
 			room = b.in.rooms[j]
 			lend--
 		}
-		size := b.in.controls[j].segment(h)
+		arrived, size := b.in.controls[j].parse(int(h.Controllen))
 		if size == 0 || size >= end {
-			out = append(out, Datagram{From: from, Bytes: slot[:end:end], Room: room})
+			out = append(out, Datagram{From: from, Bytes: slot[:end:end], Room: room, Arrived: arrived})
 			continue
 		}
 		runs++
 		for at := 0; at < end; at += size {
 			to := min(at+size, end)
-			out = append(out, Datagram{From: from, Bytes: slot[at:to:to], Room: room})
+			out = append(out, Datagram{From: from, Bytes: slot[at:to:to], Room: room, Arrived: arrived})
 			inRuns++
 		}
 	}

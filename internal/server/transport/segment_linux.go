@@ -85,8 +85,8 @@ func (c *control) setSegment(size int) int {
 }
 
 // segment is how long the datagrams are that were received as one; zero if there is only one.
-func (c *control) segment(h *mmsghdr) int {
-	if int(h.Controllen) < unix.CmsgLen(4) || c.Level != unix.SOL_UDP || c.Type != unix.UDP_GRO {
+func (c *control) segment(length int) int {
+	if length < unix.CmsgLen(4) || c.Level != unix.SOL_UDP || c.Type != unix.UDP_GRO {
 		return 0
 	}
 	return max(int(*(*int32)(unsafe.Pointer(&c.data))), 0)

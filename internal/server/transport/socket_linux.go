@@ -76,6 +76,7 @@ func (b *Batch) socket(cfg Config, addr netip.AddrPort, shared bool) error {
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_ALL, 0)
 	}
 	keepAnswers(fd)
+	stampArrivals(fd)
 	bufferOption(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, cfg.WantedBuffer())
 	bufferOption(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, cfg.WantedSendBuffer())
 	var sa unix.Sockaddr

@@ -272,9 +272,10 @@ func (s *Stats) dropError(err error) {
 // is not nil, it is the buffer that holds Bytes. The receiving goroutine, and no other, may retain it to keep Bytes.
 // The capacity of Bytes contains no other datagram's memory.
 type Datagram struct {
-	From  netip.AddrPort
-	Bytes []byte
-	Room  *buf.Buffer
+	From    netip.AddrPort
+	Bytes   []byte
+	Room    *buf.Buffer
+	Arrived int64 // when it reached the host, in Unix nanoseconds; zero: unknown
 }
 
 // Conn is a transport for blocking receivers. Only one goroutine at a time may call Send; all other methods may be

@@ -4,9 +4,11 @@ package ring
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
+	"evensong/internal/proto/congestion"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/seq"
@@ -35,7 +37,7 @@ func TestWindowsGoUp(t *testing.T) {
 		if i == 1 {
 			want = 16
 		}
-		if s.Personal != want || s.Global != 64 || s.AcceleratedWindow != want/2 || (s.Windows == WindowsRaised) != (i == 1) {
+		if s.Personal != want || s.Global != 64 || s.AcceleratedWindow != want/2 || (m.m.flow.control.Reason() == congestion.Initial) == (i == 1) {
 			t.Errorf("member %d, of which 1 sends: %+v", i, s)
 		}
 	}
@@ -69,7 +71,7 @@ func TestWindowsForLongMessages(t *testing.T) {
 			t.Errorf("messages of %d packets: windows go to %d, want %d", x.packets, most, x.want)
 		}
 	}
-	if s := m.m.Status(); s.Windows != WindowsShorter {
+	if s := m.m.Status(); m.m.flow.control.Reason() != congestion.Ceiling {
 		t.Errorf("windows that came down for shorter messages say %v", s.Windows)
 	}
 	if s := w.members[0].m.Status(); s.Personal != 4 {
@@ -94,7 +96,7 @@ func TestWindowsGoDown(t *testing.T) {
 				for i, m := range w.members {
 					s := m.m.Status()
 					means[k][i] += float64(s.Personal)
-					if s.Windows == WindowsGiven {
+					if s.Windows == "as configured" {
 						t.Fatalf("member %d: %v", i, s.Windows)
 					}
 				}
@@ -115,24 +117,6 @@ func TestWindowsGoDown(t *testing.T) {
 	}
 }
 
-// Much loss means requests for more than a sixteenth of the packets since the last visit.
-func TestMuchLost(t *testing.T) {
-	for _, x := range []struct {
-		sent, asked uint32
-		much        bool
-	}{{160, 10, false}, {160, 11, true}, {16, 1, false}, {0, 0, false}} {
-		tok := packet.Token{Seq: seq.Num(1000 + x.sent)}
-		if x.asked > 1 {
-			tok.RTR = []packet.Range{{First: 990, Count: 1}, {First: 995, Count: x.asked - 1}}
-		} else if x.asked == 1 {
-			tok.RTR = []packet.Range{{First: 990, Count: 1}}
-		}
-		if got := muchLost(&tok, 1000); got != x.much {
-			t.Errorf("%d of %d packets asked for: much is %v", x.asked, x.sent, got)
-		}
-	}
-}
-
 // Rotations that come near the token timeout shrink the windows.
 func TestWindowsSlowRotations(t *testing.T) {
 	w := tuned(t, 3, 3, 0)
@@ -142,7 +126,7 @@ func TestWindowsSlowRotations(t *testing.T) {
 	for range 100 { // from time to time a few rotations in a row are quick
 		w.Pass(10 * time.Millisecond)
 		s := w.members[0].m.Status()
-		lowered = lowered || s.Windows == WindowsSlow || s.Windows == WindowsLoss
+		lowered = lowered || strings.HasPrefix(s.Windows, "lowered")
 		if s.Personal > 6 {
 			t.Fatalf("window %d (%v) with rotations of some 60 ms", s.Personal, s.Windows)
 		}
@@ -166,11 +150,11 @@ func TestWindowsStay(t *testing.T) {
 	}
 	m.Reconfigure(w.Now, chosen)
 	w.Pass(100 * time.Millisecond)
-	if s := m.Status(); s.Personal != 3 || s.Global != 16 || s.AcceleratedWindow != 2 || s.Windows != WindowsGiven {
+	if s := m.Status(); s.Personal != 3 || s.Global != 16 || s.AcceleratedWindow != 2 || s.Windows != "as configured" {
 		t.Errorf("%+v after somebody chose a window", s)
 	}
 	m.Reconfigure(w.Now, cfg)
-	if s := m.Status(); s.Personal != 4 || s.Global != 64 || s.Windows != WindowsStart {
+	if s := m.Status(); s.Personal != 4 || s.Global != 64 || m.flow.control.Reason() != congestion.Initial {
 		t.Errorf("%+v after it was left to the ring", s)
 	}
 	w.Pass(300 * time.Millisecond)

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"testing"
+	"time"
+
+	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testseed"
+)
+
+// LIVE-21: senders fill an uplink with a short queue, and share it.
+func TestFullUplinks(t *testing.T) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 4), 48) {
+		l := layout{[][]int{{1, 1, 1}, {3, 3}}[seed/2%2], millis(20, 40, 80)[seed%3], 10}
+		r := linkRow{layout: l, queue: 20 * time.Millisecond, isFromAll: seed%2 == 0, variant: "steady"}
+		s := r.play(t, seed)
+		if s.goodput < 70 || s.dropped > 3 || s.fairness < 1.0/3 || s.views+s.locks > 0 {
+			t.Errorf("LIVE-21: %v: %+v", r, s)
+		}
+	}
+}

@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package congestion decides how many packets a member of a ring sends in a rotation, and how fast.
+//
+// The token crosses every uplink behind the packets. So a rotation's duration above its unloaded base, without the time
+// in hosts, is the sum of all queues. All members see the same rotations, and each steers its own window by them. A
+// wrong window costs time or packets, and never safety.
+//
+//	congestion.go  the interface    delay.go  the base and the queue
+//	window.go      the window       loss.go   loss that shows an overflow
+//
+// Sources: the update of the window is that of FAST TCP (Wei et al., 2006), and the drain is the probe of the round
+// trip in BBR (Cardwell et al., 2016). See docs/protocol/congestion.md.
+package congestion
+
+import (
+	"math"
+	"time"
+)
+
+// Limits bound the window, in packets. They may change from one rotation to the next.
+type Limits struct {
+	Least  int           // no sign of congestion lowers the window further; zero: a short packet
+	Usual  int           // only a full link lowers it further
+	Most   int           // the ceiling
+	Budget time.Duration // by how much queues and busy hosts together may lengthen a rotation
+}
+
+// A Sample describes a rotation in which the token has visited all members without a hold.
+type Sample struct {
+	Rotation    time.Duration // from this member's last visit to the present one
+	InHosts     time.Duration // the part of it that the token has waited for busy members
+	Load        int           // packets of all members
+	Largest     float64       // new packets of the largest visit of another member
+	Lost        int           // packets that a member lacked
+	IsContended bool          // messages of another member wait for a link
+
+	Sent   int  // packets of this member's last visit, retransmissions included
+	Burst  int  // those that have left without pacing
+	IsFull bool // messages had to wait for the window
+}
+
+// A Controller has the window of one member in one ring. Its methods must not be called concurrently.
+type Controller struct {
+	members int
+	canPace bool
+
+	window  float64       // packets in a rotation; less than one is a short packet
+	earlier [3]float64    // the windows of the last visits, newest first
+	burst   float64       // packets that have passed at once without much of a queue
+	spare   time.Duration // further queue that is tolerated while no message waits for a window
+	reason  Reason
+
+	isStarting bool          // the window doubles, because it has met no congestion
+	isCapped   bool          // the last rotation has not asked for a larger window, or could not get one
+	calm       time.Duration // the sum of the rotations since the last sign of congestion
+	round      uint64        // the number of the present rotation
+
+	delay delay
+	loss  loss
+	means means
+}
+
+// Reason is the cause of the window's last change.
+type Reason uint8
+
+// These are the reasons.
+const (
+	Initial Reason = iota // no visit has needed more
+	Raised                // messages were waiting
+	Loss                  // packets were lost
+	Queue                 // packets have waited for a link
+	Hosts                 // busy members have used up Limits.Budget
+	Ceiling               // Limits.Most has fallen
+)
+
+const (
+	// firstWindow is the initial window, unless its copies for all members exceed firstDatagrams.
+	firstWindow    = 8
+	firstDatagrams = 24
+	// leastWindow is the shortest packet that is worth its headers.
+	leastWindow = 0.35
+
+	// All members send a quarter in drainRounds of drainEvery rotations, so that they see a rotation without queues.
+	drainEvery  = 128
+	drainRounds = 3
+)
+
+// New returns the controller for a member of a new ring. canPace says that packets may follow the token.
+func New(members int, canPace bool, l Limits) *Controller {
+	first := min(firstWindow, max(firstDatagrams/members, 2), l.Usual)
+	w := float64(max(first, l.Least))
+	return &Controller{
+		members: members, canPace: canPace, window: w, earlier: [3]float64{w, w, w}, burst: w, isStarting: true,
+	}
+}
+
+// Begin begins the visit of a rotation. All members have the same number for it.
+func (c *Controller) Begin(round uint64) { c.round = round }
+
+// Window returns how many packets the present visit may send.
+func (c *Controller) Window() int { return max(int(math.Round(c.inForce()/min(c.Length(), 1))), 1) }
+
+// Length returns how long these packets may be, as a multiple of the usual length. The copies of one packet leave at
+// once, so they alone can overflow the queue of a narrow link.
+func (c *Controller) Length() float64 {
+	length := min(c.inForce(), float64(c.Burst()))
+	if c.loss.relief > 0 && c.canPace {
+		length = min(length, 1.5*c.burstByRate())
+	}
+	return max(length, leastWindow)
+}
+
+func (c *Controller) inForce() float64 {
+	if c.isDraining(0) {
+		return c.window / 4
+	}
+	return c.window
+}
+
+// isDraining reports whether the queues are running empty, or have done so at most some rotations ago.
+func (c *Controller) isDraining(ago uint64) bool {
+	needsDrain := c.delay.recent[0].IsFull && (c.delay.base > queueTarget || !c.isCapped)
+	return !c.isStarting && needsDrain && c.round%drainEvery < drainRounds+ago
+}
+
+// Burst returns how many packets may leave at once, and precede the token.
+func (c *Controller) Burst() int {
+	if !c.canPace {
+		return math.MaxInt32
+	}
+	return int(math.Ceil(max(c.burst, c.burstByRate())))
+}
+
+// burstByRate is the part of a paced window that leaves in the time of a burst.
+func (c *Controller) burstByRate() float64 {
+	allowed := burstTime + c.spare/3
+	return c.window * float64(allowed) / float64(max(c.delay.span(), allowed))
+}
+
+// Head returns how many packets precede the token if a visit exceeds Burst. They probe for a larger burst.
+func (c *Controller) Head() int { return int(c.burst) }
+
+// Span returns the time over which to spread a full window. A link that takes bursts gets half their rate.
+func (c *Controller) Span() time.Duration {
+	if c.burst < 1 {
+		return c.delay.span()
+	}
+	return min(c.delay.span(), time.Duration(c.window/c.burst*float64(2*burstTime)))
+}
+
+// Base returns the duration of a rotation without queues and busy hosts; zero: unknown.
+func (c *Controller) Base() time.Duration { return c.delay.base }
+
+// Reason returns the cause of the window's last change.
+func (c *Controller) Reason() Reason { return c.reason }
+
+// IsCongested reports whether recent rotations have shown a full link.
+func (c *Controller) IsCongested() bool { return !c.isStarting && c.calm < time.Second }

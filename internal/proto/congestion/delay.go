@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package congestion
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// queueTarget is by how much the ring's own packets should lengthen a rotation.
+	queueTarget = 10 * time.Millisecond
+	// burstTime is by how much packets before the token may delay it.
+	burstTime = queueTarget / 2
+	// noQueue is a delay that may be noise.
+	noQueue = queueTarget / 4
+	// memory is about how long a sign of congestion counts.
+	memory = 10 * time.Second
+)
+
+// delay divides rotations into the base, the time in hosts, and queues.
+type delay struct {
+	base    time.Duration
+	recent  [3]Sample     // newest first
+	foreign time.Duration // recent rises of the base. They add to the target, or TCP would take the whole link
+	clear   int           // rotations in a row without a queue
+
+	// The greatest load since the base was last tested, with the longest queue since then.
+	peakLoad   int
+	peakWindow float64
+	peakQueue  time.Duration
+}
+
+// travel returns the part of a rotation in the network. A host cannot put the time of its sending on the token, and a
+// busy one takes about as long for that as the token waits for it.
+func travel(s *Sample) time.Duration { return s.Rotation - 2*s.InHosts }
+
+// queueOf returns the queues in a recent rotation.
+func (d *delay) queueOf(ago int) time.Duration { return max(travel(&d.recent[ago])-d.base, 0) }
+
+// queue ignores a single long rotation, which is usually a lost token or a pause of a host.
+func (d *delay) queue() time.Duration { return min(d.queueOf(0), d.queueOf(1)) }
+
+// excess is like queue, but includes the time in hosts.
+func (d *delay) excess() time.Duration {
+	return min(d.recent[0].Rotation, d.recent[1].Rotation) - d.base
+}
+
+// span is a little shorter than a rotation, so that all packets have left when the token returns.
+func (d *delay) span() time.Duration {
+	queue := min(d.queue(), d.queueOf(2), queueTarget)
+	return d.base + (d.excess()-d.queue()+queue)*3/4
+}
+
+// add takes a sample. shortest is the ring's shortest rotation so far.
+func (d *delay) add(s *Sample, shortest time.Duration) {
+	if d.base == 0 {
+		d.base = shortest
+		d.recent[0].Rotation, d.recent[1].Rotation = shortest, shortest
+	}
+	d.recent = [3]Sample{*s, d.recent[0], d.recent[1]}
+	d.base = max(min(d.base, s.Rotation-s.InHosts), 1)
+	d.foreign -= time.Duration(float64(d.foreign) * min(s.Rotation.Seconds()/memory.Seconds(), 1))
+	d.clear++
+	if d.queueOf(0) > noQueue {
+		d.clear = 0
+	}
+}
+
+// maybeRebase adds delay to the base that the ring's packets do not cause, because it remains with much less load.
+func (c *Controller) maybeRebase(l *Limits) {
+	d := &c.delay
+	loads := []int{d.recent[0].Load, d.recent[1].Load, d.recent[2].Load}
+	rise := min(d.queue(), d.queueOf(2))
+	if slices.Min(loads) >= d.peakLoad {
+		d.peakLoad = slices.Min(loads)
+		d.peakWindow = c.earlier[2]
+		d.peakQueue = 0
+	}
+	d.peakQueue = max(d.peakQueue, rise)
+	isLight := slices.Max(loads) <= c.members && (!d.recent[0].IsFull || slices.Max(c.earlier[:]) <= leastWindow)
+	hasFallen := 5*slices.Max(loads) <= 2*d.peakLoad
+	if c.loss.pause > 0 || (!isLight && !hasFallen) {
+		return
+	}
+	if isLight || 2*rise > d.peakQueue {
+		d.base += rise
+		if hasFallen && rise > queueTarget && c.loss.relief == 0 { // the window has shrunk in vain
+			d.foreign = min(d.foreign+rise, l.Budget)
+			c.window = max(c.window, d.peakWindow*3/4)
+			c.earlier = [3]float64{c.window, c.window, c.window}
+		}
+	}
+	d.peakLoad = 0
+}

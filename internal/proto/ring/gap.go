@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ring
+
+import "evensong/internal/proto/packet"
+
+// On a distant ring, large windows leave the last part of the gap free: an eighth. A member may use reserveShare
+// packets of it in one visit.
+const (
+	reserveParts = 8
+	reserveShare = 8
+)
+
+// gapRoom is how many new packets fit into the gap between the ring's aru and its newest packet. On a distant ring, a
+// lost packet holds the aru back while members with large windows fill the gap. The reserve lets the others send.
+func (m *Machine) gapRoom(t *packet.Token) int64 {
+	room := int64(t.ARU) + int64(m.cfg.MaxGap) - int64(t.Seq)
+	if !m.isFar() {
+		return room
+	}
+	share := min(room-int64(m.cfg.MaxGap/reserveParts), int64(m.cfg.LargestWindow()-m.flow.gapCut))
+	return max(share, min(room, int64(reserveShare-m.visit.originated)))
+}
+
+// shareGap shortens the longest visit after each rotation that may have filled the gap. The aru rises at one member, so
+// its successors would otherwise take all room each time.
+func (m *Machine) shareGap(t *packet.Token) {
+	f, c := &m.flow, &m.cfg
+	usable := c.MaxGap - c.MaxGap/reserveParts
+	longest := c.LargestWindow() - f.gapCut
+	if int(t.Seq-m.line.aru) >= usable {
+		longest = max(longest*3/4, usable/(2*f.senders(m.accepted)))
+	} else {
+		longest += reserveShare
+	}
+	f.gapCut = max(c.LargestWindow()-longest, 0)
+}
+
+// senders counts this member, and the others that have sent packets in the four rotations before a visit.
+func (f *flow) senders(visit uint64) int {
+	n := 1
+	for _, h := range f.visits {
+		if h.bytes > 0 && h.visit+4*uint64(len(f.visits)) >= visit {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ring
+
+import (
+	"testing"
+	"time"
+
+	"evensong/internal/proto/congestion"
+	"evensong/internal/proto/packet"
+)
+
+// pacedNet returns a ring whose member 1 has just begun to pace, because its rotations have become slow.
+func pacedNet(t *testing.T, hasFeedback bool) *net {
+	w := distantNet(t, 3, 40*time.Millisecond, Config{Tune: DefaultTune, Feedback: hasFeedback})
+	w.submit(1, 20_000)
+	w.Pass(time.Second)
+	w.Delay += 5 * time.Millisecond
+	for p := &w.members[1].m.pacer; len(p.queue)-p.next < 150; w.Pass(time.Millisecond) {
+		if w.Now > 10*time.Second {
+			t.Fatal("far-pace: the member does not pace")
+		}
+	}
+	return w
+}
+
+// A token that returns early finds packets in the pacer. They leave before a member can request them.
+func TestFarPacerEmpties(t *testing.T) {
+	w := pacedNet(t, true)
+	w.Delay /= 2
+	w.Pass(100 * time.Millisecond)
+	m := w.members[1]
+	m.src.waiting = 0
+	w.Pass(time.Second)
+	w.wantAll(int(m.src.next))
+	if got, want := w.datagrams(packet.KindData), 2*int(m.src.next); got != want {
+		t.Errorf("far-flush: %d datagrams, want %d", got, want)
+	}
+}
+
+// All members learn of a bottleneck, and of its end. Older releases would drop a token with these fields.
+func TestFarFeedback(t *testing.T) {
+	for _, hasFeedback := range []bool{false, true} {
+		w := pacedNet(t, hasFeedback)
+		w.Pass(200 * time.Millisecond)
+		idle := w.members[0].m
+		var token packet.Token
+		idle.AddHostTime(&token, time.Millisecond)
+		if (idle.Bottleneck() == congestion.Link) != hasFeedback || (token.InHosts == 1000) != hasFeedback {
+			t.Errorf("far-feedback: %t: %q, and %d µs", hasFeedback, idle.Bottleneck(), token.InHosts)
+		}
+		w.members[1].src.waiting = 0
+		w.Pass(2 * time.Second)
+		if idle.Bottleneck() != congestion.None {
+			t.Errorf("far-feedback: an idle ring reports %q", idle.Bottleneck())
+		}
+	}
+}
+
+// Senders that fill the gap get similar parts of it.
+func TestFarSharesGap(t *testing.T) {
+	w := distantNet(t, 6, 40*time.Millisecond, Config{Tune: DefaultTune, TuneGlobal: DefaultTuneGlobal})
+	for i := range w.members {
+		w.submit(i, 1<<20)
+		w.Pass(300 * time.Millisecond)
+	}
+	w.Pass(2 * time.Second)
+	for _, m := range w.members {
+		m.src.next = 0
+	}
+	w.Pass(3 * time.Second)
+	for i, m := range w.members {
+		if first := w.members[0].src.next; 2*m.src.next < first || m.src.next > 2*first {
+			t.Errorf("far-shares: member %d has sent %d packets, and the first one %d", i, m.src.next, first)
+		}
+	}
+}
