@@ -24,6 +24,7 @@ type delay struct {
 	recent  [3]Sample     // newest first
 	foreign time.Duration // recent rises of the base. They add to the target, or TCP would take the whole link
 	clear   int           // rotations in a row without a queue
+	below   int           // rotations in a row below the target
 
 	// The greatest load since the base was last tested, with the longest queue since then.
 	peakLoad   int
@@ -79,7 +80,8 @@ func (c *Controller) maybeRebase(l *Limits) {
 	}
 	d.peakQueue = max(d.peakQueue, rise)
 	isLight := slices.Max(loads) <= c.members && (!d.recent[0].IsFull || slices.Max(c.earlier[:]) <= leastWindow)
-	hasFallen := 5*slices.Max(loads) <= 2*d.peakLoad
+	hasDrained := c.isDraining(1) && !c.isDraining(0) // the remaining load is that of fixed windows
+	hasFallen := hasDrained || 5*slices.Max(loads) <= 2*d.peakLoad
 	if c.loss.pause > 0 || (!isLight && !hasFallen) {
 		return
 	}

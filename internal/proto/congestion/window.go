@@ -84,6 +84,10 @@ func (c *Controller) steer(s *Sample, l *Limits) {
 		largest := max(window, min(s.Largest-0.5, 2*window)) // all get the same part of the queue, so windows meet
 		return window + (largest*float64(target)-window*float64(d.queueOf(ago)))/rotation
 	}
+	d.below++
+	if d.queueOf(0) > target || c.loss.relief > 0 {
+		d.below = 0
+	}
 	if highest := max(goalOf(0), goalOf(1)); d.queue() > target && highest < c.window {
 		c.lower((c.window+highest)/2, Queue)
 		return
@@ -92,7 +96,9 @@ func (c *Controller) steer(s *Sample, l *Limits) {
 		return
 	}
 	goal := (c.window + goalOf(0)) / 2
-	goal = max(goal, c.window*(1+min(float64(d.clear-2)/48, 0.125))) // the link has room, and a long path has much
+	// On a long path, that goal is only a small step. So the window speeds up while the link shows room.
+	probe := max(float64(d.clear-2)/48, float64(d.below-12)/256)
+	goal = max(goal, c.window*(1+min(probe, 0.125)))
 	step := 0.25 - 0.2*c.loss.relief/mostRelief
 	c.window = max(c.window, min(goal, c.window*(1+step), 2*float64(s.Sent)))
 }

@@ -29,20 +29,22 @@ func (m *Machine) shareGap(t *packet.Token) {
 	usable := c.MaxGap - c.MaxGap/reserveParts
 	longest := c.LargestWindow() - f.gapCut
 	if int(t.Seq-m.line.aru) >= usable {
-		longest = max(longest*3/4, usable/(2*f.senders(m.accepted)))
+		longest = max(longest*3/4, m.equalShare(usable/2))
 	} else {
 		longest += reserveShare
 	}
 	f.gapCut = max(c.LargestWindow()-longest, 0)
 }
 
-// senders counts this member, and the others that have sent packets in the four rotations before a visit.
-func (f *flow) senders(visit uint64) int {
-	n := 1
-	for _, h := range f.visits {
-		if h.bytes > 0 && h.visit+4*uint64(len(f.visits)) >= visit {
-			n++
+// equalShare divides the packets of a rotation among the recent senders. The largest one may keep its part, because an
+// older release does not yield.
+func (m *Machine) equalShare(packets int) int {
+	others, largest := 0, 0
+	for _, h := range m.flow.visits {
+		if h.bytes > 0 && h.visit+4*uint64(m.n) >= m.accepted {
+			others++
+			largest = max(largest, m.units(h.bytes))
 		}
 	}
-	return n
+	return max(min(packets/(others+1), (packets-largest)/max(others, 1)), packets/(2*m.n))
 }

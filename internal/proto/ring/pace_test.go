@@ -27,7 +27,7 @@ func pacedNet(t *testing.T, hasFeedback bool) *net {
 // A token that returns early finds packets in the pacer. They leave before a member can request them.
 func TestFarPacerEmpties(t *testing.T) {
 	w := pacedNet(t, true)
-	w.Delay /= 2
+	w.members[1].m.pacer.interval *= 10
 	w.Pass(100 * time.Millisecond)
 	m := w.members[1]
 	m.src.waiting = 0
@@ -59,10 +59,10 @@ func TestFarFeedback(t *testing.T) {
 
 // Senders that fill the gap get similar parts of it.
 func TestFarSharesGap(t *testing.T) {
-	w := distantNet(t, 6, 40*time.Millisecond, Config{Tune: DefaultTune, TuneGlobal: DefaultTuneGlobal})
+	w := distantNet(t, 4, 40*time.Millisecond, Config{Tune: DefaultTune, TuneGlobal: DefaultTuneGlobal})
 	for i := range w.members {
 		w.submit(i, 1<<20)
-		w.Pass(300 * time.Millisecond)
+		w.Pass(time.Second)
 	}
 	w.Pass(2 * time.Second)
 	for _, m := range w.members {

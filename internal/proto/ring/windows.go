@@ -97,13 +97,11 @@ func (m *Machine) setWindows() {
 func (m *Machine) countHeard(d *packet.Data, bytes int) {
 	f := &m.flow
 	h := &f.visits[d.Sender]
-	if d.Visit > h.visit {
+	if d.Visit != h.visit {
 		*h = heardVisit{visit: d.Visit}
 	}
-	if d.Visit == h.visit {
-		h.bytes += bytes
-		f.sample.Largest = max(f.sample.Largest, float64(h.bytes)/float64(m.cfg.PacketBytes))
-	}
+	h.bytes += bytes
+	f.sample.Largest = max(f.sample.Largest, float64(h.bytes)/float64(m.cfg.PacketBytes))
 }
 
 // tune gives the rotation that token t ends to the controller.
