@@ -91,9 +91,9 @@ func (x *linkTrial) upload(window float64, calmAt time.Duration) {
 
 func (x *linkTrial) limit(d *daemon) {
 	l := d.faults.uplink
-	l.delay = x.trip/2
+	l.delay = x.trip / 2
 	l.queue = x.queue
-	l.byteTime = 8*time.Microsecond/time.Duration(x.mbit)
+	l.byteTime = 8 * time.Microsecond / time.Duration(x.mbit)
 	l.isPoliced = x.variant == "policed"
 	d.faults.drops = func(from, to *daemon) bool {
 		return from == d && to.faults.uplink != l && x.c.rnd.IntN(100) < x.loss

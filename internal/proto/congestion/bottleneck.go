@@ -13,13 +13,13 @@ const (
 	Link                // packets wait for a link, or overflow its queue
 	CPU                 // the token waits for busy members
 	Setting             // an operator's window is full, although links and hosts have room
-	Distance            // the same for the automatic window
+	Distance            // the largest automatic window is full, although links and hosts have room
 )
 
 // String returns the name in the status and the metrics. It is empty for None, and for values of later releases.
-func (b Bottleneck) String() string {
-	return map[Bottleneck]string{Link: "link", CPU: "cpu", Setting: "setting", Distance: "distance"}[b]
-}
+func (b Bottleneck) String() string { return bottleneckNames[b] }
+
+var bottleneckNames = map[Bottleneck]string{Link: "link", CPU: "cpu", Setting: "setting", Distance: "distance"}
 
 // means has the smoothed parts of a rotation.
 type means struct{ queue, inHosts time.Duration }
@@ -30,14 +30,15 @@ func (m *means) add(d *delay) {
 	m.inHosts += (d.excess() - d.queue() - m.inHosts) / samples
 }
 
-// Bottleneck returns the cause for which messages wait. isFixed says that an operator's windows replace Window.
+// Bottleneck returns why messages wait. isFixed says that an operator's windows replace Window.
 func (c *Controller) Bottleneck(isFixed bool) Bottleneck {
 	m, base := &c.means, c.delay.base
 	excess := m.queue + m.inHosts
+	isOverflowing := c.loss.targetCut > 0 && m.queue > noQueue
 	switch {
-	case isFixed && excess < max(base, noQueue) && c.loss.relief == 0:
+	case isFixed && excess < max(base, noQueue) && c.loss.targetCut == 0:
 		return Setting
-	case m.inHosts > m.queue && (excess > base || c.reason == Hosts):
+	case m.inHosts > m.queue && !isOverflowing && (excess > base || c.reason == Hosts):
 		return CPU
 	case !isFixed && c.isStarting && !c.isCapped:
 		return None // the window still doubles

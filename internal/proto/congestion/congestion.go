@@ -8,6 +8,7 @@
 //
 //	congestion.go  the interface    delay.go  the base and the queue
 //	window.go      the window       loss.go   loss that shows an overflow
+//	bottleneck.go  why messages wait
 //
 // Sources: the update of the window is that of FAST TCP (Wei et al., 2006), and the drain is the probe of the round
 // trip in BBR (Cardwell et al., 2016). See docs/protocol/congestion.md.
@@ -36,8 +37,9 @@ type Sample struct {
 	IsContended bool          // messages of another member wait for a link
 
 	Sent   int  // packets of this member's last visit, retransmissions included
-	Burst  int  // those that have left without pacing
-	IsFull bool // messages had to wait for the window
+	Burst  int  // packets of Sent that have left without pacing
+	IsFull bool // messages had to wait
+	IsCut  bool // a limit of the ring has ended the visit before the window did
 }
 
 // A Controller has the window of one member in one ring. Its methods must not be called concurrently.
@@ -45,16 +47,19 @@ type Controller struct {
 	members int
 	canPace bool
 
-	window  float64       // packets in a rotation; less than one is a short packet
-	earlier [3]float64    // the windows of the last visits, newest first
-	burst   float64       // packets that have passed at once without much of a queue
-	spare   time.Duration // further queue that is tolerated while no message waits for a window
-	reason  Reason
+	window     float64       // packets in a rotation; less than one is a short packet
+	earlier    [3]float64    // the windows of the last visits, newest first
+	burst      float64       // packets that have passed at once without much of a queue
+	extraQueue time.Duration // further queue that is tolerated while no message waits for a window
+	reason     Reason
 
-	isStarting bool          // the window doubles, because it has met no congestion
-	isCapped   bool          // the last rotation has not asked for a larger window, or could not get one
-	calm       time.Duration // the sum of the rotations since the last sign of congestion
-	round      uint64        // the number of the present rotation
+	isStarting      bool          // the window doubles, because it has met no congestion
+	isCapped        bool          // the last rotation has not asked for a larger window, or could not get one
+	sinceCongestion time.Duration // the time since the last sign of congestion
+	round           uint64        // the number of the present rotation
+	now             time.Duration // when the present visit began
+	wasLimited      bool          // the window has met a full link in this ring
+	lone            int           // see AllowLone
 
 	delay delay
 	loss  loss
@@ -80,6 +85,10 @@ const (
 	firstDatagrams = 24
 	// leastWindow is the shortest packet that is worth its headers.
 	leastWindow = 0.35
+	// longestPacket is the length of a packet after an overflow, in bursts. Shorter ones would waste more on headers.
+	longestPacket = 1.5
+	// congestedTime bridges the rotations without a queue that a drain or a cut causes.
+	congestedTime = time.Second
 
 	// All members send a quarter in drainRounds of drainEvery rotations, so that they see a rotation without queues.
 	drainEvery  = 128
@@ -95,8 +104,24 @@ func New(members int, canPace bool, l Limits) *Controller {
 	}
 }
 
-// Begin begins the visit of a rotation. All members have the same number for it.
-func (c *Controller) Begin(round uint64) { c.round = round }
+// Begin starts a visit. All members number the rotations alike.
+func (c *Controller) Begin(now time.Duration, round uint64) {
+	aged := min((now-c.now).Seconds()/memory.Seconds(), 2)
+	c.sinceCongestion += now - c.now
+	c.isStarting = c.isStarting || c.sinceCongestion > memory
+	c.delay.crossTraffic = time.Duration(float64(c.delay.crossTraffic) * max(1-aged, 0))
+	c.loss.targetCut = max(c.loss.targetCut-aged/2, 0)
+	c.now, c.round = now, round
+	c.lone = 0
+}
+
+// AllowLone lets the present visit send so many packets at once, unless the link is known to be narrow. A lone message
+// then need not wait for the window to grow.
+func (c *Controller) AllowLone(packets int) {
+	if !c.wasLimited {
+		c.lone = packets
+	}
+}
 
 // Window returns how many packets the present visit may send.
 func (c *Controller) Window() int { return max(int(math.Round(c.inForce()/min(c.Length(), 1))), 1) }
@@ -105,8 +130,8 @@ func (c *Controller) Window() int { return max(int(math.Round(c.inForce()/min(c.
 // once, so they alone can overflow the queue of a narrow link.
 func (c *Controller) Length() float64 {
 	length := min(c.inForce(), float64(c.Burst()))
-	if c.loss.relief > 0 && c.canPace {
-		length = min(length, 1.5*c.burstByRate())
+	if c.loss.targetCut > 0 && c.canPace {
+		length = min(length, longestPacket*c.burstByRate())
 	}
 	return max(length, leastWindow)
 }
@@ -115,7 +140,7 @@ func (c *Controller) inForce() float64 {
 	if c.isDraining(0) {
 		return c.window / 4
 	}
-	return c.window
+	return max(c.window, float64(c.lone))
 }
 
 // isDraining reports whether the queues are running empty, or have done so at most some rotations ago.
@@ -124,24 +149,25 @@ func (c *Controller) isDraining(ago uint64) bool {
 	return !c.isStarting && needsDrain && c.round%drainEvery < drainRounds+ago
 }
 
-// Burst returns how many packets may leave at once, and precede the token.
+// Burst returns the largest visit that needs no pacing.
 func (c *Controller) Burst() int {
 	if !c.canPace {
 		return math.MaxInt32
 	}
-	return int(math.Ceil(max(c.burst, c.burstByRate())))
+	return max(int(math.Ceil(max(c.burst, c.burstByRate()))), c.lone)
 }
 
 // burstByRate is the part of a paced window that leaves in the time of a burst.
 func (c *Controller) burstByRate() float64 {
-	allowed := burstTime + c.spare/3
+	allowed := burstTime + c.extraQueue/3
 	return c.window * float64(allowed) / float64(max(c.delay.span(), allowed))
 }
 
 // Head returns how many packets precede the token if a visit exceeds Burst. They probe for a larger burst.
 func (c *Controller) Head() int { return int(c.burst) }
 
-// Span returns the time over which to spread a full window. A link that takes bursts gets half their rate.
+// Span returns the time over which to spread a full window. If bursts pass without a queue, packets leave at least
+// at half the rate of a burst.
 func (c *Controller) Span() time.Duration {
 	if c.burst < 1 {
 		return c.delay.span()
@@ -156,4 +182,4 @@ func (c *Controller) Base() time.Duration { return c.delay.base }
 func (c *Controller) Reason() Reason { return c.reason }
 
 // IsCongested reports whether recent rotations have shown a full link.
-func (c *Controller) IsCongested() bool { return !c.isStarting && c.calm < time.Second }
+func (c *Controller) IsCongested() bool { return !c.isStarting && c.sinceCongestion < congestedTime }

@@ -25,6 +25,7 @@ type model struct {
 	base     time.Duration
 	linkTime time.Duration // for each packet
 	hostTime time.Duration // for each packet
+	hostWait time.Duration // for each rotation
 	queue    time.Duration // of the link; zero: endless
 	rival    int           // the fixed window of another member
 	demand   int           // packets for each visit; zero: endless
@@ -43,7 +44,7 @@ type modelResult struct {
 
 func (m *model) rotate() {
 	m.rotations++
-	m.Begin(m.rotations)
+	m.Begin(m.now+m.last.Rotation, m.rotations)
 	s := Sample{Sent: m.Window(), IsFull: true, Largest: float64(m.rival)}
 	if m.demand != 0 && m.demand <= s.Sent {
 		s.Sent, s.IsFull = m.demand, false
@@ -57,7 +58,7 @@ func (m *model) rotate() {
 		s.Lost, wait = int((wait-m.queue)/m.linkTime), m.queue
 	}
 	m.behind = time.Duration(s.Sent-s.Burst) * m.linkTime
-	s.InHosts = time.Duration(s.Load) * m.hostTime
+	s.InHosts = time.Duration(s.Load)*m.hostTime + m.hostWait
 	s.Rotation = m.base + wait + s.InHosts
 	m.last = s
 	m.HandleRotation(s, m.base, usual)
@@ -119,6 +120,29 @@ func TestModelBusyHosts(t *testing.T) {
 	}
 }
 
+func TestModelBusyHostsOnFullLink(t *testing.T) {
+	m := model{base: 40 * milli, linkTime: 4 * milli, queue: 20 * milli, hostWait: 20 * milli}
+	if r := m.run(500); r.lost > r.window/10 || r.window < 8 {
+		t.Errorf("%+v", r)
+	}
+}
+
+// Congestion is forgotten under light traffic, and the window then follows a wider link.
+func TestModelAfterLightTraffic(t *testing.T) {
+	m := model{base: 40 * milli, linkTime: 4 * milli}
+	m.run(100)
+	m.demand = 1
+	m.run(200)
+	m.demand, m.linkTime = 0, milli/10
+	if r := m.run(100); r.busy < 0.9 {
+		t.Errorf("%+v", r)
+	}
+	m.Begin(m.now+time.Minute, m.rotations+1)
+	if m.IsCongested() {
+		t.Error("an idle ring is congested")
+	}
+}
+
 func TestModelBesideFixedWindow(t *testing.T) {
 	m := model{base: 20 * milli, linkTime: milli, rival: 60}
 	if r := m.run(100); r.window < 35 {
@@ -154,7 +178,7 @@ func TestAnySamples(t *testing.T) {
 			s.Sent = some(10)
 			s.IsFull = r.IntN(2) == 0
 			s.Burst = s.Sent >> some(3)
-			c.Begin(round)
+			c.Begin(c.now+s.Rotation, round)
 			c.HandleRotation(s, s.Rotation, usual)
 			packets := float64(c.Window()) * min(c.Length(), 1)
 			isValid := packets >= leastWindow && packets <= 513 && c.Burst() >= max(c.Head(), 1) && c.Span() >= 0

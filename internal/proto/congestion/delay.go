@@ -14,17 +14,20 @@ const (
 	burstTime = queueTarget / 2
 	// noQueue is a delay that may be noise.
 	noQueue = queueTarget / 4
+	// testLoad is the share of the peak load that leaves none of the ring's own queue.
+	testLoad = 0.4
 	// memory is about how long a sign of congestion counts.
 	memory = 10 * time.Second
 )
 
 // delay divides rotations into the base, the time in hosts, and queues.
 type delay struct {
-	base    time.Duration
-	recent  [3]Sample     // newest first
-	foreign time.Duration // recent rises of the base. They add to the target, or TCP would take the whole link
-	clear   int           // rotations in a row without a queue
-	below   int           // rotations in a row below the target
+	base         time.Duration
+	recent       [3]Sample     // newest first
+	crossTraffic time.Duration // recent rises of the base. They add to the target, or TCP would take the whole link
+	clear        int           // rotations in a row without a queue
+	below        int           // rotations in a row below the target
+	isLossy      bool          // more packets are lost than a lossy link explains
 
 	// The greatest load since the base was last tested, with the longest queue since then.
 	peakLoad   int
@@ -32,12 +35,16 @@ type delay struct {
 	peakQueue  time.Duration
 }
 
-// travel returns the part of a rotation in the network. A host cannot put the time of its sending on the token, and a
-// busy one takes about as long for that as the token waits for it.
-func travel(s *Sample) time.Duration { return s.Rotation - 2*s.InHosts }
-
-// queueOf returns the queues in a recent rotation.
-func (d *delay) queueOf(ago int) time.Duration { return max(travel(&d.recent[ago])-d.base, 0) }
+// queueOf returns the queues in a recent rotation. A host cannot put the time of its sending on the token, and a busy
+// one takes about as long for that as the token waits for it. Loss suggests that this time is a queue after all.
+func (d *delay) queueOf(ago int) time.Duration {
+	s := &d.recent[ago]
+	queue := s.Rotation - s.InHosts - d.base
+	if !d.isLossy {
+		queue -= s.InHosts
+	}
+	return max(queue, 0)
+}
 
 // queue ignores a single long rotation, which is usually a lost token or a pause of a host.
 func (d *delay) queue() time.Duration { return min(d.queueOf(0), d.queueOf(1)) }
@@ -61,7 +68,6 @@ func (d *delay) add(s *Sample, shortest time.Duration) {
 	}
 	d.recent = [3]Sample{*s, d.recent[0], d.recent[1]}
 	d.base = max(min(d.base, s.Rotation-s.InHosts), 1)
-	d.foreign -= time.Duration(float64(d.foreign) * min(s.Rotation.Seconds()/memory.Seconds(), 1))
 	d.clear++
 	if d.queueOf(0) > noQueue {
 		d.clear = 0
@@ -81,14 +87,14 @@ func (c *Controller) maybeRebase(l *Limits) {
 	d.peakQueue = max(d.peakQueue, rise)
 	isLight := slices.Max(loads) <= c.members && (!d.recent[0].IsFull || slices.Max(c.earlier[:]) <= leastWindow)
 	hasDrained := c.isDraining(1) && !c.isDraining(0) // the remaining load is that of fixed windows
-	hasFallen := hasDrained || 5*slices.Max(loads) <= 2*d.peakLoad
+	hasFallen := hasDrained || float64(slices.Max(loads)) <= testLoad*float64(d.peakLoad)
 	if c.loss.pause > 0 || (!isLight && !hasFallen) {
 		return
 	}
 	if isLight || 2*rise > d.peakQueue {
 		d.base += rise
-		if hasFallen && rise > queueTarget && c.loss.relief == 0 { // the window has shrunk in vain
-			d.foreign = min(d.foreign+rise, l.Budget)
+		if hasFallen && rise > queueTarget && c.loss.targetCut == 0 { // the window has shrunk in vain
+			d.crossTraffic = min(d.crossTraffic+rise, l.Budget)
 			c.window = max(c.window, d.peakWindow*3/4)
 			c.earlier = [3]float64{c.window, c.window, c.window}
 		}

@@ -7,8 +7,22 @@ import (
 	"time"
 )
 
-// fairShare is the part of the largest sender's window that each member may have.
-const fairShare = 2.0 / 3
+const (
+	// fairShare is the part of the largest sender's window that each member may have. It applies if that window exceeds
+	// the member's recent ones by fairMargin, so that it does not hold up windows that all shrink.
+	fairShare  = 2.0 / 3
+	fairMargin = 1.1
+
+	// A window grows by at most mostGrowth in a rotation, and by leastGrowth after many overflows.
+	mostGrowth  = 0.25
+	leastGrowth = 0.05
+
+	// On a long path, the goal of steer is only a small step. So the growth rises with each rotation that shows room:
+	// quickly without a queue, and slowly below the target. The first rotations do not count, because they may still
+	// reflect a smaller window, or one that approaches its goal.
+	clearGrowth, clearRotations = 1.0 / 48, 2
+	belowGrowth, belowRotations = 1.0 / 256, 12
+)
 
 // HandleRotation adapts the window to a sample. shortest is the ring's shortest rotation so far.
 func (c *Controller) HandleRotation(s Sample, shortest time.Duration, l Limits) {
@@ -20,27 +34,27 @@ func (c *Controller) HandleRotation(s Sample, shortest time.Duration, l Limits) 
 	c.maybeRebase(&l)
 	isSmall := s.Sent <= 1 && !s.IsFull && s.Load <= c.members
 	// Clients wait for the packets of a visit that has taken all messages, and pacing would cost them a rotation.
-	c.spare = 0
-	if !s.IsFull && !s.IsContended && c.loss.relief == 0 {
-		c.spare = max(l.Budget-queueTarget, 0)
+	c.extraQueue = 0
+	if !s.IsFull && !s.IsContended && c.loss.targetCut == 0 {
+		c.extraQueue = max(l.Budget-queueTarget, 0)
 	}
-	hasQueue := d.queue() > burstTime+c.spare && !isSmall
-	c.calm += s.Rotation
+	hasQueue := d.queue() > burstTime+c.extraQueue && !isSmall
 	if hasOverflow || hasQueue {
-		c.calm = 0
+		c.sinceCongestion = 0
 	}
 	switch {
 	case hasOverflow:
 		c.lower(c.window*3/4, Loss)
 	case isSmall:
-	case c.isStarting:
+	case c.isStarting && s.Burst == s.Sent:
 		c.start(&s, hasQueue)
 	default:
 		c.steer(&s, &l)
 	}
 	c.bound(&s, &l)
 	c.adaptBurst(&s, hasOverflow || hasQueue)
-	c.isStarting = c.calm > memory || (c.isStarting && c.calm > 0)
+	c.isStarting = c.isStarting && !hasOverflow && !hasQueue
+	c.wasLimited = c.wasLimited || hasOverflow || (hasQueue && s.IsFull)
 	if c.window > before {
 		c.reason = Raised
 	}
@@ -56,36 +70,37 @@ func (c *Controller) lower(window float64, why Reason) {
 func (c *Controller) start(s *Sample, hasQueue bool) {
 	d := &c.delay
 	switch {
-	case hasQueue && s.Burst == s.Sent && c.canPace:
+	case hasQueue && c.canPace:
 		rate := min(c.window, float64(max(s.Sent, 1))) / float64(d.queueOf(0))
 		c.window, c.reason = rate*float64(d.base*3/4+burstTime), Queue
 		c.earlier = [3]float64{c.window, c.window, c.window}
-	case d.queueOf(0) <= burstTime+c.spare/2:
+	case d.queueOf(0) <= burstTime+c.extraQueue/2:
 		c.window = max(c.window, 2*float64(s.Burst))
 	}
 }
 
 // target returns the queue at which the window stays.
 func (c *Controller) target(l *Limits) time.Duration {
-	own := queueTarget + c.spare
+	own := queueTarget + c.extraQueue
 	if !c.canPace {
-		own = l.Budget // the link works only while the token waits for it
+		own = l.Budget // without pacing, the link is idle while the token travels
 	}
-	return min(time.Duration(float64(own)*(1-c.loss.relief))+c.delay.foreign, max(l.Budget, queueTarget))
+	return min(time.Duration(float64(own)*(1-c.loss.targetCut))+c.delay.crossTraffic, max(l.Budget, queueTarget))
 }
 
 // steer moves the window halfway to the one that would have caused the target. Paced packets delay the token of the
-// next rotation, so the last sample answers the window before the last one.
+// next rotation, so the newest sample reflects the window of two visits ago.
 func (c *Controller) steer(s *Sample, l *Limits) {
 	d, target := &c.delay, c.target(l)
 	goalOf := func(ago int) float64 {
 		rotation := float64(max(d.recent[ago].Rotation, 1))
 		window := c.earlier[ago+1]
-		largest := max(window, min(s.Largest-0.5, 2*window)) // all get the same part of the queue, so windows meet
+		// All members add the same part of the queue, so that windows converge. The largest one may be rounded up.
+		largest := max(window, min(s.Largest-0.5, 2*window))
 		return window + (largest*float64(target)-window*float64(d.queueOf(ago)))/rotation
 	}
 	d.below++
-	if d.queueOf(0) > target || c.loss.relief > 0 {
+	if d.queueOf(0) > target || c.loss.targetCut > 0 {
 		d.below = 0
 	}
 	if highest := max(goalOf(0), goalOf(1)); d.queue() > target && highest < c.window {
@@ -96,10 +111,9 @@ func (c *Controller) steer(s *Sample, l *Limits) {
 		return
 	}
 	goal := (c.window + goalOf(0)) / 2
-	// On a long path, that goal is only a small step. So the window speeds up while the link shows room.
-	probe := max(float64(d.clear-2)/48, float64(d.below-12)/256)
-	goal = max(goal, c.window*(1+min(probe, 0.125)))
-	step := 0.25 - 0.2*c.loss.relief/mostRelief
+	probe := max(float64(d.clear-clearRotations)*clearGrowth, float64(d.below-belowRotations)*belowGrowth)
+	goal = max(goal, c.window*(1+min(probe, mostGrowth/2)))
+	step := mostGrowth - (mostGrowth-leastGrowth)*c.loss.targetCut/mostTargetCut
 	c.window = max(c.window, min(goal, c.window*(1+step), 2*float64(s.Sent)))
 }
 
@@ -111,18 +125,17 @@ func (c *Controller) bound(s *Sample, l *Limits) {
 		most = min(most, max(c.earlier[0]*(1+float64(l.Budget)/float64(excess))/2, float64(l.Usual)))
 		c.lower(most, Hosts)
 	}
-	// A member with fixed windows, an older release or another base keeps a queue that would starve this one. The test
-	// lets windows that shrink together shrink freely.
-	if s.IsFull && s.Largest > 1.1*slices.Max(c.earlier[:]) {
-		c.window = max(c.window, min(fairShare*s.Largest, c.earlier[0]*5/4, float64(l.Most)))
+	// A member with fixed windows, an older release or another base keeps a queue that would starve this one.
+	if s.IsFull && s.Largest > fairMargin*slices.Max(c.earlier[:]) {
+		c.window = max(c.window, min(fairShare*s.Largest, c.earlier[0]*(1+mostGrowth), float64(l.Most)))
 	}
 	c.window = max(c.window, leastWindow, float64(l.Least))
-	c.isCapped = !s.IsFull || c.window >= most
+	c.isCapped = !s.IsFull || s.IsCut || c.window >= most
 }
 
 // adaptBurst lets more packets precede the token while the window needs no probing, and the link has room.
 func (c *Controller) adaptBurst(s *Sample, isCongested bool) {
-	queue := c.delay.queueOf(0) - c.spare/2
+	queue := c.delay.queueOf(0) - c.extraQueue/2
 	switch {
 	case isCongested && !c.isCapped:
 		c.burst = 0

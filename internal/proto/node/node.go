@@ -180,7 +180,7 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 	m.finish(now, fx)
 }
 
-// SetSocketWait tells how long the next datagrams have waited in this host.
+// SetSocketWait sets how long the next datagrams have waited in this host.
 func (m *Machine) SetSocketWait(d time.Duration) { m.order.SetSocketWait(d) }
 
 // HandleStored handles the end of a store.

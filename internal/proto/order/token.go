@@ -12,7 +12,7 @@ import (
 	"evensong/internal/proto/ring"
 )
 
-// SetSocketWait tells how long the next datagrams have waited in this host.
+// SetSocketWait sets how long the next datagrams have waited in this host.
 func (m *Machine) SetSocketWait(d time.Duration) { m.socketWait = max(d, 0) }
 
 func (m *Machine) handleToken(now time.Duration, body []byte, fx *Effects) {
@@ -131,7 +131,7 @@ func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 	m.stats.Retried += uint64(e.Retried)
 	m.stats.TokenRepeats += uint64(e.Repeats)
 	if e.Repeats > 0 {
-		if r.Bottleneck() != congestion.Link { // further probes would fill it even more
+		if r.Bottleneck() != congestion.Link { // more probes would add to the full link's queue
 			m.membership.HandleStall(now)
 		}
 		wait, timeout := r.Wait(now)

@@ -63,8 +63,8 @@ const (
 	// The probes of fewMembers fit any queue.
 	fewMembers = 3
 
-	// congestedRest is the time between searches on a full link, because probes would displace further packets.
-	congestedRest = 30 * time.Second
+	// congestedRest is the number of token timeouts between searches on a full link, where probes displace packets.
+	congestedRest = 40
 
 	// probeMark distinguishes acknowledgments of these probes from answers about larger packets. Below it, a question's
 	// number has the number of the search and the length, 16 bits.
@@ -176,7 +176,7 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 func (m *Machine) searchRest() time.Duration {
 	switch {
 	case m.mtu.congested && m.cfg.Parts:
-		return congestedRest
+		return congestedRest * m.cfg.TokenTimeout
 	case m.n > staggerAbove && m.cfg.Parts && !m.mtu.urgent:
 		return m.cfg.TokenTimeout * time.Duration(m.n) / 4
 	case !m.cfg.Parts && m.mtu.urgent:

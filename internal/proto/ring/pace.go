@@ -16,7 +16,7 @@ const paceStep = time.Millisecond
 // the token has passed this member again.
 type pacer struct {
 	queue    []seq.Num // retransmissions, then new packets
-	units    int       // of the packets that this visit has queued
+	units    int       // window units that this visit has queued
 	next     int       // index in queue
 	firstNew seq.Num
 	due      time.Duration // when the next packet should leave
@@ -59,7 +59,8 @@ func (m *Machine) startPacer(now time.Duration, packets int, fx *Effects) {
 		return
 	}
 	p.interval = m.flow.control.Span() / time.Duration(max(m.flow.personal, m.visit.sent))
-	// Neighbors get the token at almost the same time, and their packets should not meet in their common uplink.
+	// Neighbors get the token at almost the same time, and their packets should not meet in their common uplink. So
+	// each begins three eighths of the way further through the first interval.
 	stagger := p.interval * time.Duration(1+m.me*3%8) / 10
 	p.due = now + p.interval*time.Duration(m.visit.sent-p.units) + stagger
 	m.pace(now, fx)

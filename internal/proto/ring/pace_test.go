@@ -75,3 +75,15 @@ func TestFarSharesGap(t *testing.T) {
 		}
 	}
 }
+
+// The first long message of a ring leaves in one visit.
+func TestFarLoneMessage(t *testing.T) {
+	w := distantNet(t, 6, 20*time.Millisecond, Config{Tune: DefaultTune, Feedback: true})
+	m := w.members[1]
+	m.src.isOne = true
+	w.submit(1, 35)
+	w.Pass(time.Second)
+	if m.m.count != 35 || w.members[0].m.flow.visits[1].bytes < 35*packet.DataOffset {
+		t.Errorf("%d packets, and the last visit is %+v", m.m.count, w.members[0].m.flow.visits[1])
+	}
+}

@@ -114,11 +114,9 @@ func (m *Machine) restsFrom(n seq.Num) bool {
 	return ok && m.n > 2 && m.accepted < r.visit+uint64(m.n)<<r.times
 }
 
-// maybeYield leaves the first request for p to the others if this member probably has a dead path. Otherwise each such
-// member would retransmit every packet twice in vain (LIVE-9). It reports whether it yields. If the request returns,
-// this member may answer at its next visit.
-//
-// On a full link, the originator answers first, because its window has room for that.
+// maybeYield leaves the first request for p to the others in two cases, and reports whether it does. On a full link,
+// the originator answers first, because its window has room for that. And members that probably have a dead path would
+// each retransmit every packet twice in vain (LIVE-9). If the request returns, this member may answer it.
 func (m *Machine) maybeYield(p *Packet) bool {
 	n := p.Seq
 	_, isKnown := m.repair.answered[n]
@@ -148,7 +146,7 @@ func (m *Machine) resend(p *Packet, times uint8, fx *Effects) {
 	packet.PutDataHeader(p.Buf, &d)
 	m.sealer.Seal(p.Buf, packet.KindData)
 	to := m.others
-	// A short queue always drops the last copies of a burst. So the member that holds the aru back gets its own.
+	// A short queue always drops the last copies of a burst. So the member that holds the aru back gets the only copy.
 	id := int(m.token.ARUID)
 	holdsBack := p.Seq == m.token.ARU+1 && id < m.n && id != m.me
 	if each && holdsBack && m.isCongested() {
@@ -160,7 +158,9 @@ func (m *Machine) resend(p *Packet, times uint8, fx *Effects) {
 		}
 		return
 	}
-	fx.Sends = append(fx.Sends, packet.Send{To: to, Bytes: p.Buf, Kind: packet.KindData, Ring: m.path.ToGroup() && !each, Single: each || m.path.Single()})
+	fx.Sends = append(fx.Sends, packet.Send{
+		To: to, Bytes: p.Buf, Kind: packet.KindData, Ring: m.path.ToGroup() && !each, Single: each || m.path.Single(),
+	})
 }
 
 // request adds the packets that this member lacks to the requests of the token, the lowest first (ring.md, step 7). On

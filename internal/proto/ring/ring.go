@@ -46,7 +46,7 @@ type Config struct {
 	GlobalWindow      int           // sent by all members in a rotation; default 160
 	AcceleratedWindow int           // sent after the token; default 20, at most PersonalWindow
 	WholeVisit        int           // a visit of so many bytes goes before the token; default 65535: one system call
-	Tune              int           // largest tuned personal window; zero: windows stay
+	Tune              int           // largest tuned personal window on a short path; zero: windows stay
 	TuneLong          int           // the same while long messages wait; default Tune
 	TuneGlobal        int           // global window with Tune; default GlobalWindow in proportion, at least TuneLong
 	MaxGap            int           // packets from the ring's aru to the newest; default 2048, at most MaxSpan/2

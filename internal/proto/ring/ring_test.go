@@ -26,10 +26,17 @@ type script struct {
 	bulk    bool // packets are as long as they may be
 	mean    int  // what Mean says
 	safe    bool // its messages are Safe, else Agreed
+	isOne   bool // the waiting packets are one message
 }
 
-func (s *script) Pending() int { return s.waiting }
-func (s *script) Mean() int    { return s.mean }
+func (s *script) Pending() int {
+	if s.isOne {
+		return min(s.waiting, 1)
+	}
+	return s.waiting
+}
+
+func (s *script) Mean() int { return s.mean }
 
 func (s *script) Fill(_ seq.Num, dst []byte, _ bool) int {
 	if s.waiting == 0 {

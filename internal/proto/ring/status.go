@@ -50,7 +50,8 @@ func (m *Machine) Status() Status {
 	s := Status{
 		Accelerated: !m.noAccel, Phase: m.phase, ARU: m.win.ARU(), TokenARU: m.line.aru, High: m.win.High(), Stable: m.line.stable,
 		Lagging:  -1,
-		Personal: m.flow.personal, Global: m.flow.global, AcceleratedWindow: m.flow.accelerated, Windows: m.windowReason(),
+		Personal: m.flow.personal, Global: m.flow.global, AcceleratedWindow: m.flow.accelerated,
+		Windows:     m.windowReason(),
 		PacketBytes: m.longest(&m.token) + m.cfg.Overhead, Status: m.path.Status(),
 	}
 	if id := m.token.ARUID; m.n > 1 && id != packet.NoMember && int(id) < m.n && m.token.ARU < m.token.Seq {

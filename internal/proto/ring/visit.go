@@ -40,6 +40,7 @@ func (m *Machine) Visit(now time.Duration, src Source, fx *Effects) {
 	if !m.visit.begun && !m.begin(now, t, fx) { // 3
 		return
 	}
+	m.maybeAllowLone(t, src.Pending())
 	b := m.fill(t, src, fx) // 4, 5
 	m.askAcks(t, b)
 	if m.lingers(b) && !m.overstays(now, b) {
@@ -76,7 +77,7 @@ func (m *Machine) begin(now time.Duration, t *packet.Token, fx *Effects) bool {
 	m.flushPacer(fx) // before the route can change
 	m.path.SetCongested(m.isCongested())
 	m.path.Visit(now, m.phase == Operational, load, &fx.Effects)
-	m.tune(t)
+	m.tune(now, t)
 	m.shareGap(t)
 	v := &m.visit
 	v.begun, v.sent = true, m.answer(t, fx)
@@ -93,7 +94,7 @@ func (m *Machine) allowance(t *packet.Token) int {
 	// packets, or a member that retransmits a lot could never send its own.
 	personal := m.flow.personal - min(v.sent-v.originated, m.flow.personal*3/4) - v.originated
 	if m.cfg.Tune != 0 && m.flow.personal == 1 && v.sent > 0 && m.last.originated > 0 {
-		return 0 // the smallest window has room for both only in every second visit
+		return 0 // a window of one adds a new packet to a retransmission only in every second visit
 	}
 	allowed := min(personal, m.flow.global-int(t.FCC)-v.sent)
 	if t.FCC < throttle {

@@ -13,7 +13,8 @@ import (
 	"evensong/internal/proto/seq"
 )
 
-// DefaultTune is the largest tuned personal window, in packets. The global window is then DefaultTuneGlobal.
+// DefaultTune is the largest tuned personal window on a short path, in packets. The global window is then
+// DefaultTuneGlobal.
 //
 // A visit then fills three system calls of 64 KB, or 44 packets of 1472 bytes. Measure before you change it. For
 // messages from 1350 bytes on, windows of 20 carry about half, and windows of 40 three quarters. Windows of 176 carry
@@ -49,10 +50,10 @@ type flow struct {
 	sample  congestion.Sample      // of the rotation under way
 	visits  []heardVisit           // by member
 	counted seq.Num                // requests below this position have counted as loss
-	gapCut  int                    // see shareGap
+	gapCut  int                    // packets by which shareGap has lowered the longest visit
 	mean    int                    // length of the waiting messages
 	fullAt  time.Duration          // when messages last had to wait
-	own     congestion.Bottleneck  // the cause
+	own     congestion.Bottleneck  // why this member's messages wait
 
 	throttled bool // see Throttle
 }
@@ -105,7 +106,7 @@ func (m *Machine) countHeard(d *packet.Data, bytes int) {
 }
 
 // tune gives the rotation that token t ends to the controller.
-func (m *Machine) tune(t *packet.Token) {
+func (m *Machine) tune(now time.Duration, t *packet.Token) {
 	f, s := &m.flow, &m.flow.sample
 	requested := 0
 	for _, r := range t.RTR {
@@ -113,7 +114,7 @@ func (m *Machine) tune(t *packet.Token) {
 		requested += int(max(end, f.counted) - max(r.First, f.counted))
 		f.counted = max(f.counted, end)
 	}
-	f.control.Begin(m.accepted / uint64(m.n))
+	f.control.Begin(now, m.accepted/uint64(m.n))
 	// No member holds the token after a visit with work.
 	if !m.last.quiet && !m.rest.skipped && m.away.since != 0 {
 		s.Rotation, s.InHosts = m.away.rotation, m.away.inHosts
@@ -125,10 +126,20 @@ func (m *Machine) tune(t *packet.Token) {
 	m.setWindows()
 }
 
+// maybeAllowLone gives the usual window to a single message on a ring without load.
+func (m *Machine) maybeAllowLone(t *packet.Token, waiting int) {
+	isUnloaded := int(t.FCC) < m.n && len(t.RTR) == 0 && m.visit.sent == 0
+	if waiting == 1 && isUnloaded && m.flow.personal < m.cfg.PersonalWindow {
+		m.flow.control.AllowLone(m.cfg.PersonalWindow)
+		m.setWindows()
+	}
+}
+
 // noteVisit begins the sample of the next rotation. mean is the length of the waiting messages.
 func (m *Machine) noteVisit(mean int) {
 	f := &m.flow
 	f.sample.Sent, f.sample.Burst = m.visit.sent, m.visit.sent-m.pacer.units
+	f.sample.IsCut = m.visit.sent < f.personal
 	f.mean = mean
 }
 
@@ -206,7 +217,7 @@ func (m *Machine) WindowScale() int {
 	return (m.flow.personal + m.cfg.Tune - 1) / m.cfg.Tune
 }
 
-// top is the largest personal window for messages of so many bytes.
+// top is the largest personal window for messages of so many bytes on a short path.
 func (c *Config) top(mean int) int {
 	return min(max(c.Tune, longMessages*mean/c.PacketBytes), c.TuneLong)
 }

@@ -33,7 +33,7 @@ type Machine interface {
 	// HandleDatagram borrows b, which is writable, until it returns. If room is not nil, it has b, and the machine may
 	// retain it to keep b.
 	HandleDatagram(now time.Duration, from netip.AddrPort, b []byte, room *buf.Buffer, fx *Effects)
-	// SetSocketWait tells how long the next datagrams have waited in this host, so that a busy daemon does not look
+	// SetSocketWait sets how long the next datagrams have waited in this host, so that a busy daemon does not look
 	// like a full link.
 	SetSocketWait(d time.Duration)
 	// HandleAccept opens a session and returns its number, which is never zero; local says that it came through a Unix

@@ -63,7 +63,7 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		top := rc.LargestWindow()
 		out["Window"] = fmt.Sprintf("tuned, up to %d", rc.TuneGlobal)
 		out["PersonalWindow"] = fmt.Sprintf("tuned, up to %d", top)
-		out["AcceleratedWindow"] = fmt.Sprintf("tuned, up to %d", top)
+		out["AcceleratedWindow"] = fmt.Sprintf("tuned, up to %d", rc.AcceleratedWindow*top/rc.PersonalWindow)
 	}
 	if self < 0 {
 		return out, nil
