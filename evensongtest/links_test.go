@@ -21,3 +21,13 @@ func TestFullUplinks(t *testing.T) {
 		}
 	}
 }
+
+// LIVE-21: on a long, fast path, senders share the gap.
+func TestFullGap(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	l := layout{[]int{1, 1, 1}, 80 * time.Millisecond, 100}
+	s := linkRow{layout: l, queue: 20 * time.Millisecond, isFromAll: true, variant: "steady"}.play(t, 1)
+	if s.fairness < 1.0/3 {
+		t.Errorf("LIVE-21: %+v", s)
+	}
+}

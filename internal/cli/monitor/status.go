@@ -180,6 +180,9 @@ func warnings(s *api.Status, now time.Time, list lister) (parts []string) {
 	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
 		parts = append(parts, g.Address+" does not reach "+list.join(g.Missing))
 	}
+	if s.Windows.Bottleneck != "" {
+		parts = append(parts, "bottleneck: "+s.Windows.Bottleneck)
+	}
 	if s.Slow.Daemon != "" {
 		parts = append(parts, "waiting for daemon "+s.Slow.Daemon)
 	}

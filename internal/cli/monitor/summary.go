@@ -120,15 +120,23 @@ func writeTroubles(row rowFunc, r *Report) {
 var bottleneckTexts = map[string]string{
 	"link":     "a network link is full; add bandwidth, or send less",
 	"cpu":      "the daemons lack CPU time",
-	"setting":  "the configured windows are full; raise them, or remove the settings",
+	"setting":  "the configured windows are full; remove these settings",
 	"distance": "the largest automatic window is full; order the ring by zone, or send through more daemons",
 }
 
 // writeBottleneck says why messages wait, if they do.
 func writeBottleneck(row rowFunc, s *api.Status) {
-	if text := bottleneckTexts[s.Windows.Bottleneck]; text != "" {
-		row("bottleneck", "%s", text)
+	text := bottleneckTexts[s.Windows.Bottleneck]
+	switch {
+	case text == "":
+		return
+	case s.Windows.Bottleneck != "link":
+	case s.Windows.Reason == "as configured":
+		text = "a network link is full, and the configured windows may flood it; remove these settings"
+	case s.Protocol == "regular":
+		text = "packets wait for a network link, which a ring without AcceleratedRing cannot fill"
 	}
+	row("bottleneck", "%s", text)
 }
 
 // mishaps returns the counters of faults that are not zero.

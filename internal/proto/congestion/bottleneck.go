@@ -42,8 +42,44 @@ func (c *Controller) Bottleneck(isFixed bool) Bottleneck {
 		return CPU
 	case !isFixed && c.isStarting && !c.isCapped:
 		return None // the window still doubles
-	case isFixed || excess > base || !c.isCapped:
+	case isFixed, excess > base, !c.isCapped, c.isSmall && c.IsCongested():
 		return Link
+	case c.isSmall:
+		return None
 	}
 	return Distance
+}
+
+// reportTime is how long a ring must have a bottleneck before operators see it. One long message is none.
+const reportTime = 2 * time.Second
+
+// A Report steadies the bottleneck for operators. The zero Report has none.
+type Report struct {
+	cause     Bottleneck
+	lead      time.Duration // by how long cause has outlasted the other causes, up to reportTime
+	since, at time.Duration // the last times without a bottleneck, and of any call of Note
+}
+
+// Note takes the present bottleneck.
+func (r *Report) Note(now time.Duration, b Bottleneck) {
+	if b == r.cause {
+		r.lead = min(r.lead+now-r.at, reportTime)
+	} else {
+		r.lead -= now - r.at
+	}
+	if r.lead < 0 || r.cause == None {
+		r.cause, r.lead = b, 0
+	}
+	if r.cause == None || r.at == 0 {
+		r.since = now
+	}
+	r.at = now
+}
+
+// Cause returns the bottleneck that has prevailed lately.
+func (r *Report) Cause() Bottleneck {
+	if r.at-r.since < reportTime || r.lead < reportTime/4 {
+		return None
+	}
+	return r.cause
 }

@@ -54,6 +54,7 @@ type Controller struct {
 	reason     Reason
 
 	isStarting      bool          // the window doubles, because it has met no congestion
+	isSmall         bool          // the window is below Limits.Usual
 	isCapped        bool          // the last rotation has not asked for a larger window, or could not get one
 	sinceCongestion time.Duration // the time since the last sign of congestion
 	round           uint64        // the number of the present rotation
@@ -100,7 +101,8 @@ func New(members int, canPace bool, l Limits) *Controller {
 	first := min(firstWindow, max(firstDatagrams/members, 2), l.Usual)
 	w := float64(max(first, l.Least))
 	return &Controller{
-		members: members, canPace: canPace, window: w, earlier: [3]float64{w, w, w}, burst: w, isStarting: true,
+		members: members, canPace: canPace, window: w, earlier: [3]float64{w, w, w}, burst: w,
+		isStarting: true, isSmall: true,
 	}
 }
 
@@ -161,6 +163,12 @@ func (c *Controller) Burst() int {
 func (c *Controller) burstByRate() float64 {
 	allowed := burstTime + c.extraQueue/3
 	return c.window * float64(allowed) / float64(max(c.delay.span(), allowed))
+}
+
+// FillsLink reports whether even a short visit needs pacing if it is full. Otherwise the link would be idle while the
+// token travels.
+func (c *Controller) FillsLink() bool {
+	return c.canPace && c.IsCongested() && c.Head() == 0 && c.means.queue > noQueue/2
 }
 
 // Head returns how many packets precede the token if a visit exceeds Burst. They probe for a larger burst.

@@ -188,3 +188,22 @@ func TestAnySamples(t *testing.T) {
 		}
 	}
 }
+
+func TestReport(t *testing.T) {
+	var r Report
+	now := time.Minute
+	for i, step := range []struct {
+		length      time.Duration
+		cause, want Bottleneck
+	}{
+		{1100 * milli, Link, None}, {5000 * milli, None, None}, {3000 * milli, Link, Link}, {500 * milli, CPU, Link},
+		{3000 * milli, CPU, CPU}, {2000 * milli, None, None},
+	} {
+		for end := now + step.length; now < end; now += 10 * milli {
+			r.Note(now, step.cause)
+		}
+		if r.Cause() != step.want {
+			t.Errorf("step %d: got %q, want %q", i, r.Cause(), step.want)
+		}
+	}
+}

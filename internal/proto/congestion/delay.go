@@ -23,6 +23,7 @@ const (
 // delay divides rotations into the base, the time in hosts, and queues.
 type delay struct {
 	base         time.Duration
+	shortest     time.Duration // the last argument of add
 	recent       [3]Sample     // newest first
 	crossTraffic time.Duration // recent rises of the base. They add to the target, or TCP would take the whole link
 	clear        int           // rotations in a row without a queue
@@ -66,6 +67,10 @@ func (d *delay) add(s *Sample, shortest time.Duration) {
 		d.base = shortest
 		d.recent[0].Rotation, d.recent[1].Rotation = shortest, shortest
 	}
+	if shortest < d.shortest { // the ring also measures while this member sends nothing
+		d.base = min(d.base, shortest)
+	}
+	d.shortest = shortest
 	d.recent = [3]Sample{*s, d.recent[0], d.recent[1]}
 	d.base = max(min(d.base, s.Rotation-s.InHosts), 1)
 	d.clear++
@@ -86,7 +91,7 @@ func (c *Controller) maybeRebase(l *Limits) {
 	}
 	d.peakQueue = max(d.peakQueue, rise)
 	isLight := slices.Max(loads) <= c.members && (!d.recent[0].IsFull || slices.Max(c.earlier[:]) <= leastWindow)
-	hasDrained := c.isDraining(1) && !c.isDraining(0) // the remaining load is that of fixed windows
+	hasDrained := c.isDraining(1) && !c.isDraining(0) && rise > burstTime // fixed windows keep the load high
 	hasFallen := hasDrained || float64(slices.Max(loads)) <= testLoad*float64(d.peakLoad)
 	if c.loss.pause > 0 || (!isLight && !hasFallen) {
 		return

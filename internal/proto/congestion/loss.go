@@ -5,6 +5,8 @@ package congestion
 const (
 	// randomLoss is the share of the packets to each member that a lossy link may lose. Smaller windows do not help it.
 	randomLoss = 0.02
+	// lastingLoss is the further share of all packets that is tolerated after many cuts.
+	lastingLoss = 0.06
 	// lossSlack is how many further packets may be lost by chance.
 	lossSlack = 4
 	// lossPause is the number of rotations in which requests still concern the window before a cut.
@@ -27,7 +29,8 @@ func (c *Controller) overflows(l *Limits) bool {
 		x.pause--
 		return false
 	}
-	tolerated := min(randomLoss*float64(c.members), 0.5) * float64(d.recent[1].Load)
+	// Loss that outlasts several cuts is more likely to be random.
+	tolerated := min(randomLoss*float64(c.members)+lastingLoss*x.targetCut/mostTargetCut, 0.5) * float64(d.recent[1].Load)
 	x.excess = max(x.excess+float64(d.recent[0].Lost)-tolerated, 0)
 	d.isLossy = x.excess > lossSlack || x.targetCut > 0
 	if x.excess <= lossSlack {

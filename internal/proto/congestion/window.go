@@ -32,20 +32,20 @@ func (c *Controller) HandleRotation(s Sample, shortest time.Duration, l Limits) 
 	c.means.add(d)
 	hasOverflow := c.overflows(&l)
 	c.maybeRebase(&l)
-	isSmall := s.Sent <= 1 && !s.IsFull && s.Load <= c.members
+	isLight := s.Sent <= 1 && !s.IsFull && s.Load <= c.members
 	// Clients wait for the packets of a visit that has taken all messages, and pacing would cost them a rotation.
 	c.extraQueue = 0
 	if !s.IsFull && !s.IsContended && c.loss.targetCut == 0 {
 		c.extraQueue = max(l.Budget-queueTarget, 0)
 	}
-	hasQueue := d.queue() > burstTime+c.extraQueue && !isSmall
+	hasQueue := d.queue() > burstTime+c.extraQueue && !isLight
 	if hasOverflow || hasQueue {
 		c.sinceCongestion = 0
 	}
 	switch {
 	case hasOverflow:
 		c.lower(c.window*3/4, Loss)
-	case isSmall:
+	case isLight:
 	case c.isStarting && s.Burst == s.Sent:
 		c.start(&s, hasQueue)
 	default:
@@ -130,6 +130,7 @@ func (c *Controller) bound(s *Sample, l *Limits) {
 		c.window = max(c.window, min(fairShare*s.Largest, c.earlier[0]*(1+mostGrowth), float64(l.Most)))
 	}
 	c.window = max(c.window, leastWindow, float64(l.Least))
+	c.isSmall = c.window < float64(l.Usual)
 	c.isCapped = !s.IsFull || s.IsCut || c.window >= most
 }
 

@@ -13,7 +13,7 @@ import (
 
 // repeater is the state of a member that repeats new packets from other segments in its own, so that each packet
 // crosses the link to its site once (docs/protocol/repeaters.md). It is the segment's first member in the ring. The
-// token enters the segment there, so it cannot overtake the packets that were sent before it.
+// token usually enters the segment there, so it cannot overtake the packets that were sent before it.
 //
 // Deviation: in the papers, one multicast reaches the whole ring.
 //

@@ -28,8 +28,12 @@ func (m *Machine) shareGap(t *packet.Token) {
 	f, c := &m.flow, &m.cfg
 	usable := c.MaxGap - c.MaxGap/reserveParts
 	longest := c.LargestWindow() - f.gapCut
+	rotations := 2 // for which a packet stays in the gap
+	if m.repair.sinceLoss < lossVisits {
+		rotations++
+	}
 	if int(t.Seq-m.line.aru) >= usable {
-		longest = max(longest*3/4, m.equalShare(usable/2))
+		longest = max(longest*3/4, m.equalShare(usable/rotations))
 	} else {
 		longest += reserveShare
 	}

@@ -33,8 +33,7 @@ func (m *Machine) postpone(p *Packet) {
 
 // pacedPackets returns how many of the new packets the pacer must send. A visit that fits the link needs none.
 func (m *Machine) pacedPackets(sends []packet.Send, b batch) int {
-	// On a narrow link, even a single packet would delay the token too much.
-	isTight := b.full && m.isCongested() && m.burstWindow() == 1
+	isTight := b.full && m.cfg.Tune != 0 && m.flow.control.FillsLink()
 	if m.visit.sent <= m.burstWindow() && !isTight {
 		return 0
 	}

@@ -27,15 +27,18 @@ func pacedNet(t *testing.T, hasFeedback bool) *net {
 // A token that returns early finds packets in the pacer. They leave before a member can request them.
 func TestFarPacerEmpties(t *testing.T) {
 	w := pacedNet(t, true)
+	w.Drop = func(_, _ int, s *packet.Send) bool {
+		if s.Kind == packet.KindData && packet.DataFlags(s.Bytes)&packet.FlagRetransmit != 0 {
+			t.Fatal("far-flush: a packet is retransmitted without loss")
+		}
+		return false
+	}
 	w.members[1].m.pacer.interval *= 10
 	w.Pass(100 * time.Millisecond)
 	m := w.members[1]
 	m.src.waiting = 0
 	w.Pass(time.Second)
 	w.wantAll(int(m.src.next))
-	if got, want := w.datagrams(packet.KindData), 2*int(m.src.next); got != want {
-		t.Errorf("far-flush: %d datagrams, want %d", got, want)
-	}
 }
 
 // All members learn of a bottleneck, and of its end. Older releases would drop a token with these fields.
@@ -53,25 +56,6 @@ func TestFarFeedback(t *testing.T) {
 		w.Pass(2 * time.Second)
 		if idle.Bottleneck() != congestion.None {
 			t.Errorf("far-feedback: an idle ring reports %q", idle.Bottleneck())
-		}
-	}
-}
-
-// Senders that fill the gap get similar parts of it.
-func TestFarSharesGap(t *testing.T) {
-	w := distantNet(t, 4, 40*time.Millisecond, Config{Tune: DefaultTune, TuneGlobal: DefaultTuneGlobal})
-	for i := range w.members {
-		w.submit(i, 1<<20)
-		w.Pass(time.Second)
-	}
-	w.Pass(2 * time.Second)
-	for _, m := range w.members {
-		m.src.next = 0
-	}
-	w.Pass(3 * time.Second)
-	for i, m := range w.members {
-		if first := w.members[0].src.next; 2*m.src.next < first || m.src.next > 2*first {
-			t.Errorf("far-shares: member %d has sent %d packets, and the first one %d", i, m.src.next, first)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func (m *Machine) Status() Status {
 	if id := m.token.ARUID; m.n > 1 && id != packet.NoMember && int(id) < m.n && m.token.ARU < m.token.Seq {
 		s.Lagging, s.Rotations = int(id), m.stuck.rotations
 	}
-	s.Bottleneck = m.Bottleneck()
+	s.Bottleneck = m.flow.report.Cause()
 	return s
 }
 

@@ -54,6 +54,7 @@ type flow struct {
 	mean    int                    // length of the waiting messages
 	fullAt  time.Duration          // when messages last had to wait
 	own     congestion.Bottleneck  // why this member's messages wait
+	report  congestion.Report
 
 	throttled bool // see Throttle
 }
@@ -129,10 +130,12 @@ func (m *Machine) tune(now time.Duration, t *packet.Token) {
 // maybeAllowLone gives the usual window to a single message on a ring without load.
 func (m *Machine) maybeAllowLone(t *packet.Token, waiting int) {
 	isUnloaded := int(t.FCC) < m.n && len(t.RTR) == 0 && m.visit.sent == 0
-	if waiting == 1 && isUnloaded && m.flow.personal < m.cfg.PersonalWindow {
-		m.flow.control.AllowLone(m.cfg.PersonalWindow)
-		m.setWindows()
+	packets := 0
+	if waiting == 1 && isUnloaded {
+		packets = m.cfg.PersonalWindow
 	}
+	m.flow.control.AllowLone(packets)
+	m.setWindows()
 }
 
 // noteVisit begins the sample of the next rotation. mean is the length of the waiting messages.
@@ -163,6 +166,7 @@ func (m *Machine) putBottleneck(now time.Duration, t *packet.Token, b batch) {
 	if m.cfg.Feedback && t.Bottleneck == 0 {
 		t.Bottleneck = uint8(f.own)
 	}
+	f.report.Note(now, m.Bottleneck())
 }
 
 // Bottleneck returns why the messages of this member wait, or else those of another one.

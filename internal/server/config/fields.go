@@ -349,13 +349,13 @@ func wideArea(p *Profile) field {
 	}})
 }
 
-// ringVariant has no value as long as it depends on host names.
+// ringVariant has no value as long as it depends on host names, or on the members' releases.
 func ringVariant(c *Config) field {
 	f := boolean(&c.Ring.Accelerated)
 	show := f.show
 	f.show = func(isSet bool) string {
 		unknown := !c.Resolved() && !c.sought || len(c.Daemons) == 0
-		if unknown && c.origins["AcceleratedRing"].Where == derivedFromNetwork {
+		if c.AutoVariant() && (unknown || !c.Ring.Accelerated) {
 			return ""
 		}
 		return show(isSet)

@@ -174,7 +174,7 @@ var settings = []Setting{
 		func(c *Config) field { return number(&c.Ring.AcceleratedWindow, 0, maxWindow) }},
 	{"Ring", "AcceleratedRing", "accelerated-ring", "BOOL",
 		"true; beside daemons older than 0.6.0, only if all are in one network", OnReload,
-		"Pass the token on before sending the last packets. Should be the same on all daemons: the first member decides.",
+		"Pass the token on before sending the last packets. Should be the same on all daemons: the first member decides when the membership changes.",
 		func(c *Config) field { return ringVariant(c) }},
 	{"Ring", "PacketBytes", "packet-bytes", "BYTES", "1472, or more if all daemons receive larger datagrams", OnRestart,
 		"Maximum datagram size, 512 to 65507. Set 8972 if the whole network supports frames of 9000 bytes. Should be the same on all daemons.",
