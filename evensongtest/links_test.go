@@ -31,3 +31,14 @@ func TestFullGap(t *testing.T) {
 		t.Errorf("LIVE-21: %+v", s)
 	}
 }
+
+// A sudden delay is no reason to starve a light load. The uplinks have 10 Mbit/s.
+func TestLateUplinkUnderLightLoad(t *testing.T) {
+	late := siteFault{run: func(x *siteTrial) { x.delayUplink(600 * time.Millisecond) }}
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 2), 24) {
+		s := late.play(t, 4*seed+2+seed%2, true)
+		if s.pause > 4*time.Second || s.messages+s.views > 0 {
+			t.Errorf("LIVE-18: %+v", s)
+		}
+	}
+}

@@ -60,6 +60,7 @@ type Controller struct {
 	round           uint64        // the number of the present rotation
 	now             time.Duration // when the present visit began
 	wasLimited      bool          // the window has met a full link in this ring
+	atFloor         int           // rotations in a row with about the smallest window
 	lone            int           // see AllowLone
 
 	delay delay
@@ -86,6 +87,8 @@ const (
 	firstDatagrams = 24
 	// leastWindow is the shortest packet that is worth its headers.
 	leastWindow = 0.35
+	// slowestCopy is the time for one datagram on the narrowest link that needs no loss to be noticed: 600 kbit/s.
+	slowestCopy = 20 * time.Millisecond
 	// longestPacket is the length of a packet after an overflow, in bursts. Shorter ones would waste more on headers.
 	longestPacket = 1.5
 	// congestedTime bridges the rotations without a queue that a drain or a cut causes.

@@ -90,7 +90,9 @@ func (c *Controller) maybeRebase(l *Limits) {
 		d.peakQueue = 0
 	}
 	d.peakQueue = max(d.peakQueue, rise)
-	isLight := slices.Max(loads) <= c.members && (!d.recent[0].IsFull || slices.Max(c.earlier[:]) <= leastWindow)
+	isFew := slices.Max(loads) <= c.members
+	isLeast := c.atFloor >= len(loads) && (isFew || c.loss.targetCut == 0)
+	isLight := isLeast || (isFew && !d.recent[0].IsFull)
 	hasDrained := c.isDraining(1) && !c.isDraining(0) && rise > burstTime // fixed windows keep the load high
 	hasFallen := hasDrained || float64(slices.Max(loads)) <= testLoad*float64(d.peakLoad)
 	if c.loss.pause > 0 || (!isLight && !hasFallen) {

@@ -46,3 +46,7 @@ func (c *Controller) overflows(l *Limits) bool {
 	d.clear = 0
 	return true
 }
+
+// isHeavyLoss reports whether a single rotation has lost over an eighth of its packets. That shortens bursts at once,
+// because pacing costs little even if the loss was random.
+func isHeavyLoss(s *Sample) bool { return s.Lost > 1 && 8*s.Lost > s.Load }

@@ -13,6 +13,9 @@ const (
 	fairShare  = 2.0 / 3
 	fairMargin = 1.1
 
+	// mostExtraQueue is about the queue that common routers can hold beyond the target.
+	mostExtraQueue = 25 * time.Millisecond
+
 	// A window grows by at most mostGrowth in a rotation, and by leastGrowth after many overflows.
 	mostGrowth  = 0.25
 	leastGrowth = 0.05
@@ -35,8 +38,8 @@ func (c *Controller) HandleRotation(s Sample, shortest time.Duration, l Limits) 
 	isLight := s.Sent <= 1 && !s.IsFull && s.Load <= c.members
 	// Clients wait for the packets of a visit that has taken all messages, and pacing would cost them a rotation.
 	c.extraQueue = 0
-	if !s.IsFull && !s.IsContended && c.loss.targetCut == 0 {
-		c.extraQueue = max(l.Budget-queueTarget, 0)
+	if !s.IsFull && !s.IsContended && c.loss.targetCut == 0 && !isHeavyLoss(&s) {
+		c.extraQueue = min(max(l.Budget-queueTarget, 0), mostExtraQueue)
 	}
 	hasQueue := d.queue() > burstTime+c.extraQueue && !isLight
 	if hasOverflow || hasQueue {
@@ -129,9 +132,24 @@ func (c *Controller) bound(s *Sample, l *Limits) {
 	if s.IsFull && s.Largest > fairMargin*slices.Max(c.earlier[:]) {
 		c.window = max(c.window, min(fairShare*s.Largest, c.earlier[0]*(1+mostGrowth), float64(l.Most)))
 	}
-	c.window = max(c.window, leastWindow, float64(l.Least))
+	floor := c.floor(l)
+	c.atFloor++
+	if c.window > floor*fairMargin {
+		c.atFloor = 0
+	}
+	c.window = max(c.window, floor, float64(l.Least))
 	c.isSmall = c.window < float64(l.Usual)
 	c.isCapped = !s.IsFull || s.IsCut || c.window >= most
+}
+
+// floor returns the smallest window. A sudden delay from another cause must not starve a light load while the base
+// follows, because that takes several slow rotations.
+func (c *Controller) floor(l *Limits) float64 {
+	if c.loss.targetCut > 0 {
+		return leastWindow
+	}
+	packets := float64(c.delay.base+c.delay.excess()) / float64(slowestCopy) / float64(c.members)
+	return max(min(packets, firstWindow, float64(l.Usual)), leastWindow)
 }
 
 // adaptBurst lets more packets precede the token while the window needs no probing, and the link has room.
@@ -140,6 +158,8 @@ func (c *Controller) adaptBurst(s *Sample, isCongested bool) {
 	switch {
 	case isCongested && !c.isCapped:
 		c.burst = 0
+	case isHeavyLoss(s):
+		c.burst = min(c.burst, float64(s.Burst)) / 2
 	case isCongested:
 		c.burst = min(c.burst, c.window) * 3 / 4
 	case c.isStarting && s.Burst == s.Sent && queue <= burstTime, c.isCapped && queue <= noQueue:
