@@ -141,7 +141,7 @@ func TestOneHolder(t *testing.T) {
 			p.working = true
 			holders++
 		}
-		for range 500 {
+		for step := 0; step < 500 || (holders < 4 && step < 5000); step++ {
 			p := all[l.r.IntN(len(all))]
 			switch l.r.IntN(6) {
 			case 0:
