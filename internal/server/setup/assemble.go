@@ -434,7 +434,7 @@ func MembershipConfig(c *config.Config) membership.Config {
 	d := m.WithDefaults()
 	set := c.Timers
 	m.FixedTimers = set.AreSet()
-	m.AutoVariant = c.AutoVariant()
+	m.AutoVariant = c.AutoVariant() && !c.Ring.Accelerated
 	m.Local = set.Profile == config.ProfileLAN
 	m.Wide = set.AreMeasured() && c.WideTimers()
 	m.RollCall = rollCalls[set.FastExclusion]
