@@ -96,6 +96,9 @@ func (d *Delay) IsDistant() bool { return d.isDistant }
 // MayBeDistant reports whether no sample rules that out.
 func (d *Delay) MayBeDistant() bool { return !d.trip.Known() || d.floor() >= surelyNear }
 
+// SampledAt returns the time of the last sample.
+func (d *Delay) SampledAt() time.Duration { return d.sampledAt }
+
 // NearAt returns when the path was last near, or had its first sample.
 func (d *Delay) NearAt() time.Duration { return d.nearAt }
 

@@ -47,7 +47,9 @@ func (m *Machine) noteShortPath(now time.Duration, r *row) {
 	}
 	// On a short path, a daemon outside my ring still hears me whenever my probes happen to have few rows.
 	isMutualMember := r.heard.has(0) && m.confSet.has(r.slot)
-	isExplained := r.condition&packet.StaysOut != 0 || r.delay.IsLate()
+	// Only new packets of this daemon can end the lateness of a path. So it counts only while both ends measure it.
+	isLate := r.delay.IsLate() && r.delay.report.late.has(0) && now-r.delay.SampledAt() <= m.windowOf(r)
+	isExplained := r.condition&packet.StaysOut != 0 || isLate
 	switch {
 	case isMutualMember || isExplained:
 		r.unexplained = 0
