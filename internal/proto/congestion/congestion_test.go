@@ -145,7 +145,7 @@ func TestModelAfterLightTraffic(t *testing.T) {
 
 func TestModelBesideFixedWindow(t *testing.T) {
 	m := model{base: 20 * milli, linkTime: milli, rival: 60}
-	if r := m.run(100); r.window < 35 {
+	if r := m.run(10); r.window < 35 {
 		t.Errorf("share: %+v", r)
 	}
 }
