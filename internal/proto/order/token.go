@@ -131,7 +131,7 @@ func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 	m.stats.Retried += uint64(e.Retried)
 	m.stats.TokenRepeats += uint64(e.Repeats)
 	if e.Repeats > 0 {
-		if r.Bottleneck() != congestion.Link { // more probes would add to the full link's queue
+		if !r.HasFullLink() { // more probes would add to the full link's queue
 			m.membership.HandleStall(now)
 		}
 		wait, timeout := r.Wait(now)

@@ -174,6 +174,9 @@ func (m *Machine) Bottleneck() congestion.Bottleneck {
 	return cmp.Or(m.flow.own, congestion.Bottleneck(m.token.Bottleneck))
 }
 
+// HasFullLink reports whether a link has limited the ring for a while. For a moment, a lossy member looks the same.
+func (m *Machine) HasFullLink() bool { return m.flow.report.Cause() == congestion.Link }
+
 // burstWindow is how many units may precede the token.
 func (m *Machine) burstWindow() int {
 	if m.cfg.Tune == 0 {
