@@ -32,7 +32,8 @@ func TestFullGap(t *testing.T) {
 	}
 }
 
-// A sudden delay is no reason to starve a light load. The uplinks have 10 Mbit/s.
+// A sudden delay is no reason to starve a light load. The seeds select uplinks of 10 Mbit/s, because nine daemons
+// on 2 Mbit/s overflow their queue and pause for longer, which LIVE-18 excepts.
 func TestLateUplinkUnderLightLoad(t *testing.T) {
 	late := siteFault{run: func(x *siteTrial) { x.delayUplink(600 * time.Millisecond) }}
 	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 2), 24) {

@@ -50,7 +50,7 @@ func (c *Controller) Bottleneck(isFixed bool) Bottleneck {
 	return Distance
 }
 
-// reportTime is how long a ring must have a bottleneck before operators see it. One long message is none.
+// reportTime is how long a ring must have a bottleneck before operators see it. It outlasts a single long message.
 const reportTime = 2 * time.Second
 
 // A Report steadies the bottleneck for operators. The zero Report has none.

@@ -87,7 +87,7 @@ const (
 	firstDatagrams = 24
 	// leastWindow is the shortest packet that is worth its headers.
 	leastWindow = 0.35
-	// slowestCopy is the time for one datagram on the narrowest link that needs no loss to be noticed: 600 kbit/s.
+	// slowestCopy is the time for one datagram at 600 kbit/s. A member sends more slowly only after loss.
 	slowestCopy = 20 * time.Millisecond
 	// longestPacket is the length of a packet after an overflow, in bursts. Shorter ones would waste more on headers.
 	longestPacket = 1.5

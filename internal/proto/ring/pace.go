@@ -59,7 +59,7 @@ func (m *Machine) startPacer(now time.Duration, packets int, fx *Effects) {
 	}
 	p.interval = m.flow.control.Span() / time.Duration(max(m.flow.personal, m.visit.sent))
 	// Neighbors get the token at almost the same time, and their packets should not meet in their common uplink. So
-	// each begins three eighths of the way further through the first interval.
+	// each member begins at another point of the first interval.
 	stagger := p.interval * time.Duration(1+m.me*3%8) / 10
 	p.due = now + p.interval*time.Duration(m.visit.sent-p.units) + stagger
 	m.pace(now, fx)
