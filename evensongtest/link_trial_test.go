@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 )
 
@@ -54,9 +55,15 @@ type linkTrial struct {
 	latencies []float64
 }
 
+// hasFixedSender reports whether the second daemon ignores congestion. On a full link, 0.5.0 has the same windows.
+func (r linkRow) hasFixedSender() bool { return r.variant == "fixed" || r.variant == "older" }
+
 func (r linkRow) configure(cfg *node.Config) {
-	if r.variant == "fixed" && cfg.Me.Rank == 1 {
+	if r.hasFixedSender() && cfg.Me.Rank == 1 {
 		cfg.Ring, _ = cfg.Ring.WithDefaults().WithWindows(1024, 40, 20)
+	}
+	if r.variant == "older" && cfg.Me.Rank == 1 {
+		cfg.Membership.Features = evs.Level0 | evs.Level1
 	}
 	cfg.Accelerated = r.variant != "unaccelerated"
 }
@@ -217,7 +224,7 @@ func (x *linkTrial) score(rates []float64, loaded int) (s linkScore) {
 	percent := float64(x.mbit*loaded) * 1e4 / float64(copies)
 	s.goodput = sumOf(rates) / percent
 	most := max(slices.Max(rates), 1)
-	if x.variant == "fixed" && x.isFromAll {
+	if x.hasFixedSender() && x.isFromAll {
 		rates = slices.Delete(rates, 1, 2)
 	}
 	s.least, s.fairness = slices.Min(rates)/percent, slices.Min(rates)/most

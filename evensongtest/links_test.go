@@ -22,6 +22,28 @@ func TestFullUplinks(t *testing.T) {
 	}
 }
 
+// LIVE-21: a sender without congestion control costs the others neither their locks nor their share.
+func TestFloodingSender(t *testing.T) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 4), 24) {
+		l := layout{[][]int{{1, 1, 1}, {3, 3}}[seed/2%2], 20 * time.Millisecond, 10}
+		r := linkRow{layout: l, queue: 20 * time.Millisecond, isFromAll: true, variant: []string{"fixed", "older"}[seed%2]}
+		if s := r.play(t, seed); s.goodput < 25 || s.fairness < 0.1 || s.views+s.locks > 0 {
+			t.Errorf("LIVE-21: %v: %+v", r, s)
+		}
+	}
+}
+
+// Without pacing, windows and rotations must not raise each other until the queue is full.
+func TestNarrowUplinkWithoutPacing(t *testing.T) {
+	l := layout{[]int{3, 3}, time.Millisecond, 2}
+	r := linkRow{layout: l, queue: 200 * time.Millisecond, isFromAll: true, variant: "unaccelerated"}
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 1), 12) {
+		if s := r.play(t, seed); s.views+s.locks > 0 {
+			t.Errorf("LIVE-21: %+v", s)
+		}
+	}
+}
+
 // LIVE-21: on a long, fast path, senders share the gap.
 func TestFullGap(t *testing.T) {
 	testlong.Test(t, "a long simulation")

@@ -20,6 +20,13 @@ func linkRows(sizes []int, isFromAll bool) map[string][]linkRow {
 	}
 	for _, queue := range []time.Duration{20, 200} {
 		for _, trip := range []time.Duration{1, 20, 80} {
+			for _, mbit := range []int{2, 10, 100} {
+				for _, variant := range []string{"unaccelerated", "fixed", "older"} {
+					if isFromAll {
+						add(fmt.Sprintf("%s, %3d Mbit/s", variant, mbit), variant, mbit, trip, queue, 0)
+					}
+				}
+			}
 			for loss := range 2 {
 				for _, mbit := range []int{2, 10, 100} {
 					add(fmt.Sprintf("%4d Mbit/s, queue %3d", mbit, queue), "steady", mbit, trip, queue, loss)
@@ -31,12 +38,6 @@ func linkRows(sizes []int, isFromAll bool) map[string][]linkRow {
 	for _, mbit := range []int{10, 100} {
 		for _, variant := range []string{"longer", "narrower", "jitter", "rival"} {
 			add(variant, variant, mbit, 20, 200, 0)
-		}
-		for _, queue := range []time.Duration{20, 200} {
-			add("unaccelerated", "unaccelerated", mbit, 20, queue, 0)
-			if isFromAll {
-				add("one has fixed windows", "fixed", mbit, 20, queue, 0)
-			}
 		}
 		add("policed", "policed", mbit, 20, 20, 0)
 		add("loss of 5 %", "lossy", mbit, 20, 200, 5)

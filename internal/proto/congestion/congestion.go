@@ -21,7 +21,7 @@ import (
 
 // Limits bound the window, in packets. They may change from one rotation to the next.
 type Limits struct {
-	Least  int           // no sign of congestion lowers the window further; zero: a short packet
+	Least  int           // once the window has come this far, only an overflow lowers it further; zero: none
 	Usual  int           // only a full link lowers it further
 	Most   int           // the ceiling
 	Budget time.Duration // by how much queues and busy hosts together may lengthen a rotation
@@ -50,6 +50,7 @@ type Controller struct {
 	window     float64       // packets in a rotation; less than one is a short packet
 	earlier    [3]float64    // the windows of the last visits, newest first
 	burst      float64       // packets that have passed at once without much of a queue
+	proven     float64       // the part of Limits.Least that is in force
 	extraQueue time.Duration // further queue that is tolerated while no message waits for a window
 	reason     Reason
 
@@ -102,7 +103,7 @@ const (
 // New returns the controller for a member of a new ring. canPace says that packets may follow the token.
 func New(members int, canPace bool, l Limits) *Controller {
 	first := min(firstWindow, max(firstDatagrams/members, 2), l.Usual)
-	w := float64(max(first, l.Least))
+	w := float64(first)
 	return &Controller{
 		members: members, canPace: canPace, window: w, earlier: [3]float64{w, w, w}, burst: w,
 		isStarting: true, isSmall: true,

@@ -137,15 +137,28 @@ func (c *Controller) bound(s *Sample, l *Limits) {
 	if c.window > floor*fairMargin {
 		c.atFloor = 0
 	}
-	c.window = max(c.window, floor, float64(l.Least))
+	c.prove(s, l)
+	c.window = max(c.window, floor, c.proven)
 	c.isSmall = c.window < float64(l.Usual)
 	c.isCapped = !s.IsFull || s.IsCut || c.window >= most
 }
 
+// prove raises the floor towards Limits.Least while rotations keep their budget. An overflow ends it.
+func (c *Controller) prove(s *Sample, l *Limits) {
+	switch {
+	case c.loss.targetCut > 0:
+		c.proven = 0
+	case s.Rotation-c.delay.base <= l.Budget:
+		c.proven = max(c.proven, 2*float64(s.Burst))
+	}
+	c.proven = min(c.proven, float64(l.Least))
+}
+
 // floor returns the smallest window. A sudden delay from another cause must not starve a light load while the base
-// follows, because that takes several slow rotations.
+// follows, because that takes several slow rotations. Without pacing, only one link works at a time, so such a floor
+// would lengthen the rotations that raise it.
 func (c *Controller) floor(l *Limits) float64 {
-	if c.loss.targetCut > 0 {
+	if c.loss.targetCut > 0 || !c.canPace {
 		return leastWindow
 	}
 	packets := float64(c.delay.base+c.delay.excess()) / float64(slowestCopy) / float64(c.members)

@@ -79,6 +79,7 @@ func (m *Machine) Accept(now time.Duration, t *packet.Token) Verdict {
 	rtr := append(m.token.RTR[:0], t.RTR...)
 	m.token = *t
 	m.token.RTR = rtr
+	m.takeBrake(&m.token)
 	m.take(now, t.TokenSeq)
 	return m.judge(now)
 }

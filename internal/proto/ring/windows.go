@@ -56,6 +56,7 @@ type flow struct {
 	own     congestion.Bottleneck  // why this member's messages wait
 	report  congestion.Report
 
+	brake     brake
 	throttled bool // see Throttle
 }
 
