@@ -15,7 +15,7 @@ const (
 	brakeBit = 1 << 30
 	// floodPackets is the smallest loss that counts as a flood, and the smallest gap that the brake allows.
 	floodPackets = 12
-	// floodMemory is how many packets must pass without a flood until the brake is no longer needed.
+	// floodMemory is how many packets must pass without a flood until the brake ends.
 	floodMemory = 256
 	// gapRotations is for how many rotations a packet usually stays in the gap.
 	gapRotations = 3
@@ -25,11 +25,12 @@ const (
 type brake struct {
 	until  seq.Num // the flood is over when the aru has come this far
 	since  seq.Num // the newest packet when this member began to set brakeBit
-	isOn   bool    // the token has arrived with brakeBit
+	isOn   bool    // the token has arrived with the brakeBit of another member
 	isMine bool    // this member has set brakeBit at its last visit
 }
 
-// takeBrake separates brakeBit from the count of a token that has arrived.
+// takeBrake separates brakeBit from the count of a token that has arrived. A member ignores its own bit, which would
+// otherwise circle for ever once all members have an operator's windows.
 func (m *Machine) takeBrake(t *packet.Token) {
 	b := &m.flow.brake
 	b.isOn = t.FCC&brakeBit != 0 && !b.isMine
