@@ -19,12 +19,15 @@ const (
 	floodMemory = 256
 	// gapRotations is for how many rotations a packet usually stays in the gap.
 	gapRotations = 3
+	// brakeTurns is how often the aru passes through the whole gap, at most, until a braked member may send again.
+	brakeTurns = 4
 )
 
 // brake is this member's part in slowing down members without congestion control.
 type brake struct {
 	until  seq.Num // the flood is over when the aru has come this far
-	since  seq.Num // the newest packet when this member began to set brakeBit
+	since  seq.Num // the newest packet when the present turn began
+	turns  int     // begun since this member set brakeBit; see brakeTurns
 	isOn   bool    // the token has arrived with the brakeBit of another member
 	isMine bool    // this member has set brakeBit at its last visit
 }
@@ -41,7 +44,7 @@ func (m *Machine) takeBrake(t *packet.Token) {
 func (m *Machine) isBraked() bool { return m.flow.brake.isOn && m.cfg.Tune == 0 }
 
 // putBrake decides for the next members without congestion control. After a flood, they wait while the gap is longer
-// than tuned windows explain. They get a visit whenever their earlier packets have arrived, so they cannot starve.
+// than tuned windows explain. They get a visit after brakeTurns, so they cannot starve.
 func (m *Machine) putBrake(t *packet.Token) {
 	f, b := &m.flow, &m.flow.brake
 	lost := 0
@@ -53,7 +56,9 @@ func (m *Machine) putBrake(t *packet.Token) {
 		b.until = t.Seq + floodMemory
 	}
 	if !b.isMine {
-		b.since = t.Seq
+		b.since, b.turns = t.Seq, 1
+	} else if t.ARU >= b.since && b.turns < brakeTurns {
+		b.since, b.turns = t.Seq, b.turns+1
 	}
 	isInForce := m.cfg.Tune != 0 && m.phase == Operational && t.ARU < min(b.until, b.since)
 	b.isMine = isInForce && gap > max(floodPackets, gapRotations*m.n*f.personal)

@@ -54,11 +54,11 @@ func TestBrake(t *testing.T) {
 func TestBrakeOpensInLongGap(t *testing.T) {
 	m := tuned(t, 1, 3).members[0].m
 	token := packet.Token{Seq: 300}
-	for visit := range 12 {
+	for visit := range 40 {
 		token.RTR = []packet.Range{{First: token.ARU + 1, Count: 100}}
 		m.takeBrake(&token)
 		m.putBrake(&token)
-		if got, want := token.FCC == brakeBit, visit%4 != 3; got != want {
+		if got, want := token.FCC == brakeBit, (visit+1)%(3*brakeTurns+1) != 0; got != want {
 			t.Errorf("visit %d: brake is %v, want %v", visit, got, want)
 		}
 		token.Seq += 100
