@@ -169,7 +169,7 @@ func TestPutAllocations(t *testing.T) {
 	s.mu.Unlock()
 	defer close(conn.sent)
 	go func() {
-		var woken []*operation
+		var woken []sleepers
 		for range conn.sent {
 			a.Number++
 			woken = s.handleAnswers(&a, woken)
