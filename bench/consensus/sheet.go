@@ -13,6 +13,8 @@ import (
 // The first cell of a table is its name, by which the program picture finds it in the manual.
 const (
 	throughputTable   = "thousand requests a second"
+	cpuTable          = "µs of CPU time for a request"
+	localTable        = "% of reads without a round trip"
 	loneCallerTable   = "requests a second at the slowest member"
 	usualLatencyTable = "latency in ms, p50 / p99"
 	failoverTable     = "pause in ms"

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,15 +20,22 @@ import (
 type workload struct {
 	in                 setting
 	writePercent, keys int
+	callers            int // at each member; zero: the best number
 }
 
 // usualWrites is the percentage of writes for the hot key, for lone callers, and for the first table of latencies.
 const usualWrites = 5
 
+// fewCallers is the number of callers at each member in the row of a moderate load.
+const fewCallers = 256
+
 func (w workload) String() string {
 	text := fmt.Sprintf("%d members, %g ms, %d %%", w.in.Members, milliseconds(w.in.Trip), w.writePercent)
 	if w.keys == 1 {
 		text += ", hot key"
+	}
+	if w.callers > 0 {
+		text += fmt.Sprintf(", %d callers", w.callers)
 	}
 	return text
 }
@@ -44,10 +52,12 @@ type side struct {
 // callers returns the numbers of callers for each member, of which the best counts.
 func (s side) callers(w workload) []int {
 	switch {
+	case w.callers > 0:
+		return []int{w.callers}
 	case s.product == etcdName:
-		return []int{256} // they already use both cores
+		return []int{fewCallers} // they already use both cores
 	case w.in.Trip < 10*time.Millisecond:
-		return []int{256, 4096}
+		return []int{fewCallers, 1024, 4096}
 	case w.writePercent > usualWrites:
 		return []int{1024, 4096}
 	}
@@ -81,6 +91,9 @@ func (d *deployments) compareLoads(ctx context.Context, s setting) error {
 			steps = append(steps, step{w, kind})
 		}
 	}
+	if s == d.in[0] && slices.Contains(d.writes, 100) {
+		steps = append(steps, step{workload{s, 100, mixKeys, fewCallers}, d.throughputTrials})
+	}
 	return d.retry(ctx, func() error {
 		done, err := d.takeSteps(ctx, s, steps)
 		steps = steps[done:]
@@ -96,29 +109,29 @@ func (d *deployments) takeSteps(ctx context.Context, s setting, steps []step) (i
 		return 0, err
 	}
 	var all []*cluster
-	byKind := map[string][]*cluster{}
-	for _, system := range []system{d.evensong, raftSystem(forwardName), raftSystem(pipelineName), d.etcd} {
-		d.bench.Say("%s: starting %s", s.title(), system.name)
-		c, err := d.bench.startCluster(ctx, system, s, network)
-		defer c.stop()
-		if err != nil {
-			return 0, err
+	var leased, quorum []side
+	for _, name := range slices.Concat([]string{evensongName}, d.against) {
+		product, systems := d.systemsOf(name)
+		first := len(all)
+		for _, system := range systems {
+			d.bench.Say("%s: starting %s", s.title(), system.name)
+			c, err := d.bench.startCluster(ctx, system, s, network)
+			defer c.stop()
+			if err != nil {
+				return 0, err
+			}
+			all = append(all, c)
 		}
-		all = append(all, c)
-		byKind[c.kind] = []*cluster{c}
+		quorum = append(quorum, side{product, false, all[first:]})
+		if name != etcdName {
+			leased = append(leased, side{product, true, all[first:]})
+		}
 	}
 	err = fillClusters(ctx, all)
 	if err != nil {
 		return 0, err
 	}
-	bothRafts := slices.Concat(byKind[forwardName], byKind[pipelineName])
-	sides := []side{
-		{"Evensong", true, byKind[evensongName]},
-		{"Raft", true, bothRafts},
-		{"Evensong", false, byKind[evensongName]},
-		{"Raft", false, bothRafts},
-		{etcdName, false, byKind[etcdName]},
-	}
+	sides := slices.Concat(leased, quorum)
 	for i, next := range steps {
 		err := d.compare(ctx, next.workload, sides, next.kind)
 		if err == nil {
@@ -131,11 +144,24 @@ func (d *deployments) takeSteps(ctx context.Context, s setting, steps []step) (i
 	return len(steps), nil
 }
 
+// systemsOf returns the title and the configurations of Evensong, or of a value of -against.
+func (d *deployments) systemsOf(name string) (string, []system) {
+	switch name {
+	case evensongName:
+		return "Evensong", []system{d.evensong}
+	case raftName:
+		return "Raft", []system{raftSystem(forwardName), raftSystem(pipelineName)}
+	case etcdName:
+		return etcdName, []system{d.etcd}
+	}
+	return filepath.Base(name), []system{{name: embeddedName, kind: evensongName, program: name}}
+}
+
 func (d *deployments) workloads(s setting) (list []workload) {
 	for _, percent := range d.writes {
-		list = append(list, workload{s, percent, mixKeys})
+		list = append(list, workload{s, percent, mixKeys, 0})
 		if percent == usualWrites && s == d.in[0] {
-			list = append(list, workload{s, percent, 1})
+			list = append(list, workload{s, percent, 1, 0})
 		}
 	}
 	return list
