@@ -129,13 +129,13 @@ func (m *Machine) queueEntries() {
 		end = min(end, m.replica.Checkpoint())
 	}
 	for d.next < end && d.unapplied < unappliedBytes {
-		if len(d.entries) >= listedEntries { // package dataserver may still read this list
-			d.entries = make([][]byte, 0, cap(d.entries))
+		var entries [][]byte
+		if k := len(d.lists); k > 0 {
+			entries, d.lists = d.lists[k-1], slices.Delete(d.lists, k-1, k)
 		}
-		first, bytes := len(d.entries), 0
+		bytes := 0
 		var room *dataserver.Room
-		for ; d.next < end && bytes < batchBytes; d.next++ {
-			e := m.replica.Update(d.next)
+		for e := range m.replica.Updates(d.next, end) {
 			if len(e) > data.LargeBytes && d.hasLentRoom {
 				end = d.next // until that room is back
 				break
@@ -143,14 +143,17 @@ func (m *Machine) queueEntries() {
 			if len(e) > data.LargeBytes {
 				room = m.lendRoom()
 			}
-			d.entries = append(d.entries, e)
+			entries = append(entries, e)
+			d.next++
 			bytes += len(e) + entryCost
+			if bytes >= batchBytes {
+				break
+			}
 		}
 		if bytes == 0 {
 			return
 		}
 		d.unapplied += bytes
-		entries := slices.Clip(d.entries[first:])
 		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputEntries, Entries: entries, Room: room})
 	}
 }
@@ -186,6 +189,10 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		for _, e := range in.Entries {
 			m.data.unapplied -= len(e) + entryCost
 		}
+		if in.Entries != nil && len(m.data.lists) < spareLists {
+			clear(in.Entries)
+			m.data.lists = append(m.data.lists, in.Entries[:0])
+		}
 		if in.Room != nil {
 			m.data.hasLentRoom = false
 		}
@@ -197,10 +204,6 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		}
 	}
 	m.data.inFlight -= len(done)
-	if m.data.unapplied == 0 {
-		clear(m.data.entries)
-		m.data.entries = m.data.entries[:0]
-	}
 	if m.data.next < m.replica.Committed() {
 		m.data.changed = true
 	}
