@@ -162,7 +162,7 @@ func TestDamage(t *testing.T) {
 		e.Locate([]byte("0"))
 		intact := e.Len() - len(e.leaves[0].ends)
 		x.damage(&e)
-		e.Preload([][]byte{[]byte("0")})
+		e.Preload([][]byte{[]byte("0")}, make([]Place, 1))
 		if err := e.Check(); !strings.Contains(fmt.Sprint(err), x.want) {
 			t.Errorf("damage %d: %v, want %q", i, err, x.want)
 		}

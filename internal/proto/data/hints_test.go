@@ -102,7 +102,7 @@ func TestPreloadOfDamagedMap(t *testing.T) {
 	}
 	s.Apply(c.next("m").AppendPut(nil, "0", nil)) // the key gets a hint
 	corrupt(s.lastObject)
-	put := c.next("m").AppendPut(nil, "0", nil)
+	put := c.next("").AppendTransact(nil, nil, []update.Write{put("m", "0", "")})
 	s.Preload([][]byte{put})
 	if s.Apply(put).Answer.Outcome != update.Frozen {
 		t.Error("the map is not frozen")

@@ -36,9 +36,31 @@ func (w *twins) both(do func(*State)) {
 	do(w.short)
 }
 
-func (w *twins) apply(update []byte) Applied {
+// apply applies a batch, and returns the effects of its last update.
+func (w *twins) apply(updates ...[]byte) (last Applied) {
+	follow := func(got *Applied) {
+		last = w.compare(updates[0], *got)
+		updates = updates[1:]
+	}
+	for {
+		if w.run != nil {
+			w.inRuns += w.run.Apply(updates, follow)
+		}
+		if len(updates) == 0 {
+			return last
+		}
+		got := w.short.Apply(updates[0])
+		w.run = new(Run)
+		if !w.run.Begin(w.short, updates[0]) {
+			w.run = nil
+		}
+		follow(&got)
+	}
+}
+
+// compare applies an update stepwise, after the other state has applied it.
+func (w *twins) compare(update []byte, got Applied) Applied {
 	want := w.plain.Apply(update)
-	got := w.applyShort(update)
 	for _, a := range []*Applied{&want, &got} {
 		if len(a.Changes) == 0 {
 			a.Changes = nil
@@ -48,22 +70,6 @@ func (w *twins) apply(update []byte) Applied {
 		w.fail("%.300q gives\n%.300v, sum %x; want\n%.300v, sum %x", update, got, w.short.Sum(), want, w.plain.Sum())
 	}
 	return want
-}
-
-func (w *twins) applyShort(update []byte) Applied {
-	if w.run != nil {
-		a := w.run.Apply(update)
-		if a != nil {
-			w.inRuns++
-			return *a
-		}
-	}
-	a := w.short.Apply(update)
-	w.run = new(Run)
-	if !w.run.Begin(w.short, update) {
-		w.run = nil
-	}
-	return a
 }
 
 func (w *twins) fail(format string, args ...any) {
@@ -213,6 +219,71 @@ func TestBothWays(t *testing.T) {
 		}
 		return w.bad
 	})
+}
+
+// batch returns consecutive puts of client 1.
+func (w *twins) batch(n int, next func() (key string, value []byte)) (puts [][]byte) {
+	o := w.next(1, "main", "m")
+	o.Confirmed = o.Number - 1
+	for range n {
+		key, value := next()
+		puts = append(puts, o.AppendPut(nil, key, value))
+		o.Number++
+	}
+	return puts
+}
+
+// A run locates many keys at once. New keys, other sizes and longer versions move the entries within a batch. In the
+// end, a batch meets a damaged leaf.
+func TestBothWaysInLargeMap(t *testing.T) {
+	testseed.Each(t, 2, 50, func(seed uint64) string {
+		r := rand.New(rand.NewPCG(seed, 0x3a76))
+		w := newTwins(Rules)
+		keys := 0
+		next := func() (string, []byte) {
+			key := keys
+			if keys < largeMapKeys || r.IntN(100) == 0 {
+				keys++
+			} else {
+				key = r.IntN([]int{20, keys}[r.IntN(2)])
+			}
+			return fmt.Sprint(key), bytes.Repeat([]byte{byte(r.Uint32())}, 20+r.IntN(100)/99)
+		}
+		for w.plain.Index() < 10*largeMapKeys && w.bad == "" {
+			plain, short := w.plain.Snapshot(), w.short.Snapshot()
+			for range 20 {
+				w.apply(w.batch(1+r.IntN(200), next)...)
+			}
+			if !bytes.Equal(slices.Concat(plain...), slices.Concat(short...)) {
+				w.fail("the earlier snapshots differ")
+			}
+		}
+		w.both(func(s *State) { corrupt(s.named("main", "m")) })
+		last := w.apply(w.batch(1000, next)...)
+		if last.Answer.Outcome != update.Frozen {
+			w.fail("the map is not frozen")
+		}
+		return w.bad
+	})
+}
+
+// A client with many open answers reuses their memory, and returns it when it has few.
+func TestMemoryOfAnswers(t *testing.T) {
+	clients := newTable()
+	c := clients.register(1, 1)
+	slide := func() {
+		for range 10_000 {
+			clients.add(c, Answer{Version: c.last + 1})
+			clients.confirm(c, max(c.last, 1000)-1000)
+		}
+	}
+	if n := testing.AllocsPerRun(5, slide); n > 0 || c.answer(c.first).Version != c.first {
+		t.Errorf("%v allocations; answer %d is %v", n, c.first, c.answer(c.first))
+	}
+	clients.confirm(c, c.last-1)
+	if cap(c.memory) > reusedAnswers || c.answer(c.last).Version != c.last {
+		t.Errorf("memory for %d answers; answer %d is %v", cap(c.memory), c.last, c.answer(c.last))
+	}
 }
 
 // These cases are too rare for random updates. Each continues a run.

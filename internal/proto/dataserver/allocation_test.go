@@ -90,3 +90,26 @@ func TestPutsDoNotAllocate(t *testing.T) {
 		}
 	}
 }
+
+// Effects reuse their buffers for batches of changes with answers in between, and keep a bounded number.
+func TestBuffersOfFrames(t *testing.T) {
+	var fx Effects
+	copies, caller := []ConnID{1, 2}, []ConnID{1}
+	encode := func(b []byte) []byte { return append(b, "a change or an answer"...) }
+	fill := func(batches int) {
+		for range batches {
+			for range 2000 {
+				fx.build(copies, 32, encode)
+			}
+			fx.build(caller, 32, encode)
+		}
+		fx.Reset()
+	}
+	fill(100)
+	if n := len(fx.spare[1].list); n > spareBytes/joinBytes {
+		t.Errorf("%d full-sized buffers are spare", n)
+	}
+	if n := testing.AllocsPerRun(50, func() { fill(7) }); n > 0 {
+		t.Errorf("seven batches allocate %v times", n)
+	}
+}

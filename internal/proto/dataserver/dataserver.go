@@ -93,6 +93,8 @@ type Machine struct {
 
 	onProgress func() // see SetProgress
 	isStepwise bool   // see SetStepwise
+
+	run data.Run // reused memory for applyRun
 }
 
 // connection is one connection of a client. The session of the client can outlast it: see sessions.go.
