@@ -22,6 +22,11 @@ import (
 
 // numbersByPage opens the map for latest reads through the shared page, as the program of an embedded daemon does.
 func (s *stage) numbersByPage(d *daemon) *replicated.Map[int] {
+	return s.numbers(d, replicated.WithLatest(), s.withPage(d))
+}
+
+// withPage returns the option that binds a space to a daemon, and to its page.
+func (s *stage) withPage(d *daemon) replicated.Option {
 	page := shm.NewWriter(make([]byte, shm.Size))
 	s.locked(func() {
 		d.faults.observe = func(fx *node.Effects) { page.Show(shm.Values(fx.Page), fx.Slots) }
@@ -35,7 +40,7 @@ func (s *stage) numbersByPage(d *daemon) *replicated.Map[int] {
 		Ended:    context.Background(),
 		Closed:   func() {},
 	}
-	return s.numbers(d, replicated.WithLatest(), inproc.Option[replicated.Option](own))
+	return inproc.Option[replicated.Option](own)
 }
 
 // read begins a read of each map after each interval, so that a slow read hides no others. No test writes its key.
@@ -114,6 +119,26 @@ func TestReadsPassTicks(t *testing.T) {
 			t.Errorf("READS: a lease read takes %v, and a quorum read %v", latest, quorum)
 		}
 		time.Sleep(2 * time.Second)
+	})
+}
+
+// A quorum read waits neither for earlier reads nor for the writes of other keys.
+func TestQuorumReadTakesOneRoundTrip(t *testing.T) {
+	const roundTrip = 20 * ms
+	onStage(t, Config{Delay: roundTrip / 2}, 3, func(s *stage) {
+		m := s.numbers(s.daemons[0], s.withPage(s.daemons[0]))
+		var writers sync.WaitGroup
+		for _, d := range s.daemons {
+			written := s.numbers(d)
+			writers.Go(func() { s.update(written, 7*ms, 3*time.Second) })
+		}
+		s.read(2*ms, time.Second, m)
+		share := s.read(2*ms, time.Second, m).shareBelow(roundTrip * 11 / 10)
+		writers.Wait()
+		t.Logf("%.1f %% of the reads take one round trip", share)
+		if share < 90 {
+			t.Errorf("READS: only %.1f %% of the reads take one round trip", share)
+		}
 	})
 }
 

@@ -77,13 +77,12 @@ func (c *Counter) get(ctx context.Context) (int64, error) {
 	// A copy for this call alone. The daemon gives one that is as new as all frames that the program has seen.
 	v := &count{}
 	o := &object{contents: v, kind: update.Counter, name: c.name}
-	if !s.isLatest(o, "") {
-		if err := s.askDaemon(ctx, nil); err != nil {
-			return 0, err
-		}
+	err := s.latest(ctx, o)
+	if err != nil {
+		return 0, err
 	}
 	defer s.drop(o)
-	err := s.open(ctx, o)
+	err = s.open(ctx, o)
 	return v.value.Load(), err
 }
 

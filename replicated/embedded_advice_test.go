@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/shared/inproc"
+	"evensong/internal/shared/shm"
 )
 
 // The refusal of an embedded daemon arrives unchanged, and the library's own advice names methods.
@@ -18,7 +19,10 @@ func TestEmbeddedAdvice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.open(inproc.Option[Option](&inproc.Daemon{
-			Dial:     func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dial(ctx, "tcp", "a:1") },
+			Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dial(ctx, "tcp", "a:1") },
+			Page: func(context.Context) (*shm.Reader, error) {
+				return shm.NewWriter(make([]byte, shm.Size)).Reader(), nil
+			},
 			Reader:   advice.Methods,
 			Stopping: context.Background(),
 			Ended:    context.Background(),

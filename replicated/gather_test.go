@@ -77,7 +77,7 @@ func (p *tap) answer() {
 	a := frame.NativeAnswerInfo{Client: uint64(s.client), Number: s.confirmed + 1, Outcome: uint8(update.Done)}
 	operations := p.last - s.confirmed
 	ready := frame.NativeReadyInfo{Request: s.request}
-	isReading := len(s.reading) > 0
+	isReading := len(s.reads.sent) > 0
 	s.mu.Unlock()
 	if isReading {
 		s.handleReady(ready)

@@ -40,6 +40,7 @@ func TestIsLatest(t *testing.T) {
 		n.shown.Store(position)
 		n.ahead.Store(unknownClock)
 		s, o := &Space{}, &object{}
+		s.leased = true
 		s.nearby.Store(n)
 		o.follows.Store(true)
 		w.Show(shm.Values{Until: clock() + ahead + time.Minute, Epoch: data, Position: position}, slots.Effects{})
@@ -80,6 +81,7 @@ func TestIsLatestBySlots(t *testing.T) {
 	n.glance.Store(&glance{until: -1})
 	n.shown.Store(1)
 	s := &Space{name: "shop"}
+	s.leased = true
 	s.nearby.Store(n)
 	m := &object{kind: update.Map, name: "m"}
 	m.follows.Store(true)

@@ -260,10 +260,13 @@ func (tx *Tx) refresh(ctx context.Context) error {
 		return nil
 	}
 	c := &call{since: tx.since}
-	for p := range tx.reads {
+	samples := make([]sample, 0, len(tx.reads))
+	for p, r := range tx.reads {
 		c.touch(p.object)
+		samples = append(samples, tx.space.sample(r.object, p.key))
 	}
-	if err := tx.space.read(ctx, c); err != nil {
+	err := tx.space.readKeys(ctx, c, samples...)
+	if err != nil {
 		return tx.wrap(err)
 	}
 	return nil

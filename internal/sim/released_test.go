@@ -85,7 +85,7 @@ func TestDelaysWithReleasedDaemons(t *testing.T) {
 	}
 	testrelease.Mix(t, testrelease.WithSlots)
 	program := testrelease.BuildTest(t, "-overlay", overlayOf(t, testrelease.WithSlots), "./internal/sim")
-	for _, name := range []string{"TestLockDelays", "TestLinearDelays"} {
+	for _, name := range []string{"TestLockDelays", "TestLinearDelays", "TestLinearEarly"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cmd := exec.Command(program, "-test.v", "-test.run", "^"+name+"$")

@@ -48,7 +48,8 @@ func TestStartOver(t *testing.T) {
 		for _, f := range fx.Frames {
 			got = append(got, f.Bytes...)
 		}
-		const known = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms
+		const known = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms |
+			frame.NativeDataEarly
 		const flags = frame.NativeDataCommits | known
 		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Epoch: 1001, Flags: flags})
 		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Epoch: 1000, Flags: flags})

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -107,5 +108,33 @@ func TestReadWithStalledDisks(t *testing.T) {
 	}
 	if got := c.answers(y, "#!data#a"); len(got) != 1 {
 		t.Errorf("LIVE: the request in JSON gets %q", got)
+	}
+}
+
+// While an update waits for disks, a read gets an early answer with the start of the term. The final one follows.
+func TestEarlyReady(t *testing.T) {
+	c, x := stalledCluster(t)
+	n := c.nodes[0]
+	want := func(events string) {
+		t.Helper()
+		c.Pass(10 * time.Millisecond)
+		if got := strings.Join(c.dataEvents(x), ", "); got != events {
+			t.Errorf("DATA-2: the client gets %q, want %q", got, events)
+		}
+	}
+	read := func(request uint32) {
+		c.send(x.testConn, frame.AppendNativeReadWith(nil, request, frame.NativeReadEarly))
+	}
+	read(1)
+	want(fmt.Sprint("early ready 1 at ", n.m.replica.TermStart()))
+	n.m.data.statuses++ // the client may not know the epoch yet, so the page has no position
+	read(2)
+	want("")
+	n.m.data.statuses--
+	c.failDisks(replica.DiskSlow, 1, 2)
+	read(3)
+	want("ready 1 at 3, ready 2 at 3, ready 3 at 3")
+	if n.m.unhandled != 0 {
+		t.Errorf("the reads leave a charge of %d", n.m.unhandled)
 	}
 }

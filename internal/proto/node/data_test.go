@@ -45,7 +45,8 @@ func (c *cluster) dataEvents(k *nativeConn) (list []string) {
 		case frame.NativeData:
 			var d frame.NativeDataInfo
 			d, fault = frame.ParseNativeData(b.b)
-			const known = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms
+			const known = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms |
+				frame.NativeDataEarly
 			text = fmt.Sprintf("data %d %t %s", d.Flags&^known, d.Epoch == uint64(epoch), d.Sentence)
 		case frame.NativeAnswer:
 			var a frame.NativeAnswerInfo
@@ -58,6 +59,9 @@ func (c *cluster) dataEvents(k *nativeConn) (list []string) {
 			var r frame.NativeReadyInfo
 			r, fault = frame.ParseNativeReady(b.b)
 			text = fmt.Sprintf("ready %d at %d", r.Request, r.Position)
+			if r.Early {
+				text = "early " + text
+			}
 		case frame.NativeCopy:
 			var p frame.NativeCopyPart
 			p, fault = frame.ParseNativeCopy(b.b)

@@ -10,6 +10,7 @@
 //	history.go  calls, and their check     program.go  a client with copies     machine.go  its state machine
 //	log.go      calls in the log           model.go    which answers are right
 //	page.go     reads without the daemon   stranger.go updates that are no calls
+//	early.go    reads that end before their final answer
 package testlinear
 
 import (

@@ -10,7 +10,7 @@ import (
 
 // A Page is the shared page of a program's daemon.
 type Page interface {
-	// Read returns the epoch, and the position of all updates. ok is false if the program may not rely on them.
+	// Read returns the epoch, and the position of all updates. ok is false if no lease vouches for them.
 	Read() (epoch, position uint64, ok bool)
 }
 
@@ -32,6 +32,7 @@ func (p *Program) AskSecret() {
 // takeSecret begins to use a secret.
 func (p *Program) takeSecret(secret slots.Secret) {
 	p.secret = secret
+	p.goals = nil
 	for _, key := range append(keys[:], "") {
 		p.readLocally(p.readOf(key))
 	}

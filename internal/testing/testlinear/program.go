@@ -52,6 +52,11 @@ type Program struct {
 	Paged   int  // reads that the page has answered
 	Slotted int  // those of them that needed the slots
 
+	AsksEarly  bool // reads ask for early answers; it needs a SlotPage
+	Early      int  // reads that have ended before their final answer
+	goals      []goal
+	knowsEarly bool // see DATA
+
 	Joined int // operations that have joined another one in a shared update
 
 	Refusals bool // daemons may refuse operations, by their access rules or for lack of room on their disks
@@ -120,6 +125,7 @@ func (p *Program) Connect() {
 	p.copies, p.changes = [copies]copied{}, nil
 	p.secret = slots.Secret{}
 	p.hasAsked = false
+	p.goals = nil
 	for _, c := range p.ready { // the next session has other copies
 		p.ask(c)
 	}
@@ -174,8 +180,12 @@ func (p *Program) Frame(t frame.NativeType, body []byte) (err error) {
 	case frame.NativeReady:
 		var r frame.NativeReadyInfo
 		r, fault = frame.ParseNativeReady(body)
+		if r.Early {
+			p.confirm(r)
+			break
+		}
 		c := p.reads[r.Request]
-		isRenewal := r.Request == 0 && p.usable
+		isRenewal := (r.Request == 0 || p.AsksEarly) && p.usable
 		if c != nil || isRenewal {
 			p.position = max(p.position, r.Position)
 			p.shown = p.position
@@ -207,6 +217,7 @@ func (p *Program) Frame(t frame.NativeType, body []byte) (err error) {
 	if fault != frame.NativeFine {
 		return fmt.Errorf("PROTOCOL: %v: %v", t, fault)
 	}
+	p.endReachedReads()
 	return err
 }
 
@@ -244,6 +255,7 @@ func (p *Program) status(d *frame.NativeDataInfo) {
 		}
 	}
 	p.shares = d.Flags&frame.NativeDataShares != 0
+	p.knowsEarly = d.Flags&frame.NativeDataEarly != 0
 	p.usable, p.commits = usable, usable && d.Flags&frame.NativeDataCommits != 0
 	if !p.commits {
 		for _, c := range p.sent {
@@ -511,17 +523,21 @@ func (p *Program) whole() bool {
 func (p *Program) ask(c *call) {
 	p.request++
 	p.reads[p.request] = c
+	p.noteGoal(c)
 	if p.commits {
 		p.sendRead(p.request)
 	}
 }
 
 func (p *Program) sendRead(id uint32) {
+	var flags frame.NativeReadFlags
 	if p.Latest && p.r.IntN(2) == 0 {
-		p.Out = frame.AppendNativeLatest(p.Out, id, false)
-	} else {
-		p.Out = frame.AppendNativeRead(p.Out, id)
+		flags |= frame.NativeReadLatest
 	}
+	if p.AsksEarly && p.knowsEarly {
+		flags |= frame.NativeReadEarly
+	}
+	p.Out = frame.AppendNativeReadWith(p.Out, id, flags)
 }
 
 // Read begins reads of everything.

@@ -22,12 +22,13 @@ func packages(weight int, dirs ...string) row { return row{weight: weight, dirs:
 
 // weights gives most time to the profile mixed, which combines the faults. Its rare bugs need thousands of schedules.
 var weights = []row{
-	profiles(45, "mixed"),
+	profiles(41, "mixed"),
 	profiles(11, "wide", "delay", "damage", "disk", "recovery", "lifecycle", "etcd"),
 	profiles(5, "starved", "large", "big", "bulk"),
 	profiles(4, "calm", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "strangers",
 		"table", "path", "segments"),
 	packages(6, "internal/sim", "internal/sim/check"),
+	{4, []string{"internal/sim"}, []string{"TestLinearEarly"}},
 	packages(15, "evensongtest"),
 	packages(6, "internal/proto/replica"),
 	packages(3, "internal/proto/membership", "internal/proto/health", "internal/proto/ring",

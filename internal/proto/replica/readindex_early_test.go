@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import "testing"
+
+// A quorum confirms a read while an update waits for its delivery. Only a calm replica reports that early.
+func TestEarlyAnswer(t *testing.T) {
+	for name, meanwhile := range map[string]func(r *ringOf, a *Machine){
+		"calm": func(_ *ringOf, a *Machine) { a.HandlePreviewed(1) },
+		"a message that the replica has not seen": func(*ringOf, *Machine) {},
+		"an uncommitted list": func(r *ringOf, a *Machine) {
+			var fx Effects
+			err := a.RemoveVoter("c", &fx)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.order(a, &fx)
+			a.HandlePreviewed(1)
+		},
+		"a disk error": func(r *ringOf, a *Machine) {
+			var fx Effects
+			r.all[2].HandleDiskError(DiskFull, &fx)
+			r.order(r.all[2], &fx)
+			a.HandlePreviewed(1)
+		},
+	} {
+		r := directRing(t, 3)
+		a, b := r.all[0], r.all[1]
+		var question Effects
+		a.Ask(r.now(), Read{Conn: 1}, 1, &question)
+		if p := a.Page(r.now(), 0, 0); p.Until != 0 || p.Position != uint64(a.Len()) {
+			t.Errorf("DATA-10: after a question, the page is %+v", p)
+		}
+		if name == "calm" {
+			a.HandleReceived(AppendUpdate(nil, []byte("x")))
+		}
+		meanwhile(r, a)
+		fx := r.tell(b, a, r.tell(a, b, &question))
+		if (len(fx.Confirmed) == 1) != (name == "calm") || len(fx.Reads) > 0 {
+			t.Errorf("DATA-2: %s: early answers %v, final answers %v", name, fx.Confirmed, fx.Reads)
+		}
+		a.HandleSignal(fx)
+		if len(fx.Reads) != 1 || fx.Reads[0].Position != 0 {
+			t.Errorf("LIVE: %s: the end of the configuration gives back %v", name, fx.Reads)
+		}
+	}
+}
+
+// Open questions are bounded. If their datagrams are lost, each read gets its answer through the order.
+func TestLostQuestions(t *testing.T) {
+	r := directRing(t, 3)
+	a := r.all[0]
+	var late, out Effects
+	for range maxQuestions + 1 {
+		a.Ask(r.now(), Read{Conn: 1}, 0, &Effects{})
+	}
+	a.Advance(a.Deadline(), &late)
+	for _, s := range late.Sends {
+		err := a.HandleMessage(r.now(), r.now(), "a", s.Payload, &out)
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(out.Reads) != maxQuestions || out.Reads[0].Position != a.Len() || a.Reading() {
+		t.Errorf("LIVE: the reads get %v", out.Reads)
+	}
+}
