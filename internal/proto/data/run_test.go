@@ -236,7 +236,13 @@ func (w *twins) batch(n int, next func() (key string, value []byte)) (puts [][]b
 // A run locates many keys at once. New keys, other sizes and longer versions move the entries within a batch. In the
 // end, a batch meets a damaged leaf.
 func TestBothWaysInLargeMap(t *testing.T) {
-	testseed.Each(t, 2, 50, func(seed uint64) string {
+	testseed.Each(t, 2, 50, func(seed uint64) (bad string) {
+		defer func() {
+			p := recover()
+			if p != nil {
+				bad = fmt.Sprint("WAYS: a panic has left the state: ", p)
+			}
+		}()
 		r := rand.New(rand.NewPCG(seed, 0x3a76))
 		w := newTwins(Rules)
 		keys := 0

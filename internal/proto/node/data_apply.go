@@ -133,6 +133,7 @@ func (m *Machine) queueEntries() {
 		if k := len(d.lists); k > 0 {
 			entries, d.lists = d.lists[k-1], slices.Delete(d.lists, k-1, k)
 		}
+		entries = slices.Grow(entries, int(min(end-d.next, batchBytes/entryCost)))
 		bytes := 0
 		var room *dataserver.Room
 		for e := range m.replica.Updates(d.next, end) {

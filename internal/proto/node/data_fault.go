@@ -22,7 +22,10 @@ func (m *Machine) HandleDataFailed(now time.Duration, fx *Effects) {
 
 // stopData lets the daemon continue without its data, and gives clients the reason.
 func (m *Machine) stopData(now time.Duration, why dataserver.Fault, fx *Effects) {
-	m.data.fault, m.data.deadline, m.data.queue, m.data.lists = why, 0, nil, nil
+	m.data.fault = why
+	m.data.deadline = 0
+	m.data.queue = nil
+	m.data.lists = nil
 	m.data.leased = nil
 	if why == dataserver.FaultDiffers { // no other replica must copy them
 		m.dropReplica()
