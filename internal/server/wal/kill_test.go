@@ -149,12 +149,12 @@ func TestKilledInWrite(t *testing.T) {
 		sizes := slices.Repeat([]int{777}, 2*bufferBytes/777)
 		segment, _, _ := v.last(append(sizes, 3*bufferBytes+5, bufferBytes-100, 1, 9000)...)
 		ends := v.dir.ends[:len(v.dir.ends)-1]
-		if len(ends) < 4 {
-			t.Fatalf("a long record has only the writes %v", v.dir.ends)
-		}
 		for _, at := range ends {
 			v.tear(segment, at)
 			v.want(replica.Sound, filler, "between writes", at)
+		}
+		if len(ends) < 4 {
+			t.Fatalf("a long record has only the writes %v", v.dir.ends)
 		}
 		v.start(v.dir, 1)
 		list, err := ReadDropped(v.dir)
@@ -238,6 +238,18 @@ func TestMoreThanKill(t *testing.T) {
 			v := newVictim(t, filler, 100)
 			happen(v)
 			v.want(replica.Doubtful, name, filler)
+		}
+	}
+}
+
+// Records around the size of the writer's buffer for a body come back whole.
+func TestLongRecords(t *testing.T) {
+	for _, sizes := range [][]int{{bodyBytes - 4}, {bodyBytes - 3}, {bodyBytes - 4, 1, 1}, {1, 2 * bodyBytes, 1}} {
+		v := newVictim(t, true, 1)
+		v.last(sizes...)
+		_, mem, err := Open(v.dir, 7)
+		if err != nil || !stateOf(mem).equal(v.with(sizes...)) || cap(v.log.body) > 2*bodyBytes {
+			t.Errorf("entries of %v bytes: a buffer of %d bytes; %v", sizes, cap(v.log.body), err)
 		}
 	}
 }
