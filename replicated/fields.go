@@ -44,7 +44,7 @@ func newFields(operation, state statecodec.Outline, dropped []string) fields {
 		operationText: operation.String(), stateText: state.String()}
 }
 
-// noteMembers updates the readers after a change of the programs' entries.
+// noteMembers updates the readers and the use of batches after a change of the programs' entries.
 func (r *replay) noteMembers() {
 	known := r.fields.readers
 	r.fields.readers = map[string]reader{}
@@ -61,6 +61,7 @@ func (r *replay) noteMembers() {
 		}
 	}
 	r.hasReaders.Store(len(r.fields.readers) > 0)
+	r.noteBatching()
 }
 
 // checkReaders refuses an operation that would stop a running copy.

@@ -70,6 +70,9 @@ func (f *machineCopy) join(ctx context.Context, isFresh bool) error {
 	if err == nil {
 		err = f.reach(ctx)
 	}
+	if err == nil {
+		err = f.awaitSingles(ctx)
+	}
 	if err != nil {
 		return err
 	}

@@ -31,6 +31,7 @@ type options struct {
 // machineOptions apply to all state machines of a space.
 type machineOptions struct {
 	holdsVersions bool     // see WithHeldVersion
+	batches       bool     // see WithBatchedOperations
 	sharesStore   bool     // see WithSharedStore
 	dropped       []string // see WithDroppedFields
 }

@@ -154,10 +154,10 @@ func (c *modelCopy) advance() {
 				c.t.Fatal(err)
 			}
 		case fx.number != 0:
-			if err := json.Unmarshal(fx.result.encoded, new(string)); err != nil {
+			if err := json.Unmarshal(fx.results[0].encoded, new(string)); err != nil {
 				c.t.Fatal(err)
 			}
-			c.results[fx.number] = fx.result.value.(string)
+			c.results[fx.number] = fx.results[0].value.(string)
 		case fx.hash:
 			c.replay.compareState()
 		case fx.write:

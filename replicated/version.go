@@ -68,6 +68,7 @@ type program struct {
 
 	// Programs up to 0.5.0 have none of the following.
 	Answers   bool   `json:",omitempty"` // the program answers requests
+	Batches   bool   `json:",omitempty"` // see WithBatchedOperations
 	Shape     uint32 `json:",omitempty"`
 	Operation string `json:",omitempty"` // the outline of that type
 	State     string `json:",omitempty"` // the outline of that type
@@ -75,7 +76,7 @@ type program struct {
 
 // own returns the entry that this program must have.
 func (r *replay) own() program {
-	p := program{Version: r.supported, Large: true, Answers: true, Shape: r.shape}
+	p := program{Version: r.supported, Large: true, Answers: true, Batches: r.batches, Shape: r.shape}
 	if r.holds && r.permitted < r.supported {
 		p.Version, p.Held = r.permitted, r.supported
 	}

@@ -224,6 +224,7 @@ func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*da
 
 // writeLines writes a page.
 func (x *exporter) writeLines(space string, lines []byte) error {
+	lines = withoutBatches(lines)
 	err := x.count(space, lines)
 	if err == nil && space == update.StoreSpace {
 		lines, err = withoutJSONValues(lines)

@@ -105,10 +105,49 @@ func (m *machine) readOperations(log map[string][]byte) error {
 		}
 		if e.Number != 0 { // otherwise it has only results
 			e.Results = update.Results{}
-			m.operations = append(m.operations, e.Append(nil))
+			for _, single := range e.Singles { // an older command exports batches as they are
+				m.operations = append(m.operations, single.Append(nil))
+			}
 		}
 	}
 	return nil
+}
+
+// withoutBatches returns a page with a line for each operation of a batch, so that older releases can import it.
+func withoutBatches(lines []byte) (rewritten []byte) {
+	if !bytes.Contains(lines, []byte(`{"machine":`)) {
+		return lines
+	}
+	for line := range bytes.Lines(lines) {
+		l, e := parseBatch(line)
+		if e.Batched == 0 {
+			rewritten = append(rewritten, line...)
+			continue
+		}
+		key := l.Key
+		for i, single := range e.Singles {
+			l.Key, l.Value = update.ExportKey(key, i), single.Append(nil)
+			rewritten = l.Append(rewritten)
+		}
+	}
+	return rewritten
+}
+
+// parseBatch reads a line that has an operation. For any other line, also a damaged one, e.Batched is zero.
+func parseBatch(line []byte) (l datajson.Line, e update.Envelope) {
+	_, key, _ := bytes.Cut(line, []byte(`,"key":"`))
+	hasPosition := bytes.IndexByte(key, '"') == update.PositionDigits && key[0] != '!'
+	if !hasPosition || !bytes.HasPrefix(line, []byte(`{"machine":`)) {
+		return l, e
+	}
+	l, err := datajson.ParseLine(line)
+	if err == nil {
+		e, err = update.ParseEnvelope(l.Value)
+	}
+	if err != nil {
+		return l, update.Envelope{}
+	}
+	return l, e
 }
 
 func (m *machine) equal(o *machine) bool {

@@ -117,3 +117,36 @@ func TestImportOfLargeMachine(t *testing.T) {
 		}
 	}
 }
+
+// An export has single operations, with the times and numbers that they had in their batch.
+func TestExportSplitsBatches(t *testing.T) {
+	batch := update.Envelope{Number: 5, Sender: []byte("me")}
+	var want [][]byte
+	for i := range 12 {
+		e := update.Envelope{Time: int64(i), Number: uint64(5 + i), Sender: batch.Sender, Operation: fmt.Append(nil, i)}
+		batch.Add(e.Time, e.Operation)
+		want = append(want, e.Append(nil))
+	}
+	for _, o := range []ImportOptions{{Replace: true}, {Exact: true}} {
+		c := newUsersCluster(t)
+		m := withSideTable(t, "state", "ta", "ble")
+		m.operations = [][]byte{batch.Append(nil)}
+		must(0, m.write(t.Context(), c, "main", false))(t)
+		var file strings.Builder
+		must(ExportAll(t.Context(), c, ExportOptions{}, &file))(t)
+		if !strings.Contains(file.String(), `.011","`) {
+			t.Fatalf("the export lacks the last operation:\n%s", &file)
+		}
+		must(0, Import(t.Context(), c, strings.NewReader(file.String()), ImportOptions{}, io.Discard))(t) // it is equal
+		c = newUsersCluster(t)
+		must(0, Import(t.Context(), c, strings.NewReader(file.String()), o, io.Discard))(t)
+		var got [][]byte
+		c.s.Scan("main", "m", "0", func(_, value []byte, _ uint64) bool {
+			got = append(got, slices.Clone(value))
+			return true
+		})
+		if !slices.EqualFunc(got, want, slices.Equal) {
+			t.Errorf("%+v: the log has %q, want %q", o, got, want)
+		}
+	}
+}

@@ -100,7 +100,7 @@ type SnapshotInfo struct {
 
 // An Envelope is an operation as the log has it. Nothing in it depends on its place in the log.
 //
-//	format 1: zero
+//	format 1: zero, or one for a batch
 //	time 8, in nanoseconds since 1970
 //	version of the rules
 //	two positions that the sender had reached · sum 4, of its results between them · shape 4, of its types
@@ -116,6 +116,7 @@ type Envelope struct {
 	Number    uint64
 	Sender    []byte
 	Operation []byte
+	Batched   int // how many operations a batch has in Operation; zero: it is no batch
 }
 
 // Results is a checksum of the results of the operations from one position to another.
@@ -127,7 +128,11 @@ type Results struct {
 
 // Append appends the operation as the log has it.
 func (e *Envelope) Append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint64(append(b, 0), uint64(e.Time))
+	format := byte(formatSingle)
+	if e.Batched > 0 {
+		format = formatBatch
+	}
+	b = binary.BigEndian.AppendUint64(append(b, format), uint64(e.Time))
 	b = binary.AppendUvarint(b, uint64(e.Version))
 	b = binary.AppendUvarint(binary.AppendUvarint(b, e.Since), e.Seen)
 	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, e.Sum), e.Shape)
@@ -139,7 +144,7 @@ func (e *Envelope) Append(b []byte) []byte {
 // ParseEnvelope reads an operation. The result refers to b.
 func ParseEnvelope(b []byte) (e Envelope, err error) {
 	r := binfmt.Reader{Rest: b}
-	if r.Byte() != 0 {
+	if r.Byte() > formatBatch {
 		return e, errors.New("a later release of package replicated has written it; update this program")
 	}
 	e.Time = int64(r.Uint64())
@@ -147,7 +152,10 @@ func ParseEnvelope(b []byte) (e Envelope, err error) {
 	e.Since, e.Seen, e.Sum, e.Shape = r.Uvarint(), r.Uvarint(), r.Uint32(), r.Uint32()
 	e.Number = r.Uvarint()
 	e.Sender = r.Name()
-	if r.Short {
+	if IsBatch(b) && e.Number != 0 {
+		e.Batched = countBatched(r.Rest)
+	}
+	if r.Short || (IsBatch(b) && e.Batched == 0) {
 		return e, errors.New("it is malformed")
 	}
 	e.Operation = r.Rest

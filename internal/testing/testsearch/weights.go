@@ -22,7 +22,7 @@ func packages(weight int, dirs ...string) row { return row{weight: weight, dirs:
 
 // weights gives most time to the profile mixed, which combines the faults. Its rare bugs need thousands of schedules.
 var weights = []row{
-	profiles(41, "mixed"),
+	profiles(39, "mixed"),
 	profiles(11, "wide", "delay", "damage", "disk", "recovery", "lifecycle", "etcd"),
 	profiles(5, "starved", "large", "big", "bulk"),
 	profiles(4, "calm", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "strangers",
@@ -36,6 +36,7 @@ var weights = []row{
 	packages(3, "internal/proto/btree", "internal/proto/data", "internal/proto/dataserver", "internal/proto/flush",
 		"internal/proto/groups", "internal/proto/node", "internal/proto/session", "internal/server/wal"),
 	packages(2, "replicated", "vsync", "internal/shared/statecodec"),
+	{2, []string{"replicated"}, []string{"TestBatchFaults"}},
 	{0, []string{"cmd/evensong"}, []string{"TestDoors"}},                // needs a real clock, so the step suites has it
 	{0, []string{"internal/sim"}, []string{"TestSeeds", "TestPlanted"}}, // these only replay known schedules
 }

@@ -18,6 +18,7 @@ import (
 	"math"
 	"os"
 	"strings"
+	"sync"
 
 	"evensong/replicated"
 )
@@ -116,6 +117,14 @@ func main() {
 func do(ctx context.Context, m machine, operation string) string {
 	if operation == "pad" { // two of these begin a snapshot
 		operation = strings.Repeat("x", 530_000)
+	}
+	if operation == "crowd" { // 100 concurrent callers count, and then this one
+		var callers sync.WaitGroup
+		for range 100 {
+			callers.Go(func() { do(ctx, m, "count") })
+		}
+		callers.Wait()
+		operation = "count"
 	}
 	result, err := m.Do(ctx, operation)
 	if err != nil {

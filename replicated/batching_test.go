@@ -1,0 +1,367 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/proto/update"
+	"evensong/internal/shared/statecodec"
+	"evensong/internal/testing/testseed"
+)
+
+// together starts calls of Do, one after the other and 1 µs apart, so that they share a batch if they may. The result
+// waits for their end.
+func together(f *machineCopy, n int, call func(i int)) (wait func()) {
+	var calls sync.WaitGroup
+	synctest.Wait()
+	f.batcher.callers.Add(1)
+	f.batcher.woken.Add(1)
+	for i := range n {
+		calls.Go(func() { call(i) })
+		time.Sleep(time.Microsecond)
+	}
+	f.batcher.callers.Add(-1)
+	f.batcher.resume()
+	synctest.Wait()
+	return calls.Wait
+}
+
+// DoTogether performs operations in one batch, if the copy may send batches. It also works with a real clock.
+func DoTogether[M Machine[Op, R], Op, R any](t *testing.T, o *Object[M, Op, R], operations ...Op) {
+	t.Helper()
+	b := &doBatch{}
+	for _, operation := range operations {
+		encoded, _ := o.rules.operations.Encode(operation, maxBatchedBytes)
+		b.calls = append(b.calls, &batchedCall{operation: encoded, err: errAlone})
+	}
+	o.performBatch(t.Context(), b)
+	if b.calls[0].err != nil {
+		perform(t, o, operations...)
+	}
+}
+
+// batchSizes returns the number of operations in each batch of the log.
+func (c *cluster) batchSizes() (sizes []int) {
+	synctest.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.daemons[0].state.Scan("test", "service", "0", func(_, value []byte, _ uint64) bool {
+		e, _ := update.ParseEnvelope(value)
+		if e.Batched > 0 {
+			sizes = append(sizes, e.Batched)
+		}
+		return true
+	})
+	return sizes
+}
+
+func (c *cluster) wantBatches(rule string, want ...int) {
+	c.t.Helper()
+	got := c.batchSizes()
+	if !slices.Equal(got, want) {
+		c.t.Fatalf("%s: the log has batches of %v operations, want %v", rule, got, want)
+	}
+}
+
+func TestBatchKeepsResultAndTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		o := start(c, newDiary, WithBatchedOperations())
+		began := time.Now()
+		perform(t, o, 1, 2)
+		c.wantBatches("a lone caller")
+		if time.Since(began) > 0 {
+			t.Error("a lone caller has waited")
+		}
+		together(o.machineCopy, update.MaxBatch+5, func(i int) {
+			want := fmt.Sprintf("%d %d ", i, time.Now().UnixNano())
+			got, err := o.Do(t.Context(), i)
+			if err != nil || !strings.HasPrefix(got, want) {
+				t.Errorf("OWN: the result is %q, want %q: %v", got, want, err)
+			}
+		})()
+		c.wantBatches("concurrent callers", update.MaxBatch, 5)
+	})
+}
+
+func TestBatchesNeedAllCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		fresh := zero[counts[int]]
+		plain, o := start(c, fresh), start(c, fresh, WithBatchedOperations())
+		DoTogether(t, plain, 1, 2)
+		DoTogether(t, o, 1, 2)
+		_ = o.Read(t.Context(), func(*counts[int]) {
+			if o.replay.lastBatch != 0 {
+				t.Error("READABLE: a batch beside a copy without the option")
+			}
+		})
+		plain.space.Close()
+		synctest.Wait()
+		DoTogether(t, o, 1, 2)
+		c.wantBatches("all copies have the option", 2)
+		o.space.Close()
+
+		c.change(func() { c.delay = 10 * time.Millisecond })
+		plain = start(c, fresh)
+		c.wantBatches("READABLE")
+
+		late := update.Envelope{Number: 1} // its sender has not seen the new copy
+		late.Add(0, []byte("1"))
+		_, err := plain.space.try(t.Context(), plain.appending(&late))
+		time.Sleep(time.Second)
+		c.wantBatches("READABLE")
+		n := perform(t, plain, 1)
+		if n != 8 || err != nil {
+			t.Errorf("ONCE: %d operations, want 8: %v", n, err)
+		}
+	})
+}
+
+func TestBatchRefusesOneField(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		start(c, zero[counts[oldRule]], WithBatchedOperations())
+		o := start(c, zero[counts[newRule]], WithBatchedOperations())
+		together(o.machineCopy, 3, func(i int) {
+			_, err := o.Do(t.Context(), newRule{Port: i % 2})
+			if errors.Is(err, errors.ErrUnsupported) != (i == 1) {
+				t.Errorf("OWN: operation %d: %v", i, err)
+			}
+		})()
+		c.wantBatches("OWN", 2)
+	})
+}
+
+// Operations that fit into the data succeed, although their batch does not fit.
+func TestBatchInFullData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.apply(update.AppendRules(nil, 2))
+		c.apply(update.AppendLimit(nil, 1<<20))
+		o := start(c, zero[counts[string]], WithBatchedOperations())
+		filler, err := OpenMap[string](t.Context(), o.space, "filler")
+		for i := 0; err == nil; i++ {
+			err = filler.Put(t.Context(), fmt.Sprint(i), strings.Repeat("x", 8000))
+		}
+		_ = filler.Delete(t.Context(), "0")
+		errs := make([]error, 8)
+		together(o.machineCopy, len(errs), func(i int) { _, errs[i] = o.Do(t.Context(), strings.Repeat("x", 4000)) })()
+		errs = slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, ErrFull) })
+		isMixed := len(errs) > 0 && len(errs) < 8
+		if !isMixed || errors.Join(errs...) != nil {
+			t.Errorf("OWN: the outcomes beside ErrFull are %v", errs)
+		}
+	})
+}
+
+// The deadline of one caller ends only its own operation.
+func TestBatchWithDeadline(t *testing.T) {
+	for name, x := range map[string]struct {
+		deadline  time.Duration
+		delay     func(*cluster, *Space)
+		isUnknown bool
+	}{
+		"open": {1500 * time.Nanosecond, func(*cluster, *Space) {}, false},
+		"unsent": {time.Millisecond, func(_ *cluster, s *Space) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.commits = false // until the next DATA frame
+		}, false},
+		"dropped": {time.Millisecond, func(c *cluster, _ *Space) { c.change(func() { c.drop = 1 }) }, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1)
+			o := start(c, zero[counts[int]], WithBatchedOperations())
+			synctest.Wait()
+			x.delay(c, o.space)
+			var errs [3]error
+			wait := together(o.machineCopy, len(errs), func(i int) {
+				ctx, cancel := context.WithTimeout(t.Context(), x.deadline+time.Duration(i)*time.Minute)
+				defer cancel()
+				_, errs[i] = o.Do(ctx, i)
+			})
+			time.Sleep(10 * time.Millisecond)
+			c.change(func() {})
+			wait()
+			hasEnded := errors.Is(errs[0], context.DeadlineExceeded) && errors.Is(errs[0], ErrUnknown) == x.isUnknown
+			if !hasEnded || errors.Join(errs[1:]...) != nil {
+				t.Errorf("OWN: %s: %v", name, errs)
+			}
+			n := perform(t, o, 0)
+			if n != 3 {
+				t.Errorf("ONCE: %s: %d operations, want 3", name, n)
+			}
+		})
+	}
+}
+
+// A batch without an answer may have taken effect, so its callers must not repeat their operations.
+func TestBatchWithoutAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		o := start(c, zero[counts[int]], WithBatchedOperations())
+		synctest.Wait()
+		c.change(func() { c.daemons[0].lag = 1000 })
+		wait := together(o.machineCopy, 3, func(i int) { _, _ = o.Do(t.Context(), i) })
+		time.Sleep(7 * time.Second)
+		c.catchUp()
+		wait()
+		n := perform(t, o, 0)
+		if n != 4 {
+			t.Errorf("ONCE: %d operations, want 4", n)
+		}
+	})
+}
+
+// Callers wake when their copy stops. Those before a panic have their results.
+func TestBatchAtStoppedCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		o := start(c, newNotes, WithBatchedOperations())
+		synctest.Wait()
+		c.change(func() { c.drop = 1 })
+		wait := together(o.machineCopy, 3, func(int) {
+			_, err := o.Do(t.Context(), note{})
+			if !errors.Is(err, client.ErrClosed) {
+				t.Errorf("after Close: %v", err)
+			}
+		})
+		o.space.Close()
+		wait()
+
+		o = start(c, newNotes, WithBatchedOperations())
+		var errs [3]error
+		together(o.machineCopy, len(errs), func(i int) { _, errs[i] = o.Do(t.Context(), note{Fail: i == 1}) })()
+		isUnknown := errors.Is(errs[1], ErrUnknown) && errors.Is(errs[2], ErrUnknown)
+		if errs[0] != nil || !isUnknown || !strings.Contains(o.Err().Error(), ".001: ") {
+			t.Errorf("OWN: %v", errs)
+		}
+	})
+}
+
+// A copy that has dropped its oldest results still compares whole batches.
+func TestManyBatchesUnderWay(t *testing.T) {
+	rules, err := newRules(statecodec.JSON{}, zero[counts[int]], false)
+	r := newReplay(rules, "me", 0, 1)
+	e := update.Envelope{Number: 1}
+	for range 7 {
+		e.Add(0, []byte("1"))
+	}
+	sums := []uint32{0}
+	for err == nil && r.recent[0].at == 0 {
+		_, err = r.apply(&logEntry{at: r.at + 1, value: e.Append(nil)})
+		sums = append(sums, r.sum)
+	}
+	got := r.results()
+	if err != nil || got.Sum != sums[got.Seen]-sums[got.Since] {
+		t.Errorf("the results %+v begin inside a batch: %v", got, err)
+	}
+}
+
+// Many callers, some with short deadlines, work under faults. A program without the option comes and goes.
+func TestBatchFaults(t *testing.T) {
+	shortLog(t)
+	for seed := range testseed.Of(t, 3, 20) {
+		synctest.Test(t, func(t *testing.T) { testBatchFaults(t, seed) })
+	}
+}
+
+// A placed is the outcome of an operation of the type order.
+type placed struct {
+	name string
+	at   int
+	err  error
+}
+
+func testBatchFaults(t *testing.T, seed uint64) {
+	c := newCluster(t, 3)
+	c.delay = 10 * time.Millisecond
+	var copies []*Object[*order, named, int]
+	for range 3 {
+		copies = append(copies, start(c, zero[order], WithBatchedOperations()))
+	}
+	var work, faults sync.WaitGroup
+	callers := make([][]placed, 18)
+	for id := range callers {
+		r := rand.New(rand.NewPCG(seed, uint64(id)))
+		work.Go(func() { callers[id] = placeNames(t.Context(), copies[id%len(copies)], id, r) })
+	}
+	plain := c.open()
+	work.Go(func() {
+		time.Sleep(time.Duration(500+seed%2000) * time.Millisecond)
+		_, err := OpenMachine(t.Context(), plain, "service", zero[order])
+		if errors.Is(err, ErrStopped) {
+			t.Errorf("ONCE: %v", err)
+		}
+		plain.Close()
+	})
+	stop := make(chan struct{})
+	faults.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+	work.Wait()
+	close(stop)
+	faults.Wait()
+	c.catchUp()
+	for _, o := range append(copies, start(c, zero[order])) {
+		err := o.Read(t.Context(), func(state *order) { checkPlaces(t, state.Names, callers) })
+		if err != nil {
+			t.Errorf("ONCE: %v", err)
+		}
+	}
+}
+
+func placeNames(ctx context.Context, o *Object[*order, named, int], id int, r *rand.Rand) (calls []placed) {
+	const beat = 100 * time.Millisecond // so that callers meet
+	for i := range 30 {
+		if r.IntN(4) > 0 {
+			time.Sleep(time.Until(time.Now().Truncate(beat).Add(beat)))
+		}
+		deadline := time.Minute
+		if r.IntN(5) == 0 {
+			deadline = time.Duration(r.IntN(30_000)) * time.Microsecond
+		}
+		limited, cancel := context.WithTimeout(ctx, deadline)
+		p := placed{name: fmt.Sprint(id, "-", i)}
+		p.at, p.err = o.Do(limited, named{p.name, make([]byte, r.IntN(200))})
+		cancel()
+		calls = append(calls, p)
+	}
+	return calls
+}
+
+// checkPlaces compares a state with the outcomes of each caller.
+func checkPlaces(t *testing.T, names []string, callers [][]placed) {
+	places := map[string]int{}
+	for at, name := range names {
+		places[name] = at
+	}
+	if len(places) < len(names) {
+		t.Errorf("ONCE: %d operations were repeated", len(names)-len(places))
+	}
+	for _, calls := range callers {
+		last := -1
+		for _, p := range calls {
+			at, isThere := places[p.name]
+			isRight := isThere && at == p.at
+			if p.err != nil {
+				hasTimedOut := errors.Is(p.err, ErrNoMajority) || errors.Is(p.err, context.DeadlineExceeded)
+				isRight = errors.Is(p.err, ErrUnknown) || (hasTimedOut && !isThere)
+			}
+			if !isRight || (isThere && at < last) {
+				t.Errorf("ONCE: %s returned %d, %v; its place is %d (%t), after %d", p.name, p.at, p.err, at, isThere, last)
+			}
+			last = max(last, at)
+		}
+	}
+}
