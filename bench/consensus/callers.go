@@ -41,7 +41,11 @@ func (p *program) newCaller(ctx context.Context, s store, l load, index int) cal
 		return func() (int, error) { return 1, s.(library).putAsync(ctx, next()[0], value) }
 	case "pace":
 		return paced(l.pace, func() error { return s.(library).putAsync(ctx, next()[0], value) })
-	case "do":
+	case "do", "batched":
+		own, isEvensong := s.(*song)
+		if isEvensong && l.step == "batched" {
+			s = own.batched
+		}
 		return func() (int, error) {
 			key := next()[0]
 			size, err := s.(library).do(ctx, operation{key, value})

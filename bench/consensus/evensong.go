@@ -19,6 +19,7 @@ type song struct {
 	leased  *song                   // has only a space with WithLatest, and another map
 	json    *replicated.Map[string] // another one, with the default codec
 	machine *replicated.Object[*machine, operation, int]
+	batched *song // has only another machine, with batchOptions
 }
 
 // An opener opens a space at the daemon of a member.
@@ -69,6 +70,15 @@ func openEvensong(ctx context.Context, open opener, dial dialer) (store, error) 
 		return nil, err
 	}
 	s.machine, err = replicated.OpenMachine(ctx, usual, "machine", newMachine)
+	if err != nil {
+		return nil, err
+	}
+	batching, err := open(ctx, "batched", batchOptions...)
+	if err != nil {
+		return nil, err
+	}
+	s.batched = &song{}
+	s.batched.machine, err = replicated.OpenMachine(ctx, batching, "machine", newMachine)
 	return s, err
 }
 

@@ -122,6 +122,8 @@ var loads = append(mixLoads(), []load{
 	{name: "big", what: "values, 256 callers, 100 in a transaction of 10 kB", step: "put", callers: 256, batch: 100,
 		kinds: allKinds, isBulk: true},
 	{name: "do", what: "state machine with JSON, 256 callers", step: "do", callers: 256, kinds: libraries},
+	{name: "do-batched", what: "state machine with JSON, 256 callers, WithBatchedOperations", step: "batched",
+		callers: 256, kinds: libraries},
 	{name: "keys", what: "updates, 256 callers, 90,000 keys", step: "put", callers: 256, keys: manyKeys,
 		kinds: allKinds},
 

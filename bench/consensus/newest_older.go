@@ -7,7 +7,11 @@ package main
 import (
 	"context"
 	"errors"
+
+	"evensong/replicated"
 )
+
+var batchOptions []replicated.Option
 
 func openEmbedded(context.Context, string, string, int, []string) (store, error) {
 	return nil, errors.ErrUnsupported
