@@ -11,6 +11,12 @@ import (
 // IsLatest reports whether the program knows without its daemon that its copy of a map is as new as this call.
 func IsLatest[V any](s *Space, m *Map[V]) bool { return s.isLatest(m.object, "") }
 
+// HasGoal reports whether a read of a map could end by its slots, before the final answer.
+func HasGoal[V any](s *Space, m *Map[V]) bool {
+	p := s.sample(m.object, "")
+	return p.position != 0 && p.secret != nil
+}
+
 // Break takes a lock or an election from its holder, as an operator does. name is that of its map.
 func Break(ctx context.Context, s *Space, name string) error {
 	r, err := s.openRoster(ctx, name)

@@ -21,7 +21,7 @@ import (
 	"evensong/replicated"
 )
 
-// Reads with WithLatest see each update that another program has made before.
+// Reads with and without WithLatest see each update that another program has made before.
 func TestWithLatest(t *testing.T) {
 	t.Parallel() // it waits
 	t.Run("TCP", func(t *testing.T) {
@@ -72,6 +72,7 @@ func testLatest(t *testing.T, daemons []*daemon.Daemon, nearby bool, openSpace o
 	}
 	other, writer := open(0)
 	s, reader := open(1, replicated.WithLatest())
+	plain, asker := open(2)
 	for i := range 300 {
 		want := strconv.Itoa(i)
 		if err := writer.Put(ctx, "k", want); err != nil {
@@ -80,7 +81,15 @@ func testLatest(t *testing.T, daemons []*daemon.Daemon, nearby bool, openSpace o
 		if got, err := reader.Get(ctx, "k"); got != want || err != nil {
 			t.Fatalf("DATA-10: got %q, %v, want %q", got, err, want)
 		}
+		got, err := asker.Get(ctx, "k")
+		if got != want || err != nil {
+			t.Fatalf("DATA-2: got %q, %v, want %q", got, err, want)
+		}
 	}
+	testwait.Until(t, func() bool {
+		_, err := asker.Get(ctx, "k")
+		return err == nil && replicated.HasGoal(plain, asker) == nearby
+	}, "a quorum read with the page, if the daemon is local")
 	for range 100 {
 		want, err := other.Counter("n").Add(ctx, 1)
 		if err != nil {

@@ -50,16 +50,16 @@ func (r *readStage) reach(position uint64) {
 	r.s.noteShown()
 }
 
-// ready answers the READ that lies back a number of others.
-func (r *readStage) ready(back uint32, position uint64, isEarly bool) {
-	i := frame.NativeReadyInfo{Position: position, Early: isEarly}
-	r.locked(func() { i.Request = r.s.request - back })
+func (r *readStage) ready(request uint32, position uint64, isEarly bool) {
+	i := frame.NativeReadyInfo{Request: request, Position: position, Early: isEarly}
 	(&handler{s: r.s}).Frame(frame.NativeReady, frame.AppendNativeReady(nil, i)[frame.NativeHeaderSize:])
 }
 
 // do carries out a step of TestReadGoals.
 func (r *readStage) do(step string) {
 	s, secret := r.s, slots.Secret{1, 1}
+	var last uint32
+	r.locked(func() { last = s.request })
 	switch step {
 	case "write":
 		o := secret.Object(s.name, "m")
@@ -73,13 +73,13 @@ func (r *readStage) do(step string) {
 	case "change":
 		r.reach(150)
 	case "early":
-		r.ready(0, 50, true)
-	case "early-previous":
-		r.ready(1, 50, true)
+		r.ready(last, 50, true)
+	case "early-first":
+		r.ready(math.MaxUint32, 50, true)
 	case "early-new-term":
-		r.ready(0, 150, true)
+		r.ready(last, 150, true)
 	case "final":
-		r.ready(0, 200, false)
+		r.ready(last, 200, false)
 	case "lease":
 		s.leased = true
 		s.nearby.Load().ahead.Store(int64(-clock()))
@@ -123,7 +123,7 @@ func TestReadGoals(t *testing.T) {
 		"write read early final!", // another key has the same slot
 		"read write early!",
 		"read early! write read early change!",
-		"read read early-previous! early!",
+		"read read early-first! early!",
 		"gather read write read send early! change!",
 		"read early-new-term change!",
 		"no-position read early change final!",
