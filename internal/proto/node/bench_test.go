@@ -174,6 +174,22 @@ func BenchmarkDeliver(b *testing.B) {
 	}
 }
 
+// Consecutive inputs of package dataserver use the same list of entries.
+func TestListOfEntriesIsReused(t *testing.T) {
+	s := startSolo(t)
+	id := s.m.HandleAccept(s.now, true, netip.AddrPort{}, &s.fx)
+	hello := frame.NativeHello{User: "u", Capabilities: []string{frame.NativeCapData}}
+	s.input(id, frame.AppendNativeChoice(hello.Append(nil), frame.AuthNull))
+	var lists [2]*[]byte
+	for i := range lists {
+		s.input(id, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 7)))
+		lists[i] = &s.m.data.lists[len(s.m.data.lists)-1][:1][0]
+	}
+	if lists[0] != lists[1] || *lists[1] != nil {
+		t.Error("the list is new, or still refers to the log")
+	}
+}
+
 // BenchmarkUpdate is an update of replicated data, and its way to three local programs with a copy of the map.
 func BenchmarkUpdate(b *testing.B) {
 	for _, burst := range []int{1, 25, 400} {

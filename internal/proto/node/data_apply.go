@@ -131,7 +131,8 @@ func (m *Machine) queueEntries() {
 	for d.next < end && d.unapplied < unappliedBytes {
 		var entries [][]byte
 		if k := len(d.lists); k > 0 {
-			entries, d.lists = d.lists[k-1], slices.Delete(d.lists, k-1, k)
+			entries = d.lists[k-1]
+			d.lists = slices.Delete(d.lists, k-1, k)
 		}
 		entries = slices.Grow(entries, int(min(end-d.next, batchBytes/entryCost)))
 		bytes := 0
