@@ -57,6 +57,8 @@ type Replica interface {
 	Health() replica.Health
 	Epoch() update.Epoch
 	Committed() update.Position
+	Version() uint64
+	Delivered() update.Position
 	Uncommitted() int
 	Snapshot() *replica.Snapshot
 	Size() replica.Size
@@ -69,6 +71,8 @@ type Data struct {
 	Bytes   int64 // the size of the state, and so of its next snapshot
 	Shrunk  bool  // the replica's snapshot has followed deletes
 	Differs bool  // the data has turned out to be wrong, and the replica has forgotten it
+
+	IsArriving bool // further updates have begun to arrive
 }
 
 // Effects is filled by inputs and emptied by the caller with Reset.
@@ -157,7 +161,7 @@ func (m *Machine) HandleData(now time.Duration, d Data, fx *Effects) {
 	if m.cfg.Durable {
 		m.watchRoom(now, &d, fx)
 	}
-	if m.state == StateIdle {
+	if m.state == StateIdle && !m.awaitsBatch(&d) {
 		m.maybeWrite(now, &d, fx)
 	}
 	m.maybeSave(&d, fx)

@@ -26,6 +26,7 @@ type model struct {
 	written           update.Position // the snapshot of the last mark that the disk has reported
 	health            replica.Health
 	state             replica.State
+	early             update.Position // entries that are not delivered
 	replaces          bool
 }
 
@@ -61,6 +62,8 @@ func (r *model) Epoch() update.Epoch         { return 1 }
 func (r *model) Committed() update.Position  { return r.committed }
 func (r *model) Uncommitted() int            { return 0 }
 func (r *model) Snapshot() *replica.Snapshot { return r.snapshot }
+func (r *model) Version() uint64             { return 1 }
+func (r *model) Delivered() update.Position  { return r.length - r.early }
 func (r *model) OnDisk() bool                { return true }
 
 func (r *model) Size() replica.Size {
@@ -283,6 +286,24 @@ func TestUpdatesShareWrites(t *testing.T) {
 	r.update("")
 	r.succeed("written 11; write 11-13 filler")
 	r.succeed("written 13")
+}
+
+// An early write waits for updates that have begun to arrive, but a delivered entry does not.
+func TestArrivingUpdatesShareWrite(t *testing.T) {
+	r := newRig(t, Config{Durable: true})
+	receive := func(isArriving bool, effects string) {
+		t.Helper()
+		r.replica.length++
+		r.replica.early++
+		r.data.IsArriving = isArriving
+		r.want(effects)
+	}
+	receive(true, "")
+	receive(false, "write 10-12 filler")
+	r.succeed("written 12")
+	receive(true, "")
+	r.replica.early = 0
+	r.want("write 12-13 filler")
 }
 
 func TestRetry(t *testing.T) {

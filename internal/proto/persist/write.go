@@ -62,6 +62,13 @@ func (m *Machine) maybeWrite(now time.Duration, d *Data, fx *Effects) {
 	m.transition(now, StateWriting)
 }
 
+// awaitsBatch reports whether an early write should wait, so that the updates of one visit share a sync. No update can
+// commit before its delivery, which ends the wait even if the rest never arrives.
+func (m *Machine) awaitsBatch(d *Data) bool {
+	isUsual := d.IsArriving && m.files != filesInvalid && !d.Differs && d.Replica.State() == replica.StateStarted
+	return isUsual && d.Replica.Version() == m.mark.Version && d.Replica.Delivered() <= m.mark.Length
+}
+
 // writeOf returns the Write for a change, which may be nil.
 func (m *Machine) writeOf(d *Data, c *replica.Change, mark replica.Mark) Write {
 	w := Write{Compact: m.saved, Change: c, Version: mark.Version}

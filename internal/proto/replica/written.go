@@ -32,6 +32,9 @@ func (m *Machine) mark() Mark {
 	return Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted, m.use.at, m.aside}
 }
 
+// Version is the present Mark.Version.
+func (m *Machine) Version() uint64 { return m.version }
+
 // Change is the difference between one durable state and a later one.
 type Change struct {
 	Epoch     update.Epoch     // as in DurableState
