@@ -200,6 +200,40 @@ func TestGatherBoundsAge(t *testing.T) {
 	})
 }
 
+// Updates that arrive one by one share messages while many are under way. The rest leaves with the next answer, at the
+// bound, or with a call that must not wait.
+func TestGatherWhileBusy(t *testing.T) {
+	for name, end := range map[string]func(*tap){
+		"answer": (*tap).answer,
+		"bound":  func(*tap) { time.Sleep(maxBusyGatherTime) },
+		"lock": func(p *tap) {
+			w := []update.Write{{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "k"}}
+			go func() { _, _ = p.s.transact(p.s.ctx, nil, w) }()
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p, m := newTap(t)
+			put := func(n int) int {
+				for range n {
+					must(t, m.PutAsync(t.Context(), "k", "v"))
+				}
+				return p.count()
+			}
+			if n := put(busyCalls); n != busyCalls {
+				t.Errorf("DELAY: the first %d updates needed %d messages", busyCalls, n)
+			}
+			if n := put(1000); n > 40 {
+				t.Errorf("GATHER: 1000 further updates needed %d messages", n)
+			}
+			end(p)
+			if n := p.count(); n == 0 {
+				t.Errorf("DELAY: the %s has not sent the rest", name)
+			}
+			p.answer()
+		})
+	}
+}
+
 func TestGatherBoundsBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, m := newTap(t)
