@@ -91,7 +91,7 @@ func (d *deployments) compareLoads(ctx context.Context, s setting) error {
 			steps = append(steps, step{w, kind})
 		}
 	}
-	if s == d.in[0] && slices.Contains(d.writes, 100) {
+	if s == d.in[0] && slices.Contains(d.writes, 100) && slices.Contains(d.callers, 0) {
 		steps = append(steps, step{workload{s, 100, mixKeys, fewCallers}, d.throughputTrials})
 	}
 	return d.retry(ctx, func() error {
