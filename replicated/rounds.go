@@ -77,12 +77,11 @@ func (s *Space) pushRead() {
 	if s.answersEarly {
 		flags |= frame.NativeReadEarly
 	}
-	switch {
-	case flags == 0:
-	case s.wantsPage:
+	if s.answersEarly && !s.hasAskedPage {
+		s.takePage(s.conn)
+	}
+	if s.wantsPage {
 		flags |= frame.NativeReadPage
-	case s.embedded != nil && s.nearby.Load() == nil:
-		s.usePage(s.embedded.page)
 	}
 	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeReadWith(b, s.request, flags) })
 }
