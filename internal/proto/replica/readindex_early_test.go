@@ -2,7 +2,10 @@
 
 package replica
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 // A quorum confirms a read while an update waits for its delivery. Only a calm replica reports that early.
 func TestEarlyAnswer(t *testing.T) {
@@ -64,5 +67,38 @@ func TestLostQuestions(t *testing.T) {
 	}
 	if len(out.Reads) != maxQuestions || out.Reads[0].Position != a.Len() || a.Reading() {
 		t.Errorf("LIVE: the reads get %v", out.Reads)
+	}
+}
+
+// The voters change after an early answer, so that its quorum is too small. The final answer comes through the order.
+func TestVotersChangeAfterEarlyAnswer(t *testing.T) {
+	r := directRing(t, 4)
+	a, b := r.all[0], r.all[1]
+	var question, late, out Effects
+	a.HandleReceived(AppendUpdate(nil, []byte("x")))
+	a.Ask(r.now(), Read{Conn: 1}, 1, &question)
+	a.HandlePreviewed(1)
+	early := r.tell(b, a, r.tell(a, b, &question))
+	r.update(a)
+	err := r.addVoter(a, "d")
+	for _, m := range r.all {
+		holds := r.write(m)
+		r.order(m, holds)
+		r.tell(m, a, holds)
+	}
+	if err != nil || len(early.Confirmed) != 1 || !a.Agreed() {
+		t.Fatalf("error %v, early answers %v, the list is committed: %t", err, early.Confirmed, a.Agreed())
+	}
+	now := r.now() + time.Minute
+	a.Advance(now, &late)
+	for _, s := range late.Sends {
+		err = a.HandleMessage(now, now, "a", s.Payload, &out)
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.HandleDelivered(1, &out)
+	if len(out.Reads) != 1 || out.Reads[0].Position != a.Len() {
+		t.Errorf("LIVE: the read gets %v", out.Reads)
 	}
 }
