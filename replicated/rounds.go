@@ -20,7 +20,7 @@ const (
 // A round has the calls of one READ. They have begun before it left, so an answer also serves all earlier rounds.
 type round struct {
 	calls       []*call
-	askers      int // their callers without a lease
+	askers      int // number of callers that have no lease, and so need an answer
 	request     uint32
 	askedAt     time.Duration // when the READ was sent first
 	isConfirmed bool          // the early answer has come

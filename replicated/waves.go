@@ -9,6 +9,7 @@ import (
 
 // If thousands of callers woke at once, an embedded daemon and the reader of the connection would wait behind them in
 // Go's run queues. So they wake in waves. A caller passes the wave on in resume, before the program's code runs.
+// Each caller that expect has counted must reach resume, or the waves stop.
 
 // waveSize is the number of callers in a wave. The next one wakes when half of them have run.
 const waveSize = 128
@@ -26,10 +27,10 @@ type waves struct {
 	mu     sync.Mutex
 	list   []sleepers
 	next   int          // index in list
-	queued atomic.Int32 // callers from there on
+	queued atomic.Int32 // number of callers in list[next:]
 }
 
-// wake wakes callers in their order. It must follow their expect without a wait, because later waves wait for them.
+// wake wakes callers in order. Do not block between expect and wake, because expected callers hold up the next wave.
 func (g *gathering) wake(list []sleepers) {
 	w := &g.waves
 	var callers int32
