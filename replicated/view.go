@@ -24,8 +24,8 @@ type moment struct{ passed atomic.Bool }
 // atomicContents show the changes of one update at the same moment as other objects.
 type atomicContents interface {
 	contents
-	// prefetch makes the calls of set for these changes faster.
-	prefetch(frame.NativeChanges)
+	// setAll calls set for the changes that the object covers, and returns their count.
+	setAll(frame.NativeChanges, *object) int
 	// complete takes the position of a new copy, before show.
 	complete(position uint64)
 	// stage stores the changes, which become visible at the moment. If there is only one, the moment is nil, and the
