@@ -21,6 +21,23 @@ func (Raw) Marshal(v any) ([]byte, error) {
 	return nil, fmt.Errorf("the codec Raw takes a string or a []byte, not %T", v)
 }
 
+// appendRaw is Raw.Marshal without its two allocations. It returns false for another codec or type.
+func appendRaw[V any](b []byte, codec Codec, value *V) ([]byte, bool) {
+	if _, isRaw := codec.(Raw); !isRaw {
+		return nil, false
+	}
+	if b == nil {
+		b = []byte{} // an empty value is not nil
+	}
+	switch v := any(value).(type) {
+	case *string:
+		return append(b, *v...), true
+	case *[]byte:
+		return append(b, *v...), true
+	}
+	return nil, false
+}
+
 // Unmarshal copies data into the variable that v points to.
 func (Raw) Unmarshal(data []byte, v any) error {
 	switch v := v.(type) {

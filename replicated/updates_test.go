@@ -157,11 +157,19 @@ type constant struct {
 
 func (c constant) Marshal(any) ([]byte, error) { return c.encoded, nil }
 
-// A put allocates nothing beside the work of its codec.
+// A put allocates nothing beside the work of its codec, and with Raw nothing at all.
 func TestPutAllocations(t *testing.T) {
-	s, ctx := newCluster(t, 1).open(WithCodec(constant{statecodec.JSON{}, []byte("1")})), t.Context()
-	m := openInts(t, s, "m")
-	must(t, m.Put(ctx, "k", 1))
+	checkPutAllocations(t, constant{statecodec.JSON{}, []byte("1")}, 1)
+	checkPutAllocations(t, Raw{}, "value")
+	checkPutAllocations(t, Raw{}, []byte("value"))
+}
+
+func checkPutAllocations[V any](t *testing.T, codec Codec, value V) {
+	t.Helper()
+	s, ctx := newCluster(t, 1).open(WithCodec(codec)), t.Context()
+	m, err := OpenMap[V](ctx, s, "m")
+	must(t, err)
+	must(t, m.Put(ctx, "k", value))
 	s.mu.Lock()
 	conn := &answering{Conn: s.conn, sent: make(chan struct{}, 1)}
 	a := frame.NativeAnswerInfo{Client: uint64(s.client), Number: s.last, Outcome: uint8(update.Done)}
@@ -175,8 +183,8 @@ func TestPutAllocations(t *testing.T) {
 			woken = s.handleAnswers(&a, woken)
 		}
 	}()
-	if n := testing.AllocsPerRun(1000, func() { _ = m.Put(ctx, "k", 1) }); n != 0 {
-		t.Errorf("a Put has %v allocations", n)
+	if n := testing.AllocsPerRun(1000, func() { _ = m.Put(ctx, "k", value) }); n != 0 {
+		t.Errorf("a Put of %T has %v allocations", value, n)
 	}
 }
 

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 
-	"evensong/bench/run"
 	"evensong/client"
 	"evensong/replicated"
 )
@@ -45,7 +44,7 @@ func dialing(address string) opener {
 // openRaw opens a map whose values need no encoding.
 func openRaw(ctx context.Context, open opener, name string, opts ...replicated.Option) (s *song, err error) {
 	s = &song{open: open}
-	s.space, err = open(ctx, "", append(opts, replicated.WithCodec(run.Raw{}))...)
+	s.space, err = open(ctx, "", append(opts, replicated.WithCodec(rawCodec))...)
 	if err == nil {
 		s.values, err = replicated.OpenMap[string](ctx, s.space, name)
 	}

@@ -8,8 +8,11 @@ import (
 	"context"
 	"errors"
 
+	"evensong/bench/run"
 	"evensong/replicated"
 )
+
+var rawCodec run.Raw
 
 var batchOptions []replicated.Option
 

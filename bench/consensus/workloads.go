@@ -91,7 +91,7 @@ func (d *deployments) compareLoads(ctx context.Context, s setting) error {
 			steps = append(steps, step{w, kind})
 		}
 	}
-	if s == d.in[0] && slices.Contains(d.writes, 100) && slices.Contains(d.callers, 0) {
+	if s == d.in[0] && slices.Contains(d.writes, 100) && d.hasAllRows() {
 		steps = append(steps, step{workload{s, 100, mixKeys, fewCallers}, d.throughputTrials})
 	}
 	return d.retry(ctx, func() error {
@@ -160,7 +160,7 @@ func (d *deployments) systemsOf(name string) (string, []system) {
 func (d *deployments) workloads(s setting) (list []workload) {
 	for _, percent := range d.writes {
 		list = append(list, workload{s, percent, mixKeys, 0})
-		if percent == usualWrites && s == d.in[0] {
+		if percent == usualWrites && s == d.in[0] && d.hasAllRows() {
 			list = append(list, workload{s, percent, 1, 0})
 		}
 	}
