@@ -190,6 +190,9 @@ func (c *Controller) Span() time.Duration {
 // Base returns the duration of a rotation without queues and busy hosts; zero: unknown.
 func (c *Controller) Base() time.Duration { return c.delay.base }
 
+// InHosts returns by how much busy members have lengthened recent rotations.
+func (c *Controller) InHosts() time.Duration { return c.means.inHosts }
+
 // Reason returns the cause of the window's last change.
 func (c *Controller) Reason() Reason { return c.reason }
 

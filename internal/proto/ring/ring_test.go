@@ -89,6 +89,8 @@ type net struct {
 	deafToProbes bool
 	lost         []string
 	tokens       []uint8 // by how many members each was accepted
+
+	hostTime time.Duration // the part of Delay that a token waits in the next host
 }
 
 func newNet(t *testing.T, seed uint64, n int, cfg Config, accelerated bool) *net {
@@ -265,6 +267,7 @@ func (m *member) Receive(_ int, b []byte) {
 		if err := packet.ParseToken(body, &t); err != nil {
 			w.t.Fatal(err)
 		}
+		m.m.AddHostTime(&t, w.hostTime)
 		verdict := m.m.Accept(w.Now, &t)
 		if verdict != Dropped {
 			w.tokens = append(w.tokens, make([]uint8, max(0, int(t.TokenSeq)+1-len(w.tokens)))...)

@@ -56,8 +56,9 @@ type flow struct {
 	own     congestion.Bottleneck  // why this member's messages wait
 	report  congestion.Report
 
-	brake     brake
-	throttled bool // see Throttle
+	isBatching bool // see noteVisit
+	brake      brake
+	throttled  bool // see Throttle
 }
 
 // heardVisit is the last visit of another member, as far as its packets have arrived.
@@ -71,7 +72,7 @@ func (m *Machine) limits(base time.Duration) congestion.Limits {
 	c := &m.cfg
 	l := congestion.Limits{Usual: c.PersonalWindow, Most: max(c.top(m.flow.mean), c.PersonalWindow)}
 	l.Budget = min(c.TokenTimeout/6, max(leaseBudget, base*2/3)) // read leases grow to five rotations
-	if c.Tune != 0 && base > farRotation {
+	if c.Tune != 0 && (base > farRotation || m.flow.isBatching) {
 		l.Most = c.LargestWindow()
 	}
 	if !c.Feedback || m.n == 1 {
@@ -140,11 +141,15 @@ func (m *Machine) maybeAllowLone(t *packet.Token, waiting int) {
 }
 
 // noteVisit begins the sample of the next rotation. mean is the length of the waiting messages.
-func (m *Machine) noteVisit(mean int) {
+func (m *Machine) noteVisit(b batch, mean int) {
 	f := &m.flow
 	f.sample.Sent, f.sample.Burst = m.visit.sent, m.visit.sent-m.pacer.units
 	f.sample.IsCut = m.visit.sent < f.personal
 	f.mean = mean
+	// Each visit with updates costs all disks a sync. While busy hosts make visits rare, one should take a whole batch.
+	if f.sample.IsFull {
+		f.isBatching = f.control.Base()+f.control.InHosts() > farRotation && m.endsSafe(b)
+	}
 }
 
 // bottleneckTime is how long a member reports a bottleneck after its messages have waited.
@@ -216,10 +221,10 @@ func (m *Machine) isFar() bool { return m.cfg.Tune != 0 && m.distance() > farRot
 // members of older releases, which send nothing beyond their own.
 func (c *Config) LargestWindow() int { return max(c.TuneLong, c.TuneGlobal/2) }
 
-// WindowScale is the factor by which the distance has raised the window above Config.Tune, rounded up: 1 to 4 by
+// WindowScale is the factor by which long rotations have raised the window above Config.Tune, rounded up: 1 to 4 by
 // default.
 func (m *Machine) WindowScale() int {
-	if m.cfg.Tune == 0 || m.flow.control.Base() <= farRotation {
+	if m.cfg.Tune == 0 || (m.flow.control.Base() <= farRotation && !m.flow.isBatching) {
 		return 1
 	}
 	return (m.flow.personal + m.cfg.Tune - 1) / m.cfg.Tune

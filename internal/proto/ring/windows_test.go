@@ -52,6 +52,30 @@ func TestWindowsGoUp(t *testing.T) {
 	}
 }
 
+// Between busy hosts, a visit takes more Safe messages, and the clients may queue more. Other windows keep their limit.
+func TestWindowsForBatches(t *testing.T) {
+	for _, isSafe := range []bool{false, true} {
+		cfg := Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16, Feedback: true}
+		w := newNet(t, 1, 3, cfg, true)
+		w.start()
+		w.Pass(100 * time.Millisecond)
+		m, quick := w.members[1], w.Delay
+		m.src.safe = isSafe
+		w.submit(1, 1<<20)
+		for _, w.hostTime = range []time.Duration{0, 5 * time.Millisecond, 0} {
+			w.Delay = quick + w.hostTime
+			w.Pass(20*time.Millisecond + 300*w.Delay)
+			want := 1
+			if isSafe && w.hostTime > 0 {
+				want = 2
+			}
+			if got := m.m.Status().Personal; got != 16*want || m.m.WindowScale() != want {
+				t.Errorf("Safe %t, %v in each host: window %d, scale %d", isSafe, w.hostTime, got, m.m.WindowScale())
+			}
+		}
+	}
+}
+
 // While long messages wait, windows grow until six of them fit, up to the limit. They shrink with shorter messages.
 func TestWindowsForLongMessages(t *testing.T) {
 	w := newNet(t, 1, 3, Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16, TuneLong: 40}, true)
