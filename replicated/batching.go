@@ -21,9 +21,12 @@ import (
 // WithBatchedOperations lets concurrent calls of [Object.Do] share an entry of the log, which raises their throughput.
 // Each operation keeps its own result, [Moment] and refusal. A lone caller does not wait for others.
 //
-// The option is in force only while all programs with a copy have it. Programs built with Evensong 0.5.0 or older
-// cannot read such a log: they fail to open the state machine, or stop. Before you go back to them, restart all
-// programs without the option. [OpenMachine] then replaces the batches by a snapshot, or logs a warning.
+// The option is in force only while all programs with a copy have it. A program does not count if it may only read, or
+// has been unreachable for a lease.
+//
+// Programs built with Evensong 0.5.0 or older cannot read such a log: they fail to open the state machine, or stop. So
+// rebuild them first. Before you go back to them, restart all programs without the option. [OpenMachine] then replaces
+// the batches of its state machine by a snapshot, or logs a warning.
 func WithBatchedOperations() Option { return func(o *options) { o.machines.batches = true } }
 
 const (
@@ -223,6 +226,7 @@ func (f *machineCopy) performBatch(ctx context.Context, b *doBatch) {
 
 // submitBatch passes the entry to the space. It returns the calls in it, the first number, and the channel for the
 // results. The caller has locked the state for reading. No caller can leave meanwhile, so its next update comes later.
+// If it returns calls, Space.wait must follow without blocking, because an answered entry holds up the next wave.
 func (f *machineCopy) submitBatch(ctx context.Context, b *doBatch,
 ) (sent []*batchedCall, number uint64, done chan result) {
 	f.batcher.mu.Lock()
