@@ -207,6 +207,29 @@ func TestBatchWithDeadline(t *testing.T) {
 	}
 }
 
+// A refusal ends a batch that one caller has canceled. No timeout would, because reads show that the daemons work.
+func TestCanceledBatchIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		o := start(c, zero[counts[int]], WithBatchedOperations())
+		c.setRights(true, false)
+		c.setDelay(100 * time.Millisecond)
+		wait := together(o.machineCopy, 3, func(i int) {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Microsecond+time.Duration(i)*10*time.Second)
+			defer cancel()
+			_, err := o.Do(ctx, i)
+			if i > 0 && (!errors.Is(err, client.ErrAuth) || errors.Is(err, ErrUnknown)) {
+				t.Errorf("OWN: operation %d: %v", i, err)
+			}
+		})
+		for range 20 {
+			c.check(o.Read(t.Context(), func(*counts[int]) {}))
+			time.Sleep(time.Second)
+		}
+		wait()
+	})
+}
+
 // A batch without an answer may have taken effect, so its callers must not repeat their operations.
 func TestBatchWithoutAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
