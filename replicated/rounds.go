@@ -156,7 +156,7 @@ func (s *Space) endReads(request uint32, err error) {
 	if len(rounds) == 0 {
 		return
 	}
-	s.progress = s.tick
+	s.progress, s.readAt = s.tick, s.tick
 	for i := range rounds {
 		for _, c := range rounds[i].calls {
 			s.finishWhenVisible(c, err)
