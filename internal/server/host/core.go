@@ -287,15 +287,16 @@ func (c *core) known() (names []string) {
 // watchDrops logs datagrams that could not be sent. The protocol repairs the loss, but an operator may have caused it.
 func (c *core) watchDrops() {
 	t := c.stats.Transport
-	receive, send := c.buffers()
 	if begins := c.watch(&c.refused, t.DropsError.Load(), t.DatagramsOut.Load(), "the operating system is sending datagrams again"); begins {
 		c.trouble(false, "the operating system is refusing to send datagrams; check the network of this machine. The daemon will log when this ends", slog.Any("reason", t.LastError()))
 	}
 	if begins := c.watch(&c.noRoom, t.DropsFull.Load(), t.DatagramsOut.Load(), "the send buffer has space again"); begins {
+		_, send := c.buffers()
 		c.trouble(false, "dropping datagrams, because the send buffer is full; the daemon will log when this ends",
 			slog.String("reason", bufferText(send)))
 	}
 	if begins := c.watch(&c.overflow, t.DropsReceive.Load(), t.DatagramsIn.Load(), "the receive buffer has space again"); begins {
+		receive, _ := c.buffers()
 		c.trouble(false, "losing datagrams, because the receive buffer is full; other daemons retransmit them. The daemon will log when this ends", slog.String("reason", bufferText(receive)))
 	}
 	if !c.runsRefused && t.RunsRefused.Load() > 0 {

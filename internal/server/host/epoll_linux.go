@@ -445,10 +445,10 @@ func (l *epollLoop) receive(first, batches int) error {
 
 // handleBatch passes datagrams to the machine.
 func (l *epollLoop) handleBatch(ds []transport.Datagram) {
-	l.tick() // after the datagrams: the others' leases count from here, and this process may have been paused
 	var clock int64
 	for j := 0; j < len(ds) && !l.stopped; j++ {
 		if j%datagramsPerTick == 0 {
+			// The clock follows the read, because the others' leases count from here, and this process may have paused.
 			now := time.Now()
 			l.now, clock = now.Sub(l.start), now.UnixNano()
 		}
