@@ -445,6 +445,9 @@ func (l *epollLoop) receive(first, batches int) error {
 
 // handleBatch passes datagrams to the machine.
 func (l *epollLoop) handleBatch(ds []transport.Datagram) {
+	if len(ds) == 0 {
+		l.tick()
+	}
 	var clock int64
 	for j := 0; j < len(ds) && !l.stopped; j++ {
 		if j%datagramsPerTick == 0 {
