@@ -17,7 +17,7 @@ const (
 	maxQuestions = 256
 	// askingTime is how long the page has positions after a question. It only limits work: no read relies on it.
 	askingTime = 2 * time.Second
-	// askedID distinguishes the questions of Ask from those of the owner's calls of ReadIndex.
+	// askedID is where the IDs of Ask begin. The owner's IDs for ReadIndex begin at random, and can have any bits.
 	askedID = 1 << 63
 )
 
@@ -56,11 +56,12 @@ func (m *Machine) confirmReads(delivered uint64, fx *Effects) {
 	}
 }
 
-// takeOrderedAnswer answers a read whose question has gone through the order, unless a quorum was faster.
-func (m *Machine) takeOrderedAnswer(id uint64, fx *Effects) {
-	i := slices.IndexFunc(m.pending, func(q question) bool { return q.id == id })
+// takeOrderedAnswer answers a read whose question has gone through the order, and reports whether there is one.
+// If a quorum was faster, the owner gets an ID that it does not know, as for any repeated answer.
+func (m *Machine) takeOrderedAnswer(id uint64, fx *Effects) bool {
+	i := slices.IndexFunc(m.pending, func(q question) bool { return q.id == id && q.read.Asked })
 	if i < 0 {
-		return
+		return false
 	}
 	var position update.Position
 	if m.state == StateStarted {
@@ -68,4 +69,5 @@ func (m *Machine) takeOrderedAnswer(id uint64, fx *Effects) {
 	}
 	m.pending[i].answer(position, fx)
 	m.pending = slices.Delete(m.pending, i, i+1)
+	return true
 }

@@ -102,3 +102,28 @@ func TestVotersChangeAfterEarlyAnswer(t *testing.T) {
 		t.Errorf("LIVE: the read gets %v", out.Reads)
 	}
 }
+
+// The owner's IDs are random, so no bit of them may mark a question of Ask.
+func TestOrderedReadIndexWithAnyID(t *testing.T) {
+	for _, id := range []uint64{1, askedID + 1, 1<<64 - 1} {
+		r := directRing(t, 3)
+		a := r.all[0]
+		var late, out Effects
+		a.ReadIndex(r.now(), id, 0, &Effects{})
+		now := r.now() + time.Minute
+		a.Advance(now, &late)
+		for _, s := range late.Sends {
+			err := a.HandleMessage(now, now, "a", s.Payload, &out)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		a.directReads = false // as beside an older release
+		var ordered Effects
+		a.ReadIndex(now, id, 0, &ordered)
+		err := a.HandleMessage(now, now, "a", ordered.Sends[0].Payload, &out)
+		if err != nil || len(out.ReadIndexes) != 2 {
+			t.Errorf("LIVE: two requests with the ID %#x get %v, %v", id, out.ReadIndexes, err)
+		}
+	}
+}
