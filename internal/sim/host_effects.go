@@ -45,6 +45,9 @@ func (h *host) performOne() bool {
 	fx := &h.fx
 	h.page.show(fx)
 	w.stats.Inputs++
+	if w.observe != nil {
+		w.observe(h)
+	}
 	if m, ok := h.node.(interface{ Unstored() (is, unserved bool) }); ok {
 		if _, unserved := m.Unstored(); unserved {
 			h.unservedAt = w.now

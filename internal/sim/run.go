@@ -52,6 +52,8 @@ type Arena struct {
 	// checkers with mutants.
 	Unchecked bool
 
+	observe func(h *host) // sees the effects of each input; may be nil
+
 	history []evs.Trace
 	events  virtual.Queue[event]
 	free    []*datagram
@@ -71,6 +73,7 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	w := newWorld(seed)
 	clear(a.history)
 	w.history, w.events, w.unchecked = a.history[:0], a.events, a.Unchecked
+	w.observe = a.observe
 	w.rollCall = rollCalls[seed%3]
 	play := w.plan(&p)
 	w.net.free = a.free

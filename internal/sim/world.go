@@ -44,6 +44,7 @@ type World struct {
 	letter       func(h *host, m *node.AdminMessage) // takes messages between admin planes
 	committed    func(m logView, position uint64)    // takes entries that a daemon has committed; may be nil
 	bound        func(*host, node.Binding)           // takes the registrations that end with a process
+	observe      func(h *host)                       // see Arena
 	noted        func(h *host)                       // sees the notes of an input; may be nil
 	limits       *rand.Rand                          // of paths that drop long packets
 	lending      *rand.Rand                          // of datagrams that come in a room
