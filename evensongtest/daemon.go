@@ -348,7 +348,7 @@ func (d *daemon) settled() bool {
 func (d *daemon) staysOut() bool {
 	return slices.ContainsFunc(d.c.daemons, func(o *daemon) bool {
 		isInReach := o.node != nil && !o.paused && o.part == d.part
-		return isInReach && slices.Contains(o.node.Order().Membership().Late(o.clock()), d.me.Name)
+		return isInReach && slices.Contains(o.node.Order().Detector().Late(o.clock()), d.me.Name)
 	})
 }
 

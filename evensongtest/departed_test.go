@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/peers"
 	"evensong/internal/sim/virtual"
 	"evensong/internal/testing/testlong"
 )
@@ -63,7 +63,7 @@ func TestDepartedDaemons(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		c.inject(func(d *daemon) { d.faults.observe = nil }, a)
 		least, most := slices.Min(probes[3:]), slices.Max(probes[3:])
-		shown := len(askMembership(a, (*membership.Machine).Departed))
+		shown := len(departedAt(a))
 		if least == 0 || most > 200/departed+1 || shown != departed {
 			t.Errorf("LIVE-20: in 20 s, each of %d departed daemons gets %d to %d packets", shown, least, most)
 		}
@@ -86,10 +86,10 @@ func TestOneSideForgets(t *testing.T) {
 		c.addDaemons(2)
 		c.Partition("a b n3", "c n4")
 		time.Sleep(time.Minute)
-		larger := askMembership(c.daemons[0], (*membership.Machine).Departed)
-		smaller := askMembership(c.daemons[2], (*membership.Machine).Departed)
+		larger := departedAt(c.daemons[0])
+		smaller := departedAt(c.daemons[2])
 		c.Heal()
-		healed := askMembership(c.daemons[0], (*membership.Machine).Departed)
+		healed := departedAt(c.daemons[0])
 		if len(larger) != 1 || larger[0].Name != "n4" || smaller != nil || healed != nil {
 			t.Errorf("LIVE-20: the departed are %v and %v, and after the merge %v", larger, smaller, healed)
 		}
@@ -121,4 +121,10 @@ func TestLateNonVoters(t *testing.T) {
 			}
 		})
 	}
+}
+
+func departedAt(d *daemon) []peers.Departure {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	return d.node.Order().Table().Departed()
 }

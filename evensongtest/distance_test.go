@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/testing/testseed"
 )
@@ -38,15 +38,15 @@ func (s shape) start(t *testing.T, cfg Config) *Cluster {
 	return cfg.Start(t, strings.Fields("a b c d e f g")[:s.members]...)
 }
 
-// askMembership returns a result of a daemon's membership.
-func askMembership[T any](d *daemon, ask func(*membership.Machine) T) T {
+// askDetector returns a result of a daemon's failure detector.
+func askDetector[T any](d *daemon, ask func(*detect.Detector) T) T {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
-	return ask(d.node.Order().Membership())
+	return ask(d.node.Order().Detector())
 }
 
 func configurationAt(d *daemon) evs.Configuration {
-	return askMembership(d, func(*membership.Machine) evs.Configuration { return *d.node.Configuration() })
+	return askDetector(d, func(*detect.Detector) evs.Configuration { return *d.node.Configuration() })
 }
 
 // inject begins a fault at some daemons.
@@ -140,7 +140,7 @@ func TestTimersFollowDistance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Start(t, "a", "b", "c")
 		expect := func(when string, isLocal bool) {
-			got := askMembership(c.daemons[0], (*membership.Machine).TokenTimeout)
+			got := askDetector(c.daemons[0], (*detect.Detector).TokenTimeout)
 			if got < local || (got == local) != isLocal {
 				t.Errorf("LIVE-17: %s, the token timeout is %v", when, got)
 			}
@@ -171,11 +171,11 @@ func TestChosenTimersStay(t *testing.T) {
 		c := Config{tune: new(func(n *node.Config) { n.Membership.Local = true })}.Start(t, names...)
 		c.inject(delayed(delay, delay), c.daemons[2])
 		time.Sleep(25 * time.Second)
-		need := askMembership(c.daemons[0], func(m *membership.Machine) time.Duration {
+		need := askDetector(c.daemons[0], func(m *detect.Detector) time.Duration {
 			need, _ := m.TimersTooShort()
 			return need
 		})
-		timeout := askMembership(c.daemons[2], (*membership.Machine).TokenTimeout)
+		timeout := askDetector(c.daemons[2], (*detect.Detector).TokenTimeout)
 		if timeout != 250*time.Millisecond || need == 0 || !c.hasLogged(warning) {
 			t.Fatalf("LIVE-17: the token timeout is %v, and the daemon advises %v", timeout, need)
 		}

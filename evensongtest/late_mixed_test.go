@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/health"
 	"evensong/internal/proto/membership"
@@ -75,7 +76,7 @@ func TestLateBesideChosenTimers(t *testing.T) {
 		time.Sleep(time.Second)
 		c.inject(delayed(time.Second, 0), c.daemons[2])
 		time.Sleep(5 * time.Second)
-		if more := askMembership(c.daemons[0], (*membership.Machine).DistancePause); more != 0 {
+		if more := askDetector(c.daemons[0], (*detect.Detector).DistancePause); more != 0 {
 			t.Errorf("LIVE-16: the timers have grown by %v", more)
 		}
 	})
@@ -92,7 +93,7 @@ func TestBusyDaemonsFollowDistance(t *testing.T) {
 			time.Sleep(time.Second)
 			c.inject(slowed, c.daemons...)
 		}
-		if askMembership(c.daemons[0], (*membership.Machine).DistancePause) == 0 {
+		if askDetector(c.daemons[0], (*detect.Detector).DistancePause) == 0 {
 			t.Error("LIVE-17: the timers are those of a local network")
 		}
 	})
@@ -107,7 +108,7 @@ func TestDistantOutsider(t *testing.T) {
 		c.inject(apart(true, true), c.daemons[2])
 		c.inject((*daemon).start, c.daemons[2])
 		time.Sleep(10 * time.Second)
-		if more := askMembership(c.daemons[1], (*membership.Machine).DistancePause); more != 0 {
+		if more := askDetector(c.daemons[1], (*detect.Detector).DistancePause); more != 0 {
 			t.Errorf("LIVE-17: the expected pause has grown by %v", more)
 		}
 	})
@@ -124,7 +125,7 @@ func TestWideTimersBesideRelease(t *testing.T) {
 			}
 		})}.Start(t, "a", "b", "c")
 		time.Sleep(5 * time.Second)
-		if pace := askMembership(c.daemons[0], (*membership.Machine).Pace); pace.Repeat != 8 {
+		if pace := askDetector(c.daemons[0], (*detect.Detector).Pace); pace.Repeat != 8 {
 			t.Errorf("retransmissions are stretched by %v, want 8", pace.Repeat)
 		}
 		counter := c.Open("a", "s").Counter("n")

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/health"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
@@ -94,7 +94,7 @@ func (x *lateTrial) expect(when string, isIn bool) {
 		want = []string{x.late.name}
 	}
 	for _, d := range []*daemon{x.healthy[0], x.late} {
-		got := askMembership(d, func(m *membership.Machine) []string { return m.Late(d.clock()) })
+		got := askDetector(d, func(m *detect.Detector) []string { return m.Late(d.clock()) })
 		if !slices.Equal(got, want) {
 			x.t.Fatalf("LIVE-16: %s, %s reports %v as late", when, d.name, got)
 		}
@@ -232,7 +232,7 @@ func TestLateVoterBootstraps(t *testing.T) {
 		}, c.daemons...)
 		time.Sleep(30 * time.Second)
 		a := c.daemons[0]
-		if !askMembership(a, func(*membership.Machine) bool { return a.node.DataStatus().Commits }) {
+		if !askDetector(a, func(*detect.Detector) bool { return a.node.DataStatus().Commits }) {
 			t.Error("LIVE-16: the data waits for the late voter")
 		}
 	})
@@ -261,7 +261,7 @@ func delayGradually(t *testing.T, hasGroups bool, limits []time.Duration) {
 			isIn := limit == limits[0]
 			x.expect("at "+limit.String(), isIn)
 			for _, d := range x.daemons {
-				more := askMembership(d, (*membership.Machine).DistancePause)
+				more := askDetector(d, (*detect.Detector).DistancePause)
 				if (more > 0) != isIn {
 					t.Errorf("LIVE-16: at %v, the timers of %s have grown by %v", limit, d.name, more)
 				}

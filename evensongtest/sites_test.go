@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
@@ -115,8 +116,8 @@ func TestWideTimeout(t *testing.T) {
 			expect := func(when string, wait time.Duration, hasTimeout, hasLease bool) {
 				time.Sleep(wait)
 				for _, d := range x.daemons {
-					timeout := askMembership(d, (*membership.Machine).TokenTimeout)
-					pause := askMembership(d, (*membership.Machine).Pause)
+					timeout := askDetector(d, (*detect.Detector).TokenTimeout)
+					pause := askDetector(d, (*detect.Detector).Pause)
 					if (timeout > time.Second) != hasTimeout || (pause > time.Second) != hasLease {
 						t.Errorf("LIVE-18: at %v, %s, %s has the timeout %v and the pause %v",
 							trip, when, d.name, timeout, pause)

@@ -142,7 +142,7 @@ func (w *World) checkTimersReturn() {
 	slow := func() string {
 		for _, h := range w.hosts {
 			if n, ok := h.node.(present); ok {
-				if t := n.Order().Membership().Pace().Slowest; t != w.ring.TokenTimeout {
+				if t := n.Order().Detector().Pace().Slowest; t != w.ring.TokenTimeout {
 					return fmt.Sprintf("the overload is over, and %s follows a token timeout of %v", h.name, t)
 				}
 			}

@@ -146,7 +146,8 @@ func overlayOf(t *testing.T, commit string) string {
 	rewrites = append(rewrites, copyHooks[commit]...)
 	packages := strings.Fields(`proto/seq proto/packet proto/frame proto/binfmt proto/ring proto/membership proto/path
 		proto/order proto/groups proto/access proto/session proto/node proto/data proto/dataserver proto/replica
-		proto/datajson proto/persist proto/slots proto/health proto/update proto/rtt proto/btree server/wal`)
+		proto/datajson proto/persist proto/slots proto/health proto/update proto/rtt proto/btree server/wal
+		proto/peers proto/detect proto/admit`)
 	for _, p := range append(packages, "proto/prefetch") {
 		rewrites = append(rewrites, `"evensong/internal/`+p+`"`, `"evensong/internal/released/`+path.Base(p)+`"`)
 	}

@@ -27,9 +27,9 @@ func (h *host) says(c packet.Condition) bool {
 	}
 	m := n.Order().Membership()
 	if !m.FeaturesOf(h.me).Has(evs.FeatureRollCall) {
-		return c == packet.Starved && m.Slowdown() > 1
+		return c == packet.Starved && m.Detector().Slowdown() > 1
 	}
-	return m.Condition(h.clock())&c != 0
+	return m.Detector().Condition(h.clock())&c != 0
 }
 
 // starvedMinority returns the starved daemons, if the others are a majority. A failed daemon may be nil.

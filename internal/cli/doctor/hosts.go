@@ -13,8 +13,8 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/membership"
 )
 
 // certificateTime is the remaining time of a certificate below which there is a warning.
@@ -176,7 +176,7 @@ func judgeTimers(s *api.Status, find func(next, format string, args ...any)) {
 		find("if this lasts, "+moreProcessor, "daemons answer late, so timers are longer")
 	}
 	n := len(s.Members) + len(s.Missing)
-	if need := api.Duration(membership.TokenTimeoutFor(n)); h.FixedTimers && h.TokenTimeout < need {
+	if need := api.Duration(detect.TokenTimeoutFor(n)); h.FixedTimers && h.TokenTimeout < need {
 		find(remove, "the file sets timers, and a token timeout of %v is too short: %d daemons need %v", h.TokenTimeout, n, need)
 	}
 }

@@ -10,11 +10,12 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // An address outside the ring is silent if no recent row has it. The kernel holds datagrams for an unused address while
 // it waits for ARP, and they fill the socket's buffer. So all silent addresses share a small budget. They get only a
-// short probe, or the request for a voter (known.go), and after all other packets. A daemon that starts there
+// short probe, or the request for a voter (admit/known.go), and after all other packets. A daemon that starts there
 // sends its own packets, which end the silence at once.
 
 const (
@@ -23,8 +24,6 @@ const (
 	silentBytes = 300
 	// silentBurst is how many packets the budget saves up, so that a small cluster repeats its first probes quickly.
 	silentBurst = 32
-	// departureTime is the silence after which a daemon that is neither listed nor a voter counts for no majority.
-	departureTime = 20 * time.Second
 )
 
 // silence is the budget of the silent addresses.
@@ -35,17 +34,17 @@ type silence struct {
 }
 
 // splitSilent divides some targets into those with a recent row or in the ring, and the silent ones.
-func (m *Machine) splitSilent(now time.Duration, targets []netip.AddrPort) (present, silent []netip.AddrPort) {
-	clear(m.addrScratch)
-	pinned := m.pinned()
-	for _, s := range m.order {
-		r := m.rows[s]
-		if pinned.has(s) || now-max(r.rowAt, r.spokeAt) <= m.windowOf(r) {
-			m.addrScratch[r.addr] = true
+func (tx *sender) splitSilent(now time.Duration, targets []netip.AddrPort) (present, silent []netip.AddrPort) {
+	clear(tx.addrScratch)
+	pinned := tx.agreement.pinned()
+	for _, s := range tx.table.Order {
+		r := tx.table.Rows[s]
+		if pinned.Has(s) || now-max(r.RowAt, r.SpokeAt) <= tx.table.WindowOf(r) {
+			tx.addrScratch[r.Addr] = true
 		}
 	}
 	for _, a := range targets {
-		if m.addrScratch[a] {
+		if tx.addrScratch[a] {
 			present = append(present, a)
 		} else {
 			silent = append(silent, a)
@@ -55,56 +54,59 @@ func (m *Machine) splitSilent(now time.Duration, targets []netip.AddrPort) (pres
 }
 
 // probeSilent sends to those silent addresses and sought voters whose turn it is.
-func (m *Machine) probeSilent(now time.Duration, silent []netip.AddrPort, fx *Effects) {
-	sought := m.soughtVoters()
+func (tx *sender) probeSilent(now time.Duration, silent []netip.AddrPort, fx *Effects) {
+	var sought []VoterAddr
+	if tx.agreement.established() {
+		sought = tx.gate.SoughtVoters()
+	}
 	all := slices.Clone(silent)
 	for _, v := range sought {
 		if !slices.Contains(all, v.Addr) {
 			all = append(all, v.Addr)
 		}
 	}
-	due := m.takeTurns(now, all)
+	due := tx.takeTurns(now, all)
 	for _, v := range sought {
 		if slices.Contains(due, v.Addr) {
-			m.seek(v, fx)
+			tx.sendRoster(v.Addr, tx.gate.RequestFor(v), fx)
 		}
 	}
 	due = slices.DeleteFunc(due, func(a netip.AddrPort) bool { return !slices.Contains(silent, a) })
 	if len(due) == 0 {
 		return
 	}
-	b := m.silentProbe(now, len(due) == len(silent))
+	b := tx.silentProbe(now, len(due) == len(silent))
 	fx.Sends = append(fx.Sends, packet.Send{To: due, Bytes: b, Kind: packet.KindProbe})
 	surcharge := time.Duration(min(len(due), silentBurst)*max(len(b)-silentBytes, 0)) * silentGap / silentBytes
-	m.silence.paidUntil += surcharge
+	tx.silence.paidUntil += surcharge
 }
 
 // silentProbe returns a probe with all rows if that is short, so that a daemon behind a one-way link can name the
 // fault. That needs a probe in each round, because gaps between such probes count as loss.
-func (m *Machine) silentProbe(now time.Duration, isForAll bool) []byte {
-	slots, version := m.fresh(now), m.rows[0].version
-	if isForAll && len(slots) <= largeAt {
-		b := m.encodeProbe(now, slots, version)
+func (tx *sender) silentProbe(now time.Duration, isForAll bool) []byte {
+	slots, version := tx.fresh(now), tx.table.Rows[0].Version
+	if isForAll && len(slots) <= peers.LargeAt {
+		b := tx.encodeProbe(now, slots, version)
 		if len(b) <= packet.BaseDatagram {
 			return b
 		}
 	}
-	return m.encodeProbe(now, []int{0}, version-1) // for the version, see introduce
+	return tx.encodeProbe(now, []int{0}, version-1) // for the version, see introduce
 }
 
 // takeTurns returns the addresses that the budget allows now, those with the longest wait first. Configured addresses
 // and those of voters get every second turn, and their first packet at once.
-func (m *Machine) takeTurns(now time.Duration, silent []netip.AddrPort) (due []netip.AddrPort) {
-	b := &m.silence
+func (tx *sender) takeTurns(now time.Duration, silent []netip.AddrPort) (due []netip.AddrPort) {
+	b := &tx.silence
 	if len(silent) == 0 {
 		return nil
 	}
-	isImportant := m.addrScratch
+	isImportant := tx.addrScratch
 	clear(isImportant)
-	for _, a := range m.cfg.Peers {
+	for _, a := range tx.cfg.Peers {
 		isImportant[a] = true
 	}
-	for _, v := range m.knownVoters.Addrs {
+	for _, v := range tx.gate.KnownVoters().Addrs {
 		isImportant[v.Addr] = true
 	}
 	slices.SortStableFunc(silent, func(x, y netip.AddrPort) int { return cmp.Compare(b.triedAt[x], b.triedAt[y]) })
@@ -136,39 +138,4 @@ func (m *Machine) takeTurns(now time.Duration, silent []netip.AddrPort) (due []n
 		b.triedAt[a] = now
 	}
 	return due
-}
-
-// noteDepartures marks the daemons that have departed without a good-bye. Only a ring that can go on does that, because
-// otherwise both sides of a partition would become majorities.
-func (m *Machine) noteDepartures(now time.Duration) {
-	if m.cfg.Listed != nil || m.state != StateOperational {
-		return
-	}
-	for _, s := range m.order {
-		r := m.rows[s]
-		isSilent := !m.confSet.has(s) && now-r.rowAt > max(departureTime, m.windowOf(r))
-		if !isSilent || r.hasDeparted || slices.Contains(m.dataVoters, r.id.Name) {
-			continue
-		}
-		if !m.isMajority(m.confSet) {
-			return
-		}
-		r.hasDeparted = true
-	}
-}
-
-// A Departure is a daemon that has ended without a good-bye, and counts for no majority.
-type Departure struct {
-	Name string
-	Addr netip.AddrPort
-}
-
-// Departed returns the departed daemons, in ring order.
-func (m *Machine) Departed() (all []Departure) {
-	for _, s := range m.order {
-		if r := m.rows[s]; r.hasDeparted && r.usable() {
-			all = append(all, Departure{r.id.Name, r.addr})
-		}
-	}
-	return all
 }

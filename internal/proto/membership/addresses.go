@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // Deviation: in the papers, all packets come from members. Without a cluster key, any host can send a Join with any
@@ -27,160 +28,129 @@ import (
 // A daemon does not repeat the rows that only a stranger reports: they would make its Joins too long for some paths.
 // The choice of members does not need them, because the two daemons of each mutual pair answer each other.
 
-// maxCredit bounds the credit of an address, in bytes. An introduction has a few hundred.
-const maxCredit = 2048
-
 // arrived credits addresses for a Join or probe of r: its source, and the addresses that it names. slots maps j's
 // indices to slots, -1: unknown. news has the slots whose rows are newer than those known before.
-func (m *Machine) arrived(r *row, from netip.AddrPort, j *packet.Join, slots []int, news set) {
-	if r.addr != from || !r.addrDirect {
-		r.addr, r.addrDirect, r.answered, r.credit = from, true, false, 0
+func (tx *sender) arrived(r *peers.Row, from netip.AddrPort, j *packet.Join, slots []int, news peers.Set) {
+	if r.Addr != from || !r.AddrDirect {
+		r.Addr, r.AddrDirect = from, true
+		r.Answered, tx.routes.Of(r).credit = false, 0
 	}
 	if i := slices.Index(slots, 0); i >= 0 && j.Procs[0].Heard.Has(i) {
-		r.answered = true
+		r.Answered = true
 	}
-	r.vouched = true
-	if r.answered || slices.Contains(m.cfg.Peers, from) {
+	tx.routes.Of(r).vouched = true
+	if r.Answered || slices.Contains(tx.cfg.Peers, from) {
 		for _, s := range slots {
 			if s > 0 {
-				m.rows[s].vouched = true
+				tx.routes.At(s).vouched = true
 			}
 		}
 	}
-	r.credit = min(r.credit+j.Length, maxCredit)
+	tx.routes.Of(r).credit = min(tx.routes.Of(r).credit+j.Length, peers.MaxCredit)
 	share := max(j.Length-len(j.Facts), 0) / j.Count()
 	for i, s := range slots {
-		if s > 0 && news.has(s) && j.Procs[0].Heard.Has(i) && m.lists(m.rows[s].id.Name) {
-			m.rows[s].credit = min(m.rows[s].credit+share, maxCredit)
+		if s > 0 && news.Has(s) && j.Procs[0].Heard.Has(i) && tx.table.Lists(tx.table.Rows[s].ID.Name) {
+			tx.routes.At(s).credit = min(tx.routes.At(s).credit+share, peers.MaxCredit)
 		}
 	}
 }
 
 // introduce sends an introduction to each address that has not answered and has enough credit.
-func (m *Machine) introduce(now time.Duration, fx *Effects) {
-	for _, s := range m.order {
-		r := m.rows[s]
-		if s == 0 || !r.usable() || r.credit == 0 || !r.addr.IsValid() || m.trusts(r) || slices.Contains(m.cfg.Peers, r.addr) {
+func (tx *sender) introduce(now time.Duration, fx *Effects) {
+	for _, s := range tx.table.Order {
+		r := tx.table.Rows[s]
+		if s == 0 || !r.Usable() || tx.routes.Of(r).credit == 0 || !r.Addr.IsValid() {
+			continue
+		}
+		if r.IsTrusted() || slices.Contains(tx.cfg.Peers, r.Addr) {
 			continue
 		}
 		// An older version than the last: a receiver that passes this row on must not hide from others which daemons I
 		// hear.
-		b := m.encodeProbe(now, []int{0, s}, m.rows[0].version-1)
-		if len(b) > r.credit {
+		b := tx.encodeProbe(now, []int{0, s}, tx.table.Rows[0].Version-1)
+		if len(b) > tx.routes.Of(r).credit {
 			continue
 		}
-		r.credit -= len(b)
-		fx.Sends = append(fx.Sends, packet.Send{To: []netip.AddrPort{r.addr}, Bytes: b, Kind: packet.KindProbe})
+		tx.routes.Of(r).credit -= len(b)
+		fx.Sends = append(fx.Sends, packet.Send{To: []netip.AddrPort{r.Addr}, Bytes: b, Kind: packet.KindProbe})
 	}
-}
-
-// trusts reports whether Joins and probes go to r's address.
-func (m *Machine) trusts(r *row) bool { return r.answered && !r.kept }
-
-// reached returns the daemons that have answered, and those that they hear. Others do not count, because a stranger can
-// name any number.
-func (m *Machine) reached() (all set) {
-	for _, s := range m.order {
-		if r := m.rows[s]; r.answered || s != 0 && slices.Contains(m.cfg.Peers, r.addr) {
-			all.add(s)
-			all = all.union(r.heard)
-		}
-	}
-	return all
 }
 
 // targets lists the destinations of Joins and probes: configured addresses, and those of known daemons that have
 // answered. The result belongs to one Send.
-func (m *Machine) targets() []netip.AddrPort {
-	clear(m.addrScratch)
+func (tx *sender) targets() []netip.AddrPort {
+	clear(tx.addrScratch)
 	var to []netip.AddrPort
 	add := func(a netip.AddrPort) {
-		if _, dup := m.addrScratch[a]; !dup && a.IsValid() && !slices.Contains(m.ownAddrs, a) {
-			m.addrScratch[a] = true
+		if _, dup := tx.addrScratch[a]; !dup && a.IsValid() && !slices.Contains(tx.ownAddrs, a) {
+			tx.addrScratch[a] = true
 			to = append(to, a)
 		}
 	}
-	for _, s := range m.order {
-		if r := m.rows[s]; s != 0 && r.usable() && m.trusts(r) {
-			add(r.addr)
+	for _, s := range tx.table.Order {
+		if r := tx.table.Rows[s]; s != 0 && r.Usable() && r.IsTrusted() {
+			add(r.Addr)
 		}
 	}
-	for _, a := range m.cfg.Peers {
+	for _, a := range tx.cfg.Peers {
 		add(a)
 	}
-	for _, a := range m.foundAddrs(m.rows[0].rowAt) {
+	for _, a := range tx.gate.FoundAddrs(tx.table.Rows[0].RowAt) {
 		add(a)
 	}
 	return to
 }
 
-// sendRows sends a Join or probe with my row and all fresh ones to all targets.
-func (m *Machine) sendRows(now time.Duration, kind packet.Kind, fx *Effects) {
-	if m.name.waiting {
-		if m.byes == 0 {
-			return // daemons without FeatureOneName would take this one for the holder of the name
-		}
-		m.byes--
-	}
-	m.rows[0].version++
-	m.refreshSelf(now)
-	to, silent := m.splitSilent(now, m.targets())
-	if len(to) > largeAt && m.cfg.Features.Has(evs.FeatureBrief) {
-		m.sendBrief(now, kind, to, fx)
-	} else if len(to) > 0 {
-		m.sendToSites(now, kind, to, fx)
-	}
-	m.introduce(now, fx)
-	m.probeSilent(now, silent, fx)
-}
-
 // fresh lists the slots that a Join describes, mine first. The result is valid until the next call.
-func (m *Machine) fresh(now time.Duration) []int {
-	pinned := m.pinned()
-	slots := append(m.slotScratch[:0], 0)
+func (tx *sender) fresh(now time.Duration) []int {
+	pinned := tx.agreement.pinned()
+	slots := append(tx.slotScratch[:0], 0)
 	// Reserve space for the fixed fields and facts. A row costs its bytes and a bit in the rows of all others.
-	room := packet.MaxDatagram - packet.SealRoom - packet.HeaderSize - 1024 - len(m.cfg.Facts)
-	const fixed = 72 + maxRows/8 + packet.QuorumBytes + packet.EchoBytes
-	for _, s := range m.order {
-		r := m.rows[s]
+	room := packet.MaxDatagram - packet.SealRoom - packet.HeaderSize - 1024 - len(tx.cfg.Facts)
+	const fixed = 72 + peers.MaxRows/8 + packet.QuorumBytes + packet.EchoBytes
+	for _, s := range tx.table.Order {
+		r := tx.table.Rows[s]
 		// Rows of replaced incarnations stay at home: others learn of the new one from itself. A row without a version
 		// has no content yet.
-		if s != 0 && !r.dead && r.version > 0 && (pinned.has(s) || r.vouched && now-r.rowAt <= m.windowOf(r)) {
+		hasContent := s != 0 && !r.Dead && r.Version > 0
+		if hasContent && (pinned.Has(s) || (tx.routes.Of(r).vouched && now-r.RowAt <= tx.table.WindowOf(r))) {
 			// Only some 200 daemons with names of 255 bytes come near the bound. Other daemons send the rows that do
 			// not fit.
-			if room -= fixed + len(r.id.Name); room < 0 {
+			room -= fixed + len(r.ID.Name)
+			if room < 0 {
 				break
 			}
 			slots = append(slots, s)
 		}
 	}
-	m.slotScratch = slots
+	tx.slotScratch = slots
 	return slots
 }
 
 // sendJoin sends a Join or probe. Only daemons that are known to offer evs.FeatureRules4 get its extension, and only
 // those that are known to offer a level get its fields.
-func (m *Machine) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.Kind, j *packet.Join, fx *Effects) {
+func (tx *sender) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.Kind, j *packet.Join, fx *Effects) {
 	const (
 		plain = iota
 		extended
 		level1
 		level2
 	)
-	forms := m.formScratch
+	forms := tx.formScratch
 	clear(forms)
-	for _, s := range m.order {
-		r := m.rows[s]
-		isPresent := r.usable() && now-r.rowAt <= m.windowOf(r) // another daemon can take the address of a silent one
-		offersRules4 := r.lists != 0 || r.features.Has(evs.FeatureRules4)
+	for _, s := range tx.table.Order {
+		r := tx.table.Rows[s]
+		// Another daemon can take the address of a silent one.
+		isPresent := r.Usable() && now-r.RowAt <= tx.table.WindowOf(r)
+		offersRules4 := r.Lists != 0 || r.Features.Has(evs.FeatureRules4)
 		switch {
 		case j.Poor == nil || !isPresent || !offersRules4:
-		case (m.cfg.Features & r.features).Has(evs.Level2):
-			forms[r.addr] = level2
-		case j.Level1 && r.offersLevel1():
-			forms[r.addr] = level1
+		case (tx.cfg.Features & r.Features).Has(evs.Level2):
+			forms[r.Addr] = level2
+		case j.Level1 && r.OffersLevel1():
+			forms[r.Addr] = level1
 		default:
-			forms[r.addr] = extended
+			forms[r.Addr] = extended
 		}
 	}
 	var byForm [level2 + 1][]netip.AddrPort
@@ -189,84 +159,76 @@ func (m *Machine) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.K
 	}
 	send := func(form int) {
 		if len(byForm[form]) > 0 {
-			m.sendLong(now, byForm[form], m.seal(now, kind, j), kind, fx)
+			tx.sendLong(now, byForm[form], tx.seal(now, kind, j), kind, fx)
 		}
 	}
 	send(level2)
 	j.Timing.NoGroups, j.Timing.Stretch = false, 0
 	send(level1)
-	j.TokenTimeout, j.Level1 = m.timeoutForReleases(), false
+	j.TokenTimeout, j.Level1 = tx.detector.TimeoutForReleases(), false
 	send(extended)
 	j.Poor = nil
 	send(plain)
 }
 
 // wholeJoin returns a Join or probe of the rows in slots. The first is mine.
-func (m *Machine) wholeJoin(kind packet.Kind, slots []int) *packet.Join {
-	j := m.joinOf(kind, slots, len(slots))
-	j.Facts = m.cfg.Facts
+func (tx *sender) wholeJoin(kind packet.Kind, slots []int) *packet.Join {
+	j := tx.joinOf(kind, slots, len(slots))
+	j.Facts = tx.cfg.Facts
 	return j
 }
 
 // encodeProbe makes a probe of a few rows, without facts and extension. The first row is mine, and has that version.
-func (m *Machine) encodeProbe(now time.Duration, slots []int, version uint64) []byte {
-	j := m.joinOf(packet.KindProbe, slots, len(slots))
+func (tx *sender) encodeProbe(now time.Duration, slots []int, version uint64) []byte {
+	j := tx.joinOf(packet.KindProbe, slots, len(slots))
 	j.Procs[0].Version = version
 	j.Poor = nil
-	j.TokenTimeout = m.timeoutForReleases()
-	return m.seal(now, packet.KindProbe, j)
+	j.TokenTimeout = tx.detector.TimeoutForReleases()
+	return tx.seal(now, packet.KindProbe, j)
 }
 
 // joinOf returns a Join or probe whose bits refer to slots. It has the rows of the first ones.
-func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
-	var last set
+func (tx *sender) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
+	var last peers.Set
 	var lastBits packet.Bits
-	bitsOf := func(c set) packet.Bits {
+	bitsOf := func(c peers.Set) packet.Bits {
 		if lastBits == nil || c != last { // most rows are equal
 			last, lastBits = c, packet.MakeBits(len(slots))
 			for i, s := range slots {
-				if c.has(s) {
+				if c.Has(s) {
 					lastBits.Set(i)
 				}
 			}
 		}
 		return lastBits
 	}
-	var proposal, listed set
-	if kind == packet.KindJoin && m.rows[0].state == packet.StateGather {
-		proposal = m.proposal
+	var proposal, listed peers.Set
+	if kind == packet.KindJoin && tx.table.Rows[0].State == packet.StateGather {
+		proposal = tx.agreement.ownProposal()
 	}
 	for _, s := range slots {
-		if m.rows[s].mine {
-			listed.add(s)
+		if tx.table.Rows[s].IsListed {
+			listed.Add(s)
 		}
 	}
-	level := m.health.Level()
 	j := &packet.Join{
-		State: m.rows[0].state, Accelerated: m.cfg.Accelerated,
-		TokenTimeout: m.timeoutForLevels(), ProbeInterval: millis(m.timers.toldProbe) << level,
+		State: tx.table.Rows[0].State, Accelerated: tx.cfg.Accelerated,
 		Proposal: bitsOf(proposal), Listed: bitsOf(listed), Procs: make([]packet.ProcInfo, rows),
 	}
 	for i, s := range slots[:rows] {
-		r := m.rows[s]
+		r := tx.table.Rows[s]
 		j.Procs[i] = packet.ProcInfo{
-			ID: r.id, State: r.state, Addr: r.addr, Version: r.version, RingSeq: r.ringSeq, Ring: r.ring, Heard: bitsOf(r.heard),
-			Lists: r.lists,
+			ID: r.ID, State: r.State, Addr: r.Addr, Version: r.Version, RingSeq: r.RingSeq, Ring: r.Ring,
+			Heard: bitsOf(r.Heard), Lists: r.Lists,
 		}
 	}
 	j.Procs[0].Addr = netip.AddrPort{}
-	if m.cfg.Features.Has(evs.FeatureRules4) {
-		j.Poor = bitsOf(m.poorLinks())
-	}
-	j.Level1 = m.cfg.Features.Has(evs.Level1)
-	j.Timing = m.timingOf(m.rows[0].rowAt, slots, rows < len(slots))
-	if late := m.latePaths(); !late.empty() {
-		j.Timing.Late = bitsOf(late)
-	}
+	j.Level1 = tx.cfg.Features.Has(evs.Level1)
+	tx.detector.Describe(j, slots, bitsOf)
 	for i, s := range slots[:rows] {
-		if q := m.quorumViewOf(s); q.isKnown {
+		if q := tx.table.QuorumViewOf(s); q.IsKnown {
 			j.Procs[i].Quorum = packet.Quorum{
-				Standing: q.standing, Version: q.version, Count: q.count, Voters: bitsOf(q.voters),
+				Standing: q.Standing, Version: q.Version, Count: q.Count, Voters: bitsOf(q.Voters),
 			}
 		}
 	}
@@ -274,20 +236,20 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 }
 
 // seal encodes a Join or probe.
-func (m *Machine) seal(now time.Duration, kind packet.Kind, j *packet.Join) []byte {
+func (tx *sender) seal(now time.Duration, kind packet.Kind, j *packet.Join) []byte {
 	size := packet.HeaderSize + 16 + (len(j.Procs)+1)*(96+len(j.Listed)) + 8*len(j.Named) + len(j.Facts)
 	size += packet.QuorumBytes + len(j.Timing.Echoes)*packet.EchoBytes
 	b := packet.AppendJoin(make([]byte, packet.HeaderSize, size), j)
-	says := m.cfg.Features
-	if m.cfg.Placed {
+	says := tx.cfg.Features
+	if tx.cfg.Placed {
 		says |= evs.InPlace
 	}
-	if now < m.healed {
+	if now < tx.healed {
 		says |= evs.Healed
 	}
-	if now < m.kept {
+	if now < tx.kept {
 		says |= evs.Kept
 	}
-	m.sealer.SealJoin(b, kind, says, m.Condition(now))
+	tx.sealer.SealJoin(b, kind, says, tx.detector.Condition(now))
 	return b
 }

@@ -140,7 +140,7 @@ func TestAddressMustAnswer(t *testing.T) {
 	j, _ := lie(0, nil, true)
 	j.Procs[0].ID, j.Procs[0].Version, j.Length = c.nodes[1].id, 1<<40, 110
 	d.input(func(now time.Duration, fx *Effects) { d.m.HandleJoin(now, victim, true, j, fx) })
-	if slices.Contains(d.m.targets(), victim) {
+	if slices.Contains(d.m.sender.targets(), victim) {
 		t.Error("Joins go to an address that has shown nothing")
 	}
 	c.Pass(time.Second)
@@ -160,7 +160,7 @@ func TestLiesAreNotRepeated(t *testing.T) {
 	})
 	c.Pass(500 * time.Millisecond)
 	for i, d := range c.nodes {
-		if n := len(d.m.fresh(d.local())); n > 4 {
+		if n := len(d.m.sender.fresh(d.local())); n > 4 {
 			t.Errorf("the Joins of d%02d name %d daemons, want at most the three members and the stranger", i, n)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // Cause is a reason why the previous configuration ended, with the daemons that left or came for this reason. If no
@@ -42,7 +43,7 @@ func CausesText(cs []Cause) string {
 // causes says why the members changed. This daemon often leaves the ring only because of a first consequence: after a
 // crash, it may get the Join of a member that noticed the crash sooner. So the machine judges each daemon that left or
 // came by its present knowledge. Other daemons may know less or more.
-func (m *Machine) causes(now time.Duration, members set) (out []Cause) {
+func (m *Machine) causes(now time.Duration, members peers.Set) (out []Cause) {
 	add := func(why Reason, who evs.ProcID) {
 		i := slices.IndexFunc(out, func(c Cause) bool { return c.Reason == why })
 		if i < 0 {
@@ -50,21 +51,21 @@ func (m *Machine) causes(now time.Duration, members set) (out []Cause) {
 		}
 		out[i].Daemons = append(out[i].Daemons, who)
 	}
-	gone := m.prevConf.minus(members)
+	gone := m.prevConf.Minus(members)
 	restarted := map[string]bool{}
 	switch {
-	case m.health.StaysOut() && !gone.empty():
-		add(m.whyOut(now, m.rows[0]), m.cfg.Me)
-	case m.isLateItself && !gone.empty():
+	case m.detector.StaysOut() && !gone.Empty():
+		add(m.whyOut(now, m.table.Rows[0]), m.cfg.Me)
+	case m.detector.IsLateItself() && !gone.Empty():
 		add(ReasonLate, m.cfg.Me)
-	case m.isolated && !gone.empty():
+	case m.isolated && !gone.Empty():
 		add(ReasonFailedToReceive, m.cfg.Me)
 	default:
-		for _, s := range m.order {
-			if gone.has(s) {
-				why := m.whyGone(now, m.rows[s])
-				restarted[m.rows[s].id.Name] = why != ReasonMemberLeaving
-				add(why, m.rows[s].id)
+		for _, s := range m.table.Order {
+			if gone.Has(s) {
+				why := m.whyGone(now, m.table.Rows[s])
+				restarted[m.table.Rows[s].ID.Name] = why != ReasonMemberLeaving
+				add(why, m.table.Rows[s].ID)
 			}
 		}
 	}
@@ -72,10 +73,10 @@ func (m *Machine) causes(now time.Duration, members set) (out []Cause) {
 	if m.cause == ReasonStart {
 		came = ReasonStart
 	}
-	for _, s := range m.order {
+	for _, s := range m.table.Order {
 		// A restarted member is reported once, with the end of its former incarnation.
-		if r := m.rows[s]; members.has(s) && !m.prevConf.has(s) && !restarted[r.id.Name] {
-			add(came, r.id)
+		if r := m.table.Rows[s]; members.Has(s) && !m.prevConf.Has(s) && !restarted[r.ID.Name] {
+			add(came, r.ID)
 		}
 	}
 	if out == nil {
@@ -88,35 +89,35 @@ func (m *Machine) causes(now time.Duration, members set) (out []Cause) {
 }
 
 // whyGone judges a member of the previous configuration that is not in the present one.
-func (m *Machine) whyGone(now time.Duration, r *row) Reason {
+func (m *Machine) whyGone(now time.Duration, r *peers.Row) Reason {
 	switch {
-	case r.state == packet.StateLeaving:
+	case r.State == packet.StateLeaving:
 		return ReasonMemberLeaving
-	case m.isCutOff(r.id.Name):
+	case m.isCutOff(r.ID.Name):
 		return ReasonCutOff
-	case r.dead:
+	case r.Dead:
 		return ReasonRestarted
-	case r.refused:
+	case r.Refused:
 		return ReasonVanished
-	case r.condition&packet.StaysOut != 0:
+	case r.Condition&packet.StaysOut != 0:
 		return m.whyOut(now, r)
-	case m.late.has(r.slot):
+	case m.detector.IsLate(r):
 		return ReasonLate
-	case m.deaf.has(r.slot):
+	case m.deaf.Has(r.Slot):
 		return ReasonFailedToReceive
-	case r.isStranger:
+	case m.barriers.Of(r).isStranger:
 		return ReasonStranger
-	case r.kept:
+	case r.KeptOut:
 		return ReasonRemoved
 	}
 	// A daemon is alive if it continues to gather, or is in a newer ring: it may have given up waiting for this one
 	// sooner.
-	if moved := r.ring.Seq > m.prevRing.Seq; !moved && (r.rowAt < m.gatheredAt || now-r.rowAt > m.timers.gather) {
+	if moved := r.Ring.Seq > m.prevRing.Seq; !moved && (r.RowAt < m.gatheredAt || now-r.RowAt > m.timers.Gather) {
 		return ReasonVanished
 	}
-	var alone set
-	alone.add(r.slot)
-	if r.heard == alone {
+	var alone peers.Set
+	alone.Add(r.Slot)
+	if r.Heard == alone {
 		return ReasonHearsNobody
 	}
 	// It sends, to this daemon or to others that report so, but it and all of us do not reach each other.

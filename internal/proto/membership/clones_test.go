@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 	"evensong/internal/testing/testseed"
 )
 
@@ -39,7 +40,7 @@ func withClone(t *testing.T, seed uint64, released ...int) *cluster {
 	}
 	c.judge = func(d *daemon, conf *evs.Configuration) {
 		var standing packet.Standing
-		if conf.Features.Has(evs.Level1) && majority([]string{"d00", "d01", "d02"}, conf.Members) {
+		if conf.Features.Has(evs.Level1) && peers.HasQuorum([]string{"d00", "d01", "d02"}, conf.Members) {
 			standing = packet.Standing{Kind: packet.QuorumOfSeveral, Ring: conf.ID.New.Seq}
 		}
 		c.After(2*time.Millisecond, func() { d.m.SetStanding(standing) })

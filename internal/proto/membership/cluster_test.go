@@ -478,11 +478,14 @@ func (c *cluster) dump() {
 		if d == nil {
 			continue
 		}
-		c.t.Logf("%v dead=%v %v ring %v members %v proposal %v", d.id, d.dead, d.m.State(), d.ring, d.members, d.m.ids(d.m.proposal))
+		c.t.Logf("%v dead=%v %v ring %v members %v proposal %v",
+			d.id, d.dead, d.m.State(), d.ring, d.members, d.m.table.IDs(d.m.proposal))
 		d.m.refreshSelf(d.local())
-		for _, s := range d.m.order {
-			r := d.m.rows[s]
-			c.t.Logf("    row %v state %d ring %v seq %d heard %v dead=%v age %v proposed %v %v backoff %v", r.id, r.state, r.ring, r.ringSeq, len(d.m.ids(r.heard)), r.dead, d.local()-r.rowAt, r.proposed, len(d.m.ids(r.proposal)), r.backoffUntil-d.local())
+		for _, s := range d.m.table.Order {
+			r := d.m.table.Rows[s]
+			c.t.Logf("    row %v state %d ring %v seq %d heard %v dead=%v age %v proposed %v %v backoff %v",
+				r.ID, r.State, r.Ring, r.RingSeq, len(d.m.table.IDs(r.Heard)), r.Dead, d.local()-r.RowAt,
+				r.Proposed, len(d.m.table.IDs(r.Proposal)), d.m.backoffs.Of(r).backoffUntil-d.local())
 		}
 		for _, n := range d.notes[max(0, len(d.notes)-30):] {
 			if n.Kind == NoteState || n.Kind == NoteSuspect {

@@ -11,12 +11,13 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // attempt is a ring that is being formed.
 type attempt struct {
 	ring         evs.RingID
-	set          set
+	set          peers.Set
 	me           int            // my index in ring order
 	token        *packet.Commit // as I forward it; nil until my entry is in it
 	mine         packet.CommitEntry
@@ -31,22 +32,22 @@ type attempt struct {
 // compute, so the token takes its first step through StepCommit.
 func (m *Machine) startCommit(now time.Duration, fx *Effects) {
 	top := m.known
-	for _, s := range m.order {
-		if m.proposal.has(s) {
-			top = max(top, m.rows[s].ringSeq)
+	for _, s := range m.table.Order {
+		if m.proposal.Has(s) {
+			top = max(top, m.table.Rows[s].RingSeq)
 		}
 	}
 	if top == math.MaxUint64 {
 		fx.Notes = append(fx.Notes, Note{Kind: NoteNumbersEnd, Ring: evs.RingID{Seq: top}})
 		m.refusing, m.unstoredAt = true, now
-		m.beginGather(now, m.confSet, nil, fx)
+		m.beginGather(now, m.table.Members, nil, fx)
 		return
 	}
 	m.known = top + 1
 	c := &packet.Commit{Ring: evs.RingID{Seq: m.known, Rep: m.cfg.Me.Inc}, Round: 1, Accelerated: m.cfg.Accelerated, Features: m.cfg.Features}
-	for _, s := range m.order {
-		if m.proposal.has(s) {
-			c.Entries = append(c.Entries, packet.CommitEntry{ID: m.rows[s].id, Addr: m.rows[s].addr})
+	for _, s := range m.table.Order {
+		if m.proposal.Has(s) {
+			c.Entries = append(c.Entries, packet.CommitEntry{ID: m.table.Rows[s].ID, Addr: m.table.Rows[s].Addr})
 		}
 	}
 	m.attempt = &attempt{ring: c.Ring, set: m.proposal}
@@ -66,8 +67,8 @@ func (m *Machine) armCommit(now time.Duration) {
 func (m *Machine) armForming(now time.Duration) {
 	m.tickAt = now + m.copyInterval()
 	m.probeAt = m.tickAt
-	if m.isLarge() {
-		m.probeAt = m.sentAt + m.timers.formingProbe
+	if m.table.IsLarge() {
+		m.probeAt = m.sentAt + m.timers.FormingProbe
 	}
 }
 
@@ -111,14 +112,14 @@ func (m *Machine) HandleCommit(now time.Duration, from netip.AddrPort, c *packet
 }
 
 // entrySet is the membership of c; empty if this daemon could not agree to it.
-func (m *Machine) entrySet(c *packet.Commit) set {
-	var s set
+func (m *Machine) entrySet(c *packet.Commit) peers.Set {
+	var s peers.Set
 	for i := range c.Entries {
-		r := m.byInc[c.Entries[i].ID.Inc]
-		if r == nil || r.id != c.Entries[i].ID || r.dead {
-			return set{}
+		r := m.table.Lookup(c.Entries[i].ID.Inc)
+		if r == nil || r.ID != c.Entries[i].ID || r.Dead {
+			return peers.Set{}
 		}
-		s.add(r.slot)
+		s.Add(r.Slot)
 	}
 	return s
 }
@@ -210,7 +211,7 @@ func (m *Machine) maybeForward(now time.Duration, fx *Effects) {
 	a.copies = 0
 	if a.me != 0 {
 		m.recover(now, fx)
-	} else if m.isLarge() {
+	} else if m.table.IsLarge() {
 		m.tickAt = now + m.copyInterval()
 	}
 }
@@ -225,8 +226,8 @@ func (m *Machine) recover(now time.Duration, fx *Effects) {
 	probeAt := m.probeAt
 	m.attempt.recoversFrom = now
 	m.transition(now, StateRecover, ReasonAllKnown, evs.ProcID{}, fx)
-	m.limitAt = now + m.recoverTimeout()
-	if m.isLarge() {
+	m.limitAt = now + m.detector.RecoverTimeout()
+	if m.table.IsLarge() {
 		m.tickAt, m.probeAt = now+m.copyInterval(), probeAt
 	} else {
 		m.armForming(now)
@@ -240,8 +241,8 @@ func (m *Machine) recover(now time.Duration, fx *Effects) {
 
 // addrOf is the address of a member: the source of its packets, else the address that the representative names.
 func (m *Machine) addrOf(e *packet.CommitEntry) netip.AddrPort {
-	if r := m.byInc[e.ID.Inc]; r != nil && r.addr.IsValid() && (r.addrDirect || !e.Addr.IsValid()) {
-		return r.addr
+	if r := m.table.Lookup(e.ID.Inc); r != nil && r.Addr.IsValid() && (r.AddrDirect || !e.Addr.IsValid()) {
+		return r.Addr
 	}
 	return e.Addr
 }
@@ -255,7 +256,7 @@ func (m *Machine) forward(fx *Effects) {
 	}
 	b := packet.AppendCommit(make([]byte, packet.HeaderSize, packet.HeaderSize+12+len(a.token.Entries)*96), a.token)
 	m.sealer.SealCommit(b, a.token.Features)
-	m.sendLong(m.rows[0].rowAt, []netip.AddrPort{to}, b, packet.KindCommit, fx)
+	m.sender.sendLong(m.table.Rows[0].RowAt, []netip.AddrPort{to}, b, packet.KindCommit, fx)
 	a.sent = true
 }
 
@@ -268,7 +269,20 @@ func (m *Machine) tickForming(now time.Duration, fx *Effects) {
 		m.forward(fx)
 	}
 	if now >= m.probeAt {
-		m.probeAt = now + m.jitter(m.timers.probe)
+		m.probeAt = now + m.jitter(m.timers.Probe)
 		m.sendNow(now, fx)
 	}
+}
+
+// copyInterval is the time until the next copy of the Commit token. The first one comes soon, because a long rotation
+// may lose the token many times. Later ones follow the size of the cluster, if all members wait longer for that: those
+// of older releases do not.
+func (m *Machine) copyInterval() time.Duration {
+	older := slices.ContainsFunc(m.table.Order, func(s int) bool {
+		return s != 0 && m.attempt.set.Has(s) && !m.table.Rows[s].Features.Has(evs.FeatureBrief)
+	})
+	if m.attempt.copies == 0 || older {
+		return m.timers.FirstCopy
+	}
+	return m.timers.LaterCopy
 }

@@ -9,8 +9,11 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/admit"
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // Config is the machine's configuration, for New and Reconfigure.
@@ -20,8 +23,8 @@ type Config struct {
 	Accelerated   bool             // the ring variant if I am representative
 	AutoVariant   bool             // no operator has chosen the variant, so rings of evs.Level2 are accelerated
 	TokenTimeout  time.Duration    // zero means 250ms; at least 12ms. All other timers derive from it.
-	FixedTimers   bool             // an operator has set timers; timers.go says which factors still apply
-	RollCall      RollCall         // whether rings with this daemon call the roll (silent.go)
+	FixedTimers   bool             // an operator has set timers; detect/timers.go says which factors still apply
+	RollCall      RollCall         // whether rings with this daemon call the roll (detect/silent.go)
 	StoredRingSeq uint64           // highest ring sequence known to stable storage
 	Stable        bool             // write ring sequences to stable storage (Stores, HandleStored); else assume it
 	StoreAhead    int              // ring numbers stored ahead of need; zero means 64, negative none
@@ -38,7 +41,7 @@ type Config struct {
 	// This daemon waits that long only beside such a release.
 	Wide bool
 
-	// These fields tell daemons of this cluster from strangers (strangers.go).
+	// These fields tell daemons of this cluster from strangers (admit/strangers.go).
 	DataVoters    []string    // configured voters of the replicated data
 	Named         []string    // further names of members that the configuration has
 	HasUnresolved bool        // the host name of a peer has no address yet
@@ -46,7 +49,8 @@ type Config struct {
 	PeerDigest    uint64      // of the peers as the operator has written them
 	KnownVoters   KnownVoters // from stable storage; fixed at New
 
-	// Timers. Zero means derived from the token timeout T, as given. Those marked * grow with the cluster (timers.go).
+	// Timers. Zero means derived from the token timeout T, as given. Those marked * grow with the cluster
+	// (detect/timers.go).
 	JoinInterval     time.Duration // T/12 *: between Joins while gathering, and between copies of a Commit token
 	ConsensusTimeout time.Duration // 2T/5 *: how long to wait for expected daemons; at least four Join intervals
 	StartHold        time.Duration // T *: how long a daemon that starts waits for the configured peers
@@ -59,7 +63,19 @@ type Config struct {
 	StoreRetry       time.Duration // 8T: time from a failed stable write to the next one
 }
 
-const defaultTokenTimeout = 250 * time.Millisecond
+// The types and values of settings that other packages define, so that a caller needs only this one for a Config.
+type (
+	RollCall    = detect.RollCall
+	KnownVoters = admit.KnownVoters
+	VoterAddr   = admit.VoterAddr
+)
+
+const (
+	RollCallAuto     = detect.RollCallAuto
+	RollCallOn       = detect.RollCallOn
+	RollCallOff      = detect.RollCallOff
+	WideTokenTimeout = detect.WideTokenTimeout
+)
 
 // defaultStoreAhead is how many ring numbers are stored ahead. A stored number that is never used costs nothing: EVS-8
 // only forbids installing a ring above the stored one. So a disk that is slow, or fails for a while, does not delay a
@@ -73,7 +89,7 @@ func (c Config) WithDefaults() Config {
 			*d = v
 		}
 	}
-	def(&c.TokenTimeout, defaultTokenTimeout)
+	def(&c.TokenTimeout, detect.DefaultTokenTimeout)
 	t := c.TokenTimeout
 	def(&c.JoinInterval, t/12)
 	def(&c.ConsensusTimeout, 2*t/5)
@@ -154,4 +170,28 @@ func (c Config) Validate() error {
 		bad("back-off maximum %v is below its minimum %v", d.BackoffMax, d.BackoffMin)
 	}
 	return errors.Join(errs...)
+}
+
+func (c *Config) forTable() peers.Config {
+	return peers.Config{
+		Me: c.Me, Features: c.Features, Peers: c.Peers, Listed: c.Listed, Voters: c.Voters,
+	}
+}
+
+func (c *Config) forDetector() detect.Config {
+	return detect.Config{
+		Me: c.Me, Features: c.Features, RollCall: c.RollCall, FixedTimers: c.FixedTimers, Local: c.Local, Wide: c.Wide,
+		TokenTimeout: c.TokenTimeout, ConsensusTimeout: c.ConsensusTimeout, CommitTimeout: c.CommitTimeout,
+		RecoverTimeout: c.RecoverTimeout, ReachTimeout: c.ReachTimeout,
+		JoinInterval: c.JoinInterval, ProbeInterval: c.ProbeInterval, StartHold: c.StartHold,
+		Daemons: max(len(c.Listed), len(c.Peers)), FactsBytes: len(c.Facts),
+	}
+}
+
+func (c *Config) forGate() admit.Config {
+	return admit.Config{
+		Me: c.Me, Features: c.Features, Peers: c.Peers, PeerDigest: c.PeerDigest,
+		Named: c.Named, DataVoters: c.DataVoters, Listed: c.Listed, Daemons: c.Daemons, Voters: c.Voters,
+		HasUnresolved: c.HasUnresolved, Join: c.Join, TokenTimeout: c.TokenTimeout, ProbeInterval: c.ProbeInterval,
+	}
 }

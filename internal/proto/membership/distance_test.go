@@ -6,7 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // Beside a released daemon, addresses in different networks choose the timers, and no daemon warns of a difference.
@@ -30,15 +33,16 @@ func TestWideBesideRelease(t *testing.T) {
 		c.Pass(20 * time.Second)
 		for _, i := range c.all() {
 			d := c.nodes[i]
-			if !c.together(c.all()...) || d.m.TokenTimeout() != timeout || d.noted(NoteTimeoutDiffers) > 0 {
-				t.Fatalf("LIVE-17: d%02d has the timeout %v, want %v and no warning", i, d.m.TokenTimeout(), timeout)
+			if !c.together(c.all()...) || d.m.detector.TokenTimeout() != timeout || d.noted(NoteTimeoutDiffers) > 0 {
+				t.Fatalf("LIVE-17: d%02d has the timeout %v, want %v and no warning",
+					i, d.m.detector.TokenTimeout(), timeout)
 			}
 		}
 	}
 	c.startAll(0)
 	expect(WideTokenTimeout)
 	c.kill(released)
-	expect(defaultTokenTimeout)
+	expect(detect.DefaultTokenTimeout)
 }
 
 // Brief packets echo each daemon in turn.
@@ -47,7 +51,7 @@ func TestLargeClusterMeasures(t *testing.T) {
 	c.Delay = 2 * time.Millisecond
 	c.Pass(4 * time.Second)
 	for _, d := range c.nodes[1:] {
-		got := c.nodes[0].m.RoundTrip(d.id).Present()
+		got := c.nodes[0].m.detector.RoundTrip(d.id).Present()
 		if got < 2*c.Delay || got > 2*(c.Delay+c.Jitter) {
 			t.Errorf("the round trip to %v is %v", d.id, got)
 		}
@@ -58,15 +62,17 @@ func TestLargeClusterMeasures(t *testing.T) {
 func TestFailureBlamesSlowMember(t *testing.T) {
 	d := startedCluster(t, 4, nil).nodes[0]
 	m := d.m
-	prompt := m.neighbor(m.confSet, -1)
-	slow := m.neighbor(m.confSet, 1)
+	prompt := m.table.Neighbor(m.table.Members, -1)
+	slow := m.table.Neighbor(m.table.Members, 1)
 	for i := range time.Duration(vetoAfter) {
-		slow.delay.Note(d.local()+(i+1)*time.Second, 50*time.Millisecond, false, m.limits)
-		m.countFailure(d.local(), m.confSet, prompt, &Effects{})
+		at := d.local() + (i+1)*time.Second
+		timing := packet.Timing{Echoes: []packet.Echo{{Stamp: packet.StampOf(at - 50*time.Millisecond)}}}
+		m.detector.ObserveTiming(at, slow, &timing, new(peers.NewSlotMap([]int{0})))
+		m.countFailure(d.local(), m.table.Members, prompt, &Effects{})
 	}
-	if prompt.vetoUntil != 0 || slow.vetoUntil == 0 {
+	if m.backoffs.Of(prompt).vetoUntil != 0 || m.backoffs.Of(slow).vetoUntil == 0 {
 		t.Errorf("LIVE-16: the vetoes of the prompt and the slow daemon end at %v, %v",
-			prompt.vetoUntil, slow.vetoUntil)
+			m.backoffs.Of(prompt).vetoUntil, m.backoffs.Of(slow).vetoUntil)
 	}
 }
 
@@ -85,28 +91,5 @@ func TestDistantTwinWaits(t *testing.T) {
 		if _, waits := c.nodes[1].m.Nameless(); !waits {
 			t.Fatal("NAMES: the twin uses the name")
 		}
-	}
-}
-
-// The timers ignore the round trip to a starved minority, but not while updates need all voters.
-func TestAllowanceForNeededVoter(t *testing.T) {
-	const trip = 300 * time.Millisecond
-	d := startedCluster(t, 3, nil).nodes[0]
-	m := d.m
-	starved := m.rows[1]
-	m.dataVoters = m.namesOf(m.confSet)
-	now := d.local()
-	for range 3 {
-		now += trip
-		m.takeSample(now, starved, trip, false)
-	}
-	m.ignored.add(starved.slot)
-	if got := m.allowanceFor(starved); got >= trip/2 {
-		t.Errorf("the timers allow %v for a starved minority", got)
-	}
-	m.votesNeededUntil = now + time.Second
-	m.findLate(now)
-	if got := m.allowanceFor(starved); got < trip {
-		t.Errorf("the timers allow %v for a needed voter at %v", got, trip)
 	}
 }

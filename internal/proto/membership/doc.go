@@ -7,6 +7,26 @@
 // ring of one, leave the ring, stand by the old ring's state as reported, recover on a new ring. It neither orders nor
 // recovers messages; order tells it about lost tokens, blamed members and completed installs.
 //
+// # From the paper to the code
+//
+//	Totem                                  here
+//	Operational state, foreign message     operational.go: probes, and maybeMerge
+//	token loss, failure to receive         HandleTokenLost, Suspect
+//	Gather state                           gather.go: enterGather
+//	Join message                           join.go receives it, and sender.go stands in for the broadcast
+//	proc set without the fail set          the proposal: candidates, propose
+//	consensus, and its timeout             maybeCommit, Advance
+//	Commit state, Commit token             commit.go
+//	Recover state                          StepRecover, HandleInstalled; package order recovers the messages
+//	ring sequence on stable storage        stores.go
+//	repeated failure with one membership   failures.go
+//
+// The machine makes every transition. Three packages do the work that the paper leaves out:
+//
+//   - peers has the table of known daemons, with its cliques and majorities (rows.go);
+//   - detect says which daemons count as heard, and how long the timers run (verdicts.go);
+//   - admit keeps the daemons of other clusters out (admission.go).
+//
 // # Choosing members
 //
 // Each daemon keeps a row for every daemon it knows: its state, its ring, the highest ring sequence it knows, the
@@ -16,7 +36,7 @@
 //
 // Deviation: SRP95 agrees on two sets, proc and fail, that only grow. With one-way or non-transitive reachability that
 // ends in configurations that never settle (LIVE-5). Here each daemon cuts all candidates into mutual cliques: first
-// one with a majority (prefer.go), then greedily and in ProcID order. It proposes the clique that contains itself, so
+// one with a majority (in peers), then greedily and in ProcID order. It proposes the clique that contains itself, so
 // equal matrices give equal proposals. A daemon expresses every local veto (a suspected member, a bad link, a
 // superseded incarnation) as "I do not hear it" in its own row. So the matrix is the only input, and the others see the
 // veto.
@@ -43,8 +63,6 @@
 // Configuration files list the daemons of a cluster. They may differ while an operator changes one after the other:
 // lists.go has the rule.
 //
-// Daemons of other clusters are ignored (strangers.go), and voters remember each other (known.go).
-//
 // One daemon has a name (names.go), packets go to addresses that answer (addresses.go), and ring numbers near the end
 // of their range are refused (numbers.go).
 //
@@ -64,7 +82,7 @@
 //	Suspect       ignore     veto             veto, gather        veto, gather      veto, gather    ignore
 //	Refused       ignore     propose          gather              gather            gather          ignore
 //	Silent        impossible propose          impossible          impossible        gather          ignore
-//	Late, Accused count a failure; gather if this daemon then stays out (unsound.go)
+//	Late, Accused count a failure; gather if this daemon then stays out (verdicts.go)
 //	Token         ignore     ignore           ignore              it went through   ignore          ignore
 //	Installed     impossible impossible       impossible          operational       impossible      ignore
 //	Leave         left       good-bye         good-bye            good-bye          good-bye        ignore
@@ -73,11 +91,8 @@
 //
 // # Timers
 //
-// All derive from the token timeout T, 250 ms unless configured: Joins every T/12, consensus after 2T/5, a probe every
-// 4T/5. With more than 16 daemons these grow, so that the traffic stays bounded. The Commit timeout is 2T/5 and T/25
-// per member. Silence means deafness after six probe intervals; if the peer is known to gather, after one and a half
-// consensus timeouts. timers.go has the table of the times in force. They also follow the round trips that echo.go
-// measures (distance.go), and sites.go adapts them to uplinks. Late daemons stay out (late.go).
+// Package detect derives all times from the token timeout; docs/protocol/detection.md has the table. The machine runs
+// the timers.
 //
 // The consensus timeout is below the token timeout, against the warning of P-23. It is safe here: a Join of any member
 // makes all others gather at once, so no member notices the loss a token timeout later.
@@ -89,6 +104,5 @@
 // failures all members give up a link, so that the next attempt differs in any case (recovery.md, step 7). Some daemons
 // keep sending, but a ring could not keep them. After three such rings, the next merge with them waits for a back-off,
 // which doubles each time. Silence in between ends the back-off, because the circumstances have changed. The back-off
-// delays the daemon that starts a merge, not an invited one. loss.go vetoes single lossy links. A daemon that package
-// health finds unsound keeps itself out (unsound.go). silent.go takes the verdicts of roll calls.
+// delays the daemon that starts a merge, not an invited one.
 package membership

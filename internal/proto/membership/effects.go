@@ -310,23 +310,24 @@ const (
 	// NoteStoreFailed: a stable write failed with Err, the first failure after a success. This daemon refuses rings
 	// until a write succeeds.
 	NoteStoreFailed
-	// NoteOverloaded: this daemon has stretched its timers (overload.go). NoteOverloadEnded: they are normal again.
+	// NoteOverloaded: this daemon has stretched its timers (detect/overload.go). NoteOverloadEnded: they are normal
+	// again.
 	NoteOverloaded
 	NoteOverloadEnded
 	// NoteSilent: Peer has not answered the roll call of Ring for Silence, and is excluded until it speaks.
 	NoteSilent
-	// NoteStaysOut: this daemon is unsound for Reason, and stays out (unsound.go). NotePeerStaysOut: Peer does.
+	// NoteStaysOut: this daemon is unsound for Reason, and stays out (detect/unsound.go). NotePeerStaysOut: Peer does.
 	NoteStaysOut
 	NotePeerStaysOut
 	// NoteSteady: this daemon returns because it is steady. NoteNeeded: the majority or its clients need it.
 	NoteSteady
 	NoteNeeded
-	// NoteStranger: Peer, at Addr, is ignored because it belongs to another cluster (strangers.go).
+	// NoteStranger: Peer, at Addr, is ignored because it belongs to another cluster (admit/strangers.go).
 	NoteStranger
 	// NoteUninvited: Peer, at Addr, is ignored because this daemon has no voters, and waits for the cluster of its
-	// configured peers (sponsor.go).
+	// configured peers (admit/sponsor.go).
 	NoteUninvited
-	// NoteLate: Peer stays out because its RoundTrip is late (late.go). Without Peer, this daemon does.
+	// NoteLate: Peer stays out because its RoundTrip is late (detect/late.go). Without Peer, this daemon does.
 	NoteLate
 	// NoteLateEnds: this daemon was late, and is a member of the majority again.
 	NoteLateEnds

@@ -59,15 +59,16 @@ func TestIgnoredAttemptsAreBounded(t *testing.T) {
 		d := startedCluster(t, 24, nil).nodes[0]
 		m := d.m
 		for range 20 {
-			m.health.Late(m.healthTime(d.local()), row.delay)
+			m.detector.ObserveLateTimer(d.local(), row.delay)
 		}
-		suspect := m.neighbor(m.confSet, 1)
+		suspect := m.table.Neighbor(m.table.Members, 1)
 		for range row.failures {
-			m.countFailure(d.local(), m.confSet, suspect, &Effects{})
+			m.countFailure(d.local(), m.table.Members, suspect, &Effects{})
 			m.sendNow(d.local(), &Effects{})
 		}
-		if m.Slowdown() != row.slowdown || (suspect.vetoUntil != 0) != row.vetoes {
-			t.Errorf("%+v: LIVE-12: the slowdown is %d, and the veto ends at %v", row, m.Slowdown(), suspect.vetoUntil)
+		if m.detector.Slowdown() != row.slowdown || (m.backoffs.Of(suspect).vetoUntil != 0) != row.vetoes {
+			t.Errorf("%+v: LIVE-12: the slowdown is %d, and the veto ends at %v",
+				row, m.detector.Slowdown(), m.backoffs.Of(suspect).vetoUntil)
 		}
 	}
 }
@@ -76,12 +77,13 @@ func TestIgnoredAttemptsAreBounded(t *testing.T) {
 func TestStarvedMemberExplainsFailures(t *testing.T) {
 	d := startedCluster(t, 6, nil).nodes[0]
 	m := d.m
-	suspect := m.neighbor(m.confSet, -1)
-	m.ignored.add(m.neighbor(m.confSet, 1).slot)
+	suspect := m.table.Neighbor(m.table.Members, -1)
+	m.table.Neighbor(m.table.Members, 1).Condition |= packet.Starved
+	m.keepPace(d.local())
 	for failures := 1; failures <= changeAfter; failures++ {
-		m.countFailure(d.local(), m.confSet, suspect, &Effects{})
-		if hasVeto := suspect.vetoUntil != 0; hasVeto != (failures == changeAfter) {
-			t.Fatalf("LIVE-12: after %d failures, the veto ends at %v", failures, suspect.vetoUntil)
+		m.countFailure(d.local(), m.table.Members, suspect, &Effects{})
+		if hasVeto := m.backoffs.Of(suspect).vetoUntil != 0; hasVeto != (failures == changeAfter) {
+			t.Fatalf("LIVE-12: after %d failures, the veto ends at %v", failures, m.backoffs.Of(suspect).vetoUntil)
 		}
 	}
 }

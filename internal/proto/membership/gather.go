@@ -9,32 +9,37 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // enterGather leaves the ring, or abandons the attempt, and looks for the next membership. extra are daemons to expect
 // besides the present members. trigger, if any, is the daemon whose Join led here; that Join counts in this gather.
-func (m *Machine) enterGather(now time.Duration, why Reason, who evs.ProcID, extra set, trigger *row, fx *Effects) {
+func (m *Machine) enterGather(now time.Duration, why Reason, who evs.ProcID, extra peers.Set, trigger *peers.Row,
+	fx *Effects,
+) {
 	expected := m.leaveRing(now, why, who, trigger, fx)
-	m.beginGather(now, expected.union(extra), trigger, fx)
+	m.beginGather(now, expected.Union(extra), trigger, fx)
 }
 
 // leaveRing is the first half of enterGather. It returns the members of the ring or the attempt.
-func (m *Machine) leaveRing(now time.Duration, why Reason, who evs.ProcID, trigger *row, fx *Effects) set {
+func (m *Machine) leaveRing(now time.Duration, why Reason, who evs.ProcID, trigger *peers.Row, fx *Effects) peers.Set {
 	timeout := why == ReasonTokenLost || why == ReasonCommitTimeout || why == ReasonRecoverTimeout
 	if timeout {
-		m.timedOut = true
-		if m.health.Waited(m.healthTime(now), false) {
+		m.detector.ObserveTimeout()
+		if m.detector.ObserveWait(now, false) {
 			m.maybeStayOut(now, fx)
 		}
 	}
-	expected := m.confSet
+	expected := m.table.Members
 	if a := m.attempt; a != nil {
 		expected = a.set // do not wait again for daemons lost before the attempt
 		m.countFailure(now, a.set, m.failedLink(a), fx)
 	}
 	if m.state == StateOperational {
 		m.cause, m.causedBy = why, who
-		m.choosePatience(now, trigger)
+		if m.detector.ChoosePatience(now, trigger) {
+			m.keepPace(now)
+		}
 	}
 	m.transition(now, StateGather, why, who, fx)
 	m.attempt = nil
@@ -43,26 +48,26 @@ func (m *Machine) leaveRing(now time.Duration, why Reason, who evs.ProcID, trigg
 }
 
 // beginGather starts over within Gather.
-func (m *Machine) beginGather(now time.Duration, expected set, trigger *row, fx *Effects) {
-	for _, s := range m.order {
-		if r := m.rows[s]; r != trigger {
-			r.proposed = false
+func (m *Machine) beginGather(now time.Duration, expected peers.Set, trigger *peers.Row, fx *Effects) {
+	for _, s := range m.table.Order {
+		if r := m.table.Rows[s]; r != trigger {
+			r.Proposed = false
 		}
 	}
 	m.settled, m.agreedAt, m.gatheredAt = false, never, now
-	m.core, m.proposal = expected, set{}
-	m.core.add(0)
+	m.core, m.proposal = expected, peers.Set{}
+	m.core.Add(0)
 	m.expected = m.core
-	m.sought = m.sought.union(m.expected)
+	m.sought = m.sought.Union(m.expected)
 	m.tickAt = now + m.joinInterval()
 	if m.outside() {
-		m.proposal.add(0)
+		m.proposal.Add(0)
 		m.limitAt = now + m.cfg.StoreRetry
 		m.sendNow(now, fx)
 		return
 	}
-	if m.health.StaysOut() { // the others must not wait for this daemon
-		m.proposal.add(0)
+	if m.detector.StaysOut() { // the others must not wait for this daemon
+		m.proposal.Add(0)
 		m.sendNow(now, fx)
 	}
 	m.waitFrom = now
@@ -75,51 +80,51 @@ func (m *Machine) beginGather(now time.Duration, expected set, trigger *row, fx 
 
 // extendHold lets a starting daemon wait for as long as more daemons of a large cluster appear.
 func (m *Machine) extendHold(now time.Duration) {
-	heard := m.rows[0].heard.len()
-	if m.hold && m.state == StateGather && len(m.cfg.Peers) > largeAt && heard > m.holdPeers {
+	heard := m.table.Rows[0].Heard.Len()
+	if m.hold && m.state == StateGather && len(m.cfg.Peers) > peers.LargeAt && heard > m.holdPeers {
 		m.holdPeers, m.waitFrom = heard, now
 	}
 }
 
 // invited is the proposal that r has sent, if I am in it.
-func (m *Machine) invited(r *row) set {
-	if r.usable() && r.state == packet.StateGather && r.proposed && r.proposal.has(0) {
-		return r.proposal
+func (m *Machine) invited(r *peers.Row) peers.Set {
+	if r.Usable() && r.State == packet.StateGather && r.Proposed && r.Proposal.Has(0) {
+		return r.Proposal
 	}
-	return set{}
+	return peers.Set{}
 }
 
 // widen adds newcomers to the expected set: r, which has just sent a Join, if it gathers, and the daemons that it
 // proposes together with this one. The clique decides whether they fit together; the timer, whether they come in time.
-func (m *Machine) widen(r *row) {
-	if m.settled || !r.usable() || r.kept || r.barred || r.state != packet.StateGather || !r.proposed {
+func (m *Machine) widen(r *peers.Row) {
+	if m.settled || m.keepsOut(r) || r.State != packet.StateGather || !r.Proposed {
 		return
 	}
 	more := m.invited(r)
-	more.add(r.slot)
-	m.expected = m.expected.union(more)
-	m.sought = m.sought.union(more)
+	more.Add(r.Slot)
+	m.expected = m.expected.Union(more)
+	m.sought = m.sought.Union(more)
 }
 
 // candidates are the daemons that the proposal is chosen from: until settled the expected ones, then those that gather.
-func (m *Machine) candidates(now time.Duration) set {
-	var c set
-	c.add(0)
-	if m.isolated || m.health.StaysOut() {
+func (m *Machine) candidates(now time.Duration) peers.Set {
+	var c peers.Set
+	c.Add(0)
+	if m.isolated || m.detector.StaysOut() {
 		return c
 	}
-	for _, s := range m.order {
-		r := m.rows[s]
-		if s == 0 || !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed || r.barred {
+	for _, s := range m.table.Order {
+		r := m.table.Rows[s]
+		if s == 0 || m.keepsOut(r) || now < m.backoffs.Of(r).vetoUntil || m.detector.Vetoes(r) {
 			continue
 		}
-		counts := m.expected.has(s) && !m.hasFallenSilent(now, r)
+		counts := m.expected.Has(s) && !m.hasFallenSilent(now, r)
 		if m.settled {
-			gathers := r.state == packet.StateGather && now-r.rowAt <= m.timers.gather
+			gathers := r.State == packet.StateGather && now-r.RowAt <= m.timers.Gather
 			counts = gathers || m.isAhead(now, r)
 		}
-		if counts && !m.shuns(r) {
-			c.add(s)
+		if counts {
+			c.Add(s)
 		}
 	}
 	return c
@@ -127,25 +132,25 @@ func (m *Machine) candidates(now time.Duration) set {
 
 // hasFallenSilent reports whether this daemon has ceased to hear the gathering daemon r, and has no recent row of r.
 // Other rows may still say that they hear r. A clique with r would then have no room for this daemon.
-func (m *Machine) hasFallenSilent(now time.Duration, r *row) bool {
-	return m.sendsJoins(r) && now-r.rowAt > m.timers.gather && !m.hears(now, r)
+func (m *Machine) hasFallenSilent(now time.Duration, r *peers.Row) bool {
+	return m.table.SendsJoins(r) && now-r.RowAt > m.timers.Gather && !m.hears(now, r)
 }
 
 // isAhead reports whether r has probably taken the Commit token of an attempt that needs this daemon. Within a commit
 // timeout, the token arrives here or r gathers again. A proposal without r would end a slow attempt, or split the ring.
-func (m *Machine) isAhead(now time.Duration, r *row) bool {
-	needsMe := r.state == packet.StateForming && r.proposal.has(0)
-	return needsMe && now-r.stateAt <= m.commitTimeout(r.proposal.len())
+func (m *Machine) isAhead(now time.Duration, r *peers.Row) bool {
+	needsMe := r.State == packet.StateForming && r.Proposal.Has(0)
+	return needsMe && now-r.StateAt <= m.detector.CommitTimeout(r.Proposal.Len())
 }
 
 // best is the proposal that follows from the table. Until settled, newcomers are added to a clique of the previous
 // members: an incomplete matrix must not let a newcomer displace a member.
-func (m *Machine) best(now time.Duration) set {
+func (m *Machine) best(now time.Duration) peers.Set {
 	cand := m.candidates(now)
 	if m.settled {
-		return m.clique(cand)
+		return m.table.Clique(cand)
 	}
-	return m.extend(m.clique(cand.and(m.core)), cand.minus(m.core))
+	return m.table.Extend(m.table.Clique(cand.And(m.core)), cand.Minus(m.core))
 }
 
 // propose computes my proposal, sends it if it has changed, and commits if all agree.
@@ -155,13 +160,13 @@ func (m *Machine) propose(now time.Duration, fx *Effects) {
 	}
 	m.refreshSelf(now)
 	p := m.best(now)
-	if m.agreedAt != never && m.proposal.subsetOf(p) && now-m.agreedAt <= m.commitTimeout(m.proposal.len()) {
+	if m.agreedAt != never && m.proposal.SubsetOf(p) && now-m.agreedAt <= m.detector.CommitTimeout(m.proposal.Len()) {
 		p = m.proposal // the Commit token is on its way; newcomers can merge later
 	}
 	if p != m.proposal {
 		m.proposal, m.agreedAt = p, never
-		m.sought = m.sought.union(p)
-		m.sendSoon(now, m.changeGap(), fx)
+		m.sought = m.sought.Union(p)
+		m.sendSoon(now, m.detector.ChangeGap(m.hold), fx)
 	}
 	m.maybeCommit(now, fx)
 }
@@ -170,13 +175,13 @@ func (m *Machine) propose(now time.Duration, fx *Effects) {
 // member of my proposal has sent me a Join with exactly my proposal. The other members then wait for the Commit token,
 // and a member that has taken it still counts as agreeing.
 func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
-	for _, s := range m.order {
-		if s == 0 || !m.proposal.has(s) {
+	for _, s := range m.table.Order {
+		if s == 0 || !m.proposal.Has(s) {
 			continue
 		}
-		r := m.rows[s]
-		hasProposed := r.proposed || (m.agreedAt != never && m.isAhead(now, r))
-		if !hasProposed || r.proposal != m.proposal {
+		r := m.table.Rows[s]
+		hasProposed := r.Proposed || (m.agreedAt != never && m.isAhead(now, r))
+		if !hasProposed || r.Proposal != m.proposal {
 			m.agreedAt = never
 			return
 		}
@@ -188,8 +193,7 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 		return
 	}
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
-	isSlow := m.timers.shared > m.cfg.TokenTimeout || m.timers.isDistant || m.timers.slowestStretch > 1
-	lacksPartner := !m.settled && isSlow && !m.core.subsetOf(m.proposal)
+	lacksPartner := !m.settled && m.detector.AreChangesSlow() && !m.core.SubsetOf(m.proposal)
 	mayWait := lacksPartner || (m.settled && now < m.partnerUntil)
 	if mayWait && m.hasBusyPartner(now) {
 		return
@@ -197,7 +201,7 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	if m.agreedAt == never {
 		m.agreedAt = now
 	}
-	if m.lowest(m.proposal) == 0 {
+	if m.table.Lowest(m.proposal) == 0 {
 		m.startCommit(now, fx)
 	}
 }
@@ -206,11 +210,11 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 // again, or hears this daemon and takes it in. Without a wait for it, two halves on a slow network could take turns:
 // each forms a ring of its own while the other one waits.
 func (m *Machine) hasBusyPartner(now time.Duration) bool {
-	return slices.ContainsFunc(m.order, func(s int) bool {
-		r := m.rows[s]
-		isBusy := r.state == packet.StateForming || (r.state == packet.StateOperational && r.ringAt >= m.gatheredAt)
-		isHeard := now-r.rowAt <= m.timers.gather && m.hears(now, r)
-		return s != 0 && m.core.has(s) && isBusy && isHeard
+	return slices.ContainsFunc(m.table.Order, func(s int) bool {
+		r := m.table.Rows[s]
+		isBusy := r.State == packet.StateForming || (r.State == packet.StateOperational && r.RingAt >= m.gatheredAt)
+		isHeard := now-r.RowAt <= m.timers.Gather && m.hears(now, r)
+		return s != 0 && m.core.Has(s) && isBusy && isHeard
 	})
 }
 
@@ -218,39 +222,43 @@ func (m *Machine) hasBusyPartner(now time.Duration) bool {
 // configured peer sends and all senders are in the proposal.
 func (m *Machine) mayStartEarly(now time.Duration) bool {
 	rings := map[evs.RingID]int{}
-	for _, s := range m.order {
-		if m.proposal.has(s) {
-			if rings[m.rows[s].ring]++; rings[m.rows[s].ring] > 1 {
+	for _, s := range m.table.Order {
+		if m.proposal.Has(s) {
+			rings[m.table.Rows[s].Ring]++
+			if rings[m.table.Rows[s].Ring] > 1 {
 				return true
 			}
 		}
 	}
-	for _, s := range m.order {
-		if r := m.rows[s]; s != 0 && m.hears(now, r) && !m.proposal.has(s) {
+	for _, s := range m.table.Order {
+		if r := m.table.Rows[s]; s != 0 && m.hears(now, r) && !m.proposal.Has(s) {
 			return false
 		}
 	}
-	heard := make(map[netip.AddrPort]bool, len(m.order))
-	for _, s := range m.order {
-		if r := m.rows[s]; s != 0 && m.hears(now, r) {
-			heard[r.addr] = true
+	heard := make(map[netip.AddrPort]bool, len(m.table.Order))
+	for _, s := range m.table.Order {
+		if r := m.table.Rows[s]; s != 0 && m.hears(now, r) {
+			heard[r.Addr] = true
 		}
 	}
-	return !slices.ContainsFunc(m.cfg.Peers, func(a netip.AddrPort) bool { return !heard[a] && !slices.Contains(m.ownAddrs, a) })
+	return !slices.ContainsFunc(m.cfg.Peers, func(a netip.AddrPort) bool {
+		return !heard[a] && !slices.Contains(m.sender.ownAddrs, a)
+	})
 }
 
 // tickGather repeats the Join and computes the proposal again.
 func (m *Machine) tickGather(now time.Duration, fx *Effects) {
 	m.tickAt = now + m.joinInterval()
 	if m.outside() {
-		m.tickAt = now + m.timers.quickProbe // only so that no daemon waits for me
+		m.tickAt = now + m.timers.QuickProbe // only so that no daemon waits for me
 	}
-	if m.agreedAt != never && m.lowest(m.proposal) != 0 && now-m.agreedAt > m.commitTimeout(m.proposal.len()) {
+	awaitsToken := m.agreedAt != never && m.table.Lowest(m.proposal) != 0
+	if awaitsToken && now-m.agreedAt > m.detector.CommitTimeout(m.proposal.Len()) {
 		// All agreed, and the Commit token did not reach me.
 		m.agreedAt = now
-		suspect := m.neighbor(m.proposal, -1)
+		suspect := m.table.Neighbor(m.proposal, -1)
 		// In a large cluster, the last holder reports the link. A holder knows a higher ring number than this daemon.
-		if m.isLarge() || suspect.ringSeq <= m.known {
+		if m.table.IsLarge() || suspect.RingSeq <= m.known {
 			suspect = nil
 		}
 		m.countFailure(now, m.proposal, suspect, fx)
@@ -258,9 +266,18 @@ func (m *Machine) tickGather(now time.Duration, fx *Effects) {
 	m.propose(now, fx)
 	switch {
 	case m.state != StateGather:
-	case m.isLarge():
-		m.sendSoon(now, m.changeGap()*3/4, fx)
+	case m.table.IsLarge():
+		m.sendSoon(now, m.detector.ChangeGap(m.hold)*3/4, fx)
 	case now > m.sentAt:
 		m.sendNow(now, fx)
 	}
 }
+
+// joinInterval is the time between two Joins, or up to an eighth less.
+func (m *Machine) joinInterval() time.Duration {
+	d := m.timers.Join
+	return d - d/8 + time.Duration(m.rnd.Int64N(int64(d/8)+1))
+}
+
+// ownProposal returns the membership that this daemon would agree to.
+func (m *Machine) ownProposal() peers.Set { return m.proposal }

@@ -7,23 +7,24 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // startedGather returns a daemon of a ring of seven that has begun to gather, the rows in ring order, and the time.
-func startedGather(t *testing.T, me int) (m *Machine, rows []*row, now time.Duration) {
+func startedGather(t *testing.T, me int) (m *Machine, rows []*peers.Row, now time.Duration) {
 	d := startedCluster(t, 7, nil).nodes[me]
 	m = d.m
 	now = d.local()
-	for _, s := range m.order {
-		r := m.rows[s]
+	for _, s := range m.table.Order {
+		r := m.table.Rows[s]
 		rows = append(rows, r)
 		if s != 0 {
-			r.state = packet.StateGather
-			r.heardAt = now
-			r.rowAt = now
+			r.State = packet.StateGather
+			r.HeardAt = now
+			r.RowAt = now
 		}
 	}
-	m.enterGather(now, ReasonTokenLost, m.cfg.Me, set{}, nil, &Effects{})
+	m.enterGather(now, ReasonTokenLost, m.cfg.Me, peers.Set{}, nil, &Effects{})
 	return m, rows, now
 }
 
@@ -32,14 +33,15 @@ func TestSilentMemberDisplacesNoDaemon(t *testing.T) {
 	for isRelayed, want := range map[bool]int{false: 6, true: 1} {
 		m, rows, now := startedGather(t, 6)
 		silent := rows[0]
-		silent.heardAt = now - 2*m.timers.gather
-		silent.stateAt = silent.heardAt
+		silent.HeardAt = now - 2*m.timers.Gather
+		silent.StateAt = silent.HeardAt
 		if !isRelayed { // otherwise only the link is cut, and the order of the file decides
-			silent.rowAt = silent.heardAt
+			silent.RowAt = silent.HeardAt
 		}
 		m.propose(now, &Effects{})
-		if m.proposal.len() != want {
-			t.Errorf("LIVE-12: with relays %t, the proposal is %v, want %d daemons", isRelayed, m.namesOf(m.proposal), want)
+		if m.proposal.Len() != want {
+			t.Errorf("LIVE-12: with relays %t, the proposal is %v, want %d daemons",
+				isRelayed, m.table.NamesOf(m.proposal), want)
 		}
 	}
 }
@@ -62,22 +64,22 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 	} {
 		m, rows, now := startedGather(t, 3)
 		holder := rows[1]
-		holder.state = packet.StateForming
-		holder.proposal = m.proposal
-		holder.rowAt = now - row.age
-		holder.stateAt = now - row.formed
+		holder.State = packet.StateForming
+		holder.Proposal = m.proposal
+		holder.RowAt = now - row.age
+		holder.StateAt = now - row.formed
 		if !row.needsMe {
-			holder.proposal.del(0)
+			holder.Proposal.Delete(0)
 		}
-		rows[0].rowAt = now - 2*m.timers.gather
-		rows[2].rowAt = rows[0].rowAt
-		var rest set
+		rows[0].RowAt = now - 2*m.timers.Gather
+		rows[2].RowAt = rows[0].RowAt
+		var rest peers.Set
 		for _, r := range rows[3:] {
-			rest.add(r.slot)
+			rest.Add(r.Slot)
 		}
 		for _, r := range rows[4:] {
-			r.proposal = rest
-			r.proposed = true
+			r.Proposal = rest
+			r.Proposed = true
 		}
 		m.settled = true
 		m.partnerUntil = now - time.Second // a starved representative can begin the attempt that late
@@ -85,10 +87,10 @@ func TestRestWaitsForStuckAttempt(t *testing.T) {
 		m.propose(now, &Effects{})
 		want := rest
 		if row.want == StateGather {
-			want.add(holder.slot)
+			want.Add(holder.Slot)
 		}
 		if m.proposal != want || m.state != row.want {
-			t.Errorf("%+v: LIVE-12: the daemon proposes %v in the state %v", row, m.namesOf(m.proposal), m.state)
+			t.Errorf("%+v: LIVE-12: the daemon proposes %v in the state %v", row, m.table.NamesOf(m.proposal), m.state)
 		}
 	}
 }
@@ -100,12 +102,12 @@ func TestRowShowsStartOfAttempt(t *testing.T) {
 	for i, step := range []struct {
 		ringSeq uint64
 		begins  bool
-	}{{holder.ringSeq, true}, {holder.ringSeq, false}, {holder.ringSeq + 1, true}} {
+	}{{holder.RingSeq, true}, {holder.RingSeq, false}, {holder.RingSeq + 1, true}} {
 		now += time.Millisecond
-		p := packet.ProcInfo{Version: holder.version + 1, State: packet.StateForming, RingSeq: step.ringSeq}
-		m.take(now, holder, &p, &slotMap{})
-		if (holder.stateAt == now) != step.begins {
-			t.Errorf("LIVE-12: after row %d, the attempt began %v ago", i, now-holder.stateAt)
+		p := packet.ProcInfo{Version: holder.Version + 1, State: packet.StateForming, RingSeq: step.ringSeq}
+		m.take(now, holder, &p, &peers.SlotMap{})
+		if (holder.StateAt == now) != step.begins {
+			t.Errorf("LIVE-12: after row %d, the attempt began %v ago", i, now-holder.StateAt)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testmutant"
 )
@@ -55,8 +56,8 @@ func TestLargeClusterWithDeafMember(t *testing.T) {
 	}
 	deaf.input(func(now time.Duration, fx *Effects) { deaf.m.Suspect(now, deaf.id, ReasonFailedToReceive, fx) })
 	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
-	if c.nodes[0].m.confSet.len() != n-1 {
-		t.Errorf("LIVE-6: the next ring has %d members", c.nodes[0].m.confSet.len())
+	if c.nodes[0].m.table.Members.Len() != n-1 {
+		t.Errorf("LIVE-6: the next ring has %d members", c.nodes[0].m.table.Members.Len())
 	}
 	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
 }
@@ -101,7 +102,7 @@ func TestLargeClusterLinkWithoutTokens(t *testing.T) {
 		begin := c.Now
 		c.kill(5)
 		c.within(30*time.Second, "LIVE-7", func() bool { return c.installsSince(0, begin) > 0 })
-		if members := c.nodes[0].m.confSet.len(); members != n-2 {
+		if members := c.nodes[0].m.table.Members.Len(); members != n-2 {
 			t.Errorf("LIVE-7: the ring has %d members", members)
 		}
 	}
@@ -118,7 +119,7 @@ func TestLargeClusterVeto(t *testing.T) {
 	}
 	d.input(func(now time.Duration, fx *Effects) { d.m.Suspect(now, c.nodes[n-1].id, ReasonFailedToReceive, fx) })
 	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
-	if members := c.nodes[0].m.confSet.len(); members != n-1 {
+	if members := c.nodes[0].m.table.Members.Len(); members != n-1 {
 		t.Errorf("LIVE-6: the next ring has %d members", members)
 	}
 }
@@ -133,12 +134,13 @@ func TestLostProbeAfterInstall(t *testing.T) {
 	c.kill(23)
 	c.within(2*time.Second, "the change", func() bool { return c.together(c.all()...) })
 	m := receiver.m
-	r := m.lookup(sender.id.Inc)
-	later := receiver.local() + m.timers.probe
+	r := m.table.Lookup(sender.id.Inc)
+	later := receiver.local() + m.timers.Probe
 	if !m.hears(later, r) {
 		t.Error("LIVE-12: a member counts as unheard before its second probe")
 	}
-	m.take(later, r, &packet.ProcInfo{Version: r.version + 1, State: packet.StateGather, RingSeq: m.known}, &slotMap{})
+	info := &packet.ProcInfo{Version: r.Version + 1, State: packet.StateGather, RingSeq: m.known}
+	m.take(later, r, info, &peers.SlotMap{})
 	if !m.hears(later, r) {
 		t.Error("LIVE-12: a member counts as unheard as soon as another one reports its new gather")
 	}

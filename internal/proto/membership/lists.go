@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // Deviation: in the papers every daemon belongs to the cluster. Here lists in configuration files decide. An operator
@@ -25,33 +26,28 @@ import (
 // removeAfter is the delay, in probe intervals, from the moment when the last list drops a member until its removal.
 const removeAfter = 2
 
-// lists reports whether my configuration has a daemon of this name.
-func (m *Machine) lists(name string) bool {
-	return m.cfg.Listed == nil || slices.Contains(m.cfg.Listed, name)
-}
-
 // takeLists takes what j says about its sender's configuration.
-func (m *Machine) takeLists(r *row, j *packet.Join, slots *slotMap, fx *Effects) {
-	r.listed = slots.of(j.Listed)
-	r.features, r.placed = j.Features&^evs.Said, j.Features.Has(evs.InPlace)
-	timeout, probe := time.Duration(m.timeoutIn(j))*time.Millisecond, time.Duration(j.ProbeInterval)*time.Millisecond
-	starving := (r.condition^j.Condition)&packet.Starved != 0
-	m.takeCondition(r, j.Condition, fx)
-	asksWide := m.asksWide(j) || (r.asksWide && !j.Level1)
-	if timeout != r.timeout || probe != r.probe || starving || asksWide != r.asksWide {
-		r.asksWide = asksWide
-		r.timeout, r.probe = timeout, probe
-		m.keepPace(r.heardAt)
+func (m *Machine) takeLists(r *peers.Row, j *packet.Join, slots *peers.SlotMap, fx *Effects) {
+	r.Listed = slots.Of(j.Listed)
+	r.Features, r.Placed = j.Features&^evs.Said, j.Features.Has(evs.InPlace)
+	withdraws, needsUpdate := m.detector.ObserveCondition(r, j)
+	if withdraws {
+		fx.Notes = append(fx.Notes, Note{Kind: NotePeerStaysOut, Peer: r.ID, Reason: m.whyOut(r.HeardAt, r)})
+	}
+	if needsUpdate {
+		m.keepPace(r.HeardAt)
 	}
 }
 
 // unlisted reports whether no list that counts has r.
-func (m *Machine) unlisted(now time.Duration, r *row) bool {
-	if r.mine {
+func (m *Machine) unlisted(now time.Duration, r *peers.Row) bool {
+	if r.IsListed {
 		return false
 	}
-	for _, s := range m.order {
-		if q := m.rows[s]; q != r && q.mine && q.listed.has(r.slot) && q.usable() && now-q.spokeAt <= m.windowOf(q) {
+	for _, s := range m.table.Order {
+		q := m.table.Rows[s]
+		listsIt := q != r && q.IsListed && q.Listed.Has(r.Slot)
+		if listsIt && q.Usable() && now-q.SpokeAt <= m.table.WindowOf(q) {
 			return false
 		}
 	}
@@ -63,34 +59,35 @@ func (m *Machine) refreshLists(now time.Duration) {
 	if m.cfg.Listed == nil {
 		return // none is kept out, and Reconfigure has updated all rows
 	}
-	for _, s := range m.order {
-		r := m.rows[s]
-		if r.isStranger || !m.unlisted(now, r) {
-			r.welcome()
+	for _, s := range m.table.Order {
+		r := m.table.Rows[s]
+		if m.barriers.Of(r).isStranger || !m.unlisted(now, r) {
+			m.welcome(r)
 			continue
 		}
-		if r.unlistedAt == never {
-			r.unlistedAt = now
+		if m.barriers.Of(r).unlistedAt == never {
+			m.barriers.Of(r).unlistedAt = now
 		}
-		r.kept = m.state != StateOperational || !m.confSet.has(s) || now-r.unlistedAt >= removeAfter*m.timers.quickProbe
+		isMember := m.state == StateOperational && m.table.Members.Has(s)
+		r.KeptOut = !isMember || now-m.barriers.Of(r).unlistedAt >= removeAfter*m.timers.QuickProbe
 	}
 }
 
 // welcome ends the exclusion of r, unless it is a stranger. Earlier failures with it no longer count.
-func (r *row) welcome() {
-	if r.isStranger {
+func (m *Machine) welcome(r *peers.Row) {
+	if m.barriers.Of(r).isStranger {
 		return
 	}
-	if r.kept {
-		r.forgive()
+	if r.KeptOut {
+		m.backoffs.Of(r).forgive()
 	}
-	r.unlistedAt, r.kept = never, false
+	m.barriers.Of(r).unlistedAt, r.KeptOut = never, false
 }
 
 // unwelcome is a member of my configuration that is kept out, or nil.
-func (m *Machine) unwelcome() *row {
-	for _, s := range m.order {
-		if r := m.rows[s]; m.confSet.has(s) && r.kept {
+func (m *Machine) unwelcome() *peers.Row {
+	for _, s := range m.table.Order {
+		if r := m.table.Rows[s]; m.table.Members.Has(s) && r.KeptOut {
 			return r
 		}
 	}
@@ -108,28 +105,29 @@ const (
 
 // noteLists notes a change in what the lists mean for r, which has just sent j. It notes once that r does not list this
 // daemon, until r does.
-func (m *Machine) noteLists(r *row, j *packet.Join, slots []int, fx *Effects) {
+func (m *Machine) noteLists(r *peers.Row, j *packet.Join, slots []int, fx *Effects) {
+	n := m.noted.Of(r)
 	now := lotListed
 	switch {
-	case r.kept:
+	case r.KeptOut:
 		now = lotKept
-	case !r.mine:
+	case !r.IsListed:
 		now = lotOthers
 	}
-	if now != r.told && (now != lotOthers || r.unlistedAt == never) {
-		r.told = now
+	if now != n.told && (now != lotOthers || m.barriers.Of(r).unlistedAt == never) {
+		n.told = now
 		switch now {
 		case lotOthers:
-			fx.Notes = append(fx.Notes, Note{Kind: NoteStillListed, Peer: r.id})
+			fx.Notes = append(fx.Notes, Note{Kind: NoteStillListed, Peer: r.ID})
 		case lotKept:
-			fx.Notes = append(fx.Notes, Note{Kind: NoteKeptOut, Peer: r.id})
+			fx.Notes = append(fx.Notes, Note{Kind: NoteKeptOut, Peer: r.ID})
 		case lotListed:
 		}
 	}
 	if i := slices.Index(slots, 0); i >= 0 {
-		if !j.Listed.Has(i) && !r.toldMe {
-			fx.Notes = append(fx.Notes, Note{Kind: NoteNotListed, Peer: r.id})
+		if !j.Listed.Has(i) && !n.toldMe {
+			fx.Notes = append(fx.Notes, Note{Kind: NoteNotListed, Peer: r.ID})
 		}
-		r.toldMe = !j.Listed.Has(i)
+		n.toldMe = !j.Listed.Has(i)
 	}
 }

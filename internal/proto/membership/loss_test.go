@@ -56,29 +56,6 @@ func TestLossEverywhere(t *testing.T) {
 	}
 }
 
-// Neither outages nor packets that overtake each other make a link bad.
-func TestLossEstimate(t *testing.T) {
-	for _, x := range []struct {
-		name     string
-		versions []uint64
-		bad      bool
-	}{
-		{"outages", []uint64{1, 100, 200, 300, 400, 500}, false},
-		{"two bursts", []uint64{1, 10, 20}, false},
-		{"reordered", []uint64{1, 4, 3, 2, 7, 6, 5, 10, 9, 8, 13, 12, 11, 16, 15, 14, 19, 18, 17, 22, 21, 20}, false},
-		{"one of four arrives", []uint64{1, 5, 9, 13, 17}, true},
-	} {
-		var r row
-		for _, v := range x.versions {
-			r.noteVersion(v, 3)
-			r.directVersion = max(r.directVersion, v)
-		}
-		if bad := r.loss.HasFailed(); bad != x.bad {
-			t.Errorf("%s: %+v", x.name, r.loss)
-		}
-	}
-}
-
 // vetoes counts the links that daemons have given up as lossy.
 func (c *cluster) vetoes() (n int) {
 	for _, d := range c.nodes {
@@ -257,7 +234,7 @@ func TestLossyDaemonDividesNoMajority(t *testing.T) {
 func TestLossyVoterIsNeeded(t *testing.T) {
 	c := listedRing(t, 1, 3)
 	for _, d := range c.nodes {
-		d.m.SetDataVoters([]string{"d00", "d01", "d02"}, true)
+		d.m.table.SetDataVoters([]string{"d00", "d01", "d02"}, true)
 	}
 	c.dropProbes(func(from, to int) int {
 		if from == 0 || to == 0 {
@@ -265,10 +242,10 @@ func TestLossyVoterIsNeeded(t *testing.T) {
 		}
 		return 0
 	})
-	c.within(30*time.Second, "LOSSY: out", func() bool { return c.together(1, 2) && c.nodes[0].m.health.StaysOut() })
+	c.within(30*time.Second, "LOSSY: out", func() bool { return c.together(1, 2) && c.nodes[0].m.detector.StaysOut() })
 	c.Pass(5 * time.Second)
-	c.nodes[1].m.SetLacksVoters(true)
-	c.nodes[2].m.SetLacksVoters(true)
+	c.nodes[1].m.detector.SetLacksVoters(true)
+	c.nodes[2].m.detector.SetLacksVoters(true)
 	c.within(2*time.Second, "LOSSY: needed", func() bool { return c.together(c.all()...) })
 }
 
@@ -277,6 +254,6 @@ func TestLackOfVotersEndsOwnVeto(t *testing.T) {
 	c := listedRing(t, 1, 3)
 	c.loseHalf(func(from, to int) bool { return from == 2 && to == 0 })
 	c.within(30*time.Second, "LOSSY: out", func() bool { return c.together(0, 1) })
-	c.nodes[0].m.SetLacksVoters(true)
+	c.nodes[0].m.detector.SetLacksVoters(true)
 	c.within(2*time.Second, "LOSSY: needed", func() bool { return c.together(c.all()...) })
 }

@@ -69,7 +69,7 @@ func TestVetoesKeepTheBestRing(t *testing.T) {
 		c := listedCluster(t, row.daemons, row.daemons, row.released...)
 		for _, i := range row.running {
 			c.start(i)
-			c.nodes[i].m.SetDataVoters(row.voters, true)
+			c.nodes[i].m.table.SetDataVoters(row.voters, true)
 		}
 		c.Pass(3 * time.Second)
 		c.loseHalf(row.isLossy)
@@ -124,17 +124,6 @@ func TestReleasedDaemonInheritsAddress(t *testing.T) {
 	}
 }
 
-// Beside a released daemon, the order of the file decides. A failing daemon then takes one of the sound ones.
-func TestOthersApartNeedDaemon(t *testing.T) {
-	m, _ := matrixOf(5, nil, false, func(i, k int) bool { return (i != 1 && k != 1) || i+k == 3 })
-	m.rows[4].lists = 0
-	m.rows[1].condition = packet.Failing
-	got := m.describeOthers()
-	if !got.Need {
-		t.Errorf("LIVE-13: the others are %+v, although their rings have no majority", got)
-	}
-}
-
 // A daemon has vetoed a sound one before it stays out. That veto must not delay its return when it is needed.
 func TestReturnEndsVetoes(t *testing.T) {
 	c := listedRing(t, 1, 3)
@@ -143,8 +132,8 @@ func TestReturnEndsVetoes(t *testing.T) {
 		c.Pass(time.Second)
 		d.input(func(now time.Duration, fx *Effects) { d.m.HandleLate(now, time.Second/2, time.Second/2, fx) })
 	}
-	c.within(time.Second, "LIVE-13: out", func() bool { return c.together(1, 2) && d.m.health.StaysOut() })
-	d.m.lookup(c.nodes[1].m.cfg.Me.Inc).vetoUntil = d.local() + time.Minute
+	c.within(time.Second, "LIVE-13: out", func() bool { return c.together(1, 2) && d.m.detector.StaysOut() })
+	d.m.backoffs.Of(d.m.table.Lookup(c.nodes[1].m.cfg.Me.Inc)).vetoUntil = d.local() + time.Minute
 	c.kill(2)
 	c.within(2*time.Second, "LIVE-13: needed", func() bool { return c.together(0, 1) })
 }

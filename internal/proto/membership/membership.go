@@ -9,25 +9,22 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/admit"
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // Fixed numbers of the protocol.
 const (
-	largeAt     = 16 // daemons beyond which intervals stretch
-	longProbes  = 6  // probe intervals of silence that mean deafness: at 10 % loss one in a million
-	vetoAfter   = 3  // failures with one membership after which the link that failed is not used for a while
-	changeAfter = 6  // failures after which all members give up a link, so that the next attempt differs
-	reviveAfter = 3  // packets of an incarnation believed dead, while its successor is silent, that bring it back
-	goodbyes    = 3  // Joins that say good-bye
-	// goodbyeInterval is the longest time between two of them. They need no answer, and timers for slow networks must
-	// not delay an exit.
-	goodbyeInterval = 10 * time.Millisecond
-	deadMemory      = 240 // token timeouts for which a replaced incarnation is remembered
-	chanceFailures  = 2   // times that rings may fail to keep a daemon before it gets a back-off
-	maxBackoffSteps = 16  // doublings, far above the limit that the back-off's maximum sets
+	vetoAfter       = 3  // failures with one membership after which the link that failed is not used for a while
+	changeAfter     = 6  // failures after which all members give up a link, so that the next attempt differs
+	reviveAfter     = 3  // packets of an incarnation believed dead, while its successor is silent, that bring it back
+	goodbyes        = 3  // Joins that say good-bye
+	chanceFailures  = 2  // times that rings may fail to keep a daemon before it gets a back-off
+	maxBackoffSteps = 16 // doublings, far above the limit that the back-off's maximum sets
 )
 
 // New returns a machine that does nothing until Start. The machine uses sealer and rnd from then on. Other machines of
@@ -38,30 +35,23 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 	}
 	cfg = cfg.WithDefaults()
 	cfg.unshare()
-	me := &row{mine: true, unlistedAt: never, id: cfg.Me, rowAt: now, heardAt: now, spokeAt: now, admittedAt: never, version: 1}
 	m := &Machine{
 		cfg: cfg, sealer: sealer, rnd: rnd, state: StateStarting,
-		storage: storage{known: cfg.StoredRingSeq, stored: cfg.StoredRingSeq, unstoredAt: never},
-		table: table{
-			rows: []*row{me}, order: []int{0}, byInc: map[evs.Incarnation]*row{cfg.Me.Inc: me},
-			byNamed: map[evs.Incarnation]int{cfg.Me.Inc & packet.NamedMask: 0},
-		},
+		storage:   storage{known: cfg.StoredRingSeq, stored: cfg.StoredRingSeq, unstoredAt: never},
 		gathering: gathering{agreedAt: never},
 		deadlines: deadlines{sentAt: never},
-		silence:   silence{paidUntil: never, triedAt: map[netip.AddrPort]time.Duration{}},
-		scratch:   scratch{addrScratch: map[netip.AddrPort]bool{}, nameScratch: map[string]bool{}},
-		timers:    timers{conditions: conditions{living: largeAt}},
-		health:    health.New(),
-		links:     links{lossAt: never},
 	}
-	m.admission = admission{
-		contactByInc: map[evs.Incarnation]*contact{},
-		knownVoters:  cfg.KnownVoters.forPeers(cfg.PeerDigest),
+	m.table = peers.New(cfg.forTable(), now)
+	m.detector = detect.New(cfg.forDetector(), m.table, m.view)
+	m.timers = m.detector.Timers()
+	m.gate = admit.New(cfg.forGate(), m.table, cfg.KnownVoters, now)
+	m.sender = sender{
+		cfg: &m.cfg, agreement: m, table: m.table, detector: m.detector, gate: m.gate, sealer: sealer, rnd: rnd,
+		silence:     silence{paidUntil: never, triedAt: map[netip.AddrPort]time.Duration{}},
+		addrScratch: map[netip.AddrPort]bool{}, formScratch: map[netip.AddrPort]uint8{},
 	}
-	m.formScratch = map[netip.AddrPort]uint8{}
-	m.describeLists(false)
+	m.track(m.table.Rows[0])
 	m.keepPace(now)
-	m.updateRoster(now)
 	return m, nil
 }
 
@@ -70,7 +60,7 @@ func unmap(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr()
 // Start stores the stored number plus one, installs the ring of one, and then looks for other daemons (membership.md,
 // start). Call it once.
 func (m *Machine) Start(now time.Duration, fx *Effects) {
-	if m.ring.Seq != 0 || len(m.stores) != 0 {
+	if m.table.Ring.Seq != 0 || len(m.stores) != 0 {
 		panic("membership: started twice")
 	}
 	m.known = after(m.known, 1)
@@ -85,7 +75,7 @@ func (m *Machine) Start(now time.Duration, fx *Effects) {
 // HandleTokenLost: the ring, operational or recovering, has lost its token or abandoned recovery.
 func (m *Machine) HandleTokenLost(now time.Duration, reason Reason, fx *Effects) {
 	if m.state == StateOperational || m.state == StateRecover {
-		m.enterGather(now, reason, evs.ProcID{}, set{}, nil, fx)
+		m.enterGather(now, reason, evs.ProcID{}, peers.Set{}, nil, fx)
 	}
 }
 
@@ -98,14 +88,14 @@ func (m *Machine) Suspect(now time.Duration, who evs.ProcID, reason Reason, fx *
 	if who == m.cfg.Me {
 		m.isolated = true
 	} else {
-		r := m.lookup(who.Inc)
+		r := m.table.Lookup(who.Inc)
 		if r == nil {
 			return
 		}
 		m.raiseBackoff(now, r)
-		r.vetoUntil = r.backoffUntil
+		m.backoffs.Of(r).vetoUntil = m.backoffs.Of(r).backoffUntil
 		if reason == ReasonFailedToReceive {
-			m.deaf.add(r.slot)
+			m.deaf.Add(r.Slot)
 		}
 	}
 	fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: reason, Peer: who})
@@ -113,7 +103,7 @@ func (m *Machine) Suspect(now time.Duration, who evs.ProcID, reason Reason, fx *
 		m.propose(now, fx)
 		return
 	}
-	m.enterGather(now, reason, who, set{}, nil, fx)
+	m.enterGather(now, reason, who, peers.Set{}, nil, fx)
 }
 
 // HandleToken: a token or data of the ring has arrived after the Commit token's second rotation, so that rotation was
@@ -132,66 +122,68 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	if m.state != StateRecover || m.attempt.ring != conf.ID.New {
 		panic(fmt.Sprintf("membership: %v installed in state %v", conf.ID, m.state))
 	}
-	members, ok := m.setOf(conf.Members)
+	members, ok := m.table.SetOf(conf.Members)
 	if !ok || members != m.attempt.set {
 		panic("membership: installed configuration is not the agreed one")
 	}
-	m.prevConf, m.prevRing = m.confSet, m.ring
-	gone := m.prevConf.minus(members)
-	m.lastCauses, m.deaf = m.causes(now, members), set{}
-	m.ring, m.confSet, m.since = conf.ID.New, members, now
-	m.recoveryTime = now - m.attempt.recoversFrom
-	m.tellInstalled(now, gone)
-	m.rememberAddrs()
-	for _, s := range m.order {
-		r := m.rows[s]
+	m.prevConf, m.prevRing = m.table.Members, m.table.Ring
+	gone := m.prevConf.Minus(members)
+	m.lastCauses, m.deaf = m.causes(now, members), peers.Set{}
+	m.table.Ring, m.table.Members = conf.ID.New, members
+	m.table.Since = now
+	m.detector.ObserveInstall(now, gone, m.gatheredAt, now-m.attempt.recoversFrom)
+	m.gate.RememberAddrs()
+	for _, s := range m.table.Order {
+		r := m.table.Rows[s]
 		if s == 0 {
 			continue
 		}
-		if members.has(s) {
-			if !m.prevConf.has(s) {
-				r.admittedAt = now
+		b := m.backoffs.Of(r)
+		if members.Has(s) {
+			if !m.prevConf.Has(s) {
+				b.admittedAt = now
 			}
 			continue
 		}
-		excused := m.wasSilent(now, r) || r.condition&packet.StaysOut != 0 // it keeps itself out if need be
-		excused = excused || m.late.has(s)
-		if r.usable() && !excused && (m.sought.has(s) || gone.has(s) && r.spokeAt >= m.gatheredAt) {
+		excused := m.detector.ExplainsAbsence(now, r)
+		wasWanted := m.sought.Has(s) || (gone.Has(s) && r.SpokeAt >= m.gatheredAt)
+		if r.Usable() && !excused && wasWanted {
 			// This daemon was expected, or still sends, and yet the ring could not keep it. A silent member that left
 			// gets no back-off: it returns only if the situation changes.
-			if r.admittedAt != never && now-r.admittedAt > health.Memory*m.cfg.TokenTimeout {
-				r.backoffStep = 0
-				r.admittedAt = never // merges that fail from here on count
+			if b.admittedAt != never && now-b.admittedAt > health.Memory*m.cfg.TokenTimeout {
+				b.backoffStep = 0
+				b.admittedAt = never // merges that fail from here on count
 			}
-			if r.backoffStep < chanceFailures {
-				r.backoffStep++ // a third daemon may have spoiled the attempt
+			if b.backoffStep < chanceFailures {
+				b.backoffStep++ // a third daemon may have spoiled the attempt
 			} else {
 				m.raiseBackoff(now, r)
 			}
 		}
 		if m.isolated { // the others must install their ring first, or they never hold this daemon back (LIVE-6)
-			r.vetoUntil = max(r.vetoUntil, now+m.timers.gather)
+			b.vetoUntil = max(b.vetoUntil, now+m.timers.Gather)
 		}
 		// Earlier packets do not count: a merge needs news from after the change.
-		r.heardAt = never
+		r.HeardAt = never
 	}
-	fx.Notes = append(fx.Notes, Note{Kind: NoteInstalled, Ring: m.ring, Members: slices.Clone(conf.Members), Gone: m.ids(gone), Causes: m.lastCauses})
+	fx.Notes = append(fx.Notes, Note{
+		Kind: NoteInstalled, Ring: m.table.Ring, Members: slices.Clone(conf.Members),
+		Gone: m.table.IDs(gone), Causes: m.lastCauses,
+	})
 	m.entered(m.attempt.token.Entries, verdict{m.attempt.mine.Rule, m.attempt.mine.Vouches})
-	if m.ring.Seq > maxHeardRing && !m.toldHigh {
+	if m.table.Ring.Seq > maxHeardRing && !m.toldHigh {
 		m.toldHigh = true
-		fx.Notes = append(fx.Notes, Note{Kind: NoteNumbersEnd, Ring: m.ring})
+		fx.Notes = append(fx.Notes, Note{Kind: NoteNumbersEnd, Ring: m.table.Ring})
 	}
-	m.attempt, m.lastFailed, m.failedTimes = nil, set{}, 0
+	m.attempt = nil
+	m.lastFailed, m.failedTimes = peers.Set{}, 0
 	m.isolated, m.hold = false, false
-	m.blamed = set{}
-	m.timedOut = false
-	m.patient = false
-	m.lacksVoters = false
-	m.expected, m.proposal, m.sought, m.apart = set{}, set{}, set{}, nil
+	m.expected, m.proposal = peers.Set{}, peers.Set{}
+	m.sought = peers.Set{}
 	m.keepPace(now)
 	m.transition(now, StateOperational, ReasonInstalled, evs.ProcID{}, fx)
-	m.tickAt = now + m.jitter(m.timers.quickProbe)
-	if m.isLarge() { // not all members at once, and not before they have exchanged their groups
+	m.tickAt = now + m.jitter(m.timers.QuickProbe)
+	if m.table.IsLarge() { // not all members at once, and not before they have exchanged their groups
 		m.tickAt = now + (m.tickAt-now)/3
 		return
 	}
@@ -199,10 +191,11 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 }
 
 // raiseBackoff delays the next merge with r. The delay doubles with each step from the third on.
-func (m *Machine) raiseBackoff(now time.Duration, r *row) {
-	d := m.cfg.BackoffMin << min(max(r.backoffStep-1, 0), maxBackoffSteps)
-	r.backoffUntil = now + m.jitter(max(min(d, m.cfg.BackoffMax), m.timers.leastVeto))
-	r.backoffStep++
+func (m *Machine) raiseBackoff(now time.Duration, r *peers.Row) {
+	b := m.backoffs.Of(r)
+	d := m.cfg.BackoffMin << min(max(b.backoffStep-1, 0), maxBackoffSteps)
+	b.backoffUntil = now + m.jitter(max(min(d, m.cfg.BackoffMax), m.timers.LeastVeto))
+	b.backoffStep++
 }
 
 // Leave sends a few good-byes to all daemons, and is done when State is StateLeft. Order has sent its last messages by
@@ -212,6 +205,7 @@ func (m *Machine) Leave(now time.Duration, fx *Effects) {
 		return
 	}
 	m.attempt = nil
+	m.gate.Close()
 	m.transition(now, StateLeaving, ReasonLeave, evs.ProcID{}, fx)
 	if m.byes = goodbyes; m.claims() && !m.established() {
 		m.byes = 0 // no daemon knows this one
@@ -227,12 +221,12 @@ func (m *Machine) tickLeaving(now time.Duration, fx *Effects) {
 	}
 	m.byes--
 	m.sendRows(now, packet.KindJoin, fx)
-	m.tickAt = now + m.timers.goodbye
+	m.tickAt = now + m.timers.Goodbye
 }
 
 // Advance runs every timer that is due.
 func (m *Machine) Advance(now time.Duration, fx *Effects) {
-	m.advanceContacts(now, fx)
+	m.gate.Advance(now, m.hostFor(fx))
 	if m.limitAt != 0 && now >= m.limitAt {
 		m.limitAt = max(m.limitAt, m.waitEnd()) // the number of daemons or their pace may have grown
 	}
@@ -249,18 +243,20 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 			case m.name.waiting: // until the name is free
 			default:
 				m.settled = true
-				m.partnerUntil = now + m.commitTimeout(m.core.len())
-				m.timedOut = m.timedOut || !m.hold
+				m.partnerUntil = now + m.detector.CommitTimeout(m.core.Len())
+				if !m.hold {
+					m.detector.ObserveTimeout()
+				}
 				m.propose(now, fx)
 			}
 		case StateCommit:
 			if a := m.attempt; a.second && !a.sent && m.stored < a.ring.Seq {
 				m.refuseRings(now, fx) // the others have waited for my disk
 			} else {
-				m.enterGather(now, ReasonCommitTimeout, evs.ProcID{}, set{}, nil, fx)
+				m.enterGather(now, ReasonCommitTimeout, evs.ProcID{}, peers.Set{}, nil, fx)
 			}
 		case StateRecover:
-			m.enterGather(now, ReasonRecoverTimeout, evs.ProcID{}, set{}, nil, fx)
+			m.enterGather(now, ReasonRecoverTimeout, evs.ProcID{}, peers.Set{}, nil, fx)
 		case StateOperational, StateLeaving, StateLeft:
 		default:
 			panic("membership: unknown state")
@@ -296,19 +292,20 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 func (m *Machine) waitEnd() time.Duration {
 	switch {
 	case m.state == StateCommit:
-		return m.waitFrom + m.commitTimeout(m.attempt.set.len())
+		return m.waitFrom + m.detector.CommitTimeout(m.attempt.set.Len())
 	case m.state != StateGather || m.outside():
 		return 0
 	case m.hold:
-		return m.waitFrom + m.timers.startHold
+		return m.waitFrom + m.timers.StartHold
 	}
-	return m.waitFrom + m.timers.gather
+	return m.waitFrom + m.timers.Gather
 }
 
 // Deadline is when Advance must be called next; zero if never.
 func (m *Machine) Deadline() time.Duration {
 	var d time.Duration
-	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.judgeAt, m.calmAt(), m.watchAt()} {
+	due := [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.gate.Deadline(), m.calmAt(), m.watchAt()}
+	for _, t := range due {
 		if t != 0 && (d == 0 || t < d) {
 			d = t
 		}
@@ -329,7 +326,7 @@ func (m *Machine) sendSoon(now, gap time.Duration, fx *Effects) {
 
 // sendNow sends the packet that fits the state: a Join while gathering, otherwise a probe.
 func (m *Machine) sendNow(now time.Duration, fx *Effects) {
-	if m.hasRecovered(now) {
+	if m.detector.HasRecovered(now) {
 		m.keepPace(now)
 	}
 	m.soonAt, m.sentAt = 0, now
@@ -338,27 +335,19 @@ func (m *Machine) sendNow(now time.Duration, fx *Effects) {
 		kind = packet.KindJoin
 	}
 	m.sendRows(now, kind, fx)
-	m.tickContacts(now)
-	m.toldCondition = m.Condition(now)
-	m.noteStretchTold()
+	m.gate.Tick(now)
 	m.noteAnnounced(now, fx)
 }
 
 // takeCensus counts the living daemons, to stretch intervals.
 func (m *Machine) takeCensus(now time.Duration) {
-	n, reached := 1, m.reached()
-	for _, s := range m.order {
-		if r := m.rows[s]; s != 0 && reached.has(s) && r.usable() && now-r.rowAt <= m.windowOf(r) {
-			n++
-		}
-	}
-	m.timers.living = max(n, largeAt)
+	m.detector.CountLiving(now)
 	m.keepPace(now)
 	m.forgetTheDead(now)
-	m.noteDepartures(now)
+	if m.state == StateOperational {
+		m.table.NoteDepartures(now)
+	}
 }
-
-func millis(d time.Duration) uint32 { return uint32(d / time.Millisecond) }
 
 func (m *Machine) drop(why Reason, peer evs.ProcID, fx *Effects) {
 	fx.Notes = append(fx.Notes, Note{Kind: NoteDrop, Reason: why, Peer: peer})
@@ -379,11 +368,16 @@ func (m *Machine) transition(now time.Duration, to State, why Reason, who evs.Pr
 	if !slices.Contains(moves[m.state], to) {
 		panic(fmt.Sprintf("membership: no way from %v to %v (%v)", m.state, to, why))
 	}
-	ring := m.ring
+	ring := m.table.Ring
 	if m.attempt != nil {
 		ring = m.attempt.ring
 	}
 	fx.Notes = append(fx.Notes, Note{Kind: NoteState, From: m.state, To: to, Reason: why, Peer: who, Ring: ring})
 	m.state = to
 	m.limitAt, m.tickAt, m.soonAt, m.probeAt = 0, 0, 0, 0
+}
+
+// jitter spreads d by a quarter to both sides, so that daemons do not fall into step.
+func (m *Machine) jitter(d time.Duration) time.Duration {
+	return d - d/4 + time.Duration(m.rnd.Int64N(int64(d/2)+1))
 }

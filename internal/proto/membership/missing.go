@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/peers"
 )
 
 // missingAfter is the time from the install of a configuration, or from a new list of daemons, until absent daemons
@@ -21,10 +22,10 @@ func (m *Machine) SetPartition(now time.Duration, components map[string]int) {
 }
 
 // SetHealed makes Joins and probes say, until the given time, that an operator has ended a partition.
-func (m *Machine) SetHealed(until time.Duration) { m.healed = until }
+func (m *Machine) SetHealed(until time.Duration) { m.sender.healed = until }
 
 // SetKept makes Joins and probes say, until the given time, that an operator has renewed the partition.
-func (m *Machine) SetKept(until time.Duration) { m.kept = until }
+func (m *Machine) SetKept(until time.Duration) { m.sender.kept = until }
 
 // isCutOff reports whether a partition keeps a daemon away.
 func (m *Machine) isCutOff(name string) bool {
@@ -34,7 +35,8 @@ func (m *Machine) isCutOff(name string) bool {
 // missing are the daemons of my configuration, by name, that are not in the configuration installed.
 func (m *Machine) missing() (names []string) {
 	for _, name := range m.cfg.Daemons {
-		if !slices.ContainsFunc(m.order, func(s int) bool { return m.confSet.has(s) && m.rows[s].id.Name == name }) {
+		isMember := func(s int) bool { return m.table.Members.Has(s) && m.table.Rows[s].ID.Name == name }
+		if !slices.ContainsFunc(m.table.Order, isMember) {
 			names = append(names, name)
 		}
 	}
@@ -44,14 +46,15 @@ func (m *Machine) missing() (names []string) {
 // noteMissing notes the missing daemons once for each configuration, if they have changed since the last note, also
 // when none is missing. During a partition the operator knows why.
 func (m *Machine) noteMissing(now time.Duration, fx *Effects) {
-	if m.health.StaysOut() || m.isKeptOutLate(now, m.rows[0]) {
+	if m.detector.StaysOut() || m.detector.IsKeptOutLate(now, m.table.Rows[0]) {
 		return // the daemon has noted that
 	}
-	if m.components != nil || m.missedIn == m.ring || now-max(m.since, m.listedAt) < missingAfter {
+	if m.components != nil || m.missedIn == m.table.Ring || now-max(m.table.Since, m.listedAt) < missingAfter {
 		return
 	}
-	m.missedIn = m.ring
-	unsound := slices.Concat(m.Flapping(now), m.Lossy(now), m.Late(now)) // they have notes of their own
+	m.missedIn = m.table.Ring
+	// They have notes of their own.
+	unsound := slices.Concat(m.detector.Flapping(now), m.detector.Lossy(now), m.detector.Late(now))
 	names := slices.DeleteFunc(m.missing(), func(name string) bool { return slices.Contains(unsound, name) })
 	if slices.Equal(names, m.missed) {
 		return
@@ -75,12 +78,12 @@ type Peer struct {
 // Peers are the other daemons that have sent packets lately, in ring order.
 func (m *Machine) Peers(now time.Duration) []Peer {
 	var out []Peer
-	for _, s := range m.order {
-		if r := m.rows[s]; s != 0 && r.usable() && now-r.spokeAt <= m.windowOf(r) {
+	for _, s := range m.table.Order {
+		if r := m.table.Rows[s]; s != 0 && r.Usable() && now-r.SpokeAt <= m.table.WindowOf(r) {
 			out = append(out, Peer{
-				Name: r.id.Name, KeptOut: r.kept, Older: r.timeout != 0 && !r.features.Has(evs.FeatureAdmin),
-				Probing: now-r.spokeAt <= 2*m.windowOf(r)/longProbes, SpokeAt: r.spokeAt, Facts: r.toldFacts,
-				RoundTrip: r.delay.Trip().Present(),
+				Name: r.ID.Name, KeptOut: r.KeptOut, Older: r.Timeout != 0 && !r.Features.Has(evs.FeatureAdmin),
+				Probing: now-r.SpokeAt <= 2*m.table.WindowOf(r)/peers.LongProbes, SpokeAt: r.SpokeAt,
+				Facts: m.noted.Of(r).toldFacts, RoundTrip: m.detector.RoundTrip(r.ID).Present(),
 			})
 		}
 	}

@@ -91,10 +91,10 @@ func TestPeerProbing(t *testing.T) {
 		}
 	}
 	for range 20 {
-		c.Pass(m.timers.probe / 4)
+		c.Pass(m.timers.Probe / 4)
 		check(true)
 	}
 	c.kill(1)
-	c.Pass(3 * m.timers.probe)
+	c.Pass(3 * m.timers.Probe)
 	check(false)
 }

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 	"evensong/internal/proto/rtt"
 )
 
@@ -99,16 +101,16 @@ func (m *Machine) claimTime() time.Duration {
 	if m.cfg.Wide {
 		wait = longestClaim
 	}
-	trip := max(m.name.trip.Least(), m.timers.distance.RoundTrip)
-	return max(wait, 2*min(trip, maxDistance))
+	trip := max(m.name.trip.Least(), m.detector.Pace().RoundTrip)
+	return max(wait, 2*min(trip, detect.MaxDistance))
 }
 
 // ask sends the request to all known addresses.
 func (m *Machine) ask(now time.Duration, fx *Effects) {
 	c := &m.name
 	c.at = min(now+m.claimTime()/claimCopies, c.until)
-	to := m.targets()
-	if len(to) > largeAt { // daemons that start together would send each other too many copies
+	to := m.sender.targets()
+	if len(to) > peers.LargeAt { // daemons that start together would send each other too many copies
 		to = slices.DeleteFunc(to, func(a netip.AddrPort) bool { return slices.Contains(c.free, a) })
 		c.at = min(now+m.claimTime()/2, c.until)
 	}
@@ -120,11 +122,11 @@ func (m *Machine) ask(now time.Duration, fx *Effects) {
 		Verdict: packet.ClaimAsked, Placed: m.cfg.Placed, Established: m.established(), Standing: m.standing(),
 		Number: c.number, Asker: m.cfg.Me.Inc, Name: m.cfg.Me.Name,
 	}
-	peers := m.byAddress()
+	rows := m.table.ByAddress()
 	var plain, level1 []netip.AddrPort
 	for _, a := range to {
-		r := peers[a]
-		offersLevel1 := slices.Contains(c.level1, a) || (r != nil && m.isLiving(now, r) && r.offersLevel1())
+		r := rows[a]
+		offersLevel1 := slices.Contains(c.level1, a) || (r != nil && m.table.IsLiving(now, r) && r.OffersLevel1())
 		if offersLevel1 && q.Standing.Kind != packet.NoQuorum {
 			level1 = append(level1, a)
 		} else {
@@ -159,7 +161,7 @@ func (m *Machine) sendClaim(c *packet.Claim, to []netip.AddrPort, fx *Effects) {
 
 // established reports whether this daemon has its name: it was in a configuration, and no other daemon has taken the
 // name from it.
-func (m *Machine) established() bool { return m.ring.Seq != 0 && !m.name.waiting }
+func (m *Machine) established() bool { return m.table.Ring.Seq != 0 && !m.name.waiting }
 
 // outside reports whether this daemon takes part in no ring: its number cannot be stored, or another daemon has its
 // name.
@@ -194,7 +196,7 @@ func (m *Machine) nameFree(now time.Duration, fx *Effects) {
 	case m.state == StateStarting:
 		m.afterStore(now, fx)
 	case waited && m.state == StateGather && !m.refusing:
-		m.beginGather(now, m.confSet, nil, fx)
+		m.beginGather(now, m.table.Members, nil, fx)
 	}
 }
 
@@ -211,16 +213,16 @@ func (m *Machine) nameTaken(now time.Duration, a *packet.Claim, fx *Effects) {
 		return
 	}
 	c.waiting, c.since = true, now
-	c.lostIn = m.ring
+	c.lostIn = m.table.Ring
 	m.SetStanding(packet.Standing{})
 	if m.state == StateStarting {
 		return
 	}
 	m.byes = goodbyes
 	if m.state == StateGather {
-		m.beginGather(now, m.confSet, nil, fx)
+		m.beginGather(now, m.table.Members, nil, fx)
 	} else {
-		m.enterGather(now, ReasonSameName, evs.ProcID{Name: a.Name, Inc: a.Holder}, set{}, nil, fx)
+		m.enterGather(now, ReasonSameName, evs.ProcID{Name: a.Name, Inc: a.Holder}, peers.Set{}, nil, fx)
 	}
 }
 
@@ -243,7 +245,7 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 			m.answer(now, from, p, fx)
 			return
 		}
-		m.echo = from
+		m.gate.SetEcho(from)
 		m.freeAt(now, from, false, fx) // my own address
 	case p.Verdict == packet.ClaimAsked || p.Asker != m.cfg.Me.Inc || p.Name != m.cfg.Me.Name:
 	case p.Number == 0:
@@ -296,7 +298,8 @@ func (m *Machine) suspectRival(now time.Duration, at netip.AddrPort, fx *Effects
 // answer tells the requesting daemon whether the name is free, or which daemon has it.
 func (m *Machine) answer(now time.Duration, from netip.AddrPort, p *packet.Claim, fx *Effects) {
 	a := *p
-	a.Verdict, a.AskerAddr, a.Settled = packet.ClaimFree, from, m.confSet.len() > 1
+	a.Verdict, a.AskerAddr = packet.ClaimFree, from
+	a.Settled = m.table.Members.Len() > 1
 	asker := right{p.Standing, p.Placed, p.Established, p.Asker}
 	if p.Name == m.cfg.Me.Name {
 		mine := right{m.standing(), m.cfg.Placed, m.established(), m.cfg.Me.Inc}
@@ -305,14 +308,15 @@ func (m *Machine) answer(now time.Duration, from netip.AddrPort, p *packet.Claim
 		case mine.beats(asker):
 			a.Verdict, a.Placed, a.Holder, a.Alive = packet.ClaimTaken, m.cfg.Placed, m.cfg.Me.Inc, true
 			a.Standing = mine.standing
-			m.noteRival(now, m.cfg.Me, m.here, now, p.Asker, from, fx)
+			m.noteRival(now, m.cfg.Me, m.table.Here, now, p.Asker, from, fx)
 		default:
 			m.suspectRival(now, from, fx)
 		}
-	} else if r := m.holder(now, p.Name, p.Asker); r != nil && r.addr != from && m.rightOf(r).beats(asker) {
-		a.Verdict, a.Placed, a.Holder, a.HolderAddr = packet.ClaimTaken, r.placed, r.id.Inc, r.addr
+	} else if r := m.holder(now, p.Name, p.Asker); r != nil && r.Addr != from && m.rightOf(r).beats(asker) {
+		a.Verdict, a.Placed = packet.ClaimTaken, r.Placed
+		a.Holder, a.HolderAddr = r.ID.Inc, r.Addr
 		a.Standing = m.rightOf(r).standing
-		a.Alive = m.noteRival(now, r.id, r.addr, r.rowAt, p.Asker, from, fx)
+		a.Alive = m.noteRival(now, r.ID, r.Addr, r.RowAt, p.Asker, from, fx)
 	}
 	m.sendClaim(&a, []netip.AddrPort{from}, fx)
 }
@@ -340,39 +344,39 @@ func (a right) beats(b right) bool {
 // SetStanding says which working quorum the installed ring has. The standing lasts through a change of the membership,
 // until the replicas have judged the next ring.
 func (m *Machine) SetStanding(s packet.Standing) {
-	if m.name.lostIn == m.ring { // this daemon has left that ring, but its replica does not know yet
+	if m.name.lostIn == m.table.Ring { // this daemon has left that ring, but its replica does not know yet
 		s = packet.Standing{}
 	}
-	m.rows[0].quorum.standing = s
+	m.table.Rows[0].Quorum.Standing = s
 }
 
 // standing returns the standing of this daemon. Its own replica may take no part in the quorum, so the other members
 // can also report that the ring has one.
 func (m *Machine) standing() packet.Standing {
-	if m.outside() || m.name.lostIn == m.ring {
+	if m.outside() || m.name.lostIn == m.table.Ring {
 		return packet.Standing{}
 	}
-	for _, s := range m.order {
-		theirs := m.rows[s].quorum.standing
-		isInMyRing := m.confSet.has(s) && m.rows[s].ring == m.ring
-		if isInMyRing && theirs.Ring == m.ring.Seq {
+	for _, s := range m.table.Order {
+		theirs := m.table.Rows[s].Quorum.Standing
+		isInMyRing := m.table.Members.Has(s) && m.table.Rows[s].Ring == m.table.Ring
+		if isInMyRing && theirs.Ring == m.table.Ring.Seq {
 			return theirs
 		}
 	}
-	return m.rows[0].quorum.standing
+	return m.table.Rows[0].Quorum.Standing
 }
 
 // rightOf returns the right of a known daemon. It sends Joins or probes, so it is established.
-func (m *Machine) rightOf(r *row) right {
-	standing := r.quorum.standing
-	isMember := m.confSet.has(r.slot)
+func (m *Machine) rightOf(r *peers.Row) right {
+	standing := r.Quorum.Standing
+	isMember := m.table.Members.Has(r.Slot)
 	switch {
 	case isMember && m.standing().Compare(standing) > 0:
 		standing = m.standing() // its row may not say so yet
-	case !isMember && m.prevConf.has(r.slot) && r.rowAt < m.since:
+	case !isMember && m.prevConf.Has(r.Slot) && r.RowAt < m.table.Since:
 		standing = packet.Standing{} // its row describes a ring that has ended
 	}
-	return right{standing, r.placed, true, r.id.Inc}
+	return right{standing, r.Placed, true, r.ID.Inc}
 }
 
 // senderRight returns the right of the sender of a Join or probe.
@@ -382,9 +386,9 @@ func senderRight(j *packet.Join) right {
 }
 
 // holder is the living daemon with a name, other than the incarnation but; nil if there is none.
-func (m *Machine) holder(now time.Duration, name string, but evs.Incarnation) *row {
-	r := m.namesake(evs.ProcID{Name: name, Inc: but})
-	if r == nil || !r.usable() || now-r.rowAt > m.windowOf(r) {
+func (m *Machine) holder(now time.Duration, name string, but evs.Incarnation) *peers.Row {
+	r := m.table.Namesake(evs.ProcID{Name: name, Inc: but})
+	if r == nil || !r.Usable() || now-r.RowAt > m.table.WindowOf(r) {
 		return nil
 	}
 	return r
@@ -393,15 +397,10 @@ func (m *Machine) holder(now time.Duration, name string, but evs.Incarnation) *r
 // keepsNames reports whether the newest incarnation of a name must have a right to it: all other daemons within reach
 // have the feature.
 func (m *Machine) keepsNames(now time.Duration, name string) bool {
-	return m.cfg.Features.Has(evs.FeatureOneName) && !slices.ContainsFunc(m.order, func(s int) bool {
-		r := m.rows[s]
-		return r.id.Name != name && m.within(now, r) && !r.features.Has(evs.FeatureOneName)
+	return m.cfg.Features.Has(evs.FeatureOneName) && !slices.ContainsFunc(m.table.Order, func(s int) bool {
+		r := m.table.Rows[s]
+		return r.ID.Name != name && m.table.Within(now, r) && !r.Features.Has(evs.FeatureOneName)
 	})
-}
-
-// within reports whether another daemon lives, and it and this one hear each other.
-func (m *Machine) within(now time.Duration, r *row) bool {
-	return r.slot != 0 && r.answered && r.usable() && now-r.heardAt <= m.windowOf(r)
 }
 
 // intrudes reports whether id, which has sent j, is a second daemon with a name that is taken. If so, it informs that
@@ -411,21 +410,21 @@ func (m *Machine) intrudes(now time.Duration, from netip.AddrPort, id evs.ProcID
 		return false
 	}
 	r := m.holder(now, id.Name, id.Inc)
-	if r == nil || r.addr == from || !m.rightOf(r).beats(senderRight(j)) {
+	if r == nil || r.Addr == from || !m.rightOf(r).beats(senderRight(j)) {
 		return false
 	}
-	alive := m.noteRival(now, r.id, r.addr, r.rowAt, id.Inc, from, fx)
+	alive := m.noteRival(now, r.ID, r.Addr, r.RowAt, id.Inc, from, fx)
 	m.hint(r, alive, id, from, j, fx)
 	return true
 }
 
 // hint informs a daemon that another one has its name.
-func (m *Machine) hint(r *row, alive bool, id evs.ProcID, from netip.AddrPort, j *packet.Join, fx *Effects) {
+func (m *Machine) hint(r *peers.Row, alive bool, id evs.ProcID, from netip.AddrPort, j *packet.Join, fx *Effects) {
 	if alive && j.Features.Has(evs.FeatureOneName) {
 		a := packet.Claim{
-			Verdict: packet.ClaimTaken, Placed: r.placed, Alive: true, Level1: m.takesLevel1(j),
+			Verdict: packet.ClaimTaken, Placed: r.Placed, Alive: true, Level1: m.takesLevel1(j),
 			Standing: m.rightOf(r).standing,
-			Asker:    id.Inc, Holder: r.id.Inc, AskerAddr: from, HolderAddr: r.addr, Name: id.Name,
+			Asker:    id.Inc, Holder: r.ID.Inc, AskerAddr: from, HolderAddr: r.Addr, Name: id.Name,
 		}
 		m.sendClaim(&a, []netip.AddrPort{from}, fx)
 	}
@@ -433,26 +432,28 @@ func (m *Machine) hint(r *row, alive bool, id evs.ProcID, from netip.AddrPort, j
 
 // hearNamesake takes a Join or probe of another daemon with the name of this one.
 func (m *Machine) hearNamesake(now time.Duration, from netip.AddrPort, j *packet.Join, fx *Effects) {
-	if from == m.here {
+	if from == m.table.Here {
 		return // a late packet of this daemon's last life
 	}
 	if m.takesLevel1(j) {
 		m.name.noteLevel1(from)
 	}
-	m.noteRival(now, m.cfg.Me, m.here, now, j.Procs[0].ID.Inc, from, fx)
+	m.noteRival(now, m.cfg.Me, m.table.Here, now, j.Procs[0].ID.Inc, from, fx)
 	m.suspectRival(now, from, fx)
 }
 
 // reclaims reports whether r has the name although alive has replaced it. r still sends, and too late for delayed
 // packets, so both daemons live.
-func (m *Machine) reclaims(now time.Duration, from netip.AddrPort, r, alive *row, j *packet.Join, fx *Effects) bool {
-	if now-r.deadAt <= m.windowOf(r) || from == alive.addr {
+func (m *Machine) reclaims(now time.Duration, from netip.AddrPort, r, alive *peers.Row, j *packet.Join,
+	fx *Effects,
+) bool {
+	if now-r.DeadAt <= m.table.WindowOf(r) || from == alive.Addr {
 		return false
 	}
-	if m.keepsNames(now, r.id.Name) && senderRight(j).beats(m.rightOf(alive)) {
+	if m.keepsNames(now, r.ID.Name) && senderRight(j).beats(m.rightOf(alive)) {
 		return true
 	}
-	m.hint(alive, m.noteRival(now, alive.id, alive.addr, alive.rowAt, r.id.Inc, from, fx), r.id, from, j, fx)
+	m.hint(alive, m.noteRival(now, alive.ID, alive.Addr, alive.RowAt, r.ID.Inc, from, fx), r.ID, from, j, fx)
 	return false
 }
 
@@ -460,19 +461,19 @@ func (m *Machine) reclaims(now time.Duration, from netip.AddrPort, r, alive *row
 // second one appeared: until then, the holder may be dead. If it has, operators get one note. spoke is the time of the
 // holder's last packet.
 func (m *Machine) noteRival(now time.Duration, holder evs.ProcID, at netip.AddrPort, spoke time.Duration, second evs.Incarnation, from netip.AddrPort, fx *Effects) bool {
-	i := slices.IndexFunc(m.rivals, func(r rival) bool { return r.inc == second })
+	i := slices.IndexFunc(m.rivals, func(other rival) bool { return other.inc == second })
 	if i < 0 {
 		if len(m.rivals) == maxRivals {
 			m.rivals = slices.Delete(m.rivals, 0, 1)
 		}
 		i, m.rivals = len(m.rivals), append(m.rivals, rival{inc: second, since: now})
 	}
-	r := &m.rivals[i]
-	if holder != m.cfg.Me && spoke <= r.since {
+	other := &m.rivals[i]
+	if holder != m.cfg.Me && spoke <= other.since {
 		return false
 	}
-	if !r.told {
-		r.told = true
+	if !other.told {
+		other.told = true
 		n := Note{Kind: NoteTwoOfName, Peer: holder, Addr: at, Other: from}
 		if holder == m.cfg.Me {
 			n.Kind, n.Peer.Inc = NoteSameName, second

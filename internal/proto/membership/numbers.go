@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/peers"
 )
 
 // Ring numbers rise by one with each attempt, so no cluster ever comes near the end of 64 bits. Such a high number
@@ -48,23 +49,28 @@ func after(seq, n uint64) uint64 {
 }
 
 // numbersEnd reports whether r's ring number is near the end of the range.
-func (r *row) numbersEnd() bool { return max(r.ringSeq, r.ring.Seq) > maxHeardRing }
+func numbersEnd(r *peers.Row) bool { return max(r.RingSeq, r.Ring.Seq) > maxHeardRing }
 
 // refusesNumber reports whether r is kept out because of its ring number.
-func (m *Machine) refusesNumber(now time.Duration, r *row) bool {
-	if !r.numbersEnd() || r.features.Has(evs.FeatureRingLimit) || !m.cfg.Features.Has(evs.FeatureRingLimit) || m.known > maxHeardRing {
+func (m *Machine) refusesNumber(now time.Duration, r *peers.Row) bool {
+	if !numbersEnd(r) || r.Features.Has(evs.FeatureRingLimit) {
 		return false
 	}
-	return !slices.ContainsFunc(m.order, func(s int) bool {
-		q := m.rows[s]
-		return q != r && m.within(now, q) && (!q.features.Has(evs.FeatureRingLimit) || q.numbersEnd())
+	if !m.cfg.Features.Has(evs.FeatureRingLimit) || m.known > maxHeardRing {
+		return false
+	}
+	return !slices.ContainsFunc(m.table.Order, func(s int) bool {
+		q := m.table.Rows[s]
+		return q != r && m.table.Within(now, q) && (!q.Features.Has(evs.FeatureRingLimit) || numbersEnd(q))
 	})
 }
 
 // noteNumber says once that r is kept out because of its ring number.
-func (m *Machine) noteNumber(r *row, fx *Effects) {
-	if r.barred && !r.toldNumber {
-		fx.Notes = append(fx.Notes, Note{Kind: NoteNumberRefused, Peer: r.id, Addr: r.addr, Ring: evs.RingID{Seq: max(r.ringSeq, r.ring.Seq)}})
+func (m *Machine) noteNumber(r *peers.Row, fx *Effects) {
+	if m.barriers.Of(r).barred && !m.noted.Of(r).toldNumber {
+		fx.Notes = append(fx.Notes, Note{
+			Kind: NoteNumberRefused, Peer: r.ID, Addr: r.Addr, Ring: evs.RingID{Seq: max(r.RingSeq, r.Ring.Seq)},
+		})
 	}
-	r.toldNumber = r.barred
+	m.noted.Of(r).toldNumber = m.barriers.Of(r).barred
 }

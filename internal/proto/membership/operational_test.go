@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 	"evensong/internal/testing/testseed"
 )
 
@@ -20,16 +21,16 @@ func TestAwake(t *testing.T) {
 	interval := m.cfg.ProbeInterval
 	probes := 0
 	for end := d.now + 60*interval; d.now < end; d.now += interval / 10 {
-		d.join(d.says(packet.StateOperational)) // the other member lives
-		m.timers.living = largeAt + 1           // or so it was
-		due, slack := m.tickAt, m.timers.quickProbe*2/5
+		d.join(d.says(packet.StateOperational))  // the other member lives
+		m.table.Aging.Living = peers.LargeAt + 1 // or so it was
+		due, slack := m.tickAt, m.timers.QuickProbe*2/5
 		d.do(m.Awake)
 		for _, s := range d.fx.Sends {
 			if s.Kind == packet.KindProbe {
 				probes++
 			}
 		}
-		early, census := due-d.now, m.timers.living == largeAt
+		early, census := due-d.now, m.table.Aging.Living == peers.LargeAt
 		if soon := early <= slack; soon != census || soon != (len(d.fx.Sends) > 0) {
 			t.Fatalf("%v before something is due: %d packets sent, census taken %v", early, len(d.fx.Sends), census)
 		}

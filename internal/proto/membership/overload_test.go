@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 	"evensong/internal/testing/testlong"
 )
@@ -36,18 +38,18 @@ func TestSlowdown(t *testing.T) {
 	var seen []int
 	for range 4 {
 		d.runLate(300 * time.Millisecond)
-		seen = append(seen, d.m.Slowdown())
+		seen = append(seen, d.m.detector.Slowdown())
 	}
-	if slowest := peer.m.Pace().Slowest; slowest != defaultTokenTimeout {
+	if slowest := peer.m.detector.Pace().Slowest; slowest != detect.DefaultTokenTimeout {
 		t.Errorf("a sound majority waits for %v", slowest)
 	}
 	c.nodes[2].runLate(100 * time.Millisecond)
 	c.nodes[2].runLate(100 * time.Millisecond)
 	c.Pass(50 * time.Millisecond)
-	if !slices.Equal(seen, []int{1, 2, 4, 4}) || peer.m.Pace().Slowest < time.Second {
-		t.Errorf("the slowdowns are %v, and a peer waits for %v", seen, peer.m.Pace().Slowest)
+	if !slices.Equal(seen, []int{1, 2, 4, 4}) || peer.m.detector.Pace().Slowest < time.Second {
+		t.Errorf("the slowdowns are %v, and a peer waits for %v", seen, peer.m.detector.Pace().Slowest)
 	}
-	c.within(6*time.Second, "calm", func() bool { return peer.m.Pace().Slowest == defaultTokenTimeout })
+	c.within(6*time.Second, "calm", func() bool { return peer.m.detector.Pace().Slowest == detect.DefaultTokenTimeout })
 	if d.noted(NoteOverloaded) != 1 || d.noted(NoteOverloadEnded) != 1 || peer.noted(NoteTimeoutDiffers) > 0 ||
 		len(d.installs) > 2 {
 		t.Errorf("the notes are %v, and the peer's %v", d.notes, peer.notes)
@@ -65,7 +67,7 @@ func TestOverdueToken(t *testing.T) {
 			d.runLate(x.delay)
 		}
 		d.input(func(now time.Duration, _ *Effects) { d.m.HandleOverdue(now) })
-		if got := d.m.Slowdown(); got != x.slowdown {
+		if got := d.m.detector.Slowdown(); got != x.slowdown {
 			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d", x.delay, got)
 		}
 	}
@@ -83,13 +85,18 @@ func TestOverdueTokenWithStretchedTimers(t *testing.T) {
 			d.runLate(row.delay)
 		}
 		d.input(func(now time.Duration, _ *Effects) {
-			d.m.patient = row.patient
-			d.m.rows[1].timeout = time.Duration(d.m.timeoutMillis(1)) * time.Millisecond
+			if row.patient {
+				d.m.detector.ObserveSilence(now, d.m.table.Rows[2])
+				if !d.m.detector.ChoosePatience(now, nil) {
+					t.Fatal("the change after a verdict is not patient")
+				}
+			}
+			d.m.table.Rows[1].Timeout = 2*d.m.cfg.TokenTimeout + time.Millisecond // it announces one doubling
 			d.m.keepPace(now)
 			d.m.HandleOverdue(now)
 		})
-		if d.m.Slowdown() != row.slowdown {
-			t.Errorf("OVERLOAD: %+v: the slowdown is %d", row, d.m.Slowdown())
+		if d.m.detector.Slowdown() != row.slowdown {
+			t.Errorf("OVERLOAD: %+v: the slowdown is %d", row, d.m.detector.Slowdown())
 		}
 	}
 }
@@ -106,12 +113,13 @@ func TestOverdueTokenWithOwnStretchedTimers(t *testing.T) {
 		}
 		d.input(func(now time.Duration, _ *Effects) {
 			d.m.HandleOverdue(now)
-			if d.m.health.CalmAt(0, 0) != now {
+			if d.m.detector.CalmAt() != now+health.CalmTime*d.m.cfg.TokenTimeout {
 				t.Errorf("OVERLOAD: with timers that are %v late, the overdue token is no sign of overload", delay)
 			}
 		})
-		if d.m.Slowdown() != want {
-			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d, want %d", delay, d.m.Slowdown(), want)
+		if d.m.detector.Slowdown() != want {
+			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d, want %d",
+				delay, d.m.detector.Slowdown(), want)
 		}
 	}
 }
@@ -149,7 +157,7 @@ func TestHangDuringAttempt(t *testing.T) {
 		}
 		c.kill(row.victim)
 		c.within(2*time.Second, "the change", func() bool { return c.together(c.all()...) })
-		if slices.ContainsFunc(c.nodes, func(d *daemon) bool { return d.m.Slowdown() > 1 }) {
+		if slices.ContainsFunc(c.nodes, func(d *daemon) bool { return d.m.detector.Slowdown() > 1 }) {
 			t.Errorf("%+v: LIVE-13: a sound daemon has slowed down", row)
 		}
 	}
@@ -157,7 +165,7 @@ func TestHangDuringAttempt(t *testing.T) {
 
 // A file with twice the timeout is no overload.
 func TestOtherTimeoutIsNoSlowdown(t *testing.T) {
-	c := startedCluster(t, 2, func(i int, cfg *Config) { cfg.TokenTimeout = defaultTokenTimeout << i })
+	c := startedCluster(t, 2, func(i int, cfg *Config) { cfg.TokenTimeout = detect.DefaultTokenTimeout << i })
 	if c.nodes[0].noted(NoteTimeoutDiffers) == 0 {
 		t.Error("no note says that the timeouts differ")
 	}
@@ -166,17 +174,18 @@ func TestOtherTimeoutIsNoSlowdown(t *testing.T) {
 // Size stretches the token timeout and the lease, unless the file sets timers. Neither does overload then.
 func TestFixedTimers(t *testing.T) {
 	testlong.Test(t, "a long simulation")
-	for fixed, want := range map[bool]Pace{
-		false: {2 * defaultTokenTimeout, defaultTokenTimeout, 1.25, 2.5, Distance{}},
-		true:  {defaultTokenTimeout, defaultTokenTimeout, 1, 1, Distance{}},
+	for fixed, want := range map[bool]detect.Pace{
+		false: {Slowest: 2 * detect.DefaultTokenTimeout, Quickest: detect.DefaultTokenTimeout, Wait: 1.25, Repeat: 2.5},
+		true:  {Slowest: detect.DefaultTokenTimeout, Quickest: detect.DefaultTokenTimeout, Wait: 1, Repeat: 1},
 	} {
 		d := startedCluster(t, 40, func(_ int, cfg *Config) { cfg.FixedTimers = fixed }).nodes[0]
-		pause := d.m.Pause()
+		pause := d.m.detector.Pause()
 		d.runLate(100 * time.Millisecond)
 		d.runLate(100 * time.Millisecond)
 		d.c.Pass(100 * time.Millisecond)
-		if got := d.m.Pace(); got != want || (d.m.Pause()-pause).Abs() > pause/100 {
-			t.Errorf("fixed %t: the pace is %+v, want %+v; the pause was %v and is %v", fixed, got, want, pause, d.m.Pause())
+		if got := d.m.detector.Pace(); got != want || (d.m.detector.Pause()-pause).Abs() > pause/100 {
+			t.Errorf("fixed %t: the pace is %+v, want %+v; the pause was %v and is %v",
+				fixed, got, want, pause, d.m.detector.Pause())
 		}
 	}
 }
@@ -250,7 +259,7 @@ func TestStarvedDaemonEndsVeto(t *testing.T) {
 	c.Drop = func(from, to int, _ *packet.Send) bool { return from == 4 && to == 0 && c.Rand.IntN(2) == 0 }
 	d := c.nodes[0]
 	c.within(time.Minute, "veto", func() bool {
-		return d.m.lookup(c.nodes[4].id.Inc).loss.HasFailed() && !c.together(c.all()...)
+		return d.m.detector.Vetoes(d.m.table.Lookup(c.nodes[4].id.Inc)) && !c.together(c.all()...)
 	})
 	c.Drop = nil
 	for range 20 {
@@ -268,13 +277,15 @@ func TestLargeClusterCalmsDown(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	c := startedCluster(t, 48, nil)
 	peer := c.nodes[0]
-	calm := func() bool { return peer.m.Pace().Slowest == defaultTokenTimeout && c.together(c.all()...) }
+	calm := func() bool {
+		return peer.m.detector.Pace().Slowest == detect.DefaultTokenTimeout && c.together(c.all()...)
+	}
 	for i, d := range c.nodes[1:3] {
 		var seen []int
 		for range 3 {
 			d.input(func(now time.Duration, _ *Effects) { d.m.HandleTokenWait(now, time.Second, time.Second) })
 			c.Pass(300 * time.Millisecond)
-			seen = append(seen, d.m.Slowdown())
+			seen = append(seen, d.m.detector.Slowdown())
 		}
 		if !slices.Equal(seen, []int{1, 2, 4}) {
 			t.Errorf("slow tokens make the slowdowns %v", seen)

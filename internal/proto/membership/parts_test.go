@@ -84,10 +84,10 @@ func TestJoinsOnVeryShortPaths(t *testing.T) {
 // A path that needs short parts gets them for packets of any length.
 func TestShortPartsOfLongPacket(t *testing.T) {
 	m := startedCluster(t, 2, nil).nodes[0].m
-	r := m.rows[1]
-	r.inShortParts = true
+	r := m.table.Rows[1]
+	m.sender.routes.Of(r).inShortParts = true
 	var fx Effects
-	m.sendLong(r.spokeAt, []netip.AddrPort{r.addr}, make([]byte, 2*packet.BaseDatagram), packet.KindJoin, &fx)
+	m.sender.sendLong(r.SpokeAt, []netip.AddrPort{r.Addr}, make([]byte, 2*packet.BaseDatagram), packet.KindJoin, &fx)
 	isLong := func(s packet.Send) bool { return len(s.Bytes) > shortPart }
 	if len(fx.Sends) == 0 || slices.ContainsFunc(fx.Sends, isLong) {
 		t.Errorf("the packet leaves in %d datagrams, which are not all short", len(fx.Sends))

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // A configuration is primary (guarantees PC-7) if every member vouches for it: its file asks for a majority, and more
@@ -58,10 +59,13 @@ type Vote struct {
 
 // Ballot returns the ballot of the configuration installed last.
 func (m *Machine) Ballot() Ballot {
-	members := m.ids(m.confSet)
-	b := Ballot{Changed: m.changedVerdict(), Voters: len(m.cfg.Voters), Here: present(m.cfg.Voters, members), Votes: m.votes}
-	for _, past := range m.pastVoters {
-		if b.Past == nil && m.cfg.Voters != nil && !majority(past, members) {
+	members := m.table.IDs(m.table.Members)
+	b := Ballot{
+		Changed: m.changedVerdict(), Voters: len(m.cfg.Voters),
+		Here: peers.CountPresent(m.cfg.Voters, members), Votes: m.votes,
+	}
+	for _, past := range m.table.PastVoters {
+		if b.Past == nil && m.cfg.Voters != nil && !peers.HasQuorum(past, members) {
 			b.Past = past
 		}
 	}
@@ -73,13 +77,13 @@ func (b *Ballot) Reason() string {
 	switch {
 	case b.Changed:
 		return "this daemon has reloaded its file; its PrimaryRule and list of daemons take effect at the next membership change, which starts automatically"
-	case b.Here < moreThanHalf(b.Voters):
+	case b.Here < peers.MoreThanHalf(b.Voters):
 		verb := "are"
 		if b.Here == 1 {
 			verb = "is"
 		}
 		return fmt.Sprintf("%d of %d configured daemons %s connected; a majority needs %d",
-			b.Here, b.Voters, verb, moreThanHalf(b.Voters))
+			b.Here, b.Voters, verb, peers.MoreThanHalf(b.Voters))
 	case b.Past != nil:
 		return "the list of daemons from before the reload also counts, and most of its daemons are missing. Start more of these daemons: " + strings.Join(b.Past, " ")
 	}
@@ -116,9 +120,9 @@ func (m *Machine) judge(members []evs.ProcID) verdict {
 	if m.cfg.Voters == nil {
 		return verdict{}
 	}
-	v := verdict{rule: ruleOf(m.cfg.Voters), vouches: majority(m.cfg.Voters, members)}
-	for _, past := range m.pastVoters {
-		v.vouches = v.vouches && majority(past, members)
+	v := verdict{rule: ruleOf(m.cfg.Voters), vouches: peers.HasQuorum(m.cfg.Voters, members)}
+	for _, past := range m.table.PastVoters {
+		v.vouches = v.vouches && peers.HasQuorum(past, members)
 	}
 	return v
 }
@@ -169,7 +173,7 @@ func (m *Machine) entered(entries []packet.CommitEntry, said verdict) {
 		return
 	}
 	if !slices.ContainsFunc(entries, func(e packet.CommitEntry) bool { return e.Rule != said.rule }) {
-		m.pastVoters = nil
+		m.table.PastVoters = nil
 	}
 }
 
@@ -178,16 +182,18 @@ func (m *Machine) changedVerdict() bool {
 	if m.cfg.Voters == nil {
 		return m.myVerdict.rule != 0
 	}
-	now := m.judge(m.ids(m.confSet))
+	now := m.judge(m.table.IDs(m.table.Members))
 	return now.vouches != m.myVerdict.vouches || (now.rule == 0) != (m.myVerdict.rule == 0)
 }
 
 // keepVoters remembers the list that another one replaces.
 func (m *Machine) keepVoters(old []string) {
 	if old != nil && !sameVoters(old, m.cfg.Voters) {
-		m.pastVoters = append(m.pastVoters, old)
+		m.table.PastVoters = append(m.table.PastVoters, old)
 	}
-	m.pastVoters = slices.DeleteFunc(m.pastVoters, func(past []string) bool { return sameVoters(past, m.cfg.Voters) })
+	m.table.PastVoters = slices.DeleteFunc(m.table.PastVoters, func(past []string) bool {
+		return sameVoters(past, m.cfg.Voters)
+	})
 }
 
 func sameVoters(a, b []string) bool {
@@ -203,9 +209,20 @@ func (m *Machine) CheckReconfigure(cfg Config) error {
 	case cfg.Voters != nil && !MajoritiesMeet(old, cfg.Voters):
 		return fmt.Errorf("with PrimaryRule = majority, add or remove one daemon at a time. Otherwise the old list (%s) and the new list (%s) could both have a majority",
 			strings.Join(old, " "), strings.Join(cfg.Voters, " "))
-	case len(m.pastVoters) >= maxPastVoters:
+	case len(m.table.PastVoters) >= maxPastVoters:
 		return fmt.Errorf("with PrimaryRule = majority, this daemon has read %d lists since it was last primary; connect the daemons before you change the list again",
-			len(m.pastVoters)+1)
+			len(m.table.PastVoters)+1)
 	}
 	return nil
+}
+
+// MajoritiesMeet reports whether each majority of the names a has a name in common with each majority of b.
+func MajoritiesMeet(a, b []string) bool {
+	union := len(a)
+	for _, n := range b {
+		if !slices.Contains(a, n) {
+			union++
+		}
+	}
+	return peers.MoreThanHalf(len(a))+peers.MoreThanHalf(len(b)) > union
 }

@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 func names(who ...int) []string {
@@ -173,13 +174,13 @@ func TestPrimaryWhileListsDiffer(t *testing.T) {
 			}
 		}
 	}
-	if n := len(c.nodes[2].m.pastVoters); n != 2 {
+	if n := len(c.nodes[2].m.table.PastVoters); n != 2 {
 		t.Errorf("daemon 2 counts by %d lists besides its own, want 2", n)
 	}
 	c.kill(4) // a change, in which all have one list
 	c.within(3*time.Second, "without one", func() bool { return c.together(0, 1, 2, 3) })
 	for i := range 4 {
-		if n := len(c.nodes[i].m.pastVoters); n != 0 {
+		if n := len(c.nodes[i].m.table.PastVoters); n != 0 {
 			t.Errorf("daemon %d still counts by %d old lists", i, n)
 		}
 	}
@@ -238,7 +239,7 @@ func TestMajoritiesMeet(t *testing.T) {
 		a, b := draw(), draw()
 		want := true
 		for mask := range 1 << 7 {
-			if majority(a, ids(mask)) && majority(b, ids(1<<7-1-mask)) {
+			if peers.HasQuorum(a, ids(mask)) && peers.HasQuorum(b, ids(1<<7-1-mask)) {
 				want = false
 			}
 		}

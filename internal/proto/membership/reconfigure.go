@@ -31,43 +31,42 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 	cfg.unshare()
 	old := m.cfg
 	m.cfg = cfg
+	m.table.Reconfigure(cfg.forTable())
+	m.detector.Reconfigure(cfg.forDetector())
 	if !slices.Equal(cfg.Daemons, old.Daemons) {
 		m.listedAt, m.missedIn = now, evs.RingID{} // give new daemons time to come
 	}
 	m.keepVoters(old.Voters)
-	m.ownAddrs = slices.DeleteFunc(m.ownAddrs, func(a netip.AddrPort) bool { return !slices.Contains(cfg.Peers, a) })
-	for _, s := range m.order {
-		r := m.rows[s]
-		r.toldTimeout = r.toldTimeout && cfg.TokenTimeout == old.TokenTimeout
-		r.toldVariant = r.toldVariant && cfg.Accelerated == old.Accelerated
-		if r.mine = s == 0 || m.lists(r.id.Name); r.mine {
-			r.welcome()
+	m.sender.ownAddrs = slices.DeleteFunc(m.sender.ownAddrs, func(a netip.AddrPort) bool {
+		return !slices.Contains(cfg.Peers, a)
+	})
+	for _, s := range m.table.Order {
+		r := m.table.Rows[s]
+		n := m.noted.Of(r)
+		n.toldTimeout = n.toldTimeout && cfg.TokenTimeout == old.TokenTimeout
+		n.toldVariant = n.toldVariant && cfg.Accelerated == old.Accelerated
+		if r.IsListed {
+			m.welcome(r)
 		}
-		r.tellFacts = r.tellFacts || !bytes.Equal(cfg.Facts, old.Facts)
+		n.tellFacts = n.tellFacts || !bytes.Equal(cfg.Facts, old.Facts)
 	}
-	if cfg.FixedTimers {
-		m.health.ResetLevel()
-	}
-	m.describeLists(m.rows[0].lists.IsUsed())
-	if !m.updateRoster(now) && !namesSameDaemons(&cfg, &old) {
-		m.renewRoster(now)
-	}
+	m.gate.Reconfigure(now, cfg.forGate())
 	m.keepPace(now)
 	m.refreshSelf(now)
 	switch m.state {
 	case StateGather:
-		m.tickAt = min(m.tickAt, now+m.timers.join)
+		m.tickAt = min(m.tickAt, now+m.timers.Join)
 	case StateCommit, StateRecover:
 		m.tickAt = min(m.tickAt, now+m.copyInterval())
-		m.probeAt = min(m.probeAt, now+m.timers.quickProbe)
+		m.probeAt = min(m.probeAt, now+m.timers.QuickProbe)
 	case StateOperational:
-		m.tickAt = min(m.tickAt, now+m.timers.quickProbe)
+		m.tickAt = min(m.tickAt, now+m.timers.QuickProbe)
 	case StateStarting, StateLeaving, StateLeft:
 		return // nothing to send
 	default:
 		panic("membership: unknown state")
 	}
-	m.sendSoon(now, m.timers.announce/4, fx)
+	m.sendSoon(now, m.timers.Announce/4, fx)
 }
 
 // unshare copies the slices, so that the caller may change its own. It also makes peer addresses comparable.

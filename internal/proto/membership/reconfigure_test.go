@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/packet"
 	"evensong/internal/sim/virtual"
 	"evensong/internal/testing/testseed"
@@ -194,25 +195,25 @@ func TestPace(t *testing.T) {
 	d.to(StateOperational)
 	for _, x := range []struct {
 		millis uint32
-		want   Pace
+		want   detect.Pace
 	}{
-		{250, Pace{250 * time.Millisecond, 250 * time.Millisecond, 1, 1, Distance{}}},
-		{5000, Pace{5 * time.Second, 250 * time.Millisecond, 1, 1, Distance{}}},
-		{50, Pace{250 * time.Millisecond, 50 * time.Millisecond, 1, 1, Distance{}}},
-		{4_000_000_000, Pace{maxStretch * 250 * time.Millisecond, 250 * time.Millisecond, 1, 1, Distance{}}},
-		{0, Pace{250 * time.Millisecond, 250 * time.Millisecond, 1, 1, Distance{}}},
+		{250, detect.Pace{Slowest: 250 * time.Millisecond, Quickest: 250 * time.Millisecond, Wait: 1, Repeat: 1}},
+		{5000, detect.Pace{Slowest: 5 * time.Second, Quickest: 250 * time.Millisecond, Wait: 1, Repeat: 1}},
+		{50, detect.Pace{Slowest: 250 * time.Millisecond, Quickest: 50 * time.Millisecond, Wait: 1, Repeat: 1}},
+		{4_000_000_000, detect.Pace{Slowest: 8 * time.Second, Quickest: 250 * time.Millisecond, Wait: 1, Repeat: 1}},
+		{0, detect.Pace{Slowest: 250 * time.Millisecond, Quickest: 250 * time.Millisecond, Wait: 1, Repeat: 1}},
 	} {
 		j := d.says(packet.StateOperational)
 		j.TokenTimeout, j.ProbeInterval = x.millis, x.millis
 		d.join(j)
-		if got := d.m.Pace(); got != x.want {
+		if got := d.m.detector.Pace(); got != x.want {
 			t.Errorf("a peer with %d ms: pace %v, want %v", x.millis, got, x.want)
 		}
 	}
 	if d.now += time.Minute; true { // silence ends it
 		d.do(d.m.Advance)
 	}
-	if got := d.m.Pace().Slowest; got != 250*time.Millisecond {
+	if got := d.m.detector.Pace().Slowest; got != 250*time.Millisecond {
 		t.Errorf("slowest %v after a minute of silence", got)
 	}
 }

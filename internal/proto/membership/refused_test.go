@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/sim/virtual"
 	"evensong/internal/testing/testseed"
 )
@@ -35,7 +36,7 @@ func TestFalseRefusals(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 10) {
 		c := settled(t, seed, 4)
 		refuse := func() {
-			for range refusalsOfDead {
+			for range detect.RefusalsOfDead {
 				c.nodes[0].input(func(now time.Duration, fx *Effects) { c.nodes[0].m.HandleRefused(now, virtual.Address(1), fx) })
 			}
 		}

@@ -5,20 +5,31 @@ package membership
 import (
 	"net/netip"
 	"slices"
-	"time"
 
+	"evensong/internal/proto/admit"
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/peers"
 )
 
 func (m *Machine) State() State { return m.state }
+
+// Table returns the table of peers, for its queries and for the voters of the data.
+func (m *Machine) Table() *peers.Table { return m.table }
+
+// Detector returns the failure detector, for its timers and reports. Events go to the machine, which acts on them.
+func (m *Machine) Detector() *detect.Detector { return m.detector }
+
+// Gate returns the gate that keeps other clusters out, for its reports and for news of the data.
+func (m *Machine) Gate() *admit.Gate { return m.gate }
 
 // FeaturesOf returns the features that a daemon's latest packet offers: none if it has sent nothing.
 func (m *Machine) FeaturesOf(p evs.ProcID) evs.Features {
 	if p == m.cfg.Me {
 		return m.cfg.Features
 	}
-	if r := m.byInc[p.Inc]; r != nil {
-		return r.features
+	if r := m.table.Lookup(p.Inc); r != nil {
+		return r.Features
 	}
 	return 0
 }
@@ -31,51 +42,22 @@ func (m *Machine) Causes() []Cause { return m.lastCauses }
 
 // Name is the name of the daemon with this incarnation, if it is known.
 func (m *Machine) Name(inc evs.Incarnation) (string, bool) {
-	if r := m.lookup(inc); r != nil {
-		return r.id.Name, true
+	if r := m.table.Lookup(inc); r != nil {
+		return r.ID.Name, true
 	}
 	return "", false
 }
 
 // AddrOf returns the address of another daemon. It is invalid if no packet has come from there.
 func (m *Machine) AddrOf(p evs.ProcID) netip.AddrPort {
-	if r := m.byInc[p.Inc]; r != nil && p != m.cfg.Me && r.addrDirect {
-		return r.addr
+	if r := m.table.Lookup(p.Inc); r != nil && p != m.cfg.Me && r.AddrDirect {
+		return r.Addr
 	}
 	return netip.AddrPort{}
 }
 
-// TokenTimeout returns the token timeout in force, which follows the number of daemons, their distance and the
-// slowest one.
-func (m *Machine) TokenTimeout() time.Duration {
-	return time.Duration(float64(m.pace.Slowest) * m.pace.Wait)
-}
-
-// StallTime returns the token timeout of this daemon's file, stretched only for the distance.
-func (m *Machine) StallTime() time.Duration { return m.timers.distance.token(m.timers.base) }
-
-// Overloaded returns the names of the other daemons that are heard, and whose timers overload has stretched.
-func (m *Machine) Overloaded(now time.Duration) (names []string) {
-	for _, s := range m.order {
-		r := m.rows[s]
-		if s != 0 && m.hasSlowedDown(r) && r.usable() && now-r.spokeAt <= m.windowOf(r) {
-			names = append(names, r.id.Name)
-		}
-	}
-	return names
-}
-
-// TokenTimeoutFor returns the default token timeout of so many daemons; zero if they are too few to stretch it.
-func TokenTimeoutFor(daemons int) time.Duration {
-	c := conditions{living: daemons}
-	if t := c.scale(defaultTokenTimeout, byRotation); t > defaultTokenTimeout {
-		return t
-	}
-	return 0
-}
-
 // OtherPeers returns the configured addresses, except those that are known to be this daemon's.
 func (m *Machine) OtherPeers() []netip.AddrPort {
-	isOwn := func(a netip.AddrPort) bool { return slices.Contains(m.ownAddrs, a) }
+	isOwn := func(a netip.AddrPort) bool { return slices.Contains(m.sender.ownAddrs, a) }
 	return slices.DeleteFunc(slices.Clone(m.cfg.Peers), isOwn)
 }

@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 	"evensong/internal/sim/virtual"
 )
 
@@ -81,7 +82,7 @@ func (d *duet) join(j *packet.Join) {
 
 func (d *duet) commit(c *packet.Commit) {
 	d.do(func(now time.Duration, fx *Effects) {
-		d.m.HandleCommit(now, virtual.Address(9), c, packet.CommitEntry{OldRing: d.m.ring, OldARU: 7}, fx)
+		d.m.HandleCommit(now, virtual.Address(9), c, packet.CommitEntry{OldRing: d.m.table.Ring, OldARU: 7}, fx)
 	})
 }
 
@@ -90,7 +91,8 @@ func (d *duet) token(seq uint64, round uint8) *packet.Commit {
 	c := &packet.Commit{Ring: evs.RingID{Seq: seq, Rep: d.peer.Inc}, Round: round, Entries: []packet.CommitEntry{
 		{ID: d.peer, Filled: true, OldRing: d.ring}, {ID: d.m.cfg.Me, Addr: virtual.Address(5)}}}
 	if round == 2 {
-		c.Entries[1].Filled, c.Entries[1].OldRing, c.Entries[1].OldARU = true, d.m.ring, 7
+		c.Entries[1].Filled = true
+		c.Entries[1].OldRing, c.Entries[1].OldARU = d.m.table.Ring, 7
 	}
 	return c
 }
@@ -403,7 +405,7 @@ func TestNewIncarnation(t *testing.T) {
 	for range reviveAfter - 1 {
 		d.join(d.says(packet.StateOperational))
 	}
-	if r := d.m.lookup(old.Inc); r.dead {
+	if r := d.m.table.Lookup(old.Inc); r.Dead {
 		t.Fatal("the one who speaks is still taken for dead")
 	}
 }
@@ -439,8 +441,8 @@ func TestTableFull(t *testing.T) {
 		}
 	}
 	d.dropped(ReasonTableFull)
-	if len(d.m.order) > maxRows || d.m.lookup(member.Inc) == nil {
-		t.Fatalf("%d rows", len(d.m.order))
+	if len(d.m.table.Order) > peers.MaxRows || d.m.table.Lookup(member.Inc) == nil {
+		t.Fatalf("%d rows", len(d.m.table.Order))
 	}
 	d.now += time.Hour
 	d.join(d.says(packet.StateForming)) // silent daemons have been removed

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
 // A daemon stores a ring's number before it installs the ring (EVS-8). The Commit token cannot wait long for a disk, so
@@ -44,22 +45,23 @@ func (m *Machine) storeAhead(seq uint64, fx *Effects) {
 // always needs that: it continues above the numbers that it had stored ahead. This daemon does not hear r until the
 // write has ended, so a slow disk delays the merge and does not break it up. If the write fails or hangs, the merge
 // begins anyway, and leaves this daemon out.
-func (m *Machine) prepareMerge(now time.Duration, r *row, fx *Effects) {
-	needed := after(r.ringSeq, 1)
-	if !m.cfg.Stable || needed <= m.stored || r.needs > m.stored || m.confSet.has(r.slot) || !m.hears(now, r) {
+func (m *Machine) prepareMerge(now time.Duration, r *peers.Row, fx *Effects) {
+	needed := after(r.RingSeq, 1)
+	needsWrite := m.cfg.Stable && needed > m.stored && m.barriers.Of(r).needs <= m.stored
+	if !needsWrite || m.table.Members.Has(r.Slot) || !m.hears(now, r) {
 		return
 	}
 	if after(needed, uint64(m.cfg.StoreAhead)) > MaxStoredRing {
 		return // this daemon could not start again (numbers.go)
 	}
-	r.needs, r.needsUntil = needed, now+m.cfg.StoreRetry
+	m.barriers.Of(r).needs, m.barriers.Of(r).needsUntil = needed, now+m.cfg.StoreRetry
 	m.storeAhead(needed, fx)
 	m.refreshSelf(now)
 }
 
 // awaitsStore reports whether a merge with r waits for the write that prepareMerge began.
-func (m *Machine) awaitsStore(now time.Duration, r *row) bool {
-	return r.needs > m.stored && now < r.needsUntil && !m.storeFails
+func (m *Machine) awaitsStore(now time.Duration, r *peers.Row) bool {
+	return m.barriers.Of(r).needs > m.stored && now < m.barriers.Of(r).needsUntil && !m.storeFails
 }
 
 // HandleStored takes the outcome of the Store with this id. After an error the daemon refuses the ring in question and
@@ -98,7 +100,7 @@ func (m *Machine) HandleStored(now time.Duration, id uint64, err error, fx *Effe
 // refuseRings keeps this daemon out of all rings until stable storage takes a number.
 func (m *Machine) refuseRings(now time.Duration, fx *Effects) {
 	m.refusing, m.unstoredAt = true, now
-	m.enterGather(now, ReasonStoreFailed, evs.ProcID{}, set{}, nil, fx)
+	m.enterGather(now, ReasonStoreFailed, evs.ProcID{}, peers.Set{}, nil, fx)
 }
 
 // Unstored reports since when this daemon is in no ring because stable storage does not take its ring number: writes
@@ -113,15 +115,15 @@ func (m *Machine) afterStore(now time.Duration, fx *Effects) {
 		if m.stored >= m.known {
 			m.unstoredAt = never
 		}
-		if m.stored >= m.known && m.ring.Seq == 0 && !m.name.asking && !m.name.waiting {
-			m.ring = evs.RingID{Seq: m.known, Rep: m.cfg.Me.Inc}
-			m.confSet.add(0)
-			m.since = now
+		if m.stored >= m.known && m.table.Ring.Seq == 0 && !m.name.asking && !m.name.waiting {
+			m.table.Ring = evs.RingID{Seq: m.known, Rep: m.cfg.Me.Inc}
+			m.table.Members.Add(0)
+			m.table.Since = now
 			m.myVerdict = m.judge([]evs.ProcID{m.cfg.Me})
 			alone := []packet.CommitEntry{{Rule: m.myVerdict.rule, Vouches: m.myVerdict.vouches}}
-			fx.Steps = append(fx.Steps, Step{Kind: StepSingleton, Ring: m.ring, Primary: primaryOf(alone)})
+			fx.Steps = append(fx.Steps, Step{Kind: StepSingleton, Ring: m.table.Ring, Primary: primaryOf(alone)})
 			m.hold = len(m.cfg.Peers) > 0
-			m.enterGather(now, ReasonStart, evs.ProcID{}, set{}, nil, fx)
+			m.enterGather(now, ReasonStart, evs.ProcID{}, peers.Set{}, nil, fx)
 		}
 	case StateCommit:
 		m.maybeForward(now, fx)
@@ -132,11 +134,12 @@ func (m *Machine) afterStore(now time.Duration, fx *Effects) {
 			m.storeAhead(m.known, fx) // others have gone on meanwhile
 		default:
 			m.refusing, m.unstoredAt = false, never
-			m.beginGather(now, m.confSet, nil, fx)
+			m.beginGather(now, m.table.Members, nil, fx)
 		}
 	case StateOperational:
-		before := m.rows[0].heard
-		if m.refreshSelf(now); m.rows[0].heard != before {
+		before := m.table.Rows[0].Heard
+		m.refreshSelf(now)
+		if m.table.Rows[0].Heard != before {
 			m.sendSoon(now, 0, fx) // a merge waits for this news
 		}
 	case StateRecover, StateLeaving, StateLeft:

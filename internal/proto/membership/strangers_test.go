@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/admit"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 	"evensong/internal/sim/virtual"
 )
 
@@ -33,8 +35,8 @@ func daemonNames(digits string) (names []string) {
 	return names
 }
 
-func (s *setting) data() Data {
-	return Data{Family: s.family, Voters: daemonNames(s.seated), Past: daemonNames(s.past + s.seated)}
+func (s *setting) data() admit.Data {
+	return admit.Data{Family: s.family, Voters: daemonNames(s.seated), Past: daemonNames(s.past + s.seated)}
 }
 
 // A site has daemons of several clusters with one name.
@@ -92,7 +94,7 @@ func (s *site) run(who ...int) {
 
 func (s *site) stop(who ...int) {
 	for _, i := range who {
-		if known := s.nodes[i].m.TakeKnownVoters(); known != nil {
+		if known := s.nodes[i].m.gate.TakeKnownVoters(); known != nil {
 			s.settings[i].known = *known
 		}
 		s.kill(i)
@@ -101,7 +103,7 @@ func (s *site) stop(who ...int) {
 
 func (s *site) tellData(i int) {
 	d := s.nodes[i]
-	d.input(func(now time.Duration, fx *Effects) { d.m.SetData(now, s.settings[i].data()) })
+	d.input(func(now time.Duration, fx *Effects) { d.m.gate.SetData(now, s.settings[i].data()) })
 }
 
 // meet waits until each group is one ring.
@@ -140,8 +142,8 @@ func TestClustersStayApart(t *testing.T) {
 			s.t.Error("STRANGERS: a stranger disturbs a ring")
 		}
 		// A daemon that only receives from a stranger names it, and so does the one that only sends.
-		want := Stranger{"d00", virtual.Address(0)}
-		if got := s.nodes[3].m.Strangers(s.nodes[3].local()); !slices.Contains(got, want) || len(got) != 3 {
+		want := admit.Stranger{Name: "d00", Addr: virtual.Address(0)}
+		if got := s.nodes[3].m.gate.Strangers(s.nodes[3].local()); !slices.Contains(got, want) || len(got) != 3 {
 			s.t.Errorf("d03 has the strangers %v", got)
 		}
 		if !s.noted(3, NoteStranger, 0, 0) || !s.noted(0, NoteStranger, 3, 0) || s.noted(0, NoteStranger, 1, 0) {
@@ -226,7 +228,7 @@ func TestDaemonsWithoutVotersLinkNoClusters(t *testing.T) {
 			})
 			for _, d := range s.nodes[4:] {
 				hears := func(o *daemon) bool {
-					r := d.m.lookup(o.id.Inc)
+					r := d.m.table.Lookup(o.id.Inc)
 					return r != nil && d.m.hears(d.local(), r)
 				}
 				if slices.ContainsFunc(s.nodes[:2], hears) && slices.ContainsFunc(s.nodes[2:4], hears) {
@@ -283,11 +285,11 @@ func TestDaemonWithoutVotersMeetsPeerBehindNAT(t *testing.T) {
 func TestDaemonWithoutVotersWaitsForTheResolver(t *testing.T) {
 	eachSite(t, []setting{{}, {peers: "0", voters: "1"}}, func(s *site) {
 		s.run(0)
-		s.nodes[0].m.SetHasUnresolved(true)
+		s.nodes[0].m.gate.SetHasUnresolved(true)
 		s.run(1)
 		s.Pass(2 * time.Second)
 		s.neverMet("0", "1")
-		s.nodes[0].m.SetHasUnresolved(false)
+		s.nodes[0].m.gate.SetHasUnresolved(false)
 		s.meet([]int{0, 1})
 	})
 }
@@ -340,24 +342,33 @@ func TestPastVotersBelongToTheirData(t *testing.T) {
 	s.meet([]int{0, 1})
 	m := s.nodes[0].m
 	for _, step := range []struct {
-		data Data
+		data admit.Data
 		want string
 	}{
-		{Data{}, "90"},
-		{Data{Family: 2, Past: daemonNames("8")}, "908"},
-		{Data{Family: 5, IsRecovered: true, Past: daemonNames("9")}, "089"},
-		{Data{Family: 6, Past: daemonNames("7")}, "7"},
+		{admit.Data{}, "90"},
+		{admit.Data{Family: 2, Past: daemonNames("8")}, "908"},
+		{admit.Data{Family: 5, IsRecovered: true, Past: daemonNames("9")}, "089"},
+		{admit.Data{Family: 6, Past: daemonNames("7")}, "7"},
 	} {
-		m.SetData(s.nodes[0].local(), step.data)
+		m.gate.SetData(s.nodes[0].local(), step.data)
 		isHash := func(h packet.NameHash, name string) bool { return h == packet.HashName(name) }
-		if !slices.EqualFunc(m.knownVoters.Past, daemonNames(step.want), isHash) {
+		if !slices.EqualFunc(m.gate.KnownVoters().Past, daemonNames(step.want), isHash) {
 			t.Fatalf("STRANGERS: after %+v, the past voters are not %s", step.data, step.want)
 		}
 	}
 	for i := range 2 * packet.MaxRosterVoters {
-		m.SetData(s.nodes[0].local(), Data{Family: 6, Past: []string{fmt.Sprint(i), "d07"}})
+		m.gate.SetData(s.nodes[0].local(), admit.Data{Family: 6, Past: []string{fmt.Sprint(i), "d07"}})
 	}
-	if past := m.roster.Stored; len(past) != packet.MaxRosterVoters || !slices.Contains(past, packet.HashName("d07")) {
+	var fx Effects
+	asker := s.nodes[1].id
+	request := &packet.Roster{Asks: true, To: m.cfg.Me.Inc, Name: asker.Name}
+	m.HandleRoster(s.nodes[0].local(), virtual.Address(1), asker.Inc, 0, request, &fx)
+	roster, err := packet.ParseRoster(fx.Sends[0].Bytes[packet.HeaderSize:])
+	if err != nil {
+		t.Fatal(err)
+	}
+	past := roster.Stored
+	if len(past) != packet.MaxRosterVoters || !slices.Contains(past, packet.HashName("d07")) {
 		t.Errorf("%d past voters, or the present one is missing", len(past))
 	}
 }
@@ -414,7 +425,7 @@ func TestRememberedAddressOfAnotherDaemon(t *testing.T) {
 				change(s)
 				s.run(1, 2)
 				s.Pass(3 * time.Second)
-				if m := s.nodes[2].m; len(m.order) > 1 || len(m.contacts) > 0 {
+				if m := s.nodes[2].m; len(m.table.Order) > 1 || m.gate.Contacts() > 0 {
 					s.t.Fatal("STRANGERS: a remembered address leads to another daemon")
 				}
 			})
@@ -429,7 +440,7 @@ func TestRostersDoNotAmplify(t *testing.T) {
 	s.Pass(time.Second)
 	d, victim := s.nodes[0], netip.MustParseAddrPort("192.0.2.1:7")
 	arrived := 0
-	for i := range 4 * maxContacts {
+	for i := range 4 * admit.MaxContacts {
 		id := evs.ProcID{Name: "x", Inc: evs.Incarnation(1 + i/2)}
 		self := packet.ProcInfo{ID: id, State: packet.StateGather, Version: uint64(1 + i), Heard: packet.MakeBits(1)}
 		j := &packet.Join{State: self.State, Proposal: self.Heard, Listed: self.Heard, Procs: []packet.ProcInfo{self}}
@@ -444,8 +455,8 @@ func TestRostersDoNotAmplify(t *testing.T) {
 			t.Fatalf("ADDRESSES: %d bytes for %d", s.outside[victim], arrived)
 		}
 	}
-	if len(d.m.contacts) != maxContacts || len(d.m.contactByInc) != maxContacts || len(d.m.order) != 1 {
-		t.Errorf("%d contacts and %d rows", len(d.m.contacts), len(d.m.order))
+	if d.m.gate.Contacts() != admit.MaxContacts || len(d.m.table.Order) != 1 {
+		t.Errorf("%d contacts and %d rows", d.m.gate.Contacts(), len(d.m.table.Order))
 	}
 }
 
@@ -458,8 +469,12 @@ func TestContactExpiresDuringVerdicts(t *testing.T) {
 	s.Pass(time.Second)
 	s.stop(2)
 	s.Pass(time.Second)
-	d := s.nodes[0]
-	s.Pass(d.m.contactByInc[s.nodes[2].id.Inc].spokeAt + deadMemory*d.m.cfg.TokenTimeout + time.Microsecond - d.local())
+	d, last := s.nodes[0], s.nodes[2].id
+	spokeAt := d.local()
+	d.input(func(now time.Duration, fx *Effects) { // the contact's last packet
+		d.m.HandleRoster(now, virtual.Address(2), last.Inc, 0, &packet.Roster{To: d.id.Inc, Name: last.Name}, fx)
+	})
+	s.Pass(spokeAt + peers.DeadMemory*d.m.cfg.TokenTimeout + time.Microsecond - d.local())
 	s.settings[0] = setting{family: 4, seated: "7"}
 	s.tellData(0)
 	s.meet([]int{0}, []int{1})
@@ -488,7 +503,7 @@ func TestCopyWithOtherPeers(t *testing.T) {
 		s.settings[1].known.Peers++
 		s.run(1, 2)
 		s.Pass(3 * time.Second)
-		if len(s.nodes[2].m.contacts) > 0 {
+		if s.nodes[2].m.gate.Contacts() > 0 {
 			s.t.Fatal("STRANGERS: a copy with other peers finds the original voters")
 		}
 	})

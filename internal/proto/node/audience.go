@@ -5,7 +5,7 @@ package node
 import (
 	"time"
 
-	"evensong/internal/proto/membership"
+	"evensong/internal/proto/detect"
 )
 
 // manyGroups make a membership change take several milliseconds, so that a short exclusion gains little.
@@ -16,7 +16,7 @@ type audience struct {
 	messaging int // sessions that use groups or messages
 	grouping  int // those of them that have joined a group or sent a message
 	primary   int // sessions that ask for the primary mark
-	told      membership.Audience
+	told      detect.Audience
 }
 
 // countSession counts an accepted session. Each one that does not ask for replicated data may wait for messages.
@@ -62,7 +62,7 @@ func (m *Machine) uncountSession(c *conn) {
 // tellAudience tells the order when the audience changes.
 func (m *Machine) tellAudience(now time.Duration) {
 	a := &m.audience
-	present := membership.Audience{OfThis: a.messaging > 0, OfAny: a.primary > 0 || m.groups.Count() > manyGroups}
+	present := detect.Audience{OfThis: a.messaging > 0, OfAny: a.primary > 0 || m.groups.Count() > manyGroups}
 	present.UsesGroups = a.grouping > 0
 	if present != a.told {
 		a.told = present

@@ -42,7 +42,7 @@ func (m *Machine) feedData(fx *Effects) {
 
 // watchDistance lets the leases follow the network's delay, also while no update or request comes.
 func (m *Machine) watchDistance() {
-	timers := m.order.Membership()
+	timers := m.order.Detector()
 	pauses := [...]time.Duration{timers.Pause(), timers.DistancePause(), timers.WideMargin()}
 	if pauses != m.data.pauses {
 		m.data.pauses = pauses
@@ -84,10 +84,10 @@ func (m *Machine) queueStatus() {
 	}
 	limit := m.cfg.DataLimit
 	memory, resized := m.defaultLimit(ring != d.ring || epoch != d.epoch)
-	pause := m.order.Membership().Pause()
-	delay := m.order.Membership().DistancePause()
+	pause := m.order.Detector().Pause()
+	delay := m.order.Detector().DistancePause()
 	lease, shortest := dataserver.EstimatedLease(pause, delay), dataserver.ShortestLeaseFor(pause)
-	margin := m.order.Membership().WideMargin()
+	margin := m.order.Detector().WideMargin()
 	earlier := dataserver.EarlierLease(pause, delay, margin, m.replica.BeganWithoutAll())
 	delay = delay.Truncate(time.Second / 4) // so that noise causes no input
 	sameTimers := lease == d.lease && shortest == d.shortest && delay == d.delay && earlier == d.earlier

@@ -52,7 +52,7 @@ func (m *Machine) watchPeers() {
 // SetUnresolved replaces Config.Unresolved, after a new look-up of the names.
 func (m *Machine) SetUnresolved(hosts []string) {
 	m.cfg.Unresolved = hosts
-	m.order.Membership().SetHasUnresolved(len(hosts) > 0)
+	m.order.Gate().SetHasUnresolved(len(hosts) > 0)
 }
 
 // SilentPeers returns the names, hosts and addresses of the configured peers that are not members.

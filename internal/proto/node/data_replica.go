@@ -85,9 +85,9 @@ const distanceTime = 250 * time.Millisecond
 // suddenly late does not lengthen the read leases for which the others must wait.
 func (m *Machine) tellDistance(now time.Duration) {
 	m.data.distanceAt = now
-	d := replica.Distance{Pause: m.order.Membership().Pause()}
+	d := replica.Distance{Pause: m.order.Detector().Pause()}
 	for _, p := range m.conf.Members {
-		d.RoundTrip = max(d.RoundTrip, m.order.Membership().RoundTrip(p).Least())
+		d.RoundTrip = max(d.RoundTrip, m.order.Detector().RoundTrip(p).Least())
 	}
 	m.replica.SetDistance(d)
 	m.replica.SetRetransmit(m.order.Retransmit())

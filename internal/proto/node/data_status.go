@@ -95,8 +95,8 @@ func (m *Machine) watchOverload(now time.Duration) {
 	}
 	m.watchVoters(now)
 	m.watchPeers()
-	starved, others := m.order.Membership().Starved(now), m.order.Membership().Overloaded(now)
-	condition := m.order.Membership().Condition(now)
+	starved, others := m.order.Detector().Starved(now), m.order.Detector().Overloaded(now)
+	condition := m.order.Detector().Condition(now)
 	staysOut := condition&packet.StaysOut != 0
 	lossy := staysOut && condition&packet.Lossy != 0
 	differs := starved != o.starved || staysOut != o.staysOut || lossy != o.lossy || !slices.Equal(others, o.others)

@@ -38,7 +38,7 @@ type voterWatch struct {
 func (m *Machine) tellVoters() {
 	list := m.replica.VoterList()
 	isUsed := m.replica.IsUsed()
-	m.order.Membership().SetListVersion(packet.ListVersion{
+	m.order.Table().SetListVersion(packet.ListVersion{
 		Epoch: uint64(m.replica.Epoch()), Term: m.replica.LastTerm().Seq, Since: uint64(list.Since),
 	})
 	if slices.Equal(list.Voters, m.voterWatch.voters) && isUsed == m.voterWatch.isUsed {
@@ -47,7 +47,7 @@ func (m *Machine) tellVoters() {
 	m.voterWatch.voters = slices.Clone(list.Voters)
 	m.voterWatch.isUsed = isUsed
 	m.voterWatch.isCompared = false
-	m.order.Membership().SetDataVoters(list.Counting(), isUsed)
+	m.order.Table().SetDataVoters(list.Counting(), isUsed)
 }
 
 // tellStanding tells the membership whether the ring has a working quorum, whose members keep their names.
@@ -84,8 +84,8 @@ func (m *Machine) watchVoters(now time.Duration) {
 		w.movedAt = now
 	}
 	// A late voter helps only if it answers sooner than the present disks do.
-	long := now-w.movedAt >= lackTime*m.order.Membership().StallTime()+m.order.Membership().LateTrip()
-	m.order.Membership().SetLacksVoters(long && len(m.replica.Absent()) > 0)
+	long := now-w.movedAt >= lackTime*m.order.Detector().StallTime()+m.order.Detector().LateTrip()
+	m.order.Detector().SetLacksVoters(long && len(m.replica.Absent()) > 0)
 }
 
 // DifferingVoters returns Config.ListedVoters if the data has other voters, and otherwise nil. The list counts only

@@ -7,9 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/admit"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/groups"
 	"evensong/internal/proto/membership"
+	"evensong/internal/proto/peers"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
 )
@@ -44,12 +46,12 @@ type Status struct {
 	Slowdown    int      // factor by which overload has stretched this daemon's timers
 	Starved     bool     // its timers have lately run late again and again
 	Overloaded  []string // other daemons that are heard, and have stretched their timers
-	Departed    []membership.Departure
+	Departed    []peers.Departure
 	Flapping    []string // daemons that stay out because they stall again and again, this one included
 	Lossy       []string // daemons that stay out because most of their links lose packets, this one included
 	Late        []string // daemons that stay out because they answer late, this one included
 	Delays      Delays
-	Strangers   []membership.Stranger // daemons of other clusters that send to this one
+	Strangers   []admit.Stranger // daemons of other clusters that send to this one
 	Reach       Reach
 	Excludable  []string       // members that a roll call may exclude
 	Timeout     time.Duration  // token timeout in force
@@ -76,16 +78,16 @@ func (m *Machine) Status(now time.Duration) Status {
 		Stats: m.Stats(), Groups: m.groups.Count(), Stalled: len(m.stalled), Waiting: m.order.QueuedAll(),
 		Changes: slices.Clone(m.changes), Peers: m.order.Membership().Peers(now),
 	}
-	s.Slowdown, s.Starved = m.order.Membership().Slowdown(), m.order.Membership().Starved(now)
-	s.Overloaded, s.Timeout = m.order.Membership().Overloaded(now), m.order.Membership().TokenTimeout()
-	s.Flapping = m.order.Membership().Flapping(now)
-	s.Departed = m.order.Membership().Departed()
-	s.Lossy = m.order.Membership().Lossy(now)
-	s.Late = m.order.Membership().Late(now)
+	s.Slowdown, s.Starved = m.order.Detector().Slowdown(), m.order.Detector().Starved(now)
+	s.Overloaded, s.Timeout = m.order.Detector().Overloaded(now), m.order.Detector().TokenTimeout()
+	s.Flapping = m.order.Detector().Flapping(now)
+	s.Departed = m.order.Table().Departed()
+	s.Lossy = m.order.Detector().Lossy(now)
+	s.Late = m.order.Detector().Late(now)
 	s.Delays = m.delays(now)
-	s.Strangers = m.order.Membership().Strangers(now)
+	s.Strangers = m.order.Gate().Strangers(now)
 	s.Reach = m.reach.Reach
-	s.Excludable = m.order.Membership().Excludable(now)
+	s.Excludable = m.order.Detector().Excludable(now)
 	s.FixedTimers = m.cfg.Membership.FixedTimers
 	s.Stats.Closed = make(map[session.Reason]uint64, len(m.stats.Closed))
 	for why, n := range m.stats.Closed {
@@ -107,7 +109,7 @@ func (m *Machine) Status(now time.Duration) Status {
 
 // Pace returns the token timeout in force, and whether the daemon gets too little processor time.
 func (m *Machine) Pace(now time.Duration) (tokenTimeout time.Duration, starved bool) {
-	return m.order.Membership().TokenTimeout(), m.order.Membership().Starved(now)
+	return m.order.Detector().TokenTimeout(), m.order.Detector().Starved(now)
 }
 
 // Peers are the other daemons that have spoken lately.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/membership"
+	"evensong/internal/proto/admit"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 )
@@ -30,7 +30,7 @@ func (m *Machine) tellData(now time.Duration) {
 		return
 	}
 	m.toldData = dataIdentity{family, slices.Clone(voters)}
-	m.order.Membership().SetData(now, membership.Data{
+	m.order.Gate().SetData(now, admit.Data{
 		Family: uint64(family), IsRecovered: family.IsRecovered(),
 		Voters: m.replica.VoterList().Names(), Past: m.replica.LoggedVoters(),
 	})
@@ -38,7 +38,7 @@ func (m *Machine) tellData(now time.Duration) {
 
 // storeKnownVoters asks the owner to store the voters that the membership remembers, if they have changed.
 func (m *Machine) storeKnownVoters(fx *Effects) {
-	if known := m.order.Membership().TakeKnownVoters(); known != nil && m.cfg.Stable {
+	if known := m.order.Gate().TakeKnownVoters(); known != nil && m.cfg.Stable {
 		fx.KnownVoters = known
 	}
 }

@@ -134,7 +134,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text = "the timers are too short for the round trips between the daemons; " +
 			advice.RaiseNamedTimers.For(m.cfg.Reader)
 		out.Level = evs.Warn
-		need, _ := m.membership.TimersTooShort()
+		need, _ := m.Detector().TimersTooShort()
 		add("round_trip", n.RoundTrip.Round(time.Millisecond))
 		add("needed_token_timeout", need)
 	case membership.NoteVariantDiffers:

@@ -34,6 +34,7 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/packet"
@@ -71,7 +72,7 @@ type Machine struct {
 	obligation packet.Bits // recovery.md, step 5, as indices into conf.Members
 	banned     bool
 	next       *attempt
-	pace       membership.Pace // by which the rings turn
+	pace       detect.Pace // by which the rings turn
 	nothing    rebroadcast
 
 	reassembly packet.Parts
@@ -125,7 +126,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	if m.membership, err = membership.New(cfg.Membership, m.sealer, rnd, now); err != nil {
 		return nil, err
 	}
-	m.pace = m.membership.Pace()
+	m.pace = m.Detector().Pace()
 	m.backlog.ended = m.originated
 	return m, nil
 }
@@ -300,7 +301,7 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 			m.step(now, &e.Steps[i], fx)
 		}
 	}
-	if p := m.membership.Pace(); p != m.pace {
+	if p := m.Detector().Pace(); p != m.pace {
 		m.pace = p
 		m.applyRing(now)
 	}
@@ -385,7 +386,7 @@ func (m *Machine) checkLateness(now time.Duration, fx *Effects) {
 	due := m.Deadline()
 	if due != 0 && now >= due {
 		m.membership.HandleLate(now, now-due, now-m.now, &m.mfx)
-		m.lateness.note(now, now-due, lateSpan*m.membership.BaseTimeout())
+		m.lateness.note(now, now-due, lateSpan*m.Detector().BaseTimeout())
 		m.finish(now, fx) // longer timers count before the present ones run out
 	}
 }

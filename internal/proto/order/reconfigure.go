@@ -49,7 +49,7 @@ func (m *Machine) SetWindows(now time.Duration, global, personal, accelerated in
 // setRing makes r the configuration of the current ring, the attempted one, and all later ones.
 func (m *Machine) setRing(now time.Duration, r ring.Config) {
 	m.cfg.Ring = r
-	m.pace = m.membership.Pace()
+	m.pace = m.Detector().Pace()
 	m.applyRing(now)
 }
 
@@ -64,7 +64,7 @@ func (m *Machine) applyRing(now time.Duration) {
 	}
 }
 
-// ringConfig returns the configuration of a ring, at the pace of all live daemons (membership.Pace).
+// ringConfig returns the configuration of a ring, at the pace of all live daemons (detect.Pace).
 func (m *Machine) ringConfig() ring.Config {
 	paced := m.cfg.Ring.AtPace(m.pace.Slowest, m.pace.Quickest).Stretched(m.pace.Wait, m.pace.Repeat)
 	return paced.AtDistance(m.pace.Rotation)

@@ -5,8 +5,8 @@ package order
 import (
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/seq"
@@ -32,8 +32,8 @@ const (
 
 // The number in a call has the accused members in its low bits, then the flag callRepeated, then the round.
 const (
-	callRepeated = 1 << membership.MaxRollCall
-	roundShift   = membership.MaxRollCall + 1
+	callRepeated = 1 << detect.MaxRollCall
+	roundShift   = detect.MaxRollCall + 1
 )
 
 // rollCall is the state of the roll calls on one ring. Sets of members are bits in ring order.
@@ -47,10 +47,10 @@ type rollCall struct {
 	calling   bool
 	began     time.Duration
 	accusable uint16
-	answered  uint16                        // in this round, with this member
-	missed    [membership.MaxRollCall]uint8 // rounds in a row that have counted
+	answered  uint16                    // in this round, with this member
+	missed    [detect.MaxRollCall]uint8 // rounds in a row that have counted
 	accused   uint16
-	calls     [membership.MaxRollCall]lastCall
+	calls     [detect.MaxRollCall]lastCall
 	told      lastCall // the last call of this member that accused others
 }
 
@@ -62,7 +62,7 @@ type lastCall struct {
 
 func newRollCall(conf *evs.Configuration) rollCall {
 	n := len(conf.Members)
-	suits := membership.MinRollCall <= n && n <= membership.MaxRollCall
+	suits := detect.MinRollCall <= n && n <= detect.MaxRollCall
 	return rollCall{possible: suits && conf.Features.Has(evs.FeatureRollCall|evs.FeatureDirect)}
 }
 
@@ -87,7 +87,7 @@ func (l *lateness) note(now, delay, span time.Duration) time.Duration {
 // rollStep is the time between two rounds. It grows on a host that is late itself, because the other hosts are probably
 // no better. It grows on a slow network, too, where answers take as long as a rotation.
 func (m *Machine) rollStep(now time.Duration) time.Duration {
-	t := m.membership.BaseTimeout()
+	t := m.Detector().BaseTimeout()
 	return max(t/stepParts, m.lateness.note(now, 0, lateSpan*t), m.ring.Rotation(), m.pace.RoundTrip)
 }
 
@@ -111,7 +111,7 @@ func (m *Machine) watchRoll(now time.Duration) {
 	case !operational || !m.messagesWait():
 		c.at = 0
 	case c.at == 0 || progress:
-		c.at = now + waitSteps*m.membership.BaseTimeout()/stepParts
+		c.at = now + waitSteps*m.Detector().BaseTimeout()/stepParts
 		c.delivered = m.cursor.pos
 		c.began = now
 		c.vainCalls = 0
@@ -131,10 +131,10 @@ func (m *Machine) advanceRoll(now time.Duration, fx *Effects) {
 		c.at = due
 	case !c.calling:
 		m.beginRoll(now, fx)
-	case now-c.began > m.membership.BaseTimeout():
+	case now-c.began > m.Detector().BaseTimeout():
 		m.endRoll(now)
 	default:
-		if m.membership.IsMajority(c.answered) {
+		if m.Table().AreMajority(c.answered) {
 			c.countRound(len(m.conf.Members))
 		}
 		flag := uint64(0)
@@ -161,7 +161,7 @@ func (c *rollCall) countRound(n int) {
 
 func (m *Machine) beginRoll(now time.Duration, fx *Effects) {
 	c := &m.roll
-	c.accusable = m.membership.Accusable(now)
+	c.accusable = m.Detector().Accusable(now)
 	if c.accusable == 0 {
 		m.endRoll(now)
 		return
@@ -236,7 +236,7 @@ func (m *Machine) handleCall(now time.Duration, d evs.Direct, fx *Effects) {
 // judgeRoll reports the accused to the membership if all other members accuse exactly the same.
 func (m *Machine) judgeRoll(now time.Duration) {
 	c := &m.roll
-	if !c.calling || c.accused == 0 || c.accused&^m.membership.Accusable(now) != 0 {
+	if !c.calling || c.accused == 0 || c.accused&^m.Detector().Accusable(now) != 0 {
 		return
 	}
 	var silent []evs.ProcID
@@ -276,14 +276,14 @@ func (m *Machine) followVerdict(now time.Duration, j *packet.Join) {
 }
 
 // SetAudience says which programs at this daemon would notice a short exclusion.
-func (m *Machine) SetAudience(now time.Duration, a membership.Audience, fx *Effects) {
+func (m *Machine) SetAudience(now time.Duration, a detect.Audience, fx *Effects) {
 	m.now = now
 	m.membership.SetAudience(now, a, &m.mfx)
 	m.finish(now, fx)
 }
 
 // AllowsRollCall reports whether the configuration allows roll calls.
-func (m *Machine) AllowsRollCall() bool { return m.membership.AllowsRollCall() }
+func (m *Machine) AllowsRollCall() bool { return m.Detector().AllowsRollCall() }
 
 // HandleBusy reports that this daemon's own work can delay it.
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {

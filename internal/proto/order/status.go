@@ -5,8 +5,11 @@ package order
 import (
 	"fmt"
 
+	"evensong/internal/proto/admit"
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
+	"evensong/internal/proto/peers"
 	"evensong/internal/proto/ring"
 )
 
@@ -21,6 +24,15 @@ func (m *Machine) Ring() *ring.Machine { return m.ring }
 
 // Membership is the machine below, for status.
 func (m *Machine) Membership() *membership.Machine { return m.membership }
+
+// Detector is the failure detector of the membership, for its timers and reports.
+func (m *Machine) Detector() *detect.Detector { return m.membership.Detector() }
+
+// Gate is the part of the membership that keeps other clusters out.
+func (m *Machine) Gate() *admit.Gate { return m.membership.Gate() }
+
+// Table is the membership's table of peers.
+func (m *Machine) Table() *peers.Table { return m.membership.Table() }
 
 // CheckInvariants states what holds between inputs.
 func (m *Machine) CheckInvariants() error {

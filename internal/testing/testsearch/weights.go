@@ -32,7 +32,7 @@ var weights = []row{
 	packages(15, "evensongtest"),
 	packages(6, "internal/proto/replica"),
 	packages(3, "internal/proto/membership", "internal/proto/health", "internal/proto/ring",
-		"internal/proto/congestion"),
+		"internal/proto/congestion", "internal/proto/peers"),
 	packages(3, "internal/proto/btree", "internal/proto/data", "internal/proto/dataserver", "internal/proto/flush",
 		"internal/proto/groups", "internal/proto/node", "internal/proto/session", "internal/server/wal"),
 	packages(2, "replicated", "vsync", "internal/shared/statecodec"),

@@ -1,0 +1,261 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admit
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
+)
+
+// Daemons of evs.Level1 exchange rosters, from which strangers.go decides whether they may meet. A daemon holds the
+// Joins and probes of another one until it has admitted the sender. It answers each of them with its own roster, and
+// asks for the sender's. So a first contact takes one more round trip, and released daemons get no roster.
+//
+// A roster that has changed goes to each contact until the contact acknowledges it.
+
+const (
+	// MaxContacts bounds the contacts. At the bound, a new one replaces the longest-silent contact without a row.
+	MaxContacts = 2 * peers.MaxRows
+	// maxHeldBytes bounds a Join that is held. A longer one is dropped, and its sender repeats it.
+	maxHeldBytes = 4096
+)
+
+// A contact is a daemon of evs.Level1 that has sent a packet to this one.
+type contact struct {
+	id       evs.ProcID // without a rank
+	addr     netip.AddrPort
+	answered bool // a packet from addr had this daemon's incarnation
+	credit   int  // bytes that may go to addr (membership/addresses.go)
+	spokeAt  time.Duration
+	askedAt  time.Duration
+
+	roster packet.Roster // its newest one; Version zero: none has come
+	acked  uint32        // the version of my roster that it has
+
+	hasJoined bool          // a Join or probe has come
+	held      *packet.Join  // its last Join or probe, while it is not admitted
+	heldAt    time.Duration // when held arrived
+	heldProbe bool
+
+	isAdmitted bool
+	refusedAt  time.Duration // since when it is refused; meaningful with a roster only
+	isNoted    bool          // the log has reported its refusal
+	isInvited  bool          // this daemon has sought its cluster (sponsor.go)
+	isFound    bool          // it is a voter that has answered at its remembered address (known.go)
+}
+
+func (c *contact) hasRoster() bool { return c.roster.Version != 0 }
+
+// isRecent reports whether c has sent a packet within the window after which a daemon counts as unheard.
+func (g *Gate) isRecent(now time.Duration, c *contact) bool {
+	if r := g.table.Lookup(c.id.Inc); r != nil {
+		return now-c.spokeAt <= g.table.WindowOf(r)
+	}
+	return now-c.spokeAt <= g.table.Aging.Window
+}
+
+// exchangesRosters reports whether this daemon takes and sends rosters.
+func (g *Gate) exchangesRosters() bool {
+	return g.cfg.Features.Has(evs.Level1) && !g.isClosed
+}
+
+// contactOf returns the contact of a daemon whose packet has arrived, and creates it if needed. It returns nil if the
+// incarnation has another name.
+func (g *Gate) contactOf(now time.Duration, from netip.AddrPort, inc evs.Incarnation, name string) *contact {
+	c := g.contactByInc[inc]
+	if c == nil {
+		if len(g.contacts) == MaxContacts {
+			g.evictContact()
+		}
+		c = &contact{id: evs.ProcID{Name: name, Inc: inc}, askedAt: never}
+		g.contacts = append(g.contacts, c)
+		g.contactByInc[inc] = c
+	}
+	if c.id.Name != name {
+		return nil
+	}
+	if c.addr != from {
+		c.addr = from
+		c.answered = false
+		c.credit = 0
+		c.isFound = false
+	}
+	c.spokeAt = now
+	return c
+}
+
+func (g *Gate) evictContact() {
+	var oldest *contact
+	for _, c := range g.contacts {
+		if g.table.Lookup(c.id.Inc) == nil && (oldest == nil || c.spokeAt < oldest.spokeAt) {
+			oldest = c
+		}
+	}
+	g.forgetContacts(func(c *contact) bool { return c == oldest })
+}
+
+func (g *Gate) forgetContacts(isGone func(*contact) bool) {
+	g.contacts = slices.DeleteFunc(g.contacts, func(c *contact) bool {
+		if !isGone(c) {
+			return false
+		}
+		delete(g.contactByInc, c.id.Inc)
+		return true
+	})
+}
+
+// Passes reports whether the sender of a Join or probe is admitted. If not, the packet is held.
+func (g *Gate) Passes(now time.Duration, from netip.AddrPort, probe bool, j *packet.Join, host Host) bool {
+	id := j.Procs[0].ID
+	if !g.exchangesRosters() || !j.Features.Has(evs.Level1) || id.Inc == g.cfg.Me.Inc {
+		return true
+	}
+	c := g.contactOf(now, from, id.Inc, id.Name)
+	if c == nil {
+		return false
+	}
+	c.hasJoined = true
+	isOutdated := c.acked != g.roster.Version
+	if !c.isAdmitted || isOutdated {
+		c.credit = min(c.credit+j.Length, peers.MaxCredit)
+	}
+	// A refused daemon may get no Joins from here, so only this request tells it to send a roster that has changed.
+	isDue := !c.isAdmitted && now-c.askedAt >= g.cfg.ProbeInterval/2
+	if !c.hasRoster() || isOutdated || isDue {
+		c.askedAt = now
+		g.askContact(c, host)
+	}
+	if c.isAdmitted {
+		return true
+	}
+	c.hold(now, probe, j)
+	return false
+}
+
+// hold keeps a copy of a Join or probe.
+func (c *contact) hold(now time.Duration, probe bool, j *packet.Join) {
+	if j.Length > maxHeldBytes {
+		return
+	}
+	held, err := packet.ParseJoin(packet.AppendJoin(nil, j))
+	if err != nil {
+		return
+	}
+	held.Features = j.Features
+	held.Condition = j.Condition
+	held.Length = j.Length
+	c.held = held
+	c.heldAt = now
+	c.heldProbe = probe
+}
+
+// release handles the held packet of an admitted contact, unless the packet is old.
+func (g *Gate) release(now time.Duration, c *contact, host Host) {
+	j := c.held
+	c.held = nil
+	if j != nil && now-c.heldAt <= g.table.Aging.Gather {
+		j.Timing.Sent += packet.StampOf(now - c.heldAt) // the wait here is not part of a round trip
+		j.Timing.Echoes = nil
+		host.Release(now, c.addr, c.heldProbe, j)
+	}
+}
+
+// HandleRoster takes the roster of the daemon sender, which came in a packet of length bytes. The gate keeps p's
+// lists.
+func (g *Gate) HandleRoster(now time.Duration, from netip.AddrPort, sender evs.Incarnation, length int,
+	p *packet.Roster, host Host,
+) {
+	isSought := p.Seeks == g.cfg.Me.Name && g.hasFamily(p.Family)
+	if !g.exchangesRosters() || (p.To != g.cfg.Me.Inc && !isSought) {
+		return
+	}
+	c := g.contactOf(now, from, sender, p.Name)
+	if c == nil {
+		return
+	}
+	c.credit = min(c.credit+length, peers.MaxCredit)
+	if isSought {
+		g.askContact(c, host)
+		return
+	}
+	c.answered = true
+	c.acked = p.Acked
+	if p.Version != 0 && p.Version >= c.roster.Version {
+		g.takeRoster(now, c, p)
+	}
+	if p.Asks {
+		g.sendRoster(c, g.rosterFor(c, !c.hasRoster()), host)
+	}
+	if c.hasRoster() {
+		g.maybeMarkFound(now, c, host)
+		g.judgeContact(now, c, host)
+	}
+}
+
+// takeRoster stores the roster of c.
+func (g *Gate) takeRoster(now time.Duration, c *contact, p *packet.Roster) {
+	if !c.hasRoster() {
+		c.refusedAt = now
+	}
+	// A daemon with a row gets answers and introductions, so it may know this one only from those.
+	if !c.hasRoster() || g.table.Lookup(c.id.Inc) == nil {
+		c.isInvited = c.isInvited || p.KnowsYou
+	}
+	c.roster = *p
+	if g.hasFamily(p.Family) {
+		g.addPastVoters(now, p.Stored)
+	}
+}
+
+// rosterFor returns my roster, as c gets it.
+func (g *Gate) rosterFor(c *contact, asks bool) *packet.Roster {
+	p := g.roster
+	p.Asks = asks
+	p.To = c.id.Inc
+	p.Acked = c.roster.Version
+	p.NamesYou = g.namesDaemon(c.id.Name)
+	p.KnowsYou = c.hasJoined || slices.ContainsFunc(g.table.Order, func(s int) bool {
+		return g.table.Rows[s].ID.Name == c.id.Name && g.table.Rows[s].DirectVersion > 0
+	})
+	return &p
+}
+
+// askContact asks c for its roster. The request has my roster, if the credit of c's address allows that.
+func (g *Gate) askContact(c *contact, host Host) {
+	if !g.sendRoster(c, g.rosterFor(c, true), host) && !c.answered {
+		g.sendRoster(c, &packet.Roster{Asks: true, To: c.id.Inc, Name: g.cfg.Me.Name}, host)
+	}
+}
+
+// sendRoster sends p to c, and reports whether the rules of membership/addresses.go allow that.
+func (g *Gate) sendRoster(c *contact, p *packet.Roster, host Host) bool {
+	b := packet.AppendRoster(make([]byte, packet.HeaderSize), p)
+	isTrusted := slices.Contains(g.cfg.Peers, c.addr) || (c.answered && g.table.Lists(c.id.Name))
+	if !isTrusted && len(b) > c.credit {
+		return false
+	}
+	c.credit = max(c.credit-len(b), 0)
+	if c.held != nil {
+		c.held.Length = min(c.held.Length, c.credit) // or its bytes would earn credit twice
+	}
+	host.Send(c.addr, b)
+	return true
+}
+
+// announceRoster sends a roster that has changed. In a large cluster, all rosters change at the bootstrap. There the
+// daemon sends its roster in answer to each contact's next probe, which spreads the packets.
+func (g *Gate) announceRoster(now time.Duration, host Host) {
+	if g.table.IsLarge() {
+		return
+	}
+	for _, c := range g.contacts {
+		if c.answered && c.acked != g.roster.Version && g.isRecent(now, c) {
+			g.sendRoster(c, g.rosterFor(c, true), host)
+		}
+	}
+}
