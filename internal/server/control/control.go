@@ -386,7 +386,8 @@ func (c *Control) process(cfg *host.Config) api.HostState {
 	}
 	s := api.HostState{
 		Stalls: x.Stalls(), LongestStall: api.Duration(x.LongestStall()), SendErrors: t.DropsError.Load(), SendsDropped: t.DropsFull.Load(),
-		LogLines: x.NotesSuppressed.Load() + x.NotesLost.Load() + lost, StoreErrors: x.StoreErrors.Load(), MaxSessions: cfg.MaxSessions,
+		LogLines: x.NotesSuppressed.Load() + x.NotesLost.Load() + lost, StoreErrors: x.StateDir.Errors.Load(),
+		MaxSessions:   cfg.MaxSessions,
 		ReceiveBuffer: t.ReceiveBuffer.Load(), ReceiveWanted: 2 * int64(cfg.Transport.WantedBuffer()),
 		SendWanted: 2 * int64(cfg.Transport.WantedSendBuffer()), System: runtime.GOOS,
 		ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: api.Duration(host.ProcessCPU()),
@@ -445,7 +446,7 @@ func tlsState(t *tls.Config, clients config.Expiry, required bool) *api.TLSState
 // storageText says why the state directory keeps the daemon out of every configuration.
 func (c *Control) storageText() string {
 	why := "a write to disk is taking too long"
-	if err := c.host.Stats().StoreError.Load(); err != nil {
+	if err := c.host.Stats().StateDir.LastError.Load(); err != nil {
 		why = *err
 	}
 	return fmt.Sprintf("the daemon cannot write to its state directory %s, so it has left the membership: %s", c.host.Config().StateDir, why)

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
+	"evensong/internal/server/statedir"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/shm"
 )
@@ -48,22 +49,22 @@ type shell interface {
 
 // core owns the machine and has the common code of both loops. It belongs to the loop's goroutine.
 type core struct {
-	cfg   *Config
-	m     Machine
-	fx    Effects
-	shell shell
-	stats *Stats
-	notes *notes
-	store *store
-	disk  *dataDisk   // nil: no state directory, or its data are too large
-	needs int64       // memory for these data
-	data  *applier    // nil: the machine has no replicated data
-	page  *shm.Writer // nil: no program reads it
-	mail  *mailbox
-	quit  <-chan struct{}
-	over  <-chan struct{} // closed once the loop has ended
-	tls   *tlsSide
-	dog   *watchdog // set before the loop runs
+	cfg      *Config
+	m        Machine
+	fx       Effects
+	shell    shell
+	stats    *Stats
+	notes    *notes
+	stateDir *statedir.Dir
+	disk     *dataDisk   // nil: no state directory, or its data are too large
+	needs    int64       // memory for these data
+	data     *applier    // nil: the machine has no replicated data
+	page     *shm.Writer // nil: no program reads it
+	mail     *mailbox
+	quit     <-chan struct{}
+	over     <-chan struct{} // closed once the loop has ended
+	tls      *tlsSide
+	dog      *watchdog // set before the loop runs
 
 	logins    logins
 	logWrites node.CommitTimes // durations of the writes that append to the log on disk
@@ -174,14 +175,14 @@ func (c *core) performOne() {
 	}
 	c.closes = append(c.closes, fx.Closes...)
 	for _, s := range fx.Stores {
-		if c.store == nil {
+		if c.stateDir == nil {
 			// The machine knows that there is no stable storage, so this is a bug of its owner.
 			panic("a store without a state directory")
 		}
-		c.store.put(storeJob{ID: s.ID, RingSeq: s.RingSeq})
+		c.stateDir.StoreRing(s.ID, s.RingSeq)
 	}
-	if fx.KnownVoters != nil && c.store != nil {
-		c.store.put(storeJob{Voters: fx.KnownVoters})
+	if fx.KnownVoters != nil && c.stateDir != nil {
+		c.stateDir.StoreVoters(fx.KnownVoters)
 	}
 	if len(fx.Data) > 0 {
 		c.data.put(fx.Data)

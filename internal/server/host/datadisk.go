@@ -14,6 +14,7 @@ import (
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/disk"
+	"evensong/internal/server/statedir"
 	"evensong/internal/server/wal"
 )
 
@@ -78,7 +79,7 @@ func (d *dataDisk) open() error {
 	cfg := d.core.cfg
 	files := disk.Config{
 		Files:   wal.Folder(d.path()),
-		Volume:  &disk.StateDir{Path: cfg.StateDir, Copies: d.core.store.copies, Kept: d.noteCopy},
+		Volume:  &disk.StateDir{Path: cfg.StateDir, Copies: d.core.stateDir.Copies(), Kept: d.noteCopy},
 		Durable: cfg.DataOnDisk, Memory: cfg.Memory.Bytes, Slack: persist.Slack,
 		Damaged: d.noteDamage, Repaired: d.noteRepair,
 	}
@@ -94,14 +95,14 @@ func (d *dataDisk) open() error {
 	if err != nil {
 		return fmt.Errorf("state directory: %w", err)
 	}
-	d.id, d.newID, err = readID(cfg.StateDir, files.Files)
+	d.id, d.newID, err = d.core.stateDir.LoadID(files.Files)
 	if err != nil {
-		return fmt.Errorf("state directory: %w", withAdvice(err))
+		return fmt.Errorf("state directory: %w", statedir.WithAdvice(err))
 	}
 	files.ID = d.id
 	d.files, d.stored, err = disk.Open(files)
 	if err != nil {
-		return fmt.Errorf("%s: %w", d.path(), withAdvice(err))
+		return fmt.Errorf("%s: %w", d.path(), statedir.WithAdvice(err))
 	}
 	return nil
 }
@@ -157,7 +158,7 @@ func (d *dataDisk) run() {
 	if d.last == nil {
 		return
 	}
-	d.checkID()
+	d.core.stateDir.CheckID(d.id)
 	err := d.files.Stop(time.Since(d.core.start), d.last, d.snapshots.Wait)
 	if d.last.Change != nil {
 		d.noteError(err)
@@ -205,8 +206,8 @@ func (d *dataDisk) watchSpace() {
 // watchFiles checks the files of the state directory until the daemon stops.
 func (d *dataDisk) watchFiles() {
 	for d.sleep(d.files.NextCheck(cmp.Or(d.core.cfg.checkPause, disk.CheckPause))) {
-		d.core.store.put(storeJob{Check: true})
-		d.checkID()
+		d.core.stateDir.CheckRing()
+		d.core.stateDir.CheckID(d.id)
 		damaged, err := d.files.Check(d.sleep)
 		if damaged {
 			d.inLoop(func(c *core) { d.m.HandleDiskDamage(c.now, &c.fx) })
@@ -214,18 +215,6 @@ func (d *dataDisk) watchFiles() {
 			d.postLog(slog.LevelWarn, "cannot read the replicated data on disk, so the next start would fail; check "+
 				"the permissions", slog.String("reason", err.Error()))
 		}
-	}
-}
-
-func (d *dataDisk) checkID() {
-	state := d.core.cfg.StateDir
-	id, _, err := storedID(state)
-	if err != nil || id == d.id {
-		return
-	}
-	err = writeState(state, idFile, encodeID(d.id))
-	if err == nil {
-		d.core.store.repaired(idFile)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/disk"
+	"evensong/internal/server/statedir"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testwait"
 )
@@ -33,7 +34,7 @@ func (k *keeper) run(durability string) {
 func (k *keeper) crash() {
 	k.host.Stop()
 	<-k.host.done
-	<-k.host.core.store.done // on a busy machine, the last write can outlast the host
+	<-k.host.core.stateDir.Done() // on a busy machine, the last write can outlast the host
 }
 
 // filled returns a running daemon with three records of updates in its log.
@@ -192,10 +193,10 @@ func TestUnconfirmedTail(t *testing.T) {
 
 // TestRepairFromMemory: a running daemon notices the damage of each file, in the background or when it stops.
 func TestRepairFromMemory(t *testing.T) {
-	for _, pattern := range []string{"data/log-*", "data/bounds", ringFile, idFile} {
+	for _, pattern := range []string{"data/log-*", "data/bounds", statedir.RingFile, statedir.IDFile} {
 		for _, harm := range []func([]byte) []byte{flipped, shortened, removed} {
 			k, committed := filled(t, "disk", time.Hour)
-			id, _, _ := storedID(k.dir)
+			id, _, _ := statedir.ReadID(k.dir)
 			k.edit(pattern, harm)
 			k.host.Close()
 			k.pause = time.Millisecond
@@ -208,8 +209,8 @@ func TestRepairFromMemory(t *testing.T) {
 			k.edit(pattern, harm)
 			testwait.Until(t, func() bool { return k.host.Stats().DataRepairs.Load() > 0 }, "the repair of ", pattern)
 			k.crash()
-			now, _, _ := storedID(k.dir)
-			if seq, _ := readRing(k.dir); k.stored() < committed || now != id || seq == 0 {
+			now, _, _ := statedir.ReadID(k.dir)
+			if seq, _ := statedir.ReadRing(k.dir); k.stored() < committed || now != id || seq == 0 {
 				t.Errorf("%s is not repaired\n%s", pattern, &k.log)
 			}
 		}
@@ -231,20 +232,23 @@ func TestRepairOfLostDirectory(t *testing.T) {
 
 // TestRingAndIDRepaired: the log tells the ID, and the least ring number.
 func TestRingAndIDRepaired(t *testing.T) {
-	older := func([]byte) []byte { return encodeRing(1) }
+	older := func([]byte) []byte { return ringFileWith(t, 1) }
 	k, _ := filled(t, "disk", 0)
-	id, _, _ := storedID(k.dir)
+	id, _, _ := statedir.ReadID(k.dir)
 	for _, c := range []struct {
 		name string
 		harm func([]byte) []byte
-	}{{idFile, flipped}, {idFile, removed}, {ringFile, shortened}, {ringFile, removed}, {ringFile, older}} {
+	}{
+		{statedir.IDFile, flipped}, {statedir.IDFile, removed},
+		{statedir.RingFile, shortened}, {statedir.RingFile, removed}, {statedir.RingFile, older},
+	} {
 		k.host.Close()
 		before, _ := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir)))
 		k.edit(c.name, c.harm)
 		k.run("disk")
 		k.confirmed()
 		after, _ := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir)))
-		now, _, _ := storedID(k.dir)
+		now, _, _ := statedir.ReadID(k.dir)
 		if now != id || after.Epoch != before.Epoch || after.LastTerm.Seq <= before.LastTerm.Seq || k.host.Stats().DataRepairs.Load() != 1 {
 			t.Fatalf("%s: ID %x, then %x; ring %v, then %v\n%s", c.name, id, now, before.LastTerm, after.LastTerm, &k.log)
 		}
@@ -255,11 +259,11 @@ func TestRingAndIDRepaired(t *testing.T) {
 func TestUnusableFiles(t *testing.T) {
 	k, _ := filled(t, "disk", 0)
 	k.host.Close()
-	k.edit(idFile, func([]byte) []byte { return []byte("evensong daemon 2 another form\n") })
+	k.edit(statedir.IDFile, func([]byte) []byte { return []byte("evensong daemon 2 another form\n") })
 	if err := k.start("disk"); err == nil || !strings.Contains(err.Error(), "use that release") {
 		t.Error(err)
 	}
-	if b, _ := os.ReadFile(filepath.Join(k.dir, idFile)); !strings.Contains(string(b), "another form") {
+	if b, _ := os.ReadFile(filepath.Join(k.dir, statedir.IDFile)); !strings.Contains(string(b), "another form") {
 		t.Errorf("the file has %q", b)
 	}
 	k = &keeper{t: t, dir: t.TempDir(), editDisk: func(c *disk.Config) { c.Files = forbidden{c.Files} }}
@@ -274,7 +278,7 @@ func TestUnusableFiles(t *testing.T) {
 func TestThreeAnswers(t *testing.T) {
 	digit := func(b []byte) []byte { b[bytes.IndexByte(b, '1')] ^= 2; return b }
 	newer := func(b []byte) []byte { return append(b[:bytes.IndexByte(b, '1')], "2 "+strings.Repeat("new", 40)...) }
-	for _, pattern := range []string{ringFile, idFile, "data/log-*", "data/snapshot-*"} {
+	for _, pattern := range []string{statedir.RingFile, statedir.IDFile, "data/log-*", "data/snapshot-*"} {
 		for answer, change := range map[string]func([]byte) []byte{"cannot read": removed, "damaged": digit, "newer": newer} {
 			k := &keeper{t: t, dir: t.TempDir(), dataLog: 1}
 			k.run("disk")

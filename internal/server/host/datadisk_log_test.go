@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/history"
+	"evensong/internal/server/statedir"
 	"evensong/internal/testing/testwait"
 )
 
@@ -26,7 +27,9 @@ func TestDiskWaitsForNoLog(t *testing.T) {
 	resume := k.stopLog()
 	defer resume()
 	repairs := &k.host.Stats().DataRepairs
-	for _, pattern := range []string{"data/log-*", ringFile, idFile, "data/bounds", ringFile, idFile} {
+	for _, pattern := range []string{
+		"data/log-*", statedir.RingFile, statedir.IDFile, "data/bounds", statedir.RingFile, statedir.IDFile,
+	} {
 		before := repairs.Load()
 		k.edit(pattern, flipped)
 		testwait.Until(t, func() bool { return repairs.Load() > before }, "the repair of ", pattern)

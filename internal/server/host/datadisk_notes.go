@@ -32,19 +32,19 @@ func (h *Host) DataDamage() string {
 
 // DataNotices returns the open notices, the oldest first. It does not wait for the disk.
 func (h *Host) DataNotices() []disk.Notice {
-	if h.core.store == nil {
+	if h.core.stateDir == nil {
 		return nil
 	}
-	return h.core.store.copies.Notices()
+	return h.core.stateDir.Copies().Notices()
 }
 
 // AcknowledgeData ends the open notices, and returns those that it has ended. Their copies stay until later ones take
 // their place. It waits for the disk, so the loop must not call it.
 func (h *Host) AcknowledgeData() ([]disk.Notice, error) {
-	if h.core.store == nil {
+	if h.core.stateDir == nil {
 		return nil, nil
 	}
-	return h.core.store.copies.Acknowledge()
+	return h.core.stateDir.Copies().Acknowledge()
 }
 
 // noteFound logs the doubt or damage that the start has found.
@@ -101,7 +101,7 @@ func (c *core) noticeAttrs(n disk.Notice) []slog.Attr {
 
 // tellNotices lets the other daemons know whether this one has open notices. It belongs to the loop.
 func (d *dataDisk) tellNotices(c *core) {
-	d.m.HandleDataNotice(c.now, len(c.store.copies.Notices()) > 0, &c.fx)
+	d.m.HandleDataNotice(c.now, len(c.stateDir.Copies().Notices()) > 0, &c.fx)
 }
 
 // postLog lets the loop log a line, which limits repetitions. The line is lost after the end of the loop. So the lines

@@ -4,13 +4,13 @@ package host
 
 import (
 	"fmt"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	"evensong/internal/admin/api"
 	"evensong/internal/server/disk"
+	"evensong/internal/server/statedir"
 	"evensong/internal/testing/testwait"
 )
 
@@ -80,7 +80,7 @@ func TestSnapshotThatHangs(t *testing.T) {
 	}, "one snapshot in place of the log")
 }
 
-// Stop waits at most storeEnd for a write that hangs. That write keeps the next daemon out of the directory.
+// Stop waits only a short time for a write that hangs. That write keeps the next daemon out of the directory.
 func TestLastWriteKeepsLock(t *testing.T) {
 	k := &keeper{t: t, dir: t.TempDir(), dataLog: 100 << 10}
 	k.run("disk")
@@ -92,13 +92,13 @@ func TestLastWriteKeepsLock(t *testing.T) {
 	testwait.Until(t, func() bool { return k.waiting.Load() > 0 }, "a snapshot")
 	k.host.Stop()
 	<-k.host.Done()
-	lock, err := lockFile(filepath.Join(k.dir, "lock"))
+	next, err := statedir.Open(statedir.Config{Path: k.dir})
 	if err == nil {
-		_ = lock.Close()
+		next.Abandon()
 		t.Error("the directory is free, although the stopped daemon still writes a snapshot")
 	}
 	release()
-	<-k.host.core.store.done
+	<-k.host.core.stateDir.Done()
 	k.run("disk")
 	if k.confirmed() <= committed {
 		t.Error("the next daemon has lost entries")

@@ -351,7 +351,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 		if err := c.openState(); err != nil {
 			return nil, err
 		}
-		undo = append(undo, func() { c.store.lock.Close() })
+		undo = append(undo, c.stateDir.Abandon)
 	}
 	if c.disk != nil {
 		undo = append(undo, c.disk.files.Log().Close)
@@ -420,35 +420,18 @@ func (h *Host) setAddrs(ls []*Listener) {
 	}
 }
 
-// openState opens the files of the state directory.
-func (c *core) openState() (err error) {
-	if c.store, err = openStore(c.cfg.StateDir, c.stats); err != nil {
-		return err
-	}
-	c.store.slack = c.cfg.Slack
-	if c.store.made {
-		c.cfg.Logger.Warn("state directory created; if this daemon has run before, check the path", "path", c.cfg.StateDir)
-	}
-	if err = c.openData(); err != nil {
-		c.store.lock.Close()
-		return err
-	}
-	c.repairState()
-	return nil
-}
-
 // build builds the machine.
 func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	groupErr := c.stats.Transport.GroupError()
 	if groupErr != nil {
 		c.cfg.Logger.Warn("cannot use the multicast or broadcast address; the daemon sends each packet to every daemon separately", "reason", groupErr.Error())
 	}
-	boot := Boot{Addr: h.addr, Stable: c.store != nil, NoGroup: groupErr != nil, Listen: h.tcp, Segments: c.stats.Transport.Path() == transport.PathSegment}
+	boot := Boot{Addr: h.addr, Stable: c.stateDir != nil, NoGroup: groupErr != nil, Listen: h.tcp, Segments: c.stats.Transport.Path() == transport.PathSegment}
 	boot.NewCluster = c.cfg.NewCluster
 	boot.Slack = c.cfg.Slack
-	if c.store != nil {
-		boot.RingSeq, boot.DataNeeds = c.store.last, c.needs
-		boot.KnownVoters = c.openVoters()
+	if c.stateDir != nil {
+		boot.RingSeq, boot.DataNeeds = c.stateDir.RingSeq(), c.needs
+		boot.KnownVoters = c.storedVoters()
 	}
 	if c.disk != nil {
 		boot.DataID, boot.DataDurableState = c.disk.id, c.disk.stored
@@ -496,14 +479,8 @@ func (h *Host) run(l loop) {
 		c.history.loss(n)
 	}
 	go c.history.log.Run()
-	if c.store != nil {
-		c.store.stored = func(id uint64, err error) {
-			h.mail.post(func() {
-				c.m.HandleStored(c.now, id, err, &c.fx)
-				c.perform()
-			})
-		}
-		go c.store.run()
+	if c.stateDir != nil {
+		go c.stateDir.Run()
 	}
 	if c.data != nil {
 		go c.data.run()
@@ -530,8 +507,8 @@ func (h *Host) run(l loop) {
 			c.disk.close(h.err == nil && c.stopped, h.quit)
 			writers = append(writers, c.disk.done)
 		}
-		if c.store != nil {
-			c.store.close(writers...) // its lock keeps the next daemon away from the last writes
+		if c.stateDir != nil {
+			c.stateDir.Close(writers...) // its lock keeps the next daemon away from the last writes
 		}
 		c.logins.close()
 		side.Wait()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/server/seal"
+	"evensong/internal/server/statedir"
 	"evensong/internal/server/transport"
 )
 
@@ -17,6 +18,8 @@ type Stats struct {
 	Transport *transport.Stats
 	// Sealing counts the results of opening datagrams, if daemons seal them.
 	Sealing seal.Stats
+	// StateDir counts the writes of ring sequence numbers.
+	StateDir statedir.Stats
 
 	Wakeups atomic.Uint64 // how often the loop was woken from sleep
 	Timers  atomic.Uint64 // how often the machine's deadline was due
@@ -38,14 +41,11 @@ type Stats struct {
 	ClientWritesNoMemory          atomic.Uint64 // writes refused because the kernel was short of memory, and repeated
 	// sessions not read, because the machine accepts no input; can decrease
 	ClientsPaused                   atomic.Int64
-	ClientsBlocked                  atomic.Int64  // sessions with a peer that does not read at present; can decrease
-	Stores                          atomic.Uint64 // files written for stable storage
-	StoreErrors                     atomic.Uint64
+	ClientsBlocked                  atomic.Int64           // sessions with a peer that does not read at present; can decrease
 	DataWrites                      atomic.Uint64          // of replicated data, to disk
 	DataWriteTime                   atomic.Int64           // that they took
 	DataRepairs                     atomic.Uint64          // of damaged files in the state directory
 	DataError                       atomic.Pointer[string] // of the last write of replicated data; nil: it succeeded
-	StoreError                      atomic.Pointer[string] // of the last write; nil: it succeeded, or there was none
 	NotesSuppressed, NotesLost      atomic.Uint64          // log lines omitted by the rate limit; lost in a slow log
 	longestStall, lastStall, stalls atomic.Int64
 }

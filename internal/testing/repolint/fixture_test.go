@@ -27,7 +27,7 @@ var ownStarts = map[string]string{
 	"internal/server/host/host_test.go":         "the fixture imports this package, and the machine is an echo",
 	"internal/server/host/epoll_linux_test.go":  "as host_test.go",
 	"internal/server/host/listen_test.go":       "as host_test.go",
-	"internal/server/host/store_test.go":        "as host_test.go",
+	"internal/server/host/state_test.go":        "as host_test.go",
 	"internal/server/host/datadisk_test.go":     "the fixture imports this package, and the disk is a fake",
 	"internal/server/host/clients_test.go":      "it tests starts that may fail",
 	"internal/server/host/reload_test.go":       "it wraps the machine, and tests changes of the timers",

@@ -87,7 +87,8 @@ var policy = []struct{ name, dir, may string }{
 	{"sim", "internal/sim", "check virtual disk"},
 	{"transport", "internal/server/transport", "packet errno"},
 	{"logging", "internal/server/logging", "config termsafe"},
-	{"host", "internal/server/host", "budget password disk transport seal api ping inproc version"},
+	{"statedir", "internal/server/statedir", "disk"},
+	{"host", "internal/server/host", "budget password statedir transport seal api ping inproc version"},
 	{"control", "internal/server/control", "host admin config"},
 	{"setup", "internal/server/setup", "control"},
 

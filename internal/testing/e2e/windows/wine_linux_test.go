@@ -18,7 +18,8 @@ var suites = []struct{ dir, run string }{
 	{"internal/server/wal", "Damage$|Repeated|Snapshot|Rename|Check"},
 	{"internal/admin/history", "."},
 	{"internal/server/host", "^Test(KeepData|DamagedData|UnconfirmedTail|RepairOfLostDirectory|RingAndIDRepaired|ThreeAnswers|" +
-		"SmallDisk|DiskFilledByOthers|FullDisk|LongLog|DataInMemory|WrongData|RoomDuringSnapshot|RingFile|ParentsSynced)"},
+		"SmallDisk|DiskFilledByOthers|FullDisk|LongLog|DataInMemory|WrongData|RoomDuringSnapshot)"},
+	{"internal/server/statedir", "^Test(RingFile|ParentsSynced)"},
 	{"cmd/evensong", "TestService"},
 	{"internal/testing/e2e/windows", "."},
 }

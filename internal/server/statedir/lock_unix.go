@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+//go:build unix
+
+package statedir
 
 import (
 	"errors"
 	"fmt"
 	"os"
 
-	"golang.org/x/sys/windows"
+	"golang.org/x/sys/unix"
 
 	"evensong/internal/proto/advice"
 )
@@ -18,10 +20,9 @@ func lockFile(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
-	if err := windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, new(windows.Overlapped)); err != nil {
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		f.Close()
-		if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
+		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, advice.Errorf("another daemon uses this directory; stop that daemon, or choose another %s",
 				advice.StateDir)
 		}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package statedir
 
 import (
 	"bytes"
@@ -41,10 +41,10 @@ func TestVotersFileNoticesDamage(t *testing.T) {
 
 func TestStoreWritesTheNewestVoters(t *testing.T) {
 	dir := t.TempDir()
-	if got, err := readVoters(dir); err != nil || got.Family != 0 {
+	if got, err := ReadVoters(dir); err != nil || got.Family != 0 {
 		t.Fatalf("without a file: %+v, %v", got, err)
 	}
-	s, err := openStore(dir, &Stats{})
+	d, err := Open(configFor(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,31 +53,30 @@ func TestStoreWritesTheNewestVoters(t *testing.T) {
 		Family: 4, Past: make([]packet.NameHash, packet.MaxRosterVoters),
 		Addrs: slices.Repeat([]membership.VoterAddr{longest}, replica.MaxVoters),
 	}
-	s.put(storeJob{Voters: &someVoters})
-	s.put(storeJob{Voters: &largest})
-	if len(s.queue) != 1 {
-		t.Errorf("%d jobs wait", len(s.queue))
+	d.StoreVoters(&someVoters)
+	d.StoreVoters(&largest)
+	if len(d.queue) != 1 {
+		t.Errorf("%d jobs wait", len(d.queue))
 	}
-	go s.run()
-	s.close()
-	<-s.done
-	if got, err := readVoters(dir); err != nil || !reflect.DeepEqual(got, largest) {
+	go d.Run()
+	d.Close()
+	<-d.done
+	if got, err := ReadVoters(dir); err != nil || !reflect.DeepEqual(got, largest) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
 func TestStoreRepeatsAFailedWriteOfVoters(t *testing.T) {
 	failures := 0
-	s := &store{
-		dir: filepath.Join(t.TempDir(), "state"), unwritten: &someVoters, onVotersError: func(error) { failures++ },
-	}
-	s.writeVoters()
-	s.writeVoters()
-	if err := os.Mkdir(s.dir, 0o700); err != nil {
+	d := &Dir{cfg: configFor(filepath.Join(t.TempDir(), "state")), unwritten: &someVoters}
+	d.cfg.VotersFailed = func(error) { failures++ }
+	d.writeVoters()
+	d.writeVoters()
+	if err := os.Mkdir(d.cfg.Path, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s.writeVoters()
-	if got, err := readVoters(s.dir); err != nil || got.Family != someVoters.Family || failures != 1 {
+	d.writeVoters()
+	if got, err := ReadVoters(d.cfg.Path); err != nil || got.Family != someVoters.Family || failures != 1 {
 		t.Errorf("got %+v, %v after %d warnings", got, err, failures)
 	}
 }

@@ -1,15 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build unix
-
-package host
+package statedir
 
 import (
 	"errors"
 	"fmt"
 	"os"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/sys/windows"
 
 	"evensong/internal/proto/advice"
 )
@@ -20,9 +18,10 @@ func lockFile(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
+	if err := windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, new(windows.Overlapped)); err != nil {
 		f.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
+		if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
 			return nil, advice.Errorf("another daemon uses this directory; stop that daemon, or choose another %s",
 				advice.StateDir)
 		}

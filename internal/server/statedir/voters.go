@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package statedir
 
 import (
 	"bytes"
@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -20,7 +19,7 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// votersFile of the state directory has the past voters of the data, and the last addresses of the present ones. It is
+// VotersFile of the state directory has the past voters of the data, and the last addresses of the present ones. It is
 // text with a checksum:
 //
 //	evensong voters 1
@@ -31,9 +30,9 @@ import (
 //	crc32c CHECKSUM
 //
 // The daemon works without the file, so it ignores one that it cannot read. Older releases never open it.
-const votersFile = "voters"
+const VotersFile = "voters"
 
-// maxVotersBytes is above the length of every valid votersFile.
+// maxVotersBytes is above the length of every valid VotersFile.
 const maxVotersBytes = 16 << 10
 
 func encodeVoters(known *membership.KnownVoters) []byte {
@@ -77,9 +76,9 @@ func decodeVoters(b []byte) (membership.KnownVoters, error) {
 	return known, nil
 }
 
-// readVoters returns the content of votersFile, or zero if there is none.
-func readVoters(dir string) (membership.KnownVoters, error) {
-	f, err := os.Open(filepath.Join(dir, votersFile))
+// ReadVoters returns the content of VotersFile, or zero if there is none.
+func ReadVoters(dir string) (membership.KnownVoters, error) {
+	f, err := os.Open(filepath.Join(dir, VotersFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return membership.KnownVoters{}, nil
 	}
@@ -94,31 +93,16 @@ func readVoters(dir string) (membership.KnownVoters, error) {
 	return decodeVoters(b)
 }
 
-// openVoters reads votersFile, and arranges that later write errors are logged.
-func (c *core) openVoters() membership.KnownVoters {
-	path := slog.String("path", filepath.Join(c.store.dir, votersFile))
-	c.store.onVotersError = func(err error) {
-		c.notes.put(slog.LevelWarn, "cannot store the addresses of the voters; after a restart, the daemon may find "+
-			"only its configured peers. Check the disk", path, slog.String("reason", err.Error()))
-	}
-	known, err := readVoters(c.store.dir)
-	if err != nil {
-		c.cfg.Logger.Warn("ignoring the stored addresses of the voters; the daemon learns them again from its peers",
-			path, slog.String("reason", err.Error()))
-	}
-	return known
-}
-
-// writeVoters replaces votersFile if the voters have changed. After an error, it retries with the next job.
-func (s *store) writeVoters() {
-	if s.unwritten == nil {
+// writeVoters replaces VotersFile if the voters have changed. After an error, it retries with the next job.
+func (d *Dir) writeVoters() {
+	if d.unwritten == nil {
 		return
 	}
-	err := writeState(s.dir, votersFile, encodeVoters(s.unwritten))
+	err := writeState(d.cfg.Path, VotersFile, encodeVoters(d.unwritten))
 	if err == nil {
-		s.unwritten = nil
-	} else if !s.hasVotersError {
-		s.onVotersError(err)
+		d.unwritten = nil
+	} else if !d.hasVotersError {
+		d.cfg.VotersFailed(err)
 	}
-	s.hasVotersError = err != nil
+	d.hasVotersError = err != nil
 }

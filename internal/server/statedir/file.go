@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statedir
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"evensong/internal/server/wal"
+	"evensong/internal/shared/errno"
+)
+
+// errDamaged and errNewer are the errors for the content of a file with one line.
+var (
+	errDamaged = errors.New("the file is damaged")
+	errNewer   = errors.New("the file was written by a newer release; use that release or a later one")
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func withChecksum(b []byte) []byte {
+	return fmt.Appendf(b, "crc32c %08x\n", crc32.Checksum(b, castagnoli))
+}
+
+// decodeLine reads the number of a file that begins with a title and the digit of its version. A higher digit means a
+// newer file, unless the rest of the line is right for version 1: then the disk has changed the digit.
+func decodeLine(b []byte, title, format string, encode func(uint64) []byte) (n uint64, err error) {
+	rest, ok := bytes.CutPrefix(b, []byte(title))
+	if !ok || len(rest) < 2 || rest[1] != ' ' {
+		return 0, errDamaged
+	}
+	_, err = fmt.Sscanf(string(rest[2:]), format, &n)
+	intact := err == nil && bytes.Equal(rest[1:], encode(n)[len(title)+1:])
+	switch {
+	case intact && rest[0] == '1':
+		return n, nil
+	case !intact && rest[0] > '1' && rest[0] <= '9':
+		return 0, errNewer
+	}
+	return 0, errDamaged
+}
+
+// WithAdvice adds to the error of a file that cannot be read what the operator must do.
+func WithAdvice(err error) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w. Give all files of the state directory to the user of the daemon, and start it again", err)
+	}
+	return err
+}
+
+// writeState replaces a file. At every moment, either the old or the new one is there, and the new one survives a crash
+// after writeState has returned.
+func writeState(dir, name string, content []byte) (err error) {
+	f, err := os.CreateTemp(dir, RingFile+".tmp*")
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil {
+			f.Close()
+			os.Remove(f.Name())
+		}
+	}()
+	if _, err = f.Write(content); err != nil {
+		return err
+	}
+	if err = f.Sync(); err != nil {
+		return err
+	}
+	if err = f.Close(); err != nil {
+		return err
+	}
+	if err = wal.Folder(dir).Rename(filepath.Base(f.Name()), name); err != nil {
+		return err
+	}
+	return syncDir(dir)
+}
+
+// syncDir makes the names in a directory durable.
+func syncDir(dir string) error { return wal.Folder(dir).Sync() }
+
+// syncParents makes the path of a new state directory durable, also if another program has just created it. Otherwise a
+// loss of power could remove the directory with all synced files. Only the error of a failing disk counts, because a
+// parent may be read-only, or closed to this user.
+func syncParents(dir string, sync func(dir string) error) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	if target, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = target
+	}
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if err := sync(filepath.Dir(dir)); errno.Is(err, syscall.EIO) {
+			return err
+		}
+	}
+	return nil
+}
+
+// cleanState removes the files of a crash between create and rename.
+func cleanState(dir string) {
+	left, err := filepath.Glob(filepath.Join(dir, RingFile+".tmp*"))
+	if err != nil {
+		return
+	}
+	for _, f := range left {
+		os.Remove(f) // if it stays, no code reads it
+	}
+}

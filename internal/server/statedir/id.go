@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statedir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+
+	"evensong/internal/server/wal"
+)
+
+// IDFile of the state directory has the number that distinguishes this daemon from another one with its name; see
+// replica.Config.
+const IDFile = "id"
+
+func encodeID(id uint64) []byte {
+	return withChecksum(fmt.Appendf(nil, "evensong daemon 1 %016x ", id))
+}
+
+func decodeID(b []byte) (uint64, error) { return decodeLine(b, "evensong daemon ", "%x", encodeID) }
+
+// ReadID reads IDFile. The ID is zero if the file is damaged or missing.
+func ReadID(dir string) (id uint64, exists bool, err error) {
+	path := filepath.Join(dir, IDFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, false, nil
+	}
+	if err != nil {
+		return 0, true, fmt.Errorf("cannot read the ID of the daemon: %w", err)
+	}
+	if id, err = decodeID(b); errors.Is(err, errNewer) {
+		return 0, true, fmt.Errorf("%s: %w", path, err)
+	}
+	return id, true, nil
+}
+
+// LoadID returns the number of the daemon, and draws it at the first start. If its file is damaged or missing, the
+// files of the data tell the number. The caller reports a repair, because its start can still fail.
+func (d *Dir) LoadID(data wal.Dir) (id uint64, repaired bool, err error) {
+	dir := d.cfg.Path
+	id, exists, err := ReadID(dir)
+	if id != 0 || err != nil {
+		return id, false, err
+	}
+	if id, err = wal.Owner(data); err != nil {
+		return 0, false, err
+	}
+	if id != 0 {
+		return id, writeState(dir, IDFile, encodeID(id)) == nil, nil // after an error, the check tries again
+	}
+	for id == 0 {
+		id = rand.Uint64()
+	}
+	return id, exists, writeState(dir, IDFile, encodeID(id))
+}
+
+// CheckID repairs IDFile if it does not have id. It waits for the disk, and leaves a newer or unreadable file alone.
+func (d *Dir) CheckID(id uint64) {
+	stored, _, err := ReadID(d.cfg.Path)
+	if err != nil || stored == id {
+		return
+	}
+	err = writeState(d.cfg.Path, IDFile, encodeID(id))
+	if err == nil {
+		d.cfg.Repaired(IDFile)
+	}
+}
