@@ -144,3 +144,56 @@ func TestSheet(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
+
+func quietDeployments(notes io.Writer) *deployments {
+	progress := run.Progress{W: notes, Off: true}
+	return &deployments{rounds: 1, sheet: &sheet{}, bench: &bench{Bench: &run.Bench{Progress: progress}}}
+}
+
+func TestStolenTimeRepeatsATrial(t *testing.T) {
+	for _, c := range []struct {
+		percents []int // stolen in each expected run
+		givesUp  bool
+	}{{[]int{10}, false}, {[]int{11, 0}, false}, {[]int{50, 40, 30}, true}} {
+		var notes strings.Builder
+		var runs, stolen int
+		d := quietDeployments(&notes)
+		d.bench.ticks = func() cpuTicks {
+			return parseTicks(fmt.Sprintf("cpu  1 2 3 %d 5 6 7 %d %d 0\ncpu0 1", 100*runs-stolen, stolen, 99*runs))
+		}
+		measure := func(context.Context) ([]entry, float64, error) {
+			stolen += c.percents[runs]
+			runs++
+			return []entry{single("t", "r", "c", float64(runs))}, 1, nil
+		}
+		err := d.compare(t.Context(), workload{}, []side{{}}, func(workload, side) []trial { return []trial{measure} })
+		if err != nil || !slices.Equal(d.sheet.Entries[0].Values, []float64{float64(len(c.percents))}) {
+			t.Errorf("%v: %v, %v; want only the last run", c.percents, d.sheet.Entries, err)
+		}
+		text := notes.String()
+		if strings.Count(text, "repeating") != runs-1 || strings.Contains(text, "giving up") != c.givesUp {
+			t.Errorf("%v: notes %q", c.percents, text)
+		}
+	}
+}
+
+// Each step fails once, and step 2 always.
+func TestFailedStepLeavesTheOthers(t *testing.T) {
+	steps := make([]step, 6)
+	tries := make([]int, len(steps))
+	var completed []int
+	err := quietDeployments(io.Discard).retrySteps(t.Context(), steps, func(rest []step) (int, error) {
+		for done := range rest {
+			i := len(steps) - len(rest) + done
+			tries[i]++
+			if i == 2 || tries[i] == 1 {
+				return done, io.EOF
+			}
+			completed = append(completed, i)
+		}
+		return len(rest), nil
+	})
+	if err == nil || !slices.Equal(completed, []int{0, 1, 3, 4, 5}) {
+		t.Errorf("completed %v, %v; want all except 2, and an error", completed, err)
+	}
+}

@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -51,9 +52,7 @@ func (d *deployments) compareFailovers(ctx context.Context, s setting) error {
 		{"Raft, default timeouts", raftSystem(raftName), nil},
 	}
 	tuned, err := d.tuneRaft(ctx, s, network)
-	if err != nil {
-		return err
-	}
+	failed := []error{err} // the other cells still count
 	contenders = append(contenders, tuned...)
 	for round, i := range run.Turns(d.rounds, len(contenders)) {
 		next := contenders[i]
@@ -63,15 +62,22 @@ func (d *deployments) compareFailovers(ctx context.Context, s setting) error {
 				pause, err = c.failOver(ctx, f, next.commands)
 				return err
 			}
-			err := d.retry(ctx, func() error { return d.withCluster(ctx, next.system, s, network, measure) })
-			if err != nil {
-				return fmt.Errorf("%s: %w", f.column, err)
+			what := next.row + ", " + f.column
+			err := d.bench.undisturbed(what, func() error {
+				return d.retry(ctx, func() error { return d.withCluster(ctx, next.system, s, network, measure) })
+			})
+			if ctx.Err() != nil {
+				return err
 			}
-			d.bench.Say("round %d of %d, %s, %s: %v", round+1, d.rounds, next.row, f.column, pause)
+			if err != nil {
+				failed = append(failed, fmt.Errorf("%s: %w", what, err))
+				continue
+			}
+			d.bench.Say("round %d of %d, %s: %v", round+1, d.rounds, what, pause)
 			d.sheet.add(single(failoverTable, next.row, f.column, milliseconds(pause)))
 		}
 	}
-	return nil
+	return errors.Join(failed...)
 }
 
 // withCluster calls use with a new cluster that has a leader.

@@ -160,6 +160,7 @@ type bench struct {
 	o        *options
 	clusters int // started so far
 	r        *result
+	ticks    func() cpuTicks // nil: stolen time repeats no measurement
 }
 
 func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error) {

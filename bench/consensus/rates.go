@@ -91,18 +91,26 @@ func compactLogs(ctx context.Context, clusters []*cluster) error {
 
 // measure adds one value to the series of a load.
 func (b *bench) measure(ctx context.Context, c *cluster, l load, s setting) error {
-	err := c.findLeader(ctx) // it can change on a busy machine
-	if err != nil {
-		return err
+	var last *result
+	err := b.undisturbed(l.what+", "+c.name, func() error {
+		last = &result{}
+		err := c.findLeader(ctx) // it can change on a busy machine
+		if err != nil {
+			return err
+		}
+		if l.isSampled {
+			return b.slowReads(ctx, c, l, s, last)
+		}
+		return b.rate(ctx, c, l, s, last)
+	})
+	for _, one := range last.Series {
+		b.r.add(one.Unit, one.What, one.In, one.System, one.Values[0])
 	}
-	if l.isSampled {
-		return b.slowReads(ctx, c, l, s)
-	}
-	return b.rate(ctx, c, l, s)
+	return err
 }
 
 // slowReads measures the share of slow reads in one program, while a program at another daemon writes.
-func (b *bench) slowReads(ctx context.Context, c *cluster, l load, s setting) error {
+func (b *bench) slowReads(ctx context.Context, c *cluster, l load, s setting, r *result) error {
 	pair := programs(c.members[:2])
 	reader, writer := pair[0], pair[1]
 	_, err := run.Ask(ctx, pair, fmt.Sprint("keys ", l.name, " ", hotKeys))
@@ -117,7 +125,7 @@ func (b *bench) slowReads(ctx context.Context, c *cluster, l load, s setting) er
 	if err != nil {
 		return err
 	}
-	b.r.add(slowShare, l.what, s, c.name, shares[0])
+	r.add(slowShare, l.what, s, c.name, shares[0])
 	_, err = writer.Ask(ctx, "")
 	return err
 }
@@ -136,7 +144,7 @@ func (c *cluster) calling(l load) []member {
 }
 
 // rate measures the rate of a load, and its processor time.
-func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting) error {
+func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting, r *result) error {
 	members := c.calling(l)
 	keys := max(hotKeys, l.keys/len(members))
 	if l.putPercent > 0 {
@@ -176,13 +184,13 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting) error {
 	for _, n := range counts {
 		sum.Rate, sum.Total = sum.Rate+n.Rate, sum.Total+n.Total
 	}
-	b.r.add(perSecond, l.what, s, c.name, sum.Rate/1000)
+	r.add(perSecond, l.what, s, c.name, sum.Rate/1000)
 	if slices.Contains(grpcKinds, c.kind) {
-		b.r.add(called, l.what, s, c.name, serverTime.Seconds()*1e6/float64(sum.Total))
+		r.add(called, l.what, s, c.name, serverTime.Seconds()*1e6/float64(sum.Total))
 	}
 	if l.callers != 1 || hasScene {
-		b.r.add(busiest, l.what, s, c.name, most.Seconds()*1e6/float64(sum.Total))
-		b.r.add(processor, l.what, s, c.name, all.Seconds()*1e6/float64(sum.Total))
+		r.add(busiest, l.what, s, c.name, most.Seconds()*1e6/float64(sum.Total))
+		r.add(processor, l.what, s, c.name, all.Seconds()*1e6/float64(sum.Total))
 	}
 	if hasScene {
 		_, err = run.Ask(ctx, programs(members), "close")

@@ -35,18 +35,23 @@ func (d *deployments) tuneRaft(ctx context.Context, s setting, network *testclus
 		l := tuningLoads[len(found)]
 		row := fmt.Sprintf("Raft, tuned for %s load (%g ms)", l.name, milliseconds(tuned.timeout))
 		d.bench.Say("trying %s", row)
-		err := d.withCluster(ctx, tuned, s, network, func(c *cluster) error {
+		soak := func(c *cluster) error {
 			elected, err := run.Reports[bool](ctx, programs(c.members), fmt.Sprint("soak ", l.callers))
 			if slices.Contains(elected, true) {
 				return errors.New("healthy members held an election")
 			}
 			return err
+		}
+		var err error
+		_ = d.bench.undisturbed(row, func() error { // stolen time causes elections, so a failure is repeated too
+			err = d.withCluster(ctx, tuned, s, network, soak)
+			return ctx.Err()
 		})
 		switch {
 		case err == nil:
 			found = append(found, contender{row: row, system: tuned})
 		case ctx.Err() != nil || tuned.timeout > time.Second:
-			return nil, fmt.Errorf("%s: %w", row, err)
+			return found, fmt.Errorf("%s: %w", row, err)
 		default:
 			tuned.timeout = (tuned.timeout * 3 / 2).Round(5 * time.Millisecond)
 		}

@@ -94,11 +94,34 @@ func (d *deployments) compareLoads(ctx context.Context, s setting) error {
 	if s == d.in[0] && slices.Contains(d.writes, 100) && d.hasAllRows() {
 		steps = append(steps, step{workload{s, 100, mixKeys, fewCallers}, d.throughputTrials})
 	}
-	return d.retry(ctx, func() error {
-		done, err := d.takeSteps(ctx, s, steps)
-		steps = steps[done:]
-		return err
-	})
+	return d.retrySteps(ctx, steps, func(rest []step) (int, error) { return d.takeSteps(ctx, s, rest) })
+}
+
+// maxSkipped ends a setting whose clusters do not work at all.
+const maxSkipped = 3
+
+// retrySteps resumes at a failed step, and skips a step that keeps failing. take returns the number of completed steps.
+func (d *deployments) retrySteps(ctx context.Context, steps []step, take func([]step) (int, error)) error {
+	var skipped []error
+	tries := 0 // failures of steps[0]
+	for len(steps) > 0 && len(skipped) < maxSkipped {
+		done, err := take(steps)
+		if err == nil || ctx.Err() != nil {
+			return errors.Join(append(skipped, err)...)
+		}
+		if done > 0 {
+			steps, tries = steps[done:], 0
+		}
+		tries++
+		if tries < attempts {
+			d.bench.Note("repeating with new clusters: %v", err)
+			continue
+		}
+		d.bench.Note("giving up on a row: %v", err)
+		skipped = append(skipped, err)
+		steps, tries = steps[1:], 0
+	}
+	return errors.Join(skipped...)
 }
 
 // takeSteps returns the number of completed steps. New clusters run beside each other, one of them with a load.
