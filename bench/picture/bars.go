@@ -2,75 +2,87 @@
 
 package main
 
-import (
-	"cmp"
-	"fmt"
-)
-
 // The names of the tables.
 const (
-	latencies   = "latency in ms, p50 / p99"
-	quorumReads = "reads in quorum mode, ms"
-	loneCallers = "requests a second at the slowest member"
-	throughput  = "thousand requests a second"
-	pauses      = "pause in ms"
-	loopback    = "thousands a second on loopback"
+	latencies  = "latency in ms, p50 / p99"
+	throughput = "thousand requests a second"
+	pauses     = "pause in ms"
 )
 
-// A bar divides two cells of one table, so that more than 1 is better for Evensong.
+// A bar shows one cell of a table. The system selects its color.
 type bar struct {
-	label, table      string
-	dividend, divisor cell
+	system, label string
+	cell          cell
 }
 
-// inRow compares two columns.
-func inRow(label, table, row, dividend, divisor string) bar {
-	return bar{label, table, cell{row, dividend}, cell{row, divisor}}
-}
-
-// inColumn compares two rows.
-func inColumn(label, table, column, dividend, divisor string) bar {
-	return bar{label, table, cell{dividend, column}, cell{divisor, column}}
-}
-
+// The systems, as classes of the style sheet.
 const (
-	usual     = "3 members, 1 ms, 5 %"
-	ownLease  = "Evensong, lease"
-	raftLease = "Raft, lease"
-	tunedRaft = "Raft, tuned for light"
+	evensong = "evensong"
+	raft     = "raft"
+	etcd     = "etcd"
 )
 
-var sections = []struct {
-	title string
-	bars  []bar
-}{
-	{"Three members, 1 ms round trip, 5 % writes, lease reads", []bar{
-		inColumn("read latency, against a follower", latencies, "reads", "Raft followers, lease", ownLease),
-		inColumn("read latency, against the leader", latencies, "reads", "Raft leader, lease", ownLease),
-		inColumn("write latency", latencies, "writes", raftLease, ownLease),
-		inRow("slowest member, one caller at each", loneCallers, usual, ownLease, raftLease),
-		inRow("highest throughput", throughput, usual, ownLease, raftLease),
+// A panel compares the systems in one quantity. A gap separates its groups of bars.
+type panel struct {
+	title  string
+	groups [][]bar
+}
+
+// A section has two panels side by side, which share a table and a linear scale.
+type section struct {
+	title, table, unit string
+	panels             [2]panel
+}
+
+var sections = []section{
+	{"Median latency at 1,500 requests a second, 5 % writes (lower is better)", latencies, "ms", [2]panel{
+		{"Read", byReadMode(inColumn("reads"))},
+		{"Write", byReadMode(inColumn("writes"))},
 	}},
-	{"Pause of writes when Raft's leader is killed", []bar{
-		inColumn("Raft has its default timeouts", pauses, "leader killed", "Raft, default", "Evensong, lease reads"),
-		inColumn("Raft has the shortest timeouts", pauses, "leader killed", tunedRaft, "Evensong, lease reads"),
+	{"Highest throughput, in thousand requests a second (higher is better)", throughput, "k/s", [2]panel{
+		{"95 % reads, 5 % writes", byReadMode(inRow("3 members, 1 ms, 5 %"))},
+		{"Only writes", bySystem(inRow("3 members, 1 ms, 100 %"))},
 	}},
-	{"Largest losses in throughput, median latency and failover", []bar{
-		inRow("asynchronous writes on loopback", loopback, "asynchronous", "Evensong", "Raft with forwarding"),
-		inRow("quorum reads at the leader; 20 ms, 50 % writes", quorumReads, "3 members, 20 ms, 50 %",
-			"Raft leader, quorum", "Evensong, quorum"),
-		inColumn("a silent follower that serves groups", pauses, "follower silent", tunedRaft,
-			"Evensong, lease reads and groups"),
+	{"Pause of writes after a failure, at a light load (lower is better)", pauses, "ms", [2]panel{
+		{"The leader hangs (Evensong has none: any member)", byTimeouts(inColumn("leader silent"))},
+		{"A follower hangs (about 10 ms means no pause)", byTimeouts(inColumn("follower silent"))},
 	}},
 }
 
-func (b bar) ratio(pages string) (float64, error) {
-	t := findTable(pages, b.table)
-	dividend, dividendErr := t.figure(b.dividend)
-	divisor, divisorErr := t.figure(b.divisor)
-	err := cmp.Or(dividendErr, divisorErr)
-	if err != nil {
-		return 0, fmt.Errorf("table %q: %w", b.table, err)
-	}
-	return dividend / divisor, nil
+// A locator returns the cell of a system, which some tables name in their rows and others in their columns.
+type locator func(name string) cell
+
+func inRow(row string) locator { return func(name string) cell { return cell{row, name} } }
+
+func inColumn(column string) locator { return func(name string) cell { return cell{name, column} } }
+
+// byReadMode keeps the modes apart, because only lease reads rely on clocks.
+func byReadMode(at locator) [][]bar {
+	return [][]bar{{
+		{evensong, "Evensong, quorum reads", at("Evensong, quorum")},
+		{raft, "Raft, quorum reads", at("Raft, quorum")},
+		{etcd, "etcd, quorum reads", at("etcd, quorum")},
+	}, {
+		{evensong, "Evensong, lease reads", at("Evensong, lease")},
+		{raft, "Raft, lease reads", at("Raft, lease")},
+	}}
+}
+
+func bySystem(at locator) [][]bar {
+	return [][]bar{{
+		{evensong, "Evensong", at("Evensong, quorum")},
+		{raft, "Raft", at("Raft, quorum")},
+		{etcd, "etcd", at("etcd, quorum")},
+	}}
+}
+
+func byTimeouts(at locator) [][]bar {
+	return [][]bar{{
+		{evensong, "Evensong, quorum reads", at("Evensong, quorum reads")},
+		{evensong, "Evensong, lease reads", at("Evensong, lease reads")},
+		{evensong, "the same, with groups", at("Evensong, lease reads and groups")},
+		{raft, "Raft, default timeouts", at("Raft, default timeouts")},
+		{raft, "Raft, shortest timeouts", at("Raft, tuned for light load")},
+		{etcd, "etcd, default timeouts", at("etcd, default timeouts")},
+	}}
 }

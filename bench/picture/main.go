@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Picture copies measurements into the manual, and generates the README's picture and its table of failures from the
-// manual's tables. From the root of the repository:
+// Picture copies measurements into the manual, and generates the README's picture from the manual's tables.
+// From the root of the repository:
 //
 //	go run -C bench ./consensus deployments -o markdown > measured.md
 //	go run -C bench ./picture "$PWD/measured.md"
@@ -10,14 +10,12 @@
 package main
 
 import (
-	"fmt"
 	"io/fs"
 	"log"
 	"os"
 )
 
 const (
-	readmePage  = "README.md"
 	dataPage    = "docs/data-performance.md"
 	detailsPage = "bench/README.md"
 	picturePath = "docs/pictures/compared.svg"
@@ -52,7 +50,7 @@ func main() {
 // generate returns the new content of the pages and the picture, by their paths.
 func generate(repository fs.FS, measured []table) (map[string]string, error) {
 	files := map[string]string{}
-	for _, name := range []string{readmePage, dataPage, detailsPage} {
+	for _, name := range []string{dataPage, detailsPage} {
 		text, err := fs.ReadFile(repository, name)
 		if err != nil {
 			return nil, err
@@ -69,14 +67,7 @@ func generate(repository fs.FS, measured []table) (map[string]string, error) {
 			return nil, err
 		}
 	}
-	failures := findTable(files[dataPage], pauses)
-	if failures == "" {
-		return nil, fmt.Errorf("%s has no table %q", dataPage, pauses)
-	}
-	err := replaceTable(files, readmePage, failures)
-	if err != nil {
-		return nil, err
-	}
-	files[picturePath], err = draw(files[dataPage] + "\n" + files[detailsPage])
+	picture, err := draw(files[dataPage])
+	files[picturePath] = picture
 	return files, err
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"io/fs"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -22,21 +23,18 @@ func TestPictureShowsTheManualsFigures(t *testing.T) {
 			t.Errorf("%s is out of date (%v): run go run -C bench ./picture", name, err)
 		}
 	}
-	bars := strings.Count(files[picturePath], `height="14"`)
-	if bars == 0 || bars > 10 {
-		t.Errorf("%d bars, want at most ten", bars)
-	}
 }
 
-func TestMeasurementsReachTheReadme(t *testing.T) {
+func TestMeasurementsReachThePicture(t *testing.T) {
 	page, err := fs.ReadFile(repository, dataPage)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const row = "| another system | 1 | 2 | 3 | 4 |\n"
-	files, err := generate(repository, []table{findTable(string(page), pauses) + row})
-	if err != nil || !strings.Contains(files[readmePage], row) {
-		t.Errorf("the README lacks the new row: %v", err)
+	row := regexp.MustCompile(`(etcd, default timeouts).*`)
+	changed := row.ReplaceAllString(string(findTable(string(page), pauses)), "$1 | 1 | 9,876 | 3 | 4 |")
+	files, err := generate(repository, []table{table(changed)})
+	if err != nil || !strings.Contains(files[dataPage], changed) || !strings.Contains(files[picturePath], ">9,876 ms<") {
+		t.Errorf("the manual or the picture lacks the new figure: %v", err)
 	}
 	for measured, want := range map[table]string{"| x | y |\n": "has no table", "| " + pauses + " | y |\n": "fewer rows"} {
 		_, err := generate(repository, []table{measured})
@@ -47,21 +45,25 @@ func TestMeasurementsReachTheReadme(t *testing.T) {
 }
 
 const examplePage = "| other | x | y |\n| a | 1 | 1 |\n\n" +
-	"| t | x | y | z |\n| --- | --- | --- | --- |\n| a | 1,000 | 250 / 9 | – |\n| a, hot | 500 | 1 | 1 |\n"
+	"| t | x | y | z |\n| a, hot | 500 | 1 | 1 |\n| a | 1,000 | 250 / 9 | – |\n| b (15 ms) | 2 | 1 | 1 |\n"
 
-func TestRatio(t *testing.T) {
-	for b, want := range map[bar]float64{ // 0: an error
-		inRow("", "t", "a", "x", "y"):         4,
-		inRow("", "t", "a", "y", "x"):         0.25,
-		inColumn("", "t", "x", "a, hot", "a"): 0.5,
-		inRow("", "t", "a", "x", "z"):         0,
-		inRow("", "t", "a", "x", "missing"):   0,
-		inRow("", "t", "missing", "x", "y"):   0,
-		inRow("", "missing", "a", "x", "y"):   0,
+func TestFigure(t *testing.T) {
+	for c, want := range map[cell]float64{ // 0: an error
+		{"a", "x"}:       1000,
+		{"a", "y"}:       250,
+		{"a, hot", "x"}:  500,
+		{"b", "x"}:       2,
+		{"a", "z"}:       0,
+		{"a", "missing"}: 0,
+		{"missing", "x"}: 0,
 	} {
-		got, err := b.ratio(examplePage)
-		if got != want || (err != nil) != (want == 0) {
-			t.Errorf("%+v: %v, %v; want %v", b, got, err, want)
+		got, err := findTable(examplePage, "t").figure(c)
+		if got.value != want || (err != nil) != (want == 0) {
+			t.Errorf("%+v: %v, %v; want %v", c, got, err, want)
 		}
+	}
+	_, err := draw(examplePage)
+	if err == nil {
+		t.Error("a page without the tables gives a picture")
 	}
 }

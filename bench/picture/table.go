@@ -53,24 +53,31 @@ func replaceTable(files map[string]string, page string, t table) error {
 	return nil
 }
 
-// A cell is named by the beginning of its row, and by the title of its column. The first such row counts.
+// A cell is named by its row, without a remark in brackets, and by the title of its column.
 type cell struct{ row, column string }
 
+// A figure is a number, and its text in the table.
+type figure struct {
+	value float64
+	text  string
+}
+
 // figure returns the first number in a cell.
-func (t table) figure(c cell) (float64, error) {
+func (t table) figure(c cell) (figure, error) {
 	column := slices.Index(firstCells(string(t)), c.column)
 	for line := range strings.Lines(string(t)) {
 		cells := firstCells(line)
 		hasColumn := column > 0 && column < len(cells)
-		if !hasColumn || !strings.HasPrefix(cells[0], c.row) {
+		row, _, _ := strings.Cut(cells[0], " (")
+		if !hasColumn || row != c.row {
 			continue
 		}
 		number, _, _ := strings.Cut(cells[column], " / ")
 		n, err := strconv.ParseFloat(strings.ReplaceAll(number, ",", ""), 64)
 		if err == nil && n > 0 {
-			return n, nil
+			return figure{n, number}, nil
 		}
 		break
 	}
-	return 0, fmt.Errorf("no positive figure in the row %q and the column %q", c.row, c.column)
+	return figure{}, fmt.Errorf("no positive figure in the row %q and the column %q", c.row, c.column)
 }
