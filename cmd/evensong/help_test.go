@@ -58,6 +58,7 @@ func TestTermsFindPages(t *testing.T) {
 		"compare-and-swap":  "replicated",
 		"leader election":   "replicated",
 		"service discovery": "replicated",
+		"availability zone": "zones",
 		"Totem":             "concepts",
 	} {
 		if _, _, hint := evensong("help", term); !strings.Contains(hint, topic) {

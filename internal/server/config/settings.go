@@ -197,8 +197,8 @@ var settings = []Setting{
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},
 	{"Replicated data", "DataLimit", "data-limit", "BYTES",
 		"the value of another daemon, or up to 1/4 of the smallest memory, at most 2GiB", OnReload,
-		"Maximum size of all replicated data, 1MiB to 64GiB. A daemon needs four times the data in memory, and " +
-			"four times etcd's history, which adds up to a quarter. The value read last applies to all daemons, so " +
+		"Maximum size of all replicated data, 1MiB to 64GiB. A daemon needs four times the data in memory, or " +
+			"five times with a full history for etcd's clients. The value read last applies to all daemons, so " +
 			"use the same everywhere.",
 		func(c *Config) field { return size(&c.Data.Limit, "1MiB", "64GiB") }},
 	{"Replicated data", "EtcdListen", "etcd-listen", "HOST:PORT", "none", OnRestart,
