@@ -36,8 +36,8 @@ type section struct {
 
 var sections = []section{
 	{"Median latency at 1,500 requests a second, 5 % writes (lower is better)", latencies, "ms", [2]panel{
-		{"Read", byReadMode(inColumn("reads"))},
-		{"Write", byReadMode(inColumn("writes"))},
+		{"Reads", byReadMode(inColumn("reads"))},
+		{"Writes, beside these reads", byReadMode(inColumn("writes"))},
 	}},
 	{"Highest throughput, in thousand requests a second (higher is better)", throughput, "k/s", [2]panel{
 		{"95 % reads, 5 % writes", byReadMode(inRow("3 members, 1 ms, 5 %"))},
