@@ -2,7 +2,11 @@
 
 package sim
 
-import "time"
+import (
+	"time"
+
+	"evensong/internal/proto/evs"
+)
 
 // Counts in the summary.
 const (
@@ -58,7 +62,9 @@ func (r *recoveryRun) chooseBehindCut() {
 	other := w.hosts[(i+1)%len(w.voters)]
 	from := lonely.name
 	r.cutOff(lonely)
-	if r.rnd.IntN(2) == 0 {
+	// Empty data gets the newest rules of its daemon. An older release would choose that data, and then refuse it.
+	outdatesOthers := compiled != nil && !r.mayRecover() && w.offers[lonely.me.Inc].Has(evs.FeatureDataRecovery)
+	if r.rnd.IntN(2) == 0 && !outdatesOthers {
 		lonely.crash()
 		lonely.swapVolume(nil)
 		lonely.start()
