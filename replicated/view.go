@@ -24,7 +24,7 @@ type moment struct{ passed atomic.Bool }
 // atomicContents show the changes of one update at the same moment as other objects.
 type atomicContents interface {
 	contents
-	// setAll calls set for the changes that the object covers, and returns their count.
+	// setAll applies the changes that the object covers, and returns their count.
 	setAll(frame.NativeChanges, *object) int
 	// complete takes the position of a new copy, before show.
 	complete(position uint64)
