@@ -15,6 +15,8 @@ const (
 	brakeBit = 1 << 30
 	// floodPackets is the smallest loss that counts as a flood, and the smallest gap that the brake allows.
 	floodPackets = 12
+	// floodShare: a flood loses more than one in so many packets of the gap.
+	floodShare = 8
 	// floodMemory is how many packets must pass without a flood until the brake ends.
 	floodMemory = 256
 	// gapRotations is for how many rotations a packet usually stays in the gap.
@@ -27,7 +29,7 @@ const (
 type brake struct {
 	until  seq.Num // the flood is over when the aru has come this far
 	since  seq.Num // the newest packet when the present turn began
-	turns  int     // begun since this member set brakeBit; see brakeTurns
+	turns  int     // the turns begun since this member set brakeBit; see brakeTurns
 	isOn   bool    // the token has arrived with the brakeBit of another member
 	isMine bool    // this member has set brakeBit at its last visit
 }
@@ -52,7 +54,7 @@ func (m *Machine) putBrake(t *packet.Token) {
 		lost += int(r.Count)
 	}
 	gap := int(t.Seq - t.ARU)
-	if lost >= floodPackets && 8*lost > gap {
+	if lost >= floodPackets && floodShare*lost > gap {
 		b.until = t.Seq + floodMemory
 	}
 	if !b.isMine {

@@ -56,7 +56,7 @@ type flow struct {
 	own     congestion.Bottleneck  // why this member's messages wait
 	report  congestion.Report
 
-	isBatching bool // see noteVisit
+	isBatching bool // the last full visit carried updates between busy hosts, so the largest window is allowed
 	brake      brake
 	throttled  bool // see Throttle
 }
