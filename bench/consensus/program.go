@@ -256,6 +256,11 @@ func (p *program) rate(ctx context.Context, l load, n int, d time.Duration) (cou
 	if l.hasReader {
 		callers = append(callers, occasionalReader(ctx, s, p.keys[0]))
 	}
+	if l.step == "lock" && len(callers) > 0 { // new data grants its first lock only after a lease
+		if _, err := callers[0](); err != nil {
+			return count{}, err
+		}
+	}
 	var ended atomic.Bool
 	counters := make([]counter, len(callers))
 	done := func() (sum int64) {

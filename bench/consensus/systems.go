@@ -115,11 +115,15 @@ func (b *bench) build(ctx context.Context, s *system) error {
 	if err != nil {
 		return err
 	}
+	tags := ""
+	if _, err := os.Stat(filepath.Join(s.path, "internal", "proto", "congestion")); err != nil { // before 0.6.0
+		tags = "older"
+	}
 	for _, step := range [][]string{
 		{module, "cp", "go.mod", "go.sum", dir},
 		{module, "go", "mod", "edit", "-replace", "evensong=" + s.path, work},
 		{module, "env", "GOWORK=off", "go", "build", "-mod=mod", "-modfile", work, "-overlay", overlay,
-			"-tags", "older", "-o", s.program, "./consensus"},
+			"-tags", tags, "-o", s.program, "./consensus"},
 	} {
 		if err := run.Command(ctx, step[0], step[1:]...); err != nil {
 			return err
