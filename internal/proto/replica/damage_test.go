@@ -5,6 +5,7 @@ package replica
 import (
 	"math/rand/v2"
 	"slices"
+	"testing"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
@@ -89,7 +90,7 @@ func (w *world) damage(d int) {
 		dm.disk.Health = max(dm.disk.Health, Doubtful)
 	case 1: // the ring number is lost
 		if dm.disk.Health == Sound && !w.named {
-			dm.number = dm.disk.LastTerm.Seq
+			dm.number = ReplaceRingNumber(dm.disk.LastTerm.Seq, int64(w.confs))
 		}
 	case 2:
 		dm.disk = &DurableState{Health: Damaged}
@@ -214,4 +215,11 @@ func (w *world) judgeToken(entry []byte, s *data.State) {
 		}
 	}
 	w.token = max(w.token, token)
+}
+
+// TestLostRingNumber keeps a schedule in which a voter loses the number of a term that only another voter has adopted.
+func TestLostRingNumber(t *testing.T) {
+	if w := run(822377382, false); w.bad != "" {
+		t.Error(w.bad)
+	}
 }

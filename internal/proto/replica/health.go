@@ -29,6 +29,15 @@ func (h Health) String() string { return [...]string{"sound", "doubtful", "damag
 // Health returns the health of this replica.
 func (m *Machine) Health() Health { return m.health }
 
+// ReplaceRingNumber returns the ring number for a daemon that has lost its own, but still has a log with lastTerm.
+//
+// The lost number was a promise to join no lower term. It can exceed lastTerm, because another member may have adopted
+// the log of a later ring first. That log would then win over the commits of a lower term. Ring numbers rise more
+// slowly than milliseconds, so the wall clock exceeds them all, even after earlier replacements.
+func ReplaceRingNumber(lastTerm uint64, unixMilli int64) uint64 {
+	return max(lastTerm, uint64(max(unixMilli, 0)))
+}
+
 // droppedBytes bounds the dropped updates that wait for the disk. The oldest ones go first.
 const droppedBytes = 16 << 20
 

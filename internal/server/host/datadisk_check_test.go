@@ -255,6 +255,26 @@ func TestRingAndIDRepaired(t *testing.T) {
 	}
 }
 
+// TestLostRingNumberIsNotReused: the daemon has joined rings that its log does not show, and then loses their number.
+func TestLostRingNumberIsNotReused(t *testing.T) {
+	const joined = 100_000
+	for _, harm := range []func([]byte) []byte{shortened, removed} {
+		k, _ := filled(t, "disk", 0)
+		k.host.Close()
+		k.edit(statedir.RingFile, func([]byte) []byte { return harm(ringFileWith(t, joined)) })
+		k.run("disk")
+		k.confirmed()
+		k.host.Close()
+		after, err := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if after.LastTerm.Seq <= joined {
+			t.Errorf("the term %v follows the ring %d", after.LastTerm, joined)
+		}
+	}
+}
+
 // TestUnusableFiles: a file that is newer or unreadable stops the start, and is not called damaged.
 func TestUnusableFiles(t *testing.T) {
 	k, _ := filled(t, "disk", 0)

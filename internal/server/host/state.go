@@ -6,8 +6,10 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
+	"time"
 
 	"evensong/internal/proto/membership"
+	"evensong/internal/proto/replica"
 	"evensong/internal/server/statedir"
 )
 
@@ -32,9 +34,9 @@ func (c *core) openState() (err error) {
 	return nil
 }
 
-// repairState logs the open notices, and repairs the files "ring" and "id". The ring number must not be below that of
-// the log, or the next primary would seem older than the last one. Membership needs no more: after a lost number, the
-// incarnation still distinguishes the rings of this daemon from its earlier ones.
+// repairState logs the open notices, and repairs the files "ring" and "id". A ring number below the log's term proves
+// that the file has lost it. Without a log, any number will do: the incarnation distinguishes the rings of this daemon
+// from its earlier ones.
 func (c *core) repairState() {
 	for _, n := range c.stateDir.Copies().Notices() {
 		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, c.noticeAttrs(n)...)
@@ -42,6 +44,9 @@ func (c *core) repairState() {
 	least := uint64(0)
 	if c.disk != nil && c.disk.stored != nil && membership.CheckStoredRing(c.disk.stored.LastTerm.Seq) == nil {
 		least = c.disk.stored.LastTerm.Seq
+	}
+	if c.stateDir.RingSeq() < least {
+		least = replica.ReplaceRingNumber(least, time.Now().UnixMilli())
 	}
 	c.stateDir.RestoreRing(least)
 	if c.disk != nil && c.disk.newID {
