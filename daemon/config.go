@@ -17,6 +17,7 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
+	"evensong/internal/server/listener"
 	"evensong/internal/server/setup"
 )
 
@@ -71,7 +72,7 @@ func addSockets(h *setup.Config, dir string) error {
 	dir = admin.Dir(dir)
 	err := admin.MakeDir(dir)
 	if err != nil {
-		return advice.Errorf("%w: admin socket: %w%s", ErrBind, err, host.IfForbidden(err, advice.RuntimeDir))
+		return advice.Errorf("%w: admin socket: %w%s", ErrBind, err, listener.IfForbidden(err, advice.RuntimeDir))
 	}
 	h.Admin.Socket = admin.SocketPath(dir, h.Name, h.Transport.Bind.Port())
 	h.UnixPrivate = admin.ClientSocket(h.Admin.Socket)

@@ -63,6 +63,7 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/server/config"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 )
@@ -255,7 +256,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	switch {
 	case cfg.MaxProcs == 0:
-		h.MaxProcs = host.AutoProcs
+		h.MaxProcs = goruntime.AutoProcs
 	case cfg.MaxProcs > 0:
 		h.MaxProcs = cfg.MaxProcs
 	}

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"evensong/internal/server/host"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
@@ -169,7 +169,7 @@ func TestLockWaitsThroughSpan(t *testing.T) { synctest.Test(t, lockWaitsThroughS
 
 func lockWaitsThroughSpan(t *testing.T) {
 	// Small memory forces a span. With the usual memory, the delete of the longest key fits into a batch.
-	r := newVirtualRigWith(t, func(c *setup.Config) { c.Memory = host.Memory{Bytes: smallMemory, By: "the test"} })
+	r := newVirtualRigWith(t, func(c *setup.Config) { c.Memory = goruntime.Memory{Bytes: smallMemory, By: "the test"} })
 	locks := lockpb.NewLockClient(r.conn)
 	name := []byte(strings.Repeat("n", 60<<10))
 	holder := must(locks.Lock(r.ctx, &lockpb.LockRequest{Name: name, Lease: r.lease()}))

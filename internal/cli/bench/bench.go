@@ -30,7 +30,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/load"
 	"evensong/internal/cli/monitor"
-	"evensong/internal/server/host"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/shared/amount"
 )
 
@@ -467,7 +467,7 @@ type usage struct {
 }
 
 func (b *bench) usage(ctx context.Context, p *phase) usage {
-	u := usage{at: b.now(), received: p.received(), cpu: host.ProcessCPU()}
+	u := usage{at: b.now(), received: p.received(), cpu: goruntime.ProcessCPU()}
 	if b.daemons != nil {
 		u.daemons, u.processes = b.daemons.sample(ctx)
 	}

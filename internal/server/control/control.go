@@ -31,6 +31,7 @@ import (
 	"evensong/internal/proto/ring"
 	"evensong/internal/server/config"
 	"evensong/internal/server/disk"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/host"
 	"evensong/internal/shared/inproc"
 )
@@ -390,7 +391,8 @@ func (c *Control) process(cfg *host.Config) api.HostState {
 		MaxSessions:   cfg.MaxSessions,
 		ReceiveBuffer: t.ReceiveBuffer.Load(), ReceiveWanted: 2 * int64(cfg.Transport.WantedBuffer()),
 		SendWanted: 2 * int64(cfg.Transport.WantedSendBuffer()), System: runtime.GOOS,
-		ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: api.Duration(host.ProcessCPU()),
+		ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(),
+		CPU:        api.Duration(goruntime.ProcessCPU()),
 		Goroutines: runtime.NumGoroutine(), HeapBytes: heap[0].Value.Uint64(),
 		Listen: []string{}, Datagrams: h.Addr().String(), DatagramPath: t.Path().String(), AdminSockets: c.Addrs(),
 		EtcdURL: c.EtcdURL, EtcdDoors: a.EtcdDoors,

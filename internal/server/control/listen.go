@@ -21,6 +21,7 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
+	"evensong/internal/server/listener"
 	"evensong/internal/shared/inproc"
 )
 
@@ -245,11 +246,11 @@ func (c *Control) openSocket(a *Config) error {
 // listenUnix makes a socket that only the daemon's user and root can open.
 func listenUnix(path string) (net.Listener, error) {
 	if err := admin.MakeDir(filepath.Dir(path)); err != nil {
-		return nil, advice.Errorf("admin socket: %w%s", err, host.IfForbidden(err, advice.AdminSocket))
+		return nil, advice.Errorf("admin socket: %w%s", err, listener.IfForbidden(err, advice.AdminSocket))
 	}
-	l, err := host.ListenUnix(path, 0o600, "")
+	l, err := listener.ListenUnix(path, 0o600, "")
 	if err != nil {
-		return nil, advice.Errorf("admin socket %s: %w%s", path, err, host.IfForbidden(err, advice.AdminSocket))
+		return nil, advice.Errorf("admin socket %s: %w%s", path, err, listener.IfForbidden(err, advice.AdminSocket))
 	}
 	return l, nil
 }

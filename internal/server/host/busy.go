@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/node"
+	"evensong/internal/server/goruntime"
 )
 
 // busyGap is the shortest pause of the loop that can count as busy: two steps of a roll call with the default timers.
@@ -55,7 +56,7 @@ func (c *core) noteWork() {
 		c.work = workMeter{wasOff: true} // after a reload, this time must not count as one long pause
 		return
 	}
-	if c.work.isBusy(c.now, ProcessCPU) {
+	if c.work.isBusy(c.now, goruntime.ProcessCPU) {
 		m.HandleBusy(c.now, &c.fx)
 		c.perform()
 	}

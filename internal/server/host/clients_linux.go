@@ -32,7 +32,7 @@ func (l *epollLoop) accept(i int) {
 		switch err {
 		case nil:
 			l.stats.Accepts.Add(1)
-			l.admit(fd, l.listeners[i].local, sa)
+			l.admit(fd, l.listeners[i].IsUnix(), sa)
 		case unix.EAGAIN:
 			return
 		case unix.EINTR, unix.ECONNABORTED:

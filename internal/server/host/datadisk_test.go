@@ -27,6 +27,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/disk"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/transport"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testlong"
@@ -262,7 +263,7 @@ func TestLittleMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := k.host.Do(context.Background(), func(time.Duration) {
-		k.host.core.cfg.Memory = Memory{400 << 20, "a test"}
+		k.host.core.cfg.Memory = goruntime.Memory{Bytes: 400 << 20, By: "a test"}
 		use := func(bytes, limit int) {
 			k.host.core.data.memory.warn(k.host.core, dataserver.Usage{Bytes: bytes << 20, Limit: limit << 20})
 		}

@@ -9,10 +9,8 @@ import (
 
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/shares"
+	"evensong/internal/server/goruntime"
 )
-
-// From largeData on, the garbage collector runs more often: see largePercent.
-const largeData = 64 << 20
 
 // An idle process collects no garbage for minutes. So the daemon returns memory to the system when the data has lost a
 // quarter of its size, and at least freeBytes. It repeats that after freeTime, when the disk has let go of the log.
@@ -23,7 +21,7 @@ const (
 
 // dataMemory adapts the memory of the process to the size of the replicated data.
 type dataMemory struct {
-	collector collector
+	collector goruntime.Collector
 	hasCalls  bool // etcd's clients have called the daemon
 	warned    bool // that the memory may be too small
 	peak      int  // greatest size of the data since memory was returned
@@ -45,14 +43,9 @@ func (m *dataMemory) follow(c *core, out *dataserver.Effects) {
 	}
 	if len(out.Calls) > 0 && !m.hasCalls {
 		m.hasCalls = true
-		go m.collector.followCollections(shares.Garbage.Of(c.cfg.Memory.Bytes), c.over)
+		go m.collector.FollowCollections(shares.Garbage.Of(c.cfg.Memory.Bytes), c.over)
 	}
-	wasLarge := m.collector.large.Load()
-	large := bytes > largeData || wasLarge && bytes > largeData/2
-	if large != wasLarge {
-		m.collector.large.Store(large)
-		go m.collector.adjust(0)
-	}
+	m.collector.SetDataSize(bytes)
 }
 
 // warn logs once that the data, within their limit, and the history are larger than this daemon's default limit.

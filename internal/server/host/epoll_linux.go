@@ -16,6 +16,8 @@ import (
 
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/shares"
+	"evensong/internal/server/goruntime"
+	"evensong/internal/server/listener"
 	"evensong/internal/server/transport"
 )
 
@@ -62,7 +64,7 @@ type epollLoop struct {
 	ep        int
 	event     int // eventfd: the mailbox has a function
 	spare     int // a reserve descriptor, used to refuse a client when there are none left; or -1
-	listeners []*Listener
+	listeners []*listener.Listener
 	lnFDs     []int
 
 	targets   []target      // by descriptor
@@ -148,9 +150,10 @@ type client struct {
 	process    *process      // nil: it has passed no handle
 }
 
-func newEpollLoop(c *core, ls []*Listener) (_ loop, err error) {
+func newEpollLoop(c *core, ls []*listener.Listener) (_ loop, err error) {
 	l := &epollLoop{
-		clients: newClients[*client](c), procs: processors(), ep: -1, clientsEP: -1, event: -1, spare: -1,
+		clients: newClients[*client](c), procs: goruntime.Processors(),
+		ep: -1, clientsEP: -1, event: -1, spare: -1,
 		listeners: ls, buf: make([]byte, readBufferBytes),
 	}
 	l.restMost = shares.Unread.Int(c.cfg.Memory.Bytes)
@@ -200,7 +203,7 @@ func newEpollLoop(c *core, ls []*Listener) (_ loop, err error) {
 }
 
 // dupListener returns our own descriptor for a listener.
-func dupListener(ln *Listener) (fd int, err error) {
+func dupListener(ln *listener.Listener) (fd int, err error) {
 	raw, err := ln.Listener.(syscall.Conn).SyscallConn()
 	if err != nil {
 		return -1, err
@@ -252,7 +255,7 @@ func (l *epollLoop) release() {
 // closeListeners stops accepting finally.
 func (l *epollLoop) closeListeners() {
 	for _, ln := range l.listeners {
-		ln.unlink()
+		ln.Unlink()
 	}
 	for _, fd := range l.lnFDs {
 		unix.Close(fd)

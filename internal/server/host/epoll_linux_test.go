@@ -257,18 +257,6 @@ func TestWaitEndsForTheCollector(t *testing.T) {
 	}
 }
 
-// Where the runtime may not interrupt a goroutine the loop keeps no processor while it waits.
-func TestInterrupts(t *testing.T) {
-	for godebug, want := range map[string]bool{
-		"": true, "gctrace=1": true, "asyncpreemptoff=1": false, "gctrace=1,asyncpreemptoff=1,madvdontneed=1": false,
-		"asyncpreemptoff=1,asyncpreemptoff=0": true, "asyncpreemptoff=0,asyncpreemptoff=1": false,
-	} {
-		if got := interrupts(godebug); got != want {
-			t.Errorf("GODEBUG=%s: %t", godebug, got)
-		}
-	}
-}
-
 // TestPollForToken: a daemon that has asked for the token polls for it for a moment. It needs time, and another
 // processor for other work.
 func TestPollForToken(t *testing.T) {

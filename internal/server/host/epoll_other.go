@@ -4,10 +4,14 @@
 
 package host
 
-import "errors"
+import (
+	"errors"
+
+	"evensong/internal/server/listener"
+)
 
 const haveEpoll = false
 
-func newEpollLoop(*core, []*Listener) (loop, error) {
+func newEpollLoop(*core, []*listener.Listener) (loop, error) {
 	return nil, errors.New("no epoll on this system")
 }

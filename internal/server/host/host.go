@@ -34,7 +34,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,6 +49,8 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/budget"
 	"evensong/internal/server/disk"
+	"evensong/internal/server/goruntime"
+	"evensong/internal/server/listener"
 	"evensong/internal/server/password"
 	"evensong/internal/server/seal"
 	"evensong/internal/server/transport"
@@ -174,8 +175,9 @@ type Config struct {
 	// the machine stretches it. Zero means DefaultTokenTimeout.
 	TokenTimeout time.Duration
 
-	// MaxProcs is the minimum of GOMAXPROCS while the host runs, for a host beside busy goroutines; AutoProcs chooses a
-	// value. Zero leaves GOMAXPROCS unchanged, which is right for a process with only a daemon.
+	// MaxProcs is the minimum of GOMAXPROCS while the host runs, for a host beside busy goroutines. With
+	// goruntime.AutoProcs, the host chooses a value, and with BesideProgram it adapts that to the load.
+	// Zero leaves GOMAXPROCS unchanged, which is right for a process with only a daemon.
 	MaxProcs int
 	// BesideProgram says that goroutines of a user's program can delay the loop. The host then measures that delay.
 	BesideProgram bool
@@ -207,7 +209,7 @@ type Config struct {
 	// Alone says that the process runs only this daemon. Then the host adapts Go's processors and memory to the daemon.
 	Alone bool
 	// Memory is the memory that the process may use. Zero: unknown.
-	Memory Memory
+	Memory goruntime.Memory
 	// NewCluster says that no daemon of the cluster has run before: see replica.Config.
 	NewCluster bool
 	// Slack extends the deadlines of closing connections and of the daemon's exit. Tests in real time set it, so that a
@@ -315,8 +317,16 @@ func (c *Config) setDefaults() {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.Alone {
-		c.ownProc, c.ownMemory = interrupts(os.Getenv("GODEBUG")), os.Getenv("GOGC") == ""
-		limitRuntime()
+		c.ownProc, c.ownMemory = goruntime.CanPreempt(), os.Getenv("GOGC") == ""
+		goruntime.LimitMemory()
+	}
+}
+
+// listeners returns the part of c that says where clients connect.
+func (c *Config) listeners() *listener.Config {
+	return &listener.Config{
+		TCP: c.Listen, NoReuse: c.NoReuse, Logger: c.Logger,
+		Unix: c.Unix, UnixUsual: c.UnixUsual, UnixPrivate: c.UnixPrivate, UnixMode: c.UnixMode, UnixGroup: c.UnixGroup,
 	}
 }
 
@@ -356,11 +366,11 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	if c.disk != nil {
 		undo = append(undo, c.disk.files.Log().Close)
 	}
-	ls, err := bindListeners(&cfg)
+	ls, err := listener.Bind(cfg.listeners())
 	if err != nil {
 		return nil, advice.Errorf("%w: %w", ErrBind, err)
 	}
-	undo = append(undo, func() { closeListeners(ls) })
+	undo = append(undo, func() { listener.CloseAll(ls) })
 	h.setAddrs(ls)
 	c.history.log = openHistory(&cfg, c.notes)
 	if cfg.Keys != nil {
@@ -388,12 +398,12 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	if cfg.MaxProcs != 0 {
 		var keep bool
 		before := runtime.GOMAXPROCS(0)
-		keep, h.releaseProcs = raiseProcs(cfg.MaxProcs)
+		keep, h.releaseProcs = goruntime.RaiseProcs(cfg.MaxProcs)
 		if now := runtime.GOMAXPROCS(0); now != before && !cfg.Alone {
 			cfg.Logger.Info("GOMAXPROCS is raised while the daemon runs; to keep it, set Config.MaxProcs to -1",
 				"from", before, "to", now)
 		}
-		cfg.ownProc = keep && interrupts(os.Getenv("GODEBUG"))
+		cfg.ownProc = keep && goruntime.CanPreempt()
 		undo = append(undo, h.releaseProcs)
 	}
 	if c.disk != nil {
@@ -410,12 +420,12 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 }
 
 // setAddrs stores the addresses for clients.
-func (h *Host) setAddrs(ls []*Listener) {
+func (h *Host) setAddrs(ls []*listener.Listener) {
 	for _, l := range ls {
 		if a, ok := l.Addr().(*net.TCPAddr); ok {
 			h.tcp = append(h.tcp, a.AddrPort())
 		} else {
-			h.unix = append(h.unix, l.path)
+			h.unix = append(h.unix, l.Path())
 		}
 	}
 }
@@ -530,17 +540,6 @@ func protect(run func() error) (err error) {
 	return run()
 }
 
-// interrupts reports whether Go's runtime can interrupt a goroutine that does not call it. Otherwise the garbage
-// collector would wait for the end of a wait. Only this value of GODEBUG disables it, and its last setting counts.
-func interrupts(godebug string) bool {
-	for _, s := range slices.Backward(strings.Split(godebug, ",")) {
-		if off, ok := strings.CutPrefix(s, "asyncpreemptoff="); ok {
-			return off == "0"
-		}
-	}
-	return true
-}
-
 // Leave begins an orderly exit and returns at once: the host informs the cluster and the clients, and then ends.
 func (h *Host) Leave() { h.mail.post(h.core.leave) }
 
@@ -625,6 +624,9 @@ func (h *Host) Over() <-chan struct{} { return h.over }
 
 // Config returns the present configuration. The values that Reconfigure changes belong to the loop.
 func (h *Host) Config() *Config { return h.core.cfg }
+
+// Budget returns the memory for the clients of the ports for etcd and HTTP.
+func (h *Host) Budget() *budget.Budget { return h.budget }
 
 // History returns the daemon's history of events.
 func (h *Host) History() *history.Log { return h.core.history.log }

@@ -32,6 +32,7 @@ import (
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/session"
+	"evensong/internal/server/listener"
 	"evensong/internal/server/transport"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
@@ -944,10 +945,10 @@ func TestStartErrors(t *testing.T) {
 
 // TestSocketForbidden: where this user may not make a socket the error names the path once, and another way.
 func TestSocketForbidden(t *testing.T) {
-	if text := IfForbidden(fs.ErrNotExist, advice.Bind); !text.IsZero() {
+	if text := listener.IfForbidden(fs.ErrNotExist, advice.Bind); !text.IsZero() {
 		t.Errorf("of what does not exist: %q", text)
 	}
-	text := IfForbidden(fmt.Errorf("bind: %w", fs.ErrPermission), advice.Bind).String()
+	text := listener.IfForbidden(fmt.Errorf("bind: %w", fs.ErrPermission), advice.Bind).String()
 	if text != "; this user cannot create files in that directory: choose another path with --bind" {
 		t.Errorf("%q", text)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/node"
+	"evensong/internal/server/listener"
 	"evensong/internal/server/transport"
 	"evensong/internal/shared/inproc"
 )
@@ -25,7 +26,7 @@ const eventSlots = 256
 type portableLoop struct {
 	clients[*pclient]
 	conn      transport.Conn
-	listeners []*Listener
+	listeners []*listener.Listener
 	wg        sync.WaitGroup
 	over      chan struct{} // closed when the loop has ended and receives no events
 	ended     bool
@@ -61,7 +62,7 @@ type event struct {
 	cert  access.CertName
 }
 
-func newPortableLoop(c *core, ls []*Listener) (loop, error) {
+func newPortableLoop(c *core, ls []*listener.Listener) (loop, error) {
 	conn := c.cfg.Conn
 	if conn == nil {
 		p, err := transport.OpenPortable(c.cfg.Transport)
@@ -96,7 +97,7 @@ func (l *portableLoop) release() {
 	l.ended = true
 	close(l.over)
 	l.conn.Close()
-	closeListeners(l.listeners)
+	listener.CloseAll(l.listeners)
 	l.closePipes()
 	for _, c := range slices.AppendSeq(l.closing, maps.Values(l.sessions)) { // those that close may be in both
 		if c.state < clientClosed {
@@ -157,7 +158,7 @@ func (l *portableLoop) run() error {
 	for l.begin(); ; {
 		l.settle()
 		if l.draining || l.leaving {
-			closeListeners(l.listeners)
+			listener.CloseAll(l.listeners)
 			l.listeners = nil
 		}
 		if over, err := l.isOver(); over {

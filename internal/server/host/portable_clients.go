@@ -10,6 +10,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"evensong/internal/server/listener"
 )
 
 const (
@@ -39,11 +41,11 @@ type pclient struct {
 }
 
 // acceptAll passes the connections of one listener to the loop.
-func (l *portableLoop) acceptAll(ln *Listener) {
+func (l *portableLoop) acceptAll(ln *listener.Listener) {
 	for {
 		nc, err := ln.Accept()
 		if err == nil {
-			if !l.post(event{kind: eventAccepted, nc: nc, local: ln.local}) {
+			if !l.post(event{kind: eventAccepted, nc: nc, local: ln.IsUnix()}) {
 				nc.Close()
 				return
 			}
@@ -70,11 +72,11 @@ func (l *portableLoop) admit(nc net.Conn, local bool) {
 	c := &pclient{nc: nc, more: make(chan struct{}, 1), jobs: make(chan []byte, 1)}
 	l.wg.Go(func() { l.readClient(c) })
 	l.wg.Go(func() { l.writeClient(c) })
-	l.join(c, local, remoteAddr(nc))
+	l.join(c, local, listener.RemoteAddr(nc))
 }
 
 // user implements clientLoop.
-func (l *portableLoop) user(c *pclient) (uid uint32, ok bool) { return peerUser(c.nc) }
+func (l *portableLoop) user(c *pclient) (uid uint32, ok bool) { return listener.PeerUser(c.nc) }
 
 // refuse implements clientLoop.
 func (l *portableLoop) refuse(c *pclient) {
@@ -128,7 +130,7 @@ func (l *portableLoop) readClient(c *pclient) {
 // beginTLS checks the first byte of a connection over TCP, and runs the handshake if it is TLS. It returns the reader
 // for the rest, and whether it uses TLS.
 func (l *portableLoop) beginTLS(c *pclient, config *tls.Config) (from io.Reader, secure bool) {
-	if config == nil || !remoteAddr(c.nc).IsValid() {
+	if config == nil || !listener.RemoteAddr(c.nc).IsValid() {
 		return c.nc, false
 	}
 	var first [1]byte

@@ -29,7 +29,9 @@ func TestStableStorage(t *testing.T) {
 		}
 		defer u.Close()
 		for range 5 {
-			u.Write([]byte("store"))
+			if _, err := u.Write([]byte("store")); err != nil {
+				t.Fatal(err)
+			}
 		}
 		eventually(t, h, "stored", func() bool { return len(m.stored) == 5 })
 		do(t, h, func() {
@@ -49,7 +51,9 @@ func TestStableStorage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		u.Write([]byte("store"))
+		if _, err := u.Write([]byte("store")); err != nil {
+			t.Fatal(err)
+		}
 		eventually(t, h, "failed", func() bool { return m.stored[6] != nil })
 		if h.Stats().StateDir.Errors.Load() != 1 {
 			t.Errorf("StoreErrors = %d", h.Stats().StateDir.Errors.Load())

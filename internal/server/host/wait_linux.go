@@ -10,6 +10,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"evensong/internal/server/goruntime"
 )
 
 // sleep waits until an event or a deadline, and returns the number of events.
@@ -91,7 +93,7 @@ func (l *epollLoop) wait(until time.Duration) (int, syscall.Errno) {
 		} else {
 			l.dog.work()
 			replacePoller()
-			l.procs = processors()
+			l.procs = goruntime.Processors()
 		}
 	}
 	if n, errno := l.pollForToken(until); n > 0 || errno != 0 {
@@ -124,7 +126,7 @@ func (l *epollLoop) wait(until time.Duration) (int, syscall.Errno) {
 // pollForToken polls for a moment if a token was requested, and returns the number of events. It does not poll beside
 // busy goroutines, because each yield would give their threads a whole time slice.
 func (l *epollLoop) pollForToken(until time.Duration) (int, syscall.Errno) {
-	if l.procs < 2 || !l.hasTime() || !l.m.TokenAsked() || procs.isLoaded.Load() {
+	if l.procs < 2 || !l.hasTime() || !l.m.TokenAsked() || goruntime.IsLoaded() {
 		return 0, 0
 	}
 	for end := min(until, l.now+pollTime); l.now < end; l.tick() {
@@ -137,7 +139,7 @@ func (l *epollLoop) pollForToken(until time.Duration) (int, syscall.Errno) {
 }
 
 // block waits in the kernel for at most a timespec; nil: without end. If the process runs only a daemon, or has more of
-// Go's processors than it needs (raiseProcs), the loop keeps its processor meanwhile. Otherwise the runtime's monitor
+// Go's processors than it needs (MaxProcs), the loop keeps its processor meanwhile. Otherwise the runtime's monitor
 // takes it away and gives it back, and wakes a thousand times a second for that. Work that needs all processors, such
 // as the garbage collector's, interrupts the wait.
 func (l *epollLoop) block(timeout unsafe.Pointer) (int, syscall.Errno) {

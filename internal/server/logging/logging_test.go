@@ -341,10 +341,16 @@ func spoken(t *testing.T, dirs ...string) map[string]string {
 	return texts
 }
 
+// loggingPackages have the texts of a daemon's log.
+var loggingPackages = []string{
+	"internal/proto/order", "internal/proto/node", "internal/server/host", "internal/server/listener",
+	"internal/server/control", "internal/server/setup", "internal/admin", "cmd/evensong",
+}
+
 // The table has a type for every text that a daemon logs, so that an operator who selects types misses no line by
 // accident.
 func TestEveryTextHasAType(t *testing.T) {
-	texts := spoken(t, "internal/proto/order", "internal/proto/node", "internal/server/host", "internal/server/control", "internal/server/setup", "internal/admin", "cmd/evensong")
+	texts := spoken(t, loggingPackages...)
 	if len(texts) < 30 {
 		t.Fatalf("only %d texts found", len(texts))
 	}
@@ -372,7 +378,7 @@ func TestTypesAreDocumented(t *testing.T) {
 	}
 	_, section, _ := strings.Cut(string(page), "\n## Log\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	texts := spoken(t, "internal/proto/order", "internal/proto/node", "internal/server/host", "internal/server/control", "internal/server/setup", "internal/admin", "cmd/evensong")
+	texts := spoken(t, loggingPackages...)
 	types := map[string]bool{Protocol: true}
 	for _, k := range kinds {
 		types[k.event] = true

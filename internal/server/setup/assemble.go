@@ -27,6 +27,7 @@ import (
 	"evensong/internal/proto/session"
 	"evensong/internal/server/config"
 	"evensong/internal/server/control"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/host"
 	"evensong/internal/server/seal"
 	"evensong/internal/server/transport"
@@ -72,7 +73,9 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	h.Transport = transportConfig(c, self, log, bind, also)
 	h.Listen, h.Unix, h.UnixMode, h.UnixGroup = listen, c.Local.UnixSockets, c.Local.UnixMode, c.Local.UnixGroup
 	h.StateDir, h.DataOnDisk, h.NoReuse = c.Local.StateDir, c.DataOnDisk(), c.Local.SocketPortReuse == config.Off
-	h.ClientTimeout, h.Logger, h.Memory = c.Sessions.Timeout, log, host.FindMemory()
+	h.ClientTimeout = c.Sessions.Timeout
+	h.Logger = log
+	h.Memory = goruntime.FindMemory()
 	if h.Unix == nil {
 		h.UnixUsual = unixPaths(c, clientPort(listen, d.Addr.Port()))
 	}
@@ -158,7 +161,7 @@ type parts struct {
 
 // load reads the files that c names, unless c has their content.
 func load(c *config.Config, self int) (p parts, err error) {
-	err = checkEtcdLimits(c, host.FindMemory())
+	err = checkEtcdLimits(c, goruntime.FindMemory())
 	if err != nil {
 		return p, err
 	}
@@ -324,7 +327,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 		SessionStall:     c.Sessions.Stall,
 		SessionWait:      c.Sessions.Wait,
 		QueueMemory:      int(c.Sessions.TotalBytes),
-		Memory:           host.FindMemory().Bytes,
+		Memory:           goruntime.FindMemory().Bytes,
 		MessageBytes:     int(c.Sessions.MessageBytes),
 		Program:          "evensong " + host.Version(),
 	}
@@ -448,7 +451,7 @@ func MembershipConfig(c *config.Config) membership.Config {
 func Check(c *config.Config) error {
 	m := MembershipConfig(c)
 	m.Me = evs.ProcID{Name: "check", Inc: 1}
-	return errors.Join(RingConfig(c).Validate(), m.Validate(), checkEtcdLimits(c, host.FindMemory()))
+	return errors.Join(RingConfig(c).Validate(), m.Validate(), checkEtcdLimits(c, goruntime.FindMemory()))
 }
 
 // bindAddrs returns the addresses at which daemon d receives datagrams. These are the addresses of --bind, or else the

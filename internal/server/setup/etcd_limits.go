@@ -10,7 +10,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/shares"
 	"evensong/internal/server/config"
-	"evensong/internal/server/host"
+	"evensong/internal/server/goruntime"
 )
 
 const (
@@ -50,7 +50,7 @@ func (p *EtcdPort) Limits() EtcdLimits { return *p.limits.Load() }
 
 // checkEtcdLimits returns an error if the largest request does not fit into the share of the memory for requests. The
 // defaults always fit.
-func checkEtcdLimits(c *config.Config, memory host.Memory) error {
+func checkEtcdLimits(c *config.Config, memory goruntime.Memory) error {
 	if c.Etcd.Listen == "" || !shares.IsKnown(memory.Bytes) {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"evensong/internal/server/config"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/host"
 )
 
@@ -128,7 +129,7 @@ func TestEtcdLimitsNeedMemory(t *testing.T) {
 		{"EtcdMaxTxnOps = 10000", 469, ""},
 		{"EtcdMaxRequestBytes = 10MiB; EtcdMaxTxnOps = 10000", 468, "more memory\nEtcdMaxTxnOps = 10000 needs"},
 	} {
-		err := checkEtcdLimits(etcdConfig(t, oneDaemon+c.settings), host.Memory{Bytes: c.mebibytes << 20})
+		err := checkEtcdLimits(etcdConfig(t, oneDaemon+c.settings), goruntime.Memory{Bytes: c.mebibytes << 20})
 		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}

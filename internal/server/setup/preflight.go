@@ -15,7 +15,8 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/proto/shares"
 	"evensong/internal/server/config"
-	"evensong/internal/server/host"
+	"evensong/internal/server/goruntime"
+	"evensong/internal/server/listener"
 )
 
 // Preflight returns the warnings that daemon self would log at a start on this machine by this user. It adds a notice
@@ -39,7 +40,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if self < 0 {
 		return out
 	}
-	out = append(out, dataLimitProblems(c.Data.Limit, host.FindMemory())...)
+	out = append(out, dataLimitProblems(c.Data.Limit, goruntime.FindMemory())...)
 	here, _ := os.Hostname()
 	if path := c.Log.Path(here); path != "" && !strings.HasPrefix(path, "/dev/") { // standard output needs no rights
 		if err := writable(path); err != nil {
@@ -48,7 +49,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	}
 	if c.Local.UnixSockets == nil {
 		for _, path := range unixPaths(c, clientPort(listen, d.Addr.Port())) {
-			if err := host.Bindable(path); err != nil {
+			if err := listener.Bindable(path); err != nil {
 				add(config.Warning, "the daemon runs without this socket; choose another path with --unix-socket, or none", "Unix socket for clients: %v", err)
 			}
 		}
@@ -145,18 +146,18 @@ func writable(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return host.MayWrite(filepath.Dir(path))
+		return listener.MayWrite(filepath.Dir(path))
 	case err != nil:
 		return err
 	case info.IsDir():
 		return fmt.Errorf("%s is a directory", path)
 	}
-	return host.MayWrite(path)
+	return listener.MayWrite(path)
 }
 
 // dataLimitProblems warns if DataLimit exceeds the data's share of the memory. The setting stays, because the
 // data may never grow that far.
-func dataLimitProblems(limit int64, memory host.Memory) []config.Problem {
+func dataLimitProblems(limit int64, memory goruntime.Memory) []config.Problem {
 	share := shares.Data.Of(memory.Bytes)
 	if !shares.IsKnown(memory.Bytes) || limit <= share {
 		return nil

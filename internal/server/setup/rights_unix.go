@@ -15,7 +15,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"evensong/internal/server/host"
+	"evensong/internal/server/listener"
 )
 
 // Rights is the identity that a daemon takes after a start by root.
@@ -49,7 +49,7 @@ func FindRights(name, group string) (*Rights, error) {
 	} else if group == "" {
 		return r, nil
 	}
-	if r.gid, err = host.GroupID(group); err != nil {
+	if r.gid, err = listener.GroupID(group); err != nil {
 		return nil, fmt.Errorf("group %q of DaemonGroup: %w; create it, or choose another with --group", group, err)
 	}
 	return r, nil

@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/control"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/host"
 )
 
@@ -137,7 +138,7 @@ func (d *Daemon) find(ctx context.Context) {
 func Run(ctx context.Context, cfg Config, build func(host.Boot) (host.Machine, error), signals <-chan os.Signal) error {
 	cfg.Alone = true
 	if cfg.start != nil && cfg.start.Etcd.Listen != "" {
-		cfg.MaxProcs = host.AutoProcs // the goroutines of gRPC compute beside the loop, which keeps a processor
+		cfg.MaxProcs = goruntime.AutoProcs // the goroutines of gRPC compute beside the loop, which keeps a processor
 	}
 	d, err := Start(cfg, build)
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 	"evensong/internal/server/disk"
 )
 
-// Config configures a Dir. Only Slack is optional.
+// Config configures a Dir. Run needs Stats and all three functions.
 type Config struct {
 	// Path is the directory. Open creates it if it is missing.
 	Path string
@@ -34,7 +34,7 @@ type Config struct {
 
 	// Stored gets the result of each StoreRing, in their order. Run calls it.
 	Stored func(id uint64, err error)
-	// Repaired gets the name of a file that was damaged, missing or too old, after its repair. Any goroutine may call it.
+	// Repaired gets the name of a damaged, missing or outdated file after its repair. Any goroutine may call it.
 	Repaired func(name string)
 	// VotersFailed gets the first error of each series of failed writes of VotersFile. Run calls it.
 	VotersFailed func(err error)

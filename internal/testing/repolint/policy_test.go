@@ -88,7 +88,10 @@ var policy = []struct{ name, dir, may string }{
 	{"transport", "internal/server/transport", "packet errno"},
 	{"logging", "internal/server/logging", "config termsafe"},
 	{"statedir", "internal/server/statedir", "disk"},
-	{"host", "internal/server/host", "budget password statedir transport seal api ping inproc version"},
+	{"goruntime", "internal/server/goruntime", "shares"},
+	{"listener", "internal/server/listener", "advice errno"},
+	{"host", "internal/server/host",
+		"budget password statedir goruntime listener transport seal api ping inproc version"},
 	{"control", "internal/server/control", "host admin config"},
 	{"setup", "internal/server/setup", "control"},
 

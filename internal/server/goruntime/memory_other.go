@@ -2,7 +2,7 @@
 
 //go:build !linux
 
-package host
+package goruntime
 
 import "io/fs"
 

@@ -1,12 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+// Package listener opens the TCP addresses and Unix sockets at which a daemon accepts connections. It gives a socket
+// file its permissions, replaces the socket of a crashed daemon, and removes only files that it has created. The caller
+// accepts and serves the connections.
+package listener
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net"
 	"net/netip"
 	"os"
@@ -21,6 +25,26 @@ import (
 	"evensong/internal/shared/errno"
 )
 
+// Config says where Bind listens.
+type Config struct {
+	// TCP are the TCP addresses. The unspecified IPv6 address also serves IPv4.
+	TCP []netip.AddrPort
+	// NoReuse forbids a TCP address that connections of an earlier daemon still hold.
+	NoReuse bool
+
+	// Unix are the paths of the required Unix sockets, and UnixUsual those of optional ones.
+	Unix, UnixUsual []string
+	// UnixMode are their permissions. Zero means 0666.
+	UnixMode fs.FileMode
+	// UnixGroup is their group, as a name or a number. Empty means the group of the process.
+	UnixGroup string
+	// UnixPrivate is the path of one more socket, only for the daemon's user and root. Empty means none.
+	UnixPrivate string
+
+	// Logger gets a warning for each optional socket that Bind cannot create.
+	Logger *slog.Logger
+}
+
 // Listener is an address for clients.
 type Listener struct {
 	net.Listener
@@ -29,20 +53,26 @@ type Listener struct {
 	file  os.FileInfo // identifies the socket file that we created
 }
 
-// bindListeners opens all listeners of cfg, or none.
-func bindListeners(cfg *Config) (_ []*Listener, err error) {
+// IsUnix reports whether l is a Unix socket.
+func (l *Listener) IsUnix() bool { return l.local }
+
+// Path returns the path of a Unix socket. It is empty for TCP.
+func (l *Listener) Path() string { return l.path }
+
+// Bind opens all listeners of cfg, or none. The TCP listeners come first, in the order of cfg.TCP.
+func Bind(cfg *Config) (_ []*Listener, err error) {
 	var ls []*Listener
 	defer func() {
 		if err != nil {
-			closeListeners(ls)
+			CloseAll(ls)
 		}
 	}()
-	for _, a := range cfg.Listen {
+	for _, a := range cfg.TCP {
 		var lc net.ListenConfig
 		if cfg.NoReuse {
 			lc.Control = noReuse
 		}
-		ln, err := lc.Listen(context.Background(), listenNetwork(a, cfg.Listen), a.String())
+		ln, err := lc.Listen(context.Background(), listenNetwork(a, cfg.TCP), a.String())
 		if errno.Is(err, syscall.EAFNOSUPPORT) && a.Addr().IsUnspecified() { // a system without IPv6
 			ln, err = lc.Listen(context.Background(), "tcp4", netip.AddrPortFrom(netip.IPv4Unspecified(), a.Port()).String())
 		}
@@ -223,15 +253,16 @@ func GroupID(group string) (int, error) {
 	return n, nil
 }
 
-// unlink removes the socket file if it is still the one that we created.
-func (l *Listener) unlink() {
+// Unlink removes the socket file if it is still the one that we created. It is for a caller that has duplicated the
+// descriptor, and closes that itself.
+func (l *Listener) Unlink() {
 	if info, err := os.Lstat(l.path); err == nil && os.SameFile(info, l.file) {
 		os.Remove(l.path)
 	}
 }
 
-// closeListeners closes all listeners and removes their socket files.
-func closeListeners(ls []*Listener) {
+// CloseAll closes all listeners and removes their socket files.
+func CloseAll(ls []*Listener) {
 	for _, l := range ls {
 		l.Close()
 	}
@@ -239,12 +270,12 @@ func closeListeners(ls []*Listener) {
 
 // Close implements net.Listener. It removes the socket file first, so that clients go to another daemon at once.
 func (l *Listener) Close() error {
-	l.unlink()
+	l.Unlink()
 	return l.Listener.Close()
 }
 
-// remoteAddr is the peer of a TCP connection; invalid for a Unix socket.
-func remoteAddr(c net.Conn) netip.AddrPort {
+// RemoteAddr is the peer of a TCP connection; invalid for a Unix socket.
+func RemoteAddr(c net.Conn) netip.AddrPort {
 	if t, ok := c.RemoteAddr().(*net.TCPAddr); ok {
 		a := t.AddrPort()
 		return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())

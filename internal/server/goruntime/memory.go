@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package goruntime
 
 import (
 	"io/fs"
@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 
 	"evensong/internal/proto/shares"
-	"evensong/internal/server/budget"
 )
 
 // softShare is the runtime's soft limit as a share of a container's limit. The system's socket buffers count in the
@@ -28,7 +27,7 @@ type Memory struct {
 	By    string // source of the limit, for operators; empty: none
 }
 
-// softLimit is the soft limit that limitRuntime has set; zero: none.
+// softLimit is the soft limit that LimitMemory has set; zero: none.
 var softLimit atomic.Int64
 
 // FindMemory returns the memory that this process may use, according to the system, the container and the Go runtime.
@@ -57,12 +56,9 @@ func (m *Memory) lower(bytes int64, by string) {
 // Limited reports whether the shares of native clients are smaller than usual.
 func (m Memory) Limited() bool { return shares.Assumed(m.Bytes) < shares.Usual }
 
-// Budget returns the memory for the clients of the ports for etcd and HTTP.
-func (h *Host) Budget() *budget.Budget { return h.budget }
-
-// limitRuntime sets the soft memory limit of the Go runtime according to the container's, unless the user has set one.
+// LimitMemory sets the soft memory limit of the Go runtime according to the container's, unless the user has set one.
 // It is for a process with only a daemon.
-func limitRuntime() {
+func LimitMemory() {
 	root := cgroupRoot()
 	if root == nil || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return

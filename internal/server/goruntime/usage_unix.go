@@ -2,7 +2,7 @@
 
 //go:build unix
 
-package host
+package goruntime
 
 import (
 	"time"

@@ -2,7 +2,7 @@
 
 //go:build !windows
 
-package host
+package listener
 
 import "syscall"
 

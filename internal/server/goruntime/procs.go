@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package goruntime
 
 import (
 	"os"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 )
 
-// AutoProcs as Config.MaxProcs multiplies GOMAXPROCS by procsFactor. With Config.BesideProgram, the host raises it
-// further while the loop waits for a processor.
+// AutoProcs makes RaiseProcs multiply GOMAXPROCS by procsFactor. WatchScheduler can raise it further while the loop
+// waits for a processor.
 const AutoProcs = -1
 
 // procsFactor leaves processors for two busy goroutines on each real one, and for a daemon's loop beside them.
@@ -37,13 +39,14 @@ var procs struct {
 	isLoaded atomic.Bool // raised exceeds least; loops read this without the lock
 }
 
-// raiseProcs raises GOMAXPROCS to n, or AutoProcs. It never lowers it. keep says that the loop may keep a processor
+// RaiseProcs raises GOMAXPROCS to n, or AutoProcs. It never lowers it. keep says that the loop may keep a processor
 // while it waits: the program still has two for each former one. Each caller must call release when its host has ended.
 // The last of these calls restores the former value.
-func raiseProcs(n int) (keep bool, release func()) {
+func RaiseProcs(n int) (keep bool, release func()) {
 	procs.Lock()
 	defer procs.Unlock()
-	if procs.hosts++; procs.hosts == 1 {
+	procs.hosts++
+	if procs.hosts == 1 {
 		procs.before = runtime.GOMAXPROCS(0)
 		procs.raised = procs.before
 		procs.least = procs.before
@@ -72,7 +75,8 @@ func raiseProcs(n int) (keep bool, release func()) {
 		if keep {
 			procs.keepers--
 		}
-		if procs.hosts--; procs.hosts > 0 || procs.raised == procs.before || runtime.GOMAXPROCS(0) != procs.raised {
+		procs.hosts--
+		if procs.hosts > 0 || procs.raised == procs.before || runtime.GOMAXPROCS(0) != procs.raised {
 			return
 		}
 		if os.Getenv("GOMAXPROCS") == "" {
@@ -86,7 +90,7 @@ func raiseProcs(n int) (keep bool, release func()) {
 
 // moveProcs changes GOMAXPROCS from a value that the caller has seen to the allowed value that is nearest to wanted,
 // and returns that. If another host or the program has changed it, it returns seen, and changes nothing. The caller has
-// called raiseProcs.
+// called RaiseProcs.
 func moveProcs(seen, wanted int) int {
 	procs.Lock()
 	defer procs.Unlock()
@@ -106,8 +110,8 @@ func moveProcs(seen, wanted int) int {
 	return procs.raised
 }
 
-// processors returns how many goroutines can run at once: GOMAXPROCS without the increase by raiseProcs.
-func processors() int {
+// Processors returns how many goroutines can run at once: GOMAXPROCS without the increase by RaiseProcs.
+func Processors() int {
 	procs.Lock()
 	defer procs.Unlock()
 	n := runtime.GOMAXPROCS(0)
@@ -115,4 +119,21 @@ func processors() int {
 		return procs.before
 	}
 	return n
+}
+
+// IsLoaded reports whether busy goroutines have made WatchScheduler raise GOMAXPROCS. It takes no lock.
+func IsLoaded() bool { return procs.isLoaded.Load() }
+
+// CanPreempt reports whether a loop that keeps its processor while it waits can be interrupted: see interrupts.
+func CanPreempt() bool { return interrupts(os.Getenv("GODEBUG")) }
+
+// interrupts reports whether Go's runtime can interrupt a goroutine that does not call it. Otherwise the garbage
+// collector would wait for the end of a wait. Only this value of GODEBUG disables it, and its last setting counts.
+func interrupts(godebug string) bool {
+	for _, s := range slices.Backward(strings.Split(godebug, ",")) {
+		if off, ok := strings.CutPrefix(s, "asyncpreemptoff="); ok {
+			return off == "0"
+		}
+	}
+	return true
 }

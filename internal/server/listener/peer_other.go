@@ -2,7 +2,7 @@
 
 //go:build !linux
 
-package host
+package listener
 
 import (
 	"io/fs"
@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// peerUser returns no user on this system.
-func peerUser(net.Conn) (uid uint32, ok bool) { return 0, false }
+// PeerUser returns no user on this system.
+func PeerUser(net.Conn) (uid uint32, ok bool) { return 0, false }
 
 // restrictSocket does nothing: on this system only the file has permissions.
 func restrictSocket(fs.FileMode) func(network, address string, c syscall.RawConn) error { return nil }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package listener
 
 import (
 	"io/fs"
@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// peerUser returns the user at the other end of a Unix socket.
-func peerUser(nc net.Conn) (uid uint32, ok bool) {
+// PeerUser returns the user at the other end of a Unix socket.
+func PeerUser(nc net.Conn) (uid uint32, ok bool) {
 	u, isUnix := nc.(*net.UnixConn)
 	if !isUnix {
 		return 0, false

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package goruntime
 
 import (
 	"math"
@@ -53,7 +53,7 @@ func TestCollectorFollowsHeap(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		new(collector).followCollections(garbage, over)
+		new(Collector).FollowCollections(garbage, over)
 	}()
 	defer func() {
 		close(over)
