@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"runtime"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/advice"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/persist"
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/budget"
+	"evensong/internal/server/goruntime"
+	"evensong/internal/server/listener"
+	"evensong/internal/server/password"
+	"evensong/internal/server/seal"
+	"evensong/internal/server/transport"
+)
+
+// Boot has facts that are known only after the host has bound its sockets and read its state.
+type Boot struct {
+	Addr    netip.AddrPort   // address for datagrams
+	RingSeq uint64           // stored ring sequence number, zero if none
+	Stable  bool             // the host performs Stores
+	Listen  []netip.AddrPort // TCP addresses for clients
+	// NoGroup says that the system refuses the group address of the configuration.
+	NoGroup bool
+	// Segments says that the system sends runs of datagrams as one (transport.PathSegment). A route may refuse them
+	// later.
+	Segments bool
+	// DataID and DataDurableState are the replica's part of the state directory; zero and nil without one.
+	DataID           uint64
+	DataDurableState *replica.DurableState
+	// Disk describes the disk that has them; nil without one.
+	Disk *persist.Config
+	// DataNeeds is the memory for data that the host has not loaded; zero: it has loaded them.
+	DataNeeds int64
+	// KnownVoters are those of the state directory; zero without one.
+	KnownVoters membership.KnownVoters
+	// NewCluster and Slack are from Config.
+	NewCluster bool
+	Slack      time.Duration
+}
+
+// Configure completes the configuration of a daemon's machine.
+func (b *Boot) Configure(n *node.Config) {
+	n.Stable = b.Stable
+	n.StoredRingSeq = b.RingSeq
+	n.DataID = b.DataID
+	n.DataDurableState = b.DataDurableState
+	n.Disk = b.Disk
+	n.KnownVoters = b.KnownVoters
+	n.DataNeeds = b.DataNeeds
+	n.NewCluster = b.NewCluster
+	n.Slack = b.Slack
+}
+
+// Start binds all addresses, builds the machine and runs it. It returns when clients can connect.
+func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	cfg.setDefaults()
+	h := &Host{quit: make(chan struct{}), over: make(chan struct{}), done: make(chan struct{}), releaseProcs: func() {}}
+	c := &core{
+		cfg: &cfg, stats: &h.stats, notes: newNotes(cfg.Logger, &h.stats), mail: &h.mail,
+		quit: h.quit, over: h.over, tls: newTLSSide(cfg.TLS, &h.stats),
+	}
+	if !cfg.Alone {
+		c.notes.cacheLevels()
+	}
+	c.notes.slack = cfg.Slack
+	c.closing = make(chan struct{})
+	h.core = c
+	h.budget = budget.New(cfg.Memory.Bytes)
+	c.logins.checker = password.NewChecker()
+	c.logins.cancels = map[uint64]context.CancelFunc{}
+	c.stall.Store(int64(cfg.TokenTimeout / 2))
+	go c.notes.run()
+	undo := []func(){c.notes.close}
+	defer func() {
+		for _, f := range slices.Backward(undo) {
+			if err != nil {
+				f()
+			}
+		}
+	}()
+	if cfg.StateDir != "" {
+		if err := c.openState(); err != nil {
+			return nil, err
+		}
+		undo = append(undo, c.stateDir.Abandon)
+	}
+	if c.disk != nil {
+		undo = append(undo, c.disk.files.Log().Close)
+	}
+	ls, err := listener.Bind(cfg.listeners())
+	if err != nil {
+		return nil, advice.Errorf("%w: %w", ErrBind, err)
+	}
+	undo = append(undo, func() { listener.CloseAll(ls) })
+	h.setAddrs(ls)
+	c.history.log = openHistory(&cfg, c.notes)
+	if cfg.Keys != nil {
+		c.sealing.box = seal.New(cfg.Keys)
+		cfg.Logger.Info("datagrams between daemons are encrypted", "key", cfg.Keys.String())
+	}
+	newLoop := newPortableLoop
+	if cfg.Conn == nil && cfg.Loop != LoopPortable && haveEpoll {
+		newLoop = newEpollLoop
+	}
+	l, err := newLoop(c, ls)
+	if err != nil {
+		return nil, advice.Errorf("%w: %w", ErrBind, err)
+	}
+	undo = append(undo, l.release)
+	c.shell = l
+	h.addr = l.localAddr()
+	h.mail.wake = l.wake
+	if cfg.Open != nil {
+		if err := cfg.Open(h); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.build(h, build); err != nil {
+		return nil, err
+	}
+	if cfg.MaxProcs != 0 {
+		var keep bool
+		before := runtime.GOMAXPROCS(0)
+		keep, h.releaseProcs = goruntime.RaiseProcs(cfg.MaxProcs)
+		if now := runtime.GOMAXPROCS(0); now != before && !cfg.Alone {
+			cfg.Logger.Info("GOMAXPROCS is raised while the daemon runs; to keep it, set Config.MaxProcs to -1",
+				"from", before, "to", now)
+		}
+		cfg.ownProc = keep && goruntime.CanPreempt()
+		undo = append(undo, h.releaseProcs)
+	}
+	if c.disk != nil {
+		if err := c.disk.files.Start(); err != nil {
+			return nil, err
+		}
+	}
+	h.run(l)
+	_, isNode := c.m.(*node.Machine)
+	if isNode && cfg.Alone && cfg.Memory.By != "" {
+		go h.followPressure(cfg.Memory.Bytes)
+	}
+	return h, nil
+}
+
+// setAddrs stores the addresses for clients.
+func (h *Host) setAddrs(ls []*listener.Listener) {
+	for _, l := range ls {
+		if a, ok := l.Addr().(*net.TCPAddr); ok {
+			h.tcp = append(h.tcp, a.AddrPort())
+		} else {
+			h.unix = append(h.unix, l.Path())
+		}
+	}
+}
+
+// build builds the machine.
+func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
+	groupErr := c.stats.Transport.GroupError()
+	if groupErr != nil {
+		c.cfg.Logger.Warn(
+			"cannot use the multicast or broadcast address; the daemon sends each packet to every daemon separately",
+			"reason", groupErr.Error())
+	}
+	boot := Boot{
+		Addr: h.addr, Stable: c.stateDir != nil, NoGroup: groupErr != nil, Listen: h.tcp,
+		Segments: c.stats.Transport.Path() == transport.PathSegment,
+	}
+	boot.NewCluster = c.cfg.NewCluster
+	boot.Slack = c.cfg.Slack
+	if c.stateDir != nil {
+		boot.RingSeq, boot.DataNeeds = c.stateDir.RingSeq(), c.needs
+		boot.KnownVoters = c.storedVoters()
+	}
+	if c.disk != nil {
+		boot.DataID, boot.DataDurableState = c.disk.id, c.disk.stored
+		boot.Disk = c.disk.found()
+	}
+	if c.m, err = build(boot); err != nil {
+		return err
+	}
+	if m, ok := c.m.(dataMachine); ok {
+		c.data = newApplier(c, m)
+	}
+	if m, ok := c.m.(*node.Machine); ok && c.disk != nil {
+		c.disk.attach(m)
+	} else if c.disk != nil {
+		c.disk.files.Log().Close()
+		c.disk = nil
+	}
+	return nil
+}
