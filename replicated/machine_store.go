@@ -32,7 +32,7 @@ func (f *machineCopy) claimAfter(base uint64) {
 	writer := f.entry(update.WriteEphemeral, update.WriterKey, []byte(f.replay.self))
 	_, err := f.space.transact(f.space.ctx, f.isIdleAt(base), []update.Write{writer})
 	if errors.Is(err, errConflict) {
-		f.reach(f.space.ctx) // operations that wait must see the other writer
+		_ = f.reach(f.space.ctx) // operations that wait must see the other writer
 	}
 	if err != nil {
 		f.settled(err)

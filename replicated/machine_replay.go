@@ -95,7 +95,7 @@ type replay struct {
 	risen                      uint64 // position of the last rise of the version, or batch, that needs a snapshot
 	isDue                      bool   // that snapshot has not begun, or its writer may have left
 
-	// A new copy needs these until it has joined: see opening.go.
+	// A new copy needs these until it has joined: see machine_opening.go.
 	hasOrigin      bool             // the state comes from a stored snapshot, or this program has stored its initial state
 	hasReplayed    bool             // the copy has applied an operation
 	hasAlikeSender bool             // one of them came from a program with this shape
@@ -156,7 +156,9 @@ func newReplay(r rules, self string, supported int, shape uint32) *replay {
 
 // clear resets the fields that the entries of a new copy will set again.
 func (r *replay) clear() {
-	r.born, r.fresh, r.wanted = 0, false, false
+	r.born = 0
+	r.fresh = false
+	r.wanted = false
 	r.members, r.questions = map[string]program{}, map[string]bool{}
 	r.writer, r.hash = "", ""
 	r.permitted = 0
@@ -204,7 +206,7 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 	}
 	// The entries of an update have the same position. Entries before the copy's position only repeat the contents of
 	// the log.
-	r.fresh = e.at > r.at || e.at == r.at && r.fresh
+	r.fresh = e.at > r.at || (e.at == r.at && r.fresh)
 	r.at = max(r.at, e.at)
 	if e.key == "" {
 		r.bytes += loggedBytes(e.value)
@@ -256,7 +258,10 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 	case e.key == update.VersionKey:
 		return json.Unmarshal(e.value, &r.permitted)
 	case e.key == update.WriterKey:
-		r.writer, r.hash, r.written, r.claimed = string(e.value), "", e.at, r.bytes
+		r.writer = string(e.value)
+		r.hash = ""
+		r.written = e.at
+		r.claimed = r.bytes
 		if r.fresh {
 			r.atWriter, r.isDue = mark{e.at, r.sum}, false
 		}
@@ -311,7 +316,10 @@ func (r *replay) setBase(e *logEntry) error {
 	}
 	r.hasOrigin = r.hasOrigin || base.Writer == r.self
 	r.baseVersion = e.at
-	r.base, r.bytes, r.claimed, r.retry = base, r.bytes-r.claimed, 0, minLog
+	r.base = base
+	r.bytes -= r.claimed
+	r.claimed = 0
+	r.retry = minLog
 	isCompared := r.hash != "" && (r.hasOrigin || r.hasReplayed)
 	if isCompared && r.hash != base.Hash && r.shape == base.Shape {
 		return r.differ(&differenceError{advice: r.states.orderAdvice(), finding: fmt.Sprintf(
