@@ -13,6 +13,7 @@ import (
 	"evensong/internal/backup"
 	"evensong/internal/proto/advice"
 	"evensong/internal/shared/dataclient"
+	"evensong/replicated"
 )
 
 // ExportOptions are the options of [Daemon.Export]. The zero value saves everything.
@@ -75,6 +76,9 @@ type ImportOptions struct {
 //
 // Import reads all of r first, and changes nothing if the backup is damaged. Above 8 MiB, it needs a temporary file of
 // about that size. If an import is interrupted, repeat it. [Config.AccessRules] must permit the reads and changes.
+//
+// If the backup does not fit, the error matches [replicated.ErrFull]. Import checks that before it writes. If the data
+// becomes full during the import, a part of the backup may be restored.
 func (d *Daemon) Import(ctx context.Context, r io.Reader, o ImportOptions) error {
 	var notes, summary strings.Builder
 	options := backup.ImportOptions{
@@ -95,7 +99,11 @@ func (d *Daemon) Import(ctx context.Context, r io.Reader, o ImportOptions) error
 	if summary.Len() > 0 {
 		log.Info("import of replicated data", "result", strings.TrimSpace(summary.String()))
 	}
-	return d.failure("import", err)
+	err = d.failure("import", err)
+	if dataclient.IsFull(err) {
+		return &wordedError{err.Error(), errors.Join(err, replicated.ErrFull)}
+	}
+	return err
 }
 
 // withSession calls use with a session for requests. If ctx ends, the error matches ctx.Err.

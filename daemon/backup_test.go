@@ -4,6 +4,7 @@ package daemon
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -115,6 +116,29 @@ func TestDeleteOperationFromExport(t *testing.T) {
 		got, err := add(2)
 		if got != 7 {
 			t.Errorf("DATA: the sum is %d, want 7: %v", got, err)
+		}
+	})
+}
+
+func TestImportAboveLimitIsErrFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		d := newService(t, "").startWith("a", "a", func(c *Config) { c.DataLimit = 1 << 20 })
+		m := must(replicated.OpenMap[string](ctx, must(d.Open(ctx, "one")), "m"))
+		check(m.Put(ctx, "k", strings.Repeat("a", 600_000)))
+		var file strings.Builder
+		check(d.Export(ctx, &file, ExportOptions{Space: "one"}))
+		for _, exact := range []bool{false, true} {
+			err := d.Import(ctx, strings.NewReader(file.String()), ImportOptions{Space: "two", Exact: exact})
+			wantError(t, err, "DataLimit")
+			if !errors.Is(err, replicated.ErrFull) {
+				t.Errorf("Exact is %v: the error does not match ErrFull: %v", exact, err)
+			}
+		}
+		check(m.Put(ctx, "k", "changed"))
+		err := d.Import(ctx, strings.NewReader(file.String()), ImportOptions{})
+		if err == nil || errors.Is(err, replicated.ErrFull) {
+			t.Errorf("an import over another value: %v", err)
 		}
 	})
 }

@@ -17,6 +17,9 @@ import (
 
 const mebibyte = float64(1 << 20)
 
+// failFull returns the error for an import that exceeds a limit of the data's size.
+func failFull(format string, a ...any) error { return dataclient.Full(advice.Errorf(format, a...)) }
+
 // checkRoom refuses imports that cannot fit, before they write anything. Other programs can still take the room later.
 func checkRoom(ctx context.Context, t Target, all []*restore) error {
 	var total, left, ofStore int64
@@ -43,13 +46,13 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 		}
 	}
 	if total > left {
-		return fail(dataclient.Refused,
+		return failFull(
 			"nothing was changed: the import needs %.5g MiB, but DataLimit leaves %.5g MiB; "+
 				"raise DataLimit, or delete keys that are not needed", float64(total)/mebibyte, float64(left)/mebibyte)
 	}
 	others := total - ofStore
 	if shared != nil && others > 0 && others+ofStore/2 > int64(*shared) {
-		return fail(dataclient.Refused,
+		return failFull(
 			"nothing was changed: the other spaces would grow by %.5g MiB, but they get only half "+
 				"of the room that etcd's keys leave; raise DataLimit, or delete keys that are not needed", float64(others)/mebibyte)
 	}
@@ -69,7 +72,7 @@ func (r *restore) checkSpaceLimit(room *datajson.Room) error {
 	if growth <= int64(room.Space) || room.Space >= room.All {
 		return nil
 	}
-	return fail(dataclient.Refused, "nothing was changed: the space %q would grow by %.5g MiB, but its limit "+
+	return failFull("nothing was changed: the space %q would grow by %.5g MiB, but its limit "+
 		"leaves %.5g MiB; delete keys that are not needed, or see \"evensong help limits\"%s",
 		r.name, float64(growth)/mebibyte, float64(room.Space)/mebibyte, upgrade)
 }

@@ -46,6 +46,19 @@ func KindOf(err error) Kind {
 	return e.Kind
 }
 
+// fullError marks its cause as a lack of capacity.
+type fullError struct{ cause error }
+
+func (e fullError) Error() string              { return e.cause.Error() }
+func (e fullError) For(r advice.Reader) string { return r.Say(e.cause) }
+func (e fullError) Unwrap() error              { return e.cause }
+
+// Full returns the error for a change that does not fit into the data. It has the kind Refused and the text of cause.
+func Full(cause error) error { return &Error{Refused, fullError{cause}} }
+
+// IsFull reports whether err is or wraps an error of Full.
+func IsFull(err error) bool { return errors.As(err, new(fullError)) }
+
 // Outcome returns the error of an answer; nil: it is done.
 func Outcome(a *datajson.Answer) error {
 	kind := Refused
@@ -64,6 +77,9 @@ func Outcome(a *datajson.Answer) error {
 	text := a.Text
 	if text == "" {
 		text = "the daemon answered: " + a.Outcome
+	}
+	if a.Outcome == datajson.Full {
+		return Full(errors.New(text))
 	}
 	return &Error{kind, errors.New(text)}
 }
