@@ -80,7 +80,7 @@ func (t *Table) Clique(cand Set) Set {
 			return c
 		}
 	}
-	panic("membership: not a candidate myself")
+	panic("peers: not a candidate myself")
 }
 
 // IsClique reports whether all of c are mutual.

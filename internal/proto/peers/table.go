@@ -220,7 +220,7 @@ func (t *Table) Lowest(c Set) int {
 			return s
 		}
 	}
-	panic("membership: empty membership")
+	panic("peers: empty membership")
 }
 
 // Neighbor returns the row before me (-1) or after me (1) in the ring order of c.

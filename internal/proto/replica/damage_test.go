@@ -90,7 +90,8 @@ func (w *world) damage(d int) {
 		dm.disk.Health = max(dm.disk.Health, Doubtful)
 	case 1: // the ring number is lost
 		if dm.disk.Health == Sound && !w.named {
-			dm.number = ReplaceRingNumber(dm.disk.LastTerm.Seq, int64(w.confs))
+			now := ringClockStart + int64(w.confs)*2*lostRings // such losses are over a day apart
+			dm.number = ReplaceRingNumber(dm.disk.LastTerm.Seq, now)
 		}
 	case 2:
 		dm.disk = &DurableState{Health: Damaged}

@@ -32,11 +32,18 @@ func (m *Machine) Health() Health { return m.health }
 // ReplaceRingNumber returns the ring number for a daemon that has lost its own, but still has a log with lastTerm.
 //
 // The lost number was a promise to join no lower term. It can exceed lastTerm, because another member may have adopted
-// the log of a later ring first. That log would then win over the commits of a lower term. Ring numbers rise more
-// slowly than milliseconds, so the wall clock exceeds them all, even after earlier replacements.
-func ReplaceRingNumber(lastTerm uint64, unixMilli int64) uint64 {
-	return max(lastTerm, uint64(max(unixMilli, 0)))
+// the log of a later ring first. That log would then win over the commits of a lower term. The margin covers such
+// rings. The clock also covers a replacement by another daemon since lastTerm, unless that was recent.
+func ReplaceRingNumber(lastTerm uint64, unixSeconds int64) uint64 {
+	return max(lastTerm+lostRings, uint64(max(unixSeconds-ringClockStart, 0)))
 }
+
+const (
+	// lostRings is how many rings a daemon may have joined since it last adopted a log.
+	lostRings = 1 << 16
+	// ringClockStart is the beginning of 2026. It keeps a jump small enough for the 32 bits of a view's ID (GRP-3).
+	ringClockStart = 1_767_225_600
+)
 
 // droppedBytes bounds the dropped updates that wait for the disk. The oldest ones go first.
 const droppedBytes = 16 << 20

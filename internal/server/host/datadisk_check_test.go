@@ -257,7 +257,7 @@ func TestRingAndIDRepaired(t *testing.T) {
 
 // TestLostRingNumberIsNotReused: the daemon has joined rings that its log does not show, and then loses their number.
 func TestLostRingNumberIsNotReused(t *testing.T) {
-	const joined = 100_000
+	const joined = 50_000
 	for _, harm := range []func([]byte) []byte{shortened, removed} {
 		k, _ := filled(t, "disk", 0)
 		k.host.Close()

@@ -46,7 +46,7 @@ func (c *core) repairState() {
 		least = c.disk.stored.LastTerm.Seq
 	}
 	if c.stateDir.RingSeq() < least {
-		least = replica.ReplaceRingNumber(least, time.Now().UnixMilli())
+		least = min(replica.ReplaceRingNumber(least, time.Now().Unix()), membership.MaxStoredRing)
 	}
 	c.stateDir.RestoreRing(least)
 	if c.disk != nil && c.disk.newID {
