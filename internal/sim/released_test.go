@@ -147,7 +147,7 @@ func overlayOf(t *testing.T, commit string) string {
 	packages := strings.Fields(`proto/seq proto/packet proto/frame proto/binfmt proto/ring proto/membership proto/path
 		proto/order proto/groups proto/access proto/session proto/node proto/data proto/dataserver proto/replica
 		proto/datajson proto/persist proto/slots proto/health proto/update proto/rtt proto/btree server/wal
-		proto/peers proto/detect proto/admit`)
+		proto/peers proto/detect proto/admit proto/congestion`)
 	for _, p := range append(packages, "proto/prefetch") {
 		rewrites = append(rewrites, `"evensong/internal/`+p+`"`, `"evensong/internal/released/`+path.Base(p)+`"`)
 	}

@@ -92,8 +92,8 @@ func (g *Gate) Deadline() time.Duration { return g.judgeAt }
 // SetEcho names the source of a packet that this daemon has sent to itself. The gate waits for no peer there.
 func (g *Gate) SetEcho(from netip.AddrPort) { g.echo = from }
 
-// Contacts returns the number of daemons that the gate keeps track of, strangers included.
-func (g *Gate) Contacts() int { return len(g.contactByInc) }
+// ContactCount returns the number of daemons that the gate keeps track of, strangers included.
+func (g *Gate) ContactCount() int { return len(g.contactByInc) }
 
 // KnownVoters returns what this daemon remembers about the voters of its data.
 func (g *Gate) KnownVoters() KnownVoters { return g.knownVoters }

@@ -22,7 +22,7 @@ func (d *Detector) Hears(now time.Duration, r *peers.Row) bool {
 	}
 	// Other daemons relay newer rows than r has sent here.
 	hasMissedPackets := r.Version >= r.DirectVersion+peers.LongProbes
-	if hasMissedPackets && !d.Starved(now) {
+	if hasMissedPackets && !d.LacksCPU(now) {
 		return false
 	}
 	window := d.table.WindowOf(r)

@@ -47,7 +47,7 @@ func (l *loss) noteVersion(r *peers.Row, version uint64, rows int) (hasGap bool)
 // ObserveVersion measures the loss by the version of a packet from r, with a number of rows. Call it before
 // r.DirectVersion changes. It remembers a gap in the packets of a member, unless a stall of this daemon explains it.
 func (d *Detector) ObserveVersion(now time.Duration, r *peers.Row, version uint64, rows int) {
-	if d.Starved(now) && version != r.DirectVersion+1 {
+	if d.LacksCPU(now) && version != r.DirectVersion+1 {
 		return // its own socket may drop the packets of a starved daemon
 	}
 	hasGap := d.losses.Of(r).noteVersion(r, version, rows)

@@ -44,9 +44,9 @@ func (d *Detector) largeSize() int {
 	return 0
 }
 
-// Starved reports whether this daemon has lately had too little processor time. Lost and late packets then say nothing
+// LacksCPU reports whether this daemon has lately had too little CPU time. Lost and late packets then say nothing
 // about the links.
-func (d *Detector) Starved(now time.Duration) bool { return d.health.IsLate(d.healthTime(now)) }
+func (d *Detector) LacksCPU(now time.Duration) bool { return d.health.IsLate(d.healthTime(now)) }
 
 // IsStarved reports whether this daemon cannot be part of a sound majority.
 func (d *Detector) IsStarved(now time.Duration) bool {
@@ -74,7 +74,7 @@ func (d *Detector) IsOverloaded(now time.Duration, c peers.Set) bool {
 			return true
 		}
 	}
-	return d.Starved(now)
+	return d.LacksCPU(now)
 }
 
 // HasStarvedMinority reports whether starved daemons explain the trouble of a set, while this daemon belongs to a sound

@@ -203,10 +203,10 @@ func (d *Detector) ChoosePatience(now time.Duration, trigger *peers.Row) bool {
 	return false
 }
 
-// SparesAccuser reports whether a proposal must wait for r, which began this change. If so, the change becomes patient,
-// and the caller must call Update. r may have stalled just after its verdict, so it alone does not hear the accused
-// members, which speak again. It is not accusable itself, so the verdict must not exclude it.
-func (d *Detector) SparesAccuser(now time.Duration, r *peers.Row, proposal peers.Set) bool {
+// MaybeSpareAccuser reports whether a proposal must wait for r, which began this change. If so, the change becomes
+// patient, and the caller must call Update. r may have stalled just after its verdict, so it alone does not hear the
+// accused members, which speak again. It is not accusable itself, so the verdict must not exclude it.
+func (d *Detector) MaybeSpareAccuser(now time.Duration, r *peers.Row, proposal peers.Set) bool {
 	isSpared := r.Condition&(packet.CallsRoll|packet.Accusable|packet.TimedOut) == packet.CallsRoll
 	accused := proposal.Minus(r.Heard)
 	if !isSpared || accused.Empty() || d.timedOut {

@@ -29,7 +29,7 @@ const (
 
 // noteHearing notes whether r, which has just spoken after so long a silence, says that it hears me.
 func (tx *sender) noteHearing(now time.Duration, r *peers.Row, silence time.Duration) {
-	if tx.detector.Starved(now) {
+	if tx.detector.LacksCPU(now) {
 		return // the packets may only be late
 	}
 	route := tx.routes.Of(r)
@@ -44,7 +44,7 @@ func (tx *sender) noteHearing(now time.Duration, r *peers.Row, silence time.Dura
 // noteShortPath counts the versions of r's row that lack me, and begins to send short parts after too many. Relayed
 // rows count too: if a path is short in both directions, no other news arrives.
 func (tx *sender) noteShortPath(now time.Duration, r *peers.Row) {
-	if tx.table.IsLarge() || tx.detector.Starved(now) {
+	if tx.table.IsLarge() || tx.detector.LacksCPU(now) {
 		return
 	}
 	// On a short path, a daemon outside my ring still hears me whenever my probes happen to have few rows.

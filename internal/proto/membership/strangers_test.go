@@ -425,7 +425,7 @@ func TestRememberedAddressOfAnotherDaemon(t *testing.T) {
 				change(s)
 				s.run(1, 2)
 				s.Pass(3 * time.Second)
-				if m := s.nodes[2].m; len(m.table.Order) > 1 || m.gate.Contacts() > 0 {
+				if m := s.nodes[2].m; len(m.table.Order) > 1 || m.gate.ContactCount() > 0 {
 					s.t.Fatal("STRANGERS: a remembered address leads to another daemon")
 				}
 			})
@@ -455,8 +455,8 @@ func TestRostersDoNotAmplify(t *testing.T) {
 			t.Fatalf("ADDRESSES: %d bytes for %d", s.outside[victim], arrived)
 		}
 	}
-	if d.m.gate.Contacts() != admit.MaxContacts || len(d.m.table.Order) != 1 {
-		t.Errorf("%d contacts and %d rows", d.m.gate.Contacts(), len(d.m.table.Order))
+	if d.m.gate.ContactCount() != admit.MaxContacts || len(d.m.table.Order) != 1 {
+		t.Errorf("%d contacts and %d rows", d.m.gate.ContactCount(), len(d.m.table.Order))
 	}
 }
 
@@ -503,7 +503,7 @@ func TestCopyWithOtherPeers(t *testing.T) {
 		s.settings[1].known.Peers++
 		s.run(1, 2)
 		s.Pass(3 * time.Second)
-		if s.nodes[2].m.gate.Contacts() > 0 {
+		if s.nodes[2].m.gate.ContactCount() > 0 {
 			s.t.Fatal("STRANGERS: a copy with other peers finds the original voters")
 		}
 	})

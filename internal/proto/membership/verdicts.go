@@ -52,7 +52,7 @@ var delayNotes = [...]Note{
 	detect.NoteTimersTooShort: {Kind: NoteTimersTooShort},
 }
 
-// watchDelays runs at each tick.
+// watchDelays runs the detector's check of delays at each tick, and passes on its notes.
 func (m *Machine) watchDelays(now time.Duration, fx *Effects) {
 	for _, n := range m.detector.WatchDelays(now) {
 		note := delayNotes[n.Kind]
@@ -181,7 +181,7 @@ func (m *Machine) awaitsAccuser(now time.Duration) bool {
 	if !isOpen || r == nil || m.proposal.Has(r.Slot) {
 		return false
 	}
-	if !m.hears(now, r) || !m.detector.SparesAccuser(now, r, m.proposal) {
+	if !m.hears(now, r) || !m.detector.MaybeSpareAccuser(now, r, m.proposal) {
 		return false
 	}
 	m.keepPace(now)

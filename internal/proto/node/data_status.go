@@ -95,7 +95,7 @@ func (m *Machine) watchOverload(now time.Duration) {
 	}
 	m.watchVoters(now)
 	m.watchPeers()
-	starved, others := m.order.Detector().Starved(now), m.order.Detector().Overloaded(now)
+	starved, others := m.order.Detector().LacksCPU(now), m.order.Detector().Overloaded(now)
 	condition := m.order.Detector().Condition(now)
 	staysOut := condition&packet.StaysOut != 0
 	lossy := staysOut && condition&packet.Lossy != 0

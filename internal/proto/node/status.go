@@ -78,7 +78,7 @@ func (m *Machine) Status(now time.Duration) Status {
 		Stats: m.Stats(), Groups: m.groups.Count(), Stalled: len(m.stalled), Waiting: m.order.QueuedAll(),
 		Changes: slices.Clone(m.changes), Peers: m.order.Membership().Peers(now),
 	}
-	s.Slowdown, s.Starved = m.order.Detector().Slowdown(), m.order.Detector().Starved(now)
+	s.Slowdown, s.Starved = m.order.Detector().Slowdown(), m.order.Detector().LacksCPU(now)
 	s.Overloaded, s.Timeout = m.order.Detector().Overloaded(now), m.order.Detector().TokenTimeout()
 	s.Flapping = m.order.Detector().Flapping(now)
 	s.Departed = m.order.Table().Departed()
@@ -109,7 +109,7 @@ func (m *Machine) Status(now time.Duration) Status {
 
 // Pace returns the token timeout in force, and whether the daemon gets too little processor time.
 func (m *Machine) Pace(now time.Duration) (tokenTimeout time.Duration, starved bool) {
-	return m.order.Detector().TokenTimeout(), m.order.Detector().Starved(now)
+	return m.order.Detector().TokenTimeout(), m.order.Detector().LacksCPU(now)
 }
 
 // Peers are the other daemons that have spoken lately.

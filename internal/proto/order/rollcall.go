@@ -134,7 +134,7 @@ func (m *Machine) advanceRoll(now time.Duration, fx *Effects) {
 	case now-c.began > m.Detector().BaseTimeout():
 		m.endRoll(now)
 	default:
-		if m.Table().AreMajority(c.answered) {
+		if m.Table().IsMajorityMask(c.answered) {
 			c.countRound(len(m.conf.Members))
 		}
 		flag := uint64(0)

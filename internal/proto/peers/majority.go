@@ -133,8 +133,8 @@ func (t *Table) AreSoundMajority(sound Set) bool {
 	return 2*sound.Len() > living && t.HaveMajority(sound)
 }
 
-// AreMajority reports whether some members of the ring are a majority. members has a bit for each, in ring order.
-func (t *Table) AreMajority(members uint16) bool {
+// IsMajorityMask reports whether some members of the ring are a majority. members has a bit for each, in ring order.
+func (t *Table) IsMajorityMask(members uint16) bool {
 	var c Set
 	for _, s := range t.Order {
 		if !t.Members.Has(s) {

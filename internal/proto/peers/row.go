@@ -83,7 +83,7 @@ func (r *Row) MarkDead(now time.Duration) {
 type Column[T any] struct{ cells []T }
 
 // spareCell serves the rows that have left the table. A packet can evict its own sender from a full table, and must
-// not then change the state of the daemon that has taken the slot.
+// not then change the state of the daemon that has taken the slot. The content of this cell is arbitrary.
 const spareCell = 0
 
 // Add sets the initial state of a new row.

@@ -23,7 +23,7 @@ import (
 	"evensong/internal/server/disk"
 )
 
-// Config configures a Dir. Run needs Stats and all three functions.
+// Config configures a Dir. Stats and all three functions must be set.
 type Config struct {
 	// Path is the directory. Open creates it if it is missing.
 	Path string
