@@ -44,7 +44,7 @@ var sections = []section{
 		{"Only writes", bySystem(inRow("3 members, 1 ms, 100 %"))},
 	}},
 	{"Pause of writes after a failure, at a light load (lower is better)", pauses, "ms", [2]panel{
-		{"The leader hangs (Evensong has none: any member)", byTimeouts(inColumn("leader silent"))},
+		{"The leader hangs (Evensong: its first member)", byTimeouts(inColumn("leader silent"))},
 		{"A follower hangs (about 10 ms means no pause)", byTimeouts(inColumn("follower silent"))},
 	}},
 }
