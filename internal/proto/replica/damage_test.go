@@ -3,9 +3,11 @@
 package replica
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
@@ -222,5 +224,16 @@ func (w *world) judgeToken(entry []byte, s *data.State) {
 func TestLostRingNumber(t *testing.T) {
 	if w := run(822377382, false); w.bad != "" {
 		t.Error(w.bad)
+	}
+}
+
+// TestRingNumberWithWrongClock: a replacement exceeds the log's term, and keeps view IDs in order within 32 bits.
+func TestRingNumberWithWrongClock(t *testing.T) {
+	const lastTerm = 100
+	for _, year := range []int{1900, 1970, 2027, 2099, 9999} {
+		got := ReplaceRingNumber(lastTerm, time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC).Unix())
+		if got < lastTerm+lostRings || got > math.MaxInt32 {
+			t.Errorf("a clock in the year %d gives the ring number %d", year, got)
+		}
 	}
 }

@@ -35,7 +35,7 @@ func (m *Machine) Health() Health { return m.health }
 // the log of a later ring first. That log would then win over the commits of a lower term. The margin covers such
 // rings. The clock also covers a replacement by another daemon since lastTerm, unless that was recent.
 func ReplaceRingNumber(lastTerm uint64, unixSeconds int64) uint64 {
-	return max(lastTerm+lostRings, uint64(max(unixSeconds-ringClockStart, 0)))
+	return max(lastTerm+lostRings, uint64(min(max(unixSeconds-ringClockStart, 0), maxRingClock)))
 }
 
 const (
@@ -43,6 +43,8 @@ const (
 	lostRings = 1 << 16
 	// ringClockStart is the beginning of 2026. It keeps a jump small enough for the 32 bits of a view's ID (GRP-3).
 	ringClockStart = 1_767_225_600
+	// maxRingClock keeps it that small if the clock is far ahead. A correct clock reaches this bound in 2060.
+	maxRingClock = 1 << 30
 )
 
 // droppedBytes bounds the dropped updates that wait for the disk. The oldest ones go first.

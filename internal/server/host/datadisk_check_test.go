@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/disk"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/statedir"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testwait"
@@ -271,6 +272,27 @@ func TestLostRingNumberIsNotReused(t *testing.T) {
 		}
 		if after.LastTerm.Seq <= joined {
 			t.Errorf("the term %v follows the ring %d", after.LastTerm, joined)
+		}
+	}
+}
+
+// TestRingNumberLostBesideUnreadLog: a daemon that lacks the memory for its log must not hide the loss from its next
+// start, by storing the numbers of new rings.
+func TestRingNumberLostBesideUnreadLog(t *testing.T) {
+	const joined = 50_000
+	for _, harm := range []func([]byte) []byte{shortened, removed} {
+		k, _ := filled(t, "disk", 0)
+		k.host.Close()
+		k.edit(statedir.RingFile, func([]byte) []byte { return harm(ringFileWith(t, joined)) })
+		k.memory = goruntime.Memory{Bytes: 1}
+		k.run("disk")
+		k.host.Close()
+		if k.host.core.disk != nil {
+			t.Fatal("the daemon has read its log")
+		}
+		stored, err := statedir.ReadRing(k.dir)
+		if err != nil || stored <= joined {
+			t.Errorf("the number %d follows the ring %d: %v", stored, joined, err)
 		}
 	}
 }

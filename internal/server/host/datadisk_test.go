@@ -112,6 +112,7 @@ type keeper struct {
 	log     lockedBuffer
 	n       uint64
 
+	memory   goruntime.Memory
 	dataLog  int                // see node.Config
 	editDisk func(*disk.Config) // may be nil
 }
@@ -138,6 +139,7 @@ func (k *keeper) start(durability string) error {
 		Name: "a", Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")}, StateDir: k.dir, DataOnDisk: durability == "disk",
 		Logger:     slog.New(slog.NewTextHandler(&k.log, nil)),
 		Slack:      testwait.Slack,
+		Memory:     k.memory,
 		checkPause: k.pause,
 		EditDisk: func(c *disk.Config) {
 			c.Files = moody{c.Files.(wal.Folder), &k.full, &k.snap, &k.waiting}

@@ -45,6 +45,9 @@ func (c *core) repairState() {
 	if c.disk != nil && c.disk.stored != nil && membership.CheckStoredRing(c.disk.stored.LastTerm.Seq) == nil {
 		least = c.disk.stored.LastTerm.Seq
 	}
+	if c.needs != 0 { // the log is too large to read, but it has a term
+		least = 1
+	}
 	if c.stateDir.RingSeq() < least {
 		least = min(replica.ReplaceRingNumber(least, time.Now().Unix()), membership.MaxStoredRing)
 	}
