@@ -40,17 +40,25 @@ with evensong.Space(sys.argv[1], "etcd", timeout=60) as space, space.lock(sys.ar
 
 // TestLargestRequestsOfEtcd: etcd's clients send the largest values and transactions. Programs of all releases hold
 // locks meanwhile, and get the value. The ring stays. A wiped daemon copies the value, and an export brings it back.
+// The releases take turns, because all their readers together would starve the daemons of CPU time.
 func TestLargestRequestsOfEtcd(t *testing.T) {
 	enabled(t)
-	programs := [][]string{
+	today := [][]string{
 		{"", testrelease.Build(t, "./internal/testing/e2e/testdata/largereader")},
 		{"../../../clients/python", "python3", "-S", "-c", largeReader},
 	}
-	for _, commit := range testrelease.Mixed(t, testrelease.Since(testrelease.WithData)) {
+	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
+		testrelease.Mix(t, commit)
 		python := filepath.Join(testrelease.Source(t, commit, "clients/python"), "clients/python")
-		programs = append(programs, []string{"", testrelease.Program(t, commit, "testdata/largereader")},
-			[]string{python, "python3", "-S", "-c", largeReader})
-	}
+		largestRequests(t, append([][]string{
+			{"", testrelease.Program(t, commit, "testdata/largereader")},
+			{python, "python3", "-S", "-c", largeReader},
+		}, today...))
+	})
+}
+
+// largestRequests takes the PYTHONPATH and the command of each reader.
+func largestRequests(t *testing.T, programs [][]string) {
 	k := newKeepers(t, 3)
 	k.withEtcd = true
 	k.moreEnv = []string{"EVENSONG_ETCD_MAX_REQUEST_BYTES=10MiB", "EVENSONG_ETCD_MAX_TXN_OPS=10000"}
