@@ -43,7 +43,7 @@ const (
 	lostRings = 1 << 16
 	// ringClockStart is the beginning of 2026. It keeps a jump small enough for the 32 bits of a view's ID (GRP-3).
 	ringClockStart = 1_767_225_600
-	// maxRingClock keeps it that small if the clock is far ahead. A correct clock reaches this bound in 2060.
+	// maxRingClock keeps a jump within a view ID's 32 bits if the clock is far ahead. The bound lasts until 2060.
 	maxRingClock = 1 << 30
 )
 
