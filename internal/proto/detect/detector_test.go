@@ -236,6 +236,44 @@ func TestTimersFollowSizeAndDistance(t *testing.T) {
 	}
 }
 
+// The round trips of a large local cluster include the time to send each probe to all daemons.
+func TestWideTimersNeedDistanceBeyondFanOut(t *testing.T) {
+	for _, row := range []struct {
+		daemons   int
+		trip      time.Duration
+		isDistant bool
+	}{
+		{3, 4 * ms, false}, {3, 6 * ms, true}, {16, 6 * ms, true},
+		{32, 9 * ms, false}, {32, 11 * ms, true},
+		{64, 19 * ms, false}, {64, 21 * ms, true},
+	} {
+		f := newFixture(row.daemons, row.trip)
+		f.table.GroupsUntil = f.now + time.Hour
+		f.pass(5 * time.Second)
+		what := fmt.Sprintf("%d daemons at %v", row.daemons, row.trip)
+		expect(t, what+": wide timers", f.Timers().base == WideTokenTimeout, row.isDistant)
+		expect(t, what+": budget", f.IsDistant(f.rows[1]), row.isDistant)
+		// Fewer of these daemons may have had wide timers, and so longer leases.
+		expect(t, what+": margin for earlier leases", f.sites.mayBeDistant, true)
+	}
+}
+
+// Near the threshold, a few daemons that come and go do not switch the timers.
+func TestWideTimersOutlastSmallChanges(t *testing.T) {
+	f := newFixture(64, 19*ms)
+	f.table.GroupsUntil = f.now + time.Hour
+	for _, step := range []struct {
+		absent int
+		isWide bool
+	}{{0, false}, {8, true}, {0, true}} {
+		for s := 1; s <= 8; s++ {
+			f.paths[s].isCut = s <= step.absent
+		}
+		f.pass(30 * time.Second)
+		expect(t, fmt.Sprint("wide timers with ", step.absent, " absent"), f.Timers().base == WideTokenTimeout, step.isWide)
+	}
+}
+
 func TestStarvedMinoritySetsNoPace(t *testing.T) {
 	f := newFixture(3, ms)
 	for s, want := range []time.Duration{250 * ms, 501 * ms} {

@@ -26,6 +26,7 @@ const MaxDistance = 330 * time.Millisecond
 // ring still forms under the timers for the usual distances. The Commit token needs two rotations.
 func (d *Detector) limitsAmong(living peers.Set) health.Limits {
 	limits := health.Limits{IsFixed: !d.followsDistance(), Distance: MaxDistance}
+	limits.FanOut = d.timers.scale(nearRoundTrip, byTraffic) - nearRoundTrip
 	var longest, sum time.Duration
 	for _, s := range d.table.Order {
 		if living.Has(s) && !limits.IsFixed {

@@ -104,13 +104,13 @@ func (d *Detector) chooseStretch(now time.Duration, c *conditions) {
 		whole += rowBytes + len(r.ID.Name)
 		brief += namedBytes
 		theirs, trip := d.delays.Of(r).report.stretch, d.delays.Of(r).Trip()
-		if d.delays.Of(r).IsDistant() && trip.Confirmed() {
+		if d.delays.Of(r).IsDistant() {
 			distant.Add(s)
 		}
 		if !d.table.IsExpected(now, r) {
 			continue
 		}
-		if !trip.Confirmed() && trip.Least() > nearRoundTrip {
+		if !trip.Confirmed() && trip.Least() > nearRoundTrip+d.limits.FanOut {
 			distant.Add(s)
 		}
 		if !trip.Known() && r.OffersLevel1() {

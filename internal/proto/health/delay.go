@@ -28,16 +28,19 @@ const (
 	floorTime = 2 * time.Second
 	// cpuHeadroom is the part of such a sample that makes no path late: a CPU quota can hold up both ends for 100 ms.
 	cpuHeadroom = 200 * time.Millisecond
-	// A path becomes distant above NearRoundTrip, and near again below surelyNear.
+	// NearRoundTrip is the longest round trip of a local network. A path becomes distant above it, plus Limits.FanOut.
 	NearRoundTrip = 5 * time.Millisecond
-	surelyNear    = 4 * time.Millisecond
 )
+
+// surelyNear returns the round trip below which a distant path becomes near again, given the threshold for a distance.
+func surelyNear(threshold time.Duration) time.Duration { return threshold * 4 / 5 }
 
 // Limits are the round trips against which a Delay judges its path.
 type Limits struct {
 	Headroom time.Duration // the timers tolerate this much more than the usual round trip
 	IsFixed  bool          // the timers do not follow the distance, so they tolerate only Headroom
 	Distance time.Duration // a longer round trip never counts as distance
+	FanOut   time.Duration // hosts may add this to a round trip, because they send each packet to many daemons
 }
 
 // Delay judges the round trips to one daemon. The zero Delay has no sample.
@@ -54,8 +57,8 @@ type Delay struct {
 	low, high  time.Duration // the extremes of the mean since steadyFrom
 	steadyFrom time.Duration
 
-	isDistant bool
-	nearAt    time.Duration // see NearAt
+	distantSamples int           // samples without a wait for the CPU that have shown a distance since the path was near
+	nearAt         time.Duration // see NearAt
 
 	isLate           bool
 	lateFrom, lateAt time.Duration // the first and the last long round trip of a late path
@@ -82,19 +85,25 @@ func (d *Delay) Note(now, sample time.Duration, mayHaveWaited bool, limits Limit
 	isFirst := !d.trip.Known()
 	d.add(now, sample, limits)
 	if isFirst || !d.MayBeDistant() {
-		d.isDistant, d.nearAt = false, now
+		d.nearAt = now
 	}
-	d.isDistant = d.isDistant || (d.trip.Confirmed() && !mayHaveWaited && d.floor() > NearRoundTrip)
+	switch near := NearRoundTrip + limits.FanOut; {
+	case d.floor() < surelyNear(near):
+		d.distantSamples = 0
+	case d.floor() > near && !mayHaveWaited:
+		d.distantSamples = min(d.distantSamples+1, rtt.RecentSamples)
+	}
 }
 
 // floor returns the round trip without queues. A path that has always been too long for a distance has no usual one.
 func (d *Delay) floor() time.Duration { return min(d.trip.Least(), cmp.Or(d.usual, d.trip.Least())) }
 
 // IsDistant reports whether the path leads to another site. Neither a queue nor a wait for the CPU makes it so.
-func (d *Delay) IsDistant() bool { return d.isDistant }
+func (d *Delay) IsDistant() bool { return d.distantSamples == rtt.RecentSamples }
 
-// MayBeDistant reports whether no sample rules that out.
-func (d *Delay) MayBeDistant() bool { return !d.trip.Known() || d.floor() >= surelyNear }
+// MayBeDistant reports whether no sample shows that the path is near. It ignores Limits.FanOut, because a new epoch
+// must wait for the leases that fewer daemons have given with wide timers.
+func (d *Delay) MayBeDistant() bool { return !d.trip.Known() || d.floor() >= surelyNear(NearRoundTrip) }
 
 // SampledAt returns the time of the last sample.
 func (d *Delay) SampledAt() time.Duration { return d.sampledAt }

@@ -43,3 +43,26 @@ func TestDelay(t *testing.T) {
 		}
 	}
 }
+
+// A start can delay the first samples of a local path. One further outlier must not make that path distant.
+func TestDistanceNeedsPromptSamples(t *testing.T) {
+	const ms = time.Millisecond
+	var d Delay
+	var now time.Duration
+	note := func(sample time.Duration, mayHaveWaited, want bool) {
+		t.Helper()
+		now += 200 * ms
+		d.Note(now, sample, mayHaveWaited, Limits{Headroom: 65 * ms, Distance: 330 * ms})
+		if d.IsDistant() != want {
+			t.Errorf("at %v: distant is %v, want %v", now, d.IsDistant(), want)
+		}
+	}
+	for range 5 {
+		note(40*ms, true, false)
+	}
+	note(30*ms, false, false)
+	note(30*ms, false, false)
+	note(30*ms, false, true)
+	note(4500*time.Microsecond, false, true)
+	note(ms, true, false)
+}
