@@ -6,9 +6,9 @@
 // in hosts, is the sum of all queues. All members see the same rotations, and each steers its own window by them. A
 // wrong window costs time or packets, and never safety.
 //
-//	congestion.go  the interface    delay.go  the base and the queue
-//	window.go      the window       loss.go   loss that shows an overflow
-//	bottleneck.go  why messages wait
+//	congestion.go  the interface        delay.go  the base and the queue
+//	window.go      the window           loss.go   loss that shows an overflow
+//	bottleneck.go  why messages wait    busy.go   large rings that lack CPU time
 //
 // Sources: the update of the window is that of FAST TCP (Wei et al., 2006), and the drain is the probe of the round
 // trip in BBR (Cardwell et al., 2016). See docs/protocol/congestion.md.

@@ -29,6 +29,7 @@ type model struct {
 	queue    time.Duration // of the link; zero: endless
 	rival    int           // the fixed window of another member
 	demand   int           // packets for each visit; zero: endless
+	lost     float64       // share of the packets that some member loses at random
 
 	rotations uint64
 	behind    time.Duration // the link's work for packets behind the last token
@@ -57,6 +58,7 @@ func (m *model) rotate() {
 	if m.queue != 0 && wait > m.queue {
 		s.Lost, wait = int((wait-m.queue)/m.linkTime), m.queue
 	}
+	s.Lost += int(m.lost * float64(s.Load))
 	m.behind = time.Duration(s.Sent-s.Burst) * m.linkTime
 	s.InHosts = time.Duration(s.Load)*m.hostTime + m.hostWait
 	s.Rotation = m.base + wait + s.InHosts
@@ -124,6 +126,30 @@ func TestModelBusyHostsOnFullLink(t *testing.T) {
 	m := model{base: 40 * milli, linkTime: 4 * milli, queue: 20 * milli, hostWait: 20 * milli}
 	if r := m.run(500); r.lost > r.window/10 || r.window < 8 {
 		t.Errorf("%+v", r)
+	}
+}
+
+// The time that busy members need for sending looks like a link's. A large ring keeps its batches all the same.
+func TestModelLargeRing(t *testing.T) {
+	for _, row := range []struct {
+		name            string
+		members         int
+		hostWait, queue time.Duration
+		lost            float64
+		keepsBatches    bool
+	}{
+		{"busy", 64, 20 * milli, 0, 0, true},
+		{"busy, and each member loses 1.7 %", 64, 20 * milli, 0, 0.67, true},
+		{"busy, and the link overflows", 64, 20 * milli, 20 * milli, 0, false},
+		{"idle", 64, 8 * milli, 0, 0, false},
+		{"busy, but small", 16, 20 * milli, 0, 0, false},
+	} {
+		m := model{Controller: New(row.members, true, usual), base: 5 * milli, linkTime: 4 * milli}
+		m.hostWait, m.queue, m.lost = row.hostWait, row.queue, row.lost
+		r := m.run(300)
+		if (r.window > 39 && r.paced == 0) != row.keepsBatches {
+			t.Errorf("batches: %s: %+v", row.name, r)
+		}
 	}
 }
 

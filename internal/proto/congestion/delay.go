@@ -29,6 +29,8 @@ type delay struct {
 	clear        int           // rotations in a row without a queue
 	below        int           // rotations in a row below the target
 	isLossy      bool          // more packets are lost than a lossy link explains
+	isHidden     bool          // busy hosts hide the queue (busy.go)
+	hiddenUntil  time.Duration // when that ends, unless they stay busy
 
 	// The greatest load since the base was last tested, with the longest queue since then.
 	peakLoad   int
@@ -39,6 +41,9 @@ type delay struct {
 // queueOf returns the queues in a recent rotation. A host cannot put the time of its sending on the token, and a busy
 // one takes about as long for that as the token waits for it. Loss suggests that this time is a queue after all.
 func (d *delay) queueOf(ago int) time.Duration {
+	if d.isHidden && !d.isLossy {
+		return 0
+	}
 	s := &d.recent[ago]
 	queue := s.Rotation - s.InHosts - d.base
 	if !d.isLossy {

@@ -2,13 +2,15 @@
 
 package congestion
 
+import "math"
+
 const (
 	// randomLoss is the share of the packets to each member that a lossy link may lose. Smaller windows do not help it.
 	randomLoss = 0.02
 	// lastingLoss is the further share of all packets that is tolerated after many cuts.
 	lastingLoss = 0.06
-	// lossSlack is how many further packets may be lost by chance.
-	lossSlack = 4
+	// leastSlack is the result of lossSlack in a small ring.
+	leastSlack = 4
 	// lossPause is the number of rotations in which requests still concern the window before a cut.
 	lossPause = 3
 	// mostTargetCut leaves a target above noQueue.
@@ -30,10 +32,11 @@ func (c *Controller) overflows(l *Limits) bool {
 		return false
 	}
 	// Loss that outlasts several cuts is more likely to be random.
-	tolerated := min(randomLoss*float64(c.members)+lastingLoss*x.targetCut/mostTargetCut, 0.5) * float64(d.recent[1].Load)
-	x.excess = max(x.excess+float64(d.recent[0].Lost)-tolerated, 0)
-	d.isLossy = x.excess > lossSlack || x.targetCut > 0
-	if x.excess <= lossSlack {
+	share := min(randomLoss*float64(c.members)+lastingLoss*x.targetCut/mostTargetCut, c.mostRandomLoss())
+	x.excess = max(x.excess+float64(d.recent[0].Lost)-share*float64(d.recent[1].Load), 0)
+	isExcessive := x.excess > c.lossSlack()
+	d.isLossy = isExcessive || x.targetCut > 0
+	if !isExcessive {
 		return false
 	}
 	x.excess = 0
@@ -46,6 +49,14 @@ func (c *Controller) overflows(l *Limits) bool {
 	d.clear = 0
 	return true
 }
+
+// mostRandomLoss bounds the tolerated share of the packets. In a large ring, random loss reaches most of them.
+func (c *Controller) mostRandomLoss() float64 {
+	return max(1-math.Pow(1-randomLoss, float64(c.members)), 0.5)
+}
+
+// lossSlack returns how many further packets may be lost by chance. In a large ring, each member may add one.
+func (c *Controller) lossSlack() float64 { return float64(leastSlack + max(c.members-smallRing, 0)) }
 
 // isHeavyLoss reports whether a single rotation has lost over an eighth of its packets. That shortens bursts at once,
 // because pacing costs little even if the loss was random.

@@ -32,6 +32,7 @@ func (c *Controller) HandleRotation(s Sample, shortest time.Duration, l Limits) 
 	d, before := &c.delay, c.window
 	c.earlier = [3]float64{c.window, c.earlier[0], c.earlier[1]}
 	d.add(&s, shortest)
+	c.noteBusyHosts()
 	c.means.add(d)
 	hasOverflow := c.overflows(&l)
 	c.maybeRebase(&l)
@@ -56,6 +57,7 @@ func (c *Controller) HandleRotation(s Sample, shortest time.Duration, l Limits) 
 	}
 	c.bound(&s, &l)
 	c.adaptBurst(&s, hasOverflow || hasQueue)
+	c.keepBatches(&l)
 	c.isStarting = c.isStarting && !hasOverflow && !hasQueue
 	c.wasLimited = c.wasLimited || hasOverflow || (hasQueue && s.IsFull)
 	if c.window > before {
