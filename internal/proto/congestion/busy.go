@@ -26,9 +26,15 @@ func (c *Controller) noteBusyHosts() {
 }
 
 // keepBatches lets the usual window leave at once while the hosts hide the queue, unless a link has overflowed.
+// A rotation beyond the budget may have met a link, so it raises the window no further.
 func (c *Controller) keepBatches(l *Limits) {
-	if c.delay.isHidden && c.loss.targetCut == 0 {
-		c.window = max(c.window, float64(l.Usual))
-		c.burst = max(c.burst, float64(l.Usual))
+	d := &c.delay
+	if !d.isHidden || c.loss.targetCut > 0 {
+		return
 	}
+	if d.recent[0].Rotation-d.base > l.Budget {
+		c.window = min(c.window, c.earlier[0])
+	}
+	c.window = max(c.window, float64(l.Usual))
+	c.burst = min(max(c.burst, float64(l.Usual)), c.window)
 }

@@ -153,6 +153,18 @@ func TestModelLargeRing(t *testing.T) {
 	}
 }
 
+// Busy hosts hide a narrow link. Its single slow rotations still keep the bursts from growing.
+func TestModelLargeRingOnNarrowLink(t *testing.T) {
+	m := model{Controller: New(20, true, usual), base: 5 * milli, linkTime: 4 * milli, hostWait: 6 * milli}
+	for i := range 100 {
+		m.demand = []int{1, 1, 1, 0}[i%4]
+		m.rotate()
+		if m.last.Sent > usual.Usual {
+			t.Fatalf("batches: rotation %d has %d packets", i, m.last.Sent)
+		}
+	}
+}
+
 // Congestion is forgotten under light traffic, and the window then follows a wider link.
 func TestModelAfterLightTraffic(t *testing.T) {
 	m := model{base: 40 * milli, linkTime: 4 * milli}

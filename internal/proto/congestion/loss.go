@@ -9,7 +9,7 @@ const (
 	randomLoss = 0.02
 	// lastingLoss is the further share of all packets that is tolerated after many cuts.
 	lastingLoss = 0.06
-	// leastSlack is the result of lossSlack in a small ring.
+	// leastSlack is how many further packets a small ring may lose by chance.
 	leastSlack = 4
 	// lossPause is the number of rotations in which requests still concern the window before a cut.
 	lossPause = 3

@@ -102,7 +102,7 @@ func (d *Delay) floor() time.Duration { return min(d.trip.Least(), cmp.Or(d.usua
 func (d *Delay) IsDistant() bool { return d.distantSamples == rtt.RecentSamples }
 
 // MayBeDistant reports whether no sample shows that the path is near. It ignores Limits.FanOut, because a new epoch
-// must wait for the leases that fewer daemons have given with wide timers.
+// must wait for the leases that a smaller ring granted with wide timers.
 func (d *Delay) MayBeDistant() bool { return !d.trip.Known() || d.floor() >= surelyNear(NearRoundTrip) }
 
 // SampledAt returns the time of the last sample.
