@@ -62,6 +62,20 @@ func TestLargeClusterWithDeafMember(t *testing.T) {
 	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
 }
 
+// The others may miss the deaf daemon's Join and probes. They then notice its absence by the token timeout (LIVE-6).
+func TestDeafMemberLeavesUnheard(t *testing.T) {
+	const n = 5
+	c := startedCluster(t, n, nil)
+	deaf, begin := c.nodes[n-1], c.Now
+	c.Drop = func(from, _ int, _ *packet.Send) bool { return from == n-1 && c.Now < begin+deaf.m.timers.Stall }
+	deaf.input(func(now time.Duration, fx *Effects) { deaf.m.Suspect(now, deaf.id, ReasonFailedToReceive, fx) })
+	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
+	if c.nodes[0].m.table.Members.Len() != n-1 {
+		t.Errorf("LIVE-6: the next ring has %d members", c.nodes[0].m.table.Members.Len())
+	}
+	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
+}
+
 // The first attempt succeeds although every eighth daemon loses each new Commit token.
 func TestLargeClusterLosesCommit(t *testing.T) {
 	testlong.Test(t, "a long simulation")

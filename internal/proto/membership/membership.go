@@ -161,7 +161,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 			}
 		}
 		if m.isolated { // the others must install their ring first, or they never hold this daemon back (LIVE-6)
-			b.vetoUntil = max(b.vetoUntil, now+m.timers.Gather)
+			b.vetoUntil = max(b.vetoUntil, now+m.timers.Stall+m.timers.Gather)
 		}
 		// Earlier packets do not count: a merge needs news from after the change.
 		r.HeardAt = never
