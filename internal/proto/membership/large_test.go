@@ -76,6 +76,26 @@ func TestDeafMemberLeavesUnheard(t *testing.T) {
 	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
 }
 
+// A deaf daemon outwaits the slowest token timeout, unless the others have no majority without it.
+func TestDeafMemberReturn(t *testing.T) {
+	for _, row := range []struct {
+		n      int
+		isBack bool
+	}{{2, true}, {3, false}} {
+		c := startedCluster(t, row.n, func(i int, cfg *Config) {
+			if i == 0 {
+				cfg.TokenTimeout = 1500 * time.Millisecond
+			}
+		})
+		deaf := c.nodes[row.n-1]
+		deaf.input(func(now time.Duration, fx *Effects) { deaf.m.Suspect(now, deaf.id, ReasonFailedToReceive, fx) })
+		c.Pass(1500 * time.Millisecond)
+		if c.together(c.all()...) != row.isBack {
+			t.Errorf("LIVE-6: %d daemons: want the deaf one back: %v", row.n, row.isBack)
+		}
+	}
+}
+
 // The first attempt succeeds although every eighth daemon loses each new Commit token.
 func TestLargeClusterLosesCommit(t *testing.T) {
 	testlong.Test(t, "a long simulation")

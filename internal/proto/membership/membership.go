@@ -160,8 +160,8 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 				m.raiseBackoff(now, r)
 			}
 		}
-		if m.isolated { // the others must install their ring first, or they never hold this daemon back (LIVE-6)
-			b.vetoUntil = max(b.vetoUntil, now+m.timers.Stall+m.timers.Gather)
+		if m.isolated {
+			b.vetoUntil = max(b.vetoUntil, now+m.isolationTime(gone))
 		}
 		// Earlier packets do not count: a merge needs news from after the change.
 		r.HeardAt = never
@@ -188,6 +188,16 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 		return
 	}
 	m.sendSoon(now, 0, fx)
+}
+
+// isolationTime returns how long a deaf daemon ignores the members that it has left. They must install their ring
+// first, or they never hold it back (LIVE-6). If they miss its packets, that takes a token timeout longer, which is
+// only worth waiting for if they have a majority.
+func (m *Machine) isolationTime(left peers.Set) time.Duration {
+	if !m.table.IsMajority(left) {
+		return m.timers.Gather
+	}
+	return m.detector.TokenTimeout() + m.timers.Gather
 }
 
 // raiseBackoff delays the next merge with r. The delay doubles with each step from the third on.
