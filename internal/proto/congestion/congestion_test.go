@@ -145,7 +145,9 @@ func TestModelLargeRing(t *testing.T) {
 		{"busy, but small", 16, 20 * milli, 0, 0, false},
 	} {
 		m := model{Controller: New(row.members, true, usual), base: 5 * milli, linkTime: 4 * milli}
-		m.hostWait, m.queue, m.lost = row.hostWait, row.queue, row.lost
+		m.hostWait = row.hostWait
+		m.queue = row.queue
+		m.lost = row.lost
 		r := m.run(300)
 		if (r.window > 39 && r.paced == 0) != row.keepsBatches {
 			t.Errorf("batches: %s: %+v", row.name, r)
