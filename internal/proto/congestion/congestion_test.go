@@ -155,7 +155,7 @@ func TestModelLargeRing(t *testing.T) {
 	}
 }
 
-// Busy hosts hide a narrow link. Its single slow rotations still keep the bursts from growing.
+// Although busy hosts hide a narrow link, occasional long messages do not raise the window.
 func TestModelLargeRingOnNarrowLink(t *testing.T) {
 	m := model{Controller: New(20, true, usual), base: 5 * milli, linkTime: 4 * milli, hostWait: 6 * milli}
 	for i := range 100 {

@@ -258,7 +258,7 @@ func TestWideTimersNeedDistanceBeyondFanOut(t *testing.T) {
 	}
 }
 
-// Near the threshold, a few daemons that come and go do not switch the timers.
+// Near the threshold, the timers become wide when a few daemons leave, and stay wide when they return.
 func TestWideTimersOutlastSmallChanges(t *testing.T) {
 	f := newFixture(64, 19*ms)
 	f.table.GroupsUntil = f.now + time.Hour
