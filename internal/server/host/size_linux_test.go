@@ -34,6 +34,7 @@ func TestLargerPackets(t *testing.T) {
 			}
 			for _, d := range daemons {
 				d.until("a b c")
+				d.awaitProbes()
 			}
 			c, err := dial(t, "evensong://"+daemons[1].host.ListenAddrs()[0].String(), client.WithMembership(false))
 			if err != nil {
@@ -68,4 +69,17 @@ func TestLargerPackets(t *testing.T) {
 			}
 		})
 	}
+}
+
+// awaitProbes waits until the daemon knows that packets of the usual length reach all members. Before that, it sends
+// short datagrams one by one.
+func (f *filed) awaitProbes() {
+	f.t.Helper()
+	testwait.Until(f.t, func() (isKnown bool) {
+		f.look(func(m *node.Machine) {
+			limit := m.Status(0).Ring.Path
+			isKnown = limit.Bytes == limit.Full
+		})
+		return isKnown
+	}, "packets of the usual length\n", f.log)
 }
