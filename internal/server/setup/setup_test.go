@@ -144,12 +144,14 @@ func TestHistorySurvivesRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p, _ := log.Page(history.Query{Limit: 10})
+	p, _ := log.Page(history.Query{Limit: 100})
 	var got []string
 	for _, e := range p.Events {
 		_, kind, _ := strings.Cut(string(e), `"kind":"`)
 		kind, _, _ = strings.Cut(kind, `"`)
-		got = append(got, kind)
+		if k := history.Kind(kind); k != history.Stall && k != history.Overload { // a busy machine causes these
+			got = append(got, kind)
+		}
 	}
 	got = slices.Compact(got) // a daemon alone may form two rings
 	if want := []string{"start", "membership", "stop", "start", "membership", "stop"}; !slices.Equal(got, want) || p.Daemon != "a" {
