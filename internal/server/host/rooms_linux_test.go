@@ -57,7 +57,7 @@ func TestRooms(t *testing.T) {
 			var cs []*client.Conn
 			for _, d := range ds {
 				d.until("a b")
-				d.awaitProbes() // a lost probe is repeated late, and all messages could pass before that without runs
+				d.awaitProbes() // a lost probe is retransmitted late, so all messages could go as single datagrams
 				c, err := dial(t, "evensong://"+d.host.ListenAddrs()[0].String(), client.WithMembership(false))
 				if err != nil {
 					t.Fatal(err)
