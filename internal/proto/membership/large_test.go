@@ -76,23 +76,23 @@ func TestDeafMemberLeavesUnheard(t *testing.T) {
 	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
 }
 
-// A deaf daemon outwaits the slowest token timeout, unless the others have no majority without it.
+// A deaf daemon outwaits the slowest token timeout. That includes a daemon that the others need for a majority, because
+// their groups work without one.
 func TestDeafMemberReturn(t *testing.T) {
-	for _, row := range []struct {
-		n      int
-		isBack bool
-	}{{2, true}, {3, false}} {
-		c := startedCluster(t, row.n, func(i int, cfg *Config) {
+	const slowest = 1500 * time.Millisecond
+	for _, n := range []int{2, 3} {
+		c := startedCluster(t, n, func(i int, cfg *Config) {
 			if i == 0 {
-				cfg.TokenTimeout = 1500 * time.Millisecond
+				cfg.TokenTimeout = slowest
 			}
 		})
-		deaf := c.nodes[row.n-1]
+		deaf := c.nodes[n-1]
 		deaf.input(func(now time.Duration, fx *Effects) { deaf.m.Suspect(now, deaf.id, ReasonFailedToReceive, fx) })
-		c.Pass(1500 * time.Millisecond)
-		if c.together(c.all()...) != row.isBack {
-			t.Errorf("LIVE-6: %d daemons: want the deaf one back: %v", row.n, row.isBack)
+		c.Pass(slowest)
+		if c.together(c.all()...) {
+			t.Errorf("LIVE-6: %d daemons: the deaf one is back before the token timeout", n)
 		}
+		c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
 	}
 }
 

@@ -161,7 +161,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 			}
 		}
 		if m.isolated {
-			b.vetoUntil = max(b.vetoUntil, now+m.isolationTime(gone))
+			b.vetoUntil = max(b.vetoUntil, now+m.isolationTime())
 		}
 		// Earlier packets do not count: a merge needs news from after the change.
 		r.HeardAt = never
@@ -191,12 +191,8 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 }
 
 // isolationTime returns how long a deaf daemon ignores the members that it has left. They must install their ring
-// first, or they never hold it back (LIVE-6). If they miss its packets, that takes a token timeout longer, which is
-// only worth waiting for if they have a majority.
-func (m *Machine) isolationTime(left peers.Set) time.Duration {
-	if !m.table.IsMajority(left) {
-		return m.timers.Gather
-	}
+// first, or they never hold it back (LIVE-6). That can take a token timeout longer than a gather.
+func (m *Machine) isolationTime() time.Duration {
 	return m.detector.TokenTimeout() + m.timers.Gather
 }
 
