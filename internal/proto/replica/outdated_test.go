@@ -144,6 +144,11 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	// Beyond the lineages, only a later term shows that an outdated log has continued.
 	isEvident := lacksChange && old.lastTerm.Compare(witness.replica.lastTerm) > 0
 	w.forks.unknown = witness.replica.lineage.from > 0 && !isEvident
+	// DATA-28 lets an earlier change count if the fork precedes all terms that the cluster remembers.
+	remembered := witness.replica.lineage
+	isForkForgotten := hasQuorum && remembered.from > 0 && len(remembered.origins) > 0 &&
+		!isPrefix(before[:remembered.origins[0].position+1], w.forks.entries(&old.content, old.Len()))
+	mayWait := isForkForgotten && old.lastChange() > 0
 	commits := w.converge(all)
 	for p, e := range before {
 		isKept := p < len(witness.applied) && witness.applied[p] == e
@@ -152,7 +157,7 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 			w.fail("DATA-28: the old directory of %s has replaced the update at %d", w.names[d], p)
 		}
 	}
-	if hasQuorum && isRelated && !commits {
+	if hasQuorum && isRelated && !commits && !mayWait {
 		w.fail("DATA-28: the old directory of %s stops a quorum: %v", w.names[d], witness.replica.WhyWaiting())
 	}
 	return wasSplit
