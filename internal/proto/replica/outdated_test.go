@@ -144,11 +144,10 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	// Beyond the lineages, only a later term shows that an outdated log has continued.
 	isEvident := lacksChange && old.lastTerm.Compare(witness.replica.lastTerm) > 0
 	w.forks.unknown = witness.replica.lineage.from > 0 && !isEvident
-	// DATA-28 lets an earlier change count if the fork precedes all terms that the cluster remembers.
-	remembered := witness.replica.lineage
-	isForkForgotten := hasQuorum && remembered.from > 0 && len(remembered.origins) > 0 &&
-		!isPrefix(before[:remembered.origins[0].position+1], w.forks.entries(&old.content, old.Len()))
-	mayWait := isForkForgotten && old.lastChange() > 0
+	// DATA-28: if the cluster has forgotten the fork, a change of the voters before it may stop the quorum.
+	remembered, entries := witness.replica.lineage, w.forks.entries(&old.content, old.Len())
+	mayWait := hasQuorum && old.lastChange() > 0 && remembered.from > 0 && len(remembered.origins) > 0 &&
+		!isPrefix(entries, before) && !isPrefix(before[:remembered.origins[0].position+1], entries)
 	commits := w.converge(all)
 	for p, e := range before {
 		isKept := p < len(witness.applied) && witness.applied[p] == e
@@ -157,7 +156,8 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 			w.fail("DATA-28: the old directory of %s has replaced the update at %d", w.names[d], p)
 		}
 	}
-	if hasQuorum && isRelated && !commits && !mayWait {
+	isExcused := mayWait && strings.Contains(witness.replica.WhyWaiting().String(), "changed the voters independently")
+	if hasQuorum && isRelated && !commits && !isExcused {
 		w.fail("DATA-28: the old directory of %s stops a quorum: %v", w.names[d], witness.replica.WhyWaiting())
 	}
 	return wasSplit
