@@ -76,8 +76,8 @@ func TestDeafMemberLeavesUnheard(t *testing.T) {
 	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
 }
 
-// A deaf daemon outwaits the slowest token timeout. That includes a daemon that the others need for a majority, because
-// their groups work without one.
+// A deaf daemon stays out for the slowest token timeout, even if the others need it for a quorum, because groups need
+// no quorum.
 func TestDeafMemberReturn(t *testing.T) {
 	const slowest = 1500 * time.Millisecond
 	for _, n := range []int{2, 3} {

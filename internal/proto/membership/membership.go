@@ -191,7 +191,8 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 }
 
 // isolationTime returns how long a deaf daemon ignores the members that it has left. They must install their ring
-// first, or they never hold it back (LIVE-6). That can take a token timeout longer than a gather.
+// first, or they never hold it back (LIVE-6). If they miss its packets, they need a token timeout and a consensus
+// timeout for that.
 func (m *Machine) isolationTime() time.Duration {
 	return m.detector.TokenTimeout() + m.timers.Gather
 }
