@@ -109,7 +109,10 @@ func (h *host) flipBit(lasts bool) {
 		return
 	}
 	names, _ := d.files.Names()
-	names = slices.DeleteFunc(names, func(name string) bool { return len(d.files[name].undo) > 0 })
+	names = slices.DeleteFunc(names, func(name string) bool {
+		wouldLast := name == "dropped" // no daemon can repair this file
+		return len(d.files[name].undo) > 0 || (wouldLast && !lasts)
+	})
 	if len(names) == 0 {
 		return
 	}
