@@ -146,8 +146,10 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	w.forks.unknown = witness.replica.lineage.from > 0 && !isEvident
 	// DATA-28: if the cluster has forgotten the fork, a change of the voters before it may stop the quorum.
 	remembered, entries := witness.replica.lineage, w.forks.entries(&old.content, old.Len())
-	mayWait := hasQuorum && old.lastChange() > 0 && remembered.from > 0 && len(remembered.origins) > 0 &&
-		!isPrefix(entries, before) && !isPrefix(before[:remembered.origins[0].position+1], entries)
+	hasForgottenTerms := hasQuorum && remembered.from > 0 && len(remembered.origins) > 0
+	hasForgottenFork := hasForgottenTerms && !isPrefix(entries, before) &&
+		!isPrefix(before[:remembered.origins[0].position+1], entries)
+	mayWait := hasForgottenFork && old.lastChange() > 0
 	commits := w.converge(all)
 	for p, e := range before {
 		isKept := p < len(witness.applied) && witness.applied[p] == e
