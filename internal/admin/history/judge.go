@@ -206,7 +206,8 @@ func (j *inquiry) cutOff(others []string) Finding {
 func (j *inquiry) terminated(peer string) *Finding {
 	list, _ := j.stay(peer)
 	for _, e := range list {
-		if isCommand(&e, "terminate") {
+		// The daemon can stop before it has recorded the command.
+		if isCommand(&e, "terminate") || (e.Kind == Stop && e.Command == "terminate") {
 			return &Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: j.worked(peer, e.Time), Text: "an operator terminated " + peer, Evidence: []Record{{peer, e}}}
 		}
 	}
