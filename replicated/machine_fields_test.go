@@ -100,9 +100,11 @@ func testRemovedField(t *testing.T, pages int) {
 		if strings.Count(logged(), "values of counts.Fees") != 1 || next.usage().log > 2*minLog {
 			t.Errorf("KEPT: the usage is %+v, and the log has %q", next.usage(), logged())
 		}
+		count := perform(t, next, "")
+		next.space.Close() // first, because it would write a snapshot that is due when it is alone
 		old.space.Close()
-		wantFees(t, c, perform(t, next, ""))
-		addPages(t, next, 20)
+		wantFees(t, c, count)
+		addPages(t, start(c, zero[counts[string]]), 20)
 		wantFees(t, c, 0)
 	})
 }
