@@ -29,7 +29,7 @@ func (m *Machine) acquire(fx *Effects) {
 // adopt replaces the log of this replica by the best log, followed by the entries of this configuration. The old log
 // counts until the whole new one has arrived.
 func (m *Machine) adopt(fx *Effects) {
-	own, old := m.own(), m.log.clone()
+	own, old, family := m.own(), m.log.clone(), m.olderFamily()
 	sure := m.committed // the old and the new log are equal before this position
 	switch {
 	case m.best.length == 0:
@@ -47,6 +47,9 @@ func (m *Machine) adopt(fx *Effects) {
 		m.installDownload(fx)
 	}
 	m.extend(&m.waiting)
+	if m.nextEpoch == m.epoch {
+		m.rememberFamily(family)
+	}
 	s := m.snapshot
 	if s != nil && s.Lineage.family != 0 && m.nextEpoch != m.epoch {
 		// The snapshot may be all that a damaged disk leaves. So it must name the new family.

@@ -48,7 +48,9 @@ func newDisks(r *rand.Rand) disks {
 }
 
 func (durable *DurableState) copyWith(h Health) *DurableState {
-	return &DurableState{durable.Epoch, durable.LastTerm, durable.Committed, h, durable.Protection, durable.clone()}
+	clone := *durable
+	clone.Health, clone.content = h, durable.clone()
+	return &clone
 }
 
 func (w *world) diskOf(d int) uint64 { return w.daemons[d].id<<8 | uint64(d) }

@@ -16,6 +16,22 @@ func (m *Machine) Family() update.Epoch {
 	return cmp.Or(m.lineage.family, m.epoch)
 }
 
+// olderFamily returns the family if it has begun before the present epoch; otherwise zero.
+func (m *Machine) olderFamily() update.Epoch {
+	if m.Family() == m.epoch {
+		return 0
+	}
+	return m.Family()
+}
+
+// rememberFamily takes an earlier olderFamily of the present epoch. A snapshot without its lineage does not name the
+// family, so its data would seem unrelated to that of the other epochs.
+func (m *Machine) rememberFamily(family update.Epoch) {
+	if family != 0 {
+		m.lineage.family = min(cmp.Or(m.lineage.family, family), family)
+	}
+}
+
 // LoggedVoters returns the names in all lists of voters that the log has, the newest last. Names repeat.
 func (m *Machine) LoggedVoters() (names []string) {
 	for _, list := range m.lists {

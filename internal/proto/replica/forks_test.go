@@ -231,25 +231,10 @@ func TestForks(t *testing.T) {
 	}
 }
 
-// This seed shows a gap in DATA-5. Daemon a has a snapshot without a lineage, from the epoch after the first conflict.
-// It restarts before it stores the epoch after the second one, so the replicas do not link its data with theirs.
-// They must then keep both, and the recovery that they advise must end the wait.
-func TestRecoveryBesideSnapshotWithoutLineage(t *testing.T) {
-	w := runForks(533165311, true)
-	b := w.daemons[1].replica
-	if !strings.HasPrefix(w.bad, "LIVE") || !strings.Contains(b.WhyWaiting().String(), "data recover --from") {
-		t.Fatalf("b does not wait for an operator: %s\n%s", w.bad, strings.Join(w.trace, "\n"))
-	}
-	w.bad = ""
-	w.confs++ // the clock advances, so that the recovery gets a new epoch
-	var fx Effects
-	if err := b.Recover("b", w.confs<<16, &fx); err != nil {
-		t.Fatal(err)
-	}
-	w.propose(1, &fx)
-	w.settle(w.daemons[1].c, 4)
-	w.reunite()
-	if w.bad != "" {
+// In this schedule, daemon a has a snapshot without a lineage, from the epoch after the first conflict. It restarts
+// before it stores the epoch after the second one.
+func TestSnapshotWithoutLineageBetweenConflicts(t *testing.T) {
+	if w := runForks(533165311, true); w.bad != "" {
 		t.Errorf("%s\n%s", w.bad, strings.Join(w.trace, "\n"))
 	}
 }

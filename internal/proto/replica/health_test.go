@@ -233,7 +233,9 @@ func TestDamageAfterRecovery(t *testing.T) {
 	r.form(a, x)
 	r.recover(a)
 	chosen := a.Epoch()
-	x = New(x.cfg, &DurableState{x.epoch, x.lastTerm, x.base(), Damaged, Protection{}, contentOf(x.snapshot)})
+	x = New(x.cfg, &DurableState{
+		Epoch: x.epoch, LastTerm: x.lastTerm, Committed: x.base(), Health: Damaged, content: contentOf(x.snapshot),
+	})
 	r.form(a, x)
 	r.form(b, c)
 	r.form(a, b, c, x)

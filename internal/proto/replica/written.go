@@ -38,6 +38,7 @@ func (m *Machine) Version() uint64 { return m.version }
 // Change is the difference between one durable state and a later one.
 type Change struct {
 	Epoch     update.Epoch     // as in DurableState
+	Family    update.Epoch     // as in DurableState
 	LastTerm  evs.RingID       // as in DurableState
 	Committed update.Position  // as in DurableState
 	Snapshot  *Snapshot        // takes the place of the entries before it; nil: as before
@@ -108,6 +109,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		Epoch: m.epoch, LastTerm: m.lastTerm, Committed: m.committed, Snapshot: snapshot, From: from, Entries: m.log.from(from),
 		Replaces: m.replaced > max(mark.Version, m.written), Whole: whole, Unconfirmed: m.unconfirmed > max(mark.Version, m.written),
 	}
+	c.Family = m.olderFamily()
 	c.Protection = m.protection()
 	if m.dropping > mark.Version {
 		c.Dropped = slices.Clip(m.dropped)
@@ -165,6 +167,7 @@ func (durable *DurableState) Apply(c *Change) error {
 		durable.append(e)
 	}
 	durable.Epoch, durable.LastTerm, durable.Committed, durable.Health = c.Epoch, c.LastTerm, c.Committed, Sound
+	durable.Family = c.Family
 	durable.Protection = c.Protection
 	return nil
 }

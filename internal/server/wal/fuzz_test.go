@@ -66,6 +66,7 @@ func FuzzOtherFiles(f *testing.F) {
 			d := d.clone(nil)
 			d.put(boundsFile, files[0])
 			d.put(lineage, files[1])
+			d.put(familyFile, seal(familyLine, b))
 			d.put(droppedFile, b)
 			if _, mem, err := Open(d, 7); err == nil && !stateOf(mem).equal(s) {
 				t.Fatalf("got %v, want %v", stateOf(mem), s)

@@ -49,6 +49,9 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 	if err == nil {
 		err = r.log()
 	}
+	if err == nil {
+		r.durable.Family, err = r.readFamily(r.durable.Epoch)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import "testing"
+
+// A replica copies a snapshot beside a daemon of 0.1.0, in the epoch after a conflict.
+func TestFamilyOutlastsCopyWithoutLineage(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	family, restored := a.Family(), restarted(b, Sound)
+	r.form(a, b)
+	r.update(a)
+	b = restored
+	r.form(b, c)
+	r.update(b)
+	r.form(a, b, c)
+
+	r.checks = false
+	r.form(a, b)
+	r.update(a)
+	compact(a)
+	compact(b)
+	r.form(a, b, c)
+	if c.Epoch() == family || c.Snapshot() == nil {
+		t.Fatalf("c has no snapshot of a later epoch than %d", family)
+	}
+	if c.Family() != family || restarted(c, Sound).Family() != family {
+		t.Errorf("the family is %d, and %d after a restart; want %d", c.Family(), restarted(c, Sound).Family(), family)
+	}
+}
