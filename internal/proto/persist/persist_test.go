@@ -28,6 +28,7 @@ type model struct {
 	state             replica.State
 	early             update.Position // entries that are not delivered
 	replaces          bool
+	uncompared        bool
 }
 
 func (r *model) base() update.Position {
@@ -50,6 +51,7 @@ func (r *model) Since(mark replica.Mark) (*replica.Change, replica.Mark) {
 	from := max(mark.Length, r.base())
 	entries := slices.Repeat([][]byte{make([]byte, modelEntry)}, int(r.length-from))
 	c := &replica.Change{Epoch: 1, From: from, Whole: whole, Replaces: r.replaces, Entries: slices.Values(entries)}
+	c.Uncompared = r.uncompared
 	if newSnapshot {
 		c.Snapshot = r.snapshot
 	}
@@ -116,7 +118,7 @@ func describe(w *Write) string {
 	to := c.From + update.Position(len(slices.Collect(c.Entries)))
 	return fmt.Sprint("write", word(fmt.Sprint(" compact ", w.Compact.At), w.Compact.At > 0), word(" discard", w.Discard),
 		word(" whole", c.Whole), word(" snapshot", c.Snapshot != nil), word(" replaces", c.Replaces),
-		fmt.Sprintf(" %d-%d", c.From, to), word(" filler", w.Filler))
+		word(" uncompared", c.Uncompared), fmt.Sprintf(" %d-%d", c.From, to), word(" filler", w.Filler))
 }
 
 func word(text string, present bool) string {
@@ -424,6 +426,16 @@ func TestDiscard(t *testing.T) {
 	r.replica.committed = 11
 	r.measure(0, 2*mib, "") // the data would not fit in place of the files
 	r.wait(retryDelay, "write 10-11")
+}
+
+// A copy that is only a precaution does not fill the disk.
+func TestUncomparedCopyNeedsRoom(t *testing.T) {
+	r := newRig(t, Config{Durable: true})
+	r.replica.uncompared = true
+	r.update("write uncompared 10-11 filler")
+	r.succeed("written 11")
+	r.measure(100*mib, mib, "")
+	r.update("write 11-12")
 }
 
 func TestWrongData(t *testing.T) {

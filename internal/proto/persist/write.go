@@ -79,6 +79,8 @@ func (m *Machine) writeOf(d *Data, c *replica.Change, mark replica.Mark) Write {
 	needsOldFiles := c.Replaces || c.Unconfirmed // the owner keeps a copy of them
 	w.Discard = m.mayDiscard(d) && !needsOldFiles && !space.Holds(space.Need(c))
 	w.Filler = space.Holds(snapshotBytes(c) + space.Plenty())
+	// This copy is only a precaution, so it must leave room for the next snapshot.
+	c.Uncompared = c.Uncompared && space.Holds(2*snapshotBytes(c)+space.Plenty())
 	return w
 }
 

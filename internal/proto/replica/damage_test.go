@@ -204,6 +204,9 @@ func (w *world) judgeChange(d int, c *Change) {
 		w.judgeTrace(d, c)
 		return
 	}
+	if c.Uncompared && w.older == 0 {
+		w.fail("ALARM: daemon %s keeps a copy of a log that it can compare", w.names[d])
+	}
 	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n update.Epoch) bool { return n != c.Epoch }) {
 		w.fail("ALARM: daemon %s keeps a copy of data that goes on", w.names[d])
 	}

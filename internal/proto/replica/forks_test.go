@@ -19,8 +19,8 @@ import (
 // committed updates. Here the state of a daemon is the list of the entries that it has applied. The judge demands that
 //
 //	MET       all daemons of a term apply the same entries, from the first one on
-//	RENAMED   a daemon that gives up committed entries gets another name for the data
-//	REPORTED  and tells its owner to keep the old data
+//	RENAMED   a daemon that gives up committed entries gets another name for the data, if the logs can be compared
+//	REPORTED  it always tells its owner to keep the old data
 //	TRACE     each update that leaves a disk is in the new log, or among the dropped ones
 //	LIVE      with all daemons together, updates commit again
 
@@ -57,12 +57,12 @@ func isPrefix(a, b []string) bool { return len(a) <= len(b) && slices.Equal(a, b
 func (w *world) judgeForks(d int) {
 	dm, f := &w.daemons[d], w.forks
 	m := dm.replica
-	if m.version != dm.version && !isPrefix(dm.applied, f.entries(&m.content, m.Len())) && !f.unknown {
+	if m.version != dm.version && !isPrefix(dm.applied, f.entries(&m.content, m.Len())) {
 		f.renamed++
 		dm.owes = dm.owes || slices.ContainsFunc(dm.applied, func(e string) bool {
 			return kind(e[0]) == kindUpdate && !isFirstUpdate([]byte(e))
 		})
-		if m.epoch == dm.name {
+		if m.epoch == dm.name && !f.unknown {
 			w.fail("RENAMED: daemon %s gives up committed entries of data %d, which keeps its name", w.names[d], m.epoch)
 		}
 	}
@@ -91,7 +91,8 @@ func (w *world) judgeForks(d int) {
 // judgeTrace judges a change before the disk takes it.
 func (w *world) judgeTrace(d int, c *Change) {
 	dm, f := &w.daemons[d], w.forks
-	if dm.owes && !c.Replaces {
+	keepsCopy := c.Replaces || (f.unknown && c.Uncompared)
+	if dm.owes && !keepsCopy {
 		w.fail("REPORTED: daemon %s replaces committed entries without a copy", w.names[d])
 	}
 	dm.owes = false
@@ -99,10 +100,10 @@ func (w *world) judgeTrace(d int, c *Change) {
 		return
 	}
 	next := f.entries(&dm.replica.content, dm.replica.Len())
-	for p := dm.disk.base(); p < dm.disk.log.length && !c.Replaces; p++ {
+	for p := dm.disk.base(); p < dm.disk.log.length && !keepsCopy; p++ {
 		e := dm.disk.log.at(p)
 		isKept := p < update.Position(len(next)) && next[p] == string(e)
-		if kind(e[0]) != kindUpdate || isKept || (f.unknown && p < dm.replica.base()) {
+		if kind(e[0]) != kindUpdate || isKept {
 			continue
 		}
 		f.dropped++

@@ -56,6 +56,7 @@ type losses struct {
 	cleared     uint64 // the replica replaced its whole log
 	replaced    uint64 // the adopted log lacked updates that may have committed
 	unconfirmed uint64 // a lone voter continued its doubtful log
+	uncompared  uint64 // the replica gave up committed entries, and could not tell whether the adopted log has them
 	dropping    uint64 // the replica added an update to dropped
 	dropped     []Dropped
 	written     uint64 // the owner wrote the log, with the traces of all earlier losses
@@ -87,6 +88,9 @@ func (m *Machine) noteLosses(own *logSummary, old *log, sure update.Position) {
 	if !m.cfg.Durable {
 		return
 	}
+	if m.checks && m.cleared == m.version && own.mayLose(&m.best) {
+		m.uncompared = m.version
+	}
 	// The stored committed position lags behind. So an update may have committed without this replica knowing.
 	shared := own.shared(&m.best) // a snapshot of the new log has the old entries before this position
 	if len(own.lineage.origins) == 0 && m.replaced != m.version {
@@ -111,6 +115,11 @@ func (m *Machine) noteLosses(own *logSummary, old *log, sure update.Position) {
 			break
 		}
 	}
+}
+
+// mayLose reports whether e has committed updates that f is not known to have. A damaged log gets a copy of its own.
+func (e *logSummary) mayLose(f *logSummary) bool {
+	return e.health != Damaged && !e.blank && e.shared(f) < e.committed
 }
 
 // loses reports whether the best log may lack updates of own that have committed. Either the logs conflict, or the

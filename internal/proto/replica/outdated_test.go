@@ -143,7 +143,7 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	lacksChange := witness.replica.Agreed() && !isPrefix(before[:since], w.forks.entries(&old.content, old.Len()))
 	// Beyond the lineages, only a later term shows that an outdated log has continued.
 	isEvident := lacksChange && old.lastTerm.Compare(witness.replica.lastTerm) > 0
-	w.forks.unknown = witness.replica.lineage.from > 0 && !isEvident
+	w.forks.unknown = max(witness.replica.lineage.from, old.lineage.from) > 0 && !isEvident
 	// DATA-28: if the cluster has forgotten the fork, a change of the voters before it may stop the quorum.
 	remembered, entries := witness.replica.lineage, w.forks.entries(&old.content, old.Len())
 	hasForgottenTerms := hasQuorum && remembered.from > 0 && len(remembered.origins) > 0
@@ -211,6 +211,27 @@ func TestOldDirectoryAfterManyTerms(t *testing.T) {
 	before := slices.Clone(w.daemons[1].applied)
 	if !w.converge(0b111) || !isPrefix(before, w.daemons[1].applied) || w.bad != "" {
 		t.Errorf("DATA-28: the quorum stops, or loses updates: %s", w.bad)
+	}
+}
+
+// The only voter returns with an old directory, and begins so many terms alone that no daemon can find the fork.
+// Snapshots hide the entries. The others must keep their files, which have the only trace of the lost update.
+func TestForgottenForkKeepsCopy(t *testing.T) {
+	w := newOldDirectoryWorld(0, false)
+	for seed := uint64(1); len(w.daemons) != 4 || len(w.voters) != 1; seed++ {
+		w = newOldDirectoryWorld(seed, false)
+	}
+	w.converge(0b11)
+	old := backup{w.daemons[0].disk.copyWith(Sound), 1000}
+	w.converge(0b11)
+	w.compactHistory(1)
+	w.revert(0, old)
+	for range 2 * maxOrigins {
+		w.converge(1)
+	}
+	w.forks.unknown = true
+	if !w.converge(0b11) || w.forks.renamed == 0 || w.bad != "" {
+		t.Errorf("DATA-6: %d daemons gave up entries: %s", w.forks.renamed, w.bad)
 	}
 }
 

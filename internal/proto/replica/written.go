@@ -55,6 +55,9 @@ type Change struct {
 	Dropped []Dropped
 	// Unconfirmed: the durable state was Doubtful, and there is no other voter that could have the lost updates.
 	Unconfirmed bool
+	// Uncompared: the new log may lack committed updates of the old one, but the lineages cannot tell. Usually it has
+	// them all. The owner keeps the old log, and raises no alarm.
+	Uncompared bool
 }
 
 // Nothing returns the change after which the disk has no durable state.
@@ -109,6 +112,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		Epoch: m.epoch, LastTerm: m.lastTerm, Committed: m.committed, Snapshot: snapshot, From: from, Entries: m.log.from(from),
 		Replaces: m.replaced > max(mark.Version, m.written), Whole: whole, Unconfirmed: m.unconfirmed > max(mark.Version, m.written),
 	}
+	c.Uncompared = !c.Replaces && m.uncompared > max(mark.Version, m.written)
 	c.Family = m.olderFamily()
 	c.Protection = m.protection()
 	if m.dropping > mark.Version {

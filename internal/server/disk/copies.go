@@ -41,7 +41,8 @@ var (
 		"after a damaged or restored disk, a start alone or without the state directories, or an operator's choice"}
 	UnconfirmedCopy = CopyKind{DataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end " +
 		"of its log. After a loss of power that is harmless, but a damaged disk may have lost acknowledged updates"}
-	DamagedCopy = CopyKind{prefix: DataDir + ".damaged-"}
+	DamagedCopy    = CopyKind{prefix: DataDir + ".damaged-"}
+	UncomparedCopy = CopyKind{prefix: DataDir + ".uncompared-"}
 )
 
 // Notice tells the operator that acknowledged updates may be lost. It lasts until Copies.Acknowledge.

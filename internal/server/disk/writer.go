@@ -165,6 +165,8 @@ func (w *Writer) keepLosses(job *persist.Write) error {
 	case job.Change.Replaces:
 	case job.Change.Unconfirmed:
 		kind = UnconfirmedCopy
+	case job.Change.Uncompared:
+		kind = UncomparedCopy
 	default:
 		return nil
 	}
