@@ -110,8 +110,10 @@ func (m *Machine) hasBest() bool {
 	if m.best.length == 0 {
 		return true
 	}
-	return m.lastTerm == m.best.lastTerm && m.log.length >= m.best.length && m.base() <= m.best.length &&
-		(m.health != Damaged || m.chosen == m.cfg.Me)
+	if m.health == Damaged {
+		return m.chosen == m.cfg.Me
+	}
+	return m.lastTerm == m.best.lastTerm && m.log.length >= m.best.length && m.base() <= m.best.length
 }
 
 // clear forgets the log. It returns the position of its first entry.

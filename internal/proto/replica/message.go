@@ -156,15 +156,6 @@ func (e *logSummary) epochAfter() update.Epoch {
 	return update.Epoch(e.epoch.Plus(uint64(e.length)) + 1)
 }
 
-// unchecked returns e for replicas that know no damaged disks. They must not count a damaged replica, and must not let
-// new data begin beside it. So it poses as a replica without a vote that has updates.
-func (e *logSummary) unchecked() *logSummary {
-	if e.health != Damaged {
-		return e
-	}
-	return &logSummary{id: e.id, daemons: e.daemons, clock: e.clock, length: 2, wait: e.wait, list: e.list}
-}
-
 // List is a list of voters.
 type List struct {
 	Since  update.Position // it counts after this position; in an entry: the position of the list that it replaces
@@ -376,6 +367,9 @@ func parse(b []byte) (m message, err error) {
 		}
 		if m.kind == kindLevel2State {
 			m.changed = update.Position(r.Uint64())
+		}
+		if m.kind == kindState {
+			m.takeDisguise()
 		}
 	case kindAbstain:
 		m.Aside = r.Byte() == 1

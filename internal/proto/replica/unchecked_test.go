@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"slices"
+	"testing"
+)
+
+// recoveredBeside010 returns three replicas in a ring without checks. An operator has chosen the data of b, with an
+// update or empty. a and c are a quorum of the older data.
+func recoveredBeside010(t *testing.T, from string) (r *ringOf, a, b, c *Machine) {
+	r = &ringOf{t: t}
+	a, b, c = replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	r.form(b)
+	var fx Effects
+	if err := b.Recover(from, 9000, &fx); err != nil {
+		t.Fatal(err)
+	}
+	r.order(b, &fx)
+	return r, a, b, c
+}
+
+// Older data does not continue beside a damaged copy of recovered data. An operator can choose either.
+func TestDamagedRecoveryBeside010(t *testing.T) {
+	for _, from := range []string{"b", ""} {
+		for chosen := range 2 {
+			r, a, b, c := recoveredBeside010(t, from)
+			b = restarted(b, Damaged)
+			r.form(a, b, c)
+			if a.State() != StateWaiting || !slices.Equal(a.Unsound(Damaged), []string{"b"}) {
+				t.Fatalf("REVIVED: the older data is %v; damaged: %v", a.State(), a.Unsound(Damaged))
+			}
+			donor := []*Machine{a, b}[chosen]
+			want := uint64(donor.Len()) + 1
+			r.recover(donor)
+			started(t, want, a, b, c)
+		}
+	}
+}
+
+// A damaged copy does not stop the sound ones of its data, and reports no loss when it has caught up.
+func TestDamagedCopyOfRecoveryCatchesUp(t *testing.T) {
+	r, a, b, _ := recoveredBeside010(t, "b")
+	d := replicaOf("d", 4)
+	r.form(b, d)
+	d = restarted(d, Damaged)
+	r.form(a, d, b)
+	started(t, uint64(b.Len()), a, b, d)
+	if change, _ := d.Since(Mark{}); change.Replaces {
+		t.Error("d reports a loss")
+	}
+}
+
+// Older releases read the state without takeDisguise. They must not count the replica, copy from it, or bootstrap.
+func TestDisguiseForOlderReleases(t *testing.T) {
+	_, _, b, _ := recoveredBeside010(t, "")
+	e := restarted(b, Damaged).logSummary().unchecked()
+	hidesLog := e.epoch < b.epoch && e.lastTerm != b.lastTerm && e.list.count() == 0
+	if !hidesLog || !e.votes || !e.epoch.IsRecovered() || e.daemons < 1000 {
+		t.Errorf("the state is %+v", *e)
+	}
+}
