@@ -104,7 +104,12 @@ func testRemovedField(t *testing.T, pages int) {
 		next.space.Close() // first, because it would write a snapshot that is due when it is alone
 		old.space.Close()
 		wantFees(t, c, count)
-		addPages(t, start(c, zero[counts[string]]), 20)
+
+		old = start(c, zero[withFees])
+		next = start(c, zero[counts[string]])
+		addPages(t, next, 20)
+		old.space.Close() // the running copy takes over the snapshots
+		addPages(t, next, 20)
 		wantFees(t, c, 0)
 	})
 }
