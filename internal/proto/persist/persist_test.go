@@ -436,6 +436,9 @@ func TestUncomparedCopyNeedsRoom(t *testing.T) {
 	r.succeed("written 11")
 	r.measure(100*mib, mib, "")
 	r.update("write 11-12")
+	if len(r.notes) != 1 {
+		t.Errorf("want one note for the missing copy: %q", r.notes)
+	}
 }
 
 func TestWrongData(t *testing.T) {

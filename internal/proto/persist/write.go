@@ -53,7 +53,12 @@ func (m *Machine) maybeWrite(now time.Duration, d *Data, fx *Effects) {
 		m.unsaved = SnapshotID{}
 		m.room.noteSnapshot(d)
 	}
+	wantsCopy := c.Uncompared
 	fx.Writes = append(fx.Writes, m.writeOf(d, c, mark))
+	if wantsCopy && !c.Uncompared {
+		fx.note(evs.Warn, "the daemon replaces data that is too old to compare with the cluster's, and has no room for "+
+			"a copy; updates can be lost only if a state directory was restored")
+	}
 	m.saved = SnapshotID{}
 	m.pending = pending{mark: mark, whole: c.Whole, empties: c.Epoch == 0}
 	if c.Whole {
@@ -79,8 +84,8 @@ func (m *Machine) writeOf(d *Data, c *replica.Change, mark replica.Mark) Write {
 	needsOldFiles := c.Replaces || c.Unconfirmed // the owner keeps a copy of them
 	w.Discard = m.mayDiscard(d) && !needsOldFiles && !space.Holds(space.Need(c))
 	w.Filler = space.Holds(snapshotBytes(c) + space.Plenty())
-	// This copy is only a precaution, so it must leave room for the next snapshot.
-	c.Uncompared = c.Uncompared && space.Holds(2*snapshotBytes(c)+space.Plenty())
+	// This copy is only a precaution, so it must leave room for the next snapshot, even without hard links.
+	c.Uncompared = c.Uncompared && space.Holds(space.Files+2*snapshotBytes(c)+space.Plenty())
 	return w
 }
 

@@ -24,8 +24,8 @@ func (m *Machine) olderFamily() update.Epoch {
 	return m.Family()
 }
 
-// rememberFamily takes an earlier olderFamily of the present epoch. A snapshot without its lineage does not name the
-// family, so its data would seem unrelated to that of the other epochs.
+// rememberFamily restores the family that was stored for the present epoch. A snapshot without its lineage does not
+// name the family, so its data would seem unrelated to that of the other epochs.
 func (m *Machine) rememberFamily(family update.Epoch) {
 	if family != 0 {
 		m.lineage.family = min(cmp.Or(m.lineage.family, family), family)

@@ -100,10 +100,10 @@ func (w *world) judgeTrace(d int, c *Change) {
 		return
 	}
 	next := f.entries(&dm.replica.content, dm.replica.Len())
-	for p := dm.disk.base(); p < dm.disk.log.length && !keepsCopy; p++ {
+	for p := dm.disk.base(); p < dm.disk.log.length && !c.Replaces; p++ {
 		e := dm.disk.log.at(p)
 		isKept := p < update.Position(len(next)) && next[p] == string(e)
-		if kind(e[0]) != kindUpdate || isKept {
+		if kind(e[0]) != kindUpdate || isKept || (keepsCopy && p < dm.replica.base()) {
 			continue
 		}
 		f.dropped++

@@ -368,9 +368,6 @@ func parse(b []byte) (m message, err error) {
 		if m.kind == kindLevel2State {
 			m.changed = update.Position(r.Uint64())
 		}
-		if m.kind == kindState {
-			m.takeDisguise()
-		}
 	case kindAbstain:
 		m.Aside = r.Byte() == 1
 	case kindBootstrap:

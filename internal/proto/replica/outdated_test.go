@@ -143,9 +143,10 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	lacksChange := witness.replica.Agreed() && !isPrefix(before[:since], w.forks.entries(&old.content, old.Len()))
 	// Beyond the lineages, only a later term shows that an outdated log has continued.
 	isEvident := lacksChange && old.lastTerm.Compare(witness.replica.lastTerm) > 0
-	w.forks.unknown = max(witness.replica.lineage.from, old.lineage.from) > 0 && !isEvident
-	// DATA-28: if the cluster has forgotten the fork, a change of the voters before it may stop the quorum.
 	remembered, entries := witness.replica.lineage, w.forks.entries(&old.content, old.Len())
+	oldHasForgottenFork := !isPrefix(entries[:old.lineage.from], before)
+	w.forks.unknown = (remembered.from > 0 || oldHasForgottenFork) && !isEvident
+	// DATA-28: if the cluster has forgotten the fork, a change of the voters before it may stop the quorum.
 	hasForgottenTerms := hasQuorum && remembered.from > 0 && len(remembered.origins) > 0
 	hasForgottenFork := hasForgottenTerms && !isPrefix(entries, before) &&
 		!isPrefix(before[:remembered.origins[0].position+1], entries)

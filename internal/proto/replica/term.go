@@ -102,7 +102,9 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 	if len(m.states) < len(m.members) {
 		return // the last one may know that an operator has given up the data of all others
 	}
-	if m.decide(fx) || m.bootstrap() {
+	hasLog := m.decide(fx) || m.bootstrap()
+	m.removeDisguises()
+	if hasLog {
 		m.acquire(fx)
 	} else {
 		m.transition(StateWaiting)

@@ -4,9 +4,8 @@ package replica
 
 import "math"
 
-// Beside a daemon of 0.1.0, states cannot say that a disk is damaged. A damaged replica then sends a state in disguise,
-// from which every release concludes the right thing: the replica does not count, and no data bootstraps beside it.
-// If its data is recovered, older data must not continue either.
+// Beside a daemon of 0.1.0, states cannot say that a disk is damaged. A damaged replica then disguises its state, so
+// that it does not count and no data bootstraps beside it. If its data is recovered, older data must stop too.
 
 // disguiseShift leads from a recovered epoch to the recovered one just before it.
 const disguiseShift = 2
@@ -14,9 +13,9 @@ const disguiseShift = 2
 // unchecked returns e for replicas that know no damaged disks. A damaged replica poses as one without a vote that has
 // updates.
 //
-// If its data is recovered, it poses as the holder of a recovery just before that one. All seats there are vacant, so
-// it never has a quorum. It has no last term, so it is a donor only if an operator chooses it. It misses most of its
-// daemons, which stops a bootstrap however short its log is.
+// If its data is recovered, it reports a slightly older recovered epoch, so that it has no vote in its own. All seats
+// of its list are vacant, so that epoch has no quorum. It reports no last term, so it is a donor only if an operator
+// chooses it. It also reports a huge number of configured daemons, so that no member bootstraps.
 func (e *logSummary) unchecked() *logSummary {
 	if e.health != Damaged {
 		return e
@@ -34,12 +33,16 @@ func (e *logSummary) unchecked() *logSummary {
 	}
 }
 
-// takeDisguise restores the epoch and the health in an unchecked state of recovered data. No other log has a list
-// in which no voter counts. The replicas still choose as older releases do.
-func (e *logSummary) takeDisguise() {
-	if e.votes && e.list.count() == 0 {
-		e.epoch += disguiseShift
-		e.health = Damaged
-		e.blank = false
+// removeDisguises restores the epoch and the health of damaged replicas with recovered data. Only their states have a
+// list in which no voter counts. It must follow the choice of a log, which older releases make from the disguises.
+func (m *Machine) removeDisguises() {
+	for i := range m.states {
+		s := &m.states[i]
+		if !m.checks && s.votes && s.list.count() == 0 {
+			s.epoch += disguiseShift
+			s.lineage.family = s.epoch
+			s.health = Damaged
+			s.blank = false
+		}
 	}
 }

@@ -54,7 +54,22 @@ func TestDamagedCopyOfRecoveryCatchesUp(t *testing.T) {
 	}
 }
 
-// Older releases read the state without takeDisguise. They must not count the replica, copy from it, or bootstrap.
+// A slow clock can give a recovery the epoch that a later one uses as its disguise. Older releases then continue that
+// data, so this release must do so too.
+func TestDisguiseMeetsItsEpoch(t *testing.T) {
+	r, a, b, c := recoveredBeside010(t, "")
+	r.form(a, b, c)
+	durable, _, _ := c.DurableState()
+	durable.Epoch += disguiseShift
+	durable.Health = Damaged
+	c = New(c.cfg, durable)
+	r.form(a, b, c)
+	if a.State() != StateStarted {
+		t.Errorf("a is %v, although older releases have chosen a log", a.State())
+	}
+}
+
+// Older releases do not remove the disguise. They must not count the replica, copy from it, or bootstrap.
 func TestDisguiseForOlderReleases(t *testing.T) {
 	_, _, b, _ := recoveredBeside010(t, "")
 	e := restarted(b, Damaged).logSummary().unchecked()

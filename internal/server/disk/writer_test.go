@@ -29,7 +29,8 @@ func TestUncomparedCopy(t *testing.T) {
 	}
 	defer w.Log().Close()
 	for i, entry := range []string{"\x00old", "\x00new"} {
-		change := &replica.Change{Epoch: 2, Whole: true, Uncompared: i > 0, Entries: slices.Values([][]byte{[]byte(entry)})}
+		entries := slices.Values([][]byte{[]byte(entry)})
+		change := &replica.Change{Epoch: 2, Whole: true, Uncompared: i > 0, Entries: entries}
 		if r := w.Write(0, &persist.Write{Change: change, Version: uint64(i + 1)}); r.Err != nil {
 			t.Fatal(r.Err)
 		}

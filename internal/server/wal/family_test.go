@@ -3,6 +3,7 @@
 package wal
 
 import (
+	"math/rand/v2"
 	"testing"
 
 	"evensong/internal/proto/replica"
@@ -42,6 +43,18 @@ func TestFamily(t *testing.T) {
 	want("after the next write", family)
 
 	s.epoch++
+	for steps := range 40 {
+		crashed := d.clone(rand.New(rand.NewPCG(1, uint64(steps))))
+		l, _ := reopen(t, crashed)
+		crashed.left = steps
+		c := s.since(0)
+		c.Family, c.Whole = family, true
+		_ = l.Write(c) // it fails unless the steps suffice
+		_, durable := reopen(t, crashed.clone(nil))
+		if durable.Epoch != s.epoch && durable.Family != family {
+			t.Fatalf("a crash after %d steps leaves the old epoch without its family", steps)
+		}
+	}
 	write(0, true)
 	want("with other data", 0)
 }
