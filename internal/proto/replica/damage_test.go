@@ -17,7 +17,7 @@ import (
 // Disks lose data in ways that their daemons notice. All rules of the model still hold, and the judge demands that
 //
 //	EMPTY   no data begins by itself beside a damaged daemon
-//	ALARM   no daemon reports a mismatch, and none keeps a copy of data that goes on
+//	ALARM   no daemon reports a mismatch, and none keeps a copy of data that goes on and can be compared
 //	FENCE   with rules 2, the tokens of a term exceed all that were given before its configuration
 
 // disks is the state of the adversary that damages disks.
@@ -27,6 +27,8 @@ type disks struct {
 	few     bool                // there was a list with one voter: its disk can have the only copy
 	damaged map[evs.RingID]bool // configurations with a damaged member
 	repairs int
+
+	lacksLineage bool // a snapshot has lost its lineage
 
 	token  uint64                // the highest one so far
 	floors map[evs.RingID]uint64 // and before each configuration
@@ -157,6 +159,7 @@ func (w *world) forgetLineage(d int) {
 	}
 	s := *dm.disk.snapshot
 	s.Lineage = Lineage{}
+	w.lacksLineage = true
 	old := dm.disk.log
 	dm.disk.content = contentOf(&s)
 	for e := range old.from(s.At) {
@@ -204,7 +207,7 @@ func (w *world) judgeChange(d int, c *Change) {
 		w.judgeTrace(d, c)
 		return
 	}
-	if c.Uncompared && w.older == 0 {
+	if c.Uncompared && w.older == 0 && !w.lacksLineage {
 		w.fail("ALARM: daemon %s keeps a copy of a log that it can compare", w.names[d])
 	}
 	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n update.Epoch) bool { return n != c.Epoch }) {
