@@ -104,7 +104,7 @@ var settings = []Setting{
 		func(c *Config) field { return identity(&c.Local.Group) }},
 
 	{"Addresses", "", "bind", "ADDRESS[:PORT]", "interfaces in the file, else all addresses. A daemon with a loopback address uses only that address", OnRestart,
-		"Local addresses for traffic between daemons. Other daemons use the first one.",
+		"Local addresses for traffic between daemons. Other daemons use the first one. The default port is 4803, even with a file.",
 		func(c *Config) field { return list("", c.setBind, func() []string { return texts(c.Local.Bind) }) }},
 	{"Addresses", "", "listen", "HOST:PORT", "interfaces in the file, else all addresses. Without a file and peers, only this machine can connect", OnRestart,
 		"TCP addresses for clients. Port 0 takes any free port. Set 127.0.0.1:4803 to admit only this machine.",
