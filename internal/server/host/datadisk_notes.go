@@ -90,7 +90,8 @@ func (d *dataDisk) noteCopy(kind disk.CopyKind, path string) {
 		return
 	case disk.UncomparedCopy:
 		d.core.notes.put(slog.LevelInfo, "the daemon keeps a copy of its old data, which is too old to compare with "+
-			"the cluster's; you can remove it unless a state directory was restored", slog.String("path", path))
+			"the cluster's; if any state directory was restored, export it to find lost updates. Otherwise you can "+
+			"remove it", slog.String("path", path))
 		return
 	}
 	notice := kind.Notice(path)
