@@ -222,7 +222,7 @@ func TestSharesDoNotOverlap(t *testing.T) {
 			p.writes = ""
 			p.catchUp(l) // a call returns when the copy includes its update
 		}
-		for range 2000 {
+		for i := 0; i < 2000 || (begun < 5 && i < 10_000); i++ { // a schedule with few shares continues
 			p := all[l.r.IntN(len(all))]
 			switch l.r.IntN(60) {
 			case 0:
