@@ -29,7 +29,8 @@ func (m *Machine) acquire(fx *Effects) {
 // adopt replaces the log of this replica by the best log, followed by the entries of this configuration. The old log
 // counts until the whole new one has arrived.
 func (m *Machine) adopt(fx *Effects) {
-	own, old, family := m.own(), m.log.clone(), m.olderFamily()
+	own, old := m.own(), m.log.clone()
+	family := m.olderFamily()
 	sure := m.committed // the old and the new log are equal before this position
 	switch {
 	case m.best.length == 0:

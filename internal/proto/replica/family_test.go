@@ -7,7 +7,9 @@ import "testing"
 // A replica copies a snapshot beside a daemon of 0.1.0, in the epoch after a conflict.
 func TestFamilyOutlastsCopyWithoutLineage(t *testing.T) {
 	r := &ringOf{t: t, checks: true}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	a := replicaOf("a", 1)
+	b := replicaOf("b", 2)
+	c := replicaOf("c", 3)
 	r.form(a, b, c)
 	family, restored := a.Family(), restarted(b, Sound)
 	r.form(a, b)

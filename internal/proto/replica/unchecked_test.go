@@ -11,7 +11,9 @@ import (
 // update or empty. a and c are a quorum of the older data.
 func recoveredBeside010(t *testing.T, from string) (r *ringOf, a, b, c *Machine) {
 	r = &ringOf{t: t}
-	a, b, c = replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	a = replicaOf("a", 1)
+	b = replicaOf("b", 2)
+	c = replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
 	r.form(b)
