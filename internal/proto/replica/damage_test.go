@@ -207,7 +207,7 @@ func (w *world) judgeChange(d int, c *Change) {
 		w.judgeTrace(d, c)
 		return
 	}
-	if c.Uncompared && w.older == 0 && !w.lacksLineage {
+	if c.Uncompared && w.confs < maxOrigins/2 {
 		w.fail("ALARM: daemon %s keeps a copy of a log that it can compare", w.names[d])
 	}
 	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n update.Epoch) bool { return n != c.Epoch }) {

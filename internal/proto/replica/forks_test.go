@@ -20,7 +20,7 @@ import (
 //
 //	MET       all daemons of a term apply the same entries, from the first one on
 //	RENAMED   a daemon that gives up committed entries gets another name for the data, if the logs can be compared
-//	REPORTED  it always tells its owner to keep the old data
+//	REPORTED  it tells its owner to keep the old data, unless a snapshot has lost its lineage
 //	TRACE     each update that leaves a disk is in the new log, or among the dropped ones
 //	LIVE      with all daemons together, updates commit again
 
@@ -57,7 +57,7 @@ func isPrefix(a, b []string) bool { return len(a) <= len(b) && slices.Equal(a, b
 func (w *world) judgeForks(d int) {
 	dm, f := &w.daemons[d], w.forks
 	m := dm.replica
-	if m.version != dm.version && !isPrefix(dm.applied, f.entries(&m.content, m.Len())) {
+	if m.version != dm.version && !isPrefix(dm.applied, f.entries(&m.content, m.Len())) && !w.lacksLineage {
 		f.renamed++
 		dm.owes = dm.owes || slices.ContainsFunc(dm.applied, func(e string) bool {
 			return kind(e[0]) == kindUpdate && !isFirstUpdate([]byte(e))
@@ -103,7 +103,8 @@ func (w *world) judgeTrace(d int, c *Change) {
 	for p := dm.disk.base(); p < dm.disk.log.length && !c.Replaces; p++ {
 		e := dm.disk.log.at(p)
 		isKept := p < update.Position(len(next)) && next[p] == string(e)
-		if kind(e[0]) != kindUpdate || isKept || (keepsCopy && p < dm.replica.base()) {
+		isHidden := (keepsCopy || w.lacksLineage) && p < dm.replica.base()
+		if kind(e[0]) != kindUpdate || isKept || isHidden {
 			continue
 		}
 		f.dropped++

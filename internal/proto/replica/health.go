@@ -78,7 +78,7 @@ func (m *Machine) Resets() uint64 { return m.cleared }
 
 // noteLosses compares the adopted log with the old one, which own describes. Both have the entries before sure.
 func (m *Machine) noteLosses(own *logSummary, old *log, sure update.Position) {
-	if m.loses(own) {
+	if m.loses(own) || m.hasAdoptedFork(own) {
 		m.replaced = m.version
 	}
 	lone := m.best.list.count() == 1 && slices.ContainsFunc(m.best.list.Voters, Voter{m.cfg.Me, m.cfg.ID}.is)
@@ -117,9 +117,18 @@ func (m *Machine) noteLosses(own *logSummary, old *log, sure update.Position) {
 	}
 }
 
-// mayLose reports whether e has committed updates that f is not known to have. A damaged log gets a copy of its own.
+// mayLose reports whether e has committed updates in terms that one of the logs has forgotten. A damaged log gets a
+// copy of its own. A lineage that is short is missing instead, as after each upgrade from 0.1.0.
 func (e *logSummary) mayLose(f *logSummary) bool {
-	return e.health != Damaged && !e.blank && e.shared(f) < e.committed
+	isFull := max(len(e.lineage.origins), len(f.lineage.origins)) > maxOrigins/2 // a cut may have removed some terms
+	return isFull && e.health != Damaged && !e.blank && e.shared(f) < e.committed
+}
+
+// hasAdoptedFork reports whether the adopted log conflicts with own. Its donor may have had a longer lineage than the
+// state from which the replicas chose it.
+func (m *Machine) hasAdoptedFork(own *logSummary) bool {
+	isComparable := m.checks && own.epoch == m.nextEpoch && own.health != Damaged && !own.blank
+	return isComparable && own.conflicts(&logSummary{length: m.log.length, lineage: m.lineage})
 }
 
 // loses reports whether the best log may lack updates of own that have committed. Either the logs conflict, or the

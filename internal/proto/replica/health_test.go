@@ -276,3 +276,25 @@ func TestDamagedVoterDoesNotCount(t *testing.T) {
 		t.Errorf("ORDER: b is %v without the update", b.State())
 	}
 }
+
+// The chosen state has lost its lineage, so only the donor's log shows the fork. A snapshot hides the lost update.
+func TestForkThatOnlyTheDonorShows(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a := replicaOf("a", 1)
+	b := replicaOf("b", 2)
+	c := replicaOf("c", 3)
+	r.form(a, b, c)
+	restored := restarted(b, Sound)
+	r.form(b, c)
+	r.update(c)
+	compact(c)
+	r.form(a, restored)
+	r.update(a)
+	c.attempt = attempt{checks: true, nextEpoch: c.epoch, family: c.epoch}
+	c.best = logSummary{length: a.Len(), lineage: Lineage{family: a.epoch, from: a.Len()}}
+	own := c.own()
+	c.content = a.clone()
+	if c.loses(own) || !c.hasAdoptedFork(own) {
+		t.Errorf("the states show the fork: %t; the adopted log shows it: %t", c.loses(own), c.hasAdoptedFork(own))
+	}
+}
