@@ -3,43 +3,25 @@
 package repolint
 
 import (
-	"fmt"
-	"maps"
-	"regexp"
-	"slices"
-	"strconv"
+	"bytes"
+	"path"
 	"strings"
 	"testing"
 )
 
-const evidencePage = "CONTRIBUTING.md"
-
-// evidenceRow is a row of the page's first table: a package, and the number of its planted bugs.
-var evidenceRow = regexp.MustCompile("(?m)^\\| `\\./([^`]+)` \\|[^|]*\\| (\\d+) \\|")
-
-// checkEvidence requires the page to list each package that has planted bugs, with their number.
+// checkEvidence requires a TestMutants in each package that has planted bugs, because CI finds them by that name.
 func checkEvidence(t *tree) []problem {
-	f := t.byPath[evidencePage]
-	if f == nil {
-		return []problem{{evidencePage, 0, "missing"}}
-	}
-	counts := map[string]struct{ listed, planted int }{}
-	for _, m := range evidenceRow.FindAllStringSubmatch(string(f.data), -1) {
-		c := counts[m[1]]
-		c.listed, _ = strconv.Atoi(m[2])
-		counts[m[1]] = c
-	}
+	hasDriver := map[string]bool{}
 	for _, f := range t.files {
-		if dir, _, ok := strings.Cut(f.path, "/testdata/mutants/"); ok {
-			c := counts[dir]
-			c.planted++
-			counts[dir] = c
+		if strings.HasSuffix(f.path, "_test.go") && bytes.Contains(f.data, []byte("\nfunc TestMutants(")) {
+			hasDriver[path.Dir(f.path)] = true
 		}
 	}
 	var out []problem
-	for _, dir := range slices.Sorted(maps.Keys(counts)) {
-		if c := counts[dir]; c.listed != c.planted {
-			out = append(out, problem{evidencePage, 0, fmt.Sprintf("./%s has %d planted bugs, not %d", dir, c.planted, c.listed)})
+	for _, f := range t.files {
+		dir, _, isMutant := strings.Cut(f.path, "/testdata/mutants/")
+		if isMutant && !hasDriver[dir] {
+			out = append(out, problem{f.path, 0, "no TestMutants in ./" + dir + " plants this bug"})
 		}
 	}
 	return out
@@ -47,10 +29,9 @@ func checkEvidence(t *tree) []problem {
 
 func TestEvidence(t *testing.T) {
 	report(t, checkEvidence(repository(t)))
-	const listed = "| `./a` | order | 1 | x |\n"
+	const driver = "package a\n\nfunc TestMutants() {}\n"
 	object(t, checkEvidence, []row{
-		{"fine", made(evidencePage, listed, "a/testdata/mutants/x.txt", ""), nil},
-		{"gone", made(evidencePage, listed), []string{"./a has 0 planted bugs, not 1"}},
-		{"not listed", made(evidencePage, "", "b/testdata/mutants/x.txt", ""), []string{"./b has 1 planted bugs, not 0"}},
+		{"fine", made("a/a_test.go", driver, "a/testdata/mutants/x.txt", ""), nil},
+		{"no driver", made("a/a_test.go", driver, "b/testdata/mutants/x.txt", ""), []string{"no TestMutants in ./b"}},
 	})
 }
