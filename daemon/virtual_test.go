@@ -11,14 +11,9 @@ import (
 
 	"evensong/client"
 	"evensong/internal/shared/inproc"
-	"evensong/internal/testing/testmutant"
 	"evensong/internal/testing/testrig"
 	"evensong/replicated"
 )
-
-func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
-
-func TestMutants(t *testing.T) { testmutant.Run(t, "TestUsualShutdown") }
 
 var loopback = netip.MustParseAddrPort("127.0.0.1:0")
 

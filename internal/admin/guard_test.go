@@ -19,12 +19,7 @@ import (
 	"evensong/internal/admin/history"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/server/budget"
-	"evensong/internal/testing/testmutant"
 )
-
-func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
-
-func TestMutants(t *testing.T) { testmutant.Run(t, "TestMountedBodies") }
 
 // Wrappers of a program's middleware.
 type (

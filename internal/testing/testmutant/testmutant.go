@@ -16,6 +16,31 @@
 //
 // All mutants of a package are built into one test program, because compiling and linking takes longer than most tests.
 // Therefore they may change functions only, not types, constants or variables.
+//
+// # Which bugs to plant
+//
+// A mutant, which the manual calls a planted bug, proves that a checker works. It quotes source lines, so each
+// restructuring has to update it. Plant one only in these cases:
+//
+//   - A seeded test, a model or an outside suite catches it. Such a test can stop reaching a case, and still pass.
+//   - It names a promise of docs/guarantees.md, or a rule that docs/protocol lists by number or name. Never remove the
+//     last mutant of such a rule.
+//
+// Do not plant a bug only to show that an ordinary unit test can fail. Try that once by hand when you write the test.
+//
+// # Run the mutants
+//
+// Run the checkers of a package, and then plant its bugs. A bug counts as caught only if the same test and seed pass
+// without it. For the packages below testetcd, run the commands in their folder, without PACKAGE.
+//
+//	EVENSONG_SEEDS=all EVENSONG_LONG=all go test -timeout 30m PACKAGE
+//	EVENSONG_MUTANTS=all go test -timeout 30m -v -run 'TestMutants$' PACKAGE
+//
+// A change of a protocol also changes what a seed does. If a bug then survives, or takes long to catch, the next
+// command searches up to ten minutes for a seed, and writes it into the bug's file. In place of "all", you can give a
+// part of the file's name.
+//
+//	EVENSONG_RESEED=1 EVENSONG_MUTANTS=all go test -count=1 -timeout 1h -run 'TestMutants$' PACKAGE
 package testmutant
 
 import (
