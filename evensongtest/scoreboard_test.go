@@ -17,7 +17,34 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// The scoreboard judges the timing of the membership. Each row is a fault, and each trial has a seed of its own.
+// The scoreboard judges the timing of the packages membership and health, which no single seed can. Each row is a
+// fault, and each trial has a seed of its own. It runs in virtual time, and takes about 13 s of CPU time for each seed:
+//
+//	EVENSONG_SCOREBOARD=300 go test -timeout 1h -run 'TestScoreboard$' -v ./evensongtest
+//
+// Its table has these columns:
+//
+//   - missed: the share of runs that miss a time that docs/replicated.md promises.
+//   - pause p99, longest: the 99th percentile and the maximum of each run's longest pause of updates.
+//   - no majority: the mean time in which no daemon accepts updates.
+//   - sound out, faulty out: the mean time for which a running daemon is outside the majority's ring, without its fault
+//     and during it; both ends of a cut link have the fault.
+//   - views: the mean number of views in a group with a member at each daemon.
+//   - messages: the mean number of messages that the members of that group miss, in sum.
+//
+// A row is worse if a figure rises by 20 %, and does so again with fresh seeds, such as EVENSONG_SCOREBOARD=301-600.
+// One seed that breaks a safety rule is still a bug.
+//
+// TestScoreboardOfSites puts daemons behind shared, narrow uplinks, under a steady load. It also counts lost locks and
+// the bytes on an uplink. The figures of releases in testdata/sites-released.txt serve for comparison.
+//
+// A further table has the share of runs that miss a bound of LIVE-13. It fails if a share is significantly above the
+// promised 5 %, and takes about 16 s of CPU time for each seed:
+//
+//	EVENSONG_SCOREBOARD=100 go test -timeout 1h -run TestScoreboardOfFlapping -v ./evensongtest
+//
+// TestFlapping and its neighbors run the same rows. After a missed bound, they try the next seeds, and fail only if
+// misses are frequent: see rates_test.go. A lost lock fails TestFlapping at once.
 
 // A row has a fault of a minority, or of all daemons.
 type row struct {

@@ -7,4 +7,10 @@
 //
 //	go run ./release -only linux/amd64
 //	EVENSONG_DIST=$PWD/dist go test -C deploy/test -v
+//
+// The tests of pods cover these cases:
+//
+//   - Each pod gets an empty volume as soon as the probe allows. No update may be lost. After a change, test this with
+//     100 MB of data and ten rounds: set EVENSONG_PODS_MB=100 and EVENSONG_PODS_ROUNDS=10.
+//   - All pods restart at once, with new addresses, outdated DNS answers and one empty volume. The data must stay.
 package test

@@ -37,4 +37,12 @@
 //
 // Requests marked (D) need DangerousMonitor = true in the daemon's file, and those marked (T) need it over TCP.
 // Otherwise the answer has status 403. The log has a line for each command, with the user who gave it and the result.
+//
+// # Change an alert
+//
+// Edit release/files/alerts.yml, and its case in internal/admin/alerts_test.go. The tests need Debian's package
+// prometheus. The second one needs root, and waits six minutes for real daemons to raise their alerts:
+//
+//	EVENSONG_LONG=all go test -run Alerts ./internal/admin
+//	EVENSONG_E2E=1 EVENSONG_E2E_ALERTS=firing go test -v -run TestAlerts ./internal/testing/e2e
 package admin

@@ -33,4 +33,37 @@
 //	stepper.go  the same commands one by one, for tests of other packages
 //
 // Everything is single-threaded and never ranges over a map into effects. Batch runs many worlds side by side.
+//
+// # Debug a seed
+//
+// A failed simulation prints one line that repeats it exactly:
+//
+//	go run ./cmd/evensong sim --seed 81985529216486895 ...
+//
+// Then follow these steps:
+//
+//  1. Run the line. If the result differs, something below internal/proto is not pure: fix that first.
+//  2. Read the violated rule in docs/protocol/rules.md, then the records that prove it.
+//  3. Find the step that went wrong. Comments such as "EVS-15" and "recovery.md, step 6" lead from rules and steps to
+//     the code.
+//  4. Write a script (internal/sim/testdata/scripts) or a test of the layer. A seed finds other schedules after the
+//     next change.
+//  5. Keep the seed too, in internal/sim/testdata/seeds/seeds.txt.
+//
+// If you found the error and no checker did, fix the checker first. The simulator must find each bug in
+// internal/sim/testdata/mutants:
+//
+//	EVENSONG_MUTANTS=all go test -v -run 'TestMutants$' ./internal/sim
+//
+// The first command below simulates more clusters. The second one tests that the checkers reject wrong histories:
+//
+//	go run ./cmd/evensong sim --schedules 2000
+//	go test ./internal/sim/check ./internal/testing/testlinear
+//
+// # Check a restructuring
+//
+// A restructuring must change no packet, deadline or log event. Run this before it, to record the digests of 300
+// simulated schedules, and after it, to compare them:
+//
+//	EVENSONG_REPLAY=/tmp/digests go test -count=1 -run TestReplay ./internal/sim
 package sim

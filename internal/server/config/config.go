@@ -1,21 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package config reads the configuration of a daemon, and checks it. The configuration is a file in the format of
-// spread.conf, or flags and environment variables, or both.
-//
-// The steps are separate, so that tests need no network. Each is a pure function of its arguments:
-//
-//	Parse     bytes of a file       -> Config, or all Problems of the file
-//	Assemble  Config + flags + env  -> Config; a flag wins over EVENSONG_*, that over the file, that over the default
-//	Embed     fields of a program   -> Config, by the steps of Assemble
-//	Read      Parse and Assemble, from the named file or the search path: daemons begin with it
-//	Resolve   host names            -> addresses, by a resolver that the caller passes in
-//	Identify  which daemon am I     -> index into Daemons, by name, host name or interface addresses passed in
-//	FactsOf   common settings       -> Facts, small enough for a packet; Diff says in words how two daemons differ
-//
-// A value that is not set is zero, and the package that uses it supplies the default. This package knows which values
-// are set and whether they fit together. It modifies nothing that it has returned. Copies of a Config may share slices,
-// so do not change them. All functions may be called concurrently.
 package config
 
 import (

@@ -41,4 +41,16 @@
 // Every namespace is named evstest-<process>-<number>-<daemon>, and the switch between them is a pair of bridges in a
 // separate namespace. So nothing appears in the system's own namespace. Daemons are children that die with the test
 // process. After a killed run, the next one removes the remains.
+//
+// All tests with daemons in network namespaces belong here. They are parallel unless they measure a time, or demand a
+// calm ring.
+//
+// # Test a daemon by hand
+//
+// The program itself reads these variables:
+//
+//	EVENSONG_LOSS=0.01          "evensong serve" drops 1 % of the received datagrams
+//	EVENSONG_CPUPROFILE=FILE    it writes a CPU profile until an orderly stop
+//	GODEBUG=asyncpreemptoff=1   it respects this setting, and then needs more CPU time under load
+//	EVENSONG_DEV_PAUSE=100ms    "evensong dev" waits this long between two lines of its conversation
 package e2e

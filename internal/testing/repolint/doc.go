@@ -9,4 +9,22 @@
 // There is nothing here to import. Every check is a function from a set of files to a list of problems. So the tests
 // can also check that it rejects a few bad lines. Files are parsed, never built. So the checks include files with build
 // tags for other systems, and take only a second in all.
+//
+// # Write a page
+//
+// The tests check the lengths below. The other rules are up to the author.
+//
+//   - Give the answer in the first two lines. Continue with a table or an example, and end with the reason.
+//   - Name the actor: daemon, member, client, operator. Use nouns, not "what is sent" or "who has".
+//   - Write natural technical English in the active voice, and keep the "because" that connects ideas. Tell readers
+//     what to do.
+//   - State the present. Git has the history. A requirement such as "needs 0.2.0" is a present fact.
+//   - Use one word for one thing, and the word that an engineer would search for. For users, "membership" is the set of
+//     connected daemons, and a "file" is what they edit.
+//   - State a fact in one place and link to it. A number has its unit, command and hardware.
+//   - The README has at most 800 words, CONTRIBUTING 1,200, each of docs/*.md 3,000, and the guides together 28,500.
+//     Table bars and markup do not count, except in CONTRIBUTING. All of docs/*.md are guides except the reference:
+//     commands, compatibility, configuration, data-requests, etcd-api, http-api, limits and metrics. Near a limit, drop
+//     a repetition or move internals to docs/protocol.
+//   - Lines have at most 120 columns. A <!-- run --> comment above a block makes a test run its commands.
 package repolint

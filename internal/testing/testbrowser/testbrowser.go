@@ -2,6 +2,22 @@
 
 // Package testbrowser drives headless Chromium with chromedp. The tests of pages are in the directories below. They are
 // a module of their own, so that Evensong does not depend on chromedp.
+//
+// # Change the pages for browsers
+//
+// The files are in internal/admin/web, and need no build. With Chromium, the tests click through the page, and draw it
+// for many clusters and screens. They need Linux, and run in a network of their own:
+//
+//	EVENSONG_BROWSER=chromium EVENSONG_PICTURES=/tmp go test -C internal/testing/testbrowser ./webtest
+//
+// EVENSONG_PICTURES names the directory for the pictures, and EVENSONG_SCENE selects one scene. With
+// EVENSONG_PAGE_COST=1m, the tests also measure the CPU time that an open page costs the daemon.
+//
+// The simulator's page is in internal/admin/simui. The first command measures its speed. The second one draws pictures
+// for the manual:
+//
+//	EVENSONG_BROWSER=chromium go test -C internal/testing/testbrowser -run '^$' -bench . ./simtest
+//	EVENSONG_BROWSER=chromium go test -C internal/testing/testbrowser -run Pictures ./simtest -update
 package testbrowser
 
 import (

@@ -8,6 +8,23 @@
 //
 // CI finds the long tests by their calls of [Test], [Case], [Cases] and [Size]. These calls must stand in the body of
 // a test function. A call in a helper turns the lane red.
+//
+// Begin a long test with a call such as testlong.Test(t, "large data"). With -v, go test prints that reason for the
+// skip. The test's package decides which step of CI runs it:
+//
+//	sim       internal/proto, internal/sim and internal/server/wal
+//	virtual   evensongtest
+//	long      all others
+//
+// Once compiled, "go test work" may cost 300 s of CPU time. [Cases] leaves it a sample of a large table. Most tests may
+// lower a limit of the product, as long as one test keeps its real size.
+//
+// These variables enlarge single tests:
+//
+//	EVENSONG_CAUSES_RUNS   random runs that test "evensong explain"; 20 by default, and 100 with EVENSONG_LONG
+//	EVENSONG_HANDOVERS     how often the long TestLockHandOvers passes a lock on; 21 by default
+//	EVENSONG_MACHINE_MIB   the size of the state in the long TestLargeMachine of package daemon; 2 by default
+//	EVENSONG_C_FUZZ        how long to fuzz the C library, such as 10m
 package testlong
 
 import (

@@ -10,6 +10,18 @@
 //
 // The seed and the program's name decide the moments. The speed of the machine decides which test they hit. So repeat a
 // single test with -run and -count, until it has met many pauses.
+//
+// # Find flaky tests
+//
+// The steps "pauses" and "mac" run "go test work", and pause each test process for 1.5 s about every 2 s. A package
+// that fails prints the command that repeats it.
+//
+//	PAUSE_SEEDS=7 .ci/run pauses    # one pass; by default three, with the seeds of the day
+//	PAUSE_SEEDS=7 .ci/run mac       # also with the loopback, path lengths and descriptor limit of macOS; needs root
+//	.ci/as-mac go test ./client     # only those limits
+//
+// To stay within the limits of macOS, put Unix sockets into testcluster.ShortDir, and call testport.NeedAddrs before
+// you bind an address other than 127.0.0.1.
 package main
 
 import (

@@ -7,6 +7,11 @@
 //
 // The minutes begin when the tests are compiled. The pattern is a regular expression for "PACKAGE TEST". The exit code
 // is 1 if a test has failed, and 2 if the search could not run or was interrupted.
+//
+// The search prints ten failures of each test, and counts further ones. It uses all processors, so do not run tests
+// with a real clock beside it. The script of CI starts it at a low priority:
+//
+//	.ci/run search 2 membership
 package main
 
 import (
