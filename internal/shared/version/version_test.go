@@ -42,7 +42,7 @@ func TestBuilds(t *testing.T) {
 func TestOneVersion(t *testing.T) {
 	for name, before := range map[string]string{
 		"CHANGELOG.md":                        `\A# Changelog\s+(?s:## Unreleased\n.*?\n)?## `,
-		"CONTRIBUTING.md":                     "[`/]v",
+		"RELEASING.md":                        "[`/]v",
 		"clients/c/include/evensong/sp.h":     `EVENSONG_VERSION "`,
 		"clients/python/evensong/_version.py": `__version__ = "`,
 		"docs/install.md":                     `evensong(?:-c)?[-_]`,
