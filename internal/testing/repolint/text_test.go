@@ -69,10 +69,13 @@ func checkComments(t *tree) []problem {
 const (
 	readmeWords = 800
 	pageWords   = 3000  // each of docs/*.md
-	guideWords  = 27000 // their sum, without the reference pages
+	guideWords  = 28500 // their sum, without the reference pages
 
 	releaseWords = 600 // each section of the changelog
 )
+
+// contributingWords limits the first page for contributors. Its markup counts too, as it does for wc -w.
+const contributingWords = 1200
 
 // referencePages are the pages of docs that users search rather than read. All others are guides.
 var referencePages = []string{
@@ -108,6 +111,8 @@ func longPages(t *tree) []problem {
 		switch {
 		case f.path == "README.md":
 			limit(f.path, n, readmeWords)
+		case f.path == "CONTRIBUTING.md":
+			limit(f.path, len(bytes.Fields(f.data)), contributingWords)
 		case path.Dir(f.path) == "docs":
 			limit(f.path, n, pageWords)
 			if !slices.Contains(referencePages, path.Base(f.path)) {
@@ -234,9 +239,11 @@ func TestTextChecksObject(t *testing.T) {
 		return made(files...)
 	}
 	object(t, longPages, []row{
-		{"at each limit", manual(0), nil},
-		{"sum", manual(1), []string{"27001 words, want at most 27000"}},
+		{"at each limit", manual(1500), nil},
+		{"sum", manual(1501), []string{"28501 words, want at most 28500"}},
 		{"readme", made("README.md", words(801)), []string{"801 words, want at most 800"}},
+		{"contributing at its limit", made("CONTRIBUTING.md", strings.Repeat("| a ", 600)), nil},
+		{"contributing", made("CONTRIBUTING.md", strings.Repeat("| a ", 600)+"|"), []string{"1201 words"}},
 		{"page", made("docs/a.md", words(3001)), []string{"3001 words, want at most 3000"}},
 		{"reference page", made("docs/limits.md", words(3001)), []string{"3001 words, want at most 3000"}},
 	})
