@@ -25,6 +25,7 @@ func TestLockWithRelease(t *testing.T) {
 	testlong.Test(t, "releases from the history")
 	today := testrelease.Build(t, "./replicated/testdata/contender")
 	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
+		testrelease.Mix(t, commit)
 		lockWithRelease(t, testrelease.Program(t, commit, "testdata/contender"), today)
 	})
 }

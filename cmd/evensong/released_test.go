@@ -23,6 +23,7 @@ var releasedSurfaces = map[string]string{
 	testrelease.WithUsers: "testdata/2de819a7.txt",
 	testrelease.WithSlots: "testdata/5ccaf3e3.txt",
 	testrelease.WithLevel: "testdata/139d1700.txt",
+	testrelease.WithSites: "testdata/641cde42.txt",
 }
 
 // moved gives the names of today to the packages that the lists of the releases name.

@@ -28,6 +28,7 @@ var releasedProfiles = map[string][]string{
 	testrelease.WithUsers: {"mixed", "disk", "recovery", "expiry"},
 	testrelease.WithSlots: {"mixed", "restart", "disk", "recovery", "delay"},
 	testrelease.WithLevel: {"mixed", "restart", "disk", "recovery", "delay", "segments"},
+	testrelease.WithSites: {"mixed", "restart", "disk", "recovery", "delay", "segments"},
 }
 
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the
@@ -112,6 +113,7 @@ var copyHooks = map[string][]string{
 	testrelease.WithUsers: resumingHooks,
 	testrelease.WithSlots: resumingHooks,
 	testrelease.WithLevel: resumingHooks,
+	testrelease.WithSites: resumingHooks,
 }
 
 // resumingHooks are those of the releases that resume copies.

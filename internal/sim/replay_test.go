@@ -43,7 +43,7 @@ func TestReplay(t *testing.T) {
 		t.Parallel()
 		replay(t, folder, replayed)
 	})
-	for _, commit := range []string{testrelease.WithSlots, testrelease.WithLevel} {
+	for _, commit := range testrelease.Since(testrelease.WithSlots) {
 		t.Run(commit[:8], func(t *testing.T) {
 			t.Parallel()
 			program := testrelease.BuildTest(t, "-overlay", overlayOf(t, commit), "./internal/sim")

@@ -26,6 +26,7 @@ var offersOf = map[string]evs.Features{
 	testrelease.WithUsers: evs.FeatureRules4 - 1,
 	testrelease.WithSlots: evs.Level0,
 	testrelease.WithLevel: evs.Level1,
+	testrelease.WithSites: evs.Level2,
 }
 
 // hasNewestRules reports whether a release knows the rules that this source gives new data.

@@ -23,10 +23,11 @@ const (
 	WithUsers = "2de819a7056cdfb2c468594cabdd8b172dce5a99" // 0.3.0, the first one with etcd's users
 	WithSlots = "5ccaf3e3b74011a80768aae5137c4824a4203227" // 0.4.0, the first one with slots for local reads
 	WithLevel = "139d1700a1797424768133f154d131cbe4be87a6" // 0.5.0, the first one with a protocol level
+	WithSites = "641cde4271c8f12cb2f52cad40065da132d9060d" // 0.6.0, the first one that adapts to sites
 )
 
 // All has the commits of all releases, the oldest first.
-var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots, WithLevel}
+var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots, WithLevel, WithSites}
 
 // Previous is the newest release, which precedes this source.
 var Previous = All[len(All)-1]
