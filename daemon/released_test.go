@@ -11,35 +11,43 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testrelease"
 	"evensong/internal/testing/testwait"
 )
 
-// releasedService returns a stopped service with state directories that release 0.5.0 has written. Never change the
-// archive. It omits the files boot, events, lock and reserve, which have no replicated data.
-func releasedService(t *testing.T, folder string) *service {
+// archivedReleases are the releases whose state directories are in testdata.
+var archivedReleases = testrelease.Since(testrelease.WithLevel)
+
+// releasedService returns a stopped service with state directories that a release has written. Never change the
+// archives. They omit the files boot, events, lock and reserve, which have no replicated data.
+func releasedService(t *testing.T, commit, folder string) *service {
 	s := newService(t, "")
-	archive := must(zip.OpenReader("testdata/139d1700.zip"))
+	archive := must(zip.OpenReader("testdata/" + commit[:8] + ".zip"))
 	defer archive.Close()
 	s.check(os.CopyFS(s.dir, must(fs.Sub(archive, folder))))
 	time.Sleep(time.Hour) // the recording began at the same virtual time
 	return s
 }
 
-// Voters b and c have only the absent voter a as their peer. They meet at the addresses that 0.5.0 has stored.
-func TestVotersOfRelease(t *testing.T) {
+// Voters b and c have only the absent voter a as their peer. They meet at the addresses that a release has stored.
+func TestVotersOfRelease(t *testing.T) { testrelease.Run(t, archivedReleases, votersOfRelease) }
+
+func votersOfRelease(t *testing.T, commit string) {
 	synctest.Test(t, func(t *testing.T) {
-		s := releasedService(t, "voters")
+		s := releasedService(t, commit, "voters")
 		s.join("b", "a", &lockedLog{})
 		s.join("c", "a", &lockedLog{})
 		s.add("b", 1, 2)
 	})
 }
 
-// Data that 0.5.0 has set aside in [TestWipedFirstMember] stays so, until an operator decides.
-func TestSetAsideByRelease(t *testing.T) {
+// Data that a release has set aside in [TestWipedFirstMember] stays so, until an operator decides.
+func TestSetAsideByRelease(t *testing.T) { testrelease.Run(t, archivedReleases, setAsideByRelease) }
+
+func setAsideByRelease(t *testing.T, commit string) {
 	captureLog(t)
 	synctest.Test(t, func(t *testing.T) {
-		s := releasedService(t, "aside")
+		s := releasedService(t, commit, "aside")
 		ctx := testwait.Context(t)
 		a := s.start("a", "a")
 		_, err := a.Open(within(t, 10*time.Second), "shop")

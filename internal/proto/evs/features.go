@@ -74,7 +74,7 @@ const (
 		FeatureRules4
 	// Level1 has the changes of release 0.5.0.
 	Level1 = Level0 | 1<<flagBits
-	// Level2 has the changes of release 0.6.0.
+	// Level2 has the changes of release 0.6.0. It is frozen, so later changes and rules 6 need level 3.
 	Level2 = Level1 | 2<<flagBits
 )
 

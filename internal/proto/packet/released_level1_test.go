@@ -80,21 +80,27 @@ func level1Meanings() map[string]meaning {
 	}
 }
 
-// encode returns the packet that a daemon of level 1 sends, and its header.
-func (m meaning) encode() ([]byte, Header) {
+// encode returns the packet that a daemon of a level sends, and its header.
+func (m meaning) encode(level evs.Features) ([]byte, Header) {
 	s, b := NewSealer("sim", level1Sender), make([]byte, HeaderSize)
 	h := Header{Kind: m.kind, Sender: level1Sender.Inc, Counter: 1}
 	switch body := m.body.(type) {
 	case *Join:
-		h.Features, h.Condition = evs.Level1, CallsRoll
+		h.Features, h.Condition = level, CallsRoll
 		b = AppendJoin(b, body)
 		s.SealJoin(b, m.kind, h.Features, h.Condition)
 	case *Commit:
-		h.Features = evs.Level1
+		h.Features = level
 		b = AppendCommit(b, body)
 		s.SealCommit(b, h.Features)
 	case Claim:
 		b = AppendClaim(b, &body)
+		s.Seal(b, m.kind)
+	case *Token:
+		b = AppendToken(b, body)
+		s.Seal(b, m.kind)
+	case Offer:
+		b = AppendOffer(b, body)
 		s.Seal(b, m.kind)
 	case Roster:
 		b = AppendRoster(b, &body)
@@ -111,6 +117,11 @@ func (m meaning) parse(body []byte) (any, error) {
 		return ParseCommit(body)
 	case Claim:
 		return ParseClaim(body)
+	case *Token:
+		token := new(Token)
+		return token, ParseToken(body, token)
+	case Offer:
+		return ParseOffer(body)
 	}
 	return ParseRoster(body)
 }
@@ -119,17 +130,23 @@ func (m meaning) parse(body []byte) (any, error) {
 func TestLevel1AsReleased(t *testing.T) {
 	packets := recordedPackets(t, "testdata/139d1700.txt")
 	for form, want := range level1Meanings() {
-		sent, header := want.encode()
+		sent, header := want.encode(evs.Level1)
 		if !bytes.Equal(sent, packets[form]) {
 			t.Errorf("FROZEN: %s:\n got %x\nwant %x", form, sent, packets[form])
 		}
-		h, body, err := Open(ClusterID("sim"), packets[form])
-		if err != nil || h != header {
-			t.Errorf("FROZEN: %s has the header %+v, want %+v: %v", form, h, header, err)
-		}
-		got, err := want.parse(body)
-		if err != nil || !reflect.DeepEqual(got, want.body) {
-			t.Errorf("FROZEN: %s, %v:\n got %+v\nwant %+v", form, err, got, want.body)
-		}
+		want.checkParsed(t, form, packets[form], header)
+	}
+}
+
+// checkParsed checks that a recorded packet has this meaning and the header.
+func (m meaning) checkParsed(t *testing.T, form string, recorded []byte, header Header) {
+	t.Helper()
+	h, body, err := Open(ClusterID("sim"), recorded)
+	if err != nil || h != header {
+		t.Errorf("FROZEN: %s has the header %+v, want %+v: %v", form, h, header, err)
+	}
+	got, err := m.parse(body)
+	if err != nil || !reflect.DeepEqual(got, m.body) {
+		t.Errorf("FROZEN: %s, %v:\n got %+v\nwant %+v", form, err, got, m.body)
 	}
 }

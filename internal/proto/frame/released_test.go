@@ -1,0 +1,22 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package frame
+
+import (
+	"testing"
+
+	"evensong/internal/testing/testrelease"
+)
+
+// The additions of release 0.6.0 to the Evensong protocol are frozen.
+func TestNativeFramesAsReleased(t *testing.T) {
+	hello := NativeHello{User: "x", Program: "shop", ChecksCluster: true}
+	for form, sent := range map[string][]byte{
+		"hello that checks the cluster": hello.Append(nil),
+		"DATA with early reads":         AppendNativeData(nil, &NativeDataInfo{Flags: NativeDataEarly, Epoch: 1}),
+		"early READ":                    AppendNativeReadWith(nil, 2, NativeReadEarly),
+		"early READY":                   AppendNativeReady(nil, NativeReadyInfo{Request: 2, Position: 3, Early: true}),
+	} {
+		testrelease.Frozen(t, testrelease.WithSites, form, sent)
+	}
+}

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package update
+
+import (
+	"reflect"
+	"testing"
+
+	"evensong/internal/testing/testrelease"
+)
+
+// Batches are frozen: this source writes, reads and exports them as release 0.6.0 does.
+func TestBatchesAsReleased(t *testing.T) {
+	want := Envelope{
+		Time: 1, Version: 2, Results: Results{Since: 300, Seen: 400, Sum: 5, Shape: 6}, Number: 700, Sender: []byte("x"),
+	}
+	want.Add(8, []byte("first"))
+	want.Add(9, make([]byte, 128)) // its length needs two bytes
+	got, err := ParseEnvelope(testrelease.Frozen(t, testrelease.WithSites, "batch", want.Append(nil)))
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("FROZEN: %v:\n got %+v\nwant %+v", err, got, want)
+	}
+	for i, single := range got.Singles {
+		testrelease.Frozen(t, testrelease.WithSites, "export "+ExportKey(PositionKey(10), i), single.Append(nil))
+	}
+	if MaxBatch != 256 {
+		t.Errorf("FROZEN: a batch has up to %d operations, want 256", MaxBatch)
+	}
+}
