@@ -24,7 +24,7 @@ jobs:
     outputs:
       steps: ${{ steps.list.outputs.steps }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - id: list
         run: echo "steps=$(.ci/run steps "$LANE" | jq -Rc 'split(" ")')" >>"$GITHUB_OUTPUT"
   step:
@@ -39,18 +39,18 @@ jobs:
       image: golang:1.26-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # tests build the releases from the history
       - run: git config --global --add safe.directory '*'
-      - uses: mamba-org/setup-micromamba@v2
-      - uses: actions/cache/restore@v4
+      - uses: mamba-org/setup-micromamba@v3
+      - uses: actions/cache/restore@v6
         with:
           path: ${{ env.CACHES }}
           key: ${{ matrix.step }}-${{ github.sha }}
           restore-keys: ${{ matrix.step }}-
       - run: .ci/run ${{ matrix.step }}
-      - uses: actions/cache/save@v4
+      - uses: actions/cache/save@v6
         if: github.event_name != 'workflow_dispatch' && github.ref_name == 'main' # more copies would evict each other
         with:
           path: ${{ env.CACHES }}
@@ -60,7 +60,7 @@ jobs:
         run: |
           git ls-files --others '*/testdata/fuzz/*' | xargs -r git add --intent-to-add
           git diff | tee "$RESULTS/${{ matrix.step }}.patch"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: results-${{ matrix.step }}
@@ -72,17 +72,30 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - run: test "${{ needs.step.result }}" = success
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           path: ${{ env.RESULTS }}
           merge-multiple: true
       - run: .ci/run skips "$LANE"
+  next-go: # the README's tests, because Go 1.27 has another implementation of encoding/json
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.27"
+          check-latest: true
+          cache-dependency-path: "**/go.sum"
+      - run: go test work
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.26"
           check-latest: true
