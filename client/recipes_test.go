@@ -18,7 +18,7 @@ func TestRecipes(t *testing.T) {
 		return strings.Join(lines, "\n")
 	}
 	var examples strings.Builder
-	for _, file := range []string{"example_test.go", "../vsync/state_example_test.go", "../evensongtest/example_test.go"} {
+	for _, file := range []string{"example_test.go", "../evensongtest/example_test.go"} {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

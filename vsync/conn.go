@@ -44,13 +44,13 @@ type Conn struct {
 
 	in       inbox.Inbox[Event]
 	received received
-	// replicated is the group of the session's Replica, or nil.
-	replicated atomic.Pointer[string]
+	// replica runs the session's Replica, or is nil.
+	replica atomic.Pointer[runner]
 
 	// ctx ends with the session. It limits the messages of the flush protocol.
 	ctx    context.Context
 	cancel context.CancelFunc
-	// work are the goroutines of the session: the pump, and requests to evict.
+	// work are the goroutines of the session: the pump, requests to evict, and the sender of a Replica.
 	work sync.WaitGroup
 
 	// lock protects the fields below. It is a channel, so a context can end the wait for it. Its holder may wait for
@@ -67,6 +67,9 @@ type Conn struct {
 	stuck   []*Stuck
 	ended   bool           // the session is over; do not set the timer
 	primary client.Primary // the last value from the underlying session
+	// attached is the replica, once it takes the events in place of the receive queue. paused means that it is full.
+	attached *runner
+	paused   bool
 }
 
 // Dial opens a session with a daemon. It accepts the same addresses as [client.Dial], and returns the same errors.
@@ -166,8 +169,15 @@ func (c *Conn) Events(ctx context.Context) iter.Seq2[Event, error] {
 	return inbox.Loop(ctx, c.Next, receiveError, client.ErrClosed)
 }
 
-// Buffered returns the number of events that Next can return without waiting.
-func (c *Conn) Buffered() int { return c.in.Len() }
+// Buffered returns the number of events that Next can return without waiting. With a [Replica], it returns the number
+// of queued callbacks.
+func (c *Conn) Buffered() int {
+	l := c.replica.Load()
+	if l != nil {
+		return l.queued()
+	}
+	return c.in.Len()
+}
 
 // More returns the result of Buffered.
 //
@@ -214,13 +224,26 @@ func (c *Conn) pump() {
 		c.handle(ev)
 		// Handle all waiting events at once. Senders compete for the lock, and one message between two events could
 		// make this session a slow reader.
-		for err == nil && c.under.Buffered() > 0 && !c.in.Full() {
+		for err == nil && c.under.Buffered() > 0 && !c.isFull() {
 			if ev, err = c.under.Next(c.ctx); err == nil {
 				c.handle(ev)
 			}
 		}
+		paused := c.paused
+		c.paused = false
 		c.release()
+		if paused {
+			c.replica.Load().awaitSpace()
+		}
 	}
+}
+
+// isFull reports whether the pump must stop reading. The caller holds the lock.
+func (c *Conn) isFull() bool {
+	if c.attached != nil {
+		return c.paused
+	}
+	return c.in.Full()
 }
 
 // handle passes one event to the machine and performs the effects. The caller holds the lock.
@@ -269,6 +292,11 @@ func (c *Conn) perform() (failed error) {
 	for i := range c.fx.Events {
 		c.deliver(&c.fx.Events[i])
 	}
+	for _, n := range c.fx.Notes {
+		if c.attached != nil && n.Kind == flush.NoteDrop {
+			c.attached.handleDrop(n)
+		}
+	}
 	c.fx.Reset()
 	c.arm()
 	return failed
@@ -297,8 +325,13 @@ func (c *Conn) deliver(e *flush.Event) {
 func (c *Conn) evict(e *flush.Event) {
 	stuck := &Stuck{Group: e.Group, ID: client.ViewID(e.ID), Members: e.Members, Silent: e.Silent}
 	can, ok := c.under.(evicter)
-	if !ok {
+	switch {
+	case !ok:
 		stuck.Err = ErrCannotEvict
+	case c.attached != nil && !c.attached.mayEvict(e.Group):
+		stuck.Err = errNoStateToEvict
+	}
+	if stuck.Err != nil {
 		c.put(stuck)
 		return
 	}

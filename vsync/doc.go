@@ -9,7 +9,7 @@
 // Before a view ends, each member receives a [FlushRequest]. It sends its last messages to the old members, and answers
 // with [Conn.Flush]. The new view begins when all members have answered.
 //
-//	c, err := vsync.Dial(ctx, "4803@localhost")
+//	c, err := vsync.Dial(ctx, "evensong://localhost")
 //	if err != nil {
 //		log.Fatal(err)
 //	}

@@ -34,6 +34,10 @@ const (
 // ErrCannotEvict is the value of [Stuck.Err] if the session uses the Spread protocol, which cannot remove members.
 var ErrCannotEvict = errors.New("this daemon cannot remove a member that does not answer")
 
+// errNoStateToEvict is the value of [Stuck.Err] at a [Replica] that lacks the group's state.
+var errNoStateToEvict = errors.New("this member does not evict them, because they may have the only copy of the state; " +
+	"stop them if they hang or run no Replica")
+
 // codes are the numbers that Spread's flush library returns for each refusal.
 var codes = [...]client.Code{
 	flush.RefuseGroup: ErrIllegalGroup, flush.RefuseState: ErrIllegalState, flush.RefuseType: ErrIllegalMessageType,

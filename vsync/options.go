@@ -53,7 +53,8 @@ func WithAutoFlush() Option { return func(o *options) { o.autoFlush = true } }
 func WithFlushTimeout(d time.Duration) Option { return func(o *options) { o.flushTimeout = d } }
 
 // WithReceiveQueue sets how many bytes of events wait for Next, in addition to the queue of the underlying session.
-// The default is 1 MiB. When the queue is full, the session stops reading.
+// The default is 1 MiB. When the queue is full, the session stops reading. For a [Replica], the larger of this size and
+// its MaxBacklog applies.
 func WithReceiveQueue(bytes int) Option { return func(o *options) { o.receiveQueue = bytes } }
 
 func newOptions(opts []Option) (options, error) {

@@ -12,8 +12,12 @@ import (
 // eventBytes is the size of an event in the receive queue, in addition to its data.
 const eventBytes = 160
 
-// put adds an event to the receive queue.
+// put adds an event to the receive queue, or passes it to the Replica. The caller holds the lock.
 func (c *Conn) put(ev Event) {
+	if c.attached != nil {
+		c.attached.handle(ev)
+		return
+	}
 	n := eventBytes
 	if m, ok := ev.(*Message); ok {
 		n += len(m.Data)

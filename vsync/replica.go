@@ -7,11 +7,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"strings"
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/flush"
 	"evensong/internal/proto/transfer"
 )
 
@@ -34,41 +34,64 @@ var (
 	ErrBacklogFull = transfer.ErrBacklog
 )
 
+// ErrStalled is an error of [Conn.Send] to the group of a [Replica]: no member with the state makes progress, and one has
+// a full [Replica.MaxBacklog]. The update was not sent, and the session stays open. [Replica.Warn] also receives it at a
+// stalled member that the group has left behind.
+var ErrStalled = transfer.ErrStalled
+
 // A Replica keeps a program's state equal at all members of a group. Set Apply, Save and Load, and call [Replica.Run]
 // at every member. To change the state, send a message to the group with [Conn.Send], once Ready has been called.
 //
 // A new member receives a snapshot from another member, the donor, while the group continues to work. If no member has
 // a state yet, the initial state of one member becomes the state of all.
 //
-// In a network partition each side continues. When the sides merge, one state wins and the changes of the others are
-// discarded. Use package replicated if a change must never be lost.
+// In a network partition each side continues. When the sides merge, one state wins. If several sides have made updates,
+// those of the losers are discarded. Use package replicated if an update must never be lost.
 //
-// Run calls the callbacks one at a time, in its own goroutine. Other goroutines that read the state need a lock. Send
-// messages from another goroutine: Send waits during a view change, which cannot end while the receive queue is full.
+// Run calls the callbacks one at a time, in its own goroutine. Other goroutines that read the state need a lock. The
+// session keeps reading during a callback, and queues the updates.
+//
+// # Flow control
+//
+// Send waits while a member has used half of its MaxBacklog, so a sender cannot outrun the replicas. It does not wait for
+// a member that has stalled: see Timeout. When the queue of that member is full, the group continues without it, and the
+// member fetches the state again later. If no member with the state makes progress, Send returns [ErrStalled] instead.
+//
+// Callbacks may send, and only wait for a full queue. Avoid sending under a lock that a callback needs. It cannot
+// deadlock, but it stalls this member when Send has to wait.
 type Replica struct {
-	// Apply changes the state by an Agreed or Safe message to the whole group. It must be deterministic, and only Apply
-	// and Load may change the state. After a merge, a member can apply a message to its losing state, and again to the
-	// state that replaces it.
+	// Apply changes the state by an update, which is an Agreed or Safe message to the whole group. It must be
+	// deterministic, and only Apply, ApplyView and Load may change the state. After a merge, a member can apply an update
+	// to its losing state, and again to the state that replaces it.
 	Apply func(m *Message)
 	// Save writes a snapshot of the state. The donor and the receivers keep it in memory during the transfer. If Save
-	// returns an error, the donor calls Warn and continues, and Run fails at the receivers.
+	// returns an error or panics, the donor calls Warn and continues. Run fails at receivers without a state, and the
+	// others try again after Timeout.
 	Save func(w io.Writer) error
 	// Load replaces the whole state by a snapshot, which has arrived completely. If Load returns an error, Run returns
 	// it, so that no other member receives a half-loaded state.
 	Load func(r io.Reader) error
 
-	// Ready, if set, is called when this member has the group's state: once after it joins, and after each replacement.
+	// Ready, if set, is called when this member has the group's state: after it joins, after each replacement, and when
+	// a state that was Obsolete continues after all.
 	Ready func()
-	// BeforeReplace, if set, is called just before Load replaces a state that has lost a merge. That state is still
-	// intact, so the program can rescue its changes. It is not called before the first Ready.
+	// BeforeReplace, if set, is called just before Load replaces a state that has lost a merge or has fallen behind. That
+	// state is still intact, so the program can rescue its changes. It is not called for an initial state.
 	BeforeReplace func(winner Candidate)
 
-	// Choose, if set, returns the index of the state that wins when a view has several. That includes the initial
-	// states of members that start together. One member calls Choose, and all follow its result. A view change during
-	// the transfer repeats the choice.
+	// Choose, if set, returns the index of the state that wins when a view has several. While no state has had an update,
+	// that includes the initial states of joiners. One member calls Choose, and all follow its result. A view change
+	// during the transfer repeats the choice.
 	//
-	// The default choice has index 0. An untouched state, to which its side has never applied a message, loses to any
-	// other. Otherwise the state with the most members wins, and then the one with the most messages.
+	// The default choice has index 0. The first of these rules that tells two candidates apart orders them:
+	//
+	//  1. An initial state loses.
+	//  2. A state without updates since the split loses.
+	//  3. Of two origins, the older one wins.
+	//  4. A state whose last update had the primary mark wins, and of two such states the one with the later mark.
+	//  5. The state with more members wins, and then the one with more updates.
+	//
+	// Beside a member of 0.6.0, a state that never had an update loses, and then only the last rule applies.
 	Choose func(candidates []Candidate) int
 	// Summary, if set, describes the state for Choose in at most 1,024 bytes, such as a version number. It is called
 	// when a view begins, also before Ready.
@@ -77,16 +100,32 @@ type Replica struct {
 	// Event, if set, receives the session's other events as they arrive, also before Ready. These include views,
 	// subgroup messages, messages below Agreed, and the events of other groups. It must not change the state.
 	Event func(ev Event)
-	// Warn receives problems that do not end Run, such as a malformed message. By default they go to package slog.
+	// Warn receives problems that do not end Run, such as a dropped message. By default they go to Logger.
 	Warn func(err error)
 
 	// Timeout limits the wait for an answer of another member, not the whole transfer. It must exceed the time of Save
-	// and Load, and be the same at all members. After a timeout, Run fails before the first Ready, and calls Warn after
-	// it. Zero means one minute.
+	// and Load, and be the same at all members. After a timeout, Run fails at a member without a state, and calls Warn
+	// at any other. A member has stalled after Timeout in Save, BeforeReplace or Load, and after a sixth of it in
+	// another callback. Zero means one minute.
 	Timeout time.Duration
-	// MaxBacklog limits the bytes of messages that this member buffers while it receives a snapshot. Each message
-	// counts 256 bytes more than its data. Zero means 64 MiB.
+	// MaxBacklog is this member's budget in bytes for messages that wait for a callback or for a snapshot. Each message
+	// counts 256 bytes more than its data. A smaller budget keeps a slow member closer to the senders. Flow control
+	// assumes at least 1 MiB. Zero means 64 MiB.
 	MaxBacklog int
+
+	// History, if set, lets the program bring its state into the group. Run keeps it up to date, so pass the same one to
+	// the next Run after a lost session, or store it on disk with the state. That state is a candidate, and
+	// BeforeReplace precedes its replacement. Without a History, each Run begins with an initial state.
+	History *History
+	// ApplyView, if set, changes the state when a view begins, for example to remove departed members from a presence
+	// list. It is ordered like an update, and must be deterministic. A joiner does not get the views that its snapshot
+	// includes. Set it at all members; otherwise they call Warn. Views do not count as updates in a merge.
+	ApplyView func(members []string)
+	// Obsolete, if set, is called as soon as this member's state has lost a merge or has fallen behind, ahead of the
+	// queued updates. Stop serving the state until the next Ready.
+	Obsolete func(winner Candidate)
+	// Logger receives each replacement of the state, and the warnings if Warn is not set. Nil means [slog.Default].
+	Logger *slog.Logger
 }
 
 // A Candidate is one of the different states with which members began a view.
@@ -95,8 +134,19 @@ type Candidate struct {
 	Members []string
 	// Applied is the number of messages that have led from an initial state to this one.
 	Applied uint64
-	// Summary is the result of [Replica.Summary] at the first of Members.
+	// Summary is the result of [Replica.Summary] at one of Members.
 	Summary []byte
+	// Origin identifies the initial state from which this one descends, and Age is the time since that became the state
+	// of a group. A state that only members of 0.6.0 have looks like a new origin.
+	Origin uint64
+	Age    time.Duration
+	// SinceSplit is the number of updates that this state has beyond the closest other candidate. It is zero if another
+	// candidate has all its updates. Beside a member of 0.6.0 it is unknown, and equals Applied.
+	SinceSplit uint64
+	// Primary reports that the last update before the merge had the primary mark. It needs [client.WithPrimary].
+	Primary bool
+	// Initial reports that this is the state of a joiner, which has never been the state of a group.
+	Initial bool
 }
 
 // Run joins the group, unless the session has done so, and handles all events of the session. The session needs
@@ -107,78 +157,29 @@ type Candidate struct {
 // is lost, or this member cannot get the state. Unless it refuses its arguments with [ErrIllegalParam], Run closes the
 // session, so that the other members do not wait for this one.
 func (r Replica) Run(ctx context.Context, c *Conn, group string) error {
-	err := r.claim(c, group)
+	r.History = cmp.Or(r.History, new(History))
+	l, err := r.claim(c, group)
 	if err != nil {
 		return &client.Error{Op: op("replicate", group), Code: ErrIllegalParam, Detail: err.Error()}
 	}
 	defer c.Close()
-	loop := replicaLoop{Replica: r, conn: c, group: group, machine: transfer.New(transfer.Config{
-		Private:      c.PrivateGroup(),
-		Timeout:      cmp.Or(r.Timeout, defaultTransferTimeout),
-		BacklogBytes: cmp.Or(r.MaxBacklog, defaultMaxBacklog),
-	})}
-	return loop.run(ctx)
+	defer r.History.end()
+	return l.run(ctx)
 }
 
 // claim checks the arguments of Run, and reserves the session.
-func (r Replica) claim(c *Conn, group string) error {
+func (r Replica) claim(c *Conn, group string) (*runner, error) {
 	switch {
 	case r.Apply == nil || r.Save == nil || r.Load == nil:
-		return errors.New("set Apply, Save and Load")
+		return nil, errors.New("set Apply, Save and Load")
 	case r.Timeout < 0 || r.MaxBacklog < 0:
-		return errors.New("use zero or more for Timeout and MaxBacklog")
+		return nil, errors.New("use zero or more for Timeout and MaxBacklog")
 	case strings.HasPrefix(group, "#"):
-		return errors.New("a private group cannot have replicas")
+		return nil, errors.New("a private group cannot have replicas")
 	case !c.opts.autoFlush:
-		return errors.New("open the session with WithAutoFlush")
+		return nil, errors.New("open the session with WithAutoFlush")
 	case c.received.of(group).view != client.ViewID{}:
-		return errors.New("the program has already received a view of the group; call Run first")
-	case !c.replicated.CompareAndSwap(nil, &group):
-		return errors.New("the session already has a Replica; open one session for each")
+		return nil, errors.New("the program has already received a view of the group; call Run first")
 	}
-	return nil
-}
-
-// mayUpdate refuses a message that not all replicas of the group would apply.
-func (c *Conn) mayUpdate(group string, service client.Service, messType int16) error {
-	replicated := c.replicated.Load()
-	switch {
-	case replicated == nil || *replicated != group:
-		return nil
-	case messType == transferType:
-		return &client.Error{Op: op("multicast to", group), Code: ErrIllegalMessageType,
-			Detail: "a Replica reserves MinMessageType; use a larger type"}
-	case service&client.SelfDiscard != 0:
-		return &client.Error{Op: op("multicast to", group), Code: ErrIllegalService,
-			Detail: "a Replica must apply its own messages; send without SelfDiscard"}
-	}
-	return nil
-}
-
-// castInView sends a message of the transfer protocol, or drops it if the view is over. It must not wait for the next
-// view as Multicast does, because its caller is the only reader of the receive queue.
-func (c *Conn) castInView(ctx context.Context, group string, view client.ViewID, to []string, data []byte) error {
-	err := c.acquire(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.release()
-	defer c.fx.Reset()
-	installed, _ := c.machine.Installed(group)
-	if client.ViewID(installed) != view {
-		return nil
-	}
-	if to == nil {
-		err = c.machine.Multicast(group, flush.Agreed, transferType, nil, &c.fx)
-	} else {
-		err = c.machine.Subgroupcast(group, to, flush.Agreed, transferType, nil, &c.fx)
-	}
-	if errors.Is(err, flush.RefuseState) || errors.Is(err, flush.RefuseGroup) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	s := &c.fx.Sends[0]
-	return c.under.MulticastParts(ctx, client.Service(s.Service), s.Type, [][]byte{data, s.Tail}, s.Groups...)
+	return r.History.begin(r, c, group)
 }

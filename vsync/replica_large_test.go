@@ -85,3 +85,24 @@ func transferOnSockets(t *testing.T, size int64) {
 		t.Error("BOUNDED: the transfer keeps too much memory")
 	}
 }
+
+func TestGigabyteWithSlowApply(t *testing.T) {
+	testlong.Test(t, "large data")
+	const updates, size = 16_000, 64_000
+	c, wait := startReplicas(t, updates, func(count int) {
+		if count%10 == 0 {
+			time.Sleep(15 * time.Millisecond)
+		}
+	})
+	base := liveHeap()
+	var growth int64
+	for range 20 {
+		sendUpdates(t, c, updates/20, size)
+		growth = max(growth, liveHeap()-base)
+	}
+	wait()
+	t.Logf("the heap of three replicas and their daemons grows by %d MB", growth/1e6)
+	if growth > 3*64<<20 {
+		t.Error("BOUNDED: the replicas exceed their budgets")
+	}
+}

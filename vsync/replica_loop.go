@@ -3,44 +3,36 @@
 package vsync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime/debug"
 	"slices"
 
 	"evensong/client"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/transfer"
 )
 
-// errStopped ends the loop when the program has closed the session or left the group.
-var errStopped = errors.New("stopped by the program")
-
-// replicaLoop connects a transfer machine to a session and to the program's callbacks.
-type replicaLoop struct {
-	Replica
-	conn    *Conn
-	group   string
-	view    client.ViewID
-	machine *transfer.Machine
-	fx      transfer.Effects
-}
-
-func (l *replicaLoop) run(ctx context.Context) error {
-	err := sessionError(l.conn.Join(ctx, l.group))
+// run joins the group, and performs the machine's tasks until one of them fails.
+func (l *runner) run(ctx context.Context) error {
+	err := l.attach(ctx)
+	if err == nil {
+		err = sessionError(l.conn.Join(ctx, l.group))
+	}
 	refusal, ok := errors.AsType[*client.Error](err)
 	if ok && refusal.Reason == "membership" {
 		err = nil // the program has joined already
 	}
+	var task transfer.Task
+	var result transfer.Result
 	for err == nil {
-		err = l.receive(ctx)
-		for i := 0; err == nil && i < len(l.fx); i++ { // Choose and Save append further effects
-			err = l.perform(ctx, l.fx[i])
+		task, err = l.next(ctx, result)
+		if err == nil {
+			result, err = l.perform(&task)
 		}
-		clear(l.fx)
-		l.fx = l.fx[:0]
 	}
 	if errors.Is(err, errStopped) {
 		return nil
@@ -48,141 +40,138 @@ func (l *replicaLoop) run(ctx context.Context) error {
 	return &client.Error{Op: op("replicate", l.group), Err: err}
 }
 
-// sessionError tells the end of this session from an error of a callback that also matches ErrClosed.
-func sessionError(err error) error {
+// next gives the machine the result of the last task, and waits for the next one.
+func (l *runner) next(ctx context.Context, result transfer.Result) (task transfer.Task, err error) {
+	for ok := false; ; {
+		err = l.checkEnd(ctx)
+		l.mu.Lock()
+		now := l.conn.now()
+		if l.machine.Running() != 0 {
+			l.machine.HandleDone(now, result, &l.fx)
+		}
+		if err == nil {
+			task, ok = l.machine.NextTask(now)
+		}
+		l.idle = !ok
+		l.unlock()
+		if ok || err != nil {
+			return task, err
+		}
+		select {
+		case <-l.hasTasks:
+		case <-l.conn.ctx.Done():
+		case <-ctx.Done():
+		}
+	}
+}
+
+// checkEnd returns an error if Run must end at once. After a lost session, the program still applies the updates that
+// have arrived, because no other member may have them.
+func (l *runner) checkEnd(ctx context.Context) error {
+	if ctx.Err() != nil || l.conn.ctx.Err() == nil {
+		return ctx.Err()
+	}
+	_, _, err := l.conn.in.Poll()
 	if errors.Is(err, client.ErrClosed) {
 		return errStopped
 	}
-	return err
-}
-
-// receive gives the machine its next input. Waiting events come before a timeout, so that a slow callback of this
-// member does not make other members look silent.
-func (l *replicaLoop) receive(ctx context.Context) error {
-	wait := ctx
-	at := l.machine.Deadline()
-	if at != 0 {
-		var cancel context.CancelFunc
-		wait, cancel = context.WithTimeout(ctx, at-l.conn.now())
-		defer cancel()
-	}
-	ev, err := l.conn.Next(wait)
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case err == nil:
-		return l.handle(ev)
-	case errors.Is(err, wait.Err()):
-		l.machine.Advance(l.conn.now(), &l.fx)
-		return nil
-	}
-	return sessionError(err)
-}
-
-func (l *replicaLoop) handle(ev Event) (err error) {
-	if ev.GroupName() == l.group {
-		switch ev := ev.(type) {
-		case *Message:
-			l.handleMessage(ev)
-			return nil
-		case *View:
-			err = l.handleView(ev)
-		case *GaveUp:
-			err = errors.New(ev.String())
-		case *Rejected:
-			if ev.Request == client.RequestJoin {
-				err = &client.Error{Code: client.ErrAuth, Detail: ev.String()}
-			}
-		case *SelfLeave:
-			err = errStopped
-			if ev.Evicted {
-				err = errors.New("another member or an operator has evicted this member")
-			}
-		}
-	}
-	if l.Event != nil {
-		l.Event(ev)
-		return err
-	}
-	switch ev.(type) {
-	case *Stuck, *Rejected:
-		l.warn(errors.New(ev.String()))
-	}
-	return err
-}
-
-func (l *replicaLoop) handleMessage(m *Message) {
-	ordered := m.Service&(client.Agreed|client.Safe) != 0
-	switch {
-	case ordered && m.Type == transferType:
-		l.machine.HandleMessage(l.conn.now(), m.Sender, m.Data, &l.fx)
-	case ordered && !m.Subgroup:
-		l.machine.HandleUpdate(m.Sender, m.Type, m.Data, m, &l.fx)
-	case l.Event != nil:
-		l.Event(m)
-	default:
-		l.warn(fmt.Errorf("message of %s not applied: send it as Agreed or Safe to the whole group", m.Sender))
-	}
-}
-
-func (l *replicaLoop) handleView(v *View) error {
-	var summary []byte
-	if l.Summary != nil {
-		summary = l.Summary()
-	}
-	if len(summary) > transfer.MaxSummaryBytes {
-		return fmt.Errorf("summary too long (%d > %d bytes)", len(summary), transfer.MaxSummaryBytes)
-	}
-	l.view = v.ID
-	l.machine.HandleView(l.conn.now(), evs.ViewID(v.ID), v.Members, summary, &l.fx)
+	l.end(err)
 	return nil
 }
 
-func (l *replicaLoop) perform(ctx context.Context, e transfer.Effect) error {
-	switch e.Action {
-	case transfer.Send:
-		return sessionError(l.conn.castInView(ctx, l.group, l.view, e.To, e.Data))
+// perform calls the program. An error ends Run.
+func (l *runner) perform(t *transfer.Task) (result transfer.Result, err error) {
+	switch t.Action {
 	case transfer.Apply:
-		m := e.Update.(*Message)
-		if e.Buffered {
+		m := t.Ref.(*Message)
+		if t.Shared {
 			m = new(*m)
 			m.Groups, m.Data = slices.Clone(m.Groups), slices.Clone(m.Data)
 		}
 		l.Apply(m)
+	case transfer.ApplyView:
+		l.ApplyView(slices.Clone(t.Ref.([]string)))
+	case transfer.Deliver:
+		l.deliver(t.Ref.(Event))
+	case transfer.Summarize:
+		result.Summary = slices.Clone(l.Summary())
+		if len(result.Summary) > transfer.MaxSummaryBytes {
+			err = fmt.Errorf("summary too long (%d > %d bytes)", len(result.Summary), transfer.MaxSummaryBytes)
+		}
 	case transfer.Choose:
-		l.machine.HandleChoice(l.choose(e.Candidates), &l.fx)
+		result.Choice = l.choose(t.Candidates)
+	case transfer.Obsolete:
+		l.Obsolete(outCandidate(t.Candidates[0]))
 	case transfer.Save:
-		var w chunkWriter
-		err := l.Save(&w)
-		if err != nil {
-			l.warn(fmt.Errorf("save state: %w", err))
-		}
-		l.machine.HandleSaved(l.conn.now(), w.chunks, err, &l.fx)
+		result.Chunks, result.Err = l.save()
 	case transfer.Replace:
-		if l.BeforeReplace != nil {
-			l.BeforeReplace(outCandidate(e.Candidates[0]))
-		}
+		l.beforeReplace(outCandidate(t.Candidates[0]), t.Conflict)
 	case transfer.Load:
-		err := l.Load(new(net.Buffers(e.Chunks))) // the reader releases each chunk that it has read
+		err = l.Load(new(net.Buffers(t.Chunks))) // the reader releases each chunk that it has read
+		clear(t.Chunks)
 		if err != nil {
-			return fmt.Errorf("load state: %w", err)
+			err = fmt.Errorf("load state: %w", err)
 		}
 	case transfer.Ready:
 		if l.Ready != nil {
 			l.Ready()
 		}
 	case transfer.Warn:
-		l.warn(e.Err)
+		l.warn(t.Err)
 	case transfer.Fail:
-		return e.Err
+		err = t.Err
 	}
-	return nil
+	return result, err
 }
 
-func (l *replicaLoop) choose(all []transfer.Candidate) int {
-	if l.Choose == nil {
-		return 0
+func (l *runner) deliver(ev Event) {
+	if l.Event != nil {
+		l.Event(ev)
+		return
 	}
+	switch ev := ev.(type) {
+	case *Stuck, *Rejected:
+		l.warn(errors.New(ev.String()))
+	case *Message:
+		l.warn(fmt.Errorf("message of %s not applied: send it as Agreed or Safe to the whole group, or set Event",
+			ev.Sender))
+	}
+}
+
+// save survives a panic. All holders run the same Save, so one join would otherwise end them all in turn.
+func (l *runner) save() (chunks [][]byte, err error) {
+	defer func() {
+		p := recover()
+		switch {
+		case p != nil:
+			err = fmt.Errorf("panic: %v", p)
+			l.warn(fmt.Errorf("save state: %w\n%s", err, debug.Stack()))
+		case err != nil:
+			l.warn(fmt.Errorf("save state: %w", err))
+		}
+	}()
+	var w chunkWriter
+	err = l.Save(&w)
+	return w.chunks, err
+}
+
+func (l *runner) beforeReplace(winner Candidate, conflict bool) {
+	log := l.logger().With("winner", winner.Members, "applied", winner.Applied)
+	if conflict {
+		log.Warn("vsync replica replaces its state, and discards the updates that the winner lacks")
+	} else {
+		log.Info("vsync replica replaces its state by one that has all its updates")
+	}
+	if l.BeforeReplace != nil {
+		l.BeforeReplace(winner)
+	}
+}
+
+func (l *runner) logger() *slog.Logger {
+	return cmp.Or(l.Logger, slog.Default()).With("group", l.group, "session", l.conn.PrivateGroup())
+}
+
+func (l *runner) choose(all []transfer.Candidate) int {
 	candidates := make([]Candidate, len(all))
 	for i, c := range all {
 		candidates[i] = outCandidate(c)
@@ -200,12 +189,15 @@ func (l *replicaLoop) choose(all []transfer.Candidate) int {
 }
 
 func outCandidate(c transfer.Candidate) Candidate {
-	return Candidate{Members: slices.Clone(c.Members), Applied: c.Applied, Summary: slices.Clone(c.Summary)}
+	return Candidate{
+		Members: slices.Clone(c.Members), Applied: c.Applied, Summary: slices.Clone(c.Summary),
+		Origin: c.Origin, Age: c.Age, SinceSplit: c.SinceSplit, Primary: c.Mark != 0, Initial: c.Initial,
+	}
 }
 
-func (l *replicaLoop) warn(err error) {
+func (l *runner) warn(err error) {
 	if l.Warn == nil {
-		slog.Warn("vsync replica has a problem", "group", l.group, "reason", err)
+		l.logger().Warn("vsync replica has a problem", "reason", err)
 		return
 	}
 	l.Warn(&client.Error{Op: op("replicate", l.group), Err: err})

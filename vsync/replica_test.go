@@ -178,16 +178,19 @@ func TestMergeChoice(t *testing.T) {
 		{name: "out of range", choose: func(string, candidates) int { return -1 }},
 	} {
 		inWorld(t, distant, func(w *world) {
-			w.split("a")
 			a, b := w.add("a"), w.add("b")
 			for _, m := range []*member{a, b, w.add("b")} {
 				w.run(m, func(r *vsync.Replica) {
+					r.Summary = func() []byte { return []byte(m.PrivateGroup()) }
 					if tc.choose != nil {
 						r.Choose = func(all candidates) int { return tc.choose(m.PrivateGroup(), all) }
 					}
 				})
 			}
 			w.settle()
+			w.split("a")
+			w.sleep(time.Second)
+			a.replaced, b.replaced = 0, 0
 			w.send(a)
 			w.send(a)
 			if !tc.untouched {
@@ -196,8 +199,9 @@ func TestMergeChoice(t *testing.T) {
 			w.sleep(time.Second)
 			w.wait(w.Heal)
 			w.settle()
-			if (b.state.Origin == a.PrivateGroup()) != tc.aWins || a.replaced+b.replaced != 1 {
-				w.t.Errorf("CHOICE: %s: %s wins, with %d replacements", tc.name, b.state.Origin, a.replaced+b.replaced)
+			winner := b.state.Entries[0].Sender
+			if (winner == a.PrivateGroup()) != tc.aWins || a.replaced+b.replaced != 1 {
+				w.t.Errorf("CHOICE: %s: %s wins, with %d replacements", tc.name, winner, a.replaced+b.replaced)
 			}
 		})
 	}
@@ -260,7 +264,8 @@ func TestStalledReceiver(t *testing.T) {
 				save := r.Save
 				r.Save = func(to io.Writer) error {
 					if a.saves == 0 {
-						noError(w.t, a.Unicast(w.t.Context(), "g", b.PrivateGroup(), client.Agreed, 0, nil))
+						flood := make([]byte, 2<<20) // the session reads until it has twice its budget
+						noError(w.t, a.Unicast(w.t.Context(), "g", b.PrivateGroup(), client.Agreed, 0, flood))
 					}
 					return save(to)
 				}
@@ -268,6 +273,7 @@ func TestStalledReceiver(t *testing.T) {
 			w.sleep(time.Second)
 			w.run(c)
 			w.run(b, func(r *vsync.Replica) {
+				r.MaxBacklog = 1 << 20
 				record := r.Event
 				r.Event = func(ev vsync.Event) {
 					record(ev)

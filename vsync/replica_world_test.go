@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -31,6 +32,7 @@ func TestMutants(t *testing.T) { testmutant.Run(t, "TestReplicaFaults") }
 type ledger struct {
 	Origin  string // the member whose initial state this was
 	Entries []entry
+	Views   uint32 // a checksum of the calls of ApplyView
 	Padding []byte
 }
 
@@ -45,6 +47,7 @@ type world struct {
 	*evensongtest.Cluster
 	t            *testing.T
 	paddingBytes int
+	primary      bool // sessions ask for the primary mark
 
 	mu      sync.Mutex
 	members []*member
@@ -97,7 +100,11 @@ func (w *world) until(what string, done func() bool) {
 
 func (w *world) dial(daemon, name string) (conn *vsync.Conn) {
 	var err error
-	w.wait(func() { conn, err = vsync.Wrap(w.Dial(daemon, client.WithName(name)), vsync.WithAutoFlush()) })
+	options := []client.Option{client.WithName(name)}
+	if w.primary {
+		options = append(options, client.WithPrimary())
+	}
+	w.wait(func() { conn, err = vsync.Wrap(w.Dial(daemon, options...), vsync.WithAutoFlush()) })
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -153,6 +160,7 @@ func (w *world) send(m *member) {
 
 func (w *world) replica(m *member) vsync.Replica {
 	return vsync.Replica{
+		Logger: slog.New(slog.DiscardHandler),
 		Apply: func(msg *vsync.Message) {
 			n, _ := strconv.Atoi(string(msg.Data))
 			clear(msg.Data) // the message belongs to the program
@@ -198,7 +206,7 @@ func (w *world) settle() {
 		if !m.ready {
 			w.t.Fatalf("LIVE: %s has no state in %v", m.PrivateGroup(), m.view)
 		}
-		w.checkHistory(m)
+		w.checkHistory(m.PrivateGroup(), m.state, m.view.ID)
 		other, ok := states[m.view.ID]
 		if ok && (other.Origin != m.state.Origin || !slices.Equal(other.Entries, m.state.Entries)) {
 			w.t.Fatalf("EQUAL: %s differs in %v", m.PrivateGroup(), m.view)
@@ -209,19 +217,19 @@ func (w *world) settle() {
 
 // checkHistory demands each message at most once, all messages of the current view, and of each earlier view a prefix
 // of each sender's messages.
-func (w *world) checkHistory(m *member) {
+func (w *world) checkHistory(name string, state ledger, view client.ViewID) {
 	w.t.Helper()
 	has := map[entry]bool{}
-	for _, e := range m.state.Entries {
+	for _, e := range state.Entries {
 		before := entry{e.View, e.Sender, e.Number - 1}
 		if has[e] || (w.applied[before] && !has[before]) {
-			w.t.Fatalf("ONCE: %s has %v twice or after a gap", m.PrivateGroup(), e)
+			w.t.Fatalf("ONCE: %s has %v twice or after a gap", name, e)
 		}
 		has[e] = true
 	}
 	for e := range w.applied {
-		if e.View == m.view.ID && !has[e] {
-			w.t.Fatalf("ONCE: %s lacks %v", m.PrivateGroup(), e)
+		if e.View == view && !has[e] {
+			w.t.Fatalf("ONCE: %s lacks %v", name, e)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func (c *Conn) Send(ctx context.Context, group string, data []byte) error {
 //
 // Multicast returns when the message is in the send buffer, as [client.Conn.Multicast] does. If the session is not a
 // member, it returns [ErrIllegalGroup]. Between Flush and the next view it returns [ErrIllegalState], or waits with
-// [WithAutoFlush].
+// [WithAutoFlush]. An update to the group of a [Replica] also waits for slow members.
 //
 // The arguments have another order than those of [client.Conn.Multicast], which takes several groups.
 func (c *Conn) Multicast(ctx context.Context, group string, service client.Service, messType int16, data []byte) error {
@@ -79,10 +79,14 @@ func (c *Conn) Multicast(ctx context.Context, group string, service client.Servi
 
 // MulticastParts is like Multicast, but joins several pieces of data into one message.
 func (c *Conn) MulticastParts(ctx context.Context, group string, service client.Service, messType int16, parts [][]byte) error {
-	err := c.mayUpdate(group, service, messType)
-	if err != nil {
-		return err
+	l := c.replica.Load()
+	if l != nil && l.group == group {
+		return l.multicast(ctx, service, messType, parts)
 	}
+	return c.multicast(ctx, group, service, messType, parts)
+}
+
+func (c *Conn) multicast(ctx context.Context, group string, service client.Service, messType int16, parts [][]byte) error {
 	return c.cast(ctx, "multicast to", group, parts, func() error {
 		return c.machine.Multicast(group, flush.Service(service), messType, nil, &c.fx)
 	})

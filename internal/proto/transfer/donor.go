@@ -21,10 +21,10 @@ const (
 
 // outgoing is a snapshot on its way to receivers. A donor has at most one, which bounds its memory.
 type outgoing struct {
-	id      digest
-	trail   digest   // of id, and of the updates and views after the snapshot
-	history history  // of the snapshot
-	chunks  [][]byte // nil until the snapshot is taken; the chunks below stable are released
+	id     digest
+	trail  digest   // of id, and of the updates and views after the snapshot
+	state  *State   // describes the snapshot; nil until BEGIN has arrived
+	chunks [][]byte // nil until the snapshot is taken; the chunks below stable are released
 
 	acked  map[string]uint32 // the number of chunks that each receiver has
 	stable uint32            // the number of chunks that all receivers have
@@ -47,14 +47,14 @@ func (o *outgoing) next() uint32        { return o.stable + uint32(len(o.flight)
 // donate resumes the transfer of an earlier view, and queues all other members that lack the state.
 func (m *Machine) donate(now time.Duration, fx *Effects) {
 	acked := map[string]uint32{}
-	for _, name := range m.members {
-		index := m.statuses[name].index
+	for _, p := range m.members {
+		name, index := p.name, p.status.index
 		switch {
-		case slices.Contains(m.winner.Members, name):
-		case m.out != nil && m.canResume(name) && m.out.canContinue(name, index):
+		case p.current || p.suspended:
+		case m.out != nil && m.canResume(p) && m.out.canContinue(name, index):
 			acked[name] = index
 		default:
-			m.queue = append(m.queue, name)
+			m.waiters = append(m.waiters, name)
 		}
 	}
 	if len(acked) == 0 {
@@ -62,55 +62,99 @@ func (m *Machine) donate(now time.Duration, fx *Effects) {
 		return
 	}
 	m.out.acked, m.out.flight = acked, nil
+	m.startStream(now, fx)
+}
+
+// startStream begins or resumes the transfer. It describes the snapshot each time, because a view change can lose that
+// message.
+func (m *Machine) startStream(now time.Duration, fx *Effects) {
 	m.out.progressAt = now
+	m.send(m.out.receivers(), extended{kind: extSnapshot, state: *m.out.state}.message(), fx)
 	m.stream(now, fx)
 }
 
 func (o *outgoing) canContinue(name string, index uint32) bool {
 	acked, ok := o.acked[name]
-	return ok && acked <= index && index < uint32(len(o.chunks))
+	return ok && acked <= index && index < uint32(max(len(o.chunks), 1))
+}
+
+// changeDonor replaces a donor that has been suspended.
+func (m *Machine) changeDonor(now time.Duration, donor string, fx *Effects) {
+	m.awaited, m.deadline = donor, now+m.cfg.Timeout
+	m.stopReceiving()
+	if m.isDonor() {
+		m.donate(now, fx)
+	}
+}
+
+func (m *Machine) isDonor() bool { return m.phase == current && m.awaited == m.cfg.Private }
+
+// handleFetch queues a member for the next snapshot.
+func (m *Machine) handleFetch(now time.Duration, p *peer, fx *Effects) {
+	p.suspended = false
+	if !m.isDonor() || p.current {
+		return
+	}
+	m.stopServing(now, p.name, fx)
+	m.waiters = append(m.waiters, p.name)
+	if m.out == nil {
+		m.beginNext(fx)
+	}
+}
+
+// stopServing forgets a member that needs no snapshot of this donor.
+func (m *Machine) stopServing(now time.Duration, name string, fx *Effects) {
+	if m.isDonor() && m.out != nil {
+		delete(m.out.acked, name)
+		m.waiters = slices.DeleteFunc(m.waiters, func(waiter string) bool { return waiter == name })
+		m.stream(now, fx)
+	}
 }
 
 // beginNext releases the snapshot, and announces another one if members wait for it.
 func (m *Machine) beginNext(fx *Effects) {
 	m.out = nil
-	if len(m.queue) == 0 {
+	if len(m.waiters) == 0 {
 		return
 	}
 	m.streams++
 	id := origin(m.cfg.Private, m.view).with(m.streams)
 	m.out = &outgoing{id: id, acked: map[string]uint32{}, windowChunks: minWindowChunks}
-	n := min(len(m.queue), maxReceivers)
-	for _, name := range m.queue[:n] {
+	n := min(len(m.waiters), maxReceivers)
+	for _, name := range m.waiters[:n] {
 		m.out.acked[name] = 0
 	}
-	m.queue = m.queue[n:]
+	m.waiters = m.waiters[n:]
 	m.send(append(m.out.receivers(), m.cfg.Private), message{kind: kindBegin, stream: id}, fx)
 }
 
 // handleOwnBegin takes the snapshot at the place in the order from which the receivers buffer updates.
-func (m *Machine) handleOwnBegin(msg message, fx *Effects) {
-	if m.out != nil && m.out.id == msg.stream && m.out.chunks == nil {
-		m.out.trail, m.out.history = m.out.id, m.history
-		fx.add(Effect{Action: Save})
+func (m *Machine) handleOwnBegin(now time.Duration, msg message) {
+	if m.out != nil && m.out.id == msg.stream && m.out.state == nil {
+		m.out.trail, m.out.state = m.out.id, new(m.state.clone())
+		m.pushTask(now, Task{Action: Save})
 	}
 }
 
-// HandleSaved answers [Save]. The machine keeps the chunks, each of at most [ChunkBytes]. After an error the receivers
-// fail and the donor stays, because it may have the only copy of the state.
-func (m *Machine) HandleSaved(now time.Duration, chunks [][]byte, err error, fx *Effects) {
-	if err != nil {
-		text := []byte(err.Error())
-		abort := message{kind: kindAbort, stream: m.out.id, body: text[:min(len(text), MaxSummaryBytes)]}
-		m.send(m.out.receivers(), abort, fx)
+// handleSaved takes the snapshot, possibly in a later view than its BEGIN. After an error the transfer fails and the
+// donor stays, because it may have the only copy of the state.
+func (m *Machine) handleSaved(now time.Duration, saved Result, fx *Effects) {
+	if saved.Err != nil {
+		if m.isDonor() {
+			text := []byte(saved.Err.Error())
+			abort := message{kind: kindAbort, stream: m.out.id, body: text[:min(len(text), MaxSummaryBytes)]}
+			m.send(m.out.receivers(), abort, fx)
+		}
 		m.beginNext(fx)
 		return
 	}
-	if len(chunks) == 0 {
-		chunks = [][]byte{nil}
+	m.out.chunks = saved.Chunks
+	if len(saved.Chunks) == 0 {
+		m.out.chunks = [][]byte{nil}
 	}
-	m.out.chunks, m.out.progressAt = chunks, now
-	m.stream(now, fx)
+	if m.isDonor() {
+		m.startStream(now, fx)
+	}
 }
 
 func (m *Machine) handleAck(now time.Duration, sender string, msg message, fx *Effects) {
@@ -121,12 +165,9 @@ func (m *Machine) handleAck(now time.Duration, sender string, msg message, fx *E
 	acked, ok := o.acked[sender]
 	switch {
 	case msg.has(flagLast): // of any snapshot, because a stalled receiver may yet complete an earlier one
-		delete(o.acked, sender)
-		m.queue = slices.DeleteFunc(m.queue, func(name string) bool { return name == sender })
+		m.stopServing(now, sender, fx)
 	case ok && msg.stream == o.id && acked < msg.index && msg.index <= o.next():
 		o.acked[sender] = msg.index
-	}
-	if o.chunks != nil {
 		m.stream(now, fx)
 	}
 }
@@ -134,6 +175,9 @@ func (m *Machine) handleAck(now time.Duration, sender string, msg message, fx *E
 // stream releases the chunks that all receivers have, and fills the window.
 func (m *Machine) stream(now time.Duration, fx *Effects) {
 	o := m.out
+	if o.chunks == nil && len(o.acked) > 0 {
+		return // Save has not ended
+	}
 	total := uint32(len(o.chunks))
 	stable := total
 	for _, n := range o.acked {
@@ -151,14 +195,15 @@ func (m *Machine) stream(now time.Duration, fx *Effects) {
 		}
 	}
 	for o.next() < total && len(o.flight) < o.windowChunks {
-		chunk := message{kind: kindChunk, history: o.history, stream: o.id, index: o.next(), body: o.chunks[o.next()]}
-		if chunk.index == total-1 {
+		i := o.next()
+		chunk := message{kind: kindChunk, history: o.state.history, stream: o.id, index: i, body: o.chunks[i]}
+		if i == total-1 {
 			chunk.flags = flagLast
 		}
 		m.send(o.receivers(), chunk, fx)
 		o.flight = append(o.flight, sentChunk{at: now, position: len(o.flight) + 1})
 	}
-	if len(m.queue) > 0 && now >= o.keepaliveAt {
+	if len(m.waiters) > 0 && now >= o.keepaliveAt {
 		o.keepaliveAt = now + m.cfg.Timeout/4
 		m.send(nil, message{kind: kindKeepalive}, fx)
 	}
@@ -185,7 +230,7 @@ func (m *Machine) requeueStalled(now time.Duration, fx *Effects) {
 	for _, name := range stalled {
 		delete(o.acked, name)
 	}
-	m.queue = append(m.queue, stalled...)
-	fx.add(Effect{Action: Warn, Err: timeout(stalled...)})
+	m.waiters = append(m.waiters, stalled...)
+	m.warn(now, timeout(stalled...))
 	m.stream(now, fx)
 }

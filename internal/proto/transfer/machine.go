@@ -5,93 +5,203 @@ package transfer
 import (
 	"fmt"
 	"hash/crc32"
-	"slices"
+	"math"
 	"strings"
 	"time"
 
 	"evensong/internal/proto/evs"
 )
 
-// Config configures a [Machine]. All fields are required.
+// Config configures a [Machine].
 type Config struct {
 	Private      string        // the name of this member
 	Timeout      time.Duration // for an answer of another member; then a holder warns, and any other member fails
-	BacklogBytes int           // for buffered updates; beyond it, a receiver fails
+	BacklogBytes int           // for the updates during a member's first transfer; beyond it, the member fails
+	BudgetBytes  int           // for queued and buffered updates; at least minBudgetBytes applies
+	State        *State        // the state that the program brings, or nil
+
+	// These fields say which optional tasks the program performs.
+	Summarizes, Chooses, FollowsViews, HearsObsolete bool
 }
 
-// phase is the progress of a member within one view. It only increases until the next view.
+// markGrace is how long updates still count as primary after the mark has gone. Daemons withdraw the mark during each
+// membership change, also on the side that keeps it.
+const markGrace = 2 * time.Second
+
+// phase is the progress of a member within one view.
 type phase uint8
 
 const (
 	joining    phase = iota // the first view has not begun
-	exchanging              // statuses are missing
+	exchanging              // members have not described their states
+	comparing               // summaries or lineages are missing
 	choosing                // the states differ, and the choice is missing
+	suspended               // this member has stalled with a full queue, and the group continues without it
 	lacking                 // another state has won, and this member waits for it or receives it
 	current                 // this member has the state that has won
+	ended                   // the last task is queued
 )
+
+// A peer is a member of the view, which may be this one. Except for waitedAt, all members know the same about it,
+// because they learn it from ordered messages.
+type peer struct {
+	name       string
+	facts               // a member of 0.6.0 only has a status
+	extended   bool     // the facts have arrived
+	summarized bool     // the status has arrived
+	lineage    *lineage // nil unless the member is a delegate
+
+	holder    bool
+	current   bool
+	suspended bool
+	waitedAt  time.Duration // since when a sender has waited for the member's next report; zero if it has not
+}
 
 // A Machine is one member of one group. Methods must not be called concurrently.
 type Machine struct {
-	cfg Config
+	cfg   Config
+	tasks queue
 
-	holder  bool    // the program has a state of the group, and applies updates to it
-	history history // of that state
-	touched bool    // the state had updates while it was the winner of a view
-	missed  bool    // the group has had updates that are not in the backlog; only used without holder
+	holder   bool  // the program has a state of the group, once it has performed the tasks
+	state    State // describes that state
+	touched  bool  // the state had updates while it was the winner of a view; only the ranking of 0.6.0 uses it
+	missed   bool  // the group has had updates that are not in the backlog; only used without holder
+	serving  bool  // this member has had the group's state
+	obsolete bool  // the state has lost, or has been suspended, and has not won since
+	frozen   bool  // the state gets no updates until a snapshot or the next view
+	skipped  int   // the updates that the state lacks because it was frozen
+	summary  []byte
+
+	primaryUntil time.Duration // updates before this time have the primary mark
+	settledMark  uint64        // the mark of the state, without the updates of an unfinished merge
 
 	view       evs.ViewID
-	members    []string
+	viewAt     time.Duration
+	members    []*peer // in the order of the view
+	peers      map[string]*peer
+	mixed      bool // a member of 0.6.0 is in the view; known after the phase exchanging
 	phase      phase
-	statuses   map[string]message
-	owed       map[string]time.Duration // when each missing status times out
+	ownStatus  message                  // as of the start of the view
+	ownLineage lineage                  // likewise
+	owed       map[string]time.Duration // when each missing answer times out, while exchanging or comparing
 	candidates []Candidate              // the default choice is first
 	winner     Candidate
+	conflict   bool          // this member's state may have updates that the winner lacks
 	awaited    string        // the member that chooses, and then the donor
 	deadline   time.Duration // for awaited, while choosing or lacking
 
 	in           *incoming // nil unless this member receives a snapshot
-	backlog      []update
-	backlogBytes int
+	backlog      []change
+	backlogBytes int64
 
 	out     *outgoing // nil unless this member sends a snapshot
-	queue   []string  // members that wait for this donor's next snapshot
+	waiters []string  // members that wait for this donor's next snapshot
 	streams uint64    // the number of snapshots that this member has announced
+
+	seenBytes int64  // of all updates of this view
+	reported  report // the last one that this member has sent
+	tickAt    time.Duration
+	dropped   int // messages that the session has dropped since the last tick
+	senders   senders
 }
 
-// New returns the machine of a member that has no state yet.
-func New(cfg Config) *Machine { return &Machine{cfg: cfg} }
+// New returns the machine of a member that has not joined yet.
+func New(cfg Config) *Machine {
+	m := &Machine{cfg: cfg}
+	if cfg.State != nil {
+		m.holder, m.state = true, cfg.State.clone()
+		m.touched, m.settledMark = m.state.history.applied > 0, m.state.mark
+		m.tasks.held = new(cfg.State.clone())
+	}
+	return m
+}
 
-// HandleUpdate takes an ordered message of the program. ref comes back as [Effect.Update].
-func (m *Machine) HandleUpdate(sender string, messType int16, data []byte, ref any, fx *Effects) {
-	d := origin(sender, m.view).with(uint64(uint16(messType))).with(uint64(len(data)))
-	u := update{digest: d.with(uint64(crc32.ChecksumIEEE(data))), ref: ref}
+// HandleUpdate takes an ordered message of the program. ref comes back as [Task.Ref].
+func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16, data []byte, ref any, fx *Effects) {
+	if m.phase == ended {
+		return
+	}
+	u := change{action: Apply, run: origin(sender, m.view), bytes: cost(len(data)), ref: ref}
+	u.digest = u.run.with(uint64(uint16(messType))).with(uint64(len(data))).with(uint64(crc32.ChecksumIEEE(data)))
+	if now < m.primaryUntil {
+		u.mark = uint64(m.view[1]) + 1
+	}
 	if m.out != nil {
 		m.out.trail = m.out.trail.with(uint64(u.digest))
 	}
 	if m.in != nil {
 		m.in.trail = m.in.trail.with(uint64(u.digest))
 	}
-	if m.holder {
-		m.apply(u, fx) // also to a state that has lost, because the winner's holders may still crash
+	m.seenBytes += u.bytes
+	if sender == m.cfg.Private {
+		m.Release(len(data), fx)
+	}
+	m.handleChange(now, u)
+	m.maybeReport(now, fx)
+}
+
+func (m *Machine) handleChange(now time.Duration, c change) {
+	switch {
+	case m.frozen:
+		m.skipped++
+	case m.holder:
+		m.apply(now, c) // also to a state that has lost, because the winner's holders may still crash
 	}
 	if m.in != nil || !m.holder {
-		m.buffer(u, len(data), fx)
+		m.buffer(now, c)
 	}
 }
+
+func (m *Machine) apply(now time.Duration, c change) {
+	m.state.apply(&c)
+	m.push(now, entry{change: c, shared: m.in != nil})
+}
+
+// HandlePrimary says whether the following updates have the primary mark. Call it again after each view.
+func (m *Machine) HandlePrimary(now time.Duration, primary bool) {
+	m.primaryUntil = min(m.primaryUntil, now+markGrace)
+	if primary {
+		m.primaryUntil = math.MaxInt64
+	}
+}
+
+// HandleEvent queues an event that does not change the state. ref comes back as [Task.Ref].
+func (m *Machine) HandleEvent(now time.Duration, dataBytes int, ref any) {
+	m.push(now, entry{change: change{action: Deliver, bytes: cost(dataBytes), ref: ref}})
+}
+
+// HandleDrop reports a message that the session has dropped. Further drops until the next tick share one warning.
+func (m *Machine) HandleDrop(now time.Duration, err error) {
+	m.dropped++
+	if m.dropped == 1 {
+		m.warn(now, err)
+	}
+}
+
+// HandleEnd ends the membership. The program still gets the updates that have arrived, and then [Fail] with err.
+func (m *Machine) HandleEnd(now time.Duration, err error) {
+	m.pushTask(now, Task{Action: Fail, Err: err})
+	m.phase, m.out = ended, nil
+}
+
+// MayEvict reports whether this member may evict others. Without the group's state, it could evict the last holder.
+func (m *Machine) MayEvict() bool { return m.serving && !m.obsolete }
 
 // HandleMessage takes an ordered message of this protocol. The machine may keep data.
 func (m *Machine) HandleMessage(now time.Duration, sender string, data []byte, fx *Effects) {
 	msg, ok := parse(data)
-	if !ok {
-		fx.add(Effect{Action: Warn, Err: fmt.Errorf("%w from %s", ErrMalformed, sender)})
-		return
+	var ext extended
+	if ok && msg.has(flagExtension) {
+		ext, ok = parseExtension(msg.body)
 	}
-	if msg.view != m.view || !slices.Contains(m.members, sender) {
-		return
-	}
-	switch {
+	switch p := m.peers[sender]; {
+	case !ok:
+		m.warn(now, fmt.Errorf("%w from %s", ErrMalformed, sender))
+	case msg.view != m.view || p == nil || m.phase == ended:
+	case msg.has(flagExtension):
+		m.handleExtension(now, p, &ext, fx)
 	case msg.kind == kindStatus:
-		m.handleStatus(now, sender, msg, fx)
+		m.handleStatus(now, p, msg, fx)
 	case msg.kind == kindAck:
 		m.handleAck(now, sender, msg, fx)
 	case sender != m.awaited: // only that member sends the other kinds
@@ -100,19 +210,44 @@ func (m *Machine) HandleMessage(now time.Duration, sender string, data []byte, f
 	case m.phase == lacking:
 		m.handleDonor(now, msg, fx)
 	case m.phase == current && msg.kind == kindBegin:
-		m.handleOwnBegin(msg, fx)
+		m.handleOwnBegin(now, msg)
+	}
+}
+
+func (m *Machine) handleExtension(now time.Duration, p *peer, ext *extended, fx *Effects) {
+	switch ext.kind {
+	case extFacts:
+		m.handleFacts(now, p, ext.facts, fx)
+	case extLineage:
+		p.lineage = new(ext.lineage)
+		m.noteAnswer(now, p, fx)
+	case extReport:
+		m.handleReport(now, p, ext.report, fx)
+	case extSnapshot:
+		if m.in != nil && p.name == m.awaited {
+			m.in.state = new(ext.state)
+		}
+	case extFetch:
+		m.handleFetch(now, p, fx)
 	}
 }
 
 // Deadline returns when Advance must be called next, or zero for never.
-func (m *Machine) Deadline() time.Duration {
-	var first time.Duration
+func (m *Machine) Deadline() time.Duration { return earlier(m.answerDeadline(), m.tickAt) }
+
+// earlier returns the earlier of two deadlines, of which zero means never.
+func earlier(a, b time.Duration) time.Duration {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+func (m *Machine) answerDeadline() (first time.Duration) {
 	switch m.phase {
-	case exchanging:
+	case exchanging, comparing:
 		for _, at := range m.owed {
-			if first == 0 || at < first {
-				first = at
-			}
+			first = earlier(first, at)
 		}
 	case choosing, lacking:
 		first = m.deadline
@@ -121,37 +256,32 @@ func (m *Machine) Deadline() time.Duration {
 			// Half of the timeout, so that the other receivers continue before they give up.
 			first = m.out.progressAt + m.cfg.Timeout/2
 		}
-	case joining:
+	case joining, suspended, ended:
 	}
 	return first
 }
 
-// Advance handles the timeout that is due at now, if there is one.
+// Advance handles the timers that are due at now.
 func (m *Machine) Advance(now time.Duration, fx *Effects) {
-	at := m.Deadline()
+	if m.tickAt != 0 && m.tickAt <= now {
+		m.tick(now, fx)
+	}
+	at := m.answerDeadline()
 	if at == 0 || now < at {
 		return
 	}
-	action := Fail
-	if m.holder {
-		action = Warn // a silent member must not drive the state out of the group
-	}
 	switch m.phase {
-	case exchanging:
-		var silent []string
-		for _, name := range m.members {
-			if due := m.owed[name]; due != 0 && due <= now {
-				silent = append(silent, name)
-				m.owed[name] = now + m.cfg.Timeout
-			}
-		}
-		fx.add(Effect{Action: action, Err: fmt.Errorf("%w; each member must run a vsync.Replica", timeout(silent...))})
+	case exchanging, comparing:
+		m.nameSilentMembers(now)
 	case choosing, lacking:
 		m.deadline = now + m.cfg.Timeout
-		fx.add(Effect{Action: action, Err: timeout(m.awaited)})
+		m.failUnlessHolder(now, timeout(m.awaited))
+		if m.phase == lacking && m.in == nil {
+			m.fetch(now, fx)
+		}
 	case current:
 		m.requeueStalled(now, fx)
-	case joining:
+	case joining, suspended, ended:
 	}
 }
 
@@ -159,12 +289,20 @@ func timeout(silent ...string) error {
 	return fmt.Errorf("%w: no answer from %s", ErrTimeout, strings.Join(silent, " "))
 }
 
-func (m *Machine) apply(u update, fx *Effects) {
-	m.history = m.history.with(u.digest)
-	fx.add(Effect{Action: Apply, Update: u.ref, Buffered: m.in != nil})
+// failUnlessHolder only warns a holder, because the fault of another member must not drive a state out of the group.
+func (m *Machine) failUnlessHolder(now time.Duration, err error) {
+	if m.holder {
+		m.warn(now, err)
+		return
+	}
+	m.HandleEnd(now, err)
 }
+
+func (m *Machine) warn(now time.Duration, err error) { m.pushTask(now, Task{Action: Warn, Err: err}) }
+
+func (m *Machine) isDecided() bool { return m.phase > choosing }
 
 func (m *Machine) send(to []string, msg message, fx *Effects) {
 	msg.view = m.view
-	fx.add(Effect{Action: Send, To: to, Data: msg.encode()})
+	fx.Sends = append(fx.Sends, Send{To: to, Data: msg.encode()})
 }

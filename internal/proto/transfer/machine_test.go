@@ -26,6 +26,7 @@ type link struct {
 	views          uint32
 	chunks         int
 	perByte, delay time.Duration
+	released       bool // extensions are lost, so the members take each other for 0.6.0
 
 	now, busyUntil time.Duration
 	queue          []packet
@@ -36,7 +37,7 @@ type link struct {
 }
 
 type packet struct {
-	Effect
+	Send
 	from string
 	at   time.Duration
 }
@@ -47,22 +48,25 @@ func (l *link) input(name string, give func(*Machine, *Effects)) {
 	m := l.machines[name]
 	var fx Effects
 	give(m, &fx)
-	for i := 0; i < len(fx); i++ {
-		switch e := fx[i]; e.Action {
-		case Send:
-			l.busyUntil = max(l.busyUntil, l.now) + time.Duration(len(e.Data))*l.perByte
-			l.queue = append(l.queue, packet{e, name, l.busyUntil + l.delay})
-			l.longestWait = max(l.longestWait, l.busyUntil-l.now)
-			l.longestQueue = max(l.longestQueue, len(l.queue))
-		case Choose:
-			m.HandleChoice(0, &fx)
+	for task, ok := m.NextTask(l.now); ok; task, ok = m.NextTask(l.now) {
+		var result Result
+		switch task.Action {
 		case Save:
 			l.saves++
-			m.HandleSaved(l.now, slices.Repeat([][]byte{make([]byte, ChunkBytes)}, l.chunks), nil, &fx)
+			result.Chunks = slices.Repeat([][]byte{make([]byte, ChunkBytes)}, l.chunks)
 		case Fail:
-			l.failed = e.Err
-		case Apply, Replace, Load, Ready, Warn:
+			l.failed = task.Err
 		}
+		m.HandleDone(l.now, result, &fx)
+	}
+	for _, s := range fx.Sends {
+		if l.released && flags(s.Data[5])&flagExtension != 0 {
+			continue
+		}
+		l.busyUntil = max(l.busyUntil, l.now) + time.Duration(len(s.Data))*l.perByte
+		l.queue = append(l.queue, packet{s, name, l.busyUntil + l.delay})
+		l.longestWait = max(l.longestWait, l.busyUntil-l.now)
+		l.longestQueue = max(l.longestQueue, len(l.queue))
 	}
 }
 
@@ -80,7 +84,7 @@ func (l *link) view(members ...string) {
 
 func (l *link) update(at ...string) {
 	for _, name := range at {
-		l.input(name, func(m *Machine, fx *Effects) { m.HandleUpdate("a", 0, nil, nil, fx) })
+		l.input(name, func(m *Machine, fx *Effects) { m.HandleUpdate(l.now, "a", 0, nil, nil, fx) })
 	}
 }
 
@@ -103,8 +107,8 @@ func (l *link) settle(t *testing.T) {
 	l.deliver(100_000)
 	for _, name := range l.members {
 		m := l.machines[name]
-		if l.failed != nil || m.phase != current || m.history != l.machines[l.members[0]].history {
-			t.Fatalf("EQUAL: %s has phase %d and history %v; failure %v", name, m.phase, m.history, l.failed)
+		if l.failed != nil || m.phase != current || m.state.history != l.machines[l.members[0]].state.history {
+			t.Fatalf("EQUAL: %s has phase %d and history %v; failure %v", name, m.phase, m.state.history, l.failed)
 		}
 		if m.in != nil || m.out != nil || m.backlog != nil {
 			t.Fatalf("BOUNDED: %s keeps a snapshot or a backlog", name)
@@ -156,8 +160,9 @@ func TestReceiverMissesAnUpdate(t *testing.T) {
 
 // Updates and a view change at any step of a merge must not let the untouched side win.
 func TestUntouchedStateStaysUntouched(t *testing.T) {
-	for steps := range 30 {
-		l := newLink(5)
+	for i := range 80 {
+		l, steps := newLink(5), i/2
+		l.released = i%2 == 0
 		l.view("z")
 		l.settle(t)
 		l.update("z")
@@ -168,7 +173,7 @@ func TestUntouchedStateStaysUntouched(t *testing.T) {
 		l.update("a", "b", "z")
 		l.view("a", "b", "z")
 		l.settle(t)
-		if got := l.machines["a"].history.applied; got != 2 {
+		if got := l.machines["a"].state.history.applied; got != 2 {
 			t.Fatalf("CHOICE: after %d steps the winner has %d updates, want 2", steps, got)
 		}
 	}
@@ -194,7 +199,7 @@ func TestWireVector(t *testing.T) {
 	l.view("a")
 	const want = "45535401" + "01" + "03" + "000000020000000000000000" + // magic, status, touched holder, view
 		"0000000000000001" + "7209120b0f0a8e82" + "0000000000000000" + "00000000" // applied, digest, stream, index
-	if got := hex.EncodeToString(l.queue[0].Data); got != want {
+	if got := hex.EncodeToString(l.queue[1].Data); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -204,7 +209,8 @@ func FuzzMessage(f *testing.F) {
 	seed := newLink(3)
 	seed.view("a", "b")
 	for step := uint8(0); len(seed.queue) > 0; step++ {
-		f.Add(seed.queue[0].Data[:headerBytes], step, seed.queue[0].from)
+		data := seed.queue[0].Data
+		f.Add(data[:min(len(data), 4*headerBytes)], step, seed.queue[0].from)
 		seed.deliver(1)
 	}
 	f.Fuzz(func(t *testing.T, data []byte, steps uint8, from string) {
@@ -214,12 +220,12 @@ func FuzzMessage(f *testing.F) {
 		}
 		l := newLink(3)
 		l.view("a", "b")
-		l.deliver(int(steps % 12))
-		l.queue = slices.Insert(l.queue, 0, packet{Effect: Effect{Data: data}, from: from})
+		l.deliver(int(steps % 20))
+		l.queue = slices.Insert(l.queue, 0, packet{Send: Send{Data: data}, from: from})
 		if !ok {
 			l.settle(t)
 		}
-		l.deliver(int(steps / 12))
+		l.deliver(int(steps / 20))
 		l.view("a", "b")
 		l.deliver(100)
 	})

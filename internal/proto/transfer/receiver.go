@@ -7,57 +7,75 @@ import (
 	"time"
 )
 
-// updateOverheadBytes is the memory of a buffered update, in addition to its data.
-const updateOverheadBytes = 256
-
-type update struct {
-	digest digest
-	ref    any
-}
+// maxQueuedSnapshots bounds the memory of a member that loses one merge after another during a callback. It ignores a
+// further snapshot, and the donor tries again after its timeout.
+const maxQueuedSnapshots = 3
 
 // incoming is a snapshot that has arrived in part. The program sees none of it until it is complete.
 type incoming struct {
 	id     digest
 	trail  digest // of id, and of the updates and views after the snapshot
 	chunks [][]byte
+	state  *State // arrives before the chunks, unless the donor runs 0.6.0
 }
 
 func (m *Machine) handleDonor(now time.Duration, msg message, fx *Effects) {
 	m.deadline = now + m.cfg.Timeout
 	switch {
-	case msg.kind == kindBegin:
+	case msg.kind == kindBegin && m.tasks.counts[Load] < maxQueuedSnapshots:
 		m.dropBacklog() // the snapshot includes these updates
 		m.in = &incoming{id: msg.stream, trail: msg.stream}
 	case m.in == nil || msg.stream != m.in.id:
 	case msg.kind == kindAbort:
-		fx.add(Effect{Action: Fail, Err: fmt.Errorf("%w: %s reports %q", ErrSave, m.awaited, msg.body)})
+		m.handleAbort(now, fmt.Errorf("%w: %s reports %q", ErrSave, m.awaited, msg.body))
 	case msg.kind == kindChunk && msg.index == uint32(len(m.in.chunks)):
-		m.handleChunk(msg, fx)
+		m.handleChunk(now, msg, fx)
 	}
 }
 
-func (m *Machine) handleChunk(msg message, fx *Effects) {
+// handleAbort ends a transfer. A holder asks again after its timeout, unless the donor runs 0.6.0 and would not answer.
+func (m *Machine) handleAbort(now time.Duration, err error) {
+	m.stopReceiving()
+	if m.peers[m.awaited].extended {
+		m.failUnlessHolder(now, err)
+		return
+	}
+	m.HandleEnd(now, err)
+}
+
+func (m *Machine) handleChunk(now time.Duration, msg message, fx *Effects) {
 	m.in.chunks = append(m.in.chunks, msg.body)
 	m.send([]string{m.awaited}, message{kind: kindAck, flags: msg.flags, stream: m.in.id, index: msg.index + 1}, fx)
 	if !msg.has(flagLast) {
 		return
 	}
 	if m.holder {
-		fx.add(Effect{Action: Replace, Candidates: []Candidate{m.winner}})
+		m.pushTask(now, Task{Action: Replace, Candidates: []Candidate{m.winner}, Conflict: m.conflict})
 	}
-	fx.add(Effect{Action: Load, Chunks: m.in.chunks})
-	m.becomeCurrent(msg.history, fx)
+	if m.in.state == nil {
+		m.in.state = &State{history: msg.history, views: m.in.id, untraced: true}
+	}
+	m.adopt(*m.in.state)
+	m.pushTask(now, Task{Action: Load, Chunks: m.in.chunks})
+	m.catchUp(now)
+	m.sendReport(now, fx)
 }
 
-// becomeCurrent applies the backlog to the program's state, which has the history h.
-func (m *Machine) becomeCurrent(h history, fx *Effects) {
-	m.holder, m.history = true, h
-	m.phase, m.in = current, nil
-	for _, u := range m.backlog {
-		m.apply(u, fx)
+// catchUp applies the backlog to the state that this member has just adopted.
+func (m *Machine) catchUp(now time.Duration) {
+	m.in = nil
+	for _, c := range m.backlog {
+		m.apply(now, c)
 	}
 	m.dropBacklog()
-	fx.add(Effect{Action: Ready})
+	m.becomeCurrent(now, true)
+}
+
+// fetch asks the donor for a snapshot.
+func (m *Machine) fetch(now time.Duration, fx *Effects) {
+	m.phase, m.deadline = lacking, now+m.cfg.Timeout
+	m.sendReport(now, fx)
+	m.send(nil, extended{kind: extFetch}.message(), fx)
 }
 
 // stopReceiving discards a partial snapshot. A member without a state keeps its backlog, because it may yet bootstrap
@@ -69,19 +87,34 @@ func (m *Machine) stopReceiving() {
 	}
 }
 
-func (m *Machine) buffer(u update, dataBytes int, fx *Effects) {
-	m.backlog = append(m.backlog, u)
-	m.backlogBytes += dataBytes + updateOverheadBytes
+func (m *Machine) buffer(now time.Duration, c change) {
+	m.backlog = append(m.backlog, c)
+	m.backlogBytes += c.bytes
+	m.startTicks(now)
+	limit := int64(m.cfg.BacklogBytes)
+	if m.holder {
+		limit = m.budgetBytes()
+	}
 	switch {
-	case m.in == nil && (m.missed || m.backlogBytes > m.cfg.BacklogBytes):
-		m.dropBacklog() // this member needs a snapshot, which will include these updates
-	case m.backlogBytes > m.cfg.BacklogBytes:
-		err := fmt.Errorf("%w: raise MaxBacklog above %d bytes", ErrBacklog, m.cfg.BacklogBytes)
-		fx.add(Effect{Action: Fail, Err: err})
+	case m.in == nil && (m.missed || m.backlogBytes > limit):
+		m.dropBacklog() // this member needs a snapshot, which will include these changes
+		m.missed = true
+	case m.backlogBytes > limit:
+		m.stopReceiving() // the donor misses the acknowledgments of a holder, and tries again
+		m.failUnlessHolder(now, fmt.Errorf("%w: raise MaxBacklog above %d bytes", ErrBacklog, limit))
 	}
 }
 
+func (m *Machine) backlogUpdates() (n uint64) {
+	for i := range m.backlog {
+		if m.backlog[i].action == Apply {
+			n++
+		}
+	}
+	return n
+}
+
 func (m *Machine) dropBacklog() {
-	m.missed = m.missed || len(m.backlog) > 0
+	m.missed = m.missed || m.backlogUpdates() > 0
 	m.backlog, m.backlogBytes = nil, 0
 }

@@ -41,6 +41,7 @@ const (
 	flagSending
 	flagReceiving
 	flagLast
+	flagExtension
 )
 
 // All kinds of messages share one big-endian layout. Fields that a kind does not use are zero.

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transfer
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/proto/evs"
+)
+
+// HandleView begins a view. ref comes back as [Task.Ref] if the program follows the views.
+func (m *Machine) HandleView(now time.Duration, id evs.ViewID, members []string, ref any, fx *Effects) {
+	if m.phase == ended {
+		return
+	}
+	m.endView()
+	m.view, m.viewAt = id, now
+	m.phase, m.awaited = exchanging, ""
+	m.setMembers(now, members)
+	if m.out != nil {
+		m.out.trail = m.out.trail.withView(id)
+	}
+	if m.in != nil {
+		m.in.trail = m.in.trail.withView(id)
+	}
+	m.sendFacts(now, fx)
+	if m.cfg.Summarizes && !m.frozen {
+		m.pushTask(now, Task{Action: Summarize})
+	} else {
+		m.sendStatus(fx) // a suspended member repeats its last summary, so that the choice does not wait for it
+	}
+	m.frozen = false // the state is a candidate again, and needs all updates of the view in case it wins
+	if m.cfg.FollowsViews {
+		size := cost(len(strings.Join(members, "")))
+		m.handleChange(now, change{action: ApplyView, digest: fnvOffset.withView(id), bytes: size, ref: ref})
+	}
+}
+
+func (m *Machine) endView() {
+	// A state also applies updates while a merge is under way. They must not improve its rank if the choice repeats.
+	if m.phase == current {
+		m.touched = m.state.history.applied > 0
+		if !slices.ContainsFunc(m.members, isMerging) {
+			m.settledMark = m.state.mark
+		}
+	}
+	if m.out != nil && m.out.state == nil {
+		m.out = nil // the view has ended before the snapshot had its place in the order
+	}
+	m.waiters, m.primaryUntil = nil, 0
+	m.senders.flightBytes = 0
+}
+
+func isMerging(p *peer) bool { return p.extended && p.holder && !p.current && !p.suspended }
+
+// setMembers forgets all about the members except their queues, for which senders keep waiting.
+func (m *Machine) setMembers(now time.Duration, names []string) {
+	peers := make(map[string]*peer, len(names))
+	owed := make(map[string]time.Duration, len(names))
+	m.members = make([]*peer, len(names))
+	for i, name := range names {
+		p := &peer{name: name}
+		if before := m.peers[name]; before != nil {
+			p.holder, p.report = before.holder, before.report
+			p.report.usedBytes, p.report.seenBytes = m.estimate(&before.report), 0
+		}
+		m.members[i], peers[name] = p, p
+		owed[name] = cmp.Or(m.owed[name], now+m.cfg.Timeout) // frequent views must not hide a silent member
+	}
+	m.peers, m.owed = peers, owed
+	m.seenBytes = 0
+}
+
+func (m *Machine) sendFacts(now time.Duration, fx *Effects) {
+	f := facts{followsViews: m.cfg.FollowsViews, serving: m.serving, origin: origin(m.cfg.Private, m.view)}
+	if m.holder {
+		if m.state.untraced || m.state.stored {
+			m.state.beginView(f.origin)
+			m.pushTask(now, Task{Action: checkpoint})
+		}
+		f.views, f.origin = m.state.views, m.state.origin
+		f.mark, f.age = m.settledMark, max(now-m.state.Born, 0)
+	}
+	f.status, f.report = m.status(), m.report(now)
+	m.ownStatus, m.ownLineage = f.status, m.state.lineage.clone()
+	m.reported = f.report
+	m.send(nil, extended{kind: extFacts, facts: f}.message(), fx)
+}
+
+func (m *Machine) status() message {
+	s := message{kind: kindStatus, history: m.state.history}
+	switch {
+	case m.touched:
+		s.flags = flagHolder | flagTouched
+	case m.holder:
+		s.flags = flagHolder
+	case m.missed:
+		s.flags = flagMissed
+	default: // initial states may differ, so each has its own history
+		s.history = history{applied: m.backlogUpdates(), digest: origin(m.cfg.Private, m.view)}
+	}
+	if m.out != nil {
+		s.flags |= flagSending
+		s.stream = m.out.trail
+	}
+	if m.in != nil {
+		s.flags |= flagReceiving
+		s.stream, s.index = m.in.trail, uint32(len(m.in.chunks))
+	}
+	return s
+}
+
+func (m *Machine) sendStatus(fx *Effects) {
+	s := m.ownStatus
+	s.body = m.summary
+	m.send(nil, s, fx)
+}
+
+func (m *Machine) handleFacts(now time.Duration, p *peer, f facts, fx *Effects) {
+	if !p.extended && !p.summarized {
+		p.facts, p.extended = f, true
+		m.noteAnswer(now, p, fx)
+		m.grant(now, fx)
+	}
+}
+
+func (m *Machine) handleStatus(now time.Duration, p *peer, s message, fx *Effects) {
+	if p.summarized {
+		return
+	}
+	if !p.extended {
+		p.facts = facts{status: s} // a member of 0.6.0, which reports nothing
+	}
+	p.status.body, p.summarized = s.body, true
+	m.noteAnswer(now, p, fx)
+}
+
+// noteAnswer continues the exchange after a member has sent its facts, its status or its lineage.
+func (m *Machine) noteAnswer(now time.Duration, p *peer, fx *Effects) {
+	if m.owed[p.name] == 0 || !m.hasAnswered(p) {
+		return
+	}
+	delete(m.owed, p.name)
+	p.holder = p.status.has(flagHolder)
+	m.missed = m.missed || hasUpdates(p)
+	if len(m.owed) == 0 && m.phase == exchanging {
+		m.compare(now, fx)
+	}
+	if len(m.owed) == 0 && m.phase == comparing {
+		m.choose(now, fx)
+	}
+}
+
+func (m *Machine) hasAnswered(p *peer) bool {
+	if m.phase == exchanging {
+		return p.extended || p.summarized
+	}
+	return p.summarized && (m.mixed || p.lineage != nil)
+}
+
+// compare finds the candidates, and asks for the descriptions that their ranking needs.
+func (m *Machine) compare(now time.Duration, fx *Effects) {
+	if m.isLost() {
+		m.HandleEnd(now, ErrLost)
+		return
+	}
+	m.phase = comparing
+	m.mixed = slices.ContainsFunc(m.members, func(p *peer) bool { return !p.extended })
+	m.candidates = findCandidates(m.members, m.mixed)
+	m.checkFollowers(now)
+	var needed []*peer
+	switch {
+	case m.mixed: // 0.6.0 decides after the last status, and would ignore a choice or a snapshot before it
+		needed = m.members
+	case len(m.candidates) > 1:
+		for _, c := range m.candidates {
+			needed = append(needed, m.peers[c.delegate])
+			if c.delegate == m.cfg.Private {
+				m.send(nil, extended{kind: extLineage, lineage: m.ownLineage}.message(), fx)
+			}
+		}
+	}
+	for _, p := range needed {
+		if !m.hasAnswered(p) {
+			m.owed[p.name] = now + m.cfg.Timeout
+		}
+	}
+}
+
+func isHolder(p *peer) bool     { return p.status.has(flagHolder) }
+func hasMissed(p *peer) bool    { return p.status.has(flagMissed) }
+func hasUpdates(p *peer) bool   { return isHolder(p) && p.status.history.applied > 0 }
+func ignoresViews(p *peer) bool { return !p.followsViews }
+
+// isLost reports whether this member would start with an initial state, although the group has had updates.
+func (m *Machine) isLost() bool {
+	if slices.ContainsFunc(m.members, isHolder) {
+		return hasMissed(m.peers[m.cfg.Private]) && !slices.ContainsFunc(m.members, hasUpdates)
+	}
+	return slices.ContainsFunc(m.members, hasMissed)
+}
+
+func (m *Machine) checkFollowers(now time.Duration) {
+	without := m.namesOf(ignoresViews)
+	if len(without) > 0 && len(without) < len(m.members) {
+		m.warn(now, fmt.Errorf("the states can differ, because ApplyView is not set at %s; set it at all members",
+			strings.Join(without, " ")))
+	}
+}
+
+func (m *Machine) nameSilentMembers(now time.Duration) {
+	silent := m.namesOf(func(p *peer) bool { return m.owed[p.name] != 0 && m.owed[p.name] <= now })
+	for _, name := range silent {
+		m.owed[name] = now + m.cfg.Timeout
+	}
+	advice := "each member must run a vsync.Replica"
+	if m.phase == comparing {
+		advice = "a callback there takes longer than Timeout"
+	}
+	m.failUnlessHolder(now, fmt.Errorf("%w; %s", timeout(silent...), advice))
+}
+
+func (m *Machine) namesOf(test func(*peer) bool) (names []string) {
+	for _, p := range m.members {
+		if test(p) {
+			names = append(names, p.name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transfer
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// minBudgetBytes keeps a small MaxBacklog from limiting the throughput of the group.
+const minBudgetBytes = 1 << 20
+
+func (m *Machine) budgetBytes() int64 {
+	return min(max(int64(m.cfg.BudgetBytes), minBudgetBytes), maxQuantity)
+}
+
+// TickInterval is the time between two reports of a busy member, and between two attempts of a waiting sender.
+func (m *Machine) TickInterval() time.Duration {
+	return min(max(m.cfg.Timeout/60, 10*time.Millisecond), time.Second)
+}
+
+// stallTime is how long a member may spend in one callback, or stay silent, before senders stop waiting for it.
+func (m *Machine) stallTime() time.Duration { return max(m.cfg.Timeout/6, 10*m.TickInterval()) }
+
+// isStalled reports whether the running callback has exceeded its time. Callbacks that handle the whole state get the
+// whole timeout.
+func (m *Machine) isStalled(now time.Duration) bool {
+	busy := now - m.tasks.startedAt
+	switch m.tasks.running.action {
+	case 0:
+		return false
+	case Save, Replace, Load:
+		return busy >= m.cfg.Timeout
+	default:
+		return busy >= m.stallTime()
+	}
+}
+
+func (m *Machine) usedBytes() int64 {
+	if m.phase == lacking {
+		donor := &m.peers[m.awaited].report
+		if donor.stalled && donor.owes {
+			return m.tasks.bytes // senders must not wait for a transfer that makes no progress
+		}
+	}
+	return m.tasks.bytes + m.backlogBytes
+}
+
+// estimate returns how much of its budget a member uses, if it has applied nothing since its report.
+func (m *Machine) estimate(r *report) int64 { return r.usedBytes + max(m.seenBytes-r.seenBytes, 0) }
+
+func (m *Machine) report(now time.Duration) report {
+	q := &m.tasks
+	r := report{
+		stalled:     m.isStalled(now),
+		current:     m.phase == current,
+		owes:        q.counts[Summarize]+q.counts[Choose]+q.counts[Save] > 0,
+		loading:     q.counts[Load] > 0,
+		budgetBytes: m.budgetBytes(),
+		usedBytes:   m.usedBytes(),
+		seenBytes:   m.seenBytes,
+	}
+	if q.running.action != 0 {
+		r.busy, r.lag = now-q.startedAt, now-q.running.at
+	}
+	return r
+}
+
+func (m *Machine) mayReport() bool {
+	return m.phase != joining && m.phase != suspended && m.phase != ended
+}
+
+func (m *Machine) sendReport(now time.Duration, fx *Effects) {
+	m.reported = m.report(now)
+	m.send(nil, extended{kind: extReport, report: m.reported}.message(), fx)
+}
+
+// maybeReport corrects the estimate of the other members if it is wrong by an eighth of the budget. So a member that
+// keeps up sends one report for that many bytes of updates, and a quiet group sends none.
+func (m *Machine) maybeReport(now time.Duration, fx *Effects) {
+	drift := m.estimate(&m.reported) - m.usedBytes()
+	outdated := max(drift, -drift) >= m.budgetBytes()/8 || m.reported.stalled != m.isStalled(now)
+	if outdated && m.mayReport() {
+		m.sendReport(now, fx)
+	}
+}
+
+func (m *Machine) startTicks(now time.Duration) {
+	if m.tickAt == 0 {
+		m.tickAt = now + m.TickInterval()
+	}
+}
+
+// tick shows the progress of this member while other members may wait for it.
+func (m *Machine) tick(now time.Duration, fx *Effects) {
+	m.tickAt = 0
+	if m.dropped > 1 {
+		m.warn(now, fmt.Errorf("dropped %d more messages", m.dropped-1))
+	}
+	m.dropped = 0
+	m.tasks.trim()
+	m.maybeFetch(now, fx)
+	if !m.mayReport() {
+		return
+	}
+	r := m.report(now)
+	loaded := m.estimate(&m.reported) >= r.budgetBytes/4
+	if loaded || (r.owes && !r.stalled) {
+		m.sendReport(now, fx)
+	}
+	m.maybeReport(now, fx)
+	if loaded || r.usedBytes > 0 {
+		m.startTicks(now)
+	}
+}
+
+func (m *Machine) handleReport(now time.Duration, p *peer, r report, fx *Effects) {
+	p.report, p.waitedAt = r, 0
+	if r.owes { // the timeout limits one callback of the member, and not its whole queue
+		due := now - r.busy + m.cfg.Timeout
+		if m.owed[p.name] != 0 {
+			m.owed[p.name] = max(m.owed[p.name], due)
+		}
+		if p.name == m.awaited {
+			m.deadline = max(m.deadline, due)
+		}
+	}
+	if m.isDecided() && r.current && !p.current && !p.suspended {
+		p.holder, p.current = true, true
+		m.stopServing(now, p.name, fx)
+	}
+	m.maybeSuspend(now, p, fx)
+	m.grant(now, fx)
+}
+
+// maybeSuspend lets the group continue without a holder that has stalled with a full budget. All members decide that at
+// the same place in the order, so the last holder that makes progress is never suspended.
+func (m *Machine) maybeSuspend(now time.Duration, p *peer, fx *Effects) {
+	full := p.holder && p.report.stalled && p.report.usedBytes >= p.report.budgetBytes
+	if !full || p.suspended || m.mixed || !m.isDecided() {
+		return
+	}
+	others := slices.DeleteFunc(slices.Clone(m.members), func(o *peer) bool { return !o.current || o.report.stalled })
+	if len(others) == 0 {
+		return
+	}
+	p.suspended, p.current = true, false
+	if p.name == m.cfg.Private {
+		m.phase, m.frozen = suspended, true
+		m.out, m.waiters = nil, nil
+		m.stopReceiving()
+		if !m.obsolete {
+			m.warn(now, fmt.Errorf("%w: the group has continued without this member, which fetches the state again",
+				ErrStalled))
+		}
+		m.becomeObsolete(now)
+		m.startTicks(now)
+	}
+	m.stopServing(now, p.name, fx)
+	if p.name == m.awaited {
+		m.changeDonor(now, slices.MinFunc(others, quickerFirst).name, fx)
+	}
+}
+
+// maybeFetch ends a suspension when the program has worked off most of its queue.
+func (m *Machine) maybeFetch(now time.Duration, fx *Effects) {
+	if m.phase == suspended && m.tasks.bytes < m.budgetBytes()/8 && !m.isStalled(now) {
+		m.fetch(now, fx)
+	}
+}

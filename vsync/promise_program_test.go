@@ -1,0 +1,301 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vsync_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"evensong/client"
+	"evensong/vsync"
+)
+
+const (
+	budgetBytes = 1 << 20
+	bulkBytes   = 16 << 10
+)
+
+// A replicaSession is a session of this source or of a release.
+type replicaSession interface {
+	Send(ctx context.Context, group string, data []byte) error
+	Abort()
+}
+
+// A library prepares a Replica of the group "g", and returns its Run.
+type library func(*client.Conn, vsync.Replica) (replicaSession, func(context.Context) error, error)
+
+func thisLibrary(under *client.Conn, r vsync.Replica) (replicaSession, func(context.Context) error, error) {
+	c, err := vsync.Wrap(under, vsync.WithAutoFlush())
+	return c, func(ctx context.Context) error { return r.Run(ctx, c, "g") }, err
+}
+
+// A program is one process of a site. Its callbacks hold the mutex of the world, except while they take time.
+type program struct {
+	s        *site
+	host     string
+	released bool
+	rnd      *rand.Rand
+	ctx      context.Context
+	cancel   context.CancelFunc
+	history  *vsync.History
+
+	applyTime  time.Duration
+	heartbeats bool
+	bulk       int  // the updates that it has yet to send without a pause
+	hiccup     bool // the next callback takes long
+
+	name    string
+	session replicaSession
+	doomed  bool // the test has ended this session
+	view    *vsync.View
+	state   ledger
+	before  *ledger // the replaced state, until its successor has caught up
+
+	holds, serves, busy, sending bool
+	told, logged, leftBehind     bool
+}
+
+func (s *site) start(host string) {
+	p := &program{s: s, host: host, rnd: rand.New(rand.NewPCG(s.rnd.Uint64(), 0)), history: new(vsync.History)}
+	p.released, p.heartbeats = p.rnd.IntN(10) < s.releasedOf10, p.rnd.IntN(4) == 0
+	p.applyTime = s.longest / 200 >> p.rnd.IntN(8)
+	p.ctx, p.cancel = context.WithCancel(s.t.Context())
+	s.programs = append(s.programs, p)
+	go s.locked(func() {
+		for p.ctx.Err() == nil {
+			p.runSession()
+			p.spend(time.Duration(p.rnd.Int64N(int64(2 * time.Second))))
+		}
+	})
+}
+
+func (s *site) kill(p *program) {
+	s.programs = slices.DeleteFunc(s.programs, func(other *program) bool { return other == p })
+	p.cancel()
+	p.loseSession()
+}
+
+func (p *program) loseSession() {
+	if p.session != nil {
+		p.doomed = true
+		p.s.wait(p.session.Abort)
+	}
+}
+
+func (p *program) runSession() {
+	s := p.s
+	var under *client.Conn
+	var err error
+	s.seen["sessions"]++
+	name := client.WithName(fmt.Sprint("p", p.rnd.IntN(1e9)))
+	p.doomed = false
+	s.wait(func() {
+		under, err = client.Dial(p.ctx, "evensong://"+p.host, s.From(p.host), name, client.WithPrimary())
+	})
+	if err != nil {
+		return
+	}
+	p.name = under.PrivateGroup()
+	p.prepareState()
+	open := thisLibrary
+	if p.released {
+		open = releasedLibrary
+	}
+	session, run, err := open(under, p.replica())
+	noError(s.t, err)
+	ctx, cancel := context.WithCancel(p.ctx)
+	defer cancel()
+	p.session = session
+	go s.locked(func() { p.send(ctx, session) })
+	s.wait(func() { err = run(ctx) })
+	if p.ctx.Err() == nil {
+		s.checkEnd(p, err)
+	}
+	p.serves, p.told = false, false
+	p.session, p.before = nil, nil
+}
+
+// prepareState lets the program bring its state from memory or from disk, if it can.
+func (p *program) prepareState() {
+	switch {
+	case !p.holds || p.released:
+		p.holds, p.history = false, new(vsync.History)
+		p.state = ledger{Origin: p.name, Padding: make([]byte, p.s.paddingBytes)}
+		p.s.born[p.name] = time.Now()
+	case p.rnd.IntN(3) == 0:
+		stored, err := p.history.MarshalBinary()
+		p.history = new(vsync.History)
+		noError(p.s.t, errors.Join(err, p.history.UnmarshalBinary(stored)))
+		p.s.seen["states from disk"]++
+	default:
+		p.s.seen["states from memory"]++
+	}
+}
+
+func (p *program) send(ctx context.Context, session replicaSession) {
+	for n := uint64(1); ctx.Err() == nil; {
+		size := bulkBytes
+		if p.bulk == 0 || !p.serves || p.s.calm {
+			size = 8
+			p.spend(500 * time.Millisecond)
+			if !p.heartbeats || !p.serves || p.s.calm {
+				continue
+			}
+		}
+		data := make([]byte, size)
+		binary.BigEndian.PutUint64(data, n)
+		n++
+		p.bulk, p.sending = max(p.bulk-1, 0), true
+		var err error
+		p.s.wait(func() { err = session.Send(ctx, "g", data) })
+		p.sending = false
+		if errors.Is(err, vsync.ErrStalled) {
+			p.stalled("refused updates", err)
+		}
+	}
+}
+
+// stalled takes a consequence of a stall, which needs a long callback.
+func (p *program) stalled(situation string, err error) {
+	p.s.seen[situation]++
+	if p.s.longest <= time.Second {
+		p.s.t.Errorf("LIVE: %s: %v", p.name, err)
+	}
+}
+
+func (p *program) spend(d time.Duration) {
+	p.s.wait(func() {
+		select {
+		case <-time.After(d):
+		case <-p.ctx.Done():
+		}
+	})
+}
+
+// callback runs f after the usual time, or once in a number of calls after a long one.
+func (p *program) callback(usual time.Duration, calls int, f func()) {
+	p.s.locked(func() {
+		if p.hiccup || p.rnd.IntN(calls) == 0 {
+			usual, p.hiccup = time.Duration(p.rnd.Int64N(int64(p.s.longest)+1)), false
+		}
+		if usual > 0 && !p.s.calm {
+			p.busy = true
+			p.spend(usual)
+			p.busy = false
+		}
+		f()
+	})
+}
+
+// Write receives the warnings of the program's log.
+func (p *program) Write(line []byte) (int, error) {
+	p.s.locked(func() { p.logged = p.logged || bytes.Contains(line, []byte("discards")) })
+	return len(line), nil
+}
+
+func (p *program) replica() vsync.Replica {
+	r := vsync.Replica{
+		MaxBacklog: budgetBytes,
+		History:    p.history,
+		Logger:     slog.New(slog.NewTextHandler(p, nil)),
+		Apply:      func(m *vsync.Message) { p.callback(p.applyTime, 1000, func() { p.apply(m) }) },
+		Save: func(to io.Writer) (err error) {
+			p.callback(0, 3, func() { err = gob.NewEncoder(to).Encode(p.state) })
+			return err
+		},
+		Load: func(from io.Reader) (err error) {
+			p.callback(0, 3, func() { err = p.load(from) })
+			return err
+		},
+		Ready:         func() { p.callback(0, 20, p.ready) },
+		Obsolete:      func(vsync.Candidate) { p.callback(0, 20, func() { p.serves = false }) },
+		BeforeReplace: func(vsync.Candidate) { p.callback(0, 20, func() { p.told = true }) },
+		Event:         func(ev vsync.Event) { p.callback(0, 200, func() { p.event(ev) }) },
+		Warn:          func(err error) { p.s.locked(func() { p.warn(err) }) },
+	}
+	if p.s.releasedOf10 > 0 {
+		r.MaxBacklog = 16 * budgetBytes // 0.6.0 does not wait
+	}
+	if p.rnd.IntN(3) == 0 {
+		r.Summary = func() []byte {
+			p.callback(0, 50, func() {})
+			return nil
+		}
+		r.Choose = func([]vsync.Candidate) int { return 0 }
+	}
+	if p.s.followsViews {
+		r.ApplyView = func(members []string) {
+			p.callback(0, 200, func() { p.state.Views = crc32.ChecksumIEEE(fmt.Append(nil, p.state.Views, members)) })
+		}
+	}
+	return r
+}
+
+func (p *program) apply(m *vsync.Message) {
+	if m.Type != 0 {
+		p.s.t.Errorf("ONCE: %s applies %v", p.name, m)
+	}
+	e := entry{m.View, m.Sender, int(binary.BigEndian.Uint64(m.Data))}
+	clear(m.Data[:8]) // the message belongs to the program
+	p.state.Entries, p.s.applied[e] = append(p.state.Entries, e), true
+	p.holds = true
+}
+
+func (p *program) load(from io.Reader) error {
+	if p.holds && !p.told {
+		p.s.t.Errorf("TOLD: %s loads without BeforeReplace", p.name)
+	}
+	if p.serves && !p.released {
+		p.s.t.Errorf("TOLD: %s loads without Obsolete", p.name)
+	}
+	if p.before != nil {
+		p.s.checkReplacement(p, *p.before, p.logged)
+	}
+	if p.holds {
+		p.before = new(p.state)
+	}
+	p.holds, p.told = true, false
+	p.state = ledger{}
+	return gob.NewDecoder(from).Decode(&p.state)
+}
+
+func (p *program) ready() {
+	if p.before != nil {
+		p.s.checkReplacement(p, *p.before, p.logged)
+	}
+	p.before, p.logged = nil, false
+	p.holds, p.serves = true, true
+}
+
+func (p *program) event(ev vsync.Event) {
+	switch ev := ev.(type) {
+	case *vsync.View:
+		p.view = ev
+	case *vsync.Message:
+		p.s.t.Errorf("ONCE: %s receives %v", p.name, ev)
+	case *vsync.Stuck:
+		p.s.t.Errorf("SURVIVES: a callback delays a view: %v", ev)
+	}
+}
+
+func (p *program) warn(err error) {
+	switch {
+	case errors.Is(err, vsync.ErrStalled):
+		p.leftBehind = true
+		p.stalled("stalled holders", err)
+	case errors.Is(err, vsync.ErrBacklogFull), errors.Is(err, vsync.ErrTransferTimeout):
+		p.stalled("repeated transfers", err)
+	default:
+		p.s.t.Errorf("LIVE: %s warns: %v", p.name, err)
+	}
+}

@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vsync_test
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/evensongtest"
+	"evensong/internal/testing/testseed"
+	"evensong/vsync"
+)
+
+// The promise: while one program with the newest state runs and is connected, that state survives. A merge discards
+// updates only if both sides have made some, and then the loser is told.
+//
+// A state can only disappear by the end of Run or by Load. checkEnd and checkReplacement judge these two.
+func TestPromise(t *testing.T) {
+	seen := map[string]int{}
+	for seed := range testseed.Of(t, 4, 500) {
+		inSite(t, seed, seen, func(s *site) {
+			s.longest = []time.Duration{0, time.Second, 40 * time.Second, 40 * time.Second}[s.rnd.IntN(4)]
+			s.followsViews = s.rnd.IntN(2) == 0
+			s.promised = true
+			s.populate()
+			s.disturb(10, false)
+			s.checkNothingLost()
+			s.disturb(16, true)
+		})
+	}
+	t.Log(seen)
+}
+
+// A site has programs on three hosts. They reconnect after each lost session, as the manual shows it.
+type site struct {
+	*world
+	rnd          *rand.Rand
+	longest      time.Duration // of a callback
+	followsViews bool
+	releasedOf10 int  // how many of ten new programs use 0.6.0
+	promised     bool // the promise applies, in addition to the rules of 0.6.0
+	calm         bool // no program sends, and callbacks are quick
+
+	programs []*program
+	born     map[string]time.Time // when the session of each origin began
+	seen     map[string]int       // counts the situations that the seeds have reached
+}
+
+var hosts = []string{"a", "b", "c"}
+
+func inSite(t *testing.T, seed uint64, seen map[string]int, story func(*site)) {
+	rnd := rand.New(rand.NewPCG(seed, 1))
+	cfg := evensongtest.Config{Seed: seed, Delay: time.Duration(1+rnd.IntN(20)) * time.Millisecond}
+	inWorld(t, cfg, func(w *world) {
+		w.paddingBytes = rnd.IntN(100_000)
+		story(&site{world: w, rnd: rnd, born: map[string]time.Time{}, seen: seen})
+	})
+}
+
+func (s *site) populate() {
+	for _, host := range hosts {
+		for range 1 + s.rnd.IntN(4) {
+			s.start(host)
+		}
+	}
+	s.converge()
+}
+
+func (s *site) at(host string) []*program {
+	return slices.DeleteFunc(slices.Clone(s.programs), func(p *program) bool { return p.host != host })
+}
+
+// disturb injects faults, and then demands one state. Without network faults, the first program always runs.
+func (s *site) disturb(steps int, network bool) {
+	s.calm = false
+	for range steps {
+		p := s.programs[s.rnd.IntN(len(s.programs))]
+		switch kind := s.rnd.IntN(6); {
+		case network && s.rnd.IntN(2) == 0:
+			s.disturbHost(p.host)
+		case kind < 2:
+			p.bulk = s.rnd.IntN(3 * budgetBytes / bulkBytes)
+		case kind == 2:
+			p.hiccup = true
+			s.programs[0].bulk = 2 * budgetBytes / bulkBytes
+		case p == s.programs[0] && !network:
+		case kind == 3:
+			p.loseSession()
+		default:
+			s.kill(p)
+			s.start(p.host)
+		}
+		s.sleep(time.Duration(s.rnd.Int64N(int64(10*time.Millisecond) << s.rnd.IntN(13))))
+	}
+	s.wait(s.Heal)
+	s.converge()
+}
+
+func (s *site) disturbHost(host string) {
+	switch kind := s.rnd.IntN(8); kind {
+	case 0, 1:
+		s.split(host)
+	case 2:
+		s.split(hosts...)
+	case 3, 4: // the daemon restarts, or the whole host with a late network
+		for _, p := range s.at(host) {
+			p.doomed = true
+		}
+		s.wait(func() { s.Crash(host) })
+		if kind == 4 {
+			for _, p := range s.at(host) {
+				s.kill(p)
+				s.start(host)
+			}
+			s.split(host)
+		}
+		s.wait(func() { s.Restart(host) })
+	default:
+		s.wait(s.Heal)
+	}
+}
+
+// converge lets the queues drain, and checks the rules LIVE, EQUAL and ONCE.
+func (s *site) converge() {
+	s.calm = true
+	waits := func(p *program) bool {
+		return !p.serves || p.busy || p.sending || len(p.view.Members) != len(s.programs)
+	}
+	for quiet, start := 0, time.Now(); quiet < 8; quiet++ {
+		s.sleep(time.Second)
+		i := slices.IndexFunc(s.programs, waits)
+		if i < 0 {
+			continue
+		}
+		quiet = 0
+		if p := s.programs[i]; time.Since(start) > 100*time.Second {
+			s.t.Fatalf("LIVE: %s serves %v, is busy %v and sends %v in %v", p.name, p.serves, p.busy, p.sending, p.view)
+		}
+	}
+	first := s.programs[0]
+	for _, p := range s.programs {
+		s.checkHistory(p.name, p.state, p.view.ID)
+		a, b := p.state, first.state
+		if a.Origin != b.Origin || a.Views != b.Views || !slices.Equal(a.Entries, b.Entries) {
+			s.t.Fatalf("EQUAL: %s differs from %s", p.name, first.name)
+		}
+	}
+}
+
+// checkNothingLost holds if the first program has had the newest state all the time.
+func (s *site) checkNothingLost() {
+	p := s.programs[0]
+	if !p.leftBehind && len(p.state.Entries) != len(s.applied) {
+		s.t.Fatalf("SURVIVES: %d of %d updates remain without a partition", len(p.state.Entries), len(s.applied))
+	}
+}
+
+// checkEnd demands that only the test ends the session of a holder.
+func (s *site) checkEnd(p *program, err error) {
+	switch {
+	case p.doomed:
+	case p.holds:
+		s.t.Errorf("SURVIVES: the holder %s ends with %v", p.name, err)
+	case errors.Is(err, vsync.ErrStateLost):
+		s.seen["joiners without a donor"]++
+	case errors.Is(err, vsync.ErrBacklogFull) && (s.longest > time.Second || s.releasedOf10 > 0):
+		s.seen["joiners with a full backlog"]++ // senders wait for neither a stalled donor nor 0.6.0
+	default:
+		s.t.Errorf("LIVE: the joiner %s ends with %v", p.name, err)
+	}
+}
+
+// checkReplacement compares a replaced state with its successor, which has caught up.
+func (s *site) checkReplacement(p *program, old ledger, logged bool) {
+	lost, gained := countMissing(old, p.state), countMissing(p.state, old)
+	s.seen[fmt.Sprintf("replacements with loss %v, one origin %v", lost > 0, old.Origin == p.state.Origin)]++
+	switch {
+	case lost == 0:
+	case !logged && !p.released:
+		s.t.Errorf("TOLD: %s loses %d updates without a warning in its log", p.name, lost)
+	case !s.promised:
+	case gained == 0:
+		s.t.Errorf("SURVIVES: %s loses %d updates to a side that has made none", p.name, lost)
+	case s.born[p.state.Origin].Sub(s.born[old.Origin]) > 3*time.Second+s.longest: // Summary can delay a bootstrap
+		s.t.Errorf("SURVIVES: %s loses %d updates to the younger origin %s", p.name, lost, p.state.Origin)
+	}
+}
+
+// countMissing returns the number of updates in a that b lacks.
+func countMissing(a, b ledger) int {
+	missing := map[entry]bool{}
+	for _, e := range a.Entries {
+		missing[e] = true
+	}
+	for _, e := range b.Entries {
+		delete(missing, e)
+	}
+	return len(missing)
+}

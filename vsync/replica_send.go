@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package vsync
+
+import (
+	"context"
+	"reflect"
+	"runtime"
+	"time"
+
+	"evensong/client"
+)
+
+// multicast sends a message to the group of the Replica. It refuses a message that not all replicas would apply, and
+// lets an update wait for the replicas.
+func (l *runner) multicast(ctx context.Context, service client.Service, messType int16, parts [][]byte) error {
+	switch {
+	case messType == transferType:
+		return &client.Error{Op: op("multicast to", l.group), Code: ErrIllegalMessageType,
+			Detail: "a Replica reserves MinMessageType; use a larger type"}
+	case service&client.SelfDiscard != 0:
+		return &client.Error{Op: op("multicast to", l.group), Code: ErrIllegalService,
+			Detail: "a Replica must apply its own messages; send without SelfDiscard"}
+	case !isOrdered(service):
+		return l.conn.multicast(ctx, l.group, service, messType, parts)
+	}
+	size := 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	retry, err := l.admit(size, false)
+	if retry != nil {
+		err = l.awaitAdmission(ctx, size)
+	}
+	if err != nil {
+		return &client.Error{Op: op("multicast to", l.group), Err: err}
+	}
+	err = l.conn.multicast(ctx, l.group, service, messType, parts)
+	if err != nil {
+		l.mu.Lock()
+		defer l.unlock()
+		l.machine.Release(size, &l.fx)
+	}
+	return err
+}
+
+// admit asks the machine once. If the sender must wait, it returns a channel that ends the wait.
+func (l *runner) admit(size int, inCallback bool) (retry <-chan struct{}, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	ok, err := l.machine.Admit(l.conn.now(), size, inCallback)
+	if ok || err != nil {
+		return nil, err
+	}
+	if l.admitted == nil {
+		l.admitted = make(chan struct{})
+	}
+	return l.admitted, nil
+}
+
+// awaitAdmission waits until the replicas can take an update. Senders take turns, so that a report wakes only one.
+func (l *runner) awaitAdmission(ctx context.Context, size int) error {
+	inCallback := isInCallback()
+	if !inCallback {
+		select {
+		case l.turn <- struct{}{}:
+			defer func() { <-l.turn }()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	tick := time.NewTicker(l.machine.TickInterval())
+	defer tick.Stop()
+	for {
+		retry, err := l.admit(size, inCallback)
+		if retry == nil {
+			return err
+		}
+		select {
+		case <-retry:
+		case <-tick.C:
+		case <-l.conn.ctx.Done():
+			return nil // the send reports why the session has ended
+		case <-ctx.Done():
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.machine.AbandonWait()
+			return ctx.Err()
+		}
+	}
+}
+
+// isInCallback reports whether a callback of a Replica has made the current call. Only the stack can show that, because
+// callbacks get no context. If the stack is too deep, the sender waits until its own Replica counts as stalled.
+func isInCallback() bool {
+	perform := runtime.FuncForPC(reflect.ValueOf((*runner).perform).Pointer()).Name()
+	var stack [128]uintptr
+	frames := runtime.CallersFrames(stack[:runtime.Callers(1, stack[:])])
+	for {
+		frame, more := frames.Next()
+		if frame.Function == perform || !more {
+			return frame.Function == perform
+		}
+	}
+}
