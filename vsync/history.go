@@ -14,8 +14,8 @@ import (
 )
 
 // A History tells the group where a program's state comes from, and which updates it has had. A program needs one to
-// bring its state into a new session: see [Replica.History]. The zero value belongs to an initial state. All methods may
-// be called concurrently.
+// bring its state into a new session: see [Replica.History]. The zero value belongs to an initial state. All methods
+// may be called concurrently.
 type History struct {
 	mu     sync.Mutex
 	state  *transfer.State // nil for an initial state

@@ -20,8 +20,8 @@ import (
 // releasedLibrary is package vsync of 0.6.0. Only the test program that TestReleasedReplicas builds has it.
 var releasedLibrary library
 
-// Programs of 0.6.0 and of this source share a group, and keep the rules of 0.6.0. After a rolling upgrade they keep the
-// promise. Programs of 0.6.0 alone break it, which shows that its checker works.
+// Programs of 0.6.0 and of this source share a group, and keep the rules of 0.6.0. After a rolling upgrade they keep
+// the promise. Programs of 0.6.0 alone break it, which shows that its checker works.
 func TestReleasedReplicas(t *testing.T) {
 	testlong.Test(t, "a release")
 	if releasedLibrary == nil {

@@ -34,9 +34,9 @@ var (
 	ErrBacklogFull = transfer.ErrBacklog
 )
 
-// ErrStalled is an error of [Conn.Send] to the group of a [Replica]: no member with the state makes progress, and one has
-// a full [Replica.MaxBacklog]. The update was not sent, and the session stays open. [Replica.Warn] also receives it at a
-// stalled member that the group has left behind.
+// ErrStalled is an error of [Conn.Send] to the group of a [Replica]: no member with the state makes progress, and one
+// has a full [Replica.MaxBacklog]. The update was not sent, and the session stays open. [Replica.Warn] also receives it
+// at a stalled member that the group has left behind.
 var ErrStalled = transfer.ErrStalled
 
 // A Replica keeps a program's state equal at all members of a group. Set Apply, Save and Load, and call [Replica.Run]
@@ -53,16 +53,17 @@ var ErrStalled = transfer.ErrStalled
 //
 // # Flow control
 //
-// Send waits while a member has used half of its MaxBacklog, so a sender cannot outrun the replicas. It does not wait for
-// a member that has stalled: see Timeout. When the queue of that member is full, the group continues without it, and the
-// member fetches the state again later. If no member with the state makes progress, Send returns [ErrStalled] instead.
+// Send waits while a member has used half of its MaxBacklog, so a sender cannot outrun the replicas. It does not wait
+// for a member that has stalled: see Timeout. When the queue of that member is full, the group continues without it,
+// and the member fetches the state again later. If no member with the state makes progress, Send returns [ErrStalled]
+// instead.
 //
 // Callbacks may send, and only wait for a full queue. Avoid sending under a lock that a callback needs. It cannot
 // deadlock, but it stalls this member when Send has to wait.
 type Replica struct {
 	// Apply changes the state by an update, which is an Agreed or Safe message to the whole group. It must be
-	// deterministic, and only Apply, ApplyView and Load may change the state. After a merge, a member can apply an update
-	// to its losing state, and again to the state that replaces it.
+	// deterministic, and only Apply, ApplyView and Load may change the state. After a merge, a member can apply an
+	// update to its losing state, and again to the state that replaces it.
 	Apply func(m *Message)
 	// Save writes a snapshot of the state. The donor and the receivers keep it in memory during the transfer. If Save
 	// returns an error or panics, the donor calls Warn and continues. Run fails at receivers without a state, and the
@@ -75,13 +76,13 @@ type Replica struct {
 	// Ready, if set, is called when this member has the group's state: after it joins, after each replacement, and when
 	// a state that was Obsolete continues after all.
 	Ready func()
-	// BeforeReplace, if set, is called just before Load replaces a state that has lost a merge or has fallen behind. That
-	// state is still intact, so the program can rescue its changes. It is not called for an initial state.
+	// BeforeReplace, if set, is called just before Load replaces a state that has lost a merge or has fallen behind.
+	// That state is still intact, so the program can rescue its changes. It is not called for an initial state.
 	BeforeReplace func(winner Candidate)
 
-	// Choose, if set, returns the index of the state that wins when a view has several. While no state has had an update,
-	// that includes the initial states of joiners. One member calls Choose, and all follow its result. A view change
-	// during the transfer repeats the choice.
+	// Choose, if set, returns the index of the state that wins when a view has several. While no state has had an
+	// update, that includes the initial states of joiners. One member calls Choose, and all follow its result. A view
+	// change during the transfer repeats the choice.
 	//
 	// The default choice has index 0. The first of these rules that tells two candidates apart orders them:
 	//
@@ -113,8 +114,8 @@ type Replica struct {
 	// assumes at least 1 MiB. Zero means 64 MiB.
 	MaxBacklog int
 
-	// History, if set, lets the program bring its state into the group. Run keeps it up to date, so pass the same one to
-	// the next Run after a lost session, or store it on disk with the state. That state is a candidate, and
+	// History, if set, lets the program bring its state into the group. Run keeps it up to date, so pass the same one
+	// to the next Run after a lost session, or store it on disk with the state. That state is a candidate, and
 	// BeforeReplace precedes its replacement. Without a History, each Run begins with an initial state.
 	History *History
 	// ApplyView, if set, changes the state when a view begins, for example to remove departed members from a presence
