@@ -29,10 +29,10 @@ type Resolver interface {
 //
 // If the resolver does not find a name, also because ctx has timed out, Resolve only warns, because the name may exist
 // later. Its daemon stays in Daemons with its Host, and without an address. The error is Problems, or the error of a
-// canceled ctx. Resolve looks up one name after the other.
+// canceled ctx. Resolve looks up all names concurrently.
 func Resolve(ctx context.Context, c Config, resolver Resolver) (Config, error) {
 	c.Daemons, c.Segments, c.origins, c.sought = slices.Clone(c.Daemons), slices.Clone(c.Segments), maps.Clone(c.origins), true
-	s := search{ctx: ctx, c: &c, resolver: resolver, known: make(map[string]netip.Addr)}
+	s := search{c: &c, answers: c.lookUpHosts(ctx, resolver), known: make(map[string]netip.Addr)}
 	for i := range c.Daemons {
 		s.daemon(i)
 		if err := ctx.Err(); errors.Is(err, context.Canceled) {
@@ -55,11 +55,10 @@ func Resolve(ctx context.Context, c Config, resolver Resolver) (Config, error) {
 	return c, err
 }
 
-// search looks up the host names of a configuration.
+// search puts the resolver's answers into a configuration.
 type search struct {
-	ctx      context.Context
 	c        *Config
-	resolver Resolver
+	answers  map[string]*lookup
 	known    map[string]netip.Addr
 	problems Problems
 }
@@ -67,9 +66,10 @@ type search struct {
 func (s *search) daemon(i int) {
 	d := &s.c.Daemons[i]
 	if s.c.ByName(i) {
-		addrs, err := s.resolver.LookupNetIP(s.ctx, "ip", d.Host)
-		if d.Addrs = Usable(addrs); len(d.Addrs) == 0 {
-			s.problem(i, d.Host, cmp.Or(err, errNoAddress))
+		answer := s.answers[d.Host]
+		d.Addrs = Usable(answer.addrs)
+		if len(d.Addrs) == 0 {
+			s.problem(i, d.Host, cmp.Or(answer.err, errNoAddress))
 		}
 		return
 	}
@@ -84,13 +84,13 @@ func (s *search) daemon(i int) {
 	}
 }
 
-// address looks up each host once. It is invalid if the host has none.
+// address returns the address of a host. If the host has none, it is invalid, and address warns once.
 func (s *search) address(daemon int, host string) netip.Addr {
 	if a, ok := s.known[host]; ok {
 		return a
 	}
-	addrs, err := s.resolver.LookupNetIP(s.ctx, "ip", host)
-	a := s.c.Preferred(addrs)
+	err := s.answers[host].err
+	a := s.c.Preferred(s.answers[host].addrs)
 	if !a.IsValid() {
 		if err == nil && s.c.IPVersion != 0 {
 			err = fmt.Errorf("the host has no IPv%d address, as ActiveIPVersion requires", s.c.IPVersion)
