@@ -33,7 +33,15 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	if err != nil {
 		return h, nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if h, build, err = setup.Assemble(c, self, cfg.logger()); err != nil {
+	found := c // the warnings below depend on the settings, not on DNS
+	if cfg.file == nil {
+		found = setup.FindPeers(ctx, c, resolver)
+	}
+	if ctx.Err() != nil {
+		return h, nil, ctx.Err()
+	}
+	h, build, err = setup.Assemble(found, self, cfg.logger())
+	if err != nil {
 		return h, nil, err
 	}
 	setup.LogWarnings(h.Logger, c)
@@ -46,7 +54,7 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 		return h, build, nil
 	}
 	for i := range h.Peers.Names {
-		h.Peers.Names[i].Sought = false // the running daemon looks them up, at once
+		h.Peers.Names[i].Sought = false // the running daemon looks them up again at once, and logs failures
 	}
 	if cfg.AdminSocket {
 		err = addSockets(&h, cmp.Or(cfg.RuntimeDir, os.Getenv(admin.EnvDir)))
@@ -147,8 +155,11 @@ func (cfg *Config) resolved() (*config.Config, error) {
 	return &c, err
 }
 
-// hostName is a variable for tests.
-var hostName = os.Hostname
+// Tests replace these variables.
+var (
+	hostName = os.Hostname
+	resolver config.Resolver // nil: the resolver of the system
+)
 
 // peers sets the other daemons.
 func (cfg *Config) peers(c *config.Config) error {

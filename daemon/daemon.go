@@ -97,8 +97,9 @@ type Config struct {
 	// enough to find the rest of the cluster.
 	Peers []netip.AddrPort
 	// PeerHosts are more peers, each as "host" or "host:port", with a host name or an IP address. A host name can stand
-	// for several daemons. The daemon looks the names up at the start, then every 10 s while it is alone, and otherwise
-	// every minute. It logs names that it cannot find.
+	// for several daemons. Start waits up to 5 s for the first lookup, so that the daemon meets these peers before it
+	// serves its clients. The daemon repeats the lookup every 10 s while it is alone, and otherwise every minute. It
+	// logs names that it cannot find.
 	PeerHosts []string
 
 	// Voters are the names of all daemons of the cluster, including this one. All daemons must have the same list.
@@ -243,6 +244,7 @@ type Daemon struct {
 }
 
 // Start starts a daemon. It returns when clients can connect. The daemon then looks for its peers.
+// Start first waits up to 5 s for the lookup of host names. If ctx ends meanwhile, Start fails.
 //
 // Call Close when you are done. If ctx ends, the daemon stops as with [Daemon.Close]. It then also waits for the locks
 // and leaders of this process that use it through a socket. Call Close in this case, too.

@@ -22,6 +22,17 @@ func resolve(ctx context.Context, c config.Config, dns config.Resolver) (config.
 	return config.Resolve(ctx, c, dns)
 }
 
+// FindPeers returns the configuration of an embedded daemon with the addresses of its peers by name. A daemon that
+// starts without any address forms a ring of one at once, in which its clients would miss the members of their groups.
+func FindPeers(ctx context.Context, c *config.Config, dns config.Resolver) *config.Config {
+	if dns == nil {
+		dns = net.DefaultResolver
+	}
+	ctx, cancel := context.WithTimeout(ctx, resolveTime)
+	defer cancel()
+	return new(config.ResolvePeers(ctx, *c, dns))
+}
+
 // Locate looks up the host names of a configuration, and finds out which of its daemons this process is. If a DNS
 // answer may be the reason why it cannot, Locate warns in log, and tries again until ctx ends.
 func Locate(ctx context.Context, c config.Config, log *slog.Logger) (config.Config, config.Identity, error) {
