@@ -72,7 +72,11 @@ func checkDestination(name string) *Error {
 		return nil // the short name of a session in the Evensong protocol
 	}
 	if len(name) > 0 && name[0] == '#' {
-		return &Error{Code: ErrIllegalGroup, Detail: fmt.Sprintf("%q is not a private group of the form #name#daemon", name)}
+		detail := fmt.Sprintf("%q is not a private group of the form #name#daemon", name)
+		if len(name) >= frame.NameSize {
+			detail += fmt.Sprintf(" with at most %d bytes", frame.NameSize-1)
+		}
+		return &Error{Code: ErrIllegalGroup, Detail: detail}
 	}
 	return &Error{Code: ErrIllegalGroup, Err: frame.CheckGroup(name)}
 }
