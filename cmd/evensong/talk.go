@@ -108,6 +108,8 @@ func newSubCommand() *cobra.Command {
 --output text prints a line for each message. json prints an object on a line; data_base64 replaces data if a message is not
 UTF-8. raw prints the bytes of each message and a newline. --views adds changes of membership, with the reason.
 
+The command cannot stay in a group that uses flush, because it would block the senders. It exits with status 2.
+
 ` + sessionHelp + ` With --count and --timeout also 1
 if too few messages came in time.`,
 		Example: `  evensong sub chat
@@ -152,6 +154,8 @@ func newJoinCommand() *cobra.Command {
 
 /members lists the members. /quit or Ctrl-D leaves. If the input is a pipe, the command ends when its last line has been
 delivered.
+
+The command cannot stay in a group that uses flush, because it would block the senders. It exits with status 2.
 
 ` + sessionHelp,
 		Example: `  evensong join chat

@@ -29,6 +29,7 @@ type Conversation struct {
 // Converse joins the group, prints its messages and views, and sends each line of in. It ends with in, ctx or the
 // session. At the end of in, it waits until all its messages have come back, and leaves the group. A goroutine can stay
 // blocked in a Read of in. Refused requests are an error, and are printed to errOut, as with Run.
+// Converse also fails if the group uses flush.
 func Converse(ctx context.Context, c Conversation, in io.Reader, out, errOut io.Writer) error {
 	conn, err := watch(ctx, &c.Options)
 	if err != nil {
@@ -56,6 +57,7 @@ func converse(ctx context.Context, conn Conn, c Conversation, scr screen) (err e
 	t := &talk{narrator: narrator{me: conn.PrivateGroup(), brief: true}, color: c.Color, left: make(chan struct{}), lost: s.lost,
 		over: make(chan struct{})}
 	s.tell = t.tell
+	s.onFlush = cannotStay
 	defer func() {
 		cancel()
 		if t.late != nil {

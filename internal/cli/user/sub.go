@@ -47,7 +47,7 @@ type Subscription struct {
 }
 
 // Subscribe joins the groups and prints their messages to out. It ends after Count messages, after For, with ctx, or
-// with the session. Only the last is an error.
+// with the session. Only the last is an error. It also fails, and leaves all groups, if one of them uses flush.
 func Subscribe(ctx context.Context, s Subscription, out io.Writer) error {
 	if s.For > 0 {
 		var cancel context.CancelFunc
@@ -102,6 +102,7 @@ func (s *Subscription) run(ctx context.Context, conn Conn, out io.Writer) (got i
 		}
 	}
 	told := &narrator{me: conn.PrivateGroup()}
+	var flushed flushDetector
 	for s.Count == 0 || got < s.Count {
 		if conn.Waiting() == 0 { // no event will be printed together with this one
 			if err := w.Flush(); err != nil {
@@ -114,6 +115,9 @@ func (s *Subscription) run(ctx context.Context, conn Conn, out io.Writer) (got i
 		ev, err := conn.Next(ctx)
 		if err != nil {
 			return got, err
+		}
+		if flushed.detects(ev) {
+			return got, cannotStay(ev.GroupName())
 		}
 		m, isMessage := ev.(*client.Message)
 		if r, ok := ev.(*client.Rejected); ok && r.Request == client.RequestJoin {

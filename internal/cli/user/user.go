@@ -195,6 +195,8 @@ func newSession(conn Conn, scr screen) *session {
 		lines:    make(chan line, 1),
 		lost:     make(chan error, 1),
 	}
+	s.onFlush = s.warnOfFlush
+	var flushed flushDetector
 	s.next = func(ctx context.Context) (told, error) {
 		ev, err := conn.Next(ctx)
 		if err != nil {
@@ -202,6 +204,12 @@ func newSession(conn Conn, scr screen) *session {
 		}
 		if isFarewell(ev, conn.PrivateGroup()) {
 			return told{end: true}, nil
+		}
+		if flushed.detects(ev) {
+			err = s.onFlush(ev.GroupName())
+			if err != nil {
+				return told{}, err
+			}
 		}
 		s.roll.saw(ev)
 		_, refused := ev.(*client.Rejected)
@@ -234,6 +242,8 @@ type session struct {
 	// next waits for an event and describes it with tell. Only the goroutine that receives calls them.
 	next func(ctx context.Context) (told, error)
 	tell func(client.Event) string
+	// next calls onFlush when a group turns out to use flush. An error ends the session.
+	onFlush func(group string) error
 
 	// want asks readLines for one line. asked is set until the line has been taken from lines. So a command can stop
 	// waiting for a line without losing it.
