@@ -4,6 +4,7 @@ package flush
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -34,6 +35,9 @@ func (m *Machine) HandleMessage(now time.Duration, msg *Message, fx *Effects) {
 		m.handleOfGroup(now, r, msg, data, subgroup, fx)
 		return
 	}
+	if isOwnShortName(group, msg.Groups) {
+		group = m.cfg.Private
+	}
 	if group != m.cfg.Private {
 		m.drop(group, msg.Sender, DropNoRecord, fx)
 		return
@@ -42,6 +46,13 @@ func (m *Machine) HandleMessage(now time.Duration, msg *Message, fx *Effects) {
 		msg.Data, msg.Groups = data, append(slices.Clone(msg.Groups), group)
 	}
 	fx.Events = append(fx.Events, Event{Kind: EventMessage, Group: group, Message: msg})
+}
+
+// isOwnShortName reports whether name is the short form of this session's private name, which clients of the Spread
+// protocol see. That is so if the daemon has delivered a message without any other destination.
+func isOwnShortName(name string, destinations []string) bool {
+	hasOther := slices.ContainsFunc(destinations, func(to string) bool { return to != name })
+	return strings.HasPrefix(name, "#!") && len(destinations) > 0 && !hasOther
 }
 
 // handleOfGroup takes a message of a group with a record; data is without the reference group.

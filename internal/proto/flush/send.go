@@ -76,13 +76,14 @@ func (m *Machine) Subgroupcast(group string, receivers []string, service Service
 }
 
 // mayCast does the checks that are common to all messages of the user. The record is nil for a private group.
+// The session checks the length of names when it joins or sends, because the limit depends on its protocol.
 func (m *Machine) mayCast(group string, service Service, messType int16) (*record, error) {
 	switch {
 	case !service.legal():
 		return nil, RefuseService
 	case messType < MinType:
 		return nil, RefuseType
-	case group == "" || len(group) >= groupBytes:
+	case group == "":
 		return nil, RefuseGroup
 	case isPrivate(group):
 		return nil, nil

@@ -74,10 +74,16 @@ func parseID(b []byte, o binary.ByteOrder) (id evs.ViewID) {
 	return id
 }
 
-// appendGroup writes a group's name in the fixed width of the protocol. The name was checked to fit.
+// appendGroup writes a group's name in the fixed width of the protocol. A name of 32 to 255 bytes precedes that field,
+// which then holds a zero and the length. Members without this long form read an empty name, and drop the message.
 func appendGroup(dst []byte, group string) []byte {
 	var b [groupBytes]byte
-	copy(b[:groupBytes-1], group)
+	if len(group) < groupBytes {
+		copy(b[:], group)
+	} else {
+		dst = append(dst, group...)
+		b[1] = byte(len(group))
+	}
 	return append(dst, b[:]...)
 }
 
@@ -87,8 +93,22 @@ func cutGroup(data []byte) (group string, rest []byte, ok bool) {
 	if n < 0 {
 		return "", nil, false
 	}
+	if data[n] == 0 {
+		return cutLongGroup(data[:n], data[n:])
+	}
 	group, _, ok = strings.Cut(string(data[n:]), "\x00")
-	return group, data[:n:n], ok && group != ""
+	return group, data[:n:n], ok
+}
+
+// cutLongGroup takes a long name off the end of data. field is the fixed field that follows it.
+func cutLongGroup(data, field []byte) (group string, rest []byte, ok bool) {
+	size := int(field[1])
+	n := len(data) - size
+	isPadded := [groupBytes]byte(field) == [groupBytes]byte{1: field[1]}
+	if size < groupBytes || n < 0 || !isPadded {
+		return "", nil, false
+	}
+	return string(data[n:]), data[:n:n], true
 }
 
 // cutVulnerable takes the original message type and the sender's view id off the end of the data.
