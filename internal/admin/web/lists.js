@@ -5,6 +5,8 @@
 import { $, bytes, count, duration, empty, fill, make, number, say, title } from "./dom.js";
 
 const mostNames = 200; // of a group's members
+const fewGroups = 5; // up to this number, groups are open by default
+const fewMembers = 20; // a larger group is closed by default
 const mostClients = 100;
 const invented = /^#r\d+-\d+#/; // the daemon gives such a name to a client that has chosen none
 const fewAtFirst = 6;
@@ -67,19 +69,22 @@ export function groups(page, members) {
     title(make("span", "name", summary), g.name);
     make("span", "quiet", summary);
     make("ul", "", e);
+    summary.addEventListener("click", () => (e.dataset.chosen = "yes")); // also by keyboard
     e.addEventListener("toggle", () => {
-      (e.open ? say : title)(summary.firstChild, g.name); // the whole name
+      (e.open && e.dataset.chosen ? say : title)(summary.firstChild, g.name); // the whole name, on request
       open(e, g.name, members);
     });
     return e;
   }, (e, g) => {
     const size = count(g.members, "member"), before = e.firstChild.lastChild.textContent;
     say(e.firstChild.lastChild, size);
-    if (g.members <= mostNames || size !== before) open(e, g.name, members);
+    const wanted = e.dataset.chosen ? e.open : page.total <= fewGroups && g.members <= fewMembers;
+    if (wanted !== e.open) e.open = wanted; // the toggle event lists the members
+    else if (g.members <= mostNames || size !== before) open(e, g.name, members);
   });
 }
 
-// open lists the members of a group that the reader has opened.
+// open lists the members of an open group.
 async function open(e, name, members) {
   if (!e.open) return;
   let names;

@@ -81,7 +81,7 @@ func TestPage(t *testing.T) {
 	p.Press("Enter")
 	p.See("All 3 daemons are connected.", "As daemon a sees it", "3 groups", "2 clients", "Daemons a, b, c started", seen, "WWWW…WWWW")
 
-	// By keyboard, the reader finds each control, and opens a group.
+	// By keyboard, the reader finds each control, and closes and opens a group.
 	tabs := 2 * len(named(t, p))
 	for focus := ""; !strings.HasPrefix(focus, "demo"); tabs-- {
 		if tabs == 0 {
@@ -91,6 +91,9 @@ func TestPage(t *testing.T) {
 		p.Eval("document.activeElement.textContent", &focus)
 	}
 	p.Press("Enter")
+	p.Wait("!document.activeElement.parentElement.open")
+	p.Press("Enter")
+	p.Wait("document.activeElement.parentElement.open")
 	p.See("#ada#b", "#<i>ben</i>#b")
 
 	c.crash("c")
