@@ -96,7 +96,7 @@ type View struct {
 	// CausedByNetwork all three are empty.
 	Joined, Left, Disconnected string
 	// Came are the members that moved with this session from its previous view, including itself. They have received
-	// the same messages in it. After a join, Came holds only this session.
+	// the same messages in it. After its own join, Came holds only this session.
 	Came []string
 	// Primary tells whether this side had the majority of the daemons when the view began. It is PrimaryUnclaimed
 	// without client.WithPrimary. A PrimaryChange reports later changes.
