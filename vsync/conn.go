@@ -172,9 +172,9 @@ func (c *Conn) Events(ctx context.Context) iter.Seq2[Event, error] {
 // Buffered returns the number of events that Next can return without waiting. With a [Replica], it returns the number
 // of queued callbacks.
 func (c *Conn) Buffered() int {
-	l := c.replica.Load()
-	if l != nil {
-		return l.queued()
+	rn := c.replica.Load()
+	if rn != nil {
+		return rn.queued()
 	}
 	return c.in.Len()
 }

@@ -105,12 +105,12 @@ func (h *History) begin(r Replica, c *Conn, group string) (*runner, error) {
 		h.state.Born += h.epoch.Sub(c.start)
 	}
 	h.epoch = c.start
-	l := newRunner(r, c, group, h.state)
-	if !c.replica.CompareAndSwap(nil, l) {
+	rn := newRunner(r, c, group, h.state)
+	if !c.replica.CompareAndSwap(nil, rn) {
 		return nil, errors.New("the session already has a Replica; open one session for each")
 	}
-	h.runner = l
-	return l, nil
+	h.runner = rn
+	return rn, nil
 }
 
 // end takes the History back. A state whose change has failed halfway is no state of the group.
@@ -124,8 +124,8 @@ func (h *History) end() {
 	h.state, h.runner = state, nil
 }
 
-func (l *runner) held() (state *transfer.State, running transfer.Action) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.machine.Held(), l.machine.Running()
+func (rn *runner) held() (state *transfer.State, running transfer.Action) {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	return rn.machine.Held(), rn.machine.Running()
 }

@@ -58,11 +58,12 @@ type program struct {
 	session replicaSession
 	doomed  bool // the test has ended this session
 	view    *vsync.View
+	readyAt time.Time
 	state   ledger
 	before  *ledger // the replaced state, until its successor has caught up
 
 	holds, serves, busy, sending bool
-	told, logged, leftBehind     bool
+	told, logged, stalls         bool
 }
 
 func (s *site) start(host string) {
@@ -189,9 +190,9 @@ func (p *program) callback(usual time.Duration, calls int, f func()) {
 			usual, p.hiccup = time.Duration(p.rnd.Int64N(int64(p.s.longest)+1)), false
 		}
 		if usual > 0 && !p.s.calm {
-			p.busy = true
+			p.busy, p.stalls = true, usual > p.applyTime
 			p.spend(usual)
-			p.busy = false
+			p.busy, p.stalls = false, false
 		}
 		f()
 	})
@@ -249,6 +250,9 @@ func (p *program) apply(m *vsync.Message) {
 	clear(m.Data[:8]) // the message belongs to the program
 	p.state.Entries, p.s.applied[e] = append(p.state.Entries, e), true
 	p.holds = true
+	if p.serves && m.Sender == p.name && p.s.used[p.state.Origin].IsZero() {
+		p.s.used[p.state.Origin] = p.readyAt
+	}
 }
 
 func (p *program) load(from io.Reader) error {
@@ -275,6 +279,7 @@ func (p *program) ready() {
 	}
 	p.before, p.logged = nil, false
 	p.holds, p.serves = true, true
+	p.readyAt = time.Now()
 }
 
 func (p *program) event(ev vsync.Event) {
@@ -291,7 +296,6 @@ func (p *program) event(ev vsync.Event) {
 func (p *program) warn(err error) {
 	switch {
 	case errors.Is(err, vsync.ErrStalled):
-		p.leftBehind = true
 		p.stalled("stalled holders", err)
 	case errors.Is(err, vsync.ErrBacklogFull), errors.Is(err, vsync.ErrTransferTimeout):
 		p.stalled("repeated transfers", err)

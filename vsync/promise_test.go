@@ -43,10 +43,12 @@ type site struct {
 	followsViews bool
 	releasedOf10 int  // how many of ten new programs use 0.6.0
 	promised     bool // the promise applies, in addition to the rules of 0.6.0
+	sheltered    bool // a connected holder exists all the time
 	calm         bool // no program sends, and callbacks are quick
 
 	programs []*program
 	born     map[string]time.Time // when the session of each origin began
+	used     map[string]time.Time // by when each origin existed, if one of its members has made an update
 	seen     map[string]int       // counts the situations that the seeds have reached
 }
 
@@ -57,7 +59,7 @@ func inSite(t *testing.T, seed uint64, seen map[string]int, story func(*site)) {
 	cfg := evensongtest.Config{Seed: seed, Delay: time.Duration(1+rnd.IntN(20)) * time.Millisecond}
 	inWorld(t, cfg, func(w *world) {
 		w.paddingBytes = rnd.IntN(100_000)
-		story(&site{world: w, rnd: rnd, born: map[string]time.Time{}, seen: seen})
+		story(&site{world: w, rnd: rnd, born: map[string]time.Time{}, used: map[string]time.Time{}, seen: seen})
 	})
 }
 
@@ -74,9 +76,10 @@ func (s *site) at(host string) []*program {
 	return slices.DeleteFunc(slices.Clone(s.programs), func(p *program) bool { return p.host != host })
 }
 
-// disturb injects faults, and then demands one state. Without network faults, the first program always runs.
+// disturb injects faults, and then demands one state. Without network faults, the first program always runs, and others
+// end only while it has the newest state.
 func (s *site) disturb(steps int, network bool) {
-	s.calm = false
+	s.calm, s.sheltered = false, !network
 	for range steps {
 		p := s.programs[s.rnd.IntN(len(s.programs))]
 		switch kind := s.rnd.IntN(6); {
@@ -87,7 +90,7 @@ func (s *site) disturb(steps int, network bool) {
 		case kind == 2:
 			p.hiccup = true
 			s.programs[0].bulk = 2 * budgetBytes / bulkBytes
-		case p == s.programs[0] && !network:
+		case !network && (p == s.programs[0] || !s.programs[0].serves || s.programs[0].stalls):
 		case kind == 3:
 			p.loseSession()
 		default:
@@ -154,7 +157,7 @@ func (s *site) converge() {
 // checkNothingLost holds if the first program has had the newest state all the time.
 func (s *site) checkNothingLost() {
 	p := s.programs[0]
-	if !p.leftBehind && len(p.state.Entries) != len(s.applied) {
+	if len(p.state.Entries) != len(s.applied) {
 		s.t.Fatalf("SURVIVES: %d of %d updates remain without a partition", len(p.state.Entries), len(s.applied))
 	}
 }
@@ -165,7 +168,7 @@ func (s *site) checkEnd(p *program, err error) {
 	case p.doomed:
 	case p.holds:
 		s.t.Errorf("SURVIVES: the holder %s ends with %v", p.name, err)
-	case errors.Is(err, vsync.ErrStateLost):
+	case errors.Is(err, vsync.ErrStateLost) && !s.sheltered:
 		s.seen["joiners without a donor"]++
 	case errors.Is(err, vsync.ErrBacklogFull) && (s.longest > time.Second || s.releasedOf10 > 0):
 		s.seen["joiners with a full backlog"]++ // senders wait for neither a stalled donor nor 0.6.0
@@ -185,7 +188,7 @@ func (s *site) checkReplacement(p *program, old ledger, logged bool) {
 	case !s.promised:
 	case gained == 0:
 		s.t.Errorf("SURVIVES: %s loses %d updates to a side that has made none", p.name, lost)
-	case s.born[p.state.Origin].Sub(s.born[old.Origin]) > 3*time.Second+s.longest: // Summary can delay a bootstrap
+	case s.born[p.state.Origin].Sub(s.used[old.Origin]) > time.Second && !s.used[old.Origin].IsZero():
 		s.t.Errorf("SURVIVES: %s loses %d updates to the younger origin %s", p.name, lost, p.state.Origin)
 	}
 }

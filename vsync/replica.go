@@ -36,7 +36,7 @@ var (
 
 // ErrStalled is an error of [Conn.Send] to the group of a [Replica]: no member with the state makes progress, and one
 // has a full [Replica.MaxBacklog]. The update was not sent, and the session stays open. [Replica.Warn] also receives it
-// at a stalled member that the group has left behind.
+// at a stalled member that the group has suspended.
 var ErrStalled = transfer.ErrStalled
 
 // A Replica keeps a program's state equal at all members of a group. Set Apply, Save and Load, and call [Replica.Run]
@@ -54,29 +54,29 @@ var ErrStalled = transfer.ErrStalled
 // # Flow control
 //
 // Send waits while a member has used half of its MaxBacklog, so a sender cannot outrun the replicas. It does not wait
-// for a member that has stalled: see Timeout. When the queue of that member is full, the group continues without it,
+// for a member that has stalled: see Timeout. When the queue of that member is full, the group suspends it,
 // and the member fetches the state again later. If no member with the state makes progress, Send returns [ErrStalled]
 // instead.
 //
-// Callbacks may send, and only wait for a full queue. Avoid sending under a lock that a callback needs. It cannot
-// deadlock, but it stalls this member when Send has to wait.
+// A callback may send up to three quarters of MaxBacklog, and only waits for a full queue. Avoid sending under a lock
+// that a callback needs. It cannot deadlock, but it stalls this member when Send has to wait.
 type Replica struct {
 	// Apply changes the state by an update, which is an Agreed or Safe message to the whole group. It must be
 	// deterministic, and only Apply, ApplyView and Load may change the state. After a merge, a member can apply an
 	// update to its losing state, and again to the state that replaces it.
 	Apply func(m *Message)
 	// Save writes a snapshot of the state. The donor and the receivers keep it in memory during the transfer. If Save
-	// returns an error or panics, the donor calls Warn and continues. Run fails at receivers without a state, and the
-	// others try again after Timeout.
+	// returns an error or panics, the donor calls Warn and continues, and another member takes over. If none can, Run
+	// fails at receivers without a state, and the others try again after Timeout.
 	Save func(w io.Writer) error
 	// Load replaces the whole state by a snapshot, which has arrived completely. If Load returns an error, Run returns
-	// it, so that no other member receives a half-loaded state.
+	// it, so that no other member receives a half-loaded state. Reset such a state before the next Run.
 	Load func(r io.Reader) error
 
 	// Ready, if set, is called when this member has the group's state: after it joins, after each replacement, and when
 	// a state that was Obsolete continues after all.
 	Ready func()
-	// BeforeReplace, if set, is called just before Load replaces a state that has lost a merge or has fallen behind.
+	// BeforeReplace, if set, is called just before Load replaces a state that has lost a merge or has been suspended.
 	// That state is still intact, so the program can rescue its changes. It is not called for an initial state.
 	BeforeReplace func(winner Candidate)
 
@@ -95,11 +95,13 @@ type Replica struct {
 	// Beside a member of 0.6.0, a state that never had an update loses, and then only the last rule applies.
 	Choose func(candidates []Candidate) int
 	// Summary, if set, describes the state for Choose in at most 1,024 bytes, such as a version number. It is called
-	// when a view begins, also before Ready.
+	// when a view begins, also before Ready. If a hung callback delays Summary or Choose for most of Timeout, the
+	// default choice applies.
 	Summary func() []byte
 
-	// Event, if set, receives the session's other events as they arrive, also before Ready. These include views,
-	// subgroup messages, messages below Agreed, and the events of other groups. It must not change the state.
+	// Event, if set, receives the session's other events in order with the updates, also before Ready. These include
+	// views, subgroup messages, messages below Agreed, and the events of other groups. It must not change the state. If
+	// more than 64 MiB and MaxBacklog of such messages wait, a member with a state drops further ones, and calls Warn.
 	Event func(ev Event)
 	// Warn receives problems that do not end Run, such as a dropped message. By default they go to Logger.
 	Warn func(err error)
@@ -111,7 +113,7 @@ type Replica struct {
 	Timeout time.Duration
 	// MaxBacklog is this member's budget in bytes for messages that wait for a callback or for a snapshot. Each message
 	// counts 256 bytes more than its data. A smaller budget keeps a slow member closer to the senders. Flow control
-	// assumes at least 1 MiB. Zero means 64 MiB.
+	// assumes at least 1 MiB. Allow at least four of the largest updates for each member. Zero means 64 MiB.
 	MaxBacklog int
 
 	// History, if set, lets the program bring its state into the group. Run keeps it up to date, so pass the same one
@@ -122,7 +124,7 @@ type Replica struct {
 	// list. It is ordered like an update, and must be deterministic. A joiner does not get the views that its snapshot
 	// includes. Set it at all members; otherwise they call Warn. Views do not count as updates in a merge.
 	ApplyView func(members []string)
-	// Obsolete, if set, is called as soon as this member's state has lost a merge or has fallen behind, ahead of the
+	// Obsolete, if set, is called as soon as this member's state has lost a merge or has been suspended, ahead of the
 	// queued updates. Stop serving the state until the next Ready.
 	Obsolete func(winner Candidate)
 	// Logger receives each replacement of the state, and the warnings if Warn is not set. Nil means [slog.Default].
@@ -159,13 +161,13 @@ type Candidate struct {
 // session, so that the other members do not wait for this one.
 func (r Replica) Run(ctx context.Context, c *Conn, group string) error {
 	r.History = cmp.Or(r.History, new(History))
-	l, err := r.claim(c, group)
+	rn, err := r.claim(c, group)
 	if err != nil {
 		return &client.Error{Op: op("replicate", group), Code: ErrIllegalParam, Detail: err.Error()}
 	}
 	defer c.Close()
 	defer r.History.end()
-	return l.run(ctx)
+	return rn.run(ctx)
 }
 
 // claim checks the arguments of Run, and reserves the session.

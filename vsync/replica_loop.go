@@ -17,10 +17,10 @@ import (
 )
 
 // run joins the group, and performs the machine's tasks until one of them fails.
-func (l *runner) run(ctx context.Context) error {
-	err := l.attach(ctx)
+func (rn *runner) run(ctx context.Context) error {
+	err := rn.attach(ctx)
 	if err == nil {
-		err = sessionError(l.conn.Join(ctx, l.group))
+		err = sessionError(rn.conn.Join(ctx, rn.group))
 	}
 	refusal, ok := errors.AsType[*client.Error](err)
 	if ok && refusal.Reason == "membership" {
@@ -29,37 +29,37 @@ func (l *runner) run(ctx context.Context) error {
 	var task transfer.Task
 	var result transfer.Result
 	for err == nil {
-		task, err = l.next(ctx, result)
+		task, err = rn.next(ctx, result)
 		if err == nil {
-			result, err = l.perform(&task)
+			result, err = rn.perform(&task)
 		}
 	}
 	if errors.Is(err, errStopped) {
 		return nil
 	}
-	return &client.Error{Op: op("replicate", l.group), Err: err}
+	return &client.Error{Op: op("replicate", rn.group), Err: err}
 }
 
 // next gives the machine the result of the last task, and waits for the next one.
-func (l *runner) next(ctx context.Context, result transfer.Result) (task transfer.Task, err error) {
+func (rn *runner) next(ctx context.Context, result transfer.Result) (task transfer.Task, err error) {
 	for ok := false; ; {
-		err = l.checkEnd(ctx)
-		l.mu.Lock()
-		now := l.conn.now()
-		if l.machine.Running() != 0 {
-			l.machine.HandleDone(now, result, &l.fx)
+		err = rn.checkEnd(ctx)
+		rn.mu.Lock()
+		now := rn.conn.now()
+		if rn.machine.Running() != 0 {
+			rn.machine.HandleDone(now, result, &rn.fx)
 		}
 		if err == nil {
-			task, ok = l.machine.NextTask(now)
+			task, ok = rn.machine.NextTask(now)
 		}
-		l.idle = !ok
-		l.unlock()
+		rn.idle = !ok
+		rn.unlock()
 		if ok || err != nil {
 			return task, err
 		}
 		select {
-		case <-l.hasTasks:
-		case <-l.conn.ctx.Done():
+		case <-rn.hasTasks:
+		case <-rn.conn.ctx.Done():
 		case <-ctx.Done():
 		}
 	}
@@ -67,20 +67,20 @@ func (l *runner) next(ctx context.Context, result transfer.Result) (task transfe
 
 // checkEnd returns an error if Run must end at once. After a lost session, the program still applies the updates that
 // have arrived, because no other member may have them.
-func (l *runner) checkEnd(ctx context.Context) error {
-	if ctx.Err() != nil || l.conn.ctx.Err() == nil {
+func (rn *runner) checkEnd(ctx context.Context) error {
+	if ctx.Err() != nil || rn.conn.ctx.Err() == nil {
 		return ctx.Err()
 	}
-	_, _, err := l.conn.in.Poll()
+	_, _, err := rn.conn.in.Poll()
 	if errors.Is(err, client.ErrClosed) {
 		return errStopped
 	}
-	l.end(err)
+	rn.end(err)
 	return nil
 }
 
 // perform calls the program. An error ends Run.
-func (l *runner) perform(t *transfer.Task) (result transfer.Result, err error) {
+func (rn *runner) perform(t *transfer.Task) (result transfer.Result, err error) {
 	switch t.Action {
 	case transfer.Apply:
 		m := t.Ref.(*Message)
@@ -88,95 +88,94 @@ func (l *runner) perform(t *transfer.Task) (result transfer.Result, err error) {
 			m = new(*m)
 			m.Groups, m.Data = slices.Clone(m.Groups), slices.Clone(m.Data)
 		}
-		l.Apply(m)
+		rn.Apply(m)
 	case transfer.ApplyView:
-		l.ApplyView(slices.Clone(t.Ref.([]string)))
+		rn.ApplyView(slices.Clone(t.Ref.([]string)))
 	case transfer.Deliver:
-		l.deliver(t.Ref.(Event))
+		rn.deliver(t.Ref.(Event))
 	case transfer.Summarize:
-		result.Summary = slices.Clone(l.Summary())
+		result.Summary = slices.Clone(rn.Summary())
 		if len(result.Summary) > transfer.MaxSummaryBytes {
 			err = fmt.Errorf("summary too long (%d > %d bytes)", len(result.Summary), transfer.MaxSummaryBytes)
 		}
 	case transfer.Choose:
-		result.Choice = l.choose(t.Candidates)
+		result.Choice = rn.choose(t.Candidates)
 	case transfer.Obsolete:
-		l.Obsolete(outCandidate(t.Candidates[0]))
+		rn.Obsolete(outCandidate(t.Candidates[0]))
 	case transfer.Save:
-		result.Chunks, result.Err = l.save()
+		result.Chunks, result.Err = rn.save()
 	case transfer.Replace:
-		l.beforeReplace(outCandidate(t.Candidates[0]), t.Conflict)
+		rn.beforeReplace(outCandidate(t.Candidates[0]), t.Conflict)
 	case transfer.Load:
-		err = l.Load(new(net.Buffers(t.Chunks))) // the reader releases each chunk that it has read
+		err = rn.Load(new(net.Buffers(t.Chunks))) // the reader releases each chunk that it has read
 		clear(t.Chunks)
 		if err != nil {
 			err = fmt.Errorf("load state: %w", err)
 		}
 	case transfer.Ready:
-		if l.Ready != nil {
-			l.Ready()
+		if rn.Ready != nil {
+			rn.Ready()
 		}
 	case transfer.Warn:
-		l.warn(t.Err)
+		rn.warn(t.Err)
 	case transfer.Fail:
 		err = t.Err
+	default:
+		panic(fmt.Sprint("vsync: unhandled task ", t.Action))
 	}
 	return result, err
 }
 
-func (l *runner) deliver(ev Event) {
-	if l.Event != nil {
-		l.Event(ev)
+func (rn *runner) deliver(ev Event) {
+	if rn.Event != nil {
+		rn.Event(ev)
 		return
 	}
-	switch ev := ev.(type) {
+	switch ev.(type) {
 	case *Stuck, *Rejected:
-		l.warn(errors.New(ev.String()))
-	case *Message:
-		l.warn(fmt.Errorf("message of %s not applied: send it as Agreed or Safe to the whole group, or set Event",
-			ev.Sender))
+		rn.warn(errors.New(ev.String()))
 	}
 }
 
 // save survives a panic. All holders run the same Save, so one join would otherwise end them all in turn.
-func (l *runner) save() (chunks [][]byte, err error) {
+func (rn *runner) save() (chunks [][]byte, err error) {
 	defer func() {
 		p := recover()
 		switch {
 		case p != nil:
 			err = fmt.Errorf("panic: %v", p)
-			l.warn(fmt.Errorf("save state: %w\n%s", err, debug.Stack()))
+			rn.warn(fmt.Errorf("save state: %w\n%s", err, debug.Stack()))
 		case err != nil:
-			l.warn(fmt.Errorf("save state: %w", err))
+			rn.warn(fmt.Errorf("save state: %w", err))
 		}
 	}()
 	var w chunkWriter
-	err = l.Save(&w)
+	err = rn.Save(&w)
 	return w.chunks, err
 }
 
-func (l *runner) beforeReplace(winner Candidate, conflict bool) {
-	log := l.logger().With("winner", winner.Members, "applied", winner.Applied)
+func (rn *runner) beforeReplace(winner Candidate, conflict bool) {
+	log := rn.logger().With("winner", winner.Members, "applied", winner.Applied)
 	if conflict {
 		log.Warn("vsync replica replaces its state, and discards the updates that the winner lacks")
 	} else {
 		log.Info("vsync replica replaces its state by one that has all its updates")
 	}
-	if l.BeforeReplace != nil {
-		l.BeforeReplace(winner)
+	if rn.BeforeReplace != nil {
+		rn.BeforeReplace(winner)
 	}
 }
 
-func (l *runner) logger() *slog.Logger {
-	return cmp.Or(l.Logger, slog.Default()).With("group", l.group, "session", l.conn.PrivateGroup())
+func (rn *runner) logger() *slog.Logger {
+	return cmp.Or(rn.Logger, slog.Default()).With("group", rn.group, "session", rn.conn.PrivateGroup())
 }
 
-func (l *runner) choose(all []transfer.Candidate) int {
+func (rn *runner) choose(all []transfer.Candidate) int {
 	candidates := make([]Candidate, len(all))
 	for i, c := range all {
 		candidates[i] = outCandidate(c)
 	}
-	index := l.Choose(candidates)
+	index := rn.Choose(candidates)
 	if index >= 0 && index < len(all) {
 		for i, c := range all { // the program may have sorted the candidates
 			if slices.Contains(candidates[index].Members, c.Members[0]) {
@@ -184,7 +183,7 @@ func (l *runner) choose(all []transfer.Candidate) int {
 			}
 		}
 	}
-	l.warn(fmt.Errorf("result %d of Choose is none of the %d candidates; using the default", index, len(all)))
+	rn.warn(fmt.Errorf("result %d of Choose is none of the %d candidates; using the default", index, len(all)))
 	return 0
 }
 
@@ -195,12 +194,12 @@ func outCandidate(c transfer.Candidate) Candidate {
 	}
 }
 
-func (l *runner) warn(err error) {
-	if l.Warn == nil {
-		l.logger().Warn("vsync replica has a problem", "reason", err)
+func (rn *runner) warn(err error) {
+	if rn.Warn == nil {
+		rn.logger().Warn("vsync replica has a problem", "reason", err)
 		return
 	}
-	l.Warn(&client.Error{Op: op("replicate", l.group), Err: err})
+	rn.Warn(&client.Error{Op: op("replicate", rn.group), Err: err})
 }
 
 // chunkWriter collects a snapshot in chunks, so that a growing snapshot is never copied.

@@ -192,9 +192,9 @@ func TestApplyViewAtSomeMembers(t *testing.T) {
 	})
 }
 
-// storedHistory has the time, an age of 1 s, the origin, history, views and mark, and a lineage with one run.
-const storedHistory = "45534801" + "0d234ccf52430000" + "000000003b9aca00" + "0102030405" +
-	"0001" + "00000000000000060002" + "23f92570"
+// storedHistory has the time, an age of 1 s, the origin, history, views, mark and flags, and two tallies.
+const storedHistory = "45534801" + "0d234ccf52430000" + "000000003b9aca00" + "010203040501" +
+	"000100000000000000060002" + "000100000000000000070002" + "06bd0cb0"
 
 func TestStoredHistoryKeepsItsForm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

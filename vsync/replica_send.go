@@ -13,78 +13,80 @@ import (
 
 // multicast sends a message to the group of the Replica. It refuses a message that not all replicas would apply, and
 // lets an update wait for the replicas.
-func (l *runner) multicast(ctx context.Context, service client.Service, messType int16, parts [][]byte) error {
+func (rn *runner) multicast(ctx context.Context, service client.Service, messType int16, parts [][]byte) error {
 	switch {
 	case messType == transferType:
-		return &client.Error{Op: op("multicast to", l.group), Code: ErrIllegalMessageType,
+		return &client.Error{Op: op("multicast to", rn.group), Code: ErrIllegalMessageType,
 			Detail: "a Replica reserves MinMessageType; use a larger type"}
 	case service&client.SelfDiscard != 0:
-		return &client.Error{Op: op("multicast to", l.group), Code: ErrIllegalService,
+		return &client.Error{Op: op("multicast to", rn.group), Code: ErrIllegalService,
 			Detail: "a Replica must apply its own messages; send without SelfDiscard"}
 	case !isOrdered(service):
-		return l.conn.multicast(ctx, l.group, service, messType, parts)
+		return rn.conn.multicast(ctx, rn.group, service, messType, parts)
 	}
 	size := 0
 	for _, part := range parts {
 		size += len(part)
 	}
-	retry, err := l.admit(size, false)
+	retry, err := rn.admit(size, false)
 	if retry != nil {
-		err = l.awaitAdmission(ctx, size)
+		err = rn.awaitAdmission(ctx, size)
 	}
 	if err != nil {
-		return &client.Error{Op: op("multicast to", l.group), Err: err}
+		return &client.Error{Op: op("multicast to", rn.group), Err: err}
 	}
-	err = l.conn.multicast(ctx, l.group, service, messType, parts)
+	err = rn.conn.multicast(ctx, rn.group, service, messType, parts)
 	if err != nil {
-		l.mu.Lock()
-		defer l.unlock()
-		l.machine.Release(size, &l.fx)
+		rn.mu.Lock()
+		defer rn.unlock()
+		rn.machine.Release(size, &rn.fx)
 	}
 	return err
 }
 
 // admit asks the machine once. If the sender must wait, it returns a channel that ends the wait.
-func (l *runner) admit(size int, inCallback bool) (retry <-chan struct{}, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	ok, err := l.machine.Admit(l.conn.now(), size, inCallback)
+func (rn *runner) admit(size int, inCallback bool) (retry <-chan struct{}, err error) {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	now := rn.conn.now()
+	inCallback = inCallback || (rn.machine.IsStalled(now) && isInCallback()) // such a sender does not have to wait
+	ok, err := rn.machine.Admit(now, size, inCallback)
 	if ok || err != nil {
 		return nil, err
 	}
-	if l.admitted == nil {
-		l.admitted = make(chan struct{})
+	if rn.admitted == nil {
+		rn.admitted = make(chan struct{})
 	}
-	return l.admitted, nil
+	return rn.admitted, nil
 }
 
 // awaitAdmission waits until the replicas can take an update. Senders take turns, so that a report wakes only one.
-func (l *runner) awaitAdmission(ctx context.Context, size int) error {
+func (rn *runner) awaitAdmission(ctx context.Context, size int) error {
 	inCallback := isInCallback()
 	if !inCallback {
 		select {
-		case l.turn <- struct{}{}:
-			defer func() { <-l.turn }()
+		case rn.turn <- struct{}{}:
+			defer func() { <-rn.turn }()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
-	tick := time.NewTicker(l.machine.TickInterval())
+	tick := time.NewTicker(rn.machine.TickInterval())
 	defer tick.Stop()
 	for {
-		retry, err := l.admit(size, inCallback)
+		retry, err := rn.admit(size, inCallback)
 		if retry == nil {
 			return err
 		}
 		select {
 		case <-retry:
 		case <-tick.C:
-		case <-l.conn.ctx.Done():
+		case <-rn.conn.ctx.Done():
 			return nil // the send reports why the session has ended
 		case <-ctx.Done():
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			l.machine.AbandonWait()
+			rn.mu.Lock()
+			defer rn.mu.Unlock()
+			rn.machine.AbandonWait()
 			return ctx.Err()
 		}
 	}
@@ -94,7 +96,8 @@ func (l *runner) awaitAdmission(ctx context.Context, size int) error {
 // callbacks get no context. If the stack is too deep, the sender waits until its own Replica counts as stalled.
 func isInCallback() bool {
 	perform := runtime.FuncForPC(reflect.ValueOf((*runner).perform).Pointer()).Name()
-	var stack [128]uintptr
+	const maxDepth = 128
+	var stack [maxDepth]uintptr
 	frames := runtime.CallersFrames(stack[:runtime.Callers(1, stack[:])])
 	for {
 		frame, more := frames.Next()

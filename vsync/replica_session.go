@@ -47,110 +47,113 @@ type runner struct {
 func newRunner(r Replica, c *Conn, group string, state *transfer.State) *runner {
 	backlog := cmp.Or(r.MaxBacklog, defaultMaxBacklog)
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
-	l := &runner{
+	rn := &runner{
 		Replica: r, conn: c, group: group,
 		hasTasks: signal(), hasSends: signal(), hasSpace: signal(), turn: signal(),
 		timer: time.NewTimer(0),
 	}
-	l.machine = transfer.New(transfer.Config{
-		Private:       c.PrivateGroup(),
-		Timeout:       cmp.Or(r.Timeout, defaultTransferTimeout),
-		BacklogBytes:  backlog,
-		BudgetBytes:   max(backlog, c.opts.receiveQueue),
-		State:         state,
-		Summarizes:    r.Summary != nil,
-		Chooses:       r.Choose != nil,
-		FollowsViews:  r.ApplyView != nil,
-		HearsObsolete: r.Obsolete != nil,
+	rn.machine = transfer.New(transfer.Config{
+		Private:         c.PrivateGroup(),
+		Timeout:         cmp.Or(r.Timeout, defaultTransferTimeout),
+		BacklogBytes:    backlog,
+		BudgetBytes:     max(backlog, c.opts.receiveQueue),
+		State:           state,
+		Summarizes:      r.Summary != nil,
+		Chooses:         r.Choose != nil,
+		FollowsViews:    r.ApplyView != nil,
+		HandlesObsolete: r.Obsolete != nil,
 	})
-	return l
+	return rn
 }
 
 // attach takes over the events of the session, including those that have already arrived.
-func (l *runner) attach(ctx context.Context) error {
-	c := l.conn
+func (rn *runner) attach(ctx context.Context) error {
+	c := rn.conn
 	err := c.acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.release()
 	for ev, ok, _ := c.in.Poll(); ok; ev, ok, _ = c.in.Poll() {
-		l.handle(ev)
+		rn.handle(ev)
 	}
-	c.attached = l
+	c.attached = rn
 	if !c.ended { // the pump still runs, so Close has not finished its wait
-		c.work.Go(l.sendAndAdvance)
+		c.work.Go(rn.sendAndAdvance)
 	}
 	return nil
 }
 
 // unlock ends a use of the machine, and wakes the goroutines for which the machine has work.
-func (l *runner) unlock() {
-	defer l.mu.Unlock()
-	if len(l.fx.Sends) > 0 {
-		inbox.Wake(l.hasSends)
+func (rn *runner) unlock() {
+	defer rn.mu.Unlock()
+	if len(rn.fx.Sends) > 0 {
+		inbox.Wake(rn.hasSends)
 	}
-	if l.idle && l.machine.Queued() > 0 {
-		l.idle = false
-		inbox.Wake(l.hasTasks)
+	if rn.idle && rn.machine.Queued() > 0 {
+		rn.idle = false
+		inbox.Wake(rn.hasTasks)
 	}
-	if l.full && !l.machine.IsFull() {
-		l.full = false
-		inbox.Wake(l.hasSpace)
+	if rn.full && !rn.machine.IsFull() {
+		rn.full = false
+		inbox.Wake(rn.hasSpace)
 	}
-	if l.fx.Admit && l.admitted != nil {
-		close(l.admitted)
-		l.admitted = nil
+	if rn.fx.Admit && rn.admitted != nil {
+		close(rn.admitted)
+		rn.admitted = nil
 	}
-	l.fx.Admit = false
-	at := l.machine.Deadline()
-	if at != 0 && (l.timerAt == 0 || at < l.timerAt) {
-		l.timerAt = at
-		l.timer.Reset(at - l.conn.now())
+	rn.fx.Admit = false
+	at := rn.machine.Deadline()
+	if at != 0 && (rn.timerAt == 0 || at < rn.timerAt) {
+		rn.timerAt = at
+		rn.timer.Reset(at - rn.conn.now())
 	}
 }
 
 // handle gives the machine an event of the session. The caller holds Conn.lock.
-func (l *runner) handle(ev Event) {
-	l.mu.Lock()
-	defer l.unlock()
-	now := l.conn.now()
+func (rn *runner) handle(ev Event) {
+	rn.mu.Lock()
+	defer rn.unlock()
+	now := rn.conn.now()
 	if m, ok := ev.(*Message); ok {
-		l.handleMessage(now, m)
+		rn.handleMessage(now, m)
 	} else {
-		l.handleOther(now, ev)
+		rn.handleOther(now, ev)
 	}
-	l.full = l.machine.IsFull()
-	l.conn.paused = l.full
+	rn.full = rn.machine.IsFull()
+	rn.conn.paused = rn.full
 }
 
-func (l *runner) handleMessage(now time.Duration, m *Message) {
-	ordered := m.Group == l.group && isOrdered(m.Service)
+func (rn *runner) handleMessage(now time.Duration, m *Message) {
+	ordered := m.Group == rn.group && isOrdered(m.Service)
 	switch {
 	case ordered && m.Type == transferType:
-		l.machine.HandleMessage(now, m.Sender, m.Data, &l.fx)
+		rn.machine.HandleMessage(now, m.Sender, m.Data, &rn.fx)
 	case ordered && !m.Subgroup:
-		l.notePrimary(now)
-		l.machine.HandleUpdate(now, m.Sender, m.Type, m.Data, m, &l.fx)
+		rn.notePrimary(now)
+		rn.machine.HandleUpdate(now, m.Sender, m.Type, m.Data, m, &rn.fx)
+	case rn.Event != nil:
+		rn.machine.HandleOtherMessage(now, m.Sender, len(m.Data), m)
 	default:
-		l.machine.HandleEvent(now, len(m.Data), m)
+		const advice = "send it as Agreed or Safe to the whole group, or set Event"
+		rn.machine.HandleDrop(now, fmt.Errorf("message of %s not applied: %s", m.Sender, advice))
 	}
 }
 
 func isOrdered(service client.Service) bool { return service&(client.Agreed|client.Safe) != 0 }
 
-func (l *runner) handleOther(now time.Duration, ev Event) {
-	l.conn.received.note(ev)
+func (rn *runner) handleOther(now time.Duration, ev Event) {
+	rn.conn.received.note(ev)
 	var end error
-	if ev.GroupName() == l.group {
+	if ev.GroupName() == rn.group {
 		switch ev := ev.(type) {
 		case *View:
-			l.view, l.fx.Sends = ev.ID, nil
-			l.machine.HandleView(now, evs.ViewID(ev.ID), ev.Members, slices.Clone(ev.Members), &l.fx)
+			rn.view, rn.fx.Sends = ev.ID, nil
+			rn.machine.HandleView(now, evs.ViewID(ev.ID), ev.Members, slices.Clone(ev.Members), &rn.fx)
 		case *GaveUp:
 			end = errors.New(ev.String())
 		case *Rejected:
-			l.machine.HandleRefusal(&l.fx)
+			rn.machine.HandleRefusal(&rn.fx)
 			if ev.Request == client.RequestJoin {
 				end = &client.Error{Code: client.ErrAuth, Detail: ev.String()}
 			}
@@ -161,88 +164,88 @@ func (l *runner) handleOther(now time.Duration, ev Event) {
 			}
 		}
 	}
-	if _, ok := ev.(*PrimaryChange); !ok || l.conn.primary != client.PrimaryYes {
-		l.notePrimary(now) // a new mark counts from the next update on, because a view change may come first
+	if _, ok := ev.(*PrimaryChange); !ok || rn.conn.primary != client.PrimaryYes {
+		rn.notePrimary(now) // a new mark counts from the next update on, because a view change may come first
 	}
-	l.machine.HandleEvent(now, 0, ev)
+	rn.machine.HandleEvent(now, ev)
 	if end != nil {
-		l.machine.HandleEnd(now, end)
+		rn.machine.HandleEnd(now, end)
 	}
 }
 
 // notePrimary passes on the primary mark. During a view change, the mark belongs to the next view.
-func (l *runner) notePrimary(now time.Duration) {
-	c := l.conn
-	l.machine.HandlePrimary(now, c.primary == client.PrimaryYes && c.machine.State(l.group) != flush.Agree)
+func (rn *runner) notePrimary(now time.Duration) {
+	c := rn.conn
+	rn.machine.HandlePrimary(now, c.primary == client.PrimaryYes && c.machine.State(rn.group) != flush.Agree)
 }
 
 // handleDrop warns of a message that the flush machine has dropped. A member's message to an earlier view is not meant
 // for this session, and needs no warning. The caller holds Conn.lock.
-func (l *runner) handleDrop(n flush.Note) {
+func (rn *runner) handleDrop(n flush.Note) {
 	var err error
 	switch {
 	case n.Drop == flush.DropMalformed:
 		err = fmt.Errorf("dropped a malformed message of %s", n.Sender)
-	case n.Drop == flush.DropNotInView && !l.conn.machine.IsMember(n.Group, n.Sender):
+	case n.Drop == flush.DropNotInView && !rn.conn.machine.IsMember(n.Group, n.Sender):
 		err = fmt.Errorf("dropped a message of %s, because only members can send to the group %q", n.Sender, n.Group)
 	default:
 		return
 	}
-	l.mu.Lock()
-	defer l.unlock()
-	l.machine.HandleDrop(l.conn.now(), err)
+	rn.mu.Lock()
+	defer rn.unlock()
+	rn.machine.HandleDrop(rn.conn.now(), err)
 }
 
-func (l *runner) mayEvict(group string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return group != l.group || l.machine.MayEvict()
+func (rn *runner) mayEvict(group string) bool {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	return group != rn.group || rn.machine.MayEvict()
 }
 
-func (l *runner) queued() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.machine.Queued()
+func (rn *runner) queued() int {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	return rn.machine.Queued()
 }
 
 // awaitSpace lets the pump wait until the program has made space in a full queue.
-func (l *runner) awaitSpace() {
+func (rn *runner) awaitSpace() {
 	select {
-	case <-l.hasSpace:
-	case <-l.conn.ctx.Done():
+	case <-rn.hasSpace:
+	case <-rn.conn.ctx.Done():
 	}
 }
 
 // sendAndAdvance sends the machine's messages and runs its timer, until the session ends.
-func (l *runner) sendAndAdvance() {
-	c := l.conn
+func (rn *runner) sendAndAdvance() {
+	c := rn.conn
 	for {
 		select {
 		case <-c.ctx.Done():
 			return
-		case <-l.hasSends:
-		case <-l.timer.C:
+		case <-rn.hasSends:
+		case <-rn.timer.C:
 		}
-		l.mu.Lock()
-		l.timerAt = 0
-		l.machine.Advance(c.now(), &l.fx)
-		view, sends := l.view, l.fx.Sends
-		l.fx.Sends = nil
-		l.unlock()
+		rn.mu.Lock()
+		rn.timerAt = 0
+		rn.machine.Advance(c.now(), &rn.fx)
+		view, sends := rn.view, rn.fx.Sends
+		rn.fx.Sends = nil
+		rn.unlock()
 		for _, s := range sends {
-			err := c.castInView(l.group, view, s)
+			err := c.castInView(rn.group, view, s)
 			if err != nil && c.ctx.Err() == nil {
-				l.end(err)
+				rn.end(err)
 			}
 		}
 	}
 }
 
 // end lets Run return after the tasks that are queued.
-func (l *runner) end(err error) {
-	l.mu.Lock()
-	defer l.unlock()
-	l.machine.HandleEnd(l.conn.now(), sessionError(err))
+func (rn *runner) end(err error) {
+	rn.mu.Lock()
+	defer rn.unlock()
+	rn.machine.HandleEnd(rn.conn.now(), sessionError(err))
 }
 
 // sessionError tells the end of this session from an error of a callback that also matches ErrClosed.

@@ -79,14 +79,15 @@ func (c *Conn) Multicast(ctx context.Context, group string, service client.Servi
 
 // MulticastParts is like Multicast, but joins several pieces of data into one message.
 func (c *Conn) MulticastParts(ctx context.Context, group string, service client.Service, messType int16, parts [][]byte) error {
-	l := c.replica.Load()
-	if l != nil && l.group == group {
-		return l.multicast(ctx, service, messType, parts)
+	rn := c.replica.Load()
+	if rn != nil && rn.group == group {
+		return rn.multicast(ctx, service, messType, parts)
 	}
 	return c.multicast(ctx, group, service, messType, parts)
 }
 
-func (c *Conn) multicast(ctx context.Context, group string, service client.Service, messType int16, parts [][]byte) error {
+func (c *Conn) multicast(ctx context.Context, group string, service client.Service, messType int16, parts [][]byte,
+) error {
 	return c.cast(ctx, "multicast to", group, parts, func() error {
 		return c.machine.Multicast(group, flush.Service(service), messType, nil, &c.fx)
 	})

@@ -8,14 +8,15 @@ import (
 	"time"
 )
 
-// grantBytes is how much a waiting sender may send after a report has made room, even if a quicker sender takes that
-// room first. Without it, a bulk load would starve all other senders.
+// grantBytes is how much a waiting sender may send after a report has freed capacity, even if a quicker sender takes
+// that capacity first. Without it, a bulk load would starve all other senders.
 const grantBytes = 32 << 10
 
 // senders is the flow control of this member's own updates.
 type senders struct {
 	flightBytes  int64 // admitted, and not yet delivered
 	grantedBytes int64
+	taskBytes    int64 // admitted during the running task
 	waiting      bool
 	progress     int // the tasks that the program has finished during this wait
 	// blocking means that the program's callbacks stall while a sender waits, as they do if it holds their mutex.
@@ -24,6 +25,7 @@ type senders struct {
 }
 
 func (s *senders) noteProgress() {
+	s.taskBytes = 0
 	s.progress++
 	if s.waiting && s.progress >= 2 { // a task has begun and ended during the wait
 		s.blocking = false
@@ -35,10 +37,13 @@ func (s *senders) noteProgress() {
 // because its own queue cannot drain while it waits.
 func (m *Machine) Admit(now time.Duration, dataBytes int, inCallback bool) (ok bool, err error) {
 	s := &m.senders
+	if inCallback && s.taskBytes >= mostOf(m.budgetBytes()) {
+		return false, fmt.Errorf("%w: one callback cannot send more; send from another goroutine", ErrStalled)
+	}
 	switch {
-	case m.tasks.bytes < m.budgetBytes()/4:
+	case m.tasks.bytes < m.budgetBytes()/loadedShare:
 		s.blocking = false
-	case s.waiting && m.isStalled(now):
+	case s.waiting && m.IsStalled(now):
 		s.blocking = true
 	}
 	ok = s.grantedBytes > 0 || m.phase == ended
@@ -48,6 +53,9 @@ func (m *Machine) Admit(now time.Duration, dataBytes int, inCallback bool) (ok b
 	if ok {
 		s.flightBytes += cost(dataBytes)
 		s.grantedBytes = max(s.grantedBytes-cost(dataBytes), 0)
+	}
+	if ok && m.Running() != 0 {
+		s.taskBytes += cost(dataBytes)
 	}
 	if !s.waiting {
 		s.progress = 0
@@ -81,13 +89,13 @@ func (m *Machine) grant(now time.Duration, fx *Effects) {
 	}
 	ok, _ := m.hasCapacity(now, false)
 	if ok {
-		m.senders.grantedBytes = min(grantBytes, m.budgetBytes()/int64(8*len(m.members)))
+		m.senders.grantedBytes = min(grantBytes, m.budgetBytes()/int64(driftShare*len(m.members)))
 	}
 }
 
 // hasCapacity reports whether all members can take another update. The error says that waiting would not help.
 func (m *Machine) hasCapacity(now time.Duration, wholeBudget bool) (bool, error) {
-	if m.IsFull() && m.isStalled(now) { // the session does not read, so no report can arrive
+	if m.IsFull() && m.IsStalled(now) { // the session does not read, so no report can arrive
 		return false, stalledAt(m.cfg.Private)
 	}
 	ok, flight := true, m.senders.flightBytes
@@ -96,8 +104,8 @@ func (m *Machine) hasCapacity(now time.Duration, wholeBudget bool) (bool, error)
 		if budget == 0 || p.suspended {
 			continue
 		}
-		// A sender cannot see the updates that others have in flight. Together, they get a quarter of the budget.
-		ok = ok && flight*int64(len(m.members)) <= budget/4
+		// A sender cannot see the updates that others have in flight. Together, they get about a quarter of the budget.
+		ok = ok && flight*int64(len(m.members)) <= budget/loadedShare
 		used := m.estimate(&p.report) + flight
 		if used < budget/2 {
 			p.waitedAt = 0
@@ -106,6 +114,9 @@ func (m *Machine) hasCapacity(now time.Duration, wholeBudget bool) (bool, error)
 		p.waitedAt = earlier(p.waitedAt, now)
 		switch {
 		case m.makesProgress(now, p):
+			if !p.holder {
+				budget = mostOf(budget) // a joiner fails beyond its budget
+			}
 			ok = ok && wholeBudget && used < budget
 		case used < budget || !p.holder:
 		case !m.hasSubstitute(now):
@@ -116,6 +127,9 @@ func (m *Machine) hasCapacity(now time.Duration, wholeBudget bool) (bool, error)
 	}
 	return ok, nil
 }
+
+// mostOf returns a budget without the share for updates in flight.
+func mostOf(budget int64) int64 { return budget - budget/loadedShare }
 
 func stalledAt(member string) error {
 	return fmt.Errorf("%w: %s does not return from a callback, and no other member with the state makes progress; "+
@@ -132,7 +146,7 @@ func (m *Machine) hasSubstitute(now time.Duration) bool {
 
 func (m *Machine) makesProgress(now time.Duration, p *peer) bool {
 	if p.name == m.cfg.Private {
-		return !m.isStalled(now)
+		return !m.IsStalled(now)
 	}
 	return !p.report.stalled && !m.isSilent(now, p)
 }

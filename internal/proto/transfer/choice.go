@@ -10,10 +10,14 @@ import (
 
 // choose ranks the candidates, which all have been described.
 func (m *Machine) choose(now time.Duration, fx *Effects) {
+	var outdated []string
 	for i := range m.candidates {
 		c := &m.candidates[i]
 		delegate := m.peers[c.delegate]
 		c.Summary = delegate.status.body
+		if delegate.status.has(flagOutdated) {
+			outdated = append(outdated, c.delegate)
+		}
 		if delegate.lineage != nil {
 			c.lineage = *delegate.lineage
 		}
@@ -35,14 +39,23 @@ func (m *Machine) choose(now time.Duration, fx *Effects) {
 	m.awaited, m.deadline = m.candidates[0].delegate, now+m.cfg.Timeout
 	switch {
 	case m.awaited != m.cfg.Private:
-	case m.cfg.Chooses:
-		m.pushTask(now, Task{Action: Choose, Candidates: m.candidates})
-	default:
+	case !m.cfg.Chooses:
 		m.sendChoice(0, fx)
+	case len(outdated) > 0: // an outdated summary could make the program discard the newest state
+		m.chooseByDefault(now, outdated, fx)
+	default:
+		m.unanswered = Choose
+		m.pushTask(now, Task{Action: Choose, Candidates: m.candidates})
 	}
 }
 
+func (m *Machine) chooseByDefault(now time.Duration, hung []string, fx *Effects) {
+	m.warn(now, fmt.Errorf("%w; using the default choice in place of Choose", timeout(hung...)))
+	m.sendChoice(0, fx)
+}
+
 func (m *Machine) sendChoice(index int, fx *Effects) {
+	m.unanswered = 0
 	m.send(nil, message{kind: kindChoice, index: m.rankOfFirst(m.candidates[index])}, fx)
 }
 
@@ -65,7 +78,7 @@ func (m *Machine) decide(now time.Duration, winner Candidate, fx *Effects) {
 	for _, name := range slices.Backward(winner.Members) {
 		p := m.peers[name]
 		p.holder, p.current = true, true
-		if p.status.has(flagSending) && (m.mixed || p.report.busy < m.cfg.Timeout) {
+		if p.status.has(flagSending) && (m.mixed || !p.report.unfit) {
 			m.awaited = name
 		}
 	}
@@ -91,6 +104,7 @@ func (m *Machine) decide(now time.Duration, winner Candidate, fx *Effects) {
 	for _, p := range m.members {
 		m.maybeSuspend(now, p, fx)
 	}
+	m.maybeChangeDonor(now, fx)
 	m.grant(now, fx)
 }
 
@@ -99,20 +113,22 @@ func (m *Machine) win(now time.Duration) {
 	m.stopReceiving()
 	if uint64(m.state.origin) != m.winner.Origin {
 		m.adopt(m.state)
-		m.pushTask(now, Task{Action: checkpoint})
 	}
+	if m.pending.touched {
+		m.state.merit = m.pending
+	}
+	m.pushTask(now, Task{Action: checkpoint})
 	if m.skipped > 0 {
 		m.warn(now, fmt.Errorf("%w: the state continues without the %d updates that this member has skipped, "+
 			"because the members that applied them are gone or have lost the choice", ErrStalled, m.skipped))
 	}
-	m.becomeCurrent(now, !m.serving || (m.obsolete && m.cfg.HearsObsolete))
+	m.becomeCurrent(now, !m.serving || (m.obsolete && m.cfg.HandlesObsolete))
 }
 
 // adopt makes s the description of this member's state, with the origin of the winner.
 func (m *Machine) adopt(s State) {
 	s.origin, s.Born = digest(m.winner.Origin), m.viewAt-m.winner.Age
 	m.holder, m.state = true, s
-	m.settledMark = m.winner.Mark
 }
 
 func (m *Machine) becomeCurrent(now time.Duration, announce bool) {
@@ -143,7 +159,7 @@ func (m *Machine) lose(now time.Duration) {
 }
 
 func (m *Machine) becomeObsolete(now time.Duration) {
-	if !m.obsolete && m.cfg.HearsObsolete {
+	if !m.obsolete && m.cfg.HandlesObsolete {
 		m.tasks.losses++
 		m.pushTask(now, Task{Action: Obsolete, Candidates: []Candidate{m.winner}})
 	}

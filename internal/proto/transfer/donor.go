@@ -78,9 +78,18 @@ func (o *outgoing) canContinue(name string, index uint32) bool {
 	return ok && acked <= index && index < uint32(max(len(o.chunks), 1))
 }
 
-// changeDonor replaces a donor that has been suspended.
-func (m *Machine) changeDonor(now time.Duration, donor string, fx *Effects) {
-	m.awaited, m.deadline = donor, now+m.cfg.Timeout
+// maybeChangeDonor replaces a donor that is suspended or unfit, if a better one exists.
+func (m *Machine) maybeChangeDonor(now time.Duration, fx *Effects) {
+	donor := m.peers[m.awaited]
+	if m.mixed || (!donor.suspended && !donor.report.unfit) {
+		return
+	}
+	next := m.substitute()
+	if next == nil || (next.report.unfit && !donor.suspended) {
+		return
+	}
+	m.awaited, m.deadline = next.name, now+m.cfg.Timeout
+	m.out, m.waiters = nil, nil
 	m.stopReceiving()
 	if m.isDonor() {
 		m.donate(now, fx)
@@ -139,7 +148,9 @@ func (m *Machine) handleOwnBegin(now time.Duration, msg message) {
 // handleSaved takes the snapshot, possibly in a later view than its BEGIN. After an error the transfer fails and the
 // donor stays, because it may have the only copy of the state.
 func (m *Machine) handleSaved(now time.Duration, saved Result, fx *Effects) {
-	if saved.Err != nil {
+	m.saveFailed = saved.Err != nil
+	if m.saveFailed {
+		m.sendReport(now, fx) // if another member takes over, the receivers ignore the abort
 		if m.isDonor() {
 			text := []byte(saved.Err.Error())
 			abort := message{kind: kindAbort, stream: m.out.id, body: text[:min(len(text), MaxSummaryBytes)]}

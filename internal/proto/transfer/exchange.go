@@ -19,6 +19,7 @@ func (m *Machine) HandleView(now time.Duration, id evs.ViewID, members []string,
 	}
 	m.endView()
 	m.view, m.viewAt = id, now
+	m.viewDigest = fnvOffset.withView(id)
 	m.phase, m.awaited = exchanging, ""
 	m.setMembers(now, members)
 	if m.out != nil {
@@ -28,34 +29,27 @@ func (m *Machine) HandleView(now time.Duration, id evs.ViewID, members []string,
 		m.in.trail = m.in.trail.withView(id)
 	}
 	m.sendFacts(now, fx)
-	if m.cfg.Summarizes && !m.frozen {
+	if m.cfg.Summarizes {
+		m.unanswered = Summarize
 		m.pushTask(now, Task{Action: Summarize})
+		m.maybeAnswerAlone(now, fx)
 	} else {
-		m.sendStatus(fx) // a suspended member repeats its last summary, so that the choice does not wait for it
+		m.sendStatus(0, fx)
 	}
 	m.frozen = false // the state is a candidate again, and needs all updates of the view in case it wins
 	if m.cfg.FollowsViews {
 		size := cost(len(strings.Join(members, "")))
-		m.handleChange(now, change{action: ApplyView, digest: fnvOffset.withView(id), bytes: size, ref: ref})
+		m.handleChange(now, change{action: ApplyView, view: m.viewDigest, bytes: size, ref: ref})
 	}
 }
 
 func (m *Machine) endView() {
-	// A state also applies updates while a merge is under way. They must not improve its rank if the choice repeats.
-	if m.phase == current {
-		m.touched = m.state.history.applied > 0
-		if !slices.ContainsFunc(m.members, isMerging) {
-			m.settledMark = m.state.mark
-		}
-	}
 	if m.out != nil && m.out.state == nil {
 		m.out = nil // the view has ended before the snapshot had its place in the order
 	}
 	m.waiters, m.primaryUntil = nil, 0
-	m.senders.flightBytes = 0
+	m.pending, m.senders.flightBytes = merit{}, 0
 }
-
-func isMerging(p *peer) bool { return p.extended && p.holder && !p.current && !p.suspended }
 
 // setMembers forgets all about the members except their queues, for which senders keep waiting.
 func (m *Machine) setMembers(now time.Duration, names []string) {
@@ -83,7 +77,7 @@ func (m *Machine) sendFacts(now time.Duration, fx *Effects) {
 			m.pushTask(now, Task{Action: checkpoint})
 		}
 		f.views, f.origin = m.state.views, m.state.origin
-		f.mark, f.age = m.settledMark, max(now-m.state.Born, 0)
+		f.mark, f.age = m.state.mark, max(now-m.state.Born, 0)
 	}
 	f.status, f.report = m.status(), m.report(now)
 	m.ownStatus, m.ownLineage = f.status, m.state.lineage.clone()
@@ -94,7 +88,7 @@ func (m *Machine) sendFacts(now time.Duration, fx *Effects) {
 func (m *Machine) status() message {
 	s := message{kind: kindStatus, history: m.state.history}
 	switch {
-	case m.touched:
+	case m.state.touched:
 		s.flags = flagHolder | flagTouched
 	case m.holder:
 		s.flags = flagHolder
@@ -114,10 +108,24 @@ func (m *Machine) status() message {
 	return s
 }
 
-func (m *Machine) sendStatus(fx *Effects) {
+func (m *Machine) sendStatus(extra flags, fx *Effects) {
 	s := m.ownStatus
-	s.body = m.summary
+	s.flags |= extra
+	s.body, m.unanswered = m.summary, 0
 	m.send(nil, s, fx)
+}
+
+// maybeAnswerAlone answers in place of a stalled program, so that the other members can reach their choice.
+func (m *Machine) maybeAnswerAlone(now time.Duration, fx *Effects) {
+	switch {
+	case m.unanswered == Summarize && m.obsolete && m.IsStalled(now):
+		m.sendStatus(0, fx) // the state has lost before, so an outdated summary does no harm
+	case !m.hangs(now):
+	case m.unanswered == Summarize:
+		m.sendStatus(flagOutdated, fx)
+	case m.unanswered == Choose:
+		m.chooseByDefault(now, []string{m.cfg.Private}, fx)
+	}
 }
 
 func (m *Machine) handleFacts(now time.Duration, p *peer, f facts, fx *Effects) {
@@ -135,6 +143,7 @@ func (m *Machine) handleStatus(now time.Duration, p *peer, s message, fx *Effect
 	if !p.extended {
 		p.facts = facts{status: s} // a member of 0.6.0, which reports nothing
 	}
+	p.status.flags |= s.flags & flagOutdated
 	p.status.body, p.summarized = s.body, true
 	m.noteAnswer(now, p, fx)
 }

@@ -25,7 +25,9 @@ const (
 // maxQuantity bounds received sizes and times, so that their sums cannot overflow.
 const maxQuantity = 1 << 60
 
-// facts describe a member at the start of a view.
+// facts describe a member at the start of a view. Numbers without a size are varints.
+//
+//	| status 46 | flags 1 | views | origin | mark | age | report |
 type facts struct {
 	status       message // without the summary
 	followsViews bool
@@ -37,16 +39,19 @@ type facts struct {
 	report       report
 }
 
-// A report describes the queue of a member.
+// A report describes the queue of a member. Numbers without a size are varints.
+//
+//	| flags 1 | budget | used | seen | busy | lag |
 type report struct {
 	stalled bool // the running callback has exceeded its time
 	current bool // the member has the state that has won this view
-	owes    bool // other members wait for one of the queued tasks
+	awaited bool // other members wait for one of the queued tasks
 	loading bool // a snapshot is among the queued tasks
+	unfit   bool // the last Save has failed, or a callback hangs before an awaited task
 
 	budgetBytes int64         // zero if the member has not reported
 	usedBytes   int64         // the part of the budget that is in use
-	seenBytes   int64         // of all updates of the view so far; later ones add to usedBytes
+	seenBytes   int64         // the size of all updates of the view so far; later ones add to usedBytes
 	busy        time.Duration // since the running callback began
 	lag         time.Duration // since the running callback was queued
 }
@@ -76,13 +81,13 @@ func unpackBits(packed byte, bits ...*bool) {
 func quantity(r *binfmt.Reader) int64 { return int64(min(r.Uvarint(), maxQuantity)) }
 
 func (p report) append(b []byte) []byte {
-	b = append(b, packBits(p.stalled, p.current, p.owes, p.loading))
+	b = append(b, packBits(p.stalled, p.current, p.awaited, p.loading, p.unfit))
 	b = appendNumbers(b, uint64(p.budgetBytes), uint64(p.usedBytes), uint64(p.seenBytes))
 	return appendNumbers(b, uint64(p.busy), uint64(p.lag))
 }
 
 func parseReport(r *binfmt.Reader) (p report) {
-	unpackBits(r.Byte(), &p.stalled, &p.current, &p.owes, &p.loading)
+	unpackBits(r.Byte(), &p.stalled, &p.current, &p.awaited, &p.loading, &p.unfit)
 	p.budgetBytes = quantity(r)
 	p.usedBytes, p.seenBytes = quantity(r), quantity(r)
 	p.busy, p.lag = time.Duration(quantity(r)), time.Duration(quantity(r))

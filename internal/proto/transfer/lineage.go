@@ -3,85 +3,129 @@
 package transfer
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
 	"evensong/internal/proto/binfmt"
 )
 
-// maxRuns lets a lineage fit into one message, because a run needs at most 28 bytes.
-const maxRuns = 512
+// maxSegments lets a lineage fit into one message, because a segment needs at most 28 bytes.
+const maxSegments = 256
 
-// A run counts the updates of one sender in one view. Each state has a prefix of these updates, so two counts show
-// exactly which of them one state lacks.
-type run struct {
-	id    digest // of the sender and the view
-	first uint64 // the number of updates that the state had before this run
+// A lineage counts the recent updates of a state. Unlike a history, it shows whether one state contains another.
+type lineage struct {
+	// bySender has a segment for each sender in each view. A state has a prefix of such updates, so two counts show
+	// exactly which of them one state lacks.
+	bySender tally
+	// byView has a segment for each view. It is less exact, but reaches further back in a group with many senders.
+	byView tally
+}
+
+type tally struct {
+	segments []segment // in the order of their first updates
+	horizon  uint64    // segments that begin before this position are forgotten
+}
+
+type segment struct {
+	id    digest
+	first uint64 // the number of updates that the state had before this segment
 	count uint64
 }
 
-// A lineage lists the recent updates of a state. Unlike a history, it shows whether one state contains another.
-type lineage struct {
-	runs    []run  // in the order of their first updates
-	horizon uint64 // runs that begin before this position are forgotten
+// forgotten returns the lineage of a state whose updates are all unknown.
+func forgotten(applied uint64) lineage {
+	return lineage{tally{horizon: applied}, tally{horizon: applied}}
 }
 
-func (l *lineage) add(id digest, position uint64) {
-	for i := len(l.runs) - 1; i >= 0; i-- {
-		if l.runs[i].id == id {
-			l.runs[i].count++
+func (l lineage) clone() lineage {
+	l.bySender.segments, l.byView.segments = slices.Clone(l.bySender.segments), slices.Clone(l.byView.segments)
+	return l
+}
+
+func (t *tally) add(id digest, position uint64) {
+	for i := len(t.segments) - 1; i >= 0; i-- {
+		if t.segments[i].id == id {
+			t.segments[i].count++
 			return
 		}
 	}
-	if len(l.runs) == maxRuns {
-		l.runs = slices.Delete(l.runs, 0, 1)
-		l.horizon = l.runs[0].first
+	if len(t.segments) == maxSegments {
+		t.segments = slices.Delete(t.segments, 0, 1)
+		t.horizon = t.segments[0].first
 	}
-	l.runs = append(l.runs, run{id: id, first: position, count: 1})
+	t.segments = append(t.segments, segment{id: id, first: position, count: 1})
 }
 
-func (l lineage) clone() lineage { return lineage{runs: slices.Clone(l.runs), horizon: l.horizon} }
+// A difference compares the updates of one tally with those of another.
+type difference struct {
+	ahead  uint64 // updates that the other tally lacks, if it has all before its horizon
+	shared uint64 // updates that both list
+	exact  bool   // the split lies after both horizons
+}
 
-// updatesBeyond returns the number of updates that c has and other lacks. If both have one origin, it assumes that
-// other has all runs before its horizon. So a state without new updates loses however long it has been away. exact
-// reports that the result does not rest on this assumption.
-func (c *Candidate) updatesBeyond(other *Candidate) (n uint64, exact bool) {
-	counts := make(map[digest]uint64, len(other.lineage.runs))
-	for _, r := range other.lineage.runs {
-		counts[r.id] = r.count
-	}
-	var shared uint64
-	exact = other.lineage.horizon == 0 && c.lineage.horizon == 0
-	for _, r := range c.lineage.runs {
-		both := min(r.count, counts[r.id])
-		shared += both
-		if r.first >= other.lineage.horizon {
-			n += r.count - both
-			exact = exact || both > 0 // the states have split after this run began
+// compare needs the segments of both tallies in the order of their identifiers.
+func (t tally) compare(other tally) difference {
+	d := difference{exact: t.horizon == 0 && other.horizon == 0}
+	rest := other.segments
+	for _, s := range t.segments {
+		for len(rest) > 0 && rest[0].id < s.id {
+			rest = rest[1:]
+		}
+		var both uint64
+		if len(rest) > 0 && rest[0].id == s.id {
+			both = min(s.count, rest[0].count)
+		}
+		d.shared += both
+		if s.first >= other.horizon {
+			d.ahead += s.count - both
+			d.exact = d.exact || both > 0
 		}
 	}
-	if c.Origin != other.Origin {
-		return c.Applied - min(shared, c.Applied), true
-	}
-	return max(n, c.Applied-min(other.Applied, c.Applied)), exact
+	return d
 }
 
+// sortByID prepares a candidate's lineage for comparisons. It cannot grow afterwards.
+func (l lineage) sortByID() {
+	byID := func(a, b segment) int { return cmp.Compare(a.id, b.id) }
+	slices.SortFunc(l.bySender.segments, byID)
+	slices.SortFunc(l.byView.segments, byID)
+}
+
+// updatesBeyond returns the number of updates that c has and other lacks. If both have one origin, it assumes that
+// other has all updates before its horizon. So a state without new updates loses however long it has been away. exact
+// reports that the result does not rest on this assumption.
+func (c *Candidate) updatesBeyond(other *Candidate) (n uint64, exact bool) {
+	fine, coarse := c.lineage.bySender.compare(other.lineage.bySender), c.lineage.byView.compare(other.lineage.byView)
+	if c.Origin != other.Origin {
+		return c.Applied - min(fine.shared, c.Applied), true
+	}
+	return max(fine.ahead, coarse.ahead, c.Applied-min(other.Applied, c.Applied)), fine.exact
+}
+
+// A lineage is encoded as its two tallies. Numbers without a size are varints.
+//
+//	| horizon | number of segments | for each: id 8, first, count |
 func (l lineage) append(b []byte) []byte {
-	b = appendNumbers(b, l.horizon, uint64(len(l.runs)))
-	for _, r := range l.runs {
-		b = appendNumbers(binary.BigEndian.AppendUint64(b, uint64(r.id)), r.first, r.count)
+	for _, t := range []tally{l.bySender, l.byView} {
+		b = appendNumbers(b, t.horizon, uint64(len(t.segments)))
+		for _, s := range t.segments {
+			b = appendNumbers(binary.BigEndian.AppendUint64(b, uint64(s.id)), s.first, s.count)
+		}
 	}
 	return b
 }
 
 func parseLineage(r *binfmt.Reader) (l lineage, ok bool) {
-	l.horizon = r.Uvarint()
-	n := r.Uvarint()
-	if n > maxRuns {
-		return l, false
-	}
-	for range n {
-		l.runs = append(l.runs, run{id: digest(r.Uint64()), first: r.Uvarint(), count: r.Uvarint()})
+	for _, t := range []*tally{&l.bySender, &l.byView} {
+		t.horizon = r.Uvarint()
+		n := r.Uvarint()
+		if n > maxSegments {
+			return l, false
+		}
+		for range n {
+			t.segments = append(t.segments, segment{id: digest(r.Uint64()), first: r.Uvarint(), count: r.Uvarint()})
+		}
 	}
 	return l, true
 }

@@ -21,7 +21,7 @@ type Config struct {
 	State        *State        // the state that the program brings, or nil
 
 	// These fields say which optional tasks the program performs.
-	Summarizes, Chooses, FollowsViews, HearsObsolete bool
+	Summarizes, Chooses, FollowsViews, HandlesObsolete bool
 }
 
 // markGrace is how long updates still count as primary after the mark has gone. Daemons withdraw the mark during each
@@ -64,7 +64,6 @@ type Machine struct {
 
 	holder   bool  // the program has a state of the group, once it has performed the tasks
 	state    State // describes that state
-	touched  bool  // the state had updates while it was the winner of a view; only the ranking of 0.6.0 uses it
 	missed   bool  // the group has had updates that are not in the backlog; only used without holder
 	serving  bool  // this member has had the group's state
 	obsolete bool  // the state has lost, or has been suspended, and has not won since
@@ -73,16 +72,18 @@ type Machine struct {
 	summary  []byte
 
 	primaryUntil time.Duration // updates before this time have the primary mark
-	settledMark  uint64        // the mark of the state, without the updates of an unfinished merge
+	pending      merit         // the state earns it if it wins this view
 
 	view       evs.ViewID
+	viewDigest digest
 	viewAt     time.Duration
 	members    []*peer // in the order of the view
 	peers      map[string]*peer
 	mixed      bool // a member of 0.6.0 is in the view; known after the phase exchanging
 	phase      phase
-	ownStatus  message                  // as of the start of the view
-	ownLineage lineage                  // likewise
+	ownStatus  message                  // describes the state at the start of the view
+	ownLineage lineage                  // belongs to ownStatus
+	unanswered Action                   // Summarize or Choose while the group waits for that task; otherwise zero
 	owed       map[string]time.Duration // when each missing answer times out, while exchanging or comparing
 	candidates []Candidate              // the default choice is first
 	winner     Candidate
@@ -94,11 +95,12 @@ type Machine struct {
 	backlog      []change
 	backlogBytes int64
 
-	out     *outgoing // nil unless this member sends a snapshot
-	waiters []string  // members that wait for this donor's next snapshot
-	streams uint64    // the number of snapshots that this member has announced
+	out        *outgoing // nil unless this member sends a snapshot
+	waiters    []string  // members that wait for this donor's next snapshot
+	saveFailed bool      // the last Save has failed
+	streams    uint64    // the number of snapshots that this member has announced
 
-	seenBytes int64  // of all updates of this view
+	seenBytes int64  // the size of all updates of this view
 	reported  report // the last one that this member has sent
 	tickAt    time.Duration
 	dropped   int // messages that the session has dropped since the last tick
@@ -110,7 +112,6 @@ func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg}
 	if cfg.State != nil {
 		m.holder, m.state = true, cfg.State.clone()
-		m.touched, m.settledMark = m.state.history.applied > 0, m.state.mark
 		m.tasks.held = new(cfg.State.clone())
 	}
 	return m
@@ -121,10 +122,11 @@ func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16,
 	if m.phase == ended {
 		return
 	}
-	u := change{action: Apply, run: origin(sender, m.view), bytes: cost(len(data)), ref: ref}
-	u.digest = u.run.with(uint64(uint16(messType))).with(uint64(len(data))).with(uint64(crc32.ChecksumIEEE(data)))
+	u := change{action: Apply, source: origin(sender, m.view), view: m.viewDigest, bytes: cost(len(data)), ref: ref}
+	u.digest = u.source.with(uint64(uint16(messType))).with(uint64(len(data))).with(uint64(crc32.ChecksumIEEE(data)))
+	u.merit.touched = true
 	if now < m.primaryUntil {
-		u.mark = uint64(m.view[1]) + 1
+		u.merit.mark = uint64(m.view[1]) + 1
 	}
 	if m.out != nil {
 		m.out.trail = m.out.trail.with(uint64(u.digest))
@@ -153,6 +155,9 @@ func (m *Machine) handleChange(now time.Duration, c change) {
 }
 
 func (m *Machine) apply(now time.Duration, c change) {
+	if m.phase != current && c.action == Apply {
+		m.pending, c.merit = c.merit, merit{}
+	}
 	m.state.apply(&c)
 	m.push(now, entry{change: c, shared: m.in != nil})
 }
@@ -165,9 +170,20 @@ func (m *Machine) HandlePrimary(now time.Duration, primary bool) {
 	}
 }
 
-// HandleEvent queues an event that does not change the state. ref comes back as [Task.Ref].
-func (m *Machine) HandleEvent(now time.Duration, dataBytes int, ref any) {
-	m.push(now, entry{change: change{action: Deliver, bytes: cost(dataBytes), ref: ref}})
+// HandleEvent queues an event that is no message. ref comes back as [Task.Ref].
+func (m *Machine) HandleEvent(now time.Duration, ref any) {
+	m.push(now, entry{change: change{action: Deliver, bytes: cost(0), ref: ref}})
+}
+
+// HandleOtherMessage queues a message that is no update. Its sender does not wait, so a holder keeps such messages
+// outside its budget, and would rather drop them than lose its session.
+func (m *Machine) HandleOtherMessage(now time.Duration, sender string, dataBytes int, ref any) {
+	if m.tasks.otherBytes >= max(m.budgetBytes(), minOtherBytes) {
+		m.HandleDrop(now, fmt.Errorf("dropped a message of %s, because too many wait for Event; "+
+			"raise MaxBacklog, or receive them in another session", sender))
+		return
+	}
+	m.push(now, entry{change: change{action: Deliver, bytes: cost(dataBytes), ref: ref}, other: m.holder})
 }
 
 // HandleDrop reports a message that the session has dropped. Further drops until the next tick share one warning.
@@ -184,8 +200,8 @@ func (m *Machine) HandleEnd(now time.Duration, err error) {
 	m.phase, m.out = ended, nil
 }
 
-// MayEvict reports whether this member may evict others. Without the group's state, it could evict the last holder.
-func (m *Machine) MayEvict() bool { return m.serving && !m.obsolete }
+// MayEvict reports whether this member may evict others. Without a state, it could evict the last holder.
+func (m *Machine) MayEvict() bool { return m.holder && !m.obsolete }
 
 // HandleMessage takes an ordered message of this protocol. The machine may keep data.
 func (m *Machine) HandleMessage(now time.Duration, sender string, data []byte, fx *Effects) {
@@ -219,6 +235,7 @@ func (m *Machine) handleExtension(now time.Duration, p *peer, ext *extended, fx 
 	case extFacts:
 		m.handleFacts(now, p, ext.facts, fx)
 	case extLineage:
+		ext.lineage.sortByID()
 		p.lineage = new(ext.lineage)
 		m.noteAnswer(now, p, fx)
 	case extReport:

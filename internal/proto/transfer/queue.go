@@ -12,8 +12,10 @@ import (
 const (
 	// overheadBytes is the memory of a queued or buffered message, in addition to its data.
 	overheadBytes = 256
-	// runBytes is the memory of a run in a lineage.
-	runBytes = 24
+	// segmentBytes is the memory of a segment in a lineage.
+	segmentBytes = 24
+	// minOtherBytes is the least space for messages that are no updates. A daemon keeps as much for a slow client.
+	minOtherBytes = 64 << 20
 	// idleEntries is the capacity that an empty queue keeps.
 	idleEntries = 1 << 14
 )
@@ -23,7 +25,8 @@ func cost(dataBytes int) int64 { return int64(dataBytes) + overheadBytes }
 // An entry is a queued task. It is small, because most tasks are updates.
 type entry struct {
 	change
-	shared bool
+	shared bool          // the backlog also has this update
+	other  bool          // the entry counts in otherBytes
 	at     time.Duration // when the task was queued
 	*details
 }
@@ -31,7 +34,7 @@ type entry struct {
 // details belong to a task that is neither a change nor an event.
 type details struct {
 	task   Task
-	view   evs.ViewID // in which the task was queued
+	view   evs.ViewID // the view in which the task was queued
 	stream digest     // the snapshot that Save is for
 	losses int        // the value of queue.losses when the task was queued
 	state  *State     // for Load and checkpoint: the program's state afterwards
@@ -39,21 +42,33 @@ type details struct {
 
 // A queue has the tasks that the program has not finished.
 type queue struct {
-	entries []entry // entries[head:] wait
-	head    int
-	urgent  []entry // come first, because they do not depend on the queued changes
-	bytes   int64
-	counts  [checkpoint + 1]int // by action
-	losses  int                 // the number of Obsolete tasks so far
+	entries    []entry // entries[head:] wait
+	head       int
+	urgent     []entry // come first, because they do not depend on the queued changes
+	bytes      int64   // counts against the budget
+	otherBytes int64
+	counts     [checkpoint + 1]int // by action
+	losses     int                 // the number of Obsolete tasks so far
 
 	running   entry // its action is zero between tasks
 	startedAt time.Duration
 	held      *State // describes the program's state, with the running change; nil if it has none
 }
 
+// account adds an entry to the totals, or removes it if n is -1.
+func (q *queue) account(e *entry, n int) {
+	q.counts[e.action] += n
+	if e.other {
+		q.otherBytes += int64(n) * e.bytes
+	} else {
+		q.bytes += int64(n) * e.bytes
+	}
+}
+
+func (q *queue) isEmpty() bool { return q.bytes+q.otherBytes == 0 }
+
 func (q *queue) push(e entry) {
-	q.bytes += e.bytes
-	q.counts[e.action]++
+	q.account(&e, 1)
 	if e.action == Choose || e.action == Obsolete {
 		q.urgent = append(q.urgent, e)
 		return
@@ -81,8 +96,7 @@ func (q *queue) start(now time.Duration) bool {
 }
 
 func (q *queue) finish() {
-	q.bytes -= q.running.bytes
-	q.counts[q.running.action]--
+	q.account(&q.running, -1)
 	if q.running.details != nil && q.running.state != nil {
 		q.held = q.running.state
 	}
@@ -91,7 +105,7 @@ func (q *queue) finish() {
 
 // trim releases the memory that a burst has left in an empty queue.
 func (q *queue) trim() {
-	if q.bytes == 0 && cap(q.entries) > idleEntries {
+	if q.isEmpty() && cap(q.entries) > idleEntries {
 		q.entries, q.head = nil, 0
 	}
 }
@@ -112,7 +126,7 @@ func (m *Machine) pushTask(now time.Duration, t Task) {
 	}
 	if t.Action == Load || t.Action == checkpoint {
 		d.state = new(m.state.clone())
-		size += int64(len(d.state.lineage.runs)) * runBytes
+		size += int64(len(d.state.lineage.bySender.segments)+len(d.state.lineage.byView.segments)) * segmentBytes
 	}
 	m.push(now, entry{change: change{action: t.Action, bytes: size}, details: d})
 }
@@ -139,7 +153,7 @@ func (m *Machine) NextTask(now time.Duration) (Task, bool) {
 func (m *Machine) isWanted(d *details) bool {
 	switch d.task.Action {
 	case Summarize, Choose:
-		return d.view == m.view && m.phase != ended
+		return d.view == m.view && m.unanswered == d.task.Action && m.phase != ended
 	case Save:
 		return m.out != nil && m.out.id == d.stream
 	case Ready: // Obsolete overtakes it, and must not be revoked by it
@@ -158,7 +172,7 @@ func (m *Machine) HandleDone(now time.Duration, result Result, fx *Effects) {
 	case d == nil || !m.isWanted(d):
 	case d.task.Action == Summarize:
 		m.summary = result.Summary
-		m.sendStatus(fx)
+		m.sendStatus(0, fx)
 	case d.task.Action == Choose:
 		m.sendChoice(result.Choice, fx)
 	case d.task.Action == Save:

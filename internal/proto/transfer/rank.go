@@ -72,19 +72,29 @@ func newCandidate(side []*peer, mixed bool) Candidate {
 // quickerFirst orders members by how soon they will probably perform a new task.
 func quickerFirst(a, b *peer) int {
 	return cmp.Or(
+		trueFirst(!a.report.unfit, !b.report.unfit),
 		trueFirst(!a.report.stalled, !b.report.stalled),
 		trueFirst(!a.report.loading, !b.report.loading),
 		cmp.Compare(a.report.lag/time.Second, b.report.lag/time.Second),
 	)
 }
 
-func trueFirst(a, b bool) int { return int(packBits(b)) - int(packBits(a)) }
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
 
 // rank sets SinceSplit, and puts the default choice first.
 func rank(all []Candidate) {
-	ages := map[uint64]time.Duration{}
+	ages, touched := map[uint64]time.Duration{}, map[uint64]bool{}
 	for _, c := range all {
 		ages[c.Origin] = max(ages[c.Origin], c.Age)
+		touched[c.Origin] = touched[c.Origin] || c.touched
 	}
 	for i := range all {
 		all[i].Age, all[i].SinceSplit = ages[all[i].Origin], sinceSplit(&all[i], all)
@@ -95,6 +105,7 @@ func rank(all []Candidate) {
 		}
 		return cmp.Or(
 			trueFirst(a.SinceSplit > 0, b.SinceSplit > 0),
+			trueFirst(touched[a.Origin], touched[b.Origin]),
 			cmp.Compare(b.Age, a.Age),
 			cmp.Compare(a.Origin, b.Origin),
 			// The later mark wins, because an isolated side keeps the mark until it notices the partition.

@@ -54,6 +54,7 @@ func (m *Machine) handleChunk(now time.Duration, msg message, fx *Effects) {
 	}
 	if m.in.state == nil {
 		m.in.state = &State{history: msg.history, views: m.in.id, untraced: true}
+		m.in.state.touched = msg.history.applied > 0
 	}
 	m.adopt(*m.in.state)
 	m.pushTask(now, Task{Action: Load, Chunks: m.in.chunks})
@@ -63,7 +64,7 @@ func (m *Machine) handleChunk(now time.Duration, msg message, fx *Effects) {
 
 // catchUp applies the backlog to the state that this member has just adopted.
 func (m *Machine) catchUp(now time.Duration) {
-	m.in = nil
+	m.phase, m.in = current, nil
 	for _, c := range m.backlog {
 		m.apply(now, c)
 	}

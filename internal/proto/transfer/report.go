@@ -4,12 +4,21 @@ package transfer
 
 import (
 	"fmt"
-	"slices"
 	"time"
 )
 
-// minBudgetBytes keeps a small MaxBacklog from limiting the throughput of the group.
-const minBudgetBytes = 1 << 20
+const (
+	// minBudgetBytes keeps a small MaxBacklog from limiting the throughput of the group.
+	minBudgetBytes = 1 << 20
+
+	// A member reports when the others' estimate is wrong by 1/driftShare of its budget, and at each tick while that
+	// estimate exceeds 1/loadedShare. Senders wait only above that.
+	driftShare  = 8
+	loadedShare = 4
+
+	ticksPerTimeout = 60
+	ticksPerStall   = 10
+)
 
 func (m *Machine) budgetBytes() int64 {
 	return min(max(int64(m.cfg.BudgetBytes), minBudgetBytes), maxQuantity)
@@ -17,15 +26,17 @@ func (m *Machine) budgetBytes() int64 {
 
 // TickInterval is the time between two reports of a busy member, and between two attempts of a waiting sender.
 func (m *Machine) TickInterval() time.Duration {
-	return min(max(m.cfg.Timeout/60, 10*time.Millisecond), time.Second)
+	return min(max(m.cfg.Timeout/ticksPerTimeout, 10*time.Millisecond), time.Second)
 }
 
 // stallTime is how long a member may spend in one callback, or stay silent, before senders stop waiting for it.
-func (m *Machine) stallTime() time.Duration { return max(m.cfg.Timeout/6, 10*m.TickInterval()) }
+func (m *Machine) stallTime() time.Duration {
+	return ticksPerStall * max(m.cfg.Timeout/ticksPerTimeout, m.TickInterval())
+}
 
-// isStalled reports whether the running callback has exceeded its time. Callbacks that handle the whole state get the
+// IsStalled reports whether the running callback has exceeded its time. Callbacks that handle the whole state get the
 // whole timeout.
-func (m *Machine) isStalled(now time.Duration) bool {
+func (m *Machine) IsStalled(now time.Duration) bool {
 	busy := now - m.tasks.startedAt
 	switch m.tasks.running.action {
 	case 0:
@@ -37,10 +48,15 @@ func (m *Machine) isStalled(now time.Duration) bool {
 	}
 }
 
+// hangs reports whether the program has stalled for so long that the timeouts of other members draw near.
+func (m *Machine) hangs(now time.Duration) bool {
+	return m.IsStalled(now) && now-m.tasks.startedAt >= m.cfg.Timeout-m.stallTime()
+}
+
 func (m *Machine) usedBytes() int64 {
 	if m.phase == lacking {
 		donor := &m.peers[m.awaited].report
-		if donor.stalled && donor.owes {
+		if donor.stalled && donor.awaited {
 			return m.tasks.bytes // senders must not wait for a transfer that makes no progress
 		}
 	}
@@ -53,14 +69,15 @@ func (m *Machine) estimate(r *report) int64 { return r.usedBytes + max(m.seenByt
 func (m *Machine) report(now time.Duration) report {
 	q := &m.tasks
 	r := report{
-		stalled:     m.isStalled(now),
+		stalled:     m.IsStalled(now),
 		current:     m.phase == current,
-		owes:        q.counts[Summarize]+q.counts[Choose]+q.counts[Save] > 0,
+		awaited:     q.counts[Summarize]+q.counts[Choose]+q.counts[Save] > 0,
 		loading:     q.counts[Load] > 0,
 		budgetBytes: m.budgetBytes(),
 		usedBytes:   m.usedBytes(),
 		seenBytes:   m.seenBytes,
 	}
+	r.unfit = m.saveFailed || (r.awaited && m.hangs(now))
 	if q.running.action != 0 {
 		r.busy, r.lag = now-q.startedAt, now-q.running.at
 	}
@@ -80,7 +97,7 @@ func (m *Machine) sendReport(now time.Duration, fx *Effects) {
 // keeps up sends one report for that many bytes of updates, and a quiet group sends none.
 func (m *Machine) maybeReport(now time.Duration, fx *Effects) {
 	drift := m.estimate(&m.reported) - m.usedBytes()
-	outdated := max(drift, -drift) >= m.budgetBytes()/8 || m.reported.stalled != m.isStalled(now)
+	outdated := max(drift, -drift) >= m.budgetBytes()/driftShare || m.reported.stalled != m.IsStalled(now)
 	if outdated && m.mayReport() {
 		m.sendReport(now, fx)
 	}
@@ -104,21 +121,23 @@ func (m *Machine) tick(now time.Duration, fx *Effects) {
 	if !m.mayReport() {
 		return
 	}
+	m.maybeAnswerAlone(now, fx)
 	r := m.report(now)
-	loaded := m.estimate(&m.reported) >= r.budgetBytes/4
-	if loaded || (r.owes && !r.stalled) {
+	changed := r.unfit != m.reported.unfit || r.loading != m.reported.loading
+	loaded := m.estimate(&m.reported) >= r.budgetBytes/loadedShare
+	if loaded || changed || (r.awaited && !r.stalled) {
 		m.sendReport(now, fx)
 	}
 	m.maybeReport(now, fx)
-	if loaded || r.usedBytes > 0 {
+	if loaded || r.usedBytes > 0 || !m.tasks.isEmpty() {
 		m.startTicks(now)
 	}
 }
 
 func (m *Machine) handleReport(now time.Duration, p *peer, r report, fx *Effects) {
 	p.report, p.waitedAt = r, 0
-	if r.owes { // the timeout limits one callback of the member, and not its whole queue
-		due := now - r.busy + m.cfg.Timeout
+	if r.awaited { // the timeout limits one callback of the member, and not its whole queue
+		due := now - r.busy + m.cfg.Timeout + m.stallTime() // the margin lets another donor take over
 		if m.owed[p.name] != 0 {
 			m.owed[p.name] = max(m.owed[p.name], due)
 		}
@@ -130,7 +149,10 @@ func (m *Machine) handleReport(now time.Duration, p *peer, r report, fx *Effects
 		p.holder, p.current = true, true
 		m.stopServing(now, p.name, fx)
 	}
-	m.maybeSuspend(now, p, fx)
+	if m.isDecided() {
+		m.maybeSuspend(now, p, fx)
+		m.maybeChangeDonor(now, fx)
+	}
 	m.grant(now, fx)
 }
 
@@ -138,11 +160,7 @@ func (m *Machine) handleReport(now time.Duration, p *peer, r report, fx *Effects
 // the same place in the order, so the last holder that makes progress is never suspended.
 func (m *Machine) maybeSuspend(now time.Duration, p *peer, fx *Effects) {
 	full := p.holder && p.report.stalled && p.report.usedBytes >= p.report.budgetBytes
-	if !full || p.suspended || m.mixed || !m.isDecided() {
-		return
-	}
-	others := slices.DeleteFunc(slices.Clone(m.members), func(o *peer) bool { return !o.current || o.report.stalled })
-	if len(others) == 0 {
+	if !full || p.suspended || m.mixed || m.substitute() == nil {
 		return
 	}
 	p.suspended, p.current = true, false
@@ -158,14 +176,22 @@ func (m *Machine) maybeSuspend(now time.Duration, p *peer, fx *Effects) {
 		m.startTicks(now)
 	}
 	m.stopServing(now, p.name, fx)
-	if p.name == m.awaited {
-		m.changeDonor(now, slices.MinFunc(others, quickerFirst).name, fx)
-	}
 }
 
-// maybeFetch ends a suspension when the program has worked off most of its queue.
+// substitute returns the best member on which the group can rely for its state, or nil.
+func (m *Machine) substitute() (best *peer) {
+	for _, p := range m.members {
+		reliable := p.current && !p.report.stalled && !p.report.loading
+		if reliable && (best == nil || quickerFirst(p, best) < 0) {
+			best = p
+		}
+	}
+	return best
+}
+
+// maybeFetch ends a suspension when the program has drained most of its queue.
 func (m *Machine) maybeFetch(now time.Duration, fx *Effects) {
-	if m.phase == suspended && m.tasks.bytes < m.budgetBytes()/8 && !m.isStalled(now) {
+	if m.phase == suspended && m.tasks.bytes < m.budgetBytes()/driftShare && !m.IsStalled(now) {
 		m.fetch(now, fx)
 	}
 }

@@ -17,8 +17,7 @@ type State struct {
 	history history
 	views   digest // of the views that the program has applied; 0.6.0 does not know it
 	lineage lineage
-	// mark is zero unless the last update had the primary mark. Then it is one more than the ring number of that view.
-	mark uint64
+	merit
 
 	// untraced means that a donor of 0.6.0 has sent the snapshot in this view, so the lineage lacks its updates.
 	untraced bool
@@ -26,32 +25,47 @@ type State struct {
 	stored bool
 }
 
+// merit is the effect of updates on the rank of a state. Only the updates of a view that the state has won count,
+// because a loser also applies those of the winner while it waits for the snapshot.
+type merit struct {
+	touched bool // there is such an update
+	// mark is zero unless the last one had the primary mark. Then it is one more than the ring number of its view.
+	mark uint64
+}
+
 // A change is an update or a view, on its way to a state.
 type change struct {
 	action Action // Apply or ApplyView
 	digest digest
-	run    digest
-	mark   uint64
+	source digest // identifies the sender and the view of an update
+	view   digest
+	merit  merit
 	bytes  int64
 	ref    any
 }
 
 // Imported describes a state whose past is unknown. It is a new origin, and its content counts as one update.
-func Imported() State { return State{history: history{applied: 1}, stored: true} }
+func Imported() State {
+	return State{history: history{applied: 1}, merit: merit{touched: true}, stored: true}
+}
 
 func (s *State) apply(c *change) {
 	if c.action == ApplyView {
-		s.views = s.views.with(uint64(c.digest))
+		s.views = s.views.with(uint64(c.view))
 		return
 	}
-	s.lineage.add(c.run, s.history.applied)
-	s.history, s.mark = s.history.with(c.digest), c.mark
+	s.lineage.bySender.add(c.source, s.history.applied)
+	s.lineage.byView.add(c.view, s.history.applied)
+	s.history = s.history.with(c.digest)
+	if c.merit.touched {
+		s.merit = c.merit
+	}
 }
 
 // beginView completes the description before the members compare it. unique differs for each member and view.
 func (s *State) beginView(unique digest) {
 	if s.untraced {
-		s.lineage = lineage{horizon: s.history.applied}
+		s.lineage = forgotten(s.history.applied)
 	}
 	if s.stored { // it must equal no other state, so that an inexact description cannot hide a difference
 		s.history.digest = unique
@@ -67,13 +81,15 @@ func (s State) clone() State {
 	return s
 }
 
-// Append encodes the description, except for Born.
+// Append encodes the description, except for Born. Numbers without a size are varints.
+//
+//	| origin | applied | digest | views | mark | flags 1 | lineage |
 func (s State) Append(b []byte) []byte {
 	if s.untraced {
-		s.lineage = lineage{horizon: s.history.applied}
+		s.lineage = forgotten(s.history.applied)
 	}
 	b = appendNumbers(b, uint64(s.origin), s.history.applied, uint64(s.history.digest), uint64(s.views), s.mark)
-	return s.lineage.append(b)
+	return s.lineage.append(append(b, packBits(s.touched)))
 }
 
 // ParseStored decodes a description that the program has stored beside its state.
@@ -88,6 +104,7 @@ func parseState(r *binfmt.Reader) (s State, ok bool) {
 	s.origin = digest(r.Uvarint())
 	s.history = history{applied: r.Uvarint(), digest: digest(r.Uvarint())}
 	s.views, s.mark = digest(r.Uvarint()), r.Uvarint()
+	unpackBits(r.Byte(), &s.touched)
 	s.lineage, ok = parseLineage(r)
 	return s, ok
 }

@@ -42,6 +42,7 @@ const (
 	flagReceiving
 	flagLast
 	flagExtension
+	flagOutdated // the summary in a status is that of an earlier view
 )
 
 // All kinds of messages share one big-endian layout. Fields that a kind does not use are zero.
