@@ -89,7 +89,8 @@ type Replica struct {
 	//  1. An initial state loses.
 	//  2. A state without updates since the split loses.
 	//  3. Of two origins, the older one wins.
-	//  4. A state whose last update had the primary mark wins, and of two such states the one with the later mark.
+	//  4. A state whose last update had the primary mark wins. Of two such states, one with updates in a view of its
+	//     own beats one whose updates were only in flight when the network failed.
 	//  5. The state with more members wins, and then the one with more updates.
 	//
 	// Beside a member of 0.6.0, a state that never had an update loses, and then only the last rule applies.

@@ -105,7 +105,7 @@ func (rn *runner) perform(t *transfer.Task) (result transfer.Result, err error) 
 	case transfer.Save:
 		result.Chunks, result.Err = rn.save()
 	case transfer.Replace:
-		rn.beforeReplace(outCandidate(t.Candidates[0]), t.Conflict)
+		rn.beforeReplace(outCandidate(t.Candidates[0]), t.Loss)
 	case transfer.Load:
 		err = rn.Load(new(net.Buffers(t.Chunks))) // the reader releases each chunk that it has read
 		clear(t.Chunks)
@@ -154,10 +154,11 @@ func (rn *runner) save() (chunks [][]byte, err error) {
 	return w.chunks, err
 }
 
-func (rn *runner) beforeReplace(winner Candidate, conflict bool) {
-	log := rn.logger().With("winner", winner.Members, "applied", winner.Applied)
-	if conflict {
-		log.Warn("vsync replica replaces its state, and discards the updates that the winner lacks")
+func (rn *runner) beforeReplace(winner Candidate, loss transfer.Loss) {
+	log := rn.logger().With("winner", winner.Members, "winner_applied", winner.Applied)
+	if loss.Updates > 0 || loss.Inexact {
+		log.Warn("vsync replica replaces its state, and discards the updates that the winner lacks",
+			"discarded", loss.Updates, "exact", !loss.Inexact)
 	} else {
 		log.Info("vsync replica replaces its state by one that has all its updates")
 	}
@@ -190,7 +191,7 @@ func (rn *runner) choose(all []transfer.Candidate) int {
 func outCandidate(c transfer.Candidate) Candidate {
 	return Candidate{
 		Members: slices.Clone(c.Members), Applied: c.Applied, Summary: slices.Clone(c.Summary),
-		Origin: c.Origin, Age: c.Age, SinceSplit: c.SinceSplit, Primary: c.Mark != 0, Initial: c.Initial,
+		Origin: c.Origin, Age: c.Age, SinceSplit: c.SinceSplit, Primary: c.Primary, Initial: c.Initial,
 	}
 }
 

@@ -192,9 +192,9 @@ func TestApplyViewAtSomeMembers(t *testing.T) {
 	})
 }
 
-// storedHistory has the time, an age of 1 s, the origin, history, views, mark and flags, and two tallies.
-const storedHistory = "45534801" + "0d234ccf52430000" + "000000003b9aca00" + "010203040501" +
-	"000100000000000000060002" + "000100000000000000070002" + "06bd0cb0"
+// storedHistory has the time, an age of 1 s, the origin, history, views and flags, and two tallies.
+const storedHistory = "45534801" + "0d234ccf52430000" + "000000003b9aca00" + "0102030403" +
+	"000100000000000000060002" + "000100000000000000070002" + "be65b9f4"
 
 func TestStoredHistoryKeepsItsForm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -224,6 +224,27 @@ func FuzzHistory(f *testing.F) {
 			again, err := h.MarshalBinary()
 			noError(t, err)
 			noError(t, h.UnmarshalBinary(again))
+		}
+	})
+}
+
+// After a stop of all hosts, the program with a stale state starts first, and sends a heartbeat under the primary mark.
+func TestStaleStateStartsFirst(t *testing.T) {
+	inWorld(t, distant, func(w *world) {
+		w.primary = true
+		var histories [2]vsync.History
+		stale, newest := w.holder("a", withHistory(&histories[0])), w.holder("b", withHistory(&histories[1]))
+		w.wait(stale.Abort)
+		w.sleep(time.Second)
+		w.send(newest)
+		w.send(newest)
+		w.sleep(time.Second)
+		w.wait(func() { w.Crash(hosts...) })
+		w.wait(func() { w.Restart(hosts...) })
+		w.send(w.comeBack(stale, "a", &histories[0]))
+		w.sleep(time.Second)
+		if w.comeBack(newest, "b", &histories[1]).replaced > 0 {
+			w.t.Error("CHOICE: the stale state wins")
 		}
 	})
 }

@@ -133,7 +133,7 @@ func (m *Machine) adopt(s State) {
 
 func (m *Machine) becomeCurrent(now time.Duration, announce bool) {
 	m.phase, m.serving = current, true
-	m.obsolete, m.conflict = false, false
+	m.obsolete, m.loss = false, Loss{}
 	m.frozen, m.skipped = false, 0
 	if announce {
 		m.pushTask(now, Task{Action: Ready})
@@ -151,8 +151,11 @@ func (m *Machine) lose(now time.Duration) {
 	}
 	for _, c := range m.candidates {
 		if slices.Contains(c.Members, m.cfg.Private) {
-			ahead, exact := c.updatesBeyond(&m.winner)
-			m.conflict = c.Applied > 0 && (ahead > 0 || !exact || m.mixed)
+			d := c.compare(&m.winner)
+			if m.mixed {
+				d = difference{}
+			}
+			m.loss = Loss{Updates: d.ahead, Inexact: c.Applied > 0 && !d.exact}
 		}
 	}
 	m.becomeObsolete(now)

@@ -57,9 +57,15 @@ type Task struct {
 	Ref        any
 	Shared     bool // a later task also refers to Ref, so the program must get a copy
 	Candidates []Candidate
-	Conflict   bool // for Replace: the state may have updates that the winner lacks
+	Loss       Loss // for Replace
 	Chunks     [][]byte
 	Err        error
+}
+
+// A Loss counts the updates that a replacement discards.
+type Loss struct {
+	Updates uint64
+	Inexact bool // there can be more
 }
 
 // A Result is the outcome of a [Task]. The machine keeps its slices.
@@ -79,10 +85,12 @@ type Candidate struct {
 	Age        time.Duration
 	SinceSplit uint64
 	Initial    bool
-	Mark       uint64 // see [State]
+	Primary    bool
 
 	delegate string // the member that describes this state, and chooses if the state ranks first
 	lineage  lineage
 	touched  bool
+	ownView  bool // it has updates in a view that its closest rival was not in
+	size     int  // the members of all candidates with the same updates
 	serving  bool // one of the members has had the group's state in its current session
 }

@@ -29,6 +29,9 @@ func (m *Machine) HandleView(now time.Duration, id evs.ViewID, members []string,
 		m.in.trail = m.in.trail.withView(id)
 	}
 	m.sendFacts(now, fx)
+	if m.holder {
+		m.state.lineage.byView.find(m.viewDigest, m.state.history.applied)
+	}
 	if m.cfg.Summarizes {
 		m.unanswered = Summarize
 		m.pushTask(now, Task{Action: Summarize})
@@ -77,7 +80,7 @@ func (m *Machine) sendFacts(now time.Duration, fx *Effects) {
 			m.pushTask(now, Task{Action: checkpoint})
 		}
 		f.views, f.origin = m.state.views, m.state.origin
-		f.mark, f.age = m.state.mark, max(now-m.state.Born, 0)
+		f.primary, f.age = m.state.primary, max(now-m.state.Born, 0)
 	}
 	f.status, f.report = m.status(), m.report(now)
 	m.ownStatus, m.ownLineage = f.status, m.state.lineage.clone()

@@ -27,14 +27,14 @@ const maxQuantity = 1 << 60
 
 // facts describe a member at the start of a view. Numbers without a size are varints.
 //
-//	| status 46 | flags 1 | views | origin | mark | age | report |
+//	| status 46 | flags 1 | views | origin | age | report |
 type facts struct {
 	status       message // without the summary
 	followsViews bool
 	serving      bool // the member has had the group's state in its current session
 	views        digest
 	origin       digest
-	mark         uint64
+	primary      bool
 	age          time.Duration
 	report       report
 }
@@ -95,15 +95,15 @@ func parseReport(r *binfmt.Reader) (p report) {
 }
 
 func (f facts) append(b []byte) []byte {
-	b = append(append(b, f.status.encode()...), packBits(f.followsViews, f.serving))
-	return f.report.append(appendNumbers(b, uint64(f.views), uint64(f.origin), f.mark, uint64(f.age)))
+	b = append(append(b, f.status.encode()...), packBits(f.followsViews, f.serving, f.primary))
+	return f.report.append(appendNumbers(b, uint64(f.views), uint64(f.origin), uint64(f.age)))
 }
 
 func parseFacts(r *binfmt.Reader) (f facts, ok bool) {
 	f.status, ok = parse(r.Take(headerBytes))
-	unpackBits(r.Byte(), &f.followsViews, &f.serving)
+	unpackBits(r.Byte(), &f.followsViews, &f.serving, &f.primary)
 	f.views, f.origin = digest(r.Uvarint()), digest(r.Uvarint())
-	f.mark, f.age = r.Uvarint(), time.Duration(quantity(r))
+	f.age = time.Duration(quantity(r))
 	f.report = parseReport(r)
 	return f, ok
 }

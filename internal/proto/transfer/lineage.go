@@ -43,18 +43,19 @@ func (l lineage) clone() lineage {
 	return l
 }
 
-func (t *tally) add(id digest, position uint64) {
+// find returns a segment, and adds it at a position if it is new.
+func (t *tally) find(id digest, position uint64) *segment {
 	for i := len(t.segments) - 1; i >= 0; i-- {
 		if t.segments[i].id == id {
-			t.segments[i].count++
-			return
+			return &t.segments[i]
 		}
 	}
 	if len(t.segments) == maxSegments {
 		t.segments = slices.Delete(t.segments, 0, 1)
 		t.horizon = t.segments[0].first
 	}
-	t.segments = append(t.segments, segment{id: id, first: position, count: 1})
+	t.segments = append(t.segments, segment{id: id, first: position})
+	return &t.segments[len(t.segments)-1]
 }
 
 // A difference compares the updates of one tally with those of another.
@@ -62,6 +63,7 @@ type difference struct {
 	ahead  uint64 // updates that the other tally lacks, if it has all before its horizon
 	shared uint64 // updates that both list
 	exact  bool   // the split lies after both horizons
+	own    bool   // the other tally lacks a whole segment with updates
 }
 
 // compare needs the segments of both tallies in the order of their identifiers.
@@ -73,12 +75,14 @@ func (t tally) compare(other tally) difference {
 			rest = rest[1:]
 		}
 		var both uint64
-		if len(rest) > 0 && rest[0].id == s.id {
+		listed := len(rest) > 0 && rest[0].id == s.id
+		if listed {
 			both = min(s.count, rest[0].count)
 		}
 		d.shared += both
 		if s.first >= other.horizon {
 			d.ahead += s.count - both
+			d.own = d.own || (s.count > 0 && !listed)
 			d.exact = d.exact || both > 0
 		}
 	}
@@ -92,15 +96,15 @@ func (l lineage) sortByID() {
 	slices.SortFunc(l.byView.segments, byID)
 }
 
-// updatesBeyond returns the number of updates that c has and other lacks. If both have one origin, it assumes that
-// other has all updates before its horizon. So a state without new updates loses however long it has been away. exact
-// reports that the result does not rest on this assumption.
-func (c *Candidate) updatesBeyond(other *Candidate) (n uint64, exact bool) {
+// compare finds the updates that c has and other lacks. If both have one origin, it assumes that other has all updates
+// before its horizon. So a state without new updates loses however long it has been away.
+func (c *Candidate) compare(other *Candidate) difference {
 	fine, coarse := c.lineage.bySender.compare(other.lineage.bySender), c.lineage.byView.compare(other.lineage.byView)
 	if c.Origin != other.Origin {
-		return c.Applied - min(fine.shared, c.Applied), true
+		return difference{ahead: c.Applied - min(fine.shared, c.Applied), exact: true, own: true}
 	}
-	return max(fine.ahead, coarse.ahead, c.Applied-min(other.Applied, c.Applied)), fine.exact
+	ahead := max(fine.ahead, coarse.ahead, c.Applied-min(other.Applied, c.Applied))
+	return difference{ahead: ahead, exact: fine.exact, own: coarse.own}
 }
 
 // A lineage is encoded as its two tallies. Numbers without a size are varints.

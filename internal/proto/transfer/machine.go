@@ -87,7 +87,7 @@ type Machine struct {
 	owed       map[string]time.Duration // when each missing answer times out, while exchanging or comparing
 	candidates []Candidate              // the default choice is first
 	winner     Candidate
-	conflict   bool          // this member's state may have updates that the winner lacks
+	loss       Loss          // if the winner replaces this member's state
 	awaited    string        // the member that chooses, and then the donor
 	deadline   time.Duration // for awaited, while choosing or lacking
 
@@ -124,10 +124,7 @@ func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16,
 	}
 	u := change{action: Apply, source: origin(sender, m.view), view: m.viewDigest, bytes: cost(len(data)), ref: ref}
 	u.digest = u.source.with(uint64(uint16(messType))).with(uint64(len(data))).with(uint64(crc32.ChecksumIEEE(data)))
-	u.merit.touched = true
-	if now < m.primaryUntil {
-		u.merit.mark = uint64(m.view[1]) + 1
-	}
+	u.merit = merit{touched: true, primary: now < m.primaryUntil}
 	if m.out != nil {
 		m.out.trail = m.out.trail.with(uint64(u.digest))
 	}

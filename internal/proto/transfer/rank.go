@@ -62,7 +62,7 @@ func newCandidate(side []*peer, mixed bool) Candidate {
 	}
 	for _, p := range side {
 		c.Members = append(c.Members, p.name)
-		c.Mark = max(c.Mark, p.mark)
+		c.Primary = c.Primary || p.primary
 		c.touched = c.touched || p.status.has(flagTouched)
 		c.serving = c.serving || p.serving
 	}
@@ -97,7 +97,8 @@ func rank(all []Candidate) {
 		touched[c.Origin] = touched[c.Origin] || c.touched
 	}
 	for i := range all {
-		all[i].Age, all[i].SinceSplit = ages[all[i].Origin], sinceSplit(&all[i], all)
+		all[i].Age = ages[all[i].Origin]
+		all[i].compareWithRivals(all)
 	}
 	slices.SortStableFunc(all, func(a, b Candidate) int {
 		if a.Initial || b.Initial {
@@ -108,33 +109,34 @@ func rank(all []Candidate) {
 			trueFirst(touched[a.Origin], touched[b.Origin]),
 			cmp.Compare(b.Age, a.Age),
 			cmp.Compare(a.Origin, b.Origin),
-			// The later mark wins, because an isolated side keeps the mark until it notices the partition.
-			cmp.Compare(b.Mark, a.Mark),
-			len(b.Members)-len(a.Members),
+			trueFirst(a.Primary, b.Primary),
+			// An isolated side keeps the mark until it notices the partition, but gets no view of its own with it.
+			trueFirst(a.Primary && a.ownView, b.Primary && b.ownView),
+			b.size-a.size,
 			cmp.Compare(b.Applied, a.Applied),
+			len(b.Members)-len(a.Members),
 			trueFirst(a.serving, b.serving),
 		)
 	})
 }
 
-// sinceSplit returns the number of updates that c has beyond its closest rival. A state with the same updates is no
-// rival, so that two such states do not cancel each other beside a third one.
-func sinceSplit(c *Candidate, all []Candidate) uint64 {
-	var counts []uint64
+// compareWithRivals finds the updates that c has beyond its closest rival. A state with the same updates is no rival,
+// but part of the same side. It differs only by its views, or because it comes from a disk.
+func (c *Candidate) compareWithRivals(all []Candidate) {
+	found := false
 	for i := range all {
 		other := &all[i]
 		if c.Initial || other.Initial {
 			continue
 		}
-		ahead, _ := c.updatesBeyond(other)
-		if ahead > 0 || other.Applied > c.Applied {
-			counts = append(counts, ahead)
+		switch d := c.compare(other); {
+		case d.ahead == 0 && other.Applied == c.Applied:
+			c.size += len(other.Members)
+		case !found || d.ahead < c.SinceSplit:
+			found = true
+			c.SinceSplit, c.ownView = d.ahead, d.own
 		}
 	}
-	if len(counts) == 0 {
-		return 0
-	}
-	return slices.Min(counts)
 }
 
 // rankAsReleased is the frozen ranking of 0.6.0. A touched state comes before one that has only had updates without

@@ -50,7 +50,7 @@ func (m *Machine) handleChunk(now time.Duration, msg message, fx *Effects) {
 		return
 	}
 	if m.holder {
-		m.pushTask(now, Task{Action: Replace, Candidates: []Candidate{m.winner}, Conflict: m.conflict})
+		m.pushTask(now, Task{Action: Replace, Candidates: []Candidate{m.winner}, Loss: m.loss})
 	}
 	if m.in.state == nil {
 		m.in.state = &State{history: msg.history, views: m.in.id, untraced: true}

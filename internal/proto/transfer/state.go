@@ -29,17 +29,16 @@ type State struct {
 // because a loser also applies those of the winner while it waits for the snapshot.
 type merit struct {
 	touched bool // there is such an update
-	// mark is zero unless the last one had the primary mark. Then it is one more than the ring number of its view.
-	mark uint64
+	primary bool // the last one had the primary mark
 }
 
 // A change is an update or a view, on its way to a state.
 type change struct {
 	action Action // Apply or ApplyView
+	merit  merit
 	digest digest
 	source digest // identifies the sender and the view of an update
 	view   digest
-	merit  merit
 	bytes  int64
 	ref    any
 }
@@ -54,8 +53,8 @@ func (s *State) apply(c *change) {
 		s.views = s.views.with(uint64(c.view))
 		return
 	}
-	s.lineage.bySender.add(c.source, s.history.applied)
-	s.lineage.byView.add(c.view, s.history.applied)
+	s.lineage.bySender.find(c.source, s.history.applied).count++
+	s.lineage.byView.find(c.view, s.history.applied).count++
 	s.history = s.history.with(c.digest)
 	if c.merit.touched {
 		s.merit = c.merit
@@ -83,13 +82,13 @@ func (s State) clone() State {
 
 // Append encodes the description, except for Born. Numbers without a size are varints.
 //
-//	| origin | applied | digest | views | mark | flags 1 | lineage |
+//	| origin | applied | digest | views | flags 1 | lineage |
 func (s State) Append(b []byte) []byte {
 	if s.untraced {
 		s.lineage = forgotten(s.history.applied)
 	}
-	b = appendNumbers(b, uint64(s.origin), s.history.applied, uint64(s.history.digest), uint64(s.views), s.mark)
-	return s.lineage.append(append(b, packBits(s.touched)))
+	b = appendNumbers(b, uint64(s.origin), s.history.applied, uint64(s.history.digest), uint64(s.views))
+	return s.lineage.append(append(b, packBits(s.touched, s.primary)))
 }
 
 // ParseStored decodes a description that the program has stored beside its state.
@@ -103,8 +102,8 @@ func ParseStored(data []byte) (State, bool) {
 func parseState(r *binfmt.Reader) (s State, ok bool) {
 	s.origin = digest(r.Uvarint())
 	s.history = history{applied: r.Uvarint(), digest: digest(r.Uvarint())}
-	s.views, s.mark = digest(r.Uvarint()), r.Uvarint()
-	unpackBits(r.Byte(), &s.touched)
+	s.views = digest(r.Uvarint())
+	unpackBits(r.Byte(), &s.touched, &s.primary)
 	s.lineage, ok = parseLineage(r)
 	return s, ok
 }
