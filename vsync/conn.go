@@ -68,8 +68,9 @@ type Conn struct {
 	ended   bool           // the session is over; do not set the timer
 	primary client.Primary // the last value from the underlying session
 	// attached is the replica, once it takes the events in place of the receive queue. paused means that it is full.
-	attached *runner
-	paused   bool
+	attached  *runner
+	paused    bool
+	handledAt time.Duration // when the pump took its last event
 }
 
 // Dial opens a session with a daemon. It accepts the same addresses as [client.Dial], and returns the same errors.
@@ -249,6 +250,7 @@ func (c *Conn) isFull() bool {
 // handle passes one event to the machine and performs the effects. The caller holds the lock.
 func (c *Conn) handle(ev client.Event) {
 	now := c.now()
+	c.handledAt = now
 	switch ev := ev.(type) {
 	case *client.Message:
 		c.machine.HandleMessage(now, inMessage(ev), &c.fx)

@@ -45,7 +45,7 @@ func (rn *runner) next(ctx context.Context, result transfer.Result) (task transf
 	for ok := false; ; {
 		err = rn.checkEnd(ctx)
 		rn.mu.Lock()
-		now := rn.conn.now()
+		now := rn.now()
 		if rn.machine.Running() != 0 {
 			rn.machine.HandleDone(now, result, &rn.fx)
 		}

@@ -48,7 +48,7 @@ func (rn *runner) multicast(ctx context.Context, service client.Service, messTyp
 func (rn *runner) admit(size int, inCallback bool) (retry <-chan struct{}, err error) {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	now := rn.conn.now()
+	now := rn.now()
 	inCallback = inCallback || (rn.machine.IsStalled(now) && isInCallback()) // such a sender does not have to wait
 	ok, err := rn.machine.Admit(now, size, inCallback)
 	if ok || err != nil {

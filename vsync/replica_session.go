@@ -37,6 +37,7 @@ type runner struct {
 	machine  *transfer.Machine
 	fx       transfer.Effects
 	view     client.ViewID // in which the machine has made fx.Sends
+	clock    time.Duration // the time of the last input
 	timer    *time.Timer
 	timerAt  time.Duration // zero while the timer is not set
 	admitted chan struct{} // closed when senders may try again; nil while none waits
@@ -84,6 +85,12 @@ func (rn *runner) attach(ctx context.Context) error {
 	return nil
 }
 
+// now returns the time for an input of the machine. The caller holds mu.
+func (rn *runner) now() time.Duration {
+	rn.clock = rn.conn.now()
+	return rn.clock
+}
+
 // unlock ends a use of the machine, and wakes the goroutines for which the machine has work.
 func (rn *runner) unlock() {
 	defer rn.mu.Unlock()
@@ -106,7 +113,7 @@ func (rn *runner) unlock() {
 	at := rn.machine.Deadline()
 	if at != 0 && (rn.timerAt == 0 || at < rn.timerAt) {
 		rn.timerAt = at
-		rn.timer.Reset(at - rn.conn.now())
+		rn.timer.Reset(at - rn.now())
 	}
 }
 
@@ -114,11 +121,11 @@ func (rn *runner) unlock() {
 func (rn *runner) handle(ev Event) {
 	rn.mu.Lock()
 	defer rn.unlock()
-	now := rn.conn.now()
 	if m, ok := ev.(*Message); ok {
-		rn.handleMessage(now, m)
+		rn.clock = max(rn.clock, rn.conn.handledAt) // another reading of the clock would cost throughput
+		rn.handleMessage(rn.clock, m)
 	} else {
-		rn.handleOther(now, ev)
+		rn.handleOther(rn.now(), ev)
 	}
 	rn.full = rn.machine.IsFull()
 	rn.conn.paused = rn.full
@@ -193,7 +200,7 @@ func (rn *runner) handleDrop(n flush.Note) {
 	}
 	rn.mu.Lock()
 	defer rn.unlock()
-	rn.machine.HandleDrop(rn.conn.now(), err)
+	rn.machine.HandleDrop(rn.now(), err)
 }
 
 func (rn *runner) mayEvict(group string) bool {
@@ -228,7 +235,7 @@ func (rn *runner) sendAndAdvance() {
 		}
 		rn.mu.Lock()
 		rn.timerAt = 0
-		rn.machine.Advance(c.now(), &rn.fx)
+		rn.machine.Advance(rn.now(), &rn.fx)
 		view, sends := rn.view, rn.fx.Sends
 		rn.fx.Sends = nil
 		rn.unlock()
@@ -245,7 +252,7 @@ func (rn *runner) sendAndAdvance() {
 func (rn *runner) end(err error) {
 	rn.mu.Lock()
 	defer rn.unlock()
-	rn.machine.HandleEnd(rn.conn.now(), sessionError(err))
+	rn.machine.HandleEnd(rn.now(), sessionError(err))
 }
 
 // sessionError tells the end of this session from an error of a callback that also matches ErrClosed.
