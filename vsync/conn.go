@@ -70,7 +70,7 @@ type Conn struct {
 	// attached is the replica, once it takes the events in place of the receive queue. paused means that it is full.
 	attached  *runner
 	paused    bool
-	handledAt time.Duration // when the pump took its last event
+	handledAt time.Duration // when the pump last read the clock
 }
 
 // Dial opens a session with a daemon. It accepts the same addresses as [client.Dial], and returns the same errors.
@@ -222,6 +222,7 @@ func (c *Conn) pump() {
 			c.in.End(err)
 			return
 		}
+		c.handledAt = c.now()
 		c.handle(ev)
 		// Handle all waiting events at once. Senders compete for the lock, and one message between two events could
 		// make this session a slow reader.
@@ -249,8 +250,10 @@ func (c *Conn) isFull() bool {
 
 // handle passes one event to the machine and performs the effects. The caller holds the lock.
 func (c *Conn) handle(ev client.Event) {
-	now := c.now()
-	c.handledAt = now
+	if m, ok := ev.(*client.Message); !ok || m.Type <= transferType {
+		c.handledAt = c.now() // the messages of programs start no timeout, so a batch of them shares one time
+	}
+	now := c.handledAt
 	switch ev := ev.(type) {
 	case *client.Message:
 		c.machine.HandleMessage(now, inMessage(ev), &c.fx)

@@ -26,12 +26,12 @@ func (rn *runner) run(ctx context.Context) error {
 	if ok && refusal.Reason == "membership" {
 		err = nil // the program has joined already
 	}
-	var task transfer.Task
+	var task *transfer.Task
 	var result transfer.Result
 	for err == nil {
 		task, err = rn.next(ctx, result)
 		if err == nil {
-			result, err = rn.perform(&task)
+			result, err = rn.perform(task)
 		}
 	}
 	if errors.Is(err, errStopped) {
@@ -41,8 +41,8 @@ func (rn *runner) run(ctx context.Context) error {
 }
 
 // next gives the machine the result of the last task, and waits for the next one.
-func (rn *runner) next(ctx context.Context, result transfer.Result) (task transfer.Task, err error) {
-	for ok := false; ; {
+func (rn *runner) next(ctx context.Context, result transfer.Result) (task *transfer.Task, err error) {
+	for {
 		err = rn.checkEnd(ctx)
 		rn.mu.Lock()
 		now := rn.now()
@@ -50,11 +50,11 @@ func (rn *runner) next(ctx context.Context, result transfer.Result) (task transf
 			rn.machine.HandleDone(now, result, &rn.fx)
 		}
 		if err == nil {
-			task, ok = rn.machine.NextTask(now)
+			task = rn.machine.NextTask(now)
 		}
-		rn.idle = !ok
+		rn.idle = task == nil
 		rn.unlock()
-		if ok || err != nil {
+		if task != nil || err != nil {
 			return task, err
 		}
 		select {

@@ -19,7 +19,7 @@ func (m *Machine) HandleView(now time.Duration, id evs.ViewID, members []string,
 	}
 	m.endView()
 	m.view, m.viewAt = id, now
-	m.viewDigest = fnvOffset.withView(id)
+	m.viewDigest, m.lastSender = fnvOffset.withView(id), ""
 	m.phase, m.awaited = exchanging, ""
 	m.setMembers(now, members)
 	if m.out != nil {

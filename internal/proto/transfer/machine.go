@@ -76,6 +76,8 @@ type Machine struct {
 
 	view       evs.ViewID
 	viewDigest digest
+	lastSender string // sent the last update of this view
+	lastSource digest // identifies lastSender and the view
 	viewAt     time.Duration
 	members    []*peer // in the order of the view
 	peers      map[string]*peer
@@ -122,7 +124,10 @@ func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16,
 	if m.phase == ended {
 		return
 	}
-	u := change{action: Apply, source: origin(sender, m.view), view: m.viewDigest, bytes: cost(len(data)), ref: ref}
+	if sender != m.lastSender { // updates come in bursts
+		m.lastSender, m.lastSource = sender, origin(sender, m.view)
+	}
+	u := change{action: Apply, source: m.lastSource, view: m.viewDigest, bytes: cost(len(data)), ref: ref}
 	u.digest = u.source.with(uint64(uint16(messType))).with(uint64(len(data))).with(uint64(crc32.ChecksumIEEE(data)))
 	u.merit = merit{touched: true, primary: now < m.primaryUntil}
 	if m.out != nil {

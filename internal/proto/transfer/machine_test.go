@@ -48,7 +48,7 @@ func (l *link) input(name string, give func(*Machine, *Effects)) {
 	m := l.machines[name]
 	var fx Effects
 	give(m, &fx)
-	for task, ok := m.NextTask(l.now); ok; task, ok = m.NextTask(l.now) {
+	for task := m.NextTask(l.now); task != nil; task = m.NextTask(l.now) {
 		var result Result
 		switch task.Action {
 		case Save:

@@ -51,6 +51,7 @@ type queue struct {
 	losses     int                 // the number of Obsolete tasks so far
 
 	running   entry // its action is zero between tasks
+	simple    Task  // the running task, if it has no details
 	startedAt time.Duration
 	held      *State // describes the program's state, with the running change; nil if it has none
 }
@@ -131,22 +132,25 @@ func (m *Machine) pushTask(now time.Duration, t Task) {
 	m.push(now, entry{change: change{action: t.Action, bytes: size}, details: d})
 }
 
-// NextTask returns the program's next task, if it has one. Call HandleDone before asking for another one. Other inputs
-// continue meanwhile.
-func (m *Machine) NextTask(now time.Duration) (Task, bool) {
+// NextTask returns the program's next task, or nil. The task is valid until HandleDone, which precedes the next call.
+// Other inputs continue meanwhile.
+func (m *Machine) NextTask(now time.Duration) *Task {
 	q := &m.tasks
 	for ; q.start(now); q.finish() {
 		switch e := &q.running; {
-		case e.action == Deliver:
-			return Task{Action: Deliver, Ref: e.ref}, true
 		case e.details == nil:
-			q.held.apply(&e.change)
-			return Task{Action: e.action, Ref: e.ref, Shared: e.shared}, true
+			if e.action != Deliver {
+				q.held.apply(&e.change)
+			}
+			q.simple.Action = e.action
+			q.simple.Ref, q.simple.Shared = e.ref, e.shared
+			return &q.simple
 		case m.isWanted(e.details):
-			return e.task, true
+			return &e.task
 		}
 	}
-	return Task{}, false
+	q.simple.Ref = nil
+	return nil
 }
 
 // isWanted reports whether a task still has a purpose.
