@@ -52,6 +52,9 @@ func (s *Space) tryJoin(ctx context.Context, name string, value []byte, also ...
 	if strings.HasPrefix(name, update.LeadPrefix) {
 		m.wishes = s.followWishes()
 	}
+	if strings.HasPrefix(name, update.SplitPrefix) {
+		m.key = reservingPrefix + m.key
+	}
 	for m.client == 0 {
 		before, _, _ := s.sessionHolds()
 		w := append(m.put(value), also...)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"evensong/internal/testing/testseed"
 )
@@ -89,8 +90,9 @@ type participant struct {
 	working bool
 	running string // membership of the share that it works on
 	share   Share
-	writes  string // value on its way to the daemons; empty: none
-	version uint64 // that the entry must have then
+	planner *planner // nil in a program of 0.6.0
+	writes  string   // value on its way to the daemons; empty: none
+	version uint64   // that the entry must have then
 }
 
 func newEntryLog(seed uint64) *entryLog {
@@ -187,10 +189,11 @@ func TestOneHolder(t *testing.T) {
 
 // Shares that programs work on at the same moment never overlap. When no program comes or goes, each one gets a share.
 func TestSharesDoNotOverlap(t *testing.T) {
-	for seed := range testseed.Of(t, 20, 100) {
+	for seed := range testseed.Of(t, 20, 1000) {
 		l := newEntryLog(seed)
 		all := participants(5)
-		begun := 0
+		begun, clock := 0, time.Unix(1, 0)
+		released := []int{0, 0, 1, 5}[seed%4] // how many programs run 0.6.0
 		// step does the same as the loop of Split: it stops, then writes, then begins.
 		step := func(p *participant) {
 			entries, _, _ := p.look()
@@ -199,13 +202,22 @@ func TestSharesDoNotOverlap(t *testing.T) {
 				return // the copy does not have the entry, or the change, yet
 			}
 			now, share, ready := divide(entries, p.key)
+			stops := p.running != now
+			if p.planner != nil {
+				clock, p.planner.running = clock.Add(minEntryDelay/2), Share{}
+				if p.working {
+					p.planner.running = p.share
+				}
+				plan := p.planner.plan(clock, entries)
+				now, share = plan.value, plan.share
+				ready, stops = plan.ready, plan.share != p.share
+			}
 			switch {
-			case p.working && p.running != now:
+			case p.working && stops:
 				p.working = false
-			case p.working:
 			case own.value != now:
 				p.writes, p.version = now, own.version
-			case ready:
+			case ready && !p.working:
 				for _, other := range all {
 					if other.working && (other.share.Count != share.Count || other.share.Rank == share.Rank) {
 						t.Fatalf("OVERLAP: %+v and %+v", other.share, share)
@@ -226,8 +238,13 @@ func TestSharesDoNotOverlap(t *testing.T) {
 			p := all[l.r.IntN(len(all))]
 			switch l.r.IntN(60) {
 			case 0:
-				if p.key == "" {
+				if p.key == "" && p.name < released {
 					p.enter(l)
+				}
+				if p.key == "" {
+					p.key = fmt.Sprintf("%s%x", reservingPrefix, l.r.Uint64())
+					p.planner = &planner{key: p.key}
+					l.write(entryChange{key: p.key, value: newWorker})
 				}
 			case 1:
 				if p.key != "" {
@@ -243,7 +260,8 @@ func TestSharesDoNotOverlap(t *testing.T) {
 		if begun < 5 {
 			t.Errorf("only %d shares began", begun)
 		}
-		for range 10 {
+		for range 20 { // the workers with a share divide the work, and then do so again with the new ones
+			clock = clock.Add(maxEntryDelay)
 			for _, p := range all {
 				arrive(p)
 				step(p)

@@ -4,12 +4,9 @@ package replicated
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
+	"sync"
 	"time"
 
 	"evensong/internal/proto/update"
@@ -18,9 +15,12 @@ import (
 // Split divides work among all programs that call it with the same name. It calls f with a [Share]: f does the work
 // whose keys are in this share, until its context ends.
 //
-// When a program joins or ends, the contexts of all functions end. When all functions have returned, each program gets
-// a new share, and Split calls f again. So no two programs work on a key at the same time, and f must return soon when
-// its context ends. Work that f has begun and not finished is for the function that gets the key next.
+// When a program joins or ends, the contexts of the functions whose shares change end. When these have returned, each
+// program gets a new share, and Split calls f again. So no two programs work on a key at the same time, and f must
+// return soon when its context ends. Work that f has begun and not finished is for the function that gets the key next.
+//
+// A program that crashes keeps its share for a lease. The others keep working meanwhile. A program that joins in that
+// time takes a vacant share, or waits.
 //
 // Split returns when f returns before its context has ended, with the error of f. The other programs share the work
 // then. Split waits for as long as necessary, even without a quorum.
@@ -36,7 +36,7 @@ func (s *Space) Split(ctx context.Context, name string, f func(ctx context.Conte
 	}
 	defer end()
 	for {
-		m, err := s.join(ctx, object, []byte(`"new"`))
+		m, err := s.join(ctx, object, []byte(newWorker))
 		if err == nil {
 			var done bool
 			done, err = m.work(ctx, f)
@@ -53,59 +53,66 @@ func (s *Space) Split(ctx context.Context, name string, f func(ctx context.Conte
 	}
 }
 
-// The members of a split share the work as follows. Each set of members is a membership. When a member sees another
-// membership, it first stops its function. Then it writes the name of the new membership into its entry. When all
-// entries have this name, no function of an earlier membership runs, and the new shares begin.
-//
-// The key of a member is never used again. So when a member has left, no membership with it returns.
-
 // work calls f with one share after the other, until the entry ends. done means that f has returned by itself. Then it
 // removes the entry, also if f panics.
 func (m *entrant) work(ctx context.Context, f func(context.Context, Share) error) (done bool, err error) {
 	defer m.leave(ctx)
 	m.splits = true
+	p := &planner{key: m.key}
 	for ctx.Err() == nil {
 		s := m.standing()
 		if s.ended {
 			return false, nil
 		}
-		membership, share, ready := divide(s.entries, m.key)
-		switch {
-		case s.own.value != membership:
-			check := []update.Check{{Kind: update.Map, Object: m.object.name, Key: m.key, Version: s.own.version}}
-			_, err := m.space.transact(ctx, check, m.put([]byte(membership)))
-			if err != nil && !errors.Is(err, errConflict) {
+		switch plan := p.plan(time.Now(), s.entries); {
+		case s.own.value != plan.value:
+			err := m.rewrite(ctx, s.own, plan.value)
+			if err != nil {
 				return false, err
 			}
-		case ready && time.Now().Before(s.until):
-			same := func(s *standing) bool {
-				now, _, _ := divide(s.entries, m.key)
-				return now == membership
-			}
-			over, err := m.run(ctx, s, same, func(ctx context.Context) error { return f(ctx, share) })
+		case plan.ready && time.Now().Before(s.until):
+			over, err := m.runShare(ctx, s, plan.share, f)
 			if !over {
 				return true, err
 			}
 		default:
-			s.wait(ctx, time.Time{})
+			s.wait(ctx, plan.again)
 		}
 	}
 	return false, nil
 }
 
-// divide names the membership in the entries of a split, and returns the share of the member with this key. ready means
-// that all members have stopped their functions of other memberships.
-func divide(entries map[string]ticket, key string) (membership string, share Share, ready bool) {
-	members := slices.Sorted(maps.Keys(entries))
-	h := sha256.New()
-	for _, m := range members {
-		fmt.Fprintf(h, "%q", m)
+// runShare calls f until the worker needs another share. Meanwhile it confirms each new roster.
+func (m *entrant) runShare(ctx context.Context, s standing, share Share, f func(context.Context, Share) error,
+) (over bool, err error) {
+	var writes sync.WaitGroup
+	defer writes.Wait()
+	confirming, stop := context.WithCancel(ctx)
+	defer stop()
+	p := &planner{key: m.key, running: share}
+	var rewritten uint64 // the last version of the entry for which a write has begun
+	keeps := func(s *standing) bool {
+		plan, own := p.plan(time.Now(), s.entries), s.own
+		if plan.share == share && own.value != plan.value && own.version != rewritten {
+			rewritten = own.version
+			writes.Go(func() { // the caller must keep extending the tenure
+				if m.rewrite(confirming, own, plan.value) != nil {
+					stop()
+				}
+			})
+		}
+		failed := confirming.Err() != nil && ctx.Err() == nil // work repeats the write, and reports its error
+		return plan.share == share && !failed
 	}
-	name, _ := json.Marshal(fmt.Sprintf("%x", h.Sum(nil)[:16])) // JSON, so that "evensong kv list" prints it
-	membership = string(name)
-	ready = true
-	for _, t := range entries {
-		ready = ready && t.value == membership
+	return m.run(ctx, s, keeps, func(ctx context.Context) error { return f(ctx, share) })
+}
+
+// rewrite changes the value of the entry, unless that has changed since own.
+func (m *entrant) rewrite(ctx context.Context, own ticket, value string) error {
+	check := []update.Check{{Kind: update.Map, Object: m.object.name, Key: m.key, Version: own.version}}
+	_, err := m.space.transact(ctx, check, m.put([]byte(value)))
+	if errors.Is(err, errConflict) {
+		return nil
 	}
-	return membership, Share{Rank: slices.Index(members, key), Count: len(members)}, ready
+	return err
 }

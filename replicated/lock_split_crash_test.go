@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/testing/testseed"
+)
+
+// A crew runs workers of one split, and knows the shares of the living ones.
+type crew struct {
+	*cluster
+	ctx  context.Context
+	work sync.WaitGroup
+
+	mu     sync.Mutex
+	shares map[*Cable]Share
+	served [60]time.Time // when each of some keys last had a living worker
+}
+
+func (c *crew) start() (cable *Cable, crash func()) {
+	s, cable := c.openOverCable()
+	alive, cancel := context.WithCancel(c.ctx)
+	c.work.Go(func() {
+		_ = s.Split(alive, "jobs", func(ctx context.Context, share Share) error {
+			c.note(cable, share)
+			<-ctx.Done()
+			time.Sleep(20 * time.Millisecond)
+			c.note(cable, Share{})
+			return nil
+		})
+	})
+	return cable, func() { cable.Pull(); cancel() }
+}
+
+func (c *crew) note(worker *Cable, share Share) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.shares, worker)
+	if share.Count == 0 {
+		return
+	}
+	for _, other := range c.shares {
+		if other.Count != share.Count || other.Rank == share.Rank {
+			c.t.Errorf("OVERLAP: %+v and %+v", other, share)
+		}
+	}
+	c.shares[worker] = share
+}
+
+// sample reports whether a worker has a share, and the longest time for which a key has been without a worker.
+func (c *crew) sample(worker *Cable) (works bool, orphaned time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for key := range c.served {
+		for _, share := range c.shares {
+			if key%share.Count == share.Rank {
+				c.served[key] = time.Now()
+			}
+		}
+		orphaned = max(orphaned, time.Since(c.served[key]))
+	}
+	return c.shares[worker].Count > 0, orphaned
+}
+
+func TestSplitBesideCrashes(t *testing.T) {
+	for name, tc := range map[string]struct {
+		crashing   int
+		life, down time.Duration
+	}{
+		"every 2 s":       {1, time.Second, time.Second},
+		"quick loop":      {1, 200 * time.Millisecond, 100 * time.Millisecond},
+		"two loops":       {2, 2 * time.Second, 0},
+		"rolling restart": {6, 12 * time.Second, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range testseed.Of(t, 1, 20) {
+				synctest.Test(t, func(t *testing.T) { splitBesideCrashes(t, seed, tc.crashing, tc.life, tc.down) })
+			}
+		})
+	}
+}
+
+func splitBesideCrashes(t *testing.T, seed uint64, crashing int, life, down time.Duration) {
+	const lease, samples = 3 * time.Second, 2000
+	ctx, stop := context.WithCancel(t.Context())
+	c := &crew{cluster: newCluster(t, 3), ctx: ctx, shares: map[*Cable]Share{}}
+	defer c.work.Wait()
+	defer stop()
+	c.setDelay(time.Duration(seed%10) * time.Millisecond)
+	healthy, _ := c.start()
+	c.start()
+	for i := range crashing {
+		c.work.Go(func() {
+			r := rand.New(rand.NewPCG(seed, uint64(i)))
+			for wait := 11*time.Second + life*time.Duration(i)/time.Duration(crashing); ctx.Err() == nil; wait = life {
+				_, crash := c.start()
+				time.Sleep(wait + time.Duration(r.IntN(50))*time.Millisecond)
+				crash()
+				time.Sleep(down)
+			}
+		})
+	}
+	time.Sleep(10 * time.Second)
+	worked, longest := 0, time.Duration(0)
+	for range samples {
+		works, orphaned := c.sample(healthy)
+		if works {
+			worked++
+		}
+		longest = max(longest, orphaned)
+		time.Sleep(20 * time.Millisecond)
+	}
+	t.Logf("a healthy worker has its share for %d %% of the time, and a key waits up to %v", 100*worked/samples, longest)
+	if worked < samples*8/10 || longest > 2*lease {
+		t.Error("WORKS: want 80 % and two leases")
+	}
+}
