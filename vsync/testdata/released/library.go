@@ -4,6 +4,7 @@ package vsync_test
 
 import (
 	"context"
+	"errors"
 
 	"evensong/client"
 	old "evensong/internal/released/vsync"
@@ -27,6 +28,16 @@ func init() {
 				}
 			},
 		}
-		return c, func(ctx context.Context) error { return replica.Run(ctx, c, "g") }, err
+		return c, func(ctx context.Context) error { return convertError(replica.Run(ctx, c, "g")) }, err
 	}
+}
+
+func convertError(err error) error {
+	switch {
+	case errors.Is(err, old.ErrStateLost):
+		return vsync.ErrStateLost
+	case errors.Is(err, old.ErrBacklogFull):
+		return vsync.ErrBacklogFull
+	}
+	return err
 }
