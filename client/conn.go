@@ -38,7 +38,7 @@ type Conn struct {
 	data   datalink.Handler // nil unless package replicated uses the session
 
 	takeFile atomic.Pointer[func(int)] // see dataSession.TakeFile
-	heard    atomic.Bool               // see dataSession.Heard
+	heard    atomic.Bool               // bytes have arrived; for dataSession.Heard or the watchdog
 
 	readerDone, writerDone, beatDone chan struct{}
 

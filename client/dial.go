@@ -95,6 +95,7 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Conn, error) {
 	} else if native {
 		c, err = dialNative(talk, o)
 	} else {
+		o.watchdog = newWatchdog(&o, nc, ep)
 		hs := handshake{nc: talk}
 		if err = hs.run(&o); err == nil {
 			c = newConn(talk, o, hs.private, Version(hs.daemon), hs.pending, nil)

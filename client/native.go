@@ -114,7 +114,7 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 	h.parts.Limit = maxNativeHandshake
 	hello := frame.NativeHello{Membership: o.membership, PingMillis: uint32(o.ping.Milliseconds()), User: o.name, Program: "evensong client for Go",
 		Capabilities: []string{frame.NativeCapEvict, frame.NativeCapQuery, frame.NativeCapReceipt}}
-	hello.ChecksCluster = o.checksCluster || o.data != nil // package replicated checks it too
+	hello.ChecksCluster = o.roams || o.data != nil // a Roamer and package replicated check it
 	if o.primary {
 		hello.Capabilities = append(hello.Capabilities, frame.NativeCapPrimary)
 	}
@@ -312,9 +312,13 @@ func dialNative(nc net.Conn, o options) (*Conn, error) {
 	return newConn(nc, o, s.welcome.Private, Version(frame.Ours), hs.pending, s), nil
 }
 
-// beat sends a ping if the client has sent nothing for half an interval. It ends with the writer.
+// beat sends a ping if the client has sent nothing for half an interval, or runs the watchdog. It ends with the writer.
 func (c *Conn) beat() {
 	defer close(c.beatDone)
+	if c.opts.watchdog != nil {
+		c.opts.watchdog.run(c)
+		return
+	}
 	if c.native == nil || c.native.ping == 0 {
 		return
 	}

@@ -39,7 +39,9 @@ type DialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 
 // options are the settings of a session. They do not change after Dial.
 type options struct {
-	checksCluster bool // see frame.NativeHello
+	roams       bool      // the session belongs to a Roamer
+	hasDialFunc bool      // the program has replaced dial
+	watchdog    *watchdog // nil unless a Roamer uses the Spread protocol
 
 	name           string
 	membership     bool
@@ -107,8 +109,11 @@ func WithMaxMessage(bytes int) Option { return func(o *options) { o.maxMessage =
 // not use it afterwards. Its strings stay valid. Other events are not pooled.
 func WithPooledMessages() Option { return func(o *options) { o.pooled = true } }
 
-// WithDialFunc replaces the function that opens the connection, for example to use a proxy.
-func WithDialFunc(dial DialFunc) Option { return func(o *options) { o.dial = dial } }
+// WithDialFunc replaces the function that opens the connection, for example to use a proxy. A [Roamer] also calls
+// it during a session, to check a silent daemon.
+func WithDialFunc(dial DialFunc) Option {
+	return func(o *options) { o.dial, o.hasDialFunc = dial, true }
+}
 
 // WithConnectTimeout limits how long Dial takes, in addition to its context. The default is 15 s. Zero or less means
 // no limit.
@@ -120,7 +125,7 @@ func WithCloseTimeout(d time.Duration) Option { return func(o *options) { o.clos
 
 // WithPing sets how often client and daemon ping each other in the Evensong protocol. Each side closes the session if
 // it hears nothing for three intervals. The default is 10 s. The daemon limits the interval to between one second and
-// one hour. Zero or less switches pings off.
+// one hour. Zero or less switches pings off, and also the probes of a [Roamer] in the Spread protocol.
 func WithPing(d time.Duration) Option { return func(o *options) { o.ping = max(d, 0) } }
 
 // WithPrimary asks the daemon to tell which side of a network split has the majority: see [Primary]. It needs the

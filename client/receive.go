@@ -18,6 +18,9 @@ import (
 // before.
 const lastWordsTimeout = time.Second
 
+// silentDetail explains the loss of a session whose daemon is silent.
+const silentDetail = "the daemon stopped answering"
+
 // Next waits for the next event and returns it. If an event is ready, Next returns it even if ctx has ended. If ctx
 // ends the wait, no event is lost.
 //
@@ -196,7 +199,7 @@ func (r *reader) fill() error {
 		n, err = r.read(r.buf[r.tail:], nil)
 		r.tail += n
 	}
-	if n > 0 && r.conn.data != nil {
+	if n > 0 {
 		r.conn.heard.Store(true)
 	}
 	if n > 0 && err != nil {
@@ -218,7 +221,7 @@ func (r *reader) explain(err error) error {
 	case isEnd(err):
 		e.Detail = "the daemon closed the session"
 	case errors.Is(err, os.ErrDeadlineExceeded) && r.conn.native != nil && r.conn.native.ping > 0:
-		e.Detail = "the daemon stopped answering"
+		e.Detail = silentDetail
 	default:
 		e.Detail = "reading from the daemon"
 	}

@@ -27,10 +27,15 @@ const (
 // The new session is another member: it has another private group, and misses what happened in between. A message that
 // the old session sent shortly before the loss may or may not have been delivered. A Roamer never sends it again.
 //
+// A Roamer notices a hung daemon or a dead host within 35 s. In the Evensong protocol, [WithPing] sets that time. In
+// the Spread protocol, a quiet session sends itself a probe, which Next never returns. It is lost only if the daemon
+// answers neither the probe nor a new handshake, so give the daemons' own addresses, and not that of a load balancer.
+//
 // If it was given evensong:// or evensongs:// addresses, a Roamer also learns the addresses of other daemons. At such
 // an address, it accepts only the name of the cluster that announced it.
 //
-// Only one goroutine may receive. Other methods may be called concurrently. Call Close when you are done.
+// Only one goroutine may receive. Other methods may be called concurrently. Call Close when you are done. No method
+// returns [ErrClosed] before that.
 type Roamer struct {
 	opts []Option
 
@@ -90,7 +95,7 @@ func Roam(ctx context.Context, addrs []string, opts ...Option) (*Roamer, error) 
 	if len(addrs) == 0 {
 		return nil, &Error{Op: "roam", Code: ErrIllegalAddress, Detail: "no address; give at least one"}
 	}
-	opts = append(slices.Clip(opts), func(o *options) { o.checksCluster = true })
+	opts = append(slices.Clip(opts), func(o *options) { o.roams = true })
 	r := &Roamer{opts: opts, addrs: slices.Clone(addrs), given: len(addrs)}
 	var errs roamError
 	for i, a := range r.addrs {
@@ -221,7 +226,7 @@ func (r *Roamer) Next(ctx context.Context) (Event, error) {
 		if !errors.Is(err, ErrLost) && !errors.Is(err, ErrIllegalMessage) {
 			return nil, err // ctx has ended, or Close was called
 		}
-		c.Abort()
+		// A lost session releases its resources itself. Abort would make concurrent calls return ErrClosed.
 		r.mu.Lock()
 		r.conn, r.lost = nil, r.addrs[r.at]
 		l := &Lost{Address: r.lost, Err: err}

@@ -145,8 +145,12 @@ func (r *reader) next() (Event, int, error) {
 	}
 }
 
-// frameEvent converts a frame to an event. It returns nil for an unknown kind.
+// frameEvent converts a frame to an event. It returns nil for an unknown kind, and for a probe.
 func (r *reader) frameEvent(m *frame.Message) (Event, error) {
+	w := r.conn.opts.watchdog
+	if w != nil && w.takeProbe(m, r.conn.privateGroup) {
+		return nil, nil
+	}
 	switch m.Type.Kind() {
 	case frame.KindRegular:
 		return r.message(m, r.newMessage(m.Data, len(m.Data))), nil
