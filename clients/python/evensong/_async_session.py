@@ -13,13 +13,14 @@ from typing import Any, Callable, Optional, Union
 from ._address import _Address, _parse_address
 from ._arguments import _patience
 from ._codec import _Frames, _group
-from ._errors import _LOST, Code, Error
+from ._errors import Code, Error
 from ._events import Event, Service
 from ._fork import _Owner
 from ._handshake import NULL, Auth, Handshake
 from ._roamer import Lost, Moved, RoamerEvent, _jitter, _no_session, _Route, _tolerate_loss
 from ._session import _Inbox
-from ._sockets import _CLOSE_TIMEOUT, _context, _no_daemon, _opening, _tls_error, _watch
+from ._sockets import _CLOSE_TIMEOUT, _context, _no_daemon, _opening, _tls_error
+from ._watchdog import _STOPPED, _TICK, _Watchdog
 
 
 async def _async_events(source: Union[AsyncSession, AsyncRoamer]) -> AsyncIterator[Any]:
@@ -90,10 +91,10 @@ class AsyncSession(_Frames):
         try:
             data = await self._reader.read(1 << 16)
             if not data and not self._closed:
-                self._inbox.fault = Error(Code.CONNECTION_CLOSED, _LOST)
+                self._inbox.fault = Error(Code.CONNECTION_CLOSED, self._inbox.why_lost)
             self._inbox.take(data)
         except OSError as e:
-            self._inbox.fault = Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST))
+            self._inbox.fault = Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, self._inbox.why_lost))
         finally:
             self._turn = None
             turn.set()
@@ -126,6 +127,26 @@ class AsyncSession(_Frames):
         self._closed = True
         self._writer.transport.abort()
 
+    def _watch(self, context: Optional[ssl.SSLContext]) -> None:
+        """Makes the session end if its daemon is silent."""
+        if not self._writer.is_closing():
+            sock = self._writer.get_extra_info("socket")
+            self._inbox.watchdog = _Watchdog(sock, self.private_group, self._address, context)
+            self._tick(self._inbox.watchdog)
+
+    def _tick(self, watchdog: _Watchdog) -> None:
+        if self._closed or self._writer.is_closing() or self._owner.forked():
+            return
+        if watchdog.tick(self._offer, reads=self._turn is not None):
+            asyncio.get_running_loop().call_later(_TICK, self._tick, watchdog)
+        else:
+            self._inbox.why_lost = _STOPPED
+            self._writer.transport.abort()
+
+    def _offer(self, frame: bytes) -> bool:
+        self._writer.write(frame)
+        return True
+
     async def _drain(self) -> None:
         while await self._reader.read(1 << 16):
             pass
@@ -134,11 +155,13 @@ class AsyncSession(_Frames):
         self._owner.check()
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
+        if self._inbox.why_lost == _STOPPED:  # an aborted transport can discard a frame without an error
+            raise Error(Code.CONNECTION_CLOSED, _STOPPED)
         try:
             self._writer.write(frame)
             await self._writer.drain()
         except OSError as e:
-            raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST)) from e
+            raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, self._inbox.why_lost)) from e
 
 
 async def connect_async(
@@ -328,7 +351,7 @@ async def roam_async(
         session = await connect_async(
             address, name, membership=membership, priority=priority, auth=auth, timeout=timeout, ssl_context=ssl_context
         )
-        _watch(session._writer.get_extra_info("socket"))
+        session._watch(ssl_context)
         return session
 
     left = len(route.addresses)

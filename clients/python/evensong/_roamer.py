@@ -6,7 +6,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import random
-import socket
 import ssl
 import threading
 import time
@@ -22,7 +21,6 @@ from ._events import Event, Service
 from ._fork import _Owner
 from ._handshake import NULL, Auth
 from ._session import Session, _receive_all, connect
-from ._sockets import _watch
 
 # Pauses between rounds of attempts to connect, in seconds: the first, and the longest.
 _PAUSE, _LONGEST_PAUSE = 0.05, 2.0
@@ -131,6 +129,10 @@ class Roamer:
     If the daemon is lost, receive returns Lost. The next call of receive opens a session with another daemon, joins the
     same groups, and returns Moved. So a program must receive, even if it only sends.
 
+    A thread notices a hung daemon or a dead host within 35 s. A quiet session sends itself a probe, which receive never
+    returns. It is lost only if the daemon answers neither the probe nor a new handshake, so give the daemons' own
+    addresses, and not that of a load balancer.
+
     The new session is another member: it has another private group, and misses what happened in between. A message that
     was sent shortly before the loss may or may not have been delivered. A Roamer never sends it again.
 
@@ -139,7 +141,7 @@ class Roamer:
 
     def __init__(self, route: _Route, connect: Callable[[str], Session], first: Session) -> None:
         self._route = route
-        self._owner = _Owner(lambda: self._session is not None and not self._session._owner.forked())
+        self._owner = _Owner(self._inherit)
         self._connect = connect
         self._changed = threading.Condition()  # guards what follows
         self._session: Optional[Session] = None  # the present one
@@ -190,6 +192,7 @@ class Roamer:
         """Sends a message, as Session.multicast does. If there is no session, or it is lost meanwhile, the message is
         not delivered, and the code of the Error is CONNECTION_CLOSED. The program decides whether to send it again
         later."""
+        self._owner.check()
         session = self._session
         if session is None:
             raise _no_session(self._closed)
@@ -253,6 +256,14 @@ class Roamer:
     def kill(self) -> None:
         """Closes the connection at once. Messages may be lost."""
         self._close(Session.kill)
+
+    def _inherit(self) -> bool:
+        """Reports whether a forked child has the session. Threads do not survive a fork, so it starts the watchdog."""
+        session = self._session
+        if session is None or session._owner.forked():
+            return False
+        session._start_ticking()
+        return True
 
     def _close(self, end: Callable[[Session], None]) -> None:
         if self._owner.forked():
@@ -386,7 +397,7 @@ def roam(
         session = connect(
             address, name, membership=membership, priority=priority, auth=auth, timeout=timeout, ssl_context=ssl_context
         )
-        _watch(session._sock if isinstance(session._sock, socket.socket) else session._sock._sock)
+        session._watch(ssl_context)
         return session
 
     left = len(route.addresses)

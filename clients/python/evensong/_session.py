@@ -10,6 +10,7 @@ import socket
 import ssl
 import threading
 import time
+import weakref
 from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Any, Callable, Optional, TypeVar, Union
@@ -21,8 +22,9 @@ from ._errors import _LOST, Code, Error
 from ._events import Event, Message, Service
 from ._fork import _claim, _Owner
 from ._handshake import NULL, Auth, Handshake
-from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _opening, _readable, _Secure, _send_frame
+from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _opening, _readable, _Secure, _send_frame, _writable
 from ._values import _decode_answer
+from ._watchdog import _STOPPED, _TICK, _Watchdog
 
 
 class _Call:
@@ -57,6 +59,8 @@ class _Inbox:
     def __init__(self, handshake: Handshake) -> None:
         self.events: deque[Event] = deque()
         self.fault: Optional[Error] = None  # the reason for the end of events
+        self.why_lost = _LOST  # explains the end of the connection
+        self.watchdog: Optional[_Watchdog] = None  # only the session of a Roamer has one
         self.data = "#!data#" + handshake.private.rpartition("#")[2]  # the daemon's address for requests
         self._decoder = Decoder(handshake.private)
         self._numbers = itertools.count(1)
@@ -67,11 +71,13 @@ class _Inbox:
         """Decodes received bytes."""
         if not data:
             return
+        if self.watchdog is not None:
+            self.watchdog.heard = True
         self._decoder.feed(data)
         try:
             event = self._decoder.next()
             while event is not None:
-                if not isinstance(event, Message) or event.sender != self.data or not self._is_answer(event.data):
+                if not self._is_internal(event):
                     self.events.append(event)
                 event = self._decoder.next()
         except Error as e:
@@ -91,6 +97,11 @@ class _Inbox:
 
     def end(self, call: _Call) -> None:
         del self._calls[call.number]
+
+    def _is_internal(self, event: Event) -> bool:
+        if isinstance(event, Message) and event.sender == self.data:
+            return self._is_answer(event.data)
+        return self.watchdog is not None and self.watchdog.take_probe(event)
 
     def _is_answer(self, data: bytes) -> bool:
         answer = _decode_answer(data)
@@ -137,6 +148,7 @@ class Session(_Frames):
         self._turn = threading.Condition()
         self._reading = False  # a thread reads, for all waiting ones
         self._address = ""
+        self._ended = threading.Event()  # stops the thread of the watchdog
         self._closed = False
 
     def __enter__(self) -> Session:
@@ -151,6 +163,8 @@ class Session(_Frames):
     def fileno(self) -> int:
         """Returns the socket's file descriptor, for select. One read takes many events from the socket, so select does
         not know of those in memory: receive while poll returns True, and only then select."""
+        if self._inbox.watchdog is not None:
+            self._inbox.watchdog.selected = True
         return self._sock.fileno()
 
     def join(self, group: str) -> None:
@@ -219,9 +233,49 @@ class Session(_Frames):
         if self._owner.forked():
             return
         self._closed = True
+        self._ended.set()
         with contextlib.suppress(OSError):
             self._sock.shutdown(socket.SHUT_RDWR)  # wakes a thread that is receiving
         self._sock.close()
+
+    def _watch(self, context: Optional[ssl.SSLContext]) -> None:
+        """Makes the session end if its daemon is silent."""
+        sock = self._sock._sock if isinstance(self._sock, _Secure) else self._sock
+        self._inbox.watchdog = _Watchdog(sock, self.private_group, self._address, context)
+        self._start_ticking()
+
+    def _start_ticking(self) -> None:
+        """Runs the watchdog in a thread, because the program may be blocked in select or in multicast."""
+        self._ended = ended = threading.Event()  # a forked child must not use that of its parent
+        session = weakref.proxy(self)  # the thread must not keep a forgotten session open
+
+        def run() -> None:
+            with contextlib.suppress(ReferenceError, OSError, ValueError):  # the session has ended
+                while not ended.wait(_TICK):
+                    session._tick()
+
+        threading.Thread(target=run, name="evensong.watchdog", daemon=True).start()
+
+    def _tick(self) -> None:
+        watchdog = self._inbox.watchdog
+        assert watchdog is not None
+        sock = watchdog.sock
+
+        def offer(frame: bytes) -> bool:
+            if not self._send_lock.acquire(blocking=False):
+                return False
+            try:
+                fits = _writable(sock)
+                if fits:
+                    _send_frame(self._sock, frame)
+                return fits
+            finally:
+                self._send_lock.release()
+
+        if not watchdog.tick(offer, reads=not _readable(sock, 0)):
+            self._inbox.why_lost = _STOPPED
+            self._ended.set()
+            sock.shutdown(socket.SHUT_RDWR)  # wakes receivers, senders and select
 
     def _send(self, frame: bytes) -> None:
         self._owner.check()
@@ -233,7 +287,7 @@ class Session(_Frames):
             except OSError as e:
                 if self._closed:  # by another thread, meanwhile
                     raise Error(Code.ILLEGAL_SESSION) from e
-                raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST)) from e
+                raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, self._inbox.why_lost)) from e
 
     def _wait(self, ready: Callable[[], bool], until: Optional[float]) -> None:
         """Reads until ready returns True. One of the threads that wait reads for all."""
@@ -287,6 +341,7 @@ class Session(_Frames):
 
     def _abandon(self, why: Error) -> None:
         """Ends a session whose daemon is lost. receive still returns what has arrived, and then raises the reason."""
+        self._ended.set()
         with contextlib.suppress(OSError):
             self._sock.shutdown(socket.SHUT_RDWR)
         with contextlib.suppress(Error, TimeoutError):
@@ -304,11 +359,11 @@ class Session(_Frames):
         except (OSError, ValueError) as e:  # a TimeoutError here is that of the connection
             if self._closed:
                 raise Error(Code.ILLEGAL_SESSION) from e
-            raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST)) from e
+            raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, self._inbox.why_lost)) from e
         if not ready:
             raise TimeoutError("no event in time")
         if not data:
-            raise Error(Code.ILLEGAL_SESSION) if self._closed else Error(Code.CONNECTION_CLOSED, _LOST)
+            raise Error(Code.ILLEGAL_SESSION) if self._closed else Error(Code.CONNECTION_CLOSED, self._inbox.why_lost)
         return data
 
 

@@ -8,6 +8,7 @@ import math
 import select
 import socket
 import ssl
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -23,6 +24,12 @@ _CLOSE_TIMEOUT = 2.0
 
 # For a Roamer, a daemon is lost if its machine acknowledges nothing for so many seconds.
 _SILENCE = 30
+
+# The option that macOS has in place of TCP_KEEPIDLE. Python 3.9 has no name for it.
+_TCP_KEEPALIVE = 0x10
+
+# OpenSSL's X509_V_ERR_CA_CERT_MISSING_KEY_USAGE.
+_NO_KEY_USAGE = 92
 
 
 def _context(at: _Address, given: Optional[ssl.SSLContext]) -> Optional[ssl.SSLContext]:
@@ -45,6 +52,11 @@ def _tls_error(e: OSError) -> Error:
             "pass the authority that signed it: ssl_context=ssl.create_default_context(cafile=...); "
             "the certificate must name the host of the address"
         )
+        if e.verify_code == _NO_KEY_USAGE:
+            hint = (
+                "Python 3.13 and later require keyUsage in an authority; "
+                "create its certificate again with the same key and -addext keyUsage=critical,keyCertSign"
+            )
         return Error(Code.REJECT_AUTH, "the daemon's certificate is not valid: %s; %s" % (e.verify_message, hint))
     reason = str(getattr(e, "reason", "") or "")
     for part, code, text in (
@@ -52,6 +64,11 @@ def _tls_error(e: OSError) -> Error:
             "ALERT_HANDSHAKE_FAILURE",
             Code.CONNECTION_CLOSED,
             "the daemon does not offer TLS; connect without TLS, or set TLSCertificate and TLSKey at the daemon",
+        ),
+        (
+            "ALERT_PROTOCOL_VERSION",
+            Code.CONNECTION_CLOSED,
+            "the daemon requires TLS 1.3; allow it in ssl_context, and use a Python that has it, unlike Apple's",
         ),
         (
             "WRONG_VERSION_NUMBER",
@@ -209,6 +226,15 @@ def _readable(sock: Union[socket.socket, _Secure], timeout: float) -> bool:
     return bool(p.poll(max(math.ceil(timeout * 1000), 0)))
 
 
+def _writable(sock: socket.socket) -> bool:
+    """Reports whether a small frame can be sent without waiting."""
+    if not hasattr(select, "poll"):  # Windows
+        return bool(select.select([], [sock], [], 0)[1])
+    p = select.poll()
+    p.register(sock, select.POLLOUT)
+    return bool(p.poll(0))
+
+
 def _send_frame(sock: Union[socket.socket, _Secure], frame: bytes) -> None:
     """Sends a frame. If an interrupt cuts it short, the connection ends: the daemon would take the next frame for the
     rest of this one."""
@@ -269,14 +295,22 @@ def _dial(at: _Address, timeout: Optional[float]) -> socket.socket:
 
 
 def _watch(sock: socket.socket) -> None:
-    """Lets the system close the connection if the daemon's machine is silent."""
+    """Lets the system close the connection if the daemon's machine is silent, or accepts no more data."""
+    _keep_alive(sock)
+    if sock.family != getattr(socket, "AF_UNIX", None) and hasattr(socket, "TCP_USER_TIMEOUT"):
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * _SILENCE)
+
+
+def _keep_alive(sock: socket.socket) -> None:
+    """Lets the system close an idle connection if the daemon's machine is silent."""
     if sock.family == getattr(socket, "AF_UNIX", None):
         return
+    if sys.platform == "darwin":
+        sock.setsockopt(socket.IPPROTO_TCP, _TCP_KEEPALIVE, _SILENCE // 2)
     for option, value in (
         ("TCP_KEEPIDLE", _SILENCE // 2),
         ("TCP_KEEPINTVL", _SILENCE // 6),
         ("TCP_KEEPCNT", 3),
-        ("TCP_USER_TIMEOUT", 1000 * _SILENCE),
     ):
         if hasattr(socket, option):  # not every system has all
             sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
