@@ -127,7 +127,7 @@ func (w *watchdog) tick(ctx context.Context, c *Conn) bool {
 		// A session that does not read cannot see its probe, and a failure such as a deleted socket proves nothing.
 		return w.last == handshakeFailed && c.in.Full()
 	}
-	isDue := w.quiet >= lateProbeTicks || w.quiet >= probeTicks && !w.denied.Load()
+	isDue := w.quiet >= lateProbeTicks || (w.quiet >= probeTicks && !w.denied.Load())
 	if isDue && !w.probed {
 		w.probed = true
 		c.out.push(func(buf []byte) []byte {

@@ -104,7 +104,8 @@ func TestWatchdog(t *testing.T) {
 				defer cancel()
 				ev, err := r.Next(ctx)
 				_, isLost := ev.(*Lost)
-				if isLost != row.isLost || ev != nil && (!isLost || time.Since(began) > 35*time.Second) {
+				isInTime := isLost && time.Since(began) <= 35*time.Second
+				if isInTime != row.isLost || (ev != nil && !isInTime) {
 					t.Errorf("after %v: %v, %v", time.Since(began), ev, err)
 				}
 				if row.name == "refused probe" && d.probes.Load() != 1 {

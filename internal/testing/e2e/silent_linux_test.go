@@ -171,7 +171,7 @@ func (f *failovers) startClients(d *daemon) []*failoverClient {
 			c.process, ready = shared, c.name+" ready"
 		}
 		testwait.Until(f.t, func() bool {
-			return f.events(c.name) > 1 || c.hasData && strings.Contains(c.process.Output(), ready)
+			return f.events(c.name) > 1 || (c.hasData && strings.Contains(c.process.Output(), ready))
 		}, "no session: ", c.what)
 	}
 	return all
