@@ -11,7 +11,7 @@ import (
 
 // target is a CHANGE for one audience.
 type target struct {
-	change int // index in the update's list of changes
+	change *data.Change
 	cost   int // see fanout.go
 	*audience
 	last []ConnID // connections that get no further change of this update
@@ -30,6 +30,7 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 	for !m.findTargets(list) {
 		m.shedCopies()
 	}
+	m.moveBlockers(list)
 	targets := m.targets
 	m.markLast(targets)
 	for i := range targets {
@@ -43,9 +44,9 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 					return last
 				})
 			}
-			fx.change(rest, &list[t.change], t.audience, true)
+			fx.change(rest, t.change, t.audience, true)
 		}
-		fx.change(t.last, &list[t.change], t.audience, false)
+		fx.change(t.last, t.change, t.audience, false)
 	}
 	clear(targets)
 	m.targets = targets[:0]

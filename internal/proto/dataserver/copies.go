@@ -31,10 +31,15 @@ const (
 
 type object struct{ space, name string }
 
+func (o object) isIn(r *data.Range) bool {
+	return o.space == r.Space && (r.Object == "" || r.Object == o.name)
+}
+
 // watch is an object with copies at clients.
 type watch struct {
 	kind      update.Kind
 	audiences rangeTree[audience]
+	line      *line // nil: no copy has a blocker
 }
 
 // An audience is the clients that one frame serves: their copies have the same number, range and form.
@@ -42,6 +47,9 @@ type audience struct {
 	copy  uint32
 	marks bool
 	conns connSet
+
+	blocker bool // see lines.go
+	keys    keyRange
 }
 
 // copying is a copy at a client.
@@ -60,6 +68,7 @@ type copying struct {
 	isNew  bool // see connection.noteLock; false once it has been whole
 	credit int  // parts that the client can take
 
+	blocker   bool // see lines.go
 	scheduled bool // in Machine.scheduled, or in Machine.crowded
 	lacks     int  // the room for which it waits in Machine.crowded; zero: none
 
@@ -107,7 +116,10 @@ func (l *copyList) remove(c *copying) {
 
 // audience identifies the audience of a copy in its watch.
 func (c *copying) audience() rangeID {
-	id := rangeID{c.keys, uint64(c.id) << 1}
+	id := rangeID{c.keys, uint64(c.id) << 2}
+	if c.blocker {
+		id.number += 2
+	}
 	if c.marks {
 		id.number++
 	}
@@ -138,10 +150,10 @@ func (conn *connection) noteLock(c *copying) {
 	}
 }
 
-// overlaps reports whether a copy can have keys of a range.
+// overlaps reports whether a copy depends on keys of a range. A blocker depends on all keys.
 func (c *copying) overlaps(r *data.Range) bool {
-	return c.object.space == r.Space && (r.Object == "" || r.Object == c.object.name) &&
-		endsAfter(c.keys.end, []byte(r.From)) && endsAfter(r.End, []byte(c.keys.from))
+	hasKeys := endsAfter(c.keys.end, []byte(r.From)) && endsAfter(r.End, []byte(c.keys.from))
+	return c.object.isIn(r) && (hasKeys || c.blocker)
 }
 
 // open begins a copy.
@@ -166,9 +178,14 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy,
 			fmt.Sprintf("only a map has ranges, and their ends have at most %d bytes", update.MaxKey))
 		return
+	case o.Blocker && (o.From == "" || !update.HasHolder(o.Object)):
+		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy,
+			"a blocker needs the map of a lock or an election, and a range without the empty key")
+		return
 	}
 	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: update.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
 	c.keys, c.marks = keyRange{o.From, o.End}, o.Marks
+	c.blocker = o.Blocker
 	most := shares.Copies.Of(m.gateway.memory)
 	if len(conn.copies) >= fewCopies {
 		most -= most / 4
@@ -254,6 +271,14 @@ func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
 	if a == nil {
 		a = w.audiences.add(c.audience())
 		a.copy, a.marks = c.id, c.marks
+		a.keys = c.keys
+		a.blocker = c.blocker
+		if a.blocker {
+			w.enterLine(c.object)
+		}
+	}
+	if c.blocker {
+		w.line.refresh(m.state)
 	}
 	a.conns.add(c.conn.id[0])
 	c.next, c.whole, c.credit = c.keys.from, false, partsAhead
@@ -353,6 +378,12 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 		m.awaitRoom(c)
 		return
 	}
+	if c.whole && c.blocker {
+		holder := m.watches[c.object].line.holder
+		if holder.blocks(c.keys) {
+			p.Entries = p.Entries.Append(p.Position, "", holder.blockerValue())
+		}
+	}
 	if c.whole {
 		c.isNew = false
 		p.Flags |= frame.NativeCopyLast
@@ -403,6 +434,9 @@ func (m *Machine) drop(c *copying) {
 	a.conns.remove(c.conn.id[0])
 	if len(a.conns.ids) > 0 {
 		return
+	}
+	if a.blocker {
+		w.leaveLine()
 	}
 	w.audiences.remove(c.audience())
 	if w.audiences.root == nil {

@@ -18,6 +18,7 @@
 //	sessions_short.go, sessions_terms.go  short leases, and sessions that end with their process
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
+//	lines.go    tells the waiters for a lock when their turn has come
 //	fanout.go   bounds the changes for many copies
 //	large.go    sends large values only into free room
 //	shared.go   one ANSWER for several operations
@@ -340,6 +341,9 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 		m.makeRoom(a.Changes)
 	}
 	m.watchers.observe(m.state.Store())
+	if a.Unlisted != nil {
+		m.outdateLines(a.Unlisted)
+	}
 	m.sendChanges(a.Changes, fx)
 	if a.Unlisted != nil {
 		m.copyAgain(fx, func(c *copying) bool { return c.overlaps(a.Unlisted) })
@@ -396,6 +400,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	m.observeRights()
 	m.watchers.observe(m.state.Store())
 	if same {
+		m.outdateLines(nil)
 		m.copyAgain(fx, func(*copying) bool { return true })
 		m.openLate(fx)
 		return

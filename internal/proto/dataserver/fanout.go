@@ -38,7 +38,7 @@ func (m *Machine) findTargets(list []data.Change) bool {
 		}
 		m.audiences = w.audiences.containing(m.audiences[:0], c.Key)
 		for _, a := range m.audiences {
-			t := target{change: i, audience: a, cost: changeCost(c) + connCost*len(a.conns.ids)}
+			t := target{change: c, audience: a, cost: changeCost(c) + connCost*len(a.conns.ids)}
 			m.targets = append(m.targets, t)
 			cost += t.cost
 		}

@@ -106,6 +106,9 @@ func (m *Machine) endRefused(c *copying) bool {
 		return false
 	}
 	keys := data.NativeKeys(c.object.name, data.KeysBetween(c.keys.from, c.keys.end))
+	if c.blocker { // it reveals something about all keys
+		keys = data.NativeKeys(c.object.name, data.KeysBetween("", ""))
+	}
 	why := c.conn.pass.refusal(m.state.Store(), keys)
 	if why != "" {
 		m.reject(c.conn, frame.ErrRejectAuth, frame.NativeOpen, c.id, why)

@@ -64,7 +64,8 @@ func (m *Machine) hasEpoch() bool { return m.state == nil || m.state.Index() >= 
 // announce puts the status of the node in force, and tells the clients.
 func (m *Machine) announce(now time.Duration, fx *Effects) {
 	m.status = m.reported
-	const flags = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms | frame.NativeDataEarly
+	const flags = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms | frame.NativeDataEarly |
+		frame.NativeDataBlockers
 	info := frame.NativeDataInfo{Flags: flags, Epoch: uint64(m.progress().Epoch)}
 	if m.hasEpoch() {
 		m.epochStart = 0

@@ -49,7 +49,7 @@ func TestStartOver(t *testing.T) {
 			got = append(got, f.Bytes...)
 		}
 		const known = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms |
-			frame.NativeDataEarly
+			frame.NativeDataEarly | frame.NativeDataBlockers
 		const flags = frame.NativeDataCommits | known
 		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Epoch: 1001, Flags: flags})
 		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Epoch: 1000, Flags: flags})

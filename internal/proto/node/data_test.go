@@ -46,7 +46,7 @@ func (c *cluster) dataEvents(k *nativeConn) (list []string) {
 			var d frame.NativeDataInfo
 			d, fault = frame.ParseNativeData(b.b)
 			const known = frame.NativeDataOpenFlags | frame.NativeDataShares | frame.NativeDataTerms |
-				frame.NativeDataEarly
+				frame.NativeDataEarly | frame.NativeDataBlockers
 			text = fmt.Sprintf("data %d %t %s", d.Flags&^known, d.Epoch == uint64(epoch), d.Sentence)
 		case frame.NativeAnswer:
 			var a frame.NativeAnswerInfo
