@@ -38,3 +38,17 @@ func Capacity(ctx context.Context, s *Space) (free, limit int, isShared bool, er
 	c, err := s.capacity(ctx)
 	return c.free, c.limit, c.isShared, err
 }
+
+// Tickets counts the entries of locks, elections and splits that the program keeps.
+func Tickets(s *Space) (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, o := range s.objects {
+		r, isRoster := o.contents.(*roster)
+		if isRoster {
+			entries, _, _ := r.look()
+			n += len(entries)
+		}
+	}
+	return n
+}

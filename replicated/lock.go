@@ -23,9 +23,6 @@ import (
 // To change several entries of maps, call [Space.Transact], with or without a lock. It waits for the daemons once,
 // while each [Map.Put], and each [Map.Get] without [WithLatest], waits separately.
 //
-// Each waiting [Space] receives every change of the queue, so keep them to a few hundred for one lock. Goroutines that
-// share a Space also share that cost.
-//
 // Lock waits for as long as necessary, even without a quorum. Use a context with a timeout to limit
 // that: the timeout also ends the context of f. A lock that ctx already has is an error.
 func (s *Space) Lock(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {
@@ -141,7 +138,7 @@ func (m *entrant) serve(ctx context.Context, c claim, at standing, token Token, 
 // joinEmpty adds an entry to a roster that has none. It reads first, so that calls which find the lock held write
 // nothing: their entries would make a free lock look held to each other.
 func (s *Space) joinEmpty(ctx context.Context, name string, value []byte) (*entrant, error) {
-	r, err := s.openRoster(ctx, name)
+	r, err := s.openOwnRoster(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +181,7 @@ func (m *entrant) waitFirst(ctx context.Context, try bool) (s standing, token To
 			return s, 0, ErrHeld
 		case try && !time.Now().Before(limit):
 			return s, 0, m.space.noMajority()
-		case !s.first && m.isInTheWay(s.own):
+		case !s.first && m.isInTheWay(ctx, s.own):
 			if m.stepBack(ctx, s.own) != nil {
 				return s, 0, ErrLost
 			}

@@ -44,7 +44,7 @@ func passes(err error) bool {
 
 // tryJoin makes one attempt to add an entry, in one transaction with further writes.
 func (s *Space) tryJoin(ctx context.Context, name string, value []byte, also ...update.Write) (*entrant, error) {
-	r, err := s.openRoster(ctx, name)
+	r, err := s.openOwnRoster(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -55,6 +55,7 @@ func (s *Space) tryJoin(ctx context.Context, name string, value []byte, also ...
 	if strings.HasPrefix(name, update.SplitPrefix) {
 		m.key = reservingPrefix + m.key
 	}
+	m.key = r.prefix + m.key[len(r.prefix):] // the roster shows only such keys
 	for m.client == 0 {
 		before, _, _ := s.sessionHolds()
 		w := append(m.put(value), also...)

@@ -6,10 +6,12 @@ import (
 	"cmp"
 	"container/list"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"sync"
 
 	"evensong/internal/proto/update"
@@ -20,10 +22,14 @@ import (
 // or with the session of its program.
 //
 // All calls of a program share one roster for each name. It changes in place, and a change wakes only the calls that it
-// concerns. So a waiter costs the same however many wait in its program. But each program receives all changes.
+// concerns. So a waiter costs the same however many wait in its program.
+//
+// A roster with a prefix needs only the entries whose keys begin with it. The daemon adds a blocker while another entry
+// holds the lock, so the cost does not depend on other programs either. An older daemon sends all entries instead.
 type roster struct {
 	space  *Space
 	object *object
+	prefix string // empty: the roster has all entries
 
 	// For the goroutine that reads from the daemon.
 	next    map[string]ticket // a new copy, by key; nil: the roster follows the changes
@@ -34,11 +40,18 @@ type roster struct {
 	shown   map[string]*list.Element // of line, by key
 	signals map[string]chan struct{} // by key: closed when that entry changes, or becomes the first one
 	err     error                    // why the copy has ended; nil: it has not
-	hasWish bool                     // the leader waits for a successor to be next, so each change concerns it
+	blocker string                   // value of the blocker; empty: the first entry of line holds the lock
 }
 
 // anyEntry is the key of the signal for all changes. No entry has this key.
 const anyEntry = ""
+
+// blockerKey is the key under which the daemon sends a blocker.
+const blockerKey = ""
+
+// prefixLength is the number of random characters that the keys of one program share. Equal prefixes in two programs
+// would only cost traffic.
+const prefixLength = 8
 
 // A ticket is the entry of a call. Its key is random, and is never used again.
 type ticket struct {
@@ -73,12 +86,30 @@ func newRoster() *roster {
 
 func (r *roster) base() *object { return r.object }
 
-func rosterKey(name string) mapKey { return mapKey{name, "", reflect.TypeFor[roster]()} }
+// rosterKey identifies a roster of an object. The calls with the same purpose share it.
+func rosterKey(name, purpose string) mapKey { return mapKey{name, purpose, reflect.TypeFor[roster]()} }
 
-// openRoster returns when the program has a copy of a roster, which may be old. The caller closes it.
+// forEntrants is the purpose of the roster with the program's own entries.
+const forEntrants = "entrants"
+
+// openRoster returns when the program has a copy of all entries, which may be old. The caller closes it.
 func (s *Space) openRoster(ctx context.Context, name string) (*roster, error) {
-	r := s.openMap(rosterKey(name), func() openMap {
+	return s.openRosterFor(ctx, name, "", "")
+}
+
+// openOwnRoster is openRoster for a call that takes part. Only the members of a split need each other's entries.
+func (s *Space) openOwnRoster(ctx context.Context, name string) (*roster, error) {
+	if !update.HasHolder(name) {
+		return s.openRoster(ctx, name)
+	}
+	return s.openRosterFor(ctx, name, forEntrants, rand.Text()[:prefixLength])
+}
+
+// openRosterFor opens the roster for a purpose. If it is open already, it keeps its prefix.
+func (s *Space) openRosterFor(ctx context.Context, name, purpose, prefix string) (*roster, error) {
+	r := s.openMap(rosterKey(name, purpose), func() openMap {
 		r := newRoster()
+		r.prefix = prefix
 		r.space, r.object = s, &object{contents: r, kind: update.Map, name: name}
 		return r
 	}).(*roster)
@@ -106,11 +137,24 @@ func (r *roster) look() (entries map[string]ticket, changed <-chan struct{}, err
 	return entries, r.signal(anyEntry), r.err
 }
 
-// first returns the entry that holds a lock, and a channel that is closed when any entry changes.
+// first returns the entry that holds a lock, and a channel that is closed when any entry changes. Of a holder
+// outside the prefix, it returns only a version: that of the holder at the time when the daemon sent the blocker.
 func (r *roster) first() (holder ticket, changed <-chan struct{}, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return ticketOf(r.line.Front()), r.signal(anyEntry), r.err
+	holder = ticketOf(r.front())
+	if r.blocker != "" {
+		holder.version, _ = strconv.ParseUint(r.blocker, 10, 64)
+	}
+	return holder, r.signal(anyEntry), r.err
+}
+
+// front returns the element that holds the lock, or nil if line does not have it. The caller holds r.mu.
+func (r *roster) front() *list.Element {
+	if r.blocker != "" {
+		return nil
+	}
+	return r.line.Front()
 }
 
 // find returns the entry of a key, and whether it holds the lock. The channel is closed when the entry changes, or
@@ -119,7 +163,7 @@ func (r *roster) find(key string) (own ticket, first bool, changed <-chan struct
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e := r.shown[key]
-	return ticketOf(e), e != nil && e == r.line.Front(), r.signal(key), r.err
+	return ticketOf(e), e != nil && e == r.front(), r.signal(key), r.err
 }
 
 // forget frees the signal of a key.
@@ -178,16 +222,17 @@ func (r *roster) show() {
 	if r.next != nil {
 		r.line.Init()
 		clear(r.shown)
+		r.blocker = ""
 		r.changes, r.next = slices.SortedFunc(maps.Values(r.next), ticket.compare), nil
 		r.tellAll()
 	}
-	before := r.line.Front()
+	before := r.front()
 	for _, t := range r.changes {
 		r.apply(t)
 	}
 	r.changes = nil
-	if r.line.Front() != before || r.hasWish {
-		r.tell(ticketOf(r.line.Front()).key)
+	if r.front() != before {
+		r.tell(ticketOf(r.front()).key)
 	}
 	r.tell(anyEntry)
 }
@@ -195,6 +240,10 @@ func (r *roster) show() {
 // apply applies a change. The place of a ticket is usually at the end of the line. The stand-in for a broken entry has
 // that entry's version, and so takes its place. The caller holds the lock.
 func (r *roster) apply(t ticket) {
+	if t.key == blockerKey && r.prefix != "" {
+		r.blocker = t.value // a deletion has none
+		return
+	}
 	old := r.shown[t.key]
 	if ticketOf(old).version >= t.version {
 		return

@@ -5,6 +5,7 @@ package replicated
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -54,7 +55,7 @@ func (w *wishes) show() {
 	defer w.space.mu.Unlock()
 	for _, wish := range changes {
 		election, _, _ := strings.Cut(wish.key, "/")
-		r, isOpen := w.space.maps[rosterKey(election)].(*roster)
+		r, isOpen := w.space.maps[rosterKey(election, forEntrants)].(*roster)
 		if isOpen && !wish.deleted {
 			r.mu.Lock()
 			r.tellAll()
@@ -63,35 +64,117 @@ func (w *wishes) show() {
 	}
 }
 
-// successor returns the key that the wish for the present term names, or an empty one. The caller holds the lock of the
-// election.
-func (w *wishes) successor(election *roster) (key string) {
+// after returns the wishes for an election that are newer than an entry. The successors of older wishes stand before
+// that entry.
+func (w *wishes) after(election string, own ticket) (found []ticket) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.shown) == 0 || w.err != nil {
-		return ""
+	for e := w.line.Back(); w.err == nil && ticketOf(e).version > own.version; e = e.Prev() {
+		name, _, _ := strings.Cut(ticketOf(e).key, "/")
+		if name == election {
+			found = append(found, ticketOf(e))
+		}
 	}
-	wish := ticketOf(w.shown[election.wishKey(ticketOf(election.line.Front()))])
-	_ = json.Unmarshal([]byte(wish.value), &key) // any other value is ignored
+	return found
+}
+
+// successor returns the key that a wish names, or an empty one.
+func (t ticket) successor() (key string) {
+	_ = json.Unmarshal([]byte(t.value), &key) // any other value is ignored
 	return key
 }
 
-// wished returns the entry of the chosen successor, or the zero value, and whether it stands right behind the leader.
-func (m *entrant) wished() (successor ticket, isNext bool) {
+// isInTheWay reports whether a waiter stands before the chosen successor.
+func (m *entrant) isInTheWay(ctx context.Context, own ticket) bool {
 	if m.wishes == nil {
-		return ticket{}, false
+		return false
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	e := m.shown[m.wishes.successor(m.roster)]
-	m.hasWish = e != nil
-	return ticketOf(e), e != nil && e.Prev() == m.line.Front()
+	for _, wish := range m.wishes.after(m.object.name, own) {
+		successor, err := m.fetchSuccessor(ctx, wish)
+		if err == nil && own.compare(successor) < 0 { // after a lost connection, the new roster wakes the waiter
+			return slices.Contains(m.wishes.after(m.object.name, own), wish) // it may have ended meanwhile
+		}
+	}
+	return false
 }
 
-// isInTheWay reports whether a waiter stands before the chosen successor.
-func (m *entrant) isInTheWay(own ticket) bool {
-	successor, _ := m.wished()
-	return own.compare(successor) < 0
+// fetchSuccessor returns the entry that a wish names, or the zero value if that entry or the wish's term has ended. It
+// copies only this entry, because all waiters ask at once.
+func (m *entrant) fetchSuccessor(ctx context.Context, wish ticket) (ticket, error) {
+	key := wish.successor()
+	if key == "" || len(key) > update.MaxKey {
+		return ticket{}, nil
+	}
+	r, err := m.space.openRosterFor(ctx, m.object.name, fmt.Sprint("wish ", wish.version), key)
+	if err != nil {
+		return ticket{}, err
+	}
+	defer r.close()
+	leader, _, err := r.first()
+	if r.wishKey(leader) != wish.key {
+		return ticket{}, err
+	}
+	successor, _, _, err := r.find(key)
+	return successor, err
+}
+
+// awaitSuccessor returns the key of a chosen successor as soon as it stands right behind the leader. It returns an
+// empty key when ctx ends.
+func (m *entrant) awaitSuccessor(ctx context.Context, leader ticket) string {
+	key := m.wishKey(leader)
+	defer m.wishes.forget(key)
+	for ctx.Err() == nil {
+		wish, _, changed, err := m.wishes.find(key)
+		if err == nil && wish.successor() != "" && m.awaitNext(ctx, wish.successor(), changed) {
+			return wish.successor()
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return ""
+}
+
+// awaitNext reports whether a key becomes the next one after the leader, before the wish changes or ctx ends. The
+// leader copies all entries meanwhile.
+func (m *entrant) awaitNext(ctx context.Context, key string, wishChanged <-chan struct{}) bool {
+	r, err := m.space.openRoster(ctx, m.object.name)
+	for errors.Is(err, ErrNoMajority) && ctx.Err() == nil { // a long lease outlasts this timeout
+		r, err = m.space.openRoster(ctx, m.object.name)
+	}
+	if err != nil {
+		return false
+	}
+	defer r.close()
+	for {
+		next, changed := r.behind(m.key)
+		select {
+		case <-wishChanged:
+			return false
+		default:
+		}
+		if next.key == key {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-wishChanged:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// behind returns the entry that follows the entry of a key, and a channel that is closed when any entry changes.
+func (r *roster) behind(key string) (next ticket, changed <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.shown[key]
+	if e != nil {
+		next = ticketOf(e.Next())
+	}
+	return next, r.signal(anyEntry)
 }
 
 // stepBack replaces the entry by a new one at the end of the line. That is one transaction, so that the next HandOver
@@ -117,15 +200,18 @@ func (resignation) Unwrap() error { return ErrLost }
 func (m *entrant) runTerm(ctx context.Context, s standing, f func(context.Context) error,
 ) (lost, resigned bool, err error) {
 	term, resign := context.WithCancelCause(ctx)
+	var heeding sync.WaitGroup
+	defer heeding.Wait()
 	defer resign(nil)
-	heedWish := func(*standing) bool {
-		successor, isNext := m.wished()
-		if isNext {
-			resign(resignation{successor.key})
-		}
-		return true
+	if m.wishes != nil {
+		heeding.Go(func() {
+			successor := m.awaitSuccessor(term, s.own)
+			if successor != "" {
+				resign(resignation{successor})
+			}
+		})
 	}
-	lost, err = m.run(term, s, heedWish, func(tenure context.Context) error {
+	lost, err = m.run(term, s, func(*standing) bool { return true }, func(tenure context.Context) error {
 		err := f(tenure)
 		resigned = term.Err() != nil && ctx.Err() == nil
 		return err

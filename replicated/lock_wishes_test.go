@@ -38,7 +38,7 @@ func TestCostOfWishes(t *testing.T) {
 		go func() { _ = another.Lead(ctx, "0", work) }()
 		time.Sleep(time.Second)
 
-		other, err := s.openRoster(ctx, "lead:1")
+		other, err := s.openOwnRoster(ctx, "lead:1")
 		if err != nil {
 			t.Fatal(err)
 		}

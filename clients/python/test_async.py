@@ -242,6 +242,23 @@ class TestAsyncSpace(test_space.Spaces):
 
         self.play(test)
 
+    def test_waiter_copies_own_entries(self) -> None:
+        async def take(s: AsyncSpace) -> int:
+            async with s.lock("l") as lock:
+                return lock.token
+
+        async def test(s: AsyncSpace) -> None:
+            async with AsyncSpace(DAEMONS[0], s._engine.space) as other:
+                async with s.lock("l") as lock:
+                    waiter = asyncio.ensure_future(take(other))
+                    await until(lambda: any(len(r.versions) == 2 for r in other._engine.rosters.values()))
+                    roster = other._engine.rosters["lock:l"]
+                    self.assertEqual(set(roster.versions), {"", *roster.bells})
+                    self.assertFalse(waiter.done())
+                self.assertGreater(await waiter, lock.token)
+
+        self.play(test)
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -6,6 +6,7 @@ Numbers in comments are sections of docs/wire/evensong-protocol.md."""
 from __future__ import annotations
 
 import dataclasses
+import secrets
 import struct
 from collections import OrderedDict, deque
 from typing import Optional
@@ -18,7 +19,8 @@ from ._native import _MAP, _native_name, _native_range
 _BEHIND = 8 << 20
 
 # The flags of OPEN (7.3).
-_RANGE, _MARKS = 1, 2
+_RANGE, _MARKS, _BLOCKER = 1, 2, 4
+_BLOCKER_KEY = ""
 
 
 class _Copy:
@@ -38,6 +40,9 @@ class _Copy:
     def request(self, space: bytes, epoch: int, outdated: bool) -> bytes:
         """Returns the body of OPEN. A daemon of 0.1.0 closes the connection at a flag, so it gets none."""
         flags = 0 if outdated else (_RANGE if self.prefix else 0) | (_MARKS if self.marks else 0)
+        return self._request(space, epoch, flags)
+
+    def _request(self, space: bytes, epoch: int, flags: int) -> bytes:
         head = struct.pack("<IBB2xQQ", self.number, _MAP, flags, epoch, self.position)
         return head + space + self._object + (self._range if flags & _RANGE else b"")
 
@@ -140,7 +145,10 @@ class _Feed(_Copy):
 class _Roster(_Copy):
     """The callers of all programs that hold a lock or wait for it. The oldest entry holds it.
 
-    The callers of this program share one roster. A change takes constant time, and wakes at most two of them."""
+    The callers of this program share one roster. A change takes constant time, and wakes at most two of them.
+
+    The daemon sends only the entries of this program, and a blocker while another entry holds the lock (7.3). An older
+    daemon sends all entries instead."""
 
     versions: OrderedDict[str, int]  # the oldest first
 
@@ -148,9 +156,16 @@ class _Roster(_Copy):
         super().__init__(name)
         self.versions = OrderedDict()
         self.bells: dict[str, _Bell] = {}  # of this program's callers, by the keys of their entries
+        self.own_prefix = secrets.token_hex(5)  # of those keys; an equal one in another program only costs traffic
+        self._range = _native_range(self.own_prefix, "<")
+
+    def request_own(self, space: bytes, epoch: int) -> bytes:
+        """Returns the body of OPEN for a daemon that knows blockers."""
+        return self._request(space, epoch, _RANGE | _BLOCKER)
 
     def first(self) -> str:
-        return next(iter(self.versions), "")
+        """Returns the key that holds the lock, or an empty one if the copy does not have it."""
+        return "" if _BLOCKER_KEY in self.versions else next(iter(self.versions), "")
 
     def ring(self, key: str) -> None:
         bell = self.bells.get(key)

@@ -169,9 +169,6 @@ class _Claim:
         """Puts a new entry at the end of the roster."""
         engine, name = self._engine, self._roster.name
         engine.start()
-        self._key = "%s@%d" % (secrets.token_hex(16), time.time())  # "evensong locks" shows the time as an age
-        self._put, self._removal = _ephemeral_change(name, self._key, self._value), None
-        self._put.bell = self._bell
         shared = engine.rosters.get(name)
         if shared is None or shared.fault is not None:
             self._roster = _Roster(name)
@@ -179,6 +176,10 @@ class _Claim:
             engine.rosters[name] = self._roster
         else:
             self._roster = shared
+        unique = self._roster.own_prefix + secrets.token_hex(11)
+        self._key = "%s@%d" % (unique, time.time())  # "evensong locks" shows the time as an age
+        self._put, self._removal = _ephemeral_change(name, self._key, self._value), None
+        self._put.bell = self._bell
         self._roster.bells[self._key] = self._bell
         engine.updates.submit(self._put)
 

@@ -18,6 +18,7 @@ _NO_LEASE = 1  # the time of a KEPT while the leases of earlier data may last
 _WELCOME, _CLOSE, _REJECT, _MESSAGE, _DAEMONS = 65, 66, 69, 72, 76
 _DATA, _ANSWERED, _COPY, _CHANGED, _KEPT = 78, 79, 81, 82, 83
 _READY, _GRANT = 80, 85
+_KNOWS_BLOCKERS = 64  # a flag of DATA
 _KNOWS_TERMS = 16  # a flag of DATA
 
 # Updates (7.2).

@@ -35,6 +35,7 @@ from ._native import (
     _GRANT,
     _KEEP,
     _KEPT,
+    _KNOWS_BLOCKERS,
     _KNOWS_TERMS,
     _MESSAGE,
     _MORE,
@@ -76,6 +77,7 @@ class _State(abc.ABC):
         self.epoch = 0  # the data that the program knows
         self._usable = False  # the daemon has this data
         self._outdated = True  # the daemon does not know the flags of OPEN: it runs 0.1.0
+        self._knows_blockers = False
         self._numbers = itertools.count(1)
         self._reads: dict[str, tuple[_Call, bytes, _Bell]] = {}
 
@@ -149,7 +151,9 @@ class _State(abc.ABC):
 
     def _open_again(self, copy: _Copy) -> None:
         copy.whole = False
-        if self._usable and not (copy.marks and self._outdated):
+        if self._usable and self._knows_blockers and isinstance(copy, _Roster):
+            self._push(_OPEN, copy.request_own(self._name, self.epoch))
+        elif self._usable and not (copy.marks and self._outdated):
             self._push(_OPEN, copy.request(self._name, self.epoch, self._outdated))
 
     def drop(self, copy: _Copy) -> None:
@@ -196,6 +200,7 @@ class _State(abc.ABC):
         """Handles DATA, the state of the daemon's data (7.1)."""
         flags, began = f.numbers("B3xQ")
         self._outdated = not flags & 4
+        self._knows_blockers = bool(flags & _KNOWS_BLOCKERS)
         if began and began != self.epoch and (began > self.epoch or flags & 1):
             if self.epoch:
                 self._lose_data()
