@@ -242,6 +242,27 @@ class TestAsyncSpace(test_space.Spaces):
 
         self.play(test)
 
+    def test_resume_ends_tenure(self) -> None:
+        """Only the wall clock passes while a machine is suspended. Both held and a waiting block notice that."""
+
+        async def test(s: AsyncSpace) -> None:
+            wall = time.time
+            for asks in (True, False):
+                with self.assertRaises(DataError) as e:
+                    async with s.lead("e") as lead:
+                        with unittest.mock.patch.dict(s._engine._handlers, {_KEPT: lambda f: None}):
+                            with s._engine.mutex:
+                                s._engine.until += 3600
+                            await asyncio.sleep(0)  # the guard begins to wait
+                            with unittest.mock.patch("time.time", lambda: wall() + 7200):
+                                self.assertFalse(asks and lead.held())
+                                await asyncio.sleep(WAIT)
+                self.assertEqual(e.exception.outcome, "lost")
+                with s._engine.mutex:
+                    s._engine.until = 0.0
+
+        self.play(test)
+
     def test_waiter_copies_own_entries(self) -> None:
         async def take(s: AsyncSpace) -> int:
             async with s.lock("l") as lock:

@@ -29,6 +29,8 @@ from ._updates import _ephemeral_change, _Operation
 _RELEASE, _RETREAT = 3.0, 0.25
 # A shorter timeout leaves no time for an answer, so it asks for one attempt.
 _INSTANT = 0.01
+# Timers stand still while the machine is suspended, so a holder reads the wall clock after so many seconds.
+_RESUME = 0.8
 
 
 class Lock:
@@ -42,7 +44,8 @@ class Lock:
 
     def held(self) -> bool:
         """Reports whether the program still holds the lock. It loses the lock after a lease without a majority of the
-        daemons: by default about 3 s, or longer with slow timers. A forked child does not hold its parent's locks."""
+        daemons: by default about 3 s, or longer with slow timers. That includes time in which its machine was
+        suspended. A forked child does not hold its parent's locks."""
         return self._claim.held()
 
 
@@ -129,7 +132,8 @@ class _Claim:
         with self._engine.mutex:
             self._roster.bells[self._key] = bell
         while self.held():
-            await self._engine.wait(bell, lambda: not self._holds(), self._engine.until)
+            until = min(self._engine.until, time.monotonic() + _RESUME)
+            await self._engine.wait(bell, lambda: not self._holds(), until)
 
     async def finish(self) -> None:
         """Releases the lock after its block. It raises DataError unless the program has held it all the time."""
@@ -204,7 +208,7 @@ class _Claim:
     def _holds(self) -> bool:
         """Reports whether the entry is the oldest one, and certainly still there."""
         first = self._put.outcome == "done" and self._roster.first() == self._key
-        return first and not self._is_gone() and time.monotonic() < self._engine.until
+        return first and not self._is_gone() and self._engine.has_lease()
 
     def _is_gone(self) -> bool:
         """Reports whether the entry has ended. It belongs to the registration that has put it."""

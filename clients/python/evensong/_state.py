@@ -87,9 +87,11 @@ class _State(abc.ABC):
         self._ephemerals = _Ephemerals(self.updates, self.open, self.drop)
         self._question = 0
         self._asked: Optional[float] = None  # when the unanswered request was sent
+        self._asked_wall = 0.0  # the same moment by the wall clock
         self._due = 0.0  # when to ask next
         self._lease = 0.0  # that the last answer gave
         self.until = 0.0  # ephemeral entries stay at least so long
+        self._until_wall = 0.0  # the same moment by the wall clock
         self.withheld = 0.0  # when the daemon last withheld the lease because the data is new; 0: it gives leases
 
         self._handlers: dict[int, Callable[[_Fields], None]] = {
@@ -161,6 +163,10 @@ class _State(abc.ABC):
         if self._copies.pop(copy.number, None) is not None:
             self._push(_DROP, struct.pack("<I", copy.number))
 
+    def has_lease(self) -> bool:
+        """Reports whether the lease lasts by both clocks. The monotonic one stops while the machine is suspended."""
+        return time.monotonic() < self.until and time.time() < self._until_wall
+
     def _needs_session(self) -> bool:
         return len(self.rosters) > 0 or len(self._ephemerals) > 0
 
@@ -176,7 +182,7 @@ class _State(abc.ABC):
             return
         if self._asked is None:
             self._question += 1
-            self._asked = now
+            self._asked, self._asked_wall = now, time.time()
         self._push(_KEEP, struct.pack("<IQ", self._question, self.updates.client))
 
     def _on_ping(self, f: _Fields) -> None:
@@ -320,7 +326,7 @@ class _State(abc.ABC):
         if self.withheld:
             return
         now, lease, rosters = time.monotonic(), duration / 1000, list(self.rosters.values())
-        if now >= self.until:
+        if not self.has_lease():
             # Entries may be gone, though old copies still have them.
             if any(r.versions and not r.whole and r.fault is None for r in rosters):
                 self._due = 0.0
@@ -329,4 +335,5 @@ class _State(abc.ABC):
             for roster in rosters:
                 roster.ring(roster.first())
         self._lease = lease
-        self.until = max(self.until, asked + lease)
+        if asked + lease > self.until:
+            self.until, self._until_wall = asked + lease, self._asked_wall + lease
