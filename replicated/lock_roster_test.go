@@ -117,6 +117,24 @@ func (p *participant) leave(l *entryLog) {
 	p.key = ""
 }
 
+// A waiter that moves between a new daemon and an older one gets a blocker from the first, and all entries from the
+// second. Each copy replaces the previous one.
+func TestBlockerAcrossDaemons(t *testing.T) {
+	r := newRoster()
+	r.prefix = "own"
+	for _, other := range []ticket{{key: blockerKey, version: 9}, {key: "older", version: 2},
+		{key: blockerKey, version: 9}, {key: "newer", version: 7}} {
+		r.begin()
+		r.set([]byte("own"), []byte("1"), 5, false)
+		r.set([]byte(other.key), []byte("2"), other.version, false)
+		r.show()
+		_, holds, _, _ := r.find("own")
+		if holds != (other.key == "newer") {
+			t.Errorf("beside the entry %q, holding the lock is %t", other.key, holds)
+		}
+	}
+}
+
 // At most one program holds a lock at any moment, with any copy. Each holder has a higher token. In the end
 // each one gets the lock.
 func TestOneHolder(t *testing.T) {

@@ -52,8 +52,8 @@ func TestWaitersCopyOwnEntries(t *testing.T) {
 	})
 }
 
-// BenchmarkWaitingSessions reports the CPU time of a daemon and its programs, from the first call of Lock until all waiters are
-// served. Each waiter has a session of its own, and all stand in line before the first one gets the lock.
+// BenchmarkWaitingSessions reports the CPU time of a daemon and its programs, from the first call of Lock until all
+// waiters are served. Each waiter has its own session, and all stand in line before the first one gets the lock.
 func BenchmarkWaitingSessions(b *testing.B) {
 	for _, n := range []int{300, 3000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

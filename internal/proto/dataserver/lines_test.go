@@ -212,6 +212,17 @@ func TestBlockers(t *testing.T) {
 	}
 }
 
+func TestBlockerNeedsLockAndRange(t *testing.T) {
+	s := newLockSite(t)
+	for object, from := range map[string]string{queueName: "", "map": "a"} {
+		s.input(Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(update.Map), Space: "main",
+			Object: object, From: from, Blocker: true}})
+		if s.m.copies != 0 {
+			t.Errorf("the daemon has opened %q from %q", object, from)
+		}
+	}
+}
+
 // A waiter receives the same number of bytes, however many wait.
 func TestBytesForWaiters(t *testing.T) {
 	cost := func(n ConnID) int {
