@@ -340,10 +340,10 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	if m.room != nil && len(entry) > data.LargeBytes {
 		m.makeRoom(a.Changes)
 	}
-	m.watchers.observe(m.state.Store())
 	if a.Unlisted != nil {
 		m.outdateLines(a.Unlisted)
 	}
+	m.watchers.observe(m.state.Store())
 	m.sendChanges(a.Changes, fx)
 	if a.Unlisted != nil {
 		m.copyAgain(fx, func(c *copying) bool { return c.overlaps(a.Unlisted) })
