@@ -343,6 +343,10 @@ func (r *Request) prepare(rest []byte) error {
 
 // notUnderstood explains a mistake in JSON.
 func notUnderstood(err error) error {
+	cause := errors.Unwrap(err)
+	if cause != nil && strings.HasPrefix(cause.Error(), "illegal base64") { // Go 1.27 wraps it in an UnmarshalTypeError
+		err = cause
+	}
 	var kind *json.UnmarshalTypeError
 	switch text := strings.TrimPrefix(err.Error(), "json: "); {
 	case errors.As(err, &kind) && kind.Field == "":
