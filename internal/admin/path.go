@@ -96,8 +96,8 @@ func MakeDir(dir string) error {
 	if !info.IsDir() {
 		return fmt.Errorf("%s is not a directory", dir)
 	}
-	if strings.HasPrefix(dir, os.TempDir()+string(os.PathSeparator)+"evensong-") {
-		link, err := os.Lstat(dir)
+	if strings.HasPrefix(filepath.Clean(dir), filepath.Join(os.TempDir(), "evensong-")) {
+		link, err := os.Lstat(filepath.Clean(dir))
 		if err != nil {
 			return err
 		}

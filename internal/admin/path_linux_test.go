@@ -83,3 +83,22 @@ func TestMissingForRoot(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// On macOS, TMPDIR ends with a slash.
+func TestOpenDirIsRefusedInEachSpelling(t *testing.T) {
+	base := t.TempDir()
+	open := filepath.Join(base, "evensong-7")
+	err := errors.Join(os.Mkdir(open, 0o700), os.Chmod(open, 0o777))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, end := range []string{"", "/", "//", "/."} {
+		t.Setenv("TMPDIR", base+end)
+		for _, path := range []string{open, base + end + "/evensong-7/"} {
+			err = MakeDir(path)
+			if err == nil || !strings.Contains(err.Error(), "other users can change") {
+				t.Errorf("%s in %s: %v", path, base+end, err)
+			}
+		}
+	}
+}
