@@ -170,6 +170,26 @@ func TestQueuedWorkIsNoStall(t *testing.T) {
 	}
 }
 
+// A machine asks for an immediate call with a deadline in the past.
+func TestPastDeadlineIsNoStall(t *testing.T) {
+	m := &echo{}
+	h := start(t, local(LoopEpoll), m)
+	do(t, h, func() {
+		l := h.core.shell.(*epollLoop)
+		h.core.start = h.core.start.Add(-time.Hour)
+		l.slept, l.parked = time.Second, true
+		m.due = 1
+		_, err := l.sleep()
+		if err != nil {
+			t.Error(err)
+		}
+		m.due = 0
+	})
+	if longest := h.Stats().LongestStall(); longest > time.Hour/2 {
+		t.Errorf("a stall of %v", longest)
+	}
+}
+
 // TestTokenNear: while the token is near, input of clients waits. The loop reads it before the next datagram, or after
 // any other event. After that, clients wake the loop themselves.
 func TestTokenNear(t *testing.T) {

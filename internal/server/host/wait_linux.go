@@ -37,6 +37,7 @@ func (l *epollLoop) sleep() (int, error) {
 		until = 0
 	}
 	before := l.now
+	due = max(due, before) // a deadline in the past means "at once"
 	n, err := l.wait(until)
 	if err != 0 {
 		return 0, os.NewSyscallError("epoll_wait", err)
