@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build linux || darwin || freebsd
+//go:build darwin || freebsd
 
 package disk
 

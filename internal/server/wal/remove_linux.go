@@ -53,5 +53,5 @@ func mayFreeLater(path string) bool {
 	}
 	var disk syscall.Statfs_t
 	err = syscall.Statfs(path, &disk)
-	return err == nil && disk.Bavail*uint64(disk.Bsize) >= uint64(ampleSpace+2*info.Size())
+	return err == nil && disk.Bavail*uint64(disk.Frsize) >= uint64(ampleSpace+2*info.Size())
 }
