@@ -164,10 +164,8 @@ func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (
 			_, err = parseEnd(line)
 		case isEnd:
 			err = b.finish(line, hex.EncodeToString(sum.Sum(nil)))
-			_, more := in.ReadByte()
-			if err == nil && more != io.EOF {
-				err = advice.Errorf("line %d: unexpected data after the last line; if you have added it, add %s",
-					n+1, advice.Edited)
+			if err == nil {
+				err = readRest(ctx, in, n+1)
 			}
 			return err
 		}
@@ -176,6 +174,23 @@ func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (
 		}
 		sum.Write(line)
 	}
+}
+
+// readRest accepts only blank lines, which editors and templates add at the end. The first has the number n.
+func readRest(ctx context.Context, in *bufio.Reader, n int) error {
+	for ; ctx.Err() == nil; n++ {
+		line, err := readLine(in, nil)
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil
+		case len(bytes.TrimSpace(line)) > 0:
+			return advice.Errorf("line %d: unexpected data after the last line; if you have added it, add %s",
+				n, advice.Edited)
+		case err != nil:
+			return advice.Errorf("line %d: %w", n, err)
+		}
+	}
+	return errInterrupted
 }
 
 // lineKind has the fields that tell the other lines from an entry. Their order in a line means nothing.

@@ -3,6 +3,8 @@
 package backup
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -60,6 +62,17 @@ func TestCausesInExports(t *testing.T) {
 		_, err := read(t, strings.NewReader(c.file), c.edited)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q: %v; want %s", c.file, err, c.want)
+		}
+	}
+}
+
+func TestBlankLinesAfterExport(t *testing.T) {
+	file := `{"format":"evensong data 1","space":"main"}` + "\n" + `{"map":"m","key":"k","value":1}` + "\n"
+	file += fmt.Sprintf(`{"entries":1,"sha256":"%x"}`+"\n", sha256.Sum256([]byte(file)))
+	for rest, isValid := range map[string]bool{"\n": true, "\r\n \n\t": true, "\n{}\n": false} {
+		_, err := read(t, strings.NewReader(file+rest), false)
+		if (err == nil) != isValid {
+			t.Errorf("%q: %v", rest, err)
 		}
 	}
 }
