@@ -163,6 +163,12 @@ func (r *reader) extraWords(f *field, key string, first token) bool {
 
 func (r *reader) unknownKey(t token) {
 	hint := didYouMean(t.value, keywords, "evensong help configuration lists all directives")
+	bare := strings.NewReplacer("-", "", "_", "").Replace
+	for _, s := range settings {
+		if s.Directive == "" && strings.EqualFold(bare(s.Flag), bare(t.value)) {
+			hint = "a file cannot set this; use --" + s.Flag + " or " + s.Variable()
+		}
+	}
 	if h, ok := foreignKeys[strings.ToLower(t.value)]; ok {
 		hint = h
 		if isKeyword(h) {

@@ -228,6 +228,8 @@ func TestOneMistake(t *testing.T) {
 		{seg + "TLSCertificate = a.crt\nTLSKey = a.key\nTLSClientAuth = required", "5:1", "add TLSClientCA"},
 		{seg + "TLSCertificate = a.crt\nTLSKey = a.key\nTLSClientCA = ca.crt\nTLSClientAuth = request", "6:17", "write one of required, optional"},
 		{seg + "AdminListen = 9000", "3:15", `write AdminListen = "10.0.0.1:4899"`},
+		{seg + "Cluster = shop", "3:1", "use --cluster or EVENSONG_CLUSTER"},
+		{seg + "SlowClientStall = 5", "3:1", "use --slow-client-stall or"},
 		{seg + "TLSCert = a.crt", "3:1", "did you mean TLSCertificate?"},
 		{seg + "Primary = majority", "3:1", "did you mean PrimaryRule?"},
 		{seg + "TokenTimeout = 1.5sec", "3:16", "write 500ms or 1.5s"},
