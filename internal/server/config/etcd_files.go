@@ -13,9 +13,11 @@ import (
 // in place of an error for each line. It never shows a value, which may be a secret.
 
 var (
-	etcdVariable = regexp.MustCompile(`\b(ETCD_[A-Z0-9_]+)=`)
-	commandFlag  = regexp.MustCompile(`(?:^|[\s"'=])--([a-z][a-z0-9-]*)`)
-	yamlKey      = regexp.MustCompile(`^([\s{]*)"?([a-z][a-z0-9-]*)"?\s*:`)
+	// etcdVariable matches an assignment, or a word of its own as in YAML, JSON and a Dockerfile, but no reference.
+	etcdVariable = regexp.MustCompile(`\b(ETCD_[A-Z0-9_]+)=|(?:^|[\s"'\[,]|[^$]\{)(ETCD_[A-Z0-9_]+)\b`)
+	commandFlag  = regexp.MustCompile(`(?:^|[\s"'=\[,])(--?)([a-z][a-z0-9-]*)`)
+	yamlKey      = regexp.MustCompile(`(^\s*|[{,]\s*)["']?([a-z][a-z0-9-]*)["']?\s*:`)
+	lineComment  = regexp.MustCompile(`(?:^|\s)#.*`)
 )
 
 // An etcdSetting is a setting in a file of etcd.
@@ -32,7 +34,7 @@ func (r *reader) etcdFile(data []byte) bool {
 	}
 	list := etcdSettings(data)
 	isForeign := func(s etcdSetting) bool {
-		_, isOurs := settingOf(strings.TrimPrefix(s.name, "--"))
+		_, isOurs := settingOf(strings.TrimLeft(s.name, "-"))
 		return !isOurs
 	}
 	if !slices.ContainsFunc(list, isForeign) {
@@ -46,42 +48,41 @@ func (r *reader) etcdFile(data []byte) bool {
 	return true
 }
 
-// etcdSettings returns etcd's variables and flags in a file such as /etc/default/etcd, a unit or a manifest. If it has
-// none, it returns the keys of etcd's YAML.
+// etcdSettings returns etcd's variables, flags and keys in a file such as /etc/default/etcd, a unit or a manifest.
+// Beside variables or flags, keys of one word do not count, because a manifest has its own keys such as "name".
 func etcdSettings(data []byte) []etcdSetting {
 	var words, keys []etcdSetting
 	number := 0
 	section := ""
 	for line := range strings.Lines(string(data)) {
 		number++
-		line, _, _ = strings.Cut(line, "#")
+		line = lineComment.ReplaceAllString(line, "")
 		for _, m := range etcdVariable.FindAllStringSubmatch(line, -1) {
-			words = append(words, etcdSetting{number, m[1], etcdVariableAdvice(m[1])})
+			name := m[1] + m[2]
+			words = append(words, etcdSetting{number, name, etcdVariableAdvice(name)})
 		}
 		for _, m := range commandFlag.FindAllStringSubmatch(line, -1) {
-			words = append(words, etcdSetting{number, "--" + m[1], EtcdFlagAdvice(m[1])})
+			words = append(words, etcdSetting{number, m[1] + m[2], EtcdFlagAdvice(m[2])})
 		}
-		m := yamlKey.FindStringSubmatch(line)
-		if m == nil {
-			continue
+		for _, m := range yamlKey.FindAllStringSubmatch(line, -1) {
+			indent := m[1]
+			key := m[2]
+			if indent == "" || strings.HasSuffix(key, "-transport-security") {
+				section = key
+			}
+			advice := EtcdFlagAdvice(key)
+			if section == "peer-transport-security" && EtcdFlagAdvice("peer-"+key) != "" {
+				advice = EtcdFlagAdvice("peer-" + key)
+			}
+			keys = append(keys, etcdSetting{number, key, advice})
 		}
-		indent := m[1]
-		key := m[2]
-		if indent == "" || strings.HasSuffix(key, "-transport-security") {
-			section = key
-		}
-		advice := EtcdFlagAdvice(key)
-		if section == "peer-transport-security" && EtcdFlagAdvice("peer-"+key) != "" {
-			advice = EtcdFlagAdvice("peer-" + key)
-		}
-		keys = append(keys, etcdSetting{number, key, advice})
 	}
 	isUnknown := func(s etcdSetting) bool { return s.advice == "" }
 	words = slices.DeleteFunc(words, isUnknown)
 	if len(words) > 0 {
-		return words
+		keys = slices.DeleteFunc(keys, func(s etcdSetting) bool { return !strings.Contains(s.name, "-") })
 	}
-	return slices.DeleteFunc(keys, isUnknown)
+	return append(words, slices.DeleteFunc(keys, isUnknown)...)
 }
 
 // withDirectives rewrites each flag in an advice as "Directive (--flag)", if the flag has a directive.
