@@ -67,6 +67,22 @@ func (a *Access) ChangedFiles(before *Access) (out []string) {
 	return out
 }
 
+// KeepRules gives c the rules of before if its file of rules is empty and would permit everything, because a failed
+// template leaves such a file. It returns a warning about that file; empty: there is none.
+func (c *Config) KeepRules(before *Access) string {
+	if c.Access == nil || c.Access.RulesFile == "" || !c.Access.Rules.Empty() {
+		return ""
+	}
+	kept := *c.Access
+	if before.Rules == nil || len(before.Rules.List) == 0 {
+		return kept.RulesFile + " has no access rules, so every client can use all groups and spaces"
+	}
+	kept.Rules = before.Rules
+	c.Access = &kept
+	return kept.RulesFile + " has no access rules, so the old rules and their policy stay until a restart; " +
+		"to permit everything, remove AccessRulesFile"
+}
+
 // PasswordHash returns the hash of a user's password; empty: there is no such user.
 func (a *Access) PasswordHash(user string) string { return a.users[user] }
 
@@ -251,6 +267,11 @@ func (a *Access) loadRules(c *Config) (problems Problems) {
 	if rules.Deny && len(rules.List) == 0 && problems.Errors() == 0 {
 		problems = append(problems, Problem{File: c.origins["AccessControlPolicy"].Where, Severity: Warning,
 			Text: "AccessControlPolicy is DENY and there are no rules, so the daemon refuses every client", Hint: "write AccessRules { allow ... }"})
+	}
+	if a.RulesFile != "" && rules.Empty() && problems.Errors() == 0 {
+		problems = append(problems, Problem{File: a.RulesFile, Severity: Warning,
+			Text: "the file has no access rules, so after a start every client can use all groups and spaces",
+			Hint: "write rules, or remove AccessRulesFile"})
 	}
 	for i := range rules.List {
 		r := &rules.List[i]

@@ -32,6 +32,7 @@ type ReloadReport struct {
 	Earlier []string // those of Restart that the previous reload has reported, too
 
 	overridden []string // changes in the file that a flag or a variable overrides
+	noRules    string   // the warning about an empty file of rules
 }
 
 // Reloadable is a part of the program that takes over new settings while the daemon runs.
@@ -75,6 +76,10 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 	for _, s := range r.overridden {
 		log.Warn("configuration: a change in the file has no effect", "reason", s)
 		r.Changed = append(r.Changed, s)
+	}
+	if r.noRules != "" {
+		log.Warn("configuration: the file of access rules is empty", "reason", r.noRules)
+		r.Changed = append(r.Changed, r.noRules)
 	}
 	for _, s := range d.removedVoters(ctx) {
 		log.Warn("configuration: a voter is missing from the file", "reason", s)
@@ -200,6 +205,7 @@ func (d *Daemon) refuse(n *next) error {
 
 // prepare reads the other files of the configuration, compares it with the one in force, and asks the Reloadables.
 func (d *Daemon) prepare(n *next) (err error) {
+	n.report.noRules = n.config.KeepRules(d.parts.access)
 	if n.parts, err = load(n.config, n.self); err != nil {
 		return err
 	}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package setup
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"evensong/internal/server/config"
+)
+
+// readFile returns a function that reads a configuration, and the files that it names. "; " ends a line.
+func readFile(t *testing.T, text string) func() config.Config {
+	t.Helper()
+	path := t.TempDir() + "/conf"
+	writeFile(t, path, strings.ReplaceAll(text, "; ", "\n"))
+	return func() config.Config {
+		c, err := config.Read(path, nil, func(string) (string, bool) { return "", false }, os.Hostname)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+}
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	err := os.WriteFile(path, []byte(text), 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestEmptyRulesFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for policy, keeps := range map[string]bool{"PERMIT": true, "DENY": false} {
+		synctest.Test(t, func(t *testing.T) {
+			read := readFile(t,
+				"Spread_Segment unicast { a 10.0.0.1 }; AccessRulesFile = rules; AccessControlPolicy = "+policy)
+			writeFile(t, "rules", "allow read space=main\n")
+			s := newSite(t)
+			d := s.start("a", "10.0.0.1", read)
+			for _, empty := range []string{"", "# generated\n"} {
+				writeFile(t, "rules", empty)
+				report, err := d.Reload(t.Context())
+				rules := d.parts.node.Session.Rules
+				if err != nil || rules.Empty() || (len(rules.List) == 1) != keeps {
+					t.Fatalf("%s: the rules are %v: %v", policy, rules, err)
+				}
+				for _, text := range []string{fmt.Sprint(report.Changed), s.logged(), fmt.Sprint(read().Warnings)} {
+					if strings.Contains(text, "has no access rules") != keeps {
+						t.Errorf("%s: %s", policy, text)
+					}
+				}
+			}
+		})
+	}
+}
