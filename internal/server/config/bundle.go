@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"evensong/internal/shared/textfile"
@@ -44,10 +45,25 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 		return tls.Certificate{}, err
 	}
 	pair, err := tls.X509KeyPair(mendPEM(cert), mendPEM(key))
+	if err != nil && HasExplicitCurve(cert) {
+		return pair, fmt.Errorf("%s; %s", ExplicitCurveText, ExplicitCurveHint)
+	}
 	if err != nil {
 		return pair, fmt.Errorf("%w%s", err, cmp.Or(DamageInPEM(cert), DamageInPEM(key)))
 	}
 	return pair, nil
+}
+
+// The cause and the remedy if HasExplicitCurve is true.
+const (
+	ExplicitCurveText = "the certificate has explicit curve parameters, as the openssl of macOS writes by default"
+	ExplicitCurveHint = "create a new key and certificate, and give openssl: -pkeyopt ec_param_enc:named_curve"
+)
+
+// HasExplicitCurve reports whether a file has a certificate that does not name its curve, which Go requires.
+func HasExplicitCurve(data []byte) bool {
+	_, skipped := readBundle("", data)
+	return slices.ContainsFunc(skipped, func(p Problem) bool { return p.Hint == ExplicitCurveHint })
 }
 
 // DamageInPEM says why a file has no block in PEM, as the end of an error text. Empty: the file has a block, or is
@@ -112,6 +128,10 @@ func readBundle(file string, data []byte) (certificates []*x509.Certificate, ski
 				"remove it; if it is a certificate, convert it with: openssl x509 -in FILE")
 		default:
 			c, err := x509.ParseCertificate(block.Bytes)
+			if err != nil && strings.Contains(err.Error(), "invalid ECDSA parameters") {
+				skip(line, ExplicitCurveText+", so the daemon does not use it", ExplicitCurveHint)
+				continue
+			}
 			if err != nil {
 				skip(line, "the daemon does not use this certificate: "+err.Error(), again)
 				continue

@@ -143,7 +143,10 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 			if t.ClientAuth == clientAuthOptional {
 				out.TLS.ClientAuth = tls.VerifyClientCertIfGiven
 			}
-			if pool == nil {
+			if pool == nil && HasExplicitCurve(data) {
+				problems = append(problems, Problem{File: t.ClientCAFile, Severity: Error,
+					Text: ExplicitCurveText, Hint: ExplicitCurveHint})
+			} else if pool == nil {
 				problems = append(problems, Problem{File: t.ClientCAFile, Severity: Error,
 					Text: "the file has no certificate authority" + DamageInPEM(data),
 					Hint: "add certificates in PEM, each with -----BEGIN CERTIFICATE-----"})
@@ -169,6 +172,8 @@ func pairProblem(t *TLS, cert, key []byte, err error) Problem {
 		p.Text, p.Hint = "the TLSCertificate file contains a key, not a certificate", "set TLSCertificate to the certificate, and TLSKey to the key"
 	case bytes.Contains(key, []byte("ENCRYPTED")):
 		p.File, p.Text, p.Hint = t.KeyFile, "the key has a passphrase, but the daemon needs a key without one", "remove the passphrase: openssl pkey -in "+t.KeyFile+" -out FILE. Let only the daemon's user read FILE"
+	case HasExplicitCurve(cert):
+		p.Text, p.Hint = ExplicitCurveText, ExplicitCurveHint
 	case strings.Contains(err.Error(), "key"):
 		p.File, p.Hint = t.KeyFile, "write the key in PEM, without a passphrase: -----BEGIN PRIVATE KEY-----"
 		p.Text += DamageInPEM(key)
