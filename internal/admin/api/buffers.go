@@ -21,7 +21,11 @@ func (h *HostState) Buffers() (receive, send Buffer) {
 	case "linux", "": // a daemon that names no system knows its sizes only on Linux
 		receive.limit, receive.value = "net.core.rmem_max", receive.Wanted
 		send.limit, send.value = "net.core.wmem_max", send.Wanted
-	case "freebsd", "darwin": // one limit applies to each buffer, and includes the bookkeeping
+	case "darwin": // as FreeBSD, but many Macs cannot raise the limit above its default, which permits receive.Wanted
+		send.Wanted = min(send.Wanted, receive.Wanted)
+		send.limit, send.value = "kern.ipc.maxsockbuf", h.ReceiveWanted
+		receive.limit, receive.value = send.limit, send.value
+	case "freebsd": // one limit applies to each buffer, and includes the bookkeeping
 		send.limit, send.value = "kern.ipc.maxsockbuf", h.SendWanted
 		receive.limit, receive.value = send.limit, send.value
 	}
