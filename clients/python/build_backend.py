@@ -34,7 +34,7 @@ def _version() -> str:
 
 
 def _metadata() -> bytes:
-    return f"""Metadata-Version: 2.1
+    return f"""Metadata-Version: 2.2
 Name: {NAME}
 Version: {_version()}
 Summary: Client for Evensong daemons and those of the Spread toolkit
