@@ -27,8 +27,9 @@ const (
 // comparison compares copies of a state machine with the first copy.
 type comparison struct {
 	fresh      func() any
-	apply      func(machine any, at replicated.Moment, operation []byte) (result []byte, err error)
+	apply      func(x *instance, at replicated.Moment, operation []byte) (result []byte, err error)
 	operations [][]byte
+	foreign    *foreignHost
 
 	begin   *snapshot // of a new state machine
 	results [][]byte  // of the first copy
@@ -123,7 +124,9 @@ func (c *comparison) run() (err error) {
 			"Sort the keys of the map, and use Moment.Rand."},
 		{fewCopies, (*instance).wait, "Apply depends on the clock. Use Moment.Time."},
 		{1, (*instance).save, "Snapshot changes the state."},
+		{1, (*instance).moveAbroad, zoneCause},
 		{1, (*instance).restore, "This copy continued from a snapshot. The snapshot lacks a part of the state, or Restore does not read it."},
+		{1, (*instance).restoreAbroad, zoneCause},
 		{1, (*instance).freeze, "The function that Freeze returns sees later operations. " +
 			"Let Freeze copy the parts of the state that Apply changes."},
 	} {
@@ -156,6 +159,7 @@ type instance struct {
 	machine any
 	done    int // operations
 	source  rand.PCG
+	host    *foreignHost // nil: the host of the test
 }
 
 // newInstance returns a new copy, which the caller discards.
@@ -252,7 +256,7 @@ func (x *instance) step() error {
 	i := x.done
 	x.done++
 	at := momentOf(i, versionOf(x.machine), &x.source)
-	result, err := x.apply(x.machine, at, x.operations[i])
+	result, err := x.apply(x, at, x.operations[i])
 	if err != nil {
 		return fmt.Errorf("%s: %w", x.name(i), err)
 	}

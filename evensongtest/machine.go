@@ -3,12 +3,14 @@
 package evensongtest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
 
+	"evensong/internal/shared/statecodec"
 	"evensong/replicated"
 )
 
@@ -16,6 +18,7 @@ import (
 // compares their results and states. fresh is the function for [replicated.OpenMachine]. The test fails if
 //
 //   - Apply depends on the order of a map, the clock, random numbers, or variables outside of the state,
+//   - Apply depends on the host's time zone through a decoded time, or stores or returns a local time,
 //   - a snapshot lacks a part of the state,
 //   - fields share memory in a way that a snapshot cannot record, as overlapping slices do,
 //   - the function that Freeze returns sees later operations,
@@ -28,7 +31,8 @@ import (
 // If your machine wraps a store, fresh must make a new store for each copy here.
 //
 // Choose operations that reach all parts of Apply. CheckMachine cannot find causes that stay the same while the test
-// runs: the name of the host, files, and variables that are set when the program starts.
+// runs: the name of the host, files, variables that are set when the program starts, the processor's floating point,
+// and a local time that Apply only calculates with. If programs send times outside of UTC, include such a time.
 //
 // CheckMachine has a virtual time of its own. So do not call it in a function that [synctest.Test] runs.
 func CheckMachine[M replicated.Machine[Op, R], Op, R any](t *testing.T, fresh func() M, operations ...Op) {
@@ -50,13 +54,20 @@ func checkMachine[M replicated.Machine[Op, R], Op, R any](fresh func() M, operat
 		return errNoOperation
 	}
 	c := &comparison{
-		fresh: func() any { return fresh() },
-		apply: func(machine any, at replicated.Moment, operation []byte) ([]byte, error) {
+		fresh:   func() any { return fresh() },
+		foreign: newForeignHost(operations),
+		apply: func(x *instance, at replicated.Moment, operation []byte) ([]byte, error) {
 			var op Op // each copy gets its own, as in programs
 			if err := json.Unmarshal(operation, &op); err != nil {
 				return nil, err
 			}
-			return json.Marshal(machine.(M).Apply(at, op))
+			if x.host == nil {
+				return json.Marshal(x.machine.(M).Apply(at, op))
+			}
+			statecodec.MoveTimes(&op, x.host.ofOperation)
+			result := x.machine.(M).Apply(at, op)
+			b, err := json.Marshal(result)
+			return b, cmp.Or(err, checkZones("the result", result))
 		},
 	}
 	for i := range operations {

@@ -243,12 +243,14 @@ func (r *release[M, Op, R]) checkReplay(old *recording) error {
 		first = differ("the recorded state and the new one differ after the last operation",
 			state.Project(stored.Bytes), state.Project(replayed.Bytes))
 	}
-	return cmp.Or(because(first, changedApply), because(second, "This copy began with a recorded snapshot, and has "+
-		"repeated the operations. Either Restore misses a part of the snapshot, or "+changedApply))
+	ofHosts := statecodec.HostAdvice(reflect.TypeFor[M](), reflect.TypeFor[Op](), reflect.TypeFor[R]())
+	cause := changedApply + ofHosts + "."
+	return cmp.Or(because(first, cause), because(second, "This copy began with a recorded snapshot, and has "+
+		"repeated the operations. Either Restore misses a part of the snapshot, or "+cause))
 }
 
 const changedApply = "Apply has changed. Return a higher number from Version, and keep the old behavior while " +
-	"Moment.Version is lower."
+	"Moment.Version is lower"
 
 func (r *release[M, Op, R]) checkResults(machine M, old *recording, n int) error {
 	results, err := r.play(machine, old.Operations, n, old.Version)

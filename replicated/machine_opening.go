@@ -150,7 +150,7 @@ func (f *machineCopy) verify(ctx context.Context, isFresh bool) error {
 			present, refusal = r.peers(), r.checkRenames()
 			if isFresh && r.difference != nil && present > noPeers && present <= checked {
 				refusal = fmt.Errorf("%s; to change Apply, return a higher number from Version, and keep the old "+
-					"behavior while Moment.Version is lower", r.difference.finding)
+					"behavior while Moment.Version is lower%s", r.difference.finding, r.hostAdvice)
 			}
 			if v == needsNothing && refusal == nil {
 				warning = r.admit(checked)
@@ -192,7 +192,7 @@ func (r *replay) admit(checked peers) (warning error) {
 		return r.doubt
 	}
 	return fmt.Errorf("%s. No other copy runs, so the replay of this program counts. To keep the recorded results, "+
-		"stop it and start the previous release", r.difference.finding)
+		"stop it and start the previous release%s", r.difference.finding, r.hostAdvice)
 }
 
 // restart ends a copy that OpenMachine replaces.

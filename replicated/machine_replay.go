@@ -53,6 +53,8 @@ type replay struct {
 	holds     bool   // see WithHeldVersion
 	shape     uint32 // of its types
 
+	hostAdvice string // ends the errors about differences
+
 	born    uint64 // position of the entry under update.BornKey; zero: not known
 	at      uint64 // all entries up to this position have been applied
 	fresh   bool   // and those at this position were new
@@ -453,6 +455,7 @@ func (r *replay) otherResult(from, to int) string {
 
 // differ returns the difference if it stops the copy. A new copy only records it, because it can begin again.
 func (r *replay) differ(d *differenceError) error {
+	d.advice += r.hostAdvice
 	if r.mustAgree || r.isJoined() {
 		return d
 	}

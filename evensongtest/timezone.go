@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"evensong/internal/shared/statecodec"
+)
+
+// Go decodes a time into the host's zone if the offset fits that zone. A test cannot replace time.Local, because other
+// goroutines read it. So an experiment moves the decoded times of one copy instead.
+
+const zoneCause = "Apply depends on the time zone. " + statecodec.ZoneRemedy + "."
+
+// A foreignHost has a zone in which the offset of each decoded time fits, but changes just before and after that time.
+type foreignHost struct {
+	// isLocal has the Unix times that the test's operations have only in time.Local. Their JSON lacks an offset if the
+	// test runs in UTC, but has one on other hosts.
+	isLocal map[int64]bool
+	zones   map[[2]int64]*time.Location // by Unix time and offset, so that equal times stay equal as keys
+}
+
+func newForeignHost(operations any) *foreignHost {
+	h := &foreignHost{map[int64]bool{}, map[[2]int64]*time.Location{}}
+	statecodec.VisitTimes(&operations, func(t time.Time) {
+		wasLocal, isKnown := h.isLocal[t.Unix()]
+		h.isLocal[t.Unix()] = t.Location() == time.Local && (wasLocal || !isKnown)
+	})
+	return h
+}
+
+// ofOperation returns the zone of a time in an operation; nil: it is the same on all hosts.
+func (h *foreignHost) ofOperation(t time.Time) *time.Location {
+	if t.Location() == time.UTC && h.isLocal[t.Unix()] {
+		t = t.In(time.FixedZone("", 0))
+	}
+	return h.ofDecoded(t)
+}
+
+// ofDecoded returns the zone of a decoded time; nil: it is the same on all hosts.
+func (h *foreignHost) ofDecoded(t time.Time) *time.Location {
+	if t.Location() != time.Local && t.Location().String() != "" {
+		return nil
+	}
+	_, offset := t.Zone()
+	key := [2]int64{t.Unix(), int64(offset)}
+	if h.zones[key] == nil {
+		h.zones[key] = briefZone(t.Unix(), int32(offset))
+	}
+	return h.zones[key]
+}
+
+// briefZone returns a zone that has an offset for only one second. Package time needs it as a file (RFC 8536).
+func briefZone(second int64, offset int32) *time.Location {
+	const change = 67 * 60 // seconds; no real zone has this change, so the test's own zone cannot hide it
+	type header struct {
+		Magic                        [20]byte
+		_                            [3]int32
+		Changes, Offsets, NameLength int32
+	}
+	type zone struct {
+		Offset int32
+		_      [2]byte
+	}
+	magic := [20]byte{'T', 'Z', 'i', 'f', '2'}
+	name := []byte("HOST\x00")
+	var file []byte
+	for _, part := range []any{
+		header{Magic: magic}, // the part for 32 bits is empty
+		header{Magic: magic, Changes: 2, Offsets: 2, NameLength: int32(len(name))},
+		[]int64{second, second + 1},
+		[]byte{1, 0}, // the index of the offset after each change
+		[]zone{{Offset: offset + change}, {Offset: offset}},
+		name,
+	} {
+		file, _ = binary.Append(file, binary.BigEndian, part) // all parts have a fixed size
+	}
+	location, err := time.LoadLocationFromTZData("", file)
+	if err != nil {
+		panic(err)
+	}
+	return location
+}
+
+// checkZones fails if a value has a time in the host's zone, because its JSON then differs between hosts.
+func checkZones(what string, value any) (err error) {
+	statecodec.VisitTimes(&value, func(t time.Time) {
+		if t.Location() == time.Local {
+			err = cmp.Or(err, fmt.Errorf("%s has the local time %v. %s", what, t, zoneCause))
+		}
+	})
+	return err
+}
+
+// moveAbroad puts the copy on the foreign host.
+func (x *instance) moveAbroad() error {
+	x.host = x.foreign
+	if !x.pauses() || statecodec.IsCustom(statecodec.JSON{}, x.machine) {
+		return nil
+	}
+	return checkZones(fmt.Sprintf("after %d operations, the state", x.done), x.machine)
+}
+
+// restoreAbroad sometimes restores the copy on the foreign host. It leaves a custom state alone, which can be a store
+// with goroutines of its own.
+func (x *instance) restoreAbroad() error {
+	x.host = x.foreign
+	if !x.pauses() || statecodec.IsCustom(statecodec.JSON{}, x.machine) {
+		return nil
+	}
+	err := x.restore()
+	statecodec.MoveTimes(&x.machine, x.host.ofDecoded)
+	return err
+}
