@@ -371,7 +371,15 @@ type HostState struct {
 	EtcdURL string `json:"etcd_url,omitempty"`
 	// EtcdDoors are the doors that this daemon leaves open while etcd's keys need credentials.
 	EtcdDoors []Door `json:"etcd_doors,omitempty"`
+	// AddressProblems are about the addresses that this daemon announces to clients.
+	AddressProblems []AddressProblem `json:"address_problems,omitempty"`
 	// ClusterKeys are the IDs of the cluster keys. The first one encrypts, and all decrypt. Empty: no encryption.
 	ClusterKeys  []string `json:"cluster_keys,omitempty"`
 	AdminSockets []string `json:"admin_endpoints"` // addresses of this API
+}
+
+// An AddressProblem says why clients cannot use an address that a daemon announces.
+type AddressProblem struct {
+	Text string `json:"text"`
+	Next string `json:"next"` // the remedy
 }

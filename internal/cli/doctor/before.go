@@ -87,6 +87,9 @@ func Before(ctx context.Context, c *config.Config, self int) ([]Daemon, error) {
 		p.receive(time.Now().Add(ping.Interval))
 	}
 	d := Daemon{Name: me.Name, Paths: p.run.Paths(), address: me.Addr.String()}
+	for _, problem := range setup.AddressProblems(c, self) {
+		d.beforeStart = append(d.beforeStart, Finding{Daemon: me.Name, Text: problem.Text, Next: problem.Next})
+	}
 	found := <-faults
 	var to []netip.AddrPort
 	for _, t := range targets {

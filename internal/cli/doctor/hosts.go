@@ -38,6 +38,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 	versions := map[string][]string{}
 	var list []string // each daemon with its version
 	for _, d := range daemons {
+		out = append(out, d.beforeStart...)
 		s := d.status
 		if s == nil {
 			continue
@@ -66,6 +67,9 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		for _, m := range s.Others {
 			find("add it to the file of all hosts, and run there: evensong monitor reload. If it does not belong to this cluster, stop it",
 				"the file does not list daemon %s, which wants to join", m.Name)
+		}
+		for _, p := range s.Host.AddressProblems {
+			add(Finding{Text: p.Text, Next: p.Next})
 		}
 		judgeLinks(s, find)
 		judgeTimers(s, find)

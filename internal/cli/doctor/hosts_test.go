@@ -29,6 +29,9 @@ func TestJudgeHosts(t *testing.T) {
 			s.Host.System = "freebsd"
 			s.Host.ReceiveBuffer, s.Host.SendWanted = 2<<20, 16<<20
 		},
+		"b|not valid|add it": func(s *api.Status) {
+			s.Host.AddressProblems = []api.AddressProblem{{Text: "not valid", Next: "add it"}}
+		},
 		"b|does not have the address 10.0.0.2:4803": func(s *api.Status) { s.Members[1].Foreign = true },
 		"b|shop.example:4803 has no address|DNS": func(s *api.Status) {
 			s.Missing = []api.Member{{Name: "c", Address: "shop.example:4803"}}

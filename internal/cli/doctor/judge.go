@@ -46,6 +46,8 @@ type Daemon struct {
 
 	address string      // for datagrams; empty: unknown
 	status  *api.Status // nil: unknown
+
+	beforeStart []Finding // about the configuration of a daemon that does not run yet
 }
 
 // Line is the verdict on a path in one direction.

@@ -37,6 +37,8 @@ func Command(command string) Phrase {
 
 // Settings.
 var (
+	EtcdAdvertise = field("EtcdAdvertise (--etcd-advertise)", "EtcdAdvertise")
+
 	AdminSocket  = field("--admin-socket or --runtime-dir", "Config.RuntimeDir")
 	Bind         = field("--bind", "Config.Bind")
 	EtcdListen   = field("EtcdListen (--etcd-listen)", "EtcdListen")

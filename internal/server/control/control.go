@@ -100,6 +100,9 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		out.Clients.Etcd = new(c.host.EtcdClients().Summary())
 		out.Clients.RefusedRequests["etcd"] = out.Clients.Etcd.Refused
 	}
+	if problems := c.AddressProblems.Load(); problems != nil {
+		out.Host.AddressProblems = slices.Clone(*problems)
+	}
 	out.Embedded = a.Embedded
 	out.MachineProblems = c.machineProblems(&st.cfg)
 	out.Flapping = st.Flapping

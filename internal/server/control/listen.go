@@ -111,6 +111,8 @@ func (a *Config) hosts(name string) []string {
 type Control struct {
 	// EtcdURL is the URL of the port for etcd's clients, for the status. Set it before Open.
 	EtcdURL string
+	// AddressProblems are for the status. A new certificate changes them.
+	AddressProblems atomic.Pointer[[]api.AddressProblem]
 	// Machines has the problems of the state machines in the program that embeds the daemon.
 	Machines inproc.Problems
 

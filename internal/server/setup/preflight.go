@@ -40,6 +40,9 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if self < 0 {
 		return out
 	}
+	for _, p := range AddressProblems(c, self) {
+		out = append(out, warningOf(p))
+	}
 	out = append(out, dataLimitProblems(c.Data.Limit, goruntime.FindMemory())...)
 	here, _ := os.Hostname()
 	if path := c.Log.Path(here); path != "" && !strings.HasPrefix(path, "/dev/") { // standard output needs no rights

@@ -300,6 +300,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 		d.etcd.configure(d.now, &d.parts)
 	}
 	d.renewed = false
+	d.checkAddresses()
 	d.CloseUntrusted()
 	d.finder.replace(new(peersOf(n.config, n.self)))
 	addLongNames(d.cfg.Admin.Names, n.config)

@@ -122,6 +122,7 @@ func (d *Daemon) renew(ctx context.Context, w *fileWatch) (text string, err erro
 	settings := d.parts.hostConfig(&next, next.Index(d.Config().Name))
 	err = d.Change(ctx, func(*node.Machine, time.Duration, *host.Effects) { d.Reconfigure(&settings) })
 	d.CloseUntrusted()
+	d.checkAddresses()
 	for _, p := range next.Certificate.Warnings {
 		d.Config().Logger.Log(ctx, LevelOf(p), "configuration", "reason", p.String())
 	}

@@ -116,6 +116,7 @@ func (d *Daemon) open(h *host.Host) error {
 	if err := d.openEtcd(cfg.start); err != nil {
 		return err
 	}
+	d.checkAddresses()
 	if err := d.control.Open(h); err != nil || cfg.Bound == nil {
 		return err
 	}
