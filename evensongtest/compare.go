@@ -125,7 +125,8 @@ func (c *comparison) run() (err error) {
 		{fewCopies, (*instance).wait, "Apply depends on the clock. Use Moment.Time."},
 		{1, (*instance).save, "Snapshot changes the state."},
 		{1, (*instance).moveAbroad, zoneCause},
-		{1, (*instance).restore, "This copy continued from a snapshot. The snapshot lacks a part of the state, or Restore does not read it."},
+		{1, (*instance).restoreWithoutZone, "This copy continued from a snapshot. " +
+			"The snapshot lacks a part of the state, or Restore does not read it."},
 		{1, (*instance).restoreAbroad, zoneCause},
 		{1, (*instance).freeze, "The function that Freeze returns sees later operations. " +
 			"Let Freeze copy the parts of the state that Apply changes."},

@@ -105,14 +105,32 @@ func (x *instance) moveAbroad() error {
 	return checkZones(fmt.Sprintf("after %d operations, the state", x.done), x.machine)
 }
 
-// restoreAbroad sometimes restores the copy on the foreign host. It leaves a custom state alone, which can be a store
-// with goroutines of its own.
+// restoreAbroad sometimes restores the copy on the foreign host.
 func (x *instance) restoreAbroad() error {
-	x.host = x.foreign
-	if !x.pauses() || statecodec.IsCustom(statecodec.JSON{}, x.machine) {
-		return nil
+	if statecodec.IsCustom(statecodec.JSON{}, x.machine) {
+		return nil // its restored times would depend on the zone of the test
 	}
+	x.host = x.foreign
+	return x.restoreIn(x.host.ofDecoded)
+}
+
+// restoreWithoutZone sometimes restores the copy, so that the zone of the test cannot cause a difference.
+func (x *instance) restoreWithoutZone() error {
+	return x.restoreIn(func(t time.Time) *time.Location {
+		if t.Location() != time.Local {
+			return nil
+		}
+		_, offset := t.Zone()
+		return time.FixedZone("", offset)
+	})
+}
+
+// restoreIn sometimes restores the copy, and moves its times. It moves none in a custom state, which can be a store
+// with goroutines of its own.
+func (x *instance) restoreIn(zoneOf func(time.Time) *time.Location) error {
 	err := x.restore()
-	statecodec.MoveTimes(&x.machine, x.host.ofDecoded)
+	if x.pauses() && !statecodec.IsCustom(statecodec.JSON{}, x.machine) {
+		statecodec.MoveTimes(&x.machine, zoneOf)
+	}
 	return err
 }
