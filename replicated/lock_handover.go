@@ -3,7 +3,6 @@
 package replicated
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -139,9 +138,7 @@ func (h *handover) request(ctx context.Context) error {
 // await waits for at most one lease until the successor leads.
 func (h *handover) await(ctx context.Context) error {
 	s := h.space
-	s.mu.Lock()
-	lease := cmp.Or(s.terms.grantedLease(), update.MinLease)
-	s.mu.Unlock()
+	lease := s.leaseLength()
 	late := time.NewTimer(lease)
 	defer late.Stop()
 	for {

@@ -261,7 +261,7 @@ func TestSharesDoNotOverlap(t *testing.T) {
 				}
 				if p.key == "" {
 					p.key = fmt.Sprintf("%s%x", reservingPrefix, l.r.Uint64())
-					p.planner = &planner{key: p.key}
+					p.planner = &planner{key: p.key, lease: time.Second}
 					l.write(entryChange{key: p.key, value: newWorker})
 				}
 			case 1:

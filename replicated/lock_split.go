@@ -64,7 +64,9 @@ func (m *entrant) work(ctx context.Context, f func(context.Context, Share) error
 		if s.ended {
 			return false, nil
 		}
-		switch plan := p.plan(time.Now(), s.entries); {
+		p.lease = m.space.leaseLength()
+		plan := p.plan(time.Now(), s.entries)
+		switch {
 		case s.own.value != plan.value:
 			err := m.rewrite(ctx, s.own, plan.value)
 			if err != nil {

@@ -69,25 +69,30 @@ func (c *crew) sample(worker *Cable) (works bool, orphaned time.Duration) {
 	return c.shares[worker].Count > 0, orphaned
 }
 
+// crashes describes the workers beside two healthy ones.
+type crashes struct {
+	looping    int // workers that crash after life, and restart after down
+	life, down time.Duration
+	lost       int // workers that crash before those, and never return
+}
+
 func TestSplitBesideCrashes(t *testing.T) {
-	for name, tc := range map[string]struct {
-		crashing   int
-		life, down time.Duration
-	}{
-		"every 2 s":       {1, time.Second, time.Second},
-		"quick loop":      {1, 200 * time.Millisecond, 100 * time.Millisecond},
-		"two loops":       {2, 2 * time.Second, 0},
-		"rolling restart": {6, 12 * time.Second, 0},
+	for name, tc := range map[string]crashes{
+		"every 2 s":            {looping: 1, life: time.Second, down: time.Second},
+		"quick loop":           {looping: 1, life: 200 * time.Millisecond, down: 100 * time.Millisecond},
+		"two loops":            {looping: 2, life: 2 * time.Second},
+		"rolling restart":      {looping: 6, life: 12 * time.Second},
+		"loop and a lost host": {looping: 1, life: 2 * time.Second, lost: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range testseed.Of(t, 1, 20) {
-				synctest.Test(t, func(t *testing.T) { splitBesideCrashes(t, seed, tc.crashing, tc.life, tc.down) })
+				synctest.Test(t, func(t *testing.T) { splitBesideCrashes(t, seed, tc) })
 			}
 		})
 	}
 }
 
-func splitBesideCrashes(t *testing.T, seed uint64, crashing int, life, down time.Duration) {
+func splitBesideCrashes(t *testing.T, seed uint64, tc crashes) {
 	const lease, samples = 3 * time.Second, 2000
 	ctx, stop := context.WithCancel(t.Context())
 	c := &crew{cluster: newCluster(t, 3), ctx: ctx, shares: map[*Cable]Share{}}
@@ -96,18 +101,23 @@ func splitBesideCrashes(t *testing.T, seed uint64, crashing int, life, down time
 	c.setDelay(time.Duration(seed%10) * time.Millisecond)
 	healthy, _ := c.start()
 	c.start()
-	for i := range crashing {
+	for range tc.lost {
+		_, crash := c.start()
+		time.AfterFunc(9500*time.Millisecond, crash)
+	}
+	for i := range tc.looping {
 		c.work.Go(func() {
 			r := rand.New(rand.NewPCG(seed, uint64(i)))
-			for wait := 11*time.Second + life*time.Duration(i)/time.Duration(crashing); ctx.Err() == nil; wait = life {
+			first := 11*time.Second + tc.life*time.Duration(i)/time.Duration(tc.looping)
+			for wait := first; ctx.Err() == nil; wait = tc.life {
 				_, crash := c.start()
 				time.Sleep(wait + time.Duration(r.IntN(50))*time.Millisecond)
 				crash()
-				time.Sleep(down)
+				time.Sleep(tc.down)
 			}
 		})
 	}
-	time.Sleep(10 * time.Second)
+	time.Sleep(9 * time.Second)
 	worked, longest := 0, time.Duration(0)
 	for range samples {
 		works, orphaned := c.sample(healthy)
@@ -118,7 +128,11 @@ func splitBesideCrashes(t *testing.T, seed uint64, crashing int, life, down time
 		time.Sleep(20 * time.Millisecond)
 	}
 	t.Logf("a healthy worker has its share for %d %% of the time, and a key waits up to %v", 100*worked/samples, longest)
-	if worked < samples*8/10 || longest > 2*lease {
-		t.Error("WORKS: want 80 % and two leases")
+	limit := 2 * lease
+	if tc.lost > 0 { // their entries end one by one, so a looping worker can still take the first vacant rank
+		limit += lease
+	}
+	if worked < samples*8/10 || longest > limit {
+		t.Errorf("WORKS: want 80 %% and %v", limit)
 	}
 }

@@ -66,21 +66,23 @@ type splitPlan struct {
 // A planner makes the plans of one worker.
 type planner struct {
 	key      string
-	running  Share // zero while the function does not run
-	began    time.Time
+	running  Share            // zero while the function does not run
+	lease    time.Duration    // how long the entry of a crashed worker stays
+	began    time.Time        // when the worker made its first plan
 	reserved map[string]Share // all reservations at the last plan
 	stableAt time.Time        // when they last changed
 }
 
 // workers are the entries of a roster, as one worker sees them.
 type workers struct {
-	living   []string         // the keys of those that have confirmed the roster, in order
+	living   []string         // the keys of the workers that have confirmed the roster, in order
 	reserved map[string]Share // by key, only for workers with a share
 	// pinned is the Count of a worker that has not confirmed, or zero. No other Count can begin before its entry ends.
 	pinned int
 	mixed  bool // a program up to 0.6.0 takes part
 }
 
+// survey reads the entries. roster is the name that divide gives them.
 func (p *planner) survey(entries map[string]ticket, roster string) workers {
 	w := workers{reserved: make(map[string]Share, len(entries))}
 	for _, key := range slices.Sorted(maps.Keys(entries)) {
@@ -98,6 +100,7 @@ func (p *planner) survey(entries map[string]ticket, roster string) workers {
 	return w
 }
 
+// plan returns the next step of the worker for its copy of the entries.
 func (p *planner) plan(now time.Time, entries map[string]ticket) splitPlan {
 	roster, share, ready := divide(entries, p.key)
 	w := p.survey(entries, roster)
@@ -109,20 +112,28 @@ func (p *planner) plan(now time.Time, entries map[string]ticket) splitPlan {
 	own := w.reserved[p.key]
 	runs := p.running.Count > 0
 	switch {
-	case w.mixed && (!runs || entries[p.key].value == roster):
+	case w.mixed && (!runs || entries[p.key].value == roster): // the rule of 0.6.0
 		return splitPlan{share: share, value: roster, ready: ready}
-	case w.mixed && len(w.living) == len(entries):
+	case w.mixed && len(w.living) == len(entries): // all have confirmed, so the function stops
 		return splitPlan{}
-	case w.mixed || (w.pinned != 0 && runs):
+	case w.mixed || (w.pinned != 0 && runs): // the next shares cannot begin yet
 		share = p.running
 	case w.pinned != 0:
-		share, notBefore = w.pinnedShare(p.key), p.stableAt.Add(minEntryDelay)
+		var leavesGap bool
+		share, leavesGap = w.pinnedShare(p.key)
+		notBefore = p.stableAt.Add(minEntryDelay)
+		// Only another Count closes the gap, and a worker in a crash loop would pin this one for ever. So the worker
+		// first outlives the entry of its predecessor.
+		provenAt := p.began.Add(p.lease * 3 / 2)
+		if leavesGap && own.Count == 0 && provenAt.After(notBefore) {
+			notBefore = provenAt
+		}
 	case own.Count != 0 || len(w.reserved) == 0 || w.isGrowing(): // waiting workers enter together
 		share = w.evenShare(p.key)
 	case w.isEven():
 		share = w.evenShare(p.key)
 		notBefore = p.stableAt.Add(min(max(p.stableAt.Sub(p.began), minEntryDelay), maxEntryDelay))
-	default:
+	default: // the workers with a share divide the work first
 		share = Share{}
 	}
 	if share != own && own != anyShare && now.Before(notBefore) {
@@ -135,7 +146,7 @@ func (p *planner) plan(now time.Time, entries map[string]ticket) splitPlan {
 	return splitPlan{share: share, value: reserve(roster, share), ready: ready}
 }
 
-// evenShare returns a worker's share if it divides the work with all that have a reservation.
+// evenShare returns a worker's share if it divides the work with all workers that have a reservation.
 func (w workers) evenShare(key string) Share {
 	share := Share{Count: 1}
 	for other := range w.reserved {
@@ -170,8 +181,8 @@ func (w workers) isEven() bool {
 }
 
 // pinnedShare returns a worker's share while the Count is pinned. Workers without a usable reservation get the vacant
-// ranks in order, as far as those suffice.
-func (w workers) pinnedShare(key string) Share {
+// ranks in order, as far as those suffice. leavesGap reports that the worker gets one while another one stays vacant.
+func (w workers) pinnedShare(key string) (share Share, leavesGap bool) {
 	holders := map[Share]int{}
 	for _, share := range w.reserved {
 		holders[share]++
@@ -182,19 +193,19 @@ func (w workers) pinnedShare(key string) Share {
 	})
 	ahead := slices.Index(seekers, key)
 	if ahead < 0 {
-		return w.reserved[key]
+		return w.reserved[key], false
 	}
-	for rank := range w.pinned {
-		share := Share{Rank: rank, Count: w.pinned}
-		if holders[share] > 0 {
-			continue
+	var vacant []Share
+	for rank := 0; rank < w.pinned && len(vacant) <= len(seekers); rank++ {
+		candidate := Share{Rank: rank, Count: w.pinned}
+		if holders[candidate] == 0 {
+			vacant = append(vacant, candidate)
 		}
-		if ahead == 0 {
-			return share
-		}
-		ahead--
 	}
-	return Share{}
+	if ahead >= len(vacant) {
+		return Share{}, false
+	}
+	return vacant[ahead], len(vacant) > len(seekers)
 }
 
 // divide names the membership in the entries of a split, and returns the share of the member with this key. ready means

@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -58,6 +59,13 @@ func (s *Space) sessionHolds() (client update.Registration, until time.Time, cha
 		s.keepalive.changed = make(chan struct{})
 	}
 	return s.client, s.keepalive.until, s.keepalive.changed
+}
+
+// leaseLength returns the lease that the daemon has granted, or the default one.
+func (s *Space) leaseLength() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.terms.grantedLease(), update.MinLease)
 }
 
 // leaseWith ignores renewals of a lease while the copy of a lock is out of date. An operator may have broken the lock,
