@@ -29,7 +29,7 @@ const (
 //
 // A Roamer notices a hung daemon or a dead host within 35 s. In the Evensong protocol, [WithPing] sets that time. In
 // the Spread protocol, a quiet session sends itself a probe, which Next never returns. It is lost only if the daemon
-// answers neither the probe nor a new handshake, so give the daemons' own addresses, and not that of a load balancer.
+// answers neither the probe nor a new handshake, so give the daemons' own addresses, and not a load balancer's.
 //
 // If it was given evensong:// or evensongs:// addresses, a Roamer also learns the addresses of other daemons. At such
 // an address, it accepts only the name of the cluster that announced it.

@@ -34,6 +34,7 @@ const (
 type linkState uint8
 
 const (
+	// linkUnremarkable means that the kernel reports no problem, or cannot be asked.
 	linkUnremarkable linkState = iota
 	// linkCongested means that data moves, but through a queue that can delay a handshake beyond its time limit.
 	linkCongested
@@ -67,7 +68,7 @@ type watchdog struct {
 	quiet   int                  // ticks since the last sign of life
 	probed  bool                 // the session has received nothing since its last probe
 	pending chan handshakeResult // nil unless a handshake is under way
-	last    handshakeResult
+	last    handshakeResult      // the outcome of the last handshake that has ended
 }
 
 // newWatchdog returns the watchdog for a connection to at, or nil if the session needs none.

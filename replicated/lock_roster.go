@@ -97,7 +97,7 @@ func (s *Space) openRoster(ctx context.Context, name string) (*roster, error) {
 	return s.openRosterFor(ctx, name, "", "")
 }
 
-// openOwnRoster is openRoster for a call that takes part. Only the members of a split need each other's entries.
+// openOwnRoster is openRoster for a call that takes part. Only the workers of a split need each other's entries.
 func (s *Space) openOwnRoster(ctx context.Context, name string) (*roster, error) {
 	if !update.HasHolder(name) {
 		return s.openRoster(ctx, name)
@@ -137,8 +137,8 @@ func (r *roster) look() (entries map[string]ticket, changed <-chan struct{}, err
 	return entries, r.signal(anyEntry), r.err
 }
 
-// first returns the entry that holds a lock, and a channel that is closed when any entry changes. Of a holder
-// outside the prefix, it returns only a version: that of the holder at the time when the daemon sent the blocker.
+// first returns the entry that holds a lock, and a channel that is closed when any entry changes. If the holder is
+// outside the prefix, the ticket has only a version. That version held the lock when the daemon sent the blocker.
 func (r *roster) first() (holder ticket, changed <-chan struct{}, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

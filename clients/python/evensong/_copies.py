@@ -156,7 +156,7 @@ class _Roster(_Copy):
         super().__init__(name)
         self.versions = OrderedDict()
         self.bells: dict[str, _Bell] = {}  # of this program's callers, by the keys of their entries
-        self.own_prefix = secrets.token_hex(5)  # of those keys; an equal one in another program only costs traffic
+        self.own_prefix = secrets.token_hex(5)  # begins those keys; a collision only costs traffic
         self._range = _native_range(self.own_prefix, "<")
 
     def request_own(self, space: bytes, epoch: int) -> bytes:

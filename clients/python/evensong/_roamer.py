@@ -131,7 +131,7 @@ class Roamer:
 
     A thread notices a hung daemon or a dead host within 35 s. A quiet session sends itself a probe, which receive never
     returns. It is lost only if the daemon answers neither the probe nor a new handshake, so give the daemons' own
-    addresses, and not that of a load balancer.
+    addresses, and not a load balancer's.
 
     The new session is another member: it has another private group, and misses what happened in between. A message that
     was sent shortly before the loss may or may not have been delivered. A Roamer never sends it again.

@@ -246,7 +246,7 @@ class Session(_Frames):
 
     def _start_ticking(self) -> None:
         """Runs the watchdog in a thread, because the program may be blocked in select or in multicast."""
-        self._ended = ended = threading.Event()  # a forked child must not use that of its parent
+        self._ended = ended = threading.Event()  # a forked child must not use its parent's event
         session = weakref.proxy(self)  # the thread must not keep a forgotten session open
 
         def run() -> None:

@@ -17,7 +17,7 @@ import (
 // A line finds the oldest entry of a lock or an election whose copies have blockers.
 type line struct {
 	object    object
-	audiences int   // counts those with blockers
+	audiences int   // counts the audiences with blockers
 	holder    place // the oldest entry, on which the blockers of all copies are based
 	isCurrent bool  // false: the line has missed changes, and all its copies are about to begin
 
@@ -44,7 +44,7 @@ func (p place) blocks(keys keyRange) bool {
 // blockerValue returns the value of a blocker that stands for p.
 func (p place) blockerValue() []byte { return strconv.AppendUint(nil, p.version, 10) }
 
-// note takes a change. The stand-in for a broken entry has an old version, so it needs another scan.
+// note discards the last scan if a change adds an entry with an old version, such as the stand-in for a broken entry.
 func (l *line) note(c *data.Change) {
 	if c.Value != nil && len(l.places) > 0 && c.Version <= l.places[len(l.places)-1].version {
 		l.places = nil
