@@ -13,7 +13,7 @@ import (
 
 // A replica abstains from the chosen log in two cases. It then neither votes nor serves data, and the others continue.
 //
-//   - Its own data is set aside: see precedence.go.
+//   - Its own data is set aside: see package choice.
 //   - It has Config.Join and no data, and none of its configured peers has that log. Another cluster may have found it
 //     at a reused address.
 //
@@ -52,12 +52,12 @@ func (m *Machine) mustAbstain() bool {
 	case m.family == m.accepted:
 		return false
 	case m.aside: // a replica that is not the only voter rejoins the working voters of its family
-		isOnlyVoter := m.best.list.isFirstSingle() && m.best.list.hasName(m.cfg.Me)
-		return m.family != m.logSummary().family() || isOnlyVoter
+		isOnlyVoter := m.best.List.IsFirstSingle() && m.best.List.HasName(m.cfg.Me)
+		return m.family != m.ownReport().ClusterID() || isOnlyVoter
 	case !m.cfg.Join || m.votes:
 		return false
 	case m.peers.None: // usual for a first member; after it loses its disk, only its seat identifies its cluster
-		return !m.best.list.hasName(m.cfg.Me)
+		return !m.best.List.HasName(m.cfg.Me)
 	}
 	return !slices.ContainsFunc(m.peers.Members, m.vouches)
 }
@@ -66,8 +66,8 @@ func (m *Machine) mustAbstain() bool {
 // it may also have met that data by chance.
 func (m *Machine) vouches(name string) bool {
 	s := m.stateOf(name)
-	hasData := s != nil && s.family() == m.best.family()
-	return hasData || m.best.list.hasName(name) || m.holds(m.voter(name))
+	hasData := s != nil && s.ClusterID() == m.best.ClusterID()
+	return hasData || m.best.List.HasName(name) || m.holds(m.voter(name))
 }
 
 // abstain lets the replica wait for the rest of the configuration.
@@ -124,37 +124,31 @@ var (
 func (m *Machine) acceptFrom(from string, fx *Effects) error {
 	s := m.stateOf(from)
 	switch {
-	case m.aside && m.family == m.logSummary().family(): // older daemons have chosen it, and take no command now
+	case m.aside && m.family == m.ownReport().ClusterID(): // older daemons have chosen it, and take no command now
 		return ErrOldMember
-	case s == nil || s.family() != m.family:
+	case s == nil || s.ClusterID() != m.family:
 		return ErrOthersWork
 	}
 	m.accept(fx)
 	return nil
 }
 
-// hasOnlyDataSetAside reports whether members have data, and all of it is set aside.
-func (m *Machine) hasOnlyDataSetAside() bool {
-	newest := m.newestCopy()
-	return newest != nil && newest.Aside
-}
-
 // seesOtherData reports whether a member has other data than this replica.
 func (m *Machine) seesOtherData() bool {
-	own := m.own().family()
-	return slices.ContainsFunc(m.states, func(s stateOf) bool { return s.votes && s.family() != own })
+	own := m.own().ClusterID()
+	return slices.ContainsFunc(m.states, func(s logSummary) bool { return s.HasLog && s.ClusterID() != own })
 }
 
 // asideText tells the operator of a daemon whose data is set aside what to do.
 func (m *Machine) asideText() advice.Text {
 	const keeps = "this daemon keeps data that began with a single voter, and does not serve it, because"
 	save := advice.Textf("Save it with %s", advice.ExportStale)
-	hasChosenData := func(s stateOf) bool { return s.votes && s.family() == m.family }
+	hasChosenData := func(s logSummary) bool { return s.HasLog && s.ClusterID() == m.family }
 	i := slices.IndexFunc(m.states, hasChosenData)
-	if !m.abstains || i < 0 || m.family == m.logSummary().family() {
+	if !m.abstains || i < 0 || m.family == m.ownReport().ClusterID() {
 		return advice.Textf("%s it has met a cluster with other data. %s. Then connect this daemon to a quorum of "+
 			"that cluster's voters", keeps, save)
 	}
 	return advice.Textf("%s the voters %s have other data. %s. To take their data, run at this daemon: %s %s%s",
-		keeps, strings.Join(m.best.list.Counting(), ", "), save, advice.RecoverFrom, m.states[i].name, advice.Yes)
+		keeps, strings.Join(m.best.List.Counting(), ", "), save, advice.RecoverFrom, m.states[i].Name, advice.Yes)
 }

@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -33,14 +34,14 @@ func (m *Machine) adopt(fx *Effects) {
 	family := m.olderFamily()
 	sure := m.committed // the old and the new log are equal before this position
 	switch {
-	case m.best.length == 0:
+	case m.best.Length == 0:
 		sure = m.clear()
 	case !m.fetching.active:
 		if m.nextEpoch != m.epoch { // an operator gives up the updates after the best log
-			m.committed = min(m.committed, m.best.length)
+			m.committed = min(m.committed, m.best.Length)
 			sure = m.committed
 		}
-		m.truncate(m.best.length)
+		m.truncate(m.best.Length)
 	default:
 		if m.fetching.anew {
 			sure = m.clear()
@@ -52,10 +53,10 @@ func (m *Machine) adopt(fx *Effects) {
 		m.rememberFamily(family)
 	}
 	s := m.snapshot
-	if s != nil && s.Lineage.family != 0 && m.nextEpoch != m.epoch {
+	if s != nil && s.Lineage.Family != 0 && m.nextEpoch != m.epoch {
 		// The snapshot may be all that a damaged disk leaves. So it must name the new family.
 		lineage := s.Lineage
-		lineage.family = m.family
+		lineage.Family = m.family
 		m.snapshot = newSnapshot(s.At, s.List, lineage, s.State)
 	}
 	m.version++
@@ -94,13 +95,13 @@ func (m *Machine) installDownload(fx *Effects) {
 }
 
 // own describes the log of this replica, with the family that the other replicas know.
-func (m *Machine) own() *logSummary {
-	e := m.logSummary()
-	e.lineage = e.lineage.before(e.length)
-	e.lineage.family = e.epoch
+func (m *Machine) own() *choice.Report {
+	e := m.ownReport()
+	e.Lineage = e.Lineage.Before(e.Length)
+	e.Lineage.Family = e.Epoch
 	s := m.stateOf(m.cfg.Me)
 	if s != nil {
-		e.lineage.family = s.family()
+		e.Lineage.Family = s.ClusterID()
 	}
 	return e
 }
@@ -108,13 +109,13 @@ func (m *Machine) own() *logSummary {
 // hasBest reports whether the log of this replica begins with the best log. A damaged replica copies the log of
 // another replica, unless an operator has chosen the damaged log.
 func (m *Machine) hasBest() bool {
-	if m.best.length == 0 {
+	if m.best.Length == 0 {
 		return true
 	}
 	if m.health == Damaged {
 		return m.chosen == m.cfg.Me
 	}
-	return m.lastTerm == m.best.lastTerm && m.log.length >= m.best.length && m.base() <= m.best.length
+	return m.lastTerm == m.best.LastTerm && m.log.length >= m.best.Length && m.base() <= m.best.Length
 }
 
 // clear forgets the log. It returns the position of its first entry.
@@ -128,8 +129,8 @@ func (m *Machine) clear() (base update.Position) {
 // install replaces the log by the snapshot of another replica. Its entries are committed, because they were applied.
 func (m *Machine) install(s *Snapshot) {
 	if m.checks {
-		s.Lineage = m.download.lineage.before(s.At)
-		s.Lineage.family = m.family
+		s.Lineage = m.download.lineage.Before(s.At)
+		s.Lineage.Family = m.family
 	}
 	if s.At < m.committed {
 		panic("replica: a committed entry would be lost")
@@ -148,12 +149,12 @@ func (m *Machine) truncate(p update.Position) {
 
 // keeps returns how much of its log this replica can keep. ok is false if the best log may have another beginning.
 func (m *Machine) keeps() (length update.Position, ok bool) {
-	switch own := m.logSummary(); {
-	case m.epoch != m.nextEpoch || m.health == Damaged || m.committed > m.best.length:
+	switch own := m.ownReport(); {
+	case m.epoch != m.nextEpoch || m.health == Damaged || m.committed > m.best.Length:
 		return 0, false
-	case m.lastTerm == m.best.lastTerm:
+	case m.lastTerm == m.best.LastTerm:
 		return m.log.length, true
-	case m.checks && own.shared(&m.best) < m.committed: // the logs cannot be compared
+	case m.checks && own.Shared(&m.best) < m.committed: // the logs cannot be compared
 		return 0, false
 	}
 	return m.committed, true

@@ -4,97 +4,123 @@ package replica
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
 )
 
 // WhyWaiting tells operators why the replicas have chosen no log, and what to do. It is empty if they only need time.
 func (m *Machine) WhyWaiting() advice.Text {
-	if m.aside {
-		return m.asideText()
-	}
-	absent := m.Absent()
-	undecided, lost := m.Undecided()
-	var distrust, rivalry, outdated advice.Text
-	if undecided { // it compares each log with each other one
-		distrust = m.distrustText()
-		rivalry = m.rivalryText()
-		outdated = m.outdatedText()
-	}
-	lone := m.Lone()
-	isNew := undecided && !m.SeesData()
+	absent := absentees{voters: m.Absent(), configured: m.absentOf(m.cfg.Voters), named: m.AbsentNamed()}
 	switch {
-	case undecided && m.lacksChosenData():
-		return advice.Textf("an operator has chosen the data of a daemon that is not connected; start it, or %s. "+
-			"Only if its data is permanently lost, choose again: %s", orCutOff, advice.Recover)
-	case undecided && m.hasOnlyDataSetAside():
-		return advice.Textf("the data of %s is set aside, and no connected daemon has the cluster's data; start its "+
-			"voters, or %s", m.newestCopy().name, orCutOff)
-	case !outdated.IsZero():
-		return outdated
-	case len(lone) > 0:
-		return loneText(lone, m.Unconnected())
-	case !rivalry.IsZero():
-		return rivalry
-	case undecided && !m.swapText().IsZero():
-		return m.swapText()
-	case !distrust.IsZero():
-		return distrust
-	case !undecided && m.IsMajority(m.members):
-		return advice.Text{}
-	case isNew && len(m.differentLists()) > 1:
-		return advice.Textf("the daemons have different lists of voters (%s); start all with %s",
-			strings.Join(m.differentLists(), "; "), advice.SameVoters)
-	case isNew && len(absent) > 0:
-		return advice.Textf("no connected daemon has data, and a new cluster needs all its voters once; start %s, "+
-			"or %s. Only if no other daemon has data: %s", strings.Join(absent, ", "), orCutOff, advice.RecoverEmpty)
-	case len(absent) > 0:
-		return absentText(absent)
-	case lost:
-		return advice.Textf("too many voters have lost the data. Choose the copy to continue with: %s", advice.Recover)
-	case undecided && m.Few():
-		return advice.Textf("the cluster has not created its data yet, because too few of its members are "+
-			"connected, and the others may have older data; start %s, or %s. Only if none of them has data: %s",
-			cmp.Or(evs.Some(m.AbsentNamed(), ", "), "them"), orCutOff, advice.RecoverEmpty)
-	case undecided:
-		return advice.Textf("the daemons have different lists of voters; start all with %s", advice.SameVoters)
+	case m.aside:
+		return m.asideText()
+	case m.state == StateWaiting:
+		return reasonText(&m.decision, absent)
+	case len(absent.voters) > 0 && !m.IsMajority(m.members):
+		return absentText(absent.voters)
 	}
 	return advice.Text{}
 }
 
-// swapText names the members that have the state directory of a voter with another name. It is empty if there are none.
-func (m *Machine) swapText() advice.Text {
-	var swaps []string
-	for _, s := range m.states {
-		for _, v := range s.list.Voters {
-			if v.ID != 0 && v.ID == s.id && v.Name != s.name {
-				swaps = append(swaps, s.name+" has the state directory of "+v.Name)
-			}
-		}
-	}
-	if len(swaps) == 0 {
-		return advice.Text{}
-	}
-	return advice.Textf("too few voters have their data, because %s; start each daemon with its own directory and "+
-		"its earlier name. Only if that is impossible, choose a copy: %s",
-		strings.Join(swaps, ", and "), advice.Recover)
+// absentees are the daemons that this replica misses. Other members can miss others, so no decision depends on them.
+type absentees struct {
+	voters     []string // of its data
+	configured []string // of Config.Voters
+	named      []string // of Config.Named
 }
 
-// differentLists describes each list of voters that a member has, and names the first member with it.
-func (m *Machine) differentLists() (texts []string) {
-	var seen []string
-	for i := range m.states {
-		s := &m.states[i]
-		list := strings.Join(s.list.Counting(), " ")
-		if list != "" && !slices.Contains(seen, list) {
-			seen = append(seen, list)
-			texts = append(texts, s.name+" lists "+list)
+// reasonText words the reason for a wait.
+func reasonText(d *choice.Decision, absent absentees) advice.Text {
+	owners, missing := strings.Join(d.Owners, ", "), strings.Join(d.Missing, ", ")
+	switch d.Reason {
+	case choice.Undecided, choice.Continue, choice.NewEpoch, choice.Bootstrap:
+		return advice.Text{}
+	case choice.RecoveryAbsent:
+		return advice.Textf("an operator has chosen the data of a daemon that is not connected; start it, or %s. "+
+			"Only if its data is permanently lost, choose again: %s", orCutOff, advice.Recover)
+	case choice.OnlyQuarantined:
+		return advice.Textf("the data of %s is set aside, and no connected daemon has the cluster's data; start its "+
+			"voters, or %s", d.Newest.Name, orCutOff)
+	case choice.ForkedVoters:
+		return advice.Textf("two parts of the cluster seem to have changed the voters independently, as after a "+
+			"restored state directory (%s). No data is replaced. Save each part with %s. Then stop the daemons with "+
+			"the wrong directory, or choose a copy: %s DAEMON", listsText(d), advice.ExportStale, advice.RecoverFrom)
+	case choice.OutdatedQuorum:
+		remedy := "restart that daemon with its newest directory"
+		if missing != "" {
+			remedy += ", or start " + missing
 		}
+		return advice.Textf("the data of %s is from before a change of the voters, as after a restored state "+
+			"directory, and the newer data has no quorum. Save the older data with %s. Then %s. "+
+			"Only if that is impossible, choose the newer data: %s %s",
+			owners, advice.ExportStale, remedy, advice.RecoverFrom, d.Preferred)
+	case choice.SingleVoters:
+		return loneText(d.Singles, absent.configured)
+	case choice.RecoveryBlocked:
+		return advice.Textf("the data of %s is from before an operator's choice, and was kept. None of it is "+
+			"replaced. The data of %s has all its updates. To continue with that: %s %s%s",
+			owners, d.Preferred, advice.RecoverFrom, d.Preferred, advice.Yes)
+	case choice.RivalClusters:
+		rivals := joinEach(d.Rivals, ", and that of ", func(names []string) string { return strings.Join(names, ", ") })
+		return advice.Textf("programs have changed different data: that of %s. None of it is replaced. Save each "+
+			"with %s. If a daemon has the wrong state directory, stop it. Otherwise, as after a recovery at a "+
+			"daemon that was cut off, choose a copy: %s DAEMON", rivals, advice.ExportStale, advice.RecoverFrom)
+	case choice.WinnerAbsent:
+		return absentText(d.Missing)
+	case choice.WinnerDisplaced:
+		return advice.Textf("too few voters have the data of %s; restart %s with the state directories that have it. "+
+			"Only if there are none, choose a copy: %s", owners, missing, advice.Recover)
+	case choice.SwappedDirectory:
+		swaps := joinEach(d.Swaps, ", and ", func(s [2]string) string { return s[0] + " has the state directory of " + s[1] })
+		return advice.Textf("too few voters have their data, because %s; start each daemon with its own directory and "+
+			"its earlier name. Only if that is impossible, choose a copy: %s", swaps, advice.Recover)
+	case choice.UntrustedLogs:
+		return distrustText(d, absent.voters)
+	case choice.DifferentVoters:
+		return advice.Textf("the daemons have different lists of voters (%s); start all with %s",
+			listsText(d), advice.SameVoters)
+	case choice.NoQuorum, choice.TooFewMembers, choice.VotersMissing:
+		return shortageText(d, absent)
 	}
-	return texts
+	panic(fmt.Sprint("replica: unhandled reason ", d.Reason))
+}
+
+// shortageText words a lack of voters or members. To start an absent voter is always the first remedy.
+func shortageText(d *choice.Decision, absent absentees) advice.Text {
+	switch {
+	case len(absent.voters) > 0 && d.Newest == nil:
+		return advice.Textf("no connected daemon has data, and a new cluster needs all its voters once; start %s, "+
+			"or %s. Only if no other daemon has data: %s",
+			strings.Join(absent.voters, ", "), orCutOff, advice.RecoverEmpty)
+	case len(absent.voters) > 0:
+		return absentText(absent.voters)
+	case d.Reason == choice.NoQuorum:
+		return advice.Textf("too many voters have lost the data. Choose the copy to continue with: %s", advice.Recover)
+	case d.Reason == choice.TooFewMembers:
+		return advice.Textf("the cluster has not created its data yet, because too few of its members are "+
+			"connected, and the others may have older data; start %s, or %s. Only if none of them has data: %s",
+			cmp.Or(evs.Some(absent.named, ", "), "them"), orCutOff, advice.RecoverEmpty)
+	}
+	return advice.Textf("the daemons have different lists of voters; start all with %s", advice.SameVoters)
+}
+
+func listsText(d *choice.Decision) string {
+	return joinEach(d.Lists, "; ", func(r *choice.Report) string {
+		return r.Name + " lists " + strings.Join(r.List.Counting(), " ")
+	})
+}
+
+func joinEach[T any](items []T, separator string, text func(T) string) string {
+	var texts []string
+	for _, item := range items {
+		texts = append(texts, text(item))
+	}
+	return strings.Join(texts, separator)
 }
 
 // orCutOff follows the advice to start daemons that are silent. It comes before a recovery, because a daemon that
@@ -111,54 +137,7 @@ func absentText(absent []string) advice.Text {
 
 // IsMajority reports whether the daemons with these names are a majority of the voters.
 func (m *Machine) IsMajority(names []string) bool {
-	return m.voters().majority(func(v Voter) bool { return slices.Contains(names, v.Name) })
-}
-
-// rivalryText says what to do if the members have data of several families. It is empty if they have one.
-func (m *Machine) rivalryText() advice.Text {
-	sets := slices.DeleteFunc(m.dataSets(), func(d *dataSet) bool { return d.aside })
-	if !m.recovery || len(sets) < 2 {
-		return advice.Text{}
-	}
-	heirs := heirsOf(sets)
-	choiceHasAll := len(sets) == 2 && sets[0].supersedes(sets[1]) && sets[1].isContainedIn(sets[0])
-	if len(heirs) == 0 && choiceHasAll {
-		chosen := sets[0].logs[0].name
-		return advice.Textf("the data of %s is from before an operator's choice, and was kept. None of it is "+
-			"replaced. The data of %s has all its updates. To continue with that: %s %s%s",
-			strings.Join(sets[1].names(), ", "), chosen, advice.RecoverFrom, chosen, advice.Yes)
-	}
-	if len(heirs) == 0 {
-		var groups []string
-		for _, set := range sets {
-			groups = append(groups, strings.Join(set.names(), ", "))
-		}
-		return advice.Textf("programs have changed different data: that of %s. None of it is replaced. Save each "+
-			"with %s. If a daemon has the wrong state directory, stop it. Otherwise, as after a recovery at a "+
-			"daemon that was cut off, choose a copy: %s DAEMON",
-			strings.Join(groups, ", and that of "), advice.ExportStale, advice.RecoverFrom)
-	}
-	heir := heirs[0]
-	owners := heir.names()
-	var absent, displaced []string
-	for _, v := range heir.logs[0].list.Voters {
-		switch {
-		case v.ID == vacant || slices.Contains(owners, v.Name):
-		case slices.Contains(m.members, v.Name):
-			displaced = append(displaced, v.Name)
-		default:
-			absent = append(absent, v.Name)
-		}
-	}
-	switch {
-	case len(absent) > 0:
-		return absentText(absent)
-	case len(displaced) == 0:
-		return advice.Text{}
-	}
-	return advice.Textf("too few voters have the data of %s; restart %s with the state directories that have it. "+
-		"Only if there are none, choose a copy: %s",
-		strings.Join(owners, ", "), strings.Join(displaced, ", "), advice.Recover)
+	return m.voters().Majority(func(v Voter) bool { return slices.Contains(names, v.Name) })
 }
 
 // loneText says how to continue with the data that daemons have begun alone. It names a choice only when all voters are
@@ -193,24 +172,22 @@ func (m *Machine) WhyBlocked() string {
 		"; repair the disk, or free space if it is full"
 }
 
-// distrustText names the voters that do not count because of their disks or logs, and says what to do. It is empty if
-// there are none.
-func (m *Machine) distrustText() advice.Text {
+// distrustText names the voters that do not count because of their disks or logs, and says what to do.
+func distrustText(d *choice.Decision, absent []string) advice.Text {
 	var causes []string
-	if names := m.Unsound(Damaged); len(names) > 0 {
+	names := d.Unhealthy(Damaged)
+	if len(names) > 0 {
 		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged, or needs more memory")
 	}
-	if names := m.Unsound(Doubtful); len(names) > 0 {
+	names = d.Unhealthy(Doubtful)
+	if len(names) > 0 {
 		causes = append(causes, "the log of "+strings.Join(names, ", ")+" has lost its end, as after a loss of power")
 	}
-	if m.Conflicting() {
+	if d.Conflict {
 		causes = append(causes, "the daemons have different updates, as after a restored disk")
 	}
-	if len(causes) == 0 {
-		return advice.Text{}
-	}
 	text := strings.Join(causes, ", and ")
-	if absent := m.Absent(); len(absent) > 0 {
+	if len(absent) > 0 {
 		names := strings.Join(absent, ", ")
 		return advice.Textf("%s; start %s, which may have more updates, or %s. To continue without %s: %s",
 			text, names, orCutOff, names, advice.Recover)

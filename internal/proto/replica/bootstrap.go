@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -14,52 +15,10 @@ import (
 // A cluster bootstraps automatically with the configured voters, or at an operator's command with one voter. Both
 // create ordinary data: unlike a recovery, it has no precedence over older data.
 
-// bootstrap creates the first data if all voters are connected, they agree on the list, and no daemon has an update.
-// Some daemons may have the first entries already, from a configuration that ended at once. It reports whether it has
-// created the data.
-func (m *Machine) bootstrap() bool {
-	if m.Few() || !m.AllBlank() {
-		return false
-	}
-	var list []Voter
-	for i := range m.states {
-		s := &m.states[i]
-		if slices.ContainsFunc(s.list.Voters, func(v Voter) bool { return v.Name == s.name }) {
-			list = s.list.Voters
-		}
-	}
-	list = slices.Clone(list)
-	for k, v := range list {
-		i := slices.IndexFunc(m.states, func(s stateOf) bool { return s.name == v.Name })
-		hasSameName := func(a, b Voter) bool { return a.Name == b.Name }
-		if i < 0 || !slices.EqualFunc(m.states[i].list.Voters, list, hasSameName) {
-			return false
-		}
-		list[k] = m.voter(v.Name)
-	}
-	if len(list) == 0 {
-		return false
-	}
-	epoch := update.Epoch(0)
-	for i := range m.states {
-		s := &m.states[i]
-		epoch = max(epoch, s.epoch+1)
-		// Another daemon may read this configuration late, when the voters have bootstrapped in the next one. Its clock
-		// would make this bootstrap the newer one.
-		if slices.Contains(list, Voter{s.name, s.id}) {
-			epoch = max(epoch, update.Epoch(s.clock))
-		}
-	}
-	m.begin(logSummary{}, bootstrapEpoch(epoch), List{Voters: list})
-	return true
-}
-
 // Few reports that a member misses at least half of the daemons that its configuration names. The cluster does not
 // bootstrap then, because an absent daemon may have older data, of which a single voter with a new disk knows nothing.
 // Below level 1, the states have only the number of these daemons.
-func (m *Machine) Few() bool {
-	return slices.ContainsFunc(m.states, func(s stateOf) bool { return s.few || 2*uint64(len(m.members)) <= s.daemons })
-}
+func (m *Machine) Few() bool { return m.decision.TooFew }
 
 // lacksNamed reports whether at least half of Config.Named is absent.
 func (m *Machine) lacksNamed() bool {
@@ -87,9 +46,7 @@ var (
 
 // AllBlank reports whether no member has an update, or waits for chosen data. Some may have the first entries of a
 // bootstrap that a membership change has interrupted.
-func (m *Machine) AllBlank() bool {
-	return !m.lacksChosenData() && !slices.ContainsFunc(m.states, func(s stateOf) bool { return !s.blank })
-}
+func (m *Machine) AllBlank() bool { return !m.decision.HasData }
 
 // CheckBootstrap returns the error with which Bootstrap would refuse.
 func (m *Machine) CheckBootstrap() error {
@@ -123,12 +80,12 @@ func (m *Machine) takeBootstrap(from string, clock uint64, fx *Effects) {
 	}
 	epoch := update.Epoch(clock)
 	for i := range m.states {
-		epoch = max(epoch, m.states[i].epochAfter())
+		epoch = max(epoch, m.states[i].EpochAfter())
 	}
-	epoch = bootstrapEpoch(epoch)
+	epoch = epoch.Unrecovered()
 	if from == m.cfg.Me {
 		m.accepted = epoch
 	}
-	m.begin(logSummary{}, epoch, List{Voters: []Voter{m.voter(from)}})
+	m.begin(choice.Report{}, epoch, List{Voters: []Voter{m.voter(from)}})
 	m.acquire(fx)
 }

@@ -26,12 +26,12 @@ type content struct {
 
 // contentOf returns a log without entries that continues a snapshot.
 func contentOf(s *Snapshot) content {
-	c := content{log: newLog(s.At), snapshot: s, lists: []List{s.List}, lineage: s.Lineage.before(s.At)}
+	c := content{log: newLog(s.At), snapshot: s, lists: []List{s.List}, lineage: s.Lineage.Before(s.At)}
 	c.bounds = []data.ReadBound{data.ReadBoundOf(s.State)}
 	c.scanned = s.At
 	c.lastUse = s.At
-	if s.Lineage.family == 0 {
-		c.lineage = Lineage{from: s.At}
+	if s.Lineage.Family == 0 {
+		c.lineage = Lineage{From: s.At}
 	}
 	return c
 }
@@ -42,7 +42,7 @@ func (c *content) clone() content {
 	clone.log = c.log.clone()
 	clone.lists = slices.Clone(c.lists)
 	clone.bounds = slices.Clone(c.bounds)
-	clone.lineage = c.lineage.before(c.log.length)
+	clone.lineage = c.lineage.Before(c.log.length)
 	return clone
 }
 
@@ -74,7 +74,7 @@ func (c *content) note(entry []byte) {
 		return
 	}
 	c.enlist(entry)
-	c.lineage.note(c.log.length-1, entry)
+	noteOrigin(&c.lineage, c.log.length-1, entry)
 }
 
 // extend appends the entries of another log that follow the end of this one. It takes over their memory, so the caller
@@ -110,7 +110,7 @@ func (c *content) enlist(entry []byte) {
 	if !ok || epoch == 0 && len(c.lists) > 0 && l.Since != c.lists[len(c.lists)-1].Since {
 		return
 	}
-	c.lists = append(c.lists, List{c.log.length, l.Voters})
+	c.lists = append(c.lists, List{Since: c.log.length, Voters: l.Voters})
 	if epoch != 0 && c.log.length > 1 {
 		c.epochStart = c.log.length
 	}
@@ -131,7 +131,7 @@ func (c *content) cut(p update.Position) {
 		c.lists = c.lists[:len(c.lists)-1]
 	}
 	c.bounds = slices.DeleteFunc(c.bounds, func(b data.ReadBound) bool { return b.Since > p })
-	c.lineage, c.epochStart = c.lineage.before(p), min(c.epochStart, p)
+	c.lineage, c.epochStart = c.lineage.Before(p), min(c.epochStart, p)
 }
 
 // compact installs a snapshot, and drops the entries that it replaces. The log must have these entries.
@@ -196,7 +196,7 @@ func (c *content) isBlank() bool {
 
 // hasFirstVoter reports whether the data has one voter, and has had no other.
 func (c *content) hasFirstVoter() bool {
-	return len(c.lists) > 0 && c.lists[len(c.lists)-1].isFirstSingle()
+	return len(c.lists) > 0 && c.lists[len(c.lists)-1].IsFirstSingle()
 }
 
 // usedThrough returns the position after the last update of a user; zero: there is none. A snapshot from the disk

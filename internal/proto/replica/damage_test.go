@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/update"
 )
 
@@ -171,7 +172,7 @@ func (w *world) forgetLineage(d int) {
 // noteLists notes whether a replica proposes a single voter. Another one may read that much later.
 func (w *world) noteLists(fx *Effects) {
 	for _, s := range fx.Sends {
-		if l, _, ok := parseList(s.Payload[1:max(len(s.Payload)-16, 2)]); ok && l.count() < 2 {
+		if l, _, ok := parseList(s.Payload[1:max(len(s.Payload)-16, 2)]); ok && l.Count() < 2 {
 			w.few = true
 		}
 	}
@@ -185,10 +186,10 @@ func (w *world) judgeHealth(d int, fx *Effects) {
 	if m.health == Damaged && !m.isEnded() {
 		w.damaged[m.ring] = true
 	}
-	if m.isDecided() && w.damaged[m.ring] && m.best.length == 0 && !m.nextEpoch.IsRecovered() {
+	if m.isDecided() && w.damaged[m.ring] && m.best.Length == 0 && !m.nextEpoch.IsRecovered() {
 		w.fail("EMPTY: data begins in %v, beside a damaged daemon", m.ring)
 	}
-	w.few = w.few || len(m.lists) > 0 && m.voters().count() < 2
+	w.few = w.few || (len(m.lists) > 0 && m.voters().Count() < 2)
 	if len(fx.Diverged) > 0 {
 		w.fail("ALARM: daemon %s reports a mismatch with %v", w.names[d], fx.Diverged)
 	}
@@ -207,7 +208,7 @@ func (w *world) judgeChange(d int, c *Change) {
 		w.judgeTrace(d, c)
 		return
 	}
-	if c.Uncompared && w.confs < maxOrigins/2 {
+	if c.Uncompared && w.confs < lineage.MaxOrigins/2 {
 		w.fail("ALARM: daemon %s keeps a copy of a log that it can compare", w.names[d])
 	}
 	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n update.Epoch) bool { return n != c.Epoch }) {

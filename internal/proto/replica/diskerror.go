@@ -83,7 +83,7 @@ func (m *Machine) takeRoom(from string, short bool) {
 // LacksRoom reports whether there is no majority without voters that are short of room. The owner must then refuse
 // updates that need room, or these voters could soon not even write deletes.
 func (m *Machine) LacksRoom() bool {
-	return len(m.lowSpaceDaemons) > 0 && !m.voters().majority(func(v Voter) bool {
+	return len(m.lowSpaceDaemons) > 0 && !m.voters().Majority(func(v Voter) bool {
 		return m.canWrite(v) && !slices.Contains(m.lowSpaceDaemons, v.Name)
 	})
 }
@@ -110,7 +110,7 @@ func (m *Machine) diskErrorOf(name string) DiskError {
 // disks do not count: clients send all open updates again after each interruption. Nor does any disk count while the
 // members cannot choose a log, because its repair would not end that wait.
 func (m *Machine) Blocked() bool {
-	return len(m.failingDisks) > 0 && m.state != StateWaiting && !m.voters().majority(m.canWrite)
+	return len(m.failingDisks) > 0 && m.state != StateWaiting && !m.voters().Majority(m.canWrite)
 }
 
 func (m *Machine) canWrite(v Voter) bool {

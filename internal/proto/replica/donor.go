@@ -163,7 +163,7 @@ func (m *Machine) takeFetch(from string, p *message, fx *Effects) {
 		return
 	}
 	if p.kind == kindWant {
-		p.until = m.best.length
+		p.until = m.best.Length
 	}
 	m.maybeCheckpoint(from, p)
 	m.watchRequest(from, p)
@@ -182,7 +182,7 @@ func (m *Machine) maybeCheckpoint(from string, p *message) {
 	}
 	// The entries before the checkpoint must commit without the receiver.
 	hasLog := func(v Voter) bool { return v.Name != from && m.stateOf(v.Name) != nil }
-	if !m.voters().majority(hasLog) {
+	if !m.voters().Majority(hasLog) {
 		return
 	}
 	size := m.Size()

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -27,7 +28,7 @@ type download struct {
 	epoch   update.Epoch
 	lineage Lineage
 	length  update.Position // of the term's log, as far as this replica has seen it
-	source  logSummary
+	source  choice.Report
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -51,9 +52,9 @@ func (m *Machine) beginDownload() {
 	d.term = m.ring
 	d.epoch = m.nextEpoch
 	d.source = m.best
-	d.lineage = m.best.lineage.before(m.best.length)
+	d.lineage = m.best.Lineage.Before(m.best.Length)
 	for p := m.waiting.base; p < m.waiting.length; p++ {
-		d.lineage.note(p, m.waiting.at(p))
+		noteOrigin(&d.lineage, p, m.waiting.at(p))
 	}
 }
 
@@ -64,18 +65,18 @@ func (m *Machine) validPieces() update.Position {
 		return 0
 	}
 	// Lineages miss the terms of older releases. So they confirm only committed entries.
-	certain := d.source.committed
+	certain := d.source.Committed
 	if d.snapshot != nil {
 		certain = max(certain, d.snapshot.At)
 	}
-	switch m.best.lastTerm {
+	switch m.best.LastTerm {
 	case d.term:
 		certain = d.length
-	case d.source.lastTerm:
-		certain = d.source.length
+	case d.source.LastTerm:
+		certain = d.source.Length
 	}
-	seen := logSummary{lineage: d.lineage, length: d.length}
-	return min(certain, seen.shared(&m.best))
+	seen := choice.Report{Lineage: d.lineage, Length: d.length}
+	return min(certain, seen.Shared(&m.best))
 }
 
 // suspendDownload keeps the queued entries when a configuration has ended.
@@ -151,7 +152,7 @@ func (m *Machine) takeSnapshot(p *message, fx *Effects) {
 		if m.tryNextDonor(fx) {
 			return
 		}
-		d.snapshot = &Snapshot{At: p.from, List: p.list}
+		d.snapshot = &Snapshot{At: p.from, List: p.List}
 		d.checksum = 0
 		d.runs = slices.DeleteFunc(d.runs, func(run log) bool { return run.length <= p.from })
 	}

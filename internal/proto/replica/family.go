@@ -13,7 +13,7 @@ func (m *Machine) Family() update.Epoch {
 	if len(m.lists) == 0 {
 		return 0
 	}
-	return cmp.Or(m.lineage.family, m.epoch)
+	return cmp.Or(m.lineage.Family, m.epoch)
 }
 
 // olderFamily returns the family if it has begun before the present epoch; otherwise zero.
@@ -28,7 +28,7 @@ func (m *Machine) olderFamily() update.Epoch {
 // name the family, so its data would seem unrelated to that of the other epochs.
 func (m *Machine) rememberFamily(family update.Epoch) {
 	if family != 0 {
-		m.lineage.family = min(cmp.Or(m.lineage.family, family), family)
+		m.lineage.Family = min(cmp.Or(m.lineage.Family, family), family)
 	}
 }
 

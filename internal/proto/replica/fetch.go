@@ -98,10 +98,10 @@ func (m *Machine) chooseDonor(request *message) string {
 	if m.chosen != "" {
 		return m.chosen
 	}
-	var donors []*stateOf
+	var donors []*logSummary
 	for i := range m.states {
 		s := &m.states[i]
-		if m.canGive(s, request) && !slices.Contains(m.fetching.tried, s.name) {
+		if m.canGive(s, request) && !slices.Contains(m.fetching.tried, s.Name) {
 			donors = append(donors, s)
 		}
 	}
@@ -109,29 +109,29 @@ func (m *Machine) chooseDonor(request *message) string {
 		return ""
 	}
 	// Each preference counts only if it leaves a donor.
-	prefer := func(is func(s *stateOf) bool) {
+	prefer := func(is func(s *logSummary) bool) {
 		if slices.ContainsFunc(donors, is) {
-			donors = slices.DeleteFunc(donors, func(s *stateOf) bool { return !is(s) })
+			donors = slices.DeleteFunc(donors, func(s *logSummary) bool { return !is(s) })
 		}
 	}
 	if m.recovery {
-		prefer(func(s *stateOf) bool { return request.offset > 0 && s.base == request.snapshot })
-		prefer(func(s *stateOf) bool { return s.base <= request.from })
-		prefer(func(s *stateOf) bool { return m.best.list.hasName(s.name) })
+		prefer(func(s *logSummary) bool { return request.offset > 0 && s.base == request.snapshot })
+		prefer(func(s *logSummary) bool { return s.base <= request.from })
+		prefer(func(s *logSummary) bool { return m.best.List.HasName(s.Name) })
 	}
-	return donors[slices.Index(m.members, m.cfg.Me)%len(donors)].name
+	return donors[slices.Index(m.members, m.cfg.Me)%len(donors)].Name
 }
 
 // canGive reports whether a member has the chosen log. A member that lacks only its end also counts if it has the
 // snapshot of a request. It answers when it has fetched that end, from a member with a longer log.
-func (m *Machine) canGive(s *stateOf, request *message) bool {
-	if !s.votes || s.health == Damaged || s.lastTerm != m.best.lastTerm {
+func (m *Machine) canGive(s *logSummary, request *message) bool {
+	if !s.HasLog || s.Health == Damaged || s.LastTerm != m.best.LastTerm {
 		return false
 	}
 	continues := m.recovery && request.offset > 0 && s.base == request.snapshot
-	keepsLog := s.epoch == m.nextEpoch && s.length < m.best.length
-	givesLater := continues && keepsLog && s.name != m.cfg.Me
-	return s.length == m.best.length || givesLater
+	keepsLog := s.Epoch == m.nextEpoch && s.Length < m.best.Length
+	givesLater := continues && keepsLog && s.Name != m.cfg.Me
+	return s.Length == m.best.Length || givesLater
 }
 
 // tryNextDonor is called when the donor offers another snapshot than the present one. It asks a donor that may still
@@ -212,7 +212,7 @@ func (m *Machine) pauseAfter(took time.Duration) time.Duration {
 		return 0
 	}
 	factor := float64(otherPause)
-	if m.best.list.hasName(m.cfg.Me) || slices.Contains(m.cfg.Voters, m.cfg.Me) {
+	if m.best.List.HasName(m.cfg.Me) || slices.Contains(m.cfg.Voters, m.cfg.Me) {
 		factor = voterPause
 	}
 	factor -= float64(f.updateBytes) / float64(cmp.Or(f.partBytes, 1))

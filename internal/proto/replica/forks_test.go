@@ -165,7 +165,7 @@ func (w *world) reunite() {
 		}
 	}
 	for d, dm := range w.daemons {
-		w.logf("%s is %v with %+v", w.names[d], dm.replica.State(), *dm.replica.logSummary())
+		w.logf("%s is %v with %+v", w.names[d], dm.replica.State(), *dm.replica.ownReport())
 	}
 	w.fail("LIVE: all daemons are together, and updates do not commit")
 }

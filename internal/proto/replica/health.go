@@ -6,25 +6,10 @@ import (
 	"bytes"
 	"slices"
 
+	"evensong/internal/proto/choice"
+	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/update"
 )
-
-// Health says how far a replica can trust the durable state that its owner has read from the disk. The replica is Sound
-// again when it has adopted a log.
-type Health uint8
-
-const (
-	// Sound: the disk shows no sign of a loss.
-	Sound Health = iota
-	// Doubtful: the log ends with an incomplete record. A loss of power leaves one, but so does a disk that has lost
-	// acknowledged updates.
-	Doubtful
-	// Damaged: the disk has lost data. The durable state has the part that could be read, which may be nothing.
-	Damaged
-)
-
-// String is the health as operators read it.
-func (h Health) String() string { return [...]string{"sound", "doubtful", "damaged"}[h] }
 
 // Health returns the health of this replica.
 func (m *Machine) Health() Health { return m.health }
@@ -77,24 +62,24 @@ func (m *Machine) Replacements() uint64 { return m.replaced }
 func (m *Machine) Resets() uint64 { return m.cleared }
 
 // noteLosses compares the adopted log with the old one, which own describes. Both have the entries before sure.
-func (m *Machine) noteLosses(own *logSummary, old *log, sure update.Position) {
+func (m *Machine) noteLosses(own *choice.Report, old *log, sure update.Position) {
 	if m.loses(own) || m.hasAdoptedFork(own) {
 		m.replaced = m.version
 	}
-	lone := m.best.list.count() == 1 && slices.ContainsFunc(m.best.list.Voters, Voter{m.cfg.Me, m.cfg.ID}.is)
-	if own.health == Doubtful && lone {
+	lone := m.best.List.Count() == 1 && slices.ContainsFunc(m.best.List.Voters, Voter{Name: m.cfg.Me, ID: m.cfg.ID}.Is)
+	if own.Health == Doubtful && lone {
 		m.unconfirmed = m.version
 	}
 	if !m.cfg.Durable {
 		return
 	}
-	if m.checks && m.cleared == m.version && own.mayLose(&m.best) {
+	if m.checks && m.cleared == m.version && mayLose(own, &m.best) {
 		m.uncompared = m.version
 	}
 	// The stored committed position lags behind. So an update may have committed without this replica knowing.
-	shared := own.shared(&m.best) // a snapshot of the new log has the old entries before this position
-	if len(own.lineage.origins) == 0 && m.replaced != m.version {
-		shared = own.committed // a log of an older release, with no sign of a conflict
+	shared := own.Shared(&m.best) // a snapshot of the new log has the old entries before this position
+	if len(own.Lineage.Origins) == 0 && m.replaced != m.version {
+		shared = own.Committed // a log of an older release, with no sign of a conflict
 	}
 	for p := sure; p < old.length; p++ {
 		e := old.at(p)
@@ -102,8 +87,8 @@ func (m *Machine) noteLosses(own *logSummary, old *log, sure update.Position) {
 		if kept || kind(e[0]) != kindUpdate {
 			continue
 		}
-		m.dropped, m.dropping = append(m.dropped, Dropped{own.epoch, p, e[1:]}), m.version
-		if p >= m.base() && p < own.committed && !own.blank { // the lineages could not show this conflict
+		m.dropped, m.dropping = append(m.dropped, Dropped{own.Epoch, p, e[1:]}), m.version
+		if p >= m.base() && p < own.Committed && !own.Blank { // the lineages could not show this conflict
 			m.replaced = m.version
 		}
 	}
@@ -119,31 +104,31 @@ func (m *Machine) noteLosses(own *logSummary, old *log, sure update.Position) {
 
 // mayLose reports whether e has committed updates in terms that one of the logs has forgotten. A damaged log gets a
 // copy of its own. A lineage that is short is missing instead, as after each upgrade from 0.1.0.
-func (e *logSummary) mayLose(f *logSummary) bool {
-	isFull := max(len(e.lineage.origins), len(f.lineage.origins)) > maxOrigins/2 // a cut may have removed some terms
-	return isFull && e.health != Damaged && !e.blank && e.shared(f) < e.committed
+func mayLose(e, f *choice.Report) bool {
+	isFull := max(len(e.Lineage.Origins), len(f.Lineage.Origins)) > lineage.MaxOrigins/2 // a cut may have removed some terms
+	return isFull && e.Health != Damaged && !e.Blank && e.Shared(f) < e.Committed
 }
 
 // hasAdoptedFork reports whether the adopted log conflicts with own. Its donor may have had a longer lineage than the
 // state from which the replicas chose it.
-func (m *Machine) hasAdoptedFork(own *logSummary) bool {
-	isComparable := m.checks && own.epoch == m.nextEpoch && own.health != Damaged && !own.blank
-	return isComparable && own.conflicts(&logSummary{length: m.log.length, lineage: m.lineage})
+func (m *Machine) hasAdoptedFork(own *choice.Report) bool {
+	isComparable := m.checks && own.Epoch == m.nextEpoch && own.Health != Damaged && !own.Blank
+	return isComparable && own.Conflicts(&choice.Report{Length: m.log.length, Lineage: m.lineage})
 }
 
 // loses reports whether the best log may lack updates of own that have committed. Either the logs conflict, or the
 // best one is of another family: an operator has chosen it, or its voters have begun without this replica.
-func (m *Machine) loses(own *logSummary) bool {
+func (m *Machine) loses(own *choice.Report) bool {
 	switch {
-	case own.health == Damaged && m.family.IsRecovered() && own.family() != m.family:
+	case own.Health == Damaged && m.family.IsRecovered() && own.ClusterID() != m.family:
 		// The disk had more than the replica could read. That counts if the operator's choice came after the damage.
-		return own.votes || m.nextEpoch == m.family && m.nextEpoch != m.best.epoch
-	case own.length <= 1 || own.blank:
+		return own.HasLog || (m.nextEpoch == m.family && m.nextEpoch != m.best.Epoch)
+	case own.Length <= 1 || own.Blank:
 		return false
-	case own.family() == m.family:
-		return own.divergesFrom(&m.best)
-	case own.epoch == m.best.epoch && own.length <= m.best.length:
-		return own.conflicts(&m.best)
+	case own.ClusterID() == m.family:
+		return own.DivergesFrom(&m.best)
+	case own.Epoch == m.best.Epoch && own.Length <= m.best.Length:
+		return own.Conflicts(&m.best)
 	}
-	return own.shared(&m.best) < own.length
+	return own.Shared(&m.best) < own.Length
 }

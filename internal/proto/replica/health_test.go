@@ -6,7 +6,9 @@ import (
 	"slices"
 	"testing"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/lineage"
 )
 
 // restarted returns a replica that starts with the memory of another one.
@@ -142,17 +144,18 @@ func TestNotices(t *testing.T) {
 
 // FuzzMessage: no message makes the parser panic, and a lineage that is accepted can be written again.
 func FuzzMessage(f *testing.F) {
-	e := &logSummary{votes: true, lineage: Lineage{7, 2, []origin{{2, 9}, {40, 8}}}, list: List{1, []Voter{{"a", 1}}}}
-	f.Add(appendCheckedState(nil, kindCheckedState, e.lastTerm, e))
-	f.Add(appendFullState(nil, kindFullState, e.lastTerm, e))
-	f.Add(appendFullState(nil, kindDatedState, e.lastTerm, e))
+	terms := Lineage{Family: 7, From: 2, Origins: []lineage.Origin{{Position: 2, Hash: 9}, {Position: 40, Hash: 8}}}
+	e := &logSummary{Report: choice.Report{HasLog: true, Lineage: terms, List: List{Since: 1, Voters: []Voter{{Name: "a", ID: 1}}}}}
+	f.Add(appendCheckedState(nil, kindCheckedState, e.LastTerm, e))
+	f.Add(appendFullState(nil, kindFullState, e.LastTerm, e))
+	f.Add(appendFullState(nil, kindDatedState, e.LastTerm, e))
 	f.Add(appendFetch(nil, &message{kind: kindFetch, to: "a", until: 9, parts: 2}))
-	f.Add(e.lineage.Append(nil))
+	f.Add(e.Lineage.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _ = parse(b)
 		if l, ok := ParseLineage(b); ok {
 			again, ok := ParseLineage(l.Append(nil))
-			if !ok || again.family != l.family || again.from != l.from || !slices.Equal(again.origins, l.origins) {
+			if !ok || again.Family != l.Family || again.From != l.From || !slices.Equal(again.Origins, l.Origins) {
 				t.Errorf("%+v becomes %+v", l, again)
 			}
 		}
@@ -291,7 +294,7 @@ func TestForkThatOnlyTheDonorShows(t *testing.T) {
 	r.form(a, restored)
 	r.update(a)
 	c.attempt = attempt{checks: true, nextEpoch: c.epoch, family: c.epoch}
-	c.best = logSummary{length: a.Len(), lineage: Lineage{family: a.epoch, from: a.Len()}}
+	c.best = choice.Report{Length: a.Len(), Lineage: Lineage{Family: a.epoch, From: a.Len()}}
 	own := c.own()
 	c.content = a.clone()
 	if c.loses(own) || !c.hasAdoptedFork(own) {

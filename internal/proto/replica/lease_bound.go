@@ -96,7 +96,7 @@ func (m *Machine) advanceReview(fx *Effects) {
 	needed := min(boundFor(2*m.longestTick), b.Length)
 	m.longestTick = 0
 	m.reviewAt = m.now + reviewTime
-	if needed < b.Longest && m.state == StateStarted && m.voters().hasName(m.cfg.Me) {
+	if needed < b.Longest && m.state == StateStarted && m.voters().HasName(m.cfg.Me) {
 		fx.send(evs.Safe, AppendUpdate(nil, update.AppendLowerReadBound(nil, needed, b.Since)))
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
@@ -80,13 +81,13 @@ func (m *Machine) takeLeases(e *logSummary) {
 func (m *Machine) waitForForgotten() {
 	remembers := func(v Voter) bool {
 		s := m.stateOf(v.Name)
-		if s == nil || s.health != Sound || !v.is(Voter{s.name, s.id}) {
+		if s == nil || s.Health != Sound || !v.Is(Voter{Name: s.Name, ID: s.ID}) {
 			return false
 		}
-		isCurrent := s.epoch == m.nextEpoch && s.lastTerm == m.best.lastTerm && s.list.Since == m.best.list.Since
+		isCurrent := s.Epoch == m.nextEpoch && s.LastTerm == m.best.LastTerm && s.List.Since == m.best.List.Since
 		return isCurrent && !slices.ContainsFunc(s.absent, func(l absentLease) bool { return l.holder == forgotten })
 	}
-	if m.forgottenUntil > m.now && !m.best.list.majority(remembers) {
+	if m.forgottenUntil > m.now && !m.best.List.Majority(remembers) {
 		m.waitFor(forgotten, m.forgottenUntil)
 	}
 }
@@ -112,7 +113,7 @@ func (m *Machine) waitBesideReleases() {
 
 // waitForEarlierData lets a new family wait for the leases of absent daemons, because the members may not know their
 // ticks or their bound.
-func (m *Machine) waitForEarlierData(from logSummary, epoch update.Epoch) {
+func (m *Machine) waitForEarlierData(from choice.Report, epoch update.Epoch) {
 	mayMissHolder := m.mayMissHolder(from, epoch)
 	if m.level1 && mayMissHolder && !m.isFirstData(from, epoch) {
 		m.waitFor(unknown, m.now+waitOf(data.MaxReadLease))

@@ -82,7 +82,7 @@ func TestSeatsAcrossLevels(t *testing.T) {
 		t.Fatalf("SEATS: after the upgrade, a is %v with the seats %v", a.State(), seatsOf(a))
 	}
 	for _, l := range a.lists {
-		if l.count() < 2 {
+		if l.Count() < 2 {
 			t.Errorf("SEATS: two votes were missing at once: %v", l)
 		}
 	}

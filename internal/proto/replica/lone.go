@@ -9,7 +9,7 @@ import "slices"
 //
 //   - A daemon forgets unused data at its start, and the cluster begins with the configured voters.
 //   - The lone voter of a user's data gives seats to the other configured voters.
-//   - Its data never replaces unrelated data of users: see precedence.go, and isContested for older releases.
+//   - Its data never replaces unrelated data of users: see package choice.
 
 // isOutgrown reports whether the replica can forget its log in favor of the configured voters. The log must be unused.
 // Each other voter of the log must be a configured one, because it may have updates: new data begins only with it.
@@ -29,17 +29,10 @@ func (m *Machine) SetVoters(names []string, fx *Effects) {
 	m.maybeOfferSeats(fx)
 }
 
-// isFirstAlone reports whether data has begun with this list, and the list has one voter.
-func (l List) isFirstAlone() bool { return l.Since == 1 && len(l.Voters) == 1 }
-
-// isFirstSingle reports whether data has begun with this list of one voter, alone or beside other daemons. Beside
-// others, its second entry repeats the list: see Machine.begin.
-func (l List) isFirstSingle() bool { return l.Since > 0 && l.Since <= 2 && len(l.Voters) == 1 }
-
 // isStray reports whether a daemon has begun the data alone, and the file names other voters.
 func (m *Machine) isStray() bool {
 	list := m.voters()
-	if !list.isFirstAlone() || len(m.cfg.Voters) == 0 {
+	if !list.IsFirstAlone() || len(m.cfg.Voters) == 0 {
 		return false
 	}
 	return !slices.Equal(m.cfg.Voters, []string{list.Voters[0].Name})
@@ -50,10 +43,10 @@ func (m *Machine) isStray() bool {
 // tolerate no failure.
 func (m *Machine) maybeOfferSeats(fx *Effects) {
 	now := m.voters()
-	if m.state != StateStarted || !now.isFirstSingle() || m.claimed == now.Since || len(m.cfg.Voters) < 2 {
+	if m.state != StateStarted || !now.IsFirstSingle() || m.claimed == now.Since || len(m.cfg.Voters) < 2 {
 		return
 	}
-	if !now.Voters[0].names(m.voter(m.cfg.Me)) || !slices.Contains(m.cfg.Voters, m.cfg.Me) {
+	if !now.Voters[0].Names(m.voter(m.cfg.Me)) || !slices.Contains(m.cfg.Voters, m.cfg.Me) {
 		return
 	}
 	var next []Voter
@@ -64,7 +57,7 @@ func (m *Machine) maybeOfferSeats(fx *Effects) {
 		case name == m.cfg.Me:
 			next = append(next, now.Voters[0])
 		default:
-			next = append(next, Voter{name, vacant})
+			next = append(next, Voter{Name: name, ID: vacant})
 		}
 	}
 	if m.propose(next, fx) == nil {
@@ -74,47 +67,15 @@ func (m *Machine) maybeOfferSeats(fx *Effects) {
 
 // wasOffered reports whether a daemon has its seat from maybeOfferSeats, as far as the log still shows that.
 func (m *Machine) wasOffered(name string) bool {
-	i := slices.IndexFunc(m.lists, func(l List) bool { return !l.isFirstSingle() })
-	return i > 0 && slices.Contains(m.lists[i].Voters, Voter{name, vacant})
-}
-
-// isContested reports whether the log of a lone voter would replace updates of other data. That data may have
-// the same voter, which has lost its log. An operator's choice is never contested. Replicas of older releases lack
-// this rule, and all members must choose alike.
-func (m *Machine) isContested(e *logSummary) bool {
-	if !m.checks || len(e.list.Voters) != 1 || e.family().IsRecovered() {
-		return false
-	}
-	return slices.ContainsFunc(m.states, func(s stateOf) bool {
-		return s.votes && !s.blank && s.family() != e.family()
-	})
+	i := slices.IndexFunc(m.lists, func(l List) bool { return !l.IsFirstSingle() })
+	return i > 0 && slices.Contains(m.lists[i].Voters, Voter{Name: name, ID: vacant})
 }
 
 // Lone returns the members with updates that they have taken as the only voter, sorted. It is empty unless the replica
 // waits, and all other members are blank or have a copy of such data.
-func (m *Machine) Lone() (names []string) {
+func (m *Machine) Lone() []string {
 	if !m.isOpenToCommands() {
 		return nil
 	}
-	owns := func(s stateOf) bool {
-		hasOneVoter := len(s.list.Voters) == 1 && s.id != 0 && s.list.Voters[0].ID == s.id
-		isOutdated := slices.ContainsFunc(m.states, func(o stateOf) bool {
-			return hasOneVoter && o.family() == s.family() && o.outdates(&s.logSummary)
-		})
-		return s.health != Damaged && !s.Aside && hasOneVoter && !isOutdated
-	}
-	for _, s := range m.states {
-		switch {
-		case s.blank:
-		case owns(s):
-			names = append(names, s.name)
-		case !slices.ContainsFunc(m.states, func(o stateOf) bool { return owns(o) && o.family() == s.family() }):
-			return nil
-		}
-	}
-	slices.Sort(names)
-	return names
+	return m.decision.Singles
 }
-
-// Unconnected returns the configured voters that are not in the present configuration.
-func (m *Machine) Unconnected() []string { return m.absentOf(m.cfg.Voters) }

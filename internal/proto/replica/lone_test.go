@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
@@ -239,26 +240,27 @@ func (w *world) reload(d int) {
 // isContested reports whether the newest data of some daemons has one voter, and one of them has updates from older
 // data. Older data of several voters that are all present is no contest: it must go on.
 // Newer data on a damaged disk counts like older data.
-func (w *world) isContested(set uint8, newest *logSummary) (contested bool) {
+func (w *world) isContested(set uint8, newest *choice.Report) (contested bool) {
 	sound := map[update.Epoch][]Voter{}
-	var older []*logSummary
+	var older []*choice.Report
 	for d := range w.daemons {
 		m := w.daemons[d].replica
-		e := m.logSummary()
-		other := e.epoch < newest.epoch || e.epoch > newest.epoch && e.health == Damaged
-		if set&(1<<d) != 0 && m.checks && e.votes && !e.blank && other {
+		e := m.ownReport()
+		other := e.Epoch < newest.Epoch || (e.Epoch > newest.Epoch && e.Health == Damaged)
+		hasData := e.HasLog && !e.Blank
+		if set&(1<<d) != 0 && m.checks && hasData && other {
 			older = append(older, e)
-			if e.health == Sound {
-				sound[e.epoch] = append(sound[e.epoch], Voter{w.names[d], e.id})
+			if e.Health == Sound {
+				sound[e.Epoch] = append(sound[e.Epoch], Voter{Name: w.names[d], ID: e.ID})
 			}
 		}
 	}
 	for _, e := range older {
-		absent := func(v Voter) bool { return !slices.Contains(sound[e.epoch], v) }
-		if len(e.list.Voters) > 1 && !slices.ContainsFunc(e.list.Voters, absent) {
+		absent := func(v Voter) bool { return !slices.Contains(sound[e.Epoch], v) }
+		if len(e.List.Voters) > 1 && !slices.ContainsFunc(e.List.Voters, absent) {
 			return false
 		}
-		contested = contested || len(newest.list.Voters) == 1 && !newest.epoch.IsRecovered()
+		contested = contested || (len(newest.List.Voters) == 1 && !newest.Epoch.IsRecovered())
 	}
 	return contested
 }

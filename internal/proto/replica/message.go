@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/update"
 )
 
@@ -72,14 +74,14 @@ const (
 	kindCheckedState             // a state with the facts for comparing logs
 	kindNotice                   // the sender has given up updates, or an operator has acknowledged that: see notice.go
 	kindShared                   // several entries for the log, delivered Safe: see shared.go
-	kindFullState                // a checked state with the facts for precedence.go
+	kindFullState                // a checked state with the facts for a choice between clusters
 	kindFetch                    // a want for a batch of parts: see fetch.go
 	kindDatedState               // a full state with the facts of use.go
 	kindLevel1State              // a dated state with the facts for bootstrap.go and abstain.go
 	kindBootstrap                // an operator's command to bootstrap
 	kindAbstain                  // the sender does not take the chosen log: see abstain.go
 	kindLongTick                 // a tick that names the length of its lease
-	kindLevel2State              // a level 1 state with the facts for outdated.go
+	kindLevel2State              // a level 1 state with the last change of the voters
 	kinds
 )
 
@@ -109,77 +111,16 @@ type message struct {
 	verify   bool            // fetch: these bytes may be from another donor
 }
 
-// logSummary describes the log of a replica.
+// logSummary is the state that a replica sends: its report for the choice, and the facts for leases and state transfer.
 type logSummary struct {
-	id       uint64 // the sender's Config.ID
-	daemons  uint64 // number of members that its configuration names
-	votes    bool
-	clock    uint64          // wall clock of the sender, in microseconds
-	epoch    update.Epoch    // zero: there is no data
-	lastTerm evs.RingID      // the newest term whose order it holds
-	length   update.Position // length of the sender's log
-	wait     time.Duration   // for so long, a daemon that is absent may have a lease; microseconds in the message
-	list     List            // the newest list of voters in it
+	choice.Report
+	wait time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
 
-	// Only a checked state has these fields. In other states, the lineage is unknown, and the length decides blank.
-	health    Health
-	blank     bool // see content.isBlank
-	committed update.Position
-	lineage   Lineage
-	previous  List // see Machine.previous
-
-	// Only a full state has these fields. In other states, a log that is not blank counts as used to its end.
-	usedThrough update.Position // see content.usedThrough
-	stray       bool            // see Machine.isStray
-	boundTo     update.Epoch    // see Machine
-	base        update.Position // position of the snapshot
-
-	// Only a dated state has these fields.
-	Protection
-	newCluster bool  // see Config
-	capacity   int64 // see SetCapacity
-
-	// Only a state of level 1 has these fields, and Protection.Aside.
-	few     bool          // see Machine.lacksNamed
-	hasFile bool          // see Config
-	absent  []absentLease // the reasons for wait; empty: unknown
-
-	// Only a state of level 2 has this field.
-	changed update.Position // see Machine.lastChange
+	base       update.Position // position of the snapshot; from a full state on
+	newCluster bool            // see Config; from a dated state on
+	capacity   int64           // see SetCapacity; from a dated state on
+	absent     []absentLease   // the reasons for wait; empty: unknown, as before level 1
 }
-
-// family is the first epoch of the data. The replicas begin another epoch after a conflict.
-func (e *logSummary) family() update.Epoch { return cmp.Or(e.lineage.family, e.epoch) }
-
-// epochAfter is the least epoch that may follow this log. Registrations and tokens come from the epoch plus a position.
-func (e *logSummary) epochAfter() update.Epoch {
-	return update.Epoch(e.epoch.Plus(uint64(e.length)) + 1)
-}
-
-// List is a list of voters.
-type List struct {
-	Since  update.Position // it counts after this position; in an entry: the position of the list that it replaces
-	Voters []Voter         // sorted by name
-}
-
-// Voter is a daemon that votes. A later daemon with the same name does not count as this voter.
-type Voter struct {
-	Name string
-	ID   uint64 // see Config; zero: any daemon of this name
-}
-
-// vacant is the ID of a voter that does not count: its seat waits for a daemon of this name. See Machine.claimSeat.
-const vacant = 1<<64 - 1
-
-// is reports whether both are the same daemon. Below level 1, a daemon without a state directory has only its name.
-func (v Voter) is(o Voter) bool {
-	mayBeSame := v.ID == o.ID || v.ID == 0 || o.ID == 0 // first, because a large ring compares many pairs
-	return mayBeSame && v.ID != vacant && o.ID != vacant && v.Name == o.Name
-}
-
-// names reports whether the list identifies this very daemon. If the list has only the name, an earlier daemon of this
-// name could come back and vote with an old durable state.
-func (v Voter) names(o Voter) bool { return v.is(o) && (v.ID == o.ID || o.ID == 0) }
 
 func compareVoters(a, b Voter) int { return cmp.Compare(a.Name, b.Name) }
 
@@ -195,37 +136,27 @@ func appendRing(b []byte, r evs.RingID) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, r.Seq), uint64(r.Rep))
 }
 
-// Append appends the list as replicas send it, and as files have it.
-func (l List) Append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint64(b, uint64(l.Since))
-	b = append(b, byte(len(l.Voters)))
-	for _, v := range l.Voters {
-		b = binfmt.AppendName(binary.BigEndian.AppendUint64(b, v.ID), v.Name)
-	}
-	return b
-}
-
 func appendState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
-	b = binary.BigEndian.AppendUint64(appendHead(b, k, ring), e.id)
-	b = binary.BigEndian.AppendUint64(b, e.daemons)
-	b = binary.BigEndian.AppendUint64(append(b, flag(e.votes)), e.clock)
-	b = binary.BigEndian.AppendUint64(b, uint64(e.epoch))
-	b = binary.BigEndian.AppendUint64(appendRing(b, e.lastTerm), uint64(e.length))
+	b = binary.BigEndian.AppendUint64(appendHead(b, k, ring), e.ID)
+	b = binary.BigEndian.AppendUint64(b, e.Configured)
+	b = binary.BigEndian.AppendUint64(append(b, flag(e.HasLog)), e.Clock)
+	b = binary.BigEndian.AppendUint64(b, uint64(e.Epoch))
+	b = binary.BigEndian.AppendUint64(appendRing(b, e.LastTerm), uint64(e.Length))
 	b = appendMicros(b, e.wait)
-	return e.list.Append(b)
+	return e.List.Append(b)
 }
 
 func appendCheckedState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
-	b = append(appendState(b, k, ring, e), byte(e.health), flag(e.blank))
-	return e.previous.Append(e.lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.committed))))
+	b = append(appendState(b, k, ring, e), byte(e.Health), flag(e.Blank))
+	return e.Previous.Append(e.Lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.Committed))))
 }
 
 // appendFullState appends a full state or a longer one.
 func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	b = appendCheckedState(b, k, ring, e)
-	b = binary.BigEndian.AppendUint64(b, uint64(e.usedThrough))
-	b = append(b, flag(e.stray))
-	b = binary.BigEndian.AppendUint64(b, uint64(e.boundTo))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.UsedThrough))
+	b = append(b, flag(e.Stray))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.BoundTo))
 	b = binary.BigEndian.AppendUint64(b, uint64(e.base))
 	if k == kindFullState {
 		return b
@@ -237,7 +168,7 @@ func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	if k == kindDatedState {
 		return b
 	}
-	b = append(b, flag(e.Aside), flag(e.few), flag(e.hasFile))
+	b = append(b, flag(e.Aside), flag(e.LacksMembers), flag(e.HasFile))
 	b = binary.BigEndian.AppendUint16(b, uint16(len(e.absent)))
 	for _, l := range e.absent {
 		b = appendMicros(binary.BigEndian.AppendUint64(b, uint64(l.holder)), l.rest)
@@ -245,7 +176,7 @@ func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	if k == kindLevel1State {
 		return b
 	}
-	return binary.BigEndian.AppendUint64(b, uint64(e.changed))
+	return binary.BigEndian.AppendUint64(b, uint64(e.LastChange))
 }
 
 // appendMicros appends a duration in microseconds, rounded up.
@@ -331,27 +262,29 @@ func parse(b []byte) (m message, err error) {
 	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State, kindLevel2State:
 		hasLevel := m.kind == kindLevel1State || m.kind == kindLevel2State
 		isDated := m.kind == kindDatedState || hasLevel
-		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
-		m.clock = r.Uint64()
-		m.epoch = update.Epoch(r.Uint64())
-		m.lastTerm = r.ring()
-		m.length = update.Position(r.Uint64())
+		m.ID, m.Configured = r.Uint64(), r.Uint64()
+		m.HasLog = r.Byte() == 1
+		m.Clock = r.Uint64()
+		m.Epoch = update.Epoch(r.Uint64())
+		m.LastTerm = r.ring()
+		m.Length = update.Position(r.Uint64())
 		m.wait = r.wait()
-		m.list, m.blank, m.lineage.from = r.list(), m.length <= 1, m.length
+		m.List = r.list()
+		m.Blank, m.Lineage.From = m.Length <= 1, m.Length
 		if m.kind != kindState {
-			m.health = min(Health(r.Byte()), Damaged)
-			m.blank = r.Byte() == 1
-			m.committed = update.Position(r.Uint64())
-			m.lineage = readLineage(&r.Reader)
-			m.previous = r.list()
+			m.Health = min(Health(r.Byte()), Damaged)
+			m.Blank = r.Byte() == 1
+			m.Committed = update.Position(r.Uint64())
+			m.Lineage = lineage.Read(&r.Reader)
+			m.Previous = r.list()
 		}
 		if m.kind == kindFullState || isDated {
-			m.usedThrough = update.Position(r.Uint64())
-			m.stray = r.Byte() == 1
-			m.boundTo = update.Epoch(r.Uint64())
+			m.UsedThrough = update.Position(r.Uint64())
+			m.Stray = r.Byte() == 1
+			m.BoundTo = update.Epoch(r.Uint64())
 			m.base = update.Position(r.Uint64())
-		} else if !m.blank {
-			m.usedThrough = m.length
+		} else if !m.Blank {
+			m.UsedThrough = m.Length
 		}
 		if isDated {
 			m.UsedAt = r.Uint64()
@@ -361,17 +294,17 @@ func parse(b []byte) (m message, err error) {
 		}
 		if hasLevel {
 			m.Aside = r.Byte() == 1
-			m.few = r.Byte() == 1
-			m.hasFile = r.Byte() == 1
+			m.LacksMembers = r.Byte() == 1
+			m.HasFile = r.Byte() == 1
 			m.absent = r.absentLeases()
 		}
 		if m.kind == kindLevel2State {
-			m.changed = update.Position(r.Uint64())
+			m.LastChange = update.Position(r.Uint64())
 		}
 	case kindAbstain:
 		m.Aside = r.Byte() == 1
 	case kindBootstrap:
-		m.clock = r.Uint64()
+		m.Clock = r.Uint64()
 	case kindTick:
 		m.at = time.Duration(r.Uint64())
 		m.lease = leaseTime
@@ -401,15 +334,15 @@ func parse(b []byte) (m message, err error) {
 		m.to = r.name()
 		m.size = r.Uint64()
 		m.offset = r.Uint64()
-		m.list = r.list()
+		m.List = r.list()
 		m.entries, r.Rest = r.Rest, nil
 	case kindCopy:
 		m.from, m.to = update.Position(r.Uint64()), r.name()
 		m.entries, r.Rest = r.Rest, nil
 	case kindRecover:
-		m.epoch = update.Epoch(r.Uint64())
+		m.Epoch = update.Epoch(r.Uint64())
 		m.to = r.name()
-		m.list = r.list()
+		m.List = r.list()
 	case kindUpdate, kindShared, kindList, kindBegin, kindTerm, kinds:
 	}
 	if !r.Done() {

@@ -52,7 +52,7 @@ func (w *world) knows(d int, ring evs.RingID) {
 		w.copies[ring] = make([]*copyOf, len(w.daemons))
 	}
 	if m.votes {
-		c := &copyOf{m.epoch, slices.Clone(w.committed[m.epoch][:m.base()]), m.voters().isFirstAlone() && len(m.cfg.Voters) > 1}
+		c := &copyOf{m.epoch, slices.Clone(w.committed[m.epoch][:m.base()]), m.voters().IsFirstAlone() && len(m.cfg.Voters) > 1}
 		for p := m.base(); p < m.Len(); p++ {
 			c.order = append(c.order, m.log.at(p))
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/lineage"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -111,7 +112,7 @@ func (w *world) liveThroughChanges() {
 			w.repair(d, uint8(w.r.IntN(int(all))))
 			w.repair(d, all)
 		case n < 127: // the lineages forget where the logs part
-			for range maxOrigins {
+			for range lineage.MaxOrigins {
 				w.converge(all)
 			}
 		default:
@@ -132,7 +133,7 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	w.revert(d, backups[w.r.IntN(1+w.r.IntN(len(backups)))])
 	terms := w.r.IntN(4)
 	if w.daemons[d].replica.lastChange() == 0 && w.r.IntN(20) == 0 {
-		terms = 2 * maxOrigins // its lineage forgets the fork
+		terms = 2 * lineage.MaxOrigins // its lineage forgets the fork
 	}
 	for range terms {
 		wasSplit = w.converge(1<<d) && hasQuorum
@@ -144,12 +145,12 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	// Beyond the lineages, only a later term shows that an outdated log has continued.
 	isEvident := lacksChange && old.lastTerm.Compare(witness.replica.lastTerm) > 0
 	remembered, entries := witness.replica.lineage, w.forks.entries(&old.content, old.Len())
-	oldHasForgottenFork := !isPrefix(entries[:old.lineage.from], before)
-	w.forks.unknown = (remembered.from > 0 || oldHasForgottenFork) && !isEvident
+	oldHasForgottenFork := !isPrefix(entries[:old.lineage.From], before)
+	w.forks.unknown = (remembered.From > 0 || oldHasForgottenFork) && !isEvident
 	// DATA-28: if the cluster has forgotten the fork, a change of the voters before it may stop the quorum.
-	hasForgottenTerms := hasQuorum && remembered.from > 0 && len(remembered.origins) > 0
+	hasForgottenTerms := hasQuorum && remembered.From > 0 && len(remembered.Origins) > 0
 	hasForgottenFork := hasForgottenTerms && !isPrefix(entries, before) &&
-		!isPrefix(before[:remembered.origins[0].position+1], entries)
+		!isPrefix(before[:remembered.Origins[0].Position+1], entries)
 	mayWait := hasForgottenFork && old.lastChange() > 0
 	commits := w.converge(all)
 	for p, e := range before {
@@ -206,7 +207,7 @@ func grownAndReverted() *world {
 // An old directory also loses if it has begun so many terms alone that its lineage has forgotten the fork.
 func TestOldDirectoryAfterManyTerms(t *testing.T) {
 	w := grownAndReverted()
-	for range 2 * maxOrigins {
+	for range 2 * lineage.MaxOrigins {
 		w.converge(1)
 	}
 	before := slices.Clone(w.daemons[1].applied)
@@ -227,7 +228,7 @@ func TestForgottenForkKeepsCopy(t *testing.T) {
 	w.converge(0b11)
 	w.compactHistory(1)
 	w.revert(0, old)
-	for range 2 * maxOrigins {
+	for range 2 * lineage.MaxOrigins {
 		w.converge(1)
 	}
 	w.forks.unknown = true

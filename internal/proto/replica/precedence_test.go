@@ -62,7 +62,7 @@ type holding struct {
 
 const putMark = "put-"
 
-func familyOf(m *Machine) update.Epoch { return m.logSummary().family() }
+func familyOf(m *Machine) update.Epoch { return m.ownReport().ClusterID() }
 
 func putsOf(m *Machine) (puts []string) {
 	if m.snapshot != nil {
@@ -158,7 +158,7 @@ func (w *meeting) meet(members []*Machine) {
 	}
 	w.ring.form(members...)
 	w.skipCheckpoints(members)
-	isNew := func(m *Machine) bool { return m.isInTerm() && m.best.length == 0 }
+	isNew := func(m *Machine) bool { return m.isInTerm() && m.best.Length == 0 }
 	if slices.ContainsFunc(members, isNew) {
 		w.outlastLeases(members)
 	}
@@ -188,7 +188,7 @@ func isStarted(m *Machine) bool { return m.State() == StateStarted }
 
 // isSingle reports whether data has only ever had one voter, without an operator's choice.
 func (w *meeting) isSingle(h holding) bool {
-	return h.list.isFirstSingle() && !w.families[h.epoch].chosen
+	return h.list.IsFirstSingle() && !w.families[h.epoch].chosen
 }
 
 // judgeAside judges the members of a term that do not take part in it, and returns the others.
@@ -196,8 +196,8 @@ func (w *meeting) judgeAside(members []*Machine, before []holding,
 	marks []Mark) (in []*Machine, had []holding, at []Mark) {
 	for i, m := range members {
 		h := before[i]
-		key := holder{Voter{m.cfg.Me, h.id}, update.Position(h.epoch)}
-		isOnlyVoter := m.voters().isFirstSingle() && m.voters().hasName(m.cfg.Me)
+		key := holder{Voter{Name: m.cfg.Me, ID: h.id}, update.Position(h.epoch)}
+		isOnlyVoter := m.voters().IsFirstSingle() && m.voters().HasName(m.cfg.Me)
 		followsOwnVoters := familyOf(m) == h.epoch && !isOnlyVoter
 		switch {
 		case isStarted(m) && w.aside[key] && !followsOwnVoters:
@@ -243,7 +243,7 @@ func hasMajority(epoch update.Epoch, all []holding) bool {
 		brought := func(v Voter) bool {
 			return slices.ContainsFunc(all, func(o holding) bool { return o.epoch == epoch && o.id == v.ID })
 		}
-		return h.epoch == epoch && !h.list.majority(brought)
+		return h.epoch == epoch && !h.list.Majority(brought)
 	})
 }
 
@@ -251,7 +251,7 @@ func (w *meeting) isStray(h holding) bool {
 	single := len(h.list.Voters) == 1
 	begunAlone := w.families[h.epoch].alone && !w.families[h.epoch].chosen
 	// A lone voter may have chosen empty data.
-	begunAlone = begunAlone || (w.families[h.epoch].alone && h.list.isFirstAlone())
+	begunAlone = begunAlone || (w.families[h.epoch].alone && h.list.IsFirstAlone())
 	return single && begunAlone && h.listed != h.list.Voters[0].Name
 }
 
@@ -275,9 +275,9 @@ func (w *meeting) judgeLosses(members []*Machine, before []holding, marks []Mark
 		if len(lost) == 0 || h.epoch == winner { // a voter that has lost its disk can lose puts of its own family
 			continue
 		}
-		opposes := hasMajority(h.epoch, before) && !members[0].Conflicting() // swapped disks can split a family
+		opposes := hasMajority(h.epoch, before) && !conflicting(members[0]) // swapped disks can split a family
 		byChoice := w.families[winner].chosen && winner > h.epoch && !opposes
-		winsAlone := w.isSingle(holding{epoch: winner, list: members[0].best.list})
+		winsAlone := w.isSingle(holding{epoch: winner, list: members[0].best.List})
 		isStray, _ := w.mayBeStray(h, before)
 		switch {
 		case w.ring.level1 && !members[0].cfg.HasFile && winsAlone:
@@ -302,14 +302,14 @@ func (w *meeting) judgeWait(members []*Machine, before []holding) {
 	}
 	for _, h := range before {
 		isStray, _ := w.mayBeStray(h, before)
-		if len(h.puts) == 0 || isStray || !hasMajority(h.epoch, before) || members[0].Conflicting() {
+		if len(h.puts) == 0 || isStray || !hasMajority(h.epoch, before) || conflicting(members[0]) {
 			continue
 		}
 		isAside := func(m *Machine) bool { return m.aside && familyOf(m) == h.epoch }
 		if slices.ContainsFunc(members, isAside) {
 			continue
 		}
-		overrules := w.ring.level1 && h.list.count() > 1
+		overrules := w.ring.level1 && h.list.Count() > 1
 		mayYield := !w.ring.level1 || members[0].cfg.HasFile || !w.isSingle(h)
 		isRival := func(o holding) bool {
 			_, isStray := w.mayBeStray(o, before)
@@ -508,4 +508,13 @@ func TestChoiceOutlastsItsDonor(t *testing.T) {
 	if b.Epoch() != 1e6+1 {
 		t.Errorf("COMMAND: b has the data %d", b.Epoch())
 	}
+}
+
+// conflicting reports whether two members had logs that conflict when the configuration began.
+func conflicting(m *Machine) bool {
+	return slices.ContainsFunc(m.states, func(s logSummary) bool {
+		return slices.ContainsFunc(m.states, func(o logSummary) bool {
+			return s.ClusterID() == o.ClusterID() && s.Conflicts(&o.Report) && o.Conflicts(&s.Report)
+		})
+	})
 }

@@ -3,12 +3,12 @@
 package replica
 
 import (
-	"cmp"
 	"errors"
 	"hash/crc32"
 	"slices"
 
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -19,10 +19,7 @@ import (
 // If all are absent, the chosen replica becomes the only voter.
 //
 // Absent daemons may come back with the old data, even with a majority of its voters. So the epoch of the new data says
-// that an operator has chosen it. precedence.go decides between the two.
-
-// bootstrapEpoch is the least epoch from n on for data that begins by itself.
-func bootstrapEpoch(n update.Epoch) update.Epoch { return n + n&1 }
+// that an operator has chosen it. Package choice decides between the two.
 
 // Errors of Recover.
 var (
@@ -54,7 +51,7 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	here := false
 	var list List
 	for _, voter := range m.recoveryVoters(from) {
-		v := Voter{voter, vacant}
+		v := Voter{Name: voter, ID: vacant}
 		if slices.Contains(m.members, voter) {
 			v, here = m.voter(voter), true
 		}
@@ -78,7 +75,7 @@ func (m *Machine) recoveryVoters(from string) []string {
 	case from == "":
 		return []string{m.cfg.Me}
 	}
-	return m.stateOf(from).list.Names()
+	return m.stateOf(from).List.Names()
 }
 
 // epochSpread is the range of the offset in recoveryEpoch: a second.
@@ -89,9 +86,9 @@ const epochSpread = 1_000_000
 // In another partition, a recovery or a conflict may take the least epoch after the same log. Two families with one
 // epoch would pass for one. An offset from the clock and the ring makes such a collision unlikely.
 func (m *Machine) recoveryEpoch(clock uint64) update.Epoch {
-	least := m.newestResisted() + 1 // this choice ends those conflicts
+	least := update.Epoch(1)
 	for i := range m.states {
-		least = max(least, m.states[i].epochAfter())
+		least = max(least, m.states[i].EpochAfter(), m.states[i].Resisted+1) // this choice ends those conflicts
 	}
 	epoch := update.Epoch(clock)
 	if epoch < least {
@@ -102,8 +99,8 @@ func (m *Machine) recoveryEpoch(clock uint64) update.Epoch {
 }
 
 // stateOf returns the state of a daemon that has a copy of the data; nil: it has none.
-func (m *Machine) stateOf(name string) *stateOf {
-	i := slices.IndexFunc(m.states, func(s stateOf) bool { return s.name == name && s.votes })
+func (m *Machine) stateOf(name string) *logSummary {
+	i := slices.IndexFunc(m.states, func(s logSummary) bool { return s.Name == name && s.HasLog })
 	if i < 0 {
 		return nil
 	}
@@ -115,20 +112,20 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	if !m.isOpenToCommands() {
 		return
 	}
-	var from logSummary
+	var from choice.Report
 	if p.to != "" {
 		s := m.stateOf(p.to)
 		if s == nil {
 			return
 		}
-		from = s.logSummary
+		from = s.Report
 	}
 	m.chosen = p.to
-	m.boundTo = p.epoch
-	if m.votes || p.list.hasName(m.cfg.Me) {
-		m.accepted = p.epoch
+	m.boundTo = p.Epoch
+	if m.votes || p.List.HasName(m.cfg.Me) {
+		m.accepted = p.Epoch
 	}
-	m.begin(from, p.epoch, p.list)
+	m.begin(from, p.Epoch, p.List)
 	m.acquire(fx)
 }
 
@@ -144,15 +141,15 @@ func (m *Machine) BeganWithoutAll() bool {
 
 // mayMissHolder reports whether a daemon with leases may be absent from an epoch that begins with a log. An empty
 // recovery does not know the earlier voters, and with Config.Join, none is named.
-func (m *Machine) mayMissHolder(from logSummary, epoch update.Epoch) bool {
-	isEmptyRecovery := epoch.IsRecovered() && from.length == 0
+func (m *Machine) mayMissHolder(from choice.Report, epoch update.Epoch) bool {
+	isEmptyRecovery := epoch.IsRecovered() && from.Length == 0
 	if m.missesDaemon() || (isEmptyRecovery && m.cfg.Join) {
 		return true
 	}
-	names := from.list.Names()
+	names := from.List.Names()
 	for i := range m.states {
-		if s := &m.states[i]; s.votes {
-			names = append(names, s.list.Names()...)
+		if s := &m.states[i]; s.HasLog {
+			names = append(names, s.List.Names()...)
 		}
 	}
 	return len(m.absentOf(names)) > 0
@@ -160,83 +157,11 @@ func (m *Machine) mayMissHolder(from logSummary, epoch update.Epoch) bool {
 
 // missesDaemon reports whether a daemon is absent that a member's configuration or log names.
 func (m *Machine) missesDaemon() bool {
-	misses := func(s stateOf) bool {
-		return s.daemons > uint64(len(m.members)) || len(m.absentOf(s.list.Names())) > 0
+	misses := func(s logSummary) bool {
+		return s.Configured > uint64(len(m.members)) || len(m.absentOf(s.List.Names())) > 0
 	}
 	return len(m.AbsentNamed()) > 0 || slices.ContainsFunc(m.states, misses)
 }
 
-// Copy describes a daemon's copy of the data.
-type Copy struct {
-	Name    string
-	Epoch   update.Epoch // when the data began, in microseconds; zero: the daemon has none
-	Updates uint64       // length of its log
-	Newest  bool         // no other copy is newer
-	Health  Health
-
-	Blank     bool // no user has changed the data
-	Unrelated bool // this copy and one of other data have updates that the other lacks
-}
-
-// compareCopies orders copies by how many updates they are likely to have. A damaged log can lack any entry, whatever
-// term it names. So it beats another log only if it is also longer.
-func (e *logSummary) compareCopies(f *logSummary) int {
-	switch {
-	case e.blank != f.blank:
-		return cmp.Compare(flag(f.blank), flag(e.blank))
-	case e.family() != f.family() && e.hasMoreThan(f) != f.hasMoreThan(e):
-		return cmp.Compare(flag(e.hasMoreThan(f)), flag(f.hasMoreThan(e)))
-	case e.family() != f.family():
-		return cmp.Compare(e.family(), f.family())
-	case e.outdates(f) != f.outdates(e):
-		return cmp.Compare(flag(e.outdates(f)), flag(f.outdates(e)))
-	case e.health == Damaged && f.health == Damaged:
-		return cmp.Compare(e.length, f.length)
-	case e.health == Damaged && e.length <= f.length:
-		return -1
-	case f.health == Damaged && f.length <= e.length:
-		return 1
-	}
-	return e.compare(f)
-}
-
-// isUnrelated reports whether two logs are of other families or have forked with other voters, and each has updates of
-// users that the other lacks.
-func (e *logSummary) isUnrelated(o stateOf) bool {
-	f := &o.logSummary
-	haveForked := (e.outdates(f) && f.divergesFrom(e)) || (f.outdates(e) && e.divergesFrom(f))
-	areApart := e.family() != f.family() || haveForked
-	return o.votes && areApart && e.hasMoreThan(f) && f.hasMoreThan(e)
-}
-
-// newestCopy returns the state with the most updates; nil: no member has a log. Data that is set aside comes last.
-func (m *Machine) newestCopy() (best *stateOf) {
-	for i := range m.states {
-		s := &m.states[i]
-		if !s.votes {
-			continue
-		}
-		if best == nil || cmp.Or(cmp.Compare(flag(best.Aside), flag(s.Aside)), s.compareCopies(&best.logSummary)) > 0 {
-			best = s
-		}
-	}
-	return best
-}
-
 // Copies lists the copies that the members of the present configuration had when it began, by name.
-func (m *Machine) Copies() []Copy {
-	best := m.newestCopy()
-	out := make([]Copy, 0, len(m.states))
-	for i := range m.states {
-		s := &m.states[i]
-		c := Copy{Name: s.name, Health: s.health}
-		if s.votes {
-			c.Epoch, c.Updates, c.Newest = s.epoch, uint64(s.length), s.compareCopies(&best.logSummary) == 0
-			c.Blank = s.usedThrough == 0 && s.health == Sound
-			c.Unrelated = slices.ContainsFunc(m.states, s.isUnrelated)
-		}
-		out = append(out, c)
-	}
-	slices.SortFunc(out, func(a, b Copy) int { return cmp.Compare(a.Name, b.Name) })
-	return out
-}
+func (m *Machine) Copies() []Copy { return m.decision.Copies() }

@@ -348,7 +348,7 @@ func TestConcurrentChangesOfVoters(t *testing.T) {
 	}
 	r.order(a, &first)
 	r.order(b, &second)
-	if !c.voters().hasName("c") || c.voters().hasName("b") {
+	if !c.voters().HasName("c") || c.voters().HasName("b") {
 		t.Errorf("ORDER: the voters are %v", c.voters())
 	}
 }

@@ -16,7 +16,7 @@ func TestLevel2AsReleased(t *testing.T) {
 		t.Errorf("FROZEN: level 2 has rules %d, want 5; rules 6 need level 3", RulesOf(evs.Level2))
 	}
 	want := level1Messages()["state with a file"]
-	want.kind, want.changed = kindLevel2State, 96
+	want.kind, want.LastChange = kindLevel2State, 96
 	sent := appendFullState(nil, want.kind, want.ring, &want.logSummary)
 	got, err := parse(testrelease.Frozen(t, testrelease.WithSites, "state", sent))
 	if err != nil || !reflect.DeepEqual(got, want) {

@@ -11,29 +11,31 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/lineage"
 )
 
 // level1Messages describes testdata/139d1700.txt.
 func level1Messages() map[string]message {
 	ring := evs.RingID{Seq: 2, Rep: 3}
 	state := func(aside, few, hasFile bool) message {
-		return message{kind: kindLevel1State, ring: ring, logSummary: logSummary{
-			id: 4, daemons: 5, votes: true, clock: 6, epoch: 7, lastTerm: evs.RingID{Seq: 1, Rep: 8}, length: 99,
-			wait: 3 * time.Second, list: List{Since: 10, Voters: []Voter{{"a", 4}, {"b", vacant}}},
-			health: Doubtful, committed: 98, lineage: Lineage{family: 11, from: 12, origins: []origin{{13, 14}}},
-			previous: List{Since: 9, Voters: []Voter{{"a", 4}}}, usedThrough: 97, boundTo: 15, base: 16,
-			Protection: Protection{UsedAt: 17, Resisted: 18, Aside: aside}, capacity: 19,
-			few: few, hasFile: hasFile, absent: []absentLease{{holder: 20, rest: time.Second}},
-		}}
+		return message{kind: kindLevel1State, ring: ring, logSummary: logSummary{Report: choice.Report{
+			ID: 4, Configured: 5, HasLog: true, Clock: 6, Epoch: 7, LastTerm: evs.RingID{Seq: 1, Rep: 8}, Length: 99,
+			List:   List{Since: 10, Voters: []Voter{{Name: "a", ID: 4}, {Name: "b", ID: vacant}}},
+			Health: Doubtful, Committed: 98, Lineage: Lineage{Family: 11, From: 12, Origins: []lineage.Origin{{Position: 13, Hash: 14}}},
+			Previous: List{Since: 9, Voters: []Voter{{Name: "a", ID: 4}}}, UsedThrough: 97, BoundTo: 15,
+			Protection:   Protection{UsedAt: 17, Resisted: 18, Aside: aside},
+			LacksMembers: few, HasFile: hasFile,
+		}, wait: 3 * time.Second, base: 16, capacity: 19, absent: []absentLease{{holder: 20, rest: time.Second}}}}
 	}
-	setAside := logSummary{Protection: Protection{Aside: true}}
+	setAside := logSummary{Report: choice.Report{Protection: Protection{Aside: true}}}
 	return map[string]message{
 		"state set aside":        state(true, false, false),
 		"state with few daemons": state(false, true, false),
 		"state with a file":      state(false, false, true),
 		"long tick":              {kind: kindLongTick, ring: ring, at: time.Minute, lease: 2 * time.Second},
-		"bootstrap":              {kind: kindBootstrap, ring: ring, logSummary: logSummary{clock: 6}},
+		"bootstrap":              {kind: kindBootstrap, ring: ring, logSummary: logSummary{Report: choice.Report{Clock: 6}}},
 		"abstain":                {kind: kindAbstain, ring: ring, logSummary: setAside},
 	}
 }
@@ -43,7 +45,7 @@ func encodeLevel1(m *message) []byte {
 	case kindLongTick:
 		return appendTick(m.ring, m.at, m.lease)
 	case kindBootstrap:
-		return binary.BigEndian.AppendUint64(appendHead(nil, m.kind, m.ring), m.clock)
+		return binary.BigEndian.AppendUint64(appendHead(nil, m.kind, m.ring), m.Clock)
 	case kindAbstain:
 		return append(appendHead(nil, m.kind, m.ring), flag(m.Aside))
 	default:

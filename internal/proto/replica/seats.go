@@ -29,7 +29,7 @@ func (m *Machine) reportedID() uint64 {
 // while it reports the ID zero. Otherwise it would lose its vote when the last older daemon stops.
 func (m *Machine) mustClaim(seat Voter) bool {
 	isOfAnotherCopy := seat.ID != 0 && m.id() != 0 && seat.ID != m.id()
-	return isOfAnotherCopy || !seat.names(m.voter(m.cfg.Me))
+	return isOfAnotherCopy || !seat.Names(m.voter(m.cfg.Me))
 }
 
 // claimSeat takes the next step towards the seat of this daemon.
@@ -64,7 +64,7 @@ func (m *Machine) isAboutToVacate(seat Voter) bool {
 		return false
 	}
 	others := slices.DeleteFunc(slices.Clone(m.voters().Voters), func(v Voter) bool { return v == seat })
-	return List{Voters: others}.majority(m.holds)
+	return List{Voters: others}.Majority(m.holds)
 }
 
 // awaitsClaim reports whether this daemon lacks its seat, or a vote is about to be missing.

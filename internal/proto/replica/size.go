@@ -30,7 +30,7 @@ func (m *Machine) SetCapacity(bytes int64) { m.capacity = bytes }
 func (m *Machine) Capacities() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for i := range m.states {
-			if !yield(m.states[i].name, m.states[i].capacity) {
+			if !yield(m.states[i].Name, m.states[i].capacity) {
 				return
 			}
 		}

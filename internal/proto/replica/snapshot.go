@@ -99,7 +99,7 @@ func (m *Machine) Compact(epoch update.Epoch, at update.Position, state [][]byte
 	for k+1 < len(m.lists) && m.lists[k+1].Since <= at {
 		k++
 	}
-	lineage := m.lineage.before(at)
-	lineage.family = m.logSummary().family()
+	lineage := m.lineage.Before(at)
+	lineage.Family = m.ownReport().ClusterID()
 	m.compact(newSnapshot(at, m.lists[k], lineage, state))
 }

@@ -25,7 +25,7 @@ func (m *Machine) VoterStates() []VoterState {
 		l = m.configured()
 	}
 	if m.state == StateCopying {
-		l = m.best.list
+		l = m.best.List
 	}
 	for _, v := range l.Voters {
 		complete := !m.isEnded() && m.holds(v) && !m.isAboutToVacate(v) && m.canWrite(v)
@@ -38,8 +38,8 @@ func (m *Machine) VoterStates() []VoterState {
 // newest copy, whatever its configuration lists.
 func (m *Machine) knownVoters() List {
 	if !m.votes && m.isOpenToCommands() && !m.AllBlank() {
-		if newest := m.newestCopy(); newest != nil && !newest.Aside {
-			return newest.list
+		if newest := m.decision.Newest; newest != nil && !newest.Aside {
+			return newest.List
 		}
 	}
 	return m.voters()
@@ -53,10 +53,10 @@ func (m *Machine) Voting() []string { return m.voters().Counting() }
 func (m *Machine) Quorum() (voters int, isKnown bool) {
 	l := m.voters()
 	if m.state == StateCopying {
-		l = m.best.list
+		l = m.best.List
 	}
-	if m.isDecided() && l.majority(func(v Voter) bool { return slices.Contains(m.members, v.Name) }) {
-		return l.count(), true
+	if m.isDecided() && l.Majority(func(v Voter) bool { return slices.Contains(m.members, v.Name) }) {
+		return l.Count(), true
 	}
 	return 0, m.isDecided() || m.state == StateWaiting
 }
@@ -79,29 +79,11 @@ func (m *Machine) Absent() (names []string) {
 // Else the members have different lists of voters.
 func (m *Machine) Undecided() (undecided, lost bool) {
 	undecided = m.state == StateWaiting
-	return undecided, undecided && slices.ContainsFunc(m.states, func(s stateOf) bool { return !s.blank })
+	return undecided, undecided && slices.ContainsFunc(m.states, func(s logSummary) bool { return !s.Blank })
 }
 
 // Unsound returns the names of the members whose health was h when the configuration began.
-func (m *Machine) Unsound(h Health) (names []string) {
-	for i := range m.states {
-		s := &m.states[i]
-		if s.health == h || h == Damaged && !s.votes && !s.blank { // see logSummary.unchecked
-			names = append(names, s.name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// Conflicting reports whether two members had logs that conflict when the configuration began.
-func (m *Machine) Conflicting() bool {
-	return slices.ContainsFunc(m.states, func(s stateOf) bool {
-		return slices.ContainsFunc(m.states, func(o stateOf) bool {
-			return s.family() == o.family() && s.conflicts(&o.logSummary) && o.conflicts(&s.logSummary)
-		})
-	})
-}
+func (m *Machine) Unsound(h Health) []string { return m.decision.Unhealthy(h) }
 
 // Needed reports that other voters of this configuration still copy the data or claim their seats, and would lose
 // the data without this replica.
@@ -116,7 +98,7 @@ func (m *Machine) Needed() bool {
 		return isOtherMember && lacksVote && !m.isAbstaining(v.Name)
 	}
 	staysVoting := func(v Voter) bool { return v.Name != m.cfg.Me && m.holds(v) && !m.isAboutToVacate(v) }
-	return slices.ContainsFunc(l.Voters, copies) && !l.majority(staysVoting)
+	return slices.ContainsFunc(l.Voters, copies) && !l.Majority(staysVoting)
 }
 
 // Complete reports whether updates commit, and this replica has stored the whole log. A voter must also have its seat.
@@ -129,7 +111,7 @@ func (m *Machine) Complete() bool {
 
 // SeesData reports whether a member of the present configuration has data, or has lost it to damage.
 func (m *Machine) SeesData() bool {
-	return m.votes || slices.ContainsFunc(m.states, func(s stateOf) bool { return s.votes || !s.blank })
+	return m.votes || slices.ContainsFunc(m.states, func(s logSummary) bool { return s.HasLog || !s.Blank })
 }
 
 // Agreed reports whether the present list of voters is committed.

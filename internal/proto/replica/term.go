@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -22,19 +23,21 @@ type attempt struct {
 	ring     evs.RingID
 	procs    []evs.ProcID
 	members  []string // names of procs
-	checks   bool     // all members offer FeatureDataChecks
-	recovery bool     // all members also offer FeatureDataRecovery
-	dated    bool     // all members also offer FeatureRules4, so their states have a Protection
-	level1   bool     // all members offer evs.Level1
-	level2   bool     // all members offer evs.Level2
-	rules    uint64   // the newest rules of the data that all members know
+	features evs.Features
+	checks   bool   // all members offer FeatureDataChecks
+	recovery bool   // all members also offer FeatureDataRecovery
+	dated    bool   // all members also offer FeatureRules4, so their states have a Protection
+	level1   bool   // all members offer evs.Level1
+	level2   bool   // all members offer evs.Level2
+	rules    uint64 // the newest rules of the data that all members know
 
-	states    []stateOf    // of the members, in the order of arrival
-	best      logSummary   // the log to continue
-	nextEpoch update.Epoch // epoch of this term; differs from best.epoch if a new epoch begins
-	family    update.Epoch // family of that epoch
-	chosen    string       // daemon with that log, by an operator's choice; empty: all daemons whose states have it
-	waiting   log          // entries of this configuration, to append to that log
+	states    []logSummary    // of the members, in the order of arrival
+	decision  choice.Decision // zero until all states have arrived
+	best      choice.Report   // the log to continue
+	nextEpoch update.Epoch    // epoch of this term; differs from best.epoch if a new epoch begins
+	family    update.Epoch    // family of that epoch
+	chosen    string          // daemon with that log, by an operator's choice; empty: all daemons whose states have it
+	waiting   log             // entries of this configuration, to append to that log
 	fetching  fetching
 	requests  []request // of other replicas, which wait for an answer
 
@@ -56,11 +59,6 @@ type attempt struct {
 	questions
 }
 
-type stateOf struct {
-	name string
-	logSummary
-}
-
 type holder struct {
 	Voter
 	through update.Position // it has the log up to this position, or inMemory
@@ -73,38 +71,37 @@ const inMemory = 1<<64 - 1
 // voter returns the daemon of this name in the present configuration. The ID is zero until its state has arrived.
 func (m *Machine) voter(name string) Voter {
 	v := Voter{Name: name}
-	if i := slices.IndexFunc(m.states, func(s stateOf) bool { return s.name == name }); i >= 0 {
-		v.ID = m.states[i].id
+	if i := slices.IndexFunc(m.states, func(s logSummary) bool { return s.Name == name }); i >= 0 {
+		v.ID = m.states[i].ID
 	}
 	return v
 }
 
 // holds reports whether a voter holds the log.
 func (m *Machine) holds(v Voter) bool {
-	return slices.ContainsFunc(m.holders, func(h holder) bool { return h.is(v) })
+	return slices.ContainsFunc(m.holders, func(h holder) bool { return h.Is(v) })
 }
 
-// logSummary describes the log of this replica.
-func (m *Machine) logSummary() *logSummary {
-	return &logSummary{
-		id: m.reportedID(), daemons: uint64(len(m.cfg.Named)), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm,
-		length: m.log.length, list: m.voters(), health: m.health, blank: m.health == Sound && m.isBlank(),
-		committed: m.committed, lineage: m.lineage, previous: m.previous(), changed: m.lastChange(),
+// ownReport describes the log of this replica.
+func (m *Machine) ownReport() *choice.Report {
+	return &choice.Report{
+		ID: m.reportedID(), Configured: uint64(len(m.cfg.Named)), HasLog: m.votes, Epoch: m.epoch, LastTerm: m.lastTerm,
+		Length: m.log.length, List: m.voters(), Health: m.health, Blank: m.health == Sound && m.isBlank(),
+		Committed: m.committed, Lineage: m.lineage, Previous: m.previous(), LastChange: m.lastChange(),
 	}
 }
 
 func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
-	if m.state != StateComparing || slices.ContainsFunc(m.states, func(s stateOf) bool { return s.name == from }) {
+	if m.state != StateComparing || slices.ContainsFunc(m.states, func(s logSummary) bool { return s.Name == from }) {
 		return
 	}
-	m.states = append(m.states, stateOf{from, *e})
+	e.Name = from
+	m.states = append(m.states, *e)
 	m.takeLeases(e)
 	if len(m.states) < len(m.members) {
 		return // the last one may know that an operator has given up the data of all others
 	}
-	hasLog := m.decide(fx) || m.bootstrap()
-	m.removeDisguises()
-	if hasLog {
+	if m.decide(fx) {
 		m.acquire(fx)
 	} else {
 		m.transition(StateWaiting)
@@ -143,7 +140,7 @@ func (m *Machine) takeHold(from string, t DiskError, through update.Position, fx
 		m.endTransfer(from)
 	}
 	v := m.voter(from)
-	i := slices.IndexFunc(m.holders, func(h holder) bool { return h.is(v) })
+	i := slices.IndexFunc(m.holders, func(h holder) bool { return h.Is(v) })
 	if i < 0 {
 		i = len(m.holders)
 		m.holders = append(m.holders, holder{Voter: v})
@@ -158,7 +155,7 @@ func (m *Machine) start() {
 	if !m.isInTerm() {
 		return
 	}
-	if m.voters().majority(m.holds) && m.now >= m.commitAfter {
+	if m.voters().Majority(m.holds) && m.now >= m.commitAfter {
 		m.transition(StateStarted)
 	} else {
 		m.transition(StateHolding)

@@ -62,7 +62,7 @@ func TestDisguiseMeetsItsEpoch(t *testing.T) {
 	r, a, b, c := recoveredBeside010(t, "")
 	r.form(a, b, c)
 	durable, _, _ := c.DurableState()
-	durable.Epoch += disguiseShift
+	durable.Epoch += 2 // the next recovered epoch
 	durable.Health = Damaged
 	c = New(c.cfg, durable)
 	r.form(a, b, c)
@@ -74,9 +74,9 @@ func TestDisguiseMeetsItsEpoch(t *testing.T) {
 // Older releases do not remove the disguise. They must not count the replica, copy from it, or bootstrap.
 func TestDisguiseForOlderReleases(t *testing.T) {
 	_, _, b, _ := recoveredBeside010(t, "")
-	e := restarted(b, Damaged).logSummary().unchecked()
-	hidesLog := e.epoch < b.epoch && e.lastTerm != b.lastTerm && e.list.count() == 0
-	if !hidesLog || !e.votes || !e.epoch.IsRecovered() || e.daemons < 1000 {
-		t.Errorf("the state is %+v", *e)
+	e := restarted(b, Damaged).ownReport().Disguised()
+	hidesLog := e.Epoch < b.epoch && e.LastTerm != b.lastTerm && e.List.Count() == 0
+	if !hidesLog || !e.HasLog || !e.Epoch.IsRecovered() || e.Configured < 1000 {
+		t.Errorf("the state is %+v", e)
 	}
 }

@@ -5,27 +5,16 @@ package replica
 import (
 	"time"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/update"
 )
 
 // An operator can choose other data while this replica is away. So the replica stores when users last changed its data,
-// and which choice that data has resisted. precedence.go decides by both.
+// and which choice that data has resisted. Package choice decides by both.
 
 // commitDelay is how long the disk may lack the fact that a user's update has committed. Usually the next update's
 // write carries it.
 const commitDelay = time.Second
-
-// Protection has the stored facts that keep an operator's choice from replacing data that is in use.
-type Protection struct {
-	// UsedAt is a time of this daemon's wall clock, in microseconds. No user's update in the log is later. Zero:
-	// unknown.
-	UsedAt uint64
-	// Resisted is the newest choice to which used data did not yield, as far as this daemon has seen; zero: none.
-	Resisted update.Epoch
-	// Aside says that the data has met other data with a quorum of several voters. It is not served, and not replaced,
-	// until an operator decides.
-	Aside bool
-}
 
 // lastUse is the time of the last update of a user.
 type lastUse struct {
@@ -65,7 +54,7 @@ func (m *Machine) advanceUse(now time.Duration) {
 
 // isStale reports whether the disk lacks facts of this file, although it has all entries.
 func (m *Machine) isStale(mark *Mark) bool {
-	hasCommittedLate := mark.usedAt != 0 && m.use.at > mark.usedAt+clockMargin/2
+	hasCommittedLate := mark.usedAt != 0 && m.use.at > mark.usedAt+choice.ClockMargin/2
 	hasNewRecord := m.resisted != mark.resisted || m.aside != mark.aside
 	return hasCommittedLate || hasNewRecord || min(m.use.due, m.committed) > mark.committed
 }

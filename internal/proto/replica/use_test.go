@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
@@ -313,7 +314,7 @@ func TestDiskLearnsOfCommit(t *testing.T) {
 		written("a")
 		w.time += syncTime
 		written("b")
-		if w.disks["a"].UsedAt+clockMargin/2 < w.clockOf("a") {
+		if w.disks["a"].UsedAt+choice.ClockMargin/2 < w.clockOf("a") {
 			t.Errorf("LATE: after a sync of %v, the disk has the time of the put's arrival", syncTime)
 		}
 		a.Advance(a.Deadline(), &Effects{})

@@ -22,53 +22,6 @@ func DefaultVoters(names []string) []string {
 	return names[:min(len(names), MaxVoters)]
 }
 
-// majority reports whether more than half of the voters that count are in a set.
-func (l List) majority(in func(Voter) bool) bool {
-	n := 0
-	for _, v := range l.Voters {
-		if v.ID != vacant && in(v) {
-			n++
-		}
-	}
-	return n >= l.need()
-}
-
-// hasName reports whether a daemon of this name is a voter, or has a vacant seat.
-func (l List) hasName(name string) bool {
-	return slices.ContainsFunc(l.Voters, func(v Voter) bool { return v.Name == name })
-}
-
-// need is the least number of voters that is a majority.
-func (l List) need() int { return l.count()/2 + 1 }
-
-// count is the number of voters that count.
-func (l List) count() (n int) {
-	for _, v := range l.Voters {
-		if v.ID != vacant {
-			n++
-		}
-	}
-	return n
-}
-
-// Names returns the names of the voters, and of the vacant seats.
-func (l List) Names() (names []string) {
-	for _, v := range l.Voters {
-		names = append(names, v.Name)
-	}
-	return names
-}
-
-// Counting returns the names of the voters that count.
-func (l List) Counting() (names []string) {
-	for _, v := range l.Voters {
-		if v.ID != vacant {
-			names = append(names, v.Name)
-		}
-	}
-	return names
-}
-
 // voters returns the list in force; before the data begins, the configured one.
 func (m *Machine) voters() List {
 	if len(m.lists) == 0 {
@@ -80,10 +33,23 @@ func (m *Machine) voters() List {
 // previous returns the previous list while a change to two voters is not committed; otherwise an empty list. A majority
 // of the previous list may have gone on without this change, and only one of the two voters need be part of it.
 func (m *Machine) previous() List {
-	if len(m.lists) < 2 || m.Agreed() || m.voters().count() != 2 {
+	if len(m.lists) < 2 || m.Agreed() || m.voters().Count() != 2 {
 		return List{}
 	}
 	return m.lists[len(m.lists)-2]
+}
+
+// lastChange returns the position after the last committed change of the voters; zero: there is none. An entry that
+// begins an epoch repeats the list. It counts as a change only if a snapshot hides the list before it.
+func (m *Machine) lastChange() update.Position {
+	for i, l := range slices.Backward(m.lists) {
+		isRepeated := i > 0 && slices.Equal(l.Voters, m.lists[i-1].Voters)
+		isFirst := l.Since == 1 || l.IsFirstSingle()
+		if l.Since <= m.committed && !isRepeated && !isFirst {
+			return l.Since
+		}
+	}
+	return 0
 }
 
 // configured returns Config.Voters as a list.
@@ -103,11 +69,11 @@ func (m *Machine) majorityHolds() update.Position {
 func (m *Machine) majorityOf(list List, position func(holder) update.Position) update.Position {
 	through := make([]update.Position, 0, MaxVoters)
 	for i := range m.holders {
-		if slices.ContainsFunc(list.Voters, m.holders[i].is) {
+		if slices.ContainsFunc(list.Voters, m.holders[i].Is) {
 			through = append(through, position(m.holders[i]))
 		}
 	}
-	need := list.need()
+	need := list.Need()
 	if len(through) < need {
 		return 0
 	}
@@ -117,8 +83,8 @@ func (m *Machine) majorityOf(list List, position func(holder) update.Position) u
 
 // OnDisk reports whether a majority of the voters writes updates to disk before they commit.
 func (m *Machine) OnDisk() bool {
-	return m.voters().majority(func(v Voter) bool {
-		return slices.ContainsFunc(m.holders, func(h holder) bool { return h.is(v) && h.through != inMemory })
+	return m.voters().Majority(func(v Voter) bool {
+		return slices.ContainsFunc(m.holders, func(h holder) bool { return h.Is(v) && h.through != inMemory })
 	})
 }
 
@@ -146,7 +112,7 @@ func (m *Machine) AddVoter(name string, fx *Effects) error {
 		return nil
 	case found:
 		return ErrVotes
-	case !slices.ContainsFunc(m.states, func(s stateOf) bool { return s.name == name }):
+	case !slices.ContainsFunc(m.states, func(s logSummary) bool { return s.Name == name }):
 		return ErrAway
 	case m.isAbstaining(name):
 		return ErrAbstains
@@ -179,15 +145,15 @@ func (m *Machine) whyNotStarted() error {
 // majority of one list has a daemon of each majority of the other.
 func (m *Machine) propose(voters []Voter, fx *Effects) error {
 	now := m.voters()
-	next := List{now.Since, voters}
+	next := List{Since: now.Since, Voters: voters}
 	switch {
 	case m.state != StateStarted:
 		return ErrNotStarted
 	case now.Since > m.committed:
 		return ErrChanging
-	case len(voters) > MaxVoters || next.count() == 0:
+	case len(voters) > MaxVoters || next.Count() == 0:
 		return ErrVoters
-	case !next.majority(m.holds):
+	case !next.Majority(m.holds):
 		return ErrNoMajority
 	}
 	b := next.Append([]byte{Op, byte(kindList)})

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
@@ -231,7 +232,7 @@ func (w *world) perform(d int, fx *Effects) {
 	w.noteResumption(m)
 	if dm.epoch != m.epoch {
 		voters := len(w.voters)
-		if len(m.lists) > 0 && m.lists[0].isFirstAlone() { // it has begun with the file from before a reload
+		if len(m.lists) > 0 && m.lists[0].IsFirstAlone() { // it has begun with the file from before a reload
 			voters = 1
 		}
 		w.begin(m.epoch, voters, dm.reading)
@@ -866,7 +867,7 @@ func (w *world) heal() {
 		w.reload(d)
 	}
 	c := w.regroup(set)
-	var best logSummary
+	var best choice.Report
 	here, voting, sound := map[Voter]bool{}, map[Voter]bool{}, map[Voter]bool{}
 	updates := false
 	doubts := false
@@ -884,24 +885,24 @@ func (w *world) heal() {
 			continue
 		}
 		m := w.daemons[d].replica
-		e := m.logSummary()
-		here[Voter{Name: w.names[d]}], updates = true, updates || !e.blank || !m.checks && e.length > 1
-		doubts = doubts || e.health == Doubtful && m.checks
-		if e.epoch.IsRecovered() {
-			chosen = max(chosen, e.epoch)
+		e := m.ownReport()
+		here[Voter{Name: w.names[d]}], updates = true, updates || !e.Blank || (!m.checks && e.Length > 1)
+		doubts = doubts || (e.Health == Doubtful && m.checks)
+		if e.Epoch.IsRecovered() {
+			chosen = max(chosen, e.Epoch)
 		}
-		if e.votes && e.health != Damaged {
-			if !best.votes || cmp.Or(cmp.Compare(e.epoch, best.epoch), e.compare(&best)) > 0 {
-				if e.epoch != best.epoch {
+		if e.HasLog && e.Health != Damaged {
+			if !best.HasLog || cmp.Or(cmp.Compare(e.Epoch, best.Epoch), e.LastTerm.Compare(best.LastTerm), cmp.Compare(e.Length, best.Length)) > 0 {
+				if e.Epoch != best.Epoch {
 					clear(voting)
 					clear(sound)
 				}
 				best = *e
 			}
-			if e.epoch == best.epoch {
-				voting[Voter{w.names[d], e.id}] = true
-				if e.health == Sound {
-					sound[Voter{w.names[d], e.id}] = true
+			if e.Epoch == best.Epoch {
+				voting[Voter{Name: w.names[d], ID: e.ID}] = true
+				if e.Health == Sound {
+					sound[Voter{Name: w.names[d], ID: e.ID}] = true
 				}
 			}
 		}
@@ -909,7 +910,7 @@ func (w *world) heal() {
 	count := func(list []Voter, in map[Voter]bool) (n int) {
 		for _, v := range list {
 			for other := range in {
-				if other.is(v) {
+				if other.Is(v) {
 					n++
 				}
 			}
@@ -920,24 +921,24 @@ func (w *world) heal() {
 		w.settleRivals(c)
 		return
 	}
-	if chosen > best.epoch {
+	if chosen > best.Epoch {
 		return // only a damaged daemon has the data that an operator has chosen
 	}
-	if doubts && count(best.list.Voters, voting) < best.list.count() {
+	if doubts && count(best.List.Voters, voting) < best.List.Count() {
 		voting = sound
 	}
-	if count(best.previous.Voters, voting) < best.previous.count() { // DATA-6: the removed voter may have the only copy
+	if count(best.Previous.Voters, voting) < best.Previous.Count() { // DATA-6: the removed voter may have the only copy
 		for d := range w.daemons {
-			e := w.daemons[d].replica.logSummary()
-			if doubts && e.health == Doubtful && (e.lastTerm != best.lastTerm || e.length < best.list.Since) {
-				delete(voting, Voter{w.names[d], e.id})
+			e := w.daemons[d].replica.ownReport()
+			if doubts && e.Health == Doubtful && (e.LastTerm != best.LastTerm || e.Length < best.List.Since) {
+				delete(voting, Voter{Name: w.names[d], ID: e.ID})
 			}
 		}
 	}
 	if w.isContested(set, &best) {
 		return // only an operator may give up one of the two
 	}
-	if stranded != 0 && count(best.list.Voters, voting) < best.list.need() {
+	if stranded != 0 && count(best.List.Voters, voting) < best.List.Need() {
 		w.settleStranded(c)
 		return
 	}
@@ -945,10 +946,12 @@ func (w *world) heal() {
 	for _, name := range w.voters {
 		first = append(first, Voter{Name: name})
 	}
-	for _, v := range best.list.Voters {
+	for _, v := range best.List.Voters {
 		last = append(last, Voter{Name: v.Name})
 	}
-	if n := len(last); count(best.list.Voters, voting) < best.list.need() && (updates || 2*len(here) <= w.listed || count(first, here) < len(first) || n > 0 && !slices.Equal(first, last)) {
+	listsDiffer := len(last) > 0 && !slices.Equal(first, last)
+	cannotBootstrap := updates || 2*len(here) <= w.listed || count(first, here) < len(first) || listsDiffer
+	if count(best.List.Voters, voting) < best.List.Need() && cannotBootstrap {
 		return // too many are away or have lost their memory: only an operator may continue
 	}
 	w.mustCommit(c)
@@ -992,7 +995,7 @@ func (w *world) mustCommit(c *conf) {
 		}
 	}
 	for d := range w.daemons {
-		w.logf("%s: %v, %d of %d committed, %+v", w.names[d], w.daemons[d].replica.State(), w.daemons[d].replica.Committed(), w.daemons[d].replica.Len(), w.daemons[d].replica.logSummary())
+		w.logf("%s: %v, %d of %d committed, %+v", w.names[d], w.daemons[d].replica.State(), w.daemons[d].replica.Committed(), w.daemons[d].replica.Len(), w.daemons[d].replica.ownReport())
 	}
 	w.fail("LIVE: all faults are over, and the replicas do not come to rest")
 }

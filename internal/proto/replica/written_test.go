@@ -11,7 +11,7 @@ import (
 // TestOlderSnapshot: a daemon takes over the log of another one, which begins before the snapshot on the daemon's own
 // disk. The disk must not lose the entries in between.
 func TestOlderSnapshot(t *testing.T) {
-	voters := List{1, []Voter{{"a", 1}}}
+	voters := List{Since: 1, Voters: []Voter{{Name: "a", ID: 1}}}
 	log := func(version uint64, base, length update.Position) *Machine {
 		m := &Machine{votes: true, version: version, epoch: 1, committed: 6, content: content{log: newLog(base), lists: []List{voters}}}
 		if base > 0 {

@@ -6,6 +6,9 @@ package update
 // and registrations of one epoch mean nothing in another.
 type Epoch uint64
 
+// Unrecovered returns the least epoch from e on for data that begins without an operator's choice.
+func (e Epoch) Unrecovered() Epoch { return e + e&1 }
+
 // IsRecovered reports whether an operator has let the data of this epoch take the place of older data. Package replica
 // chooses odd epochs for that.
 func (e Epoch) IsRecovered() bool { return e&1 == 1 }
