@@ -130,7 +130,7 @@ func (c *copyRun) stall() {
 	}
 	w.stats.Steps[copiesStalled]++
 	c.over = true // the spare daemon must end its own copies
-	keeps := func(h *host) bool { return h != c.receiver && presentReplica(h).KeepsSnapshot() }
+	keeps := func(h *host) bool { return h != c.receiver && presentReplica(h).Donor.KeepsSnapshot() }
 	c.await("DATA-18", "a stalled copy keeps its snapshot", time.Second, func() bool { return !slices.ContainsFunc(w.hosts, keeps) })
 	w.net.heal(w.now)
 }
@@ -148,8 +148,8 @@ func (c *copyRun) watch() {
 			continue
 		}
 		m := presentReplica(h)
-		if m.Queued() > most || m.KeepsSnapshot() && m.Bytes() > most {
-			w.fail("DATA-18", "%s has queued %d bytes, and keeps a log of %d bytes for a copy", h.name, m.Queued(), m.Bytes())
+		if m.Download.Queued() > most || m.Donor.KeepsSnapshot() && m.Bytes() > most {
+			w.fail("DATA-18", "%s has queued %d bytes, and keeps a log of %d bytes for a copy", h.name, m.Download.Queued(), m.Bytes())
 		}
 		for _, t := range m.Transfers() {
 			c.excused = c.excused || t.Trouble != replica.NoTrouble

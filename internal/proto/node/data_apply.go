@@ -126,7 +126,7 @@ func (m *Machine) queueEntries() {
 	d := &m.data
 	end := m.replica.Committed()
 	if m.awaitsCheckpoint() {
-		end = min(end, m.replica.Checkpoint())
+		end = min(end, m.replica.Donor.Checkpoint())
 	}
 	for d.next < end && d.unapplied < unappliedBytes {
 		var entries [][]byte

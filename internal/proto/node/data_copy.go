@@ -32,27 +32,27 @@ func (m *Machine) backlogLimit(snapshot int) int {
 
 // boundQueued drops the updates that wait for the end of this daemon's copy, if they are too many.
 func (m *Machine) boundQueued() {
-	if m.replica.Queued() > m.backlogLimit(m.replica.Downloaded().Snapshot) {
-		m.replica.DropQueued()
+	if m.replica.Download.Queued() > m.backlogLimit(m.replica.Download.Size().Snapshot) {
+		m.replica.Download.DropQueued()
 	}
 	// A donor with more memory may keep more entries than fit here. A newer snapshot has few after it.
-	size := m.replica.Downloaded()
+	size := m.replica.Download.Size()
 	newer := replica.Size{Snapshot: size.Snapshot, Entries: size.Snapshot / 2}
 	if size.Snapshot > 0 && !CanLoad(m.cfg.Memory, size) && CanLoad(m.cfg.Memory, newer) {
-		m.replica.RestartDownload()
+		m.replica.Download.Restart()
 	}
 }
 
 // awaitsCheckpoint reports whether package dataserver must stop at the replica's checkpoint.
 func (m *Machine) awaitsCheckpoint() bool {
-	at := m.replica.Checkpoint()
+	at := m.replica.Donor.Checkpoint()
 	return at != 0 && at != m.data.checkpoint && m.data.next <= at
 }
 
 // maybeCheckpoint asks for a snapshot when package dataserver has the entries up to the checkpoint.
 func (m *Machine) maybeCheckpoint() {
 	d := &m.data
-	if !m.awaitsCheckpoint() || d.next != m.replica.Checkpoint() {
+	if !m.awaitsCheckpoint() || d.next != m.replica.Donor.Checkpoint() {
 		return
 	}
 	d.checkpoint = d.next

@@ -57,7 +57,7 @@ func TestOutpacedCopy(t *testing.T) {
 	queued := 0
 	for range 20 {
 		overwrite()
-		queued = max(queued, receiver.replica.Queued())
+		queued = max(queued, receiver.replica.Download.Queued())
 		if queued > most || c.nodes[0].m.replica.Bytes() > most {
 			t.Fatalf("MEMORY: %d bytes wait at the receiver, and %d at a donor", queued, c.nodes[0].m.replica.Bytes())
 		}

@@ -72,9 +72,9 @@ func (m *Machine) lacksMemory() int64 {
 	if !shares.IsKnown(memory) {
 		return 0
 	}
-	copying := m.replica.State() == replica.StateCopying && !m.replica.Restarts()
-	if copying && !canCopy(memory, m.replica.Downloaded()) {
-		return MemoryFor(m.replica.Downloaded())
+	copying := m.replica.State() == replica.StateCopying && !m.replica.Download.Restarts()
+	if copying && !canCopy(memory, m.replica.Download.Size()) {
+		return MemoryFor(m.replica.Download.Size())
 	}
 	if bytes <= shares.Data.Of(memory)+data.ReserveBytes {
 		return 0

@@ -135,7 +135,7 @@ func (c *cluster) wantNoData(i int, text string) {
 	if s.Commits || !strings.Contains(s.Text, text) || !slices.Contains(c.notes, s.Text) {
 		c.t.Errorf("MEMORY: %+v, want %q, also in the log", s, text)
 	}
-	if m.replica.Size() != (replica.Size{}) || m.replica.Downloaded() != (replica.Size{}) || len(m.conf.Members) != len(c.nodes) {
+	if m.replica.Size() != (replica.Size{}) || m.replica.Download.Size() != (replica.Size{}) || len(m.conf.Members) != len(c.nodes) {
 		c.t.Errorf("MEMORY: it holds %+v, and has the members %s", m.replica.Size(), c.members(i))
 	}
 	x := c.dialData(i, fmt.Sprint("x", c.Now.Milliseconds()))

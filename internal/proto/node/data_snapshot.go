@@ -33,9 +33,9 @@ func (m *Machine) maybeSnapshot() {
 	}
 	size := m.replica.Size()
 	if size.Entries > m.backlogLimit(size.Snapshot) {
-		m.replica.ReleaseSnapshot(replica.Outpaced, &m.rfx)
+		m.replica.Donor.ReleaseSnapshot(replica.Outpaced, &m.rfx)
 	}
-	if !m.replica.KeepsSnapshot() {
+	if !m.replica.Donor.KeepsSnapshot() {
 		m.askSnapshot()
 	}
 }
@@ -52,7 +52,7 @@ func (m *Machine) HandleMemoryPressure(now time.Duration, fx *Effects) {
 	m.begin()
 	d := &m.data
 	isBusy := d.snapshotPending || (m.disk != nil && m.disk.IsSaving())
-	maySnapshot := d.fault == dataserver.NoFault && !isBusy && !m.replica.KeepsSnapshot()
+	maySnapshot := d.fault == dataserver.NoFault && !isBusy && !m.replica.Donor.KeepsSnapshot()
 	if maySnapshot && m.isWorthSnapshot() {
 		m.askSnapshot()
 		d.changed = true
@@ -102,7 +102,7 @@ func (m *Machine) advanceShrinking(now time.Duration) {
 	case d.shrink.due == 0 || now < d.shrink.due:
 	case d.fault != dataserver.NoFault:
 		d.shrink.due = 0
-	case d.snapshotPending || m.replica.KeepsSnapshot():
+	case d.snapshotPending || m.replica.Donor.KeepsSnapshot():
 		d.shrink.due = now + shrinkTime
 	default:
 		m.askSnapshot()

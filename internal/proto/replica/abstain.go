@@ -74,7 +74,7 @@ func (m *Machine) vouches(name string) bool {
 func (m *Machine) abstain(fx *Effects) {
 	m.abstains = true
 	m.boundTo = 0
-	m.waiting = log{}
+	m.Download.waiting = log{}
 	m.transition(StateWaiting)
 	if m.level1 {
 		fx.send(evs.Agreed, append(appendHead(nil, kindAbstain, m.ring), flag(m.aside)))

@@ -17,10 +17,9 @@ func (m *Machine) acquire(fx *Effects) {
 	m.accepted = m.family
 	m.waitForForgotten()
 	if !m.hasBest() {
-		m.beginDownload()
-		from, until, _ := m.firstGap()
-		if from < until {
-			m.fetch(fx)
+		kept, ok := m.keeps()
+		g := goal{best: m.best, nextEpoch: m.nextEpoch, chosen: m.chosen, states: m.states, anew: !ok, kept: kept}
+		if !m.Download.begin(g, fx) {
 			return
 		}
 	}
@@ -36,19 +35,19 @@ func (m *Machine) adopt(fx *Effects) {
 	switch {
 	case m.best.Length == 0:
 		sure = m.clear()
-	case !m.fetching.active:
+	case !m.Download.active:
 		if m.nextEpoch != m.epoch { // an operator gives up the updates after the best log
 			m.committed = min(m.committed, m.best.Length)
 			sure = m.committed
 		}
 		m.truncate(m.best.Length)
 	default:
-		if m.fetching.anew {
+		if m.Download.anew {
 			sure = m.clear()
 		}
 		m.installDownload(fx)
 	}
-	m.extend(&m.waiting)
+	m.extend(&m.Download.waiting)
 	if m.nextEpoch == m.epoch {
 		m.rememberFamily(family)
 	}
@@ -61,9 +60,7 @@ func (m *Machine) adopt(fx *Effects) {
 	}
 	m.version++
 	m.noteLosses(own, &old, sure)
-	m.download = download{}
-	m.fetching = fetching{}
-	m.waiting = log{}
+	m.Download = Download{env: &m.env}
 	m.boundTo = 0
 	m.accepted = 0
 	m.aside = false
@@ -75,16 +72,16 @@ func (m *Machine) adopt(fx *Effects) {
 	}
 	m.start()
 	m.commit()
-	m.answerRequests(fx)
+	m.Donor.answerRequests(&m.content, fx)
 }
 
 // installDownload continues the entries that the replica keeps with those that it has downloaded.
 func (m *Machine) installDownload(fx *Effects) {
-	d := &m.download
+	d := &m.Download
 	if d.hasSnapshot() {
 		m.install(d.snapshot)
 	} else {
-		m.truncate(m.fetching.kept)
+		m.truncate(m.Download.kept)
 	}
 	for i := range d.runs {
 		m.extend(&d.runs[i])
@@ -129,7 +126,7 @@ func (m *Machine) clear() (base update.Position) {
 // install replaces the log by the snapshot of another replica. Its entries are committed, because they were applied.
 func (m *Machine) install(s *Snapshot) {
 	if m.checks {
-		s.Lineage = m.download.lineage.Before(s.At)
+		s.Lineage = m.Download.lineage.Before(s.At)
 		s.Lineage.Family = m.family
 	}
 	if s.At < m.committed {
@@ -158,4 +155,21 @@ func (m *Machine) keeps() (length update.Position, ok bool) {
 		return 0, false
 	}
 	return m.committed, true
+}
+
+// takeFetch takes a request for any donor.
+func (m *Machine) takeFetch(from string, p *message, fx *Effects) {
+	if p.parts == 0 {
+		m.Donor.endTransfer(from)
+		return
+	}
+	if p.kind == kindWant {
+		p.until = m.best.Length
+	}
+	// The entries before the checkpoint must commit without the receiver.
+	hasLog := func(v Voter) bool { return v.Name != from && m.stateOf(v.Name) != nil }
+	if m.voters().Majority(hasLog) {
+		m.Donor.maybeCheckpoint(from, p, &m.content, m.Delivered())
+	}
+	m.Donor.takeRequest(from, p, &m.content, fx)
 }

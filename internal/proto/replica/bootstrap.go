@@ -51,7 +51,7 @@ func (m *Machine) AllBlank() bool { return !m.decision.HasData }
 // CheckBootstrap returns the error with which Bootstrap would refuse.
 func (m *Machine) CheckBootstrap() error {
 	switch {
-	case m.isDecided() || m.abstains || !m.AllBlank():
+	case m.state.isDecided() || m.abstains || !m.AllBlank():
 		return ErrExists
 	case m.state != StateWaiting:
 		return ErrComparing

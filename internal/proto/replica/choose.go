@@ -84,14 +84,7 @@ func (m *Machine) open(best choice.Report, epoch, family update.Epoch, first ...
 	if m.dated && followsOtherData {
 		first = append(first, data.AppendLockWait([]byte{byte(kindUpdate)}))
 	}
-	next := newLog(best.Length)
-	for _, e := range first {
-		next.append(e)
-	}
-	for e := range m.waiting.from(0) {
-		next.append(e)
-	}
-	m.waiting = next
+	m.Download.prepend(best.Length, first)
 }
 
 // isFirstData reports whether no data can have existed before an epoch that begins with this log.

@@ -183,10 +183,10 @@ func (w *world) judgeHealth(d int, fx *Effects) {
 	dm := &w.daemons[d]
 	m := dm.replica
 	w.noteLists(fx)
-	if m.health == Damaged && !m.isEnded() {
+	if m.health == Damaged && !m.state.isEnded() {
 		w.damaged[m.ring] = true
 	}
-	if m.isDecided() && w.damaged[m.ring] && m.best.Length == 0 && !m.nextEpoch.IsRecovered() {
+	if m.state.isDecided() && w.damaged[m.ring] && m.best.Length == 0 && !m.nextEpoch.IsRecovered() {
 		w.fail("EMPTY: data begins in %v, beside a damaged daemon", m.ring)
 	}
 	w.few = w.few || (len(m.lists) > 0 && m.voters().Count() < 2)

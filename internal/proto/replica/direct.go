@@ -52,7 +52,7 @@ func (m *Machine) SetRetransmit(d time.Duration) { m.retransmit = d }
 
 // WritesEarly reports whether the disk needs HandleReceived. The owner may also call that while HasLease or Reading is
 // true.
-func (m *Machine) WritesEarly() bool { return m.directHolds && m.cfg.Durable && m.isInTerm() }
+func (m *Machine) WritesEarly() bool { return m.directHolds && m.cfg.Durable && m.state.isInTerm() }
 
 // HandleReceived takes a Safe message between replicas before its delivery. The owner passes these messages in their
 // order, and skips none. After false, it must wait until that message is delivered.
@@ -75,7 +75,7 @@ func (m *Machine) Delivered() update.Position { return m.log.length - m.early }
 
 // HandleDirect takes a datagram of another replica.
 func (m *Machine) HandleDirect(now time.Duration, d evs.Direct, fx *Effects) {
-	if m.isEnded() || d.Ring != m.ring {
+	if m.state.isEnded() || d.Ring != m.ring {
 		return
 	}
 	m.now = now

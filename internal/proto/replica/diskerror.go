@@ -48,7 +48,7 @@ func (m *Machine) HandleDiskError(t DiskError, fx *Effects) {
 }
 
 func (m *Machine) tellDiskError(fx *Effects) {
-	if m.diskError != NoDiskError && !m.isEnded() {
+	if m.diskError != NoDiskError && !m.state.isEnded() {
 		m.repeatHold(fx)
 		m.errorsSent++
 		fx.send(evs.Agreed, appendHold(nil, m.ring, m.diskError, 0))
@@ -68,7 +68,7 @@ func (m *Machine) tellRoom(fx *Effects) {
 	if m.lowSpace {
 		through = 1
 	}
-	if m.checks && !m.isEnded() {
+	if m.checks && !m.state.isEnded() {
 		fx.send(evs.Agreed, appendHold(nil, m.ring, diskShort, through))
 	}
 }

@@ -53,8 +53,10 @@ type transfer struct {
 	snapshot update.Position // of the last request that named one
 }
 
-// donorState is the state of a replica about copies. It lasts from one configuration to the next.
-type donorState struct {
+// Donor is the state of a replica about copies. It lasts from one configuration to the next.
+type Donor struct {
+	*env
+	requests  []request // of the present configuration, which wait for an answer
 	transfers []transfer
 	released  bool // the next snapshot may replace the present one all the same
 
@@ -69,57 +71,47 @@ type request struct {
 	message
 }
 
-// Transfers returns the copies that members make.
-func (m *Machine) Transfers() (list []Transfer) {
-	for _, t := range m.transfers {
-		if slices.Contains(m.members, t.Name) {
-			list = append(list, t.Transfer)
-		}
-	}
-	return list
-}
-
 // KeepsSnapshot reports whether a copy may need the snapshot and the entries after it. Compact then takes only the
 // checkpoint.
-func (m *Machine) KeepsSnapshot() bool { return !m.released && m.hasCopyBeside(m.cfg.Me) }
+func (d *Donor) KeepsSnapshot() bool { return !d.released && d.hasCopyBeside(d.cfg.Me) }
 
 // hasCopyBeside reports whether another replica than the named one makes progress with a copy.
-func (m *Machine) hasCopyBeside(name string) bool {
-	return slices.ContainsFunc(m.transfers, func(t transfer) bool { return t.stallAt != 0 && t.Name != name })
+func (d *Donor) hasCopyBeside(name string) bool {
+	return slices.ContainsFunc(d.transfers, func(t transfer) bool { return t.stallAt != 0 && t.Name != name })
 }
 
 // ReleaseSnapshot lets the next snapshot replace the present one, although copies may have to begin again.
-func (m *Machine) ReleaseSnapshot(why Trouble, fx *Effects) {
-	if !m.KeepsSnapshot() {
+func (d *Donor) ReleaseSnapshot(why Trouble, fx *Effects) {
+	if !d.KeepsSnapshot() {
 		return
 	}
-	m.released = true
-	for i := range m.transfers {
-		if m.transfers[i].stallAt != 0 {
-			m.report(&m.transfers[i], why, fx)
+	d.released = true
+	for i := range d.transfers {
+		if d.transfers[i].stallAt != 0 {
+			d.report(&d.transfers[i], why, fx)
 		}
 	}
 }
 
-func (m *Machine) report(t *transfer, why Trouble, fx *Effects) {
+func (d *Donor) report(t *transfer, why Trouble, fx *Effects) {
 	t.Trouble = why
-	if t.Donor == m.cfg.Me {
+	if t.Donor == d.cfg.Me {
 		fx.Troubles = append(fx.Troubles, t.Transfer)
 	}
 }
 
 // Checkpoint returns the position at which the owner should make a snapshot; zero: there is none.
-func (m *Machine) Checkpoint() update.Position { return m.checkpoint }
+func (d *Donor) Checkpoint() update.Position { return d.checkpoint }
 
 // noteProgress returns the copy of a replica, which has just made progress.
-func (m *Machine) noteProgress(name string) *transfer {
-	i := slices.IndexFunc(m.transfers, func(t transfer) bool { return t.Name == name })
+func (d *Donor) noteProgress(name string) *transfer {
+	i := slices.IndexFunc(d.transfers, func(t transfer) bool { return t.Name == name })
 	if i < 0 {
-		i = len(m.transfers)
-		m.transfers = append(m.transfers, transfer{Transfer: Transfer{Name: name}})
+		i = len(d.transfers)
+		d.transfers = append(d.transfers, transfer{Transfer: Transfer{Name: name}})
 	}
-	t := &m.transfers[i]
-	t.stallAt = m.now + stallTime
+	t := &d.transfers[i]
+	t.stallAt = d.now + stallTime
 	if t.Trouble == Stalled {
 		t.Trouble = NoTrouble
 	}
@@ -127,8 +119,8 @@ func (m *Machine) noteProgress(name string) *transfer {
 }
 
 // watchPart notes the progress that a part makes.
-func (m *Machine) watchPart(p *message) {
-	t := m.noteProgress(p.to)
+func (d *Donor) watchPart(p *message) {
+	t := d.noteProgress(p.to)
 	if p.kind == kindSnapshot {
 		t.Size = int(min(p.size, MaxSnapshotBytes))
 		t.Entries = 0
@@ -136,8 +128,8 @@ func (m *Machine) watchPart(p *message) {
 }
 
 // watchRequest notes the progress that a request shows.
-func (m *Machine) watchRequest(from string, p *message) {
-	t := m.noteProgress(from)
+func (d *Donor) watchRequest(from string, p *message) {
+	t := d.noteProgress(from)
 	t.Donor = p.to
 	if p.offset == 0 {
 		t.Entries = uint64(max(p.until, p.from) - p.from)
@@ -152,72 +144,62 @@ func (m *Machine) watchRequest(from string, p *message) {
 }
 
 // endTransfer forgets the copy of a replica that has adopted the log.
-func (m *Machine) endTransfer(name string) {
-	m.transfers = slices.DeleteFunc(m.transfers, func(t transfer) bool { return t.Name == name })
+func (d *Donor) endTransfer(name string) {
+	d.transfers = slices.DeleteFunc(d.transfers, func(t transfer) bool { return t.Name == name })
 }
 
-// takeFetch takes a request for any donor.
-func (m *Machine) takeFetch(from string, p *message, fx *Effects) {
-	if p.parts == 0 {
-		m.endTransfer(from)
-		return
-	}
-	if p.kind == kindWant {
-		p.until = m.best.Length
-	}
-	m.maybeCheckpoint(from, p)
-	m.watchRequest(from, p)
-	if p.to == m.cfg.Me {
-		m.requests = append(m.requests, request{from, *p})
-		m.answerRequests(fx)
+// takeRequest takes a request for any donor.
+func (d *Donor) takeRequest(from string, p *message, c *content, fx *Effects) {
+	d.watchRequest(from, p)
+	if p.to == d.cfg.Me {
+		d.requests = append(d.requests, request{from, *p})
+		d.answerRequests(c, fx)
 	}
 }
+
+// dropRequests forgets the requests of a configuration that has ended.
+func (d *Donor) dropRequests() { d.requests = nil }
 
 // maybeCheckpoint begins a checkpoint for the first request of a snapshot, unless that would restart another copy. A
 // recent checkpoint serves again, so a daemon that restarts again and again causes few snapshots.
-func (m *Machine) maybeCheckpoint(from string, p *message) {
-	first := m.recovery && p.offset == 0 && p.from < m.base()
-	if !first || !m.isInTerm() || m.checkpoint != 0 || m.hasCopyBeside(from) {
+func (d *Donor) maybeCheckpoint(from string, p *message, c *content, delivered update.Position) {
+	first := d.recovery && p.offset == 0 && p.from < c.base()
+	if !first || !d.state.isInTerm() || d.checkpoint != 0 || d.hasCopyBeside(from) {
 		return
 	}
-	// The entries before the checkpoint must commit without the receiver.
-	hasLog := func(v Voter) bool { return v.Name != from && m.stateOf(v.Name) != nil }
-	if !m.voters().Majority(hasLog) {
-		return
-	}
-	size := m.Size()
-	recent := m.lastCheckpoint == m.base() && size.Entries <= size.Snapshot/2
+	size := sizeOf(c.snapshot, &c.log)
+	recent := d.lastCheckpoint == c.base() && size.Entries <= size.Snapshot/2
 	if !recent {
-		m.checkpoint = m.Delivered()
-		m.answerAt = m.now + checkpointTime
+		d.checkpoint = delivered
+		d.answerAt = d.now + checkpointTime
 	}
 }
 
 // noteSnapshot reports whether a snapshot may replace the present one, and notes that it does.
-func (m *Machine) noteSnapshot(at update.Position) bool {
+func (d *Donor) noteSnapshot(at update.Position) bool {
 	switch {
-	case at == m.checkpoint:
-		m.lastCheckpoint = at
-		m.checkpoint = 0
-		m.answerAt = m.now
-	case m.KeepsSnapshot():
+	case at == d.checkpoint:
+		d.lastCheckpoint = at
+		d.checkpoint = 0
+		d.answerAt = d.now
+	case d.KeepsSnapshot():
 		return false
 	}
-	m.released = false
+	d.released = false
 	return true
 }
 
 // answerRequests gives the batches that this replica can give.
-func (m *Machine) answerRequests(fx *Effects) {
-	if !m.isInTerm() {
+func (d *Donor) answerRequests(c *content, fx *Effects) {
+	if !d.state.isInTerm() {
 		return
 	}
-	m.requests = slices.DeleteFunc(m.requests, func(r request) bool {
+	d.requests = slices.DeleteFunc(d.requests, func(r request) bool {
 		switch {
-		case r.from >= m.base():
-			m.giveEntries(&r, fx)
-		case m.checkpoint == 0:
-			m.giveSnapshot(&r, fx)
+		case r.from >= c.base():
+			d.giveEntries(&r, c, fx)
+		case d.checkpoint == 0:
+			d.giveSnapshot(&r, c, fx)
 		default:
 			return false
 		}
@@ -226,17 +208,17 @@ func (m *Machine) answerRequests(fx *Effects) {
 }
 
 // giveEntries sends a batch of entries. A large one exceeds a whole batch, so the parts after it are empty.
-func (m *Machine) giveEntries(r *request, fx *Effects) {
+func (d *Donor) giveEntries(r *request, c *content, fx *Effects) {
 	next := r.from
-	until := min(r.until, m.log.length)
+	until := min(r.until, c.log.length)
 	if next > until {
 		return
 	}
 	end := until
 	for range r.parts {
-		b := appendTransfer(nil, kindCopy, m.ring, next, r.sender)
-		for first := next; next < end && (next == first || len(b) < m.cfg.PartBytes); next++ {
-			e := m.log.at(next)
+		b := appendTransfer(nil, kindCopy, d.ring, next, r.sender)
+		for first := next; next < end && (next == first || len(b) < d.cfg.PartBytes); next++ {
+			e := c.log.at(next)
 			if len(e) > data.LargeBytes {
 				end = next + 1
 			}
@@ -250,8 +232,8 @@ func (m *Machine) giveEntries(r *request, fx *Effects) {
 }
 
 // giveSnapshot sends a batch of the snapshot. It begins again if the receiver has parts of another one.
-func (m *Machine) giveSnapshot(r *request, fx *Effects) {
-	s := m.snapshot
+func (d *Donor) giveSnapshot(r *request, c *content, fx *Effects) {
+	s := c.snapshot
 	offset := 0
 	if r.snapshot == s.At && r.offset <= uint64(s.Length) {
 		offset = int(r.offset)
@@ -260,41 +242,41 @@ func (m *Machine) giveSnapshot(r *request, fx *Effects) {
 		offset = 0
 	}
 	for range r.parts {
-		b := appendTransfer(nil, kindSnapshot, m.ring, s.At, r.sender)
+		b := appendTransfer(nil, kindSnapshot, d.ring, s.At, r.sender)
 		b = binary.BigEndian.AppendUint64(b, uint64(s.Length))
 		b = s.List.Append(binary.BigEndian.AppendUint64(b, uint64(offset)))
-		fx.send(evs.Agreed, s.append(b, offset, m.cfg.PartBytes))
-		offset += m.cfg.PartBytes
+		fx.send(evs.Agreed, s.append(b, offset, d.cfg.PartBytes))
+		offset += d.cfg.PartBytes
 		if offset >= s.Length {
 			return
 		}
 	}
 }
 
-// advanceDonor handles the timers of donorDeadline.
-func (m *Machine) advanceDonor(fx *Effects) {
-	if m.answerAt != 0 && m.answerAt <= m.now {
-		m.answerAt = 0
-		m.checkpoint = 0
-		m.answerRequests(fx)
+// advance handles the timers of deadline.
+func (d *Donor) advance(c *content, fx *Effects) {
+	if d.answerAt != 0 && d.answerAt <= d.now {
+		d.answerAt = 0
+		d.checkpoint = 0
+		d.answerRequests(c, fx)
 	}
-	for i := range m.transfers {
-		t := &m.transfers[i]
-		if t.stallAt != 0 && t.stallAt <= m.now {
+	for i := range d.transfers {
+		t := &d.transfers[i]
+		if t.stallAt != 0 && t.stallAt <= d.now {
 			t.stallAt = 0
-			m.report(t, Stalled, fx)
+			d.report(t, Stalled, fx)
 		}
 	}
-	m.transfers = slices.DeleteFunc(m.transfers, func(t transfer) bool {
-		return t.stallAt == 0 && !slices.Contains(m.members, t.Name)
+	d.transfers = slices.DeleteFunc(d.transfers, func(t transfer) bool {
+		return t.stallAt == 0 && !slices.Contains(d.members, t.Name)
 	})
 }
 
-// donorDeadline is when a checkpoint is over, or a copy stalls; zero: never.
-func (m *Machine) donorDeadline() time.Duration {
-	deadline := m.answerAt
-	for i := range m.transfers {
-		deadline = evs.Sooner(deadline, m.transfers[i].stallAt)
+// deadline is when a checkpoint is over, or a copy stalls; zero: never.
+func (d *Donor) deadline() time.Duration {
+	deadline := d.answerAt
+	for i := range d.transfers {
+		deadline = evs.Sooner(deadline, d.transfers[i].stallAt)
 	}
 	return deadline
 }

@@ -15,8 +15,12 @@ import (
 // entries after it. Meanwhile it queues the updates that the order delivers. With evs.FeatureDataRecovery, it keeps all
 // these pieces for the next configuration, and then fetches only the gaps between them. fetch.go has the requests.
 
-// download has pieces of another replica's log.
-type download struct {
+// Download has pieces of another replica's log.
+type Download struct {
+	*env
+	fetching
+	waiting log // entries of this configuration, to append to the chosen log
+
 	snapshot *Snapshot // the parts so far; nil: none
 	size     int       // of the whole snapshot
 	checksum uint32    // of the parts so far
@@ -34,34 +38,36 @@ type download struct {
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // hasSnapshot reports whether the snapshot is complete.
-func (d *download) hasSnapshot() bool { return d.snapshot != nil && d.snapshot.Length == d.size }
+func (d *Download) hasSnapshot() bool { return d.snapshot != nil && d.snapshot.Length == d.size }
 
-// beginDownload prepares the download of the chosen log, and keeps the earlier pieces that belong to it.
-func (m *Machine) beginDownload() {
-	from, ok := m.keeps()
-	m.fetching = fetching{active: true, anew: !ok, kept: from}
-	d := &m.download
-	valid := m.validPieces()
-	if d.snapshot != nil && (d.snapshot.At > valid || d.snapshot.At <= from) {
+// begin begins the download of the chosen log, and keeps the earlier pieces that belong to it.
+func (d *Download) begin(g goal, fx *Effects) (isComplete bool) {
+	d.fetching = fetching{active: true, goal: g}
+	valid := d.validPieces()
+	if d.snapshot != nil && (d.snapshot.At > valid || d.snapshot.At <= d.kept) {
 		d.snapshot = nil
 	}
 	d.runs = slices.DeleteFunc(d.runs, func(run log) bool { return run.base >= valid })
 	for i := range d.runs {
 		d.runs[i].cut(valid)
 	}
-	d.term = m.ring
-	d.epoch = m.nextEpoch
-	d.source = m.best
-	d.lineage = m.best.Lineage.Before(m.best.Length)
-	for p := m.waiting.base; p < m.waiting.length; p++ {
-		noteOrigin(&d.lineage, p, m.waiting.at(p))
+	d.term = d.ring
+	d.epoch = d.nextEpoch
+	d.source = d.best
+	d.lineage = d.best.Lineage.Before(d.best.Length)
+	for p := d.waiting.base; p < d.waiting.length; p++ {
+		noteOrigin(&d.lineage, p, d.waiting.at(p))
 	}
+	from, until, _ := d.firstGap()
+	if from < until {
+		d.fetch(fx)
+	}
+	return from == until
 }
 
 // validPieces returns the position up to which the chosen log has the pieces of an earlier configuration.
-func (m *Machine) validPieces() update.Position {
-	d := &m.download
-	if !m.recovery || d.epoch != m.nextEpoch {
+func (d *Download) validPieces() update.Position {
+	if !d.recovery || d.epoch != d.nextEpoch {
 		return 0
 	}
 	// Lineages miss the terms of older releases. So they confirm only committed entries.
@@ -69,33 +75,43 @@ func (m *Machine) validPieces() update.Position {
 	if d.snapshot != nil {
 		certain = max(certain, d.snapshot.At)
 	}
-	switch m.best.LastTerm {
+	switch d.best.LastTerm {
 	case d.term:
 		certain = d.length
 	case d.source.LastTerm:
 		certain = d.source.Length
 	}
 	seen := choice.Report{Lineage: d.lineage, Length: d.length}
-	return min(certain, seen.Shared(&m.best))
+	return min(certain, seen.Shared(&d.best))
 }
 
-// suspendDownload keeps the queued entries when a configuration has ended.
-func (m *Machine) suspendDownload() {
-	if !m.fetching.active {
-		return
+// prepend puts the first entries of a term before the queued ones. They continue a log of this length.
+func (d *Download) prepend(length update.Position, first [][]byte) {
+	next := newLog(length)
+	for _, e := range first {
+		next.append(e)
 	}
-	d := &m.download
-	d.length = m.waiting.length
-	if m.waiting.bytes > 0 {
-		d.runs = append(d.runs, m.waiting)
+	for e := range d.waiting.from(0) {
+		next.append(e)
 	}
+	d.waiting = next
+}
+
+// suspend empties the queue when a configuration has ended. An active download keeps these entries as a piece.
+func (d *Download) suspend() {
+	if d.active {
+		d.length = d.waiting.length
+		if d.waiting.bytes > 0 {
+			d.runs = append(d.runs, d.waiting)
+		}
+	}
+	d.fetching, d.waiting = fetching{}, log{}
 }
 
 // firstGap returns the first entries that the replica lacks. from equals until if it has the whole log. later is the
 // index of the first run after the gap.
-func (m *Machine) firstGap() (from, until update.Position, later int) {
-	d := &m.download
-	from = m.fetching.kept
+func (d *Download) firstGap() (from, until update.Position, later int) {
+	from = d.kept
 	if d.hasSnapshot() {
 		from = d.snapshot.At
 	}
@@ -106,29 +122,28 @@ func (m *Machine) firstGap() (from, until update.Position, later int) {
 		}
 		from = max(from, run.length)
 	}
-	return from, max(from, m.waiting.base), len(d.runs)
+	return from, max(from, d.waiting.base), len(d.runs)
 }
 
 // takePart takes a part of any replica's copy.
-func (m *Machine) takePart(from string, p *message, fx *Effects) {
-	m.watchPart(p)
-	awaited := p.to == m.cfg.Me && m.state == StateCopying && from == m.fetching.donor
+func (d *Download) takePart(from string, p *message, fx *Effects) (isComplete bool) {
+	awaited := p.to == d.cfg.Me && d.state == StateCopying && from == d.donor
 	switch {
 	case !awaited:
+		return false
 	case p.kind == kindCopy:
-		m.takeCopy(p, fx)
+		return d.takeCopy(p, fx)
 	default:
-		m.takeSnapshot(p, fx)
+		return d.takeSnapshot(p, fx)
 	}
 }
 
 // takeCopy takes entries from the donor.
-func (m *Machine) takeCopy(p *message, fx *Effects) {
-	from, _, later := m.firstGap()
+func (d *Download) takeCopy(p *message, fx *Effects) (isComplete bool) {
+	from, _, later := d.firstGap()
 	if p.from != from {
-		return
+		return false
 	}
-	d := &m.download
 	if later == 0 || d.runs[later-1].length != from {
 		d.runs = slices.Insert(d.runs, later, newLog(from))
 		later++
@@ -138,19 +153,18 @@ func (m *Machine) takeCopy(p *message, fx *Effects) {
 	for len(r.Rest) > 0 {
 		e := r.Take(int(r.Uint32()))
 		if len(e) == 0 {
-			return
+			return false
 		}
 		run.append(e)
 	}
-	m.notePart(len(p.entries), run.length >= m.fetching.until, fx)
+	return d.notePart(len(p.entries), run.length >= d.until, fx)
 }
 
 // takeSnapshot takes a part of the donor's snapshot. A first part replaces the parts so far.
-func (m *Machine) takeSnapshot(p *message, fx *Effects) {
-	d := &m.download
+func (d *Download) takeSnapshot(p *message, fx *Effects) (isComplete bool) {
 	if p.offset == 0 {
-		if m.tryNextDonor(fx) {
-			return
+		if d.tryNextDonor(fx) {
+			return false
 		}
 		d.snapshot = &Snapshot{At: p.from, List: p.List}
 		d.checksum = 0
@@ -158,22 +172,21 @@ func (m *Machine) takeSnapshot(p *message, fx *Effects) {
 	}
 	s := d.snapshot
 	if s == nil || s.At != p.from || p.offset != uint64(s.Length) {
-		return
+		return false
 	}
 	d.size = int(min(p.size, MaxSnapshotBytes)) // the snapshot of another donor may end differently
 	s.State = append(s.State, slices.Clone(p.entries))
 	s.Length += len(p.entries)
 	d.checksum = crc32.Update(d.checksum, castagnoli, p.entries)
-	m.notePart(len(p.entries), d.hasSnapshot(), fx)
+	return d.notePart(len(p.entries), d.hasSnapshot(), fx)
 }
 
-// Downloaded returns the size of the log that the replica downloads: the whole snapshot, and the entries so far.
-func (m *Machine) Downloaded() (size Size) {
-	d := &m.download
+// Size returns the size of the log that the replica downloads: the whole snapshot, and the entries so far.
+func (d *Download) Size() (size Size) {
 	if d.snapshot != nil {
 		size.Snapshot = d.size
 	}
-	size.Entries = m.waiting.bytes
+	size.Entries = d.waiting.bytes
 	for i := range d.runs {
 		size.Entries += d.runs[i].bytes
 	}
@@ -181,32 +194,31 @@ func (m *Machine) Downloaded() (size Size) {
 }
 
 // Queued returns the size of the updates that wait behind a gap in the download.
-func (m *Machine) Queued() (bytes int) {
-	if m.state != StateCopying {
+func (d *Download) Queued() (bytes int) {
+	if d.state != StateCopying {
 		return 0
 	}
-	_, _, later := m.firstGap()
-	for _, run := range m.download.runs[later:] {
+	_, _, later := d.firstGap()
+	for _, run := range d.runs[later:] {
 		bytes += run.bytes
 	}
-	return bytes + m.waiting.bytes
+	return bytes + d.waiting.bytes
 }
 
-// RestartDownload lets the next request begin the download again, because its entries take too much memory. The donors
+// Restart lets the next request begin the download again, because its entries take too much memory. The donors
 // then make a newer snapshot. Those of older releases do not, so beside them it does nothing.
-func (m *Machine) RestartDownload() { m.fetching.restart = m.recovery }
+func (d *Download) Restart() { d.restart = d.recovery }
 
 // Restarts reports whether the download is about to begin again.
-func (m *Machine) Restarts() bool { return m.fetching.restart }
+func (d *Download) Restarts() bool { return d.restart }
 
 // DropQueued frees the memory of the updates that Queued counts. The replica fetches them later. Donors of
 // older releases cannot give them, so beside those it does nothing.
-func (m *Machine) DropQueued() {
-	if m.state != StateCopying || !m.recovery {
+func (d *Download) DropQueued() {
+	if d.state != StateCopying || !d.recovery {
 		return
 	}
-	_, _, later := m.firstGap()
-	d := &m.download
+	_, _, later := d.firstGap()
 	d.runs = slices.Delete(d.runs, later, len(d.runs))
-	m.waiting = newLog(m.waiting.length)
+	d.waiting = newLog(d.waiting.length)
 }

@@ -66,16 +66,16 @@ func (c *copying) rounds(withOnePart int) int {
 }
 
 func (c *copying) noteResumption(m *Machine) {
-	d := &m.download
-	if m.state == StateCopying && m.fetching.partBytes == 0 && !m.fetching.answered && d.snapshot != nil {
+	d := &m.Download
+	if m.state == StateCopying && m.Download.partBytes == 0 && !m.Download.answered && d.snapshot != nil {
 		c.resumed[m.ring] = true
 	}
 }
 
 var copyActions = []action{
-	{3, func(w *world, d int) { w.daemons[d].replica.DropQueued() }},
-	{2, func(w *world, d int) { w.daemons[d].replica.ReleaseSnapshot(Outpaced, &Effects{}) }},
-	{1, func(w *world, d int) { w.daemons[d].replica.RestartDownload() }},
+	{3, func(w *world, d int) { w.daemons[d].replica.Download.DropQueued() }},
+	{2, func(w *world, d int) { w.daemons[d].replica.Donor.ReleaseSnapshot(Outpaced, &Effects{}) }},
+	{1, func(w *world, d int) { w.daemons[d].replica.Download.Restart() }},
 	{4, (*world).interruptCopy},
 }
 
@@ -191,7 +191,7 @@ func (x *copyTest) tick() {
 				x.t.Fatal(err)
 			}
 		}
-		if m.Checkpoint() != 0 && m.Checkpoint() == m.Committed() {
+		if m.Donor.Checkpoint() != 0 && m.Donor.Checkpoint() == m.Committed() {
 			m.Compact(m.epoch, m.Committed(), stateAt(m))
 		}
 		if m.Deadline() != 0 && m.Deadline() <= x.time {
@@ -226,7 +226,7 @@ func (x *copyTest) copyHalf() (donor, other *Machine) {
 	x.c = x.empty("c", 5)
 	x.change(x.a, x.b, x.c, x.d)
 	x.until("half of the copy", func() bool { return x.given >= testSnapshot/2 })
-	if x.c.fetching.donor == "a" {
+	if x.c.Download.donor == "a" {
 		return x.a, x.b
 	}
 	return x.b, x.a
@@ -235,7 +235,7 @@ func (x *copyTest) copyHalf() (donor, other *Machine) {
 // finish requires that a replica gets the log of another one, with so many bytes of snapshots in all.
 func (x *copyTest) finish(m, other *Machine, wantGiven int) {
 	x.t.Helper()
-	x.until("the end of the copy", func() bool { return m.isInTerm() && len(x.queue) == 0 })
+	x.until("the end of the copy", func() bool { return m.state.isInTerm() && len(x.queue) == 0 })
 	got := slices.Concat(m.snapshot.State...)
 	if m.Len() != other.Len() || m.base() != other.base() || !bytes.Equal(got, slices.Concat(other.snapshot.State...)) {
 		x.t.Errorf("COPY: %s has %d entries after its snapshot at %d, or another state", m.cfg.Me, m.Len(), m.base())
@@ -243,7 +243,7 @@ func (x *copyTest) finish(m, other *Machine, wantGiven int) {
 	if x.given < wantGiven || x.given > wantGiven+maxBatch*testPart {
 		x.t.Errorf("COPY: the donors gave %d bytes, want %d", x.given, wantGiven)
 	}
-	if len(other.Transfers()) > 0 || other.KeepsSnapshot() {
+	if len(other.Transfers()) > 0 || other.Donor.KeepsSnapshot() {
 		x.t.Errorf("COPY: after the copy, %s knows of %+v", other.cfg.Me, other.Transfers())
 	}
 }
@@ -285,7 +285,7 @@ func TestBatchHasOneLargeEntry(t *testing.T) {
 		if queued > 2*data.LargeBytes {
 			t.Fatalf("COPY: a batch has %d bytes", queued)
 		}
-		return x.c.isInTerm() && x.c.Len() == x.a.Len()
+		return x.c.state.isInTerm() && x.c.Len() == x.a.Len()
 	})
 }
 
@@ -294,7 +294,7 @@ func (x *copyTest) copyHalfWithoutVote() (others []*Machine) {
 	x.d = x.empty("d", 5)
 	x.change(x.a, x.b, x.c, x.d)
 	x.until("half of the copy", func() bool { return x.given >= testSnapshot/2 })
-	return slices.DeleteFunc([]*Machine{x.a, x.b, x.c}, func(m *Machine) bool { return m.cfg.Me == x.d.fetching.donor })
+	return slices.DeleteFunc([]*Machine{x.a, x.b, x.c}, func(m *Machine) bool { return m.cfg.Me == x.d.Download.donor })
 }
 
 func TestCopyGoesOnFromAnotherDonor(t *testing.T) {
@@ -325,7 +325,7 @@ func TestStalledCopyReleasesItsSnapshot(t *testing.T) {
 		t.Errorf("COPY: after %d bytes, the progress is %+v", x.given, progress)
 	}
 	x.change(x.a, x.b)
-	took := x.until("the release", func() bool { return !donor.KeepsSnapshot() })
+	took := x.until("the release", func() bool { return !donor.Donor.KeepsSnapshot() })
 	if took < stallTime-time.Second || len(x.troubles) != 1 || x.troubles[0].Trouble != Stalled {
 		t.Errorf("COPY: after %v, the reports are %+v", took, x.troubles)
 	}
@@ -339,11 +339,11 @@ func TestCopyLeavesDonorWithoutRoom(t *testing.T) {
 		if len(x.queue) == 0 || x.time%(20*time.Millisecond) == 0 {
 			var fx Effects
 			x.put(10)
-			donor.ReleaseSnapshot(NoRoom, &fx)
+			donor.Donor.ReleaseSnapshot(NoRoom, &fx)
 			donor.Compact(donor.epoch, donor.Committed(), stateAt(donor))
 			x.perform(donor, &fx)
 		}
-		return x.c.isInTerm()
+		return x.c.state.isInTerm()
 	})
 	resumed := x.c.base() == other.base() && x.given <= testSnapshot+maxBatch*testPart
 	reported := len(x.troubles) > 0 && x.troubles[0].Trouble == NoRoom
@@ -364,7 +364,7 @@ func TestCopyLeavesTimeForUpdates(t *testing.T) {
 			if !slices.ContainsFunc(x.queue, func(q queued) bool { return kind(q.payload[1]) == kindUpdate }) {
 				x.put(1)
 			}
-			return receiver.download.snapshot != nil && receiver.download.snapshot.Length >= testSnapshot*9/10
+			return receiver.Download.snapshot != nil && receiver.Download.snapshot.Length >= testSnapshot*9/10
 		})
 		updates := int(x.a.Len() - before)
 		parts := x.given/testPart - maxBatch // the last batch has no pause yet
@@ -381,10 +381,10 @@ func TestDroppedUpdatesAreFetched(t *testing.T) {
 	for range 5 {
 		x.put(50)
 	}
-	x.until("the updates", func() bool { return x.c.Queued() >= 250 })
-	x.c.DropQueued()
-	if x.c.Queued() != 0 {
-		t.Errorf("COPY: %d bytes are still queued", x.c.Queued())
+	x.until("the updates", func() bool { return x.c.Download.Queued() >= 250 })
+	x.c.Download.DropQueued()
+	if x.c.Download.Queued() != 0 {
+		t.Errorf("COPY: %d bytes are still queued", x.c.Download.Queued())
 	}
 	x.finish(x.c, donor, testSnapshot)
 }

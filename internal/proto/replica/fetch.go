@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -30,12 +31,21 @@ const (
 	otherPause = 4
 )
 
+// goal describes the chosen log, and the members that may have it. See attempt.
+type goal struct {
+	best      choice.Report
+	nextEpoch update.Epoch
+	chosen    string
+	states    []logSummary
+	anew      bool            // the replica keeps nothing of its own log
+	kept      update.Position // otherwise the entries before this position
+}
+
 // fetching is the state of the requests in the present configuration.
 type fetching struct {
-	active  bool            // the replica downloads the chosen log
-	anew    bool            // it keeps nothing of its own log
-	kept    update.Position // otherwise the entries before this position
-	restart bool            // see RestartDownload
+	goal
+	active  bool // the replica downloads the chosen log
+	restart bool // see Restart
 
 	donor    string   // the member that got the last request
 	answered bool     // the donor has given a part of its snapshot
@@ -53,10 +63,9 @@ type fetching struct {
 }
 
 // nextRequest describes the first piece that the replica lacks.
-func (m *Machine) nextRequest() message {
-	d := &m.download
-	from, until, _ := m.firstGap()
-	request := message{kind: kindWant, ring: m.ring, from: from, until: until, parts: 1}
+func (d *Download) nextRequest() message {
+	from, until, _ := d.firstGap()
+	request := message{kind: kindWant, ring: d.ring, from: from, until: until, parts: 1}
 	if d.snapshot != nil && !d.hasSnapshot() {
 		request.snapshot = d.snapshot.At
 		request.offset = uint64(d.snapshot.Length)
@@ -66,42 +75,40 @@ func (m *Machine) nextRequest() message {
 }
 
 // fetch asks a donor for the next batch.
-func (m *Machine) fetch(fx *Effects) {
-	f := &m.fetching
-	d := &m.download
-	if f.restart {
-		f.restart = false
+func (d *Download) fetch(fx *Effects) {
+	if d.restart {
+		d.restart = false
 		d.snapshot = nil
 		d.runs = nil
 	}
-	request := m.nextRequest()
-	if f.donor == "" {
-		f.donor = m.chooseDonor(&request)
+	request := d.nextRequest()
+	if d.donor == "" {
+		d.donor = d.chooseDonor(&request)
 	}
-	request.to = f.donor
-	if m.recovery {
+	request.to = d.donor
+	if d.recovery {
 		request.kind = kindFetch
 		request.parts = max(d.batch, 1)
-		request.verify = !f.answered
+		request.verify = !d.answered
 	}
-	f.until = request.until
-	f.asked = request.parts
-	f.received = 0
-	f.askedAt = m.now
-	f.partBytes = 0
-	f.updateBytes = 0
+	d.until = request.until
+	d.asked = request.parts
+	d.received = 0
+	d.askedAt = d.now
+	d.partBytes = 0
+	d.updateBytes = 0
 	fx.send(evs.Agreed, appendFetch(nil, &request))
 }
 
 // chooseDonor returns the member that can answer a request with the fewest bytes; empty: all are tried.
-func (m *Machine) chooseDonor(request *message) string {
-	if m.chosen != "" {
-		return m.chosen
+func (d *Download) chooseDonor(request *message) string {
+	if d.chosen != "" {
+		return d.chosen
 	}
 	var donors []*logSummary
-	for i := range m.states {
-		s := &m.states[i]
-		if m.canGive(s, request) && !slices.Contains(m.fetching.tried, s.Name) {
+	for i := range d.states {
+		s := &d.states[i]
+		if d.canGive(s, request) && !slices.Contains(d.tried, s.Name) {
 			donors = append(donors, s)
 		}
 	}
@@ -114,124 +121,120 @@ func (m *Machine) chooseDonor(request *message) string {
 			donors = slices.DeleteFunc(donors, func(s *logSummary) bool { return !is(s) })
 		}
 	}
-	if m.recovery {
+	if d.recovery {
 		prefer(func(s *logSummary) bool { return request.offset > 0 && s.base == request.snapshot })
 		prefer(func(s *logSummary) bool { return s.base <= request.from })
-		prefer(func(s *logSummary) bool { return m.best.List.HasName(s.Name) })
+		prefer(func(s *logSummary) bool { return d.best.List.HasName(s.Name) })
 	}
-	return donors[slices.Index(m.members, m.cfg.Me)%len(donors)].Name
+	return donors[slices.Index(d.members, d.cfg.Me)%len(donors)].Name
 }
 
 // canGive reports whether a member has the chosen log. A member that lacks only its end also counts if it has the
 // snapshot of a request. It answers when it has fetched that end, from a member with a longer log.
-func (m *Machine) canGive(s *logSummary, request *message) bool {
-	if !s.HasLog || s.Health == Damaged || s.LastTerm != m.best.LastTerm {
+func (d *Download) canGive(s *logSummary, request *message) bool {
+	if !s.HasLog || s.Health == Damaged || s.LastTerm != d.best.LastTerm {
 		return false
 	}
-	continues := m.recovery && request.offset > 0 && s.base == request.snapshot
-	keepsLog := s.Epoch == m.nextEpoch && s.Length < m.best.Length
-	givesLater := continues && keepsLog && s.Name != m.cfg.Me
-	return s.Length == m.best.Length || givesLater
+	continues := d.recovery && request.offset > 0 && s.base == request.snapshot
+	keepsLog := s.Epoch == d.nextEpoch && s.Length < d.best.Length
+	givesLater := continues && keepsLog && s.Name != d.cfg.Me
+	return s.Length == d.best.Length || givesLater
 }
 
 // tryNextDonor is called when the donor offers another snapshot than the present one. It asks a donor that may still
 // have that one, and reports whether there is any. So a copy also leaves a donor that is short of disk or memory.
-func (m *Machine) tryNextDonor(fx *Effects) bool {
-	f := &m.fetching
-	if !m.recovery || m.chosen != "" || m.download.snapshot == nil {
+func (d *Download) tryNextDonor(fx *Effects) bool {
+	if !d.recovery || d.chosen != "" || d.snapshot == nil {
 		return false
 	}
-	f.tried = append(f.tried, f.donor)
-	request := m.nextRequest()
-	next := m.chooseDonor(&request)
+	d.tried = append(d.tried, d.donor)
+	request := d.nextRequest()
+	next := d.chooseDonor(&request)
 	if next == "" {
-		f.tried = nil
+		d.tried = nil
 		return false
 	}
-	f.donor = next
-	f.answered = false
-	m.fetch(fx)
+	d.donor = next
+	d.answered = false
+	d.fetch(fx)
 	return true
 }
 
-// noteUpdate counts an update that the order delivers during the download.
-func (f *fetching) noteUpdate(bytes int) {
-	f.updateBytes += bytes
-	f.busy = true
+// queue keeps an entry that the order delivers during the download.
+func (d *Download) queue(entry []byte) {
+	d.waiting.append(entry)
+	d.updateBytes += len(entry)
+	d.busy = true
 }
 
 // notePart counts a part. last says that the donor has nothing more for this request.
-func (m *Machine) notePart(bytes int, last bool, fx *Effects) {
-	f := &m.fetching
-	f.partBytes += bytes
-	f.received++
-	if f.received == 1 {
-		f.firstAt = m.now
+func (d *Download) notePart(bytes int, last bool, fx *Effects) (isComplete bool) {
+	d.partBytes += bytes
+	d.received++
+	if d.received == 1 {
+		d.firstAt = d.now
 	}
-	f.answered = m.download.snapshot != nil
-	from, until, _ := m.firstGap()
+	d.answered = d.snapshot != nil
+	from, until, _ := d.firstGap()
 	switch {
 	case from == until:
-		m.adopt(fx)
-	case !last && f.received < f.asked:
-	case m.recovery:
-		m.endBatch(fx)
+	case !last && d.received < d.asked:
+	case d.recovery:
+		d.endBatch(fx)
 	default:
-		m.fetch(fx)
+		d.fetch(fx)
 	}
+	return from == until
 }
 
 // endBatch adapts the size of batches to the link, and asks for the next one after the pause.
-func (m *Machine) endBatch(fx *Effects) {
-	f := &m.fetching
-	d := &m.download
-	took := m.now - f.askedAt
+func (d *Download) endBatch(fx *Effects) {
+	took := d.now - d.askedAt
 	// The request and the first part each wait for the token, whatever the size of the batch.
-	sending := took - 2*m.rotation()
-	limit := max(batchTime, batchRotations*m.rotation())
+	sending := took - 2*d.rotation()
+	limit := max(batchTime, batchRotations*d.rotation())
 	switch {
 	case sending > limit:
 		d.batch /= 2
 	case sending < limit/2:
 		d.batch = min(2*max(d.batch, 1), maxBatch)
 	}
-	pause := m.pauseAfter(took)
-	f.busy = false
+	pause := d.pauseAfter(took)
+	d.busy = false
 	if pause > 0 {
-		f.nextAt = m.now + pause
+		d.nextAt = d.now + pause
 	} else {
-		m.fetch(fx)
+		d.fetch(fx)
 	}
 }
 
 // pauseAfter returns the pause after a batch. It depends on the time for which the parts have occupied the ring.
 // Updates that got through beside them shorten it.
-func (m *Machine) pauseAfter(took time.Duration) time.Duration {
-	f := &m.fetching
-	if !f.busy {
+func (d *Download) pauseAfter(took time.Duration) time.Duration {
+	if !d.busy {
 		return 0
 	}
 	factor := float64(otherPause)
-	if m.best.List.HasName(m.cfg.Me) || slices.Contains(m.cfg.Voters, m.cfg.Me) {
+	if d.best.List.HasName(d.cfg.Me) || slices.Contains(d.cfg.Voters, d.cfg.Me) {
 		factor = voterPause
 	}
-	factor -= float64(f.updateBytes) / float64(cmp.Or(f.partBytes, 1))
+	factor -= float64(d.updateBytes) / float64(cmp.Or(d.partBytes, 1))
 	occupied := took / 2
-	if f.received > 1 {
-		parts := time.Duration(f.received)
-		occupied = min((m.now-f.firstAt)*parts/(parts-1), took)
+	if d.received > 1 {
+		parts := time.Duration(d.received)
+		occupied = min((d.now-d.firstAt)*parts/(parts-1), took)
 	}
 	return min(time.Duration(float64(occupied)*factor), maxPause)
 }
 
-// advanceFetching ends the pause when it is due.
-func (m *Machine) advanceFetching(fx *Effects) {
-	due := m.fetching.nextAt
-	if due == 0 || due > m.now {
+// advance ends the pause when it is due.
+func (d *Download) advance(fx *Effects) {
+	due := d.nextAt
+	if due == 0 || due > d.now {
 		return
 	}
-	m.fetching.nextAt = 0
-	if m.state == StateCopying {
-		m.fetch(fx)
+	d.nextAt = 0
+	if d.state == StateCopying {
+		d.fetch(fx)
 	}
 }

@@ -293,7 +293,8 @@ func TestForkThatOnlyTheDonorShows(t *testing.T) {
 	compact(c)
 	r.form(a, restored)
 	r.update(a)
-	c.attempt = attempt{checks: true, nextEpoch: c.epoch, family: c.epoch}
+	c.checks = true
+	c.attempt = attempt{nextEpoch: c.epoch, family: c.epoch}
 	c.best = choice.Report{Length: a.Len(), Lineage: Lineage{Family: a.epoch, From: a.Len()}}
 	own := c.own()
 	c.content = a.clone()

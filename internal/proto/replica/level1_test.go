@@ -128,9 +128,9 @@ func TestAsideUntilCommand(t *testing.T) {
 	change, _ := a.Since(mark)
 	continues := b.Complete() && slices.Equal(b.Aside(), []string{"a"})
 	isRecorded := change != nil && change.Aside
-	if !continues || !isRecorded || a.waiting.length > 0 {
+	if !continues || !isRecorded || a.Download.waiting.length > 0 {
 		t.Fatalf("ASIDE: b is %v beside %v; a writes %+v, and queues %d",
-			b.State(), b.Aside(), change, a.waiting.length)
+			b.State(), b.Aside(), change, a.Download.waiting.length)
 	}
 	if err := r.recoverAt(a, "a"); !errors.Is(err, ErrOthersWork) {
 		t.Errorf("ASIDE: the choice of the single voter's data: %v", err)

@@ -158,7 +158,7 @@ func (w *meeting) meet(members []*Machine) {
 	}
 	w.ring.form(members...)
 	w.skipCheckpoints(members)
-	isNew := func(m *Machine) bool { return m.isInTerm() && m.best.Length == 0 }
+	isNew := func(m *Machine) bool { return m.state.isInTerm() && m.best.Length == 0 }
 	if slices.ContainsFunc(members, isNew) {
 		w.outlastLeases(members)
 	}
@@ -220,19 +220,19 @@ func (w *meeting) judgeAside(members []*Machine, before []holding,
 // skipCheckpoints lets donors answer without the snapshots that they wait for.
 func (w *meeting) skipCheckpoints(members []*Machine) {
 	for {
-		i := slices.IndexFunc(members, func(m *Machine) bool { return m.Checkpoint() != 0 })
+		i := slices.IndexFunc(members, func(m *Machine) bool { return m.Donor.Checkpoint() != 0 })
 		if i < 0 {
 			return
 		}
 		var fx Effects
-		members[i].Advance(members[i].answerAt, &fx)
+		members[i].Advance(members[i].Donor.answerAt, &fx)
 		w.ring.order(members[i], &fx)
 	}
 }
 
 // outlastLeases ends the wait for the read leases of absent daemons, which follows a bootstrap or a recovery.
 func (w *meeting) outlastLeases(members []*Machine) {
-	if slices.ContainsFunc(members, func(m *Machine) bool { return m.isInTerm() && m.commitAfter > w.ring.now() }) {
+	if slices.ContainsFunc(members, func(m *Machine) bool { return m.state.isInTerm() && m.commitAfter > w.ring.now() }) {
 		w.ring.pass(waitOf(data.MaxReadLease))
 	}
 }

@@ -35,7 +35,7 @@ var (
 // abstains, Recover only ends the abstention, provided that from has the chosen log.
 func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	switch {
-	case m.isDecided():
+	case m.state.isDecided():
 		return ErrCommits
 	case m.state != StateWaiting:
 		return ErrComparing

@@ -85,14 +85,14 @@ func (m *Machine) Compact(epoch update.Epoch, at update.Position, state [][]byte
 		return
 	}
 	if at == m.base() {
-		m.noteSnapshot(at)
+		m.Donor.noteSnapshot(at)
 		m.snapshot = newSnapshot(at, m.snapshot.List, m.snapshot.Lineage, state)
 		return
 	}
 	if at > m.committed {
 		panic("replica: a snapshot of what is not committed")
 	}
-	if !m.noteSnapshot(at) {
+	if !m.Donor.noteSnapshot(at) {
 		return
 	}
 	k := 0

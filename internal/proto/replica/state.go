@@ -68,17 +68,17 @@ func (m *Machine) transition(to State) {
 func (m *Machine) State() State { return m.state }
 
 // isEnded reports whether the replica is between two configurations.
-func (m *Machine) isEnded() bool { return m.state == StateIdle || m.state == StateDraining }
+func (s State) isEnded() bool { return s == StateIdle || s == StateDraining }
 
 // isInTerm reports whether the replica has adopted the log of a configuration that goes on.
-func (m *Machine) isInTerm() bool { return m.state == StateHolding || m.state == StateStarted }
+func (s State) isInTerm() bool { return s == StateHolding || s == StateStarted }
 
 // isDecided reports whether the members of a configuration that goes on have chosen a log.
-func (m *Machine) isDecided() bool { return m.state == StateCopying || m.isInTerm() }
+func (s State) isDecided() bool { return s == StateCopying || s.isInTerm() }
 
 // CheckInvariants checks the conditions that must hold between inputs.
 func (m *Machine) CheckInvariants() error {
-	adopted := m.isInTerm() || m.state == StateDraining
+	adopted := m.state.isInTerm() || m.state == StateDraining
 	switch {
 	case m.log.base != m.base() || m.committed < m.base() || m.committed > m.Delivered():
 		return fmt.Errorf("the log has the entries from %d to %d, with a snapshot at %d and %d committed",
@@ -87,7 +87,7 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("a log of %d entries lacks its epoch or its voters", m.log.length)
 	case m.voters().Since > m.log.length || m.epochStart > m.log.length:
 		return fmt.Errorf("the voters or the epoch come from an entry after the log's end at %d", m.log.length)
-	case adopted && (m.lastTerm != m.ring || m.health != Sound || m.waiting.length > 0):
+	case adopted && (m.lastTerm != m.ring || m.health != Sound || m.Download.waiting.length > 0):
 		return fmt.Errorf("the replica is %v in %v, but has not adopted its log", m.state, m.ring)
 	case m.state == StateStarted && !m.voters().Majority(m.holds):
 		return fmt.Errorf("updates commit in %v, where no majority holds the log", m.ring)

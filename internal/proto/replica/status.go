@@ -28,7 +28,7 @@ func (m *Machine) VoterStates() []VoterState {
 		l = m.best.List
 	}
 	for _, v := range l.Voters {
-		complete := !m.isEnded() && m.holds(v) && !m.isAboutToVacate(v) && m.canWrite(v)
+		complete := !m.state.isEnded() && m.holds(v) && !m.isAboutToVacate(v) && m.canWrite(v)
 		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)], v.ID == vacant})
 	}
 	return out
@@ -55,10 +55,10 @@ func (m *Machine) Quorum() (voters int, isKnown bool) {
 	if m.state == StateCopying {
 		l = m.best.List
 	}
-	if m.isDecided() && l.Majority(func(v Voter) bool { return slices.Contains(m.members, v.Name) }) {
+	if m.state.isDecided() && l.Majority(func(v Voter) bool { return slices.Contains(m.members, v.Name) }) {
 		return l.Count(), true
 	}
-	return 0, m.isDecided() || m.state == StateWaiting
+	return 0, m.state.isDecided() || m.state == StateWaiting
 }
 
 // LastTerm returns the last ring whose log this replica has adopted.
@@ -88,7 +88,7 @@ func (m *Machine) Unsound(h Health) []string { return m.decision.Unhealthy(h) }
 // Needed reports that other voters of this configuration still copy the data or claim their seats, and would lose
 // the data without this replica.
 func (m *Machine) Needed() bool {
-	if !m.isDecided() || !m.votes {
+	if !m.state.isDecided() || !m.votes {
 		return false
 	}
 	l := m.voters()
@@ -116,3 +116,13 @@ func (m *Machine) SeesData() bool {
 
 // Agreed reports whether the present list of voters is committed.
 func (m *Machine) Agreed() bool { return m.voters().Since <= m.committed }
+
+// Transfers returns the copies that members make.
+func (m *Machine) Transfers() (list []Transfer) {
+	for _, t := range m.Donor.transfers {
+		if slices.Contains(m.members, t.Name) {
+			list = append(list, t.Transfer)
+		}
+	}
+	return list
+}

@@ -20,26 +20,12 @@ import (
 
 // attempt is the state of the present configuration.
 type attempt struct {
-	ring     evs.RingID
-	procs    []evs.ProcID
-	members  []string // names of procs
-	features evs.Features
-	checks   bool   // all members offer FeatureDataChecks
-	recovery bool   // all members also offer FeatureDataRecovery
-	dated    bool   // all members also offer FeatureRules4, so their states have a Protection
-	level1   bool   // all members offer evs.Level1
-	level2   bool   // all members offer evs.Level2
-	rules    uint64 // the newest rules of the data that all members know
-
 	states    []logSummary    // of the members, in the order of arrival
 	decision  choice.Decision // zero until all states have arrived
 	best      choice.Report   // the log to continue
 	nextEpoch update.Epoch    // epoch of this term; differs from best.epoch if a new epoch begins
 	family    update.Epoch    // family of that epoch
 	chosen    string          // daemon with that log, by an operator's choice; empty: all daemons whose states have it
-	waiting   log             // entries of this configuration, to append to that log
-	fetching  fetching
-	requests  []request // of other replicas, which wait for an answer
 
 	abstains   bool // the members have chosen a log, and this replica does not take it: see abstain.go
 	abstainers []abstainer
@@ -136,8 +122,8 @@ func (m *Machine) takeHold(from string, t DiskError, through update.Position, fx
 		}
 		return
 	}
-	if len(m.transfers) > 0 {
-		m.endTransfer(from)
+	if len(m.Donor.transfers) > 0 {
+		m.Donor.endTransfer(from)
 	}
 	v := m.voter(from)
 	i := slices.IndexFunc(m.holders, func(h holder) bool { return h.Is(v) })
@@ -152,7 +138,7 @@ func (m *Machine) takeHold(from string, t DiskError, through update.Position, fx
 
 // start lets updates commit once a majority of the voters holds the log, and no absent daemon has a lease.
 func (m *Machine) start() {
-	if !m.isInTerm() {
+	if !m.state.isInTerm() {
 		return
 	}
 	if m.voters().Majority(m.holds) && m.now >= m.commitAfter {

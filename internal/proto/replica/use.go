@@ -33,7 +33,7 @@ type lastUse struct {
 func (m *Machine) HandleClock(now time.Duration, clock uint64) {
 	u, through := &m.use, m.usedThrough()
 	wasOpen := through > u.committed
-	if u.at == 0 || through != u.through || (wasOpen && m.isInTerm()) {
+	if u.at == 0 || through != u.through || (wasOpen && m.state.isInTerm()) {
 		u.at = clock
 	}
 	u.through = through

@@ -258,7 +258,7 @@ func (w *world) perform(d int, fx *Effects) {
 	if w.performed != nil && w.bad == "" {
 		w.performed(d)
 	}
-	if dm.state != nil && dm.state.Index() == m.Checkpoint() {
+	if dm.state != nil && dm.state.Index() == m.Donor.Checkpoint() {
 		w.compact(d)
 	}
 }
@@ -969,7 +969,7 @@ func (w *world) mustCommit(c *conf) {
 			w.pass(data.MaxReadLease / 10)
 		}
 		// The owners of this model often apply beyond a checkpoint.
-		waits := func(dm daemon) bool { return dm.replica.Checkpoint() != 0 || dm.replica.fetching.nextAt != 0 }
+		waits := func(dm daemon) bool { return dm.replica.Donor.Checkpoint() != 0 || dm.replica.Download.nextAt != 0 }
 		if slices.ContainsFunc(w.daemons, waits) {
 			w.pass(max(checkpointTime, maxPause))
 		}
