@@ -65,9 +65,9 @@ func (m *Machine) mustAbstain() bool {
 // vouches reports whether a member belongs to the chosen data. An empty member without a seat does not count, because
 // it may also have met that data by chance.
 func (m *Machine) vouches(name string) bool {
-	s := m.stateOf(name)
+	s := m.states.withLog(name)
 	hasData := s != nil && s.ClusterID() == m.best.ClusterID()
-	return hasData || m.best.List.HasName(name) || m.holds(m.voter(name))
+	return hasData || m.best.List.HasName(name) || m.holders.has(m.voter(name))
 }
 
 // abstain lets the replica wait for the rest of the configuration.
@@ -122,7 +122,7 @@ var (
 
 // acceptFrom lets a replica that abstains take the chosen log, which the daemon from must have.
 func (m *Machine) acceptFrom(from string, fx *Effects) error {
-	s := m.stateOf(from)
+	s := m.states.withLog(from)
 	switch {
 	case m.aside && m.family == m.ownReport().ClusterID(): // older daemons have chosen it, and take no command now
 		return ErrOldMember

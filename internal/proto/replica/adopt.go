@@ -15,7 +15,7 @@ func (m *Machine) acquire(fx *Effects) {
 		return
 	}
 	m.accepted = m.family
-	m.waitForForgotten()
+	m.wait.waitForForgotten(m.states, &m.best, m.nextEpoch)
 	if !m.hasBest() {
 		kept, ok := m.keeps()
 		g := goal{best: m.best, nextEpoch: m.nextEpoch, chosen: m.chosen, states: m.states, anew: !ok, kept: kept}
@@ -66,7 +66,7 @@ func (m *Machine) adopt(fx *Effects) {
 	m.aside = false
 	m.votes, m.health, m.epoch, m.lastTerm = true, Sound, m.nextEpoch, m.ring
 	m.transition(StateHolding)
-	m.waitBesideReleases()
+	m.wait.waitBesideReleases(m.bound().Longest)
 	if !m.cfg.Durable {
 		m.sendHold(inMemory, fx)
 	}
@@ -96,7 +96,7 @@ func (m *Machine) own() *choice.Report {
 	e := m.ownReport()
 	e.Lineage = e.Lineage.Before(e.Length)
 	e.Lineage.Family = e.Epoch
-	s := m.stateOf(m.cfg.Me)
+	s := m.states.withLog(m.cfg.Me)
 	if s != nil {
 		e.Lineage.Family = s.ClusterID()
 	}
@@ -167,7 +167,7 @@ func (m *Machine) takeFetch(from string, p *message, fx *Effects) {
 		p.until = m.best.Length
 	}
 	// The entries before the checkpoint must commit without the receiver.
-	hasLog := func(v Voter) bool { return v.Name != from && m.stateOf(v.Name) != nil }
+	hasLog := func(v Voter) bool { return v.Name != from && m.states.withLog(v.Name) != nil }
 	if m.voters().Majority(hasLog) {
 		m.Donor.maybeCheckpoint(from, p, &m.content, m.Delivered())
 	}

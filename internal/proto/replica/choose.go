@@ -52,8 +52,11 @@ func (m *Machine) begin(from choice.Report, epoch update.Epoch, list List) {
 		first = append(first, firstUpdate(m.rulesFor(list)))
 	}
 	from.List = list
-	m.waitForEarlierData(from, epoch)
 	m.open(from, epoch, epoch, first...)
+	// A new family waits for the leases of absent daemons, because the members may not know their ticks or their bound.
+	if m.level1 && m.isPartial && !m.isFirstData(from, epoch) {
+		m.wait.waitFor(unknown, m.now+waitOf(data.MaxReadLease))
+	}
 }
 
 // rulesFor returns the rules of empty data that begins with these voters.

@@ -50,7 +50,7 @@ type directState struct {
 // SetRetransmit sets the time after which a direct datagram counts as lost.
 func (m *Machine) SetRetransmit(d time.Duration) { m.retransmit = d }
 
-// WritesEarly reports whether the disk needs HandleReceived. The owner may also call that while HasLease or Reading is
+// WritesEarly reports whether the disk needs HandleReceived. The owner may also call that while HasPage or Reading is
 // true.
 func (m *Machine) WritesEarly() bool { return m.directHolds && m.cfg.Durable && m.state.isInTerm() }
 
@@ -84,19 +84,19 @@ func (m *Machine) HandleDirect(now time.Duration, d evs.Direct, fx *Effects) {
 		m.raiseHold(m.members[d.Sender], update.Position(d.Number))
 		m.maybeTellHold(fx)
 	case evs.VerbAsk:
-		m.sendDirect(int(d.Sender), evs.VerbConfirm, d.Number, fx)
+		fx.sendDirect(m.ring, int(d.Sender), evs.VerbConfirm, d.Number)
 	case evs.VerbConfirm:
-		m.takeConfirm(int(d.Sender), d.Number)
+		m.questions.takeConfirm(int(d.Sender), d.Number, m.electorate())
 	}
 }
 
-func (m *Machine) sendDirect(to int, verb evs.Verb, number uint64, fx *Effects) {
-	fx.Directs = append(fx.Directs, Direct{to, evs.Direct{Ring: m.ring, Verb: verb, Number: number}})
+func (fx *Effects) sendDirect(ring evs.RingID, to int, verb evs.Verb, number uint64) {
+	fx.Directs = append(fx.Directs, Direct{to, evs.Direct{Ring: ring, Verb: verb, Number: number}})
 }
 
 // mayHoldDirectly reports whether the order has shown that this replica holds the log, and that its disk works.
 func (m *Machine) mayHoldDirectly() bool {
-	return m.directHolds && m.holds(m.voter(m.cfg.Me)) && !m.isFailing(m.cfg.Me) && m.errorsSent == 0
+	return m.directHolds && m.holders.has(m.voter(m.cfg.Me)) && !m.isFailing(m.cfg.Me) && m.errorsSent == 0
 }
 
 // holdDirectly acknowledges a write without the token.
@@ -115,7 +115,7 @@ func (m *Machine) holdDirectly(through update.Position, fx *Effects) {
 func (m *Machine) maybeTellHold(fx *Effects) {
 	if m.sentThrough < m.onDisk && m.sentThrough <= m.committed && len(m.members) > 1 {
 		m.sentThrough = m.onDisk
-		m.sendDirect(ToAll, evs.VerbHold, uint64(m.sentThrough), fx)
+		fx.sendDirect(m.ring, ToAll, evs.VerbHold, uint64(m.sentThrough))
 		m.repeatAt = max(m.repeatAt, min(m.now+m.retransmit, m.repeatBy))
 	}
 }
@@ -135,4 +135,28 @@ func (m *Machine) raiseHold(from string, through update.Position) {
 		m.majorityLength = m.majorityHolds()
 		m.commit()
 	}
+}
+
+// committedAnywhere bounds the position that any replica had committed before the present message was sent. Ordered
+// holds come before that message. Direct holds can be missing here, except those of a voter with a disk error: it
+// repeats its hold before it reports the error. The result is zero unless updates commit.
+func (m *Machine) committedAnywhere() update.Position {
+	if m.state != StateStarted {
+		return 0
+	}
+	if !m.directHolds {
+		return m.committed
+	}
+	possible := func(h holder) update.Position {
+		if m.isFailing(h.Name) {
+			return h.through
+		}
+		return m.Delivered()
+	}
+	// Each list of voters has committed only entries before the next list.
+	most, end := m.committed, m.Delivered()
+	for _, list := range slices.Backward(m.lists) {
+		most, end = max(most, min(m.majorityOf(list, possible), end)), list.Since-1
+	}
+	return most
 }

@@ -46,5 +46,5 @@ func (e *env) rotation() time.Duration {
 
 // CommitDelay estimates how much the distance and the leases of absent daemons delay the next commit.
 func (m *Machine) CommitDelay(now time.Duration) time.Duration {
-	return max(m.commitAfter-now, 0) + leaseRotations*m.rotation()
+	return max(m.wait.commitAfter-now, 0) + leaseRotations*m.rotation()
 }

@@ -18,14 +18,6 @@ import (
 // reviewTime is the time between two reviews of a bound. It exceeds the wait for the longest lease.
 const reviewTime = 30 * time.Second
 
-// bounding is the state of the bound in the present configuration.
-type bounding struct {
-	raised      data.ReadBound  // Length: this replica's proposal; Since: of the bound at that time
-	reviewed    update.Position // Since of the committed bound that is under review
-	reviewAt    time.Duration   // zero: there is nothing to lower
-	longestTick time.Duration   // the longest lease above leaseTime that a member has asked for in this review
-}
-
 // bound returns the bound at the end of the log.
 func (c *content) bound() data.ReadBound {
 	if len(c.bounds) == 0 {
@@ -44,11 +36,11 @@ func (c *content) noteBound(update []byte) {
 
 // permittedLease returns the longest lease that may begin. A higher bound counts from its commit, and a lower one as
 // soon as the log has it, because another replica may have committed it.
-func (m *Machine) permittedLease() time.Duration {
+func (c *content) permittedLease(committed update.Position) time.Duration {
 	length := data.MaxReadLease
-	for _, b := range slices.Backward(m.bounds) {
+	for _, b := range slices.Backward(c.bounds) {
 		length = min(length, b.Length)
-		if b.Since <= m.committed {
+		if b.Since <= committed {
 			return max(length, leaseTime)
 		}
 	}
@@ -56,15 +48,14 @@ func (m *Machine) permittedLease() time.Duration {
 }
 
 // requestBound proposes a higher bound if a lease needs it. It returns the lease that a tick may ask for.
-func (m *Machine) requestBound(wanted time.Duration, fx *Effects) time.Duration {
-	b := m.bound()
-	if !m.level1 || b.Length == 0 {
+func (l *lease) requestBound(wanted time.Duration, b data.ReadBound, fx *Effects) time.Duration {
+	if !l.level1 || b.Length == 0 {
 		return leaseTime
 	}
-	isProposed := m.raised.Since == b.Since && m.raised.Length >= wanted
+	isProposed := l.raised.Since == b.Since && l.raised.Length >= wanted
 	if wanted > b.Length && !isProposed {
-		m.raised = data.ReadBound{Length: boundFor(min(2*wanted, m.longestLease())), Since: b.Since}
-		fx.send(evs.Safe, AppendUpdate(nil, update.AppendRaiseReadBound(nil, m.raised.Length)))
+		l.raised = data.ReadBound{Length: boundFor(min(2*wanted, l.longestLease())), Since: b.Since}
+		fx.send(evs.Safe, AppendUpdate(nil, update.AppendRaiseReadBound(nil, l.raised.Length)))
 	}
 	return wanted
 }
@@ -75,28 +66,26 @@ func boundFor(lease time.Duration) time.Duration {
 }
 
 // maybeBeginReview begins the review of a bound that has just committed. All longer leases have begun before.
-func (m *Machine) maybeBeginReview() {
-	b := m.bound()
-	if b.Longest > leaseTime && b.Since != m.reviewed && b.Since <= m.committed {
-		m.reviewed = b.Since
-		m.reviewAt = m.now + reviewTime
+func (l *lease) maybeBeginReview(b data.ReadBound, committed update.Position) {
+	if b.Longest > leaseTime && b.Since != l.reviewed && b.Since <= committed {
+		l.reviewed = b.Since
+		l.reviewAt = l.now + reviewTime
 	}
 }
 
 // advanceReview lowers the bound to twice the leases that members have asked for, when the review is due.
-func (m *Machine) advanceReview(fx *Effects) {
-	if m.reviewAt == 0 || m.now < m.reviewAt {
+func (l *lease) advanceReview(b data.ReadBound, voters List, fx *Effects) {
+	if l.reviewAt == 0 || l.now < l.reviewAt {
 		return
 	}
-	b := m.bound()
-	if b.Since != m.reviewed {
-		m.reviewAt = 0
+	if b.Since != l.reviewed {
+		l.reviewAt = 0
 		return
 	}
-	needed := min(boundFor(2*m.longestTick), b.Length)
-	m.longestTick = 0
-	m.reviewAt = m.now + reviewTime
-	if needed < b.Longest && m.state == StateStarted && m.voters().HasName(m.cfg.Me) {
+	needed := min(boundFor(2*l.longestTick), b.Length)
+	l.longestTick = 0
+	l.reviewAt = l.now + reviewTime
+	if needed < b.Longest && l.state == StateStarted && voters.HasName(l.cfg.Me) {
 		fx.send(evs.Safe, AppendUpdate(nil, update.AppendLowerReadBound(nil, needed, b.Since)))
 	}
 }

@@ -18,7 +18,7 @@ import (
 // wantLease gives a replica the estimates with which it asks for a lease of some length.
 func wantLease(m *Machine, length time.Duration) {
 	m.SetDistance(Distance{RoundTrip: time.Second, Pause: length})
-	m.tickTimes = rtt.Estimator{}
+	m.lease.tickTimes = rtt.Estimator{}
 }
 
 // misjudge gives a replica arbitrary estimates. Safety must not depend on them.
@@ -115,9 +115,9 @@ func (r *ringOf) restart(m *Machine) *Machine {
 // mustOutlast requires that updates commit after the lease of an absent daemon, and not before.
 func (r *ringOf) mustOutlast(holder *Machine) {
 	r.t.Helper()
-	for ; r.now() < holder.until; r.pass(10 * time.Millisecond) {
+	for ; r.now() < holder.lease.until; r.pass(10 * time.Millisecond) {
 		if slices.ContainsFunc(r.all, func(m *Machine) bool { return m.State() == StateStarted }) {
-			r.t.Fatalf("DATA-10: updates commit %v before the end of a lease", holder.until-r.now())
+			r.t.Fatalf("DATA-10: updates commit %v before the end of a lease", holder.lease.until-r.now())
 		}
 	}
 	r.pass(waitOf(data.MaxReadLease))
@@ -167,7 +167,7 @@ func TestLongLeaseBesideRelease(t *testing.T) {
 	r.form(a, b)
 	r.lease(a, data.MaxReadLease)
 	b = r.restart(b)
-	b.leases = leases{unknown: r.now() + waitTime}
+	b.wait.leases = leases{unknown: r.now() + waitTime}
 	r.level1 = false
 	r.form(b, c)
 	r.mustOutlast(a)
@@ -237,7 +237,8 @@ func TestBoundFalls(t *testing.T) {
 		t.Errorf("steady leases have caused %d updates", a.Len()-length)
 	}
 	r.pass(4 * reviewTime)
-	if b.forgottenLease() != leaseTime || b.Deadline() != 0 {
+	durable, _, _ := b.DurableState()
+	if durable.forgottenLease() != leaseTime || b.Deadline() != 0 {
 		t.Errorf("LIVE: the bound is %v, and the deadline %v", b.bound(), b.Deadline())
 	}
 }
@@ -250,7 +251,7 @@ func TestTickBesideLowerBound(t *testing.T) {
 		r.pass(time.Second)
 		var tick Effects
 		wantLease(a, data.MaxReadLease)
-		a.sendTick(r.now(), &tick)
+		a.lease.sendTick(r.now(), a.bound(), &tick)
 		lower := func() {
 			update := update.AppendLowerReadBound(nil, leaseTime, b.bound().Since)
 			r.order(b, &Effects{Sends: []Send{{Payload: AppendUpdate(nil, update)}}})
@@ -264,10 +265,10 @@ func TestTickBesideLowerBound(t *testing.T) {
 			continue
 		}
 		lower()
-		before := a.until
+		before := a.lease.until
 		r.order(a, &tick)
-		if a.until > before {
-			t.Errorf("DATA-10: a lease of %v begins after the bound has fallen", a.until-r.now())
+		if a.lease.until > before {
+			t.Errorf("DATA-10: a lease of %v begins after the bound has fallen", a.lease.until-r.now())
 		}
 	}
 }

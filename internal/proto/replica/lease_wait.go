@@ -19,6 +19,14 @@ import (
 // waitOf returns how long a lease can last on the clock of any other daemon.
 func waitOf(lease time.Duration) time.Duration { return lease + lease/10 }
 
+// leaseWait delays commits for the read leases of other daemons. Only leases outlasts a configuration.
+type leaseWait struct {
+	*env
+	leases         leases
+	commitAfter    time.Duration // no update commits before: an absent daemon may have a lease
+	forgottenUntil time.Duration // the end of the leases that restarted members assume
+}
+
 // leases has the latest end of the lease of each other daemon, on the clock of this one.
 type leases map[evs.Incarnation]time.Duration
 
@@ -57,45 +65,45 @@ func (l leases) absent(now time.Duration, members []evs.ProcID) (list []absentLe
 
 // waitFor lets no update commit before the end of a lease. It notes the lease for the next configuration, which may
 // lack the replica that has reported it.
-func (m *Machine) waitFor(holder evs.Incarnation, until time.Duration) {
-	m.commitAfter = max(m.commitAfter, until)
-	m.leases.prolong(holder, until)
+func (w *leaseWait) waitFor(holder evs.Incarnation, until time.Duration) {
+	w.commitAfter = max(w.commitAfter, until)
+	w.leases.prolong(holder, until)
 }
 
 // takeLeases takes the leases that the state of a member reports.
-func (m *Machine) takeLeases(e *logSummary) {
+func (w *leaseWait) takeLeases(e *logSummary) {
 	for _, l := range e.absent {
 		if l.holder == forgotten {
-			m.forgottenUntil = max(m.forgottenUntil, m.now+l.rest)
+			w.forgottenUntil = max(w.forgottenUntil, w.now+l.rest)
 		} else {
-			m.waitFor(l.holder, m.now+l.rest)
+			w.waitFor(l.holder, w.now+l.rest)
 		}
 	}
 	if len(e.absent) == 0 && e.wait > 0 {
-		m.waitFor(unknown, m.now+e.wait)
+		w.waitFor(unknown, w.now+e.wait)
 	}
 }
 
 // waitForForgotten waits for the leases that restarted members assume, after the choice of a log. That is needless if
 // the other voters could have started this term alone, so the restart of one voter pauses no update.
-func (m *Machine) waitForForgotten() {
+func (w *leaseWait) waitForForgotten(states summaries, best *choice.Report, nextEpoch update.Epoch) {
 	remembers := func(v Voter) bool {
-		s := m.stateOf(v.Name)
+		s := states.withLog(v.Name)
 		if s == nil || s.Health != Sound || !v.Is(Voter{Name: s.Name, ID: s.ID}) {
 			return false
 		}
-		isCurrent := s.Epoch == m.nextEpoch && s.LastTerm == m.best.LastTerm && s.List.Since == m.best.List.Since
+		isCurrent := s.Epoch == nextEpoch && s.LastTerm == best.LastTerm && s.List.Since == best.List.Since
 		return isCurrent && !slices.ContainsFunc(s.absent, func(l absentLease) bool { return l.holder == forgotten })
 	}
-	if m.forgottenUntil > m.now && !m.best.List.Majority(remembers) {
-		m.waitFor(forgotten, m.forgottenUntil)
+	if w.forgottenUntil > w.now && !best.List.Majority(remembers) {
+		w.waitFor(forgotten, w.forgottenUntil)
 	}
 }
 
 // forgottenLease returns the longest lease for which this daemon may have waited before its restart.
-func (m *Machine) forgottenLease() time.Duration {
-	bound := m.bound().Longest
-	isRecovering := m.epoch.IsRecovered() && m.committed < max(m.epochStart, 1)
+func (durable *DurableState) forgottenLease() time.Duration {
+	bound := durable.bound().Longest
+	isRecovering := durable.Epoch.IsRecovered() && durable.Committed < max(durable.epochStart, 1)
 	if bound != 0 && isRecovering {
 		return data.MaxReadLease
 	}
@@ -104,18 +112,18 @@ func (m *Machine) forgottenLease() time.Duration {
 
 // waitBesideReleases waits for the bound of the adopted log if a member is below level 1. Such a daemon still votes
 // with rules 5, but reports only the shortest lease.
-func (m *Machine) waitBesideReleases() {
-	longest := m.bound().Longest
-	if !m.level1 && longest > leaseTime {
-		m.waitFor(unknown, m.now+waitOf(longest))
+func (w *leaseWait) waitBesideReleases(longest time.Duration) {
+	if !w.level1 && longest > leaseTime {
+		w.waitFor(unknown, w.now+waitOf(longest))
 	}
 }
 
-// waitForEarlierData lets a new family wait for the leases of absent daemons, because the members may not know their
-// ticks or their bound.
-func (m *Machine) waitForEarlierData(from choice.Report, epoch update.Epoch) {
-	mayMissHolder := m.mayMissHolder(from, epoch)
-	if m.level1 && mayMissHolder && !m.isFirstData(from, epoch) {
-		m.waitFor(unknown, m.now+waitOf(data.MaxReadLease))
+// takeTick notes the lease of another daemon. It does so after the signal, too: the other daemon may have got its tick
+// before. That lease counts from the tick's arrival, because the delivery of a hung daemon's last tick waits for the
+// next configuration (LIVE-14).
+func (w *leaseWait) takeTick(from string, arrivedBy time.Duration, p *message) {
+	i := slices.Index(w.members, from)
+	if i >= 0 && from != w.cfg.Me {
+		w.leases.prolong(w.procs[i].Inc, arrivedBy+waitOf(p.lease))
 	}
 }

@@ -52,7 +52,7 @@ func (m *Machine) maybeOfferSeats(fx *Effects) {
 	var next []Voter
 	for _, name := range m.cfg.Voters {
 		switch {
-		case !m.holds(m.voter(name)):
+		case !m.holders.has(m.voter(name)):
 			return
 		case name == m.cfg.Me:
 			next = append(next, now.Voters[0])

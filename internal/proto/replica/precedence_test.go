@@ -232,7 +232,7 @@ func (w *meeting) skipCheckpoints(members []*Machine) {
 
 // outlastLeases ends the wait for the read leases of absent daemons, which follows a bootstrap or a recovery.
 func (w *meeting) outlastLeases(members []*Machine) {
-	if slices.ContainsFunc(members, func(m *Machine) bool { return m.state.isInTerm() && m.commitAfter > w.ring.now() }) {
+	if slices.ContainsFunc(members, func(m *Machine) bool { return m.state.isInTerm() && m.wait.commitAfter > w.ring.now() }) {
 		w.ring.pass(waitOf(data.MaxReadLease))
 	}
 }

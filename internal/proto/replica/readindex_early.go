@@ -3,7 +3,6 @@
 package replica
 
 import (
-	"slices"
 	"time"
 
 	"evensong/internal/proto/update"
@@ -21,53 +20,33 @@ const (
 	askedID = 1 << 63
 )
 
-// Ask begins a read with a question of its own. It returns false if the owner must use ReadIndex. received counts
-// messages as in Read. Effects.Reads answers the read once. Before that, Effects.Confirmed may report that no newer
-// configuration had committed an update when the read began.
-func (m *Machine) Ask(now time.Duration, r Read, received uint64, fx *Effects) bool {
-	if !m.mayReadDirectly() || len(m.pending) >= maxQuestions {
+func (qs *questions) read(now time.Duration, r Read, received uint64, e electorate, fx *Effects) bool {
+	if !qs.mayReadDirectly(e) || len(qs.pending) >= maxQuestions {
 		return false
 	}
-	m.askingUntil = now + askingTime
-	m.ReadIndex(now, askedID|m.asked, received, fx)
+	qs.askingUntil = now + askingTime
 	r.Asked = true
-	m.pending[len(m.pending)-1].read = r
+	qs.begin(now, question{id: askedID | qs.asked, read: r, horizon: horizon{mark: received}}, e, fx)
 	return true
 }
 
 // confirmReads reports the reads that a quorum has confirmed. The replica must have seen their messages, because one of
 // them may be a list of voters with another quorum. A read has a position if its final answer is due, too.
-func (m *Machine) confirmReads(delivered uint64, fx *Effects) {
-	for i := range m.pending {
-		q := &m.pending[i]
+func (qs *questions) confirmReads(through uint64, delivered update.Position, e electorate, fx *Effects) {
+	for i := range qs.pending {
+		q := &qs.pending[i]
 		if !q.read.Asked || q.isTold {
 			continue
 		}
-		hasSeenAll := q.end != 0 || q.mark <= delivered
-		if !hasSeenAll || !m.mayReadDirectly() || !m.isConfirmed(q.number) {
+		hasSeenAll := q.end != 0 || q.mark <= through
+		if !hasSeenAll || !qs.mayReadDirectly(e) || !qs.isConfirmed(q.number, e) {
 			return
 		}
 		q.isTold = true
 		r := q.read
-		if m.hasReached(q.horizon, delivered) {
-			r.Position = m.Delivered()
+		if q.isReached(through, delivered) {
+			r.Position = delivered
 		}
 		fx.Confirmed = append(fx.Confirmed, r)
 	}
-}
-
-// takeOrderedAnswer answers a read whose question has gone through the order, and reports whether there is one.
-// If a quorum was faster, the owner gets an ID that it does not know, as for any repeated answer.
-func (m *Machine) takeOrderedAnswer(id uint64, fx *Effects) bool {
-	i := slices.IndexFunc(m.pending, func(q question) bool { return q.id == id && q.read.Asked })
-	if i < 0 {
-		return false
-	}
-	var position update.Position
-	if m.state == StateStarted {
-		position = m.committedAnywhere()
-	}
-	m.pending[i].answer(position, fx)
-	m.pending = slices.Delete(m.pending, i, i+1)
-	return true
 }

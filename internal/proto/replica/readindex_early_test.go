@@ -118,7 +118,7 @@ func TestOrderedReadIndexWithAnyID(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		a.directReads = false // as beside an older release
+		a.questions.directReads = false // as beside an older release
 		var ordered Effects
 		a.ReadIndex(now, id, 0, &ordered)
 		err := a.HandleMessage(now, now, "a", ordered.Sends[0].Payload, &out)

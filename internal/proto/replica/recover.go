@@ -41,7 +41,7 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 		return ErrComparing
 	case from != "" && !slices.Contains(m.members, from):
 		return ErrAway
-	case from != "" && m.stateOf(from) == nil:
+	case from != "" && m.states.withLog(from) == nil:
 		return ErrNoCopy
 	case m.abstains:
 		return m.acceptFrom(from, fx)
@@ -75,7 +75,7 @@ func (m *Machine) recoveryVoters(from string) []string {
 	case from == "":
 		return []string{m.cfg.Me}
 	}
-	return m.stateOf(from).List.Names()
+	return m.states.withLog(from).List.Names()
 }
 
 // epochSpread is the range of the offset in recoveryEpoch: a second.
@@ -98,15 +98,6 @@ func (m *Machine) recoveryEpoch(clock uint64) update.Epoch {
 	return epoch | 1
 }
 
-// stateOf returns the state of a daemon that has a copy of the data; nil: it has none.
-func (m *Machine) stateOf(name string) *logSummary {
-	i := slices.IndexFunc(m.states, func(s logSummary) bool { return s.Name == name && s.HasLog })
-	if i < 0 {
-		return nil
-	}
-	return &m.states[i]
-}
-
 // takeRecover begins new data, unless the replicas have found a majority since that was proposed.
 func (m *Machine) takeRecover(p *message, fx *Effects) {
 	if !m.isOpenToCommands() {
@@ -114,7 +105,7 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	}
 	var from choice.Report
 	if p.to != "" {
-		s := m.stateOf(p.to)
+		s := m.states.withLog(p.to)
 		if s == nil {
 			return
 		}

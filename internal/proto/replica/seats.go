@@ -40,12 +40,12 @@ func (m *Machine) claimSeat(fx *Effects) {
 	m.maybeOfferSeats(fx)
 	now, me := m.voters(), m.voter(m.cfg.Me)
 	i, found := slices.BinarySearchFunc(now.Voters, me, compareVoters)
-	if !found || !m.mustClaim(now.Voters[i]) || !m.holds(me) || m.claimed == now.Since {
+	if !found || !m.mustClaim(now.Voters[i]) || !m.holders.has(me) || m.claimed == now.Since {
 		return
 	}
 	// Daemons whose votes count take turns, so that only one vote is missing at a time.
-	isBeingTaken := func(v Voter) bool { return v.ID == vacant && m.holds(m.voter(v.Name)) }
-	if m.holds(now.Voters[i]) && slices.ContainsFunc(now.Voters, isBeingTaken) {
+	isBeingTaken := func(v Voter) bool { return v.ID == vacant && m.holders.has(m.voter(v.Name)) }
+	if m.holders.has(now.Voters[i]) && slices.ContainsFunc(now.Voters, isBeingTaken) {
 		return
 	}
 	next := slices.Clone(now.Voters)
@@ -60,11 +60,11 @@ func (m *Machine) claimSeat(fx *Effects) {
 
 // isAboutToVacate reports whether a seat with the ID zero has a successor that holds the log, and can claim it now.
 func (m *Machine) isAboutToVacate(seat Voter) bool {
-	if seat.ID != 0 || m.voter(seat.Name).ID == 0 || !m.holds(seat) {
+	if seat.ID != 0 || m.voter(seat.Name).ID == 0 || !m.holders.has(seat) {
 		return false
 	}
 	others := slices.DeleteFunc(slices.Clone(m.voters().Voters), func(v Voter) bool { return v == seat })
-	return List{Voters: others}.Majority(m.holds)
+	return List{Voters: others}.Majority(m.holders.has)
 }
 
 // awaitsClaim reports whether this daemon lacks its seat, or a vote is about to be missing.

@@ -28,7 +28,7 @@ func (m *Machine) VoterStates() []VoterState {
 		l = m.best.List
 	}
 	for _, v := range l.Voters {
-		complete := !m.state.isEnded() && m.holds(v) && !m.isAboutToVacate(v) && m.canWrite(v)
+		complete := !m.state.isEnded() && m.holders.has(v) && !m.isAboutToVacate(v) && m.canWrite(v)
 		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)], v.ID == vacant})
 	}
 	return out
@@ -94,10 +94,10 @@ func (m *Machine) Needed() bool {
 	l := m.voters()
 	copies := func(v Voter) bool {
 		isOtherMember := v.Name != m.cfg.Me && slices.Contains(m.members, v.Name)
-		lacksVote := !m.holds(v) || m.isAboutToVacate(v)
+		lacksVote := !m.holders.has(v) || m.isAboutToVacate(v)
 		return isOtherMember && lacksVote && !m.isAbstaining(v.Name)
 	}
-	staysVoting := func(v Voter) bool { return v.Name != m.cfg.Me && m.holds(v) && !m.isAboutToVacate(v) }
+	staysVoting := func(v Voter) bool { return v.Name != m.cfg.Me && m.holders.has(v) && !m.isAboutToVacate(v) }
 	return slices.ContainsFunc(l.Voters, copies) && !l.Majority(staysVoting)
 }
 
@@ -105,7 +105,7 @@ func (m *Machine) Needed() bool {
 // Then the data survives the loss of another voter, if a majority remains. VoterStates also considers whether this
 // voter can write further updates.
 func (m *Machine) Complete() bool {
-	hasLog := m.state == StateStarted && m.holds(m.voter(m.cfg.Me))
+	hasLog := m.state == StateStarted && m.holders.has(m.voter(m.cfg.Me))
 	return hasLog && m.Agreed() && !slices.ContainsFunc(m.voters().Voters, m.awaitsClaim)
 }
 

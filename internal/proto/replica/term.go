@@ -4,7 +4,6 @@ package replica
 
 import (
 	"slices"
-	"time"
 
 	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
@@ -20,7 +19,7 @@ import (
 
 // attempt is the state of the present configuration.
 type attempt struct {
-	states    []logSummary    // of the members, in the order of arrival
+	states    summaries       // of the members, in the order of arrival
 	decision  choice.Decision // zero until all states have arrived
 	best      choice.Report   // the log to continue
 	nextEpoch update.Epoch    // epoch of this term; differs from best.epoch if a new epoch begins
@@ -30,19 +29,14 @@ type attempt struct {
 	abstains   bool // the members have chosen a log, and this replica does not take it: see abstain.go
 	abstainers []abstainer
 
-	holders         []holder
+	holders         holders
 	failingDisks    []failingDisk
 	lowSpaceDaemons []string        // daemons whose disks are low on space
 	noticed         []string        // daemons with a notice that no operator has acknowledged
 	majorityLength  update.Position // position up to which a majority of the voters has the log
 	claimed         update.Position // the list of voters in which this daemon has asked for its seat; see claimSeat
-	commitAfter     time.Duration   // no update commits before: an absent daemon may have a lease
-	forgottenUntil  time.Duration   // the end of the leases that restarted members assume
-	lease                           // read lease of this daemon
 	errorsSent      int             // disk errors that this replica has reported, and the order has not delivered
-	bounding
 	directState
-	questions
 }
 
 type holder struct {
@@ -63,9 +57,22 @@ func (m *Machine) voter(name string) Voter {
 	return v
 }
 
-// holds reports whether a voter holds the log.
-func (m *Machine) holds(v Voter) bool {
-	return slices.ContainsFunc(m.holders, func(h holder) bool { return h.Is(v) })
+type summaries []logSummary
+
+// withLog returns the state of a daemon that has a copy of the data; nil: it has none.
+func (l summaries) withLog(name string) *logSummary {
+	i := slices.IndexFunc(l, func(s logSummary) bool { return s.Name == name && s.HasLog })
+	if i < 0 {
+		return nil
+	}
+	return &l[i]
+}
+
+type holders []holder
+
+// has reports whether a voter holds the log.
+func (l holders) has(v Voter) bool {
+	return slices.ContainsFunc(l, func(h holder) bool { return h.Is(v) })
 }
 
 // ownReport describes the log of this replica.
@@ -83,7 +90,7 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 	}
 	e.Name = from
 	m.states = append(m.states, *e)
-	m.takeLeases(e)
+	m.wait.takeLeases(e)
 	if len(m.states) < len(m.members) {
 		return // the last one may know that an operator has given up the data of all others
 	}
@@ -98,7 +105,7 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 // only says that it has the log and a working disk, so that it can become a voter.
 func (m *Machine) owesHold() bool {
 	me := m.cfg.Me
-	return slices.ContainsFunc(m.voters().Voters, func(v Voter) bool { return v.Name == me }) || !m.holds(m.voter(me)) ||
+	return slices.ContainsFunc(m.voters().Voters, func(v Voter) bool { return v.Name == me }) || !m.holders.has(m.voter(me)) ||
 		m.isFailing(me)
 }
 
@@ -141,7 +148,7 @@ func (m *Machine) start() {
 	if !m.state.isInTerm() {
 		return
 	}
-	if m.voters().Majority(m.holds) && m.now >= m.commitAfter {
+	if m.voters().Majority(m.holders.has) && m.now >= m.wait.commitAfter {
 		m.transition(StateStarted)
 	} else {
 		m.transition(StateHolding)

@@ -153,7 +153,7 @@ func (m *Machine) propose(voters []Voter, fx *Effects) error {
 		return ErrChanging
 	case len(voters) > MaxVoters || next.Count() == 0:
 		return ErrVoters
-	case !next.Majority(m.holds):
+	case !next.Majority(m.holders.has):
 		return ErrNoMajority
 	}
 	b := next.Append([]byte{Op, byte(kindList)})
