@@ -148,8 +148,9 @@ func (c *copyRun) watch() {
 			continue
 		}
 		m := presentReplica(h)
-		if m.Download.Queued() > most || m.Donor.KeepsSnapshot() && m.Bytes() > most {
-			w.fail("DATA-18", "%s has queued %d bytes, and keeps a log of %d bytes for a copy", h.name, m.Download.Queued(), m.Bytes())
+		if m.Download.Queued() > most || (m.Donor.KeepsSnapshot() && m.Bytes() > most) {
+			w.fail("DATA-18", "%s has queued %d bytes, and keeps a log of %d bytes for a copy",
+				h.name, m.Download.Queued(), m.Bytes())
 		}
 		for _, t := range m.Transfers() {
 			c.excused = c.excused || t.Trouble != replica.NoTrouble

@@ -66,7 +66,10 @@ func (m *Machine) adopt(fx *Effects) {
 	m.aside = false
 	m.votes, m.health, m.epoch, m.lastTerm = true, Sound, m.nextEpoch, m.ring
 	m.transition(StateHolding)
-	m.wait.waitBesideReleases(m.bound().Longest)
+	// A member below level 1 still votes with rules 5, but reports only the shortest lease.
+	if !m.level1 && m.bound().Longest > leaseTime {
+		m.wait.waitFor(unknown, m.now+waitOf(m.bound().Longest))
+	}
 	if !m.cfg.Durable {
 		m.sendHold(inMemory, fx)
 	}
@@ -79,7 +82,16 @@ func (m *Machine) adopt(fx *Effects) {
 func (m *Machine) installDownload(fx *Effects) {
 	d := &m.Download
 	if d.hasSnapshot() {
-		m.install(d.snapshot)
+		s := d.snapshot // its entries are committed, because they were applied
+		if m.checks {
+			s.Lineage = d.lineage.Before(s.At)
+			s.Lineage.Family = m.family
+		}
+		if s.At < m.committed {
+			panic("replica: a committed entry would be lost")
+		}
+		m.content = contentOf(s)
+		m.committed = s.At
 	} else {
 		m.truncate(m.Download.kept)
 	}
@@ -121,19 +133,6 @@ func (m *Machine) clear() (base update.Position) {
 	m.committed, m.content, m.cleared = 0, content{}, m.version+1
 	m.use = lastUse{}
 	return base
-}
-
-// install replaces the log by the snapshot of another replica. Its entries are committed, because they were applied.
-func (m *Machine) install(s *Snapshot) {
-	if m.checks {
-		s.Lineage = m.Download.lineage.Before(s.At)
-		s.Lineage.Family = m.family
-	}
-	if s.At < m.committed {
-		panic("replica: a committed entry would be lost")
-	}
-	m.content = contentOf(s)
-	m.committed = s.At
 }
 
 // truncate keeps the log up to position p.

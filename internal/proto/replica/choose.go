@@ -64,7 +64,7 @@ func (m *Machine) rulesFor(list List) uint64 {
 	if m.checks && !m.level1 && list.Count() < len(list.Voters) {
 		return 2 // as older releases do, because an absent voter may lack newer rules
 	}
-	return m.rules
+	return RulesOf(m.features)
 }
 
 // NewRules returns the rules of empty data that has begun in the present configuration.

@@ -64,19 +64,8 @@ func (m *Machine) HandleRoom(short bool, fx *Effects) {
 }
 
 func (m *Machine) tellRoom(fx *Effects) {
-	through := update.Position(0)
-	if m.lowSpace {
-		through = 1
-	}
 	if m.checks && !m.state.isEnded() {
-		fx.send(evs.Agreed, appendHold(nil, m.ring, diskShort, through))
-	}
-}
-
-func (m *Machine) takeRoom(from string, short bool) {
-	m.lowSpaceDaemons = slices.DeleteFunc(m.lowSpaceDaemons, func(name string) bool { return name == from })
-	if short {
-		m.lowSpaceDaemons = append(m.lowSpaceDaemons, from)
+		fx.send(evs.Agreed, appendHold(nil, m.ring, diskShort, update.Position(flag(m.lowSpace))))
 	}
 }
 

@@ -127,8 +127,12 @@ func (d *Donor) watchPart(p *message) {
 	}
 }
 
-// watchRequest notes the progress that a request shows.
-func (d *Donor) watchRequest(from string, p *message) {
+// takeRequest takes a request for any donor, and notes the progress that it shows.
+func (d *Donor) takeRequest(from string, p *message, c *content, fx *Effects) {
+	if p.to == d.cfg.Me {
+		d.requests = append(d.requests, request{from, *p})
+		d.answerRequests(c, fx)
+	}
 	t := d.noteProgress(from)
 	t.Donor = p.to
 	if p.offset == 0 {
@@ -148,15 +152,6 @@ func (d *Donor) endTransfer(name string) {
 	d.transfers = slices.DeleteFunc(d.transfers, func(t transfer) bool { return t.Name == name })
 }
 
-// takeRequest takes a request for any donor.
-func (d *Donor) takeRequest(from string, p *message, c *content, fx *Effects) {
-	d.watchRequest(from, p)
-	if p.to == d.cfg.Me {
-		d.requests = append(d.requests, request{from, *p})
-		d.answerRequests(c, fx)
-	}
-}
-
 // dropRequests forgets the requests of a configuration that has ended.
 func (d *Donor) dropRequests() { d.requests = nil }
 
@@ -167,7 +162,7 @@ func (d *Donor) maybeCheckpoint(from string, p *message, c *content, delivered u
 	if !first || !d.state.isInTerm() || d.checkpoint != 0 || d.hasCopyBeside(from) {
 		return
 	}
-	size := sizeOf(c.snapshot, &c.log)
+	size := c.Size()
 	recent := d.lastCheckpoint == c.base() && size.Entries <= size.Snapshot/2
 	if !recent {
 		d.checkpoint = delivered

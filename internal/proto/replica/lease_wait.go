@@ -110,14 +110,6 @@ func (durable *DurableState) forgottenLease() time.Duration {
 	return max(bound, leaseTime)
 }
 
-// waitBesideReleases waits for the bound of the adopted log if a member is below level 1. Such a daemon still votes
-// with rules 5, but reports only the shortest lease.
-func (w *leaseWait) waitBesideReleases(longest time.Duration) {
-	if !w.level1 && longest > leaseTime {
-		w.waitFor(unknown, w.now+waitOf(longest))
-	}
-}
-
 // takeTick notes the lease of another daemon. It does so after the signal, too: the other daemon may have got its tick
 // before. That lease counts from the tick's arrival, because the delivery of a hung daemon's last tick waits for the
 // next configuration (LIVE-14).

@@ -254,10 +254,8 @@ func parse(b []byte) (m message, err error) {
 	if m.kind == kindList {
 		r.list()
 		m.entry = b[1 : len(b)-len(r.Rest)]
-		m.ring = r.ring()
-	} else {
-		m.ring = r.ring()
 	}
+	m.ring = r.ring()
 	switch m.kind {
 	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State, kindLevel2State:
 		hasLevel := m.kind == kindLevel1State || m.kind == kindLevel2State

@@ -25,19 +25,18 @@ func (m *Machine) tellNotice(fx *Effects) {
 	}
 }
 
-func (m *Machine) takeNotice(from string, open bool) {
-	m.noticed = slices.DeleteFunc(m.noticed, func(name string) bool { return name == from })
-	if open {
-		m.noticed = append(m.noticed, from)
+// setName adds a name to a set, or removes it.
+func setName(names []string, name string, in bool) []string {
+	names = slices.DeleteFunc(names, func(n string) bool { return n == name })
+	if in {
+		names = append(names, name)
 	}
+	return names
 }
 
 // Noticed returns the names of the members that have an open notice.
 func (m *Machine) Noticed() []string {
-	names := slices.DeleteFunc(slices.Clone(m.noticed), func(name string) bool { return name == m.cfg.Me })
-	if m.notice {
-		names = append(names, m.cfg.Me)
-	}
+	names := setName(slices.Clone(m.noticed), m.cfg.Me, m.notice)
 	slices.Sort(names)
 	return names
 }

@@ -8,16 +8,11 @@ import "iter"
 type Size struct{ Snapshot, Entries int }
 
 // Size returns the size of the log.
-func (m *Machine) Size() Size { return sizeOf(m.snapshot, &m.log) }
-
-// Size returns the size of the stored log.
-func (durable *DurableState) Size() Size { return sizeOf(durable.snapshot, &durable.log) }
-
-func sizeOf(s *Snapshot, l *log) Size {
-	if s == nil {
-		return Size{Entries: l.bytes}
+func (c *content) Size() Size {
+	if c.snapshot == nil {
+		return Size{Entries: c.log.bytes}
 	}
-	return Size{s.Length, l.bytes}
+	return Size{c.snapshot.Length, c.log.bytes}
 }
 
 // VoterList returns the voters in force. The caller must not change the list.

@@ -105,8 +105,7 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 // only says that it has the log and a working disk, so that it can become a voter.
 func (m *Machine) owesHold() bool {
 	me := m.cfg.Me
-	return slices.ContainsFunc(m.voters().Voters, func(v Voter) bool { return v.Name == me }) || !m.holders.has(m.voter(me)) ||
-		m.isFailing(me)
+	return m.voters().HasName(me) || !m.holders.has(m.voter(me)) || m.isFailing(me)
 }
 
 // sendHold acknowledges to all replicas that this one has the log up to a position.
@@ -117,7 +116,7 @@ func (m *Machine) sendHold(through update.Position, fx *Effects) {
 
 func (m *Machine) takeHold(from string, t DiskError, through update.Position, fx *Effects) {
 	if t == diskShort {
-		m.takeRoom(from, through != 0)
+		m.lowSpaceDaemons = setName(m.lowSpaceDaemons, from, through != 0)
 		return
 	}
 	m.failingDisks = slices.DeleteFunc(m.failingDisks, func(x failingDisk) bool { return x.name == from })
