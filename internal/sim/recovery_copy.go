@@ -130,7 +130,7 @@ func (c *copyRun) stall() {
 	}
 	w.stats.Steps[copiesStalled]++
 	c.over = true // the spare daemon must end its own copies
-	keeps := func(h *host) bool { return h != c.receiver && presentReplica(h).Donor.KeepsSnapshot() }
+	keeps := func(h *host) bool { return h != c.receiver && copierOf(h).KeepsSnapshot() }
 	c.await("DATA-18", "a stalled copy keeps its snapshot", time.Second, func() bool { return !slices.ContainsFunc(w.hosts, keeps) })
 	w.net.heal(w.now)
 }
@@ -147,10 +147,9 @@ func (c *copyRun) watch() {
 		if h.node == nil {
 			continue
 		}
-		m := presentReplica(h)
-		if m.Download.Queued() > most || (m.Donor.KeepsSnapshot() && m.Bytes() > most) {
-			w.fail("DATA-18", "%s has queued %d bytes, and keeps a log of %d bytes for a copy",
-				h.name, m.Download.Queued(), m.Bytes())
+		m := copierOf(h)
+		if m.Queued() > most || (m.KeepsSnapshot() && m.Bytes() > most) {
+			w.fail("DATA-18", "%s has queued %d bytes, and keeps a log of %d bytes for a copy", h.name, m.Queued(), m.Bytes())
 		}
 		for _, t := range m.Transfers() {
 			c.excused = c.excused || t.Trouble != replica.NoTrouble
@@ -177,4 +176,26 @@ func (c *copyRun) keepRestarting() {
 		c.spare.start()
 		c.w.after(c.between(700*time.Millisecond, 1200*time.Millisecond), c.keepRestarting)
 	}
+}
+
+// copier is the part of a replica that the checks of copies read, in this source and in the release.
+type copier interface {
+	Queued() int
+	Bytes() int
+	KeepsSnapshot() bool
+	Transfers() []replica.Transfer
+}
+
+type presentCopier struct{ *replica.Machine }
+
+func (m presentCopier) Queued() int         { return m.Download.Queued() }
+func (m presentCopier) KeepsSnapshot() bool { return m.Donor.KeepsSnapshot() }
+
+// copierOf returns the replica of a daemon that resumes copies.
+func copierOf(h *host) copier {
+	m, isPresent := replicaOf(h).(*replica.Machine)
+	if isPresent {
+		return presentCopier{m}
+	}
+	return replicaOf(h).(copier)
 }

@@ -168,8 +168,6 @@ func overlayOf(t *testing.T, commit string) string {
 	if slices.Contains(testrelease.Since(testrelease.WithUsers), commit) {
 		// This file of the release's tests has the inputs for the keeper's loop.
 		add("internal/released/node/inputs.go", filepath.Join(source, "internal/proto/node/data_disk_test.go"), rewrites...)
-		// The release resumes copies, so their checks read its replicas too.
-		add("internal/sim/recovery_copy.go", "recovery_copy.go", "presentReplica(h)", "replicaOf(h).(copier)")
 	}
 	add("internal/sim/releasedversion.go", "testdata/released/"+commit[:8]+".go.txt")
 	add("internal/sim/releaseddriver/driver.go", "testdata/released/driver.go.txt")
