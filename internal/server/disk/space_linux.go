@@ -20,6 +20,6 @@ func diskSpace(dir string) (free, size int64) {
 
 // spaceOf converts blocks to bytes. Bsize is only the preferred size of a write, which is far larger on virtiofs.
 func spaceOf(s *unix.Statfs_t) (free, size int64) {
-	block := int64(cmp.Or(s.Frsize, s.Bsize))
+	block := int64(cmp.Or(s.Frsize, s.Bsize)) //nolint:unconvert // the fields have 32 bits on some systems
 	return max(int64(s.Bavail), 0) * block, int64(s.Blocks) * block
 }
