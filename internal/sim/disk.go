@@ -47,9 +47,10 @@ type persister interface {
 // dataDisk has the replicated data of a host, in the files of package wal. It survives crashes.
 type dataDisk struct {
 	volume
-	durable  bool // updates wait for the disk. Otherwise only an orderly stop writes them
-	orderly  bool // the last daemon has written, and has stopped in order
-	restored bool // the ring number has gone back with the files
+	durable  bool   // updates wait for the disk. Otherwise only an orderly stop writes them
+	orderly  bool   // the last daemon has written, and has stopped in order
+	restored bool   // the ring number has gone back with the files
+	ringJump uint64 // see replica.RingNumbers
 	expected expected
 	flipped  *flip  // see disk_faults.go
 	onWork   func() // is called when a write or a snapshot begins; may be nil
@@ -92,6 +93,7 @@ func (h *host) openData(cfg *node.Config) {
 	d.writer.Log().SetMarkers(d.r.Uint64)
 	state := cfg.DataDurableState
 	h.judgeOpened(endOfState(state), state != nil && state.Health == replica.Damaged, d.writer.Log().Damage())
+	h.repairRing(cfg)
 	cfg.Disk = new(d.writer.Found())
 	if cfg.Disk.MustClear() {
 		d.release() // or the start could fail
@@ -100,6 +102,17 @@ func (h *host) openData(cfg *node.Config) {
 	if err != nil {
 		panic("sim: " + err.Error())
 	}
+}
+
+// repairRing replaces a lost ring number, with a clock that is no help.
+func (h *host) repairRing(cfg *node.Config) {
+	lastTerm := uint64(0)
+	if cfg.DataDurableState != nil {
+		lastTerm = cfg.DataDurableState.LastTerm.Seq
+	}
+	n := replica.RingNumbers{Highest: h.disk, Jump: h.data.ringJump}.Repaired(lastTerm, 0)
+	h.disk, h.data.ringJump = n.Highest, n.Jump
+	cfg.StoredRingSeq, cfg.RingJump = n.Highest, n.Jump
 }
 
 // watchData begins the periodic work of a daemon that has started.

@@ -191,7 +191,8 @@ type DataCopy struct {
 	Began   time.Time `json:"began,omitzero"` // when the data began; zero: the daemon has none
 	Updates uint64    `json:"updates"`        // with changes of the voters
 	Newest  bool      `json:"newest"`         // no connected daemon has a newer copy
-	// Health is "doubtful" if the log has lost its end, and "damaged" after other damage. Empty: it is sound.
+	// Health is "doubtful" if the log has lost its end or its ring number, and "damaged" after other damage.
+	// Empty: it is sound.
 	Health string `json:"health,omitempty"`
 	// Empty says that no user has changed the data.
 	Empty bool `json:"empty,omitempty"`

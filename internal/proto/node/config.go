@@ -35,6 +35,7 @@ type Config struct {
 	Membership    membership.Config
 	Stable        bool                   // ring sequence numbers go to stable storage: Effects.Stores are answered (EVS-8)
 	StoredRingSeq uint64                 // the number found there
+	RingJump      uint64                 // see replica.RingNumbers
 	KnownVoters   membership.KnownVoters // the last Effects.KnownVoters of an earlier run
 	Facts         []byte                 // what to tell others about the configuration
 	Session       session.Config         // Daemon is taken from Me
@@ -136,7 +137,7 @@ func (c *Config) named() []string {
 func (c *Config) replicaConfig(now time.Duration) replica.Config {
 	r := replica.Config{
 		Me: c.Me.Name, ID: c.DataID, Voters: c.DataVoters, Named: c.named(), HasFile: c.Listed != nil, Join: c.Join,
-		Durable: c.DataDurable, PartBytes: c.DataPart, NewCluster: c.NewCluster, Now: now,
+		Durable: c.DataDurable, PartBytes: c.DataPart, NewCluster: c.NewCluster, RingJump: c.RingJump, Now: now,
 	}
 	if c.Membership.Features.Has(evs.Level1) {
 		r.Run = uint64(c.Me.Inc)

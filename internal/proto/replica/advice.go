@@ -181,7 +181,8 @@ func distrustText(d *choice.Decision, absent []string) advice.Text {
 	}
 	names = d.Unhealthy(Doubtful)
 	if len(names) > 0 {
-		causes = append(causes, "the log of "+strings.Join(names, ", ")+" has lost its end, as after a loss of power")
+		causes = append(causes, "the log of "+strings.Join(names, ", ")+" has lost its end, as after a loss of power, "+
+			"or its ring number")
 	}
 	if d.Conflict {
 		causes = append(causes, "the daemons have different updates, as after a restored disk")

@@ -40,6 +40,7 @@ type disks struct {
 type backup struct {
 	durable *DurableState
 	number  uint64
+	jump    uint64
 }
 
 func newDisks(r *rand.Rand) disks {
@@ -60,7 +61,7 @@ func (w *world) diskOf(d int) uint64 { return w.daemons[d].id<<8 | uint64(d) }
 
 func (w *world) backUp(d int) {
 	dm := &w.daemons[d]
-	w.backups[w.diskOf(d)] = append(w.backups[w.diskOf(d)], backup{dm.disk.copyWith(Sound), dm.number})
+	w.backups[w.diskOf(d)] = append(w.backups[w.diskOf(d)], backup{dm.disk.copyWith(Sound), dm.number, dm.jump})
 }
 
 // earlier returns an earlier content of a disk, often a recent one. The caller restores it, so later ones are gone.
@@ -97,8 +98,8 @@ func (w *world) damage(d int) {
 		dm.disk.Health = max(dm.disk.Health, Doubtful)
 	case 1: // the ring number is lost
 		if dm.disk.Health == Sound && !w.named {
-			now := ringClockStart + int64(w.confs)*2*lostRings // such losses are over a day apart
-			dm.number = ReplaceRingNumber(dm.disk.LastTerm.Seq, now)
+			n := RingNumbers{Jump: dm.jump}.Repaired(dm.disk.LastTerm.Seq, 0) // the clock is no help
+			dm.number, dm.jump = n.Highest, n.Jump
 		}
 	case 2:
 		dm.disk = &DurableState{Health: Damaged}
@@ -240,7 +241,7 @@ func TestLostRingNumber(t *testing.T) {
 func TestRingNumberWithWrongClock(t *testing.T) {
 	const lastTerm = 100
 	for _, year := range []int{1900, 1970, 2027, 2099, 9999} {
-		got := ReplaceRingNumber(lastTerm, time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC).Unix())
+		got := replaceRingNumber(lastTerm, time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC).Unix())
 		if got < lastTerm+lostRings || got > math.MaxInt32 {
 			t.Errorf("a clock in the year %d gives the ring number %d", year, got)
 		}

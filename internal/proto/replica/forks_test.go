@@ -144,7 +144,7 @@ func (w *world) restore(d int) {
 	dm := &w.daemons[d]
 	dm.disk = b.durable.copyWith(Sound)
 	if w.r.IntN(2) == 0 {
-		dm.number = b.number
+		dm.number, dm.jump = b.number, b.jump
 	}
 	w.logf("the disk of %s goes back to %d entries", w.names[d], dm.disk.log.length)
 	w.crash(d)

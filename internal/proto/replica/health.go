@@ -14,24 +14,6 @@ import (
 // Health returns the health of this replica.
 func (m *Machine) Health() Health { return m.health }
 
-// ReplaceRingNumber returns the ring number for a daemon that has lost its own, but still has a log with lastTerm.
-//
-// The lost number was a promise to join no lower term. It can exceed lastTerm, because another member may have adopted
-// the log of a later ring first. That log would then win over the commits of a lower term. The margin covers such
-// rings. The clock also covers a replacement by another daemon since lastTerm, unless that was recent.
-func ReplaceRingNumber(lastTerm uint64, unixSeconds int64) uint64 {
-	return max(lastTerm+lostRings, uint64(min(max(unixSeconds-ringClockStart, 0), maxRingClock)))
-}
-
-const (
-	// lostRings is how many rings a daemon may have joined since it last adopted a log.
-	lostRings = 1 << 16
-	// ringClockStart is the beginning of 2026. It keeps a jump small enough for the 32 bits of a view's ID (GRP-3).
-	ringClockStart = 1_767_225_600
-	// maxRingClock keeps a jump within a view ID's 32 bits if the clock is far ahead. The bound lasts until 2060.
-	maxRingClock = 1 << 30
-)
-
 // droppedBytes bounds the dropped updates that wait for the disk. The oldest ones go first.
 const droppedBytes = 16 << 20
 
@@ -67,7 +49,7 @@ func (m *Machine) noteLosses(own *choice.Report, old *log, sure update.Position)
 		m.replaced = m.version
 	}
 	lone := m.best.List.Count() == 1 && slices.ContainsFunc(m.best.List.Voters, Voter{Name: m.cfg.Me, ID: m.cfg.ID}.Is)
-	if own.Health == Doubtful && lone {
+	if m.health == Doubtful && lone {
 		m.unconfirmed = m.version
 	}
 	if !m.cfg.Durable {

@@ -91,6 +91,7 @@ func (w *world) changeVoter(d int, name string) {
 func (w *world) revert(d int, b backup) {
 	dm := &w.daemons[d]
 	dm.disk, dm.number = b.durable.copyWith(Sound), b.number+uint64(w.r.IntN(3))*1000
+	dm.jump = b.jump
 	w.logf("the disk of %s goes back to %d entries, with %v", w.names[d], dm.disk.log.length, dm.disk.lists)
 	w.crash(d)
 }
@@ -196,7 +197,7 @@ func grownAndReverted() *world {
 		w = newOldDirectoryWorld(seed, false)
 	}
 	w.converge(0b1111)
-	old := backup{w.daemons[0].disk.copyWith(Sound), 1000}
+	old := backup{w.daemons[0].disk.copyWith(Sound), 1000, 0}
 	w.converge(0b111)
 	w.changeVoter(0, "b")
 	w.changeVoter(0, "c")
@@ -224,7 +225,7 @@ func TestForgottenForkKeepsCopy(t *testing.T) {
 		w = newOldDirectoryWorld(seed, false)
 	}
 	w.converge(0b11)
-	old := backup{w.daemons[0].disk.copyWith(Sound), 1000}
+	old := backup{w.daemons[0].disk.copyWith(Sound), 1000, 0}
 	w.converge(0b11)
 	w.compactHistory(1)
 	w.revert(0, old)

@@ -56,6 +56,7 @@ type daemon struct {
 	pos       int     // handed to the replica up to here
 	previewed int     // shown to the replica before the delivery up to here
 	number    uint64  // highest ring number that it knows
+	jump      uint64  // see RingNumbers
 	queue     []event // handed over, not yet read
 	out       []*sent // not ordered yet; a later configuration may order them
 	replica   *Machine
@@ -178,6 +179,7 @@ func (w *world) boot(d int, m *DurableState) {
 	w.daemons[d].replica = New(Config{
 		Me: w.names[d], ID: w.daemons[d].id, Run: w.runID(d), Voters: w.voters, Named: w.names[:w.listed],
 		HasFile: w.listed > 0, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d),
+		RingJump: w.daemons[d].jump,
 	}, m)
 	w.daemons[d].replica.SetRetransmit(retransmit)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
@@ -536,7 +538,7 @@ func (w *world) restart(d int, number uint64) {
 	}
 	w.runs[d] += maxDaemons
 	alone.runs = slices.Clone(w.runs)
-	*dm = daemon{id: dm.id, c: alone, number: number + 1, queue: []event{{c: alone}}, disk: dm.disk}
+	*dm = daemon{id: dm.id, c: alone, number: number + 1, jump: dm.jump, queue: []event{{c: alone}}, disk: dm.disk}
 	w.boot(d, dm.disk)
 	w.logf("daemon %s restarts with %d entries", w.names[d], dm.replica.Len())
 }

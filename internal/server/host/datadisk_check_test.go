@@ -256,6 +256,8 @@ func TestRingAndIDRepaired(t *testing.T) {
 	}
 }
 
+const lostNumberLine = "has lost its ring number"
+
 // TestLostRingNumberIsNotReused: the daemon has joined rings that its log does not show, and then loses their number.
 func TestLostRingNumberIsNotReused(t *testing.T) {
 	const joined = 50_000
@@ -272,6 +274,11 @@ func TestLostRingNumberIsNotReused(t *testing.T) {
 		}
 		if after.LastTerm.Seq <= joined {
 			t.Errorf("the term %v follows the ring %d", after.LastTerm, joined)
+		}
+		k.run("disk")
+		k.confirmed()
+		if strings.Count(k.log.String(), lostNumberLine) != 1 || len(k.host.core.stateDir.Copies().Notices()) != 0 {
+			t.Errorf("the single voter must doubt once, and report no loss:\n%s", &k.log)
 		}
 	}
 }
@@ -294,6 +301,9 @@ func TestRingNumberLostBesideUnreadLog(t *testing.T) {
 		if err != nil || stored <= joined {
 			t.Errorf("the number %d follows the ring %d: %v", stored, joined, err)
 		}
+		k.memory = goruntime.Memory{}
+		k.run("disk")
+		k.logged(lostNumberLine, 2)
 	}
 }
 

@@ -26,10 +26,11 @@ import (
 
 // Boot has facts that are known only after the host has bound its sockets and read its state.
 type Boot struct {
-	Addr    netip.AddrPort   // address for datagrams
-	RingSeq uint64           // stored ring sequence number, zero if none
-	Stable  bool             // the host performs Stores
-	Listen  []netip.AddrPort // TCP addresses for clients
+	Addr     netip.AddrPort   // address for datagrams
+	RingSeq  uint64           // stored ring sequence number, zero if none
+	RingJump uint64           // see replica.RingNumbers
+	Stable   bool             // the host performs Stores
+	Listen   []netip.AddrPort // TCP addresses for clients
 	// NoGroup says that the system refuses the group address of the configuration.
 	NoGroup bool
 	// Segments says that the system sends runs of datagrams as one (transport.PathSegment). A route may refuse them
@@ -53,6 +54,7 @@ type Boot struct {
 func (b *Boot) Configure(n *node.Config) {
 	n.Stable = b.Stable
 	n.StoredRingSeq = b.RingSeq
+	n.RingJump = b.RingJump
 	n.DataID = b.DataID
 	n.DataDurableState = b.DataDurableState
 	n.Disk = b.Disk
@@ -182,7 +184,9 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	boot.NewCluster = c.cfg.NewCluster
 	boot.Slack = c.cfg.Slack
 	if c.stateDir != nil {
-		boot.RingSeq, boot.DataNeeds = c.stateDir.RingSeq(), c.needs
+		numbers := c.stateDir.RingNumbers()
+		boot.RingSeq, boot.RingJump = numbers.Highest, numbers.Jump
+		boot.DataNeeds = c.needs
 		boot.KnownVoters = c.storedVoters()
 	}
 	if c.disk != nil {

@@ -34,26 +34,37 @@ func (c *core) openState() (err error) {
 	return nil
 }
 
-// repairState logs the open notices, and repairs the files "ring" and "id". A ring number below the log's term proves
-// that the file has lost it. Without a log, any number will do: the incarnation distinguishes the rings of this daemon
-// from its earlier ones.
+// repairState logs the open notices, and repairs the files "ring" and "id".
 func (c *core) repairState() {
 	for _, n := range c.stateDir.Copies().Notices() {
 		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, c.noticeAttrs(n)...)
 	}
-	least := uint64(0)
-	if c.disk != nil && c.disk.stored != nil && membership.CheckStoredRing(c.disk.stored.LastTerm.Seq) == nil {
-		least = c.disk.stored.LastTerm.Seq
-	}
-	if c.needs != 0 { // the log is too large to read, but it has a term
-		least = 1
-	}
-	if c.stateDir.RingSeq() < least {
-		least = min(replica.ReplaceRingNumber(least, time.Now().Unix()), membership.MaxStoredRing)
-	}
-	c.stateDir.RestoreRing(least)
+	c.repairRing()
 	if c.disk != nil && c.disk.newID {
 		c.noteRepairedFile(statedir.IDFile)
+	}
+}
+
+// repairRing replaces a lost ring number.
+func (c *core) repairRing() {
+	lastTerm := uint64(0)
+	if c.disk != nil && c.disk.stored != nil && membership.CheckStoredRing(c.disk.stored.LastTerm.Seq) == nil {
+		lastTerm = c.disk.stored.LastTerm.Seq
+	}
+	isUnread := c.needs != 0 // the log is too large to read, but it has a term
+	if isUnread {
+		lastTerm = 1
+	}
+	stored := c.stateDir.RingNumbers()
+	n := stored.Repaired(lastTerm, time.Now().Unix())
+	n.Highest, n.Jump = min(n.Highest, membership.MaxStoredRing), min(n.Jump, membership.MaxStoredRing)
+	if isUnread && n.Jump != stored.Jump { // the log's term may exceed this jump
+		n.Jump = replica.UnknownJump
+	}
+	c.stateDir.RestoreRing(n)
+	if lastTerm != 0 && lastTerm <= n.Jump {
+		c.cfg.Logger.Warn("the daemon has lost its ring number. Until it has caught up from a quorum, its vote counts "+
+			"only if all voters are connected; start any absent voter", c.statePath(statedir.RingFile))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/replica"
 	"evensong/internal/server/statedir"
 )
 
@@ -124,7 +125,7 @@ func ringFileWith(t *testing.T, seq uint64) []byte {
 		t.Fatal(err)
 	}
 	defer dir.Abandon()
-	dir.RestoreRing(seq)
+	dir.RestoreRing(replica.RingNumbers{Highest: seq})
 	content, err := os.ReadFile(filepath.Join(path, statedir.RingFile))
 	if err != nil {
 		t.Fatal(err)

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package statedir locks the state directory of a daemon, and keeps its small files: RingFile, IDFile and VotersFile.
-// Each one is text with a checksum, and is replaced atomically. Packages disk and wal keep the replicated data in the
-// same directory.
+// Package statedir locks the state directory of a daemon, and keeps its small files: RingFile, JumpFile, IDFile and
+// VotersFile. Each one is text with a checksum, and is replaced atomically. Packages disk and wal keep the replicated
+// data in the same directory.
 //
 // A daemon calls Open, reads the stored state, and starts Run in a goroutine. Its event loop then only queues writes,
 // because fsync may take longer than a token may wait.
@@ -65,6 +65,8 @@ type Dir struct {
 
 	// Owned by Run.
 	last           uint64                  // content of RingFile
+	jump           uint64                  // see JumpFile
+	storedJump     uint64                  // differs from jump until a write has succeeded
 	unwritten      *membership.KnownVoters // nil: VotersFile has the newest ones
 	hasVotersError bool                    // the last write of VotersFile has failed
 }
@@ -105,7 +107,13 @@ func Open(cfg Config) (*Dir, error) {
 			"daemons with such a number, remove this file from each state directory, and start them again",
 			filepath.Join(dir, RingFile), err)
 	}
+	jump, err := readJump(dir)
+	if err != nil {
+		_ = lock.Close() // the file is empty
+		return nil, WithAdvice(err)
+	}
 	d := &Dir{cfg: cfg, lock: lock, last: seq, isNew: missing != nil, wasDamaged: bad, done: make(chan struct{})}
+	d.jump, d.storedJump = jump, jump
 	d.copies = disk.OpenCopies(dir)
 	d.wake.L = &d.mu
 	return d, nil
@@ -160,7 +168,7 @@ func (d *Dir) Run() {
 		var err error
 		if highest > d.last {
 			d.cfg.Stats.Writes.Add(1)
-			if err = writeRing(d.cfg.Path, highest); err == nil {
+			if err = d.storeRing(highest); err == nil {
 				d.last = highest
 				d.cfg.Stats.LastError.Store(nil)
 			} else {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"evensong/internal/proto/replica"
 	"evensong/internal/server/disk"
 )
 
@@ -59,15 +60,29 @@ func writeRing(dir string, seq uint64) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// RingSeq returns the stored ring sequence number, or zero if there is none. Call it before Run.
-func (d *Dir) RingSeq() uint64 { return d.last }
+// RingNumbers returns the content of RingFile and JumpFile. Call it before Run.
+func (d *Dir) RingNumbers() replica.RingNumbers {
+	return replica.RingNumbers{Highest: d.last, Jump: d.jump}
+}
 
-// RestoreRing repairs RingFile if Open has found it damaged, or if its number is below least. Call it before Run.
-func (d *Dir) RestoreRing(least uint64) {
-	if d.wasDamaged || d.last < least {
-		d.last = max(d.last, least)
+// RestoreRing stores the numbers if they are new, or if Open has found RingFile damaged. Call it before Run.
+func (d *Dir) RestoreRing(n replica.RingNumbers) {
+	if d.wasDamaged || n != d.RingNumbers() {
+		d.last, d.jump = n.Highest, n.Jump
 		d.repair()
 	}
+}
+
+// storeRing writes a number. The jump goes first, because a valid RingFile hides the loss from the next start.
+func (d *Dir) storeRing(seq uint64) error {
+	if d.jump != d.storedJump {
+		err := writeJump(d.cfg.Path, d.jump)
+		if err != nil {
+			return err
+		}
+		d.storedJump = d.jump
+	}
+	return writeRing(d.cfg.Path, seq)
 }
 
 // check repairs the file if it does not have the last number.
@@ -80,7 +95,7 @@ func (d *Dir) check() {
 
 // repair writes the last number again. If that fails, the next number takes its place.
 func (d *Dir) repair() {
-	if writeRing(d.cfg.Path, d.last) == nil {
+	if d.storeRing(d.last) == nil {
 		d.cfg.Repaired(RingFile)
 	}
 }

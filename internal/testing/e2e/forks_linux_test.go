@@ -120,7 +120,7 @@ func TestLogLosesItsEnd(t *testing.T) {
 	for range 2 { // the doubt outlasts a restart
 		o.stop(slices.DeleteFunc([]*daemon{a, b}, func(d *daemon) bool { return !d.running() })...)
 		o.start(a, b)
-		o.until(b, "the log of d1 has lost its end, as after a loss of power; start d3", "status")
+		o.until(b, "the log of d1 has lost its end, as after a loss of power, or its ring number; start d3", "status")
 		o.until(b, "doubtful", "data recover")
 	}
 	o.start(c)
@@ -129,6 +129,30 @@ func TestLogLosesItsEnd(t *testing.T) {
 	if out := o.until(a, "accepts updates", "status"); strings.Contains(out, "LOST") || strings.Contains(out, "damage") {
 		t.Errorf("nothing is lost, and the status is:\n%s", out)
 	}
+}
+
+// A voter that has lost its ring number waits for all voters, until it has adopted a log.
+func TestVoterLosesRingNumber(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t, 3, "")
+	a, b := o.daemons[0], o.daemons[1]
+	c := o.daemons[2]
+	o.until(a, "", "kv put orders/1 paid")
+	o.stop(a, b, c)
+	err := os.Remove(a.files("ring")[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 { // the doubt outlasts a restart
+		o.start(a, b)
+		o.until(b, "or its ring number; start d3", "status")
+		o.stop(a, b)
+	}
+	o.start(a, b, c)
+	o.whole()
+	o.stop(a, b, c)
+	o.start(a, b)
+	o.until(a, "paid", "kv get orders/1")
 }
 
 // cutLog removes the last bytes of the last record of a daemon that does not run, and the filler after it.

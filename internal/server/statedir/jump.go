@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statedir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/disk"
+)
+
+// JumpFile has the number that last replaced a lost RingFile: see [replica.RingNumbers]. It exists only after such a
+// loss. It needs no removal, because a later term in the log ends the doubt. Releases before 0.7.0 ignore it.
+const JumpFile = "ring-jump"
+
+func encodeJump(seq uint64) []byte {
+	return withChecksum(fmt.Appendf(nil, "evensong ring-jump 1 %d ", seq))
+}
+
+// readJump returns zero without a file. A damaged file still proves a loss.
+func readJump(dir string) (uint64, error) {
+	path := filepath.Join(dir, JumpFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, fmt.Errorf("cannot read the stored ring number: %w", err)
+	}
+	seq, err := decodeLine(b, "evensong ring-jump ", "%d", encodeJump)
+	if errors.Is(err, errDamaged) {
+		return replica.UnknownJump, nil
+	}
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", path, err)
+	}
+	return seq, nil
+}
+
+// writeJump replaces the file. On a full disk it leaves an empty one, so that the next start jumps again.
+func writeJump(dir string, seq uint64) error {
+	err := writeState(dir, JumpFile, encodeJump(seq))
+	if disk.IsFull(err) {
+		return writeState(dir, JumpFile, nil)
+	}
+	return err
+}
