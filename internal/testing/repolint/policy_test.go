@@ -133,6 +133,7 @@ var policy = []struct{ name, dir, may string }{
 	{"conformance", "internal/testing/conformance", ""},               // its tests start daemons, and speak to them without our codec
 	{"testwait", "internal/testing/testwait", ""},
 	{"testsearch", "internal/testing/testsearch", "testseed"},
+	{"spec", "internal/testing/spec", ""},
 	{"testpause", "internal/testing/testpause", ""},
 	{"testrig", "internal/testing/testrig", "setup testwait"},
 	{"testdaemon", "internal/testing/testdaemon", "daemon testrig testport"},

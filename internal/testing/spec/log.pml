@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+
+/* The replicated log of docs/protocol/data.md, for three daemons with disks.
+ *
+ * The model assumes the guarantees of the ring: its members deliver prefixes of one order, and have stored its number
+ * before they report their logs. Any set of daemons can form a ring at any time, while the others continue in their
+ * old rings. That covers partitions, pauses and restarts. No clock exists.
+ *
+ * spec_test.go sets these bounds for a whole run:
+ *
+ *   VOTERS    the first voters          RINGS     rings after the first one
+ *   UPDATES   updates of users          CHANGES   changes of the voters
+ *   OUTAGES   losses of power           LOSSES    lost ring numbers
+ *   DAMAGES   noticed losses of data    RESTORES  unnoticed ones: a directory is restored from a backup
+ *   WIPES     wiped directories
+ *
+ * The entry that starts a term commits like an update, so a run without UPDATES has commits, too.
+ */
+#include "choice.pml"
+
+#if RINGS + UPDATES + CHANGES > 6 || WIPES > 1 || DAMAGES + RESTORES > 1
+#error "the bounds exceed the encoding"
+#endif
+
+/* The properties. Each one is asserted under its name. */
+hidden byte noCommitIsLost;   /* without a restore, commits agree, and each chosen log has them all (DATA-4, DATA-6) */
+hidden byte noFalseAlarm;     /* without a restore, no daemon reports a loss */
+hidden byte lossIsReported;   /* a daemon that gives up an entry which it knows to be committed reports that (DATA-6) */
+hidden byte votersStay;       /* the chosen log reverts no change of voters that a member knows as committed (DATA-28) */
+#define check(property, condition) property = (condition); assert(property)
+
+typedef Ring {
+	int log;         /* the chosen log, and the entries that the ring has ordered */
+	byte term;
+	byte base;       /* the length up to the start of the term */
+	byte committed;
+	byte acked[N + 1] /* by ID: 1 + the acknowledged length; 0: no acknowledgment */
+}
+
+#define WAITS (RINGS + 1) /* in place of a ring: the daemon has no quorum */
+#define MARGIN (RINGS + 1) /* of a jump: more than the rings that a daemon can join without adopting a log */
+
+/* Rings can have equal numbers. The later one then gets the lower term, which is the dangerous order. */
+#define termOf(number, ring) ((number) * (RINGS + 1) + RINGS - (ring))
+#define numberOf(term) ((term) / (RINGS + 1))
+
+Ring rings[RINGS + 1];
+byte ringOf[N];
+Replica memory[N], disk[N];
+byte promise[N]; /* the file "ring" */
+byte jump[N];    /* the file "ring-jump" */
+
+Replica backup;
+byte backupPromise, backupOwner = NONE;
+
+int history; /* the longest committed log; only the properties read it */
+byte formed, updates, changes, outages, losses, damages, restores, wipes;
+hidden byte r, number, delivered, n, holders;
+
+#define mine rings[ringOf[me]]
+#define hasAdopted (ringOf[me] != WAITS && memory[me].term == mine.term)
+
+inline copy(to, from) { to.log = from.log; to.term = from.term; to.known = from.known; to.health = from.health }
+inline erase(replica) { replica.log = 0; replica.term = 0; replica.known = 0; replica.health = EMPTY }
+
+/* A ring without members cannot act again. Clearing it only saves states. */
+inline clearRings() {
+	for (r : 0 .. RINGS) {
+		if
+		:: ringOf[0] != r && ringOf[1] != r && ringOf[2] != r ->
+			rings[r].log = 0; rings[r].term = 0; rings[r].base = 0; rings[r].committed = 0;
+			for (i : 0 .. N) { rings[r].acked[i] = 0 }
+		:: else
+		fi
+	}
+	skip
+}
+
+/* ---- A new ring ---- */
+
+#define distrustsNumber(d) (jump[d] > 0 && numberOf(memory[d].term) <= jump[d])
+
+inline choose(members) {
+	each(i) {
+		copy(report[i], memory[i]);
+		report[i].health = max(report[i].health, (distrustsNumber(i) -> DOUBTFUL : SOUND))
+	}
+	decide(members);
+	each(i) {
+		if
+		:: best != NONE && has(members, i) ->
+			check(noCommitIsLost, agree(history, memory[best].log, length(history)));
+			check(noFalseAlarm, !has(diverged, i) || restores > 0);
+			check(lossIsReported, has(diverged, i) || agree(memory[i].log, memory[best].log, memory[i].known));
+			check(votersStay, votersOf[i] == votersOf[best] || agree(memory[i].log, memory[best].log, lastChange[i]))
+		:: else
+		fi
+	}
+}
+
+inline form(members) {
+	formed++; number = 0;
+	each(i) { number = (has(members, i) -> max(number, promise[i] + 1) : number) }
+	each(i) {
+		if
+		:: has(members, i) -> promise[i] = number; ringOf[i] = (best == NONE -> WAITS : formed)
+		:: else
+		fi
+	}
+	if
+	:: best != NONE ->
+		assert(termOf(number, formed) < 256);
+		rings[formed].term = termOf(number, formed);
+		rings[formed].log = extended(memory[best].log, termStart(formed));
+		rings[formed].base = length(rings[formed].log)
+	:: else
+	fi;
+	clearRings()
+}
+
+/* ---- Replication ---- */
+
+inline findHolders(count) {
+	holders = 0;
+	for (i : 0 .. N) { holders = holders | (mine.acked[i] > count) << i }
+}
+
+/* A member commits the entries that a quorum of its newest voters has acknowledged. It may have delivered any prefix
+ * of the order. The model commits as early as any member could, and the daemons learn of it later, or never. */
+inline commit() {
+	for (delivered : mine.base .. length(mine.log)) {
+		readVoters(prefix(mine.log, delivered));
+		for (n : mine.committed + 1 .. delivered) {
+			findHolders(n);
+			mine.committed = (isQuorum(holders, voters) -> n : mine.committed)
+		}
+	}
+	n = (mine.committed < length(history) -> mine.committed : length(history));
+	check(noCommitIsLost, agree(history, mine.log, n));
+	history = (restores > 0 -> 0 : max(history, prefix(mine.log, mine.committed)))
+}
+
+inline acknowledge() { mine.acked[id[me]] = 1 + length(memory[me].log); commit() }
+
+inline sync() {
+	copy(disk[me], memory[me]);
+	if
+	:: hasAdopted -> acknowledge()
+	:: else
+	fi
+}
+
+/* While a loss of power can still happen, the sync is a step of its own. */
+inline write() {
+	if
+	:: outages == OUTAGES -> sync()
+	:: else
+	fi
+}
+
+inline adopt() {
+	if
+	:: agree(memory[me].log, mine.log, memory[me].known) && memory[me].health != DAMAGED
+	:: else -> memory[me].known = 0
+	fi;
+	memory[me].log = prefix(mine.log, mine.base); memory[me].term = mine.term; memory[me].health = SOUND
+}
+
+/* Adds or removes voters. The term must have started, the last change must be committed, and a quorum of the new
+ * voters must hold the log. */
+inline change(difference) {
+	readVoters(mine.log); findHolders(mine.base);
+	if
+	:: mine.committed >= mine.base && mine.committed >= since && isQuorum(holders, voters ^ (difference)) ->
+		mine.log = extended(mine.log, voters ^ (difference)); changes++;
+		commit()
+	:: else
+	fi
+}
+
+/* ---- Faults ---- */
+
+inline restart() { copy(memory[me], disk[me]); ringOf[me] = WAITS; clearRings() }
+
+inline revert(newHealth) {
+	copy(disk[me], backup); disk[me].health = max(backup.health, newHealth);
+	erase(backup); backupOwner = NONE; backupPromise = 0;
+	restart()
+}
+
+inline loseNumber() {
+	losses++;
+	jump[me] = max(numberOf(disk[me].term), jump[me]) + MARGIN;
+	promise[me] = jump[me];
+	restart()
+}
+
+proctype daemon(byte me) {
+end:	do
+	:: d_step { ringOf[me] != WAITS && !hasAdopted -> adopt(); write() }
+	:: d_step { hasAdopted && memory[me].log != mine.log -> /* delivers an entry */
+		memory[me].log = prefix(mine.log, length(memory[me].log) + 1); write() }
+	:: d_step { hasAdopted && memory[me].known < mine.committed && exceeds(memory[me].log, memory[me].known) ->
+		memory[me].known = max(memory[me].known + 1, mine.base); write() } /* learns of a commit */
+	:: d_step { memory[me].log != disk[me].log || memory[me].known != disk[me].known -> sync() }
+	:: d_step { updates < UPDATES && hasAdopted -> updates++; mine.log = extended(mine.log, UPDATE) }
+#if CHANGES
+	:: d_step { changes < CHANGES && hasAdopted -> change(only(id[me])) }
+	:: d_step { changes < CHANGES && hasAdopted -> change(only((me + 1) % N)) }
+	:: d_step { changes < CHANGES && hasAdopted -> change(only((me + 2) % N)) }
+#endif
+#if OUTAGES
+	:: d_step { outages < OUTAGES -> outages++; restart() }
+	:: d_step { outages < OUTAGES && memory[me].log != disk[me].log -> /* tears the last record */
+		outages++; disk[me].health = max(disk[me].health, DOUBTFUL); restart() }
+#endif
+#if LOSSES /* Only a later ring can get too low a number. */
+	:: d_step { losses < LOSSES && formed < RINGS -> loseNumber() }
+#endif
+#if WIPES
+	:: d_step { wipes < WIPES -> wipes++; erase(disk[me]); id[me] = N; promise[me] = 0; jump[me] = 0; restart() }
+#endif
+#if DAMAGES || RESTORES
+	:: d_step { damages + restores == 0 && backupOwner == NONE ->
+		copy(backup, disk[me]); backupOwner = me; backupPromise = RESTORES * promise[me] }
+#endif
+#if DAMAGES
+	:: d_step { backupOwner == me -> damages++; revert(DOUBTFUL) }
+	:: d_step { backupOwner == me -> damages++; backup.term = disk[me].term; revert(DAMAGED) }
+#endif
+#if RESTORES /* Restarts can raise the restored ring number above all others. */
+	:: d_step { backupOwner == me -> restores++; history = 0; promise[me] = backupPromise; revert(SOUND) }
+	:: d_step { backupOwner == me -> restores++; history = 0; promise[me] = backupPromise + MARGIN; revert(SOUND) }
+#endif
+	od
+}
+
+/* After the last ring, the model still checks the choice that each further ring would make. */
+proctype network(byte set) {
+end:	do
+	:: d_step {
+		choose(set);
+		if
+		:: formed < RINGS -> form(set)
+		:: else
+		fi }
+	od
+}
+
+/* The cluster has bootstrapped, and all daemons hold its empty log. */
+init {
+	atomic {
+		firstVoters = VOTERS;
+		each(i) { id[i] = i; rings[0].acked[i] = 1; run daemon(i) }
+		for (i : 1 .. only(N) - 1) { run network(i) }
+	}
+}
