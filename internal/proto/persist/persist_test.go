@@ -118,7 +118,8 @@ func describe(w *Write) string {
 	to := c.From + update.Position(len(slices.Collect(c.Entries)))
 	return fmt.Sprint("write", word(fmt.Sprint(" compact ", w.Compact.At), w.Compact.At > 0), word(" discard", w.Discard),
 		word(" whole", c.Whole), word(" snapshot", c.Snapshot != nil), word(" replaces", c.Replaces),
-		word(" uncompared", c.Uncompared), fmt.Sprintf(" %d-%d", c.From, to), word(" filler", w.Filler))
+		word(" uncompared", c.Uncompared), word(" uncopied", w.NoCopy), fmt.Sprintf(" %d-%d", c.From, to),
+		word(" filler", w.Filler))
 }
 
 func word(text string, present bool) string {
@@ -435,10 +436,7 @@ func TestUncomparedCopyNeedsRoom(t *testing.T) {
 	r.update("write uncompared 10-11 filler")
 	r.succeed("written 11")
 	r.measure(100*mib, mib, "")
-	r.update("write 11-12")
-	if len(r.notes) != 1 {
-		t.Errorf("want one note for the missing copy: %q", r.notes)
-	}
+	r.update("write uncompared uncopied 11-12")
 }
 
 func TestWrongData(t *testing.T) {

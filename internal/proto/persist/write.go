@@ -13,6 +13,7 @@ import (
 type Write struct {
 	Compact SnapshotID      // a written snapshot that the log begins with from this change on; zero: none
 	Discard bool            // remove the files first, because the disk has no room for them and the change
+	NoCopy  bool            // the change is Uncompared, and the disk has room only for the notice
 	Filler  bool            // the disk has room for filler behind the change
 	Change  *replica.Change // another goroutine may read it
 	Version uint64          // of the durable state after the change
@@ -53,12 +54,7 @@ func (m *Machine) maybeWrite(now time.Duration, d *Data, fx *Effects) {
 		m.unsaved = SnapshotID{}
 		m.room.noteSnapshot(d)
 	}
-	wantsCopy := c.Uncompared
 	fx.Writes = append(fx.Writes, m.writeOf(d, c, mark))
-	if wantsCopy && !c.Uncompared {
-		fx.note(evs.Warn, "the daemon replaces data that is too old to compare with the cluster's, and has no room for "+
-			"a copy; updates can be lost only if a state directory was restored")
-	}
 	m.saved = SnapshotID{}
 	m.pending = pending{mark: mark, whole: c.Whole, empties: c.Epoch == 0}
 	if c.Whole {
@@ -85,7 +81,7 @@ func (m *Machine) writeOf(d *Data, c *replica.Change, mark replica.Mark) Write {
 	w.Discard = m.mayDiscard(d) && !needsOldFiles && !space.Holds(space.Need(c))
 	w.Filler = space.Holds(snapshotBytes(c) + space.Plenty())
 	// This copy is only a precaution, so it must leave room for the next snapshot, even without hard links.
-	c.Uncompared = c.Uncompared && space.Holds(space.Files+2*snapshotBytes(c)+space.Plenty())
+	w.NoCopy = c.Uncompared && !space.Holds(space.Files+2*snapshotBytes(c)+space.Plenty())
 	return w
 }
 

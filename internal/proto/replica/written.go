@@ -56,7 +56,7 @@ type Change struct {
 	// Unconfirmed: the durable state was Doubtful, and there is no other voter that could have the lost updates.
 	Unconfirmed bool
 	// Uncompared: the new log may lack committed updates of the old one, but the lineages cannot tell. Usually it has
-	// them all. The owner keeps the old log, and raises no alarm.
+	// them all. The owner reports that, and keeps the old log if it has room.
 	Uncompared bool
 }
 

@@ -42,8 +42,14 @@ var (
 	UnconfirmedCopy = CopyKind{DataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end " +
 		"of its log. After a loss of power that is harmless, but a damaged disk may have lost acknowledged updates"}
 	DamagedCopy    = CopyKind{prefix: DataDir + ".damaged-"}
-	UncomparedCopy = CopyKind{prefix: DataDir + ".uncompared-"}
+	UncomparedCopy = CopyKind{DataDir + ".uncompared-", uncomparedText}
+	// OmittedCopy has only a notice.
+	OmittedCopy = CopyKind{DataDir + ".uncopied-", uncomparedText + ". The disk had no room for a copy, so this " +
+		"directory has nothing to export"}
 )
+
+const uncomparedText = "the daemon has replaced data that was too old to compare with the cluster's, and does not " +
+	"know whether updates are lost. They can be only if a state directory was restored, or a disk has lost writes"
 
 // Notice tells the operator that acknowledged updates may be lost. It lasts until Copies.Acknowledge.
 type Notice struct {
@@ -96,7 +102,7 @@ func hasNotice(path string) bool {
 
 func (c *Copies) readNotices() {
 	var notices []Notice
-	for _, kind := range []CopyKind{ReplacedCopy, UnconfirmedCopy} {
+	for _, kind := range []CopyKind{ReplacedCopy, UnconfirmedCopy, UncomparedCopy, OmittedCopy} {
 		for _, path := range c.paths(kind) {
 			if hasNotice(path) {
 				notices = append(notices, kind.Notice(path))
@@ -132,12 +138,16 @@ func (c *Copies) Keep(kind CopyKind, now time.Time) (path string, fresh bool, er
 	defer c.mu.Unlock()
 	defer c.readNotices()
 	from, older := filepath.Join(c.state, DataDir), c.paths(kind)
-	if i := slices.IndexFunc(older, func(path string) bool { return sameLog(from, path) }); i >= 0 {
+	isSame := func(path string) bool { return sameLog(from, path) }
+	if kind == OmittedCopy {
+		isSame = hasNotice
+	}
+	if i := slices.IndexFunc(older, isSame); i >= 0 {
 		return older[i], false, syncDir(c.state)
 	}
 	temporary := filepath.Join(c.state, DataDir+".copy")
 	path = filepath.Join(c.state, kind.prefix+now.UTC().Format(copyTime))
-	if err = copyFiles(from, temporary, kind.text != ""); err == nil {
+	if err = copyFiles(from, temporary, kind); err == nil {
 		err = wal.Folder(c.state).Rename(filepath.Base(temporary), filepath.Base(path))
 	}
 	if err == nil {
@@ -155,7 +165,7 @@ func (c *Copies) Keep(kind CopyKind, now time.Time) (path string, fresh bool, er
 }
 
 // copyFiles makes a directory with the files of another one.
-func copyFiles(from, to string, notice bool) error {
+func copyFiles(from, to string, kind CopyKind) error {
 	if err := os.RemoveAll(to); err != nil { // from a failed attempt
 		return err
 	}
@@ -164,11 +174,11 @@ func copyFiles(from, to string, notice bool) error {
 	}
 	files, err := os.ReadDir(from)
 	for _, f := range files {
-		if err == nil && f.Type().IsRegular() && f.Name() != noticeFile {
+		if err == nil && kind != OmittedCopy && f.Type().IsRegular() && f.Name() != noticeFile {
 			err = share(filepath.Join(from, f.Name()), filepath.Join(to, f.Name()))
 		}
 	}
-	if err == nil && notice {
+	if err == nil && kind.text != "" {
 		err = os.WriteFile(filepath.Join(to, noticeFile), nil, 0o600)
 	}
 	if err != nil {

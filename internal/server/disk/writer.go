@@ -106,6 +106,9 @@ func (w *Writer) Start() error {
 func (w *Writer) Write(now time.Duration, job *persist.Write) (r persist.Result) {
 	w.compact(job.Compact)
 	if job.Discard && !w.needsCopy {
+		if job.NoCopy { // a crash must not hide the loss. If even the notice does not fit, the write repeats it
+			_ = w.space.use(now, 0, func() error { return w.keepLosses(job) })
+		}
 		r.Discarded = w.space.use(now, 0, w.log.Discard) == nil
 	}
 	w.log.SetFilling(job.Filler)
@@ -165,6 +168,8 @@ func (w *Writer) keepLosses(job *persist.Write) error {
 	case job.Change.Replaces:
 	case job.Change.Unconfirmed:
 		kind = UnconfirmedCopy
+	case job.NoCopy:
+		kind = OmittedCopy
 	case job.Change.Uncompared:
 		kind = UncomparedCopy
 	default:

@@ -13,7 +13,7 @@ import (
 	"evensong/internal/server/wal"
 )
 
-// A log that cannot be compared stays readable in a copy, which has no notice.
+// A log that cannot be compared stays readable in a copy, which has a notice. Without room, only the notice stays.
 func TestUncomparedCopy(t *testing.T) {
 	state := t.TempDir()
 	data := filepath.Join(state, DataDir)
@@ -35,7 +35,7 @@ func TestUncomparedCopy(t *testing.T) {
 			t.Fatal(r.Err)
 		}
 	}
-	if len(kept) != 1 || len(volume.Copies.Notices()) > 0 {
+	if len(kept) != 1 || len(volume.Copies.Notices()) != 1 {
 		t.Fatalf("the copies are %v, with the notices %v", kept, volume.Copies.Notices())
 	}
 	old, err := wal.Read(wal.Folder(kept[0]))
@@ -44,5 +44,12 @@ func TestUncomparedCopy(t *testing.T) {
 	}
 	if got, _ := replica.New(replica.Config{}, old).Entry(0); string(got) != "old" {
 		t.Errorf("the copy has the update %q", got)
+	}
+
+	change := &replica.Change{Epoch: 2, Whole: true, Uncompared: true, Entries: slices.Values([][]byte{{0}})}
+	r := w.Write(0, &persist.Write{Change: change, Version: 3, Discard: true, NoCopy: true})
+	notices := OpenCopies(state).Notices()
+	if r.Err != nil || len(notices) != 2 || len(logFiles(notices[1].Path)) > 0 {
+		t.Errorf("want a second notice, without a log: %v, %v", notices, r.Err)
 	}
 }

@@ -83,15 +83,9 @@ func (d *dataDisk) noteRepair() {
 
 // noteCopy reports a new copy of the files.
 func (d *dataDisk) noteCopy(kind disk.CopyKind, path string) {
-	switch kind {
-	case disk.DamagedCopy:
+	if kind == disk.DamagedCopy {
 		d.core.notes.put(slog.LevelInfo, "the daemon keeps a copy of the damaged files; you can remove it when the "+
 			"daemon has copied the data from other daemons", slog.String("path", path))
-		return
-	case disk.UncomparedCopy:
-		d.core.notes.put(slog.LevelInfo, "the daemon keeps a copy of its old data, which is too old to compare with "+
-			"the cluster's; if any state directory was restored, export it to find lost updates. Otherwise you can "+
-			"remove it", slog.String("path", path))
 		return
 	}
 	notice := kind.Notice(path)
