@@ -93,7 +93,7 @@ func (r *Report) Shared(other *Report) update.Position {
 		return x.Length
 	}
 	for i, o := range slices.Backward(r.Lineage.Origins) {
-		k := slices.Index(other.Lineage.Origins, o)
+		k := other.Lineage.Index(o)
 		if k >= 0 && endEqually(r.Lineage.Origins[:i], other.Lineage.Origins[:k]) {
 			return min(endOfTerm(r, i), endOfTerm(other, k))
 		}
@@ -101,10 +101,10 @@ func (r *Report) Shared(other *Report) update.Position {
 	return 0
 }
 
-// endEqually reports whether the longer list ends with the shorter one. Equal terms need equal predecessors, because
+// endEqually reports whether two lists agree in their recent terms. Equal terms need equal predecessors, because
 // the entry that begins an epoch names no ring, so two forks can write the same one.
 func endEqually(a, b []lineage.Origin) bool {
-	n := min(len(a), len(b))
+	n := min(len(a), len(b), lineage.MaxOrigins)
 	return slices.Equal(a[len(a)-n:], b[len(b)-n:])
 }
 

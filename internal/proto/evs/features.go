@@ -76,10 +76,12 @@ const (
 	Level1 = Level0 | 1<<flagBits
 	// Level2 has the changes of release 0.6.0. It is frozen, so later changes and rules 6 need level 3.
 	Level2 = Level1 | 2<<flagBits
+	// Level3 has the changes after release 0.6.0.
+	Level3 = Level2 | 4<<flagBits
 )
 
 // AllFeatures are the features that a daemon of this version offers.
-const AllFeatures = Level2
+const AllFeatures = Level3
 
 // The bits of a set: first the flags, then the levels.
 const (
@@ -124,6 +126,7 @@ var features = [...]struct{ name, text string }{
 	{"rules-4", "a recovery never replaces data that programs have changed since; data format version 4"},
 	flagBits: {text: "the data of a single voter never stops a quorum of several, and members can join a cluster"},
 	{text: "a state directory from before a change of the voters never replaces the cluster's data"},
+	{text: "daemons compare logs that diverged more than 128 membership changes ago"},
 }
 
 // Has reports whether all features of g are in f.

@@ -12,6 +12,7 @@
 package lineage
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -19,14 +20,18 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// MaxOrigins is how many terms a Lineage remembers.
-const MaxOrigins = 128
+const (
+	// MaxOrigins is how many terms a state carries. Releases up to 0.6.0 read no more, in messages or files.
+	MaxOrigins = 128
+	// MaxRemembered is how many terms a replica remembers. Beyond it, the oldest is forgotten.
+	MaxRemembered = 1 << 14
+)
 
 // Lineage says which terms have written a log. The zero Lineage is unknown.
 type Lineage struct {
 	Family  update.Epoch    // first epoch of the data; the replicas begin another one after a conflict
 	From    update.Position // Origins has all terms that began at this position or later
-	Origins []Origin        // by position
+	Origins []Origin        // by position; lineages share them, so they never change
 }
 
 // Origin is the beginning of a term in a log. An entry that begins a new epoch is one, too: older releases write it.
@@ -35,13 +40,49 @@ type Origin struct {
 	Hash     uint32 // of the term's first entry
 }
 
-// Before returns the lineage of the entries before a position, in memory of its own.
+// Before returns the lineage of the entries before a position.
 func (l Lineage) Before(position update.Position) Lineage {
 	k := len(l.Origins)
 	for k > 0 && l.Origins[k-1].Position >= position {
 		k--
 	}
-	return Lineage{l.Family, min(l.From, position), slices.Clone(l.Origins[:k])}
+	return Lineage{l.Family, min(l.From, position), slices.Clip(l.Origins[:k])}
+}
+
+// Last returns the lineage of the last n terms.
+func (l Lineage) Last(n int) Lineage {
+	if k := len(l.Origins) - n; k > 0 {
+		l.From, l.Origins = l.Origins[k-1].Position+1, l.Origins[k:]
+	}
+	return l
+}
+
+// Extend returns l with the earlier terms that another lineage remembers, if that has the first two terms of l. One
+// would not prove a common past, because two forks can begin the same epoch.
+func (l Lineage) Extend(other Lineage) Lineage {
+	if other.From >= l.From || len(l.Origins) < 2 {
+		return l
+	}
+	k := other.Index(l.Origins[0])
+	switch {
+	case k < 0 || k+1 == len(other.Origins) || other.Origins[k+1] != l.Origins[1]:
+		return l
+	case slices.Equal(other.Origins[k:], l.Origins): // the reports of most members share this memory
+		l.Origins = slices.Clip(other.Origins)
+	default:
+		l.Origins = slices.Concat(other.Origins[:k], l.Origins)
+	}
+	l.From = other.From
+	return l.Last(MaxRemembered)
+}
+
+// Index returns the index of a term in Origins, or -1.
+func (l *Lineage) Index(o Origin) int {
+	i, found := slices.BinarySearchFunc(l.Origins, o, func(a, b Origin) int { return cmp.Compare(a.Position, b.Position) })
+	if !found || l.Origins[i] != o {
+		return -1
+	}
+	return i
 }
 
 // End is the position after the first entry of the last term; zero: the lineage has none.
@@ -66,11 +107,11 @@ func (l Lineage) Append(b []byte) []byte {
 	return b
 }
 
-// Read reads what Append has written.
-func Read(r *binfmt.Reader) Lineage {
+// Read reads what Append has written, and refuses more terms than limit.
+func Read(r *binfmt.Reader, limit uint64) Lineage {
 	l := Lineage{Family: update.Epoch(r.Uint64()), From: update.Position(r.Uvarint())}
 	n := r.Uvarint()
-	if n > MaxOrigins {
+	if n > min(limit, uint64(len(r.Rest))) {
 		r.Short = true
 		return Lineage{}
 	}

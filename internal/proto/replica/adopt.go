@@ -45,7 +45,7 @@ func (m *Machine) adopt(fx *Effects) {
 		if m.Download.anew {
 			sure = m.clear()
 		}
-		m.installDownload(fx)
+		m.installDownload(own.Lineage, fx)
 	}
 	m.extend(&m.Download.waiting)
 	if m.nextEpoch == m.epoch {
@@ -78,13 +78,17 @@ func (m *Machine) adopt(fx *Effects) {
 	m.Donor.answerRequests(&m.content, fx)
 }
 
-// installDownload continues the entries that the replica keeps with those that it has downloaded.
-func (m *Machine) installDownload(fx *Effects) {
+// installDownload continues the entries that the replica keeps with those that it has downloaded. A snapshot gets
+// the longest lineage that its donor, the states and the old log provide.
+func (m *Machine) installDownload(old Lineage, fx *Effects) {
 	d := &m.Download
 	if d.hasSnapshot() {
 		s := d.snapshot // its entries are committed, because they were applied
 		if m.checks {
-			s.Lineage = d.lineage.Before(s.At)
+			known := d.lineage.Extend(old).Before(s.At)
+			if len(known.Origins) >= len(s.Lineage.Origins) {
+				s.Lineage = known
+			}
 			s.Lineage.Family = m.family
 		}
 		if s.At < m.committed {

@@ -237,12 +237,16 @@ func (d *Donor) giveSnapshot(r *request, c *content, fx *Effects) {
 		offset = 0
 	}
 	for range r.parts {
+		isLast := offset+d.cfg.PartBytes >= s.Length
+		if isLast && d.earlierTerms(c) > 0 {
+			fx.send(evs.Agreed, c.lineage.Before(s.At).Append(appendTransfer(nil, kindLineage, d.ring, s.At, r.sender)))
+		}
 		b := appendTransfer(nil, kindSnapshot, d.ring, s.At, r.sender)
 		b = binary.BigEndian.AppendUint64(b, uint64(s.Length))
 		b = s.List.Append(binary.BigEndian.AppendUint64(b, uint64(offset)))
 		fx.send(evs.Agreed, s.append(b, offset, d.cfg.PartBytes))
 		offset += d.cfg.PartBytes
-		if offset >= s.Length {
+		if isLast {
 			return
 		}
 	}

@@ -177,6 +177,9 @@ func (d *Download) takeSnapshot(p *message, fx *Effects) (isComplete bool) {
 	d.size = int(min(p.size, MaxSnapshotBytes)) // the snapshot of another donor may end differently
 	s.State = append(s.State, slices.Clone(p.entries))
 	s.Length += len(p.entries)
+	if d.donatedAt == s.At {
+		s.Lineage = Lineage{From: d.donated.From, Origins: d.donated.Origins} // the adoption sets the family
+	}
 	d.checksum = crc32.Update(d.checksum, castagnoli, p.entries)
 	return d.notePart(len(p.entries), d.hasSnapshot(), fx)
 }

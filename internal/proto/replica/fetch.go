@@ -51,6 +51,9 @@ type fetching struct {
 	answered bool     // the donor has given a part of its snapshot
 	tried    []string // donors that could not go on with the present snapshot
 
+	donated   Lineage         // of the donor's snapshot
+	donatedAt update.Position // of that snapshot
+
 	until       update.Position // end of the entries that the last request has asked for
 	asked       int             // number of parts in that request
 	askedAt     time.Duration

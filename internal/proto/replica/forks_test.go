@@ -95,6 +95,9 @@ func (w *world) judgeTrace(d int, c *Change) {
 	if dm.owes && !keepsCopy {
 		w.fail("REPORTED: daemon %s replaces committed entries without a copy", w.names[d])
 	}
+	if c.Uncompared && w.level3 && !f.unknown {
+		w.fail("ALARM: daemon %s cannot compare its log, although all terms are remembered", w.names[d])
+	}
 	dm.owes = false
 	if dm.written.Version == dm.replica.version {
 		return

@@ -52,11 +52,13 @@ func (m *Machine) noteLosses(own *choice.Report, old *log, sure update.Position)
 	if m.health == Doubtful && lone {
 		m.unconfirmed = m.version
 	}
-	if !m.cfg.Durable {
-		return
-	}
-	if m.checks && m.cleared == m.version && mayLose(own, &m.best) {
+	adopted := &choice.Report{Length: m.log.length, Lineage: m.lineage}
+	if m.checks && m.cleared == m.version && mayLose(own, &m.best, adopted) {
 		m.uncompared = m.version
+	}
+	if !m.cfg.Durable {
+		m.replaced = max(m.replaced, m.uncompared) // the owner can only log either
+		return
 	}
 	// The stored committed position lags behind. So an update may have committed without this replica knowing.
 	shared := own.Shared(&m.best) // a snapshot of the new log has the old entries before this position
@@ -84,11 +86,12 @@ func (m *Machine) noteLosses(own *choice.Report, old *log, sure update.Position)
 	}
 }
 
-// mayLose reports whether e has committed updates in terms that one of the logs has forgotten. A damaged log gets a
+// mayLose reports whether own has committed updates in terms that one of the logs has forgotten. A damaged log gets a
 // copy of its own. A lineage that is short is missing instead, as after each upgrade from 0.1.0.
-func mayLose(e, f *choice.Report) bool {
-	isFull := max(len(e.Lineage.Origins), len(f.Lineage.Origins)) > lineage.MaxOrigins/2 // a cut may have removed some terms
-	return isFull && e.Health != Damaged && !e.Blank && e.Shared(f) < e.Committed
+func mayLose(own, best, adopted *choice.Report) bool {
+	terms := max(len(own.Lineage.Origins), len(best.Lineage.Origins), len(adopted.Lineage.Origins))
+	isLong := terms > lineage.MaxOrigins/2 // a cut may have removed some terms
+	return isLong && own.Health != Damaged && !own.Blank && max(own.Shared(best), own.Shared(adopted)) < own.Committed
 }
 
 // hasAdoptedFork reports whether the adopted log conflicts with own. Its donor may have had a longer lineage than the

@@ -5,11 +5,63 @@ package replica
 import (
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"evensong/internal/proto/binfmt"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/update"
 )
+
+// A state carries only the recent terms. With evs.Level3, a replica sends all that it remembers in two cases: with a
+// snapshot, and before the choice of a log if two states have no term in common. Then each member extends the states
+// alike, and decides for itself.
+
+// earlierTerms returns how many terms of a log the members can read beyond those of a state.
+func (e *env) earlierTerms(c *content) uint32 {
+	if !e.features.Has(evs.Level3) {
+		return 0
+	}
+	return uint32(max(len(c.lineage.Origins)-lineage.MaxOrigins, 0))
+}
+
+// lineageSenders returns the members whose earlier terms the choice needs. Of those with equal recent terms, the first
+// with the longest memory suffices. Data that is set aside stays for long, and is not worth a round each time.
+func (l summaries) lineageSenders() (names []string) {
+	var distinct []*logSummary
+	for i := range l {
+		s := &l[i]
+		k := slices.IndexFunc(distinct, func(o *logSummary) bool { return slices.Equal(o.Lineage.Origins, s.Lineage.Origins) })
+		switch {
+		case s.Aside || len(s.Lineage.Origins) == 0:
+		case k < 0:
+			distinct = append(distinct, s)
+		case s.earlierTerms > distinct[k].earlierTerms:
+			distinct[k] = s
+		}
+	}
+	for _, s := range distinct {
+		isApart := func(o *logSummary) bool { return s.Shared(&o.Report) == 0 }
+		if s.earlierTerms > 0 && slices.ContainsFunc(distinct, isApart) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// takeLineage takes the terms that a member remembers.
+func (m *Machine) takeLineage(from string, p *message, fx *Effects) {
+	switch {
+	case p.to == m.cfg.Me && from == m.Download.donor:
+		m.Download.donated, m.Download.donatedAt = p.Lineage, p.from
+	case slices.Contains(m.awaited, from):
+		m.awaited = setName(m.awaited, from, false)
+		for i := range m.states {
+			m.states[i].Lineage = m.states[i].Lineage.Extend(p.Lineage)
+		}
+		m.maybeDecide(fx)
+	}
+}
 
 // noteOrigin takes the entry at a position, which is the last one of the log.
 func noteOrigin(l *Lineage, position update.Position, entry []byte) {
@@ -24,9 +76,7 @@ func noteOrigin(l *Lineage, position update.Position, entry []byte) {
 	default:
 		return
 	}
-	if len(l.Origins) == lineage.MaxOrigins {
-		l.From, l.Origins = l.Origins[0].Position+1, l.Origins[1:]
-	}
+	*l = l.Last(lineage.MaxRemembered - 1)
 	l.Origins = append(l.Origins, lineage.Origin{Position: position, Hash: crc32.ChecksumIEEE(entry)})
 }
 
@@ -46,6 +96,6 @@ func checkLineage(l *Lineage, log *log) error {
 // ParseLineage reads what Lineage.Append has written.
 func ParseLineage(b []byte) (l Lineage, ok bool) {
 	r := binfmt.Reader{Rest: b}
-	l = lineage.Read(&r)
+	l = lineage.Read(&r, lineage.MaxRemembered)
 	return l, r.Done()
 }

@@ -38,6 +38,8 @@ const Op = 65
 //	level 1 state      as dated state, then aside 1 · few 1 · has file 1 · count 2 ·
 //	                   per absent lease: holder 8, wait 4; with evs.Level1
 //	level 2 state      as level 1 state, then changed 8; with evs.Level2
+//	level 3 state      as level 2 state, then earlier terms 4; with evs.Level3, if there are any
+//	lineage ring · position 8 · to · Lineage             with evs.Level3; to is empty before the choice of a log
 //	bootstrap  ring · clock 8                            the first data begins, with the sender as its voter
 //	abstain    ring · aside 1                            the sender does not take the chosen log; with evs.Level1
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
@@ -82,6 +84,8 @@ const (
 	kindAbstain                  // the sender does not take the chosen log: see abstain.go
 	kindLongTick                 // a tick that names the length of its lease
 	kindLevel2State              // a level 1 state with the last change of the voters
+	kindLevel3State              // a level 2 state of a replica that remembers earlier terms
+	kindLineage                  // all terms that the sender remembers before a position: see lineage.go
 	kinds
 )
 
@@ -120,6 +124,8 @@ type logSummary struct {
 	newCluster bool            // see Config; from a dated state on
 	capacity   int64           // see SetCapacity; from a dated state on
 	absent     []absentLease   // the reasons for wait; empty: unknown, as before level 1
+
+	earlierTerms uint32 // how many terms the sender remembers before those of its state
 }
 
 func compareVoters(a, b Voter) int { return cmp.Compare(a.Name, b.Name) }
@@ -148,7 +154,8 @@ func appendState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 
 func appendCheckedState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	b = append(appendState(b, k, ring, e), byte(e.Health), flag(e.Blank))
-	return e.Previous.Append(e.Lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.Committed))))
+	recent := e.Lineage.Last(lineage.MaxOrigins)
+	return e.Previous.Append(recent.Append(binary.BigEndian.AppendUint64(b, uint64(e.Committed))))
 }
 
 // appendFullState appends a full state or a longer one.
@@ -176,7 +183,11 @@ func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	if k == kindLevel1State {
 		return b
 	}
-	return binary.BigEndian.AppendUint64(b, uint64(e.LastChange))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.LastChange))
+	if k == kindLevel2State {
+		return b
+	}
+	return binary.BigEndian.AppendUint32(b, e.earlierTerms)
 }
 
 // appendMicros appends a duration in microseconds, rounded up.
@@ -257,8 +268,8 @@ func parse(b []byte) (m message, err error) {
 	}
 	m.ring = r.ring()
 	switch m.kind {
-	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State, kindLevel2State:
-		hasLevel := m.kind == kindLevel1State || m.kind == kindLevel2State
+	case kindState, kindCheckedState, kindFullState, kindDatedState, kindLevel1State, kindLevel2State, kindLevel3State:
+		hasLevel := m.kind >= kindLevel1State
 		isDated := m.kind == kindDatedState || hasLevel
 		m.ID, m.Configured = r.Uint64(), r.Uint64()
 		m.HasLog = r.Byte() == 1
@@ -273,7 +284,7 @@ func parse(b []byte) (m message, err error) {
 			m.Health = min(Health(r.Byte()), Damaged)
 			m.Blank = r.Byte() == 1
 			m.Committed = update.Position(r.Uint64())
-			m.Lineage = lineage.Read(&r.Reader)
+			m.Lineage = lineage.Read(&r.Reader, lineage.MaxOrigins)
 			m.Previous = r.list()
 		}
 		if m.kind == kindFullState || isDated {
@@ -296,9 +307,15 @@ func parse(b []byte) (m message, err error) {
 			m.HasFile = r.Byte() == 1
 			m.absent = r.absentLeases()
 		}
-		if m.kind == kindLevel2State {
+		if m.kind >= kindLevel2State {
 			m.LastChange = update.Position(r.Uint64())
 		}
+		if m.kind >= kindLevel3State {
+			m.earlierTerms = r.Uint32()
+		}
+	case kindLineage:
+		m.from, m.to = update.Position(r.Uint64()), r.name()
+		m.Lineage = lineage.Read(&r.Reader, lineage.MaxRemembered).Before(m.from)
 	case kindAbstain:
 		m.Aside = r.Byte() == 1
 	case kindBootstrap:

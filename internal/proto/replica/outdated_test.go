@@ -26,6 +26,7 @@ func newOldDirectoryWorld(seed uint64, verbose bool) *world {
 	return newWorldWith(seed, verbose, func(w *world) {
 		w.forks = &forks{longest: map[evs.RingID][]string{}}
 		w.level1, w.level2 = true, true
+		w.level3 = true
 		w.older, w.released = 0, 0
 		w.ordered = 0
 		w.named, w.leased = false, false
@@ -133,7 +134,7 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	hasQuorum := w.converge(rest)
 	w.revert(d, backups[w.r.IntN(1+w.r.IntN(len(backups)))])
 	terms := w.r.IntN(4)
-	if w.daemons[d].replica.lastChange() == 0 && w.r.IntN(20) == 0 {
+	if (w.level3 || w.daemons[d].replica.lastChange() == 0) && w.r.IntN(20) == 0 {
 		terms = 2 * lineage.MaxOrigins // its lineage forgets the fork
 	}
 	for range terms {
@@ -143,16 +144,17 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	isRelated := old.Family() == witness.replica.Family()
 	since := witness.replica.voters().Since
 	lacksChange := witness.replica.Agreed() && !isPrefix(before[:since], w.forks.entries(&old.content, old.Len()))
-	// Beyond the lineages, only a later term shows that an outdated log has continued.
+	// Level 3 has no excuses. Below it, the members compare only the terms of their states.
+	// Beyond these, only a later term shows that an outdated log has continued.
 	isEvident := lacksChange && old.lastTerm.Compare(witness.replica.lastTerm) > 0
-	remembered, entries := witness.replica.lineage, w.forks.entries(&old.content, old.Len())
-	oldHasForgottenFork := !isPrefix(entries[:old.lineage.From], before)
-	w.forks.unknown = (remembered.From > 0 || oldHasForgottenFork) && !isEvident
+	remembered, entries := witness.replica.lineage.Last(lineage.MaxOrigins), w.forks.entries(&old.content, old.Len())
+	oldHasForgottenFork := !isPrefix(entries[:old.lineage.Last(lineage.MaxOrigins).From], before)
+	w.forks.unknown = !w.level3 && (remembered.From > 0 || oldHasForgottenFork) && !isEvident
 	// DATA-28: if the cluster has forgotten the fork, a change of the voters before it may stop the quorum.
 	hasForgottenTerms := hasQuorum && remembered.From > 0 && len(remembered.Origins) > 0
 	hasForgottenFork := hasForgottenTerms && !isPrefix(entries, before) &&
 		!isPrefix(before[:remembered.Origins[0].Position+1], entries)
-	mayWait := hasForgottenFork && old.lastChange() > 0
+	mayWait := !w.level3 && hasForgottenFork && old.lastChange() > 0
 	commits := w.converge(all)
 	for p, e := range before {
 		isKept := p < len(witness.applied) && witness.applied[p] == e
@@ -172,6 +174,7 @@ func TestOldDirectories(t *testing.T) {
 	var splits, recoveries atomic.Int64
 	play := func(seed uint64, verbose bool) *world {
 		w := newOldDirectoryWorld(seed, verbose)
+		w.level3 = seed%4 != 3
 		w.liveThroughChanges()
 		splits.Add(int64(flag(w.bad == "" && w.returnWithOldDirectory())))
 		recoveries.Add(int64(w.recoveries))
@@ -190,12 +193,17 @@ func TestOldDirectories(t *testing.T) {
 	}
 }
 
-// grownAndReverted returns four daemons. The voters have grown from a to a, b and c, and a has its old directory again.
-func grownAndReverted() *world {
+func fourWithOneVoter() *world {
 	w := newOldDirectoryWorld(0, false)
 	for seed := uint64(1); len(w.daemons) != 4 || len(w.voters) != 1; seed++ {
 		w = newOldDirectoryWorld(seed, false)
 	}
+	return w
+}
+
+// grownAndReverted returns four daemons. The voters have grown from a to a, b and c, and a has its old directory again.
+func grownAndReverted() *world {
+	w := fourWithOneVoter()
 	w.converge(0b1111)
 	old := backup{w.daemons[0].disk.copyWith(Sound), 1000, 0}
 	w.converge(0b111)
@@ -208,6 +216,7 @@ func grownAndReverted() *world {
 // An old directory also loses if it has begun so many terms alone that its lineage has forgotten the fork.
 func TestOldDirectoryAfterManyTerms(t *testing.T) {
 	w := grownAndReverted()
+	w.level3 = false
 	for range 2 * lineage.MaxOrigins {
 		w.converge(1)
 	}
@@ -217,13 +226,10 @@ func TestOldDirectoryAfterManyTerms(t *testing.T) {
 	}
 }
 
-// The only voter returns with an old directory, and begins so many terms alone that no daemon can find the fork.
+// The only voter returns with an old directory, and begins so many terms alone that level 2 cannot find the fork.
 // Snapshots hide the entries. The others must keep their files, which have the only trace of the lost update.
 func TestForgottenForkKeepsCopy(t *testing.T) {
-	w := newOldDirectoryWorld(0, false)
-	for seed := uint64(1); len(w.daemons) != 4 || len(w.voters) != 1; seed++ {
-		w = newOldDirectoryWorld(seed, false)
-	}
+	w := fourWithOneVoter()
 	w.converge(0b11)
 	old := backup{w.daemons[0].disk.copyWith(Sound), 1000, 0}
 	w.converge(0b11)
@@ -232,6 +238,8 @@ func TestForgottenForkKeepsCopy(t *testing.T) {
 	for range 2 * lineage.MaxOrigins {
 		w.converge(1)
 	}
+	w.level3 = false
+	w.compactHistory(0)
 	w.forks.unknown = true
 	if !w.converge(0b11) || w.forks.renamed == 0 || w.bad != "" {
 		t.Errorf("DATA-6: %d daemons gave up entries: %s", w.forks.renamed, w.bad)

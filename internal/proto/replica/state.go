@@ -93,7 +93,7 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("updates commit in %v, where no majority holds the log", m.ring)
 	case adopted && (m.aside || m.abstains):
 		return fmt.Errorf("the replica is %v in %v, although it abstains", m.state, m.ring)
-	case m.state == StateComparing && len(m.states) >= len(m.members):
+	case m.state == StateComparing && len(m.states) >= len(m.members) && len(m.awaited) == 0:
 		return fmt.Errorf("all members of %v have sent their states, and the replica still waits for them", m.ring)
 	}
 	return checkLineage(&m.lineage, &m.log)

@@ -20,7 +20,8 @@ import (
 // attempt is the state of the present configuration.
 type attempt struct {
 	states    summaries       // of the members, in the order of arrival
-	decision  choice.Decision // zero until all states have arrived
+	awaited   []string        // members that still owe their lineage
+	decision  choice.Decision // zero until all states and lineages have arrived
 	best      choice.Report   // the log to continue
 	nextEpoch update.Epoch    // epoch of this term; differs from best.epoch if a new epoch begins
 	family    update.Epoch    // family of that epoch
@@ -93,6 +94,18 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 	m.wait.takeLeases(e)
 	if len(m.states) < len(m.members) {
 		return // the last one may know that an operator has given up the data of all others
+	}
+	m.awaited = m.states.lineageSenders()
+	if slices.Contains(m.awaited, m.cfg.Me) {
+		fx.send(evs.Agreed, m.lineage.Append(appendTransfer(nil, kindLineage, m.ring, m.log.length, "")))
+	}
+	m.maybeDecide(fx)
+}
+
+// maybeDecide ends the comparison of the states, unless a lineage is missing.
+func (m *Machine) maybeDecide(fx *Effects) {
+	if len(m.awaited) > 0 {
+		return
 	}
 	if m.decide(fx) {
 		m.acquire(fx)

@@ -83,6 +83,7 @@ type world struct {
 	voters    []string
 	level1    bool   // rings without an older daemon have evs.Level1, and each run has an ID
 	level2    bool   // these rings also have evs.Level2
+	level3    bool   // and evs.Level3
 	pausedRun uint64 // the next daemon continues this run; zero: it begins a new one
 	listed    int    // daemons of the file; zero: there is no file
 	durable   []bool
@@ -436,7 +437,7 @@ func (w *world) step(d int) bool {
 			conf.Features |= evs.FeatureDataRecovery
 		}
 		if w.level1 && e.c.members&(w.older|w.released|w.ordered) == 0 {
-			conf.Features = evs.NewFeatures(evs.Level0.Flags(), 1+flag(w.level2))
+			conf.Features = evs.NewFeatures(evs.Level0.Flags(), 1+flag(w.level2)+flag(w.level3))
 		}
 		m.HandleConfiguration(w.clock(d), conf, w.confs<<16, &fx) // fewer updates than microseconds: see data.New
 	case e.hole:

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/replica"
 )
 
@@ -14,17 +15,40 @@ import (
 // checksum in the head of the snapshot, which covers daemon, data, position, list and state.
 //
 //	"evensong lineage 1\n" · checksum of the snapshot 4 · lineage · checksum 4
+//
+// Releases up to 0.6.0 read at most lineage.MaxOrigins terms there. A longer lineage is also in a second file of the
+// same format, which they ignore.
 const lineageLine = "evensong lineage 1\n"
 
 func (p snapshotID) lineageName() string { return fmt.Sprintf("lineage-%016x-%016x", p.epoch, p.at) }
 
-func (l *Log) writeLineage(p snapshotID, snapshot uint32, lineage replica.Lineage) error {
-	return l.replace(p.lineageName(), seal(lineageLine, lineage.Append(binary.BigEndian.AppendUint32(nil, snapshot))))
+func (p snapshotID) termsName() string { return fmt.Sprintf("terms-%016x-%016x", p.epoch, p.at) }
+
+func (l *Log) writeLineage(p snapshotID, snapshot uint32, all replica.Lineage) error {
+	write := func(name string, terms replica.Lineage) error {
+		return l.replace(name, seal(lineageLine, terms.Append(binary.BigEndian.AppendUint32(nil, snapshot))))
+	}
+	err := write(p.lineageName(), all.Last(lineage.MaxOrigins))
+	if err != nil || len(all.Origins) <= lineage.MaxOrigins {
+		return err
+	}
+	l.hasTerms.Store(true)
+	return write(p.termsName(), all)
 }
 
-// readLineage returns the lineage of a snapshot. It is zero if the file is missing, damaged, or belongs to another one.
-func (l *Log) readLineage(p snapshotID, snapshot uint32) (unknown replica.Lineage, err error) {
-	file, err := readFile(l.dir, p.lineageName())
+// readLineage returns the lineage of a snapshot, as far as its files are intact.
+func (l *Log) readLineage(p snapshotID, snapshot uint32) (replica.Lineage, error) {
+	recent, err := l.readTerms(p.lineageName(), snapshot)
+	if err != nil || len(recent.Origins) < lineage.MaxOrigins {
+		return recent, err
+	}
+	all, err := l.readTerms(p.termsName(), snapshot)
+	return recent.Extend(all), err
+}
+
+// readTerms returns the lineage in a file. It is zero if the file is missing, damaged, or belongs to another snapshot.
+func (l *Log) readTerms(name string, snapshot uint32) (unknown replica.Lineage, err error) {
+	file, err := readFile(l.dir, name)
 	if err != nil {
 		return unknown, err
 	}
@@ -35,10 +59,10 @@ func (l *Log) readLineage(p snapshotID, snapshot uint32) (unknown replica.Lineag
 	if len(body) < 4 || binary.BigEndian.Uint32(body) != snapshot {
 		return unknown, nil
 	}
-	lineage, ok := replica.ParseLineage(body[4:])
+	terms, ok := replica.ParseLineage(body[4:])
 	if !ok {
 		return unknown, nil
 	}
-	l.written.add(p.lineageName(), file)
-	return lineage, nil
+	l.written.add(name, file)
+	return terms, nil
 }

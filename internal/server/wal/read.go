@@ -58,7 +58,8 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 	for _, name := range files.unfinished {
 		dir.Remove(name) // if it stays, it does no harm
 	}
-	r.old = slices.Concat(files.snapshots, files.lineages)
+	r.old = slices.Concat(files.snapshots, files.lineages, files.terms)
+	r.hasTerms.Store(len(files.terms) > 0)
 	r.damage = cmp.Or(r.badSnapshot, r.lost, r.lostEnd(noted, files))
 	if r.damage == nil && len(r.rest) > 0 && !r.stoppedAtEnd(noted) {
 		r.tail = tailOf(r.rest, r.inherited)
@@ -90,6 +91,7 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 type listing struct {
 	segments            []segment // sorted
 	snapshots, lineages []snapshotID
+	terms               []snapshotID
 	unfinished          []string
 	bounds              bool
 }
@@ -108,6 +110,8 @@ func list(dir Dir) (files listing, err error) {
 			files.snapshots = append(files.snapshots, p)
 		} else if n, _ := fmt.Sscanf(name, "lineage-%x-%x", &p.epoch, &p.at); n == 2 && p.lineageName() == name {
 			files.lineages = append(files.lineages, p)
+		} else if n, _ := fmt.Sscanf(name, "terms-%x-%x", &p.epoch, &p.at); n == 2 && p.termsName() == name {
+			files.terms = append(files.terms, p)
 		} else if strings.HasSuffix(name, unfinished) {
 			files.unfinished = append(files.unfinished, name)
 		} else if name == boundsFile {
