@@ -40,12 +40,12 @@ func (ms members) byCluster() (groups []members) {
 
 // bestLog returns the newest log of a cluster if it has a quorum, or nil. It skips a log only if that log lacks
 // committed entries. A damaged log can lack any entry, whatever term it names.
-func bestLog(logs members) *Report {
+func bestLog(logs members, rs rules) *Report {
 	for _, r := range logs {
 		if r.Health == Damaged || r.isOutdatedAmong(logs) {
 			continue
 		}
-		if r.hasQuorum(logs) {
+		if r.hasQuorum(logs, rs) {
 			return r
 		}
 		if !logs.any(func(o *Report) bool { return o.Conflicts(r) }) {
@@ -62,20 +62,23 @@ func (r *Report) isOutdatedAmong(logs members) bool {
 // hasQuorum reports whether a quorum of the voters of r is connected, with logs that do not conflict with it.
 //
 // A doubtful voter may have lost an update that only absent voters have. So it counts only if no voter is absent.
-// That includes a voter whose removal may not have committed. If the doubtful voter has the removal in the same term as
-// r, both remaining voters have it, and no later term can lack it.
-func (r *Report) hasQuorum(logs members) bool {
+// That includes a voter whose removal may not have committed. If both remaining voters have the removal in the same
+// term as r, no later term can lack it.
+func (r *Report) hasQuorum(logs members, rs rules) bool {
 	logOf := func(v quorum.Voter) *Report {
 		return logs.find(func(o *Report) bool { return o.Health != Damaged && v.Is(o.voter()) })
 	}
 	isAbsent := func(v quorum.Voter) bool { return v.ID != quorum.Vacant && logOf(v) == nil }
+	hasRemoval := func(v quorum.Voter) bool {
+		o := logOf(v)
+		return o != nil && o.LastTerm == r.LastTerm && o.Length >= r.List.Since
+	}
 	return r.List.Majority(func(v quorum.Voter) bool {
 		o := logOf(v)
 		if o == nil {
 			return false
 		}
-		hasRemoval := o.LastTerm == r.LastTerm && o.Length >= r.List.Since
-		formerIsAbsent := !hasRemoval && slices.ContainsFunc(r.Previous.Voters, isAbsent)
+		formerIsAbsent := !rs.isRemovalFinal(r.List, v, hasRemoval) && slices.ContainsFunc(r.Previous.Voters, isAbsent)
 		absent := formerIsAbsent || slices.ContainsFunc(r.List.Voters, isAbsent)
 		return (o.Health == Sound || !absent) && !o.DivergesFrom(r)
 	})

@@ -56,7 +56,7 @@ func (d *Decision) explainWait(all members, rules rules) Reason {
 	}
 	forked, rivalry := Undecided, Undecided
 	if len(groups) == 1 {
-		forked = d.explainFork(groups[0], all)
+		forked = d.explainFork(groups[0], all, rules)
 	} else if rules.rivals {
 		rivalry = d.explainRivals(clustersOf(all, rules), all)
 	}
@@ -86,12 +86,12 @@ func (d *Decision) explainWait(all members, rules rules) Reason {
 }
 
 // explainFork examines the logs of the only cluster for changes of the voters that some of them lack.
-func (f *Findings) explainFork(logs, all members) Reason {
+func (f *Findings) explainFork(logs, all members, rs rules) Reason {
 	current := logs.find(func(r *Report) bool { return !r.isOutdatedAmong(logs) })
 	if current == nil {
 		return ForkedVoters
 	}
-	f.Owners = logs.where(func(r *Report) bool { return r.isOutdatedAmong(logs) && r.hasQuorum(logs) }).names()
+	f.Owners = logs.where(func(r *Report) bool { return r.isOutdatedAmong(logs) && r.hasQuorum(logs, rs) }).names()
 	if len(f.Owners) == 0 {
 		return Undecided
 	}

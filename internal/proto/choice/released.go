@@ -18,6 +18,7 @@ type rules struct {
 	rivals     bool // from 0.3.0 on, rivals.go decides between clusters
 	dates      bool // from 0.4.0 on, reports say when their data was last used
 	quarantine bool // from 0.5.0 on, the data of a single voter can be quarantined
+	removal    bool // after 0.6.0, one doubtful log does not prove a removal
 }
 
 func rulesOf(features evs.Features) (rs rules) {
@@ -25,6 +26,7 @@ func rulesOf(features evs.Features) (rs rules) {
 	rs.rivals = rs.health && features.Has(evs.FeatureDataRecovery)
 	rs.dates = rs.rivals && features.Has(evs.FeatureRules4)
 	rs.quarantine = features.Has(evs.Level1)
+	rs.removal = features.Has(evs.Level3)
 	return rs
 }
 
@@ -36,6 +38,14 @@ func (rs rules) restrict(c *cluster) {
 	}
 }
 
+// isRemovalFinal reports whether both remaining voters have a removal. Up to 0.6.0, the doubtful one suffices.
+func (rs rules) isRemovalFinal(list quorum.List, doubtful quorum.Voter, has func(quorum.Voter) bool) bool {
+	if !rs.removal {
+		return has(doubtful)
+	}
+	return list.Majority(has)
+}
+
 // chooseCluster returns the cluster that continues, or nil. Before 0.3.0, that is the newest one with a quorum. A newer
 // one without a quorum blocks it only if that is a recovery.
 func (rs rules) chooseCluster(all members, d *Decision) *cluster {
@@ -43,7 +53,7 @@ func (rs rules) chooseCluster(all members, d *Decision) *cluster {
 		return d.chooseAmongRivals(clustersOf(all, rs))
 	}
 	for _, logs := range all.byCluster() {
-		best := bestLog(logs)
+		best := bestLog(logs, rs)
 		if best != nil && !rs.isContested(best, all) {
 			return &cluster{logs: logs, best: best}
 		}

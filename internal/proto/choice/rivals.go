@@ -45,7 +45,7 @@ func clustersOf(all members, rules rules) (clusters []*cluster) {
 				c.logs = append(c.logs, &Report{Name: r.Name, ID: r.ID, Epoch: c.id})
 			}
 		}
-		c.best = bestLog(c.logs)
+		c.best = bestLog(c.logs, rules)
 		c.used = c.logs.any(func(r *Report) bool { return r.UsedThrough > 0 || r.Health == Damaged })
 		c.single = !c.id.IsRecovered() && !c.logs.any(func(r *Report) bool { return !r.List.IsFirstSingle() })
 		c.quarantined = c.single && c.logs.any(func(r *Report) bool { return r.Aside && r.List.HasName(r.Name) })

@@ -302,3 +302,27 @@ func TestForkThatOnlyTheDonorShows(t *testing.T) {
 		t.Errorf("the states show the fork: %t; the adopted log shows it: %t", c.loses(own), c.hasAdoptedFork(own))
 	}
 }
+
+// A disk loses a whole term, so that its log ends with an uncommitted removal that the other voter lacks.
+func TestDoubtfulLogHasOnlyRemoval(t *testing.T) {
+	r := &ringOf{t: t, checks: true, newest: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	var fx Effects
+	err := a.RemoveVoter("c", &fx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.all = []*Machine{a}
+	a.HandleSignal(&Effects{})
+	r.order(a, &fx)
+	short := restarted(a, Doubtful)
+	r.form(restarted(b, Sound), c) // b writes nothing
+	r.form(a, c)
+	r.update(a)
+	r.form(short, b)
+	if short.State() != StateWaiting {
+		t.Fatalf("DATA-6: a is %v without c, which has committed %d entries", short.State(), c.Committed())
+	}
+}

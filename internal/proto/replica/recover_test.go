@@ -26,6 +26,7 @@ type ringOf struct {
 	rules3 bool // and FeatureDataRecovery
 	rules4 bool // and FeatureRules4
 	level1 bool // they offer all of evs.Level1
+	newest bool // they offer all features
 
 	clock   func() uint64            // the wall clock of a replica; nil: it follows the configurations
 	clockOf func(name string) uint64 // takes the place of clock
@@ -45,6 +46,9 @@ func (r *ringOf) form(all ...*Machine) {
 	out := make([]Effects, len(all))
 	for i, m := range all {
 		conf := regular(evs.RingID{Seq: r.n, Rep: 1}, procs(names...), r.checks)
+		if r.newest {
+			conf.Features = evs.AllFeatures
+		}
 		if r.direct {
 			conf.Features |= evs.FeatureDirect
 		}

@@ -45,7 +45,7 @@ hidden Replica report[N];    /* the input of decide */
 hidden byte best, diverged;  /* its result: a daemon or NONE, and a set of daemons */
 hidden byte voters, since, previous; /* the result of readVoters */
 hidden byte votersOf[N], lastChange[N];
-hidden byte i, j, p, logs, untried, present, counted, awaited, candidate, isOutdated, isRefuted;
+hidden byte i, j, p, logs, untried, present, counted, awaited, informed, candidate, isOutdated, isRefuted;
 
 /* Finds the newest voters of a log, the position after their entry, and the voters before them. */
 inline readVoters(entries) {
@@ -75,14 +75,20 @@ inline readVoters(entries) {
 #define diverges(a, b) (conflicts(a, b) || (report[a].health != DAMAGED && isLater(a, b) && outdates(b, a)))
 
 /* Sets counted to the IDs that count for the candidate's log. A doubtful voter counts only if no voter is absent.
- * That includes the voters before an uncommitted change to two voters, unless the doubtful one has that change. */
+ * That includes the voters before an uncommitted change to two voters, unless both have that change. */
 inline countVotes() {
 	readVoters(report[candidate].log);
-	counted = 0;
+	counted = 0; informed = 0;
 	each(j) {
 		if
-		:: size(voters) != 2 || since <= report[candidate].known ||
-		   (report[j].term == report[candidate].term && length(report[j].log) >= since) -> awaited = voters
+		:: has(present, id[j]) && report[j].term == report[candidate].term && length(report[j].log) >= since ->
+			informed = informed | only(id[j])
+		:: else
+		fi
+	}
+	each(j) {
+		if
+		:: size(voters) != 2 || since <= report[candidate].known || includes(informed, voters) -> awaited = voters
 		:: else -> awaited = voters | previous
 		fi;
 		if

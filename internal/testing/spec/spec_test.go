@@ -26,6 +26,7 @@ var (
 		{changes: 1, outages: 1},
 		{changes: 1, wipes: 1},
 		{updates: 1, damages: 1},
+		{changes: 1, damages: 1},
 		{changes: 1, restores: 1},
 		{outages: 2, losses: 2},
 	}
@@ -63,6 +64,7 @@ var bugs = []struct {
 	{"restart ends the doubt", lost, bounds{outages: 2, losses: 2}, "outages++; restart()", "outages++; jump[me] = 0; restart()"},
 	{"doubt without a jump", lost, bounds{voters: one, losses: 1}, "promise[me] = jump[me];", "promise[me] = numberOf(disk[me].term);"},
 	{"doubt ignores a removed voter", lost, bounds{rings: 1, changes: 1, damages: 1}, "voters | previous", "voters"},
+	{"one log proves a removal, as in 0.6.0", lost, bounds{changes: 1, damages: 1}, "includes(informed, voters)", "has(informed, id[j])"},
 	{"damaged voter counts", lost, bounds{rings: 1, damages: 1}, "revert(DAMAGED)", "revert(SOUND)"},
 	{"wiped voter keeps its vote", lost, bounds{rings: 1, wipes: 1}, "id[me] = N;", "disk[me].health = SOUND;"},
 	{"old directory wins", "votersStay", bounds{voters: one, rings: 1, changes: 2, restores: 1}, "!isOutdated && ", ""},
@@ -80,12 +82,10 @@ func TestPlantedBugs(t *testing.T) {
 	}
 }
 
-// TestKnownGaps shows two exceptions that docs/protocol/data.md names.
-func TestKnownGaps(t *testing.T) {
+// TestKnownGap shows an exception that docs/protocol/data.md names.
+func TestKnownGap(t *testing.T) {
 	// A daemon without a vote jumps. Then the only voter loses its number, and must start despite its doubt.
 	newModel(t, "", "").wantViolation(bounds{voters: one, losses: 2}, lost)
-	// A doubtful log has lost a whole term, and ends with an uncommitted removal that the other voter lacks.
-	newModel(t, "", "").wantViolation(bounds{changes: 1, damages: 1}, lost)
 }
 
 func (m model) wantViolation(b bounds, property string) {
