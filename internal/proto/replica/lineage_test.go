@@ -37,7 +37,7 @@ func TestLongAbsence(t *testing.T) {
 	for _, forks := range []bool{false, true} {
 		w := fourWithOneVoter()
 		w.converge(a | b)
-		old := backup{w.daemons[0].disk.copyWith(Sound), 1000}
+		old := backup{w.daemons[0].disk.copyWith(Sound), 1000, 0}
 		w.converge(a | b)
 		w.compactHistory(1)
 		if forks {
@@ -90,7 +90,7 @@ func TestOldForkAfterChangeOfVoters(t *testing.T) {
 	w.changeVoter(0, "b")
 	w.changeVoter(0, "b")
 	w.converge(0b111)
-	old := backup{w.daemons[0].disk.copyWith(Sound), 1000}
+	old := backup{w.daemons[0].disk.copyWith(Sound), 1000, 0}
 	w.changeVoter(0, "b")
 	w.changeVoter(0, "c")
 	w.revert(0, old)

@@ -35,7 +35,8 @@ func TestTwoLostRingNumbers(t *testing.T) {
 	r.n += 20
 	r.form(a, b, c)
 	a = restarted(a, Sound)
-	r.passed += waitOf(a.forgottenLease())
+	stored, _, _ := a.DurableState()
+	r.passed += waitOf(stored.forgottenLease())
 	r.form(a, c)
 	if a.State() != StateStarted {
 		t.Errorf("a is %v, although it has adopted a later term", a.State())
