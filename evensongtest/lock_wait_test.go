@@ -4,10 +4,15 @@ package evensongtest
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/node"
+	"evensong/internal/sim/virtual"
 	"evensong/replicated"
 )
 
@@ -50,4 +55,74 @@ func TestTryLockInNewData(t *testing.T) {
 		c.Restart("a", "b", "c")
 		try(0, lease/2)
 	})
+}
+
+// After a bootstrap, all members wait for the leases of a peer that only one of them misses.
+func TestBootstrapWaitsForAbsentPeer(t *testing.T) {
+	addAddress := func(cfg *node.Config) { cfg.Peers = append(cfg.Peers, virtual.Address(9)) }
+	addHost := func(daemon string) func(*node.Config) {
+		return func(cfg *node.Config) {
+			cfg.Unresolved = []string{"host"}
+			cfg.DaemonAt = map[string]string{"host": daemon}
+		}
+	}
+	rows := []struct {
+		name    string
+		daemons int
+		add     func(*node.Config)
+		waits   bool
+	}{
+		{"all have answered", 3, func(*node.Config) {}, false},
+		{"unresolved host of a member", 3, addHost("d01"), false},
+		{"unresolved host", 3, addHost(""), true},
+		{"address", 3, addAddress, true},
+		{"address at one of two", 2, addAddress, true},
+		{"address at a lone voter", 1, addAddress, true},
+	}
+	for _, row := range rows {
+		onStage(t, Config{}, row.daemons, func(s *stage) {
+			began := time.Now()
+			s.bootstrapWithoutFile(row.add)
+			space := s.Open("d00", "demo")
+			_, err := space.Counter("n").Add(s.t.Context(), 1)
+			took := time.Since(began)
+			if err != nil || (took > data.MaxReadLease) != row.waits {
+				t.Errorf("DATA-10: %s: the first write returns %v after %v", row.name, err, took)
+			}
+			err = space.TryLock(s.t.Context(), "l", func(context.Context, replicated.Token) error { return nil })
+			took = time.Since(began)
+			isInTime := took < 4*time.Second
+			if row.waits {
+				isInTime = took > dataserver.MaxEstimatedLease
+			}
+			if err != nil || !isInTime {
+				t.Errorf("DATA-8: %s: the first lock returns %v after %v", row.name, err, took)
+			}
+		})
+	}
+}
+
+// bootstrapWithoutFile restarts all daemons with empty disks, and with peers by address. add configures the last one.
+// It returns when the first daemon accepts updates.
+func (s *stage) bootstrapWithoutFile(add func(*node.Config)) {
+	s.locked(func() {
+		for _, d := range s.daemons {
+			d.crash()
+			d.durable = nil
+			d.snapshot = nil
+			d.faults.replaced++
+			d.faults.configure = func(cfg *node.Config) {
+				cfg.Named = cfg.Listed
+				cfg.Listed = nil
+				cfg.Peers = slices.Delete(cfg.Peers, d.i, d.i+1)
+				if d.i == len(s.daemons)-1 {
+					add(cfg)
+				}
+			}
+			d.start()
+		}
+	})
+	for commits := false; !commits; time.Sleep(10 * ms) {
+		s.locked(func() { commits = s.daemons[0].node.DataStatus().Commits })
+	}
 }

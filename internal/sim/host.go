@@ -103,6 +103,8 @@ type host struct {
 	outputs []uint64
 	closes  []node.Close
 	vec     [][]byte
+
+	adjust func(*node.Config) // a schedule's last change to the configuration; may be nil
 }
 
 // file is the part of a configuration that changes while daemons run.
@@ -199,6 +201,7 @@ func (h *host) config() node.Config {
 			cfg.Peers = append(cfg.Peers, virtual.Address(i))
 		}
 	}
+	cfg.OwnPeer = virtual.Address(h.i)
 	if h.slow.budget > 0 {
 		cfg.SlowPolicy, cfg.SessionBytes, cfg.SessionHardBytes = h.slow.policy, h.slow.budget, h.slow.hard
 		cfg.QueueMemory, cfg.SessionStall, cfg.SessionWait = h.slow.memory, h.slow.stall, h.slow.wait
@@ -230,6 +233,9 @@ func (h *host) config() node.Config {
 	cfg.Membership.Placed = w.placed && !h.guest
 	if h.member != nil {
 		h.member.configure(&cfg)
+	}
+	if h.adjust != nil {
+		h.adjust(&cfg)
 	}
 	return cfg
 }

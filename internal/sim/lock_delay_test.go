@@ -10,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/update"
+	"evensong/internal/sim/virtual"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -324,7 +326,7 @@ func (c *contest) replaceDataOfSites(seed uint64) {
 	member.retired = true
 	member.hang(true)
 	if seed%3 == 0 && len(w.hosts) > len(w.voters) {
-		c.bootstrapWithout(last)
+		c.bootstrapWithout(last, mentions[seed/3%uint64(len(mentions))])
 		return
 	}
 	if c.beginNewData(seed%3 == 1) {
@@ -333,22 +335,46 @@ func (c *contest) replaceDataOfSites(seed uint64) {
 	}
 }
 
-// bootstrapWithout replaces the disks of all daemons but one that their files list, and asks for the lock.
-func (c *contest) bootstrapWithout(absent *host) {
+// A mention adds a daemon to a configuration that has only the addresses of the other daemons.
+type mention func(cfg *node.Config, h *host)
+
+var mentions = [...]mention{byHostName, byAddress, byFile, nil}
+
+func byHostName(cfg *node.Config, h *host) { cfg.Unresolved = []string{h.name + ".example"} }
+
+func byAddress(cfg *node.Config, h *host) { cfg.Peers = append(cfg.Peers, virtual.Address(h.i)) }
+
+func byFile(cfg *node.Config, h *host) {
+	byAddress(cfg, h)
+	for _, other := range h.w.hosts {
+		cfg.Listed = append(cfg.Listed, other.name)
+	}
+}
+
+// bootstrapWithout replaces the disks of all daemons but one, and asks for the lock. One voter mentions the absent
+// daemon, and others may. Without a mention, DATA-8 excepts its lease, so the next program comes after that lease.
+func (c *contest) bootstrapWithout(absent *host, add mention) {
 	w := c.w
 	c.cutOff(absent)
 	w.endDelays()
-	var names []string
-	for _, h := range w.hosts {
-		names = append(names, h.name)
-	}
+	informed := c.anyOf(w.hosts[:len(w.voters)])
 	for _, h := range w.hosts {
 		h.crash()
-		if h != absent {
-			h.file.listed = names
-			h.swapVolume(nil)
-			h.start()
+		if h == absent {
+			continue
 		}
+		knows := add != nil && (h == informed || c.rnd.IntN(2) == 0)
+		h.adjust = func(cfg *node.Config) {
+			cfg.Peers = slices.Delete(cfg.Peers, absent.i, absent.i+1)
+			if knows {
+				add(cfg, absent)
+			}
+		}
+		h.swapVolume(nil)
+		h.start()
+	}
+	if add == nil {
+		c.runWhile(turnTime, c.programs[0].holds)
 	}
 	c.addProgram(w.hosts[0])
 }

@@ -37,7 +37,7 @@ type Report struct {
 	BoundTo     update.Epoch    // the member has accepted this recovery, and has not adopted its log yet
 	Protection
 
-	Configured   uint64 // the number of members that the configuration names
+	Configured   uint64 // the daemons that the configuration names; more than are connected if a peer is absent
 	LacksMembers bool   // at least half of these are absent
 	HasFile      bool   // the configuration is a file
 }

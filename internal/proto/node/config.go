@@ -22,13 +22,15 @@ import (
 // Config is everything a daemon's protocols need to know. Zero fields mean their defaults.
 type Config struct {
 	Me          evs.ProcID
-	Cluster     string           // name of the cluster; daemons of other clusters are not heard
-	Peers       []netip.AddrPort // addresses of the other daemons; the own one may be among them
-	Unresolved  []string         // host names of peers that have no address yet
-	Listed      []string         // names of the daemons of the cluster; nil: every daemon belongs to it
-	Daemons     []string         // names of the daemons that should be there: see membership.Config
-	Voters      []string         // daemons whose majority makes a configuration primary: see membership.Config
-	Accelerated bool             // run the accelerated ring when this daemon forms it
+	Cluster     string            // name of the cluster; daemons of other clusters are not heard
+	Peers       []netip.AddrPort  // addresses of the other daemons; the own one may be among them
+	OwnPeer     netip.AddrPort    // this daemon's address, if Peers has it
+	Unresolved  []string          // host names of peers that have no address yet
+	DaemonAt    map[string]string // by the host name of a peer, if the configuration says which daemon runs there
+	Listed      []string          // names of the daemons of the cluster; nil: every daemon belongs to it
+	Daemons     []string          // names of the daemons that should be there: see membership.Config
+	Voters      []string          // daemons whose majority makes a configuration primary: see membership.Config
+	Accelerated bool              // run the accelerated ring when this daemon forms it
 	Ring        ring.Config
 	// Me, Peers, Listed, Daemons, Voters, TokenTimeout, Accelerated, StoredRingSeq, Stable and Facts come from here and
 	// from Ring.

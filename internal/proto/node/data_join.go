@@ -21,11 +21,9 @@ type joinWatch struct{ waiting, aside string }
 
 // peersIn finds the configured peers in a configuration, by their addresses or their names.
 func (m *Machine) peersIn(conf *evs.Configuration) replica.Peers {
-	if !m.cfg.Join {
-		return replica.Peers{} // its replica does not ask
-	}
 	addrs, names := m.otherPeers()
 	peers := replica.Peers{None: len(addrs)+len(names)+len(m.cfg.Unresolved) == 0}
+	peers.HasAbsent = len(m.absentPeers(conf.Members)) > 0
 	for _, p := range conf.Members {
 		if slices.Contains(names, p.Name) || slices.Contains(addrs, m.order.Membership().AddrOf(p)) {
 			peers.Members = append(peers.Members, p.Name)
@@ -57,18 +55,28 @@ func (m *Machine) SetUnresolved(hosts []string) {
 
 // SilentPeers returns the names, hosts and addresses of the configured peers that are not members.
 func (m *Machine) SilentPeers() []string {
+	if m.conf == nil {
+		return m.absentPeers(nil)
+	}
+	return m.absentPeers(m.conf.Members)
+}
+
+// absentPeers returns the configured peers that are not among the members. A host without an address is present if
+// its daemon is, because a new container often connects before the next look-up finds it.
+func (m *Machine) absentPeers(members []evs.ProcID) []string {
 	addrs, names := m.otherPeers()
-	if m.conf != nil {
-		for _, p := range m.conf.Members {
-			at := m.order.Membership().AddrOf(p)
-			addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == at })
-			names = slices.DeleteFunc(names, func(name string) bool { return name == p.Name })
-		}
+	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == m.cfg.OwnPeer })
+	hosts := slices.Clone(m.cfg.Unresolved)
+	for _, p := range members {
+		at := m.order.Membership().AddrOf(p)
+		addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == at })
+		names = slices.DeleteFunc(names, func(name string) bool { return name == p.Name })
+		hosts = slices.DeleteFunc(hosts, func(host string) bool { return m.cfg.DaemonAt[host] == p.Name })
 	}
 	if m.cfg.Listed != nil {
 		return names // a file names each peer
 	}
-	silent := append(names, m.cfg.Unresolved...)
+	silent := append(names, hosts...)
 	for _, a := range addrs {
 		silent = append(silent, a.String())
 	}

@@ -21,8 +21,9 @@ import (
 
 // Peers describes the configured peers of a daemon.
 type Peers struct {
-	Members []string // those in the present configuration
-	None    bool     // the daemon has no peer but itself
+	Members   []string // those in the present configuration
+	None      bool     // the daemon has no peer but itself
+	HasAbsent bool     // a peer is not in the present configuration
 }
 
 // abstainer is a member that has said that it abstains.
@@ -31,7 +32,7 @@ type abstainer struct {
 	aside bool // its data is set aside
 }
 
-// SetPeers tells a replica with Config.Join about its peers. The owner calls it before HandleConfiguration, and
+// SetPeers tells the replica about its peers. The owner calls it before HandleConfiguration, and
 // repeats it while the replica waits for a peer.
 func (m *Machine) SetPeers(p Peers, fx *Effects) {
 	m.peers = p

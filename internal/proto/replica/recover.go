@@ -120,7 +120,7 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	m.acquire(fx)
 }
 
-// BeganWithoutAll reports whether a voter, or another named daemon, may have been absent when the present epoch
+// BeganWithoutAll reports whether a voter, or a configured daemon, may have been absent when the present epoch
 // began. Its log may have a longer lease for locks than any connected daemon knows. A daemon that has not seen a
 // recovery begin assumes so.
 func (m *Machine) BeganWithoutAll() bool {
@@ -146,12 +146,23 @@ func (m *Machine) mayMissHolder(from choice.Report, epoch update.Epoch) bool {
 	return len(m.absentOf(names)) > 0
 }
 
-// missesDaemon reports whether a daemon is absent that a member's configuration or log names.
+// missesDaemon reports whether a daemon is absent that a member has in its configuration or log.
 func (m *Machine) missesDaemon() bool {
 	misses := func(s logSummary) bool {
 		return s.Configured > uint64(len(m.members)) || len(m.absentOf(s.List.Names())) > 0
 	}
-	return len(m.AbsentNamed()) > 0 || slices.ContainsFunc(m.states, misses)
+	return m.peers.HasAbsent || len(m.AbsentNamed()) > 0 || slices.ContainsFunc(m.states, misses)
+}
+
+// daemonCount returns the number of daemons that this replica reports. If a peer is absent, it exceeds the number of
+// members, so that all of them wait for that peer's leases. One more does not prevent a bootstrap (see Few), except at
+// a lone member, which has no other member to tell.
+func (m *Machine) daemonCount() uint64 {
+	n := len(m.cfg.Named)
+	if m.peers.HasAbsent && len(m.members) > 1 {
+		n = max(n, len(m.members)+1)
+	}
+	return uint64(n)
 }
 
 // Copies lists the copies that the members of the present configuration had when it began, by name.

@@ -351,6 +351,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	n.Voters, n.DataVoters, n.DataLimit = c.Voters(), c.DataVoters(), uint64(c.Data.Limit)
 	n.ListedVoters = c.ListedVoters()
 	n.Named = c.NamedMembers()
+	n.DaemonAt = found.daemonsAt(n.Named)
 	n.Join = c.Data.Join
 	n.Membership.PeerDigest = peerDigest(c, self)
 	n.Reader = c.Reader

@@ -284,6 +284,27 @@ func (f *finder) unresolved() (hosts []string) {
 	return hosts
 }
 
+// daemonsAt finds the hosts of the named daemons: a daemon runs at the only host that has its name.
+func (f *finder) daemonsAt(named []string) map[string]string {
+	var hosts []string
+	for _, n := range f.names {
+		hosts = append(hosts, n.host)
+	}
+	at := map[string]string{}
+	for _, name := range named {
+		i, _ := config.FindName(hosts, name) // the error lists several matches
+		if i >= 0 {
+			at[hosts[i]] = name
+		}
+	}
+	for _, n := range f.names {
+		if n.daemon != "" {
+			at[n.host] = n.daemon
+		}
+	}
+	return at
+}
+
 // targets returns the addresses of all names, with the names of their daemons.
 func (f *finder) targets() (out []ping.Target) {
 	for _, n := range f.names {
