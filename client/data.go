@@ -38,6 +38,9 @@ func (s dataConn) TakeFile(take func(file int)) bool {
 	return true
 }
 
+// NetConn implements [datalink.Conn].
+func (s dataConn) NetConn() net.Conn { return s.c.nc }
+
 // ProcessError implements [datalink.Conn].
 func (s dataConn) ProcessError() error { return s.c.native.processErr }
 

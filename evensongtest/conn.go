@@ -42,6 +42,7 @@ type conn struct {
 	rnd     *rand.Rand // separate, so that programs do not change each other's delays
 	id      uint64     // from the daemon; zero: none yet
 	changed sync.Cond  // signaled when Read or Write may continue
+	page    sharedPage
 
 	up      []byte // written by the program, not read by the daemon
 	pushing bool   // an event for up is scheduled
@@ -107,6 +108,9 @@ func (c *Cluster) connect(from, to *daemon, network string) (*conn, error) {
 	cn := &conn{c: c, from: from, to: to, network: network, rnd: rand.New(rand.NewPCG(c.seed, c.dialed))}
 	cn.remote = netip.AddrPortFrom(virtual.Address(from.i).Addr(), uint16(10000+c.dialed%50000))
 	cn.changed.L = &c.mu
+	if network == "unix" {
+		cn.page.reader = to.page.Reader()
+	}
 	c.conns = append(c.conns, cn)
 	to.run(func() {
 		cn.id = to.node.HandleAccept(to.clock(), network == "unix", cn.remote, &to.fx)

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
+	"evensong/internal/shared/shm"
 	"evensong/internal/sim/virtual"
 )
 
@@ -54,6 +55,7 @@ type daemon struct {
 	conns    map[uint64]*conn
 	outputs  []uint64 // connections with bytes to write
 	fx       node.Effects
+	page     *shm.Writer
 	server   *dataserver.Machine
 	inputs   []dataserver.Input // inputs that the server has not handled yet
 	status   string             // of the replicated data
@@ -113,6 +115,7 @@ func (d *daemon) start() {
 		panic("evensongtest: " + err.Error())
 	}
 	d.node = n
+	d.page = shm.NewWriter(make([]byte, shm.Size))
 	d.server, d.inputs = dataserver.New(c.rnd.Uint64()), nil
 	d.fx.Reset()
 	n.Start(d.clock(), &d.fx)
@@ -208,6 +211,7 @@ func (d *daemon) arm() {
 func (d *daemon) perform() {
 	for {
 		fx := &d.fx
+		d.page.Show(shm.Values(fx.Page), fx.Slots) // before other daemons learn what this one has received
 		if d.faults.observe != nil {
 			d.faults.observe(fx)
 		}

@@ -28,6 +28,10 @@
 // daemon. In a partition, the program is on the side of that daemon. A program that opens its own connection
 // needs one more option: see [Cluster.From].
 //
+// As in production, a program reads through shared memory with the daemon on its machine. Most reads with
+// [replicated.WithLatest] then take no virtual time. After 100 at one instant, the next one asks the daemon, so that
+// time passes for a program that polls.
+//
 // # Find timing bugs
 //
 // Many bugs appear only if a fault strikes at a certain moment. Run the test with several seeds, and inject the fault

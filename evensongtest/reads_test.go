@@ -13,35 +13,17 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/node"
-	"evensong/internal/shared/inproc"
-	"evensong/internal/shared/shm"
+	"evensong/client"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
 
-// numbersByPage opens the map for latest reads through the shared page, as the program of an embedded daemon does.
-func (s *stage) numbersByPage(d *daemon) *replicated.Map[int] {
-	return s.numbers(d, replicated.WithLatest(), s.withPage(d))
-}
-
-// withPage returns the option that binds a space to a daemon, and to its page.
-func (s *stage) withPage(d *daemon) replicated.Option {
-	page := shm.NewWriter(make([]byte, shm.Size))
-	s.locked(func() {
-		d.faults.observe = func(fx *node.Effects) { page.Show(shm.Values(fx.Page), fx.Slots) }
-	})
-	own := &inproc.Daemon{
-		Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return s.dial(ctx, d, "tcp", d.name+":"+portText)
-		},
-		Page:     func(context.Context) (*shm.Reader, error) { return page.Reader(), nil },
-		Stopping: context.Background(),
-		Ended:    context.Background(),
-		Closed:   func() {},
-	}
-	return inproc.Option[replicated.Option](own)
+// withoutPage returns the option that connects a space to the daemon on its machine by TCP.
+func (s *stage) withoutPage(d *daemon) replicated.Option {
+	return replicated.WithClient(client.WithDialFunc(func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return s.dial(ctx, d, "tcp", d.name+":"+portText)
+	}))
 }
 
 // read begins a read of each map after each interval, so that a slow read hides no others. No test writes its key.
@@ -89,7 +71,7 @@ func TestLatestReadsStayLocal(t *testing.T) {
 func (s *stage) wantLocalReads(roundTrip time.Duration) {
 	var maps []*replicated.Map[int]
 	for _, d := range s.daemons {
-		maps = append(maps, s.numbersByPage(d))
+		maps = append(maps, s.numbers(d, replicated.WithLatest()))
 	}
 	written := s.numbers(s.daemons[0])
 	warmUp, length := 50*roundTrip, 200*roundTrip
@@ -108,8 +90,8 @@ func (s *stage) wantLocalReads(roundTrip time.Duration) {
 func TestReadsPassTicks(t *testing.T) {
 	const roundTrip = 20 * ms
 	onStage(t, Config{Delay: roundTrip / 2}, 3, func(s *stage) {
-		leased := s.numbers(s.daemons[0], replicated.WithLatest())
-		plain := s.numbers(s.daemons[0])
+		leased := s.numbers(s.daemons[0], replicated.WithLatest(), s.withoutPage(s.daemons[0]))
+		plain := s.numbers(s.daemons[0], s.withoutPage(s.daemons[0]))
 		for _, d := range s.daemons {
 			s.readLatest(d, 6*time.Second)
 		}
@@ -127,7 +109,7 @@ func TestReadsPassTicks(t *testing.T) {
 func TestQuorumReadTakesOneRoundTrip(t *testing.T) {
 	const roundTrip = 20 * ms
 	onStage(t, Config{Delay: roundTrip / 2}, 3, func(s *stage) {
-		m := s.numbers(s.daemons[0], s.withPage(s.daemons[0]))
+		m := s.numbers(s.daemons[0])
 		var writers sync.WaitGroup
 		for _, d := range s.daemons {
 			written := s.numbers(d)
@@ -152,7 +134,7 @@ func TestQuorumReadsUnderFaults(t *testing.T) {
 			var callers sync.WaitGroup
 			var written [3]atomic.Int64
 			for i, d := range s.daemons {
-				m := s.numbers(d, s.withPage(d))
+				m := s.numbers(d)
 				callers.Go(func() { countUp(ctx, m, d.name, &written[i]) })
 				for k := range 6 {
 					callers.Go(func() { s.wantCounts(ctx, m, s.daemons[k%3].name, &written[k%3]) })
@@ -207,7 +189,7 @@ func TestQuorumReadsWithLoss(t *testing.T) {
 	rows := []struct{ daemons, percent, roundTrips int }{{3, 1, 3}, {5, 1, 3}, {7, 1, 3}, {3, 10, 5}}
 	for _, row := range testlong.Cases(t, 3, rows) {
 		onStage(t, Config{Delay: roundTrip / 2}, row.daemons, func(s *stage) {
-			m := s.numbers(s.daemons[1])
+			m := s.numbers(s.daemons[1], s.withoutPage(s.daemons[1]))
 			s.locked(func() {
 				for _, d := range s.daemons {
 					d.faults.drops = func(from, _ *daemon) bool { return from == d && s.rnd.IntN(100) < row.percent }
@@ -245,7 +227,7 @@ func TestLateReader(t *testing.T) {
 	for _, late := range testlong.Cases(t, 3, rows) {
 		onStage(t, Config{}, 3, func(s *stage) {
 			m := s.numbers(s.daemons[0])
-			reader := s.numbersByPage(s.daemons[2])
+			reader := s.numbers(s.daemons[2], replicated.WithLatest())
 			ctx, stop := context.WithCancel(s.t.Context())
 			var reading sync.WaitGroup
 			reading.Go(func() {

@@ -93,7 +93,7 @@ func (r *readStage) do(step string) {
 	case "other-page":
 		r.values.Epoch++
 	case "session":
-		r.locked(func() { s.usePage(r.page.Reader()) })
+		r.locked(func() { s.usePage(r.page.Reader(), nil) })
 		s.handleSecret(secret)
 		r.reach(100)
 	case "secret":

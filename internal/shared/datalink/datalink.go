@@ -4,7 +4,11 @@
 // through it, so package client needs no exported names for them.
 package datalink
 
-import "evensong/internal/proto/frame"
+import (
+	"net"
+
+	"evensong/internal/proto/frame"
+)
 
 // Conn is a connection in the Evensong protocol, as package client offers it.
 type Conn interface {
@@ -20,6 +24,8 @@ type Conn interface {
 	// TakeFile makes the session take one file that the daemon passes. take gets its descriptor, in the goroutine that
 	// reads from the daemon, before the frames that came with it. It returns false if the connection cannot pass files.
 	TakeFile(take func(file int)) bool
+	// NetConn returns the underlying connection. The caller must not read or write it.
+	NetConn() net.Conn
 	// ProcessError returns why the connection has passed no handle in spite of [Options.PassProcess], or nil.
 	ProcessError() error
 	// Heard reports whether bytes have come from the daemon since the last call.

@@ -53,3 +53,12 @@ type Options interface {
 func Option[O ~func(P), P Options](d *Daemon) O {
 	return func(o P) { o.UseDaemon(d) }
 }
+
+// A VirtualConn is a connection of package evensongtest. Its daemon runs in this process, in virtual time.
+type VirtualConn interface {
+	// Page returns the daemon's page, or nil if a real connection of this kind passes none.
+	Page() *shm.Reader
+	// AdmitRead counts a lease read, and reports whether the page may answer it. Such a read takes no virtual time, so
+	// a program that polls would otherwise stop the clock.
+	AdmitRead() bool
+}
