@@ -32,6 +32,10 @@ const (
 	reunited  = "restarts of all members without their only peer"
 )
 
+// aloneTime bounds how long an empty member is cut off. If it bootstraps by mistake, its first write waits 3.5 s for
+// the read leases of its peers.
+const aloneTime = 8 * time.Second
+
 // member has the settings of a daemon without a file. They are the fields of the same names in daemon.Config.
 type member struct {
 	voters []string
@@ -262,7 +266,7 @@ func (r *lifecycleRun) grow() {
 		r.split(added)
 	}
 	r.start(added)
-	r.pass(0, 3*time.Second)
+	r.pass(0, aloneTime)
 	if r.onDisk && r.rnd.IntN(2) == 0 {
 		h := r.anyOf(old)
 		if !r.stop(h) {

@@ -53,7 +53,7 @@ func (r *lifecycleRun) wipe() {
 	r.split(h)
 	if r.join || r.rnd.IntN(3) == 0 {
 		r.start(h)
-		r.pass(0, 3*time.Second)
+		r.pass(0, aloneTime)
 		w.net.heal(w.now)
 		r.agree("DATA-24")
 		return
