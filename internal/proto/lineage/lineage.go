@@ -78,7 +78,8 @@ func (l Lineage) Extend(other Lineage) Lineage {
 
 // Index returns the index of a term in Origins, or -1.
 func (l *Lineage) Index(o Origin) int {
-	i, found := slices.BinarySearchFunc(l.Origins, o, func(a, b Origin) int { return cmp.Compare(a.Position, b.Position) })
+	byPosition := func(a, b Origin) int { return cmp.Compare(a.Position, b.Position) }
+	i, found := slices.BinarySearchFunc(l.Origins, o, byPosition)
 	if !found || l.Origins[i] != o {
 		return -1
 	}

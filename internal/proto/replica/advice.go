@@ -76,7 +76,8 @@ func reasonText(d *choice.Decision, absent absentees) advice.Text {
 		return advice.Textf("too few voters have the data of %s; restart %s with the state directories that have it. "+
 			"Only if there are none, choose a copy: %s", owners, missing, advice.Recover)
 	case choice.SwappedDirectory:
-		swaps := joinEach(d.Swaps, ", and ", func(s [2]string) string { return s[0] + " has the state directory of " + s[1] })
+		swapText := func(s [2]string) string { return s[0] + " has the state directory of " + s[1] }
+		swaps := joinEach(d.Swaps, ", and ", swapText)
 		return advice.Textf("too few voters have their data, because %s; start each daemon with its own directory and "+
 			"its earlier name. Only if that is impossible, choose a copy: %s", swaps, advice.Recover)
 	case choice.UntrustedLogs:

@@ -51,8 +51,8 @@ type fetching struct {
 	answered bool     // the donor has given a part of its snapshot
 	tried    []string // donors that could not go on with the present snapshot
 
-	donated   Lineage         // of the donor's snapshot
-	donatedAt update.Position // of that snapshot
+	donated   Lineage         // the terms that the donor has sent with its snapshot
+	donatedAt update.Position // the position of that snapshot
 
 	until       update.Position // end of the entries that the last request has asked for
 	asked       int             // number of parts in that request

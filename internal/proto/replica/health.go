@@ -57,7 +57,7 @@ func (m *Machine) noteLosses(own *choice.Report, old *log, sure update.Position)
 		m.uncompared = m.version
 	}
 	if !m.cfg.Durable {
-		m.replaced = max(m.replaced, m.uncompared) // the owner can only log either
+		m.replaced = max(m.replaced, m.uncompared) // without a disk, a possible loss is logged as a loss
 		return
 	}
 	// The stored committed position lags behind. So an update may have committed without this replica knowing.

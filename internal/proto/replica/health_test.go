@@ -306,7 +306,9 @@ func TestForkThatOnlyTheDonorShows(t *testing.T) {
 // A disk loses a whole term, so that its log ends with an uncommitted removal that the other voter lacks.
 func TestDoubtfulLogHasOnlyRemoval(t *testing.T) {
 	r := &ringOf{t: t, checks: true, newest: true}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	a := replicaOf("a", 1)
+	b := replicaOf("b", 2)
+	c := replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
 	var fx Effects

@@ -31,7 +31,8 @@ func (l summaries) lineageSenders() (names []string) {
 	var distinct []*logSummary
 	for i := range l {
 		s := &l[i]
-		k := slices.IndexFunc(distinct, func(o *logSummary) bool { return slices.Equal(o.Lineage.Origins, s.Lineage.Origins) })
+		hasSameTerms := func(o *logSummary) bool { return slices.Equal(o.Lineage.Origins, s.Lineage.Origins) }
+		k := slices.IndexFunc(distinct, hasSameTerms)
 		switch {
 		case s.Aside || len(s.Lineage.Origins) == 0:
 		case k < 0:

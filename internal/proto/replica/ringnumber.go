@@ -12,8 +12,8 @@ import "math"
 
 // RingNumbers are the numbers that a daemon stores beside its log. The owner must store Jump first.
 type RingNumbers struct {
-	Highest uint64 // of the rings that the daemon has joined; zero if it is lost
-	Jump    uint64 // replaced the last lost number; zero: none was lost
+	Highest uint64 // the highest ring that the daemon has joined; zero if it is lost
+	Jump    uint64 // the replacement for the last lost number; zero: none was lost
 }
 
 // UnknownJump says that a number was lost, and that the daemon must jump when it next reads its log.
