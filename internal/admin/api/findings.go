@@ -77,7 +77,7 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 		find(true, d.Damage, "check the disk. The daemon copies the data when a quorum of healthy voters is connected")
 	} else if d.Repairs > 0 {
 		find(false, "since its start, the daemon has replaced damaged files of replicated data",
-			"check the disk; the log names the files. You can remove data.damaged-* from the state directory")
+			"check the disk; the log names the files. If the state directory has data.damaged-*, you can remove it")
 	}
 	return out
 }

@@ -64,7 +64,7 @@ func (c *core) repairRing() {
 	c.stateDir.RestoreRing(n)
 	if lastTerm != 0 && lastTerm <= n.Jump {
 		c.cfg.Logger.Warn("the daemon has lost its ring number. Until it has caught up from a quorum, its vote counts "+
-			"only if all voters are connected; start any absent voter", c.statePath(statedir.RingFile))
+			"only if all voters are connected; if one is absent, start it", c.statePath(statedir.RingFile))
 	}
 }
 
