@@ -93,6 +93,7 @@ func testRemovedField(t *testing.T, pages int) {
 	synctest.Test(t, func(t *testing.T) {
 		logged := captureLog(t)
 		c := newCluster(t, 1)
+		c.delay = time.Microsecond // otherwise the scheduler decides how far the idle copy lags behind
 		old := start(c, zero[withFees])
 		perform(t, old, "")
 		next := start(c, zero[counts[string]])
