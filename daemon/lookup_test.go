@@ -58,7 +58,10 @@ func TestFirstRingWaitsForLookup(t *testing.T) {
 		t.Run(row.hosts, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rig := testrig.New(t)
-				a := startOn(t.Context(), t, rig, Config{Name: "a", Bind: netip.MustParseAddrPort("127.0.0.1:4803")})
+				rig.Network.Latency = 50 * time.Microsecond
+				a := startOn(t.Context(), t, rig, Config{
+					Name: "a", Bind: netip.MustParseAddrPort("127.0.0.1:4803"), PeerHosts: []string{"127.0.0.2"},
+				})
 				firstMembers(t, a)
 				began := time.Now()
 				b := startOn(t.Context(), t, rig, Config{
