@@ -110,19 +110,6 @@ func (p *locker) resume() {
 	}
 }
 
-// passLongWait runs until locks are available after a bootstrap without a peer, but no longer than that wait may last.
-func (o *office) passLongWait() {
-	w := o.w
-	waits := func(h *host) bool {
-		s := h.applier.State()
-		return s != nil && s.LockWait() != 0 && s.SessionLease().Longest >= dataserver.MaxEstimatedLease
-	}
-	end := w.now + dataserver.MaxEstimatedLease*11/10
-	for w.failure == nil && w.now < end && waits(w.hosts[0]) {
-		w.runUntil(w.now + 100*time.Millisecond)
-	}
-}
-
 // runLocks runs one schedule. It returns how often another program got the lock, and how many late writes were refused.
 // prepare can change the programs, and add faults until a time.
 func runLocks(seed uint64, prepare func(o *office, end time.Duration)) (turns, refused int, bad string) {
@@ -155,7 +142,7 @@ func runLocks(seed uint64, prepare func(o *office, end time.Duration)) (turns, r
 	}
 	prepare(o, end)
 	w.endFaults(end)
-	o.passLongWait()
+	o.w.passLongWait()
 	before := o.turns
 	w.runUntil(w.now + 10*time.Second)
 	if w.failure != nil {

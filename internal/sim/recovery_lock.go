@@ -43,6 +43,7 @@ func (r *recoveryRun) lockAcrossNewData() {
 	}
 	holder := r.startLocker(r.anyOf(w.hosts), judge)
 	programs = append(programs, holder)
+	w.passLongWait()
 	if !r.await("DATA-8", "no program gets the lock", healTime, holder.holds) {
 		return
 	}
@@ -133,4 +134,16 @@ func (r *recoveryRun) restartSome() bool {
 		h.start()
 	}
 	return len(chosen) > 0
+}
+
+// passLongWait runs until locks are available after a bootstrap without a peer, but no longer than that wait may last.
+func (w *World) passLongWait() {
+	waits := func(h *host) bool {
+		s := h.applier.State()
+		return s != nil && s.LockWait() != 0 && s.SessionLease().Longest >= dataserver.MaxEstimatedLease
+	}
+	end := w.now + dataserver.MaxEstimatedLease*11/10
+	for w.failure == nil && w.now < end && waits(w.hosts[0]) {
+		w.runUntil(w.now + 100*time.Millisecond)
+	}
 }
