@@ -71,8 +71,8 @@ type batchedCall struct {
 }
 
 // do performs an operation, in a batch if it can.
-func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) {
-	if !f.replay.mayBatch.Load() || len(operation) > maxBatchedBytes || ctx.Err() != nil {
+func (f *logCopy) do(ctx context.Context, operation []byte) (result, error) {
+	if !f.programs.mayBatch.Load() || len(operation) > maxBatchedBytes || ctx.Err() != nil {
 		return f.doAlone(ctx, operation)
 	}
 	isLone := f.batcher.callers.Add(1) == 1
@@ -97,7 +97,7 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 	return c.result, c.err
 }
 
-func (f *machineCopy) joinBatch(c *batchedCall) *doBatch {
+func (f *logCopy) joinBatch(c *batchedCall) *doBatch {
 	q := &f.batcher
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -117,7 +117,7 @@ func (f *machineCopy) joinBatch(c *batchedCall) *doBatch {
 }
 
 // leaveBatch returns the error of a caller whose context has ended, or nil if the batch has ended too.
-func (f *machineCopy) leaveBatch(ctx context.Context, b *doBatch, c *batchedCall) error {
+func (f *logCopy) leaveBatch(ctx context.Context, b *doBatch, c *batchedCall) error {
 	f.batcher.mu.Lock()
 	defer f.batcher.mu.Unlock()
 	select {
@@ -174,7 +174,7 @@ func (q *batcher) resume() {
 }
 
 // runBatch waits for callers that need only a processor, performs the batch, and wakes its callers.
-func (f *machineCopy) runBatch(ctx context.Context, b *doBatch) {
+func (f *logCopy) runBatch(ctx context.Context, b *doBatch) {
 	defer b.cancel()
 	q := &f.batcher
 	runtime.Gosched()
@@ -193,14 +193,11 @@ func (f *machineCopy) runBatch(ctx context.Context, b *doBatch) {
 }
 
 // performBatch sets the outcome of each call, except for those that must be sent alone.
-func (f *machineCopy) performBatch(ctx context.Context, b *doBatch) {
+func (f *logCopy) performBatch(ctx context.Context, b *doBatch) {
 	s := f.space
-	f.awaitIdle(ctx)
-	l, err := f.logState(ctx)
-	if err != nil || l.isCrowded() { // each caller waits for capacity with its own patience
+	if !f.kind.admitsBatch(ctx) {
 		return
 	}
-	f.throttle(ctx, &l)
 	if f.unusable() != nil || !s.Status().Majority || f.rlock(ctx) != nil {
 		return
 	}
@@ -210,7 +207,7 @@ func (f *machineCopy) performBatch(ctx context.Context, b *doBatch) {
 	if len(sent) == 0 {
 		return
 	}
-	err = s.wait(ctx, &b.op.call, func(err error) { s.giveUp(b.op, err) })
+	err := s.wait(ctx, &b.op.call, func(err error) { s.giveUp(b.op, err) })
 	isRefused := err != nil || b.op.answer.outcome != update.Done
 	isOutage := errors.Is(err, ErrUnknown) || errors.Is(err, ErrNoMajority)
 	if isRefused && !isOutage {
@@ -227,21 +224,21 @@ func (f *machineCopy) performBatch(ctx context.Context, b *doBatch) {
 // submitBatch passes the entry to the space. It returns the calls in it, the first number, and the channel for the
 // results. The caller has locked the state for reading. No caller can leave meanwhile, so its next update comes later.
 // If it returns calls, Space.wait must follow without blocking, because an answered entry holds up the next wave.
-func (f *machineCopy) submitBatch(ctx context.Context, b *doBatch,
+func (f *logCopy) submitBatch(ctx context.Context, b *doBatch,
 ) (sent []*batchedCall, number uint64, done chan result) {
 	f.batcher.mu.Lock()
 	defer f.batcher.mu.Unlock()
 	f.batcher.seal(b)
-	e := f.envelope()
+	e := f.kind.envelope()
 	e.Operation = make([]byte, 0, b.bytes+16*len(b.calls))
 	sent = b.calls[:0]
 	for _, c := range b.calls {
-		if !c.hasLeft && f.replay.checkReaders(c.operation) == nil {
+		if !c.hasLeft && f.programs.checkReaders(c.operation) == nil {
 			e.Add(c.time, c.operation)
 			sent = append(sent, c)
 		}
 	}
-	if len(sent) == 0 || !f.replay.mayBatch.Load() {
+	if len(sent) == 0 || !f.programs.mayBatch.Load() {
 		return nil, 0, nil
 	}
 	done = make(chan result, len(sent))

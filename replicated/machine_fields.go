@@ -46,6 +46,12 @@ func newFields(operation, state statecodec.Outline, dropped []string) fields {
 
 // noteMembers updates the readers and the use of batches after a change of the programs' entries.
 func (r *replay) noteMembers() {
+	r.noteReaders()
+	r.noteBatching()
+}
+
+// noteReaders collects the operation types of the members.
+func (r *programs) noteReaders() {
 	known := r.fields.readers
 	r.fields.readers = map[string]reader{}
 	for name, m := range r.members {
@@ -61,16 +67,15 @@ func (r *replay) noteMembers() {
 		}
 	}
 	r.hasReaders.Store(len(r.fields.readers) > 0)
-	r.noteBatching()
 }
 
 // checkReaders refuses an operation that would stop a running copy.
-func (f *machineCopy) checkReaders(ctx context.Context, operation []byte) error {
-	if !f.replay.hasReaders.Load() {
+func (f *logCopy) checkReaders(ctx context.Context, operation []byte) error {
+	if !f.programs.hasReaders.Load() {
 		return nil
 	}
 	var refusal error
-	err := f.within(ctx, func() { refusal = f.replay.checkReaders(operation) })
+	err := f.within(ctx, func() { refusal = f.programs.checkReaders(operation) })
 	if refusal == nil {
 		return err
 	}
@@ -79,10 +84,10 @@ func (f *machineCopy) checkReaders(ctx context.Context, operation []byte) error 
 		return err
 	}
 	defer f.mu.RUnlock()
-	return f.replay.checkReaders(operation)
+	return f.programs.checkReaders(operation)
 }
 
-func (r *replay) checkReaders(operation []byte) error {
+func (r *programs) checkReaders(operation []byte) error {
 	for _, other := range r.fields.readers {
 		field := other.outline.UnknownField(operation)
 		if field != "" {

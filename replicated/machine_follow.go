@@ -3,11 +3,9 @@
 package replicated
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,33 +17,14 @@ import (
 // maxQueued is how many bytes of operations a copy may be behind, or twice its longest log if that is more.
 var maxQueued = 128 << 20
 
-// A machineCopy keeps a copy of a state machine up to date. It is the contents of the log's object. The goroutine that
-// reads from the daemon queues the entries. Another one applies them, because Apply can take long.
+// A machineCopy keeps a copy of a state machine in memory up to date. It is the contents of the log's object. Readers
+// of the state hold mu, and only run changes the state.
 type machineCopy struct {
-	space  *Space
-	object *object
-	name   string // of the object
-
-	queue
-
-	mu     sync.RWMutex // readers of the state machine hold it; run alone changes the state
+	logCopy
 	replay *replay
-	born   atomic.Uint64 // of replay, for callers that must not wait for Apply
 
-	callsMu sync.Mutex
-	last    uint64                 // number of the last operation of this program
-	calls   map[uint64]chan result // of entries under way, by their first number
-	spare   sync.Pool              // empty channels for calls
-	sender  []byte                 // replay.self
-	batcher batcher
-
-	moved atomic.Pointer[chan struct{}] // closed when the copy has applied entries; nil: no caller waits
-
-	refusal    atomic.Pointer[error] // object.refusal, for callers without the lock of the space
-	endSession func()                // nil: the copy needs no session, because it is suspended. Only run uses it
-
-	opening chan struct{} // has an element while a caller of OpenMachine works
-	halted  chan struct{} // closed when the copy has stopped, and Apply has returned
+	endSession func()        // nil: the copy needs no session, because it is suspended. Only run uses it
+	opening    chan struct{} // has an element while a caller of OpenMachine works
 
 	opened        atomic.Bool // OpenMachine has returned the copy, so it must outlast outages
 	storing       atomic.Bool // this program claims or writes a snapshot
@@ -55,7 +34,6 @@ type machineCopy struct {
 	snapshotError atomic.Pointer[failedSnapshot]
 	tooSmall      atomic.Pointer[budget] // the last snapshot did not fit into it; nil: that is not the problem
 	notedBase     uint64                 // see noteBase
-	reported      map[problemKind]bool   // this copy's problems. The lock of the space guards it
 
 	triedLog   atomic.Int64  // see shortenLog
 	longestLog atomic.Int64  // of replay, for the goroutine that queues entries
@@ -75,16 +53,6 @@ func (f *machineCopy) show() {
 	if slow {
 		f.fail(fmt.Errorf("%w: Apply is %d MiB of operations behind", ErrSlow, most>>20))
 	}
-}
-
-// fail stops the copy. Peek still reads it.
-func (f *machineCopy) fail(err error) {
-	if isFault(err) {
-		f.report(problemStopped, err) // first, because the program may exit as soon as it sees the stop
-	}
-	f.space.mu.Lock()
-	defer f.space.mu.Unlock()
-	f.space.stop(f.object, err)
 }
 
 // run applies the entries until the object ends.
@@ -171,108 +139,6 @@ func (f *machineCopy) announceAgain() {
 	}
 }
 
-// rlock locks the state for reading, unless ctx or the copy ends first. Apply can take long, and can be the caller.
-func (f *machineCopy) rlock(ctx context.Context) (err error) {
-	if f.mu.TryRLock() {
-		return nil
-	}
-	locked, gone := make(chan struct{}), make(chan struct{})
-	go func() {
-		f.mu.RLock()
-		select {
-		case locked <- struct{}{}:
-		case <-gone:
-			f.mu.RUnlock()
-		}
-	}()
-	select {
-	case <-locked:
-		return nil
-	case <-f.ended:
-		err = f.why()
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
-	close(gone)
-	return err
-}
-
-// move wakes the callers of moves.
-func (f *machineCopy) move() {
-	if c := f.moved.Swap(nil); c != nil {
-		close(*c)
-	}
-}
-
-// moves returns a channel that closes when the copy has applied further entries, or an attempt at a snapshot has ended.
-func (f *machineCopy) moves() <-chan struct{} {
-	c := make(chan struct{})
-	for !f.moved.CompareAndSwap(nil, &c) {
-		if old := f.moved.Load(); old != nil {
-			return *old
-		}
-	}
-	return c
-}
-
-// waitUntil calls ready, with the state locked for reading, until it returns true.
-func (f *machineCopy) waitUntil(ctx context.Context, ready func() bool) error {
-	for {
-		moved := f.moves() // first, so that a change during the check wakes the loop
-		isReady, err := f.look(ctx, ready)
-		if isReady || err != nil {
-			return err
-		}
-		select {
-		case <-moved:
-		case <-f.ended:
-		case <-ctx.Done():
-		}
-	}
-}
-
-// waitFor is waitUntil with a time limit. It reports whether ready has returned true.
-func (f *machineCopy) waitFor(ctx context.Context, limit time.Duration, ready func() bool) (bool, error) {
-	limited, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	err := f.waitUntil(limited, ready)
-	return err == nil, cmp.Or(ctx.Err(), f.why())
-}
-
-// within calls read with the state locked for reading.
-func (f *machineCopy) within(ctx context.Context, read func()) error {
-	err := f.rlock(ctx)
-	if err != nil {
-		return err
-	}
-	defer f.mu.RUnlock()
-	read()
-	return nil
-}
-
-// look calls ready once, unless ctx or the copy has ended, or the copy is suspended.
-func (f *machineCopy) look(ctx context.Context, ready func() bool) (bool, error) {
-	err := f.rlock(ctx)
-	if err != nil {
-		return false, err
-	}
-	defer f.mu.RUnlock()
-	err = cmp.Or(ctx.Err(), f.why())
-	if err != nil {
-		return false, err
-	}
-	return f.unusable() == nil && ready(), nil
-}
-
-// spawn starts work that the space waits for when it closes.
-func (f *machineCopy) spawn(work func()) {
-	f.space.mu.Lock()
-	defer f.space.mu.Unlock()
-	if !f.space.closed {
-		f.space.work.Go(work)
-	}
-}
-
 // advance applies an entry, and begins what follows from it.
 func (f *machineCopy) advance(e *logEntry) error {
 	f.mu.Lock()
@@ -313,16 +179,6 @@ func (f *machineCopy) advance(e *logEntry) error {
 	return nil
 }
 
-// entry is a write of an entry of the log that only the copies see.
-func (f *machineCopy) entry(do update.WriteVerb, key string, value []byte) update.Write {
-	return update.Write{Do: do, Kind: update.Log, Object: f.name, Key: key, Value: value}
-}
-
-// same is the condition that the state machine was not deleted.
-func (f *machineCopy) same() []update.Check {
-	return []update.Check{{Kind: update.Log, Object: f.name, Key: update.BornKey, Version: f.born.Load()}}
-}
-
 // leave stops a copy that does not continue. The other programs need not wait for its answers. If it differs from them,
 // it needs a new snapshot to begin again.
 func (f *machineCopy) leave(why error) {
@@ -350,94 +206,33 @@ func (f *machineCopy) want() update.Write {
 	return f.entry(update.WritePut, update.WantedKey, []byte(f.replay.self))
 }
 
-// envelope returns an envelope without an operation. The caller has locked the state for reading.
+// envelope implements logKind.
 func (f *machineCopy) envelope() update.Envelope {
 	r := f.replay
 	return update.Envelope{Time: time.Now().UnixNano(), Version: r.proposal(), Results: r.results(), Sender: f.sender}
 }
 
-// appending returns the update that appends an envelope to the log.
-func (f *machineCopy) appending(e *update.Envelope) *operation {
-	op := f.space.newOperation()
-	op.verb, op.inner = transact, true
-	op.encoded = e.Append(slices.Grow(op.encoded, 64+len(e.Sender)+len(e.Operation)))
-	op.checks = append(op.checks, f.same()...)
-	op.writes = append(op.writes, f.entry(update.WriteAppend, "", op.encoded))
-	return op
-}
-
-// append appends an operation to the log, or without one only the sum of the results.
-func (f *machineCopy) append(ctx context.Context, number uint64, operation []byte) error {
-	var e update.Envelope
-	err := f.within(ctx, func() { e = f.envelope() })
-	if err != nil {
-		return err
-	}
-	e.Number, e.Operation = number, operation
-	op := f.appending(&e)
-	_, err = f.space.try(ctx, op)
-	f.space.recycle(op)
-	return f.explainConflict(ctx, err)
-}
-
-// explainConflict returns the error of a transaction whose only condition is f.same. A conflict means that the state
-// machine was deleted or replaced. The copy finds out which, and stops.
-func (f *machineCopy) explainConflict(ctx context.Context, err error) error {
-	if errors.Is(err, errConflict) {
-		return cmp.Or(f.reach(ctx), fmt.Errorf("%w: %w", ErrStopped, errRestored))
-	}
-	return err
-}
-
-// doAlone appends an entry with one operation, and waits for its result in this copy.
-func (f *machineCopy) doAlone(ctx context.Context, operation []byte) (result, error) {
-	err := f.unusable()
-	if err != nil {
-		return result{}, err
-	}
+// admit implements logKind.
+func (f *machineCopy) admit(ctx context.Context) error {
 	f.awaitIdle(ctx)
-	err = f.awaitRoom(ctx)
-	if err == nil {
-		err = f.checkReaders(ctx, operation)
-	}
-	if err != nil {
-		return result{}, err
-	}
-	done, ok := f.spare.Get().(chan result)
-	if !ok {
-		done = make(chan result, 1)
-	}
-	number := f.beginCall(done)
-	defer f.endCall(number, done)
-	err = f.append(ctx, number, operation)
-	if errors.Is(err, ErrFull) && f.shortenLog(ctx) {
-		err = f.append(ctx, number, operation)
-	}
-	if err != nil {
-		return result{}, err
-	}
-	return f.awaitResult(ctx, done)
+	return f.awaitRoom(ctx)
 }
 
-// awaitResult returns the next result of an entry that has taken effect.
-func (f *machineCopy) awaitResult(ctx context.Context, done chan result) (result, error) {
-	if len(done) == 0 { // the entry is in the queue, unless the copy has continued with a snapshot that includes it
-		select {
-		case r := <-done:
-			return r, nil
-		case <-f.pass():
-		case <-f.ended:
-		case <-ctx.Done():
-		}
+// admitsBatch implements logKind.
+func (f *machineCopy) admitsBatch(ctx context.Context) bool {
+	f.awaitIdle(ctx)
+	l, err := f.logState(ctx)
+	if err != nil || l.isCrowded() { // each caller waits for capacity with its own patience
+		return false
 	}
-	if len(done) > 0 {
-		return <-done, nil
-	}
-	return result{}, noResult(cmp.Or(f.unusable(), ctx.Err(), errSkipped))
+	f.throttle(ctx, &l)
+	return true
 }
 
-// errSkipped is the reason for a missing result.
-var errSkipped = errors.New("the program was not connected, and a newer snapshot has replaced its copy")
+// mayFit implements logKind.
+func (f *machineCopy) mayFit(ctx context.Context, refusals int) bool {
+	return refusals == 1 && f.shortenLog(ctx)
+}
 
 // awaitIdle waits while the copy applies the entries that it has taken. The result of a new operation comes after them
 // anyway, and callers that wait here need no goroutine of rlock.
@@ -462,45 +257,4 @@ func (f *machineCopy) isApplying() bool {
 	}
 	f.mu.RUnlock()
 	return false
-}
-
-// beginCall numbers as many operations as done has capacity for their results, and returns the first number.
-func (f *machineCopy) beginCall(done chan result) (number uint64) {
-	f.callsMu.Lock()
-	defer f.callsMu.Unlock()
-	number = f.last + 1
-	f.last += uint64(cap(done))
-	f.calls[number] = done
-	return number
-}
-
-// deliver hands the results of an entry over to its caller.
-func (f *machineCopy) deliver(number uint64, results []result) {
-	f.callsMu.Lock()
-	defer f.callsMu.Unlock()
-	if done := f.calls[number]; done != nil {
-		for _, r := range results {
-			done <- r
-		}
-	}
-	clear(results)
-}
-
-func (f *machineCopy) forgetCall(number uint64) {
-	f.callsMu.Lock()
-	defer f.callsMu.Unlock()
-	delete(f.calls, number)
-}
-
-// endCall keeps the channel for another operation, unless it has a result that the caller did not wait for.
-func (f *machineCopy) endCall(number uint64, done chan result) {
-	f.forgetCall(number)
-	if len(done) == 0 {
-		f.spare.Put(done)
-	}
-}
-
-// noResult is the error for an operation that took effect, and whose result the caller cannot have.
-func noResult(why error) error {
-	return fmt.Errorf("%w: it took effect, but there is no result: %w", ErrUnknown, why)
 }

@@ -25,6 +25,10 @@ const (
 	problemSnapshot = inproc.ProblemSnapshot
 	problemCapacity = inproc.ProblemCapacity
 	problemSharing  = inproc.ProblemSharing
+
+	problemWaiting    = inproc.ProblemWaiting
+	problemDiverged   = inproc.ProblemDiverged
+	problemRedundancy = inproc.ProblemRedundancy
 )
 
 // problemLines says how each kind of problem is logged.
@@ -37,6 +41,10 @@ var problemLines = map[problemKind]struct {
 	problemSnapshot: {slog.LevelError, "the snapshots of a state machine fail", false},
 	problemCapacity: {slog.LevelWarn, "a state machine is running out of capacity", false},
 	problemSharing:  {slog.LevelWarn, "the snapshots of a state machine cannot record a part of its state", true},
+
+	problemWaiting:    {slog.LevelWarn, "the store of a state machine is not ready", true},
+	problemDiverged:   {slog.LevelError, "the stores of a state machine have different results", true},
+	problemRedundancy: {slog.LevelWarn, "a state machine has too few stores", true},
 }
 
 // maxReason bounds the characters of an error in a daemon's status. The log has the whole error.
@@ -44,7 +52,7 @@ const maxReason = 1000
 
 // report records a problem of a running copy, and logs it unless it is known. A nil error clears the problem. The
 // caller must not hold the lock of the space.
-func (f *machineCopy) report(kind problemKind, err error) {
+func (f *logCopy) report(kind problemKind, err error) {
 	s := f.space
 	s.mu.Lock()
 	isNew := f.object.err == nil && f.record(kind, err)
@@ -55,7 +63,7 @@ func (f *machineCopy) report(kind problemKind, err error) {
 }
 
 // record is recordProblem for this copy, which clears only the kinds that it has reported.
-func (f *machineCopy) record(kind problemKind, err error) (isNew bool) {
+func (f *logCopy) record(kind problemKind, err error) (isNew bool) {
 	isOwn := err != nil || f.reported[kind]
 	f.reported[kind] = err != nil
 	return isOwn && f.space.recordProblem(f.name, kind, err)
@@ -63,10 +71,12 @@ func (f *machineCopy) record(kind problemKind, err error) (isNew bool) {
 
 // stop implements contents. It records the reason under the lock of the space, so that the record cannot come after the
 // next OpenMachine has cleared it.
-func (f *machineCopy) stop(why error) {
+func (f *logCopy) stop(why error) {
 	s := f.space
-	for _, kind := range []problemKind{problemSnapshot, problemCapacity, problemSharing} {
-		f.record(kind, nil)
+	for kind := range f.reported {
+		if kind != problemStopped {
+			f.record(kind, nil)
+		}
 	}
 	if isFault(why) && s.recordProblem(f.name, problemStopped, why) {
 		s.work.Go(func() { s.logProblem(f.name, problemStopped, why) })
@@ -121,14 +131,14 @@ func (s *Space) problems() *inproc.Problems {
 }
 
 // warn logs an event that is no lasting problem, unless the reason is nil.
-func (f *machineCopy) warn(message string, reason error) {
+func (f *logCopy) warn(message string, reason error) {
 	if reason != nil {
 		f.space.logLine(slog.LevelWarn, message, f.name, reason)
 	}
 }
 
 // warnOnce is warn for a fact about the program's types. A space logs it once, however often it opens the machine.
-func (f *machineCopy) warnOnce(message string, reason error) {
+func (f *logCopy) warnOnce(message string, reason error) {
 	_, isKnown := f.space.warned.LoadOrStore([2]string{f.name, fmt.Sprint(reason)}, true)
 	if !isKnown {
 		f.warn(message, reason)

@@ -47,11 +47,8 @@ type logEntry struct {
 // same entries are equal.
 type replay struct {
 	rules
-	states    *states
-	self      string // name of this program
-	supported int    // version of its rules
-	holds     bool   // see WithHeldVersion
-	shape     uint32 // of its types
+	programs
+	states *states
 
 	hostAdvice string // ends the errors about differences
 
@@ -60,7 +57,6 @@ type replay struct {
 	fresh   bool   // and those at this position were new
 	skipped uint64 // instead of the entries after this position,
 	resumed uint64 // up to this one, the copy has restored a snapshot
-	version int    // of the rules in force
 	sum     uint32 // of all results
 
 	// Copies compare their results. An operation has the sum of its sender's results after agreed. It counts if the
@@ -69,12 +65,10 @@ type replay struct {
 	agreed uint64 // up to here, the copies have the same results
 	recent []sum  // from the last operation up to agreed
 
-	members   map[string]program // the programs with a copy, by name
-	permitted int                // version under update.VersionKey
-	questions map[string]bool    // names of those without all answers
-	wanted    bool               // a copy that has stopped needs a newer snapshot
-	writer    string             // program that writes a snapshot
-	written   uint64             // position of that
+	questions map[string]bool // names of those without all answers
+	wanted    bool            // a copy that has stopped needs a newer snapshot
+	writer    string          // program that writes a snapshot
+	written   uint64          // position of that
 	base      update.SnapshotInfo
 	bytes     int    // of the operations behind base
 	claimed   int    // of them up to the position of the snapshot that writer writes
@@ -84,13 +78,7 @@ type replay struct {
 	baseVersion uint64                 // position of the entry that describes base
 	measured    atomic.Pointer[budget] // nil: not known
 
-	batches   bool        // see WithBatchedOperations
-	mayBatch  atomic.Bool // all programs with a copy have that option
-	lastBatch uint64      // position of the last batch
-
-	fields     fields
-	hasReaders atomic.Bool // fields.readers is not empty
-	isBrief    atomic.Bool // the program's entry lists no fields, because full data takes only small entries
+	lastBatch uint64 // position of the last batch
 
 	// The sums of all results at the restored snapshot, at base, and at the last writer.
 	restored, atBase, atWriter mark
@@ -148,7 +136,8 @@ func (s *sum) String() string {
 }
 
 func newReplay(r rules, self string, supported int, shape uint32) *replay {
-	p := &replay{rules: r, states: r.untyped(), self: self, supported: supported, shape: shape, recent: []sum{{}}}
+	p := &replay{rules: r, states: r.untyped(), recent: []sum{{}}}
+	p.programs = programs{self: self, supported: supported, shape: shape}
 	p.moment.Rand = rand.New(&p.random)
 	p.atBase.at = update.FirstPosition
 	p.mostPeers = alikePeers

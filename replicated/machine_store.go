@@ -56,7 +56,7 @@ func (f *machineCopy) isIdleAt(base uint64) []update.Check {
 func (f *machineCopy) withdrawClaim() {
 	for {
 		f.space.insist(nil, []update.Write{f.removeEntry()}) // it follows all claims
-		p, err := f.read(f.space.ctx, f.name, update.WriterKey)
+		p, err := f.space.readLog(f.space.ctx, f.name, update.WriterKey)
 		if err == nil && string(p.shown[update.WriterKey].value) == f.replay.self {
 			f.resign(p.shown[update.WriterKey].version)
 		}
@@ -283,19 +283,19 @@ func (f *machineCopy) first() (writes []update.Write, err error) {
 
 // fetch reads the newest snapshot.
 func (f *machineCopy) fetch(ctx context.Context) (*snapshot, error) {
-	p, err := f.read(ctx, f.name+update.SnapshotSuffix, "")
+	p, err := f.space.readLog(ctx, f.name+update.SnapshotSuffix, "")
 	if err != nil {
 		return nil, err
 	}
 	return p.whole()
 }
 
-// read returns at least those entries of an object whose keys have a prefix.
-func (f *machineCopy) read(ctx context.Context, name, prefix string) (*pieces, error) {
+// readLog returns at least those entries of an object whose keys have a prefix.
+func (s *Space) readLog(ctx context.Context, name, prefix string) (*pieces, error) {
 	p := &pieces{}
 	o := &object{contents: p, kind: update.Log, name: name, prefix: prefix}
-	defer f.space.drop(o)
-	return p, f.space.open(ctx, o)
+	defer s.drop(o)
+	return p, s.open(ctx, o)
 }
 
 // catchUp continues with the newest snapshot.

@@ -5,9 +5,12 @@ package replicated
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 )
 
@@ -35,13 +38,13 @@ func (o *Object[M, Op, R]) Upgrade(ctx context.Context) error {
 	return nil
 }
 
-func (f *machineCopy) upgrade(ctx context.Context) error {
+func (f *logCopy) upgrade(ctx context.Context) error {
 	err := f.rlockLatest(ctx)
 	if err != nil {
 		return err
 	}
-	isPermitted := f.replay.permitted >= f.replay.supported
-	err = f.replay.checkMembers()
+	isPermitted := f.programs.permitted >= f.programs.supported
+	err = f.programs.checkMembers()
 	f.mu.RUnlock()
 	if isPermitted || err != nil {
 		return err
@@ -55,8 +58,36 @@ func (f *machineCopy) upgrade(ctx context.Context) error {
 }
 
 // permit returns the write that permits the version of this program.
-func (f *machineCopy) permit() update.Write {
-	return f.entry(update.WritePut, update.VersionKey, []byte(strconv.Itoa(f.replay.supported)))
+func (f *logCopy) permit() update.Write {
+	return f.entry(update.WritePut, update.VersionKey, []byte(strconv.Itoa(f.programs.supported)))
+}
+
+// versionOf returns the version of a state machine's rules.
+func versionOf(machine any) int {
+	v, ok := machine.(interface{ Version() int })
+	if !ok {
+		return 0
+	}
+	return v.Version()
+}
+
+// programs has the releases of this program and of the others with a copy. They decide which operations it may send.
+type programs struct {
+	self      string // name of this program
+	supported int    // version of its rules
+	holds     bool   // see WithHeldVersion
+	shape     uint32 // of its types
+
+	version   int                // of the rules in force
+	permitted int                // version under update.VersionKey
+	members   map[string]program // the programs with a copy, by name
+
+	batches  bool        // see WithBatchedOperations
+	mayBatch atomic.Bool // all programs with a copy have that option
+
+	fields     fields
+	hasReaders atomic.Bool // fields.readers is not empty
+	isBrief    atomic.Bool // the program's entry lists no fields, because full data takes only small entries
 }
 
 // program is the value of a program's entry.
@@ -75,7 +106,7 @@ type program struct {
 }
 
 // own returns the entry that this program must have.
-func (r *replay) own() program {
+func (r *programs) own() program {
 	p := program{Version: r.supported, Large: true, Answers: true, Batches: r.batches, Shape: r.shape}
 	if r.holds && r.permitted < r.supported {
 		p.Version, p.Held = r.permitted, r.supported
@@ -96,7 +127,7 @@ func (f *machineCopy) ownEntry() (update.Write, error) {
 
 // proposal is the version of the rules for the next operation. It does not wait until the programs have renewed their
 // entries after an upgrade.
-func (r *replay) proposal() int {
+func (r *programs) proposal() int {
 	v := r.own().Version
 	for _, m := range r.members {
 		v = min(v, max(m.Version, min(m.Held, r.permitted)))
@@ -105,7 +136,7 @@ func (r *replay) proposal() int {
 }
 
 // checkMembers returns an error if an older program has a copy.
-func (r *replay) checkMembers() error {
+func (r *programs) checkMembers() error {
 	for _, name := range sortedKeys(r.members) {
 		m := r.members[name]
 		version := max(m.Version, m.Held)
@@ -118,7 +149,10 @@ func (r *replay) checkMembers() error {
 }
 
 // knows returns an error if this program is too old for a version of the rules.
-func (r *replay) knows(version int) error {
+func (r *programs) knows(version int) error {
+	if version == disklog.SnapshotVersion {
+		return errors.New("the programs keep the state of this machine on their disks; open it with OpenDiskMachine")
+	}
 	if version > r.supported {
 		return fmt.Errorf("the programs follow version %d of the rules, and this program has version %d; update it",
 			version, r.supported)

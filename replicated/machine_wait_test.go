@@ -76,7 +76,7 @@ func TestWait(t *testing.T) {
 // Wait sees a change that comes between its look at the state and its sleep.
 func TestWaitMissesNoChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &machineCopy{queue: newQueue()}
+		f := &logCopy{queue: newQueue()}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		looks := 0

@@ -114,14 +114,14 @@ func (t *table[V]) suspend(refusal error) {
 }
 
 // suspend implements resumable.
-func (f *machineCopy) suspend(refusal error) {
+func (f *logCopy) suspend(refusal error) {
 	f.refusal.Store(&refusal)
 	f.move()
 	f.pass() // so that run sees the change
 }
 
 // unusable returns why the copy has ended or is suspended. It is nil for a working copy.
-func (f *machineCopy) unusable() error {
+func (f *logCopy) unusable() error {
 	err := f.why()
 	refusal := f.refusal.Load()
 	if err == nil && refusal != nil {
@@ -131,7 +131,7 @@ func (f *machineCopy) unusable() error {
 }
 
 // awaitRetry waits after a refusal until the next attempt is due, or the copy has ended.
-func (f *machineCopy) awaitRetry() {
+func (f *logCopy) awaitRetry() {
 	f.space.mu.Lock()
 	due := f.space.retryLater()
 	f.space.mu.Unlock()

@@ -17,6 +17,12 @@ const (
 	ProblemSnapshot ProblemKind = "snapshot" // snapshots fail
 	ProblemCapacity ProblemKind = "capacity" // the next snapshot needs most of its capacity
 	ProblemSharing  ProblemKind = "sharing"  // a snapshot cannot record a part of the state; only the log shows this
+
+	// These kinds are for state machines on the program's disk. There, ProblemCapacity means that the log is full.
+
+	ProblemWaiting    ProblemKind = "waiting"    // the store opens, needs a transfer or an operator, or hangs in Apply
+	ProblemDiverged   ProblemKind = "diverged"   // the store has other results than another one
+	ProblemRedundancy ProblemKind = "redundancy" // fewer than Copies stores have synced the base, so no trim is possible
 )
 
 // Problem identifies a problem of a state machine.

@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package disklog has the stored forms and the decisions of state machines on the program's disk. It is pure: package
+// replicated feeds it, and carries out its decisions. docs/protocol/disk-machines.md has the rules and invariants.
+//
+// Each program keeps the state in a store of its own. The daemons hold only a log of the recent operations.
+//
+//	mark.go         a [Mark] says which operations a store includes
+//	base.go         the [Base] is the mark at which the log begins, with the settings that all programs share
+//	store.go        each running program describes its store in an ephemeral entry, a [Store]
+//	log.go          a [Log] is a program's view of the base, the head and the entries
+//	opening.go      whether a store may follow the log, and when a log or an epoch begins
+//	repair.go       whether an operator may adopt a store, or skip an operation
+//	trim.go         when a store syncs, and how far the log is trimmed
+//	divergence.go   which stores have other results than the rest
+package disklog

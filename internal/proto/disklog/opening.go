@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disklog
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// A Refusal says why a store cannot follow the log. The program leaves such a store untouched.
+type Refusal struct {
+	Reason string
+	// IsFork says that the store may hold the only copy of acknowledged operations. The program must remember that,
+	// because a later trim can remove the proof.
+	IsFork bool
+}
+
+// Remedies ends each refusal. Neither remedy destroys data.
+const Remedies = "to continue with the other members, move this store aside and start again. To continue with this " +
+	"store, delete the state machine, start again, and call AdoptStore"
+
+func (r *Refusal) Error() string { return r.Reason + "; " + Remedies }
+
+// Forked returns the refusal of a store whose operations contradict the log.
+func Forked() *Refusal {
+	return &Refusal{"the store has operations that the daemons' log has lost or skipped", true}
+}
+
+// Check decides whether a store may follow the log, at once or after a transfer. It returns nil if there is no log. The
+// log must be as new as the store, and must watch the store's index.
+func (l *Log) Check(c Content) *Refusal {
+	switch {
+	case l.Born == 0 || c.IsEmpty:
+		return nil
+	case c.ID == 0:
+		return &Refusal{Reason: "the store has content without a mark, but the state machine exists"}
+	case c.ID != l.Base.ID:
+		return &Refusal{Reason: "the store belongs to another state machine, or to an earlier one of this name"}
+	case c.Index > l.Head.Index:
+		return &Refusal{fmt.Sprintf("the store has %d operations, but the daemons' log ends at %d",
+			c.Index, l.Head.Index), true}
+	case l.hasWatched && l.atWatched == c.Point:
+		return nil
+	case l.hasWatched || !l.Base.Includes(c.Mark):
+		return Forked()
+	}
+	return nil
+}
+
+// Confirms reports whether the chain of the log has shown that it includes the watched mark.
+func (l *Log) Confirms(m Mark) bool {
+	return m.ID == l.Base.ID && l.hasWatched && l.atWatched == m.Point
+}
+
+// MayReplace reports whether a snapshot may replace a store, whose operations must then all be in the snapshot.
+func (l *Log) MayReplace(c Content) bool {
+	return c.IsEmpty || (c.Index < l.Base.Index && l.Base.Includes(c.Mark))
+}
+
+// reports returns the entries whose programs have checked their stores against this log. Other entries remain from
+// before a recovery or an import.
+func (l *Log) reports() []Store {
+	return slices.DeleteFunc(slices.Clone(l.Stores), func(s Store) bool { return s.Checked != l.Incarnation() })
+}
+
+// absent returns the sorted names that own or any report lists as a member, and that have no report.
+func (l *Log) absent(own []string) []string {
+	names := slices.Clone(own)
+	reports := l.reports()
+	for _, s := range reports {
+		names = append(names, s.Members...)
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		return slices.ContainsFunc(reports, func(s Store) bool { return s.Name == name })
+	})
+}
+
+// Begin decides on a log that has not begun. It returns the next base, or the reason to wait. members is the program's
+// own list, and random makes the ID or the epoch. The transaction must check the versions of all entries.
+//
+// A new log needs an empty store at each member, because an absent member may have the data. After a recovery or an
+// import, the next epoch needs each member too, because an absent one may have operations that the log has lost.
+func (l *Log) Begin(members []string, random uint64) (Base, error) {
+	absent := l.absent(members)
+	if l.Born != 0 {
+		if len(absent) > 0 {
+			return Base{}, fmt.Errorf("the daemons' data was recovered or imported, and the members %q may have "+
+				"newer stores; start them, or follow the advice of their refusal", absent)
+		}
+		return l.Base.NextEpoch(random, l.Head.Index), nil
+	}
+	base := Base{Mark: Mark{ID: random | 1, Epoch: random}, Copies: 1}
+	for _, s := range l.Stores {
+		if !s.IsEmpty {
+			return Base{}, fmt.Errorf("the daemons have no log, and the store of %q %v; start the daemons with "+
+				"their data, or call AdoptStore for the newest store", s.Name, s.Content)
+		}
+		base.Copies = max(base.Copies, s.Copies)
+	}
+	if len(members) == 0 {
+		return Base{}, errors.New("the state machine does not exist; set Members to create it")
+	}
+	if len(absent) > 0 {
+		return Base{}, fmt.Errorf("a new state machine needs all its members; start %q", absent)
+	}
+	return base, nil
+}

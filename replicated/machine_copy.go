@@ -1,0 +1,220 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evensong/internal/proto/update"
+)
+
+// A logCopy follows the log of a state machine, and appends operations to it. It has the parts that machineCopy and
+// diskCopy share. The goroutine that reads from the daemon queues the entries, because Apply can take long.
+type logCopy struct {
+	space  *Space
+	object *object
+	name   string // of the object
+	kind   logKind
+
+	queue
+
+	mu       sync.RWMutex // guards programs, and the state that kind derives from the entries
+	programs *programs
+	born     atomic.Uint64 // version of update.BornKey, for callers that must not wait for Apply
+
+	callsMu sync.Mutex
+	last    uint64                 // number of the last operation of this program
+	calls   map[uint64]chan result // of entries under way, by their first number
+	spare   sync.Pool              // empty channels for calls
+	sender  []byte                 // programs.self
+	batcher batcher
+
+	moved    atomic.Pointer[chan struct{}] // closed when the copy has applied entries; nil: no caller waits
+	refusal  atomic.Pointer[error]         // object.refusal, for callers without the lock of the space
+	reported map[problemKind]bool          // this copy's problems. The lock of the space guards it
+	halted   chan struct{}                 // closed when the copy has stopped, and Apply has returned
+}
+
+// A logKind has the methods in which the two kinds of copies differ.
+type logKind interface {
+	contents
+	// pass returns a channel that closes when the copy has applied all entries that are here.
+	pass() <-chan struct{}
+	// envelope returns an envelope without an operation. The caller has locked mu for reading.
+	envelope() update.Envelope
+	// admit returns nil when the log takes another operation.
+	admit(ctx context.Context) error
+	// admitsBatch reports whether the log takes a batch. Otherwise each caller waits in admit.
+	admitsBatch(ctx context.Context) bool
+	// mayFit tries to shorten the log after so many refusals of an operation, and reports whether to send it again.
+	mayFit(ctx context.Context, refusals int) bool
+}
+
+// init prepares the copy that is part of kind.
+func (f *logCopy) init(s *Space, name string, kind logKind, p *programs) {
+	f.space, f.name = s, name
+	f.kind, f.programs = kind, p
+	f.queue = newQueue()
+	f.calls = map[uint64]chan result{}
+	f.sender = []byte(p.self)
+	f.reported = map[problemKind]bool{}
+	f.halted = make(chan struct{})
+	f.object = &object{contents: kind, kind: update.Log, name: name}
+}
+
+// fail stops the copy. Peek still reads it.
+func (f *logCopy) fail(err error) {
+	if isFault(err) {
+		f.report(problemStopped, err) // first, because the program may exit as soon as it sees the stop
+	}
+	f.space.mu.Lock()
+	defer f.space.mu.Unlock()
+	f.space.stop(f.object, err)
+}
+
+// spawn starts work that the space waits for when it closes.
+func (f *logCopy) spawn(work func()) {
+	f.space.mu.Lock()
+	defer f.space.mu.Unlock()
+	if !f.space.closed {
+		f.space.work.Go(work)
+	}
+}
+
+// entry is a write of an entry of the log that only the copies see.
+func (f *logCopy) entry(do update.WriteVerb, key string, value []byte) update.Write {
+	return update.Write{Do: do, Kind: update.Log, Object: f.name, Key: key, Value: value}
+}
+
+// same is the condition that the state machine was not deleted.
+func (f *logCopy) same() []update.Check {
+	return []update.Check{{Kind: update.Log, Object: f.name, Key: update.BornKey, Version: f.born.Load()}}
+}
+
+// rlock locks the state for reading, unless ctx or the copy ends first. Apply can take long, and can be the caller.
+func (f *logCopy) rlock(ctx context.Context) (err error) {
+	if f.mu.TryRLock() {
+		return nil
+	}
+	locked, gone := make(chan struct{}), make(chan struct{})
+	go func() {
+		f.mu.RLock()
+		select {
+		case locked <- struct{}{}:
+		case <-gone:
+			f.mu.RUnlock()
+		}
+	}()
+	select {
+	case <-locked:
+		return nil
+	case <-f.ended:
+		err = f.why()
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	close(gone)
+	return err
+}
+
+// move wakes the callers of moves.
+func (f *logCopy) move() {
+	if c := f.moved.Swap(nil); c != nil {
+		close(*c)
+	}
+}
+
+// moves returns a channel that closes when the copy has applied further entries, or an attempt at a snapshot has ended.
+func (f *logCopy) moves() <-chan struct{} {
+	c := make(chan struct{})
+	for !f.moved.CompareAndSwap(nil, &c) {
+		if old := f.moved.Load(); old != nil {
+			return *old
+		}
+	}
+	return c
+}
+
+// waitUntil calls ready, with the state locked for reading, until it returns true.
+func (f *logCopy) waitUntil(ctx context.Context, ready func() bool) error {
+	for {
+		moved := f.moves() // first, so that a change during the check wakes the loop
+		isReady, err := f.look(ctx, ready)
+		if isReady || err != nil {
+			return err
+		}
+		select {
+		case <-moved:
+		case <-f.ended:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// waitFor is waitUntil with a time limit. It reports whether ready has returned true.
+func (f *logCopy) waitFor(ctx context.Context, limit time.Duration, ready func() bool) (bool, error) {
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := f.waitUntil(limited, ready)
+	return err == nil, cmp.Or(ctx.Err(), f.why())
+}
+
+// within calls read with the state locked for reading.
+func (f *logCopy) within(ctx context.Context, read func()) error {
+	err := f.rlock(ctx)
+	if err != nil {
+		return err
+	}
+	defer f.mu.RUnlock()
+	read()
+	return nil
+}
+
+// look calls ready once, unless ctx or the copy has ended, or the copy is suspended.
+func (f *logCopy) look(ctx context.Context, ready func() bool) (bool, error) {
+	err := f.rlock(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer f.mu.RUnlock()
+	err = cmp.Or(ctx.Err(), f.why())
+	if err != nil {
+		return false, err
+	}
+	return f.unusable() == nil && ready(), nil
+}
+
+// reach waits until the copy has applied all entries that are here. It fails if the copy is suspended.
+func (f *logCopy) reach(ctx context.Context) error {
+	select {
+	case <-f.kind.pass():
+		return f.unusable()
+	case <-f.ended:
+		return f.why()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// rlockLatest waits until the state has all operations that ended before this call, and locks it for reading.
+func (f *logCopy) rlockLatest(ctx context.Context) error {
+	err := f.space.latest(ctx, f.object)
+	if err == nil {
+		err = f.reach(ctx)
+	}
+	if err == nil {
+		err = f.rlock(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	err = f.why() // the copy may have stopped while this call waited for the lock
+	if err != nil {
+		f.mu.RUnlock()
+	}
+	return err
+}
