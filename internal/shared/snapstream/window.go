@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package snapstream
+
+import "time"
+
+// TCP fills the queue of a narrow link until it drops packets, and the token waits in the same queue. So the donor
+// keeps only so many bytes in flight that the round trip exceeds its minimum by targetDelay. That needs no setting, and
+// yields to other traffic (compare LEDBAT, RFC 6817).
+
+const (
+	// targetDelay is the queuing delay that a transfer may add. A roll call needs an answer within 30 ms.
+	targetDelay = 10 * time.Millisecond
+
+	minWindowBytes = 8 << 10
+	maxWindowBytes = 16 << 20
+	// chunksPerWindow keeps bursts short.
+	chunksPerWindow = 8
+	maxChunkBytes   = 256 << 10
+	// maxChunks in flight fill the window, whatever their size.
+	maxChunks = 256
+
+	// minPause is the shortest pause between chunks, because timers are coarse. Shorter ones add up.
+	minPause = time.Millisecond
+)
+
+// A window limits the bytes that the receiver has not acknowledged. It is pure: times count from the transfer's start.
+type window struct {
+	limit    int
+	flying   []flight // oldest first
+	inFlight int      // their bytes
+	nextSend time.Duration
+
+	baseTrip time.Duration // the shortest round trip; zero: there is none yet
+
+	// The limit changes once in a round, which ends with the acknowledgment of a chunk that was sent in it.
+	roundBegan time.Duration
+	roundTrip  time.Duration // the shortest one among the chunks acknowledged in this round; zero: none
+	wasNeeded  bool          // the sender has used half of the limit in this round
+}
+
+type flight struct {
+	sentAt time.Duration
+	bytes  int
+}
+
+func newWindow() window { return window{limit: minWindowBytes} }
+
+func (w *window) chunkBytes() int { return min(w.limit/chunksPerWindow, maxChunkBytes) }
+func (w *window) isEmpty() bool   { return len(w.flying) == 0 }
+func (w *window) isFull() bool    { return w.inFlight >= w.limit || len(w.flying) >= maxChunks }
+
+// pause returns how long the next chunk must wait. Without a pace, a whole window would leave at once after a stall.
+func (w *window) pause(now time.Duration) time.Duration {
+	if w.nextSend-now < minPause {
+		return 0
+	}
+	return w.nextSend - now
+}
+
+func (w *window) sent(now time.Duration, bytes int) {
+	w.flying = append(w.flying, flight{now, bytes})
+	w.inFlight += bytes
+	w.wasNeeded = w.wasNeeded || 2*w.inFlight >= w.limit
+	w.nextSend = max(w.nextSend, now-minPause) + w.baseTrip*time.Duration(bytes)/time.Duration(w.limit)
+}
+
+func (w *window) acknowledged(at time.Duration) {
+	if w.isEmpty() {
+		return
+	}
+	oldest := w.flying[0]
+	w.flying = w.flying[1:]
+	w.inFlight -= oldest.bytes
+	trip := max(at-oldest.sentAt, 1)
+	w.baseTrip = shorter(w.baseTrip, trip)
+	w.roundTrip = shorter(w.roundTrip, trip)
+	if oldest.sentAt >= w.roundBegan {
+		w.adjust()
+		w.roundBegan, w.roundTrip = at, 0
+		w.wasNeeded = false
+	}
+}
+
+// shorter is min, for which a zero first value is unknown.
+func shorter(known, trip time.Duration) time.Duration {
+	if known == 0 {
+		return trip
+	}
+	return min(known, trip)
+}
+
+// adjust scales the limit by the ratio of the wanted round trip to the measured one.
+func (w *window) adjust() {
+	if w.limit == minWindowBytes && w.roundTrip > w.baseTrip+targetDelay {
+		w.baseTrip = w.roundTrip // so few bytes cause no such queue: the path has changed, or other traffic fills it
+	}
+	factor := min(max(float64(w.baseTrip+targetDelay)/float64(w.roundTrip), 0.5), 2)
+	if factor < 1 || w.wasNeeded {
+		w.limit = min(max(int(float64(w.limit)*factor), minWindowBytes), maxWindowBytes)
+	}
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package storedir keeps the facts about a program's store that must outlast a restart, and that must not change the
+// store itself. They are in a small JSON file beside the store, one for each state machine.
+package storedir
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+)
+
+// Notes are the facts about one store.
+type Notes struct {
+	Space, Machine string // for operators, because the file's name is a hash of them
+	// ID identifies the store among the others, also after a change of its name or its content.
+	ID uint64
+
+	// The other fields describe the content of the store, and end when a snapshot or an operator replaces it.
+
+	// History is the ID of the state machine that the content belongs to.
+	History uint64
+	// Generation identifies the content in the findings of other programs.
+	Generation uint32
+	// Differs has the generations of the stores that had other results.
+	Differs []uint32 `json:",omitempty"`
+	// Forked says that the log has once contradicted the content. No snapshot may replace it.
+	Forked bool `json:",omitempty"`
+	// Unusable says why the content must not follow the log again.
+	Unusable string `json:",omitempty"`
+}
+
+// Renewed returns the notes for new content of the same store.
+func (n *Notes) Renewed(history uint64) Notes {
+	return Notes{Space: n.Space, Machine: n.Machine, ID: n.ID, History: history, Generation: rand.Uint32()}
+}
+
+// Path returns the name of the file for a state machine.
+func Path(dir, space, machine string) string {
+	sum := sha256.Sum256([]byte(space + "/" + machine))
+	return filepath.Join(dir, fmt.Sprintf("evensong-store-%x.json", sum[:8]))
+}
+
+// Load reads the notes of a state machine. It creates the directory and the file if they are missing.
+func Load(dir, space, machine string) (n Notes, err error) {
+	path := Path(dir, space, machine)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		n = Notes{Space: space, Machine: machine, ID: rand.Uint64() | 1, Generation: rand.Uint32()}
+		err = os.MkdirAll(dir, 0o700)
+		if err == nil {
+			err = n.Save(dir)
+		}
+		return n, err
+	}
+	if err != nil {
+		return n, err
+	}
+	err = json.Unmarshal(text, &n)
+	if err != nil || n.ID == 0 || n.Space != space || n.Machine != machine {
+		return Notes{}, fmt.Errorf("the file %s is damaged; move it aside together with the store", path)
+	}
+	return n, nil
+}
+
+// Save replaces the file in one step that survives a power failure.
+func (n *Notes) Save(dir string) error {
+	text, _ := json.MarshalIndent(n, "", "\t") // it has only numbers and strings
+	path := Path(dir, n.Space, n.Machine)
+	next := path + ".next"
+	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(append(text, '\n'))
+	err = cmp.Or(err, f.Sync(), f.Close())
+	if err == nil {
+		err = os.Rename(next, path)
+	}
+	if err != nil || runtime.GOOS == "windows" { // Windows cannot sync a directory
+		return err
+	}
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(d.Sync(), d.Close())
+}

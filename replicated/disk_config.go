@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"evensong/internal/proto/disklog"
+)
+
+// DiskConfig configures a program's copy of a [DiskMachine].
+type DiskConfig struct {
+	// Name is the name of this member. Keep it when you replace the member's machine.
+	Name string
+	// Members are the names of all members with a store, including Name. Give each member the same list. It decides
+	// which stores must report before a state machine begins. Without it, the program can only join one that exists.
+	Members []string
+	// Streams carries snapshots between the members, inside a TLS connection that needs no setting. The copy closes
+	// it, also if OpenDiskMachine fails.
+	Streams Streams
+	// Dir is a directory on the volume of the store. The copy keeps the store's identity there, and the operations
+	// that arrive during a transfer. Several state machines can share it.
+	Dir string
+
+	// Copies is how many stores must have synced an operation before the daemons drop it. Zero means a majority of
+	// Members. It counts when the state machine begins. Later, only [DiskObject.SetCopies] changes it.
+	Copies int
+	// LogBytes bounds the operations in the daemons' memory. A member that has missed less than half of it needs no
+	// transfer. Zero means 64 MiB. The least value of all members counts, and a low DataLimit lowers it.
+	LogBytes int
+}
+
+const defaultLogBytes = 64 << 20
+
+// complete returns all problems of a configuration, and sets its defaults.
+func (c *DiskConfig) complete() error {
+	var problems []error
+	require := func(isValid bool, format string, args ...any) {
+		if !isValid {
+			problems = append(problems, fmt.Errorf(format, args...))
+		}
+	}
+	for _, name := range append([]string{c.Name}, c.Members...) {
+		err := checkName(name)
+		require(err == nil, "DiskConfig.Name or Members: %w", err)
+	}
+	c.Members = slices.Sorted(slices.Values(c.Members))
+	count := len(c.Members)
+	require(len(slices.Compact(slices.Clone(c.Members))) == count, "DiskConfig.Members has a name twice")
+	require(count == 0 || slices.Contains(c.Members, c.Name), "DiskConfig.Members lacks the Name %q; add it", c.Name)
+	require(c.Dir != "", "set DiskConfig.Dir to a directory beside the store")
+	require(c.Streams != nil, "set DiskConfig.Streams, for example to a result of ListenTCP")
+	if c.Streams != nil {
+		address := c.Streams.Addr().String()
+		problems = append(problems, checkDialable(address))
+		require(len(c.Name)+len(address) <= disklog.MaxNames,
+			"DiskConfig.Name and the address of Streams have more than %d bytes together", disklog.MaxNames)
+	}
+	require(count > 0 || c.Copies != 0, "set DiskConfig.Members, or Copies")
+	require(c.Copies >= 0 && (count == 0 || c.Copies <= count),
+		"DiskConfig.Copies is %d; use at least 1, and at most the number of Members", c.Copies)
+	c.Copies = cmp.Or(c.Copies, count/2+1)
+	c.LogBytes = cmp.Or(c.LogBytes, defaultLogBytes)
+	require(c.LogBytes >= disklog.MinLogBytes, "DiskConfig.LogBytes is %d; use at least %d bytes",
+		c.LogBytes, disklog.MinLogBytes)
+	return errors.Join(problems...)
+}
