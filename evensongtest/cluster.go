@@ -46,7 +46,7 @@ type Config struct {
 }
 
 // Cluster is a set of daemons on a simulated network, each on a machine of its own. Its methods end the test if they
-// fail, so only the goroutine of the test may call them. [Cluster.From] is an exception.
+// fail, so only the goroutine of the test may call them. [Cluster.From] and [Cluster.Streams] are exceptions.
 type Cluster struct {
 	t    testing.TB
 	seed uint64
@@ -62,6 +62,7 @@ type Cluster struct {
 	links   []link // by sender, then by receiver
 	conns   []*conn
 	dialed  uint64 // connections so far
+	streams streamNetwork
 	history history
 	stopped bool
 }
@@ -107,6 +108,8 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 		t.Fatalf("start: Delay is %v; use zero for a local network", cfg.Delay)
 	}
 	c.links = slices.Repeat([]link{{delay: cfg.Delay}}, len(daemons)*len(daemons))
+	c.streams.listeners = map[string]*listener{}
+	c.streams.changed.L = &c.mu
 	c.history.clock = &c.clock
 	c.mu.Lock()
 	c.clock.init()
@@ -158,6 +161,7 @@ func (c *Cluster) stop() {
 	for _, cn := range c.conns {
 		cn.changed.Broadcast()
 	}
+	c.streams.changed.Broadcast()
 	c.mu.Unlock()
 	<-c.clock.done
 	if c.t.Failed() {
