@@ -48,7 +48,8 @@
 // A test that fails prints the history of the cluster, with the reasons: which daemons were connected, the views of
 // groups, and when updates of replicated data had to wait.
 //
-// [CheckMachine] tests state machines of package replicated, without a cluster.
+// [CheckMachine] and [CheckDiskMachine] test state machines of package replicated, without a cluster.
+// [Cluster.Streams] connects the members of a state machine on disk.
 //
 // # Reproduce a run
 //
