@@ -325,6 +325,9 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		if d.plain && (o.Marks || len(o.From)+len(o.End) > 0) {
 			d.c.t.Errorf("a daemon of 0.1.0 gets flags in OPEN: %+v", o)
 		}
+		if o.Kind != uint8(update.Map) && len(o.From)+len(o.End) > 0 {
+			d.c.t.Errorf("real daemons refuse a range, except in a map: %+v", o)
+		}
 		s.opens[o.Copy] = &fakeCopy{NativeOpenInfo: o}
 		d.answerOpens()
 	case frame.NativeMore:
