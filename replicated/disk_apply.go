@@ -71,7 +71,9 @@ func (a *applier) transaction(steps []backlog.Step) (rest []backlog.Step, err er
 	for ; len(steps) > 0 && !a.lacksBefore(&steps[0]) && err == nil; steps = steps[1:] {
 		err = a.step(&steps[0])
 	}
-	err = cmp.Or(err, a.why())
+	if err == nil {
+		err = a.withdrawHang()
+	}
 	next := disklog.Content{Mark: disklog.Mark{ID: a.base.ID, Epoch: a.base.Epoch, Point: a.point}}
 	if err == nil && a.isChecked && next != a.stored {
 		err = a.commitStore(next.Mark)
@@ -85,6 +87,25 @@ func (a *applier) transaction(steps []backlog.Step) (rest []backlog.Step, err er
 		a.publishCommit()
 	}
 	return steps, nil
+}
+
+// withdrawHang returns nil if the transaction may commit. After a report that Apply hangs, an operator may skip the
+// operation. Only a newer entry proves that this has not happened, and prevents it.
+func (a *applier) withdrawHang() error {
+	a.mu.Lock()
+	hasHung := a.hasHung
+	a.hasHung, a.own.Stuck = false, 0
+	a.mu.Unlock()
+	for hasHung {
+		moved := a.moves()
+		var old disklog.Store
+		a.view(func() { old = a.log.Store(a.own.ID) })
+		isOwn := old.Written == 0 || old.Key == a.run.endpoint.Key
+		if (isOwn && a.announce(old.Written) == nil) || a.pause(moved) != nil {
+			break
+		}
+	}
+	return a.why()
 }
 
 // publishCommit shows a commit to the callers and to the other goroutines.
@@ -156,7 +177,7 @@ func (a *applier) reachHead(s *backlog.Step) error {
 	case isHere:
 		a.updates = max(a.updates, s.Updates)
 	case err == nil && a.isChecked && s.Updates != 0: // a new copy of the log is shorter than the store
-		return a.refuse(disklog.Forked(), a.base.ID)
+		return a.refuse(disklog.Forked(), a.stored.Mark)
 	}
 	return err
 }
@@ -167,7 +188,7 @@ func (a *applier) isAt(at disklog.Point) (bool, error) {
 		return false, nil
 	}
 	if at != a.point {
-		return false, a.refuse(disklog.Forked(), a.base.ID)
+		return false, a.refuse(disklog.Forked(), a.stored.Mark)
 	}
 	a.isChecked = true
 	return true, nil

@@ -51,6 +51,7 @@ type diskCopy struct {
 	own       disklog.Store // the next report
 	results   disklog.Results
 	importing bool // an import writes the log
+	hasHung   bool // own.Stuck has been set during the open transaction
 
 	waiting    atomic.Pointer[error]               // why the store is not ready
 	inApply    atomic.Uint64                       // index of the operation in Apply; zero: none

@@ -122,7 +122,11 @@ func (m *maintainer) watchStore() {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if stuck != m.inApply.Load() { // Apply has just returned, and withdrawHang may have run
+		stuck = 0
+	}
 	m.own.Stuck, m.own.Received = stuck, received
+	m.hasHung = m.hasHung || stuck != 0
 }
 
 // measure adapts the limit of the log to the free capacity of the data. Small logs in ample data cost no requests.

@@ -138,46 +138,40 @@ func (f *diskCopy) outlast(call func() error) error {
 func isOutage(err error) bool { return errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown) }
 
 // check returns the refusal of a store that contradicts the log. isAdopted says that the log begins with this store.
+// After a success, the program's entry says so.
 func (f *diskCopy) check() (isAdopted bool, err error) {
 	var refusal *disklog.Refusal
-	var exists, isConfirmed bool
-	var content disklog.Content
 	f.mu.Lock()
-	if l := &f.log; !f.importing {
-		content, exists = f.own.Content, l.Born != 0
-		isAdopted = exists && l.Base.Adopter == f.own.Run()
-		refusal, isConfirmed = l.Check(content), l.Confirms(content.Mark)
-		err = cmp.Or(f.why(), f.programs.knows(l.Head.Version))
-		if refusal == nil || isAdopted {
-			f.own.Checked = l.Incarnation()
+	l, content := &f.log, f.own.Content
+	err = cmp.Or(f.why(), f.programs.knows(l.Head.Version))
+	exists := l.Born != 0 && !f.importing
+	isAdopted = exists && l.Base.Adopter == f.own.Run()
+	if exists && !isAdopted && err == nil {
+		refusal = l.Check(content, disklog.ParseMark(f.notes.Forked))
+		if !content.IsEmpty && content.ID == f.notes.History && f.notes.Unusable != "" {
+			err = f.unusableError(f.notes.Unusable)
 		}
 	}
-	hasNotes := exists && !content.IsEmpty && f.notes.History == content.ID
-	if hasNotes && f.notes.Forked && !isConfirmed && !isAdopted {
-		f.own.Checked, refusal = 0, disklog.Forked()
+	if err == nil && refusal == nil && !f.importing {
+		f.own.Checked = l.Incarnation()
 	}
 	f.mu.Unlock()
-	switch {
-	case err != nil || isAdopted:
-		return isAdopted, err
-	case refusal != nil:
-		return false, f.refuse(refusal, content.ID)
-	case hasNotes && f.notes.Unusable != "":
-		return false, f.unusableError(f.notes.Unusable)
+	if err == nil && refusal != nil {
+		err = f.refuse(refusal, content.Mark)
 	}
-	return false, nil
+	return isAdopted, err
 }
 
 // refuse returns a refusal as an error, and makes it last if a trim could remove its proof.
-func (f *diskCopy) refuse(refusal *disklog.Refusal, history uint64) error {
+func (f *diskCopy) refuse(refusal *disklog.Refusal, m disklog.Mark) error {
 	if !refusal.IsFork {
 		return refusal
 	}
 	return errors.Join(refusal, f.editNotes(func(n *storedir.Notes) {
-		if n.History != history {
-			*n = n.Renewed(history)
+		if n.History != m.ID {
+			*n = n.Renewed(m.ID)
 		}
-		n.Forked = true
+		n.Forked = m.String()
 	}))
 }
 
@@ -294,8 +288,8 @@ func (f *diskCopy) acceptStore(isAdopted bool) error {
 	switch {
 	case content.IsEmpty || f.notes.History != base.ID:
 		return f.editNotes(func(n *storedir.Notes) { *n = n.Renewed(base.ID) })
-	case f.notes.Forked: // the log has confirmed the store, so an import has brought its operations back
-		return f.editNotes(func(n *storedir.Notes) { n.Forked = false })
+	case f.notes.Forked != "": // an import has brought the operations back, or an operator has replaced the store
+		return f.editNotes(func(n *storedir.Notes) { n.Forked = "" })
 	}
 	return nil
 }

@@ -34,22 +34,63 @@ type StoreStatus struct {
 	DiffersFrom []string
 }
 
-// Stores lists the running stores of a [DiskMachine], sorted by name. It needs no open copy.
+// Stores lists the running stores of a [DiskMachine], sorted by name. It needs no open copy. Without one, it
+// fetches the whole log from the daemon, so call it rarely.
 func (s *Space) Stores(ctx context.Context, machine string) ([]StoreStatus, error) {
-	l, _, err := s.viewLog(ctx, machine, withoutOperations)
+	stores, err := s.runningStores(ctx, machine)
 	if err != nil {
 		return nil, fmt.Errorf("list the stores of state machine %q: %w", machine, err)
 	}
 	var list []StoreStatus
-	for _, e := range l.Stores {
+	for _, e := range stores {
 		list = append(list, StoreStatus{
 			Name: e.Name, Address: e.Address, State: e.State.String(), Empty: e.IsEmpty, Index: e.Index,
 			Synced: e.Synced, Lag: e.Lag, Received: e.Received, Stuck: e.Stuck,
-			DiffersFrom: disklog.Disputants(&e, l.Stores),
+			DiffersFrom: disklog.Disputants(&e, stores),
 		})
 	}
 	slices.SortStableFunc(list, func(a, b StoreStatus) int { return cmp.Compare(a.Name, b.Name) })
 	return list, nil
+}
+
+func (s *Space) runningStores(ctx context.Context, machine string) (stores []disklog.Store, err error) {
+	f := s.followingCopy(machine)
+	if f != nil && f.viewLatest(ctx, func() { stores = slices.Clone(f.log.Stores) }) == nil {
+		return stores, nil
+	}
+	l, _, err := s.viewLog(ctx, machine, withoutOperations)
+	if err != nil {
+		return nil, err
+	}
+	return l.Stores, nil
+}
+
+// followingCopy returns a copy of the space that has the log of a machine, or nil.
+func (s *Space) followingCopy(machine string) (found *diskCopy) {
+	for _, user := range s.storeUsers.Range {
+		r, ok := user.(*diskRun)
+		if !ok || r.name != machine {
+			continue
+		}
+		f := r.current.Load()
+		f.view(func() {
+			if f.log.BaseVersion != 0 {
+				found = f
+			}
+		})
+	}
+	return found
+}
+
+// viewLatest is view with a log that is as new as this call. It does not wait for the store.
+func (f *diskCopy) viewLatest(ctx context.Context, read func()) error {
+	err := f.space.latest(ctx, f.object)
+	if err != nil {
+		return err
+	}
+	f.awaitFollow()
+	f.view(read)
+	return f.why()
 }
 
 // withoutOperations is the prefix of the other keys of a log.
@@ -91,7 +132,7 @@ func (s *Space) viewLog(ctx context.Context, machine, prefix string) (l *disklog
 	return l, applied, nil
 }
 
-// repeat calls attempt until it has no obstacle that can end by itself. If ctx ends first, the error names the obstacle.
+// repeat calls attempt until it has no obstacle that can end by itself. If ctx ends first, the error names it.
 func repeat(ctx context.Context, pause time.Duration, attempt func() error) error {
 	var obstacle error
 	for {
@@ -206,19 +247,17 @@ func (s *Space) SkipOperation(ctx context.Context, machine string, index uint64)
 
 func (f *diskCopy) setCopies(ctx context.Context, copies int) error {
 	return repeat(ctx, diskPause/10, func() error {
-		err := f.space.latest(ctx, f.object)
-		if err != nil {
-			return err
-		}
-		f.awaitFollow()
 		var checks []update.Check
 		var writes []update.Write
 		var running int
-		f.view(func() {
+		err := f.viewLatest(ctx, func() {
 			base := f.log.Base
 			base.Copies, running = copies, len(f.log.StoresWith(f.own))
 			checks, writes = sameBase(f.name, &f.log), baseWrites(f.name, &base, f.log.BasePosition)
 		})
+		if err != nil {
+			return err
+		}
 		if copies < 1 || copies > running {
 			return fmt.Errorf("%d stores run, so use 1 to %d copies, and not %d", running, running, copies)
 		}

@@ -91,7 +91,7 @@ func (a *applier) transfer(least uint64) error {
 		a.own.State = disklog.NeedsDonor
 	})
 	if !mayReplace {
-		return a.refuse(disklog.Forked(), a.base.ID)
+		return a.refuse(disklog.Forked(), a.stored.Mark)
 	}
 	a.isChecked = false
 	a.wait(usualWait("it needs a transfer"))

@@ -28,8 +28,10 @@ func Forked() *Refusal {
 }
 
 // Check decides whether a store may follow the log, at once or after a transfer. It returns nil if there is no log. The
-// log must be as new as the store, and must watch the store's index.
-func (l *Log) Check(c Content) *Refusal {
+// log must be as new as the store, and must watch the store's index. forked is the mark of an earlier refusal, or zero.
+// That refusal lasts unless the chain confirms the store, also if a power failure has undone the last commits.
+func (l *Log) Check(c Content, forked Mark) *Refusal {
+	wasRefused := c.ID == forked.ID && c.Epoch == forked.Epoch && c.Index <= forked.Index
 	switch {
 	case l.Born == 0 || c.IsEmpty:
 		return nil
@@ -42,15 +44,10 @@ func (l *Log) Check(c Content) *Refusal {
 			c.Index, l.Head.Index), true}
 	case l.hasWatched && l.atWatched == c.Point:
 		return nil
-	case l.hasWatched || !l.Base.Includes(c.Mark):
+	case l.hasWatched || wasRefused || !l.Base.Includes(c.Mark):
 		return Forked()
 	}
 	return nil
-}
-
-// Confirms reports whether the chain of the log has shown that it includes the watched mark.
-func (l *Log) Confirms(m Mark) bool {
-	return m.ID == l.Base.ID && l.hasWatched && l.atWatched == m.Point
 }
 
 // MayReplace reports whether a snapshot may replace a store, whose operations must then all be in the snapshot.

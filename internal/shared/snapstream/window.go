@@ -14,9 +14,10 @@ const (
 
 	minWindowBytes = 8 << 10
 	maxWindowBytes = 16 << 20
-	// chunksPerWindow keeps bursts short.
-	chunksPerWindow = 8
-	maxChunkBytes   = 256 << 10
+	// A chunk occupies the link for about chunkTime, because a longer burst would look like a queue.
+	chunkTime     = 2 * time.Millisecond
+	minChunkBytes = 1 << 10
+	maxChunkBytes = 256 << 10
 	// maxChunks in flight fill the window, whatever their size.
 	maxChunks = 256
 
@@ -46,9 +47,13 @@ type flight struct {
 
 func newWindow() window { return window{limit: minWindowBytes} }
 
-func (w *window) chunkBytes() int { return min(w.limit/chunksPerWindow, maxChunkBytes) }
-func (w *window) isEmpty() bool   { return len(w.flying) == 0 }
-func (w *window) isFull() bool    { return w.inFlight >= w.limit || len(w.flying) >= maxChunks }
+func (w *window) chunkBytes() int {
+	chunks := min(max(int(w.baseTrip/chunkTime), 8), maxChunks/2) // in a window
+	return min(max(w.limit/chunks, minChunkBytes), maxChunkBytes)
+}
+
+func (w *window) isEmpty() bool { return len(w.flying) == 0 }
+func (w *window) isFull() bool  { return w.inFlight >= w.limit || len(w.flying) >= maxChunks }
 
 // pause returns how long the next chunk must wait. Without a pace, a whole window would leave at once after a stall.
 func (w *window) pause(now time.Duration) time.Duration {

@@ -31,8 +31,8 @@ type Notes struct {
 	Generation uint32
 	// Differs has the generations of the stores that had other results.
 	Differs []uint32 `json:",omitempty"`
-	// Forked says that the log has once contradicted the content. No snapshot may replace it.
-	Forked bool `json:",omitempty"`
+	// Forked is the mark at which the log has contradicted the content. No snapshot may replace that content.
+	Forked string `json:",omitempty"`
 	// Unusable says why the content must not follow the log again.
 	Unusable string `json:",omitempty"`
 }
