@@ -74,6 +74,8 @@
 // Use one if maps and [Space.Transact] do not fit: for a large structure such as an index, or for rules that need much
 // of the state. [Ask] divides a search among all programs with a copy.
 //
+// A [DiskMachine] keeps its state in a store of your own, such as SQLite, so the state may exceed the memory.
+//
 // # Errors
 //
 // Only [ErrUnknown] means that an update may have taken effect. After any other error it has not, and never will. So
