@@ -12,7 +12,7 @@ import (
 	"evensong/internal/testing/testlong"
 )
 
-// TestWriteLatency prints the table of docs/zones.md. Each digit of a layout is the zone of a daemon, in ring order.
+// TestWriteLatency prints a table of bench/README.md. Each digit of a layout is the zone of a daemon, in ring order.
 func TestWriteLatency(t *testing.T) {
 	testlong.Test(t, "figures for the manual")
 	for _, layout := range []string{"112", "123", "11223", "12312"} {

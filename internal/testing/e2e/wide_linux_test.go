@@ -175,7 +175,7 @@ func (w *wideArea) unchanged(since time.Time) {
 	}
 }
 
-// TestWideFigures measures the table in docs/performance.md.
+// TestWideFigures measures a table of bench/README.md.
 func TestWideFigures(t *testing.T) {
 	if os.Getenv("EVENSONG_E2E_WIDE") == "" {
 		t.Skip("EVENSONG_E2E_WIDE is not set")

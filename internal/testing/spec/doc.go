@@ -11,5 +11,5 @@
 //	EVENSONG_SPEC=small go test -v ./internal/testing/spec
 //	EVENSONG_SPEC=large go test -v -timeout 40m ./internal/testing/spec
 //
-// A failed check prints the steps of its counterexample. docs/evidence.md says what the specification omits.
+// A failed check prints the steps of its counterexample. docs/protocol/choice.md says what the specification omits.
 package spec

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// docs/evidence.md states these bounds.
+// docs/protocol/choice.md states these bounds.
 var (
 	smallBounds = []bounds{
 		{updates: 2},
