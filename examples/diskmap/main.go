@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Diskmap replicates a large map in memory. It is a [replicated.DiskMachine] with a snapshot file, so the daemons hold
+// only the recent changes, and no snapshot. A member uses its port twice: with UDP for the ring, and with TCP for
+// snapshots. Its HTTP API has no login, so it listens only on loopback.
+//
+//	dir=$(mktemp -d) && go build -o "$dir/diskmap" ./examples/diskmap && cd "$dir"
+//	export MAP_KEY=$(openssl rand -hex 32) MAP_MEMBERS=a=127.0.0.1:4821,b=127.0.0.1:4822,c=127.0.0.1:4823
+//	./diskmap a 8011 & ./diskmap b 8012 & ./diskmap c 8013 &
+//	call() { curl -fsS --retry 30 --retry-delay 1 --retry-connrefused "$@"; }
+//	call 127.0.0.1:8011/keys -d '{"color": "blue", "size": null}'
+//	call 127.0.0.1:8012/keys/color
+//
+// The example in examples/sqlite also shows request IDs, a backup and a restore.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"evensong/client"
+	"evensong/daemon"
+	"evensong/replicated"
+)
+
+func main() {
+	if len(os.Args) != 3 {
+		log.Fatal("usage: MAP_KEY=KEY MAP_MEMBERS=NAME=IP:PORT,... diskmap NAME HTTP-PORT")
+	}
+	name := os.Args[1]
+	cfg := daemon.Config{Cluster: "diskmap", Name: name, ClusterKey: os.Getenv("MAP_KEY"), Logger: slog.Default()}
+	for member := range strings.SplitSeq(os.Getenv("MAP_MEMBERS"), ",") {
+		voter, text, _ := strings.Cut(member, "=")
+		address, err := netip.ParseAddrPort(text)
+		if err != nil {
+			log.Fatalf("MAP_MEMBERS: write %q as NAME=IP:PORT", member)
+		}
+		cfg.Voters, cfg.Peers = append(cfg.Voters, voter), append(cfg.Peers, address)
+		if voter == name {
+			cfg.Bind = address
+		}
+	}
+	if !cfg.Bind.IsValid() {
+		log.Fatalf("MAP_MEMBERS lacks %q", name)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	err := run(ctx, cfg, "map-"+name, "127.0.0.1:"+os.Args[2])
+	if ctx.Err() == nil {
+		log.Fatal(err)
+	}
+}
+
+// A member serves its copy of the map.
+type member struct {
+	store  store
+	object atomic.Pointer[replicated.DiskObject[change, int]] // nil before the first opening
+}
+
+// run runs a member until ctx or its daemon ends. All its files are in dir.
+func run(ctx context.Context, cfg daemon.Config, dir, address string) (err error) {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
+	}
+	cfg.StateDir = filepath.Join(dir, "daemon")
+	d, err := daemon.Start(ctx, cfg)
+	if err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	m := &member{store: store{path: filepath.Join(dir, "snapshot")}}
+	mux := http.NewServeMux()
+	mux.Handle("/evensong/", d.MetricsHandler())
+	mux.HandleFunc("POST /keys", m.post)
+	mux.HandleFunc("GET /keys/{key...}", m.get)
+	server := &http.Server{Handler: http.NewCrossOriginProtection().Handler(mux), ReadHeaderTimeout: time.Minute}
+	go func() { _ = server.Serve(listener) }() // it ends with Close
+	defer func() { err = errors.Join(err, server.Close()) }()
+	space, err := d.Open(ctx, "diskmap", replicated.WithLatest())
+	if err != nil {
+		return err
+	}
+	// After a refusal or a stopped copy, the other members still need the vote of this daemon.
+	for {
+		err = m.follow(ctx, space, cfg.Bind, replicated.DiskConfig{Name: cfg.Name, Members: cfg.Voters, Dir: dir})
+		if ctx.Err() != nil || errors.Is(err, client.ErrClosed) {
+			return err
+		}
+		slog.Error("the map is closed, and will open again", "error", err)
+		time.Sleep(2 * time.Second)
+	}
+}
+
+// follow opens the copy, and returns when it has stopped.
+func (m *member) follow(ctx context.Context, s *replicated.Space, at netip.AddrPort, c replicated.DiskConfig) error {
+	var err error
+	c.Streams, err = replicated.ListenTCP(at.String(), "")
+	if err != nil {
+		return err
+	}
+	object, err := replicated.OpenDiskMachine(ctx, s, "map", &m.store, c)
+	if err != nil {
+		return err
+	}
+	m.object.Store(object)
+	<-object.Done()
+	return object.Err()
+}
+
+var errNotOpen = errors.New("the map is not open yet")
+
+func (m *member) post(w http.ResponseWriter, r *http.Request) {
+	var c change
+	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 512<<10)).Decode(&c)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	existed, err := 0, errNotOpen
+	object := m.object.Load()
+	if object != nil {
+		existed, err = object.Do(r.Context(), c)
+	}
+	answer(w, existed, err)
+}
+
+func (m *member) get(w http.ResponseWriter, r *http.Request) {
+	value, err := "", errNotOpen
+	object := m.object.Load()
+	if object != nil {
+		err = object.Latest(r.Context())
+	}
+	if err == nil {
+		value, err = m.store.get(r.PathValue("key"))
+	}
+	answer(w, value, err)
+}
+
+func answer(w http.ResponseWriter, result any, err error) {
+	switch {
+	case errors.Is(err, replicated.ErrNotFound):
+		http.Error(w, err.Error(), http.StatusNotFound)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	default:
+		_, _ = fmt.Fprintln(w, result) // the client may have left
+	}
+}
