@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Sqlite is a replicated SQLite database. Each member takes writes, and answers linearizable queries from its own file.
+// It needs cgo. A member uses its port twice: with UDP for the ring, and with TCP for snapshots. Its HTTP API has no
+// login, so it listens only on loopback.
+//
+// Start three members, write at one, and read at another:
+//
+//	dir=$(mktemp -d) && go build -C examples/sqlite -o "$dir/sqlite" && cd "$dir"
+//	export SQL_KEY=$(openssl rand -hex 32) SQL_MEMBERS=a=127.0.0.1:4811,b=127.0.0.1:4812,c=127.0.0.1:4813
+//	./sqlite a 8001 & ./sqlite b 8002 & ./sqlite c 8003 &
+//	call() { curl -fsS --retry 30 --retry-delay 1 --retry-connrefused "$@"; }
+//	call 127.0.0.1:8001/exec -d '{"ID": "1", "SQL": "CREATE TABLE t (n); INSERT INTO t VALUES (?)", "Args": [7]}'
+//	call 127.0.0.1:8002/query -d '{"SQL": "SELECT * FROM t"}'
+//	call 127.0.0.1:8003/stores
+//	call '127.0.0.1:8003/evensong/readyz?data=true&first=false&machines=true'
+//
+// A write with status 400 has had no effect. After status 503 it may have, so repeat it with the same ID.
+//
+// Take a backup, and roll the cluster back to it. "PUT /store" moves a member's store aside, and replaces it with the
+// uploaded file. Upload the backup first, because three empty stores would begin an empty database.
+//
+//	call 127.0.0.1:8001/backup -o backup.db
+//	call 127.0.0.1:8001/exec -d '{"ID": "2", "SQL": "DROP TABLE t"}'
+//	call -X DELETE 127.0.0.1:8001/machine
+//	call -T backup.db 127.0.0.1:8001/store
+//	call -X PUT 127.0.0.1:8002/store && call -X PUT 127.0.0.1:8003/store
+//	call -X POST 127.0.0.1:8001/adopt/a
+//	call 127.0.0.1:8003/query -d '{"SQL": "SELECT * FROM t"}'
+//
+// If the log says that a member's store is refused, "PUT /store" without a file lets that member copy a healthy one.
+// If one operation stops all members, the log names its index, and "POST /skip/INDEX" skips it.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"evensong/daemon"
+	"evensong/replicated"
+)
+
+func main() {
+	logBytes := flag.Int("log-bytes", 0, "bound of the operations in memory; 0 means 64 MiB")
+	flag.Parse()
+	if flag.NArg() != 2 {
+		log.Fatal("usage: SQL_KEY=KEY SQL_MEMBERS=NAME=IP:PORT,... sqlite [-log-bytes N] NAME HTTP-PORT")
+	}
+	cfg, err := configure(flag.Arg(0), os.Getenv("SQL_MEMBERS"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	err = run(ctx, cfg, *logBytes, "127.0.0.1:"+flag.Arg(1))
+	if ctx.Err() == nil {
+		log.Fatal(err)
+	}
+}
+
+// configure returns the settings of a member's daemon. All files of the member are in the directory sql-NAME.
+func configure(name, members string) (daemon.Config, error) {
+	cfg := daemon.Config{
+		Cluster: "sql", Name: name, ClusterKey: os.Getenv("SQL_KEY"),
+		StateDir: filepath.Join("sql-"+name, "daemon"), AdminSocket: true, Logger: slog.Default(),
+	}
+	for member := range strings.SplitSeq(members, ",") {
+		voter, text, _ := strings.Cut(member, "=")
+		address, err := netip.ParseAddrPort(text)
+		if err != nil {
+			return cfg, fmt.Errorf("SQL_MEMBERS: write %q as NAME=IP:PORT", member)
+		}
+		cfg.Voters, cfg.Peers = append(cfg.Voters, voter), append(cfg.Peers, address)
+		if voter == name {
+			cfg.Bind = address
+		}
+	}
+	if !cfg.Bind.IsValid() {
+		return cfg, fmt.Errorf("SQL_MEMBERS lacks %q", name)
+	}
+	return cfg, nil
+}
+
+// run runs a member until ctx or its daemon ends.
+func run(ctx context.Context, cfg daemon.Config, logBytes int, address string) (err error) {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
+	}
+	d, err := daemon.Start(ctx, cfg)
+	if err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	m := &member{address: cfg.Bind.String(), whileClosed: make(chan func())}
+	m.config = replicated.DiskConfig{
+		Name: cfg.Name, Members: cfg.Voters, Dir: filepath.Join("sql-"+cfg.Name, "store"), LogBytes: logBytes,
+	}
+	server := &http.Server{Handler: m.routes(d), ReadHeaderTimeout: time.Minute}
+	go func() { _ = server.Serve(listener) }() // it ends with Close
+	defer func() { err = errors.Join(err, server.Close()) }()
+	space, err := d.Open(ctx, "sql", replicated.WithLatest())
+	if err != nil {
+		return err
+	}
+	m.space.Store(space)
+	return m.keepOpen(ctx)
+}
