@@ -207,7 +207,7 @@ func (a *applier) operate(e *update.Envelope, after disklog.Point, isOwn bool) (
 	a.inApply.Store(0)
 	if err != nil {
 		text := newSum(after.Index, 0, e.Operation)
-		return r, fmt.Errorf("operation %s: %w; %s", text.String(), err, skipAdvice)
+		return r, fmt.Errorf("operation %s: %w; %s; %s", text.String(), err, reopenAdvice, skipAdvice)
 	}
 	return r, nil
 }

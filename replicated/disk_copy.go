@@ -141,9 +141,20 @@ func guarded(method string, call func() error) (err error) {
 	return call()
 }
 
+const reopenAdvice = "remove the cause, and open the state machine again"
+
+// required is guarded for a method whose error stops the copy.
+func required(method string, call func() error) error {
+	err := guarded(method, call)
+	if err != nil {
+		return fmt.Errorf("%w; %s", err, reopenAdvice)
+	}
+	return nil
+}
+
 func (f *diskCopy) resumeStore() (disklog.Content, error) {
 	var text string
-	err := guarded("Resume", func() (err error) {
+	err := required("Resume", func() (err error) {
 		text, err = f.run.store.Resume()
 		return err
 	})
@@ -151,10 +162,10 @@ func (f *diskCopy) resumeStore() (disklog.Content, error) {
 }
 
 func (f *diskCopy) commitStore(m disklog.Mark) error {
-	return guarded("Commit", func() error { return f.run.store.Commit(m.String()) })
+	return required("Commit", func() error { return f.run.store.Commit(m.String()) })
 }
 
-func (f *diskCopy) syncStore() error { return guarded("Sync", f.run.store.Sync) }
+func (f *diskCopy) syncStore() error { return required("Sync", f.run.store.Sync) }
 
 // change calls edit with mu locked, and wakes the callers that wait for a change.
 func (f *diskCopy) change(edit func()) {
@@ -245,7 +256,7 @@ func (f *diskCopy) whyWaiting() (reason error) {
 	return reason
 }
 
-const skipAdvice = "if that happens at all members, correct the program or call SkipOperation"
+const skipAdvice = "if the operation stops all members, correct the program or call SkipOperation"
 
 // explain adds the reason to the error of a context that has ended while the store was not ready.
 func (f *diskCopy) explain(err error) error {

@@ -76,6 +76,9 @@ func (w *follower) finish(entries []logEntry) (err error) {
 	}
 	clear(w.steps)
 	w.steps = w.steps[:0]
+	if cap(w.steps) > maxReused { // a new copy has a step for each entry of the log
+		w.steps = nil
+	}
 	if w.hasChanged {
 		w.move()
 		poke(w.nudge)

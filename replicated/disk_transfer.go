@@ -65,7 +65,7 @@ func (f *diskCopy) freeze(least uint64) (mark disklog.Mark, write func(io.Writer
 	if !isDonor || f.unusable() != nil {
 		return mark, nil, errors.New("its store is behind, has stopped, or has other results than another one")
 	}
-	err = guarded("Freeze", func() error {
+	err = required("Freeze", func() error {
 		write = f.run.store.Freeze()
 		return nil
 	})
@@ -100,13 +100,13 @@ func (a *applier) transfer(least uint64) error {
 	a.syncing.lock()
 	defer a.syncing.unlock()
 	for pause := diskPause; ; {
-		moved := a.moves()
 		failure, err := a.tryDonors(least)
 		if failure == nil || err != nil {
 			return err
 		}
 		a.change(func() { a.own.State = disklog.NeedsDonor })
 		a.wait(failure.error)
+		moved := a.moves()
 		if failure.hasRestored {
 			sleep(a.ctx, pause)
 			pause = min(2*pause, maxRestorePause)

@@ -91,6 +91,9 @@ func (q *queue) show() {
 	q.waiting = append(q.waiting, q.fresh...)
 	clear(q.fresh)
 	q.fresh = q.fresh[:0]
+	if cap(q.fresh) > maxReused {
+		q.fresh = nil
+	}
 	q.wake()
 }
 
