@@ -17,6 +17,7 @@ type DiskConfig struct {
 	Name string
 	// Members are the names of all members with a store, including Name. Give each member the same list. It decides
 	// which stores must report before a state machine begins. Without it, the program can only join one that exists.
+	// After a recovery or an import, it then waits for a program that has the list.
 	Members []string
 	// Streams carries snapshots between the members, inside a TLS connection that needs no setting. The copy closes
 	// it, also if OpenDiskMachine fails.

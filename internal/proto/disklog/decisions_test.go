@@ -146,3 +146,21 @@ func TestResults(t *testing.T) {
 		t.Errorf("BOUNDED: %d results", len(own.sums))
 	}
 }
+
+// Without a list of the members, no program knows whether an absent one has a newer store.
+func TestUnlistedMembersMayBeNewer(t *testing.T) {
+	recovered, _ := logOf(t, 0)
+	for _, members := range [][]string{nil, {"a"}} {
+		lost := &Log{}
+		for _, l := range []*Log{recovered, lost} {
+			s := ready(1, 10)
+			s.Checked, s.Members = l.Incarnation(), members
+			l.Stores = []Store{s}
+		}
+		_, beginError := recovered.Begin(nil, 3)
+		_, _, adoptError := lost.Adopt("a", false, 3)
+		if (beginError != nil) != (members == nil) || (adoptError != nil) != (members == nil) {
+			t.Errorf("with the members %q, Begin returns %v, and Adopt %v", members, beginError, adoptError)
+		}
+	}
+}

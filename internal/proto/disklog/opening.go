@@ -61,17 +61,19 @@ func (l *Log) reports() []Store {
 	return slices.DeleteFunc(slices.Clone(l.Stores), func(s Store) bool { return s.Checked != l.Incarnation() })
 }
 
-// absent returns the sorted names that own or any report lists as a member, and that have no report.
-func (l *Log) absent(own []string) []string {
-	names := slices.Clone(own)
+// absent returns the sorted names that own or any report lists as a member, and that have no report. Without any such
+// list, isKnown is false, because then any member may be absent.
+func (l *Log) absent(own []string) (names []string, isKnown bool) {
+	names = slices.Clone(own)
 	reports := l.reports()
 	for _, s := range reports {
 		names = append(names, s.Members...)
 	}
 	slices.Sort(names)
+	isKnown = len(names) > 0
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
 		return slices.ContainsFunc(reports, func(s Store) bool { return s.Name == name })
-	})
+	}), isKnown
 }
 
 // Begin decides on a log that has not begun. It returns the next base, or the reason to wait. members is the program's
@@ -80,8 +82,12 @@ func (l *Log) absent(own []string) []string {
 // A new log needs an empty store at each member, because an absent member may have the data. After a recovery or an
 // import, the next epoch needs each member too, because an absent one may have operations that the log has lost.
 func (l *Log) Begin(members []string, random uint64) (Base, error) {
-	absent := l.absent(members)
+	absent, isKnown := l.absent(members)
 	if l.Born != 0 {
+		if !isKnown {
+			return Base{}, errors.New("the daemons' data was recovered or imported, and other members may have " +
+				"newer stores; start a program that lists them in Members")
+		}
 		if len(absent) > 0 {
 			return Base{}, fmt.Errorf("the daemons' data was recovered or imported, and the members %q may have "+
 				"newer stores; start them, or follow the advice of their refusal", absent)

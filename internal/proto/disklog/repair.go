@@ -49,7 +49,11 @@ func (l *Log) checkRivals(chosen *Store) error {
 				s.Name, l.listing())
 		}
 	}
-	absent := l.absent(nil)
+	absent, isKnown := l.absent(nil)
+	if !isKnown {
+		return Pending("other members may have newer stores; start a program that lists them in Members, or force " +
+			"the adoption; " + l.listing())
+	}
 	if len(absent) > 0 {
 		return Pending(fmt.Sprintf("the members %q may have newer stores; start them, or force the adoption; %s",
 			absent, l.listing()))
