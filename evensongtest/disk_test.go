@@ -178,7 +178,7 @@ func (s *flawedStore) awaitThaw(flaw storeFlaw) {
 func (s *flawedStore) Commit(mark string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.flaw == "Commit needs an Apply" && s.open.Serial == s.committed.Serial && s.committed.Mark == markOf(wordCount) {
+	if s.flaw == "Commit needs an Apply" && s.committed.Mark == markOf(wordCount) {
 		return nil
 	}
 	s.open.Mark = mark
