@@ -22,7 +22,8 @@
 //  1. Add a field to [Config], and a row to the table in settings.go. The flag, the variable, the directive, "config
 //     show" and the differences at a reload follow from it.
 //  2. Use the field in internal/server/setup/assemble.go. If a reload may change it, apply it in Reconfigure of its
-//     layer. If its default depends on other settings, report the value in setup/inforce.go.
+//     layer. If its default depends on other settings, report the value in setup/inforce.go. If embedded
+//     daemons need the setting, add a field to daemon.Config, and a row in daemon/config.go.
 //  3. Add the flag to a group in cmd/evensong/usage.go, and a bad value to TestOptionMistakes in this package. If
 //     none of the samples in units_test.go is a valid value, add one.
 //  4. Mention the setting in the changelog.
