@@ -23,6 +23,7 @@
 //	sessions_short.go  sessions with a short lease
 //	store*.go    the map of etcd's clients, with its history
 //	room_machines.go   the capacity of state machines
+//	disklogs.go        lists the disk machines for operators
 package data
 
 import (
@@ -101,6 +102,7 @@ type State struct {
 	lastKeepalive uint64 // see LastKeepalive
 	locks         Locks
 	elections     Locks
+	diskLogs      diskLogs
 	sessionLease  SessionLease // zero: the shortest one
 	readBound     ReadBound
 

@@ -35,8 +35,9 @@ func (l *Locks) add(entries, sign int) {
 	}
 }
 
-// countLock updates the counts after an object has changed.
+// countLock updates the counts after an object has changed. For a log, it notes the change.
 func (s *State) countLock(o *object) {
+	s.diskLogs.touch(o)
 	if o.hasHolder {
 		counts := o.countIn(&s.locks, &s.elections)
 		counts.add(int(o.counted), -1)

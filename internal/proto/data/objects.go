@@ -32,6 +32,7 @@ type object struct {
 	name      string
 	kind      update.Kind
 	hasHolder bool   // it is a lock or an election
+	isTouched bool   // it is in diskLogs.touched
 	counted   int32  // its entries, as State.locks or State.elections has them
 	frozen    string // why it takes no more operations
 	entries   btree.Table

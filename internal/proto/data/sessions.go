@@ -75,6 +75,7 @@ func (s *State) attach(client update.Registration, id update.Owner, lease update
 	h.count(lease, 1)
 	c.owner, c.since = id, s.at
 	c.lease = lease
+	s.diskLogs.touchSession(c)
 }
 
 // standIn returns the owner of a session that has ephemeral entries before a daemon has attached it.

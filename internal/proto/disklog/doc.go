@@ -13,4 +13,7 @@
 //	repair.go       whether an operator may adopt a store, or skip an operation
 //	trim.go         when a store syncs, and how far the log is trimmed
 //	divergence.go   which stores have other results than the rest
+//	overview.go     a daemon describes the stores for operators, in an [Overview]
+//	findings.go     the problems in an overview, with their remedies
+//	readiness.go    when a rolling restart and a probe wait for a store
 package disklog

@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disklog
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"evensong/internal/proto/update"
+)
+
+// A daemon shows operators the stores of a state machine. It reads only the base and the entries of the stores, so the
+// numbers are those of the programs' last reports, which are up to a second old.
+
+// An overview omits the stores beyond these bounds, so that no client can make it costly.
+const (
+	maxShownStores = 256
+	maxShownBytes  = 1 << 20 // of their entries
+)
+
+// Entries is a daemon's view of a log. Call Set for each entry that is no operation. Afterwards it must not change, and
+// all goroutines may read it.
+type Entries struct {
+	Space, Name string
+
+	log          Log
+	owners       map[uint64]update.Owner // by the ID of the store
+	bytes        int
+	isImporting  bool
+	isUnreadable bool
+}
+
+var baseVersion = fmt.Appendf(nil, `,"Version":%d,`, SnapshotVersion)
+
+// IsBase reports whether a value of update.BaseKey belongs to a disk machine. It reads only the beginning.
+func IsBase(value []byte) bool { return bytes.Contains(value[:min(len(value), 64)], baseVersion) }
+
+// Set adds an entry. owner stands for the daemon at which the session of an ephemeral entry is attached.
+func (e *Entries) Set(key string, value []byte, version uint64, owner update.Owner) {
+	switch {
+	case key == update.BaseKey && string(value) == update.Importing:
+		e.isImporting = true
+	case strings.HasPrefix(key, StoreKey):
+		e.setStore(key, value, version, owner)
+	default:
+		err := e.log.Set(key, value, version)
+		e.isUnreadable = e.isUnreadable || err != nil
+	}
+}
+
+func (e *Entries) setStore(key string, value []byte, version uint64, owner update.Owner) {
+	e.bytes += len(value)
+	if e.bytes > maxShownBytes || len(e.log.Stores) == maxShownStores {
+		return
+	}
+	s, err := ParseStore(key, value, version)
+	if err != nil {
+		e.isUnreadable = true
+		return
+	}
+	s.Secret, s.Operation = [len(s.Secret)]byte{}, ""
+	e.log.Stores = withStore(e.log.Stores, s)
+	if e.owners == nil {
+		e.owners = map[uint64]update.Owner{}
+	}
+	e.owners[s.ID] = owner
+}
+
+// The states of a log in an Overview.
+const (
+	LogRunning    = "running"
+	LogMissing    = "not created" // the members wait for each other, or for AdoptStore
+	LogRestored   = "restored"    // after a recovery or an import, all members must open their stores again
+	LogImporting  = "importing"
+	LogUnreadable = "unreadable" // a later release has written an entry
+)
+
+// An Overview describes a disk machine for operators. Its names are the text of users.
+type Overview struct {
+	Space    string          `json:"space"`
+	Name     string          `json:"name"`
+	State    string          `json:"state"`               // of the log
+	Copies   int             `json:"copies,omitempty"`    // how many stores a trim needs
+	Trimmed  uint64          `json:"trimmed"`             // the log lacks the operations up to this index
+	LogBytes uint64          `json:"log_bytes,omitempty"` // zero if no store runs
+	LogLimit uint64          `json:"log_limit,omitempty"` // of LogBytes
+	Stores   []StoreOverview `json:"stores"`              // that run, sorted by name
+	Absent   []string        `json:"absent,omitempty"`    // members without a running store
+	Findings []Finding       `json:"findings,omitempty"`  // at most one of each kind
+}
+
+// A StoreOverview describes a running store.
+type StoreOverview struct {
+	Name     string `json:"name"`
+	Address  string `json:"address"` // at which it serves snapshots
+	Empty    bool   `json:"empty,omitempty"`
+	State    string `json:"state"`                    // a result of State.String
+	Index    uint64 `json:"index"`                    // of its last committed operation
+	Synced   uint64 `json:"synced"`                   // this index survives a power failure
+	Lag      uint64 `json:"lag"`                      // operations that it has not committed yet
+	Received uint64 `json:"received_bytes,omitempty"` // of a snapshot
+	Hung     uint64 `json:"hung,omitempty"`           // index of an operation whose Apply hangs
+	Local    bool   `json:"local,omitempty"`          // its program is connected to this daemon
+
+	// DiffersFrom names the stores whose results put those of this one in doubt.
+	DiffersFrom []string `json:"differs_from,omitempty"`
+}
+
+// Overview describes the log in data with an epoch. local is the owner of this daemon's sessions; zero: unknown.
+func (e *Entries) Overview(epoch update.Epoch, local update.Owner) Overview {
+	l := e.log
+	l.DataEpoch = epoch
+	o := Overview{Space: e.Space, Name: e.Name, State: e.stateOf(&l), Copies: l.Base.Copies, Trimmed: l.Base.Index}
+	l.Stores = slices.Clone(l.Stores)
+	slices.SortStableFunc(l.Stores, func(a, b Store) int { return cmp.Compare(a.Name, b.Name) })
+	for i := range l.Stores {
+		s := &l.Stores[i]
+		if s.Checked != l.Incarnation() { // the report is about an earlier log
+			s.State, s.Stuck = Waiting, 0
+			s.Lag, s.Received = 0, 0
+		}
+	}
+	o.Stores = make([]StoreOverview, len(l.Stores))
+	var sizes []uint64
+	for i := range l.Stores {
+		s := &l.Stores[i]
+		rivals := Disputants(s, l.Stores)
+		o.Stores[i] = StoreOverview{
+			Name: s.Name, State: s.State.String(), Index: s.Index, Synced: s.Synced, Lag: s.Lag, Received: s.Received,
+			Address: s.Address, Empty: s.IsEmpty, Hung: s.Stuck, Local: local != 0 && e.owners[s.ID] == local,
+			DiffersFrom: rivals[:min(len(rivals), maxQuoted)],
+		}
+		if s.State != Waiting {
+			sizes = append(sizes, s.LogSize)
+		}
+	}
+	if sizes != nil { // the least size counts, because a report from before a trim is out of date
+		o.LogBytes, o.LogLimit = slices.Min(sizes), l.Limit(math.MaxUint64)
+	}
+	o.Absent = withoutEntry(l.Stores)
+	o.Findings = o.judge(&l)
+	o.Absent = o.Absent[:min(len(o.Absent), maxShownStores)]
+	return o
+}
+
+func (e *Entries) stateOf(l *Log) string {
+	switch {
+	case e.isUnreadable:
+		return LogUnreadable
+	case e.isImporting:
+		return LogImporting
+	case l.Born == 0:
+		return LogMissing
+	case !l.HasBegun():
+		return LogRestored
+	}
+	return LogRunning
+}
+
+// withoutEntry returns the sorted names that a store lists as members, and that no store has.
+func withoutEntry(stores []Store) (names []string) {
+	isSeen := map[string]bool{}
+	for i := range stores {
+		isSeen[stores[i].Name] = true
+	}
+	for i := range stores {
+		for _, name := range stores[i].Members {
+			if !isSeen[name] {
+				names = append(names, name)
+			}
+			isSeen[name] = true
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// String describes the stores in one line.
+func (o *Overview) String() string {
+	var parts []string
+	if o.State != LogRunning {
+		parts = append(parts, o.State)
+	}
+	for i := range o.Stores {
+		parts = append(parts, o.Stores[i].String())
+	}
+	if len(o.Stores) == 0 {
+		parts = append(parts, "no store runs")
+	}
+	if len(o.Absent) > 0 {
+		parts = append(parts, "absent: "+quoted(o.Absent))
+	}
+	return strings.Join(parts, "; ")
+}
+
+func (s *StoreOverview) String() string {
+	return fmt.Sprintf("%q %s, index %d, lag %d", s.Name, s.Condition(), s.Index, s.Lag)
+}
+
+// Condition returns the state, with the progress of a transfer and the faults of the store.
+func (s *StoreOverview) Condition() string {
+	text := s.State
+	if s.State == Receiving.String() {
+		text += fmt.Sprintf(" (%.1f MiB so far)", float64(s.Received)/(1<<20))
+	}
+	if s.Hung != 0 {
+		text += fmt.Sprintf(" but HUNG in operation %d", s.Hung)
+	}
+	if len(s.DiffersFrom) > 0 {
+		text += " but DIVERGED"
+	}
+	return text
+}
