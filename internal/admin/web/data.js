@@ -83,6 +83,7 @@ const roster = (object) => ({ "lock:": "lock", "lead:": "election" })[object.map
 
 function describe(object) {
   if (object.counter) return `counter: ${number(object.value)}`;
+  if (object.disk) return `disk machine: ${count(object.disk.stores.length, "running store")}`;
   if (object.machine) return /:(snapshot|answers)$/.test(object.map) ? "part of a machine" : "state machine";
   return roster(object) ?? count(object.size ?? 0, "key");
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 	"unicode/utf8"
@@ -17,6 +18,7 @@ import (
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/termsafe"
@@ -113,7 +115,9 @@ func changeOf(i *store.Intent) droppedChange {
 	}
 	c.Key, c.KeyBytes = datajson.SplitKey(i.Key)
 	c.End, c.EndBytes = datajson.SplitKey(i.End)
-	c.setValue(i)
+	if i.Kind != update.Log || !strings.HasPrefix(i.Key, disklog.StoreKey) { // the entry of a store has a secret
+		c.setValue(i)
+	}
 	return c
 }
 

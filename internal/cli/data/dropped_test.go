@@ -162,3 +162,12 @@ func TestDroppedBinaryKeys(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func TestDroppedStoreKeepsItsSecret(t *testing.T) {
+	w := update.Write{Do: update.WriteEphemeral, Kind: update.Log, Object: "db", Key: "!store/1"}
+	w.Value = []byte("secret")
+	c := changeOf(&store.Intent{Write: w})
+	if c.Value != nil || c.Text != nil || c.Bytes != nil {
+		t.Errorf("the change has a value: %+v", c)
+	}
+}

@@ -170,6 +170,9 @@ func (s *Session) List(ctx context.Context, space, name, prefix string, o Output
 	if o.JSON {
 		return len(all), o.json(all)
 	}
+	if name != "" && len(all) == 1 && all[0].Disk != nil {
+		return 1, o.stores(all[0].Disk)
+	}
 	var b bytes.Buffer
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	var states []string
@@ -199,6 +202,8 @@ func (s *Session) List(ctx context.Context, space, name, prefix string, o Output
 			fmt.Fprintf(tw, "%s\tcounter, %s\n", termsafe.Name(e.Counter), e.Value)
 		case e.Machine && (strings.HasSuffix(e.Map, ":snapshot") || strings.HasSuffix(e.Map, ":answers")):
 			continue // the row of the state machine stands for its parts
+		case e.Disk != nil:
+			_, _ = fmt.Fprintf(tw, "%s\tdisk machine: %v\n", termsafe.Name(e.Map), e.Disk)
 		case e.Machine:
 			fmt.Fprintf(tw, "%s\tstate machine\n", termsafe.Name(e.Map))
 		case e.Map != "":
@@ -265,9 +270,9 @@ func (s *Session) names(ctx context.Context, space, typed string) (names []strin
 	a, err := s.Ask(ctx, r)
 	for _, e := range a.Entries {
 		switch name := e.Counter; {
+		case e.Machine: // no command reads its keys
 		case inMap:
 			names = append(names, m+"/"+e.Key)
-		case e.Machine: // no command reads its keys
 		case e.Map != "":
 			names = append(names, e.Map+"/")
 		default:

@@ -110,6 +110,8 @@ func (r *Request) read(s *data.State, most int) Answer {
 		return r.listSpace(s, most)
 	case r.Counter != "" && kind > update.Counter, r.Map != "" && kind == update.Counter:
 		return r.wrongKind(s)
+	case kind == update.Log && s.DiskLog(r.Space, r.Map) != nil:
+		return r.readDiskMachine(s, most)
 	case r.Tree:
 		return r.listTree(s, most)
 	case r.Do == DoList:
@@ -160,6 +162,7 @@ func (l *list) add(e Entry) bool {
 	n := len(encode(&e)) + 1 // with its comma
 	if n > l.room && len(l.Entries) == 0 {
 		e.Size, e.Value, e.Bytes = max(e.Size, len(e.Value)+len(e.Bytes)), nil, nil // it would fit into no answer
+		e.Disk = nil
 		n = len(encode(&e)) + 1
 	}
 	l.room -= n
@@ -237,13 +240,33 @@ func (r *Request) listSpace(s *data.State, most int) Answer {
 		if name == r.After {
 			return true
 		}
-		e := Entry{Map: name, Size: s.Len(r.Space, name), Machine: s.Kind(r.Space, name) == update.Log}
-		if s.Kind(r.Space, name) == update.Counter {
-			v, version := s.Value(r.Space, name, "")
-			e = Entry{Counter: name, Version: version, Value: number(v)}
-		}
-		return l.add(e)
+		return l.add(objectEntry(s, r.Space, name))
 	})
+	return l.Answer
+}
+
+// objectEntry describes an object.
+func objectEntry(s *data.State, space, name string) Entry {
+	kind := s.Kind(space, name)
+	if kind == update.Counter {
+		v, version := s.Value(space, name, "")
+		return Entry{Counter: name, Version: version, Value: number(v)}
+	}
+	e := Entry{Map: name, Size: s.Len(space, name), Machine: kind == update.Log}
+	if log := s.DiskLog(space, name); log != nil {
+		e.Disk = new(log.Overview(s.Epoch(), 0))
+	}
+	return e
+}
+
+// readDiskMachine answers a list with one entry that describes the machine. It refuses to read keys, because the
+// entries of the stores have secrets.
+func (r *Request) readDiskMachine(s *data.State, most int) Answer {
+	if r.Do != DoList {
+		return r.wrongKind(s)
+	}
+	l := newList(r, s.Imported(r.Space), most)
+	l.add(objectEntry(s, r.Space, r.Map))
 	return l.Answer
 }
 

@@ -19,6 +19,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 )
 
@@ -178,6 +179,8 @@ type Answer struct {
 	Auth []byte `json:"auth,omitempty"`
 	// Room answers a request for it.
 	Room *Room `json:"room,omitempty"`
+	// Warning says what an export lacks, in its first page.
+	Warning string `json:"warning,omitempty"`
 	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.
 	Lines []byte `json:"-"`
 }
@@ -239,6 +242,8 @@ type Entry struct {
 	Size int `json:"size,omitempty"`
 	// Machine says that Map is the name of a state machine, and not of a map.
 	Machine bool `json:"machine,omitempty"`
+	// Disk describes the stores of a state machine on the programs' disks.
+	Disk *disklog.Overview `json:"disk,omitempty"`
 	// Permanent marks an entry of a lock or an election that belongs to no program. Only a delete ends it.
 	Permanent bool `json:"permanent,omitempty"`
 	// KeyBytes has a binary key in place of Key.
