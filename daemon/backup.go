@@ -30,6 +30,10 @@ type ExportOptions struct {
 // Export writes a backup of the replicated data to w, in the format of "evensong data export". Programs can read and
 // write meanwhile. The backup has each space as it was at one moment, without ephemeral entries and locks.
 //
+// The backup lacks the state of each replicated.DiskMachine, and Export logs a warning about that. To save the state,
+// make a consistent copy of one member's store. To roll back to such a copy, delete the state machine, move the other
+// stores aside, and call AdoptStore.
+//
 // Export waits for a majority as long as ctx lasts. It fails if there is no data, or if [Config.AccessRules] hide a
 // space. After an error, discard the output: [Daemon.Import] refuses an incomplete backup.
 func (d *Daemon) Export(ctx context.Context, w io.Writer, o ExportOptions) error {
@@ -43,6 +47,9 @@ func (d *Daemon) Export(ctx context.Context, w io.Writer, o ExportOptions) error
 		}
 		if err == nil && x.HiddenUsers {
 			err = errors.New("this process may not read etcd's users and roles; set the option WithoutUsers")
+		}
+		if err == nil && x.Warning() != "" {
+			d.host.Config().Logger.Warn("export of replicated data", "reason", x.Warning())
 		}
 		return err
 	}))
@@ -72,7 +79,8 @@ type ImportOptions struct {
 
 // Import restores a backup of [Daemon.Export] or "evensong data export". Call it at one member. It waits for a majority
 // as long as ctx lasts, and in a new cluster for all voters. With Exact, the members may use the data during the
-// import. Afterwards they must open their state machines again.
+// import. Afterwards they must open their state machines again. Import changes no store of a disk machine, whose log
+// continues only when all members have opened it again.
 //
 // Import reads all of r first, and changes nothing if the backup is damaged. Above 8 MiB, it needs a temporary file of
 // about that size. If an import is interrupted, repeat it. [Config.AccessRules] must permit the reads and changes.

@@ -76,6 +76,9 @@ machines. Programs can read and change the data meanwhile: the file has a consis
 The file is text with one JSON object in each line, so you can compare two exports. You need permission to read the
 space. A key with a time to live is saved with its remaining time. Release 0.1.0 cannot import such a file.
 
+No export has the state of a disk machine, which is in the stores of its programs. The command names such machines.
+To save one, let its program make a consistent copy of its store.
+
 --dir reads the state directory of a stopped daemon, or a directory with replaced data that the log of a daemon names.
 Use it when the cluster has lost data that the directory still has.
 
@@ -151,7 +154,14 @@ files.
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "exported %s of %s to %s\n", x.Contents(), what, file)
 		}
 		if err == nil && x.Omitted != "" {
-			cmd.PrintErrf("this export leaves out %s; to save everything, use --all\n", x.Omitted)
+			remedy := "to save everything, use --all"
+			if len(x.DiskMachines) > 0 {
+				remedy = "to save all data of the daemons, use --all"
+			}
+			cmd.PrintErrf("this export leaves out %s; %s\n", x.Omitted, remedy)
+		}
+		if err == nil && x.Warning() != "" {
+			cmd.PrintErrln("warning:", x.Warning())
 		}
 		if err == nil && x.HiddenUsers {
 			advice := backup.OnlyRoot.String()
@@ -235,6 +245,9 @@ else in /var/tmp.
 With --exact, the content of the file atomically replaces each space. Ephemeral entries and held
 locks stay. State machines stay unless the file is from "export --all". This needs data format version 3, and capacity
 for both the old space and the new one. An interrupted import leaves the space as it was; repeat it.
+
+An import changes no store of a disk machine. If it writes the log of one, the copies stop, and all members must open
+their stores again. A store that is newer than the file is refused.
 
 The keys of etcd's clients keep their revisions with --exact, or if their map is empty. Otherwise the import makes
 ordinary puts. The store's revision jumps above the file's and the clock, so watchers must list the keys again.

@@ -22,6 +22,7 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/amount"
@@ -44,6 +45,8 @@ type Exported struct {
 	Machines int    // in the file
 	Leases   int    // that etcd's clients have granted
 	Omitted  string // names the data that the file lacks; empty: there is none
+
+	DiskMachines []string // whose state the file lacks, with their spaces: see Warning
 
 	Users, Roles int  // of etcd's clients
 	HiddenUsers  bool // there may be users and roles, but the exporter may not read them
@@ -93,10 +96,14 @@ func Export(ctx context.Context, s Session, space string, o ExportOptions, w io.
 	if err != nil {
 		return x.Exported, err
 	}
-	machines, err := listMachines(ctx, s, space)
+	machines, onDisk, err := listAllMachines(ctx, s, space)
+	x.DiskMachines = onDisk
 	switch {
 	case err != nil:
 		return x.Exported, err
+	case x.Spaces == 0 && len(onDisk) > 0:
+		return x.Exported, fail(dataclient.Failed, "the space %q has only state machines; to export their logs, %s\n"+
+			"no export has the state of %s; %s", space, advice.AllSpaces, diskMachinesText(onDisk), disklog.BackupAdvice)
 	case x.Spaces == 0 && len(machines) > 0:
 		return x.Exported, fail(dataclient.Failed, "the space %q has only state machines; to export them, %s",
 			space, advice.AllSpaces)
@@ -110,7 +117,13 @@ func Export(ctx context.Context, s Session, space string, o ExportOptions, w io.
 }
 
 // listMachines returns the names of the state machines in a space, as users see them.
-func listMachines(ctx context.Context, s Session, space string) (names []string, err error) {
+func listMachines(ctx context.Context, s Session, space string) ([]string, error) {
+	names, _, err := listAllMachines(ctx, s, space)
+	return names, err
+}
+
+// listAllMachines is listMachines, and also describes the disk machines among them.
+func listAllMachines(ctx context.Context, s Session, space string) (names, onDisk []string, err error) {
 	r := datajson.Request{Do: datajson.DoList, Space: space, Limit: datajson.MaxPage, Stale: true}
 	for {
 		a, err := s.Ask(ctx, r)
@@ -119,9 +132,12 @@ func listMachines(ctx context.Context, s Session, space string) (names []string,
 			if e.Machine && !strings.HasSuffix(e.Map, update.SnapshotSuffix) && !strings.HasSuffix(e.Map, update.AnswersSuffix) {
 				names = append(names, termsafe.Name(e.Map))
 			}
+			if e.Disk != nil {
+				onDisk = append(onDisk, diskMachineName(space, e.Map))
+			}
 		}
 		if err != nil || !a.More || len(a.Entries) == 0 {
-			return names, err
+			return names, onDisk, err
 		}
 	}
 }
@@ -281,6 +297,8 @@ func (x *exporter) count(space string, lines []byte) error {
 			return fail(dataclient.Failed, "the daemon's answer is invalid: %w", err)
 		case l.Key == update.BornKey:
 			x.Machines++
+		case l.Key == update.BaseKey && disklog.IsBase(l.Value):
+			x.DiskMachines = append(x.DiskMachines, diskMachineName(space, l.Map))
 		case l.Key == update.BaseKey && string(l.Value) == update.Importing:
 			return fail(dataclient.Failed, "an import has not finished the state machine %q of the space %q; "+
 				"wait for that import, or repeat it", l.Map, space)

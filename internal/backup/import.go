@@ -135,6 +135,7 @@ func (b *backup) restore(ctx context.Context, t Target, o ImportOptions, out io.
 	if err != nil {
 		return err
 	}
+	b.warnOfDiskMachines(&o)
 	var incomplete error
 	if o.Exact {
 		err = b.importExact(ctx, t, users, o, out)

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/shares"
 )
 
@@ -102,6 +103,9 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 			"the pages faster, or give the daemon more memory", shares.Export.Of(g.memory)>>20)}
 	}
 	a := datajson.Answer{ID: r.ID, Outcome: datajson.Done, Version: e.lines.At(), More: true, Format: format}
+	if r.Page <= 1 && g.hasDiskMachine(r.Space) {
+		a.Warning = "an export lacks the state of a disk machine; " + disklog.BackupAdvice
+	}
 	most := r.sender.Most - len(a.Encode(math.MaxInt)) - 1
 	a.Lines = e.lines.Next(min(most, pageBytes))
 	a.More = !e.lines.Done()
@@ -117,6 +121,10 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		g.exports = append(g.exports, e) // the one that waits longest is the first
 	}
 	return a
+}
+
+func (g *Gateway) hasDiskMachine(space string) bool {
+	return slices.ContainsFunc(g.state.DiskLogs(), func(l *disklog.Entries) bool { return l.Space == space })
 }
 
 // mostImported returns the largest value of the store that the rules accept, and that fits into a message.
