@@ -26,8 +26,11 @@ type Status struct {
 	// AcceptsUpdates says that the daemon is connected to a majority of the voters, so updates take effect.
 	AcceptsUpdates bool
 	// Complete says that the daemon also has all updates. A voter must have its vote, and a disk that neither fails nor
-	// hangs. Wait for Complete before you restart the next member. It says nothing about state machines: see
-	// [Daemon.MetricsHandler] for their probe.
+	// hangs. Wait for Complete before you restart the next member. It says nothing about the state machines of
+	// replicated.OpenMachine: see [Daemon.MetricsHandler] for their probe.
+	//
+	// If this member has a store of a running disk machine, that store must be ready, too. After a restart, Complete
+	// waits up to a minute for the call of replicated.OpenDiskMachine, so make that call without waiting for Complete.
 	Complete bool
 	// Reason says why Complete is false, and what to do.
 	Reason string
@@ -38,7 +41,12 @@ type Status struct {
 	// The list also has the state machines in the spaces of [Daemon.Open] whose copy has stopped, whose snapshots fail,
 	// or whose capacity is running out. These texts can quote an operation, and the log has the stack of a panic. A
 	// stopped copy stays listed until the program opens the state machine again, deletes it, or closes the space.
+	//
+	// For disk machines, the list covers all members: stores that wait, lag, hang, diverge or are absent, and logs that
+	// cannot be trimmed.
 	Problems []string
+	// DiskMachines describes up to 100 disk machines, those with problems first. It is empty unless AcceptsUpdates.
+	DiskMachines []DiskMachine
 
 	// RoundTrips are the measured round trips to the other daemons, by name. Daemons before 0.5.0 have none.
 	RoundTrips map[string]time.Duration
@@ -114,6 +122,7 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	for _, text := range d.host.Control().Machines.Texts() {
 		s.Problems = append(s.Problems, termsafe.Escape(text))
 	}
+	d.addDiskMachines(&s, data)
 	slices.SortFunc(s.Voters, func(a, b Voter) int { return cmp.Compare(a.Name, b.Name) })
 	for _, c := range data.Choices {
 		c.Name = long(c.Name)

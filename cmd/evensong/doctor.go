@@ -23,7 +23,7 @@ func newDoctorCommand() *cobra.Command {
 		Short: "Test the network between the daemons, and their data",
 		Long: `Test the network between the daemons. Each daemon sends a few small datagrams to each other one. The table shows delay,
 loss, and the largest IP packet that arrives (the path MTU). Below it, the command says what is wrong and how to repair
-it. If there are voters, it also checks the replicated data.
+it. If there are voters, it also checks the replicated data, and the stores of disk machines.
 
 It takes two seconds, or up to six if pings are lost, for each 16 daemons.
 Run it on the host of an unreachable daemon, too.

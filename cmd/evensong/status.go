@@ -20,7 +20,7 @@ func newStatusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of daemons, their membership and clients",
 		Long: `Show the state of daemons: version, membership and the reason for its last change, replicated data,
-clients, and any problems.
+the stores of disk machines, clients, and any problems.
 
 On a terminal, the command shows a summary of one daemon, or a table of several. -v shows all fields of each, with traffic and windows. In a pipe, it always shows all fields of a single daemon.
 

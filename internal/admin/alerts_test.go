@@ -155,6 +155,12 @@ var alertCases = []struct {
 	}},
 	{"MachineFails", series{`machine_problems{kind="snapshot"}`: "2x40", `machine_problems{kind="stopped"}`: "0x40"}},
 	{"MachineNearlyFull", series{`machine_problems{kind="capacity"}`: "1x40"}},
+	{"DiskMachineFails", series{
+		`disk_machine_problems{kind="diverged"}`: "0x9 1x30", `machine_problems{kind="diverged"}`: "0x9 1x30",
+	}},
+	{"DiskMachineDegraded", series{`disk_machine_problems{kind="redundancy"}`: "0x9 1x30"}},
+	{"", series{`disk_machine_problems{kind="absent"}`: "0x9 1x7 0x23"}},
+	{"UpdatesWait", series{`disk_machine_problems{kind="full"}`: "1x40", "data_commits{}": "0x40"}},
 	{"CommitsSlow", series{`data_commit_seconds_bucket{le="0.5"}`: "0+50x40"}},
 }
 

@@ -29,8 +29,9 @@
 //	GET  /livez, /readyz        200 or 503 and a line of text; they need no token
 //	GET  /readyz?data=true      the same; 503 also until this daemon has a complete copy of the replicated data.
 //	                            With &first=false, also if the daemon seems to start a new cluster, or is a
-//	                            voter that cannot write
-//	GET  /readyz?machines=true  503 also while a state machine in this process is stopped, or its snapshots fail
+//	                            voter that cannot write, or its member's store of a disk machine is not ready
+//	GET  /readyz?machines=true  503 also while a state machine in this process is stopped, or its snapshots fail,
+//	                            or a store at this daemon waits, hangs or has diverged
 //	GET  /debug/pprof/          profiles of the Go runtime
 //
 // With the header "Evensong-Names: long", answers about daemons have their long names in place of the short forms.

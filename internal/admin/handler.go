@@ -303,8 +303,9 @@ func whyNotLive(st api.Status) string {
 
 // serveReady answers /readyz. With data=true, the daemon also needs a complete copy of the data, or must seem to start
 // a new cluster. first=false removes that exception: a daemon that finds no peer may only have outdated addresses.
-// It is the probe of a rolling restart, so it also fails at a voter that cannot write.
-// With machines=true, the state machines of a program that embeds the daemon must work, too.
+// It is the probe of a rolling restart, so it also fails at a voter that cannot write, and until the member's store
+// of a disk machine is ready. With machines=true, the state machines of a program that embeds the daemon must work,
+// too, and so must the stores of the daemon's clients.
 func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	asked := map[string]bool{"data": false, "first": true, "machines": false}
@@ -318,7 +319,7 @@ func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	s.health(func(st api.Status) string {
-		fault := st.MachineProblems.WhyNotReady()
+		fault := st.WhyMachinesNotReady()
 		switch {
 		case asked["machines"] && fault != "":
 			return fault

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/scrape"
+	"evensong/internal/proto/disklog"
 )
 
 // A metric is one family: its name, and how to get its value from a Status. Labels have few values. All of them come
@@ -58,6 +59,18 @@ func machineProblemValues(s *api.Status, add func(float64, string)) {
 		add(float64(p.Stopped), "stopped")
 		add(float64(p.Snapshot), "snapshot")
 		add(float64(p.Capacity), "capacity")
+		add(float64(p.Waiting), "waiting")
+		add(float64(p.Diverged), "diverged")
+		add(float64(p.Redundancy), "redundancy")
+	}
+}
+
+// ofDisks returns values about disk machines. A daemon without these has no such metric.
+func ofDisks(f func(d *api.DiskMachines, add func(float64, string))) func(*api.Status, func(float64, string)) {
+	return func(s *api.Status, add func(float64, string)) {
+		if s.Data.DiskMachines != nil {
+			f(s.Data.DiskMachines, add)
+		}
 	}
 }
 
@@ -268,8 +281,26 @@ var metrics = []metric{
 	{"evensong_data_disk_bytes", "Size of the replicated data on disk.", gauge, "", ofData(func(d *api.DataState) int64 { return d.DiskBytes })},
 	{"evensong_data_writes_total", "Writes of replicated data to disk.", counter, "", ofData(func(d *api.DataState) uint64 { return d.Writes })},
 	{"evensong_data_write_seconds_total", "Time that these writes took.", counter, "", ofData(func(d *api.DataState) float64 { return time.Duration(d.WriteTime).Seconds() })},
-	{"evensong_machine_problems", "State machines of an embedded member with a problem: stopped, snapshot, capacity.",
-		gauge, "kind", machineProblemValues},
+	{"evensong_machine_problems", "State machines of an embedded member with a problem: stopped, snapshot, capacity, " +
+		"waiting, diverged, redundancy.", gauge, "kind", machineProblemValues},
+	{"evensong_disk_machines", "State machines on the programs' disks, in the whole cluster.", gauge, "",
+		ofDisks(func(d *api.DiskMachines, add func(float64, string)) { add(float64(d.Total), "") })},
+	{"evensong_disk_machine_problems", "Those with a problem at any member: waiting, transfer, hung, lag, diverged, " +
+		"full, redundancy, absent.", gauge, "kind", ofDisks(func(d *api.DiskMachines, add func(float64, string)) {
+		for _, kind := range disklog.Kinds {
+			add(float64(d.Problems[kind]), kind)
+		}
+	})},
+	{"evensong_disk_stores", "Their stores at this daemon: waiting, needs a transfer, receiving, catching up, ready.",
+		gauge, "state", ofDisks(func(d *api.DiskMachines, add func(float64, string)) {
+			for state := range disklog.Ready + 1 {
+				add(float64(d.Stores[state.String()]), state.String())
+			}
+		})},
+	{"evensong_disk_store_lag_operations", "Greatest lag of these stores.", gauge, "",
+		ofDisks(func(d *api.DiskMachines, add func(float64, string)) { add(float64(d.Lag), "") })},
+	{"evensong_disk_store_received_bytes", "Progress of their running transfers.", gauge, "",
+		ofDisks(func(d *api.DiskMachines, add func(float64, string)) { add(float64(d.Received), "") })},
 
 	{"evensong_wakeups_total", "Wake-ups of the event loop.", counter, "", one(func(s *api.Status) uint64 { return s.Host.Wakeups })},
 	{"evensong_stalls_total", "Stalls of the event loop, each at least half a token timeout.", counter, "", one(func(s *api.Status) int64 { return s.Host.Stalls })},

@@ -220,6 +220,29 @@ groups:
             A state machine at {{ $labels.instance }} has stopped, or its snapshots fail. Pause any rolling restart,
             and follow the advice in the program's log.
 
+      # Each daemon with a quorum sees the disk machines of the whole cluster.
+      - alert: EvensongDiskMachineFails
+        expr: >-
+          evensong_disk_machine_problems{kind=~"diverged|full|hung|waiting"} > 0
+            and ignoring (kind) evensong_data_commits == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A disk machine has the problem "{{ $labels.kind }}". Keep all stores, and follow the advice of
+            "evensong status" at {{ $labels.instance }}.
+
+      - alert: EvensongDiskMachineDegraded
+        expr: >-
+          evensong_disk_machine_problems{kind=~"absent|lag|redundancy|transfer"} > 0
+            and ignoring (kind) evensong_data_commits == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A disk machine has the problem "{{ $labels.kind }}". Stop no further member, and follow the advice of
+            "evensong status" at {{ $labels.instance }}.
+
       - alert: EvensongMachineNearlyFull
         expr: evensong_machine_problems{kind="capacity"} > 0
         for: 5m

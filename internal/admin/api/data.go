@@ -80,6 +80,9 @@ type DataState struct {
 	// AmbiguousUsers are the names that both etcd's users and this daemon's password file have.
 	AmbiguousUsers []string `json:"ambiguous_users,omitempty"`
 
+	// DiskMachines is nil unless the data has a state machine on the programs' disks.
+	DiskMachines *DiskMachines `json:"disk_machines,omitempty"`
+
 	Locks       int `json:"locks"`        // locks that programs hold, in the whole cluster
 	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them
 	// Elections and ElectionWaiters count the leaders, and the other candidates. Releases up to 0.4.0 omit them.
@@ -241,7 +244,8 @@ func (d *DataState) Exists() bool {
 	return len(d.Voters) > 0 || d.Join || hasTrouble
 }
 
-// WhyIncomplete says why a rolling restart must wait for the data of this daemon. It is empty if it need not.
+// WhyIncomplete says why a rolling restart must wait for the data of this daemon, or for the store of its member. It is
+// empty if it need not.
 func (s *Status) WhyIncomplete() string {
 	d := &s.Data
 	if !d.Commits {
@@ -250,6 +254,9 @@ func (s *Status) WhyIncomplete() string {
 	isMe := func(v DataVoter) bool { return v.Name == s.Name }
 	if d.Disk != "" && slices.ContainsFunc(d.Voters, isMe) {
 		return "this voter cannot write updates; repair its disk before you stop another voter: " + d.Disk
+	}
+	if d.Unready == "" && d.DiskMachines != nil {
+		return d.DiskMachines.Incomplete
 	}
 	return d.Unready
 }

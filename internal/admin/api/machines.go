@@ -8,9 +8,14 @@ type MachineProblems struct {
 	Stopped  int `json:"stopped"`  // the program's copy has stopped
 	Snapshot int `json:"snapshot"` // snapshots fail
 	Capacity int `json:"capacity"` // the next snapshot needs most of its capacity
+
+	// These counts are about disk machines. DataState.DiskMachines describes their problems.
+	Waiting    int `json:"waiting,omitempty"`    // the program's store is not ready, or hangs
+	Diverged   int `json:"diverged,omitempty"`   // it has other results than another store
+	Redundancy int `json:"redundancy,omitempty"` // too few stores run for a trim of the log
 }
 
-// Findings returns one finding for each kind of problem. p may be nil.
+// Findings returns one finding for each kind of problem that the daemon's data does not show. p may be nil.
 func (p *MachineProblems) Findings() (out []Finding) {
 	if p == nil {
 		return nil
@@ -26,12 +31,18 @@ func (p *MachineProblems) Findings() (out []Finding) {
 	return out
 }
 
-// WhyNotReady says why /readyz?machines=true fails. The result is empty if it passes.
+// WhyNotReady says which problem of the program fails /readyz?machines=true. The result is empty if none does.
 func (p *MachineProblems) WhyNotReady() string {
 	for _, f := range p.Findings() {
 		if f.Failure {
 			return f.Text + "; " + f.Next
 		}
+	}
+	switch {
+	case p != nil && p.Diverged > 0:
+		return "the store of a disk machine has diverged; follow the advice in the program's log"
+	case p != nil && p.Waiting > 0:
+		return "the store of a disk machine is not ready; if this lasts, follow the advice in the program's log"
 	}
 	return ""
 }

@@ -134,6 +134,9 @@ func dataRemark(d *api.DataState) string {
 			parts = append(parts, transferText(t))
 		}
 	}
+	if d.Commits && d.DiskMachines != nil && d.DiskMachines.NotReady != "" {
+		parts = append(parts, d.DiskMachines.NotReady)
+	}
 	warning := dataWarning(d)
 	if warning != "" {
 		parts = append(parts, warning)
@@ -143,7 +146,8 @@ func dataRemark(d *api.DataState) string {
 
 // dataRows returns labels and texts of the lines that follow the line "data" in the status.
 func dataRows(d *api.DataState) [][2]string {
-	return slices.Concat(listRows(d), transferRows(d), leaseRows(d), lossRows(d), rulesRows(d))
+	return slices.Concat(listRows(d), transferRows(d), leaseRows(d), lossRows(d), rulesRows(d),
+		diskMachineRows(d, api.MaxDiskMachines))
 }
 
 // listRows returns the lines about a list of voters that differs from the data's.

@@ -76,7 +76,7 @@ func writeDataSummary(row rowFunc, d *api.DataState) {
 		}
 		row("data size", "%.1f of %.0f MiB%s", float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20), more)
 	}
-	rows := slices.Concat(listRows(d), transferRows(d), lossRows(d))
+	rows := slices.Concat(listRows(d), transferRows(d), lossRows(d), diskMachineRows(d, summaryMachines))
 	switch {
 	case !d.Checks:
 		rows = append(rows, rulesRows(d)...)
@@ -265,6 +265,9 @@ func (o Output) writeOverview(w io.Writer, rs []*Report) error {
 		}
 		if s.Data.Commits { // else the notes below the table say why not
 			row("data", "%s%s", whose, dataText(&s.Data, true))
+		}
+		for _, r := range diskMachineRows(&s.Data, summaryMachines) {
+			row(r[0], "%s", r[1])
 		}
 		if len(s.Changes) > 0 {
 			row("last change", "%s%s", whose, lastChange(s, o.columns()-keyColumns))

@@ -237,6 +237,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		fx.Usage.Guarded = m.rights.isGuarded
 		fx.Usage.HasStore = m.state.Store() != nil
 		fx.Usage.Auth = m.rights.auth
+		fx.Usage.Disks = DiskLogs{m.state.DiskLogs(), m.state.Epoch(), m.leases.owner}
 		fx.Usage.Full = m.fullness.isFull(m.state)
 		if !m.state.Known() {
 			fx.Fault = FaultRules

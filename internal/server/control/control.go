@@ -22,6 +22,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/groups"
 	"evensong/internal/proto/membership"
@@ -33,7 +34,6 @@ import (
 	"evensong/internal/server/disk"
 	"evensong/internal/server/goruntime"
 	"evensong/internal/server/host"
-	"evensong/internal/shared/inproc"
 )
 
 // slowShown is the number of slow sessions in a status.
@@ -53,6 +53,9 @@ type state struct {
 	targets []ping.Target
 	// waiting and unready become the Reason and Unready of data.
 	waiting, unready advice.Text
+
+	disks      dataserver.DiskLogs
+	disksSince time.Duration // see Host.DiskMachinesSince
 }
 
 // read asks the loop.
@@ -63,6 +66,7 @@ func (c *Control) read(ctx context.Context) (st state, err error) {
 			targets: c.host.Targets(),
 		}
 		st.auth = m.DataUsage().Auth
+		st.disks, st.disksSince = m.DataUsage().Disks, c.host.DiskMachinesSince()
 		st.waiting = m.WhyWaiting()
 		st.unready = m.DataUnready(now)
 		for _, s := range m.SlowSessions(slowShown) {
@@ -104,7 +108,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		out.Host.AddressProblems = slices.Clone(*problems)
 	}
 	out.Embedded = a.Embedded
-	out.MachineProblems = c.machineProblems(&st.cfg)
+	out.MachineProblems = c.machineProblems(&st)
 	out.Flapping = st.Flapping
 	out.Lossy = st.Lossy
 	for _, s := range st.Strangers {
@@ -119,6 +123,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		out.LogLevel = levelName(a.Level.Level())
 	}
 	c.configuration(&st, &out)
+	out.Data.DiskMachines = c.diskMachines(&st, &out)
 	for _, ch := range slices.Backward(st.Changes) {
 		k := api.Change{
 			Age: api.Duration(st.now - ch.At), Ring: ch.Ring.String(), Members: host.Names(ch.Members), Joined: host.Names(ch.Joined), Gone: host.Names(ch.Gone),
@@ -154,18 +159,6 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 	}
 	out.Ready = out.NotReady == ""
 	return out, nil
-}
-
-// machineProblems counts the problems of state machines. It returns nil unless a program embeds the daemon.
-func (c *Control) machineProblems(cfg *host.Config) *api.MachineProblems {
-	if !cfg.BesideProgram {
-		return nil
-	}
-	return &api.MachineProblems{
-		Stopped:  c.Machines.Count(inproc.ProblemStopped),
-		Snapshot: c.Machines.Count(inproc.ProblemSnapshot),
-		Capacity: c.Machines.Count(inproc.ProblemCapacity),
-	}
 }
 
 // describeDelays fills in the round trips, and their effects.

@@ -86,6 +86,13 @@ func (ps *Problems) Texts() []string {
 	return slices.Compact(all)
 }
 
+// Has reports whether a problem exists.
+func (ps *Problems) Has(p Problem) bool {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return ps.texts[p] != nil
+}
+
 // Count returns the number of state machines with a kind of problem.
 func (ps *Problems) Count(kind ProblemKind) (n int) {
 	ps.mu.Lock()
