@@ -56,7 +56,7 @@ func (o *Overview) judge(l *Log) []Finding {
 // whyWaiting describes a log that does not run. It follows [Log.Begin].
 func (o *Overview) whyWaiting(l *Log) Finding {
 	f := Finding{Kind: KindWaiting, Failure: true}
-	absent := l.absent(o.Absent)
+	absent, _ := l.absent(o.Absent)
 	withData, _ := o.pick(func(i int) bool { return !l.Stores[i].IsEmpty })
 	switch {
 	case o.State == LogUnreadable:
