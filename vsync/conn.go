@@ -222,7 +222,7 @@ func (c *Conn) pump() {
 			c.in.End(err)
 			return
 		}
-		c.handledAt = c.now()
+		c.handledAt, c.paused = c.now(), false
 		c.handle(ev)
 		// Handle all waiting events at once. Senders compete for the lock, and one message between two events could
 		// make this session a slow reader.
@@ -232,7 +232,6 @@ func (c *Conn) pump() {
 			}
 		}
 		paused := c.paused
-		c.paused = false
 		c.release()
 		if paused {
 			c.replica.Load().awaitSpace()
@@ -328,6 +327,9 @@ func (c *Conn) deliver(e *flush.Event) {
 
 // evict asks the daemon to remove members that do not answer, and informs the program.
 func (c *Conn) evict(e *flush.Event) {
+	if c.paused && c.under.Buffered() > 0 {
+		return // their answers may be among the unread events, so wait for the next timeout
+	}
 	stuck := &Stuck{Group: e.Group, ID: client.ViewID(e.ID), Members: e.Members, Silent: e.Silent}
 	can, ok := c.under.(evicter)
 	switch {

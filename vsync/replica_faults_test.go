@@ -3,6 +3,7 @@
 package vsync_test
 
 import (
+	"context"
 	"io"
 	"testing"
 	"time"
@@ -267,4 +268,47 @@ func TestBulkLoadInReadyFails(t *testing.T) {
 			t.Errorf("LIVE: %d replacements", b.replaced)
 		}
 	})
+}
+
+// Senders that do not wait, like those of 0.6.0, fill a holder's queue during a flush. Their answers wait behind it.
+func TestFullHolderEvictsNoMember(t *testing.T) {
+	inWorld(t, distant, func(w *world) {
+		ctx := w.t.Context()
+		block, resume := w.blocker()
+		a := w.holder("a", beforeApply(block))
+		for members := 2; members <= 3; members++ {
+			w.wait(func() {
+				sender, err := vsync.Wrap(w.Dial("b"))
+				noError(w.t, err)
+				w.t.Cleanup(sender.Abort)
+				noError(w.t, sender.Join(ctx, "g"))
+				go floodBeforeFlush(ctx, sender, 3)
+			})
+			w.until("a view", func() bool { return len(a.view.Members) == members })
+		}
+		noError(w.t, w.dial("c", "joiner").Join(ctx, "g"))
+		w.sleep(40 * time.Second)
+		resume()
+		w.sleep(10 * time.Second)
+		if a.ended || len(a.view.Members) != 4 {
+			w.t.Errorf("SURVIVES: the holder has the view %v, and the error %v", a.view, a.err)
+		}
+	})
+}
+
+// floodBeforeFlush answers each flush request. In a view of the given size, it first sends two budgets in one update.
+func floodBeforeFlush(ctx context.Context, c *vsync.Conn, size int) {
+	var view *vsync.View
+	for ev := range c.Events(ctx) {
+		switch ev := ev.(type) {
+		case *vsync.View:
+			view = ev
+		case *vsync.FlushRequest:
+			if len(view.Members) == size {
+				_ = c.Send(ctx, "g", make([]byte, 2*budgetBytes))
+			}
+			time.Sleep(time.Second) // so that all answers follow the update
+			_ = c.Flush(ctx, "g")
+		}
+	}
 }
