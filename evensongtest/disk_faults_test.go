@@ -3,7 +3,6 @@
 package evensongtest
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -112,7 +111,8 @@ func (x *diskTrial) shuffled() (members []*diskMember) {
 func (x *diskTrial) finish() {
 	x.locked(func() { x.isQuiet = true })
 	for _, m := range x.members {
-		x.await("KEPT", m.name+" has all operations", func() bool { return m.volume.committed.last.count == len(x.history)-1 })
+		isWhole := func() bool { return m.count() == len(x.history)-1 }
+		x.await("KEPT", m.name+" has all operations", isWhole)
 	}
 	for _, m := range x.members {
 		x.stop(m)
@@ -145,7 +145,8 @@ func (x *diskTrial) awaitService(rule string, members ...*diskMember) {
 		}
 	})
 	for i, m := range members {
-		x.await(rule, m.name+" writes and reads", func() bool { return m.run.writes > writes[i] && m.run.reads > reads[i] })
+		serves := func() bool { return m.run.writes > writes[i] && m.run.reads > reads[i] }
+		x.await(rule, m.name+" writes and reads", serves)
 	}
 }
 
@@ -175,7 +176,8 @@ func (x *diskTrial) awaitOpen(m *diskMember) {
 // awaitStop waits until a copy stops, or refuses its store, with a text in its error.
 func (x *diskTrial) awaitStop(rule string, m *diskMember, text string) {
 	x.await(rule, m.name+" stops", func() bool { return m.run.stopped != nil && isClosed(m.run.done) })
-	x.require(strings.Contains(m.run.stopped.Error(), text), rule, "%s stops with %v, want %q", m.name, m.run.stopped, text)
+	err := m.run.stopped
+	x.require(strings.Contains(err.Error(), text), rule, "%s stops with %v, want %q", m.name, err, text)
 }
 
 // partition cuts a machine off, or with nil heals the network. It does not wait.
@@ -374,14 +376,21 @@ func (x *diskTrial) failStore(m []*diskMember) {
 	x.locked(func() { m[0].volume.failsIn = "" })
 }
 
-// slowStore lets the log pass a store, which then continues from its backlog.
+// slowStore lets the log pass a store that is slow and then hangs. The store continues from its backlog.
 func (x *diskTrial) slowStore(m []*diskMember) {
 	var restores int
-	x.locked(func() {
-		m[0].volume.applyTime, restores = 100*time.Millisecond+x.upTo(time.Second), m[0].volume.restores
-	})
+	x.locked(func() { m[0].volume.applyTime, restores = x.upTo(time.Second/2), m[0].volume.restores })
+	x.awaitTrims("LOCAL", 0)
+	method := []string{"Apply", "Commit", "Sync"}[x.rnd.IntN(3)]
+	x.note("%s hangs at %s", method, m[0].name)
+	x.locked(func() { m[0].volume.applyTime, m[0].volume.hangsIn = 0, method })
 	x.awaitTrims("LOCAL", 30)
 	x.awaitService("LOCAL", m[1:]...)
+	if x.rnd.IntN(3) == 0 { // until the copy reports a hanging Apply
+		x.locked(func() { x.isQuiet = true })
+		time.Sleep(12 * time.Second)
+	}
+	x.locked(func() { m[0].volume.hangsIn = "" })
 	x.heal()
 	x.locked(func() {
 		if m[0].volume.restores != restores {
@@ -449,206 +458,4 @@ func (x *diskTrial) offerForeignStore(m []*diskMember) {
 		x.awaitStop("FOREIGN", m[0], "move this store aside")
 	}
 	m[0].volume = own
-}
-
-// operate calls a function with the space of an operator's program.
-func (x *diskTrial) operate(call func(context.Context, *replicated.Space) error) error {
-	ctx, cancel := context.WithTimeout(x.t.Context(), repairTime)
-	defer cancel()
-	s := x.c.Open(diskMembers[x.rnd.IntN(len(diskMembers))], diskSpace)
-	return errors.Join(call(ctx, s), s.Close())
-}
-
-func (x *diskTrial) tryAdopting(m *diskMember, isForced bool) error {
-	x.note("adopt the store of %s; forced: %t", m.name, isForced)
-	return x.operate(func(ctx context.Context, s *replicated.Space) error {
-		return s.AdoptStore(ctx, diskName, m.name, replicated.AdoptOptions{Force: isForced})
-	})
-}
-
-// adopt begins the state machine anew with a store, and moves the other stores aside once they are refused.
-func (x *diskTrial) adopt(chosen *diskMember) {
-	isForced := false
-	var others []*diskMember
-	x.locked(func() {
-		x.adopted = chosen.volume
-		x.truncate(chosen.volume.committed.last.count)
-		mark := disklog.ParseMark(chosen.volume.committed.mark)
-		for _, m := range x.members {
-			if m != chosen && m.volume.committed.mark != "" {
-				others = append(others, m)
-				m.run.mayStop = true
-				isForced = isForced || disklog.ParseMark(m.volume.committed.mark).Epoch != mark.Epoch
-			}
-		}
-	})
-	err := x.tryAdopting(chosen, isForced)
-	x.require(err == nil, "LIVE", "%v", err)
-	for _, m := range others {
-		x.awaitStop("FOREIGN", m, "move this store aside")
-		x.moveAside(m)
-	}
-	x.count("adoption")
-}
-
-// startWaiting starts some members, and demands for a while that no member serves.
-func (x *diskTrial) startWaiting(members ...*diskMember) {
-	for _, m := range members {
-		x.start(m, false)
-	}
-	time.Sleep(time.Second + x.upTo(4*time.Second))
-	x.locked(func() {
-		for _, m := range members {
-			if m.run.isOpen {
-				x.violate("NEWEST", "%s serves with the store %q", m.name, m.volume.committed.mark)
-			}
-		}
-	})
-}
-
-// beginUnmarked lets empty members race a member with a database from before its replication.
-func (x *diskTrial) beginUnmarked(m []*diskMember) {
-	x.locked(func() {
-		state := ledgerState{replicated.Unmarked, x.extend(m[0].name, x.history[0], 0, 0)}
-		m[0].volume.committed, m[0].volume.synced = state, state
-		x.show(1)
-	})
-	x.startWaiting(m[1:]...)
-	x.startWaiting(m...)
-	x.adopt(m[0])
-	x.count("unmarked store")
-}
-
-// recoverFrom does what "evensong data recover" does, unless the daemons begin by themselves.
-func (x *diskTrial) recoverFrom(name string) {
-	for _, m := range x.members {
-		x.startDaemon(m)
-	}
-	x.awaitDaemons("they are connected", func(d *daemon) bool {
-		conf := d.node.Configuration()
-		return conf != nil && len(conf.Members) == len(x.members) && d.settled()
-	})
-	x.note("recover the data from %q", name)
-	var last time.Time
-	x.awaitDaemons("the data is recovered", func(d *daemon) bool {
-		commits := d.node.DataStatus().Commits
-		if !commits && time.Since(last) > time.Second {
-			last = time.Now()
-			_ = d.node.RecoverData(d.clock(), name, &d.fx) // it refuses while the daemons compare their data
-			d.perform()
-		}
-		return commits && d.settled()
-	})
-}
-
-// wipeAllDaemons loses the log. The member with the newest store starts last.
-func (x *diskTrial) wipeAllDaemons(m []*diskMember) {
-	x.stop(m[0])
-	x.awaitService("LIVE", m[1:]...)
-	x.stop(m[1])
-	survives := x.rnd.IntN(2) == 0
-	x.locked(func() { m[2].run.mayStop = true })
-	if !survives {
-		x.cutPower(m[2])
-	}
-	for _, member := range m {
-		x.wipeDaemon(member)
-	}
-	x.recoverFrom("")
-	if survives {
-		x.awaitStop("NEWEST", m[2], "replaced the data")
-	}
-	count := func(m *diskMember) int { return m.volume.committed.last.count }
-	slices.SortStableFunc(m, func(a, b *diskMember) int { return count(b) - count(a) })
-	for _, member := range m[1+x.rnd.IntN(3):] {
-		x.moveAside(member)
-	}
-	x.startWaiting(m[1:]...)
-	x.startWaiting(m...)
-	if count(m[2]) < count(m[0]) {
-		err := x.tryAdopting(m[2], false)
-		x.require(err != nil, "NEWEST", "the older store of %s is adopted", m[2].name)
-		x.count("older store refused")
-	}
-	x.adopt(m[0])
-}
-
-// recoverData loses two voters, and continues with the data of the third one, which is often behind their stores.
-func (x *diskTrial) recoverData(m []*diskMember) {
-	x.locked(func() { m[0].run.mayStop = true })
-	if x.rnd.IntN(4) > 0 {
-		x.partition(m[0])
-		x.awaitService("LIVE", m[1:]...)
-		time.Sleep(x.upTo(2 * time.Second))
-	}
-	x.stop(m[1])
-	x.cutPower(m[1:]...)
-	x.wipeDaemon(m[1])
-	x.wipeDaemon(m[2])
-	x.partition(nil)
-	x.recoverFrom(m[0].name)
-	x.awaitStop("NEWEST", m[0], "replaced the data")
-	m[0].onlyJoins = x.rnd.IntN(2) == 0
-	x.startWaiting(m[0])
-	m[0].onlyJoins = false
-	var ahead []*diskMember
-	head := int(x.logHead(m[0].daemon))
-	x.locked(func() {
-		head -= x.offset
-		ahead = slices.DeleteFunc(slices.Clone(m), func(m *diskMember) bool { return m.volume.committed.last.count <= head })
-		if len(ahead) == 0 {
-			x.truncate(head)
-			x.seen["no store ahead"]++
-		}
-	})
-	if len(ahead) == 0 {
-		return
-	}
-	x.count("store ahead")
-	for _, member := range ahead {
-		x.start(member, true)
-		x.awaitStop("NEWEST", member, "move this store aside")
-	}
-	x.startWaiting(slices.DeleteFunc(slices.Clone(m), func(m *diskMember) bool { return slices.Contains(ahead, m) })...)
-	if x.rnd.IntN(2) == 0 {
-		x.keepStoreAhead(ahead)
-	} else {
-		x.keepLog(ahead, head)
-	}
-}
-
-// keepStoreAhead follows the second remedy of a refusal.
-func (x *diskTrial) keepStoreAhead(ahead []*diskMember) {
-	x.note("delete the state machine")
-	err := x.operate(func(ctx context.Context, s *replicated.Space) error { return s.DeleteMachine(ctx, diskName) })
-	x.require(err == nil, "DAEMONS", "%v", err)
-	x.startWaiting(x.members...)
-	x.adopt(slices.MaxFunc(ahead, func(a, b *diskMember) int {
-		return a.volume.committed.last.count - b.volume.committed.last.count
-	}))
-	x.count("store ahead adopted")
-}
-
-// keepLog follows the first remedy of a refusal. The refused store later returns, when the log has passed its index.
-func (x *diskTrial) keepLog(ahead []*diskMember, head int) {
-	m, old := ahead[0], ahead[0].volume
-	lost := old.committed.last.count - head
-	x.locked(func() { x.truncate(head) })
-	for _, member := range ahead {
-		x.moveAside(member)
-	}
-	x.heal()
-	if x.rnd.IntN(3) > 0 {
-		x.awaitTrims("LIVE", lost)
-	}
-	x.stop(m)
-	fresh := m.volume
-	m.volume = old
-	if x.rnd.IntN(2) == 0 || old.dir == fresh.dir { // a backup of the store, without the notes of its refusal
-		old.dir += "-backup"
-	}
-	x.start(m, true)
-	x.awaitStop("FOREIGN", m, "move this store aside")
-	m.volume = fresh
-	x.count("store ahead returns")
 }

@@ -36,6 +36,7 @@ type volume struct {
 	applyTime, commitTime time.Duration
 	syncTime, restoreTime time.Duration
 	failsIn               string // the method that returns an error
+	hangsIn               string // the method that waits
 	isWrong               bool   // Apply returns other results than in the other stores
 }
 
@@ -81,6 +82,12 @@ func (l *ledger) call(method string, body func() error) error {
 	}
 	l.running[method]++
 	defer func() { l.running[method]-- }()
+	for l.hangsIn == method {
+		err := l.pause(callPause)
+		if err != nil {
+			return err
+		}
+	}
 	return body()
 }
 

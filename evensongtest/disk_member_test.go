@@ -23,6 +23,9 @@ type diskMember struct {
 	memberSetup
 }
 
+// count returns how many operations the member's store has committed.
+func (m *diskMember) count() int { return m.volume.committed.last.count }
+
 // memberSetup is the installation of a program.
 type memberSetup struct {
 	isUpgraded bool
@@ -79,7 +82,8 @@ func (x *diskTrial) start(m *diskMember, mayStop bool) {
 	}
 	x.note("start the program at %s", m.name)
 	l := &ledger{volume: m.volume, x: x, name: m.name, dead: make(chan struct{}), running: map[string]int{}}
-	r := &memberRun{ledger: l, memberSetup: m.memberSetup, machine: m.daemon, done: make(chan struct{}), mayStop: mayStop}
+	r := &memberRun{ledger: l, memberSetup: m.memberSetup, machine: m.daemon, mayStop: mayStop}
+	r.done = make(chan struct{})
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.streams = x.c.Streams(m.name, streamsPort)
 	m.run = r
@@ -264,7 +268,7 @@ func (r *memberRun) live(rnd *rand.Rand) {
 		if err == nil && r.synced != r.committed {
 			r.x.violate("KEPT", "%s: Close has not synced the store", r.name)
 		}
-		r.running["Close"]++
+		r.running["the end of Close"]++ // so that any later call is a violation
 	})
 	load.Wait()
 }
@@ -332,7 +336,7 @@ func (r *memberRun) writeOne(calls diskCalls) {
 				x.seen["refused field"]++
 			}
 		case e == nil || e.count != max(place, -place) || r.committed.last.count < e.count:
-			x.violate("ONCE", "%s: Do returns place %d for %+v, and the store has %q", r.name, place, e, r.committed.mark)
+			x.violate("ONCE", "%s: Do returns %d for %+v, in the store %q", r.name, place, e, r.committed.mark)
 		default:
 			r.writes++
 		}
@@ -355,7 +359,7 @@ func (r *memberRun) readLatest(calls diskCalls, _ *rand.Rand) {
 	r.check(func() {
 		r.reads++
 		if !x.includes(r.committed.last) || r.committed.last.count < min(before, x.visible) {
-			x.violate("LATEST", "%s reads %d operations, but a store had %d before", r.name, r.committed.last.count, before)
+			x.violate("LATEST", "%s reads %d operations, but a store had %d", r.name, r.committed.last.count, before)
 		}
 	})
 }

@@ -298,7 +298,8 @@ func checkFlawed(t *testing.T, flaw storeFlaw, count int) (err error) {
 		outside := 0
 		err = checkDiskMachine(t.TempDir(), DiskStore[*flawedStore]{
 			Open: func(dir string) (*flawedStore, error) {
-				s := &flawedStore{flaw: flaw, path: filepath.Join(dir, "db"), ended: t.Context().Done(), outside: &outside}
+				s := &flawedStore{flaw: flaw, path: filepath.Join(dir, "db"), outside: &outside}
+				s.ended = t.Context().Done()
 				s.load()
 				return s, nil
 			},

@@ -3,6 +3,7 @@
 package evensongtest
 
 import (
+	"encoding/json"
 	"fmt"
 	"log"
 	"math/rand/v2"
@@ -307,16 +308,27 @@ func (x *diskTrial) checkBase(value []byte) {
 	}
 }
 
-// logHead returns the index of the last operation in a daemon's data.
-func (x *diskTrial) logHead(d *daemon) (index uint64) {
+// keptBy returns how many operations of the history a daemon's log has. After a recovery, other operations can follow
+// them, which only that daemon had received.
+func (x *diskTrial) keptBy(d *daemon) (count int) {
 	x.c.mu.Lock()
 	defer x.c.mu.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	value, _ := d.server.State().Value(diskSpace, diskName, update.BaseKey)
 	base, _, _ := disklog.ParseBase(value)
-	index = base.Index
+	count = int(base.Index) - x.offset
+	hasForked := false
 	scanOperations(d.server.State(), func(entry []byte) {
 		e, _ := update.ParseEnvelope(entry)
-		index += uint64(max(e.Batched, 1))
+		for _, single := range e.Singles {
+			var op firstOperation
+			_ = json.Unmarshal(single.Operation, &op)
+			hasForked = hasForked || count+1 == len(x.history) || x.history[count+1].id != op.ID
+			if !hasForked {
+				count++
+			}
+		}
 	})
-	return index
+	return count
 }
