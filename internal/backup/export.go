@@ -103,7 +103,8 @@ func Export(ctx context.Context, s Session, space string, o ExportOptions, w io.
 		return x.Exported, err
 	case x.Spaces == 0 && len(onDisk) > 0:
 		return x.Exported, fail(dataclient.Failed, "the space %q has only state machines; to export their logs, %s\n"+
-			"no export has the state of %s; %s", space, advice.AllSpaces, diskMachinesText(onDisk), disklog.BackupAdvice)
+			"no export has the state of %s; %s",
+			space, advice.AllSpaces, diskMachinesText(onDisk), disklog.BackupAdvice)
 	case x.Spaces == 0 && len(machines) > 0:
 		return x.Exported, fail(dataclient.Failed, "the space %q has only state machines; to export them, %s",
 			space, advice.AllSpaces)

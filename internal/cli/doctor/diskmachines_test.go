@@ -18,7 +18,9 @@ func TestDiskMachineIsReportedOnce(t *testing.T) {
 		data := api.DataState{Commits: commits, DiskMachines: &api.DiskMachines{Machines: []disklog.Overview{o}}}
 		return Daemon{Name: name, status: &api.Status{Data: data, MachineProblems: &api.MachineProblems{Waiting: 1}}}
 	}
-	got := judgeDiskMachines([]Daemon{daemon("a", "old", false), daemon("b", "1 MiB", true), daemon("c", "2 MiB", true)})
+	got := judgeDiskMachines([]Daemon{
+		daemon("a", "old", false), daemon("b", "1 MiB", true), daemon("c", "2 MiB", true),
+	})
 	if len(got) != 1 || got[0].Text != "1 MiB" {
 		t.Errorf("a transfer: %+v", got)
 	}

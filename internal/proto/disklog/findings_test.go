@@ -90,7 +90,8 @@ func TestFindingsAndProbes(t *testing.T) {
 		{func(s *scene) { s.stores[2].Differs = []uint32{1, 2} }, "diverged!", `of "c" are`, passes},
 		{func(s *scene) { s.unborn(); s.stores = s.stores[:2] }, "waiting!", `waits for "c"`, failsMachines},
 		{func(s *scene) { s.unborn(); s.stores[1].IsEmpty = false }, "waiting!", "AdoptStore", failsMachines},
-		{func(s *scene) { s.origin, s.stores = "", s.stores[1:] }, "waiting!", `again; it waits for "a"`, failsMachines},
+		{func(s *scene) { s.origin, s.stores = "", s.stores[1:] },
+			"waiting!", `again; it waits for "a"`, failsMachines},
 		{func(s *scene) { s.unborn(); s.rawBase = update.Importing }, "waiting!", "import", failsMachines},
 		{func(s *scene) { s.rawBase = `{"Version":2147483647}` }, "waiting", "later release", passes},
 	} {
