@@ -344,7 +344,7 @@ func (d *daemon) settled() bool {
 			return false
 		}
 	}
-	undecided, _ := m.Replica().Undecided()
+	undecided := m.Replica().Undecided()
 	return n == len(conf.Members) && len(d.inputs) == 0 && (m.DataStatus().Commits || undecided)
 }
 

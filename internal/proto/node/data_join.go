@@ -85,8 +85,7 @@ func (m *Machine) absentPeers(members []evs.ProcID) []string {
 
 // awaitsFirstData reports whether the daemon joins, and its ring has no data that it may take.
 func (m *Machine) awaitsFirstData() bool {
-	isWaiting, _ := m.replica.Undecided()
-	return m.cfg.Join && (m.replica.AwaitsPeer() || (isWaiting && m.replica.AllBlank()))
+	return m.cfg.Join && (m.replica.AwaitsPeer() || (m.replica.Undecided() && m.replica.AllBlank()))
 }
 
 // joinText says which peers a daemon without data waits for.

@@ -141,7 +141,7 @@ const searchTime = 5 * time.Second
 func (m *Machine) DataUnready(now time.Duration) advice.Text {
 	why := m.WhyWaiting()
 	commits := why.IsZero()
-	waiting, _ := m.replica.Undecided()
+	waiting := m.replica.Undecided()
 	switch {
 	case commits && m.data.lag.isTooLong(now):
 		return advice.Textf("this daemon has been applying old updates, or loading the data, for more than 5 s; use " +

@@ -147,7 +147,7 @@ func (m *Machine) apartText() advice.Text {
 // members that the configuration names.
 func (m *Machine) neededDaemons() []string {
 	absent := m.replica.Absent()
-	if undecided, _ := m.replica.Undecided(); len(absent) == 0 && undecided && m.replica.Few() {
+	if len(absent) == 0 && m.replica.Undecided() && m.replica.Few() {
 		return m.replica.AbsentNamed()
 	}
 	return absent

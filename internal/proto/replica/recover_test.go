@@ -156,7 +156,7 @@ func TestRecover(t *testing.T) {
 	r.update(a)
 	started(t, 4, a, b)
 	r.form(a, b, d) // the only voter of the new data is away
-	if undecided, lost := a.Undecided(); !undecided || !lost {
+	if !a.Undecided() || a.AllBlank() {
 		t.Error("old data goes on beside recovered data")
 	}
 	r.form(a, b, c, d)
@@ -251,7 +251,7 @@ func TestFewDaemons(t *testing.T) {
 	other := daemon("a", 3)
 	r.form(other)
 	r.form(other, b)
-	if _, lost := b.Undecided(); !lost {
+	if !b.Undecided() || b.AllBlank() {
 		t.Error("the data begins anew beside a copy")
 	}
 }

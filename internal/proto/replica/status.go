@@ -75,12 +75,8 @@ func (m *Machine) Absent() (names []string) {
 }
 
 // Undecided reports that the members of the present configuration cannot choose a log, though all have sent their
-// state. lost says that some of them have updates, but too few of their voters: others have lost their durable state.
-// Else the members have different lists of voters.
-func (m *Machine) Undecided() (undecided, lost bool) {
-	undecided = m.state == StateWaiting
-	return undecided, undecided && slices.ContainsFunc(m.states, func(s logSummary) bool { return !s.Blank })
-}
+// state. WhyWaiting has the reason.
+func (m *Machine) Undecided() bool { return m.state == StateWaiting }
 
 // Unsound returns the names of the members whose health was h when the configuration began.
 func (m *Machine) Unsound(h Health) []string { return m.decision.Unhealthy(h) }

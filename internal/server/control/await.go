@@ -61,7 +61,7 @@ func (c *Control) AwaitUpdates(ctx context.Context) error {
 		var lacksVoters bool
 		err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
 			why = m.WhyWaiting()
-			isWaiting, _ := m.Replica().Undecided()
+			isWaiting := m.Replica().Undecided()
 			hasVoters := len(m.Replica().VoterStates()) > 0 || m.Replica().Joins()
 			lacksVoters = isWaiting && !hasVoters && now >= searchTime
 		})

@@ -62,7 +62,7 @@ func (h *Host) DataState(m *node.Machine) api.DataState {
 			Trouble:  t.Trouble.String(),
 		})
 	}
-	if undecided, _ := r.Undecided(); undecided {
+	if r.Undecided() {
 		for _, c := range r.Copies() {
 			copied := api.DataCopy{Name: c.Name, Updates: c.Updates, Newest: c.Newest, Empty: c.Blank, Unrelated: c.Unrelated}
 			if c.Health != replica.Sound {
