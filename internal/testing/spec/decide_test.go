@@ -42,7 +42,8 @@ func TestDecide(t *testing.T) {
 			}
 		}
 		// A daemon has 26 states if the terms fork, and otherwise 32.
-		want := map[int]int{one: 9*26*26*26 + 11*32*32*32, two: 16*26*26*26 + 14*32*32*32, three: 16 * (26*26*26 + 32*32*32)}
+		const forked, linear = 26 * 26 * 26, 32 * 32 * 32
+		want := map[int]int{one: 9*forked + 11*linear, two: 16*forked + 14*linear, three: 16 * (forked + linear)}
 		if !isProof(output) || inputs != want[voters] {
 			t.Fatalf("%d of %d inputs:\n%s", inputs, want[voters], output[max(len(output)-2000, 0):])
 		}
@@ -76,7 +77,8 @@ func compare(t *testing.T, voters int, line string) {
 	for _, name := range d.Diverged {
 		diverged |= 1 << (name[0] - 'a')
 	}
-	hasRightReason := (d.Reason > choice.Bootstrap) == (wantSource == "") && (d.Reason == choice.NewEpoch) == (diverged != 0)
+	waits := d.Reason > choice.Bootstrap
+	hasRightReason := waits == (wantSource == "") && (d.Reason == choice.NewEpoch) == (diverged != 0)
 	if d.Source.Name != wantSource || diverged != wantDiverged || !hasRightReason {
 		t.Fatalf("Go chooses %q for reason %d, and %03b diverge; the specification has %q and %03b\n%+v",
 			d.Source.Name, d.Reason, diverged, wantSource, wantDiverged, reports)
