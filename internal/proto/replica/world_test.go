@@ -895,7 +895,8 @@ func (w *world) heal() {
 			chosen = max(chosen, e.Epoch)
 		}
 		if e.HasLog && e.Health != Damaged {
-			if !best.HasLog || cmp.Or(cmp.Compare(e.Epoch, best.Epoch), e.LastTerm.Compare(best.LastTerm), cmp.Compare(e.Length, best.Length)) > 0 {
+			byTerm := cmp.Or(cmp.Compare(e.Epoch, best.Epoch), e.LastTerm.Compare(best.LastTerm))
+			if !best.HasLog || cmp.Or(byTerm, cmp.Compare(e.Length, best.Length)) > 0 {
 				if e.Epoch != best.Epoch {
 					clear(voting)
 					clear(sound)
@@ -931,9 +932,14 @@ func (w *world) heal() {
 		voting = sound
 	}
 	if count(best.Previous.Voters, voting) < best.Previous.Count() { // DATA-6: the removed voter may have the only copy
+		lacksRemoval := func(e *choice.Report) bool { return e.LastTerm != best.LastTerm || e.Length < best.List.Since }
+		isUnproven := slices.ContainsFunc(w.daemons, func(dm daemon) bool { // level 3 needs both remaining voters
+			m := dm.replica
+			return m.features.Has(evs.Level3) && best.List.HasName(m.cfg.Me) && lacksRemoval(m.ownReport())
+		})
 		for d := range w.daemons {
 			e := w.daemons[d].replica.ownReport()
-			if doubts && e.Health == Doubtful && (e.LastTerm != best.LastTerm || e.Length < best.List.Since) {
+			if doubts && e.Health == Doubtful && (isUnproven || lacksRemoval(e)) {
 				delete(voting, Voter{Name: w.names[d], ID: e.ID})
 			}
 		}
@@ -1040,12 +1046,13 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestModelLevel1 plays the schedules with level 1 or 2. In half of them, two processes of a name take turns, also
+// TestModelLevel1 plays the schedules with levels 1 to 3. In half of them, two processes of a name take turns, also
 // without state directories.
 func TestModelLevel1(t *testing.T) {
 	play := func(seed uint64, verbose bool) *world {
 		return newWorldWith(seed, verbose, func(w *world) {
 			w.level1, w.level2 = true, seed%4 < 2
+			w.level3 = w.level2 && seed%16 >= 4
 			if seed%2 == 0 {
 				w.named = true
 				w.older = 0
