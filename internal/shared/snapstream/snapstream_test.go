@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -225,6 +226,44 @@ func TestWindow(t *testing.T) {
 		if share < 0.8 || longestQueue > 5*targetDelay {
 			t.Errorf("%+v: %.2f of the link, with a queue of up to %v", link, share, longestQueue)
 		}
+	}
+}
+
+// The pauses of a busy host must not close the window on a fast link. A link that becomes narrow must close it.
+func TestWindowWithPauses(t *testing.T) {
+	const length = time.Minute
+	w, random := newWindow(), rand.New(rand.NewPCG(1, 2))
+	var now, freeAt, longestQueue time.Duration
+	var acks []time.Duration
+	sent := 0
+	for now < 2*length {
+		if w.isFull() {
+			now = max(now, acks[0])
+			if now < length && random.IntN(3) > 0 { // the donor waits for a processor
+				now += 30 * time.Millisecond
+			}
+		}
+		for ; len(acks) > 0 && acks[0] <= now; acks = acks[1:] {
+			w.acknowledged(now)
+		}
+		if w.isFull() {
+			continue
+		}
+		now += w.pause(now)
+		size, bytesPerSecond := w.chunkBytes(), 1.25e6
+		if now < length {
+			sent, bytesPerSecond = sent+size, 125e6
+		}
+		freeAt = max(freeAt, now) + time.Duration(float64(size)*float64(time.Second)/bytesPerSecond)
+		if now > length+20*time.Second {
+			longestQueue = max(longestQueue, freeAt-now)
+		}
+		acks = append(acks, freeAt+200*time.Microsecond)
+		w.sent(now, size)
+	}
+	rate := float64(sent) / length.Seconds()
+	if rate < 10e6 || longestQueue > 5*targetDelay {
+		t.Errorf("%.1f MB/s with pauses, and a queue of %v on the narrow link", rate/1e6, longestQueue)
 	}
 }
 

@@ -7,6 +7,9 @@ import "time"
 // TCP fills the queue of a narrow link until it drops packets, and the token waits in the same queue. So the donor
 // keeps only so many bytes in flight that the round trip exceeds its minimum by targetDelay. That needs no setting, and
 // yields to other traffic (compare LEDBAT, RFC 6817).
+//
+// A busy processor or disk at either end also lengthens round trips, and a smaller window does not cure that. So the
+// window does not shrink below the bytes that the path has recently carried within targetDelay.
 
 const (
 	// targetDelay is the queuing delay that a transfer may add. A roll call needs an answer within 30 ms.
@@ -20,6 +23,9 @@ const (
 	maxChunkBytes = 256 << 10
 	// maxChunks in flight fill the window, whatever their size.
 	maxChunks = 256
+
+	// floorTime is how long the floor of a window lasts before it halves, because the path may have become slower.
+	floorTime = 2 * time.Second
 
 	// minPause is the shortest pause between chunks, because timers are coarse. Shorter ones add up.
 	minPause = time.Millisecond
@@ -38,6 +44,12 @@ type window struct {
 	roundBegan time.Duration
 	roundTrip  time.Duration // the shortest one among the chunks acknowledged in this round; zero: none
 	wasNeeded  bool          // the sender has used half of the limit in this round
+
+	// A span lasts targetDelay. It counts the bytes that are both sent and acknowledged in it.
+	spanBegan time.Duration
+	spanBytes int
+	floor     int // the most bytes of a recent span
+	floorAt   time.Duration
 }
 
 type flight struct {
@@ -80,10 +92,23 @@ func (w *window) acknowledged(at time.Duration) {
 	trip := max(at-oldest.sentAt, 1)
 	w.baseTrip = shorter(w.baseTrip, trip)
 	w.roundTrip = shorter(w.roundTrip, trip)
+	w.measureFloor(oldest, at)
 	if oldest.sentAt >= w.roundBegan {
 		w.adjust()
 		w.roundBegan, w.roundTrip = at, 0
 		w.wasNeeded = false
+	}
+}
+
+func (w *window) measureFloor(f flight, at time.Duration) {
+	if at-w.spanBegan > targetDelay {
+		w.spanBegan, w.spanBytes = f.sentAt, 0
+	}
+	if at-w.spanBegan <= targetDelay {
+		w.spanBytes += f.bytes
+	}
+	if w.spanBytes >= w.floor || at-w.floorAt > floorTime {
+		w.floor, w.floorAt = max(w.spanBytes, w.floor/2), at
 	}
 }
 
@@ -102,6 +127,7 @@ func (w *window) adjust() {
 	}
 	factor := min(max(float64(w.baseTrip+targetDelay)/float64(w.roundTrip), 0.5), 2)
 	if factor < 1 || w.wasNeeded {
-		w.limit = min(max(int(float64(w.limit)*factor), minWindowBytes), maxWindowBytes)
+		w.limit = int(float64(w.limit) * factor)
 	}
+	w.limit = min(max(w.limit, w.floor, minWindowBytes), maxWindowBytes)
 }
