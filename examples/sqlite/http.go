@@ -43,17 +43,16 @@ func (m *member) routes(d *daemon.Daemon) http.Handler {
 	mux.Handle("DELETE /machine", m.withSpace(func(ctx context.Context, s *replicated.Space, _ string) (any, error) {
 		return "deleted", s.DeleteMachine(ctx, machineName)
 	}))
-	mux.Handle("POST /adopt/{arg}", m.withSpace(func(ctx context.Context, s *replicated.Space, name string) (any, error) {
-		return "adopted", s.AdoptStore(ctx, machineName, name, replicated.AdoptOptions{})
-	}))
+	mux.Handle("POST /adopt/{arg}", m.withSpace(adopt))
 	mux.Handle("POST /skip/{arg}", m.withSpace(skip))
 	return http.NewCrossOriginProtection().Handler(mux)
 }
 
 func exec(ctx context.Context, db *database, s store.Statement) (any, error) {
 	outcome, err := db.Do(ctx, s)
-	if err == nil && outcome.Refused != 0 {
-		err = badRequest{fmt.Errorf("SQLite's code %d: %w; see the member's log", int(outcome.Refused), outcome.Refused)}
+	code := outcome.Refused
+	if err == nil && code != 0 {
+		err = badRequest{fmt.Errorf("SQLite's code %d: %w; see the member's log", int(code), code)}
 	}
 	return outcome, err
 }
@@ -68,6 +67,10 @@ func query(ctx context.Context, db *database, s store.Statement) (any, error) {
 		err = badRequest{err}
 	}
 	return rows, err
+}
+
+func adopt(ctx context.Context, s *replicated.Space, member string) (any, error) {
+	return "adopted", s.AdoptStore(ctx, machineName, member, replicated.AdoptOptions{})
 }
 
 func skip(ctx context.Context, s *replicated.Space, text string) (any, error) {
