@@ -453,6 +453,7 @@ func (c *diskCheck) runOutOfSpace() {
 	c.explain("The disk of this store was full. That is a local fault: return it as an error, and never as a result.")
 	x := c.storeAt(0)
 	x.sync()
+	x.isFull = true
 	c.must("FillDisk", func() error { return c.fillDisk(x.store) })
 	var err error
 	for x.done < c.end() && err == nil && c.failure() == nil {

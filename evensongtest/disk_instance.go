@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -78,7 +79,7 @@ func (c *diskCheck) fail(err error) {
 		return
 	}
 	c.err = fmt.Errorf("%w\n%s", err, c.cause)
-	if d, ok := err.(*difference); ok {
+	if d, ok := errors.AsType[*difference](err); ok {
 		c.err = because(d, c.cause)
 	}
 }
@@ -161,6 +162,7 @@ type diskInstance struct {
 	committed int         // operations
 	source    rand.PCG
 	isAbroad  bool // it has another time zone
+	isFull    bool // its writes fail, so Close may fail too
 }
 
 // markOf returns the mark after so many operations. Its length varies, as that of real marks does.
@@ -209,16 +211,19 @@ func (c *diskCheck) storeAt(stop int) *diskInstance {
 }
 
 func (x *diskInstance) close() {
-	switch store := x.store.(type) {
-	case io.Closer:
-		x.fail(x.try("Close", store.Close))
-	case interface{ Close() }:
-		x.fail(x.try("Close", func() error {
+	err := x.try("Close", func() error {
+		switch store := x.store.(type) {
+		case io.Closer:
+			return store.Close()
+		case interface{ Close() }:
 			store.Close()
-			return nil
-		}))
-	}
+		}
+		return nil
+	})
 	x.store = nil
+	if !x.isFull {
+		x.fail(err)
+	}
 }
 
 // closeAll closes and removes the stores of an experiment.

@@ -81,6 +81,13 @@ func (s *flawedStore) save(state wordState) error {
 	return os.WriteFile(s.path, text, 0o600)
 }
 
+func (s *flawedStore) Close() error {
+	if s.isFull {
+		return syscall.ENOSPC
+	}
+	return nil
+}
+
 func (s *flawedStore) read() (any, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
