@@ -163,7 +163,8 @@ func (l *ledger) Commit(text string) error {
 		if err != nil {
 			return err
 		}
-		x, mark, last := l.x, disklog.ParseMark(text), l.head()
+		x := l.x
+		mark, last := disklog.ParseMark(text), l.head()
 		if mark.ID == x.id {
 			l.mayChange("Commit", "GAP")
 		} else {

@@ -15,15 +15,16 @@ import (
 // TestTransferOnNarrowLink sends a snapshot beside writes. Each machine has an uplink of 10 Mbit/s, and a round trip
 // takes 40 ms. The seed chooses the length of the uplinks' queues.
 func TestTransferOnNarrowLink(t *testing.T) {
-	size := testlong.Size(t, 4<<20, 16<<20)
-	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 4), 24) {
+	testlong.Test(t, "a long simulation")
+	for seed := range testseed.Of(t, 4, 24) {
 		queue := millis(20, 1000, 100, 400)[seed%4]
-		synctest.Test(t, func(t *testing.T) { playNarrowTransfer(t, seed, size, queue) })
+		synctest.Test(t, func(t *testing.T) { playNarrowTransfer(t, seed, queue) })
 	}
 }
 
-func playNarrowTransfer(t *testing.T, seed uint64, size int, queue time.Duration) {
+func playNarrowTransfer(t *testing.T, seed uint64, queue time.Duration) {
 	const (
+		size     = 16 << 20
 		trip     = 40 * time.Millisecond
 		byteTime = 800 * time.Nanosecond
 		// maxWait is the longest time in a queue that leaves the token most of its timeout.
