@@ -10,6 +10,7 @@ import (
 	"reflect"
 
 	"evensong/client"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -22,6 +23,9 @@ import (
 // Apply must be deterministic, as in a [Machine]. An error or a panic in a method stops this program's copy, and no
 // other. So return an error for a local fault, such as a full disk. A refusal that depends on the operation, such as a
 // violated constraint, must be a result. evensongtest.CheckDiskMachine tests these rules.
+//
+// An error of Restore or of Freeze's result ends only that transfer, which then starts again. So does a pause of two
+// minutes in their reading or writing.
 //
 // Calls never overlap, except that Sync and the result of Freeze run beside each other, and beside Apply and Commit.
 // Sync also runs beside Freeze.
@@ -49,6 +53,10 @@ type DiskMachine[Op, R any] interface {
 // overwritten. [Space.AdoptStore] begins a state machine with it.
 const Unmarked = "unmarked"
 
+// ErrRefused means that the store of a [DiskMachine] must not follow the log. Opening it again does not help until an
+// operator has followed the advice in the rest of the error. The error also matches [ErrStopped].
+var ErrRefused = disklog.ErrRefused
+
 // DiskObject is the program's copy of a [DiskMachine]. All methods may be called concurrently.
 type DiskObject[Op, R any] struct {
 	copy       *diskCopy
@@ -62,10 +70,11 @@ type DiskObject[Op, R any] struct {
 // A new state machine begins when all [DiskConfig.Members] have called OpenDiskMachine with an empty store. If the
 // daemons have no log and a store has data, all members wait for [Space.AdoptStore]. After a recovery or an import of
 // the daemons' data, they wait for each other, so that no older store serves in place of a newer one. OpenDiskMachine
-// waits as long as ctx allows, and logs the reason. ctx limits only the opening.
+// waits as long as ctx allows, and logs the reason. ctx limits only the opening. If a method of the store hangs,
+// OpenDiskMachine returns 5 s after the end of ctx, and calls no further method.
 //
 // OpenDiskMachine refuses a store that belongs to another state machine, has diverged, or has operations that the log
-// lacks. The error matches [ErrStopped] and names the remedies, and the store stays untouched. Keep an embedded daemon
+// lacks. The error matches [ErrRefused] and names the remedies, and the store stays untouched. Keep an embedded daemon
 // running after a refusal, because the remedies need a quorum.
 //
 // The voters must keep their data on disk, and the program needs the right to change the space.
@@ -145,7 +154,7 @@ func (o *DiskObject[Op, R]) failure(verb string, err error) error {
 var errCopyClosed = fmt.Errorf("the program has closed it: %w", client.ErrClosed)
 
 // Close stops the copy, syncs the store, and returns the error of that. Close the store afterwards. [Space.Close] also
-// closes the copy. The methods of the store must not call Close.
+// closes the copy. Both wait for the methods of the store, so these must not call them.
 func (o *DiskObject[Op, R]) Close() error {
 	o.copy.fail(errCopyClosed)
 	<-o.Done()

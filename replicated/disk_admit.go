@@ -32,7 +32,8 @@ func (f *diskCopy) obstacle() error {
 	case !f.own.Follows(): // the snapshot could include the operation, whose result would be lost
 		return errTransferring
 	case l.Base.Adopter != 0:
-		return fmt.Errorf("fewer than %d stores have a copy of the adopted one; start the other members", l.Base.Copies)
+		return fmt.Errorf("fewer than %d stores have a copy of the adopted one; start the other members with empty "+
+			"stores", l.Base.Copies)
 	case l.Size() >= f.logLimit():
 		return f.errFull()
 	}

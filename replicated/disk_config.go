@@ -27,10 +27,10 @@ type DiskConfig struct {
 	Dir string
 
 	// Copies is how many stores must have synced an operation before the daemons drop it. Zero means a majority of
-	// Members. It counts when the state machine begins. Later, only [DiskObject.SetCopies] changes it.
+	// Members. It applies only when the state machine begins. Later, [DiskObject.SetCopies] changes it.
 	Copies int
 	// LogBytes bounds the operations in the daemons' memory. A member that has missed less than half of it needs no
-	// transfer. Zero means 64 MiB. The least value of all members counts, and a low DataLimit lowers it.
+	// transfer. Zero means 64 MiB. The smallest value among the members applies, and a low DataLimit lowers it.
 	LogBytes int
 }
 
@@ -60,10 +60,11 @@ func (c *DiskConfig) complete() error {
 		require(len(c.Name)+len(address) <= disklog.MaxNames,
 			"DiskConfig.Name and the address of Streams have more than %d bytes together", disklog.MaxNames)
 	}
-	require(count > 0 || c.Copies != 0, "set DiskConfig.Members, or Copies")
 	require(c.Copies >= 0 && (count == 0 || c.Copies <= count),
 		"DiskConfig.Copies is %d; use at least 1, and at most the number of Members", c.Copies)
-	c.Copies = cmp.Or(c.Copies, count/2+1)
+	if c.Copies == 0 && count > 0 {
+		c.Copies = count/2 + 1
+	}
 	c.LogBytes = cmp.Or(c.LogBytes, defaultLogBytes)
 	require(c.LogBytes >= disklog.MinLogBytes, "DiskConfig.LogBytes is %d; use at least %d bytes",
 		c.LogBytes, disklog.MinLogBytes)

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
@@ -57,7 +58,7 @@ type diskCopy struct {
 	inApply    atomic.Uint64                       // index of the operation in Apply; zero: none
 	snapshot   atomic.Pointer[snapstream.Snapshot] // that the store receives
 	wasRefused atomic.Bool                         // the daemons have refused an operation for lack of capacity
-	logged     map[problemKind]string              // the last lines. The lock of the space guards it
+	logged     map[problemKind]loggedProblem       // the last lines. The lock of the space guards it
 
 	hasEntry atomic.Bool // the copy may have written its entry
 
@@ -67,9 +68,14 @@ type diskCopy struct {
 	closeError error
 }
 
+type loggedProblem struct {
+	text string
+	at   time.Time
+}
+
 func newDiskCopy(r *diskRun) *diskCopy {
 	s, c := r.space, &r.config
-	f := &diskCopy{run: r, logged: map[problemKind]string{}}
+	f := &diskCopy{run: r, logged: map[problemKind]loggedProblem{}}
 	p := &programs{self: programName(), supported: r.version, holds: s.machines.holdsVersions}
 	p.fields = newFields(r.outline, nil, nil)
 	p.mayBatch.Store(true) // no released program reads this log
@@ -101,9 +107,12 @@ func (f *diskCopy) live() {
 	if f.backlog != nil {
 		f.backlog.Close()
 	}
-	if f.isAccepted {
+	if f.isAccepted && !f.run.isAbandoned.Load() {
 		_, err := f.resumeStore() // a failed Apply leaves its transaction open
-		f.closeError = cmp.Or(err, f.syncStore())
+		if err == nil {
+			err = f.syncStore()
+		}
+		f.closeError = err
 		f.warn("the store of a state machine is not synced", f.closeError)
 	}
 }
@@ -144,7 +153,10 @@ func guarded(method string, call func() error) (err error) {
 const reopenAdvice = "remove the cause, and open the state machine again"
 
 // required is guarded for a method whose error stops the copy.
-func required(method string, call func() error) error {
+func (f *diskCopy) required(method string, call func() error) error {
+	if f.run.isAbandoned.Load() {
+		return f.why()
+	}
 	err := guarded(method, call)
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, reopenAdvice)
@@ -154,7 +166,7 @@ func required(method string, call func() error) error {
 
 func (f *diskCopy) resumeStore() (disklog.Content, error) {
 	var text string
-	err := required("Resume", func() (err error) {
+	err := f.required("Resume", func() (err error) {
 		text, err = f.run.store.Resume()
 		return err
 	})
@@ -162,10 +174,10 @@ func (f *diskCopy) resumeStore() (disklog.Content, error) {
 }
 
 func (f *diskCopy) commitStore(m disklog.Mark) error {
-	return required("Commit", func() error { return f.run.store.Commit(m.String()) })
+	return f.required("Commit", func() error { return f.run.store.Commit(m.String()) })
 }
 
-func (f *diskCopy) syncStore() error { return required("Sync", f.run.store.Sync) }
+func (f *diskCopy) syncStore() error { return f.required("Sync", f.run.store.Sync) }
 
 // change calls edit with mu locked, and wakes the callers that wait for a change.
 func (f *diskCopy) change(edit func()) {
@@ -276,16 +288,19 @@ func (f *diskCopy) publishWaiting() {
 	f.publish(problemWaiting, reason, !isUsual)
 }
 
-// publish records a problem, or with a nil error its end. It logs each text once, and only if mayLog is true.
+// publish records a problem, or with a nil error its end. It logs a new text only if mayLog is true, and
+// replaces an earlier line only after progressInterval.
 func (f *diskCopy) publish(kind problemKind, err error, mayLog bool) {
 	f.space.mu.Lock()
 	isRunning := f.object.err == nil
 	if isRunning {
 		f.record(kind, err)
 	}
-	isNew := isRunning && mayLog && err != nil && f.logged[kind] != err.Error()
+	last := f.logged[kind]
+	isDue := isRunning && mayLog && time.Since(last.at) >= progressInterval
+	isNew := isDue && err != nil && last.text != err.Error()
 	if isNew {
-		f.logged[kind] = err.Error()
+		f.logged[kind] = loggedProblem{err.Error(), time.Now()}
 	}
 	if err == nil {
 		delete(f.logged, kind)

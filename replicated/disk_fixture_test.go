@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -227,7 +228,8 @@ func (s *studio) begin(name string, store *tape) *player {
 
 func (s *studio) beginWith(cfg replicated.DiskConfig, store *tape) *player {
 	p := &player{tape: store, opened: make(chan struct{})}
-	ctx, space, machine := s.within(time.Minute), s.space(), s.machine
+	ctx, machine := s.within(time.Minute), s.machine
+	space := s.space()
 	go func() {
 		defer close(p.opened)
 		p.DiskObject, p.err = replicated.OpenDiskMachine(ctx, space, machine, store, cfg)
@@ -287,13 +289,14 @@ func (s *studio) wantEqual(n int, players ...*player) {
 	}
 }
 
-// wantRefusal checks that a member is refused with both remedies, and that its store stays untouched.
+// wantRefusal checks that a member is refused with a remedy, and that its store stays untouched.
 func (s *studio) wantRefusal(name string, store *tape, reason string) {
 	s.Helper()
 	before := store.state().writes
-	s.wantError(s.begin(name, store).outcome(), reason, "move this store aside", "AdoptStore")
-	if store.state().writes != before {
-		s.Fatal("FOREIGN: a refused store has changed")
+	err := s.begin(name, store).outcome()
+	s.wantError(err, reason, "move this store aside")
+	if store.state().writes != before || !errors.Is(err, replicated.ErrRefused) {
+		s.Fatalf("FOREIGN: a refused store has changed, or the error is no ErrRefused: %v", err)
 	}
 }
 

@@ -16,6 +16,22 @@ import (
 // endKey marks the end of an update in the queue. No entry of the log has this key.
 const endKey = "!"
 
+// A rewordedError has other advice than its cause, which is for a state machine in memory.
+type rewordedError struct {
+	text  string
+	cause error
+}
+
+func (e *rewordedError) Error() string { return e.text }
+func (e *rewordedError) Unwrap() error { return e.cause }
+
+var (
+	errDiskDeleted = &rewordedError{"the state machine was deleted, and the store keeps its data; open it again, " +
+		"and call AdoptStore for the store to continue with", errDeleted}
+	errDiskReplaced = &rewordedError{"an operator has imported the log, or skipped an operation; open it again",
+		errRestored}
+)
+
 // show implements contents.
 func (f *diskCopy) show() {
 	f.queue.show()
@@ -137,7 +153,7 @@ func (w *follower) beginCopy(first []logEntry) error {
 		}
 	}
 	if w.log.Born == 0 && w.born.Load() != 0 {
-		return errDeleted
+		return errDiskDeleted
 	}
 	return nil
 }
@@ -149,13 +165,13 @@ func (w *follower) keep(e *logEntry) error {
 	w.hasEntries = w.hasEntries || isStore
 	switch {
 	case e.key == update.BornKey && e.deleted:
-		return errDeleted
+		return errDiskDeleted
 	case e.deleted:
 		w.log.Delete(e.key)
 		return nil
 	case e.key == update.BornKey:
 		if !w.born.CompareAndSwap(0, e.at) && w.born.Load() != e.at {
-			return errRestored
+			return errDiskReplaced
 		}
 	case e.key == update.VersionKey:
 		return json.Unmarshal(e.value, &w.programs.permitted)
@@ -163,7 +179,7 @@ func (w *follower) keep(e *logEntry) error {
 		w.importing = true
 		return nil
 	case e.key == update.BaseKey && (w.importing || string(e.value) == update.Importing):
-		return errRestored // an import writes the base after the operations, so only a new copy can count them
+		return errDiskReplaced // an import writes the base after the operations, so only a new copy can count them
 	}
 	err := w.log.Set(e.key, e.value, e.at)
 	if isStore && err == nil {

@@ -18,7 +18,7 @@ import (
 const (
 	// hangTime in one call of Apply makes the store unready, and names the operation.
 	hangTime = 10 * time.Second
-	// progressInterval is the time between two lines about a transfer.
+	// progressInterval is the time between two lines about a transfer, or about one problem.
 	progressInterval = 10 * time.Second
 	// measuredBytes is the growth of a log after which a copy measures the free capacity at the earliest.
 	measuredBytes = 64 << 10
@@ -186,7 +186,7 @@ func (m *maintainer) compare() error {
 	if m.transact(m.ctx, sameEntries(m.name, rivals), []update.Write{leave}) != nil {
 		return nil
 	}
-	return m.condemn(fmt.Sprintf("the store has diverged: it has other results than %q. Make Apply deterministic",
+	return m.noteDiverged(fmt.Sprintf("the store has diverged: it has other results than %q. Make Apply deterministic",
 		storeNames(rivals)))
 }
 
@@ -297,7 +297,7 @@ func (m *maintainer) publishProblems() {
 		durable := storeNames(disklog.Durable(&l.Base, stores))
 		if m.own.State == disklog.Ready && len(durable) < l.Base.Copies {
 			tooFew = fmt.Errorf("only %q have synced its state, and a trim of the log needs %d stores; start the "+
-				"other members, or call SetCopies", durable, l.Base.Copies)
+				"other members, follow the advice in their logs, or call SetCopies", durable, l.Base.Copies)
 		}
 		isFull := l.Size() >= m.logLimit()
 		if isFull && m.fullAt == l.BaseVersion {

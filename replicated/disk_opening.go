@@ -48,7 +48,7 @@ func (f *diskCopy) attach() (base disklog.Base, err error) {
 	}
 	f.view(func() { base = f.log.Base })
 	f.isAccepted = true
-	if base.Copies != f.run.config.Copies {
+	if f.run.config.Copies != 0 && base.Copies != f.run.config.Copies {
 		f.warn("a state machine keeps its number of copies", fmt.Errorf("it has %d, and DiskConfig asks for %d; "+
 			"call SetCopies to change it", base.Copies, f.run.config.Copies))
 	}
@@ -76,6 +76,9 @@ func (f *diskCopy) readStore() (err error) {
 		return fmt.Errorf("DiskConfig.Dir: %w", err)
 	}
 	content, err := f.resumeStore()
+	if err == nil && !content.IsEmpty && f.notes.Damaged != "" {
+		return f.damagedError(f.notes.Damaged)
+	}
 	f.change(func() {
 		f.own.ID, f.own.Content = f.notes.ID, content
 		f.own.Generation, f.own.Differs = f.notes.Generation, f.notes.Differs
@@ -86,7 +89,7 @@ func (f *diskCopy) readStore() (err error) {
 
 // readLog follows the log up to its newest entry, because the program's daemon can be behind the store.
 func (f *diskCopy) readLog() error {
-	err := f.outlast(func() error { return f.space.open(f.ctx, f.object) })
+	err := f.retryDuringOutage(func() error { return f.space.open(f.ctx, f.object) })
 	if err != nil {
 		return err
 	}
@@ -94,7 +97,7 @@ func (f *diskCopy) readLog() error {
 	f.change(func() { f.log.DataEpoch = epoch })
 	f.start(f.follow)
 	f.work.Go(func() { f.run.endpoint.Serve(f.ctx, f) })
-	err = f.outlast(func() error {
+	err = f.retryDuringOutage(func() error {
 		err := f.space.latest(f.ctx, f.object)
 		switch status := f.space.Status(); {
 		case err != nil:
@@ -120,8 +123,8 @@ func (s *Space) dataEpoch() update.Epoch {
 	return s.epoch
 }
 
-// outlast repeats a call while the daemons have no quorum.
-func (f *diskCopy) outlast(call func() error) error {
+// retryDuringOutage repeats a call while the daemons have no quorum.
+func (f *diskCopy) retryDuringOutage(call func() error) error {
 	for {
 		err := call()
 		if !isOutage(err) {
@@ -148,8 +151,8 @@ func (f *diskCopy) check() (isAdopted bool, err error) {
 	isAdopted = exists && l.Base.Adopter == f.own.Run()
 	if exists && !isAdopted && err == nil {
 		refusal = l.Check(content, disklog.ParseMark(f.notes.Forked))
-		if !content.IsEmpty && content.ID == f.notes.History && f.notes.Unusable != "" {
-			err = f.unusableError(f.notes.Unusable)
+		if !content.IsEmpty && content.ID == f.notes.History && f.notes.Diverged != "" {
+			err = f.divergedError(f.notes.Diverged)
 		}
 	}
 	if err == nil && refusal == nil && !f.importing {
@@ -175,14 +178,26 @@ func (f *diskCopy) refuse(refusal *disklog.Refusal, m disklog.Mark) error {
 	}))
 }
 
-// condemn notes that the content of the store must never follow the log again, and returns that as an error.
-func (f *diskCopy) condemn(reason string) error {
-	return errors.Join(f.unusableError(reason), f.editNotes(func(n *storedir.Notes) { n.Unusable = reason }))
+// noteDiverged makes the refusal of a diverged store last, and returns it. An operator may still adopt that store.
+func (f *diskCopy) noteDiverged(reason string) error {
+	return errors.Join(f.divergedError(reason), f.editNotes(func(n *storedir.Notes) { n.Diverged = reason }))
 }
 
-func (f *diskCopy) unusableError(reason string) error {
-	return fmt.Errorf("%w. If you replace the store by a copy of a healthy one, also move %s aside",
-		&disklog.Refusal{Reason: reason}, f.run.key())
+func (f *diskCopy) divergedError(reason string) error {
+	return fmt.Errorf("%w. %s", &disklog.Refusal{Reason: reason}, f.seedAdvice())
+}
+
+// noteDamaged is noteDiverged for a store that a faulty Restore has left, and that no log may begin with.
+func (f *diskCopy) noteDamaged(reason string) error {
+	return errors.Join(f.damagedError(reason), f.editNotes(func(n *storedir.Notes) { n.Damaged = reason }))
+}
+
+func (f *diskCopy) damagedError(reason string) error {
+	return fmt.Errorf("%w: %s; then move this store aside and start again. %s", ErrRefused, reason, f.seedAdvice())
+}
+
+func (f *diskCopy) seedAdvice() string {
+	return fmt.Sprintf("If you replace the store by a copy of a healthy one, also move %s aside", f.run.key())
 }
 
 // claimEntry writes the program's entry, once no other run has the store's ID. So no store counts twice.

@@ -57,6 +57,32 @@ func TestDiskAdoptsContent(t *testing.T) {
 	})
 }
 
+// In a move from Raft, only the operator knows which store is the newest.
+func TestDiskAdoptionBesideUnmarked(t *testing.T) {
+	inStudio(t, daemon.Config{}, func(s *studio) {
+		for _, name := range []string{"a", "b", "c"} {
+			s.begin(name, tapeOf(reel{replicated.Unmarked, []string{name}}))
+		}
+		time.Sleep(time.Second)
+		s.wantError(s.operator.AdoptStore(s.Context(), "tape", "a", replicated.AdoptOptions{}), "may be newer")
+	})
+}
+
+// After OpenDiskMachine has failed, the program may close its store.
+func TestDiskOpeningEndsBesideHang(t *testing.T) {
+	inStudio(t, daemon.Config{}, func(s *studio) {
+		a, _, c := s.openAll()
+		s.stop(c)
+		s.write(a, 1)
+		release := make(chan struct{})
+		c.tape.edit(func(t *tapeState) { t.onApply = func(row) error { <-release; return nil } })
+		s.wantError(s.begin("c", c.tape).outcome(), "operation 1 hangs", "restart the program")
+		c.tape.edit(func(t *tapeState) { t.onSync = func() { s.Error("Sync runs after the opening has failed") } })
+		close(release)
+		time.Sleep(time.Second)
+	})
+}
+
 // No operation is acknowledged while only one store has the adopted state.
 func TestDiskAdoptionWaitsForCopies(t *testing.T) {
 	inStudio(t, daemon.Config{}, func(s *studio) {
@@ -92,10 +118,10 @@ func TestDiskRollsBackToBackup(t *testing.T) {
 		s.wantError(s.operator.AdoptStore(ctx, "tape", "a", replicated.AdoptOptions{}),
 			`"b" may be newer`, `"a" has index 3`, `"b" has index 6`, `"c" is empty`)
 		s.must(s.operator.AdoptStore(ctx, "tape", "a", replicated.AdoptOptions{Force: true}))
-		s.wantError(newer.outcome(), "an earlier one of this name")
+		s.wantError(newer.outcome(), "has begun without this store")
 		s.must(errors.Join(a.outcome(), c.outcome()))
 		s.write(a, 50)
-		s.wantRefusal("b", b.tape, "an earlier one of this name")
+		s.wantRefusal("b", b.tape, "has begun without this store")
 		s.wantEqual(53, a, c, s.open("b", &tape{}))
 	})
 }
@@ -222,12 +248,11 @@ func TestDiskChecksConfiguration(t *testing.T) {
 			"name is empty":          func(c *replicated.DiskConfig) { c.Name = "" },
 			`lacks the Name "d"`:     func(c *replicated.DiskConfig) { c.Name = "d" },
 			"a name twice":           func(c *replicated.DiskConfig) { c.Members[1] = "a" },
-			"Members, or Copies":     func(c *replicated.DiskConfig) { c.Members = nil },
 			"Copies is 4":            func(c *replicated.DiskConfig) { c.Copies = 4 },
 			"LogBytes is 64":         func(c *replicated.DiskConfig) { c.LogBytes = 64 },
 			"set DiskConfig.Dir":     func(c *replicated.DiskConfig) { c.Dir = "" },
 			"DiskConfig.Dir: ":       func(c *replicated.DiskConfig) { c.Dir = file },
-			"set Members to create":  func(c *replicated.DiskConfig) { c.Members, c.Copies = nil, 1 },
+			"set Members to create":  func(c *replicated.DiskConfig) { c.Members = nil },
 			"set DiskConfig.Streams": func(c *replicated.DiskConfig) { _, c.Streams = c.Streams.Close(), nil },
 		} {
 			cfg := s.config("a", "a")

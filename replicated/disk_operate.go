@@ -15,11 +15,27 @@ import (
 	"evensong/internal/proto/update"
 )
 
+// StoreState says what a running store does.
+type StoreState string
+
+// The states of a store.
+const (
+	StoreWaiting       StoreState = "waiting"          // for other members, or for an operator
+	StoreNeedsTransfer StoreState = "needs a transfer" // and has no donor at the moment
+	StoreReceiving     StoreState = "receiving"        // a snapshot
+	StoreCatchingUp    StoreState = "catching up"      // with the log, after its opening or a transfer
+	StoreReady         StoreState = "ready"
+)
+
+var storeStates = map[disklog.State]StoreState{
+	disklog.Waiting: StoreWaiting, disklog.NeedsDonor: StoreNeedsTransfer, disklog.Receiving: StoreReceiving,
+	disklog.CatchingUp: StoreCatchingUp, disklog.Ready: StoreReady,
+}
+
 // StoreStatus is the last report of a running member's store. A busy member reports once a second.
 type StoreStatus struct {
 	Name, Address string
-	// State is "waiting", "needs a transfer", "receiving", "catching up" or "ready".
-	State string
+	State         StoreState
 	// Empty says that the store has no data.
 	Empty bool
 	// Index counts the operations that the store has committed, and Synced those that survive a power failure.
@@ -44,7 +60,7 @@ func (s *Space) Stores(ctx context.Context, machine string) ([]StoreStatus, erro
 	var list []StoreStatus
 	for _, e := range stores {
 		list = append(list, StoreStatus{
-			Name: e.Name, Address: e.Address, State: e.State.String(), Empty: e.IsEmpty, Index: e.Index,
+			Name: e.Name, Address: e.Address, State: storeStates[e.State], Empty: e.IsEmpty, Index: e.Index,
 			Synced: e.Synced, Lag: e.Lag, Received: e.Received, Stuck: e.Stuck,
 			DiffersFrom: disklog.Disputants(&e, stores),
 		})
@@ -167,8 +183,8 @@ type AdoptOptions struct {
 // Never call it at each start: after a loss of the log, the first store would then win.
 //
 // AdoptStore waits until all [DiskConfig.Members] have reported their stores, and returns when the chosen one is ready.
-// It fails if another store may be newer, and lists all stores. It also fails if the state machine exists, so call
-// [Space.DeleteMachine] first to replace one.
+// It fails if another store may be newer, and lists all stores. Any other store with data but no mark may be newer.
+// It also fails if the state machine exists, so call [Space.DeleteMachine] first to replace one.
 //
 // Empty stores then copy the adopted one. Other stores are refused, and stay untouched: move them aside.
 func (s *Space) AdoptStore(ctx context.Context, machine, member string, o AdoptOptions) error {
@@ -222,6 +238,7 @@ func (s *Space) checkAdopter(ctx context.Context, machine string, base *disklog.
 
 // SkipOperation makes all stores of a [DiskMachine] skip an operation that stops their copies, or hangs in Apply. The
 // error of a copy names the index. SkipOperation needs no open copy, and stops the running ones: open them again.
+// Restart each program whose Apply hangs.
 //
 // It fails if a store is known to have applied the operation, and waits while a running store may still do so. A
 // stopped member that has applied it is refused at its next start.

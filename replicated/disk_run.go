@@ -46,6 +46,8 @@ type diskRun struct {
 	current  atomic.Pointer[diskCopy]
 	opened   chan *diskCopy
 	done     chan struct{}
+
+	isAbandoned atomic.Bool // OpenDiskMachine has failed beside a hung method, so the program may close the store
 }
 
 const (
@@ -95,7 +97,8 @@ func (r *diskRun) open(ctx context.Context) (*diskCopy, error) {
 	case <-r.done:
 		return nil, err
 	case <-time.After(haltTime):
-		return nil, fmt.Errorf("%w; a method of the store still runs", err)
+		r.isAbandoned.Store(true)
+		return nil, fmt.Errorf("%w; a method of the store hangs, so restart the program", err)
 	}
 }
 

@@ -135,7 +135,16 @@ func TestDiskFailedRestore(t *testing.T) {
 		wrong.onRestore = func(io.Reader) error { return wrong.Commit(c.tape.state().committed.Mark) }
 		s.wantError(s.begin("c", wrong).outcome(), "another mark")
 		s.wantRefusal("c", wrong, "another mark")
-		s.wantEqual(50, a, s.open("c", &tape{}))
+		c = s.open("c", &tape{})
+		s.wantEqual(50, a, c)
+
+		// A damaged store is no candidate for an adoption either.
+		s.stop(c)
+		wrong.edit(func(t *tapeState) { t.committed = reel{} })
+		wrong.onRestore = func(io.Reader) error { return wrong.Commit(replicated.Unmarked) }
+		s.wantError(s.begin("c", wrong).outcome(), "another mark")
+		s.must(s.operator.DeleteMachine(s.Context(), "tape"))
+		s.wantRefusal("c", wrong, "another mark")
 	})
 }
 

@@ -65,7 +65,7 @@ func (f *diskCopy) freeze(least uint64) (mark disklog.Mark, write func(io.Writer
 	if !isDonor || f.unusable() != nil {
 		return mark, nil, errors.New("its store is behind, has stopped, or has other results than another one")
 	}
-	err = required("Freeze", func() error {
+	err = f.required("Freeze", func() error {
 		write = f.run.store.Freeze()
 		return nil
 	})
@@ -183,12 +183,12 @@ func (a *applier) restore(s *snapstream.Snapshot, announced disklog.Content) (*f
 		return &failedTransfer{failure, true}, nil
 	}
 	if content != announced {
-		return nil, errors.Join(failure, a.condemn("Restore has left another mark than that of the frozen store; "+
+		return nil, errors.Join(failure, a.noteDamaged("Restore has left another mark than that of the frozen store; "+
 			"check Freeze and Restore with evensongtest.CheckDiskMachine"))
 	}
 	_, err = io.Copy(io.Discard, s) // a decoder can return before the end
 	if err != nil {
-		return nil, a.condemn("Restore has replaced the store before the end of a snapshot that then broke off; " +
+		return nil, a.noteDamaged("Restore has replaced the store before the end of a snapshot that then broke off; " +
 			"let it read until io.EOF first")
 	}
 	s.Close() // so that the donor can serve the next member

@@ -118,7 +118,9 @@ func (o *Overview) judgeApply() Finding {
 }
 
 func (o *Overview) judgeTransfers(l *Log) Finding {
-	names, texts := o.pick(func(i int) bool { return l.Stores[i].State == NeedsDonor || l.Stores[i].State == Receiving })
+	names, texts := o.pick(func(i int) bool {
+		return l.Stores[i].State == NeedsDonor || l.Stores[i].State == Receiving
+	})
 	if names == nil {
 		return Finding{}
 	}
@@ -131,7 +133,7 @@ func (o *Overview) judgeTransfers(l *Log) Finding {
 	case slices.ContainsFunc(l.Stores, func(s Store) bool { return s.State == Receiving }):
 		f.Next = "wait for the transfer, and stop no other member meanwhile"
 	default:
-		f.Next = "if no transfer begins, read that member's log, and check that it can reach the other members' Streams"
+		f.Next = "if no transfer succeeds, read that member's log, and check its disk and the other members' Streams"
 	}
 	return f
 }
@@ -155,7 +157,7 @@ func (o *Overview) judgeTrims(l *Log) Finding {
 	if len(o.Absent) > 0 {
 		shortage += "; absent: " + quoted(o.Absent)
 	}
-	const addStores = "start the missing members, and let their stores catch up. If they are gone for good, add " +
+	const addStores = "start the missing members, or follow the advice in their logs. If they are gone for good, add " +
 		"members, or call SetCopies"
 	isFull := o.LogLimit > 0 && o.LogBytes >= o.LogLimit
 	switch {
@@ -203,5 +205,5 @@ func more(count int) string {
 const BackupAdvice = "to save the state, let the program make a consistent copy of its store. " + RollbackAdvice
 
 // RollbackAdvice says how to restore the state of a disk machine.
-const RollbackAdvice = "To roll back to such a copy, delete the state machine, move the other stores aside, and call " +
-	"AdoptStore"
+const RollbackAdvice = "To roll back to such a copy, delete the state machine, put the copy at one member, only " +
+	"then move the other stores aside, and call AdoptStore"

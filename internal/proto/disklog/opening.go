@@ -16,11 +16,21 @@ type Refusal struct {
 	IsFork bool
 }
 
-// Remedies ends each refusal. Neither remedy destroys data.
-const Remedies = "to continue with the other members, move this store aside and start again. To continue with this " +
-	"store, delete the state machine, start again, and call AdoptStore"
+// ErrRefused matches each Refusal.
+var ErrRefused = errors.New("the store is refused")
 
-func (r *Refusal) Error() string { return r.Reason + "; " + Remedies }
+// Error names both remedies, and the usual one first. Neither destroys a store.
+func (r *Refusal) Error() string {
+	const adopt = "delete the state machine, start again, call AdoptStore for %s, and move the other stores aside"
+	if r.IsFork {
+		return fmt.Sprintf("%s, so it may have the only copy of acknowledged writes. To keep them, "+adopt+
+			". To continue WITHOUT them, move this store aside and start again", r.Reason, "the newest store")
+	}
+	return fmt.Sprintf("%s; to continue without its data, move this store aside and start again. To replace the "+
+		"state of all members by it, "+adopt, r.Reason, "this store")
+}
+
+func (r *Refusal) Unwrap() error { return ErrRefused }
 
 // Forked returns the refusal of a store whose operations contradict the log.
 func Forked() *Refusal {
@@ -38,7 +48,8 @@ func (l *Log) Check(c Content, forked Mark) *Refusal {
 	case c.ID == 0:
 		return &Refusal{Reason: "the store has content without a mark, but the state machine exists"}
 	case c.ID != l.Base.ID:
-		return &Refusal{Reason: "the store belongs to another state machine, or to an earlier one of this name"}
+		return &Refusal{Reason: "the state machine has begun without this store, for example by the adoption of " +
+			"another one"}
 	case c.Index > l.Head.Index:
 		return &Refusal{fmt.Sprintf("the store has %d operations, but the daemons' log ends at %d",
 			c.Index, l.Head.Index), true}
@@ -90,7 +101,7 @@ func (l *Log) Begin(members []string, random uint64) (Base, error) {
 		}
 		if len(absent) > 0 {
 			return Base{}, fmt.Errorf("the daemons' data was recovered or imported, and the members %q may have "+
-				"newer stores; start them, or follow the advice of their refusal", absent)
+				"newer stores; start them, and follow the advice of any refusal in their logs", absent)
 		}
 		return l.Base.NextEpoch(random, l.Head.Index), nil
 	}

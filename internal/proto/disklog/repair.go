@@ -33,9 +33,16 @@ func (l *Log) Adopt(name string, isForced bool, random uint64) (Base, Store, err
 			return Base{}, Store{}, err
 		}
 	}
+	copies := 0
+	for _, s := range l.Stores {
+		copies = max(copies, s.Copies)
+	}
+	if copies == 0 {
+		return Base{}, Store{}, errors.New("no running program says how many copies it needs; set Members or Copies")
+	}
 	// The index rises, so that each other store needs a transfer.
 	start := Point{Index: chosen.Index + 1, Chain: random, Version: chosen.Version}
-	return Base{Mark: Mark{random | 1, random, start}, Copies: max(chosen.Copies, 1), Adopter: chosen.Run()}, chosen, nil
+	return Base{Mark: Mark{random | 1, random, start}, Copies: copies, Adopter: chosen.Run()}, chosen, nil
 }
 
 // checkRivals returns an error if another member may have operations that the chosen store lacks.
@@ -44,8 +51,8 @@ func (l *Log) checkRivals(chosen *Store) error {
 		return fmt.Errorf("the store is empty; adopt another one, or force the adoption; %s", l.listing())
 	}
 	for _, s := range l.Stores {
-		if !chosen.covers(s.Content) {
-			return fmt.Errorf("the store of %q may be newer; adopt that one, or force the adoption; %s",
+		if s.ID != chosen.ID && !chosen.covers(s.Content) {
+			return fmt.Errorf("the store of %q may be newer; adopt that one, move it aside, or force the adoption; %s",
 				s.Name, l.listing())
 		}
 	}
@@ -61,11 +68,11 @@ func (l *Log) checkRivals(chosen *Store) error {
 	return nil
 }
 
-// covers reports whether the marks give no reason to prefer the other content. Content without a mark predates all
-// marks, and only the operator can compare two such stores.
+// covers reports whether the marks give no reason to prefer the other content. Only an operator can judge content
+// without a mark.
 func (c Content) covers(other Content) bool {
-	if other.ID == 0 {
-		return true
+	if c.ID == 0 || other.ID == 0 {
+		return other.IsEmpty
 	}
 	isSameHistory := c.ID == other.ID && c.Epoch == other.Epoch
 	return c.Point == other.Point || (isSameHistory && c.Index > other.Index)

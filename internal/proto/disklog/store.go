@@ -57,7 +57,7 @@ type Store struct {
 
 	LogBytes uint64 // the longest log that the program permits, with the free capacity of the data
 	LogSize  uint64 // bytes of the log
-	Copies   int    // for a log that has not begun
+	Copies   int    // for a log that has not begun; zero: the program only joins
 
 	Rules, Held int    // the version that the program offers, and the one that it holds back
 	Shape       uint32 // of the version and the result type. Only equal shapes have equal results

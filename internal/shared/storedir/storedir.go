@@ -33,8 +33,10 @@ type Notes struct {
 	Differs []uint32 `json:",omitempty"`
 	// Forked is the mark at which the log has contradicted the content. No snapshot may replace that content.
 	Forked string `json:",omitempty"`
-	// Unusable says why the content must not follow the log again.
-	Unusable string `json:",omitempty"`
+	// Diverged says why the content must not follow this log again.
+	Diverged string `json:",omitempty"`
+	// Damaged says why the content must not follow any log.
+	Damaged string `json:",omitempty"`
 }
 
 // Renewed returns the notes for new content of the same store.
