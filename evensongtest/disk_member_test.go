@@ -236,7 +236,7 @@ func (r *memberRun) live(rnd *rand.Rand) {
 		return
 	}
 	defer func() { _ = s.Close() }()
-	before := r.x.visibleNow()
+	before := r.x.floor()
 	calls, err := r.openMachine(s)
 	if err != nil {
 		r.noteStop(err)
@@ -244,9 +244,9 @@ func (r *memberRun) live(rnd *rand.Rand) {
 	}
 	r.check(func() {
 		r.isOpen = true
-		if !r.x.includes(r.committed.last) || r.synced.last.count < min(before, r.x.visible) {
+		if !r.x.includes(r.committed.last) || r.synced.last.count < before() {
 			r.x.violate("NEWEST", "%s opens with the store %q, which has synced %d of %d operations",
-				r.name, r.committed.mark, r.synced.last.count, before)
+				r.name, r.committed.mark, r.synced.last.count, before())
 		}
 	})
 	var load sync.WaitGroup
@@ -352,14 +352,14 @@ func (r *memberRun) readLatest(calls diskCalls, _ *rand.Rand) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, callTime)
 	defer cancel()
-	before := x.visibleNow()
+	before := x.floor()
 	if calls.object.Latest(ctx) != nil {
 		return
 	}
 	r.check(func() {
 		r.reads++
-		if !x.includes(r.committed.last) || r.committed.last.count < min(before, x.visible) {
-			x.violate("LATEST", "%s reads %d operations, but a store had %d", r.name, r.committed.last.count, before)
+		if !x.includes(r.committed.last) || r.committed.last.count < before() {
+			x.violate("LATEST", "%s reads %d operations, but a store had %d", r.name, r.committed.last.count, before())
 		}
 	})
 }

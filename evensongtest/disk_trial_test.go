@@ -58,6 +58,7 @@ type diskTrial struct {
 	lastID  uint64
 	visible int           // the most operations that a store has committed
 	shown   chan struct{} // closed when that number rises
+	cuts    []int         // the lengths to which the operator has truncated the history
 
 	id      uint64  // of the state machine; zero: it has not begun
 	offset  int     // from the count of an operation to its index, which an adoption raises
@@ -222,6 +223,7 @@ func (x *diskTrial) begin(l *ledger, mark disklog.Mark) {
 func (x *diskTrial) truncate(count int) {
 	x.history = x.history[:min(count+1, len(x.history))]
 	x.visible = min(x.visible, count)
+	x.cuts = append(x.cuts, count)
 	for _, v := range x.volumes {
 		v.highest[x.id] = min(v.highest[x.id], uint64(count+x.offset))
 	}
@@ -245,6 +247,15 @@ func (x *diskTrial) visibleNow() int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.visible
+}
+
+// floor returns a function for the number of operations that are visible at this call, without those that the operator
+// gives up later. That function needs the mutex.
+func (x *diskTrial) floor() func() int {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	visible, earlier := x.visible, len(x.cuts)
+	return func() int { return slices.Min(append([]int{visible}, x.cuts[earlier:]...)) }
 }
 
 // observe checks the log after each update of a daemon's data.
