@@ -151,12 +151,12 @@ func TestTransfer(t *testing.T) {
 	d.start()
 	first, begin := awaitLine("a store begins to receive a snapshot", 2)
 	last, end := awaitLine("a store has received a snapshot", 2)
-	d.startAndWait()
 	isOver.Store(true)
 	err := <-ended
 	if !errors.Is(err, errOver) {
 		t.Fatal(err)
 	}
+	d.startAndWait()
 	logs, transfers := float64(last-first)*rowBytes/logBytes, d.transfers()-before
 	t.Logf("%d transfer of %v, during which %.1f times LogBytes was written; none of %d writes has failed",
 		transfers, end.Sub(begin).Round(time.Millisecond), logs, written.Load())
