@@ -48,14 +48,16 @@ type diskCopy struct {
 	notes                               storedir.Notes
 
 	// mu guards these fields.
-	log       disklog.Log
-	own       disklog.Store // the next report
-	results   disklog.Results
-	importing bool // an import writes the log
-	hasHung   bool // own.Stuck has been set during the open transaction
+	log           disklog.Log
+	own           disklog.Store // the next report
+	results       disklog.Results
+	importing     bool // an import writes the log
+	hasHung       bool // own.Stuck has been set during the open transaction
+	hangsInCommit bool
 
 	waiting    atomic.Pointer[error]               // why the store is not ready
 	inApply    atomic.Uint64                       // index of the operation in Apply; zero: none
+	commits    atomic.Uint64                       // rises before and after Commit, so it is odd during one
 	snapshot   atomic.Pointer[snapstream.Snapshot] // that the store receives
 	wasRefused atomic.Bool                         // the daemons have refused an operation for lack of capacity
 	logged     map[problemKind]loggedProblem       // the last lines. The lock of the space guards it
@@ -174,6 +176,8 @@ func (f *diskCopy) resumeStore() (disklog.Content, error) {
 }
 
 func (f *diskCopy) commitStore(m disklog.Mark) error {
+	f.commits.Add(1)
+	defer f.commits.Add(1)
 	return f.required("Commit", func() error { return f.run.store.Commit(m.String()) })
 }
 
@@ -259,6 +263,8 @@ func (f *diskCopy) whyWaiting() (reason error) {
 		switch {
 		case f.own.Stuck != 0:
 			reason = fmt.Errorf("operation %d hangs in Apply; %s", f.own.Stuck, skipAdvice)
+		case f.hangsInCommit:
+			reason = errors.New("it hangs in Commit; check its disk, and its locks")
 		case f.own.State == disklog.CatchingUp:
 			reason = usualWait("it is catching up")
 		case f.own.State != disklog.Ready:

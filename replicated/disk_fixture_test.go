@@ -46,10 +46,10 @@ type tapeState struct {
 	writes, restores  int
 	version, inForce  int
 
-	bias      int                   // added to results
-	onApply   func(row) error       // these run without the lock
-	onSync    func()                //
-	onRestore func(io.Reader) error // replaces Restore
+	bias             int                   // added to results
+	onApply          func(row) error       // these run without the lock
+	onSync, onCommit func()                //
+	onRestore        func(io.Reader) error // replaces Restore
 }
 
 func tapeOf(r reel) *tape { return &tape{tapeState: tapeState{committed: r, synced: r}} }
@@ -85,6 +85,9 @@ func (p *tape) Apply(at replicated.Moment, r row) (place int, err error) {
 }
 
 func (p *tape) Commit(mark string) error {
+	if hook := p.state().onCommit; hook != nil {
+		hook()
+	}
 	p.edit(func(s *tapeState) {
 		s.committed, s.open = reel{mark, append(s.committed.Texts, s.open...)}, nil
 		s.writes++

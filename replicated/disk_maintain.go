@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// hangTime in one call of Apply makes the store unready, and names the operation.
+	// hangTime in one call of Apply or Commit makes the store unready.
 	hangTime = 10 * time.Second
 	// progressInterval is the time between two lines about a transfer, or about one problem.
 	progressInterval = 10 * time.Second
@@ -30,11 +30,24 @@ type maintainer struct {
 	isDue      bool   // diskPause has passed since the last round that was due
 	endSession func() // nil: the copy is suspended, and keeps no session
 
-	measuredAt uint64    // size of the log at the last measurement of the capacity
-	fullAt     uint64    // version of the base if the log was full in the last due round
-	inApplyAt  uint64    // the operation in Apply,
-	applySince time.Time // and since when it has been there
-	informedAt time.Time // of the last line about a transfer
+	measuredAt    uint64 // size of the log at the last measurement of the capacity
+	fullAt        uint64 // version of the base if the log was full in the last due round
+	apply, commit stall
+	informedAt    time.Time // of the last line about a transfer
+}
+
+// A stall notices that a number stays the same.
+type stall struct {
+	value uint64
+	since time.Time
+}
+
+// lasts reports whether the number has had a value for hangTime.
+func (s *stall) lasts(value uint64) bool {
+	if value != s.value {
+		s.value, s.since = value, time.Now()
+	}
+	return time.Since(s.since) >= hangTime
 }
 
 func (f *diskCopy) maintain() error {
@@ -100,14 +113,12 @@ func (f *diskCopy) removeEntry() {
 	f.space.insist(nil, []update.Write{f.entry(update.WriteDelete, key, nil)})
 }
 
-// watchStore notices an Apply that hangs, and notes the progress of a transfer.
+// watchStore notices an Apply or a Commit that hangs, and notes the progress of a transfer.
 func (m *maintainer) watchStore() {
-	if index := m.inApply.Load(); index != m.inApplyAt {
-		m.inApplyAt, m.applySince = index, time.Now()
-	}
 	var stuck, received uint64
-	if time.Since(m.applySince) >= hangTime {
-		stuck = m.inApplyAt
+	index, commits := m.inApply.Load(), m.commits.Load()
+	if m.apply.lasts(index) {
+		stuck = index
 	}
 	s := m.snapshot.Load()
 	switch {
@@ -127,6 +138,7 @@ func (m *maintainer) watchStore() {
 	}
 	m.own.Stuck, m.own.Received = stuck, received
 	m.hasHung = m.hasHung || stuck != 0
+	m.hangsInCommit = m.commit.lasts(commits) && commits%2 == 1
 }
 
 // measure adapts the limit of the log to the free capacity of the data. Small logs in ample data cost no requests.

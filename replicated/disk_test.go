@@ -164,6 +164,20 @@ func TestDiskFaultStopsOneCopy(t *testing.T) {
 	})
 }
 
+func TestDiskHungCommit(t *testing.T) {
+	inStudio(t, daemon.Config{}, func(s *studio) {
+		a, b, c := s.openAll()
+		release := make(chan struct{})
+		c.tape.edit(func(t *tapeState) { t.onCommit = func() { <-release } })
+		s.write(a, 50)
+		time.Sleep(10 * time.Second)
+		s.wantProblem("hangs in Commit")
+		close(release)
+		s.wantEqual(50, a, b, c)
+		s.wantProblem("!hangs")
+	})
+}
+
 func TestDiskSkipsOperation(t *testing.T) {
 	inStudio(t, daemon.Config{}, func(s *studio) {
 		ctx, release := s.Context(), make(chan struct{})
