@@ -276,7 +276,9 @@ func (m *maintainer) trim() {
 	var writes []update.Write
 	m.view(func() {
 		l := &m.log
-		base, position, ok := l.Trim(m.results.Compared(l.StoresWith(m.own)), m.logLimit())
+		own := m.own
+		own.Synced = min(own.Synced, l.Store(own.ID).Synced) // the others must see that enough stores have the base
+		base, position, ok := l.Trim(m.results.Compared(l.StoresWith(own)), m.logLimit())
 		if ok && m.own.Follows() { // a store that waits compares no results
 			cut := m.entry(update.WriteTrim, update.PositionKey(0), nil)
 			cut.End = update.PositionKey(position + 1)

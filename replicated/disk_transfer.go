@@ -99,12 +99,16 @@ func (a *applier) transfer(least uint64) error {
 	defer a.freezing.unlock()
 	a.syncing.lock()
 	defer a.syncing.unlock()
+	began := time.Now()
 	for pause := diskPause; ; {
 		failure, err := a.tryDonors(least)
 		if failure == nil || err != nil {
 			return err
 		}
 		a.change(func() { a.own.State = disklog.NeedsDonor })
+		if time.Since(began) < diskPause && !failure.hasRestored { // members that start together need a moment
+			failure.error = usualWait(failure.Error())
+		}
 		a.wait(failure.error)
 		moved := a.moves()
 		if failure.hasRestored {
