@@ -148,11 +148,15 @@ func (x *diskTrial) recoverData(m []*diskMember) {
 	x.partition(nil)
 	x.recoverFrom(m[0].name)
 	x.awaitStop("NEWEST", m[0], "replaced the data")
+	head := x.keptBy(m[0].daemon)
+	isBehind := false // a program at another daemon can receive that daemon's last bytes when the network heals
+	x.locked(func() { isBehind = m[0].count() <= head })
 	m[0].onlyJoins = x.rnd.IntN(2) == 0
-	x.startWaiting(m[0])
+	if isBehind {
+		x.startWaiting(m[0])
+	}
 	m[0].onlyJoins = false
 	var ahead []*diskMember
-	head := x.keptBy(m[0].daemon)
 	x.locked(func() {
 		ahead = slices.DeleteFunc(slices.Clone(m), func(m *diskMember) bool { return m.count() <= head })
 		if len(ahead) == 0 {
