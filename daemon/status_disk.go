@@ -27,8 +27,9 @@ func (d *Daemon) addDiskMachines(s *Status, data *api.DataState) {
 		m := DiskMachine{Space: o.Space, Name: o.Name, Absent: o.Absent, LogBytes: o.LogBytes, LogLimit: o.LogLimit}
 		for _, x := range o.Stores {
 			m.Stores = append(m.Stores, replicated.StoreStatus{
-				Name: x.Name, Address: x.Address, State: replicated.StoreState(x.State), Empty: x.Empty, Index: x.Index, Synced: x.Synced,
-				Lag: x.Lag, Received: x.Received, Stuck: x.Hung, DiffersFrom: x.DiffersFrom,
+				Name: x.Name, Address: x.Address, State: replicated.StoreState(x.State), Empty: x.Empty,
+				Index: x.Index, Synced: x.Synced, Lag: x.Lag, Received: x.Received, Stuck: x.Hung,
+				DiffersFrom: x.DiffersFrom,
 			})
 		}
 		s.DiskMachines = append(s.DiskMachines, m)
