@@ -261,9 +261,10 @@ func TestFaultyStoresAreVisible(t *testing.T) {
 func TestBackupsWarnOfDiskMachine(t *testing.T) {
 	eachKindOfDaemon(t, func(s *stores) {
 		ctx, d := s.t.Context(), s.members["a"]
-		s.open("b", &markStore{})
-		s.open("c", &markStore{})
+		b, c := s.open("b", &markStore{}), s.open("c", &markStore{})
 		must(s.open("a", &markStore{})().Do(ctx, "x"))
+		b() // an opening under way would outlast the import and the deletion
+		c()
 		space := s.space("a")
 		must(space.Counter("n").Add(ctx, 1))
 		wantWarning := func(err error) {

@@ -316,7 +316,9 @@ func hasVersion(machine, key string, version uint64) update.Check {
 
 // sameBase is the condition that the log and its base have not changed.
 func sameBase(machine string, l *disklog.Log) []update.Check {
-	return []update.Check{hasVersion(machine, update.BornKey, l.Born), hasVersion(machine, update.BaseKey, l.BaseVersion)}
+	return []update.Check{
+		hasVersion(machine, update.BornKey, l.Born), hasVersion(machine, update.BaseKey, l.BaseVersion),
+	}
 }
 
 // unchanged is sameBase, and also demands the same entries of the stores.

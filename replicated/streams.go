@@ -24,7 +24,7 @@ func ListenTCP(address, advertise string) (Streams, error) {
 	if advertise != "" {
 		host, port, err := net.SplitHostPort(advertise)
 		if err != nil || host == "" || port == "" {
-			return nil, fmt.Errorf("listen at %q: the advertised address %q needs the form HOST:PORT", address, advertise)
+			return nil, fmt.Errorf("the advertised address %q needs the form HOST:PORT", advertise)
 		}
 	}
 	l, err := net.Listen("tcp", address)

@@ -112,7 +112,8 @@ func TestOutvoters(t *testing.T) {
 		"all differ":  {[]Store{ready(1, 1, 2, 3), ready(2, 1, 3), ready(3, 1)}, 3, 0},
 		"two and two": {[]Store{ready(1, 1, 3, 4), ready(2, 1, 3, 4), ready(3, 1), ready(4, 1)}, 0, 0},
 	} {
-		outvoted := slices.DeleteFunc(slices.Clone(x.stores), func(s Store) bool { return Outvoters(&s, x.stores) == nil })
+		stays := func(s Store) bool { return Outvoters(&s, x.stores) == nil }
+		outvoted := slices.DeleteFunc(slices.Clone(x.stores), stays)
 		donors := Donors(&Base{Mark: Mark{ID: 7}}, x.stores, 1)
 		if len(outvoted) != x.outvoted || len(donors) != x.donors {
 			t.Errorf("%s: %d outvoted stores, and %d donors", name, len(outvoted), len(donors))
@@ -155,6 +156,7 @@ func TestUnlistedMembersMayBeNewer(t *testing.T) {
 		for _, l := range []*Log{recovered, lost} {
 			s := ready(1, 10)
 			s.Checked, s.Members = l.Incarnation(), members
+			s.Copies = 1
 			l.Stores = []Store{s}
 		}
 		_, beginError := recovered.Begin(nil, 3)
