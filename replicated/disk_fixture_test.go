@@ -268,6 +268,13 @@ func (s *studio) stop(players ...*player) {
 	for _, p := range players {
 		s.must(p.Close())
 	}
+	time.Sleep(100 * time.Millisecond) // the entries go in the background
+}
+
+// hang returns a call that blocks until release. A failed test releases it too, because closing a space waits for it.
+func (s *studio) hang() (block, release func()) {
+	ctx, cancel := context.WithCancel(s.Context())
+	return func() { <-ctx.Done() }, cancel
 }
 
 // write performs operations of 200 bytes, so that 20 of them fill the log.

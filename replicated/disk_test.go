@@ -19,8 +19,8 @@ func TestDiskLogWaitsForCopies(t *testing.T) {
 	inStudio(t, daemon.Config{}, func(s *studio) {
 		a, b, c := s.openAll()
 		s.stop(c)
-		release := make(chan struct{})
-		b.tape.edit(func(t *tapeState) { t.onSync = func() { <-release } })
+		block, release := s.hang()
+		b.tape.edit(func(t *tapeState) { t.onSync = block })
 		var err error
 		n := -1
 		for ; err == nil && n < 100; n++ {
@@ -34,7 +34,7 @@ func TestDiskLogWaitsForCopies(t *testing.T) {
 		s.must(a.SetCopies(s.Context(), 1))
 		s.write(a, 50)
 		s.wantProblem("!the log is full")
-		close(release)
+		release()
 		s.wantEqual(n+50, a, b)
 	})
 }
@@ -167,12 +167,12 @@ func TestDiskFaultStopsOneCopy(t *testing.T) {
 func TestDiskHungCommit(t *testing.T) {
 	inStudio(t, daemon.Config{}, func(s *studio) {
 		a, b, c := s.openAll()
-		release := make(chan struct{})
-		c.tape.edit(func(t *tapeState) { t.onCommit = func() { <-release } })
+		block, release := s.hang()
+		c.tape.edit(func(t *tapeState) { t.onCommit = block })
 		s.write(a, 50)
 		time.Sleep(10 * time.Second)
 		s.wantProblem("hangs in Commit")
-		close(release)
+		release()
 		s.wantEqual(50, a, b, c)
 		s.wantProblem("!hangs")
 	})
@@ -180,10 +180,11 @@ func TestDiskHungCommit(t *testing.T) {
 
 func TestDiskSkipsOperation(t *testing.T) {
 	inStudio(t, daemon.Config{}, func(s *studio) {
-		ctx, release := s.Context(), make(chan struct{})
+		ctx := s.Context()
+		block, release := s.hang()
 		a, b, c := s.openAll()
 		s.write(a, 2)
-		for p, fault := range map[*player]func(){a: func() { panic("bad") }, b: func() { <-release }} {
+		for p, fault := range map[*player]func(){a: func() { panic("bad") }, b: block} {
 			p.tape.edit(func(t *tapeState) {
 				t.onApply = func(r row) error {
 					if r.Text == "poison" {
@@ -206,7 +207,7 @@ func TestDiskSkipsOperation(t *testing.T) {
 		s.wantError(s.operator.SkipOperation(ctx, "tape", 3), "a store has applied it")
 		s.stop(c)
 		s.must(s.operator.SkipOperation(ctx, "tape", 3))
-		close(release)
+		release()
 		<-b.Done()
 		a, b = s.open("a", a.tape), s.open("b", b.tape)
 		s.write(a, 1)
