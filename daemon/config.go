@@ -44,6 +44,9 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	if err != nil {
 		return h, nil, err
 	}
+	if cfg.Streams != nil {
+		h.Streams.Listener, h.Streams.Dial = cfg.Streams, cfg.Streams.Dial
+	}
 	setup.LogWarnings(h.Logger, c)
 	problem, isUnsealed := c.Unsealed()
 	if isUnsealed && cfg.Logger == nil { // an unset variable for the key must not go unnoticed
@@ -136,12 +139,14 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		c.Primary = config.PrimaryMajority
 		c.VoterNames = slices.Clone(cfg.Voters)
 	}
-	err := errors.Join(cfg.admission(&c), cfg.encryption(&c), cfg.peers(&c))
+	err := errors.Join(cfg.admission(&c), cfg.encryption(&c), cfg.peers(&c), cfg.peering(&c))
 	if err != nil {
 		return nil, err
 	}
 	c, err = config.Embed(c, []config.Field{
 		{Name: "Name", Flag: "name", Value: cfg.Name},
+		{Name: "Transport", Flag: "transport", Value: cfg.Transport},
+		{Name: "Advertise", Flag: "advertise", Value: cfg.Advertise},
 		{Name: "PlainRing", Flag: "accelerated-ring", Value: strconv.FormatBool(!cfg.PlainRing)},
 		{Name: "Join", Flag: "join", Value: cfg.Join},
 		{Name: "DataLimit", Flag: "data-limit", Value: cfg.DataLimit},

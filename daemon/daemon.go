@@ -18,7 +18,8 @@
 //
 // Package replicated describes the maps, locks, leader election and state machines of the space s. [Daemon.Dial] opens
 // a session for groups and messages. Embedded daemons and those of "evensong serve" can form one cluster. Members talk
-// over UDP, by default at port 4803.
+// over UDP, by default at port 4803. [Config.Transport] selects TCP, [Config.PeerTLS] adds mutual TLS, and
+// [Config.Streams] lets them use your program's own connections.
 //
 // # Operating
 //
@@ -49,7 +50,7 @@
 //     know your program's share, and full data can take all of that memory, so set [Config.DataLimit].
 //     In a container, set GOMEMLIMIT, because only "evensong serve" does that by itself.
 //   - By default anyone who can reach [Config.Bind] and knows the cluster's name can join the cluster, and read and
-//     forge messages and data. See [Config.ClusterKey].
+//     forge messages and data. See [Config.ClusterKey] and [Config.PeerTLS].
 package daemon
 
 import (
@@ -76,7 +77,7 @@ var (
 	ErrBind = host.ErrBind
 )
 
-// DefaultPort is the default UDP port between daemons and the default TCP port for clients.
+// DefaultPort is the default port between daemons, and the default TCP port for clients.
 const DefaultPort = config.DefaultPort
 
 // Config describes a daemon. The zero value is a daemon on all addresses, without peers and without clients.
@@ -90,10 +91,10 @@ type Config struct {
 	// while all are stopped. It may be empty. Installations whose members have equal names need different cluster names
 	// or keys.
 	Cluster string
-	// Bind is the UDP address at which the other daemons reach this one. The zero value means all IPv4 and IPv6
+	// Bind is the address at which the other daemons reach this one. The zero value means all IPv4 and IPv6
 	// addresses at DefaultPort. Port 0 selects a free port, for tests: see Daemon.Addr.
 	Bind netip.AddrPort
-	// Peers are the UDP addresses of other daemons. This daemon's own address may be in the list. One running peer is
+	// Peers are the addresses of other daemons. This daemon's own address may be in the list. One running peer is
 	// enough to find the rest of the cluster.
 	Peers []netip.AddrPort
 	// PeerHosts are more peers, each as "host" or "host:port", with a host name or an IP address. A host name can stand
@@ -101,6 +102,29 @@ type Config struct {
 	// serves its clients. The daemon repeats the lookup every 10 s while it is alone, and otherwise every minute. It
 	// logs names that it cannot find.
 	PeerHosts []string
+
+	// Transport says how the daemons reach each other: "udp" or "tcp". Empty means "udp", or "tcp" with Streams. On TCP,
+	// each daemon must be able to dial each other one. To switch a running cluster, restart one daemon after the other
+	// with "both", and then again with the new value. There is no automatic fallback.
+	Transport string
+	// Advertise is the address at which the other daemons dial this one over TCP. Set it behind a proxy or NAT. The zero
+	// value means Bind, or the Addr of Streams. If that stands for all addresses, it means the local address of each
+	// connection.
+	Advertise netip.AddrPort
+	// Streams, if not nil, replaces the daemon's TCP port, so that the ring can share your program's port, or use its
+	// TLS or tunnel. Dial gets IP addresses with ports, and must return when its context ends. A tunnel without such
+	// addresses can invent them, for example in fd00::/8. Each connection begins with the byte 0xE5, with which neither
+	// HTTP nor TLS begins. Plain *net.TCPConn connections take the least CPU time. If a tunnel multiplexes the
+	// connections with other calls, these delay the whole ring.
+	//
+	// The daemon closes Streams when it ends, and Start does if it fails. So another Start needs new Streams.
+	Streams Streams
+	// PeerTLS enables mutual TLS 1.3 between daemons, which needs Transport "tcp" or "both". Set three of its fields:
+	// Certificates or GetCertificate for this daemon's certificate, RootCAs for the authorities of all daemons, and
+	// ServerName for a DNS name or URI. Every daemon's certificate must have exactly that alternative name, and the key
+	// usages serverAuth and clientAuth. Each holder of such a certificate can join the cluster. Names are never compared
+	// with addresses. VerifyConnection and VerifyPeerCertificate can refuse further peers.
+	PeerTLS *tls.Config
 
 	// Voters are the names of all daemons of the cluster, including this one. All daemons must have the same list.
 	//
@@ -248,7 +272,12 @@ type Daemon struct {
 //
 // Call Close when you are done. If ctx ends, the daemon stops as with [Daemon.Close]. It then also waits for the locks
 // and leaders of this process that use it through a socket. Call Close in this case, too.
-func Start(ctx context.Context, cfg Config) (*Daemon, error) {
+func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
+	defer func() {
+		if err != nil && cfg.Streams != nil {
+			_ = cfg.Streams.Close()
+		}
+	}()
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -280,7 +309,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 // Name returns the daemon's name, as [Config.Voters] spells it.
 func (d *Daemon) Name() string { return d.host.Control().LongName(d.name) }
 
-// Addr returns the UDP address for other daemons, with the port in use.
+// Addr returns the address at which the daemon listens for the others, with the port in use.
 func (d *Daemon) Addr() netip.AddrPort { return d.host.Addr() }
 
 // ListenAddrs returns the TCP addresses for clients, with the ports in use, in the order of [Config.Listen].

@@ -23,9 +23,9 @@ type file struct {
 // the same listeners for clients and the same socket for operators as with "evensong serve".
 //
 // In the result, you may set the fields for which the file has no settings: Name, Bind, Listen, Unix, MaxSessions,
-// SessionBytes, StateDir, MaxProcs and Logger. Set Name if this machine has several daemons of the file. By default,
-// Start finds the daemon by the host name and the addresses of the machine. If that depends on DNS, Start waits for
-// an answer that fits.
+// SessionBytes, StateDir, MaxProcs, Logger and Streams. Set Name if this machine has several daemons of the file. By
+// default, Start finds the daemon by the host name and the addresses of the machine. If that depends on DNS, Start waits
+// for an answer that fits.
 //
 // The settings of the file for the log and for the user of the process have no effect. Environment variables have none
 // either.
@@ -48,11 +48,15 @@ func (cfg *Config) located(ctx context.Context) (*config.Config, int, error) {
 	rest := *cfg
 	rest.Name, rest.Bind, rest.Listen, rest.Unix, rest.StateDir = "", Config{}.Bind, nil, nil, ""
 	rest.MaxSessions, rest.SessionBytes, rest.MaxProcs, rest.Logger, rest.file = 0, 0, 0, nil, nil
+	rest.Streams = nil
 	if !reflect.DeepEqual(rest, Config{}) {
 		return nil, 0, errors.New("a field is set that belongs in the configuration file; see Load")
 	}
 	c := cfg.file.config
 	cfg.local(&c)
+	if err := cfg.peering(&c); err != nil {
+		return nil, 0, err
+	}
 	c, self, err := setup.Locate(ctx, c, cfg.logger())
 	return &c, self.Index, err
 }
@@ -61,5 +65,5 @@ func (cfg *Config) located(ctx context.Context) (*config.Config, int, error) {
 func (cfg *Config) reread() (config.Config, error) {
 	c, err := cfg.file.reread()
 	cfg.local(&c)
-	return c, err
+	return c, errors.Join(err, cfg.peering(&c))
 }

@@ -138,7 +138,7 @@ func (c *client) handshake(h *host.Host) error {
 // all connections.
 func (s *server) accept(forGRPC, forJSON *queue) {
 	// The other half of the file descriptors remains for native clients and the disk.
-	slots := make(chan struct{}, max(host.SessionLimit(0, false)/2, 1))
+	slots := make(chan struct{}, max(host.SessionLimit(0, false, false)/2, 1))
 	var all sync.WaitGroup
 	for i := range s.Listeners {
 		all.Go(func() { s.acceptAt(&s.Listeners[i], slots, forGRPC, forJSON) })

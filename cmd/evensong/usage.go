@@ -47,7 +47,8 @@ var (
 	}
 	daemonFlagGroups = []flagGroup{
 		{"Daemon and cluster", strings.Fields("name cluster peer primary-rule state-dir user group")},
-		{"Traffic between daemons", strings.Fields("bind cluster-key-file packet-bytes datagram-path")},
+		{"Traffic between daemons", strings.Fields("bind transport advertise cluster-key-file peer-ca " +
+			"peer-certificate peer-key peer-name packet-bytes datagram-path")},
 		{"Ring", strings.Fields("token-timeout fast-exclusion timer-profile lookup-timeout accelerated-ring window " +
 			"personal-window accelerated-window")},
 		{"Replicated data", strings.Fields("data-voters join data-durability data-limit etcd-listen etcd-advertise " +

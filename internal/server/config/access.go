@@ -139,18 +139,22 @@ func (c Config) withFiles(err error) (Config, error) {
 	a, accessErr := LoadAccess(&c)
 	k, keysErr := LoadKeys(&c)
 	certificate, tlsErr := LoadTLS(&c, time.Now())
-	for _, e := range []error{accessErr, keysErr, tlsErr} {
+	peerCertificate, peerErr := LoadPeerTLS(&c, time.Now())
+	for _, e := range []error{accessErr, keysErr, tlsErr, peerErr} {
 		if more, ok := errors.AsType[Problems](e); ok {
 			problems = append(problems, more...)
 		}
 	}
-	if err != nil || accessErr != nil || keysErr != nil || tlsErr != nil {
+	if errors.Join(err, accessErr, keysErr, tlsErr, peerErr) != nil {
 		return c, problems
 	}
 	c.Access, c.Keys, c.Certificate = a, k, certificate
 	c.Warnings = append(slices.Clip(c.Warnings), a.Warnings...)
-	if certificate != nil {
-		c.Warnings = append(c.Warnings, certificate.Warnings...)
+	c.Peering.Certificate = peerCertificate
+	for _, loaded := range []*Certificate{certificate, peerCertificate} {
+		if loaded != nil {
+			c.Warnings = append(c.Warnings, loaded.Warnings...)
+		}
 	}
 	c.found(&c.Auth.NetworksFile, "AccessIPFile", a.NetworksFile)
 	c.found(&c.Auth.PasswordsFile, "AccessPasswordFile", a.PasswordsFile)
@@ -163,7 +167,10 @@ func (c *Config) Files() (out []string) {
 	if c.FromFile() {
 		out = append(out, c.Source)
 	}
-	for _, path := range []string{c.Local.KeyFile, c.TLS.CertFile, c.TLS.KeyFile, c.TLS.ClientCAFile, c.Auth.NetworksFile, c.Auth.PasswordsFile, c.Auth.RulesFile} {
+	for _, path := range []string{
+		c.Local.KeyFile, c.Peering.CAFile, c.Peering.CertFile, c.Peering.KeyFile,
+		c.TLS.CertFile, c.TLS.KeyFile, c.TLS.ClientCAFile, c.Auth.NetworksFile, c.Auth.PasswordsFile, c.Auth.RulesFile,
+	} {
 		if path != "" {
 			out = append(out, path)
 		}

@@ -67,7 +67,7 @@ func Changes(now, next *Config, name string) []Change {
 			text += " (" + v.Origin.String() + ")"
 		}
 		// Only a restart begins or ends encryption. Daemons that encrypt cannot understand daemons that do not.
-		sealing := v.Key == keyFileKey && (v.Value == "") != (before[v.Key] == "")
+		sealing := (v.Key == keyFileKey || v.Key == "PeerCA") && (v.Value == "") != (before[v.Key] == "")
 		s, _ := settingOf(v.Key)
 		out = append(out, Change{v.Key, text, sealing || s.restart()})
 	}

@@ -28,12 +28,20 @@ func (c *Config) Unsealed() (p Problem, ok bool) {
 			beyond++
 		}
 	}
-	if beyond < 2 || c.Local.KeyFile != "" || c.Keys != nil {
+	isOnlyTCP := c.Peering.Mode() == TransportTCP
+	if beyond < 2 || c.HasKey() || (isOnlyTCP && c.Peering.HasTLS()) {
 		return p, false
 	}
-	return Problem{Severity: Warning, Text: "the daemons have no cluster key: other machines on the network can read and forge their traffic",
-		Hint: advice.CreateKey.For(c.Reader)}, true
+	text := "the daemons have no cluster key: other machines on the network can read and forge their traffic"
+	if isOnlyTCP && c.Peering.HasOwnStreams {
+		text = "the daemons have no cluster key: only the program's Streams can keep others from reading and forging " +
+			"their traffic"
+	}
+	return Problem{Severity: Warning, Text: text, Hint: advice.CreateKey.For(c.Reader)}, true
 }
+
+// HasKey reports whether the daemon seals its datagrams.
+func (c *Config) HasKey() bool { return c.Local.KeyFile != "" || c.Keys != nil }
 
 // LoadKeys reads the keys with which daemons encrypt their traffic. It returns nil without ClusterKeyFile, and does not
 // change c. The error is Problems, all at once. None of them repeats the content of the file.

@@ -66,6 +66,7 @@ type Config struct {
 	Log      Log
 	Auth     Auth
 	TLS      TLS
+	Peering  Peering
 	Admin    Admin
 	Etcd     Etcd
 

@@ -40,13 +40,13 @@ func ChainExpiry(pair *tls.Certificate) (first Expiry) {
 }
 
 // bundleExpiry returns the last end among the authorities of clients, because a bundle often keeps a replaced one.
-func bundleExpiry(data []byte) Expiry {
+func bundleExpiry(data []byte, p purpose) Expiry {
 	list, _ := readBundle("", data)
 	if len(list) == 0 {
 		return Expiry{}
 	}
 	byEnd := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
-	return expiryOf("client authority", slices.MaxFunc(list, byEnd))
+	return expiryOf(p.other+" authority", slices.MaxFunc(list, byEnd))
 }
 
 // ClientExpiry returns the end of TLSClientCA. It is zero for a program's x509.CertPool, which does not show its dates.
@@ -58,7 +58,7 @@ func (c *Certificate) ClientExpiry() Expiry {
 }
 
 // problems warns of an authority that has expired, or will soon.
-func (e Expiry) problems(file string, now time.Time) Problems {
+func (e Expiry) problems(file string, p purpose, now time.Time) Problems {
 	if e.At.IsZero() || !now.Add(ExpirySoon).After(e.At) {
 		return nil
 	}
@@ -67,5 +67,5 @@ func (e Expiry) problems(file string, now time.Time) Problems {
 		verb = "expired"
 	}
 	text := fmt.Sprintf("the certificate of the %s %s on %s", e.Authority, verb, e.At.UTC().Format("2006-01-02 15:04"))
-	return Problems{{File: file, Severity: Warning, Text: text, Hint: "renew it, or clients cannot connect"}}
+	return Problems{{File: file, Severity: Warning, Text: text, Hint: "renew it, or " + p.others + " cannot connect"}}
 }

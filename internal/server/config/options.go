@@ -201,7 +201,7 @@ func assemble(c Config, lookup func(s *Setting, list bool) ([]string, Origin),
 		}
 	}
 	problems = append(problems, c.adminProblems()...)
-	for _, p := range c.etcdProblems() { // only here, because flags may complete the file
+	for _, p := range slices.Concat(c.etcdProblems(), c.peeringProblems()) { // only here, because flags may complete the file
 		p.File = c.lastOrigin(p.keys)
 		problems = append(problems, p.Problem)
 	}

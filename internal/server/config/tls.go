@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/server/streams"
 )
 
 // TLS has the settings for clients that connect over TCP with TLS. It concerns this daemon only.
@@ -83,6 +84,8 @@ type Certificate struct {
 	Warnings []Problem
 	// Skipped are the warnings about parts of the files that the daemon cannot read.
 	Skipped Problems
+	// Trust is the mutual TLS between daemons. It is nil in the certificate for clients.
+	Trust *streams.Trust
 
 	clientExpiry Expiry
 }
@@ -102,6 +105,22 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 	if t.CertFile == "" || t.KeyFile == "" {
 		return nil, nil
 	}
+	return c.loadCertificate(t, forClients, now)
+}
+
+// A purpose has the words for the messages about a set of files.
+type purpose struct {
+	certKey, keyKey, caKey string // the settings
+	other, others          string // the other ends of the connections
+}
+
+var (
+	forClients = purpose{"TLSCertificate", "TLSKey", "TLSClientCA", "client", "clients"}
+	forPeers   = purpose{"PeerCertificate", "PeerKey", "PeerCA", "peer", "other daemons"}
+)
+
+// loadCertificate reads and checks the files in t.
+func (c *Config) loadCertificate(t *TLS, p purpose, now time.Time) (*Certificate, error) {
 	var problems Problems
 	read := func(key, file string) []byte {
 		data, err := readAccessFile(file)
@@ -117,28 +136,28 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 		}
 		return data
 	}
-	cert, key := read("TLSCertificate", t.CertFile), read("TLSKey", t.KeyFile)
+	cert, key := read(p.certKey, t.CertFile), read(p.keyKey, t.KeyFile)
 	out := &Certificate{TLS: &tls.Config{MinVersion: tls.VersionTLS13}}
 	if cert != nil && key != nil {
 		pair, err := tls.X509KeyPair(mendPEM(cert), mendPEM(key))
 		if err != nil {
-			problems = append(problems, pairProblem(t, cert, key, err))
+			problems = append(problems, p.pairProblem(t, cert, key, err))
 		} else {
 			out.TLS.Certificates = []tls.Certificate{pair}
 			out.Text = certificateText(&pair)
 			_, out.Skipped = readBundle(t.CertFile, cert)
-			problems = append(problems, leafProblems(t.CertFile, pair.Leaf, now)...)
-			problems = append(problems, ChainExpiry(&pair).problems(t.CertFile, now)...)
+			problems = append(problems, p.leafProblems(t.CertFile, pair.Leaf, now)...)
+			problems = append(problems, ChainExpiry(&pair).problems(t.CertFile, p, now)...)
 			problems = append(problems, exposed(t.KeyFile, "key", "")...)
 		}
 	}
 	if t.ClientCAFile != "" {
-		if data := read("TLSClientCA", t.ClientCAFile); data != nil {
+		if data := read(p.caKey, t.ClientCAFile); data != nil {
 			pool, skipped := ReadAuthorities(t.ClientCAFile, data)
 			out.Skipped = append(out.Skipped, skipped...)
 			out.TLS.ClientCAs = pool
-			out.clientExpiry = bundleExpiry(data)
-			problems = append(problems, out.clientExpiry.problems(t.ClientCAFile, now)...)
+			out.clientExpiry = bundleExpiry(data, p)
+			problems = append(problems, out.clientExpiry.problems(t.ClientCAFile, p, now)...)
 			out.TLS.ClientAuth = tls.RequireAndVerifyClientCert
 			if t.ClientAuth == clientAuthOptional {
 				out.TLS.ClientAuth = tls.VerifyClientCertIfGiven
@@ -152,7 +171,7 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 					Hint: "add certificates in PEM, each with -----BEGIN CERTIFICATE-----"})
 			}
 			sum := sha256.Sum256(data)
-			out.Text += fmt.Sprintf("; client authorities, SHA-256 %x", sum[:4])
+			out.Text += fmt.Sprintf("; %s authorities, SHA-256 %x", p.other, sum[:4])
 		}
 	}
 	if problems.Errors() > 0 {
@@ -163,13 +182,15 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 }
 
 // pairProblem finds out which of the two files is wrong.
-func pairProblem(t *TLS, cert, key []byte, err error) Problem {
+func (of purpose) pairProblem(t *TLS, cert, key []byte, err error) Problem {
 	p := Problem{File: t.CertFile, Severity: Error, Text: strings.TrimPrefix(err.Error(), "tls: "), Hint: "write the daemon's certificate in PEM, followed by intermediate certificates"}
 	switch {
 	case strings.Contains(err.Error(), "private key does not match"):
-		p.Text, p.Hint = "the certificate does not belong to the key in "+t.KeyFile, "set TLSCertificate and TLSKey to a certificate and its own key"
+		p.Text = "the certificate does not belong to the key in " + t.KeyFile
+		p.Hint = fmt.Sprintf("set %s and %s to a certificate and its own key", of.certKey, of.keyKey)
 	case bytes.Contains(cert, []byte("PRIVATE KEY-----")) && !bytes.Contains(cert, []byte("-----BEGIN CERTIFICATE-----")):
-		p.Text, p.Hint = "the TLSCertificate file contains a key, not a certificate", "set TLSCertificate to the certificate, and TLSKey to the key"
+		p.Text = "the " + of.certKey + " file contains a key, not a certificate"
+		p.Hint = fmt.Sprintf("set %s to the certificate, and %s to the key", of.certKey, of.keyKey)
 	case bytes.Contains(key, []byte("ENCRYPTED")):
 		p.File, p.Text, p.Hint = t.KeyFile, "the key has a passphrase, but the daemon needs a key without one", "remove the passphrase: openssl pkey -in "+t.KeyFile+" -out FILE. Let only the daemon's user read FILE"
 	case HasExplicitCurve(cert):
@@ -212,21 +233,22 @@ func CertificateNames(leaf *x509.Certificate) string {
 	return printable(strings.Join(names, ", "))
 }
 
-// leafProblems warns of a certificate that clients will not accept.
-func leafProblems(file string, leaf *x509.Certificate, now time.Time) (out Problems) {
+// leafProblems warns of a certificate that the other ends will not accept.
+func (of purpose) leafProblems(file string, leaf *x509.Certificate, now time.Time) (out Problems) {
 	warn := func(hint, format string, args ...any) {
 		out = append(out, Problem{File: file, Severity: Warning, Text: fmt.Sprintf(format, args...), Hint: hint})
 	}
 	until := leaf.NotAfter.UTC().Format("2006-01-02 15:04")
 	switch {
 	case now.After(leaf.NotAfter):
-		warn("renew the certificate", "the certificate expired on %s, and clients refuse it", until)
+		warn("renew the certificate", "the certificate expired on %s, and %s refuse it", until, of.others)
 	case now.Before(leaf.NotBefore):
-		warn("check the clock of this machine", "the certificate is not valid before %s, and clients refuse it", leaf.NotBefore.UTC().Format("2006-01-02 15:04"))
+		warn("check the clock of this machine", "the certificate is not valid before %s, and %s refuse it",
+			leaf.NotBefore.UTC().Format("2006-01-02 15:04"), of.others)
 	case now.Add(ExpirySoon).After(leaf.NotAfter):
 		warn("renew the certificate", "the certificate expires soon, on %s", until)
 	}
-	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {
+	if of == forClients && len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {
 		warn("create a certificate with the daemon's names and addresses as subjectAltName", "the certificate has no alternative names, but clients check only these")
 	}
 	return out

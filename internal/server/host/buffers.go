@@ -30,9 +30,18 @@ func bufferText(b api.Buffer) string {
 	return fmt.Sprintf("the buffer has its full size, %d KiB, but %s", b.Wanted>>10, cause)
 }
 
+// whyFull says why datagrams find no space in the send buffer.
+func (c *core) whyFull() string {
+	if c.ring != nil {
+		return "another daemon does not read its stream, or the network is too slow for this load"
+	}
+	_, send := c.buffers()
+	return bufferText(send)
+}
+
 // CheckBuffer warns of each socket buffer that the system limits so much that datagrams will be lost.
 func (h *Host) CheckBuffer() {
-	if h.addr.Addr().IsLoopback() {
+	if h.addr.Addr().IsLoopback() || !h.core.cfg.Streams.UsesUDP() {
 		return
 	}
 	receive, send := h.core.buffers()

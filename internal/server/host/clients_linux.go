@@ -4,12 +4,14 @@ package host
 
 import (
 	"log/slog"
+	"net"
 	"net/netip"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
+	"evensong/internal/server/streams"
 	"evensong/internal/shared/inproc"
 )
 
@@ -76,6 +78,19 @@ func (l *epollLoop) admit(fd int, local bool, sa unix.Sockaddr) {
 		return
 	}
 	l.join(c, local, sockaddr(sa))
+}
+
+// admitConn implements shell.
+func (l *epollLoop) admitConn(nc net.Conn) {
+	fd, err := streams.Detach(nc.(*net.TCPConn))
+	if err != nil {
+		l.stats.AcceptErrors.Add(1)
+		l.log(slog.LevelWarn, "cannot accept a client", err)
+		return
+	}
+	peer, _ := unix.Getpeername(fd) // it fails if the client has left already
+	l.stats.Accepts.Add(1)
+	l.admit(fd, false, peer)
 }
 
 // admitPipe implements shell.

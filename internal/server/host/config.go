@@ -48,6 +48,8 @@ type Config struct {
 	Transport transport.Config
 	// Conn, if not nil, replaces a socket (the host closes it); it needs LoopPortable or LoopAuto.
 	Conn transport.Conn
+	// Streams says whether and how connections carry the datagrams.
+	Streams StreamConfig
 	// Keys are the cluster's: the host seals its datagrams, and accepts only sealed ones. Nil: it seals none.
 	Keys *seal.Keys
 	// Loop selects the event loop; the zero value is the usual choice.
@@ -173,7 +175,7 @@ func (c *Config) Validate() error {
 // setDefaults replaces missing values by defaults.
 func (c *Config) setDefaults() {
 	if c.MaxSessions == 0 {
-		c.MaxSessions = SessionLimit(0, c.TLS != nil)
+		c.MaxSessions = SessionLimit(0, c.TLS != nil, c.Streams.Carries)
 	}
 	c.TokenTimeout = cmp.Or(c.TokenTimeout, DefaultTokenTimeout)
 	c.ClientTimeout = cmp.Or(c.ClientTimeout, DefaultClientTimeout)

@@ -4,6 +4,7 @@ package host
 
 import (
 	"log/slog"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -15,7 +16,9 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
+	"evensong/internal/server/listener"
 	"evensong/internal/server/statedir"
+	"evensong/internal/server/streams"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/shm"
 )
@@ -27,6 +30,7 @@ type loop interface {
 	release()
 	wake() // makes run read the mailbox; any goroutine may call it
 	localAddr() netip.AddrPort
+	pollStreams() error // reads core.ring itself from now on, as far as it can
 	shell
 }
 
@@ -45,6 +49,10 @@ type shell interface {
 
 	admitPipe(p *inproc.Pipe) (id uint64) // see clients.joinPipe; calls the machine
 	bindProcess(node.Binding)             // if the loop has the handle of that process
+
+	admitConn(net.Conn)                   // of a client at the port for daemons; calls the machine
+	addListener(*listener.Listener) error // takes it over, also after an error
+	closeListenersAt(port uint16)
 }
 
 // core owns the machine and has the common code of both loops. It belongs to the loop's goroutine.
@@ -65,6 +73,10 @@ type core struct {
 	over     <-chan struct{} // closed once the loop has ended
 	tls      *tlsSide
 	dog      *watchdog // set before the loop runs
+
+	port      atomic.Pointer[streams.Port] // nil: none is open
+	entrances []streams.Entrance           // bound, but not served yet
+	ring      *streams.Transport           // nil: the ring uses only UDP
 
 	logins    logins
 	logWrites node.CommitTimes // durations of the writes that append to the log on disk
@@ -292,9 +304,8 @@ func (c *core) watchDrops() {
 		c.trouble(false, "the operating system is refusing to send datagrams; check the network of this machine. The daemon will log when this ends", slog.Any("reason", t.LastError()))
 	}
 	if begins := c.watch(&c.noRoom, t.DropsFull.Load(), t.DatagramsOut.Load(), "the send buffer has space again"); begins {
-		_, send := c.buffers()
 		c.trouble(false, "dropping datagrams, because the send buffer is full; the daemon will log when this ends",
-			slog.String("reason", bufferText(send)))
+			slog.String("reason", c.whyFull()))
 	}
 	if begins := c.watch(&c.overflow, t.DropsReceive.Load(), t.DatagramsIn.Load(), "the receive buffer has space again"); begins {
 		receive, _ := c.buffers()

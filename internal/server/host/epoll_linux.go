@@ -31,8 +31,6 @@ const (
 	// of packets waits.
 	batchesPerTurn   = 8
 	datagramsPerTurn = 256
-	// datagramsPerTick is the number of datagrams after which the loop reads the clock.
-	datagramsPerTick = 64
 	// opsPerBreath is how many operations on clients come between two checks of the datagram sockets, and
 	// bytesPerBreath the limit of their bytes. Each takes about ten microseconds or more, while the token may be
 	// waiting.
@@ -57,6 +55,8 @@ const (
 type epollLoop struct {
 	clients[*client]
 	udp *transport.Batch
+	// releaseStreams closes the streams that this loop reads. Nil: there are none.
+	releaseStreams func()
 	// lastUsed is the highest index of a socket that has received a datagram, so that a cluster on IPv4 never reads the
 	// IPv6 socket.
 	lastUsed  int
@@ -125,6 +125,7 @@ type targetKind uint8
 const (
 	targetNone targetKind = iota
 	targetDatagrams
+	targetStreams
 	targetMail
 	targetTimer
 	targetListener
@@ -154,7 +155,7 @@ func newEpollLoop(c *core, ls []*listener.Listener) (_ loop, err error) {
 	l := &epollLoop{
 		clients: newClients[*client](c), procs: goruntime.Processors(),
 		ep: -1, clientsEP: -1, event: -1, spare: -1,
-		listeners: ls, buf: make([]byte, readBufferBytes),
+		buf: make([]byte, readBufferBytes),
 	}
 	l.restMost = shares.Unread.Int(c.cfg.Memory.Bytes)
 	l.loop = l
@@ -163,7 +164,9 @@ func newEpollLoop(c *core, ls []*listener.Listener) (_ loop, err error) {
 			l.release()
 		}
 	}()
-	if l.udp, err = transport.OpenBatch(c.cfg.Transport); err != nil {
+	if !c.cfg.Streams.UsesUDP() {
+		l.udp, l.lastUsed = transport.NoSockets(c.cfg.Transport.Bind), -1
+	} else if l.udp, err = transport.OpenBatch(c.cfg.Transport); err != nil {
 		return nil, err
 	}
 	for _, ep := range []*int{&l.ep, &l.clientsEP} {
@@ -186,20 +189,52 @@ func newEpollLoop(c *core, ls []*listener.Listener) (_ loop, err error) {
 			return nil, err
 		}
 	}
-	for i, ln := range ls {
-		fd, err := dupListener(ln)
-		if err != nil {
+	for _, ln := range ls {
+		if err := l.addListener(ln); err != nil {
 			return nil, err
 		}
-		l.lnFDs = append(l.lnFDs, fd)
-		if err := l.watch(fd, target{kind: targetListener, index: i}, unix.EPOLLIN); err != nil {
-			return nil, err
-		}
-		ln.Listener.Close() // the duplicate stays open; Go's poller need not know it
 	}
 	l.openSpare()
 	c.stats.Transport = l.udp.Stats()
 	return l, nil
+}
+
+// pollStreams implements loop.
+func (l *epollLoop) pollStreams() error {
+	fd, release, err := l.ring.Poll()
+	if err != nil {
+		return err
+	}
+	l.releaseStreams = release
+	return l.watch(fd, target{kind: targetStreams}, unix.EPOLLIN)
+}
+
+// addListener implements shell.
+func (l *epollLoop) addListener(ln *listener.Listener) error {
+	fd, err := dupListener(ln)
+	ln.Listener.Close() // the duplicate stays open; Go's poller need not know it
+	if err != nil {
+		return err
+	}
+	l.listeners, l.lnFDs = append(l.listeners, ln), append(l.lnFDs, fd)
+	return l.watch(fd, target{kind: targetListener, index: len(l.lnFDs) - 1}, unix.EPOLLIN)
+}
+
+// closeListenersAt implements shell.
+func (l *epollLoop) closeListenersAt(port uint16) {
+	listeners, fds := l.listeners, l.lnFDs
+	l.listeners, l.lnFDs = nil, nil
+	for i, fd := range fds {
+		if isAtPort(listeners[i], port) {
+			_ = unix.Shutdown(fd, unix.SHUT_RD) // frees the port, even if a child process still has the descriptor
+			_ = unix.EpollCtl(l.ep, unix.EPOLL_CTL_DEL, fd, nil)
+			_ = unix.Close(fd)
+			l.targets[fd] = target{}
+			continue
+		}
+		l.targets[fd].index = len(l.lnFDs)
+		l.listeners, l.lnFDs = append(l.listeners, listeners[i]), append(l.lnFDs, fd)
+	}
 }
 
 // dupListener returns our own descriptor for a listener.
@@ -246,6 +281,10 @@ func (l *epollLoop) release() {
 		l.shared.close()
 		l.shared, l.page = nil, nil
 	}
+	if l.releaseStreams != nil {
+		l.releaseStreams()
+		l.releaseStreams = nil
+	}
 	if l.udp != nil {
 		l.udp.Close()
 		l.udp = nil
@@ -277,7 +316,11 @@ func (l *epollLoop) wake() {
 }
 
 // Send implements shell.
-func (l *epollLoop) Send(s []packet.Send) { l.udp.Send(s) }
+func (l *epollLoop) Send(s []packet.Send) {
+	if s = l.sendOnStreams(s); len(s) > 0 {
+		l.udp.Send(s)
+	}
+}
 
 // watch adds a descriptor to its epoll.
 func (l *epollLoop) watch(fd int, t target, events uint32) error {
@@ -328,11 +371,14 @@ func (l *epollLoop) turn(events []unix.EpollEvent) error {
 	l.timersAt = l.now + timerInterval
 	datagrams := len(l.udp.FDs()) // the first socket with datagrams
 	clients := l.gated
+	onStreams := false // they have datagrams
 	for i := range events {
 		switch t := l.targets[events[i].Fd]; t.kind {
 		case targetDatagrams:
 			datagrams = min(datagrams, t.index)
 			l.lastUsed = max(l.lastUsed, t.index)
+		case targetStreams:
+			onStreams = true
 		case targetMail:
 			var count [8]byte
 			_, _ = readNow(l.event, count[:]) // resets it; nothing there is fine
@@ -343,13 +389,17 @@ func (l *epollLoop) turn(events []unix.EpollEvent) error {
 			clients = true
 		}
 	}
-	if l.gated && datagrams < len(l.udp.FDs()) {
+	onStreams = onStreams || (l.ring != nil && l.ring.HasWoken())
+	if l.gated && (onStreams || datagrams < len(l.udp.FDs())) {
 		clients = false
 		l.servePipes()
 		if err := l.serveClients(); err != nil {
 			return err
 		}
 		l.tick()
+	}
+	if onStreams {
+		l.receiveStreams()
 	}
 	if err := l.receive(datagrams, batchesPerTurn); err != nil {
 		return err
@@ -416,6 +466,9 @@ func (l *epollLoop) refusals(events []unix.EpollEvent) {
 		}
 		l.tick()
 		for _, at := range l.udp.Refused(t.index) {
+			if l.ring != nil {
+				continue // the daemon there may use only streams
+			}
 			l.m.HandleRefused(l.now, at, &l.fx)
 			l.perform()
 		}
@@ -446,31 +499,13 @@ func (l *epollLoop) receive(first, batches int) error {
 	return nil
 }
 
-// handleBatch passes datagrams to the machine.
-func (l *epollLoop) handleBatch(ds []transport.Datagram) {
-	if len(ds) == 0 {
-		l.tick()
-	}
-	var clock int64
-	for j := 0; j < len(ds) && !l.stopped; j++ {
-		if j%datagramsPerTick == 0 {
-			// The clock follows the read, because the others' leases count from here, and this process may have paused.
-			now := time.Now()
-			l.now, clock = now.Sub(l.start), now.UnixNano()
-		}
-		if ds[j].Arrived != 0 {
-			l.m.SetSocketWait(time.Duration(clock - ds[j].Arrived))
-		}
-		l.handleDatagram(ds[j].From, ds[j].Bytes, ds[j].Room)
-	}
-}
-
 // breathe counts an operation on a client, and checks the datagram sockets and the ring's timers if it is time.
 func (l *epollLoop) breathe() error {
 	if l.ops++; l.ops < opsPerBreath && l.opBytes < bytesPerBreath {
 		return nil
 	}
 	l.tick()
+	l.receiveStreams()
 	if l.now < l.timersAt {
 		return l.receive(0, 1)
 	}

@@ -5,6 +5,8 @@ package host
 import (
 	"math"
 	"time"
+
+	"evensong/internal/server/streams"
 )
 
 // The bounds of the host, each with the behavior at the bound.
@@ -42,12 +44,19 @@ const (
 // rejectQuota is the whole answer to a client over the limit: the code -3 (client-protocol 2.5).
 var rejectQuota = []byte{0xfd}
 
+// guestLimit bounds the connections at the port for daemons that have not proved what they are.
+func guestLimit() int { return int(max(min(fileLimit()/8, streams.DefaultGuests), 1)) }
+
 // SessionLimit returns how many clients may connect. n is the configured number; zero leaves it to the system.
-func SessionLimit(n int, tls bool) int {
+// onStreams reserves descriptors for the guests, and as many for the ring.
+func SessionLimit(n int, tls, onStreams bool) int {
 	if n != 0 { // Validate refuses a negative one
 		return n
 	}
 	files := int(min(fileLimit(), math.MaxInt32)) - spareFiles
+	if onStreams {
+		files -= 2 * guestLimit()
+	}
 	if tls && haveEpoll {
 		files /= descriptorsTLS
 	}

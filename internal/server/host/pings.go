@@ -184,7 +184,7 @@ func addresses(targets []ping.Target) (out []netip.AddrPort) {
 
 // silent returns encrypted datagrams for the daemons that have not answered.
 func (c *core) silent(run *ping.Run) []packet.Send {
-	if c.cfg.Conn != nil {
+	if c.cfg.Conn != nil || !c.cfg.Streams.UsesUDP() {
 		return nil // the operating system does not know this network
 	}
 	all := run.Silent()

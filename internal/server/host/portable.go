@@ -64,6 +64,9 @@ type event struct {
 
 func newPortableLoop(c *core, ls []*listener.Listener) (loop, error) {
 	conn := c.cfg.Conn
+	if conn == nil && !c.cfg.Streams.UsesUDP() {
+		conn, _ = new(transport.Mem).Open(c.cfg.Transport.Bind) // an empty network, so the address is free
+	}
 	if conn == nil {
 		p, err := transport.OpenPortable(c.cfg.Transport)
 		if err != nil {
@@ -80,6 +83,30 @@ func newPortableLoop(c *core, ls []*listener.Listener) (loop, error) {
 
 // localAddr implements loop.
 func (l *portableLoop) localAddr() netip.AddrPort { return l.conn.LocalAddr() }
+
+// pollStreams implements loop. Goroutines read them.
+func (l *portableLoop) pollStreams() error { return nil }
+
+// admitConn implements shell.
+func (l *portableLoop) admitConn(nc net.Conn) { l.admit(nc, false) }
+
+// addListener implements shell.
+func (l *portableLoop) addListener(ln *listener.Listener) error {
+	l.listeners = append(l.listeners, ln)
+	l.wg.Go(func() { l.acceptAll(ln) })
+	return nil
+}
+
+// closeListenersAt implements shell.
+func (l *portableLoop) closeListenersAt(port uint16) {
+	l.listeners = slices.DeleteFunc(slices.Clone(l.listeners), func(ln *listener.Listener) bool {
+		isClosed := isAtPort(ln, port)
+		if isClosed {
+			_ = ln.Close()
+		}
+		return isClosed
+	})
+}
 
 // wake implements loop.
 func (l *portableLoop) wake() {

@@ -65,7 +65,9 @@ func (l *portableLoop) acceptAll(ln *listener.Listener) {
 // admit makes a new connection a session, or refuses it.
 func (l *portableLoop) admit(nc net.Conn, local bool) {
 	l.stats.Accepts.Add(1)
-	if t, ok := nc.(*net.TCPConn); ok {
+	if t, ok := nc.(interface {
+		SetKeepAliveConfig(net.KeepAliveConfig) error
+	}); ok {
 		// Package net sets TCP_NODELAY. A connection works without keepalive, too.
 		_ = t.SetKeepAliveConfig(keepalive(l.cfg.ClientTimeout).KeepAliveConfig)
 	}

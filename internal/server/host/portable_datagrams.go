@@ -25,7 +25,7 @@ type datagram struct {
 }
 
 // Send implements shell.
-func (l *portableLoop) Send(s []packet.Send) { l.conn.Send(s) }
+func (l *portableLoop) Send(s []packet.Send) { l.conn.Send(l.sendOnStreams(s)) }
 
 // readDatagrams passes the datagrams of one source to the loop.
 func (l *portableLoop) readDatagrams(s transport.Source) {
@@ -74,6 +74,7 @@ func (l *portableLoop) readDatagrams(s transport.Source) {
 
 // drainDatagrams handles the waiting datagrams, up to a bound.
 func (l *portableLoop) drainDatagrams() {
+	l.receiveStreams()
 	for range udpSlots {
 		select {
 		case d := <-l.udp:

@@ -57,6 +57,7 @@ func (h *Host) run(l loop) {
 			h.err = ErrTerminated
 		}
 		c.history.end(h.err, c.stopped, c.drained)
+		c.closePort()
 		l.release()
 		if c.data != nil {
 			c.data.close()

@@ -37,6 +37,8 @@ type sealing struct {
 	sends []packet.Send
 	to    [1]netip.AddrPort
 	noted map[refusedBy]time.Duration
+
+	opened uint64 // datagrams
 }
 
 // refusedBy identifies the subject of a line. It has no port, because a sender can use a new one for each datagram.
@@ -109,6 +111,7 @@ func (c *core) open(from netip.AddrPort, b []byte) []byte {
 	p, hello, v := s.box.Open(c.now, from, b)
 	c.stats.Sealing.Count(v)
 	if v == seal.Opened {
+		s.opened++
 		return p
 	}
 	if hello != nil {

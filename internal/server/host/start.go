@@ -126,6 +126,10 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	c.shell = l
 	h.addr = l.localAddr()
 	h.mail.wake = l.wake
+	undo = append(undo, c.closePort, h.mail.close)
+	if err := h.openStreams(l); err != nil {
+		return nil, advice.Errorf("%w: %w", ErrBind, err)
+	}
 	if cfg.Open != nil {
 		if err := cfg.Open(h); err != nil {
 			return nil, err
@@ -150,6 +154,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 			return nil, err
 		}
 	}
+	c.servePort()
 	h.run(l)
 	_, isNode := c.m.(*node.Machine)
 	if isNode && cfg.Alone && cfg.Memory.By != "" {

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/server/tlsgate"
 	"evensong/internal/shared/errno"
 )
 
@@ -41,7 +41,7 @@ const (
 // tlsSide has the common state of a host's connections with TLS.
 type tlsSide struct {
 	config atomic.Pointer[tls.Config] // nil: no TLS. A reload replaces it
-	gate   chan struct{}
+	gate   tlsgate.Gate
 	stats  *Stats
 	wg     sync.WaitGroup // goroutines of connections (epoll loop)
 
@@ -50,9 +50,7 @@ type tlsSide struct {
 }
 
 func newTLSSide(config *tls.Config, stats *Stats) *tlsSide {
-	// Handshakes need much processor time, and Go lets a goroutine run for milliseconds before it runs another one.
-	// This reserves a processor for the loop, except if there is only one.
-	s := &tlsSide{gate: make(chan struct{}, max(runtime.GOMAXPROCS(0)-1, 1)), stats: stats}
+	s := &tlsSide{gate: tlsgate.New(), stats: stats}
 	s.trusted = map[*trusted]struct{}{}
 	s.set(config)
 	return s
@@ -89,18 +87,16 @@ func hardened(config *tls.Config) *tls.Config {
 }
 
 // server returns the daemon's side of TLS on c, before the handshake.
-func (s *tlsSide) server(c net.Conn, config *tls.Config) (*tls.Conn, *gated) {
-	g := &gated{Conn: c, gate: s.gate, stats: s.stats}
+func (s *tlsSide) server(c net.Conn, config *tls.Config) (*tls.Conn, *tlsgate.Conn) {
+	g := s.gate.Wrap(patient{c, s.stats})
 	return tls.Server(g, config), g
 }
 
 // handshake runs the server's side of the handshake on c, and returns the name in the client's certificate. It ends
 // with the connection.
-func (s *tlsSide) handshake(c *tls.Conn, g *gated) (cert access.CertName, err error) {
+func (s *tlsSide) handshake(c *tls.Conn, g *tlsgate.Conn) (cert access.CertName, err error) {
 	s.stats.TLSHandshakes.Add(1)
-	g.enter()
-	err = c.Handshake()
-	g.leave()
+	err = g.Handshake(c)
 	if err == nil {
 		cert, err = CertName(c.ConnectionState().VerifiedChains)
 	}
@@ -162,36 +158,15 @@ func handshakeText(err error) string {
 	return text
 }
 
-// gated is a connection in its handshake. A working handshake holds a place, and returns it while it waits for the
-// peer.
-type gated struct {
+// patient is a client's connection below TLS.
+type patient struct {
 	net.Conn
-	gate   chan struct{}
-	stats  *Stats
-	inside bool // the handshake is under way; belongs to the goroutine that runs it
-}
-
-func (g *gated) enter() { g.gate <- struct{}{}; g.inside = true }
-func (g *gated) leave() { g.inside = false; <-g.gate }
-
-// Read implements net.Conn.
-func (g *gated) Read(b []byte) (int, error) {
-	if g.inside {
-		<-g.gate
-		defer func() { g.gate <- struct{}{} }()
-	}
-	return g.Conn.Read(b)
+	stats *Stats
 }
 
 // Write implements net.Conn. A lack of kernel memory is not the peer's fault, and crypto/tls writes nothing after a
 // failed write.
-func (g *gated) Write(b []byte) (int, error) {
-	if g.inside {
-		<-g.gate
-		defer func() { g.gate <- struct{}{} }()
-	}
-	return g.stats.write(g.Conn, b)
-}
+func (p patient) Write(b []byte) (int, error) { return p.stats.write(p.Conn, b) }
 
 // write writes b to a client. If the kernel has no memory for it, which is not the client's fault, write tries again.
 func (s *Stats) write(c net.Conn, b []byte) (int, error) {
@@ -207,7 +182,7 @@ func (s *Stats) write(c net.Conn, b []byte) (int, error) {
 }
 
 // SetWriteDeadline does nothing: crypto/tls allows more time for the last record of a connection than the loop.
-func (g *gated) SetWriteDeadline(time.Time) error { return nil }
+func (patient) SetWriteDeadline(time.Time) error { return nil }
 
 // pump copies until one of the two ends, and returns which one.
 func pump(to io.Writer, from io.Reader) (readErr, writeErr error) {

@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"evensong/internal/server/tlsgate"
+
 	"evensong/internal/proto/access"
 )
 
@@ -24,7 +26,7 @@ type terminal struct {
 	inner  *net.UnixConn // to the loop
 	config *tls.Config   // of the handshake
 	tls    *tls.Conn
-	gate   *gated
+	gate   *tlsgate.Conn
 	linger time.Duration
 	// secured and failed report the result of the handshake to the loop. secured returns when the loop has it; false:
 	// the loop has ended.

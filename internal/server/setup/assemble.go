@@ -61,6 +61,9 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	if c.Data.Durability == config.DataDisk && !c.DataOnDisk() {
 		return Config{}, nil, fmt.Errorf("%w: %w", host.ErrConfig, config.ErrNoStateDir)
 	}
+	if err := checkSharedPort(c, self); err != nil {
+		return Config{}, nil, advice.Errorf("%w: %w", host.ErrConfig, err)
+	}
 	h := Config{
 		Config: p.hostConfig(c, self),
 		Admin:  p.controlConfig(c, self),
@@ -71,6 +74,7 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	h.Admin.Names = log.Handler().(namingHandler).long
 	addLongNames(h.Admin.Names, c)
 	h.Transport = transportConfig(c, self, log, bind, also)
+	h.Streams = p.streamConfig(c, self)
 	h.Listen, h.Unix, h.UnixMode, h.UnixGroup = listen, c.Local.UnixSockets, c.Local.UnixMode, c.Local.UnixGroup
 	h.StateDir, h.DataOnDisk, h.NoReuse = c.Local.StateDir, c.DataOnDisk(), c.Local.SocketPortReuse == config.Off
 	h.ClientTimeout = c.Sessions.Timeout
@@ -155,8 +159,10 @@ type parts struct {
 	access      *config.Access
 	keys        *seal.Keys
 	certificate *config.Certificate
-	node        node.Config
-	differences func(facts []byte, known []string) []string // see host.Config
+	// peerCertificate is for the mutual TLS between daemons.
+	peerCertificate *config.Certificate
+	node            node.Config
+	differences     func(facts []byte, known []string) []string // see host.Config
 }
 
 // load reads the files that c names, unless c has their content.
@@ -180,6 +186,11 @@ func load(c *config.Config, self int) (p parts, err error) {
 			return p, err
 		}
 	}
+	if p.peerCertificate = c.Peering.Certificate; p.peerCertificate == nil {
+		if p.peerCertificate, err = config.LoadPeerTLS(c, time.Now()); err != nil {
+			return p, err
+		}
+	}
 	p.node, p.differences, err = nodeConfig(c, self, p.access)
 	p.node.Session.EtcdDemands = p.etcdDemands(c.Etcd.Listen)
 	p.node.Session.OwnerUID = uint32(os.Geteuid())
@@ -190,7 +201,7 @@ func load(c *config.Config, self int) (p parts, err error) {
 func (p *parts) hostConfig(c *config.Config, self int) host.Config {
 	h := host.Config{
 		Name: c.Daemons[self].Name, Cluster: c.Cluster, Keys: p.keys, TLS: p.certificate.Config(), Reader: c.Reader,
-		MaxSessions: host.SessionLimit(c.Sessions.Limit, p.certificate != nil), TokenTimeout: p.node.Ring.TokenTimeout, Differences: p.differences,
+		MaxSessions: sessionLimit(c, p.certificate != nil), TokenTimeout: p.node.Ring.TokenTimeout, Differences: p.differences,
 		ClientExpiry: p.certificate.ClientExpiry(),
 	}
 	for i, d := range c.Daemons {
@@ -199,6 +210,10 @@ func (p *parts) hostConfig(c *config.Config, self int) host.Config {
 		}
 	}
 	return h
+}
+
+func sessionLimit(c *config.Config, hasTLS bool) int {
+	return host.SessionLimit(c.Sessions.Limit, hasTLS, c.Peering.Mode() != config.TransportUDP)
 }
 
 // NodeConfig returns the configuration with which Assemble's function builds the machine, without the incarnation.
@@ -340,12 +355,11 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 			n.Daemons = append(n.Daemons, p.Name)
 		}
 	}
-	bind, also, err := bindAddrs(c, c.Daemons[self])
+	sockets, err := socketsOf(c, self)
 	if err != nil {
 		return node.Config{}, nil, err
 	}
-	sockets := transport.Config{Bind: bind, Also: also, AddIPv6: addsIPv6(c, self, bind)}
-	found := newFinder(new(peersOf(c, self)), sockets.Addrs(), nil)
+	found := newFinder(new(peersOf(c, self)), ownAddrs(sockets, c.Peering.Advertise), nil)
 	n.Peers = found.peers()
 	n.Unresolved = found.unresolved()
 	n.Voters, n.DataVoters, n.DataLimit = c.Voters(), c.DataVoters(), uint64(c.Data.Limit)
@@ -395,7 +409,7 @@ func RingConfig(c *config.Config) ring.Config {
 		r.WholeVisit = 1 // the operator's windows count at every visit
 	}
 	r = r.WithDefaults()
-	if c.Local.KeyFile != "" || c.Keys != nil {
+	if c.HasKey() {
 		r.Overhead = seal.Overhead
 		r.PacketBytes -= seal.Overhead // in a configuration, PacketBytes includes it
 	}
@@ -417,8 +431,10 @@ const (
 // fragments gain nothing.
 func largerPackets(c *config.Config, segments bool, usual int) (n int, cut bool) {
 	switch {
-	case c.Ring.PacketBytes != 0:
+	case c.Ring.PacketBytes != 0, c.Peering.Mode() == config.TransportBoth: // a test on a stream says nothing about UDP
 		return 0, false
+	case c.Peering.Mode() == config.TransportTCP:
+		return cutPackets * usual, false
 	case segments:
 		return wholePackets * usual, false
 	}
@@ -603,7 +619,8 @@ func unixPaths(c *config.Config, port uint16) []string {
 func groupsOf(c *config.Config, self int) []transport.Group {
 	s := c.Segments[c.Daemons[self].Segment]
 	own := c.Daemons[self].Addr
-	if s.Kind == config.Unicast || len(s.Daemons) < 2 || !s.Reaches(own.Addr()) {
+	isUnicast := s.Kind == config.Unicast || c.Peering.Mode() != config.TransportUDP
+	if isUnicast || len(s.Daemons) < 2 || !s.Reaches(own.Addr()) {
 		return nil
 	}
 	g := transport.Group{Addr: s.Addr, Join: true}

@@ -49,7 +49,7 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		"EtcdMaxRequestBytes":  fmt.Sprint(etcdLimits(c).WriteBytes),
 		"EtcdMaxTxnOps":        fmt.Sprint(etcdLimits(c).Ops),
 
-		"max-clients":       fmt.Sprint(host.SessionLimit(c.Sessions.Limit, c.TLS.CertFile != "")),
+		"max-clients":       fmt.Sprint(sessionLimit(c, c.TLS.CertFile != "")),
 		"ClientTimeout":     short(cmp.Or(c.Sessions.Timeout, host.DefaultClientTimeout)),
 		"client-bytes":      fmt.Sprint(n.SessionBytes),
 		"client-hard-bytes": fmt.Sprint(n.SessionHardBytes),

@@ -67,7 +67,7 @@ func peersOf(c *config.Config, self int) (p Peers) {
 	p.Own = c.Daemons[self].Addr.Addr()
 	for i, d := range c.Daemons {
 		switch {
-		case i == self, neverMeet(c, self, i):
+		case i == self, neverMeet(c, self, i), d.Addr == c.Peering.Advertise && d.Addr.IsValid():
 		case c.ByName(i):
 			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Addrs: d.Addrs, Daemon: d.Name})
 		case d.Host != "":
@@ -98,6 +98,9 @@ func isOwnPeer(c *config.Config, self, i int) bool {
 	own := c.Daemons[self].Addr
 	peer := c.Daemons[i].Addr
 	bindsAll := !slices.ContainsFunc(c.Local.Bind, func(a netip.AddrPort) bool { return !a.Addr().IsUnspecified() })
+	if peer.IsValid() && peer == c.Peering.Advertise {
+		return true
+	}
 	if c.Ranked || !bindsAll || own.Port() != peer.Port() {
 		return false
 	}

@@ -40,6 +40,9 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if self < 0 {
 		return out
 	}
+	if err := checkSharedPort(c, self); err != nil {
+		add(config.Error, "", "%v", err)
+	}
 	for _, p := range AddressProblems(c, self) {
 		out = append(out, warningOf(p))
 	}

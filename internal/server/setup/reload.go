@@ -231,6 +231,10 @@ func (d *Daemon) prepare(n *next) (err error) {
 	if hasNewTLS && is != "" {
 		n.report.Changed = append(n.report.Changed, "TLS: "+is)
 	}
+	is = textOf(n.parts.peerCertificate)
+	if is != textOf(d.parts.peerCertificate) && is != "" && d.cfg.Streams.Trust != nil {
+		n.report.Changed = append(n.report.Changed, "mutual TLS: "+is)
+	}
 	return nil
 }
 
@@ -302,6 +306,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 	d.renewed = false
 	d.checkAddresses()
 	d.CloseUntrusted()
+	d.renewTrust()
 	d.finder.replace(new(peersOf(n.config, n.self)))
 	addLongNames(d.cfg.Admin.Names, n.config)
 	d.control.Update(new(n.parts.controlConfig(n.config, n.self)))

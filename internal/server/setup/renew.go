@@ -62,7 +62,7 @@ func (d *Daemon) followRenewals(ctx context.Context) {
 	if d.cfg.Reread == nil && operators.CertFile == "" {
 		return
 	}
-	var forClients, forOperators fileWatch
+	var forClients, forPeers, forOperators fileWatch
 	tick := time.NewTicker(renewalPause)
 	defer tick.Stop()
 	for {
@@ -72,6 +72,8 @@ func (d *Daemon) followRenewals(ctx context.Context) {
 			return
 		}
 		text, err := d.renew(ctx, &forClients)
+		d.logRenewal(ctx, text, err)
+		text, err = d.renewForPeers(ctx, &forPeers)
 		d.logRenewal(ctx, text, err)
 		if operators.CertFile == "" {
 			continue
@@ -108,13 +110,9 @@ func (d *Daemon) renew(ctx context.Context, w *fileWatch) (text string, err erro
 	}
 	old := d.parts.certificate
 	next.Certificate, err = config.LoadTLS(&next, time.Now())
-	switch {
-	case err != nil:
+	isNew, err := replaces(next.Certificate, err, old)
+	if !isNew {
 		return "", err
-	case len(next.Certificate.Skipped) > len(old.Skipped): // half a bundle would close the connections of the other half
-		return "", next.Certificate.Skipped
-	case next.Certificate.Text == old.Text:
-		return "", nil
 	}
 	d.now = &next
 	d.renewed = true
@@ -123,8 +121,48 @@ func (d *Daemon) renew(ctx context.Context, w *fileWatch) (text string, err erro
 	err = d.Change(ctx, func(*node.Machine, time.Duration, *host.Effects) { d.Reconfigure(&settings) })
 	d.CloseUntrusted()
 	d.checkAddresses()
-	for _, p := range next.Certificate.Warnings {
+	d.logWarnings(ctx, next.Certificate)
+	return next.Certificate.Text, err
+}
+
+// renewForPeers is renew for the mutual TLS between daemons.
+func (d *Daemon) renewForPeers(ctx context.Context, w *fileWatch) (text string, err error) {
+	d.reloading.Lock()
+	defer d.reloading.Unlock()
+	if d.now == nil || d.now.Peering.CAFile == "" || d.cfg.Streams.Trust == nil {
+		return "", nil
+	}
+	next := *d.now
+	p := &next.Peering
+	isRenewed := w.hasSettled(p.CertFile, p.KeyFile, p.CAFile)
+	if !isRenewed {
+		return "", nil
+	}
+	p.Certificate, err = config.LoadPeerTLS(&next, time.Now())
+	isNew, err := replaces(p.Certificate, err, d.parts.peerCertificate)
+	if !isNew {
+		return "", err
+	}
+	d.now = &next
+	d.parts.peerCertificate = p.Certificate
+	d.renewTrust()
+	d.logWarnings(ctx, p.Certificate)
+	return p.Certificate.Text, nil
+}
+
+// replaces reports whether the result of reading the files again replaces the old certificate.
+func replaces(next *config.Certificate, loadErr error, old *config.Certificate) (bool, error) {
+	switch {
+	case loadErr != nil:
+		return false, loadErr
+	case len(next.Skipped) > len(old.Skipped): // half a bundle would close the connections of the other half
+		return false, next.Skipped
+	}
+	return next.Text != old.Text, nil
+}
+
+func (d *Daemon) logWarnings(ctx context.Context, c *config.Certificate) {
+	for _, p := range c.Warnings {
 		d.Config().Logger.Log(ctx, LevelOf(p), "configuration", "reason", p.String())
 	}
-	return next.Certificate.Text, err
 }

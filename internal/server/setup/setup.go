@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"sync"
@@ -103,9 +104,16 @@ func (d *Daemon) open(h *host.Host) error {
 	if len(cfg.Peers.Fixed)+len(cfg.Peers.Names) > 0 {
 		h.CheckBuffer()
 	}
+	var advertise netip.AddrPort
+	if cfg.start != nil {
+		advertise = cfg.start.Peering.Advertise
+	}
+	if cfg.Streams.Trust != nil {
+		h.Config().Logger.Info("mutual TLS is enabled between daemons", "certificate", textOf(cfg.parts.peerCertificate))
+	}
 	sockets := cfg.Transport
 	sockets.Bind = h.Addr()
-	d.finder = newFinder(&cfg.Peers, sockets.Addrs(), h.Config().Logger)
+	d.finder = newFinder(&cfg.Peers, ownAddrs(sockets, advertise), h.Config().Logger)
 	d.finder.reader = cfg.Reader
 	if cfg.Conn == nil {
 		d.finder.listed = sockets.Listed

@@ -99,6 +99,13 @@ type Batch struct {
 	zoneNumber map[string]uint32
 }
 
+// NoSockets returns a Batch that has only counters, for a daemon without UDP. It must not be asked to send or receive.
+func NoSockets(local netip.AddrPort) *Batch {
+	b := &Batch{local: local}
+	b.stats.path.Store(uint32(PathSingle))
+	return b
+}
+
 // OpenBatch binds the sockets of a valid cfg and joins its groups.
 func OpenBatch(cfg Config) (*Batch, error) {
 	b := &Batch{is4: cfg.Bind.Addr().Is4(), many: true, refused: make(map[netip.AddrPort]refusal), plan: planner{groups: cfg.Groups}, zoneNames: make(map[uint32]string), zoneNumber: make(map[string]uint32)}

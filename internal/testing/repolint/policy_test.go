@@ -86,16 +86,18 @@ var policy = []struct{ name, dir, may string }{
 	{"admin", "internal/admin", "errno api scrape profiler web ping simui secret textfile longname datajson budget"},
 	{"password", "internal/server/password", ""},
 	{"seal", "internal/server/seal", ""},
-	{"config", "internal/server/config", "node password seal secret textfile"},
+	{"transport", "internal/server/transport", "packet errno"},
+	{"tlsgate", "internal/server/tlsgate", ""},
+	{"streams", "internal/server/streams", "transport tlsgate"},
+	{"config", "internal/server/config", "node password seal secret textfile streams"},
 	{"virtual", "internal/sim/virtual", "packet"},
 	{"sim", "internal/sim", "check virtual disk"},
-	{"transport", "internal/server/transport", "packet errno"},
 	{"logging", "internal/server/logging", "config termsafe"},
 	{"statedir", "internal/server/statedir", "disk"},
 	{"goruntime", "internal/server/goruntime", "shares"},
 	{"listener", "internal/server/listener", "advice errno"},
 	{"host", "internal/server/host",
-		"budget password statedir goruntime listener transport seal api ping inproc version"},
+		"budget password statedir goruntime listener streams seal api ping inproc version"},
 	{"control", "internal/server/control", "host admin config"},
 	{"setup", "internal/server/setup", "control"},
 
@@ -115,7 +117,7 @@ var policy = []struct{ name, dir, may string }{
 	{"dataclient", "internal/shared/dataclient", "client datajson"},
 	{"backup", "internal/backup", "dataclient dataserver amount password scratch termsafe textfile wal"},
 	{"daemon", "daemon", "setup backup replicated"},
-	{"evensongtest", "evensongtest", "sim replicated"},
+	{"evensongtest", "evensongtest", "sim replicated streams"},
 
 	{"docs", "docs", ""},                          // the manual's pages, for the program
 	{"testport", "internal/testing/testport", ""}, // reserves ports for tests

@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package streams
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evensong/internal/server/tlsgate"
+)
+
+const (
+	// dialTimeout limits a dial of the ring with its TLS and hello (STR-6).
+	dialTimeout = 3 * time.Second
+	// closeTimeout limits the wait for the goroutines, because a call of the program's connections may hang.
+	closeTimeout = time.Second
+)
+
+// Config configures a Port.
+type Config struct {
+	// Dial makes a connection to an IP address with a port. It must return when its context ends.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Addr is where the other daemons dial this one. An unspecified address stands for the local address of each
+	// connection (STR-2).
+	Addr netip.AddrPort
+	// Trust secures the streams of the ring. Nil means no TLS.
+	Trust *Trust
+	// AdmitClient takes a client's connection with all of its bytes unread. Only an Entrance with Clients needs it.
+	AdmitClient func(net.Conn)
+	// MaxGuests bounds the connections that have not proved what they are. Zero means DefaultGuests.
+	MaxGuests int
+}
+
+// Port accepts and dials the connections of a daemon. Its methods may be called concurrently.
+type Port struct {
+	// Rejected counts the accepted connections that have ended without having proved what they are.
+	Rejected atomic.Uint64
+
+	cfg    Config
+	ctx    context.Context
+	cancel context.CancelFunc
+	gate   tlsgate.Gate
+	guests guests
+	trust  atomic.Pointer[Trust]
+	ring   atomic.Pointer[Transport] // nil: the ring uses only UDP
+
+	mu        sync.Mutex
+	wg        sync.WaitGroup // mu orders its Go before the Wait of Close
+	listeners []net.Listener
+	services  map[string]*Service
+	secured   map[*conn]struct{} // the open connections with TLS
+}
+
+// NewPort returns a port that can dial. It accepts connections from the first call of Serve.
+func NewPort(cfg Config) *Port {
+	p := &Port{cfg: cfg, gate: tlsgate.New(), services: map[string]*Service{}, secured: map[*conn]struct{}{}}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.guests.init(cfg.MaxGuests)
+	p.trust.Store(cfg.Trust)
+	return p
+}
+
+// Addr returns Config.Addr.
+func (p *Port) Addr() netip.AddrPort { return p.cfg.Addr }
+
+// Close closes the listeners and services, and the streams of the ring. Connections of services stay open.
+func (p *Port) Close() {
+	p.mu.Lock()
+	listeners := p.listeners
+	p.listeners = nil
+	p.mu.Unlock()
+	for _, l := range listeners { // first, so that the next dial of each peer is refused (STR-10)
+		_ = l.Close()
+	}
+	p.mu.Lock()
+	p.cancel()
+	p.mu.Unlock()
+	ended := make(chan struct{})
+	go func() {
+		p.wg.Wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+	case <-time.After(closeTimeout):
+	}
+}
+
+// run starts a goroutine for which Close waits. After Close, it starts none and returns false.
+func (p *Port) run(f func()) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ctx.Err() != nil {
+		return false
+	}
+	p.wg.Go(f)
+	return true
+}
+
+// SetTrust applies another trust to new streams, and closes the open ones whose peers it refuses. It may verify a
+// certificate for each stream, so the event loop must not call it. A port without TLS stays without it.
+func (p *Port) SetTrust(t *Trust) (closed int) {
+	if t == nil || p.cfg.Trust == nil || p.trust.Swap(t) == t {
+		return 0
+	}
+	p.mu.Lock()
+	var open []*conn
+	for c := range p.secured {
+		open = append(open, c)
+	}
+	p.mu.Unlock()
+	for _, c := range open {
+		if !p.recheck(c) {
+			closed++
+		}
+	}
+	return closed
+}
+
+// follow subjects a connection to SetTrust, after a handshake that has used before.
+func (p *Port) follow(c *conn, before *Trust) {
+	p.mu.Lock()
+	p.secured[c] = struct{}{}
+	p.mu.Unlock()
+	context.AfterFunc(c.ctx, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.secured, c)
+	})
+	if p.trust.Load() != before {
+		p.recheck(c)
+	}
+}
+
+func (p *Port) recheck(c *conn) (isTrusted bool) {
+	err := p.trust.Load().recheck(c.tls.ConnectionState().PeerCertificates)
+	if err != nil {
+		c.fail(&Error{FaultCertificate, err})
+	}
+	return err == nil
+}
+
+// announced returns this daemon's address for the hello or the answer on a connection.
+func (p *Port) announced(c *conn) netip.AddrPort {
+	own := p.cfg.Addr
+	if !own.Addr().IsUnspecified() {
+		return own
+	}
+	if local := ipOf(c.raw.LocalAddr()); local.IsValid() {
+		return netip.AddrPortFrom(local, own.Port())
+	}
+	return own
+}
+
+var errNoAddress = &Error{FaultUnreachable,
+	errors.New("the connection has no local IP address that this daemon could announce; set Advertise")}
+
+// connect returns a connection whose other end is a running daemon (STR-4), with the address that it announces. ctx
+// limits the attempt. An empty service stands for the ring.
+func (p *Port) connect(ctx context.Context, to netip.AddrPort, service string) (*conn, netip.AddrPort, *Error) {
+	raw, err := p.cfg.Dial(ctx, to.String())
+	if err != nil {
+		return nil, netip.AddrPort{}, dialError(err)
+	}
+	c := newConn(p.ctx, raw)
+	stop := context.AfterFunc(ctx, func() { c.fail(ctx.Err()) })
+	theirs, failure := p.greet(c, service)
+	if !stop() {
+		failure = helloError(ctx.Err())
+	}
+	if failure != nil {
+		c.fail(failure)
+		return nil, netip.AddrPort{}, failure
+	}
+	return c, theirs, nil
+}
+
+// greet sends the hello on a dialed connection, and returns the address in the answer.
+func (p *Port) greet(c *conn, service string) (netip.AddrPort, *Error) {
+	h := hello{p.announced(c), service}
+	if service == "" && h.from.Addr().IsUnspecified() {
+		return netip.AddrPort{}, errNoAddress
+	}
+	first := []byte{FirstByte}
+	if trust := p.trust.Load(); trust != nil && service == "" {
+		c.tls = tls.Client(&c.below, trust.dials)
+		_, err := c.raw.Write(first)
+		if err == nil {
+			err = c.tls.Handshake()
+		}
+		if err != nil {
+			return netip.AddrPort{}, helloError(err)
+		}
+		p.follow(c, trust)
+		first = nil
+	}
+	_, _ = c.plaintext().Write(h.append(first)) // the read finds the error, or an alert that explains it
+	a, err := readAnswer(c.plaintext())
+	switch {
+	case err != nil:
+		return netip.AddrPort{}, helloError(err)
+	case a.verdict != accepted:
+		return netip.AddrPort{}, a.verdict.refusal()
+	}
+	return a.from, nil
+}
+
+// Probe dials an address as the ring would, and returns the address that the daemon there announces. It sends no
+// datagram. The error is nil on success.
+func (p *Port) Probe(ctx context.Context, to netip.AddrPort) (netip.AddrPort, *Error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	c, theirs, failure := p.connect(ctx, to, "")
+	if failure == nil {
+		c.fail(net.ErrClosed)
+	}
+	return theirs, failure
+}
