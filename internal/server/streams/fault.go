@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"syscall"
 
@@ -39,6 +40,30 @@ func (e *Error) Error() string { return e.Cause.Error() }
 func (e *Error) Unwrap() error { return e.Cause }
 
 var errSilent = &Error{FaultSilent, errors.New("the other daemon has stopped answering")}
+
+var errClientPort = &Error{FaultUDP,
+	errors.New("the port admits only clients, so the other daemon uses only UDP, or has another port for daemons")}
+
+// rejectVersion is the only byte with which a port for clients answers a hello, also in released daemons.
+const rejectVersion = 0xF9
+
+// firstBytes notes how the reply to a hello begins, because TLS hides that.
+type firstBytes struct {
+	from  io.Reader
+	first byte
+	count int
+}
+
+func (r *firstBytes) Read(b []byte) (int, error) {
+	n, err := r.from.Read(b)
+	if r.count == 0 && n > 0 {
+		r.first = b[0]
+	}
+	r.count += n
+	return n, err
+}
+
+func (r *firstBytes) isFromClientPort() bool { return r.count == 1 && r.first == rejectVersion }
 
 // dialError classifies an error of Config.Dial.
 func dialError(err error) *Error {

@@ -137,7 +137,7 @@ func (k *link) serve() {
 // pause returns the time between an attempt and the next one. failure is nil if the attempt had a stream.
 func (k *link) pause(attempts int, failure *Error) time.Duration {
 	switch {
-	case k.t.cfg.BesideUDP && failure != nil && failure.Fault == FaultNoDaemon:
+	case k.t.cfg.BesideUDP && failure != nil && (failure.Fault == FaultNoDaemon || failure == errClientPort):
 		return udpPause
 	case attempts < quickDials:
 		return 0

@@ -170,9 +170,15 @@ func (p *Port) connect(ctx context.Context, to netip.AddrPort, service string) (
 	}
 	c := newConn(p.ctx, raw)
 	stop := context.AfterFunc(ctx, func() { c.fail(ctx.Err()) })
+	reply := &firstBytes{from: raw}
+	c.below.reader = reply
 	theirs, failure := p.greet(c, service)
-	if !stop() {
+	c.below.reader = raw
+	switch {
+	case !stop():
 		failure = helloError(ctx.Err())
+	case failure != nil && service == "" && reply.isFromClientPort():
+		failure = errClientPort
 	}
 	if failure != nil {
 		c.fail(failure)
