@@ -38,6 +38,9 @@ type Status struct {
 	// disk, lost updates, diverged replicas, late members, timers that are too short, and VotersDiffer. The texts are
 	// for people, and can change.
 	//
+	// On TCP, the list has each member that this one cannot connect to because of a certificate, because only one of
+	// them has PeerTLS, or because the other one uses UDP.
+	//
 	// The list also has the state machines in the spaces of [Daemon.Open] whose copy has stopped, whose snapshots fail,
 	// or whose capacity is running out. These texts can quote an operation, and the log has the stack of a panic. A
 	// stopped copy stays listed until the program opens the state machine again, deletes it, or closes the space.
@@ -116,7 +119,8 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	for _, name := range all.Late {
 		s.Late = append(s.Late, long(name))
 	}
-	for _, f := range slices.Concat(all.TimerFindings(), all.LateFindings(), all.DataFindings(d.reader)) {
+	findings := slices.Concat(all.StreamFindings(), all.TimerFindings(), all.LateFindings(), all.DataFindings(d.reader))
+	for _, f := range findings {
 		s.Problems = append(s.Problems, withLongNames(f.Text+"; "+f.Next))
 	}
 	for _, text := range d.host.Control().Machines.Texts() {

@@ -393,7 +393,9 @@ func newLinkCommand() *cobra.Command {
 		Short: "Test a network path with UDP packets, without a daemon",
 		Long: `Test a network path with UDP packets, without a daemon. One machine sends numbered packets, another counts them.
 
-The receiver shows whether packets reach an address at all, also a multicast address, and how many are lost or damaged.`,
+The receiver shows whether packets reach an address at all, also a multicast address, and how many are lost or damaged.
+
+The command tests only UDP. For daemons with Transport = tcp, run "evensong doctor -c FILE".`,
 		Example: "  evensong bench link recv                  # on one machine\n  evensong bench link send --to 10.0.0.2    # on another",
 		Args:    knownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

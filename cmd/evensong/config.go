@@ -127,8 +127,28 @@ func preflight(c *config.Config) {
 	if p, ok := c.Unsealed(); ok {
 		c.Warnings = append(c.Warnings, p)
 	}
+	c.Warnings = append(c.Warnings, unusedOnTCP(c)...)
 	c.Warnings = append(c.Warnings, setup.Preflight(c, self.Index)...)
 	c.Warnings = append(c.Warnings, config.EtcdVariables(os.Environ())...)
+}
+
+// unusedOnTCP returns notices about the settings that only Transport = udp uses.
+func unusedOnTCP(c *config.Config) (out []config.Problem) {
+	mode := c.Peering.Mode()
+	add := func(setting, hint string) {
+		text := setting + " has no effect with Transport = " + mode
+		out = append(out, config.Problem{Severity: config.Notice, Text: text, Hint: hint})
+	}
+	for _, s := range c.Segments {
+		if mode != config.TransportUDP && s.Kind != config.Unicast && len(s.Daemons) > 1 {
+			add("the address "+s.Addr.Addr().String()+" of a segment",
+				"daemons use only its port, and send to each other separately")
+		}
+	}
+	if mode == config.TransportTCP && c.Local.DatagramPath != "" {
+		add("DatagramPath", "remove it")
+	}
+	return out
 }
 
 // report reads the configuration, prints its errors and warnings, and fails with status 3 if the configuration is

@@ -25,10 +25,14 @@ func newDoctorCommand() *cobra.Command {
 loss, and the largest IP packet that arrives (the path MTU). Below it, the command says what is wrong and how to repair
 it. If there are voters, it also checks the replicated data, and the stores of disk machines.
 
+With Transport = tcp, the datagrams use the daemons' connections, and there is no packet size. The command then says why
+a connection fails, for example because of a certificate.
+
 It takes two seconds, or up to six if pings are lost, for each 16 daemons.
 Run it on the host of an unreachable daemon, too.
 
-With -c, the command tests from this host before its daemon starts, with the daemon's address and port.
+With -c, the command tests from this host before its daemon starts, with the daemon's address and port. With
+Transport = tcp, it only connects to the other daemons, with the file's mutual TLS.
 
 ` + reachHelp + `
 

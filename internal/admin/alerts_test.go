@@ -139,6 +139,7 @@ var alertCases = []struct {
 	{"WrongKey", series{`packets_ignored_total{reason="key"}`: "0+1x40"}},
 	{"SlowClient", series{"sessions_slow{}": "1x40"}},
 	{"CertificateExpires", series{"tls_certificate_expiry_seconds{}": "1000000x40"}},
+	{"CertificateExpires", series{"peer_certificate_expiry_seconds{}": "1000000x40"}},
 	{"UpdatesWait", series{"data_commits{}": "1x9 0x30", `data_voter_incomplete{peer="b"}`: "1x40"}},
 	{"VoterIncomplete", series{`data_voter_incomplete{peer="b"}`: "1x40"}},
 	{"UpdatesLost", series{"data_notices{}": "0x9 1x30"}},

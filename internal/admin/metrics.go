@@ -6,6 +6,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"evensong/internal/admin/api"
@@ -72,6 +73,46 @@ func ofDisks(f func(d *api.DiskMachines, add func(float64, string))) func(*api.S
 			f(s.Data.DiskMachines, add)
 		}
 	}
+}
+
+// ofStreams returns a value for each stream to a member or a configured peer. Other addresses are not bounded over
+// time, so they must not become labels.
+func ofStreams[T int | uint64](f func(x *api.Stream) T) func(*api.Status, func(float64, string)) {
+	return func(s *api.Status, add func(float64, string)) {
+		for _, x := range s.PeerStreams() {
+			if x.Expected {
+				add(float64(f(&x)), x.Peer())
+			}
+		}
+	}
+}
+
+// streamFaultValues counts the streams that are down, by their last fault.
+func streamFaultValues(s *api.Status, add func(float64, string)) {
+	down := map[string]int{}
+	for _, x := range s.PeerStreams() {
+		if x.Expected && !x.Up && x.Fault != "" {
+			down[x.Fault]++
+		}
+	}
+	for fault, n := range down {
+		add(float64(n), fault)
+	}
+}
+
+// expiry returns the end of a certificate, if the daemon knows one.
+func expiry(f func(s *api.Status) *api.TLSState) func(*api.Status, func(float64, string)) {
+	return func(s *api.Status, add func(float64, string)) {
+		if t := f(s); t != nil && !t.Expires.IsZero() {
+			add(float64(t.Expires.Unix()), "")
+		}
+	}
+}
+
+// needsUDP reports whether a metric is about features of UDP sockets. A daemon without these has no such metric.
+func (m *metric) needsUDP() bool {
+	prefixes := []string{"datagram_runs_", "datagrams_to_group_", "group_address_", "datagram_receive_drops_"}
+	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(m.name, "evensong_"+p) })
 }
 
 // bit returns 1 for true, and 0 for false.
@@ -167,7 +208,7 @@ var metrics = []metric{
 	{"evensong_packets_ignored_total", "Packets ignored, by reason.", counter, "reason", byReason(func(s *api.Status) map[string]uint64 { return s.Packets.Ignored })},
 	{"evensong_packets_delivered_total", "Data packets delivered.", counter, "", one(func(s *api.Status) uint64 { return s.Order.DeliveredPackets })},
 	{"evensong_messages_delivered_total", "Messages delivered, including messages between daemons.", counter, "", one(func(s *api.Status) uint64 { return s.Order.DeliveredMessages })},
-	{"evensong_datagrams_sent_total", "Datagrams sent. A multicast counts once.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.DatagramsSent })},
+	{"evensong_datagrams_sent_total", "Datagrams sent. One to a group address counts once.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.DatagramsSent })},
 	{"evensong_datagrams_received_total", "Datagrams received.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.DatagramsReceived })},
 	{"evensong_datagrams_sent_bytes_total", "Bytes sent in datagrams.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.BytesSent })},
 	{"evensong_datagrams_received_bytes_total", "Bytes received in datagrams.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.BytesReceived })},
@@ -188,8 +229,31 @@ var metrics = []metric{
 	})},
 	{"evensong_datagrams_loss_injected_total", "Received datagrams dropped for a test.", counter, "", one(func(s *api.Status) uint64 { return s.Packets.LossInjected })},
 	{"evensong_datagram_send_errors_total", "Datagrams that the operating system refused to send.", counter, "", one(func(s *api.Status) uint64 { return s.Host.SendErrors })},
-	{"evensong_datagram_sends_dropped_total", "Datagrams dropped because the send buffer was full.", counter, "", one(func(s *api.Status) uint64 { return s.Host.SendsDropped })},
+	{"evensong_datagram_sends_dropped_total", "Datagrams dropped because the send buffer or a stream's queue was full.", counter, "", one(func(s *api.Status) uint64 { return s.Host.SendsDropped })},
 	{"evensong_datagram_receive_drops_total", "Datagrams dropped because the receive buffer was full.", counter, "", one(func(s *api.Status) uint64 { return s.Host.ReceiveDrops })},
+
+	{"evensong_transport", "1. The label is the transport between daemons: udp, tcp or both.", gauge, "transport",
+		func(s *api.Status, add func(float64, string)) { add(1, s.Transport) }},
+	{"evensong_peer_tls", "1 if the streams between daemons have mutual TLS.", gauge, "",
+		truth(func(s *api.Status) bool { return s.PeerTLS != nil })},
+	{"evensong_peer_certificate_expiry_seconds", "End of the certificate for mutual TLS or an authority, in Unix time.",
+		gauge, "", expiry(func(s *api.Status) *api.TLSState { return s.PeerTLS })},
+	{"evensong_stream_up", "1 while the stream to a daemon exists. The label is its name, or else its address.",
+		gauge, "peer", ofStreams(func(x *api.Stream) int { return bit(x.Up) })},
+	{"evensong_stream_dials_total", "Attempts to open that stream.", counter, "peer",
+		ofStreams(func(x *api.Stream) uint64 { return x.Dials })},
+	{"evensong_stream_queued_bytes", "Bytes that wait for that stream.", gauge, "peer",
+		ofStreams(func(x *api.Stream) int { return x.QueuedBytes })},
+	{"evensong_stream_drops_total", "Datagrams dropped because that queue was full.", counter, "peer",
+		ofStreams(func(x *api.Stream) uint64 { return x.Drops })},
+	{"evensong_streams_down", "Streams that are down, by their last error: refused, unreachable, silent, no-daemon, " +
+		"certificate, tls, udp, closed.", gauge, "fault", streamFaultValues},
+	{"evensong_streams_rejected_total", "Connections at the daemons' TCP port that ended without proving what they are.",
+		counter, "", func(s *api.Status, add func(float64, string)) {
+			if s.Streams != nil {
+				add(float64(s.Streams.Rejected), "")
+			}
+		}},
 
 	{"evensong_sessions", "Connected clients.", gauge, "", one(func(s *api.Status) int { return s.Clients.Sessions })},
 	{"evensong_sessions_max", "Limit of connected clients.", gauge, "", one(func(s *api.Status) int { return s.Host.MaxSessions })},
@@ -215,11 +279,7 @@ var metrics = []metric{
 	{"evensong_tls_handshakes_total", "TLS handshakes started.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSHandshakes })},
 	{"evensong_tls_handshake_failures_total", "TLS handshakes failed.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSFailures })},
 	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate or an authority, in Unix time.", gauge, "",
-		func(s *api.Status, add func(float64, string)) {
-			if s.TLS != nil && !s.TLS.Expires.IsZero() {
-				add(float64(s.TLS.Expires.Unix()), "")
-			}
-		}},
+		expiry(func(s *api.Status) *api.TLSState { return s.TLS })},
 	{"evensong_deliveries_total", "Messages and views delivered to clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.Deliveries })},
 	{"evensong_groups", "Groups in the cluster.", gauge, "", one(func(s *api.Status) int { return s.Clients.Groups })},
 	{"evensong_slowest_session_bytes", "Bytes queued for the slowest client.", gauge, "", one(func(s *api.Status) int {
@@ -327,6 +387,9 @@ func (s *Server) collect(ctx context.Context, set scrape.Set) error {
 }
 
 func (m *metric) addTo(set scrape.Set, st *api.Status) {
+	if !st.UsesUDP() && m.needsUDP() {
+		return
+	}
 	if m.kind == histogram {
 		if h := &st.Data.CommitTimes; st.Data.Exists() {
 			set.Histogram(m.name, m.help, nil, h.Count, h.Seconds, h.UpTo)

@@ -103,7 +103,9 @@ groups:
             A client of {{ $labels.instance }} does not read. Run "evensong status" there for its name, and restart it.
 
       - alert: EvensongCertificateExpires
-        expr: evensong_tls_certificate_expiry_seconds - time() < 14 * 86400
+        expr: >-
+          evensong_tls_certificate_expiry_seconds - time() < 14 * 86400
+          or evensong_peer_certificate_expiry_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: >-

@@ -133,6 +133,13 @@ type Status struct {
 	// GroupAddress is the multicast or broadcast address of the daemon's segment. Nil if it has none to use.
 	GroupAddress *GroupAddress `json:"group_address,omitempty"`
 
+	// Transport is udp, tcp or both. Older releases omit it, and use UDP.
+	Transport string `json:"transport,omitempty"`
+	// Streams is nil while the daemon has no TCP port for other daemons.
+	Streams *Streams `json:"streams,omitempty"`
+	// PeerTLS is the mutual TLS between daemons. Nil: there is none.
+	PeerTLS *TLSState `json:"peer_tls,omitempty"`
+
 	// TLS is about clients over TCP. Nil: the daemon has no certificate, and refuses clients that use TLS.
 	TLS      *TLSState `json:"tls,omitempty"`
 	Clients  Clients   `json:"clients"`
@@ -305,7 +312,7 @@ type GroupAddress struct {
 	Reason  string   `json:"reason"`  // explains Used
 }
 
-// TLSState is the TLS configuration for clients over TCP.
+// TLSState is the TLS configuration for clients over TCP, or between daemons.
 type TLSState struct {
 	Required bool `json:"required"` // clients without TLS are refused
 	// ClientCertificates is required, optional or none.
@@ -365,7 +372,7 @@ type HostState struct {
 	MemoryLimitBy string `json:"memory_limit_by,omitempty"`
 
 	Listen       []string `json:"listen"`        // where clients connect
-	DatagramPath string   `json:"datagram_path"` // segment, batch or single
+	DatagramPath string   `json:"datagram_path"` // segment, batch or single; empty without UDP
 	Datagrams    string   `json:"datagrams"`     // address for packets from daemons
 	// EtcdURL is the announced URL of the port for etcd's clients. Empty: there is no such port.
 	EtcdURL string `json:"etcd_url,omitempty"`

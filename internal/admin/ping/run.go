@@ -104,6 +104,10 @@ type Path struct {
 	// Fault is why an address does not answer: "refused", "unreachable", "forbidden" by this host, "port" if it answers
 	// another port of this host, or empty.
 	Fault string `json:"fault,omitempty"`
+	// Transport is OnlyTCP or TCPAndUDP if the measuring daemon uses streams. Sizes and the MTU then stay unknown.
+	Transport string `json:"transport,omitempty"`
+	// TCP is the state of the stream. On UDP, it is the result of a dial to an address that does not answer.
+	TCP *Dial `json:"tcp,omitempty"`
 }
 
 // sent describes the datagram of a step to a target.

@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -18,8 +19,10 @@ import (
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/config"
+	"evensong/internal/server/host"
 	"evensong/internal/server/seal"
 	"evensong/internal/server/setup"
+	"evensong/internal/server/streams"
 	"evensong/internal/server/transport"
 )
 
@@ -46,9 +49,75 @@ func Before(ctx context.Context, c *config.Config, self int) ([]Daemon, error) {
 			targets = append(targets, ping.Target{Name: d.Name, Addr: d.Addr})
 		}
 	}
+	d := Daemon{Name: me.Name, address: me.Addr.String()}
+	if cfg.Streams.UsesUDP() {
+		d.Paths, err = pingBefore(ctx, &cfg, me, bind, targets)
+	} else {
+		d.Paths, err = unpinged(me.Name, bind, targets)
+	}
+	if err != nil {
+		return nil, err
+	}
+	dialBefore(ctx, &cfg.Streams, bind, d.Paths)
+	for _, problem := range setup.AddressProblems(c, self) {
+		d.beforeStart = append(d.beforeStart, Finding{Daemon: me.Name, Text: problem.Text, Next: problem.Next})
+	}
+	judgeTransport(cfg.Streams.Mode(), func(next, text string, _ ...any) {
+		d.beforeStart = append(d.beforeStart, Finding{Daemon: me.Name, Text: text, Next: next})
+	})
+	return []Daemon{d}, ctx.Err()
+}
+
+func bindError(name string, err error) error {
+	return fmt.Errorf("cannot test from the address of daemon %s: %w. If the daemon runs, omit -c", name, err)
+}
+
+// unpinged returns the paths of a daemon without UDP, if it could open its TCP port.
+func unpinged(name string, bind netip.AddrPort, targets []ping.Target) (paths []ping.Path, err error) {
+	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(bind))
+	if err != nil {
+		return nil, bindError(name, err)
+	}
+	for _, t := range targets {
+		paths = append(paths, ping.Path{To: t.Name, Address: t.Addr.String()})
+	}
+	return paths, l.Close()
+}
+
+// dialBefore adds the state of TCP to all paths of a daemon with streams, and to the silent paths of other daemons.
+func dialBefore(ctx context.Context, cfg *host.StreamConfig, bind netip.AddrPort, paths []ping.Path) {
+	var to []netip.AddrPort
+	for _, p := range paths {
+		if cfg.Carries || p.Name == "" {
+			to = append(to, netip.MustParseAddrPort(p.Address))
+		}
+	}
+	source := func(netip.AddrPort) netip.Addr { return bind.Addr() }
+	port := streams.NewPort(streams.Config{
+		Dial: streams.DialTCP(source), Addr: cmp.Or(cfg.Advertise, bind), Trust: cfg.Trust,
+	})
+	defer port.Close()
+	dials := host.DialAll(ctx, port, to)
+	for i := range paths {
+		p := &paths[i]
+		p.TCP = dials[p.Address]
+		if !cfg.Carries {
+			continue
+		}
+		p.Transport = cfg.Mode()
+		if p.Name == "" && p.TCP.Fault == "" { // the other daemon has finished the switch, and needs no UDP
+			p.Sent = 0
+		}
+	}
+}
+
+// pingBefore measures the paths over UDP.
+func pingBefore(
+	ctx context.Context, cfg *setup.Config, me config.Daemon, bind netip.AddrPort, targets []ping.Target,
+) ([]ping.Path, error) {
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(bind))
 	if err != nil {
-		return nil, fmt.Errorf("cannot test from the address of daemon %s: %w. If the daemon runs, omit -c", me.Name, err)
+		return nil, bindError(me.Name, err)
 	}
 	defer conn.Close()
 	p := prober{conn: conn, start: time.Now(), ignored: map[netip.AddrPort]string{}, heard: map[netip.AddrPort]bool{}}
@@ -56,7 +125,7 @@ func Before(ctx context.Context, c *config.Config, self int) ([]Daemon, error) {
 	if cfg.Keys != nil {
 		p.box, overhead = seal.New(cfg.Keys), seal.Overhead
 	}
-	p.run = ping.NewRun(c.Cluster, rand.Uint64(), overhead, neverCut(conn), targets)
+	p.run = ping.NewRun(cfg.Cluster, rand.Uint64(), overhead, neverCut(conn), targets)
 	if g := cfg.Transport.Groups; len(g) > 0 {
 		p.run.Group(g[0].Addr, g[0].Members)
 		p.group = g[0].Addr
@@ -86,18 +155,14 @@ func Before(ctx context.Context, c *config.Config, self int) ([]Daemon, error) {
 	for end := time.Now().Add(ping.Patience); !p.run.Complete() && time.Now().Before(end); {
 		p.receive(time.Now().Add(ping.Interval))
 	}
-	d := Daemon{Name: me.Name, Paths: p.run.Paths(), address: me.Addr.String()}
-	for _, problem := range setup.AddressProblems(c, self) {
-		d.beforeStart = append(d.beforeStart, Finding{Daemon: me.Name, Text: problem.Text, Next: problem.Next})
-	}
-	found := <-faults
+	paths, found := p.run.Paths(), <-faults
 	var to []netip.AddrPort
 	for _, t := range targets {
 		to = append(to, t.Addr)
 	}
 	routes := transport.Routes(to)
-	for i := range d.Paths {
-		x := &d.Paths[i]
+	for i := range paths {
+		x := &paths[i]
 		x.Device, x.MTU = routes[i].Device, routes[i].MTU
 		x.Ignored = p.ignored[targets[i].Addr]
 		x.Heard = p.heard[targets[i].Addr]
@@ -105,7 +170,7 @@ func Before(ctx context.Context, c *config.Config, self int) ([]Daemon, error) {
 			x.Fault = found[x.Address]
 		}
 	}
-	return []Daemon{d}, nil
+	return paths, nil
 }
 
 // prober sends the pings of a run.

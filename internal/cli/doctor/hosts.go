@@ -74,20 +74,15 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		judgeLinks(s, find)
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
+		judgeTransport(s.Transport, find)
+		judgeCertificate("certificate", s.TLS, now, find)
+		judgeCertificate("peer certificate", s.PeerTLS, now, find)
 		ofData := s.DataFindings(advice.Operator)
 		for _, f := range slices.Concat(s.TimerFindings(), ofData, s.MachineProblems.Findings()) {
 			add(Finding{Text: f.Text, Next: f.Next, Failure: f.Failure})
 		}
 		for _, f := range slices.Concat(judgeDoors(s), judgeUsers(s)) {
 			add(f)
-		}
-		if t := s.TLS; t != nil && !t.Expires.IsZero() && t.Expires.Sub(now) < certificateTime {
-			which := fmt.Sprintf("%q", t.Certificate)
-			if t.ExpiringAuthority != "" {
-				which = "of the " + t.ExpiringAuthority
-			}
-			find("replace the certificate's files; the daemon reads them by itself",
-				"the certificate %s ends on %s", which, t.Expires.Format(time.DateOnly))
 		}
 		version := cmp.Or(s.Version, "?")
 		versions[version] = append(versions[version], d.Name)
@@ -111,6 +106,19 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		out = append(out, Finding{Daemon: "all", Text: text, Next: "upgrade one daemon after the other: evensong help upgrade"})
 	}
 	return out
+}
+
+// judgeCertificate reports a certificate that ends soon. t may be nil.
+func judgeCertificate(kind string, t *api.TLSState, now time.Time, find func(next, format string, args ...any)) {
+	if t == nil || t.Expires.IsZero() || t.Expires.Sub(now) >= certificateTime {
+		return
+	}
+	which := fmt.Sprintf("%s %q", kind, t.Certificate)
+	if t.ExpiringAuthority != "" {
+		which = "certificate of the " + t.ExpiringAuthority
+	}
+	find("replace the certificate's files; the daemon reads them by itself",
+		"the %s ends on %s", which, t.Expires.Format(time.DateOnly))
 }
 
 // judgeFiles finds the files that differ from the others. If two daemons see a difference, the one that differs from
@@ -151,7 +159,11 @@ func judgeFiles(daemons []Daemon, format Format) (out []Finding) {
 // judgeLinks reports the links that the daemons themselves have found cut or lossy.
 func judgeLinks(s *api.Status, find func(next, format string, args ...any)) {
 	if len(s.CutLinks) > 0 && s.Host.NeededTimeout == 0 { // timers that are too short make healthy links seem cut
-		find("repair these links, or open their firewalls for the daemons' UDP ports", "%s", evs.CutText(s.CutLinks))
+		ports := "UDP ports"
+		if !s.UsesUDP() {
+			ports = "TCP ports"
+		}
+		find("repair these links, or open their firewalls for the daemons' "+ports, "%s", evs.CutText(s.CutLinks))
 	}
 	if len(s.Lossy) > 0 {
 		find("check the network of their hosts", "daemons stay out, because most of their links lose packets: %s",

@@ -62,7 +62,8 @@ type Line struct {
 	Text    string  `json:"text,omitempty"`
 	Next    string  `json:"next,omitempty"` // advice
 
-	cause cause
+	cause    cause
+	isStream bool
 }
 
 // cause is a reason why datagrams from one daemon do not arrive at another as they should. In its texts, {of} and {at}
@@ -72,6 +73,7 @@ type cause struct {
 	of, at     string
 	from, to   string // addresses
 	text, next string
+	isNetwork  bool // the network may be dropping the datagrams
 }
 
 // render fills in the names. Several have commas.
@@ -106,8 +108,12 @@ func Judge(daemons []Daemon) (out []Line) {
 		for k := range d.Paths {
 			p := &d.Paths[k]
 			other := byName[p.To]
+			if l, isJudged := judgeStream(d, p, other); isJudged {
+				out = append(out, l)
+				continue
+			}
 			if p.Name == "" {
-				out = append(out, judgeSilence(d, p, other, witness(daemons, p.To)))
+				out = append(out, nameTransport(judgeSilence(d, p, other, witness(daemons, p.To)), p))
 				continue
 			}
 			late := p.Late || p.Answered < p.Sent || d.isSlow() || other.isSlow()
@@ -245,7 +251,10 @@ func witness(daemons []Daemon, runs string) string {
 }
 
 func lineOf(from *Daemon, p *ping.Path) Line {
-	return Line{From: from.Name, To: p.To, Delay: p.Delay, Lost: p.Sent - p.Answered, Sent: p.Sent, Bytes: p.Out, Verdict: OK}
+	return Line{
+		From: from.Name, To: p.To, Delay: p.Delay, Lost: p.Sent - p.Answered, Sent: p.Sent, Bytes: p.Out, Verdict: OK,
+		isStream: p.Transport != "",
+	}
 }
 
 // isLossy reports whether more pings were lost than under load.
@@ -333,8 +342,10 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 	in := cause{of: p.To, at: from.Name, from: hostOf(p.Address)}     // the other one's datagrams do not arrive
 	for _, c := range []*cause{&out, &in} {
 		c.text = "datagrams of {of} do not arrive at {at}"
-		c.next = fmt.Sprintf("on the host of {at}, permit them. With ufw: ufw allow proto udp{from} to any port %s", portOf(p.Address))
+		c.next = fmt.Sprintf("on the host of {at}, permit them. With ufw: ufw allow proto %s{from} to any port %s",
+			protocolOf(p), portOf(p.Address))
 	}
+	in.isNetwork = true
 	if other == nil || other.Paths == nil { // a measuring daemon finds a firewall on its own host
 		in.next += ". If they are permitted, run on the host of {of}: evensong doctor"
 	}
@@ -347,6 +358,7 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 	case p.Fault == transport.FaultForbidden:
 		out.text = "a firewall on the host of {of} stops its datagrams to {at}"
 		out.next = fmt.Sprintf("on the host of {of}, permit them. With ufw: ufw allow out proto udp to any port %s", portOf(p.Address))
+		out.isNetwork = true
 	case p.Older && slices.Contains(from.Connected, p.To):
 		out.text, out.next = "{at} runs an older release, which does not answer tests", "upgrade {at}: evensong help upgrade"
 		return l.find(Unknown, out)
@@ -361,6 +373,7 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 	case back != nil && back.Heard:
 		return l.find(Failure, in)
 	case back != nil:
+		out.isNetwork = true
 	case p.Ignored != "":
 		return l.find(Failure, judgeKeys(out, p.Ignored))
 	case files != "":
@@ -370,6 +383,12 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 		out.text = "{at} runs an older release, which does not answer tests. It is not connected to {of}"
 		out.next = "on the host of {at}, see why: evensong status"
 	case p.Heard:
+		out.isNetwork = true
+	case p.Transport != "" && p.TCP != nil:
+		out.from = ""
+		out.text = "{of} connects to {at}, but gets no answer, which needs a connection in the other direction"
+		out.next = "permit connections to {of}, and check its Advertise and its address at {at}. " +
+			"To see the cause, run on the host of {at}: evensong doctor"
 	case p.Fault == transport.FaultPort, runs != "":
 		return l.find(Failure, in)
 	case p.Fault == "" && from.status != nil && from.status.IsRunningApart(p.To):
@@ -377,7 +396,7 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 		in.next = "on the host of {of}, run: evensong doctor"
 		return l.find(Failure, in)
 	default:
-		out.from = ""
+		out.from, out.isNetwork = "", true
 		out.text, out.next = judgeFault(from, p)
 	}
 	return l.find(Failure, out)
@@ -407,7 +426,8 @@ func judgeFault(from *Daemon, p *ping.Path) (text, next string) {
 	text = "no answer from {at} to {of}. The host is off, its daemon is stopped, a firewall is closed, or the network is cut"
 	next = "on the host of {at}, run: evensong doctor"
 	if len(from.Paths) > 1 && !slices.ContainsFunc(from.Paths, func(x ping.Path) bool { return x.Name != "" || x.Heard || x.Fault != "" }) {
-		next = fmt.Sprintf("{of} hears no daemon, so begin there. On the host of {of}, permit UDP port %s. Then run on the host of {at}: evensong doctor", portOf(p.Address))
+		next = fmt.Sprintf("{of} hears no daemon, so begin there. On the host of {of}, permit %s port %s. "+
+			"Then run on the host of {at}: evensong doctor", strings.ToUpper(protocolOf(p)), portOf(p.Address))
 	}
 	return text, next
 }

@@ -66,6 +66,6 @@ func hasTimedOut(l *Line, from *Daemon) bool {
 	if p == nil || p.Name != "" {
 		return false
 	}
-	hasOtherFault := p.Ignored != "" || (p.Fault != "" && p.Fault != transport.FaultPort)
+	hasOtherFault := p.Ignored != "" || hasNoStream(p) || (p.Fault != "" && p.Fault != transport.FaultPort)
 	return p.Heard && !hasOtherFault
 }

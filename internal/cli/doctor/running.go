@@ -179,6 +179,9 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	if slices.ContainsFunc(r.Paths, func(l Line) bool { return l.Verdict == Failure && l.cause.of == l.To }) {
 		fmt.Fprintln(w, "a ping also counts as lost if only its answer is lost, so the fault can be from TO to FROM")
 	}
+	if slices.ContainsFunc(r.Paths, func(l Line) bool { return l.isStream && l.Sent == 0 }) {
+		fmt.Fprintln(w, "before a start, the test of TCP covers only connections from this host, and no cluster key")
+	}
 	if sent := leastSent(r.Paths); sent < ping.Counted {
 		fmt.Fprintf(w, "loss is a sample: with %d daemons, a path gets only %d pings\n", len(daemons), sent)
 	}
@@ -204,7 +207,9 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 func leastSent(paths []Line) int {
 	least := ping.Counted
 	for _, l := range paths {
-		least = min(least, l.Sent)
+		if l.Sent > 0 {
+			least = min(least, l.Sent)
+		}
 	}
 	return least
 }
@@ -213,7 +218,14 @@ func leastSent(paths []Line) int {
 func writeTable(w io.Writer, paths []Line) error {
 	fine, more := 0, 0
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "FROM\tTO\tDELAY\tLOST\tPACKET\tVERDICT")
+	hasSizes := slices.ContainsFunc(paths, func(l Line) bool { return !l.isStream })
+	row := func(from, to, delay, lost, size, verdict string) {
+		if hasSizes {
+			lost += "\t" + size
+		}
+		fmt.Fprintln(tw, strings.Join([]string{from, to, delay, lost, verdict}, "\t"))
+	}
+	row("FROM", "TO", "DELAY", "LOST", "PACKET", "VERDICT")
 	for i, l := range paths {
 		if len(paths) > maxShown && l.Verdict == OK {
 			fine++
@@ -223,15 +235,17 @@ func writeTable(w io.Writer, paths []Line) error {
 			more++
 			continue
 		}
-		delay, size := "-", "-"
+		delay, lost, size := "-", "-", "-"
 		if l.Delay > 0 {
 			delay = fmt.Sprintf("%.2f ms", l.Delay*1000)
 		}
 		if l.Bytes > 0 {
 			size = fmt.Sprint(l.Bytes)
 		}
-		lost := fmt.Sprintf("%d/%d", l.Lost, l.Sent)
-		fmt.Fprintln(tw, strings.Join([]string{l.From, l.To, delay, lost, size, l.Verdict}, "\t"))
+		if l.Sent > 0 {
+			lost = fmt.Sprintf("%d/%d", l.Lost, l.Sent)
+		}
+		row(l.From, l.To, delay, lost, size, l.Verdict)
 	}
 	if fine == len(paths) {
 		fmt.Fprintf(w, "all %d paths are ok\n", fine)

@@ -186,8 +186,11 @@ func warnings(s *api.Status, now time.Time, list lister) (parts []string) {
 	if s.Slow.Daemon != "" {
 		parts = append(parts, "waiting for daemon "+s.Slow.Daemon)
 	}
-	if note := expiryNote(s.TLS, now); note != "" {
+	if note := expiryNote(s.TLS, "clients", now); note != "" {
 		parts = append(parts, "TLS certificate "+note)
+	}
+	if note := expiryNote(s.PeerTLS, "daemons", now); note != "" {
+		parts = append(parts, "peer certificate "+note)
 	}
 	for _, x := range s.Slow.Sessions {
 		if x.Slow {
@@ -223,26 +226,31 @@ func tlsText(s *api.Status, now time.Time) string {
 		text += ", client certificates " + t.ClientCertificates
 	}
 	text += fmt.Sprintf("; connections %d, handshakes %d, failed %d", s.Clients.TLSConnections, s.Clients.TLSHandshakes, s.Clients.TLSFailures)
+	return text + certificateText(t, "clients", now)
+}
+
+// certificateText continues a text with the end of a certificate. others are the programs that verify it.
+func certificateText(t *api.TLSState, others string, now time.Time) (text string) {
 	if !t.Expires.IsZero() {
 		text += fmt.Sprintf("; certificate for %s until %s UTC", t.Certificate, t.Expires.UTC().Format("2006-01-02 15:04"))
 	}
 	if t.ExpiringAuthority != "" {
 		text += ", when an authority ends"
 	}
-	if note := expiryNote(t, now); note != "" {
+	if note := expiryNote(t, others, now); note != "" {
 		text += "; the certificate " + note
 	}
 	return text
 }
 
 // expiryNote warns of a certificate that has expired or will soon. Otherwise it is empty.
-func expiryNote(t *api.TLSState, now time.Time) string {
+func expiryNote(t *api.TLSState, others string, now time.Time) string {
 	if t == nil || t.Expires.IsZero() || now.Add(config.ExpirySoon).Before(t.Expires) {
 		return ""
 	}
-	whose, effect := "", "clients refuse it"
+	whose, effect := "", others+" refuse it"
 	if t.ExpiringAuthority != "" {
-		whose, effect = "of the "+t.ExpiringAuthority+" ", "clients cannot connect"
+		whose, effect = "of the "+t.ExpiringAuthority+" ", others+" cannot connect"
 	}
 	if now.After(t.Expires) {
 		return whose + "has expired, and " + effect + ": renew the certificate"
@@ -281,6 +289,7 @@ func writeStatus(w io.Writer, columns int, r *Report) error {
 	row := rowsOf(t, columns)
 	writeFolded(w, columns, fmt.Sprintf("daemon %s, version %s, up %v", r.Status.Name, r.Status.Version, r.Status.Uptime))
 	writeMembership(row, r.Status)
+	writeStreams(row, r.Status, r.when)
 	writeTraffic(row, r.Status)
 	writeClients(row, r.Status, r.when)
 	writeHost(row, r.Status)
@@ -357,6 +366,7 @@ func writeMemberTroubles(row rowFunc, s *api.Status, list lister) {
 			row("", "%s ignored: only one side has a ClusterKeyFile, or the keys differ; the log names the sender", amount.Of(n, "datagram"))
 		}
 	}
+	writeStreamTroubles(row, s, list)
 	for _, x := range s.Members {
 		if x.Foreign {
 			row("address", "%s is configured for this daemon, but is not an address of its machine; correct the file or --name. Behind NAT, set --bind", x.Address)
@@ -423,6 +433,36 @@ func writeTraffic(row rowFunc, s *api.Status) {
 	row("token", "rotations %d, token retransmissions %d, membership changes %d", s.Order.Rounds, s.Order.TokenRepeats, s.Order.MembershipChanges)
 	row("packets", "sent %d, received %d, retransmitted %d (to one %d, segment %d, all %d)", s.Packets.Sent, s.Packets.Received,
 		s.Packets.Retransmitted, s.Packets.RetransmittedToOne, s.Packets.RetransmittedToSegment, s.Packets.RetransmittedToAll)
+	writeDatagrams(row, s)
+	if k := s.Host.ClusterKeys; len(k) > 0 {
+		row("encryption", "with the key %s%s", k[0], others(k[1:]))
+	}
+	if g := s.GroupAddress; g != nil {
+		row("group address", "%s %s; %s", g.Address, groupText(g), amount.Of(s.Packets.DatagramsToGroup, "datagram"))
+	}
+	row("ignored", "%s", counts(s.Packets.Ignored))
+	row("order", "my aru %d, aru %d, highest %d, stable %d", s.Order.MyARU, s.Order.ARU, s.Order.Highest, s.Order.Stable)
+	row("delivered", "messages %d, packets %d; recovered packets %d, withheld messages %d", s.Order.DeliveredMessages, s.Order.DeliveredPackets, s.Order.Recovered, s.Order.Withheld)
+	row("windows", "%s of all daemons in a round, %d of one daemon, %d of them after the token (%s)", amount.Of(s.Windows.Global, "packet"), s.Windows.Personal, s.Windows.Accelerated, s.Windows.Reason)
+	writeBottleneck(row, s)
+	if !s.UsesUDP() {
+		return
+	}
+	why := s.Windows.PacketReason
+	if len(s.Windows.PacketLimits) > 0 {
+		why += ": " + strings.Join(s.Windows.PacketLimits, " ")
+	}
+	row("packet size", "at most %s (%s)", amount.Of(s.Windows.PacketBytes, "byte"), why)
+}
+
+// writeDatagrams prints the counts of datagrams, and the state of the UDP sockets if there are any.
+func writeDatagrams(row rowFunc, s *api.Status) {
+	if p := &s.Packets; !s.UsesUDP() {
+		row("datagrams", "sent %d (%s), received %d (%s), dropped because a queue was full %d",
+			p.DatagramsSent, amount.Of(p.BytesSent, "byte"), p.DatagramsReceived, amount.Of(p.BytesReceived, "byte"),
+			s.Host.SendsDropped)
+		return
+	}
 	row("datagrams", "sent %d (%s), received %d (%s), send errors %d, dropped because the send buffer was full %d", s.Packets.DatagramsSent, amount.Of(s.Packets.BytesSent, "byte"),
 		s.Packets.DatagramsReceived, amount.Of(s.Packets.BytesReceived, "byte"), s.Host.SendErrors, s.Host.SendsDropped)
 	row("", "mode %s: %s to send, %d to receive; batches: %s sent, %s received, %d refused", s.Host.DatagramPath, amount.Of(s.Packets.SendCalls, "call"), s.Packets.ReceiveCalls,
@@ -435,22 +475,6 @@ func writeTraffic(row rowFunc, s *api.Status) {
 	if send.Size > 0 {
 		row("send buffer", "%d KiB%s", send.Size>>10, bufferHint(send))
 	}
-	if k := s.Host.ClusterKeys; len(k) > 0 {
-		row("encryption", "with the key %s%s", k[0], others(k[1:]))
-	}
-	if g := s.GroupAddress; g != nil {
-		row("group address", "%s %s; %s", g.Address, groupText(g), amount.Of(s.Packets.DatagramsToGroup, "datagram"))
-	}
-	row("ignored", "%s", counts(s.Packets.Ignored))
-	row("order", "my aru %d, aru %d, highest %d, stable %d", s.Order.MyARU, s.Order.ARU, s.Order.Highest, s.Order.Stable)
-	row("delivered", "messages %d, packets %d; recovered packets %d, withheld messages %d", s.Order.DeliveredMessages, s.Order.DeliveredPackets, s.Order.Recovered, s.Order.Withheld)
-	row("windows", "%s of all daemons in a round, %d of one daemon, %d of them after the token (%s)", amount.Of(s.Windows.Global, "packet"), s.Windows.Personal, s.Windows.Accelerated, s.Windows.Reason)
-	writeBottleneck(row, s)
-	why := s.Windows.PacketReason
-	if len(s.Windows.PacketLimits) > 0 {
-		why += ": " + strings.Join(s.Windows.PacketLimits, " ")
-	}
-	row("packet size", "at most %s (%s)", amount.Of(s.Windows.PacketBytes, "byte"), why)
 }
 
 func writeClients(row rowFunc, s *api.Status, now time.Time) {

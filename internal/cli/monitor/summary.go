@@ -102,8 +102,11 @@ func writeTroubles(row rowFunc, r *Report) {
 	if s.Clients.Blocked {
 		row("blocked", "all clients wait for a slow client")
 	}
-	if note := expiryNote(s.TLS, r.when); note != "" {
+	if note := expiryNote(s.TLS, "clients", r.when); note != "" {
 		row("TLS", "the certificate %s", note)
+	}
+	if note := expiryNote(s.PeerTLS, "daemons", r.when); note != "" {
+		row("mutual TLS", "the certificate %s", note)
 	}
 	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
 		row("group address", "%s %s", g.Address, groupText(g))
@@ -151,7 +154,11 @@ func mishaps(s *api.Status) (list []string) {
 	add(uint64(h.Stalls), "stall", fmt.Sprintf(" of the process (longest %v)", h.LongestStall))
 	add(h.ReceiveDrops, "datagram", " lost in a full receive buffer"+bufferHint(receive))
 	add(h.SendErrors, "datagram", " not sent")
-	add(h.SendsDropped, "datagram", " not sent because of a full send buffer"+bufferHint(send))
+	if s.UsesUDP() {
+		add(h.SendsDropped, "datagram", " not sent because of a full send buffer"+bufferHint(send))
+	} else {
+		add(h.SendsDropped, "datagram", " not sent because the queue of a stream was full")
+	}
 	if n := s.Packets.Retransmitted; n > max(s.Packets.Sent/100, 100) {
 		add(n, "retransmission", fmt.Sprintf(" for %d packets", s.Packets.Sent))
 	}

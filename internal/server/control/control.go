@@ -34,6 +34,7 @@ import (
 	"evensong/internal/server/disk"
 	"evensong/internal/server/goruntime"
 	"evensong/internal/server/host"
+	"evensong/internal/server/streams"
 )
 
 // slowShown is the number of slow sessions in a status.
@@ -51,6 +52,7 @@ type state struct {
 	auth *data.Auth // nil: there is no data
 	// targets are the other daemons with their present addresses.
 	targets []ping.Target
+	streams []streams.State
 	// waiting and unready become the Reason and Unready of data.
 	waiting, unready advice.Text
 
@@ -63,7 +65,7 @@ func (c *Control) read(ctx context.Context) (st state, err error) {
 	err = c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
 		st = state{
 			Status: m.Status(now), now: now, cfg: *c.host.Config(), slow: []api.Session{}, data: c.host.DataState(m),
-			targets: c.host.Targets(),
+			targets: c.host.Targets(), streams: c.host.Streams(),
 		}
 		st.auth = m.DataUsage().Auth
 		st.disks, st.disksSince = m.DataUsage().Disks, c.host.DiskMachinesSince()
@@ -148,6 +150,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 	if st.Partition != nil {
 		out.Partition = &api.PartitionState{Component: st.Partition[st.Me.Name], Components: st.Partition, Remaining: api.Duration(st.PartitionUntil - st.now)}
 	}
+	c.describeStreams(&st, &out)
 	out.NotReady = notReady(&st.Status, out.Draining)
 	if st.Unstored {
 		out.Host.Storage, out.Host.Unserved = c.storageText(), st.Unserved

@@ -113,6 +113,8 @@ type Control struct {
 	EtcdURL string
 	// AddressProblems are for the status. A new certificate changes them.
 	AddressProblems atomic.Pointer[[]api.AddressProblem]
+	// PeerCertificate is the mutual TLS in force between daemons, for the status.
+	PeerCertificate atomic.Pointer[config.Certificate]
 	// Machines has the problems of the state machines in the program that embeds the daemon.
 	Machines inproc.Problems
 

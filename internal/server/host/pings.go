@@ -116,54 +116,73 @@ func (h *Host) MeasurePaths(ctx context.Context) ([]ping.Path, error) {
 	if err := h.Do(ctx, func(time.Duration) { targets = k.targets() }); err != nil {
 		return nil, err
 	}
-	run := ping.NewRun(k.cfg.Cluster, rand.Uint64(), overhead, !portable, targets)
+	run := ping.NewRun(k.cfg.Cluster, rand.Uint64(), overhead, !portable && !k.cfg.Streams.Carries, targets)
 	if g := k.cfg.Transport.Groups; len(g) > 0 {
 		run.Group(g[0].Addr, g[0].Members)
 	}
 	defer h.mail.post(func() { p.run = nil })
-	faults, err := h.ping(ctx, run)
+	found, err := h.ping(ctx, run)
 	if err != nil {
 		return nil, err
 	}
 	var routes []transport.Route
-	if k.cfg.Conn == nil {
+	if k.cfg.Conn == nil && !k.cfg.Streams.Carries {
 		routes = transport.Routes(addresses(targets))
 	}
 	var out []ping.Path
-	err = h.Do(ctx, func(now time.Duration) { out = k.paths(now, asked, run, faults, routes) })
+	err = h.Do(ctx, func(now time.Duration) {
+		out = k.paths(now, asked, run, found.faults, routes)
+		h.addDials(out, found.dials)
+	})
 	if err == nil {
 		p.last, p.at = out, time.Now()
 	}
 	return out, err
 }
 
-// ping sends the pings of a run, and waits for the last answers. It returns the faults of the silent addresses.
-func (h *Host) ping(ctx context.Context, run *ping.Run) (map[string]string, error) {
+// silences has the reasons why addresses do not answer, by address.
+type silences struct {
+	faults map[string]string
+	dials  map[string]*ping.Dial
+}
+
+// examine looks for the faults of datagrams and dials addresses, at the same time.
+func (h *Host) examine(ctx context.Context, silent []packet.Send, toDial []netip.AddrPort) (s silences) {
+	var wg sync.WaitGroup
+	wg.Go(func() { s.dials = h.dial(ctx, toDial) })
+	s.faults = transport.Faults(ctx, h.sourceToward, silent, ping.FaultTime)
+	wg.Wait()
+	return s
+}
+
+// ping sends the pings of a run, and waits for the last answers.
+func (h *Host) ping(ctx context.Context, run *ping.Run) (silences, error) {
 	k := h.core
 	pause := time.NewTicker(ping.Interval)
 	defer pause.Stop()
-	faults := make(chan map[string]string, 1)
+	faults := make(chan silences, 1)
 	asked := false
 	begin := time.Now()
 	for step := 0; step < ping.Steps; {
 		var silent []packet.Send
+		var toDial []netip.AddrPort
 		if err := h.Do(ctx, func(time.Duration) {
 			k.pings.run = run
 			for due := ping.Due(time.Since(begin)); step < due; step++ {
 				if step == ping.Greetings {
-					silent = k.silent(run)
+					silent, toDial = k.silent(run), h.toDial(run)
 				}
 				k.send(run.Step(step, time.Since(k.start)))
 			}
 		}); err != nil {
-			return nil, err
+			return silences{}, err
 		}
 		if step > ping.Greetings && !asked {
 			asked = true
-			go func() { faults <- transport.Faults(ctx, h.sourceToward, silent, ping.FaultTime) }()
+			go func() { faults <- h.examine(ctx, silent, toDial) }()
 		}
 		if _, err := await(ctx, h, pause.C); err != nil {
-			return nil, err
+			return silences{}, err
 		}
 	}
 	found, err := await(ctx, h, faults) // with a silent daemon, this takes a while

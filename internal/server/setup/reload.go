@@ -307,6 +307,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 	d.checkAddresses()
 	d.CloseUntrusted()
 	d.renewTrust()
+	d.showPeerCertificate()
 	d.finder.replace(new(peersOf(n.config, n.self)))
 	addLongNames(d.cfg.Admin.Names, n.config)
 	d.control.Update(new(n.parts.controlConfig(n.config, n.self)))

@@ -146,8 +146,16 @@ func (d *Daemon) renewForPeers(ctx context.Context, w *fileWatch) (text string, 
 	d.now = &next
 	d.parts.peerCertificate = p.Certificate
 	d.renewTrust()
+	d.showPeerCertificate()
 	d.logWarnings(ctx, p.Certificate)
 	return p.Certificate.Text, nil
+}
+
+// showPeerCertificate gives the status the certificate in force. A reload that removes it needs a restart.
+func (d *Daemon) showPeerCertificate() {
+	if c := d.parts.peerCertificate; c != nil {
+		d.control.PeerCertificate.Store(c)
+	}
 }
 
 // replaces reports whether the result of reading the files again replaces the old certificate.

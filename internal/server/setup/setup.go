@@ -81,6 +81,7 @@ func Start(cfg Config, build func(host.Boot) (host.Machine, error)) (*Daemon, er
 	if d.control, err = control.New(&cfg.Admin, &cfg.Config); err != nil {
 		return nil, fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
+	d.showPeerCertificate()
 	cfg.Open = d.open
 	cfg.Background = append(cfg.Background, d.find, d.serveEtcd, d.followRenewals)
 	d.cfg = cfg

@@ -82,7 +82,7 @@ var policy = []struct{ name, dir, may string }{
 	{"ping", "internal/admin/ping", "packet"},
 	{"scrape", "internal/admin/scrape", ""},
 	{"profiler", "internal/admin/profiler", ""},
-	{"api", "internal/admin/api", "history disklog"},
+	{"api", "internal/admin/api", "history disklog ping"},
 	{"admin", "internal/admin", "errno api scrape profiler web ping simui secret textfile longname datajson budget"},
 	{"password", "internal/server/password", ""},
 	{"seal", "internal/server/seal", ""},
@@ -97,7 +97,7 @@ var policy = []struct{ name, dir, may string }{
 	{"goruntime", "internal/server/goruntime", "shares"},
 	{"listener", "internal/server/listener", "advice errno"},
 	{"host", "internal/server/host",
-		"budget password statedir goruntime listener streams seal api ping inproc version"},
+		"budget password statedir goruntime listener streams seal api ping inproc version termsafe"},
 	{"control", "internal/server/control", "host admin config"},
 	{"setup", "internal/server/setup", "control"},
 

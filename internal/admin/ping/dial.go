@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ping
+
+import "net/netip"
+
+// The transports of a daemon that uses streams.
+const (
+	OnlyTCP   = "tcp"
+	TCPAndUDP = "both"
+)
+
+// The faults of a Dial. They are the words of package streams.
+const (
+	DialRefused     = "refused"     // nothing listens at the port
+	DialUnreachable = "unreachable" // the dial has failed in another way, such as without a route
+	DialSilent      = "silent"      // the dial has timed out, or the daemon has stopped answering
+	DialNoDaemon    = "no-daemon"   // the connection was accepted, but no daemon has answered the hello
+	DialCertificate = "certificate" // one end refuses the other's certificate
+	DialTLS         = "tls"         // only one end has TLS
+	DialUDP         = "udp"         // the daemon there uses only UDP
+)
+
+// Dial is the result of a connection to another daemon's TCP port.
+type Dial struct {
+	// Fault is the kind of failure, and Error its text, which is safe for terminals. Both are empty after a success.
+	Fault string `json:"fault,omitempty"`
+	Error string `json:"error,omitempty"`
+	// Announced is the address that the daemon there gave as its own.
+	Announced string `json:"announced,omitempty"`
+}
+
+// AnnouncesOther reports whether the daemon has announced another address than the dialed one.
+func (d *Dial) AnnouncesOther(dialed string) bool {
+	a, err := netip.ParseAddrPort(d.Announced)
+	b, _ := netip.ParseAddrPort(dialed)
+	return err == nil && (a.Port() != b.Port() || a.Addr() != b.Addr().Unmap().WithZone("")) // a hello has no zone
+}

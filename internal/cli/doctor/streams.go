@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"fmt"
+
+	"evensong/internal/admin/api"
+	"evensong/internal/admin/ping"
+	"evensong/internal/server/transport"
+)
+
+// hasNoStream reports whether a daemon that uses streams cannot connect on a path. p may be nil.
+func hasNoStream(p *ping.Path) bool {
+	return p != nil && p.Transport != "" && p.TCP != nil && p.TCP.Fault != ""
+}
+
+// isOnlyDialed reports whether a path was tested without pings, as on streams before a start.
+func isOnlyDialed(p *ping.Path) bool { return p.Transport != "" && p.Sent == 0 }
+
+// judgeStream judges a path whose stream has a fault. It returns false for other paths. other may be nil.
+func judgeStream(from *Daemon, p *ping.Path, other *Daemon) (Line, bool) {
+	l, back := lineOf(from, p), pathTo(other, from.Name)
+	isAnswered := p.Name != ""
+	switch {
+	case p.Transport == "" || p.TCP == nil, p.OtherCluster, isAnswered && p.Name != p.To:
+		return l, false
+	case !isAnswered && p.Ignored != "": // the keys differ, which also closes the stream
+		return l, false
+	case hasNoStream(p) && isAnswered && p.Transport == ping.TCPAndUDP:
+		c := dialCause(from, p)
+		c.text += ". {of} sends by UDP instead, so do not switch it to tcp yet"
+		return l.find(Warning, c), true
+	case hasNoStream(p):
+		return l.find(Failure, dialCause(from, p)), true
+	case !isAnswered && hasNoStream(back): // the answers need the other daemon's stream
+		return l.find(Failure, dialCause(other, back)), true
+	case p.TCP.AnnouncesOther(p.Address) && (isAnswered || isOnlyDialed(p)):
+		return l.find(Warning, announceCause(from, p)), true
+	case p.TCP.AnnouncesOther(p.Address):
+		return l.find(Failure, announceCause(from, p)), true
+	}
+	return l, isOnlyDialed(p)
+}
+
+func announceCause(from *Daemon, p *ping.Path) cause {
+	return cause{
+		of: from.Name, at: p.To,
+		text: fmt.Sprintf("{at} announces the address %s, but is dialed at %s by {of}", p.TCP.Announced, p.Address),
+		next: "set Advertise of {at} to the address that the others dial, and restart it. Or correct its address at {of}",
+	}
+}
+
+// dialCause says why a daemon has no stream on a path.
+func dialCause(from *Daemon, p *ping.Path) cause {
+	port := portOf(p.Address)
+	c := cause{of: from.Name, at: p.To, next: api.StreamRemedy(p.TCP.Fault, from.status != nil && from.status.Embedded)}
+	switch p.TCP.Fault {
+	case ping.DialRefused:
+		c.text = "the host of {at} refuses connections to TCP port " + port
+		c.next = "on the host of {at}, start the daemon: systemctl start evensong, or: evensong serve. If it runs, " +
+			"check its Transport, and permit the port in the firewall"
+	case ping.DialSilent:
+		c.from = hostOf(from.address)
+		c.text = "connections of {of} to {at} time out. The host is off, a firewall drops them, or the network is cut"
+		c.next = "on the host of {at}, permit them. With ufw: ufw allow proto tcp{from} to any port " + port
+	case ping.DialNoDaemon:
+		c.text = "TCP port " + port + " of {at} accepts connections, but no daemon answers on them"
+		c.next = "check that {at} runs and is not paused. If a proxy or another program has the port, " +
+			"correct the proxy's target, or the address of {at}"
+	case ping.DialCertificate:
+		c.text = "{of} cannot connect to {at} because of a certificate: " + p.TCP.Error
+	case ping.DialTLS:
+		c.text = "only one of {of} and {at} has mutual TLS. {of} reports: " + p.TCP.Error
+	case ping.DialUDP:
+		c.text = "{at} uses only UDP, so TCP port " + port + " admits no daemons"
+		c.next += ". If {at} uses tcp at another port, correct its address"
+	default:
+		c.to = hostOf(p.Address)
+		c.text = "{of} cannot connect to {at}: " + p.TCP.Error
+		c.next = "start the host of {at}, repair the network between them, or correct the address{test}"
+	}
+	return c
+}
+
+// nameTransport adds the evidence of TCP to the verdict on a path that is silent on UDP.
+func nameTransport(l Line, p *ping.Path) Line {
+	if p.Transport != "" || p.TCP == nil || p.Ignored != "" || l.Verdict != Failure {
+		return l
+	}
+	c, fault := l.cause, p.TCP.Fault
+	hasStreams := fault == "" || fault == ping.DialTLS // only a ring on streams gives these answers
+	hasUDP := p.Heard || p.Fault == transport.FaultPort
+	isStopped := fault == ping.DialRefused && p.Fault == transport.FaultRefused
+	switch {
+	case hasStreams && !hasUDP:
+		c = cause{of: l.From, at: l.To, text: "{at} uses Transport = tcp, but {of} uses udp"}
+		c.next = api.StreamRemedy(ping.DialUDP, false)
+	case c.isNetwork && !isStopped && fault != ping.DialSilent && fault != ping.DialUnreachable:
+		c.next += ". TCP gets through, so if the network cannot pass UDP, set Transport = tcp at all daemons"
+	}
+	return l.find(Failure, c)
+}
+
+// judgeTransport warns of a switch that is not complete.
+func judgeTransport(transport string, find func(next, format string, args ...any)) {
+	if transport == ping.TCPAndUDP {
+		find("when all daemons have this value, set Transport to tcp or udp, and restart one after the other",
+			"Transport = both is only for a switch, because UDP hides closed TCP ports and bypasses mutual TLS")
+	}
+}
+
+// protocolOf returns the protocol that a firewall must permit on a path.
+func protocolOf(p *ping.Path) string {
+	if p.Transport != "" {
+		return "tcp"
+	}
+	return "udp"
+}

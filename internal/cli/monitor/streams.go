@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"fmt"
+	"time"
+
+	"evensong/internal/admin/api"
+	"evensong/internal/admin/ping"
+	"evensong/internal/shared/amount"
+	"evensong/internal/shared/termsafe"
+)
+
+// writeStreams prints the transport, its mutual TLS, and each stream. Released daemons report none of these.
+func writeStreams(row rowFunc, s *api.Status, now time.Time) {
+	if s.Transport != "" {
+		row("transport", "%s", transportText(s))
+	}
+	if t := s.PeerTLS; t != nil {
+		row("mutual TLS", "required between daemons on TCP%s", certificateText(t, "daemons", now))
+	}
+	key := "streams"
+	for _, x := range s.PeerStreams() {
+		row(key, "%s", streamText(&x))
+		key = ""
+	}
+}
+
+func transportText(s *api.Status) string {
+	text, port := s.Transport, s.Streams
+	if text == ping.TCPAndUDP {
+		text += ", for a switch between udp and tcp"
+	}
+	if port == nil {
+		return text
+	}
+	text += "; daemons dial " + port.Address
+	if port.OfProgram {
+		text += ", on the program's Streams"
+	}
+	if s.PeerTLS == nil && len(port.Peers) > 0 {
+		text += "; no mutual TLS"
+	}
+	return fmt.Sprintf("%s; connections rejected %d", text, port.Rejected)
+}
+
+func streamText(x *api.Stream) string {
+	text := x.Address
+	if x.Name != "" {
+		text = x.Name + " at " + text
+	}
+	state := "down"
+	if x.Up {
+		state = "up"
+	}
+	text += fmt.Sprintf(": %s, dials %d, %s queued, drops %d", state, x.Dials, amount.Of(x.QueuedBytes, "byte"), x.Drops)
+	if x.AnnouncesOther(x.Address) {
+		text += "; announces " + x.Announced
+	}
+	if x.Fault != "" {
+		text += "; last error (" + x.Fault + "): " + x.Error
+	}
+	return termsafe.Escape(text)
+}
+
+// writeStreamTroubles prints the streams that need an operator.
+func writeStreamTroubles(row rowFunc, s *api.Status, list lister) {
+	found := s.StreamFindings()
+	for i, f := range found {
+		if list == listSome && i == overviewRows {
+			row("", "and %d more", len(found)-i)
+			return
+		}
+		row("no stream", "%s", termsafe.Escape(f.Text))
+		if i == len(found)-1 || found[i+1].Next != f.Next || (list == listSome && i == overviewRows-1) {
+			row("", "%s", f.Next)
+		}
+	}
+}
