@@ -3,8 +3,10 @@
 package evensongtest
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
+	"slices"
 	"time"
 
 	"evensong/internal/sim/virtual"
@@ -18,13 +20,24 @@ const maxTime = 6 * time.Hour
 // goroutines wait. So each event finds the programs at rest, and events never run side by side. That makes a run
 // repeatable. The mutex of the cluster guards the clock.
 type clock struct {
-	begin   time.Time
-	events  virtual.Queue[func()]
-	timer   *time.Timer
-	armed   time.Duration // when the timer ends
-	eventAt time.Duration // the time of the running events; zero: no event runs
-	busy    bool          // an event is under way, or the clock has stopped
-	done    chan struct{} // closed when run has ended
+	begin    time.Time
+	events   virtual.Queue[func()]
+	timer    *time.Timer
+	armed    time.Duration // when the timer ends
+	eventAt  time.Duration // the time of the running events; zero: no event runs
+	busy     bool          // an event is under way, or the clock has stopped
+	done     chan struct{} // closed when run has ended
+	requests []request     // see soon
+}
+
+// A turn orders the requests of one instant: by two machines, and then by a connection between them.
+type turn struct{ from, to, id int }
+
+// A request is an action that a goroutine has passed to the clock.
+type request struct {
+	turn
+	at time.Duration
+	do func()
 }
 
 func (c *clock) init() {
@@ -55,6 +68,29 @@ func (c *clock) now() time.Duration {
 func (c *clock) after(d time.Duration, do func()) {
 	c.events.Push(c.now()+d, do)
 	c.arm()
+}
+
+// soon schedules an action for the next instant, when all goroutines have come to rest. The actions run in the order of
+// their turns, so the order in which goroutines have run does not change the random numbers that each action draws.
+func (c *clock) soon(t turn, do func()) {
+	now := c.now()
+	if n := len(c.requests); n == 0 || c.requests[n-1].at < now {
+		c.after(1, c.serveRequests)
+	}
+	c.requests = append(c.requests, request{t, now, do})
+}
+
+// serveRequests performs the requests of the previous instant.
+func (c *clock) serveRequests() {
+	n := slices.IndexFunc(c.requests, func(r request) bool { return r.at == c.now() })
+	if n < 0 {
+		n = len(c.requests)
+	}
+	slices.SortStableFunc(c.requests[:n], func(a, b request) int { return cmp.Or(a.from-b.from, a.to-b.to, a.id-b.id) })
+	for i := range n {
+		c.requests[i].do()
+	}
+	c.requests = slices.Delete(c.requests, 0, n)
 }
 
 // arm sets the timer to the next event.

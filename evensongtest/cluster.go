@@ -39,11 +39,20 @@ type Config struct {
 	// network. [Cluster.SetDelay] changes it for one link.
 	Delay time.Duration
 
+	// Transport is how the daemons talk to each other: "udp" or "tcp", like the setting of that name. Empty means
+	// "udp". With "tcp", the daemons run their real code for connections on a model of TCP, which has congestion
+	// control and retransmission timeouts.
+	Transport string
+
 	// Only the tests of this package set these fields.
 	rollCall membership.RollCall
 	voters   string              // separated by spaces; empty: the default voters
 	tune     *func(*node.Config) // see faults.configure; a pointer keeps Config comparable
+	refuses  bool                // the machine of a crashed daemon reports UDP datagrams as refused
 }
+
+// amendConfig lets the tests of this package run each other with another configuration. It may be nil.
+var amendConfig func(testing.TB, *Config)
 
 // Cluster is a set of daemons on a simulated network, each on a machine of its own. Its methods end the test if they
 // fail, so only the goroutine of the test may call them. [Cluster.From] and [Cluster.Streams] are exceptions.
@@ -54,6 +63,8 @@ type Cluster struct {
 	tokenTimeout time.Duration
 	rollCall     membership.RollCall
 	voters       []string
+	usesTCP      bool
+	refuses      bool
 
 	mu      sync.Mutex // guards everything below, also in daemons and connections
 	clock              // of the simulation
@@ -86,8 +97,15 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 	if !inBubble() {
 		t.Fatal("evensongtest needs virtual time: call Start in a function that synctest.Test of testing/synctest runs")
 	}
+	if amendConfig != nil {
+		amendConfig(t, &cfg)
+	}
+	if !slices.Contains([]string{"", "udp", "tcp"}, cfg.Transport) {
+		t.Fatalf(`start: Transport is %q; use "udp" or "tcp"`, cfg.Transport)
+	}
 	c := &Cluster{t: t, seed: cfg.Seed, tokenTimeout: tokenTimeout, rnd: rand.New(rand.NewPCG(cfg.Seed, 0))}
 	c.rollCall = cfg.rollCall
+	c.usesTCP, c.refuses = cfg.Transport == "tcp", cfg.refuses
 	c.voters = strings.Fields(cfg.voters)
 	for i, name := range daemons {
 		if err := checkName(name); err != nil {
@@ -161,9 +179,13 @@ func (c *Cluster) stop() {
 	for _, cn := range c.conns {
 		cn.changed.Broadcast()
 	}
-	c.streams.changed.Broadcast()
+	for _, d := range c.daemons {
+		d.closePort()
+	}
+	c.streams.wake()
 	c.mu.Unlock()
 	<-c.clock.done
+	c.streams.exits.Wait()
 	if c.t.Failed() {
 		c.history.log(c.t, c.seed)
 	}
@@ -270,7 +292,8 @@ func (c *Cluster) split(op string, in map[*daemon]int) {
 }
 
 // Pause stops daemons without ending them, as a debugger or a paused virtual machine does. It returns when the other
-// daemons continue without them. Programs on their machines continue to run.
+// daemons continue without them. Programs on their machines continue to run. On TCP, their machines still accept
+// connections, but nothing answers on them.
 func (c *Cluster) Pause(daemons ...string) {
 	c.t.Helper()
 	c.change("pause", daemons, func(d *daemon) { d.paused = d.node != nil })
@@ -287,7 +310,8 @@ func (c *Cluster) Resume(daemons ...string) {
 }
 
 // Crash kills daemons. Their disks keep what they have written. Crash returns when the other daemons continue without
-// them. Programs on their machines continue to run, and connect to other daemons.
+// them. Programs on their machines continue to run, and connect to other daemons. On TCP, their machines reset the
+// connections and refuse new ones, so the other daemons notice a crash sooner than a pause.
 func (c *Cluster) Crash(daemons ...string) {
 	c.t.Helper()
 	c.change("crash", daemons, (*daemon).crash)

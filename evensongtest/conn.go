@@ -13,7 +13,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"sync"
 	"syscall"
 	"time"
 
@@ -34,6 +33,7 @@ var errStopped = errors.New("the cluster of the test has stopped")
 
 // conn is the program's end of a connection with a daemon. The mutex of the cluster guards it.
 type conn struct {
+	endpoint
 	c       *Cluster
 	from    *daemon // the daemon on the program's machine
 	to      *daemon
@@ -41,13 +41,11 @@ type conn struct {
 	network string
 	rnd     *rand.Rand // separate, so that programs do not change each other's delays
 	id      uint64     // from the daemon; zero: none yet
-	changed sync.Cond  // signaled when Read or Write may continue
 	page    sharedPage
 
 	up      []byte // written by the program, not read by the daemon
 	pushing bool   // an event for up is scheduled
 	stalled bool   // the daemon reads nothing for the moment
-	closed  bool   // by the program
 
 	down     []byte // from the daemon, on its way
 	arriving bool   // an event for down is scheduled
@@ -55,8 +53,6 @@ type conn struct {
 	blocked  bool   // the daemon has more output than fits
 	over     bool   // closed by the daemon
 	eof      bool   // and the program has noticed it
-
-	reads, writes deadline
 }
 
 // dial connects a program on the machine of a daemon.
@@ -287,9 +283,7 @@ func (cn *conn) Close() error {
 	cn.c.mu.Lock()
 	defer cn.c.mu.Unlock()
 	if !cn.closed {
-		cn.closed = true
-		cn.reads.set(time.Time{}, &cn.changed)
-		cn.writes.set(time.Time{}, &cn.changed)
+		cn.markClosed()
 		cn.push()
 		cn.forget()
 	}
@@ -303,57 +297,3 @@ func (cn *conn) LocalAddr() net.Addr {
 
 // RemoteAddr implements [net.Conn].
 func (cn *conn) RemoteAddr() net.Addr { return addr{cn.network, cn.to.name + ":" + portText} }
-
-// SetDeadline implements [net.Conn].
-func (cn *conn) SetDeadline(t time.Time) error {
-	return errors.Join(cn.SetReadDeadline(t), cn.SetWriteDeadline(t))
-}
-
-// SetReadDeadline implements [net.Conn].
-func (cn *conn) SetReadDeadline(t time.Time) error { return cn.setDeadline(&cn.reads, t) }
-
-// SetWriteDeadline implements [net.Conn].
-func (cn *conn) SetWriteDeadline(t time.Time) error { return cn.setDeadline(&cn.writes, t) }
-
-func (cn *conn) setDeadline(d *deadline, t time.Time) error {
-	cn.c.mu.Lock()
-	defer cn.c.mu.Unlock()
-	if cn.closed {
-		return net.ErrClosed
-	}
-	d.set(t, &cn.changed)
-	return nil
-}
-
-// deadline is the end of waiting for Read or Write.
-type deadline struct {
-	at    time.Time // zero: none
-	timer *time.Timer
-}
-
-func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
-
-// set replaces the deadline. The caller holds the mutex of changed.
-func (d *deadline) set(t time.Time, changed *sync.Cond) {
-	if d.timer != nil {
-		d.timer.Stop()
-	}
-	d.at, d.timer = t, nil
-	if !t.IsZero() {
-		d.timer = time.AfterFunc(time.Until(t), func() {
-			changed.L.Lock()
-			defer changed.L.Unlock()
-			changed.Broadcast()
-		})
-	}
-	changed.Broadcast()
-}
-
-// addr is the address of one end.
-type addr struct{ network, text string }
-
-// Network implements [net.Addr].
-func (a addr) Network() string { return a.network }
-
-// String implements [net.Addr].
-func (a addr) String() string { return a.text }

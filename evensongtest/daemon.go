@@ -45,6 +45,7 @@ type daemon struct {
 
 	// The process.
 	node     *node.Machine // nil: there is none
+	carrier  *carrier      // nil: there is no process, or it uses UDP
 	me       evs.ProcID
 	life     int // counts starts
 	born     time.Duration
@@ -103,6 +104,11 @@ func (d *daemon) start() {
 	cfg.Ring.TuneLong = ring.DefaultTuneLong
 	cfg.Ring.TuneGlobal = ring.DefaultTuneGlobal
 	cfg.Membership.RollCall = c.rollCall
+	if c.usesTCP {
+		cfg.Ring.Larger = largerPacketBytes
+		d.closePort()
+		d.carrier = newCarrier(d)
+	}
 	cfg.Daemons, cfg.Voters, cfg.DataVoters = cfg.Listed, cfg.Listed, replica.DefaultVoters(cfg.Listed)
 	if len(c.voters) > 0 {
 		cfg.DataVoters = c.voters
@@ -125,6 +131,7 @@ func (d *daemon) start() {
 // crash ends the process. Its connections end, too.
 func (d *daemon) crash() {
 	d.node, d.paused, d.waiting, d.socket, d.outputs = nil, false, nil, 0, nil
+	d.closePort()
 	for _, cn := range slices.Clone(d.c.conns) {
 		if cn.to == d {
 			cn.end()
@@ -132,10 +139,19 @@ func (d *daemon) crash() {
 	}
 }
 
+// closePort ends the connections with other daemons.
+func (d *daemon) closePort() {
+	if d.carrier != nil {
+		d.carrier.exit()
+		d.carrier = nil
+	}
+}
+
 // resume ends a pause of the process, and delivers the waiting events.
 func (d *daemon) resume() {
 	waiting := d.waiting
 	d.paused, d.waiting, d.socket = false, nil, 0
+	d.c.streams.wake()
 	for _, do := range waiting {
 		do()
 	}
@@ -177,6 +193,12 @@ func (d *daemon) receive(from netip.AddrPort, b []byte) {
 	})
 }
 
+// handleRefusal tells the process that no daemon listens at an address.
+func (d *daemon) handleRefusal(at netip.AddrPort) {
+	d.node.HandleRefused(d.clock(), at, &d.fx)
+	d.perform()
+}
+
 // advance lets the process handle its due timers.
 func (d *daemon) advance() {
 	if at := d.node.Deadline(); at != 0 && at <= d.clock() {
@@ -215,9 +237,7 @@ func (d *daemon) perform() {
 		if d.faults.observe != nil {
 			d.faults.observe(fx)
 		}
-		for i := range fx.Sends {
-			d.c.send(d, &fx.Sends[i])
-		}
+		d.send(fx.Sends)
 		for _, s := range fx.Stores {
 			d.after(d.faults.writeTime(), func() {
 				if !d.faults.fullDisk {
@@ -356,11 +376,22 @@ func (d *daemon) staysOut() bool {
 	})
 }
 
-// send transmits a datagram.
-func (c *Cluster) send(from *daemon, s *packet.Send) {
-	if s.Kind == packet.KindDirect {
-		from.directs++
+// send transmits the datagrams of an input.
+func (d *daemon) send(sends []packet.Send) {
+	for i := range sends {
+		if sends[i].Kind == packet.KindDirect {
+			d.directs++
+		}
+		if d.carrier == nil {
+			d.c.sendUDP(d, &sends[i])
+		}
 	}
+	if d.carrier != nil {
+		d.carrier.ring.Send(sends)
+	}
+}
+
+func (c *Cluster) sendUDP(from *daemon, s *packet.Send) {
 	for _, addr := range s.To {
 		i := virtual.Index(addr, len(c.daemons))
 		if i < 0 || i == from.i || c.daemons[i].part != from.part || loses(from, c.daemons[i]) {
@@ -371,6 +402,9 @@ func (c *Cluster) send(from *daemon, s *packet.Send) {
 		took, arrives := c.travelTime(from, to, len(b))
 		if arrives {
 			c.after(took, func() { to.receive(virtual.Address(from.i), b) })
+		}
+		if arrives && c.refuses && to.node == nil {
+			from.after(2*took, func() { from.handleRefusal(addr) })
 		}
 	}
 }

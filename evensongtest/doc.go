@@ -51,6 +51,15 @@
 // [CheckMachine] and [CheckDiskMachine] test state machines of package replicated, without a cluster.
 // [Cluster.Streams] connects the members of a state machine on disk.
 //
+// # Delay, stalls and TCP
+//
+// [Config.Delay] and [Cluster.SetDelay] put daemons at a distance. [Cluster.Stall] holds the packets of a link, and
+// then delivers them in a burst. If your daemons use TCP, mutual TLS or the program's own connections, set
+// [Config.Transport], because failover and the return of a daemon take other times there:
+//
+//	c := evensongtest.Config{Transport: "tcp", Delay: 10 * time.Millisecond}.Start(t, "a", "b", "c")
+//	c.Stall("a", "b", time.Second)
+//
 // # Reproduce a run
 //
 // The simulation is deterministic: the seed decides all delays in the network and all random numbers of the daemons.

@@ -16,24 +16,49 @@ import (
 	"evensong/replicated"
 )
 
-// streamNetwork has the connections between programs. The mutex of the cluster guards it.
+// streamNetwork has the connections between programs, and between daemons on TCP. The mutex of the cluster guards
+// it.
 type streamNetwork struct {
 	listeners map[string]*listener // by address
-	changed   sync.Cond            // signaled when Accept, Read or Write may continue
+	changed   sync.Cond            // signaled when Accept may continue
 	dialed    int                  // connections so far
+	open      []*stream            // the ends that are not closed
+	exits     sync.WaitGroup       // of the goroutines of daemons
 }
+
+// wake lets each call that waits check whether it can continue.
+func (n *streamNetwork) wake() {
+	n.changed.Broadcast()
+	for _, s := range n.open {
+		s.changed.Broadcast()
+	}
+}
+
+// An owner is the process that has a listener and its connections.
+type owner struct {
+	c          *Cluster
+	machine    *daemon
+	isOfDaemon bool // otherwise it is a program
+	hasExited  bool
+}
+
+// isPaused reports whether the process can neither dial, write nor close. Its reads continue, because they stand for the
+// kernel's buffer.
+func (o *owner) isPaused() bool { return o.isOfDaemon && !o.hasExited && o.machine.paused }
 
 // Streams returns the [replicated.Streams] for a program on the machine of a daemon. It listens at an address such as
 // "a:4900". After Close, you can call Streams with the same port again, as a restarted program does.
 //
 // Its connections behave like TCP. They have the delay of [Config.Delay] and [Cluster.SetDelay], and their bytes wait
-// while a partition lasts. They belong to the program, so they survive [Cluster.Crash] and [Cluster.Pause].
+// while a partition or a [Cluster.Stall] lasts. Retransmissions back off, so bytes can wait up to two minutes longer
+// than a long partition. The connections belong to the program, so they survive [Cluster.Crash] and
+// [Cluster.Pause].
 //
 // Any goroutine may call Streams. If the daemon is unknown or the port is in use, it marks the test as failed, and
 // returns Streams whose calls fail.
 func (c *Cluster) Streams(daemon string, port int) replicated.Streams {
 	c.t.Helper()
-	l := &listener{c: c, machine: c.named(daemon), address: net.JoinHostPort(daemon, strconv.Itoa(port))}
+	l := newListener(c, c.named(daemon), net.JoinHostPort(daemon, strconv.Itoa(port)))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -55,11 +80,14 @@ func (c *Cluster) Streams(daemon string, port int) replicated.Streams {
 
 // A listener implements [replicated.Streams]. The mutex of the cluster guards it.
 type listener struct {
-	c       *Cluster
-	machine *daemon
+	*owner
 	address string
 	refusal error     // why it does not listen
 	pending []*stream // connected, and not accepted
+}
+
+func newListener(c *Cluster, machine *daemon, address string) *listener {
+	return &listener{owner: &owner{c: c, machine: machine}, address: address}
 }
 
 // Addr implements [net.Listener].
@@ -88,6 +116,11 @@ func (l *listener) Accept() (net.Conn, error) {
 func (l *listener) Close() error {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
+	l.close()
+	return nil
+}
+
+func (l *listener) close() {
 	if l.c.streams.listeners[l.address] == l {
 		delete(l.c.streams.listeners, l.address)
 	}
@@ -96,7 +129,6 @@ func (l *listener) Close() error {
 	}
 	l.pending = nil
 	l.c.streams.changed.Broadcast()
-	return nil
 }
 
 // Dial implements [replicated.Streams]. It takes a round trip, and repeats its attempt while a partition lasts.
@@ -108,59 +140,89 @@ func (l *listener) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return s, nil
 }
 
+// dialResult is the end of a handshake.
+type dialResult struct {
+	stream *stream
+	err    error
+}
+
 func (l *listener) dial(ctx context.Context, address string) (*stream, error) {
+	c := l.c
 	host, _, _ := net.SplitHostPort(address)
-	to := l.c.named(host)
+	to := c.named(host)
 	if l.refusal != nil {
 		return nil, l.refusal
 	}
 	if to == nil {
 		return nil, errors.New("no machine of the test has this address; use DAEMON:PORT")
 	}
-	for {
-		pause, isAnswered := l.handshake(to)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return nil, ctx.Err()
+	result := make(chan dialResult, 1)
+	isOver := false
+	var attempt func()
+	attempt = func() {
+		if isOver || l.hasExited {
+			return
 		}
-		if isAnswered {
-			return l.connect(address)
-		}
+		c.after(dialAgain, attempt)
+		l.handshake(to, func(trip time.Duration) {
+			if !isOver && !l.hasExited {
+				isOver = true
+				result <- l.connect(address, trip)
+			}
+		})
 	}
+	c.mu.Lock()
+	c.soon(turn{from: l.machine.i, to: to.i}, func() {
+		if l.isPaused() {
+			l.machine.run(attempt)
+		} else {
+			attempt()
+		}
+	})
+	c.mu.Unlock()
+	var err error
+	select {
+	case r := <-result:
+		return r.stream, r.err
+	case <-ctx.Done():
+		err = ctx.Err()
+	case <-c.clock.done:
+		err = errStopped
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isOver = true
+	if len(result) > 0 {
+		r := <-result
+		return r.stream, r.err
+	}
+	return nil, err
 }
 
-// handshake returns the time until a machine answers, or until the next attempt.
-func (l *listener) handshake(to *daemon) (pause time.Duration, isAnswered bool) {
-	l.c.mu.Lock()
-	defer l.c.mu.Unlock()
-	if l.c.stopped {
-		return 0, true
-	}
-	there, arrives := l.c.transmit(l.machine, to, 0)
-	back, returns := l.c.transmit(to, l.machine, 0)
-	if !arrives || !returns {
-		return dialAgain, false
-	}
-	return there + back, true
+// handshake sends a packet to a machine, and calls done with the round trip if the answer arrives.
+func (l *listener) handshake(to *daemon, done func(trip time.Duration)) {
+	c, began := l.c, l.c.now()
+	c.transmit(l.machine, to, 0, func() {
+		c.transmit(to, l.machine, 0, func() { done(c.now() - began) })
+	})
 }
 
 // connect returns the dialer's end of a new connection, and passes the other end to the listener at an address.
-func (l *listener) connect(address string) (*stream, error) {
-	c := l.c
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	peer := c.streams.listeners[address]
-	if c.stopped {
-		return nil, errStopped
-	}
+func (l *listener) connect(address string, trip time.Duration) dialResult {
+	c, n := l.c, &l.c.streams
+	peer := n.listeners[address]
 	if peer == nil {
-		return nil, syscall.ECONNREFUSED
+		return dialResult{err: syscall.ECONNREFUSED}
 	}
-	c.streams.dialed++
-	local := net.JoinHostPort(l.machine.name, strconv.Itoa(10000+c.streams.dialed%50000))
-	out, in := newFlow(l.machine, peer.machine), newFlow(peer.machine, l.machine)
-	peer.pending = append(peer.pending, &stream{c: c, local: address, remote: local, in: out, out: in})
-	c.streams.changed.Broadcast()
-	return &stream{c: c, local: local, remote: address, in: in, out: out}, nil
+	n.dialed++
+	local := net.JoinHostPort(l.machine.name, strconv.Itoa(10000+n.dialed%50000))
+	dialed := &stream{owner: l.owner, id: n.dialed, local: local}
+	accepted := &stream{owner: peer.owner, id: n.dialed, local: address}
+	dialed.out, accepted.out = newFlow(dialed, accepted, trip), newFlow(accepted, dialed, trip)
+	dialed.in, accepted.in = accepted.out, dialed.out
+	dialed.changed.L, accepted.changed.L = &c.mu, &c.mu
+	n.open = append(n.open, dialed, accepted)
+	peer.pending = append(peer.pending, accepted)
+	n.changed.Broadcast()
+	return dialResult{stream: dialed}
 }
