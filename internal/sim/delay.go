@@ -36,6 +36,8 @@ type delays struct {
 	jitter   time.Duration // of a route
 	up, down []link        // of each host
 	longest  time.Duration // the longest round trip so far
+
+	heldUntil []time.Duration // the end of each stall, see bursts.go; nil: there are none. [from*n+to]
 }
 
 // A link connects a host to the network in one direction. The zero value takes no time.
@@ -178,7 +180,7 @@ func (w *World) delayOf(from, to, bytes int) (time.Duration, bool) {
 	if d == nil || from == to {
 		return 0, true
 	}
-	var total time.Duration
+	total := w.heldFor(from, to)
 	for _, l := range [...]*link{&d.up[from], &d.down[to]} {
 		took, fits := d.cross(l, w.now, bytes)
 		if !fits {

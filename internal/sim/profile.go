@@ -29,6 +29,7 @@ type Profile struct {
 	calm                             bool          // no varied configuration
 	wide                             bool          // daemons on several continents, with the timers for that
 	delays                           int           // how often the delays in the network change: see delay.go
+	bursts                           int           // how often links stall: see bursts.go
 	edits                            float64       // how often files change in addition to the other faults
 	primary                          float64       // how often files have a rule for primary configurations
 	group                            bool          // a group address, which may not reach all daemons
@@ -134,6 +135,13 @@ func Profiles() []Profile {
 				faultUnheard: 8, faultPartition: 2, faultOneWay: 1, faultHeal: 3, faultCrashQuick: 3, faultCrashSlow: 2,
 				faultPause: 3, faultWeather: 3, faultTrap: 2, faultLastWords: 2,
 			}},
+		{Name: "bursts", Text: "links keep their order, stall, and then deliver in bursts, as on TCP",
+			hosts: [2]int{3, 7}, clients: [2]int{6, 15}, messages: [2]int{150, 200}, faults: [2]int{2, 5},
+			length: 8 * time.Second, kinds: 1, calm: true, bursts: 60,
+			weights: [faultEnd]int{
+				faultPartition: 3, faultOneWay: 1, faultHeal: 5, faultCrashQuick: 3, faultCrashSlow: 2, faultLeave: 1,
+				faultPause: 3, faultClientGone: 2,
+			}},
 	}
 }
 
@@ -192,6 +200,10 @@ func (w *World) build(p *Profile) time.Duration {
 		w.divide(n)
 		w.tuneWindows()
 	}
+	if p.bursts > 0 {
+		w.ring.Larger = streamPacketBytes
+		w.tuneWindows()
+	}
 	if p.group {
 		w.shareAddress(n)
 		if w.chance(0.5) {
@@ -246,6 +258,9 @@ func (w *World) build(p *Profile) time.Duration {
 	if p.delays > 0 {
 		w.mixed = w.mixed && w.distances.IntN(3) == 0 // beside older daemons, no timer follows the delay
 		w.planDelays(end, p.delays)
+	}
+	if p.bursts > 0 {
+		w.planBursts(end, times, p.bursts)
 	}
 	if strange {
 		w.strange(begin, end, 2+w.strangers.IntN(6))

@@ -79,6 +79,7 @@ func TestSchedules(t *testing.T) {
 		{"bulk", 0, 6, []string{storeLarge, storeWide}},
 		{"wide", 2, 10, nil},
 		{"delay", 2, 25, []string{queueDrops}},
+		{"bursts", 2, 15, []string{heldDatagrams}},
 		{"starved", 1, 25, []string{overloaded, slowedDown}},
 		{"big", 0, 1, nil}, // as slow as ten others
 		{"large", 0, 2, []string{overloaded}},
