@@ -106,6 +106,7 @@ func (d *daemon) start() {
 	cfg.Membership.RollCall = c.rollCall
 	if c.usesTCP {
 		cfg.Ring.Larger = largerPacketBytes
+		cfg.Peers = slices.Delete(cfg.Peers, d.i, d.i+1) // a daemon does not dial itself
 		d.closePort()
 		d.carrier = newCarrier(d)
 	}
@@ -151,7 +152,9 @@ func (d *daemon) closePort() {
 func (d *daemon) resume() {
 	waiting := d.waiting
 	d.paused, d.waiting, d.socket = false, nil, 0
-	d.c.streams.wake()
+	if d.carrier != nil {
+		d.carrier.resume()
+	}
 	for _, do := range waiting {
 		do()
 	}

@@ -42,10 +42,12 @@ func newCarrier(d *daemon) *carrier {
 }
 
 func (k *carrier) dialDaemon(ctx context.Context, address string) (net.Conn, error) {
-	to := k.c.daemons[virtual.Index(netip.MustParseAddrPort(address), len(k.c.daemons))]
+	if i := virtual.Index(netip.MustParseAddrPort(address), len(k.c.daemons)); i >= 0 {
+		address = net.JoinHostPort(k.c.daemons[i].name, portText)
+	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	return k.Dial(ctx, net.JoinHostPort(to.name, portText))
+	return k.Dial(ctx, address)
 }
 
 // wake lets the process read its streams.
@@ -71,6 +73,17 @@ func (k *carrier) HandleDatagrams(datagrams []transport.Datagram) (isValid bool)
 
 // HandleRefusal implements [streams.Receiver].
 func (k *carrier) HandleRefusal(at netip.AddrPort) { k.machine.handleRefusal(at) }
+
+// resume lets the streams continue after a pause. Each gets an instant of its own, because the transport orders their
+// datagrams by the times of the reads.
+func (k *carrier) resume() {
+	for i, s := range k.c.streams.open {
+		if s.owner == k.owner {
+			s.resumesAt = k.c.now() + time.Duration(i+1)
+			k.c.after(time.Duration(i+1), s.changed.Broadcast)
+		}
+	}
+}
 
 // exit resets the connections of the process, and ends its goroutines. Further dials are refused.
 func (k *carrier) exit() {

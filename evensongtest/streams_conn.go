@@ -8,17 +8,22 @@ import (
 	"os"
 	"slices"
 	"syscall"
+	"time"
 )
 
 // A stream is one end of a TCP connection between two programs or two daemons. The mutex of the cluster guards it.
 type stream struct {
 	endpoint
 	*owner
-	id      int // of the connection
-	local   string
-	in, out *flow
-	isReset bool // it sends no further segment, and answers each with a reset
+	id        int // of the connection
+	local     string
+	in, out   *flow
+	isReset   bool          // it sends no further segment, and answers each with a reset
+	resumesAt time.Duration // after a pause of the owner
 }
+
+// isHeld reports whether a write or a close must wait.
+func (s *stream) isHeld() bool { return s.isPaused() || s.c.now() < s.resumesAt }
 
 // soon schedules an action of this end.
 func (s *stream) soon(do func()) { s.c.soon(turn{s.machine.i, s.out.to.machine.i, s.id}, do) }
@@ -74,7 +79,7 @@ func (s *stream) Write(b []byte) (written int, err error) {
 			return written, net.ErrClosed
 		case s.writes.passed():
 			return written, os.ErrDeadlineExceeded
-		case s.isPaused():
+		case s.isHeld():
 			continue
 		case s.in.hasEnded, s.isReset:
 			return written, syscall.EPIPE
@@ -98,7 +103,7 @@ func (s *stream) Write(b []byte) (written int, err error) {
 func (s *stream) Close() error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	for s.isPaused() && !s.closed {
+	for s.isHeld() && !s.closed {
 		s.changed.Wait()
 	}
 	s.close()
