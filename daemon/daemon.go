@@ -103,13 +103,13 @@ type Config struct {
 	// logs names that it cannot find.
 	PeerHosts []string
 
-	// Transport says how the daemons reach each other: "udp" or "tcp". Empty means "udp", or "tcp" with Streams. On TCP,
-	// each daemon must be able to dial each other one. To switch a running cluster, restart one daemon after the other
-	// with "both", and then again with the new value. There is no automatic fallback.
+	// Transport says how the daemons reach each other: "udp" or "tcp". Empty means "udp", or "tcp" with Streams. On
+	// TCP, each daemon must be able to dial each other one. To switch a running cluster, restart one daemon after the
+	// other with "both", and then again with the new value. There is no automatic fallback.
 	Transport string
-	// Advertise is the address at which the other daemons dial this one over TCP. Set it behind a proxy or NAT. The zero
-	// value means Bind, or the Addr of Streams. If that stands for all addresses, it means the local address of each
-	// connection.
+	// Advertise is the address at which the other daemons dial this one over TCP. Set it behind a proxy or NAT. The
+	// zero value means Bind, or the Addr of Streams. If that stands for all addresses, it means the local address of
+	// each connection.
 	Advertise netip.AddrPort
 	// Streams, if not nil, replaces the daemon's TCP port, so that the ring can share your program's port, or use its
 	// TLS or tunnel. Dial gets IP addresses with ports, and must return when its context ends. A tunnel without such
@@ -122,8 +122,8 @@ type Config struct {
 	// PeerTLS enables mutual TLS 1.3 between daemons, which needs Transport "tcp" or "both". Set three of its fields:
 	// Certificates or GetCertificate for this daemon's certificate, RootCAs for the authorities of all daemons, and
 	// ServerName for a DNS name or URI. Every daemon's certificate must have exactly that alternative name, and the key
-	// usages serverAuth and clientAuth. Each holder of such a certificate can join the cluster. Names are never compared
-	// with addresses. VerifyConnection and VerifyPeerCertificate can refuse further peers.
+	// usages serverAuth and clientAuth. Each holder of such a certificate can join the cluster. Names are never
+	// compared with addresses. VerifyConnection and VerifyPeerCertificate can refuse further peers.
 	PeerTLS *tls.Config
 
 	// Voters are the names of all daemons of the cluster, including this one. All daemons must have the same list.

@@ -11,7 +11,7 @@ import (
 )
 
 // startOn starts a daemon that stops with the test. These tests cannot use package testdaemon, which imports this one.
-func startOn(ctx context.Context, t *testing.T, rig *testrig.Rig, cfg Config, edits ...testrig.Edit) *Daemon {
+func startOn(ctx context.Context, t testing.TB, rig *testrig.Rig, cfg Config, edits ...testrig.Edit) *Daemon {
 	t.Helper()
 	cfg.TokenTimeout = cmp.Or(cfg.TokenTimeout, rig.TokenTimeout)
 	d, err := Start(rig.Context(ctx, edits...), cfg)
@@ -23,7 +23,7 @@ func startOn(ctx context.Context, t *testing.T, rig *testrig.Rig, cfg Config, ed
 }
 
 // startOnSockets starts a daemon in real time, with stretched deadlines.
-func startOnSockets(ctx context.Context, t *testing.T, cfg Config) *Daemon {
+func startOnSockets(ctx context.Context, t testing.TB, cfg Config) *Daemon {
 	t.Helper()
 	return startOn(ctx, t, testrig.OnSockets(t), cfg)
 }

@@ -24,8 +24,8 @@ type file struct {
 //
 // In the result, you may set the fields for which the file has no settings: Name, Bind, Listen, Unix, MaxSessions,
 // SessionBytes, StateDir, MaxProcs, Logger and Streams. Set Name if this machine has several daemons of the file. By
-// default, Start finds the daemon by the host name and the addresses of the machine. If that depends on DNS, Start waits
-// for an answer that fits.
+// default, Start finds the daemon by the host name and the addresses of the machine. If that depends on DNS, Start
+// waits for an answer that fits.
 //
 // The settings of the file for the log and for the user of the process have no effect. Environment variables have none
 // either.

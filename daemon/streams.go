@@ -55,7 +55,8 @@ func (cfg *Config) peering(c *config.Config) error {
 // the UDP port, and fails with [ErrBind] if it cannot.
 //
 // The Addr of the result has the daemon's name and a port. Dial takes such an address of a member. The connections are
-// neither authenticated nor encrypted, also with ClusterKey or PeerTLS. State machines on disk run their own TLS inside.
+// neither authenticated nor encrypted, also with ClusterKey or PeerTLS. State machines on disk run their own TLS
+// inside.
 //
 // A name has 1 to 255 bytes, and only one Streams of it can be open. After its Close, you can call Streams with that
 // name again. Accept fails when the daemon has ended, but the connections stay open until the program closes them.

@@ -53,7 +53,7 @@ func (c *DiskConfig) complete() error {
 	require(len(slices.Compact(slices.Clone(c.Members))) == count, "DiskConfig.Members has a name twice")
 	require(count == 0 || slices.Contains(c.Members, c.Name), "DiskConfig.Members lacks the Name %q; add it", c.Name)
 	require(c.Dir != "", "set DiskConfig.Dir to a directory beside the store")
-	require(c.Streams != nil, "set DiskConfig.Streams, for example to a result of ListenTCP")
+	require(c.Streams != nil, "set DiskConfig.Streams, for example to a result of Daemon.Streams or ListenTCP")
 	if c.Streams != nil {
 		address := c.Streams.Addr().String()
 		problems = append(problems, checkDialable(address))

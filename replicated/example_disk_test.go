@@ -115,7 +115,7 @@ func ExampleOpenDiskMachine() {
 	store, err := OpenTill(filepath.Join(dir, "till.json"))
 	check(err)
 
-	streams, err := replicated.ListenTCP(address, "") // such as "10.0.0.1:4900"
+	streams, err := d.Streams("db")
 	check(err)
 	config := replicated.DiskConfig{Name: name, Members: members, Streams: streams, Dir: dir}
 	db, err := replicated.OpenDiskMachine(ctx, s, "db", store, config)

@@ -9,8 +9,9 @@ import (
 	"net/netip"
 )
 
-// Streams makes the connections between the members of a cluster. [ListenTCP] returns one with a port of its own.
-// Implement it to use your program's port, TLS or tunnel instead.
+// Streams makes the connections between the members of a cluster. An embedded member gets one from Daemon.Streams of
+// package daemon, and [ListenTCP] returns one with a port of its own. Implement it to use your program's port, TLS or
+// tunnel instead.
 type Streams interface {
 	// Listener accepts the connections of the other members. Its Addr is the address that they dial.
 	net.Listener

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Diskmap replicates a large map in memory. It is a [replicated.DiskMachine] with a snapshot file, so the daemons hold
-// only the recent changes, and no snapshot. A member uses its port twice: with UDP for the ring, and with TCP for
-// snapshots. Its HTTP API has no login, so it listens only on loopback.
+// only the recent changes, and no snapshot. Snapshots travel through the daemon's port. The HTTP API has no login, so
+// it listens only on loopback.
 //
 //	dir=$(mktemp -d) && go build -o "$dir/diskmap" ./examples/diskmap && cd "$dir"
 //	export MAP_KEY=$(openssl rand -hex 32) MAP_MEMBERS=a=127.0.0.1:4821,b=127.0.0.1:4822,c=127.0.0.1:4823
@@ -97,7 +97,7 @@ func run(ctx context.Context, cfg daemon.Config, dir, address string) (err error
 	}
 	// After a refusal or a stopped copy, the other members still need the vote of this daemon.
 	for {
-		err = m.follow(ctx, space, cfg.Bind, replicated.DiskConfig{Name: cfg.Name, Members: cfg.Voters, Dir: dir})
+		err = m.follow(ctx, d, space, replicated.DiskConfig{Name: cfg.Name, Members: cfg.Voters, Dir: dir})
 		if ctx.Err() != nil || errors.Is(err, client.ErrClosed) {
 			return err
 		}
@@ -107,9 +107,9 @@ func run(ctx context.Context, cfg daemon.Config, dir, address string) (err error
 }
 
 // follow opens the copy, and returns when it has stopped.
-func (m *member) follow(ctx context.Context, s *replicated.Space, at netip.AddrPort, c replicated.DiskConfig) error {
+func (m *member) follow(ctx context.Context, d *daemon.Daemon, s *replicated.Space, c replicated.DiskConfig) error {
 	var err error
-	c.Streams, err = replicated.ListenTCP(at.String(), "")
+	c.Streams, err = d.Streams("map")
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Sqlite is a replicated SQLite database. Each member takes writes, and answers linearizable queries from its own file.
-// It needs cgo. A member uses its port twice: with UDP for the ring, and with TCP for snapshots. Its HTTP API has no
-// login, so it listens only on loopback.
+// It needs cgo. Snapshots travel through the daemon's port. The HTTP API has no login, so it listens only on loopback.
 //
 // Start three members, write at one, and read at another:
 //
@@ -105,7 +104,7 @@ func run(ctx context.Context, cfg daemon.Config, logBytes int, address string) (
 		return errors.Join(err, listener.Close())
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	m := &member{address: cfg.Bind.String(), whileClosed: make(chan func())}
+	m := &member{daemon: d, whileClosed: make(chan func())}
 	m.config = replicated.DiskConfig{
 		Name: cfg.Name, Members: cfg.Voters, Dir: filepath.Join("sql-"+cfg.Name, "store"), LogBytes: logBytes,
 	}

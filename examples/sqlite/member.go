@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/daemon"
 	"evensong/examples/sqlite/store"
 	"evensong/replicated"
 )
@@ -26,7 +27,7 @@ const (
 
 // A member keeps its copy of the database open.
 type member struct {
-	address     string                // for snapshots
+	daemon      *daemon.Daemon
 	config      replicated.DiskConfig // its Dir also has the SQLite file
 	whileClosed chan func()           // keepOpen closes the store for these calls
 
@@ -81,7 +82,7 @@ func (m *member) follow(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	config.Streams, err = replicated.ListenTCP(m.address, "")
+	config.Streams, err = m.daemon.Streams(machineName)
 	if err != nil {
 		return err
 	}

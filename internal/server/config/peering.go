@@ -103,6 +103,9 @@ func (c *Config) peeringProblems() (out []keyedProblem) {
 	if len(present) > 0 || p.Certificate != nil {
 		add(append(present, "Transport"), hint, "mutual TLS does not protect UDP")
 	}
+	if p.HasOwnStreams {
+		add([]string{"Transport"}, hint, "the ring cannot use Streams on UDP")
+	}
 	if p.Advertise.IsValid() {
 		add([]string{"Advertise", "Transport"}, hint, "Advertise has no effect on UDP")
 	}

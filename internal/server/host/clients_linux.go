@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"evensong/internal/server/listener"
 	"evensong/internal/server/streams"
 	"evensong/internal/shared/inproc"
 )
@@ -34,7 +35,7 @@ func (l *epollLoop) accept(i int) {
 		switch err {
 		case nil:
 			l.stats.Accepts.Add(1)
-			l.admit(fd, l.listeners[i].IsUnix(), sa)
+			l.admit(fd, l.listeners[i].IsUnix(), sockaddr(sa))
 		case unix.EAGAIN:
 			return
 		case unix.EINTR, unix.ECONNABORTED:
@@ -56,7 +57,7 @@ func (l *epollLoop) accept(i int) {
 }
 
 // admit makes a new connection a session, or refuses it.
-func (l *epollLoop) admit(fd int, local bool, sa unix.Sockaddr) {
+func (l *epollLoop) admit(fd int, local bool, peer netip.AddrPort) {
 	c := &client{fd: fd, interest: unix.EPOLLIN, fresh: !local, local: local, mayPass: local}
 	if local {
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, unixBufferBytes)
@@ -77,7 +78,7 @@ func (l *epollLoop) admit(fd int, local bool, sa unix.Sockaddr) {
 		unix.Close(fd)
 		return
 	}
-	l.join(c, local, sockaddr(sa))
+	l.join(c, local, peer)
 }
 
 // admitConn implements shell.
@@ -88,9 +89,9 @@ func (l *epollLoop) admitConn(nc net.Conn) {
 		l.log(slog.LevelWarn, "cannot accept a client", err)
 		return
 	}
-	peer, _ := unix.Getpeername(fd) // it fails if the client has left already
 	l.stats.Accepts.Add(1)
-	l.admit(fd, false, peer)
+	// After a reset, the kernel has no address for the descriptor, and a client without one would count as local.
+	l.admit(fd, false, listener.RemoteAddr(nc))
 }
 
 // admitPipe implements shell.

@@ -139,7 +139,7 @@ func (c *core) admitShared(nc net.Conn) {
 // closePort ends the streams and services. The loop must have ended, and must not be released yet.
 func (c *core) closePort() {
 	for _, e := range c.entrances {
-		if e.Listener != c.cfg.Streams.Listener {
+		if c.cfg.Streams.Listener == nil {
 			_ = e.Close()
 		}
 	}

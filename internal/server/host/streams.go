@@ -20,8 +20,8 @@ import (
 type StreamConfig struct {
 	// Carries says that the ring uses streams. With BesideUDP, it uses UDP for the addresses without one.
 	Carries, BesideUDP bool
-	// Listener and Dial, if not nil, replace TCP at the addresses of Config.Transport. A host that has started
-	// closes Listener.
+	// Listener and Dial, if not nil, replace TCP at the addresses of Config.Transport, which needs Carries. A host that
+	// has started closes Listener.
 	Listener net.Listener
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
 	// Advertise is where the other daemons dial this one. The zero value means the address of the host.
@@ -41,14 +41,14 @@ func (h *Host) Streams() []streams.State {
 	return h.core.ring.States()
 }
 
-// openStreams opens the port if the configuration needs it from the start, and puts the ring on it.
+// openStreams opens the port and puts the ring on it, unless that uses only UDP.
 func (h *Host) openStreams(l loop) error {
 	c := h.core
-	if !c.cfg.Streams.Carries && c.cfg.Streams.Listener == nil {
+	if !c.cfg.Streams.Carries {
 		return nil
 	}
 	err := h.bindPort()
-	if err != nil || !c.cfg.Streams.Carries {
+	if err != nil {
 		return err
 	}
 	c.ring = c.port.Load().Carry(streams.RingConfig{

@@ -83,7 +83,7 @@ func peersOf(c *config.Config, self int) (p Peers) {
 // neverMeet reports whether daemon i of a file can never be in one ring with self: it is another name for the address
 // of self, or a loopback address lies between them. A DNS answer proves neither, because the next one can differ.
 func neverMeet(c *config.Config, self, i int) bool {
-	own, other := c.Daemons[self].Addr, c.Daemons[i].Addr
+	own, other := cmp.Or(c.Peering.Advertise, c.Daemons[self].Addr), c.Daemons[i].Addr
 	isDuplicateAnswer := own == other && !own.Addr().IsLoopback()
 	isRemoteAnswer := c.Daemons[i].IsLookedUp() && !other.Addr().IsLoopback()
 	if isDuplicateAnswer || isRemoteAnswer {

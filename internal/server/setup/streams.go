@@ -52,10 +52,10 @@ func socketsOf(c *config.Config, self int) (transport.Config, error) {
 	return transport.Config{Bind: bind, Also: also, AddIPv6: addsIPv6(c, self, bind)}, err
 }
 
-// ownAddrs returns the addresses of sockets, and then the advertised one if there is any. None of them is a peer.
+// ownAddrs returns the advertised address if there is one, and then those of sockets. None of them is a peer.
 func ownAddrs(sockets transport.Config, advertise netip.AddrPort) []netip.AddrPort {
 	if advertise.IsValid() {
-		return append(sockets.Addrs(), advertise)
+		return append([]netip.AddrPort{advertise}, sockets.Addrs()...)
 	}
 	return sockets.Addrs()
 }

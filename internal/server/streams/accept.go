@@ -81,7 +81,7 @@ func (p *Port) serve(c *conn, g *guest, e Entrance) {
 	if e.Daemons != nil && !e.Daemons.Has(local) {
 		return
 	}
-	h, v, err := p.hear(c)
+	h, v, err := p.hear(c, g)
 	if errors.Is(err, errNoHello) {
 		return
 	}
@@ -103,10 +103,11 @@ func (p *Port) serve(c *conn, g *guest, e Entrance) {
 }
 
 // hear reads the beginning of a daemon's connection, and decides about a stream of the ring.
-func (p *Port) hear(c *conn) (hello, verdict, error) {
+func (p *Port) hear(c *conn, g *guest) (hello, verdict, error) {
 	var head [2]byte
 	_, err := io.ReadFull(&c.below, head[:1])
 	if err == nil && head[0] == FirstByte {
+		g.hasSpoken.Store(true)
 		_, err = io.ReadFull(&c.below, head[1:])
 	}
 	if err != nil || head[0] != FirstByte {

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,6 +19,10 @@ const (
 	helloTimeout = 5 * time.Second
 	// proofTimeout is the time of a guest from its hello to its first valid datagram (STR-14).
 	proofTimeout = 3 * time.Second
+	// proofFrames may precede that datagram, so that strangers cannot occupy the event loop.
+	proofFrames = 128
+	// hostBits of an IPv6 address name its host, which often has all addresses of such a network.
+	hostBits = 64
 )
 
 var errGuest = errors.New("the connection has not proved to come from a daemon")
@@ -27,11 +32,12 @@ type guest struct {
 	conn       *conn
 	host       netip.Addr // of the remote end; invalid for a tunnel
 	timer      *time.Timer
+	hasSpoken  atomic.Bool // its first byte has arrived
 	isAdmitted bool
 }
 
 // guests bounds the guests. At the bound, the oldest guest of the host that has the most is closed, so that a crowd of
-// strangers evicts only its own connections (STR-14).
+// strangers evicts only its own connections. Silent ones go first, because behind a proxy all have one host (STR-14).
 type guests struct {
 	most int
 
@@ -47,18 +53,30 @@ func (gs *guests) init(most int) {
 
 func (gs *guests) add(c *conn) *guest {
 	g := &guest{conn: c, host: ipOf(c.raw.RemoteAddr())}
+	if g.host.Is6() {
+		network, _ := g.host.Prefix(hostBits)
+		g.host = network.Addr()
+	}
 	g.timer = time.AfterFunc(helloTimeout, func() { c.fail(errGuest) })
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
 	if len(gs.list) >= gs.most {
-		byCount := func(a, b *guest) int { return gs.byHost[a.host] - gs.byHost[b.host] }
-		evicted := slices.MaxFunc(gs.list, byCount) // the first of equal ones
+		byRank := func(a, b *guest) int { return gs.rank(a) - gs.rank(b) }
+		evicted := slices.MaxFunc(gs.list, byRank) // the first of equal ones
 		gs.delete(evicted)
 		evicted.conn.fail(errGuest)
 	}
 	gs.list = append(gs.list, g)
 	gs.byHost[g.host]++
 	return g
+}
+
+// rank is highest for the guests to evict.
+func (gs *guests) rank(g *guest) int {
+	if g.hasSpoken.Load() {
+		return 2 * gs.byHost[g.host]
+	}
+	return 2*gs.byHost[g.host] + 1
 }
 
 // admit ends the limits of a guest. It returns false if the guest was evicted.

@@ -33,6 +33,7 @@ type inbound struct {
 	from       netip.AddrPort // the source of its datagrams
 	guest      *guest
 	isAdmitted atomic.Bool
+	unproven   int // frames before the admission; belongs to the owner
 	watchdog   *time.Timer
 	signedAt   time.Time // belongs to the goroutine that reads
 

@@ -108,6 +108,7 @@ func (t *Transport) Receive(r Receiver) {
 		b := batches[i]
 		t.deliver(b, r)
 		switch {
+		case !b.in.isAdmitted.Load(): // it has no TLS, so epoll reports its further bytes
 		case b.hasMore && reads < furtherReads:
 			reads++
 			batches = append(batches, t.readSocket(b.in))
@@ -123,11 +124,31 @@ func (t *Transport) Receive(r Receiver) {
 	}
 }
 
+// deliver passes on a batch. It admits or closes a guest.
 func (t *Transport) deliver(b batch, r Receiver) {
-	d := transport.Datagram{From: b.in.from, Arrived: b.arrived}
+	in := b.in
 	if b.room != nil {
 		defer b.room.Release()
 	}
+	if !in.isAdmitted.Load() {
+		n, count := firstFrames(b.frames, proofFrames-in.unproven)
+		in.unproven += count
+		isValid := t.pass(batch{in: in, frames: b.frames[:n], arrived: b.arrived}, r)
+		if isValid {
+			t.admit(in)
+		} else if in.unproven == proofFrames {
+			in.fail(errGuest)
+		}
+		b.frames = b.frames[n:]
+	}
+	if in.isAdmitted.Load() {
+		t.pass(b, r)
+	}
+}
+
+// pass gives the receiver the datagrams of a batch, and returns its result.
+func (t *Transport) pass(b batch, r Receiver) (isValid bool) {
+	d := transport.Datagram{From: b.in.from, Arrived: b.arrived}
 	if len(b.frames) >= minLentBytes && t.pool.Lent() <= maxLent {
 		d.Room = b.room
 	}
@@ -137,12 +158,9 @@ func (t *Transport) deliver(b batch, r Receiver) {
 		t.cfg.Stats.DropsTruncated.Add(uint64(long))
 	}
 	if len(t.datagrams) == 0 {
-		return
+		return false
 	}
 	t.cfg.Stats.DatagramsIn.Add(uint64(len(t.datagrams)))
 	t.cfg.Stats.BytesIn.Add(uint64(len(b.frames)))
-	isValid := r.HandleDatagrams(t.datagrams)
-	if isValid && !b.in.isAdmitted.Load() {
-		t.admit(b.in)
-	}
+	return r.HandleDatagrams(t.datagrams)
 }

@@ -22,7 +22,9 @@ func DialTCP(source func(to netip.AddrPort) netip.Addr) func(context.Context, st
 			return nil, err
 		}
 		d := net.Dialer{Timeout: connectTimeout}
-		if from := source(to); from.IsValid() && from.Is4() == to.Addr().Is4() {
+		from := source(to)
+		isBehindProxy := from.IsLoopback() && !to.Addr().IsLoopback()
+		if from.IsValid() && from.Is4() == to.Addr().Is4() && !isBehindProxy {
 			d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
 		}
 		return d.DialContext(ctx, "tcp", address)

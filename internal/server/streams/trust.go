@@ -19,8 +19,8 @@ type Trust struct {
 	dials, accepts *tls.Config
 }
 
-// NewTrust derives mutual TLS 1.3 from the daemon's certificate, the authorities in RootCAs, and the name in ServerName,
-// which the certificates of all daemons must have. The errors name the fields of cfg.
+// NewTrust derives mutual TLS 1.3 from the daemon's certificate, the authorities in RootCAs, and the name in
+// ServerName, which the certificates of all daemons must have. The errors name the fields of cfg.
 func NewTrust(cfg *tls.Config) (*Trust, error) {
 	switch {
 	case len(cfg.Certificates) == 0 && cfg.GetCertificate == nil:

@@ -129,15 +129,21 @@ func appendFrame(b, datagram []byte) []byte {
 }
 
 // wholeFrames returns the length of the complete frames at the beginning of b.
-func wholeFrames(b []byte) (n int) {
-	for len(b)-n >= lengthBytes {
+func wholeFrames(b []byte) int {
+	n, _ := firstFrames(b, len(b))
+	return n
+}
+
+// firstFrames is wholeFrames for at most so many frames. It also returns their number.
+func firstFrames(b []byte, most int) (n, count int) {
+	for ; count < most && len(b)-n >= lengthBytes; count++ {
 		end := n + lengthBytes + int(binary.LittleEndian.Uint16(b[n:]))
 		if end > len(b) {
 			break
 		}
 		n = end
 	}
-	return n
+	return n, count
 }
 
 // appendDatagrams appends a copy of d for each datagram in complete frames. It skips empty frames, and counts the

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package tlsgate limits how many TLS handshakes compute at once. Handshakes need much CPU time, and Go lets a goroutine
-// run for milliseconds before it runs another one. So a crowd of them would delay the event loop.
+// Package tlsgate limits how many TLS handshakes compute at once. Handshakes need much CPU time, and Go lets a
+// goroutine run for milliseconds before it runs another one. So a crowd of them would delay the event loop.
 package tlsgate
 
 import (
