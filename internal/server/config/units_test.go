@@ -72,9 +72,10 @@ func shownValue(t *testing.T, s Setting, form, text string) (shown string, ok bo
 // the default in the manual, if that is a number.
 func TestShownValuesAreAccepted(t *testing.T) {
 	samples := strings.Split("120000|2m0s|5 min|1.5 MiB|512Mi|1000|0|true|false|0660|{ a b }|{ ACM PRINT }|{ NONE }|"+
-		`/a /b c|none|IP PWORD|debug|FATAL|IPv6|majority|disk|auto|close|DENY|optional|tcp|10.0.0.1:1`, "|")
+		`/a /b c|none|IP PWORD|debug|FATAL|IPv6|majority|disk|auto|close|DENY|optional|tcp`, "|")
 	addresses := []string{"10.0.0.1:1,10.0.0.2:2", "10.0.0.1:1 10.0.0.2:2", "http://h:1"}
-	byValue := map[string][]string{"HOST:PORT": addresses, "ADDRESS[:PORT]": addresses, "URL": addresses,
+	byValue := map[string][]string{"HOST:PORT": addresses, "ADDRESS[:PORT]": append(addresses, "10.0.0.1:1"),
+		"URL":            addresses,
 		"NAME=HOST:PORT": {"a=h:1,b=h:2"}}
 	for _, s := range settings {
 		if s.field == nil || s.field(new(Config)).show == nil {
