@@ -37,6 +37,11 @@ func TestConfigCommand(t *testing.T) {
 	}{
 		{"check good.conf", 0, []string{"good.conf:3:1: warning: Evensong ignores", "2     b       10.0.0.2:4803",
 			"warning: the daemons have no cluster key: other machines on the network can read and forge their traffic", "no errors, 2 warnings"}},
+		{"check good.conf --transport tcp --datagram-path batch", 0, []string{
+			"notice: the address 10.0.0.255 of a segment has no effect with Transport = tcp",
+			"notice: DatagramPath has no effect", "warning: clients on other machines share TCP port 4803",
+		}},
+		{"check good.conf --transport tcp -n a", 3, []string{"error: clients on other machines share TCP port 4803"}},
 		{"check -c good.conf", 0, []string{"broadcast"}},
 		{"check bad.conf", 3, []string{"bad.conf:2:1: error", "did you mean Window?", "bad.conf:3:16: error", "2 errors"}},
 		{"check bad.conf --window=0", 3, []string{"bad.conf:2:1: error", "--window: error", "3 errors"}},

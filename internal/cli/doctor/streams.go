@@ -73,8 +73,8 @@ func dialCause(from *Daemon, p *ping.Path) cause {
 	case ping.DialTLS:
 		c.text = "only one of {of} and {at} has mutual TLS. {of} reports: " + p.TCP.Error
 	case ping.DialUDP:
-		c.text = "{at} uses only UDP, so TCP port " + port + " admits no daemons"
-		c.next += ". If {at} uses tcp at another port, correct its address"
+		c.text = "Transport is udp at {at}, so TCP port " + port + " admits no daemons"
+		c.next += ". If daemons have their own TCP port there, correct the address"
 	default:
 		c.to = hostOf(p.Address)
 		c.text = "{of} cannot connect to {at}: " + p.TCP.Error
@@ -94,7 +94,7 @@ func nameTransport(l Line, p *ping.Path) Line {
 	isStopped := fault == ping.DialRefused && p.Fault == transport.FaultRefused
 	switch {
 	case hasStreams && !hasUDP:
-		c = cause{of: l.From, at: l.To, text: "{at} uses Transport = tcp, but {of} uses udp"}
+		c = cause{of: l.From, at: l.To, text: "Transport is tcp at {at}, but udp at {of}"}
 		c.next = api.StreamRemedy(ping.DialUDP, false)
 	case c.isNetwork && !isStopped && fault != ping.DialSilent && fault != ping.DialUnreachable:
 		c.next += ". TCP gets through, so if the network cannot pass UDP, set Transport = tcp at all daemons"

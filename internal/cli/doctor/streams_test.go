@@ -162,7 +162,7 @@ func TestCausesOnTCP(t *testing.T) {
 		"web":     "failure|no daemon answers|proxy",
 		"foreign": "failure|because of a certificate|unknown authority|PeerCA",
 		"plain":   "failure|only one of a and plain has mutual TLS|at all daemons or at none",
-		"old":     "failure|old uses only UDP|same Transport",
+		"old":     "failure|Transport is udp at old|same Transport",
 		"moved":   "announces the address " + elsewhere.String() + "|Advertise",
 	}
 	c := s.config(trusted)
@@ -214,8 +214,8 @@ func TestSilentUDP(t *testing.T) {
 		s.impersonate("open")
 		s.listenUDP("closed")
 		expect(t, look(s, ""), map[string]string{
-			"tcp":    "failure|tcp uses Transport = tcp, but a uses udp|same Transport",
-			"tls":    "failure|tls uses Transport = tcp",
+			"tcp":    "failure|Transport is tcp at tcp, but udp at a|same Transport",
+			"tls":    "failure|Transport is tcp at tls",
 			"open":   "failure|no answer from open|set Transport = tcp",
 			"closed": "failure|no answer from closed|set Transport = tcp",
 		})
@@ -228,7 +228,7 @@ func TestDuringSwitch(t *testing.T) {
 		s := newSite(t, "a", "udp", "tcp")
 		s.start("udp", "")
 		s.start("tcp", onTCP)
-		want := map[string]string{"udp": "warning|udp uses only UDP|do not switch it to tcp yet", "tcp": "ok: "}
+		want := map[string]string{"udp": "warning|Transport is udp at udp|do not switch it to tcp yet", "tcp": "ok: "}
 		if out := expect(t, look(s, onBoth), want); !strings.Contains(out, "a: Transport = both is only for a switch") {
 			t.Errorf("no warning about the setting:\n%s", out)
 		}

@@ -22,7 +22,7 @@ import (
 // Preflight returns the warnings that daemon self would log at a start on this machine by this user. It adds a notice
 // if clients of other machines could connect, and a warning if DataLimit exceeds the memory. It changes nothing. If
 // self is negative, this machine is none of the daemons: then that notice is about the first daemon, and only the
-// warning of siteVoters may follow.
+// warnings about voters and a shared port may follow.
 func Preflight(c *config.Config, self int) (out []config.Problem) {
 	add := func(s config.Severity, hint, format string, args ...any) {
 		out = append(out, config.Problem{Severity: s, Text: fmt.Sprintf(format, args...), Hint: hint})
@@ -37,11 +37,13 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	}
 	out = append(out, etcdPreflight(c, max(self, 0))...)
 	out = append(out, siteVoters(c)...)
+	if err := checkSharedPort(c, max(self, 0)); err != nil && self < 0 {
+		add(config.Warning, "the daemons do not start with this file alone", "%v", err)
+	} else if err != nil {
+		add(config.Error, "", "%v", err)
+	}
 	if self < 0 {
 		return out
-	}
-	if err := checkSharedPort(c, self); err != nil {
-		add(config.Error, "", "%v", err)
 	}
 	for _, p := range AddressProblems(c, self) {
 		out = append(out, warningOf(p))
