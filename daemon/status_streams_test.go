@@ -29,12 +29,7 @@ func TestProblemsOfStreams(t *testing.T) {
 				Certificates: []tls.Certificate{ca.Sign(nil).TLS}, RootCAs: ca.Pool, ServerName: "localhost",
 			}
 		}
-		d, err := Start(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = d.Close() })
-		return d, at
+		return startOnSockets(t.Context(), t, cfg), at
 	}
 	_, foreign := start("foreign", "tcp", true)
 	_, plain := start("plain", "tcp", false)

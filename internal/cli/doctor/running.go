@@ -235,13 +235,14 @@ func writeTable(w io.Writer, paths []Line) error {
 			more++
 			continue
 		}
-		delay, lost, size := "-", "-", "-"
+		delay, size := "-", "-"
 		if l.Delay > 0 {
 			delay = fmt.Sprintf("%.2f ms", l.Delay*1000)
 		}
 		if l.Bytes > 0 {
 			size = fmt.Sprint(l.Bytes)
 		}
+		lost := "-"
 		if l.Sent > 0 {
 			lost = fmt.Sprintf("%d/%d", l.Lost, l.Sent)
 		}

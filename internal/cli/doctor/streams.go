@@ -47,7 +47,8 @@ func announceCause(from *Daemon, p *ping.Path) cause {
 	return cause{
 		of: from.Name, at: p.To,
 		text: fmt.Sprintf("{at} announces the address %s, but is dialed at %s by {of}", p.TCP.Announced, p.Address),
-		next: "set Advertise of {at} to the address that the others dial, and restart it. Or correct its address at {of}",
+		next: "set Advertise of {at} to the address that the others dial, and restart it. " +
+			"Or correct its address at {of}",
 	}
 }
 

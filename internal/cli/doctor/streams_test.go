@@ -102,7 +102,8 @@ func (s *site) listenUDP(name string) *net.UDPConn {
 func mutualTLS(t *testing.T, ca *testcert.Authority, edit func(*x509.Certificate)) string {
 	dir := t.TempDir()
 	cert, key := ca.Sign(edit).Files(t, dir, "peer")
-	return fmt.Sprintf("PeerCA = %q\nPeerCertificate = %q\nPeerKey = %q\nPeerName = localhost\n", ca.File(dir), cert, key)
+	return fmt.Sprintf("PeerCA = %q\nPeerCertificate = %q\nPeerKey = %q\nPeerName = localhost\n",
+		ca.File(dir), cert, key)
 }
 
 // measure returns what Running would get from a daemon.
@@ -263,7 +264,8 @@ func TestJudgeStreams(t *testing.T) {
 		dialed("", ping.DialSilent),
 		func(p *ping.Path) { dialed("", ping.DialRefused)(p); p.Fault = "refused" },
 	} {
-		out := expect(t, []Daemon{{Name: "d1", Paths: []ping.Path{path("d2", change)}}}, map[string]string{"d2": "failure"})
+		daemons := []Daemon{{Name: "d1", Paths: []ping.Path{path("d2", change)}}}
+		out := expect(t, daemons, map[string]string{"d2": "failure"})
 		if strings.Contains(out, "Transport") {
 			t.Error("TCP fails as UDP does, but the advice names Transport")
 		}

@@ -15,7 +15,8 @@ func (c *Control) describeStreams(st *state, out *api.Status) {
 	cfg := &st.cfg.Streams
 	out.Transport = cfg.Mode()
 	if !cfg.UsesUDP() {
-		out.Host.DatagramPath, out.Host.ReceiveWanted, out.Host.SendWanted = "", 0, 0
+		out.Host.DatagramPath = ""
+		out.Host.ReceiveWanted, out.Host.SendWanted = 0, 0
 		out.Windows.PacketLimits = nil
 	}
 	if own := c.PeerCertificate.Load(); own != nil && cfg.Trust != nil {
