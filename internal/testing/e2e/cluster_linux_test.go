@@ -52,6 +52,7 @@ type daemon struct {
 	proc *testcluster.Process // of its last start; nil: none
 	conf string               // path of its own file; empty: that of the cluster
 	env  []string             // further variables
+	args []string             // further flags
 	as   string               // name that it is started with; empty: its own
 	bin  string               // program of its next start; empty: the one under test
 	root string               // root directory of its host, with a file; empty: this machine's
@@ -192,7 +193,7 @@ func (d *daemon) command() []string {
 	if key := os.Getenv("EVENSONG_E2E_KEY"); key != "" {
 		args = append(args, "--cluster-key-file", key)
 	}
-	args = testcluster.OrdinaryBuffers(args)
+	args = testcluster.OrdinaryBuffers(append(args, d.args...))
 	if d.c.net != nil {
 		args = d.c.net.In(d.i, args...)
 	}

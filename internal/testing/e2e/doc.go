@@ -23,12 +23,14 @@
 //	EVENSONG_E2E_LOSSES  how often the logs of all voters are damaged together (default 1)
 //	EVENSONG_E2E_TIMES   under how many kinds of faults the times of locks and updates are measured (default 1)
 //	EVENSONG_E2E_LEADERS how many kills, and how many hangs, a leader with a short lease survives (default 2)
-//	EVENSONG_E2E_HISTORIES how many histories of replicated data are checked (default 5)
+//	EVENSONG_E2E_HISTORIES how many histories of replicated data are checked (default 5; on TCP 2)
 //	EVENSONG_E2E_COPY_MB how many megabytes a daemon copies beside writes (default 24). From 200 on, the membership
 //	                     changes only every 2 s, and TestCopyUnderLoad compares its times with the bar
 //	EVENSONG_E2E_ROLLS   how often all voters restart in turn under that load (default 1)
 //	EVENSONG_E2E_DAEMONS how many daemons a large ring has; at most 32 with those of the releases (default 20)
 //	EVENSONG_E2E_KILLS   how many daemons of a large ring are killed and restarted (default 4)
+//	EVENSONG_E2E_TCP     bars: measure daemons on TCP under loss, partitions and kills, and on a slow link
+//	EVENSONG_E2E_MINUTES how long that loss lasts (default 10)
 //	EVENSONG_E2E_ALERTS  firing: wait until the alerts of Prometheus fire, not only until they are pending
 //	EVENSONG_E2E_SEED    the seed of the random faults (default 1)
 //	EVENSONG_E2E_LOG     log level of the daemons

@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evensong/client"
+	"evensong/replicated"
+)
+
+// A contest has a program at each of some daemons. All add to one counter, and want one lock. A holder keeps the lock
+// until it loses it. No program moves to another daemon, so each one suffers the faults of its own.
+type contest struct {
+	c       *cluster
+	spaces  []*replicated.Space
+	writes  []*pulse // the acknowledged additions of each program
+	values  sync.Map // their results
+	unknown atomic.Int64
+	stop    func()
+
+	mu    sync.Mutex
+	terms []lockTerm
+}
+
+// A lockTerm is the time for which a program holds the lock.
+type lockTerm struct {
+	ctx   context.Context
+	at    *daemon
+	token replicated.Token
+}
+
+// onlyAt keeps a program from moving to another daemon.
+func onlyAt(d *daemon) replicated.Option {
+	return replicated.WithClient(client.WithDialFunc(func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", d.socket())
+	}))
+}
+
+// startContest starts the programs, which pause after each addition. It waits until all work.
+func (c *cluster) startContest(pause time.Duration, at ...*daemon) *contest {
+	c.t.Helper()
+	k := &contest{c: c}
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var running sync.WaitGroup
+	k.stop = func() {
+		cancel()
+		running.Wait()
+	}
+	c.t.Cleanup(k.stop)
+	for _, d := range at {
+		opening, end := context.WithTimeout(ctx, time.Minute)
+		s, err := replicated.Open(opening, "unix:"+d.socket(), "contest", onlyAt(d))
+		end()
+		if err != nil {
+			c.logTails()
+			c.t.Fatalf("at %s: %v", d.name, err)
+		}
+		c.t.Cleanup(func() { s.Close() })
+		writes := &pulse{}
+		k.spaces, k.writes = append(k.spaces, s), append(k.writes, writes)
+		running.Go(func() { k.write(ctx, s, writes, pause) })
+		running.Go(func() { k.compete(ctx, s, d) })
+	}
+	k.awaitWrites()
+	k.awaitHolder(nil)
+	return k
+}
+
+func (k *contest) write(ctx context.Context, s *replicated.Space, writes *pulse, pause time.Duration) {
+	for ; ctx.Err() == nil; time.Sleep(pause) {
+		n, err := s.Counter("n").Add(ctx, 1)
+		switch {
+		case err == nil:
+			writes.note()
+			if _, isTwice := k.values.LoadOrStore(n, true); isTwice {
+				k.c.t.Errorf("two updates made the counter %d", n)
+			}
+		case errors.Is(err, replicated.ErrUnknown):
+			k.unknown.Add(1)
+		case ctx.Err() == nil:
+			k.c.t.Logf("an update has failed: %v", err)
+		}
+	}
+}
+
+func (k *contest) compete(ctx context.Context, s *replicated.Space, at *daemon) {
+	for ctx.Err() == nil {
+		err := s.Lock(ctx, "l", func(held context.Context, token replicated.Token) error {
+			k.begin(lockTerm{held, at, token})
+			<-held.Done()
+			return nil
+		})
+		if ctx.Err() == nil && !errors.Is(err, replicated.ErrLost) {
+			k.c.t.Errorf("the lock at %s: %v", at.name, err)
+			return
+		}
+	}
+}
+
+// begin records a term, and checks that the previous one has ended.
+func (k *contest) begin(term lockTerm) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.terms) > 0 {
+		last := k.terms[len(k.terms)-1]
+		if last.ctx.Err() == nil {
+			k.c.t.Errorf("the programs at %s and %s both hold the lock", last.at.name, term.at.name)
+		}
+		if term.token <= last.token {
+			k.c.t.Errorf("the token %v follows %v", term.token, last.token)
+		}
+	}
+	k.terms = append(k.terms, term)
+}
+
+// awaitHolder waits until a program holds the lock at a daemon other than except, and returns its term.
+func (k *contest) awaitHolder(except *daemon) (term lockTerm) {
+	k.c.t.Helper()
+	k.c.until("a holder of the lock", func() bool {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if len(k.terms) == 0 {
+			return false
+		}
+		term = k.terms[len(k.terms)-1]
+		return term.ctx.Err() == nil && term.at != except
+	})
+	return term
+}
+
+// awaitWrites waits for ten more acknowledged additions of each program.
+func (k *contest) awaitWrites() {
+	k.c.t.Helper()
+	since := time.Now()
+	for _, writes := range k.writes {
+		k.c.until("writes of each program", func() bool {
+			times, _ := writes.read()
+			return len(times) >= 10 && times[len(times)-10].After(since)
+		})
+	}
+}
+
+// finish stops the programs, and checks that each daemon has all acknowledged additions.
+func (k *contest) finish() {
+	t := k.c.t
+	t.Helper()
+	k.awaitWrites()
+	k.stop()
+	var acked int64
+	for _, writes := range k.writes {
+		times, _ := writes.read()
+		acked += int64(len(times))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for i, s := range k.spaces {
+		n, err := s.Counter("n").Get(ctx)
+		if err != nil || n < acked || n > acked+k.unknown.Load() {
+			t.Errorf("program %d reads %d (%v), want %d and at most %d more", i, n, err, acked, k.unknown.Load())
+		}
+	}
+	t.Logf("%d acknowledged updates, %d unknown, %d terms of the lock", acked, k.unknown.Load(), len(k.terms))
+}
