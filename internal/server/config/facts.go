@@ -52,6 +52,8 @@ func FactsOf(c *Config, tokenTimeout time.Duration) Facts {
 			f.names[fact.Name] = d.Name
 		}
 		switch {
+		case i == 0 && !c.Ranked && c.Peering.Advertise.IsValid(): // the others list this daemon by that address
+			fact.Addr = max(1, hash32(c.Peering.Advertise.String())&0xffffff)
 		case c.ByName(i), c.sought && (d.Host != "" || !d.Addr.Addr().IsValid()): // its address can change
 		case d.Addr.Addr().IsValid():
 			fact.Addr = max(1, hash32(d.Addr.String())&0xffffff)
