@@ -41,7 +41,7 @@ func TestTCPBarLoss(t *testing.T) {
 		term := k.awaitHolder(nil)
 		for _, d := range c.daemons {
 			c.net.singleSegments(d.i)
-			stage{cluster: c.cluster}.drop(d, `iifname "e0" numgen random mod 100 < 1 drop`, udpLost)
+			stage{cluster: c.cluster}.drop(d, `iifname "e0" numgen random mod 100 < 1 counter drop`, udpLost)
 		}
 		began := time.Now()
 		time.Sleep(span)
@@ -54,6 +54,13 @@ func TestTCPBarLoss(t *testing.T) {
 		t.Logf("%d view changes in %v; the longest pause of writes is %v; stalls: %v", c.viewChanges(began), span,
 			max(k.writes[0].gap(began), k.writes[1].gap(began), k.writes[2].gap(began)), c.stalls(began))
 		k.finish()
+		for _, d := range c.daemons {
+			lost := d.countedPackets()
+			t.Logf("%s has lost %s packets", d.name, lost)
+			if lost == "0" {
+				t.Error("the rule for the loss has no effect")
+			}
+		}
 	})
 }
 
@@ -66,8 +73,8 @@ func TestTCPBarReturn(t *testing.T) {
 		name := fmt.Sprint("TCP: common view after a partition of ", span)
 		measured(t, []string{name}, []time.Duration{barReturn}, func(run int) []time.Duration {
 			d := c.daemons[run%len(c.daemons)]
-			// A flapping daemon would be kept out on purpose. The addition varies the phase of the dials.
-			time.Sleep(3 * time.Second)
+			time.Sleep(3 * time.Second) // so that no daemon counts as flapping
+			// The addition varies the phase of the dials.
 			end := time.Now().Add(span + time.Duration(run%5)*170*time.Millisecond)
 			c.net.split(d.i)
 			c.awaitWithout(d)

@@ -121,7 +121,7 @@ func (c *tcpCluster) dropUDP() (check func()) {
 	return func() {
 		c.t.Helper()
 		for _, d := range c.daemons {
-			if n := d.sentUDP(); n != "0" {
+			if n := d.countedPackets(); n != "0" {
 				c.t.Errorf("%s has sent %s UDP packets", d.name, n)
 			}
 		}
@@ -143,13 +143,13 @@ func (c *tcpCluster) proveCounter() {
 		_, _ = conn.Write([]byte{0}) // the rule refuses it
 		return conn.Close()
 	}))
-	if d.sentUDP() == "0" {
+	if d.countedPackets() == "0" {
 		c.t.Error("the counter misses UDP packets")
 	}
 }
 
-// sentUDP returns the counter of dropUDP on the daemon's host.
-func (d *daemon) sentUDP() string {
+// countedPackets returns the value of the only counter of nft on the daemon's host.
+func (d *daemon) countedPackets() string {
 	rules, err := testcluster.Command(d.c.net.In(d.i, "nft", "list", "ruleset")).CombinedOutput()
 	match := regexp.MustCompile(`counter packets (\d+)`).FindSubmatch(rules)
 	if match == nil {

@@ -17,6 +17,9 @@ func TestTCPFaults(t *testing.T) {
 	directAndProxied(t, func(t *testing.T, c *tcpCluster) {
 		wantNoUDP := c.dropUDP()
 		c.started()
+		if c.daemons[0].said("uses a different configuration") {
+			t.Error("the same list of peers counts as a different configuration")
+		}
 		k := c.startContest(20*time.Millisecond, c.daemons...)
 		var d *daemon
 		faults := []fault{

@@ -4,9 +4,9 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,15 +37,17 @@ func TestTCPPortWithoutRoomForClients(t *testing.T) {
 	last, err := full.dialPort()
 	c.net.check(err)
 	defer last.Close()
-	t.Log(draining.tool("drain", "--no-wait", "--deadline", "10m"))
+	if out := draining.tool("drain", "--no-wait", "--deadline", "10m"); !strings.Contains(out, "no new clients") {
+		t.Fatal(out)
+	}
 	wantRefusals := func() {
 		t.Helper()
 		for _, d := range []*daemon{full, draining} {
 			conn, err := d.dialPort()
 			if err == nil {
-				t.Fatal(errors.Join(errors.New(d.name+" admits a further client"), conn.Close()))
+				conn.Close()
+				t.Fatalf("%s admits a further client", d.name)
 			}
-			t.Log(err)
 		}
 	}
 	wantRefusals()
@@ -69,7 +71,7 @@ func TestTCPExpiredCertificate(t *testing.T) {
 	began := time.Now()
 	late.start()
 	c.until("both sides name the certificate", func() bool {
-		return other.said("certificate has expired") && late.said("expired") &&
+		return other.said("certificate has expired") && late.said("the certificate expired on") &&
 			late.said("the other daemon refuses this daemon's certificate")
 	})
 	c.until(late.name+" has a ring of its own", func() bool { n, _ := late.installed(began); return n > 0 })
