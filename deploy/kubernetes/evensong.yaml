@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Three daemons with replicated data. Programs connect to evensong:4803. See docs/containers.md.
+# The commented lines with the mark "tls" make the daemons talk over TCP with mutual TLS.
 apiVersion: v1
 kind: Service
 metadata:
@@ -83,6 +84,11 @@ spec:
             - {name: EVENSONG_ADMIN_LISTEN, value: ":4899"} # for probes, which need no token, and for metrics
             # With this line, etcd's clients in all pods connect to evensong:2379, without credentials.
             #- {name: EVENSONG_ETCD_LISTEN, value: ":2379"}
+            #tls - {name: EVENSONG_TRANSPORT, value: tcp}
+            #tls - {name: EVENSONG_PEER_CA, value: /etc/evensong/peers/ca.crt}
+            #tls - {name: EVENSONG_PEER_CERTIFICATE, value: /etc/evensong/peers/tls.crt}
+            #tls - {name: EVENSONG_PEER_KEY, value: /etc/evensong/peers/tls.key}
+            #tls - {name: EVENSONG_PEER_NAME, value: evensong-peers} # the authority must give it to no other program
           ports:
             - {name: clients, containerPort: 4803}
             - {name: daemons, containerPort: 4803, protocol: UDP}
@@ -111,11 +117,14 @@ spec:
           volumeMounts:
             - {name: state, mountPath: /var/lib/evensong}
             - {name: secret, mountPath: /etc/evensong/secret, readOnly: true}
+            #tls - {name: peers, mountPath: /etc/evensong/peers, readOnly: true} # a subPath would miss renewals
             - {name: run, mountPath: /run/evensong}
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: secret
           secret: {secretName: evensong, defaultMode: 288} # 0440
+        #tls - name: peers
+        #tls   secret: {secretName: evensong-peers, defaultMode: 288} # 0440, which protects the key
         - name: run
           emptyDir: {}
         - name: tmp

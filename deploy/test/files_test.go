@@ -47,6 +47,9 @@ type manifest struct {
 	budget         *policy.PodDisruptionBudget
 }
 
+// tlsMark begins the lines of the manifest for mutual TLS. tlsSecret is the Secret that an operator creates for them.
+const tlsMark, tlsSecret = "#tls ", "evensong-peers"
+
 func manifestText(t *testing.T) string {
 	return read(t, "../kubernetes/evensong.yaml") + "---\n" + read(t, "../kubernetes/secret.yaml")
 }
@@ -130,7 +133,8 @@ func (m *manifest) problems() (out []string) {
 	var volumes, pods []string
 	for _, v := range pod.Spec.Volumes {
 		volumes = append(volumes, v.Name)
-		need(v.Secret == nil || v.Secret.SecretName == m.secret.Name, "a volume names another Secret")
+		need(v.Secret == nil || v.Secret.SecretName == m.secret.Name || v.Secret.SecretName == tlsSecret,
+			"a volume names another Secret")
 	}
 	for _, v := range m.set.Spec.VolumeClaimTemplates {
 		volumes = append(volumes, v.Name)
@@ -177,6 +181,14 @@ func TestManifest(t *testing.T) {
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("with %q in place of %q: got %q, want %q", c.new, c.old, got, c.want)
 		}
+	}
+}
+
+func TestManifestWithTLS(t *testing.T) {
+	m, err := parseManifest(strings.ReplaceAll(manifestText(t), tlsMark, ""))
+	check(t, err)
+	if problems := m.problems(); len(problems) > 0 {
+		t.Error(problems)
 	}
 }
 

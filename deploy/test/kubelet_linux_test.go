@@ -32,6 +32,7 @@ type cluster struct {
 	net    *network
 	claims map[string]string // directories by the name of the claim
 	stale  bool              // the name server keeps its answer, as a cache does
+	tls    map[string]string // the content of tlsSecret
 
 	mu    sync.Mutex // guards pods and ready against the Service for clients
 	pods  []*container
@@ -100,7 +101,9 @@ func (k *cluster) volume(name, pod string, group int) string {
 	for _, v := range k.set.Spec.Template.Spec.Volumes {
 		switch {
 		case v.Name == name && v.Secret != nil:
-			return k.secretVolume(fs.FileMode(*v.Secret.DefaultMode)|0o440, group) // fsGroup adds the right to read
+			dir := directory(k.t, 0, group, 0o777|fs.ModeSetgid|fs.ModeSticky)
+			k.writeSecret(dir, v.Secret, group)
+			return dir
 		case v.Name == name && v.EmptyDir != nil:
 			return directory(k.t, 0, group, 0o777|fs.ModeSetgid)
 		}
@@ -113,16 +116,37 @@ func (k *cluster) volume(name, pod string, group int) string {
 	return k.claims[claim]
 }
 
-// secretVolume writes the Secret as the kubelet does: each key is a link into a directory behind another link.
-func (k *cluster) secretVolume(mode fs.FileMode, group int) string {
-	dir := directory(k.t, 0, group, 0o777|fs.ModeSetgid|fs.ModeSticky)
-	check(k.t, errors.Join(os.Mkdir(dir+"/..1", 0o755), os.Symlink("..1", dir+"/..data")))
-	for key, value := range k.secret.StringData {
-		file := dir + "/..1/" + key
-		check(k.t, errors.Join(os.WriteFile(file, []byte(value), mode), os.Chown(file, 0, group), os.Chmod(file, mode),
-			os.Symlink("..data/"+key, dir+"/"+key)))
+// writeSecret writes or updates a volume as the kubelet does: each key is a link into a directory behind another link.
+func (k *cluster) writeSecret(dir string, source *core.SecretVolumeSource, group int) {
+	data := k.secret.StringData
+	if source.SecretName == tlsSecret {
+		data = k.tls
 	}
-	return dir
+	mode := fs.FileMode(*source.DefaultMode) | 0o440 // fsGroup adds the right to read
+	version := fmt.Sprint("..", time.Now().UnixNano())
+	check(k.t, os.Mkdir(dir+"/"+version, 0o755))
+	for key, value := range data {
+		file := dir + "/" + version + "/" + key
+		check(k.t, errors.Join(os.WriteFile(file, []byte(value), mode), os.Chown(file, 0, group), os.Chmod(file, mode)))
+		if err := os.Symlink("..data/"+key, dir+"/"+key); !errors.Is(err, fs.ErrExist) {
+			check(k.t, err)
+		}
+	}
+	check(k.t, errors.Join(os.Symlink(version, dir+"/..next"), os.Rename(dir+"/..next", dir+"/..data")))
+}
+
+// updateSecrets writes the present Secrets to the volumes of the running pods.
+func (k *cluster) updateSecrets() {
+	template := &k.set.Spec.Template.Spec
+	for _, v := range template.Volumes {
+		if v.Secret == nil {
+			continue
+		}
+		i := slices.IndexFunc(k.container().VolumeMounts, func(m core.VolumeMount) bool { return m.Name == v.Name })
+		for _, pod := range k.pods {
+			k.writeSecret(pod.spec.Mounts[i].Source, v.Secret, int(*template.SecurityContext.FSGroup))
+		}
+	}
 }
 
 // stop deletes a pod, and keeps its claims.
