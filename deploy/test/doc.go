@@ -13,5 +13,5 @@
 //   - Each pod gets an empty volume as soon as the probe allows. No update may be lost. After a change, test this with
 //     100 MB of data and ten rounds: set EVENSONG_PODS_MB=100 and EVENSONG_PODS_ROUNDS=10.
 //   - All pods restart at once, with new addresses, outdated DNS answers and one empty volume. The data must stay.
-//   - Pods use mutual TLS with the commands of the manual: from the start, after a renewal, and after a switch from UDP.
+//   - Pods use mutual TLS as the manual says: from the start, after a renewal, and after a switch from UDP.
 package test

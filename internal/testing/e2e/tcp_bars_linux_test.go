@@ -119,7 +119,8 @@ func TestTCPBarKill(t *testing.T) {
 // One client sends to a group. Its host's link carries a copy of each message for each other daemon.
 func TestTCPBarSlowLink(t *testing.T) {
 	tcpBars(t)
-	const bitsPerSecond, messages, size = 10_000_000, 4000, 1350
+	const bitsPerSecond = 10_000_000
+	const messages, size = 4000, 1350
 	c := newTCPCluster(t, 3)
 	for _, d := range c.daemons {
 		c.net.singleSegments(d.i)

@@ -67,7 +67,8 @@ func (d *daemon) useTransport(transport string) {
 // certify gives the daemon a new key, and a certificate for it.
 func (d *daemon) certify(authority *testcert.Authority, expiry time.Time) {
 	pair := authority.Sign(func(c *x509.Certificate) {
-		c.DNSNames, c.IPAddresses, c.NotAfter = []string{peerName}, nil, expiry
+		c.DNSNames, c.IPAddresses = []string{peerName}, nil
+		c.NotAfter = expiry
 	})
 	d.replaceFile(".key", pair.Key)
 	d.replaceFile(".crt", pair.Cert)

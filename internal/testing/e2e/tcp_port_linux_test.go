@@ -31,7 +31,8 @@ func (d *daemon) dialPort() (*client.Conn, error) {
 func TestTCPPortWithoutRoomForClients(t *testing.T) {
 	t.Parallel()
 	c := newTCPCluster(t, 3)
-	full, draining, returning := c.daemons[0], c.daemons[1], c.daemons[2]
+	full, draining := c.daemons[0], c.daemons[1]
+	returning := c.daemons[2]
 	full.args = append(full.args, "--max-clients", "2")
 	c.started()
 	last, err := full.dialPort()
