@@ -57,6 +57,7 @@ func (t *Transport) serve(c *conn, g *guest, from netip.AddrPort) {
 	in.watchdog = time.AfterFunc(silenceTimeout, func() { c.reset(errSilent) })
 	defer in.watchdog.Stop()
 	g.timer.Reset(proofTimeout)
+	shortenTimers(c)
 	if c.tls != nil {
 		t.admit(in)
 	}

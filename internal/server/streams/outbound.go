@@ -38,9 +38,7 @@ type outbound struct {
 
 func newOutbound(t *Transport, c *conn) *outbound {
 	out := &outbound{conn: c, t: t, filled: make(chan struct{}, 1)}
-	if tcp := c.tcp(); tcp != nil {
-		shortenRetransmission(tcp)
-	}
+	shortenTimers(c)
 	if tcp, ok := c.raw.(*net.TCPConn); ok {
 		out.writeNow = directWriter(tcp)
 	}

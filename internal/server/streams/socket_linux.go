@@ -12,16 +12,24 @@ import (
 )
 
 const (
-	// tcpRTOMinMicros is the option TCP_RTO_MIN_US of Linux 6.15.
-	tcpRTOMinMicros = 45
+	// These are the options TCP_RTO_MIN_US and TCP_DELACK_MAX_US of Linux 6.15.
+	tcpRTOMinMicros    = 45
+	tcpDelackMaxMicros = 46
 	// leastRetransmission replaces TCP's 200 ms, after which the token would nearly have timed out. TCP adds it to the
 	// round trip.
 	leastRetransmission = 20 * time.Millisecond
+	// longestAckDelay replaces TCP's 40 ms or more, after which the dialer would have retransmitted.
+	longestAckDelay = leastRetransmission / 2
 )
 
-// shortenRetransmission lets TCP repair the loss of a last segment sooner, if the kernel allows that.
-func shortenRetransmission(tcp *net.TCPConn) {
+// shortenTimers lets TCP repair the loss of a last segment sooner, if the kernel allows that. Both ends call it.
+func shortenTimers(c *conn) {
+	tcp := c.tcp()
+	if tcp == nil {
+		return
+	}
 	control(tcp, func(fd int) {
+		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, tcpDelackMaxMicros, int(longestAckDelay.Microseconds()))
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, tcpRTOMinMicros, int(leastRetransmission.Microseconds()))
 	})
 }

@@ -21,7 +21,7 @@ func (*Transport) poll(batches []batch) []batch { return batches }
 func (*Transport) postpone(*inbound)            { panic("a postponed stream without a poller") }
 func (*Transport) readSocket(*inbound) batch    { panic("a socket without a poller") }
 
-func shortenRetransmission(*net.TCPConn)         {}
+func shortenTimers(*conn)                        {}
 func directWriter(*net.TCPConn) func([]byte) int { return nil }
 
 // peek waits for the first byte of a connection. whole still has that byte.
