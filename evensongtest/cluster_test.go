@@ -337,3 +337,13 @@ func TestMistakes(t *testing.T) {
 		})
 	}
 }
+
+// TestBasicsOnTCP repeats tests of the public API on TCP, which its name selects.
+func TestBasicsOnTCP(t *testing.T) {
+	for name, test := range map[string]func(*testing.T){
+		"Partition": TestPartition, "Pause": TestPause, "Crash": TestCrash, "Groups": TestGroups, "Views": TestViews,
+		"Bank": TestBank, "HandOver": TestHandOver,
+	} {
+		t.Run(name, test)
+	}
+}

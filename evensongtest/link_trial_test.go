@@ -65,6 +65,9 @@ func (r linkRow) configure(cfg *node.Config) {
 	if r.variant == "older" && cfg.Me.Rank == 1 {
 		cfg.Membership.Features = evs.Level0 | evs.Level1
 	}
+	if r.variant == "patient" {
+		cfg.Ring.TokenTimeout, cfg.Membership.TokenTimeout = 2*time.Second, 2*time.Second
+	}
 	cfg.Accelerated = r.variant != "unaccelerated"
 }
 

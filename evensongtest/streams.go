@@ -42,8 +42,8 @@ type owner struct {
 	hasExited  bool
 }
 
-// isPaused reports whether the process can neither dial, write nor close. Its reads continue, because they stand for the
-// kernel's buffer.
+// isPaused reports whether the process can neither dial, write nor close. Its reads continue, because they stand for
+// the kernel's buffer.
 func (o *owner) isPaused() bool { return o.isOfDaemon && !o.hasExited && o.machine.paused }
 
 // Streams returns the [replicated.Streams] for a program on the machine of a daemon. It listens at an address such as

@@ -93,7 +93,8 @@ func (f *flow) schedule() {
 
 func (f *flow) maxSegment() int {
 	out, in := &f.from.machine.faults, &f.to.machine.faults
-	if out.out.byteTime > 0 || in.in.byteTime > 0 || out.uplink != nil || out.drops != nil || in.drops != nil {
+	isNarrow := out.out.byteTime > 0 || in.in.byteTime > 0 || out.uplink != nil
+	if isNarrow || out.drops != nil || in.drops != nil {
 		return segmentBytes
 	}
 	return min(max(f.window-f.flightBytes, segmentBytes), offloadBytes)
@@ -124,7 +125,7 @@ func (f *flow) next() *segment {
 		return s
 	}
 	n := min(len(f.data)-f.sent, f.maxSegment())
-	if f.isEndSent || n == 0 && !f.from.closed {
+	if f.isEndSent || (n == 0 && !f.from.closed) {
 		return nil
 	}
 	s := &segment{bytes: n}
@@ -180,7 +181,7 @@ func (f *flow) acknowledge(last transmission) {
 }
 
 func (f *flow) grow(t transmission) {
-	if !f.isLimited || t.number <= f.recoveredAt && f.window >= f.threshold {
+	if !f.isLimited || (t.number <= f.recoveredAt && f.window >= f.threshold) {
 		return
 	}
 	bytes := t.bytes
@@ -212,7 +213,7 @@ func (f *flow) restartTimeout() {
 // armTimer schedules a call of checkTimeout, unless an earlier one is scheduled.
 func (f *flow) armTimer() {
 	c, at := f.from.c, f.timeoutAt
-	if len(f.flight) == 0 || f.from.isReset || f.timerAt != 0 && f.timerAt <= at {
+	if len(f.flight) == 0 || f.from.isReset || (f.timerAt != 0 && f.timerAt <= at) {
 		return
 	}
 	f.timerAt = at

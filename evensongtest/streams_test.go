@@ -163,3 +163,45 @@ func TestStreamsReportMistakes(t *testing.T) {
 		}
 	})
 }
+
+// A later segment repairs a loss at once. Otherwise the sender waits for a timeout, which doubles.
+func TestStreamsRetransmit(t *testing.T) {
+	for _, row := range []struct {
+		cut, want time.Duration
+		later     string
+	}{{10 * ms, 10 * ms, "b"}, {10 * ms, 200 * ms, ""}, {300 * ms, 600 * ms, "b"}, {time.Second, 1400 * ms, ""}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := Start(t, "a", "b")
+			out, in := streamPair(t, c, "a", "b")
+			began := time.Now()
+			c.inject(lossy(1, true, false), c.daemons[1])
+			_, _ = io.WriteString(out, "a")
+			time.Sleep(row.cut)
+			c.inject(lossy(0, true, false), c.daemons[1])
+			_, _ = io.WriteString(out, row.later)
+			got := make([]byte, 1+len(row.later))
+			_, err := io.ReadFull(in, got)
+			if took := time.Since(began).Truncate(10 * ms); err != nil || took != row.want || string(got) != "a"+row.later {
+				t.Errorf("%+v: %q arrives after %v: %v", row, got, took, err)
+			}
+		})
+	}
+}
+
+// A daemon's close discards the bytes that have not left, and its machine answers later segments with a reset.
+func TestStreamsReset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, "a", "b")
+		out, in := streamPair(t, c, "a", "b")
+		c.inject(func(*daemon) { out.(*stream).isOfDaemon = true }, c.daemons[0])
+		c.Partition("a")
+		sendRandom(out, 100)
+		time.Sleep(ms)
+		c.Heal()
+		_, _ = io.WriteString(in, "a")
+		got, err := io.ReadAll(in)
+		if len(got) > 0 || !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("%d bytes arrive, and then %v", len(got), err)
+		}
+	})
+}
