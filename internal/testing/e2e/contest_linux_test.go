@@ -122,14 +122,17 @@ func (k *contest) begin(term lockTerm) {
 // awaitHolder waits until a program holds the lock at a daemon other than except, and returns its term.
 func (k *contest) awaitHolder(except *daemon) (term lockTerm) {
 	k.c.t.Helper()
-	k.c.until("a holder of the lock", func() bool {
+	(&keepers{cluster: k.c}).eventually(func() string { // after a bootstrap, locks can wait for 22 s
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		if len(k.terms) == 0 {
-			return false
+			return "no program has got the lock"
 		}
 		term = k.terms[len(k.terms)-1]
-		return term.ctx.Err() == nil && term.at != except
+		if term.ctx.Err() != nil || term.at == except {
+			return "no program has followed the holder at " + term.at.name
+		}
+		return ""
 	})
 	return term
 }
