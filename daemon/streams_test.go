@@ -125,7 +125,10 @@ func TestTCPOpensNoUDP(t *testing.T) {
 // TestSharedPortAdmitsDaemons: neither a full table of clients nor a drain keeps a daemon out.
 func TestSharedPortAdmitsDaemons(t *testing.T) {
 	onBothLoops(t, func(t *testing.T, start func(Config) *Daemon) {
-		cfgs := members(t, 3, func(c *Config) { c.Transport, c.MaxSessions, c.Voters = "tcp", 1, nil })
+		cfgs := members(t, 3, func(c *Config) {
+			c.Transport, c.MaxSessions = "tcp", 1
+			c.Voters = nil // so that no daemon waits for the others at its exit
+		})
 		a := start(cfgs[0])
 		first, err := client.Dial(testwait.Context(t), a.Addr().String())
 		if err != nil {
@@ -146,7 +149,10 @@ func TestSharedPortAdmitsDaemons(t *testing.T) {
 // TestCrowdAtThePort: a thousand silent or slow connections take bounded memory, and cause no view.
 func TestCrowdAtThePort(t *testing.T) {
 	var ds []*Daemon
-	cfgs := members(t, 3, func(c *Config) { c.Transport, c.ClusterKey, c.Voters = "tcp", streamKey, nil })
+	cfgs := members(t, 3, func(c *Config) {
+		c.Transport, c.ClusterKey = "tcp", streamKey
+		c.Voters = nil
+	})
 	for _, cfg := range cfgs[:2] {
 		ds = append(ds, startOnSockets(t.Context(), t, cfg))
 	}

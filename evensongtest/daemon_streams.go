@@ -16,7 +16,7 @@ import (
 
 // These are the settings of a real daemon on TCP.
 const (
-	largerPacketBytes = 32_384
+	largerPacketBytes = 8832
 	connectTimeout    = 2 * time.Second
 	streamQueueBytes  = 64 << 20
 )

@@ -36,6 +36,7 @@ func TestRepeatedOnTCP(t *testing.T) {
 func TestLongRepeatedOnTCP(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	for name, test := range map[string]func(*testing.T){
+		"WritesKeepLocks":        TestWritesKeepLocks,
 		"NearZones":              TestNearZones,
 		"HangDuringTick":         TestHangDuringTick,
 		"RollCallKeepsMajority":  TestRollCallKeepsMajority,

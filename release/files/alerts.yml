@@ -82,7 +82,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} keeps dropping datagrams. Set net.core.wmem_max to 8388608, and restart the daemon.
+            {{ $labels.instance }} keeps dropping datagrams. On UDP, set net.core.wmem_max to 8388608, and restart the
+            daemon. On TCP, run "evensong doctor".
 
       - alert: EvensongWrongKey
         expr: >-

@@ -80,6 +80,9 @@ func dialCause(from *Daemon, p *ping.Path) cause {
 		c.to = hostOf(p.Address)
 		c.text = "{of} cannot connect to {at}: " + p.TCP.Error
 		c.next = "start the host of {at}, repair the network between them, or correct the address{test}"
+		if from.status != nil && from.status.Streams != nil && from.status.Streams.OfProgram {
+			c.next = "the error comes from Dial of the program's Streams. Check that the program of {at} serves them"
+		}
 	}
 	return c
 }
@@ -95,8 +98,8 @@ func nameTransport(l Line, p *ping.Path) Line {
 	isStopped := fault == ping.DialRefused && p.Fault == transport.FaultRefused
 	switch {
 	case hasStreams && !hasUDP:
-		c = cause{of: l.From, at: l.To, text: "Transport is tcp at {at}, but udp at {of}"}
-		c.next = api.StreamRemedy(ping.DialUDP, false)
+		c = cause{of: l.From, at: l.To, text: "Transport is udp at {of}, but {at} answers only on TCP"}
+		c.next = api.StreamRemedy(ping.DialUDP, false) + ". If {at} has that value, permit UDP"
 	case c.isNetwork && !isStopped && fault != ping.DialSilent && fault != ping.DialUnreachable:
 		c.next += ". TCP gets through, so if the network cannot pass UDP, set Transport = tcp at all daemons"
 	}

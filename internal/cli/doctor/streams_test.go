@@ -215,8 +215,8 @@ func TestSilentUDP(t *testing.T) {
 		s.impersonate("open")
 		s.listenUDP("closed")
 		expect(t, look(s, ""), map[string]string{
-			"tcp":    "failure|Transport is tcp at tcp, but udp at a|same Transport",
-			"tls":    "failure|Transport is tcp at tls",
+			"tcp":    "failure|Transport is udp at a, but tcp answers only on TCP|same Transport",
+			"tls":    "failure|but tls answers only on TCP",
 			"open":   "failure|no answer from open|set Transport = tcp",
 			"closed": "failure|no answer from closed|set Transport = tcp",
 		})

@@ -39,7 +39,7 @@ func transportText(s *api.Status) string {
 	if port.OfProgram {
 		text += ", on the program's Streams"
 	}
-	if s.PeerTLS == nil && len(port.Peers) > 0 {
+	if s.PeerTLS == nil && len(port.Peers) > 0 && !port.OfProgram {
 		text += "; no mutual TLS"
 	}
 	return fmt.Sprintf("%s; connections rejected %d", text, port.Rejected)

@@ -71,7 +71,7 @@ func urlError(s string) error {
 	if err == nil {
 		host = cmp.Or(u.Hostname(), host)
 	}
-	return fmt.Errorf("%s is a URL, as etcd takes it; write only %s, because daemons use UDP port %d",
+	return fmt.Errorf("%s is a URL, as etcd takes it; write only %s, because daemons use port %d",
 		shown(s), host, DefaultPort)
 }
 

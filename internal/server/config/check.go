@@ -293,6 +293,9 @@ func (c *Config) addressProblems() Problems {
 // so it has no place.
 func (c *Config) placeIn(i int) netip.Addr {
 	d := c.Daemons[i]
+	if i == 0 && !c.Ranked && c.Peering.Advertise.IsValid() { // this daemon may be on loopback, behind a proxy
+		return c.Peering.Advertise.Addr()
+	}
 	for _, a := range d.Addrs {
 		if !a.IsLoopback() {
 			return a

@@ -13,7 +13,7 @@ var etcdFlags = []struct{ names, advice string }{
 	{"wal-dir", "use --state-dir, which has both the log and the snapshots"},
 	{"listen-client-urls listen-client-http-urls", "use --etcd-listen, whose addresses serve both gRPC and JSON"},
 	{"advertise-client-urls", "use --etcd-advertise with one URL, or omit it to announce the daemon's address"},
-	{"listen-peer-urls", "use --bind with an IP address; daemons use UDP port 4803"},
+	{"listen-peer-urls", "use --bind with an IP address; daemons use port 4803"},
 	{"initial-advertise-peer-urls", "omit it; other daemons find this one by their --peer"},
 	{"initial-cluster", "use --peer NAME=HOST for each daemon, and --data-voters with their names"},
 	{"initial-cluster-state", `omit it; a daemon joins by itself, and votes after "evensong data voters add"`},
@@ -56,7 +56,8 @@ var etcdFlags = []struct{ names, advice string }{
 	{"cipher-suites tls-min-version tls-max-version",
 		"omit it; the port takes TLS 1.3, and TLS 1.2 with ECDHE and AES-GCM or ChaCha20-Poly1305"},
 	{"peer-cert-* peer-key-file peer-client-* peer-trusted-ca-file peer-auto-tls peer-crl-file peer-skip-*",
-		`use --cluster-key-file with a key from "evensong config key"; daemons need no certificates for each other`},
+		`use --cluster-key-file with a key from "evensong config key". For mutual TLS, use --transport tcp with ` +
+			"--peer-ca, --peer-certificate, --peer-key and --peer-name"},
 	{"cors host-whitelist", "omit it; the port refuses foreign web pages, and programs can use any host name"},
 	{"auth-token-ttl", "use --etcd-token-timeout"},
 	{"auth-token bcrypt-cost", `omit it; tokens and hashes have one form, see "evensong help security"`},

@@ -136,6 +136,7 @@ func LoadPeerTLS(c *Config, now time.Time) (*Certificate, error) {
 	}
 	isCurrent := !now.Before(chain[0].NotBefore) && !now.After(chain[0].NotAfter) // or else there is a warning
 	err = out.Trust.CheckOwn(chain, now)
+	out.Refusal = err
 	if err != nil && isCurrent {
 		out.Warnings = append(out.Warnings, Problem{
 			File: p.CertFile, Severity: Warning,

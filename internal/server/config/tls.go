@@ -86,6 +86,8 @@ type Certificate struct {
 	Skipped Problems
 	// Trust is the mutual TLS between daemons. It is nil in the certificate for clients.
 	Trust *streams.Trust
+	// Refusal is why daemons with that trust refuse this certificate; nil: they accept it.
+	Refusal error
 
 	clientExpiry Expiry
 }

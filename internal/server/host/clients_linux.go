@@ -228,6 +228,7 @@ func (l *epollLoop) mute(c *client) {
 
 // read passes the input of a connection to the machine.
 func (l *epollLoop) read(c *client) {
+	isFirst := c.fresh
 	if c.fresh {
 		config := l.tls.config.Load()
 		yes, known := false, config == nil
@@ -255,6 +256,9 @@ func (l *epollLoop) read(c *client) {
 		return
 	}
 	l.stats.ClientBytesIn.Add(uint64(n))
+	if isFirst && buf[0] == streams.FirstByte {
+		l.noteStrayDaemon()
+	}
 	l.opBytes += n
 	l.hasRead(c, n, n == len(buf))
 	l.tick() // a latest read must not use a lease that has ended during a pause of this process

@@ -76,6 +76,7 @@ type core struct {
 
 	port      atomic.Pointer[streams.Port] // nil: none is open
 	entrances []streams.Entrance           // bound, but not served yet
+	strayAt   time.Duration                // of the last line of noteStrayDaemon
 	ring      *streams.Transport           // nil: the ring uses only UDP
 
 	logins    logins

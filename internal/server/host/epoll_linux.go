@@ -317,7 +317,8 @@ func (l *epollLoop) wake() {
 
 // Send implements shell.
 func (l *epollLoop) Send(s []packet.Send) {
-	if s = l.sendOnStreams(s); len(s) > 0 {
+	s = l.sendOnStreams(s)
+	if len(s) > 0 {
 		l.udp.Send(s)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
@@ -134,6 +135,16 @@ func (c *core) admitShared(nc net.Conn) {
 		return
 	}
 	c.shell.admitConn(nc)
+}
+
+// noteStrayDaemon occasionally logs that a daemon has dialed a port for clients. Its session fails as a client's would.
+func (c *core) noteStrayDaemon() {
+	if c.strayAt != 0 && c.now-c.strayAt < refusedNote {
+		return
+	}
+	c.strayAt = max(c.now, 1)
+	c.note(slog.LevelWarn, "another daemon dials this one over TCP, at a port for clients, and is refused as an old "+
+		"client. Unless the cluster is switching, give all daemons the same Transport, or correct their addresses")
 }
 
 // closePort ends the streams and services. The loop must have ended, and must not be released yet.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/server/listener"
+	"evensong/internal/server/streams"
 )
 
 const (
@@ -100,8 +101,11 @@ func (l *portableLoop) readClient(c *pclient) {
 		defer l.stats.TLSConnections.Add(-1)
 	}
 	b := make([]byte, idleReadBytes)
-	for small := 0; ; {
+	for small, isFirst := 0, true; ; isFirst = false {
 		n, err := from.Read(b)
+		if isFirst && n > 0 && b[0] == streams.FirstByte {
+			l.mail.post(l.noteStrayDaemon)
+		}
 		if n > 0 {
 			if !l.post(event{kind: eventInput, c: c, b: b[:n]}) {
 				return

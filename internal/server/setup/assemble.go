@@ -186,7 +186,8 @@ func load(c *config.Config, self int) (p parts, err error) {
 			return p, err
 		}
 	}
-	if p.peerCertificate = c.Peering.Certificate; p.peerCertificate == nil {
+	p.peerCertificate = c.Peering.Certificate
+	if p.peerCertificate == nil {
 		if p.peerCertificate, err = config.LoadPeerTLS(c, time.Now()); err != nil {
 			return p, err
 		}
@@ -433,9 +434,7 @@ func largerPackets(c *config.Config, segments bool, usual int) (n int, cut bool)
 	switch {
 	case c.Ring.PacketBytes != 0, c.Peering.Mode() == config.TransportBoth: // a test on a stream says nothing about UDP
 		return 0, false
-	case c.Peering.Mode() == config.TransportTCP:
-		return cutPackets * usual, false
-	case segments:
+	case segments, c.Peering.Mode() == config.TransportTCP: // longer ones would delay the token during TCP's slow start
 		return wholePackets * usual, false
 	}
 	return cutPackets * usual, true

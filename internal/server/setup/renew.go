@@ -165,6 +165,8 @@ func replaces(next *config.Certificate, loadErr error, old *config.Certificate) 
 		return false, loadErr
 	case len(next.Skipped) > len(old.Skipped): // half a bundle would close the connections of the other half
 		return false, next.Skipped
+	case next.Refusal != nil && old.Refusal == nil: // open streams would hide that, until another daemon restarts
+		return false, fmt.Errorf("other daemons would refuse PeerCertificate: %w", next.Refusal)
 	}
 	return next.Text != old.Text, nil
 }

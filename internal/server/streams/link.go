@@ -16,7 +16,7 @@ const (
 	// (STR-6).
 	quickDials = 4
 	dialPause  = 100 * time.Millisecond
-	// udpPause replaces them beside UDP, if the other daemon probably takes each dial for a faulty client.
+	// udpPause replaces them if the other daemon probably takes each dial for a faulty client.
 	udpPause = time.Second
 	// staleAfter is the longest dial after which the waiting datagrams are still sent (STR-8).
 	staleAfter = 20 * time.Millisecond
@@ -67,7 +67,8 @@ func notify(c chan<- struct{}) {
 
 // flush passes the staged frames to the stream, or keeps them for the next one.
 func (k *link) flush() {
-	frames, count, stats := k.staged, k.stagedCount, k.t.cfg.Stats
+	frames, count := k.staged, k.stagedCount
+	stats := k.t.cfg.Stats
 	if count == 0 {
 		return
 	}
@@ -137,7 +138,7 @@ func (k *link) serve() {
 // pause returns the time between an attempt and the next one. failure is nil if the attempt had a stream.
 func (k *link) pause(attempts int, failure *Error) time.Duration {
 	switch {
-	case k.t.cfg.BesideUDP && failure != nil && (failure.Fault == FaultNoDaemon || failure == errClientPort):
+	case failure == errClientPort, k.t.cfg.BesideUDP && failure != nil && failure.Fault == FaultNoDaemon:
 		return udpPause
 	case attempts < quickDials:
 		return 0

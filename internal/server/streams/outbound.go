@@ -65,7 +65,8 @@ func (o *outbound) send(frames []byte) {
 		o.t.cfg.Stats.SendCalls.Add(1)
 		n := o.writeNow(o.queue)
 		o.count(-n)
-		if o.queue = o.queue[:copy(o.queue, o.queue[n:])]; len(o.queue) == 0 {
+		o.queue = o.queue[:copy(o.queue, o.queue[n:])]
+		if len(o.queue) == 0 {
 			o.queue = emptied(o.queue)
 		}
 	case len(frames) > 0:

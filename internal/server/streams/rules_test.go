@@ -283,7 +283,8 @@ func slowDialsDiscard(r rule, n *network) {
 }
 
 func tokenIsWrittenLast(r rule, n *network) {
-	a, b, c := n.start(1), n.start(2), n.start(3)
+	a := n.start(1)
+	b, c := n.start(2), n.start(3)
 	both := []netip.AddrPort{b.addr, c.addr}
 	a.sendAll(packet.Send{To: both, Bytes: []byte("first")})
 	pass(0)

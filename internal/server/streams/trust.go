@@ -48,7 +48,8 @@ func (t *Trust) role(usage x509.ExtKeyUsage) *tls.Config {
 	c.SessionTicketsDisabled = true // resumption would restore trust that a renewal has revoked
 	c.DynamicRecordSizingDisabled = true
 	// VerifyConnection replaces the checks of crypto/tls, which accept wildcards and know no URIs.
-	c.InsecureSkipVerify, c.ClientAuth, c.ClientCAs = true, tls.RequireAnyClientCert, nil
+	c.InsecureSkipVerify = true
+	c.ClientAuth, c.ClientCAs = tls.RequireAnyClientCert, nil
 	c.VerifyPeerCertificate = nil
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		err := t.verifyHandshake(state, usage)

@@ -174,7 +174,8 @@ func TestDialHangs(t *testing.T) {
 // TestLinksAreBounded: answers to invented addresses close no stream, and their links are forgotten.
 func TestLinksAreBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *network) {
-		a, b, late := n.start(1), n.start(2), n.start(3)
+		a, b := n.start(1), n.start(2)
+		late := n.start(3)
 		a.send(b.addr, "x")
 		pass(0)
 		for i := range 2 * maxLinks {
