@@ -26,7 +26,12 @@ func TestDeploymentFlags(t *testing.T) {
 	if len(d.in) != 4 || d.in[0] != want {
 		t.Errorf("settings %+v", d.in)
 	}
-	for _, args := range []string{"-in 3", "-in 3-disk", "-writes 0", "-parts x", "-rate 0", "-system raft"} {
+	limited, err := parseDeployment("5-100mbit")
+	if err != nil || limited != (setting{Members: 5, Disk: true, Mbit: 100}) {
+		t.Errorf("limited links: %+v, %v", limited, err)
+	}
+	for _, args := range []string{"-in 3", "-in 3-disk", "-writes 0", "-parts x", "-rate 0", "-system raft",
+		"-in 3-0mbit", "-in 2-100mbit", "-system machine", "-parts latency -sync 5ms", "-parts latency -bytes 0"} {
 		err := new(run.Bench).Parse(&deployments{}, strings.Fields(args), io.Discard)
 		if err == nil {
 			t.Errorf("%s: no error", args)

@@ -65,7 +65,12 @@ type setting struct {
 	Members int
 	Disk    bool          // else the data is in memory
 	Faults  bool          // members pause and die; else rates are measured
-	Trip    time.Duration // round trip between members; zero: loopback
+	Trip    time.Duration // round trip between members; zero: loopback, unless Mbit is set
+
+	// Only deployments have these.
+	Mbit       int           // limit of each link in each direction; zero: none
+	Sync       time.Duration // added to each fsync
+	ValueBytes int           // zero: usualBytes
 }
 
 // parseSetting reads "3", "3-disk", "3-faults" or "3-2ms".
@@ -113,6 +118,9 @@ func (s setting) title() string {
 	}
 	if s.Trip > 0 {
 		text += fmt.Sprintf(", round trip %v", s.Trip)
+	}
+	if s.Mbit > 0 {
+		text += fmt.Sprintf(", %d Mbit/s", s.Mbit)
 	}
 	return text
 }

@@ -54,15 +54,18 @@ func (m *machine) apply(op operation) int {
 }
 
 const (
-	valueBytes = 100
-	hotKeys    = 100              // keys of a program, in most loads
-	startTime  = 30 * time.Second // of a system
+	usualBytes    = 100 // of a value
+	maxValueBytes = 256 << 10
+	hotKeys       = 100              // keys of a program, in most loads
+	startTime     = 30 * time.Second // of a system
 )
 
 // program is the role "program": SYSTEM ME ADDRESS DIR TIMEOUT. It says "ready", reads commands, and answers each with
 // a line. It ends with its input.
 //
 //	leads                  "true" if updates are fastest from here
+//	values BYTES           use values of this size
+//	syncs TIME             delay each sync of this process
 //	keys ROW N             use so many keys in a load, and put them unless they exist
 //	open ROW CALLERS       prepares a load of etcd's clients: see scenes
 //	run ROW CALLERS TIME   counts the operations of a load
@@ -106,7 +109,11 @@ type count struct {
 	Total int64   // from the start of the load to its end
 }
 
-var value = strings.Repeat("v", valueBytes)
+// All keys have the same value. The command "values" replaces it before the first put.
+var (
+	valueBytes = usualBytes
+	value      = strings.Repeat("v", valueBytes)
+)
 
 func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	me, err := strconv.Atoi(args[1])
@@ -121,7 +128,7 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	switch args[0] {
 	case evensongName:
 		s, err = openBeside(ctx, args[2])
-	case embeddedName, noRaiseName:
+	case embeddedName, noRaiseName, machineName, keyedName:
 		s, err = openEmbedded(ctx, args[0], args[3], me, strings.Split(args[2], ","))
 	case raftName, gatherName, forwardName, pipelineName:
 		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","), timeout)
@@ -157,6 +164,11 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 	switch verb {
 	case "leads":
 		return p.store.leads(ctx), nil
+	case "values":
+		valueBytes, value = number(0), strings.Repeat("v", number(0))
+		return nil, nil
+	case "syncs":
+		return nil, delaySyncs(duration(0))
 	case "keys":
 		return nil, p.fill(ctx, loadNamed(args[0]), number(1))
 	case "open":
@@ -225,7 +237,8 @@ func (p *program) fill(ctx context.Context, l load, n int) error {
 }
 
 func putAll(ctx context.Context, s store, all []string) error {
-	for keys := range slices.Chunk(all, hotKeys) { // etcd takes 128 in a transaction
+	// etcd takes 128 keys in a transaction, and Evensong less than 1 MiB.
+	for keys := range slices.Chunk(all, min(hotKeys, maxValueBytes/valueBytes)) {
 		err := s.put(ctx, keys, value)
 		if err != nil {
 			return err

@@ -236,14 +236,19 @@ func (m *raftMember) apply(b []byte) any {
 			results, b = append(results, m.machine.apply(op)), b[n:]
 			continue
 		}
-		n := 1 + int(b[0])
-		m.values[string(b[1:n])] = b[n : n+valueBytes]
-		b = b[n+valueBytes:]
+		b = applyPut(m.values, b)
 	}
 	if results == nil {
 		return nil
 	}
 	return results
+}
+
+// applyPut applies the first put of a proposal, and returns the rest.
+func applyPut(values map[string][]byte, b []byte) []byte {
+	n := 1 + int(b[0])
+	values[string(b[1:n])] = b[n : n+valueBytes]
+	return b[n+valueBytes:]
 }
 
 // confirm returns when the copy has all updates that ended before the call. If only the leader takes calls, it asks the

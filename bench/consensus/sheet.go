@@ -15,6 +15,7 @@ const (
 	throughputTable   = "thousand requests a second"
 	cpuTable          = "µs of CPU time for a request"
 	localTable        = "% of reads without a round trip"
+	linkTable         = "Mbit/s sent, Raft's leader first"
 	loneCallerTable   = "requests a second at the slowest member"
 	usualLatencyTable = "latency in ms, p50 / p99"
 	failoverTable     = "pause in ms"

@@ -30,10 +30,12 @@ const (
 	leasedPortName = "port-lease"
 )
 
-// These systems are of Evensong's kind, and their programs embed the daemons. The second one keeps its GOMAXPROCS.
+// These systems are of Evensong's kind, and their programs embed the daemons.
 const (
 	embeddedName = "embedded"
-	noRaiseName  = "embedded-noraise"
+	noRaiseName  = "embedded-noraise" // keeps its GOMAXPROCS
+	machineName  = "machine"          // has the state machine of Raft's members instead of maps; only in deployments
+	keyedName    = "machine-keys"     // the same, and its operations and reads name their keys
 )
 
 const etcdPackage = "go.etcd.io/etcd/server/v3"
@@ -47,7 +49,11 @@ type system struct {
 	server, program string
 }
 
-func (s *system) isEmbedded() bool { return s.name == embeddedName || s.name == noRaiseName }
+func (s *system) isEmbedded() bool {
+	return s.name == embeddedName || s.name == noRaiseName || isMachine(s.name)
+}
+
+func isMachine(name string) bool { return name == machineName || name == keyedName }
 
 // hasDaemons reports whether the members are separate daemons of Evensong.
 func (s *system) hasDaemons() bool {
@@ -57,7 +63,7 @@ func (s *system) hasDaemons() bool {
 // parseSystem reads a kind, or a kind with daemons and a path, as in "port=PATH".
 func parseSystem(text string) (s system, err error) {
 	s.name = text
-	if s.isEmbedded() {
+	if s.isEmbedded() && !isMachine(text) {
 		s.kind = evensongName
 		return s, nil
 	}

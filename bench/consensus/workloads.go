@@ -20,7 +20,8 @@ import (
 type workload struct {
 	in                 setting
 	writePercent, keys int
-	callers            int // at each member; zero: the best number
+	callers            int  // at each member; zero: the best number
+	isLopsided         bool // only one member has callers
 }
 
 // usualWrites is the percentage of writes for the hot key, for lone callers, and for the first table of latencies.
@@ -30,7 +31,20 @@ const usualWrites = 5
 const fewCallers = 256
 
 func (w workload) String() string {
-	text := fmt.Sprintf("%d members, %g ms, %d %%", w.in.Members, milliseconds(w.in.Trip), w.writePercent)
+	link := fmt.Sprintf("%g ms", milliseconds(w.in.Trip))
+	if w.in.Mbit > 0 {
+		link = fmt.Sprint(w.in.Mbit, " Mbit/s")
+	}
+	text := fmt.Sprintf("%d members, %s, %d %%", w.in.Members, link, w.writePercent)
+	if w.in.ValueBytes > 0 {
+		text += fmt.Sprintf(", %d bytes", w.in.ValueBytes)
+	}
+	if w.in.Sync > 0 {
+		text += fmt.Sprintf(", syncs +%g ms", milliseconds(w.in.Sync))
+	}
+	if w.isLopsided {
+		text += ", callers at one member"
+	}
 	if w.keys == 1 {
 		text += ", hot key"
 	}
@@ -64,11 +78,17 @@ func (s side) callers(w workload) []int {
 	return []int{4096, 16384} // a caller at a follower completes one read in each round trip
 }
 
+// The values of the flag -modes.
+const (
+	leaseMode  = "lease"
+	quorumMode = "quorum"
+)
+
 func (s side) mode() string {
 	if s.isLeased {
-		return "lease"
+		return leaseMode
 	}
-	return "quorum"
+	return quorumMode
 }
 
 // column names the members of a side that have a role, or all of them for the empty role.
@@ -92,7 +112,7 @@ func (d *deployments) compareLoads(ctx context.Context, s setting) error {
 		}
 	}
 	if s == d.in[0] && slices.Contains(d.writes, 100) && d.hasAllRows() {
-		steps = append(steps, step{workload{s, 100, mixKeys, fewCallers}, d.throughputTrials})
+		steps = append(steps, step{workload{s, 100, d.keys, fewCallers, d.isLopsided}, d.throughputTrials})
 	}
 	return d.retrySteps(ctx, steps, func(rest []step) (int, error) { return d.takeSteps(ctx, s, rest) })
 }
@@ -146,16 +166,19 @@ func (d *deployments) takeSteps(ctx context.Context, s setting, steps []step) (i
 			all = append(all, c)
 		}
 		quorum = append(quorum, side{product, false, all[first:]})
-		if name != etcdName {
+		if name != etcdName && slices.Contains(d.modes, leaseMode) {
 			leased = append(leased, side{product, true, all[first:]})
 		}
 	}
-	err = fillClusters(ctx, all)
+	err = fillClusters(ctx, all, d.keys, leased != nil)
 	if err != nil {
 		return 0, err
 	}
-	sides := slices.Concat(leased, quorum)
 	for i, next := range steps {
+		sides := leased
+		if slices.Contains(d.modes, quorumMode) || next.writePercent == 100 {
+			sides = slices.Concat(leased, quorum)
+		}
 		err := d.compare(ctx, next.workload, sides, next.kind)
 		if err == nil {
 			err = compactLogs(ctx, all)
@@ -176,33 +199,35 @@ func (d *deployments) systemsOf(name string) (string, []system) {
 		return "Raft", []system{raftSystem(forwardName), raftSystem(pipelineName)}
 	case etcdName:
 		return etcdName, []system{d.etcd}
+	case embeddedName, machineName, keyedName:
+		return name, []system{{name: name, kind: evensongName, program: run.Self()}}
 	}
-	return filepath.Base(name), []system{{name: embeddedName, kind: evensongName, program: name}}
+	return filepath.Base(name), []system{{name: d.own, kind: evensongName, program: name}}
 }
 
 func (d *deployments) workloads(s setting) (list []workload) {
 	for _, percent := range d.writes {
-		list = append(list, workload{s, percent, mixKeys, 0})
+		list = append(list, workload{s, percent, d.keys, 0, d.isLopsided})
 		if percent == usualWrites && s == d.in[0] && d.hasAllRows() {
-			list = append(list, workload{s, percent, 1, 0})
+			list = append(list, workload{s, percent, 1, 0, d.isLopsided})
 		}
 	}
 	return list
 }
 
 // fillClusters gives each key a value.
-func fillClusters(ctx context.Context, clusters []*cluster) error {
+func fillClusters(ctx context.Context, clusters []*cluster, keys int, hasLeases bool) error {
 	errs := make([]error, len(clusters))
 	var all sync.WaitGroup
 	for i, c := range clusters {
 		fill := func(way string) error {
-			_, err := run.Ask(ctx, programs(c.members), fmt.Sprint("keys ", mixes[0].name(way), " ", mixKeys))
+			_, err := run.Ask(ctx, programs(c.members), fmt.Sprint("keys ", mixes[0].name(way), " ", keys))
 			return err
 		}
 		all.Go(func() {
 			// The pause lets the followers learn of the leader.
 			err := cmp.Or(c.findLeader(ctx), run.Pause(ctx, calmTime), fill(byMajority))
-			if err == nil && c.kind == evensongName { // its lease reads have a map of their own
+			if err == nil && hasLeases && c.kind == evensongName { // its lease reads have a map of their own
 				err = fill(byLease)
 			}
 			errs[i] = c.explain(err)
