@@ -61,6 +61,7 @@ var ErrRefused = disklog.ErrRefused
 type DiskObject[Op, R any] struct {
 	copy       *diskCopy
 	operations *statecodec.Operations[Op]
+	isKeyed    bool // see mayBeKeyed
 	results    results[R]
 }
 
@@ -80,7 +81,7 @@ type DiskObject[Op, R any] struct {
 // The voters must keep their data on disk, and the program needs the right to change the space.
 func OpenDiskMachine[Op, R any](ctx context.Context, s *Space, name string, store DiskMachine[Op, R], config DiskConfig,
 ) (*DiskObject[Op, R], error) {
-	o := &DiskObject[Op, R]{operations: statecodec.NewOperations[Op](s.codec)}
+	o := &DiskObject[Op, R]{operations: statecodec.NewOperations[Op](s.codec), isKeyed: mayBeKeyed[Op]()}
 	o.results = newResults[struct{}, R](s.codec)
 	r := &diskRun{space: s, name: name, config: config, store: store, apply: o.applier(store)}
 	r.version = versionOf(store)
@@ -122,14 +123,14 @@ func (o *DiskObject[Op, R]) applier(store DiskMachine[Op, R]) applyFunc {
 // full, it waits for 30 s, and then returns [ErrFull]. It returns [errors.ErrUnsupported] if the operation sets a field
 // that a running program lacks. Concurrent calls share entries of the log, and transactions of the store.
 func (o *DiskObject[Op, R]) Do(ctx context.Context, operation Op) (R, error) {
-	return doOperation(ctx, &o.copy.logCopy, o.operations, &o.results, operation)
+	return doOperation(ctx, &o.copy.logCopy, o.operations, &o.results, operation, o.isKeyed)
 }
 
 // Latest returns when the store has committed all operations, of any program, that ended before the call. Then query
 // the store directly: a read transaction that begins afterwards is linearizable. Latest takes no lock, so a long query
 // delays no write. With [WithLatest], it usually asks no other host.
 func (o *DiskObject[Op, R]) Latest(ctx context.Context) error {
-	return o.failure("read", o.copy.latest(ctx))
+	return o.failure("read", o.copy.explain(o.copy.awaitLatest(ctx)))
 }
 
 // SetCopies changes [DiskConfig.Copies] for all members. Call it after you have added stores, or before you remove

@@ -123,7 +123,7 @@ func (a *applier) publishCommit() {
 		a.deliver(e.number, e.results)
 	}
 	a.hashes, a.answers = a.hashes[:0], a.answers[:0]
-	a.progress.commit(a.updates) // after deliver, because a caller without a result then gives up
+	a.progress.advance(a.updates) // after deliver, because a caller without a result then gives up
 	if hasJoined {
 		a.move()
 	}

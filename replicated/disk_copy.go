@@ -34,13 +34,12 @@ type diskCopy struct {
 	logCopy
 	run *diskRun
 
-	ctx      context.Context // ends with the copy
-	cancel   context.CancelFunc
-	work     sync.WaitGroup
-	backlog  *backlog.Backlog
-	progress progress
-	nudge    chan struct{} // wakes maintain
-	syncDue  chan struct{} // wakes keepSynced
+	ctx     context.Context // ends with the copy
+	cancel  context.CancelFunc
+	work    sync.WaitGroup
+	backlog *backlog.Backlog
+	nudge   chan struct{} // wakes maintain
+	syncDue chan struct{} // wakes keepSynced
 
 	// A snapshot holds freezing, Sync holds syncing, and a transaction holds applying. Restore takes all three, in this
 	// order. saving guards notes.
@@ -232,18 +231,6 @@ func (f *diskCopy) awaitFollow() {
 	case <-f.queue.pass():
 	case <-f.ended:
 	}
-}
-
-// latest waits until the store has committed all operations that ended before the call.
-func (f *diskCopy) latest(ctx context.Context) error {
-	err := f.space.latest(ctx, f.object)
-	if err != nil {
-		return err
-	}
-	if f.progress.isCurrent() {
-		return f.unusable()
-	}
-	return f.explain(f.reach(ctx))
 }
 
 // A usualWait is a reason to wait that each start or transfer has. It fails the readiness probe, but is not logged.

@@ -13,9 +13,6 @@ import (
 	"evensong/internal/shared/backlog"
 )
 
-// endKey marks the end of an update in the queue. No entry of the log has this key.
-const endKey = "!"
-
 // A rewordedError has other advice than its cause, which is for a state machine in memory.
 type rewordedError struct {
 	text  string
@@ -34,19 +31,14 @@ var (
 
 // show implements contents.
 func (f *diskCopy) show() {
-	f.queue.show()
+	f.queue.show(&f.progress)
 	f.lock.Lock()
-	f.queue.waiting = append(f.queue.waiting, logEntry{key: endKey, at: f.progress.arrived.Add(1)})
 	isSlow := f.bytes-f.copied > maxQueued
-	f.wake()
 	f.lock.Unlock()
 	if isSlow {
 		f.fail(fmt.Errorf("%w: the disk of %q does not keep up with the operations", ErrSlow, f.run.config.Dir))
 	}
 }
-
-// pass implements logKind.
-func (f *diskCopy) pass() <-chan struct{} { return f.progress.pass() }
 
 // A follower passes the log to the backlog. It holds mu while it handles entries.
 type follower struct {
@@ -128,8 +120,9 @@ func (w *follower) handleAll(entries []logEntry) error {
 }
 
 func (w *follower) handle(e *logEntry) error {
+	w.noteNaming(e)
 	switch {
-	case e.reached != nil:
+	case e.reached != nil, e.key == update.NamingKey:
 	case e.start:
 		return w.beginCopy(e.first)
 	case e.key == endKey:

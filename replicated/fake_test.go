@@ -24,7 +24,10 @@ import (
 	"evensong/internal/proto/update"
 )
 
+var usualYoungLog = youngLog
+
 func TestMain(m *testing.M) {
+	youngLog = 0 // so that tests of snapshots need only minLog bytes for each
 	goleak.VerifyTestMain(m)
 }
 

@@ -63,24 +63,24 @@ type doBatch struct {
 
 // A batchedCall is a call of Do. The sender of its batch owns result and err until done is closed.
 type batchedCall struct {
-	time      int64
-	operation []byte // may be the caller's own memory
-	hasLeft   bool
-	result    result
-	err       error
+	time int64
+	proposal
+	hasLeft bool
+	result  result
+	err     error
 }
 
 // do performs an operation, in a batch if it can.
-func (f *logCopy) do(ctx context.Context, operation []byte) (result, error) {
-	if !f.programs.mayBatch.Load() || len(operation) > maxBatchedBytes || ctx.Err() != nil {
-		return f.doAlone(ctx, operation)
+func (f *logCopy) do(ctx context.Context, q proposal) (result, error) {
+	if !f.programs.mayBatch.Load() || len(q.operation) > maxBatchedBytes || ctx.Err() != nil {
+		return f.doAlone(ctx, q)
 	}
 	isLone := f.batcher.callers.Add(1) == 1
 	defer f.batcher.callers.Add(-1)
 	if isLone {
-		return f.doAlone(ctx, operation)
+		return f.doAlone(ctx, q)
 	}
-	c := &batchedCall{time: time.Now().UnixNano(), operation: operation, err: errAlone}
+	c := &batchedCall{time: time.Now().UnixNano(), proposal: q, err: errAlone}
 	b := f.joinBatch(c)
 	select {
 	case <-b.done:
@@ -92,7 +92,7 @@ func (f *logCopy) do(ctx context.Context, operation []byte) (result, error) {
 	}
 	f.batcher.resume()
 	if errors.Is(c.err, errAlone) {
-		return f.doAlone(ctx, operation)
+		return f.doAlone(ctx, q)
 	}
 	return c.result, c.err
 }
@@ -232,10 +232,13 @@ func (f *logCopy) submitBatch(ctx context.Context, b *doBatch,
 	e := f.kind.envelope()
 	e.Operation = make([]byte, 0, b.bytes+16*len(b.calls))
 	sent = b.calls[:0]
+	var hints []byte
+	namesAll := true // otherwise an operation may change any key
 	for _, c := range b.calls {
 		if !c.hasLeft && f.programs.checkReaders(c.operation) == nil {
 			e.Add(c.time, c.operation)
 			sent = append(sent, c)
+			hints, namesAll = append(hints, c.hints...), namesAll && c.hints != nil
 		}
 	}
 	if len(sent) == 0 || !f.programs.mayBatch.Load() {
@@ -243,7 +246,10 @@ func (f *logCopy) submitBatch(ctx context.Context, b *doBatch,
 	}
 	done = make(chan result, len(sent))
 	e.Number = f.beginCall(done)
-	op := f.appending(&e)
+	if !namesAll {
+		hints = nil
+	}
+	op := f.appending(&e, hints)
 	op.touch(f.name)
 	err := f.space.begin(ctx, op)
 	if err != nil {

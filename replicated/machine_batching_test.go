@@ -43,7 +43,7 @@ func DoTogether[M Machine[Op, R], Op, R any](t *testing.T, o *Object[M, Op, R], 
 	b := &doBatch{}
 	for _, operation := range operations {
 		encoded, _ := o.rules.operations.Encode(operation, maxBatchedBytes)
-		b.calls = append(b.calls, &batchedCall{operation: encoded, err: errAlone})
+		b.calls = append(b.calls, &batchedCall{proposal: proposal{operation: encoded}, err: errAlone})
 	}
 	o.performBatch(t.Context(), b)
 	if b.calls[0].err != nil {
@@ -119,7 +119,7 @@ func TestBatchesNeedAllCopies(t *testing.T) {
 
 		late := update.Envelope{Number: 1} // its sender has not seen the new copy
 		late.Add(0, []byte("1"))
-		_, err := plain.space.try(t.Context(), plain.appending(&late))
+		_, err := plain.space.try(t.Context(), plain.appending(&late, nil))
 		time.Sleep(time.Second)
 		c.wantBatches("READABLE")
 		n := perform(t, plain, 1)

@@ -135,6 +135,7 @@ func (f *machineCopy) watchBudget() {
 		}
 		f.report(problemCapacity, f.replay.budget().warning(u.snapshot, f.space.reader()))
 		f.maybeRetry()
+		f.maybeBeginPostponed()
 	}
 }
 

@@ -21,6 +21,8 @@ type logCopy struct {
 	kind   logKind
 
 	queue
+	progress progress
+	naming   atomic.Uint64 // version of update.NamingKey; zero: it is missing, or for another version of the machine
 
 	mu       sync.RWMutex // guards programs, and the state that kind derives from the entries
 	programs *programs
@@ -42,8 +44,6 @@ type logCopy struct {
 // A logKind has the methods in which the two kinds of copies differ.
 type logKind interface {
 	contents
-	// pass returns a channel that closes when the copy has applied all entries that are here.
-	pass() <-chan struct{}
 	// envelope returns an envelope without an operation. The caller has locked mu for reading.
 	envelope() update.Envelope
 	// admit returns nil when the log takes another operation.
@@ -130,6 +130,9 @@ func (f *logCopy) move() {
 
 // moves returns a channel that closes when the copy has applied further entries, or an attempt at a snapshot has ended.
 func (f *logCopy) moves() <-chan struct{} {
+	if old := f.moved.Load(); old != nil {
+		return *old
+	}
 	c := make(chan struct{})
 	for !f.moved.CompareAndSwap(nil, &c) {
 		if old := f.moved.Load(); old != nil {
@@ -190,8 +193,11 @@ func (f *logCopy) look(ctx context.Context, ready func() bool) (bool, error) {
 
 // reach waits until the copy has applied all entries that are here. It fails if the copy is suspended.
 func (f *logCopy) reach(ctx context.Context) error {
+	if f.progress.isCurrent() {
+		return f.unusable()
+	}
 	select {
-	case <-f.kind.pass():
+	case <-f.progress.pass():
 		return f.unusable()
 	case <-f.ended:
 		return f.why()
@@ -202,10 +208,11 @@ func (f *logCopy) reach(ctx context.Context) error {
 
 // rlockLatest waits until the state has all operations that ended before this call, and locks it for reading.
 func (f *logCopy) rlockLatest(ctx context.Context) error {
-	err := f.space.latest(ctx, f.object)
-	if err == nil {
-		err = f.reach(ctx)
-	}
+	return f.rlockAfter(ctx, f.awaitLatest(ctx))
+}
+
+// rlockAfter locks the state for reading, unless the wait before it has failed with err.
+func (f *logCopy) rlockAfter(ctx context.Context, err error) error {
 	if err == nil {
 		err = f.rlock(ctx)
 	}

@@ -13,14 +13,24 @@ import (
 	"evensong/internal/shared/statecodec"
 )
 
+// A proposal is an encoded operation.
+type proposal struct {
+	operation []byte // may be the caller's own memory
+	hints     []byte // for its keys; nil: it names none
+}
+
 // doOperation encodes an operation, appends it to the log, and returns its result in this copy.
 func doOperation[Op, R any](ctx context.Context, f *logCopy, operations *statecodec.Operations[Op],
-	results *results[R], operation Op,
+	results *results[R], operation Op, isKeyed bool,
 ) (r R, err error) {
-	b, err := operations.Encode(operation, update.MaxValue-1024)
+	var q proposal
+	q.operation, err = operations.Encode(operation, update.MaxValue-1024)
+	if err == nil && isKeyed {
+		q.hints = hintsOf(operation)
+	}
 	var res result
 	if err == nil {
-		res, err = f.do(ctx, b)
+		res, err = f.do(ctx, q)
 	}
 	if err == nil {
 		r, err = results.decode(res)
@@ -32,27 +42,31 @@ func doOperation[Op, R any](ctx context.Context, f *logCopy, operations *stateco
 }
 
 // appending returns the update that appends an envelope to the log.
-func (f *logCopy) appending(e *update.Envelope) *operation {
+func (f *logCopy) appending(e *update.Envelope, hints []byte) *operation {
 	op := f.space.newOperation()
 	op.verb, op.inner = transact, true
 	op.object = f.object // recovered data has the same version of update.BornKey, but no stopped copy may append
 	op.encoded = e.Append(slices.Grow(op.encoded, 64+len(e.Sender)+len(e.Operation)))
 	op.checks = append(op.checks, f.same()...)
 	op.writes = append(op.writes, f.entry(update.WriteAppend, "", op.encoded))
+	f.addHints(op, e, hints)
 	return op
 }
 
 // append appends an operation to the log, or without one only the sum of the results.
-func (f *logCopy) append(ctx context.Context, number uint64, operation []byte) error {
+func (f *logCopy) append(ctx context.Context, number uint64, q proposal) error {
 	var e update.Envelope
 	err := f.within(ctx, func() { e = f.kind.envelope() })
 	if err != nil {
 		return err
 	}
-	e.Number, e.Operation = number, operation
-	op := f.appending(&e)
+	e.Number, e.Operation = number, q.operation
+	op := f.appending(&e, q.hints)
 	_, err = f.space.try(ctx, op)
 	f.space.recycle(op)
+	if errors.Is(err, errConflict) && q.hints != nil { // update.NamingKey may have changed
+		return f.append(ctx, number, proposal{operation: q.operation})
+	}
 	return f.explainConflict(ctx, err)
 }
 
@@ -66,14 +80,14 @@ func (f *logCopy) explainConflict(ctx context.Context, err error) error {
 }
 
 // doAlone appends an entry with one operation, and waits for its result in this copy.
-func (f *logCopy) doAlone(ctx context.Context, operation []byte) (result, error) {
+func (f *logCopy) doAlone(ctx context.Context, q proposal) (result, error) {
 	err := f.unusable()
 	if err != nil {
 		return result{}, err
 	}
 	err = f.kind.admit(ctx)
 	if err == nil {
-		err = f.checkReaders(ctx, operation)
+		err = f.checkReaders(ctx, q.operation)
 	}
 	if err != nil {
 		return result{}, err
@@ -84,9 +98,9 @@ func (f *logCopy) doAlone(ctx context.Context, operation []byte) (result, error)
 	}
 	number := f.beginCall(done)
 	defer f.endCall(number, done)
-	err = f.append(ctx, number, operation)
+	err = f.append(ctx, number, q)
 	for refusals := 1; errors.Is(err, ErrFull) && f.kind.mayFit(ctx, refusals); refusals++ {
-		err = f.append(ctx, number, operation)
+		err = f.append(ctx, number, q)
 	}
 	if err != nil {
 		return result{}, err
@@ -100,7 +114,7 @@ func (f *logCopy) awaitResult(ctx context.Context, done chan result) (result, er
 		select {
 		case r := <-done:
 			return r, nil
-		case <-f.kind.pass():
+		case <-f.progress.pass():
 		case <-f.ended:
 		case <-ctx.Done():
 		}

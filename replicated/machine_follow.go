@@ -45,7 +45,7 @@ type machineCopy struct {
 
 // show implements contents.
 func (f *machineCopy) show() {
-	f.queue.show()
+	f.queue.show(&f.progress)
 	most := max(maxQueued, 2*int(f.longestLog.Load()))
 	f.lock.Lock()
 	slow := f.bytes-f.copied > most
@@ -69,6 +69,10 @@ func (f *machineCopy) run() {
 		for i := range entries {
 			if entries[i].reached != nil {
 				entries[i].reached()
+				continue
+			}
+			if entries[i].key == endKey {
+				f.progress.advance(entries[i].at)
 				continue
 			}
 			if err := f.advance(&entries[i]); err != nil {
@@ -146,6 +150,7 @@ func (f *machineCopy) advance(e *logEntry) error {
 	if err == nil { // otherwise the position can be that of the next state machine
 		f.born.Store(f.replay.born)
 	}
+	f.noteNaming(e)
 	f.mu.Unlock()
 	if fx.number != 0 { // also if a later operation of the batch stops the copy
 		f.deliver(fx.number, fx.results)

@@ -4,12 +4,17 @@ package replicated
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 	"sync"
 
 	"evensong/internal/proto/update"
 )
+
+// endKey marks the end of an update in the queue. Its position is the count of the progress. No entry of the log has
+// this key.
+const endKey = "!"
 
 // A queue has the entries that the copy has not applied.
 type queue struct {
@@ -59,7 +64,8 @@ func (q *queue) set(key, value []byte, version uint64, deleted bool) {
 	}
 }
 
-func (q *queue) show() {
+// show passes the entries of whole updates on, and counts them in p.
+func (q *queue) show(p *progress) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	isCopy := q.copy
@@ -82,13 +88,15 @@ func (q *queue) show() {
 		q.waiting = append(q.waiting, start)
 		q.copy, q.kept = false, nil
 	}
+	first := uint64(math.MaxUint64)
 	for i := range q.fresh {
 		q.bytes += len(q.fresh[i].value)
+		first = min(first, q.fresh[i].at)
 	}
 	if isCopy {
-		q.copied = q.bytes - before
+		q.copied, first = q.bytes-before, 0
 	}
-	q.waiting = append(q.waiting, q.fresh...)
+	q.waiting = append(append(q.waiting, q.fresh...), logEntry{key: endKey, at: p.arrive(max(first, 1))})
 	clear(q.fresh)
 	q.fresh = q.fresh[:0]
 	if cap(q.fresh) > maxReused {
@@ -104,7 +112,7 @@ func (q *queue) wake() {
 	}
 }
 
-// pass returns a channel that closes when the copy has applied all entries that are here.
+// pass returns a channel that closes when the goroutine that takes the entries has handled all that are here.
 func (q *queue) pass() <-chan struct{} {
 	reached := make(chan struct{})
 	q.lock.Lock()

@@ -62,7 +62,7 @@ func TestReplayAsReleased(t *testing.T) {
 		batch := update.Envelope{Time: 1, Number: 2, Sender: []byte("x")}
 		batch.Add(3, []byte("1000000"))
 		batch.Add(4, []byte("2000000"))
-		_, err := o.space.try(t.Context(), o.appending(&batch))
+		_, err := o.space.try(t.Context(), o.appending(&batch, nil))
 		if err != nil {
 			t.Fatal(err)
 		}

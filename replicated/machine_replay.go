@@ -80,6 +80,11 @@ type replay struct {
 
 	lastBatch uint64 // position of the last batch
 
+	// The age of the log comes from the times of its entries, in Unix nanoseconds.
+	began     int64        // of the first entry after the last snapshot; zero: there is none
+	last      int64        // of the last entry
+	postponed atomic.Int64 // the time at which this program owes a snapshot; zero: it owes none
+
 	// The sums of all results at the restored snapshot, at base, and at the last writer.
 	restored, atBase, atWriter mark
 	risen                      uint64 // position of the last rise of the version, or batch, that needs a snapshot
@@ -206,7 +211,7 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 		}
 		err = r.operate(e, &fx)
 		// The sender is alive, so it takes care of the log.
-		fx.claim = fx.number != 0 && r.needsSnapshot()
+		fx.claim = fx.number != 0 && r.needsSnapshot() && !r.postpone()
 	} else {
 		err = r.keep(e, &fx)
 	}
@@ -311,6 +316,8 @@ func (r *replay) setBase(e *logEntry) error {
 	r.bytes -= r.claimed
 	r.claimed = 0
 	r.retry = minLog
+	r.began = 0
+	r.postponed.Store(0)
 	isCompared := r.hash != "" && (r.hasOrigin || r.hasReplayed)
 	if isCompared && r.hash != base.Hash && r.shape == base.Shape {
 		return r.differ(&differenceError{advice: r.states.orderAdvice(), finding: fmt.Sprintf(
@@ -346,6 +353,7 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 	if err != nil {
 		return fmt.Errorf("operation at position %d: %w", e.at, err)
 	}
+	r.began, r.last = cmp.Or(r.began, o.Time), o.Time
 	if err := r.compare(&o.Results); err != nil || o.Number == 0 {
 		return err
 	}

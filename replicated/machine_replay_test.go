@@ -90,7 +90,7 @@ func (m *model) open(c *modelCopy) {
 		c.deliver(m.r.IntN(2), false)
 	}
 	c.deliver(len(c.arrives), false)
-	c.show()
+	c.show(new(progress))
 }
 
 func (m *model) join() *modelCopy {
@@ -121,7 +121,7 @@ func (c *modelCopy) deliver(n int, shows bool) {
 		}
 		c.arrives = c.arrives[1:]
 		if shows {
-			c.show()
+			c.show(new(progress))
 		}
 	}
 }
@@ -142,6 +142,9 @@ func (c *modelCopy) advance() {
 	entries := c.waiting
 	c.waiting = nil
 	for i := range entries {
+		if entries[i].key == endKey {
+			continue
+		}
 		fx, err := c.replay.apply(&entries[i])
 		if err != nil {
 			c.err = err
@@ -354,7 +357,7 @@ func TestDifferentCopies(t *testing.T) {
 func TestForeignEntries(t *testing.T) {
 	q := newQueue()
 	q.set(nil, []byte("1"), 7, true) // removes operations from the first one on
-	if q.show(); len(q.waiting) > 0 {
+	if q.show(new(progress)); len(q.waiting) != 1 || q.waiting[0].key != endKey {
 		t.Errorf("%d entries wait", len(q.waiting))
 	}
 	rules, err := newRules(statecodec.JSON{}, newDiary, false)

@@ -79,6 +79,32 @@ func (r *replay) needsSnapshot() bool {
 	return r.writer == "" && r.bytes > r.retry && r.bytes > min(sizeOf(&r.base), r.logRoom()/2)
 }
 
+// snapshotPeriod is the age up to which a log may grow to youngLog. Each snapshot crosses the network and all disks, so
+// a small, busy machine must not write one for each minLog.
+const snapshotPeriod = 10 * time.Second
+
+// youngLog is no larger, because the daemons copy the log into each of their own snapshots.
+var youngLog = 12 << 20
+
+// postpone reports whether a snapshot that is due by size waits for the age of the log. It never lets the log become
+// crowded. If the clocks of the senders differ by the period, the log counts as old.
+func (r *replay) postpone() bool {
+	isYoung := time.Duration(r.last-r.began).Abs() < snapshotPeriod
+	if !isYoung || r.bytes > min(youngLog, r.logRoom()/2) {
+		return false
+	}
+	r.postponed.Store(r.began + int64(snapshotPeriod))
+	return true
+}
+
+// maybeBeginPostponed begins a postponed snapshot, because without further operations nothing else would.
+func (f *machineCopy) maybeBeginPostponed() {
+	due := f.replay.postponed.Load()
+	if due != 0 && time.Now().UnixNano() >= due && f.replay.postponed.CompareAndSwap(due, 0) {
+		f.startStoring(f.delegate)
+	}
+}
+
 // logState compares the log with its bounds.
 type logState struct {
 	bytes, room, limit int

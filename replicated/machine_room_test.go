@@ -178,3 +178,47 @@ func TestLocksInFullData(t *testing.T) {
 		}
 	})
 }
+
+// A young log grows to youngLog before a snapshot, and an idle one is still replaced after snapshotPeriod.
+func TestSnapshotsFollowTime(t *testing.T) {
+	youngLog = usualYoungLog
+	t.Cleanup(func() { youngLog = 0 })
+	synctest.Test(t, func(t *testing.T) {
+		o, err := OpenMachine(t.Context(), newCluster(t, 1).open(), "tally", func() *lengths { return &lengths{} })
+		if err != nil {
+			t.Fatal(err)
+		}
+		write := func(bytes int, pause time.Duration) (snapshots, longest int) {
+			for base := o.usage().base; bytes > 0; bytes -= minLog / 4 {
+				if _, err := o.Do(t.Context(), strings.Repeat("x", minLog/4)); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(pause)
+				u := o.usage()
+				if u.base != base {
+					snapshots++
+				}
+				base, longest = u.base, max(longest, u.log)
+			}
+			return snapshots, longest
+		}
+		if n, longest := write(30<<20, time.Millisecond); n != 2 || longest > youngLog {
+			t.Errorf("YOUNG: a busy machine writes %d snapshots, and its log reaches %d bytes", n, longest)
+		}
+		time.Sleep(snapshotPeriod + budgetInterval)
+		if u := o.usage(); u.log > 1<<10 { // a report of results may follow the snapshot
+			t.Errorf("YOUNG: an idle machine keeps %+v", u)
+		}
+		if n, longest := write(4<<20, snapshotPeriod); n != 4 || longest > minLog {
+			t.Errorf("YOUNG: a slow machine writes %d snapshots, and its log reaches %d bytes", n, longest)
+		}
+	})
+}
+
+// lengths is a small state for long operations.
+type lengths struct{ Sum int }
+
+func (l *lengths) Apply(_ Moment, text string) int {
+	l.Sum += len(text)
+	return l.Sum
+}

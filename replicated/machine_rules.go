@@ -27,6 +27,7 @@ type machineRules[M Machine[Op, R], Op, R any] struct {
 	machine    M // the current one of states
 	results    results[R]
 	operations *statecodec.Operations[Op]
+	isKeyed    bool              // see mayBeKeyed
 	reused     *Op               // decodes all operations; nil: an operation could point into its own variable
 	strict     statecodec.Strict // decodes operations in place of the default codec
 }
@@ -34,7 +35,7 @@ type machineRules[M Machine[Op, R], Op, R any] struct {
 // newRules checks the types, so that a mistake shows at the first start and not at the first snapshot.
 func newRules[M Machine[Op, R], Op, R any](codec Codec, fresh func() M, sharesStore bool,
 ) (*machineRules[M, Op, R], error) {
-	p := &machineRules[M, Op, R]{codec: codec, results: newResults[M, R](codec)}
+	p := &machineRules[M, Op, R]{codec: codec, results: newResults[M, R](codec), isKeyed: mayBeKeyed[Op]()}
 	if err := statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()); err != nil {
 		return nil, err
 	}

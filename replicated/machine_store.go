@@ -195,7 +195,7 @@ func (f *machineCopy) agree(ctx context.Context, at uint64) error {
 		if agreed >= at {
 			return nil
 		}
-		if err := f.append(ctx, 0, nil); err != nil {
+		if err := f.append(ctx, 0, proposal{}); err != nil {
 			return err
 		}
 		select {

@@ -90,6 +90,7 @@ func TestHeldVersionEntry(t *testing.T) {
 		wantVersion(t, "ABSENT: without an entry", 1, o)
 
 		o.announcing.Store(false)
+		o.pass() // as at the end of an announcement
 		for _, want := range []program{{Version: 1, Held: 2, Large: true}, {Version: 2, Large: true}} {
 			err := o.Read(t.Context(), func(*ruled) {})
 			synctest.Wait()

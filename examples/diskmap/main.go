@@ -143,7 +143,7 @@ func (m *member) get(w http.ResponseWriter, r *http.Request) {
 	value, err := "", errNotOpen
 	object := m.object.Load()
 	if object != nil {
-		err = object.Latest(r.Context())
+		err = object.LatestKey(r.Context(), r.PathValue("key"))
 	}
 	if err == nil {
 		value, err = m.store.get(r.PathValue("key"))

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"evensong/replicated"
@@ -19,6 +20,9 @@ import (
 
 // A change is an operation. It sets some keys at once, and deletes those whose value is nil.
 type change map[string]*string
+
+// EvensongKeys implements [replicated.Keyed], so a read waits only for the changes of its own key.
+func (c change) EvensongKeys() []string { return slices.Collect(maps.Keys(c)) }
 
 // A store is a map in memory with a snapshot file. It implements [replicated.DiskMachine]. The log has the changes
 // since the last snapshot, so only Sync and Restore write to the disk.
@@ -40,7 +44,7 @@ type (
 	entry struct{ Key, Value string }
 )
 
-// get reads the last commit. Call Latest first to make that linearizable.
+// get reads the last commit. Call LatestKey first to make that linearizable.
 func (s *store) get(key string) (value string, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

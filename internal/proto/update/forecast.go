@@ -2,7 +2,11 @@
 
 package update
 
-import "evensong/internal/proto/binfmt"
+import (
+	"bytes"
+
+	"evensong/internal/proto/binfmt"
+)
 
 // A Target is a part of the data that an update may change.
 type Target struct {
@@ -19,6 +23,7 @@ type Forecast struct {
 	clients map[Registration]*numbering
 	last    *numbering // of the previous operation; operations come in runs
 	targets []Target
+	hinted  hinted // of the present transaction
 }
 
 // numbering has the numbers of a client's operations, as far as a forecast has seen them.
@@ -75,12 +80,18 @@ func (f *Forecast) Targets(encoded []byte) (_ []Target, isBounded bool) {
 // addWrites adds the targets of a transaction. A malformed one changes nothing.
 func (f *Forecast) addWrites(u *Parsed) {
 	r := binfmt.Reader{Rest: u.Value}
-	writes := min(SkipChecks(&r), MaxWrites)
+	f.hinted.read(&r)
+	writes := min(r.Uint16(), MaxWrites)
 	for range writes {
 		var w ParsedWrite
 		w.Read(&r)
 		if r.Short {
 			return
+		}
+		isHinted := len(f.hinted.parts) > 0 && writes == 1 && bytes.Equal(w.Object, f.hinted.object)
+		if w.Do == WriteAppend && isHinted {
+			f.targets = f.hinted.appendTargets(f.targets, u.Space)
+			continue
 		}
 		hasOtherKeys := w.Do == WriteTrim || w.Do == WriteDeleteRange || w.Do == WriteBreak
 		if hasOtherKeys || writes >= manyWrites {

@@ -26,6 +26,10 @@ const (
 // of older releases ignore the entry.
 const VersionKey = "!version"
 
+// NamingKey is ephemeral. It has the version of a machine's rules by which hints name keys, as a JSON number. Programs
+// up to 0.6.0 ignore the entry.
+const NamingKey = "!naming"
+
 // Copies ask each other for snapshots and for reports of their results. Programs up to 0.5.0 ignore both entries.
 const (
 	RequestKey = "!request"
