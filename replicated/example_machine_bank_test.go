@@ -35,6 +35,9 @@ func (b *Bank) Apply(_ replicated.Moment, t Transfer) Receipt {
 	return Receipt{Left: b.Balance[t.From]}
 }
 
+// EvensongKeys names the accounts that a transfer may change.
+func (t Transfer) EvensongKeys() []string { return []string{t.From, t.To} }
+
 // NewBank returns the state before the first operation.
 func NewBank() *Bank { return &Bank{map[string]int{"ada": 100}} }
 

@@ -64,7 +64,7 @@ func (f *logCopy) append(ctx context.Context, number uint64, q proposal) error {
 	op := f.appending(&e, q.hints)
 	_, err = f.space.try(ctx, op)
 	f.space.recycle(op)
-	if errors.Is(err, errConflict) && q.hints != nil { // update.NamingKey may have changed
+	if q.hints != nil && (errors.Is(err, errConflict) || errors.Is(err, ErrFull)) { // update.NamingKey can cause both
 		return f.append(ctx, number, proposal{operation: q.operation})
 	}
 	return f.explainConflict(ctx, err)

@@ -133,11 +133,12 @@ func (f *machineCopy) releaseSession() bool {
 // announceAgain renews the program's entry: after its session or its right was lost, or after an upgrade.
 func (f *machineCopy) announceAgain() {
 	err := f.announce(f.space.ctx, f.same())
-	if errors.Is(err, client.ErrAuth) {
+	isRefused := errors.Is(err, client.ErrAuth) || errors.Is(err, ErrFull)
+	if isRefused {
 		f.awaitRetry()
 	}
 	f.announcing.Store(false)
-	isTransient := errors.Is(err, client.ErrAuth) || errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown)
+	isTransient := isRefused || errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown)
 	if err == nil || isTransient {
 		f.pass() // so that run looks at the entry again
 	}

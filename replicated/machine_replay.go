@@ -182,7 +182,8 @@ type effects struct {
 // apply applies the next entry. After an error the copy must stop.
 func (r *replay) apply(e *logEntry) (fx effects, err error) {
 	if e.start {
-		born := r.born
+		born, base := r.born, r.base.Position
+		began, postponed := r.began, r.postponed.Load()
 		r.clear()
 		for i := range e.first {
 			if err := r.keep(&e.first[i], &fx); err != nil {
@@ -195,6 +196,10 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 			return fx, errDeleted
 		default:
 			return fx, errRestored
+		}
+		if r.base.Position == base { // the log is as old as before
+			r.began = began
+			r.postponed.Store(postponed)
 		}
 		r.noteMembers()
 		fx.fetch = fx.fetch || r.base.Position > r.at

@@ -100,8 +100,9 @@ func (r *replay) postpone() bool {
 // maybeBeginPostponed begins a postponed snapshot, because without further operations nothing else would.
 func (f *machineCopy) maybeBeginPostponed() {
 	due := f.replay.postponed.Load()
-	if due != 0 && time.Now().UnixNano() >= due && f.replay.postponed.CompareAndSwap(due, 0) {
-		f.startStoring(f.delegate)
+	isDue := due != 0 && time.Now().UnixNano() >= due
+	if isDue && f.space.Status().Majority && f.startStoring(f.delegate) {
+		f.replay.postponed.CompareAndSwap(due, 0)
 	}
 }
 

@@ -184,7 +184,8 @@ func TestSnapshotsFollowTime(t *testing.T) {
 	youngLog = usualYoungLog
 	t.Cleanup(func() { youngLog = 0 })
 	synctest.Test(t, func(t *testing.T) {
-		o, err := OpenMachine(t.Context(), newCluster(t, 1).open(), "tally", func() *lengths { return &lengths{} })
+		c := newCluster(t, 1)
+		o, err := OpenMachine(t.Context(), c.open(), "tally", func() *lengths { return &lengths{} })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -205,7 +206,11 @@ func TestSnapshotsFollowTime(t *testing.T) {
 		if n, longest := write(30<<20, time.Millisecond); n != 2 || longest > youngLog {
 			t.Errorf("YOUNG: a busy machine writes %d snapshots, and its log reaches %d bytes", n, longest)
 		}
-		time.Sleep(snapshotPeriod + budgetInterval)
+		c.cut(0) // neither a new copy of the log nor an outage cancels the snapshot
+		c.change(func() { c.daemons[0].alone = true })
+		time.Sleep(2 * snapshotPeriod)
+		c.change(func() { c.daemons[0].alone = false })
+		time.Sleep(2 * budgetInterval)
 		if u := o.usage(); u.log > 1<<10 { // a report of results may follow the snapshot
 			t.Errorf("YOUNG: an idle machine keeps %+v", u)
 		}
