@@ -48,8 +48,9 @@
 // A test that fails prints the history of the cluster, with the reasons: which daemons were connected, the views of
 // groups, and when updates of replicated data had to wait.
 //
-// [CheckMachine] and [CheckDiskMachine] test state machines of package replicated, without a cluster.
-// [Cluster.Streams] connects the members of a state machine on disk.
+// [CheckMachine] and [CheckDiskMachine] test state machines of package replicated, without a cluster. [CheckKeys] and
+// [CheckDiskKeys] test the keys that their operations name. [Cluster.Streams] connects the members of a state machine
+// on disk.
 //
 // # Delay, stalls and TCP
 //

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"maps"
 	"net/http"
@@ -19,12 +20,15 @@ import (
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
+	"evensong/replicated"
 )
+
+func openStore(dir string) (*store, error) { return &store{path: filepath.Join(dir, "snapshot")}, nil }
 
 func TestRules(t *testing.T) {
 	testlong.Test(t, "many syncs of files")
 	evensongtest.CheckDiskMachine(t, evensongtest.DiskStore[*store]{
-		Open: func(dir string) (*store, error) { return &store{path: filepath.Join(dir, "snapshot")}, nil },
+		Open: openStore,
 		Read: func(s *store) (any, error) {
 			s.mu.RLock()
 			defer s.mu.RUnlock()
@@ -33,6 +37,20 @@ func TestRules(t *testing.T) {
 	},
 		change{"color": new("blue"), "size": new("")}, change{"color": nil, "absent": nil}, change{},
 		change{"color": new("red"), "size": new(strings.Repeat("large", 60000))}, change{"size": nil},
+	)
+}
+
+func TestKeys(t *testing.T) {
+	read := func(s *store, key string) (any, error) {
+		value, err := s.get(key)
+		if errors.Is(err, replicated.ErrNotFound) {
+			return nil, nil
+		}
+		return value, err
+	}
+	evensongtest.CheckDiskKeys(t, openStore, read, []string{"other"},
+		change{"color": new("blue"), "size": new("")}, change{"color": nil, "absent": nil}, change{},
+		change{"size": new("large")},
 	)
 }
 
