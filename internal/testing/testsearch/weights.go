@@ -22,7 +22,7 @@ func packages(weight int, dirs ...string) row { return row{weight: weight, dirs:
 
 // weights gives most time to the profile mixed, which combines the faults. Its rare bugs need thousands of schedules.
 var weights = []row{
-	profiles(39, "mixed"),
+	profiles(37, "mixed"),
 	profiles(11, "wide", "delay", "bursts", "damage", "disk", "recovery", "lifecycle", "etcd"),
 	profiles(5, "starved", "large", "big", "bulk"),
 	profiles(4, "calm", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "strangers",
@@ -30,6 +30,7 @@ var weights = []row{
 	packages(6, "internal/sim", "internal/sim/check"),
 	{4, []string{"internal/sim"}, []string{"TestLinearEarly"}},
 	packages(15, "evensongtest"),
+	{2, []string{"evensongtest"}, []string{"TestKeyedFaults"}},
 	packages(6, "internal/proto/replica"),
 	packages(3, "internal/proto/membership", "internal/proto/health", "internal/proto/ring",
 		"internal/proto/congestion", "internal/proto/peers"),

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/proto/update"
+	"evensong/replicated"
+)
+
+// startLeased starts all programs with lease reads, and returns them.
+func (x *keyedTrial) startLeased(version int) (programs []*keyedProgram) {
+	for _, m := range x.members {
+		x.start(m, version, nil, replicated.WithLatest())
+	}
+	for _, m := range x.members {
+		programs = append(programs, x.await(m))
+	}
+	return programs
+}
+
+// localShare reads a key once in each millisecond, and returns the percentage of reads that take no virtual time.
+func (x *keyedTrial) localShare(p *keyedProgram, key int, length time.Duration) float64 {
+	took := make(chan time.Duration, length/ms)
+	for range cap(took) {
+		go func() {
+			begin := time.Now()
+			err := x.read(p, key)
+			if err != nil {
+				x.violate("LIVE: %v", err)
+			}
+			took <- time.Since(begin)
+		}()
+		time.Sleep(ms)
+	}
+	local := 0
+	for range cap(took) {
+		if <-took == 0 {
+			local++
+		}
+	}
+	return 100 * float64(local) / float64(cap(took))
+}
+
+// All programs write other keys steadily. Reads of the whole state show that these writes are in the way.
+func TestKeyedReadsStayLocal(t *testing.T) {
+	for _, isOnDisk := range []bool{false, true} {
+		onKeyedTrial(t, isOnDisk, Config{Delay: ms}, func(x *keyedTrial) {
+			programs := x.startLeased(1)
+			for i, p := range programs {
+				x.members[i].store.slowDown(0, 2*ms)
+				x.calls.Go(func() {
+					rnd := rand.New(rand.NewPCG(uint64(i), 0))
+					for p.ctx.Err() == nil {
+						time.Sleep(time.Duration(rnd.ExpFloat64() * float64(4*ms)))
+						x.calls.Go(func() { _ = x.write(p, keyedWrite{Keys: []int{1 + i}, Naming: 1}) })
+					}
+				})
+			}
+			x.localShare(programs[0], 0, 200*ms)
+			keyed, whole := x.localShare(programs[0], 0, time.Second), x.localShare(programs[0], wholeState, 200*ms)
+			t.Logf("on disk: %t; %.1f %% of the keyed reads are local, and %.1f %% of the others", isOnDisk, keyed, whole)
+			if keyed < 95 || whole > 50 {
+				x.violate("READS: %.1f %% of the keyed reads are local, and %.1f %% of the others", keyed, whole)
+			}
+		})
+	}
+}
+
+// A store that hangs in the operation of one key delays only the reads of that key.
+func TestLatestKeyPassesBlockedStore(t *testing.T) {
+	const blocked = 2 * time.Second
+	for _, times := range [][2]time.Duration{{blocked, 0}, {0, blocked}} {
+		onKeyedTrial(t, true, Config{}, func(x *keyedTrial) {
+			programs := x.startLeased(1)
+			x.wantProgress()
+			x.localShare(programs[0], 0, 200*ms)
+			x.members[0].store.slowDown(times[0], times[1])
+			x.must(x.write(programs[1], keyedWrite{Keys: []int{1}, Naming: 1}))
+			begin := time.Now()
+			share := x.localShare(programs[0], 0, 50*ms)
+			x.members[0].store.slowDown(0, 0)
+			if share < 100 {
+				x.violate("READS: only %.1f %% of the reads pass the blocked store", share)
+			}
+			x.must(x.read(programs[0], 1))
+			if time.Since(begin) < blocked/2 {
+				x.violate("READS: the store was not blocked")
+			}
+		})
+	}
+}
+
+// A slot or the floor can name an update of another object, which never reaches the copy.
+func TestKeyedReadsAfterOtherUpdates(t *testing.T) {
+	for _, isOnDisk := range []bool{false, true} {
+		onKeyedTrial(t, isOnDisk, Config{}, func(x *keyedTrial) {
+			programs := x.startLeased(1)
+			x.wantProgress()
+			for _, key := range []int{0, wholeState} {
+				x.localShare(programs[0], key, 20*ms)
+				_, err := programs[0].space.Counter("other").Add(x.t.Context(), 1)
+				x.must(err)
+				x.localShare(programs[0], key, 20*ms)
+			}
+		})
+	}
+}
+
+// A program loses its right or its copy while a read waits for the store.
+func TestKeyedReadChecksCopyAfterWait(t *testing.T) {
+	for want, fault := range map[error]func(*keyedTrial){
+		client.ErrAuth: func(x *keyedTrial) { x.setRight(x.members[0], false) },
+		replicated.ErrStopped: func(x *keyedTrial) {
+			x.must(x.await(x.members[1]).space.DeleteMachine(x.t.Context(), keyedName))
+		},
+	} {
+		onKeyedTrial(t, true, Config{}, func(x *keyedTrial) {
+			programs := x.startLeased(1)
+			x.wantProgress()
+			x.members[0].store.slowDown(0, time.Second)
+			x.must(x.write(programs[1], keyedWrite{Keys: []int{1}, Naming: 1}))
+			var err error
+			done := inBackground(func() { err = x.read(programs[0], 1) })
+			time.Sleep(100 * ms)
+			x.members[0].store.slowDown(0, 0)
+			fault(x)
+			<-done
+			if !errors.Is(err, want) {
+				x.violate("USABLE: the read returns %v, want %v", err, want)
+			}
+		})
+	}
+}
+
+// A program returns when a snapshot has replaced all entries. Its queue then has no entry that a read could wait for,
+// while the copy still fetches the snapshot.
+func TestReadsDuringCatchUp(t *testing.T) {
+	onKeyedTrial(t, false, Config{}, func(x *keyedTrial) {
+		programs := x.startLeased(0) // a higher version has an entry that outlasts snapshots
+		x.must(x.write(programs[1], keyedWrite{Keys: []int{0}}))
+		time.Sleep(11 * time.Second) // a younger log would postpone the snapshot
+		x.cut(x.members[0], time.Second)
+		for range 2 {
+			x.must(x.write(programs[1], keyedWrite{Keys: []int{0}, Padding: strings.Repeat("x", update.MaxValue*2/3)}))
+		}
+		x.members[0].lag.Store(int64(2 * ms))
+		x.localShare(programs[0], wholeState, 3*time.Second)
+	})
+}

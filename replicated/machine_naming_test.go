@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"evensong/internal/proto/slots"
+	"evensong/internal/proto/update"
+)
+
+// A keyed read waits for position 150, while the log has an entry with other hints at 200. If update.NamingKey changes
+// meanwhile, these hints may belong to another version, so the read must wait for that entry too.
+func TestKeyedReadRechecksNaming(t *testing.T) {
+	for name, row := range map[string]struct {
+		entry     logEntry
+		endsEarly bool
+	}{
+		"an operation":    {logEntry{at: 150}, true},
+		"another version": {logEntry{at: 150, key: update.NamingKey, value: []byte("2")}, false},
+		"written again":   {logEntry{at: 150, key: update.NamingKey, value: []byte("1")}, false},
+		"deleted":         {logEntry{at: 150, key: update.NamingKey, deleted: true}, false},
+		"a new copy":      {logEntry{start: true}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, _ := newReadStage(t)
+			f := &logCopy{space: r.s, object: r.object, queue: newQueue(), programs: &programs{supported: 1}}
+			f.noteNaming(&logEntry{at: 70, key: update.NamingKey, value: []byte("1")})
+			secret, hint := slots.Secret{1, 1}, update.HintOf("k")
+			o := secret.Object(r.s.name, "m")
+			r.fx.Marks = []slots.Mark{{Slot: o.Read(string(hint[:]))[1], Position: 150}, {Slot: o.Read("")[1], Position: 200}}
+			r.do("lease")
+			ended := make(chan error, 1)
+			go func() { ended <- f.awaitKey(t.Context(), "k") }()
+			synctest.Wait()
+			f.noteNaming(&row.entry)
+			r.reach(150)
+			synctest.Wait()
+			switch endsEarly := len(ended) > 0; {
+			case endsEarly && !row.endsEarly:
+				t.Errorf("STALE: %s: the read relies on its key", name)
+			case !endsEarly && row.endsEarly:
+				t.Errorf("DELAY: %s: the read waits for another key", name)
+			}
+			r.reach(200)
+			err := <-ended
+			if err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
+}
