@@ -3,6 +3,7 @@
 package detect
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -77,27 +78,37 @@ func (d *Detector) latePaths() (late peers.Set) {
 }
 
 // slowEnds returns the end of each late path whose round trip from this daemon has grown clearly more. So all healthy
-// daemons blame the same one, even if only one of them finds its path late.
+// daemons blame the same one, even if only one of them finds its path late. Under overload, most paths are late and
+// most packets lead here, so it must not visit each path.
 func (d *Detector) slowEnds(now time.Duration, living peers.Set) peers.Set {
 	slow := d.latePaths()
-	isSlower := func(a, b int) bool {
-		other := d.delays.At(b)
-		seemsHealthy := other.Trip().Known() && !other.WasLate(now)
-		return b == 0 || (seemsHealthy && d.delays.At(a).Growth() > 2*other.Growth()+nearRoundTrip)
+	hasReport := func(s int) bool { return !d.delays.At(s).report.late.Empty() }
+	if !slices.ContainsFunc(d.table.Order, hasReport) {
+		return slow
 	}
-	for _, a := range d.table.Order {
-		ends := d.delays.At(a).report.late.And(living)
-		if !living.Has(a) || ends.Empty() {
-			continue
+	type end struct {
+		slot   int
+		growth time.Duration
+	}
+	ends := make([]end, 0, peers.MaxRows)
+	for _, s := range d.table.Order {
+		if living.Has(s) {
+			ends = append(ends, end{s, d.delays.At(s).Growth()})
 		}
-		for _, b := range d.table.Order {
-			switch {
-			case !ends.Has(b):
-			case isSlower(a, b):
-				slow.Add(a)
-			case isSlower(b, a):
-				slow.Add(b)
+	}
+	slices.SortFunc(ends, func(a, b end) int { return cmp.Compare(a.growth, b.growth) })
+	var faster, reported peers.Set // the healthy daemons that are clearly faster than e, and their late paths
+	next := 0
+	for _, e := range ends {
+		for ; e.growth > 2*ends[next].growth+nearRoundTrip; next++ {
+			if other := d.delays.At(ends[next].slot); other.Trip().Known() && !other.WasLate(now) {
+				faster.Add(ends[next].slot)
+				reported = reported.Union(other.report.late)
 			}
+		}
+		own := &d.delays.At(e.slot).report.late
+		if own.Has(0) || reported.Has(e.slot) || !own.And(faster).Empty() {
+			slow.Add(e.slot)
 		}
 	}
 	return slow
@@ -113,7 +124,13 @@ func (d *Detector) findLate(now time.Duration) {
 	if now < d.votesNeededUntil {
 		needed = voters
 	}
-	lacksMajority := func() bool { return !late.And(living).Empty() && !d.table.HaveMajority(living.Minus(late)) }
+	judged, isEnough := living, true // the last answer, because a search for a majority is expensive
+	lacksMajority := func() bool {
+		if prompt := living.Minus(late); prompt != judged {
+			judged, isEnough = prompt, prompt == living || d.table.HaveMajority(prompt)
+		}
+		return !isEnough
+	}
 	d.isLateItself = !needed.Has(0) && lacksMajority() && d.arePromptWithoutMe(living)
 	if !d.isLateItself {
 		late = late.Minus(needed)

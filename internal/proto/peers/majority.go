@@ -24,7 +24,7 @@ type quorum struct {
 	need int
 }
 
-func (q quorum) isIn(c Set) bool { return c.And(q.of).Len() >= q.need }
+func (q quorum) isIn(c Set) bool { return q.need == 0 || c.countIn(&q.of) >= q.need }
 
 // MoreThanHalf returns the size of a quorum among a number of names. An empty list needs none.
 func MoreThanHalf(names int) int { return min(names/2+1, names) }
@@ -45,22 +45,22 @@ func HasQuorum(voters []string, members []evs.ProcID) bool {
 	return CountPresent(voters, members) >= MoreThanHalf(len(voters))
 }
 
-// quorumOf returns the quorum of a list. Its time must be linear: in an overloaded ring, most probes lead here.
+// quorumOf returns the quorum of a list.
 func (t *Table) quorumOf(names []string) quorum {
 	q := quorum{need: MoreThanHalf(len(names))}
-	if len(names) == 0 {
-		return q
-	}
-	clear(t.nameScratch)
 	for _, name := range names {
-		t.nameScratch[name] = true
-	}
-	for _, s := range t.Order {
-		if t.nameScratch[t.Rows[s].ID.Name] {
-			q.of.Add(s)
-		}
+		q.of = q.of.Union(t.byName[name])
 	}
 	return q
+}
+
+// listedQuorum returns the quorum of the daemons of the file. It looks up no names in that long list, because in an
+// overloaded ring most packets lead here.
+func (t *Table) listedQuorum() quorum {
+	if t.cfg.Listed == nil {
+		return t.quorumOf(t.listed())
+	}
+	return quorum{t.listedSlots, MoreThanHalf(len(t.cfg.Listed))}
 }
 
 // VoterSlots returns the known daemons that are voters of the replicated data.
@@ -100,7 +100,7 @@ func (t *Table) IsMajority(c Set) bool {
 // have departed.
 func (t *Table) hasMostDaemons(c Set) bool {
 	if t.cfg.Listed != nil {
-		return c.Len() >= MoreThanHalf(len(t.cfg.Listed)) && t.quorumOf(t.cfg.Listed).isIn(c)
+		return t.listedQuorum().isIn(c)
 	}
 	known := 0
 	for _, s := range t.Order {
@@ -156,6 +156,10 @@ func (t *Table) HaveMajority(cand Set) bool {
 	for c := range t.cliques(cand) {
 		if t.IsMajority(c) {
 			return true
+		}
+		cand = cand.Minus(c)
+		if !t.IsMajority(cand) { // then no later clique is one
+			break
 		}
 	}
 	return false

@@ -66,7 +66,7 @@ func (t *Table) Goals(cand Set) []Goal {
 		}
 		isUsed = isUsed || (cand.Has(s) && theirs.IsUsed())
 	}
-	voters, listed := t.quorumOf(t.DataVoters), t.quorumOf(t.listed())
+	voters, listed := t.quorumOf(t.DataVoters), t.listedQuorum()
 	goals := []Goal{{voters: voters, listed: listed}}
 	if isUsed {
 		goals = append(goals, Goal{voters: voters})
@@ -167,6 +167,9 @@ func (t *Table) standingRing(g *Goal, cand Set) Set {
 // too many steps, the voters come first, so that the search tries each set of them.
 func (t *Table) search(g *Goal, cand Set) Set {
 	s := cliqueSearch{goal: g, mutual: t.Mutual(cand), steps: searchSteps}
+	if !s.mayReach(g.voters, cand) || !s.mayReach(g.listed, cand) {
+		return Set{}
+	}
 	found := s.grow(Set{}, cand, t.Order)
 	if !found.Empty() || s.steps > 0 {
 		return found
@@ -183,6 +186,21 @@ type cliqueSearch struct {
 	goal   *Goal
 	mutual *[MaxRows]Set
 	steps  int // backtracking steps that are left
+}
+
+// mayReach reports whether a clique of cand can have a quorum. It divides the candidates greedily into groups without a
+// mutual pair, and a clique has at most one daemon of each group. This bound spares most searches that would fail,
+// which are the expensive ones.
+func (s *cliqueSearch) mayReach(q quorum, cand Set) bool {
+	rest, groups := cand.And(q.of), 0
+	for ; groups < q.need && !rest.Empty(); groups++ {
+		for apart := rest; !apart.Empty(); {
+			slot := apart.first()
+			rest.Delete(slot)
+			apart = apart.Minus(s.mutual[slot]) // each daemon is mutual with itself
+		}
+	}
+	return groups == q.need
 }
 
 // grow adds candidates to the clique c until it meets the goal. It returns the empty set if they are too few.

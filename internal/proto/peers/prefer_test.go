@@ -22,9 +22,9 @@ func TestMutants(t *testing.T) { testmutant.Run(t, "TestPreferredRing") }
 // matrixOf returns a table that knows some daemons with equal lists, and the set of all. Each is in a ring of its
 // own.
 func matrixOf(daemons int, voters []int, isUsed bool, hears func(i, k int) bool) (m *Table, all Set) {
-	m = &Table{nameScratch: map[string]bool{}}
+	m = &Table{byName: map[string]Set{}}
 	for i := range daemons {
-		r := &Row{ID: evs.ProcID{Name: fmt.Sprint("d", i)}, Ring: evs.RingID{Seq: uint64(i)}}
+		r := &Row{ID: evs.ProcID{Name: fmt.Sprint("d", i)}, Slot: i, Ring: evs.RingID{Seq: uint64(i)}}
 		r.Lists = packet.NewLists(8, isUsed)
 		for k := range daemons {
 			if i == k || hears(i, k) {
@@ -34,6 +34,7 @@ func matrixOf(daemons int, voters []int, isUsed bool, hears func(i, k int) bool)
 		m.Rows = append(m.Rows, r)
 		m.Order = append(m.Order, i)
 		m.cfg.Listed = append(m.cfg.Listed, r.ID.Name)
+		m.addName(r)
 		all.Add(i)
 	}
 	for _, i := range voters {
@@ -169,4 +170,40 @@ func TestPreferenceNeedsEqualLists(t *testing.T) {
 			t.Errorf("LIVE-15: with the lists %d, the first ring is %b", lists, got[0])
 		}
 	}
+}
+
+// If each of 128 daemons has a cut link, no clique is a majority. The bound shows that without a search.
+func TestBoundSparesSearch(t *testing.T) {
+	for cuts, want := range map[int]bool{63: true, 64: false} {
+		m, all := matrixOf(128, nil, false, func(i, k int) bool { return i != k+64 || k >= cuts })
+		s := cliqueSearch{mutual: m.Mutual(all)}
+		if got := s.mayReach(m.listedQuorum(), all); got != want || m.HaveMajority(all) != want {
+			t.Errorf("with %d cuts, the bound says %v, and the search %v", cuts, got, m.HaveMajority(all))
+		}
+	}
+}
+
+// The quorums follow restarts, reused slots and a new file.
+func TestQuorumsFollowRows(t *testing.T) {
+	cfg := Config{Me: evs.ProcID{Name: "a", Inc: 1}, Listed: []string{"a", "b"}}
+	m := New(cfg, 0)
+	m.SetDataVoters([]string{"b"}, false)
+	add := func(name string, inc evs.Incarnation) {
+		m.Add(0, m.NextSlot(0, Set{}), evs.ProcID{Name: name, Inc: inc})
+	}
+	expect := func(after string, listed, voters Set) {
+		t.Helper()
+		if got := m.listedQuorum().of; got != listed || m.VoterSlots() != voters {
+			t.Errorf("after %s, the listed slots are %b, and the voters %b", after, got[0], m.VoterSlots()[0])
+		}
+	}
+	add("b", 2)
+	add("b", 3)
+	expect("a restart", Set{0b111}, Set{0b110})
+	m.Remove(1)
+	add("c", 4)
+	expect("the reuse of a slot", Set{0b101}, Set{0b100})
+	cfg.Listed = []string{"b", "c"}
+	m.Reconfigure(cfg)
+	expect("a new file", Set{0b110}, Set{0b100})
 }

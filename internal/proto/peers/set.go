@@ -25,6 +25,24 @@ func (s Set) Len() (n int) {
 	return n
 }
 
+// countIn returns the size of the intersection.
+func (s *Set) countIn(t *Set) (n int) {
+	for i := range s {
+		n += bits.OnesCount64(s[i] & t[i])
+	}
+	return n
+}
+
+// first returns the lowest slot; -1: the set is empty.
+func (s *Set) first() int {
+	for i, w := range s {
+		if w != 0 {
+			return 64*i + bits.TrailingZeros64(w)
+		}
+	}
+	return -1
+}
+
 func (s Set) Union(t Set) Set {
 	for i := range s {
 		s[i] |= t[i]

@@ -55,7 +55,8 @@ type Table struct {
 	cfg           Config
 	byInc         map[evs.Incarnation]*Row // every row
 	byNamed       map[evs.Incarnation]int  // slots by the part of the incarnation in a brief packet
-	nameScratch   map[string]bool
+	byName        map[string]Set           // slots by name; several incarnations can have one name
+	listedSlots   Set                      // the slots of the names in Config.Listed
 	mutualScratch [MaxRows]Set
 }
 
@@ -73,10 +74,11 @@ func New(cfg Config, now time.Duration) *Table {
 	me := &Row{ID: cfg.Me, cell: 1, IsListed: true, Version: 1, RowAt: now, HeardAt: now, SpokeAt: now}
 	t := &Table{
 		cfg: cfg, Rows: []*Row{me}, Order: []int{0},
-		byInc:       map[evs.Incarnation]*Row{cfg.Me.Inc: me},
-		byNamed:     map[evs.Incarnation]int{cfg.Me.Inc & packet.NamedMask: 0},
-		nameScratch: map[string]bool{},
+		byInc:   map[evs.Incarnation]*Row{cfg.Me.Inc: me},
+		byNamed: map[evs.Incarnation]int{cfg.Me.Inc & packet.NamedMask: 0},
+		byName:  map[string]Set{cfg.Me.Name: {1}},
 	}
+	t.listedSlots = t.quorumOf(cfg.Listed).of
 	t.describeLists(false)
 	return t
 }
@@ -84,6 +86,7 @@ func New(cfg Config, now time.Duration) *Table {
 // Reconfigure replaces the settings. Me and Features must stay the same.
 func (t *Table) Reconfigure(cfg Config) {
 	t.cfg = cfg
+	t.listedSlots = t.quorumOf(cfg.Listed).of
 	for _, s := range t.Order {
 		t.Rows[s].IsListed = s == 0 || t.Lists(t.Rows[s].ID.Name)
 	}
@@ -122,14 +125,37 @@ func (t *Table) Add(now time.Duration, slot int, id evs.ProcID) *Row {
 		RowAt: now, HeardAt: Never, SpokeAt: Never,
 	}
 	t.Rows[slot] = r
+	t.addName(r)
 	t.byInc[id.Inc], t.byNamed[id.Inc&packet.NamedMask] = r, slot
 	i, _ := slices.BinarySearchFunc(t.Order, id, func(s int, id evs.ProcID) int { return t.Rows[s].ID.Compare(id) })
 	t.Order = slices.Insert(t.Order, i, slot)
 	return r
 }
 
+// addName enters a new row into the indexes of names.
+func (t *Table) addName(r *Row) {
+	slots := t.byName[r.ID.Name]
+	slots.Add(r.Slot)
+	t.byName[r.ID.Name] = slots
+	if slices.Contains(t.cfg.Listed, r.ID.Name) {
+		t.listedSlots.Add(r.Slot)
+	}
+}
+
+// removeName undoes addName.
+func (t *Table) removeName(r *Row) {
+	slots := t.byName[r.ID.Name]
+	slots.Delete(r.Slot)
+	t.byName[r.ID.Name] = slots
+	if slots.Empty() {
+		delete(t.byName, r.ID.Name)
+	}
+	t.listedSlots.Delete(r.Slot)
+}
+
 // Remove frees a slot, and takes it out of the sets in all rows.
 func (t *Table) Remove(slot int) {
+	t.removeName(t.Rows[slot])
 	delete(t.byInc, t.Rows[slot].ID.Inc)
 	if named := t.Rows[slot].ID.Inc & packet.NamedMask; t.byNamed[named] == slot {
 		delete(t.byNamed, named)

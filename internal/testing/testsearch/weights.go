@@ -33,7 +33,7 @@ var weights = []row{
 	{2, []string{"evensongtest"}, []string{"TestKeyedFaults"}},
 	packages(6, "internal/proto/replica"),
 	packages(3, "internal/proto/membership", "internal/proto/health", "internal/proto/ring",
-		"internal/proto/congestion", "internal/proto/peers"),
+		"internal/proto/congestion", "internal/proto/peers", "internal/proto/detect"),
 	packages(3, "internal/proto/btree", "internal/proto/data", "internal/proto/dataserver", "internal/proto/flush",
 		"internal/proto/groups", "internal/proto/node", "internal/proto/session", "internal/server/wal"),
 	packages(2, "replicated", "vsync", "internal/shared/statecodec", "internal/shared/backlog"),
