@@ -19,6 +19,7 @@ type Timers struct {
 	nearStall    time.Duration // the same without the distance, because stalls can raise that
 	Join         time.Duration // between two Joins
 	Announce     time.Duration // at least between a packet to all and an additional probe
+	UpdateGap    time.Duration // at least between an Update and one that a packet causes; zero up to LargeAt daemons
 	Goodbye      time.Duration // between two good-byes
 	StartHold    time.Duration // a starting daemon waits so long for the configured peers
 	Gather       time.Duration // a daemon that sends Joins may be silent so long, and still is a candidate
@@ -87,11 +88,13 @@ const (
 
 func newTimers(cfg *Config, c conditions) Timers {
 	const bySize = byRotation | byTraffic
+	gapStep := min(cfg.JoinInterval, DefaultTokenTimeout/12) // timers for slow networks must not delay news
 	t := Timers{
 		conditions:   c,
 		token:        c.scale(cfg.TokenTimeout, byRotation),
 		Join:         c.scale(cfg.JoinInterval, bySize|byQuickest|byOverload|byBudget),
 		Announce:     c.scale(cfg.JoinInterval, byTraffic|byBudget),
+		UpdateGap:    c.scale(gapStep, byTraffic) - gapStep,
 		Goodbye:      min(c.scale(cfg.JoinInterval, byQuickest), goodbyeInterval),
 		StartHold:    c.scale(cfg.StartHold, bySize|bySlowest),
 		Gather:       c.scale(cfg.ConsensusTimeout, bySize|bySlowest),

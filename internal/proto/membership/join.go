@@ -96,7 +96,7 @@ func (m *Machine) takeJoin(now time.Duration, r *peers.Row, from netip.AddrPort,
 		}
 	}
 	if j.Level1 && m.detector.ObserveTiming(now, r, &j.Timing, &slots) {
-		m.keepPace(now)
+		m.keepPaceSoon(now)
 	}
 	m.compare(r, j, fx)
 	m.takeLists(r, j, &slots, fx)

@@ -179,3 +179,36 @@ func TestLostProbeAfterInstall(t *testing.T) {
 		t.Error("LIVE-12: a member counts as unheard as soon as another one reports its new gather")
 	}
 }
+
+// In a large cluster, a burst of packets with news costs one update of the detector, which comes within the gap. A
+// small cluster takes each packet's news at once.
+func TestPacketsShareUpdates(t *testing.T) {
+	for daemons, want := range map[int]int{peers.LargeAt: 10, 24: 1} {
+		c := startedCluster(t, daemons, nil)
+		d := c.nodes[0]
+		r := d.m.table.Rows[1]
+		j := &packet.Join{Features: r.Features, Level1: true, Condition: r.Condition, Listed: packet.MakeBits(daemons)}
+		slots := peers.NewSlotMap(d.m.table.Order)
+		c.Drop = func(_, _ int, _ *packet.Send) bool { return true } // no other news
+		d.input(func(now time.Duration, _ *Effects) { d.m.keepPace(now) })
+		updates, slowest := 0, d.m.detector.Pace().Slowest
+		count := func() {
+			if s := d.m.detector.Pace().Slowest; s != slowest {
+				updates, slowest = updates+1, s
+			}
+		}
+		d.input(func(now time.Duration, fx *Effects) {
+			r.HeardAt = now
+			for i := range uint32(10) {
+				j.TokenTimeout = 301 + i
+				d.m.takeLists(r, j, &slots, fx)
+				count()
+			}
+		})
+		c.Pass(d.m.timers.UpdateGap + time.Millisecond)
+		count()
+		if updates != want || slowest != 310*time.Millisecond {
+			t.Errorf("%d daemons: %d updates, want %d; the slowest timeout is %v", daemons, updates, want, slowest)
+		}
+	}
+}

@@ -35,7 +35,7 @@ func (m *Machine) takeLists(r *peers.Row, j *packet.Join, slots *peers.SlotMap, 
 		fx.Notes = append(fx.Notes, Note{Kind: NotePeerStaysOut, Peer: r.ID, Reason: m.whyOut(r.HeardAt, r)})
 	}
 	if needsUpdate {
-		m.keepPace(r.HeardAt)
+		m.keepPaceSoon(r.HeardAt)
 	}
 }
 

@@ -234,6 +234,10 @@ func (m *Machine) tickLeaving(now time.Duration, fx *Effects) {
 // Advance runs every timer that is due.
 func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	m.gate.Advance(now, m.hostFor(fx))
+	endsWait := m.limitAt != 0 && now >= m.limitAt // the news may extend that wait
+	if m.paceAt != 0 && (now >= m.paceAt || endsWait) {
+		m.keepPace(now)
+	}
 	if m.limitAt != 0 && now >= m.limitAt {
 		m.limitAt = max(m.limitAt, m.waitEnd()) // the number of daemons or their pace may have grown
 	}
@@ -311,7 +315,9 @@ func (m *Machine) waitEnd() time.Duration {
 // Deadline is when Advance must be called next; zero if never.
 func (m *Machine) Deadline() time.Duration {
 	var d time.Duration
-	due := [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.gate.Deadline(), m.calmAt(), m.watchAt()}
+	due := [...]time.Duration{
+		m.limitAt, m.tickAt, m.soonAt, m.paceAt, m.name.at, m.gate.Deadline(), m.calmAt(), m.watchAt(),
+	}
 	for _, t := range due {
 		if t != 0 && (d == 0 || t < d) {
 			d = t

@@ -122,4 +122,7 @@ type deadlines struct {
 	probeAt  time.Duration // in Commit and Recover: the next probe
 	sentAt   time.Duration // when the last Join or probe to all went out
 	byes     int           // good-byes still to send
+
+	paceAt  time.Duration // when the detector takes the news of packets (keepPaceSoon); zero: none waits
+	pacedAt time.Duration // when it was last updated
 }

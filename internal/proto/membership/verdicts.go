@@ -28,8 +28,20 @@ func (m *Machine) view() detect.View {
 	return detect.View{Phase: detect.PhaseNone, Daemons: m.table.Members}
 }
 
+// keepPaceSoon follows a packet with news for the detector. An update visits all rows many times, and under overload
+// most packets have news. So the packets of a large cluster share updates, or these would sustain the overload.
+func (m *Machine) keepPaceSoon(now time.Duration) {
+	switch at := m.pacedAt + m.timers.UpdateGap; {
+	case now >= at:
+		m.keepPace(now)
+	case m.paceAt == 0:
+		m.paceAt = at
+	}
+}
+
 // keepPace updates the detector, and adapts the back-offs and the running timers.
 func (m *Machine) keepPace(now time.Duration) {
+	m.paceAt, m.pacedAt = 0, now
 	changes := m.detector.Update(now)
 	for _, s := range m.table.Order {
 		if changes.Forgiven.Has(s) {
