@@ -15,9 +15,9 @@ import (
 )
 
 // startLeased starts all programs with lease reads, and returns them.
-func (x *keyedTrial) startLeased(version int) (programs []*keyedProgram) {
+func (x *keyedTrial) startLeased() (programs []*keyedProgram) {
 	for _, m := range x.members {
-		x.start(m, version, nil, replicated.WithLatest())
+		x.start(m, 1, nil, replicated.WithLatest())
 	}
 	for _, m := range x.members {
 		programs = append(programs, x.await(m))
@@ -52,7 +52,7 @@ func (x *keyedTrial) localShare(p *keyedProgram, key int, length time.Duration) 
 func TestKeyedReadsStayLocal(t *testing.T) {
 	for _, isOnDisk := range []bool{false, true} {
 		onKeyedTrial(t, isOnDisk, Config{Delay: ms}, func(x *keyedTrial) {
-			programs := x.startLeased(1)
+			programs := x.startLeased()
 			for i, p := range programs {
 				x.members[i].store.slowDown(0, 2*ms)
 				x.calls.Go(func() {
@@ -78,7 +78,7 @@ func TestLatestKeyPassesBlockedStore(t *testing.T) {
 	const blocked = 2 * time.Second
 	for _, times := range [][2]time.Duration{{blocked, 0}, {0, blocked}} {
 		onKeyedTrial(t, true, Config{}, func(x *keyedTrial) {
-			programs := x.startLeased(1)
+			programs := x.startLeased()
 			x.wantProgress()
 			x.localShare(programs[0], 0, 200*ms)
 			x.members[0].store.slowDown(times[0], times[1])
@@ -101,7 +101,7 @@ func TestLatestKeyPassesBlockedStore(t *testing.T) {
 func TestKeyedReadsAfterOtherUpdates(t *testing.T) {
 	for _, isOnDisk := range []bool{false, true} {
 		onKeyedTrial(t, isOnDisk, Config{}, func(x *keyedTrial) {
-			programs := x.startLeased(1)
+			programs := x.startLeased()
 			x.wantProgress()
 			for _, key := range []int{0, wholeState} {
 				x.localShare(programs[0], key, 20*ms)
@@ -122,7 +122,7 @@ func TestKeyedReadChecksCopyAfterWait(t *testing.T) {
 		},
 	} {
 		onKeyedTrial(t, true, Config{}, func(x *keyedTrial) {
-			programs := x.startLeased(1)
+			programs := x.startLeased()
 			x.wantProgress()
 			x.members[0].store.slowDown(0, time.Second)
 			x.must(x.write(programs[1], keyedWrite{Keys: []int{1}, Naming: 1}))
@@ -139,18 +139,17 @@ func TestKeyedReadChecksCopyAfterWait(t *testing.T) {
 	}
 }
 
-// A program returns when a snapshot has replaced all entries. Its queue then has no entry that a read could wait for,
-// while the copy still fetches the snapshot.
+// A program returns when a snapshot has replaced the operations that it has missed. It reads while it fetches that.
 func TestReadsDuringCatchUp(t *testing.T) {
 	onKeyedTrial(t, false, Config{}, func(x *keyedTrial) {
-		programs := x.startLeased(0) // a higher version has an entry that outlasts snapshots
+		programs := x.startLeased()
 		x.must(x.write(programs[1], keyedWrite{Keys: []int{0}}))
 		time.Sleep(11 * time.Second) // a younger log would postpone the snapshot
-		x.cut(x.members[0], time.Second)
+		x.cut(x.members[0], 200*ms)
 		for range 2 {
 			x.must(x.write(programs[1], keyedWrite{Keys: []int{0}, Padding: strings.Repeat("x", update.MaxValue*2/3)}))
 		}
 		x.members[0].lag.Store(int64(2 * ms))
-		x.localShare(programs[0], wholeState, 3*time.Second)
+		x.localShare(programs[0], wholeState, time.Second)
 	})
 }

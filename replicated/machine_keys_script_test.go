@@ -51,3 +51,31 @@ func TestKeyedReadRechecksNaming(t *testing.T) {
 		})
 	}
 }
+
+// A new copy of the log can stand for a snapshot, whose operations are older than all its entries. So a lease read
+// waits for it, although the position of the read's slots is below these entries.
+func TestReadAwaitsNewCopy(t *testing.T) {
+	for _, entries := range [][]uint64{nil, {90}} {
+		synctest.Test(t, func(t *testing.T) {
+			r, _ := newReadStage(t)
+			r.do("lease")
+			f := &logCopy{space: r.s, object: r.object, queue: newQueue()}
+			f.queue.begin()
+			for _, at := range entries {
+				f.queue.set(nil, []byte("operation"), at, false)
+			}
+			f.queue.show(&f.progress)
+			ended := make(chan error, 1)
+			go func() { ended <- f.awaitHint(t.Context(), "key") }()
+			synctest.Wait()
+			if len(ended) > 0 {
+				t.Errorf("STALE: entries at %v: the read ends before the copy has applied them", entries)
+			}
+			f.progress.advance(1)
+			err := <-ended
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
