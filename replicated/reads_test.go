@@ -172,6 +172,37 @@ func playReads(t *testing.T, kind, script string) {
 	}
 }
 
+// After a burst, readers share a READ that leaves with the answer to the last one, or else after the gap.
+func TestReadPace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, m := newReadStage(t)
+		read := func(callers, want int) {
+			t.Helper()
+			for range callers {
+				go func() { _, _ = m.Get(t.Context(), "k") }() // only its READ counts
+				synctest.Wait()
+			}
+			if got := r.count(); got != want {
+				t.Fatalf("%d READs, want %d", got, want)
+			}
+		}
+		for range 2 * readBurst { // a lone caller never waits
+			read(1, 1)
+			r.do("early")
+		}
+		read(5, 1)
+		r.do("early")
+		read(3, 1)
+		time.Sleep(readGap - time.Microsecond)
+		read(0, 0)
+		time.Sleep(time.Microsecond)
+		synctest.Wait()
+		read(0, 1)
+		time.Sleep(4 * readGap)
+		read(6, 4)
+	})
+}
+
 // A few readers get a READ each. Further ones share the next READ, and keep their own contexts.
 func TestReadRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

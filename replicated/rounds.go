@@ -12,9 +12,16 @@ import (
 
 // At these bounds, new reads wait for an answer, and then share a READ.
 const (
-	fewAskers  = 64  // up to this many callers without an answer, each READ leaves at once
+	fewAskers  = 64  // up to this many callers without an answer, READs leave at the pace below
 	busyRounds = 2   // READs without any answer, if there are more callers
 	maxRounds  = 256 // READs without their final answer
+)
+
+// Each READ costs a question and an answer for each voter, so one for each independent caller would overload the
+// daemons. While an answer is missing, READs therefore keep an average distance. A burst of them may leave at once.
+const (
+	readGap   = 2 * time.Millisecond
+	readBurst = fewAskers
 )
 
 // A round has the calls of one READ. They have begun before it left, so an answer also serves all earlier rounds.
@@ -24,34 +31,70 @@ type round struct {
 	request     uint32
 	askedAt     time.Duration // when the READ was sent first
 	isConfirmed bool          // the early answer has come
+	isTimed     bool          // readRounds.timer runs for this round
 }
 
 // readRounds has the reads that wait. The lock of the space guards it, and all functions in this file except
-// handleReady need that lock.
+// handleReady and endPause need that lock.
 type readRounds struct {
 	sent   []round
 	next   round
 	groups map[readGroup]*call // calls of the next round that further readers can join
 	behind []*call             // calls of any round that only wait for the position of their goal; sorted by it
+
+	pacedUntil time.Time   // when the next READ would leave, if each had kept readGap
+	timer      *time.Timer // calls Space.endPause
 }
 
 // isReadDue reports whether reads wait, and their READ may leave.
 func (s *Space) isReadDue() bool {
+	isAllowed, pause := s.nextRead()
+	return isAllowed && pause <= 0
+}
+
+// nextRead reports whether reads wait whose READ needs no earlier answer, and for how long the pace holds it back.
+func (s *Space) nextRead() (isAllowed bool, pause time.Duration) {
 	q := &s.reads
 	switch {
 	case len(q.next.calls) == 0:
-		return false
+		return false, 0
 	case len(q.sent) == 0:
-		return true
+		return true, 0
 	case !s.answersEarly || !s.commits || len(q.sent) >= maxRounds:
-		return false
+		return false, 0
 	}
 	open, askers := 0, q.next.askers
 	for i := len(q.sent) - 1; i >= 0 && !q.sent[i].isConfirmed; i-- {
 		open++
 		askers += q.sent[i].askers
 	}
-	return open < busyRounds || (q.next.askers > 0 && askers <= fewAskers)
+	if open == 0 || q.next.askers == 0 || askers > fewAskers {
+		return open < busyRounds, 0
+	}
+	return true, time.Until(q.pacedUntil) - (readBurst-1)*readGap
+}
+
+// paceRead is like isReadDue, and starts the timer for a READ that only the pace holds back.
+func (s *Space) paceRead() (isDue bool) {
+	q := &s.reads
+	isAllowed, pause := s.nextRead()
+	if pause <= 0 || q.next.isTimed {
+		return isAllowed && pause <= 0
+	}
+	q.next.isTimed = true
+	if q.timer == nil {
+		q.timer = time.AfterFunc(pause, s.endPause)
+	} else {
+		q.timer.Reset(pause)
+	}
+	return false
+}
+
+// endPause sends the READ that the pace has held back, unless an answer or a later call has sent it.
+func (s *Space) endPause() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.flushOrGather()
 }
 
 // sendRead closes the next round, and sends its READ.
@@ -59,6 +102,9 @@ func (s *Space) sendRead() {
 	q := &s.reads
 	clear(q.groups)
 	s.request++
+	now := time.Now()
+	ahead := max(q.pacedUntil.Sub(now), 0)
+	q.pacedUntil = now.Add(min(ahead+readGap, readBurst*readGap))
 	q.next.request, q.next.askedAt = s.request, clock()
 	q.sent = append(q.sent, q.next)
 	q.next = round{}
