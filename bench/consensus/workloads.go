@@ -43,7 +43,7 @@ func (w workload) String() string {
 		text += fmt.Sprintf(", syncs +%g ms", milliseconds(w.in.Sync))
 	}
 	if w.isLopsided {
-		text += ", callers at one member"
+		text += ", at one member"
 	}
 	if w.keys == 1 {
 		text += ", hot key"
