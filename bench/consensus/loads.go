@@ -23,7 +23,6 @@ type load struct {
 	kinds      []string // of the systems that run it
 	best       []string // systems other than Evensong show their best result of these rows
 	disk       bool     // it runs on disk, unless the flag -rows says otherwise
-	isBulk     bool     // it warms up for bulkWarm, and runs only if the flag -rows names it
 }
 
 var (
@@ -44,13 +43,12 @@ const (
 // A mix is a load of reads and puts. It has a row for each way to read.
 type mix struct{ putPercent, each int }
 
-var mixes = []mix{{5, 1}, {5, 85}, {1, 1}, {1, 85}}
+var mixes = []mix{{5, 1}, {5, 85}}
 
 // The ways to read in a mix. They end the names of its rows.
 const (
 	byLease    = "lease"
 	byMajority = "get"
-	byPeek     = "peek"
 )
 
 func (m mix) name(way string) string { return fmt.Sprintf("mix%d-%d-%s", m.putPercent, m.each, way) }
@@ -60,12 +58,8 @@ func (m mix) String() string {
 }
 
 func (m mix) load(way, what string, kinds []string) load {
-	l := load{name: m.name(way), what: m.String() + ", " + what, step: "get", each: m.each, keys: mixKeys,
+	return load{name: m.name(way), what: m.String() + ", " + what, step: "get", each: m.each, keys: mixKeys,
 		putPercent: m.putPercent, clocks: way != byMajority, kinds: kinds}
-	if way == byPeek {
-		l.step = "peek"
-	}
-	return l
 }
 
 func mixLoads() (list []load) {
@@ -76,7 +70,6 @@ func mixLoads() (list []load) {
 		}
 		list = append(list,
 			m.load(byLease, "reads that rely on clocks", leased),
-			m.load(byPeek, "reads of the own copy", ownKind),
 			m.load(byMajority, "reads without clocks", allKinds))
 	}
 	return list
@@ -119,8 +112,6 @@ var loads = append(mixLoads(), []load{
 		best: []string{"async", "put", "put4096"}},
 	{name: "txn", what: "values, 256 callers, ten in a transaction", step: "put", callers: 256, batch: 10,
 		kinds: allKinds, disk: true},
-	{name: "big", what: "values, 256 callers, 100 in a transaction of 10 kB", step: "put", callers: 256, batch: 100,
-		kinds: allKinds, isBulk: true},
 	{name: "do", what: "state machine with JSON, 256 callers", step: "do", callers: 256, kinds: libraries},
 	{name: "do-batched", what: "state machine with JSON, 256 callers, WithBatchedOperations", step: "batched",
 		callers: 256, kinds: libraries},
@@ -157,8 +148,6 @@ func (o *options) shows(l load, s setting) bool {
 	switch {
 	case slices.Contains(o.rows, l.name):
 		return true
-	case l.isBulk:
-		return false
 	case isForPort:
 		return slices.Contains(o.rows, portRows)
 	case l.keys == mixKeys && slices.Contains(o.rows, mixRows):

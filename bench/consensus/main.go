@@ -15,7 +15,7 @@
 //	go run -C bench ./consensus -in 3 -rows put,get -systems evensong,raft -rounds 3
 //	go run -C bench ./consensus -in 3 -rows put1 -systems evensong,evensong=/path/of/another/checkout
 //	go run -C bench ./consensus -in 5,3-2ms,5-faults -systems evensong,raft,etcd -rounds 3
-//	go run -C bench ./consensus -in 3-20ms -rows put1,big -systems evensong,raft,raft-forward -time 2s
+//	go run -C bench ./consensus -in 3-20ms -rows put1,put -systems evensong,raft,raft-forward -time 2s
 //	go run -C bench ./consensus -in 3-disk -rows port,put1,get1 -systems port,etcd,port-lease
 //	go run -C bench ./consensus -in 3-disk -rows renew -systems port,port=/path/of/evensong -profile /tmp/profiles
 //
@@ -28,8 +28,7 @@
 // members, as Evensong has, and a lone caller at a follower. In the rows that rely on clocks, Evensong has WithLatest,
 // and Raft's leader does not confirm its reads. "raft-pipeline" forwards too, with several batches in flight.
 //
-// The system "embedded" is Evensong with each daemon inside its program. That triples GOMAXPROCS, unlike in
-// "embedded-noraise".
+// The system "embedded" is Evensong with each daemon inside its program.
 //
 // One system at a time has a load, in an order that changes with each round. Figures are medians of the rounds. Ratios
 // compare the first system with each other one, round by round.
@@ -145,10 +144,10 @@ func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.in, "in", "3,3-disk",
 		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
 	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,raft-forward,etcd",
-		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+", "+embeddedName+", "+noRaiseName+
+		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+", "+embeddedName+
 			"; evensong=PATH and port=PATH have another checkout or program", parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
-		"; "+usualRows+" is all but big in memory, and put1, put and txn on disk; "+
+		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+
 		mixRows+" is all that begin with mix; "+
 		portRows+" is get64 to renew", run.OneOf(append(loadNames(), usualRows, mixRows, portRows)...))
 	f.IntVar(&o.rounds, "rounds", 9, "`ROUNDS` of each setting")

@@ -175,27 +175,6 @@ func TestPlacesOfCallers(t *testing.T) {
 	}
 }
 
-// TestContrasts: the best Raft is the fastest one with confirmed reads.
-func TestContrasts(t *testing.T) {
-	o := &options{}
-	err := new(run.Bench).Parse(o, strings.Fields("-in 3 -rows mixes"), io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &result{o: o}
-	for cell, rate := range map[string]float64{"evensong lease": 12, "evensong peek": 16, "evensong get": 9,
-		"raft get": 1, "raft-gather get": 3, "raft-forward get": 4, "etcd get": 8, "raft-gather lease": 20} {
-		system, way, _ := strings.Cut(cell, " ")
-		r.add(perSecond, loadNamed(mix{5, 85}.name(way)).what, o.in[0], system, rate)
-	}
-	const want = "| 3: 5 % puts, 85 at each member: WithLatest to Peek | 0.75 |\n" +
-		"| 3: 5 % puts, 85 at each member: WithLatest to the best Raft with confirmed reads | 3.00 |\n\n"
-	got := r.Markdown()
-	if !strings.Contains(got, want) {
-		t.Errorf("no %q in\n%s", want, got)
-	}
-}
-
 func TestRaftCopy(t *testing.T) {
 	m := newRaftMember()
 	old := strings.Repeat("o", valueBytes)

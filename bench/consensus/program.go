@@ -128,7 +128,7 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	switch args[0] {
 	case evensongName:
 		s, err = openBeside(ctx, args[2])
-	case embeddedName, noRaiseName, machineName, keyedName:
+	case embeddedName, machineName, keyedName:
 		s, err = openEmbedded(ctx, args[0], args[3], me, strings.Split(args[2], ","))
 	case raftName, gatherName, forwardName, pipelineName:
 		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","), timeout)
@@ -250,9 +250,6 @@ func putAll(ctx context.Context, s store, all []string) error {
 // warm is how long a load is under way before it is measured.
 const warm = 150 * time.Millisecond
 
-// bulkWarm lets the windows of TCP and of the ring open on a path with a delay.
-const bulkWarm = time.Second
-
 // counter counts the operations of one caller. It has its own cache line, so that callers do not slow each other.
 type counter struct {
 	atomic.Int64
@@ -295,9 +292,6 @@ func (p *program) rate(ctx context.Context, l load, n int, d time.Duration) (cou
 		}()
 	}
 	time.Sleep(warm)
-	if l.isBulk {
-		time.Sleep(bulkWarm - warm)
-	}
 	before, start := done(), time.Now()
 	time.Sleep(d)
 	rate := float64(done()-before) / time.Since(start).Seconds()

@@ -4,7 +4,6 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -175,46 +174,8 @@ func (r *result) ratios(unit string) run.Table {
 	return t
 }
 
-// contrast divides the first system's rate in one row by the best rate of some systems in another row.
-func (r *result) contrast(in setting, row, other string, systems []system) []string {
-	var found []*series
-	for _, system := range systems {
-		s := r.shown(perSecond, loadNamed(other), in, system)
-		if s != nil {
-			found = append(found, s)
-		}
-	}
-	own := r.shown(perSecond, loadNamed(row), in, r.o.systems[0])
-	if own == nil || found == nil {
-		return nil
-	}
-	f := run.NewFigure("", "", "", run.Ratios(own.Values, best(found).Values)...)
-	return []string{f.String()}
-}
-
-// contrasts compares rows with each other.
-func (r *result) contrasts() run.Table {
-	first := r.o.systems[:1]
-	isNoRaft := func(s system) bool { return !slices.Contains(rafts, s.kind) }
-	peers := slices.DeleteFunc(slices.Clone(r.o.systems), isNoRaft)
-	t := run.Table{{"rates of " + first[0].name, "ratio"}}
-	for _, in := range r.o.in {
-		for _, m := range mixes {
-			add := func(what, row, other string, systems []system) {
-				title := fmt.Sprintf("%v: %v: %s", in, m, what)
-				t = addRow(t, title, r.contrast(in, m.name(row), m.name(other), systems))
-			}
-			add("WithLatest to Peek", byLease, byPeek, first)
-			add("WithLatest to the best Raft with confirmed reads", byLease, byMajority, peers)
-		}
-		title := in.String() + ": a transaction to a section under a lock"
-		t = addRow(t, title, r.contrast(in, "transact", "lock", first))
-	}
-	return t
-}
-
 func (r *result) tables() []run.Table {
-	out := []run.Table{r.contrasts(), r.medians(slowShare, loads)}
+	out := []run.Table{r.medians(slowShare, loads)}
 	for _, unit := range []string{perSecond, called, busiest, processor} {
 		out = append(out, r.medians(unit, loads), r.ratios(unit))
 	}

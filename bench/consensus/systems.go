@@ -33,9 +33,8 @@ const (
 // These systems are of Evensong's kind, and their programs embed the daemons.
 const (
 	embeddedName = "embedded"
-	noRaiseName  = "embedded-noraise" // keeps its GOMAXPROCS
-	machineName  = "machine"          // has the state machine of Raft's members instead of maps; only in deployments
-	keyedName    = "machine-keys"     // the same, and its operations and reads name their keys
+	machineName  = "machine"      // has the state machine of Raft's members instead of maps; only in deployments
+	keyedName    = "machine-keys" // the same, and its operations and reads name their keys
 )
 
 const etcdPackage = "go.etcd.io/etcd/server/v3"
@@ -50,7 +49,7 @@ type system struct {
 }
 
 func (s *system) isEmbedded() bool {
-	return s.name == embeddedName || s.name == noRaiseName || isMachine(s.name)
+	return s.name == embeddedName || isMachine(s.name)
 }
 
 func isMachine(name string) bool { return name == machineName || name == keyedName }

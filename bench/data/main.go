@@ -9,7 +9,6 @@
 //	go run -C bench ./data -part sessions -sessions 10000
 //	go run -C bench ./data -part expiry             # updates while a million times to live end
 //	go run -C bench ./data -part ask                # a search by two programs, compared with one
-//	go run -C bench ./data -part latest             # reads of the newest value: a round trip to the daemon, a Go map
 //	go run -C bench ./data -part freeze             # calls and memory during the snapshots of a large state machine
 //	go run -C bench ./data -part peaks -state 64    # peak memory and disk space of a lone voter
 //	go run -C bench ./data -o markdown              # the figures as a table in Markdown
@@ -69,13 +68,13 @@ func main() {
 }
 
 func (o *options) Flags(f *flag.FlagSet) {
-	run.List(f, &o.parts, "part", "updates,rolling,kills,sessions,ask,latest,expiry,freeze,peaks", "`PARTS` to measure",
-		run.OneOf("updates", "rolling", "kills", "sessions", "ask", "latest", "expiry", "freeze", "peaks"))
+	run.List(f, &o.parts, "part", "updates,rolling,kills,sessions,ask,expiry,freeze,peaks", "`PARTS` to measure",
+		run.OneOf("updates", "rolling", "kills", "sessions", "ask", "expiry", "freeze", "peaks"))
 	run.List(f, &o.stores, "stores", "daemon,etcd,maps,machine,freeze", "peaks: `STORES` to fill",
 		run.OneOf("daemon", "etcd", "maps", "machine", "freeze"))
 	run.List(f, &o.daemons, "daemons", "3,4", "`NUMBERS` of daemons; parts other than updates use the first", run.Between(1, 7))
 	f.IntVar(&o.bytes, "bytes", 100, "`BYTES` of a value, and of a message")
-	f.IntVar(&o.pairs, "pairs", 9, "updates, ask, latest: `PAIRS` of runs")
+	f.IntVar(&o.pairs, "pairs", 9, "updates, ask: `PAIRS` of runs")
 	f.DurationVar(&o.load, "time", time.Second, "`TIME` of each load")
 	f.IntVar(&o.rolls, "rolls", 3, "rolling: all daemons restart `N` times")
 	f.IntVar(&o.kills, "kills", 20, "kills: kill `N` daemons")
@@ -111,7 +110,7 @@ func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error
 	n := o.daemons[0]
 	parts := map[string]func(context.Context) error{
 		"updates": b.updates, "rolling": b.on(n, b.rolling), "kills": b.on(n, b.kills),
-		"sessions": b.on(n, b.sessions), "ask": b.on(2, b.ask), "latest": b.on(n, b.latest),
+		"sessions": b.on(n, b.sessions), "ask": b.on(2, b.ask),
 		"expiry": b.on(n, b.expiry), "freeze": b.on(n, b.freeze), "peaks": b.peaks,
 	}
 	for _, name := range o.parts {

@@ -13,8 +13,8 @@ import (
 func TestFlags(t *testing.T) {
 	for args, want := range map[string]string{ // want: part of the error
 		"-part updates -daemons 3": "",
-		"-part ask,latest":         "",
-		"-part slow":               "want some of updates,rolling,kills,sessions,ask,latest,expiry",
+		"-part ask,expiry":         "",
+		"-part slow":               "want some of updates,rolling,kills,sessions,ask,expiry",
 		"-daemons 3,8":             "want numbers from 1 to 7",
 		"-bytes 7":                 "-bytes 7: want 88 to 100000",
 		"-pairs 0":                 "numbers and times must be positive",
