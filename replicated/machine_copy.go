@@ -26,6 +26,7 @@ type logCopy struct {
 
 	mu       sync.RWMutex // guards programs, and the state that kind derives from the entries
 	programs *programs
+	failure  error         // of an entry that may have left the state half changed. The copy is about to stop
 	born     atomic.Uint64 // version of update.BornKey, for callers that must not wait for Apply
 
 	callsMu sync.Mutex
@@ -184,7 +185,7 @@ func (f *logCopy) look(ctx context.Context, ready func() bool) (bool, error) {
 		return false, err
 	}
 	defer f.mu.RUnlock()
-	err = cmp.Or(ctx.Err(), f.why())
+	err = cmp.Or(ctx.Err(), f.why(), f.failure)
 	if err != nil {
 		return false, err
 	}
@@ -219,7 +220,7 @@ func (f *logCopy) rlockAfter(ctx context.Context, err error) error {
 	if err != nil {
 		return err
 	}
-	err = f.why() // the copy may have stopped while this call waited for the lock
+	err = cmp.Or(f.why(), f.failure) // the copy may have stopped while this call waited for the lock
 	if err != nil {
 		f.mu.RUnlock()
 	}

@@ -150,6 +150,8 @@ func (f *machineCopy) advance(e *logEntry) error {
 	fx, err := f.replay.apply(e)
 	if err == nil { // otherwise the position can be that of the next state machine
 		f.born.Store(f.replay.born)
+	} else {
+		f.failure = fmt.Errorf("%w: %w", ErrStopped, err)
 	}
 	f.noteNaming(e)
 	f.mu.Unlock()
@@ -157,7 +159,7 @@ func (f *machineCopy) advance(e *logEntry) error {
 		f.deliver(fx.number, fx.results)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrStopped, err)
+		return f.failure
 	}
 	if f.replay.baseVersion != f.notedBase {
 		f.noteBase()

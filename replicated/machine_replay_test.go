@@ -357,7 +357,8 @@ func TestDifferentCopies(t *testing.T) {
 func TestForeignEntries(t *testing.T) {
 	q := newQueue()
 	q.set(nil, []byte("1"), 7, true) // removes operations from the first one on
-	if q.show(new(progress)); len(q.waiting) != 1 || q.waiting[0].key != endKey {
+	q.show(new(progress))
+	if len(q.waiting) != 1 || q.waiting[0].key != endKey {
 		t.Errorf("%d entries wait", len(q.waiting))
 	}
 	rules, err := newRules(statecodec.JSON{}, newDiary, false)

@@ -692,3 +692,21 @@ func TestSnapshotPieces(t *testing.T) {
 		t.Error("the pieces differ from what was written")
 	}
 }
+
+// A reader can get the lock after Apply has panicked, and before the copy has stopped. It must not see that state.
+func TestNoReadAfterPanic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, err := OpenMachine(t.Context(), newCluster(t, 1).open(), "notes", newNotes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		e := update.Envelope{Number: 1, Sender: []byte("other"), Operation: []byte(`{"Fail":true}`)}
+		_ = o.advance(&logEntry{at: 1000, value: e.Append(nil)}) // as run does, just before it stops the copy
+		read := o.Read(t.Context(), func(*notes) {})
+		waited := o.Wait(t.Context(), func(*notes) bool { return true })
+		if !errors.Is(read, ErrStopped) || !errors.Is(waited, ErrStopped) {
+			t.Errorf("Read: %v; Wait: %v", read, waited)
+		}
+	})
+}
