@@ -89,7 +89,7 @@ func TestPlantedBugs(t *testing.T) {
 	}
 }
 
-// TestKnownGap shows an exception that docs/protocol/data.md names.
+// TestKnownGap shows an exception that docs/protocol/disks.md names.
 func TestKnownGap(t *testing.T) {
 	// A daemon without a vote jumps. Then the only voter loses its number, and must start despite its doubt.
 	newModel(t, "", "").wantViolation(bounds{voters: one, losses: 2}, lost)
