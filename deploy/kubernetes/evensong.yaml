@@ -75,7 +75,7 @@ spec:
           image: evensong:local
           env:
             # Pods with different cluster names ignore each other. If your pods run without a name, read
-            # docs/containers.md before you apply this.
+            # docs/upgrade.md before you apply this.
             - {name: EVENSONG_CLUSTER, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: EVENSONG_PEER, value: evensong-peers}
             - {name: EVENSONG_DATA_VOTERS, value: "evensong-0,evensong-1,evensong-2"} # the names of the pods
