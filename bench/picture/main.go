@@ -67,7 +67,7 @@ func generate(repository fs.FS, measured []table) (map[string]string, error) {
 			return nil, err
 		}
 	}
-	picture, err := draw(files[dataPage])
+	picture, err := draw(files[dataPage] + "\n" + files[detailsPage])
 	files[picturePath] = picture
 	return files, err
 }

@@ -30,7 +30,7 @@ func TestMeasurementsReachThePicture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	row := regexp.MustCompile(`(etcd, default timeouts).*`)
+	row := regexp.MustCompile(`(Raft, default timeouts).*`)
 	changed := row.ReplaceAllString(string(findTable(string(page), pauses)), "$1 | 1 | 9,876 | 3 | 4 |")
 	files, err := generate(repository, []table{table(changed)})
 	if err != nil || !strings.Contains(files[dataPage], changed) || !strings.Contains(files[picturePath], ">9,876 ms<") {
