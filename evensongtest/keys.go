@@ -24,10 +24,10 @@ import (
 //
 //   - a read changes, although the operation names other keys only,
 //   - EvensongKeys returns different keys for the same operation,
-//   - no operation names a key, or no operation changes a read, so that the test would prove nothing.
+//   - you give no key, no operation names one, or no operation changes a read, so that the test would prove nothing.
 //
-// Choose operations that reach all parts of Apply. Give the keys that these may change without naming them, such as
-// that of a total. Call CheckKeys once for each kind of keyed read.
+// Choose operations that reach all parts of Apply: one that it refuses proves nothing. Give every key that they may
+// change, because a forgotten key is found only if it is read. Call CheckKeys once for each kind of keyed read.
 func CheckKeys[M replicated.Machine[Op, R], Op, R any](t testing.TB, fresh func() M, read func(state M, key string) any,
 	keys []string, operations ...Op,
 ) {
@@ -92,6 +92,7 @@ func checkKeys[Op any](apply func(i int, op Op) error, read func(key string) (an
 	if len(named) == 0 {
 		return errors.New("no operation names a key; write the method EvensongKeys, and give operations with keys")
 	}
+	hasGivenKeys := len(keys) > 0
 	keys = sortedSet(append(named, keys...))
 	before, err := readAll(read, keys)
 	if err != nil {
@@ -122,6 +123,9 @@ func checkKeys[Op any](apply func(i int, op Op) error, read func(key string) (an
 	}
 	if !hasChanged {
 		return errors.New("no operation changes a read; let read return the data of its key, in exported fields")
+	}
+	if !hasGivenKeys {
+		return errors.New("no key is given; list every key that the operations may change")
 	}
 	return nil
 }

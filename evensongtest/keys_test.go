@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -94,6 +95,7 @@ func TestCheckKeys(t *testing.T) {
 		"key named later":  {nil, ops{{Counts: "c", Names: "a"}, good}, []string{"operation 1", `key "c"`}},
 		"random keys":      {nil, ops{good, {Names: "a b", IsRandom: true}}, []string{"operation 2", "two calls"}},
 		"no key":           {[]string{"a"}, ops{{Counts: "a"}}, []string{"no operation names a key"}},
+		"no given key":     {nil, ops{{Counts: "a b", Names: "a"}}, []string{"no key is given"}},
 		"no operation":     {nil, nil, []string{"no operation names a key"}},
 		"no change":        {nil, ops{{Names: "a"}}, []string{"no operation changes a read"}},
 	} {
@@ -127,4 +129,35 @@ func TestCheckDiskKeysReportsErrors(t *testing.T) {
 	v.want("Apply", "operation 2", "Apply: the disk is full")
 	CheckDiskKeys(v, open, readKeyCount, []string{"damaged"}, good)
 	v.want("read", `read the key "damaged": unexpected EOF`)
+}
+
+// A renamingOperation is a namingOperation in a release that names keys differently.
+type renamingOperation namingOperation
+
+func (o renamingOperation) EvensongKeys() []string { return []string{"count/" + o.Names} }
+
+type renamedCounts struct{}
+
+func (*renamedCounts) Apply(replicated.Moment, renamingOperation) int { return 0 }
+
+type versionedCounts struct{}
+
+func (*versionedCounts) Apply(replicated.Moment, renamingOperation) int { return 0 }
+func (*versionedCounts) Version() int                                   { return 1 }
+
+type namedCounts struct{}
+
+func (*namedCounts) Apply(replicated.Moment, namingOperation) int { return 0 }
+
+func TestCheckRecordingComparesKeys(t *testing.T) {
+	v := &keysVerdict{TB: t}
+	named := func() *namedCounts { return &namedCounts{} }
+	file := filepath.Join(t.TempDir(), "counts.json")
+	RecordMachine(v, file, named, namingOperation{}, namingOperation{Names: "a b c"})
+	CheckRecording(v, file, named)
+	v.want("same keys")
+	CheckRecording(v, file, func() *renamedCounts { return &renamedCounts{} })
+	v.want("other keys", "operation 2", "count/a b c", "higher number from Version")
+	CheckRecording(v, file, func() *versionedCounts { return &versionedCounts{} })
+	v.want("other keys and version")
 }

@@ -43,6 +43,7 @@ func RecordMachine[M replicated.Machine[Op, R], Op, R any](t testing.TB, file st
 //   - it cannot read a recorded snapshot or operation,
 //   - the state lacks a field that has a recorded value, as after a rename,
 //   - Apply gives other results, or another state, under the recorded version,
+//   - an operation names other keys under the recorded version,
 //   - the constructor makes a map that stays nil in the recorded state,
 //   - Apply panics in that state, also under the version of this release.
 //
@@ -70,6 +71,7 @@ type recording struct {
 	Version       int
 	State, Result string   // outlines
 	Operations    []string // as the log has them
+	Keys          []string `json:",omitempty"` // of each operation, quoted, or "" if it names none
 	Rounds        [2]round // the first begins with the initial state, and the second with the end of the first
 }
 
@@ -131,6 +133,7 @@ func (r *release[M, Op, R]) record(file string, operations []Op) error {
 			return fmt.Errorf("operation %d: %w", i+1, err)
 		}
 		out.Operations = append(out.Operations, string(b))
+		out.Keys = append(out.Keys, keysText(operation))
 	}
 	machine := r.fresh()
 	defer statecodec.Discard(machine)
@@ -191,7 +194,37 @@ func (r *release[M, Op, R]) check(old *recording, dropped []string) error {
 	if old.Version > r.version {
 		return fmt.Errorf("the recording has version %d, and this release only version %d", old.Version, r.version)
 	}
-	return cmp.Or(r.checkFields(old, dropped), r.checkNewVersion(old), r.checkReplay(old))
+	return cmp.Or(r.checkFields(old, dropped), r.checkNewVersion(old), r.checkReplay(old), r.checkNaming(old))
+}
+
+// checkNaming finds keys that have changed without a version. An operation may begin or cease to name keys, because
+// all reads wait for one that names none.
+func (r *release[M, Op, R]) checkNaming(old *recording) error {
+	if old.Version != r.version || len(old.Keys) != len(old.Operations) {
+		return nil
+	}
+	for i, text := range old.Operations {
+		var operation Op
+		err := r.operations.Decode(new(statecodec.Strict), []byte(text), &operation)
+		if err != nil {
+			return err
+		}
+		was, is := old.Keys[i], keysText(operation)
+		if was != "" && is != "" && was != is {
+			what := fmt.Sprintf("operation %d, %.100s: the recorded keys and the new ones differ", i+1, text)
+			return because(differ(what, []byte(was), []byte(is)),
+				"Reads can be stale while both releases run. Return a higher number from Version.")
+		}
+	}
+	return nil
+}
+
+func keysText[Op any](operation Op) string {
+	keys := keysOf(operation)
+	if len(keys) == 0 {
+		return ""
+	}
+	return string(quoted(keys))
 }
 
 // checkFields finds recorded values that the state has no field for.
