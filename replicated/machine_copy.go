@@ -5,6 +5,7 @@ package replicated
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +23,7 @@ type logCopy struct {
 
 	queue
 	progress progress
-	naming   atomic.Uint64 // version of update.NamingKey; zero: it is missing, or for another version of the machine
+	naming   atomic.Uint64 // position of update.NamingKey; zero: it is missing, or names another machine version
 
 	mu       sync.RWMutex // guards programs, and the state that kind derives from the entries
 	programs *programs
@@ -164,6 +165,9 @@ func (f *logCopy) waitFor(ctx context.Context, limit time.Duration, ready func()
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := f.waitUntil(limited, ready)
+	if errors.Is(err, ErrStopped) { // a failed Apply shows before the copy has ended
+		return false, err
+	}
 	return err == nil, cmp.Or(ctx.Err(), f.why())
 }
 
