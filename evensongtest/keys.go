@@ -148,7 +148,7 @@ func (s *keyedStep[Op]) prepare(i int, op Op) error {
 		again := keysOf(op)
 		if !slices.Equal(s.keys, again) {
 			return because(differ("the keys differ between two calls", quoted(s.keys), quoted(again)),
-				"EvensongKeys must depend on nothing but the operation.")
+				"EvensongKeys must be deterministic.")
 		}
 	}
 	return json.Unmarshal(b, &s.decoded)

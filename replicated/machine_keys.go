@@ -13,19 +13,19 @@ import (
 )
 
 // Keyed is an operation that names the keys whose reads it may change. [Object.ReadKey] and [DiskObject.LatestKey] then
-// wait only for the operations on their key, and for those that name none. With [WithLatest], such reads stay local
-// beside steady writes.
+// usually wait only for the operations on their key, and for those that name none. With [WithLatest], such reads stay
+// local beside steady writes.
 //
 //	func (t Transfer) EvensongKeys() []string { return []string{t.From, t.To} }
 //
-// A missing key gives stale reads, and nothing reports them. So name every key whose read can have another result after
-// the operation, also through an index, a total or an expiry. If that depends on the state, return nil, which stands
-// for all keys. Test your keys with evensongtest.CheckKeys.
+// If an operation omits a key, reads of that key can be stale, and Evensong cannot detect it. So name every key whose
+// read can have another result after the operation, also through an index, a total or an expiry. If that depends on the
+// state, return nil, which stands for all keys. Test your keys with evensongtest.CheckKeys.
 //
 // You can add the method while programs run. To change which keys it returns, or which keys your reads name, return a
 // higher number from Version: see [Machine]. Programs use their keys only while their own version is in force.
 type Keyed interface {
-	// EvensongKeys must depend on nothing but the operation. Only the program that calls Do calls it.
+	// EvensongKeys must be deterministic. It runs only in the program that calls Do.
 	EvensongKeys() []string
 }
 

@@ -14,7 +14,7 @@ import (
 const maxGoals = 1024
 
 // A progress counts the updates of a log that have arrived, and those that the copy has applied. A store must also have
-// committed them. A reader that needs none of the others takes no lock, and needs no other goroutine.
+// committed them. A reader that needs no pending update takes no lock, and needs no other goroutine.
 type progress struct {
 	arrived, applied atomic.Uint64
 	oldest           atomic.Uint64 // the position of the first span; zero: there is none

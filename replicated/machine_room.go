@@ -79,11 +79,12 @@ func (r *replay) needsSnapshot() bool {
 	return r.writer == "" && r.bytes > r.retry && r.bytes > min(sizeOf(&r.base), r.logRoom()/2)
 }
 
-// snapshotPeriod is the age up to which a log may grow to youngLog. Each snapshot crosses the network and all disks, so
-// a small, busy machine must not write one for each minLog.
+// snapshotPeriod is how long a snapshot may be postponed. Each snapshot crosses the network and all disks, so a small,
+// busy machine must not write one for each minLog bytes.
 const snapshotPeriod = 10 * time.Second
 
-// youngLog is no larger, because the daemons copy the log into each of their own snapshots.
+// youngLog is the size in bytes at which a postponed snapshot begins. It is small, because the daemons copy the log
+// into each of their own snapshots. Tests lower it.
 var youngLog = 12 << 20
 
 // postpone reports whether a snapshot that is due by size waits for the age of the log. It never lets the log become

@@ -18,7 +18,7 @@ const (
 )
 
 // Each READ costs a question and an answer for each voter, so one for each independent caller would overload the
-// daemons. While an answer is missing, READs therefore keep an average distance. A burst of them may leave at once.
+// daemons. While a READ is unanswered, a rate limit allows one for each readGap, with bursts of readBurst.
 const (
 	readGap   = 2 * time.Millisecond
 	readBurst = fewAskers

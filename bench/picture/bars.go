@@ -52,10 +52,11 @@ var rows = [][2]panel{{{
 	},
 }}, {{
 	title:     "Pause of writes when a member hangs",
-	condition: "Lower is better; light load, quorum reads, 1 ms",
+	condition: "Lower is better; light load, no groups, 1 ms",
 	table:     pauses, unit: "ms",
 	bars: []bar{
-		{evensong, "Evensong, any member", cell{"Evensong, quorum reads", "follower silent"}},
+		{evensong, "Evensong", cell{"Evensong, quorum reads", "follower silent"}},
+		{evensong, "Evensong with leases", cell{"Evensong, lease reads", "follower silent"}},
 		{raft, "Raft's leader, defaults", cell{"Raft, default timeouts", "leader silent"}},
 		{raft, "Raft's leader, tuned", cell{"Raft, tuned for light load", "leader silent"}},
 		{raft, "Raft's follower", cell{"Raft, default timeouts", "follower silent"}},

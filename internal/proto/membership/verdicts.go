@@ -28,8 +28,8 @@ func (m *Machine) view() detect.View {
 	return detect.View{Phase: detect.PhaseNone, Daemons: m.table.Members}
 }
 
-// keepPaceSoon follows a packet with news for the detector. An update visits all rows many times, and under overload
-// most packets have news. So the packets of a large cluster share updates, or these would sustain the overload.
+// keepPaceSoon updates the detector after a packet with news, at most once per UpdateGap. An update visits all rows
+// many times, and under overload most packets have news. So one update per packet would keep a cluster overloaded.
 func (m *Machine) keepPaceSoon(now time.Duration) {
 	switch at := m.pacedAt + m.timers.UpdateGap; {
 	case now >= at:
