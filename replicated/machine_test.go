@@ -705,8 +705,9 @@ func TestNoReadAfterPanic(t *testing.T) {
 		_ = o.advance(&logEntry{at: 1000, value: e.Append(nil)}) // as run does, just before it stops the copy
 		read := o.Read(t.Context(), func(*notes) {})
 		waited := o.Wait(t.Context(), func(*notes) bool { return true })
-		if !errors.Is(read, ErrStopped) || !errors.Is(waited, ErrStopped) {
-			t.Errorf("Read: %v; Wait: %v", read, waited)
+		_, limited := o.waitFor(t.Context(), time.Second, func() bool { return true })
+		if !errors.Is(read, ErrStopped) || !errors.Is(waited, ErrStopped) || !errors.Is(limited, ErrStopped) {
+			t.Errorf("Read: %v; Wait: %v; waitFor: %v", read, waited, limited)
 		}
 	})
 }
