@@ -30,6 +30,8 @@ var (
 	Input = Share{1, 32, mib, 64 * mib}
 	// Unread is for the input that the shell has read, and the node has not taken.
 	Unread = Share{1, 32, mib, 64 * mib}
+	// Streams is for the datagrams that wait for the streams to other daemons.
+	Streams = Share{1, 32, mib, 64 * mib}
 	// Unfinished is for the messages that have arrived in part.
 	Unfinished = Share{1, 8, mib, 256 * mib}
 	// Copies is for the records of the copies that programs keep.

@@ -16,6 +16,7 @@ var rows = map[string]Share{
 	"deliveries that wait for clients": Queues,
 	"input that waits for the ring":    Input,
 	"input beyond that":                Unread,
+	"datagrams that wait for streams":  Streams,
 	"incomplete messages":              Unfinished,
 	"copies, at 512 bytes each":        Copies,
 	"changes to be sent, if many programs open different maps or prefixes": Changes,

@@ -53,7 +53,7 @@ func (h *Host) openStreams(l loop) error {
 	}
 	c.ring = c.port.Load().Carry(streams.RingConfig{
 		BesideUDP:  c.cfg.Streams.BesideUDP,
-		QueueBytes: shares.Unread.Int(c.cfg.Memory.Bytes),
+		QueueBytes: shares.Streams.Int(c.cfg.Memory.Bytes),
 		Wake:       func() { c.mail.post(func() {}) },
 		Report: func(to netip.AddrPort, failure *streams.Error) {
 			c.mail.post(func() { c.noteStream(to, failure) })
