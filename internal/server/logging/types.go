@@ -15,7 +15,7 @@ const (
 	FlowControl   = "FLOW_CONTROL"  // slow clients
 	Groups        = "GROUPS"        // views of groups
 	Membership    = "MEMBERSHIP"    // configurations of daemons
-	Network       = "NETWORK"       // foreign packets
+	Network       = "NETWORK"       // foreign packets, and streams between daemons
 	Print         = "PRINT"         // always written
 	Protocol      = "PROTOCOL"      // everything else between daemons
 	Security      = "SECURITY"      // authentication, and commands of operators
@@ -103,6 +103,7 @@ var kinds = []struct{ prefix, event string }{
 	{"datagrams between daemons", Security},
 	{"TLS is enabled", Security},
 	{"TLS: ", Security},
+	{"mutual TLS", Security},
 
 	{"client is reading too slowly", FlowControl},
 	{"client has caught up", FlowControl},
@@ -113,6 +114,7 @@ var kinds = []struct{ prefix, event string }{
 	{"ignored a group message", Groups},
 	{"ignored a ", Session},
 	{"cannot accept a client", Session},
+	{"cannot listen for clients", Session},
 	{"cannot start TLS", Session},
 	{"the kernel has no memory", FlowControl},
 	{"drain", Session},
@@ -121,6 +123,8 @@ var kinds = []struct{ prefix, event string }{
 	{"a daemon violated the protocol", Groups},
 
 	{"ignoring ", Network},
+	{"connected to a daemon", Network},
+	{"cannot connect to a daemon", Network},
 	{"the operating system ", DataLink},
 	{"datagrams", DataLink},
 	{"dropping datagrams", DataLink},
