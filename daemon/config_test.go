@@ -5,6 +5,7 @@ package daemon
 import (
 	"crypto/tls"
 	"flag"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -34,6 +35,14 @@ var nodeOptions = cmp.Options{
 	cmp.FilterPath(func(p cmp.Path) bool { return strings.HasSuffix(p.String(), ".Where") }, cmp.Ignore()),
 	cmp.AllowUnexported(node.Config{}, ring.Config{}),
 }
+
+// streamsAt are Streams that only have an address.
+type streamsAt struct {
+	Streams
+	addr netip.AddrPort
+}
+
+func (s streamsAt) Addr() net.Addr { return net.TCPAddrFromAddrPort(s.addr) }
 
 // TestSameAsServe: for every setting an embedded daemon runs with the node and ring configuration that "evensong serve"
 // has with the corresponding flags.
@@ -73,6 +82,12 @@ func TestSameAsServe(t *testing.T) {
 		{"AccessDeny", func(c *Config) { c.AccessDeny = true }, "--access-policy=DENY --access-rules=" + file("none", "")},
 		{"ClusterKey", func(c *Config) { c.ClusterKey = strings.Repeat("01", 31) + "02" }, "--cluster-key-file=" + key},
 		{"ClusterKeyFile", func(c *Config) { c.ClusterKeyFile = key }, "--cluster-key-file=" + key},
+		{"Transport", func(c *Config) { c.Transport = "both" }, "--transport=both"},
+		{"Advertise", func(c *Config) { c.Transport, c.Advertise = "tcp", netip.MustParseAddrPort("127.0.0.2:80") },
+			"--transport=tcp --advertise=127.0.0.2:80"},
+		{"Streams", func(c *Config) { c.Streams, c.Bind = streamsAt{addr: bind}, netip.AddrPort{} }, "--transport=tcp"},
+		{"PeerTLS", func(c *Config) { c.Transport, c.PeerTLS = "tcp", peerTLS(t) },
+			"--transport=tcp --peer-ca=a --peer-certificate=c --peer-key=k --peer-name=ring"},
 		{"TokenTimeout", func(c *Config) { c.TokenTimeout = 3 * time.Second }, "--token-timeout=3s"},
 		{"PlainRing", func(c *Config) { c.PlainRing = true }, "--accelerated-ring=false"},
 		{"Join", func(c *Config) { c.Join = true }, "--join=true"},
@@ -111,6 +126,9 @@ func TestSameAsServe(t *testing.T) {
 		}
 		if embedded.Etcd != serve.Etcd {
 			t.Errorf("%s: an embedded daemon has %+v instead of %+v", r.field, embedded.Etcd, serve.Etcd)
+		}
+		if embedded.Peering.Mode() != serve.Peering.Mode() || embedded.Peering.Advertise != serve.Peering.Advertise {
+			t.Errorf("%s: an embedded daemon has %+v instead of %+v", r.field, embedded.Peering, serve.Peering)
 		}
 		if embedded.DangerousMonitor != serve.DangerousMonitor {
 			t.Errorf("%s: DangerousMonitor differs", r.field)
