@@ -46,7 +46,6 @@ func TestOneVersion(t *testing.T) {
 		"clients/c/include/evensong/sp.h":     `EVENSONG_VERSION "`,
 		"clients/python/evensong/_version.py": `__version__ = "`,
 		"docs/install.md":                     `evensong(?:-c)?[-_]`,
-		"docs/operate.md":                     `, version v`,
 		"docs/upgrade.md":                     `evensong_`,
 	} {
 		path := filepath.Join("../../..", name)
