@@ -63,11 +63,15 @@ func (r *recoveryRun) chooseBehindCut() {
 	from := lonely.name
 	r.cutOff(lonely)
 	// Empty data gets the newest rules of its daemon. An older release would choose that data, and then refuse it.
-	outdatesOthers := compiled != nil && !r.mayRecover() && w.offers[lonely.me.Inc].Has(evs.FeatureDataRecovery)
+	var offers evs.Features // zero: the restart draws them
+	if compiled != nil && !r.mayRecover() {
+		offers = w.offers[lonely.me.Inc]
+	}
+	outdatesOthers := offers.Has(evs.FeatureDataRecovery)
 	if r.rnd.IntN(2) == 0 && !outdatesOthers {
 		lonely.crash()
 		lonely.swapVolume(nil)
-		lonely.start()
+		lonely.startWith(offers)
 		from = ""
 	}
 	if !r.recoverAlone(lonely, from) {
