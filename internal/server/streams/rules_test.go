@@ -322,6 +322,7 @@ func onlyRefusalsAreHints(r rule, n *network) {
 	pass(0)
 	r.require(len(beside.send(b.addr, "y")) == 0, "UDP gets the datagram for an address with a stream")
 	pass(time.Minute)
+	r.require(dialed.Load() != nil, "a datagram has caused no dial")
 	_ = (*dialed.Load()).Close()
 	pass(0)
 	r.require(a.state(b.addr).IsUp && len(a.refusals) == 0, "after a close: %+v, refusals %v", a.state(b.addr), a.refusals)
