@@ -74,9 +74,9 @@ const (
 		FeatureRules4
 	// Level1 has the changes of release 0.5.0.
 	Level1 = Level0 | 1<<flagBits
-	// Level2 has the changes of release 0.6.0. It is frozen, so later changes and rules 6 need level 3.
+	// Level2 has the changes of release 0.6.0.
 	Level2 = Level1 | 2<<flagBits
-	// Level3 has the changes after release 0.6.0.
+	// Level3 has the changes of release 0.7.0. Later changes and rules 6 need level 4.
 	Level3 = Level2 | 4<<flagBits
 )
 
