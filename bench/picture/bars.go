@@ -36,7 +36,7 @@ const (
 // rows has the panels, two side by side.
 var rows = [][2]panel{{{
 	title:     "Linearizable reads at every member",
-	condition: "Slowest member; one caller each, 5 % writes, leases, 1 ms",
+	condition: "Slowest member; 1 caller each, 5 % writes, leases, 1 ms RTT",
 	table:     loneCallers, unit: "a second",
 	bars: []bar{
 		{evensong, "Evensong", cell{loneRow, "Evensong, lease"}},
@@ -52,18 +52,18 @@ var rows = [][2]panel{{{
 	},
 }}, {{
 	title:     "Pause of writes when a member hangs",
-	condition: "Lower is better; light load, no groups, 1 ms",
+	condition: "Lower is better; light load, no groups, 1 ms RTT",
 	table:     pauses, unit: "ms",
 	bars: []bar{
 		{evensong, "Evensong", cell{"Evensong, quorum reads", "follower silent"}},
 		{evensong, "Evensong with leases", cell{"Evensong, lease reads", "follower silent"}},
 		{raft, "Raft's leader, defaults", cell{"Raft, default timeouts", "leader silent"}},
 		{raft, "Raft's leader, tuned", cell{"Raft, tuned for light load", "leader silent"}},
-		{raft, "Raft's follower", cell{"Raft, default timeouts", "follower silent"}},
+		{raft, "Raft's follower: no pause", cell{"Raft, default timeouts", "follower silent"}},
 	},
 }, {
 	title:     "The largest loss: only the CPU counts",
-	condition: "Asynchronous writes, no delay, no disk; Raft's at its leader",
+	condition: "Asynchronous, no delay or disk; writers at Raft's leader",
 	table:     loopback, unit: "k a second",
 	bars: []bar{
 		{evensong, "Evensong", cell{"asynchronous writes", "Evensong"}},
