@@ -21,6 +21,8 @@ const (
 	// soon is how long daemons need to find each other: a ring sends probes every 200 ms. If it takes longer, something
 	// else kept them apart.
 	soon = 300 * time.Millisecond
+	// nap is the longest time by which a daemon underestimates a stall.
+	nap = time.Second
 	// skew is the error of clocks that were compared.
 	skew = 50 * time.Millisecond
 	// round is how long the token of an idle ring needs to come round.

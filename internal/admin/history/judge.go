@@ -274,6 +274,10 @@ func (j *inquiry) stall(daemon string) (found *Record, waited bool) {
 	for _, e := range j.find(daemon, lost.Add(-skew), lost.Add(24*time.Hour), func(e *Event) bool { return e.Kind == Stall }) {
 		began := e.Time.Add(-time.Duration(e.Seconds * float64(time.Second)))
 		if began.After(lost.Add(skew)) || began.After(j.change.Time) {
+			// A stall counts from the first timer that it delays, and a roll call can be faster than that timer.
+			if found == nil && j.silence(daemon) != nil && began.Sub(j.change.Time) <= nap {
+				found = &e
+			}
 			break
 		}
 		found = &e

@@ -45,3 +45,21 @@ func TestAdviceAfterSilence(t *testing.T) {
 		t.Errorf("got %+v, want advice about the process of c", got)
 	}
 }
+
+// A daemon measures a stall from the first timer that it misses, and a roll call can be faster than that timer.
+func TestStallThatSeemsToBeginAfterSilence(t *testing.T) {
+	for _, k := range []struct {
+		seconds float64
+		kind    string
+	}{{5.91, CauseProcess}, {3, CauseLink}} {
+		got := causesOfLast([]told{
+			{"a", 1000, Event{Kind: Silence, Ring: "2.x", Daemons: []string{"b"}}},
+			stall("b", 7000, k.seconds),
+			waiting(7000, without("b", 7010, "3.b", membership.ReasonUnreachable, "a", "c")),
+			without("a", 1001, "3.a", membership.ReasonVanished, "b"),
+		}, nil)
+		if len(got) != 1 || got[0].Kind != k.kind || got[0].Certain {
+			t.Errorf("a stall of %g s: got %+v, want the probable cause %s", k.seconds, got, k.kind)
+		}
+	}
+}
