@@ -75,12 +75,14 @@ func (k *carrier) HandleDatagrams(datagrams []transport.Datagram) (isValid bool)
 func (k *carrier) HandleRefusal(at netip.AddrPort) { k.machine.handleRefusal(at) }
 
 // resume lets the streams continue after a pause. Each gets an instant of its own, because the transport orders their
-// datagrams by the times of the reads.
+// datagrams by the times of the reads. A close gets the next instant, because it would race with the stream's reader.
 func (k *carrier) resume() {
 	for i, s := range k.c.streams.open {
 		if s.owner == k.owner {
-			s.resumesAt = k.c.now() + time.Duration(i+1)
-			k.c.after(time.Duration(i+1), s.changed.Broadcast)
+			delay := time.Duration(2*i + 1)
+			s.writesAt, s.closesAt = k.c.now()+delay, k.c.now()+delay+1
+			k.c.after(delay, s.changed.Broadcast)
+			k.c.after(delay+1, s.changed.Broadcast)
 		}
 	}
 }

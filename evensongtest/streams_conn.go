@@ -15,15 +15,16 @@ import (
 type stream struct {
 	endpoint
 	*owner
-	id        int // of the connection
-	local     string
-	in, out   *flow
-	isReset   bool          // it sends no further segment, and answers each with a reset
-	resumesAt time.Duration // after a pause of the owner
+	id      int // of the connection
+	local   string
+	in, out *flow
+	isReset bool // it sends no further segment, and answers each with a reset
+
+	writesAt, closesAt time.Duration // the earliest times after a pause of the owner
 }
 
-// isHeld reports whether a write or a close must wait.
-func (s *stream) isHeld() bool { return s.isPaused() || s.c.now() < s.resumesAt }
+// isHeld reports whether a write or a close must wait, given its earliest time.
+func (s *stream) isHeld(until time.Duration) bool { return s.isPaused() || s.c.now() < until }
 
 // soon schedules an action of this end.
 func (s *stream) soon(do func()) { s.c.soon(turn{s.machine.i, s.out.to.machine.i, s.id}, do) }
@@ -79,7 +80,7 @@ func (s *stream) Write(b []byte) (written int, err error) {
 			return written, net.ErrClosed
 		case s.writes.passed():
 			return written, os.ErrDeadlineExceeded
-		case s.isHeld():
+		case s.isHeld(s.writesAt):
 			continue
 		case s.in.hasEnded, s.isReset:
 			return written, syscall.EPIPE
@@ -103,7 +104,7 @@ func (s *stream) Write(b []byte) (written int, err error) {
 func (s *stream) Close() error {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	for s.isHeld() && !s.closed {
+	for s.isHeld(s.closesAt) && !s.closed {
 		s.changed.Wait()
 	}
 	s.close()
