@@ -88,12 +88,16 @@ func (r *reading) lostEnd(noted *bounds, files listing) error {
 	switch {
 	case noted == nil && len(r.segments) == 0 && (files.bounds || len(files.snapshots) > 0):
 		return fmt.Errorf("%w: all files of the log are missing", ErrDamaged)
-	case noted == nil || noted.record < r.next:
+	case noted == nil || noted.record == 0:
 		return nil
 	}
 	name := segment{first: noted.segment}.name()
+	// The number alone proves nothing: a failed write can leave a record with that number in the previous segment.
 	if len(r.segments) == 0 || r.segments[len(r.segments)-1].first < noted.segment {
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, name)
+	}
+	if noted.record < r.next {
+		return nil
 	}
 	return fmt.Errorf("%w: %s ends with record %d, but record %d was written", ErrDamaged, name, r.next-1, noted.record)
 }

@@ -121,6 +121,32 @@ func TestEachDamage(t *testing.T) {
 	}
 }
 
+// TestLostSegmentAfterFailedSync: a failed write can leave a whole record. The next segment has a record with the same
+// number and more entries, and the old one must not pass for it.
+func TestLostSegmentAfterFailedSync(t *testing.T) {
+	for _, hasLaterSegment := range []bool{false, true} {
+		d, s := &booted{disk: newDisk(nil)}, &state{epoch: 5}
+		l, _ := reopen(t, d)
+		s.grow(t, l)
+		s.grow(t, l)
+		s.log, d.failSync = append(s.log, "\x00failed"), true
+		if l.Write(s.since(2)) == nil {
+			t.Fatal("the write did not fail")
+		}
+		s.log = append(s.log, "\x00acknowledged")
+		must(t, l.Write(s.since(2)))
+		name := l.segments[len(l.segments)-1].name()
+		if hasLaterSegment {
+			l.Close()
+			s.grow(t, l)
+		}
+		d.put(name, nil)
+		if _, mem := reopen(t, d); mem.Health != replica.Damaged {
+			t.Errorf("UNNOTICED: later segment %v: health %v with %v", hasLaterSegment, mem.Health, stateOf(mem))
+		}
+	}
+}
+
 // TestEachDamageAfterRestart: a restart writes a segment with a new number, and the note of the stop before it proves
 // nothing about its tail.
 func TestEachDamageAfterRestart(t *testing.T) {
