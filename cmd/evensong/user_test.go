@@ -218,7 +218,11 @@ func TestFloodAsksDaemons(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ring.Close()
-	code, out, errs := evensong("flood", "-s", ring.Servers[0], "--admin", ring.Admin[0], "--for", "50ms", "--rate", "200")
+	args := []string{"flood", "-s", ring.Servers[0], "--admin", ring.Admin[0], "--for", "50ms", "--rate", "200"}
+	code, out, errs := evensong(args...)
+	for strings.Contains(out, " 0/s ") && ctx.Err() == nil { // after a pause, there is no delivery to divide by
+		code, out, errs = evensong(args...)
+	}
 	if code != 0 || strings.Contains(out, "no figures of the daemons") || strings.Contains(out, "+ ? µs") || !strings.Contains(out, "daemons d1,") {
 		t.Errorf("%d, %s%s", code, out, errs)
 	}

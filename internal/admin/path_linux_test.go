@@ -52,7 +52,7 @@ func TestDirOfDaemonUser(t *testing.T) {
 		65534: {"dir=" + system, "dial=no daemon answers"},
 		// The reason for the missing sockets, with advice: they belong to another user.
 		65533: {"dir=" + filepath.Join(os.TempDir(), "evensong-65533"),
-			"missing=no admin socket in " + os.TempDir() + "/evensong-65533; the sockets of other users' daemons are in ", system + " (" + id + "; only a daemon's user and root can use its admin socket",
+			"missing=no admin socket in " + filepath.Join(os.TempDir(), "evensong-65533") + "; the sockets of other users' daemons are in ", system + " (" + id + "; only a daemon's user and root can use its admin socket",
 			"closed=this user cannot read the directory of admin sockets " + system + " (" + id,
 			"dial=this user cannot open the admin socket " + filepath.Join(system, "a-4803.admin") + " (" + id},
 	} {
