@@ -24,6 +24,7 @@ func TestAsk(t *testing.T) {
 		c := newCluster(t, 1)
 		leaves := c.open()
 		a, b, gone := openNotes(t, c.open()), openNotes(t, c.open()), openNotes(t, leaves)
+		synctest.Wait() // Ask divides the work among the programs that its own copy knows
 		for i := range 30 {
 			if _, err := a.Do(t.Context(), note{Text: fmt.Sprint(i)}); err != nil {
 				t.Fatal(err)
