@@ -236,6 +236,7 @@ func TestFaultyStoresAreVisible(t *testing.T) {
 		slow, wrong := &markStore{hold: make(chan struct{})}, &markStore{}
 		a, b := s.open("a", wrong), s.open("b", &markStore{})
 		c := s.open("c", slow)
+		c() // a store that hangs during its opening would also fail the restart probe
 		must(a().Do(s.t.Context(), "hang"))
 		time.Sleep(10 * time.Second)
 		s.want("c", "hung", machineProbe)
