@@ -122,27 +122,86 @@ func TestEachDamage(t *testing.T) {
 }
 
 // TestLostSegmentAfterFailedSync: a failed write can leave a whole record. The next segment has a record with the same
-// number and more entries, and the old one must not pass for it.
+// number and other entries, and the old one must not pass for it.
 func TestLostSegmentAfterFailedSync(t *testing.T) {
-	for _, hasLaterSegment := range []bool{false, true} {
-		d, s := &booted{disk: newDisk(nil)}, &state{epoch: 5}
-		l, _ := reopen(t, d)
-		s.grow(t, l)
-		s.grow(t, l)
-		s.log, d.failSync = append(s.log, "\x00failed"), true
-		if l.Write(s.since(2)) == nil {
-			t.Fatal("the write did not fail")
-		}
-		s.log = append(s.log, "\x00acknowledged")
-		must(t, l.Write(s.since(2)))
-		name := l.segments[len(l.segments)-1].name()
-		if hasLaterSegment {
-			l.Close()
+	for _, entries := range [][]string{{"\x00failed", "\x00acknowledged"}, {"\x00of a later term"}} {
+		for _, later := range []string{"", "released", "close write", "restart write", "write restart write"} {
+			d, s := &booted{disk: newDisk(nil)}, &state{epoch: 5}
+			l, _ := reopen(t, d)
 			s.grow(t, l)
+			s.grow(t, l)
+			s.log, d.failSync = append(s.log, "\x00failed"), true
+			if l.Write(s.since(2)) == nil {
+				t.Fatal("the write did not fail")
+			}
+			s.log = append(s.log[:2], entries...)
+			if later == "released" { // releases up to 0.6.0 write no spacers
+				l.failed = false
+			}
+			must(t, l.Write(s.since(2)))
+			name := l.segments[len(l.segments)-1].name()
+			for step := range strings.FieldsSeq(later) {
+				switch step {
+				case "write":
+					s.grow(t, l)
+				case "close":
+					l.Close()
+				case "restart":
+					l.Close()
+					l, _ = reopen(t, d)
+				}
+			}
+			l.Close()
+			if _, mem := reopen(t, d); mem.Health != replica.Sound || !stateOf(mem).equal(s) {
+				t.Errorf("WRONG: %q, then %q: health %v with %v", entries, later, mem.Health, stateOf(mem))
+			}
+			d.put(name, nil)
+			if _, mem := reopen(t, d); mem.Health != replica.Damaged {
+				t.Errorf("UNNOTICED: %q, then %q: health %v with %v", entries, later, mem.Health, stateOf(mem))
+			}
 		}
-		d.put(name, nil)
-		if _, mem := reopen(t, d); mem.Health != replica.Damaged {
-			t.Errorf("UNNOTICED: later segment %v: health %v with %v", hasLaterSegment, mem.Health, stateOf(mem))
+	}
+}
+
+// interruptedRetry returns a log whose write has failed, and whose retry has got only some operations of the disk.
+func interruptedRetry(t *testing.T, r *rand.Rand, steps int) (*disk, *Log) {
+	d, s := newDisk(r), &state{epoch: 5}
+	l, _ := reopen(t, d)
+	s.grow(t, l)
+	s.log = append(s.log, "\x00retried")
+	for _, d.left = range []int{0, steps} {
+		_ = l.Write(s.since(1))
+	}
+	l.Close()
+	d.restart(false)
+	return d, l
+}
+
+// TestPowerLossAfterRetry: a process ends before it syncs the name of a segment. The next one builds on that segment.
+func TestPowerLossAfterRetry(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	for steps := range 12 * 12 * 10 {
+		d, _ := interruptedRetry(t, r, steps%12)
+		l, mem := reopen(t, d)
+		s := stateOf(mem)
+		s.log, d.left = append(s.log, "\x00next"), steps/12%12
+		err := l.Write(s.since(len(s.log) - 1))
+		d.restart(true)
+		l, mem = reopen(t, d)
+		if healthOf(mem) == replica.Damaged || err == nil && !stateOf(mem).equal(s) {
+			t.Fatalf("LOST: case %d: %v with %v", steps, l.Damage(), stateOf(mem))
+		}
+	}
+}
+
+// TestDiscardAfterRetry: the bounds rely on numbers that never fall, also below those of a failed write.
+func TestDiscardAfterRetry(t *testing.T) {
+	for steps := range 12 {
+		d, l := interruptedRetry(t, rand.New(rand.NewPCG(1, 2)), steps)
+		reader, _ := reopen(t, d)
+		must(t, l.Discard())
+		if l.next < reader.next {
+			t.Errorf("NUMBER: %d steps: the next record is %d, but %d was on disk", steps, l.next, reader.next-1)
 		}
 	}
 }
