@@ -17,6 +17,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,7 +33,9 @@ import (
 func surface(t *testing.T, root string) []string {
 	var out []string
 	add := func(format string, a ...any) { out = append(out, fmt.Sprintf(format, a...)) }
+	processors := runtime.GOMAXPROCS(2) // as in the lists of the releases, because it is the default of sim --jobs
 	listCommands(newRootCommand(), add)
+	runtime.GOMAXPROCS(processors)
 	listPackages(t, root, add)
 	listSource(t, root, add)
 	slices.Sort(out)
