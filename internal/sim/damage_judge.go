@@ -174,7 +174,8 @@ func (d *damage) judge() {
 			return
 		}
 		if !bytes.Equal(snapshotOf(h), snapshotOf(w.hosts[0])) {
-			w.complain("DATA-5", "%s and %s have different data", h.name, w.hosts[0].name)
+			w.complain("DATA-5", "%s and %s have different data, after %d and %d entries", h.name, w.hosts[0].name,
+				h.applier.State().Index(), w.hosts[0].applier.State().Index())
 			return
 		}
 		keys = keysOf(h.applier.State())
