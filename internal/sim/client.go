@@ -18,6 +18,7 @@ type conn struct {
 	w      *World
 	h      *host
 	c      *client
+	daemon evs.ProcID // the client may read its answers after the host has restarted
 	life   int
 	id     uint64
 	closed bool // the daemon has finished with it
@@ -299,7 +300,7 @@ func (c *client) dial(try int) {
 		c.dialLater(w.between(30*time.Millisecond, 150*time.Millisecond))
 		return
 	}
-	cn := &conn{w: w, h: h, c: c, life: h.life, room: 64 << 10, toClient: w.buffer()}
+	cn := &conn{w: w, h: h, c: c, daemon: h.me, life: h.life, room: 64 << 10, toClient: w.buffer()}
 	cn.id = h.node.HandleAccept(h.clock(), c.i%2 == 0, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 9, byte(c.i >> 8), byte(c.i)}), 40000), &h.fx)
 	h.byID[cn.id] = cn
 	h.conns = append(h.conns, cn)
@@ -427,7 +428,7 @@ func (c *client) refused(code frame.Code) {
 func (c *client) accepted(private string) {
 	cn := c.conn
 	c.state = clientOpen
-	c.sess = evs.SessionID{Daemon: cn.h.me, Number: cn.id, Name: private}
+	c.sess = evs.SessionID{Daemon: cn.daemon, Number: cn.id, Name: private}
 	asked := frame.PrivateName(c.user, cn.h.name)
 	if private != asked {
 		c.w.fail("PROTOCOL", "client %s was named %s", asked, private)

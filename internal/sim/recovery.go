@@ -158,7 +158,7 @@ func isComplete(hosts ...*host) bool {
 		}
 		m := replicaOf(h)
 		state := h.applier.State()
-		isApplied := len(h.applier.queue) == 0 && state != nil && state.Index() == m.Len()
+		isApplied := !h.applier.hasInputs() && state != nil && state.Index() == m.Len()
 		return !m.Complete() || !isApplied || m.Len() != replicaOf(hosts[0]).Len()
 	})
 }
