@@ -38,7 +38,7 @@ func (a *applier) State() *data.State {
 }
 
 // hasInputs reports whether inputs wait. A released daemon keeps them in a queue of its own, and is busy meanwhile.
-func (a *applier) hasInputs() bool { return len(a.queue) > 0 || a.released != nil && a.busy }
+func (a *applier) hasInputs() bool { return len(a.queue) > 0 || (a.released != nil && a.busy) }
 
 // lag draws a delay of the goroutine.
 func (w *World) lag() time.Duration {

@@ -188,7 +188,7 @@ func TestPowerLossAfterRetry(t *testing.T) {
 		err := l.Write(s.since(len(s.log) - 1))
 		d.restart(true)
 		l, mem = reopen(t, d)
-		if healthOf(mem) == replica.Damaged || err == nil && !stateOf(mem).equal(s) {
+		if healthOf(mem) == replica.Damaged || (err == nil && !stateOf(mem).equal(s)) {
 			t.Fatalf("LOST: case %d: %v with %v", steps, l.Damage(), stateOf(mem))
 		}
 	}
