@@ -37,6 +37,7 @@ func TestDebian(t *testing.T) {
 		"0.4.0": testrelease.WithSlots,
 		"0.5.0": testrelease.WithLevel,
 		"0.6.0": testrelease.WithSites,
+		"0.7.0": testrelease.WithTCP,
 	}
 	for version, commit := range releases {
 		shell(t, `git clone -q .. "$1"; cd "$1"; git checkout -q $3; go run ./release -only linux/amd64 -version $4 -o "$2"`,

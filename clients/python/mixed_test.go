@@ -28,6 +28,7 @@ func TestMixed(t *testing.T) {
 		testrelease.WithSlots: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 		testrelease.WithLevel: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 		testrelease.WithSites: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
+		testrelease.WithTCP:   {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 	}
 	testrelease.RunAtOnce(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
 		testrelease.Mix(t, commit)

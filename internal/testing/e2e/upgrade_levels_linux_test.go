@@ -27,6 +27,7 @@ var offersOf = map[string]evs.Features{
 	testrelease.WithSlots: evs.Level0,
 	testrelease.WithLevel: evs.Level1,
 	testrelease.WithSites: evs.Level2,
+	testrelease.WithTCP:   evs.Level3,
 }
 
 // hasNewestRules reports whether a release knows the rules that this source gives new data.

@@ -24,10 +24,11 @@ const (
 	WithSlots = "5ccaf3e3b74011a80768aae5137c4824a4203227" // 0.4.0, the first one with slots for local reads
 	WithLevel = "139d1700a1797424768133f154d131cbe4be87a6" // 0.5.0, the first one with a protocol level
 	WithSites = "641cde4271c8f12cb2f52cad40065da132d9060d" // 0.6.0, the first one that adapts to sites
+	WithTCP   = "4c7564cf9ea0a025ad2372566fe01f7f439f2ade" // 0.7.0, the first one with TCP between daemons
 )
 
 // All has the commits of all releases, the oldest first.
-var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots, WithLevel, WithSites}
+var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots, WithLevel, WithSites, WithTCP}
 
 // Previous is the newest release, which precedes this source.
 var Previous = All[len(All)-1]
