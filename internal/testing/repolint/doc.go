@@ -22,9 +22,11 @@
 //   - Use one word for one thing, and the word that an engineer would search for. For users, "membership" is the set of
 //     connected daemons, and a "file" is what they edit.
 //   - State a fact in one place and link to it. A number has its unit, command and hardware.
-//   - The README has at most 800 words, CONTRIBUTING 1,200, each of docs/*.md 3,000, and the guides together 28,500.
-//     Table bars and markup do not count, except in CONTRIBUTING. All of docs/*.md are guides except the reference:
-//     commands, compatibility, configuration, data-requests, etcd-api, http-api, limits and metrics. Near a limit, drop
-//     a repetition or move internals to docs/protocol.
+//   - The README has at most 800 words, CONTRIBUTING 1,200, and each of docs/*.md 3,000. Markup and blocks of code or
+//     sample output do not count, except in CONTRIBUTING.
+//   - At a release, all pages for users together have at most 50,000 words: the README, docs/*.md, and the READMEs of
+//     bench and the clients. Only the lane release checks this sum, with EVENSONG_MANUAL=1 and TestManualLength.
+//   - Near a limit, drop a repetition, a secondary table or a topic that few need. Never compress sentences, and never
+//     leave out a fact that users need or move it to docs/protocol.
 //   - Lines have at most 120 columns. A <!-- run --> comment above a block makes a test run its commands.
 package repolint

@@ -5,9 +5,9 @@ package repolint
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"unicode"
@@ -23,16 +23,26 @@ var linkTarget = regexp.MustCompile(`\]\([^)]*\)|https?://\S+`)
 // exampleOutput begins the comment with the output of an example.
 var exampleOutput = regexp.MustCompile(`^(Unordered o|O)utput:`)
 
+// textLines returns the lines of a page. Those of fenced and indented code blocks are empty.
+func textLines(page []byte) []string {
+	lines := parsePage(page).prose
+	blank := true // the line before is empty, or code
+	for i, line := range lines {
+		if blank && strings.HasPrefix(line, "    ") {
+			lines[i] = ""
+		}
+		blank = strings.TrimSpace(lines[i]) == ""
+	}
+	return lines
+}
+
 // checkColumns requires the lines of paragraphs in Markdown to have at most maxColumns. Tables, code and the addresses
 // of links do not count.
 func checkColumns(t *tree) []problem {
 	var out []problem
 	for _, f := range t.markdown() {
-		blank := true // the line before is empty, or code
-		for i, line := range parsePage(f.data).prose {
-			code := blank && strings.HasPrefix(line, "    ")
-			blank = code || strings.TrimSpace(line) == ""
-			if code || strings.HasPrefix(strings.TrimSpace(line), "|") {
+		for i, line := range textLines(f.data) {
+			if strings.HasPrefix(strings.TrimSpace(line), "|") {
 				continue
 			}
 			if n := utf8.RuneCountInString(linkTarget.ReplaceAllString(line, "")); n > maxColumns {
@@ -65,11 +75,11 @@ func checkComments(t *tree) []problem {
 	return out
 }
 
-// The limits of the manual, in words as countWords counts them. A short manual gets read, and stays true.
+// The limits of the manual, in words as countText counts them. A short manual gets read, and stays true.
 const (
 	readmeWords = 800
 	pageWords   = 3000  // each of docs/*.md
-	guideWords  = 28500 // their sum, without the reference pages
+	manualWords = 50000 // all pages for users together, at a release
 
 	releaseWords = 600 // each section of the changelog
 )
@@ -77,11 +87,8 @@ const (
 // contributingWords limits the first page for contributors. Its markup counts too, as it does for wc -w.
 const contributingWords = 1200
 
-// referencePages are the pages of docs that users search rather than read. All others are guides.
-var referencePages = []string{
-	"commands.md", "compatibility.md", "configuration.md", "data-requests.md",
-	"etcd-api.md", "http-api.md", "limits.md", "metrics.md",
-}
+// userPage matches the pages for users.
+var userPage = regexp.MustCompile(`^(docs/[^/]+|(bench/|clients/[^/]+/)?README)\.md$`)
 
 // markup matches comments, and the fences of code with their language.
 var markup = regexp.MustCompile("(?s)<!--.*?-->|```\\w*")
@@ -97,7 +104,10 @@ func countWords(page []byte) (n int) {
 	return n
 }
 
-// longPages lists the pages with too many words, and the sum of the guides if it is too high.
+// countText counts the words of a page without its blocks of code and sample output.
+func countText(page []byte) int { return countWords([]byte(strings.Join(textLines(page), "\n"))) }
+
+// longPages lists the pages with too many words.
 func longPages(t *tree) []problem {
 	var out []problem
 	limit := func(name string, n, most int) {
@@ -105,9 +115,8 @@ func longPages(t *tree) []problem {
 			out = append(out, problem{name, 0, fmt.Sprintf("%d words, want at most %d: cut duplicates and stale text", n, most)})
 		}
 	}
-	sum := 0
 	for _, f := range t.markdown() {
-		n := countWords(f.data)
+		n := countText(f.data)
 		switch {
 		case f.path == "README.md":
 			limit(f.path, n, readmeWords)
@@ -115,13 +124,39 @@ func longPages(t *tree) []problem {
 			limit(f.path, len(bytes.Fields(f.data)), contributingWords)
 		case path.Dir(f.path) == "docs":
 			limit(f.path, n, pageWords)
-			if !slices.Contains(referencePages, path.Base(f.path)) {
-				sum += n
-			}
 		}
 	}
-	limit("the guides in docs", sum, guideWords)
 	return out
+}
+
+// countManual returns the words of all pages for users.
+func countManual(t *tree) int {
+	sum := 0
+	for _, f := range t.markdown() {
+		if userPage.MatchString(f.path) {
+			sum += countText(f.data)
+		}
+	}
+	return sum
+}
+
+// longManual objects if all pages for users together have too many words.
+func longManual(t *tree) []problem {
+	n := countManual(t)
+	if n <= manualWords {
+		return nil
+	}
+	text := fmt.Sprintf("%d words, want at most %d: drop a repetition or a topic that few users need", n, manualWords)
+	return []problem{{"the pages for users", 0, text}}
+}
+
+// Between releases, the page of a new feature may take the manual beyond its limit. So only the lane release runs this.
+func TestManualLength(t *testing.T) {
+	if os.Getenv("EVENSONG_MANUAL") == "" {
+		t.Skip("EVENSONG_MANUAL is not set")
+	}
+	t.Logf("the pages for users have %d words", countManual(repository(t)))
+	report(t, longManual(repository(t)))
 }
 
 // oldRelease matches an earlier release, a version of the rules outside a quoted message, and a tag in a command.
@@ -230,22 +265,25 @@ func TestTextChecksObject(t *testing.T) {
 		{"output", made("a.go", "package a\n\nfunc f() {\n\t// Output:\n\t// "+long+"\n}\n"), nil},
 	})
 	words := func(n int) string { return "# <!-- run -->\n```sh\n```\n| --- |\n" + strings.Repeat("|\tä\n", n) }
-	manual := func(last int) *tree { // nine full guides, one more, and a reference page
-		files := []string{"README.md", words(800), "docs/wire/a.md", words(3001), "docs/last.md", words(last)}
-		files = append(files, "docs/limits.md", words(3000))
-		for i := range 9 {
-			files = append(files, fmt.Sprintf("docs/%d.md", i), words(3000))
+	const code = "```sh\necho code\n```\n\n    sample\n    output\n\n"
+	manual := func(last int) *tree {
+		files := []string{"README.md", words(800), "bench/README.md", words(3200), "clients/c/README.md", words(last)}
+		files = append(files, "docs/wire/a.md", words(3001), "tools/README.md", words(1), "RELEASING.md", words(1))
+		for i := range 15 {
+			files = append(files, fmt.Sprintf("docs/%d.md", i), code+words(3000))
 		}
 		return made(files...)
 	}
+	object(t, longManual, []row{
+		{"at the limit", manual(1000), nil},
+		{"sum", manual(1001), []string{"50001 words, want at most 50000"}},
+	})
 	object(t, longPages, []row{
-		{"at each limit", manual(1500), nil},
-		{"sum", manual(1501), []string{"28501 words, want at most 28500"}},
+		{"at each limit, with a long manual", manual(1001), nil},
 		{"readme", made("README.md", words(801)), []string{"801 words, want at most 800"}},
 		{"contributing at its limit", made("CONTRIBUTING.md", strings.Repeat("| a ", 600)), nil},
 		{"contributing", made("CONTRIBUTING.md", strings.Repeat("| a ", 600)+"|"), []string{"1201 words"}},
 		{"page", made("docs/a.md", words(3001)), []string{"3001 words, want at most 3000"}},
-		{"reference page", made("docs/limits.md", words(3001)), []string{"3001 words, want at most 3000"}},
 	})
 	object(t, checkOldReleases, []row{
 		{"fine", made("docs/a.md", "10.0.0.1 and `need rules 3`", "docs/upgrade.md", "before 0.2.0"), nil},
