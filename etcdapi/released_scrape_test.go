@@ -20,7 +20,7 @@ import (
 // Both ports keep each series since 0.4.0, with its type, labels and buckets. The files are scrapes of the releases on
 // Linux, after one put, without help texts and values. Package scrape tests process_* on other systems.
 func TestReleasedScrapes(t *testing.T) {
-	for _, commit := range []string{"5ccaf3e3", "139d1700", "641cde42"} {
+	for _, commit := range []string{"5ccaf3e3", "139d1700", "641cde42", "4c7564cf"} {
 		t.Run(commit, func(t *testing.T) { checkScrapes(t, "testdata/"+commit) })
 	}
 }

@@ -47,7 +47,8 @@ func TestReleasedSurface(t *testing.T) {
 		}
 	}
 	exported := strings.Fields(command(t, interpreter(t), "-B", "-S", "-c", "import evensong; print(*dir(evensong))"))
-	for _, release := range []string{"2c9308f", "9a6e7e61", "83c48666", "2de819a7", "5ccaf3e3", "139d1700", "641cde42"} {
+	releases := []string{"2c9308f", "9a6e7e61", "83c48666", "2de819a7", "5ccaf3e3", "139d1700", "641cde42", "4c7564cf"}
+	for _, release := range releases {
 		released, err := os.ReadFile("testdata/" + release + ".txt")
 		if err != nil {
 			t.Fatal(err)

@@ -24,6 +24,7 @@ var releasedSurfaces = map[string]string{
 	testrelease.WithSlots: "testdata/5ccaf3e3.txt",
 	testrelease.WithLevel: "testdata/139d1700.txt",
 	testrelease.WithSites: "testdata/641cde42.txt",
+	testrelease.WithTCP:   "testdata/4c7564cf.txt",
 }
 
 // moved gives the names of today to the packages that the lists of the releases name.
