@@ -29,6 +29,7 @@ var releasedProfiles = map[string][]string{
 	testrelease.WithSlots: {"mixed", "restart", "disk", "recovery", "delay"},
 	testrelease.WithLevel: {"mixed", "restart", "disk", "recovery", "delay", "segments"},
 	testrelease.WithSites: {"mixed", "restart", "disk", "recovery", "delay", "segments"},
+	testrelease.WithTCP:   {"mixed", "restart", "disk", "recovery", "delay", "segments"},
 }
 
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the
@@ -114,9 +115,16 @@ var copyHooks = map[string][]string{
 	testrelease.WithSlots: resumingHooks,
 	testrelease.WithLevel: resumingHooks,
 	testrelease.WithSites: resumingHooks,
+	testrelease.WithTCP: {
+		"func (d *Donor) giveSnapshot(r *request, c *content, fx *Effects) {",
+		"var Gives func(to string)\n\n" +
+			"func (d *Donor) giveSnapshot(r *request, c *content, fx *Effects) {\nGives(r.sender)",
+		"// installDownload continues the", "var Asks func(me, donor string)\nvar Installs func(me string)\n\n//",
+		"s := d.snapshot // its entries", "Asks(m.cfg.Me, d.donor)\nInstalls(m.cfg.Me)\ns := d.snapshot //",
+	},
 }
 
-// resumingHooks are those of the releases that resume copies.
+// resumingHooks are those of 0.3.0 to 0.6.0, which resume copies.
 var resumingHooks = []string{
 	"func (m *Machine) giveSnapshot(r *request, fx *Effects) {",
 	"var Gives func(to string)\n\nfunc (m *Machine) giveSnapshot(r *request, fx *Effects) {\nGives(r.sender)",
@@ -149,7 +157,8 @@ func overlayOf(t *testing.T, commit string) string {
 	packages := strings.Fields(`proto/seq proto/packet proto/frame proto/binfmt proto/ring proto/membership proto/path
 		proto/order proto/groups proto/access proto/session proto/node proto/data proto/dataserver proto/replica
 		proto/datajson proto/persist proto/slots proto/health proto/update proto/rtt proto/btree server/wal
-		proto/peers proto/detect proto/admit proto/congestion`)
+		proto/peers proto/detect proto/admit proto/congestion proto/choice proto/lineage proto/quorum
+		proto/disklog`)
 	for _, p := range append(packages, "proto/prefetch") {
 		rewrites = append(rewrites, `"evensong/internal/`+p+`"`, `"evensong/internal/released/`+path.Base(p)+`"`)
 	}
