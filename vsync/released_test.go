@@ -17,15 +17,15 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// releasedLibrary is package vsync of 0.6.0. Only the test program that TestReleasedReplicas builds has it.
+// releasedLibrary is package vsync of a release. Only the test program that TestReleasedReplicas builds has it.
 var releasedLibrary library
 
-// Programs of 0.6.0 and of this source share a group, and keep the rules of 0.6.0. After a rolling upgrade they keep
-// the promise. Programs of 0.6.0 alone break it, which shows that its checker works.
+// Programs of a release and of this source share a group, and keep the rules of 0.6.0. After a rolling upgrade they
+// keep the promise. Programs of 0.6.0 alone break it, which shows that its checker works.
 func TestReleasedReplicas(t *testing.T) {
 	testlong.Test(t, "a release")
 	if releasedLibrary == nil {
-		runWithRelease(t)
+		testrelease.Run(t, testrelease.Since(testrelease.WithSites), runWithRelease)
 		return
 	}
 	seen := map[string]int{}
@@ -67,10 +67,10 @@ func upgradeUnderFaults(s *site) {
 
 // runWithRelease builds these tests with the released packages below internal/released, so that both versions run in
 // one virtual time.
-func runWithRelease(t *testing.T) {
-	testrelease.Mix(t, testrelease.WithSites)
+func runWithRelease(t *testing.T, commit string) {
+	testrelease.Mix(t, commit)
 	packages := []string{"vsync", "internal/proto/flush", "internal/proto/transfer"}
-	source := testrelease.Source(t, testrelease.WithSites, packages...)
+	source := testrelease.Source(t, commit, packages...)
 	imports := strings.NewReplacer("/proto/flush\"", "/released/flush\"", "/proto/transfer\"", "/released/transfer\"")
 	files := map[string]string{"vsync/library_test.go": "vsync/testdata/released/library.go"}
 	for _, pkg := range packages {
@@ -91,6 +91,9 @@ func runWithRelease(t *testing.T) {
 	out, err := exec.Command(program, "-test.v", "-test.run", "TestReleasedReplicas/mixed").CombinedOutput()
 	t.Logf("%s", out)
 	noError(t, err)
+	if commit != testrelease.WithSites {
+		return
+	}
 	out, _ = exec.Command(program, "-test.run", "TestReleasedReplicas/alone").CombinedOutput()
 	if !strings.Contains(string(out), "SURVIVES") {
 		t.Errorf("the checker accepts 0.6.0:\n%s", out)

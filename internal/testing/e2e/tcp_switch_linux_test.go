@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -15,12 +16,12 @@ func TestTCPSwitch(t *testing.T) {
 	t.Parallel()
 	testrelease.Run(t, testrelease.Since(testrelease.WithSites), func(t *testing.T, commit string) {
 		testrelease.Mix(t, commit)
-		switchToTCPAndBack(t, released(t, commit))
+		switchToTCPAndBack(t, commit)
 	})
 }
 
-func switchToTCPAndBack(t *testing.T, old string) {
-	c := newTCPCluster(t, 3)
+func switchToTCPAndBack(t *testing.T, commit string) {
+	old, c := released(t, commit), newTCPCluster(t, 3)
 	key := []byte(seal.Format(seal.Draw()) + "\n")
 	for _, d := range c.daemons {
 		d.replaceFile(".secret", key)
@@ -45,7 +46,11 @@ func switchToTCPAndBack(t *testing.T, old string) {
 	k.awaitWrites()
 	c.flow(c.members, 20*time.Second)
 	wantNoUDP()
-	roll("", "both")
+	if slices.Contains(testrelease.Since(testrelease.WithTCP), commit) {
+		roll(old, "both") // only streams connect the release with the other daemons
+	} else {
+		roll("", "both")
+	}
 	roll(old, "udp")
 	k.finish()
 	c.quiesce(20 * time.Second)
