@@ -168,8 +168,13 @@ type studio struct {
 }
 
 func inStudio(t *testing.T, cfg daemon.Config, test func(*studio)) {
+	inStudioAt(t, t.TempDir(), cfg, test)
+}
+
+// inStudioAt is inStudio with a directory that may have the files of the daemon and the members.
+func inStudioAt(t *testing.T, dir string, cfg daemon.Config, test func(*studio)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &studio{T: t, dir: t.TempDir(), machine: "tape", logBytes: 4 << 10}
+		s := &studio{T: t, dir: dir, machine: "tape", logBytes: 4 << 10}
 		cfg.StateDir, cfg.Voters = filepath.Join(s.dir, "daemon"), []string{"d"}
 		cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 		s.daemon = testdaemon.New(t).Start(cfg)

@@ -76,7 +76,7 @@ const (
 	Level1 = Level0 | 1<<flagBits
 	// Level2 has the changes of release 0.6.0.
 	Level2 = Level1 | 2<<flagBits
-	// Level3 has the changes of release 0.7.0. Later changes and rules 6 need level 4.
+	// Level3 has the changes of release 0.7.0. It is frozen, so later changes and rules 6 need level 4.
 	Level3 = Level2 | 4<<flagBits
 )
 

@@ -20,3 +20,11 @@ func TestNativeFramesAsReleased(t *testing.T) {
 		testrelease.Frozen(t, testrelease.WithSites, form, sent)
 	}
 }
+
+// The additions of release 0.7.0 to the Evensong protocol are frozen.
+func TestBlockersAsReleased(t *testing.T) {
+	announcement := AppendNativeData(nil, &NativeDataInfo{Flags: NativeDataBlockers, Epoch: 1})
+	testrelease.Frozen(t, testrelease.WithTCP, "DATA with blockers", announcement)
+	open := NativeOpenInfo{Copy: 1, Kind: 3, Space: []byte("s"), Object: []byte("o"), Blocker: true}
+	testrelease.Frozen(t, testrelease.WithTCP, "OPEN with a blocker", AppendNativeOpen(nil, &open))
+}

@@ -3,7 +3,9 @@
 package update
 
 import (
+	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 
 	"evensong/internal/testing/testrelease"
@@ -26,4 +28,18 @@ func TestBatchesAsReleased(t *testing.T) {
 	if MaxBatch != 256 {
 		t.Errorf("FROZEN: a batch has up to %d operations, want 256", MaxBatch)
 	}
+}
+
+// The keys of operations are frozen: programs and daemons of all releases must find the same hints in a log.
+func TestKeysAsReleased(t *testing.T) {
+	var hints []byte
+	for _, key := range []string{"", "ada", "größe", strings.Repeat("long", 100)} {
+		hint := HintOf(key)
+		hints = append(hints, hint[:]...)
+	}
+	checks := AppendHints(nil, "m", hints)
+	first := checks[0]
+	described := fmt.Appendf(nil, "%d %d %s %s %d", len(checks), first.Kind, first.Object, first.Key, first.Version)
+	testrelease.Frozen(t, testrelease.WithTCP, "checks for four keys", described)
+	testrelease.Frozen(t, testrelease.WithTCP, "entry that permits keys", []byte(NamingKey))
 }

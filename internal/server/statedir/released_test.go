@@ -2,7 +2,13 @@
 
 package statedir
 
-import "testing"
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"evensong/internal/testing/testrelease"
+)
 
 // A daemon continues with the ring number that release 0.0.1 has stored. After a downgrade, that release continues
 // with ours.
@@ -13,5 +19,20 @@ func TestReleasedRingFile(t *testing.T) {
 	}
 	if got := string(encodeRing(123456)); got != stored {
 		t.Errorf("written as %q, want %q", got, stored)
+	}
+}
+
+// The file "ring-jump" is frozen: this source names, writes and reads it as release 0.7.0 does.
+func TestJumpAsReleased(t *testing.T) {
+	const want = 123456
+	dir := t.TempDir()
+	released := testrelease.Frozen(t, testrelease.WithTCP, JumpFile, encodeJump(want))
+	err := os.WriteFile(filepath.Join(dir, JumpFile), released, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := readJump(dir)
+	if err != nil || got != want {
+		t.Errorf("FROZEN: the jump is %d, want %d: %v", got, want, err)
 	}
 }
