@@ -13,9 +13,9 @@ const (
 	boundsLine = "evensong bounds 1\n"
 )
 
-// bounds names a record that was on disk. A log that ends before it has lost data. The writer notes the last record
-// of a new segment, and the last record at an orderly stop. So other records cost no second write. Numbers of records
-// never fall, so the note stays true while a release runs that does not update it.
+// bounds names a record that was on disk. A log that ends before it has lost data. The writer notes the record with
+// which it begins a segment, and the last record at an orderly stop. So other records cost no second write. Numbers of
+// records never fall, so the note stays true while a release runs that does not update it.
 //
 //	"evensong bounds 1\n" · daemon 8 · segment 8 · record 8 · marker 8 · checksum 4
 type bounds struct {

@@ -125,7 +125,7 @@ func TestEachDamage(t *testing.T) {
 // number and other entries, and the old one must not pass for it.
 func TestLostSegmentAfterFailedSync(t *testing.T) {
 	for _, entries := range [][]string{{"\x00failed", "\x00acknowledged"}, {"\x00of a later term"}} {
-		for _, later := range []string{"", "released", "close write", "restart write", "write restart write"} {
+		for _, later := range []string{"", "close write", "restart write", "write restart write"} {
 			d, s := &booted{disk: newDisk(nil)}, &state{epoch: 5}
 			l, _ := reopen(t, d)
 			s.grow(t, l)
@@ -135,9 +135,6 @@ func TestLostSegmentAfterFailedSync(t *testing.T) {
 				t.Fatal("the write did not fail")
 			}
 			s.log = append(s.log[:2], entries...)
-			if later == "released" { // releases up to 0.6.0 write no spacers
-				l.failed = false
-			}
 			must(t, l.Write(s.since(2)))
 			name := l.segments[len(l.segments)-1].name()
 			for step := range strings.FieldsSeq(later) {
@@ -180,11 +177,11 @@ func interruptedRetry(t *testing.T, r *rand.Rand, steps int) (*disk, *Log) {
 // TestPowerLossAfterRetry: a process ends before it syncs the name of a segment. The next one builds on that segment.
 func TestPowerLossAfterRetry(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	for steps := range 12 * 12 * 10 {
-		d, _ := interruptedRetry(t, r, steps%12)
+	for steps := range 18 * 24 * 10 {
+		d, _ := interruptedRetry(t, r, steps%18)
 		l, mem := reopen(t, d)
 		s := stateOf(mem)
-		s.log, d.left = append(s.log, "\x00next"), steps/12%12
+		s.log, d.left = append(s.log, "\x00next"), steps/18%24
 		err := l.Write(s.since(len(s.log) - 1))
 		d.restart(true)
 		l, mem = reopen(t, d)
@@ -196,7 +193,7 @@ func TestPowerLossAfterRetry(t *testing.T) {
 
 // TestDiscardAfterRetry: the bounds rely on numbers that never fall, also below those of a failed write.
 func TestDiscardAfterRetry(t *testing.T) {
-	for steps := range 12 {
+	for steps := range 18 {
 		d, l := interruptedRetry(t, rand.New(rand.NewPCG(1, 2)), steps)
 		reader, _ := reopen(t, d)
 		must(t, l.Discard())
@@ -215,6 +212,7 @@ func TestEachDamageAfterRestart(t *testing.T) {
 	s.grow(t, l)
 	name := l.segments[len(l.segments)-1].name()
 	b := d.now[name].now
+	d.put(segmentsFile, nil) // earlier releases have only the bounds
 	for health, b := range map[replica.Health][]byte{replica.Doubtful: b[:len(b)-1], replica.Damaged: nil} {
 		d.put(name, b)
 		if _, mem := reopen(t, d); mem.Health != health {
@@ -268,7 +266,7 @@ func repairs(t *testing.T, d *disk, old *state, base, steps int) bool {
 	d.left = steps
 	err := l.Write(s.whole(base))
 	enough := d.left >= 0
-	if enough && (len(d.now) != 2+2*min(base, 1) || l.Damage() != nil || l.Check(d.open) != nil) {
+	if enough && (len(d.now) != 3+2*min(base, 1) || l.Damage() != nil || l.Check(d.open) != nil) {
 		t.Fatalf("REPAIR: base %d: the files are %v", base, d.sorted())
 	}
 	d.restart(true)
@@ -415,13 +413,13 @@ func TestOwner(t *testing.T) {
 func TestDiscard(t *testing.T) {
 	good, old := history(t, false)
 	r := rand.New(rand.NewPCG(1, 2))
-	for steps := range 40 {
+	for steps := range 50 {
 		for range 20 {
 			d, s := good.clone(r), &state{epoch: old.epoch, log: slices.Clone(old.log)}
 			l, _ := reopen(t, d)
 			s.grow(t, l)
 			d.left = steps
-			if l.Discard() == nil && d.left >= 0 && len(d.now) != 1 {
+			if l.Discard() == nil && d.left >= 0 && !slices.Equal(d.sorted(), []string{boundsFile, segmentsFile}) {
 				t.Fatalf("the files are %v", d.sorted())
 			}
 			err := l.Write(s.whole(historyBase))

@@ -141,7 +141,7 @@ func TestFillerGoes(t *testing.T) {
 			b, err := dir.Read(name)
 			must(t, err)
 			size += len(b)
-			if name != boundsFile && !bytes.Contains(b[len(b)-10:], []byte("entry")) {
+			if name != boundsFile && name != segmentsFile && !bytes.Contains(b[len(b)-10:], []byte("entry")) {
 				filled++
 			}
 		}

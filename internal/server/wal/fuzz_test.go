@@ -79,6 +79,31 @@ func FuzzOtherFiles(f *testing.F) {
 	})
 }
 
+// FuzzSegments reads the list of segments, with a correct checksum too. A list can only make the log damaged, and a
+// whole change repairs that.
+func FuzzSegments(f *testing.F) {
+	good, s := history(f, true)
+	body, err := unseal(segmentsLine, good.now[segmentsFile].now)
+	must(f, err)
+	f.Add(body)
+	f.Add(body[1:])
+	f.Add(append(body[:len(body):len(body)], make([]byte, listedBytes)...))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		_, _ = parseSegments(b) // only a panic is wrong
+		d := good.clone(nil)
+		d.put(segmentsFile, seal(segmentsLine, b))
+		l, durable := reopen(t, d)
+		if durable.Health != replica.Damaged && !stateOf(durable).equal(s) {
+			t.Fatalf("got %v, want %v", stateOf(durable), s)
+		}
+		must(t, l.Write(s.whole(0)))
+		_, durable = reopen(t, d)
+		if durable.Health != replica.Sound || !stateOf(durable).equal(s) {
+			t.Fatalf("after the repair: health %v with %v", durable.Health, stateOf(durable))
+		}
+	})
+}
+
 // repair corrects the checksums of the header and of consecutive records.
 func repair(b []byte) []byte {
 	b = append([]byte(nil), b...)

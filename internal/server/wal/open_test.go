@@ -86,7 +86,7 @@ func TestChecksBesideWrites(t *testing.T) {
 	}
 	left, err := dir.Names()
 	left = slices.DeleteFunc(left, func(name string) bool { return name == bootFile })
-	if len(left) != 4 { // bounds, segment, snapshot and lineage
+	if len(left) != 5 { // bounds, list, segment, snapshot and lineage
 		t.Errorf("the directory has %v, %v", left, err)
 	}
 }

@@ -143,7 +143,7 @@ func (w *writer) update() {
 
 // change returns the next write. Sometimes a snapshot replaces old entries: it is written before, if the disk has these
 // entries, or together with the change.
-func (w *writer) change(l *Log) *replica.Change {
+func (w *writer) change(l anyLog) *replica.Change {
 	s, at := &w.now, 0
 	if s.committed > 0 {
 		at = 1 + w.r.IntN(int(s.committed))

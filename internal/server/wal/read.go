@@ -37,6 +37,9 @@ type record struct {
 func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 	r := reading{Log: &Log{dir: dir, id: daemon, next: 1, limit: segmentBytes, buf: bufio.NewWriterSize(nil, bufferBytes)}}
 	r.markers = random
+	if err := r.readSegments(); err != nil { // before the names, because a running daemon may add a segment
+		return nil, nil, err
+	}
 	files, err := list(dir)
 	if err != nil {
 		return nil, nil, err
@@ -130,6 +133,8 @@ type reading struct {
 	rest        []byte // of the segment that was read last, after its last good record and without filler
 
 	restEndsWithPage bool // see endsWithPage
+
+	listed []segment // the content of segmentsFile
 }
 
 // log reads the snapshot and all segments.
@@ -137,10 +142,12 @@ func (r *reading) log() error {
 	if err := r.begin(); err != nil {
 		return err
 	}
+	r.isListed = true
 	for i := range r.segments {
 		if err := r.segment(i); err != nil {
 			return err
 		}
+		r.isListed = r.followList(i) && r.isListed
 	}
 	return nil
 }

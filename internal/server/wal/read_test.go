@@ -43,7 +43,7 @@ func names(t testing.TB, dir Folder) []string {
 	}
 	slices.Sort(names)
 	return slices.DeleteFunc(names, func(s string) bool {
-		return s == boundsFile || s == bootFile || strings.HasPrefix(s, "lineage-")
+		return s == boundsFile || s == bootFile || s == segmentsFile || strings.HasPrefix(s, "lineage-")
 	})
 }
 
@@ -60,7 +60,10 @@ func TestDamage(t *testing.T) {
 		{"first record of the last file", func(t *testing.T, dir Folder) { cut(t, dir, 3, 200) }, "log-000000000000000a, byte 44: a record is damaged"},
 		{"end of a file before others", func(t *testing.T, dir Folder) { cut(t, dir, 1, 20) }, "log-0000000000000007, byte 0: records before this file are missing"},
 		{"header", func(t *testing.T, dir Folder) { flip(t, dir, 3, 20) }, "log-000000000000000a, byte 0: the header is damaged"},
-		{"missing file", func(t *testing.T, dir Folder) { dir.Remove(names(t, dir)[1]) }, "log-0000000000000007, byte 0: records before this file are missing"},
+		{"missing file", func(t *testing.T, dir Folder) { dir.Remove(names(t, dir)[1]) }, "log-0000000000000004 is missing"},
+		{"missing file without a list", func(t *testing.T, dir Folder) {
+			must(t, errors.Join(dir.Remove(segmentsFile), dir.Remove(names(t, dir)[1])))
+		}, "log-0000000000000007, byte 0: records before this file are missing"},
 		{"missing beginning", func(t *testing.T, dir Folder) { dir.Remove(names(t, dir)[0]) }, "log-0000000000000004, byte 44: entries before this record are missing"},
 		{"other daemon", func(t *testing.T, dir Folder) {
 			edit(t, dir, 3, func(b []byte) []byte { return append(appendHeader(nil, 8, 1, 10), b[headerBytes:]...) })

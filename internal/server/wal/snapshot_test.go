@@ -35,7 +35,7 @@ func TestUnusedSnapshots(t *testing.T) {
 		}
 		names, _ := d.Names()
 		names = slices.DeleteFunc(names, func(name string) bool {
-			needed := name == l.start.name() || name == l.start.lineageName() || name == boundsFile
+			needed := name == l.start.name() || name == l.start.lineageName() || name == boundsFile || name == segmentsFile
 			return needed || strings.HasPrefix(name, "log-") || strings.HasSuffix(name, unfinished)
 		})
 		if len(names) > 0 {
