@@ -67,6 +67,7 @@ type Detector struct {
 	audience      audience
 	lacksVoters   bool             // see SetLacksVoters
 	toldCondition packet.Condition // in the last packet to all
+	sentAt        time.Duration    // of that packet
 
 	// The results of Update.
 	timers  Timers
@@ -183,6 +184,7 @@ func (d *Detector) Describe(j *packet.Join, slots []int, bitsOf func(peers.Set) 
 // have announced; zero means none. If they differ, call Update.
 func (d *Detector) ObserveSent(now time.Duration) (before, level uint8) {
 	d.toldCondition = d.Condition(now)
+	d.sentAt = now
 	d.noteStretchTold()
 	return d.health.Announced(), d.health.Level()
 }

@@ -341,6 +341,7 @@ func TestAllowanceForNeededVoter(t *testing.T) {
 	starved := f.rows[1]
 	f.table.SetDataVoters(f.table.NamesOf(f.table.Members), false)
 	for range 3 {
+		f.ObserveSent(f.now)
 		f.now += trip
 		f.takeSample(f.now, starved, trip, false)
 	}

@@ -31,6 +31,7 @@ type delay struct {
 	health.Delay
 	stamp    packet.Stamp  // of its last packet
 	stampAt  time.Duration // when that arrived; zero: it has sent no stamp
+	jumpAt   time.Duration // when the last sample arrived that was far above the estimate
 	report   delayReport
 	asksWide bool // it announces WideTokenTimeout for the sake of its groups (sites.go)
 	isNoted  bool // the log says that it is late
@@ -116,12 +117,22 @@ func (d *Detector) ObserveTiming(now time.Duration, r *peers.Row, t *packet.Timi
 }
 
 // takeSample records a round trip to r. The waits of a starved minority lengthen no timer (LIVE-13).
+//
+// A peer echoes one stamp until it gets the next, so one delayed packet can lengthen many samples. Of the samples far
+// above the estimate, only one counts until this daemon has sent a new stamp (LIVE-1).
 func (d *Detector) takeSample(now time.Duration, r *peers.Row, sample time.Duration, mayHaveWaited bool) {
-	trip := d.delays.Of(r).Trip()
+	path := d.delays.Of(r)
+	trip := path.Trip()
 	if mayHaveWaited && d.endsAtStarvedMinority(r) && trip.Known() {
 		sample = min(sample, trip.Present())
 	}
-	d.delays.Of(r).Note(now, sample, mayHaveWaited, d.limitsFor(now, r))
+	if trip.Known() && sample > trip.Present()+d.limits.Headroom/2 {
+		if path.jumpAt > d.sentAt {
+			return
+		}
+		path.jumpAt = now
+	}
+	path.Note(now, sample, mayHaveWaited, d.limitsFor(now, r))
 }
 
 // endsAtStarvedMinority reports whether either end of the path to r is starved beside a sound majority.

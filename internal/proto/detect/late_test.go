@@ -56,3 +56,23 @@ func TestSlowEndsMatchPairs(t *testing.T) {
 		}
 	}
 }
+
+// A peer that misses the probes of this daemon sends its own more often, and each of them echoes the same old stamp.
+func TestOneDelayedStampIsOneSample(t *testing.T) {
+	f := newFixture(3, ms)
+	peer := f.rows[1]
+	f.paths[1].trip = 337 * ms
+	for range 8 {
+		f.now += probeInterval / 8
+		f.receive(peer)
+	}
+	f.Update(f.now)
+	if trip := f.RoundTrip(peer.ID).Present(); f.IsLate(peer) || trip != ms {
+		t.Fatalf("LIVE-1: after one delayed probe, the round trip is %v, and late is %v", trip, f.IsLate(peer))
+	}
+	f.ObserveSent(f.now)
+	f.pass(2 * probeInterval)
+	if !f.IsLate(peer) {
+		t.Error("the peer is not late after three delayed probes")
+	}
+}

@@ -67,6 +67,7 @@ func TestFailureBlamesSlowMember(t *testing.T) {
 	for i := range time.Duration(vetoAfter) {
 		at := d.local() + (i+1)*time.Second
 		timing := packet.Timing{Echoes: []packet.Echo{{Stamp: packet.StampOf(at - 50*time.Millisecond)}}}
+		m.detector.ObserveSent(at - 50*time.Millisecond)
 		m.detector.ObserveTiming(at, slow, &timing, new(peers.NewSlotMap([]int{0})))
 		m.countFailure(d.local(), m.table.Members, prompt, &Effects{})
 	}
