@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,6 +34,7 @@ type ledger struct {
 	puts      []put
 	token     uint64 // the highest fencing token of an acknowledged put
 	followers []*follower
+	agreed    map[string]uint64 // the keys of all daemons at the end; nil: they do not agree
 }
 
 type put struct {
@@ -153,7 +155,7 @@ const (
 	lostDropped = "lost updates among the dropped ones"
 )
 
-// judge checks DATA-5 and DATA-6 in a cluster that has settled.
+// judge checks DATA-5 in a cluster that has settled.
 func (d *damage) judge() {
 	w := d.w
 	if d.count == 0 {
@@ -161,12 +163,8 @@ func (d *damage) judge() {
 	}
 	w.stats.Steps[damaged]++
 	d.recover()
-	w.runUntil(w.now + 8*w.ring.TokenTimeout) // daemons may lag in applying updates
-	// The daemons also make updates of their own. Their states are comparable only between two of those.
-	for end := w.now + 4*w.ring.TokenTimeout; w.now < end && w.failure == nil && !isComplete(w.hosts...); {
-		w.runUntil(w.now + w.ring.TokenTimeout/10)
-	}
-	var keys map[string]uint64
+	w.runUntil(w.now + 8*w.ring.TokenTimeout) // the followers must get the data, too
+	w.awaitAppliers()
 	for _, h := range w.hosts {
 		s := h.node.(keeper).DataStatus()
 		if !s.Commits {
@@ -178,12 +176,52 @@ func (d *damage) judge() {
 				h.applier.State().Index(), w.hosts[0].applier.State().Index())
 			return
 		}
-		keys = keysOf(h.applier.State())
 	}
+	d.agreed = keysOf(w.hosts[0].applier.State())
 	for _, f := range d.followers {
-		if f.c.state == clientOpen && !maps.Equal(f.keys, keys) {
-			w.complain("DATA-5", "%s has %d keys, which are not the %d of the daemons", f.c.user, len(f.keys), len(keys))
+		if f.c.state == clientOpen && !maps.Equal(f.keys, d.agreed) {
+			w.complain("DATA-5", "%s has %d keys, which are not the %d of the daemons", f.c.user, len(f.keys), len(d.agreed))
 		}
+	}
+}
+
+// awaitAppliers runs until all daemons have applied all updates. They also make updates of their own, so their states
+// are comparable only between two of those. It gives up early if the slowest applier stands still, unless a replica
+// holds a log that does not commit yet, because a new epoch first waits for the read leases of the old one.
+func (w *World) awaitAppliers() {
+	patience := 4 * w.ring.TokenTimeout // one step of an applier takes at most two token timeouts
+	isHolding := func(h *host) bool { return h.node != nil && replicaOf(h).State() == replica.StateHolding }
+	applied, movedAt := leastApplied(w.hosts), w.now
+	for end := w.now + healTime; w.now < min(end, movedAt+patience) && w.failure == nil && !isComplete(w.hosts...); {
+		w.runUntil(w.now + w.ring.TokenTimeout/10)
+		least := leastApplied(w.hosts)
+		if least != applied || slices.ContainsFunc(w.hosts, isHolding) {
+			applied, movedAt = least, w.now
+		}
+	}
+}
+
+// leastApplied returns how many entries the slowest daemon has applied.
+func leastApplied(hosts []*host) update.Position {
+	least := update.Position(math.MaxUint64)
+	for _, h := range hosts {
+		if h.node == nil || h.applier.State() == nil {
+			return 0
+		}
+		least = min(least, h.applier.State().Index())
+	}
+	return least
+}
+
+// judgeLosses checks DATA-6. It also runs if the cluster has not settled or agreed, so that this hides no lost update.
+func (d *damage) judgeLosses() {
+	w := d.w
+	if d.count == 0 {
+		return
+	}
+	keys := d.agreed
+	if keys == nil {
+		keys = keysAnywhere(w.hosts)
 	}
 	for n, p := range d.puts {
 		switch key := keyOf(n); {
@@ -258,16 +296,34 @@ func keysOf(s *data.State) map[string]uint64 {
 	return keys
 }
 
+// keysAnywhere returns the keys that at least one host has, in its state or in the log on its disk.
+func keysAnywhere(hosts []*host) map[string]uint64 {
+	keys := map[string]uint64{}
+	for _, h := range hosts {
+		maps.Copy(keys, h.data.files.keys())
+		if h.node != nil && h.applier.State() != nil {
+			maps.Copy(keys, keysOf(h.applier.State()))
+		}
+	}
+	return keys
+}
+
+// keys returns the keys that the log in the files has. A damaged log has none.
+func (f folder) keys() map[string]uint64 {
+	stored, err := wal.Read(f)
+	if err != nil || stored == nil {
+		return nil
+	}
+	s, err := replica.Replay(stored)
+	if err != nil {
+		return nil
+	}
+	return keysOf(s)
+}
+
 // hasKept reports whether a copy of replaced data has a key.
 func (d *dataDisk) hasKept(key string) bool {
-	return slices.ContainsFunc(d.copies, func(files folder) bool {
-		mem, err := wal.Read(files)
-		if err != nil || mem == nil {
-			return false
-		}
-		s, err := replica.Replay(mem)
-		return err == nil && keysOf(s)[key] != 0
-	})
+	return slices.ContainsFunc(d.copies, func(files folder) bool { return files.keys()[key] != 0 })
 }
 
 // hasDropped reports whether a dropped update has a key.

@@ -289,19 +289,3 @@ func (r *lifecycleRun) grow() {
 
 // agree requires that the members form a ring of their own, accept updates, and have all acknowledged keys.
 func (r *lifecycleRun) agree(rule string) bool { return r.have(rule, r.members, &r.keys) }
-
-// have requires that some daemons form a ring of their own, accept updates, and have some keys.
-func (r *lifecycleRun) have(rule string, hosts []*host, keys *[]string) bool {
-	if !r.await(rule, "the members do not agree on their data", healTime, func() bool { return isComplete(hosts...) }) {
-		return false
-	}
-	for _, h := range hosts {
-		has := keysOf(h.applier.State())
-		i := slices.IndexFunc(*keys, func(key string) bool { return has[key] == 0 })
-		if i >= 0 {
-			r.w.complain(rule, "%s lacks the acknowledged %s", h.name, (*keys)[i])
-			return false
-		}
-	}
-	return true
-}

@@ -166,7 +166,7 @@ func isComplete(hosts ...*host) bool {
 // heals requires that all daemons accept updates, and have the same data with all acknowledged keys.
 func (r *recoveryRun) heals(rule string) bool {
 	w := r.w
-	if !r.await(rule, "the daemons do not agree on their data", healTime, func() bool { return isComplete(w.hosts...) }) {
+	if !r.have(rule, w.hosts, &r.keys) {
 		return false
 	}
 	for _, h := range w.hosts {
@@ -175,14 +175,25 @@ func (r *recoveryRun) heals(rule string) bool {
 			w.complain(rule, "%s and %s go on with different data", h.name, first.name)
 			return false
 		}
-		has := keysOf(h.applier.State())
-		i := slices.IndexFunc(r.keys, func(key string) bool { return has[key] == 0 })
-		if i >= 0 {
-			w.complain(rule, "%s lacks the acknowledged %s", h.name, r.keys[i])
-			return false
-		}
 	}
 	return true
+}
+
+// have requires that some daemons form a ring of their own, accept updates, and have some keys. If they do not agree,
+// it still reports a key that all of them have lost.
+func (r *recoveryRun) have(rule string, hosts []*host, keys *[]string) bool {
+	lacks := func(who string, has map[string]uint64) bool {
+		i := slices.IndexFunc(*keys, func(key string) bool { return has[key] == 0 })
+		if i >= 0 {
+			r.w.complain(rule, "%s lacks the acknowledged %s", who, (*keys)[i])
+		}
+		return i >= 0
+	}
+	if !r.await(rule, "the daemons do not agree on their data", healTime, func() bool { return isComplete(hosts...) }) {
+		lacks("each daemon", keysAnywhere(hosts))
+		return false
+	}
+	return !slices.ContainsFunc(hosts, func(h *host) bool { return lacks(h.name, keysOf(h.applier.State())) })
 }
 
 // mayRecover reports whether DATA-18 and DATA-19 hold. They need a feature at each daemon.

@@ -132,6 +132,9 @@ func (w *World) play(p *Profile, end time.Duration) {
 	if w.failure == nil {
 		w.guard(w.settle)
 	}
+	if w.failure == nil && w.damage != nil {
+		w.guard(w.damage.judgeLosses)
+	}
 	if w.failure == nil && len(w.live) == 0 && p.store {
 		w.guard(w.store.finish)
 	}
