@@ -32,9 +32,17 @@ var releasedProfiles = map[string][]string{
 	testrelease.WithTCP:   {"mixed", "restart", "disk", "recovery", "delay", "segments"},
 }
 
+// releasedSeeds has the schedules with a release that failed once. Each program has only one release, so a further
+// release does not change their histories.
+var releasedSeeds = []struct{ commit, profile, seed string }{
+	{testrelease.WithUsers, "recovery", "72001317"}, // a client read its acceptance after its daemon had restarted
+	{testrelease.WithSlots, "recovery", "72000203"}, // the judge read a state before the release had applied its queue
+	{testrelease.WithSites, "disk", "72000317"},     // the judge denied the release its mark of a kill
+}
+
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the
 // history of the repository. EVENSONG_RELEASED is the number of schedules of each profile, or a range of seeds such
-// as 17-17.
+// as 17-17. It also replays releasedSeeds.
 func TestReleasedDaemons(t *testing.T) {
 	seeds := os.Getenv("EVENSONG_RELEASED")
 	if seeds == "" {
@@ -43,6 +51,17 @@ func TestReleasedDaemons(t *testing.T) {
 	testrelease.Run(t, slices.Sorted(maps.Keys(releasedProfiles)), func(t *testing.T, commit string) {
 		testrelease.Mix(t, commit)
 		program := testrelease.Build(t, "-overlay", overlayOf(t, commit), "./internal/sim/releaseddriver")
+		for _, kept := range releasedSeeds {
+			if kept.commit != commit {
+				continue
+			}
+			t.Run("kept-"+kept.seed, func(t *testing.T) {
+				out, err := exec.Command(program, kept.profile, kept.seed+"-"+kept.seed).CombinedOutput()
+				if err != nil {
+					t.Errorf("%s: %v\n%.4000s", kept.profile, err, out)
+				}
+			})
+		}
 		var mu sync.Mutex
 		proofs := map[string]int{}
 		profilesRun := 0
