@@ -11,6 +11,7 @@ import (
 // Members can bring the data of several clusters. One continues if it has a quorum, and may replace all others
 // (DATA-19). If none does, used data with a quorum of several voters still continues beside data that has only ever had
 // one voter. That data is quarantined: it blocks no other data, does not continue, and is not replaced.
+// docs/protocol/choice.md explains each case.
 
 // ClockMargin is by how much an update must precede a recovery, in microseconds. It covers errors of the clocks.
 const ClockMargin = 2_000_000
