@@ -28,7 +28,7 @@ func TestSnapshotsWithRelease(t *testing.T) {
 		daemons, addresses := interop.Cluster(t, 1)
 		story(&oddCluster{t, daemons[0], addresses[0], released, today})
 	}
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
+	testrelease.RunAtOnce(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
 		for name, story := range storiesOf(commit) {
 			t.Run(name, func(t *testing.T) { run(t, commit, story) })
 		}
