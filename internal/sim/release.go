@@ -39,7 +39,7 @@ func (w *World) offer(h *host) evs.Features {
 			offer &^= evs.FeatureDirect
 		}
 		if offer == evs.Level0 && random>>27&3 != 0 {
-			return evs.NewFeatures(offer.Flags(), [...]uint8{1, 1, 2, 3}[random>>25&3])
+			return evs.NewFeatures(offer.Flags(), [...]uint8{1, 1, 1, 1, 2, 2, 3, 4}[random>>24&7])
 		}
 		return offer
 	}

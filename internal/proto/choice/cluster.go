@@ -15,7 +15,8 @@ import (
 // A voter counts for both, because a configuration can end when only some replicas have the new epoch.
 
 // byCluster groups the logs, from the newest cluster to the oldest. In each, the newest log is first. It completes the
-// cluster IDs, because a replica without its lineage knows only its epoch.
+// cluster IDs, because a replica without its lineage knows only its epoch. It also settles the addition of a third
+// voter, because one log may know more about it than another.
 func (ms members) byCluster() (groups []members) {
 	logs := ms.where(hasLog)
 	ids := map[update.Epoch]update.Epoch{}
@@ -24,6 +25,11 @@ func (ms members) byCluster() (groups []members) {
 	}
 	for _, r := range logs {
 		r.Lineage.Family = ids[r.Epoch]
+	}
+	for _, r := range logs {
+		if r.AwaitsThirdVoter() && logs.any(r.isSettledBy) {
+			r.Previous = quorum.List{}
+		}
 	}
 	slices.SortStableFunc(logs, func(a, b *Report) int {
 		longerLineage := cmp.Compare(a.Lineage.From, b.Lineage.From)
@@ -36,6 +42,16 @@ func (ms members) byCluster() (groups []members) {
 		groups[len(groups)-1] = append(groups[len(groups)-1], r)
 	}
 	return groups
+}
+
+// isSettledBy reports whether another member shows that the third voter in r counts. That member knows that the
+// addition has committed, or it has the addition and reports no need to wait.
+func (r *Report) isSettledBy(o *Report) bool {
+	if o.ClusterID() != r.ClusterID() || o.Conflicts(r) {
+		return false
+	}
+	hasAddition := o.List.Since == r.List.Since && o.Shared(r) >= r.List.Since
+	return o.Committed >= r.List.Since || (hasAddition && !o.AwaitsThirdVoter())
 }
 
 // bestLog returns the newest log of a cluster if it has a quorum, or nil. It skips a log only if that log lacks
@@ -64,6 +80,8 @@ func (r *Report) isOutdatedAmong(logs members) bool {
 // A doubtful voter may have lost an update that only absent voters have. So it counts only if no voter is absent.
 // That includes a voter whose removal may not have committed. If both remaining voters have the removal in the same
 // term as r, no later term can lack it.
+//
+// Until the addition of a third voter has committed, the quorum must consist of the other two.
 func (r *Report) hasQuorum(logs members, rs rules) bool {
 	logOf := func(v quorum.Voter) *Report {
 		return logs.find(func(o *Report) bool { return o.Health != Damaged && v.Is(o.voter()) })
@@ -73,7 +91,11 @@ func (r *Report) hasQuorum(logs members, rs rules) bool {
 		o := logOf(v)
 		return o != nil && o.LastTerm == r.LastTerm && o.Length >= r.List.Since
 	}
-	return r.List.Majority(func(v quorum.Voter) bool {
+	deciders := r.List
+	if r.AwaitsThirdVoter() {
+		deciders = r.Previous
+	}
+	return deciders.Majority(func(v quorum.Voter) bool {
 		o := logOf(v)
 		if o == nil {
 			return false

@@ -28,7 +28,7 @@ type Report struct {
 	Lineage   lineage.Lineage // the recent terms of the log
 
 	List       quorum.List     // the newest voters in the log, or the configured ones without a log
-	Previous   quorum.List     // the voters before an uncommitted change to two voters
+	Previous   quorum.List     // the voters before an uncommitted change to two voters, or from two to three
 	LastChange update.Position // follows the last committed change of the voters
 
 	Blank       bool            // a new bootstrap would lose nothing
@@ -76,6 +76,9 @@ func (r *Report) ClusterID() update.Epoch { return cmp.Or(r.Lineage.Family, r.Ep
 
 // EpochAfter is the least epoch that may follow this log. Fencing tokens come from the epoch plus a position.
 func (r *Report) EpochAfter() update.Epoch { return update.Epoch(r.Epoch.Plus(uint64(r.Length)) + 1) }
+
+// AwaitsThirdVoter reports whether the log adds a third voter, which counts only after both others have written that.
+func (r *Report) AwaitsThirdVoter() bool { return r.List.AddsThird(r.Previous) }
 
 func (r *Report) voter() quorum.Voter { return quorum.Voter{Name: r.Name, ID: r.ID} }
 

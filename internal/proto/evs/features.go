@@ -76,12 +76,14 @@ const (
 	Level1 = Level0 | 1<<flagBits
 	// Level2 has the changes of release 0.6.0.
 	Level2 = Level1 | 2<<flagBits
-	// Level3 has the changes of release 0.7.0. It is frozen, so later changes and rules 6 need level 4.
+	// Level3 has the changes of release 0.7.0.
 	Level3 = Level2 | 4<<flagBits
+	// Level4 has the changes of release 0.8.0.
+	Level4 = Level3 | 8<<flagBits
 )
 
 // AllFeatures are the features that a daemon of this version offers.
-const AllFeatures = Level3
+const AllFeatures = Level4
 
 // The bits of a set: first the flags, then the levels.
 const (
@@ -127,6 +129,7 @@ var features = [...]struct{ name, text string }{
 	flagBits: {text: "the data of a single voter never stops a quorum of several, and members can join a cluster"},
 	{text: "a state directory from before a change of the voters never replaces the cluster's data"},
 	{text: "daemons compare logs that diverged more than 128 membership changes ago"},
+	{text: "a third voter counts only after both other voters have written its addition"},
 }
 
 // Has reports whether all features of g are in f.

@@ -43,7 +43,7 @@ func (m *Machine) WhyWaiting() advice.Text {
 			"to resume updates")
 	}
 	if m.replica.Blocked() {
-		return advice.Plain(m.replica.WhyBlocked())
+		return m.replica.WhyBlocked()
 	}
 	switch m.replica.State() {
 	case replica.StateStarted:

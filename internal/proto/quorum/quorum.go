@@ -65,6 +65,9 @@ func (l List) Count() (n int) {
 	return n
 }
 
+// AddsThird reports whether this list has three voters that count, and the previous one has two.
+func (l List) AddsThird(previous List) bool { return l.Count() == 3 && previous.Count() == 2 }
+
 // Names returns the names of the voters, and of the vacant seats.
 func (l List) Names() (names []string) {
 	for _, v := range l.Voters {

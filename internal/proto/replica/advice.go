@@ -161,16 +161,35 @@ func loneText(lone, absent []string) advice.Text {
 		"them; the others keep theirs for an import. %s", names, choices)
 }
 
+const repairDisk = "repair the disk, or free space if it is full"
+
 // WhyBlocked names the voters that cannot write to disk.
-func (m *Machine) WhyBlocked() string {
-	var list []string
-	for _, v := range m.VoterStates() {
-		if v.Disk != "" {
-			list = append(list, "the disk of "+v.Name+" "+v.Disk)
+func (m *Machine) WhyBlocked() advice.Text {
+	list := m.voters()
+	if m.state == StateCopying {
+		list = m.best.List
+	}
+	text := advice.Textf("too few voters can write updates: %s; %s", m.diskFaults(list), repairDisk)
+	if !m.awaitsThirdVoter() {
+		return text
+	}
+	both := m.previous()
+	failing := slices.DeleteFunc(both.Counting(), func(name string) bool { return m.canWrite(Voter{Name: name}) })
+	return advice.Textf("%s. The third voter counts only after %s have written its addition. If the disk is lost, "+
+		"stop %s, and choose a copy: %s",
+		text, strings.Join(both.Counting(), " and "), strings.Join(failing, " and "), advice.Recover)
+}
+
+// diskFaults words the disk errors of the daemons in a list.
+func (m *Machine) diskFaults(list List) string {
+	var faults []string
+	for _, name := range list.Names() {
+		fault := m.diskErrorOf(name)
+		if fault != NoDiskError {
+			faults = append(faults, "the disk of "+name+" "+diskErrorTexts[fault])
 		}
 	}
-	return "too few voters can write updates: " + strings.Join(list, ", ") +
-		"; repair the disk, or free space if it is full"
+	return strings.Join(faults, ", ")
 }
 
 // distrustText names the voters that do not count because of their disks or logs, and says what to do.

@@ -154,8 +154,8 @@ func (m *Machine) committedAnywhere() update.Position {
 		return m.Delivered()
 	}
 	// Each list of voters has committed only entries before the next list.
-	most, end := m.committed, m.Delivered()
-	for _, list := range slices.Backward(m.lists) {
+	most, end := max(m.committed, min(m.quorumReaches(possible), m.Delivered())), m.voters().Since-1
+	for _, list := range slices.Backward(m.lists[:len(m.lists)-1]) {
 		most, end = max(most, min(m.majorityOf(list, possible), end)), list.Since-1
 	}
 	return most

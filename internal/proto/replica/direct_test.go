@@ -258,14 +258,14 @@ func TestReadDuringRemoval(t *testing.T) {
 		r.write(a)
 		r.tell(b, a, r.write(b))
 		want := a.Committed()
+		var fx Effects
+		if err := a.RemoveVoter("b", &fx); err != nil { // before a knows of the disks, or it would refuse
+			t.Fatal(err)
+		}
 		for _, name := range full {
 			var fx Effects
 			r.all[name-'a'].HandleDiskError(DiskFull, &fx)
 			r.order(r.all[name-'a'], &fx)
-		}
-		var fx Effects
-		if err := a.RemoveVoter("b", &fx); err != nil {
-			t.Fatal(err)
 		}
 		r.order(a, &fx)
 		if got := r.orderedIndex(c); got < want {

@@ -99,7 +99,7 @@ func (m *Machine) diskErrorOf(name string) DiskError {
 // disks do not count: clients send all open updates again after each interruption. Nor does any disk count while the
 // members cannot choose a log, because its repair would not end that wait.
 func (m *Machine) Blocked() bool {
-	return len(m.failingDisks) > 0 && m.state != StateWaiting && !m.voters().Majority(m.canWrite)
+	return len(m.failingDisks) > 0 && m.state != StateWaiting && !m.deciders().Majority(m.canWrite)
 }
 
 func (m *Machine) canWrite(v Voter) bool {

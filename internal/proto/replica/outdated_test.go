@@ -26,7 +26,7 @@ func newOldDirectoryWorld(seed uint64, verbose bool) *world {
 	return newWorldWith(seed, verbose, func(w *world) {
 		w.forks = &forks{longest: map[evs.RingID][]string{}}
 		w.level1, w.level2 = true, true
-		w.level3 = true
+		w.level3, w.level4 = true, seed%4 < 2
 		w.older, w.released = 0, 0
 		w.ordered = 0
 		w.named, w.leased = false, false

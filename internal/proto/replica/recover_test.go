@@ -28,6 +28,8 @@ type ringOf struct {
 	level1 bool // they offer all of evs.Level1
 	newest bool // they offer all features
 
+	features evs.Features // takes the place of all these, unless it is zero
+
 	clock   func() uint64            // the wall clock of a replica; nil: it follows the configurations
 	clockOf func(name string) uint64 // takes the place of clock
 }
@@ -60,6 +62,9 @@ func (r *ringOf) form(all ...*Machine) {
 		}
 		if r.level1 {
 			conf.Features = evs.Level1
+		}
+		if r.features != 0 {
+			conf.Features = r.features
 		}
 		clock := 1000 * r.n
 		if r.clock != nil {

@@ -89,7 +89,7 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("the voters or the epoch come from an entry after the log's end at %d", m.log.length)
 	case adopted && (m.lastTerm != m.ring || m.health != Sound || m.Download.waiting.length > 0):
 		return fmt.Errorf("the replica is %v in %v, but has not adopted its log", m.state, m.ring)
-	case m.state == StateStarted && !m.voters().Majority(m.holders.has):
+	case m.state == StateStarted && !m.deciders().Majority(m.holders.has):
 		return fmt.Errorf("updates commit in %v, where no majority holds the log", m.ring)
 	case adopted && (m.aside || m.abstains):
 		return fmt.Errorf("the replica is %v in %v, although it abstains", m.state, m.ring)

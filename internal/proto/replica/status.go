@@ -94,7 +94,7 @@ func (m *Machine) Needed() bool {
 		return isOtherMember && lacksVote && !m.isAbstaining(v.Name)
 	}
 	staysVoting := func(v Voter) bool { return v.Name != m.cfg.Me && m.holders.has(v) && !m.isAboutToVacate(v) }
-	return slices.ContainsFunc(l.Voters, copies) && !l.Majority(staysVoting)
+	return (slices.ContainsFunc(l.Voters, copies) || m.awaitsThirdVoter()) && !m.deciders().Majority(staysVoting)
 }
 
 // Complete reports whether updates commit, and this replica has stored the whole log. A voter must also have its seat.

@@ -81,7 +81,7 @@ func (m *Machine) ownReport() *choice.Report {
 	return &choice.Report{
 		ID: m.reportedID(), Configured: m.daemonCount(), HasLog: m.votes, Epoch: m.epoch, LastTerm: m.lastTerm,
 		Length: m.log.length, List: m.voters(), Health: m.reportedHealth(), Blank: m.health == Sound && m.isBlank(),
-		Committed: m.committed, Lineage: m.lineage, Previous: m.previous(), LastChange: m.lastChange(),
+		Committed: m.committed, Lineage: m.lineage, Previous: m.reportedPrevious(), LastChange: m.lastChange(),
 	}
 }
 
@@ -160,7 +160,7 @@ func (m *Machine) start() {
 	if !m.state.isInTerm() {
 		return
 	}
-	if m.voters().Majority(m.holders.has) && m.now >= m.wait.commitAfter {
+	if m.deciders().Majority(m.holders.has) && m.now >= m.wait.commitAfter {
 		m.transition(StateStarted)
 	} else {
 		m.transition(StateHolding)

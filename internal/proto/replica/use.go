@@ -56,7 +56,7 @@ func (m *Machine) advanceUse(now time.Duration) {
 func (m *Machine) isStale(mark *Mark) bool {
 	hasCommittedLate := mark.usedAt != 0 && m.use.at > mark.usedAt+choice.ClockMargin/2
 	hasNewRecord := m.resisted != mark.resisted || m.aside != mark.aside
-	return hasCommittedLate || hasNewRecord || min(m.use.due, m.committed) > mark.committed
+	return hasCommittedLate || hasNewRecord || m.hasSettledThirdVoter(mark) || min(m.use.due, m.committed) > mark.committed
 }
 
 // IsUsed reports whether the log may have an update of a user, as of the last HandleClock.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -30,13 +31,19 @@ func (m *Machine) voters() List {
 	return m.lists[len(m.lists)-1]
 }
 
-// previous returns the previous list while a change to two voters is not committed; otherwise an empty list. A majority
-// of the previous list may have gone on without this change, and only one of the two voters need be part of it.
+// previous returns the previous list while it matters for an uncommitted change; otherwise an empty list.
+//
+// After a change to two voters, a quorum of the previous list may have continued without this change, and only one of
+// the two voters need be part of it. For a change from two voters to three, see third.go.
 func (m *Machine) previous() List {
-	if len(m.lists) < 2 || m.Agreed() || m.voters().Count() != 2 {
+	if len(m.lists) < 2 || m.Agreed() {
 		return List{}
 	}
-	return m.lists[len(m.lists)-2]
+	now, before := m.voters(), m.lists[len(m.lists)-2]
+	if now.Count() == 2 || m.addsThirdVoter(now, before) {
+		return before
+	}
+	return List{}
 }
 
 // lastChange returns the position after the last committed change of the voters; zero: there is none. An entry that
@@ -62,7 +69,7 @@ func (m *Machine) configured() (l List) {
 
 // majorityHolds is the position up to which a majority of the voters has the log.
 func (m *Machine) majorityHolds() update.Position {
-	return m.majorityOf(m.voters(), func(h holder) update.Position { return h.through })
+	return m.quorumReaches(func(h holder) update.Position { return h.through })
 }
 
 // majorityOf returns the highest position that a majority of a list has reached.
@@ -99,6 +106,8 @@ var (
 	ErrVotes      = errors.New("this daemon is already a voter; it votes as soon as it has copied the data")
 	ErrAbstains   = errors.New("this daemon does not take the cluster's data; its status says why")
 	ErrNoVoter    = errors.New("this daemon is not one of the voters")
+
+	ErrCannotWrite = errors.New("the voters cannot change")
 )
 
 // AddVoter proposes to add a daemon to the voters.
@@ -149,12 +158,18 @@ func (m *Machine) propose(voters []Voter, fx *Effects) error {
 	switch {
 	case m.state != StateStarted:
 		return ErrNotStarted
+	case now.Since > m.committed && m.Blocked():
+		return advice.Errorf("%w, because their last change has not committed; %s", ErrCannotWrite, m.WhyBlocked())
 	case now.Since > m.committed:
 		return ErrChanging
 	case len(voters) > MaxVoters || next.Count() == 0:
 		return ErrVoters
 	case !next.Majority(m.holders.has):
 		return ErrNoMajority
+	case !next.Majority(m.canWrite) || (m.addsThirdVoter(next, now) && !now.Majority(m.canWrite)):
+		// The change would not commit, and would block all further ones.
+		return advice.Errorf("%w while %s; %s. To replace a voter whose disk is lost, first remove it: %s DAEMON",
+			ErrCannotWrite, m.diskFaults(next), repairDisk, advice.RemoveVoter)
 	}
 	b := next.Append([]byte{Op, byte(kindList)})
 	fx.send(evs.Safe, appendRing(b, m.ring))

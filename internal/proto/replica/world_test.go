@@ -84,6 +84,7 @@ type world struct {
 	level1    bool   // rings without an older daemon have evs.Level1, and each run has an ID
 	level2    bool   // these rings also have evs.Level2
 	level3    bool   // and evs.Level3
+	level4    bool   // and evs.Level4
 	pausedRun uint64 // the next daemon continues this run; zero: it begins a new one
 	listed    int    // daemons of the file; zero: there is no file
 	durable   []bool
@@ -437,7 +438,7 @@ func (w *world) step(d int) bool {
 			conf.Features |= evs.FeatureDataRecovery
 		}
 		if w.level1 && e.c.members&(w.older|w.released|w.ordered) == 0 {
-			conf.Features = evs.NewFeatures(evs.Level0.Flags(), 1+flag(w.level2)+flag(w.level3))
+			conf.Features = evs.NewFeatures(evs.Level0.Flags(), 1+flag(w.level2)+flag(w.level3)+flag(w.level3 && w.level4))
 		}
 		m.HandleConfiguration(w.clock(d), conf, w.confs<<16, &fx) // fewer updates than microseconds: see data.New
 	case e.hole:
@@ -944,6 +945,9 @@ func (w *world) heal() {
 			}
 		}
 	}
+	if w.lacksWitness(set, &best, voting) {
+		return // only an operator may continue without the voter that must write the addition
+	}
 	if w.isContested(set, &best) {
 		return // only an operator may give up one of the two
 	}
@@ -1046,13 +1050,14 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestModelLevel1 plays the schedules with levels 1 to 3. In half of them, two processes of a name take turns, also
+// TestModelLevel1 plays the schedules with levels 1 to 4. In half of them, two processes of a name take turns, also
 // without state directories.
 func TestModelLevel1(t *testing.T) {
 	play := func(seed uint64, verbose bool) *world {
 		return newWorldWith(seed, verbose, func(w *world) {
 			w.level1, w.level2 = true, seed%4 < 2
 			w.level3 = w.level2 && seed%16 >= 4
+			w.level4 = seed%16 >= 8
 			if seed%2 == 0 {
 				w.named = true
 				w.older = 0
