@@ -2,28 +2,29 @@
 
 /* Which log continues: steps 2 and 3 of docs/protocol/choice.md, for the logs of one cluster. */
 
-#define N 3 /* daemons */
-#define NONE N
+#define NONE N /* N is the number of daemons, from three to five */
 #define each(x) for (x : 0 .. N - 1)
 #define max(a, b) ((a) > (b) -> (a) : (b))
 
-/* A set has one bit for each daemon, or for each ID. A daemon's ID is its index, or N after its directory is wiped. */
+/* A set has one bit for each daemon, or for each ID. A daemon's ID is its index, and each wiped directory gets a new one. */
 #define only(x) (1 << (x))
 #define has(set, x) (((set) >> (x)) & 1)
-#define size(set) (has(set, 0) + has(set, 1) + has(set, 2) + has(set, 3))
+#define IDS (N + 2)
+#define size(set) (has(set, 0) + has(set, 1) + has(set, 2) + has(set, 3) + has(set, 4) + has(set, 5) + has(set, 6))
 #define includes(set, part) (((set) & (part)) == (part))
 #define isQuorum(set, voters) (2 * size((set) & (voters)) > size(voters))
 
-/* A log is an integer with up to six entries of five bits, which follow the bootstrap. An entry is a set of voters,
- * an update, or the start of a term. Logs are compared by their prefixes, so equal updates of two terms differ. */
-#define UPDATE 16
+/* A log is an integer with up to six entries of four bits, which follow the bootstrap. An entry adds or removes one
+ * voter, is an update, or starts a term. Logs are compared by their prefixes, so equal updates of two terms differ. */
+#define toggle(x) (1 + (x))
+#define UPDATE 8
 #define termStart(ring) (UPDATE + (ring))
-#define at(log, position) (((log) >> 5 * (position)) & 31)
-#define prefix(log, n) ((log) & (only(5 * (n)) - 1))
+#define at(log, position) (((log) >> 4 * (position)) & 15)
+#define prefix(log, n) ((log) & (only(4 * (n)) - 1))
 #define agree(a, b, n) (prefix((a) ^ (b), n) == 0)
-#define exceeds(log, n) ((log) >= only(5 * (n)))
+#define exceeds(log, n) ((log) >= only(4 * (n)))
 #define length(l) (exceeds(l, 0) + exceeds(l, 1) + exceeds(l, 2) + exceeds(l, 3) + exceeds(l, 4) + exceeds(l, 5))
-#define extended(log, entry) ((log) | (entry) << 5 * length(log))
+#define extended(log, entry) ((log) | (entry) << 4 * length(log))
 
 #define SOUND 0
 #define DOUBTFUL 1
@@ -37,29 +38,37 @@ typedef Replica {
 	byte health
 }
 
-byte firstVoters;
+/* The verifier reads its bounds from the environment, so that one build serves many searches. */
+#define readBound(name) c_code { name = atoi(getenv(#name)); }
+hidden byte VOTERS; /* the first daemons that vote */
+
 byte id[N];
 
 /* Hidden variables are no part of the state. Each step sets them before it reads them. */
 hidden Replica report[N];    /* the input of decide */
 hidden byte best, diverged;  /* its result: a daemon or NONE, and a set of daemons */
+hidden byte isSettled;       /* and whether a member knows that the last change in the best log has committed */
 hidden byte voters, since, previous; /* the result of readVoters */
 hidden byte votersOf[N], lastChange[N];
 hidden byte i, j, p, logs, untried, present, counted, awaited, informed, candidate, isOutdated, isRefuted;
 
 /* Finds the newest voters of a log, the position after their entry, and the voters before them. */
 inline readVoters(entries) {
-	voters = firstVoters; since = 0; previous = 0; p = 0;
+	voters = only(VOTERS) - 1; since = 0; previous = 0; p = 0;
 	do
 	:: exceeds(entries, p) ->
 		if
-		:: at(entries, p) < UPDATE -> previous = voters; voters = at(entries, p); since = p + 1
+		:: at(entries, p) < UPDATE -> previous = voters; voters = voters ^ only(at(entries, p) - 1); since = p + 1
 		:: else
 		fi;
 		p++
 	:: else -> break
 	od
 }
+
+/* A third voter counts only after both others have written its addition. */
+#define addsThird (size(previous) == 2 && size(voters) == 3)
+#define deciders(hasCommitted) (addsThird && !(hasCommitted) -> previous : voters)
 
 #define isLater(a, b) (report[a].term > report[b].term)
 #define isLonger(a, b) (length(report[a].log) > length(report[b].log))
@@ -78,8 +87,9 @@ inline readVoters(entries) {
  * That includes the voters before an uncommitted change to two voters, unless both have that change. */
 inline countVotes() {
 	readVoters(report[candidate].log);
-	counted = 0; informed = 0;
+	counted = 0; informed = 0; isSettled = false;
 	each(j) {
+		isSettled = isSettled || (has(logs, j) && report[j].known >= since && !conflicts(j, candidate));
 		if
 		:: has(present, id[j]) && report[j].term == report[candidate].term && length(report[j].log) >= since ->
 			informed = informed | only(id[j])
@@ -125,7 +135,7 @@ inline decide(members) {
 		}
 		countVotes();
 		if
-		:: !isOutdated && isQuorum(counted, voters) -> best = candidate; untried = 0
+		:: !isOutdated && isQuorum(counted, deciders(isSettled)) -> best = candidate; untried = 0
 		:: else -> untried = (isRefuted -> untried ^ only(candidate) : 0)
 		fi
 	od;

@@ -17,8 +17,8 @@ import (
 // The constants of choice.pml.
 const (
 	daemons     = 3
-	entryBits   = 5
-	updateEntry = 16
+	entryBits   = 4
+	updateEntry = 8
 	noLog       = 3
 )
 
@@ -31,9 +31,10 @@ var names = [...]string{"a", "b", "c", ""}
 // TestDecide compares choice.Decide with the specification, on each input that inputs.pml prints.
 func TestDecide(t *testing.T) {
 	t.Parallel()
-	for _, voters := range bySize(t, []int{three}, []int{one, two}) {
-		output := newModel(t, "", "").search("inputs.pml", bounds{voters: voters}, "-O1 -DPRINTF")
-		inputs := 0
+	v := newModel(t, "", "").build("inputs.pml", shape{daemons: daemons}, "-O1 -DPRINTF")
+	for _, voters := range bySize(t, []int{2}, []int{1, 3}) { // two voters can become one or three
+		r := v.search(t, bounds{voters: voters})
+		output, inputs := r.output, 0
 		for line := range strings.Lines(output) {
 			fields, isInput := strings.CutPrefix(line, "input ")
 			if isInput {
@@ -43,8 +44,8 @@ func TestDecide(t *testing.T) {
 		}
 		// A daemon has 26 states if the terms fork, and otherwise 32.
 		const forked, linear = 26 * 26 * 26, 32 * 32 * 32
-		want := map[int]int{one: 9*forked + 11*linear, two: 16*forked + 14*linear, three: 16 * (forked + linear)}
-		if !isProof(output) || inputs != want[voters] {
+		want := map[int]int{1: 9*forked + 11*linear, 2: 16*forked + 14*linear, 3: 16 * (forked + linear)}
+		if !r.isProof() || inputs != want[voters] {
 			t.Fatalf("%d of %d inputs:\n%s", inputs, want[voters], output[max(len(output)-2000, 0):])
 		}
 		t.Logf("%d inputs agree", inputs)
@@ -100,7 +101,8 @@ func (s replica) report(daemon, firstVoters int) choice.Report {
 	r.LastTerm.Seq = uint64(s.term + 1)
 	r.Length, r.UsedThrough = bootstrapEntries, bootstrapEntries
 	r.Committed = update.Position(bootstrapEntries + s.known)
-	r.List = listOf(1, firstVoters)
+	voters := 1<<firstVoters - 1
+	r.List = listOf(1, voters)
 	r.Lineage.Origins = []lineage.Origin{{Position: 1}}
 	for rest := s.log; rest != 0; rest >>= entryBits {
 		r.Length++
@@ -110,13 +112,14 @@ func (s replica) report(daemon, firstVoters int) choice.Report {
 		case entry > updateEntry:
 			r.Lineage.Origins = append(r.Lineage.Origins, lineage.Origin{Position: r.Length - 1, Hash: uint32(entry)})
 		default:
-			r.Previous, r.List = r.List, listOf(r.Length, entry)
+			voters ^= 1 << (entry - 1)
+			r.Previous, r.List = r.List, listOf(r.Length, voters)
 			if r.Length <= r.Committed {
 				r.LastChange = r.Length
 			}
 		}
 	}
-	if r.List.Since <= r.Committed || r.List.Count() != 2 {
+	if r.List.Since <= r.Committed || (r.List.Count() != 2 && !r.AwaitsThirdVoter()) {
 		r.Previous = quorum.List{}
 	}
 	return r

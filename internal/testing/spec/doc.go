@@ -6,6 +6,8 @@
 //	log.pml      rings, commits, changes of the voters, faults, and the properties
 //	inputs.pml   all small inputs of the choice, to compare it with the Go function
 //
+// bounds_test.go generates the bounds, and lists those in which a commit must be lost.
+//
 // The tests need spin and gcc, and run only with EVENSONG_SPEC, which selects the bounds:
 //
 //	EVENSONG_SPEC=small go test -v ./internal/testing/spec

@@ -16,9 +16,9 @@ inline appendAny(entries) {
 	readVoters(entries); current = voters;
 	if
 	:: pick = UPDATE
-	:: current != only(0) -> pick = current ^ only(0)
-	:: current != only(1) -> pick = current ^ only(1)
-	:: current != only(2) -> pick = current ^ only(2)
+	:: current != only(0) -> pick = toggle(0)
+	:: current != only(1) -> pick = toggle(1)
+	:: current != only(2) -> pick = toggle(2)
 	fi;
 	entries = extended(entries, pick)
 }
@@ -39,7 +39,7 @@ inline pickLog() {
 
 init {
 	atomic {
-		firstVoters = VOTERS;
+		readBound(VOTERS);
 		appendAny(terms[0]);
 		if
 		:: terms[1] = termStart(1)

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 
-/* The replicated log of docs/protocol/data.md, for three daemons with disks.
+/* The replicated log of docs/protocol/data.md, for daemons with disks.
  *
  * The model assumes the guarantees of the ring: its members deliver prefixes of one order, and have stored its number
  * before they report their logs. Any set of daemons can form a ring at any time, while the others continue in their
  * old rings. That covers partitions, pauses and restarts. No clock exists.
  *
- * spec_test.go sets these bounds for a whole run:
+ * bounds_test.go sets these bounds for a whole run:
  *
- *   VOTERS    the first voters          RINGS     rings after the first one
+ *   N         daemons                   RINGS     rings after the first one
+ *   VOTERS    first voters              FEWEST    the fewest voters that a removal leaves
  *   UPDATES   updates of users          CHANGES   changes of the voters
  *   OUTAGES   losses of power           LOSSES    lost ring numbers
  *   DAMAGES   noticed losses of data    RESTORES  unnoticed ones: a directory is restored from a backup
@@ -18,9 +19,7 @@
  */
 #include "choice.pml"
 
-#if RINGS + UPDATES + CHANGES > 6 || WIPES > 1 || DAMAGES + RESTORES > 1
-#error "the bounds exceed the encoding"
-#endif
+hidden byte FEWEST, UPDATES, CHANGES, OUTAGES, LOSSES, DAMAGES, RESTORES, WIPES;
 
 /* The properties. Each one is asserted under its name. */
 hidden byte noCommitIsLost;   /* without a restore, commits agree, and each chosen log has them all (DATA-4, DATA-6) */
@@ -34,9 +33,11 @@ typedef Ring {
 	byte term;
 	byte base;       /* the length up to the start of the term */
 	byte committed;
-	byte acked[N + 1] /* by ID: 1 + the acknowledged length; 0: no acknowledgment */
+	byte settled;    /* the position after an addition that the choice has found committed */
+	byte acked[IDS] /* by ID: 1 + the acknowledged length; 0: no acknowledgment */
 }
 
+#define ALL (only(N) - 1) /* the set of all daemons */
 #define WAITS (RINGS + 1) /* in place of a ring: the daemon has no quorum */
 #define MARGIN (RINGS + 1) /* of a jump: more than the rings that a daemon can join without adopting a log */
 
@@ -50,12 +51,13 @@ Replica memory[N], disk[N];
 byte promise[N]; /* the file "ring" */
 byte jump[N];    /* the file "ring-jump" */
 
-Replica backup;
-byte backupPromise, backupOwner = NONE;
+Replica backup[N];
+byte backupPromise[N];
+byte saved; /* the daemons with a backup */
 
 int history; /* the longest committed log; only the properties read it */
 byte formed, updates, changes, outages, losses, damages, restores, wipes;
-hidden byte r, number, delivered, n, holders;
+hidden byte r, isUsed, number, delivered, n, holders, quorum, next;
 
 #define mine rings[ringOf[me]]
 #define hasAdopted (ringOf[me] != WAITS && memory[me].term == mine.term)
@@ -66,10 +68,12 @@ inline erase(replica) { replica.log = 0; replica.term = 0; replica.known = 0; re
 /* A ring without members cannot act again. Clearing it only saves states. */
 inline clearRings() {
 	for (r : 0 .. RINGS) {
+		isUsed = false;
+		each(i) { isUsed = isUsed || ringOf[i] == r }
 		if
-		:: ringOf[0] != r && ringOf[1] != r && ringOf[2] != r ->
-			rings[r].log = 0; rings[r].term = 0; rings[r].base = 0; rings[r].committed = 0;
-			for (i : 0 .. N) { rings[r].acked[i] = 0 }
+		:: !isUsed ->
+			rings[r].log = 0; rings[r].term = 0; rings[r].base = 0; rings[r].committed = 0; rings[r].settled = 0;
+			for (i : 0 .. IDS - 1) { rings[r].acked[i] = 0 }
 		:: else
 		fi
 	}
@@ -112,7 +116,8 @@ inline form(members) {
 		assert(termOf(number, formed) < 256);
 		rings[formed].term = termOf(number, formed);
 		rings[formed].log = extended(memory[best].log, termStart(formed));
-		rings[formed].base = length(rings[formed].log)
+		rings[formed].base = length(rings[formed].log);
+		rings[formed].settled = (addsThird && isSettled -> since : 0)
 	:: else
 	fi;
 	clearRings()
@@ -122,7 +127,7 @@ inline form(members) {
 
 inline findHolders(count) {
 	holders = 0;
-	for (i : 0 .. N) { holders = holders | (mine.acked[i] > count) << i }
+	for (i : 0 .. IDS - 1) { holders = holders | (mine.acked[i] > count) << i }
 }
 
 /* A member commits the entries that a quorum of its newest voters has acknowledged. It may have delivered any prefix
@@ -132,7 +137,8 @@ inline commit() {
 		readVoters(prefix(mine.log, delivered));
 		for (n : mine.committed + 1 .. delivered) {
 			findHolders(n);
-			mine.committed = (isQuorum(holders, voters) -> n : mine.committed)
+			quorum = deciders(max(mine.committed, mine.settled) >= since);
+			mine.committed = (isQuorum(holders, quorum) -> n : mine.committed)
 		}
 	}
 	n = (mine.committed < length(history) -> mine.committed : length(history));
@@ -166,13 +172,15 @@ inline adopt() {
 	memory[me].log = prefix(mine.log, mine.base); memory[me].term = mine.term; memory[me].health = SOUND
 }
 
-/* Adds or removes voters. The term must have started, the last change must be committed, and a quorum of the new
+#define mayChange(offset) (offset < N && changes < CHANGES && hasAdopted)
+
+/* Adds or removes a voter. The term must have started, the last change must be committed, and a quorum of the new
  * voters must hold the log. */
-inline change(difference) {
-	readVoters(mine.log); findHolders(mine.base);
+inline change(voter) {
+	readVoters(mine.log); findHolders(mine.base); next = voters ^ only(voter);
 	if
-	:: mine.committed >= mine.base && mine.committed >= since && isQuorum(holders, voters ^ (difference)) ->
-		mine.log = extended(mine.log, voters ^ (difference)); changes++;
+	:: mine.committed >= mine.base && mine.committed >= since && isQuorum(holders, next) && size(next) >= FEWEST ->
+		mine.log = extended(mine.log, toggle(voter)); changes++;
 		commit()
 	:: else
 	fi
@@ -182,10 +190,24 @@ inline change(difference) {
 
 inline restart() { copy(memory[me], disk[me]); ringOf[me] = WAITS; clearRings() }
 
+inline backUp() {
+	copy(backup[me], disk[me]); saved = saved | only(me);
+	backupPromise[me] = (restores < RESTORES -> promise[me] : 0)
+}
+
+inline dropBackup() { erase(backup[me]); backup[me].health = 0; backupPromise[me] = 0; saved = saved & ~only(me) }
+
 inline revert(newHealth) {
-	copy(disk[me], backup); disk[me].health = max(backup.health, newHealth);
-	erase(backup); backupOwner = NONE; backupPromise = 0;
-	restart()
+	copy(disk[me], backup[me]); disk[me].health = max(backup[me].health, newHealth);
+	dropBackup(); restart()
+}
+
+inline restore(raise) { restores++; history = 0; promise[me] = backupPromise[me] + raise; revert(SOUND) }
+
+/* The new directory has a new ID, so a backup of the old one is not its own. */
+inline wipe() {
+	erase(disk[me]); id[me] = N + wipes; promise[me] = 0; jump[me] = 0; wipes++;
+	dropBackup(); restart()
 }
 
 inline loseNumber() {
@@ -204,54 +226,41 @@ end:	do
 		memory[me].known = max(memory[me].known + 1, mine.base); write() } /* learns of a commit */
 	:: d_step { memory[me].log != disk[me].log || memory[me].known != disk[me].known -> sync() }
 	:: d_step { updates < UPDATES && hasAdopted -> updates++; mine.log = extended(mine.log, UPDATE) }
-#if CHANGES
-	:: d_step { changes < CHANGES && hasAdopted -> change(only(id[me])) }
-	:: d_step { changes < CHANGES && hasAdopted -> change(only((me + 1) % N)) }
-	:: d_step { changes < CHANGES && hasAdopted -> change(only((me + 2) % N)) }
-#endif
-#if OUTAGES
+	:: d_step { mayChange(0) -> change(id[me]) }
+	:: d_step { mayChange(1) -> change((me + 1) % N) }
+	:: d_step { mayChange(2) -> change((me + 2) % N) }
+	:: d_step { mayChange(3) -> change((me + 3) % N) }
+	:: d_step { mayChange(4) -> change((me + 4) % N) }
+
 	:: d_step { outages < OUTAGES -> outages++; restart() }
 	:: d_step { outages < OUTAGES && memory[me].log != disk[me].log -> /* tears the last record */
 		outages++; disk[me].health = max(disk[me].health, DOUBTFUL); restart() }
-#endif
-#if LOSSES /* Only a later ring can get too low a number. */
-	:: d_step { losses < LOSSES && formed < RINGS -> loseNumber() }
-#endif
-#if WIPES
-	:: d_step { wipes < WIPES -> wipes++; erase(disk[me]); id[me] = N; promise[me] = 0; jump[me] = 0; restart() }
-#endif
-#if DAMAGES || RESTORES
-	:: d_step { damages + restores == 0 && backupOwner == NONE ->
-		copy(backup, disk[me]); backupOwner = me; backupPromise = RESTORES * promise[me] }
-#endif
-#if DAMAGES
-	:: d_step { backupOwner == me -> damages++; revert(DOUBTFUL) }
-	:: d_step { backupOwner == me -> damages++; backup.term = disk[me].term; revert(DAMAGED) }
-#endif
-#if RESTORES /* Restarts can raise the restored ring number above all others. */
-	:: d_step { backupOwner == me -> restores++; history = 0; promise[me] = backupPromise; revert(SOUND) }
-	:: d_step { backupOwner == me -> restores++; history = 0; promise[me] = backupPromise + MARGIN; revert(SOUND) }
-#endif
+	:: d_step { losses < LOSSES && formed < RINGS -> loseNumber() } /* only a later ring can get too low a number */
+	:: d_step { wipes < WIPES -> wipe() }
+	:: d_step { !has(saved, me) && size(saved) + damages + restores < DAMAGES + RESTORES -> backUp() }
+	:: d_step { has(saved, me) && damages < DAMAGES -> damages++; revert(DOUBTFUL) }
+	:: d_step { has(saved, me) && damages < DAMAGES -> damages++; backup[me].term = disk[me].term; revert(DAMAGED) }
+	:: d_step { has(saved, me) && restores < RESTORES -> restore(0) }
+	:: d_step { has(saved, me) && restores < RESTORES -> restore(MARGIN) } /* restarts raise its ring number */
 	od
 }
 
 /* After the last ring, the model still checks the choice that each further ring would make. */
-proctype network(byte set) {
+proctype network() {
+	byte set;
 end:	do
-	:: d_step {
-		choose(set);
-		if
-		:: formed < RINGS -> form(set)
-		:: else
-		fi }
+	:: atomic { formed < RINGS -> select(set : 1 .. ALL); d_step { choose(set); form(set); set = 0 } }
+	:: d_step { formed == RINGS -> for (set : 1 .. ALL) { choose(set) }; set = 0 }
 	od
 }
 
 /* The cluster has bootstrapped, and all daemons hold its empty log. */
 init {
 	atomic {
-		firstVoters = VOTERS;
+		readBound(VOTERS); readBound(FEWEST); readBound(UPDATES); readBound(CHANGES); readBound(OUTAGES);
+		readBound(LOSSES); readBound(DAMAGES); readBound(RESTORES); readBound(WIPES);
+		assert(RINGS + UPDATES + CHANGES <= 6 && N + WIPES <= IDS); /* the limits of the encoding */
 		each(i) { id[i] = i; rings[0].acked[i] = 1; run daemon(i) }
-		for (i : 1 .. only(N) - 1) { run network(i) }
+		run network()
 	}
 }

@@ -3,111 +3,139 @@
 package spec
 
 import (
+	"fmt"
+	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// docs/protocol/choice.md states these bounds.
-var (
-	smallBounds = []bounds{
-		{updates: 2},
-		{changes: 1, losses: 2},
-		{outages: 1},
-		{rings: 1, changes: 2, wipes: 1},
-		{rings: 1, changes: 1, damages: 1},
-		{voters: one, rings: 1, changes: 2, restores: 1},
-		{restores: 1},
-	}
-	largeBounds = []bounds{
-		{voters: one, changes: 2, losses: 1},
-		{rings: 3, losses: 3},
-		{changes: 2},
-		{changes: 1, outages: 1},
-		{changes: 1, wipes: 1},
-		{updates: 1, damages: 1},
-		{changes: 1, damages: 1},
-		{changes: 1, restores: 1},
-		{outages: 2, losses: 2},
-	}
-)
+const lost = "noCommitIsLost"
 
 func TestProperties(t *testing.T) {
 	t.Parallel()
-	for _, b := range bySize(t, smallBounds, largeBounds) {
-		t.Run(b.String(), func(t *testing.T) {
+	byShape := map[shape][]bounds{}
+	for _, b := range withoutSingleVoter(bySize(t, smallBounds(), largeBounds())) {
+		byShape[b.shape] = append(byShape[b.shape], b)
+	}
+	for s, all := range byShape {
+		t.Run(fmt.Sprintf("N=%d,RINGS=%d", s.daemons, s.rings), func(t *testing.T) {
 			t.Parallel()
-			m := newModel(t, "", "")
-			output := m.search("log.pml", b, "-O1")
-			if !isProof(output) {
-				t.Fatal(output, m.counterexample())
+			whole := newModel(t, "", "").build("log.pml", s, "-O2 -DNOBOUNDCHECK")
+			partial := whole
+			if slices.ContainsFunc(all, isTooLarge) {
+				partial = newModel(t, "", "").build("log.pml", s, "-O2 -UMEMLIM -DMEMLIM=96")
 			}
-			t.Log(regexp.MustCompile(`\S+ states, stored`).FindString(output))
+			for _, b := range all {
+				t.Run(b.String(), func(t *testing.T) {
+					t.Parallel()
+					judge(t, whole, partial, b)
+				})
+			}
 		})
 	}
 }
 
-const lost = "noCommitIsLost"
+func judge(t *testing.T, whole, partial verifier, b bounds) {
+	switch {
+	case whyLost(b) != "":
+		whole.search(t, b).wantViolation(lost)
+		t.Log("a commit is lost:", whyLost(b))
+	case isTooLarge(b):
+		r := partial.search(t, b)
+		if !strings.Contains(r.output, "errors: 0\n") {
+			t.Fatal(r.output, r.counterexample())
+		}
+		t.Log("not exhausted:", r.states())
+	default:
+		r := whole.search(t, b)
+		if !r.isProof() {
+			t.Fatal(r.output, r.counterexample())
+		}
+		t.Log(r.states())
+	}
+}
 
-// The bounds of each bug lie within those of a run of TestProperties.
+// The bounds of each bug lie within those of a proof of TestProperties.
 var bugs = []struct {
 	name, property    string
 	bounds            bounds
 	text, replacement string
 }{
-	{"longest log wins", lost, bounds{updates: 2},
+	{"longest log wins", lost, bounds{shape: twoRings, voters: 3, updates: 2},
 		"(isLater(a, b) || (!isLater(b, a) && isLonger(a, b)))", "isLonger(a, b)"},
-	{"half is a quorum", lost, bounds{changes: 1}, "> size(voters))", ">= size(voters))"},
-	{"acknowledgment before the sync", lost, bounds{outages: 1},
+	{"half is a quorum", lost, bounds{shape: twoRings, voters: 3, changes: 1}, "> size(voters))", ">= size(voters))"},
+	{"acknowledgment before the sync", lost, bounds{shape: twoRings, voters: 3, outages: 1},
 		"OUTAGES -> sync()\n\t:: else", "OUTAGES -> sync()\n\t:: else -> acknowledge()"},
-	{"two changes at once", lost, bounds{rings: 1, changes: 2}, " && mine.committed >= since", ""},
-	{"no jump and no doubt, as in 0.5.0", lost, bounds{losses: 1},
+	{"two changes at once", lost, bounds{shape: oneRing, voters: 3, changes: 2}, " && mine.committed >= since", ""},
+	{"no jump and no doubt, as in 0.5.0", lost, bounds{shape: twoRings, voters: 3, losses: 1},
 		"promise[me] = jump[me];", "promise[me] = numberOf(disk[me].term); jump[me] = 0;"},
-	{"jump without a doubt, as in 0.6.0", lost, bounds{losses: 2},
+	{"jump without a doubt, as in 0.6.0", lost, bounds{shape: twoRings, voters: 3, losses: 2},
 		"promise[me] = jump[me];", "promise[me] = jump[me]; jump[me] = 0;"},
-	{"restart ends the doubt", lost, bounds{outages: 2, losses: 2},
+	{"restart ends the doubt", lost, bounds{shape: twoRings, voters: 3, outages: 2, losses: 2},
 		"outages++; restart()", "outages++; jump[me] = 0; restart()"},
-	{"doubt without a jump", lost, bounds{voters: one, losses: 1},
+	{"doubt without a jump", lost, bounds{shape: twoRings, voters: 1, losses: 1},
 		"promise[me] = jump[me];", "promise[me] = numberOf(disk[me].term);"},
-	{"doubt ignores a removed voter", lost, bounds{rings: 1, changes: 1, damages: 1}, "voters | previous", "voters"},
-	{"one log proves a removal, as in 0.6.0", lost, bounds{changes: 1, damages: 1},
+	{"doubt ignores a removed voter", lost, bounds{shape: oneRing, voters: 3, changes: 1, damages: 1},
+		"voters | previous", "voters"},
+	{"one log proves a removal, as in 0.6.0", lost, bounds{shape: twoRings, voters: 3, changes: 1, damages: 1},
 		"includes(informed, voters)", "has(informed, id[j])"},
-	{"damaged voter counts", lost, bounds{rings: 1, damages: 1}, "revert(DAMAGED)", "revert(SOUND)"},
-	{"wiped voter keeps its vote", lost, bounds{rings: 1, wipes: 1}, "id[me] = N;", "disk[me].health = SOUND;"},
-	{"old directory wins", "votersStay", bounds{voters: one, rings: 1, changes: 2, restores: 1}, "!isOutdated && ", ""},
-	{"only a shorter log conflicts", "lossIsReported", bounds{restores: 1},
+	{"third voter counts at once, as in 0.7.0", lost,
+		bounds{shape: oneRing, voters: 2, fewest: 2, changes: 1, damages: 1}, "size(previous) == 2", "false"},
+	{"voter that returns counts at once, as in 0.7.0", lost,
+		bounds{shape: oneRing, voters: 3, fewest: 2, changes: 2, damages: 1}, "size(previous) == 2", "false"},
+	{"any log settles a third voter", lost, bounds{shape: twoRings, voters: 2, fewest: 2, changes: 1, damages: 1},
+		"report[j].known >= since", "length(report[j].log) >= since"},
+	{"damaged voter counts", lost, bounds{shape: oneRing, voters: 3, damages: 1}, "revert(DAMAGED)", "revert(SOUND)"},
+	{"wiped voter keeps its vote", lost, bounds{shape: oneRing, voters: 3, wipes: 1},
+		"id[me] = N + wipes;", "disk[me].health = SOUND;"},
+	{"old directory wins", "votersStay", bounds{shape: oneRing, voters: 1, changes: 2, restores: 1},
+		"!isOutdated && ", ""},
+	{"only a shorter log conflicts", "lossIsReported", bounds{shape: twoRings, voters: 3, restores: 1},
 		"(!agree(report[a].log, report[b].log, report[a].known))", "(length(report[b].log) < report[a].known)"},
+	{"uncommitted entries diverge", "noFalseAlarm", bounds{shape: twoRings, voters: 3, updates: 1},
+		"&& diverges(i, best))", "&& !agree(report[i].log, report[best].log, length(report[i].log)))"},
 }
 
 func TestPlantedBugs(t *testing.T) {
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
 			t.Parallel()
-			m := newModel(t, bug.text, bug.replacement)
-			m.wantViolation(bug.bounds, bug.property)
+			if whyLost(bug.bounds) != "" {
+				t.Fatal("these bounds lose a commit without the bug")
+			}
+			v := newModel(t, bug.text, bug.replacement).build("log.pml", bug.bounds.shape, "-O0")
+			v.search(t, bug.bounds).wantViolation(bug.property)
 		})
 	}
 }
 
-// TestKnownGap shows an exception that docs/protocol/disks.md names.
-func TestKnownGap(t *testing.T) {
-	// A daemon without a vote jumps. Then the only voter loses its number, and must start despite its doubt.
-	newModel(t, "", "").wantViolation(bounds{voters: one, losses: 2}, lost)
-}
-
-func (m model) wantViolation(b bounds, property string) {
-	m.t.Helper()
-	output := m.search("log.pml", b, "-O0")
-	if isProof(output) || !strings.Contains(output, "assertion violated "+property) || m.counterexample() == "" {
-		m.t.Errorf("the search finds no violation of %s:\n%s", property, output)
+func TestEachPropertyHasBug(t *testing.T) {
+	source, err := os.ReadFile("log.pml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	unproven := map[string]bool{}
+	for _, match := range regexp.MustCompile(`\tcheck\((\w+),`).FindAllSubmatch(source, -1) {
+		unproven[string(match[1])] = true
+	}
+	if !unproven[lost] {
+		t.Fatalf("log.pml lacks the property %s", lost)
+	}
+	for _, bug := range bugs {
+		delete(unproven, bug.property)
+	}
+	for property := range unproven {
+		t.Errorf("no planted bug violates %s", property)
 	}
 }
 
 func TestIncompleteSearchFails(t *testing.T) {
-	m := newModel(t, "", "")
-	lacksMemory := m.search("log.pml", bounds{updates: 2}, "-UMEMLIM -DMEMLIM=34")
-	lacksDepth := m.run("./pan", "-n -b -w10 -m5")
-	if isProof(lacksMemory) || isProof(lacksDepth) {
-		t.Error(lacksMemory, lacksDepth)
+	b := bounds{shape: twoRings, voters: 3, updates: 2}
+	v := newModel(t, "", "").build("log.pml", b.shape, "-UMEMLIM -DMEMLIM=34")
+	lacksMemory, lacksDepth := v.search(t, b), v.search(t, b, "-w10", "-m5")
+	if lacksMemory.isProof() || lacksDepth.isProof() {
+		t.Error(lacksMemory.output, lacksDepth.output)
 	}
 }

@@ -3,7 +3,6 @@
 package spec
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,26 +11,6 @@ import (
 	"strings"
 	"testing"
 )
-
-// The sets of first voters.
-const (
-	one   = 0b001
-	two   = 0b011
-	three = 0b111
-)
-
-// bounds are those of log.pml. The default is three voters and two rings.
-type bounds struct{ voters, rings, updates, changes, outages, losses, damages, restores, wipes int }
-
-func (b bounds) flags() string {
-	return fmt.Sprintf("-DVOTERS=%d -DRINGS=%d -DUPDATES=%d -DCHANGES=%d -DOUTAGES=%d -DLOSSES=%d -DDAMAGES=%d "+
-		"-DRESTORES=%d -DWIPES=%d", cmp.Or(b.voters, three), cmp.Or(b.rings, 2), b.updates, b.changes, b.outages,
-		b.losses, b.damages, b.restores, b.wipes)
-}
-
-func (b bounds) String() string {
-	return regexp.MustCompile(` -D\w+=0|-D`).ReplaceAllString(b.flags(), "")
-}
 
 // needSpin skips the test unless EVENSONG_SPEC is set, and returns that variable.
 func needSpin(t *testing.T) string {
@@ -82,37 +61,64 @@ func newModel(t *testing.T, text, replacement string) model {
 	return m
 }
 
-func (m model) run(program, arguments string) string {
-	m.t.Helper()
-	cmd := exec.CommandContext(m.t.Context(), program, strings.Fields(arguments)...)
-	cmd.Dir = m.dir
+func run(t *testing.T, dir string, environment []string, program string, arguments ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), program, arguments...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), environment...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		m.t.Fatalf("%s %s: %v\n%s", program, arguments, err, out[max(len(out)-4000, 0):])
+		t.Fatalf("%s %s: %v\n%s", program, arguments, err, out[max(len(out)-4000, 0):])
 	}
 	return string(out)
 }
 
-// search builds the verifier, and returns its output. The verifier stores whole states, so no hash can hide one.
-func (m model) search(file string, b bounds, gccFlags string) string {
+// A verifier is the path of a program that searches one file of the specification.
+type verifier string
+
+// build compiles a verifier. It stores whole states, so no hash can hide one.
+func (m model) build(file string, s shape, gccFlags string) verifier {
 	m.t.Helper()
 	needSpin(m.t)
-	m.run("spin", b.flags()+" -o2 -a "+file)
-	m.run("gcc", "-w -DSAFETY -DNOREDUCE -DNOFAIR -DMEMLIM=4096 "+gccFlags+" -o pan pan.c")
-	return m.run("./pan", "-n -b -w22") // -b makes the limit of the depth an error
+	run(m.t, m.dir, nil, "spin", fmt.Sprint("-DN=", s.daemons), fmt.Sprint("-DRINGS=", s.rings), "-o2", "-a", file)
+	flags := "-w -DSAFETY -DNOREDUCE -DNOFAIR -DMEMLIM=4096 " + gccFlags + " -o pan pan.c"
+	run(m.t, m.dir, nil, "gcc", strings.Fields(flags)...)
+	return verifier(filepath.Join(m.dir, "pan"))
+}
+
+// A result is the outcome of one search.
+type result struct {
+	t      *testing.T
+	output string
+	replay func() string
+}
+
+func (v verifier) search(t *testing.T, b bounds, options ...string) result {
+	t.Helper()
+	dir := t.TempDir()
+	options = append([]string{"-n", "-b", "-w22"}, options...) // -b makes the limit of the depth an error
+	replay := func() string { return run(t, dir, b.environment(), string(v), "-r") }
+	return result{t, run(t, dir, b.environment(), string(v), options...), replay}
 }
 
 // isProof reports whether a search has visited all states without an error. The exit status does not tell.
-func isProof(output string) bool {
-	return strings.Contains(output, "errors: 0\n") && !strings.Contains(output, "Search not completed")
+func (r result) isProof() bool {
+	return strings.Contains(r.output, "errors: 0\n") && !strings.Contains(r.output, "Search not completed")
 }
 
+func (r result) states() string { return regexp.MustCompile(`\S+ states, stored`).FindString(r.output) }
+
 // counterexample returns the steps to the error, and the last state.
-func (m model) counterexample() string {
-	m.t.Helper()
-	trails, err := filepath.Glob(filepath.Join(m.dir, "*.trail"))
-	if err != nil || len(trails) == 0 {
+func (r result) counterexample() string {
+	if !strings.Contains(r.output, "pan: wrote ") {
 		return ""
 	}
-	return m.run("./pan", "-r")
+	return r.replay()
+}
+
+func (r result) wantViolation(property string) {
+	r.t.Helper()
+	violation := "assertion violated " + property
+	if !strings.Contains(r.output, violation) || !strings.Contains(r.counterexample(), violation) {
+		r.t.Errorf("the search finds no violation of %s:\n%s", property, r.output)
+	}
 }
