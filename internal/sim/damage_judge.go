@@ -186,8 +186,8 @@ func (d *damage) judge() {
 }
 
 // awaitAppliers runs until all daemons have applied all updates. They also make updates of their own, so their states
-// are comparable only between two of those. It gives up early if the slowest applier stands still, unless a replica
-// holds a log that does not commit yet, because a new epoch first waits for the read leases of the old one.
+// are comparable only between two of those. It gives up early if the slowest applier makes no progress. It keeps
+// waiting while a replica is in StateHolding, because a new epoch first waits for the read leases of the old one.
 func (w *World) awaitAppliers() {
 	patience := 4 * w.ring.TokenTimeout // one step of an applier takes at most two token timeouts
 	isHolding := func(h *host) bool { return h.node != nil && replicaOf(h).State() == replica.StateHolding }
@@ -213,7 +213,8 @@ func leastApplied(hosts []*host) update.Position {
 	return least
 }
 
-// judgeLosses checks DATA-6. It also runs if the cluster has not settled or agreed, so that this hides no lost update.
+// judgeLosses checks DATA-6. It also runs if the cluster has not settled or agreed, so that such a failure hides
+// no lost update.
 func (d *damage) judgeLosses() {
 	w := d.w
 	if d.count == 0 {

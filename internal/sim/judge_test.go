@@ -12,7 +12,7 @@ import (
 func TestStuckApplier(t *testing.T) {
 	for _, x := range []struct {
 		profile, rule string
-		invent        func(*World) (key string) // notes a put as acknowledged that no daemon has got
+		invent        func(*World) (key string) // records an acknowledged put that no daemon has received
 	}{
 		{"damage", "DATA-5", func(w *World) string {
 			w.damage.puts = append(w.damage.puts, put{done: true})

@@ -15,8 +15,8 @@ import (
 // A voter counts for both, because a configuration can end when only some replicas have the new epoch.
 
 // byCluster groups the logs, from the newest cluster to the oldest. In each, the newest log is first. It completes the
-// cluster IDs, because a replica without its lineage knows only its epoch. It also settles the addition of a third
-// voter, because one log may know more about it than another.
+// cluster IDs, because a replica without its lineage knows only its epoch. It also determines whether a third voter
+// counts, because one member may know that its addition has committed while another does not.
 func (ms members) byCluster() (groups []members) {
 	logs := ms.where(hasLog)
 	ids := map[update.Epoch]update.Epoch{}
@@ -45,7 +45,7 @@ func (ms members) byCluster() (groups []members) {
 }
 
 // isSettledBy reports whether another member shows that the third voter in r counts. That member knows that the
-// addition has committed, or it has the addition and reports no need to wait.
+// addition has committed, or it has the addition and does not wait for the other two voters.
 func (r *Report) isSettledBy(o *Report) bool {
 	if o.ClusterID() != r.ClusterID() || o.Conflicts(r) {
 		return false

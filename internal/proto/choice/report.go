@@ -77,7 +77,8 @@ func (r *Report) ClusterID() update.Epoch { return cmp.Or(r.Lineage.Family, r.Ep
 // EpochAfter is the least epoch that may follow this log. Fencing tokens come from the epoch plus a position.
 func (r *Report) EpochAfter() update.Epoch { return update.Epoch(r.Epoch.Plus(uint64(r.Length)) + 1) }
 
-// AwaitsThirdVoter reports whether the log adds a third voter, which counts only after both others have written that.
+// AwaitsThirdVoter reports whether the log adds a third voter, which counts only after both other voters have written
+// the addition.
 func (r *Report) AwaitsThirdVoter() bool { return r.List.AddsThird(r.Previous) }
 
 func (r *Report) voter() quorum.Voter { return quorum.Voter{Name: r.Name, ID: r.ID} }

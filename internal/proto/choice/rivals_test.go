@@ -198,8 +198,8 @@ func addTerm(r *Report, number uint64, u use) {
 	}
 }
 
-// judgeReplaced applies DATA-19 to a data set that the other one replaces. It returns the violation, or nothing.
-// A daemon does not give its data up if the other data has all updates of its users.
+// judgeReplaced applies DATA-19 to a data set that the other one replaces. It returns the violation, if any.
+// A data set does not count as given up if the other one has all updates of its users.
 func (p pair) judgeReplaced(side int) string {
 	s := p.sets[side]
 	isForLaterChoice := side == older && p.sets[newer].isChosen
@@ -221,7 +221,7 @@ func (p pair) judgeReplaced(side int) string {
 	return ""
 }
 
-// judgeWait is judge for a meeting after which no data continues.
+// judgeWait does the work of judge for a meeting after which no data continues.
 func (p pair) judgeWait(d *Decision) (outcome, violation string) {
 	for side, s := range p.sets {
 		other := p.sets[1-side]

@@ -67,7 +67,7 @@ type Detector struct {
 	audience      audience
 	lacksVoters   bool             // see SetLacksVoters
 	toldCondition packet.Condition // in the last packet to all
-	sentAt        time.Duration    // of that packet
+	sentAt        time.Duration    // when this daemon sent that packet
 
 	// The results of Update.
 	timers  Timers

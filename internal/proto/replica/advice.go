@@ -180,7 +180,7 @@ func (m *Machine) WhyBlocked() advice.Text {
 		text, strings.Join(both.Counting(), " and "), strings.Join(failing, " and "), advice.Recover)
 }
 
-// diskFaults words the disk errors of the daemons in a list.
+// diskFaults describes the disk errors of the daemons in a list.
 func (m *Machine) diskFaults(list List) string {
 	var faults []string
 	for _, name := range list.Names() {

@@ -259,7 +259,7 @@ func TestReadDuringRemoval(t *testing.T) {
 		r.tell(b, a, r.write(b))
 		want := a.Committed()
 		var fx Effects
-		if err := a.RemoveVoter("b", &fx); err != nil { // before a knows of the disks, or it would refuse
+		if err := a.RemoveVoter("b", &fx); err != nil { // a would refuse once it knows of the full disks
 			t.Fatal(err)
 		}
 		for _, name := range full {

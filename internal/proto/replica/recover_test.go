@@ -28,7 +28,7 @@ type ringOf struct {
 	level1 bool // they offer all of evs.Level1
 	newest bool // they offer all features
 
-	features evs.Features // takes the place of all these, unless it is zero
+	features evs.Features // overrides the fields above, unless it is zero
 
 	clock   func() uint64            // the wall clock of a replica; nil: it follows the configurations
 	clockOf func(name string) uint64 // takes the place of clock

@@ -13,14 +13,14 @@ import (
 // would see no sign of the change, and would continue without the commits of the new quorum (DATA-6). With more voters,
 // each quorum of the new list already includes two of the previous one.
 
-// addsThirdVoter reports whether the rule applies to a change. All members must know it, because a read would miss the
-// updates that an older daemon commits earlier.
+// addsThirdVoter reports whether this rule applies to a change. All members must support the rule, because an older
+// daemon commits updates earlier, and a read would miss them.
 func (m *Machine) addsThirdVoter(next, before List) bool {
 	return next.AddsThird(before) && m.features.Has(evs.Level4)
 }
 
 // awaitsThirdVoter reports whether an addition still needs both other voters. If the chosen log has the addition, the
-// choice answers that, so that all members commit alike.
+// choice decides, so that all members commit alike.
 func (m *Machine) awaitsThirdVoter() bool {
 	if m.Agreed() || !m.voters().AddsThird(m.previous()) {
 		return false
@@ -47,8 +47,8 @@ func (m *Machine) quorumReaches(position func(holder) update.Position) update.Po
 	return m.majorityOf(m.voters(), position)
 }
 
-// reportedPrevious is previous for the report of this replica. A voter without a disk cannot lose an addition and still
-// vote, so that addition need not wait for the other voter.
+// reportedPrevious returns the previous list for the report of this replica. A voter without a disk cannot lose an
+// addition and still vote, so that addition need not wait for the other voter.
 func (m *Machine) reportedPrevious() List {
 	before := m.previous()
 	if !m.cfg.Durable && m.voters().AddsThird(before) && before.HasName(m.cfg.Me) {
@@ -57,8 +57,8 @@ func (m *Machine) reportedPrevious() List {
 	return before
 }
 
-// hasSettledThirdVoter reports whether an addition has committed since a mark. The disk needs that fact at once, or the
-// replica would wait for both other voters after a restart.
+// hasSettledThirdVoter reports whether an addition has committed since a mark. The replica must write that commit to
+// disk at once, or it would wait for both other voters after a restart.
 func (m *Machine) hasSettledThirdVoter(mark *Mark) bool {
 	now := m.voters()
 	isNews := mark.committed < now.Since && now.Since <= m.committed

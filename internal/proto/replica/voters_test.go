@@ -115,7 +115,7 @@ func TestPendingThirdVoter(t *testing.T) {
 	}
 }
 
-// One member that knows of the commit lets both continue without a, also after a loss of power.
+// If b or c knows that the addition has committed, both continue without a, even after a loss of power.
 func TestCommittedThirdVoter(t *testing.T) {
 	r, a, b, c := twoVoters(t, true)
 	r.mustAdd(b, "c")
@@ -136,7 +136,7 @@ func TestCommittedThirdVoter(t *testing.T) {
 	}
 }
 
-// A voter without a disk cannot lose the addition and still vote, so it needs no second witness.
+// A voter without a disk cannot lose the addition and still vote, so the addition need not wait for the other voter.
 func TestThirdVoterInMemory(t *testing.T) {
 	r, _, b, c := twoVoters(t, false)
 	var fx Effects

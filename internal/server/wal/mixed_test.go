@@ -71,7 +71,8 @@ func (h *trial) maybeLoseFiles() bool {
 	return true
 }
 
-// removeEachBeside is removeEach for segments that no list covers. This source notices each loss that a release does.
+// removeEachBeside replaces removeEach for segments that no list covers. This source must notice each loss that the
+// release notices.
 func (h *trial) removeEachBeside(release opener) int {
 	h.open(openHere, h.disk.clone(nil))
 	segments := h.segments()
@@ -186,7 +187,7 @@ func (l *releasedLog) serve(m message) (result message) {
 	return result
 }
 
-// do is call for a method that returns only an error. The snapshot may be nil.
+// do calls a method that returns only an error. The snapshot may be nil.
 func (l *releasedLog) do(m message, s *replica.Snapshot) error {
 	if s != nil {
 		m.Base, m.List = s.At, s.List

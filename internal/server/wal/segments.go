@@ -13,12 +13,12 @@ import (
 // Record numbers cannot show that loss, because a failed write can leave a record with the number of its retry.
 //
 // The writer lists a segment after its name is on disk, and before Write returns or another segment builds on it. It
-// does not update the list when it removes segments, so compaction needs no space. Instead, the reader forgives each
+// does not update the list when it removes segments, so compaction needs no space. Instead, the reader ignores each
 // loss before a record that begins at the start of the log.
 //
-// So an outdated list stays true, also after an earlier release has written. The reader follows the list from each
-// segment whose marker it finds there, because a log that has lost all its files uses the same names again. After
-// a failed Rename, the list can have one name with several markers.
+// So an outdated list stays valid, even after an earlier release has written to the log. The reader follows the list
+// only from segments whose markers it finds there, because a log that has lost all its files uses the same names again.
+// After a failed Rename, the list can have one name with several markers.
 //
 //	"evensong segments 1\n" · per segment: first record 8, marker 8 · checksum 4
 const (
@@ -70,8 +70,8 @@ func (r *reading) readSegments() error {
 	return nil
 }
 
-// followList notes a loss if the list has a segment between the one with this index and the next file. It reports
-// whether the list has the former.
+// followList notes a loss if the list has a segment between segment i and the next segment on disk. It reports whether
+// the list has segment i.
 func (r *reading) followList(i int) bool {
 	s := r.segments[i]
 	at := slices.IndexFunc(r.listed, func(x segment) bool { return x.first == s.first && x.marker == s.marker })

@@ -23,7 +23,7 @@ var linkTarget = regexp.MustCompile(`\]\([^)]*\)|https?://\S+`)
 // exampleOutput begins the comment with the output of an example.
 var exampleOutput = regexp.MustCompile(`^(Unordered o|O)utput:`)
 
-// textLines returns the lines of a page. Those of fenced and indented code blocks are empty.
+// textLines returns the lines of a page. The lines of fenced and indented code blocks are empty.
 func textLines(page []byte) []string {
 	lines := parsePage(page).prose
 	blank := true // the line before is empty, or code

@@ -14,7 +14,7 @@ type shape struct{ daemons, rings int }
 
 var oneRing, twoRings = shape{3, 1}, shape{3, 2}
 
-// bounds are those of log.pml.
+// bounds limit one search. log.pml describes them.
 type bounds struct {
 	shape
 	voters, fewest                                              int
@@ -95,8 +95,8 @@ func manyDaemons(rings int) (all []bounds) {
 	return all
 }
 
-// withoutSingleVoter adds a search in which no removal leaves a single voter, wherever that voter must lose a commit.
-// Otherwise the expected loss would hide all others.
+// withoutSingleVoter adds a search in which no removal leaves a single voter, wherever such a voter can lose a commit.
+// Otherwise the expected loss would hide all other violations.
 func withoutSingleVoter(all []bounds) []bounds {
 	for _, b := range all {
 		if b.voters > 1 && b.mayHaveSingleVoter() && whyLost(b) != "" {
@@ -109,7 +109,7 @@ func withoutSingleVoter(all []bounds) []bounds {
 
 func (b bounds) mayHaveSingleVoter() bool { return b.voters-b.changes <= 1 && b.fewest < 2 }
 
-// whyLost says why a commit must be lost within some bounds. It is empty if all properties must hold.
+// whyLost says why a search must find a lost commit within these bounds. It is empty if all properties must hold.
 func whyLost(b bounds) string {
 	switch {
 	case b.damages > 0 && b.mayHaveSingleVoter():

@@ -6,7 +6,8 @@
 #define each(x) for (x : 0 .. N - 1)
 #define max(a, b) ((a) > (b) -> (a) : (b))
 
-/* A set has one bit for each daemon, or for each ID. A daemon's ID is its index, and each wiped directory gets a new one. */
+/* A set has one bit for each daemon, or for each ID. A daemon's ID is its index, and each wiped directory gets a
+ * new one. */
 #define only(x) (1 << (x))
 #define has(set, x) (((set) >> (x)) & 1)
 #define IDS (N + 2)

@@ -6,7 +6,7 @@
 //	log.pml      rings, commits, changes of the voters, faults, and the properties
 //	inputs.pml   all small inputs of the choice, to compare it with the Go function
 //
-// bounds_test.go generates the bounds, and lists those in which a commit must be lost.
+// bounds_test.go generates the bounds, and lists those in which a search must find a lost commit.
 //
 // The tests need spin and gcc, and run only with EVENSONG_SPEC, which selects the bounds:
 //
