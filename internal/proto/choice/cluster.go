@@ -51,7 +51,7 @@ func (r *Report) isSettledBy(o *Report) bool {
 		return false
 	}
 	hasAddition := o.List.Since == r.List.Since && o.Shared(r) >= r.List.Since
-	return o.Committed >= r.List.Since || (hasAddition && !o.AwaitsThirdVoter())
+	return o.LastChange > r.Previous.Since || (hasAddition && !o.AwaitsThirdVoter())
 }
 
 // bestLog returns the newest log of a cluster if it has a quorum, or nil. It skips a log only if that log lacks

@@ -171,7 +171,7 @@ func (m *Machine) takeFetch(from string, p *message, fx *Effects) {
 	}
 	// The entries before the checkpoint must commit without the receiver.
 	hasLog := func(v Voter) bool { return v.Name != from && m.states.withLog(v.Name) != nil }
-	if m.voters().Majority(hasLog) {
+	if m.deciders().Majority(hasLog) {
 		m.Donor.maybeCheckpoint(from, p, &m.content, m.Delivered())
 	}
 	m.Donor.takeRequest(from, p, &m.content, fx)

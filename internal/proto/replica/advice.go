@@ -138,7 +138,7 @@ func absentText(absent []string) advice.Text {
 
 // IsMajority reports whether the daemons with these names are a majority of the voters.
 func (m *Machine) IsMajority(names []string) bool {
-	return m.voters().Majority(func(v Voter) bool { return slices.Contains(names, v.Name) })
+	return m.deciders().Majority(func(v Voter) bool { return slices.Contains(names, v.Name) })
 }
 
 // loneText says how to continue with the data that daemons have begun alone. It names a choice only when all voters are
@@ -161,15 +161,13 @@ func loneText(lone, absent []string) advice.Text {
 		"them; the others keep theirs for an import. %s", names, choices)
 }
 
-const repairDisk = "repair the disk, or free space if it is full"
-
 // WhyBlocked names the voters that cannot write to disk.
 func (m *Machine) WhyBlocked() advice.Text {
 	list := m.voters()
 	if m.state == StateCopying {
 		list = m.best.List
 	}
-	text := advice.Textf("too few voters can write updates: %s; %s", m.diskFaults(list), repairDisk)
+	text := advice.Textf("too few voters can write updates: %s; %s", m.diskFaults(list), m.diskRemedy())
 	if !m.awaitsThirdVoter() {
 		return text
 	}
@@ -178,6 +176,21 @@ func (m *Machine) WhyBlocked() advice.Text {
 	return advice.Textf("%s. The third voter counts only after %s have written its addition. If the disk is lost, "+
 		"stop %s, and choose a copy: %s",
 		text, strings.Join(both.Counting(), " and "), strings.Join(failing, " and "), advice.Recover)
+}
+
+// diskRemedy says what to do about disks that cannot write. It names a voter whose removal would let updates commit.
+func (m *Machine) diskRemedy() advice.Text {
+	const repair = "repair the disk, or free space if it is full"
+	now := m.voters()
+	mayRemove := m.state == StateStarted && m.Agreed() && m.Blocked()
+	for i, v := range now.Voters {
+		rest := List{Voters: slices.Delete(slices.Clone(now.Voters), i, i+1)}
+		if mayRemove && rest.Majority(m.canWrite) && rest.Majority(m.holders.has) {
+			return advice.Textf("%s. If the disk is lost, keep its daemon running, and continue with fewer voters: %s %s",
+				repair, advice.RemoveVoter, v.Name)
+		}
+	}
+	return advice.Plain(repair)
 }
 
 // diskFaults describes the disk errors of the daemons in a list.

@@ -72,7 +72,7 @@ func (m *Machine) tellRoom(fx *Effects) {
 // LacksRoom reports whether there is no majority without voters that are short of room. The owner must then refuse
 // updates that need room, or these voters could soon not even write deletes.
 func (m *Machine) LacksRoom() bool {
-	return len(m.lowSpaceDaemons) > 0 && !m.voters().Majority(func(v Voter) bool {
+	return len(m.lowSpaceDaemons) > 0 && !m.deciders().Majority(func(v Voter) bool {
 		return m.canWrite(v) && !slices.Contains(m.lowSpaceDaemons, v.Name)
 	})
 }

@@ -3,15 +3,17 @@
 package replica
 
 import (
+	"slices"
+
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
 
 // A third voter counts only after both other voters have written its addition.
 //
-// Two of the previous voters must have each change. If only one had it, and its log lost its end, the previous voters
-// would see no sign of the change, and would continue without the commits of the new quorum (DATA-6). With more voters,
-// each quorum of the new list already includes two of the previous one.
+// If only one of them had the addition, and its log lost its end, the two would see no sign of the change, and would
+// continue without the commits of the new quorum (DATA-6). After a change from three or more voters, each new quorum
+// already includes two of the previous voters.
 
 // addsThirdVoter reports whether this rule applies to a change. All members must support the rule, because an older
 // daemon commits updates earlier, and a read would miss them.
@@ -19,13 +21,27 @@ func (m *Machine) addsThirdVoter(next, before List) bool {
 	return next.AddsThird(before) && m.features.Has(evs.Level4)
 }
 
+// thirdVoterAfter reports whether the last change of the voters adds a third one after a position. It returns the
+// position after that entry, and the previous voters.
+//
+// The entry that begins an epoch is no such change. It repeats the list, or a recovery has chosen its voters.
+func (m *Machine) thirdVoterAfter(p update.Position) (since update.Position, before List, ok bool) {
+	i := len(m.lists) - 1
+	for i > 0 && m.lists[i].Since > p && slices.Equal(m.lists[i].Voters, m.lists[i-1].Voters) {
+		i--
+	}
+	if i < 1 || m.lists[i].Since <= max(p, m.base()) || !m.addsThirdVoter(m.lists[i], m.lists[i-1]) {
+		return 0, List{}, false
+	}
+	since = m.lists[i].Since
+	return since, m.lists[i-1], kind(m.log.at(since - 1)[0]) == kindList
+}
+
 // awaitsThirdVoter reports whether an addition still needs both other voters. If the chosen log has the addition, the
 // choice decides, so that all members commit alike.
 func (m *Machine) awaitsThirdVoter() bool {
-	if m.Agreed() || !m.voters().AddsThird(m.previous()) {
-		return false
-	}
-	return m.voters().Since != m.best.List.Since || m.best.AwaitsThirdVoter()
+	since, _, ok := m.thirdVoterAfter(m.committed)
+	return ok && (since > m.best.Length || m.best.AwaitsThirdVoter())
 }
 
 // deciders returns the list whose quorum commits the next entry.
@@ -39,8 +55,8 @@ func (m *Machine) deciders() List {
 // quorumReaches returns the position up to which the newest list of voters commits, given the position of each holder.
 func (m *Machine) quorumReaches(position func(holder) update.Position) update.Position {
 	if m.awaitsThirdVoter() {
-		both := m.majorityOf(m.previous(), position)
-		if both < m.voters().Since {
+		since, before, _ := m.thirdVoterAfter(m.committed)
+		if both := m.majorityOf(before, position); both < since {
 			return both
 		}
 	}
@@ -60,7 +76,6 @@ func (m *Machine) reportedPrevious() List {
 // hasSettledThirdVoter reports whether an addition has committed since a mark. The replica must write that commit to
 // disk at once, or it would wait for both other voters after a restart.
 func (m *Machine) hasSettledThirdVoter(mark *Mark) bool {
-	now := m.voters()
-	isNews := mark.committed < now.Since && now.Since <= m.committed
-	return isNews && len(m.lists) > 1 && m.addsThirdVoter(now, m.lists[len(m.lists)-2])
+	since, _, ok := m.thirdVoterAfter(mark.committed)
+	return ok && since <= m.committed
 }

@@ -36,14 +36,13 @@ func (m *Machine) voters() List {
 // After a change to two voters, a quorum of the previous list may have continued without this change, and only one of
 // the two voters need be part of it. For a change from two voters to three, see third.go.
 func (m *Machine) previous() List {
-	if len(m.lists) < 2 || m.Agreed() {
-		return List{}
-	}
-	now, before := m.voters(), m.lists[len(m.lists)-2]
-	if now.Count() == 2 || m.addsThirdVoter(now, before) {
+	if _, before, ok := m.thirdVoterAfter(m.committed); ok {
 		return before
 	}
-	return List{}
+	if len(m.lists) < 2 || m.Agreed() || m.voters().Count() != 2 {
+		return List{}
+	}
+	return m.lists[len(m.lists)-2]
 }
 
 // lastChange returns the position after the last committed change of the voters; zero: there is none. An entry that
@@ -168,8 +167,7 @@ func (m *Machine) propose(voters []Voter, fx *Effects) error {
 		return ErrNoMajority
 	case !next.Majority(m.canWrite) || (m.addsThirdVoter(next, now) && !now.Majority(m.canWrite)):
 		// The change would not commit, and would block all further ones.
-		return advice.Errorf("%w while %s; %s. To replace a voter whose disk is lost, first remove it: %s DAEMON",
-			ErrCannotWrite, m.diskFaults(next), repairDisk, advice.RemoveVoter)
+		return advice.Errorf("%w while %s; %s", ErrCannotWrite, m.diskFaults(next), m.diskRemedy())
 	}
 	b := next.Append([]byte{Op, byte(kindList)})
 	fx.send(evs.Safe, appendRing(b, m.ring))

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/choice"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
@@ -162,10 +163,50 @@ func TestThirdVoterBelowLevel4(t *testing.T) {
 	started(t, uint64(b.Len()), a, b, c)
 }
 
+// The entry that begins an epoch repeats the list, which must not hide a pending addition.
+func TestThirdVoterInNewEpoch(t *testing.T) {
+	r, a, b, c := twoVoters(t, true)
+	r.mustAdd(b, "c")
+	r.writeAll(b, c)
+	c.epoch++ // as after an epoch that no quorum has stored
+	c.lineage.Family = b.epoch
+	epoch := b.epoch
+	r.form(a, b, c)
+	r.passed += waitTime
+	r.writeAll(b, c)
+	if b.epoch == epoch || b.State() != StateHolding {
+		t.Fatalf("DATA-6: b is %v in epoch %d after %d, before a has written the addition", b.State(), b.epoch, epoch)
+	}
+	r.form(b, c)
+	if b.State() != StateWaiting {
+		t.Fatalf("DATA-6: b is %v without a", b.State())
+	}
+	r.form(a, b, c)
+	r.writeAll(a, b, c)
+	started(t, uint64(b.Len()), a, b, c)
+}
+
+// A recovery that gives three seats to the data of two voters is no addition, because it has given up their quorum.
+func TestRecoveryWithThirdVoter(t *testing.T) {
+	r, a, _, c := twoVoters(t, true)
+	a.cfg.Voters = []string{"a", "b", "c"}
+	successor := New(Config{Me: "b", ID: 1, Voters: a.cfg.Voters, Durable: true}, nil)
+	r.form(a, successor, c)
+	if err := r.command(a, func(fx *Effects) error { return a.Recover("a", 5000, fx) }); err != nil {
+		t.Fatal(err)
+	}
+	r.passed += waitOf(data.MaxReadLease)
+	r.writeAll(a, successor, c)
+	started(t, uint64(a.Len()), a, successor, c)
+}
+
 // A change that cannot commit would block all further ones.
 func TestChangeWithFailingDisk(t *testing.T) {
 	r, a, b, c := twoVoters(t, true)
 	r.failDisk(a)
+	if why := b.WhyBlocked().String(); !strings.HasSuffix(why, "voters remove a") {
+		t.Errorf("updates are blocked, because %s", why)
+	}
 	err := b.AddVoter("c", &Effects{})
 	if !errors.Is(err, ErrCannotWrite) || !strings.Contains(err.Error(), "the disk of a fails") {
 		t.Errorf("the addition of c returns %v", err)

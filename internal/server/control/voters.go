@@ -46,6 +46,7 @@ func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, short str
 	if v.Add == "" {
 		name, change, done = v.Remove, (*node.Machine).RemoveVoter, v.Remove+" is no longer a voter"
 	}
+	var blocked advice.Text
 	over, err := c.agree(ctx, name, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		if len(m.Replica().VoterStates()) == 0 {
 			return advice.Errorf("%s", m.WhyWaiting()) // it names the setting for the first voters
@@ -53,11 +54,20 @@ func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, short str
 		return change(m, now, short, fx)
 	}, func(m *node.Machine) bool {
 		r := m.Replica()
+		blocked = advice.Text{}
+		if r.Blocked() {
+			blocked = r.WhyBlocked()
+		}
 		votes := slices.ContainsFunc(r.VoterStates(), func(s replica.VoterState) bool { return s.Name == short })
 		return votes == (v.Add != "") && r.Agreed()
 	})
-	if err == nil && !over {
+	switch {
+	case err != nil || over:
+	case blocked.IsZero():
 		err = errNotAgreed
+	default:
+		err = api.Advise(api.CodeUnavailable, errNotAgreed,
+			advice.Textf("the change of the voters is pending, because %s", blocked), advice.Text{})
 	}
 	return api.Done{Text: done}, err
 }
