@@ -17,15 +17,15 @@ var oneRing, twoRings = shape{3, 1}, shape{3, 2}
 // bounds limit one search. log.pml describes them.
 type bounds struct {
 	shape
-	voters, fewest                                              int
+	voters, excuses                                             int
 	updates, changes, outages, losses, damages, restores, wipes int
 }
 
 // environment returns the bounds that a verifier reads when it starts.
 func (b bounds) environment() []string {
 	return strings.Fields(fmt.Sprintf(
-		"VOTERS=%d FEWEST=%d UPDATES=%d CHANGES=%d OUTAGES=%d LOSSES=%d DAMAGES=%d RESTORES=%d WIPES=%d",
-		b.voters, b.fewest, b.updates, b.changes, b.outages, b.losses, b.damages, b.restores, b.wipes))
+		"VOTERS=%d EXCUSES=%d UPDATES=%d CHANGES=%d OUTAGES=%d LOSSES=%d DAMAGES=%d RESTORES=%d WIPES=%d",
+		b.voters, b.excuses, b.updates, b.changes, b.outages, b.losses, b.damages, b.restores, b.wipes))
 }
 
 func (b bounds) String() string {
@@ -95,28 +95,28 @@ func manyDaemons(rings int) (all []bounds) {
 	return all
 }
 
-// withoutSingleVoter adds a search in which no removal leaves a single voter, wherever such a voter can lose a commit.
-// Otherwise the expected loss would hide all other violations.
-func withoutSingleVoter(all []bounds) []bounds {
+// withExcuses repeats each search that must lose a commit. The model then excuses only the faults that whyLost names,
+// and must hold otherwise. Without that search, the expected loss would hide all others.
+func withExcuses(all []bounds) []bounds {
 	for _, b := range all {
-		if b.voters > 1 && b.mayHaveSingleVoter() && whyLost(b) != "" {
-			b.fewest = 2
+		if whyLost(b) != "" {
+			b.excuses = 1
 			all = append(all, b)
 		}
 	}
 	return all
 }
 
-func (b bounds) mayHaveSingleVoter() bool { return b.voters-b.changes <= 1 && b.fewest < 2 }
-
 // whyLost says why a search must find a lost commit within these bounds. It is empty if all properties must hold.
 func whyLost(b bounds) string {
+	mayHaveSingleVoter := b.voters-b.changes <= 1
 	switch {
-	case b.damages > 0 && b.mayHaveSingleVoter():
-		return "the damaged log names a single voter, which continues without the others"
+	case b.excuses > 0:
+	case b.damages > 0 && mayHaveSingleVoter:
+		return "the daemon was the single voter in the part of its log that it loses"
 	case b.damages > 1 && b.voters <= 3:
 		return "a quorum of two voters has the only copies, and both lose them"
-	case b.losses > 1 && b.rings > 1 && b.mayHaveSingleVoter():
+	case b.losses > 1 && b.rings > 1 && mayHaveSingleVoter:
 		return "a daemon without a vote jumps; then the single voter loses its number, and starts despite its doubt"
 	}
 	return ""

@@ -9,7 +9,7 @@
  * bounds_test.go sets these bounds for a whole run:
  *
  *   N         daemons                   RINGS     rings after the first one
- *   VOTERS    first voters              FEWEST    the fewest voters that a removal leaves
+ *   VOTERS    first voters              EXCUSES   1: the known exceptions may lose commits
  *   UPDATES   updates of users          CHANGES   changes of the voters
  *   OUTAGES   losses of power           LOSSES    lost ring numbers
  *   DAMAGES   noticed losses of data    RESTORES  unnoticed ones: a directory is restored from a backup
@@ -19,11 +19,11 @@
  */
 #include "choice.pml"
 
-hidden byte FEWEST, UPDATES, CHANGES, OUTAGES, LOSSES, DAMAGES, RESTORES, WIPES;
+hidden byte EXCUSES, UPDATES, CHANGES, OUTAGES, LOSSES, DAMAGES, RESTORES, WIPES;
 
 /* The properties. Each one is asserted under its name. */
-hidden byte noCommitIsLost;   /* without a restore, commits agree, and each chosen log has them all (DATA-4, DATA-6) */
-hidden byte noFalseAlarm;     /* without a restore, no daemon reports a loss */
+hidden byte noCommitIsLost;   /* without an excuse, commits agree, and each chosen log has them all (DATA-4, DATA-6) */
+hidden byte noFalseAlarm;     /* without an excuse, no daemon reports a loss */
 hidden byte lossIsReported;   /* a daemon that gives up an entry which it knows to be committed reports that (DATA-6) */
 hidden byte votersStay;       /* the chosen log reverts no change of voters that a member knows as committed (DATA-28) */
 #define check(property, condition) property = (condition); assert(property)
@@ -55,9 +55,10 @@ Replica backup[N];
 byte backupPromise[N];
 byte saved; /* the daemons with a backup */
 
-int history; /* the longest committed log; only the properties read it */
+int history;   /* the longest committed log; only the properties read it */
+bit isExcused; /* a fault has happened that may lose commits */
 byte formed, updates, changes, outages, losses, damages, restores, wipes;
-hidden byte r, isUsed, number, delivered, n, holders, quorum, next;
+hidden byte r, isUsed, number, delivered, n, holders, quorum, isKept, wasSingle;
 
 #define mine rings[ringOf[me]]
 #define hasAdopted (ringOf[me] != WAITS && memory[me].term == mine.term)
@@ -94,7 +95,7 @@ inline choose(members) {
 		if
 		:: best != NONE && has(members, i) ->
 			check(noCommitIsLost, agree(history, memory[best].log, length(history)));
-			check(noFalseAlarm, !has(diverged, i) || restores > 0);
+			check(noFalseAlarm, !has(diverged, i) || isExcused);
 			check(lossIsReported, has(diverged, i) || agree(memory[i].log, memory[best].log, memory[i].known));
 			check(votersStay, votersOf[i] == votersOf[best] || agree(memory[i].log, memory[best].log, lastChange[i]))
 		:: else
@@ -143,7 +144,7 @@ inline commit() {
 	}
 	n = (mine.committed < length(history) -> mine.committed : length(history));
 	check(noCommitIsLost, agree(history, mine.log, n));
-	history = (restores > 0 -> 0 : max(history, prefix(mine.log, mine.committed)))
+	history = (isExcused -> 0 : max(history, prefix(mine.log, mine.committed)))
 }
 
 inline acknowledge() { mine.acked[id[me]] = 1 + length(memory[me].log); commit() }
@@ -177,9 +178,9 @@ inline adopt() {
 /* Adds or removes a voter. The term must have started, the last change must be committed, and a quorum of the new
  * voters must hold the log. */
 inline change(voter) {
-	readVoters(mine.log); findHolders(mine.base); next = voters ^ only(voter);
+	readVoters(mine.log); findHolders(mine.base);
 	if
-	:: mine.committed >= mine.base && mine.committed >= since && isQuorum(holders, next) && size(next) >= FEWEST ->
+	:: mine.committed >= mine.base && mine.committed >= since && isQuorum(holders, voters ^ only(voter)) ->
 		mine.log = extended(mine.log, toggle(voter)); changes++;
 		commit()
 	:: else
@@ -187,6 +188,8 @@ inline change(voter) {
 }
 
 /* ---- Faults ---- */
+
+inline excuse(condition) { isExcused = isExcused || (condition); history = (isExcused -> 0 : history) }
 
 inline restart() { copy(memory[me], disk[me]); ringOf[me] = WAITS; clearRings() }
 
@@ -202,7 +205,20 @@ inline revert(newHealth) {
 	dropBackup(); restart()
 }
 
-inline restore(raise) { restores++; history = 0; promise[me] = backupPromise[me] + raise; revert(SOUND) }
+/* A daemon can have the only copy of a commit if it was the single voter anywhere from its backup on. */
+inline damage(newHealth) {
+	damages++;
+	readVoters(backup[me].log); wasSingle = (voters == only(id[me]));
+	for (n : 0 .. length(disk[me].log)) {
+		readVoters(prefix(disk[me].log, n));
+		isKept = exceeds(backup[me].log, n) && agree(disk[me].log, backup[me].log, n + 1);
+		wasSingle = wasSingle || (voters == only(id[me]) && !isKept)
+	}
+	excuse(EXCUSES && (wasSingle || damages > 1));
+	revert(newHealth)
+}
+
+inline restore(raise) { restores++; excuse(true); promise[me] = backupPromise[me] + raise; revert(SOUND) }
 
 /* The new directory has a new ID, so a backup of the old one is not its own. */
 inline wipe() {
@@ -212,6 +228,7 @@ inline wipe() {
 
 inline loseNumber() {
 	losses++;
+	readVoters(disk[me].log); excuse(EXCUSES && losses > 1 && voters == only(id[me]));
 	jump[me] = max(numberOf(disk[me].term), jump[me]) + MARGIN;
 	promise[me] = jump[me];
 	restart()
@@ -238,8 +255,8 @@ end:	do
 	:: d_step { losses < LOSSES && formed < RINGS -> loseNumber() } /* only a later ring can get too low a number */
 	:: d_step { wipes < WIPES -> wipe() }
 	:: d_step { !has(saved, me) && size(saved) + damages + restores < DAMAGES + RESTORES -> backUp() }
-	:: d_step { has(saved, me) && damages < DAMAGES -> damages++; revert(DOUBTFUL) }
-	:: d_step { has(saved, me) && damages < DAMAGES -> damages++; backup[me].term = disk[me].term; revert(DAMAGED) }
+	:: d_step { has(saved, me) && damages < DAMAGES -> damage(DOUBTFUL) }
+	:: d_step { has(saved, me) && damages < DAMAGES -> backup[me].term = disk[me].term; damage(DAMAGED) }
 	:: d_step { has(saved, me) && restores < RESTORES -> restore(0) }
 	:: d_step { has(saved, me) && restores < RESTORES -> restore(MARGIN) } /* restarts raise its ring number */
 	od
@@ -257,7 +274,7 @@ end:	do
 /* The cluster has bootstrapped, and all daemons hold its empty log. */
 init {
 	atomic {
-		readBound(VOTERS); readBound(FEWEST); readBound(UPDATES); readBound(CHANGES); readBound(OUTAGES);
+		readBound(VOTERS); readBound(EXCUSES); readBound(UPDATES); readBound(CHANGES); readBound(OUTAGES);
 		readBound(LOSSES); readBound(DAMAGES); readBound(RESTORES); readBound(WIPES);
 		assert(RINGS + UPDATES + CHANGES <= 6 && N + WIPES <= IDS); /* the limits of the encoding */
 		each(i) { id[i] = i; rings[0].acked[i] = 1; run daemon(i) }

@@ -16,13 +16,13 @@ const lost = "noCommitIsLost"
 func TestProperties(t *testing.T) {
 	t.Parallel()
 	byShape := map[shape][]bounds{}
-	for _, b := range withoutSingleVoter(bySize(t, smallBounds(), largeBounds())) {
+	for _, b := range withExcuses(bySize(t, smallBounds(), largeBounds())) {
 		byShape[b.shape] = append(byShape[b.shape], b)
 	}
 	for s, all := range byShape {
 		t.Run(fmt.Sprintf("N=%d,RINGS=%d", s.daemons, s.rings), func(t *testing.T) {
 			t.Parallel()
-			whole := newModel(t, "", "").build("log.pml", s, "-O2 -DNOBOUNDCHECK")
+			whole := newModel(t, "", "").build("log.pml", s, "-O2")
 			partial := whole
 			if slices.ContainsFunc(all, isTooLarge) {
 				partial = newModel(t, "", "").build("log.pml", s, "-O2 -UMEMLIM -DMEMLIM=96")
@@ -44,8 +44,8 @@ func judge(t *testing.T, whole, partial verifier, b bounds) {
 		t.Log("a commit is lost:", whyLost(b))
 	case isTooLarge(b):
 		r := partial.search(t, b)
-		if !strings.Contains(r.output, "errors: 0\n") {
-			t.Fatal(r.output, r.counterexample())
+		if !strings.Contains(r.output, "errors: 0\n") || !strings.Contains(r.output, "reached -DMEMLIM bound") {
+			t.Fatal("the search must reach its limit without an error:\n", r.output, r.counterexample())
 		}
 		t.Log("not exhausted:", r.states())
 	default:
@@ -82,12 +82,12 @@ var bugs = []struct {
 	{"one log proves a removal, as in 0.6.0", lost, bounds{shape: twoRings, voters: 3, changes: 1, damages: 1},
 		"includes(informed, voters)", "has(informed, id[j])"},
 	{"third voter counts at once, as in 0.7.0", lost,
-		bounds{shape: oneRing, voters: 2, fewest: 2, changes: 1, damages: 1}, "size(previous) == 2", "false"},
+		bounds{shape: oneRing, voters: 2, excuses: 1, changes: 1, damages: 1}, "size(previous) == 2", "false"},
 	{"voter that returns counts at once, as in 0.7.0", lost,
-		bounds{shape: oneRing, voters: 3, fewest: 2, changes: 2, damages: 1}, "size(previous) == 2", "false"},
-	{"any log settles a third voter", lost, bounds{shape: twoRings, voters: 2, fewest: 2, changes: 1, damages: 1},
+		bounds{shape: oneRing, voters: 3, excuses: 1, changes: 2, damages: 1}, "size(previous) == 2", "false"},
+	{"any log settles a third voter", lost, bounds{shape: twoRings, voters: 2, excuses: 1, changes: 1, damages: 1},
 		"report[j].known >= since", "length(report[j].log) >= since"},
-	{"damaged voter counts", lost, bounds{shape: oneRing, voters: 3, damages: 1}, "revert(DAMAGED)", "revert(SOUND)"},
+	{"damaged voter counts", lost, bounds{shape: oneRing, voters: 3, damages: 1}, "damage(DAMAGED)", "damage(SOUND)"},
 	{"wiped voter keeps its vote", lost, bounds{shape: oneRing, voters: 3, wipes: 1},
 		"id[me] = N + wipes;", "disk[me].health = SOUND;"},
 	{"old directory wins", "votersStay", bounds{shape: oneRing, voters: 1, changes: 2, restores: 1},
