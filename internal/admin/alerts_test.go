@@ -166,12 +166,15 @@ var alertCases = []struct {
 }
 
 // of returns the input for promtool. In each cluster, the daemon has the same job and instance.
-func (s series) of(cluster string) (input []object) {
+func (s series) of(cluster string) []object { return s.at(cluster, "a") }
+
+// at returns the input of one daemon. As in Kubernetes, it has a further label of its own.
+func (s series) at(cluster, daemon string) (input []object) {
 	for name, values := range s {
 		if name != "up{}" {
 			name = "evensong_" + name
 		}
-		labels := fmt.Sprintf(`{job="pods",instance="a",cluster=%q,`, cluster)
+		labels := fmt.Sprintf(`{job="pods",instance=%q,pod=%[1]q,cluster=%q,`, daemon, cluster)
 		input = append(input, object{"series": strings.Replace(name, "{", labels, 1), "values": values})
 	}
 	return input
@@ -188,8 +191,9 @@ func TestAlerts(t *testing.T) {
 	plain := maps.Clone(healthySeries)
 	maps.DeleteFunc(plain, func(name, _ string) bool { return strings.HasPrefix(name, "data_") })
 	others := slices.Concat(healthySeries.of("healthy"), plain.of("plain"), series{"up{}": "0x40"}.of("foreign"))
+	others = append(others, series{"ready{}": "1x40"}.at("own", "b")...)
 	var tests []object
-	tested := map[string]bool{}
+	tested := map[string]bool{"ClusterDown": true} // see TestAlertsOfOutage
 	for _, c := range alertCases {
 		tested[c.alert] = true
 	}
@@ -214,10 +218,49 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("%s has no case", a[0])
 		}
 	}
+	promtool(t, "check", rules)
+	testRules(t, "1m", tests...)
+}
+
+// testRules lets promtool evaluate the shipped rules at an interval.
+func testRules(t *testing.T, interval string, tests ...object) {
+	t.Helper()
 	path, err := filepath.Abs(alertsFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, "check", rules)
-	promtool(t, "test", encode(t, object{"rule_files": []string{path}, "evaluation_interval": "1m", "tests": tests}))
+	promtool(t, "test", encode(t, object{"rule_files": []string{path}, "evaluation_interval": interval, "tests": tests}))
+}
+
+// TestAlertsOfOutage: a cluster without a daemon that answers has a critical alert until one returns, even after days,
+// and whether or not Prometheus keeps the targets. A cluster in which some daemon always answers has none.
+func TestAlertsOfOutage(t *testing.T) {
+	const healthy = "1x800" // a sample every four minutes, for more than two days
+	var input []object
+	for cluster, daemons := range map[string][]series{
+		"dead":    {{"up{}": "1x2 0x800", "ready{}": "1x2 stale"}, {"up{}": "1x3 0x800", "ready{}": "1x3 stale"}},
+		"dropped": {{"up{}": "1x2 stale", "ready{}": "1x2 stale"}, {"up{}": "1x3 stale", "ready{}": "1x3 stale"}},
+		"back":    {{"ready{}": "1x3 stale"}, {"ready{}": "_x20 " + healthy}}, // at a new address
+		"rolling": {{"ready{}": "1x2 stale _ " + healthy}, {"ready{}": "1x5 stale"}, {"ready{}": "_x8 " + healthy}},
+		"foreign": {{"up{}": "1x2 0x800"}},
+	} {
+		for i, s := range daemons {
+			input = append(input, s.at(cluster, fmt.Sprint("d", i))...)
+		}
+	}
+	const critical = `ALERTS{alertstate="firing",severity="critical"}`
+	check := func(at, expr string, clusters ...string) object {
+		want := []object{}
+		for _, cluster := range clusters {
+			want = append(want, object{"labels": fmt.Sprintf("{cluster=%q}", cluster), "value": 1})
+		}
+		return object{"expr": "count by (cluster) (" + expr + ")", "eval_time": at, "exp_samples": want}
+	}
+	testRules(t, "4m", object{"interval": "4m", "input_series": input, "promql_expr_test": []object{
+		check("12m", critical),
+		check("20m", critical, "dead", "dropped", "back"),
+		check("2h", critical, "dead", "dropped"),
+		check("50h", "count_over_time("+critical+"[49h]) >= 49 * 15", "dead", "dropped"),
+		check("50h", "last_over_time("+critical+"[50h])", "dead", "dropped", "back"),
+	}})
 }

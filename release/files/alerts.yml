@@ -2,8 +2,9 @@
 #
 # Prometheus alert rules for Evensong. Name this file in rule_files, and scrape every daemon.
 #
-# Each rule judges one daemon by its own metrics, so several clusters can share a Prometheus. The waiting times
-# outlast the restart of a daemon. A cluster without voters has no metrics about data, and raises no alerts about it.
+# Several clusters can share a Prometheus. EvensongClusterDown tells them apart by the labels job, namespace and
+# cluster, and each other rule judges one daemon by its own metrics. The waiting times outlast the restart of a daemon.
+# A cluster without voters has no metrics about data, and raises no alerts about it.
 groups:
   - name: evensong-daemons
     rules:
@@ -14,6 +15,20 @@ groups:
         annotations:
           summary: >-
             Prometheus cannot scrape {{ $labels.instance }}. Start the daemon, or check the network and the token.
+
+      # Service discovery can drop dead daemons, so the rule remembers the cluster by its metrics. It then remembers it
+      # by the alert itself, which therefore lasts until a daemon answers.
+      - alert: EvensongClusterDown
+        expr: >-
+          count by (job, namespace, cluster) (
+            last_over_time(evensong_ready[1d]) or last_over_time(ALERTS{alertname="EvensongClusterDown"}[1d])
+          ) unless on (job, namespace, cluster) evensong_ready
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            No daemon of the job {{ $labels.job }} answers. Start the daemons, or check the network and the token. If
+            you have retired or relabeled this cluster, silence the alert, or remove this rule for a day.
 
       - alert: EvensongNotReady
         expr: evensong_ready == 0 unless evensong_draining == 1
