@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -19,6 +20,7 @@ import (
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/disklog"
+	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/termsafe"
@@ -67,11 +69,7 @@ func Dropped(path string, asJSON bool, w io.Writer) error {
 	if owner == 0 && len(items) == 0 && err == nil {
 		return fail(cli.ExitFailure, "%s has no replicated data", path)
 	}
-	changes := []droppedChange{}
-	listed := map[logEntry]bool{}
-	for _, item := range items {
-		changes = append(changes, changesOf(item, listed)...)
-	}
+	changes := changesOf(items)
 	if err != nil {
 		err = fail(cli.ExitFailure, "%s: %w", path, err)
 	}
@@ -81,32 +79,66 @@ func Dropped(path string, asJSON bool, w io.Writer) error {
 	return errors.Join(err, droppedTable(changes, w))
 }
 
-// logEntry identifies an update in a log. Several records can hold it, for example after a restart or a new view.
-type logEntry struct {
-	epoch    update.Epoch
-	position update.Position
-	content  string
+// operationID identifies an operation as the daemons do. Its retransmissions have other positions and other bytes.
+type operationID struct {
+	epoch  update.Epoch
+	client update.Registration
+	number uint64
 }
 
-// changesOf returns the changes of the item's updates that are not yet listed, and adds those updates to listed.
-func changesOf(item wal.Dropped, listed map[logEntry]bool) (list []droppedChange) {
-	began := time.UnixMicro(int64(item.Epoch)).UTC()
-	if item.Tail {
-		list = append(list, droppedChange{Began: began, Position: uint64(item.Position), Operation: opTail, Bytes: item.Bytes, Incomplete: true})
-	}
-	for _, u := range item.Updates() {
-		entry := logEntry{u.Epoch, u.Position, string(u.Update)}
-		if listed[entry] {
-			continue
+// An occurrence is a place of an operation in the list.
+type occurrence struct {
+	operationID
+	changes string // logs that have diverged, or a damaged tail, can have different operations with one ID
+}
+
+// changesOf returns the changes of the items, with each operation once.
+//
+// Daemons ignore an operation that arrives before its predecessor, and apply its retransmission. The list does the
+// same, so that an operator reapplies the operations of a client in their order.
+func changesOf(items []wal.Dropped) []droppedChange {
+	rows := [][]droppedChange{nil} // no operation has the index zero
+	listed := map[occurrence]int{} // index in rows
+	latest := map[operationID]int{}
+	for _, item := range items {
+		began := time.UnixMicro(int64(item.Epoch)).UTC()
+		if item.Tail {
+			tail := droppedChange{Began: began, Position: uint64(item.Position), Operation: opTail, Incomplete: true}
+			tail.Bytes = item.Bytes
+			rows = append(rows, []droppedChange{tail})
 		}
-		listed[entry] = true
-		for _, i := range store.Describe(u.Update) {
-			c := changeOf(&i)
-			c.Began, c.Position, c.Incomplete = began, uint64(u.Position), item.Tail
-			list = append(list, c)
+		for _, u := range item.Updates() {
+			o, changes := describe(u)
+			predecessor := operationID{o.epoch, o.client, o.number - 1}
+			earlier := listed[o]
+			if earlier > latest[predecessor] {
+				continue
+			}
+			rows[earlier] = nil
+			for i := range changes {
+				changes[i].Began = began
+				changes[i].Position = uint64(u.Position)
+				changes[i].Incomplete = item.Tail
+			}
+			listed[o], latest[o.operationID] = len(rows), len(rows)
+			rows = append(rows, changes)
 		}
 	}
-	return list
+	return append([]droppedChange{}, slices.Concat(rows...)...) // not nil, because JSON needs a list
+}
+
+// describe returns the identity of an update, and its changes without their place.
+func describe(u replica.Dropped) (o occurrence, changes []droppedChange) {
+	intents := store.Describe(u.Update)
+	if len(intents) == 0 {
+		return occurrence{}, nil
+	}
+	for i := range intents {
+		changes = append(changes, changeOf(&intents[i]))
+	}
+	parsed, _ := update.Parse(u.Update) // Describe has parsed it
+	encoded, _ := json.Marshal(changes) // setValue has checked the values
+	return occurrence{operationID{u.Epoch, parsed.Client, parsed.Number}, string(encoded)}, changes
 }
 
 func changeOf(i *store.Intent) droppedChange {

@@ -4,6 +4,7 @@ package data
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -169,5 +170,56 @@ func TestDroppedStoreKeepsItsSecret(t *testing.T) {
 	c := changeOf(&store.Intent{Write: w})
 	if c.Value != nil || c.Text != nil || c.Bytes != nil {
 		t.Errorf("the change has a value: %+v", c)
+	}
+}
+
+// A retransmission has another position, and can confirm more answers. Equal changes of other operations are distinct.
+func TestDroppedListsRetransmissionOnce(t *testing.T) {
+	add := func(client update.Registration, number, confirmed uint64, counter string) []byte {
+		o := update.Operation{Client: client, Number: number, Confirmed: confirmed, Space: "s", Object: counter}
+		return o.AppendAdd(nil, 1)
+	}
+	const otherEpoch = 5 // the position of the only update of other data
+	for name, c := range map[string]struct {
+		log  [][]byte
+		want []uint64 // positions
+	}{
+		"retransmitted": {[][]byte{add(1, 2, 0, "a"), add(1, 2, 0, "a"), add(1, 2, 1, "a")}, []uint64{0}},
+		"distinct": {[][]byte{
+			add(1, 1, 0, "a"), add(1, 2, 0, "a"), add(2, 1, 0, "a"), add(1, 1, 0, "b"), add(1, 1, 0, "a"),
+			otherEpoch: add(1, 1, 0, "a"),
+		}, []uint64{0, 1, 2, 3, otherEpoch}},
+		"too early": {[][]byte{
+			add(1, 2, 0, "b"), add(1, 3, 0, "c"), add(1, 1, 0, "a"), add(1, 2, 0, "b"), add(1, 3, 0, "c"),
+		}, []uint64{2, 3, 4}},
+		"in order twice": {[][]byte{
+			add(1, 1, 0, "a"), add(1, 2, 0, "b"), add(1, 1, 0, "a"), add(1, 2, 0, "b"),
+		}, []uint64{0, 1}},
+	} {
+		change := replica.Nothing()
+		change.Epoch = 1
+		for i, encoded := range c.log {
+			u := replica.Dropped{Epoch: update.Epoch(1 + i/otherEpoch), Position: update.Position(i), Update: encoded}
+			change.Dropped = append(change.Dropped, u)
+		}
+		dir := t.TempDir()
+		log, _, err := wal.Open(wal.Folder(dir), 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = log.Write(change)
+		log.Close()
+		var out bytes.Buffer
+		var listed []droppedChange
+		if err := errors.Join(err, Dropped(dir, true, &out), json.Unmarshal(out.Bytes(), &listed)); err != nil {
+			t.Fatal(err)
+		}
+		var got []uint64
+		for _, l := range listed {
+			got = append(got, l.Position)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: the positions are %v, want %v", name, got, c.want)
+		}
 	}
 }
