@@ -5,6 +5,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,11 +55,20 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 		showPlain(cmd)
 		return err
 	}
+	var noHelp error // cobra calls the help function before it checks the arguments, and takes no error from it
+	help := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		noHelp = helpMistake(cmd)
+		if noHelp == nil {
+			help(cmd, args)
+		}
+	})
 	root.SetArgs(args[1:])
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteContextC(context.Background())
+	err = cmp.Or(err, noHelp)
 	if err == nil {
 		return 0
 	}

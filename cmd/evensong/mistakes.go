@@ -90,6 +90,29 @@ func arguments(low, high int) cobra.PositionalArgs {
 	}
 }
 
+// errHelpBeside refuses a help flag that may be meant as something else, as in "lock job pg_dump -h db1". A script
+// would take the help and its exit status for the work.
+var errHelpBeside = errors.New("nothing was done: -h or --help is among other arguments; for help, use it alone")
+
+// helpMistake returns an error if a command has the help flag beside other flags or arguments.
+func helpMistake(cmd *cobra.Command) error {
+	flags := cmd.Flags()
+	asked, _ := flags.GetBool("help")
+	isAlone := flags.NFlag() == 1 && flags.NArg() == 0
+	switch {
+	case !asked, isAlone, cmd.Name() == "help":
+		return nil
+	case flags.NArg() == 0:
+		return errHelpBeside
+	case cmd.HasSubCommands():
+		return knownCommand(cmd, flags.Args())
+	}
+	return fmt.Errorf("%w. Write -- before arguments that begin with -; usage: %s", errHelpBeside, cmd.UseLine())
+}
+
+// isHelpFlag reports whether an argument asks one of Spread's tools for help.
+func isHelpFlag(arg string) bool { return arg == "-h" || arg == "-help" || arg == "--help" }
+
 // flagMistake explains an error in a flag.
 func flagMistake(cmd *cobra.Command, err error) error {
 	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {

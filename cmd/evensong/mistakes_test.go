@@ -290,3 +290,40 @@ func TestSpreadMistyped(t *testing.T) {
 		t.Errorf("spread -h: %d %s", code, errs.String())
 	}
 }
+
+// A script must not take the help for the work. Only a plain request for help succeeds.
+func TestHelpBesideArguments(t *testing.T) {
+	want := func(status int, line string) {
+		t.Helper()
+		var out, errs bytes.Buffer
+		code := run(strings.Fields(line), strings.NewReader(""), &out, &errs)
+		if code != status || out.Len()+errs.Len() == 0 || (code != 0 && out.Len() > 0) {
+			t.Errorf("%s: status %d, want %d\n%.80s%.200s", line, code, status, &out, &errs)
+		}
+	}
+	var visit func(*cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		for _, flag := range []string{" -h", " --help"} {
+			want(0, cmd.CommandPath()+flag)
+			want(cli.ExitUsage, cmd.CommandPath()+flag+" db1")
+			want(cli.ExitUsage, cmd.CommandPath()+" word"+flag)
+		}
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+	}
+	visit(newRootCommand())
+	for _, args := range []string{"help lock", "help lock -h", "-h lock", "kv --help put", "kv"} {
+		want(0, "evensong "+args)
+	}
+	for _, args := range []string{"lock job pg_dump -h db1", "kv put m/k -hsx", "data export --all -h", "status -vh"} {
+		want(cli.ExitUsage, "evensong "+args)
+	}
+	for name, flag := range map[string]string{
+		"spread": "-n", "spuser": "-u", "sptuser": "-u", "flush_user": "-u", "spflooder": "-u", "spmonitor": "-n",
+	} {
+		want(0, name+" -h")
+		want(cli.ExitUsage, name+" -h db1")
+		want(cli.ExitUsage, name+" "+flag+" a --help")
+	}
+}

@@ -115,12 +115,15 @@ func runSpread(args []string, stderr io.Writer) int {
 // parseSpread reads Spread's flags, which are single letters, each with its value in the next argument or after =.
 func parseSpread(args []string, name, path, record *string) (help bool, err error) {
 	values := map[string]*string{"-n": name, "-c": path, "-l": record}
+	if len(args) == 1 && isHelpFlag(args[0]) {
+		return true, nil
+	}
 	for len(args) > 0 {
 		arg, value, given := strings.Cut(args[0], "=")
 		to := values[arg]
 		switch {
-		case arg == "-h" || arg == "-help" || arg == "--help":
-			return true, nil
+		case isHelpFlag(arg):
+			return false, errHelpBeside
 		case to == nil:
 			return false, fmt.Errorf("unknown argument %q", args[0])
 		case !given && len(args) == 1:

@@ -131,12 +131,14 @@ func parseSpuser(args []string, o *cli.Options) (help bool, err error) {
 }
 
 // scanFlags calls set for each flag of one of Spread's tools. Switches have no value. The other flags have theirs in
-// the next argument. The scan ends at a flag that asks for help.
+// the next argument. A flag that asks for help must be the only argument.
 func scanFlags(args, switches, others []string, set func(flag, value string) error) (help bool, err error) {
 	for i := 0; i < len(args) && err == nil; i++ {
 		switch flag := args[i]; {
-		case flag == "-h", flag == "-help", flag == "--help":
+		case isHelpFlag(flag) && len(args) == 1:
 			return true, nil
+		case isHelpFlag(flag):
+			err = errHelpBeside
 		case slices.Contains(switches, flag):
 			err = set(flag, "")
 		case !slices.Contains(others, flag):
