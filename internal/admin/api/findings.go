@@ -165,7 +165,8 @@ func judgeVoters(r advice.Reader, s *Status) []Finding {
 		text := fmt.Sprintf("voters that are gone: %s. Connected voters: %d of %d",
 			strings.Join(gone, ", "), connected, len(voters))
 		text += vacancyText(voters)
-		next := "start each of them that can return; " + oneByOne + "Replace the others: " +
+		next := "start each of them that can return; " + oneByOne +
+			"Replace each other one by a daemon with the same name and an empty state directory. To use a new name: " +
 			voterCommands(advice.RemoveVoter.For(r), gone) + "; " + addVoters(r, spare, len(gone))
 		return append(out, Finding{Text: text, Next: next})
 	}

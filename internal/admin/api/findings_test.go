@@ -17,6 +17,7 @@ func TestJudgeVoters(t *testing.T) {
 		{"abc", "cde", "", "gone: a, b. Connected voters: 1 of 3|remove a; evensong data voters remove b; " +
 			"evensong data voters add d; evensong data voters add e"},
 		{"abc", "ab", "c", "gone: c.|start|remove c; connect 1 more daemon,|if the data was recovered|one by one"},
+		{"abc", "ab", "c", "same name and an empty state directory. To use a new name: evensong data voters remove c"},
 		{"a", "abcd", "", "a is the only voter|add b; evensong data voters add c false"},
 		{"a", "a", "b", "a is the only voter|connect 2 more daemons|if the data was recovered|one by one"},
 		{"ab", "ab", "", "a and b are the only voters|either|connect 1 more daemon,"},

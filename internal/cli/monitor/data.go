@@ -46,7 +46,9 @@ func dataText(d *api.DataState, isShort bool) string {
 	if len(complete) > 0 {
 		text += "; complete at " + names
 	}
-	if len(other) > 0 {
+	if len(other) > 0 && d.Voters[0].Unconfirmed {
+		text += "; completeness unknown at " + strings.Join(other, " ")
+	} else if len(other) > 0 {
 		text += "; not complete at " + strings.Join(other, " ")
 	}
 	if d.Voters[0].Unconfirmed {

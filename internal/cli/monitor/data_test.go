@@ -25,6 +25,8 @@ func TestDataText(t *testing.T) {
 			"accepts updates, and stores them in memory; complete at a; UPDATES MAY BE LOST at c"},
 		{api.DataState{Reason: "start b", Voters: voters[2:], Damage: "a record is damaged"},
 			"updates are waiting: start b; not complete at c; this daemon waits for a whole copy of the data"},
+		{api.DataState{Reason: "start b", Voters: []api.DataVoter{{Name: "a", Unconfirmed: true}}},
+			"updates are waiting: start b; completeness unknown at a; no quorum has confirmed these voters"},
 		{api.DataState{Commits: true, Voters: voters[:1], Rules: 2},
 			"accepts updates, and stores them in memory; complete at a; daemons of an older release cannot serve this data: upgrade them"},
 	} {

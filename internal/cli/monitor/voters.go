@@ -49,7 +49,7 @@ func writeVoters(w io.Writer, voters []api.DataVoter) error {
 		case v.Complete:
 			complete = "yes"
 		case v.Unconfirmed:
-			complete = "no: unconfirmed; this daemon cannot know the voters until it accepts updates"
+			complete = "unknown: this daemon cannot know the voters until it accepts updates"
 		case v.Vacant:
 			complete = "no: it does not count toward the quorum until it has connected"
 		case v.Outdated:

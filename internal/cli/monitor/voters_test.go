@@ -13,7 +13,7 @@ import (
 func TestVotersSayWhyTheyAreIncomplete(t *testing.T) {
 	for want, voter := range map[string]api.DataVoter{
 		"a yes":                   {Name: "a", Complete: true},
-		"b no: unconfirmed":       {Name: "b", Unconfirmed: true},
+		"b unknown":               {Name: "b", Unconfirmed: true},
 		"c no: it does not count": {Name: "c", Vacant: true},
 		"d no: its release":       {Name: "d", Outdated: true},
 	} {

@@ -46,6 +46,8 @@ func TestWhy(t *testing.T) {
 		{"half", view(0, []string{me}), view(0, []string{me, "#a#b"}), "daemon b was lost (stopped, crashed or unreachable); you are in one half of the former 2 members"},
 		{"merge", view(1, []string{"#a#b", "#a#c"}, []string{me}), view(0, []string{me}), "daemons b and c are connected now"},
 		{"exchange", view(0, []string{me, "#a#b"}, []string{"#x#y"}), three, "daemon c was lost (stopped, crashed or unreachable); daemon y is connected now"},
+		{"after a pause", view(0, []string{me}, []string{"#a#b"}), three,
+			"daemon c was lost (stopped, crashed or unreachable)"},
 		{"same daemons", view(0, []string{me, "#a#b"}, []string{"#a#c"}), three, "the membership of the daemons changed"},
 	}
 	for _, tt := range tests {

@@ -55,14 +55,12 @@ func whyNetwork(v *client.View, me string, before *client.View) string {
 		parts = append(parts, "the membership of the daemons changed")
 	}
 	if len(gone) > 0 && v.Rank(me) >= 0 {
-		came := len(kept)
-		if set := v.Came(me); len(set) > 0 {
-			came = len(set)
-		}
+		// The vs set can be smaller than kept: a daemon that has paused reaches the same view by another way.
 		switch total := len(before.Members); {
-		case 2*came < total:
-			parts = append(parts, fmt.Sprintf("you are in the minority: %d of the former %s", came, amount.Of(total, "member")))
-		case 2*came == total:
+		case 2*len(kept) < total:
+			former := amount.Of(total, "member")
+			parts = append(parts, fmt.Sprintf("you are in the minority: %d of the former %s", len(kept), former))
+		case 2*len(kept) == total:
 			parts = append(parts, fmt.Sprintf("you are in one half of the former %s", amount.Of(total, "member")))
 		}
 	}
