@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"os"
@@ -76,6 +77,8 @@ func DamageInPEM(data []byte) string {
 	switch {
 	case block != nil:
 		return ""
+	case isPEMInBase64(data):
+		return ": the file is still in base64, as in a Kubernetes Secret; decode it with base64 -d"
 	case bytes.IndexByte(data, 0) >= 0:
 		return ": the file has binary data, such as DER or UTF-32"
 	case begins && ends:
@@ -86,6 +89,12 @@ func DamageInPEM(data []byte) string {
 		return ": the line -----BEGIN is missing"
 	}
 	return ""
+}
+
+// isPEMInBase64 reports whether a file is the base64 encoding of a file in PEM.
+func isPEMInBase64(data []byte) bool {
+	decoded, _ := base64.StdEncoding.AppendDecode(nil, bytes.Join(bytes.Fields(data), nil)) // a valid start suffices
+	return bytes.Contains(decoded, pemBegin)
 }
 
 // ReadAuthorities returns the certificates of a bundle in PEM; nil: it has none. It warns of each part that it skips.

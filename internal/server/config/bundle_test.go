@@ -3,6 +3,7 @@
 package config
 
 import (
+	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"strings"
@@ -34,6 +35,22 @@ func TestBundles(t *testing.T) {
 		isNamed := len(certificates) == 1 && len(skipped) == 1 && strings.Contains(skipped[0].String(), c.warning)
 		if c.warning == "" && !isWhole || c.warning != "" && !isNamed {
 			t.Errorf("%s: %d certificates, and the warnings %v", name, len(certificates), skipped)
+		}
+	}
+}
+
+// A Kubernetes Secret has its files in base64.
+func TestPEMInBase64(t *testing.T) {
+	certificate := testcert.New(t).PEM
+	encoded := base64.StdEncoding.EncodeToString(certificate)
+	for text, want := range map[string]bool{
+		encoded: true,
+		" " + encoded[:76] + "\r\n " + encoded[76:] + "\n": true,
+		string(certificate): false,
+		"text":              false,
+	} {
+		if got := DamageInPEM([]byte(text)); strings.Contains(got, "base64 -d") != want {
+			t.Errorf("%.20q: got %q", text, got)
 		}
 	}
 }

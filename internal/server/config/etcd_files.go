@@ -33,11 +33,11 @@ func (r *reader) etcdFile(data []byte) bool {
 		return false
 	}
 	list := etcdSettings(data)
-	isForeign := func(s etcdSetting) bool {
+	showsEtcd := func(s etcdSetting) bool {
 		_, isOurs := settingOf(strings.TrimLeft(s.name, "-"))
-		return !isOurs
+		return !isOurs && strings.ContainsAny(s.name, "-_") // many programs have a key of one word, such as "debug"
 	}
-	if !slices.ContainsFunc(list, isForeign) {
+	if !slices.ContainsFunc(list, showsEtcd) {
 		return false
 	}
 	r.errorf(place{1, 1}, `write a new file with the counterparts below; see "evensong help coming-from-etcd"`,

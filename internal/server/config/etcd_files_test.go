@@ -4,6 +4,7 @@ package config
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -35,6 +36,24 @@ func TestEtcdSpellings(t *testing.T) {
 		got := slices.ContainsFunc(list, func(s etcdSetting) bool { return s.advice == advice })
 		if got != want {
 			t.Errorf("%s: %v", text, list)
+		}
+	}
+}
+
+// Many programs have a key such as "debug", so it does not show that a file is etcd's.
+func TestFilesOfOtherPrograms(t *testing.T) {
+	const logging = "logging {\n  debug: off\n}\n"
+	for text, want := range map[string]string{
+		"totem {\n  version: 2\n}\n" + logging:        "Corosync",
+		"nodelist {\n  node {\n    name: a\n  }\n}\n": "Corosync",
+		"name: shop\nmetrics: true\ndebug: false\n":   "",
+		"name: a\ndata-dir: /srv/a\ndebug: false\n":   "etcd",
+	} {
+		_, err := Parse("f", []byte(text))
+		for _, program := range []string{"Corosync", "etcd"} {
+			if err == nil || strings.Contains(err.Error(), "settings of "+program) != (program == want) {
+				t.Errorf("%q: want settings of %q, got %v", text, want, err)
+			}
 		}
 	}
 }

@@ -145,6 +145,9 @@ func Parse(name string, data []byte) (Config, error) {
 	return r.cfg, err
 }
 
+// corosyncSection matches the beginning of a section that a corosync.conf has.
+var corosyncSection = regexp.MustCompile(`(?m)^\s*(totem|nodelist)\s*\{`)
+
 // configuration reads a whole file in the format of spread.conf.
 func (r *reader) configuration(data []byte) {
 	r.cfg = Config{Source: r.file, Ranked: true, origins: make(map[string]Origin), where: places{file: r.file}}
@@ -156,6 +159,10 @@ func (r *reader) configuration(data []byte) {
 	if looksLikeTOML(data) {
 		wrong = "the file looks like TOML, which Evensong cannot read"
 		hint = "use the format of spread.conf, or flags and EVENSONG_* variables"
+	}
+	if corosyncSection.Match(data) && !bytes.Contains(data, []byte(segmentKeyword)) {
+		wrong = "the file has settings of Corosync, which Evensong cannot read"
+		hint = `write a new file; see "evensong help configuration"`
 	}
 	if wrong != "" {
 		r.errorf(place{1, 1}, hint, "%s", wrong)
