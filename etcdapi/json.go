@@ -52,9 +52,8 @@ func (s *server) newHTTP() *http.Server {
 			s.serveJSON(gateway, w, r)
 		})
 	}
-	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		writeError(w, status.Error(codes.NotFound, "this port serves etcd's API v3, but not v2: use gRPC, "+
-			"POST /v3/..., or GET /version, /health, /livez, /readyz and /metrics"))
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		writeError(w, status.Error(codes.NotFound, unknownPathText(r.URL.Path)))
 	})
 	all := http.NewServeMux()
 	all.Handle("/", s.admitHTTP(mux))
@@ -69,6 +68,18 @@ func (s *server) newHTTP() *http.Server {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), AuthInfo: c.(*client)})
 		},
 	}
+}
+
+// unknownPathText says what to use in place of a path that the port does not serve.
+func unknownPathText(path string) string {
+	const paths = "use gRPC, POST /v3/..., or GET /version, /health, /livez, /readyz and /metrics"
+	switch first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/"); first {
+	case "v2":
+		return "this port serves etcd's API v3, but not v2: " + paths
+	case "v3alpha":
+		return "use /v3/ in place of /v3alpha/: set the API prefix of your client, or upgrade it"
+	}
+	return "this port has no such path: " + paths
 }
 
 func writeJSON(w http.ResponseWriter, code int, v any) {

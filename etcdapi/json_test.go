@@ -49,6 +49,8 @@ func TestJSON(t *testing.T) {
 		{"POST", "/v3/watch", `{"create_request":{"key":"no base64"}}`, 400, `"grpc_code":3`},
 		{"POST", "/v3/other", ``, 404, `"code":5`},
 		{"GET", "/v2/keys/a", ``, 404, "not v2"},
+		{"POST", "/v3alpha/kv/range", `{"key":"YQ=="}`, 404, "use /v3/ in place of /v3alpha/"},
+		{"GET", "/helth", ``, 404, `"this port has no such path: use gRPC`},
 		{"GET", "/version", ``, 200, `"etcdserver":"3.7.0"`},
 		{"GET", "/health", ``, 200, `"health":"true"`},
 		{"GET", "/livez", ``, 200, "ok"},
