@@ -23,7 +23,8 @@ x-daemon: &daemon
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   healthcheck:
-    test: [CMD, evensong, status]
+    # Applications wait for this check, so it must not fail for a problem that leaves the daemon usable.
+    test: [CMD, evensong, status, --check-commits]
     interval: 10s
 
 services:

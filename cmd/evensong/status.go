@@ -8,13 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli/doctor"
 	"evensong/internal/cli/monitor"
 )
 
 // newStatusCommand is "evensong status".
 func newStatusCommand() *cobra.Command {
 	f := &adminFlags{}
-	var long, watch bool
+	var long, watch, check, checkCommits bool
 	var interval time.Duration
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -24,11 +25,19 @@ the stores of disk machines, clients, and any problems.
 
 On a terminal, the command shows a summary of one daemon, or a table of several. -v shows all fields of each, with traffic and windows. In a pipe, it always shows all fields of a single daemon.
 
+With --check, the command fails for the same problems as "evensong doctor", but does not test the network: a daemon is
+not ready or has no quorum, a disk or a state machine fails, or the data is full, damaged, has lost updates or has an
+unfinished import. Every daemon of the cluster that answers counts. Add --all to fail for a missing daemon, too.
+
+--check-commits fails only while a selected daemon cannot commit updates. Use it where applications wait for the check.
+
 ` + reachHelp + `
 
-Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5 refused by a daemon.`,
+Exit status: 0 all daemons answered, 1 a daemon did not answer or a check failed, 2 wrong usage,
+5 refused by a daemon.`,
 		Example: `  evensong status
   evensong status -v
+  evensong status --check
   evensong status --admin a -o json
   evensong status --all --watch --interval 2s
   evensong status --admin 10.0.0.1:4899 --admin-token-file ~/.evensong-token`,
@@ -38,6 +47,11 @@ Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5
 			defer stop()
 			o := f.out()
 			o.Long = long
+			if check {
+				o.Check = doctor.Check
+			} else if checkCommits {
+				o.Check = doctor.CheckCommits
+			}
 			if f, ok := fileOf(cmd.OutOrStdout()); ok && isTerminal(f) {
 				o.Summary = true
 				o.Columns, _ = terminalSize(f)
@@ -57,5 +71,9 @@ Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5
 	cmd.Flags().BoolVar(&long, "long", false, "the same as --verbose")
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "repeat, and show rates")
 	cmd.Flags().DurationVar(&interval, "interval", 10*time.Second, "repeat every `DURATION`; implies --watch")
+	cmd.Flags().BoolVar(&check, "check", false, "exit with status 1 if a daemon knows of a failure")
+	cmd.Flags().BoolVar(&checkCommits, "check-commits", false, "exit with status 1 if the daemon cannot commit updates")
+	cmd.MarkFlagsMutuallyExclusive("check", "check-commits", "watch")
+	cmd.MarkFlagsMutuallyExclusive("check", "check-commits", "interval")
 	return cmd
 }

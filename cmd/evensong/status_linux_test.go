@@ -4,8 +4,12 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -91,5 +95,55 @@ func TestLongNamesOnTerminal(t *testing.T) {
 	}
 	if out := onTerminal(t, "members", "-o", "json"); !strings.Contains(out, `"name": "`+short) {
 		t.Errorf("want the short name in\n%s", out)
+	}
+}
+
+// TestStatusCheck: both checks fail without a quorum, in each format and by each way to a daemon. The plain status does
+// not.
+func TestStatusCheck(t *testing.T) {
+	dir := testcluster.ShortDir(t)
+	t.Setenv(envRuntimeDir, dir)
+	token := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(token, []byte(strings.Repeat("0123456789abcdef", 2)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	address := func() string { return "127.0.0.1:" + strconv.Itoa(testport.Reserve(t)) }
+	peers := map[string]string{"a": address(), "b": address()}
+	serve := func(name string, more ...string) {
+		args := []string{"serve", "--name", name, "--bind", peers[name], "--listen", peers[name],
+			"--unix-socket", "none", "--peer", "a=" + peers["a"], "--peer", "b=" + peers["b"],
+			"--data-voters", "a,b", "--state-dir", t.TempDir()}
+		testcluster.Launch(t, exec.Command("evensong", append(args, more...)...))
+	}
+	await := func(status int, text string, args ...string) {
+		t.Helper()
+		for ctx := testwait.Context(t); ; time.Sleep(50 * time.Millisecond) {
+			code, out, errs := evensong(append([]string{"status"}, args...)...)
+			isPrinted := out != "" && (!slices.Contains(args, "json") || json.Valid([]byte(out)))
+			if code == status && isPrinted && strings.Contains(errs, text) {
+				return
+			}
+			if ctx.Err() != nil {
+				t.Fatalf("%v: status %d, want %d and %q\n%s%s", args, code, status, text, out, errs)
+			}
+		}
+	}
+	tcp := address()
+	ways := [][]string{nil, {"-o", "json"}, {"--admin", "a"}, {"--admin", tcp, "--admin-token-file", token}}
+	serve("a", "--admin-listen", tcp, "--admin-token-file", token)
+	for _, way := range ways {
+		await(0, "", way...)
+		await(1, "a: updates of replicated data are waiting", append(way, "--check")...)
+		await(1, "a cannot commit", append(way, "--check-commits")...)
+	}
+	serve("b")
+	for _, way := range append(ways, []string{"--all"}) {
+		await(0, "", append(way, "--check")...)
+		await(0, "", append(way, "--check-commits")...)
+	}
+	for _, repeats := range []string{"--watch", "--interval=1s"} {
+		if code, _, errs := evensong("status", "--check", repeats); code != 2 {
+			t.Errorf("%s: status %d: %s", repeats, code, errs)
+		}
 	}
 }

@@ -95,4 +95,10 @@ func TestCompose(t *testing.T) {
 	all[2].shows("evensong members", 0, fmt.Sprintf("a - %s:4803", all[0].addr), "!differ")
 	all[2].shows("evensong doctor", 0, "c a ")
 	wantEtcd(t, all)
+
+	health := strings.Join(p.Services["a"].HealthCheck.Test[1:], " ")
+	all[2].stop(syscall.SIGTERM)
+	all[0].shows(health, 0, "not complete at c")
+	all[1].stop(syscall.SIGTERM)
+	all[0].shows(health, 1, "updates are waiting")
 }

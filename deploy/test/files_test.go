@@ -208,6 +208,9 @@ func TestComposeFile(t *testing.T) {
 		if cluster := s.Environment["EVENSONG_CLUSTER"]; cluster == nil || *cluster != p.Name {
 			t.Errorf("service %s does not have the project's name as its cluster name", name)
 		}
+		if !slices.Contains(s.HealthCheck.Test, "--check-commits") {
+			t.Errorf("the health check of service %s does not ask whether its daemon commits", name)
+		}
 		if s.Image != m.container().Image || !strings.Contains(read(t, "../Dockerfile"), "-t "+s.Image+" ") {
 			t.Errorf("service %s, the manifest and the Dockerfile name different images", name)
 		}

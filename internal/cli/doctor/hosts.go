@@ -29,7 +29,8 @@ type Finding struct {
 	Daemon string `json:"daemon"` // several with commas, or "all"
 	Text   string `json:"text"`
 	Next   string `json:"next"`
-	// Failure is true if the replicated data takes no updates, cannot be written, is damaged, or lacks updates.
+	// Failure is true if a daemon does not serve, or if the replicated data takes no updates, cannot be written, is
+	// damaged, or lacks updates. It fails both doctor and "status --check".
 	Failure bool `json:"failure,omitempty"`
 }
 
@@ -81,7 +82,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		for _, f := range slices.Concat(s.TimerFindings(), ofData, s.MachineProblems.Findings()) {
 			add(Finding{Text: f.Text, Next: f.Next, Failure: f.Failure})
 		}
-		for _, f := range slices.Concat(judgeDoors(s), judgeUsers(s)) {
+		for _, f := range slices.Concat(judgeService(s), judgeLosses(s, daemons), judgeDoors(s), judgeUsers(s)) {
 			add(f)
 		}
 		version := cmp.Or(s.Version, "?")
@@ -106,6 +107,35 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		out = append(out, Finding{Daemon: "all", Text: text, Next: "upgrade one daemon after the other: evensong help upgrade"})
 	}
 	return out
+}
+
+// judgeService reports a daemon that serves no clients, unless an operator drains it. It also reports the lack of the
+// majority that PrimaryRule asks for.
+func judgeService(s *api.Status) []Finding {
+	hasFault := s.Host.Storage != "" || s.Host.Unserved
+	switch {
+	case s.NotReady != "" && (s.Draining == nil || hasFault):
+		return []Finding{{Text: "not ready: " + s.NotReady, Next: "if this lasts, read its log", Failure: true}}
+	case s.Primary == "no" && s.Draining == nil:
+		return []Finding{{Text: "not in the primary component", Next: s.PrimaryReason, Failure: true}}
+	}
+	return nil
+}
+
+// judgeLosses reports the lost updates that a daemon knows only by the name of the daemon that had them. It skips the
+// daemons whose own status has the details.
+func judgeLosses(s *api.Status, daemons []Daemon) []Finding {
+	hasDetails := func(name string) bool {
+		return slices.ContainsFunc(daemons, func(d Daemon) bool {
+			return d.Name == name && d.status != nil && len(d.status.Data.Notices) > 0
+		})
+	}
+	names := strings.Join(slices.DeleteFunc(slices.Clone(s.Data.Unacknowledged), hasDetails), ", ")
+	if names == "" {
+		return nil
+	}
+	next := "follow the advice in the status of " + names
+	return []Finding{{Text: "updates may be lost at " + names, Next: next, Failure: true}}
 }
 
 // judgeCertificate reports a certificate that ends soon. t may be nil.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/cli/monitor"
 )
 
 func TestJudgeHosts(t *testing.T) {
@@ -98,6 +99,12 @@ func TestJudgeData(t *testing.T) {
 		{"have these users: ann, root", false, func(s *api.Status) {
 			s.Data.AmbiguousUsers = []string{"ann", "root"}
 		}},
+		{"updates may be lost at c", true, func(s *api.Status) { s.Data.Unacknowledged = []string{"c"} }},
+		{"is full", true, func(s *api.Status) { s.Data.Full = true }},
+		{"has stopped", true, func(s *api.Status) { s.MachineProblems = &api.MachineProblems{Stopped: 1} }},
+		{"name in use", true, func(s *api.Status) { s.NotReady = "name in use" }},
+		{"", false, func(s *api.Status) { s.NotReady, s.Draining = "draining", &api.DrainState{} }},
+		{"1 of 3", true, func(s *api.Status) { s.Primary, s.PrimaryReason = "no", "1 of 3" }},
 		{"nearly full", false, func(s *api.Status) { s.Data.Bytes = 99 }},
 		{"replaced damaged files", false, func(s *api.Status) { s.Data.Repairs = 1 }},
 	} {
@@ -109,6 +116,18 @@ func TestJudgeData(t *testing.T) {
 		silent := !strings.Contains(out.String(), "\na: ")
 		if (err != nil) != c.fails || !strings.Contains(out.String(), c.says) || silent != (c.says == "") {
 			t.Errorf("want %q, failure %v; got %v and\n%s", c.says, c.fails, err, &out)
+		}
+		own, healthy := &monitor.Report{Daemon: "a", Status: s}, &api.Status{Data: api.DataState{Commits: true}}
+		other := &monitor.Report{Daemon: "b", Status: healthy}
+		other.Cluster = []*monitor.Report{own, {Daemon: "b", Status: healthy}, {Daemon: "c", Error: "no answer"}}
+		for _, r := range []*monitor.Report{own, other} {
+			reports := []*monitor.Report{r}
+			if err := Check(reports); (err != nil) != c.fails || (c.fails && !strings.Contains(err.Error(), c.says)) {
+				t.Errorf("%q: the check at %s says %v", c.says, r.Daemon, err)
+			}
+			if err := CheckCommits(reports); (err == nil) != r.Status.Data.Commits {
+				t.Errorf("%q: the check of commits at %s says %v", c.says, r.Daemon, err)
+			}
 		}
 	}
 }

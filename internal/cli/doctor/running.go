@@ -30,7 +30,7 @@ const maxShown = 20
 var (
 	errFailure = errors.New("some daemons cannot reach each other")
 	errLate    = errors.New("a daemon stays out, because it answers late")
-	errData    = errors.New("the replicated data needs attention")
+	errData    = errors.New("a daemon or the replicated data needs attention")
 )
 
 // Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are
@@ -50,13 +50,21 @@ func Running(ctx context.Context, r monitor.Reach) ([]Daemon, error) {
 	ctx, cancel = context.WithTimeout(ctx, 2*turns*(r.Timeout+ping.FaultTime))
 	defer cancel()
 	out, err := running(ctx, t.Client)
-	if err == nil && !slices.ContainsFunc(out, Daemon.isStarved) && slices.ContainsFunc(out, func(d Daemon) bool {
-		s := d.status
-		return s != nil && (d.Error != "" || !s.Data.Commits && len(s.Data.Voters) > 0 && len(s.Missing) == 0)
-	}) {
+	if err == nil && !slices.ContainsFunc(out, Daemon.isStarved) && slices.ContainsFunc(out, Daemon.mayBeChanging) {
 		return running(ctx, t.Client)
 	}
 	return out, err
+}
+
+// mayBeChanging reports whether a daemon has a problem that a membership change can cause for a moment.
+func (d Daemon) mayBeChanging() bool {
+	s := d.status
+	if s == nil {
+		return false
+	}
+	waits := !s.Data.Commits && len(s.Data.Voters) > 0 && len(s.Missing) == 0
+	isUnready := s.NotReady != "" && s.Draining == nil
+	return d.Error != "" || isUnready || waits
 }
 
 func running(ctx context.Context, c *admin.Client) ([]Daemon, error) {

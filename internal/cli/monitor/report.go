@@ -22,7 +22,9 @@ type Output struct {
 	Columns int
 	// Screen shows a repeated status in place of the previous one. nil: all reports follow each other.
 	Screen *Screen
-	rates  bool // tables have a column for them
+	// Check gives the verdict on a single status, after all selected daemons have answered. It may be nil.
+	Check func([]*Report) error
+	rates bool // tables have a column for them
 }
 
 // A status fits usualColumns. Below leastColumns, it would have too many lines to follow, and a terminal cuts them.

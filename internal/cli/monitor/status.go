@@ -26,7 +26,7 @@ import (
 func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io.Writer) error {
 	r.missing, o.rates = r.All, interval > 0
 	watcher := NewWatcher(r)
-	watcher.summary = o.Summary && !o.Long && !o.JSON
+	watcher.summary = o.Summary && !o.Long && !o.JSON && o.Check == nil
 	if interval > 0 && o.Screen != nil && !o.JSON {
 		return o.Screen.show(ctx, interval, func() (func(int) string, error) {
 			rs, err := watcher.look(ctx)
@@ -56,7 +56,10 @@ func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io
 			return err
 		}
 		if interval <= 0 {
-			return failed(rs)
+			if err := failed(rs); err != nil || o.Check == nil {
+				return err
+			}
+			return o.Check(rs)
 		}
 		if cli.Pause(ctx, interval) != nil {
 			return nil

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"evensong/internal/cli/monitor"
+)
+
+// Check is the verdict of "status --check". It returns the failures that doctor finds in the daemons' statuses, without
+// a test of the network. It also judges the other daemons of a report's cluster, as far as they have answered.
+func Check(reports []*monitor.Report) error {
+	if len(reports) == 1 && len(reports[0].Cluster) > 0 {
+		reports = reports[0].Cluster
+	}
+	var daemons []Daemon
+	for _, r := range reports {
+		daemons = append(daemons, Daemon{Name: r.Daemon, status: r.Status})
+	}
+	var failures []error
+	for _, f := range JudgeHosts(daemons, time.Now(), Text) {
+		if f.Failure {
+			failures = append(failures, fmt.Errorf("%s: %s; %s", f.Daemon, f.Text, f.Next))
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// CheckCommits is the verdict of "status --check-commits". Each report must have a status.
+func CheckCommits(reports []*monitor.Report) error {
+	var failures []error
+	for _, r := range reports {
+		if !r.Status.Data.Commits {
+			failures = append(failures, fmt.Errorf("%s cannot commit updates: %s", r.Daemon, r.Status.Data.Reason))
+		}
+	}
+	return errors.Join(failures...)
+}
