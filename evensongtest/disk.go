@@ -3,6 +3,7 @@
 package evensongtest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -97,7 +98,8 @@ func checkDiskMachine[M replicated.DiskMachine[Op, R], Op, R any](dir string, s 
 		}
 		c.operations = append(c.operations, b)
 	}
-	err := statecodec.CheckValues(statecodec.JSON{}, reflect.TypeFor[Op](), reflect.TypeFor[R]())
+	err := cmp.Or(statecodec.CheckValues(statecodec.JSON{}, reflect.TypeFor[Op](), reflect.TypeFor[R]()),
+		statecodec.CheckStoreMethods(reflect.TypeFor[M](), reflect.TypeFor[Op]()))
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,10 @@ func CheckKeys[M replicated.Machine[Op, R], Op, R any](t testing.TB, fresh func(
 		m.Apply(momentOf(i, versionOf(m), &source), op)
 		return nil
 	}
-	err := checkKeys(apply, func(key string) (any, error) { return read(m, key), nil }, keys, operations)
+	err := statecodec.CheckMethods(reflect.TypeOf(m), reflect.TypeFor[Op]())
+	if err == nil {
+		err = checkKeys(apply, func(key string) (any, error) { return read(m, key), nil }, keys, operations)
+	}
 	if err != nil {
 		t.Errorf("state machine %T: %v", m, err)
 	}
@@ -64,8 +67,8 @@ func CheckDiskKeys[M replicated.DiskMachine[Op, R], Op, R any](t testing.TB, ope
 		x.commitAt(x.done)
 		return c.failure()
 	}
-	var err error
-	if c.failure() == nil {
+	err := statecodec.CheckStoreMethods(reflect.TypeFor[M](), reflect.TypeFor[Op]())
+	if err == nil && c.failure() == nil {
 		err = checkKeys(apply, func(key string) (any, error) { return read(x.store.(M), key) }, keys, operations)
 	}
 	c.closeAll()

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"testing"
 	"testing/synctest"
 
@@ -22,7 +23,8 @@ import (
 //   - a snapshot lacks a part of the state,
 //   - fields share memory in a way that a snapshot cannot record, as overlapping slices do,
 //   - the function that Freeze returns sees later operations,
-//   - copies share memory.
+//   - copies share memory,
+//   - an optional method, such as Version, has a wrong signature.
 //
 // With Freeze, equal states can have different bytes, so CheckMachine compares the restored states. If these always
 // differ in memory, for example in an open file, it relies on results. If the bytes or their length do not vary,
@@ -49,9 +51,19 @@ func CheckMachine[M replicated.Machine[Op, R], Op, R any](t *testing.T, fresh fu
 
 var errNoOperation = errors.New("there is no operation; give at least one")
 
+// checkMethods returns an error for optional methods that programs would never call. It discards the machine.
+func checkMethods[Op any](machine any) error {
+	defer statecodec.Discard(machine)
+	return statecodec.CheckMethods(reflect.TypeOf(machine), reflect.TypeFor[Op]())
+}
+
 func checkMachine[M replicated.Machine[Op, R], Op, R any](fresh func() M, operations []Op) error {
 	if len(operations) == 0 {
 		return errNoOperation
+	}
+	err := checkMethods[Op](fresh())
+	if err != nil {
+		return err
 	}
 	c := &comparison{
 		fresh:   func() any { return fresh() },

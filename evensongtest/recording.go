@@ -30,7 +30,10 @@ func RecordMachine[M replicated.Machine[Op, R], Op, R any](t testing.TB, file st
 	_, err := os.Stat(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		t.Logf("recording %s; commit this file", file)
-		err = newRelease(fresh).record(file, ops)
+		err = checkMethods[Op](fresh())
+		if err == nil {
+			err = newRelease(fresh).record(file, ops)
+		}
 	}
 	if err != nil {
 		t.Errorf("record the state machine %T in %s: %v", *new(M), file, err)
@@ -54,6 +57,9 @@ func CheckRecording[M replicated.Machine[Op, R], Op, R any](t testing.TB, file s
 ) {
 	t.Helper()
 	old, err := readRecording(file)
+	if err == nil {
+		err = checkMethods[Op](fresh())
+	}
 	if err == nil {
 		err = newRelease(fresh).check(old, dropped)
 	}

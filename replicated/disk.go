@@ -89,6 +89,7 @@ func OpenDiskMachine[Op, R any](ctx context.Context, s *Space, name string, stor
 	r.outline = o.operations.Outline
 	err := r.prepare(statecodec.CheckValues(s.codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()))
 	if err == nil {
+		s.warnOnce(name, ignoredMethod, statecodec.CheckStoreMethods(reflect.TypeOf(store), reflect.TypeFor[Op]()))
 		o.copy, err = r.open(ctx)
 	}
 	if err != nil {

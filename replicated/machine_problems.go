@@ -3,7 +3,6 @@
 package replicated
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -138,28 +137,30 @@ func (f *logCopy) warn(message string, reason error) {
 }
 
 // warnOnce is warn for a fact about the program's types. A space logs it once, however often it opens the machine.
-func (f *logCopy) warnOnce(message string, reason error) {
-	_, isKnown := f.space.warned.LoadOrStore([2]string{f.name, fmt.Sprint(reason)}, true)
-	if !isKnown {
-		f.warn(message, reason)
+func (f *logCopy) warnOnce(message string, reason error) { f.space.warnOnce(f.name, message, reason) }
+
+func (s *Space) warnOnce(machine, message string, reason error) {
+	_, isKnown := s.warned.LoadOrStore([2]string{machine, fmt.Sprint(reason)}, true)
+	if !isKnown && reason != nil {
+		s.logLine(slog.LevelWarn, message, machine, reason)
 	}
 }
+
+// ignoredMethod is the message for the result of statecodec.CheckMethods. Released programs with such a method still
+// open their state machines.
+const ignoredMethod = "a state machine has a method that is never called"
 
 func (s *Space) logProblem(machine string, kind problemKind, err error) {
 	s.logLine(problemLines[kind].level, problemLines[kind].message, machine, err)
 }
 
 func (s *Space) logLine(level slog.Level, message, machine string, err error) {
-	log := slog.Default()
-	if s.embedded != nil {
-		log = cmp.Or(s.embedded.Logger, log)
-	}
 	attrs := []slog.Attr{slog.String("space", s.name), slog.String("machine", machine), slog.Any("reason", err)}
 	stack := panicStack(err)
 	if stack != "" {
 		attrs = append(attrs, slog.String("stack", stack))
 	}
-	log.LogAttrs(context.Background(), level, message, attrs...)
+	s.logger().LogAttrs(context.Background(), level, message, attrs...)
 }
 
 // panicStack returns the stack of the panic that caused an error. It is empty for other errors.

@@ -16,7 +16,8 @@ type entry[V any] struct {
 	value   V
 	version uint64
 	state   atomic.Uint32
-	deleted bool // the key is gone
+	deleted bool  // the key is gone
+	unknown uint8 // of a decoded entry: see unknownFields
 }
 
 // The states of an entry. Only the table changes an unclaimed entry to spare and back.

@@ -24,6 +24,8 @@ type table[V any] struct {
 	view   *view
 	prefix string // of all keys
 
+	unknown unknownFields
+
 	shown atomic.Pointer[index[V]]
 
 	// For the goroutine that reads from the daemon.
@@ -53,6 +55,7 @@ type step[V any] struct {
 
 func newTable[V any](codec Codec, v *view) *table[V] {
 	t := &table[V]{codec: codec, shared: immutable(reflect.TypeFor[V]()), view: v, watchers: map[*watcher[V]]struct{}{}}
+	t.unknown.outline = outlineOfEntries(codec, reflect.TypeFor[V]())
 	t.shown.Store(new(index[V]))
 	return t
 }
@@ -119,12 +122,15 @@ func (t *table[V]) read(s *slot[V], e *entry[V]) (V, error) {
 		return e.value, nil
 	}
 	v, err := t.decode(e.encoded)
-	if t.shared && err == nil {
-		decoded := &entry[V]{value: v, version: e.version}
+	if !t.shared || err != nil {
+		return v, err
+	}
+	if unknown, ok := t.unknown.number(e.encoded); ok {
+		decoded := &entry[V]{value: v, version: e.version, unknown: unknown}
 		decoded.state.Store(entryDecoded)
 		s.entry.CompareAndSwap(e, decoded)
 	}
-	return v, err
+	return v, nil
 }
 
 // find returns the slot and the entry of a key. Without one, the slot is nil and the entry empty. The caller holds the

@@ -301,6 +301,9 @@ func (tx *Tx) commit(ctx context.Context) error {
 		op.checks = append(op.checks, update.Check{Kind: r.object.kind, Object: p.object, Key: p.key, Version: r.version})
 	}
 	_, err := s.try(ctx, op)
+	if err == nil {
+		tx.logDropped()
+	}
 	s.recycle(op) // only after success, which ends the transaction
 	return err
 }

@@ -102,42 +102,6 @@ func (o *Operations[Op]) Decode(strict *Strict, b []byte, into *Op) error {
 	return json.Unmarshal(b, into)
 }
 
-// UnknownField returns the title of a field that an operation sets, and that the type lacks; empty: there is none. The
-// operation must be valid JSON.
-func (o Outline) UnknownField(operation []byte) string {
-	return o.unknownField(&cursor{text: operation}, rootPart)
-}
-
-func (o Outline) unknownField(c *cursor, index int) (title string) {
-	p := &o[index]
-	switch {
-	case index == 0 || p.Decodes:
-		c.skip()
-	case c.enter('['):
-		for title == "" && c.more() {
-			title = o.unknownField(c, p.Elem)
-		}
-	case c.enter('{'):
-		for title == "" && c.more() {
-			name := string(c.key())
-			field, isKnown := p.find(name)
-			switch {
-			case c.text[c.at] == unsetMark:
-				c.skip()
-			case isKnown:
-				title = o.unknownField(c, field)
-			case name == "":
-				title = p.title(`""`)
-			default:
-				title = p.title(name)
-			}
-		}
-	default:
-		c.skip()
-	}
-	return title
-}
-
 // hasOnlySetScalars reports whether a value is a flat struct without a zero field, which needs no marker.
 func hasOnlySetScalars(v reflect.Value) bool {
 	if v.Kind() != reflect.Struct {

@@ -13,6 +13,7 @@
 //	outline.go   the fields of a type           changes.go  a state type against a snapshot
 //	operation.go operations and unset fields    cursor.go   walks through JSON
 //	sharing.go   stores that new states share   stream.go   JSON in pieces
+//	unknown.go   fields that a type lacks       methods.go  optional methods with a wrong signature
 //	zone.go      times in named zones           hosts.go    times and floats that differ between hosts
 package statecodec
 
