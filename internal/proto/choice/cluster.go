@@ -78,7 +78,7 @@ func (r *Report) isOutdatedAmong(logs members) bool {
 // hasQuorum reports whether a quorum of the voters of r is connected, with logs that do not conflict with it.
 //
 // A doubtful voter may have lost an update that only absent voters have. So it counts only if no voter is absent.
-// That includes a voter whose removal may not have committed. If both remaining voters have the removal in the same
+// That includes a voter whose removal may not have committed. If all remaining voters have the removal in the same
 // term as r, no later term can lack it.
 //
 // Until the addition of a third voter has committed, the quorum must consist of the other two.

@@ -28,7 +28,7 @@ type Report struct {
 	Lineage   lineage.Lineage // the recent terms of the log
 
 	List       quorum.List     // the newest voters in the log, or the configured ones without a log
-	Previous   quorum.List     // the voters before an uncommitted change to two voters, or from two to three
+	Previous   quorum.List     // the voters before an uncommitted change from or to two voters
 	LastChange update.Position // follows the last committed change of the voters
 
 	Blank       bool            // a new bootstrap would lose nothing

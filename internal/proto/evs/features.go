@@ -129,7 +129,7 @@ var features = [...]struct{ name, text string }{
 	flagBits: {text: "the data of a single voter never stops a quorum of several, and members can join a cluster"},
 	{text: "a state directory from before a change of the voters never replaces the cluster's data"},
 	{text: "daemons compare logs that diverged more than 128 membership changes ago"},
-	{text: "a third voter counts only after both other voters have written its addition"},
+	{text: "disk damage during a change from two voters to one or three loses no commit"},
 }
 
 // Has reports whether all features of g are in f.

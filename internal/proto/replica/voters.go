@@ -33,16 +33,21 @@ func (m *Machine) voters() List {
 
 // previous returns the previous list while it matters for an uncommitted change; otherwise an empty list.
 //
-// After a change to two voters, a quorum of the previous list may have continued without this change, and only one of
-// the two voters need be part of it. For a change from two voters to three, see third.go.
+// After a change to one or two voters, a quorum of the previous list may have continued without this change, and only
+// one of the remaining voters need be part of it. For a change from two voters to three, see third.go.
 func (m *Machine) previous() List {
 	if _, before, ok := m.thirdVoterAfter(m.committed); ok {
 		return before
 	}
-	if len(m.lists) < 2 || m.Agreed() || m.voters().Count() != 2 {
+	if len(m.lists) < 2 || m.Agreed() {
 		return List{}
 	}
-	return m.lists[len(m.lists)-2]
+	now, before := m.voters(), m.lists[len(m.lists)-2]
+	leavesOne := now.Count() == 1 && before.Count() == 2 && m.features.Has(evs.Level4)
+	if now.Count() != 2 && !leavesOne {
+		return List{}
+	}
+	return before
 }
 
 // lastChange returns the position after the last committed change of the voters; zero: there is none. An entry that

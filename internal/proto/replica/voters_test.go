@@ -200,6 +200,30 @@ func TestRecoveryWithThirdVoter(t *testing.T) {
 	started(t, uint64(a.Len()), a, successor, c)
 }
 
+// Only c has an uncommitted removal of a. a and b commit an update, which the disk of b then loses. So a has the only
+// copy, and b must not continue as the single voter.
+func TestDoubtDuringRemovalOfSecondVoter(t *testing.T) {
+	r, a, b, c := twoVoters(t, true)
+	var fx Effects
+	if err := c.RemoveVoter("a", &fx); err != nil {
+		t.Fatal(err)
+	}
+	short := restarted(b, Doubtful)
+	r.all = []*Machine{c}
+	r.order(c, &fx)
+	r.form(a, b)
+	r.update(a)
+	r.writeAll(a, b)
+	r.form(short, c)
+	if c.State() != StateWaiting {
+		t.Fatalf("DATA-6: c is %v without a, which has the only copy of an update", c.State())
+	}
+	r.form(a, short, c)
+	r.passed += waitTime
+	r.writeAll(a, short, c)
+	started(t, uint64(a.Len()), a, short, c)
+}
+
 // A change that cannot commit would block all further ones.
 func TestChangeWithFailingDisk(t *testing.T) {
 	r, a, b, c := twoVoters(t, true)

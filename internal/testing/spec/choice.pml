@@ -85,7 +85,7 @@ inline readVoters(entries) {
 #define diverges(a, b) (conflicts(a, b) || (report[a].health != DAMAGED && isLater(a, b) && outdates(b, a)))
 
 /* Sets counted to the IDs that count for the candidate's log. A doubtful voter counts only if no voter is absent.
- * That includes the voters before an uncommitted change to two voters, unless both have that change. */
+ * That includes the voters before an uncommitted change to one or two voters, unless these have that change. */
 inline countVotes() {
 	readVoters(report[candidate].log);
 	counted = 0; informed = 0; isSettled = false;
@@ -99,7 +99,7 @@ inline countVotes() {
 	}
 	each(j) {
 		if
-		:: size(voters) != 2 || since <= report[candidate].known || includes(informed, voters) -> awaited = voters
+		:: size(voters) > 2 || since <= report[candidate].known || includes(informed, voters) -> awaited = voters
 		:: else -> awaited = voters | previous
 		fi;
 		if

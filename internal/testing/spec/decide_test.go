@@ -119,7 +119,7 @@ func (s replica) report(daemon, firstVoters int) choice.Report {
 			}
 		}
 	}
-	if r.List.Since <= r.Committed || (r.List.Count() != 2 && !r.AwaitsThirdVoter()) {
+	if r.List.Since <= r.Committed || (r.List.Count() != 2 && r.Previous.Count() != 2) {
 		r.Previous = quorum.List{}
 	}
 	return r

@@ -81,6 +81,8 @@ var bugs = []struct {
 		"voters | previous", "voters"},
 	{"one log proves a removal, as in 0.6.0", lost, bounds{shape: twoRings, voters: 3, changes: 1, damages: 1},
 		"includes(informed, voters)", "has(informed, id[j])"},
+	{"single voter ignores a removed one, as in 0.7.0", lost,
+		bounds{shape: twoRings, voters: 2, excuses: 1, changes: 1, damages: 1}, "size(voters) > 2", "size(voters) != 2"},
 	{"third voter counts at once, as in 0.7.0", lost,
 		bounds{shape: oneRing, voters: 2, excuses: 1, changes: 1, damages: 1}, "size(previous) == 2", "false"},
 	{"voter that returns counts at once, as in 0.7.0", lost,
