@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -34,7 +35,8 @@ func CheckCommits(reports []*monitor.Report) error {
 	var failures []error
 	for _, r := range reports {
 		if !r.Status.Data.Commits {
-			failures = append(failures, fmt.Errorf("%s cannot commit updates: %s", r.Daemon, r.Status.Data.Reason))
+			reason := cmp.Or(r.Status.Data.Reason, "its release has no replicated data")
+			failures = append(failures, fmt.Errorf("%s cannot commit updates: %s", r.Daemon, reason))
 		}
 	}
 	return errors.Join(failures...)

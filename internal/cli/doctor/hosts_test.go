@@ -131,3 +131,11 @@ func TestJudgeData(t *testing.T) {
 		}
 	}
 }
+
+// The status of the first release has no replicated data, and so no reason why updates wait.
+func TestCheckCommitsWithoutData(t *testing.T) {
+	err := CheckCommits([]*monitor.Report{{Daemon: "a", Status: &api.Status{}}})
+	if err == nil || err.Error() != "a cannot commit updates: its release has no replicated data" {
+		t.Error(err)
+	}
+}
