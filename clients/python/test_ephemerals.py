@@ -61,7 +61,7 @@ def changes() -> list[tuple[_Operation, list[bytes]]]:
     requests: list[dict[str, Any]] = [
         delete,
         {"do": "delete", "map": "m", "prefix": "a"},
-        {"do": "put", "map": "m", "key": "a", "value": 2},
+        {"do": "put", "map": "m", "key": "a", "value": b"2"},
         {"do": "transact", "if": [], "then": [delete]},
     ]
     ending: list[tuple[_Operation, list[bytes]]] = [(op, []) for op in map(_change, requests) if op is not None]

@@ -223,7 +223,7 @@ class TestRanges(Doors):
         """The daemon lists no changes of such a delete, but begins the copy again."""
         s, keys = self.space(), ["k/%06d" % i for i in range(100_000)]
         for i in range(0, len(keys), 1000):
-            steps = [{"do": "put", "map": "m", "key": key, "value": 1} for key in keys[i : i + 1000]]
+            steps = [{"do": "put", "map": "m", "key": key, "value": b"1"} for key in keys[i : i + 1000]]
             s._ask(**{"do": "transact", "if": [], "then": steps})
         s.put("m", "other", 1)
         loop = s.watch("m", synced=True)

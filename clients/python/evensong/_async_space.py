@@ -7,7 +7,6 @@ import asyncio
 import contextlib
 import ssl
 import time
-import weakref
 from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
 from typing import Any, Callable, Optional, Union
 
@@ -19,39 +18,36 @@ from ._data import (
     _checked,
     _decode_entry,
     _done,
-    _Draft,
     _everything,
     _Listing,
     _range,
     _Result,
     _tolerate,
 )
+from ._drafts import _Draft, _result, _retry, _update
 from ._engine import _Engine
 from ._handshake import NULL, Auth
 from ._locks import Leader, Lock, _Claim, _leader, _roster_name
 from ._terms import Terms
+from ._turns import _Lines, _Turn
 from ._values import _stored
 
 
 class AsyncTransaction(_Draft):
     """Reads and changes of AsyncSpace.transact, as those of Transaction. Await the reads."""
 
+    _is_async = True
+
     def __init__(self, space: AsyncSpace) -> None:
-        super().__init__()
-        self._data = space
+        super().__init__(space._carry_out)
 
     async def get(self, map: str, key: str, default: Any = None) -> Any:
         """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
-        if not self._knows(map, key):
-            # Of two tasks that read the key at once, the first one sets the version for both.
-            self._read.setdefault((map, key), await self._data.entry(map, key))
-        return self._get(map, key, default)
+        return await self._get(map, key, default)
 
     async def count(self, counter: str) -> int:
         """Returns the value of a counter. It includes the changes of this transaction."""
-        if counter not in self._counts:
-            self._counts.setdefault(counter, await self._data._count(counter))
-        return self._counts[counter][0] + self._sums.get(counter, 0)
+        return await self._count(counter)
 
 
 class AsyncSpace:
@@ -83,7 +79,7 @@ class AsyncSpace:
     ) -> None:
         self._latest = _Engine(addresses, space, auth, timeout, ssl_context, lease, release_on_exit)
         self._named = bool(space)
-        self._turns: weakref.WeakValueDictionary[tuple[object, str, str], asyncio.Lock] = weakref.WeakValueDictionary()
+        self._lines = _Lines()
 
     def __del__(self) -> None:
         if hasattr(self, "_latest"):  # the arguments were valid
@@ -143,25 +139,13 @@ class AsyncSpace:
 
     async def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key, as Data.update does. change is a plain function. Tasks on one key take turns."""
-        place = asyncio.get_running_loop(), _text("map", map), _text("key", key)
-        async with self._turns.setdefault(place, asyncio.Lock()):
-            while True:
-                entry = await self.entry(map, key)
-                value = change(None if entry is None else entry.value)
-                with _tolerate("conflict"):
-                    await self.put(map, key, value, 0 if entry is None else entry.version)
-                    return value
+        return _result(await _update(_Turn(self._lines, _TaskBell), self._carry_out, map, key, change))
 
     async def transact(self, change: Callable[[AsyncTransaction], Awaitable[_Result]]) -> _Result:
         """Makes all changes of the async function change, or none, as Data.transact does."""
-        while True:
-            tx = AsyncTransaction(self)
-            result = await change(tx)
-            request = tx._request()
-            with _tolerate("conflict"):
-                if request is not None:
-                    await self._ask(**request)
-                return result
+        turn = _Turn(self._lines, _TaskBell)
+        result: _Result = _result(await _retry(turn, {}, lambda: AsyncTransaction(self), change))
+        return result
 
     async def entries(self, map: str, *, prefix: str = "", raw: bool = False) -> AsyncIterator[Entry]:
         """Returns the entries of a map for async for, as Data.entries does."""
@@ -179,7 +163,9 @@ class AsyncSpace:
 
     async def count(self, counter: str) -> int:
         """Returns the value of a counter: 0 if no program has added to it."""
-        return (await self._count(counter))[0]
+        with _tolerate("not found"):
+            return int((await self._ask(do="get", counter=counter))["value"])
+        return 0
 
     async def watch(
         self, map: str, *, prefix: str = "", synced: bool = False, raw: bool = False
@@ -229,11 +215,8 @@ class AsyncSpace:
             claim.leave()  # a canceled task does not wait for the removal
         await claim.left()
 
-    async def _count(self, counter: str) -> tuple[int, int]:
-        with _tolerate("not found"):
-            answer = await self._ask(do="get", counter=counter)
-            return answer["value"], answer["version"]
-        return 0, 0
+    async def _carry_out(self, request: dict[str, Any]) -> dict[str, Any]:
+        return _done(await self._send(request))
 
     async def _ask(self, **request: Any) -> dict[str, Any]:
         return _done(await self._send(request))

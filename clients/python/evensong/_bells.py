@@ -45,8 +45,10 @@ class _ThreadBell(_Bell):
         self._rings.put(None)
 
     async def wait(self, seconds: Optional[float]) -> None:
-        with contextlib.suppress(queue.Empty):
+        try:
             self._rings.get(timeout=None if seconds is None else min(seconds, threading.TIMEOUT_MAX / 2))
+        except queue.Empty:
+            pass
 
 
 class _TaskBell(_Bell):

@@ -11,10 +11,13 @@ from collections.abc import Iterator
 from typing import Any, Callable, Optional, TypeVar, Union
 
 from ._arguments import _TTL, _number, _text, _ttl, _wrong
+from ._bells import _finish, _ThreadBell
+from ._drafts import _Draft, _result, _retry, _update
 from ._errors import _OUTDATED, Code, DataError, Error, UnknownOutcome
 from ._roamer import Roamer
 from ._session import Session, _Unanswered
-from ._values import _key, _key_field, _stored
+from ._turns import _Lines, _Turn
+from ._values import _answered, _key, _key_field, _stored
 
 # How long a daemon may take to answer, in seconds. It gives up itself after ten.
 _ANSWER = 15.0
@@ -58,8 +61,7 @@ _Result = TypeVar("_Result")
 
 
 def _decode_entry(key: str, answer: dict[str, Any]) -> Entry:
-    value = base64.b64decode(answer["bytes"]) if "bytes" in answer else answer["value"]
-    entry = Entry(key, value, answer["version"])
+    entry = Entry(key, _answered(answer), answer["version"])
     if "ttl" in answer:
         vars(entry)["_ttl"] = float(answer["ttl"])
     return entry
@@ -161,65 +163,19 @@ class _Listing:
         return [e for e in entries if e["key"].startswith(self._prefix)]
 
 
-class _Draft:
-    """The reads and changes of a transaction. A change needs no daemon, so it serves threads and asyncio alike. The
-    subclasses add the reads."""
-
-    def __init__(self) -> None:
-        self._read: dict[tuple[str, str], Optional[Entry]] = {}
-        self._counts: dict[str, tuple[int, int]] = {}  # with their versions
-        self._changes: dict[tuple[str, str], dict[str, Any]] = {}
-        self._sums: dict[str, int] = {}
-
-    def put(self, map: str, key: str, value: Any, *, ttl: _TTL = None) -> None:
-        """Sets a key. ttl has the same meaning as in Data.put."""
-        step: dict[str, Any] = {"do": "put", "map": map, "key": key, **_stored(value), **_ttl(ttl)}
-        self._changes[_text("map", map), _text("key", key)] = step
-
-    def delete(self, map: str, key: str) -> None:
-        """Removes a key. It may be missing."""
-        self._changes[_text("map", map), _text("key", key)] = {"do": "delete", "map": map, "key": key}
-
-    def add(self, counter: str, delta: int = 1) -> None:
-        """Adds to a counter. A new counter begins at 0."""
-        self._sums[counter] = self._sums.get(_text("counter", counter), 0) + _number("delta", delta)
-
-    def _knows(self, map: str, key: str) -> bool:
-        return (map, key) in self._changes or (map, key) in self._read
-
-    def _get(self, map: str, key: str, default: Any) -> Any:
-        change = self._changes.get((map, key))
-        if change is not None:
-            return _decode_entry(key, {**change, "version": 0}).value if change["do"] == "put" else default
-        entry = self._read[map, key]
-        return default if entry is None else entry.value
-
-    def _request(self) -> Optional[dict[str, Any]]:
-        """Returns the request that commits the transaction, or None if a single read needs none."""
-        checks = [{"map": m, "key": k, "version": 0 if e is None else e.version} for (m, k), e in self._read.items()]
-        checks += [{"counter": c, "version": version} for c, (_, version) in self._counts.items()]
-        steps = [*self._changes.values(), *({"do": "add", "counter": c, "value": n} for c, n in self._sums.items())]
-        return {"do": "transact", "if": checks, "then": steps} if steps or len(checks) > 1 else None
-
-
 class Transaction(_Draft):
     """Reads and changes of Data.transact. Changes become visible at its end, for all programs at once."""
 
     def __init__(self, data: Data) -> None:
-        super().__init__()
-        self._data = data
+        super().__init__(data._ask_blocking)
 
     def get(self, map: str, key: str, default: Any = None) -> Any:
         """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
-        if not self._knows(map, key):
-            self._read[map, key] = self._data.entry(map, key)
-        return self._get(map, key, default)
+        return _finish(self._get(map, key, default))
 
     def count(self, counter: str) -> int:
         """Returns the value of a counter. It includes the changes of this transaction."""
-        if counter not in self._counts:
-            self._counts[counter] = self._data._count(counter)
-        return self._counts[counter][0] + self._sums.get(counter, 0)
+        return _finish(self._count(counter))
 
 
 class Data:
@@ -238,7 +194,8 @@ class Data:
 
     A value is anything that json.dumps accepts, or bytes. Bytes that are valid JSON are read back as what they say.
     JSON that Python cannot decode, such as a list nested thousands deep, is read as bytes. With raw=True,
-    every value is read as its stored bytes.
+    every value is read as its stored bytes. Keys of a dict are read back as strings, so a dict with both 7 and "7"
+    raises ValueError.
 
     The keys of etcd's clients are the map "keys" in the space "etcd". Read them with raw=True, and put bytes. If such a
     key is not UTF-8, key.encode(errors="surrogateescape") returns its bytes."""
@@ -249,6 +206,7 @@ class Data:
         self._session = session
         self._space = _text("space", space) or "main"
         self._named = bool(space)
+        self._lines = _Lines()
 
     def get(self, map: str, key: str, default: Any = None, *, raw: bool = False) -> Any:
         """Returns the value of a key, or default if there is none. It includes all changes that were done before."""
@@ -292,13 +250,9 @@ class Data:
 
     def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key with the result of change, and returns it. change gets the present value, or
-        None. It runs again if another program changes the key at the same time, so it must have no other effect."""
-        while True:
-            entry = self.entry(map, key)
-            value = change(None if entry is None else entry.value)
-            with _tolerate("conflict"):
-                self.put(map, key, value, 0 if entry is None else entry.version)
-                return value
+        None. It runs again if another program changes the key at the same time, so it must have no other effect.
+        If it raises, the key stays as it is. Callers of this object take turns on a key, as in transact."""
+        return _result(_finish(_update(_Turn(self._lines, _ThreadBell), self._ask_blocking, map, key, change)))
 
     def transact(self, change: Callable[[Transaction], _Result]) -> _Result:
         """Makes all changes of the function change, or none, and returns its result. It runs again if another program
@@ -310,15 +264,15 @@ class Data:
                 tx.put("accounts", "bob", tx.get("accounts", "bob", 0) + 10)
                 return rest
 
-            print(data.transact(pay))"""
-        while True:
-            tx = Transaction(self)
-            result = change(tx)
-            request = tx._request()
-            with _tolerate("conflict"):
-                if request is not None:
-                    self._ask(**request)
-                return result
+            print(data.transact(pay))
+
+        A run can see values of different moments. Its result or exception counts only if all of its reads are still
+        current. Interrupts pass at once. If a read fails, transact raises that error, even if change catches it.
+
+        Callers of this object that change the same key take turns. A function that blocks loses its turn after 1 s."""
+        turn = _Turn(self._lines, _ThreadBell)
+        result: _Result = _result(_finish(_retry(turn, {}, lambda: Transaction(self), change)))
+        return result
 
     def entries(self, map: str, *, prefix: str = "", raw: bool = False) -> Iterator[Entry]:
         """Returns the entries of a map whose keys begin with prefix, sorted by key. They come in several parts, so
@@ -337,14 +291,13 @@ class Data:
 
     def count(self, counter: str) -> int:
         """Returns the value of a counter: 0 if no program has added to it."""
-        return self._count(counter)[0]
-
-    def _count(self, counter: str) -> tuple[int, int]:
-        """Returns the value of a counter with its version."""
         with _tolerate("not found"):
-            answer = self._ask(do="get", counter=counter)
-            return answer["value"], answer["version"]
-        return 0, 0
+            return int(self._ask(do="get", counter=counter)["value"])
+        return 0
+
+    async def _ask_blocking(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Is _ask for a coroutine that _finish runs."""
+        return _done(self._send(request))
 
     def _ask(self, **request: Any) -> dict[str, Any]:
         """Sends a request and returns its answer, or raises its refusal."""

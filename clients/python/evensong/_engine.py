@@ -146,7 +146,8 @@ class _Engine(_Reader):
             await self.wait(bell, lambda: op.outcome, min(began + _UNSENT, until))
             with self.mutex:
                 is_queued = bool(self.updates.sent) and self.updates.moved > began  # it waits for the send window
-            await self.wait(bell, lambda: op.outcome or (op.number == 0 and not is_queued), until)
+            if not op.outcome:
+                await self.wait(bell, lambda: op.outcome or (op.number == 0 and not is_queued), until)
         finally:
             with self.mutex:
                 self.updates.withdraw(op)

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import inspect
 import json
 import os
 import secrets
 import socket
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from types import FrameType
 from typing import Optional
 
 from ._arguments import _text, _until
@@ -31,6 +33,8 @@ _RELEASE, _RETREAT = 3.0, 0.25
 _INSTANT = 0.01
 # Timers stand still while the machine is suspended, so a holder reads the wall clock after so many seconds.
 _RESUME = 0.8
+
+_CONTEXTLIB = vars(contextlib)
 
 
 class Lock:
@@ -74,6 +78,15 @@ def _roster_name(kind: str, name: str) -> str:
     return kind + ":" + name
 
 
+def _callers() -> Iterator[FrameType]:
+    """Returns the running functions of the program in this thread or task, the innermost first."""
+    frame = inspect.currentframe()
+    while frame is not None:
+        if frame.f_globals.get("__name__", "").rpartition(".")[0] != __package__ and frame.f_globals is not _CONTEXTLIB:
+            yield frame
+        frame = frame.f_back
+
+
 class _Claim:
     """One call of lock or lead. The caller of a private method holds the mutex of the engine."""
 
@@ -95,6 +108,8 @@ class _Claim:
         began = time.monotonic()
         grace = began + _UNSENT if once else until
         with engine.mutex:
+            if until is None:
+                self._refuse_nesting()
             self._join()
         while True:
             await engine.wait(self._bell, self._is_settled, until)
@@ -108,6 +123,7 @@ class _Claim:
                     raise self._roster.fault
                 if self._holds():
                     self._taken = True
+                    self._roster.blocks.update(zip([self._key], _callers()))
                     return Lock(self, engine.epoch + self._roster.versions[self._key])
                 now = time.monotonic()
                 if once and grace is not None and engine.withheld:  # the attempt waits out the leases of earlier data
@@ -169,6 +185,14 @@ class _Claim:
         if removal is not None and not self._engine.owner.forked():
             await self._engine.wait(self._bell, lambda: removal and removal.outcome, self._patience)
 
+    def _refuse_nesting(self) -> None:
+        """Raises DataError inside the block of the same lock. It compares stacks and not threads, because a pool's
+        thread can take a lock for one request, and then wait for it for another one."""
+        blocks = self._engine.rosters.get(self._roster.name, self._roster).blocks
+        if blocks and any(frame in blocks.values() for frame in _callers()):
+            text = "%s %r: this call is inside a block that has it; it would wait for itself"
+            raise DataError("invalid", text % (self._kind, self._name))
+
     def _join(self) -> None:
         """Puts a new entry at the end of the roster."""
         engine, name = self._engine, self._roster.name
@@ -199,6 +223,7 @@ class _Claim:
             removal.bell = self._bell
             engine.updates.submit(removal)
             self._removal = removal
+        roster.blocks.pop(self._key, None)
         roster.bells.pop(self._key, None)
         if not roster.bells:
             if engine.rosters.get(roster.name) is roster:

@@ -26,6 +26,9 @@ from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _opening, _readable, _Sec
 from ._values import _decode_answer
 from ._watchdog import _STOPPED, _TICK, _Watchdog
 
+# Bytes in a request are a value that is already JSON.
+_encode_request = json.JSONEncoder(ensure_ascii=False, allow_nan=False, default=json.loads).encode
+
 
 class _Call:
     """A request for replicated data that waits for its answer."""
@@ -35,7 +38,7 @@ class _Call:
         self.answer: dict[str, Any] = {}
 
     def encode(self, request: dict[str, Any]) -> bytes:
-        return json.dumps({"id": self.number, **request}, ensure_ascii=False, allow_nan=False).encode()
+        return _encode_request({"id": self.number, **request}).encode()
 
 
 class _Unanswered(Exception):

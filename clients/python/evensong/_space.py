@@ -15,6 +15,7 @@ from ._engine import _Engine
 from ._handshake import NULL, Auth
 from ._locks import Leader, Lock, _Claim, _leader, _roster_name
 from ._terms import Terms
+from ._turns import _Lines
 
 
 class Space(Data):
@@ -62,6 +63,7 @@ class Space(Data):
         self._latest = _Engine(addresses, space, auth, timeout, ssl_context, lease, release_on_exit)
         self._space = self._latest.space
         self._named = bool(space)
+        self._lines = _Lines()
         _finish(self._latest.connect(_ThreadBell()))
 
     def __del__(self) -> None:
@@ -122,7 +124,8 @@ class Space(Data):
         get it in the order in which they asked. It is the same lock as in Go and in "evensong lock". Raises
         TimeoutError after timeout seconds. With 0, it takes a free lock and does not wait for a holder. That attempt
         gives up after about 2 s if the daemon is silent, and after 5 s without a majority. In new or recovered data,
-        the daemons give no lock for the length of one lease. The attempt waits until that time is over.
+        the daemons give no lock for the length of one lease. The attempt waits until that time is over. Without a
+        timeout, a call inside the block of the same lock raises DataError, because it would wait for ever.
 
         If the program has no connection to a majority of the daemons for a lease, another program can get the lock.
         So call held in long work, and use the token. If the lock is lost before the block ends, the end raises

@@ -4,26 +4,93 @@
 from __future__ import annotations
 
 import base64
+import collections
+import decimal
 import json
 import re
+from itertools import chain
 from typing import Any
 
 # The strings and the punctuation of JSON.
 _TOKENS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*":?|[\[\]{},]')
+_SCALARS = {str, int, float, bool, type(None)}
+
+# A float keeps 17 digits. This finds longer numbers quickly, after _DIGITS has made all digits and points zeros.
+_LONG = b"0" * 18
+_DIGITS = bytes.maketrans(b"123456789.", b"0" * 10)
+
+_encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
 def _stored(value: Any) -> dict[str, Any]:
-    """Returns the fields of a request that have a value."""
+    """Encodes a value, and returns the field of a request that has it. JSON stays bytes until the request is sent."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return {"bytes": base64.b64encode(value).decode()}
-    return {"value": value}
+    raw = _encode(value).encode()
+    if _has_converted_key(value):
+        json.loads(raw, object_pairs_hook=_refuse_collision)
+    return {"value": raw}
+
+
+def _has_converted_key(value: Any) -> bool:
+    """Reports whether a key in a value is no plain string. It takes a level at a time, so that most loops run in C."""
+    level = [value]
+    while not _SCALARS.issuperset(map(type, level)):
+        dicts = [part for part in level if isinstance(part, dict)]
+        if not {str}.issuperset(map(type, chain.from_iterable(dicts))):
+            return True
+        lists = [] if len(dicts) == len(level) else [part for part in level if isinstance(part, (list, tuple))]
+        level = [*chain.from_iterable(map(dict.values, dicts)), *chain.from_iterable(lists)]
+    return False
+
+
+def _refuse_collision(pairs: list[tuple[str, Any]]) -> None:
+    if len(dict(pairs)) < len(pairs):
+        key = collections.Counter(key for key, _ in pairs).most_common(1)[0][0]
+        raise ValueError(
+            'value: two keys of a dict both become "%s" in JSON, so one would be lost; '
+            "keys are read back as strings, so use str(key)" % key
+        )
+
+
+def _refuse_rounding(source: bytes, stored: dict[str, Any]) -> None:
+    """Raises ValueError if a value carries on a number that Python has rounded when it decoded the answer source."""
+    shape = source.translate(_DIGITS)
+    if _LONG not in shape or "value" not in stored:
+        return
+    if not any(_is_long(source[run.start() : run.end()].decode()) for run in re.finditer(_LONG + b"0*", shape)):
+        return
+    before, after = _fractions(source), _fractions(stored["value"])
+    for number in before:
+        rounded = repr(float(number))
+        is_kept = after[rounded] > before[rounded]
+        if is_kept and _is_long(number) and decimal.Decimal(number) != decimal.Decimal(rounded):
+            raise ValueError(
+                "value: the stored number %s would become %s; store it as a string, or use entry(raw=True) and put"
+                % (number, rounded)
+            )
+
+
+def _is_long(number: str) -> bool:
+    return len(number.lower().partition("e")[0].replace(".", "").strip("-0")) > 17
+
+
+def _fractions(raw: bytes) -> collections.Counter[str]:
+    """Counts the numbers in JSON that become floats."""
+    found: list[str] = []
+    json.loads(raw, parse_float=found.append)
+    return collections.Counter(found)
 
 
 def _raw(stored: dict[str, Any]) -> bytes:
-    """Returns a value as the daemons store it: JSON, or the bytes themselves."""
-    if "bytes" in stored:
-        return base64.b64decode(stored["bytes"])
-    return json.dumps(stored["value"], ensure_ascii=False, allow_nan=False).encode()
+    """Returns a result of _stored as the daemons store it: JSON, or the bytes themselves."""
+    raw: bytes = base64.b64decode(stored["bytes"]) if "bytes" in stored else stored["value"]
+    return raw
+
+
+def _answered(answer: dict[str, Any]) -> Any:
+    """Returns the value in the answer to a read."""
+    return base64.b64decode(answer["bytes"]) if "bytes" in answer else answer["value"]
 
 
 def _key(raw: bytes) -> str:
@@ -57,6 +124,8 @@ def _decode_answer(message: bytes) -> dict[str, Any]:
     answer: dict[str, Any]
     try:
         answer = json.loads(line)
+        if "value" in answer:
+            answer["source"] = line  # for _refuse_rounding
     except (ValueError, RecursionError):
         frame, values = _cut_values(line)
         answer = json.loads(frame)

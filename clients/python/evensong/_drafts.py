@@ -1,0 +1,219 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Runs the function of update or transact until its outcome counts. One loop serves threads and tasks."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Coroutine
+from typing import Any, Callable, Optional
+
+from ._arguments import _TTL, _number, _text, _ttl
+from ._errors import DataError, UnknownOutcome
+from ._turns import _Place, _Turn, _Wants
+from ._values import _answered, _raw, _refuse_rounding, _stored, _value
+
+# Sends a request and returns its answer, or raises its refusal.
+_Ask = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
+# The result of a function, or its exception. A coroutine cannot raise StopIteration, so the loop returns both.
+_Ending = tuple[Any, Optional[Exception]]
+
+
+class _Draft:
+    """The reads and changes of one run of a function. The subclasses offer the reads, for threads or for tasks."""
+
+    _is_async = False  # the function is a coroutine
+
+    def __init__(self, ask: _Ask) -> None:
+        self._send = ask
+        self._turn: Optional[_Turn] = None
+        self._read: dict[_Place, tuple[Any, int]] = {}  # values with their versions; version 0: there is none
+        self._counts: dict[str, tuple[int, int]] = {}  # the same for counters
+        self._sources: dict[_Place, bytes] = {}  # the answers to the reads, undecoded
+        self._failed: dict[_Place, Exception] = {}  # reads without an answer
+        self._changes: dict[_Place, dict[str, Any]] = {}
+        self._sums: dict[str, int] = {}
+        self._ended = False
+
+    def put(self, map: str, key: str, value: Any, *, ttl: _TTL = None) -> None:
+        """Sets a key to the value as it is at this call. ttl has the same meaning as in Data.put."""
+        place = self._place(map, key)
+        step: dict[str, Any] = {"do": "put", "map": map, "key": key, **_stored(value), **_ttl(ttl)}
+        _refuse_rounding(self._sources.get(place, b""), step)
+        self._changes[place] = step
+
+    def delete(self, map: str, key: str) -> None:
+        """Removes a key. It may be missing."""
+        self._changes[self._place(map, key)] = {"do": "delete", "map": map, "key": key}
+
+    def add(self, counter: str, delta: int = 1) -> None:
+        """Adds to a counter. A new counter begins at 0."""
+        self._place(_text("counter", counter), "")
+        self._sums[counter] = self._sums.get(counter, 0) + _number("delta", delta)
+
+    def _place(self, map: str, key: str) -> _Place:
+        """Checks a call of the function."""
+        if self._ended:
+            raise RuntimeError("the function of this transaction has returned; use a transaction only inside it")
+        return _text("map", map), _text("key", key)
+
+    async def _get(self, map: str, key: str, default: Any) -> Any:
+        place = self._place(map, key)
+        if place not in self._changes and place not in self._read:
+            # Of two tasks that read the key at once, the first one sets the version for both.
+            self._read.setdefault(place, await self._load(place, {"map": map, "key": key}))
+        change = self._changes.get(place)
+        if change is not None:
+            return _value(_raw(change)) if change["do"] == "put" else default
+        value, version = self._read[place]
+        return value if version else default
+
+    async def _count(self, counter: str) -> int:
+        place = self._place(_text("counter", counter), "")
+        if counter not in self._counts:
+            value, version = await self._load(place, {"counter": counter})
+            self._counts.setdefault(counter, (value or 0, version))
+        return self._counts[counter][0] + self._sums.get(counter, 0)
+
+    async def _load(self, place: _Place, names: dict[str, Any]) -> tuple[Any, int]:
+        """Reads for the function. A failure ends the call even if the function catches it, because no condition would
+        protect the changes that follow."""
+        try:
+            if self._turn is not None:
+                await self._turn.before_read(place)
+            found = await self._fetch(names)
+        except Exception as e:
+            self._failed[place] = e
+            raise
+        self._failed.pop(place, None)
+        return found
+
+    async def _fetch(self, names: dict[str, Any]) -> tuple[Any, int]:
+        answer = await self._ask({"do": "get", **names}, "not found")
+        if answer is None:
+            return None, 0
+        if "key" in names:
+            self._sources[names["map"], names["key"]] = answer.get("source", b"")
+        return _answered(answer), answer["version"]
+
+    async def _ask(self, request: dict[str, Any], tolerated: str) -> Optional[dict[str, Any]]:
+        """Returns the answer to a request, or None after the tolerated outcome."""
+        turn, sent = self._turn, time.monotonic()
+        try:
+            if turn is not None:
+                turn.extend(for_request=True)
+            return await self._send(request)
+        except DataError as e:
+            if e.outcome == tolerated:
+                return None
+            if turn is not None:
+                turn.share(e, sent)
+            raise
+        finally:
+            if turn is not None:
+                turn.extend(for_request=False)
+
+    async def _prepare(self) -> None:
+        """Runs before the function."""
+
+    def _wants(self) -> _Wants:
+        wants = {place: place in self._changes for place in self._read}
+        for counter in self._counts:
+            wants[counter, ""] = counter in self._sums
+        return wants
+
+    def _checks(self) -> list[tuple[dict[str, Any], int]]:
+        """Returns the names of all that was read, with the versions."""
+        checks = [({"map": map, "key": key}, version) for (map, key), (_, version) in self._read.items()]
+        return checks + [({"counter": counter}, version) for counter, (_, version) in self._counts.items()]
+
+    def _transaction(self, steps: list[dict[str, Any]]) -> dict[str, Any]:
+        return {"do": "transact", "if": [{**names, "version": v} for names, v in self._checks()], "then": steps}
+
+    def _request(self) -> dict[str, Any]:
+        """Returns the request that commits the changes."""
+        sums = ({"do": "add", "counter": counter, "value": n} for counter, n in self._sums.items())
+        return self._transaction([*self._changes.values(), *sums])
+
+    async def _conclude(self, turn: _Turn, raised: bool) -> bool:
+        """Reports whether the outcome of the function counts. If it has not raised, this commits its changes."""
+        for failure in self._failed.values():
+            raise failure
+        if raised or not (self._changes or self._sums):
+            return await self._is_current()
+        return self._may_commit(turn) and await self._ask(self._request(), "conflict") is not None
+
+    def _may_commit(self, turn: _Turn) -> bool:
+        return turn.may_commit(self._wants())
+
+    async def _is_current(self) -> bool:
+        """Reports whether all reads still have their versions, at one moment."""
+        checks = sorted(self._checks(), key=lambda check: check[1])
+        if len(checks) > 1:
+            try:
+                return await self._ask(self._transaction([]), "conflict") is not None
+            except UnknownOutcome as e:
+                raise DataError("unanswered", "nothing was changed: no quorum has confirmed the reads") from e
+            except DataError as e:
+                # The program may only read, or has read too much for one request. Reading again then proves the moment
+                # of the first new read, because versions never return. Only that read may be of a missing key.
+                if e.outcome not in ("refused", "invalid", "too large") or checks[1][1] == 0:
+                    raise
+        for names, version in checks:
+            if (await self._fetch(names))[1] != version:
+                return False
+        return True
+
+
+class _Replacement(_Draft):
+    """One run of the function of update."""
+
+    def __init__(self, ask: _Ask, map: str, key: str) -> None:
+        super().__init__(ask)
+        self._map, self._key = map, key
+
+    async def _prepare(self) -> None:
+        self._read[self._map, self._key] = await self._fetch({"map": self._map, "key": self._key})
+
+    def replace(self, change: Callable[[Any], Any]) -> Any:
+        value = change(self._read[self._map, self._key][0])
+        self.put(self._map, self._key, value)
+        return value
+
+    def _may_commit(self, turn: _Turn) -> bool:
+        return True  # it has waited for its turn before the read
+
+    def _request(self) -> dict[str, Any]:
+        place = self._map, self._key
+        return {**self._changes[place], "version": self._read[place][1]}
+
+
+async def _retry(turn: _Turn, wants: _Wants, new_draft: Callable[[], _Draft], change: Callable[[Any], Any]) -> _Ending:
+    """Runs a function until its reads are current at its end. Cancellations and interrupts pass at once."""
+    with turn:
+        while True:
+            await turn.take(wants)
+            draft = new_draft()
+            draft._turn = turn
+            await draft._prepare()
+            ending: _Ending
+            try:
+                ending = (await change(draft) if draft._is_async else change(draft)), None
+            except Exception as e:
+                ending = None, e
+            finally:
+                draft._ended = True
+            if await draft._conclude(turn, raised=ending[1] is not None):
+                return ending
+            wants = draft._wants()  # the next run will probably use the same keys
+
+
+def _update(turn: _Turn, ask: _Ask, map: str, key: str, change: Callable[[Any], Any]) -> Coroutine[Any, Any, _Ending]:
+    wants = {(_text("map", map), _text("key", key)): True}
+    return _retry(turn, wants, lambda: _Replacement(ask, map, key), lambda draft: draft.replace(change))
+
+
+def _result(ending: _Ending) -> Any:
+    result, error = ending
+    if error is not None:
+        raise error
+    return result

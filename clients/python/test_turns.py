@@ -1,0 +1,266 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Turns, retries and values of update and transact, beyond the promises that Python shares with Go."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import os
+import sys
+import threading
+import unittest
+import unittest.mock
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Callable
+
+import evensong
+import test_space
+from evensong import AsyncSpace, DataError
+from evensong._bells import _TaskBell
+from evensong._turns import _Lines, _Turn
+from evensong._values import _raw, _stored
+from test_async import cancel, until
+from test_evensong import DAEMONS, WAIT
+from test_process import fork
+
+# Without the time limit, a caller that waits for itself fails the test.
+unlimited = unittest.mock.patch("evensong._turns._TURN", 10 * WAIT)
+
+
+def more(old: Any) -> Any:
+    return (old or 0) + 1
+
+
+class TestValues(unittest.TestCase):
+    def test_colliding_keys(self) -> None:
+
+        keys = {7: "7", -7: "-7", 1.5: "1.5", 1e100: "1e+100", True: "true", False: "false", None: "null"}
+        for key, text in (*keys.items(), (evensong.Code.REJECT_AUTH, "-9")):
+            for value in ({key: 1, text: 2}, [({"a": {text: 1, "b": 2, key: 3}},)]):
+                with self.assertRaises(ValueError) as e:
+                    _stored(value)
+                self.assertIn('"%s"' % text, str(e.exception))
+                self.assertIn("str(key)", str(e.exception))
+
+    def test_accepted(self) -> None:
+        self.assertEqual(_raw(_stored({7: (1, 2), "8": {"7": "é"}})), '{"7": [1, 2], "8": {"7": "é"}}'.encode())
+
+
+class TestLines(unittest.TestCase):
+    def test_outage(self) -> None:
+        """The callers in line fail with the holder's timeout, unless they have just come."""
+
+        async def main() -> None:
+            lines, wants = _Lines(), {("m", "k"): True}
+            holder, early, late = (_Turn(lines, _TaskBell) for _ in range(3))
+
+            async def call(turn: _Turn) -> None:
+                with turn:
+                    await turn.take(wants)
+
+            await holder.take(wants)
+            holder.extend(for_request=True)
+            first, second = (asyncio.ensure_future(call(turn)) for turn in (early, late))
+            await until(lambda: len(lines.at["m", "k"].turns) == 3)
+            early._asked -= 5
+            late._asked += WAIT
+            with holder:
+                holder.share(evensong.UnknownOutcome("unknown", ""), holder._asked - 5)
+            with self.assertRaises(DataError) as e:
+                await first
+            await second
+            self.assertEqual((type(e.exception), e.exception.outcome, lines.at), (DataError, "unanswered", {}))
+
+        asyncio.run(main())
+
+
+@unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
+class TestTurns(test_space.Spaces):
+    def together(self, *calls: Callable[[], object]) -> None:
+        pool = ThreadPoolExecutor(len(calls))
+        self.addCleanup(pool.shutdown, wait=False)
+        for future in [pool.submit(call) for call in calls]:
+            future.result(4 * WAIT)
+
+    def test_threads(self) -> None:
+        s, runs = self.space(), []
+
+        def change(old: Any) -> Any:
+            runs.append(old)
+            return more(old)
+
+        def in_transaction(tx: evensong.Transaction) -> None:
+            tx.get("m", "setting")
+            tx.put("m", "t", change(tx.get("m", "t")))
+
+        def repeat(call: Callable[[], object]) -> None:
+            for _ in range(10):
+                call()
+
+        for key, call in (("u", lambda: s.update("m", "u", change)), ("t", lambda: s.transact(in_transaction))):
+            runs.clear()
+            self.together(*[functools.partial(repeat, call)] * 16)
+            self.assertEqual((s.get("m", key), s._lines.at), (160, {}))
+            self.assertLessEqual(len(runs), 250)
+
+    @unlimited
+    def test_shared_read(self) -> None:
+        """Transactions that only read a common key run concurrently."""
+        s, both = self.space(), threading.Barrier(2)
+
+        def change(tx: evensong.Transaction, key: str) -> None:
+            tx.put("m", key, [tx.get("m", "setting"), tx.get("m", key)])
+            both.wait(WAIT)
+
+        self.together(lambda: s.transact(lambda tx: change(tx, "a")), lambda: s.transact(lambda tx: change(tx, "b")))
+
+    @unlimited
+    def test_nested_calls(self) -> None:
+        """A function updates its own key, or two functions update each other's keys."""
+        s, both = self.space(), threading.Barrier(2)
+
+        def nest(outer: str, inner: str, meet: Callable[[], object]) -> None:
+            pending = [inner]
+
+            def change(old: Any) -> Any:
+                if pending:
+                    meet()
+                    s.update("m", pending.pop(), more)
+                return more(old)
+
+            s.update("m", outer, change)
+
+        self.together(lambda: nest("k", "k", int))
+        self.together(lambda: nest("a", "b", both.wait), lambda: nest("b", "a", both.wait))
+        self.assertEqual(([s.get("m", key) for key in "kab"], s._lines.at), ([2, 2, 2], {}))
+
+    def test_call_through_another_thread(self) -> None:
+        s, pending = self.space(), [more]
+
+        def change(old: Any) -> Any:
+            if pending:
+                self.together(lambda: s.update("m", "k", pending.pop()))
+            return more(old)
+
+        self.assertEqual((s.update("m", "k", change), s._lines.at), (2, {}))
+
+    @unlimited
+    def test_fork_in_a_turn(self) -> None:
+        s, inside, forked = self.space(), threading.Event(), threading.Event()
+
+        def change(old: Any) -> Any:
+            inside.set()
+            forked.wait(4 * WAIT)
+            return more(old)
+
+        def child() -> None:
+            inside.wait(WAIT)
+            self.assertEqual(os.waitpid(fork(lambda: s.update("m", "k", more)), 0)[1], 0)
+            forked.set()
+
+        holder = threading.Thread(target=s.update, args=("m", "k", change))
+        holder.start()
+        child()
+        holder.join()
+        self.assertEqual(s.get("m", "k"), 2)
+
+    def test_exceptions(self) -> None:
+        """An interrupt passes in spite of a stale read. Each other exception passes unchanged, after another run."""
+        s = self.space()
+        for error, want in (
+            (KeyboardInterrupt(), 1),
+            (SystemExit(), 1),
+            (StopIteration(), 2),
+            (DataError("conflict", ""), 2),
+        ):
+            runs: list[object] = []
+
+            def change(old: object, error: BaseException = error, runs: list[object] = runs) -> None:
+                runs.append(old)
+                if len(runs) == 1:
+                    s.put("m", "k", 1)
+                raise error
+
+            with self.assertRaises(type(error)) as e:
+                s.update("m", "k", change)
+            self.assertEqual((e.exception, len(runs), s._lines.at), (error, want, {}))
+
+    @unittest.mock.patch.multiple("evensong._turns", _TURN=0.01, _REQUEST=0.01, _NEAR=0.01, _FAR=0.01)
+    def test_interrupt_at_each_call(self) -> None:
+        """Wherever an interrupt hits the turns, the next update ends, and leaves no line."""
+        s, left, rounds = self.space(), 0, 0
+
+        def hit(frame: Any, event: str, _: object) -> None:
+            nonlocal left
+            if event in ("call", "c_return") and frame.f_code.co_filename.endswith("_turns.py"):
+                left -= 1
+                if left == 0:
+                    raise KeyboardInterrupt
+
+        while left <= 0:
+            left = rounds = rounds + 1
+            with warnings.catch_warnings(), contextlib.suppress(KeyboardInterrupt):
+                warnings.simplefilter("ignore", RuntimeWarning)  # of a coroutine that has not begun
+                sys.setprofile(hit)
+                s.update("m", "k", more)
+            sys.setprofile(None)
+            self.together(lambda: s.update("m", "k", more))
+            self.assertEqual(s._lines.at, {}, rounds)
+        self.assertGreater(rounds, 20)
+
+    def test_repeated_reads(self) -> None:
+        def change(tx: evensong.Transaction) -> None:
+            self.assertIs(tx.get("m", "k"), tx.get("m", "k"))
+            tx.put("m", "k", {1: (2,)})
+            self.assertEqual(tx.get("m", "k"), {"1": [2]})
+
+        for data in (self.space(), evensong.Data(self.open(), self.group)):
+            data.put("m", "k", [1])
+            data.transact(change)
+            self.assertEqual(data.get("m", "k"), {"1": [2]})
+
+    @unlimited
+    def test_canceled_tasks(self) -> None:
+        """A task leaves the line at its deadline or cancellation, and so does the holder."""
+
+        async def main() -> None:
+            async with AsyncSpace(DAEMONS[0], self.group, timeout=WAIT) as s:
+                runs: list[object] = []
+
+                async def block(tx: evensong.AsyncTransaction) -> None:
+                    runs.append(await asyncio.gather(tx.get("m", "k"), tx.get("m", "other")))
+                    tx.put("m", "k", 100)
+                    if len(runs) == 1:
+                        await s.put("m", "k", 1)
+                    else:
+                        await asyncio.Event().wait()  # in its turn
+
+                holder = asyncio.ensure_future(s.transact(block))
+                await until(lambda: len(runs) == 2)
+                waiters = [asyncio.ensure_future(s.update("m", "k", more)) for _ in range(3)]
+                with self.assertRaises(asyncio.TimeoutError):
+                    await asyncio.wait_for(s.update("m", "k", more), 0.05)
+                await cancel(waiters[0])
+                self.assertEqual(len(s._lines.at["m", "k"].turns), 3)
+                await cancel(holder)
+                self.assertEqual((await asyncio.gather(*waiters[1:]), s._lines.at), ([2, 3], {}))
+
+        asyncio.run(main())
+
+    def test_lock_of_a_pooled_thread(self) -> None:
+        """A thread that has taken a lock for another caller may wait for it."""
+        s = self.space()
+        first, second = s.lock("l"), s.lock("l")
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(first.__enter__).result()
+            waiting = pool.submit(second.__enter__)
+            asyncio.run(until(lambda: waiting.done() or len(list(s.entries("lock:l"))) == 2))
+            first.__exit__(None, None, None)
+            self.assertTrue(waiting.result().held())
+            second.__exit__(None, None, None)
+
+
+if __name__ == "__main__":
+    unittest.main()
