@@ -25,9 +25,16 @@ import (
 // excludes the other workers, and a worker that ends takes nothing from the master.
 func TestGunicorn(t *testing.T) {
 	testlong.Test(t, "gunicorn")
+	for _, worker := range []string{"sync", "gevent"} {
+		t.Run(worker, func(t *testing.T) { testGunicorn(t, worker) })
+	}
+}
+
+func testGunicorn(t *testing.T, worker string) {
 	const users, visits = 8, 30
 	_, addrs := interop.Cluster(t, 1)
-	url, stop := gunicorn(t, addrs[0])
+	url, stop := webServer(t, addrs[0], "gunicorn", "--preload", "--workers", "4", "--max-requests", "25",
+		"--bind", "fd://3", "--worker-class", worker, "--env", "WORKER="+worker, "--pythonpath", "testdata", "webapp:app")
 	var workers sync.Map
 	var clients sync.WaitGroup
 	for user := range users {
@@ -70,13 +77,13 @@ func TestGunicorn(t *testing.T) {
 	if err := s.TryLock(t.Context(), "visits", nothing); err != nil {
 		t.Errorf("a lock is left behind: %v", err)
 	}
-	if err := stop(); err != nil {
-		t.Error(err)
+	if log, err := stop(); err != nil || strings.Contains(log, "terminated due to signal") {
+		t.Error("gunicorn or a worker has failed: ", err)
 	}
 }
 
-// gunicorn serves testdata/webapp.py. stop ends it, and reports an exit that is not clean.
-func gunicorn(t *testing.T, daemon string) (url string, stop func() error) {
+// webServer starts a server whose descriptor 3 listens. stop ends it, and reports an exit that is not clean.
+func webServer(t *testing.T, daemon, name string, args ...string) (url string, stop func() (string, error)) {
 	t.Helper()
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -88,8 +95,7 @@ func gunicorn(t *testing.T, daemon string) (url string, stop func() error) {
 		t.Fatal(err)
 	}
 	defer socket.Close()
-	cmd := interop.Command(t, "gunicorn", "--preload", "--workers", "4", "--max-requests", "25", "--bind", "fd://3",
-		"--pythonpath", "testdata", "webapp:app")
+	cmd := interop.Command(t, name, args...)
 	cmd.Env = append(os.Environ(), "EVENSONG_SERVER="+daemon, "PYTHONDONTWRITEBYTECODE=1")
 	cmd.ExtraFiles = []*os.File{socket}
 	var log bytes.Buffer
@@ -97,14 +103,18 @@ func gunicorn(t *testing.T, daemon string) (url string, stop func() error) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	stop = sync.OnceValue(func() error {
+	stop = sync.OnceValues(func() (string, error) {
 		err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())
-		if err != nil || strings.Contains(log.String(), "Traceback") {
-			return errors.Join(err, fmt.Errorf("gunicorn wrote:\n%s", &log))
+		if strings.Contains(log.String(), "Traceback") {
+			err = errors.Join(err, errors.New(name+" has logged an exception"))
 		}
-		return nil
+		return log.String(), err
 	})
-	t.Cleanup(func() { _ = stop() }) // for a test that has already failed
+	t.Cleanup(func() {
+		if log, _ := stop(); t.Failed() {
+			t.Logf("%s wrote:\n%s", name, log)
+		}
+	})
 	return "http://" + listener.Addr().String(), stop
 }
 

@@ -122,13 +122,15 @@ type row struct {
 }
 
 func (r *row) step(words []string) {
-	id, command, arrow, want := callerID{r.space, words[0]}, words[1:], "->", "ok"
+	id, command := callerID{r.space, words[0]}, words[1:]
+	arrow, want := "->", "ok"
 	if command[len(command)-1] == "&" {
 		r.send(id, command[:len(command)-1])
 		return
 	}
 	if i := slices.IndexFunc(command, func(w string) bool { return w == "->" || w == "~>" }); i >= 0 {
-		command, arrow, want = command[:i], command[i], command[i+1]
+		arrow, want = command[i], command[i+1]
+		command = command[:i]
 	}
 	matches := func() bool {
 		got := r.ask(id, command)

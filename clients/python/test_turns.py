@@ -105,6 +105,14 @@ class TestTurns(test_space.Spaces):
             self.assertEqual((s.get("m", key), s._lines.at), (160, {}))
             self.assertLessEqual(len(runs), 250)
 
+    @unittest.skipUnless(os.environ.get("EVENSONG_MINORITY"), "EVENSONG_MINORITY names no daemon")
+    def test_no_majority(self) -> None:
+        """Callers in line do not time out one after the other."""
+        s = self.space(os.environ["EVENSONG_MINORITY"])
+        with unittest.mock.patch.object(s, "_send", wraps=s._send) as send:
+            self.together(*[lambda: self.assertRaises(DataError, s.update, "m", "k", more)] * 8)
+        self.assertEqual((send.call_count < 8, s._lines.at), (True, {}))
+
     @unlimited
     def test_shared_read(self) -> None:
         """Transactions that only read a common key run concurrently."""

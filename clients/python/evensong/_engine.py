@@ -21,7 +21,6 @@ from ._copies import _Feed
 from ._data import _ANSWER, Entry
 from ._ephemerals import _put_ephemeral
 from ._errors import Code, DataError, Error, UnknownOutcome
-from ._fork import _Owner
 from ._handshake import Auth, Handshake
 from ._link import _UNSENT
 from ._native import _ADD, _native_name
@@ -31,6 +30,7 @@ from ._session import _CALL, _Call
 from ._sockets import _context
 from ._terms import _Negotiation
 from ._updates import _change, _Operation
+from ._uwsgi import _warn_without_threads
 from ._values import _raw, _stored, _value
 
 
@@ -70,7 +70,6 @@ class _Engine(_Reader):
         route = _Route(given)
         options = tuple(auth), _patience(timeout), ssl_context
         super().__init__(name, _Negotiation(lease, release_on_exit, route.addresses), route, options)
-        self.owner = _Owner()
         self._heirs: dict[int, _Engine] = {}  # in a forked child: its own engine
 
     def here(self) -> _Engine:
@@ -95,6 +94,8 @@ class _Engine(_Reader):
         except BaseException:
             self._stop()
             raise
+        finally:
+            self.rest()
 
     async def _await_grant(self, bell: _Bell) -> None:
         """Waits until the daemon has granted the options. A daemon with a majority gets more time to catch up."""
@@ -113,6 +114,7 @@ class _Engine(_Reader):
         self._stop()
         if self._thread not in (None, threading.current_thread()):
             await self._wait(bell, lambda: self._ended, self._end + 1)
+        self.rest()
 
     def abandon(self, space: object) -> None:
         """Notes that the program has dropped the space. The garbage collector calls it at any time, in any thread."""
@@ -130,6 +132,7 @@ class _Engine(_Reader):
         return {"outcome": "done", "version": op.version, "deleted" if op.range else "value": number}
 
     async def put_ephemeral(self, bell: _Bell, map: str, key: str, value: Any) -> int:
+        _warn_without_threads("an ephemeral entry")
         op = _put_ephemeral(map, key, _raw(_stored(value)))
         await self.do(bell, op, time.monotonic() + _ANSWER)
         return op.version
@@ -139,6 +142,7 @@ class _Engine(_Reader):
         op.bell, began = bell, time.monotonic()
         try:
             with self.mutex:
+                self._calls.add(op)
                 self.start()
                 if op.ephemeral is not None:
                     self._ephemerals.track(*op.writes[0])
@@ -151,6 +155,8 @@ class _Engine(_Reader):
         finally:
             with self.mutex:
                 self.updates.withdraw(op)
+                self._calls.discard(op)
+            self.rest()
         if op.outcome == "done":
             return
         if op.outcome:
@@ -166,6 +172,7 @@ class _Engine(_Reader):
         body = call.encode(request)
         try:
             with self.mutex:
+                self._calls.add(call)
                 self.start()
                 self._reads[call.number] = call, body, bell
                 self._ask_daemon(body)
@@ -175,6 +182,8 @@ class _Engine(_Reader):
         finally:
             with self.mutex:
                 self._reads.pop(call.number, None)
+                self._calls.discard(call)
+            self.rest()
         if call.answer:
             return call.answer
         if self.closed:
@@ -186,6 +195,7 @@ class _Engine(_Reader):
     @contextlib.contextmanager
     def feed(self, bell: _Bell, map: str, prefix: str, synced: bool) -> Iterator[_Feed]:
         """Follows a map for a with block. The caller does not hold the mutex."""
+        _warn_without_threads("a watch")
         feed = _Feed(_text("map", map), bell, _text("prefix", prefix), synced)
         try:
             with self.mutex:
@@ -195,6 +205,7 @@ class _Engine(_Reader):
             if not self.owner.forked():
                 with self.mutex:
                     self.drop(feed)
+                self.rest()
 
     async def next_entry(self, feed: _Feed, raw: bool) -> Optional[Entry]:
         """Waits for the next change of a map. It returns None when the space is closed."""

@@ -3,10 +3,12 @@
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import os
 import socket
 import sys
+import threading
 import time
 import weakref
 from typing import Callable
@@ -24,11 +26,37 @@ def _close_in_child(sock: socket.socket) -> None:
 def _close_inherited() -> None:
     for sock in list(_parent_sockets):
         with contextlib.suppress(OSError):
-            sock.close()
+            if isinstance(sock, _socket.socket):
+                sock.close()
+            else:
+                _detach(sock)
+
+
+def _detach(sock: socket.socket) -> None:
+    """Disconnects a socket of gevent, whose event loop can abort if a descriptor is closed under it. The descriptor
+    becomes an ended pipe. That wakes the greenlets that have survived the fork, so that they end and close it."""
+    ended, writer = os.pipe()
+    try:
+        os.close(writer)
+        os.dup2(ended, sock.fileno(), inheritable=False)
+    finally:
+        os.close(ended)
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork
     os.register_at_fork(after_in_child=_close_inherited)
+
+
+def _new_thread(name: str, run: Callable[[], None]) -> threading.Thread:
+    """Returns a thread that ends quietly in a forked child, where it still runs if it is a greenlet."""
+
+    def run_and_register() -> None:
+        try:
+            run()
+        finally:
+            threading.current_thread()  # the fork has unregistered it, so its end would print a KeyError
+
+    return threading.Thread(target=run_and_register, name=name, daemon=True)
 
 
 _EXIT_TIME = 0.25  # seconds that a child waits for the exit of its parent, in a program that daemonizes
@@ -53,6 +81,8 @@ def _claim(fd: int, wait: float = _EXIT_TIME) -> bool:
 
 class _Owner:
     """The process that uses a connection. Ask it before you take a mutex: a child can inherit a locked one.
+
+    With gevent, threads are greenlets, and survive a fork. So each loop of the package's own threads asks it, too.
 
     It compares process IDs, because servers that fork in C do not run the hooks of Python. At its first call, another
     process becomes the owner if inherit returns True."""

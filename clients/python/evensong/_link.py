@@ -13,13 +13,14 @@ import ssl
 import struct
 import threading
 import time
+import weakref
 from collections.abc import Sequence
 from typing import Callable, Optional, Union
 
 from ._address import _parse_address
 from ._arguments import _until
 from ._errors import _LOST, Code, Error
-from ._fork import _close_in_child
+from ._fork import _close_in_child, _new_thread, _Owner
 from ._handshake import Auth, _refusal
 from ._native import (
     _CHOICE,
@@ -58,13 +59,24 @@ _SILENT_ATTEMPT = 2.0  # of a failed attempt, from which its address counts as s
 # The most addresses of daemons that have left.
 _MOST_FORMER = 256
 
+# The reading thread for which each other thread of a space works.
+_origins: weakref.WeakKeyDictionary[threading.Thread, threading.Thread] = weakref.WeakKeyDictionary()
+
 
 def _start(name: str, run: Callable[[], None]) -> None:
     """Starts a thread of a connection. If the system refuses it, the attempt to connect fails with Error."""
     try:
-        threading.Thread(target=run, name=name, daemon=True).start()
+        thread, parent = _new_thread(name, run), threading.current_thread()
+        _origins[thread] = _origins.get(parent, parent)
+        thread.start()
     except RuntimeError as e:
         raise Error(Code.COULD_NOT_CONNECT, str(e)) from e
+
+
+def _family(origin: threading.Thread) -> list[threading.Thread]:
+    """Returns a reading thread and all threads of its connections, as far as they still run."""
+    threads = [origin, *(ref() for ref in _origins.keyrefs())]
+    return [thread for thread in threads if thread and _origins.get(thread, thread) is origin and thread.is_alive()]
 
 
 class _Link:
@@ -79,6 +91,7 @@ class _Link:
         passes_process: bool = False,
     ) -> None:
         self.address = address
+        self._owner = _Owner()
         self.decoder = _NativeDecoder()
         at = _parse_address(address)
         context = _context(at, ssl_context)
@@ -91,6 +104,7 @@ class _Link:
         self.process_error = ""  # why the hello has no pidfd in spite of passes_process
         try:
             with _opening(sock.close):
+                self._owner.check()
                 _watch(sock)
                 if context is not None:
                     self._sock = _Secure(sock, context, at.host)
@@ -162,6 +176,7 @@ class _Link:
 
     def read(self, timeout: float) -> list[tuple[int, bytes]]:
         """Returns the frames that arrive, or none after a timeout."""
+        self._owner.check()
         frames, self.frames = self.frames, []
         if frames:
             return frames
@@ -214,13 +229,14 @@ class _Link:
             while True:
                 out = [self._out.get()]
                 out += [self._out.get() for _ in range(self._out.qsize())]
-                if not all(out):
+                if not all(out) or self._owner.forked():
                     return
                 self._sock.sendall(b"".join(out))
 
     def close(self) -> None:
-        with contextlib.suppress(OSError):
-            self._sock.shutdown(socket.SHUT_RDWR)
+        if not self._owner.forked():
+            with contextlib.suppress(OSError):
+                self._sock.shutdown(socket.SHUT_RDWR)
         self._out.put(b"")
         self._sock.close()
 
@@ -257,6 +273,7 @@ class _Search:
         longest_pause: Optional[float],
     ) -> None:
         self._connect, self._longest_pause = connect, longest_pause
+        self._owner = _Owner()
         self._answering, self._silent = _Turns(), _Turns()  # silent addresses must not delay the others
         self._news = threading.Condition()  # guards what follows
         self._errors: list[Optional[Error]] = [None] * len(addresses)
@@ -281,7 +298,7 @@ class _Search:
             self._news.wait_for(lambda: self._over or all(self._errors[:i]), delay)
         pause = 2 * _PAUSE
         turn = threading.Event()  # the first attempt waits for none
-        while not self._over:
+        while not self._over and not self._owner.forked():
             began = time.monotonic()
             try:
                 link = self._connect(address)
@@ -309,7 +326,7 @@ class _Search:
 
     def take(self, timeout: float) -> Optional[_Link]:
         """Returns the connection, or None after a timeout. It returns early if no attempt is left."""
-        if self._longest_pause is not None and not self._over:
+        if self._longest_pause is not None and not self._over and not self._owner.forked():
             self._start_threads()
         with self._news:
             self._news.wait_for(lambda: self._over or self._longest_pause is None and all(self._errors), timeout)

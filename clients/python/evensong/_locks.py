@@ -26,6 +26,7 @@ from ._errors import DataError, Error
 from ._link import _UNSENT
 from ._native import _CANCEL
 from ._updates import _ephemeral_change, _Operation
+from ._uwsgi import _warn_without_threads
 
 # The longest wait for the removal of an entry, in seconds: of a holder, and of a caller that has given up.
 _RELEASE, _RETREAT = 3.0, 0.25
@@ -34,7 +35,8 @@ _INSTANT = 0.01
 # Timers stand still while the machine is suspended, so a holder reads the wall clock after so many seconds.
 _RESUME = 0.8
 
-_CONTEXTLIB = vars(contextlib)
+# The modules whose functions run between a with statement and a claim.
+_WRAPPERS = __name__.rpartition(".")[0] + "._", "contextlib"
 
 
 class Lock:
@@ -82,7 +84,7 @@ def _callers() -> Iterator[FrameType]:
     """Returns the running functions of the program in this thread or task, the innermost first."""
     frame = inspect.currentframe()
     while frame is not None:
-        if frame.f_globals.get("__name__", "").rpartition(".")[0] != __package__ and frame.f_globals is not _CONTEXTLIB:
+        if not str(frame.f_globals.get("__name__")).startswith(_WRAPPERS):
             yield frame
         frame = frame.f_back
 
@@ -103,6 +105,7 @@ class _Claim:
 
     async def take(self, timeout: Optional[float]) -> Lock:
         """Waits until the entry is the first one. A timeout of about 0 does not end the attempt at a free lock."""
+        _warn_without_threads("a lock" if self._kind == "lock" else "an election")
         engine, until = self._engine, _until(timeout)
         once = timeout is not None and timeout < _INSTANT
         began = time.monotonic()
@@ -114,6 +117,7 @@ class _Claim:
         while True:
             await engine.wait(self._bell, self._is_settled, until)
             await engine.wait(self._bell, lambda: self._is_settled() or self._is_blocked(), grace)
+            engine.owner.check()
             with engine.mutex:
                 if engine.closed:
                     raise engine.over()
@@ -184,6 +188,7 @@ class _Claim:
         removal = self._removal
         if removal is not None and not self._engine.owner.forked():
             await self._engine.wait(self._bell, lambda: removal and removal.outcome, self._patience)
+        self._engine.rest()
 
     def _refuse_nesting(self) -> None:
         """Raises DataError inside the block of the same lock. It compares stacks and not threads, because a pool's

@@ -12,7 +12,9 @@ import time
 from collections.abc import Sequence
 from typing import Optional, Union
 
+from ._copies import _Feed
 from ._errors import Code, DataError, Error
+from ._fork import _new_thread, _Owner
 from ._handshake import Auth
 from ._link import (
     _ALONE,
@@ -27,6 +29,7 @@ from ._link import (
     _STALLED,
     _TICK,
     _UNSENT,
+    _family,
     _Link,
     _RedundantError,
     _Search,
@@ -37,6 +40,10 @@ from ._roamer import _LASTING, _LONGEST_PAUSE, _PAUSE, _Route
 from ._sockets import _CLOSE_TIMEOUT, _SILENCE
 from ._state import _State
 from ._terms import _is_local, _Negotiation
+from ._uwsgi import _before_fork
+
+# The longest wait for the end of the threads, in seconds. One may still be connecting to a silent address.
+_JOIN_TIMEOUT = 10.0
 
 _LinkOptions = tuple[Sequence[Auth], Optional[float], Optional[ssl.SSLContext]]
 
@@ -47,6 +54,10 @@ class _Reader(_State):
 
     def __init__(self, name: bytes, negotiation: _Negotiation, route: _Route, options: _LinkOptions) -> None:
         super().__init__(name, negotiation)
+        self.owner = _Owner()
+        self._preloaded = _before_fork()  # the space was opened in uWSGI's master
+        self._calls: set[object] = set()  # the reads and changes under way
+        self._resting = False  # the thread is to end, and the next call starts another one
         self._route = route
         self._options = options
         self._thread: Optional[threading.Thread] = None
@@ -72,10 +83,31 @@ class _Reader(_State):
         """Begins to connect, or raises why the space has ended. Unless patient, each address gets one attempt."""
         if self.closed:
             raise self.over()
+        self._resting = False
         if self._thread is None:
-            thread = threading.Thread(target=self._run, args=(patient,), name="evensong.Space", daemon=True)
+            thread = _new_thread("evensong.Space", functools.partial(self._run, patient))
             thread.start()
             self._thread = thread  # last, so that the next call tries again after a failure
+
+    def rest(self) -> None:
+        """Ends all threads after a call in uWSGI's master, which can fork at any time. Other calls, locks and watches
+        keep them until their own end. The caller does not hold the mutex."""
+        if not self._preloaded or not _before_fork() or self.owner.forked():
+            return
+        with self.mutex:
+            reader = self._thread
+            is_watched = any(isinstance(copy, _Feed) for copy in self._copies.values())
+            is_busy = self._calls or self.rosters or self._bells or is_watched
+            if reader is None or is_busy and not self.closed:
+                return
+            self._resting = True
+            self._push(_PING, bytes(8))  # the answer wakes the reader
+        until = time.monotonic() + _JOIN_TIMEOUT
+        while self._resting and time.monotonic() < until:
+            threads = _family(reader)
+            if not threads or threading.current_thread() in threads:
+                return
+            threads[0].join(_TICK)
 
     def over(self) -> Union[Error, DataError]:
         return self._refusal or Error(Code.ILLEGAL_SESSION)
@@ -104,6 +136,7 @@ class _Reader(_State):
         with self.mutex:
             if self._thread is not threading.current_thread():
                 return  # an interrupt has ended start, and the next call starts another thread
+        has_failed = True
         try:
             # The program prefers the first address.
             self._await_link(
@@ -118,6 +151,7 @@ class _Reader(_State):
                 finally:
                     link.close()
                     self._return.stop()
+                self.owner.check()
                 with self.mutex:
                     self.negotiation.granted = None
                     self._stop_searching()
@@ -125,15 +159,25 @@ class _Reader(_State):
                     self._link, self._spare = self._spare, None
                     self._usable, self.updates.commits, self._why = False, False, why
                     self._ring_all()
-                if self._link is None and not self.closed:
+                if self._link is None and not self.closed and not self._resting:
                     self._await_link(_Search(self._others(link.address), self._connect, _PAUSE, _LONGEST_PAUSE), True)
+            has_failed = False
         except (Error, DataError) as e:
-            self._refusal = e
+            if not (self.closed and self.owner.forked()):  # a closed space stays closed in the child
+                self._refusal = e
         finally:
             with self.mutex:
                 self._stop_searching()
-                self.closed = self._ended = True
-                self._ring_all()
+                if has_failed or self.closed:
+                    self.closed = self._ended = True
+                    self._ring_all()
+                else:
+                    self._end_for_rest()
+
+    def _end_for_rest(self) -> None:
+        self._thread, self._reported, self._silent = None, False, False
+        if not self._resting:  # another call has begun meanwhile
+            self.start()
 
     def _connect(self, address: str) -> _Link:
         """The caller does not hold the mutex."""
@@ -162,7 +206,8 @@ class _Reader(_State):
     def _await_link(self, search: _Search, patient: bool) -> None:
         """Connects to any daemon, unless the space closes. The caller does not hold the mutex."""
         try:
-            while self._link is None and not self.closed:
+            while self._link is None and not self.closed and not self._resting:
+                self.owner.check()
                 link, refusal = search.take(_TICK), search.refusal()
                 if refusal is not None and (refusal.code in _LASTING or not patient):
                     raise refusal
@@ -304,6 +349,8 @@ class _Reader(_State):
         self._stop_if_dropped()
         if self.closed and now > self._end:
             raise Error(Code.ILLEGAL_SESSION)
+        if self._resting and not self.closed:
+            raise Error(Code.CONNECTION_CLOSED, "the program has no connection to a daemon")
         needs = self._needs_session()
         if not needs:
             self.until = self._due = 0.0

@@ -18,9 +18,10 @@ from ._arguments import _until, _wrong
 from ._codec import _group
 from ._errors import Code, Error
 from ._events import Event, Service
-from ._fork import _Owner
+from ._fork import _new_thread, _Owner
 from ._handshake import NULL, Auth
 from ._session import Session, _receive_all, connect
+from ._uwsgi import _warn_without_threads
 
 # Pauses between rounds of attempts to connect, in seconds: the first, and the longest.
 _PAUSE, _LONGEST_PAUSE = 0.05, 2.0
@@ -303,7 +304,7 @@ class Roamer:
                     refusal, self._refusal = self._refusal, None
                     raise refusal
                 if self._mover is None:
-                    mover = threading.Thread(target=self._move, name="evensong.Roamer", daemon=True)
+                    mover = _new_thread("evensong.Roamer", self._move)
                     mover.start()
                     self._mover = mover  # last, so that the next call tries again after a failure
                 left = None if until is None else until - time.monotonic()
@@ -317,16 +318,19 @@ class Roamer:
         with self._changed:
             if self._mover is not threading.current_thread():
                 return  # an interrupt has ended _present, and the next call starts another thread
+        owner = _Owner()
         try:
             while not self._closed:
                 address, pause = self._route.next()
                 with self._changed:
                     self._changed.wait_for(lambda: self._closed, _jitter(pause))
+                owner.check()
                 try:
                     session = self._connect(address)
                 except Error as e:
                     self._route.refuse(e)
                     continue
+                owner.check()
                 self._route.arrive()
                 self._arrive(session)
                 return
@@ -392,6 +396,7 @@ def roam(
     It tries each address once, in order, and raises the last Error if all fail. timeout limits the time for each
     daemon. The other arguments are those of connect."""
     route = _Route(addresses)
+    _warn_without_threads("a Roamer")
 
     def open(address: str) -> Session:
         session = connect(

@@ -20,7 +20,7 @@ from ._arguments import _patience, _until
 from ._codec import Decoder, _Frames
 from ._errors import _LOST, Code, Error
 from ._events import Event, Message, Service
-from ._fork import _claim, _Owner
+from ._fork import _claim, _new_thread, _Owner
 from ._handshake import NULL, Auth, Handshake
 from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _opening, _readable, _Secure, _send_frame, _writable
 from ._values import _decode_answer
@@ -251,13 +251,14 @@ class Session(_Frames):
         """Runs the watchdog in a thread, because the program may be blocked in select or in multicast."""
         self._ended = ended = threading.Event()  # a forked child must not use its parent's event
         session = weakref.proxy(self)  # the thread must not keep a forgotten session open
+        owner = _Owner()
 
         def run() -> None:
             with contextlib.suppress(ReferenceError, OSError, ValueError):  # the session has ended
-                while not ended.wait(_TICK):
+                while not ended.wait(_TICK) and not owner.forked():
                     session._tick()
 
-        threading.Thread(target=run, name="evensong.watchdog", daemon=True).start()
+        _new_thread("evensong.watchdog", run).start()
 
     def _tick(self) -> None:
         watchdog = self._inbox.watchdog

@@ -45,7 +45,8 @@ class Space(Data):
     and the Unix socket of a daemon. A child process, or a request on its way to a database, can outlive the process.
     While the local daemon is down, only the lease counts. The space returns to that daemon by itself.
 
-    A forked child connects anew at its first call. Locks, watches and ephemeral entries stay with the parent.
+    A forked child connects anew at its first call. Locks, watches and ephemeral entries stay with the parent. In
+    uWSGI's master, the space is connected only during calls, so those three need the option lazy-apps.
 
     If an interrupt ends a change, the change is not sent afterwards. If it was on its way, it may take effect."""
 

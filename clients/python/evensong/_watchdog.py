@@ -16,6 +16,7 @@ from ._address import _parse_address
 from ._codec import encode_connect, encode_frame
 from ._errors import Code, Error
 from ._events import Event, Message, Rejected, Service
+from ._fork import _new_thread
 from ._sockets import _SILENCE, _context, _keep_alive, _opening, _Secure
 
 # The watchdog counts ticks without a sign of life. Ticks do not pass while the program is paused.
@@ -102,7 +103,7 @@ class _Watchdog:
             me = self._private
             self._probed = offer(encode_frame(Service.RELIABLE, me, [me], _PROBE_TYPE, _PROBE_DATA))
         if self._quiet >= _HANDSHAKE_TICKS and not (self._handshake and self._handshake.is_alive()):
-            self._handshake = threading.Thread(target=self._confirm, name="evensong.handshake", daemon=True)
+            self._handshake = _new_thread("evensong.handshake", self._confirm)
             with contextlib.suppress(RuntimeError):  # no thread is available; the next tick tries again
                 self._handshake.start()
         return True

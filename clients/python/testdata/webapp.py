@@ -3,7 +3,12 @@
 
 import os
 
-import evensong
+if os.environ.get("WORKER") == "gevent":
+    from gevent import monkey
+
+    monkey.patch_all()  # before the import, so that the threads of the space are greenlets
+
+import evensong  # noqa: E402
 
 space = evensong.Space(os.environ["EVENSONG_SERVER"], "web")
 data = evensong.Data(evensong.connect(os.environ["EVENSONG_SERVER"]), "web")
