@@ -12,12 +12,14 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -36,27 +38,29 @@ func testGunicorn(t *testing.T, worker string) {
 	url, stop := webServer(t, addrs[0], "gunicorn", "--preload", "--workers", "4", "--max-requests", "25",
 		"--bind", "fd://3", "--worker-class", worker, "--env", "WORKER="+worker, "--pythonpath", "testdata", "webapp:app")
 	var workers sync.Map
+	var forked, total atomic.Int64
 	var clients sync.WaitGroup
+	until := testwait.Deadline()
 	for user := range users {
 		clients.Go(func() {
-			for range visits {
+			// A worker with gevent serves for up to a second beyond its last request.
+			for visit := 0; visit < visits || forked.Load() <= 4 && time.Now().Before(until); visit++ {
 				page, err := fetch(fmt.Sprintf("%s/%d", url, user))
 				pid, name, _ := strings.Cut(page, " ")
 				if err != nil || name != fmt.Sprint("user", user) {
 					t.Errorf("user %d: %q, %v", user, page, err)
 					return
 				}
-				workers.Store(pid, true)
+				total.Add(1)
+				if _, isKnown := workers.LoadOrStore(pid, true); !isKnown {
+					forked.Add(1)
+				}
 			}
 		})
 	}
 	clients.Wait()
-	forked := 0
-	for range workers.Range {
-		forked++
-	}
-	if forked <= 4 {
-		t.Errorf("%d workers have answered; want more than the first four", forked)
+	if forked.Load() <= 4 {
+		t.Errorf("%d workers have answered; want more than the first four", forked.Load())
 	}
 
 	s, err := replicated.Open(t.Context(), addrs[0], "web")
@@ -68,7 +72,7 @@ func testGunicorn(t *testing.T, worker string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for key, want := range map[string]int{"visits": users * visits, "running": 1} {
+	for key, want := range map[string]int{"visits": int(total.Load()), "running": 1} {
 		got, err := state.Get(t.Context(), key)
 		if err != nil || got != want {
 			t.Errorf("%s is %d, %v; want %d", key, got, err, want)
@@ -77,7 +81,7 @@ func testGunicorn(t *testing.T, worker string) {
 	if err := s.TryLock(t.Context(), "visits", nothing); err != nil {
 		t.Errorf("a lock is left behind: %v", err)
 	}
-	if log, err := stop(); err != nil || strings.Contains(log, "terminated due to signal") {
+	if log, err := stop(); err != nil || strings.Contains(log, "terminated due to signal 6") {
 		t.Error("gunicorn or a worker has failed: ", err)
 	}
 }

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import json
 import os
 import sys
 import threading
@@ -20,7 +21,7 @@ import test_space
 from evensong import AsyncSpace, DataError
 from evensong._bells import _TaskBell
 from evensong._turns import _Lines, _Turn
-from evensong._values import _raw, _stored
+from evensong._values import _raw, _refuse_rounding, _stored
 from test_async import cancel, until
 from test_evensong import DAEMONS, WAIT
 from test_process import fork
@@ -43,6 +44,20 @@ class TestValues(unittest.TestCase):
                     _stored(value)
                 self.assertIn('"%s"' % text, str(e.exception))
                 self.assertIn("str(key)", str(e.exception))
+
+    def test_rounding(self) -> None:
+        """Only a number beyond 17 digits is refused, and only if the new value has its rounded form."""
+        for number in (
+            "0.123456789012345678",
+            "-0.000123456789012345678",
+            "10.0000000000000001",
+            "123456789012345678e9",
+        ):
+            source = b'{"value":[%b]}' % number.encode()
+            self.assertRaisesRegex(ValueError, number, _refuse_rounding, source, _stored([float(number)]))
+            _refuse_rounding(source, _stored([7.5]))
+        for number in ("0.10000000000000001", "0.00012345678901234567", "0.500000000000000000000", "1" * 30):
+            _refuse_rounding(b'{"value":%b}' % number.encode(), _stored(json.loads(number)))
 
     def test_accepted(self) -> None:
         self.assertEqual(_raw(_stored({7: (1, 2), "8": {"7": "é"}})), '{"7": [1, 2], "8": {"7": "é"}}'.encode())

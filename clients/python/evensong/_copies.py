@@ -157,7 +157,7 @@ class _Roster(_Copy):
         super().__init__(name)
         self.versions = OrderedDict()
         self.bells: dict[str, _Bell] = {}  # of this program's callers, by the keys of their entries
-        self.blocks: dict[str, FrameType] = {}  # the function with the block of this program's holder, by its key
+        self.blocks: dict[str, Optional[FrameType]] = {}  # the function with the holder's block, by the holder's key
         self.own_prefix = secrets.token_hex(5)  # begins those keys; a collision only costs traffic
         self._range = _native_range(self.own_prefix, "<")
 

@@ -13,7 +13,7 @@ import os
 import secrets
 import socket
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from types import FrameType
 from typing import Optional
 
@@ -80,13 +80,12 @@ def _roster_name(kind: str, name: str) -> str:
     return kind + ":" + name
 
 
-def _callers() -> Iterator[FrameType]:
-    """Returns the running functions of the program in this thread or task, the innermost first."""
+def _caller() -> Optional[FrameType]:
+    """Returns the function of the program that has called the package."""
     frame = inspect.currentframe()
-    while frame is not None:
-        if not str(frame.f_globals.get("__name__")).startswith(_WRAPPERS):
-            yield frame
+    while frame is not None and str(frame.f_globals.get("__name__")).startswith(_WRAPPERS):
         frame = frame.f_back
+    return frame
 
 
 class _Claim:
@@ -127,7 +126,7 @@ class _Claim:
                     raise self._roster.fault
                 if self._holds():
                     self._taken = True
-                    self._roster.blocks.update(zip([self._key], _callers()))
+                    self._roster.blocks[self._key] = _caller()
                     return Lock(self, engine.epoch + self._roster.versions[self._key])
                 now = time.monotonic()
                 if once and grace is not None and engine.withheld:  # the attempt waits out the leases of earlier data
@@ -194,7 +193,10 @@ class _Claim:
         """Raises DataError inside the block of the same lock. It compares stacks and not threads, because a pool's
         thread can take a lock for one request, and then wait for it for another one."""
         blocks = self._engine.rosters.get(self._roster.name, self._roster).blocks
-        if blocks and any(frame in blocks.values() for frame in _callers()):
+        frame = _caller() if blocks else None
+        while frame is not None and frame not in blocks.values():
+            frame = frame.f_back
+        if frame is not None:
             text = "%s %r: this call is inside a block that has it; it would wait for itself"
             raise DataError("invalid", text % (self._kind, self._name))
 

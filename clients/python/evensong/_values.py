@@ -15,9 +15,9 @@ from typing import Any
 _TOKENS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*":?|[\[\]{},]')
 _SCALARS = {str, int, float, bool, type(None)}
 
-# A float keeps 17 digits. This finds longer numbers quickly, after _DIGITS has made all digits and points zeros.
-_LONG = b"0" * 18
-_DIGITS = bytes.maketrans(b"123456789.", b"0" * 10)
+_LONG = b"0" * 18  # a float keeps 17 digits
+_ZEROS = bytes.maketrans(b"123456789", b"000000000")
+_COMMAS = bytes.maketrans(b"[:- ", b",,,,")  # all that can precede the digits of a number
 
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
@@ -55,10 +55,7 @@ def _refuse_collision(pairs: list[tuple[str, Any]]) -> None:
 
 def _refuse_rounding(source: bytes, stored: dict[str, Any]) -> None:
     """Raises ValueError if a value carries on a number that Python has rounded when it decoded the answer source."""
-    shape = source.translate(_DIGITS)
-    if _LONG not in shape or "value" not in stored:
-        return
-    if not any(_is_long(source[run.start() : run.end()].decode()) for run in re.finditer(_LONG + b"0*", shape)):
+    if "value" not in stored or not _may_have_long_number(source):
         return
     before, after = _fractions(source), _fractions(stored["value"])
     for number in before:
@@ -69,6 +66,14 @@ def _refuse_rounding(source: bytes, stored: dict[str, Any]) -> None:
                 "value: the stored number %s would become %s; store it as a string, or use entry(raw=True) and put"
                 % (number, rounded)
             )
+
+
+def _may_have_long_number(raw: bytes) -> bool:
+    """Rules out the usual JSON quickly, also if it has many floats."""
+    if _LONG not in raw.translate(_ZEROS, b"."):
+        return False
+    numbers = raw.translate(_COMMAS, b".").replace(b",000", b",").replace(b",0", b",").replace(b",0", b",")
+    return _LONG in numbers.translate(_ZEROS)  # without their leading zeros
 
 
 def _is_long(number: str) -> bool:
