@@ -24,7 +24,8 @@ func twoVoters(t *testing.T, durable bool) (r *ringOf, a, b, c *Machine) {
 		cfg := Config{Me: name, ID: uint64(name[0]), Voters: []string{"a", "b"}, Durable: durable, NewCluster: true}
 		return New(cfg, nil)
 	}
-	a, b, c = replica("a"), replica("b"), replica("c")
+	a, b = replica("a"), replica("b")
+	c = replica("c")
 	r.form(a, b, c)
 	r.writeAll(a, b, c)
 	return r, a, b, c
@@ -259,8 +260,10 @@ func TestModelVoters(t *testing.T) {
 	var tears atomic.Int64
 	play := func(seed uint64, verbose bool) *world {
 		w := newWorldWith(seed, verbose, func(w *world) {
-			w.level1, w.level2, w.level3, w.level4 = true, true, true, true
-			w.older, w.released, w.ordered = 0, 0, 0
+			w.level1, w.level2 = true, true
+			w.level3, w.level4 = true, true
+			w.older, w.released = 0, 0
+			w.ordered = 0
 			w.voters = w.voters[:max(2, len(w.voters)-w.r.IntN(3))]
 			for d := range w.durable {
 				w.durable[d] = w.durable[d] || seed%4 != 0
@@ -295,7 +298,8 @@ func (w *world) changeAndTear(d int) bool {
 	if !w.durable[d] || dm.disk == nil || !w.isSound() {
 		return false
 	}
-	before, backups, list := dm.disk.copyWith(Doubtful), w.backups[w.diskOf(d)], dm.replica.voters()
+	before, backups := dm.disk.copyWith(Doubtful), w.backups[w.diskOf(d)]
+	list := dm.replica.voters()
 	slow := uint8(w.r.IntN(all)&w.r.IntN(all)) &^ (1 << d)
 	w.slow = slow
 	for range 1 + w.r.IntN(2) {

@@ -113,7 +113,7 @@ func whyLost(b bounds) string {
 	switch {
 	case b.excuses > 0:
 	case b.damages > 0 && mayHaveSingleVoter:
-		return "the daemon was the single voter in the part of its log that it loses"
+		return "the daemon loses writes from a time when it was the single voter"
 	case b.damages > 1 && b.voters <= 3:
 		return "a quorum of two voters has the only copies, and both lose them"
 	case b.losses > 1 && b.rings > 1 && mayHaveSingleVoter:

@@ -34,6 +34,7 @@ typedef Ring {
 	byte base;       /* the length up to the start of the term */
 	byte committed;
 	byte settled;    /* the position after an addition that the choice has found committed */
+	byte torn;       /* the IDs whose disk was damaged after their acknowledgment; only excuses read it */
 	byte acked[IDS] /* by ID: 1 + the acknowledged length; 0: no acknowledgment */
 }
 
@@ -56,12 +57,15 @@ byte backupPromise[N];
 byte saved; /* the daemons with a backup */
 
 int history;   /* the longest committed log; only the properties read it */
+byte alone;    /* the IDs that have committed as the single voter since their backup */
 bit isExcused; /* a fault has happened that may lose commits */
 byte formed, updates, changes, outages, losses, damages, restores, wipes;
-hidden byte r, isUsed, number, delivered, n, holders, quorum, isKept, wasSingle;
+hidden byte r, isUsed, number, delivered, n, holders, quorum;
 
 #define mine rings[ringOf[me]]
 #define hasAdopted (ringOf[me] != WAITS && memory[me].term == mine.term)
+
+inline excuse(condition) { isExcused = isExcused || (condition); history = (isExcused -> 0 : history) }
 
 inline copy(to, from) { to.log = from.log; to.term = from.term; to.known = from.known; to.health = from.health }
 inline erase(replica) { replica.log = 0; replica.term = 0; replica.known = 0; replica.health = EMPTY }
@@ -73,7 +77,8 @@ inline clearRings() {
 		each(i) { isUsed = isUsed || ringOf[i] == r }
 		if
 		:: !isUsed ->
-			rings[r].log = 0; rings[r].term = 0; rings[r].base = 0; rings[r].committed = 0; rings[r].settled = 0;
+			rings[r].log = 0; rings[r].term = 0; rings[r].base = 0; rings[r].committed = 0;
+			rings[r].settled = 0; rings[r].torn = 0;
 			for (i : 0 .. IDS - 1) { rings[r].acked[i] = 0 }
 		:: else
 		fi
@@ -139,7 +144,13 @@ inline commit() {
 		for (n : mine.committed + 1 .. delivered) {
 			findHolders(n);
 			quorum = deciders(max(mine.committed, mine.settled) >= since);
-			mine.committed = (isQuorum(holders, quorum) -> n : mine.committed)
+			if
+			:: isQuorum(holders, quorum) ->
+				mine.committed = n;
+				alone = alone | (EXCUSES && size(quorum) == 1 -> quorum : 0);
+				excuse(size(quorum) == 1 && (quorum & mine.torn) != 0)
+			:: else
+			fi
 		}
 	}
 	n = (mine.committed < length(history) -> mine.committed : length(history));
@@ -189,12 +200,10 @@ inline change(voter) {
 
 /* ---- Faults ---- */
 
-inline excuse(condition) { isExcused = isExcused || (condition); history = (isExcused -> 0 : history) }
-
 inline restart() { copy(memory[me], disk[me]); ringOf[me] = WAITS; clearRings() }
 
 inline backUp() {
-	copy(backup[me], disk[me]); saved = saved | only(me);
+	copy(backup[me], disk[me]); saved = saved | only(me); alone = alone & ~only(id[me]);
 	backupPromise[me] = (restores < RESTORES -> promise[me] : 0)
 }
 
@@ -205,16 +214,12 @@ inline revert(newHealth) {
 	dropBackup(); restart()
 }
 
-/* A daemon can have the only copy of a commit if it was the single voter anywhere from its backup on. */
+/* A single voter has the only copy of its commits, and continues alone with whichever log it has. */
 inline damage(newHealth) {
 	damages++;
-	readVoters(backup[me].log); wasSingle = (voters == only(id[me]));
-	for (n : 0 .. length(disk[me].log)) {
-		readVoters(prefix(disk[me].log, n));
-		isKept = exceeds(backup[me].log, n) && agree(disk[me].log, backup[me].log, n + 1);
-		wasSingle = wasSingle || (voters == only(id[me]) && !isKept)
-	}
-	excuse(EXCUSES && (wasSingle || damages > 1));
+	for (r : 0 .. RINGS) { rings[r].torn = rings[r].torn | (EXCUSES && rings[r].acked[id[me]] > 0) << id[me] }
+	readVoters(backup[me].log);
+	excuse(EXCUSES && (has(alone, id[me]) || voters == only(id[me]) || damages > 1));
 	revert(newHealth)
 }
 
