@@ -182,6 +182,11 @@ func (s *standoff) judge(h *host) {
 	}
 	epoch := replicaOf(h).Epoch()
 	kept, isProtected := s.protected[h]
+	if isProtected && s.losesNoUpdate(kept, epoch) {
+		delete(s.protected, h)
+		s.promised[h] = false
+		return
+	}
 	if isProtected && epoch != 0 && epoch != kept {
 		s.w.fail("DATA-19", "%s has given up the data %d for %d without a command:%s", h.name, kept, epoch, s.describe())
 	}
@@ -191,6 +196,13 @@ func (s *standoff) judge(h *host) {
 		s.w.stats.Steps[seenConflicts]++
 	}
 	s.promised[h] = promises
+}
+
+// losesNoUpdate reports whether a daemon has returned from the chosen data to the old data, which has all updates of
+// its users (choice.md, row 5). That can follow a wait, because a replica assumes that its snapshot has such updates,
+// and so blocks the old data only while it is connected.
+func (s *standoff) losesNoUpdate(from, to update.Epoch) bool {
+	return !s.isWritten && from != s.oldEpoch && to == s.oldEpoch
 }
 
 // settle ends the episode. If the daemons wait, an operator chooses a side.
