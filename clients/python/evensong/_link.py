@@ -58,6 +58,8 @@ _TURN = 0.5  # for which a retry delays the next one at most
 _SILENT_ATTEMPT = 2.0  # of a failed attempt, from which its address counts as silent
 # The most addresses of daemons that have left.
 _MOST_FORMER = 256
+# Bytes of one read. The allocator maps new memory for each large buffer, which is too slow for a short answer.
+_SMALL_READ, _LARGE_READ = 1 << 16, 1 << 18
 
 # The reading thread for which each other thread of a space works.
 _origins: weakref.WeakKeyDictionary[threading.Thread, threading.Thread] = weakref.WeakKeyDictionary()
@@ -101,6 +103,7 @@ class _Link:
         self._sock: Union[socket.socket, _Secure] = sock
         self._out: queue.SimpleQueue[bytes] = queue.SimpleQueue()  # frames; an empty one ends the writer
         self.heard = time.monotonic()  # when the last byte came
+        self._streams = False  # the last read has filled a small buffer
         self.process_error = ""  # why the hello has no pidfd in spite of passes_process
         try:
             with _opening(sock.close):
@@ -183,12 +186,12 @@ class _Link:
         try:
             if not _readable(self._sock, timeout):
                 return []
-            data = self._sock.recv(1 << 18)
+            data = self._sock.recv(_LARGE_READ if self._streams else _SMALL_READ)
         except (OSError, ValueError) as e:
             raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST)) from e
         if not data:
             raise Error(Code.CONNECTION_CLOSED, _LOST)
-        self.heard = time.monotonic()
+        self.heard, self._streams = time.monotonic(), len(data) >= _SMALL_READ
         return self.decoder.feed(data)
 
     def has_majority(self, timeout: float) -> bool:

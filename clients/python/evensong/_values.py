@@ -27,7 +27,7 @@ def _stored(value: Any) -> dict[str, Any]:
     if isinstance(value, (bytes, bytearray, memoryview)):
         return {"bytes": base64.b64encode(value).decode()}
     raw = _encode(value).encode()
-    if _has_converted_key(value):
+    if b"{" in raw and _has_converted_key(value):
         json.loads(raw, object_pairs_hook=_refuse_collision)
     return {"value": raw}
 
