@@ -44,7 +44,7 @@ func testGunicorn(t *testing.T, worker string) {
 	for user := range users {
 		clients.Go(func() {
 			// A worker with gevent serves for up to a second beyond its last request.
-			for visit := 0; visit < visits || forked.Load() <= 4 && time.Now().Before(until); visit++ {
+			for visit := 0; visit < visits || (forked.Load() <= 4 && time.Now().Before(until)); visit++ {
 				page, err := fetch(fmt.Sprintf("%s/%d", url, user))
 				pid, name, _ := strings.Cut(page, " ")
 				if err != nil || name != fmt.Sprint("user", user) {
