@@ -3,15 +3,12 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"reflect"
 
-	"evensong/client"
 	"evensong/internal/proto/disklog"
-	"evensong/internal/shared/statecodec"
 )
 
 // DiskMachine is a state machine in a store that your program owns, such as an SQLite or bbolt file. [OpenDiskMachine]
@@ -59,10 +56,7 @@ var ErrRefused = disklog.ErrRefused
 
 // DiskObject is the program's copy of a [DiskMachine]. All methods may be called concurrently.
 type DiskObject[Op, R any] struct {
-	copy       *diskCopy
-	operations *statecodec.Operations[Op]
-	isKeyed    bool // see mayBeKeyed
-	results    results[R]
+	core *diskObject[Op, R]
 }
 
 // OpenDiskMachine returns when the store has synced all operations that ended before the call. If the daemons have
@@ -81,39 +75,21 @@ type DiskObject[Op, R any] struct {
 // The voters must keep their data on disk, and the program needs the right to change the space.
 func OpenDiskMachine[Op, R any](ctx context.Context, s *Space, name string, store DiskMachine[Op, R], config DiskConfig,
 ) (*DiskObject[Op, R], error) {
-	o := &DiskObject[Op, R]{operations: statecodec.NewOperations[Op](s.codec), isKeyed: mayBeKeyed[Op]()}
-	o.results = newResults[struct{}, R](s.codec)
-	r := &diskRun{space: s, name: name, config: config, store: store, apply: o.applier(store)}
-	r.version = versionOf(store)
-	r.shape = shapeOf(r.version, reflect.TypeFor[R]())
-	r.outline = o.operations.Outline
-	err := r.prepare(statecodec.CheckValues(s.codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()))
+	o := new(DiskObject[Op, R])
+	err := cmp.Or(checkMachineName(name), config.complete())
 	if err == nil {
-		s.warnOnce(name, ignoredMethod, statecodec.CheckStoreMethods(reflect.TypeOf(store), reflect.TypeFor[Op]()))
-		o.copy, err = r.open(ctx)
+		apply := func(at logMoment, operation Op) (R, error) { return store.Apply(Moment(at), operation) }
+		o.core, err = openDiskObject(ctx, s.machines, name, store, apply, diskSettings{
+			Name: config.Name, Members: config.Members, Listener: config.Streams, Dial: config.Streams.Dial,
+			Dir: config.Dir, Copies: config.Copies, LogBytes: config.LogBytes,
+		})
+	} else if config.Streams != nil {
+		_ = config.Streams.Close()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open state machine %q: %w", name, err)
 	}
 	return o, nil
-}
-
-// applier returns Apply for encoded operations and results.
-func (o *DiskObject[Op, R]) applier(store DiskMachine[Op, R]) applyFunc {
-	var strict statecodec.Strict
-	return func(at Moment, operation []byte, isOwn bool) (_ result, err error) {
-		defer statecodec.Catch(&err)
-		var op Op
-		err = o.operations.Decode(&strict, operation, &op)
-		if err != nil {
-			return result{}, fmt.Errorf("this program does not understand it (%w); update the program", err)
-		}
-		r, err := store.Apply(at, op)
-		if err != nil {
-			return result{}, err
-		}
-		return o.results.encode(r, isOwn), nil
-	}
 }
 
 // Do performs an operation, and returns its result when this program's store has committed it. A nil error means that
@@ -124,63 +100,38 @@ func (o *DiskObject[Op, R]) applier(store DiskMachine[Op, R]) applyFunc {
 // full, it waits for 30 s, and then returns [ErrFull]. It returns [errors.ErrUnsupported] if the operation sets a field
 // that a running program lacks. Concurrent calls share entries of the log, and transactions of the store.
 func (o *DiskObject[Op, R]) Do(ctx context.Context, operation Op) (R, error) {
-	return doOperation(ctx, &o.copy.logCopy, o.operations, &o.results, operation, o.isKeyed)
+	return o.core.Do(ctx, operation)
 }
 
 // Latest returns when the store has committed all operations, of any program, that ended before the call. Then query
 // the store directly: a read transaction that begins afterwards is linearizable. Latest takes no lock, so a long query
 // delays no write. With [WithLatest], it usually asks no other host.
-func (o *DiskObject[Op, R]) Latest(ctx context.Context) error {
-	return o.failure("read", o.copy.explain(o.copy.awaitLatest(ctx)))
-}
+func (o *DiskObject[Op, R]) Latest(ctx context.Context) error { return o.core.Latest(ctx) }
 
 // SetCopies changes [DiskConfig.Copies] for all members. Call it after you have added stores, or before you remove
 // some. It refuses a number above that of the running stores.
 func (o *DiskObject[Op, R]) SetCopies(ctx context.Context, copies int) error {
-	return o.failure("set the copies of", o.copy.setCopies(ctx, copies))
+	return o.core.SetCopies(ctx, copies)
 }
 
 // Upgrade ends the hold of [WithHeldVersion], as [Object.Upgrade] does.
-func (o *DiskObject[Op, R]) Upgrade(ctx context.Context) error {
-	return o.failure("upgrade", o.copy.upgrade(ctx))
-}
-
-func (o *DiskObject[Op, R]) failure(verb string, err error) error {
-	if err != nil {
-		return fmt.Errorf("%s state machine %q: %w", verb, o.copy.name, err)
-	}
-	return nil
-}
-
-// errCopyClosed is the error of all calls after DiskObject.Close.
-var errCopyClosed = fmt.Errorf("the program has closed it: %w", client.ErrClosed)
+func (o *DiskObject[Op, R]) Upgrade(ctx context.Context) error { return o.core.Upgrade(ctx) }
 
 // Close stops the copy, syncs the store, and returns the error of that. Close the store afterwards. [Space.Close] also
 // closes the copy. Both wait for the methods of the store, so these must not call them.
-func (o *DiskObject[Op, R]) Close() error {
-	o.copy.fail(errCopyClosed)
-	<-o.Done()
-	return o.failure("close", o.copy.closeError)
-}
+func (o *DiskObject[Op, R]) Close() error { return o.core.Close() }
 
 // Done returns a channel that closes when the copy has stopped, and uses neither the store nor the Streams. A lost
 // connection, quorum or right does not stop a copy.
-func (o *DiskObject[Op, R]) Done() <-chan struct{} { return o.copy.run.done }
+func (o *DiskObject[Op, R]) Done() <-chan struct{} { return o.core.Done() }
 
 // Err returns nil while the copy runs. Afterwards the error matches [ErrStopped], [ErrSlow] or client.ErrClosed, and
 // says what to do. To continue, wait for Done, and call [OpenDiskMachine] with new Streams.
-func (o *DiskObject[Op, R]) Err() error {
-	err := o.copy.why()
-	if err != nil {
-		return fmt.Errorf("state machine %q: %w", o.copy.name, err)
-	}
-	return nil
-}
+func (o *DiskObject[Op, R]) Err() error { return o.core.Err() }
 
-// stopped returns an error that matches ErrStopped, unless it already says how the copy has ended.
-func stopped(err error) error {
-	if errors.Is(err, ErrStopped) || errors.Is(err, ErrSlow) || errors.Is(err, client.ErrClosed) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", ErrStopped, err)
+// LatestKey is [DiskObject.Latest] for a query that looks only at the data of a key. It waits for the operations that
+// name this key or none: see [Keyed]. Do not use it with free SQL, triggers or cascades, which change rows that no key
+// names.
+func (o *DiskObject[Op, R]) LatestKey(ctx context.Context, key string) error {
+	return o.core.LatestKey(ctx, key)
 }

@@ -19,7 +19,7 @@ type applier struct {
 	stored    disklog.Content // of the last commit
 	point     disklog.Point   // of the open transaction
 	isChecked bool            // the log has passed the store's point, with the same chain
-	moment    Moment
+	moment    logMoment
 	random    rand.PCG
 
 	// These fields wait for the next commit.

@@ -77,7 +77,7 @@ type loggedProblem struct {
 func newDiskCopy(r *diskRun) *diskCopy {
 	s, c := r.space, &r.config
 	f := &diskCopy{run: r, logged: map[problemKind]loggedProblem{}}
-	p := &programs{self: programName(), supported: r.version, holds: s.machines.holdsVersions}
+	p := &programs{self: programName(), supported: r.version, holds: s.config.HoldsVersions}
 	p.fields = newFields(r.outline, nil, nil)
 	p.mayBatch.Store(true) // no released program reads this log
 	f.init(s, r.name, f, p)
@@ -98,7 +98,7 @@ func newDiskCopy(r *diskRun) *diskCopy {
 func (f *diskCopy) live() {
 	defer context.AfterFunc(f.run.ctx, func() { f.fail(f.whyRunEnded()) })()
 	f.publishWaiting()
-	f.space.reportStop(f.name, nil)
+	f.space.ReportStop(f.name, nil)
 	f.start(f.applyAll)
 	<-f.ended
 	if f.hasEntry.Load() && !errors.Is(f.why(), errTwin) {
@@ -218,9 +218,7 @@ func (f *diskCopy) editNotes(edit func(*storedir.Notes)) error {
 
 // transact performs a transaction unless the copy has stopped, and waits until f.log shows its outcome.
 func (f *diskCopy) transact(ctx context.Context, checks []update.Check, writes []update.Write) error {
-	op := &operation{verb: transact, inner: true, checks: checks, writes: writes}
-	op.object = f.object
-	_, err := f.space.try(ctx, op)
+	err := f.object.Transact(ctx, checks, writes)
 	f.awaitFollow()
 	return err
 }
@@ -285,7 +283,7 @@ func (f *diskCopy) publishWaiting() {
 // replaces an earlier line only after progressInterval.
 func (f *diskCopy) publish(kind problemKind, err error, mayLog bool) {
 	f.space.mu.Lock()
-	isRunning := f.object.err == nil
+	isRunning := f.why() == nil
 	if isRunning {
 		f.record(kind, err)
 	}

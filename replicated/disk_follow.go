@@ -33,7 +33,7 @@ var (
 func (f *diskCopy) show() {
 	f.queue.show(&f.progress)
 	f.lock.Lock()
-	isSlow := f.bytes-f.copied > maxQueued
+	isSlow := f.bytes-f.copied > f.space.config.Limits.MaxQueued
 	f.lock.Unlock()
 	if isSlow {
 		f.fail(fmt.Errorf("%w: the disk of %q does not keep up with the operations", ErrSlow, f.run.config.Dir))

@@ -51,7 +51,7 @@ func (s *stall) lasts(value uint64) bool {
 }
 
 func (f *diskCopy) maintain() error {
-	m := &maintainer{diskCopy: f, endSession: f.space.keepSession()}
+	m := &maintainer{diskCopy: f, endSession: f.space.host.KeepSession()}
 	defer m.releaseSession()
 	ticker := time.NewTicker(diskPause)
 	defer ticker.Stop()
@@ -79,7 +79,7 @@ func (m *maintainer) round() error {
 		return nil
 	}
 	if m.endSession == nil {
-		m.endSession = m.space.keepSession()
+		m.endSession = m.space.host.KeepSession()
 	}
 	m.watchStore()
 	m.measure()

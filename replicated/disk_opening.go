@@ -68,7 +68,7 @@ func (f *diskCopy) pause(moved <-chan struct{}) error {
 // readStore reads the store's mark, and the notes in Dir.
 func (f *diskCopy) readStore() (err error) {
 	dir := f.run.config.Dir
-	f.notes, err = storedir.Load(dir, f.space.name, f.name)
+	f.notes, err = storedir.Load(dir, f.space.config.Name, f.name)
 	if err == nil {
 		f.backlog, err = backlog.New(dir)
 	}
@@ -89,17 +89,17 @@ func (f *diskCopy) readStore() (err error) {
 
 // readLog follows the log up to its newest entry, because the program's daemon can be behind the store.
 func (f *diskCopy) readLog() error {
-	err := f.retryDuringOutage(func() error { return f.space.open(f.ctx, f.object) })
+	err := f.retryDuringOutage(func() error { return f.object.Open(f.ctx) })
 	if err != nil {
 		return err
 	}
-	epoch := f.space.dataEpoch() // another epoch stops the copy
+	epoch := f.space.host.Status().Epoch // another epoch stops the copy
 	f.change(func() { f.log.DataEpoch = epoch })
 	f.start(f.follow)
 	f.work.Go(func() { f.run.endpoint.Serve(f.ctx, f) })
 	err = f.retryDuringOutage(func() error {
-		err := f.space.latest(f.ctx, f.object)
-		switch status := f.space.Status(); {
+		err := latest(f.ctx, f.object)
+		switch status := f.space.host.Status(); {
 		case err != nil:
 			return err
 		case !status.Majority:
@@ -115,12 +115,6 @@ func (f *diskCopy) readLog() error {
 	f.awaitFollow()
 	_, err = f.check()
 	return err
-}
-
-func (s *Space) dataEpoch() update.Epoch {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.epoch
 }
 
 // retryDuringOutage repeats a call while the daemons have no quorum.

@@ -3,7 +3,6 @@
 package replicated
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,14 +25,14 @@ type diskStore interface {
 }
 
 // An applyFunc applies an encoded operation. isOwn means that this program has sent it.
-type applyFunc func(at Moment, operation []byte, isOwn bool) (result, error)
+type applyFunc func(at logMoment, operation []byte, isOwn bool) (result, error)
 
 // A diskRun lasts from a call of OpenDiskMachine until Done. It makes a new copy whenever an operator replaces the log
 // during the opening, because that is how a waiting member gets its remedy.
 type diskRun struct {
-	space   *Space
+	space   *machineSpace
 	name    string
-	config  DiskConfig
+	config  diskSettings
 	store   diskStore
 	apply   applyFunc
 	version int
@@ -59,15 +58,14 @@ const (
 
 // prepare checks the arguments, and takes over the streams. It closes them if it fails.
 func (r *diskRun) prepare(typeError error) (err error) {
-	streams := r.config.Streams
-	err = cmp.Or(checkMachineName(r.name), r.config.complete(), typeError)
+	err = typeError
 	if err == nil && r.version < 0 {
 		err = fmt.Errorf("the method Version returns %d; use 0 or more", r.version)
 	}
 	if err == nil {
-		r.endpoint, err = snapstream.New(streams, streams.Dial)
-	} else if streams != nil {
-		_ = streams.Close()
+		r.endpoint, err = snapstream.New(r.config.Listener, r.config.Dial)
+	} else {
+		_ = r.config.Listener.Close()
 	}
 	return err
 }
@@ -91,7 +89,7 @@ func (r *diskRun) open(ctx context.Context) (*diskCopy, error) {
 	err = r.current.Load().explain(ctx.Err())
 	r.giveUp(err)
 	if errors.Is(err, context.DeadlineExceeded) { // so that the readiness probe keeps failing
-		r.space.reportStop(r.name, err)
+		r.space.ReportStop(r.name, err)
 	}
 	select {
 	case <-r.done:
@@ -102,8 +100,8 @@ func (r *diskRun) open(ctx context.Context) (*diskCopy, error) {
 	}
 }
 
-// key identifies the store in Space.storeUsers.
-func (r *diskRun) key() string { return storedir.Path(r.config.Dir, r.space.name, r.name) }
+// key identifies the store in machineSpace.storeUsers.
+func (r *diskRun) key() string { return storedir.Path(r.config.Dir, r.space.config.Name, r.name) }
 
 // start starts the goroutine of the run, once no earlier run uses the store.
 func (r *diskRun) start(ctx context.Context) error {
@@ -125,7 +123,7 @@ func (r *diskRun) start(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.closedBy != nil {
 		s.storeUsers.Delete(r.key())
 		close(r.done)
 		return s.closedBy

@@ -33,7 +33,8 @@ func TestEmbeddedAdvice(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "no right") {
 			t.Error(err)
 		}
-		wantText(t, budget{}.warning(1, s.reader()), "with Daemon.UpgradeData")
-		wantText(t, budget{}.warning(1, c.open().reader()), "evensong data upgrade")
+		if embedded, other := configOf(s).Reader, configOf(c.open()).Reader; embedded != advice.Methods || other != 0 {
+			t.Errorf("the advice of state machines has the reader %d, and without the embedded daemon %d", embedded, other)
+		}
 	})
 }

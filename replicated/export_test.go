@@ -35,8 +35,13 @@ func Break(ctx context.Context, s *Space, name string) error {
 
 // Capacity returns the fields of the space's capacity.
 func Capacity(ctx context.Context, s *Space) (free, limit int, isShared bool, err error) {
-	c, err := s.capacity(ctx)
-	return c.free, c.limit, c.isShared, err
+	values := map[string]int{}
+	set := func(key, value []byte, _ uint64, _ bool) { values[string(key)] = int(number(value)) }
+	to := feedContents{Begin: func() {}, Set: set, Show: func() {}, Stop: func(error) {}}
+	f := host{s}.Follow(update.Counter, update.CapacityName, "", to)
+	defer f.Stop(errClosed)
+	err = f.Open(ctx)
+	return values[update.CapacityFree], values[update.CapacityLimit], values[update.CapacityExempt] != 0, err
 }
 
 // Tickets counts the entries of locks, elections and splits that the program keeps.

@@ -24,16 +24,12 @@ import (
 	"evensong/internal/proto/update"
 )
 
-var usualYoungLog = youngLog
-
-func TestMain(m *testing.M) {
-	youngLog = 0 // so that tests of snapshots need only minLog bytes for each
-	goleak.VerifyTestMain(m)
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A cluster plays the daemons: one log, and a state for each daemon, which can lag behind.
 type cluster struct {
-	t testing.TB
+	t      testing.TB
+	limits logLimits // of the spaces that open later
 
 	mu      sync.Mutex
 	epoch   update.Epoch
@@ -92,7 +88,7 @@ func (o *fakeCopy) has(key []byte) bool {
 const began = 1_000_000
 
 func newCluster(t testing.TB, daemons int) *cluster {
-	c := &cluster{t: t, epoch: began, commits: true, keeps: map[update.Registration]int{}}
+	c := &cluster{t: t, limits: EagerLimits(), epoch: began, commits: true, keeps: map[update.Registration]int{}}
 	// Virtual time stops with the test, so the delayed writes of closed sessions must end before it.
 	t.Cleanup(func() { time.Sleep(100 * c.delay) })
 	for i := range daemons {
@@ -126,7 +122,7 @@ func (c *cluster) tryOpen(opts ...Option) (*Space, error) {
 }
 
 func (c *cluster) options() []Option {
-	return []Option{WithClient(client.WithDialFunc(c.dial), client.WithCloseTimeout(time.Second))}
+	return []Option{WithClient(client.WithDialFunc(c.dial), client.WithCloseTimeout(time.Second)), WithLimits(c.limits)}
 }
 
 // dial connects to the daemon whose name is the host.

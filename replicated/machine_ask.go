@@ -10,13 +10,12 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
 
+	"evensong/client"
 	"evensong/internal/proto/update"
-	"evensong/internal/shared/statecodec"
 )
 
 // A question is an ephemeral entry of the log, from the program that asks. So each copy comes to it in the same state.
@@ -42,88 +41,6 @@ type reply struct {
 
 const largeSuffix = "/large"
 
-// Ask asks all programs that have a copy of a state machine. Each one computes its share of the answer, so a search of
-// two programs takes half the time. All copies are in the same state then.
-//
-// M needs a method Answer, which must not change the state:
-//
-//	func (x *Index) Answer(share replicated.Share, word string) []int {
-//		var found []int
-//		from, to := share.Range(len(x.Lines))
-//		for i := from; i < to; i++ {
-//			if strings.Contains(x.Lines[i], word) {
-//				found = append(found, i)
-//			}
-//		}
-//		return found
-//	}
-//
-// Ask returns the answers in the order of the ranks. An encoded answer has up to 1 MiB, and a question 750 KiB.
-// Operations wait in all programs until their Answer has returned. If JSON would lose content of an answer, such as
-// an error or an unexported field, Ask returns an error that names it.
-//
-// If a program fails meanwhile, Ask asks the others again. If ctx ends first, Ask returns the answers that it has, and
-// an [IncompleteError] with the names of the other programs.
-func Ask[M interface {
-	Machine[Op, R]
-	Answer(Share, Q) A
-}, Op, R, Q, A any](ctx context.Context, o *Object[M, Op, R], question Q) ([]A, error) {
-	b, err := statecodec.Encode(o.rules.codec, question)
-	if err != nil {
-		return nil, fmt.Errorf("ask state machine %q: %w", o.name, err)
-	}
-	replies, err := o.ask(ctx, b)
-	answers := make([]A, 0, len(replies))
-	for _, r := range replies {
-		var a A
-		if e := o.rules.codec.Unmarshal(r, &a); e != nil {
-			err = errors.Join(err, e)
-			continue
-		}
-		answers = append(answers, a)
-	}
-	if err != nil {
-		err = fmt.Errorf("ask state machine %q: %w", o.name, err)
-	}
-	return answers, err
-}
-
-// IncompleteError means that the context of [Ask] ended before all programs had answered.
-type IncompleteError struct {
-	// Missing has the names of the programs without an answer: host, process ID and random letters.
-	Missing []string
-	cause   error
-}
-
-// Error implements error.
-func (e *IncompleteError) Error() string {
-	return fmt.Sprintf("no answer from %s: %v", strings.Join(e.Missing, ", "), e.cause)
-}
-
-// Unwrap returns the error of the context.
-func (e *IncompleteError) Unwrap() error { return e.cause }
-
-// Range returns the part of a list of n elements that belongs to this share: list[from:to].
-func (s Share) Range(n int) (from, to int) { return n * s.Rank / s.Count, n * (s.Rank + 1) / s.Count }
-
-// answer calls the user's method. Its types are not known here.
-func (p *machineRules[M, Op, R]) answer(share Share, question []byte) (b []byte, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = statecodec.Panicked(v)
-		}
-	}()
-	f := reflect.ValueOf(p.machine).MethodByName("Answer")
-	if !f.IsValid() || f.Type().NumIn() != 2 || f.Type().NumOut() != 1 || f.Type().In(0) != reflect.TypeFor[Share]() {
-		return nil, fmt.Errorf("this program's %T has no method Answer; update the program", p.machine)
-	}
-	q := reflect.New(f.Type().In(1))
-	if err := p.codec.Unmarshal(question, q.Interface()); err != nil {
-		return nil, err
-	}
-	return statecodec.EncodeAnswer(p.codec, f.Call([]reflect.Value{reflect.ValueOf(share), q.Elem()})[0])
-}
-
 // answer answers a question for this program, in the state in which the copy is. Only run calls it.
 func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 	rank := slices.Index(q.Programs, f.replay.self)
@@ -132,7 +49,7 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 	}
 	r := reply{Missed: missed}
 	if !missed {
-		b, err := f.replay.answer(Share{Rank: rank, Count: len(q.Programs)}, q.Question)
+		b, err := f.replay.answer(rank, len(q.Programs), q.Question)
 		r.Answer = b
 		if err != nil {
 			r.Error = err.Error()
@@ -144,7 +61,7 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 	}
 	f.spawn(func() {
 		open := []update.Check{{Kind: update.Log, Object: f.name, Key: key, Version: at}}
-		_, _ = f.space.transact(f.space.ctx, open, writes) // without a majority, the question ends too
+		_, _ = f.space.host.Transact(f.space.ctx, open, writes) // without a majority, the question ends too
 	})
 }
 
@@ -173,12 +90,27 @@ func (f *machineCopy) replyWrites(key string, r reply) (writes []update.Write, e
 
 func answerKey(name string, rank int) string { return fmt.Sprintf("%s/%06d", name, rank) }
 
+// Ask implements replicated.Ask for an encoded question. If ctx ends before the programs have answered, it names them.
+func (f *machineCopy) Ask(ctx context.Context, q []byte) (answers [][]byte, missing []string, err error) {
+	answers, err = f.ask(ctx, q)
+	if u, ok := errors.AsType[*unanswered](err); ok {
+		return answers, u.programs, u.error
+	}
+	return answers, nil, err
+}
+
+// unanswered is the error of a context that has ended before some programs have answered.
+type unanswered struct {
+	programs []string
+	error
+}
+
 // ask asks all programs, until all that were asked have answered. It returns the answers in the order of the ranks.
 func (f *machineCopy) ask(ctx context.Context, q []byte) ([][]byte, error) {
 	a := &answers{got: map[string][]byte{}, news: make(chan struct{}, 1)}
-	o := &object{contents: a, kind: update.Log, name: f.name + update.AnswersSuffix}
-	defer f.space.drop(o)
-	if err := f.space.open(ctx, o); err != nil {
+	o := f.space.host.Follow(update.Log, f.name+update.AnswersSuffix, "", sinkOf(a))
+	defer o.Stop(client.ErrClosed)
+	if err := o.Open(ctx); err != nil {
 		return nil, err
 	}
 	for {
@@ -199,7 +131,7 @@ func (f *machineCopy) ask(ctx context.Context, q []byte) ([][]byte, error) {
 			rest := len(value) - base64.StdEncoding.EncodedLen(len(q))
 			return nil, fmt.Errorf("the encoded question has %d bytes; use at most %d", len(q), (update.MaxValue-rest)/4*3)
 		}
-		if _, err := f.space.transact(ctx, nil, []update.Write{f.entry(update.WriteEphemeral, questionKey+name, value)}); err != nil {
+		if _, err := f.space.host.Transact(ctx, nil, []update.Write{f.entry(update.WriteEphemeral, questionKey+name, value)}); err != nil {
 			if errors.Is(err, ErrUnknown) { // the question may be there
 				f.spawn(func() { f.forget(a, name) })
 			}
@@ -254,7 +186,7 @@ func (f *machineCopy) collect(ctx context.Context, a *answers, name string, prog
 		case <-f.ended:
 			return nil, false, f.why()
 		case <-ctx.Done():
-			return out, false, &IncompleteError{missing, ctx.Err()}
+			return out, false, &unanswered{missing, ctx.Err()}
 		}
 	}
 }
@@ -275,7 +207,7 @@ func (f *machineCopy) forget(a *answers, name string) {
 		}
 		f.mu.RUnlock()
 	}
-	f.space.transact(f.space.ctx, nil, w) // they end with the sessions
+	f.space.host.Transact(f.space.ctx, nil, w) // they end with the sessions
 }
 
 // answers are the contents of the answers' object.

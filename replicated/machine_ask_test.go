@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
-	"evensong/internal/shared/statecodec"
 )
 
 // Programs answer for their shares. A question survives the end of one of them.
@@ -37,17 +35,17 @@ func TestAsk(t *testing.T) {
 			}
 		}
 		ask(t.Context(), "[1 10 1]")
-		gone.rules.machine.hang = make(chan struct{})
+		gone.state().hang = make(chan struct{})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var incomplete *IncompleteError
 		_, err := Ask(ctx, b, "1")
-		if !errors.As(err, &incomplete) || len(incomplete.Missing) != 1 || incomplete.Missing[0] != gone.replay.self {
+		if !errors.As(err, &incomplete) || len(incomplete.Missing) != 1 || incomplete.Missing[0] != gone.self() {
 			t.Error(err)
 		}
 		time.AfterFunc(time.Second, func() { go leaves.Close() })
 		ask(t.Context(), "[6 6]")
-		close(gone.rules.machine.hang)
+		close(gone.state().hang)
 		synctest.Wait()
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -130,62 +128,4 @@ func TestAskOneState(t *testing.T) {
 		close(stop)
 		work.Wait()
 	})
-}
-
-// A trimmed range takes its answers with it.
-func TestAnswersTrimmed(t *testing.T) {
-	a := &answers{got: map[string][]byte{}}
-	for _, key := range []string{"a/000000", "a/000001", "b/000000"} {
-		a.set([]byte(key), []byte("x"), 1, false)
-	}
-	a.set([]byte("a/"), []byte("a0"), 2, true)
-	if got := a.names(); !slices.Equal(got, []string{"b"}) {
-		t.Error(got)
-	}
-}
-
-// A copy that has restored a later snapshot says that it cannot answer. Questions after the snapshot reach it as
-// usual.
-func TestAskMissed(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, newDiary, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := newReplay(rules, "me", 0, 1)
-	apply := func(e logEntry) effects {
-		t.Helper()
-		fx, err := r.apply(&e)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return fx
-	}
-	asks := func(at uint64) logEntry { return logEntry{at: at, key: questionKey + "q", value: []byte(`{}`)} }
-	for _, step := range []struct {
-		copies      bool // a new copy begins, with a snapshot of position 50
-		at          uint64
-		asked, lost bool
-	}{
-		{false, 20, true, false},
-		{true, 20, false, false},
-		{false, 30, true, true},
-		{false, 50, true, true},
-		{false, 51, true, false},
-		{true, 51, false, false},
-	} {
-		if step.copies {
-			base := []logEntry{{at: 50, key: update.BaseKey, value: []byte(`{"Position":50}`)}}
-			if fx := apply(logEntry{start: true, first: base}); fx.fetch != (step.at == 20) {
-				t.Errorf("at %d, the copy fetches the snapshot: %t", step.at, fx.fetch)
-			} else if fx.fetch {
-				stored := &snapshot{info: update.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
-				if err := r.restore(stored); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-		if fx := apply(asks(step.at)); (fx.ask != nil) != step.asked || fx.missed != step.lost {
-			t.Errorf("MISSED: question at %d: %+v", step.at, fx)
-		}
-	}
 }

@@ -18,17 +18,6 @@ import (
 // certainly had no effect, each caller sends its operation alone, and so gets its own result or refusal.
 // docs/protocol/machine-batches.md has the rules.
 
-// WithBatchedOperations lets concurrent calls of [Object.Do] share an entry of the log, which raises their throughput.
-// Each operation keeps its own result, [Moment] and refusal. A lone caller does not wait for others.
-//
-// The option is in force only while all programs with a copy have it. A program does not count if it may only read, or
-// has been unreachable for a lease.
-//
-// Programs built with Evensong 0.5.0 or older cannot read such a log: they fail to open the state machine, or stop. So
-// rebuild them first. Before you go back to them, restart all programs without the option. [OpenMachine] then replaces
-// the batches of its state machine by a snapshot, or logs a warning.
-func WithBatchedOperations() Option { return func(o *options) { o.machines.batches = true } }
-
 const (
 	// maxBatchedBytes is the size of the largest operation in a batch. A larger one has an entry of its own.
 	maxBatchedBytes = 4 << 10
@@ -57,7 +46,7 @@ type doBatch struct {
 	waiting int                // callers that have not left
 	cancel  context.CancelFunc // for the last caller that leaves
 	ready   chan struct{}      // has an element if the batch need not wait for further callers
-	op      *operation         // nil: the space does not have the entry
+	op      pendingEntry       // nil: the space does not have the entry
 	done    chan struct{}
 }
 
@@ -131,19 +120,12 @@ func (f *logCopy) leaveBatch(ctx context.Context, b *doBatch, c *batchedCall) er
 		f.batcher.seal(b)
 		b.cancel()
 	}
-	s := f.space
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case b.op == nil:
-		return s.contextError(ctx)
-	case b.op.number == 0:
-		s.giveUp(b.op, errAlone)
-		return s.contextError(ctx)
-	case !b.op.finished && !b.op.answered:
-		s.markCanceled(b.op) // the answer tells the other callers whether the entry came before its cancellation
+	wasSent := b.op != nil && b.op.Cancel(errAlone)
+	err := withOutage(ctx, f.space.host.Status().Outage)
+	if !wasSent {
+		return err
 	}
-	return fmt.Errorf("%w: %w", ErrUnknown, s.contextError(ctx))
+	return fmt.Errorf("%w: %w", ErrUnknown, err)
 }
 
 // seal closes a batch to further operations. The caller holds the lock.
@@ -198,7 +180,7 @@ func (f *logCopy) performBatch(ctx context.Context, b *doBatch) {
 	if !f.kind.admitsBatch(ctx) {
 		return
 	}
-	if f.unusable() != nil || !s.Status().Majority || f.rlock(ctx) != nil {
+	if f.unusable() != nil || !s.host.Status().Majority || f.rlock(ctx) != nil {
 		return
 	}
 	sent, number, done := f.submitBatch(ctx, b)
@@ -207,8 +189,8 @@ func (f *logCopy) performBatch(ctx context.Context, b *doBatch) {
 	if len(sent) == 0 {
 		return
 	}
-	err := s.wait(ctx, &b.op.call, func(err error) { s.giveUp(b.op, err) })
-	isRefused := err != nil || b.op.answer.outcome != update.Done
+	err := b.op.Wait(ctx)
+	isRefused := err != nil
 	isOutage := errors.Is(err, ErrUnknown) || errors.Is(err, ErrNoMajority)
 	if isRefused && !isOutage {
 		return
@@ -223,7 +205,7 @@ func (f *logCopy) performBatch(ctx context.Context, b *doBatch) {
 
 // submitBatch passes the entry to the space. It returns the calls in it, the first number, and the channel for the
 // results. The caller has locked the state for reading. No caller can leave meanwhile, so its next update comes later.
-// If it returns calls, Space.wait must follow without blocking, because an answered entry holds up the next wave.
+// If it returns calls, Wait must follow without blocking, because an answered entry holds up the next wave.
 func (f *logCopy) submitBatch(ctx context.Context, b *doBatch,
 ) (sent []*batchedCall, number uint64, done chan result) {
 	f.batcher.mu.Lock()
@@ -249,9 +231,7 @@ func (f *logCopy) submitBatch(ctx context.Context, b *doBatch,
 	if !namesAll {
 		hints = nil
 	}
-	op := f.appending(&e, hints)
-	op.touch(f.name)
-	err := f.space.begin(ctx, op)
+	op, err := f.object.Begin(ctx, newLogEntry{f, e, hints})
 	if err != nil {
 		return nil, e.Number, nil
 	}

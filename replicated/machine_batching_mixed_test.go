@@ -29,10 +29,12 @@ func (s *oddCount) Apply(replicated.Moment, string) any {
 	return s.Count
 }
 
+var eagerSnapshots = replicated.WithLimits(replicated.EagerLimits())
+
 // countThrice opens the state machine in this process, and performs three operations together.
 func (c *oddCluster) countThrice(opts ...replicated.Option) *replicated.Space {
 	ctx := testwait.Context(c.t)
-	s, err := replicated.Open(ctx, c.address, "mixed", opts...)
+	s, err := replicated.Open(ctx, c.address, "mixed", append(opts, eagerSnapshots)...)
 	c.check(err)
 	c.t.Cleanup(func() { _ = s.Close() })
 	o, err := replicated.OpenMachine(ctx, s, "m", func() *oddCount { return &oddCount{} })

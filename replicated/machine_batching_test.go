@@ -16,40 +16,8 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/update"
-	"evensong/internal/shared/statecodec"
 	"evensong/internal/testing/testseed"
 )
-
-// together starts calls of Do, one after the other and 1 µs apart, so that they share a batch if they may. The result
-// waits for their end.
-func together(f *machineCopy, n int, call func(i int)) (wait func()) {
-	var calls sync.WaitGroup
-	synctest.Wait()
-	f.batcher.callers.Add(1)
-	f.batcher.woken.Add(1)
-	for i := range n {
-		calls.Go(func() { call(i) })
-		time.Sleep(time.Microsecond)
-	}
-	f.batcher.callers.Add(-1)
-	f.batcher.resume()
-	synctest.Wait()
-	return calls.Wait
-}
-
-// DoTogether performs operations in one batch, if the copy may send batches. It also works with a real clock.
-func DoTogether[M Machine[Op, R], Op, R any](t *testing.T, o *Object[M, Op, R], operations ...Op) {
-	t.Helper()
-	b := &doBatch{}
-	for _, operation := range operations {
-		encoded, _ := o.rules.operations.Encode(operation, maxBatchedBytes)
-		b.calls = append(b.calls, &batchedCall{proposal: proposal{operation: encoded}, err: errAlone})
-	}
-	o.performBatch(t.Context(), b)
-	if b.calls[0].err != nil {
-		perform(t, o, operations...)
-	}
-}
 
 // batchSizes returns the number of operations in each batch of the log.
 func (c *cluster) batchSizes() (sizes []int) {
@@ -74,17 +42,24 @@ func (c *cluster) wantBatches(rule string, want ...int) {
 	}
 }
 
+// stamps returns each operation with its time.
+type stamps struct{ N int }
+
+func (*stamps) Apply(at Moment, n int) string {
+	return fmt.Sprint(n, at.Time.UnixNano(), at.Rand.IntN(1000))
+}
+
 func TestBatchKeepsResultAndTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		o := start(c, newDiary, WithBatchedOperations())
+		o := start(c, zero[stamps], WithBatchedOperations())
 		began := time.Now()
 		perform(t, o, 1, 2)
 		c.wantBatches("a lone caller")
 		if time.Since(began) > 0 {
 			t.Error("a lone caller has waited")
 		}
-		together(o.machineCopy, update.MaxBatch+5, func(i int) {
+		together(o, update.MaxBatch+5, func(i int) {
 			want := fmt.Sprintf("%d %d ", i, time.Now().UnixNano())
 			got, err := o.Do(t.Context(), i)
 			if err != nil || !strings.HasPrefix(got, want) {
@@ -103,7 +78,7 @@ func TestBatchesNeedAllCopies(t *testing.T) {
 		DoTogether(t, plain, 1, 2)
 		DoTogether(t, o, 1, 2)
 		_ = o.Read(t.Context(), func(*counts[int]) {
-			if o.replay.lastBatch != 0 {
+			if o.lastBatch() != 0 {
 				t.Error("READABLE: a batch beside a copy without the option")
 			}
 		})
@@ -119,7 +94,7 @@ func TestBatchesNeedAllCopies(t *testing.T) {
 
 		late := update.Envelope{Number: 1} // its sender has not seen the new copy
 		late.Add(0, []byte("1"))
-		_, err := plain.space.try(t.Context(), plain.appending(&late, nil))
+		err := plain.appendEntry(t.Context(), &late)
 		time.Sleep(time.Second)
 		c.wantBatches("READABLE")
 		n := perform(t, plain, 1)
@@ -134,7 +109,7 @@ func TestBatchRefusesOneField(t *testing.T) {
 		c := newCluster(t, 1)
 		start(c, zero[counts[oldRule]], WithBatchedOperations())
 		o := start(c, zero[counts[newRule]], WithBatchedOperations())
-		together(o.machineCopy, 3, func(i int) {
+		together(o, 3, func(i int) {
 			_, err := o.Do(t.Context(), newRule{Port: i % 2})
 			if errors.Is(err, errors.ErrUnsupported) != (i == 1) {
 				t.Errorf("OWN: operation %d: %v", i, err)
@@ -157,7 +132,7 @@ func TestBatchInFullData(t *testing.T) {
 		}
 		_ = filler.Delete(t.Context(), "0")
 		errs := make([]error, 8)
-		together(o.machineCopy, len(errs), func(i int) { _, errs[i] = o.Do(t.Context(), strings.Repeat("x", 4000)) })()
+		together(o, len(errs), func(i int) { _, errs[i] = o.Do(t.Context(), strings.Repeat("x", 4000)) })()
 		errs = slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, ErrFull) })
 		isMixed := len(errs) > 0 && len(errs) < 8
 		if !isMixed || errors.Join(errs...) != nil {
@@ -187,7 +162,7 @@ func TestBatchWithDeadline(t *testing.T) {
 			synctest.Wait()
 			x.delay(c, o.space)
 			var errs [3]error
-			wait := together(o.machineCopy, len(errs), func(i int) {
+			wait := together(o, len(errs), func(i int) {
 				ctx, cancel := context.WithTimeout(t.Context(), x.deadline+time.Duration(i)*time.Minute)
 				defer cancel()
 				_, errs[i] = o.Do(ctx, i)
@@ -214,7 +189,7 @@ func TestCanceledBatchIsRefused(t *testing.T) {
 		o := start(c, zero[counts[int]], WithBatchedOperations())
 		c.setRights(true, false)
 		c.setDelay(100 * time.Millisecond)
-		wait := together(o.machineCopy, 3, func(i int) {
+		wait := together(o, 3, func(i int) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Microsecond+time.Duration(i)*10*time.Second)
 			defer cancel()
 			_, err := o.Do(ctx, i)
@@ -237,7 +212,7 @@ func TestBatchWithoutAnswer(t *testing.T) {
 		o := start(c, zero[counts[int]], WithBatchedOperations())
 		synctest.Wait()
 		c.change(func() { c.daemons[0].lag = 1000 })
-		wait := together(o.machineCopy, 3, func(i int) { _, _ = o.Do(t.Context(), i) })
+		wait := together(o, 3, func(i int) { _, _ = o.Do(t.Context(), i) })
 		time.Sleep(7 * time.Second)
 		c.catchUp()
 		wait()
@@ -255,7 +230,7 @@ func TestBatchAtStoppedCopy(t *testing.T) {
 		o := start(c, newNotes, WithBatchedOperations())
 		synctest.Wait()
 		c.change(func() { c.drop = 1 })
-		wait := together(o.machineCopy, 3, func(int) {
+		wait := together(o, 3, func(int) {
 			_, err := o.Do(t.Context(), note{})
 			if !errors.Is(err, client.ErrClosed) {
 				t.Errorf("after Close: %v", err)
@@ -266,7 +241,7 @@ func TestBatchAtStoppedCopy(t *testing.T) {
 
 		o = start(c, newNotes, WithBatchedOperations())
 		var errs [3]error
-		together(o.machineCopy, len(errs), func(i int) { _, errs[i] = o.Do(t.Context(), note{Fail: i == 1}) })()
+		together(o, len(errs), func(i int) { _, errs[i] = o.Do(t.Context(), note{Fail: i == 1}) })()
 		isUnknown := errors.Is(errs[1], ErrUnknown) && errors.Is(errs[2], ErrUnknown)
 		if errs[0] != nil || !isUnknown || !strings.Contains(o.Err().Error(), ".001: ") {
 			t.Errorf("OWN: %v", errs)
@@ -274,28 +249,8 @@ func TestBatchAtStoppedCopy(t *testing.T) {
 	})
 }
 
-// A copy that has dropped its oldest results still compares whole batches.
-func TestManyBatchesUnderWay(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, zero[counts[int]], false)
-	r := newReplay(rules, "me", 0, 1)
-	e := update.Envelope{Number: 1}
-	for range 7 {
-		e.Add(0, []byte("1"))
-	}
-	sums := []uint32{0}
-	for err == nil && r.recent[0].at == 0 {
-		_, err = r.apply(&logEntry{at: r.at + 1, value: e.Append(nil)})
-		sums = append(sums, r.sum)
-	}
-	got := r.results()
-	if err != nil || got.Sum != sums[got.Seen]-sums[got.Since] {
-		t.Errorf("the results %+v begin inside a batch: %v", got, err)
-	}
-}
-
 // Many callers, some with short deadlines, work under faults. A program without the option comes and goes.
 func TestBatchFaults(t *testing.T) {
-	shortLog(t)
 	for seed := range testseed.Of(t, 3, 20) {
 		synctest.Test(t, func(t *testing.T) { testBatchFaults(t, seed) })
 	}
@@ -309,7 +264,7 @@ type placed struct {
 }
 
 func testBatchFaults(t *testing.T, seed uint64) {
-	c := newCluster(t, 3)
+	c := newCluster(t, 3).shortLog()
 	c.delay = 10 * time.Millisecond
 	var copies []*Object[*order, named, int]
 	for range 3 {

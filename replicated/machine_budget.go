@@ -96,11 +96,11 @@ func (f *machineCopy) measure() (isExact bool) {
 	return !u.isWriting
 }
 
-// noteGrowth asks for a measurement after each change of the size by minLog, so small machines cost no requests. Only
+// noteGrowth asks for a measurement after each change of the size by MinLog, so small machines cost no requests. Only
 // run calls it.
 func (f *machineCopy) noteGrowth() {
 	size := sizeOf(&f.replay.base) + f.replay.bytes
-	if max(size-f.measuredAt, f.measuredAt-size) < minLog {
+	if max(size-f.measuredAt, f.measuredAt-size) < f.replay.limits.MinLog {
 		return
 	}
 	f.measuredAt = size
@@ -128,12 +128,12 @@ func (f *machineCopy) watchBudget() {
 		}
 		u := f.usage()
 		mayHaveOrphans := u.writer != swept.writer || u.base != swept.base
-		if mayHaveOrphans && f.replay.budget().warning(u.snapshot, f.space.reader()) != nil {
+		if mayHaveOrphans && f.replay.budget().warning(u.snapshot, f.space.config.Reader) != nil {
 			swept = u
 			f.dropOrphans(u)
 			f.measure()
 		}
-		f.report(problemCapacity, f.replay.budget().warning(u.snapshot, f.space.reader()))
+		f.report(problemCapacity, f.replay.budget().warning(u.snapshot, f.space.config.Reader))
 		f.maybeRetry()
 		f.maybeBeginPostponed()
 	}
@@ -162,7 +162,7 @@ func (f *machineCopy) maybeRetry() {
 		return
 	}
 	b := f.replay.budget()
-	hasGrown := b.limit > then.limit || b.bytes-then.bytes > max(minLog, then.bytes/16)
+	hasGrown := b.limit > then.limit || b.bytes-then.bytes > max(f.replay.limits.MinLog, then.bytes/16)
 	if hasGrown {
 		f.startStoring(f.delegate)
 	}
@@ -173,5 +173,5 @@ func (f *machineCopy) noRoom(bytes int) error {
 	b := f.replay.budget()
 	return fullError(fmt.Sprintf("a snapshot of at least %d MiB does not fit beside the last one and the log, "+
 		"in the %d MiB that are left for the state machine; %s", bytes>>20, max(b.bytes, 0)>>20,
-		b.remedy(f.space.reader())))
+		b.remedy(f.space.config.Reader)))
 }

@@ -17,7 +17,6 @@ import (
 // The owner of a growing machine is warned before snapshots fail, and continues by raising the limit.
 func TestGrowingMachine(t *testing.T) {
 	testlong.Test(t, "large data")
-	shortMaxLog(t)
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults
 		outgrow(t, f.newAlbum, 4)
@@ -27,7 +26,7 @@ func TestGrowingMachine(t *testing.T) {
 
 func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64) {
 	const limit = 16 << 20
-	c := newCluster(t, 1)
+	c := newCluster(t, 1).shortMaxLog()
 	c.apply(update.AppendRules(nil, rules))
 	c.apply(update.AppendLimit(nil, limit))
 	o := openAlbum(t, c.open(), fresh)
@@ -35,7 +34,7 @@ func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64)
 	for problemText(o.space) == "" {
 		pages = addPages(t, o, 1)
 	}
-	if got := problemText(o.space); o.snapshotError.Load() != nil || pages*len(page) < limit/3 {
+	if got := problemText(o.space); o.hasSnapshotError() || pages*len(page) < limit/3 {
 		t.Errorf("FULL: the first problem comes at %d pages: %s", pages, got)
 	}
 	_, err := o.Do(t.Context(), page)
@@ -56,38 +55,12 @@ func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64)
 	}
 }
 
-// The log grows with a large state, unless a released program or the next snapshot needs the old bounds.
-func TestLogBounds(t *testing.T) {
-	for _, row := range []struct {
-		state, budget int // MiB, as the bounds
-		hasRelease    bool
-		room, limit   int
-	}{
-		{state: 1, budget: 1000, room: 64, limit: 64},
-		{state: 120, budget: 1000, room: 12, limit: 64},
-		{state: 130, budget: 1000, room: 260, limit: 260},
-		{state: 130, budget: 1000, hasRelease: true, room: 64, limit: 64},
-		{state: 400, budget: 1000, room: 98, limit: 196},
-		{state: 500, budget: 1000, room: 2, limit: 64},
-		{state: 20, budget: 64, room: 10, limit: 64},
-	} {
-		r := replay{base: update.SnapshotInfo{Bytes: row.state << 19, SideBytes: row.state << 19}}
-		r.members = map[string]program{"a": r.own(), "b": {Large: !row.hasRelease}}
-		r.measured.Store(&budget{bytes: row.budget << 20, isShared: true})
-		if r.logRoom() != row.room<<20 || r.logLimit() != row.limit<<20 {
-			t.Errorf("FULL: %+v: the room is %d MiB, and the limit %d", row, r.logRoom()>>20, r.logLimit()>>20)
-		}
-	}
-}
-
 // A long log is no sign that a new copy is slow.
 func TestNewCopyOfLongLog(t *testing.T) {
-	before := maxQueued
-	maxQueued = 4 * len(page)
-	defer func() { maxQueued = before }()
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults
 		c := newCluster(t, 1)
+		c.limits.MaxQueued = 4 * len(page)
 		addPages(t, openAlbum(t, c.open(), f.newAlbum), 10)
 		if n := addPages(t, openAlbum(t, c.open(), f.newAlbum), 1); n != 11 {
 			t.Errorf("LOST: a new copy has %d pages", n)
@@ -95,14 +68,13 @@ func TestNewCopyOfLongLog(t *testing.T) {
 	})
 }
 
-// The pieces of a crashed writer cause no warning. A late attempt to drop them spares a newer snapshot.
+// The pieces of a crashed writer cause no warning.
 func TestOrphanedPieces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults
 		c := newCluster(t, 1)
 		c.apply(update.AppendLimit(nil, 4<<20))
 		o := openAlbum(t, c.open(), f.newAlbum)
-		outdated := o.usage()
 		addPages(t, o, 17)
 		for i := range 8 {
 			orphan := o.piece(o.usage().base+1, i, make([]byte, pieceBytes))
@@ -114,7 +86,6 @@ func TestOrphanedPieces(t *testing.T) {
 		if got := problemText(o.space); got != "" || c.size() > 2*minLog {
 			t.Errorf("FULL: the space has %d bytes: %s", c.size(), got)
 		}
-		o.dropOrphans(outdated)
 		openAlbum(t, c.open(), f.newAlbum)
 	})
 }

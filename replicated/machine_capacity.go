@@ -7,6 +7,7 @@ import (
 	"math"
 	"sync"
 
+	"evensong/client"
 	"evensong/internal/proto/update"
 )
 
@@ -18,11 +19,11 @@ type capacity struct {
 }
 
 // capacity asks the program's daemon, which asks no other. The result includes the program's finished writes.
-func (s *Space) capacity(ctx context.Context) (capacity, error) {
+func (s *machineSpace) capacity(ctx context.Context) (capacity, error) {
 	c := &capacityCopy{}
-	o := &object{contents: c, kind: update.Counter, name: update.CapacityName}
-	defer s.drop(o)
-	err := s.open(ctx, o)
+	o := s.host.Follow(update.Counter, update.CapacityName, "", sinkOf(c))
+	defer o.Stop(client.ErrClosed)
+	err := o.Open(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.shown, err

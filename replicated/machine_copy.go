@@ -16,8 +16,8 @@ import (
 // A logCopy follows the log of a state machine, and appends operations to it. It has the parts that machineCopy and
 // diskCopy share. The goroutine that reads from the daemon queues the entries, because Apply can take long.
 type logCopy struct {
-	space  *Space
-	object *object
+	space  *machineSpace
+	object logFeed
 	name   string // of the object
 	kind   logKind
 
@@ -40,12 +40,13 @@ type logCopy struct {
 	moved    atomic.Pointer[chan struct{}] // closed when the copy has applied entries; nil: no caller waits
 	refusal  atomic.Pointer[error]         // object.refusal, for callers without the lock of the space
 	reported map[problemKind]bool          // this copy's problems. The lock of the space guards it
+	key      copyKey                       // in machineSpace.copies; zero: the program does not share the copy
 	halted   chan struct{}                 // closed when the copy has stopped, and Apply has returned
 }
 
 // A logKind has the methods in which the two kinds of copies differ.
 type logKind interface {
-	contents
+	entrySink
 	// envelope returns an envelope without an operation. The caller has locked mu for reading.
 	envelope() update.Envelope
 	// admit returns nil when the log takes another operation.
@@ -57,7 +58,7 @@ type logKind interface {
 }
 
 // init prepares the copy that is part of kind.
-func (f *logCopy) init(s *Space, name string, kind logKind, p *programs) {
+func (f *logCopy) init(s *machineSpace, name string, kind logKind, p *programs) {
 	f.space, f.name = s, name
 	f.kind, f.programs = kind, p
 	f.queue = newQueue()
@@ -65,7 +66,9 @@ func (f *logCopy) init(s *Space, name string, kind logKind, p *programs) {
 	f.sender = []byte(p.self)
 	f.reported = map[problemKind]bool{}
 	f.halted = make(chan struct{})
-	f.object = &object{contents: kind, kind: update.Log, name: name}
+	to := sinkOf(kind)
+	to.Suspend = f.suspend
+	f.object = s.host.Follow(update.Log, name, "", to)
 }
 
 // fail stops the copy. Peek still reads it.
@@ -73,16 +76,14 @@ func (f *logCopy) fail(err error) {
 	if isFault(err) {
 		f.report(problemStopped, err) // first, because the program may exit as soon as it sees the stop
 	}
-	f.space.mu.Lock()
-	defer f.space.mu.Unlock()
-	f.space.stop(f.object, err)
+	f.object.Stop(err)
 }
 
 // spawn starts work that the space waits for when it closes.
 func (f *logCopy) spawn(work func()) {
 	f.space.mu.Lock()
 	defer f.space.mu.Unlock()
-	if !f.space.closed {
+	if f.space.closedBy == nil {
 		f.space.work.Go(work)
 	}
 }
@@ -229,4 +230,29 @@ func (f *logCopy) rlockAfter(ctx context.Context, err error) error {
 		f.mu.RUnlock()
 	}
 	return err
+}
+
+// suspend is feedContents.Suspend.
+func (f *logCopy) suspend(refusal error) {
+	f.refusal.Store(&refusal)
+	f.move()
+	f.pass() // so that run sees the change
+}
+
+// unusable returns why the copy has ended or is suspended. It is nil for a working copy.
+func (f *logCopy) unusable() error {
+	err := f.why()
+	refusal := f.refusal.Load()
+	if err == nil && refusal != nil {
+		return *refusal
+	}
+	return err
+}
+
+// awaitRetry waits after a refusal until the next attempt is due, or the copy has ended.
+func (f *logCopy) awaitRetry() {
+	select {
+	case <-f.space.host.RetryDue():
+	case <-f.ended:
+	}
 }

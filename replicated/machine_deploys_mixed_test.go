@@ -46,7 +46,7 @@ func TestDeployBesideRelease(t *testing.T) {
 		old := startContender(ctx, t, released, addrs[0])
 		old.proceed()
 		old.token()
-		s, err := replicated.Open(ctx, addrs[0], "mixed")
+		s, err := replicated.Open(ctx, addrs[0], "mixed", eagerSnapshots)
 		check(err)
 		defer s.Close()
 		m, err := replicated.OpenMachine(ctx, s, "m", func() *nextService { return &nextService{} })

@@ -224,12 +224,11 @@ func (f *fleet) roll(r *rand.Rand, programs []process, release int) {
 
 // Rolling deploys and rollbacks under writes stop no copy, and lose no value.
 func TestRollingDeploys(t *testing.T) {
-	shortLog(t)
 	for seed := range testseed.Of(t, 2, 20) {
 		synctest.Test(t, func(t *testing.T) {
 			logged := captureLog(t)
 			r := rand.New(rand.NewPCG(seed, 0))
-			f := &fleet{cluster: newCluster(t, 1)}
+			f := &fleet{cluster: newCluster(t, 1).shortLog()}
 			f.delay = time.Duration(1+r.IntN(20)) * time.Millisecond
 			programs := []process{f.launch(1, seed), f.launch(1, seed+1), f.launch(1, seed+2)}
 			for release := 2; release <= 5 && !t.Failed(); release++ {

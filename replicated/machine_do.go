@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
@@ -41,18 +40,6 @@ func doOperation[Op, R any](ctx context.Context, f *logCopy, operations *stateco
 	return r, err
 }
 
-// appending returns the update that appends an envelope to the log.
-func (f *logCopy) appending(e *update.Envelope, hints []byte) *operation {
-	op := f.space.newOperation()
-	op.verb, op.inner = transact, true
-	op.object = f.object // recovered data has the same version of update.BornKey, but no stopped copy may append
-	op.encoded = e.Append(slices.Grow(op.encoded, 64+len(e.Sender)+len(e.Operation)))
-	op.checks = append(op.checks, f.same()...)
-	op.writes = append(op.writes, f.entry(update.WriteAppend, "", op.encoded))
-	f.addHints(op, e, hints)
-	return op
-}
-
 // append appends an operation to the log, or without one only the sum of the results.
 func (f *logCopy) append(ctx context.Context, number uint64, q proposal) error {
 	var e update.Envelope
@@ -61,9 +48,7 @@ func (f *logCopy) append(ctx context.Context, number uint64, q proposal) error {
 		return err
 	}
 	e.Number, e.Operation = number, q.operation
-	op := f.appending(&e, q.hints)
-	_, err = f.space.try(ctx, op)
-	f.space.recycle(op)
+	err = f.object.Append(ctx, newLogEntry{f, e, q.hints})
 	if q.hints != nil && (errors.Is(err, errConflict) || errors.Is(err, ErrFull)) { // update.NamingKey can cause both
 		return f.append(ctx, number, proposal{operation: q.operation})
 	}

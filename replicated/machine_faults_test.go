@@ -30,16 +30,14 @@ func (o *order) Apply(_ Moment, n named) int {
 }
 
 // shortLog makes a short log worth a snapshot, so that a test needs few bytes.
-func shortLog(t *testing.T) {
-	before := minLog
-	minLog = 64 << 10
-	t.Cleanup(func() { minLog = before })
+func (c *cluster) shortLog() *cluster {
+	c.limits.MinLog = 64 << 10
+	return c
 }
 
 // Programs work on a state machine while sessions end, daemons lag and lose updates, and programs come and go. Each
 // operation with a result has its place in the order, and all copies are equal.
 func TestMachineFaults(t *testing.T) {
-	shortLog(t)
 	runs, snapshots := 0, 0
 	for seed := range testseed.Of(t, 3, 8) {
 		synctest.Test(t, func(t *testing.T) { snapshots += testMachineFaults(t, seed) })
@@ -52,7 +50,7 @@ func TestMachineFaults(t *testing.T) {
 
 func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 	const programs, each = 4, 40
-	c := newCluster(t, 3)
+	c := newCluster(t, 3).shortLog()
 	c.delay = 10 * time.Millisecond
 	open := func(s *Space) *Object[*order, named, int] {
 		o, err := OpenMachine(t.Context(), s, "order", func() *order { return &order{} })

@@ -15,13 +15,6 @@ import (
 // Programs of different releases of a service have different types. Their entries and snapshots list the fields, so
 // that no operation stops a running copy, and no snapshot drops the values of one.
 
-// WithDroppedFields lets the program's state machines drop the stored values of fields that their types lack, without a
-// warning or a refusal. Give each field as the warning names it: the struct in this program, a dot, and the stored name
-// of the field, as in "Bank.Fees". See "New releases" at [Machine].
-func WithDroppedFields(fields ...string) Option {
-	return func(o *options) { o.machines.dropped = append(o.machines.dropped, fields...) }
-}
-
 // fields are the outlines of this program's types, and their differences from the stored state.
 type fields struct {
 	operation, state         statecodec.Outline // nil: the format is not the default one

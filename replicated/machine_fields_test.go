@@ -117,11 +117,10 @@ func testRemovedField(t *testing.T, pages int) {
 
 // If the better writer does not react, the other copy writes the snapshot before operations fail.
 func TestBetterWriterHangs(t *testing.T) {
-	defer func(before int) { maxLog = before }(maxLog)
-	maxLog = 2 * minLog
 	synctest.Test(t, func(t *testing.T) {
 		logged := captureLog(t)
 		c := newCluster(t, 1)
+		c.limits.MaxLog = 2 * minLog
 		old := start(c, zero[withFees])
 		next := start(c, zero[counts[string]])
 		old.pause()
@@ -211,7 +210,7 @@ func TestManyFieldsInFullData(t *testing.T) {
 		c.apply(update.AppendRules(nil, data.Rules))
 		perform(t, start(c, zero[counts[wide]]), wide{C: update.Write{Key: page}})
 		c.apply(update.AppendLimit(nil, 1000))
-		if !start(c, zero[counts[wide]]).replay.isBrief.Load() {
+		if !start(c, zero[counts[wide]]).flag("replay.isBrief").Load() {
 			t.Error("the data is not full")
 		}
 	})

@@ -14,9 +14,6 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// maxQueued is how many bytes of operations a copy may be behind, or twice its longest log if that is more.
-var maxQueued = 128 << 20
-
 // A machineCopy keeps a copy of a state machine in memory up to date. It is the contents of the log's object. Readers
 // of the state hold mu, and only run changes the state.
 type machineCopy struct {
@@ -24,6 +21,7 @@ type machineCopy struct {
 	replay *replay
 
 	endSession func()        // nil: the copy needs no session, because it is suspended. Only run uses it
+	users      int           // callers of OpenMachine that have not failed. The lock of the space guards it
 	opening    chan struct{} // has an element while a caller of OpenMachine works
 
 	opened        atomic.Bool // OpenMachine has returned the copy, so it must outlast outages
@@ -46,7 +44,7 @@ type machineCopy struct {
 // show implements contents.
 func (f *machineCopy) show() {
 	f.queue.show(&f.progress)
-	most := max(maxQueued, 2*int(f.longestLog.Load()))
+	most := max(f.space.config.Limits.MaxQueued, 2*int(f.longestLog.Load()))
 	f.lock.Lock()
 	slow := f.bytes-f.copied > most
 	f.lock.Unlock()
@@ -58,7 +56,7 @@ func (f *machineCopy) show() {
 // run applies the entries until the object ends.
 func (f *machineCopy) run() {
 	defer f.abandon()
-	f.endSession = f.space.keepSession()
+	f.endSession = f.space.host.KeepSession()
 	defer f.releaseSession()
 	for {
 		entries := f.take()
@@ -108,7 +106,7 @@ func (f *machineCopy) maintainEntry() {
 		return
 	}
 	if f.endSession == nil {
-		f.endSession = f.space.keepSession()
+		f.endSession = f.space.host.KeepSession()
 	}
 	f.mu.RLock()
 	entry, here := f.replay.members[f.replay.self]
@@ -192,7 +190,7 @@ func (f *machineCopy) advance(e *logEntry) error {
 func (f *machineCopy) leave(why error) {
 	f.fail(why)
 	close(f.halted)
-	f.space.storeUsers.CompareAndDelete(f.object.key, f.halted)
+	f.space.storeUsers.CompareAndDelete(f.key, f.halted)
 	var same []update.Check
 	w := []update.Write{f.removeEntry()}
 	if errors.Is(why, errDiffers) {

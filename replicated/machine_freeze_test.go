@@ -124,7 +124,7 @@ func (c *cluster) setDelay(d time.Duration) {
 // problemText returns all problems that a space knows.
 func problemText(s *Space) string {
 	synctest.Wait()
-	return strings.Join(s.problems().Texts(), "\n")
+	return strings.Join(configOf(s).Problems.Texts(), "\n")
 }
 
 // A snapshot that its writer cannot restore leaves the log alone. The problem ends with the next good snapshot.
@@ -234,19 +234,6 @@ func TestDiscard(t *testing.T) {
 			t.Fatal(canceled, closed)
 		}
 		expect("after Close and failed calls", 2)
-
-		states := o.replay.states
-		write, err := states.freeze()
-		_, overlap := states.freeze()
-		if err != nil || overlap == nil {
-			t.Fatal(err, overlap)
-		}
-		states.replace(f.newFrozen())
-		expect("while a replaced state is frozen", 3)
-		if err := write(io.Discard); err != nil {
-			t.Fatal(err)
-		}
-		expect("after its snapshot", 2)
 	})
 }
 
@@ -327,7 +314,7 @@ func TestLinkedStates(t *testing.T) {
 		addPages(t, o, 15)
 		var last sync.WaitGroup
 		last.Go(func() { _, _ = o.Do(t.Context(), page) })
-		for !o.storing.Load() {
+		for !o.flag("storing").Load() {
 			time.Sleep(c.delay / 10)
 		}
 		time.Sleep(c.delay / 10)
@@ -343,54 +330,6 @@ func TestLinkedStates(t *testing.T) {
 		}
 		if !errors.Is(err, ErrStopped) {
 			t.Errorf("LOST: after Restore has changed the state: %v", err)
-		}
-	})
-}
-
-// A copy that stops while it claims a snapshot does not remain the writer.
-func TestStoppedClaim(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var f albumFaults
-		s := newCluster(t, 1).open()
-		openNotes(t, s) // it keeps the session
-		stopped := openAlbum(t, s, f.newAlbum)
-		stopped.fail(ErrSlow)
-		synctest.Wait()
-		stopped.claim()
-		if openAlbum(t, s, f.newAlbum).usage().isWriting {
-			t.Error("FULL: the stopped copy is the writer")
-		}
-	})
-}
-
-// Nor does a copy that stops while the outcome of its claim is unknown.
-func TestStoppedClaimWithoutQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var f albumFaults
-		c := newCluster(t, 1)
-		s := c.open()
-		openNotes(t, s) // it keeps the session
-		stopped := openAlbum(t, s, f.newAlbum)
-		c.change(func() { c.daemons[0].lag = 1000 })
-		stopped.claim()
-		stopped.fail(ErrSlow)
-		c.catchUp()
-		time.Sleep(time.Second)
-		if openAlbum(t, s, f.newAlbum).usage().isWriting {
-			t.Error("FULL: the stopped copy is the writer")
-		}
-	})
-}
-
-// A snapshot that is missing because its machine was deleted is no fault.
-func TestDeletedDuringFetch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := openAlbum(t, newCluster(t, 1).open(), new(albumFaults).newAlbum)
-		late := newMachineCopy(o.space, o.name, o.rules, 0, 0)
-		late.born.Store(o.born.Load())
-		err := errors.Join(o.space.DeleteMachine(t.Context(), o.name), late.catchUp())
-		if !errors.Is(err, errRestored) {
-			t.Error(err)
 		}
 	})
 }

@@ -3,12 +3,28 @@
 package replicated
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 
-	"evensong/internal/proto/slots"
 	"evensong/internal/proto/update"
 )
+
+// A slowFeed lets each read wait until the test has reached its position.
+type slowFeed struct {
+	logFeed
+	key, all chan struct{} // close at the positions 150 and 200
+}
+
+func (f slowFeed) Position(string, uint64) (uint64, bool) { return 50, f.key == nil }
+
+func (f slowFeed) AwaitLatest(_ context.Context, hint string) error {
+	if hint == "" {
+		<-f.all
+	}
+	<-f.key
+	return nil
+}
 
 // A keyed read waits for position 150, while the log has an entry with other hints at 200. If update.NamingKey changes
 // meanwhile, these hints may belong to another version, so the read must wait for that entry too.
@@ -24,18 +40,14 @@ func TestKeyedReadRechecksNaming(t *testing.T) {
 		"a new copy":      {logEntry{start: true}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r, _ := newReadStage(t)
-			f := &logCopy{space: r.s, object: r.object, queue: newQueue(), programs: &programs{supported: 1}}
+			feed := slowFeed{key: make(chan struct{}), all: make(chan struct{})}
+			f := &logCopy{object: feed, queue: newQueue(), programs: &programs{supported: 1}}
 			f.noteNaming(&logEntry{at: 70, key: update.NamingKey, value: []byte("1")})
-			secret, hint := slots.Secret{1, 1}, update.HintOf("k")
-			o := secret.Object(r.s.name, "m")
-			r.fx.Marks = []slots.Mark{{Slot: o.Read(string(hint[:]))[1], Position: 150}, {Slot: o.Read("")[1], Position: 200}}
-			r.do("lease")
 			ended := make(chan error, 1)
 			go func() { ended <- f.awaitKey(t.Context(), "k") }()
 			synctest.Wait()
 			f.noteNaming(&row.entry)
-			r.reach(150)
+			close(feed.key)
 			synctest.Wait()
 			switch endsEarly := len(ended) > 0; {
 			case endsEarly && !row.endsEarly:
@@ -43,7 +55,7 @@ func TestKeyedReadRechecksNaming(t *testing.T) {
 			case !endsEarly && row.endsEarly:
 				t.Errorf("DELAY: %s: the read waits for another key", name)
 			}
-			r.reach(200)
+			close(feed.all)
 			err := <-ended
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -57,9 +69,7 @@ func TestKeyedReadRechecksNaming(t *testing.T) {
 func TestReadAwaitsNewCopy(t *testing.T) {
 	for _, entries := range [][]uint64{nil, {90}} {
 		synctest.Test(t, func(t *testing.T) {
-			r, _ := newReadStage(t)
-			r.do("lease")
-			f := &logCopy{space: r.s, object: r.object, queue: newQueue()}
+			f := &logCopy{object: slowFeed{}, queue: newQueue()}
 			f.queue.begin()
 			for _, at := range entries {
 				f.queue.set(nil, []byte("operation"), at, false)

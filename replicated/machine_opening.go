@@ -32,7 +32,7 @@ const refusalPause = 5 * time.Second
 // open waits until the copy has the state of the other programs, and these know of it. isFresh says that the stored
 // snapshot was written after the call of OpenMachine.
 func (f *machineCopy) open(ctx context.Context, isFresh bool) error {
-	err := f.space.open(ctx, f.object)
+	err := f.object.Open(ctx)
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func (f *machineCopy) compareWithRunning(ctx context.Context) (verdict, error) {
 	if err != nil || len(witnesses) == 0 {
 		return prefersSnapshot, err
 	}
-	at, err := f.space.transact(ctx, f.same(), w)
+	at, err := f.space.host.Transact(ctx, f.same(), w)
 	if errors.Is(err, ErrFull) {
 		f.warn(uncomparedMessage, err)
 	}
@@ -354,7 +354,7 @@ func (f *machineCopy) announce(ctx context.Context, same []update.Check) error {
 			w = append(w, f.permit())
 		}
 	}
-	_, err = f.space.transact(ctx, same, w)
+	_, err = f.space.host.Transact(ctx, same, w)
 	if f.why() != nil { // leave may have come first
 		f.spawn(func() { f.space.insist(nil, []update.Write{f.removeEntry()}) })
 	}

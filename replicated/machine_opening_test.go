@@ -57,7 +57,7 @@ func perform[M Machine[Op, R], Op, R any](t *testing.T, o *Object[M, Op, R], ope
 // openOverCable opens a space whose program crashes when the cable is pulled.
 func (c *cluster) openOverCable(opts ...Option) (*Space, *Cable) {
 	cable := &Cable{To: c.dial}
-	opts = append(opts, WithClient(client.WithDialFunc(cable.Dial), client.WithCloseTimeout(time.Second)))
+	opts = append(opts, WithLimits(c.limits), WithClient(client.WithDialFunc(cable.Dial), client.WithCloseTimeout(time.Second)))
 	s, err := Open(c.t.Context(), "a:1", "test", opts...)
 	c.check(err)
 	c.t.Cleanup(func() { s.Close() })
@@ -212,16 +212,6 @@ func TestSilentDonor(t *testing.T) {
 	})
 }
 
-// pause keeps a copy from applying entries, while its session lasts.
-func (f *machineCopy) pause() (resume func()) {
-	paused, resume := context.WithCancel(f.space.ctx)
-	f.lock.Lock()
-	defer f.lock.Unlock()
-	f.waiting = append(f.waiting, logEntry{reached: func() { <-paused.Done() }})
-	f.wake()
-	return resume
-}
-
 // After a rise of the version, no program needs the old rules.
 func TestSnapshotAfterRise(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -233,8 +223,8 @@ func TestSnapshotAfterRise(t *testing.T) {
 		before := next.usage().base
 		perform(t, next, 1)
 		synctest.Wait()
-		if before > 1 || next.replay.base.Version != 2 {
-			t.Errorf("VERSION: the snapshot was at %d, and is %+v", before, next.replay.base)
+		if before > 1 || next.base().Version != 2 {
+			t.Errorf("VERSION: the snapshot was at %d, and is %+v", before, next.base())
 		}
 	})
 }
@@ -250,7 +240,7 @@ func TestWriterLeavesAfterRise(t *testing.T) {
 		c.setDelay(10 * time.Millisecond)
 		resume := b.pause()
 		perform(t, a, 1)
-		c.check(a.waitUntil(t.Context(), func() bool { return a.replay.writer != "" }))
+		c.check(a.Wait(t.Context(), func(*ruled) bool { return a.writer() != "" }))
 		a.pause() // so that it cannot finish
 		resume()
 		time.Sleep(time.Second)

@@ -54,7 +54,7 @@ const maxReason = 1000
 func (f *logCopy) report(kind problemKind, err error) {
 	s := f.space
 	s.mu.Lock()
-	isNew := f.object.err == nil && f.record(kind, err)
+	isNew := f.why() == nil && f.record(kind, err)
 	s.mu.Unlock()
 	if isNew {
 		s.logProblem(f.name, kind, err)
@@ -71,7 +71,17 @@ func (f *logCopy) record(kind problemKind, err error) (isNew bool) {
 // stop implements contents. It records the reason under the lock of the space, so that the record cannot come after the
 // next OpenMachine has cleared it.
 func (f *logCopy) stop(why error) {
+	f.space.mu.Lock()
+	defer f.space.mu.Unlock()
+	f.stopLocked(why)
+}
+
+func (f *logCopy) stopLocked(why error) {
+	if f.why() != nil {
+		return
+	}
 	s := f.space
+	delete(s.copies, f.key)
 	for kind := range f.reported {
 		if kind != problemStopped {
 			f.record(kind, nil)
@@ -96,8 +106,8 @@ func isFault(why error) bool {
 	return matches(ErrStopped) || !isOutage
 }
 
-// reportStop is report for a state machine that has no copy.
-func (s *Space) reportStop(machine string, err error) {
+// ReportStop is report for a state machine that has no copy.
+func (s *machineSpace) ReportStop(machine string, err error) {
 	s.mu.Lock()
 	isNew := s.recordProblem(machine, problemStopped, err)
 	s.mu.Unlock()
@@ -107,26 +117,19 @@ func (s *Space) reportStop(machine string, err error) {
 }
 
 // recordProblem sets or clears a problem, and reports whether to log it. The caller holds the lock.
-func (s *Space) recordProblem(machine string, kind problemKind, err error) (isNew bool) {
-	if s.closed {
+func (s *machineSpace) recordProblem(machine string, kind problemKind, err error) (isNew bool) {
+	if s.closedBy != nil {
 		return false
 	}
-	p := inproc.Problem{Space: s.name, Machine: machine, Kind: kind}
+	p := inproc.Problem{Space: s.config.Name, Machine: machine, Kind: kind}
 	if err == nil {
-		s.problems().Resolve(p)
+		s.config.Problems.Resolve(p)
 		return false
 	}
 	line := problemLines[kind]
-	text := fmt.Sprintf("%s (%q in space %q): %.*s", line.message, machine, s.name, maxReason, err.Error())
-	previous := s.problems().Set(p, s, text)
+	text := fmt.Sprintf("%s (%q in space %q): %.*s", line.message, machine, s.config.Name, maxReason, err.Error())
+	previous := s.config.Problems.Set(p, s, text)
 	return previous == "" || (line.eachReason && previous != text)
-}
-
-func (s *Space) problems() *inproc.Problems {
-	if s.embedded != nil && s.embedded.Problems != nil {
-		return s.embedded.Problems
-	}
-	return &s.ownProblems
 }
 
 // warn logs an event that is no lasting problem, unless the reason is nil.
@@ -139,7 +142,7 @@ func (f *logCopy) warn(message string, reason error) {
 // warnOnce is warn for a fact about the program's types. A space logs it once, however often it opens the machine.
 func (f *logCopy) warnOnce(message string, reason error) { f.space.warnOnce(f.name, message, reason) }
 
-func (s *Space) warnOnce(machine, message string, reason error) {
+func (s *machineSpace) warnOnce(machine, message string, reason error) {
 	_, isKnown := s.warned.LoadOrStore([2]string{machine, fmt.Sprint(reason)}, true)
 	if !isKnown && reason != nil {
 		s.logLine(slog.LevelWarn, message, machine, reason)
@@ -150,17 +153,17 @@ func (s *Space) warnOnce(machine, message string, reason error) {
 // open their state machines.
 const ignoredMethod = "a state machine has a method that is never called"
 
-func (s *Space) logProblem(machine string, kind problemKind, err error) {
+func (s *machineSpace) logProblem(machine string, kind problemKind, err error) {
 	s.logLine(problemLines[kind].level, problemLines[kind].message, machine, err)
 }
 
-func (s *Space) logLine(level slog.Level, message, machine string, err error) {
-	attrs := []slog.Attr{slog.String("space", s.name), slog.String("machine", machine), slog.Any("reason", err)}
+func (s *machineSpace) logLine(level slog.Level, message, machine string, err error) {
+	attrs := []slog.Attr{slog.String("space", s.config.Name), slog.String("machine", machine), slog.Any("reason", err)}
 	stack := panicStack(err)
 	if stack != "" {
 		attrs = append(attrs, slog.String("stack", stack))
 	}
-	s.logger().LogAttrs(context.Background(), level, message, attrs...)
+	s.config.Logger().LogAttrs(context.Background(), level, message, attrs...)
 }
 
 // panicStack returns the stack of the panic that caused an error. It is empty for other errors.

@@ -48,7 +48,7 @@ type releasedDraw struct {
 	Sender string
 }
 
-func (l *releasedLottery) Apply(at Moment, limit int) int {
+func (l *releasedLottery) Apply(at logMoment, limit int) int {
 	number := at.Rand.IntN(limit)
 	l.Draws = append(l.Draws, releasedDraw{number, at.Time.UnixNano(), at.Sender})
 	return number
@@ -58,11 +58,13 @@ func (l *releasedLottery) Apply(at Moment, limit int) int {
 // Otherwise, copies of different releases would diverge, or seem to.
 func TestReplayAsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := start(newCluster(t, 1), zero[releasedLottery], WithBatchedOperations())
+		h := newMemoryHost()
+		o := openOn(t, h.space(t, machineConfig{Batches: true}), func() *releasedLottery { return new(releasedLottery) })
+		h.at = 5 // the sum depends on the position of the batch
 		batch := update.Envelope{Time: 1, Number: 2, Sender: []byte("x")}
 		batch.Add(3, []byte("1000000"))
 		batch.Add(4, []byte("2000000"))
-		_, err := o.space.try(t.Context(), o.appending(&batch, nil))
+		err := o.object.Append(t.Context(), newLogEntry{copy: &o.logCopy, envelope: batch})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -25,12 +25,6 @@ const (
 	maxRecent = 20000
 )
 
-// minLog is how many bytes of operations are worth a snapshot. A larger snapshot waits for more: see needsSnapshot.
-var minLog = 1 << 20
-
-// maxLog ends operations when no program can write a snapshot. A large state has a longer log: see logLimit.
-var maxLog = 64 << 20
-
 // A logEntry is an entry of the log, in the order of the positions.
 type logEntry struct {
 	at      uint64 // position
@@ -49,6 +43,7 @@ type replay struct {
 	rules
 	programs
 	states *states
+	limits logLimits
 
 	hostAdvice string // ends the errors about differences
 
@@ -101,7 +96,7 @@ type replay struct {
 	restoredFrom   peers // the writer of the restored snapshot
 	mostPeers      peers // the copy must begin again if more than these join before it
 
-	moment     Moment
+	moment     logMoment
 	random     rand.PCG
 	ownResults []result // memory for effects.results
 }
@@ -140,8 +135,8 @@ func (s *sum) String() string {
 	return fmt.Sprintf("%d (%s)", s.at, text)
 }
 
-func newReplay(r rules, self string, supported int, shape uint32) *replay {
-	p := &replay{rules: r, states: r.untyped(), recent: []sum{{}}}
+func newReplay(r rules, self string, supported int, shape uint32, limits logLimits) *replay {
+	p := &replay{rules: r, states: r.untyped(), limits: limits, recent: []sum{{}}}
 	p.programs = programs{self: self, supported: supported, shape: shape}
 	p.moment.Rand = rand.New(&p.random)
 	p.atBase.at = update.FirstPosition
@@ -162,7 +157,7 @@ func (r *replay) clear() {
 	r.base = update.SnapshotInfo{}
 	r.bytes = 0
 	r.claimed = 0
-	r.retry = minLog
+	r.retry = r.limits.MinLog
 }
 
 // effects are the tasks of the program after an entry.
@@ -221,7 +216,7 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 		err = r.keep(e, &fx)
 	}
 	if fx.claim {
-		r.retry = r.bytes + max(minLog, r.bytes/8)
+		r.retry = r.bytes + max(r.limits.MinLog, r.bytes/8)
 	}
 	if r.isDue && r.writer == "" && r.isJoined() {
 		r.isDue = r.risen > r.base.Position && r.betterWriters() == nil
@@ -320,7 +315,7 @@ func (r *replay) setBase(e *logEntry) error {
 	r.base = base
 	r.bytes -= r.claimed
 	r.claimed = 0
-	r.retry = minLog
+	r.retry = r.limits.MinLog
 	r.began = 0
 	r.postponed.Store(0)
 	isCompared := r.hash != "" && (r.hasOrigin || r.hasReplayed)

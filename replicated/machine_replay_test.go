@@ -23,7 +23,7 @@ type diary struct {
 	Wrong bool `json:",omitempty"` // this copy has failed
 }
 
-func (l *diary) Apply(at Moment, n int) string {
+func (l *diary) Apply(at logMoment, n int) string {
 	l.Lines = append(l.Lines, fmt.Sprint(n, at.Time.UnixNano(), at.Rand.IntN(1000), at.Sender, at.Version, l.Wrong))
 	return l.Lines[len(l.Lines)-1]
 }
@@ -94,13 +94,13 @@ func (m *model) open(c *modelCopy) {
 }
 
 func (m *model) join() *modelCopy {
-	rules, err := newRules(statecodec.JSON{}, newDiary, false)
+	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary), false)
 	if err != nil {
 		m.t.Fatal(err)
 	}
 	m.named++
 	c := &modelCopy{model: m, queue: newQueue(), rules: rules, results: map[uint64]string{}}
-	c.replay = newReplay(rules, fmt.Sprint("p", m.named), 1+m.named/5, 7)
+	c.replay = newReplay(rules, fmt.Sprint("p", m.named), 1+m.named/5, 7, defaultLimits())
 	m.copies = append(m.copies, c)
 	m.open(c)
 	c.advance()
@@ -266,7 +266,7 @@ func TestReplay(t *testing.T) {
 		m.join()
 		m.settle()
 		plain, results := newDiary(), map[string]string{}
-		var at Moment
+		var at logMoment
 		var random rand.PCG
 		at.Rand = rand.New(&random)
 		for _, e := range m.all {
@@ -361,11 +361,11 @@ func TestForeignEntries(t *testing.T) {
 	if len(q.waiting) != 1 || q.waiting[0].key != endKey {
 		t.Errorf("%d entries wait", len(q.waiting))
 	}
-	rules, err := newRules(statecodec.JSON{}, newDiary, false)
+	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary), false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newReplay(rules, "me", 0, 1)
+	r := newReplay(rules, "me", 0, 1, defaultLimits())
 	stored := &snapshot{info: update.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
 	if err := r.restore(stored); err != nil {
 		t.Fatal(err)
@@ -382,11 +382,11 @@ func TestForeignEntries(t *testing.T) {
 // Programs can have more operations under way than a copy keeps results. After them, the copies agree again. No
 // snapshot becomes valid without that.
 func TestManyUnderWay(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, newDiary, false)
+	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary), false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := newReplay(rules, "me", 0, 1)
+	r := newReplay(rules, "me", 0, 1, defaultLimits())
 	at := uint64(0)
 	apply := func(e update.Envelope) {
 		t.Helper()

@@ -96,7 +96,7 @@ func (r *replay) handleReport(value []byte) error {
 func (f *machineCopy) answerRequest() {
 	value, _ := json.Marshal(f.replay.reportSince(f.replay.atBase)) // it has only strings and numbers
 	w := []update.Write{f.entry(update.WritePut, update.ReportKey, value)}
-	f.spawn(func() { _, _ = f.space.transact(f.space.ctx, f.same(), w) }) // the new copy does not rely on an answer
+	f.spawn(func() { _, _ = f.space.host.Transact(f.space.ctx, f.same(), w) }) // the new copy does not rely on an answer
 }
 
 // choose returns the programs to ask, out of several that are equally good.
@@ -160,7 +160,7 @@ func (f *machineCopy) obtainSnapshot(ctx context.Context, p patience, isStored f
 			return errNoSnapshot
 		}
 		if !isWriting {
-			_, err = f.space.transact(ctx, f.same(), w)
+			_, err = f.space.host.Transact(ctx, f.same(), w)
 		}
 		if err != nil && ctx.Err() == nil {
 			return fmt.Errorf("%w: %w", errNoSnapshot, err)

@@ -17,12 +17,12 @@ type result struct {
 
 // results carries the results of Apply to the callers of Do.
 type results[R any] struct {
-	codec       Codec
+	codec       statecodec.Codec
 	isImmutable bool                // callers can share a result with the state
 	json        *statecodec.Results // nil: another codec, which has other rules
 }
 
-func newResults[M, R any](codec Codec) results[R] {
+func newResults[M, R any](codec statecodec.Codec) results[R] {
 	p := results[R]{codec: codec, isImmutable: immutable(reflect.TypeFor[R]())}
 	_, isJSON := codec.(statecodec.JSON)
 	if isJSON {

@@ -38,7 +38,7 @@ type failedSnapshot struct {
 // them, so the snapshots of a large state cost no more than its operations.
 func (r *replay) longestLog() int {
 	if sizeOf(&r.base) <= largeSnapshot {
-		return maxLog
+		return r.limits.MaxLog
 	}
 	return 2 * sizeOf(&r.base)
 }
@@ -46,16 +46,16 @@ func (r *replay) longestLog() int {
 // spare returns the capacity beside two snapshots, out of a budget.
 func (r *replay) spare(budget int) int { return budget - spareBytes - 2*sizeOf(&r.base) }
 
-// logLimit returns the bytes of operations above which the log is full. It is at least maxLog, so that operations can
+// logLimit returns the bytes of operations above which the log is full. It is at least MaxLog, so that operations can
 // still shrink a state whose snapshots fail.
 func (r *replay) logLimit() int {
 	limit := min(r.longestLog(), r.spare(r.budget().bytes))
-	if limit <= maxLog {
-		return maxLog
+	if limit <= r.limits.MaxLog {
+		return r.limits.MaxLog
 	}
 	for _, m := range r.members {
 		if !m.Large {
-			return maxLog
+			return r.limits.MaxLog
 		}
 	}
 	return limit
@@ -71,7 +71,7 @@ func (r *replay) logRoom() int {
 	if sizeOf(&r.base) <= largeSnapshot {
 		room = min(room, r.spare(update.SpaceBytes))
 	}
-	return min(r.logLimit(), max(room, 2*minLog))
+	return min(r.logLimit(), max(room, 2*r.limits.MinLog))
 }
 
 // needsSnapshot reports whether the log is long enough for this program to begin a snapshot.
@@ -80,18 +80,14 @@ func (r *replay) needsSnapshot() bool {
 }
 
 // snapshotPeriod is how long a snapshot may be postponed. Each snapshot crosses the network and all disks, so a small,
-// busy machine must not write one for each minLog bytes.
+// busy machine must not write one for each MinLog bytes.
 const snapshotPeriod = 10 * time.Second
-
-// youngLog is the size in bytes at which a postponed snapshot begins. It is small, because the daemons copy the log
-// into each of their own snapshots. Tests lower it.
-var youngLog = 12 << 20
 
 // postpone reports whether a snapshot that is due by size waits for the age of the log. It never lets the log become
 // crowded. If the clocks of the senders differ by the period, the log counts as old.
 func (r *replay) postpone() bool {
 	isYoung := time.Duration(r.last-r.began).Abs() < snapshotPeriod
-	if !isYoung || r.bytes > min(youngLog, r.logRoom()/2) {
+	if !isYoung || r.bytes > min(r.limits.YoungLog, r.logRoom()/2) {
 		return false
 	}
 	r.postponed.Store(r.began + int64(snapshotPeriod))
@@ -102,7 +98,7 @@ func (r *replay) postpone() bool {
 func (f *machineCopy) maybeBeginPostponed() {
 	due := f.replay.postponed.Load()
 	isDue := due != 0 && time.Now().UnixNano() >= due
-	if isDue && f.space.Status().Majority && f.startStoring(f.delegate) {
+	if isDue && f.space.host.Status().Majority && f.startStoring(f.delegate) {
 		f.replay.postponed.CompareAndSwap(due, 0)
 	}
 }

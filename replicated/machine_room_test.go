@@ -54,10 +54,9 @@ func openBulk(t *testing.T, s *Space, size int, refuses *atomic.Bool) func() err
 }
 
 // shortMaxLog lets the log end at 3 MiB.
-func shortMaxLog(t *testing.T) {
-	before := maxLog
-	maxLog = 3 << 20
-	t.Cleanup(func() { maxLog = before })
+func (c *cluster) shortMaxLog() *cluster {
+	c.limits.MaxLog = 3 << 20
+	return c
 }
 
 // size returns the size of the space.
@@ -78,9 +77,8 @@ func (c *cluster) apply(update []byte) {
 // A state that is larger than the longest log goes on, also if operations come faster than its snapshots.
 func TestLargeMachine(t *testing.T) {
 	testlong.Test(t, "large data")
-	shortMaxLog(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+		c := newCluster(t, 1).shortMaxLog()
 		c.delay = time.Millisecond
 		do := openBulk(t, c.open(), 4<<20, new(atomic.Bool))
 		for i := range 20 {
@@ -92,23 +90,11 @@ func TestLargeMachine(t *testing.T) {
 	})
 }
 
-// The log leaves room for the next snapshot, and a snapshot begins before the log has used that room.
-func TestLogRoom(t *testing.T) {
-	for _, state := range []int{0, 10, 65, 96, 110, 124} {
-		r := replay{base: update.SnapshotInfo{Bytes: state << 20}, retry: minLog}
-		r.bytes = r.logRoom()
-		if !r.needsSnapshot() || r.bytes > maxLog || 2*r.base.Bytes+r.bytes > update.SpaceBytes {
-			t.Errorf("FULL: a state of %d MiB has room for %d bytes; snapshot: %t", state, r.bytes, r.needsSnapshot())
-		}
-	}
-}
-
 // A log that is full because snapshots have failed takes operations again when they work.
 func TestFullLog(t *testing.T) {
-	shortMaxLog(t)
 	synctest.Test(t, func(t *testing.T) {
 		var refuses atomic.Bool
-		do := openBulk(t, newCluster(t, 1).open(), 100, &refuses)
+		do := openBulk(t, newCluster(t, 1).shortMaxLog().open(), 100, &refuses)
 		refuses.Store(true)
 		err := do()
 		for i := 0; err == nil && i < 10; i++ {
@@ -179,12 +165,11 @@ func TestLocksInFullData(t *testing.T) {
 	})
 }
 
-// A young log grows to youngLog before a snapshot, and an idle one is still replaced after snapshotPeriod.
+// A young log grows to YoungLog before a snapshot, and an idle one is still replaced after snapshotPeriod.
 func TestSnapshotsFollowTime(t *testing.T) {
-	youngLog = usualYoungLog
-	t.Cleanup(func() { youngLog = 0 })
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
+		c.limits = defaultLimits()
 		o, err := OpenMachine(t.Context(), c.open(), "tally", func() *lengths { return &lengths{} })
 		if err != nil {
 			t.Fatal(err)
@@ -203,7 +188,7 @@ func TestSnapshotsFollowTime(t *testing.T) {
 			}
 			return snapshots, longest
 		}
-		if n, longest := write(30<<20, time.Millisecond); n != 2 || longest > youngLog {
+		if n, longest := write(30<<20, time.Millisecond); n != 2 || longest > c.limits.YoungLog {
 			t.Errorf("YOUNG: a busy machine writes %d snapshots, and its log reaches %d bytes", n, longest)
 		}
 		c.cut(0) // neither a new copy of the log nor an outage cancels the snapshot

@@ -13,16 +13,16 @@ import (
 type rules interface {
 	// apply applies an encoded operation. An error means that the copy cannot continue. isOwn means that this
 	// program has sent the operation.
-	apply(m Moment, operation []byte, isOwn bool) (result, error)
+	apply(m logMoment, operation []byte, isOwn bool) (result, error)
 	// untyped returns the states of the machine.
 	untyped() *states
 	// answer answers an encoded question.
-	answer(share Share, question []byte) ([]byte, error)
+	answer(rank, count int, question []byte) ([]byte, error)
 }
 
 // machineRules are the rules of the user's type.
-type machineRules[M Machine[Op, R], Op, R any] struct {
-	codec      Codec
+type machineRules[M, Op, R any] struct {
+	code       machineType[M, Op, R]
 	states     *states
 	machine    M // the current one of states
 	results    results[R]
@@ -33,9 +33,9 @@ type machineRules[M Machine[Op, R], Op, R any] struct {
 }
 
 // newRules checks the types, so that a mistake shows at the first start and not at the first snapshot.
-func newRules[M Machine[Op, R], Op, R any](codec Codec, fresh func() M, sharesStore bool,
+func newRules[M, Op, R any](codec statecodec.Codec, t machineType[M, Op, R], sharesStore bool,
 ) (*machineRules[M, Op, R], error) {
-	p := &machineRules[M, Op, R]{codec: codec, results: newResults[M, R](codec), isKeyed: mayBeKeyed[Op]()}
+	p := &machineRules[M, Op, R]{code: t, results: newResults[M, R](codec), isKeyed: mayBeKeyed[Op]()}
 	if err := statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()); err != nil {
 		return nil, err
 	}
@@ -44,11 +44,11 @@ func newRules[M Machine[Op, R], Op, R any](codec Codec, fresh func() M, sharesSt
 		p.reused = new(Op)
 	}
 	var err error
-	p.states, err = newStates(codec, func() any { return fresh() }, func(m any) { p.machine = m.(M) }, sharesStore)
+	p.states, err = newStates(codec, func() any { return t.Fresh() }, func(m any) { p.machine = m.(M) }, sharesStore)
 	return p, err
 }
 
-func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte, isOwn bool) (r result, err error) {
+func (p *machineRules[M, Op, R]) apply(m logMoment, operation []byte, isOwn bool) (r result, err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("%w; fix Apply, and start the program again", statecodec.Panicked(v))
@@ -60,7 +60,11 @@ func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte, isOwn bool) (
 		return r, fmt.Errorf("this program does not understand it (%w); update the program, or open the state "+
 			"machine with its own type. Keep a field until a release has stopped setting it, and raised Version", err)
 	}
-	return p.results.encode(p.machine.Apply(m, *op), isOwn), nil
+	return p.results.encode(p.code.Apply(p.machine, m, *op), isOwn), nil
+}
+
+func (p *machineRules[M, Op, R]) answer(rank, count int, question []byte) ([]byte, error) {
+	return p.code.Answer(p.machine, rank, count, question)
 }
 
 func (p *machineRules[M, Op, R]) untyped() *states { return p.states }

@@ -93,8 +93,8 @@ func checkReleasedSnapshot[M Machine[string, int]](t *testing.T, log [][]byte, f
 		if n != 43 || err != nil {
 			t.Errorf("FROZEN: the second addition gives %d, want 43: %v", n, err)
 		}
-		got := snapshotAliases(t, newCluster(t, 1), fresh).replay.base
-		want := released.replay.base
+		got := snapshotAliases(t, newCluster(t, 1), fresh).base()
+		want := released.base()
 		got.Position, got.Writer = want.Position, want.Writer
 		got.Fields = "" // the release ignores it
 		if got != want || want.Pieces+want.SidePieces != 2 {

@@ -5,11 +5,14 @@ package replicated
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inproc"
 )
 
 // tallies reaches each number by two paths.
@@ -51,8 +54,8 @@ func TestSideTable(t *testing.T) {
 			synctest.Wait()
 		}
 		o := copies[0]
-		base := o.replay.base
-		if err := errors.Join(o.Err(), copies[1].Err()); err != nil || base.Writer != copies[2].replay.self {
+		base := o.base()
+		if err := errors.Join(o.Err(), copies[1].Err()); err != nil || base.Writer != copies[2].self() {
 			t.Fatalf("EQUAL: %v; the snapshot is %+v", err, base)
 		}
 		damage := []update.Write{o.piece(base.Position, base.Pieces, []byte("x"))}
@@ -60,7 +63,7 @@ func TestSideTable(t *testing.T) {
 		if err == nil {
 			_, err = OpenMachine(t.Context(), c.open(), "album", newTallies)
 		}
-		if !errors.Is(err, errDamaged) {
+		if !strings.Contains(fmt.Sprint(err), "the snapshot is damaged") {
 			t.Errorf("with a damaged table: %v", err)
 		}
 	})
@@ -89,7 +92,7 @@ func TestFormatAddedLater(t *testing.T) {
 		}
 		own.space.Close() // otherwise it could write the snapshot for the next copy
 		wider := openAlbum(t, c.open(), func() *widerTallies { return &widerTallies{} })
-		if wider.space.problems().Count(problemSharing) != 1 {
+		if configOf(wider.space).Problems.Count(inproc.ProblemSharing) != 1 {
 			t.Error("the loss of sharing is not reported")
 		}
 	})

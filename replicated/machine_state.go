@@ -13,14 +13,9 @@ import (
 	"evensong/internal/shared/statecodec"
 )
 
-// WithSharedStore declares that all states of the program's state machines use one store, such as a global variable or
-// a file. A type with Freeze then gets a call of Restore only to replace its state, and never as a test. Other types
-// are tested while Apply waits. [OpenMachine] detects a store in a field by itself. See [Machine].
-func WithSharedStore() Option { return func(o *options) { o.machines.sharesStore = true } }
-
 // states creates, restores and discards the values of the user's type.
 type states struct {
-	codec   Codec
+	codec   statecodec.Codec
 	fresh   func() any
 	show    func(any) // passes a new current state to Apply and Peek
 	current *countedState
@@ -47,7 +42,7 @@ func (s *countedState) release() {
 }
 
 // newStates checks the type, and begins with a fresh state.
-func newStates(codec Codec, fresh func() any, show func(any), sharesStore bool) (*states, error) {
+func newStates(codec statecodec.Codec, fresh func() any, show func(any), sharesStore bool) (*states, error) {
 	probe := fresh()
 	machine := fresh()
 	s := &states{codec: codec, fresh: fresh, show: show, isCustom: statecodec.IsCustom(codec, machine)}

@@ -30,7 +30,7 @@ func (f *machineCopy) claim() { f.claimAfter(f.usage().baseVersion) }
 func (f *machineCopy) claimAfter(base uint64) {
 	f.hasClaimed.Store(true)
 	writer := f.entry(update.WriteEphemeral, update.WriterKey, []byte(f.replay.self))
-	_, err := f.space.transact(f.space.ctx, f.isIdleAt(base), []update.Write{writer})
+	_, err := f.space.host.Transact(f.space.ctx, f.isIdleAt(base), []update.Write{writer})
 	if errors.Is(err, errConflict) {
 		_ = f.reach(f.space.ctx) // operations that wait must see the other writer
 	}
@@ -119,7 +119,7 @@ func (f *machineCopy) noteBase() {
 	f.tooSmall.Store(nil)
 	f.report(problemSnapshot, nil)
 	if f.replay.measured.Load() != nil {
-		f.report(problemCapacity, f.replay.budget().warning(sizeOf(&f.replay.base), f.space.reader()))
+		f.report(problemCapacity, f.replay.budget().warning(sizeOf(&f.replay.base), f.space.config.Reader))
 	}
 }
 
@@ -233,7 +233,7 @@ func (f *machineCopy) store(s *snapshot) error {
 	for _, key := range []string{update.WriterKey, update.WantedKey, update.RequestKey, update.ReportKey} {
 		valid = append(valid, f.entry(update.WriteDelete, key, nil))
 	}
-	_, err = f.space.transact(ctx, mine, append(valid, trim))
+	_, err = f.space.host.Transact(ctx, mine, append(valid, trim))
 	return err
 }
 
@@ -291,11 +291,11 @@ func (f *machineCopy) fetch(ctx context.Context) (*snapshot, error) {
 }
 
 // readLog returns at least those entries of an object whose keys have a prefix.
-func (s *Space) readLog(ctx context.Context, name, prefix string) (*pieces, error) {
+func (s *machineSpace) readLog(ctx context.Context, name, prefix string) (*pieces, error) {
 	p := &pieces{}
-	o := &object{contents: p, kind: update.Log, name: name, prefix: prefix}
-	defer s.drop(o)
-	return p, s.open(ctx, o)
+	o := s.host.Follow(update.Log, name, prefix, sinkOf(p))
+	defer o.Stop(client.ErrClosed)
+	return p, o.Open(ctx)
 }
 
 // catchUp continues with the newest snapshot.
@@ -341,6 +341,6 @@ func (f *machineCopy) restore(s *snapshot) error {
 
 // isReplaced reports whether the state machine was deleted or imported. The copy must be about to stop.
 func (f *machineCopy) isReplaced() bool {
-	_, err := f.space.transact(f.space.ctx, f.same(), []update.Write{f.removeEntry()})
+	_, err := f.space.host.Transact(f.space.ctx, f.same(), []update.Write{f.removeEntry()})
 	return errors.Is(err, errConflict)
 }

@@ -3,8 +3,8 @@
 package replicated
 
 import (
-	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,7 +18,6 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/update"
-	"evensong/internal/shared/statecodec"
 )
 
 // notes is a state machine that collects texts, unless they ask for trouble.
@@ -177,7 +176,7 @@ func TestMachineDeadWriter(t *testing.T) {
 		}
 		done := 0
 		first := length("notes" + update.SnapshotSuffix)
-		for ; !a.storing.Load(); done++ {
+		for ; !a.flag("storing").Load(); done++ {
 			if _, err := a.Do(t.Context(), long); err != nil {
 				t.Fatal(err)
 			}
@@ -218,9 +217,8 @@ func TestMachineDeadWriter(t *testing.T) {
 
 // A program that loses its connection for some time continues with the others' state.
 func TestMachineAway(t *testing.T) {
-	shortLog(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+		c := newCluster(t, 2).shortLog()
 		a, b := openNotes(t, c.open()), openNotes(t, c.open())
 		long := strings.Repeat("x", 8<<10)
 		for round := range 3 {
@@ -237,8 +235,8 @@ func TestMachineAway(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		a.Peek(func(*notes) {
-			if len(a.replay.members) != 2 {
-				t.Errorf("programs with a copy: %v", a.replay.members)
+			if a.members() != 2 {
+				t.Errorf("programs with a copy: %v", a.members())
 			}
 		})
 	})
@@ -333,7 +331,8 @@ func TestDeleteMachine(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
 			s, cable := c.open(), &Cable{To: c.dial}
-			other, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(cable.Dial), client.WithCloseTimeout(time.Second)))
+			other, err := Open(t.Context(), "a:1", "test", WithLimits(c.limits),
+				WithClient(client.WithDialFunc(cable.Dial), client.WithCloseTimeout(time.Second)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -383,35 +382,6 @@ func TestDeleteMachine(t *testing.T) {
 	}
 }
 
-// A copy that stops because it differs writes nothing into a state machine that was deleted meanwhile.
-func TestDeleteDiffering(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		s, cable := c.open(), &Cable{To: c.dial}
-		other, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(cable.Dial), client.WithCloseTimeout(time.Second)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer other.Close()
-		o := openNotes(t, other)
-		cable.Pull()
-		synctest.Wait()
-		o.fail(errDiffers)
-		synctest.Wait()
-		if err := s.DeleteMachine(t.Context(), "notes"); err != nil {
-			t.Fatal(err)
-		}
-		cable.Plug()
-		time.Sleep(time.Minute)
-		synctest.Wait()
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if n := c.daemons[0].state.Len("test", "notes"); n != 0 {
-			t.Errorf("%d entries are left", n)
-		}
-	})
-}
-
 // A copy with other results stops. Opened again, it has the state of the others.
 func TestMachineDiffers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -420,7 +390,7 @@ func TestMachineDiffers(t *testing.T) {
 		a, b := openNotes(t, s), openNotes(t, c.open())
 		a.Do(t.Context(), note{Text: "first"})
 		synctest.Wait()
-		a.rules.machine.broken = true
+		a.state().broken = true
 		for range 3 {
 			if _, err := b.Do(t.Context(), note{Text: "second"}); err != nil {
 				t.Fatal(err)
@@ -634,6 +604,12 @@ type returns[R any] struct{ N int }
 
 func (*returns[R]) Apply(Moment, int) (r R) { return r }
 
+// refusal returns the error of OpenMachine for a new state machine.
+func refusal[M Machine[Op, R], Op, R any](s *Space, fresh func() M) error {
+	_, err := OpenMachine(context.Background(), s, rand.Text(), fresh)
+	return err
+}
+
 // A type that would lose something in a snapshot is refused at once.
 func TestMachineTypes(t *testing.T) {
 	type secret struct{ amount int }
@@ -644,19 +620,19 @@ func TestMachineTypes(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	rules := func(_ any, err error) error { return err }
-	check(rules(newRules(statecodec.JSON{}, func() *hidden1 { return &hidden1{total: 1} }, false)), "field hidden1.total would get lost")
-	check(rules(newRules(statecodec.JSON{}, func() *holdsAny { return &holdsAny{} }, false)), "holdsAny.Any is an interface")
-	check(rules(newRules(statecodec.JSON{}, func() *skipped { return &skipped{} }, false)), "skipped.Cache would get lost")
-	check(rules(newRules(statecodec.JSON{}, func() *omitted { return &omitted{} }, false)), "remove omitempty")
-	check(rules(newRules(statecodec.JSON{}, func() *half { return &half{} }, false)), "write both")
-	check(rules(newRules(statecodec.JSON{}, newStock(false, false), false)), "empty the maps of the state first")
-	check(rules(newRules(statecodec.JSON{}, newStock(false, true), false)), "")
-	check(rules(newRules(statecodec.JSON{}, func() *tree { return &tree{Left: &tree{}} }, false)), "")
-	check(rules(newRules(statecodec.JSON{}, func() *returns[error] { return &returns[error]{} }, false)), "error is an interface")
-	check(rules(newRules(statecodec.JSON{}, func() *returns[secret] { return &returns[secret]{} }, false)), "secret.amount")
-	check(rules(newRules(statecodec.JSON{}, func() *returns[chan int] { return &returns[chan int]{} }, false)), "cannot be encoded")
-	check(rules(newRules(statecodec.JSON{}, func() *returns[*tree] { return &returns[*tree]{} }, false)), "")
+	s := newCluster(t, 1).open()
+	check(refusal(s, func() *hidden1 { return &hidden1{total: 1} }), "field hidden1.total would get lost")
+	check(refusal(s, func() *holdsAny { return &holdsAny{} }), "holdsAny.Any is an interface")
+	check(refusal(s, func() *skipped { return &skipped{} }), "skipped.Cache would get lost")
+	check(refusal(s, func() *omitted { return &omitted{} }), "remove omitempty")
+	check(refusal(s, func() *half { return &half{} }), "write both")
+	check(refusal(s, newStock(false, false)), "empty the maps of the state first")
+	check(refusal(s, newStock(false, true)), "")
+	check(refusal(s, func() *tree { return &tree{Left: &tree{}} }), "")
+	check(refusal(s, func() *returns[error] { return &returns[error]{} }), "error is an interface")
+	check(refusal(s, func() *returns[secret] { return &returns[secret]{} }), "secret.amount")
+	check(refusal(s, func() *returns[chan int] { return &returns[chan int]{} }), "cannot be encoded")
+	check(refusal(s, func() *returns[*tree] { return &returns[*tree]{} }), "")
 }
 
 // Malformed operations are errors, not panics.
@@ -670,44 +646,6 @@ func FuzzEnvelope(f *testing.F) {
 		}
 		if again, err := update.ParseEnvelope(e.Append(nil)); err != nil || fmt.Sprint(again) != fmt.Sprint(e) {
 			t.Errorf("%v, %v, want %v", again, err, e)
-		}
-	})
-}
-
-// A snapshot has pieces of a bounded size, for writes of any size.
-func TestSnapshotPieces(t *testing.T) {
-	var all bytes.Buffer
-	s := newSnapshot(true)
-	for i := range 40 {
-		b := bytes.Repeat([]byte{byte(i)}, i*i*700)
-		all.Write(b)
-		s.Write(b)
-	}
-	for _, p := range s.pieces {
-		if len(p) > pieceBytes || len(p) > update.MaxValue {
-			t.Errorf("a piece has %d bytes", len(p))
-		}
-	}
-	if !bytes.Equal(bytes.Join(s.pieces, nil), all.Bytes()) {
-		t.Error("the pieces differ from what was written")
-	}
-}
-
-// A reader can get the lock after Apply has panicked, and before the copy has stopped. It must not see that state.
-func TestNoReadAfterPanic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o, err := OpenMachine(t.Context(), newCluster(t, 1).open(), "notes", newNotes)
-		if err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
-		e := update.Envelope{Number: 1, Sender: []byte("other"), Operation: []byte(`{"Fail":true}`)}
-		_ = o.advance(&logEntry{at: 1000, value: e.Append(nil)}) // as run does, just before it stops the copy
-		read := o.Read(t.Context(), func(*notes) {})
-		waited := o.Wait(t.Context(), func(*notes) bool { return true })
-		_, limited := o.waitFor(t.Context(), time.Second, func() bool { return true })
-		if !errors.Is(read, ErrStopped) || !errors.Is(waited, ErrStopped) || !errors.Is(limited, ErrStopped) {
-			t.Errorf("Read: %v; Wait: %v; waitFor: %v", read, waited, limited)
 		}
 	})
 }

@@ -59,7 +59,7 @@ func (f *machineCopy) upload(s *snapshot) error {
 // prepare removes the pieces that a crashed writer has left, and returns the free capacity.
 func (u *upload) prepare() (free int) {
 	orphans := u.dropPieces(min(u.usage().base+1, u.position), u.position)
-	_, u.err = u.space.transact(u.space.ctx, u.writes(u.position), []update.Write{orphans})
+	_, u.err = u.space.host.Transact(u.space.ctx, u.writes(u.position), []update.Write{orphans})
 	return u.free()
 }
 
@@ -84,7 +84,7 @@ func (u *upload) put(piece []byte) {
 	u.sent += len(piece)
 	u.pending++
 	go func() {
-		_, err := u.space.transact(u.space.ctx, u.writes(u.position), []update.Write{w})
+		_, err := u.space.host.Transact(u.space.ctx, u.writes(u.position), []update.Write{w})
 		u.answers <- err
 	}()
 }

@@ -18,19 +18,8 @@ import (
 // highest version that all programs with a copy offer. A program that holds versions back offers only the permitted
 // one. Programs of older releases know no hold. They treat it as an older program, and wait for it.
 
-// WithHeldVersion holds new versions of the program's state machines back until a program calls [Object.Upgrade].
-// Until then, older programs can start again. Without this option, the version rises as soon as the last older program
-// has stopped. See [Machine].
-//
-// The hold lasts while a program with this option has a copy, so give it to all programs. During the hold, snapshots
-// must keep a format that the older programs read. A new state machine begins with the version of its first program.
-func WithHeldVersion() Option { return func(o *options) { o.machines.holdsVersions = true } }
-
-// Upgrade ends the hold of [WithHeldVersion] in all programs, for the version of this program. Later operations follow
-// the new rules. After the first of them, older programs cannot open the state machine.
-//
-// Upgrade changes nothing and returns an error while an older program has a copy. Repeating it is harmless.
-func (o *Object[M, Op, R]) Upgrade(ctx context.Context) error {
+// Upgrade implements that of replicated.Object.
+func (o *machineObject[M, Op, R]) Upgrade(ctx context.Context) error {
 	err := o.upgrade(ctx)
 	if err != nil {
 		return fmt.Errorf("upgrade state machine %q: %w", o.name, err)
@@ -49,7 +38,7 @@ func (f *logCopy) upgrade(ctx context.Context) error {
 	if isPermitted || err != nil {
 		return err
 	}
-	_, err = f.space.transact(ctx, f.same(), []update.Write{f.permit()})
+	_, err = f.space.host.Transact(ctx, f.same(), []update.Write{f.permit()})
 	if err != nil {
 		return f.explainConflict(ctx, err)
 	}
@@ -94,7 +83,7 @@ type programs struct {
 type program struct {
 	Version int // the highest version that the program offers
 	Held    int `json:",omitempty"` // the version that it supports and holds back; zero: none
-	// Large says that the program follows a log above maxLog. Programs before 0.5.0 do not.
+	// Large says that the program follows a log above MaxLog. Programs before 0.5.0 do not.
 	Large bool `json:",omitempty"`
 
 	// Programs up to 0.5.0 have none of the following.

@@ -53,7 +53,7 @@ func TestHeldVersionWithRelease(t *testing.T) {
 		stop := func(program *contender) { check(errors.Join(program.in.Close(), program.cmd.Wait())) }
 
 		stop(start("1", 1))
-		s, err := replicated.Open(ctx, addrs[0], "mixed", replicated.WithHeldVersion())
+		s, err := replicated.Open(ctx, addrs[0], "mixed", eagerSnapshots, replicated.WithHeldVersion())
 		check(err)
 		defer s.Close()
 		m, err := replicated.OpenMachine(ctx, s, "m", func() *versioned { return &versioned{} })

@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -48,7 +49,7 @@ func TestHeldVersion(t *testing.T) {
 		a, b := c.mustOpenRuled(2, WithHeldVersion()), c.mustOpenRuled(2, WithHeldVersion())
 		eager := c.mustOpenRuled(2)
 		err := a.Upgrade(ctx)
-		if err == nil || !strings.Contains(err.Error(), old.replay.self+" has version 1") {
+		if err == nil || !strings.Contains(err.Error(), old.self()+" has version 1") {
 			t.Fatalf("OLDER: an upgrade beside an older program: %v", err)
 		}
 		_ = old.space.Close()
@@ -58,7 +59,7 @@ func TestHeldVersion(t *testing.T) {
 		wantVersion(t, "the older program is back", 1, old, a)
 		_ = old.space.Close()
 
-		b.announcing.Store(true) // it is slow to renew its entry
+		b.flag("announcing").Store(true) // it is slow to renew its entry
 		err = errors.Join(a.Upgrade(ctx), a.Upgrade(ctx))
 		if err != nil {
 			t.Fatal(err)
@@ -76,6 +77,12 @@ func TestHeldVersion(t *testing.T) {
 	})
 }
 
+// An offer is the part of a program's entry that names its version.
+type offer struct {
+	Version, Held int
+	Large         bool
+}
+
 // A program holds its version back also while the others do not know of it. After an upgrade, its entry offers the
 // version: released programs read nothing else.
 func TestHeldVersionEntry(t *testing.T) {
@@ -83,20 +90,21 @@ func TestHeldVersionEntry(t *testing.T) {
 		c := newCluster(t, 1)
 		_ = c.mustOpenRuled(1).space.Close()
 		o := c.mustOpenRuled(2, WithHeldVersion())
-		o.announcing.Store(true)
+		o.flag("announcing").Store(true)
 		c.change(func() { c.daemons[0].alone = true })
 		time.Sleep(10 * time.Second) // its session ends
 		c.change(func() { c.daemons[0].alone = false })
 		wantVersion(t, "ABSENT: without an entry", 1, o)
 
-		o.announcing.Store(false)
-		o.pass() // as at the end of an announcement
-		for _, want := range []program{{Version: 1, Held: 2, Large: true}, {Version: 2, Large: true}} {
+		o.flag("announcing").Store(false)
+		o.enqueue(func() {}) // as at the end of an announcement
+		for _, want := range []offer{{Version: 1, Held: 2, Large: true}, {Version: 2, Large: true}} {
 			err := o.Read(t.Context(), func(*ruled) {})
 			synctest.Wait()
 			o.Peek(func(*ruled) {
-				got := o.replay.members[o.replay.self]
-				if (program{Version: got.Version, Held: got.Held, Large: got.Large}) != want {
+				var got offer
+				entry, _ := json.Marshal(o.entry())
+				if json.Unmarshal(entry, &got) != nil || got != want {
 					t.Errorf("RENEWED: the entry is %+v, want %+v", got, want)
 				}
 			})

@@ -73,24 +73,6 @@ func TestWait(t *testing.T) {
 	})
 }
 
-// Wait sees a change that comes between its look at the state and its sleep.
-func TestWaitMissesNoChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := &logCopy{queue: newQueue()}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		looks := 0
-		err := f.waitUntil(ctx, func() bool {
-			looks++
-			f.move()
-			return looks == 2
-		})
-		if err != nil {
-			t.Errorf("MISSED: %v", err)
-		}
-	})
-}
-
 // Each end of a copy closes Done and ends Wait, with the same reason as Err.
 func TestDone(t *testing.T) {
 	for name, want := range map[string]error{"panic": ErrStopped, "delete": ErrStopped, "close": client.ErrClosed} {

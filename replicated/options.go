@@ -23,17 +23,9 @@ type options struct {
 	name   string
 	daemon *inproc.Daemon // nil: the space dials addresses
 
-	machines machineOptions
+	machines machineConfig
 	lease    *time.Duration // see WithLease
 	onExit   bool           // see WithReleaseOnExit
-}
-
-// machineOptions apply to all state machines of a space.
-type machineOptions struct {
-	holdsVersions bool     // see WithHeldVersion
-	batches       bool     // see WithBatchedOperations
-	sharesStore   bool     // see WithSharedStore
-	dropped       []string // see WithDroppedFields
 }
 
 // Codec converts values to bytes and back. All programs of a space need the same codec. Its methods may be called
@@ -73,4 +65,35 @@ func newOptions(opts []Option) options {
 		o.name = strings.TrimSpace(fmt.Sprintf("%s process %d", host, os.Getpid()))
 	}
 	return o
+}
+
+// WithHeldVersion holds new versions of the program's state machines back until a program calls [Object.Upgrade].
+// Until then, older programs can start again. Without this option, the version rises as soon as the last older program
+// has stopped. See [Machine].
+//
+// The hold lasts while a program with this option has a copy, so give it to all programs. During the hold, snapshots
+// must keep a format that the older programs read. A new state machine begins with the version of its first program.
+func WithHeldVersion() Option { return func(o *options) { o.machines.HoldsVersions = true } }
+
+// WithBatchedOperations lets concurrent calls of [Object.Do] share an entry of the log, which raises their throughput.
+// Each operation keeps its own result, [Moment] and refusal. A lone caller does not wait for others.
+//
+// The option is in force only while all programs with a copy have it. A program does not count if it may only read, or
+// has been unreachable for a lease.
+//
+// Programs built with Evensong 0.5.0 or older cannot read such a log: they fail to open the state machine, or stop. So
+// rebuild them first. Before you go back to them, restart all programs without the option. [OpenMachine] then replaces
+// the batches of its state machine by a snapshot, or logs a warning.
+func WithBatchedOperations() Option { return func(o *options) { o.machines.Batches = true } }
+
+// WithSharedStore declares that all states of the program's state machines use one store, such as a global variable or
+// a file. A type with Freeze then gets a call of Restore only to replace its state, and never as a test. Other types
+// are tested while Apply waits. [OpenMachine] detects a store in a field by itself. See [Machine].
+func WithSharedStore() Option { return func(o *options) { o.machines.SharesStore = true } }
+
+// WithDroppedFields lets the program's state machines drop the stored values of fields that their types lack, without a
+// warning or a refusal. Give each field as the warning names it: the struct in this program, a dot, and the stored name
+// of the field, as in "Bank.Fees". See "New releases" at [Machine].
+func WithDroppedFields(fields ...string) Option {
+	return func(o *options) { o.machines.Dropped = append(o.machines.Dropped, fields...) }
 }

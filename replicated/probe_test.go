@@ -18,7 +18,7 @@ func TestLostUpdateBesideReads(t *testing.T) {
 		c.change(func() { c.drop = 1 })
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		wait := together(o.machineCopy, 1, func(int) {
+		wait := together(o, 1, func(int) {
 			defer cancel()
 			_, err := o.Do(ctx, 1)
 			if err != nil {

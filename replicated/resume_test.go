@@ -134,9 +134,8 @@ func TestReadBesideLostRight(t *testing.T) {
 
 // The other programs do not wait for a state machine without its right. It catches up, and answers questions again.
 func TestMachineResumes(t *testing.T) {
-	shortLog(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+		c := newCluster(t, 2).shortLog()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		s := c.open()
@@ -175,9 +174,8 @@ func TestMachineResumes(t *testing.T) {
 
 // A state machine can lose its right while it fetches a snapshot.
 func TestMachineResumesFetch(t *testing.T) {
-	shortLog(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+		c := newCluster(t, 2).shortLog()
 		o, other := openNotes(t, c.open()), openNotes(t, c.openElsewhere())
 		c.setRights(false, true)
 		addNotes(t, other, 20, strings.Repeat("x", 8<<10))

@@ -112,31 +112,3 @@ func (t *table[V]) suspend(refusal error) {
 	}
 	clear(t.watchers)
 }
-
-// suspend implements resumable.
-func (f *logCopy) suspend(refusal error) {
-	f.refusal.Store(&refusal)
-	f.move()
-	f.pass() // so that run sees the change
-}
-
-// unusable returns why the copy has ended or is suspended. It is nil for a working copy.
-func (f *logCopy) unusable() error {
-	err := f.why()
-	refusal := f.refusal.Load()
-	if err == nil && refusal != nil {
-		return *refusal
-	}
-	return err
-}
-
-// awaitRetry waits after a refusal until the next attempt is due, or the copy has ended.
-func (f *logCopy) awaitRetry() {
-	f.space.mu.Lock()
-	due := f.space.retryLater()
-	f.space.mu.Unlock()
-	select {
-	case <-due:
-	case <-f.ended:
-	}
-}

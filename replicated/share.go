@@ -19,3 +19,6 @@ func (s Share) Mine(key string) bool {
 	sum := sha256.Sum256([]byte(key))
 	return s.Count > 0 && binary.BigEndian.Uint64(sum[:])%uint64(s.Count) == uint64(s.Rank)
 }
+
+// Range returns the part of a list of n elements that belongs to this share: list[from:to].
+func (s Share) Range(n int) (from, to int) { return n * s.Rank / s.Count, n * (s.Rank + 1) / s.Count }

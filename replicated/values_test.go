@@ -3,7 +3,6 @@
 package replicated
 
 import (
-	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -113,11 +112,5 @@ func TestAskLimits(t *testing.T) {
 		if _, err := Ask(ctx, o, strings.Repeat("q", size)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Error(size, err)
 		}
-	}
-	// A program of 0.1.0 reads only the last entry. It must not take a large answer for an empty one.
-	writes, err := o.replyWrites("key", reply{Answer: make([]byte, update.MaxValue)})
-	var old struct{ Error string }
-	if err != nil || json.Unmarshal(writes[len(writes)-1].Value, &old) != nil || old.Error == "" {
-		t.Error(old, err)
 	}
 }

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+
+	"evensong/internal/proto/update"
+)
+
+// A host serves the state machines of a space. It implements machineHost, whose comment has the order of the locks.
+type host struct{ space *Space }
+
+func (h host) Follow(kind update.Kind, name, prefix string, to feedContents) logFeed {
+	f := &feed{space: h.space, object: object{contents: receiver{to}, kind: kind, name: name, prefix: prefix}}
+	if to.Suspend != nil {
+		f.object.contents = resumableReceiver{receiver{to}}
+	}
+	return f
+}
+
+func (h host) Transact(ctx context.Context, checks []update.Check, writes []update.Write) (uint64, error) {
+	return h.space.transact(ctx, checks, writes)
+}
+
+func (h host) KeepSession() (stop func()) { return h.space.keepSession() }
+
+func (h host) RetryDue() <-chan struct{} {
+	h.space.mu.Lock()
+	defer h.space.mu.Unlock()
+	return h.space.retryLater()
+}
+
+func (h host) Status() hostStatus {
+	s := h.space
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return hostStatus{Majority: s.status.Majority, Flushed: s.status.Flushed, Epoch: s.epoch, Outage: s.outage()}
+}
+
+// A receiver implements contents.
+type receiver struct{ to feedContents }
+
+func (r receiver) begin() { r.to.Begin() }
+func (r receiver) set(key, value []byte, version uint64, del bool) {
+	r.to.Set(key, value, version, del)
+}
+func (r receiver) show()          { r.to.Show() }
+func (r receiver) stop(why error) { r.to.Stop(why) }
+
+type resumableReceiver struct{ receiver }
+
+func (r resumableReceiver) suspend(refusal error) { r.to.Suspend(refusal) }
+
+// A feed implements logFeed.
+type feed struct {
+	space  *Space
+	object object
+}
+
+func (f *feed) Open(ctx context.Context) error { return f.space.open(ctx, &f.object) }
+
+func (f *feed) Position(hint string, enough uint64) (uint64, bool) {
+	return f.space.latestPosition(&f.object, hint, enough)
+}
+
+func (f *feed) AwaitLatest(ctx context.Context, hint string) error {
+	return f.space.awaitKey(ctx, &f.object, hint)
+}
+
+func (f *feed) Transact(ctx context.Context, checks []update.Check, writes []update.Write) error {
+	op := &operation{call: call{object: &f.object}, verb: transact, inner: true, checks: checks, writes: writes}
+	_, err := f.space.try(ctx, op)
+	return err
+}
+
+// appending returns the operation that appends an entry to the log.
+func (f *feed) appending(e *newLogEntry) *operation {
+	op := f.space.newOperation()
+	op.verb, op.inner = transact, true
+	op.object = &f.object // recovered data has the same version of update.BornKey, but no stopped copy may append
+	e.Fill(&op.encoded, &op.checks, &op.writes)
+	return op
+}
+
+func (f *feed) Append(ctx context.Context, e newLogEntry) error {
+	op := f.appending(&e)
+	_, err := f.space.try(ctx, op)
+	f.space.recycle(op)
+	return err
+}
+
+func (f *feed) Begin(ctx context.Context, e newLogEntry) (pendingEntry, error) {
+	op := f.appending(&e)
+	op.touch(f.object.name)
+	return begunEntry{f.space, op}, f.space.begin(ctx, op)
+}
+
+func (f *feed) Stop(why error) {
+	f.space.mu.Lock()
+	defer f.space.mu.Unlock()
+	f.space.stop(&f.object, why)
+}
+
+// A begunEntry implements pendingEntry.
+type begunEntry struct {
+	space *Space
+	op    *operation
+}
+
+func (e begunEntry) Wait(ctx context.Context) error {
+	err := e.space.wait(ctx, &e.op.call, func(err error) { e.space.giveUp(e.op, err) })
+	if err == nil && e.op.answer.outcome != update.Done {
+		return errConflict
+	}
+	return err
+}
+
+func (e begunEntry) Cancel(unsent error) (wasSent bool) {
+	e.space.mu.Lock()
+	defer e.space.mu.Unlock()
+	switch {
+	case e.op.number == 0:
+		e.space.giveUp(e.op, unsent)
+		return false
+	case !e.op.finished && !e.op.answered:
+		e.space.markCanceled(e.op) // the answer tells the other callers whether the entry came before its cancellation
+	}
+	return true
+}
