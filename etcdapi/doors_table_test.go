@@ -20,6 +20,7 @@ import (
 
 	native "evensong/client"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/jitter"
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testlong"
 )
@@ -122,7 +123,7 @@ func TestDoorsWithGuard(t *testing.T) {
 	s.reload(0)
 	s.tryDoors("just reloaded", false, rows[:8]...)
 	for i := 0; i < 500 && s.attempt(nativeDoors[2], rows[10].guest) == nil; i++ { // until the guard is announced
-		sleep(s.ctx, trimPause)
+		jitter.Sleep(s.ctx, trimPause)
 	}
 	s.awaitAll()
 	s.checkFollowers("reloaded", followers, rows...)
@@ -146,7 +147,7 @@ func (s *site) awaitMembers(g *guest, n int) {
 		if len(list.GetMembers()) == n {
 			return
 		}
-		sleep(ctx, trimPause)
+		jitter.Sleep(ctx, trimPause)
 	}
 }
 

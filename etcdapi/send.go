@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"evensong/internal/server/budget"
+	"evensong/internal/shared/jitter"
 )
 
 // Each message has its memory reserved before it is encoded. gRPC keeps the bytes until the client reads them, and
@@ -134,7 +135,7 @@ func (r *request) takeEvent(bytes int) (*budget.Hold, error) {
 func (r *request) spendPatience(ctx context.Context) {
 	const rounds = 50
 	for spent := 0; spent < rounds; {
-		goesOn := sleep(ctx, spanPatience/rounds)
+		goesOn := jitter.Sleep(ctx, spanPatience/rounds)
 		if !goesOn {
 			return
 		}

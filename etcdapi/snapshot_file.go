@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/server/disk"
+	"evensong/internal/shared/jitter"
 	"evensong/internal/shared/scratch"
 )
 
@@ -153,7 +154,7 @@ func (f *snapshotFile) commit(ctx context.Context) error {
 func leaveTurn(ctx context.Context, use func() error) error {
 	began := time.Now()
 	err := use()
-	sleep(ctx, time.Since(began))
+	jitter.Sleep(ctx, time.Since(began))
 	return err
 }
 

@@ -18,6 +18,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/jitter"
 )
 
 const (
@@ -175,7 +176,7 @@ func (s *server) followStatus(m *majority) error {
 		if !m.hasStarted {
 			pause = min(pause, statusTime/10)
 		}
-		if !sleep(s.gone, pause) {
+		if !jitter.Sleep(s.gone, pause) {
 			return nil
 		}
 	}
@@ -308,14 +309,4 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 		err = s.awaitTrim(ctx)
 	}
 	return &pb.DefragmentResponse{Header: s.header(c)}, err
-}
-
-// sleep reports whether the time has passed before the end of ctx.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

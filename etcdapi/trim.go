@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/shared/jitter"
 )
 
 // Each update removes a little of the compacted history. So that an idle store frees its memory too, the port sends
@@ -45,7 +46,7 @@ func (s *server) trim(revision int64) {
 				empty.Pass = dataserver.RootPass
 				err := s.carryOut(s.gone, empty, 0)
 				if err != nil {
-					sleep(s.gone, statusTime)
+					jitter.Sleep(s.gone, statusTime)
 				}
 			})
 		}
@@ -65,7 +66,7 @@ func (s *server) awaitTrim(ctx context.Context) error {
 	}
 	for revision := c.Status.Compacted; err == nil && needsTrim(c.Status, revision); {
 		s.maybeTrim(c)
-		sleep(ctx, trimPause)
+		jitter.Sleep(ctx, trimPause)
 		c, err = s.askStatus(ctx)
 	}
 	return err

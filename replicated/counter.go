@@ -4,7 +4,6 @@ package replicated
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"sync/atomic"
 
@@ -32,7 +31,7 @@ func (c *Counter) check() error {
 	if c.generation != c.space.generation {
 		return errReplaced
 	}
-	return checkName(c.name)
+	return update.CheckName(c.name)
 }
 
 func (c *Counter) operation(delta int64) *operation {
@@ -49,7 +48,7 @@ func (c *Counter) Add(ctx context.Context, delta int64) (int64, error) {
 	if err := c.space.do(ctx, op); err != nil {
 		return 0, err
 	}
-	n := number(op.answer.value)
+	n := update.CounterValue(op.answer.value)
 	c.space.recycle(op)
 	return n, nil
 }
@@ -89,15 +88,7 @@ func (c *Counter) get(ctx context.Context) (int64, error) {
 // count is the contents of a counter.
 type count struct{ value atomic.Int64 }
 
-func (c *count) begin()                                {} // the old value stays until the new one is here
-func (c *count) set(_, value []byte, _ uint64, _ bool) { c.value.Store(number(value)) }
-func (c *count) show()                                 {}
-func (c *count) stop(error)                            {}
-
-// number is the value of a counter as it travels.
-func number(b []byte) int64 {
-	if len(b) != 8 {
-		return 0
-	}
-	return int64(binary.BigEndian.Uint64(b))
-}
+func (c *count) Begin()                                {} // the old value stays until the new one is here
+func (c *count) Set(_, value []byte, _ uint64, _ bool) { c.value.Store(update.CounterValue(value)) }
+func (c *count) Show()                                 {}
+func (c *count) Stop(error)                            {}

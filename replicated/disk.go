@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"evensong/internal/machines"
 	"evensong/internal/proto/disklog"
 )
 
@@ -56,7 +57,7 @@ var ErrRefused = disklog.ErrRefused
 
 // DiskObject is the program's copy of a [DiskMachine]. All methods may be called concurrently.
 type DiskObject[Op, R any] struct {
-	core *diskObject[Op, R]
+	core *machines.DiskObject[Op, R]
 }
 
 // OpenDiskMachine returns when the store has synced all operations that ended before the call. If the daemons have
@@ -76,10 +77,10 @@ type DiskObject[Op, R any] struct {
 func OpenDiskMachine[Op, R any](ctx context.Context, s *Space, name string, store DiskMachine[Op, R], config DiskConfig,
 ) (*DiskObject[Op, R], error) {
 	o := new(DiskObject[Op, R])
-	err := cmp.Or(checkMachineName(name), config.complete())
+	err := cmp.Or(machines.CheckMachineName(name), config.complete())
 	if err == nil {
-		apply := func(at logMoment, operation Op) (R, error) { return store.Apply(Moment(at), operation) }
-		o.core, err = openDiskObject(ctx, s.machines, name, store, apply, diskSettings{
+		apply := func(at machines.Moment, operation Op) (R, error) { return store.Apply(Moment(at), operation) }
+		o.core, err = machines.OpenDisk(ctx, s.machines, name, store, apply, machines.DiskConfig{
 			Name: config.Name, Members: config.Members, Listener: config.Streams, Dial: config.Streams.Dial,
 			Dir: config.Dir, Copies: config.Copies, LogBytes: config.LogBytes,
 		})

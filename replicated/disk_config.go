@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/disklog"
+	"evensong/internal/proto/update"
 )
 
 // DiskConfig configures a program's copy of a [DiskMachine].
@@ -34,8 +35,6 @@ type DiskConfig struct {
 	LogBytes int
 }
 
-const defaultLogBytes = 64 << 20
-
 // complete returns all problems of a configuration, and sets its defaults.
 func (c *DiskConfig) complete() error {
 	var problems []error
@@ -45,7 +44,7 @@ func (c *DiskConfig) complete() error {
 		}
 	}
 	for _, name := range append([]string{c.Name}, c.Members...) {
-		err := checkName(name)
+		err := update.CheckName(name)
 		require(err == nil, "DiskConfig.Name or Members: %w", err)
 	}
 	c.Members = slices.Sorted(slices.Values(c.Members))
@@ -65,7 +64,7 @@ func (c *DiskConfig) complete() error {
 	if c.Copies == 0 && count > 0 {
 		c.Copies = count/2 + 1
 	}
-	c.LogBytes = cmp.Or(c.LogBytes, defaultLogBytes)
+	c.LogBytes = cmp.Or(c.LogBytes, disklog.DefaultLogBytes)
 	require(c.LogBytes >= disklog.MinLogBytes, "DiskConfig.LogBytes is %d; use at least %d bytes",
 		c.LogBytes, disklog.MinLogBytes)
 	return errors.Join(problems...)

@@ -49,11 +49,7 @@ type StoreStatus struct {
 // Stores lists the running stores of a [DiskMachine], sorted by name. It needs no open copy. Without one, it
 // fetches the whole log from the daemon, so call it rarely.
 func (s *Space) Stores(ctx context.Context, machine string) ([]StoreStatus, error) {
-	var stores []disklog.Store
-	err := checkMachineName(machine)
-	if err == nil {
-		stores, err = s.machines.RunningStores(ctx, machine)
-	}
+	stores, err := s.machines.RunningStores(ctx, machine)
 	if err != nil {
 		return nil, fmt.Errorf("list the stores of state machine %q: %w", machine, err)
 	}
@@ -85,10 +81,7 @@ type AdoptOptions struct {
 //
 // Empty stores then copy the adopted one. Other stores are refused, and stay untouched: move them aside.
 func (s *Space) AdoptStore(ctx context.Context, machine, member string, o AdoptOptions) error {
-	err := checkMachineName(machine)
-	if err == nil {
-		err = s.machines.AdoptStore(ctx, machine, member, o.Force)
-	}
+	err := s.machines.AdoptStore(ctx, machine, member, o.Force)
 	if err != nil {
 		return fmt.Errorf("adopt the store of %q for state machine %q: %w", member, machine, err)
 	}
@@ -102,10 +95,7 @@ func (s *Space) AdoptStore(ctx context.Context, machine, member string, o AdoptO
 // It fails if a store is known to have applied the operation, and waits while a running store may still do so. A
 // stopped member that has applied it is refused at its next start.
 func (s *Space) SkipOperation(ctx context.Context, machine string, index uint64) error {
-	err := checkMachineName(machine)
-	if err == nil {
-		err = s.machines.SkipOperation(ctx, machine, index)
-	}
+	err := s.machines.SkipOperation(ctx, machine, index)
 	if err != nil {
 		return fmt.Errorf("skip operation %d of state machine %q: %w", index, machine, err)
 	}

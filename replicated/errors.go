@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"evensong/client"
+	"evensong/internal/machines"
 	"evensong/internal/proto/update"
 )
 
@@ -17,19 +18,19 @@ import (
 var (
 	// ErrUnknown means that the update was sent, but no answer came in time. It may or may not have taken effect. Read
 	// the value to find out.
-	ErrUnknown = errors.New("the outcome is unknown")
+	ErrUnknown = machines.ErrUnknown
 	// ErrNoMajority means that the call waited for 5 s, but no quorum could serve it. A quorum is a majority of the
 	// voters, so other daemons do not count. The rest of the error says why, and what to do.
-	ErrNoMajority = errors.New("no quorum of the daemons")
+	ErrNoMajority = machines.ErrNoMajority
 	// ErrNotFound means that the map has no such key, or the election no such program.
 	ErrNotFound = errors.New("no such key")
 	// ErrFull means that the space has reached its maximum size, or all spaces together have reached DataLimit, or this
 	// program has 10,000 ephemeral entries. The error names the limit. Delete entries, and try again. Locks, elections
 	// and splits have a reserve beyond the limits of size.
-	ErrFull = errors.New("the space is full")
+	ErrFull = machines.ErrFull
 	// ErrSlow means that a loop over [Map.Watch] had more than 8 MiB of changes to read. Call Watch again. For a state
 	// machine it means that Apply was at least 128 MiB of operations behind. Open it again.
-	ErrSlow = errors.New("the program is too slow")
+	ErrSlow = machines.ErrSlow
 	// ErrLost means that the program lost a lock before the function of [Space.Lock] returned. It had no connection to
 	// a quorum for a lease (3 s with default timers), or was paused for so long. Or an operator
 	// has broken the lock.
@@ -41,25 +42,18 @@ var (
 	// of the error has the reason, and what to do. Either the daemons have replaced the data, for example after most of
 	// them had lost it: open the object again. Or the copy of a state machine cannot follow the others: Apply has
 	// panicked or returned another result, or the program is too old or uses another type.
-	ErrStopped = errors.New("the program's copy has stopped")
+	ErrStopped = machines.ErrStopped
 )
 
-// A fullError matches ErrFull, and names the limit that was reached.
-type fullError string
-
-func (fullError) Is(target error) bool { return target == ErrFull }
-
-func (e fullError) Error() string { return string(e) }
+// The space shares these errors with its state machines.
+var errConflict, errReplaced = machines.ErrConflict, machines.ErrReplaced
 
 // eitherLimit is the text for a daemon of an older release, which does not name the limit.
 const eitherLimit = "the space is full, or all spaces together have reached DataLimit"
 
 // errEphemerals names the limits of ephemeral entries.
-var errEphemerals = fullError(fmt.Sprintf("too many ephemeral entries; a program can have %d, and %d programs can have some",
+var errEphemerals = machines.FullError(fmt.Sprintf("too many ephemeral entries; a program can have %d, and %d programs can have some",
 	update.MaxEphemerals, update.MaxHolders))
-
-// errReplaced is the reason if the data began anew.
-var errReplaced = fmt.Errorf("%w: the daemons have replaced the data; open the object again", ErrStopped)
 
 // errClosed is the error of all calls after Close.
 var errClosed = fmt.Errorf("the program has closed the space: %w", client.ErrClosed)
@@ -75,7 +69,7 @@ func (op *operation) failure() error {
 	text := string(op.answer.value)
 	switch op.answer.outcome {
 	case update.Full:
-		return fullError(cmp.Or(text, eitherLimit))
+		return machines.FullError(cmp.Or(text, eitherLimit))
 	case update.TooManyEphemerals:
 		return errEphemerals
 	case update.Frozen:

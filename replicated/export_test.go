@@ -33,12 +33,20 @@ func Break(ctx context.Context, s *Space, name string) error {
 	return err
 }
 
+// counters are the contents of an object whose values are numbers.
+type counters map[string]int
+
+func (c counters) Set(key, value []byte, _ uint64, _ bool) {
+	c[string(key)] = int(update.CounterValue(value))
+}
+func (counters) Begin()     {}
+func (counters) Show()      {}
+func (counters) Stop(error) {}
+
 // Capacity returns the fields of the space's capacity.
 func Capacity(ctx context.Context, s *Space) (free, limit int, isShared bool, err error) {
-	values := map[string]int{}
-	set := func(key, value []byte, _ uint64, _ bool) { values[string(key)] = int(number(value)) }
-	to := feedContents{Begin: func() {}, Set: set, Show: func() {}, Stop: func(error) {}}
-	f := host{s}.Follow(update.Counter, update.CapacityName, "", to)
+	values := counters{}
+	f := host{s}.Follow(update.Counter, update.CapacityName, "", values)
 	defer f.Stop(errClosed)
 	err = f.Open(ctx)
 	return values[update.CapacityFree], values[update.CapacityLimit], values[update.CapacityExempt] != 0, err

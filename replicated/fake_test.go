@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/client"
+	"evensong/internal/machines"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // A cluster plays the daemons: one log, and a state for each daemon, which can lag behind.
 type cluster struct {
 	t      testing.TB
-	limits logLimits // of the spaces that open later
+	limits machines.Limits // of the spaces that open later
 
 	mu      sync.Mutex
 	epoch   update.Epoch

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/jitter"
 )
 
 // Only the daemon on the program's machine can watch its process, or share its page. A space that needs one of these
@@ -36,7 +37,7 @@ func (s *Space) seekLocal(here string) (stop func()) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	pause := s.nextReturnPause()
 	s.work.Go(func() {
-		for ; sleep(ctx, pause); pause = localPlan.maxPause {
+		for ; jitter.Sleep(ctx, pause); pause = localPlan.maxPause {
 			c := s.search(ctx, addresses, localPlan, func([]error) {})
 			if c == nil {
 				return

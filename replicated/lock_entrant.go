@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/machines"
 	"evensong/internal/proto/update"
 )
 
@@ -31,15 +32,10 @@ type entrant struct {
 func (s *Space) join(ctx context.Context, name string, value []byte) (*entrant, error) {
 	for {
 		m, err := s.tryJoin(ctx, name, value)
-		if err == nil || ctx.Err() != nil || !passes(err) {
+		if err == nil || ctx.Err() != nil || !machines.Passes(err) {
 			return m, err
 		}
 	}
-}
-
-// passes reports whether the cause of an error can pass by itself.
-func passes(err error) bool {
-	return errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown) || errors.Is(err, ErrStopped)
 }
 
 // tryJoin makes one attempt to add an entry, in one transaction with further writes.
@@ -98,7 +94,10 @@ func (m *entrant) leave(ctx context.Context) {
 		defer close(done)
 		defer s.holders.removals.Done()
 		defer release()
-		s.insist(nil, m.remove())
+		for isDue := true; isDue; { // until the daemons have accepted or refused it, or the space closes
+			_, err := s.transact(s.ctx, nil, m.remove())
+			isDue = machines.Passes(err)
+		}
 	})
 	_, until, _ := s.sessionHolds()
 	late := time.NewTimer(time.Until(until))
@@ -117,16 +116,6 @@ func (m *entrant) release() {
 	m.stop()
 	if m.wishes != nil {
 		m.wishes.close()
-	}
-}
-
-// insist repeats a transaction until the daemons have accepted or refused it, so its writes must do no harm twice. It
-// gives up when the space closes.
-func (s *Space) insist(checks []update.Check, writes []update.Write) {
-	for {
-		if _, err := s.transact(s.ctx, checks, writes); err == nil || !passes(err) {
-			return
-		}
 	}
 }
 
@@ -264,9 +253,9 @@ func rosterName(kind, name string) (string, error) {
 	if strings.Contains(name, "/") {
 		return "", fmt.Errorf("%s %q: a name cannot contain '/'; use another separator, such as '.'", kind, name)
 	}
-	err := checkName(name)
+	err := update.CheckName(name)
 	if err == nil {
-		err = checkName(kind + ":" + name)
+		err = update.CheckName(kind + ":" + name)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s %q: %w", kind, name, err)

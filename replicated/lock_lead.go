@@ -7,6 +7,8 @@ import (
 	"context"
 	"fmt"
 	"iter"
+
+	"evensong/internal/machines"
 )
 
 // Lead takes part in an election, and calls f when the program leads. Only one program at a time leads under a name.
@@ -97,7 +99,7 @@ func (s *Space) WatchLeader(ctx context.Context, name string) iter.Seq2[Leader, 
 			if err == nil {
 				return
 			}
-			if ctx.Err() != nil || !passes(err) {
+			if ctx.Err() != nil || !machines.Passes(err) {
 				yield(Leader{}, wrap(err))
 				return
 			}

@@ -204,9 +204,9 @@ func (r *roster) tellAll() {
 	}
 }
 
-func (r *roster) begin() { r.next, r.changes = map[string]ticket{}, nil }
+func (r *roster) Begin() { r.next, r.changes = map[string]ticket{}, nil }
 
-func (r *roster) set(key, value []byte, version uint64, deleted bool) {
+func (r *roster) Set(key, value []byte, version uint64, deleted bool) {
 	t := ticket{string(key), version, string(value), deleted}
 	switch {
 	case r.next == nil:
@@ -216,7 +216,7 @@ func (r *roster) set(key, value []byte, version uint64, deleted bool) {
 	}
 }
 
-func (r *roster) show() {
+func (r *roster) Show() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.next != nil {
@@ -267,7 +267,7 @@ func (r *roster) apply(t ticket) {
 	}
 }
 
-func (r *roster) stop(err error) {
+func (r *roster) Stop(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.err = err

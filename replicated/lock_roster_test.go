@@ -44,34 +44,34 @@ type rosterCopy struct {
 // advance passes on the next change, or begins again with a copy.
 func (f *rosterCopy) advance(l *entryLog) {
 	if l.r.IntN(10) == 0 {
-		f.begin()
+		f.Begin()
 		// The parts have the state of their moment. This copy has all entries twice, the old ones first.
 		old := f.at
 		f.at = len(l.changes)
 		for key, t := range l.entries {
 			if l.r.IntN(2) == 0 {
-				f.set([]byte(key), []byte(t.value), t.version, false)
+				f.Set([]byte(key), []byte(t.value), t.version, false)
 			}
 		}
 		for i := old; i < f.at; i++ {
 			f.pass(l, i)
 		}
 		for key, t := range l.entries {
-			f.set([]byte(key), []byte(t.value), t.version, false)
+			f.Set([]byte(key), []byte(t.value), t.version, false)
 		}
-		f.show()
+		f.Show()
 		return
 	}
 	if f.at < len(l.changes) {
 		f.pass(l, f.at)
-		f.show()
+		f.Show()
 		f.at++
 	}
 }
 
 func (f *rosterCopy) pass(l *entryLog, i int) {
 	c := l.changes[i]
-	f.set([]byte(c.key), []byte(c.value), uint64(i+1), c.deleted)
+	f.Set([]byte(c.key), []byte(c.value), uint64(i+1), c.deleted)
 }
 
 // catchUp passes on all changes.
@@ -124,10 +124,10 @@ func TestBlockerAcrossDaemons(t *testing.T) {
 	r.prefix = "own"
 	for _, other := range []ticket{{key: blockerKey, version: 9}, {key: "older", version: 2},
 		{key: blockerKey, version: 9}, {key: "newer", version: 7}} {
-		r.begin()
-		r.set([]byte("own"), []byte("1"), 5, false)
-		r.set([]byte(other.key), []byte("2"), other.version, false)
-		r.show()
+		r.Begin()
+		r.Set([]byte("own"), []byte("1"), 5, false)
+		r.Set([]byte(other.key), []byte("2"), other.version, false)
+		r.Show()
 		_, holds, _, _ := r.find("own")
 		if holds != (other.key == "newer") {
 			t.Errorf("beside the entry %q, holding the lock is %t", other.key, holds)

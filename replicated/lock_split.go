@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"evensong/internal/machines"
 	"evensong/internal/proto/update"
 )
 
@@ -47,7 +48,7 @@ func (s *Space) Split(ctx context.Context, name string, f func(ctx context.Conte
 		if ctx.Err() != nil {
 			return wrap(s.why(ctx))
 		}
-		if err != nil && !passes(err) {
+		if err != nil && !machines.Passes(err) {
 			return wrap(err)
 		}
 	}

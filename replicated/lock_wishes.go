@@ -48,9 +48,9 @@ func (s *Space) followWishes() *wishes {
 }
 
 // show implements contents. It wakes the calls of only those elections that have a new wish.
-func (w *wishes) show() {
+func (w *wishes) Show() {
 	changes := slices.AppendSeq(slices.Clone(w.changes), maps.Values(w.next))
-	w.roster.show()
+	w.roster.Show()
 	w.space.mu.Lock()
 	defer w.space.mu.Unlock()
 	for _, wish := range changes {

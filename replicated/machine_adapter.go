@@ -5,22 +5,25 @@ package replicated
 import (
 	"context"
 
+	"evensong/internal/machines"
 	"evensong/internal/proto/update"
 )
 
-// A host serves the state machines of a space. It implements machineHost, whose comment has the order of the locks.
+// A host serves the state machines of a space. It implements machines.Host, whose comment has the order of the locks.
 type host struct{ space *Space }
 
-func (h host) Follow(kind update.Kind, name, prefix string, to feedContents) logFeed {
-	f := &feed{space: h.space, object: object{contents: receiver{to}, kind: kind, name: name, prefix: prefix}}
-	if to.Suspend != nil {
-		f.object.contents = resumableReceiver{receiver{to}}
-	}
-	return f
+func (h host) Follow(kind update.Kind, name, prefix string, to machines.Contents) machines.Feed {
+	return &feed{space: h.space, object: object{contents: to, kind: kind, name: name, prefix: prefix}}
 }
 
 func (h host) Transact(ctx context.Context, checks []update.Check, writes []update.Write) (uint64, error) {
 	return h.space.transact(ctx, checks, writes)
+}
+
+func (h host) ContextError(ctx context.Context) error {
+	h.space.mu.Lock()
+	defer h.space.mu.Unlock()
+	return h.space.contextError(ctx)
 }
 
 func (h host) KeepSession() (stop func()) { return h.space.keepSession() }
@@ -31,28 +34,14 @@ func (h host) RetryDue() <-chan struct{} {
 	return h.space.retryLater()
 }
 
-func (h host) Status() hostStatus {
+func (h host) Status() machines.Status {
 	s := h.space
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return hostStatus{Majority: s.status.Majority, Flushed: s.status.Flushed, Epoch: s.epoch, Outage: s.outage()}
+	return machines.Status{Majority: s.status.Majority, Flushed: s.status.Flushed, Epoch: s.epoch}
 }
 
-// A receiver implements contents.
-type receiver struct{ to feedContents }
-
-func (r receiver) begin() { r.to.Begin() }
-func (r receiver) set(key, value []byte, version uint64, del bool) {
-	r.to.Set(key, value, version, del)
-}
-func (r receiver) show()          { r.to.Show() }
-func (r receiver) stop(why error) { r.to.Stop(why) }
-
-type resumableReceiver struct{ receiver }
-
-func (r resumableReceiver) suspend(refusal error) { r.to.Suspend(refusal) }
-
-// A feed implements logFeed.
+// A feed implements machines.Feed.
 type feed struct {
 	space  *Space
 	object object
@@ -65,7 +54,7 @@ func (f *feed) Position(hint string, enough uint64) (uint64, bool) {
 }
 
 func (f *feed) AwaitLatest(ctx context.Context, hint string) error {
-	return f.space.awaitKey(ctx, &f.object, hint)
+	return f.space.latestKey(ctx, &f.object, hint)
 }
 
 func (f *feed) Transact(ctx context.Context, checks []update.Check, writes []update.Write) error {
@@ -75,7 +64,7 @@ func (f *feed) Transact(ctx context.Context, checks []update.Check, writes []upd
 }
 
 // appending returns the operation that appends an entry to the log.
-func (f *feed) appending(e *newLogEntry) *operation {
+func (f *feed) appending(e *machines.Entry) *operation {
 	op := f.space.newOperation()
 	op.verb, op.inner = transact, true
 	op.object = &f.object // recovered data has the same version of update.BornKey, but no stopped copy may append
@@ -83,14 +72,14 @@ func (f *feed) appending(e *newLogEntry) *operation {
 	return op
 }
 
-func (f *feed) Append(ctx context.Context, e newLogEntry) error {
+func (f *feed) Append(ctx context.Context, e machines.Entry) error {
 	op := f.appending(&e)
 	_, err := f.space.try(ctx, op)
 	f.space.recycle(op)
 	return err
 }
 
-func (f *feed) Begin(ctx context.Context, e newLogEntry) (pendingEntry, error) {
+func (f *feed) Begin(ctx context.Context, e machines.Entry) (machines.Pending, error) {
 	op := f.appending(&e)
 	op.touch(f.object.name)
 	return begunEntry{f.space, op}, f.space.begin(ctx, op)
@@ -102,7 +91,7 @@ func (f *feed) Stop(why error) {
 	f.space.stop(&f.object, why)
 }
 
-// A begunEntry implements pendingEntry.
+// A begunEntry implements machines.Pending.
 type begunEntry struct {
 	space *Space
 	op    *operation

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/machines"
 	"evensong/internal/proto/update"
 )
 
@@ -30,19 +31,34 @@ func field(pointer any, path string) reflect.Value {
 
 func inside[T any](pointer any, path string) *T { return field(pointer, path).Addr().Interface().(*T) }
 
-var minLog = defaultLimits().MinLog
+// These values repeat those of package machines.
+const (
+	budgetInterval    = 5 * time.Second
+	snapshotPause     = time.Second
+	snapshotPeriod    = 10 * time.Second
+	awaitTime         = 15 * time.Second
+	pieceBytes        = 256 << 10
+	uploadWindow      = 4
+	questionKey       = "!ask/"
+	uncomparedMessage = "a state machine opens with a replay that no running copy has confirmed"
+	waitAdvice        = "this program cannot reproduce the state of the running copies, so check their logs, or stop them"
+)
+
+var minLog = machines.DefaultLimits().MinLog
 
 // WithLimits changes the limits of the machines' logs.
-func WithLimits(limits logLimits) Option { return func(o *options) { o.machines.Limits = limits } }
+func WithLimits(limits machines.Limits) Option {
+	return func(o *options) { o.machines.Limits = limits }
+}
 
 // EagerLimits lets each minLog bytes begin a snapshot.
-func EagerLimits() logLimits {
-	limits := defaultLimits()
+func EagerLimits() machines.Limits {
+	limits := machines.DefaultLimits()
 	limits.YoungLog = 0
 	return limits
 }
 
-func configOf(s *Space) *machineConfig { return inside[machineConfig](s.machines, "config") }
+func configOf(s *Space) *machines.Config { return inside[machines.Config](s.machines, "config") }
 
 func (o *Object[M, Op, R]) state() (m M) {
 	o.Peek(func(state M) { m = state })
@@ -83,7 +99,7 @@ func (o *Object[M, Op, R]) usage() (u logUsage) {
 }
 
 // fail stops the copy, as the space does.
-func (o *Object[M, Op, R]) fail(why error) { (*inside[logFeed](o.core, "object")).Stop(why) }
+func (o *Object[M, Op, R]) fail(why error) { (*inside[machines.Feed](o.core, "object")).Stop(why) }
 
 // enqueue lets the goroutine of the copy call a function, after the entries that are here.
 func (o *Object[M, Op, R]) enqueue(reached func()) {

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"strings"
 
+	"evensong/internal/machines"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -42,9 +43,9 @@ func Ask[M interface {
 	if err != nil {
 		return nil, fmt.Errorf("ask state machine %q: %w", o.name, err)
 	}
-	replies, missing, err := o.core.Ask(ctx, b)
-	if missing != nil {
-		err = &IncompleteError{missing, err}
+	replies, err := o.core.Ask(ctx, b)
+	if u, ok := errors.AsType[machines.Unanswered](err); ok {
+		err = &IncompleteError{u.Programs, ctx.Err()}
 	}
 	answers := make([]A, 0, len(replies))
 	for _, r := range replies {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/machines"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 )
@@ -169,7 +170,7 @@ func TestLocksInFullData(t *testing.T) {
 func TestSnapshotsFollowTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.limits = defaultLimits()
+		c.limits = machines.DefaultLimits()
 		o, err := OpenMachine(t.Context(), c.open(), "tally", func() *lengths { return &lengths{} })
 		if err != nil {
 			t.Fatal(err)

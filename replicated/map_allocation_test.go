@@ -21,7 +21,7 @@ func TestAllocations(t *testing.T) {
 	version, key := uint64(0), []byte(keys[0])
 	set := func() {
 		version++
-		m.set(key, value, version, false)
+		m.Set(key, value, version, false)
 		v.show(o, 1)
 	}
 	set()

@@ -28,7 +28,7 @@ func newPairs() *pairs {
 func (p *pairs) change(numbers ...int) {
 	for _, n := range numbers {
 		p.at++
-		p.set([]byte(keys[n]), fmt.Appendf(nil, "[%d,%d]", n, p.at), p.at, false)
+		p.Set([]byte(keys[n]), fmt.Appendf(nil, "[%d,%d]", n, p.at), p.at, false)
 	}
 }
 

@@ -68,7 +68,7 @@ func (m *Map[V]) DeletePrefix(ctx context.Context, prefix string) (n int, err er
 // DeleteMap deletes all keys of a map, in one update, and returns their number. The program needs no copy of the map.
 // Open copies stay open, and become empty. Deleting a missing map is not an error.
 func (s *Space) DeleteMap(ctx context.Context, name string) (n int, err error) {
-	err = checkName(name)
+	err = update.CheckName(name)
 	if err == nil {
 		n, err = s.deleteRange(ctx, nil, update.DeletePrefix(name, ""))
 	}
@@ -103,7 +103,7 @@ func (s *Space) deleteRange(ctx context.Context, o *object, w update.Write) (int
 	if err != nil {
 		return 0, err
 	}
-	return int(number(op.answer.value)), nil
+	return int(update.CounterValue(op.answer.value)), nil
 }
 
 // deletedBy reports whether a write of deleteRange deletes an entry.

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"evensong/internal/proto/frame"
 	"evensong/internal/shared/statecodec"
@@ -54,30 +53,10 @@ type step[V any] struct {
 }
 
 func newTable[V any](codec Codec, v *view) *table[V] {
-	t := &table[V]{codec: codec, shared: immutable(reflect.TypeFor[V]()), view: v, watchers: map[*watcher[V]]struct{}{}}
+	t := &table[V]{codec: codec, shared: statecodec.Immutable(reflect.TypeFor[V]()), view: v, watchers: map[*watcher[V]]struct{}{}}
 	t.unknown.outline = outlineOfEntries(codec, reflect.TypeFor[V]())
 	t.shown.Store(new(index[V]))
 	return t
-}
-
-// immutable reports whether callers can share a value of a type: none can change what another one sees.
-func immutable(t reflect.Type) bool {
-	if t == reflect.TypeFor[time.Time]() {
-		return true
-	}
-	switch t.Kind() {
-	case reflect.Array:
-		return immutable(t.Elem())
-	case reflect.Struct:
-		for i := range t.NumField() {
-			if !immutable(t.Field(i).Type) {
-				return false
-			}
-		}
-		return true
-	default:
-		return t.Kind() >= reflect.Bool && t.Kind() <= reflect.Complex128 || t.Kind() == reflect.String
-	}
 }
 
 func (t *table[V]) decode(data []byte) (v V, err error) {
@@ -179,7 +158,7 @@ func (t *table[V]) checkUpdate(old *entry[V], next []byte) error {
 	return statecodec.CheckUpdate[V](t.codec, old.encoded, next)
 }
 
-func (t *table[V]) begin() { t.next, t.changes = new(index[V]), nil }
+func (t *table[V]) Begin() { t.next, t.changes = new(index[V]), nil }
 
 func (t *table[V]) complete(position uint64) { t.nextAt = position }
 
@@ -212,7 +191,7 @@ func (t *table[V]) setAll(changes frame.NativeChanges, o *object) (total int) {
 	return total
 }
 
-func (t *table[V]) set(key, value []byte, version uint64, deleted bool) {
+func (t *table[V]) Set(key, value []byte, version uint64, deleted bool) {
 	t.setSlot(cmp.Or(t.next, t.shown.Load()).take(key), value, version, deleted)
 }
 
@@ -234,7 +213,7 @@ func (t *table[V]) setSlot(s *slot[V], value []byte, version uint64, deleted boo
 }
 
 // show makes the new copy visible, and tells the watchers how it differs from the old one.
-func (t *table[V]) show() {
+func (t *table[V]) Show() {
 	t.view.Lock()
 	defer t.view.Unlock()
 	next := t.next
@@ -277,7 +256,7 @@ func (t *table[V]) compare(old, next *index[V]) {
 	t.endUpdate()
 }
 
-func (t *table[V]) stop(err error) {
+func (t *table[V]) Stop(err error) {
 	t.view.Lock()
 	defer t.view.Unlock()
 	t.err = err

@@ -11,10 +11,6 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// errConflict means that a condition of a transaction did not hold, and nothing has changed. The open copies include
-// the update that came first.
-var errConflict = errors.New("another update came first")
-
 // transact makes all writes if all checks hold, and otherwise none. It returns the version of the written keys. By
 // then, the open copies include them.
 func (s *Space) transact(

@@ -350,10 +350,10 @@ func TestTogether(t *testing.T) {
 	update := func(n int) {
 		value := fmt.Append(nil, n)
 		// Each third update deletes the keys.
-		a.set([]byte("x"), value, uint64(n), n%3 == 0)
-		b.set([]byte("y"), value, uint64(n), n%3 == 0)
-		b.set([]byte("z"), []byte("-1"), uint64(n), n%2 == 0) // an earlier change of the same key
-		b.set([]byte("z"), value, uint64(n), n%3 == 0)
+		a.Set([]byte("x"), value, uint64(n), n%3 == 0)
+		b.Set([]byte("y"), value, uint64(n), n%3 == 0)
+		b.Set([]byte("z"), []byte("-1"), uint64(n), n%2 == 0) // an earlier change of the same key
+		b.Set([]byte("z"), value, uint64(n), n%3 == 0)
 		v.show(objects, 4)
 	}
 	update(1)
@@ -480,9 +480,9 @@ func TestInternalTransact(t *testing.T) {
 // logContents collects the entries of a log.
 type logContents struct{ taken, shown []string }
 
-func (l *logContents) begin() { l.taken, l.shown = nil, nil }
-func (l *logContents) set(key, value []byte, _ uint64, _ bool) {
+func (l *logContents) Begin() { l.taken, l.shown = nil, nil }
+func (l *logContents) Set(key, value []byte, _ uint64, _ bool) {
 	l.taken = append(l.taken, fmt.Sprintf("%s=%s", key, value))
 }
-func (l *logContents) show()      { l.shown = append(l.shown, l.taken...); l.taken = nil }
-func (l *logContents) stop(error) {}
+func (l *logContents) Show()      { l.shown = append(l.shown, l.taken...); l.taken = nil }
+func (l *logContents) Stop(error) {}

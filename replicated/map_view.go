@@ -26,7 +26,7 @@ type atomicContents interface {
 	contents
 	// setAll applies the changes that the object covers, and returns their count.
 	setAll(frame.NativeChanges, *object) int
-	// complete takes the position of a new copy, before show.
+	// complete takes the position of a new copy, before Show.
 	complete(position uint64)
 	// stage stores the changes, which become visible at the moment. If there is only one, the moment is nil, and the
 	// change is visible at once.
@@ -61,7 +61,7 @@ func (v *view) show(objects []*object, n int) {
 	v.Unlock()
 	for _, o := range objects {
 		if _, ok := o.contents.(atomicContents); !ok {
-			o.contents.show()
+			o.contents.Show()
 		}
 	}
 }

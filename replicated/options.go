@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/machines"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/statecodec"
 )
@@ -23,7 +24,7 @@ type options struct {
 	name   string
 	daemon *inproc.Daemon // nil: the space dials addresses
 
-	machines machineConfig
+	machines machines.Config
 	lease    *time.Duration // see WithLease
 	onExit   bool           // see WithReleaseOnExit
 }

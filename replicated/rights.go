@@ -2,7 +2,11 @@
 
 package replicated
 
-import "time"
+import (
+	"time"
+
+	"evensong/internal/machines"
+)
 
 // An operator can take a right away, and give it back. Meanwhile the copies of maps and state machines are suspended:
 // their calls fail, and Peek reads the old state. The space retries the refused requests with a backoff, because the
@@ -15,12 +19,6 @@ const (
 	firstRetry = 500 * time.Millisecond
 	lastRetry  = time.Minute
 )
-
-// resumable contents outlast the loss of their right.
-type resumable interface {
-	// suspend takes the daemon's refusal, or nil when the copy is whole again. The caller holds the lock of the space.
-	suspend(refusal error)
-}
 
 // retries has the schedule for refused requests. The lock of the space guards it.
 type retries struct {
@@ -81,7 +79,7 @@ func (s *Space) reopen(o *object) {
 
 // suspend handles a copy that the daemon refuses for lack of a right. The caller holds the lock.
 func (s *Space) suspend(o *object, refusal error) {
-	c, ok := o.contents.(resumable)
+	c, ok := o.contents.(machines.Resumable)
 	if !ok {
 		s.stop(o, refusal)
 		return
@@ -89,7 +87,7 @@ func (s *Space) suspend(o *object, refusal error) {
 	s.enter(o, idle)
 	o.refusal = refusal
 	o.shown = false // other calls must not wait for it
-	c.suspend(refusal)
+	c.Suspend(refusal)
 	s.endCalls(o, refusal)
 	s.retryLater()
 }
@@ -98,12 +96,12 @@ func (s *Space) suspend(o *object, refusal error) {
 func (s *Space) resume(o *object) {
 	if o.refusal != nil && o.err == nil {
 		o.refusal = nil
-		o.contents.(resumable).suspend(nil)
+		o.contents.(machines.Resumable).Suspend(nil)
 	}
 }
 
-// suspend implements resumable. Loops over Watch end, so that the program learns of the refusal.
-func (t *table[V]) suspend(refusal error) {
+// Suspend implements machines.Resumable. Loops over Watch end, so that the program learns of the refusal.
+func (t *table[V]) Suspend(refusal error) {
 	t.view.Lock()
 	defer t.view.Unlock()
 	t.err = refusal

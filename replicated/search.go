@@ -252,20 +252,10 @@ func (s *Space) redial(ctx context.Context, address string, i int, p plan, queue
 		if errors.Is(err, errRedundant) {
 			pause = p.maxPause
 		}
-		if p.maxPause == 0 || !sleep(ctx, jitter.Shorten(pause)) {
+		if p.maxPause == 0 || !jitter.Sleep(ctx, jitter.Shorten(pause)) {
 			break
 		}
 		endTurn = queues.await(ctx, took)
 	}
 	attempts <- attempt{i: i}
-}
-
-// sleep waits, and reports whether ctx has lasted so long.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

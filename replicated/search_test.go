@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/shared/jitter"
 )
 
 // Only a given address may lead to a cluster with another name, also if the space has learned that address too.
@@ -60,7 +61,7 @@ func failingSearch(t *testing.T, delays ...time.Duration) (starts [][]time.Durat
 		retries += weight
 		most = max(most, retries)
 		mu.Unlock()
-		sleep(ctx, delays[port-1])
+		jitter.Sleep(ctx, delays[port-1])
 		mu.Lock()
 		defer mu.Unlock()
 		retries -= weight

@@ -22,6 +22,8 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/shared/jitter"
+
 	"github.com/google/pprof/profile"
 )
 
@@ -80,7 +82,7 @@ func record(ctx context.Context, w http.ResponseWriter, d time.Duration, start f
 		return
 	}
 	defer stop()
-	sleep(ctx, d)
+	jitter.Sleep(ctx, d)
 }
 
 // Named answers with the profile that the path names, such as the heap. Without a name, it lists the profiles.
@@ -145,7 +147,7 @@ func delta(ctx context.Context, p *pprof.Profile, d time.Duration) (*profile.Pro
 	if err != nil {
 		return nil, err
 	}
-	sleep(ctx, d)
+	jitter.Sleep(ctx, d)
 	after, err := read(p)
 	err = cmp.Or(err, ctx.Err())
 	if err != nil {
@@ -168,13 +170,6 @@ func read(p *pprof.Profile) (*profile.Profile, error) {
 		return nil, err
 	}
 	return profile.Parse(&b)
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 func setType(w http.ResponseWriter, kind string) {

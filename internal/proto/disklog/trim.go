@@ -7,6 +7,9 @@ import (
 	"slices"
 )
 
+// DefaultLogBytes is the limit of a log without a setting.
+const DefaultLogBytes = 64 << 20
+
 // MinLogBytes is the least limit of a log, also in full data.
 const MinLogBytes = 4 << 10
 

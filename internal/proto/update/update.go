@@ -15,6 +15,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"strings"
 	"unicode/utf8"
 
 	"evensong/internal/proto/binfmt"
@@ -438,3 +440,25 @@ func end(r *binfmt.Reader) error {
 }
 
 var errMalformed = errors.New("data: malformed update")
+
+// CounterValue returns the value of a counter as it travels.
+func CounterValue(b []byte) int64 {
+	if len(b) != 8 {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(b))
+}
+
+// CheckName checks the name of a space or an object. The slash separates map and key in commands.
+func CheckName(name string) error {
+	isForbidden := func(r rune) bool { return r == '/' || r < ' ' || (r >= 0x7f && r <= 0x9f) }
+	switch {
+	case name == "":
+		return errors.New("the name is empty")
+	case len(name) > MaxName:
+		return fmt.Errorf("the name has %d bytes; use at most %d", len(name), MaxName)
+	case !utf8.ValidString(name) || strings.ContainsFunc(name, isForbidden):
+		return fmt.Errorf("the name %q has an invalid character; use UTF-8 without '/' and control characters", name)
+	}
+	return nil
+}

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package jitter keeps clients from acting in step. Its randomness comes from the clock, so that a test in virtual time
-// repeats exactly.
+// Package jitter has pauses, and keeps clients from acting in step. Its randomness comes from the clock, so that a test
+// in virtual time repeats exactly.
 package jitter
 
 import (
+	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -15,4 +16,14 @@ func Rand() *rand.Rand { return rand.New(rand.NewPCG(uint64(time.Now().UnixNano(
 // Shorten returns a pause less up to a quarter of it.
 func Shorten(pause time.Duration) time.Duration {
 	return pause - time.Duration(Rand().Int64N(int64(pause/4)+1))
+}
+
+// Sleep waits, and reports whether ctx has lasted so long.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"sync"
+	"time"
 	"unicode/utf8"
 )
 
@@ -304,4 +305,24 @@ func inNumbers(v reflect.Value, to target) *change {
 		}
 	}
 	return nil
+}
+
+// Immutable reports whether callers can share a value of a type: none can change what another one sees.
+func Immutable(t reflect.Type) bool {
+	if t == reflect.TypeFor[time.Time]() {
+		return true
+	}
+	switch t.Kind() {
+	case reflect.Array:
+		return Immutable(t.Elem())
+	case reflect.Struct:
+		for i := range t.NumField() {
+			if !Immutable(t.Field(i).Type) {
+				return false
+			}
+		}
+		return true
+	default:
+		return (t.Kind() >= reflect.Bool && t.Kind() <= reflect.Complex128) || t.Kind() == reflect.String
+	}
 }

@@ -11,8 +11,8 @@ import (
 
 var (
 	// embedderReads matches the files whose texts reach a program that embeds the daemon.
-	embedderReads = regexp.MustCompile(`^(daemon|replicated)/|^internal/(proto/|backup/|admin/api/|shared/dataclient/|` +
-		`server/(host|statedir|goruntime|listener)/|server/control/(await|bootstrap|voters))`)
+	embedderReads = regexp.MustCompile(`^(daemon|replicated)/|^internal/(proto/|backup/|machines/|admin/api/|` +
+		`shared/dataclient/|server/(host|statedir|goruntime|listener)/|server/control/(await|bootstrap|voters))`)
 	flagOrCommand = regexp.MustCompile("[ (\"`]--[a-z]|evensong [a-z]+|DataVoters")
 	// fitsAll matches advice that needs no daemon, the headers of files, and advice that follows a command or a file.
 	fitsAll = regexp.MustCompile(`evensong (help|data dropped( --dir)?)|--bcrypt-cost|` +

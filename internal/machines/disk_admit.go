@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package machines
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"evensong/internal/proto/update"
+)
+
+// maxRefusals is how often full data refuses an operation before its caller gets the error. The logs of other state
+// machines need a few seconds to notice the shortage, and to shrink.
+const maxRefusals = 8
+
+// envelope implements logKind.
+func (f *diskCopy) envelope() update.Envelope {
+	e := update.Envelope{Time: time.Now().UnixNano(), Version: f.programs.proposal(), Sender: f.sender}
+	e.Seen = f.own.Index // for SkipOperation
+	return e
+}
+
+var errTransferring = errors.New("this member's store needs a transfer")
+
+// obstacle returns why an operation must wait, or nil.
+func (f *diskCopy) obstacle() error {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	switch l := &f.log; {
+	case !f.own.Follows(): // the snapshot could include the operation, whose result would be lost
+		return errTransferring
+	case l.Base.Adopter != 0:
+		return fmt.Errorf("fewer than %d stores have a copy of the adopted one; start the other members with empty "+
+			"stores", l.Base.Copies)
+	case l.Size() >= f.logLimit():
+		return f.errFull()
+	}
+	return nil
+}
+
+// errFull describes a full log. The caller holds mu.
+func (f *diskCopy) errFull() error {
+	return FullError(fmt.Sprintf("the log is full, because fewer than %d agreeing stores have synced its operations; "+
+		"start the missing members, or check their disks and those of the daemons", f.log.Base.Copies))
+}
+
+// admit implements logKind.
+func (f *diskCopy) admit(ctx context.Context) error {
+	var late <-chan time.Time
+	for f.obstacle() != nil {
+		moved := f.moves()
+		obstacle := f.obstacle()
+		if obstacle == nil {
+			break
+		}
+		if !errors.Is(obstacle, ErrFull) {
+			late = nil
+		} else if late == nil {
+			late = time.After(snapshotWait)
+		}
+		select {
+		case <-moved:
+		case <-f.ended:
+		case <-late:
+			return obstacle
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %s", ctx.Err(), obstacle.Error())
+		}
+		err := f.unusable()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// admitsBatch implements logKind.
+func (f *diskCopy) admitsBatch(context.Context) bool { return f.obstacle() == nil }
+
+// mayFit implements logKind. The measurement lowers the limit of the log, which starts a sync and a trim.
+func (f *diskCopy) mayFit(ctx context.Context, refusals int) bool {
+	if refusals >= maxRefusals {
+		return false
+	}
+	var before uint64
+	f.view(func() { before = f.log.BaseVersion })
+	f.wasRefused.Store(true)
+	poke(f.nudge)
+	_, err := f.waitFor(ctx, diskPause, func() bool { return f.log.BaseVersion != before })
+	return err == nil
+}

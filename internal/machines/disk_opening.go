@@ -1,0 +1,351 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package machines
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"evensong/internal/proto/disklog"
+	"evensong/internal/proto/update"
+	"evensong/internal/shared/backlog"
+	"evensong/internal/shared/snapstream"
+	"evensong/internal/shared/storedir"
+)
+
+var (
+	errNotOnDisk = errors.New("the voters keep their data only in memory, so one restart would lose the operations " +
+		"that the stores have not synced; set StateDir on all voters")
+	errTwin = errors.New("another running program has the identity of this store")
+)
+
+// attach returns when the store may follow the log. It returns the base of that moment.
+func (f *diskCopy) attach() (base disklog.Base, err error) {
+	for _, step := range []func() error{f.readStore, f.readLog, f.claimEntry} {
+		err = step()
+		if err != nil {
+			return base, err
+		}
+	}
+	f.start(f.maintain)
+	for {
+		moved := f.moves()
+		hasBegun, err := f.join()
+		if err != nil {
+			return base, err
+		}
+		if hasBegun {
+			break
+		}
+		err = f.pause(moved)
+		if err != nil {
+			return base, err
+		}
+	}
+	f.view(func() { base = f.log.Base })
+	f.isAccepted = true
+	if f.run.config.Copies != 0 && base.Copies != f.run.config.Copies {
+		f.warn("a state machine keeps its number of copies", fmt.Errorf("it has %d, and DiskConfig asks for %d; "+
+			"call SetCopies to change it", base.Copies, f.run.config.Copies))
+	}
+	return base, nil
+}
+
+// pause waits for a change, or for the time of the next attempt.
+func (f *diskCopy) pause(moved <-chan struct{}) error {
+	select {
+	case <-moved:
+	case <-time.After(diskPause):
+	case <-f.ended:
+	}
+	return f.why()
+}
+
+// readStore reads the store's mark, and the notes in Dir.
+func (f *diskCopy) readStore() (err error) {
+	dir := f.run.config.Dir
+	f.notes, err = storedir.Load(dir, f.space.config.Name, f.name)
+	if err == nil {
+		f.backlog, err = backlog.New(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("DiskConfig.Dir: %w", err)
+	}
+	content, err := f.resumeStore()
+	if err == nil && !content.IsEmpty && f.notes.Damaged != "" {
+		return f.damagedError(f.notes.Damaged)
+	}
+	f.change(func() {
+		f.own.ID, f.own.Content = f.notes.ID, content
+		f.own.Generation, f.own.Differs = f.notes.Generation, f.notes.Differs
+		f.log.Watched = content.Index
+	})
+	return err
+}
+
+// readLog follows the log up to its newest entry, because the program's daemon can be behind the store.
+func (f *diskCopy) readLog() error {
+	err := f.retryDuringOutage(func() error { return f.object.Open(f.ctx) })
+	if err != nil {
+		return err
+	}
+	epoch := f.space.host.Status().Epoch // another epoch stops the copy
+	f.change(func() { f.log.DataEpoch = epoch })
+	f.start(f.follow)
+	f.work.Go(func() { f.run.endpoint.Serve(f.ctx, f) })
+	err = f.retryDuringOutage(func() error {
+		err := f.object.AwaitLatest(f.ctx, "")
+		switch status := f.space.host.Status(); {
+		case err != nil:
+			return err
+		case !status.Majority:
+			return ErrNoMajority
+		case !status.Flushed:
+			return errNotOnDisk
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	f.awaitFollow()
+	_, err = f.check()
+	return err
+}
+
+// retryDuringOutage repeats a call while the daemons have no quorum.
+func (f *diskCopy) retryDuringOutage(call func() error) error {
+	for {
+		err := call()
+		if !isOutage(err) {
+			return cmp.Or(f.why(), err)
+		}
+		f.wait(err)
+		err = f.pause(nil)
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func isOutage(err error) bool { return errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown) }
+
+// check returns the refusal of a store that contradicts the log. isAdopted says that the log begins with this store.
+// After a success, the program's entry says so.
+func (f *diskCopy) check() (isAdopted bool, err error) {
+	var refusal *disklog.Refusal
+	f.mu.Lock()
+	l, content := &f.log, f.own.Content
+	err = cmp.Or(f.why(), f.programs.knows(l.Head.Version))
+	exists := l.Born != 0 && !f.importing
+	isAdopted = exists && l.Base.Adopter == f.own.Run()
+	if exists && !isAdopted && err == nil {
+		refusal = l.Check(content, disklog.ParseMark(f.notes.Forked))
+		if !content.IsEmpty && content.ID == f.notes.History && f.notes.Diverged != "" {
+			err = f.divergedError(f.notes.Diverged)
+		}
+	}
+	if err == nil && refusal == nil && !f.importing {
+		f.own.Checked = l.Incarnation()
+	}
+	f.mu.Unlock()
+	if err == nil && refusal != nil {
+		err = f.refuse(refusal, content.Mark)
+	}
+	return isAdopted, err
+}
+
+// refuse returns a refusal as an error, and makes it last if a trim could remove its proof.
+func (f *diskCopy) refuse(refusal *disklog.Refusal, m disklog.Mark) error {
+	if !refusal.IsFork {
+		return refusal
+	}
+	return errors.Join(refusal, f.editNotes(func(n *storedir.Notes) {
+		if n.History != m.ID {
+			*n = n.Renewed(m.ID)
+		}
+		n.Forked = m.String()
+	}))
+}
+
+// noteDiverged makes the refusal of a diverged store last, and returns it. An operator may still adopt that store.
+func (f *diskCopy) noteDiverged(reason string) error {
+	return errors.Join(f.divergedError(reason), f.editNotes(func(n *storedir.Notes) { n.Diverged = reason }))
+}
+
+func (f *diskCopy) divergedError(reason string) error {
+	return fmt.Errorf("%w. %s", &disklog.Refusal{Reason: reason}, f.seedAdvice())
+}
+
+// noteDamaged is noteDiverged for a store that a faulty Restore has left, and that no log may begin with.
+func (f *diskCopy) noteDamaged(reason string) error {
+	return errors.Join(f.damagedError(reason), f.editNotes(func(n *storedir.Notes) { n.Damaged = reason }))
+}
+
+func (f *diskCopy) damagedError(reason string) error {
+	return fmt.Errorf("%w: %s; then move this store aside and start again. %s", disklog.ErrRefused, reason, f.seedAdvice())
+}
+
+func (f *diskCopy) seedAdvice() string {
+	return fmt.Sprintf("If you replace the store by a copy of a healthy one, also move %s aside", f.run.key())
+}
+
+// claimEntry writes the program's entry, once no other run has the store's ID. So no store counts twice.
+func (f *diskCopy) claimEntry() error {
+	for {
+		moved := f.moves()
+		var other disklog.Store
+		f.view(func() { other = f.log.Store(f.own.ID) })
+		e := f.run.endpoint
+		isOther := other.Written != 0 && other.Key != e.Key
+		if isOther && e.Answers(f.ctx, snapstream.Peer{Address: other.Address, Key: other.Key}) {
+			return f.twinError(&other)
+		}
+		var err error
+		if isOther && other.Address != e.Address { // at the same address, this run has replaced the other one
+			f.wait(fmt.Errorf("it waits for the lease of its earlier run at %q", other.Address))
+		} else {
+			err = f.announce(other.Written)
+			if !isOutage(err) && !errors.Is(err, ErrConflict) {
+				return err
+			}
+		}
+		if isOutage(err) {
+			f.wait(err)
+		}
+		err = f.pause(moved)
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (f *diskCopy) twinError(other *disklog.Store) error {
+	return fmt.Errorf("%w: %q at %q. Stop one of the two. If you have copied the directory from that member, move %s "+
+		"aside", errTwin, other.Name, other.Address, f.run.key())
+}
+
+// join checks the store against the log, and tries to begin the log or its epoch if that is due.
+func (f *diskCopy) join() (hasBegun bool, err error) {
+	var incarnation uint64
+	f.view(func() { incarnation = f.log.Incarnation() })
+	isAdopted, err := f.check()
+	if err != nil {
+		return false, err
+	}
+	poke(f.nudge)
+	var checks []update.Check
+	var writes []update.Write
+	var obstacle error
+	f.view(func() {
+		l := &f.log
+		switch {
+		case f.importing:
+			obstacle = errors.New("an import is restoring the log; wait for its end, or repeat it")
+		case l.Incarnation() != incarnation:
+			obstacle = usualWait("it is opening") // the check was for the previous log
+		case l.HasBegun():
+			hasBegun = true
+		default:
+			var base disklog.Base
+			base, obstacle = l.Begin(f.run.config.Members, rand.Uint64())
+			checks, writes = unchanged(f.name, l), beginWrites(f.name, l, &base, leastVersion(l.Stores))
+		}
+	})
+	switch {
+	case hasBegun:
+		return true, f.acceptStore(isAdopted)
+	case obstacle != nil:
+		f.wait(obstacle)
+		return false, nil
+	}
+	err = f.transact(f.ctx, checks, writes)
+	if err != nil && !errors.Is(err, ErrConflict) {
+		f.wait(fmt.Errorf("its log cannot begin: %w", err))
+	}
+	return false, nil
+}
+
+// leastVersion returns the version of the rules that all running programs support.
+func leastVersion(stores []disklog.Store) (version int) {
+	for i, s := range stores {
+		supported := max(s.Rules, s.Held)
+		if i == 0 || supported < version {
+			version = supported
+		}
+	}
+	return version
+}
+
+// acceptStore gives an adopted store its mark, and renews the notes if they are about other content.
+func (f *diskCopy) acceptStore(isAdopted bool) error {
+	var base disklog.Base
+	var content disklog.Content
+	f.view(func() { base, content = f.log.Base, f.own.Content })
+	if isAdopted && content.ID != base.ID {
+		err := f.commitStore(base.Mark)
+		if err != nil {
+			return err
+		}
+		f.change(func() { f.own.Content = disklog.Content{Mark: base.Mark} })
+		f.inform("a state machine begins with this store", "it %v", content)
+	}
+	switch {
+	case content.IsEmpty || f.notes.History != base.ID:
+		return f.editNotes(func(n *storedir.Notes) { *n = n.Renewed(base.ID) })
+	case f.notes.Forked != "": // an import has brought the operations back, or an operator has replaced the store
+		return f.editNotes(func(n *storedir.Notes) { n.Forked = "" })
+	}
+	return nil
+}
+
+// hasVersion is the condition that an entry of a log has a version.
+func hasVersion(machine, key string, version uint64) update.Check {
+	return update.Check{Kind: update.Log, Object: machine, Key: key, Version: version}
+}
+
+// sameBase is the condition that the log and its base have not changed.
+func sameBase(machine string, l *disklog.Log) []update.Check {
+	return []update.Check{
+		hasVersion(machine, update.BornKey, l.Born), hasVersion(machine, update.BaseKey, l.BaseVersion),
+	}
+}
+
+// unchanged is sameBase, and also demands the same entries of the stores.
+func unchanged(machine string, l *disklog.Log) []update.Check {
+	return append(sameBase(machine, l), sameEntries(machine, l.Stores)...)
+}
+
+func sameEntries(machine string, stores []disklog.Store) (checks []update.Check) {
+	for i := range stores {
+		checks = append(checks, hasVersion(machine, stores[i].EntryKey(), stores[i].Written))
+	}
+	return checks
+}
+
+func putInLog(object, key string, value []byte) update.Write {
+	return update.Write{Do: update.WritePut, Kind: update.Log, Object: object, Key: key, Value: value}
+}
+
+// baseWrites returns the writes that store a base.
+func baseWrites(machine string, base *disklog.Base, position uint64) []update.Write {
+	value := base.Encode(position)
+	return []update.Write{
+		putInLog(machine, update.BaseKey, value), putInLog(machine+update.SnapshotSuffix, update.HeadKey, value),
+	}
+}
+
+// beginWrites returns the writes that begin an epoch. A new log also gets the permitted version of the rules.
+func beginWrites(machine string, l *disklog.Log, base *disklog.Base, version int) []update.Write {
+	writes := baseWrites(machine, base, max(l.BasePosition, update.FirstPosition))
+	writes = append(writes, putInLog(machine, disklog.OriginKey, l.Origin()))
+	if l.Born != 0 {
+		return writes
+	}
+	permitted := []byte(strconv.Itoa(version))
+	return append(writes, putInLog(machine, update.BornKey, nil), putInLog(machine, update.VersionKey, permitted))
+}

@@ -1,0 +1,245 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package machines
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/shared/snapstream"
+	"evensong/internal/shared/statecodec"
+	"evensong/internal/shared/storedir"
+)
+
+// diskStore is the part of a DiskMachine that has no type parameters.
+type diskStore interface {
+	Resume() (string, error)
+	Commit(string) error
+	Sync() error
+	Freeze() func(io.Writer) error
+	Restore(io.Reader) error
+}
+
+// An applyFunc applies an encoded operation. isOwn means that this program has sent it.
+type applyFunc func(at Moment, operation []byte, isOwn bool) (result, error)
+
+// A diskRun lasts from a call of OpenDiskMachine until Done. It makes a new copy whenever an operator replaces the log
+// during the opening, because that is how a waiting member gets its remedy.
+type diskRun struct {
+	space   *Space
+	name    string
+	config  DiskConfig
+	store   diskStore
+	apply   applyFunc
+	version int
+	shape   uint32
+	outline statecodec.Outline
+
+	endpoint *snapstream.Endpoint
+	ctx      context.Context // ends if the caller gives up the opening
+	giveUp   context.CancelCauseFunc
+	current  atomic.Pointer[diskCopy]
+	opened   chan *diskCopy
+	done     chan struct{}
+
+	isAbandoned atomic.Bool // OpenDiskMachine has failed beside a hung method, so the program may close the store
+}
+
+const (
+	// diskPause is the time between two attempts of a copy, and between two reports of its progress.
+	diskPause = time.Second
+	// haltTime is how long OpenDiskMachine waits for the store's methods after its context has ended.
+	haltTime = 5 * time.Second
+)
+
+// prepare checks the arguments, and takes over the streams. It closes them if it fails.
+func (r *diskRun) prepare(typeError error) (err error) {
+	err = typeError
+	if err == nil && r.version < 0 {
+		err = fmt.Errorf("the method Version returns %d; use 0 or more", r.version)
+	}
+	if err == nil {
+		r.endpoint, err = snapstream.New(r.config.Listener, r.config.Dial)
+	} else {
+		_ = r.config.Listener.Close()
+	}
+	return err
+}
+
+// open starts the run, and waits until a copy is ready.
+func (r *diskRun) open(ctx context.Context) (*diskCopy, error) {
+	r.opened, r.done = make(chan *diskCopy, 1), make(chan struct{})
+	r.current.Store(newDiskCopy(r))
+	err := r.start(ctx)
+	if err != nil {
+		r.endpoint.Close()
+		return nil, err
+	}
+	select {
+	case f := <-r.opened:
+		return f, nil
+	case <-r.done:
+		return nil, r.current.Load().why()
+	case <-ctx.Done():
+	}
+	err = r.current.Load().explain(ctx.Err())
+	r.giveUp(err)
+	if errors.Is(err, context.DeadlineExceeded) { // so that the readiness probe keeps failing
+		r.space.ReportStop(r.name, err)
+	}
+	select {
+	case <-r.done:
+		return nil, err
+	case <-time.After(haltTime):
+		r.isAbandoned.Store(true)
+		return nil, fmt.Errorf("%w; a method of the store hangs, so restart the program", err)
+	}
+}
+
+// key identifies the store in Space.storeUsers.
+func (r *diskRun) key() string { return storedir.Path(r.config.Dir, r.space.config.Name, r.name) }
+
+// start starts the goroutine of the run, once no earlier run uses the store.
+func (r *diskRun) start(ctx context.Context) error {
+	s := r.space
+	for {
+		value, isUsed := s.storeUsers.LoadOrStore(r.key(), r)
+		if !isUsed {
+			break
+		}
+		earlier := value.(*diskRun)
+		if earlier.current.Load().why() == nil {
+			return errors.New("the program has it open with this Dir; share that object, or close it first")
+		}
+		select {
+		case <-earlier.done:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: a method of the store still runs for the previous copy", ctx.Err())
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closedBy != nil {
+		s.storeUsers.Delete(r.key())
+		close(r.done)
+		return s.closedBy
+	}
+	r.ctx, r.giveUp = context.WithCancelCause(s.ctx)
+	s.work.Go(r.run)
+	return nil
+}
+
+func (r *diskRun) run() {
+	defer close(r.done)
+	defer r.space.storeUsers.Delete(r.key())
+	defer r.endpoint.Close()
+	defer r.giveUp(nil)
+	for f := r.current.Load(); ; r.current.Store(f) {
+		f.live()
+		isReplaced := beginsAgain(f.why()) || errors.Is(f.why(), ErrReplaced)
+		if f.isOpen || !isReplaced {
+			return
+		}
+		f = newDiskCopy(r)
+	}
+}
+
+// DiskConfig is a valid replicated.DiskConfig, with its defaults.
+type DiskConfig struct {
+	Name     string
+	Members  []string
+	Listener net.Listener
+	Dial     func(ctx context.Context, address string) (net.Conn, error)
+	Dir      string
+	Copies   int
+	LogBytes int
+}
+
+// A DiskObject implements replicated.DiskObject, which describes its methods.
+type DiskObject[Op, R any] struct {
+	copy       *diskCopy
+	operations *statecodec.Operations[Op]
+	isKeyed    bool // see mayBeKeyed
+	results    results[R]
+}
+
+// OpenDisk implements replicated.OpenDiskMachine. apply is the method Apply of the store.
+func OpenDisk[Op, R any](ctx context.Context, s *Space, name string, store diskStore,
+	apply func(Moment, Op) (R, error), config DiskConfig,
+) (*DiskObject[Op, R], error) {
+	codec := s.config.Codec
+	o := &DiskObject[Op, R]{operations: statecodec.NewOperations[Op](codec), isKeyed: mayBeKeyed[Op]()}
+	o.results = newResults[struct{}, R](codec)
+	r := &diskRun{space: s, name: name, config: config, store: store, apply: o.applier(apply)}
+	r.version = versionOf(store)
+	r.shape = shapeOf(r.version, reflect.TypeFor[R]())
+	r.outline = o.operations.Outline
+	err := r.prepare(statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()))
+	if err == nil {
+		s.warnOnce(name, ignoredMethod, statecodec.CheckStoreMethods(reflect.TypeOf(store), reflect.TypeFor[Op]()))
+		o.copy, err = r.open(ctx)
+	}
+	return o, err
+}
+
+// applier returns Apply for encoded operations and results.
+func (o *DiskObject[Op, R]) applier(apply func(Moment, Op) (R, error)) applyFunc {
+	var strict statecodec.Strict
+	return func(at Moment, operation []byte, isOwn bool) (_ result, err error) {
+		defer statecodec.Catch(&err)
+		var op Op
+		err = o.operations.Decode(&strict, operation, &op)
+		if err != nil {
+			return result{}, fmt.Errorf("this program does not understand it (%w); update the program", err)
+		}
+		r, err := apply(at, op)
+		if err != nil {
+			return result{}, err
+		}
+		return o.results.encode(r, isOwn), nil
+	}
+}
+
+func (o *DiskObject[Op, R]) Do(ctx context.Context, operation Op) (R, error) {
+	return doOperation(ctx, &o.copy.logCopy, o.operations, &o.results, operation, o.isKeyed)
+}
+
+func (o *DiskObject[Op, R]) Latest(ctx context.Context) error {
+	return o.copy.failed("read", o.copy.explain(o.copy.awaitLatest(ctx)))
+}
+
+func (o *DiskObject[Op, R]) SetCopies(ctx context.Context, copies int) error {
+	return o.copy.failed("set the copies of", o.copy.setCopies(ctx, copies))
+}
+
+func (o *DiskObject[Op, R]) Upgrade(ctx context.Context) error {
+	return o.copy.failed("upgrade", o.copy.upgrade(ctx))
+}
+
+// errCopyClosed is the error of all calls after DiskObject.Close.
+var errCopyClosed = fmt.Errorf("the program has closed it: %w", client.ErrClosed)
+
+func (o *DiskObject[Op, R]) Close() error {
+	o.copy.fail(errCopyClosed)
+	<-o.Done()
+	return o.copy.failed("close", o.copy.closeError)
+}
+
+func (o *DiskObject[Op, R]) Done() <-chan struct{} { return o.copy.run.done }
+
+func (o *DiskObject[Op, R]) Err() error { return o.copy.Err() }
+
+// stopped returns an error that matches ErrStopped, unless it already says how the copy has ended.
+func stopped(err error) error {
+	if errors.Is(err, ErrStopped) || errors.Is(err, ErrSlow) || errors.Is(err, client.ErrClosed) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrStopped, err)
+}

@@ -1,0 +1,202 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package machines
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/disklog"
+	"evensong/internal/shared/jitter"
+	"evensong/internal/shared/snapstream"
+	"evensong/internal/shared/storedir"
+)
+
+// maxRestorePause bounds the pause after a failed Restore. It doubles from diskPause, because each attempt costs the
+// donor a snapshot.
+const maxRestorePause = time.Minute
+
+// Knows implements [snapstream.Donor].
+func (f *diskCopy) Knows(key snapstream.Key) (isKnown bool) {
+	f.view(func() {
+		isKnown = slices.ContainsFunc(f.log.Stores, func(s disklog.Store) bool { return s.Key == key })
+	})
+	return isKnown
+}
+
+// Donate implements [snapstream.Donor].
+func (f *diskCopy) Donate(least uint64, send func(string, func(io.Writer) error) error) error {
+	select {
+	case f.freezing <- struct{}{}:
+		defer f.freezing.unlock()
+	default:
+		return errors.New("it is busy with another transfer")
+	}
+	mark, write, err := f.freeze(least)
+	if err != nil {
+		return err
+	}
+	err = send(mark.String(), func(w io.Writer) error {
+		return guarded("write the snapshot", func() error { return write(w) })
+	})
+	if f.why() == nil {
+		f.warn("a snapshot has not reached another member", err)
+	}
+	return err
+}
+
+// freeze calls Freeze between two transactions, unless the store cannot serve as a donor.
+func (f *diskCopy) freeze(least uint64) (mark disklog.Mark, write func(io.Writer) error, err error) {
+	select {
+	case f.applying <- struct{}{}:
+		defer f.applying.unlock()
+	case <-f.ended:
+	}
+	isDonor := false
+	f.view(func() {
+		mark = f.own.Mark
+		donors := disklog.Donors(&f.log.Base, f.log.StoresWith(f.own), least)
+		isDonor = slices.ContainsFunc(donors, func(s disklog.Store) bool { return s.ID == f.own.ID })
+	})
+	if !isDonor || f.unusable() != nil {
+		return mark, nil, errors.New("its store is behind, has stopped, or has other results than another one")
+	}
+	err = f.required("Freeze", func() error {
+		write = f.run.store.Freeze()
+		return nil
+	})
+	if err != nil {
+		f.fail(stopped(err))
+		return mark, nil, errors.New("its store has failed")
+	}
+	return mark, write, nil
+}
+
+// A failedTransfer is an attempt that has left the store as it was.
+type failedTransfer struct {
+	error
+	hasRestored bool // it has called Restore
+}
+
+// transfer replaces the store by one with at least so many operations. It tries the running stores in turn until the
+// copy stops. Meanwhile follow fills the backlog, so trims cannot overtake the transfer.
+func (a *applier) transfer(least uint64) error {
+	mayReplace := false
+	a.change(func() {
+		mayReplace = a.log.MayReplace(a.stored)
+		a.own.State = disklog.NeedsDonor
+	})
+	if !mayReplace {
+		return a.refuse(disklog.Forked(), a.stored.Mark)
+	}
+	a.isChecked = false
+	a.wait(usualWait("it needs a transfer"))
+	a.freezing.lock()
+	defer a.freezing.unlock()
+	a.syncing.lock()
+	defer a.syncing.unlock()
+	began := time.Now()
+	for pause := diskPause; ; {
+		failure, err := a.tryDonors(least)
+		if failure == nil || err != nil {
+			return err
+		}
+		a.change(func() { a.own.State = disklog.NeedsDonor })
+		if time.Since(began) < diskPause && !failure.hasRestored { // members that start together need a moment
+			failure.error = usualWait(failure.Error())
+		}
+		a.wait(failure.error)
+		moved := a.moves()
+		if failure.hasRestored {
+			jitter.Sleep(a.ctx, pause)
+			pause = min(2*pause, maxRestorePause)
+		}
+		jitter.Sleep(a.ctx, diskPause/10) // a busy log changes all the time
+		err = a.pause(moved)
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// tryDonors asks the donors in random order, until one has sent a snapshot. An error stops the copy.
+func (a *applier) tryDonors(least uint64) (failure *failedTransfer, err error) {
+	var donors []disklog.Store
+	a.view(func() { donors = disklog.Donors(&a.log.Base, a.log.StoresWith(a.own), least) })
+	failure = &failedTransfer{error: fmt.Errorf("it needs a transfer, but no running store with undisputed results "+
+		"has %d operations; start a member whose store is newer", least)}
+	for _, i := range rand.Perm(len(donors)) {
+		d := &donors[i]
+		failure, err = a.receive(d, least)
+		if failure == nil || err != nil {
+			return nil, err
+		}
+		failure.error = fmt.Errorf("the transfer from %q at %q has failed: %w", d.Name, d.Address, failure.error)
+		if failure.hasRestored {
+			break
+		}
+	}
+	return failure, nil
+}
+
+// receive makes one attempt at a transfer.
+func (a *applier) receive(donor *disklog.Store, least uint64) (*failedTransfer, error) {
+	peer := snapstream.Peer{Address: donor.Address, Key: donor.Key, Secret: donor.Secret}
+	s, err := a.run.endpoint.Fetch(a.ctx, peer, least, func() bool { return a.Knows(peer.Key) })
+	if err != nil {
+		return &failedTransfer{error: err}, nil
+	}
+	defer s.Close()
+	announced := disklog.ContentOf(s.Mark)
+	if announced.ID != a.base.ID || announced.Epoch != a.base.Epoch || announced.Index < least {
+		return &failedTransfer{error: fmt.Errorf("that store %v", announced)}, nil
+	}
+	err = a.programs.knows(announced.Version)
+	if err == nil {
+		err = a.editNotes(func(n *storedir.Notes) { *n = n.Renewed(a.base.ID) })
+	}
+	if err != nil {
+		return nil, err
+	}
+	a.snapshot.Store(s)
+	defer a.snapshot.Store(nil)
+	a.change(func() { a.own.State = disklog.Receiving })
+	a.wait(usualWait(fmt.Sprintf("it receives a snapshot from %q", donor.Name)))
+	a.inform("a store begins to receive a snapshot", "it lacks trimmed operations; the donor is %q", donor.Name)
+	failure, err := a.restore(s, announced)
+	if failure == nil && err == nil {
+		a.inform("a store has received a snapshot", "%d bytes from %q", s.Bytes(), donor.Name)
+	}
+	return failure, err
+}
+
+// restore passes a snapshot to the store, and believes only the mark that the store has afterwards.
+func (a *applier) restore(s *snapstream.Snapshot, announced disklog.Content) (*failedTransfer, error) {
+	a.applying.lock()
+	defer a.applying.unlock()
+	failure := guarded("Restore", func() error { return a.run.store.Restore(s) })
+	content, err := a.resumeStore()
+	if err != nil || panicStack(failure) != "" {
+		return nil, cmp.Or(err, failure)
+	}
+	if failure != nil && content == a.stored {
+		return &failedTransfer{failure, true}, nil
+	}
+	if content != announced {
+		return nil, errors.Join(failure, a.noteDamaged("Restore has left another mark than that of the frozen store; "+
+			"check Freeze and Restore with evensongtest.CheckDiskMachine"))
+	}
+	_, err = io.Copy(io.Discard, s) // a decoder can return before the end
+	if err != nil {
+		return nil, a.noteDamaged("Restore has replaced the store before the end of a snapshot that then broke off; " +
+			"let it read until io.EOF first")
+	}
+	s.Close() // so that the donor can serve the next member
+	a.stored, a.point = content, content.Point
+	return nil, cmp.Or(failure, a.syncStore())
+}
