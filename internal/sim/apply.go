@@ -90,7 +90,13 @@ func (h *host) apply(n int) (done []dataserver.Input, out *dataserver.Effects) {
 	a := &h.applier
 	n = min(n, len(a.queue))
 	done, a.queue, out = a.queue[:n:n], a.queue[n:], new(dataserver.Effects)
-	a.HandleInputs(h.clock(), done, out)
+	for i := range done { // one by one, so that the judge sees the state from which an update was proposed
+		earlier := len(out.Updates)
+		a.HandleInputs(h.clock(), done[i:i+1], out)
+		if r := h.w.recovery; r != nil {
+			r.noteProposals(h, out.Updates[earlier:])
+		}
+	}
 	a.epoch = out.Progress.Epoch
 	if err := a.CheckInvariants(); err != nil && !h.w.unchecked {
 		h.w.fail("INVARIANT", "%v: serve: %v", h.me, err)

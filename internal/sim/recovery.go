@@ -32,6 +32,10 @@ type recoveryRun struct {
 	keys    []string // acknowledged keys that the cluster must have
 
 	wasDistant bool // the links have had copyLinkDelay
+
+	// lowerings has the encoded limits that voters have proposed in this round of followMemory. An encoding names its
+	// voter. The value says whether that voter had applied a higher limit when it last proposed this one.
+	lowerings map[string]bool
 }
 
 // planRecovery makes three daemons the voters, and plans puts during the random faults.

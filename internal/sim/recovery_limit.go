@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // Daemons restart with other memory, and the default limit of the data must follow (DATA-23).
@@ -33,6 +35,7 @@ func (r *recoveryRun) followMemory() {
 		h.reload()
 	}
 	for range 3 {
+		r.lowerings = map[string]bool{}
 		h := r.anyOf(w.hosts)
 		h.crash()
 		h.size = memorySizes[r.rnd.IntN(len(memorySizes))]
@@ -41,7 +44,7 @@ func (r *recoveryRun) followMemory() {
 			return
 		}
 		h.crash()
-		if !r.keepsLimit() {
+		if !r.keepsLimit(h) {
 			return
 		}
 		h.start()
@@ -88,15 +91,37 @@ func (r *recoveryRun) judgeLimit() bool {
 	return true
 }
 
-// keepsLimit requires that the limit does not rise for a second, while a daemon restarts.
-func (r *recoveryRun) keepsLimit() bool {
+// noteProposals records the limits among the updates that a daemon has just proposed.
+func (r *recoveryRun) noteProposals(h *host, updates [][]byte) {
+	if r.lowerings == nil {
+		return
+	}
+	for _, encoded := range updates {
+		u, err := update.Parse(encoded)
+		if err == nil && u.Verb == update.VerbLimit {
+			proposed := int64(u.ID+1<<20-1) >> 20 // the voter's mark is subtracted from whole MiB
+			r.lowerings[string(encoded)] = proposed < limitAt(h)
+		}
+	}
+}
+
+// keepsLimit requires that the limit does not rise for a second, while a daemon is down. DATA-23 has one exception: if
+// that daemon is the smallest voter, the limit may become one that another voter has proposed in order to lower it.
+func (r *recoveryRun) keepsLimit(down *host) bool {
 	w := r.w
 	most := int64(0)
 	for _, h := range w.hosts {
 		most = max(most, limitAt(h))
 	}
+	rises := func(h *host) bool {
+		if limitAt(h) <= most {
+			return false
+		}
+		isLateLowering := r.lowerings[string(h.applier.State().LimitInForce().Append(nil))]
+		return !isLateLowering || down.size.ofVoter != most
+	}
 	for end := w.now + time.Second; w.failure == nil && w.now < end; w.runUntil(w.now + 10*time.Millisecond) {
-		i := slices.IndexFunc(w.hosts, func(h *host) bool { return limitAt(h) > most })
+		i := slices.IndexFunc(w.hosts, rises)
 		if i >= 0 {
 			w.complain("DATA-23", "the limit rises from %d to %d MiB while a daemon restarts",
 				most, limitAt(w.hosts[i]))
