@@ -47,7 +47,7 @@ func (s *Space) followWishes() *wishes {
 	}).(*wishes)
 }
 
-// show implements contents. It wakes the calls of only those elections that have a new wish.
+// Show implements contents. It wakes the calls of only those elections that have a new wish.
 func (w *wishes) Show() {
 	changes := slices.AppendSeq(slices.Clone(w.changes), maps.Values(w.next))
 	w.roster.Show()

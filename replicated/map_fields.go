@@ -18,7 +18,7 @@ import (
 // each rolling deploy which adds a field, so the update succeeds, and the space logs each such field once.
 
 // unknownFields finds the stored fields that the type of a map lacks. A decoded entry does not keep its bytes, so it
-// has the number of a list here.
+// stores the number of its list of unknown fields.
 type unknownFields struct {
 	outline statecodec.Outline // nil: the type has no struct, or the codec is not JSON
 

@@ -120,7 +120,7 @@ func repeat(ctx context.Context, pause time.Duration, attempt func() error) erro
 	}
 }
 
-// AdoptStore implements that of replicated.Space.
+// AdoptStore implements replicated.Space.AdoptStore.
 func (s *Space) AdoptStore(ctx context.Context, machine, member string, isForced bool) error {
 	var base disklog.Base
 	err := repeat(ctx, diskPause/10, func() (err error) {
@@ -167,7 +167,7 @@ func (s *Space) checkAdopter(ctx context.Context, machine string, base *disklog.
 		"adopt its store again")
 }
 
-// SkipOperation implements that of replicated.Space.
+// SkipOperation implements replicated.Space.SkipOperation.
 func (s *Space) SkipOperation(ctx context.Context, machine string, index uint64) error {
 	return repeat(ctx, diskPause, func() error {
 		l, applied, err := s.viewLog(ctx, machine, "")

@@ -26,7 +26,7 @@ type Host interface {
 	KeepSession() (stop func())
 	// RetryDue returns a channel that closes when a refused request may be repeated. Only copies call it.
 	RetryDue() <-chan struct{}
-	// ContextError returns the error of a context that has ended, with the reason if updates wait. Do calls it.
+	// ContextError returns ctx.Err(), and adds the reason if the daemons have no quorum. Do calls it.
 	ContextError(ctx context.Context) error
 	// Status returns the daemon's last report.
 	Status() Status
@@ -42,7 +42,7 @@ type Feed interface {
 	Position(hint string, enough uint64) (position uint64, isLatest bool)
 	// AwaitLatest waits until the feed has delivered these updates.
 	AwaitLatest(ctx context.Context, hint string) error
-	// Transact is that of the host, unless the feed has stopped.
+	// Transact is Host.Transact, but fails once the feed has stopped.
 	Transact(ctx context.Context, checks []update.Check, writes []update.Write) error
 	// Append is Transact for an entry of the log. The caller of Do calls it, and so does the writer of a snapshot.
 	Append(ctx context.Context, e Entry) error
@@ -56,8 +56,8 @@ type Feed interface {
 type Pending interface {
 	// Wait returns the outcome, as Append does. The goroutine that has called Begin must call it at once.
 	Wait(ctx context.Context) error
-	// Cancel keeps the entry from taking effect later, and reports whether it may have done so. Otherwise Wait returns
-	// unsent. A caller of Do calls it, with the batcher locked.
+	// Cancel keeps the entry from taking effect later, and reports whether it was already sent. If it was not, Wait
+	// returns the error unsent. A caller of Do calls Cancel, with the batcher locked.
 	Cancel(unsent error) (wasSent bool)
 }
 
@@ -71,13 +71,13 @@ type Contents interface {
 	Set(key, value []byte, version uint64, deleted bool)
 	// Show makes visible what Set has stored: the whole new copy, or the changes of one update.
 	Show()
-	// Stop takes the end of the copy. Any goroutine calls it, with the lock of the host.
+	// Stop reports why the copy has ended. Any goroutine may call it, and holds the lock of the host.
 	Stop(error)
 }
 
 // Resumable contents outlast the loss of their right. Others stop.
 type Resumable interface {
-	// Suspend takes the daemon's refusal, or nil when the copy is whole again. It is called as Stop is.
+	// Suspend takes the daemon's refusal, or nil when the copy is whole again. The caller holds the host's lock.
 	Suspend(refusal error)
 }
 

@@ -27,17 +27,17 @@ type Config struct {
 
 	Limits   Limits              // zero: the defaults
 	Logger   func() *slog.Logger // called for each line, because a program can replace the default one
-	Problems *inproc.Problems    // nil: no daemon shows them
-	Reader   advice.Reader       // of the library's own advice
+	Problems *inproc.Problems    // nil: no embedded daemon shows the problems
+	Reader   advice.Reader       // selects the wording of advice in errors
 }
 
 // Limits bound the log of a state machine, in bytes of operations.
 type Limits struct {
-	// MinLog is worth a snapshot. A larger snapshot waits for more: see needsSnapshot.
+	// MinLog is the size at which a snapshot is due. A large state waits for a longer log: see needsSnapshot.
 	MinLog int
-	// MaxLog ends operations when no program can write a snapshot. A large state has a longer log: see logLimit.
+	// MaxLog is the size at which the log refuses operations. A large state has a longer log: see logLimit.
 	MaxLog int
-	// YoungLog begins a postponed snapshot. It is small, because the daemons copy the log into their own snapshots.
+	// YoungLog is the size at which a postponed snapshot begins. It is small, because daemons snapshot the log too.
 	YoungLog int
 	// MaxQueued is how far a copy may be behind, or twice its longest log if that is more.
 	MaxQueued int
@@ -70,7 +70,7 @@ func NewSpace(ctx context.Context, host Host, c Config) *Space {
 	return &Space{host: host, config: c, ctx: ctx, copies: map[copyKey]any{}}
 }
 
-// Shut withdraws all problems, and refuses further work. The host calls it with its lock, and then stops all feeds.
+// Shut withdraws all problems, and refuses further work. The host calls it under its lock, and then stops all feeds.
 func (s *Space) Shut(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -296,7 +296,7 @@ class Data:
         return 0
 
     async def _ask_blocking(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Is _ask for a coroutine that _finish runs."""
+        """Sends a request as _ask does. It blocks, so only _finish may run this coroutine."""
         return _done(self._send(request))
 
     def _ask(self, **request: Any) -> dict[str, Any]:

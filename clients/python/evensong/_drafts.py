@@ -51,7 +51,7 @@ class _Draft:
         self._sums[counter] = self._sums.get(counter, 0) + _number("delta", delta)
 
     def _place(self, map: str, key: str) -> _Place:
-        """Checks a call of the function."""
+        """Checks the arguments, and that the function of the transaction is still running."""
         if self._ended:
             raise RuntimeError("the function of this transaction has returned; use a transaction only inside it")
         return _text("map", map), _text("key", key)
@@ -122,7 +122,7 @@ class _Draft:
         return wants
 
     def _checks(self) -> list[tuple[dict[str, Any], int]]:
-        """Returns the names of all that was read, with the versions."""
+        """Returns the keys and counters that the function has read, with their versions."""
         checks = [({"map": map, "key": key}, version) for (map, key), (_, version) in self._read.items()]
         return checks + [({"counter": counter}, version) for counter, (_, version) in self._counts.items()]
 

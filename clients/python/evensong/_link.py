@@ -76,7 +76,7 @@ def _start(name: str, run: Callable[[], None]) -> None:
 
 
 def _family(origin: threading.Thread) -> list[threading.Thread]:
-    """Returns a reading thread and all threads of its connections, as far as they still run."""
+    """Returns a reading thread and the threads of its connections. It omits those that have ended."""
     threads = [origin, *(ref() for ref in _origins.keyrefs())]
     return [thread for thread in threads if thread and _origins.get(thread, thread) is origin and thread.is_alive()]
 

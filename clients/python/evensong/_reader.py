@@ -57,7 +57,7 @@ class _Reader(_State):
         self.owner = _Owner()
         self._preloaded = _before_fork()  # the space was opened in uWSGI's master
         self._calls: set[object] = set()  # the reads and changes under way
-        self._resting = False  # the thread is to end, and the next call starts another one
+        self._resting = False  # the thread must end, and the next call starts another one
         self._route = route
         self._options = options
         self._thread: Optional[threading.Thread] = None

@@ -21,11 +21,11 @@ from ._errors import DataError
 _Place = tuple[str, str]  # a map and a key, or a counter and an empty key
 _Wants = dict[_Place, bool]  # the places that a caller reads; True: it also writes there
 
-# Seconds:
-_TURN = 1.0  # for which a function that blocks, or a call that keeps failing, delays the next caller
-_REQUEST = 20.0  # for which a request does; each request times out earlier, unless its event loop has stopped
-_OUTAGE = 4.0  # of a failed request, from which the callers in line fail with it
-_NEAR, _FAR = 0.1, 5.0  # between two checks of the holder: by the next caller, and by those further back
+# These times are in seconds.
+_TURN = 1.0  # the longest that a blocked function, or a call that keeps failing, delays the next caller
+_REQUEST = 20.0  # the same limit for a request, which times out earlier unless its event loop has stopped
+_OUTAGE = 4.0  # if a request fails after this time, the callers in line fail with it
+_NEAR, _FAR = 0.1, 5.0  # the intervals at which the next caller, and those further back, check the holder's time
 
 # The turn of the function that runs in this thread or task.
 _enclosing: contextvars.ContextVar[Optional[_Turn]] = contextvars.ContextVar("evensong.turn", default=None)

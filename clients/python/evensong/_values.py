@@ -54,7 +54,7 @@ def _refuse_collision(pairs: list[tuple[str, Any]]) -> None:
 
 
 def _refuse_rounding(source: bytes, stored: dict[str, Any]) -> None:
-    """Raises ValueError if a value carries on a number that Python has rounded when it decoded the answer source."""
+    """Raises ValueError if a value contains a number that Python rounded when it decoded the answer in source."""
     if "value" not in stored or not _may_have_long_number(source):
         return
     before, after = _fractions(source), _fractions(stored["value"])

@@ -86,7 +86,7 @@ type operationID struct {
 	number uint64
 }
 
-// An occurrence is a place of an operation in the list.
+// An occurrence identifies an operation in the list, by its ID and its changes.
 type occurrence struct {
 	operationID
 	changes string // logs that have diverged, or a damaged tail, can have different operations with one ID
@@ -127,7 +127,7 @@ func changesOf(items []wal.Dropped) []droppedChange {
 	return append([]droppedChange{}, slices.Concat(rows...)...) // not nil, because JSON needs a list
 }
 
-// describe returns the identity of an update, and its changes without their place.
+// describe returns the identity of an update, and its changes without their time and position.
 func describe(u replica.Dropped) (o occurrence, changes []droppedChange) {
 	intents := store.Describe(u.Update)
 	if len(intents) == 0 {

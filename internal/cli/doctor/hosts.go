@@ -122,8 +122,8 @@ func judgeService(s *api.Status) []Finding {
 	return nil
 }
 
-// judgeLosses reports the lost updates that a daemon knows only by the name of the daemon that had them. It skips the
-// daemons whose own status has the details.
+// judgeLosses reports the daemons that have lost updates according to the status s. It skips those whose own status has
+// the details.
 func judgeLosses(s *api.Status, daemons []Daemon) []Finding {
 	hasDetails := func(name string) bool {
 		return slices.ContainsFunc(daemons, func(d Daemon) bool {

@@ -55,7 +55,7 @@ func whyNetwork(v *client.View, me string, before *client.View) string {
 		parts = append(parts, "the membership of the daemons changed")
 	}
 	if len(gone) > 0 && v.Rank(me) >= 0 {
-		// The vs set can be smaller than kept: a daemon that has paused reaches the same view by another way.
+		// The vs set can be smaller than kept: a daemon that has paused reaches the same view through other views.
 		switch total := len(before.Members); {
 		case 2*len(kept) < total:
 			former := amount.Of(total, "member")
