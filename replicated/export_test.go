@@ -33,23 +33,10 @@ func Break(ctx context.Context, s *Space, name string) error {
 	return err
 }
 
-// counters are the contents of an object whose values are numbers.
-type counters map[string]int
-
-func (c counters) Set(key, value []byte, _ uint64, _ bool) {
-	c[string(key)] = int(update.CounterValue(value))
-}
-func (counters) Begin()     {}
-func (counters) Show()      {}
-func (counters) Stop(error) {}
-
 // Capacity returns the fields of the space's capacity.
 func Capacity(ctx context.Context, s *Space) (free, limit int, isShared bool, err error) {
-	values := counters{}
-	f := host{s}.Follow(update.Counter, update.CapacityName, "", values)
-	defer f.Stop(errClosed)
-	err = f.Open(ctx)
-	return values[update.CapacityFree], values[update.CapacityLimit], values[update.CapacityExempt] != 0, err
+	c, err := s.machines.Capacity(ctx)
+	return *inside[int](&c, "free"), *inside[int](&c, "limit"), *inside[bool](&c, "isShared"), err
 }
 
 // Tickets counts the entries of locks, elections and splits that the program keeps.

@@ -154,7 +154,7 @@ func (m *maintainer) measure() {
 		return
 	}
 	m.measuredAt = size
-	c, err := m.space.capacity(m.ctx)
+	c, err := m.space.Capacity(m.ctx)
 	if err != nil || c == (capacity{}) {
 		return
 	}

@@ -61,7 +61,7 @@ func (f *machineCopy) usage() usage {
 // measureBeside updates the budget of the writer, which has stored so many bytes of the next snapshot. It returns the
 // free capacity.
 func (f *machineCopy) measureBeside(stored int) (free int, err error) {
-	c, err := f.space.capacity(f.space.ctx)
+	c, err := f.space.Capacity(f.space.ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -78,7 +78,7 @@ func (f *machineCopy) measureBeside(stored int) (free int, err error) {
 // size, so beside them the budget only rises.
 func (f *machineCopy) measure() (isExact bool) {
 	before := f.usage()
-	c, err := f.space.capacity(f.space.ctx)
+	c, err := f.space.Capacity(f.space.ctx)
 	if err != nil || f.reach(f.space.ctx) != nil {
 		return false
 	}
@@ -181,8 +181,8 @@ type capacity struct {
 	isShared bool // only DataLimit bounds them, and not the limit of a space
 }
 
-// capacity asks the program's daemon, which asks no other. The result includes the program's finished writes.
-func (s *Space) capacity(ctx context.Context) (capacity, error) {
+// Capacity asks the program's daemon, which asks no other. The result includes the program's finished writes.
+func (s *Space) Capacity(ctx context.Context) (capacity, error) {
 	p, err := s.read(ctx, update.Counter, update.CapacityName, "")
 	p.mu.Lock()
 	defer p.mu.Unlock()

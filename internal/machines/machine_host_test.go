@@ -12,12 +12,16 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"go.uber.org/goleak"
+
 	"evensong/client"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
 // The tests here need no daemon. Those of package replicated run state machines in a real space, and under faults.
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A memoryHost has the entries of one space, and delivers each change before its transaction returns.
 type memoryHost struct {
@@ -132,7 +136,12 @@ func (f *memoryFeed) Position(string, uint64) (uint64, bool)    { return 0, fals
 func (f *memoryFeed) AwaitLatest(context.Context, string) error { return nil }
 
 func (f *memoryFeed) Transact(ctx context.Context, checks []update.Check, writes []update.Write) error {
-	_, err := f.host.Transact(ctx, checks, writes)
+	f.host.mu.Lock()
+	err := f.err
+	f.host.mu.Unlock()
+	if err == nil {
+		_, err = f.host.Transact(ctx, checks, writes)
+	}
 	return err
 }
 
