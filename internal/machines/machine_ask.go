@@ -198,7 +198,7 @@ func (f *machineCopy) forget(a *answers, name string) {
 		}
 		f.mu.RUnlock()
 	}
-	f.space.host.Transact(f.space.ctx, nil, w) // they end with the sessions
+	_, _ = f.space.host.Transact(f.space.ctx, nil, w) // they end with the sessions
 }
 
 // answers are the contents of the answers' object.

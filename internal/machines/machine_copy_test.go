@@ -187,7 +187,7 @@ func TestSnapshotPieces(t *testing.T) {
 	for i := range 40 {
 		b := bytes.Repeat([]byte{byte(i)}, i*i*700)
 		all.Write(b)
-		s.Write(b)
+		_, _ = s.Write(b)
 	}
 	for _, p := range s.pieces {
 		if len(p) > pieceBytes || len(p) > update.MaxValue {

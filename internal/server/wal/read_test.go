@@ -60,7 +60,8 @@ func TestDamage(t *testing.T) {
 		{"first record of the last file", func(t *testing.T, dir Folder) { cut(t, dir, 3, 200) }, "log-000000000000000a, byte 44: a record is damaged"},
 		{"end of a file before others", func(t *testing.T, dir Folder) { cut(t, dir, 1, 20) }, "log-0000000000000007, byte 0: records before this file are missing"},
 		{"header", func(t *testing.T, dir Folder) { flip(t, dir, 3, 20) }, "log-000000000000000a, byte 0: the header is damaged"},
-		{"missing file", func(t *testing.T, dir Folder) { dir.Remove(names(t, dir)[1]) }, "log-0000000000000004 is missing"},
+		{"missing file", func(t *testing.T, dir Folder) { _ = dir.Remove(names(t, dir)[1]) },
+			"log-0000000000000004 is missing"},
 		{"missing file without a list", func(t *testing.T, dir Folder) {
 			must(t, errors.Join(dir.Remove(segmentsFile), dir.Remove(names(t, dir)[1])))
 		}, "log-0000000000000007, byte 0: records before this file are missing"},
