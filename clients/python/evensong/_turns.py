@@ -74,6 +74,7 @@ class _Turn:
         self._lines, self._new_bell = lines.here(), new_bell
         self._seats: _Wants = {}
         self._bells: list[_Bell] = []  # several, if a function reads concurrently
+        self._has_queued = False  # it has had seats, even if it has lost them
         self._asked = 0.0  # when it took its seats
         self._began = self._until = math.inf  # infinite while it waits
         self._failure: Optional[DataError] = None
@@ -111,9 +112,10 @@ class _Turn:
         await self._wait()
 
     def may_commit(self, wants: _Wants) -> bool:
-        """Reports whether to send a change. A call without seats must not pass the callers that wait."""
+        """Reports whether to send a change. A call must queue before it passes the callers that wait. One that has
+        outlasted its turn may pass them, because slow functions would otherwise end each other's turns for ever."""
         with self._lines.mutex:
-            if self._seats:
+            if self._has_queued:
                 self._vacate([place for place in self._seats if not wants.get(place)])
                 return True
             needed = self._needed(wants)
@@ -171,6 +173,7 @@ class _Turn:
         self._began = self._until = math.inf
         self._seats, self._asked, self._failure = seats, time.monotonic(), None
         for place, writes in seats.items():
+            self._has_queued = True
             line = self._lines.at.setdefault(place, _Line())
             line.turns[self] = None
             if writes:
