@@ -58,7 +58,7 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	var noHelp error // cobra calls the help function before it checks the arguments, and takes no error from it
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
-		noHelp = helpMistake(cmd)
+		noHelp = helpMistake(cmd, args)
 		if noHelp == nil {
 			help(cmd, args)
 		}

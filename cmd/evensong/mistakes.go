@@ -94,16 +94,21 @@ func arguments(low, high int) cobra.PositionalArgs {
 // would take the help and its exit status for the work.
 var errHelpBeside = errors.New("nothing was done: -h or --help is among other arguments; for help, use it alone")
 
-// helpMistake returns an error if a command has the help flag beside other flags or arguments.
-func helpMistake(cmd *cobra.Command) error {
+// helpMistake returns an error if a command has the help flag beside positional arguments, or as the first letter of a
+// value. args are the words of the command line.
+func helpMistake(cmd *cobra.Command, args []string) error {
 	flags := cmd.Flags()
 	asked, _ := flags.GetBool("help")
-	isAlone := flags.NFlag() == 1 && flags.NArg() == 0
+	takesValue := func(letter rune) bool {
+		f := flags.ShorthandLookup(string(letter)[:1])
+		return f != nil && f.NoOptDefVal == ""
+	}
+	isValue := func(arg string) bool { // pflag reads -host as -h -o st
+		return strings.HasPrefix(arg, "-h") && strings.ContainsFunc(arg, takesValue)
+	}
 	switch {
-	case !asked, isAlone, cmd.Name() == "help":
+	case !asked, cmd.Name() == "help", flags.NArg() == 0 && !slices.ContainsFunc(args, isValue):
 		return nil
-	case flags.NArg() == 0:
-		return errHelpBeside
 	case cmd.HasSubCommands():
 		return knownCommand(cmd, flags.Args())
 	}

@@ -291,7 +291,7 @@ func TestSpreadMistyped(t *testing.T) {
 	}
 }
 
-// A script must not take the help for the work. Only a plain request for help succeeds.
+// A script must not take the help for the work. So a request for help succeeds only beside flags.
 func TestHelpBesideArguments(t *testing.T) {
 	want := func(status int, line string) {
 		t.Helper()
@@ -313,10 +313,13 @@ func TestHelpBesideArguments(t *testing.T) {
 		}
 	}
 	visit(newRootCommand())
-	for _, args := range []string{"help lock", "help lock -h", "-h lock", "kv --help put", "kv"} {
+	for _, args := range []string{
+		"help lock", "help lock -h", "-h lock", "kv --help put", "kv",
+		"serve -c x --help", "serve -h -c x", "data export --all -h", "status -vh", "status -hv",
+	} {
 		want(0, "evensong "+args)
 	}
-	for _, args := range []string{"lock job pg_dump -h db1", "kv put m/k -hsx", "data export --all -h", "status -vh"} {
+	for _, args := range []string{"lock job pg_dump -h db1", "kv put m/k -hsx", "kv put k -hello", "kv put -hsx", "status -host"} {
 		want(cli.ExitUsage, "evensong "+args)
 	}
 	for name, flag := range map[string]string{
@@ -324,6 +327,6 @@ func TestHelpBesideArguments(t *testing.T) {
 	} {
 		want(0, name+" -h")
 		want(cli.ExitUsage, name+" -h db1")
-		want(cli.ExitUsage, name+" "+flag+" a --help")
+		want(0, name+" "+flag+" a --help")
 	}
 }

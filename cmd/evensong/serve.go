@@ -115,15 +115,13 @@ func runSpread(args []string, stderr io.Writer) int {
 // parseSpread reads Spread's flags, which are single letters, each with its value in the next argument or after =.
 func parseSpread(args []string, name, path, record *string) (help bool, err error) {
 	values := map[string]*string{"-n": name, "-c": path, "-l": record}
-	if len(args) == 1 && isHelpFlag(args[0]) {
-		return true, nil
-	}
 	for len(args) > 0 {
 		arg, value, given := strings.Cut(args[0], "=")
 		to := values[arg]
 		switch {
 		case isHelpFlag(arg):
-			return false, errHelpBeside
+			help, args = true, args[1:]
+			continue
 		case to == nil:
 			return false, fmt.Errorf("unknown argument %q", args[0])
 		case !given && len(args) == 1:
@@ -138,7 +136,7 @@ func parseSpread(args []string, name, path, record *string) (help bool, err erro
 	if *record != "y" && *record != "n" {
 		return false, fmt.Errorf("-l %q: use y or n", *record)
 	}
-	return false, nil
+	return help, nil
 }
 
 // serve runs the daemon of a configuration until a signal. reread reads that configuration again.

@@ -131,14 +131,12 @@ func parseSpuser(args []string, o *cli.Options) (help bool, err error) {
 }
 
 // scanFlags calls set for each flag of one of Spread's tools. Switches have no value. The other flags have theirs in
-// the next argument. A flag that asks for help must be the only argument.
+// the next argument. A request for help does not excuse an unknown argument.
 func scanFlags(args, switches, others []string, set func(flag, value string) error) (help bool, err error) {
 	for i := 0; i < len(args) && err == nil; i++ {
 		switch flag := args[i]; {
-		case isHelpFlag(flag) && len(args) == 1:
-			return true, nil
 		case isHelpFlag(flag):
-			err = errHelpBeside
+			help = true
 		case slices.Contains(switches, flag):
 			err = set(flag, "")
 		case !slices.Contains(others, flag):
@@ -150,5 +148,5 @@ func scanFlags(args, switches, others []string, set func(flag, value string) err
 			err = set(flag, args[i])
 		}
 	}
-	return false, err
+	return help && err == nil, err
 }
