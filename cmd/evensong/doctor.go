@@ -37,7 +37,8 @@ Transport = tcp, it only connects to the other daemons, with the file's mutual T
 ` + reachHelp + `
 
 Exit status: 0 all daemons reach each other, 1 some do not, or no daemon answers, 2 wrong usage, 3 the configuration
-cannot be used, 5 refused by a daemon. The status is also 1 for each failure of "evensong status --check".`,
+cannot be used, 5 refused by a daemon. The status is also 1 if the replicated data waits, is damaged, has lost updates
+or has an unfinished import.`,
 		Example:           "  evensong doctor\n  evensong doctor -c /etc/spread.conf",
 		Args:              arguments(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -6,15 +6,19 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/testing/testcluster"
@@ -145,5 +149,25 @@ func TestStatusCheck(t *testing.T) {
 		if code, _, errs := evensong("status", "--check", repeats); code != 2 {
 			t.Errorf("%s: status %d: %s", repeats, code, errs)
 		}
+	}
+}
+
+// A membership change makes a daemon unready for a moment. The check neither fails for that, nor prints it.
+func TestStatusCheckLooksAgain(t *testing.T) {
+	var hasAnswered atomic.Bool
+	daemon := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := api.Status{Name: "a"}
+		if r.URL.Path == "/v1/status" && !hasAnswered.Swap(true) {
+			s.NotReady = "the membership is changing"
+		}
+		w.Header().Set("Content-Type", "application/json")
+		if err := json.NewEncoder(w).Encode(s); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer daemon.Close()
+	code, out, errs := evensong("status", "--check", "--admin", daemon.Listener.Addr().String())
+	if code != 0 || out == "" || strings.Contains(out, "changing") {
+		t.Errorf("status %d\n%s%s", code, out, errs)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"evensong/internal/cli/monitor"
 )
 
-// Check is the verdict of "status --check". It returns the failures that doctor finds in the daemons' statuses, without
-// a test of the network. It also judges the other daemons of a report's cluster, as far as they have answered.
+// Check is the verdict of "status --check". It returns the failures and outages in the daemons' statuses, without a
+// test of the network. It also judges the other daemons of a report's cluster, as far as they have answered.
 func Check(reports []*monitor.Report) error {
 	if len(reports) == 1 && len(reports[0].Cluster) > 0 {
 		reports = reports[0].Cluster
@@ -23,7 +23,7 @@ func Check(reports []*monitor.Report) error {
 	}
 	var failures []error
 	for _, f := range JudgeHosts(daemons, time.Now(), Text) {
-		if f.Failure {
+		if f.Failure || f.isOutage {
 			failures = append(failures, fmt.Errorf("%s: %s; %s", f.Daemon, f.Text, f.Next))
 		}
 	}

@@ -29,9 +29,11 @@ type Finding struct {
 	Daemon string `json:"daemon"` // several with commas, or "all"
 	Text   string `json:"text"`
 	Next   string `json:"next"`
-	// Failure is true if a daemon does not serve, or if the replicated data takes no updates, cannot be written, is
-	// damaged, or lacks updates. It fails both doctor and "status --check".
+	// Failure is true if the replicated data takes no updates, cannot be written, is damaged, or lacks updates. It fails
+	// both doctor and "status --check".
 	Failure bool `json:"failure,omitempty"`
+	// isOutage is true if a daemon does not serve. It fails only "status --check".
+	isOutage bool
 }
 
 // JudgeHosts compares the daemons' reports: addresses, files, socket buffers, certificates, versions.
@@ -115,9 +117,9 @@ func judgeService(s *api.Status) []Finding {
 	hasFault := s.Host.Storage != "" || s.Host.Unserved
 	switch {
 	case s.NotReady != "" && (s.Draining == nil || hasFault):
-		return []Finding{{Text: "not ready: " + s.NotReady, Next: "if this lasts, read its log", Failure: true}}
+		return []Finding{{Text: "not ready: " + s.NotReady, Next: "if this lasts, read its log", isOutage: true}}
 	case s.Primary == "no" && s.Draining == nil:
-		return []Finding{{Text: "not in the primary component", Next: s.PrimaryReason, Failure: true}}
+		return []Finding{{Text: "not in the primary component", Next: s.PrimaryReason, isOutage: true}}
 	}
 	return nil
 }

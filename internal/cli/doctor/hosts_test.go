@@ -114,7 +114,8 @@ func TestJudgeData(t *testing.T) {
 		var out strings.Builder
 		err := Write(&out, []Daemon{{Name: "a", status: s}}, Text)
 		silent := !strings.Contains(out.String(), "\na: ")
-		if (err != nil) != c.fails || !strings.Contains(out.String(), c.says) || silent != (c.says == "") {
+		serves := s.NotReady == "" && s.Primary != "no" // otherwise only the check fails
+		if (err != nil) != (c.fails && serves) || !strings.Contains(out.String(), c.says) || silent != (c.says == "") {
 			t.Errorf("want %q, failure %v; got %v and\n%s", c.says, c.fails, err, &out)
 		}
 		own, healthy := &monitor.Report{Daemon: "a", Status: s}, &api.Status{Data: api.DataState{Commits: true}}

@@ -30,7 +30,7 @@ const maxShown = 20
 var (
 	errFailure = errors.New("some daemons cannot reach each other")
 	errLate    = errors.New("a daemon stays out, because it answers late")
-	errData    = errors.New("a daemon or the replicated data needs attention")
+	errData    = errors.New("the replicated data needs attention")
 )
 
 // Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"evensong/internal/cli"
 )
@@ -24,7 +25,9 @@ type Output struct {
 	Screen *Screen
 	// Check gives the verdict on a single status, after all selected daemons have answered. It may be nil.
 	Check func([]*Report) error
-	rates bool // tables have a column for them
+	// Recheck is the pause before a second look, which replaces a status that has failed. Zero means no second look.
+	Recheck time.Duration
+	rates   bool // tables have a column for them
 }
 
 // A status fits usualColumns. Below leastColumns, it would have too many lines to follow, and a terminal cuts them.

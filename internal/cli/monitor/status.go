@@ -43,6 +43,9 @@ func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io
 	o.Screen = nil
 	for {
 		rs, err := watcher.look(ctx)
+		if err == nil && o.Recheck > 0 && o.verdict(rs) != nil && cli.Pause(ctx, o.Recheck) == nil {
+			rs, err = NewWatcher(r).look(ctx) // a new watcher, because a single status has no rates
+		}
 		if err != nil {
 			return err
 		}
@@ -56,15 +59,20 @@ func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io
 			return err
 		}
 		if interval <= 0 {
-			if err := failed(rs); err != nil || o.Check == nil {
-				return err
-			}
-			return o.Check(rs)
+			return o.verdict(rs)
 		}
 		if cli.Pause(ctx, interval) != nil {
 			return nil
 		}
 	}
+}
+
+// verdict returns the error of a single status.
+func (o Output) verdict(rs []*Report) error {
+	if err := failed(rs); err != nil || o.Check == nil {
+		return err
+	}
+	return o.Check(rs)
 }
 
 // cutOff returns the daemons that are missing because of an operator's partition, and the other missing ones.
