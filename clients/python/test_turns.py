@@ -284,6 +284,57 @@ class TestTurns(test_space.Spaces):
             self.assertTrue(waiting.result().held())
             second.__exit__(None, None, None)
 
+    def test_lock_that_another_thread_releases(self) -> None:
+        """A function that has passed its lock on may wait for it."""
+        s = self.space()
+
+        def release(leave: Callable[[], object]) -> None:
+            asyncio.run(until(lambda: len(list(s.entries("lock:l"))) == 2))
+            leave()
+
+        def with_stack() -> None:
+            stack = contextlib.ExitStack()
+            stack.enter_context(s.lock("l"))
+            released = pool.submit(release, stack.close)
+            with s.lock("l"):
+                released.result()
+
+        def by_hand() -> None:
+            block = s.lock("l")
+            block.__enter__()
+            released = pool.submit(release, lambda: block.__exit__(None, None, None))
+            with s.lock("l"):
+                released.result()
+
+        with ThreadPoolExecutor(1) as pool:
+            with_stack()
+            by_hand()
+
+    def test_lock_inside_a_lost_one(self) -> None:
+        s = self.space()
+        with self.assertRaises(DataError) as e, s.lock("l") as outer:
+            s._ask(do="break", map="lock:l", key=next(s.entries("lock:l")).key)
+            asyncio.run(until(lambda: not outer.held()))
+            with s.lock("l") as inner:
+                self.assertGreater(inner.token, outer.token)
+        self.assertEqual(e.exception.outcome, "lost")
+
+    def test_lock_of_a_task_from_the_block(self) -> None:
+        """A new task waits for the lock. From Python 3.12 on, it can start on the stack of the block."""
+
+        async def take(s: AsyncSpace) -> int:
+            async with s.lock("l") as lock:
+                return lock.token
+
+        async def main() -> None:
+            asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory", None))
+            async with AsyncSpace(DAEMONS[0], self.group, timeout=WAIT) as s:
+                async with s.lock("l") as lock:
+                    task = asyncio.ensure_future(take(s))
+                self.assertGreater(await task, lock.token)
+
+        asyncio.run(main())
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -9,8 +9,7 @@ import dataclasses
 import secrets
 import struct
 from collections import OrderedDict, deque
-from types import FrameType
-from typing import Optional
+from typing import Callable, Optional
 
 from ._bells import _Bell
 from ._errors import DataError
@@ -157,7 +156,7 @@ class _Roster(_Copy):
         super().__init__(name)
         self.versions = OrderedDict()
         self.bells: dict[str, _Bell] = {}  # of this program's callers, by the keys of their entries
-        self.blocks: dict[str, Optional[FrameType]] = {}  # the function with the holder's block, by the holder's key
+        self.blocks: dict[str, Callable[[], bool]] = {}  # by the holder's key: whether the caller is in its block
         self.own_prefix = secrets.token_hex(5)  # begins those keys; a collision only costs traffic
         self._range = _native_range(self.own_prefix, "<")
 

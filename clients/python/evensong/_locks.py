@@ -5,6 +5,7 @@ Each caller puts an ephemeral entry with a random key into the map lock:NAME or 
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import inspect
@@ -18,7 +19,7 @@ from types import FrameType
 from typing import Optional
 
 from ._arguments import _text, _until
-from ._bells import _Bell
+from ._bells import _Bell, _TaskBell
 from ._copies import _Roster
 from ._data import Entry
 from ._engine import _Engine
@@ -35,8 +36,7 @@ _INSTANT = 0.01
 # Timers stand still while the machine is suspended, so a holder reads the wall clock after so many seconds.
 _RESUME = 0.8
 
-# The modules whose functions run between a with statement and a claim.
-_WRAPPERS = __name__.rpartition(".")[0] + "._", "contextlib"
+_ENTER = frozenset(("__enter__", "__aenter__"))
 
 
 class Lock:
@@ -80,12 +80,25 @@ def _roster_name(kind: str, name: str) -> str:
     return kind + ":" + name
 
 
-def _caller() -> Optional[FrameType]:
-    """Returns the function of the program that has called the package."""
+def _is_wrapper(frame: FrameType) -> bool:
+    """Reports whether a function runs between a with statement and a claim."""
+    scope = frame.f_globals
+    return scope.get("__package__") == __package__ or scope is vars(contextlib) and frame.f_code.co_name in _ENTER
+
+
+def _block_frame() -> Optional[FrameType]:
+    """Returns the function whose with statement has called the package. None: the function can enter a block by hand,
+    as ExitStack does, and so pass the lock to another thread or task."""
     frame = inspect.currentframe()
-    while frame is not None and str(frame.f_globals.get("__name__")).startswith(_WRAPPERS):
+    while frame is not None and _is_wrapper(frame):
         frame = frame.f_back
-    return frame
+    return frame if frame is not None and _ENTER.isdisjoint(frame.f_code.co_names) else None
+
+
+def _current_task() -> object:
+    with contextlib.suppress(RuntimeError):  # no event loop runs
+        return asyncio.current_task()
+    return None
 
 
 class _Claim:
@@ -100,6 +113,8 @@ class _Claim:
         self._removal: Optional[_Operation] = None
         self._patience = 0.0  # until when the caller waits for the removal
         self._taken = False
+        self._block: Optional[FrameType] = None  # the function with the holder's block
+        self._task = _current_task() if isinstance(bell, _TaskBell) else None
         self.lost = False  # the program has learned of the loss, so the lock never comes back
 
     async def take(self, timeout: Optional[float]) -> Lock:
@@ -126,7 +141,8 @@ class _Claim:
                     raise self._roster.fault
                 if self._holds():
                     self._taken = True
-                    self._roster.blocks[self._key] = _caller()
+                    self._block = _block_frame()
+                    self._roster.blocks[self._key] = self._encloses_caller
                     return Lock(self, engine.epoch + self._roster.versions[self._key])
                 now = time.monotonic()
                 if once and grace is not None and engine.withheld:  # the attempt waits out the leases of earlier data
@@ -189,14 +205,22 @@ class _Claim:
             await self._engine.wait(self._bell, lambda: removal and removal.outcome, self._patience)
         self._engine.rest()
 
-    def _refuse_nesting(self) -> None:
-        """Raises DataError inside the block of the same lock. It compares stacks and not threads, because a pool's
-        thread can take a lock for one request, and then wait for it for another one."""
-        blocks = self._engine.rosters.get(self._roster.name, self._roster).blocks
-        frame = _caller() if blocks else None
-        while frame is not None and frame not in blocks.values():
+    def _encloses_caller(self) -> bool:
+        """Reports whether the caller is inside the block of this claim, and so prevents the release of the lock.
+
+        The thread does not tell, because a pool's thread can take a lock for one request, and then wait for it for
+        another one. Nor does the stack alone, because an eager task starts on the stack of its creator."""
+        if not self._holds() or self._task is not None and self._task is not _current_task():
+            return False
+        frame = inspect.currentframe()
+        while frame is not None and frame is not self._block:
             frame = frame.f_back
-        if frame is not None:
+        return frame is not None
+
+    def _refuse_nesting(self) -> None:
+        """Raises DataError inside the block of the same lock."""
+        blocks = self._engine.rosters.get(self._roster.name, self._roster).blocks
+        if any(encloses_caller() for encloses_caller in list(blocks.values())):
             text = "%s %r: this call is inside a block that has it; it would wait for itself"
             raise DataError("invalid", text % (self._kind, self._name))
 
@@ -231,6 +255,7 @@ class _Claim:
             engine.updates.submit(removal)
             self._removal = removal
         roster.blocks.pop(self._key, None)
+        self._block = self._task = None
         roster.bells.pop(self._key, None)
         if not roster.bells:
             if engine.rosters.get(roster.name) is roster:

@@ -126,7 +126,7 @@ class Space(Data):
         TimeoutError after timeout seconds. With 0, it takes a free lock and does not wait for a holder. That attempt
         gives up after about 2 s if the daemon is silent, and after 5 s without a majority. In new or recovered data,
         the daemons give no lock for the length of one lease. The attempt waits until that time is over. Without a
-        timeout, a call inside the block of the same lock raises DataError, because it would wait for ever.
+        timeout, a call inside the with statement of the same lock raises DataError, because it would wait for ever.
 
         If the program has no connection to a majority of the daemons for a lease, another program can get the lock.
         So call held in long work, and use the token. If the lock is lost before the block ends, the end raises
