@@ -20,6 +20,7 @@ import evensong
 import test_space
 from evensong import AsyncSpace, DataError
 from evensong._bells import _TaskBell
+from evensong._native import _READ
 from evensong._turns import _Lines, _Turn
 from evensong._values import _raw, _refuse_rounding, _stored
 from test_async import cancel, until
@@ -233,6 +234,42 @@ class TestTurns(test_space.Spaces):
             self.assertEqual(s._lines.at, {}, rounds)
         self.assertGreater(rounds, 20)
 
+    def refuse_transactions(self, data: evensong.Data) -> None:
+        """Treats a program as one that may only read."""
+        send, refusal = data._send, {"outcome": "refused", "text": "no right"}
+        patch = unittest.mock.patch.object(data, "_send", lambda r: refusal if r["do"] == "transact" else send(r))
+        patch.start()
+        self.addCleanup(patch.stop)
+
+    def test_missing_keys_of_a_reader(self) -> None:
+        """The function runs again if a key or a counter appears between the opening of its copy and the READ."""
+        s, writer = self.space(), self.space(i=1)
+        self.refuse_transactions(s)
+        writes: list[Callable[[], object]] = [lambda: writer.put("m", "k", 1), lambda: writer.add("c")]
+        push = s._engine._push
+
+        def write_first(kind: int, body: bytes) -> None:
+            if kind == _READ and writes:
+                writes.pop()()
+            push(kind, body)
+
+        with unittest.mock.patch.object(s._engine, "_push", write_first):
+            found = s.transact(lambda tx: [tx.count("c"), tx.get("m", "k"), tx.get("other", "k"), tx.count("d")])
+        self.assertEqual((found, s._engine._copies), ([1, 1, None, 0], {}))
+
+    def test_missing_keys_of_a_session(self) -> None:
+        """A session has no copies. Its error names the remedy, and keeps the function's exception."""
+        data, own = evensong.Data(self.open(), self.group), KeyError()
+        self.refuse_transactions(data)
+
+        def change(tx: evensong.Transaction) -> None:
+            if tx.get("m", "a") is tx.get("m", "b"):
+                raise own
+
+        with self.assertRaisesRegex(DataError, "use Space") as e:
+            data.transact(change)
+        self.assertIs(e.exception.__cause__, own)
+
     def test_repeated_reads(self) -> None:
         def change(tx: evensong.Transaction) -> None:
             self.assertIs(tx.get("m", "k"), tx.get("m", "k"))
@@ -313,7 +350,7 @@ class TestTurns(test_space.Spaces):
     def test_lock_inside_a_lost_one(self) -> None:
         s = self.space()
         with self.assertRaises(DataError) as e, s.lock("l") as outer:
-            s._ask(do="break", map="lock:l", key=next(s.entries("lock:l")).key)
+            self.take_away("lock:l", next(s.entries("lock:l")).key)
             asyncio.run(until(lambda: not outer.held()))
             with s.lock("l") as inner:
                 self.assertGreater(inner.token, outer.token)

@@ -39,7 +39,7 @@ class AsyncTransaction(_Draft):
     _is_async = True
 
     def __init__(self, space: AsyncSpace) -> None:
-        super().__init__(space._carry_out)
+        super().__init__(space._carry_out, lambda places: space._engine.lacks(_TaskBell(), places))
 
     async def get(self, map: str, key: str, default: Any = None) -> Any:
         """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""

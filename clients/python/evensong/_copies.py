@@ -13,7 +13,7 @@ from typing import Callable, Optional
 
 from ._bells import _Bell
 from ._errors import DataError
-from ._native import _MAP, _native_name, _native_range
+from ._native import _COUNTER, _MAP, _native_name, _native_range
 
 # The most bytes that may wait for a loop over watch.
 _BEHIND = 8 << 20
@@ -29,6 +29,7 @@ class _Copy:
     def __init__(self, name: str, prefix: str = "") -> None:
         self.name, self.prefix = name, prefix
         self._object, self._range = _native_name(name), _native_range(prefix, "<")
+        self._kind = _MAP
         self.number = 0  # the engine gives it
         self.marks = False  # the copy needs changes that mark ephemeral entries
         self.versions: dict[str, int] = {}
@@ -43,7 +44,7 @@ class _Copy:
         return self._request(space, epoch, flags)
 
     def _request(self, space: bytes, epoch: int, flags: int) -> bytes:
-        head = struct.pack("<IBB2xQQ", self.number, _MAP, flags, epoch, self.position)
+        head = struct.pack("<IBB2xQQ", self.number, self._kind, flags, epoch, self.position)
         return head + space + self._object + (self._range if flags & _RANGE else b"")
 
     def lose_data(self) -> None:
@@ -87,6 +88,31 @@ class _Copy:
             self.versions.pop(key, None)
         else:
             self.versions[key] = version
+
+
+class _Absence(_Copy):
+    """The copy that shows whether a key stays missing. The empty key stands for a counter."""
+
+    def __init__(self, name: str, key: str, bell: _Bell) -> None:
+        super().__init__(name, key)
+        self._kind, self._bell = _MAP if key else _COUNTER, bell
+        self._beginnings = 0
+        self._has_appeared = False
+
+    def lasts(self) -> bool:
+        """Reports whether the key has been missing without a gap. A copy that begins again has skipped changes."""
+        return self.whole and self._beginnings == 1 and not self._has_appeared and self.fault is None
+
+    def wants(self, key: str) -> bool:
+        return key == self.prefix
+
+    def part(self, flags: int, position: int, entries: list[tuple[str, int, bytes]]) -> None:
+        self._beginnings += flags & 1
+        super().part(flags, position, entries)
+        self._bell.ring()
+
+    def show(self, key: str, version: int, value: Optional[bytes]) -> None:
+        self._has_appeared = True
 
 
 def _cost(key: str, value: Optional[bytes]) -> int:

@@ -12,7 +12,7 @@ from typing import Any, Callable, Optional, TypeVar, Union
 
 from ._arguments import _TTL, _number, _text, _ttl, _wrong
 from ._bells import _finish, _ThreadBell
-from ._drafts import _Draft, _result, _retry, _update
+from ._drafts import _Draft, _Lacks, _result, _retry, _update
 from ._errors import _OUTDATED, Code, DataError, Error, UnknownOutcome
 from ._roamer import Roamer
 from ._session import Session, _Unanswered
@@ -167,7 +167,7 @@ class Transaction(_Draft):
     """Reads and changes of Data.transact. Changes become visible at its end, for all programs at once."""
 
     def __init__(self, data: Data) -> None:
-        super().__init__(data._ask_blocking)
+        super().__init__(data._ask_blocking, data._lacks())
 
     def get(self, map: str, key: str, default: Any = None) -> Any:
         """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
@@ -294,6 +294,10 @@ class Data:
         with _tolerate("not found"):
             return int(self._ask(do="get", counter=counter)["value"])
         return 0
+
+    def _lacks(self) -> Optional[_Lacks]:
+        """Returns the check for missing keys. It needs copies, which a session does not have."""
+        return None
 
     async def _ask_blocking(self, request: dict[str, Any]) -> dict[str, Any]:
         """Sends a request as _ask does. It blocks, so only _finish may run this coroutine."""

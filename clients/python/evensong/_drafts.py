@@ -14,6 +14,8 @@ from ._values import _answered, _raw, _refuse_rounding, _stored, _value
 
 # Sends a request and returns its answer, or raises its refusal.
 _Ask = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
+# Reports whether keys and counters are all missing at one moment.
+_Lacks = Callable[[list[_Place]], Awaitable[bool]]
 # The result of a function, or its exception. A coroutine cannot raise StopIteration, so the loop returns both.
 _Ending = tuple[Any, Optional[Exception]]
 
@@ -23,8 +25,8 @@ class _Draft:
 
     _is_async = False  # the function is a coroutine
 
-    def __init__(self, ask: _Ask) -> None:
-        self._send = ask
+    def __init__(self, ask: _Ask, lacks: Optional[_Lacks] = None) -> None:
+        self._send, self._lacks = ask, lacks
         self._turn: Optional[_Turn] = None
         self._read: dict[_Place, tuple[Any, int]] = {}  # values with their versions; version 0: there is none
         self._counts: dict[str, tuple[int, int]] = {}  # the same for counters
@@ -134,11 +136,16 @@ class _Draft:
         sums = ({"do": "add", "counter": counter, "value": n} for counter, n in self._sums.items())
         return self._transaction([*self._changes.values(), *sums])
 
-    async def _conclude(self, turn: _Turn, raised: bool) -> bool:
+    async def _conclude(self, turn: _Turn, error: Optional[Exception]) -> bool:
         """Reports whether the outcome of the function counts. If it has not raised, this commits its changes."""
         for failure in self._failed.values():
             raise failure
-        if raised or not (self._changes or self._sums):
+        if error is not None:
+            try:
+                return await self._is_current()
+            except DataError as e:
+                raise e from error
+        if not (self._changes or self._sums):
             return await self._is_current()
         return self._may_commit(turn) and await self._ask(self._request(), "conflict") is not None
 
@@ -156,12 +163,23 @@ class _Draft:
             except DataError as e:
                 # The program may only read, or has read too much for one request. Reading again then proves the moment
                 # of the first new read, because versions never return. Only that read may be of a missing key.
-                if e.outcome not in ("refused", "invalid", "too large") or checks[1][1] == 0:
+                if e.outcome not in ("refused", "invalid", "too large"):
                     raise
+                if checks[1][1] == 0:
+                    if not await self._still_lacks(e):
+                        return False
+                    checks = [check for check in checks if check[1]]
         for names, version in checks:
             if (await self._fetch(names))[1] != version:
                 return False
         return True
+
+    async def _still_lacks(self, refusal: DataError) -> bool:
+        """Reads all missing keys and counters at one moment. Single reads cannot, because a key can come and go."""
+        if self._lacks is None:
+            raise DataError(refusal.outcome, "to confirm several missing keys without a write, use Space: %s" % refusal)
+        keys = [place for place, (_, version) in self._read.items() if not version]
+        return await self._lacks(keys + [(name, "") for name, (_, version) in self._counts.items() if not version])
 
 
 class _Replacement(_Draft):
@@ -202,7 +220,7 @@ async def _retry(turn: _Turn, wants: _Wants, new_draft: Callable[[], _Draft], ch
                 ending = None, e
             finally:
                 draft._ended = True
-            if await draft._conclude(turn, raised=ending[1] is not None):
+            if await draft._conclude(turn, ending[1]):
                 return ending
             wants = draft._wants()  # the next run will probably use the same keys
 

@@ -17,18 +17,19 @@ from typing import Any, Optional, Union
 from ._address import _COMMAS, _SCHEME, _Address
 from ._arguments import _TTL, _patience, _text
 from ._bells import _Bell
-from ._copies import _Feed
+from ._copies import _Absence, _Feed
 from ._data import _ANSWER, Entry
 from ._ephemerals import _put_ephemeral
 from ._errors import Code, DataError, Error, UnknownOutcome
 from ._handshake import Auth, Handshake
 from ._link import _UNSENT
-from ._native import _ADD, _native_name
+from ._native import _ADD, _READ, _native_name
 from ._reader import _Reader
 from ._roamer import _Route
 from ._session import _CALL, _Call
 from ._sockets import _context
 from ._terms import _Negotiation
+from ._turns import _Place
 from ._updates import _change, _Operation
 from ._uwsgi import _warn_without_threads
 from ._values import _raw, _stored, _value
@@ -186,11 +187,45 @@ class _Engine(_Reader):
             self.rest()
         if call.answer:
             return call.answer
+        raise self._read_failure()
+
+    def _read_failure(self) -> Union[Error, DataError]:
         if self.closed:
-            raise self.over()
+            return self.over()
         if self.updates.commits:
-            raise DataError("unanswered", "the daemon did not answer in time")
-        raise DataError("no majority", "no daemon could answer: " + self._why)
+            return DataError("unanswered", "the daemon did not answer in time")
+        return DataError("no majority", "no daemon could answer: " + self._why)
+
+    async def lacks(self, bell: _Bell, places: list[_Place]) -> bool:
+        """Reports whether keys and counters are all missing at one moment of this call. It needs no right to write.
+        That moment is the position of a READY (7.4). After a lost connection, the result is False."""
+        copies = [_Absence(name, key, bell) for name, key in places]
+        request, until = next(self._numbers), time.monotonic() + _ANSWER
+        try:
+            with self.mutex:
+                self._calls.add(bell)
+                for each in copies:
+                    self.open(each)
+            await self.wait(bell, lambda: all(each.whole or each.fault for each in copies), until)
+            with self.mutex:
+                for each in copies:
+                    if each.fault is not None:
+                        raise each.fault
+                link, self._barriers[request] = self._link, bell
+                self._push(_READ, struct.pack("<I4x", request))
+            await self.wait(bell, lambda: request not in self._barriers or self._link is not link, until)
+            with self.mutex:
+                is_ready = request not in self._barriers
+                if self.closed or not is_ready and self._link is link:
+                    raise self._read_failure()
+                return is_ready and all(each.lasts() for each in copies)
+        finally:
+            with self.mutex:
+                self._barriers.pop(request, None)
+                self._calls.discard(bell)
+                for each in copies:
+                    self.drop(each)
+            self.rest()
 
     @contextlib.contextmanager
     def feed(self, bell: _Bell, map: str, prefix: str, synced: bool) -> Iterator[_Feed]:

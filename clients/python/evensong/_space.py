@@ -11,6 +11,7 @@ from typing import Any, Optional, Union
 from ._arguments import _TTL
 from ._bells import _finish, _ThreadBell
 from ._data import Data, Entry
+from ._drafts import _Lacks
 from ._engine import _Engine
 from ._handshake import NULL, Auth
 from ._locks import Leader, Lock, _Claim, _leader, _roster_name
@@ -157,6 +158,9 @@ class Space(Data):
         finally:
             claim.leave()
             _finish(claim.left())
+
+    def _lacks(self) -> _Lacks:
+        return lambda places: self._engine.lacks(_ThreadBell(), places)
 
     def _answer(self, request: dict[str, Any], until: float) -> dict[str, Any]:
         return _finish(self._engine.answer(_ThreadBell(), request, until))

@@ -44,6 +44,7 @@ from ._native import (
     _OPEN,
     _PING,
     _PONG,
+    _READY,
     _REJECT,
     _TERMS,
     _UPDATE,
@@ -80,6 +81,7 @@ class _State(abc.ABC):
         self._knows_blockers = False
         self._numbers = itertools.count(1)
         self._reads: dict[str, tuple[_Call, bytes, _Bell]] = {}
+        self._barriers: dict[int, _Bell] = {}  # the callers whose READ has no READY yet, by request (7.4)
 
         self.updates = _Updates(self._name, self._push, self._needed_lease)
         self._copies: dict[int, _Copy] = {}
@@ -103,6 +105,7 @@ class _State(abc.ABC):
             _ANSWERED: self._on_answer,
             _COPY: self._on_copy,
             _CHANGED: self._on_changed,
+            _READY: self._on_ready,
             _KEPT: self._on_kept,
             _GRANT: self._on_grant,
         }
@@ -312,6 +315,11 @@ class _State(abc.ABC):
             key, value = _key(f.take(size)), f.take(length)
             if copy is not None:
                 copy.change(key, position, None if flags & 1 else value, bool(flags & 2))
+
+    def _on_ready(self, f: _Fields) -> None:
+        bell = self._barriers.pop(f.numbers("I")[0], None)
+        if bell is not None:
+            bell.ring()
 
     def _on_kept(self, f: _Fields) -> None:
         question, duration, _ = f.numbers("IIQ")
