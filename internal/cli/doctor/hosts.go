@@ -29,8 +29,8 @@ type Finding struct {
 	Daemon string `json:"daemon"` // several with commas, or "all"
 	Text   string `json:"text"`
 	Next   string `json:"next"`
-	// Failure is true if the replicated data takes no updates, cannot be written, is damaged, or lacks updates. It fails
-	// both doctor and "status --check".
+	// Failure is true if the replicated data takes no updates, cannot be written, is damaged, or lacks updates.
+	// It fails both doctor and "status --check".
 	Failure bool `json:"failure,omitempty"`
 	// isOutage is true if a daemon does not serve. It fails only "status --check".
 	isOutage bool
