@@ -59,7 +59,8 @@ func (d *Daemon) Export(ctx context.Context, w io.Writer, o ExportOptions) error
 // or a state machine that differs from the backup is an error, and the import changes nothing.
 type ImportOptions struct {
 	// Exact gives each space of the backup its saved content at one moment, and deletes the rest of that space.
-	// Ephemeral entries and held locks stay. The data needs room for the old space beside the new one.
+	// Ephemeral entries and held locks stay. The data needs room for the old space beside the new one. In a space
+	// with a disk machine, the other state machines are restored one by one after that moment.
 	Exact bool
 	// Replace overwrites the entries and state machines that differ.
 	Replace bool
@@ -79,8 +80,10 @@ type ImportOptions struct {
 
 // Import restores a backup of [Daemon.Export] or "evensong data export". Call it at one member. It waits for a majority
 // as long as ctx lasts, and in a new cluster for all voters. With Exact, the members may use the data during the
-// import. Afterwards they must open their state machines again. Import changes no store of a disk machine, whose log
-// continues only when all members have opened it again.
+// import. Afterwards they must open their state machines again.
+//
+// Import keeps the log of an existing disk machine, which continues to serve. To replace that log, delete the machine
+// first. Import changes no store, and an imported log continues only when all members have opened their stores.
 //
 // Import reads all of r first, and changes nothing if the backup is damaged. Above 8 MiB, it needs a temporary file of
 // about that size. If an import is interrupted, repeat it. [Config.AccessRules] must permit the reads and changes.

@@ -282,6 +282,7 @@ func TestBackupsWarnOfDiskMachine(t *testing.T) {
 		if strings.Contains(file.String(), "!store/") {
 			s.t.Error("EXPORT: it has the entry of a store")
 		}
+		check(space.DeleteMachine(ctx, "private"))
 		wantWarning(d.Import(ctx, &file, ImportOptions{Exact: true}))
 		time.Sleep(2 * time.Second)
 		status := must(d.Status(ctx))

@@ -145,6 +145,7 @@ func TestDiskAfterImport(t *testing.T) {
 				s.stop(b, c)
 				export := s.export()
 				s.write(a, 1)
+				s.must(s.operator.DeleteMachine(s.Context(), "tape"))
 				s.must(s.daemon.Import(s.Context(), bytes.NewReader(export), o))
 				<-a.Done()
 				s.wantError(a.Err(), "open it again")
@@ -164,6 +165,24 @@ func TestDiskAfterImport(t *testing.T) {
 				if n := b.tape.state().restores + c.tape.state().restores; n != 0 {
 					s.Errorf("current stores have needed %d transfers", n)
 				}
+			})
+		})
+	}
+}
+
+// An import keeps the log of a machine that exists, and its copies continue to serve.
+func TestDiskOutlastsImport(t *testing.T) {
+	modes := map[string]daemon.ImportOptions{"exact": {Exact: true}, "replace": {Replace: true}, "plain": {}}
+	for name, o := range modes {
+		t.Run(name, func(t *testing.T) {
+			inStudio(t, daemon.Config{}, func(s *studio) {
+				a, b, c := s.openAll()
+				s.write(a, 40)
+				export := s.export()
+				s.write(a, 41)
+				s.must(s.daemon.Import(s.Context(), bytes.NewReader(export), o))
+				s.write(b, 40)
+				s.wantEqual(121, a, b, c)
 			})
 		})
 	}

@@ -246,8 +246,9 @@ With --exact, the content of the file atomically replaces each space. Ephemeral 
 locks stay. State machines stay unless the file is from "export --all". This needs data format version 3, and capacity
 for both the old space and the new one. An interrupted import leaves the space as it was; repeat it.
 
-An import changes no store of a disk machine. If it writes the log of one, the copies stop, and all members must open
-their stores again. A store that is newer than the file is refused.
+An import keeps the log of an existing disk machine; to replace it, delete the machine first. With --exact, the other
+state machines of that space are restored after the atomic step. An import changes no store. If it writes a missing log,
+all members must open their stores, and a store that is newer than the file is refused.
 
 The keys of etcd's clients keep their revisions with --exact, or if their map is empty. Otherwise the import makes
 ordinary puts. The store's revision jumps above the file's and the clock, so watchers must list the keys again.

@@ -12,6 +12,7 @@
 //	compare.go compares the file with a space   write.go      writes maps and counters
 //	space.go   keeps the entries of a file      table.go      sorts these entries
 //	packed.go  recognizes compressed files      spool.go      keeps the sorted entries in a temporary file
+//	diskmachines.go keeps their logs            exact_logs.go restores the machines beside such a log
 package backup
 
 import (

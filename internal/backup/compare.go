@@ -68,10 +68,7 @@ func (r *restore) compare(ctx context.Context, t Target, keeps bool) error {
 	if err != nil {
 		return unchanged(err)
 	}
-	r.found = map[string]*machine{}
-	for _, m := range c.stored.assemble() {
-		r.found[m.name] = m
-	}
+	r.found = c.stored.byName()
 	return nil
 }
 

@@ -4,9 +4,12 @@ package backup
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"evensong/internal/proto/disklog"
 	"evensong/internal/shared/amount"
+	"evensong/internal/shared/termsafe"
 )
 
 // The daemons have only the recent operations of a disk machine, so no backup has its state.
@@ -25,19 +28,41 @@ func (x *Exported) Warning() string {
 	return "this export lacks the state of " + diskMachinesText(x.DiskMachines) + "; " + disklog.BackupAdvice
 }
 
-// warnOfDiskMachines says what an import does to the disk machines of the file.
+// warnOfDiskMachines says what an import does to the disk machines whose logs it writes. Call it after keepDiskLogs.
 func (b *backup) warnOfDiskMachines(o *ImportOptions) {
 	var names []string
 	for _, s := range b.spaces {
 		for _, m := range s.machines {
-			if disklog.IsBase(m.base) {
+			if m.isOnDisk {
 				names = append(names, diskMachineName(s.name, m.name))
 			}
 		}
 	}
 	if names != nil {
-		o.warn("the backup lacks the state of %s, and an import changes no store. If it writes such a log, the copies "+
-			"stop, and all members must open their stores again. A store that is newer than the backup is refused. "+
+		o.warn("the backup lacks the state of %s, and an import changes no store. An imported log continues when "+
+			"all members have opened their stores. A store that is newer than the backup is refused. "+
 			"Only a program's own copy of its store has the state. %s", diskMachinesText(names), disklog.RollbackAdvice)
 	}
+}
+
+// keepDiskLogs leaves out the machines of the file whose names have the complete log of a disk machine in the space.
+// An old log cannot roll the stores back, so writing it would only make them useless.
+func (s *space) keepDiskLogs(found map[string]*machine) {
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		if found[name].isOnDisk {
+			s.keptLogs = append(s.keptLogs, termsafe.Name(name))
+		}
+	}
+	s.machines = slices.DeleteFunc(s.machines, func(m *machine) bool {
+		return found[m.name] != nil && found[m.name].isOnDisk
+	})
+}
+
+// keptLogsSummary returns the end of a summary.
+func (s *space) keptLogsSummary() string {
+	if len(s.keptLogs) == 0 {
+		return ""
+	}
+	return "; kept the log of " + diskMachinesText(s.keptLogs) +
+		", because an import cannot roll stores back; to replace such a log, delete its machine first"
 }

@@ -34,17 +34,17 @@ type exact struct {
 	isLast bool // the import replaces this space last, even if it shrinks
 
 	boundedSize int64 // of the space without its state machines
+	old         oldLogs
 }
 
 // importExact replaces the spaces of the file, one after the other. It checks the room for all of them first.
 func (b *backup) importExact(ctx context.Context, t Target, users *usersPlan, o ImportOptions, out io.Writer) error {
 	var all []*exact
 	for _, s := range b.spaces {
-		x, err := s.exact(ctx, t, o)
+		x, err := s.exact(ctx, t, o, b.all)
 		if err != nil {
 			return unchanged(err)
 		}
-		x.begin.Machines = b.all
 		x.isLast = users.closesStore && s.name == update.StoreSpace
 		all = append(all, x)
 	}
@@ -52,8 +52,12 @@ func (b *backup) importExact(ctx context.Context, t Target, users *usersPlan, o 
 	if err != nil {
 		return unchanged(err)
 	}
+	b.warnOfDiskMachines(&o)
 	for i, x := range all {
 		revision, err := x.run(ctx, t, users)
+		if err == nil && x.keptLogs != nil {
+			err = x.replaceMachines(ctx, t)
+		}
 		if err != nil {
 			if i > 0 {
 				err = advice.Errorf("%w\n%d of %s are restored", err, i, amount.Of(len(all), "space"))
@@ -80,8 +84,9 @@ func unchanged(err error) error {
 	return fail(kind, "nothing was changed: %w", err)
 }
 
-// exact checks the content of the space for an exact import, and finds its size.
-func (s *space) exact(ctx context.Context, t Target, o ImportOptions) (*exact, error) {
+// exact checks the content of the space for an exact import, and finds its size. machines says that the file
+// has all state machines.
+func (s *space) exact(ctx context.Context, t Target, o ImportOptions, machines bool) (*exact, error) {
 	earlier := &restore{space: s}
 	mayBeResumed := s.hasKeys() && !o.Revisions.lifts()
 	if mayBeResumed {
@@ -99,8 +104,16 @@ func (s *space) exact(ctx context.Context, t Target, o ImportOptions) (*exact, e
 			"rename it in the file, and add %s", s.storeMap, update.StoreMap, advice.Edited)
 	}
 	x := &exact{space: s, begin: store.ExactStep{Do: store.ExactBegin, ID: rand.Uint64() | 1, Revision: revision}}
+	x.begin.Machines = machines
+	if machines {
+		x.old, err = s.findLogs(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		s.keepDiskLogs(x.old.machines)
+	}
 	x.begin.Size, x.boundedSize = store.ExactSizes(s.name, func(yield func(store.ExactEntry) bool) {
-		err = s.eachExact(ctx, "measuring", func(e store.ExactEntry) error {
+		err = s.eachExact(ctx, "measuring", s.machines, func(e store.ExactEntry) error {
 			yield(e) // ExactSizes takes all entries
 			return nil
 		})
@@ -108,8 +121,11 @@ func (s *space) exact(ctx context.Context, t Target, o ImportOptions) (*exact, e
 	return x, err
 }
 
-// eachExact calls visit for all entries, in the order of an exact import. A value is valid during that call.
-func (s *space) eachExact(ctx context.Context, stage string, visit func(store.ExactEntry) error) (err error) {
+// eachExact calls visit for all entries, with those of the given machines, in the order of an exact import. A value is
+// valid during that call.
+func (s *space) eachExact(ctx context.Context, stage string, machines []*machine,
+	visit func(store.ExactEntry) error,
+) (err error) {
 	byID := func(a, b store.LeaseInfo) int { return cmp.Compare(uint64(a.ID), uint64(b.ID)) }
 	for _, l := range slices.SortedFunc(slices.Values(s.leases), byID) {
 		err = visit(exactEntry(new(datajson.LeaseLine(l)), false))
@@ -118,7 +134,7 @@ func (s *space) eachExact(ctx context.Context, stage string, visit func(store.Ex
 		}
 	}
 	var logs []store.ExactEntry
-	for _, m := range s.machines {
+	for _, m := range machines {
 		logs = m.appendExact(logs)
 	}
 	slices.SortStableFunc(logs, compareLogs)
@@ -233,7 +249,7 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 		sizes[e.Space] = int64(e.Size)
 	}
 	// Spaces that shrink go first, and make room for the others.
-	growthOf := func(x *exact) int64 { return x.begin.Size - sizes[x.name] }
+	growthOf := func(x *exact) int64 { return x.begin.Size + x.old.keptSize() - sizes[x.name] }
 	rankOf := func(x *exact) int64 {
 		if x.isLast {
 			return 1
@@ -245,11 +261,13 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 	for _, x := range all {
 		check := x.begin
 		check.Do = store.ExactCheck
-		check.Growth = growth
+		// A kept log counts against the limit of its space, but needs no room beside itself.
+		check.Size += x.old.keptSize()
+		check.Growth = growth - x.old.keptSize()
 		requests = append(requests, x.request(&check))
 		if check.Machines && x.boundedSize > update.SpaceBytes { // with rules 5, only the commit would find that
 			check.Machines = false
-			check.Size = x.boundedSize
+			check.Size, check.Growth = x.boundedSize, growth
 			requests = append(requests, x.request(&check))
 		}
 		growth += growthOf(x)
@@ -272,6 +290,9 @@ func (x *exact) run(ctx context.Context, t Target, users *usersPlan) (revision i
 		commit.Batches, err = x.sendBatches(ctx, send)
 		return err
 	}, needDone)
+	if err == nil && x.begin.Machines && x.keptLogs == nil {
+		err = x.checkNoDiskLog(ctx, t)
+	}
 	if err == nil { // no client sees the batches, so the old users can stay until here
 		err = users.begin(ctx, t, x.name)
 	}
@@ -305,7 +326,13 @@ func (x *exact) cancel(ctx context.Context, t Target) {
 
 // sendBatches sends the steps before the commit, and returns the number of batches.
 func (x *exact) sendBatches(ctx context.Context, send func(datajson.Request) error) (batches int, err error) {
-	err = send(x.request(&x.begin))
+	begin, machines := x.begin, x.machines
+	if x.keptLogs != nil { // see replaceMachines
+		begin.Machines = false
+		begin.Size = x.boundedSize
+		machines = nil
+	}
+	err = send(x.request(&begin))
 	if err != nil {
 		return 0, err
 	}
@@ -319,7 +346,7 @@ func (x *exact) sendBatches(ctx context.Context, send func(datajson.Request) err
 		previous = ""
 		return send(q)
 	}
-	err = x.eachExact(ctx, "sending", func(e store.ExactEntry) (err error) {
+	err = x.eachExact(ctx, "sending", machines, func(e store.ExactEntry) (err error) {
 		isFull := len(step.Entries)+len(e.Key)+len(e.Value) > batchBytes
 		if len(step.Entries) > 0 && (isFull || isEnded) {
 			err = flush()
@@ -342,7 +369,7 @@ func (x *exact) summary(ctx context.Context, t Target, revision int64) string {
 		text += fmt.Sprintf("; the store has revision %d", revision)
 	}
 	if x.begin.Machines {
-		return text
+		return text + x.keptLogsSummary()
 	}
 	machines, _ := listMachines(ctx, t, x.name) // the import is done, whatever happens here
 	if len(machines) > 0 {

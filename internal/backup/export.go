@@ -125,20 +125,29 @@ func listMachines(ctx context.Context, s Session, space string) ([]string, error
 
 // listAllMachines is listMachines, and also describes the disk machines among them.
 func listAllMachines(ctx context.Context, s Session, space string) (names, onDisk []string, err error) {
-	r := datajson.Request{Do: datajson.DoList, Space: space, Limit: datajson.MaxPage, Stale: true}
+	logs, err := listLogs(ctx, s, datajson.Request{Space: space, Stale: true})
+	for i := range logs {
+		names = append(names, termsafe.Name(logs[i].Map))
+		if logs[i].Disk != nil {
+			onDisk = append(onDisk, diskMachineName(space, logs[i].Map))
+		}
+	}
+	return names, onDisk, err
+}
+
+// listLogs returns the logs of the state machines in the space of r.
+func listLogs(ctx context.Context, s Session, r datajson.Request) (logs []datajson.Entry, err error) {
+	r.Do, r.Limit = datajson.DoList, datajson.MaxPage
 	for {
 		a, err := s.Ask(ctx, r)
 		for _, e := range a.Entries {
 			r.After = e.Map + e.Counter
 			if e.Machine && !strings.HasSuffix(e.Map, update.SnapshotSuffix) && !strings.HasSuffix(e.Map, update.AnswersSuffix) {
-				names = append(names, termsafe.Name(e.Map))
-			}
-			if e.Disk != nil {
-				onDisk = append(onDisk, diskMachineName(space, e.Map))
+				logs = append(logs, e)
 			}
 		}
 		if err != nil || !a.More || len(a.Entries) == 0 {
-			return names, onDisk, err
+			return logs, err
 		}
 	}
 }

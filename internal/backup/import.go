@@ -135,7 +135,6 @@ func (b *backup) restore(ctx context.Context, t Target, o ImportOptions, out io.
 	if err != nil {
 		return err
 	}
-	b.warnOfDiskMachines(&o)
 	var incomplete error
 	if o.Exact {
 		err = b.importExact(ctx, t, users, o, out)
@@ -157,6 +156,7 @@ func (b *backup) plan(ctx context.Context, t Target, o ImportOptions) (all []*re
 	for _, s := range b.spaces {
 		r := &restore{space: s, older: older}
 		err := r.compare(ctx, t, o.Keep)
+		r.keepDiskLogs(r.found)
 		switch {
 		case err != nil || o.Replace:
 		case o.Keep:
@@ -186,6 +186,7 @@ func (b *backup) merge(ctx context.Context, t Target, users *usersPlan, o Import
 	if err != nil {
 		return nil, err
 	}
+	b.warnOfDiskMachines(&o)
 	for _, r := range all {
 		machines := 0
 		err = users.begin(ctx, t, r.name)
@@ -289,7 +290,7 @@ func (r *restore) summary(machines int) string {
 	if r.kept.count > 0 {
 		text += fmt.Sprintf("; kept %d with %s: %s", r.kept.count, r.difference(), &r.kept)
 	}
-	return text + r.storeSummary()
+	return text + r.storeSummary() + r.keptLogsSummary()
 }
 
 // incomplete returns an error if the space differs from the backup after the import.

@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
 )
@@ -40,9 +41,14 @@ type machine struct {
 	pieces     [][]byte // of the state, and then of its side table
 	operations [][]byte
 	damage     error // its entries make no state machine
+	isOnDisk   bool  // it is the complete log of a disk machine
+	hasOrigin  bool  // a disk machine has begun this log
 }
 
-var errPartial = errors.New("an import has not finished it")
+var (
+	errPartial   = errors.New("an import has not finished it")
+	errMeanwhile = errors.New("another program has opened or deleted it meanwhile")
+)
 
 // assemble returns the state machines, by name.
 func (s storedMachines) assemble() (all []*machine) {
@@ -52,10 +58,20 @@ func (s storedMachines) assemble() (all []*machine) {
 			continue // it has the pieces of a snapshot
 		}
 		m := &machine{name: name, version: log[update.VersionKey], damage: errPartial}
+		m.isOnDisk = disklog.IsBase(log[update.BaseKey])
+		m.hasOrigin = log[disklog.OriginKey] != nil
 		if string(log[update.BaseKey]) != update.Importing {
 			m.damage = errors.Join(m.readSnapshot(log[update.BaseKey], s[name+update.SnapshotSuffix]), m.readOperations(log))
 		}
 		all = append(all, m)
+	}
+	return all
+}
+
+func (s storedMachines) byName() map[string]*machine {
+	all := map[string]*machine{}
+	for _, m := range s.assemble() {
+		all[m.name] = m
 	}
 	return all
 }
@@ -161,7 +177,10 @@ func (r *restore) writeMachines(ctx context.Context, t Target) (written int, err
 		if old != nil && old.equal(m) {
 			continue
 		}
-		err := m.write(ctx, t, r.name, old != nil)
+		err := m.write(ctx, t, r.name, old)
+		if errors.Is(err, errMeanwhile) {
+			err = advice.Errorf("%w; stop that program, and add %s", err, advice.Replace)
+		}
 		if err != nil {
 			return written, advice.Errorf("state machine %q: %w", m.name, err)
 		}
@@ -170,34 +189,48 @@ func (r *restore) writeMachines(ctx context.Context, t Target) (written int, err
 	return written, nil
 }
 
-// write writes a state machine. Until the last transaction, programs cannot open it, and a further import begins again.
-func (m *machine) write(ctx context.Context, t Target, space string, replace bool) error {
+// removal returns the requests that delete a machine of the space. They fail if a disk machine has begun under its name
+// since the comparison.
+func (m *machine) removal(space string) (requests []datajson.Request) {
+	mark := put(m.name, update.BaseKey, []byte(update.Importing))
+	remove := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true}
+	for _, step := range []datajson.Step{mark, remove} { // copies stop at the mark, and report an import
+		q := datajson.Request{Do: datajson.DoTransact, Space: space, Then: []datajson.Step{step}}
+		if !m.hasOrigin { // an interrupted import of 0.7.0 can leave its mark in a log that has begun
+			q.If = []datajson.Condition{{Map: m.name, Machine: true, Key: disklog.OriginKey, Version: new(uint64)}}
+		}
+		requests = append(requests, q)
+	}
+	return requests
+}
+
+// needUndisturbed is needDone for a transaction of a state machine.
+func needUndisturbed(_ *datajson.Request, a *datajson.Answer) error {
+	if a.Outcome == datajson.Conflict {
+		return errMeanwhile
+	}
+	return dataclient.Outcome(a)
+}
+
+// write writes a state machine in place of old, which may be nil. Until the last transaction, programs cannot open it,
+// and a further import begins again.
+func (m *machine) write(ctx context.Context, t Target, space string, old *machine) error {
 	var born uint64 // each transaction depends on it
 	transact := func(steps ...datajson.Step) datajson.Request {
 		same := datajson.Condition{Map: m.name, Machine: true, Key: update.BornKey, Version: new(born)}
 		return datajson.Request{Do: datajson.DoTransact, Space: space, If: []datajson.Condition{same}, Then: steps}
 	}
-	done := func(_ *datajson.Request, a *datajson.Answer) error {
-		if a.Outcome == datajson.Conflict {
-			return advice.Errorf("another program has opened or deleted it meanwhile; stop that program, and add %s",
-				advice.Replace)
-		}
-		return dataclient.Outcome(a)
-	}
 
 	// The requests travel together, so that a program has little time to begin a fresh state between them.
 	var first []datajson.Request
 	mark := put(m.name, update.BaseKey, []byte(update.Importing))
-	if replace {
-		remove := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true}
-		for _, step := range []datajson.Step{mark, remove} { // copies stop at the mark, and report an import
-			first = append(first, datajson.Request{Do: datajson.DoTransact, Space: space, Then: []datajson.Step{step}})
-		}
+	if old != nil {
+		first = old.removal(space)
 	}
 	first = append(first, transact(put(m.name, update.BornKey, nil), mark))
 	err := t.AskAll(ctx, slices.Values(first), func(q *datajson.Request, a *datajson.Answer) error {
 		born = max(born, a.Version)
-		return done(q, a)
+		return needUndisturbed(q, a)
 	})
 	if err != nil {
 		return err
@@ -215,7 +248,7 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 				return
 			}
 		}
-	}, done)
+	}, needUndisturbed)
 	if err != nil {
 		return err
 	}
@@ -228,7 +261,7 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 	if m.version != nil {
 		last.Then = append(last.Then, put(m.name, update.VersionKey, m.version))
 	}
-	return t.AskAll(ctx, slices.Values([]datajson.Request{last}), done)
+	return t.AskAll(ctx, slices.Values([]datajson.Request{last}), needUndisturbed)
 }
 
 // put returns the step that writes an entry of a state machine. Without a key, it appends an operation.

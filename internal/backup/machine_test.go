@@ -63,7 +63,7 @@ func TestImportKeepsSideTable(t *testing.T) {
 	d := startDaemon(t, dir)
 	s := open(t, d)
 	m := withSideTable(t, "state", "ta", "ble")
-	must(0, m.write(t.Context(), s, "main", false))(t)
+	must(0, m.write(t.Context(), s, "main", nil))(t)
 	live := exportAll(t, s)
 	s.Close()
 	d.Close()
@@ -87,7 +87,7 @@ func TestImportChecksSideTable(t *testing.T) {
 	for _, pieces := range [][]string{{"state"}, {"state", "ta"}, {"state", "ta", "lly"}} {
 		from := newUsersCluster(t)
 		to := newUsersCluster(t)
-		must(0, withSideTable(t, pieces...).write(t.Context(), from, "main", false))(t)
+		must(0, withSideTable(t, pieces...).write(t.Context(), from, "main", nil))(t)
 		err := Import(t.Context(), to, strings.NewReader(exportAll(t, from)), ImportOptions{}, io.Discard)
 		if err == nil || !strings.Contains(err.Error(), "side table") || to.changes > 0 {
 			t.Errorf("%q: %v, after %d changes", pieces, err, to.changes)
@@ -131,7 +131,7 @@ func TestExportSplitsBatches(t *testing.T) {
 		c := newUsersCluster(t)
 		m := withSideTable(t, "state", "ta", "ble")
 		m.operations = [][]byte{batch.Append(nil)}
-		must(0, m.write(t.Context(), c, "main", false))(t)
+		must(0, m.write(t.Context(), c, "main", nil))(t)
 		var file strings.Builder
 		must(ExportAll(t.Context(), c, ExportOptions{}, &file))(t)
 		if !strings.Contains(file.String(), `.011","`) {

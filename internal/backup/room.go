@@ -126,12 +126,12 @@ func (r *restore) sizeOf(l *datajson.Line) int64 {
 }
 
 // sizeOfMachine returns zero for nil.
-func (r *restore) sizeOfMachine(m *machine) (bytes int64) {
+func (s *space) sizeOfMachine(m *machine) (bytes int64) {
 	if m == nil {
 		return 0
 	}
 	for _, e := range m.appendExact(nil) {
-		bytes += e.Size(r.name)
+		bytes += e.Size(s.name)
 	}
 	return bytes
 }

@@ -32,6 +32,7 @@ type space struct {
 	logs     map[string]bool // objects of state machines
 	stored   storedMachines
 	machines []*machine // made of stored, when the file has ended
+	keptLogs []string   // of disk machines, as users see them: see keepDiskLogs
 	storeFile
 	users *usersFile // nil: the file has none
 
