@@ -38,6 +38,8 @@ type Status struct {
 	// disk, lost updates, diverged replicas, late members, timers that are too short, and VotersDiffer. The texts are
 	// for people, and can change.
 	//
+	// The list names each other member without a vote that is so far away that it sets the latency of all writes.
+	//
 	// On TCP, the list has each member that this one cannot connect to because of a certificate, because only one of
 	// them has PeerTLS, or because the other one uses UDP.
 	//
@@ -119,7 +121,8 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	for _, name := range all.Late {
 		s.Late = append(s.Late, long(name))
 	}
-	findings := slices.Concat(all.StreamFindings(), all.TimerFindings(), all.LateFindings(), all.DataFindings(d.reader))
+	findings := slices.Concat(all.StreamFindings(), all.TimerFindings(), all.LateFindings(), all.FarFindings(),
+		all.DataFindings(d.reader))
 	for _, f := range findings {
 		s.Problems = append(s.Problems, withLongNames(f.Text+"; "+f.Next))
 	}

@@ -3,8 +3,10 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"evensong/internal/admin/history"
 	"evensong/internal/proto/advice"
@@ -22,6 +24,25 @@ func (s *Status) LongestRoundTrip() (longest Duration) {
 func (s *Status) LateFindings() (out []Finding) {
 	for _, name := range s.Late {
 		out = append(out, Finding{Text: name + " " + history.LateText, Next: history.LateAdvice(name)})
+	}
+	return out
+}
+
+// FarFinding describes one of FarNonVoters. The text follows the daemon's name.
+func (s *Status) FarFinding(name string) Finding {
+	trip := time.Duration(s.RoundTrips[name]).Round(time.Millisecond)
+	return Finding{
+		Text: fmt.Sprintf("has no vote, but each write waits for it, and a round trip to it takes %v", trip),
+		Next: "a member that only reads should be a client: stop that daemon, and connect its programs to a voter",
+	}
+}
+
+// FarFindings reports each daemon without a vote that sets the latency of all writes.
+func (s *Status) FarFindings() (out []Finding) {
+	for _, name := range s.FarNonVoters {
+		f := s.FarFinding(name)
+		f.Text = name + " " + f.Text
+		out = append(out, f)
 	}
 	return out
 }

@@ -114,6 +114,9 @@ type Status struct {
 	Late []string `json:"late,omitempty"`
 	// RoundTrips are the measured round trips to other daemons, by name. Daemons before 0.5.0 have none.
 	RoundTrips map[string]Duration `json:"round_trips_seconds,omitempty"`
+	// FarNonVoters are the other members without a vote that are clearly farther away than the voters are from each
+	// other. They set the latency of all writes.
+	FarNonVoters []string `json:"far_non_voters,omitempty"`
 	// RingByName says that no file lists the daemons, so the ring follows their names.
 	RingByName bool `json:"ring_by_name,omitempty"`
 	// Strangers are daemons of other clusters that send to this one, which ignores them.

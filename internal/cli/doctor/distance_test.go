@@ -62,3 +62,18 @@ func TestDistantDaemons(t *testing.T) {
 		}
 	}
 }
+
+func TestFarNonVoterIsOneWarning(t *testing.T) {
+	var daemons []Daemon
+	for i, name := range []string{"a", "b"} {
+		trips := map[string]api.Duration{"reader": api.Duration(time.Duration(160+i) * time.Millisecond)}
+		daemons = append(daemons, Daemon{Name: name, status: &api.Status{RoundTrips: trips, FarNonVoters: []string{"reader"}}})
+	}
+	var out strings.Builder
+	err := Write(&out, daemons, Text)
+	text := out.String()
+	isOnce := strings.Count(text, "reader: has no vote") == 1
+	if err != nil || !isOnce || !strings.Contains(text, "takes 160ms") || !strings.Contains(text, "be a client") {
+		t.Errorf("error: %v; output:\n%s", err, text)
+	}
+}

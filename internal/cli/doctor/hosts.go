@@ -96,6 +96,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 	out = append(out, judgeFiles(daemons, format)...)
 	out = append(out, judgeOldDoors(daemons)...)
 	out = append(out, judgeURLs(daemons)...)
+	out = append(out, judgeFarNonVoters(daemons)...)
 	out = append(out, judgeDistance(daemons, format)...)
 	out = append(out, judgeOrder(daemons)...)
 	if len(versions) > 1 {

@@ -22,6 +22,7 @@ func TestDelaysInStatus(t *testing.T) {
 		"up to 60.0ms; token timeout 1s":  {RoundTrips: trips, Host: api.HostState{TokenTimeout: 1000 * ms}},
 		"measured round trips up to 70ms": {Host: api.HostState{TokenTimeout: ms, TimersRoundTrip: 70 * ms}},
 		"late: c answers late":            {Late: []string{"c"}},
+		"latency: c has no vote":          {RoundTrips: trips, FarNonVoters: []string{"c"}},
 		"missing: c; late":                {Late: []string{"c"}, Missing: []api.Member{{Name: "c"}}},
 		"remove TimerProfile":             {Host: tooShort("TimerProfile")},
 		"TokenTimeout, to at least 750ms": {Host: tooShort("FormTimeout")},

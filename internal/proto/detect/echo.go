@@ -56,6 +56,12 @@ func (d *Detector) RoundTrip(p evs.ProcID) rtt.Estimator {
 	return rtt.Estimator{}
 }
 
+// HasDistantPath reports whether the path to another daemon leads to another site. Load does not make it so.
+func (d *Detector) HasDistantPath(p evs.ProcID) bool {
+	r := d.table.Lookup(p.Inc)
+	return r != nil && d.delays.Of(r).IsDistant()
+}
+
 // NetworkTrip returns the longest round trip to a living daemon, without recent queues and load.
 func (d *Detector) NetworkTrip(now time.Duration) (longest time.Duration) {
 	for _, s := range d.table.Order {

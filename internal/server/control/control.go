@@ -167,6 +167,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 // describeDelays fills in the round trips, and their effects.
 func describeDelays(st *state, cfg *Config, out *api.Status) {
 	out.Late = st.Late
+	out.FarNonVoters = st.Delays.FarNonVoters
 	out.RingByName = cfg.NoFile
 	out.RoundTrips = map[string]api.Duration{}
 	for name, trip := range st.Delays.RoundTrips {
