@@ -36,3 +36,11 @@ func (d *Dial) AnnouncesOther(dialed string) bool {
 	b, _ := netip.ParseAddrPort(dialed)
 	return err == nil && (a.Port() != b.Port() || a.Addr() != b.Addr().Unmap().WithZone("")) // a hello has no zone
 }
+
+// Transfers is the result of a connection to the port at which another daemon passes snapshots of disk machines.
+type Transfers struct {
+	Address string `json:"address"`
+	// Fault and Error are those of a Dial. Both are empty if the daemon has answered.
+	Fault string `json:"fault,omitempty"`
+	Error string `json:"error,omitempty"`
+}

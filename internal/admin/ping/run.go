@@ -108,6 +108,8 @@ type Path struct {
 	Transport string `json:"transport,omitempty"`
 	// TCP is the state of the stream. On UDP, it is the result of a dial to an address that does not answer.
 	TCP *Dial `json:"tcp,omitempty"`
+	// Transfers is nil unless both daemons serve the transfers of one disk machine at their TCP ports.
+	Transfers *Transfers `json:"transfers,omitempty"`
 }
 
 // sent describes the datagram of a step to a target.

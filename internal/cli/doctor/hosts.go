@@ -93,6 +93,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 	}
 	out = append(judgeLate(daemons), out...) // first, because it causes findings about the data
 	out = append(out, judgeDiskMachines(daemons)...)
+	out = append(out, judgeTransfers(daemons, format)...)
 	out = append(out, judgeFiles(daemons, format)...)
 	out = append(out, judgeOldDoors(daemons)...)
 	out = append(out, judgeURLs(daemons)...)

@@ -108,7 +108,7 @@ func mutualTLS(t *testing.T, ca *testcert.Authority, edit func(*x509.Certificate
 
 // measure returns what Running would get from a daemon.
 func measure(t *testing.T, d *setup.Daemon) []Daemon {
-	paths, err := d.MeasurePaths(t.Context())
+	paths, err := d.MeasurePaths(t.Context(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -151,7 +151,7 @@ func (c *Control) Open(h *host.Host) (err error) {
 	a, cfg := c.cfg.Load(), h.Config()
 	sc := admin.Config{
 		Dangerous: a.Dangerous, Logger: cfg.Logger, Events: h.History(), Others: others{c}, Sealed: cfg.Keys != nil, Hosts: a.hosts(cfg.Name),
-		Measure: h.MeasurePaths, Names: a.Names, Budget: h.Budget(), Reader: cfg.Reader,
+		Measure: c.measurePaths, Names: a.Names, Budget: h.Budget(), Reader: cfg.Reader,
 	}
 	sc.FindDaemon = func(ctx context.Context, name string) (string, error) {
 		short, _, err := c.findDaemon(ctx, name)

@@ -105,3 +105,27 @@ func (h *Host) addDials(paths []ping.Path, dials map[string]*ping.Dial) {
 		}
 	}
 }
+
+// dialTransfers connects to the targets that have a port in ports, all at once. The results are by the targets'
+// addresses. It takes at most three seconds.
+func (h *Host) dialTransfers(
+	ctx context.Context, targets []ping.Target, ports map[string]uint16,
+) map[string]*ping.Transfers {
+	found := map[string]*ping.Transfers{}
+	port := h.Port()
+	var wg sync.WaitGroup
+	for _, t := range targets {
+		if port == nil || ports[t.Name] == 0 {
+			continue
+		}
+		to := netip.AddrPortFrom(t.Addr.Addr(), ports[t.Name])
+		result := &ping.Transfers{Address: to.String()}
+		found[t.Addr.String()] = result
+		wg.Go(func() {
+			d := DescribeDial(netip.AddrPort{}, port.ProbeServices(ctx, to))
+			result.Fault, result.Error = d.Fault, d.Error
+		})
+	}
+	wg.Wait()
+	return found
+}

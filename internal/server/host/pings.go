@@ -96,8 +96,8 @@ func (c *core) cachedTargets(now time.Duration, isSender func(ping.Target) bool)
 }
 
 // MeasurePaths measures the paths to the other daemons. One measurement runs at a time, and its result
-// answers all requests that come meanwhile.
-func (h *Host) MeasurePaths(ctx context.Context) ([]ping.Path, error) {
+// answers all requests that come meanwhile. It also tests transferPorts, which are TCP ports by the names of daemons.
+func (h *Host) MeasurePaths(ctx context.Context, transferPorts map[string]uint16) ([]ping.Path, error) {
 	k, asked := h.core, time.Now()
 	p := &k.pings
 	p.one.Lock()
@@ -121,10 +121,13 @@ func (h *Host) MeasurePaths(ctx context.Context) ([]ping.Path, error) {
 		run.Group(g[0].Addr, g[0].Members)
 	}
 	defer h.mail.post(func() { p.run = nil })
+	dialed := make(chan map[string]*ping.Transfers, 1)
+	go func() { dialed <- h.dialTransfers(ctx, targets, transferPorts) }()
 	found, err := h.ping(ctx, run)
 	if err != nil {
 		return nil, err
 	}
+	transfers := <-dialed
 	var routes []transport.Route
 	if k.cfg.Conn == nil && !k.cfg.Streams.Carries {
 		routes = transport.Routes(addresses(targets))
@@ -133,6 +136,9 @@ func (h *Host) MeasurePaths(ctx context.Context) ([]ping.Path, error) {
 	err = h.Do(ctx, func(now time.Duration) {
 		out = k.paths(now, asked, run, found.faults, routes)
 		h.addDials(out, found.dials)
+		for i := range out {
+			out[i].Transfers = transfers[out[i].Address]
+		}
 	})
 	if err == nil {
 		p.last, p.at = out, time.Now()

@@ -80,7 +80,7 @@ func (s *site) sees(d *Daemon, want string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	paths, err := d.MeasurePaths(s.t.Context())
+	paths, err := d.MeasurePaths(s.t.Context(), nil)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -228,3 +228,20 @@ func (p *Port) Probe(ctx context.Context, to netip.AddrPort) (netip.AddrPort, *E
 	}
 	return theirs, failure
 }
+
+// probedService is the service that ProbeServices asks for. The answer that it does not exist proves the path.
+const probedService = "evensong doctor"
+
+// ProbeServices dials an address as a service would. It disturbs neither a service nor the ring. The error is nil if a
+// daemon has answered.
+func (p *Port) ProbeServices(ctx context.Context, to netip.AddrPort) *Error {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	c, _, failure := p.connect(ctx, to, probedService)
+	if failure == nil {
+		c.fail(net.ErrClosed)
+	} else if failure.Fault == FaultNoService {
+		return nil
+	}
+	return failure
+}
