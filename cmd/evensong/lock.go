@@ -57,7 +57,8 @@ The lock is released when the command exits or its machine crashes.
 If this machine cannot reach a quorum for one lease, the lock is lost. The
 command then gets SIGTERM, and 0.1 s later SIGKILL, before another command starts. `+lockHelp,
 		`Exit status: that of the command; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon not reached, 2 wrong
-usage, 5 refused, 6 the lock was lost while the command ran, 7 not free within --wait, 126 or 127 the command cannot be started.`,
+usage, 5 refused, or no quorum within --wait, 6 the lock was lost while the command ran, 7 not free within --wait,
+126 or 127 the command cannot be started.`,
 		"  evensong lock report -- make report\n"+
 			"  evensong lock --wait 0 backup -- ./backup.sh    # for cron on several hosts\n"+
 			"  evensong lock --break report    # take the lock from a job that hangs")
@@ -75,7 +76,8 @@ command starts on the next one. Use "evensong lock" for a job that ends.
 A leader that cannot reach a quorum for one lease loses the leadership. Its command gets
 SIGTERM, and 0.1 s later SIGKILL, before another one starts. It starts again when this machine is elected again. `+lockHelp,
 		`Exit status: that of the command, when it ends by itself; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon
-not reached, 2 wrong usage, 5 refused, 7 not elected within --wait, 126 or 127 the command cannot be started.`,
+not reached, 2 wrong usage, 5 refused, or no quorum within --wait, 7 not elected within --wait,
+126 or 127 the command cannot be started.`,
 		"  evensong elect scheduler -- ./scheduler --port 8080\n  evensong elect --break scheduler    # let the next machine lead")
 }
 
