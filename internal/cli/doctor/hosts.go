@@ -41,7 +41,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 	versions := map[string][]string{}
 	var list []string // each daemon with its version
 	for _, d := range daemons {
-		out = append(out, d.beforeStart...)
+		out = slices.Concat(out, d.beforeStart, d.silent)
 		s := d.status
 		if s == nil {
 			continue

@@ -48,6 +48,7 @@ type Daemon struct {
 	status  *api.Status // nil: unknown
 
 	beforeStart []Finding // about the configuration of a daemon that does not run yet
+	silent      []Finding // about other daemons, which the command has asked in vain
 }
 
 // Line is the verdict on a path in one direction.

@@ -36,7 +36,7 @@ var (
 // Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are
 // waiting, they measure again, unless they are overloaded.
 func Running(ctx context.Context, r monitor.Reach) ([]Daemon, error) {
-	t, err := r.One(ctx, true)
+	t, silent, err := r.Answering(ctx)
 	if err != nil {
 		return nil, early(err)
 	}
@@ -51,9 +51,24 @@ func Running(ctx context.Context, r monitor.Reach) ([]Daemon, error) {
 	defer cancel()
 	out, err := running(ctx, t.Client)
 	if err == nil && !slices.ContainsFunc(out, Daemon.isStarved) && slices.ContainsFunc(out, Daemon.mayBeChanging) {
-		return running(ctx, t.Client)
+		out, err = running(ctx, t.Client)
+	}
+	if len(out) > 0 {
+		out[0].silent = judgeSilent(silent)
 	}
 	return out, err
+}
+
+// resumeAdvice is for a daemon whose sockets accept connections, but that does not answer.
+const resumeAdvice = "check whether its process or its container is stopped, and resume or restart it"
+
+// judgeSilent reports the daemons that do not answer at their admin addresses.
+func judgeSilent(silent []monitor.Target) (out []Finding) {
+	for _, t := range silent {
+		text := "does not answer at " + t.At + ", so it is probably paused or hangs"
+		out = append(out, Finding{Daemon: cmp.Or(t.Name, "?"), Text: text, Next: resumeAdvice, Failure: true})
+	}
+	return out
 }
 
 // mayBeChanging reports whether a daemon has a problem that a membership change can cause for a moment.

@@ -100,6 +100,11 @@ func nameTransport(l Line, p *ping.Path) Line {
 	case hasStreams && !hasUDP:
 		c = cause{of: l.From, at: l.To, text: "Transport is udp at {of}, but {at} answers only on TCP"}
 		c.next = api.StreamRemedy(ping.DialUDP, false) + ". If {at} has that value, permit UDP"
+	case c.isNetwork && fault == ping.DialNoDaemon && !p.Heard && p.Fault == "": // the kernel accepts for a paused daemon
+		c = cause{of: l.From, at: l.To}
+		c.text = "no answer from {at} to {of}, although its host accepts TCP connections. It is probably paused or hangs"
+		c.next = "on the host of {at}, " + resumeAdvice + ". If it runs, another program has its TCP port, and UDP " +
+			"is blocked. Then permit UDP, or free the port and set Transport = tcp at all daemons"
 	case c.isNetwork && !isStopped && fault != ping.DialSilent && fault != ping.DialUnreachable:
 		c.next += ". TCP gets through, so if the network cannot pass UDP, set Transport = tcp at all daemons"
 	}

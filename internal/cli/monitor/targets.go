@@ -368,38 +368,59 @@ func findDaemon(s *api.Status, names []string, name string) (int, error) {
 // One returns the daemon for a request. It fails if there are several, unless they are of one cluster and the command
 // only reads data that all of them have.
 func (r *Reach) One(ctx context.Context, reading bool) (Target, error) {
+	t, silent, err := r.choose(ctx, reading)
+	if err == nil && len(silent) > 0 { // they may belong to another cluster
+		return Target{}, usage("several daemons run on this machine, and there is no answer from %s; "+
+			"choose one that answers, such as: --admin %s", describeTargets(silent), t.At)
+	}
+	return t, err
+}
+
+// Answering is like One for a command that only reads, but it passes over the daemons that stay silent, and returns
+// them, too.
+func (r *Reach) Answering(ctx context.Context) (t Target, silent []Target, err error) {
+	return r.choose(ctx, true)
+}
+
+// choose returns the daemon for a request among those that answer, and the daemons that stay silent.
+func (r *Reach) choose(ctx context.Context, reading bool) (t Target, silent []Target, err error) {
 	ts, err := r.Targets(ctx)
-	if err != nil || len(ts) == 1 {
-		if err != nil {
-			return Target{}, err
-		}
-		return ts[0], nil
+	if err != nil {
+		return Target{}, nil, err
 	}
-	cluster, same := "", true
-	var closed error
+	if len(ts) == 1 {
+		return ts[0], nil, nil
+	}
+	var answering []Target
+	clusters := map[string]bool{}
 	all, errs := r.statuses(ctx, ts)
-	for i, s := range all {
-		err := errs[i]
-		if err != nil {
-			if same = false; errors.Is(err, admin.ErrNotOwner) {
-				closed = err
-			}
-			continue
+	for i, err := range errs {
+		switch {
+		case err == nil:
+			answering, clusters[all[i].Cluster] = append(answering, ts[i]), true
+		case errors.Is(err, admin.ErrNotOwner): // a choice would not help
+			return Target{}, nil, err
+		case errors.Is(err, context.DeadlineExceeded):
+			silent = append(silent, ts[i])
 		}
-		same = same && (i == 0 || s.Cluster == cluster)
-		cluster = s.Cluster
 	}
-	if reading && same {
-		return ts[0], nil
+	switch {
+	case len(silent) == len(ts):
+		return Target{}, nil, errors.Join(errs...)
+	case reading && len(clusters) == 1 && len(answering)+len(silent) == len(ts):
+		return answering[0], silent, nil
 	}
-	if closed != nil { // a choice would not help
-		return Target{}, closed
-	}
+	return Target{}, nil, usage("several daemons run on this machine (%s); choose one with --admin NAME, or by its "+
+		"socket if the names are the same", describeTargets(ts))
+}
+
+// describeTargets lists daemons with their admin addresses.
+func describeTargets(ts []Target) string {
 	var list []string
 	for _, t := range ts {
 		list = append(list, cmp.Or(t.Name, "?")+" at "+t.At)
 	}
-	return Target{}, usage("several daemons run on this machine (%s); choose one with --admin NAME, or by its socket if the names are the same", strings.Join(list, ", "))
+	return strings.Join(list, ", ")
 }
 
 // exit is like Refusal, and also treats an invalid request as wrong usage.
