@@ -202,6 +202,8 @@ type Status struct {
 	Commits bool   `json:"commits"`        // updates take effect
 	Disk    bool   `json:"disk"`           // a done update is on the disks of a majority
 	Text    string `json:"text,omitempty"` // why updates wait, and what to do
+
+	IsAfterConflict bool `json:"-"` // see frame.NativeDataAfterConflict
 }
 
 // ParseAnswer reads an answer. It adds the reasons that older daemons do not send.

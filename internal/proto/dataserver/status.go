@@ -87,6 +87,9 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 	if m.status.Disk {
 		info.Flags |= frame.NativeDataOnDisk
 	}
+	if m.status.IsAfterConflict {
+		info.Flags |= frame.NativeDataAfterConflict
+	}
 	if info != m.announced || m.status.Commits { // clients send again what may be lost
 		m.announced = info
 		fx.frame(m.all.list(), frame.AppendNativeData(nil, &info))

@@ -26,7 +26,7 @@ func (m *Machine) LockWait(now time.Duration) time.Duration {
 func (m *Machine) DataStatus() dataserver.Status {
 	why := m.WhyWaiting()
 	if why.IsZero() {
-		return dataserver.Status{Commits: true, Disk: m.replica.OnDisk()}
+		return dataserver.Status{Commits: true, Disk: m.replica.OnDisk(), IsAfterConflict: m.replica.IsAfterConflict()}
 	}
 	return dataserver.Status{Text: why.For(m.cfg.Reader)}
 }

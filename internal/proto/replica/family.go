@@ -24,6 +24,9 @@ func (m *Machine) olderFamily() update.Epoch {
 	return m.Family()
 }
 
+// IsAfterConflict reports whether the replicas have begun the present epoch by themselves, in place of an earlier one.
+func (m *Machine) IsAfterConflict() bool { return m.olderFamily() != 0 }
+
 // rememberFamily restores the family that was stored for the present epoch. A snapshot without its lineage does not
 // name the family, so its data would seem unrelated to that of the other epochs.
 func (m *Machine) rememberFamily(family update.Epoch) {
