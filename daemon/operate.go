@@ -77,6 +77,9 @@ func (d *Daemon) AddVoter(ctx context.Context, name string) error {
 // and until most of the remaining ones are complete. If ctx ends, the change can still take effect. A repeated call
 // then returns [ErrNotVoter].
 //
+// The member of this name also leaves the roster of each state machine on disk, if its store is down or the members
+// follow the voters. RemoveVoter waits a few seconds for that.
+//
 // Without [Config.Join], remove the name from [Config.Voters] of the other members afterwards, for their next start.
 func (d *Daemon) RemoveVoter(ctx context.Context, name string) error {
 	return d.changeVoters(ctx, "remove", name, api.VoterChange{Remove: name})

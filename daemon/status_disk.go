@@ -17,6 +17,10 @@ type DiskMachine struct {
 	Stores      []replicated.StoreStatus // that run, sorted by name
 	Absent      []string                 // members without a running store
 
+	Roster  []string // members whose stores count as copies
+	Copies  int      // how many stores must have synced an operation before the daemons drop it
+	Refused []string // members whose last store was refused
+
 	// LogBytes is the size of the log, and LogLimit the size at which operations wait. They are zero if no store runs.
 	LogBytes, LogLimit uint64
 }
@@ -25,6 +29,8 @@ type DiskMachine struct {
 func (d *Daemon) addDiskMachines(s *Status, data *api.DataState) {
 	for _, o := range data.CurrentDiskMachines() {
 		m := DiskMachine{Space: o.Space, Name: o.Name, Absent: o.Absent, LogBytes: o.LogBytes, LogLimit: o.LogLimit}
+		m.Roster, m.Refused = o.Roster, o.Refused
+		m.Copies = o.Copies
 		for _, x := range o.Stores {
 			m.Stores = append(m.Stores, replicated.StoreStatus{
 				Name: x.Name, Address: x.Address, State: replicated.StoreState(x.State), Empty: x.Empty,
@@ -55,7 +61,9 @@ func (d *Daemon) isReported(o *disklog.Overview, f *disklog.Finding) bool {
 		return reports(inproc.ProblemRedundancy)
 	case disklog.KindFull:
 		return reports(inproc.ProblemCapacity)
-	case disklog.KindAbsent:
+	case disklog.KindCopies:
+		return false
+	case disklog.KindAbsent, disklog.KindRefused:
 		return !isAboutOthers && (reports(inproc.ProblemWaiting) || reports(inproc.ProblemStopped))
 	}
 	return !isAboutOthers && reports(inproc.ProblemWaiting)

@@ -147,12 +147,16 @@ func (s *stores) space(name string) *replicated.Space {
 	return space
 }
 
-// open begins to open a member's store. The result waits for the end of that.
-func (s *stores) open(name string, store *markStore) func() *markObject {
+func (s *stores) pipes(name string) *pipeStreams {
 	p := &pipeStreams{name: name, all: &s.streams, accepted: make(chan net.Conn)}
 	p.closed, p.close = context.WithCancel(context.Background())
 	s.streams.Store(name, p)
-	config := replicated.DiskConfig{Name: name, Members: trioNames, Streams: p, LogBytes: 8 << 10}
+	return p
+}
+
+// open begins to open a member's store. The result waits for the end of that.
+func (s *stores) open(name string, store *markStore) func() *markObject {
+	config := replicated.DiskConfig{Name: name, Members: trioNames, Streams: s.pipes(name), LogBytes: 8 << 10}
 	config.Dir = filepath.Join(s.dir, "store-"+name)
 	space := s.space(name)
 	opened := make(chan *markObject, 1)

@@ -78,6 +78,20 @@ func (d *Daemon) Streams(name string) (Streams, error) {
 	return &namedStreams{service, d, port.Addr()}, nil
 }
 
+// DiskConfig returns the complete configuration of this member's copy of a state machine on disk. dir is a directory
+// on the volume of the store. The members follow the voters, so [Daemon.AddVoter] and [Daemon.RemoveVoter] are the only
+// steps to change them, and each voter must open a store. A daemon without a vote only joins.
+//
+// The result has new [Daemon.Streams] with the name of the machine. So call DiskConfig for each call of
+// [replicated.OpenDiskMachine], which closes them.
+func (d *Daemon) DiskConfig(machine, dir string) (replicated.DiskConfig, error) {
+	s, err := d.Streams(machine)
+	if err != nil {
+		return replicated.DiskConfig{}, err
+	}
+	return replicated.DiskConfig{Name: d.name, ListMembers: d.host.Control().VoterNames, Streams: s, Dir: dir}, nil
+}
+
 // namedStreams is the result of Daemon.Streams. Its addresses have the names of daemons, because a daemon on all
 // addresses does not know by which of them the others reach it. The ring knows that of each member.
 type namedStreams struct {

@@ -29,6 +29,7 @@ type ledgerState struct {
 // A volume is the disk of a store. It outlives the runs of its program. The mutex of the trial guards it.
 type volume struct {
 	dir               string
+	owner             string // the member that has last used it
 	committed, synced ledgerState
 	highest           map[uint64]uint64 // by the ID of the state machine: the highest index that was ever synced
 
@@ -170,7 +171,11 @@ func (l *ledger) Commit(text string) error {
 		} else {
 			x.begin(l, mark)
 		}
-		switch count := int(mark.Index) - x.offset; {
+		count := int(mark.Index) - x.offset
+		if mark.Index < x.skipped {
+			count++
+		}
+		switch {
 		case count < last.count:
 			x.violate("ONCE", "%s: the store has %d operations, and its mark names %d", l.name, last.count, count)
 		case count > last.count:

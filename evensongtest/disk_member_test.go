@@ -18,6 +18,7 @@ import (
 // A diskMember is a machine with a daemon, a store and a program. Only the goroutine of the test changes it.
 type diskMember struct {
 	*daemon
+	name   string
 	volume *volume
 	run    *memberRun // the last one
 	memberSetup
@@ -30,6 +31,10 @@ func (m *diskMember) count() int { return m.volume.committed.last.count }
 type memberSetup struct {
 	isUpgraded bool
 	onlyJoins  bool // its configuration has no Members
+
+	port    int                                     // is added to streamsPort
+	list    []string                                // nil: diskMembers
+	follows func(context.Context) ([]string, error) // takes the place of the list
 }
 
 // A memberRun is a process of a member's program. It opens the state machine once, and then writes and reads.
@@ -45,9 +50,10 @@ type memberRun struct {
 	// The mutex of the trial guards these fields.
 	conns, peers  []net.Conn // to daemons, and to other members
 	isOpen        bool
-	mayStop       bool  // the test has given the copy a reason to stop, or to refuse its store
-	stopped       error // by itself
-	writes, reads int   // that have succeeded
+	calls         diskCalls // valid once it is open
+	mayStop       bool      // the test has given the copy a reason to stop, or to refuse its store
+	stopped       error     // by itself
+	writes, reads int       // that have succeeded
 }
 
 // diskCalls are the methods of a DiskObject, for both releases of the program.
@@ -85,7 +91,8 @@ func (x *diskTrial) start(m *diskMember, mayStop bool) {
 	r := &memberRun{ledger: l, memberSetup: m.memberSetup, machine: m.daemon, mayStop: mayStop}
 	r.done = make(chan struct{})
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.streams = x.c.Streams(m.name, streamsPort)
+	r.streams = x.c.Streams(m.daemon.name, streamsPort+m.port)
+	x.locked(func() { m.volume.owner = m.name })
 	m.run = r
 	go r.live(rand.New(rand.NewPCG(x.rnd.Uint64(), 0)))
 }
@@ -209,8 +216,13 @@ func (r *memberRun) openMachine(s *replicated.Space) (diskCalls, error) {
 	config := replicated.DiskConfig{
 		Name: r.name, Members: diskMembers, Streams: mortalStreams{r.streams, r}, Dir: r.dir, LogBytes: r.x.logBytes,
 	}
-	if r.onlyJoins {
+	switch {
+	case r.onlyJoins:
 		config.Members, config.Copies = nil, diskCopies
+	case r.follows != nil:
+		config.Members, config.ListMembers = nil, r.follows
+	case r.list != nil:
+		config.Members = r.list
 	}
 	if !r.isUpgraded {
 		o, err := replicated.OpenDiskMachine(r.ctx, s, diskName, firstLedger{r.ledger}, config)
@@ -243,7 +255,7 @@ func (r *memberRun) live(rnd *rand.Rand) {
 		return
 	}
 	r.check(func() {
-		r.isOpen = true
+		r.isOpen, r.calls = true, calls
 		if !r.x.includes(r.committed.last) || r.synced.last.count < before() {
 			r.x.violate("NEWEST", "%s opens with the store %q, which has synced %d of %d operations",
 				r.name, r.committed.mark, r.synced.last.count, before())

@@ -82,12 +82,12 @@ func (x *diskTrial) beginUnmarked(m []*diskMember) {
 
 // recoverFrom does what "evensong data recover" does, unless the daemons begin by themselves.
 func (x *diskTrial) recoverFrom(name string) {
-	for _, m := range x.members {
-		x.startDaemon(m)
+	for _, d := range x.c.daemons {
+		x.startDaemon(&diskMember{daemon: d})
 	}
 	x.awaitDaemons("they are connected", func(d *daemon) bool {
 		conf := d.node.Configuration()
-		return conf != nil && len(conf.Members) == len(x.members) && d.settled()
+		return conf != nil && len(conf.Members) == len(x.c.daemons) && d.settled()
 	})
 	x.note("recover the data from %q", name)
 	var last time.Time

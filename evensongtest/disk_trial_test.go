@@ -26,8 +26,8 @@ const (
 	diskCopies = 2 // the default for three members
 	// smallLog and smallData hold about 17 and 60 operations.
 	smallLog, smallData = 16 << 10, 64 << 10
-	// overshootBytes bounds the operations that pass the limit of the log because they were already under way.
-	overshootBytes = 2 * 3 * mostCallers << 10
+	// overshootBytes bounds the operations of a member that pass the limit of the log because they were under way.
+	overshootBytes = 2 * mostCallers << 10
 	// repairTime is how long the test waits for anything that must happen.
 	repairTime = time.Minute
 	pollTime   = 10 * time.Millisecond
@@ -44,6 +44,8 @@ type diskTrial struct {
 
 	hasLeases           bool
 	logBytes, dataLimit int
+	writers             int               // the most programs that run at once
+	checkLog            func(*data.State) // checks each state with a new base, with the mutex
 
 	mu      sync.Mutex // guards the fields below. Never lock the cluster while you hold it
 	seen    map[string]int
@@ -62,6 +64,7 @@ type diskTrial struct {
 
 	id      uint64  // of the state machine; zero: it has not begun
 	offset  int     // from the count of an operation to its index, which an adoption raises
+	skipped uint64  // index of the last skipped operation, which offset includes
 	adopted *volume // the store with which the operator lets a new state machine begin
 	base    uint64  // the highest index of a base
 	logSize int     // bytes at the last update of a daemon
@@ -78,6 +81,7 @@ func newDiskTrial(t *testing.T, seed uint64, seen map[string]int) *diskTrial {
 	x.byID, x.refused = map[uint64]*ledgerEntry{}, map[uint64]error{}
 	x.shown = make(chan struct{})
 	x.logBytes, x.snapshotBytes = smallLog, 16<<10
+	x.writers, x.checkLog = len(diskMembers), x.checkBase
 	before := log.Writer()
 	log.SetOutput(x)
 	t.Cleanup(func() { log.SetOutput(before) })
@@ -91,7 +95,7 @@ func (x *diskTrial) startDaemons(config Config) {
 	x.c = config.Start(x.t, diskMembers...)
 	x.t.Cleanup(x.end)
 	for _, d := range x.c.daemons {
-		x.members = append(x.members, &diskMember{daemon: d, volume: x.newVolume()})
+		x.members = append(x.members, &diskMember{daemon: d, name: d.name, volume: x.newVolume()})
 	}
 	x.c.inject(x.observe, x.c.daemons...)
 }
@@ -216,6 +220,7 @@ func (x *diskTrial) begin(l *ledger, mark disklog.Mark) {
 		x.offset = int(mark.Index) - l.committed.last.count
 	}
 	x.id, x.adopted = mark.ID, nil
+	x.skipped = 0
 	x.base = uint64(x.offset + l.committed.last.count)
 }
 
@@ -270,10 +275,10 @@ func (x *diskTrial) observe(d *daemon) {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		x.checkSize(state)
-		value, version := state.Value(diskSpace, diskName, update.BaseKey)
+		_, version := state.Value(diskSpace, diskName, update.BaseKey)
 		if version != 0 && version != baseVersion {
 			baseVersion = version
-			x.checkBase(value)
+			x.checkLog(state)
 		}
 	}
 }
@@ -291,12 +296,13 @@ func scanOperations(state *data.State, visit func(entry []byte)) {
 func (x *diskTrial) checkSize(state *data.State) {
 	x.logSize = 0
 	scanOperations(state, func(entry []byte) { x.logSize += len(entry) })
-	if x.logSize > x.logBytes+overshootBytes {
+	if x.logSize > x.logBytes+x.writers*overshootBytes {
 		x.violate("BOUNDED", "the log has %d bytes, but LogBytes is %d", x.logSize, x.logBytes)
 	}
 }
 
-func (x *diskTrial) checkBase(value []byte) {
+func (x *diskTrial) checkBase(state *data.State) {
+	value, _ := state.Value(diskSpace, diskName, update.BaseKey)
 	base, _, err := disklog.ParseBase(value)
 	if err != nil {
 		x.violate("KEPT", "the base is unreadable: %v", err)

@@ -64,10 +64,10 @@ type DiskObject[Op, R any] struct {
 // dropped operations that the store lacks, it first copies the store of another member.
 //
 // A new state machine begins when all [DiskConfig.Members] have called OpenDiskMachine with an empty store. If the
-// daemons have no log and a store has data, all members wait for [Space.AdoptStore]. After a recovery or an import of
-// the daemons' data, they wait for each other, so that no older store serves in place of a newer one. OpenDiskMachine
-// waits as long as ctx allows, and logs the reason. ctx limits only the opening. If a method of the store hangs,
-// OpenDiskMachine returns 5 s after the end of ctx, and calls no further method.
+// daemons have no log and a store has data, all members wait for [Space.AdoptStore]. After a recovery of the daemons'
+// data, or an import of the log, they wait for each other, so that no older store serves in place of a newer one.
+// OpenDiskMachine waits as long as ctx allows, and logs the reason. ctx limits only the opening. If a method of the
+// store hangs, OpenDiskMachine returns 5 s after the end of ctx, and calls no further method.
 //
 // OpenDiskMachine refuses a store that belongs to another state machine, has diverged, or has operations that the log
 // lacks. The error matches [ErrRefused] and names the remedies, and the store stays untouched. Keep an embedded daemon
@@ -82,7 +82,7 @@ func OpenDiskMachine[Op, R any](ctx context.Context, s *Space, name string, stor
 		apply := func(at machines.Moment, operation Op) (R, error) { return store.Apply(Moment(at), operation) }
 		o.core, err = machines.OpenDisk(ctx, s.machines, name, store, apply, machines.DiskConfig{
 			Name: config.Name, Members: config.Members, Listener: config.Streams, Dial: config.Streams.Dial,
-			Dir: config.Dir, Copies: config.Copies, LogBytes: config.LogBytes,
+			ListMembers: config.ListMembers, Dir: config.Dir, Copies: config.Copies, LogBytes: config.LogBytes,
 		})
 	} else if config.Streams != nil {
 		_ = config.Streams.Close()
@@ -98,8 +98,9 @@ func OpenDiskMachine[Op, R any](ctx context.Context, s *Space, name string, stor
 // it safely, give it an ID that Apply remembers in the store.
 //
 // Do waits while this store needs a transfer, and until enough stores have copied an adopted one. While the log is
-// full, it waits for 30 s, and then returns [ErrFull]. It returns [errors.ErrUnsupported] if the operation sets a field
-// that a running program lacks. Concurrent calls share entries of the log, and transactions of the store.
+// full, it waits for the slower stores, and returns [ErrFull] after 30 s without their progress. It returns
+// [errors.ErrUnsupported] if the operation sets a field that a running program lacks. Concurrent calls share entries of
+// the log, and transactions of the store.
 func (o *DiskObject[Op, R]) Do(ctx context.Context, operation Op) (R, error) {
 	return o.core.Do(ctx, operation)
 }
@@ -109,8 +110,7 @@ func (o *DiskObject[Op, R]) Do(ctx context.Context, operation Op) (R, error) {
 // delays no write. With [WithLatest], it usually asks no other host.
 func (o *DiskObject[Op, R]) Latest(ctx context.Context) error { return o.core.Latest(ctx) }
 
-// SetCopies changes [DiskConfig.Copies] for all members. Call it after you have added stores, or before you remove
-// some. It refuses a number above that of the running stores.
+// SetCopies is [Space.SetCopies] for this state machine.
 func (o *DiskObject[Op, R]) SetCopies(ctx context.Context, copies int) error {
 	return o.core.SetCopies(ctx, copies)
 }

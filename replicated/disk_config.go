@@ -4,6 +4,7 @@ package replicated
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,10 +17,16 @@ import (
 type DiskConfig struct {
 	// Name is the name of this member. Keep it when you replace the member's machine.
 	Name string
-	// Members are the names of all members with a store, including Name. Give each member the same list. It decides
-	// which stores must report before a state machine begins. Without it, the program can only join one that exists.
-	// After a recovery or an import, it then waits for a program that has the list.
+	// Members are the names of all members with a store, including Name. Give each member the same list. A new state
+	// machine waits for all of them. The log keeps a roster, which a name enters when a running program lists it and
+	// its store is ready. It leaves when no running program lists it, provided that most members run and have synced.
+	//
+	// Without a list, the program can only join a state machine that exists, and its store does not count as a copy.
 	Members []string
+	// ListMembers takes the place of Members for a list that changes while the program runs. The copy calls it about
+	// once a second, and keeps the previous list after an error. It may wait until its context ends. The list may lack
+	// Name. Daemon.DiskConfig sets it to the voters.
+	ListMembers func(ctx context.Context) ([]string, error)
 	// Streams carries snapshots between the members, inside a TLS connection that needs no setting. The copy closes
 	// it, also if OpenDiskMachine fails.
 	Streams Streams
@@ -28,7 +35,8 @@ type DiskConfig struct {
 	Dir string
 
 	// Copies is how many stores must have synced an operation before the daemons drop it. Zero means a majority of
-	// Members. It applies only when the state machine begins. Later, [DiskObject.SetCopies] changes it.
+	// the members. It applies only when the state machine begins. A majority then follows the roster, and any other
+	// number stays until [Space.SetCopies].
 	Copies int
 	// LogBytes bounds the operations in the daemons' memory. A member that has missed less than half of it needs no
 	// transfer. Zero means 64 MiB. The smallest value among the members applies, and a low DataLimit lowers it.
@@ -61,9 +69,7 @@ func (c *DiskConfig) complete() error {
 	}
 	require(c.Copies >= 0 && (count == 0 || c.Copies <= count),
 		"DiskConfig.Copies is %d; use at least 1, and at most the number of Members", c.Copies)
-	if c.Copies == 0 && count > 0 {
-		c.Copies = count/2 + 1
-	}
+	require(count == 0 || c.ListMembers == nil, "DiskConfig has both Members and ListMembers; set only one")
 	c.LogBytes = cmp.Or(c.LogBytes, disklog.DefaultLogBytes)
 	require(c.LogBytes >= disklog.MinLogBytes, "DiskConfig.LogBytes is %d; use at least %d bytes",
 		c.LogBytes, disklog.MinLogBytes)

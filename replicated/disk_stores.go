@@ -65,6 +65,28 @@ func (s *Space) Stores(ctx context.Context, machine string) ([]StoreStatus, erro
 	return list, nil
 }
 
+// RemoveStore takes a member that is gone for good out of the roster of a [DiskMachine]. The other members then no
+// longer wait for it, and [DiskConfig.Copies] follows. While that member's store runs, RemoveStore waits. The name
+// enters again if its store becomes ready while a program lists it. Removing a voter does the same for the stopped
+// store of that name.
+func (s *Space) RemoveStore(ctx context.Context, machine, member string) error {
+	err := s.machines.RemoveStore(ctx, machine, member)
+	if err != nil {
+		return fmt.Errorf("remove %q from state machine %q: %w", member, machine, err)
+	}
+	return nil
+}
+
+// SetCopies changes [DiskConfig.Copies] for all members of a [DiskMachine]. The default needs no call, because a
+// majority follows the roster. SetCopies refuses a number above that of the running stores.
+func (s *Space) SetCopies(ctx context.Context, machine string, copies int) error {
+	err := s.machines.SetCopies(ctx, machine, copies)
+	if err != nil {
+		return fmt.Errorf("set the copies of state machine %q: %w", machine, err)
+	}
+	return nil
+}
+
 // AdoptOptions are the options of [Space.AdoptStore].
 type AdoptOptions struct {
 	// Force adopts the store although it is empty, another store may be newer, or a member is absent.
@@ -77,7 +99,8 @@ type AdoptOptions struct {
 //
 // AdoptStore waits until all [DiskConfig.Members] have reported their stores, and returns when the chosen one is ready.
 // It fails if another store may be newer, and lists all stores. Any other store with data but no mark may be newer.
-// It also fails if the state machine exists, so call [Space.DeleteMachine] first to replace one.
+// After the daemons have noticed lost updates, it cannot compare a store that their log has not confirmed. It also
+// fails if the state machine exists, so call [Space.DeleteMachine] first to replace one.
 //
 // Empty stores then copy the adopted one. Other stores are refused, and stay untouched: move them aside.
 func (s *Space) AdoptStore(ctx context.Context, machine, member string, o AdoptOptions) error {

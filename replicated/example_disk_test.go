@@ -115,9 +115,8 @@ func ExampleOpenDiskMachine() {
 	store, err := OpenTill(filepath.Join(dir, "till.json"))
 	check(err)
 
-	streams, err := d.Streams("db")
+	config, err := d.DiskConfig("db", dir) // its members follow the voters
 	check(err)
-	config := replicated.DiskConfig{Name: name, Members: members, Streams: streams, Dir: dir}
 	db, err := replicated.OpenDiskMachine(ctx, s, "db", store, config)
 	check(err)
 	defer db.Close()

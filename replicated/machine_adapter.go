@@ -38,7 +38,9 @@ func (h host) Status() machines.Status {
 	s := h.space
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return machines.Status{Majority: s.status.Majority, Flushed: s.status.Flushed, Epoch: s.epoch}
+	return machines.Status{
+		Majority: s.status.Majority, Flushed: s.status.Flushed, Epoch: s.epoch, IsAfterConflict: s.isAfterConflict,
+	}
 }
 
 // A feed implements machines.Feed.

@@ -32,7 +32,7 @@ func newDataCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(dataExport(), dataImport(), dataSpaces(), dataDropped())
-	cmd.AddCommand(dataBootstrap(), dataVoters(), dataRecover(), dataAcknowledge(), dataUpgrade())
+	cmd.AddCommand(dataBootstrap(), dataVoters(), dataStores(), dataRecover(), dataAcknowledge(), dataUpgrade())
 	return cmd
 }
 

@@ -97,7 +97,7 @@ func run(ctx context.Context, cfg daemon.Config, dir, address string) (err error
 	}
 	// After a refusal or a stopped copy, the other members still need the vote of this daemon.
 	for {
-		err = m.follow(ctx, d, space, replicated.DiskConfig{Name: cfg.Name, Members: cfg.Voters, Dir: dir})
+		err = m.follow(ctx, d, space, dir)
 		if ctx.Err() != nil || errors.Is(err, client.ErrClosed) {
 			return err
 		}
@@ -107,9 +107,8 @@ func run(ctx context.Context, cfg daemon.Config, dir, address string) (err error
 }
 
 // follow opens the copy, and returns when it has stopped.
-func (m *member) follow(ctx context.Context, d *daemon.Daemon, s *replicated.Space, c replicated.DiskConfig) error {
-	var err error
-	c.Streams, err = d.Streams("map")
+func (m *member) follow(ctx context.Context, d *daemon.Daemon, s *replicated.Space, dir string) error {
+	c, err := d.DiskConfig("map", dir)
 	if err != nil {
 		return err
 	}

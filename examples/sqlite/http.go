@@ -88,7 +88,7 @@ func (m *member) backup(w http.ResponseWriter, r *http.Request) {
 		fail(w, errNotOpen)
 		return
 	}
-	dir, err := os.MkdirTemp(filepath.Dir(m.config.Dir), "backup-")
+	dir, err := os.MkdirTemp(filepath.Dir(m.dir), "backup-")
 	if err == nil {
 		defer func() { _ = os.RemoveAll(dir) }()
 		err = db.Latest(r.Context())

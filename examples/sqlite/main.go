@@ -104,10 +104,8 @@ func run(ctx context.Context, cfg daemon.Config, logBytes int, address string) (
 		return errors.Join(err, listener.Close())
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	m := &member{daemon: d, whileClosed: make(chan func())}
-	m.config = replicated.DiskConfig{
-		Name: cfg.Name, Members: cfg.Voters, Dir: filepath.Join("sql-"+cfg.Name, "store"), LogBytes: logBytes,
-	}
+	m := &member{daemon: d, dir: filepath.Join("sql-"+cfg.Name, "store"), logBytes: logBytes}
+	m.whileClosed = make(chan func())
 	server := &http.Server{Handler: m.routes(d), ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }() // it ends with Close
 	defer func() { err = errors.Join(err, server.Close()) }()

@@ -28,8 +28,9 @@ const (
 // A member keeps its copy of the database open.
 type member struct {
 	daemon      *daemon.Daemon
-	config      replicated.DiskConfig // its Dir also has the SQLite file
-	whileClosed chan func()           // keepOpen closes the store for these calls
+	dir         string // has the SQLite file
+	logBytes    int
+	whileClosed chan func() // keepOpen closes the store for these calls
 
 	space    atomic.Pointer[replicated.Space] // nil until the daemons have had a quorum
 	database atomic.Pointer[database]         // nil unless the copy runs
@@ -72,20 +73,20 @@ func (m *member) keepOpen(ctx context.Context) error {
 
 // follow opens the store and its copy, and closes both when ctx ends or the copy stops.
 func (m *member) follow(ctx context.Context) (err error) {
-	config := m.config
-	err = os.MkdirAll(config.Dir, 0o700)
+	err = os.MkdirAll(m.dir, 0o700)
 	if err != nil {
 		return err
 	}
-	s, err := store.Open(filepath.Join(config.Dir, fileName))
+	s, err := store.Open(filepath.Join(m.dir, fileName))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	config.Streams, err = m.daemon.Streams(machineName)
+	config, err := m.daemon.DiskConfig(machineName, m.dir)
 	if err != nil {
 		return err
 	}
+	config.LogBytes = m.logBytes
 	object, err := replicated.OpenDiskMachine(ctx, m.space.Load(), machineName, s, config)
 	if err != nil {
 		return err
@@ -102,7 +103,7 @@ func (m *member) follow(ctx context.Context) (err error) {
 
 // replaceStore moves the store aside, and puts a database in its place. An empty file is an empty database.
 func (m *member) replaceStore(ctx context.Context, content io.Reader) (aside string, err error) {
-	dir := m.config.Dir
+	dir := m.dir
 	next, err := os.MkdirTemp(filepath.Dir(dir), "upload-")
 	if err != nil {
 		return "", err

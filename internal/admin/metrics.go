@@ -346,7 +346,7 @@ var metrics = []metric{
 	{"evensong_disk_machines", "State machines on the programs' disks, in the whole cluster.", gauge, "",
 		ofDisks(func(d *api.DiskMachines, add func(float64, string)) { add(float64(d.Total), "") })},
 	{"evensong_disk_machine_problems", "Those with a problem at any member: waiting, transfer, hung, lag, diverged, " +
-		"full, redundancy, absent.", gauge, "kind", ofDisks(func(d *api.DiskMachines, add func(float64, string)) {
+		"full, redundancy, absent, copies, refused.", gauge, "kind", ofDisks(func(d *api.DiskMachines, add func(float64, string)) {
 		for _, kind := range disklog.Kinds {
 			add(float64(d.Problems[kind]), kind)
 		}

@@ -6,8 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 )
 
@@ -49,6 +51,7 @@ func (f *diskCopy) errFull() error {
 // admit implements logKind.
 func (f *diskCopy) admit(ctx context.Context) error {
 	var late <-chan time.Time
+	var before fullLog
 	for f.obstacle() != nil {
 		moved := f.moves()
 		obstacle := f.obstacle()
@@ -58,13 +61,16 @@ func (f *diskCopy) admit(ctx context.Context) error {
 		if !errors.Is(obstacle, ErrFull) {
 			late = nil
 		} else if late == nil {
-			late = time.After(snapshotWait)
+			late, before = time.After(snapshotWait), f.describeFull()
 		}
 		select {
 		case <-moved:
 		case <-f.ended:
 		case <-late:
-			return obstacle
+			if !f.hasAdvanced(before) {
+				return obstacle
+			}
+			late = nil
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %s", ctx.Err(), obstacle.Error())
 		}
@@ -74,6 +80,23 @@ func (f *diskCopy) admit(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// A fullLog describes the log when a writer has begun to wait.
+type fullLog struct {
+	base   uint64
+	stores []disklog.Store
+}
+
+func (f *diskCopy) describeFull() (l fullLog) {
+	f.view(func() { l = fullLog{f.log.Base.Index, slices.Clone(f.log.Stores)} })
+	return l
+}
+
+// hasAdvanced reports whether a full log has been trimmed, or has come nearer to that. Its writers then keep waiting.
+func (f *diskCopy) hasAdvanced(before fullLog) (ok bool) {
+	f.view(func() { ok = f.log.Base.Index > before.base || f.log.NearsTrim(before.stores, f.logLimit()) })
+	return ok
 }
 
 // admitsBatch implements logKind.

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"time"
 
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
@@ -63,13 +64,18 @@ func (f *diskCopy) applyAll() (err error) {
 // lacksBefore reports whether the log has dropped operations that the store lacks.
 func (a *applier) lacksBefore(s *backlog.Step) bool { return s.Index > a.point.Index }
 
-// transaction applies steps up to the first gap, commits them, and returns the others.
+// transaction applies steps up to the first gap, commits them, and returns the others. It takes no further step after
+// diskPause, so that the progress of a slow store shows, and its next sync permits a trim.
 func (a *applier) transaction(steps []backlog.Step) (rest []backlog.Step, err error) {
 	a.applying.lock()
 	defer a.applying.unlock()
 	err = a.why()
-	for ; len(steps) > 0 && !a.lacksBefore(&steps[0]) && err == nil; steps = steps[1:] {
+	for began := time.Now(); len(steps) > 0 && !a.lacksBefore(&steps[0]) && err == nil; {
 		err = a.step(&steps[0])
+		steps = steps[1:]
+		if len(steps) > 0 && steps[0].Entry != nil && time.Since(began) >= diskPause {
+			break
+		}
 	}
 	if err == nil {
 		err = a.withdrawHang()
@@ -212,7 +218,7 @@ func (a *applier) operate(e *update.Envelope, after disklog.Point, isOwn bool) (
 	return r, nil
 }
 
-// keepSynced syncs the store after its opening or a transfer, and whenever a trim needs that.
+// keepSynced syncs the store after its opening or a transfer, and whenever the base or a trim needs that.
 func (f *diskCopy) keepSynced() error {
 	for {
 		select {

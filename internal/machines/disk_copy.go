@@ -23,11 +23,12 @@ import (
 // A diskCopy keeps a store up to date. Package disklog makes its decisions, and docs/protocol/disk-machines.md has the
 // rules. It has these goroutines:
 //
-//	follow       reads the log into the backlog, and never waits for the store
-//	applyAll     passes the backlog to the store, or replaces the store by a snapshot. It first does the opening
-//	keepSynced   calls Sync
-//	maintain     reports the progress and the problems, compares results, and trims the log
-//	Serve        sends snapshots
+//	follow         reads the log into the backlog, and never waits for the store
+//	applyAll       passes the backlog to the store, or replaces the store by a snapshot. It first does the opening
+//	keepSynced     calls Sync
+//	maintain       reports the progress and the problems, compares results, keeps the roster, and trims the log
+//	followMembers  calls DiskConfig.ListMembers
+//	Serve          sends snapshots
 //
 // No goroutine holds mu during a call of the store, or a write to a file.
 type diskCopy struct {
@@ -53,6 +54,7 @@ type diskCopy struct {
 	importing     bool // an import writes the log
 	hasHung       bool // own.Stuck has been set during the open transaction
 	hangsInCommit bool
+	isUnconfirmed bool // see storedir.Notes
 
 	waiting    atomic.Pointer[error]               // why the store is not ready
 	inApply    atomic.Uint64                       // index of the operation in Apply; zero: none
@@ -88,7 +90,7 @@ func newDiskCopy(r *diskRun) *diskCopy {
 	}
 	e := r.endpoint
 	f.own = disklog.Store{Name: c.Name, Address: e.Address, Key: e.Key, Secret: e.Secret, Shape: r.shape}
-	f.own.Members, f.own.Copies = c.Members, c.Copies
+	f.setMembers(c.Members)
 	f.own.LogBytes = uint64(c.LogBytes)
 	f.waiting.Store(new(error(usualWait("it is opening"))))
 	return f
@@ -105,6 +107,9 @@ func (f *diskCopy) live() {
 		f.spawn(f.removeEntry)
 	}
 	f.work.Wait()
+	if errors.Is(f.why(), disklog.ErrRefused) {
+		f.noteRefusal()
+	}
 	if f.backlog != nil {
 		f.backlog.Close()
 	}
@@ -208,6 +213,7 @@ func (f *diskCopy) editNotes(edit func(*storedir.Notes)) error {
 			f.own.Results = disklog.Interval{}
 		}
 		f.own.Generation, f.own.Differs = f.notes.Generation, f.notes.Differs
+		f.isUnconfirmed = f.notes.Unconfirmed
 	})
 	err := f.notes.Save(f.run.config.Dir)
 	if err != nil {

@@ -137,7 +137,7 @@ func (w *follower) handle(e *logEntry) error {
 
 // beginCopy begins with a new copy of the log, as after a lost connection.
 func (w *follower) beginCopy(first []logEntry) error {
-	w.log = disklog.Log{DataEpoch: w.log.DataEpoch, Watched: w.log.Watched}
+	w.log = disklog.Log{DataEpoch: w.log.DataEpoch, IsAfterConflict: w.log.IsAfterConflict, Watched: w.log.Watched}
 	w.hasChanged, w.hasEntries = true, true
 	for i := range first {
 		err := w.keep(&first[i])

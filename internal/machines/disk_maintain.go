@@ -89,6 +89,7 @@ func (m *maintainer) round() error {
 		err = m.report()
 	}
 	if err == nil {
+		m.tend()
 		m.trim()
 		m.publishProblems()
 	}
@@ -220,8 +221,9 @@ func (f *diskCopy) nextEntry() disklog.Store {
 		s.Members = nil
 	}
 	s.LogSize = f.log.Size()
-	if s.State != disklog.Waiting {
-		s.Lag = f.log.Head.Index - min(s.Index, f.log.Head.Index)
+	s.Lag = f.log.Head.Index - min(s.Index, f.log.Head.Index)
+	if f.isUnconfirmed && s.State == disklog.Waiting {
+		s.HideEpoch()
 	}
 	if s.Follows() {
 		s.Results = f.results.After(s.Results)
@@ -236,7 +238,7 @@ func (m *maintainer) report() error {
 	if old.Written != 0 && old.Key != next.Key {
 		return m.twinError(&old)
 	}
-	if !m.isDue {
+	if !m.isDue && old.State != disklog.Waiting {
 		next.Content, next.Results = old.Content, old.Results
 		next.Lag, next.LogSize = old.Lag, old.LogSize
 		next.Received = old.Received
@@ -256,7 +258,7 @@ func (f *diskCopy) announce(version uint64) error {
 	var s disklog.Store
 	var born uint64
 	f.view(func() { s, born = f.nextEntry(), f.log.Born })
-	checks := []update.Check{hasVersion(f.name, update.BornKey, born), hasVersion(f.name, s.EntryKey(), version)}
+	checks := []update.Check{disklog.HasVersion(f.name, update.BornKey, born), disklog.HasVersion(f.name, s.EntryKey(), version)}
 	f.hasEntry.Store(true)
 	err := f.transact(f.ctx, checks, []update.Write{f.entry(update.WriteEphemeral, s.EntryKey(), s.Encode())})
 	if errors.Is(err, ErrFull) && !f.programs.isBrief.Swap(true) {
@@ -282,7 +284,7 @@ func (m *maintainer) trim() {
 		if ok && m.own.Follows() { // a store that waits compares no results
 			cut := m.entry(update.WriteTrim, update.PositionKey(0), nil)
 			cut.End = update.PositionKey(position + 1)
-			checks, writes = sameBase(m.name, l), append(baseWrites(m.name, &base, position), cut)
+			checks, writes = l.SameBase(m.name), append(base.Writes(m.name, position), cut)
 		}
 	})
 	if writes == nil {
@@ -308,10 +310,10 @@ func (m *maintainer) publishProblems() {
 			diverged = fmt.Errorf("this store has other results than %q; make Apply deterministic, then stop the "+
 				"member with the wrong store, move that store aside, and start the member again", names)
 		}
-		durable := storeNames(disklog.Durable(&l.Base, stores))
+		durable := storeNames(l.Holders(stores))
 		if m.own.State == disklog.Ready && len(durable) < l.Base.Copies {
 			tooFew = fmt.Errorf("only %q have synced its state, and a trim of the log needs %d stores; start the "+
-				"other members, follow the advice in their logs, or call SetCopies", durable, l.Base.Copies)
+				"other members, follow the advice in their logs, or remove those that are gone", durable, l.Base.Copies)
 		}
 		isFull := l.Size() >= m.logLimit()
 		if isFull && m.fullAt == l.BaseVersion {

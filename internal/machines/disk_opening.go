@@ -32,6 +32,9 @@ func (f *diskCopy) attach() (base disklog.Base, err error) {
 		}
 	}
 	f.start(f.maintain)
+	if f.run.config.ListMembers != nil {
+		f.start(f.followMembers)
+	}
 	for {
 		moved := f.moves()
 		hasBegun, err := f.join()
@@ -82,6 +85,7 @@ func (f *diskCopy) readStore() (err error) {
 	f.change(func() {
 		f.own.ID, f.own.Content = f.notes.ID, content
 		f.own.Generation, f.own.Differs = f.notes.Generation, f.notes.Differs
+		f.isUnconfirmed = f.notes.Unconfirmed
 		f.log.Watched = content.Index
 	})
 	return err
@@ -99,7 +103,8 @@ func (f *diskCopy) readLog() error {
 	f.work.Go(func() { f.run.endpoint.Serve(f.ctx, f) })
 	err = f.retryDuringOutage(func() error {
 		err := f.object.AwaitLatest(f.ctx, "")
-		switch status := f.space.host.Status(); {
+		status := f.space.host.Status()
+		switch {
 		case err != nil:
 			return err
 		case !status.Majority:
@@ -107,6 +112,7 @@ func (f *diskCopy) readLog() error {
 		case !status.Flushed:
 			return errNotOnDisk
 		}
+		f.change(func() { f.log.IsAfterConflict = status.IsAfterConflict })
 		return nil
 	})
 	if err != nil {
@@ -143,8 +149,13 @@ func (f *diskCopy) check() (isAdopted bool, err error) {
 	err = cmp.Or(f.why(), f.programs.knows(l.Head.Version))
 	exists := l.Born != 0 && !f.importing
 	isAdopted = exists && l.Base.Adopter == f.own.Run()
+	epoch := uint64(l.DataEpoch)
+	isInDoubt := f.notes.Unconfirmed || (l.HasForked() && f.notes.Conflict != epoch)
 	if exists && !isAdopted && err == nil {
 		refusal = l.Check(content, disklog.ParseMark(f.notes.Forked))
+		if refusal == nil && isInDoubt {
+			refusal = l.CheckAfterFork(content)
+		}
 		if !content.IsEmpty && content.ID == f.notes.History && f.notes.Diverged != "" {
 			err = f.divergedError(f.notes.Diverged)
 		}
@@ -156,7 +167,18 @@ func (f *diskCopy) check() (isAdopted bool, err error) {
 	if err == nil && refusal != nil {
 		err = f.refuse(refusal, content.Mark)
 	}
+	if isInDoubt && (err == nil || refusal != nil) {
+		err = errors.Join(err, f.noteConflict(epoch, content.IsEmpty || (exists && refusal == nil)))
+	}
 	return isAdopted, err
+}
+
+// noteConflict remembers whether a log has confirmed the store after a fork, because an operator may delete that log.
+func (f *diskCopy) noteConflict(epoch uint64, isConfirmed bool) error {
+	if f.notes.Conflict == epoch && f.notes.Unconfirmed != isConfirmed {
+		return nil
+	}
+	return f.editNotes(func(n *storedir.Notes) { n.Conflict, n.Unconfirmed = epoch, !isConfirmed })
 }
 
 // refuse returns a refusal as an error, and makes it last if a trim could remove its proof.
@@ -250,10 +272,12 @@ func (f *diskCopy) join() (hasBegun bool, err error) {
 			obstacle = usualWait("it is opening") // the check was for the previous log
 		case l.HasBegun():
 			hasBegun = true
+		case l.Store(f.own.ID).Copies != f.own.Copies:
+			obstacle = usualWait("it is opening") // its entry lacks the present list
 		default:
 			var base disklog.Base
-			base, obstacle = l.Begin(f.run.config.Members, rand.Uint64())
-			checks, writes = unchanged(f.name, l), beginWrites(f.name, l, &base, leastVersion(l.Stores))
+			base, obstacle = l.Begin(f.own.Members, rand.Uint64())
+			checks, writes = unchanged(f.name, l), beginWrites(f.name, l, &base, f.own.Members, leastVersion(l.Stores))
 		}
 	})
 	switch {
@@ -261,13 +285,31 @@ func (f *diskCopy) join() (hasBegun bool, err error) {
 		return true, f.acceptStore(isAdopted)
 	case obstacle != nil:
 		f.wait(obstacle)
-		return false, nil
+		return false, f.syncWhileWaiting()
 	}
 	err = f.transact(f.ctx, checks, writes)
 	if err != nil && !errors.Is(err, ErrConflict) {
 		f.wait(fmt.Errorf("its log cannot begin: %w", err))
 	}
 	return false, nil
+}
+
+// syncWhileWaiting lets a store that waits after a recovery count as a copy, so that absent names can leave the roster.
+func (f *diskCopy) syncWhileWaiting() error {
+	var index uint64
+	var isDue bool
+	f.view(func() {
+		index = f.own.Index
+		isDue = f.own.Checked == f.log.Incarnation() && f.log.Born != 0 && f.own.Synced < index
+	})
+	if !isDue {
+		return nil
+	}
+	err := f.syncStore()
+	if err == nil {
+		f.change(func() { f.own.Synced = index })
+	}
+	return err
 }
 
 // leastVersion returns the version of the rules that all running programs support.
@@ -303,49 +345,29 @@ func (f *diskCopy) acceptStore(isAdopted bool) error {
 	return nil
 }
 
-// hasVersion is the condition that an entry of a log has a version.
-func hasVersion(machine, key string, version uint64) update.Check {
-	return update.Check{Kind: update.Log, Object: machine, Key: key, Version: version}
-}
-
-// sameBase is the condition that the log and its base have not changed.
-func sameBase(machine string, l *disklog.Log) []update.Check {
-	return []update.Check{
-		hasVersion(machine, update.BornKey, l.Born), hasVersion(machine, update.BaseKey, l.BaseVersion),
-	}
-}
-
-// unchanged is sameBase, and also demands the same entries of the stores.
+// unchanged is Log.SameBase, and also demands the same entries of the stores.
 func unchanged(machine string, l *disklog.Log) []update.Check {
-	return append(sameBase(machine, l), sameEntries(machine, l.Stores)...)
+	return append(l.SameBase(machine), sameEntries(machine, l.Stores)...)
 }
 
 func sameEntries(machine string, stores []disklog.Store) (checks []update.Check) {
 	for i := range stores {
-		checks = append(checks, hasVersion(machine, stores[i].EntryKey(), stores[i].Written))
+		checks = append(checks, disklog.HasVersion(machine, stores[i].EntryKey(), stores[i].Written))
 	}
 	return checks
 }
 
-func putInLog(object, key string, value []byte) update.Write {
-	return update.Write{Do: update.WritePut, Kind: update.Log, Object: object, Key: key, Value: value}
-}
-
-// baseWrites returns the writes that store a base.
-func baseWrites(machine string, base *disklog.Base, position uint64) []update.Write {
-	value := base.Encode(position)
-	return []update.Write{
-		putInLog(machine, update.BaseKey, value), putInLog(machine+update.SnapshotSuffix, update.HeadKey, value),
-	}
-}
-
-// beginWrites returns the writes that begin an epoch. A new log also gets the permitted version of the rules.
-func beginWrites(machine string, l *disklog.Log, base *disklog.Base, version int) []update.Write {
-	writes := baseWrites(machine, base, max(l.BasePosition, update.FirstPosition))
-	writes = append(writes, putInLog(machine, disklog.OriginKey, l.Origin()))
+// beginWrites returns the writes that begin an epoch. A new log also gets its roster, and the permitted version of the
+// rules. own is the list of the program.
+func beginWrites(machine string, l *disklog.Log, base *disklog.Base, own []string, version int) []update.Write {
+	writes := base.Writes(machine, max(l.BasePosition, update.FirstPosition))
+	writes = append(writes, disklog.Put(machine, disklog.OriginKey, l.Origin()))
 	if l.Born != 0 {
 		return writes
 	}
-	permitted := []byte(strconv.Itoa(version))
-	return append(writes, putInLog(machine, update.BornKey, nil), putInLog(machine, update.VersionKey, permitted))
+	if roster := l.FirstRoster(own); len(roster.Names) > 0 {
+		writes = append(writes, disklog.Put(machine, disklog.RosterKey, roster.Encode()))
+	}
+	permitted := disklog.Put(machine, update.VersionKey, []byte(strconv.Itoa(version)))
+	return append(writes, disklog.Put(machine, update.BornKey, nil), permitted)
 }

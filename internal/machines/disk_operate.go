@@ -18,15 +18,21 @@ import (
 
 // RunningStores implements replicated.Space.Stores.
 func (s *Space) RunningStores(ctx context.Context, machine string) (stores []disklog.Store, err error) {
+	err = s.viewStores(ctx, machine, func(l *disklog.Log) { stores = slices.Clone(l.Stores) })
+	return stores, err
+}
+
+// viewStores calls read with the newest base and entries of a log.
+func (s *Space) viewStores(ctx context.Context, machine string, read func(*disklog.Log)) error {
 	f := s.followingCopy(machine)
-	if f != nil && f.viewLatest(ctx, func() { stores = slices.Clone(f.log.Stores) }) == nil {
-		return stores, nil
+	if f != nil && f.viewLatest(ctx, func() { read(&f.log) }) == nil {
+		return nil
 	}
 	l, _, err := s.viewLog(ctx, machine, withoutOperations)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		read(l)
 	}
-	return l.Stores, nil
+	return err
 }
 
 // followingCopy returns a copy of the space that has the log of a machine, or nil.
@@ -146,7 +152,7 @@ func (s *Space) tryAdopting(ctx context.Context, machine, member string, isForce
 	if chosen.Mark.ID == 0 {
 		version = leastVersion(l.Stores)
 	}
-	_, err = s.host.Transact(ctx, unchanged(machine, l), beginWrites(machine, l, &base, version))
+	_, err = s.host.Transact(ctx, unchanged(machine, l), beginWrites(machine, l, &base, nil, version))
 	return base, err
 }
 
@@ -178,28 +184,8 @@ func (s *Space) SkipOperation(ctx context.Context, machine string, index uint64)
 		if err != nil {
 			return err
 		}
-		writes := append(baseWrites(machine, &base, l.BasePosition), putInLog(machine, update.BornKey, nil))
+		writes := append(base.Writes(machine, l.BasePosition), disklog.Put(machine, update.BornKey, nil))
 		_, err = s.host.Transact(ctx, unchanged(machine, l), writes)
 		return err
-	})
-}
-
-func (f *diskCopy) setCopies(ctx context.Context, copies int) error {
-	return repeat(ctx, diskPause/10, func() error {
-		var checks []update.Check
-		var writes []update.Write
-		var running int
-		err := f.viewLatest(ctx, func() {
-			base := f.log.Base
-			base.Copies, running = copies, len(f.log.StoresWith(f.own))
-			checks, writes = sameBase(f.name, &f.log), baseWrites(f.name, &base, f.log.BasePosition)
-		})
-		if err != nil {
-			return err
-		}
-		if copies < 1 || copies > running {
-			return fmt.Errorf("%d stores run, so use 1 to %d copies, and not %d", running, running, copies)
-		}
-		return f.transact(ctx, checks, writes)
 	})
 }

@@ -151,15 +151,16 @@ func (r *diskRun) run() {
 	}
 }
 
-// DiskConfig is a valid replicated.DiskConfig, with its defaults.
+// DiskConfig is a valid replicated.DiskConfig, with the default of LogBytes.
 type DiskConfig struct {
-	Name     string
-	Members  []string
-	Listener net.Listener
-	Dial     func(ctx context.Context, address string) (net.Conn, error)
-	Dir      string
-	Copies   int
-	LogBytes int
+	Name        string
+	Members     []string
+	ListMembers func(context.Context) ([]string, error)
+	Listener    net.Listener
+	Dial        func(ctx context.Context, address string) (net.Conn, error)
+	Dir         string
+	Copies      int
+	LogBytes    int
 }
 
 // A DiskObject implements replicated.DiskObject, which describes its methods.
@@ -216,7 +217,12 @@ func (o *DiskObject[Op, R]) Latest(ctx context.Context) error {
 }
 
 func (o *DiskObject[Op, R]) SetCopies(ctx context.Context, copies int) error {
-	return o.copy.failed("set the copies of", o.copy.setCopies(ctx, copies))
+	f := o.copy
+	err := f.unusable()
+	if err == nil {
+		err = f.space.SetCopies(ctx, f.name, copies)
+	}
+	return f.failed("set the copies of", err)
 }
 
 func (o *DiskObject[Op, R]) Upgrade(ctx context.Context) error {

@@ -34,5 +34,5 @@
 //	opening     machine_object.go, machine_opening.go, machine_requests.go; disk_run.go, disk_opening.go
 //	snapshots   machine_writers.go chooses the writer; machine_state.go takes them; machine_store.go stores them
 //	capacity    machine_budget.go; disk_maintain.go trims the log; disk_transfer.go copies a store
-//	operators   machine_problems.go, machine_version.go, disk_operate.go
+//	operators   machine_problems.go, machine_version.go, disk_operate.go; disk_roster.go keeps the members
 package machines

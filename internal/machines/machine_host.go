@@ -85,6 +85,7 @@ type Resumable interface {
 type Status struct {
 	Majority, Flushed bool         // as in replicated.Status
 	Epoch             update.Epoch // of the data
+	IsAfterConflict   bool         // see disklog.Log. Only valid with Majority
 }
 
 // An Entry is an envelope for the log. The host provides the memory for its transaction.

@@ -252,7 +252,7 @@ groups:
 
       - alert: EvensongDiskMachineDegraded
         expr: >-
-          evensong_disk_machine_problems{kind=~"absent|lag|redundancy|transfer"} > 0
+          evensong_disk_machine_problems{kind=~"absent|copies|lag|redundancy|refused|transfer"} > 0
             and ignoring (kind) evensong_data_commits == 1
         for: 15m
         labels: {severity: warning}

@@ -47,5 +47,5 @@ func judgeDiskMachines(daemons []Daemon) (out []Finding) {
 // explainsWait has the kinds of findings that say why a store is not ready.
 var explainsWait = map[string]bool{
 	disklog.KindWaiting: true, disklog.KindTransfer: true, disklog.KindHung: true, disklog.KindLag: true,
-	disklog.KindAbsent: true, disklog.KindRedundancy: true,
+	disklog.KindAbsent: true, disklog.KindRedundancy: true, disklog.KindRefused: true,
 }

@@ -23,6 +23,9 @@ func (o Output) stores(m *disklog.Overview) error {
 		_, _ = fmt.Fprintf(tw, "%s\t-\t-\t-\tabsent\n", termsafe.Name(name))
 	}
 	_ = tw.Flush()
+	if text := m.Membership(); text != "" && o.Terminal { // scripts rely on the table
+		fmt.Fprintln(&b, text)
+	}
 	for _, f := range m.Findings {
 		fmt.Fprintf(&b, "%s; %s\n", f.Text, f.Next)
 	}

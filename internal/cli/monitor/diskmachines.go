@@ -19,6 +19,9 @@ func diskMachineRows(d *api.DataState, most int) (rows [][2]string) {
 	for i := range machines {
 		o := &machines[i]
 		rows = append(rows, [2]string{"disk machine", logText(o)})
+		if text := o.Membership(); text != "" {
+			rows = append(rows, [2]string{"", text})
+		}
 		for _, s := range o.Stores {
 			rows = append(rows, [2]string{"", "store " + s.String()})
 		}

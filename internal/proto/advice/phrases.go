@@ -108,6 +108,9 @@ var (
 	AddEachVoter = method("run for each new voter: evensong data voters add DAEMON",
 		"call Daemon.AddVoter for each new voter")
 
+	RemoveStore = method("evensong data stores remove", "Space.RemoveStore")
+	SetCopies   = method("evensong data stores copies", "Space.SetCopies")
+
 	Recover      = method("evensong data recover", "Daemon.Recover")
 	RecoverEmpty = method("evensong data recover --empty", "Daemon.Recover with the option Empty")
 	RecoverFrom  = method("evensong data recover --from", "Daemon.Recover from")

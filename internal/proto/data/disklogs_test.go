@@ -5,6 +5,7 @@ package data
 import (
 	"testing"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 )
@@ -28,7 +29,7 @@ func TestDiskLogsFollowTheData(t *testing.T) {
 		if len(logs) != 1 {
 			t.Fatalf("%d logs", len(logs))
 		}
-		o := logs[0].Overview(s.Epoch(), 9)
+		o := logs[0].Overview(s.Epoch(), 9, advice.Operator)
 		if len(o.Stores) != stores || (stores > 0 && o.Stores[0].Local != (local > 0)) {
 			t.Errorf("got %+v, want %d stores, %d of them local", o, stores, local)
 		}

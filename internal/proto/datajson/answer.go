@@ -254,7 +254,7 @@ func objectEntry(s *data.State, space, name string) Entry {
 	}
 	e := Entry{Map: name, Size: s.Len(space, name), Machine: kind == update.Log}
 	if log := s.DiskLog(space, name); log != nil {
-		e.Disk = new(log.Overview(s.Epoch(), 0))
+		e.Disk = new(log.Overview(s.Epoch(), 0, advice.Operator))
 	}
 	return e
 }

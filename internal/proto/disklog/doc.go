@@ -9,6 +9,9 @@
 //	base.go         the [Base] is the mark at which the log begins, with the settings that all programs share
 //	store.go        each running program describes its store in an ephemeral entry, a [Store]
 //	log.go          a [Log] is a program's view of the base, the head and the entries
+//	roster.go       the [Roster] says which stores count as copies, and when it changes
+//	refused.go      a refused program leaves a note for operators
+//	writes.go       the transactions that change the base and the roster
 //	opening.go      whether a store may follow the log, and when a log or an epoch begins
 //	repair.go       whether an operator may adopt a store, or skip an operation
 //	trim.go         when a store syncs, and how far the log is trimmed

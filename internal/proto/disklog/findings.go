@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"evensong/internal/proto/advice"
 )
 
 // A Finding is a problem of a disk machine. Its texts quote all names, so they are safe for a terminal.
@@ -28,10 +30,15 @@ const (
 	KindFull       = "full"       // the log is at its limit
 	KindRedundancy = "redundancy" // too few stores have synced the base, so no trim is possible
 	KindAbsent     = "absent"     // a member has no running store, but trims are possible
+	KindCopies     = "copies"     // a minority of the members suffices for a trim
+	KindRefused    = "refused"    // the last store of a member was refused
 )
 
 // Kinds lists all kinds of findings.
-var Kinds = []string{KindWaiting, KindTransfer, KindHung, KindLag, KindDiverged, KindFull, KindRedundancy, KindAbsent}
+var Kinds = []string{
+	KindWaiting, KindTransfer, KindHung, KindLag, KindDiverged, KindFull, KindRedundancy, KindAbsent, KindCopies,
+	KindRefused,
+}
 
 const (
 	// farBehind is the lag of a finding, in operations. A healthy store is behind by a few transactions at most.
@@ -44,8 +51,10 @@ const (
 func (o *Overview) judge(l *Log) []Finding {
 	found := []Finding{o.whyWaiting(l)}
 	if o.State == LogRunning {
-		found = []Finding{o.judgeResults(), o.judgeApply(), o.judgeTransfers(l), o.judgeLag(l), o.judgeTrims(l)}
+		found = []Finding{o.judgeResults(), o.judgeApply(), o.judgeTransfers(l), o.judgeLag(l), o.judgeTrims(l),
+			o.judgeCopies(l)}
 	}
+	found = append(found, o.judgeRefusals(l))
 	found = slices.DeleteFunc(found, func(f Finding) bool { return f.Kind == "" })
 	for i := range found {
 		found[i].Text = fmt.Sprintf("disk machine %q in space %q: %s", o.Name, o.Space, found[i].Text)
@@ -69,6 +78,7 @@ func (o *Overview) whyWaiting(l *Log) Finding {
 		f.Next = "start or restart the program of each member. If one refuses its store, follow the advice in its log"
 		if len(absent) > 0 {
 			f.Text += "; it waits for " + quoted(absent)
+			f.Next += ". " + o.removalAdvice()
 		}
 	case withData != nil:
 		var contents []string
@@ -152,18 +162,20 @@ func (o *Overview) judgeLag(l *Log) Finding {
 
 // judgeTrims returns the gravest of the findings that an absent member causes, one after the other.
 func (o *Overview) judgeTrims(l *Log) Finding {
-	durable := len(Durable(&l.Base, l.Stores))
+	durable := len(l.Holders(l.Stores))
 	shortage := fmt.Sprintf("a trim needs %d synced and agreeing stores, and has %d", o.Copies, durable)
 	if len(o.Absent) > 0 {
 		shortage += "; absent: " + quoted(o.Absent)
 	}
-	const addStores = "start the missing members, or follow the advice in their logs. If they are gone for good, add " +
-		"members, or call SetCopies"
+	addStores := "start the missing members, or follow the advice in their logs. " + o.removalAdvice()
+	if members := max(len(o.Roster), 1); !l.HasRoster || o.Copies > Majority(members) {
+		addStores += ". To need fewer stores, " + o.remedy(advice.SetCopies, "NUMBER")
+	}
 	isFull := o.LogLimit > 0 && o.LogBytes >= o.LogLimit
 	switch {
 	case len(o.Stores) == 0:
 		return Finding{KindRedundancy, nil, "no store runs, so its log cannot be trimmed",
-			"start its members, because only their stores have the state", false}
+			"start its members, because only their stores have the state", true}
 	case isFull && durable < o.Copies:
 		return Finding{KindFull, nil, "its log is full, so operations fail: " + shortage, addStores, true}
 	case isFull:
@@ -177,9 +189,63 @@ func (o *Overview) judgeTrims(l *Log) Finding {
 	case len(o.Absent) > 0:
 		return Finding{KindAbsent, o.Absent[:min(len(o.Absent), maxQuoted)],
 			"members without a running store: " + quoted(o.Absent),
-			"start them before you stop another member. If one runs, follow the advice in its log", false}
+			"start them before you stop another member. If one runs, follow the advice in its log. " + o.removalAdvice(),
+			false}
 	}
 	return Finding{}
+}
+
+// judgeCopies also counts the ready members that the roster lacks, because full data can keep them out.
+func (o *Overview) judgeCopies(l *Log) Finding {
+	listed := listedBy(l.Stores)
+	members := union(l.Roster.Names, within(readyNames(l.Stores), listed))
+	if !l.HasRoster {
+		members = listed
+	}
+	needed := Majority(len(members))
+	if o.Copies >= needed {
+		return Finding{}
+	}
+	return Finding{KindCopies, nil, fmt.Sprintf("Copies is %d for %d members, so the loss of a minority of their "+
+		"stores can lose acknowledged writes", o.Copies, len(members)),
+		fmt.Sprintf("to keep %d copies, %s", needed, o.remedy(advice.SetCopies, strconv.Itoa(needed))), false}
+}
+
+func (o *Overview) judgeRefusals(l *Log) Finding {
+	if len(o.Refused) == 0 {
+		return Finding{}
+	}
+	f := Finding{Kind: KindRefused, Members: o.Refused[:min(len(o.Refused), maxQuoted)]}
+	f.Text = "refused stores: " + quoted(o.Refused)
+	f.Next = "keep these stores, and follow the advice in the logs of their programs. " + o.removalAdvice()
+	forks := slices.DeleteFunc(slices.Clone(o.Refused), func(name string) bool { return !l.refused[name].isFork })
+	if len(forks) > 0 {
+		f.Text += "; " + quoted(forks) + " may have the only copy of acknowledged writes"
+		f.Failure = true
+	}
+	return f
+}
+
+func (o *Overview) removalAdvice() string {
+	return "If a member is gone for good, remove its voter, or " + o.remedy(advice.RemoveStore, "MEMBER")
+}
+
+// remedy says how to run a command for this state machine, or which method to call.
+func (o *Overview) remedy(p advice.Phrase, argument string) string {
+	if p.For(o.reader) != p.String() {
+		return "call " + p.For(o.reader)
+	}
+	space, name := o.Space, o.Name
+	if !isPlain(space) || !isPlain(name) {
+		space, name = "SPACE", "MACHINE"
+	}
+	return fmt.Sprintf("run: %s %s %s %s %s", p, name, argument, advice.Space, space)
+}
+
+// isPlain reports whether a shell passes a name unchanged, and a command takes it for no flag.
+func isPlain(name string) bool {
+	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:/-"
+	return name != "" && name[0] != '-' && strings.Trim(name, letters) == ""
 }
 
 func quoted(names []string) string {

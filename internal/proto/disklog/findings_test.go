@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/update"
 )
 
@@ -45,7 +46,7 @@ func (s *scene) overview() Overview {
 		store.Checked = checked
 		e.Set(store.EntryKey(), store.Encode(), 2, update.Owner(store.ID))
 	}
-	return e.Overview(1, 1)
+	return e.Overview(1, 1, advice.Operator)
 }
 
 func (s *scene) each(edit func(*Store)) {
@@ -73,11 +74,11 @@ func TestFindingsAndProbes(t *testing.T) {
 		{func(s *scene) { s.stores = s.stores[:2] }, "absent", `running store: "c"`, passes},
 		{func(s *scene) { s.stores = s.stores[1:] }, "absent", `running store: "a"`, failsMachines},
 		{func(s *scene) { s.stores = s.stores[:1] }, "redundancy", `has 1; absent: "b", "c"`, passes},
-		{func(s *scene) { s.stores = nil }, "redundancy", "no store runs", passes},
+		{func(s *scene) { s.stores = nil }, "redundancy!", "no store runs", passes},
 		{func(s *scene) { s.stores, s.base.Adopter = s.stores[:1], 1 }, "redundancy!", "adopted", passes},
 		{func(s *scene) { s.stores[0].LogSize = 1 << 20 }, "", "", passes}, // its report predates a trim
 		{func(s *scene) { s.each(func(x *Store) { x.LogSize = 1 << 20 }) }, "full!", "to sync", passes},
-		{func(s *scene) { s.stores, s.stores[0].LogSize = s.stores[:1], 1<<20 }, "full!", "SetCopies", passes},
+		{func(s *scene) { s.stores, s.stores[0].LogSize = s.stores[:1], 1<<20 }, "full!", "stores copies", passes},
 		{func(s *scene) { s.stores[0].State = CatchingUp }, "", "", failsBoth},
 		{func(s *scene) { s.stores[1].State = NeedsDonor }, "transfer", "Streams", passes},
 		{func(s *scene) { s.stores[0].State, s.stores[0].Received = Receiving, 3<<20 },

@@ -4,6 +4,7 @@ package disklog
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,11 +19,14 @@ type Cursor struct {
 	Bytes    uint64 // of all entries before it, including the trimmed ones
 }
 
-// A Log is a program's view of the log. It keeps no operations. Set DataEpoch and Watched, and then pass it the base
-// before the operations. Methods must not be called concurrently, unless they only read.
+// A Log is a program's view of the log. It keeps no operations. Set the first three fields, and then pass it the
+// base before the operations. Methods must not be called concurrently, unless they only read.
 type Log struct {
 	DataEpoch update.Epoch // of the daemons' data
-	Watched   uint64       // the log remembers its point at this index, to check a store against it
+	// IsAfterConflict says that the daemons have begun DataEpoch by themselves, because one of them had updates that
+	// the others lack. Daemons up to 0.7.0 do not report that.
+	IsAfterConflict bool
+	Watched         uint64 // the log remembers its point at this index, to check a store against it
 
 	Born         uint64 // version of update.BornKey; zero: there is no log
 	Base         Base
@@ -30,8 +34,11 @@ type Log struct {
 	BasePosition uint64 // entries up to this position are trimmed
 	Head         Cursor
 	Stores       []Store // sorted by ID
+	Roster       Roster
+	HasRoster    bool // false: an import has written the log, or only programs of release 0.7.0 have opened it
 
-	origin     update.Epoch // the value of OriginKey
+	refused    map[string]refusalNote // by the name of the member
+	origin     update.Epoch           // the value of OriginKey
 	atWatched  Point
 	hasWatched bool     // atWatched is valid
 	stops      []Cursor // places after the base where this program can trim
@@ -47,6 +54,15 @@ func (l *Log) Set(key string, value []byte, version uint64) error {
 	case key == OriginKey:
 		origin, _ := strconv.ParseUint(string(value), 10, 64) // any other value begins a new epoch, which is safe
 		l.origin = update.Epoch(origin)
+	case key == RosterKey:
+		roster, err := ParseRoster(value)
+		l.Roster, l.HasRoster = roster, err == nil
+		return err
+	case strings.HasPrefix(key, refusedKey):
+		if l.refused == nil {
+			l.refused = map[string]refusalNote{}
+		}
+		l.refused[key[len(refusedKey):]] = refusalNote{string(value) == forkNote, version}
 	case strings.HasPrefix(key, StoreKey):
 		s, err := ParseStore(key, value, version)
 		if err != nil {
@@ -57,8 +73,11 @@ func (l *Log) Set(key string, value []byte, version uint64) error {
 	return nil
 }
 
-// Delete handles the deletion of a store's entry. It ignores other keys.
+// Delete handles the deletion of a store's entry, or of the note of a refusal. It ignores other keys.
 func (l *Log) Delete(key string) {
+	if name, isNote := strings.CutPrefix(key, refusedKey); isNote {
+		delete(l.refused, name)
+	}
 	l.Stores = slices.DeleteFunc(l.Stores, func(s Store) bool { return s.EntryKey() == key })
 }
 
@@ -134,6 +153,19 @@ func (l *Log) Size() uint64 { return l.Head.Bytes - min(l.Base.Bytes, l.Head.Byt
 
 // HasBegun reports whether stores may follow the log: it exists, and no recovery or import has happened in its epoch.
 func (l *Log) HasBegun() bool { return l.Born != 0 && l.origin == l.DataEpoch }
+
+// forkedOrigin takes the place of the origin from a fork until the next epoch. No data has this epoch.
+const forkedOrigin = update.Epoch(math.MaxUint64)
+
+// HasForked reports whether the daemons have noticed a fork: they had continued without updates that one of them has
+// brought back. A store from before that may have other operations than the log, at any index.
+func (l *Log) HasForked() bool { return l.IsAfterConflict || l.isForkPending() }
+
+// isForkPending reports whether the daemons have noticed a fork since the epoch of the log has begun.
+func (l *Log) isForkPending() bool {
+	isOtherData := l.origin != 0 && l.origin != l.DataEpoch
+	return isOtherData && (l.IsAfterConflict || l.origin == forkedOrigin)
+}
 
 // Origin returns the value of OriginKey for an epoch that begins in the daemons' present data.
 func (l *Log) Origin() []byte { return strconv.AppendUint(nil, uint64(l.DataEpoch), 10) }

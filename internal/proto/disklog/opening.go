@@ -61,6 +61,15 @@ func (l *Log) Check(c Content, forked Mark) *Refusal {
 	return nil
 }
 
+// CheckAfterFork is the further check of a store that Check accepts, and that has followed no log since a fork. Only
+// the chain, or a mark of the present epoch, proves that the log includes it.
+func (l *Log) CheckAfterFork(c Content) *Refusal {
+	if c.IsEmpty || l.hasWatched || (l.HasBegun() && c.Epoch == l.Base.Epoch) {
+		return nil
+	}
+	return &Refusal{"the daemons have lost updates, and their log cannot confirm the store", true}
+}
+
 // MayReplace reports whether a snapshot may replace a store, whose operations must then all be in the snapshot.
 func (l *Log) MayReplace(c Content) bool {
 	return c.IsEmpty || (c.Index < l.Base.Index && l.Base.Includes(c.Mark))
@@ -72,19 +81,13 @@ func (l *Log) reports() []Store {
 	return slices.DeleteFunc(slices.Clone(l.Stores), func(s Store) bool { return s.Checked != l.Incarnation() })
 }
 
-// absent returns the sorted names that own or any report lists as a member, and that have no report. Without any such
+// absent returns the sorted names without a report that the roster, own or any report has as members. Without any such
 // list, isKnown is false, because then any member may be absent.
 func (l *Log) absent(own []string) (names []string, isKnown bool) {
-	names = slices.Clone(own)
 	reports := l.reports()
-	for _, s := range reports {
-		names = append(names, s.Members...)
-	}
-	slices.Sort(names)
-	isKnown = len(names) > 0
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
-		return slices.ContainsFunc(reports, func(s Store) bool { return s.Name == name })
-	}), isKnown
+	listed := union(own, listedBy(reports))
+	expected, running := l.expected(listed), namesOf(reports)
+	return without(expected, running), len(expected)+len(within(listed, running)) > 0
 }
 
 // Begin decides on a log that has not begun. It returns the next base, or the reason to wait. members is the program's
@@ -101,17 +104,21 @@ func (l *Log) Begin(members []string, random uint64) (Base, error) {
 		}
 		if len(absent) > 0 {
 			return Base{}, fmt.Errorf("the daemons' data was recovered or imported, and the members %q may have "+
-				"newer stores; start them, and follow the advice of any refusal in their logs", absent)
+				"newer stores; start them, and follow the advice of any refusal in their logs. If one is gone for "+
+				"good, remove its voter, or call RemoveStore", absent)
 		}
-		return l.Base.NextEpoch(random, l.Head.Index), nil
+		next := l.Base.NextEpoch(random, l.Head.Index)
+		if l.isForkPending() { // no index proves that the log includes a store that returns later
+			next.Ends = nil
+		}
+		return next, nil
 	}
-	base := Base{Mark: Mark{ID: random | 1, Epoch: random}, Copies: 1}
+	base := Base{Mark: Mark{ID: random | 1, Epoch: random}, Copies: max(l.firstCopies(l.FirstRoster(members)), 1)}
 	for _, s := range l.Stores {
 		if !s.IsEmpty {
 			return Base{}, fmt.Errorf("the daemons have no log, and the store of %q %v; start the daemons with "+
 				"their data, or call AdoptStore for the newest store", s.Name, s.Content)
 		}
-		base.Copies = max(base.Copies, s.Copies)
 	}
 	if len(members) == 0 {
 		return Base{}, errors.New("the state machine does not exist; set Members to create it")

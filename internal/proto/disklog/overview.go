@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/update"
 )
 
@@ -46,6 +47,8 @@ func (e *Entries) Set(key string, value []byte, version uint64, owner update.Own
 		e.isImporting = true
 	case strings.HasPrefix(key, StoreKey):
 		e.setStore(key, value, version, owner)
+	case len(value) > maxShownBytes/8:
+		e.isUnreadable = e.isUnreadable || key == RosterKey || key == update.BaseKey
 	default:
 		err := e.log.Set(key, value, version)
 		e.isUnreadable = e.isUnreadable || err != nil
@@ -70,6 +73,13 @@ func (e *Entries) setStore(key string, value []byte, version uint64, owner updat
 	e.owners[s.ID] = owner
 }
 
+// Log returns the log in data with an epoch. It has no operations, and must not be changed.
+func (e *Entries) Log(epoch update.Epoch) *Log {
+	l := e.log
+	l.DataEpoch = epoch
+	return &l
+}
+
 // The states of a log in an Overview.
 const (
 	LogRunning    = "running"
@@ -90,7 +100,11 @@ type Overview struct {
 	LogLimit uint64          `json:"log_limit,omitempty"` // of LogBytes
 	Stores   []StoreOverview `json:"stores"`              // that run, sorted by name
 	Absent   []string        `json:"absent,omitempty"`    // members without a running store
+	Roster   []string        `json:"roster,omitempty"`    // members whose stores count as copies
+	Refused  []string        `json:"refused,omitempty"`   // members whose last store was refused
 	Findings []Finding       `json:"findings,omitempty"`  // at most one of each kind
+
+	reader advice.Reader // of the findings
 }
 
 // A StoreOverview describes a running store.
@@ -111,10 +125,10 @@ type StoreOverview struct {
 }
 
 // Overview describes the log in data with an epoch. local is the owner of this daemon's sessions; zero: unknown.
-func (e *Entries) Overview(epoch update.Epoch, local update.Owner) Overview {
-	l := e.log
-	l.DataEpoch = epoch
-	o := Overview{Space: e.Space, Name: e.Name, State: e.stateOf(&l), Copies: l.Base.Copies, Trimmed: l.Base.Index}
+func (e *Entries) Overview(epoch update.Epoch, local update.Owner, r advice.Reader) Overview {
+	l := e.Log(epoch)
+	o := Overview{Space: e.Space, Name: e.Name, State: e.stateOf(l), Copies: l.Base.Copies, Trimmed: l.Base.Index}
+	o.reader = r
 	l.Stores = slices.Clone(l.Stores)
 	slices.SortStableFunc(l.Stores, func(a, b Store) int { return cmp.Compare(a.Name, b.Name) })
 	for i := range l.Stores {
@@ -141,9 +155,12 @@ func (e *Entries) Overview(epoch update.Epoch, local update.Owner) Overview {
 	if sizes != nil { // the least size counts, because a report from before a trim is out of date
 		o.LogBytes, o.LogLimit = slices.Min(sizes), l.Limit(math.MaxUint64)
 	}
-	o.Absent = withoutEntry(l.Stores)
-	o.Findings = o.judge(&l)
-	o.Absent = o.Absent[:min(len(o.Absent), maxShownStores)]
+	o.Absent = without(l.expected(listedBy(l.Stores)), namesOf(l.Stores))
+	o.Roster, o.Refused = l.Roster.Names, without(l.refusedNames(), namesOf(l.reports()))
+	o.Findings = o.judge(l)
+	for _, names := range []*[]string{&o.Absent, &o.Roster, &o.Refused} {
+		*names = append([]string(nil), (*names)[:min(len(*names), maxShownStores)]...)
+	}
 	return o
 }
 
@@ -161,22 +178,19 @@ func (e *Entries) stateOf(l *Log) string {
 	return LogRunning
 }
 
-// withoutEntry returns the sorted names that a store lists as members, and that no store has.
-func withoutEntry(stores []Store) (names []string) {
-	isSeen := map[string]bool{}
-	for i := range stores {
-		isSeen[stores[i].Name] = true
+// Membership describes the roster and the copies. It is empty if there is no log.
+func (o *Overview) Membership() string {
+	if o.Copies == 0 {
+		return ""
 	}
-	for i := range stores {
-		for _, name := range stores[i].Members {
-			if !isSeen[name] {
-				names = append(names, name)
-			}
-			isSeen[name] = true
-		}
+	text := fmt.Sprintf("copies: %d", o.Copies)
+	if len(o.Roster) > 0 {
+		text = "roster: " + quoted(o.Roster) + "; " + text
 	}
-	slices.Sort(names)
-	return names
+	if len(o.Refused) > 0 {
+		text += "; refused: " + quoted(o.Refused)
+	}
+	return text
 }
 
 // String describes the stores in one line.

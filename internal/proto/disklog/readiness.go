@@ -53,11 +53,20 @@ func (o *Overview) WhyIncomplete(d *Daemon) string {
 	return ""
 }
 
+// missed returns the absent members. While no store runs, there are none, because all programs may be waiting for their
+// daemons' probes.
+func (o *Overview) missed() []string {
+	if len(o.Stores) == 0 {
+		return nil
+	}
+	return o.Absent
+}
+
 // awaitsMember reports whether the daemon's member may still have to open its store.
 func (o *Overview) awaitsMember(d *Daemon) bool {
 	var doubtful []string
 	if d.IsExpecting {
-		doubtful = slices.Clone(o.Absent)
+		doubtful = slices.Clone(o.missed())
 	}
 	if d.IsNew {
 		for i := range o.Stores {
@@ -72,7 +81,7 @@ func (o *Overview) awaitsMember(d *Daemon) bool {
 // WhyNotReady is WhyIncomplete for the probe of state machines. It covers all stores that the daemon owns, in all
 // states of the log, and their faults.
 func (o *Overview) WhyNotReady(d *Daemon) string {
-	if slices.Contains(o.Absent, d.Name) {
+	if slices.Contains(o.missed(), d.Name) {
 		return notOpen
 	}
 	why := o.WhyIncomplete(d)

@@ -33,10 +33,7 @@ func (l *Log) Adopt(name string, isForced bool, random uint64) (Base, Store, err
 			return Base{}, Store{}, err
 		}
 	}
-	copies := 0
-	for _, s := range l.Stores {
-		copies = max(copies, s.Copies)
-	}
+	copies := l.firstCopies(l.FirstRoster(nil))
 	if copies == 0 {
 		return Base{}, Store{}, errors.New("no running program says how many copies it needs; set Members or Copies")
 	}
@@ -51,7 +48,12 @@ func (l *Log) checkRivals(chosen *Store) error {
 		return fmt.Errorf("the store is empty; adopt another one, or force the adoption; %s", l.listing())
 	}
 	for _, s := range l.Stores {
-		if s.ID != chosen.ID && !chosen.covers(s.Content) {
+		isDoubtful := s.ID != chosen.ID && !chosen.covers(s.Content)
+		if isDoubtful && (s.isUnconfirmed() || chosen.isUnconfirmed()) {
+			return fmt.Errorf("the daemons have lost updates, so the stores of %q and %q may both have writes that the "+
+				"other one lacks; compare their data, and force the adoption; %s", chosen.Name, s.Name, l.listing())
+		}
+		if isDoubtful {
 			return fmt.Errorf("the store of %q may be newer; adopt that one, move it aside, or force the adoption; %s",
 				s.Name, l.listing())
 		}
@@ -67,6 +69,12 @@ func (l *Log) checkRivals(chosen *Store) error {
 	}
 	return nil
 }
+
+// HideEpoch marks the entry of a store that no log has confirmed since the daemons have noticed a fork. Its index then
+// orders it against no other store, also for programs of release 0.7.0.
+func (s *Store) HideEpoch() { s.Epoch = s.ID }
+
+func (s *Store) isUnconfirmed() bool { return s.Mark.ID != 0 && s.Epoch == s.ID }
 
 // covers reports whether the marks give no reason to prefer the other content. Only an operator can judge content
 // without a mark.
@@ -104,7 +112,7 @@ func (l *Log) Skip(index, applied, random uint64) (Base, error) {
 	}
 	switch {
 	case l.Born == 0:
-		return Base{}, errors.New("there is no such state machine")
+		return Base{}, errNoLog
 	case index > l.Head.Index:
 		return Base{}, fmt.Errorf("the log ends with operation %d; use the index from the error", l.Head.Index)
 	case l.Base.Skipped(index):

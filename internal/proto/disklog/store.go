@@ -50,7 +50,7 @@ type Store struct {
 	State    State
 	Content         // of the last commit. In the states after Receiving, the log has confirmed it
 	Checked  uint64 // the Log.Incarnation against which the program has checked the content
-	Synced   uint64 // this index survives a power failure; only valid in the state Ready
+	Synced   uint64 // this index survives a power failure; only valid in the states Ready and Waiting
 	Lag      uint64 // operations that the program has received, and the store has not committed
 	Stuck    uint64 // index of an operation whose Apply seems to hang; zero: none
 	Received uint64 // bytes of the snapshot so far

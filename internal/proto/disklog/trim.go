@@ -53,19 +53,51 @@ func (l *Log) due(limit uint64) []Cursor {
 	return l.candidates(limit)
 }
 
-// NeedsSync reports whether the next trim needs a sync of a store, and whether the store is far enough for that.
+// NeedsSync reports whether a sync would make a store a copy of the base, or lets it take part in the next trim. While
+// the log is full, any trim is worth a sync.
 func (l *Log) NeedsSync(s *Store, limit uint64) bool {
+	covers := func(index uint64) bool { return s.Synced < index && index <= s.Index }
 	due := l.due(limit)
-	if len(due) == 0 {
-		return false
+	if l.Size() < limit {
+		due = due[max(len(due)-1, 0):]
 	}
-	goal := due[len(due)-1].Index
-	return s.Synced < goal && s.Index >= goal
+	return covers(l.Base.Index) || slices.ContainsFunc(due, func(c Cursor) bool { return covers(c.Index) })
+}
+
+// NearsTrim reports whether enough stores run for a trim, and one that it lacks has advanced since earlier entries.
+func (l *Log) NearsTrim(before []Store, limit uint64) bool {
+	due := l.due(limit)
+	counting, hasAdvanced := 0, false
+	for _, s := range l.Stores {
+		if s.State == Waiting || (!l.countsAll() && !has(l.Roster.Names, s.Name)) {
+			continue
+		}
+		counting++
+		isAhead := func(old Store) bool {
+			isNeeded := old.ID == s.ID && len(due) > 0 && (old.State != Ready || old.Synced < due[0].Index)
+			return isNeeded && (s.Index > old.Index || s.Received > old.Received || s.Synced > old.Synced)
+		}
+		hasAdvanced = hasAdvanced || slices.ContainsFunc(before, isAhead)
+	}
+	return hasAdvanced && counting >= l.Base.Copies
 }
 
 // Durable returns the stores that have synced the base and agree with each other, with the highest synced index first.
-func Durable(base *Base, stores []Store) (chosen []Store) {
-	sorted := slices.Clone(stores)
+func Durable(base *Base, stores []Store) []Store { return chooseDurable(base, stores, stores) }
+
+// durableAmong is Durable for the stores with some sorted names. It has each name once.
+func durableAmong(base *Base, names []string, stores []Store) []Store {
+	members := slices.DeleteFunc(slices.Clone(stores), func(s Store) bool { return !has(names, s.Name) })
+	isSeen := map[string]bool{}
+	return slices.DeleteFunc(chooseDurable(base, members, stores), func(s Store) bool {
+		wasSeen := isSeen[s.Name]
+		isSeen[s.Name] = true
+		return wasSeen
+	})
+}
+
+func chooseDurable(base *Base, candidates, stores []Store) (chosen []Store) {
+	sorted := slices.Clone(candidates)
 	slices.SortStableFunc(sorted, func(a, b Store) int { return cmp.Compare(b.Synced, a.Synced) })
 	for _, s := range sorted {
 		hasBase := s.State == Ready && s.Mark.ID == base.ID && s.Synced >= base.Index
@@ -82,7 +114,7 @@ func Durable(base *Base, stores []Store) (chosen []Store) {
 //
 // After an adoption, the first result only notes that enough stores have the base.
 func (l *Log) Trim(stores []Store, limit uint64) (next Base, position uint64, ok bool) {
-	durable := Durable(&l.Base, stores)
+	durable := l.Holders(stores)
 	if !l.HasBegun() || len(durable) < l.Base.Copies {
 		return Base{}, 0, false
 	}

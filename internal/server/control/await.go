@@ -78,7 +78,7 @@ func (c *Control) AwaitVoters(ctx context.Context, v api.VoterChange) error {
 	var awaySince time.Time
 	var short string
 	var isKnown, isProposed bool
-	return await(ctx, func() (bool, error) {
+	err := await(ctx, func() (bool, error) {
 		err := c.AwaitUpdates(ctx)
 		if err == nil && !isKnown { // only once, so that a repetition cannot remove a second voter with a similar name
 			short, isKnown, err = c.findDaemon(ctx, cmp.Or(v.Add, v.Remove))
@@ -102,6 +102,14 @@ func (c *Control) AwaitVoters(ctx context.Context, v api.VoterChange) error {
 		}
 		return time.Since(awaySince) >= searchTime, err
 	})
+	if err != nil || v.Add != "" {
+		return err
+	}
+	err = c.leaveRosters(ctx, short)
+	if err != nil {
+		return advice.Errorf("it is no voter, but %w", err)
+	}
+	return nil
 }
 
 var errIncomplete = errors.New("the new voter is still copying the data")

@@ -125,7 +125,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		out.LogLevel = levelName(a.Level.Level())
 	}
 	c.configuration(&st, &out)
-	out.Data.DiskMachines = c.diskMachines(&st, &out)
+	out.Data.DiskMachines = c.diskMachines(&st, &out, r)
 	for _, ch := range slices.Backward(st.Changes) {
 		k := api.Change{
 			Age: api.Duration(st.now - ch.At), Ring: ch.Ring.String(), Members: host.Names(ch.Members), Joined: host.Names(ch.Joined), Gone: host.Names(ch.Gone),

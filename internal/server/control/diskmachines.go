@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/disklog"
 	"evensong/internal/shared/inproc"
 )
@@ -17,7 +18,7 @@ import (
 const openingTime = time.Minute
 
 // diskMachines describes the disk machines, or returns nil if there are none. out must have the members.
-func (c *Control) diskMachines(st *state, out *api.Status) *api.DiskMachines {
+func (c *Control) diskMachines(st *state, out *api.Status, r advice.Reader) *api.DiskMachines {
 	logs := st.disks.Logs
 	if len(logs) == 0 {
 		return nil
@@ -31,7 +32,7 @@ func (c *Control) diskMachines(st *state, out *api.Status) *api.DiskMachines {
 	}
 	all := &api.DiskMachines{Total: len(logs), Problems: map[string]int{}, Stores: map[string]int{}}
 	for _, entries := range logs {
-		o := entries.Overview(st.disks.Epoch, st.disks.Owner)
+		o := entries.Overview(st.disks.Epoch, st.disks.Owner, r)
 		me.HasTried = c.ProgramReports(&o, inproc.ProblemWaiting) || c.ProgramReports(&o, inproc.ProblemStopped)
 		all.Incomplete = cmp.Or(all.Incomplete, o.WhyIncomplete(&me))
 		all.NotReady = cmp.Or(all.NotReady, o.WhyNotReady(&me))

@@ -37,7 +37,15 @@ func (c *Control) ChangeVoters(ctx context.Context, v api.VoterChange) (api.Done
 	if err != nil {
 		return api.Done{}, err
 	}
-	return c.changeVoters(ctx, v, short)
+	done, err := c.changeVoters(ctx, v, short)
+	if err != nil || v.Add != "" {
+		return done, err
+	}
+	err = c.leaveRosters(ctx, short)
+	if err != nil {
+		done.Text += ", but " + err.Error()
+	}
+	return done, nil
 }
 
 // changeVoters is ChangeVoters for the daemon with a short name.

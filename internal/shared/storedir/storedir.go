@@ -23,6 +23,9 @@ type Notes struct {
 	// ID identifies the store among the others, also after a change of its name or its content.
 	ID uint64
 
+	// Conflict is the last epoch of the daemons' data in which the store was checked after a fork.
+	Conflict uint64 `json:",omitempty"`
+
 	// The other fields describe the content of the store, and end when a snapshot or an operator replaces it.
 
 	// History is the ID of the state machine that the content belongs to.
@@ -33,6 +36,8 @@ type Notes struct {
 	Differs []uint32 `json:",omitempty"`
 	// Forked is the mark at which the log has contradicted the content. No snapshot may replace that content.
 	Forked string `json:",omitempty"`
+	// Unconfirmed says that no log has confirmed the content since the daemons have noticed a fork.
+	Unconfirmed bool `json:",omitempty"`
 	// Diverged says why the content must not follow this log again.
 	Diverged string `json:",omitempty"`
 	// Damaged says why the content must not follow any log.
@@ -41,7 +46,9 @@ type Notes struct {
 
 // Renewed returns the notes for new content of the same store.
 func (n *Notes) Renewed(history uint64) Notes {
-	return Notes{Space: n.Space, Machine: n.Machine, ID: n.ID, History: history, Generation: rand.Uint32()}
+	return Notes{
+		Space: n.Space, Machine: n.Machine, ID: n.ID, Conflict: n.Conflict, History: history, Generation: rand.Uint32(),
+	}
 }
 
 // Path returns the name of the file for a state machine.

@@ -51,7 +51,7 @@ var policy = []struct{ name, dir, may string }{
 	{"binfmt", "internal/proto/binfmt", ""},
 	{"transfer", "internal/proto/transfer", "evs binfmt"},
 	{"update", "internal/proto/update", "binfmt"},
-	{"disklog", "internal/proto/disklog", "update"},
+	{"disklog", "internal/proto/disklog", "update advice"},
 	{"btree", "internal/proto/btree", "update"},
 	{"data", "internal/proto/data", "btree advice disklog"},
 	{"slots", "internal/proto/slots", "update"},
