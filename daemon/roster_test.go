@@ -115,7 +115,8 @@ func TestTooFewCopiesAreVisible(t *testing.T) {
 		s.open("c", &markStore{})()
 		b()
 		check(a().SetCopies(s.t.Context(), 1))
-		if problem := s.want("a", "copies", noProbe).Problems[0]; !strings.Contains(problem, "to keep 2 copies") {
+		problem := strings.Join(s.want("a", "copies", noProbe).Problems, "")
+		if !strings.Contains(problem, "to keep 2 copies") {
 			s.t.Errorf("STATUS: %s", problem)
 		}
 		check(s.space("b").SetCopies(s.t.Context(), "private", 2))

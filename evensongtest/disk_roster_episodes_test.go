@@ -396,7 +396,9 @@ func (x *rosterTrial) skip() {
 	for _, m := range x.present {
 		x.awaitStop("LOCAL", m, errDiskFault.Error())
 	}
-	err = x.operate(func(ctx context.Context, s *replicated.Space) error { return s.SkipOperation(ctx, diskName, index) })
+	err = x.operate(func(ctx context.Context, s *replicated.Space) error {
+		return s.SkipOperation(ctx, diskName, index)
+	})
 	x.require(err == nil, "LIVE", "%v", err)
 	x.locked(func() {
 		x.offset, x.skipped = x.offset+1, index

@@ -326,7 +326,7 @@ func (x *rosterTrial) checkTold() {
 		}
 		x.seen["told"]++
 		if len(o.Findings) == 0 {
-			x.violate("TOLD", "%d of %d members have synced the base, but the overview is %v", holders, len(x.present), &o)
+			x.violate("TOLD", "%d of %d members have synced the base, but: %v", holders, len(x.present), &o)
 		}
 	})
 }
@@ -352,7 +352,9 @@ func (x *rosterTrial) loseMinority() {
 func (x *rosterTrial) oust(m *diskMember) {
 	x.note("remove %s", m.name)
 	x.locked(func() { x.isOusted[m.name] = true })
-	err := x.operate(func(ctx context.Context, s *replicated.Space) error { return s.RemoveStore(ctx, diskName, m.name) })
+	err := x.operate(func(ctx context.Context, s *replicated.Space) error {
+		return s.RemoveStore(ctx, diskName, m.name)
+	})
 	x.require(err == nil, "LIVE", "%v", err)
 	x.count("removal")
 }

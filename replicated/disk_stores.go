@@ -65,8 +65,8 @@ func (s *Space) Stores(ctx context.Context, machine string) ([]StoreStatus, erro
 	return list, nil
 }
 
-// RemoveStore takes a member that is gone for good out of the roster of a [DiskMachine]. The other members then no
-// longer wait for it, and [DiskConfig.Copies] follows. While that member's store runs, RemoveStore waits. The name
+// RemoveStore takes a member that is gone for good out of the roster of a [DiskMachine]. The other members then stop
+// waiting for it, and [DiskConfig.Copies] follows. While that member's store runs, RemoveStore waits. The name
 // enters again if its store becomes ready while a program lists it. Removing a voter does the same for the stopped
 // store of that name.
 func (s *Space) RemoveStore(ctx context.Context, machine, member string) error {

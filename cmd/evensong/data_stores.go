@@ -34,7 +34,7 @@ They usually follow the members by themselves.`,
 	remove := &cobra.Command{
 		Use:   "remove MACHINE MEMBER",
 		Short: "Remove a stopped member from the roster of a disk machine",
-		Long: `Remove a member that is gone for good. The other members then no longer wait for it, and Copies follows the
+		Long: `Remove a member that is gone for good. The other members then stop waiting for it, and Copies follows the
 roster. After a recovery, writes that only this member has are given up, but its store stays untouched. The member
 enters again if its store becomes ready while a program lists it.`,
 		Example: "  evensong data stores remove db c --space shop",
@@ -42,7 +42,7 @@ enters again if its store becomes ready while a program lists it.`,
 	copies := &cobra.Command{
 		Use:   "copies MACHINE NUMBER",
 		Short: "Set how many stores of a disk machine must have an operation",
-		Long: `Set how many stores must have synced an operation before the daemons drop it. A majority of the roster follows
+		Long: `Set how many stores must have synced an operation before the daemons drop it. A majority follows
 later changes of the roster. Any other number stays.`,
 		Example: "  evensong data stores copies db 2 --space shop",
 	}
@@ -55,14 +55,14 @@ type storesChange func(context.Context, *replicated.Space) (string, error)
 
 func parseRemoval(machine, member string) (storesChange, error) {
 	return func(ctx context.Context, s *replicated.Space) (string, error) {
-		return fmt.Sprintf("%q is no member of %q", member, machine), s.RemoveStore(ctx, machine, member)
+		return fmt.Sprintf("removed %q from the roster of %q", member, machine), s.RemoveStore(ctx, machine, member)
 	}, nil
 }
 
 func parseCopies(machine, number string) (storesChange, error) {
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 1 {
-		return nil, fmt.Errorf("%q is no number of copies; use 1 or more", number)
+		return nil, fmt.Errorf("invalid number of copies %q: use 1 or more", number)
 	}
 	return func(ctx context.Context, s *replicated.Space) (string, error) {
 		return fmt.Sprintf("Copies of %q is %d", machine, n), s.SetCopies(ctx, machine, n)

@@ -238,8 +238,10 @@ func (m *maintainer) report() error {
 	if old.Written != 0 && old.Key != next.Key {
 		return m.twinError(&old)
 	}
-	if !m.isDue && old.State != disklog.Waiting {
+	if !m.isDue && old.State != disklog.Waiting { // an adoption compares the content of waiting stores
 		next.Content, next.Results = old.Content, old.Results
+	}
+	if !m.isDue {
 		next.Lag, next.LogSize = old.Lag, old.LogSize
 		next.Received = old.Received
 	}
@@ -258,7 +260,9 @@ func (f *diskCopy) announce(version uint64) error {
 	var s disklog.Store
 	var born uint64
 	f.view(func() { s, born = f.nextEntry(), f.log.Born })
-	checks := []update.Check{disklog.HasVersion(f.name, update.BornKey, born), disklog.HasVersion(f.name, s.EntryKey(), version)}
+	checks := []update.Check{
+		disklog.HasVersion(f.name, update.BornKey, born), disklog.HasVersion(f.name, s.EntryKey(), version),
+	}
 	f.hasEntry.Store(true)
 	err := f.transact(f.ctx, checks, []update.Write{f.entry(update.WriteEphemeral, s.EntryKey(), s.Encode())})
 	if errors.Is(err, ErrFull) && !f.programs.isBrief.Swap(true) {

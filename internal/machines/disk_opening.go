@@ -49,9 +49,11 @@ func (f *diskCopy) attach() (base disklog.Base, err error) {
 			return base, err
 		}
 	}
-	f.view(func() { base = f.log.Base })
+	var members int
+	f.view(func() { base, members = f.log.Base, len(f.log.Roster.Names) })
 	f.isAccepted = true
-	if f.run.config.Copies != 0 && base.Copies != f.run.config.Copies {
+	hasGrown := base.Copies == disklog.Majority(members) && base.Copies > f.run.config.Copies
+	if f.run.config.Copies != 0 && base.Copies != f.run.config.Copies && !hasGrown {
 		f.warn("a state machine keeps its number of copies", fmt.Errorf("it has %d, and DiskConfig asks for %d; "+
 			"call SetCopies to change it", base.Copies, f.run.config.Copies))
 	}

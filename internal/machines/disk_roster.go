@@ -74,15 +74,18 @@ func (m *maintainer) tend() {
 	}
 }
 
-// noteRefusal tells operators that the store is refused. It waits for that, because the program may exit next.
+// noteRefusal tells operators that the store is refused, and records a fork. It waits, because the program may exit.
 func (f *diskCopy) noteRefusal() {
 	refusal, _ := errors.AsType[*disklog.Refusal](f.why())
-	t, isDue := f.log.NoteRefusal(f.name, f.own.Name, refusal != nil && refusal.IsFork)
-	if isDue {
-		ctx, cancel := context.WithTimeout(f.run.ctx, noteTime)
-		defer cancel()
-		_, _ = f.space.host.Transact(ctx, t.Checks, t.Writes) // the program's log has the refusal in any case
+	ctx, cancel := context.WithTimeout(f.run.ctx, noteTime)
+	defer cancel()
+	write := func(t disklog.Transaction, isDue bool) {
+		if isDue {
+			_, _ = f.space.host.Transact(ctx, t.Checks, t.Writes) // the next opening tries again
+		}
 	}
+	write(f.log.NoteFork(f.name))
+	write(f.log.NoteRefusal(f.name, f.own.Name, refusal != nil && refusal.IsFork))
 }
 
 // RemoveStore implements replicated.Space.RemoveStore.

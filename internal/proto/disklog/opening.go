@@ -81,8 +81,8 @@ func (l *Log) reports() []Store {
 	return slices.DeleteFunc(slices.Clone(l.Stores), func(s Store) bool { return s.Checked != l.Incarnation() })
 }
 
-// absent returns the sorted names without a report that the roster, own or any report has as members. Without any such
-// list, isKnown is false, because then any member may be absent.
+// absent returns the sorted members without a report. Members come from the roster, own, and the reports' lists.
+// Without any such list, isKnown is false, because then any member may be absent.
 func (l *Log) absent(own []string) (names []string, isKnown bool) {
 	reports := l.reports()
 	listed := union(own, listedBy(reports))

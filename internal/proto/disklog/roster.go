@@ -17,8 +17,8 @@ const maxRemoved = 32
 // A Roster names the members whose stores count as copies.
 type Roster struct {
 	Names []string `json:"names"` // sorted
-	// Removed has the names that an operator has removed, oldest first. Nobody waits for them, although a program may
-	// still list them.
+	// Removed has the names that an operator has removed, oldest first. No program waits for them, even if it still
+	// lists them.
 	Removed []string `json:"removed"`
 }
 
@@ -88,8 +88,8 @@ func (l *Log) FirstRoster(own []string) Roster {
 	return Roster{Names: union(own, listedBy(l.reports()))}
 }
 
-// firstCopies returns the copies of a new log. A program that asks for the majority of its own list gets that of the
-// roster. It is zero if no program asks for any.
+// firstCopies returns the copies of a new log. A program that asks for the majority of its own list gets the
+// roster's majority. It is zero if no program asks for any.
 func (l *Log) firstCopies(r Roster) (copies int) {
 	for _, s := range l.Stores {
 		copies = max(copies, s.Copies)

@@ -154,3 +154,17 @@ func FuzzRoster(f *testing.F) {
 		}
 	})
 }
+
+// Programs of release 0.7.0 know no forks, so only the base can make them refuse a store that returns later.
+func TestForkEndsNoEpoch(t *testing.T) {
+	for _, isFork := range []bool{false, true} {
+		l := rosterLog(t, "a", 1)
+		l.origin, l.DataEpoch = 1, 2
+		l.IsAfterConflict = isFork
+		l.Stores = []Store{{Name: "a", Checked: l.Incarnation()}}
+		next, err := l.Begin(nil, 3)
+		if err != nil || next.Includes(Mark{7, 2, Point{Index: 5}}) == isFork {
+			t.Errorf("FOREIGN: fork: %t; the ends are %v: %v", isFork, next.Ends, err)
+		}
+	}
+}
