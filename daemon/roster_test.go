@@ -4,12 +4,14 @@ package daemon
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -122,4 +124,17 @@ func TestTooFewCopiesAreVisible(t *testing.T) {
 		check(s.space("b").SetCopies(s.t.Context(), "private", 2))
 		s.want("a", "", noProbe)
 	})
+}
+
+// The ring shortens a long name, but the member must have the name that its list has.
+func TestDiskConfigWithLongName(t *testing.T) {
+	const name = "orders-service-statefulset-0"
+	ctx, dir := testwait.Context(t), t.TempDir()
+	d := startOnSockets(ctx, t, Config{Name: name, Voters: []string{name}, StateDir: filepath.Join(dir, "daemon")})
+	config := must(d.DiskConfig("db", dir))
+	if members := must(config.ListMembers(ctx)); config.Name != name || !slices.Equal(members, []string{name}) {
+		t.Fatalf("ROSTER: the member %q lists %q", config.Name, members)
+	}
+	db := must(replicated.OpenDiskMachine(ctx, must(d.Open(ctx, "main")), "db", &markStore{}, config))
+	check(db.Close())
 }

@@ -89,7 +89,7 @@ func (d *Daemon) DiskConfig(machine, dir string) (replicated.DiskConfig, error) 
 	if err != nil {
 		return replicated.DiskConfig{}, err
 	}
-	return replicated.DiskConfig{Name: d.name, ListMembers: d.host.Control().VoterNames, Streams: s, Dir: dir}, nil
+	return replicated.DiskConfig{Name: d.Name(), ListMembers: d.host.Control().VoterNames, Streams: s, Dir: dir}, nil
 }
 
 // namedStreams is the result of Daemon.Streams. Its addresses have the names of daemons, because a daemon on all

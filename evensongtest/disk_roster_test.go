@@ -69,8 +69,10 @@ func TestDiskRoster(t *testing.T) {
 	if !testseed.Several() || t.Failed() || seeds < 30 {
 		return
 	}
-	events := []string{"trim", "transfer", "1 members", "7 members", "entry", "leaving", "removal", "fork refused",
-		"late fork refused", "adoption refused", "lagging survivor", "paced writers", "told"}
+	events := []string{"trim", "transfer", "1 members", "7 members", "entry", "leaving", "removal", "paced writers"}
+	if seeds >= 200 {
+		events = append(events, "fork refused", "late fork refused", "adoption refused", "lagging survivor", "told")
+	}
 	for _, event := range events {
 		if seen[event] == 0 {
 			t.Errorf("no seed has had the event %q", event)

@@ -98,7 +98,7 @@ func changeStores(cmd *cobra.Command, parse func(machine, argument string) (stor
 		case errors.Is(err, replicated.ErrNoMajority):
 			return cli.Exit(cli.ExitRefused, err)
 		case err != nil:
-			return cli.Explain(err, *o)
+			return cli.Explain(fmt.Errorf("space %q: %w", *space, err), *o)
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), report)
 		return err
