@@ -39,8 +39,9 @@ func TestRosterWithRelease(t *testing.T) {
 	for seed := range testseed.Of(t, 1, 12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := &mixedStores{
-				T: t, random: rand.New(rand.NewPCG(seed, 0)), programs: programs, dir: t.TempDir(), beganOld: seed%2 == 0,
-				running: map[string]*mixedStore{}, addresses: map[string]string{}, everListed: map[string]bool{},
+				T: t, random: rand.New(rand.NewPCG(seed, 0)), programs: programs, dir: t.TempDir(),
+				beganOld: seed%2 == 0,
+				running:  map[string]*mixedStore{}, addresses: map[string]string{}, everListed: map[string]bool{},
 			}
 			cfg := daemon.Config{Voters: []string{"d"}, StateDir: t.TempDir()}
 			c.daemon = testdaemon.OnSockets(t).Start(cfg)
