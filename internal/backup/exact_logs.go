@@ -71,7 +71,8 @@ func (s *space) findLogs(ctx context.Context, t Target) (oldLogs, error) {
 func (x *exact) checkNoDiskLog(ctx context.Context, t Target) error {
 	logs, err := listLogs(ctx, t, datajson.Request{Space: x.name})
 	for i := range logs {
-		if disk := logs[i].Disk; disk != nil && disk.State == disklog.LogRunning {
+		disk := logs[i].Disk
+		if disk != nil && disk.State != disklog.LogMissing && disk.State != disklog.LogImporting {
 			return fail(dataclient.Failed, "the disk machine %q has begun meanwhile", logs[i].Map)
 		}
 	}
