@@ -70,9 +70,9 @@ func TestDataStores(t *testing.T) {
 		{"remove other d", cli.ExitFailure, "no such state machine", "a b c d", 3},
 		{"copies other 1", cli.ExitFailure, "no such state machine", "a b c d", 3},
 		{"remove db x", cli.ExitFailure, `no such member; its members are ["a", "b", "c", "d"]`, "a b c d", 3},
-		{"copies db two", cli.ExitUsage, `"two" is no number of copies`, "a b c d", 3},
-		{"copies db 0", cli.ExitUsage, `"0" is no number of copies`, "a b c d", 3},
-		{"remove db d", 0, `"d" is no member of "db"`, "a b c", 2},
+		{"copies db two", cli.ExitUsage, `invalid number of copies "two"`, "a b c d", 3},
+		{"copies db 0", cli.ExitUsage, `invalid number of copies "0"`, "a b c d", 3},
+		{"remove db d", 0, `removed "d" from the roster of "db"`, "a b c", 2},
 		{"copies db 4", cli.ExitFailure, "use 1 to 3 copies, and not 4", "a b c", 2},
 		{"copies db 3", 0, `Copies of "db" is 3`, "a b c", 3},
 	} {
