@@ -48,7 +48,7 @@ func fill(t *testing.T, m *markObject) {
 	}
 }
 
-// Each change of the members is one call, and nobody restarts.
+// Each change of the members is one call, and no member restarts.
 func TestMembersFollowVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		captureLog(t)

@@ -13,6 +13,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/backup"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
@@ -164,7 +165,7 @@ func (x *rosterTrial) awaitPace(slow *diskMember) {
 	})
 }
 
-// lagAndRest lets a store miss the trims, and catch up when nobody writes.
+// lagAndRest lets a store miss the trims, and catch up after the last write.
 func (x *rosterTrial) lagAndRest() {
 	m := x.shuffle()
 	if len(m) < 3 {
@@ -202,6 +203,7 @@ func (x *rosterTrial) recoverAndRemove() {
 	x.recoverFrom(keeper.name)
 	for _, gone := range m[:lost] {
 		x.startWaiting(survivors...)
+		x.checkLag(survivors[0])
 		x.oust(gone)
 	}
 	x.locked(func() { x.isQuiet = false })
@@ -210,6 +212,16 @@ func (x *rosterTrial) recoverAndRemove() {
 	x.awaitTrims("LIVE", 0)
 	x.present = survivors
 	x.announce()
+}
+
+// checkLag demands that a waiting store reports the operations that it lacks.
+func (x *rosterTrial) checkLag(m *diskMember) {
+	time.Sleep(2 * time.Second)
+	var lag int
+	x.locked(func() { lag = len(x.history) - 1 - m.count() })
+	o := x.overview()
+	hasLag := func(s disklog.StoreOverview) bool { return s.Name == m.name && s.Lag == uint64(lag) }
+	x.require(slices.ContainsFunc(o.Stores, hasLag), "TOLD", "%s lacks %d operations, but: %v", m.name, lag, &o)
 }
 
 // restoreVolume lets a quorum continue from a restored voter, while one store has writes that only the absent voter

@@ -285,7 +285,7 @@ func (x *rosterTrial) checkRoster(state *data.State) {
 		}
 		x.seen["entry"]++
 		if !slices.Contains(x.names, name) || len(x.holders([]string{name}, 0)) == 0 {
-			x.violate("ROSTER", "%s enters, although nobody lists it, or its store has never been ready", name)
+			x.violate("ROSTER", "%s enters, although no program lists it, or its store has never been ready", name)
 		}
 	}
 	for _, name := range old {
