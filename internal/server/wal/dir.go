@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"evensong/internal/shared/durable"
 )
 
 // Dir is a directory for a Log. Tests simulate losses of power with a directory of their own. The log never renames,
@@ -94,10 +96,10 @@ func (f Folder) Append(name string) (File, error) {
 type continued struct{ *os.File }
 
 // Rename renames a file or a directory. The new name is on disk after Sync.
-func (f Folder) Rename(from, to string) error { return rename(f.path(from), f.path(to)) }
+func (f Folder) Rename(from, to string) error { return durable.Rename(f.path(from), f.path(to)) }
 
 // Remove removes a file. On a disk with ample space, the blocks of a large file may become free a little later.
 func (f Folder) Remove(name string) error { return remove(f.path(name)) }
 
 // Sync writes the names to disk.
-func (f Folder) Sync() error { return syncNames(string(f)) }
+func (f Folder) Sync() error { return durable.SyncDir(string(f)) }

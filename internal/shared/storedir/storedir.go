@@ -14,7 +14,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime"
+
+	"evensong/internal/shared/durable"
 )
 
 // Notes are the facts about one store.
@@ -91,14 +92,10 @@ func (n *Notes) Save(dir string) error {
 	_, err = f.Write(append(text, '\n'))
 	err = cmp.Or(err, f.Sync(), f.Close())
 	if err == nil {
-		err = os.Rename(next, path)
+		err = durable.Rename(next, path)
 	}
-	if err != nil || runtime.GOOS == "windows" { // Windows cannot sync a directory
-		return err
-	}
-	d, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(d.Sync(), d.Close())
+	return durable.SyncDir(dir)
 }
