@@ -20,6 +20,7 @@ type applier struct {
 	stored    disklog.Content // of the last commit
 	point     disklog.Point   // of the open transaction
 	isChecked bool            // the log has passed the store's point, with the same chain
+	committed int             // operations since the opening
 	moment    Moment
 	random    rand.PCG
 
@@ -65,7 +66,8 @@ func (f *diskCopy) applyAll() (err error) {
 func (a *applier) lacksBefore(s *backlog.Step) bool { return s.Index > a.point.Index }
 
 // transaction applies steps up to the first gap, commits them, and returns the others. It takes no further step after
-// diskPause, so that the progress of a slow store shows, and its next sync permits a trim.
+// diskPause, so that the progress of a slow store shows, and its next sync permits a trim. After an opening,
+// transactions begin with one entry and double, so that each opening narrows the range of a Commit that fails.
 func (a *applier) transaction(steps []backlog.Step) (rest []backlog.Step, err error) {
 	a.applying.lock()
 	defer a.applying.unlock()
@@ -73,7 +75,7 @@ func (a *applier) transaction(steps []backlog.Step) (rest []backlog.Step, err er
 	for began := time.Now(); len(steps) > 0 && !a.lacksBefore(&steps[0]) && err == nil; {
 		err = a.step(&steps[0])
 		steps = steps[1:]
-		if len(steps) > 0 && steps[0].Entry != nil && time.Since(began) >= diskPause {
+		if len(steps) > 0 && steps[0].Entry != nil && (len(a.hashes) > a.committed || time.Since(began) >= diskPause) {
 			break
 		}
 	}
@@ -83,7 +85,9 @@ func (a *applier) transaction(steps []backlog.Step) (rest []backlog.Step, err er
 	next := disklog.Content{Mark: disklog.Mark{ID: a.base.ID, Epoch: a.base.Epoch, Point: a.point}}
 	if err == nil && a.isChecked && next != a.stored {
 		err = a.commitStore(next.Mark)
+		err = a.nameOperations(err)
 		a.stored = next
+		a.committed += len(a.hashes)
 	}
 	if err != nil {
 		a.fail(stopped(err)) // before Freeze can meet the open transaction
@@ -93,6 +97,21 @@ func (a *applier) transaction(steps []backlog.Step) (rest []backlog.Step, err er
 		a.publishCommit()
 	}
 	return steps, nil
+}
+
+// nameOperations adds the operations of the open transaction to an error of Commit.
+func (a *applier) nameOperations(err error) error {
+	if err == nil {
+		return nil
+	}
+	last := a.point.Index
+	for first := last + 1 - uint64(len(a.hashes)); first <= last; first++ {
+		if !a.base.Skipped(first) {
+			return fmt.Errorf("operations %d to %d: %w; each opening narrows this range; if it stays the same at all "+
+				"members, correct the program or call SkipOperation for %[1]d", first, last, err)
+		}
+	}
+	return err
 }
 
 // withdrawHang returns nil if the transaction may commit. After a report that Apply hangs, an operator may skip the
