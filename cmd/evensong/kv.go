@@ -264,7 +264,7 @@ func kvDelete() *cobra.Command {
 	cmd := kvCommand("delete MAP/KEY", "Remove keys, a counter, a map, a space, or a state machine",
 		`A missing key or counter is not an error, unless you set --if-version. Programs that have the state machine open get an error. The
 next one that opens it starts with a fresh state. The stores of a disk machine keep their data, and wait for
-AdoptStore.
+"evensong data stores adopt".
 
 --prefix, --map and --all delete all their keys in one update, and print the number. --all needs --space and --yes. The
 daemons refuse it while the space has a state machine, or while a program takes part in a lock, an election or a

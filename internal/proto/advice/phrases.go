@@ -108,8 +108,10 @@ var (
 	AddEachVoter = method("run for each new voter: evensong data voters add DAEMON",
 		"call Daemon.AddVoter for each new voter")
 
-	RemoveStore = method("evensong data stores remove", "Space.RemoveStore")
-	SetCopies   = method("evensong data stores copies", "Space.SetCopies")
+	AdoptStore    = method("evensong data stores adopt", "Space.AdoptStore")
+	SkipOperation = method("evensong data stores skip", "Space.SkipOperation")
+	RemoveStore   = method("evensong data stores remove", "Space.RemoveStore")
+	SetCopies     = method("evensong data stores copies", "Space.SetCopies")
 
 	Recover      = method("evensong data recover", "Daemon.Recover")
 	RecoverEmpty = method("evensong data recover --empty", "Daemon.Recover with the option Empty")

@@ -85,8 +85,9 @@ func (o *Overview) whyWaiting(l *Log) Finding {
 		for i := range l.Stores {
 			contents = append(contents, fmt.Sprintf("%q %v", l.Stores[i].Name, l.Stores[i].Content))
 		}
-		f.Text = "the daemons have no log, so the members wait for AdoptStore: " + some(contents)
-		f.Next = "start the daemons with their data, or start all members and call AdoptStore for the newest store"
+		f.Text = "the daemons have no log, so the members wait for the adoption of a store: " + some(contents)
+		f.Next = "start the daemons with their data. Otherwise start all members, choose the one with the newest " +
+			"store, and " + o.remedy(advice.AdoptStore, "MEMBER")
 	case len(absent) > 0:
 		f.Text = "it begins when all members have opened it, and waits for " + quoted(absent)
 		f.Next = "start these members, and give all members the same DiskConfig.Members"
@@ -124,7 +125,7 @@ func (o *Overview) judgeApply() Finding {
 	}
 	return Finding{KindHung, names, "a call of Apply does not return: " + some(texts),
 		"wait if the operation is long, and otherwise check the member's disk. If it hangs at all members, correct " +
-			"the program, or call SkipOperation", true}
+			"the program, or " + o.remedy(advice.SkipOperation, "INDEX"), true}
 }
 
 func (o *Overview) judgeTransfers(l *Log) Finding {

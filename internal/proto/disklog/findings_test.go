@@ -3,6 +3,7 @@
 package disklog
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -18,6 +19,8 @@ type scene struct {
 	stores          []Store
 	isBorn          bool
 	origin, rawBase string
+	name            string
+	reader          advice.Reader
 }
 
 func healthyScene() *scene {
@@ -32,7 +35,7 @@ func healthyScene() *scene {
 }
 
 func (s *scene) overview() Overview {
-	e := &Entries{Space: "s", Name: "d\x1bb"}
+	e := &Entries{Space: "s", Name: cmp.Or(s.name, "d\x1bb")}
 	if s.isBorn {
 		e.Set(update.BornKey, nil, 1, 0)
 		e.Set(OriginKey, []byte(s.origin), 1, 0)
@@ -46,7 +49,7 @@ func (s *scene) overview() Overview {
 		store.Checked = checked
 		e.Set(store.EntryKey(), store.Encode(), 2, update.Owner(store.ID))
 	}
-	return e.Overview(1, 1, advice.Operator)
+	return e.Overview(1, 1, s.reader)
 }
 
 func (s *scene) each(edit func(*Store)) {
@@ -90,7 +93,7 @@ func TestFindingsAndProbes(t *testing.T) {
 		{func(s *scene) { s.stores[0].Differs = []uint32{2} }, "diverged!", `"a", "b" are`, failsMachines},
 		{func(s *scene) { s.stores[2].Differs = []uint32{1, 2} }, "diverged!", `of "c" are`, passes},
 		{func(s *scene) { s.unborn(); s.stores = s.stores[:2] }, "waiting!", `waits for "c"`, failsMachines},
-		{func(s *scene) { s.unborn(); s.stores[1].IsEmpty = false }, "waiting!", "AdoptStore", failsMachines},
+		{func(s *scene) { s.unborn(); s.stores[1].IsEmpty = false }, "waiting!", "stores adopt", failsMachines},
 		{func(s *scene) { s.origin, s.stores = "", s.stores[1:] },
 			"waiting!", `again; it waits for "a"`, failsMachines},
 		{func(s *scene) { s.unborn(); s.rawBase = update.Importing }, "waiting!", "import", failsMachines},
@@ -116,6 +119,29 @@ func TestFindingsAndProbes(t *testing.T) {
 		if !isRight || !strings.Contains(text, row.part) || strings.Contains(text, "\x1b") {
 			t.Errorf("got %q, failing probes %q and %q; want %q, %q and %q", kinds, probes, text, row.kinds, row.probes,
 				row.part)
+		}
+	}
+}
+
+func TestRepairsFitTheirReader(t *testing.T) {
+	hang := func(s *scene) { s.stores[0].Stuck = 6 }
+	loseLog := func(s *scene) { s.unborn(); s.stores[1].IsEmpty = false }
+	for _, row := range []struct {
+		edit   func(*scene)
+		reader advice.Reader
+		ending string
+	}{
+		{hang, advice.Operator, "run: evensong data stores skip db INDEX --space s"},
+		{hang, advice.Methods, "call Space.SkipOperation"},
+		{loseLog, advice.Operator, "run: evensong data stores adopt db MEMBER --space s"},
+		{loseLog, advice.Methods, "call Space.AdoptStore"},
+	} {
+		s := healthyScene()
+		s.name, s.reader = "db", row.reader
+		row.edit(s)
+		f := s.overview().Findings[0]
+		if !strings.HasSuffix(f.Next, row.ending) || strings.Contains(f.Text, "AdoptStore") {
+			t.Errorf("got %q and %q, want the ending %q", f.Text, f.Next, row.ending)
 		}
 	}
 }
