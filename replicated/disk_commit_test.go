@@ -33,7 +33,8 @@ func (s *studio) beginChecked(tapes []*tape) []*player {
 	var opening sync.WaitGroup
 	for i, name := range []string{"a", "b", "c"} {
 		p := &player{tape: tapes[i]}
-		ctx, space, config := s.within(time.Minute), s.space(), s.config(name, name)
+		ctx, space := s.within(time.Minute), s.space()
+		config := s.config(name, name)
 		opening.Go(func() {
 			p.DiskObject, p.err = replicated.OpenDiskMachine(ctx, space, s.machine, checkedTape{p.tape}, config)
 		})

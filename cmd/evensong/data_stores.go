@@ -27,8 +27,8 @@ func dataStores() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stores",
 		Short: "Manage and repair the stores of a disk machine",
-		Long: `Manage a state machine on the programs' disks. "evensong status" shows its stores, its roster and its copies.
-The roster and the copies usually follow the members by themselves. These commands need no open store.`,
+		Long: `Manage a state machine on the programs' disks. "evensong status" shows its stores, its roster and its
+copies. The roster and the copies usually follow the members by themselves. These commands need no open store.`,
 		Example: "  evensong data stores remove db c\n  evensong data stores copies db 2 --space shop",
 		Args:    knownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -57,9 +57,9 @@ func storesAdopt() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "adopt MACHINE MEMBER",
 		Short: "Begin a disk machine with the existing store of one member",
-		Long: `Begin a disk machine with the store of one member, after a move from Raft or the loss of all daemons' data.
-Start all members first. Empty stores then copy the adopted one. Other stores are refused, and stay untouched: move
-them aside.
+		Long: `Begin a disk machine with the store of one member, after a move from Raft or the loss of all daemons'
+data. Start all members first. Empty stores then copy the adopted one. Other stores are refused, and stay untouched:
+move them aside.
 
 The command waits until all members have reported their stores, and then until the adopted store has synced. It fails
 if the state machine exists. Without --force, it also fails if the store is empty or another one may be newer, and
@@ -81,12 +81,13 @@ func storesSkip() *cobra.Command {
 	return changeStores(&cobra.Command{
 		Use:   "skip MACHINE INDEX",
 		Short: "Skip an operation that stops all members of a disk machine",
-		Long: `Make all stores skip an operation that stops all members, or hangs in Apply. The operation is lost, so prefer
-to correct the program. The members' errors name the index. Afterwards, restart each program that does not open the
-state machine again by itself.
+		Long: `Make all stores skip an operation that stops all members, or hangs in Apply. The operation is lost, so
+prefer to correct the program. The members' errors name the index. Afterwards, restart each program that does not
+open the state machine again by itself.
 
 An error of Commit names a range, which each restart narrows. When all members keep naming the same range, skip its
-first operation, and repeat these steps until they run.
+first operation, and repeat these steps until they run. Concurrent operations of one program can stay in one range, so
+those before the faulty one are lost too.
 
 The command fails if a store is known to have applied the operation, and waits while a running store may still do so.
 A stopped member that has applied it is refused at its next start.`,
