@@ -15,7 +15,8 @@ import (
 // suites are the tests that run under Wine, by package. Some others need Unix sockets, or remove open files.
 var suites = []struct{ dir, run string }{
 	{"internal/shared/errno", "."},
-	{"internal/server/wal", "Damage$|Repeated|Snapshot|Rename|Check"},
+	{"internal/shared/durable", "."},
+	{"internal/server/wal", "Damage$|Repeated|Snapshot|Check"},
 	{"internal/admin/history", "."},
 	{"internal/server/host", "^Test(KeepData|DamagedData|UnconfirmedTail|RepairOfLostDirectory|RingAndIDRepaired|ThreeAnswers|" +
 		"SmallDisk|DiskFilledByOthers|FullDisk|LongLog|DataInMemory|WrongData|RoomDuringSnapshot)"},
