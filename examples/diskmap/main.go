@@ -32,7 +32,6 @@ import (
 	"syscall"
 	"time"
 
-	"evensong/client"
 	"evensong/daemon"
 	"evensong/replicated"
 )
@@ -95,30 +94,8 @@ func run(ctx context.Context, cfg daemon.Config, dir, address string) (err error
 	if err != nil {
 		return err
 	}
-	// After a refusal or a stopped copy, the other members still need the vote of this daemon.
-	for {
-		err = m.follow(ctx, d, space, dir)
-		if ctx.Err() != nil || errors.Is(err, client.ErrClosed) {
-			return err
-		}
-		slog.Error("the map is closed, and will open again", "error", err)
-		time.Sleep(2 * time.Second)
-	}
-}
-
-// follow opens the copy, and returns when it has stopped.
-func (m *member) follow(ctx context.Context, d *daemon.Daemon, s *replicated.Space, dir string) error {
-	c, err := d.DiskConfig("map", dir)
-	if err != nil {
-		return err
-	}
-	object, err := replicated.OpenDiskMachine(ctx, s, "map", &m.store, c)
-	if err != nil {
-		return err
-	}
-	m.object.Store(object)
-	<-object.Done()
-	return object.Err()
+	config := func() (replicated.DiskConfig, error) { return d.DiskConfig("map", dir) }
+	return replicated.KeepDiskMachine(ctx, space, "map", &m.store, config, m.object.Store)
 }
 
 var errNotOpen = errors.New("the map is not open yet")

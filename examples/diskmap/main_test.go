@@ -3,7 +3,9 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/gob"
 	"errors"
 	"io"
 	"maps"
@@ -14,6 +16,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/iotest"
 
 	"evensong/daemon"
 	"evensong/evensongtest"
@@ -69,6 +72,58 @@ func TestDamagedFile(t *testing.T) {
 	if string(text) != "damaged" {
 		t.Errorf("the file has %q", text)
 	}
+}
+
+// An end calls a function in place of the end of a snapshot.
+type end func() error
+
+func (e end) Read([]byte) (int, error) { return 0, e() }
+
+func TestRestoreChecks(t *testing.T) {
+	s := &store{path: filepath.Join(t.TempDir(), "snapshot"), values: map[string]string{"color": "new"}, mark: "new"}
+	var good, negative bytes.Buffer
+	err := errors.Join(s.Freeze()(&good), gob.NewEncoder(&negative).Encode(header{"new", -1}))
+	s.values["color"], s.mark = "old", "old"
+	err = errors.Join(err, s.Sync())
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect := func(want string) {
+		t.Helper()
+		for _, s := range []*store{s, {path: s.path}} {
+			mark, err := s.Resume()
+			value, _ := s.get("color")
+			if mark != want || value != want {
+				t.Fatalf("the store has the mark %q and the value %q, want %q: %v", mark, value, want, err)
+			}
+		}
+	}
+	text, failures := good.String(), []error{errors.New("wrong checksum"), io.EOF}
+	failOnce := end(func() (err error) {
+		err, failures = failures[0], failures[len(failures)-1:]
+		return err
+	})
+	for name, r := range map[string]io.Reader{
+		"nothing":        strings.NewReader(""),
+		"text":           strings.NewReader("no snapshot"),
+		"negative count": &negative,
+		"early end":      strings.NewReader(text[:len(text)-1]),
+		"further bytes":  strings.NewReader(text + "x"),
+		"late error":     iotest.DataErrReader(io.MultiReader(strings.NewReader(text), failOnce)),
+	} {
+		if s.Restore(r) == nil {
+			t.Fatalf("%s is accepted", name)
+		}
+		expect("old")
+	}
+	err = s.Restore(io.MultiReader(&good, end(func() error {
+		expect("old")
+		return io.EOF
+	})))
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect("new")
 }
 
 // await repeats a request until it has a status, and returns the answer.

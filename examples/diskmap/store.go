@@ -12,6 +12,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 
@@ -158,7 +159,7 @@ func (s *store) Restore(r io.Reader) error {
 	return s.load()
 }
 
-// read passes the entries of a snapshot to add, and reads on until io.EOF.
+// read passes the entries of a snapshot to add, and requires io.EOF after them.
 func read(r io.Reader, add func(entry)) (mark string, err error) {
 	buffer := bufio.NewReaderSize(r, 256<<10)
 	decoder := gob.NewDecoder(buffer)
@@ -172,10 +173,17 @@ func read(r io.Reader, add func(entry)) (mark string, err error) {
 	if errors.Is(err, io.EOF) {
 		return "", io.ErrUnexpectedEOF
 	}
-	if err == nil {
-		_, err = io.Copy(io.Discard, buffer)
+	if err != nil {
+		return "", err
 	}
-	return h.Mark, err
+	_, err = buffer.ReadByte()
+	if err == nil || h.Entries < 0 {
+		return "", errors.New("the content is no snapshot of the map")
+	}
+	if err != io.EOF { //nolint:errorlint // an error that wraps io.EOF is no proper end
+		return "", err
+	}
+	return h.Mark, nil
 }
 
 // replaceFile writes a new file beside the old one, so that a crash leaves one of the two.
@@ -186,12 +194,24 @@ func (s *store) replaceFile(write func(io.Writer) error) error {
 		return err
 	}
 	err = cmp.Or(write(f), f.Sync(), f.Close())
+	if err == nil {
+		err = os.Rename(next, s.path)
+	}
 	if err != nil {
 		return errors.Join(err, os.Remove(next))
 	}
-	dir, err := os.Open(filepath.Dir(s.path))
+	return syncName(s.path)
+}
+
+// syncName makes the name of a file survive a power failure.
+func syncName(path string) error {
+	target, flag := filepath.Dir(path), os.O_RDONLY
+	if runtime.GOOS == "windows" { // it cannot sync a directory, but NTFS writes its journal of names with the file
+		target, flag = path, os.O_WRONLY
+	}
+	f, err := os.OpenFile(target, flag, 0)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(os.Rename(next, s.path), dir.Sync(), dir.Close())
+	return cmp.Or(f.Sync(), f.Close())
 }
