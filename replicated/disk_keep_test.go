@@ -20,7 +20,8 @@ type keeper struct {
 }
 
 // keep passes each configuration through edit.
-func (s *studio) keep(ctx context.Context, space *replicated.Space, store *tape, edit func(*replicated.DiskConfig) error,
+func (s *studio) keep(ctx context.Context, space *replicated.Space, store *tape,
+	edit func(*replicated.DiskConfig) error,
 ) keeper {
 	k := keeper{make(chan *replicated.DiskObject[row, int], 100), make(chan error, 1)}
 	config := func() (replicated.DiskConfig, error) {
@@ -62,7 +63,7 @@ func TestKeepDiskReopens(t *testing.T) {
 		s.wantError(<-k.ended, "context canceled")
 		synced := store.state().synced.Texts
 		if len(synced) != 2 || second.Err() == nil || openings > 12 {
-			s.Errorf("after %d openings, the store has synced %q, and the copy has the error %v", openings, synced, second.Err())
+			s.Errorf("after %d openings, the store has synced %q; the copy: %v", openings, synced, second.Err())
 		}
 	})
 }
