@@ -123,18 +123,12 @@ func TestRestore(t *testing.T) {
 	s.await("c", probe, "", "200")
 }
 
-func TestSkip(t *testing.T) {
+// SQLite reports the end of a sequence as a full disk, which must not stop the members.
+func TestRefusalStopsNoMember(t *testing.T) {
 	s := newSite(t)
 	s.await("a", "POST /exec", statement("1", `CREATE TABLE t (n INTEGER PRIMARY KEY AUTOINCREMENT);
 		INSERT INTO t VALUES (7); UPDATE sqlite_sequence SET seq = 9223372036854775807`), "200")
-	s.expectRows("[[7]]")
-	// SQLite reports the end of a sequence as a full disk, which stops every copy.
-	got := s.try(testwait.Context(t), "a", "POST /exec", statement("2", "INSERT INTO t VALUES (NULL)"))
-	if !strings.HasPrefix(got, "503") || !strings.Contains(got, "operation 2") {
-		t.Fatal(got)
-	}
-	s.await("b", probe, "", "503")
-	s.await("b", "POST /skip/2", "", "200")
+	s.await("a", "POST /exec", statement("2", "INSERT INTO t VALUES (NULL)"), "400 SQLite's code 13")
 	s.await("c", "POST /exec", statement("3", "INSERT INTO t VALUES (8)"), "200")
 	s.expectRows("[[7],[8]]")
 }

@@ -4,14 +4,13 @@ package store
 
 import (
 	"cmp"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"strings"
 
 	sqlite "github.com/mattn/go-sqlite3"
 )
@@ -25,7 +24,7 @@ func (s *Store) Freeze() func(io.Writer) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	size, err := s.checkpoint()
-	var reader *sqlite.SQLiteConn
+	var reader *conn
 	if err == nil {
 		reader, err = beginReading(s.path)
 	}
@@ -36,19 +35,22 @@ func (s *Store) Freeze() func(io.Writer) error {
 	return func(w io.Writer) error {
 		log, err := os.Open(s.path + "-wal")
 		if err != nil {
-			return errors.Join(err, reader.Close())
+			return errors.Join(err, reader.close())
 		}
 		err = binary.Write(w, binary.BigEndian, size)
 		if err == nil {
 			_, err = io.CopyN(w, io.MultiReader(main, log), size.Main+size.Log)
 		}
-		return errors.Join(err, log.Close(), reader.Close())
+		return errors.Join(err, log.Close(), reader.close())
 	}
 }
 
 // checkpoint moves the commits to the main file, as far as running queries permit.
 func (s *Store) checkpoint() (size sizes, err error) {
 	const logHeader, frameHeader = 32, 24
+	if s.writer == nil {
+		return size, os.ErrClosed
+	}
 	row, err := s.writer.row("PRAGMA wal_checkpoint(PASSIVE)")
 	if err != nil {
 		return size, err
@@ -68,21 +70,15 @@ func (s *Store) checkpoint() (size sizes, err error) {
 	return size, err
 }
 
-func connect(path string) (*sqlite.SQLiteConn, error) {
-	c, err := new(sqlite.SQLiteDriver).Open(path + "?_synchronous=FULL")
-	conn, _ := c.(*sqlite.SQLiteConn)
-	return conn, err
-}
-
 // beginReading returns a connection that sees the last commit until it is closed.
-func beginReading(path string) (*sqlite.SQLiteConn, error) {
+func beginReading(path string) (*conn, error) {
 	c, err := connect(path)
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.ExecContext(context.Background(), "BEGIN; SELECT mark FROM _mark", nil)
+	err = c.exec("BEGIN", "SELECT mark FROM _mark")
 	if err != nil {
-		return nil, errors.Join(err, c.Close())
+		return nil, errors.Join(err, c.close())
 	}
 	return c, nil
 }
@@ -91,7 +87,7 @@ func beginReading(path string) (*sqlite.SQLiteConn, error) {
 func (s *Store) Restore(r io.Reader) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	if s.writer.conn == nil {
+	if s.writer == nil {
 		return os.ErrClosed
 	}
 	next := s.path + ".next"
@@ -105,10 +101,13 @@ func (s *Store) Restore(r io.Reader) error {
 	defer s.files.Unlock()
 	err = cmp.Or(s.close(), checkMerged(s.path))
 	if err == nil { // the old log must not return after a power failure
-		err = syncPath(filepath.Dir(s.path))
+		err = cmp.Or(syncFile(s.path), syncDir(s.path))
 	}
 	if err == nil {
-		err = cmp.Or(os.Rename(next, s.path), syncPath(filepath.Dir(s.path)))
+		err = os.Rename(next, s.path)
+	}
+	if err == nil { // nor may the new log meet the old file
+		err = cmp.Or(syncFile(s.path), syncDir(s.path))
 	}
 	return errors.Join(err, s.open())
 }
@@ -126,17 +125,38 @@ func receive(path string, r io.Reader) error {
 	if err == nil {
 		err = cmp.Or(save(path, r, size.Main), save(path+"-wal", r, size.Log))
 	}
-	if err == nil {
-		_, err = io.Copy(io.Discard, r) // only io.EOF proves that the transfer has succeeded
+	if err != nil {
+		return fmt.Errorf("receive the snapshot: %w", err)
 	}
+	further, err := io.Copy(io.Discard, r) // only io.EOF proves that the transfer has succeeded
 	if err != nil {
 		return err
 	}
-	c, err := beginReading(path)
+	if further > 0 {
+		return errors.New("the content is no snapshot of this store")
+	}
+	w, err := openWriter(path)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(c.Close(), checkMerged(path), syncPath(path))
+	return cmp.Or(w.checkReceived(), w.close(), checkMerged(path), syncFile(path))
+}
+
+// checkReceived refuses a file that is no store, or has damaged pages. It must accept all that a store can become, so
+// it ignores what SQLite says about constraints and expressions, which follows the check of the pages.
+func (w *writer) checkReceived() error {
+	isStore, err := w.isStore()
+	if !isStore {
+		return cmp.Or(err, errors.New("the snapshot lacks the tables of the store"))
+	}
+	row, err := w.row("PRAGMA quick_check(1)")
+	if row != nil && strings.HasPrefix(row[0].(string), "*** in database") {
+		return fmt.Errorf("the snapshot is damaged: %s", row[0])
+	}
+	if errors.Is(err, sqlite.ErrError) || errors.Is(err, sqlite.ErrTooBig) {
+		return nil
+	}
+	return err
 }
 
 func save(path string, r io.Reader, size int64) error {
@@ -166,13 +186,13 @@ func (s *Store) Backup(path string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, from.Close()) }()
+	defer func() { err = errors.Join(err, from.close()) }()
 	to, err := connect(path)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, to.Close()) }()
-	backup, err := to.Backup("main", from, "main")
+	defer func() { err = errors.Join(err, to.close()) }()
+	backup, err := to.driver.Backup("main", from.driver, "main")
 	if err != nil {
 		return err
 	}

@@ -1,20 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package store makes an SQLite file a [replicated.DiskMachine].
+// Package store makes an SQLite file a [replicated.DiskMachine]. The example's README says which SQL it accepts.
 //
 // All members must link the same version of SQLite, because another version can give other results.
 package store
 
 import (
 	"cmp"
-	"context"
-	"database/sql"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
-
-	sqlite "github.com/mattn/go-sqlite3"
 
 	"evensong/replicated"
 )
@@ -23,18 +21,26 @@ import (
 type Store struct {
 	path string
 
-	writing sync.Mutex // lets Close wait for a method, which can outlast an OpenDiskMachine that has given up
-	writer  *writer
+	writing  sync.Mutex // lets Close wait for a method, which can outlast an OpenDiskMachine that has given up
+	writer   *writer    // nil while the files are closed
+	isClosed bool
 
 	files   sync.RWMutex // Restore and Close wait for the readers
-	readers *sql.DB
-	file    *os.File // stays open, because closing any descriptor of the database drops SQLite's locks
+	readers chan *conn   // has maxReaders places, of which each is nil until its first query
+	file    *os.File     // stays open, because closing any descriptor of the database drops SQLite's locks
 }
 
-// Open opens or creates a database.
+// Open opens or creates a database. It refuses a file of another program with which the members would stop or diverge.
 func Open(path string) (*Store, error) {
-	s := &Store{path: path}
-	return s, s.open()
+	s := &Store{path: path, readers: make(chan *conn, maxReaders)}
+	for range maxReaders {
+		s.readers <- nil
+	}
+	err := s.open()
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", path, err)
+	}
+	return s, nil
 }
 
 func (s *Store) open() error {
@@ -42,14 +48,17 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
-	file, err := os.Open(s.path)
+	err = w.setUp()
+	if err == nil { // this creates the write-ahead log, for Sync
+		_, err = w.row("SELECT mark FROM _mark")
+	}
+	if err == nil {
+		s.file, err = os.Open(s.path)
+	}
 	if err != nil {
 		return errors.Join(err, w.close())
 	}
-	s.writer, s.file = w, file
-	s.readers, _ = sql.Open(readerDriver, s.path+"?_stmt_cache_size=64") // the driver exists
-	s.readers.SetMaxOpenConns(maxReaders)
-	s.readers.SetMaxIdleConns(maxReaders)
+	s.writer = w
 	return nil
 }
 
@@ -59,18 +68,43 @@ func (s *Store) Close() error {
 	defer s.writing.Unlock()
 	s.files.Lock()
 	defer s.files.Unlock()
+	s.isClosed = true
 	return s.close()
 }
 
-func (s *Store) close() error {
-	return errors.Join(s.readers.Close(), s.writer.close(), s.file.Close())
+func (s *Store) close() (err error) {
+	w := s.writer
+	if w == nil {
+		return os.ErrClosed
+	}
+	s.writer = nil
+	for range maxReaders {
+		c := <-s.readers
+		if c != nil {
+			err = errors.Join(err, c.close())
+		}
+		s.readers <- nil
+	}
+	return errors.Join(err, w.close(), s.file.Close())
 }
 
 // Resume implements [replicated.DiskMachine].
-func (s *Store) Resume() (string, error) {
+func (s *Store) Resume() (mark string, err error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	err := s.writer.rollBack()
+	if s.isClosed {
+		return "", os.ErrClosed
+	}
+	if s.writer == nil { // Restore could not open the files again
+		s.files.Lock()
+		err = s.open()
+		s.files.Unlock()
+	}
+	if err != nil {
+		return "", err
+	}
+	s.writer.batch = nil
+	err = s.writer.rollBack()
 	if err != nil {
 		return "", err
 	}
@@ -79,13 +113,16 @@ func (s *Store) Resume() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return row[0].(string), nil
+	return fmt.Sprint(row[0]), nil
 }
 
 // Apply implements [replicated.DiskMachine].
 func (s *Store) Apply(_ replicated.Moment, op Statement) (Outcome, error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
+	if s.writer == nil {
+		return Outcome{}, os.ErrClosed
+	}
 	return s.writer.apply(op)
 }
 
@@ -93,61 +130,31 @@ func (s *Store) Apply(_ replicated.Moment, op Statement) (Outcome, error) {
 func (s *Store) Commit(mark string) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
+	if s.writer == nil {
+		return os.ErrClosed
+	}
 	return s.writer.commit(mark)
 }
 
 // Sync implements [replicated.DiskMachine]. SQLite itself syncs the main file before it reuses its write-ahead log.
-func (s *Store) Sync() error { return cmp.Or(syncPath(s.path+"-wal"), syncPath(filepath.Dir(s.path))) }
+func (s *Store) Sync() error { return cmp.Or(syncFile(s.path+"-wal"), syncDir(s.path)) }
 
-func syncPath(path string) error {
-	f, err := os.Open(path)
+func syncFile(path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0) // Windows syncs only a file that is open for writing
 	if err != nil {
 		return err
 	}
 	return cmp.Or(f.Sync(), f.Close())
 }
 
-const (
-	readerDriver = "sqlite3-reader"
-	maxReaders   = 8  // further queries wait
-	recursive    = 33 // SQLITE_RECURSIVE, which the driver lacks
-)
-
-func init() {
-	// A query must change neither the file nor its connection. After BEGIN, later queries would read old data.
-	onlyRead := func(action int, _, _, _ string) int {
-		switch action {
-		case sqlite.SQLITE_SELECT, sqlite.SQLITE_READ, sqlite.SQLITE_FUNCTION, recursive:
-			return sqlite.SQLITE_OK
-		}
-		return sqlite.SQLITE_DENY
-	}
-	sql.Register(readerDriver, &sqlite.SQLiteDriver{ConnectHook: func(c *sqlite.SQLiteConn) error {
-		c.RegisterAuthorizer(onlyRead)
+// syncDir makes the name of a file survive a power failure.
+func syncDir(path string) error {
+	if runtime.GOOS == "windows" { // it cannot sync a directory, but NTFS writes its journal of names with each file
 		return nil
-	}})
-}
-
-// Query reads the last commit. Call Latest first to make that linearizable.
-func (s *Store) Query(ctx context.Context, q Statement) ([][]any, error) {
-	s.files.RLock()
-	defer s.files.RUnlock()
-	args := make([]any, len(q.Args))
-	for i, arg := range q.Args {
-		args[i] = sqlValue(arg)
 	}
-	rows, err := s.readers.QueryContext(ctx, q.SQL, args...)
+	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	columns, err := rows.Columns()
-	table := [][]any{}
-	for err == nil && rows.Next() {
-		row, into := make([]any, len(columns)), make([]any, len(columns))
-		for i := range row {
-			into[i] = &row[i]
-		}
-		table, err = append(table, row), rows.Scan(into...)
-	}
-	return table, cmp.Or(err, rows.Err(), rows.Close())
+	return cmp.Or(dir.Sync(), dir.Close())
 }

@@ -5,7 +5,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -16,6 +15,10 @@ import (
 	"evensong/evensongtest"
 	"evensong/replicated"
 )
+
+const endless = "WITH RECURSIVE r(n) AS (SELECT 9 UNION ALL SELECT n + 1 FROM r) "
+
+var moment replicated.Moment
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -38,7 +41,7 @@ func newStore(t *testing.T) *Store {
 
 func apply(t *testing.T, s *Store, text string, args ...any) Outcome {
 	t.Helper()
-	outcome, err := s.Apply(replicated.Moment{}, Statement{SQL: text, Args: args})
+	outcome, err := s.Apply(moment, Statement{SQL: text, Args: args})
 	must(t, err)
 	return outcome
 }
@@ -57,7 +60,7 @@ func dump(s *Store) (any, error) {
 	tables := map[string]any{}
 	s.files.RLock() // so that Restore does not come between two tables
 	defer s.files.RUnlock()
-	reader := &Store{readers: s.readers}
+	reader := &Store{path: s.path, writer: s.writer, readers: s.readers}
 	names, err := reader.Query(context.Background(), Statement{
 		SQL: "SELECT name FROM sqlite_schema WHERE type = 'table' AND name != '_mark'",
 	})
@@ -70,22 +73,14 @@ func dump(s *Store) (any, error) {
 	return tables, err
 }
 
+func fillDisk(s *Store) error { return s.writer.exec("PRAGMA max_page_count = 1") }
+
 func TestRules(t *testing.T) {
 	evensongtest.CheckDiskMachine(t, evensongtest.DiskStore[*Store]{
-		Open: openIn,
-		Read: dump,
-		CreateUnmarked: func(dir string) error {
-			c, err := connect(filepath.Join(dir, "db"))
-			if err != nil {
-				return err
-			}
-			_, err = c.Exec("CREATE TABLE old (n)", nil)
-			return errors.Join(err, c.Close())
-		},
-		FillDisk: func(s *Store) error {
-			_, err := s.writer.conn.Exec("PRAGMA max_page_count = 1", nil)
-			return err
-		},
+		Open:           openIn,
+		Read:           dump,
+		CreateUnmarked: func(dir string) error { return create(dir, "CREATE TABLE old (n)") },
+		FillDisk:       fillDisk,
 	},
 		Statement{SQL: "CREATE TABLE t (n UNIQUE, text); CREATE TABLE stamped (at DEFAULT CURRENT_TIMESTAMP)"},
 		Statement{SQL: "INSERT INTO t VALUES (?, ?)", Args: []any{1, "one"}, ID: "a"},
@@ -103,7 +98,6 @@ func TestRules(t *testing.T) {
 
 // A refused statement changes nothing, and keeps the earlier statements of its transaction.
 func TestRefusals(t *testing.T) {
-	const endless = "WITH RECURSIVE r(n) AS (SELECT 9 UNION ALL SELECT n + 1 FROM r) "
 	for text, want := range map[string]sqlite.ErrNo{
 		"nonsense": sqlite.ErrError,
 		"INSERT INTO t VALUES (4); INSERT INTO t VALUES (1)":                  sqlite.ErrConstraint,
@@ -167,7 +161,7 @@ func TestRetry(t *testing.T) {
 	s := newStore(t)
 	op := Statement{SQL: "UPDATE t SET n = n + 10", ID: "once"}
 	for range 3 {
-		got, err := s.Apply(replicated.Moment{}, op)
+		got, err := s.Apply(moment, op)
 		if err != nil || got.Rows != 2 {
 			t.Fatal(got, err)
 		}
@@ -195,7 +189,7 @@ func TestFreezeBesideReader(t *testing.T) {
 	apply(t, s, "INSERT INTO t VALUES (zeroblob(100000))")
 	must(t, s.Commit("frozen"))
 	write := s.Freeze()
-	must(t, reader.Close())
+	must(t, reader.close())
 	for range 3 { // each commit starts a checkpoint
 		apply(t, s, "DELETE FROM t; INSERT INTO t VALUES (zeroblob(3000000))")
 		must(t, s.Commit("later"))

@@ -4,14 +4,10 @@ package store
 
 import (
 	"cmp"
-	"database/sql/driver"
 	"errors"
-	"io"
 	"log/slog"
 	"math"
-	"os"
 	"slices"
-	"strings"
 
 	sqlite "github.com/mattn/go-sqlite3"
 )
@@ -34,120 +30,70 @@ type Outcome struct {
 
 const (
 	keptRequests = 100_000
-	maxRowBytes  = 16 << 20 // a larger row or value is refused
-	schema       = `CREATE TABLE IF NOT EXISTS _mark (id INTEGER PRIMARY KEY, mark TEXT);
-		CREATE TABLE IF NOT EXISTS _requests (n INTEGER PRIMARY KEY, id TEXT UNIQUE, rows INTEGER, refused INTEGER)`
+	markTable    = "CREATE TABLE _mark (id INTEGER PRIMARY KEY, mark TEXT)"
+	requestTable = "CREATE TABLE _requests (n INTEGER PRIMARY KEY, id TEXT UNIQUE, rows INTEGER, refused INTEGER)"
 )
 
-// refusals are the codes that depend only on the Statement and the data. Any other code, such as that of a full disk,
-// is a fault of this member.
+// refusals are the codes that depend only on the Statement and the data. Any other code is a fault of this member,
+// except as explainFull says.
 var refusals = []sqlite.ErrNo{
 	sqlite.ErrError, sqlite.ErrConstraint, sqlite.ErrMismatch, sqlite.ErrAuth, sqlite.ErrRange, sqlite.ErrTooBig,
 	sqlite.ErrInterrupt,
 }
 
-// varying are the functions whose values can differ between the members. Pass times and random numbers as Args.
-var varying = strings.Fields(`random randomblob date time datetime julianday unixepoch strftime timediff current_date
-	current_time current_timestamp changes total_changes last_insert_rowid sqlite_version sqlite_source_id
-	sqlite_compileoption_get sqlite_compileoption_used fts3_tokenizer`)
-
 // A writer is the only connection that changes the database.
 type writer struct {
-	conn   *sqlite.SQLiteConn // nil: closed
-	meter  *meter
-	own    map[string]driver.Stmt // not in the driver's cache, where a Statement could use them without authorize
-	isUser bool                   // the connection runs a Statement
-	batch  []step
+	*conn
+	originals *conn // an empty database with SQLite's own functions
+	isUser    bool  // the connection runs a statement of a user
+	kind      kind  // of that statement
+	batch     []step
 }
 
+// openWriter changes nothing in the file.
 func openWriter(path string) (*writer, error) {
-	// With these settings, a power failure leaves a prefix of the commits.
-	c, err := new(sqlite.SQLiteDriver).Open(path + "?_journal_mode=WAL&_synchronous=NORMAL&_stmt_cache_size=64")
+	c, err := connect(path)
 	if err != nil {
 		return nil, err
 	}
-	conn := c.(*sqlite.SQLiteConn)
-	w := &writer{conn: conn, meter: newMeter(conn), own: map[string]driver.Stmt{}}
-	conn.SetLimit(sqlite.SQLITE_LIMIT_LENGTH, maxRowBytes)
-	conn.RegisterAuthorizer(w.authorize)
-	// The log grows during a transfer or a long query, and shrinks to this size afterwards.
-	_, err = conn.Exec("PRAGMA journal_size_limit = 67108864;"+schema, nil)
-	for _, name := range varying { // authorize would miss those in the DEFAULT of a column
-		refuse := func(...any) (int, error) { return 0, errors.New(name + "() can differ between the members") }
-		err = cmp.Or(err, conn.RegisterFunc(name, refuse, false))
+	originals, err := connect(":memory:")
+	if err != nil {
+		return nil, errors.Join(err, c.close())
 	}
+	w := &writer{conn: c, originals: originals}
+	w.driver.SetLimit(sqlite.SQLITE_LIMIT_LENGTH, maxRowBytes)
+	w.driver.RegisterAuthorizer(w.authorize)
+	w.enableForeignKeys()
+	err = cmp.Or(w.replaceFunctions(), w.require(schemaChecks...))
 	if err != nil {
 		return nil, errors.Join(err, w.close())
 	}
 	return w, nil
 }
 
-func (w *writer) close() (err error) {
-	if w.conn == nil {
-		return os.ErrClosed
+// setUp makes an empty file, or that of another program, a store.
+func (w *writer) setUp() error {
+	isStore, err := w.isStore()
+	if err == nil && !isStore {
+		err = w.checkForeign()
 	}
-	for _, s := range w.own {
-		err = cmp.Or(err, s.Close())
+	if err == nil { // the log grows during a transfer or a long query, and shrinks to this size afterwards
+		err = w.exec("PRAGMA journal_mode = WAL", "PRAGMA journal_size_limit = 67108864")
 	}
-	err = cmp.Or(err, w.conn.Close())
-	w.meter.free()
-	w.conn = nil
-	return err
-}
-
-// authorize keeps a Statement inside its transaction and its file, and away from the store's tables.
-func (w *writer) authorize(action int, first, second, database string) int {
-	denied := []int{
-		sqlite.SQLITE_TRANSACTION, sqlite.SQLITE_SAVEPOINT, sqlite.SQLITE_PRAGMA, sqlite.SQLITE_ATTACH,
-		sqlite.SQLITE_ANALYZE, sqlite.SQLITE_CREATE_VTABLE,
-	}
-	isTemporary := action == sqlite.SQLITE_INSERT && database == "temp"
-	isOwn := slices.Contains([]string{first, second}, "_mark") || slices.Contains([]string{first, second}, "_requests")
-	if w.isUser && (slices.Contains(denied, action) || isTemporary || isOwn) {
-		return sqlite.SQLITE_DENY
-	}
-	return sqlite.SQLITE_OK
-}
-
-// prepare returns one of the store's own statements.
-func (w *writer) prepare(text string) (_ *sqlite.SQLiteStmt, err error) {
-	if w.conn == nil {
-		return nil, os.ErrClosed
-	}
-	s := w.own[text]
-	if s == nil {
-		s, err = w.conn.Prepare(text)
-		if err != nil {
-			return nil, err
-		}
-		w.own[text] = s
-	}
-	return s.(*sqlite.SQLiteStmt), nil
-}
-
-func (w *writer) exec(text string, args ...driver.Value) error {
-	s, err := w.prepare(text)
-	if err == nil {
-		_, err = s.Exec(args)
+	if err == nil && !isStore {
+		err = w.exec("BEGIN", markTable, requestTable, "COMMIT")
 	}
 	return err
 }
 
-// row returns the first row of a query, or io.EOF.
-func (w *writer) row(text string, args ...driver.Value) ([]driver.Value, error) {
-	s, err := w.prepare(text)
-	if err != nil {
-		return nil, err
-	}
-	rows, err := s.Query(args)
-	if err != nil {
-		return nil, err
-	}
-	row := make([]driver.Value, len(rows.Columns()))
-	return row, cmp.Or(rows.Next(row), rows.Close())
+func (w *writer) isStore() (bool, error) {
+	row, err := w.row("SELECT 1 FROM sqlite_schema WHERE name IN ('_mark', '_requests') LIMIT 1 OFFSET 1")
+	return row != nil, err
 }
 
-func (w *writer) inTransaction() bool { return w.conn != nil && !w.conn.AutoCommit() }
+func (w *writer) close() error { return errors.Join(w.conn.close(), w.originals.close()) }
+
+func (w *writer) inTransaction() bool { return !w.driver.AutoCommit() }
 
 func (w *writer) begin() error {
 	if w.inTransaction() {
@@ -157,7 +103,7 @@ func (w *writer) begin() error {
 }
 
 func (w *writer) rollBack() error {
-	w.batch = nil
+	w.users.clear()
 	if !w.inTransaction() {
 		return nil
 	}
@@ -168,7 +114,7 @@ func (w *writer) commit(mark string) error {
 	w.batch = nil
 	err := w.begin()
 	if err == nil {
-		err = w.exec("REPLACE INTO _mark VALUES (1, ?)", mark)
+		_, err = w.row("REPLACE INTO _mark VALUES (1, ?)", mark)
 	}
 	if err != nil {
 		return err
@@ -185,14 +131,17 @@ type step struct {
 func (w *writer) apply(op Statement) (Outcome, error) {
 	if op.ID != "" {
 		row, err := w.row("SELECT rows, refused FROM _requests WHERE id = ?", op.ID)
-		if err == nil {
-			return Outcome{row[0].(int64), sqlite.ErrNo(row[1].(int64))}, nil
-		}
-		if !errors.Is(err, io.EOF) {
+		if err != nil {
 			return Outcome{}, err
+		}
+		if row != nil {
+			return Outcome{row[0].(int64), sqlite.ErrNo(row[1].(int64))}, nil
 		}
 	}
 	outcome, err := w.run(op)
+	if errors.Is(err, sqlite.ErrFull) {
+		outcome, err = Outcome{Refused: sqlite.ErrFull}, w.explainFull(op, err)
+	}
 	if err == nil && !w.inTransaction() {
 		err = w.redo()
 	}
@@ -201,6 +150,30 @@ func (w *writer) apply(op Statement) (Outcome, error) {
 	}
 	w.batch = append(w.batch, step{op, outcome})
 	return outcome, w.remember(op.ID, outcome)
+}
+
+// explainFull returns nil if an exhausted AUTOINCREMENT has caused SQLITE_FULL, and otherwise the error. SQLite has
+// the same code and text for a full disk. So explainFull repeats the transaction in memory, and drops it.
+func (w *writer) explainFull(op Statement, full error) error {
+	if w.kind.changesSchema() || w.rollBack() != nil {
+		return full
+	}
+	sequence, _ := w.row("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'")
+	if sequence == nil {
+		return full
+	}
+	err := w.exec("PRAGMA cache_spill = OFF", "PRAGMA temp_store = MEMORY", "PRAGMA max_page_count = 4294967294")
+	if err == nil {
+		err = w.redo()
+	}
+	if err == nil {
+		_, err = w.run(op)
+		if errors.Is(err, sqlite.ErrFull) {
+			slog.Info("statement refused", "error", "an AUTOINCREMENT column has no further value")
+			full = nil
+		}
+	}
+	return cmp.Or(full, w.rollBack(), w.exec("PRAGMA cache_spill = ON", "PRAGMA temp_store = DEFAULT"))
 }
 
 // redo repeats the transaction after SQLite has dropped it, as it does for OR ROLLBACK and for an interrupt.
@@ -225,11 +198,12 @@ func (w *writer) remember(id string, o Outcome) error {
 	if id == "" {
 		return nil
 	}
-	err := w.exec("INSERT INTO _requests VALUES (NULL, ?, ?, ?)", id, o.Rows, int64(o.Refused))
+	_, err := w.row("INSERT INTO _requests VALUES (NULL, ?, ?, ?)", id, o.Rows, int64(o.Refused))
 	if err != nil {
 		return err
 	}
-	return w.exec("DELETE FROM _requests WHERE n = (SELECT max(n) FROM _requests) - ?", int64(keptRequests))
+	_, err = w.row("DELETE FROM _requests WHERE n = (SELECT max(n) FROM _requests) - ?", int64(keptRequests))
+	return err
 }
 
 // run performs a Statement, or undoes it if it is refused.
@@ -241,39 +215,109 @@ func (w *writer) run(op Statement) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
-	args := make([]driver.Value, len(op.Args))
-	for i, arg := range op.Args {
-		args[i] = sqlValue(arg)
-	}
-	w.isUser = true
-	w.meter.start()
-	_, err = w.conn.Exec(op.SQL, args)
-	rows, isWithinLimits := w.meter.stop()
-	w.isUser = false
-	code := sqlite.ErrRange // the driver's own errors are about the Args
-	e, isSQLite := errors.AsType[sqlite.Error](err)
+	w.meter.reset()
+	before := w.changes()
+	err = w.perform(op.SQL, sqlValues(op.Args))
+	code, _ := errors.AsType[sqlite.ErrNo](err)
+	isRefusal := slices.Contains(refusals, code)
 	switch {
-	case isSQLite && !slices.Contains(refusals, e.Code):
-		return Outcome{}, err
-	case !isWithinLimits:
-		code, err = sqlite.ErrInterrupt, errors.New("it takes too many steps, or uses the largest rowid")
 	case err == nil:
-		return Outcome{Rows: rows}, w.exec("RELEASE one")
-	case isSQLite:
-		code = e.Code
+		return Outcome{Rows: w.changes() - before}, w.exec("RELEASE one")
+	case w.meter.isExceeded() && (isRefusal || code == sqlite.ErrFull):
+		code, err = sqlite.ErrInterrupt, errors.New("it takes too many steps, or uses the largest rowid")
+	case !isRefusal:
+		return Outcome{}, err
 	}
 	slog.Info("statement refused", "error", err)
+	w.users.clear()
 	if !w.inTransaction() {
 		return Outcome{Refused: code}, nil
 	}
-	return Outcome{Refused: code}, cmp.Or(w.exec("ROLLBACK TO one"), w.exec("RELEASE one"))
+	return Outcome{Refused: code}, w.exec("ROLLBACK TO one", "RELEASE one")
 }
 
-// sqlValue turns a whole number of JSON into an integer.
-func sqlValue(arg any) any {
-	f, isNumber := arg.(float64)
-	if isNumber && f == math.Trunc(f) && math.Abs(f) <= 1<<53 {
-		return int64(f)
+// perform runs the statements of a text, and then checks all that must hold between two operations.
+func (w *writer) perform(text string, args []any) error {
+	text, err := terminate(text)
+	var all kind
+	for err == nil && text != "" {
+		text, args, err = w.performFirst(text, args)
+		all |= w.kind
+		if err == nil && w.meter.isExceeded() {
+			err = sqlite.ErrInterrupt
+		}
 	}
-	return arg
+	if all.has(sqlite.SQLITE_DROP_TABLE) {
+		w.enableForeignKeys()
+		if err == nil {
+			err = w.require(noOrphan)
+		}
+	}
+	switch {
+	case err != nil:
+		return err
+	case len(args) > 0:
+		return failure{sqlite.ErrRange, "there are more arguments than parameters"}
+	case w.hasDeferredViolation(): // it must not wait for Commit, whose error stops the copy
+		return failure{sqlite.ErrConstraint, "a deferred foreign key is violated"}
+	case all.changesSchema():
+		return w.require(schemaChecks...)
+	}
+	return nil
+}
+
+// performFirst runs the first statement of a terminated text, and returns the remaining text and arguments.
+func (w *writer) performFirst(text string, args []any) (rest string, _ []any, err error) {
+	w.isUser, w.kind = true, 0
+	defer func() { w.isUser = false }()
+	s := w.users.take(text)
+	if s == nil {
+		s, rest, err = w.next(text)
+	}
+	if s == nil {
+		return "", args, err
+	}
+	if w.kind.has(sqlite.SQLITE_DROP_TABLE) {
+		// SQLite would first delete all rows, with cascades. That would ruin the usual way to change a table, in which
+		// a copy takes its place.
+		w.disableForeignKeys()
+	}
+	n := min(s.params, len(args))
+	if w.kind.isFinite() {
+		err = s.run(args[:n], nil)
+	} else {
+		err = w.meter.run(s, args[:n])
+	}
+	switch {
+	case w.kind.changesSchema(): // with another schema, a cached statement would have another kind, or further steps
+		w.users.clear()
+		s.close()
+	case len(rest) > 1:
+		s.close()
+	default:
+		w.users.keep(text, s)
+		rest = ""
+	}
+	return rest, args[n:], err
+}
+
+// sqlValues turns booleans and the whole numbers of JSON into integers.
+func sqlValues(args []any) []any {
+	values := slices.Clone(args)
+	for i, arg := range args {
+		switch v := arg.(type) {
+		case int:
+			values[i] = int64(v)
+		case bool:
+			values[i] = int64(0)
+			if v {
+				values[i] = int64(1)
+			}
+		case float64:
+			if v == math.Trunc(v) && math.Abs(v) <= 1<<53 {
+				values[i] = int64(v)
+			}
+		}
+	}
+	return values
 }
