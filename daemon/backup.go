@@ -30,9 +30,8 @@ type ExportOptions struct {
 // Export writes a backup of the replicated data to w, in the format of "evensong data export". Programs can read and
 // write meanwhile. The backup has each space as it was at one moment, without ephemeral entries and locks.
 //
-// The backup lacks the state of each replicated.DiskMachine, and Export logs a warning about that. To save the state,
-// make a consistent copy of one member's store. To roll back to such a copy, delete the state machine, put the copy
-// at one member, only then move the other stores aside, and call AdoptStore.
+// The backup lacks the state of each replicated.DiskMachine, and Export logs a warning about that. Save that state
+// with replicated.DiskObject.Backup.
 //
 // Export waits for a majority as long as ctx lasts. It fails if there is no data, or if [Config.AccessRules] hide a
 // space. After an error, discard the output: [Daemon.Import] refuses an incomplete backup.

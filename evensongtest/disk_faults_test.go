@@ -450,7 +450,7 @@ func (x *diskTrial) offerForeignStore(m []*diskMember) {
 	m[0].volume.dir += "-foreign"
 	mark := []string{replicated.Unmarked, disklog.Mark{ID: 7, Point: disklog.Point{Index: 1}}.String()}[x.rnd.IntN(2)]
 	x.locked(func() {
-		m[0].volume.committed = ledgerState{mark, &ledgerEntry{count: 1}}
+		m[0].volume.committed = ledgerState{mark: mark, last: &ledgerEntry{count: 1}}
 		m[0].volume.synced = m[0].volume.committed
 	})
 	for range 2 {

@@ -22,8 +22,9 @@ type ledgerEntry struct {
 
 // ledgerState is the content of a store.
 type ledgerState struct {
-	mark string
-	last *ledgerEntry
+	mark   string
+	last   *ledgerEntry
+	upload *upload // the content is this backup, and has its mark
 }
 
 // A volume is the disk of a store. It outlives the runs of its program. The mutex of the trial guards it.
@@ -181,7 +182,7 @@ func (l *ledger) Commit(text string) error {
 		case count > last.count:
 			x.violate("GAP", "%s: the store has %d operations, and its mark names %d", l.name, last.count, count)
 		}
-		l.committed, l.open = ledgerState{text, last}, nil
+		l.committed, l.open = ledgerState{mark: text, last: last}, nil
 		x.show(last.count)
 		return nil
 	})
@@ -267,7 +268,7 @@ func (l *ledger) Restore(r io.Reader) error {
 			x.seen["broken transfer"]++
 			return err
 		}
-		state := ledgerState{head.Mark, x.entries[head.Entry]}
+		state := ledgerState{mark: head.Mark, last: x.entries[head.Entry]}
 		if !x.includes(state.last) || state.last.count < l.committed.last.count {
 			x.violate("NEWEST", "%s: the snapshot %q replaces the store %q", l.name, state.mark, l.committed.mark)
 		}

@@ -94,7 +94,7 @@ func (x *diskTrial) start(m *diskMember, mayStop bool) {
 	r.streams = x.c.Streams(m.daemon.name, streamsPort+m.port)
 	x.locked(func() { m.volume.owner = m.name })
 	m.run = r
-	go r.live(rand.New(rand.NewPCG(x.rnd.Uint64(), 0)))
+	go x.program(r, rand.New(rand.NewPCG(x.rnd.Uint64(), 0)))
 }
 
 // stop lets a program close its copy, and waits until it has exited.

@@ -70,7 +70,7 @@ func (x *diskTrial) startWaiting(members ...*diskMember) {
 // beginUnmarked lets empty members race a member with a database from before its replication.
 func (x *diskTrial) beginUnmarked(m []*diskMember) {
 	x.locked(func() {
-		state := ledgerState{replicated.Unmarked, x.extend(m[0].name, x.history[0], 0, 0)}
+		state := ledgerState{mark: replicated.Unmarked, last: x.extend(m[0].name, x.history[0], 0, 0)}
 		m[0].volume.committed, m[0].volume.synced = state, state
 		x.show(1)
 	})

@@ -300,7 +300,7 @@ func (x *rosterTrial) checkRoster(state *data.State) {
 }
 
 // overview returns the description of the state machine at a daemon with a quorum.
-func (x *rosterTrial) overview() (o disklog.Overview) {
+func (x *diskTrial) overview() (o disklog.Overview) {
 	x.c.mu.Lock()
 	defer x.c.mu.Unlock()
 	for _, d := range x.c.daemons {

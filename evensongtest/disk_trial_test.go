@@ -46,6 +46,8 @@ type diskTrial struct {
 	logBytes, dataLimit int
 	writers             int               // the most programs that run at once
 	checkLog            func(*data.State) // checks each state with a new base, with the mutex
+	checkState          func(*data.State) // checks each state, with the mutex
+	program             func(*memberRun, *rand.Rand)
 
 	mu      sync.Mutex // guards the fields below. Never lock the cluster while you hold it
 	seen    map[string]int
@@ -82,6 +84,7 @@ func newDiskTrial(t *testing.T, seed uint64, seen map[string]int) *diskTrial {
 	x.shown = make(chan struct{})
 	x.logBytes, x.snapshotBytes = smallLog, 16<<10
 	x.writers, x.checkLog = len(diskMembers), x.checkBase
+	x.checkState, x.program = x.checkSize, (*memberRun).live
 	before := log.Writer()
 	log.SetOutput(x)
 	t.Cleanup(func() { log.SetOutput(before) })
@@ -274,7 +277,7 @@ func (x *diskTrial) observe(d *daemon) {
 		at = state.At()
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		x.checkSize(state)
+		x.checkState(state)
 		_, version := state.Value(diskSpace, diskName, update.BaseKey)
 		if version != 0 && version != baseVersion {
 			baseVersion = version

@@ -69,6 +69,9 @@ type DiskObject[Op, R any] struct {
 // OpenDiskMachine waits as long as ctx allows, and logs the reason. ctx limits only the opening. If a method of the
 // store hangs, OpenDiskMachine returns 5 s after the end of ctx, and calls no further method.
 //
+// If a restore has lost its host for 10 s, OpenDiskMachine returns for a store with the old state, so that the program
+// can call [DiskObject.Restore]. Do and Latest then wait.
+//
 // OpenDiskMachine refuses a store that belongs to another state machine, has diverged, or has operations that the log
 // lacks. The error matches [ErrRefused] and names the remedies, and the store stays untouched. Keep an embedded daemon
 // running after a refusal, because the remedies need a quorum.
@@ -109,6 +112,29 @@ func (o *DiskObject[Op, R]) Do(ctx context.Context, operation Op) (R, error) {
 // the store directly: a read transaction that begins afterwards is linearizable. Latest takes no lock, so a long query
 // delays no write. With [WithLatest], it usually asks no other host.
 func (o *DiskObject[Op, R]) Latest(ctx context.Context) error { return o.core.Latest(ctx) }
+
+// Backup writes the state to w, with all operations that ended before the call. It uses the store's Freeze, so writes
+// continue meanwhile. The backup has its length and checksums, so Restore refuses one that is incomplete or damaged.
+//
+// Backup fails if w takes no byte for two minutes. It returns only when w.Write has returned.
+func (o *DiskObject[Op, R]) Backup(ctx context.Context, w io.Writer) error {
+	return o.core.Backup(ctx, w)
+}
+
+// Restore replaces the state of all members by the output of [DiskObject.Backup], which may come from another cluster.
+// Call it at any one member. It returns when [DiskConfig.Copies] stores have synced the backup. No Latest that begins
+// afterwards shows the replaced state. The other members copy the backup by themselves, also after an absence.
+//
+// While this member reads r, the others continue. From the end of r, Do and Latest wait at all members. A concurrent Do
+// takes effect before the restore or after it, or fails. Restore fails if r yields no byte for two minutes. It returns
+// only when r.Read has returned.
+//
+// An error means that the state is unchanged, unless it matches [ErrUnknown]. The members then still end with either
+// the old state or the backup. If this member is lost meanwhile, they wait for its return, or for a Restore at another
+// member. Restore returns [errors.ErrUnsupported] while a running program is too old for it or for the backup.
+func (o *DiskObject[Op, R]) Restore(ctx context.Context, r io.Reader) error {
+	return o.core.Restore(ctx, r)
+}
 
 // SetCopies is [Space.SetCopies] for this state machine.
 func (o *DiskObject[Op, R]) SetCopies(ctx context.Context, copies int) error {

@@ -77,7 +77,7 @@ The file is text with one JSON object in each line, so you can compare two expor
 space. A key with a time to live is saved with its remaining time. Release 0.1.0 cannot import such a file.
 
 No export has the state of a disk machine, which is in the stores of its programs. The command names such machines.
-To save one, let its program make a consistent copy of its store.
+To save one, let its program call DiskObject.Backup.
 
 --dir reads the state directory of a stopped daemon, or a directory with replaced data that the log of a daemon names.
 Use it when the cluster has lost data that the directory still has.

@@ -41,7 +41,7 @@ func (b *backup) warnOfDiskMachines(o *ImportOptions) {
 	if names != nil {
 		o.warn("the backup lacks the state of %s, and an import changes no store. An imported log continues when "+
 			"all members have opened their stores. A store that is newer than the backup is refused. "+
-			"Only a program's own copy of its store has the state. %s", diskMachinesText(names), disklog.RollbackAdvice)
+			"In place of an export, %s", diskMachinesText(names), disklog.BackupAdvice)
 	}
 }
 

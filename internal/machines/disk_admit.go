@@ -31,11 +31,12 @@ func (f *diskCopy) obstacle() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	switch l := &f.log; {
+	case f.isUploading:
+		return errUploading
 	case !f.own.Follows(): // the snapshot could include the operation, whose result would be lost
 		return errTransferring
 	case l.Base.Adopter != 0:
-		return fmt.Errorf("fewer than %d stores have a copy of the adopted one; start the other members with empty "+
-			"stores", l.Base.Copies)
+		return l.Base.CopiesError()
 	case l.Size() >= f.logLimit():
 		return f.errFull()
 	}

@@ -47,6 +47,9 @@ func (f *diskCopy) applyAll() (err error) {
 	a.moment.Rand = rand.New(&a.random)
 	f.wait(usualWait("it is opening"))
 	f.start(f.keepSynced)
+	if a.stored == (disklog.Content{}) { // the backup of a restore that another one has overtaken
+		err = a.transfer(a.base.Index)
+	}
 	var taken []backlog.Step
 	for err == nil && f.why() == nil {
 		clear(taken)

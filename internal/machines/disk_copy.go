@@ -42,8 +42,12 @@ type diskCopy struct {
 	nudge   chan struct{} // wakes maintain
 	syncDue chan struct{} // wakes keepSynced
 
+	joined   chan struct{} // closed when the store is checked, and the copy has its entry
+	serving  chan struct{} // closed when the store has first become ready
+	replaced chan struct{} // closed when the run has its next copy, or has ended
+
 	// A snapshot holds freezing, Sync holds syncing, and a transaction holds applying. Restore takes all three, in this
-	// order. saving guards notes.
+	// order, and so does the end of the copy. saving guards notes; a holder of applying may read their restore.
 	freezing, syncing, applying, saving semaphore
 	notes                               storedir.Notes
 
@@ -54,6 +58,7 @@ type diskCopy struct {
 	importing     bool // an import writes the log
 	hasHung       bool // own.Stuck has been set during the open transaction
 	hangsInCommit bool
+	isUploading   bool // the store reads a backup
 	isUnconfirmed bool // see storedir.Notes
 
 	waiting    atomic.Pointer[error]               // why the store is not ready
@@ -63,10 +68,10 @@ type diskCopy struct {
 	wasRefused atomic.Bool                         // the daemons have refused an operation for lack of capacity
 	logged     map[problemKind]loggedProblem       // the last lines. The lock of the space guards it
 
-	hasEntry atomic.Bool // the copy may have written its entry
+	hasEntry  atomic.Bool // the copy may have written its entry
+	isServing atomic.Bool // serving is closed
 
 	// Other goroutines read these fields only after the end of work.
-	isOpen     bool // OpenDiskMachine has got the copy
 	isAccepted bool // the store may follow the log
 	closeError error
 }
@@ -85,13 +90,16 @@ func newDiskCopy(r *diskRun) *diskCopy {
 	f.init(s, r.name, f, p)
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	f.nudge, f.syncDue = make(chan struct{}, 1), make(chan struct{}, 1)
+	for _, event := range []*chan struct{}{&f.joined, &f.serving, &f.replaced} {
+		*event = make(chan struct{})
+	}
 	for _, sem := range []*semaphore{&f.freezing, &f.syncing, &f.applying, &f.saving} {
 		*sem = make(semaphore, 1)
 	}
 	e := r.endpoint
 	f.own = disklog.Store{Name: c.Name, Address: e.Address, Key: e.Key, Secret: e.Secret, Shape: r.shape}
 	f.setMembers(c.Members)
-	f.own.LogBytes = uint64(c.LogBytes)
+	f.own.LogBytes, f.own.KnowsRestores = uint64(c.LogBytes), true
 	f.waiting.Store(new(error(usualWait("it is opening"))))
 	return f
 }
@@ -101,12 +109,17 @@ func (f *diskCopy) live() {
 	defer context.AfterFunc(f.run.ctx, func() { f.fail(f.whyRunEnded()) })()
 	f.publishWaiting()
 	f.space.ReportStop(f.name, nil)
-	f.start(f.applyAll)
+	if f.run.ctx.Err() == nil {
+		f.start(f.applyAll)
+	}
 	<-f.ended
-	if f.hasEntry.Load() && !errors.Is(f.why(), errTwin) {
+	if f.hasEntry.Load() && !errors.Is(f.why(), errTwin) && !errors.Is(f.why(), errRestoring) {
 		f.spawn(f.removeEntry)
 	}
 	f.work.Wait()
+	for _, sem := range []semaphore{f.freezing, f.syncing, f.applying} { // a backup or a restore may hold them
+		sem.lock()
+	}
 	if errors.Is(f.why(), disklog.ErrRefused) {
 		f.noteRefusal()
 	}
@@ -171,18 +184,24 @@ func (f *diskCopy) required(method string, call func() error) error {
 }
 
 func (f *diskCopy) resumeStore() (disklog.Content, error) {
-	var text string
-	err := f.required("Resume", func() (err error) {
-		text, err = f.run.store.Resume()
-		return err
-	})
+	text, err := f.resumeText()
 	return disklog.ContentOf(text), err
 }
 
-func (f *diskCopy) commitStore(m disklog.Mark) error {
+func (f *diskCopy) resumeText() (text string, err error) {
+	err = f.required("Resume", func() (err error) {
+		text, err = f.run.store.Resume()
+		return err
+	})
+	return text, err
+}
+
+func (f *diskCopy) commitStore(m disklog.Mark) error { return f.commitText(m.String()) }
+
+func (f *diskCopy) commitText(mark string) error {
 	f.commits.Add(1)
 	defer f.commits.Add(1)
-	return f.required("Commit", func() error { return f.run.store.Commit(m.String()) })
+	return f.required("Commit", func() error { return f.run.store.Commit(mark) })
 }
 
 func (f *diskCopy) syncStore() error { return f.required("Sync", f.run.store.Sync) }
@@ -242,6 +261,8 @@ type usualWait string
 
 func (w usualWait) Error() string { return string(w) }
 
+const errUploading = usualWait("it receives a backup")
+
 // wait notes why the store is not ready.
 func (f *diskCopy) wait(reason error) {
 	f.waiting.Store(&reason)
@@ -256,6 +277,8 @@ func (f *diskCopy) whyWaiting() (reason error) {
 			reason = fmt.Errorf("operation %d hangs in Apply; %s", f.own.Stuck, skipAdvice)
 		case f.hangsInCommit:
 			reason = errors.New("it hangs in Commit; check its disk, and its locks")
+		case f.isUploading:
+			reason = errUploading
 		case f.own.State == disklog.CatchingUp:
 			reason = usualWait("it is catching up")
 		case f.own.State != disklog.Ready:

@@ -163,9 +163,13 @@ func (w *follower) keep(e *logEntry) error {
 		w.log.Delete(e.key)
 		return nil
 	case e.key == update.BornKey:
-		if !w.born.CompareAndSwap(0, e.at) && w.born.Load() != e.at {
-			return errDiskReplaced
+		if w.born.CompareAndSwap(0, e.at) || w.born.Load() == e.at {
+			break
 		}
+		if string(e.value) == disklog.RestoreStep {
+			return errRestoring
+		}
+		return errDiskReplaced
 	case e.key == update.VersionKey:
 		return json.Unmarshal(e.value, &w.programs.permitted)
 	case e.key == update.BaseKey && string(e.value) == update.Importing && w.log.BaseVersion == 0:

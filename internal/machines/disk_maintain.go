@@ -33,6 +33,7 @@ type maintainer struct {
 	measuredAt    uint64 // size of the log at the last measurement of the capacity
 	fullAt        uint64 // version of the base if the log was full in the last due round
 	apply, commit stall
+	lostHost      stall
 	informedAt    time.Time // of the last line about a transfer
 }
 
@@ -286,9 +287,7 @@ func (m *maintainer) trim() {
 		own.Synced = min(own.Synced, l.Store(own.ID).Synced) // the others must see that enough stores have the base
 		base, position, ok := l.Trim(m.results.Compared(l.StoresWith(own)), m.logLimit())
 		if ok && m.own.Follows() { // a store that waits compares no results
-			cut := m.entry(update.WriteTrim, update.PositionKey(0), nil)
-			cut.End = update.PositionKey(position + 1)
-			checks, writes = l.SameBase(m.name), append(base.Writes(m.name, position), cut)
+			checks, writes = l.SameBase(m.name), append(base.Writes(m.name, position), disklog.Cut(m.name, position))
 		}
 	})
 	if writes == nil {
@@ -307,6 +306,7 @@ func (m *maintainer) trim() {
 func (m *maintainer) publishProblems() {
 	var diverged, tooFew, full error
 	var isReady bool
+	var stranded uint64 // the version of the log's birth if the store waits for a restore that has lost its host
 	m.view(func() {
 		l := &m.log
 		stores := l.StoresWith(m.own)
@@ -326,14 +326,22 @@ func (m *maintainer) publishProblems() {
 		if m.isDue && isFull {
 			m.fullAt = l.BaseVersion
 		}
-		isReady = l.Store(m.own.ID).State == disklog.Ready && disklog.Outvoters(&m.own, stores) == nil
+		isShown := l.Store(m.own.ID).State == disklog.Ready && m.own.State == disklog.Ready
+		isReady = isShown && disklog.Outvoters(&m.own, stores) == nil
+		if l.HasBegun() && l.HasLostHost() && m.own.Mark.ID == l.Base.ID {
+			stranded = l.Born
+		}
 	})
 	m.publishWaiting()
 	m.publish(problemDiverged, diverged, true)
 	m.publish(problemRedundancy, tooFew, m.isDue) // members that start together are ready a moment apart
 	m.publish(problemCapacity, full, m.isDue)
-	if isReady && !m.isOpen {
-		m.isOpen = true
-		m.run.opened <- m.diskCopy
+	if isReady && !m.isServing.Swap(true) {
+		close(m.serving)
+	}
+	isStranded := m.lostHost.lasts(stranded) && stranded != 0 // the program needs the object for another restore
+	if (isReady || isStranded) && !m.run.isOpen {
+		m.run.isOpen = true
+		close(m.run.opened)
 	}
 }

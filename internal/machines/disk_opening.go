@@ -25,12 +25,13 @@ var (
 
 // attach returns when the store may follow the log. It returns the base of that moment.
 func (f *diskCopy) attach() (base disklog.Base, err error) {
-	for _, step := range []func() error{f.readStore, f.readLog, f.claimEntry} {
+	for _, step := range []func() error{f.readStore, f.readLog, f.claimEntry, f.settleRestore} {
 		err = step()
 		if err != nil {
 			return base, err
 		}
 	}
+	close(f.joined)
 	f.start(f.maintain)
 	if f.run.config.ListMembers != nil {
 		f.start(f.followMembers)
@@ -80,15 +81,20 @@ func (f *diskCopy) readStore() (err error) {
 	if err != nil {
 		return fmt.Errorf("DiskConfig.Dir: %w", err)
 	}
-	content, err := f.resumeStore()
-	if err == nil && !content.IsEmpty && f.notes.Damaged != "" {
+	text, err := f.resumeText()
+	if err == nil && text != "" && f.notes.Damaged != "" && f.notes.Restore == nil {
 		return f.damagedError(f.notes.Damaged)
+	}
+	content := disklog.ContentOf(text)
+	watched := content.Index
+	if f.notes.IsBackup(text) { // its mark says nothing about this log
+		content, watched = disklog.Content{}, disklog.ParseMark(f.notes.Restore.Replaced).Index
 	}
 	f.change(func() {
 		f.own.ID, f.own.Content = f.notes.ID, content
 		f.own.Generation, f.own.Differs = f.notes.Generation, f.notes.Differs
 		f.isUnconfirmed = f.notes.Unconfirmed
-		f.log.Watched = content.Index
+		f.log.Watched = watched
 	})
 	return err
 }
@@ -151,6 +157,10 @@ func (f *diskCopy) check() (isAdopted bool, err error) {
 	err = cmp.Or(f.why(), f.programs.knows(l.Head.Version))
 	exists := l.Born != 0 && !f.importing
 	isAdopted = exists && l.Base.Adopter == f.own.Run()
+	if f.hasBackup() { // the log must still include the operations that the backup has replaced
+		content = disklog.ContentOf(f.notes.Restore.Replaced)
+		isAdopted = isAdopted || (exists && l.Base.IsBackup(f.notes.Restore.Token))
+	}
 	epoch := uint64(l.DataEpoch)
 	isInDoubt := f.notes.Unconfirmed || (l.HasForked() && f.notes.Conflict != epoch)
 	if exists && !isAdopted && err == nil {
@@ -207,7 +217,7 @@ func (f *diskCopy) divergedError(reason string) error {
 
 // noteDamaged is noteDiverged for a store that a faulty Restore has left, and that no log may begin with.
 func (f *diskCopy) noteDamaged(reason string) error {
-	return errors.Join(f.damagedError(reason), f.editNotes(func(n *storedir.Notes) { n.Damaged = reason }))
+	return errors.Join(f.damagedError(reason), f.editNotes(func(n *storedir.Notes) { n.Damaged, n.Restore = reason, nil }))
 }
 
 func (f *diskCopy) damagedError(reason string) error {
@@ -255,6 +265,8 @@ func (f *diskCopy) twinError(other *disklog.Store) error {
 
 // join checks the store against the log, and tries to begin the log or its epoch if that is due.
 func (f *diskCopy) join() (hasBegun bool, err error) {
+	f.applying.lock()
+	defer f.applying.unlock()
 	var incarnation uint64
 	f.view(func() { incarnation = f.log.Incarnation() })
 	isAdopted, err := f.check()
@@ -265,6 +277,7 @@ func (f *diskCopy) join() (hasBegun bool, err error) {
 	var checks []update.Check
 	var writes []update.Write
 	var obstacle error
+	var isRestoring bool
 	f.view(func() {
 		l := &f.log
 		switch {
@@ -273,7 +286,7 @@ func (f *diskCopy) join() (hasBegun bool, err error) {
 		case l.Incarnation() != incarnation:
 			obstacle = usualWait("it is opening") // the check was for the previous log
 		case l.HasBegun():
-			hasBegun = true
+			hasBegun, isRestoring = true, l.Restore.Token != 0
 		case l.Store(f.own.ID).Copies != f.own.Copies:
 			obstacle = usualWait("it is opening") // its entry lacks the present list
 		default:
@@ -283,6 +296,8 @@ func (f *diskCopy) join() (hasBegun bool, err error) {
 		}
 	})
 	switch {
+	case isRestoring:
+		return false, f.continueRestore()
 	case hasBegun:
 		return true, f.acceptStore(isAdopted)
 	case obstacle != nil:
@@ -332,6 +347,9 @@ func (f *diskCopy) acceptStore(isAdopted bool) error {
 	f.view(func() { base, content = f.log.Base, f.own.Content })
 	if isAdopted && content.ID != base.ID {
 		err := f.commitStore(base.Mark)
+		if err == nil {
+			err = f.settleRestore()
+		}
 		if err != nil {
 			return err
 		}
@@ -339,7 +357,7 @@ func (f *diskCopy) acceptStore(isAdopted bool) error {
 		f.inform("a state machine begins with this store", "it %v", content)
 	}
 	switch {
-	case content.IsEmpty || f.notes.History != base.ID:
+	case content.IsEmpty || (isAdopted && content.ID != base.ID) || f.notes.History != base.ID:
 		return f.editNotes(func(n *storedir.Notes) { *n = n.Renewed(base.ID) })
 	case f.notes.Forked != "": // an import has brought the operations back, or an operator has replaced the store
 		return f.editNotes(func(n *storedir.Notes) { n.Forked = "" })

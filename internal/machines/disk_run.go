@@ -31,7 +31,7 @@ type diskStore interface {
 type applyFunc func(at Moment, operation []byte, isOwn bool) (result, error)
 
 // A diskRun lasts from a call of OpenDiskMachine until Done. It makes a new copy whenever an operator replaces the log
-// during the opening, because that is how a waiting member gets its remedy.
+// during the opening, because that is how a waiting member gets its remedy. It also does so at each step of a restore.
 type diskRun struct {
 	space   *Space
 	name    string
@@ -43,11 +43,12 @@ type diskRun struct {
 	outline statecodec.Outline
 
 	endpoint *snapstream.Endpoint
-	ctx      context.Context // ends if the caller gives up the opening
+	ctx      context.Context // ends if the caller gives up the opening, or closes the object
 	giveUp   context.CancelCauseFunc
 	current  atomic.Pointer[diskCopy]
-	opened   chan *diskCopy
+	opened   chan struct{}
 	done     chan struct{}
+	isOpen   bool // opened is closed. Only the maintainer of the current copy writes it
 
 	isAbandoned atomic.Bool // OpenDiskMachine has failed beside a hung method, so the program may close the store
 }
@@ -74,19 +75,19 @@ func (r *diskRun) prepare(typeError error) (err error) {
 }
 
 // open starts the run, and waits until a copy is ready.
-func (r *diskRun) open(ctx context.Context) (*diskCopy, error) {
-	r.opened, r.done = make(chan *diskCopy, 1), make(chan struct{})
+func (r *diskRun) open(ctx context.Context) error {
+	r.opened, r.done = make(chan struct{}), make(chan struct{})
 	r.current.Store(newDiskCopy(r))
 	err := r.start(ctx)
 	if err != nil {
 		r.endpoint.Close()
-		return nil, err
+		return err
 	}
 	select {
-	case f := <-r.opened:
-		return f, nil
+	case <-r.opened:
+		return nil
 	case <-r.done:
-		return nil, r.current.Load().why()
+		return r.why()
 	case <-ctx.Done():
 	}
 	err = r.current.Load().explain(ctx.Err())
@@ -96,10 +97,10 @@ func (r *diskRun) open(ctx context.Context) (*diskCopy, error) {
 	}
 	select {
 	case <-r.done:
-		return nil, err
+		return err
 	case <-time.After(haltTime):
 		r.isAbandoned.Store(true)
-		return nil, fmt.Errorf("%w; a method of the store hangs, so restart the program", err)
+		return fmt.Errorf("%w; a method of the store hangs, so restart the program", err)
 	}
 }
 
@@ -115,7 +116,7 @@ func (r *diskRun) start(ctx context.Context) error {
 			break
 		}
 		earlier := value.(*diskRun)
-		if earlier.current.Load().why() == nil {
+		if earlier.why() == nil {
 			return errors.New("the program has it open with this Dir; share that object, or close it first")
 		}
 		select {
@@ -137,17 +138,70 @@ func (r *diskRun) start(ctx context.Context) error {
 }
 
 func (r *diskRun) run() {
+	defer func() { close(r.current.Load().replaced) }()
 	defer close(r.done)
 	defer r.space.storeUsers.Delete(r.key())
 	defer r.endpoint.Close()
 	defer r.giveUp(nil)
-	for f := r.current.Load(); ; r.current.Store(f) {
+	for {
+		f := r.current.Load()
 		f.live()
 		isReplaced := beginsAgain(f.why()) || errors.Is(f.why(), ErrReplaced)
-		if f.isOpen || !isReplaced {
+		if !errors.Is(f.why(), errRestoring) && (r.isOpen || !isReplaced) {
 			return
 		}
-		f = newDiskCopy(r)
+		next := newDiskCopy(r)
+		next.hasEntry.Store(f.hasEntry.Load() && errors.Is(f.why(), errRestoring))
+		next.closeError = f.closeError
+		r.current.Store(next)
+		close(f.replaced)
+	}
+}
+
+// why returns nil until the run has a copy that stops for good.
+func (r *diskRun) why() error {
+	err := r.current.Load().why()
+	if errors.Is(err, errRestoring) {
+		return nil
+	}
+	return err
+}
+
+// await returns the current copy after one of its events. It waits for the next copy if a restore has stopped this one.
+func (r *diskRun) await(ctx context.Context, event func(*diskCopy) <-chan struct{}) (*diskCopy, error) {
+	for {
+		f := r.current.Load()
+		select {
+		case <-event(f):
+		case <-f.ended:
+		case <-ctx.Done():
+			return nil, f.explain(ctx.Err())
+		}
+		if !errors.Is(f.why(), errRestoring) {
+			return f, f.why()
+		}
+		select {
+		case <-f.replaced:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w while %s", ctx.Err(), errRestoring.Error())
+		}
+	}
+}
+
+// use passes a serving copy to a call. If a restore stops that copy before the call has an effect, it repeats the call.
+func (r *diskRun) use(ctx context.Context, call func(*diskCopy) error) (err error) {
+	f := r.current.Load()
+	for isUsable := f.isServing.Load(); ; isUsable = false {
+		if !isUsable {
+			f, err = r.await(ctx, func(f *diskCopy) <-chan struct{} { return f.serving })
+			if err != nil {
+				return err
+			}
+		}
+		err = call(f)
+		if err == nil || !errors.Is(err, errRestoring) || errors.Is(err, ErrUnknown) {
+			return err
+		}
 	}
 }
 
@@ -165,7 +219,7 @@ type DiskConfig struct {
 
 // A DiskObject implements replicated.DiskObject, which describes its methods.
 type DiskObject[Op, R any] struct {
-	copy       *diskCopy
+	run        *diskRun
 	operations *statecodec.Operations[Op]
 	isKeyed    bool // see mayBeKeyed
 	results    results[R]
@@ -185,7 +239,7 @@ func OpenDisk[Op, R any](ctx context.Context, s *Space, name string, store diskS
 	err := r.prepare(statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()))
 	if err == nil {
 		s.warnOnce(name, ignoredMethod, statecodec.CheckStoreMethods(reflect.TypeOf(store), reflect.TypeFor[Op]()))
-		o.copy, err = r.open(ctx)
+		o.run, err = r, r.open(ctx)
 	}
 	return o, err
 }
@@ -208,44 +262,66 @@ func (o *DiskObject[Op, R]) applier(apply func(Moment, Op) (R, error)) applyFunc
 	}
 }
 
-func (o *DiskObject[Op, R]) Do(ctx context.Context, operation Op) (R, error) {
-	return doOperation(ctx, &o.copy.logCopy, o.operations, &o.results, operation, o.isKeyed)
+func (o *DiskObject[Op, R]) Do(ctx context.Context, operation Op) (r R, err error) {
+	var named error
+	err = o.run.use(ctx, func(f *diskCopy) error {
+		r, named = doOperation(ctx, &f.logCopy, o.operations, &o.results, operation, o.isKeyed)
+		return named
+	})
+	if err != named { //nolint:errorlint // only the errors of doOperation name the state machine
+		err = o.failed("operation on", err)
+	}
+	return r, err
 }
 
 func (o *DiskObject[Op, R]) Latest(ctx context.Context) error {
-	return o.copy.failed("read", o.copy.explain(o.copy.awaitLatest(ctx)))
+	return o.failed("read", o.run.use(ctx, func(f *diskCopy) error { return f.explain(f.awaitLatest(ctx)) }))
 }
 
 func (o *DiskObject[Op, R]) SetCopies(ctx context.Context, copies int) error {
-	f := o.copy
-	err := f.unusable()
-	if err == nil {
-		err = f.space.SetCopies(ctx, f.name, copies)
-	}
-	return f.failed("set the copies of", err)
+	return o.failed("set the copies of", o.run.use(ctx, func(f *diskCopy) error {
+		err := f.unusable()
+		if err == nil {
+			err = f.space.SetCopies(ctx, f.name, copies)
+		}
+		return err
+	}))
 }
 
 func (o *DiskObject[Op, R]) Upgrade(ctx context.Context) error {
-	return o.copy.failed("upgrade", o.copy.upgrade(ctx))
+	return o.failed("upgrade", o.run.use(ctx, func(f *diskCopy) error { return f.upgrade(ctx) }))
+}
+
+func (o *DiskObject[Op, R]) failed(verb string, err error) error {
+	return o.run.current.Load().failed(verb, err)
 }
 
 // errCopyClosed is the error of all calls after DiskObject.Close.
 var errCopyClosed = fmt.Errorf("the program has closed it: %w", client.ErrClosed)
 
 func (o *DiskObject[Op, R]) Close() error {
-	o.copy.fail(errCopyClosed)
+	o.run.giveUp(errCopyClosed) // for the next copy, if a restore has stopped this one
+	o.run.current.Load().fail(errCopyClosed)
 	<-o.Done()
-	return o.copy.failed("close", o.copy.closeError)
+	return o.failed("close", o.run.current.Load().closeError)
 }
 
-func (o *DiskObject[Op, R]) Done() <-chan struct{} { return o.copy.run.done }
+func (o *DiskObject[Op, R]) Done() <-chan struct{} { return o.run.done }
 
-func (o *DiskObject[Op, R]) Err() error { return o.copy.Err() }
+func (o *DiskObject[Op, R]) Err() error {
+	err := o.run.why()
+	if err != nil {
+		return fmt.Errorf("state machine %q: %w", o.run.name, err)
+	}
+	return nil
+}
 
 // stopped returns an error that matches ErrStopped, unless it already says how the copy has ended.
 func stopped(err error) error {
-	if errors.Is(err, ErrStopped) || errors.Is(err, ErrSlow) || errors.Is(err, client.ErrClosed) {
-		return err
+	for _, end := range []error{ErrStopped, ErrSlow, client.ErrClosed, errRestoring} {
+		if errors.Is(err, end) {
+			return err
+		}
 	}
 	return fmt.Errorf("%w: %w", ErrStopped, err)
 }

@@ -4,6 +4,7 @@ package machines
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -37,7 +38,7 @@ func (f *diskCopy) Donate(least uint64, send func(string, func(io.Writer) error)
 	default:
 		return errors.New("it is busy with another transfer")
 	}
-	mark, write, err := f.freeze(least)
+	mark, write, err := f.freeze(f.ctx, least)
 	if err != nil {
 		return err
 	}
@@ -51,12 +52,14 @@ func (f *diskCopy) Donate(least uint64, send func(string, func(io.Writer) error)
 }
 
 // freeze calls Freeze between two transactions, unless the store cannot serve as a donor.
-func (f *diskCopy) freeze(least uint64) (mark disklog.Mark, write func(io.Writer) error, err error) {
-	select {
-	case f.applying <- struct{}{}:
-		defer f.applying.unlock()
-	case <-f.ended:
+func (f *diskCopy) freeze(ctx context.Context, least uint64) (mark disklog.Mark, write func(io.Writer) error,
+	err error,
+) {
+	err = f.acquire(ctx, f.applying)
+	if err != nil {
+		return mark, nil, err
 	}
+	defer f.applying.unlock()
 	isDonor := false
 	f.view(func() {
 		mark = f.own.Mark
@@ -88,7 +91,7 @@ type failedTransfer struct {
 func (a *applier) transfer(least uint64) error {
 	mayReplace := false
 	a.change(func() {
-		mayReplace = a.log.MayReplace(a.stored)
+		mayReplace = a.log.MayReplace(a.stored) || a.stored == disklog.Content{}
 		a.own.State = disklog.NeedsDonor
 	})
 	if !mayReplace {
@@ -96,10 +99,6 @@ func (a *applier) transfer(least uint64) error {
 	}
 	a.isChecked = false
 	a.wait(usualWait("it needs a transfer"))
-	a.freezing.lock()
-	defer a.freezing.unlock()
-	a.syncing.lock()
-	defer a.syncing.unlock()
 	began := time.Now()
 	for pause := diskPause; ; {
 		failure, err := a.tryDonors(least)
@@ -126,10 +125,21 @@ func (a *applier) transfer(least uint64) error {
 
 // tryDonors asks the donors in random order, until one has sent a snapshot. An error stops the copy.
 func (a *applier) tryDonors(least uint64) (failure *failedTransfer, err error) {
+	err = a.acquire(a.ctx, a.freezing, a.syncing)
+	if err != nil {
+		return nil, cmp.Or(a.why(), err)
+	}
+	defer a.freezing.unlock()
+	defer a.syncing.unlock()
 	var donors []disklog.Store
-	a.view(func() { donors = disklog.Donors(&a.log.Base, a.log.StoresWith(a.own), least) })
 	failure = &failedTransfer{error: fmt.Errorf("it needs a transfer, but no running store with undisputed results "+
 		"has %d operations; start a member whose store is newer", least)}
+	a.view(func() {
+		donors = disklog.Donors(&a.log.Base, a.log.StoresWith(a.own), least)
+		if a.log.HasLostHost() {
+			failure.error = a.log.LostHostError()
+		}
+	})
 	for _, i := range rand.Perm(len(donors)) {
 		d := &donors[i]
 		failure, err = a.receive(d, least)
@@ -158,7 +168,11 @@ func (a *applier) receive(donor *disklog.Store, least uint64) (*failedTransfer, 
 	}
 	err = a.programs.knows(announced.Version)
 	if err == nil {
-		err = a.editNotes(func(n *storedir.Notes) { *n = n.Renewed(a.base.ID) })
+		err = a.editNotes(func(n *storedir.Notes) {
+			restore := n.Restore // the store keeps its backup if the transfer fails
+			*n = n.Renewed(a.base.ID)
+			n.SetRestore(restore)
+		})
 	}
 	if err != nil {
 		return nil, err
@@ -175,28 +189,42 @@ func (a *applier) receive(donor *disklog.Store, least uint64) (*failedTransfer, 
 	return failure, err
 }
 
+// These faults of Restore leave a damaged store.
+const (
+	wrongMark = "Restore has left another mark than that of the frozen store; check Freeze and Restore with " +
+		"evensongtest.CheckDiskMachine"
+	replacedEarly = "Restore has replaced the store before the end of a snapshot that then broke off; let it read " +
+		"until io.EOF first"
+)
+
 // restore passes a snapshot to the store, and believes only the mark that the store has afterwards.
 func (a *applier) restore(s *snapstream.Snapshot, announced disklog.Content) (*failedTransfer, error) {
 	a.applying.lock()
 	defer a.applying.unlock()
+	before, err := a.resumeStore()
+	if err != nil {
+		return nil, err
+	}
 	failure := guarded("Restore", func() error { return a.run.store.Restore(s) })
 	content, err := a.resumeStore()
 	if err != nil || panicStack(failure) != "" {
 		return nil, cmp.Or(err, failure)
 	}
-	if failure != nil && content == a.stored {
+	if failure != nil && content == before {
 		return &failedTransfer{failure, true}, nil
 	}
 	if content != announced {
-		return nil, errors.Join(failure, a.noteDamaged("Restore has left another mark than that of the frozen store; "+
-			"check Freeze and Restore with evensongtest.CheckDiskMachine"))
+		return nil, errors.Join(failure, a.noteDamaged(wrongMark))
 	}
 	_, err = io.Copy(io.Discard, s) // a decoder can return before the end
 	if err != nil {
-		return nil, a.noteDamaged("Restore has replaced the store before the end of a snapshot that then broke off; " +
-			"let it read until io.EOF first")
+		return nil, a.noteDamaged(replacedEarly)
 	}
 	s.Close() // so that the donor can serve the next member
 	a.stored, a.point = content, content.Point
-	return nil, cmp.Or(failure, a.syncStore())
+	err = cmp.Or(failure, a.syncStore())
+	if err == nil && a.notes.Restore != nil {
+		err = a.editNotes(func(n *storedir.Notes) { n.SetRestore(nil) })
+	}
+	return nil, err
 }

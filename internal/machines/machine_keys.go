@@ -89,7 +89,7 @@ func (o *Object[M, Op, R]) ReadKey(ctx context.Context, key string, f func(M)) e
 }
 
 func (o *DiskObject[Op, R]) LatestKey(ctx context.Context, key string) error {
-	return o.copy.failed("read", o.copy.explain(o.copy.awaitKey(ctx, key)))
+	return o.failed("read", o.run.use(ctx, func(f *diskCopy) error { return f.explain(f.awaitKey(ctx, key)) }))
 }
 
 // awaitKey is awaitLatest for the operations that name a key, or none.

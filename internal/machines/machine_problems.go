@@ -99,7 +99,7 @@ func isFault(why error) bool {
 	matches := func(targets ...error) bool {
 		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(why, target) })
 	}
-	if matches(client.ErrClosed, errDeleted, errRestored, errImporting, errOutdated, errOvertaken) {
+	if matches(client.ErrClosed, errDeleted, errRestored, errImporting, errOutdated, errOvertaken, errRestoring) {
 		return false
 	}
 	isOutage := matches(context.Canceled, context.DeadlineExceeded, ErrNoMajority, ErrUnknown, ErrFull, client.ErrAuth)

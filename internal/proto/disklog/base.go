@@ -38,7 +38,7 @@ type Base struct {
 	Mark
 	Bytes   uint64   // of all trimmed entries
 	Copies  int      // how many stores must have synced an operation before a trim drops it
-	Adopter uint64   // the Run of an adopted store; zero once Copies stores have synced the base
+	Adopter uint64   // the Run of an adopted store, or restorer; zero once Copies stores have synced the base
 	Ends    []End    // of earlier epochs, oldest first
 	Skips   []uint64 // indexes of the skipped operations after the base
 }

@@ -50,7 +50,7 @@ const (
 // judge returns the findings. The stores of the log are in the order of o.Stores.
 func (o *Overview) judge(l *Log) []Finding {
 	found := []Finding{o.whyWaiting(l)}
-	if o.State == LogRunning {
+	if o.State == LogRunning && !l.HasLostHost() {
 		found = []Finding{o.judgeResults(), o.judgeApply(), o.judgeTransfers(l), o.judgeLag(l), o.judgeTrims(l),
 			o.judgeCopies(l)}
 	}
@@ -73,6 +73,11 @@ func (o *Overview) whyWaiting(l *Log) Finding {
 		f.Next, f.Failure = "upgrade the daemons", false
 	case o.State == LogImporting:
 		f.Text, f.Next = "an import has not finished its log", "wait for that import, or repeat it"
+	case l.HasBegun() && l.HasLostHost():
+		f.Text, f.Next = l.lostHostText(), lostHostAdvice
+	case o.State == LogRestoring:
+		f.Text = fmt.Sprintf("operations wait for a restore at %q", l.Restore.Name)
+		f.Next = "if this lasts, check that member's disk, and follow the advice in its log"
 	case o.State == LogRestored:
 		f.Text = "after a recovery or an import, its log continues only when all members have opened it again"
 		f.Next = "start or restart the program of each member. If one refuses its store, follow the advice in its log"
@@ -183,7 +188,7 @@ func (o *Overview) judgeTrims(l *Log) Finding {
 		return Finding{KindFull, nil, "its log is full, so operations wait for the stores to sync",
 			"check the disks of the members and of the daemons, or raise LogBytes and DataLimit", true}
 	case durable < o.Copies && l.Base.Adopter != 0:
-		return Finding{KindRedundancy, nil, "operations wait for copies of the adopted store: " + shortage,
+		return Finding{KindRedundancy, nil, "operations wait for copies of the adopted or restored store: " + shortage,
 			addStores, true}
 	case durable < o.Copies:
 		return Finding{KindRedundancy, nil, "its log cannot be trimmed: " + shortage, addStores, false}
@@ -268,9 +273,5 @@ func more(count int) string {
 	return fmt.Sprintf(" and %d more", count-maxQuoted)
 }
 
-// BackupAdvice follows the statement that a backup lacks the state of a disk machine.
-const BackupAdvice = "to save the state, let the program make a consistent copy of its store. " + RollbackAdvice
-
-// RollbackAdvice says how to restore the state of a disk machine.
-const RollbackAdvice = "To roll back to such a copy, delete the state machine, put the copy at one member, only " +
-	"then move the other stores aside, and call AdoptStore"
+// BackupAdvice follows the statement that an export lacks the state of a disk machine.
+const BackupAdvice = "let the program save that state with DiskObject.Backup, and restore it with DiskObject.Restore"

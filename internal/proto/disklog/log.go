@@ -35,6 +35,7 @@ type Log struct {
 	Head         Cursor
 	Stores       []Store // sorted by ID
 	Roster       Roster
+	Restore      Restore
 	HasRoster    bool // false: an import has written the log, or only programs of release 0.7.0 have opened it
 
 	refused    map[string]refusalNote // by the name of the member
@@ -58,6 +59,10 @@ func (l *Log) Set(key string, value []byte, version uint64) error {
 		roster, err := ParseRoster(value)
 		l.Roster, l.HasRoster = roster, err == nil
 		return err
+	case key == RestoreKey:
+		var err error
+		l.Restore, err = parseRestore(value)
+		return err
 	case strings.HasPrefix(key, refusedKey):
 		if l.refused == nil {
 			l.refused = map[string]refusalNote{}
@@ -73,8 +78,12 @@ func (l *Log) Set(key string, value []byte, version uint64) error {
 	return nil
 }
 
-// Delete handles the deletion of a store's entry, or of the note of a refusal. It ignores other keys.
+// Delete handles the deletion of a store's entry, of the note of a refusal, or of the record of a restore. It ignores
+// other keys.
 func (l *Log) Delete(key string) {
+	if key == RestoreKey {
+		l.Restore = Restore{}
+	}
 	if name, isNote := strings.CutPrefix(key, refusedKey); isNote {
 		delete(l.refused, name)
 	}

@@ -5,6 +5,7 @@ package disklog
 import (
 	"fmt"
 	"hash/crc32"
+	"strings"
 
 	"evensong/internal/proto/update"
 )
@@ -67,7 +68,9 @@ type Content struct {
 }
 
 // ContentOf interprets the text that a store returns from Resume.
-func ContentOf(text string) Content { return Content{ParseMark(text), text == ""} }
+func ContentOf(text string) Content {
+	return Content{ParseMark(strings.TrimSuffix(text, Seal)), text == ""}
+}
 
 // String describes the content for operators.
 func (c Content) String() string {

@@ -45,7 +45,7 @@ func (e *Entries) Set(key string, value []byte, version uint64, owner update.Own
 	switch {
 	case key == update.BaseKey && string(value) == update.Importing:
 		e.isImporting = true
-	case strings.HasPrefix(key, StoreKey):
+	case strings.HasPrefix(key, StoreKey) && key != RestoreKey:
 		e.setStore(key, value, version, owner)
 	case len(value) > maxShownBytes/8:
 		e.isUnreadable = e.isUnreadable || key == RosterKey || key == update.BaseKey
@@ -85,6 +85,7 @@ const (
 	LogRunning    = "running"
 	LogMissing    = "not created" // the members wait for each other, or for AdoptStore
 	LogRestored   = "restored"    // after a recovery or an import, all members must open their stores again
+	LogRestoring  = "restoring"   // a backup is replacing the store of one member
 	LogImporting  = "importing"
 	LogUnreadable = "unreadable" // a later release has written an entry
 )
@@ -174,6 +175,8 @@ func (e *Entries) stateOf(l *Log) string {
 		return LogMissing
 	case !l.HasBegun():
 		return LogRestored
+	case l.Restore.Token != 0:
+		return LogRestoring
 	}
 	return LogRunning
 }

@@ -66,6 +66,8 @@ type Store struct {
 	Results    Interval // the hash of recent results
 	Differs    []uint32 // generations of the stores that had other results; at most MaxDiffers
 
+	KnowsRestores bool // false: the program has release 0.7.0
+
 	// A brief entry lacks these fields.
 	Members   []string
 	Operation string // outline of the type of operations
@@ -88,6 +90,7 @@ func (s *Store) Follows() bool { return s.State >= CatchingUp }
 //	count 1, and 4 for each generation that differs
 //	count as uvarint, and for each member: length 1, bytes
 //	outline: length as uvarint, bytes
+//	the letter R if the program knows restores
 const storeFormat = 1
 
 func (s *Store) numbers() []*uint64 {
@@ -125,7 +128,11 @@ func (s *Store) Encode() []byte {
 	for _, name := range s.Members {
 		b = binfmt.AppendName(b, name)
 	}
-	return append(binary.AppendUvarint(b, uint64(len(s.Operation))), s.Operation...)
+	b = append(binary.AppendUvarint(b, uint64(len(s.Operation))), s.Operation...)
+	if s.KnowsRestores {
+		b = append(b, 'R')
+	}
+	return b
 }
 
 // ParseStore reads the entry with a key and a version. The result does not refer to value.
@@ -162,6 +169,7 @@ func ParseStore(key string, value []byte, version uint64) (s Store, err error) {
 		s.Members = append(s.Members, string(r.Name()))
 	}
 	s.Operation = string(r.Take(int(min(r.Uvarint(), math.MaxInt32))))
+	s.KnowsRestores = len(r.Rest) > 0 && r.Rest[0] == 'R'
 	if r.Short {
 		return Store{}, errFormat
 	}

@@ -32,6 +32,14 @@ func remove(machine, key string) update.Write {
 	return update.Write{Do: update.WriteDelete, Kind: update.Log, Object: machine, Key: key}
 }
 
+// Cut drops the operations up to a position.
+func Cut(machine string, position uint64) update.Write {
+	return update.Write{
+		Do: update.WriteTrim, Kind: update.Log, Object: machine,
+		Key: update.PositionKey(0), End: update.PositionKey(position + 1),
+	}
+}
+
 // SameBase is the condition that the log, its base and its roster have not changed.
 func (l *Log) SameBase(machine string) []update.Check {
 	return []update.Check{

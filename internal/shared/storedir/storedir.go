@@ -43,7 +43,28 @@ type Notes struct {
 	Diverged string `json:",omitempty"`
 	// Damaged says why the content must not follow any log.
 	Damaged string `json:",omitempty"`
+	// Restore describes a backup that may have replaced the content.
+	Restore *Restore `json:",omitempty"`
 }
+
+// A Restore is the note of a member that hosts a restore.
+type Restore struct {
+	Token    uint64
+	Mark     string // of the backup
+	Replaced string // the mark that the store had before
+}
+
+// SetRestore begins or ends a restore. Meanwhile programs of release 0.7.0 refuse the store as damaged, because they
+// would believe the mark of the backup.
+func (n *Notes) SetRestore(r *Restore) {
+	n.Restore, n.Damaged = r, ""
+	if r != nil {
+		n.Damaged = "a restore has not finished; open the store with the release that has begun it"
+	}
+}
+
+// IsBackup reports whether a store with a mark has the backup of an unfinished restore.
+func (n *Notes) IsBackup(mark string) bool { return n.Restore != nil && n.Restore.Mark == mark }
 
 // Renewed returns the notes for new content of the same store.
 func (n *Notes) Renewed(history uint64) Notes {

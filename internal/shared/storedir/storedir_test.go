@@ -25,7 +25,7 @@ func TestNotes(t *testing.T) {
 	path := filepath.Join(dir, filepath.Base(Path("", "space", "db")))
 	stored := `{"Space": "space", "Machine": "db", "ID": 18446744073709551615, "History": 5, "Generation": 6,
 		"Differs": [7], "Forked": "mark", "Diverged": "why", "Damaged": "how", "Conflict": 8, "Unconfirmed": true}`
-	want := Notes{"space", "db", 1<<64 - 1, 8, 5, 6, []uint32{7}, "mark", true, "why", "how"}
+	want := Notes{"space", "db", 1<<64 - 1, 8, 5, 6, []uint32{7}, "mark", true, "why", "how", nil}
 	err = os.WriteFile(path, []byte(stored), 0o600)
 	for range 2 {
 		got, failure := Load(dir, "space", "db")
