@@ -10,8 +10,10 @@
 //	call() { curl -fsS --retry 30 --retry-delay 1 --retry-connrefused "$@"; }
 //	call 127.0.0.1:8011/keys -d '{"color": "blue", "size": null}'
 //	call 127.0.0.1:8012/keys/color
+//	call 127.0.0.1:8012/backup -o map.backup
+//	call 127.0.0.1:8013/restore -T map.backup
 //
-// The example in examples/sqlite also shows request IDs, a backup and a restore.
+// The example in examples/sqlite also shows request IDs.
 package main
 
 import (
@@ -87,6 +89,8 @@ func run(ctx context.Context, cfg daemon.Config, dir, address string) (err error
 	mux.Handle("/evensong/", d.MetricsHandler())
 	mux.HandleFunc("POST /keys", m.post)
 	mux.HandleFunc("GET /keys/{key...}", m.get)
+	mux.HandleFunc("GET /backup", m.backup)
+	mux.HandleFunc("PUT /restore", m.restore)
 	server := &http.Server{Handler: http.NewCrossOriginProtection().Handler(mux), ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }() // it ends with Close
 	defer func() { err = errors.Join(err, server.Close()) }()
@@ -125,6 +129,28 @@ func (m *member) get(w http.ResponseWriter, r *http.Request) {
 		value, err = m.store.get(r.PathValue("key"))
 	}
 	answer(w, value, err)
+}
+
+func (m *member) backup(w http.ResponseWriter, r *http.Request) {
+	object := m.object.Load()
+	if object == nil {
+		answer(w, nil, errNotOpen)
+		return
+	}
+	err := object.Backup(r.Context(), w)
+	if err != nil { // the status may have been sent, so only a broken connection tells the client
+		slog.Error("the backup has failed", "error", err)
+		panic(http.ErrAbortHandler)
+	}
+}
+
+func (m *member) restore(w http.ResponseWriter, r *http.Request) {
+	err := errNotOpen
+	object := m.object.Load()
+	if object != nil {
+		err = object.Restore(r.Context(), r.Body)
+	}
+	answer(w, "restored", err)
 }
 
 func answer(w http.ResponseWriter, result any, err error) {

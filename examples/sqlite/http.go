@@ -7,10 +7,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
-	"os"
-	"path/filepath"
-	"strconv"
+	"sync/atomic"
 	"time"
 
 	"evensong/daemon"
@@ -19,32 +18,36 @@ import (
 )
 
 const (
+	machineName  = "db"
 	maxBodyBytes = 512 << 10 // an encoded operation has at most 1 MiB
 	timeout      = time.Minute
 )
 
-// A badRequest is an error that a retry does not cure.
+// A member serves its copy of the database.
+type member struct {
+	store *store.Store
+	space atomic.Pointer[replicated.Space] // nil until the daemons have had a quorum
+	db    atomic.Pointer[database]         // nil before the first opening
+}
+
+type database = replicated.DiskObject[store.Statement, store.Outcome]
+
+// A badRequest is the error of a request that has had no effect.
 type badRequest struct{ error }
 
-var errNotOpen = errors.New("the database is not open; see /stores and the member's log")
+var errNotOpen = errors.New("the database is not open yet; see the member's log")
 
 func (m *member) routes(d *daemon.Daemon) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/evensong/", d.MetricsHandler())
 	mux.Handle("POST /exec", m.withStatement(exec))
-	mux.Handle("POST /query", m.withStatement(query))
+	mux.Handle("POST /query", m.withStatement(m.query))
 	mux.HandleFunc("GET /backup", m.backup)
-	mux.Handle("PUT /store", answer(func(_ context.Context, r *http.Request) (any, error) {
-		return m.replaceStore(r.Context(), r.Body) // an upload has no timeout
-	}))
+	mux.Handle("PUT /restore", answer(m.restore))
 	mux.Handle("GET /stores", m.withSpace(func(ctx context.Context, s *replicated.Space, _ string) (any, error) {
 		return s.Stores(ctx, machineName)
 	}))
-	mux.Handle("DELETE /machine", m.withSpace(func(ctx context.Context, s *replicated.Space, _ string) (any, error) {
-		return "deleted", s.DeleteMachine(ctx, machineName)
-	}))
-	mux.Handle("POST /adopt/{arg}", m.withSpace(adopt))
-	mux.Handle("POST /skip/{arg}", m.withSpace(skip))
+	mux.Handle("POST /adopt/{member}", m.withSpace(adopt))
 	return http.NewCrossOriginProtection().Handler(mux)
 }
 
@@ -57,12 +60,12 @@ func exec(ctx context.Context, db *database, s store.Statement) (any, error) {
 	return outcome, err
 }
 
-func query(ctx context.Context, db *database, s store.Statement) (any, error) {
+func (m *member) query(ctx context.Context, db *database, s store.Statement) (any, error) {
 	err := db.Latest(ctx)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := db.store.Query(ctx, s)
+	rows, err := m.store.Query(ctx, s)
 	if err != nil && db.Err() == nil {
 		err = badRequest{err}
 	}
@@ -73,34 +76,29 @@ func adopt(ctx context.Context, s *replicated.Space, member string) (any, error)
 	return "adopted", s.AdoptStore(ctx, machineName, member, replicated.AdoptOptions{})
 }
 
-func skip(ctx context.Context, s *replicated.Space, text string) (any, error) {
-	index, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		return nil, badRequest{err}
-	}
-	return "skipped", s.SkipOperation(ctx, machineName, index)
-}
-
-// backup sends an SQLite file with all writes that ended before the request.
 func (m *member) backup(w http.ResponseWriter, r *http.Request) {
-	db := m.database.Load()
+	db := m.db.Load()
 	if db == nil {
 		fail(w, errNotOpen)
 		return
 	}
-	dir, err := os.MkdirTemp(filepath.Dir(m.dir), "backup-")
-	if err == nil {
-		defer func() { _ = os.RemoveAll(dir) }()
-		err = db.Latest(r.Context())
+	err := db.Backup(r.Context(), w)
+	if err != nil { // the status may have been sent, so only a broken connection tells the client
+		slog.Error("the backup has failed", "error", err)
+		panic(http.ErrAbortHandler)
 	}
-	if err == nil {
-		err = db.store.Backup(filepath.Join(dir, fileName))
+}
+
+func (m *member) restore(_ context.Context, r *http.Request) (any, error) {
+	db := m.db.Load()
+	if db == nil {
+		return nil, errNotOpen
 	}
-	if err != nil {
-		fail(w, err)
-		return
+	err := db.Restore(r.Context(), r.Body) // an upload has no timeout
+	if err != nil && !errors.Is(err, replicated.ErrUnknown) {
+		err = badRequest{err}
 	}
-	http.ServeFile(w, r, filepath.Join(dir, fileName))
+	return "restored", err
 }
 
 func (m *member) withStatement(call func(context.Context, *database, store.Statement) (any, error)) http.Handler {
@@ -112,7 +110,7 @@ func (m *member) withStatement(call func(context.Context, *database, store.State
 		if err != nil {
 			return nil, badRequest{err}
 		}
-		db := m.database.Load()
+		db := m.db.Load()
 		if db == nil {
 			return nil, errNotOpen
 		}
@@ -121,13 +119,13 @@ func (m *member) withStatement(call func(context.Context, *database, store.State
 }
 
 // withSpace serves the calls that need no open copy.
-func (m *member) withSpace(call func(ctx context.Context, s *replicated.Space, arg string) (any, error)) http.Handler {
+func (m *member) withSpace(call func(context.Context, *replicated.Space, string) (any, error)) http.Handler {
 	return answer(func(ctx context.Context, r *http.Request) (any, error) {
 		s := m.space.Load()
 		if s == nil {
 			return nil, errors.New("the member waits for the other daemons")
 		}
-		return call(ctx, s, r.PathValue("arg"))
+		return call(ctx, s, r.PathValue("member"))
 	})
 }
 

@@ -16,19 +16,14 @@
 //
 // A write with status 400 has had no effect. After status 503 it may have, so repeat it with the same ID.
 //
-// Take a backup, and roll the cluster back to it. "PUT /store" moves a member's store aside, and replaces it with the
-// uploaded file. Upload the backup first, because three empty stores would begin an empty database.
+// Take a backup, and return all members to it. Both calls work at any member:
 //
-//	call 127.0.0.1:8001/backup -o backup.db
+//	call 127.0.0.1:8001/backup -o db.backup
 //	call 127.0.0.1:8001/exec -d '{"ID": "2", "SQL": "DROP TABLE t"}'
-//	call -X DELETE 127.0.0.1:8001/machine
-//	call -T backup.db 127.0.0.1:8001/store
-//	call -X PUT 127.0.0.1:8002/store && call -X PUT 127.0.0.1:8003/store
-//	call -X POST 127.0.0.1:8001/adopt/a
+//	call 127.0.0.1:8002/restore -T db.backup
 //	call 127.0.0.1:8003/query -d '{"SQL": "SELECT * FROM t"}'
 //
-// If the log says that a member's store is refused, "PUT /store" without a file lets that member copy a healthy one.
-// If one operation stops all members, the log names its index, and "POST /skip/INDEX" skips it.
+// The README says which SQL a member accepts, and how to begin with an existing SQLite file.
 package main
 
 import (
@@ -49,6 +44,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/examples/sqlite/store"
 	"evensong/replicated"
 )
 
@@ -95,6 +91,16 @@ func configure(name, members string) (daemon.Config, error) {
 
 // run runs a member until ctx or its daemon ends.
 func run(ctx context.Context, cfg daemon.Config, logBytes int, address string) (err error) {
+	dir := filepath.Join("sql-"+cfg.Name, "store")
+	err = os.MkdirAll(dir, 0o700)
+	if err != nil {
+		return err
+	}
+	s, err := store.Open(filepath.Join(dir, "db.sqlite"))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return err
@@ -104,8 +110,7 @@ func run(ctx context.Context, cfg daemon.Config, logBytes int, address string) (
 		return errors.Join(err, listener.Close())
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	m := &member{daemon: d, dir: filepath.Join("sql-"+cfg.Name, "store"), logBytes: logBytes}
-	m.whileClosed = make(chan func())
+	m := &member{store: s}
 	server := &http.Server{Handler: m.routes(d), ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }() // it ends with Close
 	defer func() { err = errors.Join(err, server.Close()) }()
@@ -114,5 +119,10 @@ func run(ctx context.Context, cfg daemon.Config, logBytes int, address string) (
 		return err
 	}
 	m.space.Store(space)
-	return m.keepOpen(ctx)
+	config := func() (replicated.DiskConfig, error) {
+		c, err := d.DiskConfig(machineName, dir)
+		c.LogBytes = logBytes
+		return c, err
+	}
+	return replicated.KeepDiskMachine(ctx, space, machineName, s, config, m.db.Store)
 }

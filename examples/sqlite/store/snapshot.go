@@ -176,29 +176,3 @@ func checkMerged(path string) error {
 	}
 	return nil
 }
-
-// Backup writes the last commit, with its mark, to a new SQLite file. VACUUM INTO would not do, because it can change
-// rowids, so that a member that starts from the backup would diverge.
-func (s *Store) Backup(path string) (err error) {
-	s.files.RLock()
-	defer s.files.RUnlock()
-	from, err := beginReading(s.path)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, from.close()) }()
-	to, err := connect(path)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, to.close()) }()
-	backup, err := to.driver.Backup("main", from.driver, "main")
-	if err != nil {
-		return err
-	}
-	isDone, err := backup.Step(-1)
-	if err == nil && !isDone {
-		err = fmt.Errorf("another process has locked %s", path)
-	}
-	return cmp.Or(err, backup.Finish())
-}

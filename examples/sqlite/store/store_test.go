@@ -201,14 +201,13 @@ func TestFreezeBesideReader(t *testing.T) {
 	expect(t, other, "SELECT length(n), mark FROM t, _mark", "[[1 frozen] [1 frozen] [100000 frozen]]")
 }
 
-func TestBackupKeepsRowidsAndMark(t *testing.T) {
-	s, dir := newStore(t), t.TempDir()
+// A snapshot must keep the rowids, or a member that starts from it would diverge. VACUUM INTO would not.
+func TestSnapshotKeepsRowidsAndMark(t *testing.T) {
+	s, other := newStore(t), newStore(t)
 	apply(t, s, "CREATE TABLE u (n); INSERT INTO u VALUES (1), (2); DELETE FROM u WHERE n = 1")
 	must(t, s.Commit("saved"))
-	apply(t, s, "DELETE FROM u")
-	must(t, s.Backup(filepath.Join(dir, "db")))
-	backup, err := openIn(dir)
-	must(t, err)
-	expect(t, backup, "SELECT u.rowid, mark FROM u, _mark", "[[2 saved]]")
-	must(t, backup.Close())
+	var snapshot bytes.Buffer
+	must(t, s.Freeze()(&snapshot))
+	must(t, other.Restore(&snapshot))
+	expect(t, other, "SELECT u.rowid, mark FROM u, _mark", "[[2 saved]]")
 }
