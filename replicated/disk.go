@@ -22,8 +22,8 @@ import (
 // other. So return an error for a local fault, such as a full disk. A refusal that depends on the operation, such as a
 // violated constraint, must be a result. evensongtest.CheckDiskMachine tests these rules.
 //
-// An error of Restore or of Freeze's result ends only that transfer, which then starts again. So does a pause of two
-// minutes in their reading or writing.
+// An error of Restore or of Freeze's result ends only that transfer, backup or restore. So does a pause of two minutes
+// in their reading or writing. A transfer then starts again.
 //
 // Calls never overlap, except that Sync and the result of Freeze run beside each other, and beside Apply and Commit.
 // Sync also runs beside Freeze.

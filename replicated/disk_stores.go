@@ -94,7 +94,7 @@ type AdoptOptions struct {
 }
 
 // AdoptStore begins a [DiskMachine] with the store of one member. Call it once, from any program, while the members
-// wait in [OpenDiskMachine]. It serves the move from Raft, the restore of a backup, and the loss of all daemons' data.
+// wait in [OpenDiskMachine]. It serves the move from Raft, and the loss of all daemons' data.
 // Never call it at each start: after a loss of the log, the first store would then win.
 //
 // AdoptStore waits until all [DiskConfig.Members] have reported their stores, and returns when the chosen one is ready.

@@ -3,6 +3,7 @@
 package replicated_test
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -124,5 +125,9 @@ func ExampleOpenDiskMachine() {
 	check(err)
 	check(db.Latest(ctx)) // then query the store directly
 	fmt.Println(total, store.committed.Load().Sum)
+
+	var backup bytes.Buffer // or a file, or an HTTP body
+	check(db.Backup(ctx, &backup))
+	check(db.Restore(ctx, &backup))
 	// Output: 5 5
 }
