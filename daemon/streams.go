@@ -137,7 +137,7 @@ func (s *namedStreams) resolve(ctx context.Context, address string) (netip.AddrP
 	}
 	at, err := s.d.host.AddrOf(ctx, name)
 	if err == nil && !at.IsValid() {
-		err = fmt.Errorf("no daemon %q is connected; all members must take their Streams from Daemon.Streams", name)
+		err = fmt.Errorf("no daemon %q is connected; start it, or let all members use Daemon.Streams", name)
 	}
 	return netip.AddrPortFrom(at.Addr(), uint16(port)), err
 }

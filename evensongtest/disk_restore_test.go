@@ -265,11 +265,16 @@ func (x *restoreTrial) restore(m *diskMember) {
 	x.require(err == nil, "LIVE", "Restore at %s returns %v", m.name, err)
 }
 
-// halt begins a restore, and returns when its host has come to a step. The caller must send the step's outcome.
-func (x *restoreTrial) halt(m *diskMember, u *upload, steps int) *trap {
+func (x *restoreTrial) setTrap(m *diskMember, steps int) *trap {
 	t := &trap{volume: m.volume, steps: steps, sprung: make(chan struct{}), outcome: make(chan error, 1)}
 	x.t.Cleanup(func() { close(t.outcome) })
 	x.locked(func() { x.trap = t })
+	return t
+}
+
+// halt begins a restore, and returns when its host has come to a step. The caller must send the step's outcome.
+func (x *restoreTrial) halt(m *diskMember, u *upload, steps int) *trap {
+	t := x.setTrap(m, steps)
 	x.begin(m, u, nil)
 	x.await("LIVE", "the host has come to its step", func() bool { return isClosed(t.sprung) })
 	x.note("%s halts %s", m.name, t.step)
@@ -286,6 +291,11 @@ func (x *restoreTrial) strike(members []*diskMember, steps int) {
 	switch x.rnd.IntN(8) {
 	case 0:
 		x.kill(m, false)
+		if x.rnd.IntN(2) == 0 {
+			t.outcome <- nil
+			x.strikeAgain(m)
+			return
+		}
 	case 1, 2:
 		x.cutPower(m)
 	case 3:
@@ -314,6 +324,16 @@ func (x *restoreTrial) strike(members []*diskMember, steps int) {
 	if m.run.mayStop {
 		x.stop(m)
 	}
+}
+
+// strikeAgain lets the power fail at one of the first steps of a killed program's next run.
+func (x *restoreTrial) strikeAgain(m *diskMember) {
+	t := x.setTrap(m, x.rnd.IntN(3))
+	x.locked(func() { t.hasBegun = true })
+	x.start(m, false)
+	x.await("LIVE", "the host has come to its step", func() bool { return isClosed(t.sprung) })
+	x.cutPower(m)
+	t.outcome <- nil
 }
 
 // restoreBesideAbsent has a member that is dead or cut off during two restores.
@@ -461,6 +481,7 @@ func (x *restoreTrial) restoreSameMark(m []*diskMember) {
 	u := x.newUpload()
 	x.locked(func() { u.head.Mark = m[0].volume.committed.mark })
 	t := x.halt(m[0], u, 4+x.rnd.IntN(5))
-	x.kill(m[0], x.rnd.IntN(2) == 0)
+	x.kill(m[0], false)
 	t.outcome <- nil
+	x.strikeAgain(m[0])
 }

@@ -76,7 +76,7 @@ func TestDiskWritesContinueBesideHungBackup(t *testing.T) {
 		s.wantEqual(50, a, b, c)
 		s.must(a.Backup(s.within(3*time.Minute), io.Discard))
 		release()
-		s.wantError(<-outcome, "no byte has moved for two minutes")
+		s.wantError(<-outcome, "two minutes without data")
 	})
 }
 
@@ -98,7 +98,7 @@ func TestDiskUploadHangs(t *testing.T) {
 		closed := upload(s.Context())
 		s.stop(a)
 		release()
-		s.wantError(<-silent, "no byte has moved for two minutes")
+		s.wantError(<-silent, "two minutes without data")
 		if errLate, errClosed := <-late, <-closed; !errors.Is(errLate, context.DeadlineExceeded) ||
 			!errors.Is(errClosed, client.ErrClosed) {
 			t.Errorf("Restore returns %v after its deadline, and %v after Close", errLate, errClosed)
@@ -171,5 +171,74 @@ func TestDiskRestoreAfterTheLossOfAllStores(t *testing.T) {
 		a, b, c = s.openAll()
 		s.must(a.Restore(s.Context(), bytes.NewReader(file)))
 		s.wantEqual(50, a, b, c)
+	})
+}
+
+// A host keeps its entry while its store is slow after the record, and removes it when it closes.
+func TestDiskRestoreKnowsItsHost(t *testing.T) {
+	inStudio(t, daemon.Config{}, func(s *studio) {
+		a, b, _ := s.openAll()
+		file := s.backUp(a)
+		block, release := s.hang()
+		a.tape.edit(func(t *tapeState) {
+			t.onRestore = func(r io.Reader) error {
+				_, err := io.Copy(io.Discard, r)
+				block()
+				return errors.Join(err, io.ErrShortWrite)
+			}
+		})
+		outcome := inBackground(func() error { return a.Restore(s.Context(), bytes.NewReader(file)) })
+		time.Sleep(time.Minute)
+		s.wantProblem(`a restore is under way at "a"`)
+		inBackground(func() error {
+			return a.space.Lock(s.Context(), "keeps the session", func(ctx context.Context, _ replicated.Token) error {
+				<-ctx.Done()
+				return nil
+			})
+		})
+		closed := inBackground(a.Close)
+		release()
+		s.must(<-closed)
+		if err := <-outcome; !errors.Is(err, replicated.ErrUnknown) {
+			t.Errorf("UNDONE: the record stays, but Restore returns %v", err)
+		}
+		s.wantProblem("has lost its host")
+		s.must(b.Restore(s.Context(), bytes.NewReader(file)))
+	})
+}
+
+func TestDiskBackupDoesNotTakeACauseForItsEnd(t *testing.T) {
+	inStudio(t, daemon.Config{}, func(s *studio) {
+		a, _, _ := s.openAll()
+		ctx, cancel := context.WithCancelCause(s.Context())
+		err := a.Backup(ctx, hungStream(func() {
+			cancel(io.EOF)
+			time.Sleep(time.Second)
+		}))
+		s.wantError(err, "EOF")
+	})
+}
+
+// A store that ignores the error of its upload stops, also if another restore has caused that error.
+func TestDiskRestoreStopsAFaultyStore(t *testing.T) {
+	inStudio(t, daemon.Config{}, func(s *studio) {
+		a, b, _ := s.openAll()
+		file, frozen := s.backUp(a), a.tape.state().committed
+		a.tape.edit(func(t *tapeState) {
+			t.onRestore = func(r io.Reader) error {
+				a.tape.edit(func(t *tapeState) { t.committed = frozen })
+				_, err := io.Copy(io.Discard, r)
+				return err
+			}
+		})
+		block, release := s.hang()
+		outcome := inBackground(func() error {
+			return a.Restore(s.Context(), io.MultiReader(bytes.NewReader(file), hungStream(block)))
+		})
+		s.must(b.Restore(s.Context(), bytes.NewReader(file)))
+		release()
+		s.wantError(<-outcome, "state machine")
+		<-a.Done()
+		s.wantError(a.Err(), "let it read until io.EOF first")
 	})
 }

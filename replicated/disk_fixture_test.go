@@ -225,6 +225,7 @@ func (s *studio) config(name, address string) replicated.DiskConfig {
 type player struct {
 	*replicated.DiskObject[row, int]
 	tape   *tape
+	space  *replicated.Space
 	err    error
 	opened chan struct{}
 }
@@ -237,10 +238,10 @@ func (s *studio) begin(name string, store *tape) *player {
 func (s *studio) beginWith(cfg replicated.DiskConfig, store *tape) *player {
 	p := &player{tape: store, opened: make(chan struct{})}
 	ctx, machine := s.within(time.Minute), s.machine
-	space := s.space()
+	p.space = s.space()
 	go func() {
 		defer close(p.opened)
-		p.DiskObject, p.err = replicated.OpenDiskMachine(ctx, space, machine, store, cfg)
+		p.DiskObject, p.err = replicated.OpenDiskMachine(ctx, p.space, machine, store, cfg)
 	}()
 	return p
 }

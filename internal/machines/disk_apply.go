@@ -47,7 +47,7 @@ func (f *diskCopy) applyAll() (err error) {
 	a.moment.Rand = rand.New(&a.random)
 	f.wait(usualWait("it is opening"))
 	f.start(f.keepSynced)
-	if a.stored == (disklog.Content{}) { // the backup of a restore that another one has overtaken
+	if a.stored == (disklog.Content{}) { // the store holds the backup of a superseded restore
 		err = a.transfer(a.base.Index)
 	}
 	var taken []backlog.Step

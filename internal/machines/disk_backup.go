@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 // maxSilence ends a backup or a restore in which no byte moves. It is as long as in a transfer.
 const maxSilence = 2 * time.Minute
 
-var errSilence = errors.New("no byte has moved for two minutes")
+var errSilence = errors.New("timed out after two minutes without data")
 
 func (o *DiskObject[Op, R]) Backup(ctx context.Context, w io.Writer) error {
 	var f *diskCopy
@@ -36,7 +37,8 @@ func (o *DiskObject[Op, R]) Backup(ctx context.Context, w io.Writer) error {
 	return o.failed("back up", f.relay(ctx, w, from, to))
 }
 
-// freezeLatest returns a function that writes a backup. After a success, the caller holds freezing, and must call it.
+// freezeLatest returns a function that writes a backup. On success, the caller must call that function, and then
+// unlock freezing.
 func (f *diskCopy) freezeLatest(ctx context.Context) (func(io.Writer) error, error) {
 	err := f.explain(f.awaitLatest(ctx))
 	if err == nil {
@@ -79,7 +81,9 @@ func (f *diskCopy) acquire(ctx context.Context, all ...semaphore) error {
 func (f *diskCopy) relay(ctx context.Context, to io.Writer, from io.Reader, pipe *io.PipeWriter) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { pipe.CloseWithError(context.Cause(ctx)) })()
+	defer context.AfterFunc(ctx, func() {
+		pipe.CloseWithError(fmt.Errorf("interrupted: %w", context.Cause(ctx))) // the cause can be io.EOF
+	})()
 	defer context.AfterFunc(f.ctx, func() { cancel(f.why()) })()
 	silence := time.AfterFunc(maxSilence, func() { cancel(errSilence) })
 	defer silence.Stop()

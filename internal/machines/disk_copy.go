@@ -47,7 +47,7 @@ type diskCopy struct {
 	replaced chan struct{} // closed when the run has its next copy, or has ended
 
 	// A snapshot holds freezing, Sync holds syncing, and a transaction holds applying. Restore takes all three, in this
-	// order, and so does the end of the copy. saving guards notes; a holder of applying may read their restore.
+	// order, and so does the end of the copy. saving guards notes. A holder of applying may read notes.Restore.
 	freezing, syncing, applying, saving semaphore
 	notes                               storedir.Notes
 
@@ -113,6 +113,7 @@ func (f *diskCopy) live() {
 		f.start(f.applyAll)
 	}
 	<-f.ended
+	f.run.bridgeSession(errors.Is(f.why(), errRestoring))
 	if f.hasEntry.Load() && !errors.Is(f.why(), errTwin) && !errors.Is(f.why(), errRestoring) {
 		f.spawn(f.removeEntry)
 	}

@@ -338,6 +338,7 @@ func (m *maintainer) publishProblems() {
 	m.publish(problemCapacity, full, m.isDue)
 	if isReady && !m.isServing.Swap(true) {
 		close(m.serving)
+		m.run.bridgeSession(false)
 	}
 	isStranded := m.lostHost.lasts(stranded) && stranded != 0 // the program needs the object for another restore
 	if (isReady || isStranded) && !m.run.isOpen {

@@ -29,7 +29,7 @@ type restorer struct {
 	from   *bufio.Reader
 
 	atEnd         func() error // nil after its call
-	err           error        // that the store has got in place of the last bytes
+	err           error        // Read returns it in place of the last bytes
 	mayBeRecorded bool
 }
 
@@ -55,6 +55,9 @@ func (r *diskRun) restore(ctx context.Context, from io.Reader) error {
 	}
 	if err == nil {
 		err = u.perform(ctx, file)
+	}
+	if !u.mayBeRecorded && errors.Is(err, errRestoring) && !errors.Is(err, ErrStopped) {
+		return errors.New("another restore has come first, and this one has changed nothing")
 	}
 	if !u.mayBeRecorded {
 		return err
@@ -141,9 +144,13 @@ func (u *restorer) stopFor(err error) error {
 	if err == nil {
 		return nil
 	}
-	u.run.giveUp(stopped(err)) // the record may have stopped the copy already
-	u.fail(stopped(err))
-	return stopped(err)
+	if errors.Is(err, errRestoring) { // the run must not continue with another copy
+		err = errors.New(err.Error())
+	}
+	err = stopped(err)
+	u.run.giveUp(err) // a record may have stopped the copy already
+	u.fail(err)
+	return err
 }
 
 // withheldBytes exceeds the padding that a decoder may ignore, such as that of a tar file.
@@ -197,7 +204,7 @@ func (r *diskRun) awaitRestore(ctx context.Context, token uint64, failure error)
 		}
 		switch {
 		case errors.Is(err, errRestoring):
-		case failure != nil && !errors.Is(failure, ErrStopped):
+		case failure != nil && err == nil:
 			return failure
 		case err != nil || progress != nil:
 			return fmt.Errorf("%w: %w", ErrUnknown, errors.Join(cmp.Or(failure, err), progress))
@@ -207,7 +214,7 @@ func (r *diskRun) awaitRestore(ctx context.Context, token uint64, failure error)
 	}
 }
 
-// hasBackup reports whether the store has a backup that has not got a mark of the log yet. The caller holds mu.
+// hasBackup reports whether the store holds a backup that still has its original mark. The caller holds mu.
 func (f *diskCopy) hasBackup() bool {
 	return f.notes.Restore != nil && f.own.Content == disklog.Content{}
 }
@@ -231,7 +238,7 @@ func (f *diskCopy) settleRestore() error {
 	return err
 }
 
-// continueRestore acts on a log with a record. Only the host can remove that.
+// continueRestore finishes or undoes the recorded restore at its host. Other members wait.
 func (f *diskCopy) continueRestore() error {
 	var t disklog.Transaction
 	var obstacle error

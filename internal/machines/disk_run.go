@@ -50,6 +50,8 @@ type diskRun struct {
 	done     chan struct{}
 	isOpen   bool // opened is closed. Only the maintainer of the current copy writes it
 
+	endBridge atomic.Pointer[func()] // see bridgeSession
+
 	isAbandoned atomic.Bool // OpenDiskMachine has failed beside a hung method, so the program may close the store
 }
 
@@ -152,9 +154,21 @@ func (r *diskRun) run() {
 		}
 		next := newDiskCopy(r)
 		next.hasEntry.Store(f.hasEntry.Load() && errors.Is(f.why(), errRestoring))
-		next.closeError = f.closeError
+		next.own.ID, next.closeError = f.own.ID, f.closeError
 		r.current.Store(next)
 		close(f.replaced)
+	}
+}
+
+// bridgeSession keeps the program's entry between two copies of a restore, or stops keeping it. Otherwise a slow host
+// would count as lost. The bridge lasts until the next copy serves or ends.
+func (r *diskRun) bridgeSession(isNeeded bool) {
+	var next *func()
+	if isNeeded {
+		next = new(r.space.host.KeepSession())
+	}
+	if end := r.endBridge.Swap(next); end != nil {
+		(*end)()
 	}
 }
 

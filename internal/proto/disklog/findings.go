@@ -144,7 +144,7 @@ func (o *Overview) judgeTransfers(l *Log) Finding {
 	switch {
 	case Donors(&l.Base, l.Stores, l.Base.Index) == nil:
 		f.Next = fmt.Sprintf("no running store can send a snapshot; start a member whose store has index %d or more, "+
-			"and keep all stores", l.Base.Index)
+			"and keep all stores. If all are lost, delete the state machine, and restore a backup", l.Base.Index)
 		f.Failure = true
 	case slices.ContainsFunc(l.Stores, func(s Store) bool { return s.State == Receiving }):
 		f.Next = "wait for the transfer, and stop no other member meanwhile"

@@ -48,8 +48,8 @@ func (l *Log) Check(c Content, forked Mark) *Refusal {
 	case c.ID == 0:
 		return &Refusal{Reason: "the store has content without a mark, but the state machine exists"}
 	case c.ID != l.Base.ID:
-		return &Refusal{Reason: "the state machine has begun without this store, for example by the adoption of " +
-			"another one"}
+		return &Refusal{Reason: "the state machine has begun without this store: it belongs to another cluster, or " +
+			"an operator has adopted another one"}
 	case c.Index > l.Head.Index:
 		return &Refusal{fmt.Sprintf("the store has %d operations, but the daemons' log ends at %d",
 			c.Index, l.Head.Index), true}

@@ -25,7 +25,8 @@ const (
 	restorer = 2
 	// recordBytes exceeds the growth of the base at the end of a restore, so that step succeeds in full data.
 	recordBytes = 160
-	// maxReplaced bounds the earlier records in a record. The oldest one gives way, and its host takes a transfer.
+	// maxReplaced bounds the earlier records in a record. Beyond it, the oldest one is dropped, and its host needs
+	// a transfer.
 	maxReplaced = 16
 )
 
@@ -51,7 +52,7 @@ func parseRestore(value []byte) (r Restore, err error) {
 	return r, nil
 }
 
-// MayRestore returns an error if no backup with a version of the rules may replace the state at the moment.
+// MayRestore returns why a backup with a version of the rules cannot be restored, or nil.
 func (l *Log) MayRestore(version int) error {
 	if !l.HasBegun() {
 		return errors.New("its log has not begun; follow the advice in the log of this program")

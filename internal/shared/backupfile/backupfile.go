@@ -102,7 +102,7 @@ func NewReader(from io.Reader) (*Reader, error) {
 	case err != nil && !isEnd(err):
 		return nil, fmt.Errorf("read the backup: %w", err)
 	case !strings.HasPrefix(text, family):
-		return nil, errors.New("this is no backup of a disk machine; use the unchanged output of Backup")
+		return nil, errors.New("this is not a backup of a disk machine; use the unchanged output of Backup")
 	case err == nil && text != firstLine:
 		return nil, errors.New("a later release of Evensong has written the backup; update this program")
 	}
@@ -181,7 +181,7 @@ func (r *Reader) fill(b []byte) error {
 	r.offset += n
 	switch {
 	case isEnd(err): // not wrapped, because a store must not take it for the end
-		return fmt.Errorf("the backup breaks off after %d bytes; send it again, or use another one", r.offset)
+		return fmt.Errorf("the backup is truncated after %d bytes; send it again, or use another one", r.offset)
 	case err != nil:
 		return fmt.Errorf("read the backup: %w", err)
 	}

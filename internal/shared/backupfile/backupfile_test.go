@@ -74,7 +74,7 @@ func TestErrorsAdvise(t *testing.T) {
 	for file, want := range map[string]string{
 		"SQLite format 3\x00": "use the unchanged output of Backup",
 		family + "2\n":        "update this program",
-		firstLine:             "breaks off after 31 bytes",
+		firstLine:             "truncated after 31 bytes",
 	} {
 		_, _, err := decode(strings.NewReader(file))
 		if err == nil || !strings.Contains(err.Error(), want) {
