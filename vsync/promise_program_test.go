@@ -54,8 +54,14 @@ type program struct {
 	bulk       int  // the updates that it has yet to send without a pause
 	hiccup     bool // the next callback takes long
 
+	// A scripted site uses these settings.
+	burst         int           // like bulk, with small updates
+	paced         bool          // it sends an update every 20 ms
+	saveTime, lag time.Duration // of Save and of Apply
+
 	name    string
 	session replicaSession
+	endRun  context.CancelFunc
 	doomed  bool // the test has ended this session
 	view    *vsync.View
 	readyAt time.Time
@@ -64,6 +70,7 @@ type program struct {
 
 	holds, serves, busy, sending bool
 	told, logged, stalls         bool
+	isPrimary                    bool
 }
 
 func (s *site) start(host string) {
@@ -93,6 +100,12 @@ func (p *program) loseSession() {
 	}
 }
 
+// restart ends Run at once. The program keeps its state, but not the queued updates.
+func (p *program) restart() {
+	p.doomed = true
+	p.endRun()
+}
+
 func (p *program) runSession() {
 	s := p.s
 	var under *client.Conn
@@ -116,7 +129,7 @@ func (p *program) runSession() {
 	noError(s.t, err)
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
-	p.session = session
+	p.session, p.endRun = session, cancel
 	go s.locked(func() { p.send(ctx, session) })
 	s.wait(func() { err = run(ctx) })
 	if p.ctx.Err() == nil {
@@ -146,15 +159,24 @@ func (p *program) prepareState() {
 func (p *program) send(ctx context.Context, session replicaSession) {
 	for n := uint64(1); ctx.Err() == nil; {
 		size := bulkBytes
-		if p.bulk == 0 || !p.serves || p.s.calm {
+		switch {
+		case p.s.scripted:
+			size = 8
+			p.spend(20 * time.Millisecond)
+			if ctx.Err() != nil || (p.burst == 0 && !p.paced) {
+				continue
+			}
+			p.burst = max(p.burst-1, 0)
+		case p.bulk == 0 || !p.serves || p.s.calm:
 			size = 8
 			p.spend(500 * time.Millisecond)
-			if !p.heartbeats || !p.serves || p.s.calm {
+			if !p.heartbeats || !p.serves || p.s.calm || p.s.scripted {
 				continue
 			}
 		}
 		data := make([]byte, size)
 		binary.BigEndian.PutUint64(data, n)
+		p.s.basis[entry{Sender: p.name, Number: int(n)}] = p.state.Entries
 		n++
 		p.bulk, p.sending = max(p.bulk-1, 0), true
 		var err error
@@ -189,7 +211,7 @@ func (p *program) callback(usual time.Duration, calls int, f func()) {
 		if p.hiccup || p.rnd.IntN(calls) == 0 {
 			usual, p.hiccup = time.Duration(p.rnd.Int64N(int64(p.s.longest)+1)), false
 		}
-		if usual > 0 && !p.s.calm {
+		if usual > 0 && !p.s.calm && !p.s.scripted {
 			p.busy, p.stalls = true, usual > p.applyTime
 			p.spend(usual)
 			p.busy, p.stalls = false, false
@@ -211,7 +233,10 @@ func (p *program) replica() vsync.Replica {
 		Logger:     slog.New(slog.NewTextHandler(p, nil)),
 		Apply:      func(m *vsync.Message) { p.callback(p.applyTime, 1000, func() { p.apply(m) }) },
 		Save: func(to io.Writer) (err error) {
-			p.callback(0, 3, func() { err = gob.NewEncoder(to).Encode(p.state) })
+			p.callback(0, 3, func() {
+				p.spend(p.saveTime)
+				err = gob.NewEncoder(to).Encode(p.state)
+			})
 			return err
 		},
 		Load: func(from io.Reader) (err error) {
@@ -245,6 +270,9 @@ func (p *program) replica() vsync.Replica {
 func (p *program) apply(m *vsync.Message) {
 	if m.Type != 0 {
 		p.s.t.Errorf("ONCE: %s applies %v", p.name, m)
+	}
+	if p.lag > 0 {
+		p.spend(p.lag)
 	}
 	e := entry{m.View, m.Sender, int(binary.BigEndian.Uint64(m.Data))}
 	clear(m.Data[:8]) // the message belongs to the program
@@ -286,6 +314,8 @@ func (p *program) event(ev vsync.Event) {
 	switch ev := ev.(type) {
 	case *vsync.View:
 		p.view = ev
+	case *vsync.PrimaryChange:
+		p.isPrimary = ev.Primary == client.PrimaryYes
 	case *vsync.Message:
 		p.s.t.Errorf("ONCE: %s receives %v", p.name, ev)
 	case *vsync.Stuck:

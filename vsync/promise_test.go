@@ -30,6 +30,8 @@ func TestPromise(t *testing.T) {
 			s.disturb(10, false)
 			s.checkNothingLost()
 			s.disturb(16, true)
+			s.restartDuringTransfer()
+			s.splitThreeWays()
 		})
 	}
 	t.Log(seen)
@@ -45,10 +47,12 @@ type site struct {
 	promised     bool // the promise applies, in addition to the rules of 0.6.0
 	sheltered    bool // a connected holder exists all the time
 	calm         bool // no program sends, and callbacks are quick
+	scripted     bool // programs send no heartbeats, and callbacks take only the times that the test sets
 
 	programs []*program
 	born     map[string]time.Time // when the session of each origin began
 	used     map[string]time.Time // by when each origin existed, if one of its members has made an update
+	basis    map[entry][]entry    // the state of the sender of each update. The keys have no view
 	seen     map[string]int       // counts the situations that the seeds have reached
 }
 
@@ -59,7 +63,10 @@ func inSite(t *testing.T, seed uint64, seen map[string]int, story func(*site)) {
 	cfg := evensongtest.Config{Seed: seed, Delay: time.Duration(1+rnd.IntN(20)) * time.Millisecond}
 	inWorld(t, cfg, func(w *world) {
 		w.paddingBytes = rnd.IntN(100_000)
-		story(&site{world: w, rnd: rnd, born: map[string]time.Time{}, used: map[string]time.Time{}, seen: seen})
+		story(&site{
+			world: w, rnd: rnd, born: map[string]time.Time{}, used: map[string]time.Time{},
+			basis: map[entry][]entry{}, seen: seen,
+		})
 	})
 }
 
@@ -179,28 +186,41 @@ func (s *site) checkEnd(p *program, err error) {
 
 // checkReplacement compares a replaced state with its successor, which has caught up.
 func (s *site) checkReplacement(p *program, old ledger, logged bool) {
-	lost, gained := countMissing(old, p.state), countMissing(p.state, old)
+	discarded := missing(old, p.state)
+	lost := len(discarded)
 	s.seen[fmt.Sprintf("replacements with loss %v, one origin %v", lost > 0, old.Origin == p.state.Origin)]++
 	switch {
 	case lost == 0:
 	case !logged && !p.released:
 		s.t.Errorf("TOLD: %s loses %d updates without a warning in its log", p.name, lost)
 	case !s.promised:
-	case gained == 0:
+	case !s.hasMadeOne(missing(p.state, old), discarded):
 		s.t.Errorf("SURVIVES: %s loses %d updates to a side that has made none", p.name, lost)
 	case s.born[p.state.Origin].Sub(s.used[old.Origin]) > time.Second && !s.used[old.Origin].IsZero():
 		s.t.Errorf("SURVIVES: %s loses %d updates to the younger origin %s", p.name, lost, p.state.Origin)
 	}
 }
 
-// countMissing returns the number of updates in a that b lacks.
-func countMissing(a, b ledger) int {
-	missing := map[entry]bool{}
+// hasMadeOne reports whether a winner's side has made one of its further updates. An update belongs to the other side
+// if its sender had one of the discarded updates.
+func (s *site) hasMadeOne(gained, discarded map[entry]bool) bool {
+	for e := range gained {
+		basis := s.basis[entry{Sender: e.Sender, Number: e.Number}]
+		if !slices.ContainsFunc(basis, func(earlier entry) bool { return discarded[earlier] }) {
+			return true
+		}
+	}
+	return false
+}
+
+// missing returns the updates in a that b lacks.
+func missing(a, b ledger) map[entry]bool {
+	updates := map[entry]bool{}
 	for _, e := range a.Entries {
-		missing[e] = true
+		updates[e] = true
 	}
 	for _, e := range b.Entries {
-		delete(missing, e)
+		delete(updates, e)
 	}
-	return len(missing)
+	return updates
 }
