@@ -59,7 +59,7 @@ func (h *History) MarshalBinary() ([]byte, error) {
 		now := time.Now()
 		b = binary.BigEndian.AppendUint64(b, uint64(now.UnixNano()))
 		b = binary.BigEndian.AppendUint64(b, uint64(now.Sub(h.epoch)-state.Born))
-		b = state.Append(b)
+		b = state.AppendStored(b)
 	}
 	return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)), nil
 }

@@ -327,6 +327,8 @@ func (p *program) warn(err error) {
 	switch {
 	case errors.Is(err, vsync.ErrStalled):
 		p.stalled("stalled holders", err)
+	case errors.Is(err, vsync.ErrUpdatesMissing) && !p.s.sheltered:
+		p.s.seen["states without their winner"]++
 	case errors.Is(err, vsync.ErrBacklogFull), errors.Is(err, vsync.ErrTransferTimeout):
 		p.stalled("repeated transfers", err)
 	default:

@@ -63,6 +63,8 @@ func upgradeUnderFaults(s *site) {
 	s.converge()
 	s.promised = true
 	s.disturb(8, true)
+	s.restartDuringTransfer()
+	s.splitThreeWays()
 }
 
 // runWithRelease builds these tests with the released packages below internal/released, so that both versions run in

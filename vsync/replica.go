@@ -39,6 +39,10 @@ var (
 // at a stalled member that the group has suspended.
 var ErrStalled = transfer.ErrStalled
 
+// ErrUpdatesMissing goes to [Replica.Warn] when an obsolete state continues after all, because the members with the
+// winning state are gone. The text says how many of their updates it lacks.
+var ErrUpdatesMissing = transfer.ErrUpdatesMissing
+
 // A Replica keeps a program's state equal at all members of a group. Set Apply, Save and Load, and call [Replica.Run]
 // at every member. To change the state, send a message to the group with [Conn.Send], once Ready has been called.
 //
@@ -87,11 +91,13 @@ type Replica struct {
 	// The default choice has index 0. The first of these rules that tells two candidates apart orders them:
 	//
 	//  1. An initial state loses.
-	//  2. A state without updates since the split loses.
+	//  2. A state whose side has made no update since the split loses.
 	//  3. Of two origins, the older one wins.
-	//  4. A state whose last update had the primary mark wins. Of two such states, one with updates in a view of its
-	//     own beats one whose updates were only in flight when the network failed.
+	//  4. The state whose last update under the primary mark lies in the later view wins.
 	//  5. The state with more members wins, and then the one with more updates.
+	//
+	// A state from 0.7.0 does not know that view. Neither does one that a program has brought back and updated alone.
+	// Rule 4 then prefers a state whose very last update had the mark, in a view that its closest rival was not in.
 	//
 	// Beside a member of 0.6.0, a state that never had an update loses, and then only the last rule applies.
 	Choose func(candidates []Candidate) int
@@ -141,7 +147,7 @@ type Candidate struct {
 	// Summary is the result of [Replica.Summary] at one of Members.
 	Summary []byte
 	// Origin identifies the initial state from which this one descends, and Age is the time since that became the state
-	// of a group. A state that only members of 0.6.0 have looks like a new origin.
+	// of a group. All states from members of 0.6.0 share one origin.
 	Origin uint64
 	Age    time.Duration
 	// SinceSplit is the number of updates that this state has beyond the closest other candidate. It is zero if another

@@ -125,9 +125,12 @@ func TestLoserKeepsItsStateIfTheWinnerCrashes(t *testing.T) {
 		a, b := w.holder("a"), w.holder("b")
 		w.wait(w.Heal)
 		w.until("a snapshot", func() bool { return a.saves > 0 })
+		w.send(a)
 		w.send(b)
+		w.until("both updates", func() bool { return len(a.state.Entries) == 3 })
 		w.wait(a.Abort)
 		w.settle()
+		w.wantError(b.gap, vsync.ErrUpdatesMissing, "at least 2,")
 		if b.ended || b.replaced > 0 || len(b.state.Entries) != 2 {
 			w.t.Errorf("ONCE: entries %v, error %v", b.state.Entries, b.err)
 		}

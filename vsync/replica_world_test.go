@@ -61,7 +61,16 @@ type member struct {
 	view                   *vsync.View
 	ready, told, ended     bool
 	saves, replaced, count int
-	err, warnings          error
+	err, warnings, gap     error
+}
+
+// warn keeps the warning apart that a loser gets when the winner has crashed.
+func (m *member) warn(err error) {
+	if errors.Is(err, vsync.ErrUpdatesMissing) && !errors.Is(err, vsync.ErrStalled) {
+		m.gap = err
+		return
+	}
+	m.warnings = errors.Join(m.warnings, err)
 }
 
 func inWorld(t *testing.T, cfg evensongtest.Config, story func(w *world)) {
@@ -183,7 +192,7 @@ func (w *world) replica(m *member) vsync.Replica {
 		Ready:         func() { w.locked(func() { m.ready = true }) },
 		BeforeReplace: func(vsync.Candidate) { w.locked(func() { m.told, m.replaced = true, m.replaced+1 }) },
 		Summary:       func() []byte { return []byte(m.state.Origin) },
-		Warn:          func(err error) { w.locked(func() { m.warnings = errors.Join(m.warnings, err) }) },
+		Warn:          func(err error) { w.locked(func() { m.warn(err) }) },
 		Event: func(ev vsync.Event) {
 			if v, ok := ev.(*vsync.View); ok {
 				w.locked(func() { m.view = v })

@@ -30,15 +30,20 @@ func (m *Machine) choose(now time.Duration, fx *Effects) {
 		m.decide(now, m.candidates[0], fx)
 		return
 	case m.mixed:
-		rankAsReleased(m.candidates)
+		rankAs060(m.candidates)
 	default:
-		rank(m.candidates)
+		rankAs070(m.candidates)
 	}
 	// One member chooses for all, so programs that would choose differently still agree.
 	m.phase = choosing
 	m.awaited, m.deadline = m.candidates[0].delegate, now+m.cfg.Timeout
+	if m.awaited != m.cfg.Private {
+		return
+	}
+	if !m.mixed {
+		rank(m.candidates)
+	}
 	switch {
-	case m.awaited != m.cfg.Private:
 	case !m.cfg.Chooses:
 		m.sendChoice(0, fx)
 	case len(outdated) > 0: // an outdated summary could make the program discard the newest state
@@ -94,7 +99,7 @@ func (m *Machine) decide(now time.Duration, winner Candidate, fx *Effects) {
 		m.HandleEnd(now, ErrBacklog)
 		return
 	default:
-		m.adopt(State{history: history{digest: origin(me, m.view)}})
+		m.adopt(State{history: history{digest: origin(me, m.view)}, standing: standing{knowsMark: true}})
 		m.pushTask(now, Task{Action: checkpoint})
 		m.catchUp(now)
 	}
@@ -114,13 +119,12 @@ func (m *Machine) win(now time.Duration) {
 	if uint64(m.state.origin) != m.winner.Origin {
 		m.adopt(m.state)
 	}
-	if m.pending.touched {
-		m.state.merit = m.pending
-	}
+	m.passDeferred(now, m.apply)
+	m.state.isUnseen = m.state.isUnseen && len(m.members) == 1
+	m.state.earn(m.pending, m.pendingMark)
 	m.pushTask(now, Task{Action: checkpoint})
-	if m.skipped > 0 {
-		m.warn(now, fmt.Errorf("%w: the state continues without the %d updates that this member has skipped, "+
-			"because the members that applied them are gone or have lost the choice", ErrStalled, m.skipped))
+	if m.missing > 0 {
+		m.warn(now, m.missingError())
 	}
 	m.becomeCurrent(now, !m.serving || (m.obsolete && m.cfg.HandlesObsolete))
 }
@@ -134,7 +138,7 @@ func (m *Machine) adopt(s State) {
 func (m *Machine) becomeCurrent(now time.Duration, announce bool) {
 	m.phase, m.serving = current, true
 	m.obsolete, m.loss = false, Loss{}
-	m.frozen, m.skipped = false, 0
+	m.frozen = frozen{}
 	if announce {
 		m.pushTask(now, Task{Action: Ready})
 	}
@@ -151,13 +155,15 @@ func (m *Machine) lose(now time.Duration) {
 	}
 	for _, c := range m.candidates {
 		if slices.Contains(c.Members, m.cfg.Private) {
-			d := c.compare(&m.winner)
+			d, lacks := c.compare(&m.winner), m.winner.compare(&c).ahead
 			if m.mixed {
-				d = difference{}
+				d, lacks = difference{}, m.winner.Applied-min(c.Applied, m.winner.Applied)
 			}
+			m.side, m.missing = c.Members, max(m.missing, lacks)
 			m.loss = Loss{Updates: d.ahead, Inexact: c.Applied > 0 && !d.exact}
 		}
 	}
+	m.passDeferred(now, m.applyIfOwn)
 	m.becomeObsolete(now)
 }
 

@@ -11,11 +11,12 @@ import (
 var (
 	ErrLost = errors.New("all members that had the state are gone or unreachable; " +
 		"reconnect them, or run the replica again to begin with the initial state")
-	ErrTimeout   = errors.New("state transfer timed out")
-	ErrBacklog   = errors.New("too many messages arrived during the state transfer")
-	ErrSave      = errors.New("the donor cannot save its state")
-	ErrMalformed = errors.New("malformed state transfer message")
-	ErrStalled   = errors.New("a replica has stalled, and its MaxBacklog is full")
+	ErrTimeout        = errors.New("state transfer timed out")
+	ErrBacklog        = errors.New("too many messages arrived during the state transfer")
+	ErrSave           = errors.New("the donor cannot save its state")
+	ErrMalformed      = errors.New("malformed state transfer message")
+	ErrUpdatesMissing = errors.New("the state continues without updates that other members have applied")
+	ErrStalled        = errors.New("a replica has stalled, and its MaxBacklog is full")
 )
 
 // Effects is filled by inputs and emptied by the caller. Inputs also queue tasks, which [Machine.NextTask] returns.
@@ -89,8 +90,10 @@ type Candidate struct {
 
 	delegate string // the member that describes this state, and chooses if the state ranks first
 	lineage  lineage
-	touched  bool
-	ownView  bool // it has updates in a view that its closest rival was not in
-	size     int  // the members of all candidates with the same updates
-	serving  bool // one of the members has had the group's state in its current session
+	standing
+	touched bool
+	isIdle  bool // its side has made no update that counts against a rival
+	ownView bool // it has updates in a view that its closest rival was not in
+	size    int  // the members of all candidates with the same updates
+	serving bool // one of the members has had the group's state in its current session
 }

@@ -17,7 +17,7 @@ func (m *Machine) HandleView(now time.Duration, id evs.ViewID, members []string,
 	if m.phase == ended {
 		return
 	}
-	m.endView()
+	m.endView(now)
 	m.view, m.viewAt = id, now
 	m.viewDigest, m.lastSender = fnvOffset.withView(id), ""
 	m.phase, m.awaited = exchanging, ""
@@ -39,19 +39,27 @@ func (m *Machine) HandleView(now time.Duration, id evs.ViewID, members []string,
 	} else {
 		m.sendStatus(0, fx)
 	}
-	m.frozen = false // the state is a candidate again, and needs all updates of the view in case it wins
 	if m.cfg.FollowsViews {
 		size := cost(len(strings.Join(members, "")))
 		m.handleChange(now, change{action: ApplyView, view: m.viewDigest, bytes: size, ref: ref})
 	}
 }
 
-func (m *Machine) endView() {
+func (m *Machine) endView(now time.Duration) {
 	if m.out != nil && m.out.state == nil {
 		m.out = nil // the view has ended before the snapshot had its place in the order
 	}
+	if !m.isDecided() {
+		m.passDeferred(now, m.applyIfOwn)
+		for i := range m.backlog {
+			if m.backlog[i].view == m.viewDigest { // no state has earned these updates
+				m.backlog[i].merit = merit{}
+			}
+		}
+	}
 	m.waiters, m.primaryUntil = nil, 0
-	m.pending, m.senders.flightBytes = merit{}, 0
+	m.pending, m.pendingMark = merit{}, 0
+	m.hasThawed, m.senders.flightBytes = false, 0
 }
 
 // setMembers forgets all about the members except their queues, for which senders keep waiting.
@@ -80,6 +88,7 @@ func (m *Machine) sendFacts(now time.Duration, fx *Effects) {
 			m.pushTask(now, Task{Action: checkpoint})
 		}
 		f.views, f.origin = m.state.views, m.state.origin
+		f.standing = m.state.standing
 		f.primary, f.age = m.state.primary, max(now-m.state.Born, 0)
 	}
 	f.status, f.report = m.status(), m.report(now)

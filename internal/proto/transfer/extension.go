@@ -27,7 +27,7 @@ const maxQuantity = 1 << 60
 
 // facts describe a member at the start of a view. Numbers without a size are varints.
 //
-//	| status 46 | flags 1 | views | origin | age | report |
+//	| status 46 | flags 1 | views | origin | age | report | standing |
 type facts struct {
 	status       message // without the summary
 	followsViews bool
@@ -37,6 +37,7 @@ type facts struct {
 	primary      bool
 	age          time.Duration
 	report       report
+	standing     standing
 }
 
 // A report describes the queue of a member. Numbers without a size are varints.
@@ -96,7 +97,7 @@ func parseReport(r *binfmt.Reader) (p report) {
 
 func (f facts) append(b []byte) []byte {
 	b = append(append(b, f.status.encode()...), packBits(f.followsViews, f.serving, f.primary))
-	return f.report.append(appendNumbers(b, uint64(f.views), uint64(f.origin), uint64(f.age)))
+	return f.standing.append(f.report.append(appendNumbers(b, uint64(f.views), uint64(f.origin), uint64(f.age))))
 }
 
 func parseFacts(r *binfmt.Reader) (f facts, ok bool) {
@@ -105,6 +106,7 @@ func parseFacts(r *binfmt.Reader) (f facts, ok bool) {
 	f.views, f.origin = digest(r.Uvarint()), digest(r.Uvarint())
 	f.age = time.Duration(quantity(r))
 	f.report = parseReport(r)
+	f.standing = parseStanding(r)
 	return f, ok
 }
 
@@ -127,7 +129,7 @@ func (e extended) message() message {
 	case extReport:
 		b = e.report.append(b)
 	case extSnapshot:
-		b = e.state.Append(b)
+		b = e.state.standing.append(e.state.Append(b))
 	case extFetch:
 	}
 	return message{kind: kindChunk, flags: flagExtension, body: b}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,12 +68,12 @@ type Machine struct {
 	missed   bool  // the group has had updates that are not in the backlog; only used without holder
 	serving  bool  // this member has had the group's state
 	obsolete bool  // the state has lost, or has been suspended, and has not won since
-	frozen   bool  // the state gets no updates until a snapshot or the next view
-	skipped  int   // the updates that the state lacks because it was frozen
 	summary  []byte
+	frozen
 
 	primaryUntil time.Duration // updates before this time have the primary mark
 	pending      merit         // the state earns it if it wins this view
+	pendingMark  uint64        // belongs to pending: see change.marked
 
 	view       evs.ViewID
 	viewDigest digest
@@ -114,7 +115,8 @@ func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg}
 	if cfg.State != nil {
 		m.holder, m.state = true, cfg.State.clone()
-		m.tasks.held = new(cfg.State.clone())
+		m.state.isUnseen = true
+		m.tasks.held = new(m.state.clone())
 	}
 	return m
 }
@@ -130,6 +132,10 @@ func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16,
 	u := change{action: Apply, source: m.lastSource, view: m.viewDigest, bytes: cost(len(data)), ref: ref}
 	u.digest = u.source.with(uint64(uint16(messType))).with(uint64(len(data))).with(uint64(crc32.ChecksumIEEE(data)))
 	u.merit = merit{touched: true, primary: now < m.primaryUntil}
+	u.isOwnSide = m.obsolete && slices.Contains(m.side, sender)
+	if u.merit.primary {
+		u.marked = viewNumber(m.view)
+	}
 	if m.out != nil {
 		m.out.trail = m.out.trail.with(uint64(u.digest))
 	}
@@ -146,10 +152,13 @@ func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16,
 
 func (m *Machine) handleChange(now time.Duration, c change) {
 	switch {
-	case m.frozen:
-		m.skipped++
-	case m.holder:
-		m.apply(now, c) // also to a state that has lost, because the winner's holders may still crash
+	case !m.holder:
+	case m.obsolete && m.isDecided():
+		m.applyIfOwn(now, c)
+	case m.obsolete && !m.hasThawed:
+		m.deferChange(now, c)
+	default:
+		m.apply(now, c)
 	}
 	if m.in != nil || !m.holder {
 		m.buffer(now, c)
@@ -158,7 +167,8 @@ func (m *Machine) handleChange(now time.Duration, c change) {
 
 func (m *Machine) apply(now time.Duration, c change) {
 	if m.phase != current && c.action == Apply {
-		m.pending, c.merit = c.merit, merit{}
+		m.pending, m.pendingMark = c.merit, max(m.pendingMark, c.marked)
+		c.merit = merit{}
 	}
 	m.state.apply(&c)
 	m.push(now, entry{change: c, shared: m.in != nil})

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// releasedOrigin is the origin of all states of 0.6.0, which knows none.
+const releasedOrigin digest = 1
+
 // findCandidates groups the members by their states, in the order of the view. Initial states take part while no holder
 // has had an update. Beside 0.6.0, they take part only in a view without holders.
 func findCandidates(members []*peer, mixed bool) []Candidate {
@@ -48,23 +51,33 @@ func findCandidates(members []*peer, mixed bool) []Candidate {
 
 func newCandidate(side []*peer, mixed bool) Candidate {
 	first := side[0]
-	// Members can disagree on the origin if they have their state from 0.6.0, which knows none.
+	// Members can disagree on the origin, because 0.7.0 invents one for a state from 0.6.0.
 	oldest := slices.MaxFunc(side, func(a, b *peer) int { return cmp.Compare(a.age, b.age) })
 	c := Candidate{
 		Applied:  first.status.history.applied,
-		Origin:   uint64(cmp.Or(oldest.origin, first.status.history.digest)),
+		Origin:   uint64(cmp.Or(oldest.origin, releasedOrigin)),
 		Age:      oldest.age,
 		Initial:  !isHolder(first),
 		delegate: first.name,
 	}
-	if !mixed {
+	switch {
+	case !mixed:
 		c.delegate = slices.MinFunc(side, quickerFirst).name
+	case c.Initial:
+		c.Origin = uint64(releasedOrigin) // members of 0.6.0 may hold this state alone later
 	}
 	for _, p := range side {
 		c.Members = append(c.Members, p.name)
 		c.Primary = c.Primary || p.primary
 		c.touched = c.touched || p.status.has(flagTouched)
 		c.serving = c.serving || p.serving
+		c.standing.merge(p.standing)
+	}
+	if !c.touched {
+		c.unearned = c.Applied
+	}
+	if c.Primary && c.marked == (markedView{}) { // the members that saw the mark have release 0.7.0
+		c.knowsMark = false
 	}
 	return c
 }
@@ -89,69 +102,40 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
-// rank sets SinceSplit, and puts the default choice first.
+// rank puts the default choice first. The candidates come in the order of rankAs070, which decides wherever the
+// following rules do not.
 func rank(all []Candidate) {
-	ages, touched := map[uint64]time.Duration{}, map[uint64]bool{}
-	for _, c := range all {
-		ages[c.Origin] = max(ages[c.Origin], c.Age)
-		touched[c.Origin] = touched[c.Origin] || c.touched
-	}
 	for i := range all {
-		all[i].Age = ages[all[i].Origin]
-		all[i].compareWithRivals(all)
+		c := &all[i]
+		c.isIdle = c.Initial || c.SinceSplit == 0 || slices.ContainsFunc(all, c.isBehind)
 	}
-	slices.SortStableFunc(all, func(a, b Candidate) int {
-		if a.Initial || b.Initial {
-			return cmp.Or(trueFirst(!a.Initial, !b.Initial), cmp.Compare(b.Applied, a.Applied))
-		}
-		return cmp.Or(
-			trueFirst(a.SinceSplit > 0, b.SinceSplit > 0),
-			trueFirst(touched[a.Origin], touched[b.Origin]),
-			cmp.Compare(b.Age, a.Age),
-			cmp.Compare(a.Origin, b.Origin),
-			trueFirst(a.Primary, b.Primary),
-			// An isolated side keeps the mark until it notices the partition, but gets no view of its own with it.
-			trueFirst(a.Primary && a.ownView, b.Primary && b.ownView),
-			b.size-a.size,
-			cmp.Compare(b.Applied, a.Applied),
-			len(b.Members)-len(a.Members),
-			trueFirst(a.serving, b.serving),
-		)
+	slices.SortStableFunc(all, func(a, b Candidate) int { return trueFirst(!a.isIdle, !b.isIdle) })
+	if all[0].isIdle {
+		return
+	}
+	rivals := all
+	if i := slices.IndexFunc(all, func(c Candidate) bool { return c.isIdle || c.Origin != all[0].Origin }); i >= 0 {
+		rivals = all[:i]
+	}
+	if slices.ContainsFunc(rivals, func(c Candidate) bool { return !c.knowsMark }) {
+		return
+	}
+	slices.SortStableFunc(rivals, func(a, b Candidate) int {
+		return cmp.Or(b.marked.compare(a.marked), b.size-a.size, cmp.Compare(b.Applied, a.Applied))
 	})
 }
 
-// compareWithRivals finds the updates that c has beyond its closest rival. A state with the same updates is no rival,
-// but part of the same side. It differs only by its views, or because it comes from a disk.
-func (c *Candidate) compareWithRivals(all []Candidate) {
-	found := false
-	for i := range all {
-		other := &all[i]
-		if c.Initial || other.Initial {
-			continue
-		}
-		switch d := c.compare(other); {
-		case d.ahead == 0 && other.Applied == c.Applied:
-			c.size += len(other.Members)
-		case !found || d.ahead < c.SinceSplit:
-			found = true
-			c.SinceSplit, c.ownView = d.ahead, d.own
-		}
-	}
+// isBehind reports whether only a rival has earned an update that the other state lacks.
+func (c *Candidate) isBehind(rival Candidate) bool {
+	return !rival.Initial && c.earned().compare(&rival).ahead == 0 && rival.earned().compare(c).ahead > 0
 }
 
-// rankAsReleased is the frozen ranking of 0.6.0. A touched state comes before one that has only had updates without
-// winning, and both come before one without updates.
-func rankAsReleased(all []Candidate) {
-	class := func(c Candidate) int {
-		if c.touched {
-			return 2
-		}
-		return int(min(c.Applied, 1))
-	}
-	slices.SortStableFunc(all, func(a, b Candidate) int {
-		return cmp.Or(class(b)-class(a), len(b.Members)-len(a.Members), cmp.Compare(b.Applied, a.Applied))
-	})
-	for i := range all {
-		all[i].SinceSplit = all[i].Applied // without lineages, any of the updates can be new
-	}
+// earned returns the candidate without its unearned updates.
+func (c Candidate) earned() *Candidate {
+	c.Applied -= min(c.unearned, c.Applied)
+	isLater := func(s segment) bool { return s.first >= c.Applied }
+	c.lineage = c.lineage.clone()
+	c.lineage.bySender.segments = slices.DeleteFunc(c.lineage.bySender.segments, isLater)
+	c.lineage.byView.segments = slices.DeleteFunc(c.lineage.byView.segments, isLater)
+	return &c
 }

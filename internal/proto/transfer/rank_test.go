@@ -3,8 +3,10 @@
 package transfer
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+	"time"
 )
 
 // The larger side is idle for more views than a lineage remembers, and a view change interrupts the merge at any step.
@@ -41,8 +43,102 @@ func TestEqualSidesBeatAnIdleOne(t *testing.T) {
 		return Candidate{Members: members, Applied: updates, lineage: lineage{all, all}}
 	}
 	all := []Candidate{side(1, "a", "b"), side(3, "c"), side(3, "d")}
+	rankAs070(all)
 	rank(all)
 	if all[0].SinceSplit != 2 || !slices.Contains(all[2].Members, "a") {
 		t.Errorf("CHOICE: %+v", all)
+	}
+}
+
+// A member that has got a state from 0.6.0 returns without updates, after another one has got that state, too.
+func TestIdleCanaryLoses(t *testing.T) {
+	l := newLink(1)
+	l.released = true
+	l.view("old")
+	l.settle(t)
+	l.update("old")
+	for _, name := range []string{"canary", "new"} {
+		l.now += time.Hour
+		l.view("old", name)
+		l.settle(t)
+		l.update("old", name)
+	}
+	l.released = false
+	l.view("new")
+	l.settle(t)
+	l.update("new")
+	l.view("canary", "new")
+	l.settle(t)
+	if got := l.machines["new"].state.history.applied; got != 4 {
+		t.Errorf("CHOICE: the winner has %d updates, want 4", got)
+	}
+}
+
+// An obsolete state equals the others of its candidate when it wins, however long the choice takes.
+func TestObsoleteStateWinsWithAllUpdates(t *testing.T) {
+	for _, updates := range []int{1, minBudgetBytes / overheadBytes} {
+		l := newLink(100)
+		l.view("b", "c")
+		l.settle(t)
+		l.view("z")
+		l.settle(t)
+		l.update("z")
+		l.view("b", "z")
+		l.deliver(20)
+		l.view("b", "c")
+		for range updates {
+			l.update("b", "c")
+		}
+		if m := l.machines["b"]; !m.obsolete || m.deferredBytes > minBudgetBytes/loadedShare {
+			t.Fatalf("BOUNDED: the loser is obsolete: %t, and defers %d bytes", m.obsolete, m.deferredBytes)
+		}
+		saves := l.saves
+		l.settle(t)
+		if l.saves != saves {
+			t.Errorf("EQUAL: equal states need a transfer after %d updates", updates)
+		}
+	}
+}
+
+func TestLaterMarkedViewWins(t *testing.T) {
+	side := func(id digest, members int, s standing) Candidate {
+		own := tally{segments: []segment{{id: id, count: 1}}}
+		return Candidate{
+			Members: make([]string, members), Applied: 1, Primary: true, lineage: lineage{own, own}, standing: s,
+			delegate: fmt.Sprint(id),
+		}
+	}
+	known := func(v markedView) standing { return standing{marked: v, knowsMark: true} }
+	seventh := markedView{}.next(7)
+	for name, tc := range map[string]struct {
+		small, large standing
+		want         string
+	}{
+		"later view":           {known(seventh.next(8)), known(seventh), "1"},
+		"same view":            {known(seventh), known(seventh), "2"},
+		"never marked":         {known(seventh), known(markedView{}), "1"},
+		"ring numbers restart": {known(seventh.next(2)), known(seventh), "1"},
+		"unknown view":         {known(seventh), standing{}, "2"},
+	} {
+		all := []Candidate{side(1, 1, tc.small), side(2, 2, tc.large)}
+		rankAs070(all)
+		rank(all)
+		if all[0].delegate != tc.want {
+			t.Errorf("CHOICE: %s: side %s wins", name, all[0].delegate)
+		}
+	}
+}
+
+// Release 0.7.0 still reads the description of a state without a standing.
+func TestStoredStanding(t *testing.T) {
+	for _, s := range []standing{{}, {unearned: 1}, {marked: markedView{1, 2}}, {3, markedView{1, 2}, true}} {
+		got, ok := ParseStored(State{standing: s}.AppendStored(nil))
+		if !ok || got.standing != s {
+			t.Errorf("%+v becomes %+v; valid: %t", s, got.standing, ok)
+		}
+	}
+	s := State{standing: standing{knowsMark: true}}
+	if !slices.Equal(s.AppendStored(nil), s.Append(nil)) {
+		t.Error("FROZEN: a state without the mark has further bytes")
 	}
 }

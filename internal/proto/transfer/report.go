@@ -165,7 +165,8 @@ func (m *Machine) maybeSuspend(now time.Duration, p *peer, fx *Effects) {
 	}
 	p.suspended, p.current = true, false
 	if p.name == m.cfg.Private {
-		m.phase, m.frozen = suspended, true
+		m.phase, m.wasSuspended = suspended, true
+		m.side = nil
 		m.out, m.waiters = nil, nil
 		m.stopReceiving()
 		if !m.obsolete {

@@ -18,15 +18,19 @@ type State struct {
 	views   digest // of the views that the program has applied; 0.6.0 does not know it
 	lineage lineage
 	merit
+	standing
 
 	// untraced means that a donor of 0.6.0 has sent the snapshot in this view, so the lineage lacks its updates.
 	untraced bool
 	// stored means that the description comes from the program's disk, and may not match the state exactly.
 	stored bool
+	// isUnseen means that the program has brought the state, and that no other member has met it since. A newer state
+	// may be about to return, so the view of an update proves nothing.
+	isUnseen bool
 }
 
-// merit is the effect of updates on the rank of a state. Only the updates of a view that the state has won count,
-// because a loser also applies those of the winner while it waits for the snapshot.
+// merit is the effect of updates on the rank of a state. A state *earns* only the updates of a view that it has won,
+// because it also applies those of its rivals until the choice.
 type merit struct {
 	touched bool // there is such an update
 	primary bool // the last one had the primary mark
@@ -34,13 +38,15 @@ type merit struct {
 
 // A change is an update or a view, on its way to a state.
 type change struct {
-	action Action // Apply or ApplyView
-	merit  merit
-	digest digest
-	source digest // identifies the sender and the view of an update
-	view   digest
-	bytes  int64
-	ref    any
+	action    Action // Apply or ApplyView
+	isOwnSide bool   // see frozen
+	merit     merit
+	marked    uint64 // the number of the view if the update has the primary mark; otherwise zero
+	digest    digest
+	source    digest // identifies the sender and the view of an update
+	view      digest
+	bytes     int64
+	ref       any
 }
 
 // Imported describes a state whose past is unknown. It is a new origin, and its content counts as one update.
@@ -56,8 +62,18 @@ func (s *State) apply(c *change) {
 	s.lineage.bySender.find(c.source, s.history.applied).count++
 	s.lineage.byView.find(c.view, s.history.applied).count++
 	s.history = s.history.with(c.digest)
-	if c.merit.touched {
-		s.merit = c.merit
+	s.unearned++
+	s.earn(c.merit, c.marked)
+}
+
+// earn lets the updates so far count for the rank, unless the merit is zero.
+func (s *State) earn(m merit, marked uint64) {
+	if !m.touched {
+		return
+	}
+	s.merit, s.unearned = m, 0
+	if marked != 0 {
+		s.marked, s.knowsMark = s.marked.next(marked), !s.isUnseen
 	}
 }
 
@@ -83,12 +99,21 @@ func (s State) clone() State {
 // Append encodes the description, except for Born. Numbers without a size are varints.
 //
 //	| origin | applied | digest | views | flags 1 | lineage |
+//
+// A standing may follow.
 func (s State) Append(b []byte) []byte {
 	if s.untraced {
 		s.lineage = forgotten(s.history.applied)
 	}
 	b = appendNumbers(b, uint64(s.origin), s.history.applied, uint64(s.history.digest), uint64(s.views))
 	return s.lineage.append(append(b, packBits(s.touched, s.primary)))
+}
+
+// AppendStored is Append for a stored description. It adds the standing only if the state has had an unearned update or
+// one with the primary mark, because release 0.7.0 refuses these bytes.
+func (s State) AppendStored(b []byte) []byte {
+	s.knowsMark = s.knowsMark && s.marked != markedView{}
+	return s.standing.append(s.Append(b))
 }
 
 // ParseStored decodes a description that the program has stored beside its state.
@@ -105,5 +130,6 @@ func parseState(r *binfmt.Reader) (s State, ok bool) {
 	s.views = digest(r.Uvarint())
 	unpackBits(r.Byte(), &s.touched, &s.primary)
 	s.lineage, ok = parseLineage(r)
+	s.standing = parseStanding(r)
 	return s, ok
 }

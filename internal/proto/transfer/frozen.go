@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transfer
+
+import (
+	"fmt"
+	"time"
+)
+
+// frozen describes an obsolete state. Such a state gets the updates of its own side, because the winner's holders may
+// still crash. It gets the other changes of a view only if it wins that view.
+type frozen struct {
+	side         []string // the members that have lost with this state
+	missing      uint64   // it lacks at least so many updates that other members have applied
+	wasSuspended bool
+
+	deferred      []change // of this view, until the choice
+	deferredBytes int64
+	hasThawed     bool // the deferred changes have exceeded their bound, so the state applies all until the choice
+}
+
+func (m *Machine) applyIfOwn(now time.Duration, c change) {
+	switch {
+	case c.isOwnSide:
+		m.apply(now, c)
+	case c.action == Apply:
+		m.missing++
+	}
+}
+
+// deferChange keeps a change until the choice. If that takes too long, the state applies the changes after all, because
+// it must equal the other states of its candidate if it wins.
+func (m *Machine) deferChange(now time.Duration, c change) {
+	m.deferred = append(m.deferred, c)
+	m.deferredBytes += c.bytes
+	if m.deferredBytes > m.budgetBytes()/loadedShare {
+		m.hasThawed = true
+		m.passDeferred(now, m.apply)
+	}
+}
+
+func (m *Machine) passDeferred(now time.Duration, to func(time.Duration, change)) {
+	for _, c := range m.deferred {
+		to(now, c)
+	}
+	m.deferred, m.deferredBytes = nil, 0
+}
+
+func (f *frozen) missingError() error {
+	err := fmt.Errorf("%w: it lacks at least %d, because these members are gone or have lost the choice",
+		ErrUpdatesMissing, f.missing)
+	if f.wasSuspended {
+		return fmt.Errorf("%w: %w", ErrStalled, err)
+	}
+	return err
+}
