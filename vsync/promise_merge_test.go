@@ -48,8 +48,8 @@ func (s *site) checkKept(rule string, updates []entry) {
 	}
 }
 
-// restartDuringTransfer restarts the only side with updates while it keeps sending, at any step of a merge. Its programs
-// bring their states, but lose their queues.
+// restartDuringTransfer restarts the only side with updates while it keeps sending, at any step of a merge. Its
+// programs bring their states, but lose their queues.
 func (s *site) restartDuringTransfer() {
 	end := s.rest()
 	host := s.shuffledHosts()[0]
