@@ -96,8 +96,9 @@ type Replica struct {
 	//  4. The state whose last update under the primary mark lies in the later view wins.
 	//  5. The state with more members wins, and then the one with more updates.
 	//
-	// A state from 0.7.0 does not know that view. Neither does one that a program has brought back and updated alone.
-	// Rule 4 then prefers a state whose very last update had the mark, in a view that its closest rival was not in.
+	// If these views are equal or unknown, rule 4 prefers a state whose very last update had the mark, and then one
+	// with updates in a view that its closest rival was not in. The view is unknown for a state from 0.7.0, and for one
+	// that a program has brought back and updated alone.
 	//
 	// Beside a member of 0.6.0, a state that never had an update loses, and then only the last rule applies.
 	Choose func(candidates []Candidate) int

@@ -121,7 +121,8 @@ func (m *Machine) win(now time.Duration) {
 	}
 	m.passDeferred(now, m.apply)
 	m.state.isUnseen = m.state.isUnseen && len(m.members) == 1
-	m.state.earn(m.pending, m.pendingMark)
+	m.state.earn(m.pending.merit, m.pending.marked)
+	m.pending = pending{}
 	m.pushTask(now, Task{Action: checkpoint})
 	if m.missing > 0 {
 		m.warn(now, m.missingError())
@@ -155,14 +156,16 @@ func (m *Machine) lose(now time.Duration) {
 	}
 	for _, c := range m.candidates {
 		if slices.Contains(c.Members, m.cfg.Private) {
-			d, lacks := c.compare(&m.winner), m.winner.compare(&c).ahead
+			d, lacks := c.lead(m.winner), m.winner.lead(c).ahead
 			if m.mixed {
 				d, lacks = difference{}, m.winner.Applied-min(c.Applied, m.winner.Applied)
 			}
-			m.side, m.missing = c.Members, max(m.missing, lacks)
+			m.side, m.missing = slices.Clone(c.Members), max(m.missing, lacks)
 			m.loss = Loss{Updates: d.ahead, Inexact: c.Applied > 0 && !d.exact}
 		}
 	}
+	m.state.unearned = max(m.state.unearned, m.pending.updates)
+	m.pushTask(now, Task{Action: checkpoint})
 	m.passDeferred(now, m.applyIfOwn)
 	m.becomeObsolete(now)
 }

@@ -41,7 +41,7 @@ func (m *Machine) HandleView(now time.Duration, id evs.ViewID, members []string,
 	}
 	if m.cfg.FollowsViews {
 		size := cost(len(strings.Join(members, "")))
-		m.handleChange(now, change{action: ApplyView, view: m.viewDigest, bytes: size, ref: ref})
+		m.handleChange(now, change{action: ApplyView, view: m.viewDigest, bytes: size, ref: ref}, "")
 	}
 }
 
@@ -58,7 +58,12 @@ func (m *Machine) endView(now time.Duration) {
 		}
 	}
 	m.waiters, m.primaryUntil = nil, 0
-	m.pending, m.pendingMark = merit{}, 0
+	if m.phase == current {
+		m.side = m.namesOf(func(p *peer) bool { return p.current })
+	}
+	if m.state.unearned > 0 { // otherwise its own side has made the updates, and it earns them with the next view
+		m.pending = pending{}
+	}
 	m.hasThawed, m.senders.flightBytes = false, 0
 }
 
@@ -77,6 +82,7 @@ func (m *Machine) setMembers(now time.Duration, names []string) {
 		owed[name] = cmp.Or(m.owed[name], now+m.cfg.Timeout) // frequent views must not hide a silent member
 	}
 	m.peers, m.owed = peers, owed
+	m.side = slices.DeleteFunc(m.side, func(name string) bool { return peers[name] == nil })
 	m.seenBytes = 0
 }
 

@@ -4,25 +4,30 @@ package transfer
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
 // frozen describes an obsolete state. Such a state gets the updates of its own side, because the winner's holders may
 // still crash. It gets the other changes of a view only if it wins that view.
 type frozen struct {
-	side         []string // the members that have lost with this state
-	missing      uint64   // it lacks at least so many updates that other members have applied
+	missing      uint64 // it lacks at least so many updates that other members have applied
 	wasSuspended bool
 
-	deferred      []change // of this view, until the choice
+	deferred      []sentChange // of this view, until the choice
 	deferredBytes int64
 	hasThawed     bool // the deferred changes have exceeded their bound, so the state applies all until the choice
 }
 
-func (m *Machine) applyIfOwn(now time.Duration, c change) {
+type sentChange struct {
+	change
+	sender string
+}
+
+func (m *Machine) applyIfOwn(now time.Duration, c change, sender string) {
 	switch {
-	case c.isOwnSide:
-		m.apply(now, c)
+	case slices.Contains(m.side, sender):
+		m.apply(now, c, sender)
 	case c.action == Apply:
 		m.missing++
 	}
@@ -30,8 +35,8 @@ func (m *Machine) applyIfOwn(now time.Duration, c change) {
 
 // deferChange keeps a change until the choice. If that takes too long, the state applies the changes after all, because
 // it must equal the other states of its candidate if it wins.
-func (m *Machine) deferChange(now time.Duration, c change) {
-	m.deferred = append(m.deferred, c)
+func (m *Machine) deferChange(now time.Duration, c change, sender string) {
+	m.deferred = append(m.deferred, sentChange{c, sender})
 	m.deferredBytes += c.bytes
 	if m.deferredBytes > m.budgetBytes()/loadedShare {
 		m.hasThawed = true
@@ -39,9 +44,9 @@ func (m *Machine) deferChange(now time.Duration, c change) {
 	}
 }
 
-func (m *Machine) passDeferred(now time.Duration, to func(time.Duration, change)) {
+func (m *Machine) passDeferred(now time.Duration, to func(time.Duration, change, string)) {
 	for _, c := range m.deferred {
-		to(now, c)
+		to(now, c.change, c.sender)
 	}
 	m.deferred, m.deferredBytes = nil, 0
 }

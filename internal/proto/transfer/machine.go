@@ -72,8 +72,8 @@ type Machine struct {
 	frozen
 
 	primaryUntil time.Duration // updates before this time have the primary mark
-	pending      merit         // the state earns it if it wins this view
-	pendingMark  uint64        // belongs to pending: see change.marked
+	pending      pending
+	side         []string // the members that had this state after the last choice, and have been in each view since
 
 	view       evs.ViewID
 	viewDigest digest
@@ -115,7 +115,7 @@ func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg}
 	if cfg.State != nil {
 		m.holder, m.state = true, cfg.State.clone()
-		m.state.isUnseen = true
+		m.state.isUnseen, m.side = true, []string{cfg.Private}
 		m.tasks.held = new(m.state.clone())
 	}
 	return m
@@ -132,7 +132,6 @@ func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16,
 	u := change{action: Apply, source: m.lastSource, view: m.viewDigest, bytes: cost(len(data)), ref: ref}
 	u.digest = u.source.with(uint64(uint16(messType))).with(uint64(len(data))).with(uint64(crc32.ChecksumIEEE(data)))
 	u.merit = merit{touched: true, primary: now < m.primaryUntil}
-	u.isOwnSide = m.obsolete && slices.Contains(m.side, sender)
 	if u.merit.primary {
 		u.marked = viewNumber(m.view)
 	}
@@ -146,29 +145,30 @@ func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16,
 	if sender == m.cfg.Private {
 		m.Release(len(data), fx)
 	}
-	m.handleChange(now, u)
+	m.handleChange(now, u, sender)
 	m.maybeReport(now, fx)
 }
 
-func (m *Machine) handleChange(now time.Duration, c change) {
+// handleChange takes an update, or a view, which has no sender.
+func (m *Machine) handleChange(now time.Duration, c change, sender string) {
 	switch {
 	case !m.holder:
 	case m.obsolete && m.isDecided():
-		m.applyIfOwn(now, c)
+		m.applyIfOwn(now, c, sender)
 	case m.obsolete && !m.hasThawed:
-		m.deferChange(now, c)
+		m.deferChange(now, c, sender)
 	default:
-		m.apply(now, c)
+		m.apply(now, c, sender)
 	}
 	if m.in != nil || !m.holder {
 		m.buffer(now, c)
 	}
 }
 
-func (m *Machine) apply(now time.Duration, c change) {
+func (m *Machine) apply(now time.Duration, c change, sender string) {
 	if m.phase != current && c.action == Apply {
-		m.pending, m.pendingMark = c.merit, max(m.pendingMark, c.marked)
-		c.merit = merit{}
+		m.pending = pending{c.merit, max(m.pending.marked, c.marked), m.pending.updates + 1}
+		c.merit, c.isOwnSide = merit{}, !m.obsolete && slices.Contains(m.side, sender)
 	}
 	m.state.apply(&c)
 	m.push(now, entry{change: c, shared: m.in != nil})

@@ -120,22 +120,28 @@ func rank(all []Candidate) {
 	if slices.ContainsFunc(rivals, func(c Candidate) bool { return !c.knowsMark }) {
 		return
 	}
-	slices.SortStableFunc(rivals, func(a, b Candidate) int {
-		return cmp.Or(b.marked.compare(a.marked), b.size-a.size, cmp.Compare(b.Applied, a.Applied))
-	})
+	slices.SortStableFunc(rivals, func(a, b Candidate) int { return b.marked.compare(a.marked) })
 }
 
-// isBehind reports whether only a rival has earned an update that the other state lacks.
-func (c *Candidate) isBehind(rival Candidate) bool {
-	return !rival.Initial && c.earned().compare(&rival).ahead == 0 && rival.earned().compare(c).ahead > 0
+// isBehind reports whether a rival has all of c's earned updates, and has earned one that c lacks.
+func (c Candidate) isBehind(rival Candidate) bool {
+	return !rival.Initial && c.earned().lead(rival).ahead == 0 && rival.earned().lead(c).ahead > 0
+}
+
+// lead is compare for today's rules. A state from 0.6.0 may descend from any origin, because that release forgets it.
+func (c Candidate) lead(other Candidate) difference {
+	if c.Origin == uint64(releasedOrigin) || other.Origin == uint64(releasedOrigin) {
+		c.Origin = other.Origin
+	}
+	return c.compare(&other)
 }
 
 // earned returns the candidate without its unearned updates.
-func (c Candidate) earned() *Candidate {
+func (c Candidate) earned() Candidate {
 	c.Applied -= min(c.unearned, c.Applied)
 	isLater := func(s segment) bool { return s.first >= c.Applied }
 	c.lineage = c.lineage.clone()
 	c.lineage.bySender.segments = slices.DeleteFunc(c.lineage.bySender.segments, isLater)
 	c.lineage.byView.segments = slices.DeleteFunc(c.lineage.byView.segments, isLater)
-	return &c
+	return c
 }

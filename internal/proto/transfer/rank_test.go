@@ -74,6 +74,20 @@ func TestIdleCanaryLoses(t *testing.T) {
 	}
 }
 
+// An idle state has an older origin of its own, but members of 0.6.0 have carried its updates on.
+func TestIdleFounderLoses(t *testing.T) {
+	early, late := tally{segments: []segment{{id: 1, count: 10}}}, tally{[]segment{{2, 10, 5}}, 10}
+	all := []Candidate{
+		{Origin: 7, Age: time.Hour, Applied: 10, lineage: lineage{early, early}, touched: true},
+		{Origin: uint64(releasedOrigin), Applied: 15, lineage: lineage{late, late}, touched: true},
+	}
+	rankAs070(all)
+	rank(all)
+	if all[0].Applied != 15 {
+		t.Error("CHOICE: the idle founder wins")
+	}
+}
+
 // An obsolete state equals the others of its candidate when it wins, however long the choice takes.
 func TestObsoleteStateWinsWithAllUpdates(t *testing.T) {
 	for _, updates := range []int{1, minBudgetBytes / overheadBytes} {
@@ -140,5 +154,78 @@ func TestStoredStanding(t *testing.T) {
 	s := State{standing: standing{knowsMark: true}}
 	if !slices.Equal(s.AppendStored(nil), s.Append(nil)) {
 		t.Error("FROZEN: a state without the mark has further bytes")
+	}
+}
+
+func (l *link) updateBy(sender string, isMarked bool, at ...string) {
+	for _, name := range at {
+		l.input(name, func(m *Machine, fx *Effects) {
+			m.HandlePrimary(l.now, isMarked)
+			m.HandleUpdate(l.now, sender, 0, nil, nil, fx)
+		})
+	}
+}
+
+// The primary side makes its updates in a view that ends before its choice, at one member or at both.
+func TestUpdatesWithoutAChoiceCount(t *testing.T) {
+	for _, between := range [][]string{nil, {"p"}, {"p", "q"}} {
+		l := newLink(1)
+		all := []string{"m", "n", "o", "p", "q"}
+		l.view(all...)
+		l.settle(t)
+		l.updateBy("m", true, all...)
+		l.updateBy("m", true, "m", "n", "o")
+		l.view("p", "q")
+		for range 5 {
+			l.updateBy("p", true, "p", "q")
+		}
+		if between != nil {
+			l.view(between...)
+			l.settle(t)
+		}
+		l.view(all...)
+		l.settle(t)
+		if got := l.machines["m"].state.history.applied; got != 6 {
+			t.Errorf("CHOICE: after the view %v, the winner has %d updates, want 6", between, got)
+		}
+	}
+}
+
+// Updates that a side sends into a merge do not help it, even if the winner misses them.
+func TestLoserEarnsNothing(t *testing.T) {
+	l := newLink(100)
+	l.view("a", "b", "z")
+	l.settle(t)
+	l.updateBy("z", false, "a", "b", "z")
+	l.view("z")
+	l.settle(t)
+	l.updateBy("z", false, "z")
+	l.view("a", "b", "z")
+	l.updateBy("a", false, "a", "b")
+	l.deliver(20)
+	l.updateBy("a", false, "a", "b")
+	l.view("a", "b", "z")
+	l.settle(t)
+	if got := l.machines["a"].state.history.applied; got != 2 {
+		t.Errorf("CHOICE: the winner has %d updates, want 2", got)
+	}
+}
+
+// A suspended member applies all or none of its own updates of a view.
+func TestLoserKeepsAPrefix(t *testing.T) {
+	l := newLink(100)
+	l.view("a")
+	l.settle(t)
+	l.view("z")
+	l.settle(t)
+	l.updateBy("z", false, "z")
+	m := l.machines["a"]
+	m.obsolete, m.side = true, nil
+	l.view("a", "z")
+	l.updateBy("a", false, "a", "z")
+	l.deliver(20)
+	l.updateBy("a", false, "a", "z")
+	if m.phase != lacking || m.state.history.applied != 2 {
+		t.Errorf("ONCE: in phase %d, the loser has %d of its 2 updates", m.phase, m.state.history.applied)
 	}
 }

@@ -65,8 +65,9 @@ func (m *Machine) handleChunk(now time.Duration, msg message, fx *Effects) {
 // catchUp applies the backlog to the state that this member has just adopted.
 func (m *Machine) catchUp(now time.Duration) {
 	m.phase, m.in = current, nil
+	m.pending = pending{}
 	for _, c := range m.backlog {
-		m.apply(now, c)
+		m.apply(now, c, "")
 	}
 	m.dropBacklog()
 	m.becomeCurrent(now, true)

@@ -11,7 +11,7 @@ import (
 
 // A standing has the facts about a state's rank that release 0.7.0 does not keep. It is zero for a state from there.
 type standing struct {
-	unearned  uint64     // the number of updates since the last earned one
+	unearned  uint64     // the number of recent updates that a rival may have made
 	marked    markedView // of the last earned update with the primary mark; zero: there is none, or it is unknown
 	knowsMark bool       // marked is valid
 }
@@ -36,7 +36,10 @@ func (v markedView) compare(other markedView) int {
 
 // merge adds the knowledge of another member with the same state.
 func (s *standing) merge(other standing) {
-	s.unearned, s.knowsMark = max(s.unearned, other.unearned), s.knowsMark || other.knowsMark
+	if *s == (standing{}) || (other != standing{} && other.unearned < s.unearned) {
+		s.unearned = other.unearned
+	}
+	s.knowsMark = s.knowsMark || other.knowsMark
 	if s.marked.compare(other.marked) < 0 {
 		s.marked = other.marked
 	}

@@ -36,10 +36,17 @@ type merit struct {
 	primary bool // the last one had the primary mark
 }
 
+// pending has the updates that a state earns if it wins the view.
+type pending struct {
+	merit
+	marked  uint64 // see change
+	updates uint64
+}
+
 // A change is an update or a view, on its way to a state.
 type change struct {
 	action    Action // Apply or ApplyView
-	isOwnSide bool   // see frozen
+	isOwnSide bool   // a member with this state has sent the update before a choice
 	merit     merit
 	marked    uint64 // the number of the view if the update has the primary mark; otherwise zero
 	digest    digest
@@ -62,7 +69,9 @@ func (s *State) apply(c *change) {
 	s.lineage.bySender.find(c.source, s.history.applied).count++
 	s.lineage.byView.find(c.view, s.history.applied).count++
 	s.history = s.history.with(c.digest)
-	s.unearned++
+	if !c.isOwnSide || s.unearned > 0 {
+		s.unearned++
+	}
 	s.earn(c.merit, c.marked)
 }
 
