@@ -23,7 +23,7 @@ import (
 // is never in a ring with it, whatever third daemons relay. The rule is symmetric and has only the two rosters as its
 // input (contacts.go). No third daemon can vouch for a stranger, because that daemon would link two clusters.
 //
-// sponsor.go has the rule for daemons without voters, and known.go the past voters.
+// sponsor.go has the rule for daemons without voters, neighbors.go that for equal names, and known.go the past voters.
 
 // A Stranger is a daemon of another cluster that sends to this one.
 type Stranger struct {
@@ -80,6 +80,8 @@ func (g *Gate) isNamed(c *contact) bool { return c.roster.NamesYou || g.namesDae
 // admits reports whether c, whose roster is known, may be in a ring with this daemon.
 func (g *Gate) admits(now time.Duration, c *contact) bool {
 	switch {
+	case g.isNeighbor(c):
+		return false
 	case !hasVoters(&c.roster), g.isNamed(c):
 		return true
 	case hasVoters(&g.roster):

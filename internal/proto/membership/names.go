@@ -235,6 +235,9 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 	if !m.cfg.Features.Has(evs.FeatureOneName) || m.state == StateLeaving || m.state == StateLeft {
 		return
 	}
+	if p.Verdict != packet.ClaimFree && m.gate.HasOtherData(sender) {
+		return // its names are those of another cluster (admit/neighbors.go)
+	}
 	c := &m.name
 	if p.Level1 && p.Name == m.cfg.Me.Name {
 		c.noteLevel1(from)
@@ -258,6 +261,9 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 		m.nameTaken(now, p, fx)
 	default:
 		m.freeAt(now, from, p.Settled, fx)
+	}
+	if c.waiting && p.Verdict != packet.ClaimAsked && p.Asker == m.cfg.Me.Inc {
+		m.gate.HandleAnswer(from, sender, p, m.hostFor(fx))
 	}
 }
 

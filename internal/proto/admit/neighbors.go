@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admit
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+// Two installations of one program can have the same names, and so the same voters. Stale DNS then leads a daemon of
+// one to the other, and only their data tells them apart. Other data alone does not make a stranger, because a daemon
+// that has bootstrapped again must meet its cluster. But daemons with different data never compete for a name:
+//
+//   - A daemon with other data is a stranger while a member of this ring has its name.
+//   - Its requests for a name and its refusals do not count (membership/names.go).
+//
+// A daemon without data compares by the data of the last ring that had room for its name.
+
+// HasOtherData reports whether a daemon is known to have data of another family than this one.
+func (g *Gate) HasOtherData(inc evs.Incarnation) bool {
+	own, theirs := cmp.Or(g.family, g.familyOf(g.home)), g.familyOf(inc)
+	return own != 0 && theirs != 0 && own != theirs
+}
+
+// familyOf returns the family in a daemon's roster. It is zero without a roster or without data.
+func (g *Gate) familyOf(inc evs.Incarnation) uint64 {
+	if c := g.contactByInc[inc]; c != nil {
+		return c.roster.Family
+	}
+	return 0
+}
+
+// isNeighbor reports whether c has other data, and the name of a member at another address.
+func (g *Gate) isNeighbor(c *contact) bool {
+	return g.HasOtherData(c.id.Inc) && slices.ContainsFunc(g.table.Order, func(s int) bool {
+		r := g.table.Rows[s]
+		isNamesake := r.ID.Name == c.id.Name && r.ID.Inc != c.id.Inc
+		return isNamesake && (s == 0 || (g.table.Members.Has(s) && r.Addr != c.addr))
+	})
+}
+
+// HandleAnswer takes an answer to a claim, while this daemon waits for its name. Such a daemon sends no Joins, so it
+// asks for the sender's roster here. The request is shorter than the answer.
+func (g *Gate) HandleAnswer(from netip.AddrPort, sender evs.Incarnation, answer *packet.Claim, host Host) {
+	if answer.Verdict == packet.ClaimFree && answer.Settled {
+		g.home = sender
+	}
+	if c := g.contactByInc[sender]; g.exchangesRosters() && (c == nil || !c.hasRoster()) {
+		request := packet.Roster{Asks: true, To: sender, Name: g.cfg.Me.Name}
+		host.Send(from, packet.AppendRoster(make([]byte, packet.HeaderSize), &request))
+	}
+}

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"testing"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
+)
+
+// withNeighbors runs a test on two working clusters with equal names and different data: daemons 0 to 2, and 3 to 5.
+// The first cluster must not notice the test, and the second must be complete at its end.
+func withNeighbors(t *testing.T, test func(s *site)) {
+	t.Helper()
+	live := setting{peers: "012", voters: "012", family: 2, seated: "012"}
+	trial := setting{peers: "345", voters: "012", family: 4, seated: "012"}
+	eachSite(t, []setting{live, live, live, trial, trial, trial}, func(s *site) {
+		s.Loss = 0 // it would change the rings, too
+		s.twinOf = map[int]int{3: 0, 4: 1, 5: 2}
+		s.judge = func(d *daemon, conf *evs.Configuration) {
+			var standing packet.Standing
+			if peers.HasQuorum(daemonNames("012"), conf.Members) {
+				standing = packet.Standing{Kind: packet.QuorumOfSeveral, Ring: conf.ID.New.Seq}
+			}
+			s.After(2*time.Millisecond, func() { d.m.SetStanding(standing) })
+		}
+		s.run(s.Rand.Perm(6)...)
+		s.meet([]int{0, 1, 2}, []int{3, 4, 5})
+		s.Pass(time.Second)
+		began := s.Now
+		test(s)
+		s.meet([]int{0, 1, 2}, []int{3, 4, 5})
+		met := s.Now
+		s.Pass(5 * time.Second)
+		s.calm(began, "NAMES: the other cluster", 0, 1, 2)
+		s.calm(met+time.Second, "NAMES: the own cluster", 3, 4, 5)
+	})
+}
+
+// Stale DNS gives a restarting daemon an address of the other cluster, where a daemon has its name.
+func TestRestartBesideEqualNames(t *testing.T) {
+	withNeighbors(t, func(s *site) {
+		s.settings[4].peers = "0345"
+		s.run(4)
+	})
+}
+
+func TestEmptyRestartBesideEqualNames(t *testing.T) {
+	withNeighbors(t, func(s *site) {
+		s.settings[4] = setting{peers: "0345", voters: "012"}
+		s.run(4)
+		s.meet([]int{3, 4, 5})
+		s.settings[4].family, s.settings[4].seated = 4, "012"
+		s.tellData(4)
+	})
+}
+
+// A member with a later ring, and so with a higher standing, gets the address of its namesake.
+func TestMemberFindsEqualName(t *testing.T) {
+	withNeighbors(t, func(s *site) {
+		s.run(4)
+		s.meet([]int{3, 4, 5})
+		d := s.nodes[3]
+		cfg := d.m.cfg
+		s.settings[3].peers = "012345"
+		s.tweak(3, &cfg)
+		d.input(func(now time.Duration, fx *Effects) { d.m.Reconfigure(now, cfg, fx) })
+		s.Pass(3 * time.Second)
+	})
+}
