@@ -267,7 +267,10 @@ type Daemon struct {
 	isLone        bool // the configuration names no other daemon
 }
 
-// Start starts a daemon. It returns when clients can connect. The daemon then looks for its peers.
+// Start starts a daemon. It returns when clients can connect. The daemon then looks for its peers. While it dials
+// one, or hears one that has not merged, joins and messages wait for up to 5 s, so that no group begins without its
+// members. Replicated data does not wait.
+//
 // Start first waits up to 5 s for the lookup of host names. If ctx ends meanwhile, Start fails.
 //
 // Call Close when you are done. If ctx ends, the daemon stops as with [Daemon.Close]. It then also waits for the locks

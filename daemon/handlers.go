@@ -12,7 +12,7 @@ import (
 //
 //	metrics                         the metrics of the daemon, the process and the Go runtime
 //	livez                           200 while the daemon runs, otherwise 503
-//	readyz                          200 while it is in a membership, even alone
+//	readyz                          200 while it serves groups in a membership, even alone
 //	readyz?data=true&first=false    200 while [Status.Complete] is true
 //	readyz?machines=true            as readyz, but 503 while a state machine has a stopped copy or failing snapshots,
 //	                                or this member's store of a disk machine waits, hangs or has diverged

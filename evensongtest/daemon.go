@@ -106,6 +106,7 @@ func (d *daemon) start() {
 	cfg.Membership.RollCall = c.rollCall
 	if c.usesTCP {
 		cfg.Ring.Larger = largerPacketBytes
+		cfg.Membership.Dials = true
 		cfg.Peers = slices.Delete(cfg.Peers, d.i, d.i+1) // a daemon does not dial itself
 		d.closePort()
 		d.carrier = newCarrier(d)

@@ -152,7 +152,8 @@ func (j *inquiry) gone(peer, reason string) Finding {
 	case membership.ReasonRemoved.String():
 		return Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: true, Text: "no daemon's file lists " + peer, Evidence: j.commands(j.me, "reload")}
 	case membership.ReasonStranger.String():
-		text := peer + " has no voter in common with this daemon, so it belongs to another cluster"
+		text := peer + " belongs to another cluster: it has no voter in common with this daemon, " +
+			"or it has other data and the name of a member"
 		return Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: true, Text: text}
 	}
 	causes := []func(string) *Finding{

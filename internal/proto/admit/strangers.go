@@ -41,6 +41,17 @@ func (g *Gate) Strangers(now time.Duration) (list []Stranger) {
 	return list
 }
 
+// RefusesAt reports whether the daemon that has last sent from an address is refused.
+func (g *Gate) RefusesAt(a netip.AddrPort) bool {
+	var last *contact
+	for _, c := range g.contacts {
+		if c.addr == a && (last == nil || c.spokeAt > last.spokeAt) {
+			last = c
+		}
+	}
+	return last != nil && last.isNoted
+}
+
 // hasVoters reports whether a roster has voters, its own or borrowed ones.
 func hasVoters(p *packet.Roster) bool { return len(p.Configured)+len(p.Stored) > 0 }
 

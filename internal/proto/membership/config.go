@@ -35,6 +35,10 @@ type Config struct {
 	Facts         []byte           // sent in probes and whole Joins; at most packet.MaxFacts bytes
 	Voters        []string         // names of voters; a primary configuration has a majority (primary.go); nil: none is
 
+	// Dials says that the transport dials the peers, so a silent one may be about to answer (reaching.go). It is fixed
+	// at New.
+	Dials bool
+
 	// Local says that an operator has chosen the timers of a local network, so they do not follow the distance.
 	Local bool
 	// Wide says that releases below level 1 choose WideTokenTimeout for this daemon's file, because of its addresses.

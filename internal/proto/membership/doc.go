@@ -64,7 +64,7 @@
 // lists.go has the rule.
 //
 // One daemon has a name (names.go), packets go to addresses that answer (addresses.go), and ring numbers near the end
-// of their range are refused (numbers.go).
+// of their range are refused (numbers.go). A starting daemon knows which peers it is still reaching (reaching.go).
 //
 // # States and inputs
 //

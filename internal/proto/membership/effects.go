@@ -333,6 +333,8 @@ const (
 	NoteLateEnds
 	// NoteTimersTooShort: the timers that an operator has chosen are too short for RoundTrip.
 	NoteTimersTooShort
+	// NoteUnreached: the wait of this starting daemon has ended without the peer at Addr, and perhaps without others.
+	NoteUnreached
 )
 
 // Note reports an event and its reason to the shell. Kind decides which fields are set.

@@ -38,6 +38,7 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 	m := &Machine{
 		cfg: cfg, sealer: sealer, rnd: rnd, state: StateStarting,
 		storage:   storage{known: cfg.StoredRingSeq, stored: cfg.StoredRingSeq, unstoredAt: never},
+		reaching:  newReaching(&cfg, now),
 		gathering: gathering{agreedAt: never},
 		deadlines: deadlines{sentAt: never},
 	}
@@ -274,6 +275,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		}
 	}
 	m.advanceClaim(now, fx)
+	m.advanceReaching(now, fx)
 	m.maybeSpeedUp(now)
 	m.maybeReturn(now, fx)
 	if m.soonAt != 0 && now >= m.soonAt {
@@ -317,6 +319,7 @@ func (m *Machine) Deadline() time.Duration {
 	var d time.Duration
 	due := [...]time.Duration{
 		m.limitAt, m.tickAt, m.soonAt, m.paceAt, m.name.at, m.gate.Deadline(), m.calmAt(), m.watchAt(),
+		m.reachingUntil,
 	}
 	for _, t := range due {
 		if t != 0 && (d == 0 || t < d) {

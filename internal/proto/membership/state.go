@@ -35,6 +35,7 @@ type Machine struct {
 	previous
 	storage
 	identity
+	reaching
 	gathering
 	attempts
 	explanation

@@ -125,6 +125,7 @@ func (m *Machine) judgeLinks(now time.Duration, trigger *peers.Row, fx *Effects)
 
 // HandleRefused reports that the host at an address has refused a packet.
 func (m *Machine) HandleRefused(now time.Duration, at netip.AddrPort, fx *Effects) {
+	m.ObserveNoPeer(at)
 	if m.state == StateStarting || m.state == StateLeaving || m.state == StateLeft {
 		return
 	}

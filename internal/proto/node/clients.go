@@ -274,6 +274,7 @@ func (m *Machine) perform(now time.Duration, c *conn, fx *Effects) {
 			fx.Notes = append(fx.Notes, evs.Note{Level: evs.Debug, Text: "client connected", Attrs: attrs})
 		case session.OpJoin:
 			m.countGrouping(c)
+			m.holdGroups(c)
 			p, buf := m.order.Begin(c.id, evs.Agreed)
 			m.order.End(p, groups.AppendJoinRequest(buf, change(c, op)))
 			m.wake = true
@@ -327,6 +328,7 @@ func change(c *conn, op *session.Op) *groups.Change {
 // multicast hands a client's message to the order.
 func (m *Machine) multicast(c *conn, op *session.Op) {
 	m.countGrouping(c)
+	m.holdGroups(c)
 	m.scope = m.scope[:0]
 	for _, g := range op.Groups.All() {
 		m.scope = append(m.scope, g)

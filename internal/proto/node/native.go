@@ -146,7 +146,7 @@ func (m *Machine) nativeRequest(now time.Duration, c *conn, op *session.Op, fx *
 
 // queryFlags returns the flags of every answer.
 func (m *Machine) queryFlags() (f frame.NativeQueryFlags) {
-	if s := m.groups.State(); s != groups.Stable {
+	if s := m.groups.State(); s != groups.Stable || m.holdsGroups {
 		f = frame.NativeQuerySettling
 	}
 	return f

@@ -16,6 +16,7 @@
 //	daemons.go      listeners of other daemons, in ordered messages of the node
 //	data.go         the way of an update, and a guide to the files data_*.go
 //	strangers.go    the facts about the data that the membership needs to keep clusters apart
+//	reaching.go     groups wait while a starting daemon is reaching its peers
 //	admin.go        messages between the admin planes of daemons
 //	reconfigure.go  a new configuration file at run time      status.go, status_sessions.go: status for operators
 //
@@ -99,6 +100,7 @@ type Machine struct {
 	daemonsNews bool           // clients do not know a change yet
 	stopped     bool           // farewell was sent
 	unserved    session.Reason // why no client is served (outside.go); Running: they are
+	holdsGroups bool           // joins and messages wait for the peers (reaching.go)
 
 	replica *replica.Machine
 	rfx     replica.Effects
@@ -160,6 +162,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	if err := errors.Join(m.cfg.Session.Validate(), m.cfg.validatePressure(), orderErr); err != nil {
 		return nil, err
 	}
+	m.holdsGroups = o.Membership().IsReaching()
 	return m, nil
 }
 
@@ -203,6 +206,7 @@ func (m *Machine) HandleRefused(now time.Duration, at netip.AddrPort, fx *Effect
 // Leave begins an orderly leave, which ends with Effects.Stopped.
 func (m *Machine) Leave(now time.Duration, fx *Effects) {
 	m.begin()
+	m.releaseGroups() // the daemon sends its accepted messages before it leaves
 	m.order.Leave(now, &m.ofx)
 	m.finish(now, fx)
 }
@@ -294,6 +298,7 @@ func (m *Machine) Deliver(now time.Duration, fx *Effects) bool {
 func (m *Machine) finish(now time.Duration, fx *Effects) {
 	m.tellAudience(now)
 	m.handleOrderEffects(now, fx)
+	m.watchReaching(now)
 	for m.wake && !m.order.More() {
 		m.wake = false
 		m.order.Kick(now, &m.ofx)

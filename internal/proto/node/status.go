@@ -62,6 +62,7 @@ type Status struct {
 	// Unstored and Unserved are the results of Machine.Unstored.
 	Unstored, Unserved bool
 	Nameless           bool     // in no ring, because another daemon has this one's name
+	IsReaching         bool     // groups wait for the peers of this starting daemon
 	Changes            []Change // the last ones, oldest first; must not be changed
 
 	// Partition is the component of each daemon while an operator's partition is in force, nil otherwise. It ends at
@@ -87,6 +88,7 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Delays = m.delays(now)
 	s.Strangers = m.order.Gate().Strangers(now)
 	s.Reach = m.reach.Reach
+	s.IsReaching = m.holdsGroups
 	s.Excludable = m.order.Detector().Excludable(now)
 	s.FixedTimers = m.cfg.Membership.FixedTimers
 	s.Stats.Closed = make(map[session.Reason]uint64, len(m.stats.Closed))

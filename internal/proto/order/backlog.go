@@ -40,6 +40,7 @@ type backlog struct {
 	bytes   int // in all lanes
 	count   int // messages in all lanes
 	open    bool
+	held    []*lane           // they send nothing until release
 	busy    [streams + 1]bool // streams in use
 	ended   func(at seq.Num, index uint32, l *lane, service evs.Service, payload []byte)
 	index   uint32 // messages that ended in the packet being filled
@@ -65,6 +66,7 @@ type lane struct {
 	stream  uint8 // of the first entry, if it is cut
 	deficit int
 	closing bool // remove when empty
+	isHeld  bool
 }
 
 const entryHeader = 5
@@ -144,6 +146,24 @@ func (b *backlog) close(id uint64) {
 	}
 }
 
+// hold stops a lane until release.
+func (b *backlog) hold(id uint64) {
+	if l := b.lane(id); !l.isHeld {
+		l.isHeld = true
+		b.held = append(b.held, l)
+	}
+}
+
+// release lets all held lanes send, and reports whether there were any.
+func (b *backlog) release() bool {
+	held := b.held
+	b.held = nil
+	for _, l := range held {
+		l.isHeld = false
+	}
+	return len(held) > 0
+}
+
 // restart forgets how much of cut messages was originated: the configuration has ended, they will go again, whole. The
 // daemon's own messages are dropped: they were about the configuration that has ended.
 func (b *backlog) restart() {
@@ -159,10 +179,14 @@ func (b *backlog) restart() {
 
 // Pending implements ring.Source.
 func (b *backlog) Pending() int {
-	if b.open {
-		return b.count
+	if !b.open {
+		return b.control.count
 	}
-	return b.control.count
+	n := b.count
+	for _, l := range b.held {
+		n -= l.count
+	}
+	return n
 }
 
 // Mean implements ring.Source. What of a message has been sent counts, too.
@@ -177,13 +201,13 @@ func (b *backlog) Fill(at seq.Num, dst []byte, more bool) int {
 	if !b.open || b.control.count > 0 {
 		return n
 	}
-	// idle counts consecutive lanes that could not send, because there was no free stream or too little room.
+	// idle counts consecutive lanes that could not send, because they are held, or lack a free stream or room.
 	for idle := 0; len(b.active) > 0 && idle < len(b.active); {
 		if b.turn >= len(b.active) {
 			b.turn = 0
 		}
 		l := b.active[b.turn]
-		if !b.put(l, dst, &n, more) {
+		if l.isHeld || !b.put(l, dst, &n, more) {
 			if len(dst)-n < packet.PieceHeaderSize+minCut {
 				break
 			}

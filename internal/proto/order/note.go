@@ -158,7 +158,8 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text, out.Level = "another daemon's file does not list this daemon; stop this daemon, or add it to that file and reload", evs.Warn
 		peer()
 	case membership.NoteStranger:
-		out.Text = "ignoring a daemon of another cluster: it has no voter in common with this daemon. " +
+		out.Text = "ignoring a daemon of another cluster: it has no voter in common with this daemon, " +
+			"or it has other data and the name of a member. " +
 			"Give each cluster its own name or key. If the daemon belongs here, see: evensong help change-a-cluster"
 		out.Level = evs.Warn
 		add("peer", n.Peer.Name)
@@ -193,6 +194,10 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 				advice.Status.For(m.cfg.Reader)
 			add("running", strings.Join(running, " "))
 		}
+	case membership.NoteUnreached:
+		out.Text = "serving groups without a peer that this daemon has not reached since its start"
+		out.Level = evs.Warn
+		add("address", n.Addr.String())
 	case membership.NoteNumberRefused:
 		out.Text, out.Level = "excluding a daemon whose ring number is near the end of the range. Stop it, remove the file \"ring\" from its state directory, and start it again", evs.Error
 		peer()

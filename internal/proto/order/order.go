@@ -162,11 +162,14 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 		m.drop(DropPacket)
 		return
 	case h.Sender == m.cfg.Me.Inc && h.Kind != packet.KindClaim: // it shows that an address is this daemon's own
+		m.membership.ObserveNoPeer(from)
 		m.drop(DropOwn)
 		return
 	case m.partition.on && m.isCutOff(now, &h, body, fx):
 		m.drop(DropPartition)
 		return
+	case m.membership.IsReaching() && h.Sender != m.cfg.Me.Inc:
+		m.membership.ObservePeer(now, from)
 	}
 	switch h.Kind {
 	case packet.KindData:

@@ -42,6 +42,12 @@ func (m *Machine) WindowScale() int {
 // CloseLane lets a lane go once it is empty.
 func (m *Machine) CloseLane(laneID uint64) { m.backlog.close(laneID) }
 
+// HoldLane keeps the messages of a lane back until ReleaseLanes.
+func (m *Machine) HoldLane(laneID uint64) { m.backlog.hold(laneID) }
+
+// ReleaseLanes ends all holds, and reports whether there were any. Then call Kick.
+func (m *Machine) ReleaseLanes() bool { return m.backlog.release() }
+
 // Open lets all lanes send: the layer above is ready for their messages in this configuration (GRP-14).
 func (m *Machine) Open() { m.backlog.open = true }
 

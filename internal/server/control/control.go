@@ -465,6 +465,8 @@ func notReady(st *node.Status, drain *api.DrainState) string {
 		return "agreeing on a membership: " + st.Membership.String()
 	case st.GroupState != groups.Stable:
 		return "exchanging the state of groups: " + st.GroupState.String()
+	case st.IsReaching:
+		return "starting: groups wait until the daemon has reached its peers"
 	}
 	return ""
 }

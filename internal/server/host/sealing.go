@@ -119,8 +119,22 @@ func (c *core) open(from netip.AddrPort, b []byte) []byte {
 		s.sends = append(s.sends[:0], packet.Send{To: s.to[:], Bytes: hello})
 		c.shell.Send(s.sends)
 	}
+	c.reportSender(from, v)
 	c.noteRefused(from, v, b)
 	return nil
+}
+
+// reportSender tells a starting machine of a datagram that has the cluster key, but no packet for it. The handshake
+// takes a further round trip, in which the peer would otherwise seem silent.
+func (c *core) reportSender(from netip.AddrPort, v seal.Verdict) {
+	m, isNode := c.m.(*node.Machine)
+	switch {
+	case !isNode:
+	case v == seal.Own:
+		m.ObserveNoPeer(from)
+	case v == seal.Hello, v == seal.Unproven, v == seal.Silent:
+		m.ObservePeer(c.now, from)
+	}
 }
 
 // refusals are the log texts for datagrams that do not open. Duplicates and new senders are not logged.

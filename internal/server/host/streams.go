@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/shares"
 	"evensong/internal/server/streams"
@@ -56,7 +57,10 @@ func (h *Host) openStreams(l loop) error {
 		QueueBytes: shares.Streams.Int(c.cfg.Memory.Bytes),
 		Wake:       func() { c.mail.post(func() {}) },
 		Report: func(to netip.AddrPort, failure *streams.Error) {
-			c.mail.post(func() { c.noteStream(to, failure) })
+			c.mail.post(func() {
+				c.noteStream(to, failure)
+				c.reportDial(to, failure)
+			})
 		},
 		Stats: c.stats.Transport,
 	})
@@ -74,6 +78,22 @@ func (c *core) noteStream(to netip.AddrPort, failure *streams.Error) {
 			slog.String("reason", failure.Error()))
 	default:
 		c.note(slog.LevelWarn, "cannot connect to a daemon over TCP", peer, slog.String("reason", failure.Error()))
+	}
+}
+
+// reportDial tells a starting machine the result of a dial, so that it does not wait for an address in vain.
+func (c *core) reportDial(to netip.AddrPort, failure *streams.Error) {
+	m, isNode := c.m.(*node.Machine)
+	switch {
+	case !isNode || !m.IsReaching():
+	case failure == nil:
+		for _, s := range c.ring.States() {
+			if s.To == to && s.Announced != to {
+				m.ObserveAlias(to, s.Announced)
+			}
+		}
+	case failure.IsRefusal():
+		m.ObserveNoPeer(to)
 	}
 }
 

@@ -94,6 +94,7 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 			"limit", h.Memory.Bytes, "queues", reduced.QueueMemory, "input", reduced.InputMemory)
 	}
 	n.Me.Inc = inc
+	n.Membership.Dials = h.Streams.Carries
 	n.Membership.Placed = c.Ranked && (bind.Addr().IsUnspecified() || bind == d.Addr) && isHere(d.Addr.Addr())
 	if h.Admin.Foreign = len(c.Local.Bind) == 0 && bind.Addr().IsUnspecified() && isForeign(d.Addr.Addr()); h.Admin.Foreign {
 		log.Warn("the address of this daemon in the file is not an address of this machine. "+

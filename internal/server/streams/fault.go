@@ -39,6 +39,11 @@ type Error struct {
 func (e *Error) Error() string { return e.Cause.Error() }
 func (e *Error) Unwrap() error { return e.Cause }
 
+// IsRefusal reports whether one end has refused the stream, so that the next dial will probably fail, too.
+func (e *Error) IsRefusal() bool {
+	return e.Fault == FaultRefused || e.Fault == FaultCertificate || e.Fault == FaultTLS || e.Fault == FaultUDP
+}
+
 var errSilent = &Error{FaultSilent, errors.New("the other daemon has stopped answering")}
 
 var errClientPort = &Error{FaultUDP,

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/proto/membership"
+	"evensong/internal/testing/testrig"
+)
+
+// START: a peer counts from the first datagram of the key's handshake. It counts while it is heard, up to the bound.
+func TestGroupsWaitForHeardPeer(t *testing.T) {
+	addrA, addrB := netip.MustParseAddrPort("127.0.0.1:4803"), netip.MustParseAddrPort("127.0.0.2:4803")
+	for _, row := range []struct {
+		name        string
+		lostFrom    netip.AddrPort // all its datagrams except the first are lost
+		lostFor     time.Duration
+		least, most time.Duration
+		members     int
+	}{
+		{"slow handshake", addrA, 600 * time.Millisecond, 0, 2 * time.Second, 2},
+		{"falls silent", addrA, time.Hour, time.Second, 2 * time.Second, 1},
+		{"never merges", addrB, time.Hour, membership.ReachingTime, membership.ReachingTime + time.Second/10, 1},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				rig := testrig.New(t)
+				rig.Network.Latency = 50 * time.Microsecond
+				cfg := Config{Name: "a", Bind: addrA, Peers: []netip.AddrPort{addrA, addrB}, ClusterKey: streamKey}
+				firstMembers(t, startOn(t.Context(), t, rig, cfg))
+				began := time.Now()
+				var sent atomic.Int64
+				rig.Network.SetDrop(func(from, to netip.AddrPort) bool {
+					return from == row.lostFrom && to != from && sent.Add(1) > 1 && time.Since(began) < row.lostFor
+				})
+				cfg.Name, cfg.Bind = "b", addrB
+				first := firstMembers(t, startOn(t.Context(), t, rig, cfg))
+				if took := time.Since(began); len(first) != row.members || took < row.least || took > row.most {
+					t.Errorf("the first view has %v after %v", first, took)
+				}
+			})
+		})
+	}
+}
+
+// START: a stream that is refused, or that leads to a member, does not make the daemon wait until the bound.
+func TestRefusedStreamsEndTheWait(t *testing.T) {
+	secure, foreign := peerTLS(t), peerTLS(t)
+	for name, set := range map[string]func(first, second *Config){
+		"stopped":         func(_, second *Config) { second.Transport, second.PeerTLS = "both", secure },
+		"on UDP":          func(_, second *Config) { second.Transport, second.PeerTLS = "both", secure },
+		"other authority": func(first, second *Config) { first.PeerTLS, second.PeerTLS = foreign, secure },
+		"without TLS":     func(first, second *Config) { first.ClusterKey, second.PeerTLS = streamKey, secure },
+	} {
+		t.Run(name, func(t *testing.T) {
+			all := members(t, 2, func(c *Config) { c.Transport = "tcp" })
+			set(&all[0], &all[1])
+			if name == "on UDP" {
+				all[0].Transport = "udp"
+			}
+			if name != "stopped" {
+				startWithDefaultTimers(t.Context(), t, all[0])
+			}
+			var log streamLog
+			all[1].Logger = log.logger()
+			firstMembers(t, startWithDefaultTimers(t.Context(), t, all[1]))
+			log.mu.Lock()
+			defer log.mu.Unlock()
+			if strings.Contains(log.text.String(), "has not reached") {
+				t.Error("the daemon has waited until the bound")
+			}
+		})
+	}
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"net/netip"
+	"time"
+)
+
+// A starting daemon serves no group while it is reaching a peer (membership/reaching.go). It accepts clients at once.
+// The first join or message of a session holds that session's lane, so its requests keep their order, and wait as they
+// do during a change of the membership. Sessions that only use replicated data do not wait.
+
+// IsReaching reports whether joins and messages wait for the peers of this starting daemon.
+func (m *Machine) IsReaching() bool { return m.holdsGroups }
+
+// holdGroups lets the requests of c wait, if this daemon is reaching a peer.
+func (m *Machine) holdGroups(c *conn) {
+	if m.holdsGroups {
+		m.order.HoldLane(c.id)
+	}
+}
+
+// watchReaching releases the requests when the wait is over.
+func (m *Machine) watchReaching(now time.Duration) {
+	if !m.holdsGroups {
+		return
+	}
+	if !m.groups.Exchanging() {
+		m.order.Membership().MaybeEndReaching(now)
+	}
+	if !m.order.Membership().IsReaching() {
+		m.releaseGroups()
+	}
+}
+
+func (m *Machine) releaseGroups() {
+	m.holdsGroups = false
+	m.wake = m.order.ReleaseLanes() || m.wake
+}
+
+// The host reports what only it can see of the peers. These inputs have no effects: the next probe applies them.
+
+// ObservePeer records a datagram with the cluster key that the host has not passed on, such as one of its handshake.
+func (m *Machine) ObservePeer(now time.Duration, from netip.AddrPort) {
+	m.order.Membership().ObservePeer(now, from)
+}
+
+// ObserveNoPeer records that an address refuses this daemon's streams, or is its own.
+func (m *Machine) ObserveNoPeer(at netip.AddrPort) { m.order.Membership().ObserveNoPeer(at) }
+
+// ObserveAlias records that a stream to one address leads to a daemon that announces another one.
+func (m *Machine) ObserveAlias(dialed, announced netip.AddrPort) {
+	m.order.Membership().ObserveAlias(dialed, announced)
+}
