@@ -61,6 +61,8 @@
 //	c := evensongtest.Config{Transport: "tcp", Delay: 10 * time.Millisecond}.Start(t, "a", "b", "c")
 //	c.Stall("a", "b", time.Second)
 //
+// [Cluster.SetBandwidth] narrows the link of a daemon's machine.
+//
 // # Reproduce a run
 //
 // The simulation is deterministic: the seed decides all delays in the network and all random numbers of the daemons.

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import "time"
+
+// SetBandwidth limits how fast a daemon's machine sends to all other machines together. Packets wait for up to 100 ms,
+// and further ones are lost. Zero, or more than 8 Gbit/s, means no limit. The connections of programs have no limit.
+//
+// SetBandwidth returns at once.
+func (c *Cluster) SetBandwidth(daemon string, bitsPerSecond int) {
+	c.t.Helper()
+	d := c.find("set bandwidth", daemon)
+	if bitsPerSecond < 0 {
+		c.t.Fatalf("set bandwidth: %d is negative; use zero for no limit", bitsPerSecond)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d.faults.out.queue, d.faults.out.byteTime = 100*time.Millisecond, 0
+	if bitsPerSecond > 0 {
+		d.faults.out.byteTime = 8 * time.Second / time.Duration(bitsPerSecond)
+	}
+}
