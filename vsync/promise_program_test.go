@@ -50,6 +50,8 @@ type program struct {
 	history  *vsync.History
 
 	applyTime  time.Duration
+	rowTime    time.Duration // is added for an update that the program answers
+	answers    int
 	heartbeats bool
 	bulk       int  // the updates that it has yet to send without a pause
 	hiccup     bool // the next callback takes long
@@ -158,7 +160,7 @@ func (p *program) prepareState() {
 
 func (p *program) send(ctx context.Context, session replicaSession) {
 	for n := uint64(1); ctx.Err() == nil; {
-		size := bulkBytes
+		size := p.s.rowBytes
 		switch {
 		case p.s.scripted:
 			size = 8
@@ -176,6 +178,9 @@ func (p *program) send(ctx context.Context, session replicaSession) {
 		}
 		data := make([]byte, size)
 		binary.BigEndian.PutUint64(data, n)
+		if size > kindAt {
+			data[kindAt] = isRow
+		}
 		p.s.basis[entry{Sender: p.name, Number: int(n)}] = p.state.Entries
 		n++
 		p.bulk, p.sending = max(p.bulk-1, 0), true
@@ -191,7 +196,7 @@ func (p *program) send(ctx context.Context, session replicaSession) {
 // stalled takes a consequence of a stall, which needs a long callback.
 func (p *program) stalled(situation string, err error) {
 	p.s.seen[situation]++
-	if p.s.longest <= time.Second {
+	if p.s.longest <= time.Second && !p.s.overloaded {
 		p.s.t.Errorf("LIVE: %s: %v", p.name, err)
 	}
 }
@@ -228,7 +233,7 @@ func (p *program) Write(line []byte) (int, error) {
 
 func (p *program) replica() vsync.Replica {
 	r := vsync.Replica{
-		MaxBacklog: budgetBytes,
+		MaxBacklog: p.s.backlogBytes,
 		History:    p.history,
 		Logger:     slog.New(slog.NewTextHandler(p, nil)),
 		Apply:      func(m *vsync.Message) { p.callback(p.applyTime, 1000, func() { p.apply(m) }) },
@@ -275,11 +280,20 @@ func (p *program) apply(m *vsync.Message) {
 		p.spend(p.lag)
 	}
 	e := entry{m.View, m.Sender, int(binary.BigEndian.Uint64(m.Data))}
+	if len(m.Data) > kindAt && m.Data[kindAt] == isAnswer {
+		e.Sender += " answers"
+	}
 	clear(m.Data[:8]) // the message belongs to the program
 	p.state.Entries, p.s.applied[e] = append(p.state.Entries, e), true
 	p.holds = true
 	if p.serves && m.Sender == p.name && p.s.used[p.state.Origin].IsZero() {
 		p.s.used[p.state.Origin] = p.readyAt
+	}
+	if len(m.Data) > kindAt && m.Data[kindAt] == isRow {
+		if p.rowTime > 0 {
+			p.spend(p.rowTime)
+		}
+		p.answer()
 	}
 }
 
@@ -314,6 +328,7 @@ func (p *program) event(ev vsync.Event) {
 	switch ev := ev.(type) {
 	case *vsync.View:
 		p.view = ev
+		p.s.hasSplit = p.s.hasSplit || ev.Cause == client.CausedByNetwork
 	case *vsync.PrimaryChange:
 		p.isPrimary = ev.Primary == client.PrimaryYes
 	case *vsync.Message:

@@ -26,12 +26,24 @@ func TestPromise(t *testing.T) {
 			s.longest = []time.Duration{0, time.Second, 40 * time.Second, 40 * time.Second}[s.rnd.IntN(4)]
 			s.followsViews = s.rnd.IntN(2) == 0
 			s.promised = true
+			s.answerBytes = s.rnd.IntN(2) * (kindAt + 1 + s.rnd.IntN(1000))
 			s.populate()
 			s.disturb(10, false)
 			s.checkNothingLost()
 			s.disturb(16, true)
 			s.restartDuringTransfer()
 			s.splitThreeWays()
+		})
+		inSite(t, seed, seen, func(s *site) {
+			s.promised = true
+			s.populate()
+			s.loadWithAnswers(16)
+			s.loadWithAnswers(32 << s.rnd.IntN(3))
+		})
+		inSite(t, seed, seen, func(s *site) {
+			s.promised, s.backlogBytes = true, 0
+			s.populate()
+			s.joinOnNarrowLink()
 		})
 	}
 	t.Log(seen)
@@ -49,6 +61,13 @@ type site struct {
 	calm         bool // no program sends, and callbacks are quick
 	scripted     bool // programs send no heartbeats, and callbacks take only the times that the test sets
 
+	backlogBytes  int           // MaxBacklog
+	rowBytes      int           // of an update in a bulk load
+	answerBytes   int           // of each program's answer to such an update; zero means none
+	overloaded    bool          // the answers exceed their bound
+	hasSplit      bool          // the network has caused a view
+	longestAnswer time.Duration // of a Send in Apply
+
 	programs []*program
 	born     map[string]time.Time // when the session of each origin began
 	used     map[string]time.Time // by when each origin existed, if one of its members has made an update
@@ -61,11 +80,15 @@ var hosts = []string{"a", "b", "c"}
 func inSite(t *testing.T, seed uint64, seen map[string]int, story func(*site)) {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	cfg := evensongtest.Config{Seed: seed, Delay: time.Duration(1+rnd.IntN(20)) * time.Millisecond}
+	cfg.Transport = transports[seed%2]
+	if seed%5 == 0 {
+		cfg.Delay *= 3
+	}
 	inWorld(t, cfg, func(w *world) {
 		w.paddingBytes = rnd.IntN(100_000)
 		story(&site{
 			world: w, rnd: rnd, born: map[string]time.Time{}, used: map[string]time.Time{},
-			basis: map[entry][]entry{}, seen: seen,
+			basis: map[entry][]entry{}, seen: seen, backlogBytes: budgetBytes, rowBytes: bulkBytes,
 		})
 	})
 }
@@ -177,7 +200,7 @@ func (s *site) checkEnd(p *program, err error) {
 		s.t.Errorf("SURVIVES: the holder %s ends with %v", p.name, err)
 	case errors.Is(err, vsync.ErrStateLost) && !s.sheltered:
 		s.seen["joiners without a donor"]++
-	case errors.Is(err, vsync.ErrBacklogFull) && (s.longest > time.Second || s.releasedOf10 > 0):
+	case errors.Is(err, vsync.ErrBacklogFull) && (s.longest > time.Second || s.releasedOf10 > 0 || s.overloaded):
 		s.seen["joiners with a full backlog"]++ // senders wait for neither a stalled donor nor 0.6.0
 	default:
 		s.t.Errorf("LIVE: the joiner %s ends with %v", p.name, err)

@@ -48,6 +48,7 @@ func TestReleasedReplicas(t *testing.T) {
 
 func upgradeUnderFaults(s *site) {
 	s.releasedOf10, s.longest = 1+s.rnd.IntN(9), time.Duration(s.rnd.IntN(2))*time.Second
+	s.answerBytes = s.rnd.IntN(2) * (kindAt + 1 + s.rnd.IntN(1000))
 	s.populate()
 	s.disturb(6, false)
 	s.checkNothingLost()

@@ -34,9 +34,9 @@ var (
 	ErrBacklogFull = transfer.ErrBacklog
 )
 
-// ErrStalled is an error of [Conn.Send] to the group of a [Replica]: no member with the state makes progress, and one
-// has a full [Replica.MaxBacklog]. The update was not sent, and the session stays open. [Replica.Warn] also receives it
-// at a stalled member that the group has suspended.
+// ErrStalled is an error of [Conn.Send] to the group of a [Replica]. A member has a full [Replica.MaxBacklog], and Send
+// cannot wait, because a callback has called it, or because no member with the state makes progress. The update was not
+// sent, and the session stays open. [Replica.Warn] also receives it at a stalled member that the group has suspended.
 var ErrStalled = transfer.ErrStalled
 
 // ErrUpdatesMissing goes to [Replica.Warn] when an obsolete state continues after all, because the members with the
@@ -57,13 +57,18 @@ var ErrUpdatesMissing = transfer.ErrUpdatesMissing
 //
 // # Flow control
 //
-// Send waits while a member has used half of its MaxBacklog, so a sender cannot outrun the replicas. It does not wait
-// for a member that has stalled: see Timeout. When the queue of that member is full, the group suspends it,
-// and the member fetches the state again later. If no member with the state makes progress, Send returns [ErrStalled]
-// instead.
+// Send waits while a member has queued a twentieth of the smallest MaxBacklog, so a sender cannot outrun the replicas.
+// It does not wait for a member that has stalled: see Timeout. When the queue of that member is full, the group
+// suspends it, and the member fetches the state again later. If no member with the state makes progress, Send returns
+// [ErrStalled] instead. Send also waits while the network has about a second of this member's updates to carry.
 //
-// A callback may send up to three quarters of MaxBacklog, and only waits for a full queue. Avoid sending under a lock
-// that a callback needs. It cannot deadlock, but it stalls this member when Send has to wait.
+// In a callback, Send waits only for the network. The queues have space for answers of 16 times an update's bytes, from
+// all members together, or for one short answer of each member. One callback may send up to three quarters of the
+// smallest MaxBacklog. Beyond these bounds, after a stall, or beside senders of 0.6.0 and 0.7.0, Send can return
+// [ErrStalled] at once.
+//
+// Avoid sending under a lock that a callback needs. It cannot deadlock, but it stalls this member when Send has to
+// wait.
 type Replica struct {
 	// Apply changes the state by an update, which is an Agreed or Safe message to the whole group. It must be
 	// deterministic, and only Apply, ApplyView and Load may change the state. After a merge, a member can apply an
@@ -121,7 +126,8 @@ type Replica struct {
 	Timeout time.Duration
 	// MaxBacklog is this member's budget in bytes for messages that wait for a callback or for a snapshot. Each message
 	// counts 256 bytes more than its data. A smaller budget keeps a slow member closer to the senders. Flow control
-	// assumes at least 1 MiB. Allow at least four of the largest updates for each member. Zero means 64 MiB.
+	// assumes at least 1 MiB. Allow at least four of the largest updates for each member. If callbacks send large
+	// answers, allow 100 updates for each member that sends updates. Zero means 64 MiB.
 	MaxBacklog int
 
 	// History, if set, lets the program bring its state into the group. Run keeps it up to date, so pass the same one

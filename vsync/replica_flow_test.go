@@ -70,7 +70,7 @@ func (w *world) mustLoad(m *member, n int) {
 	}
 }
 
-func TestSendWaitsAtHalfOfTheBudget(t *testing.T) {
+func TestSendLeavesSpaceForAnswers(t *testing.T) {
 	inWorld(t, distant, func(w *world) {
 		a := w.holder("a", beforeApply(func() {}), func(r *vsync.Replica) { r.MaxBacklog = 0 })
 		w.holder("b", beforeApply(w.pause(5*time.Second)))
@@ -78,7 +78,7 @@ func TestSendWaitsAtHalfOfTheBudget(t *testing.T) {
 		ctx, cancel := context.WithTimeout(w.t.Context(), 4*time.Second)
 		defer cancel()
 		sent, err := w.load(ctx, a, 10*perBudget)
-		if sent != perBudget/2+1 || !errors.Is(err, context.DeadlineExceeded) {
+		if sent < perBudget/20 || sent > perBudget/16+2 || !errors.Is(err, context.DeadlineExceeded) {
 			w.t.Errorf("PACED: %d updates of a budget of %d, then %v", sent, perBudget, err)
 		}
 		begin := time.Now()

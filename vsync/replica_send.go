@@ -3,12 +3,14 @@
 package vsync
 
 import (
+	"bytes"
 	"context"
 	"reflect"
 	"runtime"
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/transfer"
 )
 
 // multicast sends a message to the group of the Replica. It refuses a message that not all replicas would apply, and
@@ -28,10 +30,7 @@ func (rn *runner) multicast(ctx context.Context, service client.Service, messTyp
 	for _, part := range parts {
 		size += len(part)
 	}
-	retry, err := rn.admit(size, false)
-	if retry != nil {
-		err = rn.awaitAdmission(ctx, size)
-	}
+	err := rn.awaitAdmission(ctx, size)
 	if err != nil {
 		return &client.Error{Op: op("multicast to", rn.group), Err: err}
 	}
@@ -44,13 +43,18 @@ func (rn *runner) multicast(ctx context.Context, service client.Service, messTyp
 	return err
 }
 
-// admit asks the machine once. If the sender must wait, it returns a channel that ends the wait.
-func (rn *runner) admit(size int, inCallback bool) (retry <-chan struct{}, err error) {
+// tryAdmit is the quick path, which need not find out which part of the program sends.
+func (rn *runner) tryAdmit(size int) bool {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	now := rn.now()
-	inCallback = inCallback || (rn.machine.IsStalled(now) && isInCallback()) // such a sender does not have to wait
-	ok, err := rn.machine.Admit(now, size, inCallback)
+	return rn.machine.TryAdmit(rn.now(), size)
+}
+
+// admit asks the machine once. If the sender must wait, it returns a channel that ends the wait.
+func (rn *runner) admit(size int, from transfer.Sender) (retry <-chan struct{}, err error) {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	ok, err := rn.machine.Admit(rn.now(), size, from)
 	if ok || err != nil {
 		return nil, err
 	}
@@ -62,8 +66,11 @@ func (rn *runner) admit(size int, inCallback bool) (retry <-chan struct{}, err e
 
 // awaitAdmission waits until the replicas can take an update. Senders take turns, so that a report wakes only one.
 func (rn *runner) awaitAdmission(ctx context.Context, size int) error {
-	inCallback := isInCallback()
-	if !inCallback {
+	if rn.tryAdmit(size) {
+		return nil
+	}
+	from := rn.sender()
+	if from == transfer.Ordinary {
 		select {
 		case rn.turn <- struct{}{}:
 			defer func() { <-rn.turn }()
@@ -74,7 +81,7 @@ func (rn *runner) awaitAdmission(ctx context.Context, size int) error {
 	tick := time.NewTicker(rn.machine.TickInterval())
 	defer tick.Stop()
 	for {
-		retry, err := rn.admit(size, inCallback)
+		retry, err := rn.admit(size, from)
 		if retry == nil {
 			return err
 		}
@@ -86,10 +93,29 @@ func (rn *runner) awaitAdmission(ctx context.Context, size int) error {
 		case <-ctx.Done():
 			rn.mu.Lock()
 			defer rn.mu.Unlock()
-			rn.machine.AbandonWait()
+			rn.machine.AbandonWait(from)
 			return ctx.Err()
 		}
 	}
+}
+
+// sender returns the part of the program that has made the current call.
+func (rn *runner) sender() transfer.Sender {
+	switch {
+	case !isInCallback():
+		return transfer.Ordinary
+	case goroutineName() == rn.goroutine:
+		return transfer.Callback
+	default:
+		return transfer.OtherCallback
+	}
+}
+
+// goroutineName identifies the current goroutine by the start of its stack trace, such as "goroutine 7 ".
+func goroutineName() string {
+	var trace [32]byte
+	name, _, _ := bytes.Cut(trace[:runtime.Stack(trace[:], false)], []byte("["))
+	return string(name)
 }
 
 // isInCallback reports whether a callback of a Replica has made the current call. Only the stack can show that, because

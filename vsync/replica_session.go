@@ -26,8 +26,9 @@ var errStopped = errors.New("stopped by the program")
 // session from reading.
 type runner struct {
 	Replica
-	conn  *Conn
-	group string
+	conn      *Conn
+	group     string
+	goroutine string // the name of the goroutine of Run
 
 	hasTasks, hasSends, hasSpace chan struct{} // each wakes one of these three goroutines
 	turn                         chan struct{} // held by the first of the senders that wait
@@ -49,7 +50,7 @@ func newRunner(r Replica, c *Conn, group string, state *transfer.State) *runner 
 	backlog := cmp.Or(r.MaxBacklog, defaultMaxBacklog)
 	signal := func() chan struct{} { return make(chan struct{}, 1) }
 	rn := &runner{
-		Replica: r, conn: c, group: group,
+		Replica: r, conn: c, group: group, goroutine: goroutineName(),
 		hasTasks: signal(), hasSends: signal(), hasSpace: signal(), turn: signal(),
 		timer: time.NewTimer(0),
 	}

@@ -8,17 +8,38 @@ import (
 	"time"
 )
 
-// grantBytes is how much a waiting sender may send after a report has freed capacity, even if a quicker sender takes
-// that capacity first. Without it, a bulk load would starve all other senders.
-const grantBytes = 32 << 10
+// A Sender says which part of the program sends an update. All of them wait for the link.
+type Sender uint8
+
+// The senders.
+const (
+	Ordinary      Sender = iota // waits early, so that the answers of callbacks fit into the queues
+	Callback                    // never waits for a queue, because only callbacks drain the queues
+	OtherCallback               // belongs to another replica, and waits at the whole budget
+)
+
+const (
+	// answerFactor is how many times an update's bytes its answers may have in total.
+	answerFactor = 16
+	// marginFactor covers the update itself, the reserves, and the updates in flight that a sender has misjudged.
+	marginFactor = 4
+	// reserveShare is the part of the threshold by which all senders together may exceed it.
+	reserveShare = 4
+	// unreportedShare is the part of the updates after a member's report that senders assume to be applied. It keeps
+	// the throughput of distant members. The part of a holder's queue above its budget covers the risk.
+	unreportedShare = 4
+)
 
 // senders is the flow control of this member's own updates.
 type senders struct {
-	flightBytes  int64 // admitted, and not yet delivered
-	grantedBytes int64
-	taskBytes    int64 // admitted during the running task
-	waiting      bool
-	progress     int // the tasks that the program has finished during this wait
+	flight
+	// reserveBytes may be sent above the threshold. It is renewed whenever the queues are below the threshold, so
+	// that a bulk load cannot starve other senders.
+	reserveBytes int64
+	hasAnswered  bool  // a callback has sent above the threshold, so TryAdmit keeps the reserve for other senders
+	taskBytes    int64 // admitted for the running callback above the threshold
+	waiting      bool  // an Ordinary sender waits
+	progress     int   // the tasks that the program has finished during this wait
 	// blocking means that the program's callbacks stall while a sender waits, as they do if it holds their mutex.
 	// Another wait would only stall them again.
 	blocking bool
@@ -32,30 +53,53 @@ func (s *senders) noteProgress() {
 	}
 }
 
-// Admit reports whether the program may send an update now. If it may not, call Admit again after [Effects.Admit] and
-// after each TickInterval, or call AbandonWait. A sender within a callback may use the whole budget of each member,
-// because its own queue cannot drain while it waits.
-func (m *Machine) Admit(now time.Duration, dataBytes int, inCallback bool) (ok bool, err error) {
+// TryAdmit admits an update if the kind of its sender does not matter. Otherwise the caller must ask [Machine.Admit].
+func (m *Machine) TryAdmit(now time.Duration, dataBytes int) bool {
 	s := &m.senders
-	if inCallback && s.taskBytes >= mostOf(m.budgetBytes()) {
+	hasReserve := s.reserveBytes > 0 && !s.waiting && !s.hasAnswered
+	ok := m.isWindowOpen(now) && (m.renewReserve(now) || (hasReserve && !m.IsFull()))
+	if ok {
+		s.flight.add(dataBytes, 1)
+		s.reserveBytes -= cost(dataBytes)
+	}
+	return ok
+}
+
+// Admit reports whether the program may send an update now. If it may not, call Admit again after [Effects.Admit] and
+// after each TickInterval, or call AbandonWait.
+func (m *Machine) Admit(now time.Duration, dataBytes int, from Sender) (ok bool, err error) {
+	s := &m.senders
+	if from == Callback && s.taskBytes >= mostOf(m.budgetBytes()) { // the group would suspend this member
 		return false, fmt.Errorf("%w: one callback cannot send more; send from another goroutine", ErrStalled)
 	}
 	switch {
-	case m.tasks.bytes < m.budgetBytes()/loadedShare:
+	case m.tasks.bytes < m.thresholdBytes()/loadedShare:
 		s.blocking = false
 	case s.waiting && m.IsStalled(now):
 		s.blocking = true
 	}
-	ok = s.grantedBytes > 0 || m.phase == ended
-	if !ok {
-		ok, err = m.hasCapacity(now, inCallback || s.blocking)
+	if from == Ordinary && s.blocking {
+		ok, err = m.hasCapacity(now, OtherCallback)
+	} else {
+		ok, err = m.hasCapacity(now, from)
+	}
+	hasReserve := err == nil && from == Ordinary && s.reserveBytes > 0
+	ok = (ok || hasReserve) && m.isWindowOpen(now)
+	if m.phase == ended {
+		ok, err = true, nil // the send reports why the session has ended
 	}
 	if ok {
-		s.flightBytes += cost(dataBytes)
-		s.grantedBytes = max(s.grantedBytes-cost(dataBytes), 0)
+		s.flight.add(dataBytes, 1)
 	}
-	if ok && m.Running() != 0 {
+	if ok && from == Callback {
 		s.taskBytes += cost(dataBytes)
+		s.hasAnswered = true
+	}
+	if from != Ordinary {
+		return ok, err
+	}
+	if ok {
+		s.reserveBytes -= cost(dataBytes)
 	}
 	if !s.waiting {
 		s.progress = 0
@@ -65,71 +109,99 @@ func (m *Machine) Admit(now time.Duration, dataBytes int, inCallback bool) (ok b
 }
 
 // AbandonWait says that a sender has stopped waiting.
-func (m *Machine) AbandonWait() { m.senders.waiting = false }
-
-// Release takes back an admitted update, which has been delivered or could not be sent.
-func (m *Machine) Release(dataBytes int, fx *Effects) {
-	s := &m.senders
-	before := s.flightBytes
-	s.flightBytes = max(before-cost(dataBytes), 0)
-	// Wake the senders in steps, because one message at a time would cost throughput.
-	if s.flightBytes == 0 || s.flightBytes/grantBytes != before/grantBytes {
-		fx.Admit = true
-	}
-}
-
-// HandleRefusal says that the daemon has refused a message of unknown size, which therefore never comes back.
-func (m *Machine) HandleRefusal(fx *Effects) { m.senders.flightBytes, fx.Admit = 0, true }
+func (m *Machine) AbandonWait(from Sender) { m.senders.waiting = m.senders.waiting && from != Ordinary }
 
 // grant wakes the waiting senders after news about the members.
 func (m *Machine) grant(now time.Duration, fx *Effects) {
 	fx.Admit = true
-	if !m.senders.waiting {
-		return
-	}
-	ok, _ := m.hasCapacity(now, false)
+	m.renewReserve(now)
+	m.maybeReport(now, fx) // the news may have lowered the threshold
+}
+
+// renewReserve renews the reserve if all members can take another ordinary update, and reports whether they can.
+func (m *Machine) renewReserve(now time.Duration) bool {
+	ok, _ := m.hasCapacity(now, Ordinary)
 	if ok {
-		m.senders.grantedBytes = min(grantBytes, m.budgetBytes()/int64(driftShare*len(m.members)))
+		m.senders.reserveBytes = m.thresholdBytes() / int64(reserveShare*max(len(m.members), 1))
 	}
+	return ok
+}
+
+// smallestBudget returns the smallest budget in the view.
+func (m *Machine) smallestBudget() int64 {
+	budget := m.budgetBytes()
+	for _, p := range m.members {
+		if p.report.budgetBytes != 0 {
+			budget = min(budget, p.report.budgetBytes)
+		}
+	}
+	return budget
+}
+
+// thresholdBytes is the use of any budget at which ordinary senders wait. The answers to that many bytes fit into the
+// smallest budget. In a large group the factor grows, because even an empty answer of each member has its overhead.
+func (m *Machine) thresholdBytes() int64 {
+	return m.smallestBudget() / int64(max(answerFactor, len(m.members))+marginFactor)
 }
 
 // hasCapacity reports whether all members can take another update. The error says that waiting would not help.
-func (m *Machine) hasCapacity(now time.Duration, wholeBudget bool) (bool, error) {
-	if m.IsFull() && m.IsStalled(now) { // the session does not read, so no report can arrive
+func (m *Machine) hasCapacity(now time.Duration, from Sender) (bool, error) {
+	switch { // the session does not read, so neither a report nor an own update can arrive
+	case m.IsFull() && from == Callback:
+		return false, fullAt(m.cfg.Private)
+	case m.IsFull() && m.IsStalled(now):
 		return false, stalledAt(m.cfg.Private)
 	}
-	ok, flight := true, m.senders.flightBytes
+	ok, common := true, m.thresholdBytes()
+	f := &m.senders.flight
+	all, next := f.ofAll(len(m.members)), min(f.next(), common-common/loadedShare)
+	outrun := slices.ContainsFunc(m.members, func(p *peer) bool { return p.hasSent && !p.report.waitsEarly })
 	for _, p := range m.members {
-		budget := p.report.budgetBytes
+		budget, threshold := p.report.budgetBytes, common
 		if budget == 0 || p.suspended {
 			continue
 		}
-		// A sender cannot see the updates that others have in flight. Together, they get about a quarter of the budget.
-		ok = ok && flight*int64(len(m.members)) <= budget/loadedShare
-		used := m.estimate(&p.report) + flight
-		if used < budget/2 {
-			p.waitedAt = 0
-			continue
+		if outrun || !p.report.waitsEarly {
+			threshold = budget / 2 // 0.7.0 reports too rarely for less, and its senders would starve this one
 		}
-		p.waitedAt = earlier(p.waitedAt, now)
-		switch {
-		case m.makesProgress(now, p):
-			if !p.holder {
-				budget = mostOf(budget) // a joiner fails beyond its budget
-			}
-			ok = ok && wholeBudget && used < budget
+		queued := m.estimate(&p.report)
+		if queued < threshold/loadedShare {
+			p.waitedAt = 0
+		} else {
+			p.waitedAt = earlier(p.waitedAt, now)
+		}
+		if from == Callback {
+			budget += budget / 2 // the rest of the queue is for updates in flight
+		}
+		switch used := queued + f.bytes; {
+		case from == Callback && !p.holder: // a joiner can try again, but a refused answer is lost
+		case m.makesProgress(now, p) && from == Ordinary:
+			unreported := queued - p.report.usedBytes + all
+			ok = ok && queued+all-unreported/unreportedShare+next < threshold
+		case m.makesProgress(now, p) && !p.holder:
+			ok = ok && used < mostOf(budget) // a joiner fails beyond its budget
 		case used < budget || !p.holder:
+		case m.makesProgress(now, p):
+			ok = false
 		case !m.hasSubstitute(now):
 			return false, stalledAt(p.name)
 		case !m.isDecided() || (!m.mixed && !m.isSilent(now, p)):
 			ok = false // its next report suspends it
+		}
+		if !ok && from == Callback {
+			return false, fullAt(p.name)
 		}
 	}
 	return ok, nil
 }
 
 // mostOf returns a budget without the share for updates in flight.
-func mostOf(budget int64) int64 { return budget - budget/loadedShare }
+func mostOf(budget int64) int64 { return budget - budget/flightShare }
+
+func fullAt(member string) error {
+	return fmt.Errorf("%w: %s has no space, and a callback cannot wait for it; "+
+		"send less from callbacks, send from another goroutine, or raise MaxBacklog", ErrStalled, member)
+}
 
 func stalledAt(member string) error {
 	return fmt.Errorf("%w: %s does not return from a callback, and no other member with the state makes progress; "+

@@ -18,17 +18,46 @@ func TestSilentHolderIsSkipped(t *testing.T) {
 	a, data := l.machines["a"], make([]byte, minBudgetBytes)
 	l.input("a", func(m *Machine, fx *Effects) { m.HandleUpdate(l.now, "a", 0, data, nil, fx) })
 	l.deliver(100)
+	a.senders.reserveBytes = 0
 	for _, wait := range []time.Duration{0, 9 * time.Second, 10 * time.Second} {
-		ok, err := a.Admit(l.now+wait, 0, false)
+		ok, err := a.Admit(l.now+wait, 0, Ordinary)
 		if ok != (wait == 10*time.Second) || err != nil {
 			t.Errorf("PACED: after %v: %v, %v", wait, ok, err)
 		}
 	}
 	a.HandleEvent(l.now+time.Minute, nil)
 	a.NextTask(l.now + time.Minute)
-	_, err := a.Admit(l.now+2*time.Minute, 0, false)
+	_, err := a.Admit(l.now+2*time.Minute, 0, Ordinary)
 	if !errors.Is(err, ErrStalled) {
 		t.Errorf("PACED: got %v without a holder that makes progress", err)
+	}
+}
+
+// A sender of 0.7.0 keeps the queues half full, and a member of 0.7.0 does not report a shorter queue.
+func TestThresholdBesideReleasedMember(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		sender         string
+		queueOfB, want bool
+	}{
+		{"it is idle", "c", false, false},
+		{"it sends", "b", false, true},
+		{"only it lags", "c", true, true},
+	} {
+		l := newLink(1)
+		l.view("a", "b", "c")
+		l.settle(t)
+		a := l.machines["a"]
+		a.peers["b"].report.waitsEarly = false
+		a.HandleUpdate(l.now, c.sender, 0, nil, nil, new(Effects))
+		lagging := a.peers["c"]
+		if c.queueOfB {
+			lagging = a.peers["b"]
+		}
+		lagging.report.usedBytes, a.senders.reserveBytes = minBudgetBytes/3, 0
+		if got := a.TryAdmit(l.now, 0); got != c.want {
+			t.Errorf("PACED: %s: admitted is %v", c.name, got)
+		}
 	}
 }
 

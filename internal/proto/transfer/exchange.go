@@ -64,7 +64,8 @@ func (m *Machine) endView(now time.Duration) {
 	if m.state.unearned > 0 { // otherwise its own side has made the updates, and it earns them with the next view
 		m.pending = pending{}
 	}
-	m.hasThawed, m.senders.flightBytes = false, 0
+	m.hasThawed = false
+	m.senders.flight.clear()
 }
 
 // setMembers forgets all about the members except their queues, for which senders keep waiting.

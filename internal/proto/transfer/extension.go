@@ -50,6 +50,8 @@ type report struct {
 	loading bool // a snapshot is among the queued tasks
 	unfit   bool // the last Save has failed, or a callback hangs before an awaited task
 
+	waitsEarly bool // the member leaves space for answers, and reports often enough for that; 0.7.0 does not
+
 	budgetBytes int64         // zero if the member has not reported
 	usedBytes   int64         // the part of the budget that is in use
 	seenBytes   int64         // the size of all updates of the view so far; later ones add to usedBytes
@@ -82,13 +84,13 @@ func unpackBits(packed byte, bits ...*bool) {
 func quantity(r *binfmt.Reader) int64 { return int64(min(r.Uvarint(), maxQuantity)) }
 
 func (p report) append(b []byte) []byte {
-	b = append(b, packBits(p.stalled, p.current, p.awaited, p.loading, p.unfit))
+	b = append(b, packBits(p.stalled, p.current, p.awaited, p.loading, p.unfit, p.waitsEarly))
 	b = appendNumbers(b, uint64(p.budgetBytes), uint64(p.usedBytes), uint64(p.seenBytes))
 	return appendNumbers(b, uint64(p.busy), uint64(p.lag))
 }
 
 func parseReport(r *binfmt.Reader) (p report) {
-	unpackBits(r.Byte(), &p.stalled, &p.current, &p.awaited, &p.loading, &p.unfit)
+	unpackBits(r.Byte(), &p.stalled, &p.current, &p.awaited, &p.loading, &p.unfit, &p.waitsEarly)
 	p.budgetBytes = quantity(r)
 	p.usedBytes, p.seenBytes = quantity(r), quantity(r)
 	p.busy, p.lag = time.Duration(quantity(r)), time.Duration(quantity(r))

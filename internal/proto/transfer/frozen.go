@@ -38,7 +38,7 @@ func (m *Machine) applyIfOwn(now time.Duration, c change, sender string) {
 func (m *Machine) deferChange(now time.Duration, c change, sender string) {
 	m.deferred = append(m.deferred, sentChange{c, sender})
 	m.deferredBytes += c.bytes
-	if m.deferredBytes > m.budgetBytes()/loadedShare {
+	if m.deferredBytes > m.budgetBytes()/flightShare {
 		m.hasThawed = true
 		m.passDeferred(now, m.apply)
 	}

@@ -55,6 +55,7 @@ type peer struct {
 	holder    bool
 	current   bool
 	suspended bool
+	hasSent   bool          // another member has sent an update in this view
 	waitedAt  time.Duration // since when a sender has waited for the member's next report; zero if it has not
 }
 
@@ -142,10 +143,8 @@ func (m *Machine) HandleUpdate(now time.Duration, sender string, messType int16,
 		m.in.trail = m.in.trail.with(uint64(u.digest))
 	}
 	m.seenBytes += u.bytes
-	if sender == m.cfg.Private {
-		m.Release(len(data), fx)
-	}
 	m.handleChange(now, u, sender)
+	m.noteDelivery(now, sender, len(data), fx)
 	m.maybeReport(now, fx)
 }
 

@@ -11,10 +11,12 @@ const (
 	// minBudgetBytes keeps a small MaxBacklog from limiting the throughput of the group.
 	minBudgetBytes = 1 << 20
 
-	// A member reports when the others' estimate is wrong by 1/driftShare of its budget, and at each tick while that
+	// A member reports when the others' estimate is wrong by 1/driftShare of the threshold, and at each tick while that
 	// estimate exceeds 1/loadedShare. Senders wait only above that.
-	driftShare  = 8
-	loadedShare = 4
+	driftShare  = 4
+	loadedShare = 2
+	// A suspended member fetches the state when it uses less than 1/drainedShare of its budget.
+	drainedShare = 8
 
 	ticksPerTimeout = 60
 	ticksPerStall   = 10
@@ -73,6 +75,7 @@ func (m *Machine) report(now time.Duration) report {
 		current:     m.phase == current,
 		awaited:     q.counts[Summarize]+q.counts[Choose]+q.counts[Save] > 0,
 		loading:     q.counts[Load] > 0,
+		waitsEarly:  true,
 		budgetBytes: m.budgetBytes(),
 		usedBytes:   m.usedBytes(),
 		seenBytes:   m.seenBytes,
@@ -93,11 +96,11 @@ func (m *Machine) sendReport(now time.Duration, fx *Effects) {
 	m.send(nil, extended{kind: extReport, report: m.reported}.message(), fx)
 }
 
-// maybeReport corrects the estimate of the other members if it is wrong by an eighth of the budget. So a member that
-// keeps up sends one report for that many bytes of updates, and a quiet group sends none.
+// maybeReport corrects the estimate of the other members if it is wrong by a quarter of the threshold. So a member
+// that keeps up sends one report for that many bytes of updates, and a quiet group sends none.
 func (m *Machine) maybeReport(now time.Duration, fx *Effects) {
 	drift := m.estimate(&m.reported) - m.usedBytes()
-	outdated := max(drift, -drift) >= m.budgetBytes()/driftShare || m.reported.stalled != m.IsStalled(now)
+	outdated := max(drift, -drift) >= m.thresholdBytes()/driftShare || m.reported.stalled != m.IsStalled(now)
 	if outdated && m.mayReport() {
 		m.sendReport(now, fx)
 	}
@@ -124,7 +127,7 @@ func (m *Machine) tick(now time.Duration, fx *Effects) {
 	m.maybeAnswerAlone(now, fx)
 	r := m.report(now)
 	changed := r.unfit != m.reported.unfit || r.loading != m.reported.loading
-	loaded := m.estimate(&m.reported) >= r.budgetBytes/loadedShare
+	loaded := m.estimate(&m.reported) >= m.thresholdBytes()/loadedShare
 	if loaded || changed || (r.awaited && !r.stalled) {
 		m.sendReport(now, fx)
 	}
@@ -192,7 +195,7 @@ func (m *Machine) substitute() (best *peer) {
 
 // maybeFetch ends a suspension when the program has drained most of its queue.
 func (m *Machine) maybeFetch(now time.Duration, fx *Effects) {
-	if m.phase == suspended && m.tasks.bytes < m.budgetBytes()/driftShare && !m.IsStalled(now) {
+	if m.phase == suspended && m.tasks.bytes < m.budgetBytes()/drainedShare && !m.IsStalled(now) {
 		m.fetch(now, fx)
 	}
 }
