@@ -95,6 +95,9 @@ func (m *Machine) Admit(now time.Duration, dataBytes int, from Sender) (ok bool,
 		s.taskBytes += cost(dataBytes)
 		s.hasAnswered = true
 	}
+	if from == Callback && !ok && err == nil {
+		m.tasks.startedAt = now // a wait for the link is no stall
+	}
 	if from != Ordinary {
 		return ok, err
 	}
@@ -138,7 +141,7 @@ func (m *Machine) smallestBudget() int64 {
 	return budget
 }
 
-// thresholdBytes is the use of any budget at which ordinary senders wait. The answers to that many bytes fit into the
+// thresholdBytes is the size of a queue at which ordinary senders wait. The answers to that many bytes fit into the
 // smallest budget. In a large group the factor grows, because even an empty answer of each member has its overhead.
 func (m *Machine) thresholdBytes() int64 {
 	return m.smallestBudget() / int64(max(answerFactor, len(m.members))+marginFactor)

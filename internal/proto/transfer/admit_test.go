@@ -73,3 +73,33 @@ func TestHolderDropsOtherMessagesAtTheLimit(t *testing.T) {
 		t.Errorf("BOUNDED: full is %v, with the tasks %v", a.IsFull(), a.tasks.counts)
 	}
 }
+
+// A callback that waits for a narrow link has not stalled.
+func TestWaitForTheLinkIsNoStall(t *testing.T) {
+	l := newLink(1)
+	l.view("a")
+	l.settle(t)
+	a := l.machines["a"]
+	a.HandleEvent(l.now, nil)
+	a.NextTask(l.now)
+	for at := l.now; at < l.now+time.Minute; at += a.TickInterval() {
+		_, err := a.Admit(at, minFlightBytes, Callback)
+		if err != nil || a.IsStalled(at) {
+			t.Fatalf("PACED: at %v, the callback has stalled or gets %v", at, err)
+		}
+	}
+}
+
+// A new view can have a narrower link than the one that a sender has measured.
+func TestWindowShrinksInANewView(t *testing.T) {
+	l := newLink(1)
+	l.view("a")
+	l.settle(t)
+	a := l.machines["a"]
+	a.senders.flight.own, a.senders.flight.all = maxFlightBytes, maxFlightBytes
+	l.view("a", "b")
+	l.settle(t)
+	if !a.TryAdmit(l.now, minFlightBytes) || a.isWindowOpen(l.now) {
+		t.Error("PACED: the window of the previous view stays")
+	}
+}

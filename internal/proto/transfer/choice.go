@@ -124,9 +124,7 @@ func (m *Machine) win(now time.Duration) {
 	m.state.earn(m.pending.merit, m.pending.marked)
 	m.pending = pending{}
 	m.pushTask(now, Task{Action: checkpoint})
-	if m.missing > 0 {
-		m.warn(now, m.missingError())
-	}
+	m.warnOfGap(now, m.missing)
 	m.becomeCurrent(now, !m.serving || (m.obsolete && m.cfg.HandlesObsolete))
 }
 
@@ -161,6 +159,7 @@ func (m *Machine) lose(now time.Duration) {
 				d, lacks = difference{}, m.winner.Applied-min(c.Applied, m.winner.Applied)
 			}
 			m.side, m.missing = slices.Clone(c.Members), max(m.missing, lacks)
+			m.unfilled = m.missing - lacks
 			m.loss = Loss{Updates: d.ahead, Inexact: c.Applied > 0 && !d.exact}
 		}
 	}

@@ -65,7 +65,7 @@ func (m *Machine) endView(now time.Duration) {
 		m.pending = pending{}
 	}
 	m.hasThawed = false
-	m.senders.flight.clear()
+	m.senders.flight.restart()
 }
 
 // setMembers forgets all about the members except their queues, for which senders keep waiting.

@@ -12,7 +12,8 @@ const (
 	flightTime = time.Second
 	// minFlightBytes is the window of a member that has been idle.
 	minFlightBytes = 32 << 10
-	// maxFlightBytes limits the wait after a link has narrowed. A daemon accepts and sends less in one round trip.
+	// maxFlightBytes limits the wait after a link has narrowed. A daemon sends less in a round trip, so it costs
+	// no throughput.
 	maxFlightBytes = 2 << 20
 	// flightShare is the part of the smallest budget that all members together may have in flight.
 	flightShare = 4
@@ -22,7 +23,7 @@ const (
 
 // flight has this member's updates that are admitted and not yet delivered, and measures the link.
 type flight struct {
-	bytes     int64 // in a queue
+	bytes     int64 // as the queues count them
 	linkBytes int64 // on the link
 	lastBytes int64 // of the last admitted update
 	// The delivered bytes of this member and of all members. They decay, and so equal the delivery of one flightTime.
@@ -41,6 +42,13 @@ func (f *flight) add(dataBytes int, n int64) {
 
 // clear forgets the updates in flight, but not the measurement.
 func (f *flight) clear() { f.bytes, f.linkBytes = 0, 0 }
+
+// restart also narrows the window, because the next view may have other links.
+func (f *flight) restart() {
+	f.clear()
+	kept := min(minFlightBytes/max(f.own, 1), 1)
+	f.own, f.all = f.own*kept, f.all*kept
+}
 
 func (f *flight) decay(now time.Duration) {
 	const step = flightTime / 64 // saves CPU time

@@ -12,6 +12,7 @@ import (
 // still crash. It gets the other changes of a view only if it wins that view.
 type frozen struct {
 	missing      uint64 // it lacks at least so many updates that other members have applied
+	unfilled     uint64 // so many of these are also missing in the present winner
 	wasSuspended bool
 
 	deferred      []sentChange // of this view, until the choice
@@ -51,11 +52,15 @@ func (m *Machine) passDeferred(now time.Duration, to func(time.Duration, change,
 	m.deferred, m.deferredBytes = nil, 0
 }
 
-func (f *frozen) missingError() error {
-	err := fmt.Errorf("%w: it lacks at least %d, because these members are gone or have lost the choice",
-		ErrUpdatesMissing, f.missing)
-	if f.wasSuspended {
-		return fmt.Errorf("%w: %w", ErrStalled, err)
+// warnOfGap tells the program that its state lacks some updates of an earlier winner.
+func (m *Machine) warnOfGap(now time.Duration, updates uint64) {
+	if updates == 0 {
+		return
 	}
-	return err
+	err := fmt.Errorf("%w: it lacks at least %d, because these members are gone or have lost the choice",
+		ErrUpdatesMissing, updates)
+	if m.wasSuspended {
+		err = fmt.Errorf("%w: %w", ErrStalled, err)
+	}
+	m.warn(now, err)
 }

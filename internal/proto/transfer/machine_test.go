@@ -32,7 +32,7 @@ type link struct {
 	queue          []packet
 	longestWait    time.Duration
 	longestQueue   int
-	saves          int
+	saves, gaps    int
 	failed         error
 }
 
@@ -54,6 +54,10 @@ func (l *link) input(name string, give func(*Machine, *Effects)) {
 		case Save:
 			l.saves++
 			result.Chunks = slices.Repeat([][]byte{make([]byte, ChunkBytes)}, l.chunks)
+		case Warn:
+			if errors.Is(task.Err, ErrUpdatesMissing) {
+				l.gaps++
+			}
 		case Fail:
 			l.failed = task.Err
 		}

@@ -229,3 +229,20 @@ func TestLoserKeepsAPrefix(t *testing.T) {
 		t.Errorf("ONCE: in phase %d, the loser has %d of its 2 updates", m.phase, m.state.history.applied)
 	}
 }
+
+// Two different states lose, and then meet without the winner. Both members must learn what they lack.
+func TestEachLoserIsToldOfTheGap(t *testing.T) {
+	l := newLink(100)
+	for _, name := range []string{"a", "b", "z"} {
+		l.view(name)
+		l.settle(t)
+	}
+	l.updateBy("z", false, "z")
+	l.view("a", "b", "z")
+	l.deliver(30)
+	l.view("a", "b")
+	l.settle(t)
+	if l.gaps != 2 {
+		t.Errorf("REPORTED: %d of 2 members have got ErrUpdatesMissing", l.gaps)
+	}
+}

@@ -70,6 +70,7 @@ func (m *Machine) catchUp(now time.Duration) {
 		m.apply(now, c, "")
 	}
 	m.dropBacklog()
+	m.warnOfGap(now, m.unfilled)
 	m.becomeCurrent(now, true)
 }
 
