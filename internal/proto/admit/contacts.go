@@ -120,6 +120,9 @@ func (g *Gate) Passes(now time.Duration, from netip.AddrPort, probe bool, j *pac
 		return false
 	}
 	c.hasJoined = true
+	if c.isAdmitted && g.isNeighbor(c) { // its namesake has become a member since the last verdict
+		g.refuse(now, c, host)
+	}
 	isOutdated := c.acked != g.roster.Version
 	if !c.isAdmitted || isOutdated {
 		c.credit = min(c.credit+j.Length, peers.MaxCredit)

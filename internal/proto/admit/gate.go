@@ -58,7 +58,7 @@ type Gate struct {
 	echo         netip.AddrPort // the source of a claim that I have sent to myself; invalid: none has come
 	judgeAt      time.Duration  // when my roster changed; zero: all contacts are judged by it
 
-	home evs.Incarnation // the last member of a ring that had room for my name (neighbors.go); zero: none
+	home evs.Incarnation // the last member of a ring that reported my name as free (neighbors.go); zero: none
 
 	family        uint64   // see Data
 	presentVoters []string // the present voters of the data

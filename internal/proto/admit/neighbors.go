@@ -16,14 +16,22 @@ import (
 // that has bootstrapped again must meet its cluster. But daemons with different data never compete for a name:
 //
 //   - A daemon with other data is a stranger while a member of this ring has its name.
-//   - Its requests for a name and its refusals do not count (membership/names.go).
+//   - It takes no name from a daemon of this cluster, and holds a name only as a member (membership/names.go).
+//   - Its refusals count only for a daemon that waits alone with its data. That daemon may have been replaced after a
+//     recovery or a new bootstrap, which both begin another family.
 //
-// A daemon without data compares by the data of the last ring that had room for its name.
+// A daemon without data uses the family of the last ring that reported its name as free.
 
 // HasOtherData reports whether a daemon is known to have data of another family than this one.
 func (g *Gate) HasOtherData(inc evs.Incarnation) bool {
 	own, theirs := cmp.Or(g.family, g.familyOf(g.home)), g.familyOf(inc)
 	return own != 0 && theirs != 0 && own != theirs
+}
+
+// IsAloneWithData reports whether this daemon has data, and knows no other daemon with the same family.
+func (g *Gate) IsAloneWithData() bool {
+	hasMyData := func(c *contact) bool { return g.hasFamily(c.roster.Family) }
+	return g.family != 0 && !slices.ContainsFunc(g.contacts, hasMyData)
 }
 
 // familyOf returns the family in a daemon's roster. It is zero without a roster or without data.

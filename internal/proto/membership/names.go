@@ -235,8 +235,8 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 	if !m.cfg.Features.Has(evs.FeatureOneName) || m.state == StateLeaving || m.state == StateLeft {
 		return
 	}
-	if p.Verdict != packet.ClaimFree && m.gate.HasOtherData(sender) {
-		return // its names are those of another cluster (admit/neighbors.go)
+	if m.isOfNeighbor(sender, p) {
+		return
 	}
 	c := &m.name
 	if p.Level1 && p.Name == m.cfg.Me.Name {
@@ -265,6 +265,17 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 	if c.waiting && p.Verdict != packet.ClaimAsked && p.Asker == m.cfg.Me.Inc {
 		m.gate.HandleAnswer(from, sender, p, m.hostFor(fx))
 	}
+}
+
+// isOfNeighbor reports whether a request or a refusal concerns the names of another cluster (admit/neighbors.go).
+func (m *Machine) isOfNeighbor(sender evs.Incarnation, p *packet.Claim) bool {
+	if p.Verdict == packet.ClaimFree || !m.gate.HasOtherData(sender) {
+		return false
+	}
+	if p.Verdict == packet.ClaimAsked {
+		return p.Established
+	}
+	return m.established() || !m.gate.IsAloneWithData()
 }
 
 // heeds reports whether a refusal counts, although its sender may not know this daemon's standing.
@@ -307,18 +318,19 @@ func (m *Machine) answer(now time.Duration, from netip.AddrPort, p *packet.Claim
 	a.Verdict, a.AskerAddr = packet.ClaimFree, from
 	a.Settled = m.table.Members.Len() > 1
 	asker := right{p.Standing, p.Placed, p.Established, p.Asker}
+	keepsName := func(holder right) bool { return holder.beats(asker) || m.gate.HasOtherData(p.Asker) }
 	if p.Name == m.cfg.Me.Name {
 		mine := right{m.standing(), m.cfg.Placed, m.established(), m.cfg.Me.Inc}
 		switch {
 		case m.name.waiting:
-		case mine.beats(asker):
+		case keepsName(mine):
 			a.Verdict, a.Placed, a.Holder, a.Alive = packet.ClaimTaken, m.cfg.Placed, m.cfg.Me.Inc, true
 			a.Standing = mine.standing
 			m.noteRival(now, m.cfg.Me, m.table.Here, now, p.Asker, from, fx)
 		default:
 			m.suspectRival(now, from, fx)
 		}
-	} else if r := m.holder(now, p.Name, p.Asker); r != nil && r.Addr != from && m.rightOf(r).beats(asker) {
+	} else if r := m.holder(now, p.Name, p.Asker); r != nil && r.Addr != from && keepsName(m.rightOf(r)) {
 		a.Verdict, a.Placed = packet.ClaimTaken, r.Placed
 		a.Holder, a.HolderAddr = r.ID.Inc, r.Addr
 		a.Standing = m.rightOf(r).standing
@@ -396,6 +408,9 @@ func (m *Machine) holder(now time.Duration, name string, but evs.Incarnation) *p
 	r := m.table.Namesake(evs.ProcID{Name: name, Inc: but})
 	if r == nil || !r.Usable() || now-r.RowAt > m.table.WindowOf(r) {
 		return nil
+	}
+	if !m.table.Members.Has(r.Slot) && m.gate.HasOtherData(r.ID.Inc) {
+		return nil // it may belong to another cluster (admit/neighbors.go)
 	}
 	return r
 }

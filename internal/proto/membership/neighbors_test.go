@@ -9,6 +9,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/peers"
+	"evensong/internal/sim/virtual"
 )
 
 // withNeighbors runs a test on two working clusters with equal names and different data: daemons 0 to 2, and 3 to 5.
@@ -70,4 +71,71 @@ func TestMemberFindsEqualName(t *testing.T) {
 		d.input(func(now time.Duration, fx *Effects) { d.m.Reconfigure(now, cfg, fx) })
 		s.Pass(3 * time.Second)
 	})
+}
+
+// A daemon of the other cluster is admitted while its namesake is down. It does not keep the name from that one.
+func TestReturnAfterEqualNameWasAdmitted(t *testing.T) {
+	withNeighbors(t, func(s *site) {
+		s.stop(4)
+		s.meet([]int{3, 5})
+		d := s.nodes[1]
+		cfg := d.m.cfg
+		s.settings[1].peers = "01235"
+		s.tweak(1, &cfg)
+		d.input(func(now time.Duration, fx *Effects) { d.m.Reconfigure(now, cfg, fx) })
+		s.Pass(3 * time.Second)
+		s.run(4)
+	})
+}
+
+// A recovery, or a new bootstrap, begins another family. A replaced daemon that returns with the old data must wait.
+func TestReplacedDaemonWithOldDataWaits(t *testing.T) {
+	for _, family := range []uint64{5, 6} {
+		present := setting{peers: "012", voters: "012", family: family, seated: "012"}
+		old := setting{peers: "012", voters: "012", family: 2, seated: "012"}
+		eachSite(t, []setting{present, present, present, old}, func(s *site) {
+			s.Loss = 0
+			s.twinOf = map[int]int{3: 0}
+			s.run(0, 1, 2)
+			s.meet([]int{0, 1, 2})
+			s.Pass(time.Second)
+			began := s.Now
+			s.run(3)
+			s.Pass(5 * time.Second)
+			if _, waits := s.nodes[3].m.Nameless(); !waits || s.installsSince(3, began) > 0 {
+				s.t.Error("NAMES: the replaced daemon runs alone")
+			}
+			s.calm(began, "NAMES: the cluster", 0, 1, 2)
+		})
+	}
+}
+
+// The verdict on an admitted daemon changes when its namesake becomes a member, even if no roster comes.
+func TestAdmissionEndsWithoutRoster(t *testing.T) {
+	live := setting{peers: "012", voters: "012", family: 2, seated: "012"}
+	trial := setting{peers: "345", voters: "012", family: 4, seated: "012"}
+	s := newSite(t, 1, []setting{live, live, live, trial, trial, trial})
+	s.settings[1].peers = "01235"
+	s.twinOf = map[int]int{3: 0, 4: 1, 5: 2}
+	s.run(0, 2, 3, 5)
+	s.meet([]int{0, 2}, []int{3, 5})
+	s.run(1)
+	s.Pass(time.Second)
+	join := &packet.Join{Features: evs.Level1, Procs: []packet.ProcInfo{{ID: s.nodes[1].id}}}
+	passes := func() (ok bool) {
+		d := s.nodes[3]
+		d.input(func(now time.Duration, fx *Effects) {
+			ok = d.m.gate.Passes(now, virtual.Address(1), true, join, d.m.hostFor(fx))
+		})
+		return ok
+	}
+	s.stop(1)
+	if !passes() {
+		t.Fatal("the daemon is not admitted while its name is free")
+	}
+	s.run(4)
+	s.meet([]int{3, 4, 5})
+	if passes() {
+		t.Error("NAMES: a daemon with other data and the name of a member passes")
+	}
 }

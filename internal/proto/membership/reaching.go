@@ -29,7 +29,7 @@ const maxAwaited = 2 * packet.MaxProcs
 // reaching is the wait of a starting daemon for its peers.
 type reaching struct {
 	reachingUntil time.Duration                    // zero: the wait is over
-	awaited       map[netip.AddrPort]time.Duration // until when an address counts; zero: it does not
+	awaited       map[netip.AddrPort]time.Duration // when the wait for each address ends; zero: not awaited
 }
 
 // newReaching begins the wait. A daemon without peers has none.
