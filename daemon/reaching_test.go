@@ -78,3 +78,36 @@ func TestRefusedStreamsEndTheWait(t *testing.T) {
 		})
 	}
 }
+
+// START: a daemon that stops during the wait gives no client a view of its lone ring.
+func TestStopDuringWaitServesNoJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		addrA, addrB := netip.MustParseAddrPort("127.0.0.1:4803"), netip.MustParseAddrPort("127.0.0.2:4803")
+		rig := testrig.New(t)
+		rig.Network.Latency = 50 * time.Microsecond
+		cfg := Config{Name: "a", Bind: addrA, Peers: []netip.AddrPort{addrA, addrB}, ClusterKey: streamKey}
+		firstMembers(t, startOn(t.Context(), t, rig, cfg))
+		var sent atomic.Int64
+		rig.Network.SetDrop(func(from, to netip.AddrPort) bool { return from == addrB && to != from && sent.Add(1) > 1 })
+		cfg.Name, cfg.Bind = "b", addrB
+		d := startOn(t.Context(), t, rig, cfg)
+		c, err := d.Dial(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Abort()
+		err = c.Join(t.Context(), "g")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(membership.ReachingTime / 2)
+		began := time.Now()
+		d.Close()
+		if took := time.Since(began); took > 200*time.Millisecond {
+			t.Errorf("the stop took %v", took)
+		}
+		if ev, err := c.Next(t.Context()); err == nil {
+			t.Errorf("START: the client got %+v", ev)
+		}
+	})
+}

@@ -274,6 +274,7 @@ func (m *Machine) perform(now time.Duration, c *conn, fx *Effects) {
 			fx.Notes = append(fx.Notes, evs.Note{Level: evs.Debug, Text: "client connected", Attrs: attrs})
 		case session.OpJoin:
 			m.countGrouping(c)
+			c.joins = true
 			m.holdGroups(c)
 			p, buf := m.order.Begin(c.id, evs.Agreed)
 			m.order.End(p, groups.AppendJoinRequest(buf, change(c, op)))

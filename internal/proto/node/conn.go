@@ -21,6 +21,7 @@ type conn struct {
 	open    bool   // established
 	listed  bool   // in Effects.Outputs already
 	stalled bool
+	joins   bool                // it has sent a join
 	data    bool                // it has the capability
 	client  update.Registration // registration of its last update
 	shares  bool                // it has sent a shared update

@@ -101,6 +101,7 @@ type Machine struct {
 	stopped     bool           // farewell was sent
 	unserved    session.Reason // why no client is served (outside.go); Running: they are
 	holdsGroups bool           // joins and messages wait for the peers (reaching.go)
+	isLeaving   bool           // Leave was called, so only sessions with a join wait for the peers
 
 	replica *replica.Machine
 	rfx     replica.Effects
@@ -206,7 +207,7 @@ func (m *Machine) HandleRefused(now time.Duration, at netip.AddrPort, fx *Effect
 // Leave begins an orderly leave, which ends with Effects.Stopped.
 func (m *Machine) Leave(now time.Duration, fx *Effects) {
 	m.begin()
-	m.releaseGroups() // the daemon sends its accepted messages before it leaves
+	m.releaseSenders()
 	m.order.Leave(now, &m.ofx)
 	m.finish(now, fx)
 }

@@ -16,7 +16,7 @@ func (m *Machine) IsReaching() bool { return m.holdsGroups }
 
 // holdGroups lets the requests of c wait, if this daemon is reaching a peer.
 func (m *Machine) holdGroups(c *conn) {
-	if m.holdsGroups {
+	if m.holdsGroups && (c.joins || !m.isLeaving) {
 		m.order.HoldLane(c.id)
 	}
 }
@@ -30,16 +30,23 @@ func (m *Machine) watchReaching(now time.Duration) {
 		m.order.Membership().MaybeEndReaching(now)
 	}
 	if !m.order.Membership().IsReaching() {
-		m.releaseGroups()
+		m.holdsGroups = false
+		m.wake = m.order.ReleaseLanes() || m.wake
 	}
 }
 
-func (m *Machine) releaseGroups() {
-	m.holdsGroups = false
+// releaseSenders lets a daemon that leaves send its accepted messages. Sessions with a join stay held, because their
+// clients would get a view that lacks the peers.
+func (m *Machine) releaseSenders() {
+	m.isLeaving = true
 	m.wake = m.order.ReleaseLanes() || m.wake
+	for _, c := range m.conns {
+		m.holdGroups(c)
+	}
 }
 
-// The host reports what only it can see of the peers. These inputs have no effects: the next probe applies them.
+// The host reports dials and handshakes, which the machine cannot see. These inputs have no effects: the next probe
+// applies them.
 
 // ObservePeer records a datagram with the cluster key that the host has not passed on, such as one of its handshake.
 func (m *Machine) ObservePeer(now time.Duration, from netip.AddrPort) {

@@ -40,7 +40,7 @@ type backlog struct {
 	bytes   int // in all lanes
 	count   int // messages in all lanes
 	open    bool
-	held    []*lane           // they send nothing until release
+	held    []*lane           // lanes that send nothing until release is called
 	busy    [streams + 1]bool // streams in use
 	ended   func(at seq.Num, index uint32, l *lane, service evs.Service, payload []byte)
 	index   uint32 // messages that ended in the packet being filled
@@ -182,6 +182,11 @@ func (b *backlog) Pending() int {
 	if !b.open {
 		return b.control.count
 	}
+	return b.unheld()
+}
+
+// unheld returns the number of messages in the lanes that are not held.
+func (b *backlog) unheld() int {
 	n := b.count
 	for _, l := range b.held {
 		n -= l.count

@@ -37,7 +37,8 @@ func (m *Machine) maybeLeave(now time.Duration, fx *Effects) {
 		return
 	}
 	if !m.leaveAnnounced {
-		idle := m.ring == nil || m.backlog.count == 0 && m.next == nil && m.ring.Phase() == ring.Operational && m.ring.Stable() >= m.lastMine
+		hasSentAll := m.backlog.unheld() == 0 && m.next == nil
+		idle := m.ring == nil || (hasSentAll && m.ring.Phase() == ring.Operational && m.ring.Stable() >= m.lastMine)
 		if !idle && now < m.leaveAt {
 			return
 		}
