@@ -180,7 +180,8 @@ func TestCrowdAtThePort(t *testing.T) {
 			_, _ = c.Write(part)
 		}
 	}
-	testwait.Until(t, func() bool { return ds[0].host.Port().Rejected.Load() >= 1000-streams.DefaultGuests })
+	const spoken = 750 // the others may be clients
+	testwait.Until(t, func() bool { return ds[0].host.Port().Rejected.Load() >= spoken-streams.DefaultGuests })
 	grown := inUse() - memory
 	t.Logf("the crowd takes %d MiB", grown>>20)
 	if grown > 64<<20 || installs() != views {

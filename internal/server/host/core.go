@@ -74,10 +74,11 @@ type core struct {
 	tls      *tlsSide
 	dog      *watchdog // set before the loop runs
 
-	port      atomic.Pointer[streams.Port] // nil: none is open
-	entrances []streams.Entrance           // bound, but not served yet
-	strayAt   time.Duration                // of the last line of noteStrayDaemon
-	ring      *streams.Transport           // nil: the ring uses only UDP
+	port        atomic.Pointer[streams.Port] // nil: none is open
+	entrances   []streams.Entrance           // bound, but not served yet
+	maxSessions atomic.Int64                 // Config.MaxSessions, for the goroutines of the port
+	strayAt     time.Duration                // of the last line of noteStrayDaemon
+	ring        *streams.Transport           // nil: the ring uses only UDP
 
 	logins    logins
 	logWrites node.CommitTimes // durations of the writes that append to the log on disk

@@ -53,6 +53,11 @@ func SessionLimit(n int, tls, onStreams bool) int {
 	if n != 0 { // Validate refuses a negative one
 		return n
 	}
+	return min(DefaultMaxSessions, sessionFiles(tls, onStreams))
+}
+
+// sessionFiles returns for how many clients the process has descriptors.
+func sessionFiles(tls, onStreams bool) int {
 	files := int(min(fileLimit(), math.MaxInt32)) - spareFiles
 	if onStreams {
 		files -= 2 * guestLimit()
@@ -60,5 +65,5 @@ func SessionLimit(n int, tls, onStreams bool) int {
 	if tls && haveEpoll {
 		files /= descriptorsTLS
 	}
-	return min(DefaultMaxSessions, max(files, 1))
+	return max(files, 1)
 }

@@ -57,8 +57,11 @@ func (h *Host) bindPort() error {
 	if dial == nil {
 		dial = streams.DialTCP(h.dialSource)
 	}
+	c.maxSessions.Store(int64(c.cfg.MaxSessions))
+	possible := int64(sessionFiles(false, true)) // silent connections must leave descriptors for the daemons
 	c.port.Store(streams.NewPort(streams.Config{
 		Dial: dial, Addr: cmp.Or(cfg.Advertise, own), Trust: cfg.Trust, MaxGuests: guestLimit(),
+		FreeSessions: func() int { return int(min(c.maxSessions.Load(), possible) - c.stats.Sessions.Load()) },
 		AdmitClient: func(nc net.Conn) {
 			if !c.mail.post(func() { c.admitShared(nc) }) {
 				_ = nc.Close()

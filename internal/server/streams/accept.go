@@ -51,7 +51,7 @@ func (p *Port) acceptAll(e Entrance) {
 			}
 		}
 		c := newConn(p.ctx, raw)
-		g := p.guests.add(c)
+		g := p.guests.add(c, e.Clients.Has(ipOf(raw.LocalAddr())))
 		p.run(func() {
 			p.serve(c, g, e)
 			if p.guests.remove(g) {
@@ -107,7 +107,7 @@ func (p *Port) hear(c *conn, g *guest) (hello, verdict, error) {
 	var head [2]byte
 	_, err := io.ReadFull(&c.below, head[:1])
 	if err == nil && head[0] == FirstByte {
-		g.hasSpoken.Store(true)
+		p.guests.noteDaemon(g)
 		_, err = io.ReadFull(&c.below, head[1:])
 	}
 	if err != nil || head[0] != FirstByte {

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -29,54 +28,97 @@ var errGuest = errors.New("the connection has not proved to come from a daemon")
 
 // A guest is an accepted connection that has not proved what it is.
 type guest struct {
-	conn       *conn
-	host       netip.Addr // of the remote end; invalid for a tunnel
-	timer      *time.Timer
-	hasSpoken  atomic.Bool // its first byte has arrived
-	isAdmitted bool
+	conn  *conn
+	timer *time.Timer
+
+	// The mutex of the guests guards these fields.
+	host        *guestHost
+	mayBeClient bool // it has come to a port that clients share, and is still silent
+	hasSpoken   bool // its first byte is that of a daemon
+	isAdmitted  bool
 }
 
-// guests bounds the guests. At the bound, the oldest guest of the host that has the most is closed, so that a crowd of
-// strangers evicts only its own connections. Silent ones go first, because behind a proxy all have one host (STR-14).
+type guestHost struct {
+	addr   netip.Addr // of the remote end; invalid for a tunnel
+	guests int
+}
+
+// guests bounds the guests. Those that may be clients can also use the places of further sessions. At a bound, the
+// oldest guest of the host that has the most is closed, so that a crowd of strangers evicts only its own connections.
+// Silent ones go first, because behind a proxy all have one host (STR-14).
 type guests struct {
-	most int
+	most         int
+	freeSessions func() int
 
-	mu     sync.Mutex
-	list   []*guest // the oldest first
-	byHost map[netip.Addr]int
+	mu      sync.Mutex
+	list    []*guest // the oldest first
+	clients int      // the guests that may be clients
+	hosts   map[netip.Addr]*guestHost
 }
 
-func (gs *guests) init(most int) {
-	gs.most = cmp.Or(most, DefaultGuests)
-	gs.byHost = map[netip.Addr]int{}
-}
-
-func (gs *guests) add(c *conn) *guest {
-	g := &guest{conn: c, host: ipOf(c.raw.RemoteAddr())}
-	if g.host.Is6() {
-		network, _ := g.host.Prefix(hostBits)
-		g.host = network.Addr()
+func (gs *guests) init(cfg *Config) {
+	gs.most, gs.freeSessions = cmp.Or(cfg.MaxGuests, DefaultGuests), cfg.FreeSessions
+	if gs.freeSessions == nil {
+		gs.freeSessions = func() int { return 0 }
 	}
+	gs.hosts = map[netip.Addr]*guestHost{}
+}
+
+func (gs *guests) add(c *conn, mayBeClient bool) *guest {
+	addr := ipOf(c.raw.RemoteAddr())
+	if addr.Is6() {
+		network, _ := addr.Prefix(hostBits)
+		addr = network.Addr()
+	}
+	g := &guest{conn: c, mayBeClient: mayBeClient}
 	g.timer = time.AfterFunc(helloTimeout, func() { c.fail(errGuest) })
+	all := gs.most + max(gs.freeSessions(), 0)
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
-	if len(gs.list) >= gs.most {
-		byRank := func(a, b *guest) int { return gs.rank(a) - gs.rank(b) }
-		evicted := slices.MaxFunc(gs.list, byRank) // the first of equal ones
-		gs.delete(evicted)
-		evicted.conn.fail(errGuest)
+	for len(gs.list) >= all {
+		gs.evict(gs.list)
 	}
-	gs.list = append(gs.list, g)
-	gs.byHost[g.host]++
+	if mayBeClient {
+		gs.clients++
+	} else {
+		gs.limitDaemons()
+	}
+	g.host = cmp.Or(gs.hosts[addr], &guestHost{addr: addr})
+	g.host.guests++
+	gs.list, gs.hosts[addr] = append(gs.list, g), g.host
 	return g
 }
 
-// rank is highest for the guests to evict.
-func (gs *guests) rank(g *guest) int {
-	if g.hasSpoken.Load() {
-		return 2 * gs.byHost[g.host]
+// noteDaemon records that a guest has sent the first byte of a daemon.
+func (gs *guests) noteDaemon(g *guest) {
+	gs.mu.Lock()
+	defer gs.mu.Unlock()
+	if g.mayBeClient {
+		gs.limitDaemons()
+		gs.clients--
 	}
-	return 2*gs.byHost[g.host] + 1
+	g.mayBeClient, g.hasSpoken = false, true
+}
+
+// limitDaemons makes a place for a guest that is no client.
+func (gs *guests) limitDaemons() {
+	if len(gs.list)-gs.clients >= gs.most {
+		gs.evict(slices.DeleteFunc(slices.Clone(gs.list), func(g *guest) bool { return g.mayBeClient }))
+	}
+}
+
+func (gs *guests) evict(among []*guest) {
+	evicted := slices.MaxFunc(among, func(a, b *guest) int { return a.rank() - b.rank() }) // the first of equal ones
+	gs.delete(evicted)
+	evicted.conn.fail(errGuest)
+}
+
+// rank is highest for the guests to evict.
+func (g *guest) rank() int {
+	if g.hasSpoken {
+		return 2 * g.host.guests
+	}
+	return 2*g.host.guests + 1
 }
 
 // admit ends the limits of a guest. It returns false if the guest was evicted.
@@ -102,9 +144,13 @@ func (gs *guests) delete(g *guest) (found bool) {
 	}
 	g.timer.Stop()
 	gs.list = slices.Delete(gs.list, i, i+1)
-	gs.byHost[g.host]--
-	if gs.byHost[g.host] == 0 {
-		delete(gs.byHost, g.host)
+	if g.mayBeClient {
+		g.mayBeClient = false
+		gs.clients--
+	}
+	g.host.guests--
+	if g.host.guests == 0 {
+		delete(gs.hosts, g.host.addr)
 	}
 	return true
 }

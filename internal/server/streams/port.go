@@ -35,6 +35,9 @@ type Config struct {
 	AdmitClient func(net.Conn)
 	// MaxGuests bounds the connections that have not proved what they are. Zero means DefaultGuests.
 	MaxGuests int
+	// FreeSessions returns how many further clients may connect. So many silent connections at an Entrance with Clients
+	// may exceed MaxGuests. Nil means none. Any goroutine calls it.
+	FreeSessions func() int
 }
 
 // Port accepts and dials the connections of a daemon. Its methods may be called concurrently.
@@ -61,7 +64,7 @@ type Port struct {
 func NewPort(cfg Config) *Port {
 	p := &Port{cfg: cfg, gate: tlsgate.New(), services: map[string]*Service{}, secured: map[*conn]struct{}{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.guests.init(cfg.MaxGuests)
+	p.guests.init(&cfg)
 	p.trust.Store(cfg.Trust)
 	return p
 }
