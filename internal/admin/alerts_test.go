@@ -140,6 +140,12 @@ var alertCases = []struct {
 	{"SlowClient", series{"sessions_slow{}": "1x40"}},
 	{"CertificateExpires", series{"tls_certificate_expiry_seconds{}": "1000000x40"}},
 	{"CertificateExpires", series{"peer_certificate_expiry_seconds{}": "1000000x40"}},
+	{"CertificateExpires", series{"tls_certificate_warning_seconds{}": "600x40"}},
+	{"CertificateExpires", series{"peer_certificate_warning_seconds{}": "600x40"}},
+	{"", series{ // short-lived certificates before their last quarter
+		"tls_certificate_expiry_seconds{}": "86400x40", "tls_certificate_warning_seconds{}": "64800x40",
+		"peer_certificate_expiry_seconds{}": "86400x40", "peer_certificate_warning_seconds{}": "64800x40",
+	}},
 	{"UpdatesWait", series{"data_commits{}": "1x9 0x30", `data_voter_incomplete{peer="b"}`: "1x40"}},
 	{"VoterIncomplete", series{`data_voter_incomplete{peer="b"}`: "1x40"}},
 	{"UpdatesLost", series{"data_notices{}": "0x9 1x30"}},

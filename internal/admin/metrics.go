@@ -109,6 +109,15 @@ func expiry(f func(s *api.Status) *api.TLSState) func(*api.Status, func(float64,
 	}
 }
 
+// expiryWarning returns the time from which a certificate needs a renewal, if the daemon knows one.
+func expiryWarning(f func(s *api.Status) *api.TLSState) func(*api.Status, func(float64, string)) {
+	return func(s *api.Status, add func(float64, string)) {
+		if t := f(s); t != nil && !t.Warning.From.IsZero() {
+			add(float64(t.Warning.From.Unix()), "")
+		}
+	}
+}
+
 // needsUDP reports whether a metric is about features of UDP sockets. A daemon without these has no such metric.
 func (m *metric) needsUDP() bool {
 	prefixes := []string{"datagram_runs_", "datagrams_to_group_", "group_address_", "datagram_receive_drops_"}
@@ -238,6 +247,8 @@ var metrics = []metric{
 		truth(func(s *api.Status) bool { return s.PeerTLS != nil })},
 	{"evensong_peer_certificate_expiry_seconds", "End of the certificate for mutual TLS or an authority, in Unix time.",
 		gauge, "", expiry(func(s *api.Status) *api.TLSState { return s.PeerTLS })},
+	{"evensong_peer_certificate_warning_seconds", "Start of the warning about such an end, in Unix time.",
+		gauge, "", expiryWarning(func(s *api.Status) *api.TLSState { return s.PeerTLS })},
 	{"evensong_stream_up", "1 while the stream to a daemon exists. The label is its name, or else its address.",
 		gauge, "peer", ofStreams(func(x *api.Stream) int { return bit(x.Up) })},
 	{"evensong_stream_dials_total", "Attempts to open the stream to a daemon.", counter, "peer",
@@ -280,6 +291,8 @@ var metrics = []metric{
 	{"evensong_tls_handshake_failures_total", "TLS handshakes failed.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSFailures })},
 	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate or an authority, in Unix time.", gauge, "",
 		expiry(func(s *api.Status) *api.TLSState { return s.TLS })},
+	{"evensong_tls_certificate_warning_seconds", "Start of the warning about such an end, in Unix time.", gauge, "",
+		expiryWarning(func(s *api.Status) *api.TLSState { return s.TLS })},
 	{"evensong_deliveries_total", "Messages and views delivered to clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.Deliveries })},
 	{"evensong_groups", "Groups in the cluster.", gauge, "", one(func(s *api.Status) int { return s.Clients.Groups })},
 	{"evensong_slowest_session_bytes", "Bytes queued for the slowest client.", gauge, "", one(func(s *api.Status) int {

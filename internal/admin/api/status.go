@@ -142,6 +142,8 @@ type Status struct {
 	Streams *Streams `json:"streams,omitempty"`
 	// PeerTLS is the mutual TLS between daemons. Nil: there is none.
 	PeerTLS *TLSState `json:"peer_tls,omitempty"`
+	// RefusedFiles are the certificates whose files differ from the ones in use.
+	RefusedFiles []RefusedFiles `json:"refused_files,omitempty"`
 
 	// TLS is about clients over TCP. Nil: the daemon has no certificate, and refuses clients that use TLS.
 	TLS      *TLSState `json:"tls,omitempty"`
@@ -326,6 +328,8 @@ type TLSState struct {
 	Expires     time.Time `json:"expires,omitzero"`
 	// ExpiringAuthority describes an intermediate or client authority that ends earlier. Expires is its end then.
 	ExpiringAuthority string `json:"expiring_authority,omitempty"`
+	// Warning is the first warning about an end. Daemons up to 0.7.0 report none.
+	Warning ExpiryWarning `json:"warning,omitzero"`
 }
 
 // HostState describes the process and the system.

@@ -17,9 +17,6 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// certificateTime is the remaining time of a certificate below which there is a warning.
-const certificateTime = 14 * 24 * time.Hour
-
 // strangerNext is the advice about a daemon of another cluster.
 const strangerNext = "check the peers of both, and give each cluster its own name or key. To move the " +
 	"daemon here, export its data, empty its state directory, and start it with this cluster's voters or with Join"
@@ -30,10 +27,12 @@ type Finding struct {
 	Text   string `json:"text"`
 	Next   string `json:"next"`
 	// Failure is true if the replicated data takes no updates, cannot be written, is damaged, or lacks updates.
-	// It fails both doctor and "status --check".
+	// It is also true for a renewal from an unknown authority. It fails both doctor and "status --check".
 	Failure bool `json:"failure,omitempty"`
 	// isOutage is true if a daemon does not serve. It fails only "status --check".
 	isOutage bool
+	// summary is the error of doctor for a Failure that does not concern the data.
+	summary error
 }
 
 // JudgeHosts compares the daemons' reports: addresses, files, socket buffers, certificates, versions.
@@ -78,8 +77,9 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
 		judgeTransport(s.Transport, find)
-		judgeCertificate("certificate", s.TLS, now, find)
-		judgeCertificate("peer certificate", s.PeerTLS, now, find)
+		for _, f := range judgeCertificates(s, now) {
+			add(f)
+		}
 		ofData := s.DataFindings(advice.Operator)
 		for _, f := range slices.Concat(s.TimerFindings(), ofData, s.MachineProblems.Findings()) {
 			add(Finding{Text: f.Text, Next: f.Next, Failure: f.Failure})
@@ -140,19 +140,6 @@ func judgeLosses(s *api.Status, daemons []Daemon) []Finding {
 	}
 	next := "follow the advice in the status of " + names
 	return []Finding{{Text: "updates may be lost at " + names, Next: next, Failure: true}}
-}
-
-// judgeCertificate reports a certificate that ends soon. t may be nil.
-func judgeCertificate(kind string, t *api.TLSState, now time.Time, find func(next, format string, args ...any)) {
-	if t == nil || t.Expires.IsZero() || t.Expires.Sub(now) >= certificateTime {
-		return
-	}
-	which := fmt.Sprintf("%s %q", kind, t.Certificate)
-	if t.ExpiringAuthority != "" {
-		which = "certificate of the " + t.ExpiringAuthority
-	}
-	find("replace the certificate's files; the daemon reads them by itself",
-		"the %s ends on %s", which, t.Expires.Format(time.DateOnly))
 }
 
 // judgeFiles finds the files that differ from the others. If two daemons see a difference, the one that differs from

@@ -164,8 +164,10 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	hosts := JudgeHosts(daemons, time.Now(), format)
 	r := Report{daemons, append([]Line{}, Judge(daemons)...), append([]Finding{}, hosts...)}
 	var err error
-	if slices.ContainsFunc(r.Hosts, func(f Finding) bool { return f.Failure }) {
-		err = errData
+	for _, f := range r.Hosts {
+		if f.Failure && !errors.Is(err, errData) {
+			err = cmp.Or(f.summary, errData)
+		}
 	}
 	for _, l := range r.Paths {
 		if l.Verdict == Failure {

@@ -277,7 +277,7 @@ func TestPeerCertificateEnds(t *testing.T) {
 	t.Parallel()
 	ca := testcert.New(t)
 	s := newSite(t, "a")
-	c := s.config(onTCP + mutualTLS(t, ca, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Hour) }))
+	c := s.config(onTCP + mutualTLS(t, ca, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(10 * time.Minute) }))
 	c.Local.Listen = []string{"127.0.0.1:0"}
 	d := testrig.OnSockets(t).Serve(c, 0, nil, func(cfg *setup.Config) {
 		cfg.Reread = func(context.Context) (config.Config, error) { return c, nil }

@@ -18,7 +18,6 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/path"
-	"evensong/internal/server/config"
 	"evensong/internal/shared/amount"
 )
 
@@ -203,6 +202,9 @@ func warnings(s *api.Status, now time.Time, list lister) (parts []string) {
 	if note := expiryNote(s.PeerTLS, "daemons", now); note != "" {
 		parts = append(parts, "peer certificate "+note)
 	}
+	for _, r := range s.RefusedFiles {
+		parts = append(parts, "the files for "+r.Setting+" are not in use")
+	}
 	for _, x := range s.Slow.Sessions {
 		if x.Slow {
 			parts = append(parts, "slow client "+x.Name)
@@ -256,17 +258,18 @@ func certificateText(t *api.TLSState, others string, now time.Time) (text string
 
 // expiryNote warns of a certificate that has expired or will soon. Otherwise it is empty.
 func expiryNote(t *api.TLSState, others string, now time.Time) string {
-	if t == nil || t.Expires.IsZero() || now.Add(config.ExpirySoon).Before(t.Expires) {
+	w, isEnding := t.Ending(now)
+	if !isEnding {
 		return ""
 	}
 	whose, effect := "", others+" refuse it"
-	if t.ExpiringAuthority != "" {
-		whose, effect = "of the "+t.ExpiringAuthority+" ", others+" cannot connect"
+	if w.Authority != "" {
+		whose, effect = "of the "+w.Authority+" ", others+" cannot connect"
 	}
-	if now.After(t.Expires) {
+	if now.After(w.Expires) {
 		return whose + "has expired, and " + effect + ": renew the certificate"
 	}
-	left := t.Expires.Sub(now)
+	left := w.Expires.Sub(now)
 	if days := int(left.Hours() / 24); days > 0 {
 		return whose + "expires in " + amount.Of(days, "day") + ": renew the certificate"
 	}
@@ -303,6 +306,7 @@ func writeStatus(w io.Writer, columns int, r *Report) error {
 	writeStreams(row, r.Status, r.when)
 	writeTraffic(row, r.Status)
 	writeClients(row, r.Status, r.when)
+	writeRefusedFiles(row, r.Status)
 	writeHost(row, r.Status)
 	if d := r.Delta; d != nil {
 		row("since last", "%s, %s, %s in %.2f s (%s messages/s)", amount.Of(d.Messages, "message"), amount.Of(d.Packets, "packet"), amount.Of(d.Rounds, "round"), d.Seconds, rate(d.Messages, d.Seconds))

@@ -108,6 +108,7 @@ func writeTroubles(row rowFunc, r *Report) {
 	if note := expiryNote(s.PeerTLS, "daemons", r.when); note != "" {
 		row("mutual TLS", "the certificate %s", note)
 	}
+	writeRefusedFiles(row, s)
 	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
 		row("group address", "%s %s", g.Address, groupText(g))
 	}

@@ -10,33 +10,36 @@ import (
 	"time"
 )
 
+// ExpirySoon is how long before the end of a certificate the warnings begin at the earliest.
+const ExpirySoon = 14 * 24 * time.Hour
+
 // Expiry is the end of a certificate that clients depend on.
 type Expiry struct {
 	At        time.Time // zero: there is no such certificate
+	WarnAt    time.Time // from then on, less than ExpirySoon and less than a quarter of the lifetime remain
 	Authority string    // describes the certificate; empty: it is the daemon's own
 }
 
-// Sooner returns the earlier of two ends.
-func (e Expiry) Sooner(other Expiry) Expiry {
-	if e.At.IsZero() || (!other.At.IsZero() && other.At.Before(e.At)) {
-		return other
-	}
-	return e
+// LeafExpiry returns the end of the daemon's own certificate.
+func LeafExpiry(c *x509.Certificate) Expiry {
+	return Expiry{At: c.NotAfter, WarnAt: c.NotAfter.Add(-min(ExpirySoon, c.NotAfter.Sub(c.NotBefore)/4))}
 }
 
 func expiryOf(role string, c *x509.Certificate) Expiry {
-	return Expiry{c.NotAfter, fmt.Sprintf("%s %q", role, c.Subject)}
+	e := LeafExpiry(c)
+	e.Authority = fmt.Sprintf("%s %q", role, c.Subject)
+	return e
 }
 
-// ChainExpiry returns the first end among the certificates that the daemon serves after its own.
-func ChainExpiry(pair *tls.Certificate) (first Expiry) {
+// ChainExpiries returns the ends of the certificates that the daemon serves after its own.
+func ChainExpiries(pair *tls.Certificate) (list []Expiry) {
 	for i := 1; i < len(pair.Certificate); i++ {
 		c, err := x509.ParseCertificate(pair.Certificate[i])
 		if err == nil {
-			first = first.Sooner(expiryOf("intermediate authority", c))
+			list = append(list, expiryOf("intermediate authority", c))
 		}
 	}
-	return first
+	return list
 }
 
 // bundleExpiry returns the last end among the authorities of clients, because a bundle often keeps a replaced one.
@@ -59,7 +62,7 @@ func (c *Certificate) ClientExpiry() Expiry {
 
 // problems warns of an authority that has expired, or will soon.
 func (e Expiry) problems(file string, p purpose, now time.Time) Problems {
-	if e.At.IsZero() || !now.Add(ExpirySoon).After(e.At) {
+	if e.At.IsZero() || !now.After(e.WarnAt) {
 		return nil
 	}
 	verb := "expires soon,"

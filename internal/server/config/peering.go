@@ -97,6 +97,11 @@ func (c *Config) peeringProblems() (out []keyedProblem) {
 		add(present, "add "+strings.Join(missing, ", "), "mutual TLS needs PeerCA, PeerCertificate, PeerKey and PeerName")
 	}
 	if p.Mode() != TransportUDP {
+		if c.origins["Advertise"].Kind == FromFile && p.Advertise.IsValid() && len(c.Daemons) > 1 {
+			add([]string{"Advertise"}, "remove the line, and give each daemon its own --advertise or EVENSONG_ADVERTISE",
+				"Advertise makes all daemons that read this file announce one address, so they cannot form a cluster")
+			out[len(out)-1].Severity = Warning
+		}
 		return out
 	}
 	const hint = "set Transport to tcp, or to both while a running cluster switches"
@@ -136,7 +141,7 @@ func LoadPeerTLS(c *Config, now time.Time) (*Certificate, error) {
 	}
 	isCurrent := !now.Before(chain[0].NotBefore) && !now.After(chain[0].NotAfter) // or else there is a warning
 	err = out.Trust.CheckOwn(chain, now)
-	out.Refusal = err
+	out.Refusal, out.chain = err, chain
 	if err != nil && isCurrent {
 		out.Warnings = append(out.Warnings, Problem{
 			File: p.CertFile, Severity: Warning,
@@ -146,4 +151,9 @@ func LoadPeerTLS(c *Config, now time.Time) (*Certificate, error) {
 		})
 	}
 	return out, nil
+}
+
+// HasBeenAccepted reports whether other daemons accepted a result of LoadPeerTLS when it was read, or accept it at now.
+func (c *Certificate) HasBeenAccepted(now time.Time) bool {
+	return c.Refusal == nil || c.Trust.CheckOwn(c.chain, now) == nil
 }

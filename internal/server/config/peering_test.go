@@ -30,7 +30,7 @@ func TestPeering(t *testing.T) {
 	}{
 		{tcp + good, "", false},
 		{"Transport = both\n" + good, "", true},
-		{tcp + "Advertise = 192.0.2.7\n", "", true},
+		{tcp + "Advertise = 192.0.2.7\n", "give each daemon its own --advertise", true},
 		{good, "mutual TLS does not protect UDP", false},
 		{"Advertise = 192.0.2.7\n", "no effect on UDP", false},
 		{tcp + "Advertise = db1:4803\n", "not a host name", false},

@@ -38,9 +38,6 @@ const (
 	clientAuthOptional = "optional"
 )
 
-// ExpirySoon is how long before the end of a certificate the warnings begin.
-const ExpirySoon = 14 * 24 * time.Hour
-
 // tlsProblems are relations between the values of TLS.
 func (c *Config) tlsProblems() (out []keyedProblem) {
 	t := &c.TLS
@@ -90,6 +87,7 @@ type Certificate struct {
 	Refusal error
 
 	clientExpiry Expiry
+	chain        []*x509.Certificate // only with Trust
 }
 
 // Config returns the configuration for crypto/tls; nil without a certificate.
@@ -149,7 +147,9 @@ func (c *Config) loadCertificate(t *TLS, p purpose, now time.Time) (*Certificate
 			out.Text = certificateText(&pair)
 			_, out.Skipped = readBundle(t.CertFile, cert)
 			problems = append(problems, p.leafProblems(t.CertFile, pair.Leaf, now)...)
-			problems = append(problems, ChainExpiry(&pair).problems(t.CertFile, p, now)...)
+			for _, e := range ChainExpiries(&pair) {
+				problems = append(problems, e.problems(t.CertFile, p, now)...)
+			}
 			problems = append(problems, exposed(t.KeyFile, "key", "")...)
 		}
 	}
@@ -247,7 +247,7 @@ func (of purpose) leafProblems(file string, leaf *x509.Certificate, now time.Tim
 	case now.Before(leaf.NotBefore):
 		warn("check the clock of this machine", "the certificate is not valid before %s, and %s refuse it",
 			leaf.NotBefore.UTC().Format("2006-01-02 15:04"), of.others)
-	case now.Add(ExpirySoon).After(leaf.NotAfter):
+	case now.After(LeafExpiry(leaf).WarnAt):
 		warn("renew the certificate", "the certificate expires soon, on %s", until)
 	}
 	if of == forClients && len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {

@@ -25,7 +25,7 @@ func TestLoadTLS(t *testing.T) {
 	ca.Sign(nil).Files(t, here, "other")
 	ca.Sign(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }).Files(t, here, "old")
 	ca.Sign(func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) }).Files(t, here, "early")
-	ca.Sign(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Hour) }).Files(t, here, "late")
+	ca.Sign(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(10 * time.Minute) }).Files(t, here, "late")
 	ca.Named("db1").Files(t, here, "nameless")
 	write(t, filepath.Join(here, "text"), "no PEM\n")
 	write(t, filepath.Join(here, "locked.key"), "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n-----END EC PRIVATE KEY-----\n")

@@ -151,6 +151,9 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		out.Partition = &api.PartitionState{Component: st.Partition[st.Me.Name], Components: st.Partition, Remaining: api.Duration(st.PartitionUntil - st.now)}
 	}
 	c.describeStreams(&st, &out)
+	if refused := c.RefusedFiles.Load(); refused != nil {
+		out.RefusedFiles = *refused
+	}
 	out.NotReady = notReady(&st.Status, out.Draining)
 	if st.Unstored {
 		out.Host.Storage, out.Host.Unserved = c.storageText(), st.Unserved
@@ -424,7 +427,19 @@ func tlsState(t *tls.Config, clients config.Expiry, required bool) *api.TLSState
 	case tls.RequireAnyClientCert, tls.RequireAndVerifyClientCert:
 		s.ClientCertificates = "required"
 	}
-	var first config.Expiry
+	count := func(e config.Expiry) (isFirst bool) {
+		if e.At.IsZero() {
+			return false
+		}
+		if s.Warning.From.IsZero() || e.WarnAt.Before(s.Warning.From) {
+			s.Warning = api.ExpiryWarning{From: e.WarnAt.UTC(), Expires: e.At.UTC(), Authority: e.Authority}
+		}
+		isFirst = s.Expires.IsZero() || e.At.Before(s.Expires)
+		if isFirst {
+			s.Expires, s.ExpiringAuthority = e.At.UTC(), e.Authority
+		}
+		return isFirst
+	}
 	for i := range t.Certificates { // a program may give several; the first that ends is the one to renew
 		pair := &t.Certificates[i]
 		leaf := pair.Leaf
@@ -434,14 +449,13 @@ func tlsState(t *tls.Config, clients config.Expiry, required bool) *api.TLSState
 		if leaf == nil {
 			continue
 		}
-		end := first.Sooner(config.Expiry{At: leaf.NotAfter}).Sooner(config.ChainExpiry(pair))
-		if end != first {
-			first = end
-			s.Certificate = config.CertificateNames(leaf)
+		for _, e := range append([]config.Expiry{config.LeafExpiry(leaf)}, config.ChainExpiries(pair)...) {
+			if count(e) {
+				s.Certificate = config.CertificateNames(leaf)
+			}
 		}
 	}
-	first = first.Sooner(clients)
-	s.Expires, s.ExpiringAuthority = first.At.UTC(), first.Authority
+	count(clients)
 	return s
 }
 

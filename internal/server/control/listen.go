@@ -115,6 +115,8 @@ type Control struct {
 	AddressProblems atomic.Pointer[[]api.AddressProblem]
 	// PeerCertificate is the mutual TLS in force between daemons, for the status.
 	PeerCertificate atomic.Pointer[config.Certificate]
+	// RefusedFiles are the files of TLS that differ from those in force, for the status.
+	RefusedFiles atomic.Pointer[[]api.RefusedFiles]
 	// Machines has the problems of the state machines in the program that embeds the daemon.
 	Machines inproc.Problems
 

@@ -35,6 +35,9 @@ func TestTLSState(t *testing.T) {
 		{&tls.Config{GetCertificate: choose, ClientAuth: tls.RequireAnyClientCert}, api.TLSState{Required: true, ClientCertificates: "required"}},
 		{&tls.Config{Certificates: []tls.Certificate{{}, {Certificate: [][]byte{{1}}}}}, api.TLSState{Required: true, ClientCertificates: "none"}},
 	} {
+		if !x.want.Expires.IsZero() {
+			x.want.Warning = api.ExpiryWarning{From: config.LeafExpiry(short.TLS.Leaf).WarnAt, Expires: end}
+		}
 		if got := tlsState(x.config, config.Expiry{}, true); *got != x.want {
 			t.Errorf("got %+v, want %+v", *got, x.want)
 		}
@@ -44,11 +47,25 @@ func TestTLSState(t *testing.T) {
 	}
 }
 
+// A short-lived certificate must not hide the end of its authority.
+func TestWarningOfLaterAuthority(t *testing.T) {
+	now := time.Now()
+	leaf := testcert.New(t).Sign(func(c *x509.Certificate) { c.NotAfter = now.Add(24 * time.Hour) })
+	secure := &tls.Config{Certificates: []tls.Certificate{leaf.TLS}}
+	if w, isEnding := tlsState(secure, config.Expiry{}, true).Ending(now); isEnding {
+		t.Errorf("a fresh certificate has the warning %+v", w)
+	}
+	authority := config.Expiry{At: now.Add(240 * time.Hour), WarnAt: now.Add(-time.Hour), Authority: "old"}
+	if w, isEnding := tlsState(secure, authority, true).Ending(now); !isEnding || w.Authority != "old" {
+		t.Errorf("the warning is %+v, %v", w, isEnding)
+	}
+}
+
 // The status has the date from which clients fail, and the configuration warns of the same certificate.
 func TestExpiryOfAuthorities(t *testing.T) {
 	ca := testcert.New(t)
 	long := ca.Sign(nil)
-	short := ca.Sign(func(c *x509.Certificate) { c.NotAfter, c.Subject.CommonName = time.Now().Add(time.Hour), "old" })
+	short := ca.Sign(func(c *x509.Certificate) { c.NotAfter, c.Subject.CommonName = time.Now().Add(10*time.Minute), "old" })
 	both := slices.Concat(long.Cert, short.Cert)
 	for _, x := range []struct {
 		chain, clients []byte

@@ -84,8 +84,8 @@ type Config struct {
 	TLS *tls.Config
 	// ClientExpiry is the end of the authorities in TLS.ClientCAs, for the status. Zero: unknown.
 	ClientExpiry struct {
-		At        time.Time
-		Authority string
+		At, WarnAt time.Time
+		Authority  string
 	}
 
 	// StateDir is the directory in which the ring sequence number survives a crash. Empty means none.

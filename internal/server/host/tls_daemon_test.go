@@ -309,6 +309,9 @@ func TestReloadOfTLS(t *testing.T) {
 	shown := func(what string, want *api.TLSState) {
 		t.Helper()
 		st, err := operator.Status(t.Context())
+		if err == nil && want != nil && st.TLS != nil { // the tests of package control check From
+			want.Warning = api.ExpiryWarning{From: st.TLS.Warning.From, Expires: want.Expires}
+		}
 		switch {
 		case err != nil:
 			t.Errorf("%s: %v", what, err)

@@ -5,11 +5,15 @@ package setup
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"time"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -21,11 +25,24 @@ import (
 // renewalPause is the time between two reads of the files. A change counts when two reads in a row have found it.
 const renewalPause = 500 * time.Millisecond
 
-// A fileWatch follows files that belong together.
-type fileWatch struct{ seen, reported [sha256.Size]byte }
+// clockInError finds the part of an error of crypto/x509 that changes while the cause stays.
+var clockInError = regexp.MustCompile(`current time \S+`)
 
-// hasSettled reads the files. It returns true once for each content that has stayed since the previous call.
-func (w *fileWatch) hasSettled(paths ...string) bool {
+// A fileWatch follows files that belong together.
+type fileWatch struct {
+	setting string // names the certificate among the files
+	// apply puts the files in force if isDue, and describes them if they are new.
+	apply func(context.Context, *fileWatch) (text string, err error)
+
+	seen    [sha256.Size]byte // the content at the previous read
+	isDone  bool              // that content is in force
+	isTried bool              // the present call of apply has found the files due
+	refusal api.RefusedFiles  // of the last attempt; zero: it has succeeded
+}
+
+// isDue reads the files. It returns true while their content has stayed since the previous call, and is not in force.
+// A refusal is never final, because the same content can succeed later: a certificate begins, or a read error passes.
+func (w *fileWatch) isDue(paths ...string) bool {
 	sum := sha256.New()
 	for _, path := range paths {
 		if path == "" {
@@ -39,13 +56,37 @@ func (w *fileWatch) hasSettled(paths ...string) bool {
 		fmt.Fprintln(sum, path, n, err)
 	}
 	now := [sha256.Size]byte(sum.Sum(nil))
-	isNew := now == w.seen && now != w.reported
-	w.seen = now
-	if isNew {
-		w.reported = now
+	if now != w.seen {
+		w.seen, w.isDone = now, false
+		return false
 	}
-	return isNew
+	w.isTried = !w.isDone
+	return w.isTried
 }
+
+// poll applies the files if they are due. It returns an error only if the reason differs from the previous one.
+func (w *fileWatch) poll(ctx context.Context) (text string, err error) {
+	w.isTried = false
+	text, err = w.apply(ctx, w)
+	if !w.isTried {
+		return "", nil
+	}
+	before := w.refusal
+	w.isDone, w.refusal = err == nil, api.RefusedFiles{}
+	if err == nil {
+		return text, nil
+	}
+	_, isUnknown := errors.AsType[x509.UnknownAuthorityError](err)
+	reason := clockInError.ReplaceAllString(err.Error(), "the current time")
+	w.refusal = api.RefusedFiles{Setting: w.setting, Reason: reason, UnknownAuthority: isUnknown}
+	if w.refusal == before {
+		return "", nil
+	}
+	return "", err
+}
+
+// forget drops the state of files that a reload has removed from the settings.
+func (w *fileWatch) forget() { w.isDone, w.refusal = false, api.RefusedFiles{} }
 
 func copyFile(to io.Writer, path string) (int64, error) {
 	f, err := os.Open(path)
@@ -58,11 +99,14 @@ func copyFile(to io.Writer, path string) (int64, error) {
 
 // followRenewals serves renewed files until ctx ends.
 func (d *Daemon) followRenewals(ctx context.Context) {
-	operators := &d.cfg.Admin
-	if d.cfg.Reread == nil && operators.CertFile == "" {
+	if d.cfg.Reread == nil && d.cfg.Admin.CertFile == "" {
 		return
 	}
-	var forClients, forPeers, forOperators fileWatch
+	watches := []*fileWatch{
+		{setting: "TLSCertificate", apply: d.renew},
+		{setting: "PeerCertificate", apply: d.renewForPeers},
+		{setting: "AdminCertificate", apply: d.renewForOperators},
+	}
 	tick := time.NewTicker(renewalPause)
 	defer tick.Stop()
 	for {
@@ -71,18 +115,15 @@ func (d *Daemon) followRenewals(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		text, err := d.renew(ctx, &forClients)
-		d.logRenewal(ctx, text, err)
-		text, err = d.renewForPeers(ctx, &forPeers)
-		d.logRenewal(ctx, text, err)
-		if operators.CertFile == "" {
-			continue
-		}
-		isRenewed := forOperators.hasSettled(operators.CertFile, operators.KeyFile)
-		if isRenewed {
-			text, err = d.control.RenewCertificate()
+		var refused []api.RefusedFiles
+		for _, w := range watches {
+			text, err := w.poll(ctx)
 			d.logRenewal(ctx, text, err)
+			if w.refusal.Reason != "" {
+				refused = append(refused, w.refusal)
+			}
 		}
+		d.control.RefusedFiles.Store(&refused)
 	}
 }
 
@@ -90,7 +131,8 @@ func (d *Daemon) logRenewal(ctx context.Context, text string, err error) {
 	switch log := d.Config().Logger; {
 	case ctx.Err() != nil:
 	case err != nil:
-		log.Warn("TLS: cannot use the present files; the daemon keeps the old certificates", "reason", err.Error())
+		log.Warn("TLS: cannot use the present files; the daemon keeps the old certificates and retries",
+			"reason", err.Error())
 	case text != "":
 		log.Info("TLS: the daemon uses the renewed files", "certificate", text)
 	}
@@ -101,11 +143,11 @@ func (d *Daemon) renew(ctx context.Context, w *fileWatch) (text string, err erro
 	d.reloading.Lock()
 	defer d.reloading.Unlock()
 	if d.now == nil || d.now.TLS.CertFile == "" {
+		w.forget()
 		return "", nil
 	}
 	next := *d.now
-	isRenewed := w.hasSettled(next.TLS.CertFile, next.TLS.KeyFile, next.TLS.ClientCAFile)
-	if !isRenewed {
+	if !w.isDue(next.TLS.CertFile, next.TLS.KeyFile, next.TLS.ClientCAFile) {
 		return "", nil
 	}
 	old := d.parts.certificate
@@ -130,12 +172,12 @@ func (d *Daemon) renewForPeers(ctx context.Context, w *fileWatch) (text string, 
 	d.reloading.Lock()
 	defer d.reloading.Unlock()
 	if d.now == nil || d.now.Peering.CAFile == "" || d.cfg.Streams.Trust == nil {
+		w.forget()
 		return "", nil
 	}
 	next := *d.now
 	p := &next.Peering
-	isRenewed := w.hasSettled(p.CertFile, p.KeyFile, p.CAFile)
-	if !isRenewed {
+	if !w.isDue(p.CertFile, p.KeyFile, p.CAFile) {
 		return "", nil
 	}
 	p.Certificate, err = config.LoadPeerTLS(&next, time.Now())
@@ -149,6 +191,15 @@ func (d *Daemon) renewForPeers(ctx context.Context, w *fileWatch) (text string, 
 	d.showPeerCertificate()
 	d.logWarnings(ctx, p.Certificate)
 	return p.Certificate.Text, nil
+}
+
+// renewForOperators is renew for the admin API.
+func (d *Daemon) renewForOperators(_ context.Context, w *fileWatch) (text string, err error) {
+	a := &d.cfg.Admin
+	if a.CertFile == "" || !w.isDue(a.CertFile, a.KeyFile) {
+		return "", nil
+	}
+	return d.control.RenewCertificate()
 }
 
 // showPeerCertificate gives the status the certificate in force. A reload that removes it needs a restart.
@@ -165,7 +216,7 @@ func replaces(next *config.Certificate, loadErr error, old *config.Certificate) 
 		return false, loadErr
 	case len(next.Skipped) > len(old.Skipped): // half a bundle would close the connections of the other half
 		return false, next.Skipped
-	case next.Refusal != nil && old.Refusal == nil: // open streams would hide that, until another daemon restarts
+	case next.Refusal != nil && old.HasBeenAccepted(time.Now()): // open streams would hide that until a restart
 		return false, fmt.Errorf("other daemons would refuse PeerCertificate: %w", next.Refusal)
 	}
 	return next.Text != old.Text, nil
