@@ -155,9 +155,9 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		out.RefusedFiles = *refused
 	}
 	out.NotReady = notReady(&st.Status, out.Draining)
-	if st.Unstored {
-		out.Host.Storage, out.Host.Unserved = c.storageText(), st.Unserved
-		out.NotReady = out.Host.Storage
+	if text := storageText(&st.Status, st.cfg.StateDir, c.host.Stats().StateDir.LastError.Load()); text != "" {
+		out.Host.Storage, out.Host.Unserved = text, st.Unserved
+		out.NotReady = text
 	}
 	if st.Nameless {
 		out.Host.Unserved = st.Unserved
@@ -459,13 +459,18 @@ func tlsState(t *tls.Config, clients config.Expiry, required bool) *api.TLSState
 	return s
 }
 
-// storageText says why the state directory keeps the daemon out of every configuration.
-func (c *Control) storageText() string {
-	why := "a write to disk is taking too long"
-	if err := c.host.Stats().StateDir.LastError.Load(); err != nil {
-		why = *err
+// storageText says why the state directory keeps the daemon out of every configuration; empty if it does not. Each
+// start begins with a write, which is a fault only if it fails, or lasts until the daemon refuses clients.
+func storageText(st *node.Status, dir string, lastError *string) string {
+	isFirstWrite := st.Membership == membership.StateStarting && !st.Unserved && lastError == nil
+	if !st.Unstored || isFirstWrite {
+		return ""
 	}
-	return fmt.Sprintf("the daemon cannot write to its state directory %s, so it has left the membership: %s", c.host.Config().StateDir, why)
+	why := "a write to disk is taking too long"
+	if lastError != nil {
+		why = *lastError
+	}
+	return fmt.Sprintf("the daemon cannot write to its state directory %s, so it has left the membership: %s", dir, why)
 }
 
 // notReady says why the daemon cannot serve clients at the moment; empty if it can.
@@ -475,6 +480,8 @@ func notReady(st *node.Status, drain *api.DrainState) string {
 		return "draining: the daemon accepts no new clients"
 	case st.Membership == membership.StateLeaving || st.Membership == membership.StateLeft:
 		return "leaving"
+	case st.Membership == membership.StateStarting && st.Unstored:
+		return "starting: the daemon is writing to its state directory"
 	case st.Membership != membership.StateOperational:
 		return "agreeing on a membership: " + st.Membership.String()
 	case st.GroupState != groups.Stable:
