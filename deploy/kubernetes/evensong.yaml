@@ -85,7 +85,7 @@ spec:
             # With this line, etcd's clients in all pods connect to evensong:2379, without credentials.
             #- {name: EVENSONG_ETCD_LISTEN, value: ":2379"}
             #tls - {name: EVENSONG_TRANSPORT, value: tcp}
-            #tls - {name: EVENSONG_PEER_CA, value: /etc/evensong/peers/ca.crt}
+            #tls - {name: EVENSONG_PEER_CA, value: /etc/evensong/authorities/ca.crt}
             #tls - {name: EVENSONG_PEER_CERTIFICATE, value: /etc/evensong/peers/tls.crt}
             #tls - {name: EVENSONG_PEER_KEY, value: /etc/evensong/peers/tls.key}
             #tls - {name: EVENSONG_PEER_NAME, value: evensong-peers} # the authority must give it to no other program
@@ -118,6 +118,7 @@ spec:
             - {name: state, mountPath: /var/lib/evensong}
             - {name: secret, mountPath: /etc/evensong/secret, readOnly: true}
             #tls - {name: peers, mountPath: /etc/evensong/peers, readOnly: true} # a subPath would miss renewals
+            #tls - {name: authorities, mountPath: /etc/evensong/authorities, readOnly: true}
             - {name: run, mountPath: /run/evensong}
             - {name: tmp, mountPath: /tmp}
       volumes:
@@ -125,6 +126,8 @@ spec:
           secret: {secretName: evensong, defaultMode: 288} # 0440
         #tls - name: peers
         #tls   secret: {secretName: evensong-peers, defaultMode: 288} # 0440, which protects the key
+        #tls - name: authorities # apart from the certificate, so that a renewal cannot change whom a pod trusts
+        #tls   configMap: {name: evensong-authorities}
         - name: run
           emptyDir: {}
         - name: tmp

@@ -50,6 +50,9 @@ type manifest struct {
 // tlsMark begins the lines of the manifest for mutual TLS. tlsSecret is the Secret that an operator creates for them.
 const tlsMark, tlsSecret = "#tls ", "evensong-peers"
 
+// tlsAuthorities is the ConfigMap that an operator creates for PeerCA.
+const tlsAuthorities = "evensong-authorities"
+
 func manifestText(t *testing.T) string {
 	return read(t, "../kubernetes/evensong.yaml") + "---\n" + read(t, "../kubernetes/secret.yaml")
 }
@@ -135,6 +138,7 @@ func (m *manifest) problems() (out []string) {
 		volumes = append(volumes, v.Name)
 		need(v.Secret == nil || v.Secret.SecretName == m.secret.Name || v.Secret.SecretName == tlsSecret,
 			"a volume names another Secret")
+		need(v.ConfigMap == nil || v.ConfigMap.Name == tlsAuthorities, "a volume names another ConfigMap")
 	}
 	for _, v := range m.set.Spec.VolumeClaimTemplates {
 		volumes = append(volumes, v.Name)
@@ -190,6 +194,17 @@ func TestManifestWithTLS(t *testing.T) {
 	if problems := m.problems(); len(problems) > 0 {
 		t.Error(problems)
 	}
+	// A renewal replaces the whole Secret, at each pod at another time. So it must not have the authorities.
+	pod := &m.set.Spec.Template.Spec
+	c := &pod.Containers[0]
+	ca := c.Env[slices.IndexFunc(c.Env, func(e core.EnvVar) bool { return e.Name == "EVENSONG_PEER_CA" })].Value
+	for _, v := range pod.Volumes {
+		hasCA := func(at core.VolumeMount) bool { return at.Name == v.Name && ca == at.MountPath+"/ca.crt" }
+		if v.ConfigMap != nil && slices.ContainsFunc(c.VolumeMounts, hasCA) {
+			return
+		}
+	}
+	t.Errorf("PeerCA, %s, is not in a ConfigMap", ca)
 }
 
 // parseCompose loads a Compose file as if it were in dir. The loader checks it against the schema.

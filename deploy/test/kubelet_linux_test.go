@@ -27,12 +27,13 @@ const domain = "shop.svc.cluster.local"
 // cluster plays the parts of Kubernetes that the manifest relies on.
 type cluster struct {
 	manifest
-	t      *testing.T
-	image  *image
-	net    *network
-	claims map[string]string // directories by the name of the claim
-	stale  bool              // the name server keeps its answer, as a cache does
-	tls    map[string]string // the content of tlsSecret
+	t           *testing.T
+	image       *image
+	net         *network
+	claims      map[string]string // directories by the name of the claim
+	stale       bool              // the name server keeps its answer, as a cache does
+	tls         map[string]string // the content of tlsSecret
+	authorities map[string]string // the content of tlsAuthorities
 
 	mu    sync.Mutex // guards pods and ready against the Service for clients
 	pods  []*container
@@ -104,6 +105,10 @@ func (k *cluster) volume(name, pod string, group int) string {
 			dir := directory(k.t, 0, group, 0o777|fs.ModeSetgid|fs.ModeSticky)
 			k.writeSecret(dir, v.Secret, group)
 			return dir
+		case v.Name == name && v.ConfigMap != nil:
+			dir := directory(k.t, 0, group, 0o777|fs.ModeSetgid)
+			k.writeVolume(dir, k.authorities, 0o644, group)
+			return dir
 		case v.Name == name && v.EmptyDir != nil:
 			return directory(k.t, 0, group, 0o777|fs.ModeSetgid)
 		}
@@ -116,13 +121,17 @@ func (k *cluster) volume(name, pod string, group int) string {
 	return k.claims[claim]
 }
 
-// writeSecret writes or updates a volume as the kubelet does: each key is a link into a directory behind another link.
+// writeSecret writes or updates the volume of a Secret.
 func (k *cluster) writeSecret(dir string, source *core.SecretVolumeSource, group int) {
 	data := k.secret.StringData
 	if source.SecretName == tlsSecret {
 		data = k.tls
 	}
-	mode := fs.FileMode(*source.DefaultMode) | 0o440 // fsGroup adds the right to read
+	k.writeVolume(dir, data, fs.FileMode(*source.DefaultMode)|0o440, group) // fsGroup adds the right to read
+}
+
+// writeVolume writes or updates a volume as the kubelet does: each key is a link into a directory behind another link.
+func (k *cluster) writeVolume(dir string, data map[string]string, mode fs.FileMode, group int) {
 	version := fmt.Sprint("..", time.Now().UnixNano())
 	check(k.t, os.Mkdir(dir+"/"+version, 0o755))
 	for key, value := range data {

@@ -18,19 +18,23 @@ import (
 // keyWarning begins each warning about the file of the key.
 const keyWarning = "tls.key: warning"
 
-// fakeKubectl copies the files of "kubectl create secret generic" to a directory with the name of the Secret.
+// fakeKubectl copies the files of a new Secret or ConfigMap to a directory with its name.
 const fakeKubectl = `
 kubectl() {
-	[ "$1 $2 $3" = "create secret generic" ]
-	secret=$4
-	shift 4
-	mkdir -p "$secret"
-	for flag; do cp "${flag#--from-file=}" "$secret"; done
+	case "$*" in
+	"create secret generic "*) shift 3 ;;
+	"create configmap "*) shift 2 ;;
+	*) return 1 ;;
+	esac
+	object=$1
+	shift
+	mkdir -p "$object"
+	for flag; do cp "${flag#--from-file=}" "$object"; done
 }
 `
 
 // followTLSRecipe runs the manual's commands in dir, on a copy of deploy. It returns the manifest that they leave, and
-// gives the cluster their Secret.
+// gives the cluster their Secret and ConfigMap.
 func (k *cluster) followTLSRecipe(dir string) string {
 	t := k.t
 	_, recipe, _ := strings.Cut(read(t, "../../docs/containers.md"), "### Mutual TLS")
@@ -40,12 +44,16 @@ func (k *cluster) followTLSRecipe(dir string) string {
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", fakeKubectl+recipe)
 	cmd.Dir = dir
 	check(t, testcluster.Finish(cmd))
-	files, err := os.ReadDir(filepath.Join(dir, tlsSecret))
-	check(t, err)
-	k.tls = map[string]string{}
-	for _, f := range files {
-		k.tls[f.Name()] = read(t, filepath.Join(dir, tlsSecret, f.Name()))
+	content := func(object string) map[string]string {
+		files, err := os.ReadDir(filepath.Join(dir, object))
+		check(t, err)
+		data := map[string]string{}
+		for _, f := range files {
+			data[f.Name()] = read(t, filepath.Join(dir, object, f.Name()))
+		}
+		return data
 	}
+	k.tls, k.authorities = content(tlsSecret), content(tlsAuthorities)
 	return read(t, dir+"/deploy/kubernetes/evensong.yaml")
 }
 
