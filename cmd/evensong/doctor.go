@@ -38,7 +38,7 @@ Transport = tcp, it only connects to the other daemons, with the file's mutual T
 
 Exit status: 0 all daemons reach each other, 1 some do not, or no daemon answers, 2 wrong usage, 3 the configuration
 cannot be used, 5 refused by a daemon. The status is also 1 if the replicated data waits, is damaged, has lost updates
-or has an unfinished import.`,
+or has an unfinished import, and if a renewed peer certificate comes from an unknown authority.`,
 		Example:           "  evensong doctor\n  evensong doctor -c /etc/spread.conf",
 		Args:              arguments(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,
