@@ -157,7 +157,7 @@ func (m *Machine) hasCapacity(now time.Duration, from Sender) (bool, error) {
 	}
 	ok, common := true, m.thresholdBytes()
 	f := &m.senders.flight
-	all, next := f.ofAll(len(m.members)), min(f.next(), common-common/loadedShare)
+	all, next := f.ofAll(len(m.members), common), min(f.next(), common-common/loadedShare)
 	outrun := slices.ContainsFunc(m.members, func(p *peer) bool { return p.hasSent && !p.report.waitsEarly })
 	for _, p := range m.members {
 		budget, threshold := p.report.budgetBytes, common
@@ -174,7 +174,7 @@ func (m *Machine) hasCapacity(now time.Duration, from Sender) (bool, error) {
 			p.waitedAt = earlier(p.waitedAt, now)
 		}
 		if from == Callback {
-			budget += budget / 2 // the rest of the queue is for updates in flight
+			budget += mostOf(budget) // the rest of the queue is for updates in flight
 		}
 		switch used := queued + f.bytes; {
 		case from == Callback && !p.holder: // a joiner can try again, but a refused answer is lost

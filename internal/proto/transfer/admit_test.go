@@ -103,3 +103,29 @@ func TestWindowShrinksInANewView(t *testing.T) {
 		t.Error("PACED: the window of the previous view stays")
 	}
 }
+
+// All members begin a load at once, and one sees only its own updates. The answers to all must still fit.
+func TestSendersBeginTogether(t *testing.T) {
+	l := newLink(1)
+	names := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
+	l.view(names...)
+	l.settle(t)
+	var sent int64
+	for _, name := range names {
+		m := l.machines[name]
+		for n := 1; n > 0; {
+			for n = 0; m.TryAdmit(l.now, 0); n++ {
+				sent += cost(0)
+			}
+			if name != "a" {
+				break
+			}
+			for range n {
+				m.HandleUpdate(l.now, name, 0, nil, nil, new(Effects))
+			}
+		}
+	}
+	if sent*(1+answerFactor) > minBudgetBytes+mostOf(minBudgetBytes) {
+		t.Errorf("ANSWERS: the answers to %d bytes exceed the queues", sent)
+	}
+}

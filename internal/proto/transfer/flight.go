@@ -17,6 +17,8 @@ const (
 	maxFlightBytes = 2 << 20
 	// flightShare is the part of the smallest budget that all members together may have in flight.
 	flightShare = 4
+	// beginnerShare is the part of the threshold that all beginning senders together may have in flight.
+	beginnerShare = 4
 	// framingBytes is about what the link carries for a message, in addition to its data.
 	framingBytes = 64
 )
@@ -60,10 +62,11 @@ func (f *flight) decay(now time.Duration) {
 }
 
 // ofAll estimates the bytes that all members have in flight, which a sender cannot see. It assumes that this member
-// keeps its share of the recent updates, and grants it at least an equal share.
-func (f *flight) ofAll(members int) int64 {
-	if f.own < minFlightBytes {
-		return f.bytes * int64(members)
+// keeps its share of the recent updates, and grants it at least an equal share. A member that begins to send takes
+// less, because no other one expects its updates.
+func (f *flight) ofAll(members int, threshold int64) int64 {
+	if f.own < float64(min(minFlightBytes, threshold/beginnerShare)) {
+		return f.bytes * int64(members) * beginnerShare
 	}
 	return int64(float64(f.bytes) * min(f.all/f.own, float64(members)))
 }
