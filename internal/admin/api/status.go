@@ -202,6 +202,8 @@ type Member struct {
 	Overloaded bool `json:"overloaded,omitempty"`
 	// Running is true for a missing daemon that is heard, directly or through other daemons.
 	Running bool `json:"running,omitempty"`
+	// ExcludesMe is true for a missing daemon that keeps this one out, because its file does not list this one.
+	ExcludesMe bool `json:"excludes_me,omitempty"`
 }
 
 // IsRunningApart reports whether a daemon is missing, although it runs.

@@ -109,6 +109,11 @@ func Judge(daemons []Daemon) (out []Line) {
 		for k := range d.Paths {
 			p := &d.Paths[k]
 			other := byName[p.To]
+			if d.isExcludedBy(p.To) {
+				l := lineOf(d, p)
+				out = append(out, l.find(Failure, cause{of: d.Name, at: p.To, text: excludedText, next: excludedNext}))
+				continue
+			}
 			if l, isJudged := judgeStream(d, p, other); isJudged {
 				out = append(out, l)
 				continue
@@ -129,6 +134,17 @@ func Judge(daemons []Daemon) (out []Line) {
 	blameLoss(out)
 	markLate(out, byName, lateDaemons(daemons))
 	return out
+}
+
+const (
+	excludedText = "{of} is kept out, because the file of {at} does not list it"
+	excludedNext = "if {of} was removed, stop it. Otherwise " + copyFile
+)
+
+// isExcludedBy reports whether another daemon keeps d out, because its file does not list d.
+func (d *Daemon) isExcludedBy(name string) bool {
+	excludes := func(m api.Member) bool { return m.Name == name && m.ExcludesMe }
+	return d.status != nil && slices.ContainsFunc(d.status.Missing, excludes)
 }
 
 // shareFaults copies the reason for a silent address from one daemon to the others, because the operating system

@@ -28,9 +28,10 @@ const maxShown = 20
 
 // These errors end the command with status 1, after the table with the reasons.
 var (
-	errFailure = errors.New("some daemons cannot reach each other")
-	errLate    = errors.New("a daemon stays out, because it answers late")
-	errData    = errors.New("the replicated data needs attention")
+	errFailure  = errors.New("some daemons cannot reach each other")
+	errExcluded = errors.New("a daemon is kept out, because the other files do not list it")
+	errLate     = errors.New("a daemon stays out, because it answers late")
+	errData     = errors.New("the replicated data needs attention")
 )
 
 // Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are
@@ -189,6 +190,9 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 		}) {
 			mute, why, err = append(mute, d.Name), cmp.Or(why, d.Error), errFailure
 		}
+	}
+	if slices.ContainsFunc(r.Paths, func(l Line) bool { return l.cause.text == excludedText }) {
+		err = errExcluded
 	}
 	if format == JSON {
 		return errors.Join(cli.WriteJSON(w, r), err)

@@ -37,6 +37,19 @@ func (m *Machine) runningOutside(now time.Duration) (found peers.Set) {
 // Running returns the names of the daemons that run outside the ring, as far as this daemon hears of them.
 func (m *Machine) Running(now time.Duration) []string { return m.table.NamesOf(m.runningOutside(now)) }
 
+// Excluders returns the names of the running daemons that keep this one out, because their files do not list it.
+func (m *Machine) Excluders(now time.Duration) []string { return m.table.NamesOf(m.excluders(now)) }
+
+func (m *Machine) excluders(now time.Duration) (found peers.Set) {
+	outside := m.runningOutside(now)
+	for _, s := range m.table.Order {
+		if r := m.table.Rows[s]; outside.Has(s) && m.noted.Of(r).toldMe && !r.Heard.Has(0) {
+			found.Add(s)
+		}
+	}
+	return found
+}
+
 // OtherRings returns the members of each other ring that this daemon hears of.
 func (m *Machine) OtherRings(now time.Duration) (rings [][]string) {
 	for rest := m.runningOutside(now); !rest.Empty(); {
@@ -58,7 +71,7 @@ func (m *Machine) Cuts(now time.Duration) (cuts []evs.Link) {
 	if outside.Empty() {
 		return nil
 	}
-	running := outside.Union(m.table.Members)
+	running := outside.Union(m.table.Members).Minus(m.excluders(now)) // their rows say nothing about the network
 	for _, s := range m.table.Order {
 		if m.detector.ConditionOf(now, s)&packet.StaysOut != 0 { // its row says that it hears no daemon
 			running.Delete(s)

@@ -19,12 +19,15 @@ type Reach struct {
 	Cuts     []evs.Link // between running daemons
 	Majority []string   // the members of another ring that has a majority of the voters
 	OtherKey string     // address of a peer with another cluster key, while a voter is silent; empty: none
+
+	Excluders []string // of Running, those whose files do not list this daemon
 }
 
 // Equal reports whether r and o have equal lists.
 func (r *Reach) Equal(o *Reach) bool {
 	hasEqualRings := slices.Equal(r.Running, o.Running) && slices.Equal(r.Majority, o.Majority)
-	return hasEqualRings && slices.Equal(r.Cuts, o.Cuts) && r.OtherKey == o.OtherKey
+	hasEqualCauses := slices.Equal(r.Cuts, o.Cuts) && slices.Equal(r.Excluders, o.Excluders) && r.OtherKey == o.OtherKey
+	return hasEqualRings && hasEqualCauses
 }
 
 // reachWatch smooths the rows of the membership, which are incomplete for a moment after each change of any ring.
@@ -72,7 +75,7 @@ func (m *Machine) watchReach(now time.Duration) {
 	}
 	before := w.Reach
 	w.ring = m.conf.ID.New
-	w.Running = rows.Running(now)
+	w.Running, w.Excluders = rows.Running(now), rows.Excluders(now)
 	w.OtherKey = ""
 	isSilent := func(name string) bool { return !slices.Contains(w.Running, name) }
 	if w.hearsOtherKey(now) && slices.ContainsFunc(m.neededDaemons(), isSilent) {
@@ -125,6 +128,10 @@ func (m *Machine) apartText() advice.Text {
 	}
 	if len(running) == 0 {
 		return advice.Text{}
+	}
+	if len(r.Excluders) > 0 {
+		return advice.Textf("the configuration of %s does not list this daemon; stop this daemon, or add it there",
+			evs.Some(r.Excluders, ", "))
 	}
 	cause := ""
 	if len(r.Cuts) > 0 {

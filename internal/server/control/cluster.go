@@ -198,6 +198,10 @@ func (o others) gone(ctx context.Context, name string) error {
 		return e
 	case !listed && !heard:
 		return &api.Error{Code: api.CodeNotFound, Text: fmt.Sprintf("there is no daemon %.64q", name), Next: "\"evensong members\" lists all daemons"}
+	case slices.Contains(st.Reach.Excluders, name):
+		e.Text += ", because its file does not list " + st.Me.Name
+		e.Next = "stop " + st.Me.Name + ", or add it to that file and reload"
+		return e
 	case slices.Contains(st.Late, name):
 		return late(e, name)
 	case slices.Contains(st.Late, st.Me.Name):

@@ -312,6 +312,7 @@ func (c *Control) absent(st *state, out *api.Status) {
 			m := c.member(st, d.Name)
 			m.Overloaded = slices.Contains(st.Overloaded, d.Name)
 			m.Running = slices.Contains(st.Reach.Running, d.Name)
+			m.ExcludesMe = slices.Contains(st.Reach.Excluders, d.Name)
 			out.Missing = append(out.Missing, m)
 		}
 	}
