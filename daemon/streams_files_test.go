@@ -63,7 +63,7 @@ func TestBadRenewalIsRefused(t *testing.T) {
 	d := startOn(t.Context(), t, rig, cfg)
 	testcert.New(t).Sign(nil).Files(t, dir, "peer")
 	log.await(t, "keeps the old certificates")
-	if _, failure := d.host.Port().Probe(t.Context(), at); failure != nil {
+	if failure := d.host.Port().Probe(t.Context(), at).Failure; failure != nil {
 		t.Fatal(failure)
 	}
 	authority.Sign(nil).Files(t, dir, "peer")

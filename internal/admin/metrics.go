@@ -258,7 +258,7 @@ var metrics = []metric{
 	{"evensong_stream_drops_total", "Datagrams dropped because a stream's queue was full.", counter, "peer",
 		ofStreams(func(x *api.Stream) uint64 { return x.Drops })},
 	{"evensong_streams_down", "Streams that are down, by their last error: refused, unreachable, silent, no-daemon, " +
-		"certificate, tls, udp, closed.", gauge, "fault", streamFaultValues},
+		"certificate, tls, udp, self, closed.", gauge, "fault", streamFaultValues},
 	{"evensong_streams_rejected_total", "Connections at the daemons' TCP port that ended without proving what they are.",
 		counter, "", func(s *api.Status, add func(float64, string)) {
 			if s.Streams != nil {

@@ -19,6 +19,7 @@ const (
 	DialCertificate = "certificate" // one end refuses the other's certificate
 	DialTLS         = "tls"         // only one end has TLS
 	DialUDP         = "udp"         // the daemon there uses only UDP
+	DialSelf        = "self"        // the answer has the dialer's own address
 )
 
 // Dial is the result of a connection to another daemon's TCP port.
@@ -28,6 +29,17 @@ type Dial struct {
 	Error string `json:"error,omitempty"`
 	// Announced is the address that the daemon there gave as its own.
 	Announced string `json:"announced,omitempty"`
+	// SegmentBytes is the size of the segments that pass, if full ones get lost.
+	SegmentBytes int `json:"segment_bytes,omitempty"`
+	// HasStream is true in a Path if an earlier connection still carries the datagrams.
+	HasStream bool `json:"has_stream,omitempty"`
+}
+
+// IsToOwnAddress reports whether a path leads to a nameless peer with the address that the daemon itself announces.
+// That is no fault, because all daemons may have the same list of peers.
+func (p *Path) IsToOwnAddress() bool {
+	isNameless := p.To == "" || p.To == p.Address
+	return isNameless && p.TCP != nil && p.TCP.Fault == DialSelf && !p.TCP.AnnouncesOther(p.Address)
 }
 
 // AnnouncesOther reports whether the daemon has announced another address than the dialed one.

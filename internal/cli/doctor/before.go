@@ -94,7 +94,8 @@ func dialBefore(ctx context.Context, cfg *host.StreamConfig, bind netip.AddrPort
 	}
 	source := func(netip.AddrPort) netip.Addr { return bind.Addr() }
 	port := streams.NewPort(streams.Config{
-		Dial: streams.DialTCP(source), Addr: cmp.Or(cfg.Advertise, bind), Trust: cfg.Trust,
+		Dial: streams.DialTCP(source), DialShort: streams.DialShortTCP(source),
+		Addr: cmp.Or(cfg.Advertise, bind), Trust: cfg.Trust,
 	})
 	defer port.Close()
 	dials := host.DialAll(ctx, port, to)

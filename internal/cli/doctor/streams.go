@@ -27,6 +27,13 @@ func judgeStream(from *Daemon, p *ping.Path, other *Daemon) (Line, bool) {
 		return l, false
 	case !isAnswered && p.Ignored != "": // the keys differ, which also closes the stream
 		return l, false
+	case p.TCP.Fault == ping.DialSelf && isAnswered: // another dial has reached a peer
+		return l.find(Warning, dialCause(from, p)), true
+	case hasNoStream(p) && isAnswered && p.TCP.HasStream:
+		if p.Transport == ping.TCPAndUDP {
+			return l.find(Warning, hiddenCause(from, p)), true
+		}
+		return l.find(Failure, hiddenCause(from, p)), true
 	case hasNoStream(p) && isAnswered && p.Transport == ping.TCPAndUDP:
 		c := dialCause(from, p)
 		c.text += ". {of} sends by UDP instead, so do not switch it to tcp yet"
@@ -35,12 +42,26 @@ func judgeStream(from *Daemon, p *ping.Path, other *Daemon) (Line, bool) {
 		return l.find(Failure, dialCause(from, p)), true
 	case !isAnswered && hasNoStream(back): // the answers need the other daemon's stream
 		return l.find(Failure, dialCause(other, back)), true
+	case p.TCP.SegmentBytes > 0 && (isAnswered || isOnlyDialed(p)):
+		return l.find(Warning, segmentCause(from, p)), true
 	case p.TCP.AnnouncesOther(p.Address) && (isAnswered || isOnlyDialed(p)):
 		return l.find(Warning, announceCause(from, p)), true
 	case p.TCP.AnnouncesOther(p.Address):
 		return l.find(Failure, announceCause(from, p)), true
+	case p.TCP.SegmentBytes > 0:
+		return l.find(Failure, segmentCause(from, p)), true
 	}
 	return l, isOnlyDialed(p)
+}
+
+func segmentCause(from *Daemon, p *ping.Path) cause {
+	return cause{
+		of: from.Name, at: p.To,
+		text: fmt.Sprintf("long packets between {of} and {at} get lost, while TCP segments of %d bytes arrive",
+			p.TCP.SegmentBytes),
+		next: "correct the MTU of the link between them, or let its routers clamp TCP's MSS. Until then, a daemon " +
+			"stalls for some seconds before it limits its segments",
+	}
 }
 
 func announceCause(from *Daemon, p *ping.Path) cause {
@@ -48,7 +69,7 @@ func announceCause(from *Daemon, p *ping.Path) cause {
 		of: from.Name, at: p.To,
 		text: fmt.Sprintf("{at} announces the address %s, but is dialed at %s by {of}", p.TCP.Announced, p.Address),
 		next: "set Advertise of {at} to the address that the others dial, and restart it. " +
-			"Or correct its address at {of}",
+			"Or correct its address at {of}. Never advertise a load balancer that several daemons share",
 	}
 }
 
@@ -69,6 +90,11 @@ func dialCause(from *Daemon, p *ping.Path) cause {
 		c.text = "TCP port " + port + " of {at} accepts connections, but no daemon answers on them"
 		c.next = "check that {at} runs and is not paused. If a proxy or another program has the port, " +
 			"correct the proxy's target, or the address of {at}"
+	case ping.DialSelf:
+		c.text = "the connection of {of} to " + p.Address + " leads back to {of}, or to a daemon that also announces " +
+			p.TCP.Announced
+		c.next = "if that is a load balancer, give {of} the addresses of the other daemons, or a name in DNS for them. " +
+			"Otherwise correct the proxy's target, or give each daemon its own Advertise"
 	case ping.DialCertificate:
 		c.text = "{of} cannot connect to {at} because of a certificate: " + p.TCP.Error
 	case ping.DialTLS:
@@ -84,6 +110,21 @@ func dialCause(from *Daemon, p *ping.Path) cause {
 			c.next = "the error comes from Dial of the program's Streams. Check that the program of {at} serves them"
 		}
 	}
+	return c
+}
+
+// hiddenCause is dialCause for a daemon that answers on an open stream, so that its host and its process run.
+func hiddenCause(from *Daemon, p *ping.Path) cause {
+	c := dialCause(from, p)
+	switch p.TCP.Fault {
+	case ping.DialSilent:
+		c.text = "new connections of {of} to {at} time out, probably because a firewall drops them"
+	case ping.DialRefused:
+		c.next = "on the host of {at}, permit the port in the firewall. If a proxy has the port, check that it listens"
+	case ping.DialNoDaemon:
+		c.next = "if a proxy has the port, it is probably full. Raise its limit of connections, and check its target"
+	}
+	c.text += ". The open connection still works, but would not return after a restart or an outage"
 	return c
 }
 

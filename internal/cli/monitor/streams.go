@@ -58,6 +58,9 @@ func streamText(x *api.Stream) string {
 	if x.AnnouncesOther(x.Address) {
 		text += "; announces " + x.Announced
 	}
+	if x.SegmentBytes > 0 {
+		text += fmt.Sprintf("; segments of %d bytes, because long packets get lost", x.SegmentBytes)
+	}
 	if x.Fault != "" {
 		text += "; last error (" + x.Fault + "): " + x.Error
 	}

@@ -8,6 +8,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/server/host"
+	"evensong/internal/server/streams"
 )
 
 // describeStreams fills in the transport, its mutual TLS, and the streams.
@@ -35,6 +36,9 @@ func (c *Control) describeStreams(st *state, out *api.Status) {
 		x := api.Stream{
 			Address: s.To.String(), Up: s.IsUp, Dial: host.DescribeDial(s.Announced, s.Last),
 			Dials: s.Dials, QueuedBytes: s.QueuedBytes, Drops: s.Drops,
+		}
+		if s.IsLimited {
+			x.SegmentBytes = streams.ShortSegment
 		}
 		if i := slices.IndexFunc(st.targets, func(t ping.Target) bool { return t.Addr == s.To }); i >= 0 {
 			x.Name, x.Expected = st.targets[i].Name, true

@@ -47,25 +47,28 @@ func DialAll(ctx context.Context, port *streams.Port, to []netip.AddrPort) map[s
 	for _, a := range to {
 		d := new(ping.Dial)
 		found[a.String()] = d
-		wg.Go(func() { *d = DescribeDial(port.Probe(ctx, a)) })
+		wg.Go(func() {
+			probed := port.Probe(ctx, a)
+			*d = DescribeDial(probed.Announced, probed.Failure)
+			if probed.DropsLong {
+				d.SegmentBytes = streams.ShortSegment
+			}
+		})
 	}
 	wg.Wait()
 	return found
 }
 
-// toDial returns the addresses whose TCP port a measurement tests: those without a stream, or on UDP the silent ones.
-// It must be called in the loop.
+// toDial returns the addresses whose TCP port a measurement tests. On UDP, these are the silent ones. Otherwise they
+// are all, because an open stream does not show that the next dial will succeed. It must be called in the loop.
 func (h *Host) toDial(run *ping.Run) (to []netip.AddrPort) {
 	cfg := h.core.cfg
 	if cfg.Conn != nil && cfg.Streams.Dial == nil {
 		return nil // the operating system does not know this network
 	}
-	states := h.Streams()
 	for _, p := range run.Paths() {
-		addr := netip.MustParseAddrPort(p.Address)
-		isUp := slices.ContainsFunc(states, func(s streams.State) bool { return s.To == addr && s.IsUp })
-		if !isUp && (cfg.Streams.Carries || p.Name == "") {
-			to = append(to, addr)
+		if cfg.Streams.Carries || p.Name == "" {
+			to = append(to, netip.MustParseAddrPort(p.Address))
 		}
 	}
 	return to
@@ -84,8 +87,9 @@ func (h *Host) dial(ctx context.Context, to []netip.AddrPort) map[string]*ping.D
 	return DialAll(ctx, port, to)
 }
 
-// addDials adds the state of TCP to the paths of a measurement. It must be called in the loop.
-func (h *Host) addDials(paths []ping.Path, dials map[string]*ping.Dial) {
+// addDials adds the state of TCP to the paths of a measurement, and removes those to the daemon itself. It must be
+// called in the loop.
+func (h *Host) addDials(paths []ping.Path, dials map[string]*ping.Dial) []ping.Path {
 	cfg, states := &h.core.cfg.Streams, h.Streams()
 	for i := range paths {
 		p := &paths[i]
@@ -95,15 +99,12 @@ func (h *Host) addDials(paths []ping.Path, dials map[string]*ping.Dial) {
 		if cfg.Carries || p.Name == "" {
 			p.TCP = dials[p.Address]
 		}
-		k := slices.IndexFunc(states, func(s streams.State) bool { return s.To.String() == p.Address })
-		switch {
-		case k < 0:
-		case states[k].IsUp:
-			p.TCP = new(DescribeDial(states[k].Announced, nil))
-		case p.TCP == nil && states[k].Last != nil: // it has ended during the measurement
-			p.TCP = new(DescribeDial(netip.AddrPort{}, states[k].Last))
+		isUp := func(s streams.State) bool { return s.IsUp && s.To.String() == p.Address }
+		if p.TCP != nil {
+			p.TCP.HasStream = slices.ContainsFunc(states, isUp)
 		}
 	}
+	return slices.DeleteFunc(paths, func(p ping.Path) bool { return p.IsToOwnAddress() })
 }
 
 // dialTransfers connects to the targets that have a port in ports, all at once. The results are by the targets'

@@ -134,8 +134,7 @@ func (h *Host) MeasurePaths(ctx context.Context, transferPorts map[string]uint16
 	}
 	var out []ping.Path
 	err = h.Do(ctx, func(now time.Duration) {
-		out = k.paths(now, asked, run, found.faults, routes)
-		h.addDials(out, found.dials)
+		out = h.addDials(k.paths(now, asked, run, found.faults, routes), found.dials)
 		for i := range out {
 			out[i].Transfers = transfers[out[i].Address]
 		}

@@ -53,14 +53,14 @@ func (h *Host) bindPort() error {
 	if !cfg.UsesUDP() {
 		h.addr = own
 	}
-	dial := cfg.Dial
+	dial, dialShort := cfg.Dial, streams.DialFunc(nil)
 	if dial == nil {
-		dial = streams.DialTCP(h.dialSource)
+		dial, dialShort = streams.DialTCP(h.dialSource), streams.DialShortTCP(h.dialSource)
 	}
 	c.maxSessions.Store(int64(c.cfg.MaxSessions))
 	possible := int64(sessionFiles(false, true)) // silent connections must leave descriptors for the daemons
 	c.port.Store(streams.NewPort(streams.Config{
-		Dial: dial, Addr: cmp.Or(cfg.Advertise, own), Trust: cfg.Trust, MaxGuests: guestLimit(),
+		Dial: dial, DialShort: dialShort, Addr: cmp.Or(cfg.Advertise, own), Trust: cfg.Trust, MaxGuests: guestLimit(),
 		FreeSessions: func() int { return int(min(c.maxSessions.Load(), possible) - c.stats.Sessions.Load()) },
 		AdmitClient: func(nc net.Conn) {
 			if !c.mail.post(func() { c.admitShared(nc) }) {

@@ -27,6 +27,7 @@ const (
 	FaultTLS         Fault = "tls"         // only one end has TLS
 	FaultUDP         Fault = "udp"         // the daemon there has Transport = udp
 	FaultNoService   Fault = "no-service"  // the daemon there has no service of that name
+	FaultSelf        Fault = "self"        // the answer has this daemon's own address
 	FaultClosed      Fault = "closed"      // the stream has ended
 )
 
@@ -41,10 +42,18 @@ func (e *Error) Unwrap() error { return e.Cause }
 
 // IsRefusal reports whether one end has refused the stream, so that the next dial will probably fail, too.
 func (e *Error) IsRefusal() bool {
-	return e.Fault == FaultRefused || e.Fault == FaultCertificate || e.Fault == FaultTLS || e.Fault == FaultUDP
+	isOfSetting := e.Fault == FaultCertificate || e.Fault == FaultTLS || e.Fault == FaultUDP
+	return isOfSetting || e.Fault == FaultRefused || e == errOwnAddress
 }
 
 var errSilent = &Error{FaultSilent, errors.New("the other daemon has stopped answering")}
+
+// After errSelf, a load balancer may pick another daemon for the next dial.
+var (
+	errSelf = &Error{FaultSelf,
+		errors.New("the connection leads back to this daemon, or to another one that announces the same address")}
+	errOwnAddress = &Error{FaultSelf, errors.New("this daemon announces that address as its own")}
+)
 
 var errClientPort = &Error{FaultUDP,
 	errors.New("the port admits only clients, so the other daemon uses only UDP, or has another port for daemons")}

@@ -23,7 +23,7 @@ func TestReplyOfPortForClients(t *testing.T) {
 			return here, nil
 		}
 		p := NewPort(Config{Dial: dial, Addr: netip.MustParseAddrPort("127.0.0.1:1")})
-		_, failure := p.Probe(t.Context(), netip.MustParseAddrPort("127.0.0.1:2"))
+		failure := p.Probe(t.Context(), netip.MustParseAddrPort("127.0.0.1:2")).Failure
 		p.Close()
 		if failure == nil || failure.Fault != want {
 			t.Errorf("reply %q: %+v, want the fault %s", reply, failure, want)

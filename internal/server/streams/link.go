@@ -16,7 +16,7 @@ const (
 	// (STR-6).
 	quickDials = 4
 	dialPause  = 100 * time.Millisecond
-	// udpPause replaces them if the other daemon probably takes each dial for a faulty client.
+	// udpPause replaces them if the other daemon probably takes each dial for a faulty client, or is this daemon.
 	udpPause = time.Second
 	// staleAfter is the longest dial after which the waiting datagrams are still sent (STR-8).
 	staleAfter = 20 * time.Millisecond
@@ -33,6 +33,8 @@ type link struct {
 	wanted chan struct{} // capacity for one: datagrams wait for a dial
 	stream atomic.Pointer[outbound]
 
+	suspected chan struct{} // capacity for one: a trial is due
+
 	// These belong to the owner of the transport.
 	staged      []byte // the frames of the present Send
 	stagedCount uint64
@@ -41,11 +43,16 @@ type link struct {
 	mu      sync.Mutex // also orders the changes of stream
 	waiting []byte     // frames for the next stream
 	state   State
+	abort   context.CancelCauseFunc // ends the present attempt, or its stream
 }
 
 func newLink(t *Transport, to netip.AddrPort) *link {
 	k := &link{t: t, to: to, wanted: make(chan struct{}, 1), state: State{To: to}}
 	k.ctx, k.cancel = context.WithCancel(t.port.ctx)
+	if t.port.cfg.DialShort != nil {
+		k.suspected = make(chan struct{}, 1)
+		t.port.run(k.fitSegments)
+	}
 	t.port.run(k.serve)
 	return k
 }
@@ -122,11 +129,20 @@ func (k *link) serve() {
 		case <-k.ctx.Done():
 			return
 		}
-		out, failure := k.dial(attempts > quickDials)
+		ctx, abort := context.WithCancelCause(k.ctx)
+		k.mu.Lock()
+		k.abort = abort
+		isLimited := k.state.IsLimited
+		k.mu.Unlock()
+		out, failure := k.dial(ctx, isLimited, attempts > quickDials)
 		report(failure)
-		if out != nil && k.carry(out) >= patience {
+		if out != nil && k.carry(ctx, out) >= patience {
 			attempts = 0
 		}
+		if errors.Is(context.Cause(ctx), errLongLost) {
+			report(errLongLost)
+		}
+		abort(nil)
 		select {
 		case <-time.After(k.pause(attempts, failure)):
 		case <-k.ctx.Done():
@@ -138,7 +154,8 @@ func (k *link) serve() {
 // pause returns the time between an attempt and the next one. failure is nil if the attempt had a stream.
 func (k *link) pause(attempts int, failure *Error) time.Duration {
 	switch {
-	case failure == errClientPort, k.t.cfg.BesideUDP && failure != nil && failure.Fault == FaultNoDaemon:
+	case failure == errClientPort, failure == errOwnAddress,
+		k.t.cfg.BesideUDP && failure != nil && failure.Fault == FaultNoDaemon:
 		return udpPause
 	case attempts < quickDials:
 		return 0
@@ -147,11 +164,9 @@ func (k *link) pause(attempts int, failure *Error) time.Duration {
 }
 
 // dial makes one attempt. hasPaused says that the waiting datagrams may be older than the attempt.
-func (k *link) dial(hasPaused bool) (*outbound, *Error) {
-	ctx, cancel := context.WithTimeout(k.ctx, dialTimeout)
-	defer cancel()
+func (k *link) dial(ctx context.Context, isLimited, hasPaused bool) (*outbound, *Error) {
 	began := time.Now()
-	c, theirs, failure := k.t.port.connect(ctx, k.to, "")
+	c, theirs, failure := k.connect(ctx, isLimited)
 	k.mu.Lock()
 	waiting := k.waiting
 	k.waiting = nil
@@ -175,10 +190,33 @@ func (k *link) dial(hasPaused bool) (*outbound, *Error) {
 	return out, nil
 }
 
+// connect is Port.connect with the segments of the link. It asks for a trial if the answer is slow, and also for each
+// limited stream, because the path may have been repaired (STR-17).
+func (k *link) connect(ctx context.Context, isLimited bool) (*conn, netip.AddrPort, *Error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	port := k.t.port
+	dial := afterDial(port.cfg.Dial, func() {
+		slow := time.AfterFunc(slowHello, k.suspect)
+		context.AfterFunc(ctx, func() { slow.Stop() })
+	})
+	if isLimited {
+		dial = port.cfg.DialShort
+	}
+	c, theirs, failure := port.connect(ctx, dial, k.to, "")
+	if aborted, ok := errors.AsType[*Error](context.Cause(ctx)); ok && failure != nil {
+		failure = aborted
+	}
+	if isLimited && failure == nil {
+		k.suspect()
+	}
+	return c, theirs, failure
+}
+
 // carry runs a stream until it fails, and returns how long it has lasted.
-func (k *link) carry(out *outbound) time.Duration {
+func (k *link) carry(ctx context.Context, out *outbound) time.Duration {
 	began := time.Now()
-	defer context.AfterFunc(k.ctx, func() { out.fail(k.ctx.Err()) })()
+	defer context.AfterFunc(ctx, func() { out.fail(context.Cause(ctx)) })()
 	out.run()
 	cause := context.Cause(out.ctx)
 	failure, isClassified := errors.AsType[*Error](cause)
@@ -194,6 +232,9 @@ func (k *link) carry(out *outbound) time.Duration {
 	}
 	k.mu.Unlock()
 	out.discard()
+	if failure == errSilent {
+		k.suspect()
+	}
 	if out.hasCarried.Load() {
 		k.demand() // the end of a stream proves nothing, but a refusal of the next one is a hint (STR-10)
 	}

@@ -22,10 +22,14 @@ const (
 	closeTimeout = time.Second
 )
 
+// A DialFunc makes a connection to an IP address with a port. It must return when its context ends.
+type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
+
 // Config configures a Port.
 type Config struct {
-	// Dial makes a connection to an IP address with a port. It must return when its context ends.
-	Dial func(ctx context.Context, address string) (net.Conn, error)
+	Dial DialFunc
+	// DialShort, if not nil, is Dial with segments of at most ShortSegment bytes (STR-17).
+	DialShort DialFunc
 	// Addr is where the other daemons dial this one. An unspecified address stands for the local address of each
 	// connection (STR-2).
 	Addr netip.AddrPort
@@ -52,6 +56,7 @@ type Port struct {
 	guests guests
 	trust  atomic.Pointer[Trust]
 	ring   atomic.Pointer[Transport] // nil: the ring uses only UDP
+	locals sync.Map                  // has the announced addresses as keys, except those of loopback, which all hosts have
 
 	mu        sync.Mutex
 	wg        sync.WaitGroup // mu orders its Go before the Wait of Close
@@ -156,7 +161,10 @@ func (p *Port) announced(c *conn) netip.AddrPort {
 		return own
 	}
 	if local := ipOf(c.raw.LocalAddr()); local.IsValid() {
-		return netip.AddrPortFrom(local, own.Port())
+		own = netip.AddrPortFrom(local, own.Port())
+		if !local.IsLoopback() {
+			p.locals.Store(own, nil)
+		}
 	}
 	return own
 }
@@ -166,8 +174,10 @@ var errNoAddress = &Error{FaultUnreachable,
 
 // connect returns a connection whose other end is a running daemon (STR-4), with the address that it announces. ctx
 // limits the attempt. An empty service stands for the ring.
-func (p *Port) connect(ctx context.Context, to netip.AddrPort, service string) (*conn, netip.AddrPort, *Error) {
-	raw, err := p.cfg.Dial(ctx, to.String())
+func (p *Port) connect(
+	ctx context.Context, dial DialFunc, to netip.AddrPort, service string,
+) (*conn, netip.AddrPort, *Error) {
+	raw, err := dial(ctx, to.String())
 	if err != nil {
 		return nil, netip.AddrPort{}, dialError(err)
 	}
@@ -182,10 +192,12 @@ func (p *Port) connect(ctx context.Context, to netip.AddrPort, service string) (
 		failure = helloError(ctx.Err())
 	case failure != nil && service == "" && reply.isFromClientPort():
 		failure = errClientPort
+	case failure == errSelf && theirs == to:
+		failure = errOwnAddress
 	}
 	if failure != nil {
 		c.fail(failure)
-		return nil, netip.AddrPort{}, failure
+		return nil, theirs, failure
 	}
 	return c, theirs, nil
 }
@@ -211,25 +223,16 @@ func (p *Port) greet(c *conn, service string) (netip.AddrPort, *Error) {
 	}
 	_, _ = c.plaintext().Write(h.append(first)) // the read finds the error, or an alert that explains it
 	a, err := readAnswer(c.plaintext())
+	_, isLocal := p.locals.Load(a.from)
 	switch {
 	case err != nil:
 		return netip.AddrPort{}, helloError(err)
 	case a.verdict != accepted:
 		return netip.AddrPort{}, a.verdict.refusal()
+	case service == "" && (a.from == h.from || isLocal): // STR-16
+		return a.from, errSelf
 	}
 	return a.from, nil
-}
-
-// Probe dials an address as the ring would, and returns the address that the daemon there announces. It sends no
-// datagram. The error is nil on success.
-func (p *Port) Probe(ctx context.Context, to netip.AddrPort) (netip.AddrPort, *Error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	c, theirs, failure := p.connect(ctx, to, "")
-	if failure == nil {
-		c.fail(net.ErrClosed)
-	}
-	return theirs, failure
 }
 
 // probedService is the service that ProbeServices asks for. The answer that it does not exist proves the path.
@@ -240,7 +243,7 @@ const probedService = "evensong doctor"
 func (p *Port) ProbeServices(ctx context.Context, to netip.AddrPort) *Error {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	c, _, failure := p.connect(ctx, to, probedService)
+	c, _, failure := p.connect(ctx, p.cfg.Dial, to, probedService)
 	if failure == nil {
 		c.fail(net.ErrClosed)
 	} else if failure.Fault == FaultNoService {

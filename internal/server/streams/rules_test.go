@@ -57,6 +57,10 @@ func TestRules(t *testing.T) {
 		{"STR-13", scopesAdmit},
 		{"STR-14", guestsAreBounded},
 		{"STR-15", servicesAreApart},
+		{"STR-3", probesDisturbNothing},
+		{"STR-16", ownStreamsAreClosed},
+		{"STR-17", shortPathsLimitSegments},
+		{"STR-17", outagesLimitNothing},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, n *network) { row.check(rule{t, row.name}, n) })

@@ -181,6 +181,8 @@ type State struct {
 	// Dials counts the attempts, and Drops the datagrams for which the queue had no space.
 	Dials, Drops uint64
 	QueuedBytes  int
+	// IsLimited says that segments have at most ShortSegment bytes, because the path drops long packets.
+	IsLimited bool
 	// Last is the last failure, also if a new stream exists. It is nil if there was none.
 	Last *Error
 }

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -36,6 +37,9 @@ func TestTCPFaults(t *testing.T) {
 			f.end()
 			c.settled(20 * time.Second)
 			k.awaitWrites()
+			if slices.ContainsFunc(c.daemons, func(d *daemon) bool { return d.said("limits its segments") }) {
+				t.Errorf("a %s counts as a path that drops long packets", f.text)
+			}
 		}
 		if c.proxies != nil {
 			c.restartProxyOfHolder(k)
