@@ -20,7 +20,8 @@ var (
 	// the value to find out.
 	ErrUnknown = machines.ErrUnknown
 	// ErrNoMajority means that the call waited for 5 s, but no quorum could serve it. A quorum is a majority of the
-	// voters, so other daemons do not count. The rest of the error says why, and what to do.
+	// voters, so other daemons do not count. The rest of the error says why, and what to do. With a quorum, a large
+	// update also gets twice the time that its bytes need.
 	ErrNoMajority = machines.ErrNoMajority
 	// ErrNotFound means that the map has no such key, or the election no such program.
 	ErrNotFound = errors.New("no such key")

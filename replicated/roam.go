@@ -149,13 +149,9 @@ func (s *Space) moveTo(search context.Context, c *candidate) bool {
 		return false
 	}
 	s.stopSeeking()
-	if s.commits && c.lists(s.daemon) {
-		if s.conn.Heard() {
-			s.silent = 0
-			return false
-		}
-		s.slowLink = s.slowLink || s.movedAt > s.progress
-		s.movedAt = s.tick
+	if s.commits && c.lists(s.daemon) && s.conn.Heard() {
+		s.silent = 0
+		return false
 	}
 	s.spare, s.left = c, true
 	s.conn.Break()

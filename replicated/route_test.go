@@ -78,7 +78,7 @@ func (n narrow) Write(b []byte) (written int, err error) {
 	return written, nil
 }
 
-// On a slow link the ping waits behind a large update. The space learns that, and does not move for ever.
+// On a slow link the ping waits behind a large update. The space allows for that, and does not move for ever.
 func TestSlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)

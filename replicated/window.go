@@ -27,6 +27,8 @@ type window struct {
 	timed   uint64 // number of the operation that is being timed; zero: none
 	timedAt time.Time
 	ahead   int // bytes in flight when that operation was sent
+
+	pace pace // of the last timed operation
 }
 
 // isFull reports whether the next operation must wait. So the last one can exceed the limit.
@@ -50,6 +52,7 @@ func (w *window) confirm(op *operation, lease time.Duration) {
 	if op.number != w.timed {
 		return
 	}
+	w.pace = measurePace(w.ahead, time.Since(w.timedAt))
 	if lease == 0 {
 		lease = update.MinLease
 	}
