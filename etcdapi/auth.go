@@ -108,7 +108,7 @@ func (s *server) require(ctx context.Context, need dataserver.Need) error {
 		return err
 	}
 	c := &dataserver.Call{Do: dataserver.CallRights, Pass: pass, Need: need}
-	err = s.submit(ctx, c, nil, 0)
+	err = s.submit(ctx, c, place{})
 	return s.callError(ctx, c, cmp.Or(err, c.Err))
 }
 

@@ -198,16 +198,27 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	if bytes > data.MaxStoreValue { // small writes and renewals must not wait behind a queue of large ones
 		room = s.largeUpdates
 	}
+	var gated *gatedCall
+	if deadline, ok := gateDeadline(ctx, c, bytes); ok {
+		gated = &gatedCall{Owner: make(chan struct{}, 1), Bytes: bytes, Deadline: deadline}
+		err = s.enterGate(ctx, gated)
+		if err != nil {
+			return err
+		}
+	}
 	if c.Stale || c.IsRenewal() { // a stale read does not wait in the daemon, and renewAll bounds the renewals
 		room = nil
 	} else {
 		err = s.enter(ctx, room, n)
 	}
 	if err != nil {
+		if gated != nil {
+			s.gate.leave(gated, false)
+		}
 		return err
 	}
 	c.Leased = s.Leased
-	err = s.submit(ctx, c, room, n)
+	err = s.submit(ctx, c, place{room, n, gated})
 	if err == nil && !c.IsLong() {
 		err = c.Finish()
 	}
@@ -228,10 +239,17 @@ func (s *server) enter(ctx context.Context, r *semaphore.Weighted, n int64) erro
 	return acquire(ctx, r, n)
 }
 
-// A waiter waits for the end of a call, which has taken some room in the daemon.
-type waiter struct {
+// A place is what a call holds until the daemon has ended it.
+type place struct {
 	room  *semaphore.Weighted // nil: it has taken none
 	taken int64
+	gated *gatedCall // nil: it has not passed the gate
+}
+
+// A waiter waits for the end of a call.
+type waiter struct {
+	place
+	gate  *updateGate
 	done  chan struct{}
 	ended func() // the daemon's loop runs it
 }
@@ -242,6 +260,9 @@ func newWaiter() any {
 		if w.room != nil {
 			w.room.Release(w.taken)
 		}
+		if w.gated != nil {
+			w.gate.leave(w.gated, true)
+		}
 		w.done <- struct{}{}
 	}
 	return w
@@ -249,10 +270,9 @@ func newWaiter() any {
 
 // submit lets the daemon carry out a call, and returns the room that the call has taken when it ends. After an error of
 // ctx, the call and its waiter still belong to the daemon.
-func (s *server) submit(ctx context.Context, c *dataserver.Call, room *semaphore.Weighted, taken int64) error {
+func (s *server) submit(ctx context.Context, c *dataserver.Call, p place) error {
 	w := s.waiters.Get().(*waiter)
-	w.room = room
-	w.taken = taken
+	w.place, w.gate = p, &s.gate
 	s.Host.Submit(c, w.ended)
 	select {
 	case <-w.done:

@@ -37,6 +37,7 @@ type methodCounts struct {
 type portCounts struct {
 	received, sent atomic.Uint64 // bytes of messages
 	failedUpdates  atomic.Uint64 // that did not commit in time
+	unsentUpdates  atomic.Uint64 // that ended in the gate
 	leaderChanges  atomic.Uint64
 	repeatedReads  atomic.Uint64 // of waiters for a lock, after a refusal; only tests read it
 }

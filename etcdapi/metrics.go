@@ -60,6 +60,8 @@ func (c collector) collectStore(ctx context.Context, out series) {
 		c.counts.leaderChanges.Load())
 	out.counter("etcd_server_proposals_failed_total", "Writes of this port that did not commit in time.",
 		c.counts.failedUpdates.Load())
+	out.counter("evensong_etcd_unsent_writes_total", "Writes of this port that ended unsent under overload.",
+		c.counts.unsentUpdates.Load())
 	if err != nil {
 		return
 	}

@@ -39,6 +39,7 @@ const (
 	diskFull
 	diskNearlyFull
 	diskCrawls // each sync takes crawlTime
+	diskNarrow // it writes 1 MB a second
 )
 
 const crawlTime = 12 * time.Second
@@ -46,7 +47,8 @@ const crawlTime = 12 * time.Second
 // A faultyDisk is the volume of a daemon's data.
 type faultyDisk struct {
 	disk.Volume
-	fault atomic.Int32
+	fault    atomic.Int32
+	unsynced atomic.Int64 // bytes
 }
 
 func (d *faultyDisk) has(f diskFault) bool { return diskFault(d.fault.Load()) == f }
@@ -78,11 +80,24 @@ type faultyFile struct {
 	disk *faultyDisk
 }
 
+func (f faultyFile) Write(b []byte) (int, error) {
+	f.disk.unsynced.Add(int64(len(b)))
+	return f.File.Write(b)
+}
+
+func (f faultyFile) WriteAt(b []byte, offset int64) (int, error) {
+	f.disk.unsynced.Add(int64(len(bytes.TrimRight(b, string(b[max(len(b)-1, 0):]))))) // without the filler
+	return f.File.WriteAt(b, offset)
+}
+
 func (f faultyFile) Sync() error {
 	for f.disk.has(diskHangs) {
 		time.Sleep(time.Second)
 	}
+	unsynced := f.disk.unsynced.Swap(0)
 	switch {
+	case f.disk.has(diskNarrow):
+		time.Sleep(time.Duration(unsynced) * time.Microsecond)
 	case f.disk.has(diskFails):
 		return syscall.EIO
 	case f.disk.has(diskFull):

@@ -74,6 +74,7 @@ type server struct {
 	reads, updates, scans *semaphore.Weighted // see calls.go
 	largeUpdates          *semaphore.Weighted // in place of updates, for those above etcd's default limit
 	encoding              atomic.Int32        // counts the spans and large JSON answers that the daemon encodes
+	gate                  updateGate
 	waiters               sync.Pool
 	runnable              func() uint64 // for the pacers; tests in virtual time replace it
 

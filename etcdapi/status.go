@@ -43,7 +43,7 @@ type portStatus struct {
 // askStatus asks the daemon for its status. That also keeps the port announced.
 func (s *server) askStatus(ctx context.Context) (*dataserver.Call, error) {
 	c := &dataserver.Call{Do: dataserver.CallStatus, Port: update.Port{URL: s.URL, Guarded: s.Access().Guarded}}
-	err := s.submit(ctx, c, nil, 0)
+	err := s.submit(ctx, c, place{})
 	if err == nil {
 		err = c.Finish()
 	}
@@ -110,6 +110,8 @@ func (m *majority) note(st *dataserver.PortStatus) {
 	next := &portStatus{PortStatus: st, connected: m.status.Load().connected}
 	if m.status.Load().Err == nil {
 		m.since = time.Now()
+	} else if st.Err == nil {
+		m.gate.reset()
 	}
 	away, failed := time.Since(m.since), errors.Is(st.Err, dataserver.ErrFailed)
 	m.hasStarted = m.hasStarted || st.Err == nil || failed || away >= startTime

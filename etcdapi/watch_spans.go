@@ -251,7 +251,7 @@ func (w *watchStream) readSpan(s *dataserver.Span, take func([]data.Event) bool)
 			return context.Cause(w.ctx)
 		}
 		c := &dataserver.Call{Do: dataserver.CallEvents, Span: s, Next: next}
-		err := w.submit(w.ctx, c, nil, 0)
+		err := w.submit(w.ctx, c, place{})
 		if err == nil {
 			err = c.Err
 		}

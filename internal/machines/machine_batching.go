@@ -52,7 +52,8 @@ type doBatch struct {
 
 // A batchedCall is a call of Do. The sender of its batch owns result and err until done is closed.
 type batchedCall struct {
-	time int64
+	time     int64
+	deadline time.Time // zero: none
 	proposal
 	hasLeft bool
 	result  result
@@ -70,6 +71,7 @@ func (f *logCopy) do(ctx context.Context, q proposal) (result, error) {
 		return f.doAlone(ctx, q)
 	}
 	c := &batchedCall{time: time.Now().UnixNano(), proposal: q, err: errAlone}
+	c.deadline, _ = ctx.Deadline()
 	b := f.joinBatch(c)
 	select {
 	case <-b.done:
@@ -222,12 +224,28 @@ func (f *logCopy) submitBatch(ctx context.Context, b *doBatch,
 	if !namesAll {
 		hints = nil
 	}
+	ctx, cancel := withLastDeadline(ctx, sent)
+	defer cancel()
 	op, err := f.object.Begin(ctx, Entry{f, e, hints})
 	if err != nil {
 		return nil, e.Number, nil
 	}
 	b.op = op
 	return sent, e.Number, done
+}
+
+// withLastDeadline tells the space until when a caller of a batch waits, unless one has no deadline.
+func withLastDeadline(ctx context.Context, calls []*batchedCall) (context.Context, context.CancelFunc) {
+	var last time.Time
+	for _, c := range calls {
+		if c.deadline.IsZero() {
+			return ctx, func() {}
+		}
+		if c.deadline.After(last) {
+			last = c.deadline
+		}
+	}
+	return context.WithDeadline(ctx, last)
 }
 
 // noteBatching decides whether this program may send batches. If not, a snapshot must replace those in the log.

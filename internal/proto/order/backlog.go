@@ -110,14 +110,13 @@ func (b *backlog) end(l *lane, buf []byte, start int) {
 	}
 	binary.LittleEndian.PutUint32(buf[start+1:], uint32(n))
 	if l.count == 0 && l != b.control {
-		place := len(b.active)
-		if l.id == UrgentLane {
-			if b.turn >= len(b.active) {
-				b.turn = 0
-			}
-			place = b.turn
+		if b.turn >= len(b.active) {
+			b.turn = 0
 		}
-		b.active = slices.Insert(b.active, place, l)
+		b.active = slices.Insert(b.active, b.turn, l)
+		if l.id != UrgentLane { // it comes after all lanes that wait
+			b.turn++
+		}
 		l.deficit = quantum
 	}
 	l.buf = buf

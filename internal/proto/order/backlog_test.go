@@ -245,3 +245,35 @@ func TestBacklogUrgentLane(t *testing.T) {
 		t.Errorf("GRP-17: %d of 11 lanes have had a turn", len(served))
 	}
 }
+
+// Lanes that empty and return must not keep a busy lane from its turns.
+func TestBacklogDoesNotStarveABusyLane(t *testing.T) {
+	b := newBacklog()
+	b.open = true
+	submit := func(lane uint64) {
+		l, buf, start := b.begin(lane, evs.Agreed)
+		b.end(l, append(buf, make([]byte, 1000)...), start)
+	}
+	for range 1000 {
+		submit(1)
+	}
+	submit(2)
+	submit(3)
+	var ended []uint64
+	b.ended = func(_ seq.Num, _ uint32, l *lane, _ evs.Service, _ []byte) { ended = append(ended, l.id) }
+	busy, dst := 0, make([]byte, 1000+packet.PieceHeaderSize)
+	for range 1000 {
+		b.Fill(1, dst, false)
+		for _, id := range ended {
+			if id == 1 {
+				busy++
+			} else {
+				submit(id)
+			}
+		}
+		ended = nil
+	}
+	if busy < 300 {
+		t.Errorf("the busy lane has sent %d of about 1000 messages", busy)
+	}
+}

@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package admission lets calls with a deadline enter the ring only while they can still get their answer. Otherwise an
+// overloaded ring would work for callers that have gone. docs/protocol/overload.md has the rules.
+package admission
+
+import (
+	"container/heap"
+	"math"
+	"slices"
+	"time"
+)
+
+const (
+	// usedShare is the part of a call's time that its predicted latency may take.
+	usedShare = 0.8
+	// A call may spend round trips on a growing window if each takes at most this part of its time.
+	nearShare = 16
+	// baseTime is how long the shortest latency counts as that of the path.
+	baseTime = time.Minute
+	// startBytes may be in flight while answers are quick.
+	startBytes = 64 << 10
+	// maxCounted is the most that one call counts, so that one large update is no overload.
+	maxCounted = 64 << 10
+)
+
+// A Call is an update with a deadline. Set the exported fields before [Gate.Add].
+type Call[T any] struct {
+	Owner    T
+	Bytes    int
+	Deadline time.Time
+
+	queue  *queue[T] // nil: it does not wait
+	rank   int64     // the lowest comes first in the queue
+	place  int
+	sentAt time.Time
+	ahead  int // the bytes in flight when it was sent, including its own; zero: it is not in flight
+}
+
+func (c *Call[T]) counted() int { return min(max(c.Bytes, 1), maxCounted) }
+
+// A Gate has the calls that wait or are in flight. It predicts the latency of a call from the last answer, in
+// proportion to the bytes in flight. The zero value is ready. Methods must not be called concurrently.
+type Gate[T any] struct {
+	fresh  queue[T] // in the order of their arrival
+	passed queue[T] // calls that had too little time, with the latest deadline first
+	added  int64
+	bytes  int // in flight
+
+	base      time.Duration // the latency without a queue
+	baseAt    time.Time
+	longSince time.Time // all answers since then have had more than twice that latency; zero: the last one has not
+	last      sample
+	slowUntil time.Time // a recent answer has taken a considerable part of its time
+	refusedAt time.Time // when a call last had to wait
+
+	heardAt time.Time     // of the last answer, or of the call that ended an idle time
+	gap     time.Duration // the longest recent time without an answer
+	gapEnd  time.Time
+}
+
+// A sample describes an answer.
+type sample struct {
+	took     time.Duration
+	ahead    int  // zero: there is no sample
+	hasQueue bool // the bytes in flight explain the latency, and not the path or a pause
+}
+
+// Add lets a call wait. Call Next afterwards.
+func (g *Gate[T]) Add(c *Call[T]) {
+	g.added++
+	g.fresh.add(c, g.added)
+}
+
+// Len returns the number of calls that wait.
+func (g *Gate[T]) Len() int { return len(g.fresh) + len(g.passed) }
+
+// Waiting returns the owners of the calls that wait.
+func (g *Gate[T]) Waiting() (owners []T) {
+	for _, c := range slices.Concat(g.passed, g.fresh) {
+		owners = append(owners, c.Owner)
+	}
+	return owners
+}
+
+// Next returns a call that is in flight from now on, or nil. It passes over calls with too little time. It returns
+// one of these if it fits again, or if isLast says that the caller has no further calls to add.
+func (g *Gate[T]) Next(now time.Time, isLast bool) *Call[T] {
+	for len(g.fresh) > 0 && !g.hasTime(now, g.fresh[0]) {
+		c := heap.Pop(&g.fresh).(*Call[T])
+		g.passed.add(c, -c.Deadline.UnixMicro())
+	}
+	q := &g.fresh
+	fitsAgain := len(g.passed) > 0 && g.isBounded(now, g.passed[0]) && g.hasTime(now, g.passed[0])
+	if fitsAgain || (len(*q) == 0 && isLast) {
+		q = &g.passed
+	}
+	if len(*q) == 0 {
+		return nil
+	}
+	c := (*q)[0]
+	if !g.hasTime(now, c) || (g.isBounded(now, c) && g.bytes >= g.window(now)) {
+		g.refusedAt = now
+		return nil
+	}
+	heap.Pop(q)
+	if g.bytes == 0 {
+		g.heardAt = now
+	}
+	g.bytes += c.counted()
+	c.sentAt, c.ahead = now, g.bytes
+	return c
+}
+
+// window returns the bytes that may be in flight. They at most double with each answer, because one answer can be
+// lucky.
+func (g *Gate[T]) window(now time.Time) int {
+	if now.Before(g.slowUntil) {
+		return 2 * g.last.ahead
+	}
+	return max(2*g.last.ahead, startBytes)
+}
+
+// isBounded reports whether the last answer limits the bytes before a call. On a long path without a queue it does not,
+// because the call cannot afford the round trips in which the limit would double.
+func (g *Gate[T]) isBounded(now time.Time, c *Call[T]) bool {
+	s := g.last
+	return g.bytes > 0 && (s.hasQueue || s.took < c.Deadline.Sub(now)/nearShare)
+}
+
+// hasTime reports whether a call would probably get its answer before its deadline.
+func (g *Gate[T]) hasTime(now time.Time, c *Call[T]) bool {
+	if g.last.ahead == 0 || !g.isBounded(now, c) {
+		return true
+	}
+	predicted := float64(g.last.took) * float64(g.bytes+c.counted()) / float64(g.last.ahead)
+	return predicted <= usedShare*float64(c.Deadline.Sub(now))
+}
+
+// Answer ends a call in flight, and measures its latency. Call Next afterwards.
+func (g *Gate[T]) Answer(now time.Time, c *Call[T]) {
+	if c.ahead == 0 {
+		return
+	}
+	if gap := now.Sub(g.heardAt); gap >= g.gap || !c.sentAt.Before(g.gapEnd) {
+		g.gap, g.gapEnd = gap, now
+	}
+	g.heardAt = now
+	took, isBusy := now.Sub(c.sentAt), !g.refusedAt.Before(c.sentAt)
+	if took < g.base || (now.Sub(g.baseAt) > baseTime && !isBusy) {
+		g.base, g.baseAt = took, now
+	}
+	if took > c.Deadline.Sub(c.sentAt)/nearShare {
+		g.slowUntil = now.Add(4 * took)
+	}
+	allowed := min(g.base, c.Deadline.Sub(c.sentAt)/2)
+	if took-g.base <= allowed {
+		g.longSince = time.Time{}
+	} else if g.longSince.IsZero() {
+		g.longSince = now
+	}
+	// One long answer can come from a pause. It shows a queue if answers kept coming, or if the next one is long too.
+	hasLasted := !g.longSince.IsZero() && !c.sentAt.Before(g.longSince)
+	g.last = sample{took, c.ahead, isBusy || hasLasted || took-max(g.gap, g.base) > allowed}
+	g.Drop(c)
+}
+
+// Prime gives the gate the latency of another update, so that it can judge the first calls.
+func (g *Gate[T]) Prime(now time.Time, took time.Duration) {
+	g.base, g.baseAt = took, now
+	g.last = sample{took: took, ahead: startBytes / 2}
+}
+
+// Reset forgets the last answer after a change of the ring, whose paths may be longer. No call then waits until the
+// next answer. A gate that is new or overloaded stays as it is.
+func (g *Gate[T]) Reset() {
+	if g.last.ahead > 0 && len(g.passed) == 0 {
+		g.last = sample{took: math.MaxInt64}
+	}
+}
+
+// Drop forgets a call that waits or is in flight, and reports whether it was waiting. Call Next afterwards.
+func (g *Gate[T]) Drop(c *Call[T]) (wasWaiting bool) {
+	if c.ahead != 0 {
+		g.bytes, c.ahead = g.bytes-c.counted(), 0
+	}
+	wasWaiting = c.queue != nil
+	if wasWaiting {
+		heap.Remove(c.queue, c.place)
+	}
+	return wasWaiting
+}
+
+// A queue is a heap of calls.
+type queue[T any] []*Call[T]
+
+func (q *queue[T]) add(c *Call[T], rank int64) {
+	c.rank = rank
+	heap.Push(q, c)
+}
+
+func (q queue[T]) Len() int           { return len(q) }
+func (q queue[T]) Less(i, j int) bool { return q[i].rank < q[j].rank }
+
+func (q queue[T]) Swap(i, j int) {
+	q[i], q[j] = q[j], q[i]
+	q[i].place, q[j].place = i, j
+}
+
+func (q *queue[T]) Push(x any) {
+	c := x.(*Call[T])
+	c.queue, c.place = q, len(*q)
+	*q = append(*q, c)
+}
+
+func (q *queue[T]) Pop() any {
+	last := len(*q) - 1
+	c := (*q)[last]
+	(*q)[last], *q = nil, (*q)[:last]
+	c.queue = nil
+	return c
+}

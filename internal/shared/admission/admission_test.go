@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admission
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/testing/testmutant"
+)
+
+func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
+
+func TestMutants(t *testing.T) { testmutant.Run(t, "TestOverloadKeepsTheThroughput") }
+
+const (
+	ms      = time.Millisecond
+	runTime = 10 * time.Second
+)
+
+// A model has callers that call again at once, behind one queue.
+type model struct {
+	programs, callers int
+	service           time.Duration // of a call in the queue
+	path              time.Duration // the least latency after it; the most is half as long again
+	batch             time.Duration // answers leave at multiples of this time, as after a sync
+	pause             time.Duration // of the queue, in the middle of the run
+	other             time.Duration // that another load adds from the third second on
+	timeout           time.Duration
+	bytes             int
+	isOpen            bool // there is no gate
+}
+
+type modelCall struct {
+	Call[*modelCall]
+	program  int
+	answerAt time.Duration
+	hasEnded bool
+}
+
+// play returns how many calls succeed and fail.
+func (m model) play() (succeeded, failed int) {
+	rnd, epoch := rand.New(rand.NewPCG(1, 1)), time.Unix(1, 0)
+	gates := make([]Gate[*modelCall], m.programs)
+	var now, freeAt, lastAt time.Duration
+	var open, flight []*modelCall
+	send := func(c *modelCall) {
+		freeAt = max(freeAt, now) + m.service
+		if freeAt >= runTime/2 && freeAt < runTime/2+m.pause {
+			freeAt = runTime/2 + m.pause
+		}
+		at := freeAt + m.path + time.Duration(rnd.Int64N(int64(m.path/2)))
+		if now > 2*time.Second {
+			at += m.other
+		}
+		lastAt = max(lastAt, (at + m.batch).Truncate(m.batch))
+		c.answerAt, flight = lastAt, append(flight, c)
+	}
+	advance := func(g *Gate[*modelCall]) {
+		for c := g.Next(epoch.Add(now), true); c != nil; c = g.Next(epoch.Add(now), true) {
+			send(c.Owner)
+		}
+	}
+	begin := func(program int) {
+		c := &modelCall{program: program}
+		c.Call = Call[*modelCall]{Owner: c, Bytes: cmp.Or(m.bytes, 16000)}
+		c.Deadline, open = epoch.Add(now+m.timeout), append(open, c)
+		if m.isOpen {
+			send(c)
+			return
+		}
+		gates[program].Add(&c.Call)
+		advance(&gates[program])
+	}
+	for i := range gates {
+		gates[i].Prime(epoch, m.path)
+	}
+	for i := range m.callers {
+		begin(i % m.programs)
+	}
+	for ; now < runTime; now += ms {
+		for ; len(flight) > 0 && flight[0].answerAt <= now; flight = flight[1:] {
+			c := flight[0]
+			gates[c.program].Answer(epoch.Add(now), &c.Call)
+			advance(&gates[c.program])
+			if !c.hasEnded {
+				c.hasEnded = true
+				succeeded++
+				begin(c.program)
+			}
+		}
+		for ; open[0].hasEnded || !open[0].Deadline.After(epoch.Add(now)); open = open[1:] {
+			if c := open[0]; !c.hasEnded {
+				c.hasEnded = true
+				failed++
+				if !slices.Contains(flight, c) {
+					gates[c.program].Drop(&c.Call)
+				}
+				begin(c.program)
+			}
+		}
+	}
+	return succeeded, failed
+}
+
+func TestOverloadKeepsTheThroughput(t *testing.T) {
+	for name, m := range map[string]model{
+		"one program":   {programs: 1, service: 3 * ms, path: 2 * ms},
+		"three":         {programs: 3, service: 3 * ms, path: 2 * ms},
+		"thirty":        {programs: 30, service: 3 * ms, path: 2 * ms},
+		"slow disk":     {programs: 3, service: 3 * ms, path: 2 * ms, batch: 100 * ms},
+		"40 ms":         {programs: 3, service: 3 * ms, path: 60 * ms},
+		"150 ms":        {programs: 3, service: 3 * ms, path: 220 * ms},
+		"large updates": {programs: 1, service: 200 * ms, path: 2 * ms, bytes: 1 << 20},
+		"with a pause":  {programs: 3, service: 3 * ms, path: 2 * ms, pause: time.Second},
+	} {
+		m.callers, m.timeout = 900, time.Second
+		got, failed := m.play()
+		share := float64(got) / float64((runTime-m.pause)/m.service)
+		t.Logf("%s: %.2f of the capacity; %d calls fail", name, share, failed)
+		if share < 0.6 {
+			t.Errorf("GOODPUT: %s: calls succeed at %.2f of the capacity", name, share)
+		}
+	}
+}
+
+func TestGateFailsNoCallWithoutOverload(t *testing.T) {
+	for name, m := range map[string]model{
+		"busy link":           {callers: 60, service: 3 * ms, path: 2 * ms},
+		"nearly too busy":     {callers: 200, service: 3 * ms, path: 2 * ms},
+		"distant burst":       {callers: 900, service: ms / 100, path: 300 * ms},
+		"very distant":        {callers: 900, service: ms / 100, path: 450 * ms},
+		"short pause":         {callers: 60, service: ms, path: 2 * ms, pause: 800 * ms},
+		"long pause":          {callers: 60, service: ms, path: 2 * ms, pause: 2500 * ms},
+		"distant short pause": {callers: 300, service: ms / 100, path: 200 * ms, pause: 600 * ms},
+		"distant long pause":  {callers: 300, service: ms / 100, path: 200 * ms, pause: 2500 * ms},
+		"another load":        {callers: 100, service: ms, path: 2 * ms, other: 400 * ms},
+		"another heavy load":  {callers: 100, service: ms, path: 2 * ms, other: 700 * ms},
+	} {
+		m.programs, m.timeout = 3, time.Second
+		got, failed := m.play()
+		m.isOpen = true
+		want, inevitable := m.play()
+		t.Logf("%s: %d succeed and %d fail; without a gate %d and %d", name, got, failed, want, inevitable)
+		if failed > inevitable || got < want*9/10 {
+			t.Errorf("HARMLESS: %s: %d succeed and %d fail, but without a gate %d and %d",
+				name, got, failed, want, inevitable)
+		}
+	}
+}
