@@ -79,10 +79,10 @@ func (s *site) loadWithAnswers(factor int) {
 
 // joinOnNarrowLink measures how long a join takes beside bulk loads. Other senders pause for no longer than that.
 func (s *site) joinOnNarrowLink() {
-	s.converge()
+	s.setBandwidth(narrowBits << s.rnd.IntN(3)) // from the start; TestJoinOnNarrowLink has links that narrow later
+	s.populate()
 	s.calm, s.sheltered = false, false
 	s.hasSplit = false
-	s.setBandwidth(narrowBits << s.rnd.IntN(3))
 	for _, p := range s.programs[:1+s.rnd.IntN(3)] {
 		p.bulk = 1000
 	}

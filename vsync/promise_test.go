@@ -42,7 +42,6 @@ func TestPromise(t *testing.T) {
 		})
 		inSite(t, seed, seen, func(s *site) {
 			s.promised, s.backlogBytes = true, 0
-			s.populate()
 			s.joinOnNarrowLink()
 		})
 	}
