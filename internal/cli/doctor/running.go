@@ -83,10 +83,16 @@ func (d Daemon) mayBeChanging() bool {
 	return d.Error != "" || isUnready || waits
 }
 
+// running asks for the paths first. The answers travel on the ring, and a long one would stall a stream whose path
+// drops long packets. A daemon that has measured its paths has limited such streams.
 func running(ctx context.Context, c *admin.Client) ([]Daemon, error) {
-	statuses, err := c.All(ctx, "/v1/status")
+	answers, err := c.All(ctx, "/v1/paths")
 	if err != nil {
 		return nil, early(err)
+	}
+	statuses, err := c.All(ctx, "/v1/status")
+	if err != nil {
+		return nil, err
 	}
 	status := map[string]*api.Status{}
 	for _, a := range statuses {
@@ -94,10 +100,6 @@ func running(ctx context.Context, c *admin.Client) ([]Daemon, error) {
 		if a.Error == nil && json.Unmarshal(a.Answer, &s) == nil {
 			status[a.Name] = &s
 		}
-	}
-	answers, err := c.All(ctx, "/v1/paths")
-	if err != nil {
-		return nil, err
 	}
 	var out []Daemon
 	for _, a := range answers {

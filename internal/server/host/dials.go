@@ -40,7 +40,7 @@ func DescribeDial(announced netip.AddrPort, failure *streams.Error) (d ping.Dial
 	return d
 }
 
-// DialAll connects to all addresses at once, and returns the results by address. It takes at most three seconds.
+// DialAll connects to all addresses at once, and returns the results by address. It takes at most four seconds.
 func DialAll(ctx context.Context, port *streams.Port, to []netip.AddrPort) map[string]*ping.Dial {
 	found := map[string]*ping.Dial{}
 	var wg sync.WaitGroup

@@ -73,6 +73,8 @@ func (c *core) noteStream(to netip.AddrPort, failure *streams.Error) {
 	switch {
 	case failure == nil:
 		c.note(slog.LevelInfo, "connected to a daemon over TCP", peer)
+	case failure.IsLongLost():
+		c.note(slog.LevelWarn, failure.Error(), peer)
 	case c.cfg.Streams.BesideUDP:
 		c.note(slog.LevelInfo, "cannot connect to a daemon over TCP; using UDP", peer,
 			slog.String("reason", failure.Error()))

@@ -100,7 +100,7 @@ func (gs *guests) noteDaemon(g *guest) {
 	g.mayBeClient, g.hasSpoken = false, true
 }
 
-// limitDaemons makes a place for a guest that is no client.
+// limitDaemons evicts a guest if the guests that cannot be clients are at their limit.
 func (gs *guests) limitDaemons() {
 	if len(gs.list)-gs.clients >= gs.most {
 		gs.evict(slices.DeleteFunc(slices.Clone(gs.list), func(g *guest) bool { return g.mayBeClient }))

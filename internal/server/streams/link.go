@@ -44,13 +44,15 @@ type link struct {
 	waiting []byte     // frames for the next stream
 	state   State
 	abort   context.CancelCauseFunc // ends the present attempt, or its stream
+	next    successor
 }
 
 func newLink(t *Transport, to netip.AddrPort) *link {
-	k := &link{t: t, to: to, wanted: make(chan struct{}, 1), state: State{To: to}}
+	k := &link{t: t, to: to, wanted: make(chan struct{}, 1), state: State{To: to}, abort: func(error) {}}
 	k.ctx, k.cancel = context.WithCancel(t.port.ctx)
 	if t.port.cfg.DialShort != nil {
 		k.suspected = make(chan struct{}, 1)
+		t.port.links.Store(to, k)
 		t.port.run(k.fitSegments)
 	}
 	t.port.run(k.serve)
@@ -112,6 +114,7 @@ func emptied(b []byte) []byte {
 
 // serve dials, and keeps the stream, until the link ends.
 func (k *link) serve() {
+	defer func() { k.takeSuccessor().close() }()
 	var reported Fault
 	report := func(failure *Error) {
 		var fault Fault
@@ -193,6 +196,11 @@ func (k *link) dial(ctx context.Context, isLimited, hasPaused bool) (*outbound, 
 // connect is Port.connect with the segments of the link. It asks for a trial if the answer is slow, and also for each
 // limited stream, because the path may have been repaired (STR-17).
 func (k *link) connect(ctx context.Context, isLimited bool) (*conn, netip.AddrPort, *Error) {
+	if isLimited {
+		if next := k.takeSuccessor(); next.conn != nil {
+			return next.conn, next.announced, nil
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	port := k.t.port
@@ -229,6 +237,9 @@ func (k *link) carry(ctx context.Context, out *outbound) time.Duration {
 	select {
 	case <-k.wanted: // from the time of the dial
 	default:
+	}
+	if k.next.conn != nil {
+		k.demand()
 	}
 	k.mu.Unlock()
 	out.discard()

@@ -39,8 +39,8 @@ type Config struct {
 	AdmitClient func(net.Conn)
 	// MaxGuests bounds the connections that have not proved what they are. Zero means DefaultGuests.
 	MaxGuests int
-	// FreeSessions returns how many further clients may connect. So many silent connections at an Entrance with Clients
-	// may exceed MaxGuests. Nil means none. Any goroutine calls it.
+	// FreeSessions returns the number of unused client sessions. At a shared port, silent connections may exceed
+	// MaxGuests by that number. Nil means none. Any goroutine calls it.
 	FreeSessions func() int
 }
 
@@ -56,7 +56,10 @@ type Port struct {
 	guests guests
 	trust  atomic.Pointer[Trust]
 	ring   atomic.Pointer[Transport] // nil: the ring uses only UDP
-	locals sync.Map                  // has the announced addresses as keys, except those of loopback, which all hosts have
+	links  sync.Map                  // has the ring's links that can limit their segments, by address
+	// The keys are the addresses that this daemon has announced. Loopback is excluded, because every host has it. The
+	// values are the times of the last announcements.
+	locals sync.Map
 
 	mu        sync.Mutex
 	wg        sync.WaitGroup // mu orders its Go before the Wait of Close
@@ -163,10 +166,17 @@ func (p *Port) announced(c *conn) netip.AddrPort {
 	if local := ipOf(c.raw.LocalAddr()); local.IsValid() {
 		own = netip.AddrPortFrom(local, own.Port())
 		if !local.IsLoopback() {
-			p.locals.Store(own, nil)
+			p.locals.Store(own, time.Now())
 		}
 	}
 	return own
+}
+
+// hasJustAnnounced reports whether this daemon may have sent an answer with an address to one of its present dials.
+// Older announcements do not count, because an address can move to another daemon.
+func (p *Port) hasJustAnnounced(addr netip.AddrPort) bool {
+	at, ok := p.locals.Load(addr)
+	return ok && time.Since(at.(time.Time)) < dialTimeout
 }
 
 var errNoAddress = &Error{FaultUnreachable,
@@ -223,7 +233,7 @@ func (p *Port) greet(c *conn, service string) (netip.AddrPort, *Error) {
 	}
 	_, _ = c.plaintext().Write(h.append(first)) // the read finds the error, or an alert that explains it
 	a, err := readAnswer(c.plaintext())
-	_, isLocal := p.locals.Load(a.from)
+	isLocal := p.hasJustAnnounced(a.from)
 	switch {
 	case err != nil:
 		return netip.AddrPort{}, helloError(err)

@@ -59,6 +59,9 @@ func TestRules(t *testing.T) {
 		{"STR-15", servicesAreApart},
 		{"STR-3", probesDisturbNothing},
 		{"STR-16", ownStreamsAreClosed},
+		{"STR-16", movedAddressesArePeers},
+		{"STR-17", probesLimitWithoutLoss},
+		{"STR-17", balancersLimitNothing},
 		{"STR-17", shortPathsLimitSegments},
 		{"STR-17", outagesLimitNothing},
 	} {

@@ -32,7 +32,7 @@ const (
 
 var (
 	errLongLost = &Error{FaultClosed,
-		fmt.Errorf("long packets get lost, so this daemon limits its segments to %d bytes", ShortSegment)}
+		fmt.Errorf("long packets get lost, so this daemon reconnects with segments of %d bytes", ShortSegment)}
 	errLongPass = &Error{FaultClosed, errors.New("long packets arrive, so this daemon ends the limit of its segments")}
 )
 
@@ -45,17 +45,22 @@ type Probed struct {
 	// DropsLong says that full segments have failed while those of ShortSegment bytes have passed.
 	DropsLong bool
 
-	passesLong bool // with neither, the size is unknown
+	passesLong bool // full segments have arrived; if DropsLong is also false, the trial was inconclusive
 }
 
 // Probe dials an address as the ring would, and tests the size of segments. It sends no datagram, and disturbs no
-// stream (STR-3).
+// stream (STR-3). If long packets get lost, the ring's stream to the address is limited before Probe returns, because
+// the next long datagram would stall it.
 func (p *Port) Probe(ctx context.Context, to netip.AddrPort) Probed {
+	if p.cfg.DialShort != nil {
+		found := p.testSegments(ctx, to, dialTimeout)
+		if k, ok := p.links.Load(to); ok && found.DropsLong {
+			k.(*link).limit(ctx)
+		}
+		return found
+	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	if p.cfg.DialShort != nil {
-		return p.trial(ctx, to)
-	}
 	c, theirs, failure := p.connect(ctx, p.cfg.Dial, to, "")
 	if failure == nil {
 		c.fail(net.ErrClosed)
@@ -63,9 +68,26 @@ func (p *Port) Probe(ctx context.Context, to netip.AddrPort) Probed {
 	return Probed{Announced: theirs, Failure: failure}
 }
 
+// testSegments runs a trial. If the full connection got no answer, a second trial can refute a loss in the rest of
+// the timeout, because a load balancer may have passed that connection to a paused daemon.
+func (p *Port) testSegments(ctx context.Context, to netip.AddrPort, timeout time.Duration) Probed {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	found, isAnswered := p.trial(ctx, to)
+	if !found.DropsLong || isAnswered {
+		return found
+	}
+	again, isAnswered := p.trial(ctx, to)
+	if ctx.Err() != nil && !isAnswered {
+		return found
+	}
+	return again
+}
+
 // trial compares a connection with full segments and one with short segments (STR-17). The full one comes first, so
-// that the end of an outage or the last place of a proxy cannot favor the short one.
-func (p *Port) trial(ctx context.Context, to netip.AddrPort) Probed {
+// that the end of an outage or the last place of a proxy cannot favor the short one. isAnswered says that a daemon
+// has answered the hello of the full one.
+func (p *Port) trial(ctx context.Context, to netip.AddrPort) (found Probed, isAnswered bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var short Probed
@@ -86,10 +108,14 @@ func (p *Port) trial(ctx context.Context, to netip.AddrPort) Probed {
 	full := p.sendLong(ctx, dial, to, 1)
 	cancel()
 	witness.Wait()
-	if short.passesLong && !full.passesLong {
-		return Probed{Announced: short.Announced, DropsLong: true}
+	isAnswered = full.Announced.IsValid()
+	if isAnswered && full.Announced != short.Announced { // the connections have not reached the same daemon
+		return full, true
 	}
-	return full
+	if short.passesLong && !full.passesLong {
+		return Probed{Announced: short.Announced, DropsLong: true}, isAnswered
+	}
+	return full, isAnswered
 }
 
 // afterDial returns a dial that calls f when it has succeeded.
@@ -103,8 +129,8 @@ func afterDial(dial DialFunc, f func()) DialFunc {
 	}
 }
 
-// sendLong connects, writes longBytes, and waits for so many signs. The bytes begin a frame that never ends, so an
-// acceptor of any release acknowledges them and delivers nothing.
+// sendLong connects, writes longBytes, and waits for the given number of signs. The bytes begin a frame that never
+// ends, so an acceptor of any release acknowledges them and delivers nothing.
 func (p *Port) sendLong(ctx context.Context, dial DialFunc, to netip.AddrPort, signs int) Probed {
 	c, theirs, failure := p.connect(ctx, dial, to, "")
 	if failure != nil {
@@ -136,21 +162,19 @@ func (k *link) suspect() { notify(k.suspected) }
 // fitSegments runs the trials of a link beside its dials, so that they delay no stream. A result that changes the limit
 // ends the present attempt or stream.
 func (k *link) fitSegments() {
+	defer k.t.port.links.CompareAndDelete(k.to, k)
 	for {
 		select {
 		case <-k.suspected:
 		case <-k.ctx.Done():
 			return
 		}
-		ctx, cancel := context.WithTimeout(k.ctx, 2*dialTimeout)
-		found := k.t.port.trial(ctx, k.to)
-		cancel()
+		found := k.t.port.testSegments(k.ctx, k.to, 2*dialTimeout)
+		if found.DropsLong {
+			k.limit(k.ctx)
+		}
 		k.mu.Lock()
-		switch {
-		case found.DropsLong && !k.state.IsLimited:
-			k.state.IsLimited = true
-			k.abort(errLongLost)
-		case found.passesLong && k.state.IsLimited:
+		if found.passesLong && k.state.IsLimited {
 			k.state.IsLimited = false
 			k.abort(errLongPass)
 		}
@@ -161,3 +185,49 @@ func (k *link) fitSegments() {
 		}
 	}
 }
+
+// A successor is a connection that is ready to become the next stream of a link.
+type successor struct {
+	conn      *conn
+	announced netip.AddrPort
+}
+
+// limit makes the link use short segments. It dials the successor of an open stream before it ends that stream, so that
+// the ring need not wait for a dial.
+func (k *link) limit(ctx context.Context) {
+	s := k.describe()
+	if s.IsLimited {
+		return
+	}
+	var next successor
+	if s.IsUp {
+		ctx, cancel := context.WithTimeout(ctx, slowHello)
+		defer cancel()
+		next.conn, next.announced, _ = k.t.port.connect(ctx, k.t.port.cfg.DialShort, k.to, "") // or else the link dials
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.state.IsLimited || k.ctx.Err() != nil {
+		next.close()
+		return
+	}
+	k.state.IsLimited, k.next = true, next
+	k.stream.Store(nil) // further datagrams wait for the successor
+	k.abort(errLongLost)
+}
+
+func (s successor) close() {
+	if s.conn != nil {
+		s.conn.fail(net.ErrClosed)
+	}
+}
+
+func (k *link) takeSuccessor() (next successor) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	next, k.next = k.next, successor{}
+	return next
+}
+
+// IsLongLost reports whether a stream has ended because its link limits the segments. e may be nil.
+func (e *Error) IsLongLost() bool { return e == errLongLost }

@@ -126,3 +126,64 @@ func outagesLimitNothing(r rule, n *network) {
 		}
 	})
 }
+
+func movedAddressesArePeers(r rule, n *network) {
+	var own atomic.Pointer[netip.AddrPort]
+	own.Store(new(address(2)))
+	a := n.start(1, func(cfg *Config, _ *RingConfig) {
+		cfg.Addr = netip.MustParseAddrPort("[::]:4803")
+		cfg.Dial = func(ctx context.Context, to string) (net.Conn, error) {
+			return n.dial(ctx, *own.Load(), netip.MustParseAddrPort(to))
+		}
+	})
+	found := a.Probe(r.Context(), n.start(3).addr)
+	r.require(found.Failure == nil, "before the move: %+v", found)
+	own.Store(new(address(1)))
+	b := n.start(2)
+	r.require(keepSending(a, b, "x", 5*time.Second), "after the move: %+v", a.state(b.addr))
+}
+
+// A stream has carried only short datagrams through a tunnel. After a probe, a long one arrives at once.
+func probesLimitWithoutLoss(r rule, n *network) {
+	var isShort atomic.Bool
+	slowDials := func(cfg *Config, _ *RingConfig) {
+		cfg.Dial = afterDial(cfg.Dial, func() { time.Sleep(5 * staleAfter) })
+	}
+	withAndWithoutTLS(r, func(host int, secure option) {
+		isShort.Store(false)
+		a, b := n.start(host, secure, slowDials, withShortDials, behindTunnel(&isShort)), n.start(host+1, secure)
+		keepSending(a, b, "x", 3*time.Second)
+		isShort.Store(true)
+		r.require(a.Probe(r.Context(), b.addr).DropsLong, "the probe has missed the tunnel")
+		long := strings.Repeat("x", 2*ShortSegment)
+		a.send(b.addr, long)
+		pass(staleAfter)
+		r.require(slices.Contains(b.take(), received{a.addr, long}), "the datagram is lost: %+v", a.state(b.addr))
+	})
+}
+
+// A load balancer passes the first connection to a daemon that pauses before or after its answer.
+func balancersLimitNothing(r rule, n *network) {
+	paused, healthy := n.start(8), n.start(9)
+	for writes := range 2 {
+		var isUsed atomic.Bool
+		a := n.start(writes+1, func(cfg *Config, _ *RingConfig) {
+			cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
+				if isUsed.Swap(true) {
+					return n.dial(ctx, cfg.Addr, healthy.addr)
+				}
+				c, err := n.dial(ctx, cfg.Addr, paused.addr)
+				left := writes
+				return hooked{c, func(b []byte) (int, error) {
+					left--
+					if left < 0 {
+						return len(b), nil
+					}
+					return c.Write(b)
+				}}, err
+			}
+		}, withShortDials)
+		found := a.Probe(r.Context(), address(7))
+		r.require(!found.DropsLong, "with a pause after %d writes, the probe has found %+v", writes, found)
+	}
+}

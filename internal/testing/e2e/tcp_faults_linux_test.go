@@ -37,7 +37,7 @@ func TestTCPFaults(t *testing.T) {
 			f.end()
 			c.settled(20 * time.Second)
 			k.awaitWrites()
-			if slices.ContainsFunc(c.daemons, func(d *daemon) bool { return d.said("limits its segments") }) {
+			if slices.ContainsFunc(c.daemons, func(d *daemon) bool { return d.said("long packets get lost") }) {
 				t.Errorf("a %s counts as a path that drops long packets", f.text)
 			}
 		}
