@@ -206,7 +206,7 @@ func (h *Host) Reconfigure(next *Config) {
 	}
 	c.cfg.TLS = next.TLS
 	c.cfg.MaxSessions = next.MaxSessions
-	c.maxSessions.Store(int64(next.MaxSessions))
+	c.publishSessionLimit()
 	c.cfg.Differences = next.Differences
 	c.cfg.Daemons = next.Daemons
 	c.cfg.ClientExpiry = next.ClientExpiry

@@ -76,7 +76,7 @@ type core struct {
 
 	port        atomic.Pointer[streams.Port] // nil: none is open
 	entrances   []streams.Entrance           // bound, but not served yet
-	maxSessions atomic.Int64                 // Config.MaxSessions, for the goroutines of the port
+	maxSessions atomic.Int64                 // see publishSessionLimit
 	strayAt     time.Duration                // of the last line of noteStrayDaemon
 	ring        *streams.Transport           // nil: the ring uses only UDP
 

@@ -56,7 +56,7 @@ func SessionLimit(n int, tls, onStreams bool) int {
 	return min(DefaultMaxSessions, sessionFiles(tls, onStreams))
 }
 
-// sessionFiles returns for how many clients the process has descriptors.
+// sessionFiles returns the number of sessions that the descriptor limit allows.
 func sessionFiles(tls, onStreams bool) int {
 	files := int(min(fileLimit(), math.MaxInt32)) - spareFiles
 	if onStreams {

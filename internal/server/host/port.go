@@ -57,11 +57,10 @@ func (h *Host) bindPort() error {
 	if dial == nil {
 		dial, dialShort = streams.DialTCP(h.dialSource), streams.DialShortTCP(h.dialSource)
 	}
-	c.maxSessions.Store(int64(c.cfg.MaxSessions))
-	possible := int64(sessionFiles(false, true)) // silent connections must leave descriptors for the daemons
+	c.publishSessionLimit()
 	c.port.Store(streams.NewPort(streams.Config{
 		Dial: dial, DialShort: dialShort, Addr: cmp.Or(cfg.Advertise, own), Trust: cfg.Trust, MaxGuests: guestLimit(),
-		FreeSessions: func() int { return int(min(c.maxSessions.Load(), possible) - c.stats.Sessions.Load()) },
+		FreeSessions: func() int { return int(c.maxSessions.Load() - c.stats.Sessions.Load()) },
 		AdmitClient: func(nc net.Conn) {
 			if !c.mail.post(func() { c.admitShared(nc) }) {
 				_ = nc.Close()
@@ -129,6 +128,12 @@ func (c *core) servePort() {
 		c.port.Load().Serve(e)
 	}
 	c.entrances = nil
+}
+
+// publishSessionLimit tells the port how many sessions are possible, so that silent connections leave descriptors for
+// the daemons.
+func (c *core) publishSessionLimit() {
+	c.maxSessions.Store(int64(min(c.cfg.MaxSessions, sessionFiles(c.cfg.TLS != nil, true))))
 }
 
 // admitShared makes a client's connection from the port a session.

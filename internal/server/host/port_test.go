@@ -3,6 +3,8 @@
 package host
 
 import (
+	"crypto/tls"
+	"math"
 	"net"
 	"net/netip"
 	"testing"
@@ -44,5 +46,20 @@ func TestResetClientKeepsItsAddress(t *testing.T) {
 	do(t, h, func() { h.core.admitShared(far) })
 	if m.remote.String() != near.LocalAddr().String() {
 		t.Fatalf("the client at %v has the address %v", near.LocalAddr(), m.remote)
+	}
+}
+
+// Silent connections at the port count against the sessions for which descriptors exist, and TLS needs more of them.
+func TestPortFollowsDescriptorsOfTLS(t *testing.T) {
+	h := start(t, local(LoopAuto), &echo{})
+	for _, secure := range []*tls.Config{{MinVersion: tls.VersionTLS13}, nil} {
+		do(t, h, func() {
+			next := *h.Config()
+			next.TLS, next.MaxSessions = secure, math.MaxInt32
+			h.Reconfigure(&next)
+		})
+		if got, want := h.core.maxSessions.Load(), sessionFiles(secure != nil, true); got != int64(want) {
+			t.Errorf("with TLS %v, the port expects %d sessions; want %d", secure != nil, got, want)
+		}
 	}
 }
