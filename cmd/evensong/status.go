@@ -26,9 +26,10 @@ the stores of disk machines, clients, and any problems.
 On a terminal, the command shows a summary of one daemon, or a table of several. -v shows all fields of each, with traffic and windows. In a pipe, it always shows all fields of a single daemon.
 
 With --check, the command fails if a daemon is not ready, not primary or has no quorum, if a disk or a state machine
-fails, or if the data is full, damaged, has lost updates or has an unfinished import. A renewed peer certificate from an
-unknown authority fails it, too. Every daemon of the cluster that answers counts. Add --all to fail for a missing
-daemon. Before it fails, it waits a second and asks again, so that a brief membership change does not count.
+fails, or if the data is full, damaged, has lost updates or has an unfinished import. An expired peer certificate fails
+it, too, as does a renewed one from an unknown authority. Every daemon of the cluster that answers counts. Add --all to
+fail for a missing daemon. Before it fails, it waits a second and asks again, so that a brief membership change does not
+count.
 
 --check-commits fails only while a selected daemon cannot commit updates. Use it where applications wait for the check.
 

@@ -11,7 +11,10 @@ import (
 	"evensong/internal/admin/api"
 )
 
-var errRenewal = errors.New("a renewed certificate comes from an unknown authority")
+var (
+	errRenewal = errors.New("a renewed certificate comes from an unknown authority")
+	errExpired = errors.New("a certificate for the connections between daemons has expired")
+)
 
 // judgeCertificates reports the files that a daemon refuses, and the certificates that end soon.
 func judgeCertificates(s *api.Status, now time.Time) (out []Finding) {
@@ -35,8 +38,13 @@ func judgeCertificates(s *api.Status, now time.Time) (out []Finding) {
 		if slices.ContainsFunc(s.RefusedFiles, func(r api.RefusedFiles) bool { return r.Setting == setting }) {
 			next = "follow the advice about the files for " + setting
 		}
-		text := fmt.Sprintf("the %s %s on %s", which, verb, w.Expires.Format(time.DateOnly))
-		out = append(out, Finding{Text: text, Next: next})
+		layout := time.DateOnly
+		if w.Expires.Sub(now).Abs() < 24*time.Hour {
+			layout += " at 15:04 MST"
+		}
+		text := fmt.Sprintf("the %s %s on %s", which, verb, w.Expires.UTC().Format(layout))
+		isFailure := t == s.PeerTLS && now.After(w.Expires)
+		out = append(out, Finding{Text: text, Next: next, Failure: isFailure, summary: errExpired})
 	}
 	judgeEnd("certificate", "TLSCertificate", s.TLS)
 	judgeEnd("peer certificate", "PeerCertificate", s.PeerTLS)

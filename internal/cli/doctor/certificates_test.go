@@ -52,7 +52,7 @@ func TestRefusedRenewals(t *testing.T) {
 			c.NotBefore, c.DNSNames = time.Now().Add(wait), []string{"localhost", "new"}
 		})
 	}
-	if err := renew(early(time.Hour), "the current time is before"); err != nil {
+	if err := renew(early(time.Hour), "UTC, and the daemon switches to it then"); err != nil {
 		t.Errorf("for an early certificate, doctor ends with %v", err)
 	}
 	early(3*time.Second).Files(t, filepath.Dir(c.Peering.CertFile), "peer")
@@ -76,9 +76,9 @@ func TestJudgeEnds(t *testing.T) {
 		want    string
 	}{
 		{own, day / 2, ""},
-		{own, day / 5, `the peer certificate "ring" ends on 2001-09-09`},
+		{own, day / 5, `the peer certificate "ring" ends on 2001-09-09 at 01:46 UTC`},
 		{authority, day / 2, "the certificate of the peer authority ends on 2001-09-19"},
-		{authority, -time.Second, `the peer certificate "ring" expired on 2001-09-09`},
+		{authority, -time.Second, `the peer certificate "ring" expired on 2001-09-09 at 01:46 UTC`},
 		{api.ExpiryWarning{}, 15 * day, ""}, // a released daemon
 		{api.ExpiryWarning{}, 13 * day, `the peer certificate "ring" ends on 2001-09-09`},
 	} {
@@ -86,6 +86,9 @@ func TestJudgeEnds(t *testing.T) {
 		got := ""
 		for _, f := range judgeCertificates(s, end.Add(-row.left)) {
 			got += f.Text
+			if f.Failure != (row.left < 0) {
+				t.Errorf("%v left: %+v", row.left, f)
+			}
 		}
 		if got != row.want {
 			t.Errorf("%+v, %v left: got %q, want %q", row.warning, row.left, got, row.want)

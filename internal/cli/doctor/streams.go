@@ -124,7 +124,7 @@ func hiddenCause(from *Daemon, p *ping.Path) cause {
 	case ping.DialNoDaemon:
 		c.next = "if a proxy has the port, it is probably full. Raise its limit of connections, and check its target"
 	}
-	c.text += ". The open connection still works, but would not return after a restart or an outage"
+	c.text += ". The open connection still works, but {of} could not reconnect after a restart or an outage"
 	return c
 }
 

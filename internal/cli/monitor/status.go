@@ -402,9 +402,11 @@ func writeMemberTroubles(row rowFunc, s *api.Status, list lister) {
 
 // writeMissing prints the missing daemons. It does not advise to start those that probably run.
 func writeMissing(row rowFunc, s *api.Status, missing []api.Member, list lister) {
-	var late, flapping, heard, running, silent []string
+	var excluding, late, flapping, heard, running, silent []string
 	for _, m := range missing {
 		switch {
+		case m.ExcludesMe:
+			excluding = append(excluding, m.Name)
 		case slices.Contains(s.Late, m.Name):
 			late = append(late, m.Name)
 		case slices.Contains(s.Flapping, m.Name):
@@ -416,6 +418,9 @@ func writeMissing(row rowFunc, s *api.Status, missing []api.Member, list lister)
 		default:
 			silent = append(silent, m.Name)
 		}
+	}
+	if len(excluding) > 0 {
+		row("missing", "%s; their files do not list this daemon. If it was removed, stop it", list.join(excluding))
 	}
 	if len(late) > 0 {
 		row("missing", "%s; late", list.join(late))

@@ -72,3 +72,27 @@ func (e Expiry) problems(file string, p purpose, now time.Time) Problems {
 	text := fmt.Sprintf("the certificate of the %s %s on %s", e.Authority, verb, e.At.UTC().Format("2006-01-02 15:04"))
 	return Problems{{File: file, Severity: Warning, Text: text, Hint: "renew it, or " + p.others + " cannot connect"}}
 }
+
+// NewWarnings returns the warnings about expiry that have become due between two times. c may be nil.
+func (c *Certificate) NewWarnings(setting string, since, now time.Time) (out Problems) {
+	if c == nil || len(c.TLS.Certificates) == 0 {
+		return nil
+	}
+	of, pair := forClients, &c.TLS.Certificates[0]
+	if c.Trust != nil {
+		of = forPeers
+	}
+	isDue := func(e Expiry) bool {
+		hasPassed := func(t time.Time) bool { return !since.After(t) && now.After(t) }
+		return hasPassed(e.WarnAt) || hasPassed(e.At)
+	}
+	if pair.Leaf != nil && isDue(LeafExpiry(pair.Leaf)) {
+		out = of.leafProblems(setting, pair.Leaf, now)
+	}
+	for _, e := range append(ChainExpiries(pair), c.clientExpiry) {
+		if isDue(e) {
+			out = append(out, e.problems(setting, of, now)...)
+		}
+	}
+	return out
+}

@@ -4,6 +4,7 @@ package config
 
 import (
 	"crypto/x509"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,5 +39,25 @@ func TestEarlyCertificateBecomesAccepted(t *testing.T) {
 	}
 	if before, after := loaded.HasBeenAccepted(now), loaded.HasBeenAccepted(now.Add(time.Hour)); before || !after {
 		t.Errorf("accepted before its start: %v, and after it: %v", before, after)
+	}
+}
+
+func TestNewWarningsComeOnce(t *testing.T) {
+	dir, ca := t.TempDir(), testcert.New(t)
+	now := time.Now()
+	c := Config{Peering: Peering{CAFile: ca.File(dir), Name: "localhost"}}
+	short := ca.Sign(func(c *x509.Certificate) { c.NotAfter = now.Add(time.Hour) })
+	c.Peering.CertFile, c.Peering.KeyFile = short.Files(t, dir, "peer")
+	loaded, err := LoadPeerTLS(&c, now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got Problems
+	for range 200 {
+		got = append(got, loaded.NewWarnings("PeerCertificate", now, now.Add(time.Minute))...)
+		now = now.Add(time.Minute)
+	}
+	if len(got) != 2 || !strings.Contains(got[0].Text, "expires soon") || !strings.Contains(got[1].Text, "expired") {
+		t.Errorf("the warnings are %v", got)
 	}
 }

@@ -77,6 +77,16 @@ func checkPeerName(s string) error {
 	return err
 }
 
+// SharedAdvertise returns the warning for Advertise in a file that lists several daemons.
+func (c *Config) SharedAdvertise() (warning Problem, isShared bool) {
+	warning = Problem{
+		File: c.lastOrigin([]string{"Advertise"}), Severity: Warning,
+		Text: "Advertise makes all daemons that read this file announce one address, so they cannot form a cluster",
+		Hint: "remove the line, and give each daemon its own --advertise or EVENSONG_ADVERTISE",
+	}
+	return warning, c.origins["Advertise"].Kind == FromFile && c.Peering.Advertise.IsValid() && len(c.Daemons) > 1
+}
+
 // peeringProblems are relations between the values of Peering.
 func (c *Config) peeringProblems() (out []keyedProblem) {
 	p := &c.Peering
@@ -97,10 +107,8 @@ func (c *Config) peeringProblems() (out []keyedProblem) {
 		add(present, "add "+strings.Join(missing, ", "), "mutual TLS needs PeerCA, PeerCertificate, PeerKey and PeerName")
 	}
 	if p.Mode() != TransportUDP {
-		if c.origins["Advertise"].Kind == FromFile && p.Advertise.IsValid() && len(c.Daemons) > 1 {
-			add([]string{"Advertise"}, "remove the line, and give each daemon its own --advertise or EVENSONG_ADVERTISE",
-				"Advertise makes all daemons that read this file announce one address, so they cannot form a cluster")
-			out[len(out)-1].Severity = Warning
+		if warning, isShared := c.SharedAdvertise(); isShared {
+			out = append(out, keyedProblem{warning, []string{"Advertise"}})
 		}
 		return out
 	}

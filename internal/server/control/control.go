@@ -125,6 +125,9 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		out.LogLevel = levelName(a.Level.Level())
 	}
 	c.configuration(&st, &out)
+	if slices.ContainsFunc(out.Missing, func(m api.Member) bool { return m.ExcludesMe }) {
+		out.Data.ListedVoters = nil // the list of a removed daemon is outdated, so no advice may follow it
+	}
 	out.Data.DiskMachines = c.diskMachines(&st, &out, r)
 	for _, ch := range slices.Backward(st.Changes) {
 		k := api.Change{

@@ -406,3 +406,18 @@ func TestReloadNamesRestartOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestReloadWarnsOfSharedAdvertise(t *testing.T) {
+	file := segment("a", testport.Addr(t)) + segment("b", testport.Addr(t)) + "Transport = tcp\n"
+	f := startFiled(t, "a", file)
+	f.write(file + "Advertise = 127.0.0.1:7000\n")
+	r, err := f.host.Reload(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, got := range []string{fmt.Sprint(r.Changed), f.log.String()} {
+		if !strings.Contains(got, "give each daemon its own --advertise") {
+			t.Errorf("no warning in %s", got)
+		}
+	}
+}

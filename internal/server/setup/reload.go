@@ -33,6 +33,7 @@ type ReloadReport struct {
 
 	overridden []string // changes in the file that a flag or a variable overrides
 	noRules    string   // the warning about an empty file of rules
+	advertise  string   // the warning about Advertise in a shared file
 }
 
 // Reloadable is a part of the program that takes over new settings while the daemon runs.
@@ -80,6 +81,10 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 	if r.noRules != "" {
 		log.Warn("configuration: the file of access rules is empty", "reason", r.noRules)
 		r.Changed = append(r.Changed, r.noRules)
+	}
+	if r.advertise != "" {
+		log.Warn("configuration", "reason", r.advertise)
+		r.Changed = append(r.Changed, r.advertise)
 	}
 	for _, s := range d.removedVoters(ctx) {
 		log.Warn("configuration: a voter is missing from the file", "reason", s)
@@ -260,6 +265,9 @@ func (d *Daemon) compare(n *next) {
 	}
 	n.changes = config.Changes(d.now, n.config, name)
 	n.report.overridden = config.OverriddenChanges(d.now, n.config)
+	if warning, isShared := n.config.SharedAdvertise(); isShared && len(n.changes) > 0 {
+		n.report.advertise = warning.String()
+	}
 	for _, c := range n.changes {
 		if !restart(c) {
 			n.report.Changed = append(n.report.Changed, c.Text)
@@ -298,6 +306,9 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 	if err != nil {
 		call(n.discard)
 		return err
+	}
+	if c := n.parts.peerCertificate; c != nil && c.Text != textOf(d.parts.peerCertificate) {
+		d.logWarnings(ctx, c)
 	}
 	d.now, d.parts = n.config, n.parts
 	if d.etcd != nil {

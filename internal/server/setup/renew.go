@@ -37,7 +37,7 @@ type fileWatch struct {
 	seen    [sha256.Size]byte // the content at the previous read
 	isDone  bool              // that content is in force
 	isTried bool              // the present call of apply has found the files due
-	refusal api.RefusedFiles  // of the last attempt; zero: it has succeeded
+	refusal api.RefusedFiles  // why the last attempt failed; zero after a success
 }
 
 // isDue reads the files. It returns true while their content has stayed since the previous call, and is not in force.
@@ -109,7 +109,7 @@ func (d *Daemon) followRenewals(ctx context.Context) {
 	}
 	tick := time.NewTicker(renewalPause)
 	defer tick.Stop()
-	for {
+	for checked := time.Now(); ; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -124,7 +124,19 @@ func (d *Daemon) followRenewals(ctx context.Context) {
 			}
 		}
 		d.control.RefusedFiles.Store(&refused)
+		checked = d.logExpiries(ctx, checked)
 	}
+}
+
+// logExpiries warns of the certificates in use that have come near their end since a time, or have reached it. It
+// returns the time for the next call.
+func (d *Daemon) logExpiries(ctx context.Context, since time.Time) time.Time {
+	d.reloading.Lock()
+	defer d.reloading.Unlock()
+	now := time.Now()
+	d.logProblems(ctx, d.parts.certificate.NewWarnings("TLSCertificate", since, now))
+	d.logProblems(ctx, d.parts.peerCertificate.NewWarnings("PeerCertificate", since, now))
+	return now
 }
 
 func (d *Daemon) logRenewal(ctx context.Context, text string, err error) {
@@ -217,13 +229,21 @@ func replaces(next *config.Certificate, loadErr error, old *config.Certificate) 
 	case len(next.Skipped) > len(old.Skipped): // half a bundle would close the connections of the other half
 		return false, next.Skipped
 	case next.Refusal != nil && old.HasBeenAccepted(time.Now()): // open streams would hide that until a restart
+		if begin := next.TLS.Certificates[0].Leaf.NotBefore; time.Now().Before(begin) && next.HasBeenAccepted(begin) {
+			return false, fmt.Errorf("the new certificate begins at %s UTC, and the daemon switches to it then",
+				begin.UTC().Format(time.DateTime))
+		}
 		return false, fmt.Errorf("other daemons would refuse PeerCertificate: %w", next.Refusal)
 	}
 	return next.Text != old.Text, nil
 }
 
 func (d *Daemon) logWarnings(ctx context.Context, c *config.Certificate) {
-	for _, p := range c.Warnings {
+	d.logProblems(ctx, c.Warnings)
+}
+
+func (d *Daemon) logProblems(ctx context.Context, problems config.Problems) {
+	for _, p := range problems {
 		d.Config().Logger.Log(ctx, LevelOf(p), "configuration", "reason", p.String())
 	}
 }

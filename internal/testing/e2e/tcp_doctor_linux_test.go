@@ -75,7 +75,7 @@ var diagnoses = []diagnosis{
 	{name: "udp", before: func(_ *tcpCluster, d *daemon) { d.useTransport("udp") }, there: `Transport is udp at d3`},
 	{name: "both", before: func(_ *tcpCluster, d *daemon) { d.useTransport("both") }, works: true, warns: true,
 		there: `d3: Transport = both is only for a switch`},
-	{name: "removed", before: useFile, after: removeFromFiles, never: ofNetwork, warns: true,
+	{name: "removed", before: useFile, after: removeFromFiles, never: ofNetwork + `|voters add d3`, warns: true,
 		there: `d3 is kept out, because the file of d1, d2 does not list it`, elsewhere: `does not list daemon d3`},
 	{name: "tunnel to it", before: tunnel(longPackets, "accept", true), after: sendLong,
 		works: true, warns: true, there: longLost},
@@ -238,7 +238,10 @@ func expireCertificate(c *tcpCluster, d *daemon) {
 	end := time.Now().Add(6 * time.Second)
 	d.certify(c.authority, end)
 	d.ask("monitor", "reload")
-	time.Sleep(time.Until(end))
+	c.until("the log to name the expiry", func() bool { return d.said("the certificate expired on") })
+	if out, code := d.ask("status", "--check"); code != 1 {
+		c.t.Errorf("status --check ends with %d:\n%s", code, out)
+	}
 }
 
 // renewal installs a certificate whose validity is relative to the present.
@@ -290,12 +293,20 @@ func useFile(c *tcpCluster, _ *daemon) {
 }
 
 // removeFromFiles restarts the other daemons, so that they never tell the removed one how their files differ.
-func removeFromFiles(c *tcpCluster, _ *daemon) {
+func removeFromFiles(c *tcpCluster, removed *daemon) {
+	c.until("the removal of the voter", func() bool {
+		c.daemons[0].ask("data", "voters", "remove", removed.name)
+		return strings.Contains(removed.statusText(), "voters add "+removed.name)
+	})
 	for _, d := range c.daemons[:2] {
 		d.kill()
 		d.list(c.daemons[:2])
 		d.start()
 	}
+	c.until("status to name the removal", func() bool {
+		text := removed.statusText()
+		return strings.Contains(text, "If it was removed, stop it") && !strings.Contains(text, "Test the network")
+	})
 }
 
 // The new connections of doctor leave the streams to a released daemon alone, with mutual TLS and with a key.
@@ -323,4 +334,26 @@ func TestTCPDoctorBesideRelease(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A cluster with short messages works behind a tunnel. The long answers to doctor must not split it.
+func TestTCPDoctorKeepsMembership(t *testing.T) {
+	t.Parallel()
+	c := newTCPCluster(t, 3)
+	c.started()
+	c.flow(c.members, time.Minute)
+	d1 := c.daemons[0]
+	for _, d := range c.daemons {
+		c.net.singleSegments(d.i)
+	}
+	firewall(longPackets, longPackets)(c, c.daemons[2])
+	before := strings.Count(d1.logged(), "membership changed")
+	out, code := d1.ask("doctor")
+	if code != 0 || !regexp.MustCompile(longLost).MatchString(out) {
+		t.Errorf("status %d:\n%s", code, out)
+	}
+	c.flow(c.members, time.Minute)
+	if before == 0 || strings.Count(d1.logged(), "membership changed") != before {
+		t.Errorf("doctor has changed the membership:\n%s", d1.logged())
+	}
 }
