@@ -63,8 +63,8 @@ func TestBadRenewalIsRefused(t *testing.T) {
 	d := startOn(t.Context(), t, rig, cfg)
 	testcert.New(t).Sign(nil).Files(t, dir, "peer")
 	log.await(t, "keeps the old certificates")
-	if failure := d.host.Port().Probe(t.Context(), at).Failure; failure != nil {
-		t.Fatal(failure)
+	if found := d.host.Port().Probe(t.Context(), at); found.Announced != at { // the answer follows the handshake of TLS
+		t.Fatalf("the probe has found %+v", found)
 	}
 	authority.Sign(nil).Files(t, dir, "peer")
 	log.await(t, "uses the renewed files")
