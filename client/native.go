@@ -72,6 +72,8 @@ type Session struct {
 	MaxMessage int           // maximum size of a message's data, in bytes
 	MaxGroups  int           // maximum number of destinations of a message
 	Ping       time.Duration // interval of pings; zero means no pings
+	// LargeUpdates says that the daemon takes updates of replicated data above 1 MiB. Package replicated needs that.
+	LargeUpdates bool
 }
 
 // Session returns the daemon's description of itself and of the session's limits. In the Spread protocol, ok is false.
@@ -81,7 +83,8 @@ func (c *Conn) Session() (s Session, ok bool) {
 	}
 	w := &c.native.welcome
 	return Session{Daemon: w.Daemon, Program: w.Program, Cluster: w.Cluster, Number: w.Session, ShortName: w.Short,
-		MaxMessage: int(w.MessageLimit), MaxGroups: int(w.GroupsLimit), Ping: c.native.ping}, true
+		MaxMessage: int(w.MessageLimit), MaxGroups: int(w.GroupsLimit), Ping: c.native.ping,
+		LargeUpdates: slices.Contains(w.Capabilities, frame.NativeCapLarge)}, true
 }
 
 // Peers returns the other daemons that this client could use. The event [*Peers] reports changes. The list is empty

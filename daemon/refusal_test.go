@@ -55,6 +55,18 @@ func TestLeaseAdvisesUpgrade(t *testing.T) {
 	must(d.Open(ctx, "", replicated.WithLease(time.Second)))
 }
 
+// So does the refusal of a large value, after which the program's updates continue.
+func TestLargeValueAdvisesUpgrade(t *testing.T) {
+	ctx := testwait.Context(t)
+	d := lone(ctx, t, Config{StateDir: beginOlderData(t)})
+	files := must(replicated.OpenMap[string](ctx, must(d.Open(ctx, "")), "files"))
+	for _, size := range []int{1 << 20, 2 << 20} {
+		wantError(t, files.Put(ctx, "k", strings.Repeat("x", size)), "data format version 6", "Daemon.UpgradeData")
+	}
+	check(d.UpgradeData(ctx))
+	check(files.Put(ctx, "k", strings.Repeat("x", 2<<20)))
+}
+
 // A refusal that advises a command without a method says how commands find the daemon.
 func TestRefusalNamesAdminSocket(t *testing.T) {
 	ctx := testwait.Context(t)

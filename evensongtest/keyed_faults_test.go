@@ -135,7 +135,7 @@ func (x *keyedTrial) inject(m *keyedMember, version int) {
 
 // fillLog writes so much that a snapshot or a trim is due.
 func (x *keyedTrial) fillLog(writer *keyedMember) {
-	sizes := []int{update.MaxValue - 8<<10, 20 << 10} // the first one is too large for hints
+	sizes := []int{update.MaxSmallValue - 8<<10, 20 << 10} // the first one is too large for hints
 	if x.isOnDisk {
 		sizes = []int{16 << 10, 16 << 10, 16 << 10, 16 << 10}
 	}

@@ -147,7 +147,7 @@ func TestReadsDuringCatchUp(t *testing.T) {
 		time.Sleep(11 * time.Second) // a younger log would postpone the snapshot
 		x.cut(x.members[0], 200*ms)
 		for range 2 {
-			x.must(x.write(programs[1], keyedWrite{Keys: []int{0}, Padding: strings.Repeat("x", update.MaxValue*2/3)}))
+			x.must(x.write(programs[1], keyedWrite{Keys: []int{0}, Padding: strings.Repeat("x", update.MaxSmallValue*2/3)}))
 		}
 		x.members[0].lag.Store(int64(2 * ms))
 		x.localShare(programs[0], wholeState, time.Second)

@@ -88,6 +88,12 @@ func (op *operation) whyRefused() string {
 	switch {
 	case op.answer.outcome == update.Refused:
 		return "it would disturb a lock or a state machine"
+	case op.answer.outcome == update.Invalid && op.exceeded != 0 && op.exceeded != update.MaxSmallUpdate:
+		return fmt.Sprintf("it takes updates of at most %d bytes; raise its max-message, or give it more memory",
+			op.exceeded)
+	case op.answer.outcome == update.Invalid && op.size() > update.MaxSmallValue:
+		return `a value, a transaction or an operation above 1 MiB needs data format version 6; upgrade the daemons, ` +
+			`and then run "evensong data upgrade"`
 	case op.answer.outcome == update.Invalid && slices.ContainsFunc(op.writes, isNew):
 		return "its release has no times to live and no deletes of many keys; upgrade the daemons"
 	}

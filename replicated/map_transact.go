@@ -80,7 +80,7 @@ func (c *call) touch(name string) {
 // If f returns an error, Transact returns it, and nothing changes. If f writes nothing, Transact reads several maps at
 // one moment, which includes all updates that ended before the call began.
 //
-// A transaction can read 1,000 entries and write 1,000, with 1 MiB together. It waits for the daemons once, when f has
+// A transaction can read 1,000 entries and write 1,000, with 10 MiB together. It waits for the daemons once, when f has
 // returned. Calls of one program that change the same entry take turns, in the order in which they asked.
 func (s *Space) Transact(ctx context.Context, f func(tx *Tx) error) error {
 	var tx *Tx

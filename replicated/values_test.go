@@ -100,14 +100,14 @@ func TestAskLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	answers, err := Ask(ctx, o, strings.Repeat("q", update.MaxValue/4))
-	if err != nil || len(answers) != 1 || len(answers[0]) != update.MaxValue-2 {
+	answers, err := Ask(ctx, o, strings.Repeat("q", update.MaxSmallValue/4))
+	if err != nil || len(answers) != 1 || len(answers[0]) != update.MaxSmallValue-2 {
 		t.Error(len(answers), err)
 	}
 	for size, want := range map[int]string{
-		update.MaxValue/4 + 1: "answer has 1048580 bytes; return at most 1048576",
-		750<<10 - 2:           "answer has",
-		800_000:               "question has 800002 bytes; use at most 786",
+		update.MaxSmallValue/4 + 1: "answer has 1048580 bytes; return at most 1048576",
+		750<<10 - 2:                "answer has",
+		800_000:                    "question has 800002 bytes; use at most 786",
 	} {
 		if _, err := Ask(ctx, o, strings.Repeat("q", size)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Error(size, err)

@@ -18,6 +18,18 @@ class TestOldClient(test_takeover.Breaks):
             self.hand_over(old, self.space())
             self.hand_over(self.space(), old)
 
+    def test_large_value(self) -> None:
+        """The release reads a value that it cannot write: in a new copy, and as a change."""
+        s, first, second = self.space(), "a" * (8 << 20), "b" * ((10 << 20) - 2)
+        s.put("m", "first", first)
+        with importlib.import_module("released").Space(DAEMONS[0], self.group) as old:
+            changes = iter(old.watch("m"))
+            self.assertTrue(next(changes).value == first)
+            s.put("m", "second", second)
+            self.assertTrue(next(changes).value == second)
+            self.assertTrue(old.get("m", "second") == second)
+            self.assertRaisesRegex(Exception, "1 MiB", old.put, "m", "third", first)
+
 
 class TestOldDaemon(test_ranges.TestPrefixes):
     def test_upgrade(self) -> None:
@@ -32,6 +44,14 @@ class TestOldDaemon(test_ranges.TestPrefixes):
                 data.put("m", "k", 0)
                 self.assertRaisesRegex(DataError, "upgrade the daemons", call, data)
                 self.assertEqual(data.get("m", "k"), 0)
+
+    def test_large_value(self) -> None:
+        """The daemon would close the connection at the update."""
+        s = self.space()
+        link = s._engine._link
+        self.assertRaisesRegex(DataError, "version 6; upgrade the daemons", s.put, "m", "k", "x" * (2 << 20))
+        s.put("m", "k", 1)
+        self.assertIs(s._engine._link, link)
 
     def test_lease(self) -> None:
         """The daemon would close the connection at TERMS."""

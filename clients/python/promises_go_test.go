@@ -24,7 +24,7 @@ import (
 var errFailed = errors.New("failed")
 
 var badWords = map[string]any{
-	"$text": "\x9f", "$nan": math.NaN(), "$large": strings.Repeat("x", 1<<20),
+	"$text": "\x9f", "$nan": math.NaN(), "$large": strings.Repeat("x", 10<<20),
 	"$empty": "", "$long": strings.Repeat("k", 1025),
 }
 

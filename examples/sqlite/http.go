@@ -19,7 +19,7 @@ import (
 
 const (
 	machineName  = "db"
-	maxBodyBytes = 512 << 10 // an encoded operation has at most 1 MiB
+	maxBodyBytes = 512 << 10 // so that an encoded operation suits every data format version
 	timeout      = time.Minute
 )
 

@@ -27,7 +27,7 @@ import (
 
 const (
 	dataPath      = "/v1/kv/"
-	maxValueBytes = 1 << 20          // body of a PUT or POST
+	maxValueBytes = data.MaxLargeValue  // body of a PUT or POST
 	dataTime      = 12 * time.Second // for an answer: a daemon abandons a request after ten seconds
 )
 

@@ -25,6 +25,8 @@ const (
 	answerCopies = 4
 	// readBytes is the memory of a get or a list until its size is known: a page, and one more value.
 	readBytes = 2 << 20
+	// unknownBodyBytes is the first buffer for a body without a length.
+	unknownBodyBytes = 1 << 20
 	// blockBytes is the step in which a client's progress counts.
 	blockBytes = 64 << 10
 )
@@ -88,7 +90,7 @@ func (s *Server) askData(ctx context.Context, d *datajson.Request, res *reservat
 // bodyLength returns the expected length of a body. Middleware can unpack it into a longer one.
 func bodyLength(r *http.Request) int {
 	if r.ContentLength < 0 {
-		return maxValueBytes
+		return unknownBodyBytes
 	}
 	return int(min(r.ContentLength, maxValueBytes))
 }

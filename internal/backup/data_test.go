@@ -297,7 +297,7 @@ func TestBadFiles(t *testing.T) {
 		{head + `{"map":"m","key":"k","value":1}` + "\n" + `{"counter":"m","value":2}`, true, `line 3: "m" is both a map and a counter`},
 		{head + `{"map":"m","key":"k","vaule":1}`, true, `line 2: the line is not an entry: json: unknown field "vaule"`},
 		{head + `{"map":"m","key":"k","text":"` + strings.Repeat("x", maxLine) + `"}`, true, "line 2: the line is longer than"},
-		{head + `{"map":"m","key":"k","text":"` + strings.Repeat("x", update.MaxValue+1) + `"}`, true, "line 2: the value has 1048577 bytes"},
+		{head + `{"map":"m","key":"k","text":"` + strings.Repeat("x", update.MaxValue+1) + `"}`, true, "line 2: the value has 10485761 bytes"},
 	} {
 		to := newCluster(t)
 		err := Import(t.Context(), to, strings.NewReader(c.file), ImportOptions{File: "FILE", Edited: c.edited}, io.Discard)

@@ -80,25 +80,36 @@ func (r *restore) checkSpaceLimit(room *datajson.Room) error {
 // checkLargest refuses an import with a value that the daemon cannot take, before it writes anything.
 func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) error {
 	for _, s := range b.spaces {
-		if s.largestBytes <= store.MaxStoreValue {
+		if s.largestBytes <= store.MaxStoreValue && s.otherBytes <= update.MaxSmallValue {
 			continue
 		}
 		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: s.name, Room: true})
 		if err != nil && a.Reason != datajson.ReasonUnsupported {
 			return unchanged(err)
 		}
-		most := max(cmp.Or(a.Room, &datajson.Room{}).Value, store.MaxStoreValue)
-		if s.largestBytes > most {
-			return fail(dataclient.Refused,
-				"nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
-					"Larger values need data format version 4: see %q. They also need a daemon whose "+
-					"%slimits for clients are not lowered",
-				s.largest, s.largestBytes, most, advice.Upgrade, advice.MaxMessage)
+		room := cmp.Or(a.Room, &datajson.Room{})
+		most := max(room.Entry, update.MaxSmallValue)
+		if s.otherBytes > most {
+			return refuseLarge(s.other, s.otherBytes, most, update.LargeRules)
 		}
-		fmt.Fprintf(notes, "note: %.100s has %d bytes; if etcd's clients write such values, check that "+
-			"EtcdMaxRequestBytes is higher\n", s.largest, s.largestBytes)
+		most = max(room.Value, store.MaxStoreValue)
+		if s.largestBytes > most {
+			return refuseLarge(s.largest, s.largestBytes, most, 4)
+		}
+		if s.largestBytes > store.MaxStoreValue {
+			fmt.Fprintf(notes, "note: %.100s has %d bytes; if etcd's clients write such values, check that "+
+				"EtcdMaxRequestBytes is higher\n", s.largest, s.largestBytes)
+		}
 	}
 	return nil
+}
+
+func refuseLarge(name string, bytes, most, rules int) error {
+	return fail(dataclient.Refused,
+		"nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
+			"Larger values need data format version %d: see %q. They also need a daemon whose "+
+			"%slimits for clients are not lowered",
+		name, bytes, most, rules, advice.Upgrade, advice.MaxMessage)
 }
 
 // totalGrowth returns the bytes by which the import makes the space larger, at least.

@@ -32,6 +32,8 @@ type storeFile struct {
 	needsStore   string // names the first entry that no other map can take
 	largest      string // names the entry with the largest value
 	largestBytes int
+	other        string // likewise, outside the map of the store
+	otherBytes   int
 	leasesLeft   map[int64]time.Duration // not nil: the space is not the store, and these become times to live
 }
 
@@ -69,13 +71,18 @@ func (s *space) noteEntry(l *datajson.Line) error {
 	case s.needsStore == "" && l.NeedsStore():
 		s.needsStore = name(l)
 	}
-	if len(l.Value) > s.largestBytes {
-		s.largest = name(l)
-		s.largestBytes = len(l.Value)
+	switch isKey := objectOf(l) == update.StoreMap && !l.Machine; {
+	case isKey && len(l.Value) > s.largestBytes:
+		s.largest, s.largestBytes = name(l), len(l.Value)
+	case !isKey && len(l.Value) > s.otherBytes:
+		s.other, s.otherBytes = name(l), len(l.Value)
 	}
 	s.hasTTL = s.hasTTL || l.TTL > 0 || granted
 	if objectOf(l) == update.StoreMap {
 		s.storeMap = kindOf(l)
+	}
+	if l.Machine { // its limits are those of a line
+		return nil
 	}
 	return checkSize(l.Key, len(l.Value))
 }
@@ -86,14 +93,17 @@ func (s *space) fit() error {
 		return nil
 	}
 	if s.needsStore != "" {
-		return fmt.Errorf("%.100s has a binary key, a key above 1 KiB or a value above 1 MiB; "+
+		return fmt.Errorf("%.100s has a binary key, or a key above 1 KiB; "+
 			"that needs the space %q, and a line with its revision", s.needsStore, update.StoreSpace)
 	}
 	left := map[int64]time.Duration{}
 	for _, l := range s.leases {
 		left[l.ID] = l.Left
 	}
-	s.storeFile = storeFile{hasTTL: s.hasTTL, leasesLeft: left}
+	if s.largestBytes > s.otherBytes {
+		s.other, s.otherBytes = s.largest, s.largestBytes
+	}
+	s.storeFile = storeFile{hasTTL: s.hasTTL, leasesLeft: left, other: s.other, otherBytes: s.otherBytes}
 	return nil
 }
 

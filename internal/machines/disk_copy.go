@@ -99,7 +99,7 @@ func newDiskCopy(r *diskRun) *diskCopy {
 	e := r.endpoint
 	f.own = disklog.Store{Name: c.Name, Address: e.Address, Key: e.Key, Secret: e.Secret, Shape: r.shape}
 	f.setMembers(c.Members)
-	f.own.LogBytes, f.own.KnowsRestores = uint64(c.LogBytes), true
+	f.own.LogBytes, f.own.IsRecent = uint64(c.LogBytes), true
 	f.waiting.Store(new(error(usualWait("it is opening"))))
 	return f
 }

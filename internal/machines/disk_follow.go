@@ -205,7 +205,7 @@ func (w *follower) noteStores() {
 		if _, isTaken := members[name]; isTaken {
 			name = fmt.Sprintf("%s at %s (%x)", s.Name, s.Address, s.ID)
 		}
-		members[name] = program{Version: s.Rules, Held: s.Held, Operation: s.Operation}
+		members[name] = program{Version: s.Rules, Held: s.Held, Operation: s.Operation, LargeOperations: s.IsRecent}
 	}
 	w.programs.members = members
 	w.programs.noteReaders()

@@ -65,6 +65,9 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 	})
 }
 
+// maxAskBytes bounds a question and an answer. All versions of the rules accept this size.
+const maxAskBytes = update.MaxSmallValue
+
 // replyWrites returns the writes that store a reply.
 func (f *machineCopy) replyWrites(key string, r reply) (writes []update.Write, err error) {
 	write := func(key string, value []byte) update.Write {
@@ -72,13 +75,13 @@ func (f *machineCopy) replyWrites(key string, r reply) (writes []update.Write, e
 		return update.Write{Do: update.WriteEphemeral, Kind: update.Log, Object: object, Key: key, Value: value}
 	}
 	value, err := json.Marshal(&r)
-	if err == nil && len(value) > update.MaxValue {
+	if err == nil && len(value) > maxAskBytes {
 		n := len(r.Answer)
-		short := reply{Error: fmt.Sprintf("the encoded answer has %d bytes; return at most %d", n, update.MaxValue)}
+		short := reply{Error: fmt.Sprintf("the encoded answer has %d bytes; return at most %d", n, maxAskBytes)}
 		switch {
 		case r.Error != "":
 			short.Error = fmt.Sprintf("%.1000s", r.Error)
-		case n <= update.MaxValue:
+		case n <= maxAskBytes:
 			short.Large = true
 			short.Error = fmt.Sprintf("the encoded answer has %d bytes; update the program that asks", n)
 			writes = append(writes, write(key+largeSuffix, r.Answer))
@@ -118,9 +121,9 @@ func (f *machineCopy) Ask(ctx context.Context, q []byte) ([][]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(value) > update.MaxValue { // it travels as base64, beside the names of the programs
+		if len(value) > maxAskBytes { // it travels as base64, beside the names of the programs
 			rest := len(value) - base64.StdEncoding.EncodedLen(len(q))
-			return nil, fmt.Errorf("the encoded question has %d bytes; use at most %d", len(q), (update.MaxValue-rest)/4*3)
+			return nil, fmt.Errorf("the encoded question has %d bytes; use at most %d", len(q), (maxAskBytes-rest)/4*3)
 		}
 		if _, err := f.space.host.Transact(ctx, nil, []update.Write{f.entry(update.WriteEphemeral, questionKey+name, value)}); err != nil {
 			if errors.Is(err, ErrUnknown) { // the question may be there

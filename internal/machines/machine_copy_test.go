@@ -190,7 +190,7 @@ func TestSnapshotPieces(t *testing.T) {
 		_, _ = s.Write(b)
 	}
 	for _, p := range s.pieces {
-		if len(p) > pieceBytes || len(p) > update.MaxValue {
+		if len(p) > pieceBytes || len(p) > update.MaxSmallValue {
 			t.Errorf("a piece has %d bytes", len(p))
 		}
 	}
@@ -296,7 +296,7 @@ func TestFrozenStateIsKept(t *testing.T) {
 
 // A program of 0.1.0 reads only the last entry of a reply. It must not take a large answer for an empty one.
 func TestLargeReply(t *testing.T) {
-	writes, err := new(machineCopy).replyWrites("key", reply{Answer: make([]byte, update.MaxValue)})
+	writes, err := new(machineCopy).replyWrites("key", reply{Answer: make([]byte, update.MaxSmallValue)})
 	var old struct{ Error string }
 	if err != nil || json.Unmarshal(writes[len(writes)-1].Value, &old) != nil || old.Error == "" {
 		t.Error(old, err)

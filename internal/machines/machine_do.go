@@ -23,7 +23,7 @@ func doOperation[Op, R any](ctx context.Context, f *logCopy, operations *stateco
 	results *results[R], operation Op, isKeyed bool,
 ) (r R, err error) {
 	var q proposal
-	q.operation, err = operations.Encode(operation, update.MaxValue-1024)
+	q.operation, err = operations.Encode(operation, update.MaxValue)
 	if err == nil && isKeyed {
 		q.hints = hintsOf(operation)
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -65,7 +66,7 @@ func (r *programs) noteReaders() {
 
 // checkReaders refuses an operation that would stop a running copy.
 func (f *logCopy) checkReaders(ctx context.Context, operation []byte) error {
-	if !f.programs.hasReaders.Load() {
+	if !f.programs.hasReaders.Load() && len(operation) <= maxSmallOperation {
 		return nil
 	}
 	var refusal error
@@ -81,7 +82,18 @@ func (f *logCopy) checkReaders(ctx context.Context, operation []byte) error {
 	return f.programs.checkReaders(operation)
 }
 
+// maxSmallOperation is the largest operation that programs up to 0.7.0 expect. With its envelope, it has 1 MiB.
+const maxSmallOperation = update.MaxSmallValue - update.EnvelopeBytes
+
 func (r *programs) checkReaders(operation []byte) error {
+	if len(operation) > maxSmallOperation {
+		for _, name := range slices.Sorted(maps.Keys(r.members)) {
+			if !r.members[name].LargeOperations {
+				return fmt.Errorf("%w: it has %d bytes, and the program %s has Evensong 0.7.0 or older, which takes at "+
+					"most %d; update or stop that program", errors.ErrUnsupported, len(operation), name, maxSmallOperation)
+			}
+		}
+	}
 	for _, other := range r.fields.readers {
 		field := other.outline.UnknownField(operation)
 		if field != "" {

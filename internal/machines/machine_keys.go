@@ -44,7 +44,7 @@ func mayBeKeyed[Op any]() bool {
 }
 
 // maxHintedBytes is the size of the largest entry with hints, so that these never make an update too large.
-const maxHintedBytes = update.MaxValue - 16<<10
+const maxHintedBytes = update.MaxSmallValue - 16<<10
 
 // Two versions of a machine may name keys differently. So the log has the entry update.NamingKey, with the version
 // whose hints it takes. Each transaction with hints checks that entry, and one that writes it counts for all keys. A

@@ -70,7 +70,9 @@ func TestReplayAsReleased(t *testing.T) {
 		}
 		err = o.Read(t.Context(), func(l *releasedLottery) {
 			checkReleasedJSON(t, "state after a batch", l)
-			checkReleasedJSON(t, "entry of the copy", o.replay.own())
+			entry := o.replay.own()
+			entry.LargeOperations = false // releases ignore this field
+			checkReleasedJSON(t, "entry of the copy", entry)
 			answer := o.replay.reportSince(o.replay.atBase)
 			answer.Since, answer.Seen = 0, 0 // they depend on how many updates OpenMachine needs
 			checkReleasedJSON(t, "report after a batch", answer)

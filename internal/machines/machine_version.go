@@ -89,11 +89,15 @@ type program struct {
 	Shape     uint32 `json:",omitempty"`
 	Operation string `json:",omitempty"` // the outline of that type
 	State     string `json:",omitempty"` // the outline of that type
+
+	// LargeOperations says that the program reads operations above maxSmallOperation. Programs up to 0.7.0 may not.
+	LargeOperations bool `json:",omitempty"`
 }
 
 // own returns the entry that this program must have.
 func (r *programs) own() program {
 	p := program{Version: r.supported, Large: true, Answers: true, Batches: r.batches, Shape: r.shape}
+	p.LargeOperations = true
 	if r.holds && r.permitted < r.supported {
 		p.Version, p.Held = r.permitted, r.supported
 	}

@@ -29,6 +29,8 @@ from ._native import (
     _DATA,
     _READ,
     _READY,
+    _SLACK,
+    _SMALL_UPDATE,
     _WELCOME,
     _closed,
     _Fields,
@@ -160,7 +162,7 @@ class _Link:
                     raise _closed(f)
                 if kind == _WELCOME:
                     _, count, _, interval = f.numbers("BBHI")
-                    f.take(16)
+                    self.most_update: int = f.numbers("I12x")[0] + _SLACK
                     self.interval = interval / 1000 or 1e9
                     f.name()
                     f.name()
@@ -168,8 +170,8 @@ class _Link:
                     self.data = "#!data#" + self.daemon
                     f.name()
                     self.cluster = f.take(f.take(1)[0])
-                    for _ in range(count):
-                        f.name()
+                    if "large" not in [f.name() for _ in range(count)]:
+                        self.most_update = min(self.most_update, _SMALL_UPDATE)
                     self.peers = f.daemons()
                     return
 

@@ -18,6 +18,9 @@ _NO_LEASE = 1  # the time of a KEPT while the leases of earlier data may last
 _WELCOME, _CLOSE, _REJECT, _MESSAGE, _DAEMONS = 65, 66, 69, 72, 76
 _DATA, _ANSWERED, _COPY, _CHANGED, _KEPT = 78, 79, 81, 82, 83
 _READY, _GRANT = 80, 85
+_SLACK = 256016  # by which an update may exceed the limit for messages
+_SMALL_VALUE = 1 << 20  # the most before data format version 6
+_SMALL_UPDATE = _SMALL_VALUE + 2877  # the most for a daemon without the capability "large"
 _KNOWS_BLOCKERS = 64  # a flag of DATA
 _KNOWS_TERMS = 16  # a flag of DATA
 
@@ -42,7 +45,7 @@ _REASONS = {
     "wrong kind": "an object of another kind has this name",
     "frozen": "a fault in the daemons has frozen the object; use another name",
     "unknown": "the update was given up",
-    "invalid": "use names of up to 255 bytes without /, keys of 1 to 1024 bytes, and values of up to 1 MiB",
+    "invalid": "use names of up to 255 bytes without /, keys of 1 to 1024 bytes, and values of up to 10 MiB",
     "refused": "the change would disturb a lock, an election or a state machine",
 }
 

@@ -209,6 +209,8 @@ class _State(abc.ABC):
         """Handles DATA, the state of the daemon's data (7.1)."""
         flags, began = f.numbers("B3xQ")
         self._outdated = not flags & 4
+        if self._link is not None:
+            self.updates.most_update = self._link.most_update
         self._knows_blockers = bool(flags & _KNOWS_BLOCKERS)
         if began and began != self.epoch and (began > self.epoch or flags & 1):
             if self.epoch:

@@ -28,6 +28,8 @@ from ._native import (
     _PUT,
     _REASONS,
     _REMOVE,
+    _SMALL_UPDATE,
+    _SMALL_VALUE,
     _SWAP,
     _TRANSACT,
     _UPDATE,
@@ -44,6 +46,9 @@ _MOST_SENT = 4096
 _LEAST_WINDOW, _MOST_WINDOW = 192 << 10, 4 << 20
 _WINDOW_PARTS = 6
 
+_LOW_LIMIT = "the daemon takes changes of at most %d bytes; raise its max-message, or give it more memory"
+_LARGE = 'a change above 1 MiB needs data format version 6; upgrade the daemons, and then run "evensong data upgrade"'
+
 # The writes of a transaction (7.2).
 _WRITE_PUT, _WRITE_DELETE, _WRITE_EPHEMERAL, _WRITE_ADD, _WRITE_EXPIRING, _WRITE_RANGE = 1, 2, 3, 4, 7, 8
 
@@ -53,8 +58,8 @@ class _Operation:
 
     def __init__(self, verb: int, name: str, arguments: bytes) -> None:
         self.verb, self.name, self.arguments = verb, _native_name(name), arguments
-        if len(arguments) > (1 << 20) + 3000:
-            raise DataError("too large", "the change has %d bytes; a value may have 1 MiB" % len(arguments))
+        if len(arguments) > (10 << 20) + 3000:
+            raise DataError("too large", "the change has %d bytes; a value may have 10 MiB" % len(arguments))
         self.writes: list[tuple[str, str]] = []  # the entries that it puts or deletes
         self.range: Optional[tuple[str, str]] = None  # the map and the prefix that it deletes; no map is the space
         self.expires = False  # it has a time to live
@@ -65,6 +70,7 @@ class _Operation:
         self.offset = 0  # the bytes that were sent before it
         self.ahead = 0  # the bytes under way, if it has filled the window
         self.since = 0.0  # when it was first sent
+        self.exceeded = 0  # the limit of the daemon in bytes, if a stand-in was sent in its place
         self.over = False  # the caller has stopped waiting, so it must not take effect later
         self.answered = False
         self.client = 0  # the registration that has answered
@@ -74,6 +80,10 @@ class _Operation:
     def encode(self, space: bytes, client: int, confirmed: int) -> bytes:
         verb, arguments = (_CANCEL, b"") if self.over else (self.verb, self.arguments)
         return struct.pack(">BQQQ", verb, client, self.number, confirmed) + space + self.name + arguments
+
+    def stand_in(self, space: bytes, client: int, confirmed: int) -> bytes:
+        """Returns a short update that takes the operation's number, and has the outcome "invalid" (7.2)."""
+        return struct.pack(">BQQQ", _TRANSACT, client, self.number, confirmed) + space + _native_name("large")
 
     def size(self) -> int:
         """Returns about how many bytes the daemon counts for the operation."""
@@ -91,6 +101,10 @@ class _Operation:
             text = _CROWDED_TEXT
         elif word in ("full", "invalid", "refused") and value:
             text = value.decode(errors="replace")
+        elif word == "invalid" and self.exceeded not in (0, _SMALL_UPDATE):
+            text = _LOW_LIMIT % self.exceeded
+        elif word == "invalid" and _SMALL_VALUE < len(self.arguments) <= 10 << 20:
+            text = _LARGE
         elif word == "invalid" and outdated and (self.expires or self.range):
             text = _OUTDATED
         self.end(word, text)
@@ -188,6 +202,7 @@ class _Updates:
         self._space, self._push = space, push
         self._lease = lease  # in seconds; zero: the program needs no session
         self._window = _LEAST_WINDOW  # with a session, further bytes wait here, where a KEEP can pass them
+        self.most_update = _SMALL_UPDATE  # the bytes that the daemon takes
         self.commits = False  # the daemon has the program's data, and takes changes
         self.client = 0  # the registration; zero: there is none
         self._id = 0  # with which the program registers
@@ -257,7 +272,10 @@ class _Updates:
         if op.sends == 0:
             op.since = time.monotonic()
         op.sends += 1
-        self._push(_UPDATE, op.encode(self._space, self.client, self._confirmed))
+        update = op.encode(self._space, self.client, self._confirmed)
+        if len(update) > self.most_update:  # the daemon would close the connection
+            update, op.exceeded = op.stand_in(self._space, self.client, self._confirmed), self.most_update
+        self._push(_UPDATE, update)
 
     def is_stuck(self, now: float) -> bool:
         """Reports whether the daemon has answered neither the operations nor the registration for some time."""

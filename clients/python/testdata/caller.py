@@ -18,7 +18,7 @@ import evensong
 from evensong._bells import _finish
 
 ASYNC, ADDRESS = sys.argv[1] == "AsyncSpace", sys.argv[2]
-WORDS = {"$text": "\udc9f", "$nan": float("nan"), "$large": "x" * (1 << 20), "$empty": "", "$long": "k" * 1025}
+WORDS = {"$text": "\udc9f", "$nan": float("nan"), "$large": "x" * (10 << 20), "$empty": "", "$long": "k" * 1025}
 CONTENDERS, ROUNDS = 16, 5
 
 

@@ -203,6 +203,9 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	if err != nil || isTooNew {
 		return Applied{}
 	}
+	if u.IsLarge && s.rules < update.LargeRules {
+		u.Verb = update.VerbInvalid
+	}
 	s.prepare(&u, encoded)
 	s.apply(&u, &a)
 	s.conclude(&u, encoded, &a)

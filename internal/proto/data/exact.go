@@ -203,7 +203,7 @@ func (s *State) stage(g *staging, b batch) bool {
 		if e == nil || !t.follows(e) || !g.isValid(e, t.leases) {
 			return false
 		}
-		if s.rules < 4 && len(e.Value) > MaxStoreValue {
+		if len(e.Value) > s.mostStaged(g, e) {
 			return false
 		}
 		t.add(g.space, e)
@@ -219,16 +219,33 @@ func (s *State) stage(g *staging, b batch) bool {
 	return true
 }
 
+// mostStaged returns the bytes that the state's rules allow for the value of an entry.
+func (s *State) mostStaged(g *staging, e *ExactEntry) int {
+	switch {
+	case s.rules >= update.LargeRules:
+		return update.MaxLogValue
+	case !g.isInStore(e):
+		return update.MaxSmallValue
+	case s.rules < 4:
+		return MaxStoreValue
+	}
+	return MaxLargeValue
+}
+
+func (g *staging) isInStore(e *ExactEntry) bool {
+	return g.revision != 0 && e.Object == update.StoreMap
+}
+
 // isValid reports whether the space can have an entry. leases are those that the import grants.
 func (g *staging) isValid(e *ExactEntry, leases []btree.LeaseID) bool {
 	if e.Kind == 0 {
 		hasTime := e.TTL > 0 && e.TTL <= e.Granted
 		return g.revision != 0 && e.Lease != 0 && hasTime && len(e.Key)+len(e.Value) == 0
 	}
-	if g.revision != 0 && e.Object == update.StoreMap {
+	if g.isInStore(e) {
 		return g.isValidInStore(e, leases)
 	}
-	if e.hasNumbers() || e.Lease != 0 || len(e.Value) > update.MaxValue {
+	if e.hasNumbers() || e.Lease != 0 || len(e.Value) > update.MaxValueOf(e.Kind) {
 		return false
 	}
 	switch e.Kind {

@@ -91,8 +91,8 @@ func TestMachineBesideFullSpace(t *testing.T) {
 	_, c := filled(5, DefaultBytes, 100_000)
 	c.wantTransact(t, update.Done, "", putEphemeral("lock:l", "a"))
 	c.wantTransact(t, update.Done, "", putEphemeral("lock:l", "b"))
-	for range 1 + ReserveBytes/update.MaxValue {
-		c.wantTransact(t, update.Done, "", appendOf(update.MaxValue))
+	for range 1 + ReserveBytes/update.MaxSmallValue {
+		c.wantTransact(t, update.Done, "", appendOf(update.MaxSmallValue))
 	}
 	c.wantTransact(t, update.Done, "", putEphemeral("lock:l", "c"))
 }

@@ -27,7 +27,9 @@ package data
 //
 // Rules 5 put a bound for read leases into the log (readbound.go).
 // They exempt state machines from the limit of a space (room_machines.go).
-const Rules = 5
+//
+// Rules 6 allow values and operations of 10 MiB outside the store (large.go of package update).
+const Rules = 6
 
 // upgrade applies that update.
 func (s *State) upgrade(version uint64) {

@@ -2,14 +2,18 @@
 
 package data
 
-import "slices"
+import (
+	"slices"
+
+	"evensong/internal/proto/update"
+)
 
 // Rules 4 have fixed ceilings for the updates of the store. A daemon's settings for etcd's clients stay below them, and
 // count only at its port. So all daemons apply an update alike, whatever their settings are.
 
 const (
 	// MaxLargeValue bounds a value of the store, and a request in etcd's encoding. Older rules have MaxStoreValue.
-	MaxLargeValue = 10 << 20
+	MaxLargeValue = update.MaxValue
 	// MaxLargeUpdate has room for such a request. Older rules have MaxStoreUpdate.
 	MaxLargeUpdate = 11 << 20
 	// MaxTxnOps bounds the setting for each of the three lists of a transaction.

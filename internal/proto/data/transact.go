@@ -104,7 +104,7 @@ func (s *State) writeAll(u *update.Parsed, r *binfmt.Reader, o **object, c *clie
 	for range writes {
 		var w update.ParsedWrite
 		w.Read(r)
-		if r.Short || !w.IsValid() || w.Do.NeedsRules() > s.rules {
+		if r.Short || !w.IsValid() || w.NeedsRules() > s.rules {
 			return Answer{Outcome: update.Invalid}
 		}
 		if (w.Do == update.WriteDeleteRange || w.Do == update.WriteBreak) && (writes > 1 || !r.Done()) {

@@ -56,7 +56,7 @@ func (s *State) readPuts(u *update.Parsed) *plainPuts {
 	return p
 }
 
-// read reads a write that begins with head, and returns the bytes after it; nil: it is another write, or invalid.
+// read reads a write that begins with head, and returns the bytes after it; nil: it is another write, large or invalid.
 func (p *plainPut) read(b, head []byte) []byte {
 	keyAt := len(head) + 2
 	if len(b) < keyAt || string(b[:len(head)]) != string(head) {
@@ -68,7 +68,7 @@ func (p *plainPut) read(b, head []byte) []byte {
 		return nil
 	}
 	size := binary.BigEndian.Uint32(b[keyEnd:])
-	if size > update.MaxValue || int(size) > len(b)-valueAt || !update.IsKey(b[keyAt:keyEnd]) {
+	if size > update.MaxSmallValue || int(size) > len(b)-valueAt || !update.IsKey(b[keyAt:keyEnd]) {
 		return nil
 	}
 	end := valueAt + int(size)

@@ -183,9 +183,10 @@ func ParseLine(b []byte) (l Line, err error) {
 		values++
 	}
 	maxKey, maxValue := update.MaxKey, update.MaxValue
-	if j.Map == update.StoreMap && !l.Machine { // the importer knows the space, and asks NeedsStore
+	if l.Machine {
+		maxValue = update.MaxLogValue
+	} else if j.Map == update.StoreMap { // the importer knows the space, and asks NeedsStore
 		maxKey = data.MaxStoreKey
-		maxValue = data.MaxLargeValue
 	}
 	switch {
 	case j.Map == "" || l.Key == "":

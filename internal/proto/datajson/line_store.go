@@ -53,8 +53,8 @@ func LeaseLine(l data.LeaseInfo) Line {
 // IsEntry reports whether the line is neither a revision nor a lease.
 func (l *Line) IsEntry() bool { return l.Revision == 0 && l.Granted == 0 }
 
-// NeedsStore reports whether no other map can take the key or the value of the line.
-func (l *Line) NeedsStore() bool { return IsBinary([]byte(l.Key)) || len(l.Value) > update.MaxValue }
+// NeedsStore reports whether no other map can take the key of the line.
+func (l *Line) NeedsStore() bool { return IsBinary([]byte(l.Key)) }
 
 // append appends the fields of a key or a lease, each with a comma behind it.
 func (f *StoreFields) append(b []byte) []byte {

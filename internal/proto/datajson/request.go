@@ -82,7 +82,7 @@ const (
 	DefaultPage = 100
 	maxID       = 255 // bytes
 	// MaxRequest has room for the largest key and value.
-	MaxRequest = 4*update.MaxValue/3 + 8*update.MaxKey + 4096
+	MaxRequest = 4*update.MaxLogValue/3 + 8*update.MaxKey + 4096
 )
 
 // Request is a request of a program. In JSON, fields that are zero may be missing.
@@ -143,6 +143,8 @@ type Request struct {
 	delta    int64  // of add
 	imported []byte // the arguments of an import's update
 	isLarge  bool   // see IsLarge
+
+	isOfMachine bool // it stands for a Step that writes into a state machine
 }
 
 // Answer is the answer to a request.
@@ -193,6 +195,8 @@ type Room struct {
 	Others *int `json:"others,omitempty"`
 	// Value is the largest value of etcd's keys that the sender can import. Daemons up to 0.3.0 do not send it.
 	Value int `json:"value,omitempty"`
+	// Entry is the largest value of other maps and of state machines that it can import. Zero, before rules 6, is 1 MiB.
+	Entry int `json:"entry,omitempty"`
 	// Exempt says that state machines do not count against Space. That needs rules 5.
 	Exempt bool `json:"exempt,omitempty"`
 }
@@ -425,13 +429,14 @@ func (r *Request) checkVerb() error {
 			return errors.New(`a counter is deleted without "version"`)
 		}
 	case DoPut:
+		most := update.MaxValueOf(kindOf("", r.isOfMachine))
 		switch n := len(r.stored()); {
 		case r.Bytes != nil && r.Value != nil:
 			return errors.New(`"value" and "bytes" cannot be combined`)
 		case r.Bytes == nil && r.Value == nil:
 			return errors.New(`put needs a "value"`)
-		case n > update.MaxValue:
-			return fmt.Errorf("the value has %d bytes; at most %d are allowed", n, update.MaxValue)
+		case n > most:
+			return fmt.Errorf("the value has %d bytes; at most %d are allowed", n, most)
 		}
 		return r.needsKey()
 	case DoBreak:

@@ -154,6 +154,7 @@ func (s *Step) request() (Request, error) {
 	case s.Counter != "" && s.Key != "":
 		return r, errors.New(`a counter has no "key"`)
 	}
+	r.isOfMachine = s.Machine
 	return r, r.check()
 }
 

@@ -30,6 +30,8 @@ var (
 		advice.Upgrade)
 	ErrLargeForRules = advice.Errorf(`a value above 1.5 MiB, and a write above 2 MiB or 8,192 operations, need data `+
 		`format version 4; when all daemons run this release, run %q`, advice.Upgrade)
+	errLargeValue = advice.Errorf(`a value, a transaction or an operation above 1 MiB needs data format version 6; `+
+		`when all daemons run this release, run %q`, advice.Upgrade)
 
 	ErrAnswerLost = errors.New("the writes have taken effect, but this daemon lost the answer while it caught up")
 	ErrReasonLost = errors.New("the request has changed nothing, and this daemon lost the reason while it caught up; " +

@@ -353,7 +353,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 		m.observeClock(now, &a)
 	}
 	if a.Answer.Outcome == update.Invalid && update.NeedsRules(entry) > m.state.Rules() {
-		a.Answer.Value = []byte(whyNoRules(m.gateway.noUpgrade))
+		a.Answer.Value = []byte(m.gateway.whyNoRules(entry))
 	}
 	conn := m.clients[a.Client]
 	if a.Lost && conn != nil && conn.startedOver == 0 {

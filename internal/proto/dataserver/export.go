@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/shares"
+	"evensong/internal/proto/update"
 )
 
 // An export has all entries of a space at one position of the order, except for entries that end with a session. It
@@ -57,7 +58,10 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 	if r.Room {
 		room := &datajson.Room{All: max(g.state.Room(), 0), Space: g.state.RoomOf(r.Space), Others: g.state.RoomOfOthers()}
 		room.Exempt = g.state.ExemptsMachines()
-		room.Value = g.mostImported(r.sender.Most)
+		room.Value = min(g.mostImported(r.sender.Most), data.MaxLargeValue)
+		if g.state.Rules() >= update.LargeRules {
+			room.Entry = g.mostImported(r.sender.Most)
+		}
 		return datajson.Answer{Outcome: datajson.Done, Room: room}
 	}
 	i := slices.IndexFunc(g.exports, func(e *export) bool { return e.from == r.sender.From })
@@ -127,13 +131,13 @@ func (g *Gateway) hasDiskMachine(space string) bool {
 	return slices.ContainsFunc(g.state.DiskLogs(), func(l *disklog.Entries) bool { return l.Space == space })
 }
 
-// mostImported returns the largest value of the store that the rules accept, and that fits into a message.
+// mostImported returns the largest value that fits into a message. Before rules 4, it is the limit of the store.
 func (g *Gateway) mostImported(messageBytes int) int {
 	const restOfLine = 192 << 10 // its key, and escapes
 	if g.state.Rules() < 4 {
 		return data.MaxStoreValue
 	}
-	return min(max((messageBytes-restOfLine)/4*3, data.MaxStoreValue), data.MaxLargeValue)
+	return min(max((messageBytes-restOfLine)/4*3, data.MaxStoreValue), update.MaxLogValue)
 }
 
 // endCostlyExports ends the exports that keep much old data, because the daemon is about to run out of memory.

@@ -315,7 +315,7 @@ func TestStalledCommits(t *testing.T) {
 func TestLargeReads(t *testing.T) {
 	const reads = 20
 	w := newWorld(1)
-	w.ask(`{"do":"put","map":"m","key":"k","value":"`+strings.Repeat("x", update.MaxValue/2)+`"}`, nil, 1<<20)
+	w.ask(`{"do":"put","map":"m","key":"k","value":"`+strings.Repeat("x", update.MaxSmallValue/2)+`"}`, nil, 1<<20)
 	w.fx.Replies = nil
 	for i := range uint64(reads) {
 		w.g.HandleJSONRequest(w.now, &JSONRequest{From: i, Body: []byte(`{"do":"get","map":"m","key":"k"}`), Most: 1 << 20}, &w.fx)

@@ -223,6 +223,9 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 		return postponed
 	}
 	why := r.importObstacle(g) // such data would never answer the update
+	if g.state.Rules() < update.LargeRules && r.isLargeWrite() {
+		why = g.reader.Say(errLargeValue)
+	}
 	if why == "" && r.Auth != nil {
 		why = commitObstacle(g.state)
 	}
@@ -234,6 +237,15 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 	}
 	r.refuse(datajson.Refused, why, fx)
 	return refused
+}
+
+// isLargeWrite reports whether the request is no import, and has more bytes than older daemons expect of an update.
+func (r *jsonRequest) isLargeWrite() bool {
+	bytes := len(r.Value) + len(r.Bytes)
+	for i := range r.Then {
+		bytes += len(r.Then[i].Value) + len(r.Then[i].Bytes)
+	}
+	return bytes > update.MaxSmallValue && r.Do != datajson.DoImport && update.NeedsRules(r.Update()) == update.LargeRules
 }
 
 // commitObstacle returns why the store's exact import cannot commit; empty: it can, or there is none. That import
@@ -284,7 +296,7 @@ func (r *jsonRequest) finish(g *Gateway, a data.Answer, result *data.Result, fx 
 	case r.Do == datajson.DoImport:
 		why = r.importObstacle(g)
 	case update.NeedsRules(r.Update()) > g.state.Rules():
-		why = whyNoRules(g.noUpgrade)
+		why = g.whyNoRules(r.Update())
 	}
 	if why != "" {
 		r.refuse(datajson.Refused, why, fx)
@@ -328,11 +340,14 @@ func (r *jsonRequest) reply(a datajson.Answer, fx *Effects) {
 	fx.Replies = append(fx.Replies, reply)
 }
 
-// whyNoRules explains why the data refuses an update that needs rules 2.
-func whyNoRules(obstacle string) string {
+// whyNoRules explains why the data refuses an update that needs newer rules.
+func (g *Gateway) whyNoRules(encoded []byte) string {
+	if update.NeedsRules(encoded) == update.LargeRules {
+		return g.reader.Say(errLargeValue)
+	}
 	const why = "times to live, deletes of many keys and breaking a lock need data format version 2"
-	if obstacle == "" {
+	if g.noUpgrade == "" {
 		return why + "; try again"
 	}
-	return why + ": " + obstacle
+	return why + ": " + g.noUpgrade
 }

@@ -70,7 +70,7 @@ func TestStateMachine(t *testing.T) {
 
 // TestRequestMistakes: each answer explains the mistake, and how to correct it.
 func TestRequestMistakes(t *testing.T) {
-	long, half := strings.Repeat("x", 2000), strings.Repeat("x", 600000)
+	long, half := strings.Repeat("x", 2000), strings.Repeat("x", 6000000)
 	for _, c := range []struct{ request, want string }{
 		{"", "the request is empty; send a JSON object such as"},
 		{"hello", "the request is not JSON: invalid character 'h'"},
@@ -99,7 +99,7 @@ func TestRequestMistakes(t *testing.T) {
 		{`{"do":"list","map":"m","limit":1001}`, "a number from 1 to 1000"},
 		{`{"do":"get","map":"m","key":"` + long + `"}`, `"key" has 2000 bytes; at most 1024 are allowed`},
 		{`{"do":"get","map":"` + long + `","key":"k"}`, `"map" has 2000 bytes; at most 255 are allowed`},
-		{`{"do":"put","map":"m","key":"k","value":"` + strings.Repeat("x", update.MaxValue) + `"}`, "the value has 1048578 bytes; at most 1048576"},
+		{`{"do":"put","map":"m","key":"k","value":"` + strings.Repeat("x", update.MaxValue) + `"}`, "the value has 10485762 bytes; at most 10485760"},
 		{strings.Repeat(" ", datajson.MaxRequest+1), "at most"},
 		{`{"do":"transact"}`, `transact needs "then", a list of changes such as`},
 		{`{"do":"transact","map":"m","key":"k","value":1}`, `transact takes only "if" and "then"`},
@@ -117,7 +117,7 @@ func TestRequestMistakes(t *testing.T) {
 		{`{"do":"transact","if":[{"counter":"c","key":"k","version":0}]}`, `a counter has no "key"`},
 		{`{"do":"transact","if":[` + strings.Repeat("{},", update.MaxChecks) + `{}]}`, `"if" has 1001 conditions; at most 1000`},
 		{`{"do":"transact","then":[` + strings.Repeat("{},", update.MaxWrites) + `{}]}`, `"then" has 1001 changes; at most 1000`},
-		{`{"do":"transact","then":[{"do":"put","map":"m","key":"a","value":"` + half + `"},{"do":"put","map":"m","key":"b","value":"` + half + `"}]}`, "the transaction has 1200"},
+		{`{"do":"transact","then":[{"do":"put","map":"m","key":"a","value":"` + half + `"},{"do":"put","map":"m","key":"b","value":"` + half + `"}]}`, "the transaction has 12000"},
 		{`{"do":"status","id":"` + long + `"}`, "the id is longer than 255 bytes"},
 	} {
 		var a datajson.Answer

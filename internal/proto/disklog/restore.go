@@ -61,7 +61,7 @@ func (l *Log) MayRestore(version int) error {
 		return fmt.Errorf("another restore is under way at %q; wait for its end", l.Restore.Name)
 	}
 	for _, s := range l.Stores {
-		if !s.KnowsRestores {
+		if !s.IsRecent {
 			return fmt.Errorf("%w: the program of %q has Evensong 0.7.0; rebuild it, or stop it during the restore",
 				errors.ErrUnsupported, s.Name)
 		}

@@ -52,9 +52,9 @@ func TestRestoreNeedsCapablePrograms(t *testing.T) {
 		store Store
 		want  error
 	}{
-		{Store{KnowsRestores: true, Rules: 2}, nil},
-		{Store{KnowsRestores: true, Held: 2}, nil},
-		{Store{KnowsRestores: true, Rules: 1}, errors.ErrUnsupported},
+		{Store{IsRecent: true, Rules: 2}, nil},
+		{Store{IsRecent: true, Held: 2}, nil},
+		{Store{IsRecent: true, Rules: 1}, errors.ErrUnsupported},
 		{Store{Rules: 2}, errors.ErrUnsupported},
 	} {
 		l := Log{Born: 1}

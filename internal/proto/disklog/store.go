@@ -66,7 +66,7 @@ type Store struct {
 	Results    Interval // the hash of recent results
 	Differs    []uint32 // generations of the stores that had other results; at most MaxDiffers
 
-	KnowsRestores bool // false: the program has release 0.7.0
+	IsRecent bool // the program is newer than 0.7.0, so it knows restores and large operations
 
 	// A brief entry lacks these fields.
 	Members   []string
@@ -90,7 +90,7 @@ func (s *Store) Follows() bool { return s.State >= CatchingUp }
 //	count 1, and 4 for each generation that differs
 //	count as uvarint, and for each member: length 1, bytes
 //	outline: length as uvarint, bytes
-//	the letter R if the program knows restores
+//	the letter R if the program is newer than 0.7.0
 const storeFormat = 1
 
 func (s *Store) numbers() []*uint64 {
@@ -129,7 +129,7 @@ func (s *Store) Encode() []byte {
 		b = binfmt.AppendName(b, name)
 	}
 	b = append(binary.AppendUvarint(b, uint64(len(s.Operation))), s.Operation...)
-	if s.KnowsRestores {
+	if s.IsRecent {
 		b = append(b, 'R')
 	}
 	return b
@@ -169,7 +169,7 @@ func ParseStore(key string, value []byte, version uint64) (s Store, err error) {
 		s.Members = append(s.Members, string(r.Name()))
 	}
 	s.Operation = string(r.Take(int(min(r.Uvarint(), math.MaxInt32))))
-	s.KnowsRestores = len(r.Rest) > 0 && r.Rest[0] == 'R'
+	s.IsRecent = len(r.Rest) > 0 && r.Rest[0] == 'R'
 	if r.Short {
 		return Store{}, errFormat
 	}

@@ -18,6 +18,9 @@ const (
 	NativeCapData    = "data"    // replicated data
 )
 
+// NativeCapLarge follows NativeCapData in a welcome, unasked. The daemon takes updates above update.MaxSmallUpdate.
+const NativeCapLarge = "large"
+
 // AppendNativePing writes the PING frame. A PONG returns its eight bytes.
 func AppendNativePing(dst []byte, token [8]byte) []byte { return appendToken(dst, NativePing, token) }
 

@@ -38,7 +38,7 @@ func isRenewal(encoded []byte, renewer update.Registration) bool {
 // Holders of leases leave half of that share to the usual limits.
 func (m *Machine) readAhead(c *conn, free int) int {
 	if c.renews && free > m.senderMemory(m.cfg.InputMemory)/2 {
-		return max(m.inputBytes(), frame.NativeKeepWindow)
+		return max(m.inputBytes(), frame.NativeKeepWindow+update.MaxUpdate) // the last update may exceed the window
 	}
 	return m.inputBytes()
 }

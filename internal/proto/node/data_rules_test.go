@@ -103,7 +103,7 @@ const (
 )
 
 func TestRulesOfNewData(t *testing.T) {
-	offers := []evs.Features{featuresOfRules1, featuresOfRules2, featuresOfRules3, evs.Level0, evs.AllFeatures}
+	offers := []evs.Features{featuresOfRules1, featuresOfRules2, featuresOfRules3, evs.Level0, evs.Level3, evs.Level4}
 	for i, features := range offers {
 		c := clusterOffering(t, features)
 		c.Pass(time.Second)
@@ -118,7 +118,7 @@ func TestRulesOfNewData(t *testing.T) {
 func TestUpgradeStepByStep(t *testing.T) {
 	c := clusterOffering(t, featuresOfRules1)
 	a := c.nodes[0]
-	for i, next := range []evs.Features{featuresOfRules2, featuresOfRules3, evs.Level0, evs.AllFeatures} {
+	for i, next := range []evs.Features{featuresOfRules2, featuresOfRules3, evs.Level0, evs.Level3, evs.Level4} {
 		_, err := a.m.UpgradeData(c.Now, &a.fx)
 		if err == nil || !strings.Contains(err.Error(), "upgrade c first") {
 			t.Fatalf("with rules %d, the error is %v", i+1, err)

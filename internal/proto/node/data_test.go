@@ -233,10 +233,10 @@ func TestDataOnFullDisks(t *testing.T) {
 	o := update.Operation{Client: c.registration(77), Space: "main", Object: "m"}
 	for range 80 {
 		o.Number++
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, update.MaxValue))))
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, update.MaxSmallValue))))
 		c.Pass(50 * time.Millisecond)
 	}
-	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true too many voters cannot write") || n.m.replica.Uncommitted() > uncommittedBytes+2*update.MaxValue {
+	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true too many voters cannot write") || n.m.replica.Uncommitted() > uncommittedBytes+2*update.MaxSmallValue {
 		t.Errorf("%q; %d bytes are not committed", got, n.m.replica.Uncommitted())
 	}
 	write()

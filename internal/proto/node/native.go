@@ -32,6 +32,9 @@ func (m *Machine) welcome(now time.Duration, c *conn, info *session.Info, fx *Ef
 		Short:  evs.ShortPrivate(info.Private, c.user, c.id, m.cfg.Me.Name),
 		Daemon: m.cfg.Me.Name, Program: m.cfg.Program, Cluster: m.cfg.Cluster, Capabilities: info.Capabilities, Daemons: m.others(c.listKind()),
 	}
+	if slices.Contains(info.Capabilities, frame.NativeCapData) {
+		w.Capabilities = append(slices.Clip(w.Capabilities), frame.NativeCapLarge)
+	}
 	b := frame.AppendNativeWelcome(nil, &w)
 	if wantsPrimary(c) {
 		b = frame.AppendNativePrimary(b, m.groups.Primary())

@@ -169,8 +169,10 @@ func RulesOf(features evs.Features) uint64 {
 		return 3
 	case !features.Has(evs.Level1):
 		return 4
+	case !features.Has(evs.Level4):
+		return 5
 	}
-	return 5
+	return 6
 }
 
 // isBlank reports whether the data can begin again without a loss: the replicas themselves have made all entries, or

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
 )
 
 // embedded returns a replica without a file and without a state directory. Each letter of voters is a name.
@@ -303,9 +302,9 @@ func testNeededUntilClaimed(t *testing.T, beginsWithLevel1 bool) {
 	}
 }
 
-// Beside absent voters, only level 1 gives empty data the newest rules.
+// Beside absent voters, only level 1 gives empty data the newest rules that the members know.
 func TestRulesOfEmptyRecovery(t *testing.T) {
-	for level1, want := range map[bool]uint64{false: 2, true: data.Rules} {
+	for level1, want := range map[bool]uint64{false: 2, true: 5} {
 		r := level1Ring(t)
 		r.level1 = level1
 		a := embedded("a", 1, "abc")

@@ -8,10 +8,16 @@ import "time"
 const (
 	MaxName    = 255       // bytes of the name of a space or an object
 	MaxKey     = 1 << 10   // bytes of a key
-	MaxValue   = 1 << 20   // bytes of a value
+	MaxValue   = 10 << 20  // bytes of a value, or of an operation of a state machine; see also large.go
 	MaxOpen    = 10000     // operations of a client without a confirmed answer; the next one ends its registration
 	SpaceBytes = 256 << 20 // bytes of a space, with the costs of its entries; with rules 5, without its state machines
 )
+
+// MaxLogValue bounds a value in the log of a state machine. It has room for an operation in its Envelope.
+const MaxLogValue = MaxValue + EnvelopeBytes
+
+// EnvelopeBytes bounds the bytes that an Envelope adds to one operation.
+const EnvelopeBytes = 1 << 10
 
 // MaxTTL is the longest time to live: 285 years.
 const MaxTTL = 9_000_000_000 * time.Second

@@ -21,6 +21,9 @@ func NeedsRules(update []byte) uint64 {
 	if err != nil {
 		return 1
 	}
+	if u.IsLarge {
+		return LargeRules
+	}
 	if u.Verb != VerbTransact {
 		return u.Verb.NeedsRules()
 	}
@@ -32,7 +35,7 @@ func NeedsRules(update []byte) uint64 {
 		if r.Short || !w.IsValid() {
 			return 1 // all rules refuse it
 		}
-		rules = max(rules, w.Do.NeedsRules())
+		rules = max(rules, w.NeedsRules())
 	}
 	return rules
 }

@@ -155,6 +155,7 @@ type Parsed struct {
 	Lease         ShortLease
 	Caller        Caller
 	HasCaller     bool // it needs rules 3
+	IsLarge       bool // it is a large put or swap, a transaction above MaxSmallUpdate, or a stand-in
 }
 
 // Operation has the client of an operation, its number, and the object.
@@ -311,7 +312,7 @@ func (u *Parsed) Parse(b []byte) error {
 		u.Value = r.Rest
 		ReadPort(&r)
 	case VerbCancel, VerbAdd, VerbDrop, VerbPut, VerbDelete, VerbSwap, VerbRemove, VerbTransact, VerbStore, VerbExact:
-		return u.parseOperation(&r, len(b) > MaxUpdate)
+		return u.parseOperation(&r, len(b))
 	default:
 		return errMalformed
 	}
@@ -319,7 +320,7 @@ func (u *Parsed) Parse(b []byte) error {
 }
 
 // parseOperation reads an operation after its verb. One with malformed arguments takes its number, and is answered.
-func (u *Parsed) parseOperation(r *binfmt.Reader, long bool) error {
+func (u *Parsed) parseOperation(r *binfmt.Reader, size int) error {
 	if head := r.Take(24); head != nil {
 		u.Client = Registration(binary.BigEndian.Uint64(head))
 		u.Number = binary.BigEndian.Uint64(head[8:])
@@ -337,11 +338,13 @@ func (u *Parsed) parseOperation(r *binfmt.Reader, long bool) error {
 	case VerbPut, VerbSwap:
 		hasKey, u.Key = true, r.Take(int(r.Uint16()))
 		u.Value = r.Take(len(r.Rest))
+		u.IsLarge = len(u.Value) > MaxSmallValue
 	case VerbDelete, VerbRemove:
 		hasKey, u.Key = true, r.Take(int(r.Uint16()))
 	case VerbTransact:
 		u.Value = r.Take(len(r.Rest))
-		if long || len(u.Object) > 0 || !IsName(u.Space) {
+		u.IsLarge = size > MaxSmallUpdate || string(u.Object) == standInObject
+		if size > MaxUpdate || len(u.Object) > 0 || !IsName(u.Space) {
 			u.Verb = VerbInvalid
 		}
 		u.Object = nil
@@ -401,7 +404,9 @@ type Info struct {
 }
 
 // MaxUpdate bounds an update, in bytes. It has room for a transaction that checks and sets a key of the largest size.
-const MaxUpdate = MaxValue + 2*MaxKey + 3*MaxName + 64
+const MaxUpdate = MaxLogValue + updateFraming
+
+const updateFraming = 2*MaxKey + 3*MaxName + 64
 
 // Inspect reads the beginning of a client's update. An error means that no daemon would answer it.
 func Inspect(b []byte) (i Info, err error) {

@@ -198,7 +198,7 @@ func (w *ParsedWrite) IsValid() bool {
 	if w.Do == WriteDeleteRange && len(w.Object) == 0 { // the whole space
 		return w.Kind == Map && len(w.Key)+len(w.End) == 0
 	}
-	if !IsName(w.Object) || len(w.Value) > MaxValue {
+	if !IsName(w.Object) || len(w.Value) > MaxValueOf(w.Kind) {
 		return false
 	}
 	switch w.Do {

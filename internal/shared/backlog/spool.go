@@ -121,7 +121,7 @@ func readStep(r io.Reader) (s Step, err error) {
 	}
 	fields := binfmt.Reader{Rest: header[4:]}
 	length := fields.Uint32()
-	if length > update.MaxValue {
+	if length > update.MaxLogValue {
 		return s, errDamaged
 	}
 	s.Operations = int(fields.Uint32())

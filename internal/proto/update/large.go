@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package update
+
+import "evensong/internal/proto/binfmt"
+
+// A value above MaxSmallValue, or an update above MaxSmallUpdate, is large. Rules before LargeRules refuse it as
+// invalid. Daemons up to 0.7.0 close a connection that sends a large update, so a stand-in takes its number instead.
+
+const (
+	// LargeRules is the version of the rules that accepts large values.
+	LargeRules = 6
+	// MaxSmallValue is MaxValue and MaxLogValue for older rules.
+	MaxSmallValue = 1 << 20
+	// MaxSmallUpdate is MaxUpdate for older rules.
+	MaxSmallUpdate = MaxSmallValue + updateFraming
+)
+
+// standInObject makes a transaction a stand-in. All rules refuse a transaction that names an object.
+const standInObject = "large"
+
+// StandIn returns a short operation that has the number of a large one, and the outcome Invalid.
+func StandIn(operation []byte) []byte {
+	b := append([]byte{byte(VerbTransact)}, operation[ClientAt:HeaderSize(operation)]...)
+	return binfmt.AppendName(b, standInObject)
+}
+
+// MaxValueOf returns the bytes that a value may have in an object of a kind.
+func MaxValueOf(kind Kind) int {
+	if kind == Log {
+		return MaxLogValue
+	}
+	return MaxValue
+}
+
+// NeedsRules returns the lowest version of the rules that accepts a valid write.
+func (w *ParsedWrite) NeedsRules() uint64 {
+	if len(w.Value) > MaxSmallValue {
+		return LargeRules
+	}
+	return w.Do.NeedsRules()
+}
