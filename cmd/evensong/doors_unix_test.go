@@ -26,7 +26,7 @@ import (
 const (
 	doorMaxName  = 255
 	doorMaxKey   = 1024
-	doorMaxValue = 1 << 20
+	doorMaxValue = 10 << 20
 )
 
 // awkward has the pieces of random keys, names and texts. Each is also tried alone.
@@ -50,7 +50,7 @@ func TestDoors(t *testing.T) {
 	doors := openDoors(t, withPython)
 	stalls := watchStalls(t.Context())
 	t.Run("edges", func(t *testing.T) {
-		testlong.Test(t, "7,000 calls, and values of 1 MiB")
+		testlong.Test(t, "7,000 calls, and values of 10 MiB")
 		d := &doorTest{T: t, doors: doors, stalls: stalls, random: rand.New(rand.NewPCG(0, 0))}
 		long := strings.Repeat
 		for _, key := range append([]string{

@@ -108,7 +108,7 @@ func refuseLarge(name string, bytes, most, rules int) error {
 	return fail(dataclient.Refused,
 		"nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
 			"Larger values need data format version %d: see %q. They also need a daemon whose "+
-			"%slimits for clients are not lowered",
+			"%slimits for clients are not lowered, and that has enough memory",
 		name, bytes, most, rules, advice.Upgrade, advice.MaxMessage)
 }
 

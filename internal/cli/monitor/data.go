@@ -220,6 +220,8 @@ func rulesRows(d *api.DataState) (rows [][2]string) {
 		text = "3: you can go back to release 0.3.0"
 	case 4:
 		text = "4: you can go back to release 0.4.0"
+	case 5:
+		text = "5: you can go back to release 0.5.0"
 	}
 	if d.CanUpgrade() {
 		text += ". For the newer version: evensong data upgrade"

@@ -73,10 +73,10 @@ func TestStandIn(t *testing.T) {
 		encoded []byte
 		want    update.Outcome
 	}{
-		{update.StandIn(first), update.Invalid},
+		{update.StandIn(first, update.ExceedsLimit), update.Invalid},
 		{first, update.Invalid},
 		{second, update.Done},
-		{update.StandIn(second), update.Done},
+		{update.StandIn(second, update.ExceedsMemory), update.Done},
 	} {
 		if got := c.s.Apply(step.encoded).Answer.Outcome; got != step.want {
 			t.Errorf("step %d: %v, want %v", i, got, step.want)

@@ -352,8 +352,12 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	if a.Ticker != 0 || a.Begun != 0 {
 		m.observeClock(now, &a)
 	}
-	if a.Answer.Outcome == update.Invalid && update.NeedsRules(entry) > m.state.Rules() {
+	switch {
+	case a.Answer.Outcome != update.Invalid:
+	case update.NeedsRules(entry) > m.state.Rules():
 		a.Answer.Value = []byte(m.gateway.whyNoRules(entry))
+	case update.IsStandIn(entry, update.ExceedsMemory):
+		a.Answer.Value = []byte(m.gateway.whyNoMemory())
 	}
 	conn := m.clients[a.Client]
 	if a.Lost && conn != nil && conn.startedOver == 0 {

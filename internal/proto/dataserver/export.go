@@ -60,7 +60,7 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		room.Exempt = g.state.ExemptsMachines()
 		room.Value = min(g.mostImported(r.sender.Most), data.MaxLargeValue)
 		if g.state.Rules() >= update.LargeRules {
-			room.Entry = g.mostImported(r.sender.Most)
+			room.Entry = min(g.mostImported(r.sender.Most), shares.Update.Int(g.memory)-update.MaxKey)
 		}
 		return datajson.Answer{Outcome: datajson.Done, Room: room}
 	}

@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/shares"
 	"evensong/internal/proto/update"
 )
 
@@ -223,8 +224,8 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 		return postponed
 	}
 	why := r.importObstacle(g) // such data would never answer the update
-	if g.state.Rules() < update.LargeRules && r.isLargeWrite() {
-		why = g.reader.Say(errLargeValue)
+	if why == "" {
+		why = r.sizeObstacle(g)
 	}
 	if why == "" && r.Auth != nil {
 		why = commitObstacle(g.state)
@@ -239,13 +240,26 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 	return refused
 }
 
-// isLargeWrite reports whether the request is no import, and has more bytes than older daemons expect of an update.
-func (r *jsonRequest) isLargeWrite() bool {
+// sizeObstacle returns why a write is too large for the rules or for the daemon's memory; empty: it is not.
+func (r *jsonRequest) sizeObstacle(g *Gateway) string {
 	bytes := len(r.Value) + len(r.Bytes)
 	for i := range r.Then {
-		bytes += len(r.Then[i].Value) + len(r.Then[i].Bytes)
+		bytes += len(r.Then[i].Value) + len(r.Then[i].Bytes) + len(r.Then[i].Key)
 	}
-	return bytes > update.MaxSmallValue && r.Do != datajson.DoImport && update.NeedsRules(r.Update()) == update.LargeRules
+	switch {
+	case bytes <= update.MaxSmallValue || r.Do == datajson.DoImport:
+	case g.state.Rules() < update.LargeRules && update.NeedsRules(r.Update()) == update.LargeRules:
+		return g.reader.Say(errLargeValue)
+	case bytes > shares.Update.Int(g.memory):
+		return g.whyNoMemory()
+	}
+	return ""
+}
+
+// whyNoMemory explains the refusal of an update above shares.Update.
+func (g *Gateway) whyNoMemory() string {
+	return fmt.Sprintf("with its memory, this daemon takes at most %d bytes in one update; "+
+		"write less at a time, or give each daemon 512 MiB", shares.Update.Int(g.memory))
 }
 
 // commitObstacle returns why the store's exact import cannot commit; empty: it can, or there is none. That import

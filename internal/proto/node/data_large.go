@@ -7,6 +7,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/shares"
 	"evensong/internal/proto/update"
 )
 
@@ -52,6 +53,17 @@ func (m *Machine) dataExtent(frames []byte) (session.Extent, *buf.Buffer) {
 	b := m.pool.Adopt(frames)
 	head := m.arena.End(append(m.arena.Begin(1), frames[0])) // an extent begins in the arena
 	return head.With(b, len(frames)-1), b
+}
+
+// admitLarge returns a large operation of a client, or else its stand-in.
+func (m *Machine) admitLarge(operation []byte) []byte {
+	switch {
+	case m.DataRules() < update.LargeRules: // older daemons in the ring may have no room for it
+		return update.StandIn(operation, update.ExceedsLimit)
+	case len(operation) > shares.Update.Int(m.cfg.Memory):
+		return update.StandIn(operation, update.ExceedsMemory)
+	}
+	return operation
 }
 
 // largeLane has the large updates of the gateway. So ticks need not wait until they have crossed the

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
 )
 
 // embedded returns a replica without a file and without a state directory. Each letter of voters is a name.

@@ -16,13 +16,27 @@ const (
 	MaxSmallUpdate = MaxSmallValue + updateFraming
 )
 
-// standInObject makes a transaction a stand-in. All rules refuse a transaction that names an object.
-const standInObject = "large"
+// An Excess says why an operation has a stand-in. It is the object of a transaction, which all rules refuse.
+type Excess string
+
+// The reasons for a stand-in.
+const (
+	ExceedsLimit  Excess = "large"  // of the rules, or of the session
+	ExceedsMemory Excess = "memory" // of the sender's daemon
+)
 
 // StandIn returns a short operation that has the number of a large one, and the outcome Invalid.
-func StandIn(operation []byte) []byte {
+func StandIn(operation []byte, why Excess) []byte {
 	b := append([]byte{byte(VerbTransact)}, operation[ClientAt:HeaderSize(operation)]...)
-	return binfmt.AppendName(b, standInObject)
+	return binfmt.AppendName(b, string(why))
+}
+
+// IsStandIn reports whether an update is a stand-in with this reason.
+func IsStandIn(update []byte, why Excess) bool {
+	_, update = SplitCaller(update)
+	r := binfmt.Reader{Rest: update}
+	verb, object := ReadHead(&r)
+	return verb == VerbTransact && Excess(object) == why
 }
 
 // MaxValueOf returns the bytes that a value may have in an object of a kind.

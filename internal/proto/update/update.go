@@ -343,7 +343,7 @@ func (u *Parsed) parseOperation(r *binfmt.Reader, size int) error {
 		hasKey, u.Key = true, r.Take(int(r.Uint16()))
 	case VerbTransact:
 		u.Value = r.Take(len(r.Rest))
-		u.IsLarge = size > MaxSmallUpdate || string(u.Object) == standInObject
+		u.IsLarge = size > MaxSmallUpdate || Excess(u.Object) == ExceedsLimit
 		if size > MaxUpdate || len(u.Object) > 0 || !IsName(u.Space) {
 			u.Verb = VerbInvalid
 		}
