@@ -6,6 +6,7 @@ package replicated_test
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -84,7 +85,7 @@ func TestLargeOperationWithReleasedStore(t *testing.T) {
 	c.stop("b")
 }
 
-// Each refusal on the way from 0.7.0 to rules 6 names the next step.
+// Each refusal on the way from 0.7.0 to rules 6 names the next step. So do those of a daemon with low limits.
 func TestLargeWritesAcrossUpgrade(t *testing.T) {
 	testlong.Test(t, "releases from the history")
 	testrelease.Mix(t, testrelease.WithTCP)
@@ -117,10 +118,15 @@ func TestLargeWritesAcrossUpgrade(t *testing.T) {
 	u.write(update.MaxValue, "")
 	u.wantOnce(update.MaxValue)
 
-	d.Kill()
-	d.Args = append(d.Args, "--max-message", "1MiB")
-	d.Start()
-	testwait.Until(t, func() bool { return u.files.Put(t.Context(), "small", "") == nil }, "the restarted daemon")
-	u.write(2<<20, "raise its max-message")
-	u.wantOnce(update.MaxValue)
+	for refusal, args := range map[string][]string{
+		"raise its max-message":    append(slices.Clone(d.Args), "--max-message", "1MiB"),
+		"give each daemon 512 MiB": append([]string{"env", "GOMEMLIMIT=256MiB"}, d.Args...),
+	} {
+		d.Kill()
+		d.Args = args
+		d.Start()
+		testwait.Until(t, func() bool { return u.files.Put(t.Context(), "small", "") == nil }, "the restarted daemon")
+		u.write(6<<20, refusal)
+		u.wantOnce(update.MaxValue)
+	}
 }

@@ -10,8 +10,6 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/proto/update"
-	"evensong/internal/server/goruntime"
-	"evensong/internal/server/setup"
 	"evensong/internal/testing/testdaemon"
 	"evensong/replicated"
 )
@@ -80,29 +78,10 @@ func (u *largeUser) wantOnce(size int) {
 	}
 }
 
-func startWithMemory(t *testing.T, mebibytes int64) *daemon.Daemon {
-	return testdaemon.New(t).Start(daemon.Config{Voters: []string{"d"}}, func(c *setup.Config) {
-		c.Memory = goruntime.Memory{Bytes: mebibytes << 20, By: "the test"}
-	})
-}
-
-func TestSmallDaemonRefusesLargeWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d, source := startWithMemory(t, 256), startWithMemory(t, 512)
-		u := largeUserAt(t, d)
-		u.write(6<<20, "give each daemon 512 MiB")
-		largeUserAt(t, source).write(6<<20, "")
-		var backup bytes.Buffer
-		u.want(source.Export(t.Context(), &backup, daemon.ExportOptions{}), "")
-		u.want(d.Import(t.Context(), &backup, daemon.ImportOptions{Replace: true}), "nothing was changed")
-		u.write(5<<20, "")
-		u.wantOnce(5 << 20)
-	})
-}
-
 func TestLargestWritesSurviveExport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := startWithMemory(t, 512)
+		start := func() *daemon.Daemon { return testdaemon.New(t).Start(daemon.Config{Voters: []string{"d"}}) }
+		d := start()
 		u, other := largeUserAt(t, d), largeUserAt(t, d)
 		u.write(update.MaxValue+1, "use at most 10485760")
 		u.write(update.MaxValue, "")
@@ -113,7 +92,7 @@ func TestLargestWritesSurviveExport(t *testing.T) {
 		}
 		other.wantOnce(update.MaxValue)
 		for _, isExact := range []bool{false, true} {
-			d = startWithMemory(t, 512)
+			d = start()
 			u.want(d.Import(t.Context(), bytes.NewReader(backup.Bytes()), daemon.ImportOptions{Exact: isExact}), "")
 			largeUserAt(t, d).wantOnce(update.MaxValue)
 		}

@@ -207,9 +207,9 @@ func TestTransactMistakes(t *testing.T) {
 				m.In(tx).Get(fmt.Sprint(i))
 			}
 		},
-		`bytes; use at most 105`: func(tx *Tx) {
-			large.In(tx).Put("a", strings.Repeat("x", 1<<19+2000))
-			large.In(tx).Put("b", strings.Repeat("x", 1<<19+2000))
+		`bytes; use at most 1048`: func(tx *Tx) {
+			large.In(tx).Put("a", strings.Repeat("x", 5<<20+4000))
+			large.In(tx).Put("b", strings.Repeat("x", 5<<20+4000))
 		},
 	} {
 		err := s.Transact(ctx, func(tx *Tx) error {

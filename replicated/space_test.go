@@ -217,7 +217,7 @@ func TestMistakes(t *testing.T) {
 		`put "f" into map "functions": json:`:        functions.Put(ctx, "f", func() {}),
 		`put "eu" into map "secret": no right (`:     noRight,
 		`the key has 1025 bytes; use at most 1024`:   m.Delete(ctx, strings.Repeat("x", 1025)),
-		`the encoded value has 1048577 bytes; use`:   texts.Put(ctx, "x", strings.Repeat("x", 1<<20-1)),
+		`the encoded value has 10485761 bytes; use`:  texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
 		`put "us" into map "limits": context cancel`: m.Put(ended, "us", limit{}),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrUnknown) {
