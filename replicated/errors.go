@@ -92,8 +92,8 @@ func (op *operation) whyRefused() string {
 		return fmt.Sprintf("it takes updates of at most %d bytes; raise its max-message, or give it more memory",
 			op.exceeded)
 	case op.answer.outcome == update.Invalid && op.size() > update.MaxSmallValue:
-		return `a value, a transaction or an operation above 1 MiB needs data format version 6; upgrade the daemons, ` +
-			`and then run "evensong data upgrade"`
+		return "a value, a transaction or an operation above 1 MiB needs data format version 6; upgrade the daemons, " +
+			"and then the data"
 	case op.answer.outcome == update.Invalid && slices.ContainsFunc(op.writes, isNew):
 		return "its release has no times to live and no deletes of many keys; upgrade the daemons"
 	}

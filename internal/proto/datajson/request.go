@@ -195,7 +195,7 @@ type Room struct {
 	Others *int `json:"others,omitempty"`
 	// Value is the largest value of etcd's keys that the sender can import. Daemons up to 0.3.0 do not send it.
 	Value int `json:"value,omitempty"`
-	// Entry is the largest value of other maps and of state machines that it can import. Zero, before rules 6, is 1 MiB.
+	// Entry is the same for other maps and for state machines. Before rules 6 it is zero, and stands for 1 MiB.
 	Entry int `json:"entry,omitempty"`
 	// Exempt says that state machines do not count against Space. That needs rules 5.
 	Exempt bool `json:"exempt,omitempty"`
