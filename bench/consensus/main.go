@@ -18,6 +18,7 @@
 //	go run -C bench ./consensus -in 3-20ms -rows put1,put -systems evensong,raft,raft-forward -time 2s
 //	go run -C bench ./consensus -in 3-disk -rows port,put1,get1 -systems port,etcd,port-lease
 //	go run -C bench ./consensus -in 3-disk -rows renew -systems port,port=/path/of/evensong -profile /tmp/profiles
+//	go run -C bench ./consensus -in 3-overload -systems evensong,port,etcd,raft -rounds 1 -time 5s
 //
 // The systems "port" and "port-lease" are daemons of Evensong with the clients of etcd. For them and for etcd, one
 // table has the processor time of the called server alone. The time of a member includes its client.
@@ -66,13 +67,15 @@ type setting struct {
 	Faults  bool          // members pause and die; else rates are measured
 	Trip    time.Duration // round trip between members; zero: loopback, unless Mbit is set
 
-	// Only deployments have these.
+	Overload bool // callers with deadlines fill a link
+
+	// Only deployments and overloads have these.
 	Mbit       int           // limit of each link in each direction; zero: none
 	Sync       time.Duration // added to each fsync
 	ValueBytes int           // zero: usualBytes
 }
 
-// parseSetting reads "3", "3-disk", "3-faults" or "3-2ms".
+// parseSetting reads "3", "3-disk", "3-faults", "3-overload" or "3-2ms".
 func parseSetting(text string) (s setting, err error) {
 	members, kind, _ := strings.Cut(text, "-")
 	s.Members, err = strconv.Atoi(members)
@@ -82,13 +85,16 @@ func parseSetting(text string) (s setting, err error) {
 		s.Disk = true
 	case "faults":
 		s.Faults, s.Disk = true, true
+	case "overload":
+		s.Overload, s.Mbit, s.ValueBytes = true, overloadMbit, overloadBytes
 	default:
 		var wrong error
 		s.Trip, wrong = time.ParseDuration(kind)
 		err = errors.Join(err, wrong)
 	}
 	if err != nil || s.Members < 3 || s.Members > 7 || s.Trip < 0 {
-		return s, fmt.Errorf("%s: want 3 to 7 members, then nothing, -disk, -faults or a round trip, as in 3-2ms", text)
+		return s, fmt.Errorf("%s: want 3 to 7 members, then nothing, -disk, -faults, -overload or a round trip, as in 3-2ms",
+			text)
 	}
 	return s, nil
 }
@@ -98,6 +104,8 @@ func (s setting) String() string {
 	switch {
 	case s.Faults:
 		text += "-faults"
+	case s.Overload:
+		text += "-overload"
 	case s.Trip > 0:
 		text += "-" + s.Trip.String()
 	case s.Disk:
@@ -142,7 +150,7 @@ const (
 
 func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.in, "in", "3,3-disk",
-		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
+		"`SETTINGS`: members, then nothing, -disk, -faults, -overload or a round-trip time", parseSetting)
 	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,raft-forward,etcd",
 		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+", "+embeddedName+
 			"; evensong=PATH and port=PATH have another checkout or program", parseSystem)
@@ -182,6 +190,9 @@ func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error
 		stage := b.rates
 		if s.Faults {
 			stage = b.faults
+		}
+		if s.Overload {
+			stage = b.overload
 		}
 		err := stage(ctx, s)
 		if ctx.Err() != nil {

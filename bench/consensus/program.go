@@ -69,6 +69,7 @@ const (
 //	keys ROW N             use so many keys in a load, and put them unless they exist
 //	open ROW CALLERS       prepares a load of etcd's clients: see scenes
 //	run ROW CALLERS TIME   counts the operations of a load
+//	overload CALLERS TIME  counts the puts that meet their deadline
 //	sample ROW TIME        the percentage of slow reads
 //	close                  ends the streams and leases of a scene
 //	compact                lets Raft take a snapshot
@@ -176,6 +177,8 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 		return nil, err
 	case "run":
 		return p.rate(ctx, loadNamed(args[0]), number(1), duration(2))
+	case "overload":
+		return p.overload(ctx, number(0), duration(1)), nil
 	case "sample":
 		return p.sample(ctx, p.storeFor(loadNamed(args[0]), 1), duration(1), spin)
 	case "close":

@@ -28,11 +28,14 @@ const (
 	waiting   = "milliseconds without an update"
 
 	leaderless = "milliseconds without a leading program"
+
+	inTime    = "successful writes per second"
+	notInTime = "failed writes per second"
 )
 
 // cost is lower for the better series.
 func (s *series) cost() float64 {
-	if s.Unit == perSecond {
+	if s.Unit == perSecond || s.Unit == inTime {
 		return -run.Median(s.Values)
 	}
 	return run.Median(s.Values)
@@ -187,6 +190,11 @@ func (r *result) tables() []run.Table {
 	for _, e := range elections {
 		kills = append(kills, load{what: e.what})
 	}
+	var offered []load
+	for _, callers := range overloadCallers {
+		offered = append(offered, overloadRow(callers))
+	}
+	out = append(out, r.medians(inTime, offered), r.medians(notInTime, offered))
 	out = append(out, r.medians(waiting, rows), r.medians(leaderless, kills))
 	return slices.DeleteFunc(out, func(t run.Table) bool { return len(t) == 1 })
 }
