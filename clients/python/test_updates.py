@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import unittest
+import unittest.mock
 
 from evensong._updates import _Operation, _Updates
 
@@ -45,6 +46,52 @@ class TestWindow(unittest.TestCase):
         self.assertEqual(len(updates.sent), 42)
         self.answer(updates, 600)
         self.assertEqual(len(updates.sent), 2)
+
+
+class TestTravel(unittest.TestCase):
+    def setUp(self) -> None:
+        self.updates = _Updates(b"\x01s", lambda _type, _body: None, lambda: 0.0)
+        self.updates.commits, self.updates.client = True, 7
+
+    def send(self, size: int) -> _Operation:
+        op = _Operation(1, "n", bytes(size))
+        self.updates.submit(op)
+        return op
+
+    def measure(self, seconds: float) -> None:
+        op = self.send(1_000_000)
+        op.since -= seconds
+        self.updates.confirm(op, lambda _op: None)
+
+    def assert_stuck_after(self, op: _Operation, early: float, late: float) -> None:
+        began = self.updates.moved = op.since
+        self.assertEqual([self.updates.is_stuck(began + after) for after in (early, late)], [False, True])
+
+    def test_small_change(self) -> None:
+        self.assert_stuck_after(self.send(100), 1.9, 2.1)
+
+    def test_without_measurement(self) -> None:
+        self.assert_stuck_after(self.send(1_000_000), 5, 7)
+
+    def test_slow_link(self) -> None:
+        self.measure(6)
+        self.assert_stuck_after(self.send(1_000_000), 13, 19)
+
+    def test_pause_counts_as_slowest_link(self) -> None:
+        self.measure(600)
+        self.assert_stuck_after(self.send(1_000_000), 17, 19)
+
+    def test_fast_link_until_retransmission(self) -> None:
+        with unittest.mock.patch("time.monotonic", lambda: 100.0):
+            self.measure(0.01)
+            op = self.send(1_000_000)
+        self.assert_stuck_after(op, 1.9, 2.1)
+        self.updates.send_all()
+        self.assert_stuck_after(op, 5, 7)
+
+    def test_time_counts_from_sending(self) -> None:
+        op = self.send(1_000_000)  # the last answer is old
+        self.assertFalse(self.updates.is_stuck(op.since + 1))
 
 
 if __name__ == "__main__":

@@ -186,8 +186,8 @@ class Data:
             data.put("limits", "eu", {"PerSecond": 100})
             print(data.get("limits", "eu"))
 
-    Each call waits for its answer, up to 15 seconds. Several threads may call the same Data, also while others receive
-    from the session. With asyncio use AsyncSpace.
+    Each call waits for its answer, up to 15 seconds and one more for each 256 KiB that it sends. Several threads may
+    call the same Data, also while others receive from the session. With asyncio use AsyncSpace.
 
     With a Roamer, calls go on at the next daemon after one is lost. A change that the lost daemon has not answered
     raises UnknownOutcome. It is never sent twice.

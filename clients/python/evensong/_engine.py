@@ -150,7 +150,10 @@ class _Engine(_Reader):
                 self.updates.submit(op)
             await self.wait(bell, lambda: op.outcome, min(began + _UNSENT, until))
             with self.mutex:
-                is_queued = bool(self.updates.sent) and self.updates.moved > began  # it waits for the send window
+                is_moving = self.updates.moved > began or self.updates.is_traveling(time.monotonic())
+                is_queued = bool(self.updates.sent) and is_moving  # it waits for the send window
+                if self.updates.commits:
+                    until += self.updates.travel_time(op)
             if not op.outcome:
                 await self.wait(bell, lambda: op.outcome or (op.number == 0 and not is_queued), until)
         finally:

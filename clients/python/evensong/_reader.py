@@ -72,7 +72,6 @@ class _Reader(_State):
         self._search: Optional[_Search] = None  # for a better daemon
         self._deaf = False  # the daemon was silent at the last check of that search
         self._spare: Optional[_Link] = None  # the connection that follows this one
-        self._slow = False  # the program has left two silent daemons in a row: probably its own link is slow
         self._former: list[str] = []  # addresses that the daemon no longer lists, the newest first
         self._listed = 0.0  # when the last list came
         self._end = 0.0  # after close
@@ -254,6 +253,7 @@ class _Reader(_State):
                 self._former = []
             self._learn(link.address, link.peers)
             self._pinged, self._asked = None, None
+            self.updates.doubt_pace()
             self._served = self._waited = self._last_ping = time.monotonic()
             for _, body, _ in list(self._reads.values()):
                 self._ask_daemon(body)
@@ -284,19 +284,27 @@ class _Reader(_State):
         left = self._due - time.monotonic()
         return min(pause, left if left > 0 else interval)
 
+    def _silence(self, now: float) -> float:
+        """Returns for how long a ping has had no answer. It waits behind a large change, and that time does not count.
+        While a lease holds, half of it remains for a move."""
+        if self._pinged is None:
+            return 0.0
+        delay = self.updates.ping_delay()
+        if self._needs_session() and self.has_lease():
+            delay = min(delay, self._lease / 2 - _QUIET)
+        return now - self._pinged - max(delay - _DEAF, 0)
+
     def _is_deaf(self, now: float) -> bool:
-        """Reports whether the daemon does not answer a ping. On a slow link, the ping waits behind the changes."""
-        if self._pinged is None or self._slow and self.updates.sent and not self._needs_session():
-            return False
-        return now - self._pinged >= _DEAF
+        """Reports whether the daemon does not answer a ping."""
+        return self._silence(now) >= _DEAF
 
     def _check_daemon(self, link: _Link, now: float) -> None:
         """Finds out whether the daemon is silent or has no majority, and then searches for a better one."""
         waits = bool(self.updates.sent or self.updates.waiting or self._reads)
         busy = waits or self._needs_session()
-        if self._pinged is not None and now - self._pinged > (_MUTE if busy else _SILENCE):
+        if self._silence(now) > (_MUTE if busy else _SILENCE):
             raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer")
-        silent = self._pinged is not None and now - self._pinged >= _SILENT
+        silent = self._silence(now) >= _SILENT
         if silent and not self._silent:
             self._ring_all()
         self._silent = silent
@@ -324,11 +332,6 @@ class _Reader(_State):
             self._search = _Search(self._others(link.address), connect, _PAUSE, 2 * _LONGEST_PAUSE)
         self._spare = self._search.take(0)
         if self._spare is not None:
-            if self._deaf:
-                self._slow, self._unanswered = (
-                    self._slow or self._unanswered and bool(self.updates.sent),
-                    bool(self.updates.sent),
-                )
             raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer" if self.updates.commits else self._why)
 
     def _stop_searching(self) -> None:

@@ -26,6 +26,9 @@ from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _opening, _readable, _Sec
 from ._values import _decode_answer
 from ._watchdog import _STOPPED, _TICK, _Watchdog
 
+# For so many bytes of a request, the daemon takes up to a further second.
+_SLOW_BYTES = 256 << 10
+
 # Bytes in a request are a value that is already JSON.
 _encode_request = json.JSONEncoder(ensure_ascii=False, allow_nan=False, default=json.loads).encode
 
@@ -327,7 +330,9 @@ class Session(_Frames):
         """Sends a request for replicated data, and returns the answer."""
         call = self._inbox.begin()
         try:
-            self.multicast(call.encode(request), self._inbox.data, service=Service.FIFO)
+            body = call.encode(request)
+            until += len(body) // _SLOW_BYTES
+            self.multicast(body, self._inbox.data, service=Service.FIFO)
             try:
                 self._wait(lambda: bool(call.answer), until)
             except (Error, TimeoutError) as e:

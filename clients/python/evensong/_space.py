@@ -30,7 +30,8 @@ class Space(Data):
                 print(entry.key, entry.value)
 
     It has all calls of Data. If its daemon is lost, it connects to another one and goes on, and each change counts
-    once. UnknownOutcome is rare: a change was sent, and no quorum of the daemons has answered for 15 s.
+    once. UnknownOutcome is rare: a change was sent, and no quorum of the daemons has answered for 15 s. A large
+    change also gets twice the time that its bytes need.
 
     addresses are those of one daemon or of several, as for connect, or only the names of hosts. The program learns the
     others by itself. The first argument can also be one address. Any thread may call all methods.

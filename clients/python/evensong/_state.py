@@ -74,7 +74,6 @@ class _State(abc.ABC):
         self._link: Optional[_Link] = None
         self.closed = False
         self._why = "the program has no connection to a daemon"  # updates wait
-        self._unanswered = False  # the program has left a silent daemon, and has got no answer to a change since
         self.epoch = 0  # the data that the program knows
         self._usable = False  # the daemon has this data
         self._outdated = True  # the daemon does not know the flags of OPEN: it runs 0.1.0
@@ -281,7 +280,6 @@ class _State(abc.ABC):
             if time.monotonic() - self.updates.moved > _TICK:
                 self.updates.send_all()
             return
-        self._unanswered = False
         if op.outcome in ("", "unknown"):  # after a refused retransmission, the first copy may have taken effect
             op.take_answer(outcome, version, f.rest(), self._outdated)
         if op.ephemeral is not None:

@@ -49,6 +49,11 @@ _WINDOW_PARTS = 6
 _LOW_LIMIT = "the daemon takes changes of at most %d bytes; raise its max-message, or give it more memory"
 _LARGE = 'a change above 1 MiB needs data format version 6; upgrade the daemons, and then run "evensong data upgrade"'
 
+# Timers allow for the travel time of a large change: _MARGIN times what its bytes need. A pace is in seconds for a MiB.
+# _SLOWEST_PACE bounds a measurement, because it can include a pause of the ring.
+_ASSUMED_PACE, _SLOWEST_PACE = 2.0, 8.0
+_MARGIN = 2
+
 # The writes of a transaction (7.2).
 _WRITE_PUT, _WRITE_DELETE, _WRITE_EPHEMERAL, _WRITE_ADD, _WRITE_EXPIRING, _WRITE_RANGE = 1, 2, 3, 4, 7, 8
 
@@ -203,6 +208,7 @@ class _Updates:
         self._lease = lease  # in seconds; zero: the program needs no session
         self._window = _LEAST_WINDOW  # with a session, further bytes wait here, where a KEEP can pass them
         self.most_update = _SMALL_UPDATE  # the bytes that the daemon takes
+        self._pace = _ASSUMED_PACE  # from sending to the answer
         self.commits = False  # the daemon has the program's data, and takes changes
         self.client = 0  # the registration; zero: there is none
         self._id = 0  # with which the program registers
@@ -268,6 +274,28 @@ class _Updates:
             fits = int(op.ahead * target / max(self.moved - op.since, target / 2))
             self._window = min(max(fits, _LEAST_WINDOW), _MOST_WINDOW)
 
+    def _measure_pace(self, op: _Operation) -> None:
+        measured = op.ahead or op.size()
+        if measured >= _LEAST_WINDOW:
+            self._pace = min((self.moved - op.since) * (1 << 20) / measured, _SLOWEST_PACE)
+
+    def doubt_pace(self) -> None:
+        """Drops a fast measurement, because the next link may be slower."""
+        self._pace = max(self._pace, _ASSUMED_PACE)
+
+    def ping_delay(self) -> float:
+        """Returns for how long a ping may wait behind the oldest operation."""
+        return _MARGIN * self._pace * self.sent[0].size() / (1 << 20) if self.sent else 0.0
+
+    def travel_time(self, op: _Operation) -> float:
+        """Returns the time that timers allow for the bytes of an operation. A retransmission suggests a slow link."""
+        pace = max(self._pace, _ASSUMED_PACE) if op.sends > 1 else self._pace
+        return _MARGIN * pace * op.size() / (1 << 20)
+
+    def is_traveling(self, now: float) -> bool:
+        """Reports whether the oldest operation may still be on its way."""
+        return bool(self.sent) and now - max(self.moved, self.sent[0].since) < self.travel_time(self.sent[0])
+
     def _send(self, op: _Operation) -> None:
         if op.sends == 0:
             op.since = time.monotonic()
@@ -279,8 +307,9 @@ class _Updates:
 
     def is_stuck(self, now: float) -> bool:
         """Reports whether the daemon has answered neither the operations nor the registration for some time."""
-        registers = self.client == 0 and self._id != 0
-        return (bool(self.sent) or registers) and now - self.moved > _STUCK
+        if self.sent:
+            return not self.is_traveling(now - _STUCK)
+        return self.client == 0 and self._id != 0 and now - self.moved > _STUCK
 
     def send_all(self) -> None:
         """Sends all operations without an answer again, in order."""
@@ -333,6 +362,7 @@ class _Updates:
         order of their numbers."""
         op.answered, op.client, self.moved = True, self.client, time.monotonic()
         self._adapt_window(op)
+        self._measure_pace(op)
         while self.sent and self.sent[0].answered:
             note(self.sent.popleft())
             self._confirmed += 1
