@@ -374,12 +374,13 @@ func (g *Gateway) resend(now time.Duration, n int, fx *Effects) {
 // underWay reports whether updates were sent, and have no answer.
 func (g *Gateway) underWay() bool { return g.registering || g.open.len() > 0 }
 
-// travelTime delays the retransmission of a large update. On a slow link, the first transmission needs that time.
+// travelTime delays the retransmission and the timeout of the oldest open update. On a slow link, its first
+// transmission needs that time.
 func (g *Gateway) travelTime() time.Duration {
-	if g.abandoned == g.open.len() {
+	if g.abandoned == g.open.len() || !g.status.Commits {
 		return 0
 	}
-	return resendTime * time.Duration(g.open.all()[g.abandoned].load.bytes/(2*data.MaxStoreUpdate))
+	return update.TravelTime(g.open.all()[g.abandoned].load.bytes)
 }
 
 // Deadline is when Advance must be called next; zero: never.
@@ -389,7 +390,7 @@ func (g *Gateway) Deadline() time.Duration {
 		at = evs.Sooner(at, g.waiting.all()[0].until)
 	}
 	if g.abandoned < g.open.len() {
-		at = evs.Sooner(at, g.open.all()[g.abandoned].until)
+		at = evs.Sooner(at, g.open.all()[g.abandoned].until+g.travelTime())
 	}
 	for _, e := range g.exports {
 		at = evs.Sooner(at, e.until)
@@ -410,7 +411,7 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 		g.fail(w.writer, w.load, g.timedOut(), fx)
 	}
 	g.advanceReads(now, fx)
-	for open := g.open.all(); g.abandoned < len(open) && open[g.abandoned].until <= now; g.abandoned++ {
+	for open := g.open.all(); g.abandoned < len(open) && open[g.abandoned].until+g.travelTime() <= now; g.abandoned++ {
 		g.abandon(&open[g.abandoned], fx)
 	}
 	if g.status.Commits && g.underWay() && g.retry.expire(now-g.travelTime()) {

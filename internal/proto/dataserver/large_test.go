@@ -61,10 +61,27 @@ func TestLargeWriteIsNotRepeatedEarly(t *testing.T) {
 	w.apply(update.AppendRules(nil, 4))
 	w.put("small")
 	w.begin(largePut(data.MaxLargeValue))
-	w.wait(2 * time.Second)
+	w.wait(40 * time.Second) // twice what a link of 4 Mbit/s needs
 	early := len(w.updates)
 	w.wait(time.Second)
 	if early != 1 || len(w.updates) != 2 {
-		t.Errorf("%d updates after 2 s, and %d after 3 s", early, len(w.updates))
+		t.Errorf("%d updates after 40 s, and %d after 41 s", early, len(w.updates))
+	}
+}
+
+// A large write gets the time for its bytes, but only while updates commit.
+func TestLargeWriteGetsItsTravelTime(t *testing.T) {
+	for commits, want := range map[bool]time.Duration{true: 8 * time.Second, false: 5 * time.Second} {
+		w := openPorter(t)
+		w.put("small")
+		w.begin(largePut(1_000_000))
+		g := w.m.gateway
+		g.status.Commits = commits
+		w.wait(want - time.Second)
+		early := g.abandoned
+		w.wait(time.Second)
+		if early != 0 || g.abandoned != 1 {
+			t.Errorf("commits %v: %d writes are abandoned after %v, and %d a second earlier", commits, g.abandoned, want, early)
+		}
 	}
 }

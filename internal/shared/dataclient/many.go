@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // Bounds of the unanswered requests of AskAll. A daemon accepts more.
@@ -28,9 +29,10 @@ func (s *Session) AskAll(ctx context.Context, requests iter.Seq[datajson.Request
 	}
 	open, bytes := map[string]*sent{}, 0
 	one := func(ctx context.Context) error {
-		wait, cancel := context.WithTimeout(ctx, answerTime)
+		patience := answerTime + update.TravelTime(bytes)
+		wait, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		a, err := s.answer(wait, answerTime, false)
+		a, err := s.answer(wait, patience, false)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/update"
 )
 
 // answerTime is how long the daemon may take to answer. It gives up itself after ten seconds.
@@ -64,11 +65,11 @@ func (s *Session) Ask(ctx context.Context, r datajson.Request) (a datajson.Answe
 	if err != nil {
 		return a, &Error{Invalid, err}
 	}
-	_, err = s.send(ctx, &r)
+	size, err := s.send(ctx, &r)
 	if err != nil {
 		return a, err
 	}
-	patience := answerTimeOf(&r)
+	patience := answerTimeOf(&r) + update.TravelTime(size)
 	wait, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for {
