@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// A large update needs time to reach the other daemons, and a ping waits behind it. So the timers of the clock allow for
-// the travel time of the oldest operation. Each answer restarts them for the next one.
+// A large update needs time to reach the other daemons, and a ping waits behind it. So the timers of the clock allow
+// for the travel time of the oldest operation. Each answer restarts them for the next one.
 
 const (
 	// assumedPace is the time for a MiB until the space has measured it.

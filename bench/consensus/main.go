@@ -86,7 +86,8 @@ func parseSetting(text string) (s setting, err error) {
 	case "faults":
 		s.Faults, s.Disk = true, true
 	case "overload":
-		s.Overload, s.Mbit, s.ValueBytes = true, overloadMbit, overloadBytes
+		s.Overload = true
+		s.Mbit, s.ValueBytes = overloadMbit, overloadBytes
 	default:
 		var wrong error
 		s.Trip, wrong = time.ParseDuration(kind)
