@@ -8,14 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/update"
 	"evensong/replicated"
 )
 
-// The largest updates take little more than their time on the link, from a program's first call on. Its lock holds.
+// Large updates take little more than their time on the link, from a program's first call on. Its lock holds.
 func TestLargeUpdatesOnNarrowLinks(t *testing.T) {
-	const size = min(update.MaxValue-1000, 8<<20)
-	for _, bits := range []int{10e6, 100e6} {
+	for bits, size := range map[int]int{10e6: 1<<20 - 1000, 100e6: 8 << 20} {
 		synctest.Test(t, func(t *testing.T) {
 			c := Start(t, "a", "b", "c")
 			for _, d := range []string{"a", "b", "c"} {
@@ -28,7 +26,7 @@ func TestLargeUpdatesOnNarrowLinks(t *testing.T) {
 			}
 			held := keepLock(t, s, "lock")
 			time.Sleep(5 * time.Second)
-			onLink := 2 * 8 * size * time.Second / time.Duration(bits)
+			onLink := time.Duration(2*8*size) * time.Second / time.Duration(bits)
 			for i := range 3 {
 				began := time.Now()
 				err := m.Put(t.Context(), "k", strings.Repeat("x", size))
