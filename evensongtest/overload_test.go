@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -95,6 +96,9 @@ func TestOverload(t *testing.T) {
 		"batches":         {doKind, 3, 2000},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "puts" {
+				testlong.Test(t, "many calls")
+			}
 			synctest.Test(t, func(t *testing.T) { checkOverload(t, row.kind, row.programs, row.bytes) })
 		})
 	}
@@ -114,7 +118,7 @@ func checkOverload(t *testing.T, kind writeKind, programs, bytes int) {
 		spaces, writes = append(spaces, s), append(writes, write)
 	}
 	for _, name := range names {
-		c.SetBandwidth(name, max(bytes*1600, 5_000_000))
+		c.SetBandwidth(name, max(bytes*3200, 10_000_000)) // 60 callers then wait for about 0.2 s
 	}
 	var warm crowd // the ring learns its links
 	warm.run(t, 3, func(ctx context.Context, i int) error { return writes[i](ctx, "warm") })
