@@ -258,7 +258,7 @@ func (s *Space) dropOwnCopies(needed map[*object]bool) {
 // underWay returns the entries that operations of this program write. The caller holds the lock.
 func (s *Space) underWay() map[place]bool {
 	out := map[place]bool{}
-	for _, ops := range [][]*operation{s.sent, s.waiting} {
+	for _, ops := range [][]*operation{s.sent, s.gate.Waiting(), s.waiting} {
 		for _, op := range ops {
 			out[place{op.name, op.key}] = true
 			for _, w := range op.writes {

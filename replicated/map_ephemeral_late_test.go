@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -219,4 +220,58 @@ func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A lost entry does not return after a delete that has waited in the gate.
+func TestEphemeralDeleteWaitsInGate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, d := c.open(), c.daemons[0]
+		defer s.Close()
+		m := openInts(t, s, "m")
+		bulk, err := OpenMap[string](t.Context(), s, "bulk")
+		if err == nil {
+			err = m.PutEphemeral(t.Context(), "a", 1)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(900 * time.Millisecond) // no KEEP is under way
+		client, _, _ := s.sessionHolds()
+		c.mu.Lock()
+		_, since, _, _ := d.state.Session(client)
+		c.commit(update.AppendPart(nil, client, since))
+		d.lag = 1000
+		c.mu.Unlock()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		half := strings.Repeat("x", minWindow/2)
+		for _, call := range []func() error{
+			func() error { return bulk.Put(ctx, "fills the gate", half) },
+			func() error { return m.Delete(ctx, "a") },
+			func() error { return bulk.Put(t.Context(), "fills the window", half) },
+		} {
+			go func() {
+				if err := call(); err != nil {
+					t.Error(err)
+				}
+			}()
+			synctest.Wait()
+		}
+		s.mu.Lock()
+		if s.gate.Len() != 1 {
+			t.Error("the delete does not wait in the gate")
+		}
+		s.checkEphemerals(true)
+		s.mu.Unlock()
+		c.change(func() {
+			d.lag = 0
+			d.apply(len(c.log))
+		})
+		time.Sleep(10 * time.Second)
+		if all, err := m.All(t.Context()); len(all) != 0 || err != nil {
+			t.Errorf("after the delete, the map is %v (%v)", all, err)
+		}
+	})
 }
