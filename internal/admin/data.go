@@ -27,8 +27,8 @@ import (
 
 const (
 	dataPath      = "/v1/kv/"
-	maxValueBytes = data.MaxLargeValue  // body of a PUT or POST
-	dataTime      = 12 * time.Second // for an answer: a daemon abandons a request after ten seconds
+	maxValueBytes = data.MaxLargeValue // body of a PUT or POST
+	dataTime      = 12 * time.Second   // for an answer: a daemon abandons a request after ten seconds
 )
 
 // MaxDataAnswer is how many bytes an answer may have: the largest key and value fit in base64.
@@ -68,7 +68,11 @@ func (s *Server) serveData(w http.ResponseWriter, r *http.Request, p *peer) {
 		}
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), dataTime)
+	travel := d.TravelTime() // the daemon allows a large write this further time
+	if travel > 0 {
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTime + travel))
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), dataTime+travel)
 	defer cancel()
 	a, err := s.askData(ctx, &d.Request, res)
 	switch {

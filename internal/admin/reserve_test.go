@@ -179,3 +179,35 @@ func (l *limiter) waitsForClients() (some bool) {
 	}
 	return some
 }
+
+// slowWrites is a daemon whose link carries 4 Mbit/s.
+type slowWrites struct{ fake }
+
+func (*slowWrites) Data(ctx context.Context, r datajson.Request) (datajson.Answer, error) {
+	select {
+	case <-time.After(time.Duration(len(r.Bytes)) * time.Second / 500_000):
+		return datajson.Answer{Outcome: datajson.Done}, nil
+	case <-ctx.Done():
+		return datajson.Answer{Outcome: datajson.Unknown}, nil
+	}
+}
+
+// The server waits for a large write as long as the daemon does.
+func TestLargeWriteGetsItsTravelTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewServer(Config{Budget: budget.New(512 << 20), Tokens: writerTokens(t)}, &slowWrites{})
+		l := &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
+		if err := s.Serve(l); err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		c := l.dial()
+		defer c.Close()
+		fmt.Fprintf(c, "PUT /v1/kv/main/m/k?raw=true HTTP/1.0\r\nHost: evensong\r\nAuthorization: Bearer %s\r\n"+
+			"Content-Length: %d\r\n\r\n%s", testToken, maxValueBytes, make([]byte, maxValueBytes))
+		answer, _ := io.ReadAll(c)
+		if !strings.HasPrefix(string(answer), "HTTP/1.0 200") {
+			t.Errorf("the answer is %.40q", answer)
+		}
+	})
+}

@@ -108,3 +108,15 @@ func (r *Request) appendWrite(b []byte, o update.Operation, w update.Write) []by
 func (r *Request) Update() []byte {
 	return r.AppendUpdate(nil, &update.Operation{Number: 1, Space: r.Space, Object: r.Object()})
 }
+
+// WrittenBytes returns the size of the value of a put, or of the keys and values that a transaction writes.
+func (r *Request) WrittenBytes() int {
+	n := len(r.Value) + len(r.Bytes)
+	for i := range r.Then {
+		n += len(r.Then[i].Key) + len(r.Then[i].Value) + len(r.Then[i].Bytes)
+	}
+	return n
+}
+
+// TravelTime returns the further time that a daemon allows for the bytes that the request writes.
+func (r *Request) TravelTime() time.Duration { return update.TravelTime(r.WrittenBytes()) }

@@ -82,7 +82,7 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 	}
 	isLocal := r.Do == datajson.DoSpaces || (r.Stale && !r.Changes()) // the present state answers it
 	isNextPage := r.Do == datajson.DoExport && r.Page > 1
-	l := loadOf(max(r.size, len(r.Value)+len(r.Bytes)), !r.Changes())
+	l := loadOf(max(r.size, r.WrittenBytes()), !r.Changes())
 	l.sender = sender(a.From + 1)
 	switch refusal := r.refusal(g.state); {
 	case r.Do == datajson.DoStatus:
@@ -242,11 +242,7 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 
 // sizeObstacle returns why a write is too large for the rules or for the daemon's memory; empty: it is not.
 func (r *jsonRequest) sizeObstacle(g *Gateway) string {
-	bytes := len(r.Value) + len(r.Bytes)
-	for i := range r.Then {
-		bytes += len(r.Then[i].Value) + len(r.Then[i].Bytes) + len(r.Then[i].Key)
-	}
-	switch {
+	switch bytes := r.WrittenBytes(); {
 	case bytes <= update.MaxSmallValue || r.Do == datajson.DoImport:
 	case g.state.Rules() < update.LargeRules && update.NeedsRules(r.Update()) == update.LargeRules:
 		return g.reader.Say(errLargeValue)

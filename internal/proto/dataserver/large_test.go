@@ -85,3 +85,17 @@ func TestLargeWriteGetsItsTravelTime(t *testing.T) {
 		}
 	}
 }
+
+// A transaction of the HTTP API comes without a body, and gets the time for its bytes too.
+func TestParsedTransactionIsNotRepeatedEarly(t *testing.T) {
+	w := openPorter(t)
+	w.put("small")
+	put := datajson.Step{Do: datajson.DoPut, Map: "m", Key: "k", Bytes: make([]byte, 1_000_000)}
+	r := datajson.Request{Do: datajson.DoTransact, Space: "s", Then: []datajson.Step{put}}
+	var fx Effects
+	w.m.gateway.HandleJSONRequest(w.now, &JSONRequest{Parsed: &r, Pass: RootPass}, &fx)
+	w.wait(3 * time.Second)
+	if len(fx.Updates) != 1 || len(w.updates) != 0 {
+		t.Errorf("%d transmissions, and %d retransmissions after 3 s", len(fx.Updates), len(w.updates))
+	}
+}
