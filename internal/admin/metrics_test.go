@@ -110,7 +110,7 @@ func TestMetricsPage(t *testing.T) {
 	if !found {
 		t.Fatalf("docs/metrics.md has no table that begins with %s", head)
 	}
-	table, known := head, map[string]bool{}
+	table, known := head, map[string]bool{"evensong_etcd_unsent_writes_total": true} // package etcdapi tests that one
 	for _, m := range metrics {
 		known[m.name] = true
 		name := m.name
