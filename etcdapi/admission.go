@@ -12,7 +12,7 @@ import (
 	"evensong/internal/shared/admission"
 )
 
-// A gatedCall is an update with a deadline. Its owner gets an element when it may enter the daemon.
+// A gatedCall is an update with a deadline. Its channel receives a value when it may enter the daemon.
 type gatedCall = admission.Call[chan struct{}]
 
 // An updateGate lets updates with a deadline wait until they can get their answer in time. docs/protocol/overload.md
@@ -65,7 +65,7 @@ func (g *updateGate) leave(c *gatedCall, isAnswered bool) {
 	g.admit(now)
 }
 
-// reset follows a pause of the ring.
+// reset forgets the last latency after a pause of the ring.
 func (g *updateGate) reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -239,7 +239,7 @@ func (s *server) enter(ctx context.Context, r *semaphore.Weighted, n int64) erro
 	return acquire(ctx, r, n)
 }
 
-// A place is what a call holds until the daemon has ended it.
+// A place has the resources that a call holds until the daemon has ended it.
 type place struct {
 	room  *semaphore.Weighted // nil: it has taken none
 	taken int64

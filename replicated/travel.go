@@ -26,7 +26,7 @@ func measurePace(bytes int, took time.Duration) pace {
 	return min(max(pace(took)/pace(max(bytes>>10, 1))<<10, 1), slowestPace)
 }
 
-// doubted drops a fast measurement.
+// doubted returns the pace, or the assumed one if that is slower.
 func (p pace) doubted() pace { return max(p, assumedPace) }
 
 // ticks returns how long the timers wait for so many bytes.

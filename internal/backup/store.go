@@ -32,7 +32,7 @@ type storeFile struct {
 	needsStore   string // names the first entry that no other map can take
 	largest      string // names the entry with the largest value
 	largestBytes int
-	other        string // likewise, outside the map of the store
+	other        string // names the entry with the largest value outside the map of the store
 	otherBytes   int
 	leasesLeft   map[int64]time.Duration // not nil: the space is not the store, and these become times to live
 }
@@ -81,7 +81,7 @@ func (s *space) noteEntry(l *datajson.Line) error {
 	if objectOf(l) == update.StoreMap {
 		s.storeMap = kindOf(l)
 	}
-	if l.Machine { // its limits are those of a line
+	if l.Machine { // ParseLine has checked its size
 		return nil
 	}
 	return checkSize(l.Key, len(l.Value))

@@ -38,7 +38,7 @@ var (
 	Copies = Share{1, 8, 16 * mib, 0}
 	// Changes is for the frames that one batch of updates makes for those copies.
 	Changes = Share{1, 32, 4 * mib, 64 * mib}
-	// Update is the largest update that a daemon takes. Its logs and queues have several of them at a time.
+	// Update is the largest update that a daemon accepts. Its logs and queues hold several of them at a time.
 	Update = Share{1, 48, 2 * mib, 0}
 	// Export is for the replaced entries that an export keeps above the level Shortage.
 	Export = Share{1, 32, 4 * mib, 0}

@@ -21,8 +21,8 @@ type Excess string
 
 // The reasons for a stand-in.
 const (
-	ExceedsLimit  Excess = "large"  // of the rules, or of the session
-	ExceedsMemory Excess = "memory" // of the sender's daemon
+	ExceedsLimit  Excess = "large"  // the limit of the rules, or of the session
+	ExceedsMemory Excess = "memory" // the memory of the sender's daemon
 )
 
 // StandIn returns a short operation that has the number of a large one, and the outcome Invalid.

@@ -20,7 +20,7 @@ const (
 	baseTime = time.Minute
 	// startBytes may be in flight while answers are quick.
 	startBytes = 64 << 10
-	// maxCounted is the most that one call counts, so that one large update is no overload.
+	// maxCounted is the most that one call counts, so that one large update does not look like overload.
 	maxCounted = 64 << 10
 )
 
@@ -30,7 +30,7 @@ type Call[T any] struct {
 	Bytes    int
 	Deadline time.Time
 
-	queue  *queue[T] // nil: it does not wait
+	queue  *queue[T] // nil: the call does not wait
 	rank   int64     // the lowest comes first in the queue
 	place  int
 	sentAt time.Time
@@ -39,7 +39,7 @@ type Call[T any] struct {
 
 func (c *Call[T]) counted() int { return min(max(c.Bytes, 1), maxCounted) }
 
-// A Gate has the calls that wait or are in flight. It predicts the latency of a call from the last answer, in
+// A Gate tracks the calls that wait or are in flight. It predicts the latency of a call from the last answer, in
 // proportion to the bytes in flight. The zero value is ready. Methods must not be called concurrently.
 type Gate[T any] struct {
 	fresh  queue[T] // in the order of their arrival
@@ -49,12 +49,12 @@ type Gate[T any] struct {
 
 	base      time.Duration // the latency without a queue
 	baseAt    time.Time
-	longSince time.Time // all answers since then have had more than twice that latency; zero: the last one has not
+	longSince time.Time // since then, all answers have taken more than twice base; zero: the last one has not
 	last      sample
-	slowUntil time.Time // a recent answer has taken a considerable part of its time
+	slowUntil time.Time // until then startBytes does not apply, because a recent answer was slow
 	refusedAt time.Time // when a call last had to wait
 
-	heardAt time.Time     // of the last answer, or of the call that ended an idle time
+	heardAt time.Time     // when the last answer came, or when a call was sent after an idle time
 	gap     time.Duration // the longest recent time without an answer
 	gapEnd  time.Time
 }
@@ -66,7 +66,7 @@ type sample struct {
 	hasQueue bool // the bytes in flight explain the latency, and not the path or a pause
 }
 
-// Add lets a call wait. Call Next afterwards.
+// Add queues a call. Call Next afterwards.
 func (g *Gate[T]) Add(c *Call[T]) {
 	g.added++
 	g.fresh.add(c, g.added)
