@@ -142,7 +142,7 @@ func checkOverload(t *testing.T, kind writeKind, programs, bytes int) {
 		t.Errorf("HARMLESS: of 60 callers, %d calls are unsent, and %d unknown", few.unsent.Load(), few.unknown.Load())
 	case many.succeeded.Load()*10 < few.succeeded.Load()*6:
 		t.Errorf("GOODPUT: 900 callers complete %d calls, and 60 complete %d", many.succeeded.Load(), few.succeeded.Load())
-	case counted < many.unsent.Load()/2 || many.unsent.Load() == 0: // a batch counts once
+	case counted < many.unsent.Load()*9/10 || many.unsent.Load() == 0:
 		t.Errorf("OUTCOME: the status counts %d of %d unsent calls", counted, many.unsent.Load())
 	}
 }

@@ -73,6 +73,11 @@ func (s *Space) withdraw(op *operation) {
 		s.waiting = slices.Delete(s.waiting, i, i+1)
 	}
 	s.bytes -= op.size()
+	s.countUnsent(op)
+}
+
+// countUnsent counts a call that ends without being sent, unless an outage is the reason. The caller holds the lock.
+func (s *Space) countUnsent(op *operation) {
 	if op.isGated() && s.commits && !s.closed {
 		s.unsent++
 	}

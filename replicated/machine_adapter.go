@@ -112,6 +112,9 @@ func (e begunEntry) Cancel(unsent error) (wasSent bool) {
 	defer e.space.mu.Unlock()
 	switch {
 	case e.op.number == 0:
+		if e.op.finished { // for an earlier caller of the batch
+			e.space.countUnsent(e.op)
+		}
 		e.space.giveUp(e.op, unsent)
 		return false
 	case !e.op.finished && !e.op.answered:

@@ -82,10 +82,15 @@ func (f *logCopy) do(ctx context.Context, q proposal) (result, error) {
 		}
 	}
 	f.batcher.resume()
-	if errors.Is(c.err, errAlone) {
-		return f.doAlone(ctx, q)
+	if !errors.Is(c.err, errAlone) {
+		return c.result, c.err
 	}
-	return c.result, c.err
+	if ctx.Err() != nil && b.op != nil {
+		f.batcher.mu.Lock()
+		b.op.Cancel(errAlone) // the entry has ended, so this only counts the call if the entry was not sent
+		f.batcher.mu.Unlock()
+	}
+	return f.doAlone(ctx, q)
 }
 
 func (f *logCopy) joinBatch(c *batchedCall) *doBatch {
