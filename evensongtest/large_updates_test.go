@@ -3,11 +3,15 @@
 package evensongtest
 
 import (
+	"context"
+	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"evensong/client"
 	"evensong/replicated"
 )
 
@@ -38,4 +42,45 @@ func TestLargeUpdatesOnNarrowLinks(t *testing.T) {
 			}
 		})
 	}
+}
+
+// narrowConn receives 100 Mbit/s.
+type narrowConn struct{ net.Conn }
+
+func (c narrowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	time.Sleep(time.Duration(n) * 8 * time.Second / 100e6)
+	return n, err
+}
+
+// A program moves to a daemon on another machine, and copies its maps again. Its keepalives wait for one value at most.
+func TestLockSurvivesReloadOfLargeValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, "a", "b", "c")
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := c.dial(ctx, c.named("c"), network, address)
+			if err == nil && network != "unix" {
+				conn = narrowConn{conn}
+			}
+			return conn, err
+		}
+		s := c.Open("c", "files", replicated.WithClient(client.WithDialFunc(dial)))
+		var m *replicated.Map[string]
+		for i, values := range []int{4, 1, 1} {
+			var err error
+			m, err = replicated.OpenMap[string](t.Context(), s, fmt.Sprint("files", i))
+			for k := 0; k < values && err == nil; k++ {
+				err = m.Put(t.Context(), fmt.Sprint(k), strings.Repeat("x", 8<<20))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		held := keepLock(t, s, "lock")
+		c.Crash("c")
+		time.Sleep(8 * time.Second)
+		if err := m.Put(t.Context(), "small", "x"); err != nil || held.Err() != nil {
+			t.Fatalf("a put ends with %v, and the lock with %v", err, context.Cause(held))
+		}
+	})
 }

@@ -17,9 +17,13 @@ import (
 //
 //   - The change of a large update needs room at once. Without it, the copies of that connection begin again.
 //   - A part with a large value waits for room. If the queues can never take it, that copy ends with an error.
+//     It also waits until the client's queue is short, so that a KEPT waits behind one such part at most.
 
 // roomTime is the time after which parts that wait ask for room again.
 const roomTime = 10 * time.Millisecond
+
+// shortQueue is the most that may wait in a client's queue when a part with a large value enters it.
+const shortQueue = 1 << 20
 
 // Room is the free space for large values in the clients' queues. Only one input with a Room is under way at a time.
 type Room struct {
@@ -33,9 +37,9 @@ func (r *Room) fits(id ConnID, bytes int) bool {
 	return r != nil && bytes <= r.All && r.Waiting[id]+bytes <= r.Session
 }
 
-// take reserves room for the frame of one connection, and reports whether there was any. The receiver may be nil.
+// take reserves room for a part of one connection, and reports whether there was any. The receiver may be nil.
 func (r *Room) take(id ConnID, bytes int) bool {
-	if !r.fits(id, bytes) {
+	if !r.fits(id, bytes) || r.Waiting[id] > shortQueue {
 		return false
 	}
 	r.All -= bytes
