@@ -36,7 +36,9 @@ func (p *program) newCaller(ctx context.Context, s store, l load, index int) cal
 	case "lock":
 		return func() (int, error) { return 1, s.(*song).underLock(ctx, next()) }
 	case "transact":
-		return func() (int, error) { return 1, s.(*song).transact(ctx, next()) }
+		return func() (int, error) { return 1, s.(transactor).transact(ctx, next()) }
+	case "pair":
+		return func() (int, error) { return 1, s.(transactor).transact(ctx, randomPair(p.keys)) }
 	case "async":
 		return func() (int, error) { return 1, s.(library).putAsync(ctx, next()[0], value) }
 	case "pace":
@@ -53,6 +55,13 @@ func (p *program) newCaller(ctx context.Context, s store, l load, index int) cal
 		}
 	}
 	return reader(ctx, s, l, next)
+}
+
+// randomPair returns two different keys.
+func randomPair(keys []string) []string {
+	first := rand.IntN(len(keys))
+	second := (first + 1 + rand.IntN(len(keys)-1)) % len(keys)
+	return []string{keys[first], keys[second]}
 }
 
 // reader returns a caller of the steps "get" and "peek".

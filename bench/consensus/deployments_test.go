@@ -156,7 +156,7 @@ func TestLongestPause(t *testing.T) {
 func TestSheet(t *testing.T) {
 	s := &sheet{}
 	for i := range 100 {
-		s.add(entry{"t", "a", "x", []float64{0.00456}, []float64{float64(100 - i)}})
+		s.add(entry{Table: "t", Row: "a", Column: "x", Values: []float64{0.00456}, Tail: []float64{float64(100 - i)}})
 	}
 	s.add(single("t", "b", "y", 12345), single("t", "b", "y", 1), single("t", "b", "y", 99999))
 	const want = "| t | x | y |\n| --- | --- | --- |\n| a | 0.0046 / 99 | – |\n| b | – | 12,000 |\n"

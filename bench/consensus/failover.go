@@ -58,8 +58,13 @@ func (d *deployments) compareFailovers(ctx context.Context, s setting) error {
 		next := contenders[i]
 		for _, f := range failures {
 			var pause time.Duration
-			measure := func(c *cluster) (err error) {
-				pause, err = c.failOver(ctx, f, next.commands)
+			var syncs []entry
+			measure := func(c *cluster) error {
+				err := c.timeSyncs(calmTime, func() (err error) {
+					pause, err = c.failOver(ctx, f, next.commands)
+					return err
+				})
+				syncs = c.syncFigures(syncTable(failoverTable), next.row, f.column)
 				return err
 			}
 			what := next.row + ", " + f.column
@@ -75,6 +80,7 @@ func (d *deployments) compareFailovers(ctx context.Context, s setting) error {
 			}
 			d.bench.Say("round %d of %d, %s: %v", round+1, d.rounds, what, pause)
 			d.sheet.add(single(failoverTable, next.row, f.column, milliseconds(pause)))
+			d.sheet.add(syncs...)
 		}
 	}
 	return errors.Join(failed...)

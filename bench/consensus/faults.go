@@ -69,11 +69,16 @@ func (b *bench) faultsOf(ctx context.Context, system system, s setting, list []f
 		if err := c.findLeader(ctx); err != nil {
 			return c.explain(err)
 		}
-		wait, err := c.fault(ctx, f)
+		var wait time.Duration
+		err := c.timeSyncs(calmTime, func() (err error) {
+			wait, err = c.fault(ctx, f)
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.what, c.explain(err))
 		}
 		b.r.add(waiting, f.what, s, system.name, float64(wait.Milliseconds()))
+		b.r.addSync(f.what, s, c)
 	}
 	return nil
 }

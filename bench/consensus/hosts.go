@@ -64,11 +64,16 @@ func (d *deployments) compareUnder(ctx context.Context, c condition) error {
 	}
 	_, err = inner.Measure(ctx, d.bench.Bench)
 	for _, e := range inner.sheet.Entries {
-		e.Table = conditionTables[c.part][e.Table]
-		e.Row += c.remark
-		if e.Table != "" {
-			d.sheet.add(e)
+		table, isSync := strings.CutPrefix(e.Table, syncTable(""))
+		e.Table = conditionTables[c.part][table]
+		if e.Table == "" {
+			continue
 		}
+		if isSync {
+			e.Table = syncTable(e.Table)
+		}
+		e.Row += c.remark
+		d.sheet.add(e)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.flags, err)

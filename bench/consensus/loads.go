@@ -23,7 +23,12 @@ type load struct {
 	kinds      []string // of the systems that run it
 	best       []string // systems other than Evensong show their best result of these rows
 	disk       bool     // it runs on disk, unless the flag -rows says otherwise
+
+	isEverywhere bool // all members have callers, also in a system with a leader
 }
+
+// sharesKeys reports whether all programs use the same keys.
+func (l load) sharesKeys() bool { return l.putPercent > 0 || l.step == "pair" }
 
 var (
 	rafts     = []string{raftName, gatherName, forwardName, pipelineName}
@@ -31,6 +36,8 @@ var (
 	ownKind   = []string{evensongName}
 	libraries = slices.Concat(ownKind, rafts) // etcd has no such call, or answers too late
 	allKinds  = slices.Concat(libraries, grpcKinds)
+	// These have serializable transactions.
+	transactors = slices.Concat(ownKind, grpcKinds)
 	// One caller has nothing to gather.
 	loneKinds = slices.Concat([]string{evensongName, raftName, forwardName, pipelineName}, grpcKinds)
 )
@@ -100,6 +107,8 @@ var loads = append(mixLoads(), []load{
 	{name: "watch", what: "watch events, 1,000 streams on 10 connections", step: "watch", callers: 1, kinds: grpcKinds},
 	{name: "page", what: "pages of 500 keys, 4 callers", step: "page", callers: 4, kinds: grpcKinds},
 	{name: "renew", what: "lease renewals, 64 streams", step: "renew", callers: 64, kinds: grpcKinds},
+	{name: "renew-all", what: "lease renewals, 64 streams at all members", step: "renew", callers: 64, kinds: grpcKinds,
+		isEverywhere: true},
 
 	{name: "put1", what: "updates, 1 caller", step: "put", callers: 1, kinds: loneKinds, disk: true},
 	{name: "put", what: "updates, 256 callers", step: "put", callers: 256, kinds: allKinds, disk: true},
@@ -121,7 +130,11 @@ var loads = append(mixLoads(), []load{
 	{name: "lock", what: "sections of ten reads and writes, under a lock", step: "lock", callers: 1, batch: 10,
 		kinds: ownKind},
 	{name: "transact", what: "sections of ten reads and writes, as a transaction", step: "transact", callers: 1,
-		batch: 10, kinds: ownKind},
+		batch: 10, kinds: transactors},
+	{name: "stm", what: "serializable transactions on 2 of 10,000 keys, 64 callers", step: "pair", callers: 64,
+		keys: mixKeys, kinds: transactors, isEverywhere: true},
+	{name: "stm-hot", what: "serializable transactions on 2 of 100 keys, 64 callers", step: "pair", callers: 64,
+		kinds: transactors, isEverywhere: true},
 }...)
 
 func loadNames() (names []string) {
@@ -150,7 +163,7 @@ func (o *options) shows(l load, s setting) bool {
 		return true
 	case isForPort:
 		return slices.Contains(o.rows, portRows)
-	case l.keys == mixKeys && slices.Contains(o.rows, mixRows):
+	case l.putPercent > 0 && slices.Contains(o.rows, mixRows):
 		return true
 	}
 	return slices.Contains(o.rows, usualRows) && (l.disk || !s.Disk)

@@ -18,10 +18,11 @@
 //	go run -C bench ./consensus -in 3-20ms -rows put1,put -systems evensong,raft,raft-forward -time 2s
 //	go run -C bench ./consensus -in 3-disk -rows port,put1,get1 -systems port,etcd,port-lease
 //	go run -C bench ./consensus -in 3-disk -rows renew -systems port,port=/path/of/evensong -profile /tmp/profiles
+//	go run -C bench ./consensus -in 3-disk -rows stm,stm-hot -systems evensong,etcd,port
 //	go run -C bench ./consensus -in 3-overload -systems evensong,port,etcd,raft -rounds 1 -time 5s
 //
 // The systems "port" and "port-lease" are daemons of Evensong with the clients of etcd. For them and for etcd, one
-// table has the processor time of the called server alone. The time of a member includes its client.
+// table has the processor time of the called servers alone. The time of a member includes its client.
 //
 // All members run on this machine. Evensong has a daemon and a program for each member, etcd a server and a client.
 // With hashicorp/raft the program is the member. In "raft-gather", its concurrent callers share log entries and calls
@@ -35,7 +36,7 @@
 // compare the first system with each other one, round by round.
 //
 // With "disk", a completed update is on the disks of a majority, in the folder of temporary files. Otherwise the data
-// is in memory, for etcd in a memory file system.
+// is in memory, for etcd in a memory file system. For root, further tables have the longest sync of each row on disk.
 package main
 
 import (
@@ -158,7 +159,7 @@ func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
 		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+
 		mixRows+" is all that begin with mix; "+
-		portRows+" is get64 to renew", run.OneOf(append(loadNames(), usualRows, mixRows, portRows)...))
+		portRows+" is get64 to renew-all", run.OneOf(append(loadNames(), usualRows, mixRows, portRows)...))
 	f.IntVar(&o.rounds, "rounds", 9, "`ROUNDS` of each setting")
 	f.DurationVar(&o.load, "time", 400*time.Millisecond, "`TIME` of each load")
 }
@@ -177,6 +178,8 @@ type bench struct {
 	clusters int // started so far
 	r        *result
 	ticks    func() cpuTicks // nil: stolen time repeats no measurement
+
+	lacksTrace bool // syncTrace has reported that
 }
 
 func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error) {

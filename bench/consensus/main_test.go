@@ -163,6 +163,7 @@ func TestPlacesOfCallers(t *testing.T) {
 		{evensongName, "put", "abc"}, {evensongName, "put1", "c"}, {evensongName, "mix5-1-get", "abc"},
 		{forwardName, "put", "abc"}, {forwardName, "put1", "a"}, {forwardName, "mix5-1-get", "abc"},
 		{gatherName, "put", "c"}, {raftName, "put1", "c"}, {raftName, "mix5-1-lease", "c"},
+		{etcdName, "renew", "c"}, {etcdName, "renew-all", "abc"}, {portName, "renew-all", "abc"}, {etcdName, "stm", "abc"},
 	} {
 		got := ""
 		leaderLast := cluster{system: system{kind: c.kind}, members: members, first: 2}

@@ -41,6 +41,12 @@ type library interface {
 	withClocks() store
 }
 
+// transactor is a store with serializable transactions.
+type transactor interface {
+	// transact reads and writes each key in one transaction, which it repeats after a conflict.
+	transact(ctx context.Context, keys []string) error
+}
+
 // machine is the state machine of all libraries.
 type machine struct{ Values map[string]string }
 
@@ -227,7 +233,7 @@ func (p *program) storeFor(l load, callers int) store {
 // fill gives the program n keys for a load, all with a value.
 func (p *program) fill(ctx context.Context, l load, n int) error {
 	set := dataset{p.me, n, l.clocks}
-	if l.putPercent > 0 {
+	if l.sharesKeys() {
 		set.owner = 0
 	}
 	p.keys = p.filled[set]

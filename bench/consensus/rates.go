@@ -121,11 +121,16 @@ func (b *bench) slowReads(ctx context.Context, c *cluster, l load, s setting, r 
 	if err != nil {
 		return err
 	}
-	shares, err := run.Reports[float64](ctx, []*run.Child{reader}, fmt.Sprint("sample ", l.name, " ", b.o.load))
+	var shares []float64
+	err = c.timeSyncs(warm, func() (err error) {
+		shares, err = run.Reports[float64](ctx, []*run.Child{reader}, fmt.Sprint("sample ", l.name, " ", b.o.load))
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	r.add(slowShare, l.what, s, c.name, shares[0])
+	r.addSync(l.what, s, c)
 	_, err = writer.Ask(ctx, "")
 	return err
 }
@@ -133,7 +138,7 @@ func (b *bench) slowReads(ctx context.Context, c *cluster, l load, s setting, r 
 // calling returns the members whose programs have the callers of a load.
 func (c *cluster) calling(l load) []member {
 	forwards := c.kind == forwardName || c.kind == pipelineName
-	callsEverywhere := c.kind == evensongName || forwards
+	callsEverywhere := c.kind == evensongName || forwards || l.isEverywhere
 	switch {
 	case callsEverywhere && l.callers != 1:
 		return c.members
@@ -147,35 +152,43 @@ func (c *cluster) calling(l load) []member {
 func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting, r *result) error {
 	members := c.calling(l)
 	keys := max(hotKeys, l.keys/len(members))
-	if l.putPercent > 0 {
-		keys = l.keys
+	if l.sharesKeys() {
+		keys = max(hotKeys, l.keys)
 	}
 	_, err := run.Ask(ctx, programs(members), fmt.Sprint("keys ", l.name, " ", keys))
 	if err != nil {
 		return err
 	}
 	hasScene := scenes[l.step] != nil
-	if hasScene {
-		_, err := run.Ask(ctx, programs(members), fmt.Sprint("open ", l.name, " ", l.callers))
-		if err != nil {
-			return err
-		}
-	}
-	server := members[0][1:]
-	before := c.times()
-	serverBefore := server.time()
+	callers := func(i int) int { return max(1, (l.callers+l.each*s.Members+i)/len(members)) }
+	var servers member // of the calling programs
 	for i, m := range members {
-		callers := max(1, (l.callers+l.each*s.Members+i)/len(members))
-		err := m.program().Tell(fmt.Sprintf("run %s %d %v", l.name, callers, b.o.load))
+		servers = append(servers, m[1:]...)
+		if !hasScene {
+			continue
+		}
+		_, err := m.program().Ask(ctx, fmt.Sprint("open ", l.name, " ", callers(i)))
 		if err != nil {
 			return err
 		}
 	}
-	counts, err := run.Reports[count](ctx, programs(members), "")
+	before := c.times()
+	serverBefore := servers.time()
+	for i, m := range members {
+		err := m.program().Tell(fmt.Sprintf("run %s %d %v", l.name, callers(i), b.o.load))
+		if err != nil {
+			return err
+		}
+	}
+	var counts []count
+	err = c.timeSyncs(warm, func() (err error) {
+		counts, err = run.Reports[count](ctx, programs(members), "")
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	serverTime := server.time() - serverBefore
+	serverTime := servers.time() - serverBefore
 	var all, most time.Duration
 	for i, after := range c.times() {
 		all, most = all+after-before[i], max(most, after-before[i])
@@ -185,6 +198,7 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting, r *resu
 		sum.Rate, sum.Total = sum.Rate+n.Rate, sum.Total+n.Total
 	}
 	r.add(perSecond, l.what, s, c.name, sum.Rate/1000)
+	r.addSync(l.what, s, c)
 	if slices.Contains(grpcKinds, c.kind) {
 		r.add(called, l.what, s, c.name, serverTime.Seconds()*1e6/float64(sum.Total))
 	}

@@ -21,7 +21,7 @@ type series struct {
 // The units, each of which has a table.
 const (
 	perSecond = "thousands per second"
-	called    = "µs of processor time, called server"
+	called    = "µs of processor time, called servers"
 	busiest   = "µs of processor time, busiest member"
 	processor = "µs of processor time, all members"
 	slowShare = "% of reads with WithLatest above 25 µs"
@@ -31,14 +31,25 @@ const (
 
 	inTime    = "successful writes per second"
 	notInTime = "failed writes per second"
+
+	loadSyncs  = syncPrefix
+	faultSyncs = syncPrefix + " during a fault"
 )
+
+// figure is the number in the series' cell.
+func (s *series) figure() float64 {
+	if strings.HasPrefix(s.Unit, syncPrefix) {
+		return slices.Max(s.Values)
+	}
+	return run.Median(s.Values)
+}
 
 // cost is lower for the better series.
 func (s *series) cost() float64 {
 	if s.Unit == perSecond || s.Unit == inTime {
-		return -run.Median(s.Values)
+		return -s.figure()
 	}
-	return run.Median(s.Values)
+	return s.figure()
 }
 
 // result has all measurements, in the order of time.
@@ -94,7 +105,7 @@ func best(found []*series) *series {
 	return slices.MinFunc(found, func(a, b *series) int { return cmp.Compare(a.cost(), b.cost()) })
 }
 
-// cell has the medians of all systems, the best of them in bold. It is empty if no system has one.
+// cell has the figures of all systems, the best of them in bold. It is empty if no system has one.
 func (r *result) cell(unit string, row load, in setting) string {
 	var cells []string
 	bold, least := -1, math.Inf(1)
@@ -104,7 +115,7 @@ func (r *result) cell(unit string, row load, in setting) string {
 			cells = append(cells, "–")
 			continue
 		}
-		cells = append(cells, run.Number(run.Median(s.Values)))
+		cells = append(cells, run.Number(s.figure()))
 		if s.cost() < least {
 			bold, least = i, s.cost()
 		}
@@ -144,7 +155,7 @@ func (r *result) medians(unit string, rows []load) run.Table {
 		names = append(names, s.name)
 	}
 	t := run.Table{{unit + ": " + strings.Join(names, " / ")}}
-	ofFaults := unit == waiting || unit == leaderless
+	ofFaults := unit == waiting || unit == leaderless || unit == faultSyncs
 	in := slices.DeleteFunc(slices.Clone(r.o.in), func(s setting) bool { return s.Faults != ofFaults })
 	for _, s := range in {
 		t[0] = append(t[0], s.title())
@@ -196,6 +207,7 @@ func (r *result) tables() []run.Table {
 	}
 	out = append(out, r.medians(inTime, offered), r.medians(notInTime, offered))
 	out = append(out, r.medians(waiting, rows), r.medians(leaderless, kills))
+	out = append(out, r.medians(loadSyncs, loads), r.medians(faultSyncs, rows))
 	return slices.DeleteFunc(out, func(t run.Table) bool { return len(t) == 1 })
 }
 

@@ -29,6 +29,7 @@ type entry struct {
 	Table, Row, Column string
 	Values             []float64 // the cell shows their median
 	Tail               []float64 `json:",omitempty"` // and after a slash, the 99th percentile of these
+	ShowsMax           bool      `json:",omitempty"` // the cell shows the highest value instead of the median
 }
 
 func single(table, row, column string, value float64) entry {
@@ -36,6 +37,9 @@ func single(table, row, column string, value float64) entry {
 }
 
 func (e entry) String() string {
+	if e.ShowsMax {
+		return rounded(slices.Max(e.Values))
+	}
 	text := rounded(run.Median(e.Values))
 	if e.Tail != nil {
 		sorted := slices.Sorted(slices.Values(e.Tail))

@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"log"
 	"os"
+	"strings"
 )
 
 const (
@@ -20,6 +21,9 @@ const (
 	detailsPage = "bench/README.md"
 	picturePath = "docs/pictures/compared.svg"
 )
+
+// syncTables begins the names of the tables that explain the outliers of one run. The manual has none of them.
+const syncTables = "longest sync in ms"
 
 func main() {
 	log.SetFlags(0)
@@ -58,6 +62,9 @@ func generate(repository fs.FS, measured []table) (map[string]string, error) {
 		files[name] = string(text)
 	}
 	for _, t := range measured {
+		if strings.HasPrefix(t.name(), syncTables) {
+			continue
+		}
 		page := dataPage
 		if findTable(files[page], t.name()) == "" {
 			page = detailsPage
