@@ -282,8 +282,20 @@ func (g *Gateway) settle(now time.Duration, applied *data.Applied, fx *Effects) 
 		if applied != nil && applied.Number == number {
 			result = applied.Result
 		}
+		if update.TravelTime(w.load.bytes) > 0 {
+			g.restartWrites(now)
+		}
 		g.count(w.load, -1)
 		w.finish(g, g.state.Answer(g.client, number), result, fx)
+	}
+}
+
+// restartWrites gives all writes their whole time again, because they have waited behind a large one.
+func (g *Gateway) restartWrites(now time.Duration) {
+	for _, writes := range [...][]write{g.open.all(), g.waiting.all()} {
+		for i := range writes {
+			writes[i].until = now + patience
+		}
 	}
 }
 
@@ -374,8 +386,8 @@ func (g *Gateway) resend(now time.Duration, n int, fx *Effects) {
 // underWay reports whether updates were sent, and have no answer.
 func (g *Gateway) underWay() bool { return g.registering || g.open.len() > 0 }
 
-// travelTime delays the retransmission and the timeout of the oldest open update. On a slow link, its first
-// transmission needs that time.
+// travelTime delays the retransmission of the oldest open update, its timeout, and the timeouts of the writes behind it.
+// On a slow link, its first transmission needs that time.
 func (g *Gateway) travelTime() time.Duration {
 	if g.abandoned == g.open.len() || !g.status.Commits {
 		return 0
@@ -387,7 +399,7 @@ func (g *Gateway) travelTime() time.Duration {
 func (g *Gateway) Deadline() time.Duration {
 	at := g.reads.deadline(g.status.Commits)
 	if g.waiting.len() > 0 {
-		at = evs.Sooner(at, g.waiting.all()[0].until)
+		at = evs.Sooner(at, g.waiting.all()[0].until+g.travelTime())
 	}
 	if g.abandoned < g.open.len() {
 		at = evs.Sooner(at, g.open.all()[g.abandoned].until+g.travelTime())
@@ -406,7 +418,7 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 	g.reads.spent = 0
 	g.HandleEntries(now, fx)
 	g.exports = slices.DeleteFunc(g.exports, func(e *export) bool { return e.until <= now })
-	for g.waiting.len() > 0 && g.waiting.all()[0].until <= now {
+	for g.waiting.len() > 0 && g.waiting.all()[0].until+g.travelTime() <= now {
 		w := g.waiting.pop()
 		g.fail(w.writer, w.load, g.timedOut(), fx)
 	}

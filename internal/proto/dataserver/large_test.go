@@ -99,3 +99,26 @@ func TestParsedTransactionIsNotRepeatedEarly(t *testing.T) {
 		t.Errorf("%d transmissions, and %d retransmissions after 3 s", len(fx.Updates), len(w.updates))
 	}
 }
+
+// Writes behind a large one wait for its travel time, and get their own time after its answer.
+func TestWritesBehindLargeWrite(t *testing.T) {
+	w := openPorter(t)
+	w.apply(update.AppendRules(nil, 4))
+	w.put("small")
+	calls := []*Call{largePut(data.MaxLargeValue), largePut(1), largePut(data.MaxLargeValue), largePut(1)}
+	for _, c := range calls {
+		w.begin(c)
+	}
+	for i, travel := range []time.Duration{17 * time.Second, time.Second / 2, 17 * time.Second, time.Second / 2} {
+		w.wait(travel)
+		if calls[i].Err != nil {
+			t.Fatalf("write %d: %v", i, calls[i].Err)
+		}
+		next := w.updates[0]
+		w.updates = w.updates[1:]
+		w.apply(next)
+		if calls[i].Result == nil {
+			t.Fatalf("write %d has no result: %v", i, calls[i].Err)
+		}
+	}
+}
