@@ -18,8 +18,10 @@ type gatedCall = admission.Call[chan struct{}]
 // An updateGate lets updates with a deadline wait until they can get their answer in time. docs/protocol/overload.md
 // has the rules.
 type updateGate struct {
-	mu   sync.Mutex
-	gate admission.Gate[chan struct{}]
+	mu     sync.Mutex
+	gate   admission.Gate[chan struct{}]
+	isOpen bool          // all calls pass
+	opened chan struct{} // closed when the gate opens; nil: no call has waited for that
 }
 
 // gateDeadline returns the deadline of a call that may wait in the gate. Leases, locks and elections never do, and
@@ -32,22 +34,38 @@ func gateDeadline(ctx context.Context, c *dataserver.Call, bytes int) (deadline 
 	return deadline, ok && bytes > 0 && !requestOf(ctx).method.isLock
 }
 
-// enterGate waits until a call may enter the daemon. After a success, the caller must pass it to leave.
+// enterGate waits until a call may enter the daemon. After a success, the caller must pass it to leave. While the port
+// is cut off, no call waits here, because the daemon ends each one with the reason.
 func (s *server) enterGate(ctx context.Context, c *gatedCall) error {
-	g := &s.gate
+	g, began := &s.gate, time.Now()
 	g.mu.Lock()
+	if g.isOpen {
+		g.mu.Unlock()
+		return nil
+	}
+	if g.opened == nil {
+		g.opened = make(chan struct{})
+	}
+	opened := g.opened
 	g.gate.Add(c)
-	g.admit(time.Now())
+	g.admit(began)
 	g.mu.Unlock()
 	select {
 	case <-c.Owner:
+		return nil
+	case <-opened:
+		g.leave(c, false)
 		return nil
 	case <-s.gone.Done():
 		g.leave(c, false)
 		return s.whyGone()
 	case <-ctx.Done():
 		g.leave(c, false)
-		s.counts.unsentUpdates.Add(1)
+		// At its deadline, a client cancels the call. That can arrive a moment before the port's own timer fires.
+		isLate := time.Until(c.Deadline) <= c.Deadline.Sub(began)/10
+		if isLate && s.status.Load().Err == nil {
+			s.counts.unsentUpdates.Add(1)
+		}
 		return clientError(context.Cause(ctx))
 	}
 }
@@ -63,6 +81,17 @@ func (g *updateGate) leave(c *gatedCall, isAnswered bool) {
 		g.gate.Drop(c)
 	}
 	g.admit(now)
+}
+
+// setOpen lets all calls pass, including those that wait, or ends that.
+func (g *updateGate) setOpen(isOpen bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.isOpen = isOpen
+	if isOpen && g.opened != nil {
+		close(g.opened)
+		g.opened = nil
+	}
 }
 
 // reset forgets the last latency after a pause of the ring.

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // putFor lets callers with a deadline of 1 s put values for 5 s.
@@ -69,5 +71,47 @@ func TestOverloadedDisks(t *testing.T) {
 		if err := <-granted; err != nil {
 			t.Errorf("the port has passed over a lease: %v", err)
 		}
+	})
+}
+
+// putAtOnce lets 200 callers put a value each, and returns how many calls end with each code.
+func (r *rig) putAtOnce(ctx context.Context) map[codes.Code]int {
+	const callers = 200
+	ends := make(chan codes.Code)
+	for range callers {
+		go func() {
+			_, err := r.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 16000)})
+			ends <- status.Code(err)
+		}()
+	}
+	counts := map[codes.Code]int{}
+	for range callers {
+		counts[<-ends]++
+	}
+	return counts
+}
+
+// An outage is no overload: calls get the daemon's error. Neither it nor a cancellation counts as an unsent write.
+func TestGateWithoutOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTrio(t)
+		s.run("abc")
+		a := s.rigs['a']
+		put := func(deadline, canceled time.Duration, want codes.Code) {
+			ctx, cancel := context.WithTimeout(a.ctx, deadline)
+			defer time.AfterFunc(canceled, cancel).Stop()
+			ends, unsent := a.putAtOnce(ctx), a.metric("evensong_etcd_unsent_writes_total")
+			delete(ends, codes.OK)
+			if len(ends) != 1 || ends[want] == 0 || unsent != 0 {
+				t.Errorf("calls end with %v, want only %v; %v count as unsent", ends, want, unsent)
+			}
+		}
+		s.setDisks("abc", diskNarrow)
+		put(time.Minute, 100*time.Millisecond, codes.Canceled)
+		time.Sleep(time.Second)
+		s.stop("bc")
+		put(7*time.Second, time.Hour, codes.Unavailable)
+		put(5100*time.Millisecond, time.Hour, codes.Unavailable)
+		put(time.Second, time.Hour, codes.DeadlineExceeded)
 	})
 }
