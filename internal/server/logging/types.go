@@ -120,6 +120,7 @@ var kinds = []struct{ prefix, event string }{
 	{"drain", Session},
 
 	{"group ", Groups},
+	{"serving groups", Groups},
 	{"a daemon violated the protocol", Groups},
 
 	{"ignoring ", Network},
