@@ -29,7 +29,8 @@
 //
 // Part freeze: 16 callers replace rows of 100 bytes, ten at a time, in a state of -state MiB.
 //
-// Part peaks: 64 callers fill each of -stores with -state MiB in values of 1 KiB, and overwrite each value twice.
+// Part peaks: 64 callers fill each of -stores with -state MiB in values of -row bytes, and overwrite each value
+// twice, in a scattered order. A separate daemon then restarts.
 package main
 
 import (
@@ -55,6 +56,7 @@ type options struct {
 	texts      int
 	entries    int
 	state      int
+	row        int
 	ttl        time.Duration
 	durability string
 }
@@ -63,7 +65,7 @@ func main() {
 	run.Main("data", &options{}, map[string]run.Role{
 		"member": run.EvensongMember, "program": {Args: 3, Run: runProgram},
 		"holder": {Args: 2, Run: runHolder}, "searcher": {Args: 3, Run: runSearcher},
-		"freezer": {Args: 3, Run: runFreezer}, "embedded": {Args: 3, Run: runEmbedded},
+		"freezer": {Args: 3, Run: runFreezer}, "embedded": {Args: 4, Run: runEmbedded},
 	})
 }
 
@@ -82,13 +84,15 @@ func (o *options) Flags(f *flag.FlagSet) {
 	f.IntVar(&o.texts, "texts", 10_000_000, "ask: `TEXTS` to search")
 	f.IntVar(&o.entries, "entries", 1_000_000, "expiry: `ENTRIES` with a time to live")
 	f.IntVar(&o.state, "state", 100, "freeze, peaks: `MIB` of the state")
+	f.IntVar(&o.row, "row", 1<<10, "peaks: `BYTES` of a value")
 	f.DurationVar(&o.ttl, "ttl", time.Minute, "expiry: `TIME` from the first put until all entries end")
 	f.StringVar(&o.durability, "durability", "memory", "where daemons keep the data: `memory or disk`")
 }
 
 func (o *options) Check() error {
 	switch {
-	case min(o.pairs, o.rolls, o.kills, o.texts, o.entries, o.state) < 1, min(o.load, o.ttl) <= 0, o.sessions < holders:
+	case min(o.pairs, o.rolls, o.kills, o.texts, o.entries, o.state, o.row) < 1, min(o.load, o.ttl) <= 0,
+		o.sessions < holders:
 		return errors.New("numbers and times must be positive")
 	case o.bytes < run.MinPayload || o.bytes > 100_000:
 		return fmt.Errorf("-bytes %d: want %d to 100000", o.bytes, run.MinPayload)

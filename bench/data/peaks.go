@@ -13,17 +13,20 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"evensong/bench/run"
 	"evensong/daemon"
+	"evensong/replicated"
 )
 
 const (
-	peakRowBytes = 1 << 10
-	peakCallers  = 64
-	peakPasses   = 3 // the first one fills
+	peakCallers = 64
+	peakPasses  = 3 // the first one fills
+	// peakStride scatters the overwrites. It is a prime number above any number of rows, so a pass writes each row.
+	peakStride = 2654435761
 	// peakDataLimit is so high that it shortens no log.
 	peakDataLimit = 2 << 30
 )
@@ -66,18 +69,44 @@ func (b *bench) daemonPeaks(ctx context.Context, store string) error {
 	}
 	d := c.Daemons[0]
 	dir := d.Args[slices.Index(d.Args, "--state-dir")+1]
-	return c.Explain(b.addPeaks(ctx, store, d.Child, dir, func() error {
+	err = b.addPeaks(ctx, store, d.Child, dir, func() error {
 		if store == "etcd" {
-			return loadEtcd(ctx, etcd, b.o.state)
+			return loadEtcd(ctx, etcd, newDataSet(b.o.state, b.o.row))
 		}
-		return loadMaps(ctx, openAt("unix:"+d.Unix), b.o.state)
-	}))
+		return loadMaps(ctx, openAt("unix:"+d.Unix), newDataSet(b.o.state, b.o.row))
+	})
+	if err == nil {
+		err = b.addRestartPeak(ctx, store, c, dir)
+	}
+	return c.Explain(err)
+}
+
+// addRestartPeak restarts a lone voter, and adds its peak until it has applied its log.
+func (b *bench) addRestartPeak(ctx context.Context, store string, c *run.Cluster, dir string) error {
+	d := c.Daemons[0]
+	d.Stop()
+	b.r.Add(store+": files before the restart", "MiB", "", float64(directoryBytes(dir))/(1<<20))
+	err := d.Start()
+	if err == nil {
+		err = c.AwaitComplete(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	s, err := replicated.Open(ctx, "unix:"+d.Unix, space) // its registration follows the whole log
+	if err != nil {
+		return err
+	}
+	_, memory := d.Memory()
+	b.r.Add(store+": peak resident memory in a restart", "MiB", "", memory/(1<<20))
+	return s.Close()
 }
 
 func (b *bench) memberPeaks(ctx context.Context, store string) error {
 	dir := filepath.Join(b.Dir, store)
 	defer os.RemoveAll(dir)
-	member, err := b.Start(b.Dir, store, nil, run.Self(), "embedded", store, dir, strconv.Itoa(b.o.state))
+	member, err := b.Start(b.Dir, store, nil, run.Self(), "embedded", store, dir, strconv.Itoa(b.o.state),
+		strconv.Itoa(b.o.row))
 	if err != nil {
 		return err
 	}
@@ -128,10 +157,14 @@ func directoryBytes(dir string) (sum int64) {
 	return sum
 }
 
-// runEmbedded is the role "embedded", with the arguments STORE DIRECTORY MIB. It answers each command with the peak of
-// the live heap in bytes, or with -1 if the load still runs after a minute.
+// runEmbedded is the role "embedded", with the arguments STORE DIRECTORY MIB ROW. It answers each command with the peak
+// of the live heap in bytes, or with -1 if the load still runs after a minute.
 func runEmbedded(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	mebibytes, err := strconv.Atoi(args[2])
+	if err != nil {
+		return err
+	}
+	rowBytes, err := strconv.Atoi(args[3])
 	if err != nil {
 		return err
 	}
@@ -141,13 +174,13 @@ func runEmbedded(ctx context.Context, args []string, in io.Reader, out io.Writer
 		return err
 	}
 	defer d.Close()
-	loads := map[string]func(context.Context, opener, int) error{
+	loads := map[string]func(context.Context, opener, dataSet) error{
 		"maps": loadMaps, "machine": loadMachine(newTable), "freeze": loadMachine(newFreezingTable),
 	}
 	var report freezeReport
 	stop := run.Background(ctx, report.watchHeap)
 	done := make(chan error, 1)
-	go func() { done <- errors.Join(loads[args[0]](ctx, d.Open, mebibytes), stop()) }()
+	go func() { done <- errors.Join(loads[args[0]](ctx, d.Open, newDataSet(mebibytes, rowBytes)), stop()) }()
 	return run.Answer(in, out, func([]string) (string, error) {
 		select {
 		case err := <-done:
@@ -158,15 +191,28 @@ func runEmbedded(ctx context.Context, args []string, in io.Reader, out io.Writer
 	})
 }
 
-// writePasses calls put for each row of some mebibytes, peakPasses times.
-func writePasses(mebibytes int, put func(row int) error) error {
-	count := mebibytes << 20 / peakRowBytes
+// A dataSet describes the content of a store.
+type dataSet struct {
+	count int
+	value string
+}
+
+func newDataSet(mebibytes, rowBytes int) dataSet {
+	return dataSet{mebibytes << 20 / rowBytes, strings.Repeat("x", rowBytes)}
+}
+
+// writePasses calls put for each row, peakPasses times.
+func (r dataSet) writePasses(put func(row int) error) error {
 	var errs [peakCallers]error
 	var callers sync.WaitGroup
 	for caller := range peakCallers {
 		callers.Go(func() {
-			for i := caller; i < peakPasses*count && errs[caller] == nil; i += peakCallers {
-				errs[caller] = put(i % count)
+			for i := caller; i < peakPasses*r.count && errs[caller] == nil; i += peakCallers {
+				row := i
+				if i >= r.count {
+					row = int(int64(i) * peakStride % int64(r.count))
+				}
+				errs[caller] = put(row)
 			}
 		})
 	}

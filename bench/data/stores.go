@@ -10,7 +10,6 @@ import (
 	"io"
 	"maps"
 	"strconv"
-	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -21,10 +20,10 @@ import (
 
 // These are the loads of the part "peaks".
 
-// spaceMebibytes of values stay below the limit for the maps of one space.
-const spaceMebibytes = 200
-
-var peakValue = strings.Repeat("x", peakRowBytes)
+const (
+	spaceBytes = 220 << 20 // stay below the limit for the maps of one space
+	rowCost    = 80        // of a row beside its value
+)
 
 // An opener opens a space at a separate or an embedded daemon.
 type opener func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error)
@@ -35,8 +34,8 @@ func openAt(address string) opener {
 	}
 }
 
-func loadMaps(ctx context.Context, open opener, mebibytes int) error {
-	all := make([]*replicated.Map[string], 1+mebibytes/spaceMebibytes)
+func loadMaps(ctx context.Context, open opener, r dataSet) error {
+	all := make([]*replicated.Map[string], 1+r.count*(len(r.value)+rowCost)/spaceBytes)
 	for i := range all {
 		s, err := open(ctx, fmt.Sprint(space, i))
 		if err != nil {
@@ -48,26 +47,26 @@ func loadMaps(ctx context.Context, open opener, mebibytes int) error {
 			return err
 		}
 	}
-	return writePasses(mebibytes, func(i int) error { return all[i%len(all)].Put(ctx, strconv.Itoa(i), peakValue) })
+	return r.writePasses(func(i int) error { return all[i%len(all)].Put(ctx, strconv.Itoa(i), r.value) })
 }
 
-func loadEtcd(ctx context.Context, address string, mebibytes int) error {
+func loadEtcd(ctx context.Context, address string, r dataSet) error {
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	kv := pb.NewKVClient(conn)
-	return writePasses(mebibytes, func(i int) error {
-		_, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(strconv.Itoa(i)), Value: []byte(peakValue)})
+	return r.writePasses(func(i int) error {
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(strconv.Itoa(i)), Value: []byte(r.value)})
 		return err
 	})
 }
 
 func loadMachine[M interface {
 	Apply(replicated.Moment, tableRow) bool
-}](fresh func() M) func(context.Context, opener, int) error {
-	return func(ctx context.Context, open opener, mebibytes int) error {
+}](fresh func() M) func(context.Context, opener, dataSet) error {
+	return func(ctx context.Context, open opener, r dataSet) error {
 		s, err := open(ctx, space)
 		if err != nil {
 			return err
@@ -77,8 +76,8 @@ func loadMachine[M interface {
 		if err != nil {
 			return err
 		}
-		return writePasses(mebibytes, func(i int) error {
-			_, err := m.Do(ctx, tableRow{strconv.Itoa(i), peakValue})
+		return r.writePasses(func(i int) error {
+			_, err := m.Do(ctx, tableRow{strconv.Itoa(i), r.value})
 			return err
 		})
 	}
