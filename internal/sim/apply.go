@@ -17,6 +17,13 @@ import (
 // lagged counts inputs of package dataserver that have waited for so long that the ring may have changed.
 const lagged = "long waits for the applying"
 
+// These count the uses of the applied state in place of a snapshot whose bytes the replica has freed.
+const (
+	renewedForDisk = "snapshots renewed for the disk"
+	renewedForCopy = "snapshots renewed for a copy"
+	keptStates     = "states kept in a new epoch"
+)
+
 // applier runs package dataserver for one life of a daemon.
 type applier struct {
 	*dataserver.Machine
@@ -59,6 +66,26 @@ func newApplier(r *rand.Rand) applier {
 	a := applier{Machine: dataserver.New(id), isStepwise: id%2 == 0}
 	a.SetStepwise(a.isStepwise)
 	return a
+}
+
+// queueInputs takes new inputs of package dataserver.
+func (h *host) queueInputs(inputs []dataserver.Input) {
+	h.applier.queue = append(h.applier.queue, inputs...)
+	n, ok := h.node.(present)
+	if !ok || !n.Machine.Replica().Snapshot().IsFreed() {
+		return
+	}
+	for i := range inputs {
+		switch {
+		case inputs[i].KeepsState:
+			h.w.stats.Steps[keptStates]++
+		case inputs[i].Kind != dataserver.InputSnapshot:
+		case n.Disk().NeedsState(n.Machine.Replica()):
+			h.w.stats.Steps[renewedForDisk]++
+		case n.Machine.Replica().AwaitsState():
+			h.w.stats.Steps[renewedForCopy]++
+		}
+	}
 }
 
 // applyInLoop begins to handle the waiting inputs of package dataserver. It reports whether the loop has done that

@@ -102,7 +102,7 @@ func (h *host) performOne() bool {
 		h.known = *fx.KnownVoters
 	}
 	h.performDisk(fx)
-	h.applier.queue = append(h.applier.queue, fx.Data...)
+	h.queueInputs(fx.Data)
 	h.outputs = append(h.outputs, fx.Outputs...)
 	h.closes = append(h.closes, fx.Closes...)
 	for _, id := range fx.Resumes {

@@ -70,7 +70,10 @@ func TestSchedules(t *testing.T) {
 			tornWrites, tornSnapshots, powerLosses, snapshotsBeside, compactions, fillerWrites, tightWrites, shortWrites,
 			fullWrites, discards, repairs, reopened, recovered, killedTails, doubtedTails,
 		}},
-		{"recovery", 2, 60, []string{lateWrites, seenConflicts, deadYields, locksAcross, limitsFollowed}},
+		{"recovery", 2, 60, []string{
+			lateWrites, seenConflicts, deadYields, locksAcross, limitsFollowed,
+			renewedForDisk, renewedForCopy, keptStates,
+		}},
 		{"lifecycle", 2, 60, []string{replaced, setAside, neighbors, cloned, reunited}},
 		{"etcd", 2, 60, []string{
 			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,

@@ -256,6 +256,19 @@ func TestSnapshot(t *testing.T) {
 	}
 }
 
+func TestConsumeFreesPieces(t *testing.T) {
+	s := New(1000)
+	random(s, rand.New(rand.NewPCG(1, 1)), 100)
+	pieces := slices.Collect(slices.Chunk(slices.Concat(s.Snapshot()...), 7))
+	c, err := Consume(pieces, nil)
+	if err != nil || c.Sum() != s.Sum() {
+		t.Fatalf("the state differs: %v", err)
+	}
+	if slices.ContainsFunc(pieces, func(piece []byte) bool { return piece != nil }) {
+		t.Error("the list still has a piece")
+	}
+}
+
 // FuzzUpdate applies any update of a client to a state with some data. Unless it is done, it changes nothing.
 func FuzzUpdate(f *testing.F) {
 	o := update.Operation{Client: 1, Number: 1, Confirmed: 0, Space: "main", Object: "m"}

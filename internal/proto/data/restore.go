@@ -5,6 +5,7 @@ package data
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
@@ -16,7 +17,12 @@ var ErrSnapshot = errors.New("data: damaged snapshot")
 // Restore reads a snapshot, which may be cut into other pieces. The state does not refer to them. A snapshot of a later
 // release gives an empty state that is not Known. progress is for SetProgress, and Restore calls it, too.
 func Restore(pieces [][]byte, progress func()) (*State, error) {
-	r := joined{next: pieces, meter: meter{report: progress}}
+	return Consume(slices.Clone(pieces), progress)
+}
+
+// Consume is Restore, but removes each piece from the list when it reads it, so that its memory can be freed.
+func Consume(pieces [][]byte, progress func()) (*State, error) {
+	r := joined{next: pieces, consumes: true, meter: meter{report: progress}}
 	for _, p := range pieces {
 		r.left += len(p)
 	}
@@ -191,6 +197,8 @@ type joined struct {
 	left  int // bytes in all of them
 	short bool
 
+	consumes bool // take removes the pieces from the list
+
 	table   btree.Builder
 	encoded []byte // reused memory for an entry
 	meter   meter
@@ -218,7 +226,11 @@ func (r *joined) take(n uint64) []byte {
 		if len(out) == int(n) {
 			return out
 		}
-		r.b, r.next = r.next[0], r.next[1:]
+		r.b = r.next[0]
+		if r.consumes {
+			r.next[0] = nil
+		}
+		r.next = r.next[1:]
 	}
 }
 

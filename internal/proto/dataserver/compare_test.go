@@ -64,7 +64,7 @@ func (w *panel) input(d *juror, in Input) {
 func (w *panel) start(d *juror) {
 	w.next++
 	d.m, d.at, d.wrong, d.out = New(w.next<<32), d.kept, d.spoilt, false
-	w.input(d, Input{Kind: InputStatus, Epoch: panelData, Snapshot: d.disk})
+	w.input(d, Input{Kind: InputStatus, Epoch: panelData, Snapshot: slices.Clone(d.disk)})
 }
 
 // configure begins another configuration with all daemons.

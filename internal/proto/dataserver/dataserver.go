@@ -30,7 +30,7 @@
 package dataserver
 
 import (
-	"bytes"
+	"hash/crc32"
 	"time"
 
 	"evensong/internal/proto/data"
@@ -378,20 +378,25 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 // setState continues with other data, or with a later state of the same data.
 func (m *Machine) setState(in *Input, fx *Effects) {
 	same := m.state != nil && m.epoch == in.Epoch
+	pieces := in.Snapshot
 	if m.state != nil {
 		m.leases.wait.earlier = m.state.SessionLease().Longest
+	}
+	if in.KeepsState {
+		pieces = m.state.Snapshot()
 	}
 	m.state, m.epoch = nil, in.Epoch
 	m.leases.otherState()
 	m.ticks = ticking{}
 	switch {
-	case in.Snapshot != nil:
-		s, err := data.Restore(in.Snapshot, m.onProgress)
+	case pieces != nil:
+		sum := sumOf(pieces)
+		s, err := data.Consume(pieces, m.onProgress)
 		if err != nil {
 			panic(err) // the replica has checked the snapshots of other daemons
 		}
 		m.state = s
-		if again := s.Snapshot(); isSame(again, in.Snapshot) {
+		if again := s.Snapshot(); sumOf(again) == sum {
 			fx.Snapshot = &Snapshot{in.Epoch, s.Index(), again}
 		}
 	case in.Epoch != 0:
@@ -416,25 +421,15 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	clear(m.clients)
 }
 
-// isSame reports whether two lists of pieces have the same bytes.
-func isSame(a, b [][]byte) bool {
-	var x, y []byte
-	for {
-		for len(x) == 0 && len(a) > 0 {
-			x, a = a[0], a[1:]
-		}
-		for len(y) == 0 && len(b) > 0 {
-			y, b = b[0], b[1:]
-		}
-		n := min(len(x), len(y))
-		if n == 0 {
-			return len(x) == len(y)
-		}
-		if !bytes.Equal(x[:n], y[:n]) {
-			return false
-		}
-		x, y = x[n:], y[n:]
+// sumOf returns the length and the checksum of the bytes in some pieces.
+func sumOf(pieces [][]byte) (sum [2]int) {
+	crc := uint32(0)
+	for _, piece := range pieces {
+		sum[0] += len(piece)
+		crc = crc32.Update(crc, crc32.IEEETable, piece)
 	}
+	sum[1] = int(crc)
+	return sum
 }
 
 // enqueue appends a frame for one connection, which goes out at the end of the input.

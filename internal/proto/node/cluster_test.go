@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/order"
+	"evensong/internal/proto/persist"
 	"evensong/internal/sim/virtual"
 )
 
@@ -179,6 +180,12 @@ func (c *cluster) perform(i int) {
 			n.next = append(n.next, func() { n.m.HandleStored(c.Now, s.ID, err, &n.fx) })
 		}
 		n.hung = nil
+	}
+	for range n.fx.Writes {
+		n.next = append(n.next, func() { n.m.HandleDiskWritten(c.Now, persist.Result{Space: ampleSpace}, &n.fx) })
+	}
+	for range n.fx.Snapshots {
+		n.next = append(n.next, func() { n.m.HandleSnapshotWritten(c.Now, nil, &n.fx) })
 	}
 	if n.fx.KnownVoters != nil {
 		n.known = *n.fx.KnownVoters

@@ -72,15 +72,18 @@ func (m *Machine) queueStatus() {
 			d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputStatus, Status: dataserver.Status{Text: dataserver.Synchronizing}})
 		}
 	}
+	keepsState := epoch != d.epoch && m.replica.Snapshot().IsFreed()
 	if epoch != d.epoch {
-		d.next = 0
+		if !keepsState {
+			d.next = 0
+		}
 		for _, c := range m.conns {
 			c.client = 0 // package dataserver forgets which sessions get the answers
 		}
 	}
 	var state [][]byte
 	if old := m.replica.Snapshot(); old != nil && d.next < old.At { // from another replica, or from disk
-		state, d.next = old.State, old.At
+		state, d.next = slices.Clone(old.State), old.At
 	}
 	limit := m.cfg.DataLimit
 	memory, resized := m.defaultLimit(ring != d.ring || epoch != d.epoch)
@@ -117,7 +120,7 @@ func (m *Machine) queueStatus() {
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
 		RightsKnown: d.guard.rights, NoLockWait: m.KnownRules() < 4, Shortest: shortest, Aside: m.replica.IsAside(),
-		Delay: delay, Earlier: earlier, Reader: m.cfg.Reader,
+		Delay: delay, Earlier: earlier, Reader: m.cfg.Reader, KeepsState: keepsState,
 	})
 }
 

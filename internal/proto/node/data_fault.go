@@ -59,9 +59,14 @@ func (m *Machine) maybeDropReplica(fx *Effects) {
 	if m.data.logDropped || m.replica.Bytes() < most {
 		return
 	}
+	m.dropFailedReplica(fx)
+}
+
+// dropFailedReplica drops a replica that needs a new snapshot, which package dataserver cannot make.
+func (m *Machine) dropFailedReplica(fx *Effects) {
 	m.dropReplica()
 	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data on this daemon has stopped, " +
-		"and the daemon has discarded its log of updates, which became too long",
+		"and the daemon has discarded its log of updates, because it cannot make the snapshot that it needs",
 		Attrs: []evs.Attr{{Key: "reason", Value: m.data.fault.String()}}})
 }
 

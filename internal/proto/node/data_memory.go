@@ -106,7 +106,8 @@ func (m *Machine) maybeStartWithoutData() {
 // remains returns the memory of a replica that has dropped its data. The data may still be on disk, so new data must
 // not begin.
 func (m *Machine) remains() *replica.DurableState {
-	if m.data.fault != dataserver.FaultMemory {
+	staysOnDisk := m.replica.Snapshot().IsFreed() && m.data.fault != dataserver.FaultDiffers
+	if m.data.fault != dataserver.FaultMemory && !staysOnDisk {
 		return nil
 	}
 	return &replica.DurableState{Health: replica.Damaged}

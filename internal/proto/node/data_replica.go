@@ -137,6 +137,9 @@ func (m *Machine) traceCommits(fx *Effects) {
 		m.tracedEpoch, m.traced, m.tracedState = m.replica.Epoch(), 0, 0
 	}
 	if s := m.replica.Snapshot(); s != nil && (s.At != m.tracedState || s.At > m.traced) {
+		if s.IsFreed() { // in a new epoch, whose trace begins with the next snapshot
+			return
+		}
 		h := fnv.New64a()
 		for _, b := range s.State {
 			h.Write(b)
@@ -157,6 +160,9 @@ func (m *Machine) traceCommits(fx *Effects) {
 // isTraced reports whether the owner has the trace of all entries before a position. The owner may read the entries
 // when it reads the trace.
 func (m *Machine) isTraced(position update.Position, fx *Effects) bool {
+	if m.tracedState == 0 && m.replica.Snapshot().IsFreed() {
+		return true
+	}
 	return position <= m.traced && !slices.ContainsFunc(fx.Trace, func(t evs.Trace) bool {
 		return t.Kind == evs.TraceCommit && update.Position(t.Number) < position
 	})

@@ -46,6 +46,45 @@ func (m *Machine) askSnapshot() {
 	d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputSnapshot})
 }
 
+// tendState frees the bytes of a large snapshot while neither the disk nor a copy needs them, because they keep the
+// old version of each changed entry. It asks for a new snapshot when they do, and reports whether it has further work.
+func (m *Machine) tendState(fx *Effects) (hasWork bool) {
+	s, d := m.replica.Snapshot(), &m.data
+	if s == nil || m.disk == nil {
+		return false
+	}
+	if !s.IsFreed() {
+		if m.mayFree(s) {
+			m.replica.FreeState()
+		}
+		return false
+	}
+	switch {
+	case !m.disk.NeedsState(m.replica) && !m.replica.AwaitsState():
+		return false
+	case d.fault != dataserver.NoFault:
+		m.dropFailedReplica(fx)
+	case d.snapshotPending:
+		return false
+	default:
+		m.askSnapshot()
+	}
+	d.changed = true
+	return true
+}
+
+// mayFree reports whether package dataserver can replace the snapshot, and no other part needs it. A small snapshot
+// stays, so that the last write of an orderly stop can repair small files.
+func (m *Machine) mayFree(s *replica.Snapshot) bool {
+	d := &m.data
+	if s.Length <= cmp.Or(m.cfg.DataLog, logBytes) || d.fault != dataserver.NoFault {
+		return false
+	}
+	isApplied := d.next >= s.At && d.epoch == m.replica.Epoch() && d.resets == m.replica.Resets()
+	isTraced := !m.cfg.Trace || m.tracedState == s.At
+	return isApplied && isTraced && !m.disk.NeedsState(m.replica) && !m.replica.Donor.NeedsState()
+}
+
 // HandleMemoryPressure takes a snapshot if that can free memory. The last snapshot keeps each part of the data that an
 // update has changed since, so a short log of scattered updates can double the memory of the data.
 func (m *Machine) HandleMemoryPressure(now time.Duration, fx *Effects) {
@@ -81,11 +120,9 @@ func (m *Machine) isWorthSnapshot() bool {
 func (m *Machine) noteSize(now time.Duration, done []dataserver.Input) {
 	s, bytes := &m.data.shrink, m.data.usage.Size()
 	for i := range done {
-		restored := 0
-		for _, piece := range done[i].Snapshot {
-			restored += len(piece)
+		if done[i].Snapshot != nil {
+			s.peak = max(s.peak, m.replica.Size().Snapshot)
 		}
-		s.peak = max(s.peak, restored)
 	}
 	s.peak = max(s.peak, bytes)
 	switch {

@@ -15,6 +15,9 @@ func (m *Machine) CheckInvariants() error {
 	if err := m.replica.CheckInvariants(); err != nil {
 		return fmt.Errorf("replica: %w", err)
 	}
+	if s := m.replica.Snapshot(); s.IsFreed() && (m.data.next < s.At || m.data.next > m.replica.Committed()) {
+		return fmt.Errorf("the snapshot at %d is freed, but the applied state is at %d", s.At, m.data.next)
+	}
 	if m.disk != nil {
 		err := m.disk.CheckInvariants()
 		if err != nil {

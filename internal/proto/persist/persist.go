@@ -61,6 +61,7 @@ type Replica interface {
 	Delivered() update.Position
 	Uncommitted() int
 	Snapshot() *replica.Snapshot
+	HasSnapshotSince(replica.Mark) bool
 	Size() replica.Size
 	OnDisk() bool
 }

@@ -68,6 +68,10 @@ func (r *model) Version() uint64             { return 1 }
 func (r *model) Delivered() update.Position  { return r.length - r.early }
 func (r *model) OnDisk() bool                { return true }
 
+func (r *model) HasSnapshotSince(mark replica.Mark) bool {
+	return mark.Version == 0 || r.base() > r.written
+}
+
 func (r *model) Size() replica.Size {
 	size := replica.Size{Entries: modelEntry * int(r.length-r.base())}
 	if r.snapshot != nil {

@@ -59,6 +59,12 @@ func (m *Machine) maybeSave(d *Data, fx *Effects) {
 	fx.Snapshots = append(fx.Snapshots, Snapshot{m.saving.Epoch, s})
 }
 
+// NeedsState reports whether a write may need the bytes of the replica's snapshot. If they are freed, it waits for
+// the next snapshot. Data in memory always needs them, because its last write cannot wait.
+func (m *Machine) NeedsState(r Replica) bool {
+	return !m.cfg.Durable || m.files != filesValid || m.unsaved.At > 0 || r.HasSnapshotSince(m.mark)
+}
+
 // IsSaving reports whether a snapshot is on its way to the disk.
 func (m *Machine) IsSaving() bool { return m.saving.At > 0 }
 

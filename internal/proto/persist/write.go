@@ -31,7 +31,7 @@ type Result struct {
 // LastWrite is the work of an orderly stop. It follows a Write that is under way, whatever the result of that is.
 type LastWrite struct {
 	Write                 // its Change is nil if the disk lacks nothing
-	Whole *replica.Change // takes the place of Change if the files are damaged; nil: there is no durable state
+	Whole *replica.Change // takes the place of Change if the files are damaged; nil: it is not available
 }
 
 // pending describes a Write until its end.
@@ -44,7 +44,7 @@ type pending struct {
 // maybeWrite begins a write if the disk lacks a change.
 func (m *Machine) maybeWrite(now time.Duration, d *Data, fx *Effects) {
 	c, mark := m.nextChange(d)
-	if c == nil {
+	if c == nil || c.Snapshot.IsFreed() {
 		return
 	}
 	if c.Whole && m.saving.At > 0 {
@@ -211,6 +211,12 @@ func (m *Machine) Stop(d Data) LastWrite {
 	} else if whole != nil && !m.hasUnsoundFiles() { // the files have nothing that is worth a copy
 		whole.Replaces = false
 		whole.Unconfirmed = false
+	}
+	if whole != nil && whole.Snapshot.IsFreed() {
+		whole = nil
+	}
+	if c != nil && c.Snapshot.IsFreed() { // the files stay as after a crash
+		c = nil
 	}
 	m.transition(0, StateStopped)
 	return LastWrite{Write: m.writeOf(&d, c, mark), Whole: whole}

@@ -54,9 +54,8 @@ func (m *Machine) adopt(fx *Effects) {
 	s := m.snapshot
 	if s != nil && s.Lineage.Family != 0 && m.nextEpoch != m.epoch {
 		// The snapshot may be all that a damaged disk leaves. So it must name the new family.
-		lineage := s.Lineage
-		lineage.Family = m.family
-		m.snapshot = newSnapshot(s.At, s.List, lineage, s.State)
+		m.snapshot = new(*s)
+		m.snapshot.Lineage.Family = m.family
 	}
 	m.version++
 	m.noteLosses(own, &old, sure)
@@ -128,7 +127,11 @@ func (m *Machine) hasBest() bool {
 	if m.health == Damaged {
 		return m.chosen == m.cfg.Me
 	}
-	return m.lastTerm == m.best.LastTerm && m.log.length >= m.best.Length && m.base() <= m.best.Length
+	earliest := m.base()
+	if m.snapshot.IsFreed() {
+		earliest = m.committed // the owner cannot return to an earlier state
+	}
+	return m.lastTerm == m.best.LastTerm && m.log.length >= m.best.Length && earliest <= m.best.Length
 }
 
 // clear forgets the log. It returns the position of its first entry.

@@ -59,6 +59,7 @@ type Donor struct {
 	requests  []request // of the present configuration, which wait for an answer
 	transfers []transfer
 	released  bool // the next snapshot may replace the present one all the same
+	isOffered bool // an unfinished copy may have parts of the present snapshot
 
 	checkpoint     update.Position // where the owner should make a snapshot; zero: nowhere
 	lastCheckpoint update.Position // the latest snapshot that was a checkpoint
@@ -74,6 +75,16 @@ type request struct {
 // KeepsSnapshot reports whether a copy may need the snapshot and the entries after it. Compact then takes only the
 // checkpoint.
 func (d *Donor) KeepsSnapshot() bool { return !d.released && d.hasCopyBeside(d.cfg.Me) }
+
+// NeedsState reports whether a copy may ask for the bytes of the present snapshot, also after an interruption.
+func (d *Donor) NeedsState() bool { return d.isOffered || len(d.requests) > 0 }
+
+// AwaitsState reports whether a request waits for the bytes of a snapshot, and no checkpoint will bring them.
+func (m *Machine) AwaitsState() bool {
+	d := &m.Donor
+	asksForSnapshot := func(r request) bool { return r.from < m.base() }
+	return d.checkpoint == 0 && m.state.isInTerm() && slices.ContainsFunc(d.requests, asksForSnapshot)
+}
 
 // hasCopyBeside reports whether another replica than the named one makes progress with a copy.
 func (d *Donor) hasCopyBeside(name string) bool {
@@ -150,6 +161,7 @@ func (d *Donor) takeRequest(from string, p *message, c *content, fx *Effects) {
 // endTransfer forgets the copy of a replica that has adopted the log.
 func (d *Donor) endTransfer(name string) {
 	d.transfers = slices.DeleteFunc(d.transfers, func(t transfer) bool { return t.Name == name })
+	d.isOffered = d.isOffered && len(d.transfers) > 0
 }
 
 // dropRequests forgets the requests of a configuration that has ended.
@@ -163,7 +175,7 @@ func (d *Donor) maybeCheckpoint(from string, p *message, c *content, delivered u
 		return
 	}
 	size := c.Size()
-	recent := d.lastCheckpoint == c.base() && size.Entries <= size.Snapshot/2
+	recent := d.lastCheckpoint == c.base() && size.Entries <= size.Snapshot/2 && !c.snapshot.IsFreed()
 	if !recent {
 		d.checkpoint = delivered
 		d.answerAt = d.now + checkpointTime
@@ -171,15 +183,20 @@ func (d *Donor) maybeCheckpoint(from string, p *message, c *content, delivered u
 }
 
 // noteSnapshot reports whether a snapshot may replace the present one, and notes that it does.
-func (d *Donor) noteSnapshot(at update.Position) bool {
+func (d *Donor) noteSnapshot(at update.Position, present *Snapshot) bool {
 	switch {
 	case at == d.checkpoint:
 		d.lastCheckpoint = at
 		d.checkpoint = 0
 		d.answerAt = d.now
+	case present.IsFreed():
+		if d.checkpoint == 0 && len(d.requests) > 0 {
+			d.answerAt = d.now
+		}
 	case d.KeepsSnapshot():
 		return false
 	}
+	d.isOffered = at == d.lastCheckpoint && len(d.transfers) > 0
 	d.released = false
 	return true
 }
@@ -193,7 +210,7 @@ func (d *Donor) answerRequests(c *content, fx *Effects) {
 		switch {
 		case r.from >= c.base():
 			d.giveEntries(&r, c, fx)
-		case d.checkpoint == 0:
+		case d.checkpoint == 0 && !c.snapshot.IsFreed():
 			d.giveSnapshot(&r, c, fx)
 		default:
 			return false
@@ -229,6 +246,7 @@ func (d *Donor) giveEntries(r *request, c *content, fx *Effects) {
 // giveSnapshot sends a batch of the snapshot. It begins again if the receiver has parts of another one.
 func (d *Donor) giveSnapshot(r *request, c *content, fx *Effects) {
 	s := c.snapshot
+	d.isOffered = true
 	offset := 0
 	if r.snapshot == s.At && r.offset <= uint64(s.Length) {
 		offset = int(r.offset)

@@ -145,7 +145,7 @@ func (l *linear) serve(d int) *station {
 	}
 	if !s.told || commits != s.commits || ring != s.ring || m.Epoch() != s.epoch || state != nil {
 		s.told, s.commits, s.ring, s.epoch = true, commits, ring, m.Epoch()
-		l.hand(d, dataserver.Input{Kind: dataserver.InputStatus, Status: dataserver.Status{Commits: commits}, Epoch: s.epoch, Snapshot: state, EpochStart: m.EpochStart()})
+		l.hand(d, dataserver.Input{Kind: dataserver.InputStatus, Status: dataserver.Status{Commits: commits}, Epoch: s.epoch, Snapshot: slices.Clone(state), EpochStart: m.EpochStart()})
 	}
 	var entries [][]byte
 	for ; s.next < m.Committed(); s.next++ {

@@ -321,6 +321,32 @@ func TestOlderCopy(t *testing.T) {
 	}
 }
 
+// An operator chooses a daemon that lacks updates. Another one has applied them, and has freed its earlier snapshot. So
+// it cannot return to the chosen position, and must copy the data.
+func TestOlderCopyBesideFreedSnapshot(t *testing.T) {
+	r := &ringOf{t: t}
+	a, b := replicaOf("a", 1), replicaOf("b", 2)
+	c, d := replicaOf("c", 3), replicaOf("d", 4)
+	r.form(a, b, c, d)
+	r.update(a)
+	disk, _, _ := c.DurableState()
+	d.Compact(d.Epoch(), 2, [][]byte{[]byte("state")})
+	d.FreeState()
+	r.update(a)
+
+	r.form(d, New(c.cfg, disk), replicaOf("e", 5))
+	var fx Effects
+	err := d.Recover("c", 5000, &fx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.order(d, &fx)
+	started(t, 3, r.all...)
+	if d.Resets() == 0 || d.Snapshot() != nil {
+		t.Error("d keeps a state with the update that the operator has given up")
+	}
+}
+
 // New data has rules 3, unless a voter is absent that may not know them.
 func TestRulesBesideAbsentVoter(t *testing.T) {
 	a, b := replicaOf("a", 1), replicaOf("b", 2)

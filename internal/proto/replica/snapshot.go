@@ -12,6 +12,9 @@ import (
 // Snapshots keep the log short. The owner applies committed entries, and replaces them by a snapshot of the result.
 // Each replica does so at a time of its own. If a donor has dropped entries that another replica lacks, it sends its
 // snapshot first.
+//
+// A snapshot keeps the old version of all data that has changed since, so it can double the memory of the data. The
+// owner may therefore free its bytes. It must then keep the applied state, and give a new snapshot on demand.
 
 // MaxSnapshotBytes bounds the sizes that other replicas report, so that sums of them do not overflow.
 const MaxSnapshotBytes = math.MaxInt / 2
@@ -24,7 +27,11 @@ type Snapshot struct {
 	Length int             // of State
 
 	Lineage Lineage // of the entries that the snapshot replaces
+	isFreed bool
 }
+
+// IsFreed reports whether the snapshot has lost its State. It accepts nil.
+func (s *Snapshot) IsFreed() bool { return s != nil && s.isFreed }
 
 func newSnapshot(at update.Position, l List, lineage Lineage, state [][]byte) *Snapshot {
 	s := &Snapshot{At: at, List: l, Lineage: lineage, State: state}
@@ -62,6 +69,14 @@ func (s *Snapshot) checksum(n int) (sum uint32) {
 // Snapshot returns the snapshot that the log begins with; nil: the log has all entries.
 func (m *Machine) Snapshot() *Snapshot { return m.snapshot }
 
+// FreeState frees the bytes of the snapshot, until the next call of Compact. The owner must have applied the
+// snapshot, and no entry that is not committed.
+func (m *Machine) FreeState() {
+	s := *m.snapshot // a write may still use the old one
+	s.State, s.isFreed = nil, true
+	m.snapshot = &s
+}
+
 // Bytes is the size of the entries in the log.
 func (m *Machine) Bytes() int { return m.log.bytes }
 
@@ -79,20 +94,21 @@ func (m *Machine) Uncommitted() (bytes int) {
 
 // Compact replaces the entries before a position by a snapshot. They must be committed. data identifies the data of the
 // snapshot: new data may have begun meanwhile. At the position of the present snapshot, state has the same bytes, and
-// shares memory with the owner. While KeepsSnapshot is true, the replica ignores all snapshots but the checkpoint.
+// shares memory with the owner. While KeepsSnapshot is true, the replica ignores all snapshots but the checkpoint,
+// unless the present one is freed.
 func (m *Machine) Compact(epoch update.Epoch, at update.Position, state [][]byte) {
 	if epoch != m.epoch || at < m.base() || at == 0 {
 		return
 	}
 	if at == m.base() {
-		m.Donor.noteSnapshot(at)
+		m.Donor.noteSnapshot(at, m.snapshot)
 		m.snapshot = newSnapshot(at, m.snapshot.List, m.snapshot.Lineage, state)
 		return
 	}
 	if at > m.committed {
 		panic("replica: a snapshot of what is not committed")
 	}
-	if !m.Donor.noteSnapshot(at) {
+	if !m.Donor.noteSnapshot(at, m.snapshot) {
 		return
 	}
 	k := 0

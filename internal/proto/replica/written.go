@@ -89,10 +89,10 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		return nil, mark
 	}
 	now := m.mark()
-	whole := m.epoch != mark.epoch || m.cleared > mark.Version
+	whole := m.replacesAll(&mark)
 	from := mark.Length
 	var snapshot *Snapshot
-	if whole || m.base() > mark.snapshot {
+	if m.HasSnapshotSince(mark) {
 		snapshot = m.snapshot
 	} else {
 		// With the log of another daemon, the durable state can begin earlier than the disk. The disk keeps its
@@ -119,6 +119,16 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		c.Dropped = slices.Clip(m.dropped)
 	}
 	return c, now
+}
+
+// replacesAll reports whether nothing counts that the disk had at a mark.
+func (m *Machine) replacesAll(mark *Mark) bool {
+	return m.epoch != mark.epoch || m.cleared > mark.Version
+}
+
+// HasSnapshotSince reports whether the change since a mark includes the snapshot, if there is one.
+func (m *Machine) HasSnapshotSince(mark Mark) bool {
+	return m.replacesAll(&mark) || m.base() > mark.snapshot
 }
 
 // from yields the entries from position p on. Another goroutine may read them, because the log never changes an entry.

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
+	"evensong/internal/server/goruntime"
 	"evensong/internal/server/listener"
 	"evensong/internal/server/statedir"
 	"evensong/internal/server/streams"
@@ -71,8 +72,10 @@ type core struct {
 	mail     *mailbox
 	quit     <-chan struct{}
 	over     <-chan struct{} // closed once the loop has ended
-	tls      *tlsSide
-	dog      *watchdog // set before the loop runs
+
+	collector goruntime.Collector // see dataMemory
+	tls       *tlsSide
+	dog       *watchdog // set before the loop runs
 
 	port        atomic.Pointer[streams.Port] // nil: none is open
 	entrances   []streams.Entrance           // bound, but not served yet

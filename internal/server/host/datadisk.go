@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"sync"
 	"time"
@@ -45,6 +46,9 @@ func (c *core) openData() error {
 	if c.needs != 0 {
 		return nil
 	}
+	if c.cfg.ownMemory { // loading leaves as much garbage as there is data
+		c.collector.SetDataSize(int(min(disk.Bytes(c.cfg.StateDir), math.MaxInt)))
+	}
 	d := &dataDisk{core: c, writes: make(chan persist.Write, 1), closing: make(chan struct{}), done: make(chan struct{})}
 	err := d.open()
 	if err != nil {
@@ -73,6 +77,13 @@ func (f *loadingFolder) Read(name string) ([]byte, error) {
 		return f.Folder.Read(name)
 	}
 	return f.ReadParts(name, f.progress)
+}
+
+func (f *loadingFolder) Pieces(name string) ([][]byte, error) {
+	if f.progress == nil {
+		return f.Folder.Pieces(name)
+	}
+	return f.ReadPieces(name, f.progress)
 }
 
 func (d *dataDisk) open() error {

@@ -9,7 +9,6 @@ import (
 
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/shares"
-	"evensong/internal/server/goruntime"
 )
 
 // An idle process collects no garbage for minutes. So the daemon returns memory to the system when the data has lost a
@@ -21,10 +20,9 @@ const (
 
 // dataMemory adapts the memory of the process to the size of the replicated data.
 type dataMemory struct {
-	collector goruntime.Collector
-	hasCalls  bool // etcd's clients have called the daemon
-	warned    bool // that the memory may be too small
-	peak      int  // greatest size of the data since memory was returned
+	hasCalls bool // etcd's clients have called the daemon
+	warned   bool // that the memory may be too small
+	peak     int  // greatest size of the data since memory was returned
 }
 
 // follow takes the effects of package dataserver.
@@ -43,9 +41,9 @@ func (m *dataMemory) follow(c *core, out *dataserver.Effects) {
 	}
 	if len(out.Calls) > 0 && !m.hasCalls {
 		m.hasCalls = true
-		go m.collector.FollowCollections(shares.Garbage.Of(c.cfg.Memory.Bytes), c.over)
+		go c.collector.FollowCollections(shares.Garbage.Of(c.cfg.Memory.Bytes), c.over)
 	}
-	m.collector.SetDataSize(bytes)
+	c.collector.SetDataSize(bytes)
 }
 
 // warn logs once that the data, within their limit, and the history are larger than this daemon's default limit.

@@ -115,8 +115,18 @@ func (v *inventory) put(name string, size uint64, sum uint32) *known {
 	return v.files[name]
 }
 
-func (v *inventory) add(name string, content []byte) {
-	v.put(name, uint64(len(content)), crc32.ChecksumIEEE(content))
+func (v *inventory) add(name string, content ...[]byte) {
+	size, sum := measure(crc32.IEEETable, content)
+	v.put(name, size, sum)
+}
+
+// measure returns the length and the checksum of the bytes in some pieces.
+func measure(table *crc32.Table, pieces [][]byte) (size uint64, sum uint32) {
+	for _, piece := range pieces {
+		size += uint64(len(piece))
+		sum = crc32.Update(sum, table, piece)
+	}
+	return size, sum
 }
 
 // addGrowing adds the file that grow changes.

@@ -74,6 +74,44 @@ func (f Folder) ReadParts(name string, progress func()) ([]byte, error) {
 	return b, nil
 }
 
+// Pieces is Read for a large file that does not change. Its pieces can be freed one by one.
+func (f Folder) Pieces(name string) ([][]byte, error) { return f.ReadPieces(name, func() {}) }
+
+// ReadPieces is Pieces, and calls a function after each piece. All but the last have partBytes.
+func (f Folder) ReadPieces(name string, progress func()) (pieces [][]byte, err error) {
+	file, err := os.Open(f.path(name))
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	for left := info.Size(); left > 0 || pieces == nil; left -= partBytes {
+		piece := make([]byte, min(left, partBytes))
+		_, err = io.ReadFull(file, piece)
+		if err != nil {
+			return nil, err
+		}
+		pieces = append(pieces, piece)
+		progress()
+	}
+	return pieces, nil
+}
+
+// readPieces reads a file in at least one piece.
+func readPieces(dir Dir, name string) ([][]byte, error) {
+	d, ok := dir.(interface {
+		Pieces(string) ([][]byte, error)
+	})
+	if ok {
+		return d.Pieces(name)
+	}
+	b, err := dir.Read(name)
+	return [][]byte{b}, err
+}
+
 // Create makes a file that only the daemon's user can read.
 func (f Folder) Create(name string) (File, error) {
 	return os.OpenFile(f.path(name), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

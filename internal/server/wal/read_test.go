@@ -3,6 +3,7 @@
 package wal
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -159,6 +160,39 @@ func TestSnapshot(t *testing.T) {
 	dir.Remove(want[2])
 	if _, err := Read(dir); !errors.Is(err, ErrDamaged) {
 		t.Error(err)
+	}
+}
+
+// A start reads a large snapshot in pieces, so that each can be freed. Damage in a later piece is noticed.
+func TestSnapshotInPieces(t *testing.T) {
+	dir, s := written(t)
+	l, _, err := Open(dir, 7)
+	if err != nil {
+		t.Fatal(err)
+	}
+	large := s.snapshot(9)
+	large.State = append(large.State, bytes.Repeat([]byte("state"), partBytes/2))
+	large.Length += len(large.State[len(large.State)-1])
+	err = l.Snapshot(s.epoch, large)
+	l.Compact(s.epoch, 9)
+	err = errors.Join(err, l.Write(s.since(11)))
+	l.Close()
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, durable, err := Open(dir, 7)
+	if err != nil || l.Damage() != nil {
+		t.Fatal(err, l.Damage())
+	}
+	got := replica.New(replica.Config{}, durable).Snapshot()
+	isEqual := bytes.Equal(slices.Concat(got.State...), slices.Concat(large.State...))
+	if len(got.State) != 3 || got.Length != large.Length || !isEqual {
+		t.Errorf("got %d bytes in %d pieces, want the %d that were written, in 3", got.Length, len(got.State), large.Length)
+	}
+	flip(t, dir, 2, -1)
+	l, _, err = Open(dir, 7)
+	if err != nil || !errors.Is(l.Damage(), ErrDamaged) {
+		t.Errorf("with a damaged last byte: %v, %v", err, l.Damage())
 	}
 }
 

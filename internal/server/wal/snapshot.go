@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"slices"
 	"sync"
@@ -44,10 +43,7 @@ func (l *Log) Snapshot(epoch update.Epoch, s *replica.Snapshot) error {
 	for _, v := range [...]uint64{uint64(epoch), uint64(s.At), uint64(len(list)), uint64(s.Length)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
-	check := uint32(0)
-	for _, part := range s.State {
-		check = crc32.Update(check, castagnoli, part)
-	}
+	_, check := measure(castagnoli, s.State)
 	b = binary.BigEndian.AppendUint32(b, check)
 	b = append(b, list...)
 	check = sum(b)
@@ -90,16 +86,17 @@ func (a *attempts) takeUseless(start snapshotID, all bool) (useless []snapshotID
 
 // readSnapshot reads the snapshot at the beginning of the log.
 func (l *Log) readSnapshot(p snapshotID) (*replica.Snapshot, error) {
-	b, err := l.dir.Read(p.name())
+	pieces, err := readPieces(l.dir, p.name())
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("%w: %s is missing", ErrDamaged, p.name())
 	case err != nil:
 		return nil, fmt.Errorf("cannot read the replicated data: %w", err)
 	}
-	s, check, ok := l.parseSnapshot(b, p)
+	b := pieces[0]
+	s, check, ok := l.parseSnapshot(b, pieces[1:], p)
 	if ok && string(b[:len(snapshotLine)]) == snapshotLine {
-		l.written.add(p.name(), b)
+		l.written.add(p.name(), pieces...)
 		s.Lineage, err = l.readLineage(p, check)
 		return s, err
 	}
@@ -110,7 +107,8 @@ func (l *Log) readSnapshot(p snapshotID) (*replica.Snapshot, error) {
 }
 
 // parseSnapshot reads a snapshot as if its first line were right. check is the checksum that covers all of the file.
-func (l *Log) parseSnapshot(b []byte, p snapshotID) (s *replica.Snapshot, check uint32, ok bool) {
+// The first piece, b, has all that precedes the state.
+func (l *Log) parseSnapshot(b []byte, rest [][]byte, p snapshotID) (s *replica.Snapshot, check uint32, ok bool) {
 	if len(b) < snapshotHead+4 {
 		return nil, 0, false
 	}
@@ -122,13 +120,14 @@ func (l *Log) parseSnapshot(b []byte, p snapshotID) (s *replica.Snapshot, check 
 		return nil, 0, false
 	}
 	end := snapshotHead + int(v[3])
-	state := b[end+4:]
+	state := append([][]byte{b[end+4:]}, rest...)
+	length, stateSum := measure(castagnoli, state)
 	check = sumAs(snapshotLine, b[:end])
 	list, ok := replica.ParseList(b[snapshotHead:end])
 	isOurs := ok && v[0] == l.id && (snapshotID{update.Epoch(v[1]), update.Position(v[2])}) == p
 	if !isOurs || check != binary.BigEndian.Uint32(b[end:]) ||
-		v[4] != uint64(len(state)) || sum(state) != binary.BigEndian.Uint32(b[snapshotHead-4:]) {
+		v[4] != length || stateSum != binary.BigEndian.Uint32(b[snapshotHead-4:]) {
 		return nil, 0, false
 	}
-	return &replica.Snapshot{At: p.at, List: list, State: [][]byte{state}, Length: len(state)}, check, true
+	return &replica.Snapshot{At: p.at, List: list, State: state, Length: int(length)}, check, true
 }
