@@ -386,8 +386,8 @@ func (g *Gateway) resend(now time.Duration, n int, fx *Effects) {
 // underWay reports whether updates were sent, and have no answer.
 func (g *Gateway) underWay() bool { return g.registering || g.open.len() > 0 }
 
-// travelTime delays the retransmission of the oldest open update, its timeout, and the timeouts of the writes behind it.
-// On a slow link, its first transmission needs that time.
+// travelTime delays the retransmission of the oldest open update, its timeout, and the timeouts of the writes behind
+// it. On a slow link, its first transmission needs that time.
 func (g *Gateway) travelTime() time.Duration {
 	if g.abandoned == g.open.len() || !g.status.Commits {
 		return 0
