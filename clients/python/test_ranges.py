@@ -240,5 +240,13 @@ class TestRanges(Doors):
         self.assertEqual((op.failure().outcome, str(op.failure())), ("invalid", "upgrade the daemon b"))
 
 
+class TestRefusals(unittest.TestCase):
+    def test_large_invalid_change_needs_no_upgrade(self) -> None:
+        op = evensong._updates._change({"do": "put", "map": "m", "key": "k", "value": b"x" * (2 << 20)})
+        assert op is not None
+        op.take_answer(7, 0, b"", outdated=False)
+        self.assertNotIn("version 6", str(op.failure()))
+
+
 if __name__ == "__main__":
     unittest.main()

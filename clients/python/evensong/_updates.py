@@ -76,6 +76,7 @@ class _Operation:
         self.ahead = 0  # the bytes under way, if it has filled the window
         self.since = 0.0  # when it was first sent
         self.exceeded = 0  # the limit of the daemon in bytes, if a stand-in was sent in its place
+        self.met_older = False  # it was last sent to a daemon that takes no large updates
         self.over = False  # the caller has stopped waiting, so it must not take effect later
         self.answered = False
         self.client = 0  # the registration that has answered
@@ -108,7 +109,7 @@ class _Operation:
             text = value.decode(errors="replace")
         elif word == "invalid" and self.exceeded not in (0, _SMALL_UPDATE):
             text = _LOW_LIMIT % self.exceeded
-        elif word == "invalid" and _SMALL_VALUE < len(self.arguments) <= 10 << 20:
+        elif word == "invalid" and self.met_older and _SMALL_VALUE < len(self.arguments) <= 10 << 20:
             text = _LARGE
         elif word == "invalid" and outdated and (self.expires or self.range):
             text = _OUTDATED
@@ -300,6 +301,7 @@ class _Updates:
         if op.sends == 0:
             op.since = time.monotonic()
         op.sends += 1
+        op.met_older = self.most_update <= _SMALL_UPDATE
         update = op.encode(self._space, self.client, self._confirmed)
         if len(update) > self.most_update:  # the daemon would close the connection
             update, op.exceeded = op.stand_in(self._space, self.client, self._confirmed), self.most_update
