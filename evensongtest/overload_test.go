@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,7 @@ import (
 // A crowd has callers with a deadline of 1 s, which call again at once.
 type crowd struct {
 	succeeded, unsent, unknown atomic.Int64
+	explained                  atomic.Int64 // unsent calls whose errors give the reason
 }
 
 const crowdTime = 5 * time.Second
@@ -40,6 +42,9 @@ func (c *crowd) run(t *testing.T, callers int, call func(ctx context.Context, ca
 					c.unknown.Add(1)
 				case errors.Is(err, context.DeadlineExceeded):
 					c.unsent.Add(1)
+					if strings.Contains(err.Error(), "not sent, because the daemons are busy") {
+						c.explained.Add(1)
+					}
 				default:
 					t.Errorf("OUTCOME: %v", err)
 					return
@@ -144,6 +149,33 @@ func checkOverload(t *testing.T, kind writeKind, programs, bytes int) {
 		t.Errorf("GOODPUT: 900 callers complete %d calls, and 60 complete %d", many.succeeded.Load(), few.succeeded.Load())
 	case counted < many.unsent.Load()*9/10 || many.unsent.Load() == 0:
 		t.Errorf("OUTCOME: the status counts %d of %d unsent calls", counted, many.unsent.Load())
+	case many.explained.Load() < many.unsent.Load()*9/10:
+		t.Errorf("OUTCOME: %d of %d unsent calls give the reason", many.explained.Load(), many.unsent.Load())
+	}
+}
+
+// A caller that cancels its call in the gate is no sign of overload.
+func TestCanceledCallsAreNotUnsent(t *testing.T) {
+	for _, kind := range []writeKind{putKind, doKind} {
+		synctest.Test(t, func(t *testing.T) {
+			c := Start(t, "a", "b", "c")
+			s := c.Open("a", "shop", replicated.WithBatchedOperations())
+			write, err := kind(t.Context(), s, make([]byte, 2000))
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.SetBandwidth("a", 10_000_000)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			time.AfterFunc(50*time.Millisecond, cancel)
+			var all sync.WaitGroup
+			for i := range 500 {
+				all.Go(func() { _ = write(ctx, fmt.Sprint(i)) })
+			}
+			all.Wait()
+			if n := s.Status().Unsent; n > 0 {
+				t.Errorf("the status counts %d unsent calls", n)
+			}
+		})
 	}
 }
 

@@ -138,3 +138,13 @@ func TestRefusedOptions(t *testing.T) {
 		}
 	})
 }
+
+func TestStatusHasDefaultLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := Start(t, "a").Open("a", "demo")
+		keepLock(t, s, "lock")
+		if got := s.Status(); got.Lease != 3*time.Second || got.Fallback != "" {
+			t.Errorf("%+v", got)
+		}
+	})
+}

@@ -5,6 +5,8 @@ package replicated
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -73,12 +75,14 @@ func (s *Space) withdraw(op *operation) {
 		s.waiting = slices.Delete(s.waiting, i, i+1)
 	}
 	s.bytes -= op.size()
-	s.countUnsent(op)
 }
 
-// countUnsent counts a call that ends without being sent, unless an outage is the reason. The caller holds the lock.
-func (s *Space) countUnsent(op *operation) {
-	if op.isGated() && s.commits && !s.closed {
-		s.unsent++
+// noteUnsent returns the error of a call that ends without being sent. If overload is the reason, it counts the call,
+// and the error says so. The caller holds the lock.
+func (s *Space) noteUnsent(op *operation, why error) error {
+	if !op.isGated() || !s.commits || s.closed || !errors.Is(why, context.DeadlineExceeded) {
+		return why
 	}
+	s.unsent++
+	return fmt.Errorf("not sent, because the daemons are busy: %w", why)
 }

@@ -91,7 +91,7 @@ func (op *operation) whyRefused() string {
 	case op.answer.outcome == update.Invalid && op.exceeded != 0 && op.exceeded != update.MaxSmallUpdate:
 		return fmt.Sprintf("it takes updates of at most %d bytes; raise its max-message, or give it more memory",
 			op.exceeded)
-	case op.answer.outcome == update.Invalid && op.size() > update.MaxSmallValue:
+	case op.answer.outcome == update.Invalid && op.metOlder && op.size() > update.MaxSmallValue:
 		return "a value, a transaction or an operation above 1 MiB needs data format version 6; upgrade the daemons, " +
 			"and then the data"
 	case op.answer.outcome == update.Invalid && slices.ContainsFunc(op.writes, isNew):

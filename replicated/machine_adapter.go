@@ -112,13 +112,19 @@ func (e begunEntry) Cancel(unsent error) (wasSent bool) {
 	defer e.space.mu.Unlock()
 	switch {
 	case e.op.number == 0:
-		if e.op.finished { // for an earlier caller of the batch
-			e.space.countUnsent(e.op)
-		}
 		e.space.giveUp(e.op, unsent)
 		return false
 	case !e.op.finished && !e.op.answered:
 		e.space.markCanceled(e.op) // the answer tells the other callers whether the entry came before its cancellation
 	}
 	return true
+}
+
+func (e begunEntry) Explain(why error) error {
+	e.space.mu.Lock()
+	defer e.space.mu.Unlock()
+	if e.op.number != 0 {
+		return why
+	}
+	return e.space.noteUnsent(e.op, why)
 }

@@ -173,6 +173,8 @@ func TestRefusalTexts(t *testing.T) {
 	}))
 	op := &operation{answer: answer{outcome: update.Invalid, value: []byte("upgrade b first")}}
 	wantText(t, op.failure(), "upgrade b first")
+	op = &operation{answer: answer{outcome: update.Invalid}, value: make([]byte, 2<<20)}
+	wantText(t, op.failure(), "refused the update: "+update.Invalid.String()) // only an older daemon needs an upgrade
 }
 
 // An ephemeral entry is compared with a copy that has its key, also after the program has closed its map.

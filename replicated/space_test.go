@@ -207,18 +207,19 @@ func TestMistakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, err := range map[string]error{
-		`open map "visits": this is a counter`:       counterAsMap,
-		`read counter "limits": this is a map`:       mapAsCounter,
-		`an object of another kind has this name`:    addToMap,
-		`invalid character; use UTF-8 without '/'`:   slash,
-		`add to counter "": the name is empty`:       empty,
-		`decode string: json: cannot unmarshal`:      wrongType,
-		`get "eu" in map "limits": decode string`:    wrongTypes,
-		`put "f" into map "functions": json:`:        functions.Put(ctx, "f", func() {}),
-		`put "eu" into map "secret": no right (`:     noRight,
-		`the key has 1025 bytes; use at most 1024`:   m.Delete(ctx, strings.Repeat("x", 1025)),
-		`the encoded value has 10485761 bytes; use`:  texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
-		`put "us" into map "limits": context cancel`: m.Put(ended, "us", limit{}),
+		`open map "visits": this is a counter`:        counterAsMap,
+		`read counter "limits": this is a map`:        mapAsCounter,
+		`an object of another kind has this name`:     addToMap,
+		`invalid character; use UTF-8 without '/'`:    slash,
+		`add to counter "": the name is empty`:        empty,
+		`decode string: json: cannot unmarshal`:       wrongType,
+		`get "eu" in map "limits": decode string`:     wrongTypes,
+		`put "f" into map "functions": json:`:         functions.Put(ctx, "f", func() {}),
+		`put "eu" into map "secret": no right (`:      noRight,
+		`the key has 1025 bytes; use at most 1024`:    m.Delete(ctx, strings.Repeat("x", 1025)),
+		`escaping and base64 enlarge a value in JSON`: texts.Put(ctx, "x", strings.Repeat("\n", 6<<20)),
+		`the encoded value has 10485761 bytes; use`:   texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
+		`put "us" into map "limits": context cancel`:  m.Put(ended, "us", limit{}),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrUnknown) {
 			t.Errorf("got %v, want %s", err, want)

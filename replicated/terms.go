@@ -167,10 +167,10 @@ func (t *terms) forgetGrant() {
 
 // describe adds the terms in force to a status.
 func (t *terms) describe(status *Status) {
+	status.Lease = t.grantedLease()
 	if !t.isAsked() {
 		return
 	}
-	status.Lease = t.grantedLease()
 	status.ReleasesOnExit = t.grant.OnExit
 	status.Fallback = t.grant.Sentence
 	isAway := t.isGranted && t.onExit && !t.grant.OnExit

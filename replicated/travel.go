@@ -57,7 +57,8 @@ func (s *Space) isOverdue(oldest *operation) bool {
 	return s.tick-oldest.since >= probeTicks
 }
 
-// pingDelay returns by how many ticks the limits of silence grow. While a lease holds, half of it remains for a move.
+// pingDelay returns by how many ticks the limits of silence grow. While a lease holds, the search begins after half of
+// it at most. The last KEEP is older than the silence, so about a third of the lease remains for a move.
 func (s *Space) pingDelay() int {
 	if len(s.sent) == 0 {
 		return 0

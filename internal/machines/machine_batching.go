@@ -82,15 +82,13 @@ func (f *logCopy) do(ctx context.Context, q proposal) (result, error) {
 		}
 	}
 	f.batcher.resume()
-	if !errors.Is(c.err, errAlone) {
-		return c.result, c.err
+	if errors.Is(c.err, errAlone) {
+		if ctx.Err() != nil && b.op != nil {
+			return result{}, b.op.Explain(f.space.host.ContextError(ctx))
+		}
+		return f.doAlone(ctx, q)
 	}
-	if ctx.Err() != nil && b.op != nil {
-		f.batcher.mu.Lock()
-		b.op.Cancel(errAlone) // the entry has ended, so this only counts the call if the entry was not sent
-		f.batcher.mu.Unlock()
-	}
-	return f.doAlone(ctx, q)
+	return c.result, c.err
 }
 
 func (f *logCopy) joinBatch(c *batchedCall) *doBatch {
@@ -127,8 +125,11 @@ func (f *logCopy) leaveBatch(ctx context.Context, b *doBatch, c *batchedCall) er
 		f.batcher.seal(b)
 		b.cancel()
 	}
-	if b.op == nil || !b.op.Cancel(errAlone) {
+	if b.op == nil {
 		return f.space.host.ContextError(ctx)
+	}
+	if !b.op.Cancel(errAlone) {
+		return b.op.Explain(f.space.host.ContextError(ctx))
 	}
 	return fmt.Errorf("%w: %w", ErrUnknown, f.space.host.ContextError(ctx))
 }

@@ -59,6 +59,9 @@ type Pending interface {
 	// Cancel keeps the entry from taking effect later, and reports whether it was already sent. If it was not, Wait
 	// returns the error unsent. A caller of Do calls Cancel, with the batcher locked.
 	Cancel(unsent error) (wasSent bool)
+	// Explain returns the error for a caller whose context has ended with why, after the entry has ended without
+	// effect. It counts the caller if overload kept the entry from being sent.
+	Explain(why error) error
 }
 
 // Contents are the entries of an object. The goroutine that reads from the daemon calls Begin, Set and Show, without
