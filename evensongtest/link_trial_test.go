@@ -25,7 +25,8 @@ type linkRow struct {
 	queue     time.Duration // of each uplink
 	loss      int           // percent of the datagrams between sites
 	isFromAll bool          // each daemon has a sender, and not only the first one
-	variant   string        // see configure and change
+	variant   string        // see configure, change and limitHost
+	duration  time.Duration // of the load; zero: see measure
 }
 
 func (r linkRow) String() string {
@@ -40,6 +41,7 @@ type linkScore struct {
 	fairness float64 // its bytes, divided by those of the fastest sender
 	dropped  float64 // percent of the bytes
 	latency  float64 // median of a small message, in milliseconds
+	window   float64 // the largest personal window of the first daemon
 	views    float64 // 1 if the ring has changed
 	locks    float64 // 1 if a lock was lost
 }
@@ -49,6 +51,7 @@ type linkTrial struct {
 	linkRow
 	c       *Cluster
 	uplinks []lane
+	window  int // see linkScore
 
 	mu        sync.Mutex
 	received  [6]int // bytes, by sender
@@ -57,6 +60,14 @@ type linkTrial struct {
 
 // hasFixedSender reports whether the second daemon ignores congestion. On a full link, 0.5.0 has the same windows.
 func (r linkRow) hasFixedSender() bool { return r.variant == "fixed" || r.variant == "older" }
+
+// messageBytes returns the length of the messages that fill the links.
+func (r linkRow) messageBytes() int {
+	if r.variant == "short" {
+		return 100
+	}
+	return bulkBytes
+}
 
 func (r linkRow) configure(cfg *node.Config) {
 	if r.hasFixedSender() && cfg.Me.Rank == 1 {
@@ -136,8 +147,8 @@ func (x *linkTrial) read(t *testing.T, conn *client.Conn) {
 			continue
 		}
 		x.mu.Lock()
-		if len(m.Data) == bulkBytes {
-			x.received[m.Data[0]] += bulkBytes
+		if len(m.Data) == x.messageBytes() {
+			x.received[m.Data[0]] += len(m.Data)
 		} else {
 			sent := time.Unix(0, int64(binary.BigEndian.Uint64(m.Data)))
 			x.latencies = append(x.latencies, 1000*time.Since(sent).Seconds())
@@ -149,7 +160,7 @@ func (x *linkTrial) read(t *testing.T, conn *client.Conn) {
 // load starts the senders of bulk, and one of small messages.
 func (x *linkTrial) load(t *testing.T, senders []*daemon) {
 	for _, d := range senders {
-		conn, data := x.c.Dial(d.name), make([]byte, bulkBytes)
+		conn, data := x.c.Dial(d.name), make([]byte, x.messageBytes())
 		data[0] = byte(d.i)
 		go func() {
 			for conn.Send(t.Context(), "bulk", data) == nil {
@@ -167,7 +178,8 @@ func (x *linkTrial) load(t *testing.T, senders []*daemon) {
 	}()
 }
 
-// measure waits for 20 s or 40 MB, and at least 8 s for a variant. It returns each sender's bit/s in the second half.
+// measure returns each sender's bit/s in the second half of the trial. By default, a trial ends after 20 s or 40 MB,
+// and takes at least 8 s for a variant.
 func (x *linkTrial) measure() (rates []float64) {
 	const step = 5 * time.Millisecond
 	var history [][6]int
@@ -176,12 +188,17 @@ func (x *linkTrial) measure() (rates []float64) {
 		if took == 2*time.Second {
 			x.change()
 		}
+		x.noteWindow()
 		x.mu.Lock()
 		received := x.received
 		x.mu.Unlock()
 		history = append(history, received)
 		hasSettled := x.variant == "steady" || took >= 8*time.Second
-		if took >= 20*time.Second || (sumOf(received[:]) >= 40e6 && hasSettled) {
+		isDone := took >= 20*time.Second || (sumOf(received[:]) >= 40e6 && hasSettled)
+		if x.duration != 0 {
+			isDone = took >= x.duration
+		}
+		if isDone {
 			break
 		}
 	}
@@ -190,6 +207,14 @@ func (x *linkTrial) measure() (rates []float64) {
 		rates = append(rates, 8*float64(bytes-half[0][i])/float64(len(half)-1)/step.Seconds())
 	}
 	return rates
+}
+
+func (x *linkTrial) noteWindow() {
+	x.c.mu.Lock()
+	defer x.c.mu.Unlock()
+	if r := x.c.daemons[0].node.Order().Ring(); r != nil {
+		x.window = max(x.window, r.Status().Personal)
+	}
 }
 
 func (r linkRow) play(t *testing.T, seed uint64) (got linkScore) {
@@ -206,6 +231,7 @@ func (r linkRow) play(t *testing.T, seed uint64) (got linkScore) {
 		if r.isFromAll {
 			senders, loaded = c.daemons, len(x.uplinks)
 		}
+		c.inject(x.limitHost, c.daemons...)
 		x.load(t, senders)
 		got = x.score(x.measure()[:len(senders)], loaded)
 		if slices.ContainsFunc(c.daemons, func(d *daemon) bool { return configurationAt(d).ID != ring }) {
@@ -236,6 +262,7 @@ func (x *linkTrial) score(rates []float64, loaded int) (s linkScore) {
 		offered += d.faults.uplink.offered
 		dropped += d.faults.uplink.dropped
 	}, x.c.daemons...)
+	s.window = float64(x.window)
 	s.dropped = 100 * float64(dropped) / float64(offered)
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -16,7 +16,7 @@ func linkRows(sizes []int, isFromAll bool) map[string][]linkRow {
 	rows := map[string][]linkRow{}
 	add := func(line, variant string, mbit int, trip, queue time.Duration, loss int) {
 		l := layout{sizes, trip * time.Millisecond, mbit}
-		rows[line] = append(rows[line], linkRow{l, queue * time.Millisecond, loss, isFromAll, variant})
+		rows[line] = append(rows[line], linkRow{l, queue * time.Millisecond, loss, isFromAll, variant, 0})
 	}
 	for _, queue := range []time.Duration{20, 200} {
 		for _, trip := range []time.Duration{1, 20, 80} {

@@ -9,6 +9,7 @@
 //	congestion.go  the interface        delay.go  the base and the queue
 //	window.go      the window           loss.go   loss that shows an overflow
 //	bottleneck.go  why messages wait    busy.go   large rings that lack CPU time
+//	headroom.go    larger windows on fast links
 //
 // Sources: the update of the window is that of FAST TCP (Wei et al., 2006), and the drain is the probe of the round
 // trip in BBR (Cardwell et al., 2016). See docs/protocol/congestion.md.
@@ -24,6 +25,7 @@ type Limits struct {
 	Least  int           // once the window has come this far, only an overflow lowers it further; zero: none
 	Usual  int           // only a full link lowers it further
 	Most   int           // the ceiling
+	Idle   int           // the ceiling while links and hosts have no queue; zero: Most
 	Budget time.Duration // by how much queues and busy hosts together may lengthen a rotation
 }
 
@@ -64,9 +66,10 @@ type Controller struct {
 	atFloor         int           // rotations in a row with about the smallest window
 	lone            int           // see AllowLone
 
-	delay delay
-	loss  loss
-	means means
+	delay    delay
+	loss     loss
+	means    means
+	headroom headroom
 }
 
 // Reason is the cause of the window's last change.

@@ -3,6 +3,7 @@
 package congestion
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -30,6 +31,7 @@ type model struct {
 	rival    int           // the fixed window of another member
 	demand   int           // packets for each visit; zero: endless
 	lost     float64       // share of the packets that some member loses at random
+	limits   Limits        // zero: usual
 
 	rotations uint64
 	behind    time.Duration // the link's work for packets behind the last token
@@ -63,7 +65,7 @@ func (m *model) rotate() {
 	s.InHosts = time.Duration(s.Load)*m.hostTime + m.hostWait
 	s.Rotation = m.base + wait + s.InHosts
 	m.last = s
-	m.HandleRotation(s, m.base, usual)
+	m.HandleRotation(s, m.base, cmp.Or(m.limits, usual))
 }
 
 // run lets the window settle for some rotations, and then measures as many.
@@ -202,6 +204,40 @@ func TestModelLongFastPath(t *testing.T) {
 	m := model{base: 100 * milli, linkTime: time.Microsecond}
 	if r := m.run(8); r.window != 512 || m.Bottleneck(false) != Distance || m.Bottleneck(true) != Setting {
 		t.Errorf("%+v, limited by %q", r, m.Bottleneck(false))
+	}
+}
+
+// On a short path, the window exceeds Limits.Most only while links and hosts are mostly idle, and buffers have room.
+func TestModelHeadroom(t *testing.T) {
+	const micro = time.Microsecond
+	short := Limits{Usual: 40, Most: 132, Idle: 512, Budget: 33 * milli}
+	for _, row := range []struct {
+		name        string
+		model       model
+		least, most float64
+	}{
+		{"idle", model{base: 2 * milli, linkTime: micro}, 512, 512},
+		{"few messages", model{base: 2 * milli, linkTime: micro, demand: 100}, 100, 100},
+		{"loopback", model{base: 50 * micro, linkTime: micro}, 132, 132},
+		{"narrow link", model{base: 2 * milli, linkTime: 16 * micro}, 132, 132},
+		{"narrow link, longer path", model{base: 8 * milli, linkTime: 20 * micro}, 132, 132},
+		{"busy hosts", model{base: 2 * milli, hostTime: 5 * micro}, 132, 132},
+		{"shallow buffer", model{base: 2 * milli, linkTime: micro, queue: 200 * micro}, 132, 200},
+		{"lossy link", model{base: 2 * milli, linkTime: micro, lost: 0.02}, 132, 132},
+	} {
+		m := row.model
+		m.limits = short
+		r := m.run(128)
+		isInRange := r.window >= row.least && r.window <= row.most
+		overflows := m.lost == 0 && r.lost > 0
+		if !isInRange || overflows || (m.Headroom() > 0) != (row.most > 132) {
+			t.Errorf("headroom: %s: %+v, headroom %d", row.name, r, m.Headroom())
+		}
+		m.hostTime = 5 * micro
+		m.run(32)
+		if m.Headroom() > 0 {
+			t.Errorf("headroom: %s: %d packets remain between busy hosts", row.name, m.Headroom())
+		}
 	}
 }
 

@@ -36,6 +36,7 @@ func (c *Controller) HandleRotation(s Sample, shortest time.Duration, l Limits) 
 	c.means.add(d)
 	hasOverflow := c.overflows(&l)
 	c.maybeRebase(&l)
+	c.adaptHeadroom(&s, &l)
 	isLight := s.Sent <= 1 && !s.IsFull && s.Load <= c.members
 	// Clients wait for the packets of a visit that has taken all messages, and pacing would cost them a rotation.
 	c.extraQueue = 0

@@ -149,8 +149,8 @@ func (m *Machine) freeInput() int {
 	return m.senderMemory(m.cfg.InputMemory) - queued - m.unhandled
 }
 
-// inputBytes returns how many bytes of one client may wait for the token. On a slow ring, they grow with the window,
-// so that one client can fill a visit. They grow to no more than half the share of all clients.
+// inputBytes returns how many bytes of one client may wait for the token. They grow with the window, so that one
+// client can fill a visit. They grow to no more than half the share of all clients.
 func (m *Machine) inputBytes() int {
 	scaled := m.cfg.InputBytes * m.order.WindowScale()
 	return max(m.cfg.InputBytes, min(scaled, m.senderMemory(m.cfg.InputMemory)/2))

@@ -31,7 +31,7 @@ func (m *Machine) Queued(laneID uint64) int { return m.backlog.queued(laneID) }
 // QueuedAll is the number of bytes that wait in all lanes.
 func (m *Machine) QueuedAll() int { return m.backlog.bytes }
 
-// WindowScale is the factor by which long rotations raise the packets of one visit.
+// WindowScale is the factor by which long rotations or headroom raise the packets of one visit.
 func (m *Machine) WindowScale() int {
 	if m.ring == nil {
 		return 1

@@ -45,10 +45,36 @@ func (m *Machine) shareGap(t *packet.Token) {
 func (m *Machine) equalShare(packets int) int {
 	others, largest := 0, 0
 	for _, h := range m.flow.visits {
-		if h.bytes > 0 && h.visit+4*uint64(m.n) >= m.accepted {
+		if m.isRecent(h) {
 			others++
 			largest = max(largest, m.units(h.bytes))
 		}
 	}
 	return max(min(packets/(others+1), (packets-largest)/max(others, 1)), packets/(2*m.n))
+}
+
+// isRecent reports whether a member has sent packets in the last four rotations.
+func (m *Machine) isRecent(h heardVisit) bool {
+	return h.bytes > 0 && h.visit+4*uint64(m.n) >= m.accepted
+}
+
+// idleShare is the largest window that headroom may give to this member. Members with full windows divide what the
+// others leave of a rotation. The last eighth of the global window and of the gap stays free for further senders.
+func (m *Machine) idleShare() int {
+	c := &m.cfg
+	packets := min(c.TuneGlobal, c.MaxGap/2) // a packet stays in the gap for two rotations
+	packets -= packets / reserveParts
+	full := 1
+	for _, h := range m.flow.visits {
+		if !m.isRecent(h) {
+			continue
+		}
+		// The rest of the last visit may follow the token, and retransmissions take a part of a full window.
+		if sent := max(h.units, h.before); sent > c.Tune*3/4 {
+			full++
+		} else {
+			packets -= sent
+		}
+	}
+	return packets / full
 }

@@ -13,8 +13,8 @@ import (
 	"evensong/internal/proto/seq"
 )
 
-// DefaultTune is the largest tuned personal window on a short path, in packets. The global window is then
-// DefaultTuneGlobal.
+// DefaultTune is the largest tuned personal window on a short path without headroom, in packets. The global window is
+// then DefaultTuneGlobal.
 //
 // A visit then fills three system calls of 64 KB, or 44 packets of 1472 bytes. Measure before you change it. For
 // messages from 1350 bytes on, windows of 20 carry about half, and windows of 40 three quarters. Windows of 176 carry
@@ -29,9 +29,13 @@ const (
 	DefaultTuneGlobal = 1024
 )
 
-// farRotation is the longest distance for which Config.Tune is enough, because each member sends one window in a
-// rotation.
+// farRotation is the distance beyond which windows exceed Config.Tune even if links or hosts have a queue, because each
+// member sends one window in a rotation.
 const farRotation = 10 * time.Millisecond
+
+// localRotation is the longest rotation without load that leaves no room for more than Config.Tune, because the hosts
+// need about as long for such a window.
+const localRotation = 500 * time.Microsecond
 
 // leaseBudget is by how much windows may lengthen a rotation beside the shortest read lease, of 100 ms. A renewal takes
 // up to three rotations.
@@ -41,8 +45,8 @@ const leaseBudget = 33 * time.Millisecond
 const longMessages = 6
 
 // flow has the windows in force, in units. With Config.Tune, package congestion chooses the personal window, and the
-// accelerated one keeps its proportion. The global window stays at Config.TuneGlobal at all members. Otherwise, members
-// with larger windows would leave no room to the others.
+// accelerated one follows it. The global window stays at Config.TuneGlobal at all members. Otherwise, members with
+// larger windows would leave no room to the others.
 type flow struct {
 	personal, global, accelerated int
 
@@ -63,8 +67,9 @@ type flow struct {
 
 // heardVisit is the last visit of another member, as far as its packets have arrived.
 type heardVisit struct {
-	visit uint64
-	bytes int
+	visit         uint64
+	bytes         int
+	units, before int // of this visit, and of the one before it
 }
 
 // limits returns the bounds of a tuned window, given the duration of a rotation without load.
@@ -77,6 +82,8 @@ func (m *Machine) limits(base time.Duration) congestion.Limits {
 	}
 	if !c.Feedback || m.n == 1 {
 		l.Least = c.PersonalWindow // a busy member of an older release looks like a full link
+	} else if c.Tune != 0 && base > localRotation {
+		l.Idle = min(m.idleShare(), c.LargestWindow())
 	}
 	return l
 }
@@ -94,7 +101,15 @@ func (m *Machine) setWindows() {
 	}
 	f.personal = min(f.control.Window(), c.LargestWindow())
 	f.global = c.TuneGlobal
-	f.accelerated = c.AcceleratedWindow * f.personal / c.PersonalWindow
+	// The headroom follows the token, so that it lengthens a rotation only if a link or a host is full.
+	extra := m.usedHeadroom()
+	f.accelerated = c.AcceleratedWindow*(f.personal-extra)/c.PersonalWindow + extra
+}
+
+// usedHeadroom is the part of the personal window that only a ring without queues allows.
+func (m *Machine) usedHeadroom() int {
+	f := &m.flow
+	return min(f.control.Headroom(), max(f.personal-m.cfg.top(f.mean), 0))
 }
 
 // countHeard notes a new packet of another member.
@@ -102,9 +117,10 @@ func (m *Machine) countHeard(d *packet.Data, bytes int) {
 	f := &m.flow
 	h := &f.visits[d.Sender]
 	if d.Visit != h.visit {
-		*h = heardVisit{visit: d.Visit}
+		*h = heardVisit{visit: d.Visit, before: h.units}
 	}
 	h.bytes += bytes
+	h.units += m.units(bytes)
 	f.sample.Largest = max(f.sample.Largest, float64(h.bytes)/float64(m.cfg.PacketBytes))
 }
 
@@ -221,10 +237,11 @@ func (m *Machine) isFar() bool { return m.cfg.Tune != 0 && m.distance() > farRot
 // members of older releases, which send nothing beyond their own.
 func (c *Config) LargestWindow() int { return max(c.TuneLong, c.TuneGlobal/2) }
 
-// WindowScale is the factor by which long rotations have raised the window above Config.Tune, rounded up: 1 to 4 by
-// default.
+// WindowScale is the factor by which long rotations or headroom have raised the window above Config.Tune, rounded up:
+// 1 to 4 by default.
 func (m *Machine) WindowScale() int {
-	if m.cfg.Tune == 0 || (m.flow.control.Base() <= farRotation && !m.flow.isBatching) {
+	isRaised := m.flow.control.Base() > farRotation || m.flow.isBatching || m.usedHeadroom() > 0
+	if m.cfg.Tune == 0 || !isRaised {
 		return 1
 	}
 	return (m.flow.personal + m.cfg.Tune - 1) / m.cfg.Tune

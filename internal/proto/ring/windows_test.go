@@ -76,6 +76,31 @@ func TestWindowsForBatches(t *testing.T) {
 	}
 }
 
+// On a path without queues, windows exceed Config.Tune, unless a member is of an older release. Senders share the
+// global window, and leave its last eighth to others.
+func TestWindowsWithHeadroom(t *testing.T) {
+	for _, x := range []struct {
+		feedback      bool
+		senders, want int
+	}{{true, 1, 32}, {true, 2, 28}, {true, 3, 18}, {true, 4, 16}, {false, 1, 16}} {
+		cfg := Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16, Feedback: x.feedback}
+		w := newNet(t, 1, 4, cfg, true)
+		w.Delay = 250 * time.Microsecond
+		w.start()
+		w.Pass(100 * time.Millisecond)
+		for i := range x.senders { // later senders find the room taken
+			w.submit(i, 1<<20)
+			w.Pass(400 * w.Delay)
+		}
+		for i, m := range w.members[:x.senders] {
+			s, scale := m.m.Status(), m.m.WindowScale()
+			if s.Personal != x.want || s.AcceleratedWindow != x.want-8 || scale != (x.want+15)/16 {
+				t.Errorf("%+v: member %d has the windows %d and %d, scale %d", x, i, s.Personal, s.AcceleratedWindow, scale)
+			}
+		}
+	}
+}
+
 // While long messages wait, windows grow until six of them fit, up to the limit. They shrink with shorter messages.
 func TestWindowsForLongMessages(t *testing.T) {
 	w := newNet(t, 1, 3, Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16, TuneLong: 40}, true)
