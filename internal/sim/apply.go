@@ -80,9 +80,9 @@ func (h *host) queueInputs(inputs []dataserver.Input) {
 		case inputs[i].KeepsState:
 			h.w.stats.Steps[keptStates]++
 		case inputs[i].Kind != dataserver.InputSnapshot:
-		case n.Disk().NeedsState(n.Machine.Replica()):
+		case n.DiskAwaitsSnapshot():
 			h.w.stats.Steps[renewedForDisk]++
-		case n.Machine.Replica().AwaitsState():
+		case n.Machine.Replica().AwaitsSnapshot():
 			h.w.stats.Steps[renewedForCopy]++
 		}
 	}

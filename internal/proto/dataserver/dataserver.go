@@ -390,13 +390,13 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	m.ticks = ticking{}
 	switch {
 	case pieces != nil:
-		sum := sumOf(pieces)
+		before := digestOf(pieces)
 		s, err := data.Consume(pieces, m.onProgress)
 		if err != nil {
 			panic(err) // the replica has checked the snapshots of other daemons
 		}
 		m.state = s
-		if again := s.Snapshot(); sumOf(again) == sum {
+		if again := s.Snapshot(); digestOf(again) == before {
 			fx.Snapshot = &Snapshot{in.Epoch, s.Index(), again}
 		}
 	case in.Epoch != 0:
@@ -421,15 +421,18 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	clear(m.clients)
 }
 
-// sumOf returns the length and the checksum of the bytes in some pieces.
-func sumOf(pieces [][]byte) (sum [2]int) {
-	crc := uint32(0)
+// A digest identifies the bytes of a snapshot, however they are cut into pieces.
+type digest struct {
+	length int
+	crc    uint32
+}
+
+func digestOf(pieces [][]byte) (d digest) {
 	for _, piece := range pieces {
-		sum[0] += len(piece)
-		crc = crc32.Update(crc, crc32.IEEETable, piece)
+		d.length += len(piece)
+		d.crc = crc32.Update(d.crc, crc32.IEEETable, piece)
 	}
-	sum[1] = int(crc)
-	return sum
+	return d
 }
 
 // enqueue appends a frame for one connection, which goes out at the end of the input.

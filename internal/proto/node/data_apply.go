@@ -216,7 +216,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 	m.data.stale = max(m.data.stale-len(done), 0)
 	if s := out.Snapshot; s != nil {
 		if !void && (!m.cfg.Trace || m.isTraced(s.At, fx)) { // else retry: the trace needs the entries
-			m.replica.Compact(s.Epoch, s.At, s.State)
+			m.takeSnapshot(s)
 		}
 		m.data.snapshotPending = false
 	}

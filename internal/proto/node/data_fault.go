@@ -66,7 +66,7 @@ func (m *Machine) maybeDropReplica(fx *Effects) {
 func (m *Machine) dropFailedReplica(fx *Effects) {
 	m.dropReplica()
 	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data on this daemon has stopped, " +
-		"and the daemon has discarded its log of updates, because it cannot make the snapshot that it needs",
+		"and the daemon has discarded the updates in its memory, because it cannot make a new snapshot; restart it",
 		Attrs: []evs.Attr{{Key: "reason", Value: m.data.fault.String()}}})
 }
 

@@ -137,7 +137,7 @@ func (m *Machine) traceCommits(fx *Effects) {
 		m.tracedEpoch, m.traced, m.tracedState = m.replica.Epoch(), 0, 0
 	}
 	if s := m.replica.Snapshot(); s != nil && (s.At != m.tracedState || s.At > m.traced) {
-		if s.IsFreed() { // in a new epoch, whose trace begins with the next snapshot
+		if s.IsFreed() { // the trace of a new epoch begins with the next snapshot
 			return
 		}
 		h := fnv.New64a()
@@ -161,7 +161,7 @@ func (m *Machine) traceCommits(fx *Effects) {
 // when it reads the trace.
 func (m *Machine) isTraced(position update.Position, fx *Effects) bool {
 	if m.tracedState == 0 && m.replica.Snapshot().IsFreed() {
-		return true
+		return true // the trace of a new epoch waits for this snapshot
 	}
 	return position <= m.traced && !slices.ContainsFunc(fx.Trace, func(t evs.Trace) bool {
 		return t.Kind == evs.TraceCommit && update.Position(t.Number) < position

@@ -46,21 +46,34 @@ func (m *Machine) askSnapshot() {
 	d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputSnapshot})
 }
 
-// tendState frees the bytes of a large snapshot while neither the disk nor a copy needs them, because they keep the
-// old version of each changed entry. It asks for a new snapshot when they do, and reports whether it has further work.
-func (m *Machine) tendState(fx *Effects) (hasWork bool) {
+// takeSnapshot gives the replica a snapshot of package dataserver.
+func (m *Machine) takeSnapshot(s *dataserver.Snapshot) {
+	if m.DiskAwaitsSnapshot() || !m.replica.Offer(s.Epoch, s.At, s.State) {
+		m.replica.Compact(s.Epoch, s.At, s.State)
+	}
+}
+
+// DiskAwaitsSnapshot reports whether the next write needs a snapshot that is freed. An orderly stop should wait until
+// package dataserver has made a new one.
+func (m *Machine) DiskAwaitsSnapshot() bool {
+	return m.replica.Snapshot().IsFreed() && m.disk.NeedsSnapshot(m.replica)
+}
+
+// freeOrRenewSnapshot frees a large snapshot while neither the disk nor a state transfer needs it, because it keeps the
+// old version of each changed value. It asks for a new snapshot when they do, and reports whether it has further work.
+func (m *Machine) freeOrRenewSnapshot(fx *Effects) (hasWork bool) {
 	s, d := m.replica.Snapshot(), &m.data
 	if s == nil || m.disk == nil {
 		return false
 	}
 	if !s.IsFreed() {
 		if m.mayFree(s) {
-			m.replica.FreeState()
+			m.replica.FreeSnapshot()
 		}
 		return false
 	}
 	switch {
-	case !m.disk.NeedsState(m.replica) && !m.replica.AwaitsState():
+	case !m.DiskAwaitsSnapshot() && !m.replica.AwaitsSnapshot():
 		return false
 	case d.fault != dataserver.NoFault:
 		m.dropFailedReplica(fx)
@@ -82,7 +95,7 @@ func (m *Machine) mayFree(s *replica.Snapshot) bool {
 	}
 	isApplied := d.next >= s.At && d.epoch == m.replica.Epoch() && d.resets == m.replica.Resets()
 	isTraced := !m.cfg.Trace || m.tracedState == s.At
-	return isApplied && isTraced && !m.disk.NeedsState(m.replica) && !m.replica.Donor.NeedsState()
+	return isApplied && isTraced && !m.disk.NeedsSnapshot(m.replica) && !m.replica.Donor.NeedsSnapshot()
 }
 
 // HandleMemoryPressure takes a snapshot if that can free memory. The last snapshot keeps each part of the data that an
@@ -113,7 +126,11 @@ func (m *Machine) HandleMemoryShortage(now time.Duration, fx *Effects) {
 func (m *Machine) isWorthSnapshot() bool {
 	const mostCopied = 512 // bytes of the data that an update copies, for each of its own bytes
 	size := m.replica.Size()
-	return m.replica.Complete() && size.Entries > size.Snapshot/mostCopied/4
+	least := size.Snapshot / mostCopied / 4
+	if m.replica.Snapshot().IsFreed() { // a new snapshot frees only the log
+		least = size.Snapshot / 8
+	}
+	return m.replica.Complete() && size.Entries > least
 }
 
 // noteSize plans a snapshot if the data has lost a quarter of its size. done are the inputs that have led to this size.

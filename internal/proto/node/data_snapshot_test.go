@@ -49,6 +49,23 @@ func TestFreedSnapshotIsRenewedForCopy(t *testing.T) {
 	}
 }
 
+// Only the first of several state transfers shortens the log, and lets the donors write a snapshot.
+func TestRepeatedTransfersKeepTheLog(t *testing.T) {
+	c := freedCluster(t)
+	c.restartWith(2, func(*Config) {})
+	donors := c.nodes[:2]
+	base := donors[0].m.replica.Snapshot().At
+	for range 3 {
+		c.restartWith(2, func(*Config) {})
+		c.wantFreed("after a further copy")
+		for i, n := range donors {
+			if n.m.replica.Snapshot().At != base || n.m.replica.Committed() == base {
+				t.Fatalf("the log of daemon %d begins at %d, want %d", i, n.m.replica.Snapshot().At, base)
+			}
+		}
+	}
+}
+
 func TestFreedSnapshotIsRenewedForRepair(t *testing.T) {
 	c := freedCluster(t)
 	a := c.nodes[0]
@@ -59,7 +76,7 @@ func TestFreedSnapshotIsRenewedForRepair(t *testing.T) {
 	c.after(0)
 	c.Pass(time.Second)
 	c.wantFreed("after the repair")
-	if a.m.disk.NeedsState(a.m.replica) {
+	if a.m.disk.NeedsSnapshot(a.m.replica) {
 		t.Error("the files are not repaired")
 	}
 }
@@ -69,8 +86,8 @@ func TestStopWritesNoFreedSnapshot(t *testing.T) {
 	a := c.nodes[0]
 	a.m.HandleDiskDamage(c.Now, &a.fx)
 	last := a.m.StopDisk()
-	if last.Change != nil || last.Whole != nil {
-		t.Error("the last write replaces the files by a snapshot without bytes")
+	if last.Change != nil || last.Whole != nil || !last.LacksSnapshot {
+		t.Error("the last write replaces the files by a snapshot without bytes, or hides that it cannot repair them")
 	}
 }
 

@@ -319,7 +319,7 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 	}
 	m.replica.HandleClock(now, m.wallClock(now))
 	news := m.feedDisk(now, fx)
-	if news || m.tendState(fx) {
+	if news || m.freeOrRenewSnapshot(fx) {
 		m.finish(now, fx)
 		return
 	}

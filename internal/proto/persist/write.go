@@ -31,7 +31,9 @@ type Result struct {
 // LastWrite is the work of an orderly stop. It follows a Write that is under way, whatever the result of that is.
 type LastWrite struct {
 	Write                 // its Change is nil if the disk lacks nothing
-	Whole *replica.Change // takes the place of Change if the files are damaged; nil: it is not available
+	Whole *replica.Change // takes the place of Change if the files are damaged; nil: no durable state, or a freed one
+
+	LacksSnapshot bool // Change is nil, because it would need a snapshot that is freed
 }
 
 // pending describes a Write until its end.
@@ -215,9 +217,10 @@ func (m *Machine) Stop(d Data) LastWrite {
 	if whole != nil && whole.Snapshot.IsFreed() {
 		whole = nil
 	}
-	if c != nil && c.Snapshot.IsFreed() { // the files stay as after a crash
+	lacksSnapshot := c != nil && c.Snapshot.IsFreed()
+	if lacksSnapshot {
 		c = nil
 	}
 	m.transition(0, StateStopped)
-	return LastWrite{Write: m.writeOf(&d, c, mark), Whole: whole}
+	return LastWrite{Write: m.writeOf(&d, c, mark), Whole: whole, LacksSnapshot: lacksSnapshot}
 }

@@ -50,6 +50,8 @@ func (m *Machine) adopt(fx *Effects) {
 	m.extend(&m.Download.waiting)
 	if m.nextEpoch == m.epoch {
 		m.rememberFamily(family)
+	} else {
+		m.offer = nil
 	}
 	s := m.snapshot
 	if s != nil && s.Lineage.Family != 0 && m.nextEpoch != m.epoch {
@@ -166,7 +168,7 @@ func (m *Machine) keeps() (length update.Position, ok bool) {
 // takeFetch takes a request for any donor.
 func (m *Machine) takeFetch(from string, p *message, fx *Effects) {
 	if p.parts == 0 {
-		m.Donor.endTransfer(from)
+		m.Donor.endTransfer(from, &m.content)
 		return
 	}
 	if p.kind == kindWant {

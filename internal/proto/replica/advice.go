@@ -210,7 +210,8 @@ func distrustText(d *choice.Decision, absent []string) advice.Text {
 	var causes []string
 	names := d.Unhealthy(Damaged)
 	if len(names) > 0 {
-		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged, or needs more memory")
+		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged, or needs more memory, "+
+			"or a restart after an internal error")
 	}
 	names = d.Unhealthy(Doubtful)
 	if len(names) > 0 {

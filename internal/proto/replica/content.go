@@ -4,6 +4,7 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"evensong/internal/proto/data"
@@ -15,6 +16,7 @@ import (
 type content struct {
 	log        log
 	snapshot   *Snapshot        // nil: the log begins at zero
+	offer      *Snapshot        // a later one that state transfers get in place of a freed one; nil: none
 	lists      []List           // of voters, by position; the last one counts
 	bounds     []data.ReadBound // of read leases, by position
 	lineage    Lineage
@@ -53,6 +55,9 @@ func (c *content) base() update.Position {
 	}
 	return c.snapshot.At
 }
+
+// offered returns the snapshot for state transfers.
+func (c *content) offered() *Snapshot { return cmp.Or(c.offer, c.snapshot) }
 
 // append copies an entry to the end of the log.
 func (c *content) append(entry []byte) {
@@ -139,6 +144,7 @@ func (c *content) compact(s *Snapshot) {
 	c.usedThrough() // while the entries are here
 	c.lists = slices.DeleteFunc(c.lists, func(l List) bool { return l.Since <= s.At })
 	c.lists, c.snapshot = slices.Insert(c.lists, 0, s.List), s
+	c.offer = nil
 	for len(c.bounds) > 1 && c.bounds[1].Since <= s.At {
 		c.bounds = c.bounds[1:]
 	}

@@ -76,14 +76,15 @@ type request struct {
 // checkpoint.
 func (d *Donor) KeepsSnapshot() bool { return !d.released && d.hasCopyBeside(d.cfg.Me) }
 
-// NeedsState reports whether a copy may ask for the bytes of the present snapshot, also after an interruption.
-func (d *Donor) NeedsState() bool { return d.isOffered || len(d.requests) > 0 }
+// NeedsSnapshot reports whether a copy may ask for the bytes of the present snapshot, also after an interruption.
+func (d *Donor) NeedsSnapshot() bool { return d.isOffered || len(d.requests) > 0 }
 
-// AwaitsState reports whether a request waits for the bytes of a snapshot, and no checkpoint will bring them.
-func (m *Machine) AwaitsState() bool {
+// AwaitsSnapshot reports whether a request waits for the bytes of a snapshot, and no checkpoint will bring them.
+func (m *Machine) AwaitsSnapshot() bool {
 	d := &m.Donor
 	asksForSnapshot := func(r request) bool { return r.from < m.base() }
-	return d.checkpoint == 0 && m.state.isInTerm() && slices.ContainsFunc(d.requests, asksForSnapshot)
+	isLacking := d.checkpoint == 0 && m.offered().IsFreed()
+	return isLacking && m.state.isInTerm() && slices.ContainsFunc(d.requests, asksForSnapshot)
 }
 
 // hasCopyBeside reports whether another replica than the named one makes progress with a copy.
@@ -159,24 +160,27 @@ func (d *Donor) takeRequest(from string, p *message, c *content, fx *Effects) {
 }
 
 // endTransfer forgets the copy of a replica that has adopted the log.
-func (d *Donor) endTransfer(name string) {
+func (d *Donor) endTransfer(name string, c *content) {
 	d.transfers = slices.DeleteFunc(d.transfers, func(t transfer) bool { return t.Name == name })
-	d.isOffered = d.isOffered && len(d.transfers) > 0
+	if len(d.transfers) == 0 {
+		d.isOffered, c.offer = false, nil
+	}
 }
 
 // dropRequests forgets the requests of a configuration that has ended.
 func (d *Donor) dropRequests() { d.requests = nil }
 
 // maybeCheckpoint begins a checkpoint for the first request of a snapshot, unless that would restart another copy. A
-// recent checkpoint serves again, so a daemon that restarts again and again causes few snapshots.
+// recent checkpoint serves again, so a daemon that restarts again and again causes few snapshots. If it is freed, the
+// new one only becomes the offer.
 func (d *Donor) maybeCheckpoint(from string, p *message, c *content, delivered update.Position) {
 	first := d.recovery && p.offset == 0 && p.from < c.base()
 	if !first || !d.state.isInTerm() || d.checkpoint != 0 || d.hasCopyBeside(from) {
 		return
 	}
 	size := c.Size()
-	recent := d.lastCheckpoint == c.base() && size.Entries <= size.Snapshot/2 && !c.snapshot.IsFreed()
-	if !recent {
+	recent := d.lastCheckpoint == c.base() && size.Entries <= size.Snapshot/2
+	if !recent || c.offered().IsFreed() {
 		d.checkpoint = delivered
 		d.answerAt = d.now + checkpointTime
 	}
@@ -210,7 +214,7 @@ func (d *Donor) answerRequests(c *content, fx *Effects) {
 		switch {
 		case r.from >= c.base():
 			d.giveEntries(&r, c, fx)
-		case d.checkpoint == 0 && !c.snapshot.IsFreed():
+		case d.checkpoint == 0 && !c.offered().IsFreed():
 			d.giveSnapshot(&r, c, fx)
 		default:
 			return false
@@ -245,7 +249,7 @@ func (d *Donor) giveEntries(r *request, c *content, fx *Effects) {
 
 // giveSnapshot sends a batch of the snapshot. It begins again if the receiver has parts of another one.
 func (d *Donor) giveSnapshot(r *request, c *content, fx *Effects) {
-	s := c.snapshot
+	s := c.offered()
 	d.isOffered = true
 	offset := 0
 	if r.snapshot == s.At && r.offset <= uint64(s.Length) {

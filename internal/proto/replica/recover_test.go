@@ -331,7 +331,7 @@ func TestOlderCopyBesideFreedSnapshot(t *testing.T) {
 	r.update(a)
 	disk, _, _ := c.DurableState()
 	d.Compact(d.Epoch(), 2, [][]byte{[]byte("state")})
-	d.FreeState()
+	d.FreeSnapshot()
 	r.update(a)
 
 	r.form(d, New(c.cfg, disk), replicaOf("e", 5))

@@ -69,9 +69,9 @@ func (s *Snapshot) checksum(n int) (sum uint32) {
 // Snapshot returns the snapshot that the log begins with; nil: the log has all entries.
 func (m *Machine) Snapshot() *Snapshot { return m.snapshot }
 
-// FreeState frees the bytes of the snapshot, until the next call of Compact. The owner must have applied the
+// FreeSnapshot frees the bytes of the snapshot, until the next call of Compact. The owner must have applied the
 // snapshot, and no entry that is not committed.
-func (m *Machine) FreeState() {
+func (m *Machine) FreeSnapshot() {
 	s := *m.snapshot // a write may still use the old one
 	s.State, s.isFreed = nil, true
 	m.snapshot = &s
@@ -102,6 +102,7 @@ func (m *Machine) Compact(epoch update.Epoch, at update.Position, state [][]byte
 	}
 	if at == m.base() {
 		m.Donor.noteSnapshot(at, m.snapshot)
+		m.offer = nil
 		m.snapshot = newSnapshot(at, m.snapshot.List, m.snapshot.Lineage, state)
 		return
 	}
@@ -111,11 +112,32 @@ func (m *Machine) Compact(epoch update.Epoch, at update.Position, state [][]byte
 	if !m.Donor.noteSnapshot(at, m.snapshot) {
 		return
 	}
+	m.compact(m.snapshotAt(at, state))
+}
+
+// Offer is Compact for a snapshot that only a state transfer needs, because the present one is freed. The log and the
+// disk stay as they are, so other members can still catch up from the entries. It reports whether it has taken the
+// snapshot.
+func (m *Machine) Offer(epoch update.Epoch, at update.Position, state [][]byte) bool {
+	d := &m.Donor
+	repeatsCheckpoint := at == d.checkpoint && d.lastCheckpoint == m.base()
+	isWanted := m.snapshot.IsFreed() && (repeatsCheckpoint || m.AwaitsSnapshot())
+	if !isWanted || epoch != m.epoch || at <= m.base() {
+		return false
+	}
+	m.offer = m.snapshotAt(at, state)
+	d.checkpoint = 0
+	d.answerAt = d.now
+	return true
+}
+
+// snapshotAt returns the snapshot with the state at a position of the log.
+func (m *Machine) snapshotAt(at update.Position, state [][]byte) *Snapshot {
 	k := 0
 	for k+1 < len(m.lists) && m.lists[k+1].Since <= at {
 		k++
 	}
 	lineage := m.lineage.Before(at)
 	lineage.Family = m.ownReport().ClusterID()
-	m.compact(newSnapshot(at, m.lists[k], lineage, state))
+	return newSnapshot(at, m.lists[k], lineage, state)
 }

@@ -142,7 +142,7 @@ func (m *Machine) takeHold(from string, t DiskError, through update.Position, fx
 		return
 	}
 	if len(m.Donor.transfers) > 0 {
-		m.Donor.endTransfer(from)
+		m.Donor.endTransfer(from, &m.content)
 	}
 	v := m.voter(from)
 	i := slices.IndexFunc(m.holders, func(h holder) bool { return h.Is(v) })

@@ -186,6 +186,9 @@ func (w *Writer) Snapshot(job persist.Snapshot) error { return w.log.Snapshot(jo
 // damaged. awaitSnapshot must return when no call of Snapshot runs.
 func (w *Writer) Stop(now time.Duration, last *persist.LastWrite, awaitSnapshot func()) (err error) {
 	job := last.Write
+	if last.LacksSnapshot {
+		err = errors.New("the files need a new snapshot, which was not ready in time")
+	}
 	if last.Whole != nil && w.log.Bytes() <= smallFiles {
 		damaged, _ := w.check(w.cfg.Volume.Open) // the next start reports unreadable files
 		if damaged {

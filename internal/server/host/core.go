@@ -377,7 +377,7 @@ func (c *core) isOver() (over bool, err error) {
 	}
 	switch {
 	case !c.leaving:
-	case c.stopped && (c.now >= c.farewell || c.shell.connections() == 0):
+	case c.stopped && (c.now >= c.farewell || (c.shell.connections() == 0 && !c.disk.awaitsSnapshot())):
 		return true, nil
 	case !c.stopped && c.now >= c.leaveEnd:
 		return true, ErrLeaveTimeout

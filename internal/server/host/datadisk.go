@@ -145,6 +145,9 @@ func (d *dataDisk) perform(fx *Effects) {
 	}
 }
 
+// awaitsSnapshot reports whether the last write of a stop would lack its snapshot. It accepts nil.
+func (d *dataDisk) awaitsSnapshot() bool { return d != nil && d.m.DiskAwaitsSnapshot() }
+
 // inLoop runs an input in the loop, and performs its effects.
 func (d *dataDisk) inLoop(input func(c *core)) {
 	d.core.mail.post(func() {
@@ -171,7 +174,7 @@ func (d *dataDisk) run() {
 	}
 	d.core.stateDir.CheckID(d.id)
 	err := d.files.Stop(time.Since(d.core.start), d.last, d.snapshots.Wait)
-	if d.last.Change != nil {
+	if d.last.Change != nil || d.last.LacksSnapshot {
 		d.noteError(err)
 	}
 }
@@ -246,7 +249,7 @@ func (d *dataDisk) close(orderly bool, quit <-chan struct{}) {
 	saves := false
 	if orderly {
 		d.last = new(d.m.StopDisk())
-		saves = d.last.Change != nil && !d.core.cfg.DataOnDisk
+		saves = d.last.LacksSnapshot || (d.last.Change != nil && !d.core.cfg.DataOnDisk)
 	}
 	close(d.writes)
 	why := "a write to disk is taking too long"
