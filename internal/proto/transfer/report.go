@@ -13,7 +13,7 @@ const (
 
 	// A member reports when the others' estimate is wrong by 1/driftShare of the threshold, and at each tick while that
 	// estimate exceeds 1/loadedShare. Senders wait only above that.
-	driftShare  = 4
+	driftShare  = 8
 	loadedShare = 2
 	// A suspended member fetches the state when it uses less than 1/drainedShare of its budget.
 	drainedShare = 8
@@ -96,7 +96,7 @@ func (m *Machine) sendReport(now time.Duration, fx *Effects) {
 	m.send(nil, extended{kind: extReport, report: m.reported}.message(), fx)
 }
 
-// maybeReport corrects the estimate of the other members if it is wrong by a quarter of the threshold. So a member
+// maybeReport corrects the estimate of the other members if it is wrong by an eighth of the threshold. So a member
 // that keeps up sends one report for that many bytes of updates, and a quiet group sends none.
 func (m *Machine) maybeReport(now time.Duration, fx *Effects) {
 	drift := m.estimate(&m.reported) - m.usedBytes()
