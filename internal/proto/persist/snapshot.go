@@ -59,8 +59,8 @@ func (m *Machine) maybeSave(d *Data, fx *Effects) {
 	fx.Snapshots = append(fx.Snapshots, Snapshot{m.saving.Epoch, s})
 }
 
-// NeedsSnapshot reports whether a write may need the bytes of the replica's snapshot. If they are freed, the write waits
-// for the next snapshot. A daemon with data in memory always needs them, because it writes them when it stops.
+// NeedsSnapshot reports whether a write may need the bytes of the replica's snapshot. If they are freed, the write
+// waits for the next snapshot. A daemon with data in memory always needs them, because it writes them when it stops.
 func (m *Machine) NeedsSnapshot(r Replica) bool {
 	return !m.cfg.Durable || m.files != filesValid || m.unsaved.At > 0 || r.HasSnapshotSince(m.mark)
 }
