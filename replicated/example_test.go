@@ -39,6 +39,28 @@ func Example() {
 	// Output: 1 <nil>
 }
 
+// Read the latest value without asking a quorum.
+func ExampleWithLatest() {
+	address, stop := start()
+	defer stop()
+	ctx := context.Background()
+	s, err := replicated.Open(ctx, address, "demo", replicated.WithLatest())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer s.Close()
+
+	prices, err := replicated.OpenMap[int](ctx, s, "prices")
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := prices.Put(ctx, "tea", 3); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(prices.Get(ctx, "tea")) // sees each completed write, of any program
+	// Output: 3 <nil>
+}
+
 // Keep a configuration, and follow its changes.
 func ExampleMap_Watch() {
 	address, stop := start()

@@ -27,7 +27,8 @@ import (
 // have the same effect, because each renewal waits for one: if the voters' disks need 400 ms for a sync, a lease of 1 s
 // is lost again and again. Keep the default lease with such disks.
 //
-// The option needs data with rules 4. Otherwise [Open] returns an error that matches [errors.ErrUnsupported].
+// The option needs data format version 4. With older data, [Open] returns an error that matches
+// [errors.ErrUnsupported].
 func WithLease(d time.Duration) Option { return func(o *options) { o.lease = &d } }
 
 // WithReleaseOnExit lets the daemon end the program's locks, leads and ephemeral entries as soon as the kernel reports
