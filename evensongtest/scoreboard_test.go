@@ -24,7 +24,7 @@ import (
 //
 // Its table has these columns:
 //
-//   - missed: the share of runs that miss a time that docs/replicated.md promises.
+//   - missed: the share of runs that miss a time that docs/replicated.md or docs/questions.md promises.
 //   - pause p99, longest: the 99th percentile and the maximum of each run's longest pause of updates.
 //   - no majority: the mean time in which no daemon accepts updates.
 //   - sound out, faulty out: the mean time for which a running daemon is outside the majority's ring, without its fault
