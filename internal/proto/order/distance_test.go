@@ -49,3 +49,21 @@ func TestDistantLeave(t *testing.T) {
 		}
 	}
 }
+
+// Members that have announced their leave send nothing more. So their waiting messages must not keep the token moving.
+func TestLeavingMembersLetTokenRest(t *testing.T) {
+	w := newTeamApart(t, evs.AllFeatures, 10*time.Microsecond, 1472, 1472)
+	w.Pass(time.Second)
+	for _, p := range w.players {
+		p.m.Leave(w.Now, &p.fx)
+	}
+	for _, p := range w.players {
+		w.send(p.i, evs.Agreed, 1, 100)
+	}
+	inputs := 0
+	w.handled = func(*player) { inputs++ }
+	w.Pass(time.Second)
+	if inputs > 500 || !w.players[0].m.stopped {
+		t.Errorf("the daemons handle %d inputs while they leave; stopped is %v", inputs, w.players[0].m.stopped)
+	}
+}

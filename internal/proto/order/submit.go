@@ -59,9 +59,12 @@ func (m *Machine) Throttle(on bool) {
 	}
 }
 
+// wantsToken reports whether messages wait that a visit would send.
+func (m *Machine) wantsToken() bool { return m.backlog.Pending() > 0 && !m.leaveAnnounced }
+
 // Kick wakes the token for submitted messages if it rests.
 func (m *Machine) Kick(now time.Duration, fx *Effects) {
-	if m.ring == nil || m.leaveAnnounced || m.backlog.Pending() == 0 {
+	if m.ring == nil || !m.wantsToken() {
 		return
 	}
 	m.now = now

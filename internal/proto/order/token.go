@@ -56,7 +56,7 @@ func (m *Machine) accepted(now time.Duration, r *ring.Machine, verdict ring.Verd
 		m.visit(now, r, fx)
 	case ring.Held:
 		m.deliver(&m.cursor, r.Stable(), fx)
-		if m.backlog.Pending() > 0 && r.Wake(now, &m.rfx) {
+		if m.wantsToken() && r.Wake(now, &m.rfx) {
 			m.visit(now, r, fx)
 		}
 	}
@@ -120,7 +120,7 @@ func (m *Machine) pass(now time.Duration, r *ring.Machine, fx *Effects) bool {
 		return true
 	}
 	m.deliver(&m.cursor, r.Stable(), fx)
-	return m.backlog.Pending() > 0 && r.Wake(now, &m.rfx)
+	return m.wantsToken() && r.Wake(now, &m.rfx)
 }
 
 // ringEffects moves the sends of ring r to fx, and adds its counters to the statistics. It notes changes of reach and
