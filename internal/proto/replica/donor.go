@@ -63,6 +63,7 @@ type Donor struct {
 
 	checkpoint     update.Position // where the owner should make a snapshot; zero: nowhere
 	lastCheckpoint update.Position // the latest snapshot that was a checkpoint
+	keepsLog       bool            // the snapshot of the checkpoint is only for Offer
 	answerAt       time.Duration   // when requests stop waiting for the checkpoint; zero: none waits
 }
 
@@ -171,16 +172,17 @@ func (d *Donor) endTransfer(name string, c *content) {
 func (d *Donor) dropRequests() { d.requests = nil }
 
 // maybeCheckpoint begins a checkpoint for the first request of a snapshot, unless that would restart another copy. A
-// recent checkpoint serves again, so a daemon that restarts again and again causes few snapshots. If it is freed, the
-// new one only becomes the offer.
+// recent checkpoint serves again, so a daemon that restarts again and again causes few snapshots. If the snapshot that
+// should serve is freed, all replicas make an equal offer in its place.
 func (d *Donor) maybeCheckpoint(from string, p *message, c *content, delivered update.Position) {
 	first := d.recovery && p.offset == 0 && p.from < c.base()
-	if !first || !d.state.isInTerm() || d.checkpoint != 0 || d.hasCopyBeside(from) {
+	if !first || !d.state.isInTerm() || d.checkpoint != 0 {
 		return
 	}
 	size := c.Size()
 	recent := d.lastCheckpoint == c.base() && size.Entries <= size.Snapshot/2
-	if !recent || c.offered().IsFreed() {
+	d.keepsLog = recent || d.hasCopyBeside(from)
+	if !d.keepsLog || c.offered().IsFreed() {
 		d.checkpoint = delivered
 		d.answerAt = d.now + checkpointTime
 	}

@@ -120,8 +120,7 @@ func (m *Machine) Compact(epoch update.Epoch, at update.Position, state [][]byte
 // snapshot.
 func (m *Machine) Offer(epoch update.Epoch, at update.Position, state [][]byte) bool {
 	d := &m.Donor
-	repeatsCheckpoint := at == d.checkpoint && d.lastCheckpoint == m.base()
-	isWanted := m.snapshot.IsFreed() && (repeatsCheckpoint || m.AwaitsSnapshot())
+	isWanted := m.snapshot.IsFreed() && ((at == d.checkpoint && d.keepsLog) || m.AwaitsSnapshot())
 	if !isWanted || epoch != m.epoch || at <= m.base() {
 		return false
 	}
