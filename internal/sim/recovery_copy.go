@@ -101,10 +101,15 @@ func (c *copyRun) awaitUnderWay() bool {
 // killDonor crashes the donor, and starts it a second later.
 func (c *copyRun) killDonor(donor *host) {
 	w := c.w
-	// A checkpoint waits for no copy of the spare daemon, and may not have reached a disk.
+	// A checkpoint waits for no copy of the spare daemon, and may not have reached a disk. A daemon that has freed the
+	// snapshot does not have it. If the donor has freed it too, both must have made the same offer.
 	hasSnapshot := func(h *host) bool {
 		sound := h != donor && h != c.receiver && h != c.spare
-		return sound && replicaOf(h).Snapshot() != nil && replicaOf(h).Snapshot().At == replicaOf(donor).Snapshot().At
+		if !sound {
+			return false
+		}
+		s, given := replicaOf(h).Snapshot(), replicaOf(donor).Snapshot()
+		return s != nil && s.At == given.At && s.IsFreed() == given.IsFreed()
 	}
 	if replicaOf(donor).Snapshot() != nil && slices.ContainsFunc(w.hosts, hasSnapshot) {
 		w.stats.Steps[copiesMoved]++

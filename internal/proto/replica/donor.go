@@ -137,6 +137,7 @@ func (d *Donor) watchPart(p *message) {
 	if p.kind == kindSnapshot {
 		t.Size = int(min(p.size, MaxSnapshotBytes))
 		t.Entries = 0
+		d.isOffered = true // this replica may become the donor
 	}
 }
 
