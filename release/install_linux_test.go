@@ -13,7 +13,7 @@ import (
 	"evensong/internal/testing/testrelease"
 )
 
-// firewall admits only what install.md tells an operator to open between daemons.
+// firewall admits only UDP between daemons. install.md also opens TCP, for disk machines and remote clients.
 const firewall = `nft 'add table inet f; add chain inet f in { type filter hook input priority 0; policy drop; }
 	add rule inet f in iif lo accept; add rule inet f in udp dport 4803 accept'`
 
