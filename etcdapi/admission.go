@@ -21,7 +21,7 @@ type updateGate struct {
 	mu     sync.Mutex
 	gate   admission.Gate[chan struct{}]
 	isOpen bool          // all calls pass
-	opened chan struct{} // closed when the gate opens; nil: no call has waited for that
+	opened chan struct{} // closed when the gate opens; nil until a call enters the closed gate
 }
 
 // gateDeadline returns the deadline of a call that may wait in the gate. Leases, locks and elections never do, and
@@ -83,7 +83,7 @@ func (g *updateGate) leave(c *gatedCall, isAnswered bool) {
 	g.admit(now)
 }
 
-// setOpen lets all calls pass, including those that wait, or ends that.
+// setOpen opens or closes the gate. An open gate lets all calls pass, including those that already wait.
 func (g *updateGate) setOpen(isOpen bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

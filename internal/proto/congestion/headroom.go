@@ -5,12 +5,12 @@ package congestion
 import "time"
 
 // On a fast link with some delay, links and hosts are idle for most of a rotation, although the window is at
-// Limits.Most. Headroom raises that ceiling. The target of steer is no guide for this, because it exceeds such a
-// rotation several times, and also what shallow buffers can hold.
+// Limits.Most. Headroom raises that ceiling. It cannot use queueTarget, because that delay is several times as long as
+// such a rotation, and would overflow shallow buffers.
 
 const (
-	// In a rotation, the headroom rises or falls by these parts of the ceiling. It rises slowly, because the loss of an
-	// overflow shows only two rotations later.
+	// In a rotation, the headroom rises or falls by these fractions of the ceiling. It rises slowly, because the loss
+	// from an overflow shows only two rotations later.
 	headroomRise = 1.0 / 32
 	headroomFall = 1.0 / 16
 	// strayLoss is how many packets a rotation may lose without suggesting a full buffer.
@@ -20,7 +20,7 @@ const (
 // headroom is the part of the ceiling above Limits.Most.
 type headroom struct {
 	packets   float64
-	heldUntil time.Duration // after loss, packets does not rise before this time
+	heldUntil time.Duration // after loss, the headroom does not rise before this time
 }
 
 // adaptHeadroom takes the newest sample, and adds the headroom to l.Most.
@@ -40,9 +40,8 @@ func (c *Controller) adaptHeadroom(s *Sample, l *Limits) {
 	l.Most += c.Headroom()
 }
 
-// isMostlyIdle reports whether the token travels for longer than it waits. Half of a window precedes the token, so a
-// full link or host would at least double the rotation. A member with more headroom tolerates less. Otherwise the
-// member that has measured the longest base would get all of it.
+// isMostlyIdle reports whether the token spends more time in transit than in queues and busy hosts. A member with more
+// headroom tolerates less delay. Otherwise the member that has measured the longest base would get all the headroom.
 func (c *Controller) isMostlyIdle(l *Limits) bool {
 	share := float64(l.Most) / (float64(l.Most) + c.headroom.packets/4)
 	tolerated := time.Duration(share * float64(min(c.delay.base, noQueue)))

@@ -31,7 +31,7 @@ type Result struct {
 // LastWrite is the work of an orderly stop. It follows a Write that is under way, whatever the result of that is.
 type LastWrite struct {
 	Write                 // its Change is nil if the disk lacks nothing
-	Whole *replica.Change // takes the place of Change if the files are damaged; nil: no durable state, or a freed one
+	Whole *replica.Change // replaces Change if the files are damaged; nil: no durable state, or its snapshot is freed
 
 	LacksSnapshot bool // Change is nil, because it would need a snapshot that is freed
 }

@@ -16,7 +16,7 @@ import (
 type content struct {
 	log        log
 	snapshot   *Snapshot        // nil: the log begins at zero
-	offer      *Snapshot        // a later one that state transfers get in place of a freed one; nil: none
+	offer      *Snapshot        // a later snapshot for state transfers, because snapshot is freed; nil: none
 	lists      []List           // of voters, by position; the last one counts
 	bounds     []data.ReadBound // of read leases, by position
 	lineage    Lineage

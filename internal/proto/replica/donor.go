@@ -63,7 +63,7 @@ type Donor struct {
 
 	checkpoint     update.Position // where the owner should make a snapshot; zero: nowhere
 	lastCheckpoint update.Position // the latest snapshot that was a checkpoint
-	keepsLog       bool            // the snapshot of the checkpoint is only for Offer
+	keepsLog       bool            // the checkpoint's snapshot becomes the offer, and does not shorten the log
 	answerAt       time.Duration   // when requests stop waiting for the checkpoint; zero: none waits
 }
 
@@ -173,8 +173,8 @@ func (d *Donor) endTransfer(name string, c *content) {
 func (d *Donor) dropRequests() { d.requests = nil }
 
 // maybeCheckpoint begins a checkpoint for the first request of a snapshot, unless that would restart another copy. A
-// recent checkpoint serves again, so a daemon that restarts again and again causes few snapshots. If the snapshot that
-// should serve is freed, all replicas make an equal offer in its place.
+// recent checkpoint serves again, so a daemon that restarts again and again causes few snapshots. A replica that has
+// freed the snapshot that should serve makes an offer in its place. These offers are equal at all such replicas.
 func (d *Donor) maybeCheckpoint(from string, p *message, c *content, delivered update.Position) {
 	first := d.recovery && p.offset == 0 && p.from < c.base()
 	if !first || !d.state.isInTerm() || d.checkpoint != 0 {

@@ -70,7 +70,7 @@ func (s *Snapshot) checksum(n int) (sum uint32) {
 func (m *Machine) Snapshot() *Snapshot { return m.snapshot }
 
 // FreeSnapshot frees the bytes of the snapshot, until the next call of Compact. The owner must have applied the
-// snapshot, and no entry that is not committed.
+// snapshot, and may apply only committed entries.
 func (m *Machine) FreeSnapshot() {
 	s := *m.snapshot // a write may still use the old one
 	s.State, s.isFreed = nil, true
@@ -115,9 +115,9 @@ func (m *Machine) Compact(epoch update.Epoch, at update.Position, state [][]byte
 	m.compact(m.snapshotAt(at, state))
 }
 
-// Offer is Compact for a snapshot that only a state transfer needs, because the present one is freed. The log and the
-// disk stay as they are, so other members can still catch up from the entries. It reports whether it has taken the
-// snapshot.
+// Offer takes a snapshot that only a state transfer needs, because the present snapshot is freed. Unlike Compact, it
+// changes neither the log nor the disk, so other members can still catch up from the entries. It reports whether it has
+// taken the snapshot.
 func (m *Machine) Offer(epoch update.Epoch, at update.Position, state [][]byte) bool {
 	d := &m.Donor
 	isWanted := m.snapshot.IsFreed() && ((at == d.checkpoint && d.keepsLog) || m.AwaitsSnapshot())

@@ -58,8 +58,8 @@ func (m *Machine) isRecent(h heardVisit) bool {
 	return h.bytes > 0 && h.visit+4*uint64(m.n) >= m.accepted
 }
 
-// idleShare is the largest window that headroom may give to this member. Members with full windows divide what the
-// others leave of a rotation. The last eighth of the global window and of the gap stays free for further senders.
+// idleShare is the largest window that headroom may give to this member. Members with full windows share the
+// packets that lighter senders do not use. An eighth of the global window and of the gap stays free for new senders.
 func (m *Machine) idleShare() int {
 	c := &m.cfg
 	packets := min(c.TuneGlobal, c.MaxGap/2) // a packet stays in the gap for two rotations
