@@ -127,7 +127,7 @@ func (m *Machine) isWorthSnapshot() bool {
 	const mostCopied = 512 // bytes of the data that an update copies, for each of its own bytes
 	size := m.replica.Size()
 	least := size.Snapshot / mostCopied / 4
-	if m.replica.Snapshot().IsFreed() { // a new snapshot frees only the log
+	if m.replica.Snapshot().IsFreed() && !m.replica.HasOffer() { // a new snapshot frees only the log
 		least = size.Snapshot / 8
 	}
 	return m.replica.Complete() && size.Entries > least

@@ -9,6 +9,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/update"
 )
 
 var ampleSpace = persist.Space{Free: 1 << 50, Slack: persist.Slack}
@@ -63,6 +64,31 @@ func TestRepeatedTransfersKeepTheLog(t *testing.T) {
 				t.Fatalf("the log of daemon %d begins at %d, want %d", i, n.m.replica.Snapshot().At, base)
 			}
 		}
+	}
+}
+
+// The offer for a receiver that never returns keeps old values, as a snapshot does that is not freed.
+func TestMemoryPressureDropsAbandonedOffer(t *testing.T) {
+	c := freedCluster(t)
+	c.restartWith(2, func(*Config) {})
+	a, isCut := c.nodes[0], false
+	c.Cut = func(from, to int) bool {
+		isCut = isCut || a.m.replica.HasOffer()
+		return isCut && (from == 2 || to == 2)
+	}
+	c.restartWith(2, func(*Config) {})
+	c.Pass(time.Minute)
+	c.update(update.AppendRegister(nil, 78))
+	o := update.Operation{Client: c.registration(78), Number: 1, Space: "main", Object: "m"}
+	c.update(o.AppendPut(nil, "0", make([]byte, 4<<10)))
+	if !a.m.replica.HasOffer() {
+		t.Fatal("the donor keeps no offer for the interrupted transfer")
+	}
+	a.m.HandleMemoryPressure(c.Now, &a.fx)
+	c.after(0)
+	c.Pass(time.Second)
+	if a.m.replica.HasOffer() {
+		t.Error("the offer survives memory pressure")
 	}
 }
 

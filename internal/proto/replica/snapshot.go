@@ -130,6 +130,10 @@ func (m *Machine) Offer(epoch update.Epoch, at update.Position, state [][]byte) 
 	return true
 }
 
+// HasOffer reports whether the replica holds a snapshot from Offer. The offer outlasts an interrupted state transfer,
+// so that the transfer can resume.
+func (m *Machine) HasOffer() bool { return m.offer != nil }
+
 // snapshotAt returns the snapshot with the state at a position of the log.
 func (m *Machine) snapshotAt(at update.Position, state [][]byte) *Snapshot {
 	k := 0
