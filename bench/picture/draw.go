@@ -13,8 +13,8 @@ import (
 const (
 	margin     = 10
 	panelWidth = 420
-	labelWidth = 152
-	longestBar = 150
+	labelWidth = 186
+	longestBar = 140
 	rowHeight  = 19
 	gap        = 8
 )
@@ -33,14 +33,20 @@ const head = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" 
   <rect class="page" width="%[1]d" height="%[2]d"/>
 `
 
-const setting = "Three members on two shared cores, embedded in the callers. " +
-	"Raft is hashicorp/raft plus batching, forwarding and leases."
+// setting has the lines above the panels.
+var setting = []string{
+	"Evensong 0.7.0 and Raft, each with three members on two shared cores, embedded in the callers.",
+	"Raft is hashicorp/raft plus batching, forwarding and leases.",
+}
 
 // draw returns the picture as SVG, with the figures of the tables in pages.
 func draw(pages string) (string, error) {
 	var body strings.Builder
-	y := rowHeight
-	writeText(&body, "", margin, y, setting)
+	y := 0
+	for _, line := range setting {
+		y += rowHeight
+		writeText(&body, "", margin, y, line)
+	}
 	for _, row := range rows {
 		top := y + 2*gap
 		fmt.Fprintf(&body, `  <path class="rule" d="M%d %dh%d"/>`+"\n", margin, top, 2*panelWidth)
@@ -76,18 +82,38 @@ func (p panel) draw(w *strings.Builder, x, top int, figures []figure) (bottom in
 	for _, f := range figures {
 		highest = max(highest, f.value)
 	}
-	writeText(w, "title", x, top+rowHeight+gap/2, p.title)
-	y := top + 2*rowHeight + gap/2
-	writeText(w, "", x, y, p.condition)
+	y := top + rowHeight + gap/2
+	writeText(w, "title", x, y, p.title)
+	for _, line := range p.conditions {
+		y += rowHeight
+		writeText(w, "", x, y, line)
+	}
 	y += gap
 	for i, b := range p.bars {
 		y += rowHeight
 		length := int(math.Ceil(figures[i].value / highest * longestBar))
 		writeText(w, "", x, y, b.label)
 		fmt.Fprintf(w, rectangle, b.system, x+labelWidth, y-11, length)
-		writeText(w, "", x+labelWidth+length+gap/2, y, figures[i].text+" "+p.unit)
+		writeText(w, "", x+labelWidth+length+gap/2, y, p.format(figures[i]))
 	}
 	return y
+}
+
+// formatMilliseconds formats a figure in milliseconds. It uses microseconds for a very short time.
+func formatMilliseconds(f figure) string {
+	if f.value < 0.1 {
+		return fmt.Sprintf("%.3g µs", 1000*f.value)
+	}
+	return f.text + " ms"
+}
+
+// formatThousands writes out a figure that counts thousands, so 13 becomes 13,000.
+func formatThousands(f figure) string {
+	text := fmt.Sprintf("%.0f", 1000*f.value)
+	for i := len(text) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
 }
 
 func writeText(w *strings.Builder, class string, x, y int, text string) {

@@ -13,7 +13,7 @@ import (
 	"io/fs"
 	"log"
 	"os"
-	"strings"
+	"regexp"
 )
 
 const (
@@ -22,8 +22,9 @@ const (
 	picturePath = "docs/pictures/compared.svg"
 )
 
-// syncTables begins the names of the tables that explain the outliers of one run. The manual has none of them.
-const syncTables = "longest sync in ms"
+// omittedTables matches the names of the measured tables that no page prints.
+var omittedTables = regexp.MustCompile(
+	`^longest sync in ms|^(reads|writes) in (lease|quorum) mode|^µs of CPU time|^Mbit/s sent|, same machine$`)
 
 func main() {
 	log.SetFlags(0)
@@ -62,7 +63,7 @@ func generate(repository fs.FS, measured []table) (map[string]string, error) {
 		files[name] = string(text)
 	}
 	for _, t := range measured {
-		if strings.HasPrefix(t.name(), syncTables) {
+		if omittedTables.MatchString(t.name()) {
 			continue
 		}
 		page := dataPage
