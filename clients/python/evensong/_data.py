@@ -224,8 +224,8 @@ class Data:
         means that the key does not exist. Otherwise the outcome of the DataError is "conflict".
 
         With ttl, in seconds or as a timedelta, the daemons delete the entry after that time: never early. With
-        rules 4, it ends at most 1 s plus a few commits late. With older rules, each put with ttl can delay all entries
-        by a commit, and commits above 500 ms slow their clock. Time without a majority does not count.
+        rules 4 or later, it ends at most 1 s plus a few commits late. With older rules, each put with ttl can delay all
+        entries by a commit, and commits above 500 ms slow their clock. Time without a majority does not count.
 
         Another put with ttl renews the entry. Any other put or update makes it permanent."""
         return int(self._ask(do="put", map=map, key=key, version=version, **_stored(value), **_ttl(ttl))["version"])

@@ -204,7 +204,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		add("address", n.Addr.String())
 		add("ring", strconv.FormatUint(n.Ring.Seq, 10))
 	case membership.NoteNumbersEnd:
-		out.Text, out.Level = "ring numbers are near the end of the range. Stop all daemons, remove the file \"ring\" from their state directories, and start them again", evs.Error
+		out.Text, out.Level = "ring numbers are near the end of the range. Take a backup and correct the clocks first. Then stop all daemons, remove the file \"ring\" from their state directories, and start them again", evs.Error
 		add("ring", strconv.FormatUint(n.Ring.Seq, 10))
 	case membership.NoteStoreFailed:
 		out.Text, out.Level = "cannot store the ring number; the daemon cannot join a ring until it can write to its state directory. Check the disk", evs.Error
