@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,18 +54,23 @@ func (c narrowConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// openNarrow opens the space "files" from the machine of a daemon. isNarrow selects the networks with 100 Mbit/s.
+func openNarrow(c *Cluster, name string, isNarrow func(network string) bool) *replicated.Space {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := c.dial(ctx, c.named(name), network, address)
+		if err == nil && isNarrow(network) {
+			conn = narrowConn{conn}
+		}
+		return conn, err
+	}
+	return c.Open(name, "files", replicated.WithClient(client.WithDialFunc(dial)))
+}
+
 // A program moves to a daemon on another machine, and copies its maps again. Its keepalives wait for one value at most.
 func TestLockSurvivesReloadOfLargeValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Start(t, "a", "b", "c")
-		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-			conn, err := c.dial(ctx, c.named("c"), network, address)
-			if err == nil && network != "unix" {
-				conn = narrowConn{conn}
-			}
-			return conn, err
-		}
-		s := c.Open("c", "files", replicated.WithClient(client.WithDialFunc(dial)))
+		s := openNarrow(c, "c", func(network string) bool { return network != "unix" })
 		var m *replicated.Map[string]
 		for i, values := range []int{4, 1, 1} {
 			var err error
@@ -81,6 +87,40 @@ func TestLockSurvivesReloadOfLargeValues(t *testing.T) {
 		time.Sleep(8 * time.Second)
 		if err := m.Put(t.Context(), "small", "x"); err != nil || held.Err() != nil {
 			t.Fatalf("a put ends with %v, and the lock with %v", err, context.Cause(held))
+		}
+	})
+}
+
+// The changes of one map keep a program's queue long. It can still open another map that has a large value.
+func TestLargeValueLoadsBesideStreamOfChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, "a")
+		large, err := replicated.OpenMap[string](t.Context(), c.Open("a", "files"), "large")
+		if err == nil {
+			err = large.Put(t.Context(), "k", strings.Repeat("x", 3<<20))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := openNarrow(c, "a", func(string) bool { return true })
+		busy, err := replicated.OpenMap[string](t.Context(), s, "busy")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		var writers sync.WaitGroup
+		defer writers.Wait()
+		defer cancel()
+		value := strings.Repeat("y", 256<<10)
+		for i := range 16 {
+			writers.Go(func() {
+				for busy.Put(ctx, fmt.Sprint(i), value) == nil {
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		if _, err := replicated.OpenMap[string](ctx, s, "large"); err != nil {
+			t.Fatalf("the map does not open within 2 s: %v", err)
 		}
 	})
 }

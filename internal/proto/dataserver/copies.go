@@ -362,7 +362,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 		size := len(key) + len(value)
 		isFull := len(p.Entries) > 0 && len(p.Entries)+size > partBytes
 		if !isFull && size > data.LargeBytes {
-			hasRoom := flags == 0 && m.room.take(c.conn.id[0], size)
+			hasRoom := flags == 0 && m.room.take(c.conn, size)
 			if !hasRoom {
 				c.lacks = size
 			}

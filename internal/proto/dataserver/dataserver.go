@@ -116,7 +116,8 @@ type connection struct {
 	terms       *Terms                // nil: it has sent no TERMS
 	granted     frame.NativeGrantInfo
 
-	suspensions int // see fanout.go
+	suspensions int    // see fanout.go
+	largePartAt uint64 // the value of Room.Written for which its next large part waits; zero: not chosen yet
 
 	startedOver uint64 // position at which the client was told to begin again; zero: never
 	startsOver  bool   // it is told so at the end of this input

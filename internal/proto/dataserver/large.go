@@ -17,20 +17,22 @@ import (
 //
 //   - The change of a large update needs room at once. Without it, the copies of that connection begin again.
 //   - A part with a large value waits for room. If the queues can never take it, that copy ends with an error.
-//     It also waits until the client's queue is short, so that a KEPT waits behind one such part at most.
+//     It also waits for the frames that were in the client's queue before it, so that a KEPT waits behind one such
+//     part at most. It does not wait for later frames, because a stream of changes can keep the queue long forever.
 
 // roomTime is the time after which parts that wait ask for room again.
 const roomTime = 10 * time.Millisecond
 
-// shortQueue is the most that may wait in a client's queue when a part with a large value enters it.
+// shortQueue is how many bytes of earlier frames may still wait when a part with a large value enters a client's queue.
 const shortQueue = 1 << 20
 
 // Room is the free space for large values in the clients' queues. Only one input with a Room is under way at a time.
 type Room struct {
-	Most    int            // for the largest value, in empty queues
-	All     int            // in all queues together
-	Session int            // in an empty queue
-	Waiting map[ConnID]int // the bytes in each queue that is not empty
+	Most    int               // for the largest value, in empty queues
+	All     int               // in all queues together
+	Session int               // in an empty queue
+	Waiting map[ConnID]int    // the bytes in each queue that is not empty
+	Written map[ConnID]uint64 // the bytes that each of these queues has written so far
 }
 
 func (r *Room) fits(id ConnID, bytes int) bool {
@@ -38,10 +40,27 @@ func (r *Room) fits(id ConnID, bytes int) bool {
 }
 
 // take reserves room for a part of one connection, and reports whether there was any. The receiver may be nil.
-func (r *Room) take(id ConnID, bytes int) bool {
-	if !r.fits(id, bytes) || r.Waiting[id] > shortQueue {
+func (r *Room) take(c *connection, bytes int) bool {
+	if r == nil {
 		return false
 	}
+	id := c.id[0]
+	if r.Waiting[id] > shortQueue {
+		written, ok := r.Written[id]
+		if !ok { // the queue was empty before this input
+			return false
+		}
+		if c.largePartAt == 0 {
+			c.largePartAt = written + uint64(r.Waiting[id]-shortQueue)
+		}
+		if written < c.largePartAt {
+			return false
+		}
+	}
+	if !r.fits(id, bytes) {
+		return false
+	}
+	c.largePartAt = 0
 	r.All -= bytes
 	r.Waiting[id] += bytes
 	return true

@@ -29,10 +29,11 @@ func (m *Machine) roomOfQueues() dataserver.Room {
 func (m *Machine) lendRoom() *dataserver.Room {
 	m.data.hasLentRoom = true
 	r := m.roomOfQueues()
-	r.Waiting = map[dataserver.ConnID]int{}
+	r.Waiting, r.Written = map[dataserver.ConnID]int{}, map[dataserver.ConnID]uint64{}
 	for id, c := range m.conns { // in any order: the result is a map
 		if c.queue.Bytes() > 0 {
 			r.Waiting[dataserver.ConnID(id)] = c.queue.Bytes()
+			r.Written[dataserver.ConnID(id)] = c.queue.Wrote()
 		}
 	}
 	return &r
