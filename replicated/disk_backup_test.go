@@ -93,7 +93,7 @@ func TestDiskUploadHangs(t *testing.T) {
 		s.write(b, 50)
 		s.wantError(a.Latest(s.within(time.Second)), "it receives a backup")
 		s.wantEqual(50, a, b, c)
-		late := upload(s.within(2 * time.Second))
+		late := upload(s.within(1500 * time.Millisecond)) // ends half a second before Close
 		s.must(a.Latest(s.within(2 * time.Second)))
 		closed := upload(s.Context())
 		s.stop(a)
