@@ -7,6 +7,7 @@ import importlib
 
 import evensong
 import test_ranges
+import test_space
 import test_takeover
 from evensong import DataError
 from test_evensong import DAEMONS
@@ -18,6 +19,8 @@ class TestOldClient(test_takeover.Breaks):
             self.hand_over(old, self.space())
             self.hand_over(self.space(), old)
 
+
+class TestWideLoop(test_space.Spaces):
     def test_large_value(self) -> None:
         """The release reads a value that it cannot write: in a new copy, and as a change."""
         s, first, second = self.space(), "a" * (8 << 20), "b" * ((10 << 20) - 2)
@@ -29,6 +32,20 @@ class TestOldClient(test_takeover.Breaks):
             self.assertTrue(next(changes).value == second)
             self.assertTrue(old.get("m", "second") == second)
             self.assertRaisesRegex(Exception, "1 MiB", old.put, "m", "third", first)
+
+
+class TestNarrowLoop(test_space.Spaces):
+    def test_large_value(self) -> None:
+        """A loop of a release before 0.4.0 holds only 8 MiB, so it ends with an error. A get still has the value."""
+        s, value = self.space(), "b" * ((10 << 20) - 2)
+        s.put("m", "first", "a")
+        with importlib.import_module("released").Space(DAEMONS[0], self.group) as old:
+            changes = iter(old.watch("m"))
+            self.assertEqual(next(changes).value, "a")
+            s.put("m", "second", value)
+            self.assertRaisesRegex(Exception, "more than 8 MiB behind", next, changes)
+            self.assertTrue(old.get("m", "second") == value)
+            self.assertRaisesRegex(Exception, "1 MiB", old.put, "m", "third", value)
 
 
 class TestOldDaemon(test_ranges.TestPrefixes):

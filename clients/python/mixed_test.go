@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -55,7 +56,11 @@ func TestMixed(t *testing.T) {
 		}
 		var running sync.WaitGroup // the programs mostly wait
 		defer running.Wait()
-		running.Go(func() { unittest(".", addrs[0], "mixed.TestOldClient") })
+		loop := "mixed.TestNarrowLoop"
+		if slices.Contains(testrelease.Since(testrelease.WithSlots), commit) {
+			loop = "mixed.TestWideLoop"
+		}
+		running.Go(func() { unittest(".", addrs[0], "mixed.TestOldClient "+loop) })
 		_, others := interop.Cluster(t, 1)
 		running.Go(func() { unittest(whole, others[0], r.ownTests) })
 		unittest(".", startLone(t, lone), r.atOldDaemon)
