@@ -38,6 +38,7 @@ type contact struct {
 	acked  uint32        // the version of my roster that it has
 
 	hasJoined bool          // a Join or probe has come
+	isPlaced  bool          // it has said that it is at the address in its own file
 	held      *packet.Join  // its last Join or probe, while it is not admitted
 	heldAt    time.Duration // when held arrived
 	heldProbe bool
@@ -119,7 +120,7 @@ func (g *Gate) Passes(now time.Duration, from netip.AddrPort, probe bool, j *pac
 	if c == nil {
 		return false
 	}
-	c.hasJoined = true
+	c.hasJoined, c.isPlaced = true, j.Features.Has(evs.InPlace)
 	if c.isAdmitted && g.isNeighbor(c) { // its namesake has become a member since the last verdict
 		g.refuse(now, c, host)
 	}

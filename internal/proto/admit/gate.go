@@ -22,7 +22,7 @@ type Config struct {
 	PeerDigest uint64
 
 	Named, DataVoters, Listed, Daemons, Voters []string
-	HasUnresolved, Join                        bool
+	HasUnresolved, Join, Placed                bool
 	TokenTimeout, ProbeInterval                time.Duration
 }
 

@@ -21,11 +21,27 @@ import (
 //     recovery or a new bootstrap, which both begin another family.
 //
 // A daemon without data uses the family of the last ring that reported its name as free.
+//
+// The configuration outranks the data, because a cluster can bootstrap again while a clone has a name. So these rules
+// do not protect a member at the wrong address from the daemon at the listed one.
 
-// HasOtherData reports whether a daemon is known to have data of another family than this one.
+// HasOtherData reports whether a daemon is known to have data of another family than this one, and the configuration
+// does not prefer it to the member with its name.
 func (g *Gate) HasOtherData(inc evs.Incarnation) bool {
 	own, theirs := cmp.Or(g.family, g.familyOf(g.home)), g.familyOf(inc)
-	return own != 0 && theirs != 0 && own != theirs
+	return own != 0 && theirs != 0 && own != theirs && !g.isPreferred(g.contactByInc[inc])
+}
+
+// isPreferred reports whether this daemon's file and c's own file list c's address, while its namesake is out of place.
+func (g *Gate) isPreferred(c *contact) bool {
+	s := g.namesake(c)
+	if s < 0 || !c.isPlaced || !slices.Contains(g.cfg.Peers, c.addr) {
+		return false
+	}
+	if s == 0 {
+		return !g.cfg.Placed
+	}
+	return !g.table.Rows[s].Placed
 }
 
 // IsAloneWithData reports whether this daemon has data, and knows no other daemon with the same family.
@@ -43,12 +59,26 @@ func (g *Gate) familyOf(inc evs.Incarnation) uint64 {
 }
 
 // isNeighbor reports whether c has other data, and the name of a member at another address.
-func (g *Gate) isNeighbor(c *contact) bool {
-	return g.HasOtherData(c.id.Inc) && slices.ContainsFunc(g.table.Order, func(s int) bool {
+func (g *Gate) isNeighbor(c *contact) bool { return g.HasOtherData(c.id.Inc) && g.namesake(c) >= 0 }
+
+// namesake returns the slot of the member that has c's name at another address; -1: there is none.
+func (g *Gate) namesake(c *contact) int {
+	for _, s := range g.table.Order {
 		r := g.table.Rows[s]
-		isNamesake := r.ID.Name == c.id.Name && r.ID.Inc != c.id.Inc
-		return isNamesake && (s == 0 || (g.table.Members.Has(s) && r.Addr != c.addr))
-	})
+		hasName := r.ID.Name == c.id.Name && r.ID.Inc != c.id.Inc
+		if hasName && (s == 0 || (g.table.Members.Has(s) && r.Addr != c.addr)) {
+			return s
+		}
+	}
+	return -1
+}
+
+// NoteClaim learns whether the sender of a request or a refusal is in place. That daemon may send no Joins to this one.
+func (g *Gate) NoteClaim(sender evs.Incarnation, p *packet.Claim) {
+	isAboutSender := p.Verdict == packet.ClaimAsked || (p.Verdict == packet.ClaimTaken && p.Holder == sender)
+	if c := g.contactByInc[sender]; c != nil && isAboutSender {
+		c.isPlaced = p.Placed
+	}
 }
 
 // HandleAnswer takes an answer to a claim, while this daemon waits for its name. Such a daemon sends no Joins, so it

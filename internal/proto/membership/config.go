@@ -194,7 +194,7 @@ func (c *Config) forDetector() detect.Config {
 
 func (c *Config) forGate() admit.Config {
 	return admit.Config{
-		Me: c.Me, Features: c.Features, Peers: c.Peers, PeerDigest: c.PeerDigest,
+		Me: c.Me, Features: c.Features, Peers: c.Peers, PeerDigest: c.PeerDigest, Placed: c.Placed,
 		Named: c.Named, DataVoters: c.DataVoters, Listed: c.Listed, Daemons: c.Daemons, Voters: c.Voters,
 		HasUnresolved: c.HasUnresolved, Join: c.Join, TokenTimeout: c.TokenTimeout, ProbeInterval: c.ProbeInterval,
 	}

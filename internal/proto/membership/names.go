@@ -235,6 +235,7 @@ func (m *Machine) HandleClaim(now time.Duration, from netip.AddrPort, sender evs
 	if !m.cfg.Features.Has(evs.FeatureOneName) || m.state == StateLeaving || m.state == StateLeft {
 		return
 	}
+	m.gate.NoteClaim(sender, p)
 	if m.isOfNeighbor(sender, p) {
 		return
 	}

@@ -139,3 +139,26 @@ func TestAdmissionEndsWithoutRoster(t *testing.T) {
 		t.Error("NAMES: a daemon with other data and the name of a member passes")
 	}
 }
+
+// A clone has taken a name, and the cluster has bootstrapped again. The daemon at the listed address still gets its
+// name back. One that only its own file lists may be of another cluster.
+func TestListedDaemonWithOtherDataReturns(t *testing.T) {
+	for listed, members := range map[string][]int{"123": {1, 2, 3}, "012": {0, 1, 2}} {
+		present := setting{peers: listed, voters: "012", family: 6, seated: "012"}
+		old := setting{peers: "123", voters: "012", family: 2, seated: "012"}
+		eachSite(t, []setting{present, present, present, old}, func(s *site) {
+			s.Loss = 0
+			s.twinOf = map[int]int{3: 0}
+			usual := s.tweak
+			s.tweak = func(i int, cfg *Config) {
+				usual(i, cfg)
+				cfg.Placed = i != 0
+			}
+			s.run(0, 1, 2)
+			s.meet([]int{0, 1, 2})
+			s.run(3)
+			s.Pass(5 * time.Second)
+			s.meet(members)
+		})
+	}
+}
