@@ -27,8 +27,9 @@ func TestTree(t *testing.T) {
 		highest := 0
 		for step := 0; step < 2*most || len(want) > 0; step++ {
 			l := numberedLeaf(r.Uint32(), 1+r.IntN(3))
-			k, _ := slices.BinarySearchFunc(want, l, func(a, b *leaf) int { return slices.Compare(a.buf, b.buf) })
+			k, isTaken := slices.BinarySearchFunc(want, l, func(a, b *leaf) int { return slices.Compare(a.buf, b.buf) })
 			switch {
+			case isTaken: // two leaves never begin with the same key
 			case k < len(want) && r.IntN(4) == 0:
 				got.setLeaf(k, l, len(l.ends)-len(want[k].ends), snapshots)
 				want[k] = l

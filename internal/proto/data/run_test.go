@@ -200,7 +200,8 @@ func TestBothWays(t *testing.T) {
 	testseed.Each(t, 8, 400, func(seed uint64) string {
 		r := rand.New(rand.NewPCG(seed, 0x3a75))
 		w := newTwins(1 + seed%Rules)
-		for w.plain.Index() < SumEvery+500 && w.bad == "" {
+		lacksRuns := func() bool { return w.inRuns < 100 && w.plain.Index() < 4*SumEvery }
+		for (w.plain.Index() < SumEvery+500 || lacksRuns()) && w.bad == "" {
 			w.burst(r)
 			switch r.IntN(50) {
 			case 0:
