@@ -33,9 +33,11 @@ func (g *Gate) HasOtherData(inc evs.Incarnation) bool {
 }
 
 // isPreferred reports whether this daemon's file and c's own file list c's address, while its namesake is out of place.
+// A daemon without a file prefers no daemon, because the members of such a cluster are never in place.
 func (g *Gate) isPreferred(c *contact) bool {
 	s := g.namesake(c)
-	if s < 0 || !c.isPlaced || !slices.Contains(g.cfg.Peers, c.addr) {
+	hasFile := g.cfg.Placed || g.cfg.Listed != nil
+	if s < 0 || !hasFile || !c.isPlaced || !slices.Contains(g.cfg.Peers, c.addr) {
 		return false
 	}
 	if s == 0 {

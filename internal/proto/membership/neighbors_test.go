@@ -152,7 +152,7 @@ func TestListedDaemonWithOtherDataReturns(t *testing.T) {
 			usual := s.tweak
 			s.tweak = func(i int, cfg *Config) {
 				usual(i, cfg)
-				cfg.Placed = i != 0
+				cfg.Listed, cfg.Placed = daemonNames("012"), i != 0
 			}
 			s.run(0, 1, 2)
 			s.meet([]int{0, 1, 2})
@@ -161,4 +161,29 @@ func TestListedDaemonWithOtherDataReturns(t *testing.T) {
 			s.meet(members)
 		})
 	}
+}
+
+// A member without a file is never in place, and stale DNS can add any address to its peers. It keeps its name against
+// a daemon that the file of another cluster lists.
+func TestMemberWithoutFileKeepsName(t *testing.T) {
+	present := setting{peers: "0123", voters: "012", family: 2, seated: "012"}
+	other := setting{peers: "3", voters: "012", family: 4, seated: "012"}
+	eachSite(t, []setting{present, present, present, other}, func(s *site) {
+		s.Loss = 0
+		s.twinOf = map[int]int{3: 0}
+		usual := s.tweak
+		s.tweak = func(i int, cfg *Config) {
+			usual(i, cfg)
+			if i == 3 {
+				cfg.Listed, cfg.Placed = daemonNames("012"), true
+			}
+		}
+		s.run(0, 1, 2)
+		s.meet([]int{0, 1, 2})
+		s.Pass(time.Second)
+		began := s.Now
+		s.run(3)
+		s.Pass(5 * time.Second)
+		s.calm(began, "NAMES: the cluster without a file", 0, 1, 2)
+	})
 }
