@@ -78,7 +78,8 @@ func (s restoreStore) placeOf(what string) place {
 // step counts a moment of a restore at which a fault can strike. The caller holds the mutex.
 func (s restoreStore) step(name string) error {
 	x := s.trial
-	if x.trap == nil || x.trap.volume != s.volume || isClosed(s.dead) { // a trap can be for the next run
+	// A killed program must not enter the trap that the test has set for its next run.
+	if x.trap == nil || x.trap.volume != s.volume || isClosed(s.dead) {
 		return nil
 	}
 	isOfRestore := strings.HasSuffix(s.committed.mark, disklog.Seal) || name == "before the seal"

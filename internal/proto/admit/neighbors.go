@@ -32,7 +32,7 @@ func (g *Gate) HasOtherData(inc evs.Incarnation) bool {
 	return own != 0 && theirs != 0 && own != theirs && !g.isPreferred(g.contactByInc[inc])
 }
 
-// isPreferred reports whether this daemon's file and c's own file list c's address, while its namesake is out of place.
+// isPreferred reports whether c is in place and among the configured peers, while its namesake is out of place.
 // A daemon without a file prefers no daemon, because the members of such a cluster are never in place.
 func (g *Gate) isPreferred(c *contact) bool {
 	s := g.namesake(c)

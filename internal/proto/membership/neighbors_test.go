@@ -141,7 +141,7 @@ func TestAdmissionEndsWithoutRoster(t *testing.T) {
 }
 
 // A clone has taken a name, and the cluster has bootstrapped again. The daemon at the listed address still gets its
-// name back. One that only its own file lists may be of another cluster.
+// name back. If only its own file lists that address, it stays out, because it may belong to another cluster.
 func TestListedDaemonWithOtherDataReturns(t *testing.T) {
 	for listed, members := range map[string][]int{"123": {1, 2, 3}, "012": {0, 1, 2}} {
 		present := setting{peers: listed, voters: "012", family: 6, seated: "012"}

@@ -67,7 +67,7 @@ func TestRepeatedTransfersKeepTheLog(t *testing.T) {
 	}
 }
 
-// The offer for a receiver that never returns keeps old values, as a snapshot does that is not freed.
+// The offer for a receiver that never returns keeps old values, so memory pressure drops it.
 func TestMemoryPressureDropsAbandonedOffer(t *testing.T) {
 	c := freedCluster(t)
 	c.restartWith(2, func(*Config) {})
