@@ -289,7 +289,7 @@ func (w *world) begin(next update.Epoch, voters int, c *conf) {
 		for d := range voters {
 			epoch, member := c.brought[d]
 			if !member {
-				epoch = w.daemons[d].replica.epoch
+				epoch = heldBy(w.daemons[d].replica)
 			}
 			if epoch == old {
 				have++
@@ -300,6 +300,18 @@ func (w *world) begin(next update.Epoch, voters int, c *conf) {
 		}
 	}
 	w.committed[next] = [][]byte{}
+}
+
+// heldBy returns the data that counts for a replica when other data begins. That is none if the replica has only taken
+// the name of a voter, and has copied no update of a user: it is no better than an empty directory.
+func heldBy(m *Machine) update.Epoch {
+	me := Voter{Name: m.cfg.Me, ID: m.id()}
+	hasSeat := func(l List) bool { return slices.ContainsFunc(l.Voters, me.Is) }
+	isHarmless := func(e []byte) bool { return kind(e[0]) != kindUpdate || update.IsUpkeep(e[1:]) }
+	if m.hasOnly(isHarmless) && !slices.ContainsFunc(m.lists, hasSeat) {
+		return 0
+	}
+	return m.epoch
 }
 
 func (w *world) originate(d int) {
@@ -423,7 +435,7 @@ func (w *world) step(d int) bool {
 		if e.c.brought == nil {
 			e.c.brought = map[int]update.Epoch{}
 		}
-		e.c.brought[d] = m.epoch
+		e.c.brought[d] = heldBy(m)
 		var members []evs.ProcID
 		for i, name := range w.names {
 			if e.c.members&(1<<i) != 0 {
