@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/replica"
 )
 
 // A program holds a lock, and its network fails. Then the daemons begin empty, or an operator recovers. The next holder
@@ -140,7 +141,10 @@ func (r *recoveryRun) restartSome() bool {
 func (w *World) passLongWait() {
 	waits := func(h *host) bool {
 		s := h.applier.State()
-		return s != nil && s.LockWait() != 0 && s.SessionLease().Longest >= dataserver.MaxEstimatedLease
+		if s == nil { // the first updates commit only after the wait for read leases
+			return h.node != nil && replicaOf(h).State() == replica.StateHolding
+		}
+		return s.LockWait() != 0 && s.SessionLease().Longest >= dataserver.MaxEstimatedLease
 	}
 	end := w.now + dataserver.MaxEstimatedLease*11/10
 	for w.failure == nil && w.now < end && waits(w.hosts[0]) {

@@ -439,7 +439,8 @@ func (w *cluster) heal(seed uint64) {
 			w.t.Errorf("seed %d: LIVE: the entry of client %d, which is gone, is still there", seed, p.id)
 		}
 	}
-	w.run(later(w.state.SessionLease().Longest) + 3*time.Second)
+	// If no program has had a session, the lease gets its length only now.
+	w.run(later(max(w.state.SessionLease().Longest, w.wantedLease())) + 3*time.Second)
 	for _, p := range w.programs {
 		if _, _, ephemerals, _ := w.state.Session(p.client); ephemerals > 0 == p.dead || !p.dead && p.until < p.clock.at(w.now) {
 			w.t.Errorf("seed %d: LIVE: client %d, connected %t, has %d entries and counts on its session until %v; now %v", seed, p.id, !p.dead, ephemerals, p.until, p.clock.at(w.now))
@@ -462,14 +463,20 @@ func (w *cluster) heal(seed uint64) {
 	}
 }
 
-// checkLength demands that the lease has the length that the slowest daemon wants, and stays so.
-func (w *cluster) checkLength(seed uint64) {
+// wantedLease returns the length of the lease that the slowest daemon wants.
+func (w *cluster) wantedLease() time.Duration {
 	want := SessionTime
 	for _, d := range w.daemons {
 		if w.state.Rules() >= 2 {
 			want = max(want, d.lease)
 		}
 	}
+	return want
+}
+
+// checkLength demands that the lease has the wanted length, and stays so.
+func (w *cluster) checkLength(seed uint64) {
+	want := w.wantedLease()
 	if !slices.ContainsFunc(w.programs, func(p *fakeClient) bool { return !p.dead }) {
 		return // the length is of no use
 	}
