@@ -113,6 +113,7 @@ func TestPage(t *testing.T) {
 		func() {
 			c.signal("a", syscall.SIGSTOP)
 			p.See("Daemon a does not answer.", "as of ")
+			time.Sleep(tokenTimeout) // the daemon may miss a shorter stall
 			c.signal("a", syscall.SIGCONT)
 		},
 		func() {

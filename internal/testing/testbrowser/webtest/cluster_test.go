@@ -12,6 +12,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"time"
 
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
@@ -23,6 +24,9 @@ const (
 	operatorToken = "secret-of-an-operator"
 	shopToken     = "secret-of-the-shop"
 )
+
+// tokenTimeout is long, so that a busy machine does not look like a failure.
+const tokenTimeout = 3 * time.Second
 
 // cluster is daemons in processes of their own, on the loopback interface.
 type cluster struct {
@@ -43,7 +47,7 @@ type daemon struct {
 func newCluster(t *testing.T, names ...string) *cluster {
 	t.Helper()
 	c := &cluster{testcluster.New(t, testcluster.MustProgram(t), names...), t, "secret-of-a-test", map[string]*daemon{}}
-	conf := "DangerousMonitor = true\nTokenTimeout = 3000\n" // a busy machine must not look like a failure
+	conf := fmt.Sprintf("DangerousMonitor = true\nTokenTimeout = %d\n", tokenTimeout.Milliseconds())
 	for _, d := range c.Daemons {
 		conf += fmt.Sprintf("Spread_Segment unicast:%d { %s 127.0.0.1 }\n", d.Port, d.Name)
 		clients := testport.Addr(t).String()
