@@ -113,7 +113,7 @@ func TestPage(t *testing.T) {
 		func() {
 			c.signal("a", syscall.SIGSTOP)
 			p.See("Daemon a does not answer.", "as of ")
-			time.Sleep(tokenTimeout) // the daemon may miss a shorter stall
+			time.Sleep(tokenTimeout) // an idle daemon notices only a stall that far outlasts its next timer
 			c.signal("a", syscall.SIGCONT)
 		},
 		func() {
