@@ -127,11 +127,23 @@ func (w *world) loseTail(d int) {
 	if w.few || w.older != 0 || w.recoveries > 0 || !w.isSound() {
 		return
 	}
-	if b, ok := w.earlier(d); ok && b.durable.Epoch == w.daemons[d].disk.Epoch {
+	if b, ok := w.earlier(d); ok && w.mayFallBack(w.daemons[d].disk, b.durable) {
 		w.daemons[d].disk = b.durable.copyWith(Doubtful)
 		w.logf("the log of %s loses its end", w.names[d])
 		w.again(d, w.crash)
 	}
+}
+
+// mayFallBack reports whether the daemons promise to survive a log that falls back to an earlier content. Only level 4
+// protects the addition of a third voter: see third.go.
+func (w *world) mayFallBack(disk, earlier *DurableState) bool {
+	hasLevel4 := w.level1 && w.level3 && w.level4 && w.released|w.ordered == 0
+	for i := 1; i < len(disk.lists) && !hasLevel4; i++ {
+		if disk.lists[i].Since > earlier.log.length && disk.lists[i].AddsThird(disk.lists[i-1]) {
+			return false
+		}
+	}
+	return earlier.Epoch == disk.Epoch
 }
 
 // withoutVolume starts all daemons once without their disks, and then with them again.
