@@ -3,10 +3,13 @@
 package wal
 
 import (
+	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"evensong/internal/shared/durable"
 )
@@ -49,21 +52,34 @@ func (f Folder) Names() (names []string, err error) {
 // Read reads a file.
 func (f Folder) Read(name string) ([]byte, error) { return os.ReadFile(f.path(name)) }
 
+// open opens a file for reading, and returns its size. It refuses a directory, which has the size zero on some systems,
+// and would then look like a file that has lost its content.
+func (f Folder) open(name string) (*os.File, int64, error) {
+	file, err := os.Open(f.path(name))
+	if err != nil {
+		return nil, 0, err
+	}
+	info, err := file.Stat()
+	if err == nil && info.IsDir() {
+		err = &fs.PathError{Op: "read", Path: file.Name(), Err: syscall.EISDIR}
+	}
+	if err != nil {
+		return nil, 0, errors.Join(err, file.Close())
+	}
+	return file, info.Size(), nil
+}
+
 // partBytes is the size of a part of ReadParts.
 const partBytes = 4 << 20
 
 // ReadParts is Read for a file that does not change. It calls a function after each part.
 func (f Folder) ReadParts(name string, progress func()) ([]byte, error) {
-	file, err := os.Open(f.path(name))
+	file, size, err := f.open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return nil, err
-	}
-	b := make([]byte, info.Size())
+	b := make([]byte, size)
 	for part := range slices.Chunk(b, partBytes) {
 		_, err = io.ReadFull(file, part)
 		if err != nil {
@@ -79,16 +95,12 @@ func (f Folder) Pieces(name string) ([][]byte, error) { return f.ReadPieces(name
 
 // ReadPieces is Pieces, and calls a function after each piece. All but the last have partBytes.
 func (f Folder) ReadPieces(name string, progress func()) (pieces [][]byte, err error) {
-	file, err := os.Open(f.path(name))
+	file, size, err := f.open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return nil, err
-	}
-	for left := info.Size(); left > 0 || pieces == nil; left -= partBytes {
+	for left := size; left > 0 || pieces == nil; left -= partBytes {
 		piece := make([]byte, min(left, partBytes))
 		_, err = io.ReadFull(file, piece)
 		if err != nil {
