@@ -174,9 +174,13 @@ func TestUnconfirmedTail(t *testing.T) {
 				if len(list) != 1 || time.Since(list[0].Time) > time.Hour || !strings.Contains(list[0].Text, "incomplete record") {
 					t.Fatalf("the notices are %+v", list)
 				}
-				if dropped, err := wal.ReadDropped(wal.Folder(list[0].Path)); len(dropped) != 1 || err != nil {
-					t.Errorf("the copy has %v, %v", dropped, err)
-				}
+				testwait.Until(t, func() bool { // Windows refuses to open a file while another link to it is removed
+					dropped, err := wal.ReadDropped(wal.Folder(list[0].Path))
+					if err == nil && len(dropped) != 1 {
+						t.Errorf("the copy has %v", dropped)
+					}
+					return err == nil
+				}, "a readable copy")
 				if starts == 2 {
 					if ended, err := k.host.AcknowledgeData(); len(ended) != 1 || err != nil || len(k.host.DataNotices()) > 0 {
 						t.Errorf("acknowledged %v, %v", ended, err)
