@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/api"
@@ -188,8 +189,8 @@ func TestThreeHosts(t *testing.T) {
 		t.Errorf("status of one:\n%s", text)
 	}
 	for line := range strings.Lines(text) {
-		if len(line) > 81 {
-			t.Errorf("%d columns: %s", len(line)-1, line)
+		if columns := utf8.RuneCountInString(line) - 1; columns > 80 {
+			t.Errorf("%d columns: %s", columns, line)
 		}
 	}
 	if text = run(t, func(w io.Writer) error { return Status(ctx, at("b"), Output{}, 0, w) }); !strings.Contains(text, "daemon b, version") {
