@@ -21,6 +21,7 @@ import (
 
 	"evensong/internal/proto/frame"
 	"evensong/internal/shared/inbox"
+	"evensong/internal/testing/testlong"
 )
 
 // testReader returns the reader of a session without a connection and without a goroutine.
@@ -337,6 +338,7 @@ func TestLargeAllocatesNothing(t *testing.T) {
 
 // TestLargeOverSockets uses all kinds of connections, and writes of all lengths.
 func TestLargeOverSockets(t *testing.T) {
+	testlong.Test(t, "large data")
 	stream := largeStream(false, nil)
 	want := readAll(t, stream, len(stream)+1, false)
 	for _, network := range []string{"tcp", "unix", "pipe"} {

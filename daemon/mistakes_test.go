@@ -10,11 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
 // A member with a wrong key names the cause. It offers no recovery, and refuses one, while the others run.
 func TestWrongKeyIsNoLostMajority(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	captureLog(t)
 	one, other := strings.Repeat("1f2e", 16), strings.Repeat("3d4c", 16)
 	for name, keys := range map[string][2]string{"other": {one, other}, "missing": {one, ""}, "only": {"", one}} {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -50,6 +51,7 @@ func fill(t *testing.T, m *markObject) {
 
 // Each change of the members is one call, and no member restarts.
 func TestMembersFollowVoters(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	synctest.Test(t, func(t *testing.T) {
 		captureLog(t)
 		s := &stores{service: newService(t, "")}
@@ -88,6 +90,7 @@ func TestMembersFollowVoters(t *testing.T) {
 
 // A name leaves with its voter only if its store is down at that moment, and enters again when the store returns.
 func TestRemovedVoterLeavesOnce(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	eachKindOfDaemon(t, func(s *stores) {
 		ctx := s.t.Context()
 		a, b := s.open("a", &markStore{}), s.open("b", &markStore{})

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -199,6 +200,7 @@ func (s *stores) want(name, kind, failing string) Status {
 
 // The first start does not wait, and a rolling restart waits from the daemon's start until the end of the transfer.
 func TestRestartWaitsForStore(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	eachKindOfDaemon(t, func(s *stores) {
 		a, b := s.open("a", &markStore{}), s.open("b", &markStore{})
 		s.want("a", "waiting", machineProbe)
@@ -236,6 +238,7 @@ func TestRestartWaitsForStore(t *testing.T) {
 }
 
 func TestFaultyStoresAreVisible(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	eachKindOfDaemon(t, func(s *stores) {
 		slow, wrong := &markStore{hold: make(chan struct{})}, &markStore{}
 		a, b := s.open("a", wrong), s.open("b", &markStore{})

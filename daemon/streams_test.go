@@ -22,6 +22,7 @@ import (
 	"evensong/internal/server/setup"
 	"evensong/internal/server/streams"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testmutant"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testrig"
@@ -148,6 +149,7 @@ func TestSharedPortAdmitsDaemons(t *testing.T) {
 
 // TestCrowdAtThePort: a thousand silent or slow connections take bounded memory, and cause no view.
 func TestCrowdAtThePort(t *testing.T) {
+	testlong.Test(t, "many calls")
 	var ds []*Daemon
 	cfgs := members(t, 3, func(c *Config) {
 		c.Transport, c.ClusterKey = "tcp", streamKey

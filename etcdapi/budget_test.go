@@ -295,6 +295,7 @@ func TestSlowEncodingCancelsNoWatcher(t *testing.T) {
 // gRPC drops the answer to a call that is canceled at a certain moment, and does not free it. Only a real clock can
 // cancel a call at that moment.
 func TestCanceledCallsReturnTheirMemory(t *testing.T) {
+	testlong.Test(t, "large data")
 	t.Parallel()
 	r := newRig(t, withSmallMemory)
 	r.put("k", strings.Repeat("x", 10_000))

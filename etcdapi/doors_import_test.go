@@ -20,6 +20,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/testing/testlong"
 )
 
 // secretsFile returns an export with authentication on. Its keys need three batches, and doorKey is in the first one.
@@ -175,6 +176,7 @@ func (p *importPhase) checkEnd(kills, want int) {
 }
 
 func TestDoorsDuringImport(t *testing.T) {
+	testlong.Test(t, "many calls")
 	p := newImportPhase(t)
 	isBatch := func(_, _ int, r *datajson.Request) bool { return len(r.Lines) > 0 }
 	p.checkEnd(p.run(backup.ImportOptions{Replace: true}, isBatch), 3)
@@ -182,6 +184,7 @@ func TestDoorsDuringImport(t *testing.T) {
 
 // Each attempt begins again, and gets one step further: cancel, check, begin, three batches, users, commit.
 func TestDoorsDuringExactImport(t *testing.T) {
+	testlong.Test(t, "many calls")
 	p := newImportPhase(t)
 	const steps = 8
 	isNext := func(n, step int, _ *datajson.Request) bool {

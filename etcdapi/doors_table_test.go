@@ -82,6 +82,7 @@ func (s *site) awaitAll() {
 
 // Daemon 0 demands certificates after a reload. Daemon 1 has no setting for security, and daemon 2 has rules.
 func TestDoorsWithGuard(t *testing.T) {
+	testlong.Test(t, "many calls")
 	ca := testcert.New(t)
 	files := tlsFiles(ca)
 	files["users"] = aliceSecret

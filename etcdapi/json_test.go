@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testlong"
 )
 
 // wantAnswer checks the status of an answer, and that its body has a text. The encoder of protobuf varies its spaces.
@@ -111,6 +113,7 @@ func TestLongEventIsOneChunk(t *testing.T) {
 
 // The answer waits in the buffers of the kernel, so this test needs real sockets.
 func TestStalledListInJSONGivesWay(t *testing.T) {
+	testlong.Test(t, "large data")
 	t.Parallel()
 	r := newRig(t, withSmallMemory)
 	r.fill("k", 6, 1<<20)

@@ -81,7 +81,10 @@ func lockWaiters(t *testing.T, waiters int64) {
 }
 
 // A slow daemon refuses reads that have waited for 5 s behind others. That must not cost a waiter its place.
-func TestLockWaitersAtSlowDaemon(t *testing.T) { synctest.Test(t, lockWaitersAtSlowDaemon) }
+func TestLockWaitersAtSlowDaemon(t *testing.T) {
+	testlong.Test(t, "many calls")
+	synctest.Test(t, lockWaitersAtSlowDaemon)
+}
 
 func lockWaitersAtSlowDaemon(t *testing.T) {
 	r := newVirtualRig(t)

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/cli/doctor"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/proto/data"
+	"evensong/internal/testing/testlong"
 )
 
 // These tests are in this module because only it has the probes of both ports.
@@ -215,7 +216,7 @@ func diverge(s *trio, others string) {
 // TestOutages: each way in which writes stop shows in the log, an alert, status, doctor and the probes. So do the
 // faults that leave no margin. All signs end with the repair.
 func TestOutages(t *testing.T) {
-	for _, o := range outages {
+	for _, o := range testlong.Cases(t, 4, outages) {
 		t.Run(o.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newTrio(t)
@@ -316,6 +317,7 @@ func (s *trio) wantReports(pattern string) {
 
 // TestCrawlingDisks: disks that count as failing during each write still commit updates, and none twice.
 func TestCrawlingDisks(t *testing.T) {
+	testlong.Test(t, "many calls")
 	synctest.Test(t, func(t *testing.T) {
 		s := newTrio(t)
 		s.run("abc")

@@ -15,6 +15,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"evensong/internal/testing/testlong"
 )
 
 // putFor lets callers with a deadline of 1 s put values for 5 s.
@@ -42,6 +44,7 @@ func (r *rig) putFor(callers int) (succeeded, failed int64) {
 
 // On slow disks, fifteen times the callers keep most of the throughput, and calls for leases do not wait with them.
 func TestOverloadedDisks(t *testing.T) {
+	testlong.Test(t, "many calls")
 	synctest.Test(t, func(t *testing.T) {
 		s := newTrio(t)
 		s.run("abc")

@@ -160,7 +160,10 @@ func (r *rig) stallSnapshots(ctx context.Context) (streams []pb.Maintenance_Snap
 	return streams
 }
 
-func TestSnapshotOfClientThatLeaves(t *testing.T) { synctest.Test(t, snapshotOfClientThatLeaves) }
+func TestSnapshotOfClientThatLeaves(t *testing.T) {
+	testlong.Test(t, "large data")
+	synctest.Test(t, snapshotOfClientThatLeaves)
+}
 
 func snapshotOfClientThatLeaves(t *testing.T) {
 	dir := t.TempDir()
@@ -177,7 +180,10 @@ func snapshotOfClientThatLeaves(t *testing.T) {
 	r.savedRows()
 }
 
-func TestStalledSnapshotLosesItsTurn(t *testing.T) { synctest.Test(t, stalledSnapshotLosesItsTurn) }
+func TestStalledSnapshotLosesItsTurn(t *testing.T) {
+	testlong.Test(t, "large data")
+	synctest.Test(t, stalledSnapshotLosesItsTurn)
+}
 
 func stalledSnapshotLosesItsTurn(t *testing.T) {
 	dir := t.TempDir()

@@ -49,7 +49,10 @@ func watchOfPrefix(prefix string) *pb.WatchCreateRequest {
 }
 
 // Paused streams hold one copy of a large revision. They delay no other stream, and lose nothing.
-func TestPausedStreamsShareRevision(t *testing.T) { synctest.Test(t, pausedStreamsShareRevision) }
+func TestPausedStreamsShareRevision(t *testing.T) {
+	testlong.Test(t, "large data")
+	synctest.Test(t, pausedStreamsShareRevision)
+}
 
 func pausedStreamsShareRevision(t *testing.T) {
 	const revisionBytes = 4 << 20

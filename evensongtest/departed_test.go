@@ -98,6 +98,7 @@ func TestOneSideForgets(t *testing.T) {
 
 // Three voters go on without four late non-voters, unless these serve groups.
 func TestLateNonVoters(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, hasGroups := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c := startWithoutFile(t)

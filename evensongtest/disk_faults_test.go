@@ -45,7 +45,7 @@ var diskEpisodes = []diskEpisode{
 func TestDiskFaults(t *testing.T) {
 	seen := map[string]int{}
 	seeds := 0
-	for seed := range testseed.Of(t, testlong.Size[uint64](t, 7, 56), 500) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 2, 56), 500) {
 		synctest.Test(t, func(t *testing.T) { playDiskFaults(t, seed, seen) })
 		seeds++
 	}

@@ -89,7 +89,7 @@ var restoreEpisodes = []struct {
 func TestDiskRestore(t *testing.T) {
 	seen := map[string]int{}
 	seeds := 0
-	for seed := range testseed.Of(t, testlong.Size[uint64](t, 4, 40), 500) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 40), 500) {
 		synctest.Test(t, func(t *testing.T) { playRestores(t, seed, seen) })
 		seeds++
 	}

@@ -61,7 +61,7 @@ var rosterEpisodes = []struct {
 func TestDiskRoster(t *testing.T) {
 	seen := map[string]int{}
 	seeds := 0
-	for seed := range testseed.Of(t, testlong.Size[uint64](t, 5, 30), 500) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 30), 500) {
 		synctest.Test(t, func(t *testing.T) { playRoster(t, seed, seen) })
 		seeds++
 	}

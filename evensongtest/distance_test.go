@@ -15,6 +15,7 @@ import (
 	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -107,6 +108,7 @@ func TestDistantRing(t *testing.T) {
 
 // LIVE-17: near zones have the timers of a local network, whatever their addresses are.
 func TestNearZones(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	failover := func(t *testing.T, c *Cluster) (pause, lease time.Duration) {
 		updates := newProgram(t, c, c.daemons[0]).update(t, "k", new(atomic.Bool))
 		dead := newSuccession(t, c, "dead", c.daemons[0], c.daemons[0])

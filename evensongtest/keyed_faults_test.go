@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
 
 // Programs write and read keys under faults, and change to a version that names the keys differently.
 func TestKeyedFaults(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 1, 4) {
 		for _, isOnDisk := range []bool{false, true} {
 			cfg := Config{Seed: seed, Delay: time.Duration(seed%4) * ms}

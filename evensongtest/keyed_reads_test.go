@@ -11,6 +11,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -50,6 +51,7 @@ func (x *keyedTrial) localShare(p *keyedProgram, key int, length time.Duration) 
 
 // All programs write other keys steadily. Reads of the whole state show that these writes are in the way.
 func TestKeyedReadsStayLocal(t *testing.T) {
+	testlong.Test(t, "many calls")
 	for _, isOnDisk := range []bool{false, true} {
 		onKeyedTrial(t, isOnDisk, Config{Delay: ms}, func(x *keyedTrial) {
 			programs := x.startLeased()

@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
 // Large updates take little more than their time on the link, from a program's first call on. Its lock holds.
 func TestLargeUpdatesOnNarrowLinks(t *testing.T) {
+	testlong.Test(t, "large data")
 	for bits, size := range map[int]int{10e6: 1<<20 - 1000, 100e6: 8 << 20} {
 		synctest.Test(t, func(t *testing.T) {
 			c := Start(t, "a", "b", "c")
@@ -68,6 +70,7 @@ func openNarrow(c *Cluster, name string, isNarrow func(network string) bool) *re
 
 // A program moves to a daemon on another machine, and copies its maps again. Its keepalives wait for one value at most.
 func TestLockSurvivesReloadOfLargeValues(t *testing.T) {
+	testlong.Test(t, "large data")
 	synctest.Test(t, func(t *testing.T) {
 		c := Start(t, "a", "b", "c")
 		s := openNarrow(c, "c", func(network string) bool { return network != "unix" })
@@ -93,6 +96,7 @@ func TestLockSurvivesReloadOfLargeValues(t *testing.T) {
 
 // The changes of one map keep a program's queue long. It can still open another map that has a large value.
 func TestLargeValueLoadsBesideStreamOfChanges(t *testing.T) {
+	testlong.Test(t, "large data")
 	synctest.Test(t, func(t *testing.T) {
 		c := Start(t, "a")
 		large, err := replicated.OpenMap[string](t.Context(), c.Open("a", "files"), "large")

@@ -58,6 +58,7 @@ func (x *linkTrial) stall(d *daemon, pause, work time.Duration, bytes int) {
 
 // Windows grow while neither links nor hosts have a queue. Senders get equal shares, and small messages stay quick.
 func TestFastLinks(t *testing.T) {
+	testlong.Test(t, "large data")
 	for isFromAll, least := range map[bool]float64{false: 2, true: 3.8} {
 		r := fastRow("steady", isFromAll)
 		s := r.play(t, 1)

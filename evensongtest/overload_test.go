@@ -90,6 +90,7 @@ func doKind(ctx context.Context, s *replicated.Space, value []byte) (func(contex
 
 // Fifteen times the callers keep most of the throughput, a lock survives, and the status counts the unsent calls.
 func TestOverload(t *testing.T) {
+	testlong.Test(t, "many calls")
 	for name, row := range map[string]struct {
 		kind            writeKind
 		programs, bytes int
@@ -101,9 +102,6 @@ func TestOverload(t *testing.T) {
 		"batches":         {doKind, 3, 2000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name != "puts" {
-				testlong.Test(t, "many calls")
-			}
 			synctest.Test(t, func(t *testing.T) { checkOverload(t, row.kind, row.programs, row.bytes) })
 		})
 	}
@@ -181,6 +179,7 @@ func TestCanceledCallsAreNotUnsent(t *testing.T) {
 
 // The pause of a failover is no overload, on short and on long paths.
 func TestFailoverIsNoOverload(t *testing.T) {
+	testlong.Test(t, "many calls")
 	for _, delay := range []time.Duration{time.Millisecond, 10 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			c := Config{Delay: delay}.Start(t, "a", "b", "c")

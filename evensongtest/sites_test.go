@@ -61,7 +61,8 @@ func asWideRelease(c *node.Config) {
 
 // LIVE-19: the membership fits narrow uplinks, with groups and without.
 func TestNarrowUplinks(t *testing.T) {
-	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 4), 100) {
+	testlong.Test(t, "a long simulation")
+	for seed := range testseed.Of(t, 4, 100) {
 		l := narrowLayouts[seed/2%2]
 		var released int
 		synctest.Test(t, func(t *testing.T) { released = l.start(t, seed, asWideRelease).idleRate() })

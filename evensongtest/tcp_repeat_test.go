@@ -20,6 +20,7 @@ func init() {
 
 // TestRepeatedOnTCP repeats quick tests of failover, locks and distance.
 func TestRepeatedOnTCP(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for name, test := range map[string]func(*testing.T){
 		"ShortLeaseOfLostMachine":  TestShortLeaseOfLostMachine,
 		"ShortLeaseStays":          TestShortLeaseStays,

@@ -175,7 +175,8 @@ func TestLargerPacketsOnTCP(t *testing.T) {
 
 // Under loss, a holder keeps its lock, and programs that compete for another one never have it together.
 func TestLocksUnderLossOnTCP(t *testing.T) {
-	for seed := range testseed.Of(t, testlong.Size[uint64](t, 2, 4), 48) {
+	testlong.Test(t, "a long simulation")
+	for seed := range testseed.Of(t, 4, 48) {
 		loss, delay := []float64{0.01, 0.05}[seed%2], millis(0, 10)[seed/3%2]
 		onStage(t, Config{Seed: seed, Transport: "tcp", Delay: delay}, 3+2*int(seed/4%2), func(s *stage) {
 			holder := keepLock(s.t, s.Open("d00", "demo"), "kept")

@@ -336,7 +336,7 @@ func (s *succession) took(t *testing.T, since time.Time) time.Duration {
 // TestTimes: no fault of a minority costs a program its lock, or makes it wait longer than the manual says. It is a
 // sample of TestScoreboard, whose rates judge a change of the membership.
 func TestTimes(t *testing.T) {
-	for i, f := range testlong.Cases(t, 5, minorityFaults) {
+	for i, f := range testlong.Cases(t, 10, minorityFaults) {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
 			run := ratedTrial(func(t *testing.T, seed uint64) (misses []string) {

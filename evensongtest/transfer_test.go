@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"evensong/internal/proto/replica"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
 func TestDistantStateTransfer(t *testing.T) {
+	testlong.Test(t, "large data")
 	const values, valueBytes = 120, 100_000
 	onStage(t, Config{Delay: 50 * ms}, 3, func(s *stage) {
 		far := s.daemons[2]

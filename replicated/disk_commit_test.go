@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -113,6 +114,7 @@ func TestDiskSkipsOnlyTheCulpritOfCommit(t *testing.T) {
 
 // Concurrent operations share an entry, which no transaction divides. So the skips proceed from its first operation.
 func TestDiskSkipsThroughBatchOfCommit(t *testing.T) {
+	testlong.Test(t, "large data")
 	inStudio(t, daemon.Config{}, func(s *studio) {
 		var sent atomic.Int64 // the other calls time out in the queue
 		s.logBytes = 1 << 20

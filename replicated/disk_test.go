@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -41,6 +42,7 @@ func TestDiskLogWaitsForCopies(t *testing.T) {
 
 // Three logs share data that is smaller than the limit of each one.
 func TestDiskLogsShareSmallData(t *testing.T) {
+	testlong.Test(t, "large data")
 	inStudio(t, daemon.Config{DataLimit: 16 << 20}, func(s *studio) {
 		s.logBytes = 0
 		var writers sync.WaitGroup

@@ -254,6 +254,7 @@ func ExampleSpace_Split() {
 			log.Fatal(err)
 		}
 		sent = 3 - len(all)
+		time.Sleep(10 * time.Millisecond)
 	}
 	// Unordered output:
 	// to ada: hello

@@ -11,6 +11,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -79,6 +80,7 @@ func (u *largeUser) wantOnce(size int) {
 }
 
 func TestLargestWritesSurviveExport(t *testing.T) {
+	testlong.Test(t, "large data")
 	synctest.Test(t, func(t *testing.T) {
 		start := func() *daemon.Daemon { return testdaemon.New(t).Start(daemon.Config{Voters: []string{"d"}}) }
 		d := start()

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -77,6 +78,7 @@ type crashes struct {
 }
 
 func TestSplitBesideCrashes(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for name, tc := range map[string]crashes{
 		"every 2 s":            {looping: 1, life: time.Second, down: time.Second},
 		"quick loop":           {looping: 1, life: 200 * time.Millisecond, down: 100 * time.Millisecond},

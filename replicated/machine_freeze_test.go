@@ -17,6 +17,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // album is a state machine whose snapshots have the order of a map.
@@ -129,6 +130,7 @@ func problemText(s *Space) string {
 
 // A snapshot that its writer cannot restore leaves the log alone. The problem ends with the next good snapshot.
 func TestUnusableSnapshot(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults
 		tryUnusable(t, f.newAlbum, &f.loses, "let Restore replace the whole state")

@@ -168,6 +168,7 @@ func TestLocksInFullData(t *testing.T) {
 
 // A young log grows to YoungLog before a snapshot, and an idle one is still replaced after snapshotPeriod.
 func TestSnapshotsFollowTime(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.limits = machines.DefaultLimits()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/evensongtest"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/vsync"
 )
@@ -21,7 +22,7 @@ import (
 // A state can only disappear by the end of Run or by Load. checkEnd and checkReplacement judge these two.
 func TestPromise(t *testing.T) {
 	seen := map[string]int{}
-	for seed := range testseed.Of(t, 4, 500) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 4), 500) {
 		inSite(t, seed, seen, func(s *site) {
 			s.longest = []time.Duration{0, time.Second, 40 * time.Second, 40 * time.Second}[s.rnd.IntN(4)]
 			s.followsViews = s.rnd.IntN(2) == 0

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/evensongtest"
+	"evensong/internal/testing/testlong"
 	"evensong/vsync"
 )
 
@@ -119,6 +120,7 @@ func TestAnswersWithinTheBound(t *testing.T) {
 		"two rounds":    {members: 3, loaders: 1, rows: 300, rowBytes: 500, answers: 1, bytes: 500, generations: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testlong.Case(t, name != "two rounds", "large data")
 			g.slow, g.generations = slow, max(g.generations, 1)
 			inWorld(t, near, g.load)
 			if g.refused > 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testlong"
 	"evensong/vsync"
 )
 
@@ -21,6 +22,7 @@ func beforeSave(f func()) func(*vsync.Replica) {
 
 // A holder is suspended, and two programs join shortly after each other.
 func TestTwoViewsBesideSuspendedHolder(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, gap := range []time.Duration{50, 100, 150, 2000} {
 		inWorld(t, distant, func(w *world) {
 			block, _ := w.blocker()
@@ -115,6 +117,7 @@ func (w *world) churn(host string, senders []*member, views int) {
 }
 
 func TestConflictAfterManySendersAndViews(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const views = 16 // with 20 senders, more than a lineage remembers by sender
 	inWorld(t, distant, func(w *world) {
 		var all []vsync.Candidate
@@ -139,6 +142,7 @@ func TestConflictAfterManySendersAndViews(t *testing.T) {
 
 // An empty, older origin applies one update of the winner, loses its session, and returns much later.
 func TestEmptyOriginStaysEmpty(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const views = 16 // with 20 senders, more than a lineage remembers by sender
 	inWorld(t, distant, func(w *world) {
 		var h vsync.History
@@ -174,6 +178,7 @@ func TestEmptyOriginStaysEmpty(t *testing.T) {
 }
 
 func TestReturningHolderEvicts(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	inWorld(t, distant, func(w *world) {
 		var h vsync.History
 		old := w.holder("a", withHistory(&h))
@@ -190,6 +195,7 @@ func TestReturningHolderEvicts(t *testing.T) {
 }
 
 func TestBrokenDonorIsReplaced(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, hangs := range []bool{true, false} {
 		inWorld(t, distant, func(w *world) {
 			block, _ := w.blocker()
@@ -212,6 +218,7 @@ func TestBrokenDonorIsReplaced(t *testing.T) {
 }
 
 func TestOtherMessagesDuringSave(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	inWorld(t, distant, func(w *world) {
 		a := w.holder("a", smallBudget, beforeSave(w.pause(40*time.Second)))
 		other := w.dial("a", "other")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testlong"
 	"evensong/vsync"
 )
 
@@ -91,6 +92,7 @@ func TestSendLeavesSpaceForAnswers(t *testing.T) {
 
 // A joiner needs a slow Save and a slow Load during a bulk load, and another sender still gets its turn.
 func TestJoinDuringBulkLoad(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	inWorld(t, distant, func(w *world) {
 		slow := func(r *vsync.Replica) {
 			beforeApply(w.pause(3 * time.Second))(r) // half of a budget takes longer than Timeout
@@ -117,6 +119,7 @@ func TestJoinDuringBulkLoad(t *testing.T) {
 }
 
 func TestStalledHolderIsLeftBehind(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	inWorld(t, distant, func(w *world) {
 		block, resume := w.blocker()
 		a, b := w.holder("a", beforeApply(block)), w.holder("b", beforeApply(func() {}))

@@ -52,9 +52,7 @@ func TestJoinOnNarrowLink(t *testing.T) {
 	} {
 		for _, transport := range transports {
 			t.Run(name+"/"+transport, func(t *testing.T) {
-				if c.fast > 0 && transport == "tcp" {
-					testlong.Test(t, "large data")
-				}
+				testlong.Case(t, name != "start", "large data")
 				inWorld(t, evensongtest.Config{Transport: transport, Delay: 5 * time.Millisecond}, func(w *world) {
 					var beatAt time.Time
 					var paused time.Duration

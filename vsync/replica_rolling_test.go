@@ -15,6 +15,7 @@ import (
 
 	"evensong/client"
 	"evensong/evensongtest"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 	"evensong/vsync"
@@ -89,7 +90,7 @@ func (p *rollingProgram) awaitReady(t *testing.T) int {
 
 // START: an operator restarts one distant host after the other, and waits only for Ready.
 func TestRollingRestartAtDistance(t *testing.T) {
-	for seed := range testseed.Of(t, 8, 300) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 2, 8), 300) {
 		synctest.Test(t, func(t *testing.T) { restartAllHosts(t, seed) })
 	}
 }

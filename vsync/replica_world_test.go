@@ -19,6 +19,7 @@ import (
 
 	"evensong/client"
 	"evensong/evensongtest"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testmutant"
 	"evensong/internal/testing/testseed"
 	"evensong/vsync"
@@ -255,7 +256,7 @@ func (w *world) checkComplete(m *member) {
 // Members join and crash under traffic, first in a healthy network, and then with partitions and crashes of daemons.
 func TestReplicaFaults(t *testing.T) {
 	var members, saves, replaced, lost int
-	for seed := range testseed.Of(t, 4, 500) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 2, 4), 500) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		cfg := evensongtest.Config{Seed: seed, Delay: time.Duration(1+rnd.IntN(20)) * time.Millisecond}
 		inWorld(t, cfg, func(w *world) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -35,6 +36,7 @@ func nothing(context.Context, replicated.Token) error { return nil }
 
 // TestLeadTogether: Go and Python programs exclude each other in an election, and name the same leader and term.
 func TestLeadTogether(t *testing.T) {
+	testlong.Test(t, "many Python processes")
 	_, addrs := interop.Cluster(t, 1)
 	s, err := replicated.Open(t.Context(), addrs[0], "together", replicated.WithName("go"))
 	if err != nil {

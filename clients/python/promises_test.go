@@ -19,6 +19,7 @@ import (
 	"evensong/internal/shared/dataclient"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -38,7 +39,10 @@ func TestPromises(t *testing.T) {
 	var clients sync.WaitGroup // they mostly wait, so they do not use t.Parallel
 	for _, name := range []string{"Go", "Space", "AsyncSpace"} {
 		clients.Go(func() {
-			t.Run(name, func(t *testing.T) { checkPromises(t, name, at, string(table)) })
+			t.Run(name, func(t *testing.T) {
+				testlong.Case(t, name != "Go", "many calls from Python")
+				checkPromises(t, name, at, string(table))
+			})
 		})
 	}
 	clients.Wait()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -31,6 +32,7 @@ with evensong.Space(sys.argv[1], "together") as space:
 
 // TestLockTogether: Go and Python programs share locks, and values.
 func TestLockTogether(t *testing.T) {
+	testlong.Test(t, "many Python processes")
 	_, addrs := interop.Cluster(t, 1)
 	s, err := replicated.Open(t.Context(), addrs[0], "together")
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/cli/bench"
 	"evensong/internal/sim"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testlong"
 )
 
 // TestMistyped: the errors about mistyped commands, flags and values. None needs a daemon.
@@ -201,6 +202,7 @@ func TestDevPortTaken(t *testing.T) {
 
 // TestNoTextOfLibraries: no command answers too many arguments, or a value of the wrong type, with a text of a library.
 func TestNoTextOfLibraries(t *testing.T) {
+	testlong.Test(t, "many runs of the command")
 	foreign := []string{"accepts ", "unknown command", "invalid argument", "strconv", "missing unit", "parse error"}
 	check := func(args ...string) {
 		_, _, stderr := evensong(args...)
@@ -293,6 +295,7 @@ func TestSpreadMistyped(t *testing.T) {
 
 // A script must not take the help for the work. So a request for help succeeds only beside flags.
 func TestHelpBesideArguments(t *testing.T) {
+	testlong.Test(t, "many runs of the command")
 	want := func(status int, line string) {
 		t.Helper()
 		var out, errs bytes.Buffer

@@ -9,7 +9,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -20,6 +22,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -60,7 +63,10 @@ func TestScripts(t *testing.T) {
 		RequireUniqueNames:  true,
 		Cmds:                commands,
 		Setup: func(env *testscript.Env) error {
-			addr := startDaemon(env.T().(testing.TB))
+			script := env.T().(testing.TB)
+			isLong := slices.Contains([]string{"bench", "flood", "lock", "prefix"}, path.Base(script.Name()))
+			testlong.Case(script, isLong, "many runs of the command")
+			addr := startDaemon(script)
 			sink, err := net.ListenPacket("udp4", "127.0.0.1:0")
 			if err != nil {
 				return err

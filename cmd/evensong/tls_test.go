@@ -14,12 +14,14 @@ import (
 	"evensong/daemon"
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
 // TestTLSFlags: commands with a session use TLS if the address or a flag requests it. Mistakes end with advice and the
 // right exit status.
 func TestTLSFlags(t *testing.T) {
+	testlong.Test(t, "many runs of the command")
 	dir := t.TempDir()
 	ca := testcert.New(t)
 	ca.File(dir)

@@ -241,6 +241,7 @@ func testRules(t *testing.T, interval string, tests ...object) {
 // TestAlertsOfOutage: a cluster without a daemon that answers has a critical alert until one returns, even after days,
 // and whether or not Prometheus keeps the targets. A cluster in which some daemon always answers has none.
 func TestAlertsOfOutage(t *testing.T) {
+	testlong.Test(t, "days of simulated metrics")
 	const healthy = "1x800" // a sample every four minutes, for more than two days
 	var input []object
 	for cluster, daemons := range map[string][]series{

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/admin/history"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/server/budget"
+	"evensong/internal/testing/testlong"
 )
 
 // Wrappers of a program's middleware.
@@ -167,6 +168,7 @@ func packed(text string) []byte {
 
 // The daemon stores a whole body or nothing.
 func TestMountedBodies(t *testing.T) {
+	testlong.Test(t, "large data")
 	const unpack, form = "Content-Encoding: gzip", "Content-Type: application/x-www-form-urlencoded"
 	largest := strings.Repeat("x", maxValueBytes)
 	small := packed("tea")

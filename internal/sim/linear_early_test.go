@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlinear"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -72,6 +73,7 @@ func (w *World) playEarly(r *rand.Rand, end time.Duration, early *atomic.Int64) 
 // TestLinearEarly checks histories whose reads end before their final answers. Only the profile delay can have released
 // daemons.
 func TestLinearEarly(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	profiles := append([]string{"delay"}, linearProfiles[:]...)
 	if compiled != nil {
 		profiles = profiles[:1]

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/shm"
 	"evensong/internal/testing/testlinear"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -309,7 +310,7 @@ func (w *World) playLinear(r *rand.Rand, end time.Duration, counts *linearCounts
 // TestLinear checks histories of whole daemons.
 func TestLinear(t *testing.T) {
 	var n linearCounts
-	testseed.Each(t, 5, 50, func(seed uint64) string { return runLinear(seed, &n) })
+	testseed.Each(t, testlong.Size[uint64](t, 2, 5), 50, func(seed uint64) string { return runLinear(seed, &n) })
 	t.Logf("%d calls ended, %d of them reads with a page, %d by its slots; %d changes were no calls",
 		n.ended.Load(), n.paged.Load(), n.slotted.Load(), n.replaced.Load())
 	t.Logf("%d operations joined a shared update, %d were refused", n.joined.Load(), n.refused.Load())
@@ -357,6 +358,7 @@ func (w *World) demandWait(h *host) {
 
 // TestLinearDelays checks such histories while the delays change, and the read leases with them.
 func TestLinearDelays(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	var n linearCounts
 	var cuts atomic.Int64
 	testseed.Each(t, 3, 12, func(seed uint64) string {

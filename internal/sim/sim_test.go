@@ -89,7 +89,7 @@ func TestSchedules(t *testing.T) {
 	} {
 		t.Run(x.profile, func(t *testing.T) {
 			t.Parallel()
-			first, n := testseed.Range(t, x.few, x.all)
+			first, n := testseed.Range(t, testlong.Size(t, min(x.few, 1), x.few), x.all)
 			isSample := uint64(n) < x.all // too few schedules for rare steps
 			batch := Batch{Seed: first, Schedules: n, Profile: x.profile, Workers: runtime.GOMAXPROCS(0)}
 			batch.Each = func(r *Result) {

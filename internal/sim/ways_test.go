@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -98,7 +99,7 @@ func runWays(seed uint64, pairs *atomic.Int64) (bad string) {
 
 func TestBothWays(t *testing.T) {
 	var pairs atomic.Int64
-	testseed.Each(t, 8, 200, func(seed uint64) string { return runWays(seed, &pairs) })
+	testseed.Each(t, testlong.Size[uint64](t, 3, 8), 200, func(seed uint64) string { return runWays(seed, &pairs) })
 	t.Logf("compared %d pairs of daemons with different ways", pairs.Load())
 	if testseed.Several() && pairs.Load() == 0 {
 		t.Error("no schedule has compared both ways")

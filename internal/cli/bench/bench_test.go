@@ -28,6 +28,7 @@ import (
 	"evensong/internal/cli/load"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -172,6 +173,7 @@ func TestMuteRing(t *testing.T) {
 
 // TestRing: daemons of a temporary ring have their own figures.
 func TestRing(t *testing.T) {
+	testlong.Test(t, "all processors")
 	program, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testport"
 )
 
@@ -22,6 +23,7 @@ func (columns) Close()        {}
 // TestLinksInSight: during the conversation, a step and the help, the last 23 lines always show the addresses. The
 // addresses take a small part of the output.
 func TestLinksInSight(t *testing.T) {
+	testlong.Test(t, "several rings in real time")
 	t.Parallel()
 	for name, screen := range map[string]Screen{"pipe": nil, "terminal": columns(80), "narrow": columns(60)} {
 		t.Run(name, func(t *testing.T) {

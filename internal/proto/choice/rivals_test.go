@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testmutant"
 )
 
@@ -259,6 +260,7 @@ func (p pair) judge(d *Decision) (outcome, violation string) {
 }
 
 func TestRivalPairs(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	outcomes := map[string]int{}
 	for p := range pairs() {
 		d := Decide(p.features, append(p.reportsOf(older), p.reportsOf(newer)...))

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // Rules 5 keep the ceiling of 1 MiB on each path, and rules 6 have 10 MiB.
 func TestLargeValues(t *testing.T) {
+	testlong.Test(t, "large data")
 	write := func(w update.Write) func(*session, []byte) Applied {
 		return func(c *session, value []byte) Applied {
 			w.Value = value

@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // The limits count at least the memory of the data, also of many small entries, maps, counters or spaces.
 func TestMemory(t *testing.T) {
+	testlong.Test(t, "large data")
 	heap := func() int {
 		runtime.GC()
 		runtime.GC()

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/peers"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -216,6 +217,7 @@ func (c *cluster) settles() {
 
 // Both daemons have been in a quorum. All daemons agree on one of them, also beside releases.
 func TestTwoQuorumsMeet(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, released := range [][]int{nil, {0}, {2}, {original}, {clone}, {0, 2}} {
 		eachSeed(t, func(t *testing.T, seed uint64) {
 			c := withClone(t, seed, released...)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -44,6 +45,7 @@ func TestLongJoinsOnPathsThatDropThem(t *testing.T) {
 // Some paths carry less than the Joins of seven daemons, which form one ring all the same. Joins grow with each daemon
 // that their sender hears of, so each limit stops them at another stage.
 func TestJoinsOnVeryShortPaths(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	paths := map[string]func(from, to int) bool{
 		"from one daemon": func(from, _ int) bool { return from == 0 },
 		"to one daemon":   func(_, to int) bool { return to == 0 },

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/session"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 func dataCluster(t *testing.T, names ...string) *cluster {
@@ -214,6 +215,7 @@ func TestDataRights(t *testing.T) {
 
 // While disks are full, updates do not commit. The log stays bounded, and clients send the dropped updates again.
 func TestDataOnFullDisks(t *testing.T) {
+	testlong.Test(t, "large data")
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters, cfg.Membership.Features, cfg.DataDurable = []string{"a"}, evs.AllFeatures, true
 	}, "a")

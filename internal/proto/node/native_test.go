@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
 	"evensong/internal/sim/virtual"
+	"evensong/internal/testing/testlong"
 )
 
 // nativeConn is a client of the Evensong protocol.
@@ -318,6 +319,7 @@ func TestLargeMessages(t *testing.T) {
 
 // The largest message that can be sent goes through a daemon, and one byte more ends the session with a reason.
 func TestLargestNativeMessage(t *testing.T) {
+	testlong.Test(t, "large data")
 	c := newCluster(t, "a")
 	x := c.dialNative(0, "x")
 	c.send(x.testConn, castNative(1, evs.Agreed, make([]byte, frame.DefaultNativeMessage), x.welcome.Private))

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlinear"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -423,7 +424,7 @@ func runLinear(seed uint64, verbose bool) (l *linear) {
 // TestLinear checks histories.
 func TestLinear(t *testing.T) {
 	var histories, ended, latest, pages, joined, refused atomic.Uint64
-	testseed.Each(t, 150, 1000, func(seed uint64) (bad string) {
+	testseed.Each(t, testlong.Size[uint64](t, 50, 150), 1000, func(seed uint64) (bad string) {
 		l := runLinear(seed, false)
 		histories.Add(1)
 		ended.Add(uint64(l.history.Ended()))

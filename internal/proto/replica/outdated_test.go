@@ -180,7 +180,7 @@ func TestOldDirectories(t *testing.T) {
 		recoveries.Add(int64(w.recoveries))
 		return w
 	}
-	testseed.Each(t, testlong.Size[uint64](t, 100, 300), 3000, func(seed uint64) string {
+	testseed.Each(t, testlong.Size[uint64](t, 20, 300), 3000, func(seed uint64) string {
 		bad := play(seed, false).bad
 		if bad != "" {
 			bad += "\n" + strings.Join(play(seed, true).trace, "\n")

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/server/goruntime"
 	"evensong/internal/server/statedir"
 	"evensong/internal/server/wal"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -198,6 +199,7 @@ func TestUnconfirmedTail(t *testing.T) {
 
 // TestRepairFromMemory: a running daemon notices the damage of each file, in the background or when it stops.
 func TestRepairFromMemory(t *testing.T) {
+	testlong.Test(t, "large data")
 	for _, pattern := range []string{"data/log-*", "data/bounds", statedir.RingFile, statedir.IDFile} {
 		for _, harm := range []func([]byte) []byte{flipped, shortened, removed} {
 			k, committed := filled(t, "disk", time.Hour)

@@ -176,6 +176,7 @@ func interruptedRetry(t *testing.T, r *rand.Rand, steps int) (*disk, *Log) {
 
 // TestPowerLossAfterRetry: a process ends before it syncs the name of a segment. The next one builds on that segment.
 func TestPowerLossAfterRetry(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	r := rand.New(rand.NewPCG(1, 2))
 	for steps := range 18 * 24 * 10 {
 		d, _ := interruptedRetry(t, r, steps%18)

@@ -120,6 +120,7 @@ func TestNoise(t *testing.T) {
 // notice only its disconnect. The session still gets the bytes in the kernel's buffers: whole messages from the first
 // on, and a part at the end.
 func TestSlowReader(t *testing.T) {
+	testlong.Test(t, "large data")
 	const limit = 20
 	for _, x := range []struct {
 		what string

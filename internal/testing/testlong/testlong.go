@@ -16,7 +16,7 @@
 //	virtual   evensongtest
 //	long      all others
 //
-// Once compiled, "go test work" may cost 300 s of CPU time. [Cases] leaves it a sample of a large table. Most tests may
+// Once compiled, "go test work" may cost 240 s of CPU time. [Cases] leaves it a sample of a large table. Most tests may
 // lower a limit of the product, as long as one test keeps its real size.
 //
 // These variables enlarge single tests:
