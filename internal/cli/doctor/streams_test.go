@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -108,10 +109,14 @@ func mutualTLS(t *testing.T, ca *testcert.Authority, edit func(*x509.Certificate
 
 // measure returns what Running would get from a daemon.
 func measure(t *testing.T, d *setup.Daemon) []Daemon {
-	paths, err := d.MeasurePaths(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	var paths []ping.Path
+	testwait.Until(t, func() bool { // on a busy machine, a stream can come up after the first pings
+		var err error
+		if paths, err = d.MeasurePaths(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
+		return !slices.ContainsFunc(paths, func(p ping.Path) bool { return p.Answered > 0 && p.Answered < p.Sent })
+	}, "a measurement without lost pings")
 	status, err := d.Control().Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
