@@ -454,6 +454,8 @@ func (w *World) unconverged(part []int) string {
 			return fmt.Sprintf("%s (%s) is in configuration %v, %d daemons are within reach", h.name, h.doing(), h.conf, size)
 		case h.confID != first.confID:
 			return fmt.Sprintf("%s is in configuration %v, %s in %v", h.name, h.confID, first.name, first.confID)
+		case h.node.State() != membership.StateOperational:
+			return fmt.Sprintf("%s (%s) is leaving its configuration", h.name, h.doing())
 		case h.node.Exchanging():
 			return h.name + " is still exchanging group state"
 		}
