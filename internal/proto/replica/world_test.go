@@ -990,7 +990,10 @@ func (w *world) mustCommit(c *conf) {
 	for range w.rounds(60) {
 		w.pass(waitTime / 10)
 		followsOtherData := w.recoveries > 0 || len(w.committed) > 1 // the read leases of that data must end
-		if w.level1 && (w.distant || followsOtherData) {
+		// New data cannot know whether an absent daemon has a lease from earlier data.
+		isNew := len(w.committed[w.daemons[bits.TrailingZeros8(set)].epoch]) == 0
+		beginsWithoutDaemon := isNew && bits.OnesCount8(set) < len(w.daemons)
+		if w.level1 && (w.distant || followsOtherData || beginsWithoutDaemon) {
 			w.pass(data.MaxReadLease / 10)
 		}
 		// The owners of this model often apply beyond a checkpoint.
