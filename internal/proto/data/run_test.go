@@ -207,7 +207,11 @@ func TestBothWays(t *testing.T) {
 			case 0:
 				w.apply(update.Port{Name: "a", URL: "http://a", Guarded: r.IntN(2) == 0}.Append(nil))
 			case 1:
-				w.apply(update.AppendLimit(nil, uint64(w.plain.Bytes()*(2+r.IntN(6))/4)))
+				base := w.plain.Bytes()
+				if w.plain.Limit() == 0 { // empty data would keep that limit for ever
+					base = 4000
+				}
+				w.apply(update.AppendLimit(nil, uint64(base*(2+r.IntN(6))/4)))
 			case 2:
 				w.apply(AppendTick(nil, 1, w.plain.clock))
 			case 3, 4, 5, 6:
