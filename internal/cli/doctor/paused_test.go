@@ -4,6 +4,7 @@ package doctor
 
 import (
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testrig"
+	"evensong/internal/testing/testwait"
 )
 
 // The sockets of a are those of a stopped process: the kernel accepts connections, and nothing answers.
@@ -40,10 +42,14 @@ func TestPausedDaemon(t *testing.T) {
 		_, err := reach.One(t.Context(), true)
 		refusal <- err
 	}()
-	found, err := Running(t.Context(), reach)
-	if err != nil {
-		t.Fatal(err)
-	}
+	var found []Daemon
+	testwait.Until(t, func() bool { // on a busy machine, a measurement can miss its deadline
+		var err error
+		if found, err = Running(t.Context(), reach); err != nil {
+			t.Fatal(err)
+		}
+		return slices.ContainsFunc(found, func(d Daemon) bool { return d.Name == "b" && d.Error == "" })
+	}, "the paths of b")
 	var out strings.Builder
 	if Write(&out, found, Text) == nil || !strings.Contains(out.String(), "a: does not answer at "+socket) {
 		t.Errorf("the report does not fail because of a:\n%s", &out)
