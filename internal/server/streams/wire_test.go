@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"net"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -173,6 +174,8 @@ func TestDialHangs(t *testing.T) {
 
 // TestLinksAreBounded: answers to invented addresses close no stream, and their links are forgotten.
 func TestLinksAreBounded(t *testing.T) {
+	// With several processors, the race detector of Go 1.26 often crashes in this bubble, which has many timers.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	inBubble(t, func(t *testing.T, n *network) {
 		a, b := n.start(1), n.start(2)
 		late := n.start(3)
