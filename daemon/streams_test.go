@@ -149,7 +149,7 @@ func TestSharedPortAdmitsDaemons(t *testing.T) {
 
 // TestCrowdAtThePort: a thousand silent or slow connections take bounded memory, and cause no view.
 func TestCrowdAtThePort(t *testing.T) {
-	testlong.Test(t, "many calls")
+	testlong.Test(t, "many connections")
 	var ds []*Daemon
 	cfgs := members(t, 3, func(c *Config) {
 		c.Transport, c.ClusterKey = "tcp", streamKey
