@@ -15,7 +15,7 @@ import (
 	"evensong/release/source"
 )
 
-// The releases. Their daemons, and those of this source, form one ring.
+// The releases. This source opens the stored data of all of them, and shares a ring only with [Previous].
 const (
 	First     = "2c9308f97e7f8d5d6be0ca74b9efecc53ca1ae55" // 0.0.1
 	WithData  = "9a6e7e613e1d4c12364d403c8b3824ee431a025c" // 0.1.0, the first one with replicated data
@@ -25,10 +25,11 @@ const (
 	WithLevel = "139d1700a1797424768133f154d131cbe4be87a6" // 0.5.0, the first one with a protocol level
 	WithSites = "641cde4271c8f12cb2f52cad40065da132d9060d" // 0.6.0, the first one that adapts to sites
 	WithTCP   = "4c7564cf9ea0a025ad2372566fe01f7f439f2ade" // 0.7.0, the first one with TCP between daemons
+	WithLarge = "6dbe0fd11026a0b478bbc5f9bd47e750ca27923b" // 0.8.0, the first one with values of 10 MiB
 )
 
 // All has the commits of all releases, the oldest first.
-var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots, WithLevel, WithSites, WithTCP}
+var All = []string{First, WithData, WithEtcd, WithUsers, WithSlots, WithLevel, WithSites, WithTCP, WithLarge}
 
 // Previous is the newest release, which precedes this source.
 var Previous = All[len(All)-1]
