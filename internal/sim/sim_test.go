@@ -46,7 +46,7 @@ func TestSchedules(t *testing.T) {
 		few, all uint64
 		steps    []string
 	}{
-		{"mixed", 2, 60, []string{mixedRing}},
+		{"mixed", 2, 60, nil},
 		{"calm", 2, 15, nil},
 		{"partition", 2, 25, nil},
 		{"restart", 2, 25, nil},

@@ -85,6 +85,11 @@ func (g *Gate) namesDaemon(name string) bool {
 	return false
 }
 
+// IsConfigured reports whether my configuration has a daemon's name or address, or the data has it as a voter.
+func (g *Gate) IsConfigured(name string, addr netip.AddrPort) bool {
+	return g.namesDaemon(name) || slices.Contains(g.cfg.Peers, addr) || slices.Contains(g.presentVoters, name)
+}
+
 // isNamed reports whether my configuration names c, or c's names me.
 func (g *Gate) isNamed(c *contact) bool { return c.roster.NamesYou || g.namesDaemon(c.id.Name) }
 

@@ -15,7 +15,7 @@ import (
 // messages first, and the recovery loses none of the others.
 func TestDistantLeave(t *testing.T) {
 	for _, leaver := range testlong.Cases(t, 7, []int{0, 1, 2, 3, 4, 5, 6}) {
-		w := newTeamApart(t, evs.AllFeatures, 150*time.Millisecond, slices.Repeat([]int{1472}, 7)...)
+		w := newTeamApart(t, 150*time.Millisecond, slices.Repeat([]int{1472}, 7)...)
 		w.handled = func(p *player) {
 			for _, n := range p.fx.Notes {
 				if n.Level >= evs.Warn {
@@ -52,7 +52,7 @@ func TestDistantLeave(t *testing.T) {
 
 // Members that have announced their leave send nothing more. So their waiting messages must not keep the token moving.
 func TestLeavingMembersLetTokenRest(t *testing.T) {
-	w := newTeamApart(t, evs.AllFeatures, 10*time.Microsecond, 1472, 1472)
+	w := newTeamApart(t, 10*time.Microsecond, 1472, 1472)
 	w.Pass(time.Second)
 	for _, p := range w.players {
 		p.m.Leave(w.Now, &p.fx)

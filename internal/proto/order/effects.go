@@ -94,6 +94,7 @@ const (
 	DropWrapped                   // malformed packet inside a recovery message
 	DropImpostor                  // body and header name different senders
 	DropPartition                 // of a daemon beyond an operator's partition
+	DropOlder                     // Join, probe or Commit token below evs.LowestLevel
 	dropEnd
 )
 

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 )
 
@@ -17,44 +16,42 @@ func pathNotes(p *player) []string {
 	return slices.DeleteFunc(slices.Clone(p.logs), func(s string) bool { return !strings.HasPrefix(s, "packets of ") })
 }
 
-// A path that stops to carry long packets costs no message, no member, and, where packets may go in parts, no
-// configuration. The log names the length once.
+// A path that stops to carry long packets costs no message, no member and no configuration. The log names the length
+// once.
 func TestPathThatStopsToCarryLongPackets(t *testing.T) {
-	for _, features := range []evs.Features{evs.AllFeatures, 0} {
-		w := newTeamOffering(t, features, 1472, 1472, 1472)
+	w := newTeam(t, 1472, 1472, 1472)
+	for i := range w.players {
+		w.submit(i, 20, 3000)
+	}
+	w.Pass(time.Second)
+	installs := w.players[0].m.stats.Installs
+	w.Carries = func(_, to int) int {
+		if to == 2 {
+			return 1372
+		}
+		return 1472
+	}
+	for range 3 {
 		for i := range w.players {
-			w.submit(i, 20, 3000)
+			w.submit(i, 50, 3000)
 		}
 		w.Pass(time.Second)
-		installs := w.players[0].m.stats.Installs
-		w.Carries = func(_, to int) int {
-			if to == 2 {
-				return 1372
-			}
-			return 1472
+	}
+	for i, p := range w.players {
+		if p.got != 3*(20+3*50) {
+			t.Errorf("daemon %d has %d messages, want %d", i, p.got, 3*(20+3*50))
 		}
-		for range 3 {
-			for i := range w.players {
-				w.submit(i, 50, 3000)
-			}
-			w.Pass(time.Second)
+		want := []string{"packets of 1472 bytes do not reach d2; the daemon sends at most 1372 bytes. Check the MTU of the network"}
+		if i == 2 {
+			want = nil
 		}
-		for i, p := range w.players {
-			if p.got != 3*(20+3*50) {
-				t.Errorf("features %v: daemon %d has %d messages, want %d", features, i, p.got, 3*(20+3*50))
-			}
-			want := []string{"packets of 1472 bytes do not reach d2; the daemon sends at most 1372 bytes. Check the MTU of the network"}
-			if i == 2 {
-				want = nil
-			}
-			if got := pathNotes(p); !slices.Equal(got, want) {
-				t.Errorf("features %v: daemon %d says %q, want %q", features, i, got, want)
-			}
+		if got := pathNotes(p); !slices.Equal(got, want) {
+			t.Errorf("daemon %d says %q, want %q", i, got, want)
 		}
-		more := w.players[0].m.stats.Installs - installs
-		if features == 0 && more > 1 || features != 0 && more > 0 {
-			t.Errorf("features %v: %d configurations more", features, more)
-		}
+	}
+	more := w.players[0].m.stats.Installs - installs
+	if more > 0 {
+		t.Errorf("%d configurations more", more)
 	}
 }
 

@@ -89,11 +89,6 @@ func (w *team) wantCopies(sender, copies, repeats int) {
 
 func TestRepeaters(t *testing.T) {
 	regular := func(_ int, c *Config) { c.Membership.Accelerated = false }
-	older := func(i int, c *Config) {
-		if i == 4 {
-			c.Membership.Features = evs.Level1
-		}
-	}
 	overlap := func(i int, c *Config) {
 		c.Ring.Group = map[int]*path.Group{1: groupOf(2, 3), 3: groupOf(4, 5)}[i]
 	}
@@ -109,7 +104,6 @@ func TestRepeaters(t *testing.T) {
 		{"shorter packets", func(i int, c *Config) { c.Ring.PacketBytes = 1400 - 100*i }, 1, 2, 1},
 		{"overlapping segments", overlap, 0, 2, 2},
 		{"regular ring", regular, 1, 5, 0},
-		{"older member", older, 1, 5, 0},
 	} {
 		t.Run(x.name, func(t *testing.T) { newSegments(t, x.edit).wantCopies(x.sender, x.copies, x.repeats) })
 	}
@@ -122,18 +116,15 @@ func TestRepeaters(t *testing.T) {
 	})
 }
 
-// Unless an operator has chosen the variant, a ring is accelerated exactly if all members have level 2.
+// Unless an operator has chosen the variant at its representative, a ring is accelerated.
 func TestAutoVariant(t *testing.T) {
-	for _, last := range []evs.Features{evs.Level1, evs.Level2} {
+	for _, isAuto := range []bool{false, true} {
 		w := newTeamWith(t, 3, 0, func(i int, c *Config) {
-			c.Membership.Accelerated, c.Membership.AutoVariant = false, i == 0
-			if i == 2 {
-				c.Membership.Features = last
-			}
+			c.Membership.Accelerated, c.Membership.AutoVariant = false, isAuto && i == 0
 		})
 		for i, p := range w.players {
-			if got := p.m.ring.Status().Accelerated; got != (last == evs.Level2) {
-				t.Errorf("FEATURES: at level %d, the ring of daemon %d is accelerated: %v", last.Level(), i, got)
+			if got := p.m.ring.Status().Accelerated; got != isAuto {
+				t.Errorf("with AutoVariant %v, the ring of daemon %d is accelerated: %v", isAuto, i, got)
 			}
 		}
 	}

@@ -61,6 +61,7 @@ func (m *Machine) CheckInvariants() error {
 var dropNames = [...]string{
 	DropPacket: "packet", DropOwn: "own", DropForeign: "foreign", DropBanned: "banned", DropDuplicate: "duplicate",
 	DropToken: "token", DropFragment: "fragment", DropWrapped: "wrapped", DropImpostor: "impostor", DropPartition: "partition",
+	DropOlder: "older",
 }
 
 // String is a word for metrics.

@@ -42,25 +42,28 @@ type player struct {
 // newTeam starts machines with these datagram lengths, and waits until they have one ring.
 func newTeam(t *testing.T, packetBytes ...int) *team {
 	t.Helper()
-	return newTeamOffering(t, evs.AllFeatures, packetBytes...)
+	return newTeamApart(t, 0, packetBytes...)
 }
 
-// newTeamOffering is newTeam with daemons that offer f.
-func newTeamOffering(t *testing.T, f evs.Features, packetBytes ...int) *team {
+// newTeamApart is newTeam with an additional delay of each datagram.
+func newTeamApart(t *testing.T, delay time.Duration, packetBytes ...int) *team {
 	t.Helper()
-	return newTeamApart(t, f, 0, packetBytes...)
-}
-
-// newTeamApart is newTeamOffering with an additional delay of each datagram.
-func newTeamApart(t *testing.T, f evs.Features, delay time.Duration, packetBytes ...int) *team {
-	t.Helper()
-	return newTeamWith(t, len(packetBytes), delay, func(i int, c *Config) {
-		c.Ring.PacketBytes, c.Membership.Features = packetBytes[i], f
-	})
+	return newTeamWith(t, len(packetBytes), delay, func(i int, c *Config) { c.Ring.PacketBytes = packetBytes[i] })
 }
 
 // newTeamWith starts n machines with edited configurations, and waits until they have one ring.
 func newTeamWith(t *testing.T, n int, delay time.Duration, edit func(i int, c *Config)) *team {
+	t.Helper()
+	w := startTeam(t, n, delay, edit)
+	w.Pass(time.Second + 140*delay)
+	for i := range w.players {
+		w.want(i, n)
+	}
+	return w
+}
+
+// startTeam starts n machines with edited configurations.
+func startTeam(t *testing.T, n int, delay time.Duration, edit func(i int, c *Config)) *team {
 	t.Helper()
 	w := &team{Network: virtual.NewNetwork(1, n), t: t}
 	w.Delay += delay
@@ -83,10 +86,6 @@ func newTeamWith(t *testing.T, n int, delay time.Duration, edit func(i int, c *C
 		w.players, w.Hosts[i] = append(w.players, p), p
 		m.Start(0, &p.fx)
 		w.after(i)
-	}
-	w.Pass(time.Second + 140*delay)
-	for i := range w.players {
-		w.want(i, n)
 	}
 	return w
 }
