@@ -203,7 +203,6 @@ var clientErrors = append([]errorPair{
 	{data.ErrLeaseExists, rpctypes.ErrGRPCLeaseExist},
 	{data.ErrFull, rpctypes.ErrGRPCNoSpace},
 	withCode(data.ErrTooMuch, codes.ResourceExhausted),
-	withCode(dataserver.ErrLargeForRules, codes.FailedPrecondition),
 	{dataserver.ErrNoMajority, rpctypes.ErrGRPCNoLeader},
 	{dataserver.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{dataserver.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},

@@ -27,23 +27,25 @@ type porter struct {
 }
 
 var (
-	everyKey = data.Keys{Key: []byte{0}, End: []byte{0}}
-	portOfA  = update.Port{Name: "a", URL: "http://a"}
+	everyKey  = data.Keys{Key: []byte{0}, End: []byte{0}}
+	liveRules = update.AppendRules(nil, data.Rules)
+	portOfA   = update.Port{Name: "a", URL: "http://a"}
 )
 
-// newPorter returns a daemon with data of rules 1, which has announced nothing.
-func newPorter(t *testing.T, noUpgrade string) *porter {
+// newPorter returns a daemon with data that has announced nothing.
+func newPorter(t *testing.T) *porter {
 	w := &porter{t: t, m: New(1 << 32), now: time.Second, ended: map[*Call]bool{}}
 	w.status = Input{
-		Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, NoUpgrade: noUpgrade,
+		Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000,
 		Names: &Names{Me: "a", Connected: []string{"a", "c"}, Absent: []string{"b"}},
 	}
 	w.input(w.status)
+	w.apply(liveRules)
 	return w
 }
 
 func openPorter(t *testing.T) *porter {
-	w := newPorter(t, "")
+	w := newPorter(t)
 	w.do(&Call{Do: CallStatus, Port: portOfA})
 	return w
 }
@@ -67,15 +69,12 @@ func (w *porter) input(in Input) {
 
 func (w *porter) apply(entries ...[]byte) { w.input(Input{Kind: InputEntries, Entries: entries}) }
 
-// commit does the work of the node until nothing waits. Like the node, it raises the rules for an update.
+// commit does the work of the node until nothing waits.
 func (w *porter) commit() {
 	for len(w.updates)+len(w.indexes) > 0 {
 		updates, indexes := w.updates, w.indexes
 		w.updates, w.indexes = nil, nil
 		for _, u := range updates {
-			if update.NeedsRules(u) > w.m.state.Rules() {
-				w.apply(update.AppendRules(nil, 2))
-			}
 			w.apply(u)
 		}
 		for _, id := range indexes {
@@ -319,9 +318,9 @@ func TestLeaseCalls(t *testing.T) {
 }
 
 func TestPortIsAnnounced(t *testing.T) {
-	w := newPorter(t, "")
-	if w.commit(); w.m.state.Rules() != 1 {
-		t.Fatal("a daemon without a port has raised the rules")
+	w := newPorter(t)
+	if len(w.updates) > 0 {
+		t.Fatalf("a daemon without a port proposes %x", w.updates)
 	}
 	w.begin(&Call{Do: CallStatus, Port: portOfA})
 	w.updates = nil // lost with the ring
@@ -353,27 +352,21 @@ func TestPortIsAnnounced(t *testing.T) {
 }
 
 func TestPortStaysClosed(t *testing.T) {
-	old, taken := newPorter(t, "upgrade b first"), newPorter(t, "")
+	taken := newPorter(t)
 	taken.input(Input{Kind: InputJSONRequest, JSON: &JSONRequest{
 		Body: []byte(`{"do":"add","space":"etcd","counter":"keys"}`), Most: 1000,
 	}})
 	taken.commit()
-	for w, want := range map[*porter]string{old: "upgrade b first", taken: "is a counter"} {
-		status := w.do(&Call{Do: CallStatus, Port: portOfA}).Status
-		for _, err := range []error{status.Err, w.do(readCall(1)).Err, w.do(writeCall(putsOf("a")...)).Err} {
-			if !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), want) || w.m.state.Rules() != 1 {
-				t.Errorf("%v with rules %d, want %q", err, w.m.state.Rules(), want)
-			}
+	status := taken.do(&Call{Do: CallStatus, Port: portOfA}).Status
+	for _, err := range []error{status.Err, taken.do(readCall(1)).Err, taken.do(writeCall(putsOf("a")...)).Err} {
+		if !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "is a counter") {
+			t.Errorf("got %v, want the obstacle", err)
 		}
 	}
-	old.status.NoUpgrade = ""
-	old.input(old.status)
-	old.commit()
-	old.wantError(old.do(readCall(1)), nil)
 }
 
 func TestReadAt(t *testing.T) {
-	if New(1).ReadAt(readCall(1), 0, 0) || newPorter(t, "").m.ReadAt(readCall(1), 1000, 0) {
+	if New(1).ReadAt(readCall(1), 0, 0) || newPorter(t).m.ReadAt(readCall(1), 1000, 0) {
 		t.Error("a daemon without a store has answered")
 	}
 	w := openPorter(t)

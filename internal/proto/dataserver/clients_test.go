@@ -292,7 +292,7 @@ func (w *site) status(commits bool) {
 // begin lets the data begin anew.
 func (w *site) begin() {
 	w.epoch += 1 << 20
-	w.state, w.late = data.New(w.epoch), [][]byte{update.AppendRules(nil, 2)}
+	w.state, w.late = data.New(w.epoch), [][]byte{liveRules}
 	for _, p := range w.clients {
 		for n := range p.reads {
 			p.reads[n] = 0 // asked for the old data, and served all the same
@@ -533,6 +533,7 @@ func TestLargeDelete(t *testing.T) {
 // entries follow bit by bit.
 func TestManyCopiesAgain(t *testing.T) {
 	s := data.New(1000)
+	s.Apply(liveRules)
 	id := s.Apply(update.AppendRegister(nil, 1)).Client
 	for i := range uint64(60) {
 		o := update.Operation{Client: id, Number: i + 1, Confirmed: i, Space: "main", Object: "m"}
@@ -578,7 +579,7 @@ func TestManyCopiesAgain(t *testing.T) {
 
 // A holder whose lock was broken while it was away gets no lease before its new copy shows that.
 func TestLeaseWaitsForLockCopy(t *testing.T) {
-	s := withLock(2).s
+	s := withLock().s
 	holder := s.Registration(99)
 	o := update.Operation{Client: holder, Number: 1, Space: "locks"}
 	for i := range 100 { // more than the first part of a copy

@@ -40,7 +40,7 @@ func (c *comparing) begin(daemons int) { c.daemons, c.sums, c.told = daemons, ni
 // maybeSendSum reports the sum of the state if it is time.
 func (c *comparing) maybeSendSum(m *Machine, fx *Effects) {
 	at := m.state.Index()
-	if at%data.SumEvery != 0 || at <= m.limit.behind || !m.status.Commits {
+	if at%data.SumEvery != 0 || at <= m.limit.behind || !m.reported.Commits || m.epochStart != 0 {
 		return
 	}
 	if len(c.sums) == maxCompared {

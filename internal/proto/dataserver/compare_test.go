@@ -144,9 +144,10 @@ func compareDaemons(t *testing.T, seed uint64) (found int) {
 		w.most = 2
 	}
 	s := data.New(panelData)
+	s.Apply(liveRules)
 	row := s.Apply(update.AppendRegister(nil, 1)).Client
 	o := update.Operation{Client: row, Number: 1, Space: "main", Object: "m"}
-	w.log = [][]byte{update.AppendRegister(nil, 1), o.AppendPut(nil, "k", []byte("a good value"))}
+	w.log = [][]byte{liveRules, update.AppendRegister(nil, 1), o.AppendPut(nil, "k", []byte("a good value"))}
 	for range 2 + seed%2 {
 		w.daemons = append(w.daemons, &juror{})
 	}

@@ -32,6 +32,7 @@ func never() bool { return false }
 
 func newWorld(id uint64) *world {
 	w := &world{g: NewGateway(id), s: data.New(1000), now: time.Second, lose: never, again: never, got: map[uint64]datajson.Answer{}}
+	w.s.Apply(liveRules)
 	w.g.HandleState(w.now, 0, w.s, &w.fx)
 	w.g.HandleStatus(w.now, Status{Commits: true}, &w.fx)
 	return w

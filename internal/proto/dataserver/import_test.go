@@ -66,14 +66,11 @@ func TestBadImports(t *testing.T) {
 
 // Data that cannot have a store refuses an import at once, and later requests work.
 func TestImportWithoutStore(t *testing.T) {
-	old, taken := newWorld(1), newWorld(1)
-	old.g.noUpgrade = "upgrade b first"
-	taken.ask(`{"do":"add","space":"etcd","counter":"keys"}`, nil, 1000)
-	for w, want := range map[*world]string{old: "upgrade b first", taken: "is a counter"} {
-		got := w.ask(importHead+"}", nil, 1000) + w.ask(`{"do":"add","counter":"c"}`, nil, 1000)
-		if !strings.Contains(got, want) || !strings.Contains(got, `"done"`) {
-			t.Errorf("%s, want %s", got, want)
-		}
+	w := newWorld(1)
+	w.ask(`{"do":"add","space":"etcd","counter":"keys"}`, nil, 1000)
+	got := w.ask(importHead+"}", nil, 1000) + w.ask(`{"do":"add","counter":"c"}`, nil, 1000)
+	if !strings.Contains(got, "is a counter") || !strings.Contains(got, `"done"`) {
+		t.Errorf("got %s, want the obstacle and then a result", got)
 	}
 }
 
@@ -82,11 +79,14 @@ func TestImportedLease(t *testing.T) {
 	w := newStoreWorld()
 	const key = `{"map":"keys","key":"a","lease":"7","text":""}`
 	w.ask(importHead+"}\n"+`{"lease":"7","granted":60,"ttl":1}`+"\n"+key, nil, 1000)
-	for range 3 {
+	for w.s.Clock().Now < w.s.Clock().Due {
 		if w.s.Len("etcd", "keys") != 1 || w.s.Lease(7).TTL != time.Minute {
 			t.Fatalf("at %d ms: %+v", w.s.Clock().Now, w.s.Lease(7))
 		}
 		w.s.Apply(data.AppendTick(nil, 1, w.s.Clock().Now))
+	}
+	if now := w.s.Clock().Now; now < 1000 || now > 2000 {
+		t.Errorf("a lease with one second left ends at %d ms", now)
 	}
 	if got := w.ask(importHead+"}\n"+key, nil, 1000); !strings.Contains(got, `"done"`) || !w.s.IsStoreUnused() {
 		t.Errorf("a key has outlasted its lease: %s", got)

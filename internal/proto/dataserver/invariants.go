@@ -36,7 +36,7 @@ func (m *Machine) CheckInvariants() error {
 			copies, late, scheduled, m.copies, m.late.len, m.scheduled.len+m.crowded.len)
 	case m.gateway.reads.indexing.len() > 0 && m.gateway.reads.id == 0:
 		return errors.New("reads wait for no read index")
-	case m.status.Commits && !m.hasEpoch():
+	case m.status.Commits && (!m.hasEpoch() || m.awaitsRaise()):
 		return errors.New("clients may send updates before the state has its epoch")
 	case m.state == nil:
 		return m.leases.checkInvariants()

@@ -3,62 +3,28 @@
 package dataserver
 
 import (
-	"encoding/base64"
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
-	"evensong/internal/proto/update"
 )
 
 func largePut(bytes int) *Call {
 	return writeCall(data.Op{Kind: data.OpPut, Keys: data.Keys{Key: []byte("k")}, Value: make([]byte, bytes)})
 }
 
-func TestLargeWritesNeedRules4(t *testing.T) {
+func TestLargeWrites(t *testing.T) {
 	w := openPorter(t)
-	calls := func() []*Call {
-		many := slices.Repeat([]data.Op{{Kind: data.OpDelete, Keys: data.Keys{Key: []byte("none")}}}, data.MaxTxnOps)
-		return []*Call{largePut(data.MaxStoreValue + 1), largePut(data.MaxLargeValue), writeCall(many...)}
-	}
-	line := fmt.Sprintf(`{"map":"keys","key":"new","text":%q}`, strings.Repeat("v", data.MaxStoreValue+1))
-	entry := &data.ExactEntry{Kind: update.Map, Object: update.StoreMap}
-	entry.KeyValue = data.KeyValue{Key: []byte("k"), Value: make([]byte, data.MaxStoreValue+1)}
-	step := data.ExactStep{Do: data.ExactAdd, Entries: data.AppendExactEntry(nil, entry, "")}
-	imports := []string{
-		`{"do":"import","space":"etcd","map":"keys"}` + "\n" + line,
-		fmt.Sprintf(`{"do":"import","space":"etcd","exact":%q}`, base64.StdEncoding.EncodeToString(step.Append(nil))),
-	}
-	w.apply(update.AppendRules(nil, 3))
-	w.put("small")
-	for _, c := range calls() {
-		w.wantError(w.do(c), ErrLargeForRules)
-	}
-	for _, body := range imports {
-		var fx Effects
-		w.m.gateway.HandleJSONRequest(w.now, &JSONRequest{Body: []byte(body), Most: 1000, Pass: RootPass}, &fx)
-		if len(fx.Replies) == 0 {
-			t.Fatalf("no answer to %.50s", body)
-		}
-		got := string(fx.Replies[0].Body)
-		if !strings.Contains(got, datajson.Refused) || !strings.Contains(got, "version 4") {
-			t.Errorf("%.50s: %s", body, got)
-		}
-	}
-	w.wantError(w.do(largePut(data.MaxStoreValue)), nil)
-	w.apply(update.AppendRules(nil, 4))
-	for _, c := range calls() {
+	many := slices.Repeat([]data.Op{{Kind: data.OpDelete, Keys: data.Keys{Key: []byte("none")}}}, data.MaxTxnOps)
+	for _, c := range []*Call{largePut(data.MaxStoreValue + 1), largePut(data.MaxLargeValue), writeCall(many...)} {
 		w.wantError(w.do(c), nil)
 	}
 }
 
 func TestLargeWriteIsNotRepeatedEarly(t *testing.T) {
 	w := openPorter(t)
-	w.apply(update.AppendRules(nil, 4))
 	w.put("small")
 	w.begin(largePut(data.MaxLargeValue))
 	w.wait(40 * time.Second) // twice what a link of 4 Mbit/s needs
@@ -103,7 +69,6 @@ func TestParsedTransactionIsNotRepeatedEarly(t *testing.T) {
 // Writes behind a large one wait for its travel time, and get their own time after its answer.
 func TestWritesBehindLargeWrite(t *testing.T) {
 	w := openPorter(t)
-	w.apply(update.AppendRules(nil, 4))
 	w.put("small")
 	calls := []*Call{largePut(data.MaxLargeValue), largePut(1), largePut(data.MaxLargeValue), largePut(1)}
 	for _, c := range calls {

@@ -35,7 +35,7 @@ func (g *Gateway) proposeLift(now time.Duration, fx *Effects) {
 	if !isNewest || l.underWay || st.Frozen() != "" {
 		return
 	}
-	clock := data.ClockRevision(g.state.Rules(), l.highest, g.state.Term())
+	clock := data.ClockRevision(data.LiveRules, l.highest, g.state.Term())
 	lift := &data.Import{Revision: data.Lifted(l.highest, clock)}
 	c := liftCall{&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreImport, Import: lift}}}
 	c.Pass = RootPass
@@ -47,7 +47,7 @@ func (g *Gateway) proposeLift(now time.Duration, fx *Effects) {
 type liftCall struct{ *Call }
 
 func (liftCall) judge(g *Gateway, _ *Effects) verdict {
-	if g.storeObstacle() == "" {
+	if g.state.StoreObstacle() == "" {
 		return accepted
 	}
 	g.lift.underWay = false

@@ -17,7 +17,11 @@ func TestLimit(t *testing.T) {
 	input := func(in Input) {
 		t.Helper()
 		var fx Effects
+		isNew := in.Kind == InputStatus && in.Epoch != m.epoch
 		m.HandleInput(&in, &fx)
+		if isNew {
+			m.HandleInput(&Input{Kind: InputEntries, Entries: [][]byte{liveRules}}, &fx)
+		}
 		for _, u := range fx.Updates {
 			s := data.New(1)
 			s.Apply(u)
@@ -35,19 +39,19 @@ func TestLimit(t *testing.T) {
 		in   Input
 		want string
 	}{
-		{status(9, 2, mine, false), "[]"},
-		{status(9, 2, mine, true), "[]"}, // the state is behind
+		{status(9, 3, mine, false), "[]"},
+		{status(9, 3, mine, true), "[]"}, // the state is behind
 		{entry(other), "[]"},
 		{entry(other), "[5242880]"},
-		{status(9, 2, mine, true), "[5242880]"}, // perhaps it is lost
+		{status(9, 3, mine, true), "[5242880]"}, // perhaps it is lost
 		{entry(mine), "[]"},
 		{entry(other), "[]"}, // another daemon has started later
-		{status(9, 4, mine, true), "[]"},
-		{status(9, 4, next, true), "[7340032]"},
+		{status(9, 5, mine, true), "[]"},
+		{status(9, 5, next, true), "[7340032]"},
 		{Input{Kind: InputEntries, Entries: [][]byte{update.AppendLimit(nil, next), update.AppendLimit(nil, other)}},
 			"[]"},
-		{status(9, 6, next, true), "[]"},
-		{status(9, 6, 0, true), "[]"},
+		{status(9, 7, next, true), "[]"},
+		{status(9, 7, 0, true), "[]"},
 		{status(10, 0, 0, true), "[]"},
 		{status(11, 0, next, true), "[7340032]"},
 		{entry(next), "[]"},
@@ -63,7 +67,7 @@ func TestLimit(t *testing.T) {
 // A small daemon that joins later lowers a raised default, unless the data has outgrown it.
 func TestLimitBesideSmallDaemon(t *testing.T) {
 	const mib = 1 << 20
-	l := limiting{raises: true, open: true, defaults: DefaultLimit{
+	l := limiting{open: true, defaults: DefaultLimit{
 		Limit: data.Default(3, 4096*mib), Capacities: []int64{512 * mib, 896 * mib, 2048 * mib}, MayRaise: true,
 	}}
 	for _, r := range []struct{ now, data, want int64 }{

@@ -28,7 +28,6 @@ type PortStatus struct {
 	Index       update.Position
 	KnowsRights bool     // see Input.RightsKnown
 	Guards      []string // the daemons whose ports demand credentials, or have demanded them
-	Rules       uint64   // of the data; zero: there is none
 	HasCopy     bool     // the daemon has the store, however old
 	Full        string   // why writes that add data fail, with advice; empty: they do not
 	Pending     int      // writes of this daemon without an outcome
@@ -62,7 +61,7 @@ func (m *Machine) proposePort(now time.Duration, fx *Effects) {
 	known := st.Port(a.port.Name)
 	isWithdrawn := known.URL == "" && a.port.URL == ""
 	isAnnounced := known == a.port || isWithdrawn
-	if isAnnounced || now < a.retry || m.gateway.storeObstacle() != "" {
+	if isAnnounced || now < a.retry || m.state.StoreObstacle() != "" {
 		return
 	}
 	a.retry = now + resendTime
@@ -91,7 +90,6 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.Untrimmed = st.Untrimmed()
 		s.Compacted = st.Compacted()
 		s.Index = m.state.Index()
-		s.Rules = m.state.Rules()
 		for _, p := range st.Ports() {
 			if p.Guarded {
 				s.Guards = append(s.Guards, p.Name)

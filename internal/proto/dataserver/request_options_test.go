@@ -11,9 +11,8 @@ import (
 )
 
 // withLock returns a world in which a program holds the lock "l".
-func withLock(rules uint64) *world {
+func withLock() *world {
 	w := newWorld(1)
-	w.s.Apply(update.AppendRules(nil, rules))
 	o := update.Operation{Client: w.s.Apply(update.AppendRegister(nil, 99)).Client, Number: 1, Space: "locks"}
 	hold := update.Write{Do: update.WriteEphemeral, Kind: update.Map, Object: "lock:l", Key: "k", Value: []byte("1")}
 	w.s.Apply(o.AppendTransact(nil, nil, []update.Write{hold}))
@@ -26,13 +25,13 @@ func (w *world) wantAnswers(t *testing.T, pairs ...string) {
 	for i := 0; i < len(pairs); i += 2 {
 		got := w.ask(pairs[i], nil, 1<<20)
 		if !strings.Contains(got, pairs[i+1]) {
-			t.Errorf("rules %d, %s:\ngot  %s\nwant %s", w.s.Rules(), pairs[i], got, pairs[i+1])
+			t.Errorf("%s:\ngot  %s\nwant %s", pairs[i], got, pairs[i+1])
 		}
 	}
 }
 
 func TestTTLRequests(t *testing.T) {
-	withLock(2).wantAnswers(t,
+	withLock().wantAnswers(t,
 		`{"do":"put","map":"m","key":"a","value":1,"ttl":1.5}`, `{"outcome":"done","version":5}`,
 		`{"do":"get","map":"m","key":"a"}`, `"value":1,"ttl":1.5}`,
 		`{"do":"put","map":"m","key":"a","value":2,"ttl":9,"version":0}`, `"m/a has version 5","version":5}`,
@@ -51,7 +50,7 @@ func TestTTLRequests(t *testing.T) {
 }
 
 func TestCutRequests(t *testing.T) {
-	withLock(2).wantAnswers(t,
+	withLock().wantAnswers(t,
 		`{"do":"put","map":"m","key":"a","value":1234}`, `"done"`,
 		`{"do":"list","map":"m","cut":3}`, `"bytes":"MTIz","size":4}]`,
 		`{"do":"list","map":"m","cut":4}`, `"value":1234}]`,
@@ -61,7 +60,7 @@ func TestCutRequests(t *testing.T) {
 }
 
 func TestRangeRequests(t *testing.T) {
-	w := withLock(2)
+	w := withLock()
 	for _, key := range []string{"a", "a/1", "a/2", "a/3", "a0"} {
 		w.ask(fmt.Sprintf(`{"do":"put","map":"m","key":%q,"value":0}`, key), nil, 1000)
 	}
@@ -86,24 +85,22 @@ func TestRangeRequests(t *testing.T) {
 	)
 }
 
-// With both rules, no request disturbs a lock. Entries that an import restores can be deleted.
+// No request disturbs a lock. Entries that an import restores can be deleted.
 func TestLockRequests(t *testing.T) {
 	const held, permanent = `has an entry that ends with its program`, `takes only the entries of running programs`
-	for rules := uint64(1); rules <= 2; rules++ {
-		withLock(rules).wantAnswers(t,
-			`{"do":"put","space":"locks","map":"lock:l","key":"x","value":1}`, permanent,
-			`{"do":"put","map":"lead:l","key":"x","value":1,"ttl":1}`, permanent,
-			`{"do":"transact","then":[{"do":"put","map":"split:l","key":"x","value":1}]}`, permanent,
-			`{"do":"delete","space":"locks","map":"lock:l","key":"k"}`, held,
-			`{"do":"delete","space":"locks","map":"lock:l","prefix":"k"}`, held,
-			`{"do":"delete","space":"locks","all":true}`, held,
-			`{"do":"transact","space":"locks","then":[{"do":"put","map":"lock:l","key":"k","value":1,"restore":true}]}`, held,
-			`{"do":"transact","then":[{"do":"put","map":"lock:l","key":"x","value":1,"restore":true}]}`, `"done"`,
-			`{"do":"delete","map":"lock:l","key":"x"}`, `"done"`,
-			`{"do":"break","map":"m","key":"k"}`, `"invalid"`,
-		)
-	}
-	withLock(2).wantAnswers(t,
+	withLock().wantAnswers(t,
+		`{"do":"put","space":"locks","map":"lock:l","key":"x","value":1}`, permanent,
+		`{"do":"put","map":"lead:l","key":"x","value":1,"ttl":1}`, permanent,
+		`{"do":"transact","then":[{"do":"put","map":"split:l","key":"x","value":1}]}`, permanent,
+		`{"do":"delete","space":"locks","map":"lock:l","key":"k"}`, held,
+		`{"do":"delete","space":"locks","map":"lock:l","prefix":"k"}`, held,
+		`{"do":"delete","space":"locks","all":true}`, held,
+		`{"do":"transact","space":"locks","then":[{"do":"put","map":"lock:l","key":"k","value":1,"restore":true}]}`, held,
+		`{"do":"transact","then":[{"do":"put","map":"lock:l","key":"x","value":1,"restore":true}]}`, `"done"`,
+		`{"do":"delete","map":"lock:l","key":"x"}`, `"done"`,
+		`{"do":"break","map":"m","key":"k"}`, `"invalid"`,
+	)
+	withLock().wantAnswers(t,
 		`{"do":"break","space":"locks","map":"lock:l","key":"k"}`, `"done"`,
 		`{"do":"list","space":"locks","map":"lock:l"}`, `[{"key":"!broken/3","version":3,"value":1,"ttl":3.3}]`,
 		`{"do":"delete","space":"locks","map":"lock:l","key":"!broken/3"}`, held,

@@ -17,7 +17,6 @@ import (
 // newStoreWorld returns a world in which the store has begun.
 func newStoreWorld() *world {
 	w := newWorld(1)
-	w.s.Apply(update.AppendRules(nil, 2))
 	w.s.Apply(update.Port{Name: "d", URL: "http://d"}.Append(nil))
 	return w
 }
@@ -118,7 +117,6 @@ func TestPagesOfBinaryKeys(t *testing.T) {
 
 func TestSkippingIsBounded(t *testing.T) {
 	w := newStoreWorld()
-	w.s.Apply(update.AppendRules(nil, 4)) // for so many keys at once
 	keys := []string{"a", "z"}
 	for i := range datajson.MaxSkipped + 1 {
 		keys = append(keys, fmt.Sprintf("k%05d\xff", i))

@@ -17,28 +17,28 @@ import (
 func TestRequests(t *testing.T) {
 	w := newWorld(1)
 	for _, c := range []struct{ request, want string }{
-		{`{"id":"7","do":"put","map":"limits","key":"eu","value":{"PerSecond": 100}}`, `{"id":"7","outcome":"done","version":2}`},
-		{`{"do":"get","space":"main","map":"limits","key":"eu"}`, `{"outcome":"done","version":2,"value":{"PerSecond":100}}`},
-		{`{"do":"put","map":"limits","key":"<b>","bytes":"/w=="}`, `{"outcome":"done","version":3}`},
-		{`{"do":"get","map":"limits","key":"<b>"}`, `{"outcome":"done","version":3,"bytes":"/w=="}`},
-		{`{"do":"put","map":"limits","key":"eu","value":null,"version":1}`, `{"outcome":"conflict","text":"limits/eu has version 2","version":2}`},
-		{`{"do":"put","map":"limits","key":"us","value":"x","version":0}`, `{"outcome":"done","version":5}`},
-		{`{"do":"list","map":"limits","limit":2}`, `{"outcome":"done","entries":[{"key":"<b>","version":3,"bytes":"/w=="},{"key":"eu","version":2,"value":{"PerSecond":100}}],"more":true}`},
-		{`{"do":"list","map":"limits","after":"eu"}`, `{"outcome":"done","entries":[{"key":"us","version":5,"value":"x"}]}`},
-		{`{"do":"delete","map":"limits","key":"us","version":2}`, `{"outcome":"conflict","text":"limits/us has version 5","version":5}`},
-		{`{"do":"delete","map":"limits","key":"us","version":5}`, `{"outcome":"done"}`},
-		{`{"do":"delete","map":"limits","key":"us","version":5}`, `{"outcome":"conflict","text":"limits/us does not exist"}`},
+		{`{"id":"7","do":"put","map":"limits","key":"eu","value":{"PerSecond": 100}}`, `{"id":"7","outcome":"done","version":3}`},
+		{`{"do":"get","space":"main","map":"limits","key":"eu"}`, `{"outcome":"done","version":3,"value":{"PerSecond":100}}`},
+		{`{"do":"put","map":"limits","key":"<b>","bytes":"/w=="}`, `{"outcome":"done","version":4}`},
+		{`{"do":"get","map":"limits","key":"<b>"}`, `{"outcome":"done","version":4,"bytes":"/w=="}`},
+		{`{"do":"put","map":"limits","key":"eu","value":null,"version":2}`, `{"outcome":"conflict","text":"limits/eu has version 3","version":3}`},
+		{`{"do":"put","map":"limits","key":"us","value":"x","version":0}`, `{"outcome":"done","version":6}`},
+		{`{"do":"list","map":"limits","limit":2}`, `{"outcome":"done","entries":[{"key":"<b>","version":4,"bytes":"/w=="},{"key":"eu","version":3,"value":{"PerSecond":100}}],"more":true}`},
+		{`{"do":"list","map":"limits","after":"eu"}`, `{"outcome":"done","entries":[{"key":"us","version":6,"value":"x"}]}`},
+		{`{"do":"delete","map":"limits","key":"us","version":3}`, `{"outcome":"conflict","text":"limits/us has version 6","version":6}`},
+		{`{"do":"delete","map":"limits","key":"us","version":6}`, `{"outcome":"done"}`},
+		{`{"do":"delete","map":"limits","key":"us","version":6}`, `{"outcome":"conflict","text":"limits/us does not exist"}`},
 		{`{"do":"delete","map":"limits","key":"us"}`, `{"outcome":"done"}`},
 		{`{"do":"get","map":"limits","key":"us"}`, `{"outcome":"not found","text":"limits/us does not exist"}`},
 		{`{"do":"get","counter":"visits"}`, `{"outcome":"not found","text":"visits does not exist"}`},
-		{`{"do":"add","counter":"visits"}`, `{"outcome":"done","version":10,"value":1}`},
-		{`{"do":"add","counter":"visits","value":-9223372036854775808}`, `{"outcome":"done","version":11,"value":-9223372036854775807}`},
+		{`{"do":"add","counter":"visits"}`, `{"outcome":"done","version":11,"value":1}`},
+		{`{"do":"add","counter":"visits","value":-9223372036854775808}`, `{"outcome":"done","version":12,"value":-9223372036854775807}`},
 		{`{"do":"get","counter":"limits"}`, `{"outcome":"wrong kind","text":"\"limits\" is a map","reason":"map"}`},
 		{`{"do":"put","map":"visits","key":"a","value":1}`, `{"outcome":"wrong kind","text":"\"visits\" is a counter","reason":"counter"}`},
-		{`{"do":"list"}`, `{"outcome":"done","entries":[{"map":"limits","size":2},{"counter":"visits","version":11,"value":-9223372036854775807}]}`},
+		{`{"do":"list"}`, `{"outcome":"done","entries":[{"map":"limits","size":2},{"counter":"visits","version":12,"value":-9223372036854775807}]}`},
 		{`{"do":"list","space":"other"}`, `{"outcome":"done","entries":[]}`},
 		{`{"do":"list","map":"none","stale":true}`, `{"outcome":"done","entries":[]}`},
-		{`{"do":"status","id":"s"}`, `{"id":"s","outcome":"done","status":{"commits":true,"disk":false},"rules":1}`},
+		{`{"do":"status","id":"s"}`, `{"id":"s","outcome":"done","status":{"commits":true,"disk":false},"rules":6}`},
 		{`{"do":"delete","counter":"visits"}`, `{"outcome":"done"}`},
 		{`{"do":"get","counter":"visits"}`, `{"outcome":"not found","text":"visits does not exist"}`},
 		{`{"do":"delete","counter":"limits"}`, `{"outcome":"wrong kind","text":"\"limits\" is a map","reason":"map"}`},
@@ -131,16 +131,16 @@ func TestRequestMistakes(t *testing.T) {
 func TestTransactions(t *testing.T) {
 	w := newWorld(1)
 	for _, c := range []struct{ request, want string }{
-		{`{"do":"transact","if":[{"map":"m","key":"a","version":0},{"counter":"n","version":0}],"then":[{"do":"put","map":"m","key":"a","value":{"x": 1}},{"do":"put","map":"m","key":"b","bytes":"/w=="},{"do":"add","counter":"n","value":5}]}`, `{"outcome":"done","version":2}`},
-		{`{"do":"list","map":"m"}`, `{"outcome":"done","entries":[{"key":"a","version":2,"value":{"x":1}},{"key":"b","version":2,"bytes":"/w=="}]}`},
-		{`{"do":"transact","if":[{"map":"m","key":"a","version":2},{"map":"m","key":"b","version":1}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"m/b has version 2","version":2}`},
-		{`{"do":"transact","if":[{"map":"m","key":"c","version":1}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"m/c does not exist"}`},
-		{`{"do":"transact","if":[{"counter":"n","version":1}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"n has version 2","version":2}`},
+		{`{"do":"transact","if":[{"map":"m","key":"a","version":0},{"counter":"n","version":0}],"then":[{"do":"put","map":"m","key":"a","value":{"x": 1}},{"do":"put","map":"m","key":"b","bytes":"/w=="},{"do":"add","counter":"n","value":5}]}`, `{"outcome":"done","version":3}`},
+		{`{"do":"list","map":"m"}`, `{"outcome":"done","entries":[{"key":"a","version":3,"value":{"x":1}},{"key":"b","version":3,"bytes":"/w=="}]}`},
+		{`{"do":"transact","if":[{"map":"m","key":"a","version":3},{"map":"m","key":"b","version":2}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"m/b has version 3","version":3}`},
+		{`{"do":"transact","if":[{"map":"m","key":"c","version":2}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"m/c does not exist"}`},
+		{`{"do":"transact","if":[{"counter":"n","version":2}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"n has version 3","version":3}`},
 		{`{"do":"transact","then":[{"do":"delete","map":"m","key":"a"},{"do":"add","counter":"m"}]}`, `{"outcome":"wrong kind","text":"\"m\" is a map","reason":"map"}`},
 		{`{"do":"transact","if":[{"map":"n","key":"a","version":0}],"then":[{"do":"add","counter":"n"}]}`, `{"outcome":"wrong kind","text":"\"n\" is a counter","reason":"counter"}`},
-		{`{"do":"transact","if":[{"map":"m","key":"a","version":2},{"counter":"n","version":2}]}`, `{"outcome":"done","version":8}`},
-		{`{"do":"transact","then":[{"do":"delete","map":"m","key":"a"},{"do":"delete","map":"m","key":"b"},{"do":"add","counter":"n"}]}`, `{"outcome":"done","version":9}`},
-		{`{"do":"list"}`, `{"outcome":"done","entries":[{"counter":"n","version":9,"value":6}]}`},
+		{`{"do":"transact","if":[{"map":"m","key":"a","version":3},{"counter":"n","version":3}]}`, `{"outcome":"done","version":9}`},
+		{`{"do":"transact","then":[{"do":"delete","map":"m","key":"a"},{"do":"delete","map":"m","key":"b"},{"do":"add","counter":"n"}]}`, `{"outcome":"done","version":10}`},
+		{`{"do":"list"}`, `{"outcome":"done","entries":[{"counter":"n","version":10,"value":6}]}`},
 	} {
 		if got := w.ask(c.request, nil, 1<<20); got != c.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.request, got, c.want)
@@ -163,7 +163,7 @@ func TestRights(t *testing.T) {
 		{`{"do":"export","space":"x","page":2}`, `{"outcome":"refused","text":"no access rule permits this client to read the space \"x\"; an operator can add the rule: allow read space=x"}`},
 		{`{"do":"transact","then":[{"do":"add","counter":"c"}]}`, `{"outcome":"refused","text":"no access rule permits this client to change the space \"main\"; an operator can add the rule: allow change space=main"}`},
 		{`{"do":"delete","space":"log","map":"m","key":"k"}`, `{"outcome":"refused","text":"an access rule does not permit this client to change the space \"log\": deny change space=log"}`},
-		{`{"do":"status"}`, `{"outcome":"done","status":{"commits":true,"disk":false},"rules":1}`},
+		{`{"do":"status"}`, `{"outcome":"done","status":{"commits":true,"disk":false},"rules":6}`},
 	} {
 		if got := w.ask(c.request, rules.For(&access.Principal{User: "a"}), 1<<20); got != c.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.request, got, c.want)

@@ -9,8 +9,7 @@ import "time"
 // (sessions_wait.go) needs a bound for the leases that an estimate can cause.
 
 // MaxEstimatedLease bounds a lease that grows with the network's delay. It outlasts a failure among seven daemons at
-// round trips of 300 ms, and exceeds the 11 s that released daemons choose in a wide area. Daemons assume that absent
-// daemons have the same maximum, so raising it needs new rules.
+// round trips of 300 ms. Daemons assume that absent daemons have the same maximum, so raising it needs new rules.
 const MaxEstimatedLease = 20 * time.Second
 
 // EstimatedLease is LeaseFor for a pause of which the network's delay causes a part. Only the rest of the pause can

@@ -4,6 +4,7 @@ package dataserver
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,20 +30,16 @@ func (w *cluster) changeShortest() {
 	}
 }
 
-// TestShortSessions is TestSessions with mixed leases. The data gets rules 4 while programs count on their sessions.
+// TestShortSessions is TestSessions with mixed leases.
 func TestShortSessions(t *testing.T) {
 	runs, short := 0, 0
-	for seed := range testseed.Of(t, 15, 60) {
+	for seed := range testseed.Of(t, 30, 60) {
 		runs++
 		w := newCluster(t, seed, 3, 5, 0)
 		for i, lease := range []time.Duration{0, time.Second, 2 * time.Second, time.Second, 1500 * time.Millisecond} {
 			w.programs[i].requested = lease
 		}
-		w.commit(update.AppendRules(nil, 3))
-		for step := range 80 {
-			if step == int(seed%10) {
-				w.commit(update.AppendRules(nil, 4))
-			}
+		for range 80 {
 			w.trouble()
 			w.changeShortest()
 			if seed%3 == 0 {
@@ -89,10 +86,9 @@ func (w *cluster) checkShortAgain(seed uint64) {
 	}
 }
 
-// newestDaemon returns a daemon whose data has rules 4, and a holder. Its timers are the default ones.
+// newestDaemon returns a daemon and a holder. Its timers are the default ones.
 func newestDaemon(t *testing.T) (*oneDaemon, update.Registration) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, 4)}})
 	return w, w.holder(time.Minute, 7)
 }
 
@@ -138,21 +134,19 @@ func TestShortLeaseFollowsPause(t *testing.T) {
 	}
 }
 
-// With older rules, a client learns that it has the usual lease. It learns of the upgrade, too.
-func TestShortLeaseNeedsRules(t *testing.T) {
-	w := newDaemon(t)
-	client := w.holder(time.Second, 7)
-	behind := pauses(0)
-	behind.Current = w.m.State().Index() + 1
-	w.input(time.Second, behind)
+// A client learns of its short lease only when the data has rules that know one.
+func TestShortLeaseWaitsForRaise(t *testing.T) {
+	w := &oneDaemon{t: t, m: New(1 << 32)}
+	w.input(time.Second, pauses(0))
+	w.input(time.Second, Input{Kind: InputConnOpened, Conn: 1})
 	got := w.answers(time.Second, Input{Kind: InputTerms, Conn: 1, Terms: &Terms{Lease: time.Second}})
-	for rules := range uint64(2) {
-		now := time.Duration(2+rules) * time.Second
-		got += w.answers(now, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, 3+rules)}})
-		got += w.keep(now, 1, client)
+	got += w.answers(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, 3)}})
+	if got != "[][]" {
+		t.Errorf("before the raise: %s", got)
 	}
-	if got != `[][grant 3000 false "a short lease needs data format version 4"][kept 1 3000][grant 1000 false ""][kept 1 1000]` {
-		t.Error(got)
+	got = w.answers(time.Second, Input{Kind: InputEntries, Entries: [][]byte{liveRules}})
+	if !strings.Contains(got, `grant 1000 false ""`) {
+		t.Errorf("after the raise: %s", got)
 	}
 }
 

@@ -105,6 +105,7 @@ func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Du
 		w.daemons = append(w.daemons, &fakeDaemon{i: i})
 		w.start(w.daemons[i])
 	}
+	w.commit(liveRules)
 	for range programs {
 		w.ids++
 		p := &fakeClient{id: w.ids, clock: w.clock()}
@@ -353,7 +354,7 @@ func (w *cluster) trouble() {
 	}
 }
 
-// changeTimers sometimes gives a daemon slow timers, or all daemons the usual ones. With rules 1 that changes nothing.
+// changeTimers sometimes gives a daemon slow timers, or all daemons the usual ones.
 func (w *cluster) changeTimers() {
 	slow, how := w.daemons[w.r.IntN(len(w.daemons))], w.r.IntN(8)
 	for _, d := range w.daemons {
@@ -392,9 +393,6 @@ func TestSessions(t *testing.T) {
 			margin = SessionTime / 20
 		}
 		w := newCluster(t, seed, 3, 4, margin)
-		if seed%2 == 0 {
-			w.commit(update.AppendRules(nil, 2))
-		}
 		for range 60 {
 			w.trouble()
 			w.changeTimers()
@@ -467,9 +465,7 @@ func (w *cluster) heal(seed uint64) {
 func (w *cluster) wantedLease() time.Duration {
 	want := SessionTime
 	for _, d := range w.daemons {
-		if w.state.Rules() >= 2 {
-			want = max(want, d.lease)
-		}
+		want = max(want, d.lease)
 	}
 	return want
 }
@@ -505,6 +501,7 @@ type oneDaemon struct {
 func newDaemon(t *testing.T) *oneDaemon {
 	w := &oneDaemon{t: t, m: New(1 << 32)}
 	w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000})
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{liveRules}})
 	w.input(time.Second, Input{Kind: InputConnOpened, Conn: 1})
 	w.got = nil
 	return w

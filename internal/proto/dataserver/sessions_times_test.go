@@ -102,21 +102,18 @@ func TestLateKeep(t *testing.T) {
 	}
 }
 
-// The first answer already has the lease that the timers need, if the rules permit it.
+// The first answer already has the lease that the timers need.
 func TestLeaseFollowsTimers(t *testing.T) {
-	for rules, want := range map[uint64]string{1: "[kept 1 3000]", 2: "[kept 1 27000]"} {
-		w := newDaemon(t)
-		w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, rules)}})
-		w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Lease: LeaseFor(9 * time.Second)})
-		if len(w.sent) > 0 {
-			t.Errorf("rules %d: %d updates without a session", rules, len(w.sent))
-		}
-		idle := w.m.leaseOfLocks()
-		if got := w.keep(time.Second, 1, w.holder(time.Second, 7)); got != want {
-			t.Errorf("rules %d: %s, want %s", rules, got, want)
-		}
-		if used := w.m.leaseOfLocks(); used != idle || fmt.Sprintf("[kept 1 %d]", used.Milliseconds()) != want {
-			t.Errorf("rules %d: the status shows %v without a session, and %v with one", rules, idle, used)
-		}
+	w := newDaemon(t)
+	w.input(time.Second, pauses(9*time.Second))
+	if len(w.sent) > 0 {
+		t.Errorf("%d updates without a session", len(w.sent))
+	}
+	idle := w.m.leaseOfLocks()
+	if got := w.keep(time.Second, 1, w.holder(time.Second, 7)); got != "[kept 1 27000]" {
+		t.Errorf("the first answer is %s", got)
+	}
+	if used := w.m.leaseOfLocks(); used != idle || used != 27*time.Second {
+		t.Errorf("the status shows %v without a session, and %v with one", idle, used)
 	}
 }

@@ -23,8 +23,6 @@ type waitRig struct {
 	asked   time.Duration
 	expired int           // answers with a lease that has run out
 	leaseAt time.Duration // of the first other answer
-
-	released bool // a member runs a release
 }
 
 func newWaitRig(t *testing.T, timers time.Duration) *waitRig {
@@ -69,7 +67,6 @@ func (r *waitRig) begin(epoch update.Epoch, start update.Position, log ...[]byte
 	r.log = nil
 	r.do(Input{
 		Kind: InputStatus, Epoch: epoch, Status: Status{Commits: true}, EpochStart: start, Lease: r.timers,
-		NoLockWait: r.released,
 	})
 	r.commit(log...)
 }
@@ -101,17 +98,14 @@ func (r *waitRig) wantLeaseAfter(want time.Duration) {
 	}
 	took := r.leaseAt - began
 	isAnswered := r.expired >= int(want/(time.Second/2))
-	if r.released {
-		isAnswered = r.expired == 0 // or the client would stay at this daemon
-	}
 	if took < want || took > want+time.Second || !isAnswered {
 		r.t.Errorf("WAIT: the first lease comes after %v and %d other answers, want %v", took, r.expired, want)
 	}
 }
 
-// newData returns the first updates of an epoch.
+// newData returns the first updates of an epoch that begins with some rules, and their raise.
 func newData(epoch update.Epoch, rules uint64) [][]byte {
-	return [][]byte{update.AppendBegin(nil, epoch), update.AppendRules(nil, rules), data.AppendLockWait(nil)}
+	return [][]byte{update.AppendBegin(nil, epoch), update.AppendRules(nil, rules), data.AppendLockWait(nil), liveRules}
 }
 
 // After data has begun, no program gets a lease while one from before can last.
@@ -150,15 +144,8 @@ func TestLockWait(t *testing.T) {
 	})
 	t.Run("return after the wait", func(t *testing.T) {
 		r := newWaitRig(t, 0)
-		r.begin(1000, 0, old[0])
-		r.begin(9000, 2, old[0], update.AppendBegin(nil, 9000))
+		r.begin(1000, 0, old[0], liveRules)
+		r.begin(9000, 3, old[0], liveRules, update.AppendBegin(nil, 9000))
 		r.wantLeaseAfter(0)
-	})
-	t.Run("no mark beside a release", func(t *testing.T) {
-		r := newWaitRig(t, 0)
-		r.released = true
-		r.begin(1000, 0, old[0])
-		r.begin(9000, 2, old[0], update.AppendBegin(nil, 9000))
-		r.wantLeaseAfter(later(SessionTime))
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // A client that has seen a lost update begins again, and ends with the right identity and status.
 func TestStartOver(t *testing.T) {
-	entries := [][]byte{update.AppendBegin(nil, 1000), update.AppendRules(nil, 2), update.AppendRegister(nil, 7), update.AppendRaise(nil, 5000)}
+	entries := [][]byte{update.AppendBegin(nil, 1000), liveRules, update.AppendRegister(nil, 7), update.AppendRaise(nil, 5000)}
 	later := data.New(1000)
 	for _, e := range entries {
 		later.Apply(e)

@@ -19,10 +19,10 @@ type ticker struct {
 }
 
 // newTicker returns a daemon whose clock has run for 2 s, because of a long time to live.
-func newTicker(rules uint64) *ticker {
+func newTicker() *ticker {
 	w := &ticker{Machine: New(1 << 32), now: time.Second}
 	w.setCommits(true)
-	w.apply(update.AppendRules(nil, rules), update.AppendRegister(nil, 1))
+	w.apply(liveRules, update.AppendRegister(nil, 1))
 	w.put = update.Operation{Client: w.state.Registration(1), Space: "main"}
 	w.putTTL("long", time.Hour)
 	w.run(2 * time.Second)
@@ -90,46 +90,42 @@ func (w *ticker) wantLife(t *testing.T, least, most time.Duration) {
 		w.run(10 * time.Millisecond)
 	}
 	if life := w.now - start; life < least || life > most {
-		t.Errorf("rules %d: DATA-11: the entry has lived for %v, want %v to %v", w.state.Rules(), life, least, most)
+		t.Errorf("DATA-11: the entry has lived for %v, want %v to %v", life, least, most)
 	}
 }
 
 // A put can commit just before a tick that has waited through an outage. The entry ends neither early nor late.
 func TestPutBesideLateTick(t *testing.T) {
-	for rules := uint64(2); rules <= data.Rules; rules++ {
-		for _, isBefore := range []bool{true, false} {
-			w := newTicker(rules)
-			w.pass(data.TickTime)
-			w.stall(time.Minute)
-			if !isBefore {
-				w.run(time.Second)
-			}
-			w.putTTL("k", 2*time.Second)
-			w.wantLife(t, 2*time.Second, 3*time.Second)
+	for _, isBefore := range []bool{true, false} {
+		w := newTicker()
+		w.pass(data.TickTime)
+		w.stall(time.Minute)
+		if !isBefore {
+			w.run(time.Second)
 		}
+		w.putTTL("k", 2*time.Second)
+		w.wantLife(t, 2*time.Second, 3*time.Second)
 	}
 }
 
 // Short outages add up to no time, and the time between them counts fully.
 func TestRepeatedOutages(t *testing.T) {
-	for rules := uint64(2); rules <= data.Rules; rules++ {
-		w := newTicker(rules)
-		w.putTTL("k", 10*time.Second)
-		for range 20 {
-			w.run(300 * time.Millisecond)
-			w.setCommits(false)
-			w.pass(time.Second)
-			w.setCommits(true)
-		}
-		w.wantLife(t, 4*time.Second, 5*time.Second)
+	w := newTicker()
+	w.putTTL("k", 10*time.Second)
+	for range 20 {
+		w.run(300 * time.Millisecond)
+		w.setCommits(false)
+		w.pass(time.Second)
+		w.setCommits(true)
 	}
+	w.wantLife(t, 4*time.Second, 5*time.Second)
 }
 
 // Slow commits do not delay an entry that is put shortly after them.
 func TestPutAfterSlowCommits(t *testing.T) {
 	for slow := range 8 {
 		for _, calm := range []time.Duration{50 * time.Millisecond, time.Second} {
-			w := newTicker(4)
+			w := newTicker()
 			for range slow {
 				w.delayTick(w.stall, 3*time.Second)
 			}
@@ -143,7 +139,7 @@ func TestPutAfterSlowCommits(t *testing.T) {
 // One tick that waits through an outage is not a slow commit.
 func TestPutAfterOneSlowCommit(t *testing.T) {
 	for after := 10 * time.Millisecond; after < time.Second; after += 50 * time.Millisecond {
-		w := newTicker(4)
+		w := newTicker()
 		w.delayTick(w.stall, time.Minute)
 		w.run(after)
 		w.putTTL("k", 2*time.Second)
@@ -153,7 +149,7 @@ func TestPutAfterOneSlowCommit(t *testing.T) {
 
 // A tick from before a short outage commits just after its copy was sent. That is no fast commit.
 func TestOutageKeepsCommitTime(t *testing.T) {
-	w := newTicker(4)
+	w := newTicker()
 	for range 5 {
 		w.delayTick(w.stall, time.Second)
 	}
@@ -169,12 +165,10 @@ func TestOutageKeepsCommitTime(t *testing.T) {
 
 // Pauses of the sender beside its ticks do not count. It runs for 500 ms before each one.
 func TestRepeatedPauses(t *testing.T) {
-	for rules := uint64(2); rules <= data.Rules; rules++ {
-		w := newTicker(rules)
-		w.putTTL("k", 10*time.Second)
-		for range 10 {
-			w.delayTick(w.pass, time.Minute)
-		}
-		w.wantLife(t, 5*time.Second, 6*time.Second)
+	w := newTicker()
+	w.putTTL("k", 10*time.Second)
+	for range 10 {
+		w.delayTick(w.pass, time.Minute)
 	}
+	w.wantLife(t, 5*time.Second, 6*time.Second)
 }

@@ -432,6 +432,7 @@ func TestWatchOfOtherData(t *testing.T) {
 	s.create(WatchRequest{Start: 2_000_000_000}, "2 created at 1000000002")
 	s.status.Epoch = 9000
 	s.input(s.status)
+	s.apply(liveRules)
 	s.commit()
 	s.expect("1 canceled below 1; 2 canceled below 1")
 	s.create(WatchRequest{}, "3 created at 1")
@@ -442,33 +443,27 @@ func TestWatchOfOtherData(t *testing.T) {
 // Recovered data yields to the data from which it was copied. Its watchers are told, and its revision does not return.
 func TestWatchWhenRecoveredDataYields(t *testing.T) {
 	const clock = 1_800_000_000_000_000 // in 2027
-	for _, rules := range []uint64{2, 3, 4} {
-		s := newListener(t)
-		s.apply(update.AppendRules(nil, rules))
-		s.put("a")
-		epoch := update.Epoch(5001)
-		if rules == 4 {
-			s.apply(update.AppendRaise(nil, clock))
-			epoch += clock
-		}
-		older := s.status
-		older.Snapshot = s.m.state.Snapshot()
-		older.Current = s.m.state.Index()
-		s.apply(update.AppendBegin(nil, epoch))
-		recovered := s.m.state.Store().Revision()
-		s.create(WatchRequest{}, fmt.Sprint("0 created at ", recovered))
+	s := newListener(t)
+	s.put("a")
+	s.apply(update.AppendRaise(nil, clock))
+	const epoch = 5001 + clock
+	older := s.status
+	older.Snapshot = s.m.state.Snapshot()
+	older.Current = s.m.state.Index()
+	s.apply(update.AppendBegin(nil, epoch))
+	recovered := s.m.state.Store().Revision()
+	s.create(WatchRequest{}, fmt.Sprint("0 created at ", recovered))
 
-		s.input(older)
-		s.commit()
-		lifted := s.m.state.Store().Revision()
-		if lifted <= recovered+1 || lifted >= data.LongRevision {
-			t.Fatalf("with rules %d, revision %d follows %d", rules, lifted, recovered)
-		}
-		s.expect(fmt.Sprint("0 canceled below ", lifted))
-		s.wait(time.Minute)
-		if len(s.updates) > 0 {
-			t.Errorf("with rules %d, the daemon lifts the store again", rules)
-		}
+	s.input(older)
+	s.commit()
+	lifted := s.m.state.Store().Revision()
+	if lifted <= recovered+1 || lifted >= data.LongRevision {
+		t.Fatalf("revision %d follows %d", lifted, recovered)
+	}
+	s.expect(fmt.Sprint("0 canceled below ", lifted))
+	s.wait(time.Minute)
+	if len(s.updates) > 0 {
+		t.Error("the daemon lifts the store again")
 	}
 }
 

@@ -14,11 +14,7 @@ import (
 
 // TestAdminMessages: admin planes reach each other, and no client can speak to them.
 func TestAdminMessages(t *testing.T) {
-	c := newTunedCluster(t, func(cfg *Config) {
-		if cfg.Me.Name != "old" {
-			cfg.Membership.Features = evs.AllFeatures
-		}
-	}, "a", "b", "old")
+	c := newTunedCluster(t, func(*Config) {}, "a", "b")
 	send := func(i int, to, text string) AdminReach {
 		defer c.after(i)
 		return c.nodes[i].m.SendAdmin(c.Now, to, []byte(text), &c.nodes[i].fx)
@@ -27,7 +23,7 @@ func TestAdminMessages(t *testing.T) {
 		from int
 		to   string
 		want AdminReach
-	}{{0, "b", AdminReached}, {1, "a", AdminReached}, {1, "b", AdminReached}, {0, "old", AdminOlder}, {0, "c", AdminAbsent}} {
+	}{{0, "b", AdminReached}, {1, "a", AdminReached}, {1, "b", AdminReached}, {0, "c", AdminAbsent}} {
 		if got := send(x.from, x.to, "from "+c.nodes[x.from].m.cfg.Me.Name); got != x.want {
 			t.Errorf("from %d to %s: %d, want %d", x.from, x.to, got, x.want)
 		}

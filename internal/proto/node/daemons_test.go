@@ -7,28 +7,24 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/sim/virtual"
 )
 
-// The address at which a daemon sees another one needs a named cluster, a client that checks the name, and level 2.
+// The address at which a daemon sees another one needs a named cluster, and a client that checks the name.
 func TestSeenAddress(t *testing.T) {
 	const onlyName = "[{b [b:7]}]"
 	for _, row := range []struct {
-		cluster  string
-		checks   bool
-		features evs.Features
-		want     string
+		cluster string
+		checks  bool
+		want    string
 	}{
-		{"prod", true, evs.Level2, fmt.Sprintf("[{b [b:7 %v:7]}]", virtual.Address(1).Addr())},
-		{"prod", false, evs.Level2, onlyName},
-		{"", true, evs.Level2, onlyName},
-		{"prod", true, evs.Level1, onlyName},
+		{"prod", true, fmt.Sprintf("[{b [b:7 %v:7]}]", virtual.Address(1).Addr())},
+		{"prod", false, onlyName},
+		{"", true, onlyName},
 	} {
 		c := newTunedCluster(t, func(cfg *Config) {
 			cfg.Cluster = row.cluster
-			cfg.Membership.Features = row.features
 			cfg.Listeners, cfg.WildcardPort = []string{cfg.Me.Name + ":7"}, 7
 		}, "a", "b")
 		x := c.dialHello(0, &frame.NativeHello{User: "x", ChecksCluster: row.checks})

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
@@ -25,7 +24,7 @@ func (h CommitTimes) above(bound time.Duration) (n uint64) {
 func TestCommitTimes(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features, cfg.DataDurable = names, evs.AllFeatures, true
+		cfg.DataVoters, cfg.DataDurable = names, true
 	}, names...)
 	write := func() {
 		for i, n := range c.nodes {

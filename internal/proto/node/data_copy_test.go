@@ -9,30 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
 	"evensong/internal/testing/testlong"
 )
-
-// A voter goes back to a release that does not know the rules of the data.
-func TestOutdatedVoterIsNotComplete(t *testing.T) {
-	for _, features := range []evs.Features{featuresOfRules1, featuresOfRules2, evs.AllFeatures} {
-		c := clusterOffering(t, evs.AllFeatures)
-		c.Pass(time.Second)
-		c.restartWith(2, func(cfg *Config) { cfg.Membership.Features = features })
-		voters := c.nodes[0].m.DataVoters()
-		outdated := features != evs.AllFeatures
-		if !voters[1].Complete || voters[2].Complete == outdated || voters[2].Outdated != outdated {
-			t.Errorf("beside the features %#x, the voters are %+v", features, voters)
-		}
-	}
-}
 
 // slowCopy lets c begin a slow copy of 512 KiB, and returns a function that overwrites half of the data.
 func slowCopy(t *testing.T, tune func(*Config)) (c *cluster, receiver *Machine, overwrite func()) {
 	c = newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a", "b", "c"}
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.DataLog = 64 << 10
 		cfg.DataPart = 16
 		tune(cfg)
@@ -91,7 +75,7 @@ func TestCopyWithLessMemory(t *testing.T) {
 
 // A replica that forgets its data must not stay a possible donor of a copy.
 func TestDroppedReplicaEndsConfiguration(t *testing.T) {
-	c := clusterOffering(t, evs.AllFeatures)
+	c := dataCluster(t, "a", "b", "c")
 	c.Pass(time.Second)
 	b := c.nodes[1]
 	before := b.m.conf.ID
@@ -107,7 +91,6 @@ func TestDroppedReplicaEndsConfiguration(t *testing.T) {
 func TestReplacedDataInMemoryIsLogged(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"b"}
-		cfg.Membership.Features = evs.AllFeatures
 	}, "a", "b")
 	c.writer()(0, 1, true)
 	c.restartWith(1, func(cfg *Config) { cfg.DataID = 9 })

@@ -305,7 +305,7 @@ func TestAsksUnderFaults(t *testing.T) {
 // older one, which the daemon applies again.
 func TestAskAcrossRecovery(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features = []string{"a", "b", "c"}, evs.AllFeatures
+		cfg.DataVoters = []string{"a", "b", "c"}
 	}, "a", "b", "c")
 	c.Pass(time.Second)
 	a, x := c.nodes[0], c.connect(0, "x", true)

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
 )
@@ -29,7 +28,6 @@ func TestLagUnderLoad(t *testing.T) {
 func TestUnreadyWhileBehind(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a"}
-		cfg.Membership.Features = evs.AllFeatures
 	}, "a")
 	n := c.nodes[0]
 	x := c.dialData(0, "x")

@@ -22,7 +22,6 @@ const largeValue = 3 << 20
 func largeCluster(t *testing.T, hard, all int) *cluster {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a"}
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.EtcdPort = true
 		cfg.SessionBytes = hard / 4
 		cfg.SessionHardBytes = hard
@@ -201,7 +200,6 @@ func TestLargeAnswersInJSON(t *testing.T) {
 func TestLargePutKeepsItsTurn(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a", "b"}
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.EtcdPort = true
 	}, "a", "b")
 	c.announcePort(0, false)
@@ -224,7 +222,6 @@ func TestLargePutKeepsItsTurn(t *testing.T) {
 func TestLargePutDelaysNoKeepalive(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a", "b"}
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.EtcdPort = true
 		cfg.InputMemory = largeValue / 2
 	}, "a", "b")

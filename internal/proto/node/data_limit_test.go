@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/update"
 )
 
 // listedCluster starts the voters a and b, and c and d without a vote, from one file. Each has 16 GiB.
@@ -20,7 +18,6 @@ func listedCluster(t *testing.T, tune func(*Config)) *cluster {
 	return newTunedCluster(t, func(cfg *Config) {
 		cfg.Listed = names
 		cfg.DataVoters = names[:2]
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.Memory = 16 << 30
 		tune(cfg)
 	}, names...)
@@ -30,7 +27,7 @@ func (c *cluster) restartWithMemory(i int, mebibytes int64) {
 	c.restartWith(i, func(cfg *Config) { cfg.Memory = mebibytes << 20 })
 }
 
-// With rules 4, the default follows the smallest daemon. A daemon without a vote does not lower it below the first one.
+// The default follows the smallest daemon. A daemon without a vote does not lower it below the first one.
 func TestRaisedLimit(t *testing.T) {
 	c := listedCluster(t, func(*Config) {})
 	c.wantLimit("at the start", 2048)
@@ -51,26 +48,17 @@ func TestRaisedLimit(t *testing.T) {
 	c.wantLimit("it has left the file", 2048)
 }
 
-// Beside 0.3.0 the limit stays. The upgrade of the data raises it, but not if a daemon has a setting of the same size.
-func TestLimitAtUpgrade(t *testing.T) {
+// The raise of old rules raises the limit, but not if a daemon has a setting of the same size.
+func TestLimitAtRaise(t *testing.T) {
 	for setting, want := range map[uint64]int64{0: 2048, data.DefaultBytes: 512} {
 		c := listedCluster(t, func(cfg *Config) {
+			withRules(t, cfg, 3)
 			if cfg.Me.Name == "d" {
-				cfg.Membership.Features &^= evs.FeatureRules4
 				cfg.DataLimit = setting
 			}
 		})
 		c.writer()(0, 1, true)
-		c.wantLimit("beside 0.3.0", 512)
-		c.restartWith(3, func(cfg *Config) { cfg.Membership.Features = evs.AllFeatures })
-		c.wantLimit("before the upgrade", 512)
-		length := c.nodes[0].m.replica.Len()
-		c.update(update.AppendRules(nil, 4))
-		c.wantLimit("after the upgrade", want)
-		updates := c.nodes[0].m.replica.Len() - length
-		if setting != 0 && updates != 2 {
-			t.Errorf("LIMIT: %d updates, want only the rules and the setting", updates)
-		}
+		c.wantLimit("after the raise", want)
 		c.restartWith(3, func(cfg *Config) { cfg.DataLimit = 0 })
 		c.resize(1, 1024)
 		c.wantLimit("no daemon has the setting, and a voter is small", max(int64(setting>>20), 256))

@@ -12,7 +12,6 @@ import (
 	"time"
 	"weak"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 )
@@ -21,7 +20,7 @@ import (
 func memoryCluster(t *testing.T, voters int, mebibytes ...int64) *cluster {
 	names := []string{"a", "b", "c", "d"}[:len(mebibytes)]
 	return newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features, cfg.Memory = names[:voters], evs.AllFeatures, mebibytes[cfg.Me.Rank]<<20
+		cfg.DataVoters, cfg.Memory = names[:voters], mebibytes[cfg.Me.Rank]<<20
 	}, names...)
 }
 

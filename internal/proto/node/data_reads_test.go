@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
@@ -62,7 +61,7 @@ func stalledCluster(t *testing.T) (c *cluster, x *nativeConn) {
 	t.Helper()
 	names := []string{"a", "b", "c"}
 	c = newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features, cfg.DataDurable = names, evs.AllFeatures, true
+		cfg.DataVoters, cfg.DataDurable = names, true
 	}, names...)
 	for range 2 {
 		for i := range names {

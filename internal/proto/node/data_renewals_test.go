@@ -20,7 +20,6 @@ func newHolder(t *testing.T) (c *cluster, x *nativeConn, keep []byte) {
 	t.Helper()
 	c = newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a", "b"}
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.EtcdPort = true
 		cfg.InputMemory = 1 << 20
 	}, "a", "b")

@@ -3,53 +3,23 @@
 package node
 
 import (
-	"encoding/hex"
+	"bytes"
+	"encoding/binary"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 )
 
-// olderCluster returns three daemons, of which c knows only rules 1 if older is set.
-func olderCluster(t *testing.T, older *bool) *cluster {
-	return newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features = []string{"a", "b", "c"}, evs.AllFeatures
-		if cfg.Me.Name == "c" && *older {
-			cfg.Membership.Features &^= evs.FeatureDataChecks
-		}
-	}, "a", "b", "c")
-}
-
-// An update that needs rules 2 is refused with the name of the daemon that is, or may be, too old.
-func TestOlderDaemonKeepsRules(t *testing.T) {
-	c := olderCluster(t, new(true))
-	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
-	o := update.Operation{Client: c.registration(77), Space: "main"}
-	for _, want := range []string{"upgrade c first", "start c first"} {
-		c.dataEvents(x)
-		o.Number++
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()})))
-		c.Pass(50 * time.Millisecond)
-		got := strings.Join(c.dataEvents(x), "\n")
-		if !strings.Contains(got, "invalid") || !strings.Contains(got, hex.EncodeToString([]byte(want))) {
-			t.Errorf("got %q, want a refusal with %q", got, want)
-		}
-		c.side[2] = 1
-		c.Pass(5 * time.Second)
-	}
-	if rules := c.nodes[0].m.DataRules(); rules != 1 {
-		t.Errorf("the data has format version %d", rules)
-	}
-}
-
 // Copies with a range get only their keys, and an entry ends in time.
 func TestRangesAndTTL(t *testing.T) {
-	c := olderCluster(t, new(false))
+	c := dataCluster(t, "a", "b", "c")
 	x, y := c.dialData(0, "x"), c.dialData(2, "y")
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
@@ -84,73 +54,100 @@ func TestRangesAndTTL(t *testing.T) {
 	}
 }
 
-// clusterOffering returns three voters. c offers only some features.
-func clusterOffering(t *testing.T, features evs.Features) *cluster {
-	return newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters = []string{"a", "b", "c"}
-		cfg.Membership.Features = evs.AllFeatures
-		if cfg.Me.Name == "c" {
-			cfg.Membership.Features = features
-		}
-	}, "a", "b", "c")
+// oldState returns the durable state of a voter whose log has begun with old rules.
+func oldState(t *testing.T, voters []string, rules uint64, updates ...[]byte) *replica.DurableState {
+	const epoch, kindBegin = 1000, 8
+	var list replica.List
+	for i, name := range voters {
+		list.Voters = append(list.Voters, replica.Voter{Name: name, ID: uint64(1 + i)})
+	}
+	list.Since = 1
+	log := [][]byte{list.Append(binary.BigEndian.AppendUint64([]byte{kindBegin}, epoch))}
+	if rules > 1 {
+		updates = slices.Insert(updates, 0, update.AppendRules(nil, rules))
+	}
+	for _, u := range updates {
+		log = append(log, replica.AppendUpdate(nil, u)[1:])
+	}
+	durable := new(replica.DurableState)
+	err := durable.Apply(&replica.Change{
+		Epoch: epoch, LastTerm: evs.RingID{Seq: 1, Rep: 1}, Committed: update.Position(len(log)),
+		Entries: slices.Values(log),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return durable
 }
 
-// The features of the releases that know rules 1, 2 and 3.
-const (
-	featuresOfRules1 = evs.FeatureDataChecks - 1
-	featuresOfRules2 = evs.FeatureDataRecovery - 1
-	featuresOfRules3 = evs.FeatureRules4 - 1
-)
+// withRules gives the voters data of old rules.
+func withRules(t *testing.T, cfg *Config, rules uint64, updates ...[]byte) {
+	cfg.NewCluster, cfg.Stable, cfg.StoredRingSeq = false, false, 1
+	if i := slices.Index(cfg.DataVoters, cfg.Me.Name); i >= 0 {
+		cfg.DataID, cfg.DataDurableState = uint64(1+i), oldState(t, cfg.DataVoters, rules, updates...)
+	}
+}
 
-func TestRulesOfNewData(t *testing.T) {
-	offers := []evs.Features{featuresOfRules1, featuresOfRules2, featuresOfRules3, evs.Level0, evs.Level3, evs.Level4}
-	for i, features := range offers {
-		c := clusterOffering(t, features)
+// Daemons raise old rules without a client or an operator, also while a voter is absent. Then they come to rest.
+func TestRaise(t *testing.T) {
+	for rules := uint64(1); rules <= data.LiveRules; rules++ {
+		c := newTunedCluster(t, func(cfg *Config) {
+			cfg.DataVoters = []string{"a", "b", "c"}
+			withRules(t, cfg, rules, update.AppendRegister(nil, 77))
+		}, "a", "b")
 		c.Pass(time.Second)
-		got := c.nodes[0].m.DataRules()
-		if got != uint64(i+1) {
-			t.Errorf("beside a daemon with the features %#x, new data has format version %d, want %d", features, got, i+1)
+		for _, n := range c.nodes {
+			if n.m.DataRules() != data.LiveRules || n.serve.State().Registration(77) == 0 {
+				t.Fatalf("RAISE: rules %d have become rules %d", rules, n.m.DataRules())
+			}
+		}
+		raises := c.raises()
+		if (raises > 0) != data.NeedsRaise(rules) || raises > 2 {
+			t.Errorf("RAISE: two daemons have raised rules %d with %d updates", rules, raises)
+		}
+		c.side[1] = 1
+		c.Pass(3 * time.Second)
+		c.side[1] = 0
+		c.Pass(3 * time.Second)
+		a := c.nodes[0]
+		err := a.m.UpgradeData(c.Now, &a.fx)
+		c.after(0)
+		c.Pass(time.Second)
+		if err != nil || c.raises() != raises {
+			t.Errorf("RAISE: a merge and the command have added %d updates: %v", c.raises()-raises, err)
 		}
 	}
 }
 
-// The command gives the data the newest rules that all daemons know. If there are none, it names the older daemon.
-func TestUpgradeStepByStep(t *testing.T) {
-	c := clusterOffering(t, featuresOfRules1)
-	a := c.nodes[0]
-	for i, next := range []evs.Features{featuresOfRules2, featuresOfRules3, evs.Level0, evs.Level3, evs.Level4} {
-		_, err := a.m.UpgradeData(c.Now, &a.fx)
-		if err == nil || !strings.Contains(err.Error(), "upgrade c first") {
-			t.Fatalf("with rules %d, the error is %v", i+1, err)
-		}
-		c.restartWith(2, func(cfg *Config) { cfg.Membership.Features = next })
-		c.Pass(5 * time.Second)
-		if a.m.DataRules() != uint64(i+1) {
-			t.Fatalf("without a command, rules %d became rules %d", i+1, a.m.DataRules())
-		}
-		rules, err := a.m.UpgradeData(c.Now, &a.fx)
-		c.Pass(time.Second)
-		if err != nil || rules != uint64(i+2) || a.m.DataRules() != rules {
-			t.Fatalf("the command returns %d, %v, and the data has format version %d, want %d", rules, err, a.m.DataRules(), i+2)
+// raises counts the updates with LiveRules after the first entries of the log.
+func (c *cluster) raises() (n int) {
+	r := c.nodes[0].m.replica
+	for u := range r.Updates(2, r.Committed()) {
+		if bytes.Equal(u, update.AppendRules(nil, data.LiveRules)) {
+			n++
 		}
 	}
+	return n
 }
 
-// A write that needs rules 2 gets these, whether or not the daemons know later ones.
-func TestAutomaticUpgradeEndsAtRules2(t *testing.T) {
-	for _, next := range []evs.Features{featuresOfRules2, featuresOfRules3, evs.AllFeatures} {
-		c := clusterOffering(t, featuresOfRules1)
-		c.restartWith(2, func(cfg *Config) { cfg.Membership.Features = next })
-		c.Pass(5 * time.Second)
-		x := c.dialData(0, "x")
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-		c.Pass(50 * time.Millisecond)
-		o := update.Operation{Client: c.registration(77), Number: 1, Space: "main"}
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()})))
-		c.Pass(50 * time.Millisecond)
-		got := c.nodes[0].m.DataRules()
-		if got != 2 {
-			t.Errorf("beside a daemon with the features %#x, the data has format version %d", next, got)
-		}
+// A client sends an update that needs newer rules before the daemon has applied its log. The raise precedes it.
+func TestRaisePrecedesUpdate(t *testing.T) {
+	c := newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters = []string{"a"}
+		withRules(t, cfg, 1, update.AppendRegister(nil, 77))
+	}, "a")
+	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main"}
+	c.lags = true
+	c.restartWith(0, func(cfg *Config) { withRules(t, cfg, 1, update.AppendRegister(nil, 77)) })
+	x := c.dialData(0, "x")
+	write := update.Write{Do: update.WriteExpiring, Kind: update.Map, Object: "m", Key: "k", TTL: time.Hour}
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []update.Write{write})))
+	c.Pass(50 * time.Millisecond)
+	c.lags = false
+	c.nodes[0].apply()
+	c.after(0)
+	c.Pass(time.Second)
+	if c.nodes[0].serve.State().Len("main", "m") != 1 {
+		t.Errorf("RAISE: the entry with a time to live is missing; the client got %q", c.dataEvents(x))
 	}
 }

@@ -19,13 +19,12 @@ func TestShared(t *testing.T) {
 	const each = "1 done, 2 done, 3 conflict, 4 canceled, 5 wrong kind, 6 done, 7 done, 8 done"
 	const shared = "1 done and 1 more, 3 conflict, 4 canceled, 5 wrong kind, 6 done and 1 more, 8 done"
 	for name, x := range map[string]struct {
-		older, alone bool
-		prepare      func(*cluster)
-		want         string
+		alone   bool
+		prepare func(*cluster)
+		want    string
 	}{
-		"whole":         {want: shared},
-		"older daemon":  {older: true, want: each},
-		"older program": {alone: true, want: each},
+		"whole":    {want: shared},
+		"unshared": {alone: true, want: each},
 		"access rules": {
 			prepare: func(c *cluster) {
 				mine := access.Rule{Allow: true, Points: access.PointsOf(access.Change), Space: []access.Pattern{"mine"}}
@@ -43,7 +42,7 @@ func TestShared(t *testing.T) {
 			want: "1 full, 2 full, 3 full, 4 canceled, 5 full, 6 full, 7 full, 8 done",
 		},
 	} {
-		c := olderCluster(t, &x.older)
+		c := dataCluster(t, "a", "b", "c")
 		k := c.dialData(0, "x")
 		c.send(k.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 		if x.prepare != nil {

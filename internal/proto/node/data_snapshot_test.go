@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
@@ -18,7 +17,6 @@ var ampleSpace = persist.Space{Free: 1 << 50, Slack: persist.Slack}
 func freedCluster(t *testing.T) *cluster {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a", "b", "c"}
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.DataLog = 64 << 10
 		cfg.DataID = uint64(cfg.Me.Name[0])
 		cfg.DataDurable = true

@@ -12,7 +12,6 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/session"
@@ -22,7 +21,7 @@ import (
 
 func dataCluster(t *testing.T, names ...string) *cluster {
 	return newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features = names, evs.AllFeatures
+		cfg.DataVoters = names
 	}, names...)
 }
 
@@ -180,7 +179,7 @@ func TestDataLost(t *testing.T) {
 // Daemons with different lists of voters keep no data, and say why.
 func TestDataVotersDiffer(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features = []string{"a", "b"}[:1+cfg.Me.Rank], evs.AllFeatures
+		cfg.DataVoters = []string{"a", "b"}[:1+cfg.Me.Rank]
 	}, "a", "b")
 	for i, n := range c.nodes {
 		if s := n.m.DataStatus(); !strings.Contains(s.Text, "different lists of voters") {
@@ -217,7 +216,7 @@ func TestDataRights(t *testing.T) {
 func TestDataOnFullDisks(t *testing.T) {
 	testlong.Test(t, "large data")
 	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features, cfg.DataDurable = []string{"a"}, evs.AllFeatures, true
+		cfg.DataVoters, cfg.DataDurable = []string{"a"}, true
 	}, "a")
 	n := c.nodes[0]
 	write := func() {
@@ -265,7 +264,7 @@ func TestDataLimit(t *testing.T) {
 func TestDiskError(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features, cfg.DataDurable = names, evs.AllFeatures, true
+		cfg.DataVoters, cfg.DataDurable = names, true
 	}, names...)
 	write := func(i int) {
 		n := c.nodes[i]
@@ -304,7 +303,7 @@ func TestDiskError(t *testing.T) {
 // A daemon whose data has failed keeps a bounded number of updates.
 func TestFailedLog(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features, cfg.DataLog = []string{"b"}, evs.AllFeatures, 1000
+		cfg.DataVoters, cfg.DataLog = []string{"b"}, 1000
 	}, "a", "b")
 	a, b := c.nodes[0], c.nodes[1]
 	a.m.HandleDataFailed(c.Now, &a.fx)
@@ -445,7 +444,7 @@ func TestDataFail(t *testing.T) {
 // The owner of the data is slow. Entries wait in the log, its clients are not read, and other clients do not notice.
 func TestDataLags(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features = []string{"a"}, evs.AllFeatures
+		cfg.DataVoters = []string{"a"}
 	}, "a")
 	c.lags = true
 	n := c.nodes[0]

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
 )
 
@@ -26,7 +25,6 @@ func TestDifferingVoters(t *testing.T) {
 		names := strings.Fields(row.data)
 		c := newTunedCluster(t, func(cfg *Config) {
 			cfg.DataVoters = names
-			cfg.Membership.Features = evs.AllFeatures
 		}, names...)
 		m := c.nodes[0].m
 		m.cfg.ListedVoters = strings.Fields(row.listed)

@@ -10,7 +10,6 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
 )
@@ -21,7 +20,6 @@ import (
 func usersCluster(t *testing.T) *cluster {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a", "b", "c"}
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.EtcdPort = true
 	}, "a", "b", "c")
 	c.announcePort(0, false)
@@ -218,7 +216,6 @@ func TestLoginAtDaemonWithoutPort(t *testing.T) {
 	for _, hasStore := range []bool{false, true} {
 		c := newTunedCluster(t, func(cfg *Config) {
 			cfg.DataVoters = []string{"a", "b", "c"}
-			cfg.Membership.Features = evs.AllFeatures
 		}, "a", "b", "c")
 		want := "auth"
 		if hasStore {

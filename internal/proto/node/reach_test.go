@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 )
 
@@ -78,7 +77,6 @@ func TestStatusNamesCutLinks(t *testing.T) {
 func TestStatusOutlastsChangeOfOtherRing(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a", "b", "c"}
-		cfg.Membership.Features = evs.AllFeatures
 	}, "a", "b", "c", "d")
 	c.cutLinks("ab ac ad")
 	c.Pass(5 * time.Second)

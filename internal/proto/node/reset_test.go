@@ -9,58 +9,55 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 )
 
-// withOlder returns a cluster of three voters, in which one daemon does not offer FeatureDataChecks.
-func withOlder(t *testing.T, older string, names ...string) *cluster {
-	return newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features = []string{"a", "b", "c"}, evs.AllFeatures
-		if cfg.Me.Name == older {
-			cfg.Membership.Features, cfg.DataLog = evs.AllFeatures&^evs.FeatureDataChecks, 10
-		}
-	}, names...)
-}
-
-// A daemon copies the whole log, because it cannot compare its own. Its clients still get their answers.
+// A daemon copies the whole log, because it cannot compare its own, which has no entries for its terms. Its
+// clients still get their answers.
 func TestAnswersAfterReset(t *testing.T) {
-	c := withOlder(t, "d", "a", "b", "c", "d")
+	c := dataCluster(t, "a", "b", "c")
+	c.side[0] = 1
+	clear(c.Hosts)
+	for i := range c.nodes {
+		c.restartWith(i, func(cfg *Config) { withRules(t, cfg, 1, update.AppendRegister(nil, 77)) })
+	}
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
-	o := update.Operation{Client: c.registration(77), Space: "main", Object: "m"}
+	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	put := func() []string {
-		o.Number++
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
 		c.Pass(50 * time.Millisecond)
 		return c.dataEvents(x)
 	}
 	put()
 	resets := c.nodes[0].m.replica.Resets()
-	c.side[0], c.Hosts[3] = 1, nil
-	c.Pass(time.Second)
 	c.side[0] = 0
 	c.Pass(3 * time.Second)
 	if c.nodes[0].m.replica.Resets() == resets {
 		t.Fatal("the daemon has kept its log")
 	}
-	if got := put(); !slices.ContainsFunc(got, func(e string) bool { return strings.HasPrefix(e, "answer 2") }) {
+	if got := put(); !slices.ContainsFunc(got, func(e string) bool { return strings.HasPrefix(e, "answer 1") }) {
 		t.Errorf("the client got %q", got)
 	}
 }
 
 // Package dataserver lags, and offers the snapshot of a log that the replica has replaced.
 func TestSnapshotBeforeReset(t *testing.T) {
-	c := withOlder(t, "c", "a", "b", "c")
+	c := newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters = []string{"a", "b", "c"}
+		if cfg.Me.Name == "c" {
+			cfg.DataLog = 10
+		}
+	}, "a", "b", "c")
 	c.send(c.dialData(0, "x").testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	cfg := c.nodes[2].m.cfg
 	cfg.DataDurableState, _, _ = c.nodes[2].m.replica.DurableState()
+	cfg.DataDurableState.Health = replica.Damaged
 	c.Hosts[2] = nil
 	c.Pass(2 * time.Second)
-	cfg.Me.Inc, cfg.DataLog, cfg.Membership.Features = 2000, 0, evs.AllFeatures
+	cfg.Me.Inc, cfg.DataLog = 2000, 0
 	m, err := New(cfg, rand.New(rand.NewPCG(2, 2)), c.Now)
 	if err != nil {
 		t.Fatal(err)

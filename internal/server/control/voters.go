@@ -86,15 +86,10 @@ func (c *Control) RecoverData(ctx context.Context, r api.Recovery) (api.Done, er
 	if err != nil {
 		return api.Done{}, err
 	}
-	var rules uint64
 	over, err := c.agree(ctx, r.From, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		return m.RecoverData(now, from, fx)
-	}, func(m *node.Machine) bool {
-		rules = m.Replica().NewRules()
-		return m.Replica().State() == replica.StateStarted
-	})
-	done := fmt.Sprintf("recovered: the daemons accept updates again, and the data is empty. It has format version %d; "+
-		"if an absent voter's release lacks that version, upgrade that voter before you start it", rules)
+	}, func(m *node.Machine) bool { return m.Replica().State() == replica.StateStarted })
+	done := "recovered: the daemons accept updates again, and the data is empty"
 	if r.From != "" {
 		done = "recovered: the daemons accept updates again, with the data of " + r.From
 	}
@@ -107,13 +102,8 @@ func (c *Control) RecoverData(ctx context.Context, r api.Recovery) (api.Done, er
 
 // UpgradeData implements admin.Daemon.
 func (c *Control) UpgradeData(ctx context.Context) (api.Done, error) {
-	var rules uint64
-	upgrade := func(m *node.Machine, now time.Duration, fx *host.Effects) (err error) {
-		rules, err = m.UpgradeData(now, fx)
-		return err
-	}
-	upgraded := func(m *node.Machine) bool { return m.DataRules() >= rules }
-	over, err := c.agree(ctx, "", upgrade, upgraded)
+	upgraded := func(m *node.Machine) bool { return m.DataRules() >= data.Rules }
+	over, err := c.agree(ctx, "", (*node.Machine).UpgradeData, upgraded)
 	if err == nil && !over {
 		err = api.Advise(api.CodeUnavailable, nil,
 			advice.Plain("the daemons have not agreed on the new version yet"),
@@ -122,11 +112,7 @@ func (c *Control) UpgradeData(ctx context.Context) (api.Done, error) {
 	if err != nil {
 		return api.Done{}, err
 	}
-	text := fmt.Sprintf("the data has format version %d", rules)
-	if rules < data.Rules {
-		text += fmt.Sprintf("; for version %d, upgrade all daemons and repeat the command", data.Rules)
-	}
-	return api.Done{Text: text}, nil
+	return api.Done{Text: fmt.Sprintf("the data has format version %d", data.Rules)}, nil
 }
 
 // AcknowledgeData implements admin.Daemon.
