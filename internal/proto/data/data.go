@@ -16,6 +16,7 @@
 //	versions.go  versions follow the clock   room.go, invariants.go    the reserve of full data; checks for tests
 //	limit.go     the limit of all data       refusal.go, describe.go   full disks; updates for operators
 //	preload.go   loads entries before their updates
+//	replay.go    how older rules differ, for stored logs and snapshots
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
 //	exact*.go    imports that replace a space
@@ -88,13 +89,13 @@ type Change struct {
 // State is the state at one position. Methods must not be called concurrently.
 type State struct {
 	epoch         update.Epoch
-	rules         uint64 // see Rules
-	at            uint64 // position after the last update
-	bytes         int64  // size of all spaces
-	limit         int64  // limit of the size of all spaces
-	spaceLimit    int    // limit of the size of one space
-	listedLimit   int    // limit of the changes that the delete of a range lists
-	sum           uint64 // see Sum
+	rules         ruleSet // see Rules
+	at            uint64  // position after the last update
+	bytes         int64   // size of all spaces
+	limit         int64   // limit of the size of all spaces
+	spaceLimit    int     // limit of the size of one space
+	listedLimit   int     // limit of the changes that the delete of a range lists
+	sum           uint64  // see Sum
 	table         table
 	spaces        map[string]*space
 	names         keys[*space]
@@ -122,7 +123,7 @@ type State struct {
 	gaps    []gap  // the last of them
 	term    uint64 // see Term
 
-	recovered bool // with rules 3: the data follows other data, whose revisions clients may have seen
+	recovered bool // the data follows other data, whose revisions clients may have seen
 
 	unsummed cursor // the next part of the entries for the sum
 
@@ -199,11 +200,10 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.moveOthersCeiling()
 	var u update.Parsed
 	err := u.Parse(encoded)
-	isTooNew := u.Verb.NeedsRules() > s.rules || (u.HasCaller && s.rules < 3) // older daemons know no such update
-	if err != nil || isTooNew {
+	if err != nil || !s.rules.knowsUpdate(&u) {
 		return Applied{}
 	}
-	if u.IsLarge && s.rules < update.LargeRules {
+	if u.IsLarge && !s.rules.hasLargeValues() {
 		u.Verb = update.VerbInvalid
 	}
 	s.prepare(&u, encoded)
@@ -274,7 +274,7 @@ func (s *State) apply(u *update.Parsed, a *Applied) {
 		s.lost(update.Owner(u.ID), u.Version)
 		*a = Applied{Owner: update.Owner(u.ID)}
 	case update.VerbRules:
-		s.upgrade(u.ID)
+		s.upgrade(ruleSet(u.ID))
 		s.readBound = s.readBound.after(u, s.Index())
 	case update.VerbReadBound:
 		s.readBound = s.readBound.after(u, s.Index())
@@ -309,7 +309,7 @@ func (s *State) applyOperation(u *update.Parsed, a *Applied) {
 		a.Answer.Outcome = update.Gone
 		return
 	}
-	if u.Confirmed > c.last && s.rules >= 2 { // no later operation could ever take effect
+	if u.Confirmed > c.last && s.rules.endsLostClients() { // no later operation could ever take effect
 		s.remove(c)
 		a.Answer.Outcome, a.Lost = update.Gone, true
 		return
@@ -353,7 +353,7 @@ func (s *State) applyOperation(u *update.Parsed, a *Applied) {
 // applyWrites applies a valid operation on objects, unless it would disturb a lock or a state machine.
 func (s *State) applyWrites(u *update.Parsed, c *client) Answer {
 	puts := s.readPuts(u)
-	if puts == nil && s.rules >= 2 && s.refusal(u) != "" {
+	if puts == nil && s.rules.guardsRosters() && s.refusal(u) != "" {
 		return Answer{Outcome: update.Refused}
 	}
 	if u.Verb == update.VerbTransact {

@@ -14,7 +14,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// An exact import gives a space the entries of a file, and no others. It needs rules 3. Its batches wait beside the
+// An exact import gives a space the entries of a file, and no others. Its batches wait beside the
 // space, where no client sees them, and one update then replaces the space. So the data needs room for both meanwhile.
 //
 //	exact.go         the steps before the commit    exact_commit.go  the commit
@@ -70,8 +70,7 @@ func (s *State) Imported(space string) uint64 {
 func (s *State) applyExact(u *update.Parsed) update.Outcome {
 	x, ok := ParseExactStep(u.Value)
 	space := string(u.Space)
-	isTooLong := s.rules < 4 && len(u.Value) > MaxStoreUpdate
-	if !ok || isTooLong || (x.Revision != 0 && space != update.StoreSpace) {
+	if !ok || !s.rules.fitsExactStep(len(u.Value)) || (x.Revision != 0 && space != update.StoreSpace) {
 		return update.Invalid
 	}
 	if x.Do == ExactCheck || x.Do == ExactBegin {
@@ -203,7 +202,7 @@ func (s *State) stage(g *staging, b batch) bool {
 		if e == nil || !t.follows(e) || !g.isValid(e, t.leases) {
 			return false
 		}
-		if len(e.Value) > s.mostStaged(g, e) {
+		if len(e.Value) > s.rules.mostStaged(g.isInStore(e)) {
 			return false
 		}
 		t.add(g.space, e)
@@ -217,19 +216,6 @@ func (s *State) stage(g *staging, b batch) bool {
 		s.prepareLease(g, e)
 	}
 	return true
-}
-
-// mostStaged returns the bytes that the state's rules allow for the value of an entry.
-func (s *State) mostStaged(g *staging, e *ExactEntry) int {
-	switch {
-	case s.rules >= update.LargeRules:
-		return update.MaxLogValue
-	case !g.isInStore(e):
-		return update.MaxSmallValue
-	case s.rules < 4:
-		return MaxStoreValue
-	}
-	return MaxLargeValue
 }
 
 func (g *staging) isInStore(e *ExactEntry) bool {

@@ -187,7 +187,7 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 			return 0, fmt.Errorf("%v %q: %w", o.kind, o.name, err)
 		}
 		size, ephemerals = size+o.cost()+n, ephemerals+tracked
-		if o.kind == update.Log && s.rules >= 5 {
+		if s.isExempt(o.kind) {
 			machineBytes += o.cost() + n
 		}
 	}

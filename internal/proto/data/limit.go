@@ -10,7 +10,7 @@ import (
 )
 
 // The limit of all data is an operator's setting, or a default that follows the memory of one voter. Daemons must know
-// which, and whose default it is. The state has only one number for the limit, also with rules 1 and at older daemons.
+// which, and whose default it is. The state has only one number for the limit.
 // So a default is a whole number of MiB less the voter's mark, and a setting is an even number.
 
 // A Mark stands for a voter. It is odd, and less than 1 KiB. Two voters rarely have the same one.
@@ -21,7 +21,7 @@ const (
 	marks     = 511
 	mebibyte  = 1 << 20
 
-	// MaxDefaultBytes is the greatest default with rules 4.
+	// MaxDefaultBytes is the greatest default.
 	MaxDefaultBytes int64 = 2 << 30
 	// defaultHistory bounds the history while the limit is a default.
 	defaultHistory = DefaultBytes / historyShare
@@ -36,7 +36,7 @@ type Limit struct {
 	Voter Mark // whose default it is; zero: an operator has set it, or it is DefaultBytes before rules 4
 }
 
-// FirstLimit is the limit of a state with rules 4, until an update sets another one.
+// FirstLimit is the limit of new data, until an update sets another one.
 var FirstLimit = Limit{DefaultBytes, leastMark}
 
 // Setting returns the limit for an operator's setting.
@@ -47,7 +47,7 @@ func Default(voter Mark, bytes int64) Limit {
 	return Limit{min(max(bytes/mebibyte, 1)*mebibyte, DefaultBytes), voter}
 }
 
-// Capacity returns the default limit that rules 4 permit beside a daemon that can hold some bytes of data and history.
+// Capacity returns the default limit that is permitted beside a daemon that can hold some bytes of data and history.
 // It is never below DefaultBytes: only voters lower the limit further.
 func Capacity(bytes int64) int64 {
 	return min(max((bytes-defaultHistory)/mebibyte*mebibyte, DefaultBytes), MaxDefaultBytes)
@@ -77,16 +77,9 @@ func SetsCapacity(encoded []byte) bool {
 	return l.Voter != 0 && l.Bytes >= DefaultBytes
 }
 
-// markFirstLimit makes the first limit a default when rules 4 begin. So a setting of DefaultBytes differs from it.
-func (s *State) markFirstLimit() {
-	if s.limit == DefaultBytes {
-		s.limit -= int64(FirstLimit.Voter)
-	}
-}
-
 // historyLimit returns the budget of the store's history. It does not grow with a raised default.
 func (s *State) historyLimit() int64 {
-	if s.rules >= 4 && s.limit > DefaultBytes && s.LimitInForce().Voter != 0 {
+	if s.rules.raisesDefault() && s.limit > DefaultBytes && s.LimitInForce().Voter != 0 {
 		return defaultHistory
 	}
 	return s.limit / historyShare

@@ -8,12 +8,12 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// With rules 5, the log bounds the read leases of daemons. A daemon that restarts has forgotten these leases, and waits
+// The log bounds the read leases of daemons. A daemon that restarts has forgotten these leases, and waits
 // for the bound instead. Package replica needs the bound before the state has applied the log, so it follows the
 // updates by itself. The state keeps the bound only for its snapshots.
 
 const (
-	// MinReadLease is the read lease that needs no bound. All releases wait for it.
+	// MinReadLease is the read lease that needs no bound. All daemons wait for it.
 	MinReadLease = 100 * time.Millisecond
 	// MaxReadLease is the greatest bound.
 	MaxReadLease = 32 * MinReadLease
@@ -48,7 +48,7 @@ func (b ReadBound) After(encoded []byte, end update.Position) ReadBound {
 
 func (b ReadBound) after(u *update.Parsed, end update.Position) ReadBound {
 	hasRules := b != ReadBound{}
-	if !hasRules && u.Verb == update.VerbRules && u.ID >= 5 {
+	if !hasRules && u.Verb == update.VerbRules && ruleSet(u.ID).hasReadBound() {
 		return ReadBound{MinReadLease, MinReadLease, end}
 	}
 	if !hasRules || u.Verb != update.VerbReadBound {
@@ -76,7 +76,7 @@ func ReadBoundOf(pieces [][]byte) ReadBound {
 	for _, p := range pieces {
 		r.left += len(p)
 	}
-	if r.uvarint() < 5 {
+	if !ruleSet(r.uvarint()).hasReadBound() {
 		return ReadBound{}
 	}
 	r.uvarint() // the epoch

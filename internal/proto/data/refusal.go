@@ -36,7 +36,7 @@ func WithoutRoom(encoded []byte) []byte {
 func (s *State) explainRefusal(c *client) Answer {
 	k := &c.answers[len(c.answers)-1]
 	k.refused = true
-	if s.rules >= 2 {
+	if s.rules.keepsFullAnswers() {
 		k.outcome = update.Full
 	}
 	return c.answer(c.last)

@@ -26,7 +26,7 @@ func Consume(pieces [][]byte, progress func()) (*State, error) {
 	for _, p := range pieces {
 		r.left += len(p)
 	}
-	rules := r.uvarint()
+	rules := ruleSet(r.uvarint())
 	s := New(update.Epoch(r.uvarint()))
 	s.SetProgress(progress)
 	switch s.rules = rules; {
@@ -35,18 +35,18 @@ func Consume(pieces [][]byte, progress func()) (*State, error) {
 	case !s.Known():
 		return s, nil
 	}
-	if s.rules >= 5 {
+	if s.rules.hasReadBound() {
 		s.readBound = r.readBound()
 	}
 	s.at, s.sum = r.uvarint(), r.uvarint()
 	s.limit = int64(r.uvarint())
-	if s.rules >= 2 {
+	if s.rules.followsClock() {
 		r.versions(s)
 		r.sessionLease(s)
 		s.ceiling = int64(r.uvarint())
 		s.clock, s.lastLease = r.uvarint(), btree.LeaseID(r.uvarint())
 	}
-	if s.rules >= 4 {
+	if s.rules.hasTimedTicks() {
 		s.commitMillis = min(r.uvarint(), maxCommitMillis)
 	}
 	s.unsummed = cursor{r.string(), r.string(), r.string()}
@@ -65,13 +65,13 @@ func Consume(pieces [][]byte, progress func()) (*State, error) {
 			return nil, ErrSnapshot
 		}
 		s.add(sp)
-		if s.rules >= 2 && !r.leases(s, sp) {
+		if s.rules.hasLeases() && !r.leases(s, sp) {
 			return nil, ErrSnapshot
 		}
-		if s.rules >= 3 {
+		if s.rules.hasExactImports() {
 			sp.imported = r.uvarint()
 		}
-		if s.rules >= 5 {
+		if s.rules.exemptsMachines() {
 			sp.machineBytes = clamp(int64(r.uvarint()))
 		}
 		for range r.count() {
@@ -83,10 +83,10 @@ func Consume(pieces [][]byte, progress func()) (*State, error) {
 			return nil, ErrSnapshot
 		}
 	}
-	if s.rules >= 2 && !r.store(s) {
+	if s.rules.hasStore() && !r.store(s) {
 		return nil, ErrSnapshot
 	}
-	if s.rules >= 3 && !r.stagings(s) {
+	if s.rules.hasExactImports() && !r.stagings(s) {
 		return nil, ErrSnapshot
 	}
 	if r.short || r.left > 0 || !s.hasSessions() {
@@ -100,7 +100,7 @@ func (r *joined) clients(s *State, holds bool) bool {
 	for range r.count() {
 		c := &client{registration: update.Registration(r.uvarint()), id: r.uvarint(), last: r.uvarint(),
 			first: r.uvarint(), owner: update.Owner(r.uvarint()), since: r.uvarint()}
-		if s.rules >= 4 {
+		if s.rules.hasShortLeases() {
 			c.lease = update.ShortLeaseOf(r.uvarint())
 		}
 		for range r.count() {

@@ -11,7 +11,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// Full data must not stop the programs that could make room. So with rules 2, the entries by which programs coordinate
+// Full data must not stop the programs that could make room. So the entries by which programs coordinate
 // may exceed the limits by a reserve. These entries are small, and end with their sessions.
 
 const (
@@ -24,7 +24,7 @@ const (
 // moveCeiling sets the size above which the reserve begins. That is the limit, unless an operator has lowered the limit
 // below the size of the data. Then the ceiling follows the data down to the limit.
 func (s *State) moveCeiling() {
-	if s.rules < 2 {
+	if !s.rules.hasReserve() {
 		s.ceiling = s.bytes // snapshots of these rules have no ceiling
 	}
 	s.ceiling = max(s.limit, min(s.ceiling, s.bytes))
@@ -60,7 +60,7 @@ func (s *State) admits(u *update.Parsed, growth int64) bool {
 		return false
 	}
 	hasReserve := excess <= ReserveBytes && s.bytes-ReserveBytes <= s.ceiling
-	return s.rules >= 2 && hasReserve && coordinates(u)
+	return s.rules.hasReserve() && hasReserve && coordinates(u)
 }
 
 // coordinates reports whether an update adds only entries that may use the reserve.
@@ -155,7 +155,7 @@ func (s *State) whyFull(u *update.Parsed) []byte {
 	why := s.WhyFull(string(u.Space), kind)
 	switch {
 	case !coordinates(u):
-	case s.rules < 2:
+	case !s.rules.hasReserve():
 		why += ". To get a reserve for locks and elections, run: " + advice.Upgrade.For(s.Reader)
 	default:
 		why += fmt.Sprintf(". Locks and elections have used up their reserve of %s", sizeText(ReserveBytes))

@@ -4,19 +4,20 @@ package data
 
 import (
 	"evensong/internal/proto/advice"
-	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
 )
 
 // A state machine keeps its log and up to two snapshots in its space, and only an operation can make its state smaller.
-// A fixed limit would stop it for good. So with rules 5, logs are exempt from the limit of their space. They count only
+// A fixed limit would stop it for good. So logs are exempt from the limit of their space. They count only
 // against the limit of all data, which an operator can raise.
 
 // UpgradeForMachines ends an error about the limit of a space in data of older rules.
 var UpgradeForMachines = advice.Textf(". To exempt state machines from this limit, run: %s", advice.Upgrade)
 
 // isExempt reports whether objects of a kind are exempt from the limit of their space.
-func (s *State) isExempt(kind update.Kind) bool { return kind == update.Log && s.rules >= 5 }
+func (s *State) isExempt(kind update.Kind) bool {
+	return kind == update.Log && s.rules.exemptsMachines()
+}
 
 // boundedBytes returns the bytes that count against the limit of the space. sp may be nil.
 func (sp *space) boundedBytes() int {
@@ -33,23 +34,6 @@ func (s *State) growObject(o *object, n int) bool {
 		s.machineGrowth += int64(n)
 	}
 	return s.grow(o.space, n)
-}
-
-// exemptMachines measures the logs when rules 5 begin. It skips frozen logs, whose entries may differ between daemons.
-func (s *State) exemptMachines() {
-	for sp := range s.names.from("") {
-		for o := range sp.names.from("") {
-			if o.kind != update.Log || o.frozen != "" {
-				continue
-			}
-			sp.machineBytes += o.cost()
-			o.entries.From(nil, func(e btree.Entry) bool {
-				sp.machineBytes += o.sizeOf(&e)
-				s.meter.count()
-				return true
-			})
-		}
-	}
 }
 
 // ExemptsMachines reports whether state machines are exempt from the limit of their space.

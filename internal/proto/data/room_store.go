@@ -8,12 +8,12 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// All spaces share one limit, and the other spaces can be open to clients that the store refuses. So with rules 3, the
+// All spaces share one limit, and the other spaces can be open to clients that the store refuses. So the
 // other spaces get only half of the room that the store leaves, while the store demands credentials. Their locks have
 // the reserve beyond that.
 
 // keepsStoreRoom reports whether the store has room that other spaces cannot take.
-func (s *State) keepsStoreRoom() bool { return s.rules >= 3 && s.store.IsClosed() }
+func (s *State) keepsStoreRoom() bool { return s.rules.protectsStore() && s.store.IsClosed() }
 
 // others returns the size of the other spaces together, and their limit. The store must have begun.
 func (s *State) others() (bytes, limit int64) {
@@ -45,7 +45,7 @@ func (s *State) takesStoreRoom(space string, n int64) bool {
 
 // moveOthersCeiling is moveCeiling for the other spaces, whose limit falls when the store grows.
 func (s *State) moveOthersCeiling() {
-	if s.rules < 3 || s.store == nil {
+	if !s.rules.protectsStore() || s.store == nil {
 		return
 	}
 	bytes, limit := s.others()

@@ -15,7 +15,7 @@ import (
 
 // A roster is the map of a lock, an election or a split. Each program that takes part has an ephemeral entry there,
 // and the lowest version holds the lock. A permanent entry would hold it forever. A deleted entry would let the next
-// holder begin while the last one still works. So with rules 2, only its own session can write or delete an entry.
+// holder begin while the last one still works. So only its own session can write or delete an entry.
 
 // Refusal returns why the locks or the roles refuse an operation in this state, and what to do; empty: they do not.
 func (s *State) Refusal(encoded []byte) string {

@@ -8,7 +8,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// With rules 2, the state has the length of the sessions' lease, so all daemons use the same one. A longer lease counts
+// The state has the length of the sessions' lease, so all daemons use the same one. A longer lease counts
 // at once. A shorter one takes two updates, because programs still count on earlier promises:
 //
 //	lease   sets the length that daemons promise from here on
@@ -31,7 +31,7 @@ func (s *State) SessionLease() SessionLease {
 
 func (s *State) setSessionLease(millis uint64) {
 	length, old := leaseOf(millis), s.SessionLease()
-	if s.rules >= 2 && length != old.Length {
+	if s.rules.hasSessionLease() && length != old.Length {
 		s.sessionLease = SessionLease{Length: length, Longest: max(length, old.Longest), Since: s.at}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// With rules 4, a session can have a short lease. The state then promises that no program counts on this session for
+// A session can have a short lease. The state then promises that no program counts on this session for
 // longer than that lease after the owner's last keepalive. Two updates use it:
 //
 //	attach short  attaches a session, and names the lease that its owner wants to give

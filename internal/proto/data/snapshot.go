@@ -16,22 +16,22 @@ import (
 func (s *State) Snapshot() [][]byte {
 	s.snapshots++
 	var w writer
-	w.uint64(s.rules)
+	w.uint64(s.Rules())
 	w.uint64(uint64(s.epoch))
-	if s.rules >= 5 {
+	if s.rules.hasReadBound() {
 		w.readBound(s.readBound)
 	}
 	w.uint64(s.at)
 	w.uint64(s.sum)
 	w.uint64(uint64(s.limit))
-	if s.rules >= 2 {
+	if s.rules.followsClock() {
 		w.versions(s)
 		w.sessionLease(s)
 		w.uint64(uint64(s.ceiling))
 		w.uint64(s.clock)
 		w.uint64(uint64(s.lastLease))
 	}
-	if s.rules >= 4 {
+	if s.rules.hasTimedTicks() {
 		w.uint64(s.commitMillis)
 	}
 	w.string(s.unsummed.space)
@@ -51,13 +51,13 @@ func (s *State) Snapshot() [][]byte {
 	for sp := range s.names.from("") {
 		w.string(sp.name)
 		w.uint64(uint64(sp.bytes)) // an object that failed halfway may count more than it has
-		if s.rules >= 2 {
+		if s.rules.hasLeases() {
 			w.leases(sp)
 		}
-		if s.rules >= 3 {
+		if s.rules.hasExactImports() {
 			w.uint64(sp.imported)
 		}
-		if s.rules >= 5 {
+		if s.rules.exemptsMachines() {
 			w.uint64(uint64(sp.machineBytes))
 		}
 		w.uint64(uint64(len(sp.objects)))
@@ -65,10 +65,10 @@ func (s *State) Snapshot() [][]byte {
 			w.object(o)
 		}
 	}
-	if s.rules >= 2 {
+	if s.rules.hasStore() {
 		w.store(s.store, s.rules)
 	}
-	if s.rules >= 3 {
+	if s.rules.hasExactImports() {
 		w.stagings(s)
 	}
 	w.end()
@@ -76,7 +76,7 @@ func (s *State) Snapshot() [][]byte {
 }
 
 // clients writes the clients of a ring, the oldest first.
-func (w *writer) clients(ring *client, rules uint64) {
+func (w *writer) clients(ring *client, rules ruleSet) {
 	for _, c := range ring.all() {
 		w.uint64(uint64(c.registration))
 		w.uint64(c.id)
@@ -84,7 +84,7 @@ func (w *writer) clients(ring *client, rules uint64) {
 		w.uint64(c.first)
 		w.uint64(uint64(c.owner))
 		w.uint64(c.since)
-		if rules >= 4 {
+		if rules.hasShortLeases() {
 			w.uint64(c.lease.Millis())
 		}
 		w.uint64(uint64(len(c.answers)))

@@ -14,7 +14,6 @@ import (
 
 // The store is the data that etcd's clients see. It is an ordinary map with a history, so native programs copy and
 // change it like any other. It begins when the first daemon announces a port for these clients, or with an import.
-// It needs rules 2.
 //
 //	store.go          its start, its ports and its snapshot    store_history.go  revisions and their records
 //	store_txn.go      transactions                             store_range.go    reads, also of the past
@@ -36,7 +35,7 @@ type Store struct {
 	id        uint64
 	revision  int64
 	compacted int64         // the history is complete from this revision on; -1: nothing is compacted
-	requested Moment        // with rules 3: the last compaction of a client, or -1, and its next record to strip
+	requested Moment        // the last compaction of a client, or -1, and its next record to strip
 	changes   uint32        // changes of keys in the present revision
 	ports     []update.Port // sorted by name
 	auth      *Auth         // nil: see noAuth
@@ -60,7 +59,7 @@ func (s *State) Store() *Store {
 // ID tells this store from those of other data.
 func (st *Store) ID() uint64 { return st.id }
 
-// Revision counts the updates that have changed keys. With rules 3, a tick counts once for each lease with keys that it
+// Revision counts the updates that have changed keys. A tick counts once for each lease with keys that it
 // ends. A new store has revision 1, unless the data is recovered.
 func (st *Store) Revision() int64 { return st.revision }
 
@@ -109,7 +108,7 @@ func (st *Store) findPort(name string) (int, bool) {
 
 // announce applies the update of a port.
 func (s *State) announce(p update.Port) {
-	if s.store == nil && p.URL != "" && s.rules >= 2 && s.StoreObstacle() == "" {
+	if s.store == nil && p.URL != "" && s.StoreObstacle() == "" {
 		s.startStore()
 	}
 	st := s.store
@@ -117,7 +116,7 @@ func (s *State) announce(p update.Port) {
 		return
 	}
 	if p.URL == "" { // only an open port of that daemon opens the keys again
-		p.Guarded = s.rules >= 3 && st.Port(p.Name).Guarded
+		p.Guarded = s.rules.protectsStore() && st.Port(p.Name).Guarded
 	}
 	st.ports = slices.DeleteFunc(slices.Clone(st.ports), func(old update.Port) bool { return old.Name == p.Name })
 	if p.URL != "" || p.Guarded {
@@ -184,7 +183,7 @@ func (s *State) limitOf(space string) int64 {
 
 // A snapshot has only one table of the history, from which Restore makes the other.
 
-func (w *writer) store(st *Store, rules uint64) {
+func (w *writer) store(st *Store, rules ruleSet) {
 	if st == nil {
 		w.uint64(0)
 		return
@@ -198,7 +197,7 @@ func (w *writer) store(st *Store, rules uint64) {
 	}
 	w.uint64(uint64(st.byKey.Len()))
 	w.entries(&st.byKey)
-	if rules >= 3 {
+	if rules.hasUsers() {
 		w.uint64(uint64(st.requested.Revision + 1))
 		w.uint64(uint64(st.requested.Index))
 		w.uint64(uint64(st.othersCeiling))
@@ -225,7 +224,7 @@ func (r *joined) store(s *State) bool {
 		return false
 	}
 	st.requested.Revision = -1
-	if s.rules >= 3 {
+	if s.rules.hasUsers() {
 		st.requested.Revision = int64(r.uvarint()) - 1
 		st.requested.Index = uint32(r.uvarint())
 		st.othersCeiling = int64(r.uvarint())

@@ -13,7 +13,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// With rules 3, the store has etcd's users and roles. store_auth_change.go changes them, and store_rights.go applies
+// The store has etcd's users and roles. store_auth_change.go changes them, and store_rights.go applies
 // them. Numbers are uvarint, and bytes follow their length.
 //
 //	auth   enabled 1 · revision · users · roles

@@ -44,7 +44,7 @@ const (
 	AuthReplace              // All; it starts the store if necessary
 )
 
-// An AuthChange changes the users and roles. It needs rules 3.
+// An AuthChange changes the users and roles.
 //
 //	auth   7 · verb 1 · user · role · hash · no password 1 · key · end · read, write 1 · for AuthReplace: auth
 type AuthChange struct {

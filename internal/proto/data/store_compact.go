@@ -11,17 +11,15 @@ import (
 )
 
 // A compaction only moves a number. Each later update removes some of the records before that revision, so none takes
-// long. The records of the revision itself stay for watchers. With rules 3, those of a client's compaction lose the
+// long. The records of the revision itself stay for watchers. Those of a client's compaction lose the
 // entries that they have replaced: no read or event shows these.
 
 const (
 	// historyShare is the part of the data's limit that the history may take in addition.
 	historyShare = 4
-	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of too large a history.
-	compactedStep = 4 << 10
-	excessStep    = 4 << 20
-	// With rules 4, one step covers both: twice the update's size, and operationStep for each of its operations. That
-	// is more than the update adds, together with the later delete of its keys.
+	// Each update removes a step of compacted records, or of too large a history. The step is twice the update's size,
+	// and operationStep for each of its operations. That is more than the update adds, together with the later delete
+	// of its keys.
 	operationStep = 512
 	// emptyOperations is the number of operations for an update that only trims.
 	emptyOperations = 32
@@ -31,12 +29,12 @@ const (
 	allStripped = math.MaxUint32
 )
 
-// compact gives up the history before a revision. With rules 3, only an earlier compaction of a client makes it fail.
+// compact gives up the history before a revision. Only an earlier compaction of a client makes it fail.
 // A client cannot know how far the store has compacted itself.
 func (s *State) compact(revision int64) error {
 	st := s.store
 	last := st.compacted
-	if s.rules >= 3 {
+	if s.rules.tracksCompactions() {
 		last = st.requested.Revision
 	}
 	switch {
@@ -46,7 +44,7 @@ func (s *State) compact(revision int64) error {
 		return ErrFuture
 	}
 	st.compacted = max(st.compacted, revision)
-	if s.rules >= 3 {
+	if s.rules.tracksCompactions() {
 		st.requested = Moment{Revision: revision}
 	}
 	return nil
@@ -62,7 +60,7 @@ func (s *State) trimHistory(u *update.Parsed, encoded []byte) {
 	}
 	step := compactedStep
 	mostCost := math.MaxInt
-	if s.rules >= 4 {
+	if s.rules.trimsByUpdate() {
 		step = 2*len(encoded) + operationStep*operationsOf(u, encoded)
 		mostCost = mostRecordCost
 	}
@@ -84,10 +82,10 @@ func (s *State) trimHistory(u *update.Parsed, encoded []byte) {
 }
 
 // dueExcess returns the bytes of excess history that an update removes, whatever its step. A short update can add any
-// number of bytes. Removing half of the excess keeps up with any series of such updates. With rules 4, the history may
+// number of bytes. Removing half of the excess keeps up with any series of such updates. The history may
 // first use the room that the data leaves, as the values of a large delete do.
 func (s *State) dueExcess(excess int) int {
-	if s.rules < 4 {
+	if !s.rules.trimsByUpdate() {
 		return max(excessStep, excess/2)
 	}
 	return (max(excess, 0) - max(s.Room(), 0)) / 2

@@ -10,7 +10,7 @@ import (
 )
 
 // An import writes its users and roles before its first key, so that no client without a login sees that key. Until the
-// import has finished, these roles include a mark. The mark is an ordinary role without rights, so rules 3 keep it.
+// import has finished, these roles include a mark. The mark is an ordinary role without rights.
 // Each file has its own mark, so one import cannot hide that another one is unfinished.
 
 // ImportMark begins the name of each such role.
@@ -58,13 +58,13 @@ func (a *Auth) WithoutImportMarks(marks ...string) *Auth {
 }
 
 // Importer returns the caller for the updates of the import that has written these users and roles. It has all rights
-// until they change. It needs rules 4: older rules take it for a lapsed login.
+// until they change.
 func (a *Auth) Importer() update.Caller { return update.Caller{Since: a.Revision} }
 
 // rightsOf returns the rights of an update's caller.
 func (s *State) rightsOf(c update.Caller) Rights {
 	a := s.store.Auth()
-	isImporter := s.Rules() >= 4 && c == a.Importer() && c.Since != 0 && c != update.Lapsed
+	isImporter := s.rules.knowsImporter() && c == a.Importer() && c.Since != 0 && c != update.Lapsed
 	if isImporter && a.HasImportMark() {
 		return Rights{all: true}
 	}

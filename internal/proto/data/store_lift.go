@@ -6,11 +6,11 @@ package data
 // revision to the clock, and compact the store there. No earlier revision is above the clock, as long as the store
 // makes fewer revisions than the clock makes steps.
 //
-// With rules 4, a revision below LongRevision follows steps of 20 microseconds since 2026. These stay below it
+// A revision below LongRevision follows steps of 20 microseconds since 2026. These stay below it
 // until 2089. Other revisions follow microseconds since 1970, because a revision must never fall.
 
 const (
-	// RevisionLeap lifts a revision where the clock cannot: with rules 2, or if the revision is ahead of the clock.
+	// RevisionLeap lifts a revision where the clock cannot, because the revision is ahead of the clock.
 	// A needless leap past the clock would give two restores of one file the same revisions.
 	RevisionLeap = 1_000_000_000
 	// LongRevision is the lowest revision that Lua cannot write into JSON: it keeps 14 digits.
@@ -27,7 +27,7 @@ const (
 // ClockRevision returns the revision that a clock in microseconds stands for. highest is the highest revision of the
 // store and of an imported file.
 func ClockRevision(rules uint64, highest int64, clock uint64) uint64 {
-	if rules < 4 || highest >= LongRevision {
+	if !ruleSet(rules).hasShortRevisions() || highest >= LongRevision {
 		return clock
 	}
 	return (max(clock, firstStep) - firstStep) / stepLength
@@ -47,21 +47,21 @@ func (s *State) liftStore() {
 	st := s.store
 	switch {
 	case st == nil:
-	case s.rules < 3:
+	case !s.rules.liftsToClock():
 		st.restart(st.revision + RevisionLeap)
 	default:
-		st.restart(Lifted(st.revision, ClockRevision(s.rules, st.revision, s.epoch.Plus(s.at))))
+		st.restart(Lifted(st.revision, ClockRevision(s.Rules(), st.revision, s.epoch.Plus(s.at))))
 	}
 }
 
-// liftExact lifts the revision for an exact import. asked is ExactStep.Revision. With rules 4, an importer that asks
+// liftExact lifts the revision for an exact import. asked is ExactStep.Revision. An importer that asks
 // for a revision has read the clock itself, or its operator wants no lift.
 func (s *State) liftExact(asked int64) {
 	st := s.store
 	least := max(st.revision+2, asked)
-	isChosen := s.rules >= 4 && asked != 0 && st.revision < LongRevision
+	isChosen := s.rules.hasShortRevisions() && asked != 0 && st.revision < LongRevision
 	if !isChosen {
-		least = max(least, int64(min(ClockRevision(s.rules, st.revision, s.epoch.Plus(s.at)), MaxLift)))
+		least = max(least, int64(min(ClockRevision(s.Rules(), st.revision, s.epoch.Plus(s.at)), MaxLift)))
 	}
 	st.restart(least)
 }

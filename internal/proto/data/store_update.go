@@ -23,7 +23,7 @@ import (
 //	range    revision                put    key · value · lease · keep value, keep lease 1
 //	delete   key · end               txn    as above
 //
-// The kind of an operation can have the bit opReads, with rules 3. A range then has key · end after its revision, and
+// The kind of an operation can have the bit opReads. A range then has key · end after its revision, and
 // a put or a delete returns the previous keys. Only the check of rights needs that.
 
 const (
@@ -59,7 +59,7 @@ type StoreUpdate struct {
 	Leases   []int64
 	Import   *Import
 	Auth     *AuthChange
-	// WithReads says that the encoding of Txn has the keys that it reads. That needs rules 3.
+	// WithReads says that the encoding of Txn has the keys that it reads.
 	WithReads bool
 }
 
@@ -297,8 +297,7 @@ func storeWork(arguments []byte) (work int, isShort bool) {
 // applyStore applies an update of the store. The table of clients keeps only its outcome. A panic freezes the map.
 func (s *State) applyStore(arguments []byte, caller update.Caller, a *Applied) {
 	u, ok := parseStoreUpdate(arguments)
-	needsRules3 := u.Do == StoreAuth || u.WithReads
-	ok = ok && (s.rules >= 3 || !needsRules3) && s.fitsRules(&u, len(arguments))
+	ok = ok && s.rules.fitsStoreUpdate(&u, len(arguments))
 	imports := u.Do == StoreImport || u.Do == StoreAuth && u.Auth.Do == AuthReplace
 	if ok && imports && s.store == nil && s.StoreObstacle() == "" {
 		s.startStore()
@@ -333,7 +332,7 @@ func (s *State) applyStore(arguments []byte, caller update.Caller, a *Applied) {
 	if out.Err != nil {
 		a.Answer.Outcome = update.Conflict
 	}
-	if s.rules < 3 && u.Do == StoreCompact && u.Revision == st.revision {
+	if !s.rules.tracksCompactions() && u.Do == StoreCompact && u.Revision == st.revision {
 		out.Err = nil // the store may have compacted itself; the result is no part of the state
 	}
 }

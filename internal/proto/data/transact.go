@@ -104,7 +104,7 @@ func (s *State) writeAll(u *update.Parsed, r *binfmt.Reader, o **object, c *clie
 	for range writes {
 		var w update.ParsedWrite
 		w.Read(r)
-		if r.Short || !w.IsValid() || w.NeedsRules() > s.rules {
+		if r.Short || !w.IsValid() || !s.rules.acceptsWrite(&w) {
 			return Answer{Outcome: update.Invalid}
 		}
 		if (w.Do == update.WriteDeleteRange || w.Do == update.WriteBreak) && (writes > 1 || !r.Done()) {
@@ -292,7 +292,7 @@ func (s *State) frozenOf(u *update.Parsed) []byte {
 	for range r.Uint16() {
 		var w update.ParsedWrite
 		w.ReadHead(&r)
-		if w.Do.NeedsRules() <= s.rules { // older daemons read no arguments here, and must get the same text
+		if s.rules.knowsWrite(w.Do) { // the text goes into the sum
 			w.ReadArguments(&r)
 		}
 		if why := of(w.Object, w.Kind); why != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // A fencing token is the sum of the epoch and a version. It must not fall, even if the daemons have lost updates, or
-// have worked with other data in between. So with rules 2, each term raises the versions until this sum reaches its
+// have worked with other data in between. So each term raises the versions until this sum reaches its
 // clock. A term makes less than one update in a microsecond, so no earlier token is above that clock. This assumes
 // that the clocks of the daemons differ by less than the time between the two terms.
 //
@@ -30,7 +30,7 @@ func (s *State) Skipped(version uint64) bool {
 }
 
 func (s *State) raise(clock uint64) {
-	if s.rules < 2 {
+	if !s.rules.followsClock() {
 		return
 	}
 	s.term = max(clock, s.epoch.Plus(s.at))
@@ -50,14 +50,14 @@ func (s *State) raise(clock uint64) {
 func (s *State) begin(clock uint64) {
 	s.endSessions(func(*client) bool { return true }) // programs may have seen updates of these clients that are not here
 	s.table = newTable()
-	if s.rules < 2 {
+	if !s.rules.followsClock() {
 		s.epoch = update.Epoch(clock)
 		return
 	}
 	// The versions go on. With the clock as the epoch, tokens would be ahead of the clock by the age of the data.
 	s.epoch = update.Epoch(max(clock, s.epoch.Plus(s.at)+1) - s.at)
 	s.gaps = nil
-	s.recovered = s.rules >= 3
+	s.recovered = s.rules.liftsToClock()
 	s.liftStore()
 }
 
@@ -82,7 +82,7 @@ func (w *writer) versions(s *State) {
 		w.uint64(g.from)
 		w.uint64(g.to)
 	}
-	if s.rules >= 3 {
+	if s.rules.hasTerm() {
 		w.uint64(s.term)
 		w.uint64(uint64(flags(s.recovered)))
 	}
@@ -93,7 +93,7 @@ func (r *joined) versions(s *State) {
 	for range r.count() {
 		s.gaps = append(s.gaps, gap{r.uvarint(), r.uvarint()})
 	}
-	if s.rules >= 3 {
+	if s.rules.hasTerm() {
 		s.term = r.uvarint()
 		s.recovered = r.uvarint() != 0
 	}
