@@ -134,27 +134,3 @@ func TestCutsAfterChanges(t *testing.T) {
 		})
 	}
 }
-
-// Beside a daemon of 0.4.0, different lists can cost the quorum. But the rings still come to rest.
-func TestCutsBesideRelease(t *testing.T) {
-	const daemons = 6
-	for seed := range testseed.Of(t, 3, 200) {
-		onStage(t, Config{Seed: seed, voters: fiveVoters}, daemons, func(s *stage) {
-			voters := s.changeVotersApart()
-			s.restartAs(s.daemons[s.rnd.IntN(daemons)], func(cfg *node.Config) { cfg.Membership.Features = evs.Level0 })
-			s.setCuts(randomCuts(s.rnd, daemons, voters))
-			time.Sleep(leastStay)
-			changes := func() (n int) {
-				for _, d := range s.daemons {
-					n += s.changes(d)
-				}
-				return n
-			}
-			before := changes()
-			time.Sleep(leastStay)
-			if more := changes() - before; more > 0 {
-				t.Errorf("seed %d: LIVE-5: the daemons install %d more rings", seed, more)
-			}
-		})
-	}
-}

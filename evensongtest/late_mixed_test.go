@@ -16,7 +16,7 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// These tests have a late daemon among others that are distant, busy, older, or configured differently.
+// These tests have a late daemon among others that are distant, busy, or configured differently.
 
 // LIVE-16: when a delay ends, no daemon takes the farthest healthy one for the late one.
 func TestLateBesideDistant(t *testing.T) {
@@ -46,25 +46,6 @@ func TestLateOnlyBeyondTimers(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if members := configurationAt(c.daemons[0]).Members; len(members) != 6 {
 			t.Errorf("LIVE-16: the members are %v", members)
-		}
-	})
-}
-
-// LIVE-16: a ring with a released daemon keeps its timers, so a delay does not become distance there.
-func TestLateBesideRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := Config{tune: new(func(n *node.Config) {
-			if n.Me.Name == "b" {
-				n.Membership.Features = evs.Level0
-			}
-		})}.Start(t, "a", "b", "c")
-		time.Sleep(time.Second)
-		c.inject(delayed(300*time.Millisecond, 0), c.daemons[2])
-		time.Sleep(5 * time.Second)
-		first := configurationAt(c.daemons[0])
-		time.Sleep(health.SteadyTime + 5*time.Second)
-		if len(first.Members) != 2 || configurationAt(c.daemons[0]).ID != first.ID {
-			t.Error("LIVE-16: the healthy daemons have not kept their ring")
 		}
 	})
 }
@@ -110,36 +91,6 @@ func TestDistantOutsider(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if more := askDetector(c.daemons[1], (*detect.Detector).DistancePause); more != 0 {
 			t.Errorf("LIVE-17: the expected pause has grown by %v", more)
-		}
-	})
-}
-
-// LIVE-17: beside a released daemon with wide-area timers, retransmissions and roll calls follow those timers.
-func TestWideTimersBesideRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := Config{Delay: 30 * time.Millisecond, tune: new(func(n *node.Config) {
-			n.Membership.Wide = n.Me.Name != "b"
-			if n.Me.Name == "b" {
-				n.Membership.Features = evs.Level0
-				n.Ring.TokenTimeout = membership.WideTokenTimeout
-			}
-		})}.Start(t, "a", "b", "c")
-		time.Sleep(5 * time.Second)
-		if pace := askDetector(c.daemons[0], (*detect.Detector).Pace); pace.Repeat != 8 {
-			t.Errorf("retransmissions are stretched by %v, want 8", pace.Repeat)
-		}
-		counter := c.Open("a", "s").Counter("n")
-		for range 50 { // so that the daemons know how long a rotation takes
-			_, err := counter.Add(t.Context(), 1)
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-		c.Pause("b")
-		began := time.Now()
-		_, err := counter.Add(t.Context(), 1)
-		if took := time.Since(began); err != nil || took > membership.WideTokenTimeout {
-			t.Errorf("LIVE-15: an update took %v: %v", took, err)
 		}
 	})
 }

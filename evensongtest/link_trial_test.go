@@ -58,8 +58,8 @@ type linkTrial struct {
 	latencies []float64
 }
 
-// hasFixedSender reports whether the second daemon ignores congestion. On a full link, 0.5.0 has the same windows.
-func (r linkRow) hasFixedSender() bool { return r.variant == "fixed" || r.variant == "older" }
+// hasFixedSender reports whether the second daemon ignores congestion.
+func (r linkRow) hasFixedSender() bool { return r.variant == "fixed" }
 
 // messageBytes returns the length of the messages that fill the links.
 func (r linkRow) messageBytes() int {
@@ -72,9 +72,6 @@ func (r linkRow) messageBytes() int {
 func (r linkRow) configure(cfg *node.Config) {
 	if r.hasFixedSender() && cfg.Me.Rank == 1 {
 		cfg.Ring, _ = cfg.Ring.WithDefaults().WithWindows(1024, 40, 20)
-	}
-	if r.variant == "older" && cfg.Me.Rank == 1 {
-		cfg.Membership.Features = evs.Level0 | evs.Level1
 	}
 	if r.variant == "patient" {
 		cfg.Ring.TokenTimeout, cfg.Membership.TokenTimeout = 2*time.Second, 2*time.Second

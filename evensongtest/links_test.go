@@ -27,7 +27,7 @@ func TestFloodingSender(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 4, 24) {
 		l := layout{[][]int{{1, 1, 1}, {3, 3}}[seed/2%2], 20 * time.Millisecond, 10}
-		r := linkRow{layout: l, queue: 20 * time.Millisecond, isFromAll: true, variant: []string{"fixed", "older"}[seed%2]}
+		r := linkRow{layout: l, queue: 20 * time.Millisecond, isFromAll: true, variant: "fixed"}
 		if s := r.play(t, seed); s.goodput < 25 || s.fairness < 0.1 || s.views+s.locks > 0 {
 			t.Errorf("LIVE-21: %v: %+v", r, s)
 		}

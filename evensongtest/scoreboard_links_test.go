@@ -21,7 +21,7 @@ func linkRows(sizes []int, isFromAll bool) map[string][]linkRow {
 	for _, queue := range []time.Duration{20, 200} {
 		for _, trip := range []time.Duration{1, 20, 80} {
 			for _, mbit := range []int{2, 10, 100} {
-				for _, variant := range []string{"unaccelerated", "fixed", "older"} {
+				for _, variant := range []string{"unaccelerated", "fixed"} {
 					if isFromAll {
 						add(fmt.Sprintf("%s, %3d Mbit/s", variant, mbit), variant, mbit, trip, queue, 0)
 					}

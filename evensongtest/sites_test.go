@@ -53,19 +53,12 @@ func TestGroupsBetweenSites(t *testing.T) {
 	}
 }
 
-// asWideRelease gives a daemon the packets and the timers that release 0.4.0 has between sites.
-func asWideRelease(c *node.Config) {
-	c.Membership.Features = evs.Level0
-	c.Ring.TokenTimeout, c.Membership.TokenTimeout = membership.WideTokenTimeout, membership.WideTokenTimeout
-}
-
 // LIVE-19: the membership fits narrow uplinks, with groups and without.
 func TestNarrowUplinks(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 4, 100) {
 		l := narrowLayouts[seed/2%2]
-		var released int
-		synctest.Test(t, func(t *testing.T) { released = l.start(t, seed, asWideRelease).idleRate() })
+		most := []int{84, 450}[seed/2%2] // kbit/s: a fifth more than short probes at the intervals of the wide timers
 		synctest.Test(t, func(t *testing.T) {
 			x := l.start(t, seed, nil)
 			time.Sleep(5 * time.Second)
@@ -73,9 +66,9 @@ func TestNarrowUplinks(t *testing.T) {
 				x.join()
 			}
 			rate := x.idleRate()
-			t.Logf("an idle uplink carries %d kbit/s, and %d with the timers of 0.4.0", rate, released)
-			if 10*rate > 12*released {
-				t.Errorf("LIVE-19: an idle uplink carries %d kbit/s, want at most 1.2 times %d", rate, released)
+			t.Logf("an idle uplink carries %d kbit/s", rate)
+			if rate > most {
+				t.Errorf("LIVE-19: an idle uplink carries %d kbit/s, want at most %d", rate, most)
 			}
 			victim := x.daemons[1+int(seed/4%uint64(len(x.daemons)-1))]
 			x.wantOneChange("crash", func() { x.Crash(victim.name) })

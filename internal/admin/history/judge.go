@@ -454,12 +454,6 @@ func (j *inquiry) started(daemon string, within time.Duration) (start *Record) {
 func (j *inquiry) again(c Cause) Finding {
 	f := Finding{Daemons: c.Daemons}
 	switch c.Reason {
-	case membership.ReasonPacketTooLong.String():
-		f.Kind, f.Certain, f.Text = CausePacketSize, true, "the network drops long packets, so the daemons send shorter ones"
-		for _, x := range j.change.Members {
-			f.Evidence = append(f.Evidence, j.short(j.me, x)...)
-		}
-		return f
 	case membership.ReasonPrimaryRule.String():
 		f.Kind, f.Certain, f.Text = CauseOperator, true, "a daemon has read another list of daemons for PrimaryRule"
 		return f

@@ -161,7 +161,6 @@ func TestCauses(t *testing.T) {
 		{"the network separates a", []told{lost("a", 1000, "c"), without("a", 1100, "3.a", vanished, "b", "c"), without("b", 1100, "3.b", vanished, "a"), without("c", 1100, "3.b", vanished, "a")}, nil, CauseLink, "b", false},
 		{"a network card refuses datagrams", []told{{"b", 800, Event{Kind: Network, Reason: "network is down"}}, lost("a", 1000, "c"), without("a", 1100, "3.a", vanished, "b"), without("b", 1100, "3.b", vanished, "a", "c")}, nil, CauseLink, "b", false},
 
-		{"long packets are dropped", []told{short("a", "b"), again("a", 1100, membership.ReasonPacketTooLong), again("b", 1100, membership.ReasonMemberLeft)}, nil, CausePacketSize, "", true},
 		{"long packets to c are dropped", []told{short("a", "c"), without("a", 1100, "3.a", membership.ReasonFailedToReceive, "c"), without("c", 1100, "3.c", membership.ReasonFailedToReceive, "a", "b")}, nil, CausePacketSize, "c", false},
 		{"even parts of packets to c are dropped", []told{{"c", 900, Event{Kind: RingLeft, Ring: "2.x", Reason: membership.ReasonFailedToReceive.String()}}, without("c", 901, "3.c", membership.ReasonFailedToReceive, "a", "b"), without("a", 910, "3.a", membership.ReasonHearsNobody, "c")}, nil, CausePacketSize, "c", false},
 		{"long packets from c are dropped", []told{short("c", "a"), without("a", 1100, "3.a", unreachable, "c"), without("c", 1100, "3.c", unreachable, "a", "b")}, nil, CausePacketSize, "c", false},

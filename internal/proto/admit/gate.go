@@ -17,7 +17,6 @@ const never = peers.Never
 // Config has the settings of the gate. See membership.Config for their meaning. The times must be set.
 type Config struct {
 	Me         evs.ProcID
-	Features   evs.Features
 	Peers      []netip.AddrPort
 	PeerDigest uint64
 
@@ -49,7 +48,7 @@ type Host interface {
 type Gate struct {
 	cfg      Config
 	table    *peers.Table
-	isClosed bool // this daemon leaves
+	isClosed bool // this daemon leaves, so it takes and sends no rosters
 
 	contacts     []*contact // in the order of their first packet
 	contactByInc map[evs.Incarnation]*contact

@@ -150,7 +150,7 @@ func (g *Gate) shouldSeek(v VoterAddr) bool {
 // SoughtVoters returns the voters that have not answered since the start.
 func (g *Gate) SoughtVoters() (sought []VoterAddr) {
 	for _, v := range g.knownVoters.Addrs {
-		if g.exchangesRosters() && g.shouldSeek(v) {
+		if !g.isClosed && g.shouldSeek(v) {
 			sought = append(sought, v)
 		}
 	}

@@ -89,7 +89,7 @@ func (g *Gate) HandleAnswer(from netip.AddrPort, sender evs.Incarnation, answer 
 	if answer.Verdict == packet.ClaimFree && answer.Settled {
 		g.home = sender
 	}
-	if c := g.contactByInc[sender]; g.exchangesRosters() && (c == nil || !c.hasRoster()) {
+	if c := g.contactByInc[sender]; !g.isClosed && (c == nil || !c.hasRoster()) {
 		request := packet.Roster{Asks: true, To: sender, Name: g.cfg.Me.Name}
 		host.Send(from, packet.AppendRoster(make([]byte, packet.HeaderSize), &request))
 	}

@@ -143,7 +143,7 @@ func (g *Gate) renewRoster(now time.Duration) {
 
 // Tick expires silent contacts, and chooses the sponsor again.
 func (g *Gate) Tick(now time.Duration) {
-	if !g.exchangesRosters() {
+	if g.isClosed {
 		return
 	}
 	g.forgetContacts(func(c *contact) bool {
@@ -160,7 +160,7 @@ func (g *Gate) Advance(now time.Duration, host Host) {
 		return
 	}
 	g.judgeAt = 0
-	if !g.exchangesRosters() {
+	if g.isClosed {
 		return
 	}
 	g.announceRoster(now, host)

@@ -131,7 +131,7 @@ func (c *Controller) bound(s *Sample, l *Limits) {
 		most = min(most, max(c.earlier[0]*(1+float64(l.Budget)/float64(excess))/2, float64(l.Usual)))
 		c.lower(most, Hosts)
 	}
-	// A member with fixed windows, an older release or another base keeps a queue that would starve this one.
+	// A member with fixed windows or another base keeps a queue that would starve this one.
 	if s.IsFull && s.Largest > fairMargin*slices.Max(c.earlier[:]) {
 		c.window = max(c.window, min(fairShare*s.Largest, c.earlier[0]*(1+mostGrowth), float64(l.Most)))
 	}

@@ -46,9 +46,9 @@ type fakePath struct {
 func newFixture(daemons int, trip time.Duration) *fixture {
 	f := &fixture{now: time.Minute, phase: PhaseOperational}
 	idOf := func(s int) evs.ProcID { return evs.ProcID{Name: fmt.Sprintf("d%02d", s), Inc: evs.Incarnation(s + 1)} }
-	table := peers.New(peers.Config{Me: idOf(0), Features: evs.AllFeatures}, f.now)
+	table := peers.New(peers.Config{Me: idOf(0)}, f.now)
 	f.Detector = New(Config{
-		Me: idOf(0), Features: evs.AllFeatures, Daemons: daemons,
+		Me: idOf(0), Daemons: daemons,
 		TokenTimeout: 250 * ms, ConsensusTimeout: 100 * ms, CommitTimeout: 100 * ms, RecoverTimeout: 10 * time.Second,
 		ReachTimeout: time.Second, JoinInterval: 250 * ms / 12, ProbeInterval: probeInterval, StartHold: 250 * ms,
 	}, table, func() View { return View{f.phase, table.Members} })
@@ -62,7 +62,7 @@ func newFixture(daemons int, trip time.Duration) *fixture {
 	f.rows, f.slots = table.Rows, peers.NewSlotMap(table.Order)
 	for s, r := range f.rows {
 		r.Addr, r.Answered = netip.AddrPortFrom(netip.IPv6Loopback(), uint16(s+1)), true
-		r.Heard, r.Features = table.Members, evs.AllFeatures
+		r.Heard, r.Level = table.Members, evs.LowestLevel
 		r.Lists = f.rows[0].Lists
 		f.Track(r)
 	}
@@ -98,7 +98,7 @@ func (f *fixture) receive(r *peers.Row) {
 	r.DirectVersion, r.RowAt = r.Version, f.now
 	r.HeardAt, r.SpokeAt = f.now, f.now
 	j := packet.Join{
-		Features: evs.AllFeatures, Level1: true, Condition: path.condition,
+		Level: evs.LowestLevel, IsTimed: true, Condition: path.condition,
 		TokenTimeout: f.timeoutMillis(path.level), ProbeInterval: millis(probeInterval),
 		Timing: packet.Timing{Echoes: []packet.Echo{{Stamp: packet.StampOf(f.now - path.trip)}}},
 	}
@@ -318,7 +318,7 @@ func TestGapCountsFromReturn(t *testing.T) {
 	}
 }
 
-// Beside a released daemon, the order of the file decides. A failing daemon then takes one of the sound ones.
+// Beside a daemon with unknown lists, the order of the file decides. A failing daemon then takes one of the sound ones.
 func TestOthersApartNeedDaemon(t *testing.T) {
 	f := newFixture(5, ms)
 	for _, s := range []int{0, 3, 4} {

@@ -13,7 +13,7 @@ import (
 	"evensong/internal/proto/rtt"
 )
 
-// Daemons of evs.Level1 measure round trips with their Joins and probes, so the measurement needs no ring and no packet
+// Daemons measure round trips with their Joins and probes, so the measurement needs no ring and no packet
 // of its own. Each packet has a stamp of its sender's clock, and echoes the last stamps of the other daemons. The
 // clocks need not agree.
 
@@ -48,7 +48,7 @@ type delayReport struct {
 	stretch       uint8
 }
 
-// RoundTrip returns the estimate for the path to another daemon. It has no sample for a daemon below level 1.
+// RoundTrip returns the estimate for the path to another daemon.
 func (d *Detector) RoundTrip(p evs.ProcID) rtt.Estimator {
 	if r := d.table.Lookup(p.Inc); r != nil {
 		return d.delays.Of(r).Trip()

@@ -11,8 +11,7 @@ import (
 
 // A daemon measures the loss from each other one by the gaps in the versions of its Joins and probes. Its own packets
 // name the poor links, so each daemon also knows its outgoing loss. Loss on most links is the fault of a host, which
-// package health judges. A single failed link gets a veto: the receiver's row says that it does not hear the sender,
-// which all releases respect.
+// package health judges. A single failed link gets a veto: the receiver's row says that it does not hear the sender.
 
 // outageMisses in a row are an outage, which says nothing about the link.
 const outageMisses = 12

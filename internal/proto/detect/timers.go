@@ -56,7 +56,6 @@ type conditions struct {
 	slowdown          uint8         // doublings for overload that this daemon has announced (overload.go)
 	own               time.Duration // the token timeout of this daemon's file
 	base              time.Duration // see BaseTimeout
-	plainBase         time.Duration // see baseTimeout
 	distance          Distance      // see distanceInForce
 	slowest, quickest time.Duration // see Pace
 	shared            time.Duration // slowest, without an overload of this daemon that the majority ignores
@@ -228,8 +227,8 @@ func (d *Detector) setPauses(now time.Duration) {
 	t := &d.timers
 	near := t.conditions
 	near.distance, near.slowestStretch = Distance{}, 1
-	near.base = t.plainBase
-	near.shared = max(t.shared/(t.base/t.plainBase), t.plainBase)
+	near.base = t.own
+	near.shared = max(t.shared/(t.base/t.own), t.own)
 	t.nearPause = d.pauseIn(near)
 
 	c := t.conditions

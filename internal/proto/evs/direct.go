@@ -2,8 +2,7 @@
 
 package evs
 
-// Direct is a number that one member tells another, outside the order. Only members of a ring with FeatureDirect
-// send it. It can be lost, late or duplicated.
+// Direct is a number that one member tells another, outside the order. It can be lost, late or duplicated.
 type Direct struct {
 	Ring   RingID
 	Number uint64
@@ -21,7 +20,7 @@ const (
 	VerbAsk
 	// VerbConfirm answers the question with this number.
 	VerbConfirm
-	// VerbCall calls the roll, and VerbHere answers with the number of the round. Both need FeatureRollCall.
+	// VerbCall calls the roll, and VerbHere answers with the number of the round.
 	VerbCall
 	VerbHere
 )

@@ -33,7 +33,4 @@ func TestLevels(t *testing.T) {
 	if level := (Level1 &^ FeatureData).Level(); level != 0 {
 		t.Errorf("a daemon that lacks a feature has level %d", level)
 	}
-	if got := (NewFeatures(0, 2) | Kept).String(); got != "feature-13,level-1,level-2" {
-		t.Errorf("names: %s", got)
-	}
 }

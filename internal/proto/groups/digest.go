@@ -28,7 +28,7 @@ func (d digest) word(x uint64) digest {
 }
 
 // text is d with a string mixed in.
-func text[T string | []byte](d digest, s T) digest {
+func text(d digest, s string) digest {
 	d = d.word(uint64(len(s)))
 	var b [8]byte
 	for len(s) > 0 {
@@ -40,7 +40,7 @@ func text[T string | []byte](d digest, s T) digest {
 }
 
 // viewDigest is the entry of a group.
-func viewDigest[T string | []byte](group T, id evs.ViewID, signalled bool) digest {
+func viewDigest(group string, id evs.ViewID, signalled bool) digest {
 	ended := uint64(0)
 	if signalled {
 		ended = 1 << 32
@@ -49,9 +49,9 @@ func viewDigest[T string | []byte](group T, id evs.ViewID, signalled bool) diges
 }
 
 // sessionDigest is what a session adds to the entries of its memberships.
-func sessionDigest[T string | []byte](proc evs.ProcID, num uint64, user T) digest {
+func sessionDigest(proc evs.ProcID, num uint64, user string) digest {
 	return text(text(digest{}.word(uint64(proc.Inc)).word(uint64(proc.Rank)).word(num), proc.Name), user)
 }
 
 // memberDigest is the entry of a session as member of a group.
-func memberDigest[T string | []byte](session digest, group T) digest { return text(session, group) }
+func memberDigest(session digest, group string) digest { return text(session, group) }

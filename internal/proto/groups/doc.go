@@ -21,8 +21,7 @@
 //  3. Otherwise each set that has groups multicasts its table, and all wait for the last part.
 //
 // All daemons see the same digests and tables in the same order. So each step ends at the same place in the order
-// everywhere, and the new table depends only on these messages. If a member does not know digests
-// (evs.FeatureGroupDigests), each set multicasts its table at once, and all wait for the last part.
+// everywhere, and the new table depends only on these messages.
 //
 // A table set begins as all members of a configuration that have its table, and each transitional configuration
 // restricts it. It is not the same as the transitional set of the daemon level: if a further change aborts an exchange,

@@ -29,14 +29,16 @@ func inState(t *testing.T, s State) (*Machine, *cluster) {
 	if s != Learning {
 		c.deliver("d1", evs.Agreed, appendJoin(nil, num, "a", "g"), "d1")
 	}
-	exchange := func(f evs.Features) {
+	exchange := func(sums ...tableSum) {
 		conf := &evs.Configuration{
-			Features: f,
-			ID:       evs.RegularID(evs.RingID{Seq: 9, Rep: d.id.Inc}), Members: c.ids([]string{"d1", "d2"}),
+			ID: evs.RegularID(evs.RingID{Seq: 9, Rep: d.id.Inc}), Members: c.ids([]string{"d1", "d2"}),
 			Origins: []evs.RingID{d.ring, c.ds["d2"].ring},
 		}
 		d.m.HandleRegular(conf, evs.DetailDaemons, &d.fx)
 		d.ring = conf.ID.New
+		for i, sum := range sums {
+			d.m.HandleMessage(conf.Members[i], evs.Agreed, appendDigest(nil, d.ring, []uint16{uint16(i)}, sum), &d.fx)
+		}
 	}
 	switch s {
 	case Stable, Transitional:
@@ -48,18 +50,14 @@ func inState(t *testing.T, s State) (*Machine, *cluster) {
 		}
 	case Exchange:
 		c.transitional("d1")
-		exchange(0)
+		exchange(d.m.sum(), tableSum{groups: 1})
 	case Aborted:
 		c.transitional("d1")
-		exchange(0)
+		exchange()
 		c.transitional("d1")
 	case Learning:
 		c.transitional("d1")
-		exchange(evs.FeatureGroupDigests)
-		for i, groups := range []uint64{0, 1} { // d2 has one
-			from := c.ds[fmt.Sprint("d", i+1)].id
-			d.m.HandleMessage(from, evs.Agreed, appendDigest(nil, d.ring, []uint16{uint16(i)}, tableSum{groups: groups}), &d.fx)
-		}
+		exchange(tableSum{}, tableSum{groups: 1})
 	}
 	d.flush()
 	c.x.lines = map[string][]string{}
@@ -221,14 +219,13 @@ func TestQueue(t *testing.T) {
 		#a#d1: data #b#d2[g]early`)
 }
 
-// A table other than ours, sent for our set, is noted: the daemon stops for it.
+// A digest other than ours, sent for our set, is noted: the daemon stops for it.
 func TestDiverged(t *testing.T) {
-	m, c := inState(t, Exchange)
-	d := c.ds["d1"]
-	m.HandleMessage(d.id, evs.Agreed, encodeState(d.ring, []uint16{0}, []stateGroup{
-		{name: "other", members: []stateMember{{0, 1, "a"}}},
-	}, 100)[0], &d.fx)
-	m.HandleMessage(c.ds["d2"].id, evs.Agreed, encodeState(d.ring, []uint16{1}, nil, 100)[0], &d.fx)
+	c, _ := beginDigests(t)
+	d := c.ds["d2"]
+	m, other := d.m, d.m.sum()
+	other.digest[0]++
+	m.HandleMessage(c.ds["d1"].id, evs.Agreed, appendDigest(nil, d.ring, []uint16{0, 1}, other), &d.fx)
 	if !slices.ContainsFunc(d.fx.Notes, func(n Note) bool { return n.Kind == NoteDiverged }) {
 		t.Errorf("groups %v, notes %+v", m.Groups(), d.fx.Notes)
 	}
@@ -276,13 +273,18 @@ func TestLargeTable(t *testing.T) {
 	m := New(Config{Me: me})
 	var fx Effects
 	ring := evs.RingID{}
-	exchange := func() int {
+	other := evs.ProcID{Name: "e", Inc: 2}
+	// In the second exchange, the other daemon learns the table.
+	exchange := func(members ...evs.ProcID) int {
 		if m.State() == Stable {
 			m.HandleTransitional(&evs.Configuration{ID: evs.TransitionalID(ring, evs.RingID{Seq: ring.Seq + 1, Rep: 1}), Members: []evs.ProcID{me}}, &fx)
 		}
 		next := evs.RingID{Seq: ring.Seq + 1, Rep: 1}
-		m.HandleRegular(&evs.Configuration{ID: evs.RegularID(next), Members: []evs.ProcID{me}, Origins: []evs.RingID{ring}}, evs.DetailDaemons, &fx)
+		m.HandleRegular(&evs.Configuration{ID: evs.RegularID(next), Members: members, Origins: []evs.RingID{ring, {}}[:len(members)]}, evs.DetailDaemons, &fx)
 		ring = next
+		if len(members) > 1 {
+			m.HandleMessage(other, evs.Agreed, appendDigest(nil, ring, []uint16{1}, tableSum{}), &fx)
+		}
 		n := 0
 		for parts := fx.Submits; len(parts) > 0 || m.More(); parts = fx.Submits {
 			parts = slices.Clone(parts)
@@ -302,7 +304,7 @@ func TestLargeTable(t *testing.T) {
 		fx.Reset()
 		return n
 	}
-	exchange()
+	exchange(me)
 	var buf []byte
 	const sessions, groups = 20000, 10000
 	for i := range uint64(sessions) {
@@ -317,7 +319,7 @@ func TestLargeTable(t *testing.T) {
 		}
 		fx.Reset()
 	}
-	if n := exchange(); n < 20 || len(m.Members("all")) != sessions {
+	if n := exchange(me, other); n < 20 || len(m.Members("all")) != sessions {
 		t.Fatalf("%d parts, %d members", n, len(m.Members("all")))
 	}
 	if err := m.CheckInvariants(); err != nil {

@@ -55,13 +55,13 @@ func TestPrimaryIsToldInOrder(t *testing.T) {
 	transitional := func(p evs.Primary, members ...evs.ProcID) {
 		m.HandleTransitional(&evs.Configuration{ID: evs.TransitionalID(ring, evs.RingID{Seq: 99}), Members: members, Primary: p}, &fx)
 	}
-	// own delivers the states that this daemon has sent, theirs the one of the other daemon.
+	// own delivers the digests that this daemon has sent, theirs the one of the other daemon.
 	own := func() {
 		for _, s := range slices.Clone(fx.Submits) {
 			m.HandleMessage(me, s.Service, s.Payload, &fx)
 		}
 	}
-	theirs := func() { m.HandleMessage(other, evs.Agreed, encodeState(ring, []uint16{1}, nil, 100)[0], &fx) }
+	theirs := func() { m.HandleMessage(other, evs.Agreed, appendDigest(nil, ring, []uint16{1}, tableSum{}), &fx) }
 
 	regular(1, evs.PrimaryNo, me)
 	own()

@@ -5,21 +5,16 @@ package groups
 import (
 	"bytes"
 	"encoding/hex"
-	"os"
 	"reflect"
-	"strings"
 	"testing"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testrelease"
 )
 
-// Ordered messages of the release 0.0.1 keep their meaning, and the same meaning has the same bytes. A daemon of that
-// release drops a message in another form: its table then differs, and after another form of state it waits forever.
-func TestReleased(t *testing.T) {
-	text, err := os.ReadFile("testdata/2c9308f.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+// The ordered messages of level 4 keep their meaning and their bytes. A daemon drops a message in another form. Its
+// table then differs, and after another form of state it waits forever.
+func TestMessagesAsReleased(t *testing.T) {
 	names := func(list ...string) (out [][]byte) {
 		for _, n := range list {
 			out = append(out, []byte(n))
@@ -48,44 +43,31 @@ func TestReleased(t *testing.T) {
 		"evict":      change{op: opEvict, num: 1, request: 3, view: view, user: []byte("x"), group: []byte("g"), member: []byte("#y#b")},
 		"state":      state,
 	}
-	for line := range strings.Lines(string(text)) {
-		form, digits, ok := strings.Cut(strings.TrimSpace(line), ": ")
-		if line[0] == '#' || !ok {
-			continue
-		}
-		b, err := hex.DecodeString(digits)
-		if err != nil {
-			t.Fatalf("%s: %v", form, err)
-		}
+	member := memberDigest(sessionDigest(evs.ProcID{Rank: 1, Name: "b", Inc: 2}, 3, "x"), "a longer name")
+	member.add(viewDigest("a longer name", view, true))
+	testrelease.Frozen(t, testrelease.WithLarge, "digest", appendDigest(nil, ring, state.cover, tableSum{1, member}))
+	for form, meant := range meaning {
 		var got any
-		var again []byte
-		switch want := meaning[form].(type) {
+		var ok bool
+		frozen := func(sent []byte) []byte { return testrelease.Frozen(t, testrelease.WithLarge, form, sent) }
+		switch want := meant.(type) {
 		case *Data:
 			var d Data
 			var user []byte
-			user, _, ok = parseData(b, nil, &d)
+			user, _, ok = parseData(frozen(AppendData(nil, want)), nil, &d)
 			d.Sender = string(user)
-			got, again = &d, AppendData(nil, want)
+			got = &d
 		case change:
-			got, ok = parseChange(b)
-			c := Change{Session: want.num, User: string(want.user), Group: string(want.group), Request: want.request, Detail: want.detail, Member: string(want.member), View: want.view}
-			again = c.append(nil, want.op)
+			c := Change{
+				Session: want.num, User: string(want.user), Group: string(want.group), Request: want.request,
+				Detail: want.detail, Member: string(want.member), View: want.view,
+			}
+			got, ok = parseChange(frozen(c.append(nil, want.op)))
 		case statePart:
-			got, ok = parseState(b, 2)
-			again = bytes.Join(encodeState(want.ring, want.cover, want.groups, 1000), nil)
-		default:
-			t.Errorf("%s: the test does not know its meaning", form)
-			continue
+			got, ok = parseState(frozen(bytes.Join(encodeState(want.ring, want.cover, want.groups, 1000), nil)), 2)
 		}
-		if !ok || !reflect.DeepEqual(got, meaning[form]) {
-			t.Errorf("%s, %v:\n got %+v\nwant %+v", form, ok, got, meaning[form])
+		if !ok || !reflect.DeepEqual(got, meant) {
+			t.Errorf("FROZEN: %s, %v:\n got %+v\nwant %+v", form, ok, got, meant)
 		}
-		if !bytes.Equal(again, b) {
-			t.Errorf("%s:\n got %x\nwant %x", form, again, b)
-		}
-		delete(meaning, form)
-	}
-	if len(meaning) > 0 {
-		t.Errorf("not in the file: %v", meaning)
 	}
 }

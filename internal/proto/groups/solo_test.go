@@ -52,7 +52,7 @@ func (s *solo) change() {
 	if s.m.State() == Stable {
 		s.m.HandleTransitional(&evs.Configuration{ID: evs.TransitionalID(s.ring, next), Members: members}, &s.fx)
 	}
-	s.m.HandleRegular(&evs.Configuration{ID: evs.RegularID(next), Members: members, Origins: []evs.RingID{s.ring}, Features: evs.FeatureGroupDigests}, evs.DetailDaemons, &s.fx)
+	s.m.HandleRegular(&evs.Configuration{ID: evs.RegularID(next), Members: members, Origins: []evs.RingID{s.ring}}, evs.DetailDaemons, &s.fx)
 	s.ring = next
 	if len(s.fx.Submits) != 1 || s.m.More() {
 		s.t.Fatalf("%d messages, and more work: %v", len(s.fx.Submits), s.m.More())

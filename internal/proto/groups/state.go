@@ -25,8 +25,8 @@ import (
 //
 // A group too long for one part continues as the first of the next part, under the same header.
 //
-// A digest represents such a table, if all members of the configuration know digests (evs.FeatureGroupDigests). It
-// begins like a state, with op digest, flags and part zero. After the daemons follow
+// A digest represents such a table. It begins like a state, with op digest, flags and part zero. After the daemons
+// follow
 //
 //	+0  number of groups 8 · digest 2×8
 const (
@@ -168,8 +168,8 @@ type position struct {
 
 // checkGroups reads the groups of a part. It checks the bounds, the order of groups and members, also across parts, and
 // that each member's daemon is one of the state's daemons. from is the end of the previous part; the result aliases the
-// payload. If visit is not nil, checkGroups calls it for each entry.
-func (h *stateHead) checkGroups(from position, visit func(*groupEntry, *memberEntry)) (at position, ok bool) {
+// payload.
+func (h *stateHead) checkGroups(from position) (at position, ok bool) {
 	at = from
 	for b := h.rest; len(b) > 0; {
 		g, ok := takeGroup(b)
@@ -196,9 +196,6 @@ func (h *stateHead) checkGroups(from position, visit func(*groupEntry, *memberEn
 				return from, false
 			}
 			at.member, fresh = x, false
-			if visit != nil {
-				visit(&g, &x)
-			}
 		}
 		at.group = g
 	}

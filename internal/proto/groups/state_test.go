@@ -43,14 +43,21 @@ func parseState(p []byte, n int) (s statePart, ok bool) {
 		return s, false
 	}
 	s = statePart{ring: h.ring, cover: h.cover, part: h.part, last: h.last}
-	_, ok = h.checkGroups(position{}, func(g *groupEntry, x *memberEntry) {
-		if k := len(s.groups); k == 0 || s.groups[k-1].name != string(g.name) {
-			s.groups = append(s.groups, stateGroup{name: string(g.name), id: g.id, signalled: g.signalled})
+	if _, ok = h.checkGroups(position{}); !ok {
+		return s, false
+	}
+	for b := h.rest; len(b) > 0; {
+		g, _ := takeGroup(b)
+		group := stateGroup{name: string(g.name), id: g.id, signalled: g.signalled}
+		b = g.members
+		for range g.count {
+			var x memberEntry
+			x, b, _ = takeMember(b)
+			group.members = append(group.members, stateMember{x.daemon, x.session, string(x.user)})
 		}
-		last := &s.groups[len(s.groups)-1]
-		last.members = append(last.members, stateMember{x.daemon, x.session, string(x.user)})
-	})
-	return s, ok
+		s.groups = append(s.groups, group)
+	}
+	return s, true
 }
 
 // encodeState encodes groups as the state of the daemons in cover.

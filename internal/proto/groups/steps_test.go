@@ -23,8 +23,29 @@ func TestStep1Signal(t *testing.T) {
 		#b#d2: signal g v3`)
 }
 
-// begin takes d1, d2 of merged and a fresh d4 into one configuration without delivering any state.
+// begin is beginDigests, and delivers the digests. It returns the states.
 func begin(t *testing.T) (*cluster, map[string][]Submit) {
+	c, digests := beginDigests(t)
+	return c, c.compareDigests(digests, "d1", "d2", "d4")
+}
+
+// compareDigests delivers the digests, and returns the states that follow.
+func (c *cluster) compareDigests(digests map[string][]Submit, names ...string) map[string][]Submit {
+	states := map[string][]Submit{}
+	for _, n := range names {
+		d := c.ds[n]
+		for _, from := range names {
+			for _, s := range digests[from] {
+				d.m.HandleMessage(c.ds[from].id, s.Service, s.Payload, &d.fx)
+			}
+		}
+		states[n] = d.flush()
+	}
+	return states
+}
+
+// beginDigests takes d1, d2 of merged and a fresh d4 into one configuration without delivering any digest.
+func beginDigests(t *testing.T) (*cluster, map[string][]Submit) {
 	c := merged(t)
 	id := evs.ProcID{Rank: 4, Name: "d4", Inc: 0x4000}
 	c.ds["d4"] = &node{c: c, id: id, m: New(Config{Me: id}), users: map[uint64]string{}}
@@ -37,7 +58,7 @@ func begin(t *testing.T) (*cluster, map[string][]Submit) {
 	return c, c.install("d1", "d2", "d4")
 }
 
-// install is regular without delivering the states.
+// install is regular without delivering the digests.
 func (c *cluster) install(names ...string) map[string][]Submit {
 	c.t.Helper()
 	c.ring++
@@ -84,7 +105,7 @@ func TestStep3Abort(t *testing.T) {
 	c.transitional("d1", "d4") // one ring, two tables; d2 is gone
 	c.expect("")               // signalled already
 	c.deliver("d4", evs.Agreed, states["d4"][0].Payload, "d1", "d4")
-	next := c.install("d1", "d4")
+	next := c.compareDigests(c.install("d1", "d4"), "d1", "d4")
 	c.deliver("d4", evs.Agreed, states["d4"][0].Payload, "d1", "d4") // late, for the ring before
 	c.expect("")
 	if len(next["d1"]) != 1 || len(next["d4"]) != 1 {

@@ -95,21 +95,6 @@ func (x *transcript) add(name string, d *Delivery) {
 	x.lines[name] = append(x.lines[name], s)
 }
 
-// features are the features of a cluster's configurations, except in tests that pass states themselves.
-var features evs.Features
-
-// TestDigests: clients see no difference between exchanges with and without digests.
-func TestDigests(t *testing.T) {
-	features = evs.FeatureGroupDigests
-	defer func() { features = 0 }()
-	for name, test := range map[string]func(*testing.T){
-		"vectors": TestVectors, "interim views": TestInterimViews, "untouched group": TestUntouchedGroupInTransition, "merge and crash": TestMergeAndCrash,
-		"leave and disconnect": TestLeaveAndDisconnect, "routing": TestRouting, "a group begins anew": TestRoutingToAGroupThatBeginsAnew,
-	} {
-		t.Run(name, test)
-	}
-}
-
 // cluster is d1, d2, d3 under hand control.
 type cluster struct {
 	t    *testing.T
@@ -198,7 +183,7 @@ func (c *cluster) transitional(names ...string) {
 func (c *cluster) regular(names ...string) {
 	c.t.Helper()
 	c.ring++
-	conf := &evs.Configuration{ID: evs.RegularID(evs.RingID{Seq: c.ring, Rep: c.ds[names[0]].id.Inc}), Members: c.ids(names), Features: features}
+	conf := &evs.Configuration{ID: evs.RegularID(evs.RingID{Seq: c.ring, Rep: c.ds[names[0]].id.Inc}), Members: c.ids(names)}
 	for _, n := range names {
 		conf.Origins = append(conf.Origins, c.ds[n].ring)
 	}

@@ -280,14 +280,14 @@ func FuzzState(f *testing.F) {
 			}
 		}
 		m.Open(1, "a", true)
-		alone := &evs.Configuration{ID: evs.RegularID(evs.RingID{Seq: 1, Rep: 1}), Members: ids[:1], Origins: make([]evs.RingID, 1), Features: evs.FeatureGroupDigests}
+		alone := &evs.Configuration{ID: evs.RegularID(evs.RingID{Seq: 1, Rep: 1}), Members: ids[:1], Origins: make([]evs.RingID, 1)}
 		m.HandleRegular(alone, evs.DetailDaemons, &fx)
 		step(ids[0], nil)
 		if member {
 			step(ids[0], appendJoin(nil, 1, "a", "g"))
 		}
 		m.HandleTransitional(&evs.Configuration{ID: evs.TransitionalID(alone.ID.New, ring), Members: ids[:1]}, &fx)
-		m.HandleRegular(&evs.Configuration{ID: evs.RegularID(ring), Members: ids, Origins: []evs.RingID{alone.ID.New, {}}, Features: evs.FeatureGroupDigests}, evs.DetailDaemons, &fx)
+		m.HandleRegular(&evs.Configuration{ID: evs.RegularID(ring), Members: ids, Origins: []evs.RingID{alone.ID.New, {}}}, evs.DetailDaemons, &fx)
 		for _, groups := range []uint64{0, 2} {
 			step(ids[1], p)
 			step(ids[1], appendDigest(nil, ring, []uint16{1}, tableSum{groups: groups}))

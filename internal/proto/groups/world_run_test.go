@@ -97,7 +97,7 @@ func TestWorld(t *testing.T) {
 	cover := map[string]int{}
 	for seed := range testseed.Of(t, 30, 150) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := runWorld(t, 83+seed, 600) // from here on, few seeds show all that the test demands
+			w := runWorld(t, 130+seed, 600) // from here on, few seeds show all that the test demands
 			for k, n := range w.cover {
 				cover[k] += n
 			}

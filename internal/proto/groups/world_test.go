@@ -74,7 +74,6 @@ type daemon struct {
 	history []string // configurations installed
 	seq     uint64
 	dead    bool
-	offers  evs.Features
 	expect  []uint64 // recipients of the message being delivered, nil if there is none
 	got     []uint64 // those that the machine has reported
 
@@ -130,9 +129,6 @@ func (w *world) boot(i int, name string, seq uint64) {
 	w.incs++
 	d := &daemon{
 		w: w, id: evs.ProcID{Rank: uint16(i), Name: name, Inc: w.incs}, truth: table{}, sessions: map[uint64]*client{}, seq: seq,
-	}
-	if w.rnd.IntN(4) > 0 {
-		d.offers = evs.FeatureGroupDigests
 	}
 	d.m = New(Config{Me: d.id, StateBytes: 60 + w.rnd.IntN(200), Steps: 1 + w.rnd.IntN(12)})
 	d.late = New(Config{Me: d.id, StateBytes: 1000, Steps: 1})
@@ -233,10 +229,6 @@ func (w *world) install(comp []*daemon, origins map[evs.ProcID]evs.RingID) {
 		c.start[d.id] = own.clone()
 	}
 	slices.SortFunc(c.Members, evs.ProcID.Compare)
-	c.Features = comp[0].offers
-	for _, d := range comp {
-		c.Features &= d.offers
-	}
 	for _, p := range c.Members {
 		c.Origins = append(c.Origins, origins[p])
 	}

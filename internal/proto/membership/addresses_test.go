@@ -17,10 +17,9 @@ import (
 )
 
 // seeded returns a cluster whose daemons know only the address of daemon 0.
-func seeded(t *testing.T, seed uint64, n int, old ...int) *cluster {
+func seeded(t *testing.T, seed uint64, n int) *cluster {
 	c := newCluster(t, seed, n)
 	c.quiet = true
-	c.allOffer(old...)
 	c.tweak = func(_ int, cfg *Config) { cfg.Peers = []netip.AddrPort{virtual.Address(0)} }
 	return c
 }
@@ -30,11 +29,7 @@ func seeded(t *testing.T, seed uint64, n int, old ...int) *cluster {
 func TestOneSeed(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 6) {
 		n := 3 + 3*int((seed-1)%6)
-		var old []int
-		if seed%2 == 0 {
-			old = []int{0, 2}
-		}
-		c := seeded(t, 39+seed, n, old...)
+		c := seeded(t, 39+seed, n)
 		c.Loss = 0.05 * float64((seed-1)%3)
 		c.startAll(100 * time.Millisecond)
 		t.Log(n, c.within(8*time.Second, "start", func() bool { return c.together(c.all()...) }))
@@ -90,7 +85,6 @@ func TestLyingLists(t *testing.T) {
 			t.Run(fmt.Sprintf("%d named, list %v", named, listed), func(t *testing.T) {
 				c := newCluster(t, 1, 3)
 				c.quiet = true
-				c.allOffer()
 				c.tweak = func(_ int, cfg *Config) {
 					if cfg.Facts = []byte(strings.Repeat("f", 500)); listed {
 						cfg.Listed = []string{"d00", "d01", "d02"}

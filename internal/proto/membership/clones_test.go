@@ -24,16 +24,10 @@ const (
 
 // withClone returns a working cluster of the daemons 0 to 3. The clone has the name and the ring numbers of the
 // original, and has not started. No other daemon has its address. The seed decides whether both are placed.
-func withClone(t *testing.T, seed uint64, released ...int) *cluster {
+func withClone(t *testing.T, seed uint64) *cluster {
 	c := newCluster(t, seed, 5)
 	c.quiet = true
 	c.twinOf = map[int]int{clone: original}
-	c.offers = func(i int) evs.Features {
-		if slices.Contains(released, i) {
-			return evs.Level0
-		}
-		return evs.AllFeatures
-	}
 	c.tweak = func(i int, cfg *Config) {
 		cfg.Placed = seed&1 != 0
 		cfg.Peers = cfg.Peers[:clone]
@@ -41,7 +35,7 @@ func withClone(t *testing.T, seed uint64, released ...int) *cluster {
 	}
 	c.judge = func(d *daemon, conf *evs.Configuration) {
 		var standing packet.Standing
-		if conf.Features.Has(evs.Level1) && peers.HasQuorum([]string{"d00", "d01", "d02"}, conf.Members) {
+		if peers.HasQuorum([]string{"d00", "d01", "d02"}, conf.Members) {
 			standing = packet.Standing{Kind: packet.QuorumOfSeveral, Ring: conf.ID.New.Seq}
 		}
 		c.After(2*time.Millisecond, func() { d.m.SetStanding(standing) })
@@ -122,23 +116,17 @@ func TestCloneGetsNoAnswer(t *testing.T) {
 	})
 }
 
-// The clone has been in a ring with a daemon that does not vote. Either of the two may run a release.
+// The clone has been in a ring with a daemon that does not vote.
 func TestCloneWithNonVoter(t *testing.T) {
-	for _, released := range [][]int{nil, {clone}, {nonVoter, clone}} {
-		eachSeed(t, func(t *testing.T, seed uint64) {
-			c := withClone(t, seed, released...)
-			c.apart(nonVoter, clone)
-			c.Pass(2 * time.Second)
-			c.start(clone)
-			c.within(3*time.Second, "the clone's ring", func() bool { return c.together(nonVoter, clone) })
-			c.Cut = nil
-			if slices.Contains(released, nonVoter) {
-				c.settles()
-				return
-			}
-			c.keeps(original, clone)
-		})
-	}
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		c := withClone(t, seed)
+		c.apart(nonVoter, clone)
+		c.Pass(2 * time.Second)
+		c.start(clone)
+		c.within(3*time.Second, "the clone's ring", func() bool { return c.together(nonVoter, clone) })
+		c.Cut = nil
+		c.keeps(original, clone)
+	})
 }
 
 // The waiting clone does not use the changes of the membership that other daemons cause.
@@ -215,19 +203,17 @@ func (c *cluster) settles() {
 	}
 }
 
-// Both daemons have been in a quorum. All daemons agree on one of them, also beside releases.
+// Both daemons have been in a quorum. All daemons agree on one of them.
 func TestTwoQuorumsMeet(t *testing.T) {
 	testlong.Test(t, "a long simulation")
-	for _, released := range [][]int{nil, {0}, {2}, {original}, {clone}, {0, 2}} {
-		eachSeed(t, func(t *testing.T, seed uint64) {
-			c := withClone(t, seed, released...)
-			c.apart(0, original)
-			c.Pass(2 * time.Second)
-			c.start(clone)
-			c.within(3*time.Second, "the clone's ring", func() bool { return c.together(2, 3, clone) })
-			c.Pass(time.Second)
-			c.Cut = nil
-			c.settles()
-		})
-	}
+	eachSeed(t, func(t *testing.T, seed uint64) {
+		c := withClone(t, seed)
+		c.apart(0, original)
+		c.Pass(2 * time.Second)
+		c.start(clone)
+		c.within(3*time.Second, "the clone's ring", func() bool { return c.together(2, 3, clone) })
+		c.Pass(time.Second)
+		c.Cut = nil
+		c.settles()
+	})
 }

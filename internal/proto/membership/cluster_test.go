@@ -28,7 +28,6 @@ type cluster struct {
 	rings   map[evs.RingID]string // members of every ring installed (EVS-5)
 	tweak   func(i int, c *Config)
 	judge   func(d *daemon, conf *evs.Configuration) // stands in for the replicas after each install
-	offers  func(i int) evs.Features                 // nil: offer
 	offered map[evs.ProcID]evs.Features
 	twinOf  map[int]int            // daemons that use the name of another, by index
 	outside map[netip.AddrPort]int // bytes sent to addresses where no daemon is
@@ -104,11 +103,7 @@ func (c *cluster) start(i int) {
 	if c.tweak != nil {
 		c.tweak(i, &cfg)
 	}
-	if c.offers != nil {
-		cfg.Features = c.offers(i)
-	} else {
-		cfg.Features = offer(id)
-	}
+	cfg.Features = evs.NewFeatures(evs.AllFeatures.Flags(), evs.LowestLevel+uint8(id.Inc>>1%2)) // as during an upgrade
 	c.offered[id] = cfg.Features
 	m, err := New(cfg, packet.NewSealer("test", id), rand.New(rand.NewPCG(c.Rand.Uint64(), 1)), 0)
 	if err != nil {
@@ -209,7 +204,7 @@ func (d *daemon) Receive(host int, b []byte) {
 		if err != nil || j.Procs[0].ID.Inc != h.Sender {
 			d.c.t.Fatal("bad join", err)
 		}
-		j.Features, j.Length = h.Features, len(b)
+		j.Level, j.Flags, j.Length = h.Level, h.Flags, len(b)
 		j.Condition = h.Condition
 		d.input(func(now time.Duration, fx *Effects) { d.m.HandleJoin(now, from, h.Kind == packet.KindProbe, j, fx) })
 	case packet.KindClaim:
@@ -225,9 +220,6 @@ func (d *daemon) Receive(host int, b []byte) {
 		}
 		d.input(func(now time.Duration, fx *Effects) { d.m.HandleRoster(now, from, h.Sender, len(b), &p, fx) })
 	case packet.KindPart:
-		if !d.m.cfg.Features.Has(evs.FeatureParts) {
-			return // as a daemon does that knows no parts
-		}
 		if whole, err := d.parts.Take(h.Sender, body); err != nil {
 			d.c.t.Fatal("bad part", err)
 		} else if whole != nil {
@@ -244,7 +236,7 @@ func (d *daemon) Receive(host int, b []byte) {
 		if err != nil {
 			d.c.t.Fatal("bad commit", err)
 		}
-		t.Features = h.Features
+		t.Level = h.Level
 		d.input(func(now time.Duration, fx *Effects) { d.m.HandleCommit(now, from, t, d.entry(), fx) })
 	}
 }
@@ -273,7 +265,7 @@ func (d *daemon) step(s Step, fx *Effects) {
 		if d.promised != s.Ring || d.on {
 			c.t.Fatalf("%v recovers unpromised %v", d.id, s.Ring)
 		}
-		conf := &evs.Configuration{ID: evs.RegularID(s.Ring), Primary: s.Primary, Features: s.Commit.Features}
+		conf := &evs.Configuration{ID: evs.RegularID(s.Ring), Primary: s.Primary, Features: evs.NewFeatures(evs.AllFeatures.Flags(), s.Commit.Level)}
 		for i := range s.Commit.Entries {
 			e := &s.Commit.Entries[i]
 			if !e.Filled {
@@ -361,18 +353,6 @@ func (d *daemon) maybeLose(epoch int, at time.Duration) {
 		d.on = false
 		d.input(func(now time.Duration, fx *Effects) { d.m.HandleTokenLost(now, ReasonTokenLost, fx) })
 	}
-}
-
-// offer returns the features that a daemon offers: most of them, or nothing for one daemon of eight, as in a release
-// without features.
-func offer(p evs.ProcID) evs.Features {
-	h := fnv.New32a()
-	fmt.Fprint(h, p.Name, p.Inc)
-	s := h.Sum32()
-	if s%8 == 0 {
-		return 0
-	}
-	return evs.NewFeatures(uint16(s>>8|s>>16), 0) &^ evs.Said
 }
 
 func (d *daemon) install(conf *evs.Configuration) {

@@ -6,44 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/detect"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/peers"
 )
-
-// Beside a released daemon, addresses in different networks choose the timers, and no daemon warns of a difference.
-func TestWideBesideRelease(t *testing.T) {
-	const released = 2
-	c := newCluster(t, 1, 3)
-	c.quiet = true
-	c.offers = func(i int) evs.Features {
-		if i == released {
-			return evs.FeatureRules4
-		}
-		return evs.AllFeatures
-	}
-	c.tweak = func(i int, cfg *Config) {
-		cfg.Wide = i != released
-		if i == released {
-			cfg.TokenTimeout = WideTokenTimeout
-		}
-	}
-	expect := func(timeout time.Duration) {
-		c.Pass(20 * time.Second)
-		for _, i := range c.all() {
-			d := c.nodes[i]
-			if !c.together(c.all()...) || d.m.detector.TokenTimeout() != timeout || d.noted(NoteTimeoutDiffers) > 0 {
-				t.Fatalf("LIVE-17: d%02d has the timeout %v, want %v and no warning",
-					i, d.m.detector.TokenTimeout(), timeout)
-			}
-		}
-	}
-	c.startAll(0)
-	expect(WideTokenTimeout)
-	c.kill(released)
-	expect(detect.DefaultTokenTimeout)
-}
 
 // Brief packets echo each daemon in turn.
 func TestLargeClusterMeasures(t *testing.T) {
@@ -83,7 +48,6 @@ func TestDistantTwinWaits(t *testing.T) {
 	c.quiet = true
 	c.Delay = 150 * time.Millisecond
 	c.twinOf = map[int]int{1: 0}
-	c.allOffer()
 	c.tweak = func(i int, cfg *Config) { cfg.Placed = i == 0 }
 	c.startAll(0)
 	c.Pass(5 * time.Second)

@@ -122,8 +122,6 @@ const (
 	ReasonStart
 	// ReasonTokenLost: no token for the token timeout.
 	ReasonTokenLost
-	// ReasonPacketTooLong: a member lacks a packet that is too long for the path to it.
-	ReasonPacketTooLong
 	// ReasonMemberLeft: a member's Join shows that it has left this ring. That member may have noticed a failure first.
 	ReasonMemberLeft
 	// ReasonMemberLeaving: a member shut down.
@@ -215,7 +213,6 @@ var reasonTexts = [...]string{
 	reasonNone:            "no reason",
 	ReasonStart:           "start: searching for other daemons",
 	ReasonTokenLost:       "token lost",
-	ReasonPacketTooLong:   "a packet is too long for the path to a member",
 	ReasonMemberLeft:      "member is searching for a new ring",
 	ReasonMemberLeaving:   "member shut down",
 	ReasonRestarted:       "member was restarted",
@@ -302,10 +299,7 @@ const (
 	// NoteMissing: Missing are the daemons of my configuration that are absent some seconds after an install. None: the
 	// missing ones have come.
 	NoteMissing
-	// NoteNumberRefused: Peer, at Addr, is kept out because its ring number, Ring.Seq, is near the end of the range.
-	NoteNumberRefused
-	// NoteNumbersEnd: the number of Ring, which is installed, is near the end of the range. A daemon without a limit
-	// brought it.
+	// NoteNumbersEnd: the number of Ring, which is installed, is near the end of the range.
 	NoteNumbersEnd
 	// NoteStoreFailed: a stable write failed with Err, the first failure after a success. This daemon refuses rings
 	// until a write succeeds.

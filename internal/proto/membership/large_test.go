@@ -187,7 +187,7 @@ func TestPacketsShareUpdates(t *testing.T) {
 		c := startedCluster(t, daemons, nil)
 		d := c.nodes[0]
 		r := d.m.table.Rows[1]
-		j := &packet.Join{Features: r.Features, Level1: true, Condition: r.Condition, Listed: packet.MakeBits(daemons)}
+		j := &packet.Join{Level: r.Level, IsTimed: true, Condition: r.Condition, Listed: packet.MakeBits(daemons)}
 		slots := peers.NewSlotMap(d.m.table.Order)
 		c.Drop = func(_, _ int, _ *packet.Send) bool { return true } // no other news
 		d.input(func(now time.Duration, _ *Effects) { d.m.keepPace(now) })

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/peers"
 )
@@ -29,7 +28,7 @@ const removeAfter = 2
 // takeLists takes what j says about its sender's configuration.
 func (m *Machine) takeLists(r *peers.Row, j *packet.Join, slots *peers.SlotMap, fx *Effects) {
 	r.Listed = slots.Of(j.Listed)
-	r.Features, r.Placed = j.Features&^evs.Said, j.Features.Has(evs.InPlace)
+	r.Level, r.Placed = j.Level, j.Flags&packet.InPlace != 0
 	withdraws, needsUpdate := m.detector.ObserveCondition(r, j)
 	if withdraws {
 		fx.Notes = append(fx.Notes, Note{Kind: NotePeerStaysOut, Peer: r.ID, Reason: m.whyOut(r.HeardAt, r)})

@@ -19,7 +19,6 @@ func TestLossyDaemon(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 30) {
 		c := newCluster(t, seed, 5)
 		c.quiet = true
-		c.allOffer()
 		c.startAll(100 * time.Millisecond)
 		c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
 		lossy, in, out := int(seed%5), seed%3 != 0, seed%3 != 1
@@ -127,7 +126,6 @@ func listedRing(t *testing.T, seed uint64, daemons int) *cluster {
 	}
 	c := newCluster(t, seed, daemons)
 	c.quiet = true
-	c.allOffer()
 	c.tweak = func(_ int, cfg *Config) { cfg.Listed = names }
 	c.startAll(100 * time.Millisecond)
 	c.Pass(time.Second)

@@ -8,25 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 )
 
-const (
-	withRules4    = (evs.FeatureRules4<<1 - 1) &^ evs.Said
-	withoutRules4 = withRules4 &^ evs.FeatureRules4
-)
-
 // listedCluster has daemons whose files list the first ones. A daemon beyond those lists all.
-func listedCluster(t *testing.T, daemons, listed int, released ...int) *cluster {
+func listedCluster(t *testing.T, daemons, listed int) *cluster {
 	c := newCluster(t, 1, daemons)
 	c.quiet = true
-	c.offers = func(i int) evs.Features {
-		if slices.Contains(released, i) {
-			return withoutRules4
-		}
-		return withRules4
-	}
 	c.tweak = func(i int, cfg *Config) {
 		if i < listed {
 			cfg.Peers = cfg.Peers[:listed]
@@ -53,20 +41,19 @@ func (c *cluster) loseHalf(isLossy func(from, to int) bool) {
 // Each veto alone would leave a ring that can commit. Together, or in the order of the file, they leave none.
 func TestVetoesKeepTheBestRing(t *testing.T) {
 	for _, row := range []struct {
-		name     string
-		daemons  int
-		released []int
-		running  []int
-		voters   []string
-		isLossy  func(from, to int) bool
-		need     int // of the running daemons in one ring
+		name    string
+		daemons int
+		running []int
+		voters  []string
+		isLossy func(from, to int) bool
+		need    int // of the running daemons in one ring
 	}{
-		{"released", 4, []int{0}, []int{0, 1, 2, 3}, nil, func(from, to int) bool { return from == 0 && to >= 2 }, 3},
-		{"circle", 5, nil, []int{0, 1, 2, 3, 4}, nil, func(from, to int) bool { return to == (from+1)%5 }, 3},
-		{"voters", 7, nil, []int{0, 1, 3}, []string{"d00", "d01", "d02"},
+		{"first daemon", 4, []int{0, 1, 2, 3}, nil, func(from, to int) bool { return from == 0 && to >= 2 }, 3},
+		{"circle", 5, []int{0, 1, 2, 3, 4}, nil, func(from, to int) bool { return to == (from+1)%5 }, 3},
+		{"voters", 7, []int{0, 1, 3}, []string{"d00", "d01", "d02"},
 			func(from, to int) bool { return from == 1 && to == 0 }, 3},
 	} {
-		c := listedCluster(t, row.daemons, row.daemons, row.released...)
+		c := listedCluster(t, row.daemons, row.daemons)
 		for _, i := range row.running {
 			c.start(i)
 			c.nodes[i].m.table.SetDataVoters(row.voters, true)
@@ -100,27 +87,6 @@ func TestPreferenceIgnoresRemovedDaemon(t *testing.T) {
 	c.Pass(3 * time.Second)
 	if len(c.nodes[1].members) != 3 {
 		t.Errorf("LIVE-15: the ring is %v", c.nodes[1].members)
-	}
-}
-
-// A daemon of an older release refuses extended packets. It may start at the address of a crashed daemon.
-func TestReleasedDaemonInheritsAddress(t *testing.T) {
-	c := newCluster(t, 1, 3)
-	c.quiet = true
-	c.offers = func(int) evs.Features { return withRules4 }
-	c.startAll(100 * time.Millisecond)
-	c.Pass(3 * time.Second)
-	c.kill(2)
-	c.twinOf = map[int]int{2: 7}
-	c.offers = func(int) evs.Features { return withoutRules4 }
-	c.Drop = func(_, to int, s *packet.Send) bool {
-		isJoin := s.Kind == packet.KindProbe || s.Kind == packet.KindJoin
-		return to == 2 && isJoin && s.Bytes[packet.HeaderSize+1]&4 != 0
-	}
-	c.start(2)
-	c.Pass(10 * time.Second)
-	if len(c.nodes[2].members) != 3 {
-		t.Errorf("the ring is %v", c.nodes[2].members)
 	}
 }
 

@@ -172,7 +172,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 		Gone: m.table.IDs(gone), Causes: m.lastCauses,
 	})
 	m.entered(m.attempt.token.Entries, verdict{m.attempt.mine.Rule, m.attempt.mine.Vouches})
-	if m.table.Ring.Seq > maxHeardRing && !m.toldHigh {
+	if m.table.Ring.Seq > maxQuietRing && !m.toldHigh {
 		m.toldHigh = true
 		fx.Notes = append(fx.Notes, Note{Kind: NoteNumbersEnd, Ring: m.table.Ring})
 	}

@@ -13,11 +13,10 @@ import (
 
 // twins returns a cluster with daemons 0 to 3 together, and a daemon 4 with the name of daemon 1. Placed daemons have
 // the address from their file.
-func twins(t *testing.T, seed uint64, placed bool, old ...int) *cluster {
+func twins(t *testing.T, seed uint64, placed bool) *cluster {
 	c := newCluster(t, seed, 5)
 	c.quiet = true
 	c.twinOf = map[int]int{4: 1}
-	c.allOffer(old...)
 	c.tweak = func(i int, cfg *Config) { cfg.Placed = placed && i != 4 }
 	for i := range 4 {
 		c.start(i)
@@ -37,28 +36,25 @@ func (c *cluster) calm(since time.Duration, what string, who ...int) {
 	}
 }
 
-// The second daemon of a name waits, which affects only the log. It joins when the first one is gone. One member that
-// knows the rule is enough.
+// The second daemon of a name waits, which affects only the log. It joins when the first one is gone.
 func TestTwinWaits(t *testing.T) {
 	for _, placed := range []bool{false, true} {
-		for _, old := range [][]int{nil, {0, 2}, {0, 1, 2}} {
-			for seed := range testseed.Of(t, 1, 5) {
-				t.Run(fmt.Sprint(placed, old, seed), func(t *testing.T) {
-					c := twins(t, seed, placed, old...)
-					at := c.Now
-					c.start(4)
-					c.Pass(5 * time.Second)
-					c.calm(at, "a twin", 0, 1, 2, 3)
-					if d := c.nodes[4]; d.m.State() != StateStarting || len(d.installs) > 0 || d.noted(NoteNameTaken) != 1 {
-						t.Errorf("the twin is in state %v, with %d notes", d.m.State(), d.noted(NoteNameTaken))
-					}
-					if n := c.nodes[3].noted(NoteTwoOfName); n != 1 {
-						t.Errorf("a member notes it %d times", n)
-					}
-					c.kill(1)
-					c.within(4*time.Second, "the first is gone", func() bool { return c.together(0, 2, 3, 4) })
-				})
-			}
+		for seed := range testseed.Of(t, 1, 5) {
+			t.Run(fmt.Sprint(placed, seed), func(t *testing.T) {
+				c := twins(t, seed, placed)
+				at := c.Now
+				c.start(4)
+				c.Pass(5 * time.Second)
+				c.calm(at, "a twin", 0, 1, 2, 3)
+				if d := c.nodes[4]; d.m.State() != StateStarting || len(d.installs) > 0 || d.noted(NoteNameTaken) != 1 {
+					t.Errorf("the twin is in state %v, with %d notes", d.m.State(), d.noted(NoteNameTaken))
+				}
+				if n := c.nodes[3].noted(NoteTwoOfName); n != 1 {
+					t.Errorf("a member notes it %d times", n)
+				}
+				c.kill(1)
+				c.within(4*time.Second, "the first is gone", func() bool { return c.together(0, 2, 3, 4) })
+			})
 		}
 	}
 }
@@ -114,52 +110,43 @@ func TestPlacedWins(t *testing.T) {
 // A twin starts beyond a partition. When the partition ends, one of the two leaves, and all others are together.
 func TestTwinsMeet(t *testing.T) {
 	for _, placed := range []bool{false, true} {
-		for _, old := range [][]int{nil, {0}, {2, 3}} {
-			for seed := range testseed.Of(t, 1, 4) {
-				c := twins(t, seed, placed, old...)
-				c.Cut = func(a, b int) bool { return (a >= 2) != (b >= 2) }
-				c.within(2*time.Second, "cut", func() bool { return c.together(0, 1) && c.together(2, 3) })
-				c.Pass(2 * time.Second)
-				c.start(4)
-				c.within(2*time.Second, "the twin", func() bool { return c.together(2, 3, 4) })
-				c.Pass(time.Second)
-				c.Cut = nil
-				name := fmt.Sprintf("seed %d, old %v, placed %v: heal", seed, old, placed)
-				took := c.within(10*time.Second, name, func() bool { return c.together(0, 1, 2, 3) || !placed && c.together(0, 2, 3, 4) })
-				at := c.Now
-				c.Pass(5 * time.Second)
-				c.calm(at, name, 0, 2, 3)
-				t.Log(name, took)
-			}
+		for seed := range testseed.Of(t, 1, 4) {
+			c := twins(t, seed, placed)
+			c.Cut = func(a, b int) bool { return (a >= 2) != (b >= 2) }
+			c.within(2*time.Second, "cut", func() bool { return c.together(0, 1) && c.together(2, 3) })
+			c.Pass(2 * time.Second)
+			c.start(4)
+			c.within(2*time.Second, "the twin", func() bool { return c.together(2, 3, 4) })
+			c.Pass(time.Second)
+			c.Cut = nil
+			name := fmt.Sprintf("seed %d, placed %v: heal", seed, placed)
+			took := c.within(10*time.Second, name, func() bool { return c.together(0, 1, 2, 3) || !placed && c.together(0, 2, 3, 4) })
+			at := c.Now
+			c.Pass(5 * time.Second)
+			c.calm(at, name, 0, 2, 3)
+			t.Log(name, took)
 		}
 	}
 }
 
-// A twin that does not ask, because its release does not, is kept out by members that all know the rule. If one of them
-// does not, all let it in.
-func TestOldTwin(t *testing.T) {
+// The members keep a twin out that has not asked for its name.
+func TestTwinThatDoesNotAsk(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 10) {
-		c := twins(t, seed, true, 4)
+		c := twins(t, seed, true)
+		c.Drop = func(_, _ int, s *packet.Send) bool { return s.Kind == packet.KindClaim }
 		at := c.Now
 		c.start(4)
 		c.Pass(5 * time.Second)
-		c.calm(at, "an old twin", 0, 1, 2, 3)
+		c.calm(at, "a twin without answers", 0, 1, 2, 3)
 		if n := c.nodes[3].noted(NoteTwoOfName); n != 1 {
 			t.Errorf("a member notes it %d times", n)
 		}
-
-		c = twins(t, seed, true, 3, 4)
-		c.start(4)
-		c.within(4*time.Second, "in a mixed ring", func() bool { return c.together(0, 2, 3, 4) })
-		at = c.Now
-		c.Pass(5 * time.Second)
-		c.calm(at, "an old twin in a mixed ring", 0, 2, 3, 4)
 	}
 }
 
-// Waiting twins say nothing by which an old member could take them for the living one, also when they end.
+// Waiting twins say nothing by which a member could take them for the living one, also when they end.
 func TestWaitingTwinLeaves(t *testing.T) {
-	c := twins(t, 1, true, 0, 2)
+	c := twins(t, 1, true)
 	at := c.Now
 	c.start(4)
 	c.Pass(time.Second)
@@ -184,7 +171,6 @@ func TestTwinsBehindCuts(t *testing.T) {
 	for seed := range testseed.Of(t, 2, 8) {
 		c := newCluster(t, seed, 6)
 		c.quiet = true
-		c.allOffer()
 		c.twinOf = map[int]int{4: 1}
 		c.tweak = func(i int, cfg *Config) { cfg.Placed = seed%2 == 0 && i != 4 }
 		c.startAll(100 * time.Millisecond)
@@ -206,12 +192,13 @@ func TestTwinsBehindCuts(t *testing.T) {
 // dead for ever: the other ring would seem ready for a merge (LIVE-5).
 func TestTwinEndsBehindCut(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 10) {
-		c := twins(t, seed, false, 0, 1, 2, 3, 4)
+		c := twins(t, seed, false)
 		c.Cut = func(a, b int) bool {
 			a, b = min(a, b), max(a, b)
 			return a == 1 && b == 3 || a < 3 && b == 4
 		}
 		c.within(4*time.Second, "cut", func() bool { return c.together(0, 1, 2) && c.together(3) })
+		c.tweak = func(_ int, cfg *Config) { cfg.Placed = true } // so the twin gets the name
 		c.start(4)
 		c.within(4*time.Second, "the twin", func() bool { return c.together(3, 4) })
 		c.kill(4)

@@ -121,7 +121,7 @@ func TestAdmissionEndsWithoutRoster(t *testing.T) {
 	s.meet([]int{0, 2}, []int{3, 5})
 	s.run(1)
 	s.Pass(time.Second)
-	join := &packet.Join{Features: evs.Level1, Procs: []packet.ProcInfo{{ID: s.nodes[1].id}}}
+	join := &packet.Join{Level: evs.LowestLevel, Procs: []packet.ProcInfo{{ID: s.nodes[1].id}}}
 	passes := func() (ok bool) {
 		d := s.nodes[3]
 		d.input(func(now time.Duration, fx *Effects) {

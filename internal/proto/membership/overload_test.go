@@ -8,17 +8,15 @@ import (
 	"time"
 
 	"evensong/internal/proto/detect"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 	"evensong/internal/testing/testlong"
 )
 
-// startedCluster returns n daemons with all features in one ring.
+// startedCluster returns n daemons in one ring.
 func startedCluster(t *testing.T, n int, tweak func(int, *Config)) *cluster {
 	c := newCluster(t, 1, n)
 	c.quiet, c.tweak = true, tweak
-	c.offers = func(int) evs.Features { return evs.AllFeatures }
 	c.startAll(100 * time.Millisecond)
 	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
 	c.Pass(time.Second)
@@ -190,29 +188,21 @@ func TestFixedTimers(t *testing.T) {
 	}
 }
 
-// In a large cluster, most Joins and probes are brief. Daemons without the feature get whole ones.
+// In a large cluster, most Joins and probes are brief.
 func TestBriefPackets(t *testing.T) {
 	testlong.Test(t, "a long simulation")
-	const older = 7
 	c := newCluster(t, 1, 40)
 	c.quiet = true
-	c.offers = func(i int) evs.Features {
-		if i == older {
-			return evs.Level0 &^ evs.FeatureBrief
-		}
-		return evs.AllFeatures
-	}
 	count := map[bool]int{}
 	c.Drop = func(_, to int, s *packet.Send) bool {
 		if s.Kind != packet.KindJoin && s.Kind != packet.KindProbe {
 			return false
 		}
 		j, err := packet.ParseJoin(s.Bytes[packet.HeaderSize:])
-		brief := err == nil && len(j.Named) > 0
-		if err != nil || brief && to == older {
-			t.Fatalf("a packet for daemon %d: brief %t, %v", to, brief, err)
+		if err != nil {
+			t.Fatalf("a packet for daemon %d: %v", to, err)
 		}
-		count[brief]++
+		count[len(j.Named) > 0]++
 		return false
 	}
 	c.startAll(100 * time.Millisecond)
@@ -247,7 +237,6 @@ func TestBadLinksInLargeCluster(t *testing.T) {
 func TestLargeClusterWithoutFragments(t *testing.T) {
 	c := newCluster(t, 1, 32)
 	c.quiet = true
-	c.offers = func(int) evs.Features { return evs.AllFeatures }
 	c.Carries = func(_, _ int) int { return packet.BaseDatagram }
 	c.startAll(100 * time.Millisecond)
 	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })

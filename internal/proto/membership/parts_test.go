@@ -21,7 +21,6 @@ func TestLongJoinsOnPathsThatDropThem(t *testing.T) {
 		const n, last = 18, 17
 		c := newCluster(t, seed, n)
 		c.quiet = true
-		c.allOffer()
 		dropped := 0
 		c.Carries = func(from, to int) int {
 			switch {
@@ -64,7 +63,6 @@ func TestJoinsOnVeryShortPaths(t *testing.T) {
 				for seed := range testseed.Of(t, 1, 20) {
 					c := newCluster(t, seed, 7)
 					c.quiet = true
-					c.allOffer()
 					c.Carries = func(from, to int) int {
 						if isShort(from, to) {
 							return limit

@@ -18,7 +18,7 @@ import (
 //   - on streams, each configured or remembered address counts from the start, because the transport dials it;
 //   - any other address counts from its first packet, so silent peers on UDP delay nothing.
 //
-// The wait delays no ring and changes no packet, so replicated data and older releases do not notice it.
+// The wait delays no ring and changes no packet, so replicated data does not notice it.
 
 // ReachingTime bounds the wait of a starting daemon for its peers.
 const ReachingTime = 5 * time.Second

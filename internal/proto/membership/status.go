@@ -28,8 +28,8 @@ func (m *Machine) FeaturesOf(p evs.ProcID) evs.Features {
 	if p == m.cfg.Me {
 		return m.cfg.Features
 	}
-	if r := m.table.Lookup(p.Inc); r != nil {
-		return r.Features
+	if r := m.table.Lookup(p.Inc); r != nil && r.HasSpoken() {
+		return evs.NewFeatures(evs.AllFeatures.Flags(), r.Level)
 	}
 	return 0
 }

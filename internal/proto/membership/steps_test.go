@@ -49,8 +49,15 @@ func (d *duet) do(f func(now time.Duration, fx *Effects)) {
 	}
 }
 
+// begin starts the machine. The peer says at once that its name is free.
+func (d *duet) begin(now time.Duration, fx *Effects) {
+	d.m.Start(now, fx)
+	free := &packet.Claim{Verdict: packet.ClaimFree, Settled: true, Number: 1, Asker: d.m.cfg.Me.Inc, Name: "m"}
+	d.m.HandleClaim(now, virtual.Address(9), d.peer.Inc, free, fx)
+}
+
 func (d *duet) start() {
-	d.do(d.m.Start)
+	d.do(d.begin)
 	d.storeAll(nil)
 }
 
@@ -74,9 +81,16 @@ func (d *duet) says(state packet.JoinState) *packet.Join {
 	return j
 }
 
-func (d *duet) join(j *packet.Join) {
+func (d *duet) join(j *packet.Join) { d.joinFrom(virtual.Address(9), j) }
+
+// joinFrom passes a Join or probe, after the roster that admits its sender.
+func (d *duet) joinFrom(from netip.AddrPort, j *packet.Join) {
+	j.Level = evs.LowestLevel
+	sender := j.Procs[0].ID
 	d.do(func(now time.Duration, fx *Effects) {
-		d.m.HandleJoin(now, virtual.Address(9), j.State == packet.StateOperational || j.State == packet.StateForming, j, fx)
+		roster := &packet.Roster{Version: 1, Acked: 1, To: d.m.cfg.Me.Inc, Name: sender.Name}
+		d.m.HandleRoster(now, from, sender.Inc, 0, roster, fx)
+		d.m.HandleJoin(now, from, j.State == packet.StateOperational || j.State == packet.StateForming, j, fx)
 	})
 }
 
@@ -199,7 +213,7 @@ func TestStateTable(t *testing.T) {
 		{"token", func(d *duet) {
 			d.do(func(now time.Duration, fx *Effects) { d.m.HandleToken(now, evs.RingID{Seq: 10, Rep: 99}, fx) })
 		}, [stateCount]State{}},
-		{"leave", func(d *duet) { d.do(d.m.Leave) }, [stateCount]State{StateStarting: StateLeaving, StateGather: StateLeaving,
+		{"leave", func(d *duet) { d.do(d.m.Leave) }, [stateCount]State{StateStarting: StateLeft, StateGather: StateLeaving,
 			StateCommit: StateLeaving, StateRecover: StateLeaving, StateOperational: StateLeaving}},
 	}
 	for _, in := range inputs {
@@ -317,7 +331,7 @@ func TestStoreBeforeForward(t *testing.T) {
 // The first configuration is stored before it is installed (EVS-18), and tried again after a failure.
 func TestStartStores(t *testing.T) {
 	d := newDuet(t, 1, true)
-	d.do(d.m.Start)
+	d.do(d.begin)
 	d.steps()
 	d.storeAll(errors.New("read-only"))
 	d.state(StateStarting)
@@ -433,7 +447,7 @@ func TestTableFull(t *testing.T) {
 		d.peer = evs.ProcID{Name: strings.Repeat("x", 250) + string(rune('a'+i%26)) + string(rune('a'+i/26)), Inc: evs.Incarnation(1000 + i)}
 		d.ring = evs.RingID{Seq: 500, Rep: d.peer.Inc}
 		j := d.says(packet.StateForming)
-		d.do(func(now time.Duration, fx *Effects) { d.m.HandleJoin(now, virtual.Address(1000+i), true, j, fx) })
+		d.joinFrom(virtual.Address(1000+i), j)
 		for _, s := range d.fx.Sends {
 			if len(s.Bytes) > packet.MaxDatagram {
 				t.Fatalf("packet of %d bytes", len(s.Bytes))

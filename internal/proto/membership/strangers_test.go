@@ -21,7 +21,7 @@ import (
 // index. Digits beyond the cluster stand for daemons that do not run.
 type setting struct {
 	peers, voters, named string
-	join, isReleased     bool
+	join                 bool
 
 	family       uint64
 	seated, past string // present and earlier voters of the data
@@ -60,12 +60,6 @@ func eachSite(t *testing.T, settings []setting, test func(s *site)) {
 func newSite(t *testing.T, seed uint64, settings []setting) *site {
 	s := &site{newCluster(t, seed, len(settings)), slices.Clone(settings)}
 	s.quiet = true
-	s.offers = func(i int) evs.Features {
-		if s.settings[i].isReleased {
-			return evs.Level0
-		}
-		return evs.Level1
-	}
 	s.tweak = func(i int, cfg *Config) {
 		my := &s.settings[i]
 		cfg.Peers = nil
@@ -181,11 +175,9 @@ func TestUnequalKnowledgeMeets(t *testing.T) {
 			{peers: "0", family: 2, seated: "1", past: manyVoters('α')},
 		},
 		"one names the other":     {{voters: "0", named: "1"}, {peers: "0", voters: "1"}},
-		"a released stranger":     {{voters: "0"}, {peers: "0", voters: "1", isReleased: true}},
 		"a seed without voters":   {{peers: "0"}, {peers: "0", voters: "1"}, {peers: "0"}},
 		"a chain without voters":  {{voters: "0"}, {peers: "0", join: true}, {peers: "1", join: true}, {peers: "2"}},
 		"a voter comes uninvited": {{peers: "01"}, {peers: "01"}, {peers: "0", voters: "2"}},
-		"through a release":       {{voters: "0"}, {peers: "0", isReleased: true}, {peers: "1", join: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachSite(t, settings, func(s *site) {
@@ -200,19 +192,17 @@ func TestUnequalKnowledgeMeets(t *testing.T) {
 
 // The first contact costs a round trip, and no timer.
 func TestRostersDoNotDelayARing(t *testing.T) {
-	var took [2]time.Duration
-	for i, isReleased := range []bool{true, false} {
-		for seed := range uint64(20) {
-			voter := setting{peers: "012", voters: "012", isReleased: isReleased}
-			s := newSite(t, seed, []setting{voter, voter, voter})
-			s.run(0, 1)
-			s.Pass(time.Second)
-			s.start(2)
-			took[i] += s.within(time.Second, "ring", func() bool { return s.together(0, 1, 2) }) / 20
-		}
+	var took time.Duration
+	for seed := range uint64(20) {
+		voter := setting{peers: "012", voters: "012"}
+		s := newSite(t, seed, []setting{voter, voter, voter})
+		s.run(0, 1)
+		s.Pass(time.Second)
+		s.start(2)
+		took += s.within(time.Second, "ring", func() bool { return s.together(0, 1, 2) }) / 20
 	}
-	if took[1] > took[0]+10*time.Millisecond {
-		t.Errorf("a daemon joins in %v, and in %v without rosters", took[1], took[0])
+	if took > 43*time.Millisecond { // it takes 35 ms, and each further Join interval adds 21
+		t.Errorf("a daemon joins in %v", took)
 	}
 }
 
@@ -414,7 +404,6 @@ func TestRememberedAddressOfAnotherDaemon(t *testing.T) {
 		"other data": func(s *site) { s.settings[2].family = 4 },
 		"no data":    func(s *site) { s.settings[2] = setting{voters: "012"} },
 		"no voters":  func(s *site) { s.settings[2] = setting{} },
-		"a release":  func(s *site) { s.settings[2].isReleased = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachSite(t, grown(), func(s *site) {
@@ -444,7 +433,7 @@ func TestRostersDoNotAmplify(t *testing.T) {
 		id := evs.ProcID{Name: "x", Inc: evs.Incarnation(1 + i/2)}
 		self := packet.ProcInfo{ID: id, State: packet.StateGather, Version: uint64(1 + i), Heard: packet.MakeBits(1)}
 		j := &packet.Join{State: self.State, Proposal: self.Heard, Listed: self.Heard, Procs: []packet.ProcInfo{self}}
-		j.Features = evs.Level1
+		j.Level = evs.LowestLevel
 		j.Length = packet.HeaderSize + len(packet.AppendJoin(nil, j))
 		seek := &packet.Roster{Asks: true, Family: 2, Name: "x", Seeks: "d00"}
 		length := packet.HeaderSize + len(packet.AppendRoster(nil, seek))

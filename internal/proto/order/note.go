@@ -198,11 +198,6 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text = "serving groups without a peer that this daemon has not reached since its start"
 		out.Level = evs.Warn
 		add("address", n.Addr.String())
-	case membership.NoteNumberRefused:
-		out.Text, out.Level = "excluding a daemon whose ring number is near the end of the range. Stop it, remove the file \"ring\" from its state directory, and start it again", evs.Error
-		peer()
-		add("address", n.Addr.String())
-		add("ring", strconv.FormatUint(n.Ring.Seq, 10))
 	case membership.NoteNumbersEnd:
 		out.Text, out.Level = "ring numbers are near the end of the range. Take a backup and correct the clocks first. Then stop all daemons, remove the file \"ring\" from their state directories, and start them again", evs.Error
 		add("ring", strconv.FormatUint(n.Ring.Seq, 10))

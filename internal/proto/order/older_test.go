@@ -25,7 +25,7 @@ func (w *team) probe(cluster string, id evs.ProcID, from netip.AddrPort, level u
 		State: state, TokenTimeout: 250, ProbeInterval: 200, Proposal: none, Listed: none,
 		Procs: []packet.ProcInfo{{ID: id, State: state, Version: 1, Heard: none}},
 	})
-	packet.NewSealer(cluster, id).SealJoin(b, packet.KindProbe, evs.NewFeatures(evs.AllFeatures.Flags(), level), 0)
+	packet.NewSealer(cluster, id).SealJoin(b, packet.KindProbe, level, 0, 0)
 	p := w.players[0]
 	p.m.HandleDatagram(w.Now, from, b, nil, &p.fx)
 	w.after(0)
@@ -119,7 +119,7 @@ func TestCommitTokenBelowLowestLevel(t *testing.T) {
 	b := packet.AppendCommit(make([]byte, packet.HeaderSize), &packet.Commit{
 		Ring: evs.RingID{Seq: 99, Rep: id.Inc}, Round: 1, Entries: []packet.CommitEntry{{ID: id}},
 	})
-	packet.NewSealer("team", id).SealCommit(b, evs.NewFeatures(evs.AllFeatures.Flags(), olderLevel))
+	packet.NewSealer("team", id).SealCommit(b, olderLevel)
 	p.Receive(1, b)
 	if drops := p.m.Stats().Drops[DropOlder]; drops != 1 || p.m.Older(p.w.Now) != nil {
 		t.Errorf("%d drops and the older daemons %v, want 1 and none", drops, p.m.Older(p.w.Now))

@@ -99,10 +99,10 @@ func (m *Machine) isCutOff(now time.Duration, h *packet.Header, body []byte, fx 
 		return true
 	}
 	switch {
-	case h.Features.Has(evs.Healed) && now-p.began >= healAfter:
+	case h.Flags&packet.Healed != 0 && now-p.began >= healAfter:
 		m.heal(now, "an operator has ended the partition on the other side", fx)
 		return false
-	case h.Features.Has(evs.Kept) && !p.renewed:
+	case h.Flags&packet.Kept != 0 && !p.renewed:
 		p.until = now + p.lease
 	}
 	return true

@@ -168,9 +168,6 @@ func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 	case ring.CannotReceive:
 		// Alone in the next configuration: with the others it would fail them again.
 		m.membership.Suspect(now, m.cfg.Me, membership.ReasonFailedToReceive, &m.mfx)
-	case ring.PacketsTooLong:
-		// With the same members again: recovery brings them the long packets in pieces.
-		m.membership.HandleTokenLost(now, membership.ReasonPacketTooLong, &m.mfx)
 	default:
 		m.membership.HandleTokenLost(now, membership.ReasonTokenLost, &m.mfx)
 	}

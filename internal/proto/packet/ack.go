@@ -9,8 +9,8 @@ import (
 	"evensong/internal/proto/seq"
 )
 
-// Ack says what its sender holds of a ring. Only members of a ring with evs.FeatureAcks send it. Both positions only
-// grow, so a copy that is late, doubled or overtaken says nothing wrong.
+// Ack says what its sender holds of a ring. Both positions only grow, so a copy that is late, doubled or overtaken
+// says nothing wrong.
 //
 //	+0  ring sequence 8 · ring representative 8
 //	+16 aru 8 · stable 8

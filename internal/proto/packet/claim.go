@@ -9,15 +9,14 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// Claim asks whether a daemon may use its name, or answers that. A daemon asks before it says anything else, since
-// daemons without evs.FeatureOneName take the newest incarnation of a name for the living one. Those daemons drop this
-// kind.
+// Claim asks whether a daemon may use its name, or answers that. A daemon asks before it says anything else, because
+// other daemons may take the newest incarnation of a name for the living one.
 //
 //	+0  verdict 1 · flags 1 · number 2
 //	+4  asker 8 · holder 8
 //	+20 address of the asker 18 · address of the holder 18, both as the answerer sees them
 //	+56 name length 1, name
-//	    level 1: standing 9
+//	    standing 9, only with HasStanding
 //
 // An address is 16 bytes, an IPv4 address mapped into IPv6, and the port. A question and its answer have the same
 // length.
@@ -31,8 +30,8 @@ type Claim struct {
 	Settled bool
 	// Alive: the holder has spoken since the asker was first noticed.
 	Alive bool
-	// Level1: the packet has a Standing. Only daemons that offer evs.Level1 take it.
-	Level1 bool
+	// HasStanding: the packet has a Standing.
+	HasStanding bool
 	// Standing is that of the asker, or in the answer ClaimTaken that of the holder.
 	Standing Standing
 
@@ -63,20 +62,20 @@ const (
 	claimEstablished
 	claimSettled
 	claimAlive
-	claimLevel1
+	claimStanding
 
 	claimFlags = 1<<iota - 1
 )
 
 const claimFixed = 57
 
-// ClaimBytes returns the length of a Claim of level 1, with its header.
+// ClaimBytes returns the length of a Claim with a Standing, and with its header.
 func ClaimBytes(name string) int { return HeaderSize + claimFixed + len(name) + standingBytes }
 
 // AppendClaim appends c's body to b.
 func AppendClaim(b []byte, c *Claim) []byte {
 	var flags byte
-	for i, on := range [...]bool{c.Placed, c.Established, c.Settled, c.Alive, c.Level1} {
+	for i, on := range [...]bool{c.Placed, c.Established, c.Settled, c.Alive, c.HasStanding} {
 		if on {
 			flags |= 1 << i
 		}
@@ -94,7 +93,7 @@ func AppendClaim(b []byte, c *Claim) []byte {
 		b = le.AppendUint16(append(b, ip[:]...), a.Port())
 	}
 	b = appendName(b, c.Name)
-	if c.Level1 {
+	if c.HasStanding {
 		b = appendStanding(b, c.Standing)
 	}
 	return b
@@ -106,7 +105,7 @@ func ParseClaim(body []byte) (Claim, error) {
 		return Claim{}, ErrBody
 	}
 	length := claimFixed + int(body[claimFixed-1])
-	if body[1]&claimLevel1 != 0 {
+	if body[1]&claimStanding != 0 {
 		length += standingBytes
 	}
 	if len(body) != length {
@@ -125,8 +124,8 @@ func ParseClaim(body []byte) (Claim, error) {
 		}
 	}
 	c.Name = r.name()
-	c.Level1 = flags&claimLevel1 != 0
-	if c.Level1 {
+	c.HasStanding = flags&claimStanding != 0
+	if c.HasStanding {
 		c.Standing = r.standing()
 	}
 	if r.bad || c.Verdict == 0 || c.Verdict >= verdictEnd || flags > claimFlags || c.Asker == 0 || (c.Holder != 0) != (c.Verdict == ClaimTaken) {

@@ -15,7 +15,7 @@ func claims() []Claim {
 		{Verdict: ClaimAsked, Placed: true, Number: 1, Asker: 7, Name: "b"},
 		{Verdict: ClaimFree, Established: true, Settled: true, Number: 65535, Asker: 7, AskerAddr: six, Name: strings.Repeat("n", MaxName)},
 		{Verdict: ClaimTaken, Placed: true, Alive: true, Asker: 7, Holder: 8, AskerAddr: four, HolderAddr: six, Name: "b"},
-		{Verdict: ClaimAsked, Level1: true, Standing: Standing{QuorumOfSeveral, 9}, Number: 1, Asker: 7, Name: "b"},
+		{Verdict: ClaimAsked, HasStanding: true, Standing: Standing{QuorumOfSeveral, 9}, Number: 1, Asker: 7, Name: "b"},
 	}
 }
 

@@ -29,7 +29,7 @@ const (
 	// FlagRetransmit marks a copy that answers a request.
 	FlagRetransmit
 	// FlagAck asks each member to acknowledge this packet and all before it to its originator, which has them. A
-	// retransmission keeps it. Only rings with evs.FeatureAcks use it.
+	// retransmission keeps it.
 	FlagAck
 )
 

@@ -4,50 +4,30 @@ package packet
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"testing"
 
 	"evensong/internal/proto/evs"
 )
 
-// The features of a packet arrive. A packet without features reads like one of an old daemon.
-func TestHeaderFeatures(t *testing.T) {
-	b := append(make([]byte, HeaderSize), "body"...)
-	s := NewSealer("c", evs.ProcID{Name: "a", Inc: 5})
-	for _, want := range []evs.Features{0, 1, 0x8001, 0xffff, evs.Level1, evs.NewFeatures(0xffff, 9)} {
-		s.SealJoin(b, KindJoin, want, 0xff)
-		if h, _, err := Open(ClusterID("c"), b); err != nil || h.Features != want {
-			t.Errorf("features %v: %v, %v", want, h.Features, err)
-		}
-	}
-	s.Seal(b, KindData)
-	if h, _, err := Open(ClusterID("c"), b); err != nil || h.Features != 0 {
-		t.Errorf("no features: %v, %v", h.Features, err)
-	}
-}
-
-// A Commit token has a level only while no released daemon has passed it on. Such a daemon keeps only the flags that it
-// offers, and writes the hash of its name in place of the level.
-func TestCommitLevel(t *testing.T) {
+// The level arrives. A packet that lacks one of the flags has none, because the place of the level may have a hash.
+func TestHeaderLevel(t *testing.T) {
 	b := make([]byte, HeaderSize)
 	s := NewSealer("c", evs.ProcID{Name: "a", Inc: 5})
-	opened := func() evs.Features {
-		h, _, err := Open(ClusterID("c"), b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return h.Features
-	}
-	for _, want := range []evs.Features{0, evs.Level0, evs.Level1, evs.NewFeatures(evs.Level0.Flags(), 3)} {
-		s.SealCommit(b, want)
-		if got := opened(); got != want {
-			t.Errorf("got %v, want %v", got, want)
-		}
-		flags := binary.LittleEndian.Uint16(b[4:])
-		s.seal(b, KindCommit, flags&evs.Level0.Flags(), 0xffff)
-		if got := opened(); got != want&evs.Level0 {
-			t.Errorf("%v behind a released daemon: %v", want, got)
+	for what, row := range map[string]struct {
+		seal  func()
+		level uint8
+		flags Flags
+	}{
+		"join":                 {func() { s.SealJoin(b, KindJoin, 9, InPlace|Kept, 0xff) }, 9, InPlace | Kept},
+		"commit":               {func() { s.SealCommit(b, 5) }, 5, 0},
+		"data":                 {func() { s.Seal(b, KindData) }, 0, 0},
+		"probe without a flag": {func() { s.seal(b, KindProbe, baseFlags>>1, 0xffff) }, 0, 0},
+		"commit without level": {func() { s.seal(b, KindCommit, baseFlags, 0xffff) }, 0, 0},
+	} {
+		row.seal()
+		if h, _, err := Open(ClusterID("c"), b); err != nil || h.Level != row.level || h.Flags != row.flags {
+			t.Errorf("%s: %+v, %v", what, h, err)
 		}
 	}
 }

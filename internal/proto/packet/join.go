@@ -40,7 +40,7 @@ type ProcInfo struct {
 	Ring    evs.RingID     // ring that ID has installed
 	Heard   Bits           // daemons that ID hears, as indices into Join.Procs
 	Lists   Lists          // only in an extended Join
-	Quorum  Quorum         // only in a Join of level 1
+	Quorum  Quorum         // only in a timed Join
 }
 
 // Lists is a digest of the listed daemons and the voters that a daemon knows. Its lowest bit says whether programs have
@@ -88,12 +88,12 @@ const (
 //	           · address length 1 (0, 4, 16), address, port 2 · heard ⌈n/8⌉
 //	    facts: length 2, bytes
 //	    extension: poor ⌈n/8⌉ · lists 4 for each whole proc
-//	    level 1: a Quorum for each whole proc · Timing
+//	    timed: a Quorum for each whole proc · Timing
 //
-// Flag 1 of the parameters: the ring is accelerated. Flag 2: the packet is brief (evs.FeatureBrief). Then all procs but
-// the first have only the low 6 bytes of their incarnation. So the packet of 128 daemons fits a BaseDatagram, if it has
-// no facts. Flag 4: the packet has the extension (evs.FeatureRules4). Flag 8, only beside flag 4: it also has the
-// fields of evs.Level1.
+// Flag 1 of the parameters: the ring is accelerated. Flag 2: the packet is brief. Then all procs but the first have
+// only the low 6 bytes of their incarnation. So the packet of 128 daemons fits a BaseDatagram, if it has no facts.
+// Flag 4: the packet has the extension. Flag 8, only beside flag 4: the packet is timed. A daemon gets the longer forms
+// as the sender learns more about it (membership/addresses.go).
 //
 // The state of Procs[0] is that of the Join. Facts describe the sender's configuration. The shell compares them with
 // its own, and reports differences by name.
@@ -105,14 +105,15 @@ type Join struct {
 	Proposal      Bits
 	Listed        Bits   // daemons in the sender's configuration, as indices into Procs; all if it accepts every daemon
 	Poor          Bits   // daemons whose packets the sender loses, likewise; nil: the packet has no extension
-	Level1        bool   // the extension, if there is one, has the fields of evs.Level1
-	Timing        Timing // only with Level1
+	IsTimed       bool   // the extension, if there is one, has quorums and the Timing
+	Timing        Timing // only with IsTimed
 	Procs         []ProcInfo
 	Named         []evs.Incarnation // of a brief packet: the daemons after Procs[0] to which the bits refer; see NamedMask
 	Facts         []byte
-	Features      evs.Features // offered by the sender; travels in the outer header
-	Condition     Condition    // of the sender; travels in the outer header
-	Length        int          // of the packet that it came in, in bytes; not sent
+	Level         uint8     // the protocol level of the sender; travels in the outer header
+	Flags         Flags     // travel in the outer header
+	Condition     Condition // of the sender; travels in the outer header
+	Length        int       // of the packet that it came in, in bytes; not sent
 }
 
 // The flags of a Join.
@@ -120,7 +121,7 @@ const (
 	joinAccelerated = 1
 	joinBrief       = 2
 	joinExtended    = 4
-	joinLevel1      = 8
+	joinTimed       = 8
 )
 
 // NamedMask has the bits of an incarnation that a brief packet carries.
@@ -148,8 +149,8 @@ func AppendJoin(b []byte, j *Join) []byte {
 	if j.Poor != nil {
 		flags |= joinExtended
 	}
-	if j.Poor != nil && j.Level1 {
-		flags |= joinLevel1
+	if j.Poor != nil && j.IsTimed {
+		flags |= joinTimed
 	}
 	b = append(b, byte(j.State), flags)
 	b = le.AppendUint16(b, uint16(j.Count()))
@@ -182,7 +183,7 @@ func AppendJoin(b []byte, j *Join) []byte {
 	for i := range j.Procs {
 		b = le.AppendUint32(b, uint32(j.Procs[i].Lists))
 	}
-	if j.Level1 {
+	if j.IsTimed {
 		b = appendQuorums(b, j.Procs)
 		b = appendTiming(b, &j.Timing)
 	}
@@ -216,7 +217,7 @@ func ReadJoin(body []byte, j *Join) error {
 	state, flags := JoinState(r.u8()), r.u8()
 	n := int(r.u16())
 	timeout, probe := r.u32(), r.u32()
-	isKnown := state != 0 && state < stateEnd && flags < 2*joinLevel1 && flags&(joinExtended|joinLevel1) != joinLevel1
+	isKnown := state != 0 && state < stateEnd && flags < 2*joinTimed && flags&(joinExtended|joinTimed) != joinTimed
 	hasProcs := n <= MaxProcs && (n > 1 || (n == 1 && flags&joinBrief == 0))
 	if r.bad || !isKnown || !hasProcs || leastJoin(flags, n) > len(body) {
 		return ErrBody
@@ -265,8 +266,8 @@ func ReadJoin(body []byte, j *Join) error {
 			j.Procs[i].Lists = Lists(r.u32())
 		}
 	}
-	j.Level1 = flags&joinLevel1 != 0
-	if j.Level1 {
+	j.IsTimed = flags&joinTimed != 0
+	if j.IsTimed {
 		r.quorums(j.Procs, n)
 		r.timing(&j.Timing, n)
 	}
@@ -306,7 +307,7 @@ type Commit struct {
 	Round       uint8 // 1 or 2
 	Accelerated bool  // the variant that the ring will run: decided by the representative, so never mixed (ring.md)
 	Entries     []CommitEntry
-	Features    evs.Features // of the members passed in the first rotation, of all in the second; in the outer header
+	Level       uint8 // the lowest one of the members that it has passed; travels in the outer header
 }
 
 // AppendCommit appends c's body to b.

@@ -19,7 +19,7 @@ const PartSize = 8
 // maxParts is how many parts a datagram can have.
 const maxParts = 255
 
-// A datagram that may be too long for its path is sent in parts to daemons that offer evs.FeatureParts. Each part is a
+// A datagram that may be too long for its path is sent in parts. Each part is a
 // datagram (KindPart). The receiver reassembles the datagram and handles it like any other. IP could also fragment it,
 // but many paths drop fragments.
 //

@@ -12,7 +12,7 @@ import (
 type QuorumKind uint8
 
 const (
-	// NoQuorum says that the ring has no quorum, or has a member below evs.Level1.
+	// NoQuorum says that the ring has no quorum.
 	NoQuorum QuorumKind = iota
 	// QuorumAlone says that the only member is the only voter.
 	QuorumAlone
@@ -62,7 +62,7 @@ func (v ListVersion) Compare(w ListVersion) int {
 	return cmp.Or(cmp.Compare(v.Epoch, w.Epoch), cmp.Compare(v.Term, w.Term), cmp.Compare(v.Since, w.Since))
 }
 
-// Quorum is what a row says about the quorum of the replicated data (evs.Level1). The members of a ring usually have
+// Quorum is what a row says about the quorum of the replicated data. The members of a ring usually have
 // equal ones, so a Join does not repeat the Quorum of the previous row.
 //
 //	+0 form 1: unknown, as in the previous row, or whole. Only a whole one has the other fields.

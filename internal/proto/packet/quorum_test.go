@@ -13,7 +13,7 @@ import (
 // withQuorums adds the fields of level 1 to a Join. Its rows have Quorums of all forms.
 func withQuorums(rnd *rand.Rand, j *Join) *Join {
 	j.Poor = MakeBits(j.Count())
-	j.Level1 = true
+	j.IsTimed = true
 	j.Timing = Timing{Stalled: true, Slow: true, Sent: Stamp(rnd.Uint32()), Longest: time.Second, Late: j.Listed}
 	j.Timing.Chosen = true
 	j.Timing.Next = time.Millisecond
@@ -44,7 +44,7 @@ func TestQuorums(t *testing.T) {
 		for _, j := range joins {
 			b := AppendJoin(nil, j)
 			err := ReadJoin(b, &got)
-			if err != nil || got.Level1 != j.Level1 || !reflect.DeepEqual(got.Procs, j.Procs) {
+			if err != nil || got.IsTimed != j.IsTimed || !reflect.DeepEqual(got.Procs, j.Procs) {
 				t.Fatalf("%d procs: %v: got %+v, want %+v", n, err, got, j)
 			}
 			for cut := range len(b) {
@@ -56,7 +56,7 @@ func TestQuorums(t *testing.T) {
 	}
 }
 
-func TestBriefJoinOfLevel1Fits(t *testing.T) {
+func TestBriefTimedJoinFits(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	j := withQuorums(rnd, briefJoin(rnd, 128))
 	j.Facts = nil

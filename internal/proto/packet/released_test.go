@@ -3,181 +3,261 @@
 package packet
 
 import (
-	"bytes"
-	"encoding/hex"
 	"fmt"
+	"maps"
 	"net/netip"
-	"os"
 	"reflect"
-	"strconv"
-	"strings"
 	"testing"
+	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testrelease"
 )
 
-// releasedPackets are the packets of testdata/2c9308f.txt by form.
-func releasedPackets(t testing.TB) map[string][]byte {
-	t.Helper()
-	return recordedPackets(t, "testdata/2c9308f.txt")
+// A meaning is the content of a recorded packet.
+type meaning struct {
+	kind Kind
+	body any
 }
 
-func recordedPackets(t testing.TB, path string) map[string][]byte {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
+var frozenSender = evs.ProcID{Name: "a", Inc: 0x0102030405060708}
+
+// membershipMeanings describes the packets of the membership. No two flags are set in the same packets, so that a swap
+// shows.
+func membershipMeanings() map[string]meaning {
+	a := frozenSender
+	b := evs.ProcID{Rank: 1, Name: "b", Inc: 11}
+	ring := evs.RingID{Seq: 12, Rep: a.Inc}
+	addr := netip.MustParseAddrPort("192.0.2.1:4803")
+	quorum := Quorum{
+		Standing: Standing{Kind: QuorumOfSeveral, Ring: 13}, Version: ListVersion{Epoch: 14, Term: 15, Since: 16},
+		Count: 5, Voters: Bits{3},
 	}
-	packets := map[string][]byte{}
-	for line := range strings.Lines(string(text)) {
-		form, digits, ok := strings.Cut(line, ": ")
-		if line[0] == '#' || !ok {
-			continue
+	row := func(id evs.ProcID, at netip.AddrPort, q Quorum) ProcInfo {
+		return ProcInfo{
+			ID: id, State: StateGather, Addr: at, Version: 17, RingSeq: 18, Ring: ring, Heard: Bits{3},
+			Lists: NewLists(0x1300, true), Quorum: q,
 		}
-		var b []byte
-		for _, part := range strings.Fields(digits) {
-			if zeros, ok := strings.CutPrefix(part, "00*"); ok {
-				n, err := strconv.Atoi(zeros)
-				if err != nil {
-					t.Fatalf("%s: %v", form, err)
-				}
-				b = append(b, make([]byte, n)...)
-				continue
-			}
-			more, err := hex.DecodeString(part)
-			if err != nil {
-				t.Fatalf("%s: %v", form, err)
-			}
-			b = append(b, more...)
-		}
-		packets[form] = b
 	}
-	return packets
+	join := func(timing Timing, others ...ProcInfo) *Join {
+		timing.Sent = StampOf(20 * time.Second)
+		timing.Longest, timing.Next = 22*time.Millisecond, 21*time.Millisecond
+		timing.Echoes = []Echo{{Proc: 1, Stamp: 23}}
+		return &Join{
+			State: StateGather, TokenTimeout: 250, ProbeInterval: 200, Proposal: Bits{1}, Listed: Bits{3},
+			Poor: Bits{2}, IsTimed: true, Timing: timing, Facts: []byte{},
+			Procs: append([]ProcInfo{row(a, netip.AddrPort{}, quorum)}, others...),
+		}
+	}
+	brief := func(timing Timing) *Join {
+		j := join(timing)
+		j.Named = []evs.Incarnation{b.Inc}
+		return j
+	}
+	extended := join(Timing{}, row(b, addr, Quorum{}))
+	extended.IsTimed, extended.Timing, extended.Procs[0].Quorum = false, Timing{}, Quorum{}
+	plain := func(state JoinState) *Join {
+		return &Join{
+			State: state, Accelerated: true, TokenTimeout: 250, ProbeInterval: 200, Proposal: Bits{0}, Listed: Bits{1},
+			Procs: []ProcInfo{{ID: a, State: state, Version: 17, RingSeq: 18, Ring: ring, Heard: Bits{1}}},
+			Facts: []byte("facts"),
+		}
+	}
+	voter := CommitEntry{
+		ID: b, Addr: addr, Filled: true, OldRing: ring, OldARU: 30, OldHigh: 31, OldStable: 32, Obligation: Bits{2},
+		Rule: 33, Vouches: true,
+	}
+	asked := func(c Claim) Claim {
+		c.Verdict, c.Asker, c.Name = ClaimAsked, a.Inc, "a"
+		return c
+	}
+	claim := func(s Standing) Claim {
+		return Claim{
+			Verdict: ClaimTaken, HasStanding: true, Standing: s, Number: 24, Asker: b.Inc, Holder: 25, AskerAddr: addr,
+			HolderAddr: netip.MustParseAddrPort("[2001:db8::1]:4803"), Name: "b",
+		}
+	}
+	roster := func(r Roster) Roster {
+		r.Version, r.Acked = 26, 27
+		r.To, r.Family = b.Inc, 28
+		r.Name = "a"
+		r.Configured = []NameHash{HashName("a")}
+		r.Stored = []NameHash{HashName("b"), HashName("c")}
+		return r
+	}
+	meanings := map[string]meaning{
+		"join with a repeated quorum": {KindJoin, join(Timing{Stalled: true}, row(b, addr, quorum))},
+		"join with an unknown quorum": {KindJoin, join(Timing{Slow: true}, row(b, addr, Quorum{}))},
+		"join with a late path":       {KindJoin, join(Timing{Late: Bits{2}}, row(b, addr, quorum))},
+		"brief join":                  {KindJoin, brief(Timing{Chosen: true})},
+		"join without groups":         {KindJoin, brief(Timing{NoGroups: true})},
+		"extended join":               {KindJoin, extended},
+		"plain probe":                 {KindProbe, plain(StateOperational)},
+		"probe while forming":         {KindProbe, plain(StateForming)},
+		"good-bye":                    {KindJoin, plain(StateLeaving)},
+		"claim in place":              {KindClaim, asked(Claim{Placed: true})},
+		"established claim":           {KindClaim, asked(Claim{Established: true})},
+		"free name":                   {KindClaim, Claim{Verdict: ClaimFree, Settled: true, Asker: b.Inc, Name: "b"}},
+		"living holder":               {KindClaim, Claim{Verdict: ClaimTaken, Alive: true, Asker: b.Inc, Holder: 25, Name: "b"}},
+		"claim without a quorum":      {KindClaim, claim(Standing{Kind: NoQuorum})},
+		"claim of a lone voter":       {KindClaim, claim(Standing{Kind: QuorumAlone})},
+		"claim with one voter":        {KindClaim, claim(Standing{Kind: QuorumOfOne, Ring: 29})},
+		"roster that seeks":           {KindRoster, Roster{Asks: true, Family: 28, Name: "a", Seeks: "b"}},
+		"borrowed roster":             {KindRoster, roster(Roster{IsBorrowed: true})},
+		"roster that names you":       {KindRoster, roster(Roster{NamesYou: true})},
+		"roster that knows you":       {KindRoster, roster(Roster{KnowsYou: true})},
+		"commit": {KindCommit, &Commit{Ring: ring, Round: 1, Entries: []CommitEntry{
+			{ID: a, Filled: true, OldRing: evs.RingID{Seq: 1, Rep: a.Inc}, Obligation: Bits{1}}, {ID: b, Addr: addr},
+		}}},
+		"commit in round 2": {KindCommit, &Commit{Ring: ring, Round: 2, Accelerated: true, Entries: []CommitEntry{
+			{ID: a, Filled: true, Obligation: Bits{1}, Rule: 33}, voter,
+		}}},
+	}
+	for _, stretch := range []uint8{2, 3, 4, 6, 8, 12, 16} {
+		meanings[fmt.Sprint("join with stretch ", stretch)] = meaning{KindJoin, brief(Timing{Stretch: stretch})}
+	}
+	return meanings
 }
 
-// Packets of release 0.0.1 keep their meaning and their bytes, so that daemons of both releases can form one ring.
-func TestReleased(t *testing.T) {
-	a := evs.ProcID{Rank: 0, Name: "a", Inc: 0x42642b7adeb86312}
-	b := evs.ProcID{Rank: 1, Name: "b", Inc: 0xb58675a20f6d053b}
-	c := evs.ProcID{Rank: 2, Name: "c", Inc: 0xfbe6660c62e39b15}
-	atA, atB, atC := netip.MustParseAddrPort("10.0.0.0:4803"), netip.MustParseAddrPort("10.0.0.1:4803"), netip.MustParseAddrPort("10.0.0.2:4803")
-	ring := func(n uint64, rep evs.ProcID) evs.RingID { return evs.RingID{Seq: n, Rep: rep.Inc} }
-	const rule = 0x0c07ed9056063117 // of the voters a, b and c
+// ringMeanings describes the packets of a ring.
+func ringMeanings() map[string]meaning {
+	ring := evs.RingID{Seq: 12, Rep: frozenSender.Inc}
+	token := func(t Token) meaning {
+		t.Ring, t.TokenSeq = ring, 13
+		t.Seq, t.ARU = 99, 14
+		t.ARUID, t.Sender = 1, 2
+		t.FCC, t.Backlog = 15, 16
+		t.RTR = []Range{{First: 17, Count: 3}}
+		return meaning{KindToken, &t}
+	}
+	data := func(d Data, pieces ...Piece) meaning {
+		d.Ring, d.Seq, d.Visit, d.Count, d.Sender = ring, 21, 22, 23, 2
+		for _, p := range pieces {
+			d.Pieces = append(AppendPieceHeader(d.Pieces, p, 4), "text"...)
+		}
+		return meaning{KindData, &d}
+	}
+	whole := func(s evs.Service) Piece { return Piece{Service: s, First: true, Last: true} }
+	question := Question{Ring: ring, Sender: 1, Asker: 1, Number: 18}
+	answer := Question{Ring: ring, Sender: 2, Asker: 1, Number: 18}
+	return map[string]meaning{
+		"token":                    token(Token{}),
+		"token with a bottleneck":  token(Token{Bottleneck: 3}),
+		"token with time in hosts": token(Token{InHosts: 0x01020304}),
+		"token with both flags":    token(Token{InHosts: 19, HasInstall: true, Install: 20}),
+		"data after the token":     data(Data{Flags: FlagPostToken}, whole(evs.Agreed), whole(evs.Reliable)),
+		"data retransmitted":       data(Data{Flags: FlagRetransmit}, Piece{Service: evs.FIFO, First: true, Stream: 1}),
+		"data that asks":           data(Data{Flags: FlagAck}, whole(evs.Safe)),
+		"data with filler":         data(Data{Filler: 37}, Piece{Service: evs.Causal, Last: true, Stream: 2}),
+		"data in recovery":         data(Data{}, Piece{Service: evs.Agreed, First: true, Recovery: true, Stream: 1}),
+		"hurry":                    {KindHurry, Hurry{Ring: ring, Sender: 1}},
+		"reach":                    {KindReach, question},
+		"size answer":              {KindSize, answer},
+		"offer":                    {KindOffer, Offer{Question: question, Bytes: 1400, Members: Bits{12, 1}}},
+		"withdrawn offer":          {KindOffer, Offer{Question: question}},
+		"acknowledged offer":       {KindOffer, Offer{Question: answer}},
+		"ack":                      {KindAck, Ack{Ring: ring, Sender: 1, ARU: 25, Stable: 24}},
+	}
+}
 
-	join := func(state JoinState, proposal, listed byte, procs ...ProcInfo) *Join {
-		return &Join{State: state, Accelerated: true, TokenTimeout: 250, ProbeInterval: 200, Proposal: Bits{proposal}, Listed: Bits{listed}, Procs: procs, Facts: []byte{}}
-	}
-	entry := func(id evs.ProcID, addr netip.AddrPort) CommitEntry {
-		return CommitEntry{ID: id, Addr: addr, Filled: true, OldRing: ring(1, id), Obligation: Bits{1}, Rule: rule, Vouches: true}
-	}
-	pieces := func(list ...Piece) (out []byte) {
-		for _, p := range list {
-			out = append(AppendPieceHeader(out, p, len(p.Bytes)), p.Bytes...)
-		}
-		return out
-	}
-	from := func(text string, zeros int) []byte {
-		begin, err := hex.DecodeString(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return append(begin, make([]byte, zeros)...)
-	}
-	const (
-		// The message is from client x to group g. 300 zeros follow it.
-		message = "010101000400000080010080010000000000000078" + "0167"
-		wrapped = "0200000000000000" + "1263b8de7a2b6442" + "2b00000000000000" + // a packet of the old ring, with this position
-			"5a00000000000000" + "2500000000000000" + "0000" + "1b004301" + message
-	)
+// frozenLevel is the level of the recorded packets.
+const frozenLevel = 4
 
-	type packet struct {
-		sender  evs.ProcID
-		counter uint64
-		body    any
+// encode returns the packet, and its header.
+func (m meaning) encode() ([]byte, Header) {
+	s, b := NewSealer("sim", frozenSender), make([]byte, HeaderSize)
+	h := Header{Kind: m.kind, Sender: frozenSender.Inc, Counter: 1}
+	switch body := m.body.(type) {
+	case *Join:
+		h.Level, h.Condition = frozenLevel, CallsRoll
+		b = AppendJoin(b, body)
+		s.SealJoin(b, m.kind, h.Level, h.Flags, h.Condition)
+		return b, h
+	case *Commit:
+		h.Level = frozenLevel
+		b = AppendCommit(b, body)
+		s.SealCommit(b, h.Level)
+		return b, h
+	case *Data:
+		b = AppendFiller(append(make([]byte, DataOffset), body.Pieces...), int(body.Filler))
+		PutDataHeader(b, body)
+	case Claim:
+		b = AppendClaim(b, &body)
+	case *Token:
+		b = AppendToken(b, body)
+	case Hurry:
+		b = AppendHurry(b, body)
+	case Question:
+		b = AppendQuestion(b, body)
+	case Offer:
+		b = AppendOffer(b, body)
+	case Ack:
+		b = AppendAck(b, body)
+	case Roster:
+		b = AppendRoster(b, &body)
 	}
-	meaning := map[string]packet{
-		"join": {b, 2, join(StateGather, 1, 7,
-			ProcInfo{ID: b, State: StateGather, Version: 3, RingSeq: 1, Ring: ring(1, b), Heard: Bits{7}},
-			ProcInfo{ID: a, Addr: atA, State: StateGather, Version: 2, RingSeq: 1, Ring: ring(1, a), Heard: Bits{2}},
-			ProcInfo{ID: c, Addr: atC, State: StateGather, Version: 2, RingSeq: 1, Ring: ring(1, c), Heard: Bits{4}})},
-		"join of a daemon that leaves": {b, 90, join(StateLeaving, 0, 7,
-			ProcInfo{ID: b, State: StateLeaving, Version: 28, RingSeq: 3, Ring: ring(3, a), Heard: Bits{3}},
-			ProcInfo{ID: a, Addr: atA, State: StateOperational, Version: 26, RingSeq: 3, Ring: ring(3, a), Heard: Bits{3}},
-			ProcInfo{ID: c, Addr: atC, State: StateOperational, Version: 19, RingSeq: 2, Ring: ring(2, a), Heard: Bits{7}})},
-		"probe": {a, 22, join(StateOperational, 0, 7,
-			ProcInfo{ID: a, State: StateOperational, Version: 16, RingSeq: 2, Ring: ring(2, a), Heard: Bits{7}},
-			ProcInfo{ID: b, Addr: atB, State: StateGather, Version: 15, RingSeq: 1, Ring: ring(1, b), Heard: Bits{7}},
-			ProcInfo{ID: c, Addr: atC, State: StateGather, Version: 15, RingSeq: 1, Ring: ring(1, c), Heard: Bits{7}})},
-		"commit in round 1": {a, 15, &Commit{Ring: ring(2, a), Round: 1, Accelerated: true,
-			Entries: []CommitEntry{entry(a, netip.AddrPort{}), {ID: b, Addr: atB}, {ID: c, Addr: atC}}}},
-		"commit in round 2": {a, 16, &Commit{Ring: ring(2, a), Round: 2, Accelerated: true,
-			Entries: []CommitEntry{entry(a, netip.AddrPort{}), entry(b, atB), entry(c, atC)}}},
-		"token":                               {a, 18, &Token{Ring: ring(2, a), TokenSeq: 1, ARUID: NoMember}},
-		"token after recovery":                {a, 21, &Token{Ring: ring(2, a), TokenSeq: 4, ARUID: NoMember, HasInstall: true}},
-		"token after recovery with a request": {b, 42, &Token{Ring: ring(2, a), TokenSeq: 50, Seq: 40, ARU: 8, ARUID: 1, Sender: 1, HasInstall: true, RTR: []Range{{9, 1}}}},
-		"hurry":                               {b, 24, Hurry{Ring: ring(2, a), Sender: 1}},
-		"reach":                               {a, 17, Question{Ring: ring(2, a), Number: 1}},
-		"reach answer":                        {b, 17, Question{Ring: ring(2, a), Sender: 1, Number: 1}},
-		"size":                                {a, 75, Question{Ring: ring(2, a), Number: 1}},
-		"size answer":                         {c, 43, Question{Ring: ring(2, a), Sender: 2, Number: 1}},
-		"data": {a, 24, &Data{Ring: ring(2, a), Seq: 1, Visit: 9, Count: 1, Flags: FlagPostToken, Pieces: pieces(
-			Piece{Service: evs.Agreed, First: true, Last: true, Bytes: from("050101000000000002000000000000001263b8de7a2b64420000", 0)})}},
-		"data with filler": {a, 45, &Data{Ring: ring(2, a), Seq: 12, Visit: 45, Count: 7, Filler: 37, Pieces: pieces(
-			Piece{Service: evs.FIFO, Last: true, Stream: 1, Bytes: from("", 56)},
-			Piece{Service: evs.FIFO, First: true, Last: true, Bytes: from(message, 300)})}},
-		"data retransmitted": {c, 44, &Data{Ring: ring(2, a), Seq: 9, Visit: 45, Count: 4, Flags: FlagRetransmit, Pieces: pieces(
-			Piece{Service: evs.FIFO, First: true, Last: true, Bytes: from(message, 300)},
-			Piece{Service: evs.FIFO, First: true, Stream: 1, Bytes: from("43010000"+message, 66)})}},
-		"data in recovery": {a, 137, &Data{Ring: ring(3, a), Seq: 1, Count: 1, Pieces: pieces(
-			Piece{Service: evs.Agreed, First: true, Recovery: true, Stream: 1, Bytes: append(from("2a020000"+wrapped, 300), from("0b01b500"+"43010000"+message, 16)...)})}},
+	s.Seal(b, m.kind)
+	return b, h
+}
+
+func (m meaning) parse(body []byte) (any, error) {
+	switch m.body.(type) {
+	case *Join:
+		return ParseJoin(body)
+	case *Commit:
+		return ParseCommit(body)
+	case Claim:
+		return ParseClaim(body)
+	case *Token:
+		token := new(Token)
+		return token, ParseToken(body, token)
+	case *Data:
+		data := new(Data)
+		return data, ParseData(body, data)
+	case Hurry:
+		return ParseHurry(body)
+	case Question:
+		return ParseQuestion(m.kind, body)
+	case Ack:
+		return ParseAck(body)
+	case Offer:
+		return ParseOffer(body)
 	}
-	for form, b := range releasedPackets(t) {
-		want, ok := meaning[form]
-		if !ok {
-			t.Errorf("%s: the test does not know its meaning", form)
-			continue
+	return ParseRoster(body)
+}
+
+// The packets of level 4 keep their meaning and their bytes. A change needs a new level.
+func TestPacketsAsReleased(t *testing.T) {
+	meanings := membershipMeanings()
+	maps.Copy(meanings, ringMeanings())
+	for form, want := range meanings {
+		sent, header := want.encode()
+		h, body, err := Open(ClusterID("sim"), testrelease.Frozen(t, testrelease.WithLarge, form, sent))
+		if err != nil || h != header {
+			t.Errorf("FROZEN: %s has the header %+v, want %+v: %v", form, h, header, err)
 		}
-		h, body, err := Open(ClusterID("sim"), bytes.Clone(b))
-		if err != nil || h.Sender != want.sender.Inc || h.Counter != want.counter {
-			t.Errorf("%s: header %+v, %v; want the one of %v with the number %d", form, h, err, want.sender, want.counter)
-			continue
-		}
-		var got any
-		again := make([]byte, HeaderSize)
-		switch w := want.body.(type) {
-		case *Join:
-			got, err = ParseJoin(body)
-			again = AppendJoin(again, w)
-		case *Commit:
-			got, err = ParseCommit(body)
-			again = AppendCommit(again, w)
-		case *Token:
-			var k Token
-			err = ParseToken(body, &k)
-			got, again = &k, AppendToken(again, w)
-		case Hurry:
-			got, err = ParseHurry(body)
-			again = AppendHurry(again, w)
-		case Question:
-			got, err = ParseQuestion(h.Kind, body)
-			again = AppendQuestion(again, w)
-			if form == "size" {
-				again = append(again, make([]byte, 600-len(again))...) // to the length that it asks about
-			}
-		case *Data:
-			var d Data
-			err = ParseData(body, &d)
-			got = &d
-			again = AppendFiller(append(make([]byte, DataOffset), w.Pieces...), int(w.Filler))
-			PutDataHeader(again, w)
-		}
+		got, err := want.parse(body)
 		if err != nil || !reflect.DeepEqual(got, want.body) {
-			t.Errorf("%s, %v:\n got %.500s\nwant %.500s", form, err, fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want.body))
-		}
-		s := NewSealer("sim", want.sender)
-		s.counter = want.counter - 1
-		if s.Seal(again, h.Kind); !bytes.Equal(again, b) {
-			t.Errorf("%s:\n got %.250x\nwant %.250x", form, again, b)
+			t.Errorf("FROZEN: %s, %v:\n got %+v\nwant %+v", form, err, got, want.body)
 		}
 	}
+}
+
+// These forms have no meaning in the table above: the flags of a Join, parts, and direct packets.
+func TestEnvelopesAsReleased(t *testing.T) {
+	s := NewSealer("sim", frozenSender)
+	var headers []byte
+	for _, f := range []Flags{InPlace, Healed, Kept} {
+		b := make([]byte, HeaderSize)
+		s.SealJoin(b, KindProbe, frozenLevel, f, 0)
+		headers = append(headers, b...)
+	}
+	testrelease.Frozen(t, testrelease.WithLarge, "flags of probes", headers)
+	testrelease.Frozen(t, testrelease.WithLarge, "conditions", []byte{
+		byte(Starved), byte(StaysOut), byte(CallsRoll), byte(Accusable), byte(TimedOut), byte(LacksVoters),
+		byte(Failing), byte(Lossy),
+	})
+	testrelease.Frozen(t, testrelease.WithLarge, "last part", s.Split(headers, 100)[2])
+	direct := evs.Direct{Ring: evs.RingID{Seq: 12, Rep: 13}, Number: 14, Sender: 15, Verb: evs.VerbCall}
+	testrelease.Frozen(t, testrelease.WithLarge, "direct", AppendDirect(nil, direct))
 }

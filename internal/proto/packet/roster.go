@@ -9,8 +9,7 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// Roster tells another daemon which voters the sender knows, so that daemons of different clusters stay apart. It
-// belongs to evs.Level1.
+// Roster tells another daemon which voters the sender knows, so that daemons of different clusters stay apart.
 //
 //	+0  flags 1 · number of configured voters 1 · number of the data's voters 1
 //	+3  version 4 · acknowledged version 4 · receiver 8 · family 8

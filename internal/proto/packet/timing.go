@@ -32,14 +32,14 @@ const EchoBytes = 5
 // BriefEchoes is the usual number of echoes in a brief Join, so that the Join of 128 daemons fits a BaseDatagram.
 const BriefEchoes = 13
 
-// Timing has the fields of a Join that measure round trips, and report them (evs.Level1).
+// Timing has the fields of a Join that measure round trips, and report them.
 //
 //	+0 flags 1 · sent 4 · longest, µs 4 · next, µs 4 · number of echoes 1
 //	+14 echoes: proc 1 · stamp 4
 //	    late ⌈n/8⌉, only with flag 4
 //
-// Flag 1 is Stalled, flag 2 is Slow, and flag 8 is Chosen. With evs.Level2, flag 16 is NoGroups, and the three highest
-// bits select the Stretch from stretches.
+// Flag 1 is Stalled, flag 2 is Slow, flag 8 is Chosen, and flag 16 is NoGroups. The three highest bits select the
+// Stretch from stretches.
 type Timing struct {
 	Stalled bool          // the sender has run late, so its echoes may include a wait for the CPU
 	Slow    bool          // the sender stays out because its own program slows it
@@ -50,7 +50,7 @@ type Timing struct {
 	Echoes  []Echo        // fewer than MaxProcs
 	Late    Bits          // daemons to which the sender's path is late, as indices into the Join; nil: none
 
-	// These fields must be zero for a receiver below evs.Level2.
+	// These fields are zero for a receiver that has sent nothing to the sender.
 	NoGroups bool  // the sender's clients use neither groups nor messages
 	Stretch  uint8 // the factor of the sender's intervals, a result of StretchUpTo; a factor of 1 is read as zero
 }

@@ -43,8 +43,8 @@ type Token struct {
 	Sender     uint16 // index of the member that sent this copy
 	FCC        uint32 // packets sent in the last round, retransmissions included; bit 30 is the ring's brake
 	Backlog    uint32
-	InHosts    uint32 // µs that the token has waited for busy members since the ring began; it wraps, and needs level 2
-	Bottleneck uint8  // a congestion.Bottleneck; it needs level 2
+	InHosts    uint32 // µs that the token has waited for busy members since the ring began; it wraps
+	Bottleneck uint8  // a congestion.Bottleneck
 	HasInstall bool
 	RTR        []Range // ascending, disjoint
 }

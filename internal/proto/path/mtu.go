@@ -20,9 +20,7 @@ import (
 // retransmission of one of its packets, another path (the group address), and some time with short packets begin
 // another search.
 //
-// Packets that were sent before a path got its limit keep their length. The ring retransmits them in parts. If a member
-// does not reassemble parts, the ring ends with PacketsTooLong: the next one begins with short packets, and its
-// recovery brings the old ones.
+// Packets that were sent before a path got its limit keep their length. The ring retransmits them in parts.
 //
 // Source: RFC 8899, Datagram Packetization Layer Path MTU Discovery, with one limit for all members.
 type mtu struct {
@@ -90,11 +88,8 @@ func (m *Machine) startMTU(now time.Duration) {
 	}
 }
 
-// shortPacket is how long packets are while the paths are unknown. None may be too long if it cannot go in parts.
+// shortPacket is how long packets are while the paths are unknown.
 func (m *Machine) shortPacket() int {
-	if !m.cfg.Parts {
-		return MinPacket
-	}
 	return min(m.cfg.PacketBytes, packet.BaseDatagram)
 }
 
@@ -113,7 +108,7 @@ func (m *Machine) search(now time.Duration, further bool) {
 // hasTurn reports whether this member may probe at the present visit. Between sites, about one member probes in each
 // rotation, because the probes of a whole site would overflow the queue of its uplink, and displace the token.
 func (m *Machine) hasTurn() bool {
-	return !m.cfg.Distant || !m.cfg.Parts || m.n <= fewMembers || m.mtu.visits%m.n == m.me
+	return !m.cfg.Distant || m.n <= fewMembers || m.mtu.visits%m.n == m.me
 }
 
 func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
@@ -147,8 +142,7 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 		return
 	case p.tries < maxTries && (first || reached < p.lengths[len(p.lengths)-1]):
 	case first && !p.further && p.limit > 0 && reached >= p.limit:
-		p.above = p.limit + 1 // the known limit still holds, and TooLong needs this bound
-		m.endSearch(now, p.limit, fx)
+		m.endSearch(now, p.limit, fx) // the known limit still holds
 		return
 	case !first && reached == 0:
 		// A member acknowledges no probe, so the length is not the reason.
@@ -175,21 +169,16 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 // causes a first retransmission of most packets, so only a further one is urgent.
 func (m *Machine) searchRest() time.Duration {
 	switch {
-	case m.mtu.congested && m.cfg.Parts:
+	case m.mtu.congested:
 		return congestedRest * m.cfg.TokenTimeout
-	case m.n > staggerAbove && m.cfg.Parts && !m.mtu.urgent:
+	case m.n > staggerAbove && !m.mtu.urgent:
 		return m.cfg.TokenTimeout * time.Duration(m.n) / 4
-	case !m.cfg.Parts && m.mtu.urgent:
-		return m.cfg.TokenTimeout / 8 // the result must come before the member that lacks the packet leaves
 	}
 	return m.cfg.TokenTimeout / 2
 }
 
 // SetCongested tells whether the ring fills a link.
 func (m *Machine) SetCongested(is bool) { m.mtu.congested = is }
-
-// DoubtMTU reports that a retransmission of this member has not arrived. Another search follows soon.
-func (m *Machine) DoubtMTU() { m.mtu.doubt, m.mtu.urgent = true, true }
 
 // leastAcknowledged returns the length of the longest probe that reaches every member.
 func (m *Machine) leastAcknowledged() int {
@@ -274,12 +263,6 @@ func (m *Machine) endSearch(now time.Duration, bytes int, fx *Effects) {
 // Single reports whether packets are shorter than usual. Then each datagram needs its own call of the kernel, which may
 // send a batch as one long packet. The path could drop that.
 func (m *Machine) Single() bool { return m.mtu.bytes < m.cfg.PacketBytes }
-
-// TooLong reports whether a member cannot get a packet of so many bytes: the path drops it, and it cannot go in parts.
-func (m *Machine) TooLong(member, bytes int) bool {
-	got := m.mtu.best[member]
-	return !m.cfg.Parts && got > 0 && got < bytes && m.mtu.above <= bytes
-}
 
 // PartBytes returns the length of the parts of a packet that was retransmitted so many times. certain says that the
 // first retransmission must go in parts, too. During a search, the packet may have been lost for its length. Then all

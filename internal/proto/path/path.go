@@ -26,7 +26,6 @@ type Config struct {
 	Larger       int           // length to try for a member with much to send; zero: none
 	LargerCut    bool          // the network may fragment larger packets
 	Overhead     int           // bytes that the shell adds to each datagram
-	Parts        bool          // all members reassemble datagrams that come in parts
 	Distant      bool          // the ring spans several sites
 	TokenTimeout time.Duration // unit of all times here
 }

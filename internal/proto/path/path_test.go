@@ -22,7 +22,7 @@ func machine() *Machine {
 	for i := range 4 {
 		g.Members = append(g.Members, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 4803))
 	}
-	cfg := Config{Group: g, PacketBytes: 1000, Larger: 5000, Parts: true, TokenTimeout: 250 * time.Millisecond}
+	cfg := Config{Group: g, PacketBytes: 1000, Larger: 5000, TokenTimeout: 250 * time.Millisecond}
 	return New(cfg, ringID, 0, g.Members, g.Members[1:], packet.NewSealer("test", evs.ProcID{Name: "a", Inc: 1}), 0)
 }
 

@@ -45,7 +45,7 @@ const (
 	repeatProbes = 8
 )
 
-// AllowRepeaters lets this member use repeaters, and be one. All members must take packet.KindOffer.
+// AllowRepeaters lets this member use repeaters, and be one.
 func (m *Machine) AllowRepeaters() {
 	m.route.offers = make([]packet.Offer, m.n)
 	if m.cfg.Group == nil {

@@ -144,7 +144,6 @@ func TestNewestListIsPreferred(t *testing.T) {
 		"its holder has no quorum":  {[5]list{present, old, old, old, {}}, Set{0b00011}},
 	} {
 		m, all := matrixOf(5, nil, true, func(i, k int) bool { return i-k == 1 || k-i == 1 })
-		m.cfg.Features = evs.AllFeatures
 		for i, l := range row.lists {
 			m.Rows[i].Lists = packet.NewLists(uint32(l.voters[0])<<2, true)
 			m.Rows[i].Quorum = QuorumView{

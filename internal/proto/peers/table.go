@@ -29,7 +29,6 @@ const (
 // Config has the settings of the table. See membership.Config for their meaning.
 type Config struct {
 	Me             evs.ProcID
-	Features       evs.Features
 	Peers          []netip.AddrPort
 	Listed, Voters []string
 }
@@ -83,7 +82,7 @@ func New(cfg Config, now time.Duration) *Table {
 	return t
 }
 
-// Reconfigure replaces the settings. Me and Features must stay the same.
+// Reconfigure replaces the settings. Me must stay the same.
 func (t *Table) Reconfigure(cfg Config) {
 	t.cfg = cfg
 	t.listedSlots = t.quorumOf(cfg.Listed).of

@@ -24,7 +24,7 @@ func (w *net) acked() (n int) {
 func TestAcks(t *testing.T) {
 	const hop = 50 * time.Microsecond
 	for _, n := range []int{2, 3, 5, 9} {
-		w := newNet(t, 1, n, Config{Acks: true}, true)
+		w := newNet(t, 1, n, Config{}, true)
 		w.start()
 		w.Run(100 * time.Millisecond)
 		for i, m := range w.members {
@@ -66,7 +66,7 @@ func TestAcks(t *testing.T) {
 
 // A lone sender of Safe messages, one after the other, waits a round trip for each. The token rotates rarely meanwhile.
 func TestAcksOneAfterTheOther(t *testing.T) {
-	w := newNet(t, 1, 9, Config{Acks: true}, true)
+	w := newNet(t, 1, 9, Config{}, true)
 	w.start()
 	w.Run(100 * time.Millisecond)
 	m := w.members[4]
@@ -87,7 +87,7 @@ func TestAcksOneAfterTheOther(t *testing.T) {
 
 // Under load, and for messages of other services, the token does this without acknowledgments.
 func TestNoAcksUnderLoad(t *testing.T) {
-	w := newNet(t, 1, 4, Config{Acks: true}, true)
+	w := newNet(t, 1, 4, Config{}, true)
 	w.start()
 	w.submit(1, 1)
 	w.Run(100 * time.Millisecond)
@@ -109,7 +109,7 @@ func TestNoAcksUnderLoad(t *testing.T) {
 // after each input. The token does the rest.
 func TestAcksOnABadNetwork(t *testing.T) {
 	for seed := range testseed.Of(t, 10, 30) {
-		w := newNet(t, seed, 2+int(seed%5), Config{Acks: true}, seed%2 == 0)
+		w := newNet(t, seed, 2+int(seed%5), Config{}, seed%2 == 0)
 		w.Loss, w.Dup, w.Jitter = 0.05, 0.1, time.Duration(seed%3)*200*time.Microsecond
 		w.start()
 		total := 0
@@ -132,7 +132,7 @@ func TestAcksOnABadNetwork(t *testing.T) {
 
 // An acknowledgment counts for an operational ring only, and never beyond the packets that this member has.
 func TestHandleAck(t *testing.T) {
-	w := newNet(t, 1, 3, Config{Acks: true}, true)
+	w := newNet(t, 1, 3, Config{}, true)
 	m := w.members[0].m
 	ack := func(sender uint16, aru, stable seq.Num) bool {
 		return m.HandleAck(packet.Ack{Ring: m.id, Sender: sender, ARU: aru, Stable: stable}, &w.members[0].fx)

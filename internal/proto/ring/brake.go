@@ -7,11 +7,11 @@ import (
 	"evensong/internal/proto/seq"
 )
 
-// A member of an older release, or with an operator's windows, keeps sending while its packets overflow a link. The
-// losses then pile up, and all deliveries wait for seconds. So members with tuned windows make it skip visits.
+// A member with an operator's windows keeps sending while its packets overflow a link. The losses then pile up, and all
+// deliveries wait for seconds. So members with tuned windows make it skip visits.
 
 const (
-	// brakeBit lies in the token's flow-control count, above all throttles. Older releases see a full window.
+	// brakeBit lies in the token's flow-control count, above all throttles.
 	brakeBit = 1 << 30
 	// floodPackets is the smallest loss that counts as a flood, and the smallest gap that the brake allows.
 	floodPackets = 12

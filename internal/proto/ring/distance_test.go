@@ -36,7 +36,7 @@ func (w *net) window(rotations int) int {
 	return w.members[1].m.Status().Personal
 }
 
-// Only a long path gets the largest window, and reaches it in few rotations.
+// Only a path beyond a local network gets the largest window. A long one reaches it in few rotations.
 func TestFarWindows(t *testing.T) {
 	for _, x := range []struct {
 		rotation        time.Duration
@@ -45,7 +45,8 @@ func TestFarWindows(t *testing.T) {
 		{200 * time.Millisecond, 15, farWindow},
 		{800 * time.Millisecond, 15, farWindow},
 		{20 * time.Millisecond, 15, farWindow},
-		{4 * time.Millisecond, 60, DefaultTune},
+		{4 * time.Millisecond, 60, farWindow}, // see TestWindowsWithHeadroom
+		{localRotation / 2, 60, DefaultTune},
 	} {
 		w := farNet(t, x.rotation)
 		w.submit(1, 1<<20)
@@ -97,7 +98,7 @@ func TestFarAfterHandOver(t *testing.T) {
 	}
 }
 
-// Beside a member that fills a long path, a member with the settings of a release sends in each rotation.
+// Beside a member that fills a long path, a member with fixed windows sends in each rotation.
 func TestFarLeavesRoom(t *testing.T) {
 	w := farNet(t, 200*time.Millisecond)
 	old := w.members[2]
@@ -139,7 +140,6 @@ func TestFarLeavesGap(t *testing.T) {
 // distantNet returns an idle ring whose token timeout allows for a round trip between any two members.
 func distantNet(t *testing.T, members int, trip time.Duration, cfg Config) *net {
 	rotation := time.Duration(members) * trip / 2
-	cfg.Acks = true
 	cfg = cfg.WithDefaults()
 	cfg.TokenTimeout = max(cfg.TokenTimeout, cfg.TokenTimeout/2+4*rotation) // as package membership does
 	w := newNet(t, 1, members, cfg.AtDistance(rotation), true)

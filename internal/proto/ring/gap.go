@@ -40,8 +40,8 @@ func (m *Machine) shareGap(t *packet.Token) {
 	f.gapCut = max(c.LargestWindow()-longest, 0)
 }
 
-// equalShare divides the packets of a rotation among the recent senders. The largest one may keep its part, because an
-// older release does not yield.
+// equalShare divides the packets of a rotation among the recent senders. The largest one may keep its part, because a
+// member with fixed windows does not yield.
 func (m *Machine) equalShare(packets int) int {
 	others, largest := 0, 0
 	for _, h := range m.flow.visits {

@@ -103,9 +103,5 @@ func (m *Machine) watchFailure(now time.Duration, t *packet.Token, fx *Effects) 
 	case s.rotations >= m.cfg.FailToReceive+2 && stuckFor >= patience*5/4:
 		// The member had its chance to leave by itself.
 		fx.Lost, fx.Suspect = MemberCannotReceive, id
-	case stuckFor >= patience/8:
-		if p := m.Packet(t.ARU + 1); p != nil && m.path.TooLong(id, len(p.Buf)) {
-			fx.Lost = PacketsTooLong // before the member leaves by itself
-		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // pacedNet returns a ring whose member 1 has just begun to pace, because its rotations have become slow.
-func pacedNet(t *testing.T, hasFeedback bool) *net {
-	w := distantNet(t, 3, 40*time.Millisecond, Config{Tune: DefaultTune, Feedback: hasFeedback})
+func pacedNet(t *testing.T) *net {
+	w := distantNet(t, 3, 40*time.Millisecond, Config{Tune: DefaultTune})
 	w.submit(1, 20_000)
 	w.Pass(time.Second)
 	w.Delay += 5 * time.Millisecond
@@ -26,7 +26,7 @@ func pacedNet(t *testing.T, hasFeedback bool) *net {
 
 // A token that returns early finds packets in the pacer. They leave before a member can request them.
 func TestFarPacerEmpties(t *testing.T) {
-	w := pacedNet(t, true)
+	w := pacedNet(t)
 	w.Drop = func(_, _ int, s *packet.Send) bool {
 		if s.Kind == packet.KindData && packet.DataFlags(s.Bytes)&packet.FlagRetransmit != 0 {
 			t.Fatal("far-flush: a packet is retransmitted without loss")
@@ -41,28 +41,26 @@ func TestFarPacerEmpties(t *testing.T) {
 	w.wantAll(int(m.src.next))
 }
 
-// All members learn of a bottleneck, and of its end. Older releases would drop a token with these fields.
+// All members learn of a bottleneck, and of its end.
 func TestFarFeedback(t *testing.T) {
-	for _, hasFeedback := range []bool{false, true} {
-		w := pacedNet(t, hasFeedback)
-		w.Pass(200 * time.Millisecond)
-		idle := w.members[0].m
-		var token packet.Token
-		idle.AddHostTime(&token, time.Millisecond)
-		if (idle.Bottleneck() == congestion.Link) != hasFeedback || (token.InHosts == 1000) != hasFeedback {
-			t.Errorf("far-feedback: %t: %q, and %d µs", hasFeedback, idle.Bottleneck(), token.InHosts)
-		}
-		w.members[1].src.waiting = 0
-		w.Pass(2 * time.Second)
-		if idle.Bottleneck() != congestion.None {
-			t.Errorf("far-feedback: an idle ring reports %q", idle.Bottleneck())
-		}
+	w := pacedNet(t)
+	w.Pass(200 * time.Millisecond)
+	idle := w.members[0].m
+	var token packet.Token
+	idle.AddHostTime(&token, time.Millisecond)
+	if idle.Bottleneck() != congestion.Link || token.InHosts != 1000 {
+		t.Errorf("far-feedback: %q, and %d µs", idle.Bottleneck(), token.InHosts)
+	}
+	w.members[1].src.waiting = 0
+	w.Pass(2 * time.Second)
+	if idle.Bottleneck() != congestion.None {
+		t.Errorf("far-feedback: an idle ring reports %q", idle.Bottleneck())
 	}
 }
 
 // The first long message of a ring leaves in one visit.
 func TestFarLoneMessage(t *testing.T) {
-	w := distantNet(t, 6, 20*time.Millisecond, Config{Tune: DefaultTune, Feedback: true})
+	w := distantNet(t, 6, 20*time.Millisecond, Config{Tune: DefaultTune})
 	m := w.members[1]
 	m.src.isOne = true
 	w.submit(1, 35)

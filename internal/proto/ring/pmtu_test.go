@@ -28,7 +28,7 @@ func anyLength(int, int) int { return 1 << 16 }
 // A ring begins with packets that every path carries. Those of the full length follow when all have acknowledged one
 // probe.
 func TestPathsThatCarryAll(t *testing.T) {
-	w := paths(t, 3, Config{Parts: true}, anyLength)
+	w := paths(t, 3, Config{}, anyLength)
 	if s := w.members[0].m.Status(); s.PacketBytes != packet.BaseDatagram || s.Packets != path.PacketsProbed {
 		t.Errorf("at first %d bytes (%v)", s.PacketBytes, s.Packets)
 	}
@@ -50,7 +50,7 @@ func TestPathLimits(t *testing.T) {
 		{1472, 1372, 1 << 16, 1372, []int{1}}, {1472, 1471, 1 << 16, 1471, []int{1}}, {1472, 1372, 1300, 1300, []int{1, 2}}, {1472, 1 << 16, 512, 512, []int{2}},
 		{8972, 1472, 1 << 16, 1472, []int{1}}, {512, 1372, 1 << 16, 512, nil}, {1000, 700, 1 << 16, 700, []int{1}},
 	} {
-		w := paths(t, 3, Config{PacketBytes: x.full, Parts: true}, func(from, to int) int {
+		w := paths(t, 3, Config{PacketBytes: x.full}, func(from, to int) int {
 			switch {
 			case from == 0 && to == 1:
 				return x.to1
@@ -81,7 +81,7 @@ func TestPathLimits(t *testing.T) {
 // A member notices after a minute that a limit has gone.
 func TestPathLimitGoesAway(t *testing.T) {
 	most := 1372
-	w := paths(t, 2, Config{Parts: true}, func(int, int) int { return most })
+	w := paths(t, 2, Config{}, func(int, int) int { return most })
 	w.Pass(2 * time.Second)
 	m := w.members[0]
 	if p := m.m.Status().Path; p.Bytes != 1372 {
@@ -101,7 +101,7 @@ func TestPathLimitGoesAway(t *testing.T) {
 
 // A member that acknowledges nothing sets no limit: the length is not the reason.
 func TestSilentMemberSetsNoLimit(t *testing.T) {
-	w := paths(t, 3, Config{Parts: true}, anyLength)
+	w := paths(t, 3, Config{}, anyLength)
 	w.Pass(20 * time.Millisecond)
 	w.members[0].m.path.Retransmitted(0, false)
 	w.deafToProbes = true
@@ -113,40 +113,6 @@ func TestSilentMemberSetsNoLimit(t *testing.T) {
 	w.Pass(time.Second)
 	if p := w.members[0].m.Status().Path; p.Bytes != 1472 {
 		t.Errorf("%+v when it speaks again", p)
-	}
-}
-
-// Without parts, a member probes its paths when its retransmission of another member's packet gets lost. The originator
-// may see no request.
-func TestHelperDoubtsItsPath(t *testing.T) {
-	w := paths(t, 3, Config{}, anyLength)
-	w.Pass(time.Second)
-	probes := func() int { return w.members[0].probes + w.members[1].probes + w.members[2].probes }
-	before := probes()
-	w.members[0].m.resend(&Packet{Sender: 1, Buf: make([]byte, 1400)}, 2, &Effects{})
-	w.Pass(time.Second)
-	if probes() == before {
-		t.Error("LIVE-2: no probe follows")
-	}
-}
-
-// If a member does not reassemble parts, the ring ends for the length, before any member counts as unable to receive.
-func TestTooLongWithoutParts(t *testing.T) {
-	most := 1 << 16
-	w := paths(t, 3, Config{}, func(_, to int) int {
-		if to == 2 {
-			return most
-		}
-		return 1 << 16
-	})
-	w.Pass(50 * time.Millisecond)
-	most = 1372
-	for range 10 {
-		w.submit(0, 20)
-		w.Pass(50 * time.Millisecond)
-	}
-	if len(w.lost) == 0 || w.lost[0] != "0: "+PacketsTooLong.String() && w.lost[0] != "1: "+PacketsTooLong.String() {
-		t.Errorf("rings lost: %v", w.lost)
 	}
 }
 

@@ -54,7 +54,7 @@ func (c Config) AtPace(slowest, quickest time.Duration) Config {
 }
 
 // Stretched returns c for a ring with slow rotations. One factor is for the wait for the token, and one for the time
-// between retransmissions. The hold time stays, because members of older releases wait no longer for an idle token.
+// between retransmissions. The hold time stays.
 func (c Config) Stretched(wait, repeat float64) Config {
 	c.TokenTimeout = time.Duration(float64(c.TokenTimeout) * wait)
 	c.TokenRetransmit = time.Duration(float64(c.TokenRetransmit) * repeat)
@@ -63,7 +63,6 @@ func (c Config) Stretched(wait, repeat float64) Config {
 }
 
 // AtDistance returns c for a ring in which the token timeout of every member allows for the given rotation time.
-// Beside members of older releases, rotation must be zero.
 func (c Config) AtDistance(rotation time.Duration) Config {
 	if rotation == 0 {
 		return c
@@ -79,8 +78,7 @@ func (c Config) AtDistance(rotation time.Duration) Config {
 func (m *Machine) Reconfigure(now time.Duration, cfg Config) {
 	old := m.cfg
 	cfg.PacketBytes, cfg.Larger, cfg.LargerCut, cfg.Group = old.PacketBytes, old.Larger, old.LargerCut, old.Group
-	cfg.Overhead, cfg.Parts, cfg.Acks = old.Overhead, old.Parts, old.Acks
-	cfg.Feedback = old.Feedback
+	cfg.Overhead = old.Overhead
 	m.cfg = cfg
 	m.path.SetTokenTimeout(cfg.TokenTimeout)
 	if cfg.Tune != old.Tune {

@@ -9,7 +9,7 @@ import (
 	"evensong/internal/proto/congestion"
 )
 
-// The values in the tokens of release 0.6.0 keep their meaning. Package packet tests their place.
+// The values in tokens keep their meaning. Package packet tests their place.
 func TestFeedbackAsReleased(t *testing.T) {
 	got := []congestion.Bottleneck{
 		congestion.None, congestion.Link, congestion.CPU, congestion.Setting, congestion.Distance,

@@ -4,9 +4,8 @@ package ring
 
 import "evensong/internal/proto/packet"
 
-// AllowRepeaters lets new packets reach other segments through one member of each (docs/protocol/repeaters.md). All
-// members must take packet.KindOffer. It has no effect without acceleration, because members then request each packet
-// that the token has overtaken.
+// AllowRepeaters lets new packets reach other segments through one member of each (docs/protocol/repeaters.md). It
+// has no effect without acceleration, because members then request each packet that the token has overtaken.
 func (m *Machine) AllowRepeaters() {
 	if !m.noAccel {
 		m.path.AllowRepeaters()

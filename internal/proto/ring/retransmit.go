@@ -39,7 +39,7 @@ func (m *Machine) answer(t *packet.Token, fx *Effects) int {
 				failed++
 			}
 			p := m.Packet(n)
-			vain := m.stuck.rotations >= vainRotations || !m.cfg.Parts && m.repair.answered[n].times > 1
+			vain := m.stuck.rotations >= vainRotations
 			mustWait := sent >= m.repairWindow() || (vain && tries == 0)
 			if p == nil || m.restsFrom(n) || mustWait {
 				left = addRange(left, n)
@@ -71,9 +71,8 @@ func (m *Machine) answer(t *packet.Token, fx *Effects) int {
 	return sent
 }
 
-// A member that receives nothing requests everything until the ring ends. A packet that cannot go in parts may be too
-// long for a path. So retransmissions become rare when they seem in vain: one in vainVisits visits, after vainRotations
-// without progress of the aru, or after two answers to one request.
+// A member that receives nothing requests everything until the ring ends. So retransmissions become rare when they seem
+// in vain: one in vainVisits visits, after vainRotations without progress of the aru.
 const (
 	vainVisits    = 4
 	vainRotations = 8
@@ -136,8 +135,6 @@ func (m *Machine) resend(p *Packet, times uint8, fx *Effects) {
 	each := times > 1
 	if int(p.Sender) == m.me {
 		m.path.Retransmitted(len(p.Buf), each)
-	} else if each && !m.cfg.Parts {
-		m.path.DoubtMTU() // the originator may see neither the request nor the answers
 	}
 	d := packet.Data{
 		Ring: m.id, Seq: p.Seq, Visit: p.Visit, Count: p.Count, Sender: p.Sender,
@@ -152,7 +149,7 @@ func (m *Machine) resend(p *Packet, times uint8, fx *Effects) {
 	if each && holdsBack && m.isCongested() {
 		to = m.addrs[id : id+1]
 	}
-	if n, must := m.path.PartBytes(times); m.cfg.Parts && len(p.Buf) > n && (each || must || len(p.Buf) > m.longest(&m.token)) {
+	if n, must := m.path.PartBytes(times); len(p.Buf) > n && (each || must || len(p.Buf) > m.longest(&m.token)) {
 		for _, part := range m.sealer.Split(p.Buf, n) {
 			fx.Sends = append(fx.Sends, packet.Send{To: to, Bytes: part, Kind: packet.KindPart, Single: true})
 		}

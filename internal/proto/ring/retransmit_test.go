@@ -14,7 +14,7 @@ import (
 // neither can members 0 and 1, which see the requests first.
 func TestDeadPathYields(t *testing.T) {
 	const packets = 5000
-	w := newNet(t, 1, 6, Config{Parts: true}, true)
+	w := newNet(t, 1, 6, Config{}, true)
 	w.start()
 	w.Run(100 * time.Millisecond)
 	for _, i := range []int{0, 1, 3} {
@@ -33,19 +33,17 @@ func TestDeadPathYields(t *testing.T) {
 
 // Member 3 has the only working path to member 4, and yields for an earlier reason. Three members see requests first.
 func TestDeadPathBeforeYieldingMember(t *testing.T) {
-	for _, parts := range []bool{true, false} {
-		w := newNet(t, 1, 5, Config{Parts: parts}, true)
-		w.start()
-		w.Run(100 * time.Millisecond)
-		for _, m := range w.members[:3] {
-			m.mute[4] = true
-		}
-		w.members[3].m.repair.yieldsUntil = math.MaxUint64
-		w.submit(0, 1)
-		w.Pass(time.Second)
-		if len(w.lost) > 0 {
-			t.Fatalf("dead-path: the ring ends: %v", w.lost)
-		}
-		w.wantAll(1)
+	w := newNet(t, 1, 5, Config{}, true)
+	w.start()
+	w.Run(100 * time.Millisecond)
+	for _, m := range w.members[:3] {
+		m.mute[4] = true
 	}
+	w.members[3].m.repair.yieldsUntil = math.MaxUint64
+	w.submit(0, 1)
+	w.Pass(time.Second)
+	if len(w.lost) > 0 {
+		t.Fatalf("dead-path: the ring ends: %v", w.lost)
+	}
+	w.wantAll(1)
 }

@@ -54,9 +54,6 @@ type Config struct {
 	Larger            int           // larger datagrams to try for a member with much to send; zero: none
 	LargerCut         bool          // the network may fragment larger datagrams
 	Overhead          int           // bytes that the shell adds to each datagram, for operators
-	Parts             bool          // all members reassemble datagrams that come in parts (evs.FeatureParts)
-	Acks              bool          // all members acknowledge packets that ask for it (evs.FeatureAcks)
-	Feedback          bool          // tokens may have InHosts and Bottleneck (evs.Level2)
 	TokenTimeout      time.Duration // the ring is lost without a token or new data for so long; default 250 ms
 	TokenRetransmit   time.Duration // retransmit the token after so long; default TokenTimeout/10
 	FixedRetransmit   bool          // an operator has set TokenRetransmit, so the distance does not lengthen it
@@ -154,7 +151,6 @@ const (
 	TokenTimeout        Reason = iota + 1 // neither token nor new data for the token timeout
 	CannotReceive                         // this member's aru stood still although others retransmitted (LIVE-6)
 	MemberCannotReceive                   // another member's aru stood still, and that member did not leave
-	PacketsTooLong                        // a member lacks a packet that is too long for the path to it
 )
 
 // String is a sentence for operators.
@@ -163,7 +159,6 @@ func (r Reason) String() string {
 		TokenTimeout:        "the token was lost: neither it nor new data arrived within the token timeout",
 		CannotReceive:       "this daemon could not receive a packet that others retransmitted repeatedly",
 		MemberCannotReceive: "a member could not receive a packet that others retransmitted repeatedly",
-		PacketsTooLong:      "a packet is too long for the path to a member",
 	}[r]
 }
 
@@ -248,8 +243,7 @@ func New(cfg Config, id evs.RingID, members []evs.ProcID, addrs []netip.AddrPort
 	m.setWindows()
 	m.path = path.New(path.Config{
 		Group: cfg.Group, PacketBytes: cfg.PacketBytes, Larger: cfg.Larger, LargerCut: cfg.LargerCut, Overhead: cfg.Overhead,
-		Parts: cfg.Parts, TokenTimeout: cfg.TokenTimeout,
-		Distant: cfg.Rotation > 0,
+		TokenTimeout: cfg.TokenTimeout, Distant: cfg.Rotation > 0,
 	}, id, me, m.addrs, m.others, sealer, now)
 	return m
 }

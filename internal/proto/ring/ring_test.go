@@ -62,6 +62,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli) // the fastest
 
 // member is one daemon of a test ring, with the packets that it has delivered.
 type member struct {
+	parts  packet.Parts
 	w      *net
 	i      int
 	m      *Machine
@@ -246,7 +247,7 @@ func (m *member) Advance() {
 	m.w.after(m.i)
 }
 
-func (m *member) Receive(_ int, b []byte) {
+func (m *member) Receive(from int, b []byte) {
 	w, i := m.w, m.i
 	m.pool.Settle()
 	h, body, err := packet.Open(packet.ClusterID(w.cluster), b)
@@ -291,6 +292,14 @@ func (m *member) Receive(_ int, b []byte) {
 		}
 		if m.m.HandleHurry(w.Now, int(h.Sender)) {
 			w.visit(i)
+		}
+	case packet.KindPart:
+		whole, err := m.parts.Take(h.Sender, body)
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		if whole != nil {
+			m.Receive(from, whole)
 		}
 	case packet.KindAck:
 		a, err := packet.ParseAck(body)
@@ -449,7 +458,7 @@ func TestLoneSenderKeepsTheToken(t *testing.T) {
 func TestFewMessagesWaitForNoTimer(t *testing.T) {
 	for n := 2; n <= 5; n++ {
 		for seed := range testseed.Of(t, 2, 20) {
-			w := newNet(t, seed, n, Config{Acks: seed%2 == 0}, seed%4 < 2)
+			w := newNet(t, seed, n, Config{}, seed%4 < 2)
 			w.start()
 			w.Run(100 * time.Millisecond)
 			next := make([]time.Duration, n)  // when a member says something

@@ -86,9 +86,7 @@ func (m *Machine) Accept(now time.Duration, t *packet.Token) Verdict {
 
 // AddHostTime adds to t how long it has waited in this host. Accept follows.
 func (m *Machine) AddHostTime(t *packet.Token, waited time.Duration) {
-	if m.cfg.Feedback {
-		t.InHosts += uint32(waited.Microseconds())
-	}
+	t.InHosts += uint32(waited.Microseconds())
 }
 
 // judge decides what to do with the accepted token: install, hold, or visit.

@@ -80,8 +80,8 @@ func (m *Machine) limits(base time.Duration) congestion.Limits {
 	if c.Tune != 0 && (base > farRotation || m.flow.isBatching) {
 		l.Most = c.LargestWindow()
 	}
-	if !c.Feedback || m.n == 1 {
-		l.Least = c.PersonalWindow // a busy member of an older release looks like a full link
+	if m.n == 1 {
+		l.Least = c.PersonalWindow
 	} else if c.Tune != 0 && base > localRotation {
 		l.Idle = min(m.idleShare(), c.LargestWindow())
 	}
@@ -185,7 +185,7 @@ func (m *Machine) putBottleneck(now time.Duration, t *packet.Token, b batch) {
 	case now-f.fullAt > bottleneckTime:
 		f.own = congestion.None
 	}
-	if m.cfg.Feedback && t.Bottleneck == 0 {
+	if t.Bottleneck == 0 {
 		t.Bottleneck = uint8(f.own)
 	}
 	f.report.Note(now, m.Bottleneck())
@@ -234,7 +234,7 @@ func (m *Machine) isFar() bool { return m.cfg.Tune != 0 && m.distance() > farRot
 // LargestWindow is the largest tuned personal window for any messages and any distance.
 //
 // The global window and the gap do not grow with the distance. They bound the memory, and a larger gap would starve
-// members of older releases, which send nothing beyond their own.
+// members with fixed windows, which send nothing beyond their own.
 func (c *Config) LargestWindow() int { return max(c.TuneLong, c.TuneGlobal/2) }
 
 // WindowScale is the factor by which long rotations or headroom have raised the window above Config.Tune, rounded up:

@@ -55,7 +55,7 @@ func TestWindowsGoUp(t *testing.T) {
 // Between busy hosts, a visit takes more Safe messages, and the clients may queue more. Other windows keep their limit.
 func TestWindowsForBatches(t *testing.T) {
 	for _, isSafe := range []bool{false, true} {
-		cfg := Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16, Feedback: true}
+		cfg := Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16}
 		w := newNet(t, 1, 3, cfg, true)
 		w.start()
 		w.Pass(100 * time.Millisecond)
@@ -76,14 +76,11 @@ func TestWindowsForBatches(t *testing.T) {
 	}
 }
 
-// On a path without queues, windows exceed Config.Tune, unless a member is of an older release. Senders share the
-// global window, and leave its last eighth to others.
+// On a path without queues, windows exceed Config.Tune. Senders share the global window, and leave its last eighth to
+// others.
 func TestWindowsWithHeadroom(t *testing.T) {
-	for _, x := range []struct {
-		feedback      bool
-		senders, want int
-	}{{true, 1, 32}, {true, 2, 28}, {true, 3, 18}, {true, 4, 16}, {false, 1, 16}} {
-		cfg := Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16, Feedback: x.feedback}
+	for _, x := range []struct{ senders, want int }{{1, 32}, {2, 28}, {3, 18}, {4, 16}} {
+		cfg := Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16}
 		w := newNet(t, 1, 4, cfg, true)
 		w.Delay = 250 * time.Microsecond
 		w.start()

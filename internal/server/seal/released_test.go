@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// released is what two daemons of the release 0.0.1 send each other when they have just started, in the order of
+// released is what two released daemons send each other when they have just started, in the order of
 // TestReleased.
 var released = []string{
 	"45530100da68457e6101020300000000000000000100000000000000017705d5db097225207faf46e143bdce620a16b4bb9e9412abee5454",
@@ -22,8 +22,7 @@ var released = []string{
 	"45530100da68457e6201020300000000000000000300000000000000a5dbb810b335f30840271f00c5b1187542510f6cd3a1ad2c19261d",
 }
 
-// With the same random numbers, two daemons send each other the same datagrams as those of the release 0.0.1. So each
-// of them could be of that release.
+// With the same random numbers, two daemons send each other the same datagrams as released ones.
 func TestReleased(t *testing.T) {
 	secret, err := ParseSecret("b97a1c5ed4c97977b9a790aeb300ba29c6132dec6ccddbcd80d019dbbc4c471c")
 	if err != nil {

@@ -58,7 +58,7 @@ var (
 var errClientPort = &Error{FaultUDP,
 	errors.New("the port admits only clients, so the other daemon uses only UDP, or has another port for daemons")}
 
-// rejectVersion is the only byte with which a port for clients answers a hello, also in released daemons.
+// rejectVersion is the only byte with which a port for clients answers a hello.
 const rejectVersion = 0xF9
 
 // firstBytes notes how the reply to a hello begins, because TLS hides that.
