@@ -70,9 +70,8 @@ func TestReplayAsReleased(t *testing.T) {
 		}
 		err = o.Read(t.Context(), func(l *releasedLottery) {
 			checkReleasedJSON(t, "state after a batch", l)
-			entry := o.replay.own()
-			entry.LargeOperations = false // releases ignore this field
-			checkReleasedJSON(t, "entry of the copy", entry)
+			entry, _ := json.Marshal(o.replay.own()) // it has only strings and numbers
+			testrelease.Frozen(t, testrelease.WithLarge, "entry of the copy", entry)
 			answer := o.replay.reportSince(o.replay.atBase)
 			answer.Since, answer.Seen = 0, 0 // they depend on how many updates OpenMachine needs
 			checkReleasedJSON(t, "report after a batch", answer)

@@ -16,8 +16,7 @@ func frozen(t *testing.T, form string, encoded []byte) []byte {
 	return testrelease.Frozen(t, testrelease.WithTCP, form, encoded)
 }
 
-// Marks, the base and the other entries of the log are frozen, because stores and backups keep them, and programs of
-// release 0.7.0 share a log with later ones.
+// Marks, the base and the other entries of the log are frozen, because stores and backups keep them.
 func TestFormsAsReleased(t *testing.T) {
 	mark := ParseMark(string(frozen(t, "mark", []byte(sampleMark.String()))))
 	if mark != sampleMark {
@@ -38,6 +37,30 @@ func TestFormsAsReleased(t *testing.T) {
 	}
 	frozen(t, "states", fmt.Appendf(nil, "%d", []State{Waiting, NeedsDonor, Receiving, CatchingUp, Ready}))
 	frozen(t, OriginKey, (&Log{DataEpoch: 77}).Origin())
+}
+
+// The entries that release 0.8.0 has added are frozen too.
+func TestRosterAndRestoreAsReleased(t *testing.T) {
+	var l Log
+	set := func(key string, value []byte) {
+		err := l.Set(key, testrelease.Frozen(t, testrelease.WithLarge, key, value), sampleStore.Written)
+		if err != nil {
+			t.Errorf("FROZEN: %s: %v", key, err)
+		}
+	}
+	want := Log{
+		Stores: []Store{sampleStore}, Roster: Roster{Names: []string{"a", "b"}, Removed: []string{"c"}}, HasRoster: true,
+		Restore: Restore{Token: 1, Host: 2, Name: "a", Replaced: []Restore{{Token: 3, Host: 4, Name: "b"}}},
+		refused: map[string]refusalNote{"d": {true, sampleStore.Written}},
+	}
+	want.Stores[0].IsRecent = true
+	set(sampleStore.EntryKey(), want.Stores[0].Encode())
+	set(RosterKey, want.Roster.Encode())
+	set(RestoreKey, want.Restore.write("m").Value)
+	set(refusedKey+"d", []byte(forkNote))
+	if !reflect.DeepEqual(l, want) {
+		t.Errorf("FROZEN:\n got %+v\nwant %+v", l, want)
+	}
 }
 
 // The hashes are frozen, because programs compare them.

@@ -16,7 +16,8 @@ import (
 func releasedState(m merit) State {
 	view := evs.ViewID{1, 2, 3}
 	inView := fnvOffset.withView(view)
-	s := State{origin: 4, history: history{applied: 10, digest: 5}, views: 6, lineage: forgotten(10)}
+	s := State{origin: 4, history: history{applied: 10, digest: 5}, views: 6}
+	s.lineage.bySender.horizon, s.lineage.byView.horizon = 10, 10
 	for _, sender := range []string{"#x#a", "#y#b", "#x#a"} {
 		s.apply(&change{action: Apply, merit: m, digest: 7, source: origin(sender, view), view: inView})
 	}
@@ -24,10 +25,13 @@ func releasedState(m merit) State {
 	return s
 }
 
-// releasedExtensions describes testdata/4c7564cf.txt. Each flag has a form in which it differs from the others.
+var releasedStanding = standing{unearned: 2, marked: markedView{era: 3, number: 4<<32 | 5}, knowsMark: true}
+
+// releasedExtensions describes testdata/6dbe0fd1.txt. Each flag has a form in which it differs from the others.
 func releasedExtensions() map[string]extended {
 	view := evs.ViewID{1, 2, 3}
 	queue := report{budgetBytes: 100, usedBytes: 200, seenBytes: 300, busy: time.Second, lag: time.Minute}
+	queue.waitsEarly = true
 	ofMember := func(f facts) extended {
 		f.status = message{kind: kindStatus, flags: flagHolder, view: view, history: history{applied: 4, digest: 5}}
 		f.views, f.origin = 6, 7
@@ -35,7 +39,11 @@ func releasedExtensions() map[string]extended {
 		return extended{kind: extFacts, facts: f}
 	}
 	touched := releasedState(merit{touched: true})
+	ranked := touched
+	ranked.standing = releasedStanding
 	return map[string]extended{
+		"facts with a standing":       ofMember(facts{standing: releasedStanding}),
+		"snapshot with a standing":    {kind: extSnapshot, state: ranked},
 		"facts that follow views":     ofMember(facts{followsViews: true}),
 		"facts of a serving member":   ofMember(facts{serving: true}),
 		"facts of a primary state":    ofMember(facts{primary: true}),
@@ -52,12 +60,12 @@ func releasedExtensions() map[string]extended {
 	}
 }
 
-// The extensions of release 0.7.0 are frozen. A later release can add kinds, and bytes at the end.
+// The extensions are frozen. A later release can add kinds, and bytes at the end.
 func TestExtensionsAsReleased(t *testing.T) {
 	for form, want := range releasedExtensions() {
 		sent := want.message()
 		sent.view = evs.ViewID{1, 2, 3}
-		released, isMessage := parse(testrelease.Frozen(t, testrelease.WithTCP, form, sent.encode()))
+		released, isMessage := parse(testrelease.Frozen(t, testrelease.WithLarge, form, sent.encode()))
 		got, ok := parseExtension(append(released.body, "fields of a later release"...))
 		if len(got.facts.status.body) == 0 {
 			got.facts.status.body = nil
@@ -66,20 +74,22 @@ func TestExtensionsAsReleased(t *testing.T) {
 			t.Errorf("FROZEN: %s, valid %t:\n got %+v\nwant %+v", form, isMessage && ok, got, want)
 		}
 	}
-	testrelease.Frozen(t, testrelease.WithTCP, "most segments of a tally", fmt.Append(nil, maxSegments))
+	testrelease.Frozen(t, testrelease.WithLarge, "most segments of a tally", fmt.Append(nil, maxSegments))
 }
 
 // The description in a stored History is frozen. Package vsync tests the bytes around it.
 func TestStoredStateAsReleased(t *testing.T) {
-	want := releasedState(merit{touched: true})
-	want.stored = true
-	got, ok := ParseStored(testrelease.Frozen(t, testrelease.WithTCP, "stored state", want.Append(nil)))
-	if !ok || !reflect.DeepEqual(got, want) {
-		t.Errorf("FROZEN: valid %t:\n got %+v\nwant %+v", ok, got, want)
+	for commit, s := range map[string]standing{testrelease.WithTCP: {}, testrelease.WithLarge: releasedStanding} {
+		want := releasedState(merit{touched: true})
+		want.stored, want.standing = true, s
+		got, ok := ParseStored(testrelease.Frozen(t, commit, "stored state", want.AppendStored(nil)))
+		if !ok || !reflect.DeepEqual(got, want) {
+			t.Errorf("FROZEN: valid %t:\n got %+v\nwant %+v", ok, got, want)
+		}
 	}
 }
 
-// The same views and updates give the same description as in release 0.7.0, because members compare descriptions.
+// The same views and updates give the same description as in the releases, because members compare descriptions.
 func TestDescriptionAsReleased(t *testing.T) {
 	const me = "#x#a"
 	m := New(Config{Private: me, Timeout: time.Minute, BacklogBytes: 1 << 20, FollowsViews: true})
@@ -100,4 +110,10 @@ func TestDescriptionAsReleased(t *testing.T) {
 		t.Fatalf("the state is %+v, want four updates", held)
 	}
 	testrelease.Frozen(t, testrelease.WithTCP, "state after two views", held.Append(nil))
+
+	m.HandlePrimary(0, true)
+	m.HandleUpdate(0, me, 7, []byte("marked"), nil, &fx)
+	m.NextTask(0)
+	m.HandleDone(0, Result{}, &fx)
+	testrelease.Frozen(t, testrelease.WithLarge, "stored state after a marked update", m.Held().AppendStored(nil))
 }
