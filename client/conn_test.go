@@ -636,7 +636,7 @@ func TestSlowReceiver(t *testing.T) {
 			t.Fatalf("message %d has type %d", i, m.Type)
 		}
 	}
-	if n := c.Waiting(); n != 0 {
+	if n := c.Buffered(); n != 0 {
 		t.Errorf("%d events waiting", n)
 	}
 }

@@ -133,7 +133,7 @@ type handshake struct {
 }
 
 func (h *handshake) run(o *options) error {
-	connect := frame.Connect{Version: frame.Ours, Flags: byte(o.priority) << 4, User: o.name}
+	connect := frame.Connect{Version: frame.Ours, User: o.name}
 	if o.membership {
 		connect.Flags |= frame.FlagMembership
 	}

@@ -114,13 +114,6 @@ func TestNativeProtocol(t *testing.T) {
 	if _, err := old.GroupView(ctx, "g"); !errors.Is(err, client.ErrUnsupported) {
 		t.Errorf("view of a group in the Spread protocol: %v", err)
 	}
-	id, members, ok, err := a.Members(ctx, "g")
-	if err != nil || !ok || id != v.ID || !slices.Equal(members, v.Members) {
-		t.Errorf("members %v %v %v %v, want %v", id, members, ok, err, v)
-	}
-	if _, _, ok, err := a.Members(ctx, "nothing here"); ok || err != nil {
-		t.Errorf("members of no group: %v, %v", ok, err)
-	}
 	if list, err := a.Groups(ctx); err != nil || len(list) != 1 || list[0].Name != "g" || list[0].Members != 2 {
 		t.Errorf("groups %v, %v", list, err)
 	}

@@ -57,13 +57,18 @@ func playHandshake(t *testing.T, steps []record) {
 		name = string(steps[0].bytes(t)[5:]) // the refused name
 	}
 	legal := name == "" || frame.LegalUser(name)
+	hello := steps[0].bytes(t)
+	hello[3] &= 0x0f // this client sends no priority, because daemons ignore it
 	var want Code
 	private := ""
 	opt := serve(t, func(p *peer) {
 		if !legal {
 			return
 		}
-		for _, s := range steps {
+		if !p.expect(hello, steps[0].Kind) {
+			return
+		}
+		for _, s := range steps[1:] {
 			switch s.Dir {
 			case "client->daemon":
 				if !p.expect(s.bytes(t), s.Kind) {
@@ -85,8 +90,7 @@ func playHandshake(t *testing.T, steps []record) {
 			private = string(b[5:])
 		}
 	}
-	c, err := Dial(testContext(t), "4803@test", opt, WithName(name), WithMembership(connect.Membership()),
-		WithPriority(int(connect.Priority())))
+	c, err := Dial(testContext(t), "4803@test", opt, WithName(name), WithMembership(connect.Membership()))
 	if want != 0 {
 		if !errors.Is(err, want) {
 			t.Fatalf("Dial: %v, want %v", err, want)

@@ -140,8 +140,8 @@ func TestViewChange(t *testing.T) {
 	if v := next[*View](t, a); v.Left != "#b#d" || len(v.Members) != 1 {
 		t.Errorf("a got %v", v)
 	}
-	if a.Buffered() != 0 || a.More() != 0 {
-		t.Errorf("%d events more", a.More())
+	if a.Buffered() != 0 {
+		t.Errorf("%d events more", a.Buffered())
 	}
 	if _, err := a.TryNext(); !errors.Is(err, ErrWouldBlock) {
 		t.Errorf("TryNext: %v", err)

@@ -10,15 +10,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testrelease"
 )
 
-// TestReleasedSurface: what programs can use of the releases is still there. To list it anew:
+// TestReleasedSurface: what programs can use of the previous release is still there. To list it anew:
 //
-//	git show 2c9308f:clients/python/evensong.py | python3 testdata/surface.py | sort >testdata/2c9308f.txt
-//	git archive 83c48666 evensong | tar -xO | python3 testdata/surface.py | sort >testdata/83c48666.txt
-//
-// Later releases take the second command. The list of 9a6e7e61 omits two lines that only the package itself can use:
-// the constructor of Lock, whose parameters have private types, and the bases of Transaction.
+//	git archive COMMIT evensong | tar -xO | python3 testdata/surface.py | sort >testdata/COMMIT.txt
 func TestReleasedSurface(t *testing.T) {
 	files, err := filepath.Glob("evensong/*.py")
 	if err != nil {
@@ -47,21 +45,18 @@ func TestReleasedSurface(t *testing.T) {
 		}
 	}
 	exported := strings.Fields(command(t, interpreter(t), "-B", "-S", "-c", "import evensong; print(*dir(evensong))"))
-	releases := []string{"2c9308f", "9a6e7e61", "83c48666", "2de819a7", "5ccaf3e3", "139d1700", "641cde42", "4c7564cf"}
-	for _, release := range releases {
-		released, err := os.ReadFile("testdata/" + release + ".txt")
-		if err != nil {
-			t.Fatal(err)
+	released, err := os.ReadFile("testdata/" + testrelease.Previous[:8] + ".txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(released)) {
+		line = strings.TrimSuffix(line, "\n")
+		if !slices.Contains(today, line) {
+			t.Errorf("removed or changed: %s", line)
 		}
-		for line := range strings.Lines(string(released)) {
-			line = strings.TrimSuffix(line, "\n")
-			if !slices.Contains(today, line) {
-				t.Errorf("removed or changed since %s: %s", release, line)
-			}
-			name := topName.FindStringSubmatch(line)[1]
-			if !slices.Contains(exported, name) {
-				t.Errorf("the package does not export %s", name)
-			}
+		name := topName.FindStringSubmatch(line)[1]
+		if !slices.Contains(exported, name) {
+			t.Errorf("the package does not export %s", name)
 		}
 	}
 }

@@ -82,7 +82,7 @@ func (f *fakeConn) Next(ctx context.Context) (client.Event, error) {
 		return nil, ctx.Err()
 	}
 }
-func (f *fakeConn) Waiting() int { return len(f.events) }
+func (f *fakeConn) Buffered() int { return len(f.events) }
 func (f *fakeConn) Close() error {
 	f.closed = true
 	return nil
