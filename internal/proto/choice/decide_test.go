@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/quorum"
 	"evensong/internal/proto/update"
@@ -85,7 +84,7 @@ func TestReasons(t *testing.T) {
 	}
 	for want := Continue; want <= VotersMissing; want++ {
 		reports := slices.Clone(examples[want])
-		d := Decide(evs.AllFeatures, reports)
+		d := Decide(reports)
 		if d.Reason != want || (d.Source.Name == "b") != (want < Bootstrap) {
 			t.Errorf("got reason %d with the log of %q, want reason %d", d.Reason, d.Source.Name, want)
 		}

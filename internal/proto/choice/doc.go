@@ -13,7 +13,6 @@
 //	rivals.go    which cluster continues if the members bring several
 //	reason.go    the reasons, and why the members wait
 //	copies.go    the copies among which an operator can choose
-//	released.go  the frozen rules of older releases
 //
-// A rule can change only with a protocol level, because members of all releases must decide alike.
+// A rule can change only with a protocol level, because members of the previous release must decide alike.
 package choice

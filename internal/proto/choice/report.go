@@ -12,8 +12,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// A Report describes a member and its log at the start of a configuration. Fields that an older release does not send
-// are zero in all reports.
+// A Report describes a member and its log at the start of a configuration.
 type Report struct {
 	Name  string
 	ID    uint64 // identifies the state directory, or the run of a daemon without one

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testmutant"
@@ -112,7 +111,6 @@ type pair struct {
 	isCopy      bool // the operator has chosen a log with the first term of the older data
 	hasResisted bool // the older data has resisted that choice before
 	haveFiles   bool
-	features    evs.Features
 }
 
 func (p pair) isPossible() bool {
@@ -120,10 +118,10 @@ func (p pair) isPossible() bool {
 	switch {
 	case p.isCopy && (!n.isChosen || o.usedFirst != n.usedFirst):
 		return false
-	case p.hasResisted && (!n.isChosen || !o.isUsed() || !p.features.Has(evs.FeatureRules4)):
+	case p.hasResisted && (!n.isChosen || !o.isUsed()):
 		return false
 	}
-	return p.features.Has(evs.Level1) || (!o.isQuarantined && !n.isQuarantined)
+	return true
 }
 
 func pairs() iter.Seq[pair] {
@@ -131,12 +129,10 @@ func pairs() iter.Seq[pair] {
 		newerSets := dataSets(never, undated, unreadable)
 		for _, o := range dataSets(never, before, justAfter, undated, unreadable) {
 			for _, n := range newerSets {
-				for _, features := range []evs.Features{evs.AllFeatures, evs.Level0, evs.Level0 &^ evs.FeatureRules4} {
-					for bits := range 8 {
-						p := pair{[2]dataSet{o, n}, bits&1 != 0, bits&2 != 0, bits&4 != 0, features}
-						if p.isPossible() && !yield(p) {
-							return
-						}
+				for bits := range 8 {
+					p := pair{[2]dataSet{o, n}, bits&1 != 0, bits&2 != 0, bits&4 != 0}
+					if p.isPossible() && !yield(p) {
+						return
 					}
 				}
 			}
@@ -177,9 +173,6 @@ func (p pair) reportsOf(side int) (reports []Report) {
 		if side == older && p.hasResisted {
 			r.Resisted = p.epochOf(newer)
 		}
-		if !p.features.Has(evs.FeatureRules4) {
-			r.Protection = Protection{}
-		}
 		reports = append(reports, r)
 	}
 	return reports
@@ -216,7 +209,7 @@ func (p pair) judgeReplaced(side int) string {
 		return "used data is given up without a later choice"
 	case s.hasMajority():
 		return "used data is given up against its majority"
-	case p.features.Has(evs.FeatureRules4) && s.usedLater != never && s.usedLater != before:
+	case s.usedLater != never && s.usedLater != before:
 		return "an update after the choice is given up"
 	}
 	return ""
@@ -263,7 +256,7 @@ func TestRivalPairs(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	outcomes := map[string]int{}
 	for p := range pairs() {
-		d := Decide(p.features, append(p.reportsOf(older), p.reportsOf(newer)...))
+		d := Decide(append(p.reportsOf(older), p.reportsOf(newer)...))
 		outcome, violation := p.judge(&d)
 		outcomes[outcome]++
 		if violation != "" {

@@ -7,8 +7,8 @@
 // log. Replicas therefore compare logs by the positions and hashes of these entries. That costs updates nothing, and
 // still works when snapshots have replaced the entries. The entry that begins an epoch names no ring.
 //
-// Terms with a daemon of an older release write no such entry, and its snapshots have no Lineage. Replicas may then
-// be unable to compare two logs. That is no conflict.
+// Stored logs can lack these entries, and snapshots their Lineage, if release 0.1.0 took part. Replicas may then be
+// unable to compare two logs. That is no conflict.
 package lineage
 
 import (
@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// MaxOrigins is how many terms a state carries. Releases up to 0.6.0 read no more, in messages or files.
+	// MaxOrigins is how many terms a state carries. Readers of messages and of snapshot files accept no more.
 	MaxOrigins = 128
 	// MaxRemembered is how many terms a replica remembers. Beyond it, the oldest is forgotten.
 	MaxRemembered = 1 << 14
@@ -34,7 +34,7 @@ type Lineage struct {
 	Origins []Origin        // by position; lineages share them, so they never change
 }
 
-// Origin is the beginning of a term in a log. An entry that begins a new epoch is one, too: older releases write it.
+// Origin is the beginning of a term in a log. An entry that begins a new epoch is one, too.
 type Origin struct {
 	Position update.Position
 	Hash     uint32 // of the term's first entry

@@ -16,7 +16,7 @@ import (
 func (m *Machine) staysWhole(c *conn, space []byte) bool {
 	allowed, _ := c.session.May(access.Change, space)
 	isPlain := !m.isGuarded(c, access.Change, space) && !m.needsName(c, space)
-	return allowed && isPlain && m.replica.Shares() && !m.replica.LacksRoom()
+	return allowed && isPlain && !m.replica.LacksRoom()
 }
 
 // splitUpdate handles each operation of a shared update.

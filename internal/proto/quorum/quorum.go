@@ -26,7 +26,7 @@ type Voter struct {
 // Vacant is the ID of a voter that does not count: its seat waits for a daemon of this name. See replica/seats.go.
 const Vacant = 1<<64 - 1
 
-// Is reports whether both are the same daemon. Below level 1, a daemon without a state directory has only its name.
+// Is reports whether both are the same daemon. The ID zero matches any daemon of that name: see replica/seats.go.
 func (v Voter) Is(o Voter) bool {
 	mayBeSame := v.ID == o.ID || v.ID == 0 || o.ID == 0 // first, because a large ring compares many pairs
 	return mayBeSame && v.ID != Vacant && o.ID != Vacant && v.Name == o.Name

@@ -4,7 +4,6 @@ package replica
 
 import (
 	"math"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -23,7 +22,6 @@ import (
 
 // disks is the state of the adversary that damages disks.
 type disks struct {
-	older   uint8               // daemons whose configurations lack FeatureDataChecks
 	backups map[uint64][]backup // earlier contents of the disks, by ID and name
 	few     bool                // there was a list with one voter: its disk can have the only copy
 	damaged map[evs.RingID]bool // configurations with a damaged member
@@ -43,12 +41,8 @@ type backup struct {
 	jump    uint64
 }
 
-func newDisks(r *rand.Rand) disks {
-	k := disks{backups: map[uint64][]backup{}, damaged: map[evs.RingID]bool{}, floors: map[evs.RingID]uint64{}}
-	if r.IntN(3) == 0 {
-		k.older = uint8(r.IntN(32) & r.IntN(32))
-	}
-	return k
+func newDisks() disks {
+	return disks{backups: map[uint64][]backup{}, damaged: map[evs.RingID]bool{}, floors: map[evs.RingID]uint64{}}
 }
 
 func (durable *DurableState) copyWith(h Health) *DurableState {
@@ -124,26 +118,14 @@ func (w *world) loseTail(d int) {
 	w.settle(c, 4)
 	w.update(d)
 	w.settle(c, 3)
-	if w.few || w.older != 0 || w.recoveries > 0 || !w.isSound() {
+	if w.few || w.recoveries > 0 || !w.isSound() {
 		return
 	}
-	if b, ok := w.earlier(d); ok && w.mayFallBack(w.daemons[d].disk, b.durable) {
+	if b, ok := w.earlier(d); ok && b.durable.Epoch == w.daemons[d].disk.Epoch {
 		w.daemons[d].disk = b.durable.copyWith(Doubtful)
 		w.logf("the log of %s loses its end", w.names[d])
 		w.again(d, w.crash)
 	}
-}
-
-// mayFallBack reports whether the daemons promise to survive a log that falls back to an earlier content. Only level 4
-// protects the addition of a third voter: see third.go.
-func (w *world) mayFallBack(disk, earlier *DurableState) bool {
-	hasLevel4 := w.level1 && w.level3 && w.level4 && w.released|w.ordered == 0
-	for i := 1; i < len(disk.lists) && !hasLevel4; i++ {
-		if disk.lists[i].Since > earlier.log.length && disk.lists[i].AddsThird(disk.lists[i-1]) {
-			return false
-		}
-	}
-	return earlier.Epoch == disk.Epoch
 }
 
 // withoutVolume starts all daemons once without their disks, and then with them again.
@@ -165,7 +147,33 @@ func (w *world) withoutVolume(d int) {
 	}
 }
 
-// forgetLineage restarts a daemon with a snapshot as an older release writes it.
+// maybeStoreOldLogs sometimes gives the voters the disks that 0.1.0 has left. Their logs have rules 1, no entries for
+// their terms, and tails of different lengths. Some seats have the ID zero.
+func (w *world) maybeStoreOldLogs() {
+	if w.forks != nil || w.named || slices.Contains(w.durable[:len(w.voters)], false) || w.r.IntN(3) != 0 {
+		return
+	}
+	const epoch, committed = 2, 3
+	list := List{Since: 1}
+	for d, name := range w.voters {
+		list.Voters = append(list.Voters, Voter{Name: name, ID: w.daemons[d].id})
+	}
+	entries := [][]byte{appendBegin(nil, epoch, list)}
+	for range committed + 2 {
+		w.updates++
+		entries = append(entries, update.AppendLeave([]byte{byte(kindUpdate)}, update.Registration(w.updates)))
+	}
+	w.committed[epoch], w.lacksLineage = slices.Clone(entries[:committed]), true
+	for d := range w.voters {
+		disk := &DurableState{Epoch: epoch, LastTerm: evs.RingID{Seq: 1}, Committed: update.Position(w.r.IntN(committed + 1))}
+		for _, e := range entries[:committed+w.r.IntN(3)] {
+			disk.append(e)
+		}
+		w.daemons[d].disk, w.daemons[d].number = disk, 1
+	}
+}
+
+// forgetLineage restarts a daemon with a snapshot as 0.1.0 has stored it.
 func (w *world) forgetLineage(d int) {
 	dm := &w.daemons[d]
 	if dm.disk == nil || dm.disk.snapshot == nil {

@@ -10,7 +10,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// With evs.FeatureDirect, an update on disk waits for the token only once:
+// An update on disk waits for the token only once:
 //
 //   - A replica appends an update when it arrives, so the disk writes while the update becomes stable. The update still
 //     commits only after its delivery.

@@ -17,7 +17,7 @@ const retransmit = 25 * time.Millisecond
 
 // datagrams is the network of the model for direct packets. It loses, delays and duplicates them.
 type datagrams struct {
-	ordered  uint8 // daemons without evs.FeatureDirect
+	ordered  uint8 // daemons whose rings acknowledge writes in the order, as large ones do
 	inFlight [maxDaemons][]evs.Direct
 	directs  int // packets that have arrived
 	previews int // messages that replicas have seen before their delivery
@@ -102,7 +102,7 @@ func (w *world) failDisk(d int) {
 // directRing is a ring with FeatureDirect, whose first three members vote. All have written their logs.
 func directRing(t *testing.T, members int) *ringOf {
 	t.Helper()
-	r := &ringOf{t: t, checks: true, direct: true}
+	r := &ringOf{t: t, direct: true}
 	var all []*Machine
 	for i := range members {
 		m := New(Config{Me: fmt.Sprintf("%c", 'a'+i), ID: uint64(i + 1), Voters: []string{"a", "b", "c"}, Durable: true}, nil)

@@ -7,7 +7,7 @@ import "testing"
 // TestLacksRoom: short disks count when there is no majority without them, also in the next configuration. They never
 // make updates wait.
 func TestLacksRoom(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	short := func(m *Machine, short bool) {
 		var fx Effects

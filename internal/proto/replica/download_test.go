@@ -4,7 +4,6 @@ package replica
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -19,30 +18,20 @@ import (
 
 // copying is the state of the adversary of world_test.go that makes copies long, and disturbs them.
 type copying struct {
-	released  uint8 // daemons whose configurations lack FeatureDataRecovery
-	partBytes int   // zero: a copy fits into one part
+	partBytes int // zero: a copy fits into one part
 	resumed   map[evs.RingID]bool
-}
-
-func newCopying(seed uint64) copying {
-	r := rand.New(rand.NewPCG(seed, 18))
-	return copying{released: []uint8{0, 0, 0, uint8(r.IntN(32))}[r.IntN(4)], resumed: map[evs.RingID]bool{}}
 }
 
 // withSmallParts makes the copies of a world long.
 func withSmallParts(w *world) { w.partBytes = 20 + w.r.IntN(100) }
 
-// TestModelRecovers plays the schedules of TestModel with FeatureDataRecovery at all daemons, or at some. In a third of
-// them, copies take many messages.
-func TestModelRecovers(t *testing.T) {
+// TestModelCopies plays the schedules of TestModel with copies that take many messages.
+func TestModelCopies(t *testing.T) {
 	var resumed atomic.Int64
 	play := func(seed uint64, verbose bool) *world {
-		if seed%3 != 0 {
-			return newWorld(seed, verbose).play(actions)
-		}
 		return newWorldWith(seed, verbose, withSmallParts).play(slices.Concat(copyActions, actions))
 	}
-	few := testlong.Size[uint64](t, 150, 900)
+	few := testlong.Size[uint64](t, 50, 300)
 	testseed.Each(t, few, 30_000, func(seed uint64) string {
 		w := play(seed, false)
 		resumed.Add(int64(len(w.resumed)))
@@ -126,7 +115,7 @@ const (
 
 // newCopyTest returns replicas whose snapshots are at different positions.
 func newCopyTest(t *testing.T) *copyTest {
-	x := &copyTest{ringOf: &ringOf{t: t, checks: true, rules3: true}, time: time.Hour}
+	x := &copyTest{ringOf: &ringOf{t: t}, time: time.Hour}
 	x.a, x.b = x.empty("a", 1), x.empty("b", 2)
 	x.c, x.d = x.empty("c", 3), x.empty("d", 4)
 	x.form(x.a, x.b, x.c, x.d)
@@ -168,8 +157,7 @@ func (x *copyTest) change(members ...*Machine) {
 	}
 	for _, m := range members {
 		var fx Effects
-		conf := regular(evs.RingID{Seq: x.n, Rep: 1}, procs(names...), true)
-		conf.Features |= evs.FeatureDataRecovery
+		conf := regular(evs.RingID{Seq: x.n, Rep: 1}, procs(names...))
 		m.HandleSignal(&fx)
 		m.HandleConfiguration(x.time, conf, 1000*x.n, &fx)
 		x.perform(m, &fx)

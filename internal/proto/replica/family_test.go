@@ -4,9 +4,9 @@ package replica
 
 import "testing"
 
-// A replica copies a snapshot beside a daemon of 0.1.0, in the epoch after a conflict.
+// A replica copies a snapshot without a lineage, as 0.1.0 has stored it, in the epoch after a conflict.
 func TestFamilyOutlastsCopyWithoutLineage(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a := replicaOf("a", 1)
 	b := replicaOf("b", 2)
 	c := replicaOf("c", 3)
@@ -19,11 +19,11 @@ func TestFamilyOutlastsCopyWithoutLineage(t *testing.T) {
 	r.update(b)
 	r.form(a, b, c)
 
-	r.checks = false
 	r.form(a, b)
 	r.update(a)
 	compact(a)
 	compact(b)
+	a.snapshot.Lineage, b.snapshot.Lineage = Lineage{}, Lineage{}
 	r.form(a, b, c)
 	if c.Epoch() == family || c.Snapshot() == nil {
 		t.Fatalf("c has no snapshot of a later epoch than %d", family)

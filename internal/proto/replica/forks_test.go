@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
@@ -60,7 +61,7 @@ func (w *world) judgeForks(d int) {
 	if m.version != dm.version && !isPrefix(dm.applied, f.entries(&m.content, m.Len())) && !w.lacksLineage {
 		f.renamed++
 		dm.owes = dm.owes || slices.ContainsFunc(dm.applied, func(e string) bool {
-			return kind(e[0]) == kindUpdate && !isFirstUpdate([]byte(e))
+			return kind(e[0]) == kindUpdate && !isFirstUpdate([]byte(e)) && !data.ConcernsLockWait([]byte(e[1:]))
 		})
 		if m.epoch == dm.name && !f.unknown {
 			w.fail("RENAMED: daemon %s gives up committed entries of data %d, which keeps its name", w.names[d], m.epoch)
@@ -95,7 +96,7 @@ func (w *world) judgeTrace(d int, c *Change) {
 	if dm.owes && !keepsCopy {
 		w.fail("REPORTED: daemon %s replaces committed entries without a copy", w.names[d])
 	}
-	if c.Uncompared && w.level3 && !f.unknown {
+	if c.Uncompared && !f.unknown {
 		w.fail("ALARM: daemon %s cannot compare its log, although all terms are remembered", w.names[d])
 	}
 	dm.owes = false
@@ -177,7 +178,7 @@ func (w *world) reunite() {
 func runForks(seed uint64, verbose bool) (w *world) {
 	w = newWorldWith(seed, verbose, func(w *world) {
 		w.forks = &forks{longest: map[evs.RingID][]string{}, unknown: w.r.IntN(4) == 0}
-		w.older, w.named, w.leased = 0, false, false
+		w.named, w.leased = false, false
 		for d := range w.durable {
 			w.durable[d] = true
 		}

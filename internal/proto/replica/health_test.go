@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"evensong/internal/proto/choice"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/lineage"
 )
 
@@ -20,7 +19,7 @@ func restarted(m *Machine, h Health) *Machine {
 
 // A doubtful voter counts only when all voters are there.
 func TestDoubt(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
@@ -35,14 +34,14 @@ func TestDoubt(t *testing.T) {
 	r.form(a, b, c)
 	r.form(a, b) // they have adopted a log
 	r.update(a)
-	started(t, 7, a, b)
+	started(t, 8, a, b)
 }
 
 // Only a has an uncommitted removal of c. b and c commit an update, which the disk of b then loses. So c has the only
 // copy, and b must not count without c.
 func TestDoubtDuringRemoval(t *testing.T) {
 	for _, committed := range []bool{false, true} {
-		r := &ringOf{t: t, checks: true}
+		r := &ringOf{t: t}
 		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 		r.form(a, b, c)
 		r.update(a)
@@ -74,14 +73,14 @@ func TestDoubtDuringRemoval(t *testing.T) {
 
 // A lone voter goes on after a dropped tail. It tells its owner once.
 func TestLoneVoter(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a := New(Config{Me: "a", ID: 1, Voters: []string{"a"}}, nil)
 	r.form(a)
 	r.update(a)
 	a = restarted(a, Doubtful)
 	mark := a.Stored()
 	r.form(a)
-	started(t, 5, a)
+	started(t, 6, a)
 	change, mark := a.Since(mark)
 	if !change.Unconfirmed {
 		t.Error("the owner does not learn that updates may be lost")
@@ -94,7 +93,7 @@ func TestLoneVoter(t *testing.T) {
 
 // An operator continues with the rest of a damaged log, because there is no other one.
 func TestRecoverDamaged(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
@@ -113,7 +112,7 @@ func TestRecoverDamaged(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.order(c, &fx)
-	started(t, 6, a, b, c)
+	started(t, 8, a, b, c)
 	for _, m := range r.all {
 		if change, _ := m.Since(Mark{}); change.Replaces != (m != c) {
 			t.Errorf("%s reports a loss: %t", m.cfg.Me, change.Replaces)
@@ -123,7 +122,7 @@ func TestRecoverDamaged(t *testing.T) {
 
 // All members know which of them have a notice, also in later configurations.
 func TestNotices(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	tell := func(open bool) {
 		var fx Effects
@@ -146,9 +145,7 @@ func TestNotices(t *testing.T) {
 func FuzzMessage(f *testing.F) {
 	terms := Lineage{Family: 7, From: 2, Origins: []lineage.Origin{{Position: 2, Hash: 9}, {Position: 40, Hash: 8}}}
 	e := &logSummary{Report: choice.Report{HasLog: true, Lineage: terms, List: List{Since: 1, Voters: []Voter{{Name: "a", ID: 1}}}}}
-	f.Add(appendCheckedState(nil, kindCheckedState, e.LastTerm, e))
-	f.Add(appendFullState(nil, kindFullState, e.LastTerm, e))
-	f.Add(appendFullState(nil, kindDatedState, e.LastTerm, e))
+	f.Add(appendState(nil, e.LastTerm, e))
 	f.Add(appendFetch(nil, &message{kind: kindFetch, to: "a", until: 9, parts: 2}))
 	f.Add(e.Lineage.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -174,21 +171,15 @@ func (r *ringOf) adoption(m *Machine, others ...*Machine) *Change {
 	return change
 }
 
-// The last daemon of an upgrade cannot compare its log. It reports no loss, unless the entries differ.
+// A daemon cannot compare a log without the entries of its terms. It reports no loss, unless the entries differ.
 func TestFirstComparison(t *testing.T) {
 	for _, differs := range []bool{false, true} {
 		r := &ringOf{t: t}
-		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-		r.form(a, b, c)
-		r.update(a)
+		old := oldReplicas("x", "x")
+		a, b, c := old[0], old[1], old[2]
 		if differs {
-			oldA, oldB := restarted(a, Sound), restarted(b, Sound)
-			r.order(a, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, []byte("lost"))}}})
-			a, b = oldA, oldB
-			r.form(a, b)
+			c = oldReplicas("x", "lost")[2]
 		}
-		r.update(a)
-		r.checks = true
 		r.form(a, b)
 		if !differs {
 			compact(a)
@@ -200,24 +191,6 @@ func TestFirstComparison(t *testing.T) {
 	}
 }
 
-// An operator has recovered the data beside an older daemon. A daemon that returns with more updates keeps a copy.
-func TestRecoveredBesideOlderDaemon(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
-	old := restarted(a, Sound)
-	r.update(a)
-	compact(b)
-	a, r.checks = old, false
-	r.form(a)
-	r.recover(a)
-	r.update(a)
-	r.checks = true
-	if !r.adoption(b, a).Replaces {
-		t.Error("b keeps no copy")
-	}
-}
-
 func (r *ringOf) recover(m *Machine) {
 	r.t.Helper()
 	var fx Effects
@@ -225,16 +198,18 @@ func (r *ringOf) recover(m *Machine) {
 		r.t.Fatal(err)
 	}
 	r.order(m, &fx)
+	r.outlastLeases()
 }
 
 // A damaged daemon has only a snapshot from before a recovery. The old voters still must not win.
 func TestDamageAfterRecovery(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c, x := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3), replicaOf("x", 4)
 	r.form(a, b, c, x)
 	compact(x)
 	r.form(a, x)
 	r.recover(a)
+	r.update(a)
 	chosen := a.Epoch()
 	x = New(x.cfg, &DurableState{
 		Epoch: x.epoch, LastTerm: x.lastTerm, Committed: x.base(), Health: Damaged, content: contentOf(x.snapshot),
@@ -242,6 +217,7 @@ func TestDamageAfterRecovery(t *testing.T) {
 	r.form(a, x)
 	r.form(b, c)
 	r.form(a, b, c, x)
+	r.outlastLeases()
 	if a.Epoch() != chosen || b.Epoch() != chosen {
 		t.Errorf("the data is %d and %d, and the operator has chosen %d", a.Epoch(), b.Epoch(), chosen)
 	}
@@ -249,7 +225,7 @@ func TestDamageAfterRecovery(t *testing.T) {
 
 // The damaged log of c names the newest term, but lacks an update. The others do not know yet that it has committed.
 func TestDamagedLogIsNotChosen(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	short, _, _ := c.DurableState()
@@ -268,7 +244,7 @@ func TestDamagedLogIsNotChosen(t *testing.T) {
 
 // Only a and c have an update, and both lose it to damage.
 func TestDamagedVoterDoesNotCount(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	short, _, _ := c.DurableState()
@@ -282,7 +258,7 @@ func TestDamagedVoterDoesNotCount(t *testing.T) {
 
 // The chosen state has lost its lineage, so only the donor's log shows the fork. A snapshot hides the lost update.
 func TestForkThatOnlyTheDonorShows(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a := replicaOf("a", 1)
 	b := replicaOf("b", 2)
 	c := replicaOf("c", 3)
@@ -293,7 +269,6 @@ func TestForkThatOnlyTheDonorShows(t *testing.T) {
 	compact(c)
 	r.form(a, restored)
 	r.update(a)
-	c.checks = true
 	c.attempt = attempt{nextEpoch: c.epoch, family: c.epoch}
 	c.best = choice.Report{Length: a.Len(), Lineage: Lineage{Family: a.epoch, From: a.Len()}}
 	own := c.own()
@@ -305,7 +280,7 @@ func TestForkThatOnlyTheDonorShows(t *testing.T) {
 
 // A disk loses a whole term, so that its log ends with an uncommitted removal that the other voter lacks.
 func TestDoubtfulLogHasOnlyRemoval(t *testing.T) {
-	r := &ringOf{t: t, checks: true, newest: true}
+	r := &ringOf{t: t, direct: true}
 	a := replicaOf("a", 1)
 	b := replicaOf("b", 2)
 	c := replicaOf("c", 3)

@@ -7,7 +7,7 @@ import "testing"
 // TestHolds: a voter sends a hold after each write. Another daemon sends one in each configuration, and one after disk
 // trouble.
 func TestHolds(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	durable := func(name string, id uint64) *Machine {
 		return New(Config{Me: name, ID: id, Voters: []string{"a"}, Durable: true}, nil)
 	}

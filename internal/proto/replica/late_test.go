@@ -11,8 +11,8 @@ import (
 // TestLateFounder: a daemon that is no voter reads a configuration after the voter has left it, begun the data and
 // committed an update. The daemon's data for the old configuration must not replace the voter's data.
 func TestLateFounder(t *testing.T) {
-	voter := New(Config{Me: "a", ID: 1, Voters: []string{"a"}}, nil)
-	late := New(Config{Me: "b", ID: 2, Voters: []string{"a"}}, nil)
+	voter := New(Config{Me: "a", ID: 1, Voters: []string{"a"}, NewCluster: true}, nil)
+	late := New(Config{Me: "b", ID: 2, Voters: []string{"a"}, NewCluster: true}, nil)
 	all := map[string]*Machine{"a": voter, "b": late}
 	// deliver hands messages of the sender to some replicas, and returns what these want to say, by sender.
 	deliver := func(from string, fx *Effects, to ...string) {
@@ -42,17 +42,17 @@ func TestLateFounder(t *testing.T) {
 	ring := func(n uint64) evs.RingID { return evs.RingID{Seq: n, Rep: 1} }
 
 	var first, alone, second Effects
-	voter.HandleConfiguration(0, regular(ring(1), procs("a", "b"), false), 10, &first)
+	voter.HandleConfiguration(0, regular(ring(1), procs("a", "b")), 10, &first)
 	deliver("a", &first, "a")
 	voter.HandleSignal(&Effects{})
-	voter.HandleConfiguration(0, regular(ring(2), procs("a"), false), 20, &alone)
+	voter.HandleConfiguration(0, regular(ring(2), procs("a")), 20, &alone)
 	deliver("a", &alone, "a")
 	deliver("a", &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, []byte("x"))}}}, "a")
-	if voter.Committed() != 2 {
-		t.Fatalf("%d entries are committed, want the list and the update", voter.Committed())
+	if voter.Committed() != 4 {
+		t.Fatalf("%d entries are committed, want the list, the rules, the term and the update", voter.Committed())
 	}
 
-	late.HandleConfiguration(0, regular(ring(1), procs("a", "b"), false), 30, &second)
+	late.HandleConfiguration(0, regular(ring(1), procs("a", "b")), 30, &second)
 	second.Sends = append(first.Sends[:1:1], second.Sends...)
 	deliver("a", &Effects{Sends: second.Sends[:1]}, "b")
 	deliver("b", &Effects{Sends: second.Sends[1:]}, "b")
@@ -60,13 +60,13 @@ func TestLateFounder(t *testing.T) {
 
 	var again, joins Effects
 	voter.HandleSignal(&Effects{})
-	voter.HandleConfiguration(0, regular(ring(3), procs("a", "b"), false), 40, &again)
-	late.HandleConfiguration(0, regular(ring(3), procs("a", "b"), false), 40, &joins)
+	voter.HandleConfiguration(0, regular(ring(3), procs("a", "b")), 40, &again)
+	late.HandleConfiguration(0, regular(ring(3), procs("a", "b")), 40, &joins)
 	deliver("b", &joins, "a", "b")
 	deliver("a", &again, "a", "b")
 	for name, m := range all {
-		if m.State() != StateStarted || m.Epoch() != 20 || m.Committed() != 2 {
-			t.Errorf("%s is %v, with %d entries of data %d committed; want both entries of data 20", name, m.State(), m.Committed(), m.Epoch())
+		if m.State() != StateStarted || m.Epoch() != 20 || m.Committed() != 5 {
+			t.Errorf("%s is %v, with %d entries of data %d committed; want data 20 and a further term", name, m.State(), m.Committed(), m.Epoch())
 		}
 	}
 }

@@ -66,11 +66,8 @@ func (w *world) abandon(one int) {
 func TestModelLongLeases(t *testing.T) {
 	play := func(seed uint64, verbose bool) *world {
 		return newWorldWith(seed, verbose, func(w *world) {
-			w.level1 = true
 			w.leased = true
 			w.distant = true
-			w.older = 0
-			w.released = 0
 			w.ordered = 0
 		}).play(slices.Concat([]action{{4, (*world).abandon}}, actions))
 	}
@@ -133,44 +130,30 @@ func (r *ringOf) mustRun() {
 	}
 }
 
-// threeVoters returns a ring of level 1.
+// threeVoters returns a ring of three.
 func threeVoters(t *testing.T) (r *ringOf, a, b, c *Machine) {
 	t.Helper()
-	r = &ringOf{t: t, checks: true, direct: true, rules3: true, rules4: true, level1: true}
+	r = &ringOf{t: t, direct: true}
 	r.form(replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3))
 	return r, r.all[0], r.all[1], r.all[2]
 }
 
-func TestLongLeaseNeedsRules5(t *testing.T) {
-	r := &ringOf{t: t, checks: true, direct: true, rules3: true, rules4: true}
-	a := replicaOf("a", 1)
-	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
-	for i, step := range []struct {
-		level1 bool
-		rules  uint64
-		want   time.Duration
-	}{{false, 4, leaseTime}, {true, 4, leaseTime}, {true, 5, data.MaxReadLease}, {false, 5, leaseTime}} {
-		r.level1 = step.level1
-		r.form(r.all...)
+// Old rules have no bound for leases, so a lease stays short until their raise.
+func TestLongLeaseNeedsBound(t *testing.T) {
+	r := &ringOf{t: t, direct: true}
+	r.form(oldReplicas()...)
+	a := r.all[0]
+	for _, step := range []struct {
+		rules uint64
+		want  time.Duration
+	}{{4, leaseTime}, {data.LiveRules, data.MaxReadLease}} {
 		r.pass(waitOf(data.MaxReadLease))
 		r.order(a, &Effects{Sends: []Send{{Payload: AppendUpdate(nil, update.AppendRules(nil, step.rules))}}})
 		got := r.lease(a, time.Hour)
 		if got != step.want {
-			t.Errorf("DATA-10: step %d: the lease lasts %v, want %v", i, got, step.want)
+			t.Errorf("DATA-10: with rules %d, the lease lasts %v, want %v", step.rules, got, step.want)
 		}
 	}
-}
-
-// The only voter that has seen a tick goes back to a release, which knows no bound.
-func TestLongLeaseBesideRelease(t *testing.T) {
-	r, a, b, c := threeVoters(t)
-	r.form(a, b)
-	r.lease(a, data.MaxReadLease)
-	b = r.restart(b)
-	b.wait.leases = leases{unknown: r.now() + waitTime}
-	r.level1 = false
-	r.form(b, c)
-	r.mustOutlast(a)
 }
 
 // An operator chooses a replica that knows neither the tick nor its bound.

@@ -32,7 +32,7 @@ type leases map[evs.Incarnation]time.Duration
 
 // The keys of leases whose holders are unknown.
 const (
-	unknown   = 0         // replicas below level 1 have reported them, or they began in earlier data
+	unknown   = 0         // they began in earlier data
 	forgotten = 1<<64 - 1 // they may have begun before a restart
 )
 
@@ -78,9 +78,6 @@ func (w *leaseWait) takeLeases(e *logSummary) {
 		} else {
 			w.waitFor(l.holder, w.now+l.rest)
 		}
-	}
-	if len(e.absent) == 0 && e.wait > 0 {
-		w.waitFor(unknown, w.now+e.wait)
 	}
 }
 

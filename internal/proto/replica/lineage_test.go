@@ -65,24 +65,6 @@ func TestLongAbsence(t *testing.T) {
 	}
 }
 
-// Beside 0.6.0, an absent daemon learns the early terms only if it gets their entries.
-func TestLongAbsenceBelowLevel3(t *testing.T) {
-	for _, compacts := range []bool{false, true} {
-		w := fourWithOneVoter()
-		w.level3 = false
-		w.converge(0b11)
-		w.passTerms(1)
-		if compacts {
-			w.compactHistory(0)
-		}
-		commits := w.converge(0b11)
-		m := w.daemons[1].replica
-		if !commits || m.replaced != 0 || (m.uncompared != 0) != compacts || w.bad != "" {
-			t.Errorf("DATA-6: snapshot: %t, commits: %t, uncompared: %d. %s", compacts, commits, m.uncompared, w.bad)
-		}
-	}
-}
-
 // Both sides of a fork begin many terms. Their common change of the voters does not stop the quorum.
 func TestOldForkAfterChangeOfVoters(t *testing.T) {
 	w := fourWithOneVoter()

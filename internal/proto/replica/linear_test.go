@@ -220,13 +220,7 @@ func (l *linear) found(d int, f ReadIndexResult) {
 }
 
 func (l *linear) submit(d int, encoded []byte) {
-	switch m := l.w.daemons[d].replica; {
-	case m.State() != StateStarted:
-	case update.IsShared(encoded) && !m.Shares():
-		for operation := range update.Split(nil, encoded) {
-			l.w.send(d, operation)
-		}
-	default:
+	if l.w.daemons[d].replica.State() == StateStarted {
 		l.w.send(d, encoded)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"evensong/internal/proto/choice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
@@ -29,11 +28,12 @@ func (r *ringOf) alone(name string, id uint64, used bool) *Machine {
 // joined returns the daemon after a restart with another name and other configured voters.
 func joined(m *Machine, name string, voters ...string) *Machine {
 	durable, _, _ := m.DurableState()
-	return New(Config{Me: name, ID: m.cfg.ID, Voters: voters}, durable)
+	return New(Config{Me: name, ID: m.cfg.ID, Voters: voters, HasFile: true}, durable)
 }
 
 func (r *ringOf) allVote(used bool) {
 	r.t.Helper()
+	r.outlastLeases()
 	want := []VoterState{{"a", true, "", false}, {"b", true, "", false}, {"c", true, "", false}}
 	for _, m := range r.all {
 		if !m.Complete() || !slices.Equal(m.VoterStates(), want) || m.isBlank() && used {
@@ -51,7 +51,7 @@ func replaces(m *Machine) bool {
 func TestLoneDaemonsJoin(t *testing.T) {
 	for _, final := range []bool{false, true} {
 		for used := range 8 {
-			r := &ringOf{t: t, checks: true}
+			r := &ringOf{t: t}
 			var all []*Machine
 			var users []string
 			for i, name := range []string{"a", "b", "c"} {
@@ -96,7 +96,7 @@ func TestLoneDaemonsJoin(t *testing.T) {
 
 // A reload joins daemons without a restart. The lone voter offers seats only when all daemons have the data.
 func TestLoneDaemonsReload(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := r.alone("a", 1, true), r.alone("b", 2, false), r.alone("c", 3, false)
 	for _, m := range []*Machine{a, b, c} {
 		m.SetVoters([]string{"c", "a", "b"}, &Effects{})
@@ -127,7 +127,7 @@ func TestLoneDaemonsReload(t *testing.T) {
 
 // A new host has run alone, and joins a cluster whose data is older.
 func TestLoneDaemonMeetsCluster(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
@@ -143,30 +143,10 @@ func TestLoneDaemonMeetsCluster(t *testing.T) {
 	}
 }
 
-// An operator has recovered the data of a lone daemon. That choice also replaces the older data of a cluster.
-func TestRecoveredDaemonMeetsCluster(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
-	r.update(a)
-	d := joined(r.alone("localhost", 4, true), "d", "d")
-	r.form(d)
-	var fx Effects
-	if err := d.Recover("d", 1e6, &fx); err != nil {
-		t.Fatal(err)
-	}
-	r.order(d, &fx)
-	chosen := d.Epoch()
-	r.form(a, b, c, d)
-	if a.Epoch() != chosen || !replaces(a) {
-		t.Errorf("a has the epoch %d, want %d; it reports its loss: %t", a.Epoch(), chosen, replaces(a))
-	}
-}
-
 // The new host of a voter has run alone under the voter's name.
 func TestLoneDaemonReplacesVoter(t *testing.T) {
 	for _, used := range []bool{false, true} {
-		r := &ringOf{t: t, checks: true}
+		r := &ringOf{t: t}
 		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 		r.form(a, b, c)
 		r.update(a)
@@ -186,7 +166,7 @@ func TestLoneDaemonReplacesVoter(t *testing.T) {
 func TestLoneDaemonReplacesOnlyVoter(t *testing.T) {
 	for i, id := range []uint64{3, 3, 1, 1, 0, 0} {
 		used := i%2 == 1
-		r := &ringOf{t: t, checks: true}
+		r := &ringOf{t: t}
 		b := New(Config{Me: "b", ID: 2, Voters: []string{"a"}}, nil)
 		r.form(r.alone("a", 1, true), b)
 		name, length := b.Epoch(), b.Len()
@@ -207,7 +187,7 @@ func TestLoneDaemonReplacesOnlyVoter(t *testing.T) {
 
 // A blank log still says which absent voters may have updates.
 func TestBlankLogOfOtherVoters(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	r.form(a, b)
@@ -221,7 +201,7 @@ func TestBlankLogOfOtherVoters(t *testing.T) {
 
 // An empty copy is never the newest beside one with updates.
 func TestCopiesOfLoneDaemons(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a := joined(r.alone("localhost", 1, true), "a", "a", "b", "c")
 	b := joined(r.alone("localhost", 2, false), "b")
 	r.form(a, b)
@@ -235,34 +215,6 @@ func (w *world) reload(d int) {
 	var fx Effects
 	w.daemons[d].replica.SetVoters(w.voters, &fx)
 	w.propose(d, &fx)
-}
-
-// isContested reports whether the newest data of some daemons has one voter, and one of them has updates from older
-// data. Older data of several voters that are all present is no contest: it must go on.
-// Newer data on a damaged disk counts like older data.
-func (w *world) isContested(set uint8, newest *choice.Report) (contested bool) {
-	sound := map[update.Epoch][]Voter{}
-	var older []*choice.Report
-	for d := range w.daemons {
-		m := w.daemons[d].replica
-		e := m.ownReport()
-		other := e.Epoch < newest.Epoch || (e.Epoch > newest.Epoch && e.Health == Damaged)
-		hasData := e.HasLog && !e.Blank
-		if set&(1<<d) != 0 && m.checks && hasData && other {
-			older = append(older, e)
-			if e.Health == Sound {
-				sound[e.Epoch] = append(sound[e.Epoch], Voter{Name: w.names[d], ID: e.ID})
-			}
-		}
-	}
-	for _, e := range older {
-		absent := func(v Voter) bool { return !slices.Contains(sound[e.Epoch], v) }
-		if len(e.List.Voters) > 1 && !slices.ContainsFunc(e.List.Voters, absent) {
-			return false
-		}
-		contested = contested || (len(newest.List.Voters) == 1 && !newest.Epoch.IsRecovered())
-	}
-	return contested
 }
 
 // In these random schedules the data begins with one voter, and the daemons reload a file with three, one by one.

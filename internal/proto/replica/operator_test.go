@@ -17,14 +17,12 @@ import (
 //
 //	KEPT     the new data has all that the chosen daemon had, and continues it
 //	MIX      the updates of a configuration belong to one data: the operator is refused where updates commit
-//	REVIVED  beside an older release, older data does not go on where a daemon has the data that the operator chose
-//	REPLACED otherwise, no daemon gives up a user's update of other data, except for a later choice of an operator
+//	REPLACED no daemon gives up a user's update of other data, except for a later choice of an operator
 
 type operator struct {
 	recoveries int
 	chosen     map[update.Epoch]*copyOf    // by the epoch that begins with it; nil: empty
 	copies     map[evs.RingID][]*copyOf    // what each daemon had when it read a configuration
-	known      map[evs.RingID]update.Epoch // the newest data of an operator's choice among these
 	commits    map[evs.RingID]update.Epoch // the data whose updates a configuration commits
 }
 
@@ -36,7 +34,7 @@ type copyOf struct {
 }
 
 func newOperator() operator {
-	return operator{0, map[update.Epoch]*copyOf{}, map[evs.RingID][]*copyOf{}, map[evs.RingID]update.Epoch{}, map[evs.RingID]update.Epoch{}}
+	return operator{0, map[update.Epoch]*copyOf{}, map[evs.RingID][]*copyOf{}, map[evs.RingID]update.Epoch{}}
 }
 
 // knows stores the data of a daemon at the moment when it reads a configuration.
@@ -45,9 +43,6 @@ func (w *world) knows(d int, ring evs.RingID) {
 		return // there is no operator
 	}
 	m := w.daemons[d].replica
-	if _, ok := w.chosen[m.epoch]; ok {
-		w.known[ring] = max(w.known[ring], m.epoch)
-	}
 	if w.copies[ring] == nil {
 		w.copies[ring] = make([]*copyOf, len(w.daemons))
 	}
@@ -68,13 +63,10 @@ func (w *world) judgeRing(m *Machine) {
 	if was := w.commits[m.ring]; was != 0 && was != m.epoch {
 		w.fail("MIX: configuration %v commits updates of data %d and %d", m.ring, was, m.epoch)
 	}
-	if m.recovery && w.commits[m.ring] == 0 {
+	if w.commits[m.ring] == 0 {
 		w.judgeReplaced(m)
 	}
 	w.commits[m.ring] = m.epoch
-	if !m.recovery && w.known[m.ring] > m.epoch {
-		w.fail("REVIVED: data %d goes on in configuration %v, where a daemon has data %d", m.epoch, m.ring, w.known[m.ring])
-	}
 }
 
 // judgeReplaced judges the data that the members of a configuration have brought, when it begins to commit.
@@ -104,7 +96,7 @@ func (w *world) hasRivals(set uint8) bool {
 			epochs[m.epoch] = true
 		}
 	}
-	return set&(w.older|w.released) == 0 && len(epochs) > 1
+	return len(epochs) > 1
 }
 
 // settleRivals requires that updates commit, if need be after a command. precedence_test.go judges the need.
@@ -125,9 +117,6 @@ func (w *world) settleRivals(c *conf) {
 // stranded returns the members that have given up their logs for an operator's choice, which no member has brought.
 // They do not count for their old data: see TestChoiceOutlastsItsDonor.
 func (w *world) stranded(c *conf) (set uint8) {
-	if c.members&(w.older|w.released) != 0 {
-		return 0
-	}
 	brought := slices.Collect(maps.Values(c.brought))
 	for d := range c.brought {
 		epoch := w.daemons[d].replica.boundTo

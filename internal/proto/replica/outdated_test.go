@@ -25,9 +25,6 @@ import (
 func newOldDirectoryWorld(seed uint64, verbose bool) *world {
 	return newWorldWith(seed, verbose, func(w *world) {
 		w.forks = &forks{longest: map[evs.RingID][]string{}}
-		w.level1, w.level2 = true, true
-		w.level3, w.level4 = true, seed%4 < 2
-		w.older, w.released = 0, 0
 		w.ordered = 0
 		w.named, w.leased = false, false
 		w.voters = w.voters[:1+2*w.r.IntN(2)]
@@ -134,7 +131,7 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	hasQuorum := w.converge(rest)
 	w.revert(d, backups[w.r.IntN(1+w.r.IntN(len(backups)))])
 	terms := w.r.IntN(4)
-	if (w.level3 || w.daemons[d].replica.lastChange() == 0) && w.r.IntN(20) == 0 {
+	if w.r.IntN(20) == 0 {
 		terms = 2 * lineage.MaxOrigins // its lineage forgets the fork
 	}
 	for range terms {
@@ -144,17 +141,6 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 	isRelated := old.Family() == witness.replica.Family()
 	since := witness.replica.voters().Since
 	lacksChange := witness.replica.Agreed() && !isPrefix(before[:since], w.forks.entries(&old.content, old.Len()))
-	// Level 3 has no excuses. Below it, the members compare only the terms of their states.
-	// Beyond these, only a later term shows that an outdated log has continued.
-	isEvident := lacksChange && old.lastTerm.Compare(witness.replica.lastTerm) > 0
-	remembered, entries := witness.replica.lineage.Last(lineage.MaxOrigins), w.forks.entries(&old.content, old.Len())
-	oldHasForgottenFork := !isPrefix(entries[:old.lineage.Last(lineage.MaxOrigins).From], before)
-	w.forks.unknown = !w.level3 && (remembered.From > 0 || oldHasForgottenFork) && !isEvident
-	// DATA-28: if the cluster has forgotten the fork, a change of the voters before it may stop the quorum.
-	hasForgottenTerms := hasQuorum && remembered.From > 0 && len(remembered.Origins) > 0
-	hasForgottenFork := hasForgottenTerms && !isPrefix(entries, before) &&
-		!isPrefix(before[:remembered.Origins[0].Position+1], entries)
-	mayWait := !w.level3 && hasForgottenFork && old.lastChange() > 0
 	commits := w.converge(all)
 	for p, e := range before {
 		isKept := p < len(witness.applied) && witness.applied[p] == e
@@ -163,8 +149,7 @@ func (w *world) returnWithOldDirectory() (wasSplit bool) {
 			w.fail("DATA-28: the old directory of %s has replaced the update at %d", w.names[d], p)
 		}
 	}
-	isExcused := mayWait && strings.Contains(witness.replica.WhyWaiting().String(), "changed the voters independently")
-	if hasQuorum && isRelated && !commits && !isExcused {
+	if hasQuorum && isRelated && !commits {
 		w.fail("DATA-28: the old directory of %s stops a quorum: %v", w.names[d], witness.replica.WhyWaiting())
 	}
 	return wasSplit
@@ -174,7 +159,6 @@ func TestOldDirectories(t *testing.T) {
 	var splits, recoveries atomic.Int64
 	play := func(seed uint64, verbose bool) *world {
 		w := newOldDirectoryWorld(seed, verbose)
-		w.level3 = seed%4 != 3
 		w.liveThroughChanges()
 		splits.Add(int64(flag(w.bad == "" && w.returnWithOldDirectory())))
 		recoveries.Add(int64(w.recoveries))
@@ -216,7 +200,6 @@ func grownAndReverted() *world {
 // An old directory also loses if it has begun so many terms alone that its lineage has forgotten the fork.
 func TestOldDirectoryAfterManyTerms(t *testing.T) {
 	w := grownAndReverted()
-	w.level3 = false
 	for range 2 * lineage.MaxOrigins {
 		w.converge(1)
 	}
@@ -238,7 +221,6 @@ func TestForgottenForkKeepsCopy(t *testing.T) {
 	for range 2 * lineage.MaxOrigins {
 		w.converge(1)
 	}
-	w.level3 = false
 	w.compactHistory(0)
 	w.forks.unknown = true
 	if !w.converge(0b11) || w.forks.renamed == 0 || w.bad != "" {

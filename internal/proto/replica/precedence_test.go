@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
@@ -26,7 +25,7 @@ import (
 //	KEPT      it then tells its owner to keep a copy
 //	HEALS     if only one family has puts and it has a majority, it goes on. Stray data does not stop it either
 //	COMMAND   each recovery leaves all connected daemons with the chosen puts, also after an interruption
-//	          With level 1, data that has only ever had one voter stops no majority of several voters
+//	          Data that has only ever had one voter stops no majority of several voters
 //	ASIDE     a daemon with such data then takes part in no term, until an operator decides
 //	ADVICE    daemons that wait say why
 
@@ -79,15 +78,13 @@ func putsOf(m *Machine) (puts []string) {
 
 func newMeeting(t *testing.T, seed uint64, counts map[string]int) *meeting {
 	w := &meeting{t: t, rnd: rand.New(rand.NewPCG(seed, 19)), families: map[update.Epoch]history{}, counts: counts}
-	w.ring = &ringOf{t: t, checks: true, rules3: true, clock: func() uint64 { return w.rnd.Uint64N(1 << 40) }}
-	w.ring.rules4 = seed%2 == 0
-	w.ring.level1 = seed%4 == 0
+	w.ring = &ringOf{t: t, clock: func() uint64 { return w.rnd.Uint64N(1 << 40) }}
 	w.aside = map[holder]bool{}
 	names := []string{"a", "b", "c", "d", "e"}[:3+w.rnd.IntN(3)]
 	w.voters = names[:[]int{1, 3, 3, len(names)}[w.rnd.IntN(4)]]
 	for i, name := range names {
 		w.daemons = append(w.daemons, New(Config{Me: name, ID: uint64(i + 1), Voters: w.voters, PartBytes: 8}, nil))
-		w.daemons[i].cfg.HasFile = seed%8 != 0
+		w.daemons[i].cfg.HasFile = seed%2 != 0
 	}
 	w.shelved = make([]*DurableState, len(names))
 	return w
@@ -115,11 +112,7 @@ func (w *meeting) swap(i int) {
 func (w *meeting) step() {
 	i := w.rnd.IntN(len(w.daemons))
 	members := slices.Clone(w.daemons)
-	kinds := 10
-	if w.ring.level1 {
-		kinds = 11
-	}
-	switch w.rnd.IntN(kinds) {
+	switch w.rnd.IntN(11) {
 	case 10: // a first member loses its disk, and keeps its first settings
 		w.restart(i, nil, []string{w.daemons[i].cfg.Me})
 		members = w.daemons[i : i+1]
@@ -157,10 +150,9 @@ func (w *meeting) meet(members []*Machine) {
 		marks = append(marks, Mark{Version: m.version})
 	}
 	w.ring.form(members...)
-	w.skipCheckpoints(members)
 	isNew := func(m *Machine) bool { return m.state.isInTerm() && m.best.Length == 0 }
 	if slices.ContainsFunc(members, isNew) {
-		w.outlastLeases(members)
+		w.ring.outlastLeases()
 	}
 	if slices.ContainsFunc(members, isStarted) {
 		members, before, marks = w.judgeAside(members, before, marks)
@@ -207,7 +199,7 @@ func (w *meeting) judgeAside(members []*Machine, before []holding,
 			in = append(in, m)
 			had = append(had, h)
 			at = append(at, marks[i])
-		case !w.ring.level1 || !w.isSingle(h) || !slices.Equal(putsOf(m), h.puts) || m.WhyWaiting().IsZero():
+		case !w.isSingle(h) || !slices.Equal(putsOf(m), h.puts) || m.WhyWaiting().IsZero():
 			w.t.Fatalf("ASIDE: %s is %v beside a term, with %+v", m.cfg.Me, m.State(), h)
 		default:
 			w.aside[key] = true
@@ -215,26 +207,6 @@ func (w *meeting) judgeAside(members []*Machine, before []holding,
 		}
 	}
 	return in, had, at
-}
-
-// skipCheckpoints lets donors answer without the snapshots that they wait for.
-func (w *meeting) skipCheckpoints(members []*Machine) {
-	for {
-		i := slices.IndexFunc(members, func(m *Machine) bool { return m.Donor.Checkpoint() != 0 })
-		if i < 0 {
-			return
-		}
-		var fx Effects
-		members[i].Advance(members[i].Donor.answerAt, &fx)
-		w.ring.order(members[i], &fx)
-	}
-}
-
-// outlastLeases ends the wait for the read leases of absent daemons, which follows a bootstrap or a recovery.
-func (w *meeting) outlastLeases(members []*Machine) {
-	if slices.ContainsFunc(members, func(m *Machine) bool { return m.state.isInTerm() && m.wait.commitAfter > w.ring.now() }) {
-		w.ring.pass(waitOf(data.MaxReadLease))
-	}
 }
 
 // hasMajority reports whether most voters of a family have brought it.
@@ -280,7 +252,7 @@ func (w *meeting) judgeLosses(members []*Machine, before []holding, marks []Mark
 		winsAlone := w.isSingle(holding{epoch: winner, list: members[0].best.List})
 		isStray, _ := w.mayBeStray(h, before)
 		switch {
-		case w.ring.level1 && !members[0].cfg.HasFile && winsAlone:
+		case !members[0].cfg.HasFile && winsAlone:
 			w.t.Fatalf("REPLACED: without a file, %s gives up %v for the data of a lone voter", members[i].cfg.Me, lost)
 		case isStray:
 			w.counts["stray data yields"]++
@@ -309,8 +281,8 @@ func (w *meeting) judgeWait(members []*Machine, before []holding) {
 		if slices.ContainsFunc(members, isAside) {
 			continue
 		}
-		overrules := w.ring.level1 && h.list.Count() > 1
-		mayYield := !w.ring.level1 || members[0].cfg.HasFile || !w.isSingle(h)
+		overrules := h.list.Count() > 1
+		mayYield := members[0].cfg.HasFile || !w.isSingle(h)
 		isRival := func(o holding) bool {
 			_, isStray := w.mayBeStray(o, before)
 			yields := isStray && mayYield
@@ -350,8 +322,8 @@ func (w *meeting) recover(members []*Machine, before []holding) {
 		w.ring.form(members...)
 		w.counts["interrupted recoveries"]++
 	}
-	w.skipCheckpoints(members)
-	w.outlastLeases(members)
+	w.ring.skipCheckpoints()
+	w.ring.outlastLeases()
 	for _, m := range members {
 		if m.State() != StateStarted || !slices.Equal(putsOf(m), want) {
 			w.t.Fatalf("COMMAND: after a recovery from %q, %s is %v with %v, want %v", from, m.cfg.Me, m.State(), putsOf(m), want)
@@ -401,7 +373,7 @@ func TestForgottenLogIsNotAside(t *testing.T) {
 
 // Two voters with equal logs are each recovered alone, with clocks that are behind.
 func TestRecoveriesWithLateClocks(t *testing.T) {
-	r := &ringOf{t: t, checks: true, rules3: true}
+	r := &ringOf{t: t}
 	a := replicaOf("a", 1)
 	b := replicaOf("b", 2)
 	r.form(a, b, replicaOf("c", 3))
@@ -422,7 +394,7 @@ func TestRecoveriesWithLateClocks(t *testing.T) {
 
 // A cluster of two has one voter. Its file grows to three voters, and the new host has run alone.
 func TestClusterOfTwoMeetsNewcomer(t *testing.T) {
-	r := &ringOf{t: t, checks: true, rules3: true}
+	r := &ringOf{t: t}
 	a := New(Config{Me: "a", ID: 1, Voters: []string{"a"}}, nil)
 	b := New(Config{Me: "b", ID: 2, Voters: []string{"a"}}, nil)
 	r.form(a, b)
@@ -440,7 +412,7 @@ func TestClusterOfTwoMeetsNewcomer(t *testing.T) {
 
 // Entries that the daemons make themselves are no use. The status tells the operator how to go on.
 func TestUnusedMajorityWaitsForUsedData(t *testing.T) {
-	r := &ringOf{t: t, checks: true, rules3: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
@@ -469,7 +441,7 @@ func TestUnusedMajorityWaitsForUsedData(t *testing.T) {
 
 // The log of b is damaged before its first update of a user. It meets stray data, and no other voter.
 func TestDamagedDataMayBeUsed(t *testing.T) {
-	r := &ringOf{t: t, checks: true, rules3: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	disk, _, _ := b.DurableState()
@@ -483,7 +455,7 @@ func TestDamagedDataMayBeUsed(t *testing.T) {
 
 // The chosen daemon is cut off before the others have its data. Their old data stays given up.
 func TestChoiceOutlastsItsDonor(t *testing.T) {
-	r := &ringOf{t: t, checks: true, rules3: true}
+	r := &ringOf{t: t}
 	a := replicaOf("a", 1)
 	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
 	r.update(a)

@@ -118,7 +118,11 @@ func TestOrderedReadIndexWithAnyID(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		a.questions.directReads = false // as beside an older release
+		for _, m := range r.all { // with failing disks, the replica asks only in the order
+			var fx Effects
+			m.HandleDiskError(DiskFails, &fx)
+			r.order(m, &fx)
+		}
 		var ordered Effects
 		a.ReadIndex(now, id, 0, &ordered)
 		err := a.HandleMessage(now, now, "a", ordered.Sends[0].Payload, &out)

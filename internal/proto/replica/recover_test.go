@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 )
@@ -21,14 +22,7 @@ type ringOf struct {
 
 	passed time.Duration // beside the second that each configuration takes
 
-	checks bool // the replicas offer FeatureDataChecks
-	direct bool // and FeatureDirect
-	rules3 bool // and FeatureDataRecovery
-	rules4 bool // and FeatureRules4
-	level1 bool // they offer all of evs.Level1
-	newest bool // they offer all features
-
-	features evs.Features // overrides the fields above, unless it is zero
+	direct bool // the replicas acknowledge writes in datagrams; otherwise in the order, as in a large ring
 
 	clock   func() uint64            // the wall clock of a replica; nil: it follows the configurations
 	clockOf func(name string) uint64 // takes the place of clock
@@ -47,25 +41,7 @@ func (r *ringOf) form(all ...*Machine) {
 	}
 	out := make([]Effects, len(all))
 	for i, m := range all {
-		conf := regular(evs.RingID{Seq: r.n, Rep: 1}, procs(names...), r.checks)
-		if r.newest {
-			conf.Features = evs.AllFeatures
-		}
-		if r.direct {
-			conf.Features |= evs.FeatureDirect
-		}
-		if r.rules3 {
-			conf.Features |= evs.FeatureDataRecovery
-		}
-		if r.rules4 {
-			conf.Features |= evs.FeatureRules4
-		}
-		if r.level1 {
-			conf.Features = evs.Level1
-		}
-		if r.features != 0 {
-			conf.Features = r.features
-		}
+		conf := regular(evs.RingID{Seq: r.n, Rep: 1}, procs(names...))
 		clock := 1000 * r.n
 		if r.clock != nil {
 			clock = r.clock()
@@ -74,9 +50,31 @@ func (r *ringOf) form(all ...*Machine) {
 			clock = r.clockOf(m.cfg.Me)
 		}
 		m.HandleConfiguration(r.now(), conf, clock, &out[i])
+		m.directHolds = m.directHolds && r.direct
 	}
 	for i := range out {
 		r.order(all[i], &out[i])
+	}
+	r.skipCheckpoints()
+}
+
+// skipCheckpoints lets donors answer without the snapshots that they wait for.
+func (r *ringOf) skipCheckpoints() {
+	for {
+		i := slices.IndexFunc(r.all, func(m *Machine) bool { return m.Donor.Checkpoint() != 0 })
+		if i < 0 {
+			return
+		}
+		var fx Effects
+		r.all[i].Advance(r.all[i].Donor.answerAt, &fx)
+		r.order(r.all[i], &fx)
+	}
+}
+
+// outlastLeases ends the wait for the read leases of absent daemons, which follows a bootstrap or a recovery.
+func (r *ringOf) outlastLeases() {
+	if slices.ContainsFunc(r.all, func(m *Machine) bool { return m.state.isInTerm() && m.wait.commitAfter > r.now() }) {
+		r.pass(waitOf(data.MaxReadLease))
 	}
 }
 
@@ -115,7 +113,8 @@ func started(t *testing.T, want uint64, all ...*Machine) {
 	}
 }
 
-// TestRecover: a majority of the voters has lost its memory. Its old members come back later, and take the new data.
+// TestRecover: a majority of the voters has lost its memory. Its old members come back later, and take the new
+// data at a command.
 func TestRecover(t *testing.T) {
 	r := &ringOf{t: t}
 	a, b, c, d := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3), replicaOf("d", 4)
@@ -128,13 +127,14 @@ func TestRecover(t *testing.T) {
 	refused(a, "a", ErrComparing)
 	r.form(a, b, c, d)
 	r.update(a)
-	started(t, 2, a, b, c, d)
+	const first = 5 // the list, the rules, the term, the wait of locks, and the update
+	started(t, first, a, b, c, d)
 	refused(a, "a", ErrCommits)
 
 	r.form(c, d) // a and b are cut off
 	r.update(c)
 	refused(c, "a", ErrAway)
-	if copies := c.Copies(); len(copies) != 2 || !copies[0].Newest || !copies[1].Newest || copies[0].Updates != 2 {
+	if copies := c.Copies(); len(copies) != 2 || !copies[0].Newest || !copies[1].Newest || copies[0].Updates != first {
 		t.Errorf("the copies are %+v", copies)
 	}
 	r.form(d, replicaOf("e", 5))
@@ -147,27 +147,32 @@ func TestRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.order(d, &fx)
-	started(t, 3, c, d) // with the entry that begins the data
+	r.outlastLeases()
+	started(t, first+3, c, d) // with the entries for the epoch, the term and the wait
 	r.update(c)
 	begins := func(p update.Position, name update.Epoch) bool {
 		return bytes.Equal(c.Update(p), update.AppendBegin(nil, name))
 	}
-	if c.Epoch() != 5001 || !begins(2, 5001) || !begins(0, 1000) || string(c.Update(1)) != "x" {
+	if c.Epoch() != 5001 || !begins(first, 5001) || !begins(0, 1000) || string(c.Update(first-1)) != "x" {
 		t.Errorf("the data is %d", c.Epoch())
 	}
 
 	r.form(a, b) // they do not know of that, and continue
 	r.update(a)
 	r.update(a)
-	started(t, 4, a, b)
+	started(t, first+3, a, b)
 	r.form(a, b, d) // the only voter of the new data is away
 	if !a.Undecided() || a.AllBlank() {
 		t.Error("old data goes on beside recovered data")
 	}
 	r.form(a, b, c, d)
+	if !a.Undecided() {
+		t.Error("the recovered data replaces later updates of a majority without an operator")
+	}
+	r.recover(d)
 	r.update(a)
 	for _, m := range r.all {
-		if m.Epoch() != 5001 {
+		if m.Epoch() != d.Epoch() || !m.Epoch().IsRecovered() {
 			t.Errorf("%s has data %d", m.cfg.Me, m.Epoch())
 		}
 	}
@@ -248,10 +253,10 @@ func TestFewDaemons(t *testing.T) {
 	}
 	r.form(a, b)
 	r.update(b)
-	started(t, 2, a, b)
+	started(t, 6, a, b)
 	r.form(a)
 	r.update(a)
-	started(t, 3, a)
+	started(t, 8, a)
 
 	other := daemon("a", 3)
 	r.form(other)
@@ -281,7 +286,7 @@ func TestNeeded(t *testing.T) {
 	ring, names, out := evs.RingID{Seq: r.n, Rep: 1}, []string{"a", "b", "c"}, make([]Effects, 3)
 	for i, m := range []*Machine{a, b, c} {
 		m.HandleSignal(&Effects{})
-		m.HandleConfiguration(r.now(), regular(ring, procs(names...), r.checks), 9000, &out[i])
+		m.HandleConfiguration(r.now(), regular(ring, procs(names...)), 9000, &out[i])
 	}
 	for i, m := range []*Machine{a, b, c} {
 		r.order(m, &out[i])
@@ -305,7 +310,7 @@ func TestOlderCopy(t *testing.T) {
 	disk, _, _ := c.DurableState()
 	r.update(a)
 	r.update(a)
-	d.Compact(d.Epoch(), 4, [][]byte{[]byte("state")})
+	d.Compact(d.Epoch(), d.Committed(), [][]byte{[]byte("state")})
 
 	c = New(c.cfg, disk)
 	r.form(d, c, replicaOf("e", 5))
@@ -314,8 +319,9 @@ func TestOlderCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.order(d, &fx)
+	r.outlastLeases()
 	for _, m := range r.all {
-		if m.State() != StateStarted || m.Committed() != 3 || m.Snapshot() != nil {
+		if m.State() != StateStarted || m.Committed() != disk.Committed+3 || m.Snapshot() != nil {
 			t.Errorf("LIVE: %s is %v with %d entries committed, want those of c and the new beginning", m.cfg.Me, m.State(), m.Committed())
 		}
 	}
@@ -330,7 +336,7 @@ func TestOlderCopyBesideFreedSnapshot(t *testing.T) {
 	r.form(a, b, c, d)
 	r.update(a)
 	disk, _, _ := c.DurableState()
-	d.Compact(d.Epoch(), 2, [][]byte{[]byte("state")})
+	d.Compact(d.Epoch(), d.Committed(), [][]byte{[]byte("state")})
 	d.FreeSnapshot()
 	r.update(a)
 
@@ -341,39 +347,16 @@ func TestOlderCopyBesideFreedSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.order(d, &fx)
-	started(t, 3, r.all...)
+	r.outlastLeases()
+	started(t, uint64(disk.Committed)+3, r.all...)
 	if d.Resets() == 0 || d.Snapshot() != nil {
 		t.Error("d keeps a state with the update that the operator has given up")
 	}
 }
 
-// New data has rules 3, unless a voter is absent that may not know them.
-func TestRulesBesideAbsentVoter(t *testing.T) {
-	a, b := replicaOf("a", 1), replicaOf("b", 2)
-	r := &ringOf{t: t, checks: true, rules3: true}
-	r.form(a, b)
-	var fx Effects
-	err := a.Recover("", 5000, &fx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.order(a, &fx)
-	got := a.Update(1)
-	if !bytes.Equal(got, update.AppendRules(nil, 2)) {
-		t.Errorf("without c, the data begins with %x", got)
-	}
-
-	a = replicaOf("a", 1)
-	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
-	got = a.Update(1)
-	if !bytes.Equal(got, update.AppendRules(nil, 3)) {
-		t.Errorf("with all voters, the data begins with %x", got)
-	}
-}
-
 // Two operators change the same list of voters. Only the first change counts.
 func TestConcurrentChangesOfVoters(t *testing.T) {
-	r := &ringOf{t: t, checks: true}
+	r := &ringOf{t: t}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	var first, second Effects

@@ -79,7 +79,7 @@ func (l holders) has(v Voter) bool {
 // ownReport describes the log of this replica.
 func (m *Machine) ownReport() *choice.Report {
 	return &choice.Report{
-		ID: m.reportedID(), Configured: m.daemonCount(), HasLog: m.votes, Epoch: m.epoch, LastTerm: m.lastTerm,
+		ID: m.id(), Configured: m.daemonCount(), HasLog: m.votes, Epoch: m.epoch, LastTerm: m.lastTerm,
 		Length: m.log.length, List: m.voters(), Health: m.reportedHealth(), Blank: m.health == Sound && m.isBlank(),
 		Committed: m.committed, Lineage: m.lineage, Previous: m.reportedPrevious(), LastChange: m.lastChange(),
 	}

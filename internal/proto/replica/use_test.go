@@ -55,7 +55,7 @@ func newOrderModel(t *testing.T, p plot) *orderModel {
 	w := &orderModel{plot: p, t: t, time: 1000 * time.Hour, daemons: map[string]*Machine{}, saw: map[string]bool{}}
 	w.disks = map[string]*DurableState{}
 	w.marks = map[string]Mark{}
-	w.ring = &ringOf{t: t, checks: true, rules3: true, rules4: true, clockOf: w.clockOf}
+	w.ring = &ringOf{t: t, clockOf: w.clockOf}
 	for i, name := range []string{"a", "b", "c"} {
 		w.daemons[name] = replicaOf(name, uint64(i+1))
 		w.disks[name] = &DurableState{}
@@ -91,6 +91,7 @@ func (w *orderModel) form(names string) *Machine {
 		members = append(members, w.daemons[name])
 	}
 	w.ring.form(members...)
+	w.ring.outlastLeases()
 	w.store()
 	return members[0]
 }
@@ -110,6 +111,7 @@ func (w *orderModel) recover(m *Machine, from string) {
 		w.t.Fatalf("COMMAND: %+v: %v", w.plot, err)
 	}
 	w.ring.order(m, &fx)
+	w.ring.outlastLeases()
 	w.store()
 }
 
@@ -360,7 +362,7 @@ func TestAdviceForRivals(t *testing.T) {
 
 // The first of two hosts is lost. The second one has a copy, but no vote.
 func TestRecoverAtDaemonWithoutVote(t *testing.T) {
-	r := &ringOf{t: t, checks: true, rules3: true, rules4: true}
+	r := &ringOf{t: t}
 	cfg := Config{Me: "a", ID: 1, Voters: []string{"a"}}
 	b := New(Config{Me: "b", ID: 2, Voters: cfg.Voters}, nil)
 	r.form(New(cfg, nil), b)
@@ -381,6 +383,7 @@ func TestRecoverAtDaemonWithoutVote(t *testing.T) {
 	cfg.ID = 3
 	a := New(cfg, nil)
 	r.form(a, b)
+	r.outlastLeases()
 	if a.State() != StateStarted || len(putsOf(a)) != 1 || !slices.Equal(a.voters().Counting(), []string{"b"}) {
 		t.Errorf("the new host is %v with %v, and the voters are %v", a.State(), putsOf(a), a.voters())
 	}
@@ -388,7 +391,7 @@ func TestRecoverAtDaemonWithoutVote(t *testing.T) {
 
 // A daemon without a majority, or one that still copies, knows only its file or an old list.
 func TestVotersOfDaemonThatCannotKnow(t *testing.T) {
-	r := &ringOf{t: t, checks: true, rules3: true, rules4: true}
+	r := &ringOf{t: t}
 	a := replicaOf("a", 1)
 	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
 	r.form(a)

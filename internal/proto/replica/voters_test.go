@@ -11,7 +11,6 @@ import (
 
 	"evensong/internal/proto/choice"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/evs"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -19,7 +18,7 @@ import (
 // twoVoters returns a ring of the voters a and b, and of c. All have written their logs.
 func twoVoters(t *testing.T, durable bool) (r *ringOf, a, b, c *Machine) {
 	t.Helper()
-	r = &ringOf{t: t, newest: true}
+	r = &ringOf{t: t, direct: true}
 	replica := func(name string) *Machine {
 		cfg := Config{Me: name, ID: uint64(name[0]), Voters: []string{"a", "b"}, Durable: durable, NewCluster: true}
 		return New(cfg, nil)
@@ -153,17 +152,6 @@ func TestThirdVoterInMemory(t *testing.T) {
 	started(t, uint64(b.Len()), b, c)
 }
 
-// Beside 0.7.0, all members must commit as it does, or a read could miss an update that it has acknowledged.
-func TestThirdVoterBelowLevel4(t *testing.T) {
-	r, a, b, c := twoVoters(t, true)
-	r.newest, r.features = false, evs.Level3
-	r.form(a, b, c)
-	r.writeAll(a, b, c)
-	r.mustAdd(b, "c")
-	r.writeAll(b, c)
-	started(t, uint64(b.Len()), a, b, c)
-}
-
 // The entry that begins an epoch repeats the list, which must not hide a pending addition.
 func TestThirdVoterInNewEpoch(t *testing.T) {
 	r, a, b, c := twoVoters(t, true)
@@ -260,9 +248,6 @@ func TestModelVoters(t *testing.T) {
 	var tears atomic.Int64
 	play := func(seed uint64, verbose bool) *world {
 		w := newWorldWith(seed, verbose, func(w *world) {
-			w.level1, w.level2 = true, true
-			w.level3, w.level4 = true, true
-			w.older, w.released = 0, 0
 			w.ordered = 0
 			w.voters = w.voters[:max(2, len(w.voters)-w.r.IntN(3))]
 			for d := range w.durable {

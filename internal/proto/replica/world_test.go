@@ -81,10 +81,6 @@ type world struct {
 	others    []other // of each name: a second daemon, which is off while the first one runs
 	names     []string
 	voters    []string
-	level1    bool   // rings without an older daemon have evs.Level1, and each run has an ID
-	level2    bool   // these rings also have evs.Level2
-	level3    bool   // and evs.Level3
-	level4    bool   // and evs.Level4
 	pausedRun uint64 // the next daemon continues this run; zero: it begins a new one
 	listed    int    // daemons of the file; zero: there is no file
 	durable   []bool
@@ -142,8 +138,8 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 	w.voters = w.names[:voters]
 	w.named = w.r.IntN(8) == 0
 	w.listed = w.r.IntN(2) * len(w.daemons)
-	w.disks = newDisks(w.r)
-	w.copying = newCopying(seed)
+	w.disks = newDisks()
+	w.resumed = map[evs.RingID]bool{}
 	w.found = w.judgeIndex
 	if w.r.IntN(4) == 0 {
 		w.ordered = 1 << w.r.IntN(len(w.daemons))
@@ -153,11 +149,13 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 	}
 	for d := range w.daemons {
 		w.daemons[d].c = &conf{}
-		needsID := w.named && (!w.level1 || w.older|w.released|w.ordered != 0)
-		if needsID || w.forks != nil || w.r.IntN(2) == 0 {
+		if w.forks != nil || w.r.IntN(2) == 0 {
 			w.daemons[d].id, w.others[d].id = uint64(2*d+1), uint64(2*d+2)
 		}
-		w.boot(d, nil)
+	}
+	w.maybeStoreOldLogs()
+	for d := range w.daemons {
+		w.boot(d, w.daemons[d].disk)
 	}
 	w.regroup(1<<len(w.daemons) - 1)
 	if w.r.IntN(8) > 0 { // mostly the data begins before the faults
@@ -179,21 +177,13 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 
 func (w *world) boot(d int, m *DurableState) {
 	w.daemons[d].replica = New(Config{
-		Me: w.names[d], ID: w.daemons[d].id, Run: w.runID(d), Voters: w.voters, Named: w.names[:w.listed],
+		Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Named: w.names[:w.listed],
 		HasFile: w.listed > 0, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d),
-		RingJump: w.daemons[d].jump,
+		RingJump: w.daemons[d].jump, Run: cmp.Or(w.pausedRun, 1000+uint64(w.runs[d])),
 	}, m)
 	w.daemons[d].replica.SetRetransmit(retransmit)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
 	w.daemons[d].written = w.daemons[d].replica.Stored()
-}
-
-// runID returns the Config.Run of a daemon that starts.
-func (w *world) runID(d int) uint64 {
-	if !w.level1 || (w.older|w.released|w.ordered)&(1<<d) != 0 {
-		return 0
-	}
-	return cmp.Or(w.pausedRun, 1000+uint64(w.runs[d]))
 }
 
 // stable reports whether all members have message i, if it asks for that.
@@ -278,7 +268,7 @@ func (w *world) begin(next update.Epoch, voters int, c *conf) {
 			if voters == 1 && update.IsUpkeep(e[1:]) {
 				return false // a single voter may bootstrap again if its log has only upkeep entries
 			}
-			isLockWait := w.level1 && data.ConcernsLockWait(e[1:]) // only rules 4 have it
+			isLockWait := data.ConcernsLockWait(e[1:])
 			return e[0] == byte(kindUpdate) && !isFirstUpdate(e) && !isLockWait && !data.SetsReadBound(e[1:])
 		}
 		if old > next || !slices.ContainsFunc(order, isOfUser) {
@@ -442,24 +432,13 @@ func (w *world) step(d int) bool {
 				members = append(members, evs.ProcID{Name: name, Inc: e.c.runs[i]})
 			}
 		}
-		conf := regular(e.c.ring, members, e.c.members&w.older == 0)
-		if e.c.members&(w.older|w.ordered) == 0 {
-			conf.Features |= evs.FeatureDirect
-		}
-		if e.c.members&(w.older|w.released) == 0 {
-			conf.Features |= evs.FeatureDataRecovery
-		}
-		if w.level1 && e.c.members&(w.older|w.released|w.ordered) == 0 {
-			conf.Features = evs.NewFeatures(evs.Level0.Flags(), 1+flag(w.level2)+flag(w.level3)+flag(w.level3 && w.level4))
-		}
-		m.HandleConfiguration(w.clock(d), conf, w.confs<<16, &fx) // fewer updates than microseconds: see data.New
+		// There are fewer updates than microseconds: see data.New.
+		m.HandleConfiguration(w.clock(d), regular(e.c.ring, members), w.confs<<16, &fx)
+		m.directHolds = e.c.members&w.ordered == 0
 	case e.hole:
 		m.HandleHole()
 	case e.m == nil:
 		m.HandleSignal(&fx)
-	case w.older&(1<<d) != 0 && kind(e.m.b[1]) == kindShared: // an older release drops it
-		dm.read++
-		m.HandleDelivered(uint64(dm.read), &fx)
 	default:
 		if err := m.HandleMessage(w.clock(d), w.arrival(d, e.m), w.names[e.m.from], e.m.b, &fx); err != nil {
 			w.fail("MESSAGE: %v", err)
@@ -726,11 +705,8 @@ func (w *world) hurry(d int) {
 	w.meet(set)
 }
 
-// run plays one schedule. Each draws its own taste for every action, so that some are wild and some nearly calm. The
-// configurations lack FeatureDataRecovery: TestModelRecovers has that.
-func run(seed uint64, verbose bool) *world {
-	return newWorldWith(seed, verbose, func(w *world) { w.released = 1<<maxDaemons - 1 }).play(actions)
-}
+// run plays one schedule. Each draws its own taste for every action, so that some are wild and some nearly calm.
+func run(seed uint64, verbose bool) *world { return newWorld(seed, verbose).play(actions) }
 
 // play plays a random schedule of these actions, and of further ones that the seed chooses.
 func (w *world) play(actions []action) (played *world) {
@@ -902,8 +878,8 @@ func (w *world) heal() {
 		}
 		m := w.daemons[d].replica
 		e := m.ownReport()
-		here[Voter{Name: w.names[d]}], updates = true, updates || !e.Blank || (!m.checks && e.Length > 1)
-		doubts = doubts || (e.Health == Doubtful && m.checks)
+		here[Voter{Name: w.names[d]}], updates = true, updates || !e.Blank
+		doubts = doubts || e.Health == Doubtful
 		if e.Epoch.IsRecovered() {
 			chosen = max(chosen, e.Epoch)
 		}
@@ -946,9 +922,9 @@ func (w *world) heal() {
 	}
 	if count(best.Previous.Voters, voting) < best.Previous.Count() { // DATA-6: the removed voter may have the only copy
 		lacksRemoval := func(e *choice.Report) bool { return e.LastTerm != best.LastTerm || e.Length < best.List.Since }
-		isUnproven := slices.ContainsFunc(w.daemons, func(dm daemon) bool { // level 3 needs both remaining voters
+		isUnproven := slices.ContainsFunc(w.daemons, func(dm daemon) bool { // a removal needs both remaining voters
 			m := dm.replica
-			return m.features.Has(evs.Level3) && best.List.HasName(m.cfg.Me) && lacksRemoval(m.ownReport())
+			return best.List.HasName(m.cfg.Me) && lacksRemoval(m.ownReport())
 		})
 		for d := range w.daemons {
 			e := w.daemons[d].replica.ownReport()
@@ -959,9 +935,6 @@ func (w *world) heal() {
 	}
 	if w.lacksWitness(set, &best, voting) {
 		return // only an operator may continue without the voter that must write the addition
-	}
-	if w.isContested(set, &best) {
-		return // only an operator may give up one of the two
 	}
 	if stranded != 0 && count(best.List.Voters, voting) < best.List.Need() {
 		w.settleStranded(c)
@@ -993,7 +966,7 @@ func (w *world) mustCommit(c *conf) {
 		// New data cannot know whether an absent daemon has a lease from earlier data.
 		isNew := len(w.committed[w.daemons[bits.TrailingZeros8(set)].epoch]) == 0
 		beginsWithoutDaemon := isNew && bits.OnesCount8(set) < len(w.daemons)
-		if w.level1 && (w.distant || followsOtherData || beginsWithoutDaemon) {
+		if w.distant || followsOtherData || beginsWithoutDaemon {
 			w.pass(data.MaxReadLease / 10)
 		}
 		// The owners of this model often apply beyond a checkpoint.
@@ -1065,21 +1038,10 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// TestModelLevel1 plays the schedules with levels 1 to 4. In half of them, two processes of a name take turns, also
-// without state directories.
-func TestModelLevel1(t *testing.T) {
+// TestModelTurns plays schedules in which two processes of a name take turns, also without state directories.
+func TestModelTurns(t *testing.T) {
 	play := func(seed uint64, verbose bool) *world {
-		return newWorldWith(seed, verbose, func(w *world) {
-			w.level1, w.level2 = true, seed%4 < 2
-			w.level3 = w.level2 && seed%16 >= 4
-			w.level4 = seed%16 >= 8
-			if seed%2 == 0 {
-				w.named = true
-				w.older = 0
-				w.released = 0
-				w.ordered = 0
-			}
-		}).play(actions)
+		return newWorldWith(seed, verbose, func(w *world) { w.named = true }).play(actions)
 	}
 	few := testlong.Size[uint64](t, 100, 600)
 	testseed.Each(t, few, 30_000, func(seed uint64) string {

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"evensong/internal/proto/choice"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/quorum"
 	"evensong/internal/proto/update"
@@ -73,7 +72,7 @@ func compare(t *testing.T, voters int, line string) {
 	}
 	wantSource, wantDiverged := names[next()], next()
 
-	d := choice.Decide(evs.AllFeatures, reports)
+	d := choice.Decide(reports)
 	diverged := 0
 	for _, name := range d.Diverged {
 		diverged |= 1 << (name[0] - 'a')

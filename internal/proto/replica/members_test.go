@@ -7,16 +7,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/data"
 )
 
 // embedded returns a replica without a file and without a state directory. Each letter of voters is a name.
 func embedded(name string, run uint64, voters string) *Machine {
 	named := strings.Split(voters, "")
 	return New(Config{Me: name, Run: run, Named: named, Voters: DefaultVoters(named), Join: voters == ""}, nil)
-}
-
-func level1Ring(t *testing.T) *ringOf {
-	return &ringOf{t: t, checks: true, direct: true, rules3: true, rules4: true, level1: true}
 }
 
 // command runs an operator's command at a replica, and delivers its messages.
@@ -51,7 +49,7 @@ func seatsOf(m *Machine) (ids []uint64) {
 
 // The first of two names waits for the second one. A third daemon is no substitute.
 func TestBootstrapCountsByName(t *testing.T) {
-	r := level1Ring(t)
+	r := &ringOf{t: t, direct: true}
 	e := embedded("e", 1, "em")
 	r.form(e, embedded("x", 3, ""))
 	if e.State() != StateWaiting || !strings.Contains(e.WhyWaiting().String(), "start m,") {
@@ -63,44 +61,34 @@ func TestBootstrapCountsByName(t *testing.T) {
 	}
 }
 
-// Seats with the ID zero count until all daemons have level 1, and their successors can claim them.
-func TestSeatsAcrossLevels(t *testing.T) {
-	r := level1Ring(t)
-	r.level1 = false
-	a, b := embedded("a", 1, "abc"), embedded("b", 2, "abc")
-	r.form(a, b, embedded("c", 0, "abc"))
-	r.update(a)
-	r.level1 = true
+// withoutSeatID returns a voter whose stored list has the ID zero for all seats.
+func withoutSeatID(name string, run uint64) *Machine {
+	list := List{Since: 1, Voters: []Voter{{Name: "a"}, {Name: "b"}, {Name: "c"}}}
+	return New(embedded(name, run, "abc").cfg, oldDisk(list, "x"))
+}
+
+// Seats with the ID zero count until their successors can claim them.
+func TestSeatsWithoutID(t *testing.T) {
+	r := &ringOf{t: t, direct: true}
+	a, b := withoutSeatID("a", 1), withoutSeatID("b", 2)
 	r.form(a, b)
 	if !a.Complete() || !slices.Equal(seatsOf(a), []uint64{0, 0, 0}) {
 		t.Fatalf("SEATS: while c is away, a is %v with the seats %v", a.State(), seatsOf(a))
 	}
 	r.form(a, b, embedded("c", 3, "abc"))
 	if !a.Complete() || !slices.Equal(seatsOf(a), []uint64{1, 2, 3}) {
-		t.Fatalf("SEATS: after the upgrade, a is %v with the seats %v", a.State(), seatsOf(a))
+		t.Fatalf("SEATS: after its return, a is %v with the seats %v", a.State(), seatsOf(a))
 	}
 	for _, l := range a.lists {
 		if l.Count() < 2 {
 			t.Errorf("SEATS: two votes were missing at once: %v", l)
 		}
 	}
-
-	// c is rolled back, a restarts, and c stops.
-	r.level1 = false
-	older := embedded("c", 0, "abc")
-	r.form(a, b, older)
-	a = embedded("a", 4, "abc")
-	r.form(a, b, older)
-	r.level1 = true
-	r.form(a, b)
-	if !a.Complete() {
-		t.Errorf("SEATS: when the level rises, a is %v with the seats %v", a.State(), seatsOf(a))
-	}
 }
 
 // A cluster in memory that no program uses needs no operator, however its daemons restart.
 func TestClaimsLeaveDataBlank(t *testing.T) {
-	r := level1Ring(t)
+	r := &ringOf{t: t, direct: true}
 	a, b := embedded("a", 1, "abc"), embedded("b", 2, "abc")
 	r.form(a, b, embedded("c", 3, "abc"))
 	r.form(a, b, embedded("c", 4, "abc"))
@@ -110,9 +98,9 @@ func TestClaimsLeaveDataBlank(t *testing.T) {
 	}
 }
 
-// Data that is set aside waits for a command, also beside an older release, and whatever list its daemon gets.
+// Data that is set aside waits for a command, whatever list its daemon gets.
 func TestAsideUntilCommand(t *testing.T) {
-	r := level1Ring(t)
+	r := &ringOf{t: t, direct: true}
 	b, c := embedded("b", 2, "abc"), embedded("c", 3, "abc")
 	r.form(embedded("a", 1, "abc"), b, c)
 	r.update(b)
@@ -147,13 +135,10 @@ func TestAsideUntilCommand(t *testing.T) {
 	}
 	disk, _, _ := a.DurableState()
 	a = New(embedded("a", 4, "abc").cfg, disk)
-	for _, r.level1 = range []bool{false, true} {
-		for _, members := range [][]*Machine{{a}, {a, b, c}} {
-			r.form(members...)
-			if a.State() != StateWaiting || a.Epoch() != own {
-				t.Fatalf("ASIDE: among %d, level 1 %t, a is %v with data %d",
-					len(members), r.level1, a.State(), a.Epoch())
-			}
+	for _, members := range [][]*Machine{{a}, {a, b, c}} {
+		r.form(members...)
+		if a.State() != StateWaiting || a.Epoch() != own {
+			t.Fatalf("ASIDE: among %d, a is %v with data %d", len(members), a.State(), a.Epoch())
 		}
 	}
 	if !strings.Contains(a.WhyWaiting().String(), "recover --from b --yes") {
@@ -166,7 +151,7 @@ func TestAsideUntilCommand(t *testing.T) {
 
 // Members with Join bootstrap at a command, and an empty one takes data only beside its peer.
 func TestJoin(t *testing.T) {
-	r := level1Ring(t)
+	r := &ringOf{t: t, direct: true}
 	a, b := embedded("a", 1, ""), embedded("b", 2, "")
 	a.peers.None = true
 	r.form(a, b)
@@ -225,7 +210,7 @@ func TestJoin(t *testing.T) {
 
 // A bootstrap that only other members have delivered can be repeated.
 func TestInterruptedBootstrap(t *testing.T) {
-	r := level1Ring(t)
+	r := &ringOf{t: t, direct: true}
 	a, b := embedded("a", 1, ""), embedded("b", 2, "")
 	b.peers.Members = []string{"a"}
 	r.form(a, b)
@@ -241,7 +226,7 @@ func TestInterruptedBootstrap(t *testing.T) {
 // A copy of a single voter's data meets a quorum, also with damage. That stops neither cluster.
 func TestCopyIsSetAside(t *testing.T) {
 	for _, health := range []Health{Sound, Damaged} {
-		r := level1Ring(t)
+		r := &ringOf{t: t, direct: true}
 		a, x := embedded("a", 1, "a"), New(Config{Me: "x", Run: 9}, nil)
 		r.form(a, x)
 		r.update(a)
@@ -262,7 +247,7 @@ func TestCopyIsSetAside(t *testing.T) {
 
 // Without a file, a member's data survives a newcomer that has begun data beside a daemon without a vote.
 func TestStrayBesideSingleVoter(t *testing.T) {
-	r := level1Ring(t)
+	r := &ringOf{t: t, direct: true}
 	m, e := embedded("m", 1, "m"), embedded("e", 2, "e")
 	r.form(m)
 	r.update(m)
@@ -282,13 +267,14 @@ func TestNeededUntilClaimed(t *testing.T) {
 	testNeededUntilClaimed(t, false) // the seats have the ID zero
 }
 
-func testNeededUntilClaimed(t *testing.T, beginsWithLevel1 bool) {
-	r := level1Ring(t)
-	r.level1 = beginsWithLevel1
-	a, b := embedded("a", 1, "abc"), embedded("b", 2, "abc")
-	r.form(a, b, embedded("c", 3, "abc"))
-	r.update(a)
-	r.level1 = true
+func testNeededUntilClaimed(t *testing.T, hasIDs bool) {
+	r := &ringOf{t: t, direct: true}
+	a, b := withoutSeatID("a", 1), withoutSeatID("b", 2)
+	if hasIDs {
+		a, b = embedded("a", 1, "abc"), embedded("b", 2, "abc")
+		r.form(a, b, embedded("c", 3, "abc"))
+		r.update(a)
+	}
 	c := embedded("c", 4, "abc")
 	c.cfg.Durable = true // so that it acknowledges the log only when told
 	r.form(a, b, c)
@@ -301,25 +287,22 @@ func testNeededUntilClaimed(t *testing.T, beginsWithLevel1 bool) {
 	}
 }
 
-// Beside absent voters, only level 1 gives empty data the newest rules that the members know.
+// Empty data gets the newest rules, also beside absent voters.
 func TestRulesOfEmptyRecovery(t *testing.T) {
-	for level1, want := range map[bool]uint64{false: 2, true: 5} {
-		r := level1Ring(t)
-		r.level1 = level1
-		a := embedded("a", 1, "abc")
-		r.form(a)
-		err := r.recoverAt(a, "")
-		disk, _, _ := a.DurableState()
-		state, _ := Replay(disk)
-		if err != nil || state.Rules() != want || a.NewRules() != want {
-			t.Errorf("RULES: level 1 %t: rules %d, reported as %d: %v", level1, state.Rules(), a.NewRules(), err)
-		}
+	r := &ringOf{t: t}
+	a := embedded("a", 1, "abc")
+	r.form(a)
+	err := r.recoverAt(a, "")
+	disk, _, _ := a.DurableState()
+	state, _ := Replay(disk)
+	if err != nil || state.Rules() != data.Rules {
+		t.Errorf("RULES: the data has rules %d: %v", state.Rules(), err)
 	}
 }
 
 // The advice names swapped state directories.
 func TestSwappedDirectories(t *testing.T) {
-	r := level1Ring(t)
+	r := &ringOf{t: t, direct: true}
 	a := replicaOf("a", 1)
 	b, c := replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
