@@ -43,3 +43,18 @@ func TestKeysAsReleased(t *testing.T) {
 	testrelease.Frozen(t, testrelease.WithTCP, "checks for four keys", described)
 	testrelease.Frozen(t, testrelease.WithTCP, "entry that permits keys", []byte(NamingKey))
 }
+
+// Large updates are frozen: they have the ceilings, the heads and the stand-ins of release 0.8.0.
+func TestLargeAsReleased(t *testing.T) {
+	frozen := func(form string, b []byte) { testrelease.Frozen(t, testrelease.WithLarge, form, b) }
+	frozen("ceilings", fmt.Append(nil, MaxSmallValue, MaxSmallUpdate, MaxValue, MaxLogValue, MaxUpdate))
+	o := Operation{Client: 1, Number: 3, Confirmed: 2, Space: "main", Object: "m"}
+	value := make([]byte, MaxValue)
+	put := o.AppendPut(nil, "k", value)
+	frozen("head of a put", put[:len(put)-len(value)])
+	o.Object = ""
+	entry := o.AppendTransact(nil, nil, []Write{{Do: WriteAppend, Kind: Log, Object: "l", Value: value}})
+	frozen("head of an entry", entry[:len(entry)-len(value)])
+	frozen("stand-in for the limit", StandIn(put, ExceedsLimit))
+	frozen("stand-in for the memory", StandIn(put, ExceedsMemory))
+}
