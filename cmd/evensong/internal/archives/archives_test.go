@@ -131,7 +131,7 @@ func TestExportOfDirectory(t *testing.T) {
 // wantImport imports the export of a space, or of "all", into a new cluster.
 func (a *archive) wantImport(t *testing.T, space string, text []byte, o daemon.ImportOptions) {
 	t.Helper()
-	c := &cluster{t: t, archive: a, fixture: testdaemon.New(t), voters: "a", members: map[rune]*member{}}
+	c := a.newCluster(t, "a")
 	c.start("a")
 	defer c.stop("a")
 	m := c.members['a']
@@ -171,9 +171,14 @@ type member struct {
 	caller
 }
 
+func (a *archive) newCluster(t *testing.T, voters string) *cluster {
+	return &cluster{archive: a, t: t, fixture: testdaemon.New(t), voters: voters, members: map[rune]*member{}}
+}
+
 // unpack returns a stopped cluster with the archive's directories.
 func (a *archive) unpack(t *testing.T) *cluster {
-	c := &cluster{t: t, archive: a, fixture: testdaemon.New(t), dir: t.TempDir(), voters: "abc", members: map[rune]*member{}}
+	c := a.newCluster(t, "abc")
+	c.dir = t.TempDir()
 	check(t, os.CopyFS(c.dir, a))
 	return c
 }

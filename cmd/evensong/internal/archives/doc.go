@@ -10,6 +10,9 @@
 //	exports      an export of each kind that the last release has
 //	record.json  the answers of the last release, and the fencing token of that lock
 //
+// In a zip with two releases, the second one has continued older data. 5ccaf3e3 has kept rules 1, and 6dbe0fd1 after
+// 9a6e7e61 has raised them to 2 by itself. The other two have run "data upgrade" after the last snapshot.
+//
 // This command records the previous release, on Linux:
 //
 //	go test -run TestRecord ./cmd/evensong/internal/archives -record

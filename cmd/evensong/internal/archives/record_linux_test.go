@@ -31,92 +31,62 @@ import (
 
 var records = flag.Bool("record", false, "record the archive of the previous release")
 
-// A stage is the time in which one release runs.
-type stage struct {
-	commit   string
-	rules    uint64 // that the data has or gets
-	upgrades bool   // by "data upgrade", after the last snapshot
+// A recorder runs the daemons of a release. Its caller is connected to voter a.
+type recorder struct {
+	caller
+	record
+	*testcluster.Cluster
+	out string // the directory that becomes the archive
 }
 
 func TestRecord(t *testing.T) {
 	if !*records {
 		t.Skip("it needs -record")
 	}
-	first := stage{testrelease.WithData, 1, false}
-	for _, stages := range [][]stage{
-		{first}, {{testrelease.WithEtcd, 2, false}}, {{testrelease.WithUsers, 3, false}},
-		{{testrelease.WithSlots, 4, false}}, {{testrelease.WithLevel, 5, false}}, {{testrelease.WithSites, 5, false}},
-		{{testrelease.WithTCP, 5, false}}, {{testrelease.WithLarge, 6, false}},
-		{first, {testrelease.WithSlots, 1, false}},
-		{first, {testrelease.WithLarge, 2, false}},
-		{first, {testrelease.WithTCP, 5, true}},
-		{{testrelease.WithEtcd, 2, false}, {testrelease.WithLarge, 6, true}},
-	} {
-		var names []string
-		for _, s := range stages {
-			names = append(names, s.commit[:8])
-		}
-		name := strings.Join(names, "-")
-		t.Run(name, func(t *testing.T) { recordStages(t, name, stages) })
+	path := "testdata/" + testrelease.Previous[:8] + ".zip"
+	_, err := os.Stat(path)
+	if err == nil {
+		t.Fatal(path, " exists; add the new release to package testrelease first")
 	}
-}
-
-// A recorder runs the daemons of a release. Its caller is connected to voter a.
-type recorder struct {
-	caller
-	record
-	*testcluster.Cluster
-	program string
-	out     string // the directory that becomes the archive
-}
-
-func recordStages(t *testing.T, name string, stages []stage) {
-	r := &recorder{caller: caller{t: t}, Cluster: testcluster.New(t, "", "a", "b", "c"), out: t.TempDir()}
-	for i, s := range stages {
-		r.Rules = s.rules
-		r.start(s)
-		if s.upgrades {
-			r.run("data upgrade --yes --admin", r.Daemons[0].Admin)
-		} else {
-			r.write(fmt.Sprint("early", i))
-			r.snapshot()
-			r.stop() // a new segment has little filler, which does not compress
-			r.start(s)
-		}
-		r.write(fmt.Sprint("tail", i))
-		if i+1 < len(stages) {
-			r.stop()
-		}
-	}
+	program := testrelease.Program(t, testrelease.Previous, testrelease.Daemon)
+	r := &recorder{caller: caller{t: t}, Cluster: testcluster.New(t, program, "a", "b", "c"), out: t.TempDir()}
+	r.configure()
+	r.start()
+	r.write("early")
+	r.must("", `{"do":"put","space":"jobs","map":"large","key":"k","value":"%s"}`, strings.Repeat("x", 1<<20+1))
+	r.snapshot()
+	r.stop() // a new segment has little filler, which does not compress
+	r.start()
+	r.write("tail")
+	r.must("kv/compaction", `{"revision":3}`)
 	r.Daemons[2].Kill()
 	time.Sleep(3 * time.Second) // for the next ring
 	r.write("late")
 	r.holdLock()
-	if r.Rules >= 3 {
-		r.addUsers()
-	}
+	r.addUsers()
 	r.survey()
-	r.export(stages[len(stages)-1].commit)
+	r.export()
 	r.killInDoubt()
-	r.save("testdata/" + name + ".zip")
+	r.save(path)
 }
 
-func (r *recorder) start(s stage) {
-	r.program = testrelease.Program(r.t, s.commit, testrelease.Daemon)
+func (r *recorder) configure() {
 	for _, d := range r.Daemons {
-		d.Args, _ = testcluster.Serve(r.program, d.Name, strings.TrimSuffix(d.Socket, ".sock"))
 		d.Args = append(d.Args, "--bind", d.Addr, "--listen", d.Addr, "--data-voters", "a,b,c")
 		for _, peer := range r.Daemons {
 			d.Args = append(d.Args, "--peer", peer.Addr)
 		}
-		if s.rules >= 2 {
-			d.Args = append(d.Args, "--etcd-listen", fmt.Sprint("127.0.0.1:", d.Port+2))
-		}
+		d.Args = append(d.Args, "--etcd-listen", fmt.Sprint("127.0.0.1:", d.Port+2))
+	}
+}
+
+func (r *recorder) start() {
+	for _, d := range r.Daemons {
 		d.Start()
 	}
 	a := r.Daemons[0]
 	testwait.Until(r.t, func() bool {
-		out, _ := testcluster.Command([]string{r.program, "data", "voters", "--admin", a.Admin}).Output()
+		out, _ := r.Command("data", "voters", "--admin", a.Admin).Output()
 		return bytes.Count(out, []byte("yes")) == len(r.Daemons)
 	}, "complete voters")
 	time.Sleep(time.Second) // for the first updates of the daemons
@@ -133,13 +103,6 @@ func (r *recorder) stop() {
 	for _, d := range r.Daemons {
 		testwait.Until(r.t, func() bool { return !d.Running() }, "the stop of ", d.Name)
 	}
-}
-
-// run runs a command of the release.
-func (r *recorder) run(words string, more ...string) {
-	r.t.Helper()
-	line := slices.Concat([]string{r.program}, strings.Fields(words), more)
-	check(r.t, testcluster.Finish(testcluster.Command(line, "EVENSONG_SERVER=unix:"+r.Daemons[0].Socket)))
 }
 
 // must sends a request that has to succeed. Each []byte among the arguments appears in base64.
@@ -170,9 +133,6 @@ func (r *recorder) write(tag string) {
 	s, err := replicated.Open(r.t.Context(), "unix:"+r.Daemons[0].Socket, "machines")
 	check(r.t, err)
 	r.Rounds = round(r.t, s)
-	if r.Rules < 2 {
-		return
-	}
 	r.must("", `{"do":"put","space":"jobs","map":"notes","key":"ending %s","value":1,"ttl":%d}`, tag, 3600*len(tag))
 	lease := r.must("lease/grant", `{"TTL":%d}`, 7200*len(tag))["ID"]
 	r.must("kv/put", `{"key":%q,"value":%q,"lease":%q}`, []byte("leased/"+tag), []byte(tag), lease)
@@ -180,12 +140,6 @@ func (r *recorder) write(tag string) {
 		r.must("kv/put", `{"key":%q,"value":%q}`, []byte(key), []byte("\xfe"+tag))
 	}
 	r.must("kv/deleterange", `{"key":%q}`, []byte("deleted"))
-	if tag == "tail0" {
-		r.must("kv/compaction", `{"revision":3}`)
-	}
-	if r.Rules >= 6 && tag != "late" {
-		r.must("", `{"do":"put","space":"jobs","map":"large","key":"k","value":"%s"}`, strings.Repeat(tag[:1], 1<<20+1))
-	}
 }
 
 // snapshot overwrites a large value until each voter has written a further snapshot.
@@ -208,9 +162,7 @@ func (r *recorder) snapshot() {
 
 // holdLock starts a command that holds a lock until the test ends.
 func (r *recorder) holdLock() {
-	cmd := testcluster.Command([]string{
-		r.program, "lock", "-s", "unix:" + r.Daemons[0].Socket, "report", "--", "sh", "-c", "echo $EVENSONG_TOKEN; cat",
-	})
+	cmd := r.Command("lock", "-s", "unix:"+r.Daemons[0].Socket, "report", "--", "sh", "-c", "echo $EVENSONG_TOKEN; cat")
 	in, err := cmd.StdinPipe()
 	check(r.t, err)
 	out, err := cmd.StdoutPipe()
@@ -249,12 +201,8 @@ func (r *recorder) survey() {
 			note(exchange{Space: space, Request: fmt.Sprintf(`{"space":%q,"do":%s}`, space, rest)})
 		}
 	}
-	if r.Rules >= 6 {
-		note(exchange{Space: "jobs", Request: `{"space":"jobs","do":"get","map":"large","key":"k"}`})
-	}
-	if r.Rules < 2 {
-		return
-	}
+	note(exchange{Space: "jobs", Request: `{"space":"jobs","do":"get","map":"large","key":"k"}`})
+	r.Rules = uint64(r.must("", `{"do":"status"}`)["rules"].(float64))
 	etcd := func(path, request string) map[string]any {
 		return note(exchange{Space: "etcd", Path: path, Request: request})
 	}
@@ -264,32 +212,26 @@ func (r *recorder) survey() {
 	for revision := 1; revision <= last+1; revision++ {
 		note(exchange{Path: "kv/range", Request: fmt.Sprintf(`{%s,"revision":%d}`, all, revision), IsPast: true})
 	}
-	note(exchange{Path: "watch", Request: `{"create_request":{` + all + `,"start_revision":4,"prev_kv":true}}`, IsPast: true})
+	const watch = `{"create_request":{` + all + `,"start_revision":4,"prev_kv":true}}`
+	note(exchange{Path: "watch", Request: watch, IsPast: true})
 	for _, lease := range r.must("lease/leases", `{}`)["leases"].([]any) {
 		etcd("lease/timetolive", fmt.Sprintf(`{"ID":%q,"keys":true}`, lease.(map[string]any)["ID"]))
 	}
-	if r.HasUsers {
-		for _, path := range []string{"auth/status", "auth/user/list", "auth/role/list"} {
-			etcd(path, `{}`)
-		}
-		etcd("auth/user/get", `{"name":"ada"}`)
-		etcd("auth/role/get", `{"role":"reader"}`)
+	for _, path := range []string{"auth/status", "auth/user/list", "auth/role/list"} {
+		etcd(path, `{}`)
 	}
+	etcd("auth/user/get", `{"name":"ada"}`)
+	etcd("auth/role/get", `{"role":"reader"}`)
 }
 
 // export writes each kind of export. A file is named after its space.
-func (r *recorder) export(commit string) {
+func (r *recorder) export() {
 	dir := filepath.Join(r.out, "exports")
 	check(r.t, os.Mkdir(dir, 0o755))
-	spaces := []string{"main", "jobs", "etcd"}
-	if r.Rules < 2 {
-		spaces = spaces[:2]
-	}
-	for _, space := range spaces {
-		r.run("data export --space "+space+" -f", filepath.Join(dir, space))
-	}
-	if commit != testrelease.WithData {
-		r.run("data export --all -f", filepath.Join(dir, "all"))
+	for _, space := range []string{"main", "jobs", "etcd", "all"} {
+		which := strings.Replace("--space="+space, "space=all", "all", 1)
+		cmd := r.Command("data", "export", which, "-s", "unix:"+r.Daemons[0].Socket, "-f", filepath.Join(dir, space))
+		check(r.t, testcluster.Finish(cmd))
 	}
 }
 
