@@ -137,5 +137,5 @@ func (s *State) breakEntry(o *object, key []byte) {
 	s.remember(o, e.Key, p)
 	s.put(o, p, &old, &e)
 	s.remember(o, key, o.entries.Find(key))
-	s.deleteKey(o, key) // last, because programs of 0.1.0 take their position from the last change
+	s.deleteKey(o, key) // the order of the changes is frozen
 }

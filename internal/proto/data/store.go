@@ -25,7 +25,7 @@ import (
 // Limits of the store. Native writes to its map keep MaxKey and MaxValue.
 const (
 	MaxStoreKey   = 1<<16 - 1 // the frames of copies have two bytes for its length
-	MaxStoreValue = 3 << 19   // before rules 4: see store_ceilings.go
+	MaxStoreValue = 3 << 19   // by default: see store_ceilings.go
 	maxPorts      = 1024      // a further port takes the place of the first one
 )
 

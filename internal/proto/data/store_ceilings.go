@@ -16,7 +16,7 @@ const (
 	MaxTxnOps = 10_000
 	// MaxTxnItems bounds all comparisons and operations of a transaction, with the nested ones.
 	MaxTxnItems = 3 * MaxTxnOps
-	// UsualTxnItems is the most that daemons send with older rules.
+	// UsualTxnItems is the most that a daemon with default settings sends.
 	UsualTxnItems = 8192
 	// Only a large value makes an update, a part of a copy or an answer in base64 exceed LargeBytes.
 	LargeBytes = MaxStoreUpdate + 192<<10

@@ -27,7 +27,7 @@ import (
 // a put or a delete returns the previous keys. Only the check of rights needs that.
 
 const (
-	// MaxStoreUpdate bounds an update of the store before rules 4. A request of MaxStoreValue bytes fits.
+	// MaxStoreUpdate has room for a request of MaxStoreValue bytes.
 	MaxStoreUpdate = 2 << 20
 	// maxNesting bounds the depth of transactions.
 	maxNesting = 256

@@ -11,8 +11,7 @@ import (
 
 // A transaction that appends an entry to a state machine can name the keys that the entry changes, so that local reads
 // of other keys need not wait for it. The names travel as hints, in checks that always hold: the log lacks a key of
-// hintPrefix and the hints. So no stored format changes. Daemons up to 0.6.0 let all reads wait, as for an entry
-// without hints.
+// hintPrefix and the hints. So they need no stored form of their own.
 const (
 	hintPrefix = "!keys/"
 	// HintBytes is the length of a Hint.

@@ -5,7 +5,7 @@ package update
 import "evensong/internal/proto/binfmt"
 
 // A value above MaxSmallValue, or an update above MaxSmallUpdate, is large. Rules before LargeRules refuse it as
-// invalid. Daemons up to 0.7.0 close a connection that sends a large update, so a stand-in takes its number instead.
+// invalid. If an update exceeds the limit of its session or the memory of its daemon, a stand-in takes its number.
 
 const (
 	// LargeRules is the version of the rules that accepts large values.
@@ -21,7 +21,7 @@ type Excess string
 
 // The reasons for a stand-in.
 const (
-	ExceedsLimit  Excess = "large"  // the limit of the rules, or of the session
+	ExceedsLimit  Excess = "large"  // the limit of the session
 	ExceedsMemory Excess = "memory" // the memory of the sender's daemon
 )
 

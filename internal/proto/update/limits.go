@@ -10,7 +10,7 @@ const (
 	MaxKey     = 1 << 10   // bytes of a key
 	MaxValue   = 10 << 20  // bytes of a value, or of an operation of a state machine; see also large.go
 	MaxOpen    = 10000     // operations of a client without a confirmed answer; the next one ends its registration
-	SpaceBytes = 256 << 20 // bytes of a space, with the costs of its entries; with rules 5, without its state machines
+	SpaceBytes = 256 << 20 // bytes of a space, with the costs of its entries, without its state machines
 )
 
 // MaxLogValue bounds a value in the log of a state machine. It has room for an operation in its Envelope.
@@ -29,7 +29,7 @@ const (
 )
 
 const (
-	// MinLease is the shortest lease, and the only one of rules 1.
+	// MinLease is the shortest lease.
 	MinLease = 3 * time.Second
 	// MaxLease is the longest lease.
 	MaxLease = 24 * time.Hour

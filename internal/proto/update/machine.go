@@ -22,15 +22,13 @@ const (
 	CopyKey   = "!copy/"  // and the name of a program; ephemeral: the program has a copy
 )
 
-// VersionKey has the permitted version of a machine's rules, as a JSON number: see replicated.WithHeldVersion. Programs
-// of older releases ignore the entry.
+// VersionKey has the permitted version of a machine's rules, as a JSON number: see replicated.WithHeldVersion.
 const VersionKey = "!version"
 
-// NamingKey is ephemeral. It has the version of a machine's rules by which hints name keys, as a JSON number. Programs
-// up to 0.6.0 ignore the entry.
+// NamingKey is ephemeral. It has the version of a machine's rules by which hints name keys, as a JSON number.
 const NamingKey = "!naming"
 
-// Copies ask each other for snapshots and for reports of their results. Programs up to 0.5.0 ignore both entries.
+// Copies ask each other for snapshots and for reports of their results.
 const (
 	RequestKey = "!request"
 	ReportKey  = "!report"
@@ -93,12 +91,12 @@ type SnapshotInfo struct {
 	Writer   string
 
 	// The side table has the sharing and the values that JSON loses. Its pieces follow those of the state, from number
-	// Pieces on. Programs up to 0.4.0 ignore it.
+	// Pieces on.
 	SideBytes  int    `json:",omitempty"`
 	SidePieces int    `json:",omitempty"`
 	SideHash   string `json:",omitempty"` // SHA-256
 
-	// Fields is the outline of a state type in the default format. Programs up to 0.5.0 ignore it.
+	// Fields is the outline of a state type in the default format.
 	Fields string `json:",omitempty"`
 }
 

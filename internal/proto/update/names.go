@@ -20,7 +20,7 @@ const (
 func (k Kind) String() string { return [...]string{"", "counter", "map", "state machine"}[k] }
 
 // A program asks for the capacity of its state machines by opening the counter CapacityName, which no update can write.
-// The copy has an entry for each of the keys below, encoded like a counter. Daemons up to 0.4.0 send an empty copy.
+// The copy has an entry for each of the keys below, encoded like a counter.
 const (
 	CapacityName   = "/capacity"
 	CapacityExempt = "exempt" // 1: the limit of the space does not apply

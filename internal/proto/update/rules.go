@@ -41,5 +41,5 @@ func NeedsRules(update []byte) uint64 {
 }
 
 // AppendRaise appends an update that raises the versions to a clock in microseconds. Daemons make this update of the
-// log's own entries. With rules 1 it changes nothing.
+// log's own entries.
 func AppendRaise(b []byte, clock uint64) []byte { return AppendNumbers(b, VerbRaise, clock) }

@@ -21,8 +21,7 @@ func AppendLowerReadBound(b []byte, length time.Duration, since Position) []byte
 	return AppendNumbers(b, VerbReadBound, uint64(length.Milliseconds()), uint64(since))
 }
 
-// AppendSessionLease sets the length of the lease, in whole milliseconds from MinLease to MaxLease. With rules 1 it
-// changes nothing.
+// AppendSessionLease sets the length of the lease, in whole milliseconds from MinLease to MaxLease.
 func AppendSessionLease(b []byte, length time.Duration) []byte {
 	return AppendNumbers(b, VerbSessionLease, uint64(length.Milliseconds()))
 }

@@ -18,10 +18,10 @@ func (o *Operation) AppendExact(b, arguments []byte) []byte {
 type Port struct {
 	Name    string // of the daemon
 	URL     string // at most MaxName bytes; empty: the daemon has no port
-	Guarded bool   // its clients need credentials; with rules 3, this outlasts the port
+	Guarded bool   // its clients need credentials; this outlasts the port
 }
 
-// Append appends the update that announces the port, or withdraws it. With rules 1 it changes nothing.
+// Append appends the update that announces the port, or withdraws it.
 func (p Port) Append(b []byte) []byte { return p.Encode(append(b, byte(VerbPort))) }
 
 // Encode appends the port without a verb, as a snapshot has it.

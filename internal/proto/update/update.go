@@ -41,7 +41,7 @@ import (
 //	settle  verb 1 · since 8                longer leases from before have run out
 //	read bound  verb 1 · milliseconds 8 · since 8      see data/readbound.go
 //	tick    verb 1 · daemon 8 · seen 8      moves the clock of leases: see data/clock.go
-//	timed   verb 1 · daemon 8 · seen 8 · step 8 · commit 8      a tick of rules 4
+//	timed   verb 1 · daemon 8 · seen 8 · step 8 · commit 8      a tick that names its step
 //	port    verb 1 · daemon · URL · guarded 1   a port for etcd's clients
 //	others  verb 1 · client 8 · number 8 · confirmed 8 · space · object · arguments
 //	        space, object: length 1, bytes
@@ -154,7 +154,7 @@ type Parsed struct {
 	Refusal       bool   // see data/refusal.go
 	Lease         ShortLease
 	Caller        Caller
-	HasCaller     bool // it needs rules 3
+	HasCaller     bool
 	IsLarge       bool // it is a large put or swap, a transaction above MaxSmallUpdate, or a stand-in
 }
 
