@@ -9,7 +9,7 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// TestAdminMessages sends messages between the admin planes of daemons of several releases, with faults.
+// TestAdminMessages sends messages between the admin planes of daemons, with faults.
 func TestAdminMessages(t *testing.T) {
 	var arrived atomic.Uint64
 	testseed.Each(t, 4, 10, func(seed uint64) string {

@@ -97,7 +97,7 @@ func (h *host) applyInLoop() bool {
 	}
 	if len(h.w.voters) == 0 || h.w.lags.IntN(2) == 0 {
 		done, out := h.apply(len(a.queue))
-		h.node.(keeper).HandleDataEffects(h.clock(), done, out, &h.fx)
+		h.node.HandleDataEffects(h.clock(), done, out, &h.fx)
 		return true
 	}
 	a.busy = true
@@ -105,7 +105,7 @@ func (h *host) applyInLoop() bool {
 		done, out := h.apply(1 + h.w.lags.IntN(2*len(a.queue)))
 		h.soon(h.w.lag(), func() {
 			a.busy = false
-			h.node.(keeper).HandleDataEffects(h.clock(), done, out, &h.fx)
+			h.node.HandleDataEffects(h.clock(), done, out, &h.fx)
 			h.perform()
 		})
 	})

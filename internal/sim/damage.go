@@ -53,7 +53,7 @@ type backup struct {
 func (w *World) planDamage(end time.Duration) {
 	r := w.disks
 	d := &damage{w: w, backups: map[*host][]backup{}}
-	w.damage, w.mixed, w.dataLog = d, false, 200+r.IntN(6000)
+	w.damage, w.dataLog = d, 200+r.IntN(6000)
 	for _, h := range w.hosts[:3+r.IntN(len(w.hosts)-2)] {
 		w.voters = append(w.voters, h.name)
 	}

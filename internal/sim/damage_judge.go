@@ -75,7 +75,7 @@ func (d *damage) put(h *host) {
 	n := len(d.puts)
 	d.puts = append(d.puts, put{at: h, floor: d.token})
 	r := datajson.Request{Do: datajson.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: keyOf(n), Value: []byte("1")}
-	h.node.(keeper).HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside + uint64(n), Body: r.Encode(), Most: 1000}, &h.fx)
+	h.node.HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside + uint64(n), Body: r.Encode(), Most: 1000}, &h.fx)
 	h.perform()
 }
 
@@ -166,7 +166,7 @@ func (d *damage) judge() {
 	w.runUntil(w.now + 8*w.ring.TokenTimeout) // the followers must get the data, too
 	w.awaitAppliers()
 	for _, h := range w.hosts {
-		s := h.node.(keeper).DataStatus()
+		s := h.node.DataStatus()
 		if !s.Commits {
 			w.complain("DATA-5", "the data at %s needs an operator: %s", h.name, s.Text)
 			return
@@ -243,7 +243,7 @@ func (d *damage) judgeLosses() {
 func (d *damage) recover() {
 	h := d.w.hosts[0]
 	h.deliver()
-	r := h.node.(keeper).Replica()
+	r := h.node.Replica()
 	unsound := len(r.Unsound(replica.Doubtful)) + len(r.Unsound(replica.Damaged))
 	noSoundMajority := len(r.Unsound(replica.Damaged)) > 0 && 2*unsound >= len(d.w.voters)
 	if r.State() != replica.StateWaiting || !noSoundMajority && !d.isChoiceUnwritten(unsound) {
@@ -255,7 +255,7 @@ func (d *damage) recover() {
 	d.chosen = true
 	copies := r.Copies()
 	newest := copies[slices.IndexFunc(copies, func(c replica.Copy) bool { return c.Newest })]
-	if err := h.node.(keeper).RecoverData(h.clock(), newest.Name, &h.fx); err != nil {
+	if err := h.node.RecoverData(h.clock(), newest.Name, &h.fx); err != nil {
 		d.w.complain("DATA-5", "an operator cannot choose the copy of %s: %v", newest.Name, err)
 	}
 	d.w.stats.Steps[recovered]++
@@ -280,7 +280,7 @@ func (d *damage) isChoiceUnwritten(unsound int) bool {
 	resists := func(h *host) bool {
 		epoch := h.data.expected.written.epoch
 		mayBeNewer := epoch != 0 && epoch < newest && h.data.expected.at > d.chosenAt-clearlyBefore
-		return mayBeNewer && strings.Contains(h.node.(keeper).DataStatus().Text, "changed different data")
+		return mayBeNewer && strings.Contains(h.node.DataStatus().Text, "changed different data")
 	}
 	lacksMajority := behind > 0 && 2*(behind+unsound) >= len(voters)
 	return d.chosen && (lacksMajority || slices.ContainsFunc(d.w.hosts, resists))

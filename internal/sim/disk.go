@@ -34,7 +34,7 @@ const diskSlack = 128
 
 // persister is a daemon with a disk machine. The released daemons have none.
 type persister interface {
-	keeper
+	machine
 	Disk() *persist.Machine
 	HandleDiskWritten(now time.Duration, r persist.Result, fx *node.Effects)
 	HandleSnapshotWritten(now time.Duration, err error, fx *node.Effects)
@@ -78,7 +78,7 @@ func (h *host) openData(cfg *node.Config) {
 	d.beginProcess()
 	h.expectChangedFiles()
 	cfg.DataDurable = d.durable
-	if h.isReleased() { // it reads the files itself
+	if h.isReleased { // it reads the files itself
 		return
 	}
 	var err error

@@ -147,7 +147,6 @@ func (w *World) planDisk(end time.Duration) {
 	r := w.volumes
 	d := &damage{w: w, count: 1} // so that the ledger is judged
 	w.damage = d
-	w.mixed = false
 	w.dataLog = 2000 + r.IntN(60000)
 	for _, h := range w.hosts[:3+r.IntN(len(w.hosts)-2)] {
 		w.voters = append(w.voters, h.name)
@@ -192,7 +191,7 @@ func (w *World) planBallast(end time.Duration) {
 				return
 			}
 			call := &dataserver.JSONRequest{From: ballastSender + i, Body: request.Encode(), Most: 1000}
-			h.node.(keeper).HandleJSONRequest(h.clock(), call, &h.fx)
+			h.node.HandleJSONRequest(h.clock(), call, &h.fx)
 			h.perform()
 		})
 	}
@@ -238,8 +237,8 @@ func (h *host) outliveMajority() {
 	w := h.w
 	own := h.data.expected.written
 	for _, other := range w.hosts {
-		k, runs := other.node.(keeper)
-		if !runs || k.Replica().State() != replica.StateStarted {
+		k := other.node
+		if k == nil || k.Replica().State() != replica.StateStarted {
 			return
 		}
 		if other.data.expected.written.lastTerm != own.lastTerm || k.Replica().Committed() > own.length {

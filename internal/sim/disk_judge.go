@@ -140,7 +140,7 @@ func (h *host) judgeTail(why error) {
 	doubts := why != nil
 	mayBePower := d.expected.rebooted || d.anonymous
 	switch {
-	case h.isReleased(): // it doubts each one
+	case h.isReleased: // its adapter keeps no record of kills
 	case doubts && !mayBePower && !d.expected.erred:
 		h.w.fail("DATA-1", "%s doubts its log after a mere kill: %v", h.name, why)
 	case doubts:

@@ -23,6 +23,7 @@
 //	damage.go   disks that lose replicated data; damage_judge.go the rules about them
 //	recovery.go episodes with copies (recovery_copy.go), with unrelated data (recovery_choice.go,
 //	            recovery_standoff.go), and with locks across new data (recovery_lock.go)
+//	raise.go    directories with old rules, and faults around their raise; release.go daemons of other releases
 //	lifecycle.go a cluster without a file that grows; lifecycle_episodes.go what happens to its members
 //	store.go    clients of etcd's API; store_watch.go their watchers
 //	strangers.go daemons and datagrams that do not belong to the cluster, and the rules about them

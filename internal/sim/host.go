@@ -83,10 +83,9 @@ type host struct {
 	member       *member       // nil: the daemon has a file
 	guest        bool          // a stranger: see strangers.go
 	twinned      bool          // there was a second daemon of its name
-	offered      evs.Features  // by any of its daemons
 	rules        *access.Rules // nil: clients may do everything
-	chosen       evs.Features  // that its next daemon offers; zero: they are drawn
-	old          bool          // from its next start on, it is of a release without features
+	isReleased   bool          // its last daemon runs the previous release
+	isOlder      bool          // its daemons announce a level that the others refuse
 
 	room         *buf.Buffer // of the present run of datagrams, or nil
 	waiting      []*datagram // while paused, or without processor time
@@ -170,8 +169,7 @@ func (h *host) start() {
 	}
 	h.me = evs.ProcID{Rank: uint16(rank), Name: h.name, Inc: evs.Incarnation(w.rnd.Uint64())}
 	h.byID, h.conns, h.writes, h.conf = map[uint64]*conn{}, nil, nil, nil
-	w.offers[h.me.Inc] = w.offer(h)
-	h.offered |= w.offers[h.me.Inc]
+	h.chooseRelease()
 	if h.disk == 0 { // the disk is new, or wiped
 		h.known = membership.KnownVoters{}
 	}
@@ -206,9 +204,6 @@ func (h *host) config() node.Config {
 		cfg.SlowPolicy, cfg.SessionBytes, cfg.SessionHardBytes = h.slow.policy, h.slow.budget, h.slow.hard
 		cfg.QueueMemory, cfg.SessionStall, cfg.SessionWait = h.slow.memory, h.slow.stall, h.slow.wait
 	}
-	if w.isWide && h.isReleased() {
-		cfg.Ring = ringDefaults(membership.WideTokenTimeout)
-	}
 	if h.file.edited {
 		cfg.Ring = h.file.ring
 	}
@@ -219,7 +214,10 @@ func (h *host) config() node.Config {
 		cfg.StoredRingSeq = h.disk
 		cfg.KnownVoters = h.known
 	}
-	cfg.Membership.StoreAhead, cfg.Membership.Features = h.storeAhead, w.offers[h.me.Inc]
+	cfg.Membership.StoreAhead = h.storeAhead
+	if h.isOlder {
+		cfg.Membership.Features = evs.NewFeatures(evs.AllFeatures.Flags(), evs.LowestLevel-1)
+	}
 	cfg.DataID, cfg.DataVoters, cfg.DataLog, cfg.Started = uint64(h.i+1), w.voters, w.dataLog, uint64(h.born/time.Microsecond)
 	cfg.DataPart = w.dataPart
 	cfg.Memory = h.size.memory << 20
@@ -228,7 +226,6 @@ func (h *host) config() node.Config {
 		cfg.DataVoters = h.dataVoters
 	}
 	cfg.Session.Rules = h.rules
-	cfg.Membership.Wide = w.isWide
 	cfg.Membership.RollCall = w.rollCall
 	cfg.Membership.Placed = w.placed && !h.guest
 	if h.member != nil {

@@ -48,6 +48,9 @@ func (h *host) performOne() bool {
 	if w.observe != nil {
 		w.observe(h)
 	}
+	if w.raise != nil {
+		w.raise.watch(h)
+	}
 	if m, ok := h.node.(interface{ Unstored() (is, unserved bool) }); ok {
 		if _, unserved := m.Unstored(); unserved {
 			h.unservedAt = w.now
@@ -200,8 +203,7 @@ func (h *host) watch(t *evs.Trace) {
 			h.confID = t.Conf.New
 			h.count++
 			h.w.stats.Installs++
-			h.decided(t.Conf.New)
-			h.counts(t.Conf.New)
+			h.judgeOlder(t.Members)
 			if len(t.Members) > 1 {
 				for _, x := range h.w.traps {
 					x.fresh = false
@@ -210,9 +212,13 @@ func (h *host) watch(t *evs.Trace) {
 		}
 	case evs.TraceDeliver:
 		h.w.stats.Deliveries++
+	case evs.TraceState:
+		if h.w.raise != nil {
+			h.w.raise.noteSnapshot(h)
+		}
 	case evs.TraceCommit:
 		if h.w.committed != nil {
-			h.w.committed(replicaOf(h).(logView), t.Number)
+			h.w.committed(replicaOf(h), t.Number)
 		}
 	default:
 	}

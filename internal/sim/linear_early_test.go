@@ -39,7 +39,7 @@ func (w *World) playEarly(r *rand.Rand, end time.Duration, early *atomic.Int64) 
 		w.at(anyTime(), func() { pausedUntil[i] = w.now + time.Duration(r.IntN(4))*time.Second })
 	}
 	w.addStranger(testlinear.NewStranger(&h, r), users, r, end)
-	w.committed = func(m logView, position uint64) {
+	w.committed = func(m replicaView, position uint64) {
 		isFirst := h.Commit(m, update.Position(position))
 		for i, u := range users {
 			if isFirst && w.now >= pausedUntil[i] {
@@ -75,7 +75,7 @@ func (w *World) playEarly(r *rand.Rand, end time.Duration, early *atomic.Int64) 
 func TestLinearEarly(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	profiles := append([]string{"delay"}, linearProfiles[:]...)
-	if compiled != nil {
+	if hasRelease() {
 		profiles = profiles[:1]
 	}
 	var early atomic.Int64
@@ -85,7 +85,7 @@ func TestLinearEarly(t *testing.T) {
 		return w.playEarly(r, end, &early)
 	})
 	t.Logf("%d reads ended early", early.Load())
-	if testseed.Several() && early.Load() == 0 && compiled == nil {
+	if testseed.Several() && early.Load() == 0 {
 		t.Error("no read has ended early")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"math/rand/v2"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -108,7 +109,7 @@ func newDataWorldOf(profile string, seed uint64, r *rand.Rand, length time.Durat
 	w = newWorld(seed)
 	w.rollCall = rollCalls[seed%3]
 	end = w.build(&p)
-	w.voters, w.mixed, w.forgetful = nil, false, true
+	w.voters, w.forgetful = nil, true
 	for _, h := range w.hosts[:1+r.IntN(min(len(w.hosts), 5))] {
 		w.voters = append(w.voters, h.name)
 	}
@@ -211,7 +212,7 @@ func (w *World) addStranger(x *testlinear.Stranger, users []*reader, r *rand.Ran
 		w.at(at, func() {
 			for _, update := range x.Updates() {
 				h.soon(0, func() {
-					h.node.(keeper).Update(h.clock(), update, &h.fx)
+					h.node.Update(h.clock(), update, &h.fx)
 					h.perform()
 				})
 			}
@@ -245,11 +246,13 @@ func (w *World) playLinear(r *rand.Rand, end time.Duration, counts *linearCounts
 	for _, h := range w.hosts {
 		h.rate = r.Int64N(101)
 	}
-	refusals := r.IntN(2) == 0 && w.net.delays == nil // schedules with delays also run with released daemons
+	refusals := r.IntN(2) == 0 && w.net.delays == nil && !hasRelease()
 	if refusals {
 		w.refuseOperations(r, end)
 	}
-	w.olderData = r.IntN(4) == 0
+	if r.IntN(4) == 0 && w.raise == nil {
+		w.planRaise()
+	}
 	h := testlinear.History{InStore: !refusals && r.IntN(3) == 0}
 	pages := map[*shown]*sharedPage{}
 	var users []*reader
@@ -273,7 +276,7 @@ func (w *World) playLinear(r *rand.Rand, end time.Duration, counts *linearCounts
 		w.keepLease(u, r, end)
 	}
 	w.addStranger(testlinear.NewStranger(&h, r), users, r, end)
-	w.committed = func(m logView, position uint64) {
+	w.committed = func(m replicaView, position uint64) {
 		isFirst := h.Commit(m, update.Position(position))
 		if isFirst { // a stale read is most likely at this moment
 			for _, u := range users {
@@ -319,6 +322,38 @@ func TestLinear(t *testing.T) {
 	}
 }
 
+// TestRaise lets programs call data with old rules, while faults surround its raise. All checkers read the history.
+func TestRaise(t *testing.T) {
+	var n linearCounts
+	var mu sync.Mutex
+	steps := map[string]int{}
+	testseed.Each(t, testlong.Size[uint64](t, 2, 5), 100, func(seed uint64) string {
+		p, err := profileByName("raise")
+		if err != nil {
+			return err.Error()
+		}
+		w := newWorld(seed)
+		bad := w.playLinear(rand.New(rand.NewPCG(seed, 0x4a15)), w.build(&p), &n)
+		w.landMessages()
+		if r := w.judge(); bad == "" && r.Failed() {
+			bad = r.Violations[0].String()
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, what := range raiseSteps {
+			steps[what] += w.stats.Steps[what]
+		}
+		return bad
+	})
+	t.Logf("%d calls ended; %v", n.ended.Load(), steps)
+	if testseed.Several() && (n.ended.Load() == 0 || steps[raiseFaults] == 0) {
+		t.Error("no fault has hit a raise beside calls")
+	}
+}
+
+// raiseSteps must occur in the schedules with old rules.
+var raiseSteps = []string{raised, raiseFaults, lostRaises, cutRaises, oldSnapshots}
+
 // cutLongLeases crashes daemons while they have a long read lease. Their programs go on reading by the page.
 func (w *World) cutLongLeases(r *rand.Rand, end time.Duration, cuts *atomic.Int64) {
 	var calmUntil time.Duration
@@ -346,7 +381,7 @@ func (w *World) demandWait(h *host) {
 	page := *h.page
 	holder := presentReplica(h)
 	next := w.committed
-	w.committed = func(m logView, position uint64) {
+	w.committed = func(m replicaView, position uint64) {
 		isLater := m.Epoch() == holder.Epoch() && m.TermStart() > holder.TermStart() && m.Committed() >= m.TermStart()
 		left := page.Until - h.since(page.born)
 		if isLater && left > 0 {
@@ -364,7 +399,6 @@ func TestLinearDelays(t *testing.T) {
 	testseed.Each(t, 3, 12, func(seed uint64) string {
 		r := rand.New(rand.NewPCG(seed, 0xde1a))
 		w, end := newDataWorldOf("delay", seed, r, 0)
-		w.isWide = compiled != nil && seed%2 == 0
 		if seed%3 != 0 { // most schedules begin at a distance that needs long leases
 			w.net.delays.separate(time.Duration(30+r.IntN(70)) * time.Millisecond)
 		}
@@ -373,8 +407,7 @@ func TestLinearDelays(t *testing.T) {
 	})
 	t.Logf("%d calls ended, %d of them reads with a page; %d daemons crashed with a long lease",
 		n.ended.Load(), n.paged.Load(), cuts.Load())
-	lacksLong := cuts.Load() == 0 && compiled == nil // a released voter keeps the leases short
-	if testseed.Several() && (n.paged.Load() == 0 || lacksLong) {
+	if testseed.Several() && (n.paged.Load() == 0 || cuts.Load() == 0) {
 		t.Error("no program has read with a long lease")
 	}
 }

@@ -52,22 +52,7 @@ func newContest(seed uint64, counts *contestCounts) *contest {
 			w.voters = append(w.voters, h.name)
 		}
 	}
-	if compiled != nil {
-		c.chooseReleases()
-	}
 	return c
-}
-
-// chooseReleases lets at least one voter run the compiled release, usually with its timers for a wide area.
-func (c *contest) chooseReleases() {
-	always := c.rnd.IntN(len(c.w.voters))
-	c.w.isWide = c.rnd.IntN(4) > 0
-	c.w.upgraded = true
-	for i, h := range c.w.hosts {
-		if i == always || c.rnd.IntN(4) == 0 {
-			h.chosen = compiled.offers
-		}
-	}
 }
 
 func (c *contest) pass(most time.Duration) { c.w.runUntil(c.w.now + c.between(0, most)) }
@@ -121,7 +106,7 @@ func (c *contest) strand() *locker {
 	if p.until > p.clock()+update.MinLease {
 		c.counts.long.Add(1)
 	}
-	if c.w.hosts[p.c.host].isReleased() {
+	if c.w.hosts[p.c.host].isReleased {
 		c.counts.released.Add(1)
 	}
 	return p
@@ -168,10 +153,10 @@ func (c *contest) hit(owner *host) {
 }
 
 // recoverBesideAbsent lets the lease grow while one voter is cut off. Then the other daemons end, and an operator
-// chooses the copy of that voter. With a compiled release, the lease grows because the other daemons run it.
+// chooses the copy of that voter.
 func (c *contest) recoverBesideAbsent() {
 	w := c.w
-	i := slices.IndexFunc(w.hosts[:len(w.voters)], func(h *host) bool { return !h.isReleased() })
+	i := slices.IndexFunc(w.hosts[:len(w.voters)], func(h *host) bool { return !h.isReleased })
 	if i < 0 || !c.await("DATA-1", "the data does not begin", healTime, func() bool { return isComplete(w.hosts...) }) {
 		return
 	}
@@ -250,7 +235,7 @@ func TestLockDelays(t *testing.T) {
 	})
 	t.Logf("%d holders were stranded, %d with more than %v of their lease, %d at a released daemon",
 		n.stranded.Load(), n.long.Load(), update.MinLease, n.released.Load())
-	lacksReleased := compiled != nil && n.released.Load() == 0
+	lacksReleased := hasRelease() && n.released.Load() == 0
 	if testseed.Several() && (n.long.Load() == 0 || lacksReleased) {
 		t.Error("too few")
 	}

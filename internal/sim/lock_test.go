@@ -148,7 +148,7 @@ func runLocks(seed uint64, prepare func(o *office, end time.Duration)) (turns, r
 	if w.failure != nil {
 		return o.turns, o.refused, w.failure.String()
 	}
-	if some := w.hosts[0].node.(keeper).Replica().State() == replica.StateStarted; some && o.turns < before+10 {
+	if some := w.hosts[0].node.Replica().State() == replica.StateStarted; some && o.turns < before+10 {
 		return o.turns, o.refused, fmt.Sprintf("LIVE: without faults, %d programs got the lock in 10 s", o.turns-before)
 	}
 	return o.turns, o.refused, ""

@@ -57,9 +57,6 @@ func (r *recoveryRun) wantedLimit() int64 {
 	first := r.w.hosts[0]
 	voters := first.node.(present).DataVoters()
 	wanted := int64(2048)
-	if first.applier.State().Rules() < 4 {
-		wanted = 512
-	}
 	for _, h := range r.w.hosts {
 		wanted = min(wanted, h.size.ofOther)
 	}

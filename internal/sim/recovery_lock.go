@@ -14,7 +14,7 @@ import (
 // A program holds a lock, and its network fails. Then the daemons begin empty, or an operator recovers. The next holder
 // must wait for the lease of the first one (DATA-8).
 
-// locksAcross counts the runs of lockAcrossNewData without a released daemon.
+// locksAcross counts the runs of lockAcrossNewData.
 const locksAcross = "locks across new data"
 
 // lockAcrossNewData replaces the data while a program that is cut off holds a lock.
@@ -27,7 +27,6 @@ func (r *recoveryRun) lockAcrossNewData() {
 	if r.rnd.IntN(2) == 0 && !r.upgradeAll() {
 		return
 	}
-	isJudged := compiled == nil || w.upgraded // a released daemon may give the lock at once
 	var programs []*locker
 	defer func() {
 		for _, p := range programs {
@@ -36,7 +35,7 @@ func (r *recoveryRun) lockAcrossNewData() {
 	}()
 	judge := func(p *locker) {
 		i := slices.IndexFunc(programs, func(other *locker) bool { return other != p && other.holds() })
-		if i >= 0 && isJudged {
+		if i >= 0 {
 			first := programs[i]
 			w.fail("DATA-8", "%s gets the lock in the data %d, while %s holds it in the data %d until %v",
 				p.name, p.began, first.name, first.began, first.until)
@@ -63,7 +62,7 @@ func (r *recoveryRun) lockAcrossNewData() {
 		limit += dataserver.MaxEstimatedLease - dataserver.SessionTime
 	}
 	nextHolds := func() bool { return slices.ContainsFunc(programs[1:], (*locker).holds) }
-	if r.await("DATA-8", "no program gets the lock in the new data", limit, nextHolds) && isJudged {
+	if r.await("DATA-8", "no program gets the lock in the new data", limit, nextHolds) {
 		w.stats.Steps[locksAcross]++
 	}
 	r.heals("DATA-1")

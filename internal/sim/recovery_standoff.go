@@ -190,7 +190,7 @@ func (s *standoff) judge(h *host) {
 	if isProtected && epoch != 0 && epoch != kept {
 		s.w.fail("DATA-19", "%s has given up the data %d for %d without a command:%s", h.name, kept, epoch, s.describe())
 	}
-	promises := strings.Contains(h.node.(keeper).DataStatus().Text, "None of it is replaced")
+	promises := strings.Contains(h.node.DataStatus().Text, "None of it is replaced")
 	if promises && s.promised[h] && !isProtected && epoch != 0 {
 		s.protected[h] = epoch
 		s.w.stats.Steps[seenConflicts]++

@@ -19,7 +19,7 @@ import (
 	"evensong/internal/testing/testrelease"
 )
 
-// The number of schedules of each profile: 260 with this source alone, and 20 beside each of two releases.
+// The number of schedules of each profile: 260 with this source alone, and 20 beside the previous release.
 var (
 	replayed = map[string]uint64{
 		"mixed": 40, "partition": 20, "restart": 25, "asym": 10, "reload": 20, "primary": 20, "strangers": 40,
@@ -35,7 +35,7 @@ func TestReplay(t *testing.T) {
 	if folder == "" {
 		t.Skip("EVENSONG_REPLAY is not set")
 	}
-	if compiled != nil {
+	if hasRelease() {
 		replay(t, folder, replayedWithRelease)
 		return
 	}
@@ -43,18 +43,16 @@ func TestReplay(t *testing.T) {
 		t.Parallel()
 		replay(t, folder, replayed)
 	})
-	for _, commit := range testrelease.Since(testrelease.WithSlots) {
-		t.Run(commit[:8], func(t *testing.T) {
-			t.Parallel()
-			program := testrelease.BuildTest(t, "-overlay", overlayOf(t, commit), "./internal/sim")
-			cmd := exec.Command(program, "-test.run", "^TestReplay$")
-			cmd.Env = append(cmd.Environ(), "EVENSONG_REPLAY="+filepath.Join(folder, commit[:8]))
-			out, err := cmd.CombinedOutput()
-			if err != nil {
-				t.Errorf("%v\n%s", err, out)
-			}
-		})
-	}
+	t.Run("released", func(t *testing.T) {
+		t.Parallel()
+		program := testrelease.BuildTest(t, "-overlay", releasedOverlay(t), "./internal/sim")
+		cmd := exec.Command(program, "-test.run", "^TestReplay$")
+		cmd.Env = append(cmd.Environ(), "EVENSONG_REPLAY="+filepath.Join(folder, "released"))
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Errorf("%v\n%s", err, out)
+		}
+	})
 }
 
 // replay records or compares a file of digests for each profile.

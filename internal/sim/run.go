@@ -188,7 +188,7 @@ func (w *World) judge() *Result {
 		Records: w.history, Quiescent: w.failure == nil && len(w.live) == 0, Volatile: map[string]bool{},
 		TokenTimeout: int64(w.ring.TokenTimeout), MaxPrivateName: frame.MaxPrivateName, MaxGroupName: frame.MaxGroupName,
 	}
-	h.Volatile[highName] = true
+	h.Volatile[olderName] = true
 	h.Volatile["*"] = w.changesNames
 	h.Forked = w.damage != nil && w.damage.unnoticed
 	for _, host := range w.hosts {
@@ -246,6 +246,7 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "DATA-24", Title: "growth keeps the data", Antecedents: int64(w.stats.Steps[grown])},
 		{Rule: "DATA-25", Title: "one seat, one replica", Antecedents: int64(w.stats.Steps[replaced])},
 		{Rule: "DATA-26", Title: "a single voter stops no quorum", Antecedents: int64(w.stats.Steps[setAside])},
+		{Rule: "RAISE", Title: "old data gets the live rules", Antecedents: int64(w.stats.Steps[raised])},
 		{Rule: "DATA-27", Title: "members find their own cluster", Antecedents: int64(w.stats.Steps[neighbors])},
 	}
 	for i := range rules {

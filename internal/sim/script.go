@@ -24,10 +24,10 @@ import (
 //	clients x@a y@b                 a client of each daemon; it connects when the daemon runs
 //	start a b | start all           start daemons
 //	crash a b · restart a · leave a · pause a · resume a
-//	older a b · newer a b           from their next start on they are of a release without features, or of this one
+//	older a b · newer a b           from their next start on the others refuse their level, or accept it
 //	edit a b key=value ...          their files change and they read them: timeout window personal accelerated;
 //	                                list=a,b or list=any for the daemons' names; rank=N, from 0, for the next start
-//	disk a fails|works|lost|high|slow D   lost: the stored ring sequence is gone; high: it is near the highest
+//	disk a fails|works|lost|slow D  lost: the stored ring sequence is gone
 //	twin a                          a second daemon with the name of a starts; from then on it is a'
 //	lie a                           a stranger sends a lists of addresses outside of the cluster
 //	partition a b | c               cut all links between the parts

@@ -5,7 +5,6 @@ package sim
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +43,7 @@ func (s *script) do(f []string) error {
 	case "resume":
 		return s.each(f[1:], (*host).resume)
 	case "older", "newer":
-		return s.each(f[1:], func(h *host) { h.old = f[0] == "older" })
+		return s.each(f[1:], func(h *host) { h.isOlder = f[0] == "older" })
 	case "twin", "lie":
 		return s.each(f[1:], func(h *host) {
 			if f[0] == "lie" {
@@ -126,13 +125,11 @@ func (s *script) setDisk(f []string) error {
 		h.diskFails, h.diskDelay = false, 200*time.Microsecond
 	case "lost":
 		h.disk = 0
-	case "high":
-		h.disk = math.MaxUint64 - 200
 	case "slow":
 		h.diskDelay, err = time.ParseDuration(wordAt(f, 3))
 		return err
 	default:
-		return fmt.Errorf("a disk fails, works, is lost, high or slow")
+		return fmt.Errorf("a disk fails, works, is lost or slow")
 	}
 	return nil
 }

@@ -80,6 +80,7 @@ func TestSchedules(t *testing.T) {
 			storeReplaced, storeTerms, storeBatches, storeTogether, storeShared, storeSpans, storePaged,
 		}},
 		{"bulk", 0, 6, []string{storeLarge, storeWide}},
+		{"raise", 2, 100, raiseSteps},
 		{"wide", 2, 10, nil},
 		{"delay", 2, 25, []string{queueDrops}},
 		{"bursts", 2, 15, []string{heldDatagrams}},

@@ -84,7 +84,7 @@ func (w *World) planStore(end time.Duration) {
 		w: w, r: r, states: map[update.Epoch]*data.State{}, stores: map[uint64]*check.Store{},
 		ports: make([]*storePort, len(w.hosts)), revoked: map[int64]bool{},
 	}
-	w.store, w.committed, w.mixed = x, x.commit, false
+	w.store, w.committed = x, x.commit
 	w.dataLog = 1 + r.IntN(4000)
 	w.net.losesDirect = w.dataLog%4 == 0
 	voters := 1 + r.IntN(min(len(w.hosts), 5))
@@ -117,7 +117,7 @@ func (x *storeRun) delay(most time.Duration) time.Duration {
 }
 
 // commit applies an entry when the first daemon has committed it.
-func (x *storeRun) commit(m logView, position uint64) {
+func (x *storeRun) commit(m replicaView, position uint64) {
 	s := x.states[m.Epoch()]
 	if s == nil {
 		s = data.New(m.Epoch())
@@ -152,7 +152,7 @@ func (x *storeRun) commit(m logView, position uint64) {
 	checker := x.stores[st.ID()]
 	switch {
 	case x.commitImport(checker, s, encoded, &applied):
-	case applied.Ticker != 0 && s.Rules() >= 3:
+	case applied.Ticker != 0:
 		x.commitTick(checker, st.Revision(), changes, leaseOf)
 	default:
 		checker.Commit(st.Revision(), changes)
@@ -461,7 +461,7 @@ func (x *storeRun) finish() {
 			w.fail("DATA-17", "%d calls at %s never end", p.open, p.h.name)
 		}
 		s := p.h.applier.State()
-		if s.Store() == nil || !p.h.node.(keeper).DataStatus().Commits {
+		if s.Store() == nil || !p.h.node.DataStatus().Commits {
 			continue // an operator must choose the data
 		}
 		if left := s.Leases(); len(left) > 0 {

@@ -56,7 +56,7 @@ func (p *storePort) importStep(step *data.ExactStep) {
 	h := p.h
 	r := datajson.Request{Do: datajson.DoImport, Space: update.StoreSpace, Exact: step.Append(nil)}
 	h.soon(0, func() {
-		h.node.(keeper).HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside, Body: r.Encode(), Most: 1000}, &h.fx)
+		h.node.HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside, Body: r.Encode(), Most: 1000}, &h.fx)
 		h.perform()
 	})
 }

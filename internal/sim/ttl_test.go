@@ -24,7 +24,7 @@ func runExpiryWithFaults(seed uint64) (ended int, bad string) {
 		w.at(x.delay(end), func() { x.put(x.someHost(), ttl) })
 	}
 	w.endFaults(end)
-	if w.failure == nil && w.hosts[0].node.(keeper).Replica().State() == replica.StateStarted {
+	if w.failure == nil && w.hosts[0].node.Replica().State() == replica.StateStarted {
 		last := x.put(w.hosts[0], longest)
 		w.runUntil(w.now + 2*longest)
 		left := w.hosts[0].applier.State().Len(datajson.DefaultSpace, "m")

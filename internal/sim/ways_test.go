@@ -57,9 +57,8 @@ func sendPuts(h *host, r *rand.Rand, id uint64) {
 
 func submitIfReady(h *host, update []byte) {
 	h.deliver()
-	k, ok := h.node.(keeper)
-	if ok && !h.paused && !h.waits() {
-		k.Update(h.clock(), update, &h.fx)
+	if h.node != nil && !h.paused && !h.waits() {
+		h.node.Update(h.clock(), update, &h.fx)
 		h.perform()
 	}
 }
@@ -68,7 +67,9 @@ func submitIfReady(h *host, update []byte) {
 func runWays(seed uint64, pairs *atomic.Int64) (bad string) {
 	r := rand.New(rand.NewPCG(seed, 0x3a75))
 	w, end := newDataWorld(seed, r, 0)
-	w.olderData = r.IntN(4) == 0
+	if r.IntN(4) == 0 {
+		w.planRaise()
+	}
 	for range 200 {
 		h := w.hosts[r.IntN(len(w.hosts))]
 		w.at(time.Duration(r.Int64N(int64(end))), func() { sendPuts(h, r, 1+r.Uint64N(3)) })

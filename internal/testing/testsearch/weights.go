@@ -23,7 +23,7 @@ func packages(weight int, dirs ...string) row { return row{weight: weight, dirs:
 // weights gives most time to the profile mixed, which combines the faults. Its rare bugs need thousands of schedules.
 var weights = []row{
 	profiles(37, "mixed"),
-	profiles(11, "wide", "delay", "bursts", "damage", "disk", "recovery", "lifecycle", "etcd"),
+	profiles(11, "wide", "delay", "bursts", "damage", "disk", "recovery", "lifecycle", "etcd", "raise"),
 	profiles(5, "starved", "large", "big", "bulk"),
 	profiles(4, "calm", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "strangers",
 		"table", "path", "segments"),
