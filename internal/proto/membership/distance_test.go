@@ -6,9 +6,21 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/detect"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/peers"
 )
+
+// Addresses in different networks change only the timeout that plain Joins announce, and no daemon warns of that.
+func TestWideAddressesKeepTimers(t *testing.T) {
+	c := startedCluster(t, 3, func(i int, cfg *Config) { cfg.Wide = i > 0 })
+	c.Pass(20 * time.Second)
+	for _, d := range c.nodes {
+		if got := d.m.detector.TokenTimeout(); got != detect.DefaultTokenTimeout || d.noted(NoteTimeoutDiffers) > 0 {
+			t.Errorf("LIVE-17: %v has the timeout %v, want the default and no warning", d.id, got)
+		}
+	}
+}
 
 // Brief packets echo each daemon in turn.
 func TestLargeClusterMeasures(t *testing.T) {
