@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
@@ -35,9 +38,17 @@ type raiseRun struct {
 	rnd    *rand.Rand
 	faults int           // that are left
 	calmAt time.Duration // the next one waits until then
-	// isolates says that each fault cuts off the daemon that appends a raise first, so that no raise reaches a quorum.
+	// isolates says that each fault cuts off a daemon that sends a raise, so that only its own log gets it.
 	isolates bool
+	isolated *host // by the last such fault
 	pending  map[*host]pendingRaise
+	idle     map[*host]idleSince
+}
+
+// idleSince says since when a daemon has had nothing to apply in a ring.
+type idleSince struct {
+	ring evs.RingID
+	at   time.Duration
 }
 
 // A pendingRaise is the first raise in a daemon's log, until the daemon applies or loses it.
@@ -61,7 +72,7 @@ func (w *World) keepOld(end time.Duration) {
 
 // planRaise gives the voters directories with old rules. No daemon has started yet.
 func (w *World) planRaise() {
-	r := &raiseRun{w: w, rnd: w.oldData, pending: map[*host]pendingRaise{}}
+	r := &raiseRun{w: w, rnd: w.oldData, pending: map[*host]pendingRaise{}, idle: map[*host]idleSince{}}
 	r.faults, r.isolates = r.rnd.IntN(10), r.rnd.IntN(2) == 0
 	w.raise = r
 	for _, h := range w.hosts {
@@ -151,6 +162,8 @@ func (r *raiseRun) watch(h *host) {
 	for at < m.Len() && !bytes.Equal(m.Update(at), raise) {
 		at++
 	}
+	r.maybeIsolate(h, raise)
+	r.judgeIdle(h, state.Index())
 	has := at < m.Len()
 	if has {
 		r.pending[h] = pendingRaise{at, h.life}
@@ -178,21 +191,43 @@ func (r *raiseRun) noteSnapshot(h *host) {
 	}
 }
 
+// judgeIdle fails if a daemon that has applied its whole log proposes no raise. A later restart would hide that.
+func (r *raiseRun) judgeIdle(h *host, applied update.Position) {
+	const patience = 8
+	w, m, since := r.w, replicaOf(h), r.idle[h]
+	isIdle := !h.isReleased && m.Complete() && applied == m.Len() && h.node.State() == membership.StateOperational
+	switch {
+	case !isIdle || since.ring != h.confID:
+		r.idle[h] = idleSince{h.confID, w.now}
+	case w.now-since.at > patience*w.unit():
+		w.fail("RAISE", "%s has proposed no raise in %v since %v", h.name, since.ring, since.at)
+	}
+}
+
+// maybeIsolate cuts h off before the packets of its input leave, if they carry a raise.
+func (r *raiseRun) maybeIsolate(h *host, raise []byte) {
+	w, message := r.w, replica.AppendUpdate(nil, raise)
+	carries := func(s packet.Send) bool { return s.Kind == packet.KindData && bytes.Contains(s.Bytes, message) }
+	if !r.isolates || r.faults == 0 || w.over || h == r.isolated || !slices.ContainsFunc(h.fx.Sends, carries) {
+		return
+	}
+	r.faults--
+	r.isolated = h
+	w.stats.Steps[raiseFaults]++
+	part := make([]int, w.net.n)
+	part[h.i] = 1
+	w.net.partition(w.now, part)
+}
+
 // disturb lets a fault follow a raise that has just entered the log of h.
 func (r *raiseRun) disturb(h *host) {
 	w := r.w
-	if r.faults == 0 || w.over || w.now < r.calmAt {
+	if r.isolates || r.faults == 0 || w.over || w.now < r.calmAt {
 		return
 	}
 	r.faults--
 	r.calmAt = w.now + w.ring.TokenTimeout/2
 	w.stats.Steps[raiseFaults]++
-	if r.isolates {
-		part := make([]int, w.net.n)
-		part[h.i] = 1
-		w.net.partition(w.now, part) // before the packets of this input leave
-		return
-	}
 	kind := []faultKind{faultCrashQuick, faultCrashQuick, faultCrashAll, faultPartition, faultPause}[r.rnd.IntN(5)]
 	w.after(time.Duration(r.rnd.Int64N(int64(2*h.diskDelay))), func() {
 		if !w.over {
