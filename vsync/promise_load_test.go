@@ -20,8 +20,7 @@ const (
 // answer sends from Apply. Answers have their own numbers, because the program's goroutine sends at the same time.
 func (p *program) answer() {
 	s := p.s
-	// 0.6.0 stops reading while its callback waits for a view, and so can miss the next flush request.
-	if s.answerBytes == 0 || !p.serves || p.released {
+	if s.answerBytes == 0 || !p.serves {
 		return
 	}
 	data := make([]byte, s.answerBytes)

@@ -25,29 +25,14 @@ const (
 	bulkBytes   = 16 << 10
 )
 
-// A replicaSession is a session of this source or of a release.
-type replicaSession interface {
-	Send(ctx context.Context, group string, data []byte) error
-	Abort()
-}
-
-// A library prepares a Replica of the group "g", and returns its Run.
-type library func(*client.Conn, vsync.Replica) (replicaSession, func(context.Context) error, error)
-
-func thisLibrary(under *client.Conn, r vsync.Replica) (replicaSession, func(context.Context) error, error) {
-	c, err := vsync.Wrap(under, vsync.WithAutoFlush())
-	return c, func(ctx context.Context) error { return r.Run(ctx, c, "g") }, err
-}
-
 // A program is one process of a site. Its callbacks hold the mutex of the world, except while they take time.
 type program struct {
-	s        *site
-	host     string
-	released bool
-	rnd      *rand.Rand
-	ctx      context.Context
-	cancel   context.CancelFunc
-	history  *vsync.History
+	s       *site
+	host    string
+	rnd     *rand.Rand
+	ctx     context.Context
+	cancel  context.CancelFunc
+	history *vsync.History
 
 	applyTime  time.Duration
 	rowTime    time.Duration // is added for an update that the program answers
@@ -62,7 +47,7 @@ type program struct {
 	saveTime, lag time.Duration // of Save and of Apply
 
 	name    string
-	session replicaSession
+	session *vsync.Conn
 	endRun  context.CancelFunc
 	doomed  bool // the test has ended this session
 	view    *vsync.View
@@ -77,7 +62,7 @@ type program struct {
 
 func (s *site) start(host string) {
 	p := &program{s: s, host: host, rnd: rand.New(rand.NewPCG(s.rnd.Uint64(), 0)), history: new(vsync.History)}
-	p.released, p.heartbeats = p.rnd.IntN(10) < s.releasedOf10, p.rnd.IntN(4) == 0
+	p.heartbeats = p.rnd.IntN(4) == 0
 	p.applyTime = s.longest / 200 >> p.rnd.IntN(8)
 	p.ctx, p.cancel = context.WithCancel(s.t.Context())
 	s.programs = append(s.programs, p)
@@ -123,17 +108,14 @@ func (p *program) runSession() {
 	}
 	p.name = under.PrivateGroup()
 	p.prepareState()
-	open := thisLibrary
-	if p.released {
-		open = releasedLibrary
-	}
-	session, run, err := open(under, p.replica())
+	session, err := vsync.Wrap(under, vsync.WithAutoFlush())
 	noError(s.t, err)
+	replica := p.replica()
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
 	p.session, p.endRun = session, cancel
 	go s.locked(func() { p.send(ctx, session) })
-	s.wait(func() { err = run(ctx) })
+	s.wait(func() { err = replica.Run(ctx, session, "g") })
 	if p.ctx.Err() == nil {
 		s.checkEnd(p, err)
 	}
@@ -144,7 +126,7 @@ func (p *program) runSession() {
 // prepareState lets the program bring its state from memory or from disk, if it can.
 func (p *program) prepareState() {
 	switch {
-	case !p.holds || p.released:
+	case !p.holds:
 		p.holds, p.history = false, new(vsync.History)
 		p.state = ledger{Origin: p.name, Padding: make([]byte, p.s.paddingBytes)}
 		p.s.born[p.name] = time.Now()
@@ -158,7 +140,7 @@ func (p *program) prepareState() {
 	}
 }
 
-func (p *program) send(ctx context.Context, session replicaSession) {
+func (p *program) send(ctx context.Context, session *vsync.Conn) {
 	for n := uint64(1); ctx.Err() == nil; {
 		size := p.s.rowBytes
 		switch {
@@ -254,9 +236,6 @@ func (p *program) replica() vsync.Replica {
 		Event:         func(ev vsync.Event) { p.callback(0, 200, func() { p.event(ev) }) },
 		Warn:          func(err error) { p.s.locked(func() { p.warn(err) }) },
 	}
-	if p.s.releasedOf10 > 0 {
-		r.MaxBacklog = 16 * budgetBytes // 0.6.0 does not wait
-	}
 	if p.rnd.IntN(3) == 0 {
 		r.Summary = func() []byte {
 			p.callback(0, 50, func() {})
@@ -301,7 +280,7 @@ func (p *program) load(from io.Reader) error {
 	if p.holds && !p.told {
 		p.s.t.Errorf("TOLD: %s loads without BeforeReplace", p.name)
 	}
-	if p.serves && !p.released {
+	if p.serves {
 		p.s.t.Errorf("TOLD: %s loads without Obsolete", p.name)
 	}
 	if p.before != nil {

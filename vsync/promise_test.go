@@ -26,7 +26,6 @@ func TestPromise(t *testing.T) {
 		inSite(t, seed, seen, func(s *site) {
 			s.longest = []time.Duration{0, time.Second, 40 * time.Second, 40 * time.Second}[s.rnd.IntN(4)]
 			s.followsViews = s.rnd.IntN(2) == 0
-			s.promised = true
 			s.answerBytes = s.rnd.IntN(2) * (kindAt + 1 + s.rnd.IntN(1000))
 			s.populate()
 			s.disturb(10, false)
@@ -36,13 +35,12 @@ func TestPromise(t *testing.T) {
 			s.splitThreeWays()
 		})
 		inSite(t, seed, seen, func(s *site) {
-			s.promised = true
 			s.populate()
 			s.loadWithAnswers(16)
 			s.loadWithAnswers(32 << s.rnd.IntN(3))
 		})
 		inSite(t, seed, seen, func(s *site) {
-			s.promised, s.backlogBytes = true, 0
+			s.backlogBytes = 0
 			s.joinOnNarrowLink()
 		})
 	}
@@ -55,8 +53,6 @@ type site struct {
 	rnd          *rand.Rand
 	longest      time.Duration // of a callback
 	followsViews bool
-	releasedOf10 int  // how many of ten new programs use 0.6.0
-	promised     bool // the promise applies, in addition to the rules of 0.6.0
 	sheltered    bool // a connected holder exists all the time
 	calm         bool // no program sends, and callbacks are quick
 	scripted     bool // programs send no heartbeats, and callbacks take only the times that the test sets
@@ -200,8 +196,8 @@ func (s *site) checkEnd(p *program, err error) {
 		s.t.Errorf("SURVIVES: the holder %s ends with %v", p.name, err)
 	case errors.Is(err, vsync.ErrStateLost) && !s.sheltered:
 		s.seen["joiners without a donor"]++
-	case errors.Is(err, vsync.ErrBacklogFull) && (s.longest > time.Second || s.releasedOf10 > 0 || s.overloaded):
-		s.seen["joiners with a full backlog"]++ // senders wait for neither a stalled donor nor 0.6.0
+	case errors.Is(err, vsync.ErrBacklogFull) && (s.longest > time.Second || s.overloaded):
+		s.seen["joiners with a full backlog"]++ // senders do not wait for a stalled donor
 	default:
 		s.t.Errorf("LIVE: the joiner %s ends with %v", p.name, err)
 	}
@@ -214,9 +210,8 @@ func (s *site) checkReplacement(p *program, old ledger, logged bool) {
 	s.seen[fmt.Sprintf("replacements with loss %v, one origin %v", lost > 0, old.Origin == p.state.Origin)]++
 	switch {
 	case lost == 0:
-	case !logged && !p.released:
+	case !logged:
 		s.t.Errorf("TOLD: %s loses %d updates without a warning in its log", p.name, lost)
-	case !s.promised:
 	case !s.hasMadeOne(missing(p.state, old), discarded):
 		s.t.Errorf("SURVIVES: %s loses %d updates to a side that has made none", p.name, lost)
 	case s.born[p.state.Origin].Sub(s.used[old.Origin]) > time.Second && !s.used[old.Origin].IsZero():

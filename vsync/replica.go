@@ -55,6 +55,9 @@ var ErrUpdatesMissing = transfer.ErrUpdatesMissing
 // Run calls the callbacks one at a time, in its own goroutine. Other goroutines that read the state need a lock. The
 // session keeps reading during a callback, and queues the updates.
 //
+// No state is transferred or merged beside a member whose Evensong is older than 0.8.0. Run then fails with
+// [errors.ErrUnsupported] at a member without a state. Any other member calls Warn, and keeps its state.
+//
 // # Flow control
 //
 // Send waits while a member has queued a twentieth of the smallest MaxBacklog, so a sender cannot outrun the replicas.
@@ -64,8 +67,7 @@ var ErrUpdatesMissing = transfer.ErrUpdatesMissing
 //
 // In a callback, Send waits only for the network. The queues have space for answers of 16 times an update's bytes, from
 // all members together, or for one short answer of each member. One callback may send up to three quarters of the
-// smallest MaxBacklog. Beyond these bounds, after a stall, or beside senders of 0.6.0 and 0.7.0, Send can return
-// [ErrStalled] at once.
+// smallest MaxBacklog. Beyond these bounds, or after a stall, Send can return [ErrStalled] at once.
 //
 // Avoid sending under a lock that a callback needs. It cannot deadlock, but it stalls this member when Send has to
 // wait.
@@ -102,10 +104,8 @@ type Replica struct {
 	//  5. The state with more members wins, and then the one with more updates.
 	//
 	// If these views are equal or unknown, rule 4 prefers a state whose very last update had the mark, and then one
-	// with updates in a view that its closest rival was not in. The view is unknown for a state from 0.7.0, and for one
-	// that a program has brought back and updated alone.
-	//
-	// Beside a member of 0.6.0, a state that never had an update loses, and then only the last rule applies.
+	// with updates in a view that its closest rival was not in. The view is unknown for a History that release 0.7.0
+	// has stored, and for a state that a program has brought back and updated alone.
 	Choose func(candidates []Candidate) int
 	// Summary, if set, describes the state for Choose in at most 1,024 bytes, such as a version number. It is called
 	// when a view begins, also before Ready. If a hung callback delays Summary or Choose for most of Timeout, the
@@ -154,11 +154,11 @@ type Candidate struct {
 	// Summary is the result of [Replica.Summary] at one of Members.
 	Summary []byte
 	// Origin identifies the initial state from which this one descends, and Age is the time since that became the state
-	// of a group. All states from members of 0.6.0 share one origin.
+	// of a group.
 	Origin uint64
 	Age    time.Duration
 	// SinceSplit is the number of updates that this state has beyond the closest other candidate. It is zero if another
-	// candidate has all its updates. Beside a member of 0.6.0 it is unknown, and equals Applied.
+	// candidate has all its updates.
 	SinceSplit uint64
 	// Primary reports that the last update before the merge had the primary mark. It needs [client.WithPrimary].
 	Primary bool

@@ -277,7 +277,7 @@ func TestBulkLoadInReadyFails(t *testing.T) {
 	})
 }
 
-// Senders that do not wait, like those of 0.6.0, fill a holder's queue during a flush. Their answers wait behind it.
+// Senders that do not wait fill a holder's queue during a flush. Their answers wait behind it.
 func TestFullHolderEvictsNoMember(t *testing.T) {
 	inWorld(t, distant, func(w *world) {
 		ctx := w.t.Context()

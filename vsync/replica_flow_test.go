@@ -203,7 +203,7 @@ func TestSendUnderTheMutexOfApply(t *testing.T) {
 
 func TestOnlyHoldersEvict(t *testing.T) {
 	inWorld(t, distant, func(w *world) {
-		noError(w.t, w.Dial("a").Join(w.t.Context(), "g")) // as silent as a busy holder of 0.6.0
+		noError(w.t, w.Dial("a").Join(w.t.Context(), "g")) // it answers no flush
 		b := w.join("b", func(r *vsync.Replica) { r.Event = nil })
 		w.sleep(2 * time.Minute)
 		if b.ready {

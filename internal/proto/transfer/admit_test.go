@@ -33,34 +33,6 @@ func TestSilentHolderIsSkipped(t *testing.T) {
 	}
 }
 
-// A sender of 0.7.0 keeps the queues half full, and a member of 0.7.0 does not report a shorter queue.
-func TestThresholdBesideReleasedMember(t *testing.T) {
-	for _, c := range []struct {
-		name           string
-		sender         string
-		queueOfB, want bool
-	}{
-		{"it is idle", "c", false, false},
-		{"it sends", "b", false, true},
-		{"only it lags", "c", true, true},
-	} {
-		l := newLink(1)
-		l.view("a", "b", "c")
-		l.settle(t)
-		a := l.machines["a"]
-		a.peers["b"].report.waitsEarly = false
-		a.HandleUpdate(l.now, c.sender, 0, nil, nil, new(Effects))
-		lagging := a.peers["c"]
-		if c.queueOfB {
-			lagging = a.peers["b"]
-		}
-		lagging.report.usedBytes, a.senders.reserveBytes = minBudgetBytes/3, 0
-		if got := a.TryAdmit(l.now, 0); got != c.want {
-			t.Errorf("PACED: %s: admitted is %v", c.name, got)
-		}
-	}
-}
-
 func TestHolderDropsOtherMessagesAtTheLimit(t *testing.T) {
 	l := newLink(1)
 	l.view("a")

@@ -9,9 +9,8 @@ import (
 	"evensong/internal/proto/binfmt"
 )
 
-// An extension is a message that 0.6.0 does not know. It travels as a chunk of no snapshot, with flagExtension, because
-// 0.6.0 ignores such a chunk without a warning. The first byte of the body is its kind. Members ignore unknown kinds
-// and further bytes, so that later releases can add both.
+// An extension is a message that travels as a chunk of no snapshot, with flagExtension. The first byte of the body is
+// its kind. Members ignore unknown kinds and further bytes, so that later releases can add both.
 type extension uint8
 
 const (
@@ -50,7 +49,7 @@ type report struct {
 	loading bool // a snapshot is among the queued tasks
 	unfit   bool // the last Save has failed, or a callback hangs before an awaited task
 
-	waitsEarly bool // the member leaves space for answers, and reports often enough for that; 0.7.0 does not
+	waitsEarly bool // the member leaves space for answers; see refuseOlder for one that does not
 
 	budgetBytes int64         // zero if the member has not reported
 	usedBytes   int64         // the part of the budget that is in use

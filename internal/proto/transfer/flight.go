@@ -91,8 +91,6 @@ func (m *Machine) noteDelivery(now time.Duration, sender string, dataBytes int, 
 	if sender == m.cfg.Private {
 		f.own += float64(dataBytes + framingBytes)
 		m.Release(dataBytes, fx)
-	} else if p := m.peers[sender]; p != nil {
-		p.hasSent = true
 	}
 	if m.IsFull() {
 		fx.Admit = true // a callback must stop waiting for the link

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,13 +27,14 @@ type link struct {
 	views          uint32
 	chunks         int
 	perByte, delay time.Duration
-	released       bool // extensions are lost, so the members take each other for 0.6.0
+	ofOld          func(extended) *extended // changes or drops the extensions of the member "old"
 
 	now, busyUntil time.Duration
 	queue          []packet
 	longestWait    time.Duration
 	longestQueue   int
 	saves, gaps    int
+	refusals       int
 	failed         error
 }
 
@@ -58,14 +60,23 @@ func (l *link) input(name string, give func(*Machine, *Effects)) {
 			if errors.Is(task.Err, ErrUpdatesMissing) {
 				l.gaps++
 			}
+			if errors.Is(task.Err, errors.ErrUnsupported) {
+				l.refusals++
+			}
 		case Fail:
 			l.failed = task.Err
 		}
 		m.HandleDone(l.now, result, &fx)
 	}
 	for _, s := range fx.Sends {
-		if l.released && flags(s.Data[5])&flagExtension != 0 {
-			continue
+		if msg, _ := parse(s.Data); name == "old" && msg.has(flagExtension) {
+			e, _ := parseExtension(msg.body)
+			changed := l.ofOld(e)
+			if changed == nil {
+				continue
+			}
+			msg.body = changed.message().body
+			s.Data = msg.encode()
 		}
 		l.busyUntil = max(l.busyUntil, l.now) + time.Duration(len(s.Data))*l.perByte
 		l.queue = append(l.queue, packet{s, name, l.busyUntil + l.delay})
@@ -164,9 +175,8 @@ func TestReceiverMissesAnUpdate(t *testing.T) {
 
 // Updates and a view change at any step of a merge must not let the untouched side win.
 func TestUntouchedStateStaysUntouched(t *testing.T) {
-	for i := range 80 {
-		l, steps := newLink(5), i/2
-		l.released = i%2 == 0
+	for steps := range 40 {
+		l := newLink(5)
 		l.view("z")
 		l.settle(t)
 		l.update("z")
@@ -179,6 +189,44 @@ func TestUntouchedStateStaysUntouched(t *testing.T) {
 		l.settle(t)
 		if got := l.machines["a"].state.history.applied; got != 2 {
 			t.Fatalf("CHOICE: after %d steps the winner has %d updates, want 2", steps, got)
+		}
+	}
+}
+
+// Beside an older member, a holder warns and keeps applying updates, and a joiner fails at once.
+func TestOlderMember(t *testing.T) {
+	for name, ofOld := range map[string]func(extended) *extended{
+		"0.6.0": func(extended) *extended { return nil },
+		"0.7.0": func(e extended) *extended {
+			e.facts.report.waitsEarly, e.report.waitsEarly = false, false
+			return &e
+		},
+	} {
+		l := newLink(1)
+		l.ofOld = ofOld
+		l.view("holder")
+		l.settle(t)
+		l.update("holder")
+		l.view("holder", "old")
+		l.deliver(100)
+		l.update("holder", "old")
+		l.now += time.Minute
+		l.input("holder", func(m *Machine, fx *Effects) { m.Advance(l.now, fx) })
+		holder := l.machines["holder"]
+		if l.refusals != 2 || l.saves != 0 || holder.phase == ended || !holder.TryAdmit(l.now, 0) {
+			t.Errorf("SURVIVES: %s: %d warnings, %d snapshots, and the phase %d", name, l.refusals, l.saves, holder.phase)
+		}
+		l.failed = nil // the member "old" has also refused itself
+		l.view("holder", "new")
+		l.settle(t)
+		if got := l.machines["new"].state.history.applied; got != 2 {
+			t.Errorf("SURVIVES: %s: the state has %d updates afterwards, want 2", name, got)
+		}
+		delete(l.machines, "old")
+		l.view("holder", "joiner", "old")
+		l.deliver(100)
+		if !errors.Is(l.failed, errors.ErrUnsupported) || !strings.Contains(l.failed.Error(), "beside old,") {
+			t.Errorf("REPORTED: %s: the joiner ends with %v", name, l.failed)
 		}
 	}
 }

@@ -43,45 +43,21 @@ func TestEqualSidesBeatAnIdleOne(t *testing.T) {
 		return Candidate{Members: members, Applied: updates, lineage: lineage{all, all}}
 	}
 	all := []Candidate{side(1, "a", "b"), side(3, "c"), side(3, "d")}
-	rankAs070(all)
+	rankForChooser(all)
 	rank(all)
 	if all[0].SinceSplit != 2 || !slices.Contains(all[2].Members, "a") {
 		t.Errorf("CHOICE: %+v", all)
 	}
 }
 
-// A member that has got a state from 0.6.0 returns without updates, after another one has got that state, too.
-func TestIdleCanaryLoses(t *testing.T) {
-	l := newLink(1)
-	l.released = true
-	l.view("old")
-	l.settle(t)
-	l.update("old")
-	for _, name := range []string{"canary", "new"} {
-		l.now += time.Hour
-		l.view("old", name)
-		l.settle(t)
-		l.update("old", name)
-	}
-	l.released = false
-	l.view("new")
-	l.settle(t)
-	l.update("new")
-	l.view("canary", "new")
-	l.settle(t)
-	if got := l.machines["new"].state.history.applied; got != 4 {
-		t.Errorf("CHOICE: the winner has %d updates, want 4", got)
-	}
-}
-
-// An idle state has an older origin of its own, but members of 0.6.0 have carried its updates on.
+// An idle state has an older origin of its own, but a stored state with releasedOrigin has continued its updates.
 func TestIdleFounderLoses(t *testing.T) {
 	early, late := tally{segments: []segment{{id: 1, count: 10}}}, tally{[]segment{{2, 10, 5}}, 10}
 	all := []Candidate{
 		{Origin: 7, Age: time.Hour, Applied: 10, lineage: lineage{early, early}, touched: true},
 		{Origin: uint64(releasedOrigin), Applied: 15, lineage: lineage{late, late}, touched: true},
 	}
-	rankAs070(all)
+	rankForChooser(all)
 	rank(all)
 	if all[0].Applied != 15 {
 		t.Error("CHOICE: the idle founder wins")
@@ -135,7 +111,7 @@ func TestLaterMarkedViewWins(t *testing.T) {
 		"unknown view":         {known(seventh), standing{}, "2"},
 	} {
 		all := []Candidate{side(1, 1, tc.small), side(2, 2, tc.large)}
-		rankAs070(all)
+		rankForChooser(all)
 		rank(all)
 		if all[0].delegate != tc.want {
 			t.Errorf("CHOICE: %s: side %s wins", name, all[0].delegate)
@@ -143,7 +119,6 @@ func TestLaterMarkedViewWins(t *testing.T) {
 	}
 }
 
-// Release 0.7.0 still reads the description of a state without a standing.
 func TestStoredStanding(t *testing.T) {
 	for _, s := range []standing{{}, {unearned: 1}, {marked: markedView{1, 2}}, {3, markedView{1, 2}, true}} {
 		got, ok := ParseStored(State{standing: s}.AppendStored(nil))

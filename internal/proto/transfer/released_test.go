@@ -11,7 +11,7 @@ import (
 	"evensong/internal/testing/testrelease"
 )
 
-// The messages are frozen, because programs of release 0.6.0 share groups with later ones.
+// The messages are frozen, because programs of different releases share groups.
 func TestMessagesAsReleased(t *testing.T) {
 	state := history{applied: 4, digest: 0x0506070809101112}
 	for form, want := range map[string]message{
@@ -39,7 +39,7 @@ func TestMessagesAsReleased(t *testing.T) {
 	}
 }
 
-// Release 0.6.0 sends bodies of these lengths, and refuses longer ones.
+// The previous release sends bodies of these lengths, and refuses longer ones.
 func TestBodyLimitsAsReleased(t *testing.T) {
 	for k, limit := range map[kind]int{
 		kindStatus: 1024, kindAbort: 1024, kindChunk: 16_000, kindChoice: 0, kindBegin: 0, kindAck: 0, kindKeepalive: 0,

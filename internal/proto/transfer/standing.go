@@ -9,7 +9,7 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// A standing has the facts about a state's rank that release 0.7.0 does not keep. It is zero for a state from there.
+// A standing has further facts about a state's rank. It is zero in a History that release 0.7.0 has stored.
 type standing struct {
 	unearned  uint64     // the number of recent updates that a rival may have made
 	marked    markedView // of the last earned update with the primary mark; zero: there is none, or it is unknown

@@ -8,28 +8,9 @@ import (
 	"time"
 )
 
-// All members must agree on the one that chooses. So these frozen rankings name it, and only that member uses today's
-// ranking.
-
-// rankAs060 is the ranking of release 0.6.0. A touched state comes before one that has only had updates without
-// winning, and both come before one without updates.
-func rankAs060(all []Candidate) {
-	class := func(c Candidate) int {
-		if c.touched {
-			return 2
-		}
-		return int(min(c.Applied, 1))
-	}
-	slices.SortStableFunc(all, func(a, b Candidate) int {
-		return cmp.Or(class(b)-class(a), len(b.Members)-len(a.Members), cmp.Compare(b.Applied, a.Applied))
-	})
-	for i := range all {
-		all[i].SinceSplit = all[i].Applied // without lineages, any of the updates can be new
-	}
-}
-
-// rankAs070 is the ranking of release 0.7.0. It also sets Age, SinceSplit and size.
-func rankAs070(all []Candidate) {
+// rankForChooser puts first the candidate whose delegate chooses. All members must agree on that member, so this
+// ranking is frozen, and only that member refines it by [rank]. It also sets Age, SinceSplit and size.
+func rankForChooser(all []Candidate) {
 	ages, touched := map[uint64]time.Duration{}, map[uint64]bool{}
 	for _, c := range all {
 		ages[c.Origin] = max(ages[c.Origin], c.Age)
