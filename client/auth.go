@@ -35,7 +35,7 @@ func AuthIP() Auth { return Auth{Name: "IP"} }
 
 // AuthPassword returns the method PWORD, which sends a user name of 1 to 128 bytes and a password. Both travel in plain
 // text: use TLS or a Unix socket. The first 72 bytes of the password count, or 8 if the daemon has an old crypt hash
-// for the user. The Spread toolkit and Evensong up to 0.2.0 have only such hashes, and names of up to 31 bytes.
+// for the user. The Spread toolkit has only such hashes, and names of up to 31 bytes.
 func AuthPassword(user, password string) Auth {
 	a := Auth{Name: frame.AuthPassword, Exchange: passwordExchange(user, password, false)}
 	if len(user) >= frame.ShortUserBytes || len(password) > frame.ShortPasswordBytes {

@@ -152,6 +152,10 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 	if s.welcome, fault = frame.ParseNativeWelcome(body); fault != frame.NativeFine {
 		return nil, nativeIllegal(frame.NativeWelcome, fault)
 	}
+	if o.data != nil && !slices.Contains(s.welcome.Capabilities, frame.NativeCapLarge) {
+		return nil, &Error{Code: ErrVersion, Reason: "older-daemon", Detail: fmt.Sprintf("the daemon %s is older than "+
+			"0.8.0, which this client needs for replicated data; upgrade the daemons", s.welcome.Daemon)}
+	}
 	s.ping = time.Duration(s.welcome.PingMillis) * time.Millisecond
 	s.daemons = peers(s.welcome.Daemons)
 	return s, nil

@@ -41,7 +41,6 @@ func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Opti
 	own := &inproc.Daemon{
 		Dial:           d.connect,
 		Page:           d.host.Page,
-		Reader:         d.reader,
 		AwaitsMajority: d.expectsData,
 		Problems:       &d.host.Control().Machines,
 		Logger:         d.logger,

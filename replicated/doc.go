@@ -87,7 +87,7 @@
 //
 // # Limits
 //
-// A key has at most 1 KiB, a value 10 MiB, and a space 256 MiB. With data format version 5, state machines count only
-// against DataLimit. Values are stored as JSON, unless [WithCodec] says otherwise. A value that JSON would change is
-// refused: see [OpenMap]. A program that keeps opening new maps must close the old ones: see [Map.Close].
+// A key has at most 1 KiB, a value 10 MiB, and a space 256 MiB. State machines count only against DataLimit. Values are
+// stored as JSON, unless [WithCodec] says otherwise. A value that JSON would change is refused: see [OpenMap]. A
+// program that keeps opening new maps must close the old ones: see [Map.Close].
 package replicated

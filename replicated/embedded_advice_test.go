@@ -9,12 +9,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"evensong/internal/proto/advice"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/shm"
 )
 
-// The refusal of an embedded daemon arrives unchanged, and the library's own advice names methods.
+// The refusal of an embedded daemon arrives unchanged.
 func TestEmbeddedAdvice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -23,7 +22,6 @@ func TestEmbeddedAdvice(t *testing.T) {
 			Page: func(context.Context) (*shm.Reader, error) {
 				return shm.NewWriter(make([]byte, shm.Size)).Reader(), nil
 			},
-			Reader:   advice.Methods,
 			Stopping: context.Background(),
 			Ended:    context.Background(),
 			Closed:   func() {},
@@ -32,9 +30,6 @@ func TestEmbeddedAdvice(t *testing.T) {
 		_, err := OpenMap[int](t.Context(), s, "m")
 		if err == nil || !strings.Contains(err.Error(), "no right") {
 			t.Error(err)
-		}
-		if embedded, other := configOf(s).Reader, configOf(c.open()).Reader; embedded != advice.Methods || other != 0 {
-			t.Errorf("the advice of state machines has the reader %d, and without the embedded daemon %d", embedded, other)
 		}
 	})
 }

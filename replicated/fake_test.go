@@ -54,7 +54,7 @@ type fakeDaemon struct {
 	silent   bool // accepts, and does not answer
 	alone    bool // cannot reach the others
 	old      bool // a release without replicated data
-	plain    bool // release 0.1.0: it knows no flags of OPEN, and raises no rules
+	small    bool // a release before 0.8.0, which lacks the capability "large"
 	noCopies bool // answers no OPEN
 	blind    bool // its access rules permit no copy
 	lastOpen bool // it becomes blind after the next OPEN
@@ -209,6 +209,9 @@ func (s *fakeSession) serve() {
 		}
 	}
 	w.Cluster = s.d.cluster
+	if !s.d.small {
+		w.Capabilities = []string{frame.NativeCapData, frame.NativeCapLarge}
+	}
 	s.send(frame.AppendNativeWelcome(nil, w))
 	s.d.sessions[s] = true
 	s.tell()
@@ -259,9 +262,6 @@ func (s *fakeSession) tell() {
 	if s.d.c.commits && !s.d.alone {
 		i.Flags |= frame.NativeDataCommits
 	}
-	if !s.d.plain {
-		i.Flags |= frame.NativeDataOpenFlags | frame.NativeDataShares
-	}
 	s.send(frame.AppendNativeData(nil, &i))
 }
 
@@ -295,8 +295,8 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		if d.c.drop > 0 {
 			d.c.drop--
 		} else if d.c.commits {
-			if !d.plain && update.NeedsRules(body) > d.state.Rules() {
-				d.c.commit(update.AppendRules(nil, 2))
+			if update.NeedsRules(body) > d.state.Rules() {
+				d.c.commit(update.AppendRules(nil, data.Rules))
 			}
 			d.c.commit(body)
 		}
@@ -322,14 +322,18 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		if s.opens[o.Copy] != nil {
 			d.c.t.Errorf("copy %d is open", o.Copy)
 		}
-		if d.plain && (o.Marks || len(o.From)+len(o.End) > 0) {
-			d.c.t.Errorf("a daemon of 0.1.0 gets flags in OPEN: %+v", o)
+		if o.Blocker { // all entries show the holder, too
+			o.From, o.End = nil, nil
 		}
 		if o.Kind != uint8(update.Map) && len(o.From)+len(o.End) > 0 {
 			d.c.t.Errorf("real daemons refuse a range, except in a map: %+v", o)
 		}
 		s.opens[o.Copy] = &fakeCopy{NativeOpenInfo: o}
 		d.answerOpens()
+	case frame.NativeTerms:
+		var grant frame.NativeGrantInfo
+		grant.LeaseMillis = uint32(sessionTime.Milliseconds())
+		s.send(frame.AppendNativeGrant(nil, grant))
 	case frame.NativeMore:
 		n, _ := frame.ParseNativeNumber(body)
 		if o := s.opens[n]; o != nil && len(o.rest) > 0 {
@@ -353,8 +357,8 @@ func (s *fakeSession) refuse(t frame.NativeType, request uint32) {
 
 // handleShared handles the operations of a shared update one by one.
 func (s *fakeSession) handleShared(encoded []byte) {
-	if _, err := update.Inspect(encoded); err != nil || s.d.plain {
-		s.d.c.t.Errorf("SHARED: a shared update for a daemon of 0.1.0 (%t), or a malformed one: %v", s.d.plain, err)
+	if _, err := update.Inspect(encoded); err != nil {
+		s.d.c.t.Errorf("SHARED: a malformed shared update: %v", err)
 		return
 	}
 	for operation := range update.Split(nil, encoded) {
@@ -471,7 +475,7 @@ func (d *fakeDaemon) answerOpens() {
 			}
 			o.following = true
 			o.rest = d.parts(o)
-			if string(o.Object) == update.CapacityName && !d.plain {
+			if string(o.Object) == update.CapacityName {
 				o.rest = make([]frame.NativeEntries, 1)
 				d.state.ScanCapacity(string(o.Space), func(key string, value []byte) {
 					o.rest[0] = o.rest[0].Append(d.state.At(), key, value)

@@ -5,17 +5,12 @@ package replicated_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"path/filepath"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"evensong/evensongtest"
-	"evensong/internal/testing/interop"
-	"evensong/internal/testing/testlong"
-	"evensong/internal/testing/testrelease"
 	"evensong/replicated"
 )
 
@@ -83,46 +78,4 @@ func TestBreakLead(t *testing.T) {
 			t.Error(terms, err)
 		}
 	})
-}
-
-// The holder of a release stops, and its waiter waits for that. That holds for 0.1.0 too, which knows no stand-in.
-func TestBreakWithRelease(t *testing.T) {
-	testlong.Test(t, "releases from the history")
-	t.Parallel()
-	testrelease.RunAtOnce(t, testrelease.Since(testrelease.WithData), breakWithRelease)
-}
-
-func breakWithRelease(t *testing.T, commit string) {
-	testrelease.Mix(t, commit)
-	released := testrelease.Program(t, commit, "testdata/broken")
-	_, addrs := interop.Cluster(t, 2)
-	for _, cut := range []bool{false, true} {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-		defer cancel()
-		name, held := fmt.Sprint("cut-", cut), filepath.Join(t.TempDir(), "held")
-		operator, err := replicated.Open(ctx, addrs[0], "mixed")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer operator.Close()
-		awaitEntry, stop := followQueue(ctx, t, addrs[0], "lock:"+name)
-		defer stop()
-		holder := startContender(ctx, t, released, addrs[0], name, held)
-		first := holder.token()
-		awaitEntry()
-		waiter := startContender(ctx, t, released, addrs[1], name, held)
-		awaitEntry()
-		if cut {
-			holder.proceed()
-		}
-		if err := replicated.Break(ctx, operator, "lock:"+name); err != nil {
-			t.Fatal(err)
-		}
-		if next := waiter.token(); next <= first {
-			t.Errorf("token %d follows %d", next, first)
-		}
-		if err := errors.Join(replicated.Break(ctx, operator, "lock:"+name), holder.cmd.Wait(), waiter.cmd.Wait()); err != nil {
-			t.Error(err)
-		}
-	}
 }

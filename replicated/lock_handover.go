@@ -28,8 +28,8 @@ import (
 // HandOver also refuses a name that several calls have. The request ends with the leader's term, or after one lease.
 // The error then matches [ErrUnknown], because the leader may have resigned while its function still runs.
 //
-// Go programs before 0.5.0, Python programs and "evensong elect" can be successors, but they ignore the request. If one
-// of them leads or waits before the successor, the leader stays, and HandOver fails after one lease.
+// Python programs and "evensong elect" can be successors, but they ignore the request. If one of them leads or waits
+// before the successor, the leader stays, and HandOver fails after one lease.
 func (s *Space) HandOver(ctx context.Context, election, to string) error {
 	object, err := rosterName("lead", election)
 	if err != nil {
@@ -172,6 +172,6 @@ func (h *handover) progress() (changed <-chan struct{}, err error) {
 	case first.version != h.leader.version:
 		return nil, fmt.Errorf("%w: the term has ended, and %q is first in line", ErrUnknown, first.program())
 	}
-	return h.signal(anyEntry), fmt.Errorf("%q has not made way; it is slow or disconnected, or it is not a Go "+
-		"program of 0.5.0 or later", ticketOf(successor.Prev()).program())
+	return h.signal(anyEntry), fmt.Errorf("%q has not made way; it is slow or disconnected, or it is not a Go program",
+		ticketOf(successor.Prev()).program())
 }

@@ -19,18 +19,12 @@ import (
 	"evensong/replicated"
 )
 
-// TestLockWithRelease: a program of a release and a program of this source take turns at a lock and at an election.
+// TestLockWithRelease: programs of the previous release and of this source take turns at a lock and at an election.
 // Each asks while the other one holds. They never hold at once, and the tokens rise.
 func TestLockWithRelease(t *testing.T) {
-	testlong.Test(t, "releases from the history")
+	testlong.Test(t, "the previous release")
+	released := testrelease.Program(t, testrelease.Previous, "testdata/contender")
 	today := testrelease.Build(t, "./replicated/testdata/contender")
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
-		testrelease.Mix(t, commit)
-		lockWithRelease(t, testrelease.Program(t, commit, "testdata/contender"), today)
-	})
-}
-
-func lockWithRelease(t *testing.T, released, today string) {
 	_, addrs := interop.Cluster(t, 2)
 	for _, kind := range []string{"lock", "lead"} {
 		t.Run(kind, func(t *testing.T) {

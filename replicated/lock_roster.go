@@ -25,7 +25,7 @@ import (
 // concerns. So a waiter costs the same however many wait in its program.
 //
 // A roster with a prefix needs only the entries whose keys begin with it. The daemon adds a blocker while another entry
-// holds the lock, so the cost does not depend on other programs either. An older daemon sends all entries instead.
+// holds the lock, so the cost does not depend on other programs either.
 type roster struct {
 	space  *Space
 	object *object

@@ -88,7 +88,6 @@ type participant struct {
 	name    int
 	key     string
 	working bool
-	running string // membership of the share that it works on
 	share   Share
 	planner *planner // nil in a program of 0.6.0
 	writes  string   // value on its way to the daemons; empty: none
@@ -112,18 +111,16 @@ func (p *participant) enter(l *entryLog) {
 }
 
 func (p *participant) leave(l *entryLog) {
-	p.working, p.running, p.writes = false, "", ""
+	p.working, p.writes = false, ""
 	l.write(entryChange{key: p.key, deleted: true})
 	p.key = ""
 }
 
-// A waiter that moves between a new daemon and an older one gets a blocker from the first, and all entries from the
-// second. Each copy replaces the previous one.
+// Each copy replaces the previous one, with its blocker.
 func TestBlockerAcrossDaemons(t *testing.T) {
 	r := newRoster()
 	r.prefix = "own"
-	for _, other := range []ticket{{key: blockerKey, version: 9}, {key: "older", version: 2},
-		{key: blockerKey, version: 9}, {key: "newer", version: 7}} {
+	for _, other := range []ticket{{key: blockerKey, version: 9}, {key: "newer", version: 7}} {
 		r.Begin()
 		r.Set([]byte("own"), []byte("1"), 5, false)
 		r.Set([]byte(other.key), []byte("2"), other.version, false)
@@ -211,7 +208,6 @@ func TestSharesDoNotOverlap(t *testing.T) {
 		l := newEntryLog(seed)
 		all := participants(5)
 		begun, clock := 0, time.Unix(1, 0)
-		released := []int{0, 0, 1, 5}[seed%4] // how many programs run 0.6.0
 		// step does the same as the loop of Split: it stops, then writes, then begins.
 		step := func(p *participant) {
 			entries, _, _ := p.look()
@@ -219,29 +215,24 @@ func TestSharesDoNotOverlap(t *testing.T) {
 			if !ok || p.writes != "" {
 				return // the copy does not have the entry, or the change, yet
 			}
-			now, share, ready := divide(entries, p.key)
-			stops := p.running != now
-			if p.planner != nil {
-				clock, p.planner.running = clock.Add(minEntryDelay/2), Share{}
-				if p.working {
-					p.planner.running = p.share
-				}
-				plan := p.planner.plan(clock, entries)
-				now, share = plan.value, plan.share
-				ready, stops = plan.ready, plan.share != p.share
+			clock, p.planner.running = clock.Add(minEntryDelay/2), Share{}
+			if p.working {
+				p.planner.running = p.share
 			}
+			plan := p.planner.plan(clock, entries)
+			now, share := plan.value, plan.share
 			switch {
-			case p.working && stops:
+			case p.working && share != p.share:
 				p.working = false
 			case own.value != now:
 				p.writes, p.version = now, own.version
-			case ready && !p.working:
+			case plan.ready && !p.working:
 				for _, other := range all {
 					if other.working && (other.share.Count != share.Count || other.share.Rank == share.Rank) {
 						t.Fatalf("OVERLAP: %+v and %+v", other.share, share)
 					}
 				}
-				p.working, p.running, p.share = true, now, share
+				p.working, p.share = true, share
 				begun++
 			}
 		}
@@ -256,9 +247,6 @@ func TestSharesDoNotOverlap(t *testing.T) {
 			p := all[l.r.IntN(len(all))]
 			switch l.r.IntN(60) {
 			case 0:
-				if p.key == "" && p.name < released {
-					p.enter(l)
-				}
 				if p.key == "" {
 					p.key = fmt.Sprintf("%s%x", reservingPrefix, l.r.Uint64())
 					p.planner = &planner{key: p.key, lease: time.Second}

@@ -24,7 +24,8 @@ import (
 // time takes a vacant share, or waits.
 //
 // Split returns when f returns before its context has ended, with the error of f. The other programs share the work
-// then. Split waits for as long as necessary, even without a quorum.
+// then. Split waits for as long as necessary, even without a quorum. It fails with [errors.ErrUnsupported] beside a
+// program whose Evensong is older than 0.7.0.
 func (s *Space) Split(ctx context.Context, name string, f func(ctx context.Context, share Share) error) error {
 	object, err := rosterName("split", name)
 	if err != nil {
@@ -73,6 +74,8 @@ func (m *entrant) work(ctx context.Context, f func(context.Context, Share) error
 			if err != nil {
 				return false, err
 			}
+		case plan.refusal != nil && time.Now().Before(s.until): // without a quorum, no entry ends
+			return false, plan.refusal
 		case plan.ready && time.Now().Before(s.until):
 			over, err := m.runShare(ctx, s, plan.share, f)
 			if !over {

@@ -14,7 +14,7 @@ func TestReservationsAsReleased(t *testing.T) {
 	share := Share{Rank: 1, Count: 3}
 	testrelease.Frozen(t, testrelease.WithTCP, "key prefix of a worker", []byte(reservingPrefix))
 	testrelease.Frozen(t, testrelease.WithTCP, "new worker", []byte(newWorker))
-	name, _, _ := divide(map[string]ticket{"r-a": {}, "r-b": {}}, "")
+	name := rosterOf(map[string]ticket{"r-a": {}, "r-b": {}})
 	testrelease.Frozen(t, testrelease.WithLarge, "name of a roster", []byte(name))
 	released := testrelease.Frozen(t, testrelease.WithTCP, "reservation", []byte(reserve(roster, share)))
 	got := parseReservation(string(released))

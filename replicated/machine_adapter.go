@@ -40,6 +40,7 @@ func (h host) Status() machines.Status {
 	defer s.mu.Unlock()
 	return machines.Status{
 		Majority: s.status.Majority, Flushed: s.status.Flushed, Epoch: s.epoch, IsAfterConflict: s.isAfterConflict,
+		Lease: s.terms.grantedLease(),
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
@@ -77,29 +78,16 @@ func TestBatchesNeedAllCopies(t *testing.T) {
 		plain, o := start(c, fresh), start(c, fresh, WithBatchedOperations())
 		DoTogether(t, plain, 1, 2)
 		DoTogether(t, o, 1, 2)
-		_ = o.Read(t.Context(), func(*counts[int]) {
-			if o.lastBatch() != 0 {
-				t.Error("READABLE: a batch beside a copy without the option")
-			}
-		})
+		c.wantBatches("READABLE")
 		plain.space.Close()
 		synctest.Wait()
 		DoTogether(t, o, 1, 2)
 		c.wantBatches("all copies have the option", 2)
 		o.space.Close()
 
-		c.change(func() { c.delay = 10 * time.Millisecond })
-		plain = start(c, fresh)
-		c.wantBatches("READABLE")
-
-		late := update.Envelope{Number: 1} // its sender has not seen the new copy
-		late.Add(0, []byte("1"))
-		err := plain.appendEntry(t.Context(), &late)
-		time.Sleep(time.Second)
-		c.wantBatches("READABLE")
-		n := perform(t, plain, 1)
-		if n != 8 || err != nil {
-			t.Errorf("ONCE: %d operations, want 8: %v", n, err)
+		n := perform(t, start(c, fresh), 1) // a copy without the option reads batches
+		if n != 7 {
+			t.Errorf("ONCE: %d operations, want 7", n)
 		}
 	})
 }
@@ -123,7 +111,7 @@ func TestBatchRefusesOneField(t *testing.T) {
 func TestBatchInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(update.AppendRules(nil, 2))
+		c.apply(update.AppendRules(nil, data.Rules))
 		c.apply(update.AppendLimit(nil, 1<<20))
 		o := start(c, zero[counts[string]], WithBatchedOperations())
 		filler, err := OpenMap[string](t.Context(), o.space, "filler")

@@ -19,15 +19,15 @@ func TestGrowingMachine(t *testing.T) {
 	testlong.Test(t, "large data")
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults
-		outgrow(t, f.newAlbum, 4)
-		outgrow(t, f.newFrozen, data.Rules)
+		outgrow(t, f.newAlbum)
+		outgrow(t, f.newFrozen)
 	})
 }
 
-func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64) {
+func outgrow[M Machine[string, int]](t *testing.T, fresh func() M) {
 	const limit = 16 << 20
 	c := newCluster(t, 1).shortMaxLog()
-	c.apply(update.AppendRules(nil, rules))
+	c.apply(update.AppendRules(nil, data.Rules))
 	c.apply(update.AppendLimit(nil, limit))
 	o := openAlbum(t, c.open(), fresh)
 	pages := 0
@@ -41,9 +41,8 @@ func outgrow[M Machine[string, int]](t *testing.T, fresh func() M, rules uint64)
 	for ; err == nil; pages++ {
 		_, err = o.Do(t.Context(), page)
 	}
-	namesUpgrade := strings.Contains(err.Error(), "evensong data upgrade")
-	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "raise DataLimit") || namesUpgrade != (rules < 5) {
-		t.Errorf("with rules %d: %v", rules, err)
+	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "raise DataLimit") {
+		t.Error(err)
 	}
 	c.apply(update.AppendLimit(nil, 4*limit))
 	time.Sleep(2 * budgetInterval)

@@ -25,10 +25,10 @@ func checkCapacity(t *testing.T, s *replicated.Space) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	free, limit, isShared, err := replicated.Capacity(t.Context(), s)
+	free, limit, err := replicated.Capacity(t.Context(), s)
 	hasWrite := limit-free > size && limit-free < 2*size
-	if err != nil || !isShared || limit <= update.SpaceBytes || !hasWrite {
-		t.Errorf("%d of %d bytes are free, shared: %v: %v", free, limit, isShared, err)
+	if err != nil || limit <= update.SpaceBytes || !hasWrite {
+		t.Errorf("%d of %d bytes are free: %v", free, limit, err)
 	}
 }
 

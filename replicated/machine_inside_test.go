@@ -71,7 +71,6 @@ func (o *Object[M, Op, R]) base() update.SnapshotInfo {
 }
 func (o *Object[M, Op, R]) writer() string                { return *inside[string](o.core, "replay.writer") }
 func (o *Object[M, Op, R]) members() int                  { return field(o.core, "replay.members").Len() }
-func (o *Object[M, Op, R]) lastBatch() uint64             { return *inside[uint64](o.core, "replay.lastBatch") }
 func (o *Object[M, Op, R]) flag(name string) *atomic.Bool { return inside[atomic.Bool](o.core, name) }
 
 func (o *Object[M, Op, R]) hasSnapshotError() bool {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/machines"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 )
@@ -133,7 +134,7 @@ func TestSnapshotWithoutRoom(t *testing.T) {
 func TestLocksInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := newCluster(t, 1), t.Context()
-		c.apply(update.AppendRules(nil, 2))
+		c.apply(update.AppendRules(nil, data.Rules))
 		c.apply(update.AppendLimit(nil, 1<<20))
 		s := c.open()
 		openNotes(t, s)

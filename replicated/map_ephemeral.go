@@ -22,7 +22,7 @@ import (
 //
 // If another program replaces the entry with an ephemeral one, this program puts its entry again when the key is free.
 // So the entry outlasts a second instance of a service that starts and ends. This program must be connected when the
-// other entry comes, to a daemon newer than release 0.1.0.
+// other entry comes.
 //
 // After [ErrUnknown], the put may have taken effect. If it has, the program keeps the entry as after a success.
 //
@@ -62,7 +62,7 @@ type ephemeral struct {
 // puts are the versions of the newest puts of a key that the program has seen, by any program.
 type puts struct {
 	ephemeral uint64
-	ordinary  uint64 // a daemon of release 0.1.0 marks no put as ephemeral
+	ordinary  uint64
 }
 
 // trackPuts follows the keys of an operation's ephemeral entries. That begins before the answer, because the change of

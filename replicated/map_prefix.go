@@ -17,7 +17,7 @@ import (
 // traffic only for its part of a large map. All methods take and return full keys. A read or a write of a key outside
 // the prefix is an error, which does not match [ErrNotFound]. The empty prefix opens the whole map.
 //
-// Each prefix is a copy of its own. A daemon of release 0.1.0 sends the whole map, and the program filters it.
+// Each prefix is a copy of its own.
 func OpenPrefix[V any](ctx context.Context, s *Space, name, prefix string) (*Map[V], error) {
 	m, err := openKeys[V](ctx, s, name, prefix)
 	if err != nil {

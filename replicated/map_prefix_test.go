@@ -49,11 +49,10 @@ func must(t *testing.T, errs ...error) {
 
 func second[T any](_ T, err error) error { return err }
 
-// A copy has only its prefix, at daemons of both releases, and while it moves between them.
+// A copy has only its prefix, also while it moves between daemons.
 func TestPrefix(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		c.daemons[1].plain = true
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		whole := openInts(t, s, "m")
@@ -159,12 +158,7 @@ func TestPrefixAndTTLMistakes(t *testing.T) {
 // Errors say why the daemon has refused an update.
 func TestRefusalTexts(t *testing.T) {
 	c := newCluster(t, 1)
-	c.daemons[0].plain = true
 	s, ctx := c.open(), t.Context()
-	m := openInts(t, s, "m")
-	for _, err := range []error{m.PutTTL(ctx, "k", 1, time.Hour), second(m.DeletePrefix(ctx, "k")), second(s.DeleteAll(ctx))} {
-		wantText(t, err, "upgrade the daemons")
-	}
 	c.change(func() { c.commit(update.AppendRules(nil, data.Rules)) })
 	wantText(t, openInts(t, s, "lock:l").Put(ctx, "k", 1), "belongs to a lock")
 	must(t, s.Lock(ctx, "l", func(context.Context, Token) error {
@@ -173,8 +167,8 @@ func TestRefusalTexts(t *testing.T) {
 	}))
 	op := &operation{answer: answer{outcome: update.Invalid, value: []byte("upgrade b first")}}
 	wantText(t, op.failure(), "upgrade b first")
-	op = &operation{answer: answer{outcome: update.Invalid}, value: make([]byte, 2<<20)}
-	wantText(t, op.failure(), "refused the update: "+update.Invalid.String()) // only an older daemon needs an upgrade
+	op = &operation{answer: answer{outcome: update.Invalid}}
+	wantText(t, op.failure(), "refused the update: "+update.Invalid.String())
 }
 
 // An ephemeral entry is compared with a copy that has its key, also after the program has closed its map.

@@ -14,16 +14,11 @@ import (
 // runs or not. ttl must be above zero.
 //
 // The entry never ends early. It ends at most 1 s plus a few commits late, and time without a quorum does not count.
-// Before data format version 4, each PutTTL or renewal can delay all entries by a commit, and commits above 500 ms slow
-// their clock.
 //
 // Another PutTTL of the key begins a new time. Put and Update make the entry permanent, also in a transaction.
 // To change a value and keep it from becoming permanent, use [TxMap.PutTTL].
 //
 // Only the daemons end entries. So [Map.Peek] can show an ended entry while the program has no connection.
-//
-// The first PutTTL raises data format version 1 to 2, which daemons of release 0.1.0 cannot apply. So do
-// [Map.DeletePrefix], [Space.DeleteMap] and [Space.DeleteAll].
 func (m *Map[V]) PutTTL(ctx context.Context, key string, value V, ttl time.Duration) error {
 	op := m.put(put, key, value)
 	if op.err == nil {

@@ -81,10 +81,6 @@ func WithHeldVersion() Option { return func(o *options) { o.machines.HoldsVersio
 //
 // The option is in force only while all programs with a copy have it. A program does not count if it may only read, or
 // has been unreachable for a lease.
-//
-// Programs built with Evensong 0.5.0 or older cannot read such a log: they fail to open the state machine, or stop. So
-// rebuild them first. Before you go back to them, restart all programs without the option. [OpenMachine] then replaces
-// the batches of its state machine by a snapshot, or logs a warning.
 func WithBatchedOperations() Option { return func(o *options) { o.machines.Batches = true } }
 
 // WithSharedStore declares that all states of the program's state machines use one store, such as a global variable or

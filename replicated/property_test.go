@@ -335,13 +335,13 @@ func sumOf(all map[string]int) (sum int) {
 	return sum
 }
 
-// Programs put keys and delete prefixes through copies with different prefixes, while the daemons have faults. One
-// daemon is of release 0.1.0. Each copy of a program shows its updates at once, and only keys with its prefix.
+// Programs put keys and delete prefixes through copies with different prefixes, while the daemons have faults. Each
+// copy of a program shows its updates at once, and only keys with its prefix.
 func TestPrefixCopies(t *testing.T) {
 	for seed := range testseed.Of(t, 6, 60) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
-			c.delay, c.daemons[1].plain = 10*time.Millisecond, true
+			c.delay = 10 * time.Millisecond
 			c.commit(update.AppendRules(nil, data.Rules))
 			var work, faults sync.WaitGroup
 			stop := make(chan struct{})

@@ -34,7 +34,7 @@ func newReadStage(t *testing.T) (*readStage, *Map[string]) {
 	r.values = shm.Values{Epoch: began, Position: 200}
 	r.fx.Floor = 50
 	r.do("session")
-	r.locked(func() { p.s.answersEarly, p.s.request = true, math.MaxUint32-1 }) // the numbers soon wrap around
+	r.locked(func() { p.s.request = math.MaxUint32 - 1 }) // the numbers soon wrap around
 	p.count()
 	return r, m
 }

@@ -14,8 +14,8 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// setRights changes the rights at the first daemon, and ends the copies that have lost theirs. Like a released daemon,
-// it sends no DATA frame.
+// setRights changes the rights at the first daemon, and ends the copies that have lost theirs. It sends no DATA frame,
+// so that only the retries of the space can notice.
 func (c *cluster) setRights(reads, changes bool) {
 	synctest.Wait()
 	c.mu.Lock()

@@ -60,7 +60,7 @@ func (s *Space) nextRead() (isAllowed bool, pause time.Duration) {
 		return false, 0
 	case len(q.sent) == 0:
 		return true, 0
-	case !s.answersEarly || !s.commits || len(q.sent) >= maxRounds:
+	case !s.commits || len(q.sent) >= maxRounds:
 		return false, 0
 	}
 	open, askers := 0, q.next.askers
@@ -116,14 +116,11 @@ func (s *Space) pushRead() {
 	if len(s.reads.sent) == 0 || !s.commits {
 		return
 	}
-	var flags frame.NativeReadFlags
+	flags := frame.NativeReadEarly
 	if s.leased {
 		flags |= frame.NativeReadLatest
 	}
-	if s.answersEarly {
-		flags |= frame.NativeReadEarly
-	}
-	if s.answersEarly && !s.hasAskedPage {
+	if !s.hasAskedPage {
 		s.takePage(s.conn)
 	}
 	if s.wantsPage {

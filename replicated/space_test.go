@@ -229,6 +229,11 @@ func TestMistakes(t *testing.T) {
 	if _, err := c.tryOpen(); err == nil || !strings.Contains(err.Error(), "upgrade all daemons") {
 		t.Error(err)
 	}
+	c.change(func() { c.daemons[0].old, c.daemons[0].small = false, true })
+	_, err = c.tryOpen()
+	if !errors.Is(err, client.ErrVersion) || !strings.Contains(err.Error(), "daemon a is older than 0.8.0") {
+		t.Error(err)
+	}
 	s.Close()
 	if err := m.Put(ctx, "us", limit{}); !errors.Is(err, client.ErrClosed) || errors.Is(err, ErrUnknown) {
 		t.Error(err)

@@ -26,9 +26,6 @@ import (
 // pause of the program or its daemon can end the lock if it lasts for three quarters of the lease. Slow commits
 // have the same effect, because each renewal waits for one: if the voters' disks need 400 ms for a sync, a lease of 1 s
 // is lost again and again. Keep the default lease with such disks.
-//
-// The option needs data format version 4. With older data, [Open] returns an error that matches
-// [errors.ErrUnsupported].
 func WithLease(d time.Duration) Option { return func(o *options) { o.lease = &d } }
 
 // WithReleaseOnExit lets the daemon end the program's locks, leads and ephemeral entries as soon as the kernel reports
@@ -50,11 +47,8 @@ func WithReleaseOnExit() Option {
 // leaseRenewals is how many KEEPs a program sends during a short lease.
 const leaseRenewals = 6
 
-// Reasons why an option has no effect.
-const (
-	needsNewDaemon = "the daemon's release has no short leases and no release on exit; upgrade it"
-	needsLocal     = "the release on exit needs the Unix socket of a daemon on this machine"
-)
+// needsLocal is the reason why WithReleaseOnExit has no effect at another daemon.
+const needsLocal = "the release on exit needs the Unix socket of a daemon on this machine"
 
 // terms has the options that end the session sooner, and the answer of the daemon. The lock of the space guards it.
 type terms struct {
@@ -134,13 +128,8 @@ func (s *Space) finishOpening() {
 
 // sendTerms tells a daemon the options. It must come before the first KEEP. A space without options asks too, because
 // the lease in the answer shows how slow the ring is. The caller holds the lock.
-func (s *Space) sendTerms(daemon frame.NativeDataFlags) {
+func (s *Space) sendTerms() {
 	t := &s.terms
-	if daemon&frame.NativeDataTerms == 0 {
-		t.grant = frame.NativeGrantInfo{Sentence: needsNewDaemon}
-		t.isGranted = true
-		return
-	}
 	asked := frame.NativeTermsInfo{LeaseMillis: uint32(t.lease.Milliseconds())}
 	asked.OnExit = t.onExit && isLocal(s.route.here)
 	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeTerms(b, asked) })

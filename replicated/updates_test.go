@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -72,11 +73,10 @@ func TestSharedOutcomes(t *testing.T) {
 	})
 }
 
-// A shared update is lost, one of its callers gives up, and the next daemon is of release 0.1.0.
+// A shared update is lost, one of its callers gives up, and the space moves to the next daemon.
 func TestSharedFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		c.daemons[1].plain = true
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		n := s.Counter("n")
@@ -118,7 +118,7 @@ func TestSharedRead(t *testing.T) {
 		before := s.request
 		brief, cancel := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		for i, ctx := range []context.Context{ctx, brief, ctx, ctx} {
+		for i, ctx := range append([]context.Context{ctx, brief}, slices.Repeat([]context.Context{ctx}, 2*maxRounds)...) {
 			wg.Go(func() {
 				if _, err := m.Get(ctx, "k"); (i == 1) != (err != nil) {
 					t.Errorf("SHARED: read %d: %v", i, err)
@@ -130,8 +130,8 @@ func TestSharedRead(t *testing.T) {
 		synctest.Wait()
 		c.change(func() { c.daemons[0].silent = false })
 		wg.Wait()
-		if n := s.request - before; n != 2 {
-			t.Errorf("STALE: the reads had %d READs, want one for the first and one for the others", n)
+		if n := s.request - before; n < 2 || n > maxRounds+1 {
+			t.Errorf("STALE: the reads had %d READs, want one for the first and a few for the others", n)
 		}
 	})
 }

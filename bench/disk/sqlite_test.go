@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"evensong/examples/sqlite/store"
-	"evensong/internal/testing/testrelease"
 )
 
 // A database is a cluster of the SQLite example.
@@ -164,44 +163,4 @@ func TestTransfer(t *testing.T) {
 		t.Error("the bar is one transfer beside 4 times LogBytes")
 	}
 	d.checkWrites(int(written.Load()))
-}
-
-// TestReleasedCommands exports and imports the log with the commands of 0.6.0, which know no state machines on disk.
-func TestReleasedCommands(t *testing.T) {
-	const rows, writes = 10, 200
-	program := testrelease.Program(t, testrelease.WithSites, testrelease.Daemon)
-	d := newDatabase(t, "-log-bytes", fmt.Sprint(mib))
-	run := func(args ...string) {
-		t.Helper()
-		socket := "unix:" + d.path(fmt.Sprintf("run/a-%d.client", d.ports[0]))
-		line := slices.Concat([]string{program, "data"}, args, []string{"--server", socket})
-		out, err := d.command(line...).CombinedOutput()
-		t.Logf("evensong data %s: %s", strings.Join(args, " "), out)
-		must(t, err)
-	}
-	d.adopt(rows)
-	before := d.transfers()
-	for round, flags := range [][]string{nil, {"--exact"}} {
-		must(t, share(1, writes, func(i int) error { return d.overwrite(i%3, i, rows) }))
-		d.checkWrites((round + 1) * writes)
-		file := fmt.Sprint("export", round)
-		run("export", "--all", "-f", file)
-		if flags == nil { // the daemons lose their data
-			d.kill(0, 1, 2)
-			for _, name := range names {
-				must(t, os.RemoveAll(d.path("sql-"+name+"/daemon")))
-			}
-			d.start()
-			until(t, func() error { return d.call(0, "GET /stores", nil, nil) })
-		}
-		run(append([]string{"import", file}, flags...)...)
-		d.startAndWait()
-		d.checkWrites((round + 1) * writes)
-	}
-	until(t, func() error { return d.exec(1, "last", "UPDATE t SET writes = writes + 1 WHERE id = 0") })
-	d.checkWrites(2*writes + 1)
-	t.Logf("%d transfers", d.transfers()-before)
-	if d.transfers() != before {
-		t.Error("the bar is no transfer")
-	}
 }

@@ -19,8 +19,7 @@ func TestTogether(t *testing.T) {
 	together(t, build(t), true)
 }
 
-// TestTogetherWithRelease has members with the library of the newest release. 0.1.0 and 0.2.0 have the same code,
-// and 0.0.1 has no library.
+// TestTogetherWithRelease has members with the library of the previous release.
 func TestTogetherWithRelease(t *testing.T) {
 	testlong.Test(t, "a release from the history")
 	needs(t, "make", "cc")

@@ -4,10 +4,8 @@ package python_test
 
 import (
 	"bufio"
-	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,54 +15,34 @@ import (
 	"evensong/internal/testing/testrelease"
 )
 
-// TestMixed has this client take turns with the client of a release, and use the daemon of that release. The release's
-// own tests of replicated data run at daemons of this source.
+// TestMixed has this client take turns with the client of the previous release, and use the daemon of that release. The
+// release's own tests of replicated data run at daemons of this source.
 func TestMixed(t *testing.T) {
-	testlong.Test(t, "releases from the history")
+	testlong.Test(t, "the previous release")
 	interpreter(t)
-	releases := map[string]struct{ module, atOldDaemon, ownTests string }{
-		testrelease.WithData:  {"evensong.py", "mixed.TestOldDaemon", "test_evensong.TestData"},
-		testrelease.WithEtcd:  {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
-		testrelease.WithUsers: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
-		testrelease.WithSlots: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
-		testrelease.WithLevel: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
-		testrelease.WithSites: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
-		testrelease.WithTCP:   {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
+	source := testrelease.Source(t, testrelease.Previous)
+	lone := testrelease.Program(t, testrelease.Previous, "testdata/lone")
+	unittest := func(dir, address, tests string) {
+		cmd := python(t, append([]string{"-m", "unittest", "-v"}, strings.Fields(tests)...)...)
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "EVENSONG_DAEMONS="+address, "PYTHONPATH="+source)
+		out, err := cmd.CombinedOutput()
+		if err != nil || strings.Contains(string(out), "skipped") {
+			t.Errorf("%s in %s: %v\n%s", tests, dir, err, out)
+		}
 	}
-	testrelease.RunAtOnce(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
-		testrelease.Mix(t, commit)
-		r := releases[commit]
-		source := testrelease.Source(t, commit)
-		lone := testrelease.Program(t, commit, "testdata/lone")
-		_, addrs := interop.Cluster(t, 1)
-		unittest := func(dir, address, tests string) {
-			cmd := python(t, append([]string{"-m", "unittest", "-v"}, strings.Fields(tests)...)...)
-			cmd.Dir = dir
-			cmd.Env = append(os.Environ(), "EVENSONG_DAEMONS="+address, "PYTHONPATH="+source)
-			out, err := cmd.CombinedOutput()
-			if err != nil || strings.Contains(string(out), "skipped") {
-				t.Errorf("%s in %s: %v\n%s", tests, dir, err, out)
-			}
-		}
-		client, whole := filepath.Join(source, "clients/python"), filepath.Join(source, "clients/whole")
-		err := errors.Join(
-			os.CopyFS(whole, os.DirFS(client)),
-			os.Rename(filepath.Join(client, r.module), filepath.Join(source, "released"+filepath.Ext(r.module))),
-		)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var running sync.WaitGroup // the programs mostly wait
-		defer running.Wait()
-		loop := "mixed.TestNarrowLoop"
-		if slices.Contains(testrelease.Since(testrelease.WithSlots), commit) {
-			loop = "mixed.TestWideLoop"
-		}
-		running.Go(func() { unittest(".", addrs[0], "mixed.TestOldClient "+loop) })
-		_, others := interop.Cluster(t, 1)
-		running.Go(func() { unittest(whole, others[0], r.ownTests) })
-		unittest(".", startLone(t, lone), r.atOldDaemon)
-	})
+	client := filepath.Join(source, "clients/python")
+	err := os.CopyFS(filepath.Join(source, "released"), os.DirFS(filepath.Join(client, "evensong")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var running sync.WaitGroup // the programs mostly wait
+	defer running.Wait()
+	_, addrs := interop.Cluster(t, 1)
+	running.Go(func() { unittest(".", addrs[0], "mixed") })
+	_, others := interop.Cluster(t, 1)
+	running.Go(func() { unittest(client, others[0], "test_space test_ranges test_etcd") })
+	unittest(".", startLone(t, lone), "test_space.TestSpace test_ranges")
 }
 
 // startLone starts the program of testdata/lone, and returns the address of its daemon.

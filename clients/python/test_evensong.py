@@ -850,7 +850,7 @@ class TestSessions(Sessions):
 
 
 class TestData(Sessions):
-    """Replicated data, which daemons of the first release do not keep. TestSpace runs this, too."""
+    """Replicated data. TestSpace runs this, too."""
 
     def data(self, i: int = 0) -> evensong.Data:
         return evensong.Data(self.open(i), self.group)

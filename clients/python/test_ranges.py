@@ -111,8 +111,6 @@ class TestParts(unittest.TestCase):
 
 @unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
 class TestPrefixes(Doors):
-    """These also pass at a daemon of 0.1.0."""
-
     def test_entries(self) -> None:
         many = ["a/%03d" % i for i in range(250)] + ["a.%03d" % i for i in range(150)]
         self.fill("m", KEYS + many)
@@ -236,16 +234,8 @@ class TestRanges(Doors):
     def test_invalid_has_its_sentence(self) -> None:
         op = evensong._updates._change({"do": "delete", "all": True})
         assert op is not None
-        op.take_answer(7, 0, b"upgrade the daemon b", outdated=False)
+        op.take_answer(7, 0, b"upgrade the daemon b")
         self.assertEqual((op.failure().outcome, str(op.failure())), ("invalid", "upgrade the daemon b"))
-
-
-class TestRefusals(unittest.TestCase):
-    def test_large_invalid_change_needs_no_upgrade(self) -> None:
-        op = evensong._updates._change({"do": "put", "map": "m", "key": "k", "value": b"x" * (2 << 20)})
-        assert op is not None
-        op.take_answer(7, 0, b"", outdated=False)
-        self.assertNotIn("version 6", str(op.failure()))
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import contextlib
 import pathlib
 import random
 import socket
+import struct
 import threading
 import time
 import unittest
@@ -20,7 +21,7 @@ from evensong import Code, DataError, Entry, Error
 from evensong._bells import _Bell
 from evensong._copies import _Feed
 from evensong._link import _Link
-from evensong._native import _FRAME, _PIECES, _native_frame, _NativeDecoder
+from evensong._native import _FRAME, _PIECES, _WELCOME, _native_frame, _native_name, _NativeDecoder
 from test_evensong import DAEMONS, WAIT
 from test_roamer import Proxy
 
@@ -67,6 +68,25 @@ class TestFrames(unittest.TestCase):
                 _Link("127.0.0.1:%d" % listener.getsockname()[1], (evensong.NULL,), WAIT, None)
             thread.join()
         self.assertEqual(caught.exception.code, Code.ILLEGAL_MESSAGE)
+
+    def test_older_daemon(self) -> None:
+        """A welcome without the capability "large" ends the space at its first attempt."""
+        names = b"".join(_native_name(name) for name in ("#x#d", "#x#d", "d", "evensong 0.7.0", "cluster", "data"))
+        welcome = struct.pack("<BBHII12x", 1, 1, 0, 0, 1 << 20) + names + bytes(4)
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            def serve() -> None:
+                conn = listener.accept()[0]
+                with conn:
+                    conn.sendall(_native_frame(_WELCOME, welcome))
+                    while conn.recv(1 << 16):
+                        pass
+
+            thread = threading.Thread(target=serve)
+            thread.start()
+            with self.assertRaisesRegex(Error, "daemon d is older than 0.8.0") as caught:
+                evensong.Space("127.0.0.1:%d" % listener.getsockname()[1], timeout=WAIT)
+            thread.join()
+        self.assertEqual(caught.exception.code, Code.REJECT_VERSION)
 
 
 class TestCopies(unittest.TestCase):

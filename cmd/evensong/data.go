@@ -74,7 +74,7 @@ func dataExport() *cobra.Command {
 machines. Programs can read and change the data meanwhile: the file has a consistent snapshot of each space.
 
 The file is text with one JSON object in each line, so you can compare two exports. You need permission to read the
-space. A key with a time to live is saved with its remaining time. Release 0.1.0 cannot import such a file.
+space. A key with a time to live is saved with its remaining time.
 
 No export has the state of a disk machine, which is in the stores of its programs. The command names such machines.
 To save one, let its program call DiskObject.Backup.
@@ -83,7 +83,7 @@ To save one, let its program call DiskObject.Backup.
 Use it when the cluster has lost data that the directory still has.
 
 The space "etcd" comes with etcd's users and roles, and the hashes of their passwords, if root runs the command at the
-daemon's Unix socket. Release 0.2.0 cannot import such a file.
+daemon's Unix socket.
 
 --etcd reads an etcd 3.4 or later, and writes its keys at one revision and its leases as the space "etcd". It takes
 --cacert, --cert, --key, --user and --password like etcdctl, and also the password from ` + envPassword + `.
@@ -243,8 +243,8 @@ to change the space. Above 8 MiB, the command keeps the entries in a temporary f
 else in /var/tmp.
 
 With --exact, the content of the file atomically replaces each space. Ephemeral entries and held
-locks stay. State machines stay unless the file is from "export --all". This needs data format version 3, and capacity
-for both the old space and the new one. An interrupted import leaves the space as it was; repeat it.
+locks stay. State machines stay unless the file is from "export --all". This needs capacity for both the old space
+and the new one. An interrupted import leaves the space as it was; repeat it.
 
 An import keeps the log of an existing disk machine; to replace it, delete the machine first. With --exact, the other
 state machines of that space are restored after the atomic step. An import changes no store. If it writes a missing log,

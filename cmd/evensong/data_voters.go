@@ -118,7 +118,8 @@ func dataUpgrade() *cobra.Command {
 		Use:   "upgrade",
 		Short: "Upgrade replicated data to the newest format version",
 		Long: `Upgrade replicated data to the newest data format version, which "evensong status -v" shows as "data
-rules". "evensong help upgrade" lists the features of each version.
+rules". Daemons raise older data by themselves to the version that the previous release knows, so the command has an
+effect only after a release adds a version.
 
 All voters must be connected. The data gets the newest version that all connected daemons support. Afterwards you cannot
 downgrade to a release that lacks this version. Programs need no change.

@@ -32,7 +32,7 @@ func TestHelpTopics(t *testing.T) {
 	}
 }
 
-// TestReleasedTopics: the topics of 0.4.0 still resolve, because its messages and users' notes name them.
+// TestReleasedTopics: the released topics still resolve, because users' notes name them.
 func TestReleasedTopics(t *testing.T) {
 	const released = `change-a-cluster choose client-c client-go client-python coming-from-etcd coming-from-spread
 		commands compatibility concepts configuration containers data-performance data-requests embed

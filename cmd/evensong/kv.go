@@ -94,7 +94,7 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 	return cmd
 }
 
-// spaceOrDefault returns the space that --space selects. An empty name means the default, as in 0.1.0. It gets a
+// spaceOrDefault returns the space that --space selects. An empty name means the default. It gets a
 // warning, because it probably comes from an unset variable.
 func spaceOrDefault(cmd *cobra.Command, space string) string {
 	if space != "" {

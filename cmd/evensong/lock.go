@@ -40,8 +40,7 @@ On macOS, FreeBSD and Linux without /proc, only the command's process group ends
 not end a calling script, and a command in a pipe cannot read the terminal. On Windows only the command itself ends.
 
 "evensong locks" lists the holders. --break NAME takes the lock from its holder, whose command ends as after a lost
-connection. The next command starts when the holder's lease has ended. A stopped holder of release
-0.1.0 cannot end its command: kill that command first.
+connection. The next command starts when the holder's lease has ended.
 
 The lease is 3 s, or longer in large rings and with slow timers. "evensong status" shows it as "lock lease".
 

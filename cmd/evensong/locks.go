@@ -18,10 +18,9 @@ func newLocksCommand() *cobra.Command {
 
 HOLDER is the name that the program has chosen. HOST comes from the default name: "HOST process N", or in Python
 "HOST N". AGE is the time since the holder asked for the lock, by the clock of its host, so it includes the wait.
-Programs of 0.1.0 show no age.
 
 A lock is "broken" from "evensong lock --break" until the next holder gets it. It is "blocked" if a permanent entry in
-its map holds it. Release 0.1.0 and imports can write such entries.
+its map holds it. An import can write such entries.
 
 ` + kvHelp,
 		Example: `  evensong locks

@@ -19,7 +19,7 @@ import (
 
 const (
 	machineName  = "db"
-	maxBodyBytes = 512 << 10 // so that an encoded operation suits every data format version
+	maxBodyBytes = 512 << 10
 	timeout      = time.Minute
 )
 

@@ -43,6 +43,7 @@ const testClock = 1_800_000_000_000_000
 
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, g: dataserver.NewGateway(1), s: store.New(1), before: func(int) error { return nil }}
+	c.s.Apply(update.AppendRules(nil, store.Rules))
 	c.most = 2 << 20
 	c.clock = testClock
 	c.g.HandleState(0, 0, c.s, &c.fx)

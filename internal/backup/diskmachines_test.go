@@ -70,11 +70,11 @@ func TestImportKeepsLogOfDiskMachine(t *testing.T) {
 		"in memory": func(c *cluster) { c.beginInMemory("db", "old") },
 		"absent":    func(*cluster) {},
 	} {
-		from := newUsersCluster(t)
+		from := newStoreCluster(t)
 		from.put("settings/limit", "10")
 		begin(from)
 		for _, o := range allModes {
-			c := newUsersCluster(t)
+			c := newStoreCluster(t)
 			c.beginOnDisk("db", 1)
 			c.operate("db", "new")
 			want := c.log("db")
@@ -91,7 +91,7 @@ func TestImportKeepsLogOfDiskMachine(t *testing.T) {
 }
 
 func TestImportWritesIncompleteLogOfDiskMachine(t *testing.T) {
-	from := newUsersCluster(t)
+	from := newStoreCluster(t)
 	from.beginOnDisk("db", 1)
 	from.operate("db", "old")
 	mark := put("db", update.BaseKey, []byte(update.Importing))
@@ -102,7 +102,7 @@ func TestImportWritesIncompleteLogOfDiskMachine(t *testing.T) {
 		"marked by an older": func(c *cluster) { c.beginOnDisk("db", 3); c.transact(mark) },
 	} {
 		for _, o := range allModes {
-			c := newUsersCluster(t)
+			c := newStoreCluster(t)
 			begin(c)
 			said, err := importAll(t, c, exportAll(t, from), o)
 			if err != nil || !strings.Contains(said, `lacks the state of 1 disk machine ("db"`) {
@@ -118,11 +118,11 @@ func TestImportWritesIncompleteLogOfDiskMachine(t *testing.T) {
 }
 
 func TestExactImportRestoresMachinesBesideKeptLog(t *testing.T) {
-	from := newUsersCluster(t)
+	from := newStoreCluster(t)
 	from.beginInMemory("changed", "old")
 	from.beginInMemory("deleted", "old")
 	from.beginInMemory("now-a-map", "old")
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	c.beginOnDisk("db", 1)
 	c.beginInMemory("changed", "new")
 	c.beginInMemory("added", "new")
@@ -141,12 +141,12 @@ func TestExactImportRestoresMachinesBesideKeptLog(t *testing.T) {
 // The room for an exact import includes the machines that follow its commit, and a kept log frees none.
 func TestExactImportChecksRoomBesideKeptLog(t *testing.T) {
 	large := strings.Repeat("x", 100_000)
-	from := newUsersCluster(t)
+	from := newStoreCluster(t)
 	from.beginOnDisk("db", 1)
 	from.operate("db", large, large, large) // needs no room
 	from.beginInMemory("m", large)
 	for room, fits := range map[int64]bool{90_000: false, 110_000: true} {
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		c.beginOnDisk("db", 1)
 		c.operate("db", slices.Repeat([]string{large}, 11)...)
 		c.put("settings/limit", "0")
@@ -169,9 +169,9 @@ func TestImportKeepsDiskMachineThatBeginsMeanwhile(t *testing.T) {
 		{ImportOptions{Exact: true}, "db", "kept"},
 		{ImportOptions{Exact: true}, "another", "kept"},
 	} {
-		from := newUsersCluster(t)
+		from := newStoreCluster(t)
 		from.beginInMemory(x.inFile, "old")
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		c.beginInMemory("db", "new")
 		if x.besides != "" {
 			c.beginOnDisk(x.besides, 3)
@@ -191,21 +191,5 @@ func TestImportKeepsDiskMachineThatBeginsMeanwhile(t *testing.T) {
 			t.Errorf("%+v: %v; the log has\n%s", x, err, c.log("db"))
 		}
 		must(importAll(t, c, file, x.o))(t)
-	}
-}
-
-// Before rules 5, a kept log counts against the limit of its space.
-func TestExactImportCountsKeptLogInSpace(t *testing.T) {
-	for rules, fits := range map[uint64]bool{4: false, 5: true} {
-		c := newStoreCluster(t)
-		c.s.Apply(update.AppendRules(nil, rules))
-		c.s.Apply(update.AppendLimit(nil, 1<<30))
-		x := &exact{space: &space{name: "main"}}
-		x.begin.Size, x.begin.Machines = 200<<20, true
-		x.old = oldLogs{map[string]*machine{"db": {isOnDisk: true}}, map[string]int64{"db": 100 << 20}}
-		_, err := checkExact(t.Context(), c, []*exact{x})
-		if (err == nil) != fits {
-			t.Errorf("rules %d: %v", rules, err)
-		}
 	}
 }

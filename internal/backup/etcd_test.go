@@ -67,8 +67,8 @@ func TestExportEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		`{"revision":1800000000000000}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":30.5}`,
-		`{"lease":"0000000000000003","granted":1,"ttl":0.501}`,
+		revisionLine(testSteps), `{"lease":"ffffffffffffffff","granted":60,"ttl":30.75}`,
+		`{"lease":"0000000000000003","granted":1,"ttl":0.751}`,
 		`"key":"k99","create_revision":2,"mod_revision":7,"puts":3,"text":""}`,
 	} {
 		if !strings.Contains(c.file("etcd"), want) {
@@ -114,7 +114,7 @@ func TestLargestValueMovesIn(t *testing.T) {
 		key := store.KeyValue{Key: []byte("a"), Value: value, Create: 2, Mod: 2, Version: 1}
 		return &EtcdSnapshot{Revision: 9, Auth: &store.Auth{}, History: historyOf(key)}
 	}
-	c := newClusterOf(t, 4, testClock)
+	c := newClusterOf(t, testClock)
 	for most, bytes := range map[int]int{4 << 20: 3 << 20, frame.DefaultNativeMessage: store.MaxLargeValue + 1} {
 		c.most = most
 		err := ImportSnapshot(t.Context(), c, snapshot(bytes), ImportOptions{}, io.Discard)
@@ -142,7 +142,7 @@ func TestImportSnapshot(t *testing.T) {
 		)}
 	}
 	for _, o := range []ImportOptions{{}, {Exact: true}, {Space: "copy"}} {
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		err := ImportSnapshot(t.Context(), c, snapshot(make([]byte, store.MaxStoreValue+1)), o, io.Discard)
 		if err == nil || !strings.Contains(err.Error(), "nothing was changed") || c.changes > 0 {
 			t.Errorf("%+v: %.200v after %d changes", o, err, c.changes)

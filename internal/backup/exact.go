@@ -225,19 +225,15 @@ func (x *exact) request(step *store.ExactStep) datajson.Request {
 	return datajson.Request{Do: datajson.DoImport, Space: x.name, Exact: step.Append(nil)}
 }
 
-// checkExact checks rules, rights and room for all imports. It returns the spaces that have data, and no import.
+// checkExact checks rights and room for all imports. It returns the spaces that have data, and no import.
 func checkExact(ctx context.Context, t Target, all []*exact) (others []string, err error) {
 	if len(all) == 0 {
 		return nil, nil
 	}
-	// An interrupted run of this command may still hold room. Ask names an older daemon, which AskAll does not.
+	// An interrupted run of this command may still hold room.
 	cancel := &store.ExactStep{Do: store.ExactCancel}
-	_, err = t.Ask(ctx, all[0].request(cancel))
-	if err != nil {
-		return nil, err
-	}
 	var requests []datajson.Request
-	for _, x := range all[1:] {
+	for _, x := range all {
 		requests = append(requests, x.request(cancel))
 	}
 	spaces, _, err := dataclient.ListSpaces(ctx, t)
@@ -265,7 +261,7 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 		check.Size += x.old.keptSize()
 		check.Growth = growth - x.old.keptSize()
 		requests = append(requests, x.request(&check))
-		if check.Machines && x.boundedSize > update.SpaceBytes { // with rules 5, only the commit would find that
+		if check.Machines && x.boundedSize > update.SpaceBytes { // otherwise only the commit would find that
 			check.Machines = false
 			check.Size, check.Growth = x.boundedSize, growth
 			requests = append(requests, x.request(&check))

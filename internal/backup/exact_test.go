@@ -35,10 +35,9 @@ func TestExactImportRefusesCutFile(t *testing.T) {
 	}
 }
 
-// changedSince returns a cluster of rules 3 that has changed after an export, with that file and its entries.
+// changedSince returns a cluster that has changed after an export, with that file and its entries.
 func changedSince(t *testing.T) (c *cluster, file, entries string) {
 	c = filled(t)
-	c.s.Apply(update.AppendRules(nil, 3))
 	file = c.file("main")
 	entries = c.export("main")
 	c.put("limits/eu", "2")
@@ -106,18 +105,15 @@ func TestExactImportIsRefused(t *testing.T) {
 		return fmt.Sprintf(`{"space":%q}`+"\n"+`{"map":"m","key":"k","text":%q}`+"\n", space, strings.Repeat("x", bytes))
 	}
 	for _, test := range []struct {
-		rules uint64
-		file  string
-		says  string
+		file string
+		says string
 	}{
-		{2, section("main", 1), "evensong data upgrade"},
-		{3, section("main", 600_000), "raise DataLimit by at least 1 MiB, or first delete"},
-		{3, section("main", 1) + section("a", 600_000) + section("b", 600_000), `the space "b" needs`},
-		{3, section("main", 1) + `{"map":"lock:l","key":"k","ttl":5,"value":1}`, "has a time to live"},
-		{3, section("main", 1) + `{"space":"etcd"}` + "\n" + revisionLine(5) + `{"counter":"keys","value":1}`, "need this name"},
+		{section("main", 600_000), "raise DataLimit by at least 1 MiB, or first delete"},
+		{section("main", 1) + section("a", 600_000) + section("b", 600_000), `the space "b" needs`},
+		{section("main", 1) + `{"map":"lock:l","key":"k","ttl":5,"value":1}`, "has a time to live"},
+		{section("main", 1) + `{"space":"etcd"}` + "\n" + revisionLine(5) + `{"counter":"keys","value":1}`, "need this name"},
 	} {
 		c := newCluster(t)
-		c.s.Apply(update.AppendRules(nil, test.rules))
 		c.s.Apply(update.AppendLimit(nil, 1<<20))
 		c.put("m/k", strings.Repeat("y", 600_000))
 		before := c.s.Bytes()
@@ -132,7 +128,6 @@ func TestExactImportIsRefused(t *testing.T) {
 // Spaces that shrink make room for the others, whatever their order in the file.
 func TestExactImportOfSeveralSpaces(t *testing.T) {
 	c := newCluster(t)
-	c.s.Apply(update.AppendRules(nil, 3))
 	c.s.Apply(update.AppendLimit(nil, 1<<20))
 	put := func(space string, bytes int) {
 		must(c.Ask(t.Context(), datajson.Request{Do: datajson.DoPut, Space: space, Map: "m", Key: "k", Bytes: make([]byte, bytes)}))(t)
@@ -152,12 +147,11 @@ func TestExactImportOfSeveralSpaces(t *testing.T) {
 
 func TestExactImportOfStore(t *testing.T) {
 	c := newStoreCluster(t)
-	c.s.Apply(update.AppendRules(nil, 3))
 	must(c.importStore(`{"lease":"9","granted":5,"ttl":5}`+"\n"+`{"map":"keys","key":"later","lease":"9","text":""}`, ImportOptions{}))(t)
 	c.putKey("a", "later")
 	c.clock += 1000
 	out := must(c.importStore(storeLines+`{"entries":0}`, ImportOptions{Exact: true}))(t)
-	if c.export("etcd") != revisionLine(int64(c.clock))+storeLines || !strings.Contains(out, fmt.Sprint(c.clock)) {
+	if c.export("etcd") != revisionLine(testSteps+50)+storeLines || !strings.Contains(out, fmt.Sprint(testSteps+50)) {
 		t.Errorf("%s%s", out, c.export("etcd"))
 	}
 	c.most = 16 << 20

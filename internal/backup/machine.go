@@ -121,7 +121,7 @@ func (m *machine) readOperations(log map[string][]byte) error {
 		}
 		if e.Number != 0 { // otherwise it has only results
 			e.Results = update.Results{}
-			for _, single := range e.Singles { // an older command exports batches as they are
+			for _, single := range e.Singles { // a file from a command of 0.5.0 can have batches
 				m.operations = append(m.operations, single.Append(nil))
 			}
 		}
@@ -129,7 +129,7 @@ func (m *machine) readOperations(log map[string][]byte) error {
 	return nil
 }
 
-// withoutBatches returns a page with a line for each operation of a batch, so that older releases can import it.
+// withoutBatches returns a page with a line for each operation of a batch.
 func withoutBatches(lines []byte) (rewritten []byte) {
 	if !bytes.Contains(lines, []byte(`{"machine":`)) {
 		return lines

@@ -69,7 +69,7 @@ func TestImportKeepsSideTable(t *testing.T) {
 	d.Close()
 	for _, file := range []string{live, exportAll(t, must(OpenDirectory(dir, false))(t))} {
 		for _, o := range []ImportOptions{{}, {Exact: true}} {
-			c := newUsersCluster(t)
+			c := newStoreCluster(t)
 			must(0, Import(t.Context(), c, strings.NewReader(file), o, io.Discard))(t)
 			got := ""
 			c.s.Scan("main", "m"+update.SnapshotSuffix, "", func(_, value []byte, _ uint64) bool {
@@ -85,8 +85,8 @@ func TestImportKeepsSideTable(t *testing.T) {
 
 func TestImportChecksSideTable(t *testing.T) {
 	for _, pieces := range [][]string{{"state"}, {"state", "ta"}, {"state", "ta", "lly"}} {
-		from := newUsersCluster(t)
-		to := newUsersCluster(t)
+		from := newStoreCluster(t)
+		to := newStoreCluster(t)
 		must(0, withSideTable(t, pieces...).write(t.Context(), from, "main", nil))(t)
 		err := Import(t.Context(), to, strings.NewReader(exportAll(t, from)), ImportOptions{}, io.Discard)
 		if err == nil || !strings.Contains(err.Error(), "side table") || to.changes > 0 {
@@ -95,16 +95,14 @@ func TestImportChecksSideTable(t *testing.T) {
 	}
 }
 
-// The checks before an import exempt state machines from the limit of a space if the data does, but no other entries.
+// The checks before an import exempt state machines from the limit of a space, but no other entries.
 func TestImportOfLargeMachine(t *testing.T) {
 	m := &machine{name: "m", pieces: slices.Repeat([][]byte{make([]byte, 1<<20)}, 300)}
 	for _, x := range []struct {
-		rules  uint64
 		others int64
 		want   string
-	}{{4, 0, "evensong data upgrade"}, {5, 200 << 20, "<nil>"}, {5, 300 << 20, "limit"}} {
+	}{{200 << 20, "<nil>"}, {300 << 20, "limit"}} {
 		c := newStoreCluster(t)
-		c.s.Apply(update.AppendRules(nil, x.rules))
 		c.s.Apply(update.AppendLimit(nil, 1<<30))
 		r := &restore{space: &space{name: "main", machines: []*machine{m}}}
 		r.growth = x.others
@@ -128,7 +126,7 @@ func TestExportSplitsBatches(t *testing.T) {
 		want = append(want, e.Append(nil))
 	}
 	for _, o := range []ImportOptions{{Replace: true}, {Exact: true}} {
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		m := withSideTable(t, "state", "ta", "ble")
 		m.operations = [][]byte{batch.Append(nil)}
 		must(0, m.write(t.Context(), c, "main", nil))(t)
@@ -138,7 +136,7 @@ func TestExportSplitsBatches(t *testing.T) {
 			t.Fatalf("the export lacks the last operation:\n%s", &file)
 		}
 		must(0, Import(t.Context(), c, strings.NewReader(file.String()), ImportOptions{}, io.Discard))(t) // it is equal
-		c = newUsersCluster(t)
+		c = newStoreCluster(t)
 		must(0, Import(t.Context(), c, strings.NewReader(file.String()), o, io.Discard))(t)
 		var got [][]byte
 		c.s.Scan("main", "m", "0", func(_, value []byte, _ uint64) bool {

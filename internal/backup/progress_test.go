@@ -47,7 +47,7 @@ func TestProgressOfCommands(t *testing.T) {
 		p := NewProgress(&notes, false)
 		time.Sleep(logPause)
 		must(Export(t.Context(), filled(t), "main", ExportOptions{Progress: p}, &file))(t)
-		to := newUsersCluster(t)
+		to := newStoreCluster(t)
 		to.before = func(int) error {
 			time.Sleep(logPause)
 			return nil

@@ -18,14 +18,13 @@ import (
 
 const (
 	second = 1_000_000 // of a daemon's clock
-	// testSteps is the revision of testClock with rules 4.
+	// testSteps is the revision of testClock.
 	testSteps = 1_638_720_000_000
 )
 
-func newClusterOf(t *testing.T, rules, clock uint64) *cluster {
+func newClusterOf(t *testing.T, clock uint64) *cluster {
 	c := newStoreCluster(t)
 	c.s.Skip() // otherwise the odd epoch marks the data as recovered
-	c.s.Apply(update.AppendRules(nil, rules))
 	c.clock = clock
 	return c
 }
@@ -48,16 +47,18 @@ func (c *cluster) liftTo(revision int64) {
 func TestTwoRestoresOfOneFile(t *testing.T) {
 	for _, c := range []struct {
 		release string
-		rules   uint64
 		isLong  bool
-	}{{"0.3.0", 3, true}, {"0.4.0", 4, false}} {
-		origin := newClusterOf(t, c.rules, testClock-60*second)
+	}{{"0.3.0", true}, {"0.4.0", false}} {
+		origin := newClusterOf(t, testClock-60*second)
+		if c.isLong { // that release lifts to the microseconds of its clock
+			origin.liftTo(testClock - 60*second)
+		}
 		must(origin.importStore(storeLines, ImportOptions{}))(t)
 		file := origin.file("etcd")
 		for _, o := range []ImportOptions{{}, {Exact: true}} {
 			seen := origin.s.Store().Revision()
 			for _, clock := range []uint64{testClock, testClock + 10*second} {
-				to := newClusterOf(t, 4, clock)
+				to := newClusterOf(t, clock)
 				notes := must(to.importFile(file, o))(t)
 				revision := to.s.Store().Compacted()
 				if revision <= seen+1 || (revision >= store.LongRevision) != c.isLong {
@@ -74,19 +75,18 @@ func TestTwoRestoresOfOneFile(t *testing.T) {
 
 func TestLiftOfImport(t *testing.T) {
 	for name, c := range map[string]struct {
-		rules, clock uint64
-		own, want    int64
-		warns        string
+		clock     uint64
+		own, want int64
+		warns     string
 	}{
-		"new data":            {4, testClock, 0, testSteps, ""},
-		"a short store":       {4, testClock, testSteps - 1000, testSteps, ""},
-		"a clock before 2026": {4, 1000, 0, 100 + store.RevisionLeap, ""},
-		"a long store":        {4, testClock, store.LongRevision, testClock, "the store has"},
-		"rules 3":             {3, testClock, 0, testClock, "older than release 0.4.0"},
-		"a clock in 2096":     {4, 4e15, 0, 111_638_720_000_000, "the year 2096"},
+		"new data":            {testClock, 0, testSteps, ""},
+		"a short store":       {testClock, testSteps - 1000, testSteps, ""},
+		"a clock before 2026": {1000, 0, 100 + store.RevisionLeap, ""},
+		"a long store":        {testClock, store.LongRevision, testClock, "the store has"},
+		"a clock in 2096":     {4e15, 0, 111_638_720_000_000, "the year 2096"},
 	} {
 		for _, o := range []ImportOptions{{}, {Exact: true}} {
-			to := newClusterOf(t, c.rules, c.clock)
+			to := newClusterOf(t, c.clock)
 			if c.own != 0 {
 				to.liftTo(c.own)
 			}
@@ -118,7 +118,7 @@ func TestRevisionsWithoutLift(t *testing.T) {
 		RenumberKeys: revisionLine(7) + renumbered,
 	} {
 		for _, exact := range []bool{false, true} {
-			c := newClusterOf(t, 4, testClock+second)
+			c := newClusterOf(t, testClock+second)
 			c.s.Apply(update.AppendRaise(nil, c.clock))
 			notes := must(c.importFile(file, ImportOptions{Revisions: how, Exact: exact, spoolBytes: 50}))(t)
 			if c.export("etcd") != want {
@@ -147,7 +147,7 @@ func TestRevisionsNeedUnusedStore(t *testing.T) {
 		"its lifted import": {func(c *cluster) { must(c.importFile(file, ImportOptions{}))(t) }, "never raised"},
 	} {
 		for _, o := range []ImportOptions{{Revisions: KeepRevision}, {Revisions: RenumberKeys, Exact: true}} {
-			to := newClusterOf(t, 4, testClock)
+			to := newClusterOf(t, testClock)
 			c.prepare(to)
 			keys := to.s.Len("etcd", "keys")
 			_, err := to.importFile(file, o)
@@ -157,21 +157,16 @@ func TestRevisionsNeedUnusedStore(t *testing.T) {
 			}
 		}
 	}
-	for says, o := range map[string]ImportOptions{
-		"omit --exact":     {Revisions: KeepRevision, Exact: true},
-		"omit --revisions": {Revisions: KeepRevision, Space: "copy"},
-	} {
-		_, err := newClusterOf(t, 3, testClock).importFile(file, o)
-		if !strings.Contains(fmt.Sprint(err), says) {
-			t.Errorf("%+v: %v", o, err)
-		}
+	_, err := newClusterOf(t, testClock).importFile(file, ImportOptions{Revisions: KeepRevision, Space: "copy"})
+	if !strings.Contains(fmt.Sprint(err), "omit --revisions") {
+		t.Error(err)
 	}
 }
 
 func TestRepeatedExactImportWithoutLift(t *testing.T) {
 	file, _ := numbered(testSteps, 700, 900, 800, 800)
 	other, _ := numbered(testSteps, 700, 901, 800, 800)
-	c := newClusterOf(t, 4, testClock+second)
+	c := newClusterOf(t, testClock+second)
 	o := ImportOptions{Revisions: KeepRevision, Exact: true}
 	for range 2 {
 		if _, err := c.importFile(file, o); err != nil {
@@ -194,7 +189,7 @@ func TestInterruptedImportWithoutLift(t *testing.T) {
 	file, kept := numbered(testSteps, pairs...)
 	_, renumbered := numbered(0, ranks...)
 	for how, want := range map[Revisions]string{KeepRevision: kept, RenumberKeys: renumbered} {
-		c := newClusterOf(t, 4, testClock+second)
+		c := newClusterOf(t, testClock+second)
 		c.before = func(n int) error {
 			if n == 2 {
 				return errors.New("lost")

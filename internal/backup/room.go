@@ -26,10 +26,7 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 	var shared *int
 	for _, r := range all {
 		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: r.name, Room: true})
-		switch {
-		case a.Reason == datajson.ReasonUnsupported: // an older release stops the import at the limit
-			return nil
-		case err != nil:
+		if err != nil {
 			return unchanged(err)
 		}
 		room := cmp.Or(a.Room, &datajson.Room{})
@@ -61,20 +58,13 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 
 // checkSpaceLimit refuses an import that exceeds the limit of its space.
 func (r *restore) checkSpaceLimit(room *datajson.Room) error {
-	growth := r.totalGrowth()
-	var upgrade advice.Text
-	switch machines := r.machineGrowth(); {
-	case room.Exempt:
-		growth -= machines
-	case machines > 0:
-		upgrade = store.UpgradeForMachines
-	}
+	growth := r.totalGrowth() - r.machineGrowth() // state machines do not count
 	if growth <= int64(room.Space) || room.Space >= room.All {
 		return nil
 	}
 	return failFull("nothing was changed: the space %q would grow by %.5g MiB, but its limit "+
-		"leaves %.5g MiB; delete keys that are not needed, or see \"evensong help limits\"%s",
-		r.name, float64(growth)/mebibyte, float64(room.Space)/mebibyte, upgrade)
+		"leaves %.5g MiB; delete keys that are not needed, or see \"evensong help limits\"",
+		r.name, float64(growth)/mebibyte, float64(room.Space)/mebibyte)
 }
 
 // checkLargest refuses an import with a value that the daemon cannot take, before it writes anything.
@@ -84,17 +74,17 @@ func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) er
 			continue
 		}
 		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: s.name, Room: true})
-		if err != nil && a.Reason != datajson.ReasonUnsupported {
+		if err != nil {
 			return unchanged(err)
 		}
 		room := cmp.Or(a.Room, &datajson.Room{})
 		most := max(room.Entry, update.MaxSmallValue)
 		if s.otherBytes > most {
-			return refuseLarge(s.other, s.otherBytes, most, update.LargeRules)
+			return refuseLarge(s.other, s.otherBytes, most)
 		}
 		most = max(room.Value, store.MaxStoreValue)
 		if s.largestBytes > most {
-			return refuseLarge(s.largest, s.largestBytes, most, 4)
+			return refuseLarge(s.largest, s.largestBytes, most)
 		}
 		if s.largestBytes > store.MaxStoreValue {
 			fmt.Fprintf(notes, "note: %.100s has %d bytes; if etcd's clients write such values, check that "+
@@ -104,12 +94,11 @@ func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) er
 	return nil
 }
 
-func refuseLarge(name string, bytes, most, rules int) error {
+func refuseLarge(name string, bytes, most int) error {
 	return fail(dataclient.Refused,
 		"nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
-			"Larger values need data format version %d: see %q. They also need a daemon whose "+
-			"%slimits for clients are not lowered, and that has enough memory",
-		name, bytes, most, rules, advice.Upgrade, advice.MaxMessage)
+			"Larger values need a daemon whose %slimits for clients are not lowered, and that has enough memory",
+		name, bytes, most, advice.MaxMessage)
 }
 
 // totalGrowth returns the bytes by which the import makes the space larger, at least.

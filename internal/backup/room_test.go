@@ -40,7 +40,7 @@ func TestImportAboveLimit(t *testing.T) {
 		}
 	}
 	// Beside a closed store, each of these spaces would fit alone.
-	c = newUsersCluster(t)
+	c = newStoreCluster(t)
 	c.s.Apply(update.AppendLimit(nil, 1<<20))
 	c.s.Apply(update.Port{Name: "a", URL: "https://a", Guarded: true}.Append(nil))
 	err := load(ImportOptions{}, 3, "a", "one", "two")

@@ -33,10 +33,9 @@ const storeLines = `{"lease":"0000000000000007","granted":60,"ttl":60}
 
 func revisionLine(n int64) string { return fmt.Sprintf(`{"revision":%d}`+"\n", n) }
 
-// newStoreCluster returns a cluster with rules 2, whose store has not begun.
+// newStoreCluster returns a cluster whose store has not begun.
 func newStoreCluster(t *testing.T) *cluster {
 	c := newCluster(t)
-	c.s.Apply(update.AppendRules(nil, 2))
 	t.Cleanup(func() {
 		if err := c.s.CheckInvariants(); err != nil {
 			t.Error(err)
@@ -66,14 +65,14 @@ func (c *cluster) putKey(key, value string) {
 
 func TestImportKeepsNumbers(t *testing.T) {
 	c := newStoreCluster(t)
-	revision := int64(0)
+	revision := int64(testSteps)
 	for _, want := range []string{
 		`imported 6 entries into the space "etcd"; granted 2 leases; ` +
-			`etcd's keys keep their revisions; the store has revision 1800000000000010`,
-		`imported 0 entries into the space "etcd"; 6 entries did not differ; the store has revision 1800000000000020`,
+			`etcd's keys keep their revisions; the store has revision 1638720000010`,
+		`imported 0 entries into the space "etcd"; 6 entries did not differ; the store has revision 1638720000020`,
 	} {
-		c.clock += 10
-		revision = int64(c.clock)
+		c.clock += 200
+		revision += 10
 		out, err := c.importStore(storeLines, ImportOptions{})
 		if err != nil || out != want+"\n" || c.s.Store().Compacted() != revision {
 			t.Fatalf("%v, %s, compacted at %d", err, out, c.s.Store().Compacted())
@@ -111,13 +110,13 @@ func TestImportBesideKeys(t *testing.T) {
 		{ImportOptions{Keep: true}, "imported 5 entries",
 			`"a","create_revision":2,"mod_revision":2,"puts":1,"text":"mine"`},
 		{ImportOptions{Replace: true}, "1 of them had another value",
-			`"a","create_revision":2,"mod_revision":1800000000000004,"puts":2,"text":"hello"`},
+			`"a","create_revision":2,"mod_revision":1638720000004,"puts":2,"text":"hello"`},
 	} {
 		out, err := c.importStore(storeLines, step.o)
 		file := c.file("etcd")
 		if err != nil || !strings.Contains(out, step.says) || !strings.Contains(out, "have new revisions") ||
 			!strings.Contains(file, step.has) ||
-			!strings.Contains(file, `"/w==","create_revision":1800000000000001,"mod_revision":1800000000000001`) {
+			!strings.Contains(file, `"/w==","create_revision":1638720000001,"mod_revision":1638720000001`) {
 			t.Errorf("%+v: %v, %s%s", step.o, err, out, file)
 		}
 	}
@@ -283,7 +282,7 @@ func TestEachImportLifts(t *testing.T) {
 		}
 		test.o.Edited = true
 		err := Import(t.Context(), c, strings.NewReader(file), test.o, io.Discard)
-		least := max(own+2, test.file+2, testClock)
+		least := max(own+2, test.file+2, testSteps)
 		if err != nil || c.s.Store().Compacted() < least {
 			t.Errorf("%s: %v; the store is compacted at %d, want at least %d", name, err, c.s.Store().Compacted(), least)
 		}
@@ -297,7 +296,7 @@ func TestRevisionsStayBelow53Bits(t *testing.T) {
 		says  string // empty: the import succeeds
 	}{
 		{store.MaxLift - 2, testClock, ""},
-		{100, store.MaxLift, ""},
+		{store.LongRevision, store.MaxLift, ""},
 		{store.MaxLift - 1, testClock, "lower the revisions"},
 		{1 << 62, testClock, "below 2^53"},
 		{100, 1 << 53, "set the clock"},
@@ -329,12 +328,8 @@ func TestValuesOfStoreAreText(t *testing.T) {
 	c := newStoreCluster(t)
 	must(c.importStore(asJSON, ImportOptions{}))(t)
 	ofDaemon := c.ask(datajson.Request{Do: datajson.DoExport, Space: "etcd", Format: newestFormat}).Lines
-	var ofOlderDaemon strings.Builder
-	must(0, newExporter(c, ExportOptions{}, &ofOlderDaemon).writeLines("etcd", []byte(asJSON)))(t)
-	for _, got := range []string{string(ofDaemon), ofOlderDaemon.String()} {
-		if !strings.HasSuffix(got, asText) {
-			t.Error(got)
-		}
+	if !strings.HasSuffix(string(ofDaemon), asText) {
+		t.Errorf("%s", ofDaemon)
 	}
 	// The escapes of the largest JSON value must not make its line too long for an answer.
 	c.most = store.MaxStoreValue/3*4 + 100_000

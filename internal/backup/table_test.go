@@ -58,7 +58,7 @@ func TestImportOfShuffledFile(t *testing.T) {
 	rand.New(rand.NewPCG(1, 2)).Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
 	file := `{"format":"evensong data 1","space":"main"}` + "\n" + strings.Join(lines, "")
 	for _, o := range []ImportOptions{{Replace: true}, {Exact: true}} {
-		to := newUsersCluster(t)
+		to := newStoreCluster(t)
 		to.put("large/50", "other")
 		to.put("visits", "3")
 		o.spoolBytes = 50_000
@@ -134,7 +134,7 @@ func TestImportMemory(t *testing.T) {
 		for _, o := range []ImportOptions{{}, {Exact: true, Revisions: RenumberKeys}} {
 			o.Edited = true
 			o.spoolBytes = 256 << 10
-			c := newClusterOf(t, 4, testClock)
+			c := newClusterOf(t, testClock)
 			before := liveBytes()
 			held := int64(0)
 			c.before = func(n int) error {

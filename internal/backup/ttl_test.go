@@ -8,13 +8,11 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/datajson"
-	"evensong/internal/proto/update"
 )
 
-// A backup keeps times to live. Only such a file has a format that 0.1.0 refuses.
+// A backup keeps times to live. Only such a file has format 2.
 func TestTimesToLive(t *testing.T) {
 	c := newCluster(t)
-	c.s.Apply(update.AppendRules(nil, 2))
 	c.put("m/a", "1")
 	permanent := c.file("main")
 	c.ask(datajson.Request{Do: datajson.DoPut, Map: "m", Key: "a", Value: []byte("1"), TTL: new(datajson.Seconds(30))})
@@ -46,20 +44,15 @@ func TestTimesToLive(t *testing.T) {
 	}
 }
 
-// An export of 0.1.0 can have a permanent entry in the map of a lock. It imports whole under both rules.
+// An export of 0.1.0 can have a permanent entry in the map of a lock.
 func TestPermanentEntryOfLock(t *testing.T) {
 	const entries = `{"map":"lock:backup","key":"note","value":"paused"}` + "\n" + `{"map":"m","key":"k","value":1}` + "\n"
 	const file = `{"format":"evensong data 1","space":"main"}` + "\n" + entries
-	for _, upgraded := range []bool{false, true} {
-		c := newCluster(t)
-		if upgraded {
-			c.s.Apply(update.AppendRules(nil, 2))
-		}
-		var out strings.Builder
-		err := Import(t.Context(), c, strings.NewReader(file), ImportOptions{Edited: true}, &out)
-		if err != nil || c.export("main") != entries || !strings.HasPrefix(out.String(), "imported 2 entries") {
-			t.Errorf("upgraded %v: %v, %s", upgraded, err, &out)
-		}
+	c := newCluster(t)
+	var out strings.Builder
+	err := Import(t.Context(), c, strings.NewReader(file), ImportOptions{Edited: true}, &out)
+	if err != nil || c.export("main") != entries || !strings.HasPrefix(out.String(), "imported 2 entries") {
+		t.Errorf("%v, %s", err, &out)
 	}
 }
 
@@ -67,7 +60,6 @@ func TestPermanentEntryOfLock(t *testing.T) {
 func TestWhatDiffers(t *testing.T) {
 	for _, row := range []struct{ b, want string }{{"1", "another time to live"}, {"2", "another value or time to live"}} {
 		c := newCluster(t)
-		c.s.Apply(update.AppendRules(nil, 2))
 		c.put("m/a", "1")
 		c.put("m/b", "1")
 		file := c.file("main")

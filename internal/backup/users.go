@@ -24,14 +24,10 @@ func usersAndRoles(users, roles int) string {
 	return amount.Of(users, "user") + " and " + amount.Of(roles, "role")
 }
 
-// askUsers returns the answer to an export of users and roles. auth is nil if the answer has none, also from a daemon
-// of an older release.
+// askUsers returns the answer to an export of users and roles. auth is nil if the answer has none.
 func askUsers(ctx context.Context, s Session, stale bool) (auth *store.Auth, a datajson.Answer, err error) {
 	a, err = s.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: update.StoreSpace, Users: true, Stale: stale})
-	switch {
-	case a.Reason == datajson.ReasonUnsupported:
-		return nil, a, nil
-	case err != nil || a.Auth == nil:
+	if err != nil || a.Auth == nil {
 		return nil, a, err
 	}
 	auth, err = store.ReadAuth(a.Auth)

@@ -99,7 +99,7 @@ func TestClosedFromFirstKey(t *testing.T) {
 
 func killEachStep(t *testing.T, pass dataserver.Pass, run func(Target) error) {
 	for last := 1; ; last++ {
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		c.pass = pass
 		steps := 0
 		err := run(stepper{c, func() error {
@@ -141,7 +141,7 @@ func finishImport(t *testing.T, c *cluster, run func(Target) error) {
 
 // The message says whether the store is closed, also when a repeated import is interrupted.
 func TestInterruptionSaysWhoFinishes(t *testing.T) {
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	c.before = func(int) error { return errKilled }
 	err := importSecrets(t, c, ImportOptions{Exact: true})
 	if strings.Contains(fmt.Sprint(err), "closed") || c.s.Store().Auth().Exists() {
@@ -160,7 +160,7 @@ func TestInterruptionSaysWhoFinishes(t *testing.T) {
 
 // The users of the file take the place of the old ones before the first key, although that ends the importer's login.
 func TestImportOverOtherUsers(t *testing.T) {
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	old := strings.Replace(userLines, "first", "other", 1) + `{"user":"spy","roles":["root"]}` + "\n"
 	must(c.importStore(old, ImportOptions{}))(t)
 	c.pass = c.loginOf("root")
@@ -178,7 +178,7 @@ func TestImportOverOtherUsers(t *testing.T) {
 
 // The importer acts as root only until the users change. Finishing the import does not undo that change.
 func TestImporterLosesItsRight(t *testing.T) {
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	c.before = func(int) error { return errKilled }
 	_ = importSecrets(t, c, ImportOptions{})
 	c.before = func(int) error { return nil }
@@ -197,7 +197,7 @@ func TestImporterLosesItsRight(t *testing.T) {
 		t.Error("the first importer still reads")
 	}
 
-	c = newUsersCluster(t)
+	c = newStoreCluster(t)
 	must(c.importStore(userLines+newKey, ImportOptions{}))(t)
 	if c.ask(datajson.Request{Do: datajson.DoGet, Space: "etcd", Map: "keys", Key: "a"}).Outcome != datajson.Refused {
 		t.Error("the importer reads after its import")
@@ -206,14 +206,14 @@ func TestImporterLosesItsRight(t *testing.T) {
 
 // A closed store takes room from the other spaces, so these come before it.
 func TestOtherSpacesComeBeforeClosing(t *testing.T) {
-	from := newUsersCluster(t)
+	from := newStoreCluster(t)
 	from.pass = dataserver.RootPass
 	must(from.importStore(userLines+newKey, ImportOptions{}))(t)
 	from.put("visits", "1")
 	var file strings.Builder
 	must(ExportAll(t.Context(), from, ExportOptions{}, &file))(t)
 	for _, o := range []ImportOptions{{}, {Exact: true}} {
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		c.putKey("old", strings.Repeat("x", 1000)) // an exact import shrinks the space
 		err := Import(t.Context(), stepper{c, func() error {
 			if c.s.Store().IsClosed() && c.s.Size("main") == 0 {
@@ -229,7 +229,7 @@ func TestOtherSpacesComeBeforeClosing(t *testing.T) {
 
 // An export of an unfinished import lacks keys. Its import must not hide that.
 func TestExportKeepsMark(t *testing.T) {
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	must(c.importStore(userLines+`{"role":"`+store.ImportMark+`"}`+"\n"+newKey, ImportOptions{}))(t)
 	if !c.s.Store().Auth().HasImportMark() {
 		t.Error(c.users())

@@ -55,7 +55,7 @@ func (c *cluster) killImport() {
 }
 
 func TestLastStepKeepsChangedUsers(t *testing.T) {
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	c.pass = dataserver.RootPass
 	err := importSecrets(t, interceptor{c, func(r *datajson.Request) *datajson.Answer {
 		if r.Changes() && c.s.Store().Auth().HasImportMark() {
@@ -70,7 +70,7 @@ func TestLastStepKeepsChangedUsers(t *testing.T) {
 }
 
 func TestImportFailsIfItsMarkStays(t *testing.T) {
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	c.pass.User = "reader" // it may read the space, but the users are hidden from it
 	file := storeHeader + revisionLine(100) + userLines + `{"user":"reader","no_password":true,"roles":["all"]}
 {"role":"all","permissions":[{"key":"\u0000","end":"\u0000","read":true}]}
@@ -99,7 +99,7 @@ func TestMarkBelongsToItsFile(t *testing.T) {
 		{userLines, ImportOptions{Exact: true}},
 		{otherUsers, ImportOptions{Exact: true}},
 	} {
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		c.pass = dataserver.RootPass
 		c.killImport()
 		out := must(c.importStore(row.users+newKey+`{"entries":0}`+"\n", row.o))(t)
@@ -118,12 +118,10 @@ func TestMarkBelongsToItsFile(t *testing.T) {
 func TestImporterIsJudgedWhenUpdateApplies(t *testing.T) {
 	const admin = `{"user":"x","hash":"$2a$10$x","roles":["root"]}` + "\n"
 	for _, row := range []struct {
-		rules    uint64
 		password string // in the file; another one ends the importer's own login
 		replaces bool
-	}{{3, "$x", false}, {3, "$x", true}, {3, "$y", true}, {4, "$x", false}, {4, "$y", false}, {4, "$y", true}} {
-		c := newUsersCluster(t)
-		c.s.Apply(update.AppendRules(nil, row.rules))
+	}{{"$x", false}, {"$x", true}, {"$y", false}, {"$y", true}} {
+		c := newStoreCluster(t)
 		must(c.importStore(userLines+admin, ImportOptions{}))(t)
 		c.useSession(1, c.loginOf("x"))
 		c.before = func(int) error { return errKilled }
@@ -150,7 +148,7 @@ func TestImporterIsJudgedWhenUpdateApplies(t *testing.T) {
 }
 
 func TestExactImportChecksBeforeItReplacesUsers(t *testing.T) {
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	c.pass = dataserver.RootPass
 	must(c.importStore(strings.Replace(userLines, "first", "other", 1)+newKey, ImportOptions{}))(t)
 	old := c.users()
@@ -173,21 +171,6 @@ func TestExactImportChecksBeforeItReplacesUsers(t *testing.T) {
 	c.s.Apply(op.AppendTransact(update.Root.Append(nil), nil, machine))
 	err = importSecrets(t, c, ImportOptions{Exact: true})
 	if !strings.Contains(fmt.Sprint(err), "is in use") || c.users() != old {
-		t.Errorf("%v\n%s", err, c.users())
-	}
-}
-
-// A daemon of 0.3.0 can only replace all users and roles.
-func TestOlderDaemonLosesMark(t *testing.T) {
-	c := newUsersCluster(t)
-	c.pass = dataserver.RootPass
-	err := importSecrets(t, interceptor{c, func(r *datajson.Request) *datajson.Answer {
-		if strings.Contains(string(r.Encode()), `"unmark"`) {
-			return &datajson.Answer{Outcome: datajson.Invalid, Reason: datajson.ReasonUnsupported}
-		}
-		return nil
-	}}, ImportOptions{})
-	if err != nil || c.users() != userLines {
 		t.Errorf("%v\n%s", err, c.users())
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"evensong/internal/proto/dataserver"
-	"evensong/internal/proto/update"
 )
 
 const userLines = `{"auth":true,"auth_revision":7}
@@ -19,18 +18,11 @@ const userLines = `{"auth":true,"auth_revision":7}
 
 const newKey = `{"map":"keys","key":"new","value":1}` + "\n"
 
-// newUsersCluster returns a cluster with rules 3.
-func newUsersCluster(t *testing.T) *cluster {
-	c := newStoreCluster(t)
-	c.s.Apply(update.AppendRules(nil, 3))
-	return c
-}
-
 func (c *cluster) users() string { return string(encodeUsers(c.s.Store().Auth())) }
 
 func TestUsersTravel(t *testing.T) {
 	for _, keys := range []string{"", storeLines} {
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		out, err := c.importStore(userLines+keys, ImportOptions{}) // a client without a login can turn them on
 		if err != nil || !strings.HasSuffix(out, "imported 2 users and 1 role; authentication is on\n") {
 			t.Fatal(err, out)
@@ -41,7 +33,7 @@ func TestUsersTravel(t *testing.T) {
 		must(ExportAll(t.Context(), c, ExportOptions{}, &all))(t)
 		for _, file := range []string{one.String(), all.String()} {
 			for _, o := range []ImportOptions{{}, {Exact: true}} {
-				to := newUsersCluster(t)
+				to := newStoreCluster(t)
 				err := Import(t.Context(), to, strings.NewReader(file), o, io.Discard)
 				if err != nil || to.users() != userLines || !strings.Contains(file, formatThree) {
 					t.Errorf("%+v: %v\n%s\nof\n%s", o, err, to.users(), file)
@@ -57,7 +49,7 @@ func TestUsersTravel(t *testing.T) {
 
 // While authentication is off, any client may export the keys. It still gets no hashes.
 func TestOnlyRootExportsUsers(t *testing.T) {
-	c := newUsersCluster(t)
+	c := newStoreCluster(t)
 	must(c.importStore(strings.Replace(userLines, "true", "false", 1)+newKey, ImportOptions{}))(t)
 	var file strings.Builder
 	x := must(ExportAll(t.Context(), c, ExportOptions{}, &file))(t)
@@ -95,7 +87,7 @@ func TestImportBesideUsers(t *testing.T) {
 		{strings.Replace(userLines, "$2a$10$first", "$2a$15$"+strings.Repeat("x", 53), 1), ImportOptions{Replace: true},
 			`nothing was changed: the user "root" could not log in`, "first"},
 	} {
-		c := newUsersCluster(t)
+		c := newStoreCluster(t)
 		c.pass = dataserver.RootPass
 		must(c.importStore(userLines, ImportOptions{}))(t)
 		before := c.s.Index()
@@ -109,13 +101,4 @@ func TestImportBesideUsers(t *testing.T) {
 			t.Errorf("%+v: got %s, want %s\n%s", row.o, out, row.says, c.users())
 		}
 	}
-}
-
-func TestUsersNeedRules3(t *testing.T) {
-	c := newStoreCluster(t)
-	_, err := c.importStore(userLines+newKey, ImportOptions{})
-	if err == nil || !strings.Contains(err.Error(), "evensong data upgrade") || c.s.Store() != nil {
-		t.Error(err)
-	}
-	must(c.importStore(userLines+newKey, ImportOptions{WithoutUsers: true}))(t)
 }

@@ -86,7 +86,7 @@ func newDiskCopy(r *diskRun) *diskCopy {
 	f := &diskCopy{run: r, logged: map[problemKind]loggedProblem{}}
 	p := &programs{self: programName(), supported: r.version, holds: s.config.HoldsVersions}
 	p.fields = newFields(r.outline, nil, nil)
-	p.mayBatch.Store(true) // no released program reads this log
+	p.mayBatch.Store(true) // disk machines have no option for it
 	f.init(s, r.name, f, p)
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	f.nudge, f.syncDue = make(chan struct{}, 1), make(chan struct{}, 1)

@@ -157,7 +157,7 @@ func (m *maintainer) measure() {
 	}
 	m.measuredAt = size
 	c, err := m.space.Capacity(m.ctx)
-	if err != nil || c == (capacity{}) {
+	if err != nil {
 		return
 	}
 	m.awaitFollow()

@@ -25,7 +25,7 @@ var (
 
 // attach returns when the store may follow the log. It returns the base of that moment.
 func (f *diskCopy) attach() (base disklog.Base, err error) {
-	for _, step := range []func() error{f.readStore, f.readLog, f.claimEntry, f.settleRestore} {
+	for _, step := range []func() error{f.readStore, f.readLog, f.checkReleases, f.claimEntry, f.settleRestore} {
 		err = step()
 		if err != nil {
 			return base, err
@@ -129,6 +129,11 @@ func (f *diskCopy) readLog() error {
 	f.awaitFollow()
 	_, err = f.check()
 	return err
+}
+
+// checkReleases refuses to open beside an older program.
+func (f *diskCopy) checkReleases() error {
+	return f.retryDuringOutage(func() error { return f.refuseOlder(f.ctx) })
 }
 
 // retryDuringOutage repeats a call while the daemons have no quorum.

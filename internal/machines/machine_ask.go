@@ -35,7 +35,7 @@ type reply struct {
 	Error  string
 	Missed bool // the program has not had the state. The question must be asked again
 	// Large means that Answer would not fit as base64. Its bytes are the value of a second entry, whose key ends with
-	// largeSuffix. Error is set too, for programs of 0.1.0, which do not know that entry.
+	// largeSuffix. Error is set too, and has no meaning then.
 	Large bool `json:",omitempty"`
 }
 

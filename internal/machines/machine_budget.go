@@ -8,7 +8,6 @@ import (
 	"math"
 	"time"
 
-	"evensong/internal/proto/advice"
 	"evensong/internal/proto/update"
 )
 
@@ -17,9 +16,8 @@ const budgetInterval = 5 * time.Second
 
 // A budget is the capacity for a state machine's log and snapshots: their size plus the free bytes.
 type budget struct {
-	bytes    int
-	limit    int  // the setting that bounds it
-	isShared bool // only DataLimit bounds it, and not the limit of a space
+	bytes int
+	limit int // the setting that bounds it
 }
 
 // budget returns the last measurement, or else the size of a space.
@@ -28,15 +26,6 @@ func (r *replay) budget() budget {
 		return *b
 	}
 	return budget{bytes: update.SpaceBytes}
-}
-
-// remedy says how the owner gets more capacity.
-func (b budget) remedy(r advice.Reader) string {
-	if b.isShared {
-		return "raise DataLimit"
-	}
-	return r.Sprintf("raise DataLimit, and lift the limit of %d MiB for a space with %s",
-		update.SpaceBytes>>20, advice.Upgrade)
 }
 
 // usage is the size of a state machine in the data, without a snapshot under way.
@@ -67,10 +56,7 @@ func (f *machineCopy) measureBeside(stored int) (free int, err error) {
 	}
 	u := f.usage()
 	used := u.snapshot + u.log + stored
-	if c == (capacity{}) { // the daemon is too old to tell
-		c.free = update.SpaceBytes - used
-	}
-	f.replay.measured.Store(&budget{c.free + used, c.limit, c.isShared})
+	f.replay.measured.Store(&budget{c.free + used, c.limit})
 	return c.free, nil
 }
 
@@ -83,13 +69,10 @@ func (f *machineCopy) measure() (isExact bool) {
 		return false
 	}
 	u := f.usage()
-	if c == (capacity{}) {
-		return true
-	}
 	if u.writer != before.writer || u.isWriting != before.isWriting {
 		return false
 	}
-	b := budget{c.free + u.snapshot + u.log, c.limit, c.isShared}
+	b := budget{c.free + u.snapshot + u.log, c.limit}
 	if u.isWriting {
 		b.bytes = max(b.bytes, f.replay.budget().bytes)
 	}
@@ -126,12 +109,12 @@ func (f *machineCopy) watchBudget() {
 		}
 		u := f.usage()
 		mayHaveOrphans := u.writer != swept.writer || u.base != swept.base
-		if mayHaveOrphans && f.replay.budget().warning(u.snapshot, f.space.config.Reader) != nil {
+		if mayHaveOrphans && f.replay.budget().warning(u.snapshot) != nil {
 			swept = u
 			f.dropOrphans(u)
 			f.measure()
 		}
-		f.report(problemCapacity, f.replay.budget().warning(u.snapshot, f.space.config.Reader))
+		f.report(problemCapacity, f.replay.budget().warning(u.snapshot))
 		f.maybeRetry()
 		f.maybeBeginPostponed()
 	}
@@ -143,13 +126,13 @@ func (f *machineCopy) dropOrphans(u usage) {
 }
 
 // warning returns an error if two snapshots of a size need three quarters of the budget.
-func (b budget) warning(size int, r advice.Reader) error {
+func (b budget) warning(size int) error {
 	most := max(b.bytes/2, 0)
 	if size <= most/4*3 {
 		return nil
 	}
-	return fmt.Errorf("its snapshot has %.1f MiB, and snapshots fail above about %.1f MiB; %s",
-		float64(size)/(1<<20), float64(most)/(1<<20), b.remedy(r))
+	return fmt.Errorf("its snapshot has %.1f MiB, and snapshots fail above about %.1f MiB; raise DataLimit",
+		float64(size)/(1<<20), float64(most)/(1<<20))
 }
 
 // maybeRetry repeats a snapshot that did not fit once the budget has grown, so that the problem also ends in an idle
@@ -170,15 +153,13 @@ func (f *machineCopy) maybeRetry() {
 func (f *machineCopy) noRoom(bytes int) error {
 	b := f.replay.budget()
 	return FullError(fmt.Sprintf("a snapshot of at least %d MiB does not fit beside the last one and the log, "+
-		"in the %d MiB that are left for the state machine; %s", bytes>>20, max(b.bytes, 0)>>20,
-		b.remedy(f.space.config.Reader)))
+		"in the %d MiB that are left for the state machine; raise DataLimit", bytes>>20, max(b.bytes, 0)>>20))
 }
 
-// capacity says how far the state machines of a space can grow. It is zero if the daemon cannot tell.
+// capacity says how far the state machines of a space can grow.
 type capacity struct {
-	free     int  // bytes; negative above a lowered limit
-	limit    int  // the limit that leaves them the least capacity
-	isShared bool // only DataLimit bounds them, and not the limit of a space
+	free  int // bytes; negative above a lowered limit
+	limit int // the limit that leaves them the least capacity
 }
 
 // Capacity asks the program's daemon, which asks no other. The result includes the program's finished writes.
@@ -188,5 +169,5 @@ func (s *Space) Capacity(ctx context.Context) (capacity, error) {
 	defer p.mu.Unlock()
 	const most = math.MaxInt / 2 // so that a 32-bit program can add the size of a machine
 	value := func(key string) int { return int(min(max(update.CounterValue(p.shown[key].value), -most), most)) }
-	return capacity{value(update.CapacityFree), value(update.CapacityLimit), value(update.CapacityExempt) != 0}, err
+	return capacity{value(update.CapacityFree), value(update.CapacityLimit)}, err
 }

@@ -5,17 +5,13 @@ package machines
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/advice"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
@@ -110,24 +106,21 @@ func TestManyBatchesUnderWay(t *testing.T) {
 	}
 }
 
-// The log grows with a large state, unless a released program or the next snapshot needs the old bounds.
+// The log grows with a large state, as far as the next snapshot leaves room.
 func TestLogBounds(t *testing.T) {
 	for _, row := range []struct {
 		state, budget int // MiB, as the bounds
-		hasRelease    bool
 		room, limit   int
 	}{
 		{state: 1, budget: 1000, room: 64, limit: 64},
-		{state: 120, budget: 1000, room: 12, limit: 64},
+		{state: 120, budget: 1000, room: 64, limit: 64},
 		{state: 130, budget: 1000, room: 260, limit: 260},
-		{state: 130, budget: 1000, hasRelease: true, room: 64, limit: 64},
 		{state: 400, budget: 1000, room: 98, limit: 196},
 		{state: 500, budget: 1000, room: 2, limit: 64},
 		{state: 20, budget: 64, room: 10, limit: 64},
 	} {
 		r := replay{limits: DefaultLimits(), base: update.SnapshotInfo{Bytes: row.state << 19, SideBytes: row.state << 19}}
-		r.members = map[string]program{"a": r.own(), "b": {Large: !row.hasRelease}}
-		r.measured.Store(&budget{bytes: row.budget << 20, isShared: true})
+		r.measured.Store(&budget{bytes: row.budget << 20})
 		if r.logRoom() != row.room<<20 || r.logLimit() != row.limit<<20 {
 			t.Errorf("FULL: %+v: the room is %d MiB, and the limit %d", row, r.logRoom()>>20, r.logLimit()>>20)
 		}
@@ -291,25 +284,6 @@ func TestFrozenStateIsKept(t *testing.T) {
 	whileFrozen := living
 	if err = write(io.Discard); err != nil || whileFrozen != 2 || living != 1 {
 		t.Errorf("DISCARD: %d states live while a replaced one is frozen, and %d afterwards: %v", whileFrozen, living, err)
-	}
-}
-
-// A program of 0.1.0 reads only the last entry of a reply. It must not take a large answer for an empty one.
-func TestLargeReply(t *testing.T) {
-	writes, err := new(machineCopy).replyWrites("key", reply{Answer: make([]byte, update.MaxSmallValue)})
-	var old struct{ Error string }
-	if err != nil || json.Unmarshal(writes[len(writes)-1].Value, &old) != nil || old.Error == "" {
-		t.Error(old, err)
-	}
-}
-
-func TestAdviceOfBudget(t *testing.T) {
-	for reader, want := range map[advice.Reader]string{
-		advice.Methods: "with Daemon.UpgradeData", advice.Operator: "evensong data upgrade",
-	} {
-		if got := fmt.Sprint(budget{}.warning(1, reader)); !strings.Contains(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
 	}
 }
 

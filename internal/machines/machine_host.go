@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"evensong/internal/proto/update"
 )
@@ -86,9 +87,10 @@ type Resumable interface {
 
 // Status is the state of the daemons.
 type Status struct {
-	Majority, Flushed bool         // as in replicated.Status
-	Epoch             update.Epoch // of the data
-	IsAfterConflict   bool         // see disklog.Log. Only valid with Majority
+	Majority, Flushed bool          // as in replicated.Status
+	Epoch             update.Epoch  // of the data
+	IsAfterConflict   bool          // see disklog.Log. Only valid with Majority
+	Lease             time.Duration // of the program; zero until the daemon has named it
 }
 
 // An Entry is an envelope for the log. The host provides the memory for its transaction.

@@ -4,6 +4,7 @@ package machines
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"log/slog"
 	"maps"
@@ -184,7 +185,10 @@ func (h *memoryHost) space(t *testing.T, c Config) *Space {
 	return s
 }
 
-func newMemoryHost() *memoryHost { return &memoryHost{entries: map[[2]string]logEntry{}} }
+func newMemoryHost() *memoryHost {
+	free := logEntry{at: 1, value: binary.BigEndian.AppendUint64(nil, update.SpaceBytes)}
+	return &memoryHost{entries: map[[2]string]logEntry{{update.CapacityName, update.CapacityFree}: free}}
+}
 
 type appliable[Op, R any] interface{ Apply(Moment, Op) R }
 

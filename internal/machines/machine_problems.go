@@ -149,7 +149,7 @@ func (s *Space) warnOnce(machine, message string, reason error) {
 	}
 }
 
-// ignoredMethod is the message for the result of statecodec.CheckMethods. Released programs with such a method still
+// ignoredMethod is the message for the result of statecodec.CheckMethods. Existing programs with such a method still
 // open their state machines.
 const ignoredMethod = "a state machine has a method that is never called"
 

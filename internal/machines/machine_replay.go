@@ -73,8 +73,6 @@ type replay struct {
 	baseVersion uint64                 // position of the entry that describes base
 	measured    atomic.Pointer[budget] // nil: not known
 
-	lastBatch uint64 // position of the last batch
-
 	// The age of the log comes from the times of its entries, in Unix nanoseconds.
 	began     int64        // of the first entry after the last snapshot; zero: there is none
 	last      int64        // of the last entry
@@ -368,10 +366,6 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 	}
 	r.hasReplayed = true
 	r.hasAlikeSender = r.hasAlikeSender || o.Shape == r.shape
-	if o.Batched > 0 {
-		r.lastBatch = e.at
-		r.noteBatching()
-	}
 	r.trimRecent()
 	isOwn := string(o.Sender) == r.self
 	r.ownResults = r.ownResults[:0]

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"sync"
 
-	"evensong/internal/proto/advice"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/statecodec"
@@ -28,7 +27,6 @@ type Config struct {
 	Limits   Limits              // zero: the defaults
 	Logger   func() *slog.Logger // called for each line, because a program can replace the default one
 	Problems *inproc.Problems    // nil: no embedded daemon shows the problems
-	Reader   advice.Reader       // selects the wording of advice in errors
 }
 
 // Limits bound the log of a state machine, in bytes of operations.

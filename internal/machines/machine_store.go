@@ -119,7 +119,7 @@ func (f *machineCopy) noteBase() {
 	f.tooSmall.Store(nil)
 	f.report(problemSnapshot, nil)
 	if f.replay.measured.Load() != nil {
-		f.report(problemCapacity, f.replay.budget().warning(sizeOf(&f.replay.base), f.space.config.Reader))
+		f.report(problemCapacity, f.replay.budget().warning(sizeOf(&f.replay.base)))
 	}
 }
 

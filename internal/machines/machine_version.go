@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
@@ -18,7 +19,7 @@ import (
 
 // The version of a state machine's rules rises with the first operation that has a higher one. Its sender chooses the
 // highest version that all programs with a copy offer. A program that holds versions back offers only the permitted
-// one. Programs of older releases know no hold. They treat it as an older program, and wait for it.
+// one.
 
 func (o *Object[M, Op, R]) Upgrade(ctx context.Context) error {
 	return o.failed("upgrade", o.upgrade(ctx))
@@ -68,11 +69,14 @@ type programs struct {
 	permitted int                // version under update.VersionKey
 	members   map[string]program // the programs with a copy, by name
 
+	older      string // a member whose release precedes 0.8.0; empty: there is none
+	olderSince time.Time
+
 	batches  bool        // see WithBatchedOperations
 	mayBatch atomic.Bool // all programs with a copy have that option
 
 	fields     fields
-	hasReaders atomic.Bool // fields.readers is not empty
+	hasReaders atomic.Bool // fields.readers or older is not empty
 	isBrief    atomic.Bool // the program's entry lists no fields, because full data takes only small entries
 }
 
@@ -80,17 +84,17 @@ type programs struct {
 type program struct {
 	Version int // the highest version that the program offers
 	Held    int `json:",omitempty"` // the version that it supports and holds back; zero: none
-	// Large says that the program follows a log above MaxLog. Programs before 0.5.0 do not.
-	Large bool `json:",omitempty"`
 
-	// Programs up to 0.5.0 have none of the following.
-	Answers   bool   `json:",omitempty"` // the program answers requests
+	// Large and Answers are always set, because the previous release demands them.
+	Large   bool `json:",omitempty"` // the program follows a log above MaxLog
+	Answers bool `json:",omitempty"` // it answers requests
+
 	Batches   bool   `json:",omitempty"` // see WithBatchedOperations
 	Shape     uint32 `json:",omitempty"`
 	Operation string `json:",omitempty"` // the outline of that type
 	State     string `json:",omitempty"` // the outline of that type
 
-	// LargeOperations says that the program reads operations above maxSmallOperation. Programs up to 0.7.0 may not.
+	// LargeOperations says that the program reads operations above 1 MiB. Without it, see refuseOlder.
 	LargeOperations bool `json:",omitempty"`
 }
 

@@ -38,10 +38,9 @@ class _Copy:
         self.next: dict[str, tuple[int, Optional[bytes]]] = {}  # from the first part to the last one
         self.fault: Optional[DataError] = None
 
-    def request(self, space: bytes, epoch: int, outdated: bool) -> bytes:
-        """Returns the body of OPEN. A daemon of 0.1.0 closes the connection at a flag, so it gets none."""
-        flags = 0 if outdated else (_RANGE if self.prefix else 0) | (_MARKS if self.marks else 0)
-        return self._request(space, epoch, flags)
+    def request(self, space: bytes, epoch: int) -> bytes:
+        """Returns the body of OPEN."""
+        return self._request(space, epoch, (_RANGE if self.prefix else 0) | (_MARKS if self.marks else 0))
 
     def _request(self, space: bytes, epoch: int, flags: int) -> bytes:
         head = struct.pack("<IBB2xQQ", self.number, self._kind, flags, epoch, self.position)
@@ -173,8 +172,7 @@ class _Roster(_Copy):
 
     The callers of this program share one roster. A change takes constant time, and wakes at most two of them.
 
-    The daemon sends only the entries of this program, and a blocker while another entry holds the lock (7.3). An older
-    daemon sends all entries instead."""
+    The daemon sends only the entries of this program, and a blocker while another entry holds the lock (7.3)."""
 
     versions: OrderedDict[str, int]  # the oldest first
 
@@ -186,8 +184,7 @@ class _Roster(_Copy):
         self.own_prefix = secrets.token_hex(5)  # begins those keys; a collision only costs traffic
         self._range = _native_range(self.own_prefix, "<")
 
-    def request_own(self, space: bytes, epoch: int) -> bytes:
-        """Returns the body of OPEN for a daemon that knows blockers."""
+    def request(self, space: bytes, epoch: int) -> bytes:
         return self._request(space, epoch, _RANGE | _BLOCKER)
 
     def first(self) -> str:

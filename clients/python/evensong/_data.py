@@ -13,7 +13,7 @@ from typing import Any, Callable, Optional, TypeVar, Union
 from ._arguments import _TTL, _number, _text, _ttl, _wrong
 from ._bells import _finish, _ThreadBell
 from ._drafts import _Draft, _Lacks, _result, _retry, _update
-from ._errors import _OUTDATED, Code, DataError, Error, UnknownOutcome
+from ._errors import Code, DataError, Error, UnknownOutcome
 from ._roamer import Roamer
 from ._session import Session, _Unanswered
 from ._turns import _Lines, _Turn
@@ -102,20 +102,13 @@ def _everything(named: bool) -> dict[str, Any]:
     return {"do": "delete", "all": True}
 
 
-def _is_outdated(answer: dict[str, Any]) -> bool:
-    """Reports whether the daemon does not know a field of the request."""
-    if "reason" in answer:
-        return bool(answer["reason"] == "unsupported")
-    return answer.get("outcome") == "invalid" and "has no field" in answer.get("text", "")  # daemons up to 0.2.0
-
-
 def _done(answer: dict[str, Any]) -> dict[str, Any]:
     """Returns an answer, or raises its refusal."""
     outcome = answer.get("outcome", "")
     if outcome == "done":
         return answer
-    if _is_outdated(answer):
-        raise DataError(outcome, _OUTDATED)
+    if answer.get("reason") == "unsupported":
+        raise DataError(outcome, "the daemon does not know this request; upgrade the daemons")
     raise (UnknownOutcome if outcome == "unknown" else DataError)(outcome, answer.get("text", ""))
 
 
@@ -135,8 +128,7 @@ class _Listing:
     def __init__(self, space: str, map: str, prefix: str, raw: bool) -> None:
         if not _text("map", map):  # the daemon would list the maps of the space
             raise DataError("invalid", "the name of the map is empty")
-        self._prefix = _text("prefix", prefix)
-        options = {"prefix": prefix, "raw": bool(raw), "binary": (space, map) == _STORE}
+        options = {"prefix": _text("prefix", prefix), "raw": bool(raw), "binary": (space, map) == _STORE}
         self.request: dict[str, Any] = {"do": "list", "map": map, "after": ""}
         self.request.update((name, value) for name, value in options.items() if value)
         self.more = True
@@ -144,12 +136,7 @@ class _Listing:
 
     def take(self, answer: dict[str, Any]) -> list[dict[str, Any]]:
         """Takes the answer to request, and returns its entries."""
-        if _is_outdated(answer) and self.request.pop("binary", False):  # that daemon has no such keys
-            return []
-        if _is_outdated(answer) and self.request.pop("prefix", ""):  # ask again from just before the prefix, and filter
-            self.request["after"] = self.request["after"] or self._prefix[:-1]
-            return []
-        entries = _done(answer)["entries"]
+        entries: list[dict[str, Any]] = _done(answer)["entries"]
         imported = answer.get("imported", 0)
         if self._imported not in (None, imported):
             raise DataError("conflict", "an import has replaced the space during the list; list the map again")
@@ -159,8 +146,8 @@ class _Listing:
                 e["key"] = _key(base64.b64decode(e["key_bytes"]))
         if entries:
             self.request["after"] = entries[-1]["key"]
-        self.more = answer.get("more", False) and self.request["after"][: len(self._prefix)] <= self._prefix
-        return [e for e in entries if e["key"].startswith(self._prefix)]
+        self.more = answer.get("more", False)
+        return entries
 
 
 class Transaction(_Draft):
@@ -223,9 +210,8 @@ class Data:
         """Sets a key, and returns its new version. With version, it does so only if the key has this version. Zero
         means that the key does not exist. Otherwise the outcome of the DataError is "conflict".
 
-        With ttl, in seconds or as a timedelta, the daemons delete the entry after that time: never early. With
-        rules 4 or later, it ends at most 1 s plus a few commits late. With older rules, each put with ttl can delay all
-        entries by a commit, and commits above 500 ms slow their clock. Time without a majority does not count.
+        With ttl, in seconds or as a timedelta, the daemons delete the entry after that time: never early, and at
+        most 1 s plus a few commits late. Time without a majority does not count.
 
         Another put with ttl renews the entry. Any other put or update makes it permanent."""
         return int(self._ask(do="put", map=map, key=key, version=version, **_stored(value), **_ttl(ttl))["version"])

@@ -57,8 +57,6 @@ _ADVICE = {
 }
 # A killed daemon leaves no line in its log.
 _LOST = 'the session is lost; "evensong status" shows whether the daemon runs, and its log has the reason'
-# A daemon of 0.1.0 cannot name this reason itself.
-_OUTDATED = "the daemon is too old for times to live and for deletes of many keys; upgrade the daemons"
 
 
 class Error(Exception):

@@ -34,7 +34,7 @@ _LONG = "PWORD-LONG"
 def password(user: str, secret: str) -> Auth:
     """Returns the method PWORD (2.3). User and password travel in plain text: use TLS or a Unix socket.
 
-    A user of more than 32 bytes or a password of more than 8 needs a daemon of Evensong after version 0.2.0."""
+    A user of more than 32 bytes or a password of more than 8 needs a daemon of Evensong."""
     name, word = _text("user", user).encode(), _text("secret", secret).encode()
     if not 0 < len(name) <= 128 or not 0 < len(word) <= 72 or 0 in name or 0 in word:
         raise Error(Code.REJECT_AUTH, "use a user of 1 to 128 bytes and a password of 1 to 72")

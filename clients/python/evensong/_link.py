@@ -30,7 +30,6 @@ from ._native import (
     _READ,
     _READY,
     _SLACK,
-    _SMALL_UPDATE,
     _WELCOME,
     _closed,
     _Fields,
@@ -62,6 +61,8 @@ _SILENT_ATTEMPT = 2.0  # of a failed attempt, from which its address counts as s
 _MOST_FORMER = 256
 # Bytes of one read. The allocator maps new memory for each large buffer, which is too slow for a short answer.
 _SMALL_READ, _LARGE_READ = 1 << 16, 1 << 18
+
+_TOO_OLD = "the daemon %s is older than 0.8.0, which this client needs for replicated data; upgrade the daemons"
 
 # The reading thread for which each other thread of a space works.
 _origins: weakref.WeakKeyDictionary[threading.Thread, threading.Thread] = weakref.WeakKeyDictionary()
@@ -171,7 +172,7 @@ class _Link:
                     f.name()
                     self.cluster = f.take(f.take(1)[0])
                     if "large" not in [f.name() for _ in range(count)]:
-                        self.most_update = min(self.most_update, _SMALL_UPDATE)
+                        raise Error(Code.REJECT_VERSION, _TOO_OLD % self.daemon)
                     self.peers = f.daemons()
                     return
 

@@ -19,10 +19,6 @@ _WELCOME, _CLOSE, _REJECT, _MESSAGE, _DAEMONS = 65, 66, 69, 72, 76
 _DATA, _ANSWERED, _COPY, _CHANGED, _KEPT = 78, 79, 81, 82, 83
 _READY, _GRANT = 80, 85
 _SLACK = 256016  # by which an update may exceed the limit for messages
-_SMALL_VALUE = 1 << 20  # the most before data format version 6
-_SMALL_UPDATE = _SMALL_VALUE + 2877  # the most for a daemon without the capability "large"
-_KNOWS_BLOCKERS = 64  # a flag of DATA
-_KNOWS_TERMS = 16  # a flag of DATA
 
 # Updates (7.2).
 _ENTER, _LEAVE, _CANCEL, _ADD, _PUT, _DELETE, _SWAP, _REMOVE, _TRANSACT = 1, 2, 3, 5, 6, 7, 8, 9, 13

@@ -50,7 +50,7 @@ class _Unanswered(Exception):
 
     def __init__(self, e: Exception) -> None:
         self.why = e if isinstance(e, Error) else None
-        late = "the daemon did not answer in time; it may run a release without replicated data"
+        late = "the daemon did not answer in time"
         super().__init__(str(e) if self.why else late)
 
 

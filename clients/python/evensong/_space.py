@@ -116,7 +116,7 @@ class Space(Data):
 
         If another program replaces the entry with an ephemeral one, this program sets the key again when it is free.
         So the entry outlasts a second instance of a service that starts and ends. For that, this program must be
-        connected when its entry is replaced, to a daemon newer than 0.1.0.
+        connected when its entry is replaced.
 
         After UnknownOutcome, the put may have taken effect. If it has, the program keeps the entry."""
         return _finish(self._engine.put_ephemeral(_ThreadBell(), map, key, value))

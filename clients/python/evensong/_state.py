@@ -35,8 +35,6 @@ from ._native import (
     _GRANT,
     _KEEP,
     _KEPT,
-    _KNOWS_BLOCKERS,
-    _KNOWS_TERMS,
     _MESSAGE,
     _MORE,
     _MULTICAST,
@@ -76,8 +74,6 @@ class _State(abc.ABC):
         self._why = "the program has no connection to a daemon"  # updates wait
         self.epoch = 0  # the data that the program knows
         self._usable = False  # the daemon has this data
-        self._outdated = True  # the daemon does not know the flags of OPEN: it runs 0.1.0
-        self._knows_blockers = False
         self._numbers = itertools.count(1)
         self._reads: dict[str, tuple[_Call, bytes, _Bell]] = {}
         self._barriers: dict[int, _Bell] = {}  # the callers whose READ has no READY yet, by request (7.4)
@@ -155,10 +151,8 @@ class _State(abc.ABC):
 
     def _open_again(self, copy: _Copy) -> None:
         copy.whole = False
-        if self._usable and self._knows_blockers and isinstance(copy, _Roster):
-            self._push(_OPEN, copy.request_own(self._name, self.epoch))
-        elif self._usable and not (copy.marks and self._outdated):
-            self._push(_OPEN, copy.request(self._name, self.epoch, self._outdated))
+        if self._usable:
+            self._push(_OPEN, copy.request(self._name, self.epoch))
 
     def drop(self, copy: _Copy) -> None:
         """Ends a copy."""
@@ -207,10 +201,8 @@ class _State(abc.ABC):
     def _on_data(self, f: _Fields) -> None:
         """Handles DATA, the state of the daemon's data (7.1)."""
         flags, began = f.numbers("B3xQ")
-        self._outdated = not flags & 4
         if self._link is not None:
             self.updates.most_update = self._link.most_update
-        self._knows_blockers = bool(flags & _KNOWS_BLOCKERS)
         if began and began != self.epoch and (began > self.epoch or flags & 1):
             if self.epoch:
                 self._lose_data()
@@ -218,7 +210,7 @@ class _State(abc.ABC):
         usable = began != 0 and began == self.epoch
         if usable and not self._usable:
             self._usable = True
-            self._send_terms(knows_terms=bool(flags & _KNOWS_TERMS))
+            self._send_terms()
             for copy in list(self._copies.values()):
                 self._open_again(copy)
         self._usable, self.updates.commits = usable, usable and bool(flags & 1)
@@ -231,15 +223,11 @@ class _State(abc.ABC):
         self._reported = True
         self._ring_all()
 
-    def _send_terms(self, knows_terms: bool) -> None:
+    def _send_terms(self) -> None:
         """Tells the daemon the options. They must come before the first KEEP (7.6). A space without options asks too,
         because the lease in the answer shows how slow the ring is."""
-        if self._link is None:
-            return
-        if knows_terms:
+        if self._link is not None:
             self._push(_TERMS, self.negotiation.request(self._link.address))
-        else:
-            self.negotiation.take_old_daemon()
 
     def _on_grant(self, f: _Fields) -> None:
         self.negotiation.take_grant(f, self._link.process_error if self._link else "")
@@ -281,7 +269,7 @@ class _State(abc.ABC):
                 self.updates.send_all()
             return
         if op.outcome in ("", "unknown"):  # after a refused retransmission, the first copy may have taken effect
-            op.take_answer(outcome, version, f.rest(), self._outdated)
+            op.take_answer(outcome, version, f.rest())
         if op.ephemeral is not None:
             self._due = 0.0
         self.updates.confirm(op, self._ephemerals.note)

@@ -27,7 +27,6 @@ _RENEWALS = 6  # KEEPs during a short lease
 _SYS_PIDFD_OPEN = 434  # the number of the system call
 _OTHER_NUMBERING = ("alpha", "ia64", "mips")  # architectures where that number means something else
 
-_NEEDS_NEW_DAEMON = "the daemon's release has no short leases and no release on exit; upgrade it"
 _NEEDS_LOCAL = "the release on exit needs the Unix socket of a daemon on this machine"
 
 
@@ -36,7 +35,7 @@ class Terms:
     """The present daemon's answer to the options lease and release_on_exit of a space."""
 
     lease: float = 0.0
-    """The program's lease, in seconds. It is 0 at a daemon of an older release."""
+    """The program's lease, in seconds."""
     release_on_exit: bool = False
     """The daemon watches the program's process."""
     fallback: str = ""
@@ -109,17 +108,12 @@ class _Negotiation:
         return struct.pack("<IB3x", milliseconds, self.on_exit and _is_local(address))
 
     def take_grant(self, f: _Fields, process_error: str) -> None:
+        """Raises DataError if the first daemon refuses an option. At later ones the space continues without it."""
         milliseconds, flags = f.numbers("IB3x")
         fallback = f.rest().decode()
         if fallback and process_error:  # the daemon sees only that the pidfd is missing
             fallback = "the release on exit cannot work: %s; ask for a short lease instead" % process_error
-        self._take(Terms(milliseconds / 1000, bool(flags & 1), fallback))
-
-    def take_old_daemon(self) -> None:
-        self._take(Terms(fallback=_NEEDS_NEW_DAEMON))
-
-    def _take(self, terms: Terms) -> None:
-        """Raises DataError if the first daemon refuses an option. At later ones the space continues without it."""
+        terms = Terms(milliseconds / 1000, bool(flags & 1), fallback)
         self.pause = terms.lease / 4 if terms.lease > _USUAL else 0.0
         if not self.is_asked:
             return

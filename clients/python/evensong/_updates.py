@@ -12,7 +12,7 @@ from collections import OrderedDict, deque
 from typing import Any, Callable, Optional
 
 from ._bells import _Bell
-from ._errors import _OUTDATED, DataError, UnknownOutcome
+from ._errors import DataError, UnknownOutcome
 from ._link import _STUCK
 from ._native import (
     _ADD,
@@ -28,8 +28,6 @@ from ._native import (
     _PUT,
     _REASONS,
     _REMOVE,
-    _SMALL_UPDATE,
-    _SMALL_VALUE,
     _SWAP,
     _TRANSACT,
     _UPDATE,
@@ -47,7 +45,6 @@ _LEAST_WINDOW, _MOST_WINDOW = 192 << 10, 4 << 20
 _WINDOW_PARTS = 6
 
 _LOW_LIMIT = "the daemon takes changes of at most %d bytes; raise its max-message, or give it more memory"
-_LARGE = 'a change above 1 MiB needs data format version 6; upgrade the daemons, and then run "evensong data upgrade"'
 
 # Timers allow for the travel time of a large change: _MARGIN times what its bytes need. A pace is in seconds for a MiB.
 # _SLOWEST_PACE bounds a measurement, because it can include a pause of the ring.
@@ -67,7 +64,6 @@ class _Operation:
             raise DataError("too large", "the change has %d bytes; a value may have 10 MiB" % len(arguments))
         self.writes: list[tuple[str, str]] = []  # the entries that it puts or deletes
         self.range: Optional[tuple[str, str]] = None  # the map and the prefix that it deletes; no map is the space
-        self.expires = False  # it has a time to live
         self.ephemeral: Optional[bytes] = None  # the value, if it puts an entry that the program has to keep
         self.restores: Optional[int] = None  # it puts that entry again, if the key has this version
         self.bell = _Bell()  # of the caller that waits for the outcome
@@ -76,7 +72,6 @@ class _Operation:
         self.ahead = 0  # the bytes under way, if it has filled the window
         self.since = 0.0  # when it was first sent
         self.exceeded = 0  # the limit of the daemon in bytes, if a stand-in was sent in its place
-        self.met_older = False  # it was last sent to a daemon that takes no large updates
         self.over = False  # the caller has stopped waiting, so it must not take effect later
         self.answered = False
         self.client = 0  # the registration that has answered
@@ -99,20 +94,16 @@ class _Operation:
         """Reports whether a key is in the range that the operation deletes."""
         return self.range is not None and self.range[0] in ("", map) and key.startswith(self.range[1])
 
-    def take_answer(self, outcome: int, version: int, value: bytes, outdated: bool) -> None:
-        """Ends the operation with an ANSWER. outdated says that it comes from a daemon of 0.1.0."""
+    def take_answer(self, outcome: int, version: int, value: bytes) -> None:
+        """Ends the operation with an ANSWER."""
         self.version, self.value = version, value
         word, text = _OUTCOMES.get(outcome, "invalid"), ""
         if outcome == _CROWDED:
             text = _CROWDED_TEXT
         elif word in ("full", "invalid", "refused") and value:
             text = value.decode(errors="replace")
-        elif word == "invalid" and self.exceeded not in (0, _SMALL_UPDATE):
+        elif word == "invalid" and self.exceeded:
             text = _LOW_LIMIT % self.exceeded
-        elif word == "invalid" and self.met_older and _SMALL_VALUE < len(self.arguments) <= 10 << 20:
-            text = _LARGE
-        elif word == "invalid" and outdated and (self.expires or self.range):
-            text = _OUTDATED
         self.end(word, text)
 
     def end(self, outcome: str, text: str = "") -> None:
@@ -142,14 +133,13 @@ def _change(request: dict[str, Any]) -> Optional[_Operation]:
             condition = b"" if version is None else _integer("version", ">Q", version)
             value = _raw(request) if do == "put" else b""
             op = _Operation(verbs[version is not None], name, condition + _native_key(key) + value)
-        op.writes, op.expires = [(name, key)], "ttl" in request
+        op.writes = [(name, key)]
         return op
     if do == "add":
         return _Operation(_ADD, request["counter"], _integer("delta", ">q", request["value"]))
     if do == "transact":
         op = _transaction([_check(c) for c in request["if"]], [_step(s) for s in request["then"]])
         op.writes = [(s["map"], s["key"]) for s in request["then"] if "key" in s]
-        op.expires = any("ttl" in s for s in request["then"])
         return op
     return None
 
@@ -208,7 +198,7 @@ class _Updates:
         self._space, self._push = space, push
         self._lease = lease  # in seconds; zero: the program needs no session
         self._window = _LEAST_WINDOW  # with a session, further bytes wait here, where a KEEP can pass them
-        self.most_update = _SMALL_UPDATE  # the bytes that the daemon takes
+        self.most_update = 1 << 20  # the bytes that the daemon takes, once it has said so
         self._pace = _ASSUMED_PACE  # from sending to the answer
         self.commits = False  # the daemon has the program's data, and takes changes
         self.client = 0  # the registration; zero: there is none
@@ -301,7 +291,6 @@ class _Updates:
         if op.sends == 0:
             op.since = time.monotonic()
         op.sends += 1
-        op.met_older = self.most_update <= _SMALL_UPDATE
         update = op.encode(self._space, self.client, self._confirmed)
         if len(update) > self.most_update:  # the daemon would close the connection
             update, op.exceeded = op.stand_in(self._space, self.client, self._confirmed), self.most_update

@@ -31,11 +31,11 @@ type fake struct {
 	answers []client.Event
 	lose    bool // answers
 	most    int
-	older   bool // it knows no prefix, as a daemon of 0.1.0
 }
 
 func newFake(t *testing.T) *fake {
 	f := &fake{t: t, g: dataserver.NewGateway(1), s: data.New(1), most: 1 << 20}
+	f.s.Apply(update.AppendRules(nil, data.Rules))
 	f.g.HandleState(0, 0, f.s, &f.fx)
 	f.g.HandleStatus(0, dataserver.Status{Commits: true}, &f.fx)
 	return f
@@ -46,9 +46,6 @@ func (f *fake) PrivateGroup() string { return "#alice#d" }
 func (f *fake) Multicast(_ context.Context, _ client.Service, _ int16, body []byte, groups ...string) error {
 	if len(groups) != 1 || groups[0] != "#!data#d" {
 		f.t.Errorf("a request to %v", groups)
-	}
-	if f.older {
-		body = bytes.Replace(body, []byte(`"prefix"`), []byte(`"unknown"`), 1)
 	}
 	f.g.Advance(time.Second, &f.fx)
 	f.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: body, Most: f.most}, &f.fx)
@@ -114,10 +111,10 @@ func TestCommands(t *testing.T) {
 	}{
 		{put("limits/eu", `{"PerSecond": 100}`), false, "", 0},
 		{do(datajson.DoGet, "limits/eu"), false, "{\"PerSecond\":100}\n", 0},
-		{do(datajson.DoGet, "limits/eu"), true, `{"outcome":"done","version":2,"value":{"PerSecond":100}}` + "\n", 0},
+		{do(datajson.DoGet, "limits/eu"), true, `{"outcome":"done","version":3,"value":{"PerSecond":100}}` + "\n", 0},
 		{conditional, false, "", cli.ExitConflict},
-		{conditional, true, `{"outcome":"conflict","text":"limits/eu has version 2","version":2}` + "\n", cli.ExitConflict},
-		{put("names/a/b", "<Ada> & \"Ben\"\n"), true, `{"outcome":"done","version":5}` + "\n", 0},
+		{conditional, true, `{"outcome":"conflict","text":"limits/eu has version 3","version":3}` + "\n", cli.ExitConflict},
+		{put("names/a/b", "<Ada> & \"Ben\"\n"), true, `{"outcome":"done","version":6}` + "\n", 0},
 		{do(datajson.DoGet, "names/a/b"), false, "<Ada> & \"Ben\"\n", 0},
 		{put("names/raw", "\xff\n"), false, "", 0},
 		{do(datajson.DoGet, "names/raw"), false, "\xff\n", 0},
@@ -146,8 +143,8 @@ func TestCommands(t *testing.T) {
 		json bool
 		want string
 	}{
-		{"names", false, "KEY   VERSION  VALUE\na/b   5        <Ada> & \"Ben\"\nlong  9        " + strings.Repeat("x", 100) + "...\nraw   6        (2 bytes)\n"},
-		{"limits", true, `[{"key":"eu","version":2,"value":{"PerSecond":100}}]` + "\n"},
+		{"names", false, "KEY   VERSION  VALUE\na/b   6        <Ada> & \"Ben\"\nlong  10       " + strings.Repeat("x", 100) + "...\nraw   7        (2 bytes)\n"},
+		{"limits", true, `[{"key":"eu","version":3,"value":{"PerSecond":100}}]` + "\n"},
 		{"none", true, "[]\n"},
 		{"", false, "NAME    CONTENT\nbank    state machine\nlimits  map, 1 key\nnames   map, 3 keys\nvisits  counter, 1\n"},
 	} {
@@ -172,8 +169,7 @@ func (f *fake) enter(do update.WriteVerb, space, name, value string) {
 	}
 }
 
-// A list shows which program has a lock. The daemon refuses to delete the entry of that program. At a daemon of 0.1.0,
-// the command does.
+// A list shows which program has a lock. The daemon refuses to delete the entry of that program.
 func TestHolder(t *testing.T) {
 	f := newFake(t)
 	s := NewSession(f, cli.Options{})
@@ -185,21 +181,18 @@ func TestHolder(t *testing.T) {
 		r := Name("demo", key)
 		r.Do = datajson.DoDelete
 		command := map[string]string{"lock:l": "lock", "lead:l": "elect"}[r.Map]
-		for want, older := range map[string]bool{"evensong " + command + " --break": false, "list --space demo " + r.Map: true} {
-			f.older = older
-			x := &Transaction{Request: datajson.Request{
-				Do: datajson.DoTransact, Space: "demo", Then: []datajson.Step{{Do: r.Do, Map: r.Map, Key: r.Key}},
-			}}
-			for _, err := range []error{s.Do(t.Context(), r, Output{}), s.Transact(t.Context(), x, Output{})} {
-				if code(err) != cli.ExitRefused || !strings.Contains(err.Error(), want) {
-					t.Error(err)
-				}
+		x := &Transaction{Request: datajson.Request{
+			Do: datajson.DoTransact, Space: "demo", Then: []datajson.Step{{Do: r.Do, Map: r.Map, Key: r.Key}},
+		}}
+		for _, err := range []error{s.Do(t.Context(), r, Output{}), s.Transact(t.Context(), x, Output{})} {
+			if code(err) != cli.ExitRefused || !strings.Contains(err.Error(), "evensong "+command+" --break") {
+				t.Error(err)
 			}
 		}
 	}
 	for name, want := range map[string]string{
-		"lock:l": "KEY  VERSION  VALUE  STATE\na    3        ada    waits\nb    2        ada    has the lock\n",
-		"lead:l": "KEY  VERSION  VALUE  STATE\nc    4        ada    leads\n",
+		"lock:l": "KEY  VERSION  VALUE  STATE\na    4        ada    waits\nb    3        ada    has the lock\n",
+		"lead:l": "KEY  VERSION  VALUE  STATE\nc    5        ada    leads\n",
 	} {
 		var out bytes.Buffer
 		if _, err := s.List(t.Context(), "demo", name, "", Output{Writer: &out}); err != nil || out.String() != want {

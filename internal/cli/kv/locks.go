@@ -55,7 +55,7 @@ var (
 	// the name "worker 3" has no host.
 	pythonName = regexp.MustCompile(`^(\S+) \d+$`)
 	pythonKey  = regexp.MustCompile(`^[0-9a-f]{32}(@|$)`)
-	// keyTime matches the Unix time at the end of an entrant's key. Programs of 0.1.0 write none.
+	// keyTime matches the Unix time at the end of an entrant's key.
 	keyTime = regexp.MustCompile(`@(\d{1,10})$`)
 )
 

@@ -22,11 +22,10 @@ func TestLocks(t *testing.T) {
 		s := NewSession(f, cli.Options{})
 		f.enter(update.WriteEphemeral, "main", fmt.Sprint("lock:report/Z@", time.Now().Unix()-90), `"db1 process 7"`)
 		f.enter(update.WriteEphemeral, "main", "lock:report/A", `"db2 process 8"`)
-		f.enter(update.WritePut, "main", "lock:backup/note@1", `"paused"`)
+		f.enter(update.WriteRestore, "main", "lock:backup/note@1", `"paused"`)
 		f.enter(update.WriteEphemeral, "shop", "lead:cron/OLD", `"\u001b[2J"`)
-		f.enter(update.WritePut, "shop", "lead:cron/note", "\xff")
+		f.enter(update.WriteRestore, "shop", "lead:cron/note", "\xff")
 		f.enter(update.WriteEphemeral, "shop", "split:work/A", `1`)
-		f.s.Apply(update.AppendRules(nil, 2))
 		var out strings.Builder
 		want := func(err error, text string) {
 			t.Helper()
@@ -46,8 +45,8 @@ shop   election  cron    "\x1b[2J"      -     -      1        held; a permanent 
 			t.Error(err)
 		}
 		want(s.Locks(ctx, "main", Output{Writer: &out, JSON: true}), `[{"space":"main","kind":"lock","name":"report",`+
-			`"state":"held","holder":{"key":"Z@946684710","version":2,"value":"db1 process 7","host":"db1",`+
-			`"asked":"1999-12-31T23:58:30Z"},"waiters":[{"key":"A","version":3,"value":"db2 process 8","host":"db2"}]}]`)
+			`"state":"held","holder":{"key":"Z@946684710","version":3,"value":"db1 process 7","host":"db1",`+
+			`"asked":"1999-12-31T23:58:30Z"},"waiters":[{"key":"A","version":4,"value":"db2 process 8","host":"db2"}]}]`)
 		want(s.Break(ctx, "main", "lock:report", o), `took the lock "report" from db1 process 7; it passes on in about 4s`)
 		want(s.Break(ctx, "main", "lock:report", o),
 			`the lock "report" was already taken from db1 process 7; it passes on in about 4s`)
@@ -61,7 +60,6 @@ func TestLockWithEmptyName(t *testing.T) {
 	f := newFake(t)
 	s := NewSession(f, cli.Options{})
 	f.enter(update.WriteEphemeral, "main", "lock:/A", `"py"`)
-	f.s.Apply(update.AppendRules(nil, 2))
 	var out strings.Builder
 	err := s.Locks(t.Context(), "", Output{Writer: &out})
 	if err == nil {
@@ -94,7 +92,6 @@ func TestHostOfHolder(t *testing.T) {
 func TestTimeLeft(t *testing.T) {
 	f := newFake(t)
 	s := NewSession(f, cli.Options{})
-	f.s.Apply(update.AppendRules(nil, 2))
 	x, err := ParseTransaction("main", []string{"put --ttl 1m30s m/a x", "put m/b y"})
 	if err == nil {
 		err = s.Transact(t.Context(), x, Output{})

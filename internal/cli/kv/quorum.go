@@ -17,7 +17,7 @@ import (
 // reason. It never repeats a request whose outcome is unknown.
 func OpenFor(ctx context.Context, o cli.Options, stale bool, more ...client.Option) (*Session, error) {
 	o.Address = cli.NativeAddress(o.Address)
-	more = append(slices.Clip(more), client.WithMembership(false))
+	more = append(slices.Clip(more), client.WithMembership(false), dataclient.Option())
 	first := o
 	conn, err := first.Connect(ctx, more...)
 	if err != nil {

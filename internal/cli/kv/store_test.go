@@ -8,13 +8,11 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/datajson"
-	"evensong/internal/proto/update"
 )
 
 // The values of etcd's clients have no quotes, and their keys can be binary.
 func TestKeysOfEtcd(t *testing.T) {
 	f, ctx := newFake(t), t.Context()
-	f.s.Apply(update.AppendRules(nil, 2))
 	f.most = 400 // a list needs several pages
 	s := NewSession(f, cli.Options{})
 	lines := `{"map":"keys","key":"a","text":"\"q\""}` + "\n"

@@ -38,7 +38,7 @@ const newData = "the data is new or recovered, so the daemons give no lock for o
 const (
 	// lostTime is the time between SIGTERM and SIGKILL for a command that has lost its lock. SIGTERM comes when the
 	// lease of the program ends. The daemons wait for another 10 % of the lease, of which nearly all was left at the
-	// last renewal. Released daemons leave half. So the next program gets the lock 0.15 s after SIGTERM, or later.
+	// last renewal. So the next program gets the lock 0.3 s after SIGTERM.
 	lostTime = dataserver.SessionTime / 30
 	// killTime is the same time for processes that are left when their command ends. The program still has the lock.
 	killTime = 5 * time.Second

@@ -59,12 +59,8 @@ func (r *Request) readImport(lines []byte) error {
 	if len(r.imported) > data.MaxLargeUpdate {
 		return fmt.Errorf("the import has %d bytes; at most %d are allowed", len(r.imported), data.MaxLargeUpdate)
 	}
-	r.isLarge = u.IsLarge(len(r.imported))
 	return m.Check()
 }
-
-// IsLarge reports whether the request is an import that needs rules 4 for its bytes.
-func (r *Request) IsLarge() bool { return r.isLarge }
 
 // importOutcome returns the answer to an import.
 func (r *Request) importOutcome(s *data.State, a data.Answer, result *data.Result) Answer {

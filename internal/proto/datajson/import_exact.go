@@ -19,11 +19,10 @@ func (r *Request) checkExact(lines []byte) error {
 	if hasMore || len(lines) > 0 {
 		return errors.New(`an import with "exact" takes only a "space"`)
 	}
-	x, ok := data.ParseExactStep(r.Exact)
+	_, ok := data.ParseExactStep(r.Exact)
 	if !ok {
 		return errors.New(`"exact" is malformed; use "evensong data import --exact"`)
 	}
-	r.isLarge = x.IsLarge(len(r.Exact))
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// These are the fields of a request that need rules 2 of the data: times to live, ranges, and breaking a lock.
+// These are the fields of a request for times to live, ranges, and breaking a lock.
 
 // Seconds is a time in JSON.
 type Seconds float64
@@ -78,7 +78,7 @@ func (r *Request) prefix() string {
 // deletesRange reports whether the request deletes the keys with a prefix, a map or a space.
 func (r *Request) deletesRange() bool { return r.Do == DoDelete && (r.All || r.Prefix != nil) }
 
-// write returns the write of a request that needs rules 2; ok is false for all others.
+// write returns the write of a request with one of these fields; ok is false for all others.
 func (r *Request) write() (w update.Write, ok bool) {
 	switch {
 	case r.deletesRange():

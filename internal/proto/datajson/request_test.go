@@ -74,7 +74,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// Programs decide by reasons. The texts of released daemons give the same ones, and released programs find their texts.
+// Programs decide by reasons.
 func TestReasons(t *testing.T) {
 	s := data.New(1)
 	o := update.Operation{Client: s.Apply(update.AppendRegister(nil, 1)).Client, Number: 1, Space: DefaultSpace, Object: "m"}
@@ -90,9 +90,8 @@ func TestReasons(t *testing.T) {
 		} else {
 			a = r.Read(s, 1000)
 		}
-		released, _ := ParseAnswer(encode(Answer{Outcome: a.Outcome, Text: a.Text}))
-		if a.Reason != want || released.Reason != want {
-			t.Errorf("%s: the reason is %q, and by the text %q; want %q", request, a.Reason, released.Reason, want)
+		if a.Reason != want {
+			t.Errorf("%s: the reason is %q, want %q", request, a.Reason, want)
 		}
 	}
 }

@@ -24,7 +24,7 @@ type Cursor struct {
 type Log struct {
 	DataEpoch update.Epoch // of the daemons' data
 	// IsAfterConflict says that the daemons have begun DataEpoch by themselves, because one of them had updates that
-	// the others lack. Daemons up to 0.7.0 do not report that.
+	// the others lack.
 	IsAfterConflict bool
 	Watched         uint64 // the log remembers its point at this index, to check a store against it
 

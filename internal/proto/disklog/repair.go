@@ -71,7 +71,7 @@ func (l *Log) checkRivals(chosen *Store) error {
 }
 
 // HideEpoch marks the entry of a store that no log has confirmed since the daemons have noticed a fork. Its index then
-// orders it against no other store, also for programs of release 0.7.0.
+// orders it against no other store.
 func (s *Store) HideEpoch() { s.Epoch = s.ID }
 
 func (s *Store) isUnconfirmed() bool { return s.Mark.ID != 0 && s.Epoch == s.ID }

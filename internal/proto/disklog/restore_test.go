@@ -38,7 +38,7 @@ func TestUndoBringsTheReplacedRecordBack(t *testing.T) {
 	}
 }
 
-// Programs of 0.7.0 pass the record to this frozen parser, and must stop.
+// Programs without restores pass the record to this frozen parser, and must stop.
 func TestRecordIsNoEntry(t *testing.T) {
 	w := (&Restore{Token: 1}).write("db")
 	_, err := ParseStore(w.Key, w.Value, 1)

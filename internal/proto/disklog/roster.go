@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// RosterKey has the roster in JSON. Programs of release 0.7.0 ignore it, and an import drops it.
+// RosterKey has the roster in JSON. An import drops it.
 const RosterKey = "!roster"
 
 // maxRemoved is how many removals a roster remembers. The log waits again for an older name that a program still lists.

@@ -155,7 +155,7 @@ func FuzzRoster(f *testing.F) {
 	})
 }
 
-// Programs of release 0.7.0 know no forks, so only the base can make them refuse a store that returns later.
+// The base alone must make a program refuse a store that returns after a fork.
 func TestForkEndsNoEpoch(t *testing.T) {
 	for _, isFork := range []bool{false, true} {
 		l := rosterLog(t, "a", 1)

@@ -140,7 +140,7 @@ const (
 	AuthPassword = "PWORD"
 )
 
-// AuthLongPassword is PWORD with room for long names and passwords. Only Evensong has it, after version 0.2.0.
+// AuthLongPassword is PWORD with room for long names and passwords. Only Evensong has it.
 const AuthLongPassword = "PWORD-LONG"
 
 // AppendAuthList writes the list of allowed methods in the given order: its length, then each name followed by a blank.

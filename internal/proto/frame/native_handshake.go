@@ -37,8 +37,8 @@ type NativeHello struct {
 	ChecksCluster bool
 }
 
-// checksCluster ends the program's name if ChecksCluster is set. Released daemons refuse unknown flags and
-// capabilities.
+// checksCluster ends the program's name if ChecksCluster is set. It is no flag or capability, because daemons refuse
+// unknown ones.
 const checksCluster = " +cluster"
 
 const nativeMembership = 1

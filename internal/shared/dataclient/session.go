@@ -14,7 +14,9 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/datalink"
 )
 
 // answerTime is how long the daemon may take to answer. It gives up itself after ten seconds.
@@ -47,6 +49,18 @@ type Session struct {
 	daemon string // private name for requests
 	asked  int
 }
+
+// Option makes Dial refuse a daemon that is too old for these requests. Only a session that asks for frames about data
+// learns that from its welcome.
+func Option() client.Option {
+	return datalink.Option[client.Option](func(datalink.Conn) datalink.Handler { return ignorer{} })
+}
+
+// An ignorer drops the frames about data, because the requests travel as messages.
+type ignorer struct{}
+
+func (ignorer) Frame(frame.NativeType, []byte) frame.NativeFault { return frame.NativeFine }
+func (ignorer) End()                                             {}
 
 // NewSession returns a session on a connection with the Evensong protocol.
 func NewSession(conn Conn) *Session {
@@ -130,7 +144,7 @@ func (s *Session) unanswered(changes bool, patience time.Duration, err error) er
 	text := "the request was interrupted"
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		text = fmt.Sprintf("the daemon did not answer within %v; its release may not support replicated data", patience)
+		text = fmt.Sprintf("the daemon did not answer within %v", patience)
 	case !errors.Is(err, context.Canceled):
 		if !changes {
 			return &Error{Disconnected, err}

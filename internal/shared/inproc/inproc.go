@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"net"
 
-	"evensong/internal/proto/advice"
 	"evensong/internal/shared/shm"
 )
 
@@ -26,8 +25,6 @@ type Daemon struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Page returns the daemon's page for latest reads.
 	Page func(ctx context.Context) (*shm.Reader, error)
-	// Reader chooses the wording of the advice that the library adds.
-	Reader advice.Reader
 	// AwaitsMajority says that Open waits for a majority as long as its context lasts.
 	AwaitsMajority bool
 	// Problems and Logger receive the problems of state machines. A nil Logger means slog.Default.

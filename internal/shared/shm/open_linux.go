@@ -25,17 +25,14 @@ func Open(file int) (*Reader, error) {
 	if err := syscall.Fstat(file, &info); err != nil {
 		return nil, err
 	}
-	if info.Size < headSize {
+	if info.Size < Size {
 		return nil, errors.New("the file is too short")
 	}
-	memory, err := syscall.Mmap(file, 0, int(min(info.Size, Size)), syscall.PROT_READ, syscall.MAP_SHARED)
+	memory, err := syscall.Mmap(file, 0, Size, syscall.PROT_READ, syscall.MAP_SHARED)
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{words: wordsOf(memory)}
-	if len(memory) == Size {
-		r.table = tableOf(memory)
-	}
+	r := &Reader{words: wordsOf(memory), table: tableOf(memory)}
 	runtime.AddCleanup(r, func(memory []byte) { _ = syscall.Munmap(memory) }, memory)
 	if r.words.format.Load() != format {
 		return nil, errors.New("another release has written the page")

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// headSize is the size of the part before the slots, in bytes. The pages of 0.3.0 and earlier end there.
+	// headSize is the size of the part before the slots, in bytes.
 	headSize = 4096
 	// Size is the size of a page in bytes.
 	Size = headSize + 8*slots.Count
@@ -104,12 +104,9 @@ func (w *Writer) Reader() *Reader { return &Reader{w.words, w.table, w} }
 // Reader is a program's side of a page. [Open] returns it. All methods may be called concurrently.
 type Reader struct {
 	words *words
-	table *table  // nil: the daemon has no slots
+	table *table
 	owner *Writer // keeps the memory of a writer in this process mapped; may be nil
 }
-
-// HasSlots reports whether the daemon knows slots, and the frame that requests their secret.
-func (r *Reader) HasSlots() bool { return r.table != nil }
 
 // Read returns the values. ok is false while the daemon changes them.
 func (r *Reader) Read() (v Values, ok bool) {
@@ -118,7 +115,7 @@ func (r *Reader) Read() (v Values, ok bool) {
 	return v, r.isUnchanged(turn)
 }
 
-// ReadSlots is Read with the position that one read needs. The page must have slots.
+// ReadSlots is Read with the position that one read needs.
 func (r *Reader) ReadSlots(p slots.Pair) (v Values, ok bool) {
 	turn := r.words.turn.Load()
 	v = r.values()

@@ -12,7 +12,7 @@ import (
 	"evensong/internal/testing/testrelease"
 )
 
-// The request and the refusal are frozen, because programs of release 0.7.0 exchange snapshots with later ones.
+// The request and the refusal are frozen, because programs of different releases exchange snapshots.
 func TestRequestAsReleased(t *testing.T) {
 	secret := [secretBytes]byte{1, 15: 2}
 	request := testrelease.Frozen(t, testrelease.WithTCP, "request", appendRequest(nil, &secret, 7))
@@ -30,7 +30,7 @@ func TestRequestAsReleased(t *testing.T) {
 // The mark, the chunks and their acknowledgments are frozen.
 func TestSnapshotAsReleased(t *testing.T) {
 	if maxChunkBytes != 256<<10 {
-		t.Errorf("FROZEN: a chunk has up to %d bytes, but release 0.7.0 sends and accepts 256 KiB", maxChunkBytes)
+		t.Errorf("FROZEN: a chunk has up to %d bytes, but the previous release sends and accepts 256 KiB", maxChunkBytes)
 	}
 	inPair(t, func(t *testing.T, p *pair) {
 		p.write = func(w io.Writer) error {

@@ -8,7 +8,7 @@ import (
 	"fmt"
 )
 
-// digestPrefix begins the main bytes of a state without JSON. It is not valid JSON, so older releases refuse it.
+// digestPrefix begins the main bytes of a state without JSON. It is not valid JSON, so no reader takes it for a state.
 const digestPrefix = "evensong state 1 "
 
 // digestRounds is the number of references over which a node's hash covers other nodes.

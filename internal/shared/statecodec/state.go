@@ -11,7 +11,6 @@ import (
 )
 
 // A state has no JSON if that would exceed maxExpanded, and be maxRepetition times as large as its distinct values.
-// Release 0.4.0 cannot store so large a snapshot.
 const (
 	maxExpanded   = 256 << 20
 	maxRepetition = 8

@@ -54,7 +54,7 @@ type Restore struct {
 	Replaced string // the mark that the store had before
 }
 
-// SetRestore begins or ends a restore. Meanwhile programs of release 0.7.0 refuse the store as damaged, because they
+// SetRestore begins or ends a restore. Meanwhile programs without restores refuse the store as damaged, because they
 // would believe the mark of the backup.
 func (n *Notes) SetRestore(r *Restore) {
 	n.Restore, n.Damaged = r, ""

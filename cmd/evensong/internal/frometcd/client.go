@@ -233,7 +233,7 @@ func (c *Client) Auth(ctx context.Context) (*store.Auth, error) {
 	switch code := status.Code(err); {
 	case code == codes.PermissionDenied:
 		return nil, nil
-	case err != nil && code != codes.Unimplemented: // a proxy, or a daemon of 0.2.0, has no users
+	case err != nil && code != codes.Unimplemented: // a proxy has no users
 		return nil, c.explain(err)
 	case len(users.Users)+len(roles.Roles) == 0:
 		return &store.Auth{}, nil
