@@ -295,7 +295,7 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		if d.c.drop > 0 {
 			d.c.drop--
 		} else if d.c.commits {
-			if update.NeedsRules(body) > d.state.Rules() {
+			if data.NeedsRaise(d.state.Rules()) {
 				d.c.commit(update.AppendRules(nil, data.Rules))
 			}
 			d.c.commit(body)

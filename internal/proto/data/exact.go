@@ -146,10 +146,8 @@ func (s *State) ExactObstacle(space string, x *ExactStep) (outcome update.Outcom
 func (s *State) whyNoRoom(space string, x *ExactStep) string {
 	switch {
 	case x.Revision != 0 || x.Size <= s.limitOf(space):
-	case !x.Machines:
+	case !x.Machines || !s.isExempt(update.Log): // otherwise the commit checks the size of the other entries
 		return s.spaceLimitText(space, x.Size)
-	case !s.ExemptsMachines(): // otherwise the commit checks the size of the other entries
-		return s.spaceLimitText(space, x.Size) + UpgradeForMachines.For(s.Reader)
 	}
 	used := s.bytes + x.Growth
 	own := s.staging(space)
@@ -175,7 +173,7 @@ func (s *State) whyNoRoom(space string, x *ExactStep) string {
 // overfillsSpace reports whether the entries beside an import's exempt state machines exceed the limit of the space.
 // The import may be nil.
 func (s *State) overfillsSpace(g *staging) bool {
-	isUnchecked := g != nil && g.machines && g.revision == 0 && s.ExemptsMachines()
+	isUnchecked := g != nil && g.machines && g.revision == 0 && s.isExempt(update.Log)
 	return isUnchecked && g.size-g.machineSize > s.limitOf(g.space)
 }
 

@@ -65,7 +65,7 @@ func (r ruleSet) exemptsMachines() bool { return r >= 5 } // room_machines.go
 
 // Rules 6 began with release 0.8.0.
 
-func (r ruleSet) hasLargeValues() bool { return r >= update.LargeRules } // large.go of package update
+func (r ruleSet) hasLargeValues() bool { return r >= 6 } // large.go of package update
 
 // knowsUpdate reports whether the rules know an update. Otherwise it only takes a position.
 func (r ruleSet) knowsUpdate(u *update.Parsed) bool {
@@ -76,7 +76,9 @@ func (r ruleSet) knowsUpdate(u *update.Parsed) bool {
 func (r ruleSet) knowsWrite(v update.WriteVerb) bool { return v.NeedsRules() <= uint64(r) }
 
 // acceptsWrite reports whether the rules accept a valid write.
-func (r ruleSet) acceptsWrite(w *update.ParsedWrite) bool { return w.NeedsRules() <= uint64(r) }
+func (r ruleSet) acceptsWrite(w *update.ParsedWrite) bool {
+	return r.knowsWrite(w.Do) && (r.hasLargeValues() || len(w.Value) <= update.MaxSmallValue)
+}
 
 // upgrade applies the update VerbRules. It computes the parts of the state that the older rules lack.
 func (s *State) upgrade(version ruleSet) {
@@ -131,13 +133,22 @@ const (
 	excessStep    = 4 << 20
 )
 
+// clockRevision returns the revision that the epoch and the position stand for. The store must have begun.
+func (s *State) clockRevision() uint64 {
+	clock := s.epoch.Plus(s.at)
+	if !s.rules.hasShortRevisions() {
+		return clock
+	}
+	return ClockRevision(s.store.revision, clock)
+}
+
 // fitsStoreUpdate reports whether the rules accept an update of the store whose arguments have a size.
 func (r ruleSet) fitsStoreUpdate(u *StoreUpdate, size int) bool {
 	switch {
 	case !r.hasUsers() && (u.Do == StoreAuth || u.WithReads):
 		return false
 	case !r.hasLargeStore():
-		return !u.IsLarge(size)
+		return !u.isLarge(size)
 	}
 	return u.Txn.Items() <= MaxTxnItems
 }
@@ -158,8 +169,8 @@ func (r ruleSet) mostStaged(isInStore bool) int {
 	return MaxLargeValue
 }
 
-// IsLarge reports whether the update needs rules 4 for its bytes. size is the length of its arguments.
-func (u *StoreUpdate) IsLarge(size int) bool {
+// isLarge reports whether the update needs rules 4 for its bytes. size is the length of its arguments.
+func (u *StoreUpdate) isLarge(size int) bool {
 	switch {
 	case size > MaxStoreUpdate:
 		return true
@@ -169,17 +180,4 @@ func (u *StoreUpdate) IsLarge(size int) bool {
 		return slices.ContainsFunc(u.Import.Keys, func(k StoredKey) bool { return len(k.Value) > MaxStoreValue })
 	}
 	return u.Txn.has(func(op *Op) bool { return len(op.Value) > MaxStoreValue })
-}
-
-// IsLarge reports whether the step needs rules 4 for its bytes. size is the length of its arguments.
-func (x *ExactStep) IsLarge(size int) bool {
-	if size <= MaxStoreValue {
-		return false
-	}
-	for e := range (batch{entries: x.Entries}).all() {
-		if e != nil && len(e.Value) > MaxStoreValue {
-			return true
-		}
-	}
-	return size > MaxStoreUpdate
 }

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"fmt"
 
-	"evensong/internal/proto/advice"
 	"evensong/internal/proto/binfmt"
 	"evensong/internal/proto/update"
 )
@@ -138,12 +137,8 @@ func (s *State) WhyFull(space string, kind update.Kind) string {
 		return fmt.Sprintf("all spaces together have reached DataLimit (%s); "+
 			"delete keys that are not needed, or raise DataLimit", sizeText(b.limit)) + s.stagedText(nil)
 	}
-	why := fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
+	return fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
 		"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
-	if kind == update.Log {
-		why += UpgradeForMachines.For(s.Reader)
-	}
-	return why
 }
 
 // whyFull explains the outcome Full of an operation.
@@ -153,11 +148,7 @@ func (s *State) whyFull(u *update.Parsed) []byte {
 		kind = update.Log
 	}
 	why := s.WhyFull(string(u.Space), kind)
-	switch {
-	case !coordinates(u):
-	case !s.rules.hasReserve():
-		why += ". To get a reserve for locks and elections, run: " + advice.Upgrade.For(s.Reader)
-	default:
+	if s.rules.hasReserve() && coordinates(u) {
 		why += fmt.Sprintf(". Locks and elections have used up their reserve of %s", sizeText(ReserveBytes))
 	}
 	return []byte(why)

@@ -2,17 +2,11 @@
 
 package data
 
-import (
-	"evensong/internal/proto/advice"
-	"evensong/internal/proto/update"
-)
+import "evensong/internal/proto/update"
 
 // A state machine keeps its log and up to two snapshots in its space, and only an operation can make its state smaller.
 // A fixed limit would stop it for good. So logs are exempt from the limit of their space. They count only
 // against the limit of all data, which an operator can raise.
-
-// UpgradeForMachines ends an error about the limit of a space in data of older rules.
-var UpgradeForMachines = advice.Textf(". To exempt state machines from this limit, run: %s", advice.Upgrade)
 
 // isExempt reports whether objects of a kind are exempt from the limit of their space.
 func (s *State) isExempt(kind update.Kind) bool {
@@ -36,13 +30,10 @@ func (s *State) growObject(o *object, n int) bool {
 	return s.grow(o.space, n)
 }
 
-// ExemptsMachines reports whether state machines are exempt from the limit of their space.
-func (s *State) ExemptsMachines() bool { return s.isExempt(update.Log) }
-
 // ScanCapacity calls visit for the entries of a space's CapacityName, in the order of their keys.
 func (s *State) ScanCapacity(space string, visit func(key string, value []byte)) {
 	var exempt int64
-	if s.ExemptsMachines() {
+	if s.isExempt(update.Log) {
 		exempt = 1
 	}
 	b := s.tightest(space, update.Log)

@@ -62,7 +62,7 @@ func TestMachinesAreExempt(t *testing.T) {
 	for rules := uint64(1); rules < 5; rules++ {
 		c := smallSpace(rules)
 		c.wantTransact(t, update.Done, "", appendOf(90_000))
-		c.wantTransact(t, update.Full, "evensong data upgrade", appendOf(90_000))
+		c.wantTransact(t, update.Full, "the space is full", appendOf(90_000))
 		c.wantTransact(t, update.Full, "the space is full", put("m", "a", large))
 		c.wantCapacity(t, 0, 100_000)
 
@@ -111,7 +111,7 @@ func TestExactImportOfLargeMachine(t *testing.T) {
 	c := smallSpace(4)
 	check := ExactStep{Do: ExactCheck, Size: ExactSize(c.Space, slices.Values([]ExactEntry{machine})), Machines: true}
 	_, why := c.s.ExactObstacle(c.Space, &check)
-	if c.stage(machine) != update.Full || !strings.Contains(why, "evensong data upgrade") {
+	if c.stage(machine) != update.Full || !strings.Contains(why, "the limit of a space") {
 		t.Errorf("EXEMPT: with rules 4: %s", why)
 	}
 	for value, want := range map[string]update.Outcome{"small": update.Done, large: update.Full} {

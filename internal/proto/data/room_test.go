@@ -114,7 +114,7 @@ func TestReserveAfterUpgrade(t *testing.T) {
 	s, c := filled(1, 8<<20, update.SpaceBytes)
 	s.Apply(update.AppendLimit(nil, 1<<20))
 	s.Apply(c.next("cache").AppendDelete(nil, "0"))
-	if _, why := lockAll(c); !strings.Contains(why, "evensong data upgrade") {
+	if _, why := lockAll(c); !strings.HasSuffix(why, "raise DataLimit") {
 		t.Errorf("with rules 1: %s", why)
 	}
 	s.Apply(c.next("cache").AppendDelete(nil, "1"))

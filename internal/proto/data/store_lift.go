@@ -26,8 +26,8 @@ const (
 
 // ClockRevision returns the revision that a clock in microseconds stands for. highest is the highest revision of the
 // store and of an imported file.
-func ClockRevision(rules uint64, highest int64, clock uint64) uint64 {
-	if !ruleSet(rules).hasShortRevisions() || highest >= LongRevision {
+func ClockRevision(highest int64, clock uint64) uint64 {
+	if highest >= LongRevision {
 		return clock
 	}
 	return (max(clock, firstStep) - firstStep) / stepLength
@@ -50,7 +50,7 @@ func (s *State) liftStore() {
 	case !s.rules.liftsToClock():
 		st.restart(st.revision + RevisionLeap)
 	default:
-		st.restart(Lifted(st.revision, ClockRevision(s.Rules(), st.revision, s.epoch.Plus(s.at))))
+		st.restart(Lifted(st.revision, s.clockRevision()))
 	}
 }
 
@@ -61,7 +61,7 @@ func (s *State) liftExact(asked int64) {
 	least := max(st.revision+2, asked)
 	isChosen := s.rules.hasShortRevisions() && asked != 0 && st.revision < LongRevision
 	if !isChosen {
-		least = max(least, int64(min(ClockRevision(s.Rules(), st.revision, s.epoch.Plus(s.at)), MaxLift)))
+		least = max(least, int64(min(s.clockRevision(), MaxLift)))
 	}
 	st.restart(least)
 }

@@ -35,7 +35,7 @@ func (g *Gateway) proposeLift(now time.Duration, fx *Effects) {
 	if !isNewest || l.underWay || st.Frozen() != "" {
 		return
 	}
-	clock := data.ClockRevision(data.LiveRules, l.highest, g.state.Term())
+	clock := data.ClockRevision(l.highest, g.state.Term())
 	lift := &data.Import{Revision: data.Lifted(l.highest, clock)}
 	c := liftCall{&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreImport, Import: lift}}}
 	c.Pass = RootPass

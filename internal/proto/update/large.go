@@ -4,12 +4,10 @@ package update
 
 import "evensong/internal/proto/binfmt"
 
-// A value above MaxSmallValue, or an update above MaxSmallUpdate, is large. Rules before LargeRules refuse it as
+// A value above MaxSmallValue, or an update above MaxSmallUpdate, is large. Rules before 6 refuse it as
 // invalid. If an update exceeds the limit of its session or the memory of its daemon, a stand-in takes its number.
 
 const (
-	// LargeRules is the version of the rules that accepts large values.
-	LargeRules = 6
 	// MaxSmallValue is MaxValue and MaxLogValue for older rules.
 	MaxSmallValue = 1 << 20
 	// MaxSmallUpdate is MaxUpdate for older rules.
@@ -45,12 +43,4 @@ func MaxValueOf(kind Kind) int {
 		return MaxLogValue
 	}
 	return MaxValue
-}
-
-// NeedsRules returns the lowest version of the rules that accepts a valid write.
-func (w *ParsedWrite) NeedsRules() uint64 {
-	if len(w.Value) > MaxSmallValue {
-		return LargeRules
-	}
-	return w.Do.NeedsRules()
 }

@@ -58,9 +58,6 @@ func TestSplit(t *testing.T) {
 	if got := hex.EncodeToString(two); got != golden {
 		t.Errorf("got  %s\nwant %s", got, golden)
 	}
-	if NeedsRules(shared) != 2 || NeedsRules(two) != 1 {
-		t.Error("the rules are", NeedsRules(shared), NeedsRules(two))
-	}
 }
 
 func TestJoin(t *testing.T) {
