@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// withQuorums adds the fields of level 1 to a Join. Its rows have Quorums of all forms.
+// withQuorums makes a Join timed. Its rows have Quorums of all forms.
 func withQuorums(rnd *rand.Rand, j *Join) *Join {
 	j.Poor = MakeBits(j.Count())
 	j.IsTimed = true

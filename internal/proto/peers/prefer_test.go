@@ -157,7 +157,7 @@ func TestNewestListIsPreferred(t *testing.T) {
 	}
 }
 
-// The first daemon reaches only the second one. With other lists below level 1, the order of the file decides.
+// The first daemon reaches only the second one. With other lists and unknown voters, the order of the file decides.
 func TestPreferenceNeedsEqualLists(t *testing.T) {
 	for lists, want := range map[packet.Lists]Set{
 		packet.NewLists(8, false): {0b1110}, packet.NewLists(16, true): {0b0011}, 0: {0b0011},

@@ -20,7 +20,7 @@ func (w *net) acked() (n int) {
 }
 
 // A lone Safe packet is stable at its originator after one round trip, and at the others half a round trip later. It
-// costs at most two acknowledgments for each other member. Without the feature, the token does it.
+// costs at most two acknowledgments for each other member.
 func TestAcks(t *testing.T) {
 	const hop = 50 * time.Microsecond
 	for _, n := range []int{2, 3, 5, 9} {
@@ -53,14 +53,6 @@ func TestAcks(t *testing.T) {
 			}
 		}
 		w.wantAll(2 * n)
-	}
-	w := newNet(t, 1, 3, Config{}, true)
-	w.start()
-	w.members[0].src.safe = true
-	w.submit(0, 1)
-	w.Run(100 * time.Millisecond)
-	if w.wantAll(1); w.acked() > 0 {
-		t.Error("acknowledgments without the feature")
 	}
 }
 
