@@ -121,6 +121,14 @@ func TestRepeatedOutages(t *testing.T) {
 	w.wantLife(t, 4*time.Second, 5*time.Second)
 }
 
+// An outage that the daemon does not notice counts for at most a stride.
+func TestUnnoticedOutage(t *testing.T) {
+	w := newTicker()
+	w.putTTL("k", 10*time.Second)
+	w.stall(time.Minute)
+	w.wantLife(t, 9*time.Second, 11*time.Second)
+}
+
 // Slow commits do not delay an entry that is put shortly after them.
 func TestPutAfterSlowCommits(t *testing.T) {
 	for slow := range 8 {

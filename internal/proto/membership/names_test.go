@@ -137,7 +137,7 @@ func TestTwinThatDoesNotAsk(t *testing.T) {
 		at := c.Now
 		c.start(4)
 		c.Pass(5 * time.Second)
-		c.calm(at, "a twin without answers", 0, 1, 2, 3)
+		c.calm(at, "NAMES: a twin without answers", 0, 1, 2, 3)
 		if n := c.nodes[3].noted(NoteTwoOfName); n != 1 {
 			t.Errorf("a member notes it %d times", n)
 		}
