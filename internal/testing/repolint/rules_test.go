@@ -11,23 +11,24 @@ import (
 	"testing"
 )
 
-// replayFile has all differences between the old rules of the data.
-const replayFile = "internal/proto/data/replay.go"
+const (
+	replayFile = "internal/proto/data/replay.go" // has all differences between the old rules of the data
+	oldLogFile = "internal/sim/raise.go"         // invents logs of old releases for the simulator
+)
 
 var (
-	stillAsks   = regexp.MustCompile(`^replicated/|^internal/(backup|cli|sim|proto/datajson)/`)
 	comparisons = []token.Token{token.EQL, token.NEQ, token.LSS, token.LEQ, token.GTR, token.GEQ}
 	// namesRules matches an expression with a version of the rules, such as s.rules or uint64(m.DataRules()).
 	namesRules = regexp.MustCompile(`([rR]ules(Of)?|ruleSet)(\(.*\))?\)?$`)
 	// namesOldRules matches a version that all running data has reached. Zero stands for no data.
-	namesOldRules = regexp.MustCompile(`^[1-6]$|LargeRules|NeedsRules`)
+	namesOldRules = regexp.MustCompile(`^[1-6]$|NeedsRules`)
 )
 
 // checkRules finds comparisons with an old version of the rules. Comparisons with data.Rules or later ones are legal.
 func checkRules(t *tree) (out []problem) {
 	for _, p := range t.packages() {
 		for _, f := range p.code {
-			if f.syntax == nil || f.path == replayFile || stillAsks.MatchString(f.path) {
+			if f.syntax == nil || f.path == replayFile || f.path == oldLogFile {
 				continue
 			}
 			ast.Inspect(f.syntax, func(n ast.Node) bool {
@@ -65,7 +66,7 @@ func TestRulesObjects(t *testing.T) {
 	object(t, checkRules, []row{
 		{"field", code(other, "_ = s.rules < 4"), want},
 		{"reversed", code(other, "_ = 2 <= m.DataRules()"), want},
-		{"constant", code(other, "_ = s.Rules() >= update.LargeRules"), want},
+		{"method", code(other, "_ = s.Rules() >= 6"), want},
 		{"need of an update", code(other, "_ = u.Verb.NeedsRules() > uint64(s.rules)"), want},
 		{"switch", code(other, "switch s.rules { case 1: }"), want},
 		{"replay", code(replayFile, "_ = s.rules < 4"), nil},
