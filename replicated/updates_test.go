@@ -105,7 +105,7 @@ func TestSharedFailover(t *testing.T) {
 	})
 }
 
-// Reads share a READ, but none that has left before them. Each keeps its own context.
+// Many reads share a READ, but none that has left before them. Each keeps its own context.
 func TestSharedRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -118,20 +118,23 @@ func TestSharedRead(t *testing.T) {
 		before := s.request
 		brief, cancel := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		for i, ctx := range append([]context.Context{ctx, brief}, slices.Repeat([]context.Context{ctx}, 2*maxRounds)...) {
+		for i, ctx := range append([]context.Context{ctx, brief}, slices.Repeat([]context.Context{ctx}, 2*fewAskers)...) {
 			wg.Go(func() {
 				if _, err := m.Get(ctx, "k"); (i == 1) != (err != nil) {
 					t.Errorf("SHARED: read %d: %v", i, err)
 				}
 			})
 			synctest.Wait()
+			if n := s.request - before; i < 4 && n != uint32(i+1) {
+				t.Errorf("STALE: the first %d reads had %d READs, want one for each", i+1, n)
+			}
 		}
 		cancel()
 		synctest.Wait()
 		c.change(func() { c.daemons[0].silent = false })
 		wg.Wait()
-		if n := s.request - before; n < 2 || n > maxRounds+1 {
-			t.Errorf("STALE: the reads had %d READs, want one for the first and a few for the others", n)
+		if n := s.request - before; n > fewAskers+2 {
+			t.Errorf("SHARED: the reads had %d READs, want one for all beyond the first %d", n, fewAskers)
 		}
 	})
 }
