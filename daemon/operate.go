@@ -105,16 +105,13 @@ type Recovery struct {
 //
 // Recover loses the updates that the chosen copy lacks. So let a person decide, and never call it automatically. First
 // make sure that the missing daemons have stopped: a majority that is only cut off continues with the old data. Recover
-// refuses while it hears of a missing voter, or of a peer with another cluster key. A daemon that has just started
-// first searches for 5 s. If a majority has the data, the error is [ErrNothingToRecover].
+// refuses while it hears of a missing voter, or of a peer with another cluster key or a release before 0.8.0. A daemon
+// that has just started first searches for 5 s. If a majority has the data, the error is [ErrNothingToRecover].
 //
 // The connected daemons of [Config.Voters] become the voters, and the absent ones vote when they return. Start those
 // one by one: a majority of them would continue with the old data. With [Config.Join], the voters of the chosen copy
 // take the place of that list, or this member for empty data. If none of the voters is connected, the chosen daemon
 // becomes the only one. Programs must open their maps and state machines again, and locks wait for one lease.
-//
-// Empty data gets the newest rules that all connected daemons know, as after [Daemon.UpgradeData]. A copy keeps its
-// rules.
 //
 // At a member whose data is set aside, choose a member of the working cluster. This member then takes that data.
 func (d *Daemon) Recover(ctx context.Context, r Recovery) error {
@@ -130,8 +127,8 @@ func (d *Daemon) Recover(ctx context.Context, r Recovery) error {
 	return d.failure("recover", err)
 }
 
-// UpgradeData upgrades the data of an older release to the newest rules that all members know. Some features need these
-// rules. All voters must be connected. Afterwards you cannot go back to a release that lacks these rules.
+// UpgradeData gives the data the newest format version of this release. Daemons upgrade older data to version 6 by
+// themselves, so the call has no effect until a release has a later version.
 func (d *Daemon) UpgradeData(ctx context.Context) error {
 	c := d.host.Control()
 	err := c.AwaitUpdates(ctx)

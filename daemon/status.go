@@ -53,7 +53,7 @@ type Status struct {
 	// DiskMachines describes up to 100 disk machines, those with problems first. It is empty unless AcceptsUpdates.
 	DiskMachines []DiskMachine
 
-	// RoundTrips are the measured round trips to the other daemons, by name. Daemons before 0.5.0 have none.
+	// RoundTrips are the measured round trips to the other daemons, by name.
 	RoundTrips map[string]time.Duration
 	// TokenTimeout and Lease are the token timeout and the default lease of locks that are in force. Both follow the
 	// round trips, unless [Config.TokenTimeout] is set.
@@ -121,8 +121,8 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	for _, name := range all.Late {
 		s.Late = append(s.Late, long(name))
 	}
-	findings := slices.Concat(all.StreamFindings(), all.TimerFindings(), all.LateFindings(), all.FarFindings(),
-		all.DataFindings(d.reader))
+	findings := slices.Concat(all.TooOldFindings(), all.StreamFindings(), all.TimerFindings(), all.LateFindings(),
+		all.FarFindings(), all.DataFindings(d.reader))
 	for _, f := range findings {
 		s.Problems = append(s.Problems, withLongNames(f.Text+"; "+f.Next))
 	}

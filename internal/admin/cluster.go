@@ -27,7 +27,7 @@ const (
 	ringTime = 5 * time.Second
 )
 
-// silentInRing is part of the error text after a timeout of ringTime. Released daemons use the same words.
+// silentInRing is part of the error text after a timeout of ringTime. Other daemons compare these words.
 const silentInRing = "did not answer within"
 
 // Others are the other daemons of the cluster. They take requests over the ring, as the bytes of HTTP/1.1.

@@ -11,7 +11,7 @@ import (
 )
 
 // A client that shows an answer to a person sends "Evensong-Names: long". The answer then has the long names of daemons
-// in place of their short forms. Older releases ignore the header.
+// in place of their short forms.
 const (
 	headerNames = "Evensong-Names"
 	namesLong   = "long"

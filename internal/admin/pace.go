@@ -40,7 +40,7 @@ func Each(n int, ask func(i int)) {
 // Turns returns how many times as long as one request Each can take for n daemons.
 func Turns(n int) int { return max(1, (n+atOnce(n)-1)/atOnce(n)) }
 
-// compress compresses a long answer if the request permits it. Requests of older releases do not.
+// compress compresses a long answer if the request permits it.
 func (a *result) compress(r *http.Request) {
 	if a.body.Len() < compressFrom || r.Header.Get("Accept-Encoding") != "gzip" {
 		return

@@ -217,7 +217,6 @@ func (t *Tokens) holder(token string) (name string, r rights) {
 	if t == nil || len(token) > maxToken {
 		return "", r
 	}
-	token = strings.TrimPrefix(token, textfile.Mark) // commands of 0.2.0 send their file's byte order mark
 	hash := sha256.Sum256([]byte(token))
 	for i := range t.hashes {
 		if subtle.ConstantTimeCompare(hash[:], t.hashes[i][:]) == 1 {

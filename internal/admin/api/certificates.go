@@ -4,9 +4,6 @@ package api
 
 import "time"
 
-// releasedWarningTime is how long before Expires the warning begins for a daemon that reports no ExpiryWarning.
-const releasedWarningTime = 14 * 24 * time.Hour
-
 // ExpiryWarning describes the certificate that needs a renewal first. Beside a short-lived certificate, that can be an
 // authority which ends later.
 type ExpiryWarning struct {
@@ -23,8 +20,8 @@ func (t *TLSState) Ending(now time.Time) (w ExpiryWarning, ok bool) {
 		return w, false
 	}
 	w = t.Warning
-	if w.From.IsZero() || now.After(t.Expires) {
-		w = ExpiryWarning{From: t.Expires.Add(-releasedWarningTime), Expires: t.Expires, Authority: t.ExpiringAuthority}
+	if now.After(t.Expires) {
+		w = ExpiryWarning{From: t.Expires, Expires: t.Expires, Authority: t.ExpiringAuthority}
 	}
 	return w, now.After(w.From)
 }

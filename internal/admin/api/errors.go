@@ -52,7 +52,7 @@ func (e *Error) Worded(r advice.Reader) *Error {
 // For returns the sentence and the advice for a reader.
 func (e *Error) For(r advice.Reader) string { return e.Worded(r).Error() }
 
-// ReasonUnknownPath comes with CodeNotFound if this release does not have the path. Daemons up to 0.2.0 send no reason.
+// ReasonUnknownPath comes with CodeNotFound if this release does not have the path.
 const ReasonUnknownPath = "unknown path"
 
 // Error returns the sentence and the advice.

@@ -101,7 +101,7 @@ type Status struct {
 	Primary  string `json:"primary"`  // yes, no, or unclaimed without a rule
 	// PrimaryReason explains Primary. Empty without a rule.
 	PrimaryReason string `json:"primary_reason,omitempty"`
-	// Features are the extensions of the protocol between daemons that any member offers. The members use those that
+	// Features are the levels of the protocol between daemons that any member offers. The members use those that
 	// all offer. If one is not used, an upgrade is not complete.
 	Features []Feature `json:"features"`
 	Members  []Member  `json:"members"`
@@ -112,7 +112,7 @@ type Status struct {
 	Lossy []string `json:"lossy,omitempty"`
 	// Late are the daemons that stay out because they answer late, this one included.
 	Late []string `json:"late,omitempty"`
-	// RoundTrips are the measured round trips to other daemons, by name. Daemons before 0.5.0 have none.
+	// RoundTrips are the measured round trips to other daemons, by name.
 	RoundTrips map[string]Duration `json:"round_trips_seconds,omitempty"`
 	// FarNonVoters are the other members without a vote that are clearly farther away than the voters are from each
 	// other. They set the latency of all writes.
@@ -121,6 +121,8 @@ type Status struct {
 	RingByName bool `json:"ring_by_name,omitempty"`
 	// Strangers are daemons of other clusters that send to this one, which ignores them.
 	Strangers []Stranger `json:"strangers,omitempty"`
+	// TooOld are the running daemons that this one refuses, because their release is before 0.8.0.
+	TooOld []TooOld `json:"too_old,omitempty"`
 	// CutLinks carry no packets, although the daemons at both ends run.
 	CutLinks []evs.Link `json:"cut_links,omitempty"`
 	// FastExclusion are the members that a roll call may exclude now, if they hang.
@@ -136,7 +138,7 @@ type Status struct {
 	// GroupAddress is the multicast or broadcast address of the daemon's segment. Nil if it has none to use.
 	GroupAddress *GroupAddress `json:"group_address,omitempty"`
 
-	// Transport is udp, tcp or both. Older releases omit it, and use UDP.
+	// Transport is udp, tcp or both.
 	Transport string `json:"transport,omitempty"`
 	// Streams is nil while the daemon has no TCP port for other daemons.
 	Streams *Streams `json:"streams,omitempty"`
@@ -157,10 +159,10 @@ type Status struct {
 	Draining         *DrainState     `json:"draining,omitempty"`
 }
 
-// Feature is an extension of the protocol between daemons.
+// Feature is a level of the protocol between daemons.
 type Feature struct {
 	Name    string   `json:"name"`
-	Text    string   `json:"text,omitempty"` // its effect; empty if only later releases know it
+	Text    string   `json:"text,omitempty"` // its effect; may be empty
 	Used    bool     `json:"used"`
 	Lacking []string `json:"lacking"` // members without it: they run an older release
 }
@@ -227,10 +229,11 @@ type Members struct {
 	Missing       []Member `json:"missing"` // as in Status
 	Others        []Member `json:"others"`  // neither in the file nor a member
 	// NonVoters names the members and missing daemons that do not vote on the replicated data. It is empty while this
-	// daemon cannot know the voters. Releases up to 0.4.0 omit it.
+	// daemon cannot know the voters.
 	NonVoters []string `json:"non_voters,omitempty"`
 	// Departed has the daemons that have ended without notice, and count for no quorum. It is empty with a file.
 	Departed []Member `json:"departed,omitempty"`
+	TooOld   []TooOld `json:"too_old,omitempty"` // as in Status
 }
 
 // Change is a membership change.
@@ -330,7 +333,7 @@ type TLSState struct {
 	Expires     time.Time `json:"expires,omitzero"`
 	// ExpiringAuthority describes an intermediate or client authority that ends earlier. Expires is its end then.
 	ExpiringAuthority string `json:"expiring_authority,omitempty"`
-	// Warning is the first warning about an end. Daemons up to 0.7.0 report none.
+	// Warning is the first warning about an end.
 	Warning ExpiryWarning `json:"warning,omitzero"`
 }
 

@@ -39,7 +39,7 @@ type message struct {
 	name    string
 }
 
-// Is reports whether a datagram between daemons is a ping. Releases without pings ignore it.
+// Is reports whether a datagram between daemons is a ping.
 func Is(b []byte) bool { return len(b) >= MinSize && b[0] == 'E' && b[1] == 'P' }
 
 // encode returns the ping in so many bytes.

@@ -99,7 +99,7 @@ type Path struct {
 	// Ignored is why datagrams of the other daemon cannot be read: they are "sealed" and this daemon has no cluster
 	// key, "unsealed" and it has one, or sealed with another "key".
 	Ignored string `json:"ignored,omitempty"`
-	// Older is true if the daemon runs a release that answers no pings.
+	// Older is true if this daemon refuses the other one, because its release is before 0.8.0.
 	Older bool `json:"older_release,omitempty"`
 	// Fault is why an address does not answer: "refused", "unreachable", "forbidden" by this host, "port" if it answers
 	// another port of this host, or empty.

@@ -3,7 +3,6 @@
 package doctor
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -35,8 +34,7 @@ func CheckCommits(reports []*monitor.Report) error {
 	var failures []error
 	for _, r := range reports {
 		if !r.Status.Data.Commits {
-			reason := cmp.Or(r.Status.Data.Reason, "its release has no replicated data")
-			failures = append(failures, fmt.Errorf("%s cannot commit updates: %s", r.Daemon, reason))
+			failures = append(failures, fmt.Errorf("%s cannot commit updates: %s", r.Daemon, r.Status.Data.Reason))
 		}
 	}
 	return errors.Join(failures...)

@@ -20,7 +20,7 @@ const (
 )
 
 // judgeOrder reports a ring whose token enters a zone more than once in a rotation. Only the operator can change that,
-// because daemons of all releases must compute the same order.
+// because all daemons must compute the same order.
 func judgeOrder(daemons []Daemon) []Finding {
 	i := slices.IndexFunc(daemons, func(d Daemon) bool { return d.status != nil })
 	if i < 0 {

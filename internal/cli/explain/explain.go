@@ -33,7 +33,9 @@ type Explanation struct {
 	Causes []history.Finding `json:"causes"`
 	Before *Explanation      `json:"before,omitempty"` // for daemons that return: why they had left
 	// Timers is set if the present timers are too short. The change may have had other timers.
-	Timers *ShortTimers `json:"timers,omitempty"`
+	Timers *Trouble `json:"timers,omitempty"`
+	// TooOld is set while a daemon refuses others for their release.
+	TooOld *Trouble `json:"too_old,omitempty"`
 }
 
 func newExplanation(hs []history.History, daemon string, change *history.Event) *Explanation {
@@ -70,18 +72,19 @@ func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON, summa
 			hs = join(hs, list, clients)
 		}
 	}
-	timers := findShortTimers(ctx, r, targets)
+	statuses := statusesOf(ctx, r, targets)
+	timers, tooOld := findShortTimers(statuses), findTooOld(statuses)
 	switch {
 	case found == nil && subject == "":
-		if timers != nil {
-			missing = errors.Join(errors.New(timers.String()), missing)
+		if trouble := cmp.Or(tooOld, timers); trouble != nil {
+			missing = errors.Join(errors.New(trouble.String()), missing)
 		}
 		return errors.Join(errors.New("the daemons have not recorded any change yet"), missing)
 	case found == nil:
 		return errors.Join(fmt.Errorf("there is no change %q, and no group of this name has changed lately; list the changes with: evensong events", subject), missing)
 	}
 	x := newExplanation(hs, found.Daemon, &found.Event)
-	x.Timers = timers
+	x.Timers, x.TooOld = timers, tooOld
 	if asJSON {
 		return errors.Join(cli.WriteJSON(w, x), missing)
 	}
@@ -178,6 +181,9 @@ func (x *Explanation) write(w io.Writer, summary bool) error {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(omitted)) {
 		print("the cause %q also applies to %s; -o json shows all", kind, evs.Some(omitted[kind], " "))
+	}
+	if x.TooOld != nil {
+		fmt.Fprintln(&b, x.TooOld)
 	}
 	if x.Timers != nil {
 		fmt.Fprintln(&b, x.Timers)

@@ -345,7 +345,7 @@ func (r *Reach) canCut(ctx context.Context, ts []Target, components map[string]i
 		case renewed:
 			untold = append(untold, name+"  renews the partition together with the others")
 		case !here[name] || !slices.ContainsFunc(names, func(other string) bool { return here[other] && components[other] != components[name] }):
-			untold = append(untold, name+"  not asked: it is missing, or runs an older release")
+			untold = append(untold, name+"  not asked: it is missing")
 		case separate:
 			separated = append(separated, name)
 		default:

@@ -47,7 +47,7 @@ func writeDelayTroubles(row rowFunc, s *api.Status) {
 	}
 }
 
-// timersOrigin says where the timers come from. It is empty for the defaults of older releases.
+// timersOrigin says where the timers come from.
 func timersOrigin(h *api.HostState) string {
 	switch {
 	case h.TimersRoundTrip > 0:

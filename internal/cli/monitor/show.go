@@ -71,10 +71,16 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 		line(&x, strings.Join(append(notes, memberNotes(&x)...), ", "))
 	}
 	for _, x := range m.Missing {
+		if slices.ContainsFunc(m.TooOld, func(d api.TooOld) bool { return d.Name == x.Name }) {
+			continue
+		}
 		line(&x, strings.Join(append([]string{"missing"}, memberNotes(&x)...), ", "))
 	}
 	for _, x := range m.Others {
 		line(&x, strings.Join(append([]string{"not in the file"}, memberNotes(&x)...), ", "))
+	}
+	for _, x := range m.TooOld {
+		line(&api.Member{Name: x.Name, Address: x.Address}, "refused: a release before 0.8.0 (evensong help upgrade)")
 	}
 	for _, x := range m.Departed {
 		line(&x, "departed")

@@ -184,6 +184,9 @@ func warnings(s *api.Status, now time.Time, list lister) (parts []string) {
 	for _, n := range each {
 		parts = append(parts, list.join(n.names)+n.text)
 	}
+	for _, d := range s.TooOld {
+		parts = append(parts, d.Name+" is too old")
+	}
 	if older := api.OlderMembers(s.Features); len(older) > 0 {
 		parts = append(parts, "older release on "+list.join(older))
 	}
@@ -368,6 +371,9 @@ func writeMemberTroubles(row rowFunc, s *api.Status, list lister) {
 	if len(s.CutLinks) > 0 {
 		row("cut", "%s", evs.CutText(s.CutLinks))
 	}
+	for _, f := range s.TooOldFindings() {
+		row("too old", "%s; %s", f.Text, f.Next)
+	}
 	for i, line := range olderRelease(s.Features) {
 		row([]string{"older release", ""}[min(i, 1)], "%s", line)
 	}
@@ -405,6 +411,7 @@ func writeMissing(row rowFunc, s *api.Status, missing []api.Member, list lister)
 	var excluding, late, flapping, heard, running, silent []string
 	for _, m := range missing {
 		switch {
+		case s.IsTooOld(m.Name): // another line names it
 		case m.ExcludesMe:
 			excluding = append(excluding, m.Name)
 		case slices.Contains(s.Late, m.Name):
@@ -631,7 +638,7 @@ func runs(n, datagrams uint64) string {
 	return fmt.Sprintf("%d of %.1f datagrams", n, float64(datagrams)/float64(n))
 }
 
-// etcdCounts continues the line about etcd's port. Daemons up to 0.2.0 report no counts.
+// etcdCounts continues the line about etcd's port.
 func etcdCounts(s *api.Status) string {
 	e := s.Clients.Etcd
 	if e == nil {

@@ -12,7 +12,7 @@ import (
 	"evensong/internal/shared/termsafe"
 )
 
-// writeStreams prints the transport, its mutual TLS, and each stream. Released daemons report none of these.
+// writeStreams prints the transport, its mutual TLS, and each stream.
 func writeStreams(row rowFunc, s *api.Status, now time.Time) {
 	if s.Transport != "" {
 		row("transport", "%s", transportText(s))

@@ -291,7 +291,7 @@ func (r *Reach) widen(ctx context.Context, ts, here []Target, o admin.DialOption
 			switch {
 			case asked >= 0 && errs[asked] != nil: // the target did not answer, so its name is missing
 				ts[asked].Name = x.Name
-			case !strings.ContainsAny(at, `/\`) && answers(&s) && (member && !older(&s, x.Name) || at == "" && r.missing):
+			case !strings.ContainsAny(at, `/\`) && (member || at == "" && r.missing):
 				ts = append(ts, through(ts[i], x.Name))
 			case at != "":
 				t := direct(at, here, o)
@@ -309,19 +309,6 @@ func (r *Reach) widen(ctx context.Context, ts, here []Target, o admin.DialOption
 // through returns a daemon that gets its requests through another one.
 func through(t Target, name string) Target {
 	return Target{Name: name, At: t.At, Client: t.Client.On(name), via: t.Client}
-}
-
-// answers reports whether the daemon with a status forwards requests to others.
-func answers(s *api.Status) bool { return !older(s, s.Name) }
-
-// older reports whether a daemon runs a release that does not answer others.
-func older(s *api.Status, name string) bool {
-	for _, f := range s.Features {
-		if f.Name == "admin" {
-			return slices.Contains(f.Lacking, name)
-		}
-	}
-	return true
 }
 
 // member finds a daemon by its name through the daemons with sockets on this machine.

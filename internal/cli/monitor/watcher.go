@@ -158,7 +158,7 @@ func (w *Watcher) besideTimeout(s *api.Status, daemons int) time.Duration {
 
 // beside adds the other daemons' answers to the report of one. Their errors are not errors of the command.
 func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
-	if r.Status == nil || !answers(r.Status) || len(r.Status.Members)+len(r.Status.Missing) < 2 {
+	if r.Status == nil || len(r.Status.Members)+len(r.Status.Missing) < 2 {
 		return
 	}
 	if w.summary && len(r.Status.Members) > api.AtOnce && overloadText(&r.Status.Host) != "" {

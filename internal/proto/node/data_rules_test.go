@@ -5,6 +5,7 @@ package node
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -149,5 +150,32 @@ func TestRaisePrecedesUpdate(t *testing.T) {
 	c.Pass(time.Second)
 	if c.nodes[0].serve.State().Len("main", "m") != 1 {
 		t.Errorf("RAISE: the entry with a time to live is missing; the client got %q", c.dataEvents(x))
+	}
+}
+
+// Two voters run an old release. The third one names them, and begins no data of its own until they have stopped.
+func TestBesideTooOld(t *testing.T) {
+	c := dataCluster(t, "a", "b", "c")
+	c.writer()(0, 1, true)
+	for i := 1; i <= 2; i++ {
+		c.restartWith(i, func(cfg *Config) { cfg.Membership.Features = evs.NewFeatures(evs.AllFeatures.Flags(), 3) })
+	}
+	a := c.nodes[0]
+	const want = "refusing daemons of a release before 0.8.0: b, c;"
+	texts := []string{a.m.DataStatus().Text, a.m.DataUnready(c.Now).String()}
+	refusals := []error{a.m.RecoverData(c.Now, "a", &a.fx), a.m.RecoverData(c.Now, "", &a.fx)}
+	for _, err := range append(refusals, a.m.Bootstrap(c.Now, true, &a.fx)) {
+		texts = append(texts, fmt.Sprint(err))
+	}
+	for i, text := range texts {
+		if !strings.Contains(text, want) {
+			t.Errorf("OLDER: text %d is %q", i, text)
+		}
+	}
+	c.Hosts[1], c.Hosts[2] = nil, nil
+	c.Pass(time.Minute)
+	err := a.m.RecoverData(c.Now, "a", &a.fx)
+	if err != nil {
+		t.Errorf("OLDER: after the old daemons have stopped: %v", err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
+	"evensong/internal/proto/order"
 )
 
 // Reach is what a daemon knows about the daemons outside its ring. Its lists must not be changed.
@@ -21,13 +22,14 @@ type Reach struct {
 	OtherKey string     // address of a peer with another cluster key, while a voter is silent; empty: none
 
 	Excluders []string // of Running, those whose files do not list this daemon
+	TooOld    []string // configured daemons that this one refuses for their release
 }
 
 // Equal reports whether r and o have equal lists.
 func (r *Reach) Equal(o *Reach) bool {
 	hasEqualRings := slices.Equal(r.Running, o.Running) && slices.Equal(r.Majority, o.Majority)
 	hasEqualCauses := slices.Equal(r.Cuts, o.Cuts) && slices.Equal(r.Excluders, o.Excluders) && r.OtherKey == o.OtherKey
-	return hasEqualRings && hasEqualCauses
+	return hasEqualRings && hasEqualCauses && slices.Equal(r.TooOld, o.TooOld)
 }
 
 // reachWatch smooths the rows of the membership, which are incomplete for a moment after each change of any ring.
@@ -76,6 +78,7 @@ func (m *Machine) watchReach(now time.Duration) {
 	before := w.Reach
 	w.ring = m.conf.ID.New
 	w.Running, w.Excluders = rows.Running(now), rows.Excluders(now)
+	w.TooOld = m.configuredTooOld(now)
 	w.OtherKey = ""
 	isSilent := func(name string) bool { return !slices.Contains(w.Running, name) }
 	if w.hearsOtherKey(now) && slices.ContainsFunc(m.neededDaemons(), isSilent) {
@@ -93,6 +96,28 @@ func (m *Machine) watchReach(now time.Duration) {
 	if !m.data.status.Commits && !before.Equal(&w.Reach) {
 		m.data.changed = true
 	}
+}
+
+// TooOld returns the running daemons that this one refuses for their release.
+func (m *Machine) TooOld(now time.Duration) []order.Older { return m.order.Older(now) }
+
+// configuredTooOld returns the names of those that belong to this cluster. They may have a quorum of their own.
+func (m *Machine) configuredTooOld(now time.Duration) (names []string) {
+	for _, d := range m.TooOld(now) {
+		if d.IsConfigured {
+			names = append(names, d.Name)
+		}
+	}
+	return names
+}
+
+// tooOldText says that updates wait for daemons of an old release. It is empty without names.
+func tooOldText(names []string) advice.Text {
+	if len(names) == 0 {
+		return advice.Text{}
+	}
+	text, remedy := advice.TooOld(evs.Some(names, ", "), false)
+	return advice.Textf("%s; %s", text, remedy)
 }
 
 // noteCuts takes the links that seem cut. A new cut counts when the list has not changed for the time wait. A cut

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/groups"
 	"evensong/internal/proto/membership"
+	"evensong/internal/proto/order"
 	"evensong/internal/proto/peers"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
@@ -52,6 +53,7 @@ type Status struct {
 	Late        []string // daemons that stay out because they answer late, this one included
 	Delays      Delays
 	Strangers   []admit.Stranger // daemons of other clusters that send to this one
+	TooOld      []order.Older    // daemons that this one refuses for their release
 	Reach       Reach
 	Excludable  []string       // members that a roll call may exclude
 	Timeout     time.Duration  // token timeout in force
@@ -87,6 +89,7 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Late = m.order.Detector().Late(now)
 	s.Delays = m.delays(now)
 	s.Strangers = m.order.Gate().Strangers(now)
+	s.TooOld = m.TooOld(now)
 	s.Reach = m.reach.Reach
 	s.IsReaching = m.holdsGroups
 	s.Excludable = m.order.Detector().Excludable(now)

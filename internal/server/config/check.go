@@ -216,8 +216,8 @@ func (c *Config) decide() {
 	}
 }
 
-// AutoVariant reports whether the daemons choose the variant of the ring. Ring.Accelerated then applies only beside
-// daemons below protocol level 2, which compare it with their own. All other rings are accelerated.
+// AutoVariant reports whether the daemons choose the variant of the ring. All rings are accelerated then, and
+// Ring.Accelerated is only the value that this daemon announces.
 func (c *Config) AutoVariant() bool { return c.origins["AcceleratedRing"].Where == derivedFromNetwork }
 
 // derivedFromNetwork is the origin of a value that decide has derived.

@@ -47,8 +47,8 @@ type Config struct {
 	// IPVersion, 4 or 6, is the only kind of address that host names stand for. Zero: IPv4, or IPv6 if a name has no
 	// other.
 	IPVersion int
-	// Wide means that the first daemons of the segments are not in one network (/16 for IPv4, /48 for IPv6). Releases
-	// before 0.5.0 then choose the timers of a wide-area network. It is known once all addresses are (after Resolve).
+	// Wide means that the first daemons of the segments are not in one network (/16 for IPv4, /48 for IPv6). The daemon
+	// then announces the timers of a wide-area network. It is known once all addresses are (after Resolve).
 	Wide bool
 
 	// Primary is the rule by which a configuration of daemons is primary: PrimaryMajority, or PrimaryNone. Empty:

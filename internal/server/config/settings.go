@@ -191,7 +191,7 @@ var settings = []Setting{
 		"Maximum number of packets that a daemon sends after passing the token on, 0 to 999999, at most PersonalWindow. 0 disables AcceleratedRing.",
 		func(c *Config) field { return number(&c.Ring.AcceleratedWindow, 0, maxWindow) }},
 	{"Ring", "AcceleratedRing", "accelerated-ring", "BOOL",
-		"true; beside daemons older than 0.6.0, only if all are in one network", OnReload,
+		"true", OnReload,
 		"Pass the token on before sending the last packets. Should be the same on all daemons: the first member decides when the membership changes.",
 		func(c *Config) field { return ringVariant(c) }},
 	{"Ring", "PacketBytes", "packet-bytes", "BYTES", "1472, or more if all daemons receive larger datagrams", OnRestart,

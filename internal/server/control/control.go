@@ -158,6 +158,9 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 		out.RefusedFiles = *refused
 	}
 	out.NotReady = notReady(&st.Status, out.Draining)
+	if out.NotReady == "" && out.WaitsForTooOld() { // so a rolling deployment stops at its first host
+		out.NotReady = "it has no quorum beside daemons of a release before 0.8.0"
+	}
 	if text := storageText(&st.Status, st.cfg.StateDir, c.host.Stats().StateDir.LastError.Load()); text != "" {
 		out.Host.Storage, out.Host.Unserved = text, st.Unserved
 		out.NotReady = text
@@ -253,6 +256,9 @@ func (c *Control) configuration(st *state, out *api.Status) {
 	out.Missing = []api.Member{}
 	out.Others = []api.Member{}
 	out.Features = featuresOf(&st.Status)
+	for _, d := range st.TooOld {
+		out.TooOld = append(out.TooOld, api.TooOld{Name: d.Name, Address: d.Addr.String(), Configured: d.IsConfigured})
+	}
 	out.Primary, out.PrimaryReason = st.Primary.String(), primaryReason(&st.Status)
 	defer c.absent(st, out)
 	if st.Conf == nil {
@@ -285,20 +291,21 @@ func (c *Control) configuration(st *state, out *api.Status) {
 	}
 }
 
-// featuresOf returns the features that the configuration uses, and the members that prevent others.
+// featuresOf returns the protocol levels that any member offers, each with the members that lack it.
 func featuresOf(st *node.Status) []api.Feature {
 	out := []api.Feature{}
-	var any evs.Features
+	var highest uint8
 	for _, offer := range st.Offers {
-		any |= offer
+		highest = max(highest, offer.Level())
 	}
-	for f := range any.Each() {
-		x := api.Feature{Name: f.String(), Text: f.Text(), Used: st.Conf.Features.Has(f), Lacking: []string{}}
+	for level := int(evs.LowestLevel); level <= int(highest); level++ {
+		x := api.Feature{Name: fmt.Sprint("level-", level), Lacking: []string{}}
 		for i, offer := range st.Offers {
-			if !offer.Has(f) {
+			if int(offer.Level()) < level {
 				x.Lacking = append(x.Lacking, st.Conf.Members[i].Name)
 			}
 		}
+		x.Used = level <= int(st.Conf.Features.Level())
 		out = append(out, x)
 	}
 	return out
@@ -314,7 +321,7 @@ func (c *Control) absent(st *state, out *api.Status) {
 		if d.Name != "" && !here(d.Name) {
 			m := c.member(st, d.Name)
 			m.Overloaded = slices.Contains(st.Overloaded, d.Name)
-			m.Running = slices.Contains(st.Reach.Running, d.Name)
+			m.Running = slices.Contains(st.Reach.Running, d.Name) || out.IsTooOld(d.Name)
 			m.ExcludesMe = slices.Contains(st.Reach.Excluders, d.Name)
 			out.Missing = append(out.Missing, m)
 		}
@@ -510,7 +517,7 @@ func (c *Control) Members(ctx context.Context) (api.Members, error) {
 	}
 	return api.Members{
 		Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason,
-		Members: s.Members, Missing: s.Missing, Others: s.Others, Departed: departed,
+		Members: s.Members, Missing: s.Missing, Others: s.Others, Departed: departed, TooOld: s.TooOld,
 		NonVoters: st.data.NonVoters(slices.Concat(s.Members, s.Missing)),
 	}, nil
 }

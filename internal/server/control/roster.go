@@ -100,7 +100,7 @@ func (c *Control) leaveRosters(ctx context.Context, short string) error {
 func (c *Control) leaveRoster(ctx context.Context, e *disklog.Entries, l *disklog.Log, short string) error {
 	members := l.Members()
 	name := memberFor(members, short)
-	if !l.HasRoster || !slices.Contains(members, name) { // programs of release 0.7.0 would not keep a new roster
+	if !l.HasRoster || !slices.Contains(members, name) {
 		return nil
 	}
 	t, err := l.Remove(e.Name, name)

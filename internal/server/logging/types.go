@@ -79,7 +79,7 @@ var kinds = []struct{ prefix, event string }{
 	{"cannot notify the service manager", Configuration},
 	{"no configuration file", Configuration},
 	{"the address of this daemon", Configuration},
-	{"this daemon runs an older release", Configuration},
+	{"refusing a daemon of a release", Configuration},
 	{"peers: ", Configuration},
 	{"the daemon cannot start yet", Configuration},
 	{"cannot create the admin socket", Configuration},

@@ -319,7 +319,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	rc := RingConfig(c)
 	facts := config.FactsOf(c, rc.TokenTimeout)
 	if MembershipConfig(c).Wide {
-		facts.TokenTimeout = membership.WideTokenTimeout // as a released daemon with this file reports it
+		facts.TokenTimeout = membership.WideTokenTimeout // as all daemons with this file report it
 	}
 	encoded, err := facts.AppendBinary(nil)
 	if err != nil {

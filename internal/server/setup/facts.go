@@ -13,7 +13,7 @@ import (
 
 // compareFacts describes how the facts of another daemon differ from those of the daemon with this name.
 //
-// A daemon without timer settings reports the token timeout that a released daemon would choose from the addresses, and
+// A daemon without timer settings reports a token timeout that follows from the addresses, and
 // the facts have no flag for that. So a default value does not prove a setting, and only a daemon that has a setting
 // reports a difference from it.
 func compareFacts(c *config.Config, name string, ours, theirs config.Facts) []string {
