@@ -11,61 +11,12 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/evs"
-	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
-	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
-	"evensong/internal/server/transport"
 	"evensong/internal/testing/testrig"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
-
-// beginOlderData returns a state directory in which the member a has begun data of rules 3.
-func beginOlderData(t *testing.T) string {
-	dir := t.TempDir()
-	cfg := host.Config{Name: "a", Transport: transport.Config{Bind: loopback}, StateDir: dir, DataOnDisk: true}
-	var m *node.Machine
-	h := must(host.Start(cfg, func(b host.Boot) (host.Machine, error) {
-		inc, rnd, err := host.NewIdentity()
-		check(err)
-		n := node.Config{Me: evs.ProcID{Name: "a", Inc: inc}, DataVoters: []string{"a"}, DataDurable: true}
-		n.Started = uint64(time.Now().UnixMicro())
-		n.Membership.Features = evs.AllFeatures &^ evs.FeatureRules4
-		b.Configure(&n)
-		m, err = node.New(n, rnd, 0)
-		return m, err
-	}))
-	defer h.Close()
-	d := &Daemon{host: &setup.Daemon{Host: h}}
-	s := openAsSocket(testwait.Context(t), d)
-	defer s.Close()
-	must(s.Counter("n").Add(testwait.Context(t), 1))
-	return dir
-}
-
-// The refusal of a short lease advises a method, and that method helps.
-func TestLeaseAdvisesUpgrade(t *testing.T) {
-	ctx := testwait.Context(t)
-	d := lone(ctx, t, Config{StateDir: beginOlderData(t)})
-	_, err := d.Open(ctx, "", replicated.WithLease(time.Second))
-	wantError(t, err, "data format version 4", "Daemon.UpgradeData")
-	check(d.UpgradeData(ctx))
-	must(d.Open(ctx, "", replicated.WithLease(time.Second)))
-}
-
-// So does the refusal of a large value, after which the program's updates continue.
-func TestLargeValueAdvisesUpgrade(t *testing.T) {
-	ctx := testwait.Context(t)
-	d := lone(ctx, t, Config{StateDir: beginOlderData(t)})
-	files := must(replicated.OpenMap[string](ctx, must(d.Open(ctx, "")), "files"))
-	for _, size := range []int{1 << 20, 2 << 20} {
-		wantError(t, files.Put(ctx, "k", strings.Repeat("x", size)), "data format version 6", "Daemon.UpgradeData")
-	}
-	check(d.UpgradeData(ctx))
-	check(files.Put(ctx, "k", strings.Repeat("x", 2<<20)))
-}
 
 // A refusal that advises a command without a method says how commands find the daemon.
 func TestRefusalNamesAdminSocket(t *testing.T) {

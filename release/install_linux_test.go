@@ -30,19 +30,9 @@ func TestDebian(t *testing.T) {
 	dir := t.TempDir()
 	base, packages := filepath.Join(dir, "base"), filepath.Join(dir, "packages")
 	shell(t, `mmdebstrap --variant=minbase --include=systemd-sysv,nftables bookworm "$1"`, base)
-	releases := map[string]string{
-		"0.1.0": testrelease.WithData,
-		"0.2.0": testrelease.WithEtcd,
-		"0.3.0": testrelease.WithUsers,
-		"0.4.0": testrelease.WithSlots,
-		"0.5.0": testrelease.WithLevel,
-		"0.6.0": testrelease.WithSites,
-		"0.7.0": testrelease.WithTCP,
-	}
-	for version, commit := range releases {
-		shell(t, `git clone -q .. "$1"; cd "$1"; git checkout -q $3; go run ./release -only linux/amd64 -version $4 -o "$2"`,
-			filepath.Join(dir, version), filepath.Join(packages, version), commit, version)
-	}
+	const old = "0.8.0"
+	shell(t, `git clone -q .. "$1"; cd "$1"; git checkout -q $3; go run ./release -only linux/amd64 -version $4 -o "$2"`,
+		filepath.Join(dir, old), filepath.Join(packages, old), testrelease.Previous, old)
 	if err := release(filepath.Join(packages, "new"), "linux/amd64", newVersion); err != nil {
 		t.Fatal(err)
 	}
@@ -78,11 +68,8 @@ func TestDebian(t *testing.T) {
 			hosts[2].expect(`evensong kv get notes/first`, "early")
 		})
 	}
-	upgradeAndBack := func(t *testing.T, old string) {
+	t.Run("upgrade and back", func(t *testing.T) {
 		hosts := three(t, old)
-		for _, h := range hosts { // 0.1.0 cannot begin a cluster with the state of a lone daemon
-			h.run(`systemctl stop evensong; rm -r /var/lib/evensong/*`)
-		}
 		connect(t, hosts)
 		use(t, hosts)
 		for _, which := range []string{"new", old, "new"} {
@@ -97,10 +84,7 @@ func TestDebian(t *testing.T) {
 		use(t, hosts)
 		hosts[0].expect(`evensong status`, "version v"+newVersion)
 		hosts[0].expect(`apt purge -y evensong; test ! -e /etc/evensong/evensong.conf`, "stays in /var/lib/evensong")
-	}
-	for old := range releases {
-		t.Run("upgrade and back to "+old, func(t *testing.T) { upgradeAndBack(t, old) })
-	}
+	})
 	t.Run("service", func(t *testing.T) {
 		h := boot(t, base, packages, "alpha")[0]
 		h.install("new")

@@ -47,8 +47,7 @@ func TestSavedTokenFiles(t *testing.T) {
 			continue
 		}
 		name, _ := tokens.holder(token)
-		marked, _ := tokens.holder("\ufeff" + token)
-		if name == "" || marked == "" || first != token {
+		if name == "" || first != token {
 			t.Errorf("%q: holder %q, %v; first token %q, %v", c.file, name, ofDaemon, first, ofClient)
 			continue
 		}

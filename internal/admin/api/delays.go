@@ -63,11 +63,7 @@ func (s *Status) TimerFindings() []Finding {
 	if i >= 0 {
 		settings[i] = advice.TokenTimeout.For(r)
 	}
-	first := "upgrade all daemons"
-	if len(settings) > 0 {
-		first = "remove " + strings.Join(settings, " and ") + " at all daemons"
-	}
-	next := r.Sprintf("%s, so that the timers follow the round trips. Or set only %s, to at least %v",
-		first, advice.TokenTimeout, h.NeededTimeout)
+	next := r.Sprintf("remove %s at all daemons, so that the timers follow the round trips. Or set only %s, to at "+
+		"least %v", strings.Join(settings, " and "), advice.TokenTimeout, h.NeededTimeout)
 	return []Finding{{Text: text, Next: next}}
 }

@@ -79,8 +79,6 @@ func TestJudgeEnds(t *testing.T) {
 		{own, day / 5, `the peer certificate "ring" ends on 2001-09-09 at 01:46 UTC`},
 		{authority, day / 2, "the certificate of the peer authority ends on 2001-09-19"},
 		{authority, -time.Second, `the peer certificate "ring" expired on 2001-09-09 at 01:46 UTC`},
-		{api.ExpiryWarning{}, 15 * day, ""}, // a released daemon
-		{api.ExpiryWarning{}, 13 * day, `the peer certificate "ring" ends on 2001-09-09`},
 	} {
 		s := &api.Status{PeerTLS: &api.TLSState{Certificate: "ring", Expires: end, Warning: row.warning}}
 		got := ""

@@ -11,18 +11,14 @@ import (
 )
 
 func TestDoors(t *testing.T) {
-	older := []api.Feature{{Name: "data-recovery", Lacking: []string{"b", "c"}}}
 	for _, x := range []struct {
-		data     api.DataState
-		features []api.Feature
-		want     string
+		data api.DataState
+		want string
 	}{
-		{api.DataState{Rules: 2}, older, ""},
-		{api.DataState{Rules: 3, Guarded: true}, nil, "a: loopback; a: no key; "},
-		{api.DataState{Rules: 3, Guarded: true, AuthEnabled: true}, nil, "a: no key; "},
-		{api.DataState{Rules: 2, Guarded: true}, older, "a: loopback; a: no key; b, c: an older; all: with dat; "},
+		{api.DataState{Guarded: true}, "a: loopback; a: no key; "},
+		{api.DataState{Guarded: true, AuthEnabled: true}, "a: no key; "},
 	} {
-		s := &api.Status{Data: x.data, Features: x.features}
+		s := &api.Status{Data: x.data}
 		s.Host.EtcdDoors = []api.Door{{Text: "loopback"}, {Text: "no key", PassesRoles: true}}
 		var got strings.Builder
 		for _, f := range JudgeHosts([]Daemon{{Name: "a", status: s}}, time.Now(), Text) {

@@ -16,7 +16,7 @@ func TestJudgeHosts(t *testing.T) {
 	fine := func() *api.Status {
 		return &api.Status{
 			Version: "1.0", Members: []api.Member{{Name: "a"}, {Name: "b", Address: "10.0.0.2:4803"}},
-			TLS:  &api.TLSState{Expires: now.AddDate(1, 0, 0)},
+			TLS:  endingAt(now.AddDate(1, 0, 0)),
 			Host: api.HostState{ReceiveBuffer: 8 << 20, ReceiveWanted: 8 << 20},
 		}
 	}
@@ -42,7 +42,7 @@ func TestJudgeHosts(t *testing.T) {
 			s.Strangers = []api.Stranger{{Name: "x", Address: "10.0.0.9:4803"}}
 		},
 		"a|its file differs from that of b: Port|copy the right file": func(s *api.Status) { s.Members[0].Differs = []string{"Port"} },
-		"b|ends on 2001-09-1|replace":                                 func(s *api.Status) { s.TLS.Expires = now.Add(48 * time.Hour) },
+		"b|ends on 2001-09-1|replace":                                 func(s *api.Status) { s.TLS = endingAt(now.Add(48 * time.Hour)) },
 		"all|a 1.0, b 1.1|upgrade":                                    func(s *api.Status) { s.Version = "1.1" },
 	} {
 		b := fine()
@@ -88,8 +88,8 @@ func TestJudgeData(t *testing.T) {
 		{"", false, func(*api.Status) {}},
 		{"", false, func(s *api.Status) { s.Data = api.DataState{Reason: "no voters"} }},
 		{"start b", true, func(s *api.Status) { s.Data.Commits, s.Data.Reason = false, "start b" }},
-		{"upgrade b", false, func(s *api.Status) {
-			s.Features[0].Used, s.Data.Rules, s.Data.Commits, s.Data.Reason = false, 0, false, "upgrade b"
+		{"before 0.8.0: b at 10.0.0.2:4803", true, func(s *api.Status) {
+			s.TooOld = []api.TooOld{{Name: "b", Address: "10.0.0.2:4803"}}
 		}},
 		{"bad record", true, func(s *api.Status) { s.Data.Damage = "bad record" }},
 		{"no space", true, func(s *api.Status) { s.Data.Disk = "no space" }},
@@ -108,7 +108,7 @@ func TestJudgeData(t *testing.T) {
 		{"nearly full", false, func(s *api.Status) { s.Data.Bytes = 99 }},
 		{"replaced damaged files", false, func(s *api.Status) { s.Data.Repairs = 1 }},
 	} {
-		s := &api.Status{Members: []api.Member{{Name: "a"}}, Features: []api.Feature{{Name: "data", Used: true}},
+		s := &api.Status{Members: []api.Member{{Name: "a"}},
 			Data: api.DataState{Commits: true, Rules: 2, KnownRules: 2, Limit: 100, Voters: []api.DataVoter{{Name: "a"}}}}
 		c.change(s)
 		var out strings.Builder
@@ -133,10 +133,7 @@ func TestJudgeData(t *testing.T) {
 	}
 }
 
-// The status of the first release has no replicated data, and so no reason why updates wait.
-func TestCheckCommitsWithoutData(t *testing.T) {
-	err := CheckCommits([]*monitor.Report{{Daemon: "a", Status: &api.Status{}}})
-	if err == nil || err.Error() != "a cannot commit updates: its release has no replicated data" {
-		t.Error(err)
-	}
+// endingAt returns a certificate whose warning begins 14 days before its end.
+func endingAt(end time.Time) *api.TLSState {
+	return &api.TLSState{Expires: end, Warning: api.ExpiryWarning{From: end.AddDate(0, 0, -14), Expires: end}}
 }

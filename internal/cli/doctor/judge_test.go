@@ -35,17 +35,15 @@ func TestJudge(t *testing.T) {
 	ignored := func(why string) func(*ping.Path) { return silent(func(p *ping.Path) { p.Ignored = why }) }
 	fault := func(text string) func(*ping.Path) { return silent(func(p *ping.Path) { p.Fault = text }) }
 	for _, c := range []struct {
-		name      string
-		to, back  func(*ping.Path) // path from d1 to d2, and from d2 to d1
-		alone     bool             // d2 has measured nothing
-		connected bool
-		witness   bool   // d3 has an answer of d2
-		file      string // how the file of d2 differs
-		want      string // verdict, text and next of the line from d1 to d2 contain these
+		name     string
+		to, back func(*ping.Path) // path from d1 to d2, and from d2 to d1
+		alone    bool             // d2 has measured nothing
+		witness  bool             // d3 has an answer of d2
+		file     string           // how the file of d2 differs
+		want     string           // verdict, text and next of the line from d1 to d2 contain these
 	}{
 		{name: "fine", want: "ok"},
-		{name: "old release", to: silent(func(p *ping.Path) { p.Older = true }), alone: true, connected: true, want: "unknown|d2 runs an older release|upgrade d2"},
-		{name: "old release, not connected", to: silent(func(p *ping.Path) { p.Older, p.Heard = true, true }), alone: true, want: "failure|not connected to d1|on the host of d2, see why"},
+		{name: "old release", to: silent(func(p *ping.Path) { p.Older = true }), alone: true, want: "failure|d1 refuses d2|help upgrade"},
 		{name: "silence", to: silent(nil), alone: true, want: "failure|no answer from d2 to d1|on the host of d2, run: evensong doctor"},
 		{name: "stopped", to: fault("refused"), alone: true, want: "failure|rejects UDP port 4803|evensong serve"},
 		{name: "off", to: fault("unreachable"), alone: true, want: "failure|no way from d1 to d2|ping -c 3 10.0.0.2"},
@@ -78,9 +76,6 @@ func TestJudge(t *testing.T) {
 		{name: "slow path, clocks unknown", to: func(p *ping.Path) { p.Delay, p.Ahead = 1, 1.4 }, want: "ok"},
 	} {
 		ds := []Daemon{{Name: "d1", address: "10.0.0.1:4803", Paths: []ping.Path{path("d2", c.to)}}, {Name: "d2", Error: "missing"}}
-		if c.connected {
-			ds[0].Connected = []string{"d2"}
-		}
 		if c.file != "" {
 			ds[0].status = &api.Status{Missing: []api.Member{{Name: "d2", Differs: []string{c.file}}}}
 		}
@@ -101,15 +96,6 @@ func TestJudge(t *testing.T) {
 	one := Judge([]Daemon{{Name: "d1", Paths: []ping.Path{path("d2", func(p *ping.Path) { p.Back = 1280 })}}})
 	if len(one) != 2 || one[0].Verdict != OK || one[1].From != "d2" || one[1].Verdict != Warning || one[1].Bytes != 1280 {
 		t.Errorf("both directions from the results of one daemon: %+v", one)
-	}
-}
-
-// Release 0.1.0 answers no pings behind a host name. That is no fault of the network.
-func TestOlderMemberWithoutFile(t *testing.T) {
-	status := &api.Status{Features: []api.Feature{{Name: "data-checks", Lacking: []string{"d2"}}}}
-	l := Judge([]Daemon{{Name: "d1", status: status, Paths: []ping.Path{path("d2", silent(nil))}}, {Name: "d2", Paths: []ping.Path{}}})[0]
-	if l.Verdict != Unknown || !strings.Contains(l.Next, "upgrade d2") {
-		t.Errorf("%+v", l)
 	}
 }
 

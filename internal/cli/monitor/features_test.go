@@ -34,6 +34,6 @@ func TestStatusFeatures(t *testing.T) {
 	}
 	b.Reset()
 	if err := writeStatus(&b, 1000, &Report{Status: &api.Status{}}); err != nil || strings.Contains(b.String(), "features") {
-		t.Errorf("a daemon of a release without features: %v\n%s", err, b.String())
+		t.Errorf("before the first membership: %v\n%s", err, b.String())
 	}
 }

@@ -17,10 +17,11 @@ import (
 
 func TestStatusOfStreams(t *testing.T) {
 	now := time.Now()
+	end := now.Add(49 * time.Hour)
 	failure := &streams.Error{Fault: streams.FaultCertificate, Cause: errors.New("name \x1b[2J\nevil\t\xff")}
 	s := &api.Status{
 		Transport: "tcp", Host: api.HostState{SendsDropped: 7},
-		PeerTLS: &api.TLSState{Certificate: "ring", Expires: now.Add(49 * time.Hour)},
+		PeerTLS: &api.TLSState{Certificate: "ring", Expires: end, Warning: api.ExpiryWarning{Expires: end}},
 		Streams: &api.Streams{Address: "10.0.0.1:4803", Rejected: 5, Peers: []api.Stream{
 			{Name: "b", Address: "10.0.0.2:4803", Up: true, Dials: 2, QueuedBytes: 30, Drops: 7},
 			{Address: "10.0.0.3:4803", Dials: 9, Dial: host.DescribeDial(netip.AddrPort{}, failure)},

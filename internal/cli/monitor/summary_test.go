@@ -31,7 +31,7 @@ func healthy(daemons int, format string) (rs []*Report) {
 		s := &api.Status{
 			Name: m.Name, Version: "0.2.0", Ready: true, State: "operational", GroupState: "stable", Ring: change.Ring,
 			Members: members, Changes: []api.Change{change}, Primary: "yes",
-			Data: api.DataState{Commits: true, Voters: voters, Rules: 1, Checks: true, Bytes: 1 << 20, Limit: 512 << 20},
+			Data: api.DataState{Commits: true, Voters: voters, Rules: 6, KnownRules: 6, Bytes: 1 << 20, Limit: 512 << 20},
 			Host: api.HostState{ReceiveBuffer: 2, ReceiveWanted: 8 << 20}, // as on most hosts; it is no trouble yet
 		}
 		s.Data.Lease = api.Duration(3 * time.Second)
@@ -102,7 +102,6 @@ func TestSummaryShowsTroubles(t *testing.T) {
 		{"damage bad sum", "whole copy", func(s *status) { s.Data.Damage = "bad sum" }},
 		{"LOST at x", "LOST at x", func(s *status) { s.Data.Unacknowledged = []string{"x"} }},
 		{"data acknowledge", "", func(s *status) { s.Data.Notices = []api.DataNotice{{}} }},
-		{"do not compare their logs", "", func(s *status) { s.Data.Checks = false }},
 		{"partition component 1", "partitioned", func(s *status) { s.Partition = &api.PartitionState{Component: 1} }},
 		{"draining 2 sessions", "", func(s *status) { s.Draining = &api.DrainState{Sessions: 2} }},
 		{"slow daemon x", "waiting for daemon x", func(s *status) { s.Slow.Daemon = "x" }},

@@ -15,7 +15,10 @@ import (
 func TestStatusTLS(t *testing.T) {
 	end := time.Date(2030, 5, 6, 7, 8, 9, 0, time.UTC)
 	state := func(required bool, clients string) *api.TLSState {
-		return &api.TLSState{Required: required, ClientCertificates: clients, Certificate: "db1, 10.0.0.1", Expires: end}
+		return &api.TLSState{
+			Required: required, ClientCertificates: clients, Certificate: "db1, 10.0.0.1", Expires: end,
+			Warning: api.ExpiryWarning{From: end.AddDate(0, 0, -14), Expires: end},
+		}
 	}
 	const counts, until = "; connections 3, handshakes 9, failed 2", "; certificate for db1, 10.0.0.1 until 2030-05-06 07:08 UTC"
 	for _, x := range []struct {

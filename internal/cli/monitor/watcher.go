@@ -134,9 +134,7 @@ func (w *Watcher) look(ctx context.Context) ([]*Report, error) {
 		return nil, err
 	}
 	rs := w.Ask(ctx, ts)
-	if w.reach.All {
-		rs = append(rs, unknown(rs)...)
-	} else if len(ts) == 1 {
+	if !w.reach.All && len(ts) == 1 {
 		w.beside(ctx, ts[0], rs[0])
 	}
 	return rs, nil
@@ -178,27 +176,4 @@ func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
 	self := *r
 	r.Cluster = append([]*Report{&self}, brief.Ask(ctx, others)...)
 	slices.SortFunc(r.Cluster, func(a, b *Report) int { return strings.Compare(a.Daemon, b.Daemon) })
-}
-
-// unknown returns reports about members without a known admin address.
-func unknown(rs []*Report) (out []*Report) {
-	seen := map[string]bool{}
-	for _, r := range rs {
-		seen[r.Daemon] = true
-	}
-	for _, r := range rs {
-		if r.Status == nil {
-			continue
-		}
-		for _, x := range r.Status.Members {
-			if seen[x.Name] {
-				continue
-			}
-			seen[x.Name] = true
-			err := errors.New("it runs an older release, which does not answer other daemons; " +
-				"set --admin HOST:PORT, or ask it on its host")
-			out = append(out, &Report{Daemon: x.Name, Error: err.Error(), err: err})
-		}
-	}
-	return out
 }

@@ -35,6 +35,7 @@ func (r *Reach) Equal(o *Reach) bool {
 // reachWatch smooths the rows of the membership, which are incomplete for a moment after each change of any ring.
 type reachWatch struct {
 	Reach
+	at         time.Duration // of the last check
 	ring       evs.RingID    // of the last check
 	cuts       []evs.Link    // at the last check
 	cutsAt     time.Duration // when cuts last changed
@@ -68,6 +69,7 @@ func (m *Machine) Reach() *Reach { return &m.reach.Reach }
 func (m *Machine) watchReach(now time.Duration) {
 	w := &m.reach
 	rows := m.order.Membership()
+	w.at = now
 	if m.conf == nil {
 		return
 	}

@@ -11,17 +11,17 @@ import (
 	"evensong/internal/proto/node"
 )
 
-// TestFeaturesOf: operators see each feature that a member offers, whether all use it, and which members lack it.
+// TestFeaturesOf: operators see each level that a member offers, whether all use it, and which members lack it.
 func TestFeaturesOf(t *testing.T) {
-	const later evs.Features = 1 << 15
+	level := func(n uint8) evs.Features { return evs.NewFeatures(evs.AllFeatures.Flags(), n) }
 	st := node.Status{
-		Conf:   &evs.Configuration{Members: []evs.ProcID{{Name: "a"}, {Name: "b"}, {Name: "c"}}, Features: evs.FeatureGroupDigests},
-		Offers: []evs.Features{evs.FeatureGroupDigests | evs.FeatureRingLimit, evs.FeatureGroupDigests, evs.FeatureGroupDigests | later},
+		Conf:   &evs.Configuration{Members: []evs.ProcID{{Name: "a"}, {Name: "b"}, {Name: "c"}}, Features: level(4)},
+		Offers: []evs.Features{level(5), level(4), level(6)},
 	}
 	want := []api.Feature{
-		{Name: "group-digests", Text: evs.FeatureGroupDigests.Text(), Used: true, Lacking: []string{}},
-		{Name: "ring-limit", Text: evs.FeatureRingLimit.Text(), Lacking: []string{"b", "c"}},
-		{Name: "feature-15", Lacking: []string{"a", "b"}},
+		{Name: "level-4", Used: true, Lacking: []string{}},
+		{Name: "level-5", Lacking: []string{"b"}},
+		{Name: "level-6", Lacking: []string{"a", "b"}},
 	}
 	if got := featuresOf(&st); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

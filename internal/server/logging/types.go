@@ -80,6 +80,7 @@ var kinds = []struct{ prefix, event string }{
 	{"no configuration file", Configuration},
 	{"the address of this daemon", Configuration},
 	{"refusing a daemon of a release", Configuration},
+	{"this daemon runs an older release", Configuration},
 	{"peers: ", Configuration},
 	{"the daemon cannot start yet", Configuration},
 	{"cannot create the admin socket", Configuration},

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"testing"
 
-	"evensong/internal/testing/testrelease"
 	"evensong/replicated"
 )
 
@@ -52,23 +51,14 @@ func (k threeKinds) round(ctx context.Context) (int, error) {
 	return n, errors.Join(err, added, k.last.Put(ctx, "n", n))
 }
 
-// A cluster is exported under load, destroyed and imported. It begins with the release that cannot export machines.
+// A cluster is exported under load, destroyed and imported.
 func TestBackupOfEverything(t *testing.T) {
 	t.Parallel()
 	const before = 120 // rounds, with two snapshots
 	spaces := []string{"main", "billing", "jobs"}
-	o := newOperator(t, 3, released(t, testrelease.WithData))
+	o := newOperator(t, 3, "")
 	first, file := o.daemons[0], o.daemons[0].path(".backup")
 	o.until(first, "", "kv put notes/old hello")
-	o.openThreeKinds(first, "main").Close()
-	o.until(first, "leaves out 1 state machine (rounds)", "data export")
-	o.until(first, "older release", "data export --all")
-	for _, d := range o.daemons {
-		o.stop(d)
-		d.bin = ""
-		o.start(d)
-		o.whole()
-	}
 
 	load, stop := context.WithCancel(o.ctx)
 	var running, warm sync.WaitGroup

@@ -27,7 +27,7 @@
 //	EVENSONG_E2E_COPY_MB how many megabytes a daemon copies beside writes (default 24). From 200 on, the membership
 //	                     changes only every 2 s, and TestCopyUnderLoad compares its times with the bar
 //	EVENSONG_E2E_ROLLS   how often all voters restart in turn under that load (default 1)
-//	EVENSONG_E2E_DAEMONS how many daemons a large ring has; at most 32 with those of the releases (default 20)
+//	EVENSONG_E2E_DAEMONS how many daemons a large ring has; at most 32 in the test of an upgrade (default 20)
 //	EVENSONG_E2E_KILLS   how many daemons of a large ring are killed and restarted (default 4)
 //	EVENSONG_E2E_TCP     bars: measure daemons on TCP under loss, partitions and kills, and on a slow link
 //	EVENSONG_E2E_MINUTES how long that loss lasts (default 10)

@@ -13,14 +13,12 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/testing/testrelease"
 )
 
-// TestKeysOfEtcd: daemons without the port take etcd's keys by an import. Commands of this source and of 0.1.0 show
-// them; "kv watch" is a Go program with a copy. A state directory has them, and a recovery raises their revision.
+// TestKeysOfEtcd: daemons without the port take etcd's keys by an import. Commands show them;
+// "kv watch" is a Go program with a copy. A state directory has them, and a recovery raises their revision.
 func TestKeysOfEtcd(t *testing.T) {
 	t.Parallel()
-	old := released(t, testrelease.WithData)
 	o := newOperator(t, 3, "")
 	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
 	ff := func(n int) string { return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, n)) }
@@ -57,13 +55,6 @@ func TestKeysOfEtcd(t *testing.T) {
 	want("kv watch --space etcd --count 6 keys",
 		`empty = large = (1572864 bytes) native = word text = hello "\xff" = binary`)
 	want("data export --space etcd", exported, `"puts":1,"text":"word"`)
-
-	o.bin = old
-	want("kv watch --space etcd --count 6 keys", "empty = (0 bytes) large = (1572864 bytes)", `\xff\xff" = (4 bytes)`)
-	want("kv list --space etcd keys", "(1572864 bytes)", "text")
-	want("data export --space etcd", "export it with a newer evensong command")
-	o.until(a, "use the release that wrote it", "data import --edited", file)
-	o.bin = setup.binary
 
 	o.until(c, "word", "kv get --space etcd keys/native")
 	o.stop(a, b, c)

@@ -17,48 +17,28 @@ import (
 	"evensong/internal/testing/testrelease"
 )
 
-// largeReader is testdata/largereader in Python. The loop of a release ends with an error at a change above 8 MiB, or
-// in 0.1.0 at such a map. That program reads with get.
+// largeReader is testdata/largereader in Python.
 const largeReader = `
-import os, sys, time, evensong
+import sys, evensong
 with evensong.Space(sys.argv[1], "etcd", timeout=60) as space, space.lock(sys.argv[2]) as lock:
     print("ready", flush=True)
-    try:
-        for entry in space.watch("keys"):
-            if entry.key == "large":
-                length = len(entry.value)
-            if entry.key == "over":
-                break
-    except evensong.DataError as e:
-        assert "8 MiB behind" in str(e) and os.path.isabs(os.environ["PYTHONPATH"]), e
-        while space.get("keys", "over") is None:
-            time.sleep(0.1)
-        length = len(space.get("keys", "large"))
+    for entry in space.watch("keys"):
+        if entry.key == "large":
+            length = len(entry.value)
+        if entry.key == "over":
+            break
     assert lock.held()
     print(length, flush=True)
 `
 
-// TestLargestRequestsOfEtcd: etcd's clients send the largest values and transactions. Programs of all releases hold
-// locks meanwhile, and get the value. The ring stays. A wiped daemon copies the value, and an export brings it back.
-// The releases take turns, because all their readers together would starve the daemons of CPU time.
+// TestLargestRequestsOfEtcd: etcd's clients send the largest values and transactions. Programs hold locks
+// meanwhile, and get the value. The ring stays. A wiped daemon copies the value, and an export brings it back.
 func TestLargestRequestsOfEtcd(t *testing.T) {
 	enabled(t)
-	today := [][]string{
+	programs := [][]string{ // the PYTHONPATH and the command of each reader
 		{"", testrelease.Build(t, "./internal/testing/e2e/testdata/largereader")},
 		{"../../../clients/python", "python3", "-S", "-c", largeReader},
 	}
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
-		testrelease.Mix(t, commit)
-		python := filepath.Join(testrelease.Source(t, commit, "clients/python"), "clients/python")
-		largestRequests(t, append([][]string{
-			{"", testrelease.Program(t, commit, "testdata/largereader")},
-			{python, "python3", "-S", "-c", largeReader},
-		}, today...))
-	})
-}
-
-// largestRequests takes the PYTHONPATH and the command of each reader.
-func largestRequests(t *testing.T, programs [][]string) {
 	k := newKeepers(t, 3)
 	k.withEtcd = true
 	k.moreEnv = []string{"EVENSONG_ETCD_MAX_REQUEST_BYTES=10MiB", "EVENSONG_ETCD_MAX_TXN_OPS=10000"}

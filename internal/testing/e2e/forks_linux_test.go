@@ -19,14 +19,7 @@ import (
 // A state directory is restored from a copy, and a majority goes on without an acknowledged order. When the daemon with
 // that order returns, all agree again, its program learns of that, and the order is kept and reported.
 func TestRestoredDirectory(t *testing.T) {
-	beginners := map[string]string{
-		"rules 1":      testrelease.WithData,
-		"rules 2":      testrelease.WithEtcd,
-		"rules 3":      testrelease.WithUsers,
-		"rules 4":      testrelease.WithSlots,
-		"rules 5":      testrelease.WithLevel,
-		"newest rules": "",
-	}
+	beginners := map[string]string{"before the raise": testrelease.WithData, "newest rules": ""}
 	for rules, commit := range beginners {
 		t.Run(rules, func(t *testing.T) {
 			t.Parallel()

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,24 +42,13 @@ type countsCopy struct {
 	close       func()
 }
 
-// Programs write and read keys while one or two daemons are of a release, and daemons hang. From 0.5.0 on, a program of
-// the release opens a young log of 4 MiB and takes part, and the release's command exports and imports the machine.
+// Programs write and read keys while one or two daemons are of the previous release, and daemons hang. A program of
+// that release opens a young log of 4 MiB and takes part, and the release's command exports and imports the machine.
 // EVENSONG_E2E_SEED chooses the daemons and the faults.
 func TestKeysWithRelease(t *testing.T) {
 	t.Parallel()
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
-		testrelease.Mix(t, commit)
-		keysWithRelease(t, commit)
-	})
-}
-
-func keysWithRelease(t *testing.T, commit string) {
 	r := rand.New(rand.NewPCG(uint64(number(t, "EVENSONG_E2E_SEED", 1)), 1))
-	old := released(t, commit)
-	var follower string
-	if slices.Contains(testrelease.Since(testrelease.WithLevel), commit) {
-		follower = testrelease.Program(t, commit, "testdata/follower")
-	}
+	old, follower := previous(t), testrelease.Program(t, testrelease.Previous, "testdata/follower")
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	o := &operator{newKeepers(t, 3), ctx, old}
@@ -68,21 +56,13 @@ func keysWithRelease(t *testing.T, commit string) {
 		o.daemons[i].bin = old
 	}
 	o.begin()
-	options := []replicated.Option{replicated.WithLatest()}
-	if commit != testrelease.WithLevel { // its program cannot read batches
-		options = append(options, replicated.WithBatchedOperations())
-	}
+	options := []replicated.Option{replicated.WithLatest(), replicated.WithBatchedOperations()}
 	seen := map[string]int{}
 	copies := o.openCounts(options)
 	o.countUp(r, copies, seen, 1)
-	if follower != "" {
-		o.growLog()
-		copies = append(copies, o.startFollower(follower, o.daemons[r.IntN(3)]))
-	}
+	o.growLog()
+	copies = append(copies, o.startFollower(follower, o.daemons[r.IntN(3)]))
 	o.countUp(r, copies, seen, 3)
-	if follower == "" {
-		return
-	}
 	file := filepath.Join(o.dir, "export")
 	o.must("data export --all", "-f", file)
 	for _, c := range copies {
@@ -120,7 +100,7 @@ func (o *operator) openCounts(options []replicated.Option) (copies []countsCopy)
 	return copies
 }
 
-// growLog appends 4 MiB, for which a release would have written snapshots.
+// growLog appends 4 MiB without a snapshot.
 func (o *operator) growLog() {
 	s, m := o.openCountsAt(o.daemons[0], replicated.WithBatchedOperations())
 	defer s.Close()

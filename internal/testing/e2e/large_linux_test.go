@@ -17,7 +17,6 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/server/seal"
-	"evensong/internal/testing/testrelease"
 	"evensong/replicated"
 )
 
@@ -295,14 +294,10 @@ func TestLargeRingDoctor(t *testing.T) {
 	}
 }
 
-// Daemons of all releases and of this source form one ring. Those of the releases are replaced one by one while
-// clients send, and the history passes the checkers. The ring has at most 32 daemons: the releases form no larger one.
+// Half of a large ring has the previous release. These daemons are replaced one by one while clients send, and the
+// history passes the checkers.
 func TestLargeRingUpgrade(t *testing.T) {
-	var programs []string
-	for _, commit := range testrelease.Mixed(t, testrelease.All) {
-		programs = append(programs, released(t, commit))
-	}
-	programs = append(programs, "")
+	programs := []string{previous(t), ""}
 	c := newLarge(t, min(largeSize(t), 32))
 	for i, d := range c.daemons {
 		d.bin = programs[i%len(programs)]

@@ -109,3 +109,12 @@ func (o *operator) token(d *daemon) uint64 {
 	}
 	return n
 }
+
+// must runs a command once at the first daemon.
+func (o *operator) must(line string, more ...string) {
+	o.t.Helper()
+	out, err := o.run(o.daemons[0], line, more...)
+	if err != nil {
+		o.fatalf("%s %q: %v: %s", line, more, err, out)
+	}
+}

@@ -12,21 +12,15 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/testing/testrelease"
 	"evensong/replicated"
 )
 
 // Writers put their own keys, and read them at once through the pages of the other daemons. Meanwhile daemons hang, for
-// less and for more than a lease. The last daemon is of a release: the one without slots, or the previous one.
+// less and for more than a lease. The last daemon is of the previous release.
 func TestLocalReadsBesideWrites(t *testing.T) {
 	t.Parallel()
-	testrelease.Run(t, []string{testrelease.WithUsers, testrelease.Previous}, localReadsBesideWrites)
-}
-
-func localReadsBesideWrites(t *testing.T, commit string) {
-	testrelease.Mix(t, commit)
 	c := newCluster(t, 3)
-	c.daemons[2].bin = released(t, commit)
+	c.daemons[2].bin = previous(t)
 	for _, d := range c.daemons {
 		d.env = []string{"EVENSONG_DATA_VOTERS=d1,d2,d3"}
 		d.start()

@@ -17,7 +17,6 @@ import (
 	"evensong/internal/server/seal"
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testcluster"
-	"evensong/internal/testing/testrelease"
 )
 
 // A diagnosis is a failure at d3, with the cause that doctor must name.
@@ -312,28 +311,25 @@ func removeFromFiles(c *tcpCluster, removed *daemon) {
 // The new connections of doctor leave the streams to a released daemon alone, with mutual TLS and with a key.
 func TestTCPDoctorBesideRelease(t *testing.T) {
 	t.Parallel()
-	testrelease.Run(t, testrelease.Since(testrelease.WithTCP), func(t *testing.T, commit string) {
-		testrelease.Mix(t, commit)
-		for _, key := range []string{"", seal.Format(seal.Draw())} {
-			c := newTCPCluster(t, 3)
-			for _, d := range c.daemons {
-				if key != "" {
-					d.useKey(key)
-				}
-			}
-			c.daemons[2].bin = released(t, commit)
-			c.started()
-			dials := func() string {
-				return regexp.MustCompile(`d3 at \S+ up, dials \d+`).FindString(c.daemons[0].statusText())
-			}
-			before := dials()
-			new(diagnosis).check(c.daemons[0], `(?m)^d1 +d3 .* ok$`, 0)
-			c.flow(c.members, time.Minute)
-			if after := dials(); before == "" || after != before {
-				t.Errorf("before doctor: %q; after it: %q", before, after)
+	for _, key := range []string{"", seal.Format(seal.Draw())} {
+		c := newTCPCluster(t, 3)
+		for _, d := range c.daemons {
+			if key != "" {
+				d.useKey(key)
 			}
 		}
-	})
+		c.daemons[2].bin = previous(t)
+		c.started()
+		dials := func() string {
+			return regexp.MustCompile(`d3 at \S+ up, dials \d+`).FindString(c.daemons[0].statusText())
+		}
+		before := dials()
+		new(diagnosis).check(c.daemons[0], `(?m)^d1 +d3 .* ok$`, 0)
+		c.flow(c.members, time.Minute)
+		if after := dials(); before == "" || after != before {
+			t.Errorf("before doctor: %q; after it: %q", before, after)
+		}
+	}
 }
 
 // A cluster with short messages works behind a tunnel. The long answers to doctor must not split it.

@@ -3,45 +3,133 @@
 package e2e
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
-	"os"
+	"io"
 	"os/exec"
-	"path/filepath"
-	"strconv"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	"evensong/internal/admin"
 	"evensong/internal/proto/data"
 	"evensong/internal/testing/testrelease"
+	"evensong/replicated"
 )
 
-// Daemons of a release and of this source take turns on the same directories, and no daemon reports damage. From 0.2.0
-// on, etcd's clients work too. From 0.3.0 on, etcd's users stay.
-func TestDataOfRelease(t *testing.T) {
+// The previous release continues data of rules 2. Programs of both releases have many callers, one program holds a
+// lock, and etcd's client has a lease. The daemons are replaced one by one until the ring has had all eight mixtures,
+// and has returned to the release. The first new daemon raises the data. No update is lost or doubled, the holder
+// keeps its lock, and tokens grow.
+func rollOldRules(t *testing.T) {
 	t.Parallel()
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
-		t.Parallel()
-		old := released(t, commit)
-		begin := func(t *testing.T) *operator {
-			t.Parallel()
-			k := newKeepers(t, 3)
-			k.withEtcd = commit != testrelease.WithData
-			o := k.operate(old)
-			if hasUsers(commit) {
-				o.addEtcdUser()
-			}
-			return o
+	old := previous(t)
+	o := withRules2(t)
+	a := o.daemons[0]
+	o.snapshots() // of rules 2
+	programs := []string{
+		testrelease.Program(t, testrelease.Previous, "testdata/crowd"),
+		testrelease.Build(t, "./internal/testing/e2e/testdata/crowd"),
+	}
+	var crowds []func()
+	for i := range o.daemons {
+		for release, program := range programs {
+			crowds = append(crowds, o.startCrowd(program, i, fmt.Sprint("p", i, release)))
 		}
-		t.Run("one by one", func(t *testing.T) { replaceOneByOne(t, begin(t), commit) })
-		t.Run("all at once", func(t *testing.T) {
-			o := begin(t)
-			replaceAllAtOnce(o, old)
-			if hasUsers(commit) {
-				o.begin()
-				o.wantEtcdUser()
+	}
+	store, token, checkLock := etcdUser{operator: o}, o.token(a), o.keepLock()
+	proceed := func(rules uint64) {
+		o.whole()
+		for _, crowd := range crowds {
+			crowd()
+		}
+		store.work()
+		next := o.token(a)
+		if next <= token {
+			t.Errorf("the token %d follows %d", next, token)
+		}
+		token = next
+		for _, d := range o.daemons {
+			o.until(d, fmt.Sprintf("data rules %d:", rules), "status -v")
+			o.wantNoDamage(d)
+		}
+	}
+	proceed(2)
+	for step, i := range []int{0, 1, 0, 2, 0, 1, 0, 2} { // a Gray code: it changes one daemon at a time
+		d := o.daemons[i]
+		switch step % 3 {
+		case 0:
+			d.stop()
+		case 1:
+			d.kill()
+		default: // it copies a snapshot
+			d.wipe()
+		}
+		d.bin = map[string]string{old: "", "": old}[d.bin]
+		d.start()
+		proceed(data.LiveRules)
+		if said := d.said("was upgraded to a newer format"); said != (step == 0) {
+			t.Errorf("step %d: %s logs a raise: %t", step, d.name, said)
+		}
+	}
+	checkLock()
+	o.add(a, 1)
+}
+
+// withRules2 returns daemons of the previous release. The first release with data has begun it, and etcd's port has
+// raised it to rules 2.
+func withRules2(t *testing.T) *operator {
+	t.Helper()
+	o := newOperator(t, 3, released(t, testrelease.WithData))
+	o.stop(o.daemons...)
+	o.withEtcd = true
+	o = o.operate(previous(t))
+	o.until(o.daemons[0], "data rules 2:", "status -v")
+	return o
+}
+
+// keepLock lets a program that knows all daemons hold a lock. check fails if the program has lost it.
+func (o *operator) keepLock() (check func()) {
+	o.t.Helper()
+	s, err := replicated.Open(o.ctx, o.addresses(0), "main")
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	o.t.Cleanup(func() { s.Close() })
+	held, release, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	go func() {
+		ended <- s.Lock(o.ctx, "kept", func(ctx context.Context, _ replicated.Token) error {
+			close(held)
+			select {
+			case <-release:
+			case <-ctx.Done():
 			}
+			return context.Cause(ctx)
 		})
-	})
+	}()
+	select {
+	case <-held:
+	case err := <-ended:
+		o.fatalf("the program got no lock: %v", err)
+	}
+	return func() {
+		close(release)
+		if err := <-ended; err != nil {
+			o.fatalf("the holder has lost its lock: %v", err)
+		}
+	}
+}
+
+// addresses lists the sockets of all daemons, beginning with daemon number first.
+func (o *operator) addresses(first int) string {
+	var list []string
+	for i := range o.daemons {
+		list = append(list, "unix:"+o.daemons[(first+i)%len(o.daemons)].socket())
+	}
+	return strings.Join(list, ",")
 }
 
 // wantNoDamage checks that a daemon has logged no damage, and has kept no copy of its data.
@@ -53,118 +141,116 @@ func (o *operator) wantNoDamage(d *daemon) {
 	}
 }
 
-// replaceAllAtOnce stops or kills all daemons, and starts them with the other release. Both releases write snapshots.
-// A killed daemon of this source leaves filler in its log, which the release must ignore.
-func replaceAllAtOnce(o *operator, old string) {
-	store := etcdUser{operator: o}
-	for turn := range 6 {
-		for _, d := range o.daemons {
-			d.bin = []string{old, ""}[turn%2]
+// startCrowd starts a program that prefers daemon number first. proceed waits until all its callers have made progress.
+func (o *operator) startCrowd(program string, first int, name string) (proceed func()) {
+	o.t.Helper()
+	cmd := exec.CommandContext(o.ctx, program, o.addresses(first), name)
+	cmd.Stderr = o.t.Output()
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+		o.t.Fatal(err)
+	}
+	o.t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed it
+	return func() {
+		o.t.Helper()
+		_, err := fmt.Fprintln(in)
+		if err == nil {
+			_, err = io.ReadFull(out, make([]byte, 1))
 		}
-		o.begin()
-		if turn == 1 || turn == 2 {
-			o.snapshots()
-		}
-		o.add(o.daemons[0], 3)
-		store.work()
-		for i, d := range o.daemons {
-			o.wantNoDamage(d)
-			if (turn/2+i)%2 == 0 {
-				d.stop()
-			}
-			d.kill()
+		if err != nil {
+			o.fatalf("the program %s has ended: %v", name, err)
 		}
 	}
 }
 
-// replaceOneByOne replaces the daemons while programs of both releases work. Then an operator upgrades the data.
-func replaceOneByOne(t *testing.T, o *operator, commit string) {
-	old, store := released(t, commit), etcdUser{operator: o}
-	a, c := o.daemons[0], o.daemons[2]
-	value := filepath.Join(o.dir, "value")
-	if err := os.WriteFile(value, []byte(strings.Repeat("x", 900_000)), 0o600); err != nil {
-		t.Fatal(err)
+// Three voters without state directories are restarted, upgraded and rolled back one by one, while a program updates a
+// counter. The operator waits only as docs/upgrade.md says. No update fails, is lost, or counts twice.
+func rollInMemory(t *testing.T) {
+	t.Parallel()
+	old := previous(t)
+	rounds := map[string][]string{ // the program of each round; the first one begins the data
+		"begun by the release": {old, "", "", old, old, ""},
+		"begun by this source": {"", "", old, ""},
 	}
-	token, visits := uint64(0), 0
-	work := func() {
-		for _, o.bin = range []string{old, setup.binary} {
+	for name, programs := range rounds {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			k := newKeepers(t, 3)
+			for _, d := range k.daemons {
+				d.stateless = true
+			}
+			o := k.operate(programs[0])
+			stop := o.keepAdding()
+			for round, bin := range programs[1:] {
+				for i, d := range o.daemons {
+					if (round+i)%3 != 2 {
+						d.stop()
+					}
+					d.kill()
+					d.bin = bin
+					d.start()
+					o.awaitComplete(d)
+				}
+			}
+			stop()
 			for _, d := range o.daemons {
-				o.until(d, "", "kv add visits")
-				visits++
+				o.add(d, 1)
+				o.wantNoNotices(d)
 			}
-			next := o.token(a)
-			if next <= token {
-				t.Errorf("the token %d follows %d", next, token)
-			}
-			token = next
-		}
-		store.work()
+			o.daemons[0].kill() // both others must have their votes
+			o.add(o.daemons[1], 1)
+		})
 	}
-	replace := func(d *daemon, bin string) {
-		o.wantNoDamage(d)
-		o.stop(d)
-		d.bin = bin
-		d.start()
-		o.whole()
-		work()
-	}
-	for turn, bin := range []string{"", old, ""} {
-		for range 20 { // so that the daemons write a snapshot
-			put := exec.CommandContext(o.ctx, "sh", "-c", `"$0" kv put -s "$1" big/k - <"$2"`, old, "unix:"+a.socket(), value)
-			if out, err := put.CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-		}
-		replace(a, bin)
-		if bin == "" && !hasNewestRules(commit) {
-			o.until(a, "older release", "data upgrade --yes")
-		}
-		if bin == "" && commit == testrelease.WithData {
-			o.until(a, "the daemons do not compare their logs", "status")
-		}
-		if turn < 2 { // in a mixed ring, a daemon copies the snapshot of the other release
-			o.wantNoDamage(a)
-			a.wipe()
-			a.start()
-			o.whole()
-			work()
-		}
-		replace(o.daemons[1], bin)
-		replace(c, bin)
-	}
-	healthy := "you can go back"
-	if hasNewestRules(commit) {
-		healthy = "accepts updates"
-	}
-	for _, d := range o.daemons {
-		out := o.until(d, healthy, "status")
-		if strings.Contains(out, "LOST") || strings.Contains(out, "damage") {
-			t.Errorf("%s says:\n%s", d.name, out)
-		}
-		o.wantNoDamage(d)
-	}
+}
 
-	backup := filepath.Join(o.dir, "backup")
-	o.bin = old
-	o.until(a, "", "data export -f "+backup)
-	o.bin = setup.binary
-	o.until(a, fmt.Sprint("format version ", data.Rules), "data upgrade --yes")
-	o.until(c, "you cannot go back", "status")
-	o.until(a, "", "data import --space again "+backup)
-	if got := o.until(c, "", "kv get --space again visits"); got != strconv.Itoa(visits) {
-		t.Errorf("the backup has %s visits, want %d", got, visits)
+// awaitComplete waits until the status of a daemon allows an operator to go on with the next one.
+func (o *operator) awaitComplete(d *daemon) {
+	o.t.Helper()
+	o.bin = cmp.Or(d.bin, setup.binary)
+	for out := ""; !strings.Contains(out, "ready") || strings.Contains(out, "not ready"); {
+		out = o.until(d, "complete at "+strings.Join(o.voters(), " "), "status")
 	}
-	replace(a, "") // with raised versions
-	if hasUsers(commit) {
-		o.wantEtcdUser()
+}
+
+// wantNoNotices checks that a daemon reports no lost or replaced data.
+func (o *operator) wantNoNotices(d *daemon) {
+	o.t.Helper()
+	a := admin.NewClient(d.path(".admin"), admin.DialOptions{})
+	defer a.Close()
+	s, err := a.Status(o.ctx)
+	if err != nil {
+		o.t.Fatal(err)
 	}
-	o.stop(c)
-	c.bin = old
-	c.start()
-	if hasNewestRules(commit) {
-		o.whole()
-		o.until(c, strconv.Itoa(visits), "kv get visits")
-		return
+	if len(s.Data.Notices) > 0 || s.Data.Durability != "memory" {
+		o.t.Errorf("%s has the data %+v", d.name, s.Data)
 	}
-	o.until(c, "needs a later release", "status")
+}
+
+// keepAdding lets a program that knows all daemons make the updates of add, until stop is called.
+func (o *operator) keepAdding() (stop func()) {
+	o.t.Helper()
+	s, err := replicated.Open(o.ctx, o.addresses(0), "main")
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	adding, cancel := context.WithCancel(o.ctx)
+	var program sync.WaitGroup
+	program.Go(func() {
+		defer s.Close()
+		for ; adding.Err() == nil; time.Sleep(time.Millisecond) {
+			n, err := s.Counter("n").Add(o.ctx, 1)
+			o.acked++
+			if err != nil || n != o.acked {
+				o.t.Errorf("the counter is %d (%v), want %d", n, err, o.acked)
+				return
+			}
+		}
+	})
+	stop = func() {
+		cancel()
+		program.Wait()
+	}
+	o.t.Cleanup(stop)
+	return stop
 }

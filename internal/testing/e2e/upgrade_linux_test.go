@@ -19,8 +19,6 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/admin"
-	"evensong/internal/proto/evs"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testrelease"
 )
@@ -32,19 +30,21 @@ func released(t *testing.T, commit string) string {
 	return testrelease.Program(t, commit, testrelease.Daemon)
 }
 
-// Three daemons are replaced one by one, by those of this source and then by those of the release again, in a busy
-// ring. Programs at the other daemons lose no message, get none twice, and see only the program of the replaced daemon
-// leave and return. In the end, all programs have the same list. EVENSONG_E2E_UPGRADES is how often the three are
-// replaced.
+// previous is the program of the only release with which this source shares a ring.
+func previous(t *testing.T) string { return released(t, testrelease.Previous) }
+
+// TestRollingUpgrade replaces the daemons of the previous release one by one, and goes back.
 func TestRollingUpgrade(t *testing.T) {
-	commits := append([]string{testrelease.First}, testrelease.Since(testrelease.WithEtcd)...)
-	testrelease.Run(t, commits, func(t *testing.T, commit string) {
-		testrelease.Mix(t, commit)
-		rollingUpgrade(t, released(t, commit), offersOf[commit])
-	})
+	t.Run("groups", rollGroups)
+	t.Run("old rules", rollOldRules)
+	t.Run("in memory", rollInMemory)
 }
 
-func rollingUpgrade(t *testing.T, old string, offers evs.Features) {
+// In a busy ring, programs at the other daemons lose no message, get none twice, and see only the program of the
+// replaced daemon leave and return. In the end, all programs have the same list. EVENSONG_E2E_UPGRADES is how often the
+// three daemons are replaced.
+func rollGroups(t *testing.T) {
+	old := previous(t)
 	c := newCluster(t, 3)
 	var ledgers []*ledger
 	for i, d := range c.daemons {
@@ -82,7 +82,6 @@ func rollingUpgrade(t *testing.T, old string, offers evs.Features) {
 				d.bin = old
 			}
 			c.replace(d, (3*k+i)%4 == 3, ledgers[i], ledgers)
-			c.statusOfUpgrade(old, offers)
 		}
 	}
 	took := time.Since(begin)
@@ -109,8 +108,7 @@ func rollingUpgrade(t *testing.T, old string, offers evs.Features) {
 	c.judge(true)
 }
 
-// stateInMemory puts the daemon's state directory into memory. When another daemon restarts, a daemon of the release
-// writes a ring number while the Commit token waits. On a busy disk that takes too long, and the members separate.
+// stateInMemory puts the daemon's state directory into memory. So a busy disk delays no ring.
 func (d *daemon) stateInMemory() {
 	t := d.c.t
 	dir, err := os.MkdirTemp("/dev/shm", testcluster.NewName())
@@ -166,51 +164,11 @@ func (c *cluster) replace(d *daemon, kill bool, mover *ledger, ledgers []*ledger
 	}
 }
 
-// statusOfUpgrade requires that each newer daemon names the daemons with the old program for each feature that this
-// program does not offer. It must use all other features.
-func (c *cluster) statusOfUpgrade(old string, offers evs.Features) {
-	c.t.Helper()
-	var older []string
-	for _, d := range c.daemons {
-		if d.bin == old {
-			older = append(older, d.name)
-		}
-	}
-	for _, d := range c.daemons {
-		if d.bin == old {
-			continue
-		}
-		a := admin.NewClient(d.path(".admin"), admin.DialOptions{})
-		s, err := a.Status(c.t.Context())
-		a.Close()
-		if err != nil || len(s.Features) == 0 {
-			c.t.Errorf("%s, status: %v, features %v", d.name, err, s.Features)
-		}
-		if len(s.Features) != len(evs.AllFeatures.Names()) {
-			c.t.Errorf("%s has the features %v, want %v", d.name, s.Features, evs.AllFeatures)
-		}
-		for _, f := range s.Features {
-			lacking := older
-			if slices.Contains(offers.Names(), f.Name) {
-				lacking = nil
-			}
-			if f.Used != (len(lacking) == 0) || !slices.Equal(f.Lacking, lacking) {
-				c.t.Errorf("%s says %+v; older daemons are %v", d.name, f, older)
-			}
-		}
-	}
-}
-
 // Clients of both releases work at daemons of both, in one ring: the Go client by the commands pub and sub, the Python
 // client by its own tests.
 func TestClientsOfBothReleases(t *testing.T) {
 	t.Parallel()
-	testrelease.Run(t, testrelease.All, clientsOfBothReleases)
-}
-
-func clientsOfBothReleases(t *testing.T, commit string) {
-	testrelease.Mix(t, commit)
-	old := released(t, commit)
+	old := previous(t)
 	c := newCluster(t, 2)
 	c.daemons[0].bin = old
 	c.started()
@@ -270,7 +228,7 @@ func clientsOfBothReleases(t *testing.T, commit string) {
 	if err != nil {
 		t.Skip("NOT RUN: the Python client: ", err)
 	}
-	for _, source := range []string{testrelease.Source(t, commit), filepath.Join("..", "..", "..")} {
+	for _, source := range []string{testrelease.Source(t, testrelease.Previous), filepath.Join("..", "..", "..")} {
 		cmd := exec.Command(python, "-m", "unittest", "test_evensong.TestSessions")
 		cmd.Dir = filepath.Join(source, "clients", "python")
 		cmd.Env = append(os.Environ(), "PYTHONDONTWRITEBYTECODE=1", "EVENSONG_DAEMONS=unix:"+c.daemons[0].socket()+",unix:"+c.daemons[1].socket())

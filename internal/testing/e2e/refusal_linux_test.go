@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/server/seal"
+	"evensong/internal/testing/testrelease"
+)
+
+// An operator skips 0.8.0, and upgrades one of three daemons. The old quorum keeps committing. The new daemon names
+// the others in each interface, is not ready, refuses a recovery, and leaves its data to the old release.
+func TestTooOld(t *testing.T) {
+	t.Parallel()
+	for name, x := range map[string]struct {
+		commit string
+		args   []string
+	}{
+		"0.1.0":        {commit: testrelease.WithData},
+		"0.7.0":        {commit: testrelease.WithTCP},
+		"0.7.0 on TCP": {testrelease.WithTCP, []string{"--transport", "tcp"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			old, k := released(t, x.commit), newKeepers(t, 3)
+			key := filepath.Join(k.dir, "key")
+			if err := os.WriteFile(key, []byte(seal.Format(seal.Draw())+"\n"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			for _, d := range k.daemons {
+				d.args = append([]string{"--cluster-key-file", key}, x.args...)
+			}
+			besideTooOld(k.operate(old), old)
+		})
+	}
+}
+
+func besideTooOld(o *operator, old string) {
+	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
+	visits := 0
+	visit := func(d *daemon) {
+		o.bin = old
+		o.until(d, "", "kv add visits")
+		visits++
+		o.until(d, strconv.Itoa(visits), "kv get visits")
+		o.bin = setup.binary
+	}
+	visit(c)
+	c.stop()
+	visit(a)
+	began := time.Now()
+	c.bin = ""
+	c.start()
+
+	const cause = "before 0.8.0"
+	o.until(c, cause+": d1, d2", "status --check-commits")
+	for line, fails := range map[string]bool{
+		"status": false, "members": false, "explain": false, "status --check": true, "doctor": true,
+		"data recover": true, "data recover --from d3 --yes": true, "data recover --empty --yes": true,
+		"kv put --timeout 1s notes/new lost": true,
+	} {
+		out, err := o.run(c, line)
+		if !strings.Contains(out, cause) || !strings.Contains(out, "d2") || (fails && err == nil) {
+			o.t.Errorf("%s: %v: %s", line, err, out)
+		}
+		if strings.Contains(out, "firewall") || strings.Contains(out, "start d") {
+			o.t.Errorf("%s has wrong advice: %s", line, out)
+		}
+		visit(b)
+	}
+	o.until(c, "not ready", "status")
+	if !c.said(cause) {
+		o.t.Error("the log does not name the cause")
+	}
+	if n, _ := a.installed(began); n != 0 {
+		o.t.Errorf("the new daemon has caused %d membership changes at the old ones", n)
+	}
+
+	c.stop()
+	c.bin = old
+	c.start()
+	o.whole()
+	a.stop() // so the quorum needs the data of c
+	visit(c)
+	o.wantNoDamage(c)
+
+	// An empty new daemon that joins by address begins no data of its own.
+	a.wipe()
+	a.bin, a.env = "", []string{"EVENSONG_JOIN=true"}
+	a.start()
+	o.until(a, cause, "data bootstrap --force")
+}
