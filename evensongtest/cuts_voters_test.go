@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"

@@ -8,9 +8,6 @@ import (
 	"time"
 
 	"evensong/internal/proto/detect"
-	"evensong/internal/proto/evs"
-	"evensong/internal/proto/health"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 )
 

@@ -11,7 +11,6 @@ import (
 
 	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"

@@ -25,8 +25,8 @@ const (
 	agreeTime     = 3 * time.Second // to wait for the outcome, in addition to the delay that the replica expects
 	mostAgreeTime = 9 * time.Second // with that delay; a request ends after 10 s
 	agreePause    = 10 * time.Millisecond
-	// answerTime after its start, a daemon has heard distant peers that are too old, and refuses a recovery.
-	answerTime = time.Second
+	// hearTime after its start, a daemon has heard distant peers that are too old, and refuses a recovery.
+	hearTime = time.Second
 )
 
 var errNotAgreed = api.Advise(api.CodeUnavailable, nil,
@@ -89,7 +89,7 @@ func (c *Control) RecoverData(ctx context.Context, r api.Recovery) (api.Done, er
 		return api.Done{}, err
 	}
 	over, err := c.agree(ctx, r.From, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
-		if now < answerTime && len(m.SilentPeers()) > 0 {
+		if now < hearTime && len(m.SilentPeers()) > 0 {
 			return replica.ErrComparing
 		}
 		return m.RecoverData(now, from, fx)
