@@ -18,7 +18,7 @@ import (
 // The rules of the data change at one position of the log, where each replica passes the same update. A conversion of
 // stored data would happen at another position for each voter, so they would diverge.
 //
-// A daemon raises data to data.LiveRules by itself. Newer rules wait for UpgradeData, so that a rollback stays possible.
+// A daemon raises data to data.LiveRules by itself. Newer rules wait for UpgradeData, to permit a rollback.
 
 // proposeRaise raises old rules. It runs once in each configuration that commits, when the state has caught up. So a
 // raise that the choice of a log has cut is proposed again.

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"evensong/internal/testing/testlong"
@@ -43,15 +42,6 @@ func Run(t *testing.T, commits []string, test func(t *testing.T, commit string))
 	for _, commit := range commits {
 		t.Run(commit[:8], func(t *testing.T) { test(t, commit) })
 	}
-}
-
-// RunAtOnce is [Run] for subtests that mostly wait. With t.Parallel, only as many would run as there are processors.
-func RunAtOnce(t *testing.T, commits []string, test func(t *testing.T, commit string)) {
-	var running sync.WaitGroup
-	for _, commit := range commits {
-		running.Go(func() { Run(t, []string{commit}, test) })
-	}
-	running.Wait()
 }
 
 // Source returns a temporary directory with a release's files, or only those below the given paths. It takes them
