@@ -180,13 +180,6 @@ func DoTogether[M Machine[Op, R], Op, R any](t *testing.T, o *Object[M, Op, R], 
 	}
 }
 
-// appendEntry appends an envelope to the log of a copy, as another program would.
-func (o *Object[M, Op, R]) appendEntry(ctx context.Context, e *update.Envelope) error {
-	entry := update.Write{Do: update.WriteAppend, Kind: update.Log, Object: o.name, Value: e.Append(nil)}
-	_, err := o.space.transact(ctx, nil, []update.Write{entry})
-	return err
-}
-
 // piece returns the write of a piece of the snapshot at a position.
 func (o *Object[M, Op, R]) piece(at uint64, i int, value []byte) update.Write {
 	object := o.name + update.SnapshotSuffix
