@@ -117,3 +117,16 @@ func TestLeaseFollowsTimers(t *testing.T) {
 		t.Errorf("the status shows %v without a session, and %v with one", idle, used)
 	}
 }
+
+// The timers grow while a keepalive is under way. Other daemons know only the lease of the log, so that one counts.
+func TestLeaseOfLogCounts(t *testing.T) {
+	w := newDaemon(t)
+	client := w.holder(time.Second, 7)
+	var held Effects
+	w.m.HandleInput(&Input{Kind: InputKeepalive, Now: time.Second, Conn: 1, Request: 1, Client: client}, &held)
+	w.m.HandleInput(&Input{Kind: InputTimers, Now: time.Second, Lease: LeaseFor(9 * time.Second)}, &Effects{})
+	got := w.answers(time.Second, Input{Kind: InputEntries, Entries: held.Updates})
+	if got != "[kept 1 3000]" {
+		t.Errorf("SESSION: the daemon promises %s, and the log has %v", got, SessionTime)
+	}
+}

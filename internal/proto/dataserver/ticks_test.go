@@ -108,6 +108,26 @@ func TestPutBesideLateTick(t *testing.T) {
 	}
 }
 
+// One input has a tick that shortens the stride, a put, and another tick. The time that the daemon has counted under
+// the long stride must not count for the entry.
+func TestPutBetweenTicks(t *testing.T) {
+	w := newTicker()
+	for range 8 {
+		w.delayTick(w.stall, 3*time.Second)
+	}
+	w.stall(time.Minute)
+	w.underWay = nil
+	now := w.state.Clock().Now
+	w.put.Number++
+	write := update.Write{Do: update.WriteExpiring, Kind: update.Map, Object: "m", Key: "k", TTL: 2 * time.Second}
+	w.apply(
+		data.Tick{Daemon: 2, Seen: now, Step: 1}.Append(nil),
+		w.put.AppendTransact(nil, nil, []update.Write{write}),
+		data.Tick{Daemon: 2, Seen: now + 1, Step: 700}.Append(nil),
+	)
+	w.wantLife(t, 2*time.Second, 3*time.Second)
+}
+
 // Short outages add up to no time, and the time between them counts fully.
 func TestRepeatedOutages(t *testing.T) {
 	w := newTicker()
