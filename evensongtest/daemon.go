@@ -87,7 +87,7 @@ func (d *daemon) start() {
 	d.conns = map[uint64]*conn{}
 	cfg := node.Config{
 		Me: d.me, Cluster: "test", Accelerated: true, Program: "evensongtest", Listeners: []string{d.name + ":" + portText},
-		Membership: membership.Config{Features: evs.AllFeatures, Placed: true}, Stable: true, StoredRingSeq: d.ringSeq,
+		Membership: membership.Config{Placed: true}, Stable: true, StoredRingSeq: d.ringSeq,
 		Started: uint64(c.begin.Add(d.born).UnixMicro()),
 		DataID:  uint64(d.i+1) + d.faults.replaced<<32, DataDurable: true, DataDurableState: d.durable,
 		Disk: &persist.Config{Durable: true, Stored: d.durable != nil, Space: endless},

@@ -216,7 +216,7 @@ func (h *host) config() node.Config {
 	}
 	cfg.Membership.StoreAhead = h.storeAhead
 	if h.isOlder {
-		cfg.Membership.Features = evs.NewFeatures(evs.AllFeatures.Flags(), evs.LowestLevel-1)
+		cfg.Membership.Level = evs.LowestLevel - 1
 	}
 	cfg.DataID, cfg.DataVoters, cfg.DataLog, cfg.Started = uint64(h.i+1), w.voters, w.dataLog, uint64(h.born/time.Microsecond)
 	cfg.DataPart = w.dataPart

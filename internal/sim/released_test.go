@@ -134,7 +134,10 @@ func releasedOverlay(t *testing.T) string {
 			add("internal/released/"+path.Base(p)+"/"+filepath.Base(f), f, rewrites...)
 		}
 	}
+	// The release names its level by a set of features.
 	add("internal/proto/evs/features.go", filepath.Join(source, "internal/proto/evs/features.go"))
+	add("internal/proto/evs/evs.go", "../proto/evs/evs.go",
+		"type Configuration struct {", "type Configuration struct {\nFeatures Features")
 	add("internal/released/prefetch/none.go", "testdata/released/prefetch.go.txt")
 	add("internal/sim/releasedmachine.go", "testdata/released/machine.go.txt")
 	add("internal/sim/releasedkeeper.go", "testdata/released/keeper.go.txt")

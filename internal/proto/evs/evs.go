@@ -128,14 +128,14 @@ func (c ConfID) String() string {
 // Origins is set on regular configurations: for each member the ring it came from. Members with equal origins moved
 // together (a transitional set). The slices are shared and must not be changed.
 //
-// Primary and Features were agreed when the configuration was formed and do not change while it lasts; all members have
-// the same. Features is set on regular configurations.
+// Primary and Level were agreed when the configuration was formed and do not change while it lasts; all members have
+// the same. Level is set on regular configurations.
 type Configuration struct {
-	ID       ConfID
-	Members  []ProcID
-	Origins  []RingID
-	Primary  Primary
-	Features Features
+	ID      ConfID
+	Members []ProcID
+	Origins []RingID
+	Primary Primary
+	Level   uint8 // the lowest protocol level of the members
 }
 
 // Representative is the member that formed the ring: the first in ring order.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"math"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -28,7 +29,7 @@ type cluster struct {
 	rings   map[evs.RingID]string // members of every ring installed (EVS-5)
 	tweak   func(i int, c *Config)
 	judge   func(d *daemon, conf *evs.Configuration) // stands in for the replicas after each install
-	offered map[evs.ProcID]evs.Features
+	offered map[evs.ProcID]uint8
 	twinOf  map[int]int            // daemons that use the name of another, by index
 	outside map[netip.AddrPort]int // bytes sent to addresses where no daemon is
 	failing map[int]bool           // stores fail
@@ -84,7 +85,7 @@ type install struct {
 
 func newCluster(t *testing.T, seed uint64, n int) *cluster {
 	c := &cluster{Network: virtual.NewNetwork(seed, n), t: t, stored: map[string]uint64{}, top: map[string]uint64{}, rings: map[evs.RingID]string{},
-		nodes: make([]*daemon, n), failing: map[int]bool{}, writes: map[int]time.Duration{}, offered: map[evs.ProcID]evs.Features{}, outside: map[netip.AddrPort]int{}}
+		nodes: make([]*daemon, n), failing: map[int]bool{}, writes: map[int]time.Duration{}, offered: map[evs.ProcID]uint8{}, outside: map[netip.AddrPort]int{}}
 	c.Jitter = time.Millisecond
 	return c
 }
@@ -103,8 +104,8 @@ func (c *cluster) start(i int) {
 	if c.tweak != nil {
 		c.tweak(i, &cfg)
 	}
-	cfg.Features = evs.NewFeatures(evs.AllFeatures.Flags(), evs.LowestLevel+uint8(id.Inc>>1%2)) // as during an upgrade
-	c.offered[id] = cfg.Features
+	cfg.Level = evs.LowestLevel + uint8(id.Inc>>1%2) // as during an upgrade
+	c.offered[id] = cfg.Level
 	m, err := New(cfg, packet.NewSealer("test", id), rand.New(rand.NewPCG(c.Rand.Uint64(), 1)), 0)
 	if err != nil {
 		c.t.Fatal(err)
@@ -250,7 +251,7 @@ func (d *daemon) step(s Step, fx *Effects) {
 		if len(d.installs) > 0 {
 			c.t.Fatalf("%v: singleton is not first", d.id)
 		}
-		d.install(&evs.Configuration{ID: evs.RegularID(s.Ring), Members: []evs.ProcID{d.id}, Primary: s.Primary, Features: c.offered[d.id]})
+		d.install(&evs.Configuration{ID: evs.RegularID(s.Ring), Members: []evs.ProcID{d.id}, Primary: s.Primary, Level: c.offered[d.id]})
 	case StepGather:
 		d.on = false
 		d.epoch++
@@ -265,7 +266,7 @@ func (d *daemon) step(s Step, fx *Effects) {
 		if d.promised != s.Ring || d.on {
 			c.t.Fatalf("%v recovers unpromised %v", d.id, s.Ring)
 		}
-		conf := &evs.Configuration{ID: evs.RegularID(s.Ring), Primary: s.Primary, Features: evs.NewFeatures(evs.AllFeatures.Flags(), s.Commit.Level)}
+		conf := &evs.Configuration{ID: evs.RegularID(s.Ring), Primary: s.Primary, Level: s.Commit.Level}
 		for i := range s.Commit.Entries {
 			e := &s.Commit.Entries[i]
 			if !e.Filled {
@@ -379,15 +380,15 @@ func (d *daemon) install(conf *evs.Configuration) {
 		}
 		names[p.Name] = true
 	}
-	all := ^evs.Features(0)
+	all := uint8(math.MaxUint8)
 	for _, p := range members {
-		all &= c.offered[p]
-		if got := d.m.FeaturesOf(p); got != c.offered[p] {
+		all = min(all, c.offered[p])
+		if got := d.m.LevelOf(p); got != c.offered[p] {
 			c.t.Fatalf("%v installs %v and believes that %v offers %v, not %v", d.id, ring, p, got, c.offered[p])
 		}
 	}
-	if conf.Features != all {
-		c.t.Fatalf("%v installs %v with features %v, all offer %v", d.id, ring, conf.Features, all)
+	if conf.Level != all {
+		c.t.Fatalf("%v installs %v with level %v, all offer %v", d.id, ring, conf.Level, all)
 	}
 	if len(d.installs) == 0 && len(members) != 1 {
 		c.t.Fatalf("EVS-18: first configuration %v", members)

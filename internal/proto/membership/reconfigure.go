@@ -22,7 +22,7 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 	cfg.Me, cfg.StoredRingSeq, cfg.Stable, cfg.StoreAhead = m.cfg.Me, m.cfg.StoredRingSeq, m.cfg.Stable, m.cfg.StoreAhead
 	cfg.Placed = m.cfg.Placed
 	cfg.Dials = m.cfg.Dials
-	cfg.Features = m.cfg.Features // a Commit token on its way may already contain the offer
+	cfg.Level = m.cfg.Level // a Commit token on its way may already contain the offer
 	if err := cfg.Validate(); err != nil {
 		panic(err)
 	}

@@ -23,13 +23,13 @@ func (m *Machine) Detector() *detect.Detector { return m.detector }
 // Gate returns the gate that keeps other clusters out, for its reports and for news of the data.
 func (m *Machine) Gate() *admit.Gate { return m.gate }
 
-// FeaturesOf returns the features that a daemon's latest packet offers: none if it has sent nothing.
-func (m *Machine) FeaturesOf(p evs.ProcID) evs.Features {
+// LevelOf returns the protocol level of a daemon's latest packet: zero if it has sent nothing.
+func (m *Machine) LevelOf(p evs.ProcID) uint8 {
 	if p == m.cfg.Me {
-		return m.cfg.Features
+		return m.cfg.Level
 	}
-	if r := m.table.Lookup(p.Inc); r != nil && r.HasSpoken() {
-		return evs.NewFeatures(evs.AllFeatures.Flags(), r.Level)
+	if r := m.table.Lookup(p.Inc); r != nil {
+		return r.Level
 	}
 	return 0
 }

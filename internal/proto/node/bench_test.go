@@ -38,7 +38,6 @@ const soloMembers = 3
 // startSolo starts a daemon without clients.
 func startSolo(t testing.TB) *solo {
 	cfg := Config{Me: evs.ProcID{Name: "a", Inc: 7}, Cluster: "bench", DataVoters: []string{"a"}}
-	cfg.Membership.Features = evs.AllFeatures
 	m, err := New(cfg, rand.New(rand.NewPCG(1, 2)), 0)
 	if err != nil {
 		t.Fatal(err)

@@ -84,7 +84,6 @@ func newTunedCluster(t *testing.T, tune func(*Config), names ...string) *cluster
 	for i, name := range names {
 		cfg := Config{Me: evs.ProcID{Rank: uint16(i), Name: name, Inc: evs.Incarnation(1000 + i)}, Cluster: "test", Peers: peers, Accelerated: true}
 		cfg.NewCluster = true
-		cfg.Membership.Features = evs.AllFeatures
 		tune(&cfg)
 		m, err := New(cfg, rand.New(rand.NewPCG(1, uint64(i))), 0)
 		if err != nil {

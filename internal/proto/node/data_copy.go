@@ -103,7 +103,7 @@ func (m *Machine) isOutdated(name string) bool {
 	}
 	for _, p := range m.conf.Members {
 		if p.Name == name {
-			return replica.RulesOf(m.order.Membership().FeaturesOf(p)) < min(m.DataRules(), data.Rules)
+			return replica.RulesOf(m.order.Membership().LevelOf(p)) < min(m.DataRules(), data.Rules)
 		}
 	}
 	return false

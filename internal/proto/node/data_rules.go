@@ -56,7 +56,7 @@ func (m *Machine) KnownRules() uint64 {
 	if conf == nil {
 		return 0
 	}
-	return replica.RulesOf(conf.Features)
+	return replica.RulesOf(conf.Level)
 }
 
 // UpgradeData proposes that the data follows data.Rules. Daemons of the previous release cannot apply rules after
@@ -82,7 +82,7 @@ func (m *Machine) whyNoUpgrade(rules uint64) advice.Text {
 	if m.KnownRules() < rules {
 		var older []string
 		for _, p := range m.conf.Members {
-			if replica.RulesOf(m.order.Membership().FeaturesOf(p)) < rules {
+			if replica.RulesOf(m.order.Membership().LevelOf(p)) < rules {
 				older = append(older, p.Name)
 			}
 		}

@@ -158,7 +158,7 @@ func TestBesideTooOld(t *testing.T) {
 	c := dataCluster(t, "a", "b", "c")
 	c.writer()(0, 1, true)
 	for i := 1; i <= 2; i++ {
-		c.restartWith(i, func(cfg *Config) { cfg.Membership.Features = evs.NewFeatures(evs.AllFeatures.Flags(), 3) })
+		c.restartWith(i, func(cfg *Config) { cfg.Membership.Level = 3 })
 	}
 	a := c.nodes[0]
 	const want = "refusing daemons of a release before 0.8.0: b, c;"

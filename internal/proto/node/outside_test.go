@@ -67,7 +67,7 @@ func TestStorageFails(t *testing.T) {
 // TestSecondOfName: a daemon whose name is in use refuses clients with this reason until the other daemon is gone.
 func TestSecondOfName(t *testing.T) {
 	c := newTunedCluster(t, func(*Config) {}, "a", "b")
-	m, err := New(Config{Me: evs.ProcID{Name: "a", Inc: 5}, Cluster: "test", Peers: []netip.AddrPort{virtual.Address(0), virtual.Address(1)}, Membership: membership.Config{Features: evs.AllFeatures}},
+	m, err := New(Config{Me: evs.ProcID{Name: "a", Inc: 5}, Cluster: "test", Peers: []netip.AddrPort{virtual.Address(0), virtual.Address(1)}},
 		rand.New(rand.NewPCG(1, 7)), 0)
 	if err != nil {
 		t.Fatal(err)

@@ -55,10 +55,10 @@ type Status struct {
 	Strangers   []admit.Stranger // daemons of other clusters that send to this one
 	TooOld      []order.Older    // daemons that this one refuses for their release
 	Reach       Reach
-	Excludable  []string       // members that a roll call may exclude
-	Timeout     time.Duration  // token timeout in force
-	FixedTimers bool           // the file sets timers, so they do not stretch
-	Offers      []evs.Features // of the members of Conf
+	Excludable  []string      // members that a roll call may exclude
+	Timeout     time.Duration // token timeout in force
+	FixedTimers bool          // the file sets timers, so they do not stretch
+	Levels      []uint8       // of the members of Conf
 	// TLSRequired: clients over TCP without TLS are refused.
 	TLSRequired bool
 	// Unstored and Unserved are the results of Machine.Unstored.
@@ -103,7 +103,7 @@ func (m *Machine) Status(now time.Duration) Status {
 	}
 	if s.Conf != nil {
 		for _, p := range s.Conf.Members {
-			s.Offers = append(s.Offers, m.order.Membership().FeaturesOf(p))
+			s.Levels = append(s.Levels, m.order.Membership().LevelOf(p))
 		}
 	}
 	s.Partition, s.PartitionUntil = m.order.Partitioned(now)

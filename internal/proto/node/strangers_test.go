@@ -27,7 +27,6 @@ func newSite(t *testing.T, hosts int) *cluster {
 func (c *cluster) startMember(i int, name, voters string, peers ...int) {
 	me := evs.ProcID{Name: name, Inc: evs.Incarnation(c.Rand.Uint64() | 1)}
 	cfg := Config{Me: me, Cluster: "test", NewCluster: true}
-	cfg.Membership.Features = evs.AllFeatures
 	cfg.DataVoters = strings.Fields(voters)
 	cfg.Started = 1e9
 	for _, p := range peers {
@@ -101,7 +100,6 @@ func TestFirstListOfVotersStillJoins(t *testing.T) {
 func TestNodeStoresKnownVoters(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters = []string{"a", "b"}
-		cfg.Membership.Features = evs.AllFeatures
 		cfg.Stable = true
 	}, "a", "b", "c")
 	c.Pass(time.Second)

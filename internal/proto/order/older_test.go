@@ -44,7 +44,7 @@ func (p *player) refusals() (count int) {
 func TestOlderDaemonIsRefused(t *testing.T) {
 	w := startTeam(t, 3, 0, func(i int, c *Config) {
 		if i == 2 {
-			c.Membership.Features = evs.NewFeatures(evs.AllFeatures.Flags(), olderLevel)
+			c.Membership.Level = olderLevel
 		}
 	})
 	w.Pass(2 * time.Second)

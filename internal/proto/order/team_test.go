@@ -75,7 +75,7 @@ func startTeam(t *testing.T, n int, delay time.Duration, edit func(i int, c *Con
 		cfg := Config{
 			Me: evs.ProcID{Rank: uint16(i), Name: fmt.Sprintf("d%d", i), Inc: evs.Incarnation(100 + i)}, Cluster: "team",
 			Ring:       ring.Config{WholeVisit: 1},
-			Membership: membership.Config{Peers: peers, Accelerated: true, Features: evs.AllFeatures},
+			Membership: membership.Config{Peers: peers, Accelerated: true},
 		}
 		edit(i, &cfg)
 		m, err := New(cfg, rand.New(rand.NewPCG(1, uint64(i))), 0)

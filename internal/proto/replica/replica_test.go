@@ -17,7 +17,7 @@ func procs(names ...string) (out []evs.ProcID) {
 
 // regular is a configuration.
 func regular(ring evs.RingID, members []evs.ProcID) *evs.Configuration {
-	conf := &evs.Configuration{Members: members, Features: evs.AllFeatures}
+	conf := &evs.Configuration{Members: members, Level: evs.CurrentLevel}
 	conf.ID.New = ring
 	return conf
 }

@@ -295,17 +295,17 @@ func (c *Control) configuration(st *state, out *api.Status) {
 func featuresOf(st *node.Status) []api.Feature {
 	out := []api.Feature{}
 	var highest uint8
-	for _, offer := range st.Offers {
-		highest = max(highest, offer.Level())
+	for _, offer := range st.Levels {
+		highest = max(highest, offer)
 	}
 	for level := int(evs.LowestLevel); level <= int(highest); level++ {
 		x := api.Feature{Name: fmt.Sprint("level-", level), Lacking: []string{}}
-		for i, offer := range st.Offers {
-			if int(offer.Level()) < level {
+		for i, offer := range st.Levels {
+			if int(offer) < level {
 				x.Lacking = append(x.Lacking, st.Conf.Members[i].Name)
 			}
 		}
-		x.Used = level <= int(st.Conf.Features.Level())
+		x.Used = level <= int(st.Conf.Level)
 		out = append(out, x)
 	}
 	return out

@@ -13,10 +13,9 @@ import (
 
 // TestFeaturesOf: operators see each level that a member offers, whether all use it, and which members lack it.
 func TestFeaturesOf(t *testing.T) {
-	level := func(n uint8) evs.Features { return evs.NewFeatures(evs.AllFeatures.Flags(), n) }
 	st := node.Status{
-		Conf:   &evs.Configuration{Members: []evs.ProcID{{Name: "a"}, {Name: "b"}, {Name: "c"}}, Features: level(4)},
-		Offers: []evs.Features{level(5), level(4), level(6)},
+		Conf:   &evs.Configuration{Members: []evs.ProcID{{Name: "a"}, {Name: "b"}, {Name: "c"}}, Level: 4},
+		Levels: []uint8{5, 4, 6},
 	}
 	want := []api.Feature{
 		{Name: "level-4", Used: true, Lacking: []string{}},

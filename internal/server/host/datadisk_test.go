@@ -156,7 +156,6 @@ func (k *keeper) start(durability string) error {
 			return nil, err
 		}
 		n := node.Config{Me: evs.ProcID{Name: "a", Inc: inc}, Accelerated: true, DataVoters: []string{"a"}, DataDurable: cfg.DataOnDisk, Started: uint64(time.Now().UnixMicro())}
-		n.Membership.Features = evs.AllFeatures
 		n.DataLog = k.dataLog
 		b.Configure(&n)
 		k.node, err = node.New(n, rnd, 0)

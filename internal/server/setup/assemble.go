@@ -450,7 +450,7 @@ var rollCalls = [...]membership.RollCall{
 // Spread accepts. So if timers of a file do not fit each other here, the intervals become shorter.
 func MembershipConfig(c *config.Config) membership.Config {
 	t := RingConfig(c).TokenTimeout
-	m := membership.Config{Features: evs.AllFeatures, TokenTimeout: t, ConsensusTimeout: c.Timers.Gather, CommitTimeout: c.Timers.Form, JoinInterval: c.Timers.Join, ProbeInterval: c.Timers.Lookup}
+	m := membership.Config{TokenTimeout: t, ConsensusTimeout: c.Timers.Gather, CommitTimeout: c.Timers.Form, JoinInterval: c.Timers.Join, ProbeInterval: c.Timers.Lookup}
 	d := m.WithDefaults()
 	set := c.Timers
 	m.FixedTimers = set.AreSet()
