@@ -3,6 +3,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -68,6 +69,39 @@ func TestTwoRestoresOfOneFile(t *testing.T) {
 					t.Errorf("from %s, %+v: the warnings are %q", c.release, o, notes)
 				}
 				seen = revision + 10*49_000
+			}
+		}
+	}
+}
+
+// unraised is a daemon of the previous release whose data has rules 3.
+type unraised struct{ *cluster }
+
+func (c unraised) Ask(ctx context.Context, r datajson.Request) (datajson.Answer, error) {
+	a, err := c.cluster.Ask(ctx, r)
+	a.Rules = 3
+	if a.Room != nil {
+		a.Room.Entry = 0
+	}
+	return a, err
+}
+
+// An import that depends on the rules changes nothing in data that is not raised, and names the remedy.
+func TestImportBeforeRaise(t *testing.T) {
+	from := newClusterOf(t, testClock)
+	must(from.importStore(storeLines, ImportOptions{}))(t)
+	from.put("m/large", strings.Repeat("x", update.MaxSmallValue+1))
+	for space, options := range map[string][]ImportOptions{
+		"etcd": {{}, {Exact: true}, {Exact: true, Revisions: KeepRevision}},
+		"main": {{}, {Exact: true}},
+	} {
+		file := from.file(space)
+		for _, o := range options {
+			to := unraised{newClusterOf(t, testClock)}
+			before := to.s.Index()
+			err := Import(t.Context(), to, strings.NewReader(file), o, io.Discard)
+			if status(err) != cli.ExitRefused || !strings.Contains(err.Error(), "data upgrade") || to.s.Index() != before {
+				t.Errorf("%+v: %d updates: %v", o, to.s.Index()-before, err)
 			}
 		}
 	}

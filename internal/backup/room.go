@@ -80,11 +80,11 @@ func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) er
 		room := cmp.Or(a.Room, &datajson.Room{})
 		most := max(room.Entry, update.MaxSmallValue)
 		if s.otherBytes > most {
-			return refuseLarge(s.other, s.otherBytes, most)
+			return refuseLarge(ctx, t, s.other, s.otherBytes, most)
 		}
 		most = max(room.Value, store.MaxStoreValue)
 		if s.largestBytes > most {
-			return refuseLarge(s.largest, s.largestBytes, most)
+			return refuseLarge(ctx, t, s.largest, s.largestBytes, most)
 		}
 		if s.largestBytes > store.MaxStoreValue {
 			fmt.Fprintf(notes, "note: %.100s has %d bytes; if etcd's clients write such values, check that "+
@@ -94,7 +94,11 @@ func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) er
 	return nil
 }
 
-func refuseLarge(name string, bytes, most int) error {
+func refuseLarge(ctx context.Context, t Target, name string, bytes, most int) error {
+	_, err := askLiveStatus(ctx, t) // older rules have lower limits
+	if err != nil {
+		return unchanged(err)
+	}
 	return fail(dataclient.Refused,
 		"nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
 			"Larger values need a daemon whose %slimits for clients are not lowered, and that has enough memory",
