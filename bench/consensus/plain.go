@@ -1,13 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build !older
-
 package main
 
 import (
 	"bufio"
 	"context"
-	"errors"
 	"io"
 	"maps"
 
@@ -81,17 +78,12 @@ func (keyedCodec) Unmarshal(data []byte, v any) error {
 	return rawCodec.Unmarshal(data, v)
 }
 
-// keyReader is a state machine with reads of one key. Releases up to 0.6.0 have none, and this file builds with them.
-type keyReader[M any] interface {
-	ReadKey(ctx context.Context, key string, f func(M)) error
-}
-
 // plainStore is a program with a copy of plain.
 type plainStore[Op ~[]byte] struct {
 	library // nil: a deployment calls only withClocks
 	machine *replicated.Object[*plain[Op], Op, string]
-	byKey   keyReader[*plain[Op]] // nil unless Op is keyedPuts
-	leased  *plainStore[Op]       // another machine, in a space with WithLatest
+	isKeyed bool            // Op is keyedPuts
+	leased  *plainStore[Op] // another machine, in a space with WithLatest
 }
 
 func openPlain[Op ~[]byte](ctx context.Context, open opener, codec replicated.Codec) (store, error) {
@@ -113,14 +105,8 @@ func openPlainIn[Op ~[]byte](ctx context.Context, open opener, name string, opts
 	s.machine, err = replicated.OpenMachine(ctx, space, "machine", func() *plain[Op] {
 		return &plain[Op]{map[string][]byte{}}
 	})
-	if _, isKeyed := any(Op{}).(keyedPuts); err != nil || !isKeyed {
-		return s, err
-	}
-	s.byKey, _ = any(s.machine).(keyReader[*plain[Op]])
-	if s.byKey == nil {
-		return nil, errors.New("the state machines of this checkout have no keys")
-	}
-	return s, nil
+	_, s.isKeyed = any(Op{}).(keyedPuts)
+	return s, err
 }
 
 func (s *plainStore[Op]) put(ctx context.Context, keys []string, value string) error {
@@ -131,8 +117,8 @@ func (s *plainStore[Op]) put(ctx context.Context, keys []string, value string) e
 func (s *plainStore[Op]) get(ctx context.Context, key string) (int, error) {
 	var size int
 	read := func(m *plain[Op]) { size = len(m.values[key]) }
-	if s.byKey != nil {
-		err := s.byKey.ReadKey(ctx, key, read)
+	if s.isKeyed {
+		err := s.machine.ReadKey(ctx, key, read)
 		return size, err
 	}
 	err := s.machine.Read(ctx, read)

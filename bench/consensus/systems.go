@@ -4,9 +4,7 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -115,43 +113,14 @@ func (b *bench) build(ctx context.Context, s *system) error {
 	}
 	// The program has the loads of this checkout, and the library of the other one.
 	module, work := filepath.Join(top, "bench"), filepath.Join(dir, "go.mod")
-	overlay := filepath.Join(dir, "overlay.json")
-	err = lendLauncher(top, s.path, overlay)
-	if err != nil {
-		return err
-	}
-	tags := ""
-	if _, err := os.Stat(filepath.Join(s.path, "internal", "proto", "congestion")); err != nil { // before 0.6.0
-		tags = "older"
-	}
 	for _, step := range [][]string{
 		{module, "cp", "go.mod", "go.sum", dir},
 		{module, "go", "mod", "edit", "-replace", "evensong=" + s.path, work},
-		{module, "env", "GOWORK=off", "go", "build", "-mod=mod", "-modfile", work, "-overlay", overlay,
-			"-tags", tags, "-o", s.program, "./consensus"},
+		{module, "env", "GOWORK=off", "go", "build", "-mod=mod", "-modfile", work, "-o", s.program, "./consensus"},
 	} {
 		if err := run.Command(ctx, step[0], step[1:]...); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// lendLauncher writes an overlay for "go build" that adds this checkout's testcluster and testport to another
-// checkout. The releases lack these packages, and have the types of the admin API in another one.
-func lendLauncher(top, other, overlay string) error {
-	replace := map[string]string{}
-	for _, name := range []string{"testcluster", "testport"} {
-		files, _ := fs.Glob(os.DirFS(top), "internal/testing/"+name+"/*.go") // the pattern is valid
-		for _, file := range files {
-			replace[filepath.Join(other, file)] = filepath.Join(top, file)
-		}
-	}
-	const api = "internal/admin/api"
-	_, err := os.Stat(filepath.Join(other, api))
-	if err != nil {
-		replace[filepath.Join(other, api, "api.go")] = filepath.Join(top, "bench/consensus/testdata/api.go.txt")
-	}
-	text, _ := json.Marshal(map[string]any{"Replace": replace}) // has only strings
-	return os.WriteFile(overlay, text, 0o644)
 }

@@ -2,8 +2,7 @@
 """Measures how fast a program receives. Several versions of the module take turns, so that other work on the machine
 slows all of them alike.
 
-    git show 2c9308f:clients/python/evensong.py >/tmp/released.py
-    python3 bench.py /tmp/released.py evensong/__init__.py
+    python3 bench.py OTHER_CHECKOUT/clients/python/evensong/__init__.py evensong/__init__.py
 
 The messages come from a made-up daemon over a Unix socket, as fast as the program takes them. Each figure is the median of the
 runs: messages a second, and microseconds of CPU time for a message."""

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build !older
-
 package main
 
 import (
@@ -13,8 +11,6 @@ import (
 	"evensong/daemon"
 	"evensong/replicated"
 )
-
-// This file has the calls that older releases lack. The program for such a checkout is built without it.
 
 var batchOptions = []replicated.Option{replicated.WithBatchedOperations()}
 
