@@ -138,8 +138,6 @@ var alertCases = []struct {
 	{"ReceiveBufferFull", series{"datagram_receive_drops_total{}": "0+1x40"}},
 	{"WrongKey", series{`packets_ignored_total{reason="key"}`: "0+1x40"}},
 	{"SlowClient", series{"sessions_slow{}": "1x40"}},
-	{"CertificateExpires", series{"tls_certificate_expiry_seconds{}": "1000000x40"}},
-	{"CertificateExpires", series{"peer_certificate_expiry_seconds{}": "1000000x40"}},
 	{"CertificateExpires", series{"tls_certificate_warning_seconds{}": "600x40"}},
 	{"CertificateExpires", series{"peer_certificate_warning_seconds{}": "600x40"}},
 	{"", series{ // short-lived certificates before their last quarter

@@ -118,16 +118,11 @@ groups:
           summary: >-
             A client of {{ $labels.instance }} does not read. Run "evensong status" there for its name, and restart it.
 
-      # The warning begins when less than 14 days and less than a quarter of the lifetime remain. Daemons up to 0.7.0
-      # do not report that time, so they get 14 days.
+      # The warning begins when less than 14 days and less than a quarter of the lifetime remain.
       - alert: EvensongCertificateExpires
         expr: >-
           evensong_tls_certificate_warning_seconds < time()
           or evensong_peer_certificate_warning_seconds < time()
-          or (evensong_tls_certificate_expiry_seconds - time() < 14 * 86400
-          unless evensong_tls_certificate_warning_seconds)
-          or (evensong_peer_certificate_expiry_seconds - time() < 14 * 86400
-          unless evensong_peer_certificate_warning_seconds)
         labels: {severity: warning}
         annotations:
           summary: >-
