@@ -42,8 +42,8 @@
 // of one group.
 //
 // The Evensong protocol adds longer names and larger messages. It acknowledges requests: [Conn.JoinAcked],
-// [Conn.MulticastAcked], [Conn.Members]. It gives the reasons why members left and why a session ended: [View.Detail],
-// [Error.Reason].
+// [Conn.MulticastAcked], [Conn.GroupView]. It gives the reasons why members left and why a session ended:
+// [View.Detail], [Error.Reason].
 //
 // # Concurrency and memory
 //

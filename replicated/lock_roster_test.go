@@ -89,9 +89,9 @@ type participant struct {
 	key     string
 	working bool
 	share   Share
-	planner *planner // nil in a program of 0.6.0
-	writes  string   // value on its way to the daemons; empty: none
-	version uint64   // that the entry must have then
+	planner *planner
+	writes  string // value on its way to the daemons; empty: none
+	version uint64 // that the entry must have then
 }
 
 func newEntryLog(seed uint64) *entryLog {

@@ -75,7 +75,7 @@ func TestStatusOnTerminal(t *testing.T) {
 	}
 }
 
-// TestLongNamesOnTerminal: only tables on a terminal have long names. Scripts get the short names, as in 0.1.0.
+// TestLongNamesOnTerminal: only tables on a terminal have long names. Scripts get the short names.
 func TestLongNamesOnTerminal(t *testing.T) {
 	const long = "production-evensong-0"
 	short := config.ShortName(long)

@@ -41,7 +41,7 @@ class Space(Data):
 
     lease is a shorter lease, of at least 1 s. The daemon gives at least twice the longest expected pause of its ring,
     and at most the usual lease. It costs six writes in each lease. A pause of the interpreter can end a lock if it
-    lasts for three quarters of the lease, and so can slow commits. It needs data format version 4.
+    lasts for three quarters of the lease, and so can slow commits.
 
     With release_on_exit, locks and entries end as soon as the kernel reports the end of the process. That needs Linux,
     and the Unix socket of a daemon. A child process, or a request on its way to a database, can outlive the process.

@@ -14,7 +14,7 @@ func TestStatusPrimary(t *testing.T) {
 	for _, x := range []struct{ primary, reason, want string }{
 		{"yes", "the majority of the configured daemons is connected", "yes: the majority of the configured daemons is connected"},
 		{"no", "PrimaryRule is missing from the file of c", "no: PrimaryRule is missing from the file of c"},
-		{"no", "", "no"}, // an older daemon
+		{"no", "", "no"},
 		{"unclaimed", "", ""},
 		{"", "", ""},
 	} {

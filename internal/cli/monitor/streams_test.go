@@ -54,6 +54,6 @@ func TestStatusOfStreams(t *testing.T) {
 	long.Reset()
 	err := writeStatus(&long, 500, &Report{Status: &api.Status{}})
 	if out := long.String(); err != nil || strings.Contains(out, "transport") || !strings.Contains(out, "packet size") {
-		t.Errorf("a released daemon: %v\n%s", err, out)
+		t.Errorf("a status without a transport: %v\n%s", err, out)
 	}
 }

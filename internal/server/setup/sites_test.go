@@ -40,7 +40,7 @@ func TestWindowsIgnoreAddresses(t *testing.T) {
 	}
 }
 
-// The packages and the manual permit twice the receive buffer, which released daemons request with WAN timers.
+// The packages and the manual permit the send buffer, and twice the receive buffer.
 func TestSysctlPermitsWideBuffer(t *testing.T) {
 	for _, file := range []string{"release/files/sysctl.conf", "docs/install.md"} {
 		b, err := os.ReadFile("../../../" + file)

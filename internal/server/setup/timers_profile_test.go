@@ -9,7 +9,7 @@ import (
 	"evensong/internal/server/config"
 )
 
-// Addresses in different networks choose long timers only beside a released daemon, or beside a timer that is set.
+// Addresses in different networks choose long timers only beside a timer that is set.
 func TestTimersOfDifferentNetworks(t *testing.T) {
 	const short, long = 250 * time.Millisecond, 2 * time.Second
 	for _, row := range []struct {

@@ -14,7 +14,7 @@ import (
 )
 
 // JumpFile has the number that last replaced a lost RingFile: see [replica.RingNumbers]. It exists only after such a
-// loss. It needs no removal, because a later term in the log ends the doubt. Releases before 0.7.0 ignore it.
+// loss. It needs no removal, because a later term in the log ends the doubt.
 const JumpFile = "ring-jump"
 
 func encodeJump(seq uint64) []byte {

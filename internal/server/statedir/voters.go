@@ -29,7 +29,7 @@ import (
 //	voter ADDRESS "NAME" for each present voter
 //	crc32c CHECKSUM
 //
-// The daemon works without the file, so it ignores one that it cannot read. Older releases never open it.
+// The daemon works without the file, so it ignores one that it cannot read.
 const VotersFile = "voters"
 
 // maxVotersBytes is above the length of every valid VotersFile.

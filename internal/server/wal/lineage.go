@@ -11,13 +11,12 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// The lineage of a snapshot has a file of its own, because earlier releases must read the snapshot. It names the last
+// The lineage of a snapshot has a file of its own, because the format of the snapshot is frozen. It names the last
 // checksum in the head of the snapshot, which covers daemon, data, position, list and state.
 //
 //	"evensong lineage 1\n" · checksum of the snapshot 4 · lineage · checksum 4
 //
-// Releases up to 0.6.0 read at most lineage.MaxOrigins terms there. A longer lineage is also in a second file of the
-// same format, which they ignore.
+// That file has at most lineage.MaxOrigins terms. A longer lineage is also in a second file of the same format.
 const lineageLine = "evensong lineage 1\n"
 
 func (p snapshotID) lineageName() string { return fmt.Sprintf("lineage-%016x-%016x", p.epoch, p.at) }

@@ -20,7 +20,6 @@ var ownStarts = map[string]string{
 	"etcdapi/embedded_test.go":                  "it is an example, too",
 	"daemon/fixture_test.go":                    "testdaemon imports this package, so this file uses testrig",
 	"daemon/large_member_test.go":               "a child process starts the member, outside any test",
-	"daemon/refusal_test.go":                    "it builds a machine with the features of an older release",
 	"client/tls_test.go":                        "it builds a machine that waits an hour for handshakes",
 	"internal/server/control/drain_test.go":     "the fixture imports this package",
 	"internal/server/setup/*_test.go":           "the fixture imports this package",
