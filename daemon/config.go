@@ -113,6 +113,9 @@ func (cfg *Config) local(c *config.Config) {
 	if cfg.Unix != nil {
 		c.Local.UnixSockets = slices.Clone(cfg.Unix)
 	}
+	if cfg.DataInMemory {
+		c.Data.Durability = config.DataMemory
+	}
 	c.Local.StateDir, c.Sessions.Limit, c.Sessions.ByteBudget = cfg.StateDir, cfg.MaxSessions, int64(cfg.SessionBytes)
 }
 

@@ -11,7 +11,15 @@ import (
 )
 
 // startOn starts a daemon that stops with the test. These tests cannot use package testdaemon, which imports this one.
+// Without a state directory, the data is in memory.
 func startOn(ctx context.Context, t testing.TB, rig *testrig.Rig, cfg Config, edits ...testrig.Edit) *Daemon {
+	t.Helper()
+	cfg.DataInMemory = cfg.DataInMemory || cfg.StateDir == ""
+	return startAsGiven(ctx, t, rig, cfg, edits...)
+}
+
+// startAsGiven is startOn without the default for the data.
+func startAsGiven(ctx context.Context, t testing.TB, rig *testrig.Rig, cfg Config, edits ...testrig.Edit) *Daemon {
 	t.Helper()
 	cfg.TokenTimeout = cmp.Or(cfg.TokenTimeout, rig.TokenTimeout)
 	d, err := Start(rig.Context(ctx, edits...), cfg)

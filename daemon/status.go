@@ -32,7 +32,7 @@ type Status struct {
 	// If this member has a store of a running disk machine, that store must be ready, too. After a restart, Complete
 	// waits up to a minute for the call of replicated.OpenDiskMachine, so make that call without waiting for Complete.
 	Complete bool
-	// Reason says why Complete is false, and what to do.
+	// Reason says why Complete or AcceptsUpdates is false, and what to do.
 	Reason string
 	// Problems are the findings of "evensong doctor" about the data, each with advice. Examples are lost voters, a full
 	// disk, lost updates, diverged replicas, late members, timers that are too short, and VotersDiffer. The texts are
@@ -97,7 +97,7 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	withLongNames := d.host.Control().WithLongNames
 	s := Status{
 		VotersDiffer:   len(data.ListedVoters) > 0,
-		AcceptsUpdates: data.Commits,
+		AcceptsUpdates: data.Commits && data.Refusal == "",
 		Reason:         withLongNames(cmp.Or(all.WhyIncomplete(), all.NotReady)),
 		OnDisk:         data.Durability == "disk",
 		Bytes:          data.Bytes,
@@ -107,6 +107,7 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 		Lease:          time.Duration(data.Lease),
 	}
 	s.Complete = s.Reason == ""
+	s.Reason = cmp.Or(s.Reason, withLongNames(data.Refusal))
 	long := d.host.Control().LongName
 	for _, m := range all.Members {
 		s.Members = append(s.Members, long(m.Name))

@@ -18,6 +18,7 @@ import (
 func Example_embedded() {
 	d, err := daemon.Start(context.Background(), daemon.Config{
 		Name: "a", Voters: []string{"a"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), EtcdListen: "127.0.0.1:0",
+		DataInMemory: true, // a service sets StateDir
 	})
 	if err != nil {
 		log.Fatal(err)

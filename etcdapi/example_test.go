@@ -22,6 +22,7 @@ func Example() {
 	ctx := context.Background()
 	d, err := daemon.Start(ctx, daemon.Config{
 		Name: "a", Voters: []string{"a"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), EtcdListen: "127.0.0.1:0",
+		DataInMemory: true, // a service sets StateDir
 	})
 	if err != nil {
 		log.Fatal(err)

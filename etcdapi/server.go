@@ -220,5 +220,8 @@ func clientError(err error) error {
 			return e.theirs
 		}
 	}
+	if errors.Is(err, dataserver.ErrRefused) { // clients would repeat the call after Unavailable, and hide the reason
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
 	return status.Error(codes.Unavailable, err.Error())
 }

@@ -17,6 +17,7 @@ import (
 func start() (address string, stop func()) {
 	d, err := daemon.Start(context.Background(), daemon.Config{
 		Name: "d", Cluster: "example", Voters: []string{"d"}, Bind: loopback, Listen: []netip.AddrPort{loopback},
+		DataInMemory: true,
 	})
 	if err != nil {
 		log.Fatal(err)

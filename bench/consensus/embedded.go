@@ -18,7 +18,7 @@ var rawCodec replicated.Raw
 
 // openEmbedded starts a daemon in this process. Without a directory, the data is in memory.
 func openEmbedded(ctx context.Context, system, dir string, me int, peers []string) (store, error) {
-	cfg := daemon.Config{Cluster: peers[0], StateDir: dir}
+	cfg := daemon.Config{Cluster: peers[0], StateDir: dir, DataInMemory: dir == ""}
 	for i, peer := range peers {
 		cfg.Voters = append(cfg.Voters, fmt.Sprint("d", i+1))
 		cfg.Peers = append(cfg.Peers, netip.MustParseAddrPort(peer))

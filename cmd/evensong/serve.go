@@ -212,7 +212,7 @@ func serve(ctx context.Context, c config.Config, reread func() (config.Config, e
 		log.Warn("the file lists several daemons on this machine; to run several, start each with -n NAME", "reason", "this daemon could also be "+strings.Join(self.Others, ", "))
 	}
 	if h.StateDir == "" {
-		log.Info("no state directory", "reason", "set --state-dir to keep ring numbers across restarts")
+		log.Info("no state directory", "reason", "set --state-dir to keep replicated data and ring numbers across restarts")
 	}
 	return withStatus(setup.Run(ctx, h, build, signals))
 }

@@ -302,7 +302,8 @@ var metrics = []metric{
 		return s.Slow.Sessions[0].QueuedBytes
 	})},
 
-	{"evensong_data_commits", "1 while writes of replicated data can commit.", gauge, "", ofData(func(d *api.DataState) int { return bit(d.Commits) })},
+	{"evensong_data_commits", "1 while writes of replicated data can commit.", gauge, "",
+		ofData(func(d *api.DataState) int { return bit(d.Commits && !d.IsReadOnly()) })},
 	{"evensong_data_voters", "Voters.", gauge, "", ofData(func(d *api.DataState) int { return len(d.Voters) })},
 	{"evensong_data_voters_complete", "Voters that have all updates, and can write.", gauge, "",
 		ofData((*api.DataState).CompleteVoters)},

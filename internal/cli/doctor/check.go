@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -33,8 +34,8 @@ func Check(reports []*monitor.Report) error {
 func CheckCommits(reports []*monitor.Report) error {
 	var failures []error
 	for _, r := range reports {
-		if !r.Status.Data.Commits {
-			failures = append(failures, fmt.Errorf("%s cannot commit updates: %s", r.Daemon, r.Status.Data.Reason))
+		if d := &r.Status.Data; !d.Commits || d.Refusal != "" {
+			failures = append(failures, fmt.Errorf("%s cannot commit updates: %s", r.Daemon, cmp.Or(d.Reason, d.Refusal)))
 		}
 	}
 	return errors.Join(failures...)

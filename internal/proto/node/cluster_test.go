@@ -55,6 +55,8 @@ type testNode struct {
 	handed []dataserver.Input
 	next   []func() // inputs that follow from effects
 	logins []Login  // that wait for their check
+
+	replies []dataserver.JSONReply
 }
 
 // testConn is a client's end of a connection.
@@ -191,6 +193,7 @@ func (c *cluster) perform(i int) {
 		n.known = *n.fx.KnownVoters
 	}
 	n.logins = append(n.logins, n.fx.Logins...)
+	n.replies = append(n.replies, n.fx.Replies...)
 	n.handed = append(n.handed, n.fx.Data...)
 	if len(n.fx.Data) > 0 && !c.lags {
 		n.next = append(n.next, n.apply)

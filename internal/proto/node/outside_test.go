@@ -10,7 +10,6 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/session"
 	"evensong/internal/sim/virtual"
 )

@@ -33,6 +33,7 @@ type attempt struct {
 	holders         holders
 	failingDisks    []failingDisk
 	lowSpaceDaemons []string        // daemons whose disks are low on space
+	withoutStorage  []string        // members that lack storage: see storage.go
 	noticed         []string        // daemons with a notice that no operator has acknowledged
 	majorityLength  update.Position // position up to which a majority of the voters has the log
 	claimed         update.Position // the list of voters in which this daemon has asked for its seat; see claimSeat
@@ -91,6 +92,9 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 	}
 	e.Name = from
 	m.states = append(m.states, *e)
+	if e.lacksStorage {
+		m.withoutStorage = append(m.withoutStorage, from)
+	}
 	m.wait.takeLeases(e)
 	if len(m.states) < len(m.members) {
 		return // the last one may know that an operator has given up the data of all others
@@ -139,6 +143,7 @@ func (m *Machine) takeHold(from string, t DiskError, through update.Position, fx
 		if from == m.cfg.Me {
 			m.errorsSent--
 		}
+		m.recount()
 		return
 	}
 	if len(m.Donor.transfers) > 0 {

@@ -18,7 +18,8 @@ type Data struct {
 	Voters []string
 	// Join says that the data exists elsewhere. The daemon has no initial voters, and never bootstraps by itself.
 	Join bool
-	// Durability is DataDisk or DataMemory. Empty: DataDisk where there is a state directory, else DataMemory.
+	// Durability is DataDisk or DataMemory. Empty means DataDisk, but the daemon also starts without a state directory.
+	// As a voter, it then refuses updates.
 	Durability string
 	// Limit is the size that all data may have, in bytes. Zero: the daemons keep the limit that they have.
 	Limit int64

@@ -210,8 +210,8 @@ var settings = []Setting{
 		"Take the data from a peer, and never bootstrap automatically. The daemon needs no DataVoters. " +
 			"To create a new cluster: evensong data bootstrap.",
 		func(c *Config) field { return boolean(&c.Data.Join) }},
-	{"Replicated data", "DataDurability", "data-durability", "WORD", "disk with --state-dir, else memory", OnRestart,
-		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure. memory is faster. Must be the same on all daemons.",
+	{"Replicated data", "DataDurability", "data-durability", "WORD", "disk", OnRestart,
+		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure, and a voter without --state-dir refuses updates. memory is faster. Must be the same on all daemons.",
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},
 	{"Replicated data", "DataLimit", "data-limit", "BYTES",
 		"the value of another daemon, or up to 1/4 of the smallest memory, at most 2GiB", OnReload,

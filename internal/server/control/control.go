@@ -53,8 +53,8 @@ type state struct {
 	// targets are the other daemons with their present addresses.
 	targets []ping.Target
 	streams []streams.State
-	// waiting and unready become the Reason and Unready of data.
-	waiting, unready advice.Text
+	// These texts become the Reason, Refusal and Unready of data.
+	waiting, refusal, unready advice.Text
 
 	disks      dataserver.DiskLogs
 	disksSince time.Duration // see Host.DiskMachinesSince
@@ -69,7 +69,7 @@ func (c *Control) read(ctx context.Context) (st state, err error) {
 		}
 		st.auth = m.DataUsage().Auth
 		st.disks, st.disksSince = m.DataUsage().Disks, c.host.DiskMachinesSince()
-		st.waiting = m.WhyWaiting()
+		st.waiting, st.refusal = m.WhyWaiting(), m.WhyRefusing()
 		st.unready = m.DataUnready(now)
 		for _, s := range m.SlowSessions(slowShown) {
 			st.slow = append(st.slow, sessionOf(m, &s, now))
@@ -89,7 +89,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 	if err != nil {
 		return api.Status{}, err
 	}
-	st.data.Reason = st.waiting.For(r)
+	st.data.Reason, st.data.Refusal = st.waiting.For(r), st.refusal.For(r)
 	st.data.Unready = st.unready.For(r)
 	st.data.DiskBytes = c.diskSize.get(func() int64 { return disk.Bytes(st.cfg.StateDir) })
 	a := c.cfg.Load()

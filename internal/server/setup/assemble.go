@@ -235,6 +235,7 @@ func booted(n node.Config, c *config.Config, self int, b host.Boot) node.Config 
 	}
 	b.Configure(&n)
 	n.DataDurable = b.Stable && c.DataOnDisk()
+	n.DataLacksStorage = !n.DataDurable && c.Data.Durability != config.DataMemory
 	n.Ring.Larger, n.Ring.LargerCut = largerPackets(c, b.Segments, n.Ring.PacketBytes)
 	own := c.Daemons[self].Addr.Addr()
 	n.Listeners = append(announced(b.Listen, own), announcedNames(c, self, b.Listen)...)

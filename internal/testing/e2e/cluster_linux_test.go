@@ -180,7 +180,7 @@ func (d *daemon) command() []string {
 	args, _ := testcluster.Serve(cmp.Or(d.bin, setup.binary), cmp.Or(d.as, d.name), d.path(""))
 	if d.stateless {
 		i := slices.Index(args, "--state-dir")
-		args = slices.Delete(args, i, i+2)
+		args = slices.Replace(args, i, i+2, "--data-durability", "memory")
 	}
 	if conf := cmp.Or(d.conf, d.c.conf); conf != "" {
 		args = append(args, "-c", conf)

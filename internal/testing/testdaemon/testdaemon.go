@@ -53,9 +53,10 @@ func (f *Fixture) Start(cfg daemon.Config, edits ...testrig.Edit) *daemon.Daemon
 	return f.StartLoaded(cfg, edits...)
 }
 
-// StartLoaded is Start without defaults, for a result of daemon.Load. The file sets the token timeout.
+// StartLoaded is Start for a result of daemon.Load. Its only default is data in memory if there is no state directory.
 func (f *Fixture) StartLoaded(cfg daemon.Config, edits ...testrig.Edit) *daemon.Daemon {
 	f.t.Helper()
+	cfg.DataInMemory = cfg.DataInMemory || cfg.StateDir == ""
 	d, err := daemon.Start(f.Context(context.Background(), edits...), cfg)
 	if err != nil {
 		f.t.Fatal(err)

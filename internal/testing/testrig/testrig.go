@@ -66,7 +66,8 @@ func (r *Rig) Context(ctx context.Context, edits ...Edit) context.Context {
 	})
 }
 
-// Serve starts daemon number self of a configuration, as "evensong serve" does. It stops with the test. log may be nil.
+// Serve starts daemon number self of a configuration, as "evensong serve" does. Without a state directory, its data is
+// in memory. It stops with the test. log may be nil.
 func (r *Rig) Serve(c config.Config, self int, log *slog.Logger, edits ...Edit) *setup.Daemon {
 	r.t.Helper()
 	r.stretch(&c)
@@ -89,6 +90,9 @@ func (r *Rig) Serve(c config.Config, self int, log *slog.Logger, edits ...Edit) 
 
 func (r *Rig) stretch(c *config.Config) {
 	c.Timers.TokenTimeout = cmp.Or(c.Timers.TokenTimeout, r.TokenTimeout)
+	if c.Local.StateDir == "" {
+		c.Data.Durability = cmp.Or(c.Data.Durability, config.DataMemory)
+	}
 }
 
 func (r *Rig) apply(c *setup.Config, edits []Edit) {
