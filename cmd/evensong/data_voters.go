@@ -131,7 +131,7 @@ Exit status: 0 success, 1 failure, 2 nothing changed without --yes, or wrong usa
 		Args:    arguments(0, 0),
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			if !yes {
-				return usage(errors.New("older releases cannot use upgraded data; to upgrade it all the same, add --yes"))
+				return usage(errors.New("if there is a newer version, the previous release cannot use it; add --yes"))
 			}
 			return monitor.Command(ctx, f.reach, (*admin.Client).UpgradeData, cmd.OutOrStdout())
 		}),

@@ -205,6 +205,23 @@ func (s *Server) ask(here http.Handler, outer *http.Request, p *peer, name, path
 	return readResult(h)
 }
 
+// AskStatus returns the status of another daemon, for a decision of this one.
+func AskStatus(ctx context.Context, others Others, name string) (s api.Status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, ringTime)
+	defer cancel()
+	answer, err := others.Ask(ctx, name, []byte("GET /v1/status HTTP/1.1\r\nHost: evensong\r\n\r\n"))
+	if err != nil {
+		return s, err
+	}
+	h, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(answer)), nil)
+	if err != nil {
+		return s, err
+	}
+	defer h.Body.Close()
+	err = json.NewDecoder(h.Body).Decode(&s)
+	return s, err
+}
+
 // askAll sends a request to all daemons, a few at a time.
 func (s *Server) askAll(here http.Handler, outer *http.Request, p *peer, path string) ([]Answer, error) {
 	names := []string{""}

@@ -7,8 +7,8 @@ package advice
 func TooOld(names string, hasQuorum bool) (text, remedy string) {
 	text = "refusing daemons of a release before 0.8.0: " + names
 	if hasQuorum {
-		return text, "upgrade or stop them"
+		return text, "upgrade or stop each one"
 	}
-	return text, "if they have state directories, upgrade them too. If their data is only in memory, keep them " +
-		"running, and first upgrade all daemons to 0.8.0. See: evensong help upgrade"
+	return text, "keep them running, because they have the latest updates. Install 0.8.0 in place of this daemon, " +
+		"wait until it is complete, and then roll the others to 0.8.0. See: evensong help upgrade"
 }

@@ -86,7 +86,8 @@ func (m *Machine) watchReach(now time.Duration) {
 	if w.hearsOtherKey(now) && slices.ContainsFunc(m.neededDaemons(), isSilent) {
 		w.OtherKey = w.otherKey.String()
 	}
-	w.noteCuts(now, rows.Cuts(now), rows.CutTime())
+	isRefused := func(l evs.Link) bool { return slices.Contains(w.TooOld, l.From) || slices.Contains(w.TooOld, l.To) }
+	w.noteCuts(now, slices.DeleteFunc(rows.Cuts(now), isRefused), rows.CutTime())
 
 	rings := rows.OtherRings(now)
 	if i := slices.IndexFunc(rings, m.replica.IsMajority); i >= 0 {

@@ -18,7 +18,7 @@ import (
 // answers. An older daemon that has admitted this one sends it probes, which show its name and level.
 //
 // The older daemons may have a quorum of their own, so operators and recoveries must know about them. A table has each
-// one until it falls silent or says good-bye, or until a daemon with its name sends at a current level.
+// one until it falls silent or says good-bye, or until it sends at a current level.
 
 const (
 	// maxOlder bounds the table. At the bound, only a configured daemon enters, and replaces one that is not.
@@ -114,10 +114,11 @@ func (m *Machine) olderEntryFor(now time.Duration, name string, addr netip.AddrP
 	return &m.older[i]
 }
 
-// hideOlder ends the entry of a name, because a daemon with that name has sent at a current level.
-func (m *Machine) hideOlder(now time.Duration, name string) {
+// hideOlder ends the entry of a daemon that has sent at a current level. A namesake on another host ends none, because
+// the older daemon may still run.
+func (m *Machine) hideOlder(now time.Duration, name string, from netip.Addr) {
 	for i := range m.older {
-		if e := &m.older[i]; e.id.Name == name {
+		if e := &m.older[i]; e.id.Name == name && e.addr.Addr() == from.Unmap() {
 			e.hiddenUntil = now + e.memory
 		}
 	}

@@ -96,6 +96,16 @@ func TestOlderEntryEnds(t *testing.T) {
 	}
 }
 
+func TestNamesakeHidesNoOlderDaemon(t *testing.T) {
+	w := newTeam(t, 1472, 1472)
+	here, elsewhere := netip.MustParseAddrPort("192.0.2.1:7"), netip.MustParseAddrPort("192.0.2.2:7")
+	w.probe("team", evs.ProcID{Name: "x", Inc: 1}, here, olderLevel, packet.StateOperational)
+	w.probe("team", evs.ProcID{Name: "x", Inc: 2}, elsewhere, evs.LowestLevel, packet.StateOperational)
+	if got := w.players[0].m.Older(w.Now); len(got) != 1 {
+		t.Errorf("the older daemons are %v", got)
+	}
+}
+
 func TestStrangersDisplaceNoConfiguredOlderDaemon(t *testing.T) {
 	w := newTeamWith(t, 2, 0, func(_ int, c *Config) { c.Membership.DataVoters = []string{"d0", "early", "late"} })
 	names := []string{"early"}

@@ -85,6 +85,9 @@ func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, short str
 // RecoverData implements admin.Daemon.
 func (c *Control) RecoverData(ctx context.Context, r api.Recovery) (api.Done, error) {
 	from, _, err := c.findDaemon(ctx, r.From)
+	if err == nil {
+		err = c.checkOlderElsewhere(ctx)
+	}
 	if err != nil {
 		return api.Done{}, err
 	}
