@@ -80,6 +80,7 @@ type Error struct {
 	//	wants-password  it offers PWORD, but not the chosen method
 	//	login-later     it cannot check the password now
 	//	wants-ip        it offers IP, but neither NULL nor PWORD
+	//	older-daemon    the session is for replicated data, and the daemon runs a release before 0.8.0
 	Reason string
 	// Detail explains the error in a sentence. It can be empty.
 	Detail string

@@ -72,7 +72,7 @@ type Session struct {
 	MaxMessage int           // maximum size of a message's data, in bytes
 	MaxGroups  int           // maximum number of destinations of a message
 	Ping       time.Duration // interval of pings; zero means no pings
-	// LargeUpdates says that the daemon accepts updates of replicated data above 1 MiB, for package replicated.
+	// LargeUpdates says that the daemon accepts updates of replicated data above 1 MiB.
 	LargeUpdates bool
 }
 

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"evensong/internal/server/seal"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -81,6 +84,7 @@ func besideTooOld(o *operator, old string) {
 	if n, _ := a.installed(began); n != 0 {
 		o.t.Errorf("the new daemon has caused %d membership changes at the old ones", n)
 	}
+	refusedAtNewcomer(o, c, cause)
 
 	c.stop()
 	c.bin = old
@@ -95,4 +99,20 @@ func besideTooOld(o *operator, old string) {
 	a.bin, a.env = "", []string{"EVENSONG_JOIN=true"}
 	a.start()
 	o.until(a, cause, "data bootstrap --force")
+}
+
+// refusedAtNewcomer lets a daemon join the new one on its host. The old daemons do not know the newcomer.
+func refusedAtNewcomer(o *operator, at *daemon, cause string) {
+	f := &daemon{c: at.c, i: at.i, name: "f", port: testport.Reserve(o.t)}
+	args, _ := testcluster.Serve(setup.binary, f.name, f.path(""))
+	own := net.JoinHostPort(f.addr(), strconv.Itoa(f.port))
+	args = append(args, "--join", "true", "--bind", own, "--listen", own,
+		"--peer", net.JoinHostPort(at.addr(), strconv.Itoa(at.port)))
+	args = append(args, at.args...)
+	if at.c.net != nil {
+		args = at.c.net.In(at.i, args...)
+	}
+	defer testcluster.Launch(o.t, testcluster.Command(args)).Kill()
+	o.until(f, at.name+" f", "status")
+	o.until(f, cause, "data recover --from "+at.name+" --yes")
 }
