@@ -113,9 +113,6 @@ func (cfg *Config) local(c *config.Config) {
 	if cfg.Unix != nil {
 		c.Local.UnixSockets = slices.Clone(cfg.Unix)
 	}
-	if cfg.DataInMemory {
-		c.Data.Durability = config.DataMemory
-	}
 	c.Local.StateDir, c.Sessions.Limit, c.Sessions.ByteBudget = cfg.StateDir, cfg.MaxSessions, int64(cfg.SessionBytes)
 }
 
@@ -135,6 +132,9 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		Reader:   cfg.reader(),
 	}
 	cfg.local(&c)
+	if cfg.DataInMemory {
+		c.Data.Durability = config.DataMemory
+	}
 	if cfg.EtcdLeaseReads {
 		c.Etcd.Reads = config.EtcdByLease
 	}

@@ -92,6 +92,7 @@ func TestSameAsServe(t *testing.T) {
 		{"PlainRing", func(c *Config) { c.PlainRing = true }, "--accelerated-ring=false"},
 		{"Join", func(c *Config) { c.Join = true }, "--join=true"},
 		{"StateDir", func(c *Config) { c.StateDir = dir }, "--state-dir=" + dir},
+		{"DataInMemory", func(c *Config) { c.DataInMemory = true }, "--data-durability=memory"},
 		{"DataLimit", func(c *Config) { c.DataLimit = 2 << 20 }, "--data-limit=2MiB"},
 		{"DangerousMonitor", func(c *Config) { c.DangerousMonitor = true }, "--dangerous-monitor=true"},
 		{"EtcdListen", func(c *Config) { c.EtcdListen = ":2379" }, "--etcd-listen=:2379"},

@@ -214,8 +214,8 @@ type Config struct {
 	// StateDir is the directory in which the daemon keeps the replicated data, and its last ring number. Start creates
 	// it. Each daemon needs its own. An update is on the disks of a majority of the voters when its call returns.
 	//
-	// If empty, the daemon stores nothing, and view IDs can repeat after all daemons have restarted. A voter then serves
-	// groups, but refuses updates unless DataInMemory is set.
+	// If empty, the daemon stores nothing, and view IDs can repeat after all daemons have restarted. A voter then
+	// serves groups, but refuses updates unless DataInMemory is set.
 	StateDir string
 	// DataInMemory lets updates succeed without a disk, for tests and caches. The data is lost if most voters stop at
 	// the same time. Give all voters the same value.

@@ -40,6 +40,7 @@ func Example_comingFromRaft() {
 		}
 	}
 	cfg := daemon.Config{Name: "a", Voters: []string{"a"}, Bind: netip.MustParseAddrPort("127.0.0.1:0")}
+	cfg.DataInMemory = true // a service sets StateDir
 	d, err := daemon.Start(ctx, cfg)
 	check(err)
 	defer d.Close()

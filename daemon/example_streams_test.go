@@ -109,7 +109,9 @@ func Example_onePort() {
 		ring := NewUpgrades(listener.Addr())
 		mux := http.NewServeMux()
 		mux.Handle("GET /ring", ring)
-		d, err := daemon.Start(ctx, daemon.Config{Name: name, Voters: names, Peers: peers, ClusterKey: key, Streams: ring})
+		cfg := daemon.Config{Name: name, Voters: names, Peers: peers, ClusterKey: key, Streams: ring}
+		cfg.DataInMemory = true // a service sets StateDir
+		d, err := daemon.Start(ctx, cfg)
 		check(err)
 		defer d.Close()
 

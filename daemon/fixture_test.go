@@ -11,10 +11,10 @@ import (
 )
 
 // startOn starts a daemon that stops with the test. These tests cannot use package testdaemon, which imports this one.
-// Without a state directory, the data is in memory.
+// Without a state directory or a file, the data is in memory.
 func startOn(ctx context.Context, t testing.TB, rig *testrig.Rig, cfg Config, edits ...testrig.Edit) *Daemon {
 	t.Helper()
-	cfg.DataInMemory = cfg.DataInMemory || cfg.StateDir == ""
+	cfg.DataInMemory = cfg.DataInMemory || (cfg.StateDir == "" && cfg.file == nil)
 	return startAsGiven(ctx, t, rig, cfg, edits...)
 }
 

@@ -60,6 +60,7 @@ func withFile(t *testing.T, name, settings string) func(*daemon.Config) {
 	path := filepath.Join(testcluster.ShortDir(t), "conf")
 	text := fmt.Sprintf("Spread_Segment unicast:%d { %s 127.0.0.1 }\nEtcdListen = 127.0.0.1:0\nRuntimeDir = %q\n%s\n",
 		testport.Addr(t).Port(), name, filepath.Dir(path), settings)
+	text += "DataDurability = memory\n"
 	text += fmt.Sprintln("TokenTimeout =", testwait.TokenTimeout.Milliseconds())
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func TestJudge(t *testing.T) {
 		want     string           // verdict, text and next of the line from d1 to d2 contain these
 	}{
 		{name: "fine", want: "ok"},
-		{name: "old release", to: silent(func(p *ping.Path) { p.Older = true }), alone: true, want: "failure|d1 refuses d2|help upgrade"},
+		{name: "old release", to: silent(func(p *ping.Path) { p.Older = true }), alone: true, want: "failure|runs on d2, and is refused by d1|help upgrade"},
 		{name: "silence", to: silent(nil), alone: true, want: "failure|no answer from d2 to d1|on the host of d2, run: evensong doctor"},
 		{name: "stopped", to: fault("refused"), alone: true, want: "failure|rejects UDP port 4803|evensong serve"},
 		{name: "off", to: fault("unreachable"), alone: true, want: "failure|no way from d1 to d2|ping -c 3 10.0.0.2"},

@@ -40,23 +40,23 @@ func (f *Fixture) WithDefaultTimers() *Fixture {
 var anyPort = netip.MustParseAddrPort("127.0.0.1:0")
 
 // Start starts a daemon. By default, it has the name "d", the test's name as cluster, and a free port of loopback. On
-// sockets, it listens for clients at another free port.
+// sockets, it listens for clients at another free port. Without a state directory, its data is in memory.
 func (f *Fixture) Start(cfg daemon.Config, edits ...testrig.Edit) *daemon.Daemon {
 	f.t.Helper()
 	cfg.Name = cmp.Or(cfg.Name, "d")
 	cfg.Cluster = cmp.Or(cfg.Cluster, fmt.Sprintf("%.*s", config.MaxClusterName, f.t.Name()))
 	cfg.Bind = cmp.Or(cfg.Bind, anyPort)
 	cfg.TokenTimeout = cmp.Or(cfg.TokenTimeout, f.TokenTimeout)
+	cfg.DataInMemory = cfg.DataInMemory || cfg.StateDir == ""
 	if cfg.Listen == nil && f.Network == nil {
 		cfg.Listen = []netip.AddrPort{anyPort}
 	}
 	return f.StartLoaded(cfg, edits...)
 }
 
-// StartLoaded is Start for a result of daemon.Load. Its only default is data in memory if there is no state directory.
+// StartLoaded is Start without defaults, for a result of daemon.Load. The file sets the token timeout.
 func (f *Fixture) StartLoaded(cfg daemon.Config, edits ...testrig.Edit) *daemon.Daemon {
 	f.t.Helper()
-	cfg.DataInMemory = cfg.DataInMemory || cfg.StateDir == ""
 	d, err := daemon.Start(f.Context(context.Background(), edits...), cfg)
 	if err != nil {
 		f.t.Fatal(err)
