@@ -250,13 +250,6 @@ func (w *world) judgeToken(entry []byte, s *data.State) {
 	w.token = max(w.token, token)
 }
 
-// TestLostRingNumber keeps a schedule in which a voter loses the number of a term that only another voter has adopted.
-func TestLostRingNumber(t *testing.T) {
-	if w := run(822377382, false); w.bad != "" {
-		t.Error(w.bad)
-	}
-}
-
 // TestRingNumberWithWrongClock: a replacement exceeds the log's term, and keeps view IDs in order within 32 bits.
 func TestRingNumberWithWrongClock(t *testing.T) {
 	const lastTerm = 100

@@ -209,7 +209,7 @@ func TestOldDirectoryAfterManyTerms(t *testing.T) {
 	}
 }
 
-// The only voter returns with an old directory, and begins so many terms alone that level 2 cannot find the fork.
+// The only voter returns with an old directory, and begins so many terms alone that it forgets the fork.
 // Snapshots hide the entries. The others must keep their files, which have the only trace of the lost update.
 func TestForgottenForkKeepsCopy(t *testing.T) {
 	w := fourWithOneVoter()
@@ -222,6 +222,9 @@ func TestForgottenForkKeepsCopy(t *testing.T) {
 		w.converge(1)
 	}
 	w.compactHistory(0)
+	m := w.daemons[0].replica // as after more than MaxRemembered terms
+	m.lineage = m.lineage.Last(lineage.MaxOrigins)
+	m.snapshot.Lineage = m.snapshot.Lineage.Last(lineage.MaxOrigins)
 	w.forks.unknown = true
 	if !w.converge(0b11) || w.forks.renamed == 0 || w.bad != "" {
 		t.Errorf("DATA-6: %d daemons gave up entries: %s", w.forks.renamed, w.bad)

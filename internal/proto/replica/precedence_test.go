@@ -11,7 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/choice"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
@@ -354,12 +356,15 @@ func TestPrecedence(t *testing.T) {
 	}
 }
 
-// With this seed, two conflicts between the same forks end in opposite ways. The clocks are behind, so both forks get
-// the same entry for their new epoch, at the same position.
+// Two conflicts between the same forks end in opposite ways. The clocks are behind, so both forks get the same entry
+// for their new epoch, at the same position.
 func TestForksWithEqualEpochs(t *testing.T) {
-	w := newMeeting(t, 66803, map[string]int{})
-	for range 40 {
-		w.step()
+	fork := func(term uint32) *choice.Report {
+		origins := []lineage.Origin{{Position: 0, Hash: 1}, {Position: 5, Hash: term}, {Position: 9, Hash: 4}}
+		return &choice.Report{Length: 12, Committed: 12, Lineage: Lineage{Origins: origins}}
+	}
+	if a, b := fork(2), fork(3); a.Shared(b) != 5 || !a.Conflicts(b) {
+		t.Errorf("REPLACED: the forks pass for equal up to position %d, want 5", a.Shared(b))
 	}
 }
 
