@@ -12,12 +12,15 @@ x-daemon: &daemon
     EVENSONG_PEER: evensong
     EVENSONG_DATA_VOTERS: a,b,c
     EVENSONG_CLUSTER_KEY_FILE: /run/secrets/cluster.key
+    # Programs in other containers need a password for replicated data, and none for groups.
+    EVENSONG_ALLOWED_AUTH: NULL,PWORD
+    EVENSONG_ACCESS_PWORD: /run/secrets/passwords
     # With this line, etcd's clients in this network connect to evensong:2379, without credentials.
     #EVENSONG_ETCD_LISTEN: ":2379"
   networks:
     default:
       aliases: [evensong] # one name for all daemons
-  secrets: [cluster.key]
+  secrets: [cluster.key, passwords]
   read_only: true
   tmpfs: ["/run/evensong:uid=4803,gid=4803", "/tmp:mode=1777"]
   cap_drop: [ALL]
@@ -49,3 +52,5 @@ volumes:
 secrets:
   cluster.key:
     file: cluster.key # Compose keeps the owner and the mode of this file
+  passwords:
+    file: passwords

@@ -80,6 +80,9 @@ spec:
             - {name: EVENSONG_PEER, value: evensong-peers}
             - {name: EVENSONG_DATA_VOTERS, value: "evensong-0,evensong-1,evensong-2"} # the names of the pods
             - {name: EVENSONG_CLUSTER_KEY_FILE, value: /etc/evensong/secret/cluster.key}
+            # Programs in other pods need a password for replicated data, and none for groups.
+            - {name: EVENSONG_ALLOWED_AUTH, value: "NULL,PWORD"}
+            - {name: EVENSONG_ACCESS_PWORD, value: /etc/evensong/secret/passwords}
             - {name: EVENSONG_ADMIN_TOKEN_FILE, value: /etc/evensong/secret/tokens}
             - {name: EVENSONG_ADMIN_LISTEN, value: ":4899"} # for probes, which need no token, and for metrics
             # With this line, etcd's clients in all pods connect to evensong:2379, without credentials.

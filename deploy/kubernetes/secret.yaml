@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Fill in both values, and keep this file out of version control. The daemons do not start with an empty value.
+# Fill in all values, and keep this file out of version control. The daemons do not start without a key and a token.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -8,3 +8,4 @@ metadata:
 stringData:
   cluster.key: "" # evensong config key -
   tokens: "" # openssl rand -hex 32
+  passwords: "" # evensong config password app

@@ -74,14 +74,16 @@ func TestCompose(t *testing.T) {
 	im, dir := build(t), t.TempDir()
 	file, err := parseCompose(t, read(t, "../compose.yaml"), dir)
 	check(t, err)
-	key := dir + "/cluster.key" // as the manual says
-	check(t, errors.Join(os.WriteFile(key, []byte(newKey(t, im)), 0o640), os.Chown(key, 0, im.gid)))
+	for path, text := range map[string]string{dir + "/cluster.key": newKey(t, im), dir + "/passwords": newPasswords(t, im)} {
+		check(t, errors.Join(os.WriteFile(path, []byte(text), 0o640), os.Chown(path, 0, im.gid))) // as the manual says
+	}
 	p := &project{file, t, im, newNetwork(t, "options ndots:0\n"), map[string]string{}}
 
 	all := p.up()
 	all[0].shows("evensong kv put limits/eu 100", 0)
 	all[0].shows("evensong status", 0, "complete at a b c", "encryption with the key")
 	wantNoEtcd(t, all[0])
+	wantPasswordForData(t, im, all[1].addr)
 	for _, c := range all {
 		c.stop(syscall.SIGTERM)
 	}

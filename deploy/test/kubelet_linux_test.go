@@ -46,6 +46,7 @@ func newCluster(t *testing.T, edits ...string) *cluster {
 	m, err := parseManifest(strings.NewReplacer(edits...).Replace(manifestText(t)))
 	check(t, err)
 	m.secret.StringData["cluster.key"], m.secret.StringData["tokens"] = newKey(t, im), strings.Repeat("5a", 32)
+	m.secret.StringData["passwords"] = newPasswords(t, im)
 	return &cluster{manifest: m, t: t, image: im, claims: map[string]string{}, ready: map[*container]bool{},
 		pods: make([]*container, *m.set.Spec.Replicas),
 		net:  newNetwork(t, "search "+domain+" svc.cluster.local cluster.local\noptions ndots:5\n")}
@@ -55,6 +56,17 @@ func newKey(t *testing.T, im *image) string {
 	key, err := exec.Command(im.root+im.entrypoint[0], "config", "key", "-").Output()
 	check(t, err)
 	return strings.TrimSpace(string(key))
+}
+
+// The login of programs in other containers.
+const appUser, appPassword = "app", "open sesame"
+
+func newPasswords(t *testing.T, im *image) string {
+	cmd := exec.Command(im.root+im.entrypoint[0], "config", "password", appUser)
+	cmd.Stdin = strings.NewReader(appPassword)
+	line, err := cmd.Output()
+	check(t, err)
+	return string(line)
 }
 
 // startAll starts the pods as the policy of the StatefulSet says, and waits until they are ready.

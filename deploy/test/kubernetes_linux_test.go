@@ -7,12 +7,14 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"evensong/client"
 	"evensong/replicated"
 )
 
@@ -23,12 +25,32 @@ func number(t *testing.T, name, usual string) int {
 	return n
 }
 
+var asApp = replicated.WithClient(client.WithAuth(client.AuthPassword(appUser, appPassword)))
+
+// wantPasswordForData checks that a program outside the daemons' containers needs the password only for data.
+func wantPasswordForData(t *testing.T, im *image, addr string) {
+	t.Helper()
+	run := func(args ...string) (string, error) {
+		out, err := exec.Command(im.root+im.entrypoint[0], append(args, "-s", addr)...).CombinedOutput()
+		return string(out), err
+	}
+	if out, err := run("kv", "get", "limits/eu"); err == nil || !strings.Contains(out, "password") {
+		t.Errorf("data without a password: %v: %s", err, out)
+	}
+	if out, err := run("kv", "get", "limits/eu", "-n", appUser, "-p", appPassword); err != nil || out != "100\n" {
+		t.Errorf("data with the password: %v: %s", err, out)
+	}
+	if out, err := run("pub", "chat", "hello"); err != nil {
+		t.Errorf("a group without a password: %v: %s", err, out)
+	}
+}
+
 // openMap opens the map of the tests at an address.
 func openMap(t *testing.T, addr string) (*replicated.Space, *replicated.Map[string]) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	s, err := replicated.Open(ctx, addr, "shop")
+	s, err := replicated.Open(ctx, addr, "shop", asApp)
 	check(t, err)
 	t.Cleanup(func() { s.Close() })
 	m, err := replicated.OpenMap[string](ctx, s, "files")
@@ -53,7 +75,7 @@ func TestEmptyVolumes(t *testing.T) {
 	}
 	s.Close()
 
-	s, err := replicated.Open(t.Context(), service, "shop")
+	s, err := replicated.Open(t.Context(), service, "shop", asApp)
 	check(t, err)
 	defer s.Close()
 	var added int64
@@ -113,6 +135,7 @@ func TestAllPodsAtOnce(t *testing.T) {
 	k.pods[0].shows("evensong kv put limits/eu 100", 0)
 	k.pods[0].shows("evensong data voters", 0, "!no")
 	wantNoEtcd(t, k.pods[0])
+	wantPasswordForData(t, k.image, k.pods[1].addr)
 	k.stale = true
 	for i := range k.pods {
 		k.stop(i, syscall.SIGKILL)

@@ -301,7 +301,7 @@ func (c *client) dial(try int) {
 		return
 	}
 	cn := &conn{w: w, h: h, c: c, daemon: h.me, life: h.life, room: 64 << 10, toClient: w.buffer()}
-	cn.id = h.node.HandleAccept(h.clock(), c.i%2 == 0, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 9, byte(c.i >> 8), byte(c.i)}), 40000), &h.fx)
+	cn.id = h.node.HandleAccept(h.clock(), c.i%2 == 0, netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 9, byte(c.i >> 8), byte(c.i)}), 40000), &h.fx)
 	h.byID[cn.id] = cn
 	h.conns = append(h.conns, cn)
 	h.perform()

@@ -8,6 +8,7 @@ import "slices"
 type CertName struct {
 	Text     string // for Principal.Cert
 	IsCommon bool   // Text is the common name, not an alternative name
+	IsBlank  bool   // the certificate is verified, but has no name
 }
 
 // User returns the name for etcd's roles. As in etcd, only a common name counts: a host's name is no user.

@@ -10,7 +10,7 @@
 //
 // The conditions about the client itself do not change while its session lasts. So a session uses a Judge, which has
 // evaluated them once, and then only compares names of groups, without allocation. A nil *Judge permits everything. It
-// is the judge of all sessions while there are no rules, and costs one comparison.
+// is the judge of trusted clients while there are no rules (trust.go), and costs one comparison.
 //
 // Everything here except a Judge is immutable after its creation and may be shared.
 package access

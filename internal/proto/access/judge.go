@@ -26,9 +26,11 @@ type Judge struct {
 	// open[p] are the rules that may decide at point p, by index and in order. It omits rules that do not apply to the
 	// client, and all rules after one that decides in any case.
 	open [NumPoints][]uint16
+	// distrust is the result of Distrust.
+	distrust string
 }
 
-// For returns the judge for a client; nil if everything is permitted to all clients. It does not keep p.
+// For returns the judge for a client; nil if there are no rules. It does not keep p.
 func (r *Rules) For(p *Principal) *Judge {
 	if r.Empty() {
 		return nil

@@ -109,6 +109,9 @@ type Principal struct {
 	// it.
 	UID    uint32
 	HasUID bool
+	// IsOnDaemonHost says that a daemon of the cluster runs at Addr. HasPassedCheck says that the client has passed a
+	// certificate, the password file or the method IP. Only IsTrusted reads them.
+	IsOnDaemonHost, HasPassedCheck bool
 }
 
 // From is one origin of clients: a network, or the Unix sockets. The zero value matches no client.
@@ -207,5 +210,5 @@ func (r *Rules) namesEvict() bool {
 	return false
 }
 
-// Empty reports whether everything is permitted. A nil *Rules is empty.
+// Empty reports whether there is neither a rule nor a default that refuses. A nil *Rules is empty.
 func (r *Rules) Empty() bool { return r == nil || len(r.List) == 0 && !r.Deny }

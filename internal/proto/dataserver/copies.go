@@ -3,6 +3,7 @@
 package dataserver
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -299,7 +300,8 @@ func (m *Machine) judge(conn *connection, j *access.Judge) {
 			continue
 		}
 		if ok, _ := j.May(access.Read, []byte(c.object.space)); !ok {
-			m.reject(conn, frame.ErrRejectAuth, frame.NativeOpen, id, fmt.Sprintf("the access rules no longer permit reading the space %q", c.object.space))
+			why := cmp.Or(j.Distrust(), fmt.Sprintf("the access rules no longer permit reading the space %q", c.object.space))
+			m.reject(conn, frame.ErrRejectAuth, frame.NativeOpen, id, why)
 			m.drop(c)
 		}
 	}

@@ -57,11 +57,15 @@ func (m *Machine) setSessions(next *session.Config) {
 	}
 	slices.Sort(copies)
 	for _, id := range copies {
-		c := m.conns[id]
-		m.queueInput(c, dataserver.Input{
-			Kind: dataserver.InputRights, Judge: c.session.Rights(), Pass: m.passOf(c), Refused: c.refused,
-		})
+		m.tellRights(m.conns[id])
 	}
+}
+
+// tellRights passes the new rights of a client to package dataserver.
+func (m *Machine) tellRights(c *conn) {
+	m.queueInput(c, dataserver.Input{
+		Kind: dataserver.InputRights, Judge: c.session.Rights(), Pass: m.passOf(c), Refused: c.refused,
+	})
 }
 
 // refuse counts and logs a request that the access rules refused, and returns it to its sender (client-protocol 4.6).
@@ -71,7 +75,10 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 	m.stats.Refused[op.At]++
 	c.refused = true
 	by := "no rule allows it, and AccessControlPolicy is DENY"
+	text, preface := "request refused by the access rules", "the access rules do not permit this: "
 	switch {
+	case op.Rule == nil && c.session.Distrust() != "":
+		text, preface, by = "request for replicated data refused", "", c.session.Distrust()
 	case op.Rule != nil && !op.Rule.Allow:
 		by = op.Rule.String()
 	case len(op.Group) == 0 && (op.At == access.Read || op.At == access.Change):
@@ -87,14 +94,14 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "client refused by the access rules", Attrs: append(attrs, peerAttr(c))})
 		return // the session says so with its code
 	}
-	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "request refused by the access rules", Attrs: append(attrs, evs.Attr{Key: "group", Value: string(op.Group)})})
+	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: text, Attrs: append(attrs, evs.Attr{Key: "group", Value: string(op.Group)})})
 	m.answer(now, c, fx) // the client may have sent this directly after its handshake
 	if c.queue.Bytes() == 0 {
 		c.moved = now // from here on the peer has something to take
 	}
 	var buf []byte
 	if c.session.Native() {
-		r := frame.NativeRejectInfo{Request: op.Request, Code: frame.ErrRejectAuth, Type: op.Frame, Group: op.Group, Sentence: "the access rules do not permit this: " + by}
+		r := frame.NativeRejectInfo{Request: op.Request, Code: frame.ErrRejectAuth, Type: op.Frame, Group: op.Group, Sentence: preface + by}
 		buf = frame.AppendNativeReject(m.arena.Begin(frame.NativeRejectSize(&r)), &r)
 	} else {
 		buf = m.arena.Begin(frame.RejectSize(op.Groups, len(op.Data)))

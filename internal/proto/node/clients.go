@@ -42,6 +42,10 @@ func (m *Machine) HandleAccept(now time.Duration, local bool, remote netip.AddrP
 		since:   now,
 		moved:   now,
 	}
+	if !local && c.far() {
+		m.updateHosts(now)
+		c.session.SetOnDaemonHost(m.hosts.has(peer))
+	}
 	m.conns[c.id] = c
 	m.trimGreeting()
 	m.greeting = append(m.greeting, c)

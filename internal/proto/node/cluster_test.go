@@ -241,9 +241,11 @@ func (c *cluster) sip(k *testConn, most int) {
 	c.after(k.node)
 }
 
-func (c *cluster) dial(i int) *testConn {
+func (c *cluster) dial(i int) *testConn { return c.dialFrom(i, netip.MustParseAddr("127.0.0.1")) }
+
+func (c *cluster) dialFrom(i int, host netip.Addr) *testConn {
 	n := c.nodes[i]
-	id := n.m.HandleAccept(c.Now, false, netip.MustParseAddrPort("127.0.0.1:9"), &n.fx)
+	id := n.m.HandleAccept(c.Now, false, netip.AddrPortFrom(host, 9), &n.fx)
 	k := &testConn{node: i, id: id}
 	n.conns[id] = k
 	c.after(i)
@@ -282,7 +284,7 @@ func (c *cluster) greet(k *testConn, user string, membership bool) *testConn {
 		c.t.Fatal(err)
 	}
 	c.send(k, choice)
-	if len(k.got) < 8 || k.got[6] != 1 {
+	if len(k.got) == 0 || len(k.got) < int(k.got[0])+3 || k.got[1+k.got[0]] != 1 { // after the list of methods
 		c.t.Fatalf("connect %q: got % x", user, k.got)
 	}
 	k.got = nil

@@ -21,7 +21,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 		case e.Kind == order.Deliver && hasOp(e.Message.Payload, replica.Op):
 			m.handleReplica(now, &e.Message)
 		case e.Kind == order.Deliver && hasOp(e.Message.Payload, announceOp):
-			m.handleAnnounce(m.conf.Members[e.Message.Sender], e.Message.Payload)
+			m.handleAnnounce(now, m.conf.Members[e.Message.Sender], e.Message.Payload)
 		case e.Kind == order.Deliver:
 			if d := m.groups.HandleMessage(m.conf.Members[e.Message.Sender], e.Message.Service, e.Message.Payload, &m.gfx); d != nil {
 				d.Buffer = e.Message.Buffer
@@ -34,6 +34,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 			m.remember(now, m.conf, e.Conf)
 			m.conf = e.Conf
 			m.forgetDaemons(e.Conf)
+			m.noteMemberHosts(now, e.Conf)
 			m.shown = nil // a daemon that has started anew uses their numbers again
 			m.groups.HandleRegular(e.Conf, detailOf(m.order.Membership().Causes()), &m.gfx)
 			m.stats.Exchanges++

@@ -37,10 +37,16 @@ func (c *cluster) dialNative(node int, user string) *nativeConn {
 func (c *cluster) dialHello(node int, h *frame.NativeHello) *nativeConn {
 	c.t.Helper()
 	n := c.nodes[node]
-	k := &nativeConn{testConn: &testConn{node: node}, asm: frame.NativeAssembly{Limit: frame.MaxNativeBody}}
-	k.id = n.m.HandleAccept(c.Now, true, virtual.Address(node), &n.fx)
-	n.conns[k.id] = k.testConn
+	k := &testConn{node: node, id: n.m.HandleAccept(c.Now, true, virtual.Address(node), &n.fx)}
+	n.conns[k.id] = k
 	c.after(node)
+	return c.greetNative(k, h)
+}
+
+// greetNative makes the handshake of a new connection.
+func (c *cluster) greetNative(plain *testConn, h *frame.NativeHello) *nativeConn {
+	c.t.Helper()
+	k := &nativeConn{testConn: plain, asm: frame.NativeAssembly{Limit: frame.MaxNativeBody}}
 	c.send(k.testConn, append(h.Append(nil), frame.AppendNativeChoice(nil, frame.AuthNull)...))
 	for _, b := range c.bodies(k) {
 		if b.t == frame.NativeWelcome {

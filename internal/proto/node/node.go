@@ -13,6 +13,7 @@
 //	config.go       the settings                              effects.go: the results of an input
 //	events.go       events of the order, upwards              conn.go: a connection and its timer
 //	clients.go      sessions: requests down, deliveries up    native.go, access.go, pressure.go: their special cases
+//	access_hosts.go the hosts whose programs get replicated data without access rules
 //	daemons.go      listeners of other daemons, in ordered messages of the node
 //	data.go         the way of an update, and a guide to the files data_*.go
 //	strangers.go    the facts about the data that the membership needs to keep clusters apart
@@ -77,7 +78,8 @@ type Machine struct {
 	greets       int     // connections that are neither open nor closing
 	timers       timers
 	sessions     *session.Config // for new sessions; never changed, only replaced
-	offersGuests bool            // sessions takes the logins of etcd's users
+	hosts        daemonHosts
+	offersGuests bool // sessions takes the logins of etcd's users
 	pool         buf.Pool
 	arena        *session.Arena
 	stats        Stats

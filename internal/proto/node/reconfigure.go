@@ -16,7 +16,7 @@ import (
 // These changes take effect at once:
 //
 //   - windows and timers: Ring, except PacketBytes, and Membership
-//   - the other daemons: Peers, and Listed, which must agree with the lists of the others (membership, lists.go)
+//   - the other daemons: Peers, Hosts, and Listed, which must agree with the lists of the others (membership, lists.go)
 //   - Voters, from the next configuration on, which comes soon if the change matters
 //   - Facts, which the daemon sends about its configuration
 //   - Accelerated, for the rings that this daemon forms from here on
@@ -68,6 +68,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	m.data.defaults.isNew = true
 	m.voterWatch.isCompared = false
 	m.setSessions(m.sessionConfig())
+	m.updateHosts(now)
 	m.pressureChanged(now, blocked)
 	m.endRemovedUsers(now, fx)
 	m.renewSecrets(now, fx)
@@ -108,6 +109,7 @@ func (m *Machine) SetPeers(now time.Duration, peers []netip.AddrPort, fx *Effect
 	m.begin()
 	m.order.Reconfigure(now, next.Ring, next.Membership, &m.ofx)
 	m.cfg.Peers, m.cfg.Membership = next.Peers, next.Membership
+	m.updateHosts(now)
 	m.finish(now, fx)
 	return true, nil
 }

@@ -4,9 +4,11 @@ package session
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 )
@@ -46,6 +48,7 @@ func (m *Machine) Peer() netip.Addr { return m.peer }
 func (m *Machine) Principal() *access.Principal {
 	p := &access.Principal{
 		User: m.info.User, Addr: m.peer, Name: m.proved, Cert: m.cert.Text, UID: m.uid, HasUID: m.hasUID,
+		IsOnDaemonHost: m.isOnDaemonHost,
 	}
 	if m.peer == netip.IPv4Unspecified() {
 		p.Addr = netip.Addr{}
@@ -55,8 +58,25 @@ func (m *Machine) Principal() *access.Principal {
 			p.Methods = append(p.Methods, m.cfg.Methods[i].Name)
 		}
 	}
+	p.HasPassedCheck = m.cert != access.CertName{} || m.proved != "" || slices.Contains(p.Methods, frame.AuthIP)
 	return p
 }
+
+// SetOnDaemonHost sets whether a daemon of the cluster runs at the client's address. It reports whether that changes
+// the rights of an open session.
+func (m *Machine) SetOnDaemonHost(is bool) (hasNewRights bool) {
+	isNew := is != m.isOnDaemonHost
+	m.isOnDaemonHost = is
+	if !isNew || m.state != StateOpen {
+		return false
+	}
+	before := m.Distrust()
+	m.judge = m.Rights()
+	return m.Distrust() != before
+}
+
+// Distrust returns why the client gets no replicated data although there are no rules. It is empty for other clients.
+func (m *Machine) Distrust() string { return m.judge.Distrust() }
 
 // Proved returns the name that the client has proved by an authentication method, if any.
 func (m *Machine) Proved() string { return m.proved }
@@ -71,7 +91,20 @@ func (m *Machine) MaySome(at access.Point) bool { return m.judge.MaySome(at) }
 
 // Rights returns a separate judge for code that handles this client's requests in another goroutine. A nil judge
 // permits everything.
-func (m *Machine) Rights() *access.Judge { return m.rules.For(m.Principal()) }
+func (m *Machine) Rights() *access.Judge {
+	p := m.Principal()
+	if !m.rules.Empty() || p.IsTrusted() {
+		return m.rules.For(p)
+	}
+	why := m.cfg.Reader.Sprintf("without access rules, replicated data is only for the hosts of the cluster's daemons, "+
+		"and for clients with %s. To admit %v, set %s at all daemons, with the rule "+
+		`"allow read,change from=local,unix,NETWORKS". List the networks of all programs, daemons and etcd's `+
+		`clients there; see "evensong help security"`, advice.Credentials, m.peer.WithZone(""), advice.AccessRules)
+	if m.isGuest { // each client of an open port for etcd's clients can create such a user
+		return access.Distrusted(why, access.Pattern(m.cfg.GuestSpace))
+	}
+	return access.Distrusted(why)
+}
 
 // Reconfigure replaces the configuration between two inputs. A client that has not received the list of authentication
 // methods receives the new one. Other clients complete the old methods. The new rules apply to all clients at once. An
@@ -83,7 +116,7 @@ func (m *Machine) Reconfigure(cfg *Config) {
 		m.cfg = cfg
 	case StateAuth, StateCredentials, StateLogin, StateClosed:
 	case StateOpen:
-		m.judge = m.rules.For(m.Principal())
+		m.judge = m.Rights()
 	default:
 		panic("session: impossible state " + m.state.String())
 	}

@@ -296,7 +296,7 @@ func (m *Machine) readCredentials(now time.Duration, b []byte, fx *Effects) int 
 // accept opens the session if the access rules admit the client (client-protocol 2.4). In the Evensong protocol the
 // node writes the welcome, because it knows the contents.
 func (m *Machine) accept(now time.Duration, fx *Effects) {
-	m.judge = m.rules.For(m.Principal())
+	m.judge = m.Rights()
 	if ok, by := m.judge.May(access.Open, nil); !ok {
 		fx.Ops = append(fx.Ops, Op{Kind: OpRefused, At: access.Open, Rule: by})
 		m.Close(now, ReasonRules, fx)

@@ -102,7 +102,7 @@ func (m *Machine) LoginDecided(now time.Duration, right bool, err error, fx *Eff
 	m.endMethod(right, user, fx)
 	if isGuest {
 		m.passed = passed | 1<<m.cfg.guestMethod()
-		m.proved = ""
+		m.proved, m.isGuest = "", right
 	}
 	m.runMethods(now, fx)
 }

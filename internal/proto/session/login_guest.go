@@ -11,6 +11,7 @@ import (
 
 // A guest login has the password of a user that the daemon's settings do not know: a user of etcd's store. It proves
 // nothing to the methods and the access rules. It counts as the method NULL, so only a daemon with NULL accepts it.
+// Without rules, it opens only Config.GuestSpace to a client that is not trusted.
 
 // guestMethod returns the index of the method that a guest login counts as, or -1.
 func (c *Config) guestMethod() int {

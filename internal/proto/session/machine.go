@@ -29,12 +29,14 @@ type Config struct {
 	// Methods are the allowed authentication methods, in the order in which clients see them. Put NULL first, because
 	// some clients choose the first one. Without methods the daemon accepts no client.
 	Methods []AuthMethod
-	// Rules are the access rules for accepted clients. Nil permits everything.
+	// Rules are the access rules for accepted clients. Nil permits everything to trusted clients, and groups to others.
 	Rules *access.Rules
 	// TLSRequired refuses clients that connect over a network without TLS.
 	TLSRequired bool
 	// EtcdDemands are the credentials that the port for etcd's clients demands. The other doors demand them, too.
 	EtcdDemands access.Demands
+	// GuestSpace is the space that a guest login opens to a client that is not trusted: see login_guest.go.
+	GuestSpace string
 	// OwnerUID is the user that has started the daemon. At the Unix socket it reaches etcd's keys, like root.
 	OwnerUID uint32
 	// Reader chooses the wording of the reasons that clients get.
@@ -204,6 +206,9 @@ type Machine struct {
 	hasUID bool
 	secure bool // through TLS
 	cert   access.CertName
+
+	isOnDaemonHost bool
+	isGuest        bool // a guest login has passed
 
 	// body holds the received part of the body whose header is in small. It is nil until the first byte arrives,
 	// because a complete body can be used without a copy. In the Evensong protocol it holds the hello or frame with its

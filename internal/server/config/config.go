@@ -172,6 +172,8 @@ type Daemon struct {
 	// Addrs are the addresses that Resolve has found for Host, if this is a peer by name. Any number of daemons may be
 	// there, and later others. Empty: Resolve has found none.
 	Addrs []netip.Addr
+	// Answer has all addresses that Resolve has found for Host, also if Addr is only one of them.
+	Answer []netip.Addr
 	// Segment indexes Config.Segments.
 	Segment int
 	// Interfaces lists the only local addresses that the daemon opens. Empty: all addresses, for every purpose.

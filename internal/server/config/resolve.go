@@ -75,6 +75,7 @@ func (s *search) daemon(i int) {
 	}
 	if !d.Addr.Addr().IsValid() && d.Host != "" {
 		d.Addr = netip.AddrPortFrom(s.address(i, d.Host), d.Addr.Port())
+		d.Answer = Usable(s.answers[d.Host].addrs)
 	}
 	d.Interfaces = slices.Clone(d.Interfaces)
 	for j := range d.Interfaces {

@@ -231,7 +231,7 @@ func TestAccessPage(t *testing.T) {
 	}
 	here, _ := inDir(t)
 	write(t, filepath.Join(here, "spread.access_ip"), "local\n")
-	write(t, filepath.Join(here, "spread.access_pword"), "a:abJnggxhB/yWI\n")
+	write(t, filepath.Join(here, "spread.access_pword"), "a:$2b$05$abcdefghijklmnopqrstuuDk3grtahsgrDuEx7//9UhN5fy6aYzUW\n")
 	write(t, filepath.Join(here, "team.rules"), "allow join\n")
 	var examples []string
 	var cur []string

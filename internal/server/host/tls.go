@@ -127,7 +127,7 @@ func CertName(verified [][]*x509.Certificate) (access.CertName, error) {
 		return access.CertName{}, fmt.Errorf("the name in the client's certificate has %d bytes, more than %d",
 			len(name), maxCertName)
 	}
-	return access.CertName{Text: name, IsCommon: c.Subject.CommonName != ""}, nil
+	return access.CertName{Text: name, IsCommon: c.Subject.CommonName != "", IsBlank: name == ""}, nil
 }
 
 // handshakeText explains a failed handshake, with advice.

@@ -364,6 +364,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	}
 	found := newFinder(new(peersOf(c, self)), ownAddrs(sockets, c.Peering.Advertise), nil)
 	n.Peers = found.peers()
+	n.Hosts = found.hosts()
 	n.Unresolved = found.unresolved()
 	n.Voters, n.DataVoters, n.DataLimit = c.Voters(), c.DataVoters(), uint64(c.Data.Limit)
 	n.ListedVoters = c.ListedVoters()

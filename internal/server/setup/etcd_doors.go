@@ -22,7 +22,7 @@ func (p *parts) etcdDoors(c *config.Config, self int) (doors []api.Door) {
 	if c.Local.KeyFile == "" && p.keys == nil && hasPeers && !isLoopback {
 		doors = append(doors, api.Door{
 			Text: "the daemons have no cluster key, so other machines can read etcd's keys from their traffic, " +
-				"or join them",
+				"or forge it",
 			Next:        "set ClusterKeyFile at all daemons",
 			PassesRoles: true,
 		})
@@ -114,7 +114,8 @@ func otherDoors(c *config.Config, self int) (doors []api.Door) {
 	isReached, _ := reachOf(listen)
 	if isReached && !needsCertificates(c) {
 		doors = append(doors, api.Door{
-			Text:        fmt.Sprintf("at %s, other machines can use groups and all spaces but etcd's without credentials", ports(listen)),
+			Text: fmt.Sprintf("at %s, other machines can use groups without credentials, "+
+				"and the daemons' hosts also all spaces but etcd's", ports(listen)),
 			Next:        "if they must not, set TLSClientCA and TLSRequired = true",
 			PassesRoles: true, SparesKeys: true,
 		})

@@ -45,6 +45,8 @@ type PeerName struct {
 	// warning.
 	Sought bool
 	Addrs  []netip.Addr
+	// Others are the addresses of that answer that a daemon of a file does not use. Its host's programs may.
+	Others []netip.Addr
 	// IPVersion, 4 or 6, is the only kind of address that the name stands for. Zero: both.
 	IPVersion int
 	// Daemon is the name of the daemon at this host. Empty: unknown.
@@ -56,6 +58,7 @@ type PeerName struct {
 type Peers struct {
 	Fixed    []netip.AddrPort // peers with an address
 	Names    []PeerName
+	Written  []netip.Addr                 // of all daemons and their interfaces, except those of Names
 	Own      netip.Addr                   // of this daemon in the configuration; may be invalid
 	Resolver config.Resolver              // nil: the resolver of the system
 	Here     func() ([]netip.Addr, error) // the addresses of this machine; nil: asks the system
@@ -65,6 +68,7 @@ type Peers struct {
 // one address.
 func peersOf(c *config.Config, self int) (p Peers) {
 	p.Own = c.Daemons[self].Addr.Addr()
+	p.Written = writtenAddrs(c)
 	for i, d := range c.Daemons {
 		switch {
 		case i == self, neverMeet(c, self, i), d.Addr == c.Peering.Advertise && d.Addr.IsValid():
@@ -72,7 +76,7 @@ func peersOf(c *config.Config, self int) (p Peers) {
 			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Addrs: d.Addrs, Daemon: d.Name})
 		case d.Host != "":
 			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Daemon: d.Name,
-				Addrs: config.Usable([]netip.Addr{d.Addr.Addr()}), IPVersion: c.IPVersion})
+				Addrs: config.Usable([]netip.Addr{d.Addr.Addr()}), Others: d.Answer, IPVersion: c.IPVersion})
 		case d.Addr.Addr().IsValid():
 			p.Fixed = append(p.Fixed, d.Addr)
 		}
@@ -164,6 +168,10 @@ type finder struct {
 	reader   advice.Reader // of the log
 	next     chan *Peers   // peers of a new configuration, for run
 	found    func()        // run calls it after the first address of a host; may be nil
+
+	written   []netip.Addr
+	setHosts  func(context.Context, []netip.Addr) // may be nil
+	toldHosts []netip.Addr
 }
 
 // newFinder returns a finder that begins with the addresses from before the start.
@@ -186,6 +194,7 @@ func newFinder(p *Peers, bind []netip.AddrPort, log *slog.Logger) *finder {
 func (f *finder) take(p *Peers) {
 	old := f.names
 	f.own = p.Own
+	f.written, f.toldHosts = p.Written, nil
 	f.fixed, f.names = p.Fixed, nil
 	if len(p.Names) == 0 {
 		return
@@ -198,7 +207,7 @@ func (f *finder) take(p *Peers) {
 		}
 		f.names = append(f.names, &peerName{
 			daemon: n.Daemon, host: n.Host, port: n.Port, kind: [...]string{0: "ip", 4: "ip4", 6: "ip6"}[n.IPVersion], found: peersAt(n.Addrs, n.Port, f.bind, here), sought: n.Sought,
-			warned: n.Sought && len(n.Addrs) == 0, warnAt: time.Now().Add(findWarn), answer: config.Usable(n.Addrs),
+			warned: n.Sought && len(n.Addrs) == 0, warnAt: time.Now().Add(findWarn), answer: config.Usable(slices.Concat(n.Addrs, n.Others)),
 		})
 	}
 }
@@ -361,6 +370,7 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 		wait = 0
 	}
 	for {
+		f.tellHosts(ctx)
 		var due <-chan time.Time
 		if len(f.names) > 0 || f.listed != nil {
 			due = time.After(wait)

@@ -254,7 +254,7 @@ func TestAssemblePeersByName(t *testing.T) {
 	if !slices.Equal(n.Daemons, []string{"a", "c"}) {
 		t.Errorf("daemons %v", n.Daemons)
 	}
-	if got := fmt.Sprint(h.Peers.Names); got != "[{all.example 4803 true [10.0.0.2 10.0.0.1 10.0.0.3] 0 } {later.example 4900 true [] 0 c}]" {
+	if got := fmt.Sprint(h.Peers.Names); got != "[{all.example 4803 true [10.0.0.2 10.0.0.1 10.0.0.3] [] 0 } {later.example 4900 true [] [] 0 c}]" {
 		t.Errorf("names %s", got)
 	}
 }

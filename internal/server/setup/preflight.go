@@ -33,7 +33,8 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 		add(config.Warning, "", "%v", err)
 	}
 	if open, how := reachOf(listen); open && !needsCertificates(c) {
-		add(config.Notice, how, "programs on other machines can connect to %s of daemon %q", ports(listen), d.Name)
+		add(config.Notice, how, "programs on other machines can connect to %s of daemon %q; replicated data is %s",
+			ports(listen), d.Name, dataReach(c.Access))
 	}
 	out = append(out, etcdPreflight(c, max(self, 0))...)
 	out = append(out, siteVoters(c)...)
@@ -133,6 +134,14 @@ func reachOf(listen []netip.AddrPort) (open bool, how string) {
 		return true, fmt.Sprintf("to accept only clients on this machine, set --listen 127.0.0.1:%d, or interfaces in the file", port)
 	}
 	return false, fmt.Sprintf("to accept clients on other machines, set --listen :%d", port)
+}
+
+// dataReach says which of the clients on other machines get replicated data. a may be nil.
+func dataReach(a *config.Access) string {
+	if a != nil && !a.Rules.Empty() {
+		return "only for clients that an access rule allows"
+	}
+	return "only for the daemons' hosts and for clients with credentials"
 }
 
 // ports names the ports of addresses.

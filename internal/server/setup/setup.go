@@ -140,6 +140,7 @@ func (d *Daemon) find(ctx context.Context) {
 	if d.cfg.Reread != nil && d.cfg.start != nil && d.cfg.start.Ranked {
 		d.finder.found = func() { d.readdress(ctx) }
 	}
+	d.finder.setHosts = d.setHosts
 	d.finder.run(ctx, d.setPeers)
 }
 
@@ -157,7 +158,8 @@ func Run(ctx context.Context, cfg Config, build func(host.Boot) (host.Machine, e
 	log, clients := d.Config().Logger, d.ListenAddrs()
 	log.Info("ready", "clients", fmt.Sprint(clients), "sockets", fmt.Sprint(d.Sockets()), "daemons", d.Addr().String())
 	if open, how := reachOf(clients); open {
-		log.Info("clients can connect from other machines", "address", fmt.Sprint(clients), "reason", how)
+		log.Info("clients can connect from other machines", "address", fmt.Sprint(clients),
+			"data", dataReach(cfg.Admin.Access), "reason", how)
 	} else {
 		log.Info("clients can connect from this machine only", "address", fmt.Sprint(clients), "reason", how)
 	}

@@ -100,7 +100,7 @@ func newStage(t *testing.T, daemons int, settings string, prepare func(*daemon))
 	for _, d := range s.daemons {
 		conf += d.name + " " + d.addr() + "\n"
 	}
-	s.configured(conf + "}\n" + settings)
+	s.configured(conf + "}\nAccessRules { allow read,change }\n" + settings) // the programs have hosts of their own
 	if prepare != nil {
 		prepare(s.daemons[0])
 	}

@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testwait"
+)
+
+// A site of the previous release has programs and etcd's clients on other hosts. It adds the manual's rules by a
+// reload, and then upgrades. These clients keep their data throughout, and a watch of etcd survives the reload.
+func TestRulesBeforeUpgrade(t *testing.T) {
+	cables(t)
+	const daemons, program, etcdClient, stranger = 3, 3, 4, 5 // the last three are hosts
+	old := previous(t)
+	c := makeCluster(t, stranger+1, true)
+	c.daemons = c.daemons[:daemons]
+	conf, hosts := "EtcdListen = :2379\nSpread_Segment unicast:4803 {\n", ""
+	for _, d := range c.daemons {
+		conf += d.name + " " + d.addr() + "\n"
+		hosts += d.addr() + ","
+	}
+	c.configured(conf + "}\n")
+	for _, d := range c.daemons {
+		d.bin = old
+		d.start()
+	}
+	callEtcd := func(host int, d *daemon, path, body string) (*http.Response, error) {
+		dial := func(ctx context.Context, network, address string) (nc net.Conn, err error) {
+			err = testcluster.Inside(c.net.ns(host), func() error {
+				nc, err = new(net.Dialer).DialContext(ctx, network, address)
+				return err
+			})
+			return nc, err
+		}
+		client := http.Client{Timeout: time.Minute, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+		return client.Post("http://"+d.addr()+":2379/v3/"+path, "application/json", strings.NewReader(body))
+	}
+	putEtcd := func(host int, d *daemon, key string) int {
+		response, err := callEtcd(host, d, "kv/put", `{"key":"`+key+`","value":"Yg=="}`)
+		if err != nil {
+			return 0
+		}
+		defer response.Body.Close()
+		return response.StatusCode
+	}
+	put := func(host int, d *daemon) string {
+		line := c.net.In(host, old, "kv", "put", "-s", d.addr(), "m/k", "1")
+		if out, err := exec.Command(line[0], line[1:]...).CombinedOutput(); err != nil {
+			return fmt.Sprint(err, ": ", string(out))
+		}
+		return "done"
+	}
+	want := func(when, ofStranger string, etcdOfStranger int) {
+		for i, d := range c.daemons {
+			testwait.Until(t, func() bool {
+				return strings.Contains(put(stranger, d), ofStranger) && putEtcd(stranger, d, "YQ==") == etcdOfStranger
+			}, when, ": the stranger at ", d.name)
+			testwait.Until(t, func() bool {
+				return put(program, d) == "done" && put((i+1)%daemons, d) == "done" &&
+					putEtcd(etcdClient, d, "YQ==") == http.StatusOK
+			}, when, ": the site's clients at ", d.name)
+		}
+	}
+	want("without rules", "done", http.StatusOK)
+
+	watch, err := callEtcd(etcdClient, c.daemons[0], "watch", `{"create_request":{"key":"dw=="}}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer watch.Body.Close()
+	events := bufio.NewScanner(watch.Body)
+	if !events.Scan() || !strings.Contains(events.Text(), `"created":true`) {
+		t.Fatalf("the watch begins with %q, %v", events.Text(), events.Err())
+	}
+	c.configured(conf + "}\nAccessRules {\n" +
+		"allow read,change space=etcd from=" + c.net.addr(etcdClient) + "\n" +
+		"allow read,change from=local,unix," + hosts + c.net.addr(program) + "\n}\n")
+	for _, d := range c.daemons {
+		d.signal(syscall.SIGHUP)
+	}
+	want("after the reload", "rule", http.StatusForbidden)
+	putEtcd(etcdClient, c.daemons[1], "dw==")
+	if !events.Scan() || !strings.Contains(events.Text(), `"key":"dw=="`) {
+		t.Errorf("after the reload, the watch gets %q, %v", events.Text(), events.Err())
+	}
+
+	for _, d := range c.daemons {
+		d.signal(syscall.SIGTERM)
+		d.await()
+		d.bin = ""
+		d.start()
+		want("after the upgrade of "+d.name, "rule", http.StatusForbidden)
+	}
+}
