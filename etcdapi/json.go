@@ -34,7 +34,10 @@ func (s *server) newHTTP() *http.Server {
 	gateway := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &marshaler{runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
-	}}), runtime.WithDisablePathLengthFallback()) // or curl's content type would make a form of the body
+	}}),
+		runtime.WithDisablePathLengthFallback(),                        // or curl's content type would make a form of the body
+		runtime.WithIncomingHeaderMatcher(runtime.LegacyHeaderMatcher), // etcd's clients send Grpc-Metadata-hasleader
+	)
 	// These functions never fail.
 	_ = gw.RegisterKVHandlerClient(ctx, gateway, pb.NewKVClient(conn))
 	_ = gw.RegisterWatchHandlerClient(ctx, gateway, pb.NewWatchClient(conn))

@@ -202,7 +202,7 @@ func wanted(kind, value string, cause error) string {
 		}
 		return "use a duration with its unit, such as 300ms, 5s or 1m30s"
 	case "int", "uint64":
-		if errors.Is(cause, strconv.ErrRange) {
+		if _, err := strconv.ParseInt(value, 0, 0); errors.Is(err, strconv.ErrRange) {
 			return "use a smaller number"
 		}
 		if kind == "uint64" {

@@ -118,6 +118,9 @@ func (w *world) settleRivals(c *conf) {
 // They do not count for their old data: see TestChoiceOutlastsItsDonor.
 func (w *world) stranded(c *conf) (set uint8) {
 	brought := slices.Collect(maps.Values(c.brought))
+	for d := range c.brought { // heldBy leaves out a copy without updates of users
+		brought = append(brought, w.daemons[d].replica.epoch)
+	}
 	for d := range c.brought {
 		epoch := w.daemons[d].replica.boundTo
 		_, chosen := w.chosen[epoch]

@@ -328,3 +328,19 @@ func (w *world) lacksWitness(set uint8, best *choice.Report, counting map[Voter]
 		return false
 	})
 }
+
+// A change of the voters is void if a later configuration delivers it, because other daemons hold the log there.
+func TestLateChangeOfVoters(t *testing.T) {
+	r := &ringOf{t: t}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	var fx Effects
+	if err := a.RemoveVoter("b", &fx); err != nil {
+		t.Fatal(err)
+	}
+	r.form(a, b)
+	r.order(a, &fx)
+	if got := a.Voting(); len(got) != 3 || a.State() != StateStarted {
+		t.Errorf("LIVE: a is %v, with the voters %v", a.State(), got)
+	}
+}

@@ -75,6 +75,8 @@ type daemon struct {
 }
 
 type world struct {
+	beganWithoutDaemon bool // some data has begun in a configuration that lacked a daemon
+
 	r         *rand.Rand
 	daemons   []daemon
 	named     bool    // names are not enough: daemons of the same name take turns
@@ -263,6 +265,7 @@ func (w *world) begin(next update.Epoch, voters int, c *conf) {
 	if w.committed[next] != nil || w.inherit(next) {
 		return
 	}
+	w.beganWithoutDaemon = w.beganWithoutDaemon || (c != nil && bits.OnesCount8(c.members) < len(w.daemons))
 	for old, order := range w.committed {
 		isOfUser := func(e []byte) bool {
 			if voters == 1 && update.IsUpkeep(e[1:]) {
@@ -965,7 +968,7 @@ func (w *world) mustCommit(c *conf) {
 		followsOtherData := w.recoveries > 0 || len(w.committed) > 1 // the read leases of that data must end
 		// New data cannot know whether an absent daemon has a lease from earlier data.
 		isNew := len(w.committed[w.daemons[bits.TrailingZeros8(set)].epoch]) == 0
-		beginsWithoutDaemon := isNew && bits.OnesCount8(set) < len(w.daemons)
+		beginsWithoutDaemon := isNew && (w.beganWithoutDaemon || bits.OnesCount8(set) < len(w.daemons))
 		if w.distant || followsOtherData || beginsWithoutDaemon {
 			w.pass(data.MaxReadLease / 10)
 		}
@@ -999,6 +1002,13 @@ func (w *world) mustCommit(c *conf) {
 		w.logf("%s: %v, %d of %d committed, %+v", w.names[d], w.daemons[d].replica.State(), w.daemons[d].replica.Committed(), w.daemons[d].replica.Len(), w.daemons[d].replica.ownReport())
 	}
 	w.fail("LIVE: all faults are over, and the replicas do not come to rest")
+}
+
+// With this seed, the data begins without a daemon, which arrives before the first commit.
+func TestFirstCommitAfterLateDaemon(t *testing.T) {
+	if w := run(1584, false); w.bad != "" {
+		t.Error(w.bad)
+	}
 }
 
 // TestModel plays random schedules.

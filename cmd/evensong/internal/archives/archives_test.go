@@ -191,6 +191,7 @@ func addressOf(name rune) netip.AddrPort {
 func (c *cluster) start(names string) {
 	for _, name := range names {
 		cfg := daemon.Config{Name: string(name), Bind: addressOf(name), EtcdListen: "127.0.0.1:0"}
+		cfg.DataInMemory = c.dir == ""
 		if c.dir != "" {
 			cfg.StateDir = filepath.Join(c.dir, cfg.Name)
 		}
