@@ -3,12 +3,14 @@
 package daemon
 
 import (
+	"crypto/tls"
 	"errors"
 	"net/netip"
 	"strings"
 	"testing"
 
 	"evensong/client"
+	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testwait"
 )
 
@@ -45,5 +47,39 @@ func TestAccessRules(t *testing.T) {
 	cfg.AccessRules = "allow open\nalow join\n"
 	if _, err := Start(t.Context(), cfg); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "AccessRules:2:1: error: a rule begins with allow or deny") {
 		t.Errorf("wrong rules: %v", err)
+	}
+}
+
+// The fields of a Config have the checks of a file: a protection that keeps no client out is an error.
+func TestProtectionWithoutEffect(t *testing.T) {
+	for rules, want := range map[string]string{
+		"# generated\n":                "has no access rules",
+		`deny read space="a, b"`:       "does not match the plain name",
+		"deny open cert=bob":           "set ClientAuth and ClientCAs in Config.TLS",
+		"allow read,change user=alice": "each client chooses its own user",
+	} {
+		cfg := Config{Name: "a", Bind: loopback, AccessRules: rules}
+		if _, err := Start(t.Context(), cfg); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", rules, err)
+		}
+	}
+}
+
+func TestRequiredCertificatesImplyTLS(t *testing.T) {
+	ca := testcert.New(t)
+	for auth, isRefused := range map[tls.ClientAuthType]bool{
+		tls.RequireAndVerifyClientCert: true, tls.VerifyClientCertIfGiven: false,
+	} {
+		d := startOnSockets(t.Context(), t, Config{
+			Name: "a", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
+			TLS: &tls.Config{Certificates: []tls.Certificate{ca.Sign(nil).TLS}, ClientCAs: ca.Pool, ClientAuth: auth},
+		})
+		c, err := client.Dial(t.Context(), "evensong://"+d.ListenAddrs()[0].String())
+		if err == nil {
+			c.Close()
+		}
+		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "VerifyClientCertIfGiven") {
+			t.Errorf("%v: a client without TLS gets %v", auth, err)
+		}
 	}
 }

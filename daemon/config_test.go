@@ -31,7 +31,8 @@ import (
 // all that an embedded daemon has.
 var nodeOptions = cmp.Options{
 	cmpopts.IgnoreTypes(advice.Operator),
-	cmpopts.IgnoreFields(session.Config{}, "Methods"), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.AddrPort{}),
+	cmpopts.IgnoreFields(session.Config{}, "Methods"), cmpopts.EquateEmpty(),
+	cmpopts.EquateComparable(netip.AddrPort{}, netip.Addr{}),
 	cmp.FilterPath(func(p cmp.Path) bool { return strings.HasSuffix(p.String(), ".Where") }, cmp.Ignore()),
 	cmp.AllowUnexported(node.Config{}, ring.Config{}),
 }

@@ -88,7 +88,8 @@ func TestDoorsWithGuard(t *testing.T) {
 	files["users"] = aliceSecret
 	s := newSiteWith(t, true, files, threeVoters+threeListeners, threeVoters+`EtcdListen = "0.0.0.0:0,127.0.0.1:0"`,
 		threeVoters+networkPort+`AllowedAuthMethods = "NULL PWORD"; AccessPasswordFile = DIR/users; AccessRules {; `+
-			"allow read,change from=unix; allow read,change name=alice; allow read,change user=claim*; allow read from=local; "+
+			"allow read,change from=unix; allow read,change name=alice; allow read,change user=claim* from=local; "+
+			"allow read from=local; "+
 			"allow change from=10.0.0.0/8; }") // with the last rule, this port needs no credentials
 	kube, nameless := withName(ca, "kube"), &tls.Config{RootCAs: ca.Pool}
 	rows := []expectation{

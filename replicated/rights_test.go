@@ -19,7 +19,7 @@ import (
 // waited in vain would get another error.
 func TestRights(t *testing.T) {
 	d := testdaemon.OnSockets(t).Start(daemon.Config{
-		Voters: []string{"d"}, AccessRules: "allow read,change user=writer* space=main\nallow read space=main\n",
+		Voters: []string{"d"}, AccessRules: "allow read,change user=writer* from=local,unix space=main\nallow read space=main\n",
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -165,7 +165,11 @@ func serve(ctx context.Context, c config.Config, reread func() (config.Config, e
 		return cli.Exit(cli.ExitConfig, err)
 	}
 	c = located
-	setup.LogWarnings(log, &c, append(config.MisspeltVariables(os.Environ()), config.EtcdVariables(os.Environ())...)...)
+	misspelt := c.MisspeltVariables(os.Environ())
+	if misspelt.Errors() > 0 {
+		return cli.Exit(cli.ExitConfig, misspelt)
+	}
+	setup.LogWarnings(log, &c, append(misspelt, config.EtcdVariables(os.Environ())...)...)
 	defer startProfile(os.Getenv(profileVariable), log)()
 	h, build, err := setup.Assemble(&c, self.Index, log)
 	if err != nil {

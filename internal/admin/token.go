@@ -132,6 +132,8 @@ func ReadTokens(path string) (*Tokens, error) {
 			return nil, fmt.Errorf("%s:%d: %s. Otherwise: %w", path, i+1, doubt, err)
 		case err != nil:
 			return nil, fmt.Errorf("%s:%d: %w", path, i+1, err)
+		case isCommented(line):
+			return nil, fmt.Errorf("%s:%d: %w: %s", path, i+1, ErrCommentedToken, doubt)
 		case doubt != "":
 			t.Warnings = append(t.Warnings, fmt.Sprintf("%s:%d: %s", path, i+1, doubt))
 		}
@@ -140,6 +142,16 @@ func ReadTokens(path string) (*Tokens, error) {
 		return nil, fmt.Errorf("%s: the file has no token; create one with: openssl rand -hex 32", path)
 	}
 	return t, nil
+}
+
+// ErrCommentedToken refuses a token file whose author has probably meant to revoke a token.
+var ErrCommentedToken = errors.New("the token of this line would be valid")
+
+// isCommented reports whether a word of a line begins with the marker of a comment in another syntax.
+func isCommented(line string) bool {
+	line, _, _ = strings.Cut(line, "#")
+	marker, at := textfile.FindMarker(line)
+	return marker != "" && (at == 0 || line[at-1] == ' ' || line[at-1] == '\t')
 }
 
 // linesOf returns the lines of a token file.

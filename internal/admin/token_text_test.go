@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,8 +24,7 @@ func TestSavedTokenFiles(t *testing.T) {
 		{file: "/*\n" + token + "\n*/", refusal: "f:1: comments begin with #"},
 		{file: token + " -- for Ann", refusal: "f:1: comments begin with #"},
 		{file: "# tokens\n" + testtext.Forms(token + "\n")["UTF-16LE without mark"], refusal: "UTF-16"},
-		{file: "; " + token, warning: "f:1: comments begin with #"},
-		{file: "//ann " + token, warning: "f:1: comments begin with #"},
+		{file: "ann;bob " + token, warning: "f:1: comments begin with #"},
 		{file: "j\xfcrgen " + token, warning: "Latin-1"},
 	}
 	for _, form := range testtext.Forms(token + "\n") {
@@ -54,6 +54,20 @@ func TestSavedTokenFiles(t *testing.T) {
 		said := strings.Join(tokens.Warnings, "\n")
 		if !strings.Contains(said, c.warning) || (said == "") != (c.warning == "") {
 			t.Errorf("%q: warnings %q; want %q", c.file, said, c.warning)
+		}
+	}
+}
+
+// A token that its author has commented out in another syntax must not stay valid.
+func TestCommentedToken(t *testing.T) {
+	const token = "0123456789abcdef0123"
+	path := filepath.Join(t.TempDir(), "f")
+	for _, line := range []string{"; " + token, "//ann " + token, "//" + token, "-- " + token, "ann ;" + token} {
+		if err := os.WriteFile(path, []byte("bob x"+token+"\n"+line), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ReadTokens(path); !errors.Is(err, ErrCommentedToken) || strings.Contains(err.Error(), token) {
+			t.Errorf("%q: %v", line, err)
 		}
 	}
 }

@@ -38,6 +38,11 @@ func (m *Machine) exposed() bool {
 	return m.cfg.TLSRequired && !m.secure && m.peer != netip.IPv4Unspecified()
 }
 
+// plainAdvice ends the refusal of such a client.
+func (m *Machine) plainAdvice() string {
+	return m.cfg.Reader.Sprintf("; to admit clients without TLS, %s", advice.AllowPlain)
+}
+
 // User returns the user that HandleUser set.
 func (m *Machine) User() (uid uint32, known bool) { return m.uid, m.hasUID }
 

@@ -42,7 +42,7 @@ func (m *Machine) readConnect(now time.Duration, b []byte, fx *Effects) int {
 	case bytes.HasPrefix(got, nativeMagic):
 		m.beginNative()
 		if m.exposed() {
-			m.closeNative(now, ReasonPlain, "use TLS: connect to evensongs:// instead of evensong://, or to the Unix socket on the daemon's machine", fx)
+			m.closeNative(now, ReasonPlain, "use TLS: connect to evensongs:// instead of evensong://, or to the Unix socket on the daemon's machine"+m.plainAdvice(), fx)
 			return taken
 		}
 		return taken + m.readHello(now, b[taken:], fx)
@@ -64,7 +64,7 @@ func (m *Machine) readConnect(now time.Duration, b []byte, fx *Effects) int {
 		return taken
 	}
 	if m.exposed() {
-		m.refusal = "connect with TLS, or to the Unix socket on this machine"
+		m.refusal = "connect with TLS, or to the Unix socket on this machine" + m.plainAdvice()
 		m.Close(now, ReasonPlain, fx)
 		return taken
 	}

@@ -43,7 +43,7 @@ var accessDir = "/etc"
 // LoadAccess returns it, and then nothing modifies it: a reload replaces all of it.
 type Access struct {
 	Methods []session.AuthMethod
-	Rules   *access.Rules // nil: everything is permitted
+	Rules   *access.Rules // nil: there are none
 	// NetworksFile, PasswordsFile and RulesFile are the files that LoadAccess has read. Empty: it needed none.
 	NetworksFile, PasswordsFile, RulesFile string
 	// Warnings are the problems below severity Error.
@@ -67,22 +67,6 @@ func (a *Access) ChangedFiles(before *Access) (out []string) {
 	return out
 }
 
-// KeepRules gives c the rules of before if its file of rules is empty and would permit everything, because a failed
-// template leaves such a file. It returns a warning about that file; empty: there is none.
-func (c *Config) KeepRules(before *Access) string {
-	if c.Access == nil || c.Access.RulesFile == "" || !c.Access.Rules.Empty() {
-		return ""
-	}
-	kept := *c.Access
-	if before.Rules == nil || len(before.Rules.List) == 0 {
-		return kept.RulesFile + " has no access rules, so every client can use all groups and spaces"
-	}
-	kept.Rules = before.Rules
-	c.Access = &kept
-	return kept.RulesFile + " has no access rules, so the old rules and their policy stay until a restart; " +
-		"to permit everything, remove AccessRulesFile"
-}
-
 // PasswordHash returns the hash of a user's password; empty: there is no such user.
 func (a *Access) PasswordHash(user string) string { return a.users[user] }
 
@@ -90,7 +74,7 @@ func (a *Access) PasswordHash(user string) string { return a.users[user] }
 // Problems, all at once; the Access of an error is nil.
 func LoadAccess(c *Config) (*Access, error) {
 	a := &Access{}
-	problems := a.loadRules(c)
+	problems := append(a.loadRules(c), c.unusedAccessSettings()...)
 	allowed := c.Auth.allowed()
 	for _, name := range authMethods {
 		required := slices.Contains(c.Auth.Required, name)
@@ -275,27 +259,14 @@ func (a *Access) loadRules(c *Config) (problems Problems) {
 		problems = append(problems, Problem{File: c.origins["AccessControlPolicy"].Where, Severity: Warning,
 			Text: "AccessControlPolicy is DENY and there are no rules, so the daemon refuses every client", Hint: "write AccessRules { allow ... }"})
 	}
-	if a.RulesFile != "" && rules.Empty() && problems.Errors() == 0 {
-		problems = append(problems, Problem{File: a.RulesFile, Severity: Warning,
-			Text: "the file has no access rules, so after a start every client can use all groups and spaces",
-			Hint: "write rules, or remove AccessRulesFile"})
+	switch block := c.origins[rulesKeyword]; {
+	case !rules.Empty() || problems.Errors() > 0:
+	case a.RulesFile != "":
+		problems = append(problems, noRules(a.RulesFile, "the file", "AccessRulesFile"))
+	case block.Kind == FromFile:
+		problems = append(problems, noRules(block.Where, "the block", rulesKeyword))
 	}
-	for i := range rules.List {
-		r := &rules.List[i]
-		if len(r.UID) > 0 && !knowsUsers {
-			problems = append(problems, Problem{File: r.Where, Severity: Warning, Text: "this system does not report the user of a client process, so the condition uid never matches"})
-		}
-		if len(r.Cert) > 0 && c.TLS.ClientCAFile == "" {
-			problems = append(problems, Problem{File: r.Where, Severity: Warning, Text: "no client can present a certificate, so the condition cert never matches",
-				Hint: "set TLSClientCA to a file with the authorities that sign client certificates"})
-		}
-		for _, m := range r.Method {
-			if !c.Auth.uses(m) {
-				problems = append(problems, Problem{File: r.Where, Severity: Warning, Text: fmt.Sprintf("no client can pass the method %s, so this condition never matches", m),
-					Hint: fmt.Sprintf("add %s to AllowedAuthMethods", m)})
-			}
-		}
-	}
+	problems = append(problems, c.ruleProblems(rules)...)
 	if !rules.Empty() {
 		a.Rules = rules
 	}
@@ -371,10 +342,22 @@ func (c *Config) authProblems() []keyedProblem {
 	case len(a.Allowed) > 0 && slices.Contains(a.Required, MethodPassword) && !slices.Contains(a.Allowed, MethodPassword):
 		add("add PWORD to AllowedAuthMethods", "method PWORD is required but not allowed, so clients would not send a password")
 	}
+	return out
+}
+
+// unusedAccessSettings reports settings that keep no client out, because another setting is missing.
+func (c *Config) unusedAccessSettings() (out Problems) {
+	a := &c.Auth
+	if c.Local.UnixGroup != "" && c.Local.UnixMode == 0 {
+		out = append(out, Problem{File: c.origins["UnixSocketGroup"].Where, Severity: Error,
+			Text: "UnixSocketGroup keeps no user out, because the default mode lets all users connect",
+			Hint: "set UnixSocketMode = 0660 to admit only that group, or 0666 to admit all users"})
+	}
 	for _, f := range []struct{ method, path, key string }{{methodIP, a.NetworksFile, "AccessIPFile"}, {MethodPassword, a.PasswordsFile, "AccessPasswordFile"}} {
 		if f.path != "" && !a.uses(f.method) {
-			out = append(out, keyedProblem{Problem{Severity: Warning, Text: fmt.Sprintf("%s is set, but the method %s is neither required nor allowed", f.key, f.method),
-				Hint: fmt.Sprintf("add %s to RequiredAuthMethods or AllowedAuthMethods, or remove %s", f.method, f.key)}, []string{f.key}})
+			out = append(out, Problem{File: c.origins[f.key].Where, Severity: Error,
+				Text: fmt.Sprintf("%s is set, but the method %s is neither required nor allowed", f.key, f.method),
+				Hint: fmt.Sprintf("add %s to RequiredAuthMethods or AllowedAuthMethods, or remove %s", f.method, f.key)})
 		}
 	}
 	return out

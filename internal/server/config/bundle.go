@@ -109,6 +109,15 @@ func ReadAuthorities(file string, data []byte) (pool *x509.CertPool, skipped Pro
 	return pool, skipped
 }
 
+// The hints of the two mistakes in a bundle of authorities that admit holders whom the operator wants to keep out.
+const (
+	commentedHint = "remove the certificate, or the /*"
+	revokedHint   = "remove the list, and replace the authority, or deny the revoked clients with access rules"
+)
+
+// admitsTooMany reports whether a warning of ReadAuthorities is about such a mistake.
+func admitsTooMany(p Problem) bool { return p.Hint == commentedHint || p.Hint == revokedHint }
+
 // readBundle returns the certificates of a file, and a warning for each block that is neither a certificate nor a key.
 func readBundle(file string, data []byte) (certificates []*x509.Certificate, skipped Problems) {
 	skip := func(line int, text, hint string) {
@@ -132,6 +141,8 @@ func readBundle(file string, data []byte) (certificates []*x509.Certificate, ski
 		case block == nil || !startsLine || len(block.Headers) > 0 && block.Type == "CERTIFICATE":
 			skip(line, "this block is damaged or incomplete, so the daemon does not use it", again)
 		case strings.HasSuffix(block.Type, "PRIVATE KEY") || strings.HasSuffix(block.Type, "PARAMETERS"):
+		case block.Type == "X509 CRL":
+			skip(line, "the daemon does not use revocation lists, so it accepts revoked certificates", revokedHint)
 		case block.Type != "CERTIFICATE":
 			skip(line, "the daemon does not use a block of the type "+shown(block.Type),
 				"remove it; if it is a certificate, convert it with: openssl x509 -in FILE")
@@ -148,7 +159,7 @@ func readBundle(file string, data []byte) (certificates []*x509.Certificate, ski
 			certificates = append(certificates, c)
 			if inComment {
 				cause, _ := textfile.NoComment("/*")
-				skip(line, cause+", so the daemon uses this certificate after /*", "remove the certificate, or the /*")
+				skip(line, cause+", so the daemon uses this certificate after /*", commentedHint)
 			}
 		}
 	}

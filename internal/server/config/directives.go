@@ -4,6 +4,7 @@ package config
 
 import (
 	"fmt"
+	"io/fs"
 	"strings"
 )
 
@@ -55,18 +56,39 @@ func (r *reader) setting(key token) {
 		}
 		r.report(s, at, hint, "%s", text)
 	}
-	before := r.errors
+	before, replaced := r.errors, restrictionsOf(&r.cfg)
 	if f.set(&g); r.errors > before {
 		return
 	}
 	if old, again := r.seen[key.value]; again {
-		r.report(Warning, key.place, "remove one of the two lines",
+		severity := Warning
+		if restrictionsOf(&r.cfg).loosens(replaced) {
+			severity = Error
+		}
+		r.report(severity, key.place, "remove one of the two lines",
 			"%s is set twice; this line replaces the value on line %d", key.value, old.line)
 	}
 	r.seen[key.value], r.seen[g.key] = key.place, key.place
 	if !s.HasEffect() && f.show == nil {
 		r.ignore(key)
 	}
+}
+
+// restrictions are the settings that keep clients out, and that Spread lacks. A second line must not undo the first.
+type restrictions struct {
+	rulesFile                  string
+	needsTLS, needsCertificate bool
+	socketMode                 fs.FileMode
+}
+
+func restrictionsOf(c *Config) restrictions {
+	return restrictions{c.Auth.RulesFile, c.TLS.Required, c.TLS.ClientAuth != clientAuthOptional, c.Local.UnixMode}
+}
+
+// loosens reports whether r may admit a client that old keeps out.
+func (r restrictions) loosens(old restrictions) bool {
+	return r.rulesFile != old.rulesFile || old.needsTLS && !r.needsTLS || old.needsCertificate && !r.needsCertificate ||
+		r.socketMode&^old.socketMode&0o222 != 0
 }
 
 // restOfValue reads the further words of a value on its line: a unit after its number, or a list without braces.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 )
@@ -183,6 +184,9 @@ func (c *Config) etcdProblems() (out []keyedProblem) {
 	for _, a := range list {
 		switch {
 		case a.TLS || a.IsLoopback():
+		case c.origins["TLSRequired"].Kind == Derived:
+			add(Error, "clients need a certificate, but EtcdListen has "+a.URL()+" without TLS",
+				hint+"; to admit clients without TLS, "+advice.AllowPlain.For(c.Reader), "EtcdListen", "TLSClientCA")
 		case c.TLS.Required:
 			add(Error, "TLSRequired is set, but EtcdListen has "+a.URL()+" without TLS", hint, "EtcdListen", "TLSRequired")
 		case needsCertificates:

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -29,6 +30,41 @@ func expiryOf(role string, c *x509.Certificate) Expiry {
 	e := LeafExpiry(c)
 	e.Authority = fmt.Sprintf("%s %q", role, c.Subject)
 	return e
+}
+
+// CheckRenewal returns an error if next must not replace old, because only old is valid at now.
+func CheckRenewal(old, next *tls.Certificate, now time.Time) error {
+	if checkDates(old, now) != nil {
+		return nil
+	}
+	return checkDates(next, now)
+}
+
+// checkDates returns why a certificate is not valid at now. If its issuer follows it, that must be valid, too.
+func checkDates(pair *tls.Certificate, now time.Time) error {
+	check := func(what string, c *x509.Certificate) error {
+		switch {
+		case now.Before(c.NotBefore):
+			return fmt.Errorf("%s begins at %s UTC, and the daemon switches to it then", what, c.NotBefore.UTC().Format(time.DateTime))
+		case now.After(c.NotAfter):
+			return fmt.Errorf("%s expired at %s UTC; renew it", what, c.NotAfter.UTC().Format(time.DateTime))
+		}
+		return nil
+	}
+	if err := check("the new certificate", pair.Leaf); err != nil {
+		return err
+	}
+	var issuerErr error
+	for _, der := range pair.Certificate[1:] {
+		c, err := x509.ParseCertificate(der)
+		if err != nil || !bytes.Equal(c.RawSubject, pair.Leaf.RawIssuer) {
+			continue
+		}
+		if issuerErr = check("the issuer of the new certificate", c); issuerErr == nil {
+			break
+		}
+	}
+	return issuerErr
 }
 
 // ChainExpiries returns the ends of the certificates that the daemon serves after its own.

@@ -201,6 +201,10 @@ func assemble(c Config, lookup func(s *Setting, list bool) ([]string, Origin),
 		}
 	}
 	problems = append(problems, c.adminProblems()...)
+	c.implyTLSRequired()
+	if c.Embedded && c.Access != nil && c.Access.Rules != nil { // LoadAccess checks the rules of other daemons
+		problems = append(problems, c.ruleProblems(c.Access.Rules)...)
+	}
 	for _, p := range slices.Concat(c.etcdProblems(), c.peeringProblems()) { // only here, because flags may complete the file
 		p.File = c.lastOrigin(p.keys)
 		problems = append(problems, p.Problem)

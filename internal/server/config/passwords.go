@@ -92,7 +92,11 @@ func (r *passwordsReader) entry(text string, col int) {
 	marker := textfile.Marker(user)
 	if marker != "" {
 		cause, advice := textfile.NoComment(marker)
-		r.report(Warning, col, "for a comment, "+advice, "%s, so the line admits the user %s", cause, shown(user))
+		severity := Error
+		if password.IsWeak(hash) { // the file may be Spread's, which accepts the line
+			severity = Warning
+		}
+		r.report(severity, col, "for a comment, "+advice, "%s, so the line admits the user %s", cause, shown(user))
 	}
 	if !utf8.ValidString(user) {
 		r.report(Warning, col, textfile.SaveAsUTF8, "user %s is %s", shown(user), textfile.NotUTF8)

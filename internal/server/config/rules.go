@@ -24,6 +24,9 @@ const (
 // ruleConditions are the words before the = in a rule.
 var ruleConditions = []string{"user", "from", "method", "name", "cert", "uid", "group", "space"}
 
+// nameConditions are those whose entries are patterns.
+var nameConditions = []string{"user", "name", "cert", "group", "space"}
+
 // accessRules reads AccessRules { rules }, one rule per line. Several blocks are one list.
 func (r *reader) accessRules(keyword token) {
 	r.skip("=")
@@ -43,6 +46,9 @@ func (r *reader) accessRules(keyword token) {
 // rule matches. The error is Problems.
 func ParseRules(name string, data []byte, deny bool) (*access.Rules, error) {
 	list, problems := parseRules(name, data)
+	if len(data) > 0 && len(list) == 0 && !deny && problems.Errors() == 0 {
+		problems = append(problems, noRules(name, "the text", name))
+	}
 	if problems.Errors() > 0 {
 		return nil, problems
 	}
@@ -77,7 +83,9 @@ func (r *reader) rules(tokens []token) []access.Rule {
 			n++
 		}
 		if rule, ok := r.rule(tokens[:n:n]); ok {
-			r.unreachable(out, &rule, tokens[0].place)
+			if len(out) < access.MaxRules { // countRules refuses more, and the check takes quadratic time
+				r.unreachable(out, &rule, tokens[0].place)
+			}
 			out = append(out, rule)
 		}
 		tokens = tokens[n:]
@@ -175,6 +183,9 @@ func (r *reader) condition(rule *access.Rule, key, value token) {
 		if err := r.entry(rule, key.value, e, value.place); err != nil {
 			return
 		}
+		if slices.Contains(nameConditions, key.value) {
+			r.checkName(rule, key.value, e, value)
+		}
 	}
 }
 
@@ -243,45 +254,6 @@ func (r *reader) entry(rule *access.Rule, key, e string, pos place) error {
 		rule.UID = append(rule.UID, access.UIDs{Low: uint32(a), High: uint32(b)})
 	}
 	return nil
-}
-
-// namesOfPoints checks that the groups and spaces of a rule can occur at one of its points.
-func (r *reader) namesOfPoints(rule *access.Rule, pos place) {
-	switch spaces := rule.Points & access.SpacePoints; {
-	case rule.Points == access.PointsOf(access.Open):
-		r.errorf(pos, "remove the condition, or write join or read", "the operation open has no group or space")
-		return
-	case len(rule.Space) > 0 && spaces == 0:
-		r.report(Warning, pos, "write read,change for replicated data", "the condition space needs the operation read or change")
-		return
-	case len(rule.Group) == 0:
-		return
-	case spaces == rule.Points:
-		r.report(Warning, pos, "write space=...", "read and change are for spaces, not groups, so this rule never matches")
-		return
-	}
-	private, other := false, false // may fit a private name, another name
-	for _, p := range rule.Group {
-		private = private || strings.ContainsAny(string(p[:1]), "#*?")
-		other = other || p[0] != '#'
-	}
-	switch send := access.PointsOf(access.Send); {
-	case rule.Points == send && !private:
-		r.report(Warning, pos, `write group="#bob#*", or multicast for messages to groups`, "send is for private names, which begin with #, so this rule never matches")
-	case rule.Points&send == 0 && !other:
-		r.report(Warning, pos, "write send for messages to private names", "only send is for private names, so this rule never matches")
-	}
-}
-
-// unreachable warns about a rule that can never decide, because an earlier one always does.
-func (r *reader) unreachable(before []access.Rule, rule *access.Rule, pos place) {
-	for i := range before {
-		b := &before[i]
-		if len(b.User)+len(b.From)+len(b.Method)+len(b.Name)+len(b.Cert)+len(b.UID)+len(b.Group)+len(b.Space) == 0 && rule.Points&^b.Points == 0 {
-			r.report(Warning, pos, "move this rule before the other one, or remove it", "this rule never matches, because the rule at %s has no conditions", b.Where)
-			return
-		}
-	}
 }
 
 // ruleText returns the rule for people.

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -63,6 +64,10 @@ func TestLongRule(t *testing.T) {
 
 // TestRuleMistakes: each is one problem at its place that says what to do.
 func TestRuleMistakes(t *testing.T) {
+	tooMany := ""
+	for uid := range access.MaxRules + 1 {
+		tooMany += fmt.Sprintf("deny join uid=%d\n", uid)
+	}
 	for _, row := range []struct{ text, want string }{
 		{"alow join", `r:1:1: error: a rule begins with allow or deny, not with "alow"; did you mean allow?`},
 		{"allow join\njoin group=x", "r:2:1: error: a rule begins with"},
@@ -91,17 +96,19 @@ func TestRuleMistakes(t *testing.T) {
 		{"deny join uid=9-7", "is not a user ID"},
 		{"deny join uid=4294967296", "is not a user ID"},
 		{"deny open group=x", "open has no group"},
-		{"deny send group=chat*x", "r:1:1: warning: send is for private names"},
-		{`deny join group="#x#*"`, "r:1:1: warning: only send is for private names"},
+		{"deny send group=chat*x", "r:1:1: error: send is for private names"},
+		{"allow send group=chat*x", "r:1:1: warning: send is for private names"},
+		{`deny join group="#x#*"`, "r:1:1: error: only send is for private names"},
+		{`allow join group="#x#*"`, "r:1:1: warning: only send is for private names"},
 		{"allow join space=x", "r:1:1: warning: the condition space needs the operation read or change"},
 		{"allow read,change group=x", "r:1:1: warning: read and change are for spaces, not groups"},
 		{"deny open space=x", "open has no group"},
 		{"deny all\nallow read space=x", "r:2:1: warning: this rule never matches"},
-		{"deny all\nallow join user=x", "r:2:1: warning: this rule never matches, because the rule at r:1 has no conditions"},
+		{"deny all\nallow join user=x", "r:2:1: warning: this rule never matches, because the rule at r:1 decides first"},
 		{"{\n", "without braces"},
 		{"deny join group=" + strings.Repeat("x", maxPattern+1), "is too long"},
 		{"deny join group=x" + strings.Repeat(",x", maxRuleEntries), "257 entries"},
-		{strings.Repeat("deny join user=x\n", access.MaxRules+1), "1001 rules; at most 1000 are allowed"},
+		{tooMany, "1001 rules; at most 1000 are allowed"},
 		{`deny join group="x`, "the string has no closing quote"},
 		{"a\x00", "zero bytes"},
 		{strings.Repeat("#", MaxFileSize+1), "larger than"},

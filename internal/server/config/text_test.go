@@ -102,6 +102,7 @@ func TestSavedFiles(t *testing.T) {
 }
 
 // A file that a release has accepted keeps its entries, with a warning if it probably means something else.
+// TestLinesThatKeepNoClientOut has the exceptions.
 func TestSavedFilesKeepTheirMeaning(t *testing.T) {
 	segment := func(rest string) string { return fmt.Sprintf(savedSegment, rest) }
 	for _, c := range []struct {
@@ -119,10 +120,10 @@ func TestSavedFilesKeepTheirMeaning(t *testing.T) {
 		{"configuration", segment("") + "EventLogFile = //host/log\n", 1, ""},
 		{"configuration", segment("") + "EventLogFile = log;old\n", 1, "comments begin with #"},
 		{"configuration", segment("") + "EventLogFile = K\xf6ln\n", 1, "Latin-1"},
-		{"rules", "deny join group=secret;\n", 1, "comments begin with #"},
-		{"rules", "deny join group=\"a;b\" space=/*\n", 1, "needs the operation"},
-		{"rules", "deny join user=j\xfcrgen\n", 1, "Latin-1"},
-		{"passwords", ";alice:" + savedHash, 1, "comments begin with #"},
+		{"rules", "allow join group=secret;\n", 1, "comments begin with #"},
+		{"rules", "allow join group=\"a;b\" space=/*\n", 1, "needs the operation"},
+		{"rules", "allow join user=j\xfcrgen\n", 1, "Latin-1"},
+		{"passwords", ";alice:abJnggxhB/yWI", 1, "comments begin with #"},
 		{"passwords", "j\xfcrgen:" + savedHash, 1, "Latin-1"},
 		{"keys", "//" + strings.Repeat("Ab3", 13) + "xA=", 1, ""},
 		{"authorities", testtext.Forms("#\n")["UTF-16BE with mark"] + string(testcert.New(t).PEM), 1, "UTF-16"},

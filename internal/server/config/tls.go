@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/proto/access"
 	"evensong/internal/server/streams"
 )
 
@@ -61,14 +60,21 @@ func (c *Config) tlsProblems() (out []keyedProblem) {
 	if t.ClientAuth != "" && t.ClientCAFile == "" {
 		add("TLSClientAuth", "add TLSClientCA, the file with the authorities that sign certificates of clients", "TLSClientAuth without TLSClientCA: the daemon cannot verify a client's certificate")
 	}
-	if t.ClientCAFile != "" && t.CertFile != "" && t.KeyFile != "" && !t.Required && t.ClientAuth != clientAuthOptional {
-		asks := func(r access.Rule) bool { return len(r.Cert) > 0 }
-		if c.Auth.RulesFile == "" && !slices.ContainsFunc(c.Auth.Rules, asks) { // a file of rules is read later
-			add("TLSClientCA", "set TLSRequired = yes to refuse clients without TLS", "TCP clients without TLS need no certificate")
-			out[len(out)-1].Severity = Notice
-		}
-	}
 	return out
+}
+
+// implyTLSRequired refuses clients without TLS if those with TLS need a certificate, because a client could otherwise
+// omit both. The certificates may also be meant only for etcd's clients, and then the port stays open for groups.
+func (c *Config) implyTLSRequired() {
+	t := c.Certificate.Config()
+	needsCertificates := c.TLS.CertFile != "" && c.TLS.ClientCAFile != "" && c.TLS.ClientAuth != clientAuthOptional ||
+		t != nil && (t.ClientAuth == tls.RequireAnyClientCert || t.ClientAuth == tls.RequireAndVerifyClientCert)
+	list, _ := ParseEtcdListen(c.Etcd.Listen)
+	isForEtcd := slices.ContainsFunc(list, func(a EtcdAddress) bool { return a.TLS })
+	if needsCertificates && !isForEtcd && !c.TLS.Required && c.origins["TLSRequired"].Kind == FromDefault {
+		c.TLS.Required = true
+		c.origins["TLSRequired"] = Origin{Derived, "clients need a certificate"}
+	}
 }
 
 // Certificate has the settings of TLS with the content of all files. LoadTLS returns it, and then nothing modifies it:
@@ -156,7 +162,14 @@ func (c *Config) loadCertificate(t *TLS, p purpose, now time.Time) (*Certificate
 	if t.ClientCAFile != "" {
 		if data := read(p.caKey, t.ClientCAFile); data != nil {
 			pool, skipped := ReadAuthorities(t.ClientCAFile, data)
-			out.Skipped = append(out.Skipped, skipped...)
+			for _, s := range skipped {
+				if admitsTooMany(s) {
+					s.Severity = Error
+					problems = append(problems, s)
+				} else {
+					out.Skipped = append(out.Skipped, s)
+				}
+			}
 			out.TLS.ClientCAs = pool
 			out.clientExpiry = bundleExpiry(data, p)
 			problems = append(problems, out.clientExpiry.problems(t.ClientCAFile, p, now)...)

@@ -49,7 +49,7 @@ func TestLoadTLS(t *testing.T) {
 		{"TLSCertificate = good.key\nTLSKey = good.crt", "", "good.key: error: the TLSCertificate file contains a key, not a certificate; set TLSCertificate to the certificate, and TLSKey to the key"},
 		{"TLSCertificate = good.crt\nTLSKey = locked.key", "", "locked.key: error: the key has a passphrase, but the daemon needs a key without one; remove the passphrase: openssl pkey -in locked.key"},
 		{"TLSCertificate = good.crt\nTLSKey = locked8.key", "", "locked8.key: error: the key has a passphrase"},
-		{pair("good") + "TLSClientCA = ca.crt", "", "test.conf:4:1: notice: TCP clients without TLS need no certificate; set TLSRequired = yes to refuse clients without TLS"},
+		{pair("good") + "TLSClientCA = ca.crt", "", ""},
 		{pair("good") + "TLSClientCA = ca.crt\nTLSClientAuth = optional", "", ""},
 		{pair("good") + "TLSClientCA = ca.crt\nTLSRequired = yes", "", ""},
 		{pair("good") + "TLSClientCA = text", "", "text: error: the file has no certificate authority"},
@@ -60,7 +60,7 @@ func TestLoadTLS(t *testing.T) {
 		{pair("late"), "", "late.crt: warning: the certificate expires soon, on"},
 		{pair("nameless"), "", "nameless.crt: warning: the certificate has no alternative names"},
 		{pair("open"), "", "open.key: warning: every user of this machine can read the key (mode 0644); run: chmod o-rwx open.key"},
-		{pair("good") + "AccessRules { deny open cert=mallory }", "", "test.conf:4: warning: no client can present a certificate, so the condition cert never matches"},
+		{pair("good") + "AccessRules { deny open cert=mallory }", "", "test.conf:4: error: no client can present a certificate, so the condition cert never matches"},
 		{pair("good") + "TLSClientCA = ca.crt\nAccessRules { deny open cert=mallory }", "", ""},
 	} {
 		if runtime.GOOS == "windows" && strings.Contains(row.problem, "mode 0644") {

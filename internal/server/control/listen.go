@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/api"
@@ -202,7 +203,13 @@ func (c *Control) RenewCertificate() (text string, err error) {
 		return "", fmt.Errorf("cannot load the admin certificate %s and its key %s: %w. Both files must be PEM",
 			a.CertFile, a.KeyFile, err)
 	}
-	old := c.certificate.Swap(&pair)
+	old := c.certificate.Load()
+	if old != nil {
+		if err := config.CheckRenewal(old, &pair, time.Now()); err != nil {
+			return "", err
+		}
+	}
+	c.certificate.Store(&pair)
 	if old != nil && slices.EqualFunc(old.Certificate, pair.Certificate, bytes.Equal) {
 		return "", nil
 	}

@@ -22,7 +22,7 @@ func TestOpenDoors(t *testing.T) {
 		byRule + "allow read,change from=unix; }":                    open,
 		byRule + "allow read space=* from=10.1.0.0/16; }":            open,
 		byRule + "deny open from=unix; allow change from=unix; }":    "",
-		byRule + "allow read,change user=patroni; }":                 "user= opens",
+		byRule + "allow read,change space=etcd user=patroni; }":      "user= opens",
 		twoHosts: "",
 		strings.Replace(twoHosts, "10.0.0.1", "10.0.0.1 {; D 10.0.0.1; C 127.0.0.1; }", 1): "cannot reach",
 		twoHosts + "AllowedAuthMethods = PWORD; AccessPasswordFile = USERS":                "no cluster key",

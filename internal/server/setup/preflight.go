@@ -65,9 +65,12 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	}
 	if c.Admin.TokenFile != "" {
 		tokens, err := admin.ReadTokens(c.Admin.TokenFile)
-		if err != nil {
+		switch {
+		case errors.Is(err, admin.ErrCommentedToken):
+			add(config.Error, "", "AdminTokenFile: %v", err)
+		case err != nil:
 			add(config.Warning, "the daemon does not start with this file", "AdminTokenFile: %v", err)
-		} else {
+		default:
 			for _, warning := range tokens.Warnings {
 				add(config.Warning, "until then, the token of this line is valid", "AdminTokenFile: %s", warning)
 			}

@@ -32,7 +32,7 @@ type ReloadReport struct {
 	Earlier []string // those of Restart that the previous reload has reported, too
 
 	overridden []string // changes in the file that a flag or a variable overrides
-	noRules    string   // the warning about an empty file of rules
+	kept       []string // certificates that stay in force
 	advertise  string   // the warning about Advertise in a shared file
 }
 
@@ -78,9 +78,9 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 		log.Warn("configuration: a change in the file has no effect", "reason", s)
 		r.Changed = append(r.Changed, s)
 	}
-	if r.noRules != "" {
-		log.Warn("configuration: the file of access rules is empty", "reason", r.noRules)
-		r.Changed = append(r.Changed, r.noRules)
+	for _, s := range r.kept {
+		log.Warn("configuration: a new certificate is not valid now", "reason", s)
+		r.Changed = append(r.Changed, s)
 	}
 	if r.advertise != "" {
 		log.Warn("configuration", "reason", r.advertise)
@@ -210,7 +210,9 @@ func (d *Daemon) refuse(n *next) error {
 
 // prepare reads the other files of the configuration, compares it with the one in force, and asks the Reloadables.
 func (d *Daemon) prepare(n *next) (err error) {
-	n.report.noRules = n.config.KeepRules(d.parts.access)
+	if err = d.keepValid(n); err != nil {
+		return err
+	}
 	if n.parts, err = load(n.config, n.self); err != nil {
 		return err
 	}

@@ -3,7 +3,7 @@
 package setup
 
 import (
-	"fmt"
+	"context"
 	"os"
 	"strings"
 	"testing"
@@ -34,6 +34,7 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
+// A reload refuses an empty file of rules, unless the policy then keeps all clients out.
 func TestEmptyRulesFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for policy, keeps := range map[string]bool{"PERMIT": true, "DENY": false} {
@@ -41,19 +42,15 @@ func TestEmptyRulesFile(t *testing.T) {
 			read := readFile(t,
 				"Spread_Segment unicast { a 10.0.0.1 }; AccessRulesFile = rules; AccessControlPolicy = "+policy)
 			writeFile(t, "rules", "allow read space=main\n")
-			s := newSite(t)
-			d := s.start("a", "10.0.0.1", read)
+			d := newSite(t).start("a", "10.0.0.1", read)
+			reread := d.now.Rereader(nil, func(string) (string, bool) { return "", false }, os.Hostname)
 			for _, empty := range []string{"", "# generated\n"} {
 				writeFile(t, "rules", empty)
-				report, err := d.Reload(t.Context())
+				_, err := d.reload(t.Context(), func(context.Context) (config.Config, error) { return reread() })
 				rules := d.parts.node.Session.Rules
-				if err != nil || rules.Empty() || (len(rules.List) == 1) != keeps {
+				if rules.Empty() || (len(rules.List) == 1) != keeps || (err != nil) != keeps ||
+					keeps && !strings.Contains(err.Error(), "has no access rules") {
 					t.Fatalf("%s: the rules are %v: %v", policy, rules, err)
-				}
-				for _, text := range []string{fmt.Sprint(report.Changed), s.logged(), fmt.Sprint(read().Warnings)} {
-					if strings.Contains(text, "has no access rules") != keeps {
-						t.Errorf("%s: %s", policy, text)
-					}
 				}
 			}
 		})

@@ -228,14 +228,50 @@ func replaces(next *config.Certificate, loadErr error, old *config.Certificate) 
 		return false, loadErr
 	case len(next.Skipped) > len(old.Skipped): // half a bundle would close the connections of the other half
 		return false, next.Skipped
-	case next.Refusal != nil && old.HasBeenAccepted(time.Now()): // open streams would hide that until a restart
-		if begin := next.TLS.Certificates[0].Leaf.NotBefore; time.Now().Before(begin) && next.HasBeenAccepted(begin) {
-			return false, fmt.Errorf("the new certificate begins at %s UTC, and the daemon switches to it then",
-				begin.UTC().Format(time.DateTime))
-		}
-		return false, fmt.Errorf("other daemons would refuse PeerCertificate: %w", next.Refusal)
 	}
-	return next.Text != old.Text, nil
+	err := checkRenewal(next, old)
+	return err == nil && next.Text != old.Text, err
+}
+
+// checkRenewal returns an error if the other ends accept old now, but not next. Open connections would hide that.
+func checkRenewal(next, old *config.Certificate) error {
+	now := time.Now()
+	pair := &next.TLS.Certificates[0]
+	if next.Refusal == nil || !old.HasBeenAccepted(now) {
+		return config.CheckRenewal(&old.TLS.Certificates[0], pair, now)
+	}
+	if begin := pair.Leaf.NotBefore; now.Before(begin) && next.HasBeenAccepted(begin) {
+		return fmt.Errorf("the new certificate begins at %s UTC, and the daemon switches to it then",
+			begin.UTC().Format(time.DateTime))
+	}
+	return fmt.Errorf("other daemons would refuse PeerCertificate: %w", next.Refusal)
+}
+
+// keepValid keeps the certificates in force in place of those of a reload that are not valid now. The watch of the
+// files applies them later. If their settings have changed too, keepValid refuses the reload.
+func (d *Daemon) keepValid(n *next) error {
+	keep := func(setting string, next **config.Certificate, old *config.Certificate, hasSameSettings bool) error {
+		if *next == nil || old == nil || *next == old {
+			return nil
+		}
+		err := config.CheckRenewal(&old.TLS.Certificates[0], &(*next).TLS.Certificates[0], time.Now())
+		if err == nil {
+			return nil
+		}
+		if !hasSameSettings {
+			return fmt.Errorf("%s is valid now, but its replacement is not; reload again when that is: %w", setting, err)
+		}
+		*next = old
+		n.report.kept = append(n.report.kept, fmt.Sprintf("the old %s and its authorities stay in force: %v", setting, err))
+		return nil
+	}
+	files := func(c *config.Config) [4]string {
+		return [...]string{c.Peering.CertFile, c.Peering.KeyFile, c.Peering.CAFile, c.Peering.Name}
+	}
+	c := n.config
+	return errors.Join(
+		keep("TLSCertificate", &c.Certificate, d.parts.certificate, c.TLS == d.now.TLS),
+		keep("PeerCertificate", &c.Peering.Certificate, d.parts.peerCertificate, files(c) == files(d.now)))
 }
 
 func (d *Daemon) logWarnings(ctx context.Context, c *config.Certificate) {

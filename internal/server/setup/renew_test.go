@@ -4,10 +4,18 @@ package setup
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/server/config"
+	"evensong/internal/testing/testcert"
 )
 
 // All watched files share these rules: a refused content is tried at each tick, and only a new reason is reported.
@@ -51,4 +59,53 @@ func TestWatchRetriesUntilInForce(t *testing.T) {
 			t.Fatalf("step %d: %d attempts, logged %v, refusal %+v; want %+v", i, attempts, err, w.refusal, step)
 		}
 	}
+}
+
+// Neither the watch of the files nor a reload replaces a valid certificate by one that is not valid now.
+func TestValidCertificateStays(t *testing.T) {
+	t.Chdir(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		ca := testcert.New(t)
+		deliver := func(name, file string, begin, end time.Duration) {
+			ca.Sign(func(c *x509.Certificate) {
+				c.DNSNames, c.NotBefore, c.NotAfter = []string{name}, time.Now().Add(begin), time.Now().Add(end)
+			}).Files(t, ".", file)
+		}
+		readAt := func(file string) func() config.Config {
+			return readFile(t, fmt.Sprintf(
+				"Spread_Segment unicast { a 10.0.0.1 }; TLSCertificate = %s.crt; TLSKey = %[1]s.key", file))
+		}
+		deliver("first", "tls", -time.Hour, time.Hour)
+		read := readAt("tls")
+		d := newSite(t).start("a", "10.0.0.1", func() config.Config { return read() })
+		want := func(when, name, reason string) {
+			t.Helper()
+			time.Sleep(3 * renewalPause)
+			report, err := d.Reload(t.Context())
+			time.Sleep(3 * renewalPause)
+			synctest.Wait()
+			got := fmt.Sprint(report.Changed, *d.control.RefusedFiles.Load())
+			if text := d.parts.certificate.Text; err != nil || !strings.Contains(text, name) ||
+				reason != "" && strings.Count(got, reason) != 2 {
+				t.Fatalf("%s: the daemon has the %s: %s, %v", when, text, got, err)
+			}
+		}
+		deliver("expired", "tls", -time.Hour, -time.Minute)
+		want("an expired one", "first", "expired at")
+		deliver("early", "tls", 20*time.Second, time.Minute)
+		want("an early one", "first", "begins at")
+		time.Sleep(20 * time.Second)
+		synctest.Wait()
+		if text := d.parts.certificate.Text; !strings.Contains(text, "early") {
+			t.Fatalf("after the beginning, the daemon has the %s", text)
+		}
+
+		deliver("elsewhere", "other", time.Hour, 2*time.Hour)
+		read = readAt("other")
+		if _, err := d.Reload(t.Context()); err == nil || !strings.Contains(err.Error(), "begins at") {
+			t.Errorf("a reload with other files: %v", err)
+		}
+		time.Sleep(time.Minute)
+		want("after the end of the old one", "elsewhere", "")
+	})
 }
