@@ -14,26 +14,13 @@ import (
 	"unicode/utf8"
 )
 
-// hasClassicJSON is false if encoding/json is built on its version 2, which has other bytes and errors for some values.
-var hasClassicJSON = func() bool {
-	b, _ := json.Marshal("\xff") // an error means false, too
-	return string(b) == `"`+escapedReplacement+`"`
-}()
-
-// Marshal returns the JSON, or an error with the text, that Go 1.26 has by default. Copies compare both, so they must
-// not depend on the compiler.
+// Marshal returns the JSON, or an error with the text, that encoding/json has in Go 1.26. Later releases of Go
+// differ for some values. Copies compare both, so they must not depend on the compiler.
 func Marshal(v any) ([]byte, error) {
 	switch v.(type) {
 	case bool, int, int64, uint64: // usual results, which each copy encodes
 		return appendScalar(nil, reflect.ValueOf(v))
 	}
-	if hasClassicJSON {
-		return json.Marshal(v)
-	}
-	return marshalClassic(v)
-}
-
-func marshalClassic(v any) ([]byte, error) {
 	var c classic
 	err := c.value(reflect.ValueOf(v), false)
 	if err != nil {
@@ -44,7 +31,7 @@ func marshalClassic(v any) ([]byte, error) {
 
 // classic encodes values as Go 1.26 does.
 type classic struct {
-	stream
+	emit   func([]byte) // takes the output in parts; nil: the encoder keeps all
 	out    []byte
 	chain  int            // references that the encoder is in
 	inside map[visit]bool // the references beyond uncheckedChain
@@ -74,9 +61,6 @@ func (c *classic) value(v reflect.Value, isQuoted bool) (err error) {
 	if !v.IsValid() || (isIndirect && v.IsNil()) {
 		c.out = append(c.out, "null"...)
 		return nil
-	}
-	if (c.isDeep() || c.isLeaf(v)) && !isQuoted && v.CanInterface() {
-		return c.delegate(v)
 	}
 	l := layoutOf(v.Type())
 	switch {
@@ -186,7 +170,6 @@ func (c *classic) entries(v reflect.Value) error {
 	if err != nil {
 		return fmt.Errorf("json: encoding error for type %q: %q", v.Type().String(), err.Error())
 	}
-	defer c.leave(c.enter(v))
 	c.out = append(c.out, '{')
 	for i := 0; err == nil && i < len(entries); i++ {
 		err = c.pair(entries[i].name, entries[i].value, false)
@@ -203,10 +186,6 @@ func (c *classic) pair(name string, v reflect.Value, isQuoted bool) error {
 }
 
 func (c *classic) elements(v reflect.Value) (err error) {
-	defer c.leave(c.enter(v))
-	if c.isDeep() && v.Kind() == reflect.Slice {
-		return c.batches(v)
-	}
 	c.out = append(c.out, '[')
 	for i := 0; err == nil && i < v.Len(); i++ {
 		err = c.value(v.Index(i), false)

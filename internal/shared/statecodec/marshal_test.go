@@ -20,7 +20,7 @@ type failing int
 
 func (failing) MarshalText() ([]byte, error) { return nil, io.EOF }
 
-// The texts are those of Go 1.26. The test must pass with GOEXPERIMENT=jsonv2, too.
+// The texts are those of Go 1.26.
 func TestMarshalIsClassic(t *testing.T) {
 	type options struct {
 		A *bool     `json:"<a>,string"`
@@ -55,14 +55,12 @@ func TestMarshalIsClassic(t *testing.T) {
 		{json.RawMessage("x"), calling + "MarshalJSON for type json.RawMessage: " +
 			"invalid character 'x' looking for beginning of value"},
 	} {
-		for _, marshal := range []func(any) ([]byte, error){Marshal, marshalClassic} {
-			got, err := marshal(r.value)
-			if err != nil {
-				got = []byte(err.Error())
-			}
-			if string(got) != r.want {
-				t.Errorf("RELEASED: %T: %s, want %s", r.value, got, r.want)
-			}
+		got, err := Marshal(r.value)
+		if err != nil {
+			got = []byte(err.Error())
+		}
+		if string(got) != r.want {
+			t.Errorf("RELEASED: %T: %s, want %s", r.value, got, r.want)
 		}
 	}
 }

@@ -99,13 +99,13 @@ func TestUndecodableOperations(t *testing.T) {
 	refusesEncoding(t, map[netip.Prefix]int{prefix: 1})
 	refusesEncoding[any](t, json.Number("1e999"))
 	refusesEncoding(t, panicsInDecoder(1))
-	if hasClassicJSON { // version 2 does not encode it
-		type nested []nested
-		var deep nested
-		for range maxNesting + 1 {
-			deep = nested{deep}
-		}
-		refusesEncoding(t, deep)
+	type nested []nested
+	var deep nested
+	for range maxNesting + 1 {
+		deep = nested{deep}
+	}
+	if _, err := NewOperations[nested](JSON{}).Encode(deep, 1<<20); err == nil {
+		t.Error("an operation that is nested too deeply to decode is accepted")
 	}
 	if !NewOperations[struct{ A, B []*newLine }](JSON{}).alwaysDecodes {
 		t.Error("a plain type is decoded as a test")

@@ -256,8 +256,8 @@ func checkReleasedForm(t *testing.T, w *world, main []byte) {
 	if err != nil {
 		return
 	}
-	classic, _ := marshalClassic(w)
-	if !bytes.Equal(classic, main) || (hasClassicJSON && !bytes.Equal(released, main)) {
+	classic, _ := Marshal(w)
+	if !bytes.Equal(classic, main) || !EqualJSON(released, main) {
 		t.Fatalf("RELEASED: the bytes differ:\n%s\n%s\n%s", main, released, classic)
 	}
 	again := mustTake(t, mustRestore[world](t, Snapshot{Bytes: main}))
