@@ -359,11 +359,11 @@ func TestReloadOfTLS(t *testing.T) {
 	if _, err := stays.Groups(testwait.Context(t)); err == nil {
 		t.Error("the session without a certificate stays")
 	}
-	shown("certificates of clients", &api.TLSState{ClientCertificates: "required", Certificate: localhost, Expires: end})
+	shown("certificates of clients", &api.TLSState{Required: true, ClientCertificates: "required", Certificate: localhost, Expires: end})
 	f.write(with + fmt.Sprintf("TLSClientCA = %q\nTLSClientAuth = optional\n", next.File(dir)))
 	reload("certificates of clients who want", "TLSClientAuth", "")
 	shown("certificates of clients who want", &api.TLSState{ClientCertificates: "optional", Certificate: localhost, Expires: end})
-	f.write(with + fmt.Sprintf("TLSClientCA = %q\n", next.File(dir)))
+	f.write(with + fmt.Sprintf("TLSClientCA = %q\nTLSRequired = no\n", next.File(dir)))
 	reload("certificates of clients again", "TLSClientAuth", "")
 	if err := try(next.Pool); !errors.Is(err, client.ErrAuth) || !strings.Contains(err.Error(), "requires a client certificate") {
 		t.Errorf("without a certificate: %v", err)

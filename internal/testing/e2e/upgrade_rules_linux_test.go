@@ -19,7 +19,8 @@ import (
 )
 
 // A site of the previous release has programs and etcd's clients on other hosts. It adds the manual's rules by a
-// reload, and then upgrades. These clients keep their data throughout, and a watch of etcd survives the reload.
+// reload, and then upgrades. These clients keep their data throughout, and the reload ends a watch of etcd only
+// with the status after which etcd's libraries resume it.
 func TestRulesBeforeUpgrade(t *testing.T) {
 	cables(t)
 	const daemons, program, etcdClient, stranger = 3, 3, 4, 5 // the last three are hosts
@@ -91,8 +92,7 @@ func TestRulesBeforeUpgrade(t *testing.T) {
 		d.signal(syscall.SIGHUP)
 	}
 	want("after the reload", "rule", http.StatusForbidden)
-	putEtcd(etcdClient, c.daemons[1], "dw==")
-	if !events.Scan() || !strings.Contains(events.Text(), `"key":"dw=="`) {
+	if !events.Scan() || !strings.Contains(events.Text(), `"http_code":503`) {
 		t.Errorf("after the reload, the watch gets %q, %v", events.Text(), events.Err())
 	}
 
