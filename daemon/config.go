@@ -120,7 +120,8 @@ func (cfg *Config) local(c *config.Config) {
 // package setup builds both kinds of daemon from the result, so they cannot differ.
 //
 // The zero value differs in three places. An embedded daemon has no listeners, sockets and admin address unless its
-// program sets them. It binds to all addresses, also without peers. Its addresses never choose its timers.
+// program sets them. With a key or other voters, it binds to all addresses also without peers. Its addresses never
+// choose its timers.
 func (cfg *Config) resolved() (*config.Config, error) {
 	c := config.Config{
 		Cluster:  cfg.Cluster,

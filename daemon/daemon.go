@@ -49,8 +49,8 @@
 //     memory of the whole process: the least of the machine's, the container's and GOMEMLIMIT at the start. It does not
 //     know your program's share, and full data can take all of that memory, so set [Config.DataLimit].
 //     In a container, set GOMEMLIMIT, because only "evensong serve" does that by itself.
-//   - By default anyone who can reach [Config.Bind] and knows the cluster's name can join the cluster, and read and
-//     forge messages and data. See [Config.ClusterKey] and [Config.PeerTLS].
+//   - Without [Config.ClusterKey] or [Config.PeerTLS], only listed members can join, but other machines on the network
+//     can read and forge messages and data.
 package daemon
 
 import (
@@ -80,7 +80,7 @@ var (
 // DefaultPort is the default port between daemons, and the default TCP port for clients.
 const DefaultPort = config.DefaultPort
 
-// Config describes a daemon. The zero value is a daemon on all addresses, without peers and without clients.
+// Config describes a daemon. The zero value is a daemon on loopback, without peers and without clients.
 // Start does not modify a Config, and you may use it again.
 type Config struct {
 	// Name identifies the daemon in its cluster: 1 to 253 characters from '$' to '~' in ASCII. Empty means the host
@@ -92,10 +92,15 @@ type Config struct {
 	// or keys.
 	Cluster string
 	// Bind is the address at which the other daemons reach this one. The zero value means all IPv4 and IPv6
-	// addresses at DefaultPort. Port 0 selects a free port, for tests: see Daemon.Addr.
+	// addresses at DefaultPort, or only 127.0.0.1 if the daemon has no ClusterKey, PeerTLS, peers or other voter.
+	// Port 0 selects a free port, for tests: see Daemon.Addr.
 	Bind netip.AddrPort
 	// Peers are the addresses of other daemons. This daemon's own address may be in the list. One running peer is
 	// enough to find the rest of the cluster.
+	//
+	// With ClusterKey, or with PeerTLS and Transport "tcp", each daemon that has the key or a certificate can join.
+	// Otherwise a running member must list it: in Peers, PeerHosts or Voters, or as a voter of the data. Daemons on
+	// loopback count as listed. A daemon that has joined stays until it stops.
 	Peers []netip.AddrPort
 	// PeerHosts are more peers, each as "host" or "host:port", with a host name or an IP address. A host name can stand
 	// for several daemons. Start waits up to 5 s for the first lookup, so that the daemon meets these peers before it
@@ -115,7 +120,8 @@ type Config struct {
 	// TLS or tunnel. Dial gets IP addresses with ports, and must return when its context ends. A tunnel without such
 	// addresses can invent them, for example in fd00::/8. Each connection begins with the byte 0xE5, with which neither
 	// HTTP nor TLS begins. Plain *net.TCPConn connections take the least CPU time. If a tunnel multiplexes the
-	// connections with other calls, these delay the whole ring.
+	// connections with other calls, these delay the whole ring. The daemon cannot tell whether your connections are
+	// authenticated, so set ClusterKey if members that no other one lists must join.
 	//
 	// The daemon closes Streams when it ends, and Start does if it fails. So another Start needs new Streams.
 	Streams Streams

@@ -40,6 +40,9 @@ type Status struct {
 	//
 	// The list names each other member without a vote that is so far away that it sets the latency of all writes.
 	//
+	// Without a key, the list has the daemons that this one refuses because no member lists them, and those that refuse
+	// this one.
+	//
 	// On TCP, the list has each member that this one cannot connect to because of a certificate, because only one of
 	// them has PeerTLS, or because the other one uses UDP.
 	//
@@ -123,7 +126,7 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 		s.Late = append(s.Late, long(name))
 	}
 	findings := slices.Concat(all.TooOldFindings(), all.StreamFindings(), all.TimerFindings(), all.LateFindings(),
-		all.FarFindings(), all.DataFindings(d.reader))
+		all.FarFindings(), all.UnlistedFindings(d.reader), all.DataFindings(d.reader))
 	for _, f := range findings {
 		s.Problems = append(s.Problems, withLongNames(f.Text+"; "+f.Next))
 	}

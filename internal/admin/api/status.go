@@ -121,6 +121,10 @@ type Status struct {
 	RingByName bool `json:"ring_by_name,omitempty"`
 	// Strangers are daemons of other clusters that send to this one, which ignores them.
 	Strangers []Stranger `json:"strangers,omitempty"`
+	// Unlisted are the daemons that no member lists. This daemon refuses them, because it has neither a file nor a key.
+	Unlisted []Stranger `json:"unlisted,omitempty"`
+	// RefusedBy are the daemons that do not list this one, which has neither a file nor a key.
+	RefusedBy []Stranger `json:"refused_by,omitempty"`
 	// TooOld are the running daemons that this one refuses, because their release is before 0.8.0.
 	TooOld []TooOld `json:"too_old,omitempty"`
 	// CutLinks carry no packets, although the daemons at both ends run.
@@ -177,7 +181,7 @@ func OlderMembers(features []Feature) []string {
 	return slices.Compact(older)
 }
 
-// Stranger is a daemon of another cluster, with the same cluster name and key.
+// Stranger is a daemon that does not belong to this cluster, but has the same cluster name and key.
 type Stranger struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`

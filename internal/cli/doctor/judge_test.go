@@ -119,6 +119,18 @@ func TestNoMTUAdviceUnderLoad(t *testing.T) {
 	}
 }
 
+// A daemon answers no pings of an unlisted one, which must not blame the network.
+func TestRefusedDaemon(t *testing.T) {
+	for _, to := range []string{"d2", "10.0.0.2:4803"} {
+		d := Daemon{Name: "d1", Paths: []ping.Path{path("d2", silent(func(p *ping.Path) { p.To = to }))},
+			status: &api.Status{RefusedBy: []api.Stranger{{Name: "d2", Address: "10.0.0.2:4803"}}}}
+		l := Judge([]Daemon{d})[0]
+		if l.Verdict != Failure || !strings.Contains(l.Text, to+" does not list it") || !strings.Contains(l.Next, "--peer") {
+			t.Errorf("%s: %+v", to, l)
+		}
+	}
+}
+
 // The status can show that a silent daemon runs. The table cannot show in which direction its link is cut.
 func TestSilentDaemonThatRuns(t *testing.T) {
 	d := Daemon{Name: "d1", Paths: []ping.Path{path("d2", silent(nil))},

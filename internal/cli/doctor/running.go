@@ -29,7 +29,7 @@ const maxShown = 20
 // These errors end the command with status 1, after the table with the reasons.
 var (
 	errFailure  = errors.New("some daemons cannot reach each other")
-	errExcluded = errors.New("a daemon is kept out, because the other files do not list it")
+	errExcluded = errors.New("a daemon is kept out, because the others do not list it")
 	errLate     = errors.New("a daemon stays out, because it answers late")
 	errData     = errors.New("the replicated data needs attention")
 )
@@ -193,7 +193,8 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 			mute, why, err = append(mute, d.Name), cmp.Or(why, d.Error), errFailure
 		}
 	}
-	if slices.ContainsFunc(r.Paths, func(l Line) bool { return l.cause.text == excludedText }) {
+	isKeptOut := func(l Line) bool { return l.cause.text == excludedText || l.cause.text == refusedText }
+	if slices.ContainsFunc(r.Paths, isKeptOut) {
 		err = errExcluded
 	}
 	if format == JSON {

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/path"
 	"evensong/internal/shared/amount"
@@ -374,6 +375,9 @@ func writeMemberTroubles(row rowFunc, s *api.Status, list lister) {
 	for _, f := range s.TooOldFindings() {
 		row("too old", "%s; %s", f.Text, f.Next)
 	}
+	for _, f := range s.UnlistedFindings(advice.Operator) {
+		row("unlisted", "%s; %s", f.Text, f.Next)
+	}
 	for i, line := range olderRelease(s.Features) {
 		row([]string{"older release", ""}[min(i, 1)], "%s", line)
 	}
@@ -411,7 +415,7 @@ func writeMissing(row rowFunc, s *api.Status, missing []api.Member, list lister)
 	var excluding, late, flapping, heard, running, silent []string
 	for _, m := range missing {
 		switch {
-		case s.IsTooOld(m.Name): // another line names it
+		case s.IsTooOld(m.Name), s.IsRefusedBy(m.Name): // another line names it
 		case m.ExcludesMe:
 			excluding = append(excluding, m.Name)
 		case slices.Contains(s.Late, m.Name):

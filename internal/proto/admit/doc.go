@@ -5,7 +5,8 @@
 //
 // The gate holds the packets of an unknown daemon while the two exchange rosters of their voters (contacts.go). The
 // rosters decide whether they are strangers (strangers.go). A daemon without voters borrows those of a sponsor
-// (sponsor.go), and voters remember each other across restarts (known.go).
+// (sponsor.go), and voters remember each other across restarts (known.go). listed.go says which daemons a daemon
+// without a key lists.
 //
 // The gate owns the contacts, the roster and the known voters. It reads the table of package peers, and acts through a
 // Host. docs/protocol/membership.md describes the rules under "Other clusters".

@@ -21,7 +21,7 @@ type Config struct {
 	PeerDigest uint64
 
 	Named, DataVoters, Listed, Daemons, Voters []string
-	HasUnresolved, Join, Placed                bool
+	HasUnresolved, Join, Placed, ListedOnly    bool
 	TokenTimeout, ProbeInterval                time.Duration
 }
 
@@ -57,6 +57,8 @@ type Gate struct {
 	echo         netip.AddrPort // the source of a claim that I have sent to myself; invalid: none has come
 	judgeAt      time.Duration  // when my roster changed; zero: all contacts are judged by it
 
+	aliases map[netip.AddrPort]netip.AddrPort // by the address of a peer (listed.go)
+
 	home evs.Incarnation // the last member of a ring that reported my name as free (neighbors.go); zero: none
 
 	family        uint64   // see Data
@@ -68,7 +70,7 @@ type Gate struct {
 // New returns a gate that remembers the voters from stable storage. It keeps the slices of cfg.
 func New(cfg Config, table *peers.Table, stored KnownVoters, now time.Duration) *Gate {
 	g := &Gate{
-		cfg: cfg, table: table,
+		cfg: cfg, table: table, aliases: map[netip.AddrPort]netip.AddrPort{},
 		contactByInc: map[evs.Incarnation]*contact{}, knownVoters: stored.forPeers(cfg.PeerDigest),
 	}
 	g.updateRoster(now)

@@ -25,7 +25,7 @@ import (
 //
 // sponsor.go has the rule for daemons without voters, neighbors.go that for equal names, and known.go the past voters.
 
-// A Stranger is a daemon of another cluster that sends to this one.
+// A Stranger is a daemon that sends to this one, and does not belong to its cluster.
 type Stranger struct {
 	Name string
 	Addr netip.AddrPort

@@ -284,8 +284,8 @@ const (
 	NoteFactsAgree
 	// NoteStillListed: my configuration does not list Peer, but another daemon's does, so it takes part.
 	NoteStillListed
-	// NoteKeptOut: Peer is kept out, because only its own configuration lists it, or those of daemons that are kept out
-	// too.
+	// NoteKeptOut: Peer, at Addr, is kept out, because only its own configuration lists it, or those of daemons that
+	// are kept out too.
 	NoteKeptOut
 	// NoteNotListed: Peer's configuration does not list this daemon.
 	NoteNotListed

@@ -16,7 +16,8 @@ import (
 // those of the living daemons that it names. So daemons that only list each other do not take part. One list is enough
 // to add a daemon. To remove one, all lists must drop it: the last one removes it, for all daemons in one change.
 //
-// A daemon without a list, whose peers were given by address, accepts every daemon, as if its list had all names.
+// A daemon without a file accepts every daemon that has its key, as if its list had all names. Without a key, it
+// derives its list (unlisted.go).
 //
 // A daemon that no list names is kept out: my row says that I do not hear it, which the others see, and no gather
 // expects it. A member of my configuration is kept out only after removeAfter, or as soon as anything else makes me
@@ -28,6 +29,7 @@ const removeAfter = 2
 // takeLists takes what j says about its sender's configuration.
 func (m *Machine) takeLists(r *peers.Row, j *packet.Join, slots *peers.SlotMap, fx *Effects) {
 	r.Listed = slots.Of(j.Listed)
+	m.adoptList(r)
 	r.Level, r.Placed = j.Level, j.Flags&packet.InPlace != 0
 	withdraws, needsUpdate := m.detector.ObserveCondition(r, j)
 	if withdraws {
@@ -40,8 +42,8 @@ func (m *Machine) takeLists(r *peers.Row, j *packet.Join, slots *peers.SlotMap, 
 
 // unlisted reports whether no list that counts has r.
 func (m *Machine) unlisted(now time.Duration, r *peers.Row) bool {
-	if r.IsListed {
-		return false
+	if r.IsListed || m.cfg.ListedOnly {
+		return !r.IsListed
 	}
 	for _, s := range m.table.Order {
 		q := m.table.Rows[s]
@@ -55,11 +57,12 @@ func (m *Machine) unlisted(now time.Duration, r *peers.Row) bool {
 
 // refreshLists computes which daemons are kept out.
 func (m *Machine) refreshLists(now time.Duration) {
-	if m.cfg.Listed == nil {
+	if m.cfg.Listed == nil && !m.cfg.ListedOnly {
 		return // none is kept out, and Reconfigure has updated all rows
 	}
 	for _, s := range m.table.Order {
 		r := m.table.Rows[s]
+		m.maybeList(r)
 		if m.barriers.Of(r).isStranger || !m.unlisted(now, r) {
 			m.welcome(r)
 			continue
@@ -104,29 +107,32 @@ const (
 
 // noteLists notes a change in what the lists mean for r, which has just sent j. It notes once that r does not list this
 // daemon, until r does.
-func (m *Machine) noteLists(r *peers.Row, j *packet.Join, slots []int, fx *Effects) {
+func (m *Machine) noteLists(now time.Duration, r *peers.Row, j *packet.Join, slots []int, fx *Effects) {
 	n := m.noted.Of(r)
-	now := lotListed
+	unlistedAt := m.barriers.Of(r).unlistedAt
 	switch {
 	case r.KeptOut:
-		now = lotKept
-	case !r.IsListed:
-		now = lotOthers
-	}
-	if now != n.told && (now != lotOthers || m.barriers.Of(r).unlistedAt == never) {
-		n.told = now
-		switch now {
-		case lotOthers:
-			fx.Notes = append(fx.Notes, Note{Kind: NoteStillListed, Peer: r.ID})
-		case lotKept:
-			fx.Notes = append(fx.Notes, Note{Kind: NoteKeptOut, Peer: r.ID})
-		case lotListed:
+		if n.told != lotKept && m.isLasting(now, unlistedAt, r) {
+			n.told = lotKept
+			fx.Notes = append(fx.Notes, Note{Kind: NoteKeptOut, Peer: r.ID, Addr: r.Addr})
 		}
+	case r.IsListed:
+		n.told = lotListed
+	case n.told != lotOthers && unlistedAt == never:
+		n.told = lotOthers
+		fx.Notes = append(fx.Notes, Note{Kind: NoteStillListed, Peer: r.ID})
 	}
-	if i := slices.Index(slots, 0); i >= 0 {
-		if !j.Listed.Has(i) && !n.toldMe {
+	switch i := slices.Index(slots, 0); {
+	case i < 0:
+	case j.Listed.Has(i):
+		n.toldMe, n.lacksMeAt = false, never
+	default:
+		if n.lacksMeAt == never {
+			n.lacksMeAt = now
+		}
+		if !n.toldMe && m.isLasting(now, n.lacksMeAt, r) {
+			n.toldMe = true
 			fx.Notes = append(fx.Notes, Note{Kind: NoteNotListed, Peer: r.ID})
 		}
-		n.toldMe = !j.Listed.Has(i)
 	}
 }

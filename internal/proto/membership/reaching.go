@@ -51,8 +51,12 @@ func (m *Machine) ObservePeer(now time.Duration, from netip.AddrPort) {
 // ObserveNoPeer records that no daemon at an address can merge with this one: it refuses, or it is this daemon.
 func (m *Machine) ObserveNoPeer(at netip.AddrPort) { m.await(at, 0) }
 
-// ObserveAlias records that a dial of one address has reached a daemon that sends from another one.
+// ObserveAlias records that a dial of one address has reached a daemon that sends from source. They can differ.
 func (m *Machine) ObserveAlias(dialed, source netip.AddrPort) {
+	m.gate.SetAlias(unmap(dialed), unmap(source))
+	if dialed == source {
+		return
+	}
 	m.await(dialed, 0)
 	if _, isKnown := m.awaited[unmap(source)]; !isKnown {
 		m.await(source, m.reachingUntil)

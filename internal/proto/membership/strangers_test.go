@@ -21,7 +21,7 @@ import (
 // index. Digits beyond the cluster stand for daemons that do not run.
 type setting struct {
 	peers, voters, named string
-	join                 bool
+	join, listedOnly     bool
 
 	family       uint64
 	seated, past string // present and earlier voters of the data
@@ -68,7 +68,7 @@ func newSite(t *testing.T, seed uint64, settings []setting) *site {
 		}
 		cfg.DataVoters = daemonNames(my.voters)
 		cfg.Named = daemonNames(my.named)
-		cfg.Join = my.join
+		cfg.Join, cfg.ListedOnly = my.join, my.listedOnly
 		cfg.KnownVoters = my.known
 	}
 	return s

@@ -157,6 +157,9 @@ func (m *Machine) apartText() advice.Text {
 	if len(running) == 0 {
 		return advice.Text{}
 	}
+	if refusal := m.refusalText(); !refusal.IsZero() {
+		return refusal
+	}
 	if len(r.Excluders) > 0 {
 		return advice.Textf("the configuration of %s does not list this daemon; stop this daemon, or add it there",
 			evs.Some(r.Excluders, ", "))
@@ -176,6 +179,16 @@ func (m *Machine) apartText() advice.Text {
 			"off; start those that are stopped", text, strings.Join(silent, ", "))
 	}
 	return text
+}
+
+// refusalText says how this daemon, which has neither a file nor a key, can join the daemons that do not list it. It is
+// empty if there are none.
+func (m *Machine) refusalText() advice.Text {
+	if !m.cfg.ListedOnly || len(m.reach.Excluders) == 0 {
+		return advice.Text{}
+	}
+	return advice.Textf("this daemon is not listed at %s, and cannot join; %s",
+		evs.Some(m.reach.Excluders, ", "), advice.GetAdmitted())
 }
 
 // neededDaemons returns the voters that are not connected. While the first data waits for more daemons, these are the

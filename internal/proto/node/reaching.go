@@ -56,7 +56,7 @@ func (m *Machine) ObservePeer(now time.Duration, from netip.AddrPort) {
 // ObserveNoPeer records that an address refuses this daemon's streams, or is its own.
 func (m *Machine) ObserveNoPeer(at netip.AddrPort) { m.order.Membership().ObserveNoPeer(at) }
 
-// ObserveAlias records that a stream to one address leads to a daemon that announces another one.
+// ObserveAlias records that a stream to one address leads to a daemon that announces an address, maybe another.
 func (m *Machine) ObserveAlias(dialed, announced netip.AddrPort) {
 	m.order.Membership().ObserveAlias(dialed, announced)
 }

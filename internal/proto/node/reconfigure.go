@@ -30,7 +30,7 @@ import (
 //
 // Other fields keep their value from the start: Me, because the others must see the same daemon; Cluster;
 // Ring.PacketBytes, the size of the buffers; Stable and StoredRingSeq; the other Data fields; Join; EtcdPort;
-// LeaveTime, Slack and Trace. SetListeners changes the listeners.
+// ListedOnly, LeaveTime, Slack and Trace. SetListeners changes the listeners.
 //
 // Reconfigure works in every state, also during a membership change, and causes no such change itself (P-31). It
 // reports all errors in next, and then changes nothing.
@@ -43,6 +43,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	next.RingJump = was.RingJump
 	next.Join = was.Join
 	next.Slack = was.Slack
+	next.ListedOnly = was.ListedOnly
 	if len(next.DataVoters) == 0 || was.Join {
 		next.DataVoters = was.DataVoters
 		next.ListedVoters = was.ListedVoters

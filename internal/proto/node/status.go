@@ -53,6 +53,8 @@ type Status struct {
 	Late        []string // daemons that stay out because they answer late, this one included
 	Delays      Delays
 	Strangers   []admit.Stranger // daemons of other clusters that send to this one
+	Unlisted    []admit.Stranger // see Machine.Unlisted
+	RefusedBy   []admit.Stranger // daemons that do not list this one, which has neither a file nor a key
 	TooOld      []order.Older    // daemons that this one refuses for their release
 	Reach       Reach
 	Excludable  []string      // members that a roll call may exclude
@@ -89,6 +91,7 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Late = m.order.Detector().Late(now)
 	s.Delays = m.delays(now)
 	s.Strangers = m.order.Gate().Strangers(now)
+	s.Unlisted, s.RefusedBy = m.Unlisted(now), m.order.Membership().RefusedBy(now)
 	s.TooOld = m.TooOld(now)
 	s.Reach = m.reach.Reach
 	s.IsReaching = m.holdsGroups

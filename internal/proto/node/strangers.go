@@ -36,6 +36,11 @@ func (m *Machine) tellData(now time.Duration) {
 	})
 }
 
+// Unlisted returns the daemons that this one refuses, because it has no key and no member lists them.
+func (m *Machine) Unlisted(now time.Duration) []admit.Stranger {
+	return m.order.Membership().Unlisted(now)
+}
+
 // storeKnownVoters asks the owner to store the voters that the membership remembers, if they have changed.
 func (m *Machine) storeKnownVoters(fx *Effects) {
 	if known := m.order.Gate().TakeKnownVoters(); known != nil && m.cfg.Stable {

@@ -154,9 +154,16 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 	case membership.NoteKeptOut:
 		out.Text, out.Level = "excluding a daemon that no file lists; stop it, or add it to the files and reload", evs.Warn
 		peer()
+		if m.cfg.Membership.ListedOnly {
+			out.Text = m.cfg.Reader.Sprintf("refusing a daemon that no member lists; %s", advice.AdmitIt())
+			add("address", n.Addr.String())
+		}
 	case membership.NoteNotListed:
 		out.Text, out.Level = "another daemon's file does not list this daemon; stop this daemon, or add it to that file and reload", evs.Warn
 		peer()
+		if m.cfg.Membership.ListedOnly {
+			out.Text = m.cfg.Reader.Sprintf("another daemon does not list this one; %s", advice.GetAdmitted())
+		}
 	case membership.NoteStranger:
 		out.Text = "ignoring a daemon of another cluster: it has no voter in common with this daemon, " +
 			"or it has other data and the name of a member. " +

@@ -20,7 +20,7 @@ func (t *Table) NoteDepartures(now time.Duration) {
 	for _, s := range t.Order {
 		r := t.Rows[s]
 		isSilent := !t.Members.Has(s) && now-r.RowAt > max(departureTime, t.WindowOf(r))
-		if !isSilent || r.HasDeparted || slices.Contains(t.DataVoters, r.ID.Name) {
+		if !isSilent || !r.IsListed || r.HasDeparted || slices.Contains(t.DataVoters, r.ID.Name) {
 			continue
 		}
 		if !t.IsMajority(t.Members) {

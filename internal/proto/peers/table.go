@@ -31,6 +31,7 @@ type Config struct {
 	Me             evs.ProcID
 	Peers          []netip.AddrPort
 	Listed, Voters []string
+	ListedOnly     bool
 }
 
 // A Table has a row for each known daemon. Methods must not be called concurrently.
@@ -87,7 +88,10 @@ func (t *Table) Reconfigure(cfg Config) {
 	t.cfg = cfg
 	t.listedSlots = t.quorumOf(cfg.Listed).of
 	for _, s := range t.Order {
-		t.Rows[s].IsListed = s == 0 || t.Lists(t.Rows[s].ID.Name)
+		r := t.Rows[s]
+		if !cfg.ListedOnly {
+			r.IsListed = s == 0 || t.Lists(r.ID.Name)
+		}
 	}
 	t.describeLists(t.Rows[0].Lists.IsUsed())
 }
@@ -120,8 +124,8 @@ func (t *Table) NextSlot(now time.Duration, pinned Set) int {
 // Add creates the row of a daemon in a free slot from NextSlot.
 func (t *Table) Add(now time.Duration, slot int, id evs.ProcID) *Row {
 	r := &Row{
-		ID: id, Slot: slot, cell: slot + 1, State: packet.StateOperational, IsListed: t.Lists(id.Name),
-		RowAt: now, HeardAt: Never, SpokeAt: Never,
+		ID: id, Slot: slot, cell: slot + 1, State: packet.StateOperational,
+		IsListed: !t.cfg.ListedOnly && t.Lists(id.Name), RowAt: now, HeardAt: Never, SpokeAt: Never,
 	}
 	t.Rows[slot] = r
 	t.addName(r)
@@ -233,7 +237,7 @@ func (t *Table) ByAddress() map[netip.AddrPort]*Row {
 	return rows
 }
 
-// Lists reports whether my configuration has a daemon of this name.
+// Lists reports whether my file has a daemon of this name. Without a file, it is true.
 func (t *Table) Lists(name string) bool {
 	return t.cfg.Listed == nil || slices.Contains(t.cfg.Listed, name)
 }

@@ -28,17 +28,25 @@ func (c *Config) Unsealed() (p Problem, ok bool) {
 			beyond++
 		}
 	}
-	isOnlyTCP := c.Peering.Mode() == TransportTCP
-	if beyond < 2 || c.HasKey() || (isOnlyTCP && c.Peering.HasTLS()) {
+	if beyond < 2 || c.authenticatesDaemons() {
 		return p, false
 	}
 	text := "the daemons have no cluster key: other machines on the network can read and forge their traffic"
-	if isOnlyTCP && c.Peering.HasOwnStreams {
+	if c.Peering.Mode() == TransportTCP && c.Peering.HasOwnStreams {
 		text = "the daemons have no cluster key: only the program's Streams can keep others from reading and forging " +
 			"their traffic"
 	}
 	return Problem{Severity: Warning, Text: text, Hint: advice.CreateKey.For(c.Reader)}, true
 }
+
+// authenticatesDaemons reports whether each other daemon needs a key or a certificate. UDP bypasses mutual TLS, and the
+// daemon cannot tell whether a program's Streams check anything.
+func (c *Config) authenticatesDaemons() bool {
+	return c.HasKey() || (c.Peering.Mode() == TransportTCP && c.Peering.HasTLS())
+}
+
+// AdmitsOnlyListed reports whether a daemon without a file admits only the daemons that a member lists.
+func (c *Config) AdmitsOnlyListed() bool { return !c.Ranked && !c.authenticatesDaemons() }
 
 // HasKey reports whether the daemon seals its datagrams.
 func (c *Config) HasKey() bool { return c.Local.KeyFile != "" || c.Keys != nil }

@@ -20,6 +20,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/admit"
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
@@ -113,9 +114,6 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 	out.MachineProblems = c.machineProblems(&st)
 	out.Flapping = st.Flapping
 	out.Lossy = st.Lossy
-	for _, s := range st.Strangers {
-		out.Strangers = append(out.Strangers, api.Stranger{Name: s.Name, Address: s.Addr.String()})
-	}
 	out.CutLinks = st.Reach.Cuts
 	out.FastExclusion = st.Excludable
 	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown
@@ -256,6 +254,7 @@ func (c *Control) configuration(st *state, out *api.Status) {
 	out.Missing = []api.Member{}
 	out.Others = []api.Member{}
 	out.Features = featuresOf(&st.Status)
+	out.Strangers, out.Unlisted, out.RefusedBy = strangers(st.Strangers), strangers(st.Unlisted), strangers(st.RefusedBy)
 	for _, d := range st.TooOld {
 		out.TooOld = append(out.TooOld, api.TooOld{Name: d.Name, Address: d.Addr.String(), Configured: d.IsConfigured})
 	}
@@ -329,7 +328,8 @@ func (c *Control) absent(st *state, out *api.Status) {
 	var known []string
 	for _, p := range st.Peers {
 		known = append(known, p.Name)
-		if !here(p.Name) && !slices.ContainsFunc(listed, func(d api.Member) bool { return d.Name == p.Name }) {
+		isListed := slices.ContainsFunc(listed, func(d api.Member) bool { return d.Name == p.Name })
+		if !here(p.Name) && !isListed && !out.IsRefusedBy(p.Name) {
 			out.Others = append(out.Others, c.member(st, p.Name))
 		}
 	}
@@ -346,6 +346,13 @@ func (c *Control) absent(st *state, out *api.Status) {
 			}
 		}
 	}
+}
+
+func strangers(list []admit.Stranger) (out []api.Stranger) {
+	for _, s := range list {
+		out = append(out, api.Stranger{Name: s.Name, Address: s.Addr.String()})
+	}
+	return out
 }
 
 // primaryReason says why the configuration is primary, or not; empty where no rule is configured.

@@ -83,14 +83,15 @@ func (c *core) noteStream(to netip.AddrPort, failure *streams.Error) {
 	}
 }
 
-// reportDial tells a starting machine the result of a dial, so that it does not wait for an address in vain.
+// reportDial tells the machine the result of a dial, so that it knows the daemon at an address, and does not wait for
+// an address in vain when it starts.
 func (c *core) reportDial(to netip.AddrPort, failure *streams.Error) {
 	m, isNode := c.m.(*node.Machine)
 	switch {
-	case !isNode || !m.IsReaching():
+	case !isNode:
 	case failure == nil:
 		for _, s := range c.ring.States() {
-			if s.To == to && s.Announced != to {
+			if s.To == to {
 				m.ObserveAlias(to, s.Announced)
 			}
 		}

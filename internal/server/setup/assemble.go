@@ -102,6 +102,10 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 				advice.Name, advice.Bind),
 			"address", d.Addr.Addr().String())
 	}
+	if bind.Addr().IsLoopback() && len(c.Local.Bind) == 0 && !d.Addr.Addr().IsValid() {
+		log.Info(c.Reader.Sprintf("only daemons on this machine can join; %s", advice.AdmitOtherHosts()),
+			"address", bind.String())
+	}
 	build := func(b host.Boot) (host.Machine, error) {
 		b.NoGroup = b.NoGroup || len(h.Transport.Groups) == 0
 		n := booted(n, c, self, b)
@@ -375,8 +379,9 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	n.Reader = c.Reader
 	n.EtcdPort = c.Etcd.Listen != ""
 	if c.Ranked {
-		n.Listed = c.Names() // without a file, every daemon that connects belongs to the cluster
+		n.Listed = c.Names()
 	}
+	n.ListedOnly = c.AdmitsOnlyListed()
 	return n, func(b []byte, known []string) []string {
 		theirs, err := config.DecodeFacts(b)
 		if err != nil {
@@ -475,8 +480,8 @@ func Check(c *config.Config) error {
 
 // bindAddrs returns the addresses at which daemon d receives datagrams. These are the addresses of --bind, or else the
 // interfaces for daemon traffic. Without both, it is the daemon's own address if that is a loopback address, so that
-// several daemons can share a host. Otherwise the daemon receives at all addresses. The main address is the one that
-// the other daemons know.
+// several daemons can share a host, and loopback if it lists no other daemon. Otherwise the daemon receives at all
+// addresses. The main address is the one that the other daemons know.
 func bindAddrs(c *config.Config, d config.Daemon) (main netip.AddrPort, also []netip.AddrPort, err error) {
 	if isBothVersions(c.Local.Bind) {
 		return c.Local.Bind[0], nil, nil
@@ -507,6 +512,8 @@ func bindAddrs(c *config.Config, d config.Daemon) (main netip.AddrPort, also []n
 	switch {
 	case a.IsValid() && a.IsLoopback():
 		return d.Addr, nil, nil
+	case !a.IsValid() && listsOnlyItself(c, d):
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port), nil, nil
 	case a.IsValid() && a.Is6() && !a.Is4In6(), !a.IsValid() && c.Ranked && c.Is6(d.Segment):
 		return netip.AddrPortFrom(netip.IPv6Unspecified(), port), nil, nil
 	}

@@ -22,6 +22,7 @@ import (
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
+	"evensong/internal/server/statedir"
 	"evensong/internal/server/transport"
 )
 
@@ -110,6 +111,20 @@ func isOwnPeer(c *config.Config, self, i int) bool {
 	}
 	here, _ := config.ThisHost() // without its addresses, each peer counts as another daemon
 	return slices.Contains(here.Addrs, peer.Addr().Unmap())
+}
+
+// listsOnlyItself reports whether daemon d would refuse each daemon beyond loopback. A cluster can have grown without a
+// change of its settings, so the voters in the state directory count.
+func listsOnlyItself(c *config.Config, d config.Daemon) bool {
+	if !c.AdmitsOnlyListed() || len(c.Daemons) > 1 || d.Host != "" || len(c.NamedMembers()) > 1 {
+		return false
+	}
+	if c.Local.StateDir == "" {
+		return true
+	}
+	known, err := statedir.ReadVoters(c.Local.StateDir)
+	isOther := func(h packet.NameHash) bool { return h != packet.HashName(d.Name) }
+	return err == nil && !slices.ContainsFunc(known.Past, isOther)
 }
 
 // apart reports whether daemons at a and b can never reach each other, because one of the addresses is a loopback
@@ -421,7 +436,7 @@ func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (searchin
 		_, refused = m.SetPeers(now, peers, fx)
 		m.SetUnresolved(unresolved)
 		d.SetFound(found)
-		searching = host.Searching(m)
+		searching = host.Searching(m) || len(m.Unlisted(now)) > 0 // DNS may have it by now
 	})
 	if refused != nil {
 		d.Config().Logger.Error("peers: cannot use the new addresses of other daemons", "reason", refused.Error())

@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admit
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+)
+
+// Lists reports whether this daemon lists another one by itself, under Config.ListedOnly. from is the source of that
+// daemon's packets, or invalid if none has come. membership/unlisted.go adds the daemons that other members list.
+func (g *Gate) Lists(name string, from netip.AddrPort) bool {
+	if g.IsConfigured(name, from) || from.Addr().IsLoopback() {
+		return true
+	}
+	return from.IsValid() && slices.ContainsFunc(g.cfg.Peers, func(a netip.AddrPort) bool { return g.aliases[a] == from })
+}
+
+// SetAlias records that the daemon at the address of a peer sends from source, for example behind a load balancer.
+func (g *Gate) SetAlias(peer, source netip.AddrPort) {
+	g.aliases[peer] = source
+	maps.DeleteFunc(g.aliases, func(a, _ netip.AddrPort) bool { return !slices.Contains(g.cfg.Peers, a) })
+}
+
+// isUnlisted reports whether c stays out under Config.ListedOnly, as far as this daemon knows.
+func (g *Gate) isUnlisted(c *contact) bool {
+	r := g.table.Lookup(c.id.Inc)
+	return g.cfg.ListedOnly && (r == nil || !r.IsListed) && !g.Lists(c.id.Name, c.addr)
+}
