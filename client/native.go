@@ -118,6 +118,7 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 	hello := frame.NativeHello{Membership: o.membership, PingMillis: uint32(o.ping.Milliseconds()), User: o.name, Program: "evensong client for Go",
 		Capabilities: []string{frame.NativeCapEvict, frame.NativeCapQuery, frame.NativeCapReceipt}}
 	hello.ChecksCluster = o.roams || o.data != nil // a Roamer and package replicated check it
+	hello.ChecksData = o.data != nil
 	if o.primary {
 		hello.Capabilities = append(hello.Capabilities, frame.NativeCapPrimary)
 	}

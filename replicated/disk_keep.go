@@ -17,7 +17,8 @@ const reopenPause = 2 * time.Second
 
 // KeepDiskMachine keeps a copy of a [DiskMachine] open until ctx or the space ends, and then returns the reason. When
 // an opening fails or the copy stops, it logs the error, and calls [OpenDiskMachine] again after 2 s with the same
-// store. So the copy continues by itself after a remedy, and an embedded daemon keeps its vote meanwhile.
+// store. So the copy continues by itself after a remedy, and an embedded daemon keeps its vote meanwhile. It also
+// returns after [ErrOtherData], because only a new space can reach that data.
 //
 // config returns the configuration for each opening, with new Streams. If it fails or is invalid the first time,
 // KeepDiskMachine returns that error. opened receives each new copy, and must not block. The Store method of an
@@ -48,6 +49,9 @@ func KeepDiskMachine[Op, R any](ctx context.Context, s *Space, name string, stor
 				return errors.Join(ctx.Err(), o.Close())
 			}
 		}
+		if errors.Is(err, ErrOtherData) {
+			return err
+		}
 		if ctx.Err() == nil && s.closure() == nil {
 			s.logger().Error("the copy of a state machine is closed, and will open again",
 				slog.String("space", s.name), slog.String("machine", name), slog.Any("error", err))
@@ -76,5 +80,5 @@ func checkDiskConfig(name string, c DiskConfig) error {
 func (s *Space) closure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.checkEnded(nil)
+	return s.closedBy
 }

@@ -5,11 +5,16 @@ package replicated_test
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -90,4 +95,31 @@ func TestKeepDiskEnds(t *testing.T) {
 			s.Errorf("after the end of the daemon, the error is %v", err)
 		}
 	})
+}
+
+// Another cluster takes the daemon's address. Only a new space could use it, so the program must learn of that.
+func TestKeepDiskEndsAtOtherData(t *testing.T) {
+	s := &studio{T: t, dir: t.TempDir(), machine: "tape", logBytes: 4 << 10}
+	start := func() *daemon.Daemon {
+		return testdaemon.OnSockets(t).Start(daemon.Config{Voters: []string{"d"}, StateDir: t.TempDir()})
+	}
+	own, other := start(), start()
+	var at atomic.Pointer[daemon.Daemon]
+	at.Store(own)
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", at.Load().ListenAddrs()[0].String())
+	}
+	ctx := testwait.Context(t)
+	space, err := replicated.Open(ctx, "127.0.0.1:1", "studio", replicated.WithClient(client.WithDialFunc(dial)))
+	s.must(err)
+	defer space.Close()
+	k := s.keep(ctx, space, &tape{}, keepConfig)
+	_, err = (<-k.copies).Do(ctx, row{"kept"})
+	s.must(err)
+	at.Store(other)
+	s.must(own.Close())
+	if err := <-k.ended; !errors.Is(err, replicated.ErrOtherData) {
+		t.Errorf("at other data, the error is %v", err)
+	}
+	s.wantError(other.Export(ctx, io.Discard, daemon.ExportOptions{}), "no space has data")
 }

@@ -34,6 +34,7 @@ type cluster struct {
 
 	mu      sync.Mutex
 	epoch   update.Epoch
+	ids     frame.NativeDataIDs // zero: the daemons are of 0.8.0
 	commits bool
 	advice  string
 	log     [][]byte
@@ -258,7 +259,7 @@ func (c *cluster) wait() {
 
 // tell sends the state of the data.
 func (s *fakeSession) tell() {
-	i := frame.NativeDataInfo{Epoch: uint64(s.d.c.epoch), Sentence: s.d.c.advice}
+	i := frame.NativeDataInfo{Epoch: uint64(s.d.c.epoch), Sentence: s.d.c.advice, IDs: s.d.c.ids}
 	if s.d.c.commits && !s.d.alone {
 		i.Flags |= frame.NativeDataCommits
 	}

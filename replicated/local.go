@@ -65,14 +65,6 @@ func (s *Space) nextReturnPause() time.Duration {
 	return r.pause
 }
 
-// epoch returns the epoch of the daemon's data; zero: it has none.
-func (c *candidate) epoch() update.Epoch {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	d, _ := frame.ParseNativeData(c.report)
-	return update.Epoch(d.Epoch)
-}
-
 // hasCaughtUp reports whether a daemon answers a READ. One that still loads the data would let the lease run out.
 func (c *candidate) hasCaughtUp(ctx context.Context) bool {
 	c.dataConn.Push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeRead(b, 0) })
@@ -88,7 +80,7 @@ func (c *candidate) hasCaughtUp(ctx context.Context) bool {
 // returnTo moves the space to a candidate, unless another move has begun. It refuses a daemon with other data, which
 // may have begun alone. A move there would let two programs hold one lock.
 func (s *Space) returnTo(search context.Context, c *candidate) bool {
-	epoch := c.epoch()
+	epoch := update.Epoch(c.data().Epoch)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	isMoving := search.Err() != nil || s.spare != nil || s.conn == nil

@@ -96,7 +96,7 @@ func (m *entrant) leave(ctx context.Context) {
 		defer release()
 		for isDue := true; isDue; { // until the daemons have accepted or refused it, or the space closes
 			_, err := s.transact(s.ctx, nil, m.remove())
-			isDue = machines.Passes(err)
+			isDue = machines.Passes(err) || machines.OutwaitOtherData(s.ctx, err)
 		}
 	})
 	_, until, _ := s.sessionHolds()

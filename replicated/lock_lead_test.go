@@ -119,7 +119,7 @@ func TestLead(t *testing.T) {
 // Elections continue when the daemons have replaced the data. Terms grow.
 func TestLeadNewData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+		c := newData(t, 1, began, began) // both epochs come from one bootstrap
 		s := c.open()
 		var terms []Token
 		started, result := make(chan bool), make(chan error)

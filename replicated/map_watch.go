@@ -91,9 +91,9 @@ func (w *watcher[V]) wake() {
 // If a value is not of type V, the pair has its key and an error, and the loop can continue.
 //
 // The loop ends without an error after [Map.Close] or [Space.Close]. Otherwise the last pair holds the error: the error
-// of ctx, [ErrStopped], or [ErrSlow] if the loop was more than 8 MiB behind. The largest update does not count. If the
-// program loses its right to the keys, the error is client.ErrAuth. The copy resumes when the right is back, and then a
-// new loop can begin.
+// of ctx, [ErrStopped], [ErrOtherData], or [ErrSlow] if the loop was more than 8 MiB behind. The largest update does
+// not count. If the program loses its right to the keys, the error is client.ErrAuth. The copy resumes when the right
+// is back, and then a new loop can begin.
 func (m *Map[V]) Watch(ctx context.Context) iter.Seq2[Entry[V], error] { return m.watch(ctx, false) }
 
 // WatchSynced is like [Map.Watch], but also yields a mark between the first entries and the changes: an [Entry] with

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"evensong/client"
+	"evensong/internal/proto/frame"
 )
 
 // connect opens the first session, with one attempt at each address.
@@ -75,7 +76,7 @@ func (s *Space) readEvents(conn *client.Conn) error {
 		if p, ok := event.(*client.Peers); ok {
 			s.mu.Lock()
 			s.forgetAddresses()
-			s.route.learn(p.List)
+			s.learn(p.List)
 			s.mu.Unlock()
 		}
 	}
@@ -108,7 +109,7 @@ func (s *Space) seekBetter() {
 		p.polled.Store(s.daemon, "") // it reports its majority in the present session
 	}
 	s.work.Go(func() {
-		c := s.search(ctx, addresses, p, func([]error) {})
+		c := s.search(ctx, addresses, p, func([]error) { s.noteFruitless(ctx) })
 		if c != nil && !s.moveTo(ctx, c) {
 			c.conn.Abort()
 		}
@@ -123,12 +124,19 @@ func (s *Space) stopSeeking() {
 	}
 }
 
-// isBetter reports whether a daemon with a majority is a reason to leave the present one. If that one answers and
-// reports a majority, updates may wait at all daemons. Then only its absence from the other's ring is a reason.
-func (s *Space) isBetter(c *candidate) bool {
+// isBetter reports whether a daemon is a reason to leave the present one. It needs the space's data, and a majority
+// unless the present daemon has other data. If that one answers and reports a majority, updates may wait at all
+// daemons. Then only its absence from the other's ring is a reason.
+func (s *Space) isBetter(c *candidate, d *frame.NativeDataInfo) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.commits || s.isUnresponsive() || !c.lists(s.daemon)
+	switch {
+	case !s.isOwn(d):
+		return false
+	case s.identity.foreign != notForeign:
+		return true
+	}
+	return d.Flags&frame.NativeDataCommits != 0 && (!s.commits || s.isUnresponsive() || !c.lists(s.daemon))
 }
 
 // lists reports whether a daemon is that of the candidate, or in its ring.

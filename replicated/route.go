@@ -26,6 +26,25 @@ type route struct {
 	former  []string  // from earlier lists, the newest first
 	listed  time.Time // when the last list came
 	here    string    // of the present or last session
+
+	cluster string        // name of the cluster that has announced the learned addresses
+	offered []client.Peer // the last list of the present daemon, which may belong to another cluster
+}
+
+// enter forgets the addresses of the previous cluster if the name has changed.
+func (r *route) enter(cluster string) {
+	if cluster != r.cluster {
+		r.cluster, r.learned, r.former = cluster, nil, nil
+	}
+}
+
+// learn takes the present daemon's list. A cluster with another name must first show that it has the space's data. The
+// caller holds the lock.
+func (s *Space) learn(list []client.Peer) {
+	s.route.offered = list
+	if s.cluster == s.route.cluster {
+		s.route.learn(list)
+	}
 }
 
 // learn takes a daemon's list of the other daemons.

@@ -83,7 +83,7 @@ var (
 type candidate struct {
 	address string
 	conn    *client.Conn
-	told    chan bool     // whether the daemon has a majority
+	told    chan struct{} // it has sent a DATA, or has ended
 	ready   chan struct{} // it has answered a READ
 	handler atomic.Pointer[handler]
 
@@ -109,10 +109,10 @@ func (c *candidate) Frame(t frame.NativeType, body []byte) frame.NativeFault {
 	if t != frame.NativeData {
 		return frame.NativeFine // no other request was sent
 	}
-	d, fault := frame.ParseNativeData(body)
+	_, fault := frame.ParseNativeData(body)
 	if fault == frame.NativeFine {
 		c.report = bytes.Clone(body)
-		c.tell(d.Flags&frame.NativeDataCommits != 0)
+		c.tell()
 	}
 	return fault
 }
@@ -122,17 +122,35 @@ func (c *candidate) End() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ended = true
-	c.tell(false)
+	c.tell()
 	if h := c.handler.Load(); h != nil {
 		h.End()
 	}
 }
 
-func (c *candidate) tell(majority bool) {
+func (c *candidate) tell() {
 	select {
-	case c.told <- majority:
+	case c.told <- struct{}{}:
 	default:
 	}
+}
+
+// data returns the daemon's last report. It is zero before the first one.
+func (c *candidate) data() *frame.NativeDataInfo {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d, _ := frame.ParseNativeData(c.report)
+	return &d
+}
+
+// awaitData is data after the first report, or after a timeout. Call it only once.
+func (c *candidate) awaitData(ctx context.Context) *frame.NativeDataInfo {
+	select {
+	case <-c.told:
+	case <-time.After(connectTimeout):
+	case <-ctx.Done():
+	}
+	return c.data()
 }
 
 // adopt makes a candidate the session of the space. The last session has ended.
@@ -151,7 +169,7 @@ func (s *Space) adopt(c *candidate) {
 
 // dial opens a session that suits a plan.
 func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, error) {
-	c := &candidate{address: address, told: make(chan bool, 1), ready: make(chan struct{}, 1)}
+	c := &candidate{address: address, told: make(chan struct{}, 1), ready: make(chan struct{}, 1)}
 	start := datalink.Option[client.Option](func(dataConn datalink.Conn) datalink.Handler {
 		c.dataConn = dataConn
 		return c
@@ -161,20 +179,17 @@ func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, e
 	if err != nil {
 		return nil, err
 	}
-	if !s.mayUse(c) {
+	isExpected := s.isExpected(c)
+	if isExpected && !p.majority {
+		return c, nil
+	}
+	d := c.awaitData(ctx)
+	if !isExpected && !s.recognizes(d) {
 		c.conn.Abort()
 		return nil, errOtherCluster
 	}
-	if !p.majority {
+	if !p.majority || s.isBetter(c, d) {
 		return c, nil
-	}
-	select {
-	case majority := <-c.told:
-		if majority && s.isBetter(c) {
-			return c, nil
-		}
-	case <-time.After(connectTimeout):
-	case <-ctx.Done():
 	}
 	c.conn.Abort()
 	first, _ := p.polled.LoadOrStore(c.daemon(), address)
@@ -184,12 +199,13 @@ func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, e
 	return nil, errNoBetter
 }
 
-// mayUse reports whether a candidate has a given address, or belongs to the cluster that has announced its address.
-func (s *Space) mayUse(c *candidate) bool {
+// isExpected reports whether a candidate has a given address, or the name of the cluster that has announced its
+// address.
+func (s *Space) isExpected(c *candidate) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	session, _ := c.conn.Session()
-	return session.Cluster == s.cluster || slices.Contains(s.route.given, c.address)
+	return session.Cluster == s.route.cluster || slices.Contains(s.route.given, c.address)
 }
 
 // attempt is the result of dialing the address with an index.

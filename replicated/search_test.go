@@ -17,26 +17,33 @@ import (
 	"evensong/internal/shared/jitter"
 )
 
-// Only a given address may lead to a cluster with another name, also if the space has learned that address too.
+// A daemon with another cluster name must have the space's data. At a learned address, other data is a mere outage.
 func TestStaysInCluster(t *testing.T) {
-	for given, moves := range map[string]bool{"a:1": false, "a:1,b:1": true} {
+	for _, x := range []struct {
+		given   string
+		isOther bool
+		want    error
+	}{{"a:1", false, nil}, {"a:1,b:1", false, nil}, {"a:1", true, ErrNoMajority}, {"a:1,b:1", true, ErrOtherData}} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 2)
 			c.daemons[1].cluster = "staging"
-			s, err := Open(t.Context(), given, "test", c.options()...)
+			s, err := Open(t.Context(), x.given, "test", c.options()...)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer s.Close()
 			c.mu.Lock()
 			c.daemons[0].down = true
+			if x.isOther {
+				c.epoch += 2
+			}
 			c.mu.Unlock()
 			s.mu.Lock()
 			s.conn.Break()
 			s.mu.Unlock()
 			_, err = s.Counter("n").Add(t.Context(), 1)
-			if (err == nil) != moves {
-				t.Errorf("an update with the addresses %s: %v", given, err)
+			if !errors.Is(err, x.want) {
+				t.Errorf("%+v: an update gives %v", x, err)
 			}
 		})
 	}

@@ -428,14 +428,14 @@ func TestHungDaemon(t *testing.T) {
 }
 
 // When the daemons begin with new data, open objects say so, and do not turn empty.
-func TestNewData(t *testing.T) { testOtherData(t, began+1000) }
+func TestNewData(t *testing.T) { testOtherEpoch(t, began+1000) }
 
 // Data that began earlier can have a majority again: its voters were cut off, and the newer data had few voters.
-func TestEarlierData(t *testing.T) { testOtherData(t, began-1000) }
+func TestEarlierData(t *testing.T) { testOtherEpoch(t, began-1000) }
 
-// testOtherData lets the daemons continue with the data that began at next.
-func testOtherData(t *testing.T, next uint64) {
-	c := newCluster(t, 1)
+// testOtherEpoch lets the daemons continue with the data that began at next.
+func testOtherEpoch(t *testing.T, next uint64) {
+	c := newData(t, 1, began, began) // both epochs come from one bootstrap
 	s := c.open()
 	m, n, ctx := openLimits(t, s), s.Counter("n"), t.Context()
 	if err := m.Put(ctx, "eu", limit{1}); err != nil {

@@ -21,7 +21,7 @@ class TestPauses(unittest.TestCase):
 
     def setUp(self) -> None:
         patch = unittest.mock.patch("evensong._local._Search")
-        patch.start().return_value.take.return_value.epoch.return_value = EPOCH
+        patch.start().return_value.take.return_value.report.return_value.epoch = EPOCH
         self.addCleanup(patch.stop)
         self.local = _Return([LOCAL], unittest.mock.Mock())
         self.now = 0

@@ -32,7 +32,7 @@ class TestSearch(unittest.TestCase):
                 self.assertEqual(s._others(here), [name + ":1" for name in want] + [here])
 
     def test_other_cluster(self) -> None:
-        """Only a given address may lead to a cluster with another name, also in a forked child."""
+        """A learned address with another cluster name must have the space's data, also in a forked child."""
         learned = "evensong://" + DAEMONS[0]
         with evensong.Space(DAEMONS[0]) as space, space._engine.mutex:
             parent = space._engine
@@ -43,6 +43,8 @@ class TestSearch(unittest.TestCase):
                 child = parent.here()
             self.assertIsNot(child, parent)
             for engine in (parent, child):
+                engine._connect(learned).close()
+                engine._identity = evensong._identity._Identity(epoch=2)
                 engine._connect(DAEMONS[0]).close()
                 with self.assertRaisesRegex(evensong.Error, "another cluster"):
                     engine._connect(learned)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/jitter"
 )
 
 // A Host is the connection to the daemons that state machines need. Package replicated implements it.
@@ -119,7 +120,9 @@ var (
 
 	// ErrConflict means that a condition of a transaction did not hold, and nothing has changed. The open copies
 	// include the update that came first.
-	ErrConflict = errors.New("another update came first")
+	ErrConflict  = errors.New("another update came first")
+	ErrOtherData = errors.New("the daemon has other data than this space")
+
 	// ErrReplaced is the reason if the data began anew.
 	ErrReplaced = fmt.Errorf("%w: the daemons have replaced the data; open the object again", ErrStopped)
 )
@@ -133,4 +136,10 @@ func (e FullError) Error() string      { return string(e) }
 // Passes reports whether the cause of an error can pass by itself.
 func Passes(err error) bool {
 	return errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown) || errors.Is(err, ErrStopped)
+}
+
+// OutwaitOtherData reports whether a cleanup must be repeated because of ErrOtherData: the space's own data may return.
+// It pauses first, because such calls fail at once.
+func OutwaitOtherData(ctx context.Context, err error) bool {
+	return errors.Is(err, ErrOtherData) && jitter.Sleep(ctx, time.Second)
 }

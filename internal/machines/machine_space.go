@@ -93,6 +93,6 @@ func CheckMachineName(name string) error {
 func (s *Space) insist(checks []update.Check, writes []update.Write) {
 	for isDue := true; isDue; {
 		_, err := s.host.Transact(s.ctx, checks, writes)
-		isDue = Passes(err)
+		isDue = Passes(err) || OutwaitOtherData(s.ctx, err)
 	}
 }

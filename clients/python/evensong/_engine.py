@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import dataclasses
 import os
 import ssl
 import struct
@@ -80,6 +81,7 @@ class _Engine(_Reader):
         asked = self.negotiation
         heir = _Engine(self._route.addresses, self.space, *self._options, asked.lease, asked.on_exit)
         heir._route = copy.copy(self._route)  # learned addresses must not become given ones
+        heir._identity = dataclasses.replace(self._identity, was_here=False)
         heir.closed = self.closed and self._refusal is None
         return self._heirs.setdefault(os.getpid(), heir)  # threads that race get the same one
 
@@ -166,9 +168,10 @@ class _Engine(_Reader):
         if op.outcome:
             raise op.failure()
         if op.number:
-            raise UnknownOutcome("unknown", "no quorum has confirmed the change, and it may have taken effect")
+            why = "; " + self._why if self._foreign else ""
+            raise UnknownOutcome("unknown", "no quorum has confirmed the change, and it may have taken effect" + why)
         why = "earlier changes of this program are still waiting" if is_queued and self.updates.commits else self._why
-        raise self.over() if self.closed else DataError("no majority", "nothing was done: " + why)
+        raise self.over() if self.is_over() else DataError("no majority", "nothing was done: " + why)
 
     async def _read(self, bell: _Bell, request: dict[str, Any], until: float) -> dict[str, Any]:
         """Asks a daemon, and the next one if it is lost."""
@@ -193,7 +196,7 @@ class _Engine(_Reader):
         raise self._read_failure()
 
     def _read_failure(self) -> Union[Error, DataError]:
-        if self.closed:
+        if self.is_over():
             return self.over()
         if self.updates.commits:
             return DataError("unanswered", "the daemon did not answer in time")
@@ -219,7 +222,7 @@ class _Engine(_Reader):
             await self.wait(bell, lambda: request not in self._barriers or self._link is not link, until)
             with self.mutex:
                 is_ready = request not in self._barriers
-                if self.closed or not is_ready and self._link is link:
+                if self.is_over() or not is_ready and self._link is link:
                     raise self._read_failure()
                 return is_ready and all(each.lasts() for each in copies)
         finally:

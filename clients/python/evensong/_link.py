@@ -22,6 +22,7 @@ from ._arguments import _until
 from ._errors import _LOST, Code, Error
 from ._fork import _close_in_child, _new_thread, _Owner
 from ._handshake import Auth, _refusal
+from ._identity import _Report
 from ._native import (
     _CHOICE,
     _CLOSE,
@@ -134,7 +135,7 @@ class _Link:
         rest = (
             struct.pack("<BBHI", 0, 1, 0, 5000)
             + b"\0"
-            + _native_name("evensong.py " + __version__ + " +cluster")  # it checks the name at learned addresses (6.4)
+            + _native_name("evensong.py " + __version__ + " +ids +cluster")  # it checks the data (7.1) and name (6.4)
             + _native_name("data")
         )
         out = b"EVS\1" + struct.pack("<I", len(rest)) + rest
@@ -197,17 +198,14 @@ class _Link:
         self.heard, self._streams = time.monotonic(), len(data) >= _SMALL_READ
         return self.decoder.feed(data)
 
-    def has_majority(self, timeout: float) -> bool:
-        """Waits for the first DATA (7.1), and reports whether changes take effect. The frames stay for read."""
+    def await_report(self, timeout: float) -> _Report:
+        """Returns report after the first DATA (7.1), or after a timeout. The frames stay for read."""
         until = time.monotonic() + timeout
         frames: list[tuple[int, bytes]] = []
-        while time.monotonic() < until:
+        while time.monotonic() < until and not any(kind == _DATA for kind, _ in frames):
             frames += self.read(_TICK)
-            reports = [body for kind, body in frames if kind == _DATA and body]
-            if reports:
-                self.frames = frames
-                return bool(reports[-1][0] & 1)
-        return False
+        self.frames = frames
+        return self.report()
 
     def has_caught_up(self, timeout: float) -> bool:
         """Reports whether the daemon answers a READ (7.4). The frames stay for read."""
@@ -221,10 +219,13 @@ class _Link:
                 return True
         return False
 
-    def epoch(self) -> int:
-        """Returns the epoch in the last DATA (7.1) that has_caught_up has read, or 0."""
+    def report(self) -> _Report:
+        """Returns the last DATA (7.1) among the frames that wait for read, or a report without data."""
         reports = [body for kind, body in self.frames if kind == _DATA]
-        return int.from_bytes(reports[-1][4:12], "little") if reports else 0
+        try:
+            return _Report.parse(_Fields(reports[-1])) if reports else _Report()
+        except (struct.error, ValueError) as e:
+            raise Error(Code.ILLEGAL_MESSAGE, "%s has sent a malformed frame: %s" % (self.address, e)) from e
 
     def lists(self, daemon: str) -> bool:
         """Reports whether a daemon was this one, or in its ring, when the connection began."""

@@ -39,7 +39,7 @@ class _Return:
         if link is None:
             return None
         self.stop()
-        if link.epoch() != epoch:  # the daemon may have begun alone, and a move would let two programs hold one lock
+        if link.report().epoch != epoch:  # the daemon may have begun alone, and two programs would hold one lock
             link.close()
             self._due = now + _RETRY
             return None

@@ -133,7 +133,7 @@ class _Claim:
             await engine.wait(self._bell, lambda: self._is_settled() or self._is_blocked(), grace)
             engine.owner.check()
             with engine.mutex:
-                if engine.closed:
+                if engine.is_over():
                     raise engine.over()
                 if self._put.outcome not in ("", "done", "unknown"):
                     raise self._put.failure()

@@ -16,6 +16,7 @@ from ._copies import _Feed
 from ._errors import Code, DataError, Error
 from ._fork import _new_thread, _Owner
 from ._handshake import Auth
+from ._identity import _Report
 from ._link import (
     _ALONE,
     _DEAF,
@@ -73,6 +74,7 @@ class _Reader(_State):
         self._deaf = False  # the daemon was silent at the last check of that search
         self._spare: Optional[_Link] = None  # the connection that follows this one
         self._former: list[str] = []  # addresses that the daemon no longer lists, the newest first
+        self._offered: dict[str, list[str]] = {}  # the last list of the present daemon
         self._listed = 0.0  # when the last list came
         self._end = 0.0  # after close
         self._return = _Return([a for a in route.addresses if _is_local(a)], self._connect)
@@ -80,7 +82,7 @@ class _Reader(_State):
 
     def start(self, patient: bool = True) -> None:
         """Begins to connect, or raises why the space has ended. Unless patient, each address gets one attempt."""
-        if self.closed:
+        if self.is_over():
             raise self.over()
         self._resting = False
         if self._thread is None:
@@ -109,6 +111,9 @@ class _Reader(_State):
             threads[0].join(_TICK)
 
     def over(self) -> Union[Error, DataError]:
+        """Returns the error of calls while is_over is true."""
+        if self.is_astray and not self.closed:
+            return DataError("other data", self._why)
         return self._refusal or Error(Code.ILLEGAL_SESSION)
 
     def stalls(self) -> bool:
@@ -124,7 +129,8 @@ class _Reader(_State):
         """Ends the registration and the connection. The caller does not hold the mutex."""
         with self.mutex:
             if not self.closed:
-                self.updates.leave()
+                if self._foreign is None:
+                    self.updates.leave()
                 self._push(_BYE, b"")
             self._end = time.monotonic() + _CLOSE_TIMEOUT
             self.closed = True
@@ -155,6 +161,8 @@ class _Reader(_State):
                     self.negotiation.granted = None
                     self._stop_searching()
                     self._forget_addresses()
+                    self._set_foreign(None)
+                    self._identity.was_here = False
                     self._link, self._spare = self._spare, None
                     self._usable, self.updates.commits, self._why = False, False, why
                     self._ring_all()
@@ -181,21 +189,28 @@ class _Reader(_State):
     def _connect(self, address: str) -> _Link:
         """The caller does not hold the mutex."""
         link = _Link(address, *self._options, self.negotiation.on_exit)
-        if not self._route.admits(address, link.cluster):
-            link.close()
+        try:
+            if self._route.admits(address, link.cluster):
+                return link
+            if self.epoch and self._identity.is_own(link.await_report(_UNSENT)):  # the cluster has a new name
+                return link
             raise Error(Code.COULD_NOT_CONNECT, "the learned address %s belongs to another cluster" % address)
-        return link
+        except Error:
+            link.close()
+            raise
 
     def _connect_better(self, address: str, daemon: str, polled: dict[str, str]) -> _Link:
-        """Connects to a daemon that is a reason to leave the present one. If that one answers and reports a majority,
-        changes may wait at all daemons. Then only its absence from the other's ring is a reason. The caller does not
-        hold the mutex. For each daemon that was no better, polled has the address at which the search polls it."""
+        """Connects to a daemon that is a reason to leave the present one. It needs the space's data, and a majority
+        unless the present daemon has other data. If that one answers and reports a majority, changes may wait at all
+        daemons. Then only its absence from the other's ring is a reason. The caller does not hold the mutex. For each
+        daemon that was no better, polled has the address at which the search polls it."""
         link = self._connect(address)
         try:
-            if link.has_majority(_UNSENT):
-                with self.mutex:
-                    if not self.updates.commits or self._is_deaf(time.monotonic()) or not link.lists(daemon):
-                        return link
+            report = link.await_report(_UNSENT)
+            with self.mutex:
+                is_troubled = not self.updates.commits or self._is_deaf(time.monotonic()) or not link.lists(daemon)
+                if self._identity.is_own(report) and (self._foreign is not None or report.commits and is_troubled):
+                    return link
             kind = Error if polled.setdefault(link.daemon, address) == address else _RedundantError
             raise kind(Code.CONNECTION_CLOSED, "the daemon is no better than the present one")
         except Error:
@@ -222,6 +237,16 @@ class _Reader(_State):
         i = known.index(here) if here in known else 0
         return [a for a in (*known[i:], *known[:i], *self._former) if a != here] + [here]
 
+    def _take_list(self, link: _Link, daemons: dict[str, list[str]]) -> None:
+        """Takes the present daemon's list. A cluster with another name must first show that it has the space's data."""
+        self._offered = daemons
+        if link.cluster != self._route.cluster:
+            if self.epoch and not self._usable:
+                return
+            self._route.enter(link.cluster)
+            self._former = []
+        self._learn(link.address, daemons)
+
     def _learn(self, here: str, daemons: dict[str, list[str]]) -> None:
         """Takes a list of the other daemons. A daemon that is cut off reports the loss of all others, and the program
         needs just their addresses then. So it keeps them for some time."""
@@ -239,24 +264,27 @@ class _Reader(_State):
 
     def _on_daemons(self, f: _Fields) -> None:
         if self._link is not None:
-            self._learn(self._link.address, f.daemons())
+            self._take_list(self._link, f.daemons())
 
     def _on_data(self, f: _Fields) -> None:
         self._forget_addresses()
         super()._on_data(f)
+        if self._link is not None and self._link.cluster != self._route.cluster:
+            self._take_list(self._link, self._offered)
+
+    def _set_foreign(self, report: Optional[_Report]) -> None:
+        if (report is None) != (self._foreign is None):
+            self._stop_searching()  # it has judged the other daemons against the previous state
+        super()._set_foreign(report)
 
     def _follow(self, link: _Link) -> None:
         """Handles the frames of a daemon until it is lost or useless."""
         with self.mutex:
-            if link.cluster != self._route.cluster:
-                self._route.enter(link.cluster)
-                self._former = []
-            self._learn(link.address, link.peers)
+            self._take_list(link, link.peers)
             self._pinged, self._asked = None, None
             self.updates.doubt_pace()
             self._served = self._waited = self._last_ping = time.monotonic()
-            for _, body, _ in list(self._reads.values()):
-                self._ask_daemon(body)
+            self._repeat_reads()
             if self.closed:
                 raise Error(Code.ILLEGAL_SESSION)
             self._connected = True
@@ -277,7 +305,7 @@ class _Reader(_State):
 
     def _pause(self) -> float:
         """Returns the longest wait for frames. The caller does not hold the mutex."""
-        pause = _TICK if self._search is None else _SEARCH_TICK
+        pause = _TICK if self._search is None or self.is_astray else _SEARCH_TICK
         interval = self.negotiation.renewal_interval()
         if interval is None or not self._needs_session():
             return pause
@@ -320,7 +348,7 @@ class _Reader(_State):
         stalled = max(self.negotiation.pause, _STALLED)
         late = self._needs_session() and self._asked is not None and now - self._asked >= max(self._lease / 4, stalled)
         troubled = late or self._is_deaf(now) or now - self._served >= _ALONE or now - self._waited >= stalled
-        if not troubled or not (busy or self._copies) or self.closed:
+        if self.closed or self._foreign is None and not (troubled and (busy or self._copies)):
             self._stop_searching()
             return
         if self._is_deaf(now) and not self._deaf:
@@ -333,6 +361,8 @@ class _Reader(_State):
         self._spare = self._search.take(0)
         if self._spare is not None:
             raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer" if self.updates.commits else self._why)
+        if self._foreign is not None and self._foreign.commits and not self.is_astray and self._search.refusal():
+            self._refuse_calls()
 
     def _stop_searching(self) -> None:
         if self._search is not None:

@@ -110,7 +110,7 @@ class _Route:
         return address in self._given or cluster == self.cluster
 
     def enter(self, cluster: bytes) -> None:
-        """Forgets the learned addresses, because a given one has led to a cluster with another name."""
+        """Forgets the learned addresses, because the cluster has another name."""
         self.addresses = self._given
         self.cluster = cluster
 

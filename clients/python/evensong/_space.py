@@ -33,6 +33,10 @@ class Space(Data):
     once. UnknownOutcome is rare: a change was sent, and no quorum of the daemons has answered for 15 s. A large
     change also gets twice the time that its bytes need.
 
+    The space stays with the data that it has first reached, also through a recovery, an import or a new name of the
+    cluster. If it finds only other data, as after a new bootstrap, calls raise DataError with the outcome "other data".
+    To use that data, open a new space. Otherwise the space continues when a daemon with its own data returns.
+
     addresses are those of one daemon or of several, as for connect, or only the names of hosts. The program learns the
     others by itself. The first argument can also be one address. Any thread may call all methods.
 

@@ -14,10 +14,11 @@ from typing import Callable, Optional
 
 from ._bells import _Bell
 from ._codec import _MARK
-from ._copies import _Copy, _Roster
+from ._copies import _Copy, _Roster, _Tracker
 from ._ephemerals import _Ephemerals
 from ._errors import DataError
 from ._events import Service
+from ._identity import _OTHER_DATA, _Identity, _Report
 from ._link import (
     _ASK,
     _TICK,
@@ -72,8 +73,10 @@ class _State(abc.ABC):
         self._link: Optional[_Link] = None
         self.closed = False
         self._why = "the program has no connection to a daemon"  # updates wait
-        self.epoch = 0  # the data that the program knows
+        self._identity = _Identity()  # of the data that the program knows
         self._usable = False  # the daemon has this data
+        self._foreign: Optional[_Report] = None  # of the present daemon, if it has other data
+        self.is_astray = False  # that daemon has a majority, and no other one has the space's data, so calls fail
         self._numbers = itertools.count(1)
         self._reads: dict[str, tuple[_Call, bytes, _Bell]] = {}
         self._barriers: dict[int, _Bell] = {}  # the callers whose READ has no READY yet, by request (7.4)
@@ -105,13 +108,21 @@ class _State(abc.ABC):
             _GRANT: self._on_grant,
         }
 
+    @property
+    def epoch(self) -> int:
+        return self._identity.epoch
+
     @abc.abstractmethod
     def start(self, patient: bool = True) -> None:
         """Begins to connect, or raises why the space has ended."""
 
     async def wait(self, bell: _Bell, ready: Callable[[], object], until: Optional[float]) -> None:
-        """Waits until ready is true, the time has come, or the space is closed. ready runs under the mutex."""
-        await self._wait(bell, lambda: ready() or self.closed, until)
+        """Waits until ready is true, the time has come, or calls fail. ready runs under the mutex."""
+        await self._wait(bell, lambda: ready() or self.is_over(), until)
+
+    def is_over(self) -> bool:
+        """Reports whether calls fail, because the space is closed or reaches only other data."""
+        return self.closed or self.is_astray
 
     async def _wait(self, bell: _Bell, ready: Callable[[], object], until: Optional[float]) -> None:
         try:
@@ -136,8 +147,8 @@ class _State(abc.ABC):
             self._link.push(kind, body)
 
     def _ask_daemon(self, body: bytes) -> None:
-        """Sends a request as a message (4)."""
-        if self._link is not None:
+        """Sends a request as a message (4), unless the daemon may have other data."""
+        if self._link is not None and (self._usable or not self.epoch):
             self._link.push(
                 _MULTICAST, struct.pack("<IIIHH", 0, Service.FIFO, _MARK, 1, 0) + _native_name(self._link.data) + body
             )
@@ -194,33 +205,59 @@ class _State(abc.ABC):
             f.name()
         answer = _decode_answer(f.rest())
         found = self._reads.get(answer.get("id", ""))
-        if found is not None:
+        if found is not None and self._foreign is None:
             found[0].answer = answer
             found[2].ring()
 
     def _on_data(self, f: _Fields) -> None:
         """Handles DATA, the state of the daemon's data (7.1)."""
-        flags, began = f.numbers("B3xQ")
+        report, identity = _Report.parse(f), self._identity
+        began, had_data = report.epoch, self.epoch != 0
         if self._link is not None:
             self.updates.most_update = self._link.most_update
-        if began and began != self.epoch and (began > self.epoch or flags & 1):
-            if self.epoch:
+        is_foreign = began != 0 and not identity.is_own(report) and not identity.is_successor(report)
+        if began and not is_foreign and began != self.epoch and (began > self.epoch or report.commits):
+            if had_data:
                 self._lose_data()
-            self.epoch, self._usable = began, False
+            identity.epoch, self._usable = began, False
+        self._set_foreign(report if is_foreign else None)
         usable = began != 0 and began == self.epoch
         if usable and not self._usable:
             self._usable = True
             self._send_terms()
             for copy in list(self._copies.values()):
                 self._open_again(copy)
-        self._usable, self.updates.commits = usable, usable and bool(flags & 1)
-        self._why = f.rest().decode() or "the daemon does not have the data yet"
+            if had_data:  # otherwise the reads are already under way
+                self._repeat_reads()
+        self._usable, self.updates.commits = usable, usable and report.commits
+        if is_foreign:
+            self._why = _OTHER_DATA % (self._link.daemon if self._link else "it")
+        else:
+            self._why = report.why or "the daemon does not have the data yet"
+            identity.note(report)
         if self.updates.commits:
             self.updates.send_all()
             self._due = 0.0
         else:
             self.updates.doubt_all()
         self._reported = True
+        self._ring_all()
+
+    def _repeat_reads(self) -> None:
+        for _, body, _ in list(self._reads.values()):
+            self._ask_daemon(body)
+
+    def _set_foreign(self, report: Optional[_Report]) -> None:
+        """Takes the report of a daemon with other data, or None for any other daemon."""
+        self._foreign = report
+        self.is_astray = self.is_astray and report is not None and report.commits
+
+    def _refuse_calls(self) -> None:
+        """Fails all calls, locks and watches. Ephemeral entries return with the space's data."""
+        self.is_astray = True
+        for copy in self._copies.values():
+            if not isinstance(copy, _Tracker):
+                copy.fault = DataError("other data", self._why)
         self._ring_all()
 
     def _send_terms(self) -> None:

@@ -35,11 +35,16 @@ type NativeHello struct {
 
 	// ChecksCluster says that the client compares the cluster's name at each address that it learns.
 	ChecksCluster bool
+	// ChecksData asks for NativeDataIDs in each DATA frame.
+	ChecksData bool
 }
 
-// checksCluster ends the program's name if ChecksCluster is set. It is no flag or capability, because daemons refuse
-// unknown ones.
-const checksCluster = " +cluster"
+// These texts end the program's name, in this order, if ChecksData and ChecksCluster are set. They are no flags or
+// capabilities, because daemons refuse unknown ones.
+const (
+	checksData    = " +ids"
+	checksCluster = " +cluster"
+)
 
 const nativeMembership = 1
 
@@ -80,8 +85,10 @@ func ParseNativeHello(b []byte) (h NativeHello, n int, fault NativeFault) {
 			return h, 0, NativeFaultText
 		}
 	}
-	name, checks := strings.CutSuffix(string(program), checksCluster)
-	return NativeHello{flags&nativeMembership != 0, ping, string(user), name, caps.Strings(), checks}, n, NativeFine
+	h = NativeHello{Membership: flags&nativeMembership != 0, PingMillis: ping, User: string(user), Capabilities: caps.Strings()}
+	h.Program, h.ChecksCluster = strings.CutSuffix(string(program), checksCluster)
+	h.Program, h.ChecksData = strings.CutSuffix(h.Program, checksData)
+	return h, n, NativeFine
 }
 
 // Append writes the hello. Texts have at most 255 bytes. There are at most 30 capabilities.
@@ -96,6 +103,9 @@ func (h *NativeHello) Append(dst []byte) []byte {
 	dst = append(dst, flags, byte(len(h.Capabilities)), 0, 0)
 	dst = binary.LittleEndian.AppendUint32(dst, h.PingMillis)
 	program := h.Program
+	if h.ChecksData {
+		program += checksData
+	}
 	if h.ChecksCluster {
 		program += checksCluster
 	}

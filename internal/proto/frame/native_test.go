@@ -51,7 +51,8 @@ func nativeCases() []nativeCase {
 	open := NativeOpenInfo{Copy: 4, Kind: 2, Epoch: 1 << 50, Position: 77, Space: []byte("main"), Object: []byte("limits")}
 	ranged := open
 	ranged.From, ranged.End, ranged.Marks = []byte("a/"), []byte("a0"), true
-	state := NativeDataInfo{NativeDataOnDisk, 1 << 50, "no majority"}
+	state := NativeDataInfo{Flags: NativeDataOnDisk, Epoch: 1 << 50, Sentence: "no majority"}
+	identified := NativeDataInfo{Flags: NativeDataCommits, Epoch: 1 << 50, IDs: NativeDataIDs{1 << 50, 1<<63 | 7}}
 	answer := NativeAnswerInfo{1<<50 + 7, 3, 80, 80, 1, 0, []byte("v")}
 	part := NativeCopyPart{4, NativeCopyLast, 2, 1 << 50, 79, NativeEntries(nil).Append(12, "eu", []byte("100")).Append(13, "us", nil)}
 	changed := NativeChanged{80, false, []byte("eu"), []byte("200"), false}
@@ -101,6 +102,7 @@ func nativeCases() []nativeCase {
 		{"MORE", AppendNativeMore(nil, 4), uint32(4)},
 		{"DROP", AppendNativeDrop(nil, 4), uint32(4)},
 		{"DATA", AppendNativeData(nil, &state), state},
+		{"DATA with IDs", AppendNativeData(nil, &identified), identified},
 		{"ANSWER", AppendNativeAnswer(nil, 1, &answer), answer},
 		{"READY", AppendNativeReady(nil, NativeReadyInfo{5, 80, 9, false}), NativeReadyInfo{5, 80, 9, false}},
 		{"READY early", AppendNativeReady(nil, NativeReadyInfo{5, 80, 0, true}), NativeReadyInfo{5, 80, 0, true}},

@@ -42,7 +42,7 @@ func (m *Machine) welcome(now time.Duration, c *conn, info *session.Info, fx *Ef
 	m.say(now, c, b, fx)
 	if slices.Contains(info.Capabilities, frame.NativeCapData) {
 		c.data = true
-		m.queueInput(c, dataserver.Input{Kind: dataserver.InputConnOpened})
+		m.queueInput(c, dataserver.Input{Kind: dataserver.InputConnOpened, WantsIDs: info.ChecksData})
 		if m.data.fault != dataserver.NoFault {
 			m.sendFailed(now, c, fx)
 		}

@@ -5,6 +5,7 @@ package replica
 import (
 	"cmp"
 
+	"evensong/internal/proto/lineage"
 	"evensong/internal/proto/update"
 )
 
@@ -15,6 +16,10 @@ func (m *Machine) Family() update.Epoch {
 	}
 	return cmp.Or(m.lineage.Family, m.epoch)
 }
+
+// Terms returns the terms that the log remembers, the oldest first. Unlike the family, they outlast a recovery. The
+// caller must not change them.
+func (m *Machine) Terms() []lineage.Origin { return m.lineage.Origins }
 
 // olderFamily returns the family if it has begun before the present epoch; otherwise zero.
 func (m *Machine) olderFamily() update.Epoch {
