@@ -25,29 +25,32 @@ type ExportOptions struct {
 	Stale bool
 	// WithoutUsers leaves out etcd's users and roles, with the hashes of their passwords.
 	WithoutUsers bool
+	// WithoutDiskMachines accepts a backup that lacks the state of disk machines, because the program saves that state
+	// with replicated.DiskObject.Backup.
+	WithoutDiskMachines bool
 }
 
 // Export writes a backup of the replicated data to w, in the format of "evensong data export". Programs can read and
 // write meanwhile. The backup has each space as it was at one moment, without ephemeral entries and locks.
 //
-// The backup lacks the state of each replicated.DiskMachine, and Export logs a warning about that. Save that state
-// with replicated.DiskObject.Backup.
+// No export has the state of a replicated.DiskMachine. If there is one, an export of all spaces writes the whole backup
+// and then fails. Save that state with replicated.DiskObject.Backup, and set WithoutDiskMachines.
 //
 // Export waits for a majority as long as ctx lasts. It fails if there is no data, or if [Config.AccessRules] hide a
-// space. After an error, discard the output: [Daemon.Import] refuses an incomplete backup.
+// space. After an error, discard the output, because it may be incomplete.
 func (d *Daemon) Export(ctx context.Context, w io.Writer, o ExportOptions) error {
 	return d.failure("export", d.withSession(ctx, !o.Stale, func(ctx context.Context, s *dataclient.Session) (err error) {
 		var x backup.Exported
-		options := backup.ExportOptions{Stale: o.Stale, WithoutUsers: o.WithoutUsers}
+		options := backup.ExportOptions{Stale: o.Stale, WithoutUsers: o.WithoutUsers, WithoutDiskMachines: o.WithoutDiskMachines}
 		if o.Space == "" {
 			x, err = backup.ExportAll(ctx, s, options, w)
 		} else {
 			x, err = backup.Export(ctx, s, o.Space, options, w)
 		}
-		if err == nil && x.HiddenUsers {
-			err = errors.New("this process may not read etcd's users and roles; set the option WithoutUsers")
+		if err == nil {
+			err = x.CheckComplete(options, o.Space != "")
 		}
-		if err == nil && x.Warning() != "" {
+		if err == nil && x.Warning() != "" && !o.WithoutDiskMachines {
 			d.host.Config().Logger.Warn("export of replicated data", "reason", x.Warning())
 		}
 		return err

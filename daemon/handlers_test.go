@@ -150,7 +150,13 @@ func TestAdminSocket(t *testing.T) {
 			t.Errorf("SOCKET: other users can open %s", entry.Name())
 		}
 	}
-	if must(reach.Embedded(ctx, func() bool { return true })) != "" {
+	hasDefault := func() bool { return true }
+	if must(reach.Embedded(ctx, hasDefault)) == "" {
+		t.Error("SOCKET: the default daemon takes the place of the one in the named directory")
+	}
+	t.Setenv("XDG_RUNTIME_DIR", testcluster.ShortDir(t))
+	start(Config{Name: "u", AdminSocket: true, RuntimeDir: admin.Dir("")})
+	if must(monitor.Reach{}.Embedded(ctx, hasDefault)) != "" {
 		t.Error("SOCKET: the embedded daemon takes the place of the default one")
 	}
 

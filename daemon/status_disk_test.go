@@ -285,7 +285,8 @@ func TestBackupsWarnOfDiskMachine(t *testing.T) {
 		}
 		var file bytes.Buffer
 		wantWarning(d.Export(ctx, io.Discard, ExportOptions{Space: "main"}))
-		wantWarning(d.Export(ctx, &file, ExportOptions{}))
+		wantError(t, d.Export(ctx, &file, ExportOptions{}), `lacks the state of 1 disk machine ("private"`, "WithoutDiskMachines")
+		check(d.Export(ctx, io.Discard, ExportOptions{WithoutDiskMachines: true}))
 		if strings.Contains(file.String(), "!store/") {
 			s.t.Error("EXPORT: it has the entry of a store")
 		}

@@ -129,7 +129,7 @@ func TestDiskRollsBackToBackup(t *testing.T) {
 func (s *studio) export() []byte {
 	s.Helper()
 	var b bytes.Buffer
-	s.must(s.daemon.Export(s.Context(), &b, daemon.ExportOptions{}))
+	s.must(s.daemon.Export(s.Context(), &b, daemon.ExportOptions{WithoutDiskMachines: true}))
 	return b.Bytes()
 }
 

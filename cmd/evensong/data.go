@@ -15,9 +15,6 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/data"
 	"evensong/internal/cli/kv"
-	"evensong/internal/proto/datajson"
-	"evensong/internal/shared/amount"
-	"evensong/internal/shared/termsafe"
 )
 
 // newDataCommand is "evensong data": commands of operators for all replicated data.
@@ -31,7 +28,7 @@ func newDataCommand() *cobra.Command {
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(dataExport(), dataImport(), dataSpaces(), dataDropped())
+	cmd.AddCommand(dataExport(), dataImport(), dataCheck(), dataSpaces(), dataDropped())
 	cmd.AddCommand(dataBootstrap(), dataVoters(), dataStores(), dataRecover(), dataAcknowledge(), dataUpgrade())
 	return cmd
 }
@@ -42,6 +39,9 @@ func dataSession(cmd *cobra.Command) (open func(ctx context.Context, stale bool)
 	f := bindSession(cmd, o, "")
 	return func(ctx context.Context, stale bool) (*kv.Session, error) {
 		f.read(cmd)
+		if err := f.checkDaemon(ctx); err != nil {
+			return nil, err
+		}
 		return kv.OpenFor(ctx, *o, stale)
 	}
 }
@@ -61,130 +61,6 @@ func dataSource(cmd *cobra.Command) (open func(ctx context.Context, stale bool) 
 		}
 		return d, kv.Exit(err)
 	}
-}
-
-func dataExport() *cobra.Command {
-	var space, file string
-	var all bool
-	var o backup.ExportOptions
-	cmd := &cobra.Command{
-		Use:   "export",
-		Short: "Write a space, or all replicated data, to a file",
-		Long: `Write the maps and counters of a space to a file, or to the standard output. With --all, write all spaces with their state
-machines. Programs can read and change the data meanwhile: the file has a consistent snapshot of each space.
-
-The file is text with one JSON object in each line, so you can compare two exports. You need permission to read the
-space. A key with a time to live is saved with its remaining time.
-
-No export has the state of a disk machine, which is in the stores of its programs. The command names such machines.
-To save one, let its program call DiskObject.Backup.
-
---dir reads the state directory of a stopped daemon, or a directory with replaced data that the log of a daemon names.
-Use it when the cluster has lost data that the directory still has.
-
-The space "etcd" comes with etcd's users and roles, and the hashes of their passwords, if root runs the command at the
-daemon's Unix socket.
-
---etcd reads an etcd 3.4 or later, and writes its keys at one revision and its leases as the space "etcd". It takes
---cacert, --cert, --key, --user and --password like etcdctl, and also the password from ` + envPassword + `.
-For users and roles, it needs the role root, and disk space for a snapshot of that etcd in the directory for temporary
-files.
-
-` + kvHelp,
-		Example: `  evensong data export --all -f all.backup
-  evensong data export --space billing | gzip >billing.gz
-  evensong data export --dir /var/lib/evensong -f rescued.backup
-  evensong data export --etcd https://db1:2379 --cacert ca.pem -f etcd.backup`,
-		Args: arguments(0, 0),
-	}
-	cmd.Flags().StringVar(&space, "space", datajson.DefaultSpace, "`NAME` of the space")
-	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
-	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
-	cmd.Flags().BoolVar(&o.Stale, "stale", false,
-		"export the data of this daemon even without a quorum, or from a damaged directory; it can be stale")
-	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave out etcd's users and roles")
-	completeNoFiles(cmd, "space")
-	open := dataSource(cmd)
-	etcdOptions := etcdSource(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		etcd, err := etcdOptions()
-		if err != nil {
-			return err
-		}
-		if all && cmd.Flags().Changed("space") {
-			return usage(errors.New("use either --all or --space"))
-		}
-		space = spaceOrDefault(cmd, space)
-		ctx, stop := interruptible(cmd)
-		defer stop()
-		var s backup.Session
-		if etcd == nil {
-			s, err = open(ctx, o.Stale)
-			if err != nil {
-				return err
-			}
-			defer s.Close()
-		}
-		o.Progress = exportProgress(cmd, file)
-		var x backup.Exported
-		what := fmt.Sprintf("the space %q", space)
-		export := func(w io.Writer) (err error) {
-			switch {
-			case etcd != nil:
-				x, err = exportEtcd(ctx, *etcd, o, w)
-				what = etcd.URL
-			case all:
-				x, err = backup.ExportAll(ctx, s, o, w)
-				what = amount.Of(x.Spaces, "space")
-			default:
-				x, err = backup.Export(ctx, s, space, o, w)
-			}
-			return err
-		}
-		switch out := cmd.OutOrStdout(); {
-		case file != "-":
-			err = backup.WriteFile(file, export)
-		case isTerminal(out):
-			err = export(termsafe.Writer(out))
-		default:
-			err = export(out)
-		}
-		o.Progress.Clear()
-		if err == nil && file != "-" {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "exported %s of %s to %s\n", x.Contents(), what, file)
-		}
-		if err == nil && x.Omitted != "" {
-			remedy := "to save everything, use --all"
-			if len(x.DiskMachines) > 0 {
-				remedy = "to save all data of the daemons, use --all"
-			}
-			cmd.PrintErrf("this export leaves out %s; %s\n", x.Omitted, remedy)
-		}
-		if err == nil && x.Warning() != "" {
-			cmd.PrintErrln("warning:", x.Warning())
-		}
-		if err == nil && x.HiddenUsers {
-			advice := backup.OnlyRoot.String()
-			if etcd != nil {
-				advice = "to save them, log in as a user with the role root"
-			}
-			cmd.PrintErrf("this export leaves out etcd's users and roles; %s\n", advice)
-		}
-		return kv.Exit(err)
-	}
-	return cmd
-}
-
-// exportProgress returns the progress of an export; nil: the standard error is the output file.
-func exportProgress(cmd *cobra.Command, file string) *backup.Progress {
-	target := infoOf(cmd.OutOrStdout())
-	if file != "-" {
-		target, _ = os.Stat(file) // a new file is not the standard error
-	}
-	if os.SameFile(target, infoOf(cmd.ErrOrStderr())) {
-		return nil
-	}
-	return newProgress(cmd)
 }
 
 func newProgress(cmd *cobra.Command) *backup.Progress {
@@ -292,26 +168,11 @@ root.
 			return kv.Exit(err)
 		}
 		o.EmptySpace, o.Notes = needSpace(cmd) != nil, cmd.ErrOrStderr()
-		in := cmd.InOrStdin()
-		o.File = "the input"
-		if len(args) > 0 && args[0] != "-" {
-			f, err := os.Open(args[0])
-			if err != nil {
-				return err
-			}
-			defer f.Close()
-			in, o.File = f, args[0]
-		} else if isTerminal(in) {
-			return usage(errors.New("name the file to import, or pipe it in"))
+		in, err := openBackup(cmd, args, &o)
+		if err != nil {
+			return err
 		}
-		info := infoOf(in)
-		switch {
-		case info == nil:
-		case info.IsDir() && len(args) > 0:
-			return kv.Exit(data.DirectoryError(args[0]))
-		case info.Mode().IsRegular():
-			o.FileBytes = info.Size()
-		}
+		defer in.Close()
 		ctx, stop := interruptible(cmd)
 		defer stop()
 		s, err := open(ctx, false)
@@ -324,4 +185,63 @@ root.
 		return kv.Exit(importAny(ctx, s, in, o, cmd.OutOrStdout()))
 	}
 	return cmd
+}
+
+// openBackup opens the file that the arguments name, or the standard input. It notes the name and the size in o.
+func openBackup(cmd *cobra.Command, args []string, o *backup.ImportOptions) (io.ReadCloser, error) {
+	in, info := io.NopCloser(cmd.InOrStdin()), infoOf(cmd.InOrStdin())
+	o.File = "the input"
+	if len(args) > 0 && args[0] != "-" {
+		f, err := os.Open(args[0])
+		if err != nil {
+			return nil, err
+		}
+		in, info, o.File = f, infoOf(f), args[0]
+	} else if isTerminal(cmd.InOrStdin()) {
+		return nil, usage(errors.New("name the file to " + cmd.Name() + ", or pipe it in"))
+	}
+	switch {
+	case info == nil:
+	case info.IsDir() && len(args) > 0:
+		in.Close()
+		return nil, kv.Exit(data.DirectoryError(args[0]))
+	case info.Mode().IsRegular():
+		o.FileBytes = info.Size()
+	}
+	return in, nil
+}
+
+func dataCheck() *cobra.Command {
+	return &cobra.Command{
+		Use:   "check [FILE]",
+		Short: "Check a backup without a cluster",
+		Long: `Read a backup to its end, verify its checksums, and say what it contains. The command needs no daemon, and changes nothing.
+Without FILE, it reads the standard input.
+
+The file can be an export, the output of DiskObject.Backup, or a snapshot of etcd. The command cannot tell whether the
+data fits into your cluster, or whether your program can read the state of a disk machine. Like an import, it needs a
+temporary file for an export above 8 MiB.
+
+Exit status: 0 the file is intact, 1 it is damaged or unreadable, 2 wrong usage.`,
+		Example: `  evensong data check all.backup
+  gunzip <billing.gz | evensong data check`,
+		Args: arguments(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			o := backup.ImportOptions{Progress: newProgress(cmd)}
+			in, err := openBackup(cmd, args, &o)
+			if err != nil {
+				return err
+			}
+			defer in.Close()
+			ctx, stop := interruptible(cmd)
+			defer stop()
+			content, err := checkAny(ctx, in, o)
+			o.Progress.Clear()
+			if err != nil {
+				return fmt.Errorf("%s fails the check: %w", o.File, err)
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is intact: %s\n", o.File, content)
+			return err
+		},
+	}
 }

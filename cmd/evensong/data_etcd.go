@@ -89,3 +89,18 @@ func importAny(ctx context.Context, t backup.Target, in io.Reader, o backup.Impo
 	}
 	return err
 }
+
+// checkAny checks a backup, or a snapshot of etcd, and describes it.
+func checkAny(ctx context.Context, in io.Reader, o backup.ImportOptions) (string, error) {
+	file := frometcd.NewInput(in)
+	if !file.IsSnapshot() {
+		return backup.Check(ctx, file, o)
+	}
+	file.Progress = o.Progress
+	return "a snapshot of etcd", file.ReadSnapshot(ctx, false, func(s *frometcd.Snapshot) error {
+		if !s.HasChecksum {
+			return errors.New(`it has no checksum; take a snapshot with "etcdctl snapshot save"`)
+		}
+		return nil
+	})
+}

@@ -3,39 +3,69 @@
 package main
 
 import (
+	"bytes"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
+	"evensong/daemon"
+	"evensong/internal/cli"
+	"evensong/internal/shared/backupfile"
+	"evensong/internal/testing/testdaemon"
 )
 
-// With 2>&1, lines of progress would damage the export.
-func TestNoProgressInExport(t *testing.T) {
-	create := func() *os.File {
-		f, err := os.Create(filepath.Join(t.TempDir(), "file"))
-		if err != nil {
+// wantRun runs a command, and checks its status and a part of its texts.
+func wantRun(t *testing.T, wantCode int, want string, args ...string) {
+	t.Helper()
+	code, stdout, stderr := evensong(args...)
+	if code != wantCode || !strings.Contains(stdout+stderr, want) {
+		t.Errorf("%v: status %d, want %d and %q:\n%s%s", args, code, wantCode, want, stdout, stderr)
+	}
+}
+
+func TestExportWithDiskMachine(t *testing.T) {
+	d := testdaemon.OnSockets(t).Start(daemon.Config{Voters: []string{"d"}, StateDir: t.TempDir()})
+	openIdleStores(t, d, "a")
+	file := filepath.Join(t.TempDir(), "backup")
+	export := []string{"data", "export", "--all", "-f", file, "-s", d.ListenAddrs()[0].String()}
+	wantRun(t, cli.ExitFailure, "add --without-disk-machines, or set "+envWithoutDiskMachines, export...)
+	wantRun(t, 0, `without the state of 1 disk machine ("db" in space "shop")`, "data", "check", file)
+	wantRun(t, 0, "exported", append(export, "--without-disk-machines")...)
+	for value, code := range map[string]int{"true": 0, "1": 0, "false": cli.ExitFailure, "perhaps": cli.ExitUsage} {
+		t.Setenv(envWithoutDiskMachines, value)
+		wantRun(t, code, "", export...)
+	}
+}
+
+func TestCheckDiskBackup(t *testing.T) {
+	var b bytes.Buffer
+	err := backupfile.Write(&b, "mark", func(w io.Writer) error {
+		_, err := w.Write(make([]byte, 3<<20))
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	whole, file := b.String(), filepath.Join(t.TempDir(), "backup")
+	for want, content := range map[string]string{
+		"is intact: the backup of a disk machine, with 3145728 bytes": whole,
+		"truncated":             whole[:len(whole)-1],
+		"damaged before byte":   whole[:2<<20] + "x" + whole[2<<20+1:],
+		"other bytes follow":    whole + "\n",
+		"curl --data-binary":    strings.ReplaceAll(whole, "\n", ""),
+		"a later release":       strings.Replace(whole, "1\n", "2\n", 1),
+		"the file is empty":     "",
+		"the file is not from ": "hello\n",
+	} {
+		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = f.Close() })
-		return f
-	}
-	one, other := create(), create()
-	for name, c := range map[string]struct {
-		out       *os.File
-		file      string
-		isVisible bool
-	}{
-		"another output":        {other, "-", true},
-		"the same output":       {one, "-", false},
-		"a new file":            {one, one.Name() + ".new", true},
-		"the file of the error": {other, one.Name(), false},
-	} {
-		cmd := &cobra.Command{}
-		cmd.SetOut(c.out)
-		cmd.SetErr(one)
-		if (exportProgress(cmd, c.file) != nil) != c.isVisible {
-			t.Errorf("%s: the progress is visible: %t", name, !c.isVisible)
+		code := cli.ExitFailure
+		if content == whole {
+			code = 0
 		}
+		wantRun(t, code, want, "data", "check", file)
 	}
 }

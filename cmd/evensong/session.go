@@ -47,7 +47,8 @@ const (
 
 // sessionFlags are the flags of commands that open a session with a daemon.
 type sessionFlags struct {
-	o *cli.Options
+	o         *cli.Options
+	isDefault bool // the user has named no daemon, and read has found no embedded one
 }
 
 // bindSession adds the flags to a command. name is the private name if none is given; empty lets the daemon invent one.
@@ -77,7 +78,7 @@ func bindSession(cmd *cobra.Command, o *cli.Options, name string) *sessionFlags 
 		f.DurationVar(&o.Timeout, "timeout", cli.DefaultTimeout, "time out a connection after this `DURATION`")
 		completeNoFiles(cmd, "timeout")
 	}
-	return &sessionFlags{o}
+	return &sessionFlags{o: o}
 }
 
 // read takes the values of missing flags from the environment. Call it when the command runs.
@@ -100,14 +101,28 @@ func (s *sessionFlags) read(cmd *cobra.Command) {
 	fromEnv(cmd, "key", envKey, &s.o.Key)
 }
 
-// findEmbedded replaces the default address if only an embedded daemon runs on this machine.
+// checkDaemon refuses the default address if the user may mean another daemon of this machine. Call it after read.
+func (s *sessionFlags) checkDaemon(ctx context.Context) error {
+	if !s.isDefault {
+		return nil
+	}
+	err := monitor.Reach{Dir: os.Getenv(envRuntimeDir)}.CheckDefault(ctx, client.DefaultAddress)
+	if err != nil && !cli.IsListening(client.DefaultAddress) {
+		return nil // the attempt to connect gives the better error
+	}
+	return err
+}
+
+// findEmbedded replaces the default address by that of an embedded daemon, if that is the only daemon of this machine,
+// or of the runtime directory that the user has named.
 func (s *sessionFlags) findEmbedded(cmd *cobra.Command) {
 	hasDefault := func() bool { return cli.IsListening(client.DefaultAddress) }
 	address, err := monitor.Reach{Dir: os.Getenv(envRuntimeDir)}.Embedded(cmd.Context(), hasDefault)
 	if err != nil {
-		cmd.PrintErrln(termsafe.Escape(err.Error())) // the command continues, and fails to connect
+		cmd.PrintErrln(termsafe.Escape(err.Error())) // the command continues with the default address
 	}
 	if address == "" {
+		s.isDefault = true
 		return
 	}
 	s.o.Address = address

@@ -64,7 +64,7 @@ func TestNamesSelectProtocol(t *testing.T) {
 		{"a#b", "chat", false},
 	} {
 		o := cli.Options{Address: "db1:4803", Name: row.user}
-		(&sessionFlags{&o}).fit(row.group)
+		(&sessionFlags{o: &o}).fit(row.group)
 		if cli.IsNative(o.Address) != row.native {
 			t.Errorf("user %q, group %q: %s", row.user, row.group, o.Address)
 		}

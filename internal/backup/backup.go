@@ -13,6 +13,7 @@
 //	space.go   keeps the entries of a file      table.go      sorts these entries
 //	packed.go  recognizes compressed files      spool.go      keeps the sorted entries in a temporary file
 //	diskmachines.go keeps their logs            exact_logs.go restores the machines beside such a log
+//	output.go  writes to files and terminals    check.go      checks a file without a cluster
 package backup
 
 import (

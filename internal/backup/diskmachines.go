@@ -28,15 +28,21 @@ func (x *Exported) Warning() string {
 	return "this export lacks the state of " + diskMachinesText(x.DiskMachines) + "; " + disklog.BackupAdvice
 }
 
+// diskMachines names the disk machines whose logs the space has.
+func (s *space) diskMachines() (names []string) {
+	for _, m := range s.machines {
+		if m.isOnDisk {
+			names = append(names, diskMachineName(s.name, m.name))
+		}
+	}
+	return names
+}
+
 // warnOfDiskMachines says what an import does to the disk machines whose logs it writes. Call it after keepDiskLogs.
 func (b *backup) warnOfDiskMachines(o *ImportOptions) {
 	var names []string
 	for _, s := range b.spaces {
-		for _, m := range s.machines {
-			if m.isOnDisk {
-				names = append(names, diskMachineName(s.name, m.name))
-			}
-		}
+		names = append(names, s.diskMachines()...)
 	}
 	if names != nil {
 		o.warn("the backup lacks the state of %s, and an import changes no store. An imported log continues when "+

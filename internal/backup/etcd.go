@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/advice"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/update"
@@ -121,7 +122,7 @@ func ExportEtcd(ctx context.Context, c Etcd, o ExportOptions, w io.Writer) (Expo
 		if err != nil {
 			return x.Exported, err
 		}
-		x.HiddenUsers = auth == nil
+		x.HiddenUsers, x.usersAdvice = auth == nil, advice.Plain("to save them, log in as a user with the role root")
 		x.setUsers(auth)
 	}
 	leases, err := c.Leases(ctx)

@@ -17,8 +17,8 @@ import (
 // etcd's users and roles travel as a whole. A mix of two sets could give a user the rights of another role with the
 // same name.
 
-// OnlyRoot is the advice for a client that may not read the users and roles of a cluster.
-var OnlyRoot = advice.Textf("only root may read them: %s", advice.AsRoot)
+// onlyRoot is the advice for a client that may not read the users and roles of a cluster.
+var onlyRoot = advice.Textf("only root may read them: %s", advice.AsRoot)
 
 func usersAndRoles(users, roles int) string {
 	return amount.Of(users, "user") + " and " + amount.Of(roles, "role")
@@ -43,7 +43,7 @@ func (x *exporter) askUsers(ctx context.Context, o ExportOptions) error {
 		return nil
 	}
 	auth, a, err := askUsers(ctx, x.s, o.Stale)
-	x.HiddenUsers = a.Hidden
+	x.HiddenUsers, x.usersAdvice = a.Hidden, onlyRoot
 	x.setUsers(auth)
 	switch a.Outcome {
 	case datajson.Refused: // the export of the space fails with the same reason, if the space has data

@@ -17,17 +17,22 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"regexp"
 	"strings"
 )
 
 const (
-	family    = "evensong disk machine backup "
-	firstLine = family + "1\n"
+	// Title begins each backup. The number of the format follows.
+	Title     = "evensong disk machine backup "
+	firstLine = Title + "1\n"
 	// maxPart bounds the content of a part. A longer one is damaged.
 	maxPart = 64 << 10
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// laterFormat matches the two bytes after the title if they begin a higher number.
+var laterFormat = regexp.MustCompile(`^([2-9]\n|[1-9][0-9])$`)
 
 // A partWriter writes each call as parts.
 type partWriter struct {
@@ -101,10 +106,13 @@ func NewReader(from io.Reader) (*Reader, error) {
 	switch text := string(line[:n]); {
 	case err != nil && !isEnd(err):
 		return nil, fmt.Errorf("read the backup: %w", err)
-	case !strings.HasPrefix(text, family):
+	case !strings.HasPrefix(text, Title):
 		return nil, errors.New("this is not a backup of a disk machine; use the unchanged output of Backup")
-	case err == nil && text != firstLine:
+	case err == nil && laterFormat.MatchString(text[len(Title):]):
 		return nil, errors.New("a later release of Evensong has written the backup; update this program")
+	case err == nil && text != firstLine:
+		return nil, errors.New("the first line of the backup is damaged; transfer the file unchanged, " +
+			"for example with curl --data-binary")
 	}
 	r.sum, r.offset = crc32.Checksum(line, castagnoli), n
 	mark, err := r.part()

@@ -73,7 +73,7 @@ func TestDamage(t *testing.T) {
 func TestErrorsAdvise(t *testing.T) {
 	for file, want := range map[string]string{
 		"SQLite format 3\x00": "use the unchanged output of Backup",
-		family + "2\n":        "update this program",
+		Title + "2\n":         "update this program",
 		firstLine:             "truncated after 31 bytes",
 	} {
 		_, _, err := decode(strings.NewReader(file))

@@ -153,7 +153,7 @@ func (k *keepers) restartAll() {
 		d.stop()
 	}
 	for _, d := range k.daemons {
-		out, err := exec.Command(setup.binary, "data", "export", "--dir", d.path(".state")).CombinedOutput()
+		out, err := exec.Command(setup.binary, "data", "export", "--all", "--dir", d.path(".state")).CombinedOutput()
 		if want := fmt.Sprintf(`{"counter":"n","value":%d}`, k.acked); err != nil || !strings.Contains(string(out), want) {
 			k.fatalf("the disk of %s lacks %s: %v\n%.1000s", d.name, want, err, out)
 		}

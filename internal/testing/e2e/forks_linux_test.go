@@ -78,7 +78,7 @@ func restoreDirectory(t *testing.T, o *operator) {
 	if err != nil || len(status.Data.Notices) != 1 {
 		t.Fatalf("the notices after a restart: %+v, %v", status.Data.Notices, err)
 	}
-	o.until(c, "paid", "data export --dir "+status.Data.Notices[0].Path)
+	o.until(c, "paid", "data export --all --dir "+status.Data.Notices[0].Path)
 	o.until(a, "on the host of d3", "data acknowledge")
 	o.until(c, "acknowledged", "data acknowledge")
 	for out := "LOST"; strings.Contains(out, "LOST"); {

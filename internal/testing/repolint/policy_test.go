@@ -119,7 +119,7 @@ var policy = []struct{ name, dir, may string }{
 	{"amount", "internal/shared/amount", ""},
 	{"scratch", "internal/shared/scratch", ""},
 	{"dataclient", "internal/shared/dataclient", "client datajson"},
-	{"backup", "internal/backup", "dataclient dataserver amount password scratch termsafe textfile wal"},
+	{"backup", "internal/backup", "dataclient dataserver amount backupfile password scratch termsafe textfile wal"},
 	{"daemon", "daemon", "setup backup replicated"},
 	{"evensongtest", "evensongtest", "sim replicated streams"},
 
