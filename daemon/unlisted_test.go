@@ -5,6 +5,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
@@ -167,7 +168,11 @@ func TestWhoJoinsAndWhereTheMemberBinds(t *testing.T) {
 		"UDP beside TLS":      {Config{Transport: "both", PeerTLS: secure}, local, true},
 	} {
 		c := must(row.cfg.resolved())
-		h, _, err := setup.Assemble(c, 0, nil)
+		var log strings.Builder
+		h, _, err := setup.Assemble(c, 0, slog.New(slog.NewTextHandler(&log, nil)))
+		if strings.Contains(log.String(), "list their addresses in Config.PeerHosts") != (row.bind == local) {
+			t.Errorf("%s: the log is %q", name, log.String())
+		}
 		listedOnly := must(setup.NodeConfig(c, 0, host.Boot{})).ListedOnly
 		if err != nil || h.Transport.Bind.String() != row.bind || listedOnly != row.listedOnly {
 			t.Errorf("LISTED: %s: binds %v, admits only listed daemons: %v; error: %v", name, h.Transport.Bind, listedOnly, err)
