@@ -212,7 +212,8 @@ func cheapHash(user string) string {
 func TestDoorsWithRoles(t *testing.T) {
 	testlong.Test(t, "many password hashes")
 	ca := testcert.New(t)
-	s := newSiteWith(t, true, tlsFiles(ca), threeVoters+withCertificate+"TLSClientCA = DIR/ca; "+networkPort,
+	s := newSiteWith(t, true, tlsFiles(ca),
+		threeVoters+withCertificate+"TLSClientCA = DIR/ca; TLSRequired = false; "+networkPort,
 		threeVoters+networkPort,
 		threeVoters+networkPort+"AccessRules {; allow read; allow change from=unix,10.0.0.0/8; }")
 	var rows []expectation
