@@ -117,7 +117,7 @@ func (x *diskTrial) wipeAllDaemons(m []*diskMember) {
 	}
 	x.recoverFrom("")
 	if survives {
-		x.awaitStop("NEWEST", m[2], "replaced the data")
+		x.awaitStop("NEWEST", m[2], "reopen the space")
 	}
 	slices.SortStableFunc(m, func(a, b *diskMember) int { return b.count() - a.count() })
 	for _, member := range m[1+x.rnd.IntN(3):] {
