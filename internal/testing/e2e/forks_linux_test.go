@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"bytes"
 	"encoding/binary"
 	"errors"
@@ -34,9 +35,10 @@ func TestRestoredDirectory(t *testing.T) {
 
 func restoreDirectory(t *testing.T, o *operator) {
 	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
+	o.bin = cmp.Or(a.bin, setup.binary) // the present commands refuse a daemon before 0.8.0
 	o.until(a, "", "kv put orders/0 first")
 	o.stop(a, b, c)
-	a.bin, b.bin, c.bin = "", "", ""
+	o.bin, a.bin, b.bin, c.bin = setup.binary, "", "", ""
 	if err := os.CopyFS(a.path(".backup"), os.DirFS(a.path(".state"))); err != nil {
 		t.Fatal(err)
 	}
