@@ -18,7 +18,7 @@ import (
 func main() {
 	loopback := netip.MustParseAddrPort("127.0.0.1:0")
 	d, err := daemon.Start(context.Background(), daemon.Config{
-		Name: "a", Voters: []string{"a"}, Bind: loopback, Listen: []netip.AddrPort{loopback}, DataInMemory: true,
+		Name: "a", Voters: []string{"a"}, Bind: loopback, Listen: []netip.AddrPort{loopback},
 	})
 	if err != nil {
 		log.Fatal(err)
