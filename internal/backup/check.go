@@ -5,6 +5,7 @@ package backup
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -52,10 +53,10 @@ func checkDiskBackup(ctx context.Context, in io.Reader) (string, error) {
 		n, err = io.CopyN(io.Discard, r, 1<<20)
 		size += n
 	}
-	switch err {
-	case nil:
+	switch {
+	case err == nil:
 		return "", errInterrupted
-	case io.EOF:
+	case errors.Is(err, io.EOF):
 		return fmt.Sprintf("the backup of a disk machine, with %d bytes of state", size), nil
 	}
 	return "", err
