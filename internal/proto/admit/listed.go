@@ -6,6 +6,8 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+
+	"evensong/internal/proto/evs"
 )
 
 // Lists reports whether this daemon lists another one by itself, under Config.ListedOnly. from is the source of that
@@ -23,8 +25,14 @@ func (g *Gate) SetAlias(peer, source netip.AddrPort) {
 	maps.DeleteFunc(g.aliases, func(a, _ netip.AddrPort) bool { return !slices.Contains(g.cfg.Peers, a) })
 }
 
-// isUnlisted reports whether c stays out under Config.ListedOnly, as far as this daemon knows.
-func (g *Gate) isUnlisted(c *contact) bool {
-	r := g.table.Lookup(c.id.Inc)
-	return g.cfg.ListedOnly && (r == nil || !r.IsListed) && !g.Lists(c.id.Name, c.addr)
+// IsUnlisted reports whether the sender of a packet stays out under Config.ListedOnly, as far as this daemon knows. Its
+// name is empty if the packet lacks it.
+func (g *Gate) IsUnlisted(sender evs.ProcID, from netip.AddrPort) bool {
+	if c := g.contactByInc[sender.Inc]; c != nil && sender.Name == "" {
+		sender.Name = c.id.Name
+	}
+	r := g.table.Lookup(sender.Inc)
+	return g.cfg.ListedOnly && (r == nil || !r.IsListed) && !g.Lists(sender.Name, from)
 }
+
+func (g *Gate) isUnlisted(c *contact) bool { return g.IsUnlisted(c.id, c.addr) }

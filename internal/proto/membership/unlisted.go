@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/admit"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
 	"evensong/internal/proto/peers"
 )
 
@@ -19,7 +20,8 @@ import (
 //     result, whatever their own lists are.
 //  3. An incarnation stays listed. So no ring ends because the member that named a daemon stops, because DNS has
 //     another answer, or because a voter is removed.
-//  4. An unlisted daemon holds no name, and takes none from a listed one.
+//  4. An unlisted daemon has no say about names (names.go). It holds none, and its refusals do not count. Its row can
+//     replace that of a silent listed daemon, so that operators get a report, but yields when that daemon returns.
 //
 // Joins and probes carry the result as the sender's list. lists.go keeps the other daemons out. They get only
 // introductions, from which they learn that they are not listed.
@@ -54,15 +56,25 @@ func (m *Machine) adoptList(r *peers.Row) {
 
 // isUnlistedNamesake reports whether rule 4 drops a packet of id.
 func (m *Machine) isUnlistedNamesake(now time.Duration, from netip.AddrPort, id evs.ProcID) bool {
-	if !m.cfg.ListedOnly {
-		return false
-	}
-	if r := m.table.Lookup(id.Inc); r != nil && r.IsListed {
+	if !m.cfg.ListedOnly || !m.gate.IsUnlisted(id, from) {
 		return false
 	}
 	holder := m.holder(now, id.Name, id.Inc)
-	return holder != nil && holder.Addr != from && !m.gate.Lists(id.Name, from)
+	return holder != nil && holder.Addr != from
 }
+
+// isUnlistedRefusal reports whether rule 4 drops p. A namesake has no row here, so a listed daemon lists it by naming
+// it as the holder.
+func (m *Machine) isUnlistedRefusal(from netip.AddrPort, sender evs.Incarnation, p *packet.Claim) bool {
+	id := evs.ProcID{Inc: sender}
+	if p.Holder == sender {
+		id.Name = p.Name
+	}
+	return p.Verdict == packet.ClaimTaken && sender != m.name.holder && m.gate.IsUnlisted(id, from)
+}
+
+// yields reports whether rule 4 gives the name of alive back to r, which it has replaced.
+func (m *Machine) yields(alive, r *peers.Row) bool { return m.isRefused(alive) && r.IsListed }
 
 // isLasting reports whether a refusal between this daemon and r, which began at since, is worth a report. Under
 // Config.ListedOnly, a new member is refused until the news of the member that lists it has spread.

@@ -177,19 +177,120 @@ func TestNewcomersNeverSplitRing(t *testing.T) {
 	})
 }
 
-// The unlisted daemon has the name of d01, and runs first.
+// keepsName checks that d01 forms a lasting ring with the others, and has never given up its name.
+func (s *site) keepsName(ring ...int) {
+	s.t.Helper()
+	s.settle(ring)
+	calm := s.Now + 1
+	s.Pass(20 * time.Second)
+	if s.Loss == 0 {
+		s.calm(calm, "LISTED: an unlisted namesake", ring...)
+	}
+	if _, isNameless := s.nodes[1].m.Nameless(); isNameless || s.nodes[1].noted(NoteNameTaken) > 0 {
+		s.t.Error("LISTED: d01 gives up its name")
+	}
+}
+
+// d02 has the name of d01. Neither d00 nor d01 lists d02 or d03.
 func TestUnlistedDaemonHoldsNoName(t *testing.T) {
-	eachSite(t, withoutKey(setting{peers: "1"}, setting{peers: "0"}, setting{peers: "0"}), func(s *site) {
+	for name, unlisted := range map[string][]setting{
+		"it sends to another member": {{peers: "0"}, {}},
+		"it sends to the holder":     {{peers: "1"}, {}},
+		"it sends to both":           {{peers: "01"}, {}},
+		"a third daemon lists it":    {{peers: "3"}, {peers: "012"}},
+	} {
+		settings := withoutKey(append([]setting{{peers: "1"}, {peers: "0"}}, unlisted...)...)
+		t.Run(name+", and runs first", func(t *testing.T) {
+			eachSite(t, settings, func(s *site) {
+				s.twinOf = map[int]int{2: 1}
+				s.run(0, 2, 3)
+				s.Pass(3 * time.Second)
+				s.run(1)
+				s.keepsName(0, 1)
+			})
+		})
+		t.Run(name+", during a partition", func(t *testing.T) {
+			eachSite(t, settings, func(s *site) {
+				s.twinOf = map[int]int{2: 1}
+				s.run(0, 1)
+				s.settle([]int{0, 1})
+				s.run(2, 3)
+				s.Pass(3 * time.Second)
+				s.apart(1)
+				s.Pass(10 * time.Second)
+				s.apart()
+				s.keepsName(0, 1)
+			})
+		})
+	}
+}
+
+// d02 has the name of d01. After a partition, d00 has only the reports of d03 about d01.
+func TestReportsOfListedDaemonOutrankNamesake(t *testing.T) {
+	founder := setting{peers: "013"}
+	eachSite(t, withoutKey(founder, founder, setting{peers: "0"}, founder), func(s *site) {
 		s.twinOf = map[int]int{2: 1}
-		s.run(0, 2)
-		s.Pass(3 * time.Second)
-		s.run(1)
-		s.settle([]int{0, 1})
-		calm := s.Now + 1
-		s.Pass(time.Minute)
-		if s.Loss == 0 {
-			s.calm(calm, "LISTED: an unlisted namesake", 0, 1)
-		}
+		s.run(0, 1, 3)
+		s.settle([]int{0, 1, 3})
+		s.run(2)
+		s.apart(1)
+		s.Pass(10 * time.Second)
+		s.Cut = func(a, b int) bool { return min(a, b) == 0 && max(a, b) == 1 }
+		s.within(10*time.Second, "LISTED: d00 counts d01 as living", func() bool {
+			r := s.nodes[0].m.table.Lookup(s.nodes[1].id.Inc)
+			return r != nil && !r.Dead
+		})
+		s.apart()
+		s.keepsName(0, 1, 3)
+	})
+}
+
+// d01 and d02 have one name, and d00 lists both. One of them waits, whether or not they list each other.
+func TestListedNamesakesCompete(t *testing.T) {
+	for name, row := range map[string]struct{ member, twin setting }{
+		"only the member lists them": {setting{peers: "123"}, setting{peers: "0"}},
+		"they list each other":       {setting{peers: "123"}, setting{peers: "012"}},
+		"they do not ask":            {setting{peers: "123"}, setting{named: "0"}},
+		"the member is behind NAT":   {setting{peers: "3", named: "1"}, setting{peers: "9", named: "0"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSite(t, withoutKey(row.member, row.twin, row.twin, setting{peers: "0"}), func(s *site) {
+				s.twinOf = map[int]int{2: 1}
+				s.aliases = map[int]int{9: 0}
+				oneWaits := func() {
+					s.Pass(10 * time.Second)
+					s.within(10*time.Second, "NAMES: one daemon waits", func() bool {
+						return (s.together(0, 1, 3) && s.nodes[2].m.name.waiting) ||
+							(s.together(0, 2, 3) && s.nodes[1].m.name.waiting)
+					})
+					calm := s.Now + 1
+					s.Pass(10 * time.Second)
+					if s.Loss == 0 {
+						s.calm(calm, "NAMES: at rest", 0, 1, 2, 3)
+					}
+				}
+				s.run(s.Rand.Perm(4)...)
+				oneWaits()
+				s.apart(1 + s.Rand.IntN(2))
+				s.Pass(10 * time.Second)
+				s.apart()
+				oneWaits()
+				for id, members := range s.rings {
+					if strings.Count(members, "d01/") > 1 {
+						s.t.Errorf("NAMES: ring %v has %s", id, members)
+					}
+				}
+			})
+		})
+	}
+}
+
+// d01 and d02 have one name, and both send to d00, which lists neither.
+func TestMemberNamesNoUnlistedHolder(t *testing.T) {
+	eachSite(t, withoutKey(setting{}, setting{peers: "03"}, setting{peers: "0"}, setting{peers: "1"}), func(s *site) {
+		s.twinOf = map[int]int{2: 1}
+		s.run(s.Rand.Perm(4)...)
+		s.keepsName(1, 3)
 	})
 }
 
