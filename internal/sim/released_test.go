@@ -77,7 +77,7 @@ func TestProgramsWithReleasedDaemons(t *testing.T) {
 			t.Parallel()
 			cmd := exec.Command(program, "-test.v", "-test.run", "^"+name+"$")
 			// The adapter of the release has global variables, so only one schedule may run at a time.
-			cmd.Env = append(cmd.Environ(), "EVENSONG_SEEDS="+seeds, "GOMAXPROCS=1")
+			cmd.Env = append(cmd.Environ(), "EVENSONG_SEEDS="+seeds, "EVENSONG_LONG=all", "GOMAXPROCS=1")
 			out, err := cmd.CombinedOutput()
 			t.Logf("%.4000s", out)
 			if err != nil || !strings.Contains(string(out), "--- PASS: "+name) {
