@@ -157,3 +157,48 @@ func TestStorageIsLostAndFound(t *testing.T) {
 		}
 	})
 }
+
+// New data is shorter than the data that x has seen commit without storage. x must take updates of it.
+func TestRefusalEndsWithItsData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStored(t, "mmm")
+		counter := s.counterAt("x")
+		for range 100 {
+			must(counter.Add(testwait.Context(t), 1))
+		}
+		for _, name := range []string{"a", "b", "c"} {
+			s.startStored(name, '-')
+			time.Sleep(10 * time.Second)
+		}
+		s.stop("a", "b", "c")
+		for _, name := range []string{"a", "b", "c"} {
+			s.startStored(name, 'd')
+		}
+		time.Sleep(15 * time.Second)
+		s.check(s.members["a"].Recover(testwait.Context(t), Recovery{Empty: true}))
+		time.Sleep(15 * time.Second)
+		s.add("x", 1, 1)
+	})
+}
+
+// A daemon refuses the release of a lock, while another lock keeps the program's session.
+func TestRefusedUnlockIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStored(t, "dd-")
+		space := must(s.members["a"].Open(testwait.Context(t), "shop"))
+		defer space.Close()
+		s.check(space.Lock(t.Context(), "outer", func(ctx context.Context, _ replicated.Token) error {
+			s.check(space.Lock(ctx, "job", func(context.Context, replicated.Token) error {
+				s.stop("b")
+				time.Sleep(2 * time.Second)
+				return nil
+			}))
+			time.Sleep(time.Minute)
+			s.startStored("b", 'd')
+			time.Sleep(10 * time.Second)
+			other := must(s.members["b"].Open(testwait.Context(t), "shop"))
+			defer other.Close()
+			return other.Lock(testwait.Context(t), "job", func(context.Context, replicated.Token) error { return nil })
+		}))
+	})
+}

@@ -15,6 +15,7 @@ import (
 	"evensong/client"
 	"evensong/internal/machines"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/jitter"
 )
 
 // An entrant is a call of [Space.Lock], [Space.Lead] or [Space.Split] that takes part: it has an ephemeral entry in the
@@ -94,9 +95,9 @@ func (m *entrant) leave(ctx context.Context) {
 		defer close(done)
 		defer s.holders.removals.Done()
 		defer release()
-		for isDue := true; isDue; { // until the daemons have accepted or refused it, or the space closes
+		for isDue := true; isDue; { // until the daemons have accepted it, the entry ends, or the space closes
 			_, err := s.transact(s.ctx, nil, m.remove())
-			isDue = machines.Passes(err) || machines.OutwaitOtherData(s.ctx, err)
+			isDue = machines.Passes(err) || machines.OutwaitOtherData(s.ctx, err) || s.outwaitRefusal(err)
 		}
 	})
 	_, until, _ := s.sessionHolds()
@@ -107,6 +108,16 @@ func (m *entrant) leave(ctx context.Context) {
 	case <-late.C:
 	case <-ctx.Done():
 	}
+}
+
+// outwaitRefusal pauses after a daemon has refused a removal, and reports whether to repeat it. That is needed while
+// the session holds, because other locks of the program would keep the entry for ever.
+func (s *Space) outwaitRefusal(err error) bool {
+	if !errors.Is(err, client.ErrAuth) || !jitter.Sleep(s.ctx, s.leaseLength()/4) {
+		return false
+	}
+	_, until, _ := s.sessionHolds()
+	return time.Now().Before(until)
 }
 
 // release frees the copies and the session that the entrant uses.

@@ -22,6 +22,20 @@ class TestForgotten(unittest.TestCase):
             self.assertEqual((op.outcome, op in updates.waiting), ("unknown", False) if doubts else ("", True))
 
 
+class TestRefused(unittest.TestCase):
+    def test_release_of_a_lock_is_repeated(self) -> None:
+        updates = _Updates(b"\x01s", lambda _type, _body: None, lambda: 0.0)
+        updates.commits, updates.client = True, 7
+        removal = _Operation(1, "", b"removal")
+        removal.insists = True
+        updates.submit(removal)
+        updates.reject(removal.number, "no storage")
+        self.assertIsNotNone(removal.refusal)
+        self.assertEqual([op.arguments for op in updates.under_way() if not op.over], [])
+        updates.send_all()
+        self.assertEqual([op.arguments for op in updates.under_way() if not op.over], [b"removal"])
+
+
 class TestWindow(unittest.TestCase):
     def load(self, lease: float) -> _Updates:
         updates = _Updates(b"\x01s", lambda _type, _body: None, lambda: lease)

@@ -163,6 +163,8 @@ class _Engine(_Reader):
                 self.updates.withdraw(op)
                 self._calls.discard(op)
             self.rest()
+        if op.refusal is not None:
+            raise op.refusal
         if op.outcome == "done":
             return
         if op.outcome:

@@ -251,7 +251,7 @@ class _Claim:
             retreat = 0 if engine.stalls() else _RETREAT
             self._patience = min(engine.until, now + _RELEASE) if self._taken else now + retreat
             removal = _ephemeral_change(roster.name, self._key, None)
-            removal.bell = self._bell
+            removal.bell, removal.insists = self._bell, True
             engine.updates.submit(removal)
             self._removal = removal
         roster.blocks.pop(self._key, None)

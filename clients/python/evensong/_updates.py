@@ -73,6 +73,8 @@ class _Operation:
         self.since = 0.0  # when it was first sent
         self.exceeded = 0  # the limit of the daemon in bytes, if a stand-in was sent in its place
         self.over = False  # the caller has stopped waiting, so it must not take effect later
+        self.insists = False  # it ends an entry that the program's session would keep, so a refusal only delays it
+        self.refusal: Optional[DataError] = None  # for the caller, whatever the answer to the cancellation says
         self.answered = False
         self.client = 0  # the registration that has answered
         self.outcome = self.text = ""
@@ -206,6 +208,7 @@ class _Updates:
         self._confirmed = 0  # all operations up to this number have their answers
         self.sent: deque[_Operation] = deque()  # they have the following numbers
         self.waiting: OrderedDict[_Operation, None] = OrderedDict()
+        self._delayed: list[_Operation] = []  # in place of refused operations that insist; they wait for send_all
         self.moved = 0.0  # when the daemon last answered a change, or got all of them again
 
     def submit(self, op: _Operation) -> None:
@@ -309,6 +312,8 @@ class _Updates:
             self._send(op)
         if self.client == 0 and self._id != 0:
             self._enter()
+        self.waiting.update(dict.fromkeys(self._delayed))
+        self._delayed = []
         self._pump()
 
     def doubt_all(self) -> None:
@@ -360,7 +365,7 @@ class _Updates:
         self._pump()
 
     def reject(self, request: int, text: str) -> None:
-        """Takes a refusal by the access rules."""
+        """Takes a refusal by the access rules, or by a daemon whose quorum lacks storage."""
         if self.client == 0:
             self._id = 0  # the program may not even register
             while self.waiting:
@@ -369,6 +374,10 @@ class _Updates:
         i = (request - self._confirmed - 1) & 0xFFFFFFFF
         if i < len(self.sent) and not self.sent[i].over:
             op = self.sent[i]
+            if op.insists:
+                self._delayed.append(_Operation(op.verb, "", op.arguments))
+                self._delayed[-1].insists = True
             op.over = True
             op.end("refused" if op.sends == 1 else "unknown", text)
+            op.refusal = op.failure()
             self._send(op)  # the operations behind it need one with this number

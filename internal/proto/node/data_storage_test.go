@@ -24,6 +24,28 @@ func besideNoStorage(t *testing.T, tune func(*Config)) *cluster {
 	return c
 }
 
+const addInJSON = `{"do":"add","space":"main","counter":"json","value":1}`
+
+// askOutside gives a daemon a request in JSON. The answer will be among its replies.
+func (c *cluster) askOutside(i int, body string) {
+	n := c.nodes[i]
+	n.m.HandleJSONRequest(c.Now, &dataserver.JSONRequest{From: Outside, Body: []byte(body), Most: 1 << 10}, &n.fx)
+	c.after(i)
+}
+
+// A connected voter that never gets the log stalls nothing: reads succeed, and updates get the refusal.
+func TestNoStorageBesideVoterWithoutLog(t *testing.T) {
+	c := besideNoStorage(t, func(cfg *Config) { cfg.DataID = uint64(cfg.Me.Name[0]) })
+	c.restartWith(1, func(cfg *Config) { cfg.DataNeeds = 1 << 40 })
+	c.askOutside(0, addInJSON)
+	c.askOutside(0, `{"do":"get","space":"main","map":"m","key":"k"}`)
+	c.Pass(time.Second)
+	r := c.nodes[0].replies
+	if len(r) != 2 || !strings.Contains(string(r[0].Body), "refuses") || !strings.Contains(string(r[1].Body), "not found") {
+		t.Errorf("STORAGE: the requests get %+v", r)
+	}
+}
+
 // While b is connected, the hold of c does not replace that of b, whose disk never answers.
 func TestNoStorageDoesNotCommit(t *testing.T) {
 	c := besideNoStorage(t, func(cfg *Config) { cfg.DataDurable = cfg.Me.Name == "b" })
@@ -39,11 +61,7 @@ func TestNoStorageWithholdsAnswers(t *testing.T) {
 	a := c.nodes[0]
 	x := c.dialData(0, "x")
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	ask := func() {
-		body := []byte(`{"do":"add","space":"main","counter":"json","value":1}`)
-		a.m.HandleJSONRequest(c.Now, &dataserver.JSONRequest{From: Outside, Body: body, Most: 1 << 10}, &a.fx)
-		c.after(0)
-	}
+	ask := func() { c.askOutside(0, addInJSON) }
 	ask()
 	c.Pass(time.Second)
 	c.dataEvents(x)

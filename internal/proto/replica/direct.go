@@ -144,11 +144,11 @@ func (m *Machine) committedAnywhere() update.Position {
 	if m.state != StateStarted {
 		return 0
 	}
-	if !m.directHolds {
+	if !m.directHolds && len(m.withoutStorage) == 0 { // all replicas commit at the same place in the order
 		return m.committed
 	}
 	possible := func(h holder) update.Position {
-		if m.isFailing(h.Name) {
+		if !m.directHolds || m.isFailing(h.Name) {
 			return h.through
 		}
 		return m.Delivered()

@@ -12,11 +12,11 @@ import (
 // and votes, so that a cluster in memory survives its upgrade, and so that voters can change. But no client may get an
 // acknowledgement that depends on it:
 //
-//   - If the other connected voters are a quorum, only their holds commit entries.
+//   - If the other voters with the log are a quorum, only their holds commit entries.
 //   - Otherwise its hold counts. The owner then refuses its clients' updates, and withholds the answers to those that
 //     are under way.
 //
-// The first rule only delays commits, so replicas that do not know it stay compatible.
+// Replicas of 0.8.0 do not know the first rule, and commit earlier. So a read index counts all holds.
 
 // lacksStorage reports whether a member has said so in its state.
 func (m *Machine) lacksStorage(name string) bool { return slices.Contains(m.withoutStorage, name) }
@@ -24,8 +24,24 @@ func (m *Machine) lacksStorage(name string) bool { return slices.Contains(m.with
 // isBacked reports whether a quorum can commit without a voter that lacks storage.
 func (m *Machine) isBacked() bool {
 	return len(m.withoutStorage) == 0 || m.deciders().Majority(func(v Voter) bool {
-		return !m.lacksStorage(v.Name) && v.Is(m.voter(v.Name)) && m.canWrite(v) && !m.isAbstaining(v.Name)
+		return !m.lacksStorage(v.Name) && m.canWrite(v) && (m.holders.has(v) || m.holdsSoon(v))
 	})
+}
+
+// holdsSoon reports whether a voter was in the last term of the chosen log, so that its hold is only a write away. A
+// copy can take long, or never end.
+func (m *Machine) holdsSoon(v Voter) bool {
+	return !m.isAbstaining(v.Name) && slices.ContainsFunc(m.states, func(s logSummary) bool {
+		isCurrent := s.Health == Sound && s.HasLog == m.best.HasLog && s.LastTerm == m.best.LastTerm
+		return isCurrent && v.Is(Voter{Name: s.Name, ID: s.ID})
+	})
+}
+
+// noteUnbacked follows a rise of the committed position.
+func (m *Machine) noteUnbacked() {
+	if !m.isBacked() {
+		m.unbacked = m.committed
+	}
 }
 
 // UnbackedVoters returns the voters without storage that the present quorum needs.
@@ -37,7 +53,7 @@ func (m *Machine) UnbackedVoters() []string {
 }
 
 // UnbackedThrough returns the position after the last entry that has committed in such a quorum.
-func (m *Machine) UnbackedThrough() update.Position { return min(m.unbacked, m.committed) }
+func (m *Machine) UnbackedThrough() update.Position { return m.unbacked }
 
 // HasVoterOnDisk reports whether a connected voter keeps the log on a disk.
 func (m *Machine) HasVoterOnDisk() bool {
