@@ -171,13 +171,17 @@ type Config struct {
 
 	// TLS enables TLS 1.3 for clients over TCP. It needs a certificate. ClientAuth and ClientCAs select whether
 	// clients need a certificate, and which ones the daemon accepts. Access rules can refer to the name in a verified
-	// certificate. TLS session resumption is always disabled. TLSRequired refuses clients over TCP without TLS.
-	// The port for etcd's clients also takes TLS 1.2, unless MinVersion is higher.
+	// certificate. TLS session resumption is always disabled. The port for etcd's clients also takes TLS 1.2, unless
+	// MinVersion is higher.
+	//
+	// TLSRequired refuses clients over TCP without TLS. A ClientAuth that requires certificates implies it, unless
+	// EtcdListen has "https://".
 	TLS         *tls.Config
 	TLSRequired bool
 
 	// AccessRules are the permissions of clients, one rule on each line, such as "deny join group=secret*". The command
 	// "evensong help security" describes them. If no rule matches, the request is allowed, or refused with AccessDeny.
+	// Without rules, replicated data is only for local clients, the members' hosts, and clients with a certificate.
 	// With any rule, replicated data needs a rule that allows it, also for Daemon.Open: "allow read,change uid=1000".
 	AccessRules string
 	AccessDeny  bool
