@@ -93,7 +93,7 @@ func TestUsualShutdown(t *testing.T) {
 					cancel()
 				}
 				if c.defers {
-					<-e.ended
+					<-e.ended //nolint:errcheck // only the end counts
 					s.Close()
 				}
 				if err := a.Close(); err != nil {
@@ -102,7 +102,7 @@ func TestUsualShutdown(t *testing.T) {
 				closed := time.Now()
 				next := <-e.next
 				if !c.defers {
-					<-e.ended
+					<-e.ended //nolint:errcheck // only the end counts
 				}
 				if gap := next.Sub(e.returned); gap < 0 || gap > soon {
 					t.Errorf("STOP: the next one led %v after the function had returned", gap)
@@ -142,7 +142,7 @@ func TestDaemonStaysForOneLease(t *testing.T) {
 		if after := (<-e.next).Sub(begin); after < 2*defaultLease-time.Second {
 			t.Errorf("STOP: the next one led after %v, before the lease had ended", after)
 		}
-		<-e.ended
+		<-e.ended //nolint:errcheck // only the end counts
 	})
 }
 

@@ -53,7 +53,7 @@ func lockWaiters(t *testing.T, waiters int64) {
 	go func() { failed <- failure(lock(r.ctx, other)) }()
 	awaitKeys(3)
 	cancel()
-	<-failed
+	<-failed //nolint:errcheck // only the end counts
 	awaitKeys(2)
 	must(r.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{ID: other}))
 	wantError(t, <-failed, errExpired)

@@ -101,7 +101,7 @@ func TestDeleteMany(t *testing.T) {
 			part := openPrefix(t, s, "a/")
 			var deleted atomic.Int64
 			go func() {
-				for e := range part.Watch(ctx) {
+				for e := range part.Watch(ctx) { //nolint:errcheck // an error ends the loop
 					if e.Deleted {
 						deleted.Add(1)
 					}

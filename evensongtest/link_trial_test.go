@@ -137,7 +137,7 @@ func (x *linkTrial) read(t *testing.T, conn *client.Conn) {
 	if err != nil {
 		t.Error(err)
 	}
-	for e := range conn.Events(t.Context()) {
+	for e := range conn.Events(t.Context()) { //nolint:errcheck // an error ends the loop
 		m, ok := e.(*client.Message)
 		if !ok {
 			continue

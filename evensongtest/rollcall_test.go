@@ -304,7 +304,7 @@ func eventsBesideStall(t *testing.T, cfg Config, open func(s *stage, here, there
 		m := s.numbers(here)
 		c := open(s, here, there)
 		go func() {
-			for e := range c.Events(s.t.Context()) {
+			for e := range c.Events(s.t.Context()) { //nolint:errcheck // an error ends the loop
 				if _, hint := e.(*client.Peers); hint { // the addresses of the connected daemons do change
 					continue
 				}

@@ -123,7 +123,7 @@ func (m *groupMember) count(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for e := range m.Events(t.Context()) {
+	for e := range m.Events(t.Context()) { //nolint:errcheck // an error ends the loop
 		switch e.(type) {
 		case *client.View:
 			m.views.Add(1)

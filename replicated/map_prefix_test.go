@@ -63,7 +63,7 @@ func TestPrefix(t *testing.T) {
 		}
 		var seen []string
 		go func() {
-			for e := range part.Watch(ctx) {
+			for e := range part.Watch(ctx) { //nolint:errcheck // an error ends the loop
 				seen = append(seen, fmt.Sprint(e.Key, "=", e.Value))
 			}
 		}()

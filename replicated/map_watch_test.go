@@ -211,7 +211,7 @@ func TestWatchSynced(t *testing.T) {
 		defer other.Close()
 		defer s.Close()
 		m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
-		for e := range m.WatchSynced(ctx) {
+		for e := range m.WatchSynced(ctx) { //nolint:errcheck // an error ends the loop
 			if e != (Entry[int]{Synced: true}) {
 				t.Error(e)
 			}

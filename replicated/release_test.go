@@ -102,7 +102,7 @@ func TestPanicReleases(t *testing.T) {
 			"split:x": func() { _ = s.Split(ctx, "x", func(context.Context, Share) error { panic("mistake") }) },
 			"lock:x":  func() { _ = s.Lock(ctx, "x", func(context.Context, Token) error { panic("mistake") }) },
 			"lead:x": func() {
-				for range s.WatchLeader(ctx, "x") {
+				for range s.WatchLeader(ctx, "x") { //nolint:errcheck // an error ends the loop
 					panic("mistake")
 				}
 			},

@@ -223,7 +223,7 @@ func TestOtherMessagesDuringSave(t *testing.T) {
 		a := w.holder("a", smallBudget, beforeSave(w.pause(40*time.Second)))
 		other := w.dial("a", "other")
 		go func() {
-			for range other.Events(w.t.Context()) {
+			for range other.Events(w.t.Context()) { //nolint:errcheck // an error ends the loop
 			}
 		}()
 		noError(w.t, a.Join(w.t.Context(), "other"))
@@ -306,7 +306,7 @@ func TestFullHolderEvictsNoMember(t *testing.T) {
 // floodBeforeFlush answers each flush request. In a view of the given size, it first sends two budgets in one update.
 func floodBeforeFlush(ctx context.Context, c *vsync.Conn, size int) {
 	var view *vsync.View
-	for ev := range c.Events(ctx) {
+	for ev := range c.Events(ctx) { //nolint:errcheck // an error ends the loop
 		switch ev := ev.(type) {
 		case *vsync.View:
 			view = ev

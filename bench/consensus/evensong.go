@@ -126,7 +126,7 @@ func (s *song) joinGroup(ctx context.Context) error {
 		return err
 	}
 	go func() {
-		for range c.Events(ctx) {
+		for range c.Events(ctx) { //nolint:errcheck // an error ends the loop, and the next call of c returns it
 		}
 	}()
 	return c.Join(ctx, "members")
