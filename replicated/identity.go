@@ -36,7 +36,10 @@ const (
 // isOwn reports whether a daemon has the space's data, perhaps from before or after a recovery. A space without data
 // accepts any. The caller holds the lock.
 func (s *Space) isOwn(d *frame.NativeDataInfo) bool {
-	return d.Epoch != 0 && (s.epoch == 0 || update.Epoch(d.Epoch) == s.epoch || s.identity.ids.Overlaps(&d.IDs))
+	epoch := update.Epoch(d.Epoch)
+	// After a loss of updates, a daemon reports the following epoch and then its own. Those of 0.8.0 send no IDs.
+	startsOver := d.IDs[0] == 0 && (epoch == s.epoch+1 || epoch+1 == s.epoch)
+	return epoch != 0 && (s.epoch == 0 || epoch == s.epoch || startsOver || s.identity.ids.Overlaps(&d.IDs))
 }
 
 // recognizes reports whether a report proves that a daemon has the space's data.

@@ -206,3 +206,28 @@ func TestPassesOtherData(t *testing.T) {
 		})
 	}
 }
+
+// A daemon that has lost updates tells the space the following epoch, and then its own. In 0.8.0, neither has IDs.
+func TestStartOverWithoutIDs(t *testing.T) {
+	for _, epoch := range []update.Epoch{began, began + 1} { // before and after a recovery
+		synctest.Test(t, func(t *testing.T) {
+			c := newData(t, 1, epoch)
+			s := c.open()
+			m := openLimits(t, s)
+			c.mu.Lock()
+			for _, c.epoch = range []update.Epoch{epoch + 1, epoch} {
+				for session := range c.daemons[0].sessions {
+					session.tell()
+				}
+			}
+			c.mu.Unlock()
+			synctest.Wait()
+			if _, err := m.Get(t.Context(), "eu"); !errors.Is(err, ErrStopped) || errors.Is(err, ErrOtherData) {
+				t.Errorf("epoch %d: the old map gives %v", epoch, err)
+			}
+			if _, err := s.Counter("n").Add(t.Context(), 1); err != nil {
+				t.Errorf("epoch %d: an update gives %v", epoch, err)
+			}
+		})
+	}
+}

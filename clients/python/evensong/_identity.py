@@ -41,7 +41,9 @@ class _Identity:
     def is_own(self, r: _Report) -> bool:
         """Reports whether a daemon has the space's data, perhaps from before or after a recovery. A space without data
         accepts any."""
-        return r.epoch != 0 and (self.epoch in (0, r.epoch) or not set(self.ids).isdisjoint(r.ids))
+        # After a loss of updates, a daemon reports the following epoch and then its own. Those of 0.8.0 send no IDs.
+        starts_over = not r.ids and abs(r.epoch - self.epoch) == 1
+        return r.epoch != 0 and (self.epoch in (0, r.epoch) or starts_over or not set(self.ids).isdisjoint(r.ids))
 
     def is_successor(self, r: _Report) -> bool:
         """Reports whether the present daemon has replaced the space's data by data that the space follows without a
