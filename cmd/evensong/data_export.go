@@ -64,7 +64,7 @@ func dataExport() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&space, "space", datajson.DefaultSpace, "export only the maps and counters of the space with this `NAME`")
 	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
-	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
+	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced only after the last line")
 	cmd.Flags().BoolVar(&o.Stale, "stale", false,
 		"export the data of this daemon even without a quorum, or from a damaged directory; it can be stale")
 	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave out etcd's users and roles")
