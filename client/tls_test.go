@@ -172,7 +172,7 @@ func testTLSErrors(t *testing.T, startWith func(testing.TB, daemon.Config) strin
 			}
 		}
 	}
-	if _, err := client.Dial(within(t), "evensong://"+required); err == nil || !strings.Contains(err.Error(), "evensongs:// instead of evensong://") {
+	if _, err := client.Dial(within(t), "evensong://"+required); err == nil || !strings.Contains(err.Error(), "use TLS with evensongs://") {
 		t.Errorf("plain, Evensong protocol: %v", err)
 	}
 	if _, err := client.Dial(within(t), "evensongs://4803"); !errors.Is(err, client.ErrIllegalAddress) || !strings.Contains(err.Error(), "does not work over the Unix socket /tmp/4803") {

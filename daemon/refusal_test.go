@@ -35,7 +35,7 @@ func TestDenyRuleClosesSpaces(t *testing.T) {
 	ctx := testwait.Context(t)
 	n := must(lone(ctx, t, Config{AccessRules: "deny join group=secret"}).Open(ctx, "")).Counter("n")
 	_, err := n.Add(ctx, 1)
-	wantError(t, err, `only "deny" rules`, `"allow change space=NAME"`)
+	wantError(t, err, `only "deny" rules`, `"allow change space=NAME from=NETWORK"`)
 }
 
 // A copy resumes as soon as a reload gives its right back, long before the space's next own attempt.

@@ -135,7 +135,8 @@ func TestStorageIsLostAndFound(t *testing.T) {
 			s.startStored(name, '-')
 			time.Sleep(10 * time.Second)
 			status := must(s.members[name].Status(t.Context()))
-			if status.Complete || !strings.Contains(strings.Join(status.Problems, ""), "the replicated data is read-only") {
+			isReported := strings.Contains(strings.Join(status.Problems, ""), "the replicated data is read-only")
+			if status.Complete || !isReported || !strings.Contains(status.Reason, "one voter at a time") {
 				t.Errorf("STORAGE: %s has the problems %q, and the reason %q", name, status.Problems, status.Reason)
 			}
 		}

@@ -619,6 +619,10 @@ class TestTLS(unittest.TestCase):
         with self.assertRaises(TypeError):
             evensong.connect(TLS[1], ssl_context="ca.crt")  # type: ignore[arg-type]
         evensong.connect("evensongs://" + TLS[2], ssl_context=alice).close()
+        with self.assertRaises(Error) as e, evensong.Space(TLS[2], "shop") as space:
+            space.put("m", "k", 1)
+        self.assertEqual(e.exception.code, Code.REJECT_AUTH, e.exception)
+        self.assertIn("evensongs://", str(e.exception))
 
     def test_no_tls_there(self) -> None:
         """What answers is no daemon, refuses at once, or says nothing."""

@@ -215,7 +215,7 @@ func groupHint(said *client.Error, o Options) string {
 func authHint(said *client.Error, o Options) string {
 	switch {
 	case said != nil && said.Reason == "no-password":
-		return "this daemon accepts clients without a password: omit -n and -p"
+		return "this daemon checks no passwords: omit -n and -p, or add PWORD to its AllowedAuthMethods"
 	case o.Login != "" && o.Password == "":
 		return "set the password with -p, or in EVENSONG_PASSWORD, which other users cannot see"
 	case o.Login != "":

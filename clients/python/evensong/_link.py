@@ -153,7 +153,7 @@ class _Link:
             data = self._sock.recv(1 << 16)
             if not data:
                 raise Error(Code.CONNECTION_CLOSED, "the daemon closed the connection during the handshake")
-            if first and data[0] >= 0x80:
+            if first and len(data) == 1 and data[0] >= 0x80:  # a longer answer is a frame
                 raise _refusal(data[0])
             first = False
             self.frames += self.decoder.feed(data)

@@ -58,7 +58,7 @@ func TestSeveralAddresses(t *testing.T) {
 	}
 	for _, scheme := range []string{"", "evensong://"} {
 		o = cli.Options{Address: scheme + there, Login: "me", Password: "pw"}
-		if _, err := cli.Dial(t.Context(), o); err == nil || !strings.HasSuffix(cli.Explain(err, o).Error(), "this daemon accepts clients without a password: omit -n and -p") {
+		if _, err := cli.Dial(t.Context(), o); err == nil || !strings.HasSuffix(cli.Explain(err, o).Error(), "omit -n and -p, or add PWORD to its AllowedAuthMethods") {
 			t.Errorf("%v", err)
 		}
 	}

@@ -157,11 +157,11 @@ func TestRights(t *testing.T) {
 	w := newWorld(1)
 	for _, c := range []struct{ request, want string }{
 		{`{"do":"get","counter":"c"}`, `{"outcome":"not found","text":"c does not exist"}`},
-		{`{"do":"add","counter":"c"}`, `{"outcome":"refused","text":"no access rule permits this client to change the space \"main\"; an operator can add the rule: allow change space=main"}`},
-		{`{"do":"list","space":"x","stale":true}`, `{"outcome":"refused","text":"no access rule permits this client to read the space \"x\"; an operator can add the rule: allow read space=x"}`},
+		{`{"do":"add","counter":"c"}`, `{"outcome":"refused","text":"no access rule permits this client to change the space \"main\"; an operator can add the rule: allow change space=main from=NETWORK"}`},
+		{`{"do":"list","space":"x","stale":true}`, `{"outcome":"refused","text":"no access rule permits this client to read the space \"x\"; an operator can add the rule: allow read space=x from=NETWORK"}`},
 		{`{"do":"spaces"}`, `{"outcome":"done","entries":[]}`},
-		{`{"do":"export","space":"x","page":2}`, `{"outcome":"refused","text":"no access rule permits this client to read the space \"x\"; an operator can add the rule: allow read space=x"}`},
-		{`{"do":"transact","then":[{"do":"add","counter":"c"}]}`, `{"outcome":"refused","text":"no access rule permits this client to change the space \"main\"; an operator can add the rule: allow change space=main"}`},
+		{`{"do":"export","space":"x","page":2}`, `{"outcome":"refused","text":"no access rule permits this client to read the space \"x\"; an operator can add the rule: allow read space=x from=NETWORK"}`},
+		{`{"do":"transact","then":[{"do":"add","counter":"c"}]}`, `{"outcome":"refused","text":"no access rule permits this client to change the space \"main\"; an operator can add the rule: allow change space=main from=NETWORK"}`},
 		{`{"do":"delete","space":"log","map":"m","key":"k"}`, `{"outcome":"refused","text":"an access rule does not permit this client to change the space \"log\": deny change space=log"}`},
 		{`{"do":"status"}`, `{"outcome":"done","status":{"commits":true,"disk":false},"rules":6}`},
 	} {

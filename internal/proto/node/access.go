@@ -83,7 +83,7 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 		by = op.Rule.String()
 	case len(op.Group) == 0 && (op.At == access.Read || op.At == access.Change):
 		by = fmt.Sprintf(`no rule allows this client to %v a space. With access rules, even with only "deny" rules, `+
-			`each space needs a rule such as "allow %[1]v space=NAME"`, op.At)
+			`each space needs a rule such as "allow %[1]v space=NAME from=NETWORK"`, op.At)
 	case (op.At == access.Read || op.At == access.Change) && (op.Rule != nil || m.sessions.Rules.Empty()):
 		by = dataserver.GuardText(op.At) // the rules have permitted it
 	case op.At == access.Read || op.At == access.Change:

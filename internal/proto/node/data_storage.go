@@ -32,11 +32,15 @@ func (m *Machine) WhyRefusing() advice.Text {
 
 // storageRemedy advises memory only if no voter has a disk, because a mix would weaken those that do.
 func (m *Machine) storageRemedy(whom string) advice.Text {
-	if m.replica.HasVoterOnDisk() {
-		return advice.Textf("restart %s with %s", whom, advice.StateDir)
+	caution := ""
+	if m.replica.IsUsed() {
+		caution = ". Restart one voter at a time, and wait until it is complete, or the data in their memory is lost"
 	}
-	return advice.Textf("restart %s with %s, or with %s if the data may be lost when the daemons stop",
-		whom, advice.StateDir, advice.InMemory)
+	if m.replica.HasVoterOnDisk() {
+		return advice.Textf("restart %s with %s%s", whom, advice.StateDir, caution)
+	}
+	return advice.Textf("restart %s with %s, or with %s if the data may be lost when the daemons stop%s",
+		whom, advice.StateDir, advice.InMemory, caution)
 }
 
 // rejectUpdate answers an update with the daemon's refusal.

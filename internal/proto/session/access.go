@@ -102,7 +102,7 @@ func (m *Machine) Rights() *access.Judge {
 		return m.rules.For(p)
 	}
 	why := m.cfg.Reader.Sprintf("without access rules, replicated data is only for the hosts of the cluster's daemons, "+
-		"and for clients with %s. To admit %v, set %s at all daemons, with the rule "+
+		"and for clients with %s. Log in with such a credential. Or admit %v by %s at all daemons, with the rule "+
 		`"allow read,change from=local,unix,NETWORKS". List the networks of all programs, daemons and etcd's `+
 		`clients there; see "evensong help security"`, advice.Credentials, m.peer.WithZone(""), advice.AccessRules)
 	if m.isGuest { // each client of an open port for etcd's clients can create such a user

@@ -42,7 +42,7 @@ func (m *Machine) readConnect(now time.Duration, b []byte, fx *Effects) int {
 	case bytes.HasPrefix(got, nativeMagic):
 		m.beginNative()
 		if m.exposed() {
-			m.closeNative(now, ReasonPlain, "use TLS: connect to evensongs:// instead of evensong://, or to the Unix socket on the daemon's machine"+m.plainAdvice(), fx)
+			m.closeNative(now, ReasonPlain, "use TLS with evensongs://, or the daemon's Unix socket"+m.plainAdvice(), fx)
 			return taken
 		}
 		return taken + m.readHello(now, b[taken:], fx)
