@@ -61,6 +61,7 @@ func TestUnlistedMemberGetsNothing(t *testing.T) {
 		b := s.startWith("b", "ab", remote("b", "a"))
 		awaitProblem(t, a, "no member lists: b at 192.0.2.98:4803", "Config.ClusterKey", "Config.PeerHosts")
 		awaitProblem(t, b, "not listed at a", "Config.ClusterKey", "Config.PeerHosts")
+		time.Sleep(time.Second) // the reason follows the problems within a moment
 		if status := must(b.Status(t.Context())); status.Bytes > 0 || !strings.Contains(status.Reason, "not listed at a") {
 			t.Errorf("LISTED: the refused member has %+v", status)
 		}

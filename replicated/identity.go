@@ -53,8 +53,11 @@ func (s *Space) recognizes(d *frame.NativeDataInfo) bool {
 // common ID. Either the daemons have repeated an interrupted bootstrap, or the daemon sends no IDs, as in 0.8.0, and
 // reports a recovery or a conflict. The caller holds the lock.
 func (s *Space) isSuccessor(d *frame.NativeDataInfo) bool {
-	continues := update.Epoch(d.Epoch).IsRecovered() || d.Flags&frame.NativeDataAfterConflict != 0
-	return s.identity.wasHere && (!s.identity.hasMajority || d.IDs[0] == 0 && continues)
+	if update.Epoch(d.Epoch).IsRecovered() {
+		return s.identity.wasHere && d.IDs[0] == 0
+	}
+	isAfterConflict := d.Flags&frame.NativeDataAfterConflict != 0
+	return s.identity.wasHere && (!s.identity.hasMajority || d.IDs[0] == 0 && isAfterConflict)
 }
 
 // noteIdentity completes the handling of a report. The caller holds the lock.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
 )
 
@@ -229,5 +230,17 @@ func TestStartOverWithoutIDs(t *testing.T) {
 				t.Errorf("epoch %d: an update gives %v", epoch, err)
 			}
 		})
+	}
+}
+
+// A space that has never seen a quorum follows a repeated bootstrap, but not a recovery that begins with no data.
+func TestEmptyRecoveryBeforeFirstQuorum(t *testing.T) {
+	s := &Space{identity: identity{wasHere: true}}
+	for epoch, follows := range map[uint64]bool{2000: true, 2001: false} {
+		d := frame.NativeDataInfo{Epoch: epoch}
+		d.IDs[0] = epoch
+		if s.isSuccessor(&d) != follows {
+			t.Errorf("the space follows epoch %d: %t", epoch, !follows)
+		}
 	}
 }

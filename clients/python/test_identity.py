@@ -16,3 +16,8 @@ class TestIdentity(unittest.TestCase):
             self.assertTrue(_Identity(epoch + 1).is_own(_Report(epoch=epoch)))
             self.assertFalse(_Identity(epoch).is_own(_Report(epoch=epoch + 2)))
             self.assertFalse(_Identity(epoch, (epoch,)).is_own(_Report(epoch=epoch + 1, ids=(epoch + 1,))))
+
+    def test_empty_recovery_before_the_first_quorum(self) -> None:
+        identity = _Identity(1000, (1000,), was_here=True)
+        self.assertTrue(identity.is_successor(_Report(epoch=2000, ids=(2000,))))
+        self.assertFalse(identity.is_successor(_Report(epoch=2001, ids=(2001,))))

@@ -49,8 +49,9 @@ class _Identity:
         """Reports whether the present daemon has replaced the space's data by data that the space follows without a
         common ID. Either the daemons have repeated an interrupted bootstrap, or the daemon sends no IDs, as in 0.8.0,
         and reports a recovery or a conflict."""
-        continues = r.epoch % 2 == 1 or r.is_after_conflict
-        return self.was_here and (not self.has_majority or not r.ids and continues)
+        if r.epoch % 2 == 1:  # recovered
+            return self.was_here and not r.ids
+        return self.was_here and (not self.has_majority or not r.ids and r.is_after_conflict)
 
     def note(self, r: _Report) -> None:
         """Takes a report of the present daemon, which has no other data."""

@@ -68,7 +68,7 @@ func TestStrangerGetsNoData(t *testing.T) {
 			`"do":"delete","map":"keys","key":"k"`, `"do":"spaces"`,
 		} {
 			answer := c.askAs(plain, `{"space":"`+space+`",`+request+`}`)
-			if !strings.Contains(answer, distrustText) || !strings.Contains(answer, "192.0.2.9, set AccessRules") {
+			if !strings.Contains(answer, distrustText) || !strings.Contains(answer, "192.0.2.9 by AccessRules") {
 				t.Errorf("TRUST: %s in %s: %s", request, space, answer)
 			}
 		}

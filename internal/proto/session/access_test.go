@@ -252,7 +252,7 @@ func TestTLSOfClients(t *testing.T) {
 		if d.close != row.close || !strings.HasPrefix(string(d.out), row.out) {
 			t.Errorf("%s: %v, out %q; want %v, %q", row.what, d.close, d.out, row.close, row.out)
 		}
-		if row.what == "plain, Evensong protocol" && !strings.Contains(string(d.out), "connect to evensongs://") {
+		if row.what == "plain, Evensong protocol" && !strings.Contains(string(d.out), "use TLS with evensongs://") {
 			t.Errorf("%s: told %q", row.what, d.out)
 		}
 		if cert, secure := d.m.TLS(); cert.Text != row.cert || secure != row.secure {

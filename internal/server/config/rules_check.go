@@ -199,6 +199,10 @@ func (c *Config) ruleProblems(rules *access.Rules) (out Problems) {
 			add(severityOf(r), "this system does not report the user of a client process, so the condition uid never matches",
 				"remove the rule, and restrict the socket by its mode")
 		}
+		if len(r.UID) > 0 && len(r.From) > 0 && !slices.Contains(r.From, access.From{Unix: true}) {
+			add(severityOf(r), "only clients at a Unix socket have a uid, so this rule never matches",
+				"write one rule for uid, and another one for from")
+		}
 		if len(r.Cert) > 0 && !c.mayVerifyClients() {
 			add(severityOf(r), "no client can present a certificate, so the condition cert never matches",
 				advice.VerifyClients.For(c.Reader)+", or remove the rule")
@@ -215,7 +219,7 @@ func (c *Config) ruleProblems(rules *access.Rules) (out Problems) {
 		}
 		needsProof := isGuarded && slices.Equal(r.Space, []access.Pattern{update.StoreSpace})
 		if trustsUser(r) && !needsProof {
-			add(Error, "each client chooses its own user, so this rule opens replicated data to all clients",
+			add(Error, "each client chooses its own user, so this rule opens replicated data to all clients that connect",
 				"write name= for a password or cert= for a certificate, or add from= with the clients' networks")
 		}
 	}

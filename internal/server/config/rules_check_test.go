@@ -96,6 +96,7 @@ func TestLinesThatKeepNoClientOut(t *testing.T) {
 		{rules("deny join | deny join group=secret"), "", "warning: this rule never matches"},
 		{rules("deny join | allow join group=chat"), "", "warning: this rule never matches"},
 
+		{rules("deny read uid=5 from=10.0.0.0/8"), "", "error: only clients at a Unix socket have a uid"},
 		{rules("deny open cert=bob"), "", "error: no client can present a certificate"},
 		{rules("allow open cert=bob"), "", "warning: no client can present a certificate"},
 		{rules("deny open name=bob"), "", "error: no client can log in with a password"},
