@@ -157,7 +157,7 @@ func TestInterruptedImportOfStore(t *testing.T) {
 			t.Fatalf("%v, want status %d", err, want)
 		}
 	}
-	if !strings.Contains(c.file("etcd"), revisionLine(c.s.Store().Revision())+lines) || c.s.Store().Compacted() < testClock {
+	if !strings.Contains(c.file("etcd"), revisionLine(c.s.Store().Revision())+lines) || c.s.Store().Compacted() < testSteps {
 		t.Errorf("the store differs from the file: %.500s", c.file("etcd"))
 	}
 }
