@@ -78,7 +78,7 @@ func TestRequiredCertificatesImplyTLS(t *testing.T) {
 		if err == nil {
 			c.Close()
 		}
-		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "VerifyClientCertIfGiven") {
+		if (err != nil) != isRefused || (isRefused && !strings.Contains(err.Error(), "VerifyClientCertIfGiven")) {
 			t.Errorf("%v: a client without TLS gets %v", auth, err)
 		}
 	}

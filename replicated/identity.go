@@ -39,7 +39,8 @@ func (s *Space) isOwn(d *frame.NativeDataInfo) bool {
 	epoch := update.Epoch(d.Epoch)
 	// After a loss of updates, a daemon reports the following epoch and then its own. Those of 0.8.0 send no IDs.
 	startsOver := d.IDs[0] == 0 && (epoch == s.epoch+1 || epoch+1 == s.epoch)
-	return epoch != 0 && (s.epoch == 0 || epoch == s.epoch || startsOver || s.identity.ids.Overlaps(&d.IDs))
+	isKnown := epoch == s.epoch || startsOver || s.identity.ids.Overlaps(&d.IDs)
+	return epoch != 0 && (s.epoch == 0 || isKnown)
 }
 
 // recognizes reports whether a report proves that a daemon has the space's data.
@@ -57,7 +58,7 @@ func (s *Space) isSuccessor(d *frame.NativeDataInfo) bool {
 		return s.identity.wasHere && d.IDs[0] == 0
 	}
 	isAfterConflict := d.Flags&frame.NativeDataAfterConflict != 0
-	return s.identity.wasHere && (!s.identity.hasMajority || d.IDs[0] == 0 && isAfterConflict)
+	return s.identity.wasHere && (!s.identity.hasMajority || (d.IDs[0] == 0 && isAfterConflict))
 }
 
 // noteIdentity completes the handling of a report. The caller holds the lock.

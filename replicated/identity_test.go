@@ -69,7 +69,9 @@ func (c *cluster) wantUntouched() {
 }
 
 func TestFollowsOnlyItsData(t *testing.T) {
-	const later, term, otherTerm = 2 * began, 1<<63 | 1, 1<<63 | 2
+	const later = 2 * began
+	const term = 1<<63 | 1
+	const otherTerm = 1<<63 | 2
 	for name, x := range map[string]struct {
 		first, next          []uint64
 		epoch                update.Epoch
@@ -94,7 +96,9 @@ func TestFollowsOnlyItsData(t *testing.T) {
 				synctest.Wait()
 				if isPresent {
 					own.mu.Lock()
-					own.epoch, own.ids, own.daemons[0].state = next.epoch, next.ids, next.daemons[0].state
+					own.epoch = next.epoch
+					own.ids = next.ids
+					own.daemons[0].state = next.daemons[0].state
 					for s := range own.daemons[0].sessions {
 						s.tell()
 					}
@@ -105,7 +109,7 @@ func TestFollowsOnlyItsData(t *testing.T) {
 					b.give(next)
 				}
 				_, err := b.Counter("n").Add(t.Context(), 1)
-				if follows && err != nil || !follows && !errors.Is(err, ErrOtherData) {
+				if (follows && err != nil) || (!follows && !errors.Is(err, ErrOtherData)) {
 					t.Errorf("%s, in the session %t: %v", name, isPresent, err)
 				}
 				if !follows {
@@ -123,7 +127,7 @@ func TestOtherData(t *testing.T) {
 		b, ctx := openSwitchboard(t, own), t.Context()
 		want := func(what string, err, kind error) {
 			t.Helper()
-			if !errors.Is(err, kind) || kind != nil && !strings.Contains(err.Error(), "reopen the space") {
+			if !errors.Is(err, kind) || (kind != nil && !strings.Contains(err.Error(), "reopen the space")) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}

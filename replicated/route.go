@@ -34,7 +34,9 @@ type route struct {
 // enter forgets the addresses of the previous cluster if the name has changed.
 func (r *route) enter(cluster string) {
 	if cluster != r.cluster {
-		r.cluster, r.learned, r.former = cluster, nil, nil
+		r.cluster = cluster
+		r.learned = nil
+		r.former = nil
 	}
 }
 

@@ -196,7 +196,9 @@ func openBackup(cmd *cobra.Command, args []string, o *backup.ImportOptions) (io.
 		if err != nil {
 			return nil, err
 		}
-		in, info, o.File = f, infoOf(f), args[0]
+		in = f
+		info = infoOf(f)
+		o.File = args[0]
 	} else if isTerminal(cmd.InOrStdin()) {
 		return nil, usage(errors.New("name the file to " + cmd.Name() + ", or pipe it in"))
 	}

@@ -176,7 +176,9 @@ func openOutput(cmd *cobra.Command, path string) (*exportOutput, error) {
 		return nil, usage(errors.New("the output already has content, so no import could read this export; " +
 			"use -f FILE, or > in place of >>"))
 	}
-	isShared := func(w io.Writer) bool { return os.SameFile(info, infoOf(w)) || isTerminal(out.stream) && isTerminal(w) }
+	isShared := func(w io.Writer) bool {
+		return os.SameFile(info, infoOf(w)) || (isTerminal(out.stream) && isTerminal(w))
+	}
 	if path == "-" || isShared(stdout) {
 		cmd.SetOut(io.Discard)
 	}

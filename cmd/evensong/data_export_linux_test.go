@@ -44,7 +44,7 @@ func TestExportOutputs(t *testing.T) {
 		said, err := cmd.CombinedOutput()
 		file := filepath.Join(cmd.Dir, "out")
 		content, _ := os.ReadFile(file)
-		if (err == nil) != succeeds || !succeeds && string(content) != "old\n" {
+		if (err == nil) != succeeds || (!succeeds && string(content) != "old\n") {
 			t.Errorf("%s: %v: %s\nthe file has: %s", line, err, said, content)
 		} else if succeeds {
 			wantRun(t, 0, "1 entry did not differ", "data", "import", file, "-s", address)
@@ -77,7 +77,7 @@ func TestCheckDefaultDaemon(t *testing.T) {
 	want := func(named, port, text string) {
 		t.Helper()
 		err := monitor.Reach{Dir: named}.CheckDefault(t.Context(), port)
-		if !strings.Contains(fmt.Sprint(err), text) || err != nil && exitCode(err) != cli.ExitUsage {
+		if !strings.Contains(fmt.Sprint(err), text) || (err != nil && exitCode(err) != cli.ExitUsage) {
 			t.Errorf("directory %q, port %s: %v, want %q", named, port, err, text)
 		}
 	}

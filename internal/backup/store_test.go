@@ -114,8 +114,8 @@ func TestImportBesideKeys(t *testing.T) {
 	} {
 		out, err := c.importStore(storeLines, step.o)
 		file := c.file("etcd")
-		if err != nil || !strings.Contains(out, step.says) || !strings.Contains(out, "have new revisions") ||
-			!strings.Contains(file, step.has) ||
+		isReported := strings.Contains(out, step.says) && strings.Contains(out, "have new revisions")
+		if err != nil || !isReported || !strings.Contains(file, step.has) ||
 			!strings.Contains(file, `"/w==","create_revision":1638720000001,"mod_revision":1638720000001`) {
 			t.Errorf("%+v: %v, %s%s", step.o, err, out, file)
 		}

@@ -379,7 +379,7 @@ func (w *World) cutLongLeases(r *rand.Rand, end time.Duration, cuts *atomic.Int6
 // demandWait fails if a later term commits while the present lease of a daemon lasts. The daemon is about to crash.
 func (w *World) demandWait(h *host) {
 	page := *h.page
-	holder := presentReplica(h)
+	holder := replicaOf(h)
 	next := w.committed
 	w.committed = func(m replicaView, position uint64) {
 		isLater := m.Epoch() == holder.Epoch() && m.TermStart() > holder.TermStart() && m.Committed() >= m.TermStart()

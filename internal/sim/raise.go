@@ -182,7 +182,8 @@ func (r *raiseRun) watch(h *host) {
 // noteSnapshot counts a new snapshot of a daemon, if it has come from another one and has old rules.
 func (r *raiseRun) noteSnapshot(h *host) {
 	s, own := replicaOf(h).Snapshot(), h.applier.State()
-	if len(h.conf) < 2 || s == nil || s.IsFreed() || (own != nil && own.Index() >= s.At) {
+	lacksSnapshot := s == nil || s.IsFreed()
+	if len(h.conf) < 2 || lacksSnapshot || (own != nil && own.Index() >= s.At) {
 		return
 	}
 	state, err := data.Restore(s.State, nil)
@@ -194,7 +195,9 @@ func (r *raiseRun) noteSnapshot(h *host) {
 // judgeIdle fails if a daemon that has applied its whole log proposes no raise. A later restart would hide that.
 func (r *raiseRun) judgeIdle(h *host, applied update.Position) {
 	const patience = 8
-	w, m, since := r.w, replicaOf(h), r.idle[h]
+	w := r.w
+	m := replicaOf(h)
+	since := r.idle[h]
 	isIdle := !h.isReleased && m.Complete() && applied == m.Len() && h.node.State() == membership.StateOperational
 	switch {
 	case !isIdle || since.ring != h.confID:
@@ -208,7 +211,8 @@ func (r *raiseRun) judgeIdle(h *host, applied update.Position) {
 func (r *raiseRun) maybeIsolate(h *host, raise []byte) {
 	w, message := r.w, replica.AppendUpdate(nil, raise)
 	carries := func(s packet.Send) bool { return s.Kind == packet.KindData && bytes.Contains(s.Bytes, message) }
-	if !r.isolates || r.faults == 0 || w.over || h == r.isolated || !slices.ContainsFunc(h.fx.Sends, carries) {
+	mayIsolate := r.isolates && r.faults != 0 && !w.over
+	if !mayIsolate || h == r.isolated || !slices.ContainsFunc(h.fx.Sends, carries) {
 		return
 	}
 	r.faults--

@@ -291,7 +291,7 @@ func (r *Reach) widen(ctx context.Context, ts, here []Target, o admin.DialOption
 			switch {
 			case asked >= 0 && errs[asked] != nil: // the target did not answer, so its name is missing
 				ts[asked].Name = x.Name
-			case !strings.ContainsAny(at, `/\`) && (member || at == "" && r.missing):
+			case !strings.ContainsAny(at, `/\`) && (member || (at == "" && r.missing)):
 				ts = append(ts, through(ts[i], x.Name))
 			case at != "":
 				t := direct(at, here, o)

@@ -43,7 +43,8 @@ func parseState(p []byte, n int) (s statePart, ok bool) {
 		return s, false
 	}
 	s = statePart{ring: h.ring, cover: h.cover, part: h.part, last: h.last}
-	if _, ok = h.checkGroups(position{}); !ok {
+	_, ok = h.checkGroups(position{})
+	if !ok {
 		return s, false
 	}
 	for b := h.rest; len(b) > 0; {

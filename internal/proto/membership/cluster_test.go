@@ -205,7 +205,9 @@ func (d *daemon) Receive(host int, b []byte) {
 		if err != nil || j.Procs[0].ID.Inc != h.Sender {
 			d.c.t.Fatal("bad join", err)
 		}
-		j.Level, j.Flags, j.Length = h.Level, h.Flags, len(b)
+		j.Level = h.Level
+		j.Flags = h.Flags
+		j.Length = len(b)
 		j.Condition = h.Condition
 		d.input(func(now time.Duration, fx *Effects) { d.m.HandleJoin(now, from, h.Kind == packet.KindProbe, j, fx) })
 	case packet.KindClaim:

@@ -78,7 +78,9 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 	text, preface := "request refused by the access rules", "the access rules do not permit this: "
 	switch {
 	case op.Rule == nil && c.session.Distrust() != "":
-		text, preface, by = "request for replicated data refused", "", c.session.Distrust()
+		text = "request for replicated data refused"
+		preface = ""
+		by = c.session.Distrust()
 	case op.Rule != nil && !op.Rule.Allow:
 		by = op.Rule.String()
 	case len(op.Group) == 0 && (op.At == access.Read || op.At == access.Change):

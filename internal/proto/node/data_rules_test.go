@@ -83,7 +83,9 @@ func oldState(t *testing.T, voters []string, rules uint64, updates ...[]byte) *r
 
 // withRules gives the voters data of old rules.
 func withRules(t *testing.T, cfg *Config, rules uint64, updates ...[]byte) {
-	cfg.NewCluster, cfg.Stable, cfg.StoredRingSeq = false, false, 1
+	cfg.NewCluster = false
+	cfg.Stable = false
+	cfg.StoredRingSeq = 1
 	if i := slices.Index(cfg.DataVoters, cfg.Me.Name); i >= 0 {
 		cfg.DataID, cfg.DataDurableState = uint64(1+i), oldState(t, cfg.DataVoters, rules, updates...)
 	}

@@ -81,7 +81,10 @@ func (m *Machine) refuseOlder(now time.Duration, from netip.AddrPort, level uint
 	daemons := max(j.Count(), len(m.cfg.Membership.Peers), peers.LargeAt)
 	interval := min(time.Duration(j.ProbeInterval)*time.Millisecond, longestOlder)
 	e.memory = min((olderMargin+olderProbes*interval)*time.Duration(daemons)/peers.LargeAt, longestOlder)
-	e.id, e.addr, e.level, e.until = id, from, level, now+e.memory
+	e.id = id
+	e.addr = from
+	e.level = level
+	e.until = now + e.memory
 	if j.State == packet.StateLeaving {
 		e.hiddenUntil = e.until
 	}

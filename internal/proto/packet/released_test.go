@@ -55,7 +55,9 @@ func membershipMeanings() map[string]meaning {
 		return j
 	}
 	extended := join(Timing{}, row(b, addr, Quorum{}))
-	extended.IsTimed, extended.Timing, extended.Procs[0].Quorum = false, Timing{}, Quorum{}
+	extended.IsTimed = false
+	extended.Timing = Timing{}
+	extended.Procs[0].Quorum = Quorum{}
 	plain := func(state JoinState) *Join {
 		return &Join{
 			State: state, Accelerated: true, TokenTimeout: 250, ProbeInterval: 200, Proposal: Bits{0}, Listed: Bits{1},
@@ -68,7 +70,9 @@ func membershipMeanings() map[string]meaning {
 		Rule: 33, Vouches: true,
 	}
 	asked := func(c Claim) Claim {
-		c.Verdict, c.Asker, c.Name = ClaimAsked, a.Inc, "a"
+		c.Verdict = ClaimAsked
+		c.Asker = a.Inc
+		c.Name = "a"
 		return c
 	}
 	claim := func(s Standing) Claim {
@@ -131,7 +135,11 @@ func ringMeanings() map[string]meaning {
 		return meaning{KindToken, &t}
 	}
 	data := func(d Data, pieces ...Piece) meaning {
-		d.Ring, d.Seq, d.Visit, d.Count, d.Sender = ring, 21, 22, 23, 2
+		d.Ring = ring
+		d.Seq = 21
+		d.Visit = 22
+		d.Count = 23
+		d.Sender = 2
 		for _, p := range pieces {
 			d.Pieces = append(AppendPieceHeader(d.Pieces, p, 4), "text"...)
 		}

@@ -176,7 +176,9 @@ func TestFirstComparison(t *testing.T) {
 	for _, differs := range []bool{false, true} {
 		r := &ringOf{t: t}
 		old := oldReplicas("x", "x")
-		a, b, c := old[0], old[1], old[2]
+		a := old[0]
+		b := old[1]
+		c := old[2]
 		if differs {
 			c = oldReplicas("x", "lost")[2]
 		}

@@ -7,7 +7,9 @@ import "testing"
 // A replica of 0.8.0 commits with the hold of a voter that lacks storage. A read must see that entry at all replicas.
 func TestReadIndexCountsVoterWithoutStorage(t *testing.T) {
 	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	a := replicaOf("a", 1)
+	b := replicaOf("b", 2)
+	c := replicaOf("c", 3)
 	b.cfg.Durable, c.cfg.LacksStorage = true, true
 	r.form(a, b, c)
 	r.update(a)

@@ -332,7 +332,9 @@ func (w *world) lacksWitness(set uint8, best *choice.Report, counting map[Voter]
 // A change of the voters is void if a later configuration delivers it, because other daemons hold the log there.
 func TestLateChangeOfVoters(t *testing.T) {
 	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	a := replicaOf("a", 1)
+	b := replicaOf("b", 2)
+	c := replicaOf("c", 3)
 	r.form(a, b, c)
 	var fx Effects
 	if err := a.RemoveVoter("b", &fx); err != nil {

@@ -87,8 +87,8 @@ func restrictionsOf(c *Config) restrictions {
 
 // loosens reports whether r may admit a client that old keeps out.
 func (r restrictions) loosens(old restrictions) bool {
-	return r.rulesFile != old.rulesFile || old.needsTLS && !r.needsTLS || old.needsCertificate && !r.needsCertificate ||
-		r.socketMode&^old.socketMode&0o222 != 0
+	dropsTLS := (old.needsTLS && !r.needsTLS) || (old.needsCertificate && !r.needsCertificate)
+	return r.rulesFile != old.rulesFile || dropsTLS || r.socketMode&^old.socketMode&0o222 != 0
 }
 
 // restOfValue reads the further words of a value on its line: a unit after its number, or a list without braces.

@@ -60,7 +60,8 @@ func checkDates(pair *tls.Certificate, now time.Time) error {
 		if err != nil || !bytes.Equal(c.RawSubject, pair.Leaf.RawIssuer) {
 			continue
 		}
-		if issuerErr = check("the issuer of the new certificate", c); issuerErr == nil {
+		issuerErr = check("the issuer of the new certificate", c)
+		if issuerErr == nil {
 			break
 		}
 	}

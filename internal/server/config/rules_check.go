@@ -155,29 +155,30 @@ func (r *reader) unreachable(before []access.Rule, rule *access.Rule, pos place)
 // covers reports whether the conditions of wide hold wherever those of narrow do. It may miss such a case.
 func covers(wide, narrow *access.Rule) bool {
 	network := func(w, n access.From) bool {
-		return w == n || w.Net.Contains(n.Net.Addr()) && w.Net.Bits() <= n.Net.Bits()
+		return w == n || (w.Net.Contains(n.Net.Addr()) && w.Net.Bits() <= n.Net.Bits())
 	}
 	names := func(w, n []access.Pattern) bool { // each request has such a name, so * is no condition
 		return slices.Contains(w, "*") || coversList(w, n, coversPattern)
 	}
 	shared := pointsOf(wide) & pointsOf(narrow)
-	return (shared&^access.SpacePoints == 0 || names(wide.Group, narrow.Group)) &&
-		(shared&access.SpacePoints == 0 || names(wide.Space, narrow.Space)) &&
-		names(wide.User, narrow.User) && coversList(wide.From, narrow.From, network) &&
-		coversList(wide.Name, narrow.Name, coversPattern) && coversList(wide.Cert, narrow.Cert, coversPattern) &&
+	hasTargets := (shared&^access.SpacePoints == 0 || names(wide.Group, narrow.Group)) &&
+		(shared&access.SpacePoints == 0 || names(wide.Space, narrow.Space))
+	hasClients := names(wide.User, narrow.User) && coversList(wide.From, narrow.From, network)
+	hasCredentials := coversList(wide.Name, narrow.Name, coversPattern) && coversList(wide.Cert, narrow.Cert, coversPattern) &&
 		coversList(wide.Method, narrow.Method, func(w, n string) bool { return w == n }) &&
 		coversList(wide.UID, narrow.UID, func(w, n access.UIDs) bool { return w.Low <= n.Low && n.High <= w.High })
+	return hasTargets && hasClients && hasCredentials
 }
 
 // coversList is covers for one condition.
 func coversList[T any](wide, narrow []T, covers func(w, n T) bool) bool {
 	isOutside := func(n T) bool { return !slices.ContainsFunc(wide, func(w T) bool { return covers(w, n) }) }
-	return len(wide) == 0 || len(narrow) > 0 && !slices.ContainsFunc(narrow, isOutside)
+	return len(wide) == 0 || (len(narrow) > 0 && !slices.ContainsFunc(narrow, isOutside))
 }
 
 func coversPattern(wide, narrow access.Pattern) bool {
 	mayMissStar := strings.Contains(string(wide), "?") && strings.Contains(string(narrow), "*")
-	return wide == narrow || !mayMissStar && access.Match(wide, narrow)
+	return wide == narrow || (!mayMissStar && access.Match(wide, narrow))
 }
 
 // noRules returns the error about a setting whose source has no rule. A failed template leaves such a source.
@@ -229,12 +230,14 @@ func (c *Config) ruleProblems(rules *access.Rules) (out Problems) {
 // mayVerifyClients reports whether a client may have a verified certificate.
 func (c *Config) mayVerifyClients() bool {
 	t := c.Certificate.Config()
-	return c.TLS.ClientCAFile != "" || t != nil && (t.ClientAuth >= tls.VerifyClientCertIfGiven || t.GetConfigForClient != nil)
+	verifiesInGo := t != nil && (t.ClientAuth >= tls.VerifyClientCertIfGiven || t.GetConfigForClient != nil)
+	return c.TLS.ClientCAFile != "" || verifiesInGo
 }
 
 // trustsUser reports whether a rule allows data by the private name alone.
 func trustsUser(r *access.Rule) bool {
 	isChecked := len(r.From)+len(r.Name)+len(r.Cert)+len(r.UID) > 0 ||
-		len(r.Method) > 0 && !slices.Contains(r.Method, frame.AuthNull)
-	return r.Allow && pointsOf(r)&access.SpacePoints != 0 && len(r.User) > 0 && !slices.Contains(r.User, "*") && !isChecked
+		(len(r.Method) > 0 && !slices.Contains(r.Method, frame.AuthNull))
+	namesUsers := len(r.User) > 0 && !slices.Contains(r.User, "*")
+	return r.Allow && pointsOf(r)&access.SpacePoints != 0 && namesUsers && !isChecked
 }

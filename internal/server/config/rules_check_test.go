@@ -136,7 +136,7 @@ func TestLinesThatKeepNoClientOut(t *testing.T) {
 		c, err := readSite(t, row.lines, row.args)
 		got := errors.Join(err, Problems(c.Warnings)).Error()
 		isUsable := row.want == "" || strings.HasPrefix(row.want, "warning")
-		if !strings.Contains(got, row.want) || isUsable != (err == nil) || row.want == "" && strings.Contains(got, "warning") {
+		if !strings.Contains(got, row.want) || isUsable != (err == nil) || (row.want == "" && strings.Contains(got, "warning")) {
 			t.Errorf("%s %s:\ngot  %s\nwant %s", row.lines, row.args, got, row.want)
 		}
 	}

@@ -67,8 +67,9 @@ func (c *Config) tlsProblems() (out []keyedProblem) {
 // omit both. The certificates may also be meant only for etcd's clients, and then the port stays open for groups.
 func (c *Config) implyTLSRequired() {
 	t := c.Certificate.Config()
-	needsCertificates := c.TLS.CertFile != "" && c.TLS.ClientCAFile != "" && c.TLS.ClientAuth != clientAuthOptional ||
-		t != nil && (t.ClientAuth == tls.RequireAnyClientCert || t.ClientAuth == tls.RequireAndVerifyClientCert)
+	byFiles := c.TLS.CertFile != "" && c.TLS.ClientCAFile != "" && c.TLS.ClientAuth != clientAuthOptional
+	inGo := t != nil && (t.ClientAuth == tls.RequireAnyClientCert || t.ClientAuth == tls.RequireAndVerifyClientCert)
+	needsCertificates := byFiles || inGo
 	list, _ := ParseEtcdListen(c.Etcd.Listen)
 	isForEtcd := slices.ContainsFunc(list, func(a EtcdAddress) bool { return a.TLS })
 	if needsCertificates && !isForEtcd && !c.TLS.Required && c.origins["TLSRequired"].Kind == FromDefault {

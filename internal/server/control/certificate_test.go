@@ -13,10 +13,14 @@ import (
 
 func TestValidAdminCertificateStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ca, dir, c := testcert.New(t), t.TempDir(), new(Control)
+		ca := testcert.New(t)
+		dir := t.TempDir()
+		c := new(Control)
 		deliver := func(name string, begin, end time.Duration) {
 			cert, key := ca.Sign(func(c *x509.Certificate) {
-				c.Subject.CommonName, c.NotBefore, c.NotAfter = name, time.Now().Add(begin), time.Now().Add(end)
+				c.Subject.CommonName = name
+				c.NotBefore = time.Now().Add(begin)
+				c.NotAfter = time.Now().Add(end)
 			}).Files(t, dir, "admin")
 			c.cfg.Store(&Config{CertFile: cert, KeyFile: key})
 		}

@@ -254,7 +254,9 @@ func (c *Control) configuration(st *state, out *api.Status) {
 	out.Missing = []api.Member{}
 	out.Others = []api.Member{}
 	out.Features = featuresOf(&st.Status)
-	out.Strangers, out.Unlisted, out.RefusedBy = strangers(st.Strangers), strangers(st.Unlisted), strangers(st.RefusedBy)
+	out.Strangers = strangers(st.Strangers)
+	out.Unlisted = strangers(st.Unlisted)
+	out.RefusedBy = strangers(st.RefusedBy)
 	for _, d := range st.TooOld {
 		out.TooOld = append(out.TooOld, api.TooOld{Name: d.Name, Address: d.Addr.String(), Configured: d.IsConfigured})
 	}

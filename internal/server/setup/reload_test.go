@@ -48,8 +48,8 @@ func TestEmptyRulesFile(t *testing.T) {
 				writeFile(t, "rules", empty)
 				_, err := d.reload(t.Context(), func(context.Context) (config.Config, error) { return reread() })
 				rules := d.parts.node.Session.Rules
-				if rules.Empty() || (len(rules.List) == 1) != keeps || (err != nil) != keeps ||
-					keeps && !strings.Contains(err.Error(), "has no access rules") {
+				isRefused := err != nil && strings.Contains(err.Error(), "has no access rules")
+				if rules.Empty() || (len(rules.List) == 1) != keeps || (err != nil) != keeps || isRefused != keeps {
 					t.Fatalf("%s: the rules are %v: %v", policy, rules, err)
 				}
 			}

@@ -68,7 +68,9 @@ func TestValidCertificateStays(t *testing.T) {
 		ca := testcert.New(t)
 		deliver := func(name, file string, begin, end time.Duration) {
 			ca.Sign(func(c *x509.Certificate) {
-				c.DNSNames, c.NotBefore, c.NotAfter = []string{name}, time.Now().Add(begin), time.Now().Add(end)
+				c.DNSNames = []string{name}
+				c.NotBefore = time.Now().Add(begin)
+				c.NotAfter = time.Now().Add(end)
 			}).Files(t, ".", file)
 		}
 		readAt := func(file string) func() config.Config {
@@ -86,7 +88,7 @@ func TestValidCertificateStays(t *testing.T) {
 			synctest.Wait()
 			got := fmt.Sprint(report.Changed, *d.control.RefusedFiles.Load())
 			if text := d.parts.certificate.Text; err != nil || !strings.Contains(text, name) ||
-				reason != "" && strings.Count(got, reason) != 2 {
+				(reason != "" && strings.Count(got, reason) != 2) {
 				t.Fatalf("%s: the daemon has the %s: %s, %v", when, text, got, err)
 			}
 		}

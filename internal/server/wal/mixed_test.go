@@ -18,35 +18,37 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// TestMixedWithRelease lets the previous release and this source take turns on one directory, as in a rollback. Both
-// fail, crash, compact, discard and repair there. Each reads what the other has written.
+// TestMixedWithRelease lets a release and this source take turns on one directory. Both fail, crash, compact, discard
+// and repair there. Each reads what the other has written, and an outdated list of segments raises no alarm.
 func TestMixedWithRelease(t *testing.T) {
 	testlong.Test(t, "the source of a release")
-	release := startRelease(t, testrelease.Previous)
-	histories, removals := 0, 0
-	for seed := range testseed.Of(t, 60, 2000) {
-		h := newTrial(t, seed)
-		for range 1 + h.r.IntN(3) {
-			h.run(openHere, true)
-			isListed := h.isAcked && !h.harmed
+	testrelease.Run(t, testrelease.Since(testrelease.WithTCP), func(t *testing.T, commit string) {
+		release := startRelease(t, commit)
+		histories, removals := 0, 0
+		for seed := range testseed.Of(t, 60, 2000) {
+			h := newTrial(t, seed)
 			for range 1 + h.r.IntN(3) {
-				isListed = !h.maybeLoseFiles() && isListed
-				faults := h.r.IntN(2) == 0
-				h.run(release.open, faults)
-				isListed = isListed && !faults
-				if isListed {
-					removals += h.removeEach()
-				} else {
-					removals += h.removeEachBeside(release.open)
+				h.run(openHere, true)
+				isListed := h.isAcked && !h.harmed
+				for range 1 + h.r.IntN(3) {
+					isListed = !h.maybeLoseFiles() && isListed
+					faults := h.r.IntN(2) == 0
+					h.run(release.open, faults)
+					isListed = isListed && !faults
+					if isListed {
+						removals += h.removeEach()
+					} else {
+						removals += h.removeEachBeside(release.open)
+					}
 				}
 			}
+			h.run(openHere, false)
+			removals += h.removeEach()
+			h.open(release.open, h.disk)
+			histories++
 		}
-		h.run(openHere, false)
-		removals += h.removeEach()
-		h.open(release.open, h.disk)
-		histories++
-	}
-	t.Logf("%d histories, %d removals", histories, removals)
+		t.Logf("%d histories, %d removals", histories, removals)
+	})
 }
 
 // maybeLoseFiles sometimes removes the last segment, or all segments and the bounds. The list stays.

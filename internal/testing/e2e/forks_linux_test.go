@@ -38,7 +38,10 @@ func restoreDirectory(t *testing.T, o *operator) {
 	o.bin = cmp.Or(a.bin, setup.binary) // the present commands refuse a daemon before 0.8.0
 	o.until(a, "", "kv put orders/0 first")
 	o.stop(a, b, c)
-	o.bin, a.bin, b.bin, c.bin = setup.binary, "", "", ""
+	o.bin = setup.binary
+	a.bin = ""
+	b.bin = ""
+	c.bin = ""
 	if err := os.CopyFS(a.path(".backup"), os.DirFS(a.path(".state"))); err != nil {
 		t.Fatal(err)
 	}

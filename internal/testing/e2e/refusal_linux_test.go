@@ -45,7 +45,9 @@ func TestTooOld(t *testing.T) {
 }
 
 func besideTooOld(o *operator, old string) {
-	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
+	a := o.daemons[0]
+	b := o.daemons[1]
+	c := o.daemons[2]
 	visits := 0
 	visit := func(d *daemon) {
 		o.bin = old

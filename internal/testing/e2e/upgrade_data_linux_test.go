@@ -40,7 +40,9 @@ func rollOldRules(t *testing.T) {
 			crowds = append(crowds, o.startCrowd(program, i, fmt.Sprint("p", i, release)))
 		}
 	}
-	store, token, checkLock := etcdUser{operator: o}, o.token(a), o.keepLock()
+	store := etcdUser{operator: o}
+	token := o.token(a)
+	checkLock := o.keepLock()
 	proceed := func(rules uint64) {
 		o.whole()
 		for _, crowd := range crowds {
@@ -99,7 +101,9 @@ func (o *operator) keepLock() (check func()) {
 		o.t.Fatal(err)
 	}
 	o.t.Cleanup(func() { s.Close() })
-	held, release, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	held := make(chan struct{})
+	release := make(chan struct{})
+	ended := make(chan error, 1)
 	go func() {
 		ended <- s.Lock(o.ctx, "kept", func(ctx context.Context, _ replicated.Token) error {
 			close(held)

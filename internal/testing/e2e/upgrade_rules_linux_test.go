@@ -23,7 +23,12 @@ import (
 // with the status after which etcd's libraries resume it.
 func TestRulesBeforeUpgrade(t *testing.T) {
 	cables(t)
-	const daemons, program, etcdClient, stranger = 3, 3, 4, 5 // the last three are hosts
+	const daemons = 3
+	const ( // further hosts
+		program = daemons + iota
+		etcdClient
+		stranger
+	)
 	old := previous(t)
 	c := makeCluster(t, stranger+1, true)
 	c.daemons = c.daemons[:daemons]
