@@ -151,7 +151,7 @@ func TestExactImportOfStore(t *testing.T) {
 	c.putKey("a", "later")
 	c.clock += 1000
 	out := must(c.importStore(storeLines+`{"entries":0}`, ImportOptions{Exact: true}))(t)
-	if c.export("etcd") != revisionLine(testSteps+50)+storeLines || !strings.Contains(out, fmt.Sprint(testSteps+50)) {
+	if c.export("etcd") != revisionLine(testSteps+50)+storeLines || !strings.Contains(out, fmt.Sprint(int64(testSteps+50))) {
 		t.Errorf("%s%s", out, c.export("etcd"))
 	}
 	c.most = 16 << 20
