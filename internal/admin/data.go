@@ -241,6 +241,10 @@ func (d *dataQuery) readOptions(r *http.Request) (err error) {
 	if d.Tree && !listsEtcd {
 		return api.Invalid("set tree only for GET /v1/kv/etcd/keys", "this request takes no parameter tree")
 	}
+	d.Snapshot = q.Get("snapshot")
+	if q.Has("snapshot") && d.Snapshot == "" { // as from an unset variable
+		return api.Invalid("use snapshot=new, or the snapshot of the previous page", "snapshot is empty")
+	}
 	if text := q.Get("after_bytes"); text != "" {
 		// A plus in a query arrives as a space.
 		d.AfterBytes, err = base64.StdEncoding.DecodeString(strings.ReplaceAll(text, " ", "+"))

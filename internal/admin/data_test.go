@@ -60,6 +60,8 @@ func TestData(t *testing.T) {
 		{"GET", "/v1/kv/etcd/keys?tree=true", "", 200, "list etcd/keys/ "},
 		{"GET", "/v1/kv/etcd/other?tree=true", "", 400, ""},
 		{"GET", "/v1/kv/etcd/keys?after_bytes=x", "", 400, ""},
+		{"GET", "/v1/kv/etcd/keys?snapshot=new", "", 200, "list etcd/keys/ "},
+		{"GET", "/v1/kv/etcd/keys?snapshot=", "", 400, ""},
 		{"GET", "/v1/kv/main/limits/eu?cut=9", "", 400, ""},
 		{"PUT", "/v1/kv/main/limits/eu?raw=true", strings.Repeat("x", maxValueBytes), 200, "put main/limits/eu " + strings.Repeat("x", maxValueBytes)},
 		{"PUT", "/v1/kv/main/limits/eu", strings.Repeat("x", maxValueBytes+1), 413, ""},

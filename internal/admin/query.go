@@ -21,7 +21,8 @@ var parameters = map[string][]string{
 	"/v1/sessions":   {"after", "limit"},
 	"/v1/spaces":     {"after", "limit"},
 	dataPath: {
-		"after", "after_bytes", "all", "binary", "cut", "limit", "prefix", "raw", "stale", "tree", "ttl", "version",
+		"after", "after_bytes", "all", "binary", "cut", "limit", "prefix", "raw", "snapshot", "stale", "tree", "ttl",
+		"version",
 	},
 }
 

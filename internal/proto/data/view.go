@@ -6,7 +6,13 @@ import "evensong/internal/proto/btree"
 
 // View returns a state with one space, and without clients. Later updates do not change it: s copies the entries that
 // they change. So a view of much data takes little time and memory.
-func (s *State) View(name string) *State {
+func (s *State) View(name string) *State { return s.view(name, "") }
+
+// ViewOf is View for one map or log. Its cost does not depend on the other objects of the space.
+func (s *State) ViewOf(space, object string) *State { return s.view(space, object) }
+
+// view returns the view of a space, or of its object with the name only.
+func (s *State) view(name, only string) *State {
 	s.snapshots++
 	v := New(s.epoch)
 	v.at, v.clock = s.at, s.clock
@@ -17,10 +23,14 @@ func (s *State) View(name string) *State {
 	sp := newSpace(name)
 	sp.bytes = from.bytes
 	sp.machineBytes = from.machineBytes
+	sp.imported = from.imported
 	v.bytes = int64(from.bytes)
 	sp.leases = from.leases.Clone()
 	v.add(sp)
-	for o := range from.names.from("") {
+	for o := range from.names.from(only) {
+		if only != "" && o.name != only {
+			break
+		}
 		c := *o
 		c.space, c.entries = sp, o.entries.Clone()
 		sp.add(&c)
