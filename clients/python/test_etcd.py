@@ -6,7 +6,9 @@ from __future__ import annotations
 import base64
 import itertools
 import json
+from typing import Any, Callable
 
+import evensong
 import test_ranges
 
 KEYS = {
@@ -16,6 +18,16 @@ KEYS = {
     b"large": b"\xff" * (3 << 19),
     b"\xc3\xa4\xff": b"binary",
 }
+
+# What a program puts, what the daemons store, and what a program reads.
+PLAIN = [
+    ("db1", b"db1", "db1"),
+    ("1.10", b"1.10", "1.10"),
+    (b"1.10", b"1.10", "1.10"),
+    ('"\u00e4"\n', b'"\xc3\xa4"\n', '"\u00e4"\n'),
+    ("", b"", ""),
+    (b"\xff", b"\xff", b"\xff"),
+]
 
 
 class TestEtcd(test_ranges.Doors):
@@ -36,5 +48,43 @@ class TestEtcd(test_ranges.Doors):
             self.assertTrue(all(space.get("keys", key, raw=True) == value for key, value in want.items()))
             first = itertools.islice(space.watch("keys", raw=True), len(want))
             self.assertTrue({e.key: e.value for e in first} == want)
-            self.assertEqual([e.value for e in space.entries("keys", prefix="\u00e4")], [b"binary"])
-            self.assertEqual(space.get("keys", "a"), {"json": True})
+            self.assertEqual([e.value for e in space.entries("keys", prefix="\u00e4")], ["binary"])
+            self.assertEqual(space.get("keys", "a"), '{"json": true}')
+
+    def test_values_are_never_json(self) -> None:
+        self.group = "etcd"
+        doors = self.doors()
+        self.addCleanup(doors[0].delete_prefix, "keys", "plain/")
+        for space, (value, stored, read) in itertools.product(doors, PLAIN):
+            writes: list[Callable[[Any, Any], object]] = [
+                lambda s, v: s.put("keys", "plain/k", v),
+                lambda s, v: s.update("keys", "plain/k", lambda _: v),
+                lambda s, v: s.transact(lambda tx: tx.put("keys", "plain/k", v)),
+            ]
+            if space is not doors[0]:
+                writes.append(lambda s, v: s.put_ephemeral("keys", "plain/k", v))
+            for write in writes:
+                space.put("keys", "plain/k", "other")
+                write(space, value)
+                self.assertRaisesRegex(TypeError, "json.dumps", write, space, {"a": 1})
+                self.assertEqual(space.get("keys", "plain/k", raw=True), stored)
+            self.assertEqual(space.get("keys", "plain/k"), read)
+            self.assertEqual([e.value for e in space.entries("keys", prefix="plain/")], [read])
+            if space is not doors[0]:
+                self.assertEqual(next(space.watch("keys", prefix="plain/")).value, read)
+            space.put("keys", "plain/k", value)
+            self.assertEqual(space.update("keys", "plain/k", lambda old: old), read)
+            self.assertEqual(doors[0].transact(lambda tx: tx.get("keys", "plain/k")), read)
+            self.assertEqual(space.get("keys", "plain/k", raw=True), stored)
+
+    def test_transaction_reads_its_own_text(self) -> None:
+        self.group = "etcd"
+        space = self.space()
+        self.addCleanup(space.delete, "keys", "own")
+
+        def change(tx: evensong.Transaction) -> None:
+            for value, _, read in PLAIN:
+                tx.put("keys", "own", value)
+                self.assertEqual(tx.get("keys", "own"), read)
+
+        space.transact(change)

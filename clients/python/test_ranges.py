@@ -17,7 +17,7 @@ from typing import Any
 import evensong
 import test_space
 from evensong import DataError, Entry
-from evensong._bells import _Bell
+from evensong._bells import _Bell, _finish
 from evensong._copies import _Copy, _Feed
 from test_evensong import DAEMONS, WAIT
 
@@ -81,11 +81,33 @@ class TestParts(unittest.TestCase):
         self.assertEqual(repr(expiring), "Entry(key='k', value='v', version=2, deleted=False, ttl=3.0)")
         self.assertEqual(repr(Entry("", None, 2)), "Entry(key='', value=None, version=2, deleted=False, synced=True)")
 
-    def test_list_across_an_exact_import(self) -> None:
-        page: dict[str, Any] = {"outcome": "done", "entries": [{"key": "k", "value": 1, "version": 2}], "more": True}
-        listing = evensong._data._Listing("main", "m", "", False)
-        self.assertEqual(len(listing.take(page) + listing.take(page)), 2)
-        self.assertRaisesRegex(DataError, "list the map again", listing.take, {**page, "imported": 7})
+    def listed(self, *answers: dict[str, Any]) -> list[Any]:
+        """Returns the values of a list that gets all these answers."""
+        rest = list(answers)
+
+        async def ask(request: dict[str, Any]) -> dict[str, Any]:
+            return evensong._data._done({"outcome": "done", **rest.pop(0)})
+
+        entries = _finish(evensong._data._list(ask, "main", "m", "", False))
+        self.assertEqual(rest, [])
+        return [e.value for e in entries]
+
+    def test_list_that_loses_its_snapshot(self) -> None:
+        whole = {"entries": [{"key": "k", "value": "new", "version": 3}]}
+        page = {"entries": [{"key": "a", "value": "old", "version": 2}], "more": True, "snapshot": "1"}
+        lost: list[dict[str, Any]] = [page, page, {"outcome": "not found"}]
+        self.assertEqual(self.listed(*lost, whole), ["new"])
+        self.assertRaisesRegex(DataError, "list the map again", self.listed, *lost * 3)
+
+    def test_list_at_a_daemon_without_snapshots(self) -> None:
+        page: dict[str, Any] = {"entries": [{"key": "a", "value": 1, "version": 2}]}
+        self.assertEqual(self.listed(page), [1])
+        refusal = {"outcome": "invalid", "reason": "unsupported"}
+        self.assertRaisesRegex(DataError, "upgrade the daemons", self.listed, {**page, "more": True}, refusal)
+
+    def test_list_with_a_large_value(self) -> None:
+        old, new = ({"entries": [{"key": "k", "size": 9, "version": version}]} for version in (2, 3))
+        self.assertEqual(self.listed(old, {"value": "new", "version": 3}, new, {"value": "new", "version": 3}), ["new"])
 
     def test_addresses_with_commas(self) -> None:
         for text in ("a:1,b:2", "1@a,2@b", "a,b", "evensongs://a:1,evensongs://b:2", ["a:1,b:2"]):

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
 from typing import Any, Callable, Optional, Union
 
 from ._arguments import _TTL, _number, _text, _ttl
+from ._async_iterators import _Entries, _Watch
 from ._bells import _TaskBell
 from ._data import (
     _ANSWER,
@@ -19,10 +20,11 @@ from ._data import (
     _decode_entry,
     _done,
     _everything,
-    _Listing,
+    _list,
     _range,
     _Result,
     _tolerate,
+    _with_texts,
 )
 from ._drafts import _Draft, _result, _retry, _update
 from ._engine import _Engine
@@ -40,6 +42,7 @@ class AsyncTransaction(_Draft):
 
     def __init__(self, space: AsyncSpace) -> None:
         super().__init__(space._carry_out, lambda places: space._engine.lacks(_TaskBell(), places))
+        self._space = space._engine.space
 
     async def get(self, map: str, key: str, default: Any = None) -> Any:
         """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
@@ -147,15 +150,9 @@ class AsyncSpace:
         result: _Result = _result(await _retry(turn, {}, lambda: AsyncTransaction(self), change))
         return result
 
-    async def entries(self, map: str, *, prefix: str = "", raw: bool = False) -> AsyncIterator[Entry]:
+    def entries(self, map: str, *, prefix: str = "", raw: bool = False) -> AsyncIterator[Entry]:
         """Returns the entries of a map for async for, as Data.entries does."""
-        listing = _Listing(self._engine.space, map, prefix, raw)
-        while listing.more:
-            for e in listing.take(await self._send(listing.request)):
-                # A value that is too large for the list has only its size there.
-                found = await self.entry(map, e["key"], raw=raw) if "size" in e else _decode_entry(e["key"], e)
-                if found is not None:
-                    yield found
+        return _Entries(lambda: _list(self._carry_out, self._engine.space, map, prefix, raw))
 
     async def add(self, counter: str, delta: int = 1) -> int:
         """Adds to a counter, and returns its new value. A new counter begins at 0."""
@@ -167,18 +164,11 @@ class AsyncSpace:
             return int((await self._ask(do="get", counter=counter))["value"])
         return 0
 
-    async def watch(
-        self, map: str, *, prefix: str = "", synced: bool = False, raw: bool = False
-    ) -> AsyncIterator[Entry]:
-        """Returns the entries of a map and then each change for async for, as Space.watch does. Like every async
-        generator, it ends when a task is canceled while it waits for the next entry."""
-        engine = self._engine
-        with engine.feed(_TaskBell(), map, prefix, synced) as feed:
-            while True:
-                entry = await engine.next_entry(feed, raw)
-                if entry is None:
-                    return
-                yield entry
+    def watch(self, map: str, *, prefix: str = "", synced: bool = False, raw: bool = False) -> AsyncIterator[Entry]:
+        """Returns the entries of a map and then each change for async for, as Space.watch does. If a wait for the next
+        entry times out or is canceled, the watch continues and loses nothing. It ends with its method aclose, or when
+        the program drops it."""
+        return _Watch(lambda: self._engine, map, prefix, synced, raw)
 
     async def put_ephemeral(self, map: str, key: str, value: Any) -> int:
         """Sets a key for as long as this program runs, as Space.put_ephemeral does."""
@@ -223,7 +213,8 @@ class AsyncSpace:
 
     async def _send(self, request: dict[str, Any]) -> dict[str, Any]:
         engine = self._engine
-        return await engine.answer(_TaskBell(), _checked(engine.space, request), time.monotonic() + _ANSWER)
+        answer = await engine.answer(_TaskBell(), _checked(engine.space, request), time.monotonic() + _ANSWER)
+        return _with_texts(engine.space, request, answer)
 
 
 @contextlib.contextmanager

@@ -12,18 +12,21 @@ from typing import Any, Callable, Optional, TypeVar, Union
 
 from ._arguments import _TTL, _number, _text, _ttl, _wrong
 from ._bells import _finish, _ThreadBell
-from ._drafts import _Draft, _Lacks, _result, _retry, _update
+from ._drafts import _Ask, _Draft, _Lacks, _result, _retry, _update
 from ._errors import Code, DataError, Error, UnknownOutcome
 from ._roamer import Roamer
 from ._session import Session, _Unanswered
 from ._turns import _Lines, _Turn
-from ._values import _answered, _key, _key_field, _stored
+from ._values import _STORE, _answered, _key, _key_field, _plain, _plain_value, _stored
 
 # How long a daemon may take to answer, in seconds. It gives up itself after ten.
 _ANSWER = 15.0
 
-# The space and the map of etcd's clients.
-_STORE = "etcd", "keys"
+# The most entries that a daemon returns in one page of a list.
+_PAGE = 1000
+
+# How often a list begins before it fails, if it loses its snapshot each time.
+_LIST_TRIES = 3
 
 
 @dataclasses.dataclass(frozen=True)
@@ -80,8 +83,24 @@ def _checked(space: str, request: dict[str, Any]) -> dict[str, Any]:
         request = dict(request)
         name = {"get": "key", "list": "after"}.get(request["do"])
         if name is not None:
-            request.update(_key_field(name, request.pop(name)))
-    return {**request, "space": space}
+            request.update(_key_field(name, request.pop(name)), raw=True)
+    if request["do"] == "transact":
+        request = {**request, "then": [_for_map(space, step) for step in request["then"]]}
+    return {**_for_map(space, request), "space": space}
+
+
+def _for_map(space: str, change: dict[str, Any]) -> dict[str, Any]:
+    """Gives the value of a change the form that its map stores."""
+    return _plain(change) if (space, change.get("map")) == _STORE else change
+
+
+def _with_texts(space: str, request: dict[str, Any], answer: dict[str, Any]) -> dict[str, Any]:
+    """Decodes the values of etcd's clients in an answer, unless the caller wants them raw."""
+    if (space, request.get("map")) == _STORE and not request.get("raw"):
+        for entry in (answer, *answer.get("entries", ())):
+            if "bytes" in entry:
+                entry["value"] = _plain_value(base64.b64decode(entry.pop("bytes")))
+    return answer
 
 
 def _range(map: str, prefix: Optional[str] = None) -> dict[str, Any]:
@@ -122,32 +141,38 @@ def _tolerate(outcome: str) -> Iterator[None]:
             raise
 
 
-class _Listing:
-    """The pages of one call of entries. It needs no daemon, so it serves threads and asyncio alike."""
+async def _list(ask: _Ask, space: str, map: str, prefix: str, raw: bool) -> list[Entry]:
+    """Returns the entries of a map at one moment. It serves threads and asyncio alike."""
+    if not _text("map", map):  # the daemon would list the maps of the space
+        raise DataError("invalid", "the name of the map is empty")
+    options = {"prefix": _text("prefix", prefix), "raw": bool(raw), "binary": (space, map) == _STORE}
+    request: dict[str, Any] = {"do": "list", "map": map, "after": "", "limit": _PAGE}
+    request.update((name, value) for name, value in options.items() if value)
+    for _ in range(_LIST_TRIES):
+        with _tolerate("not found"):  # the snapshot has ended, as with the loss of its daemon
+            return await _pages(ask, request)
+    raise DataError("conflict", "the list has lost its snapshot %d times; list the map again" % _LIST_TRIES)
 
-    def __init__(self, space: str, map: str, prefix: str, raw: bool) -> None:
-        if not _text("map", map):  # the daemon would list the maps of the space
-            raise DataError("invalid", "the name of the map is empty")
-        options = {"prefix": _text("prefix", prefix), "raw": bool(raw), "binary": (space, map) == _STORE}
-        self.request: dict[str, Any] = {"do": "list", "map": map, "after": ""}
-        self.request.update((name, value) for name, value in options.items() if value)
-        self.more = True
-        self._imported: Optional[int] = None  # of the first page
 
-    def take(self, answer: dict[str, Any]) -> list[dict[str, Any]]:
-        """Takes the answer to request, and returns its entries."""
-        entries: list[dict[str, Any]] = _done(answer)["entries"]
-        imported = answer.get("imported", 0)
-        if self._imported not in (None, imported):
-            raise DataError("conflict", "an import has replaced the space during the list; list the map again")
-        self._imported = imported
-        for e in entries:
-            if "key_bytes" in e:
-                e["key"] = _key(base64.b64decode(e["key_bytes"]))
-        if entries:
-            self.request["after"] = entries[-1]["key"]
-        self.more = answer.get("more", False)
-        return entries
+async def _pages(ask: _Ask, request: dict[str, Any]) -> list[Entry]:
+    """Reads all pages before the caller sees one, so that a slow loop does not outlast the snapshot."""
+    page = await ask(request)
+    if page.get("more"):  # only a long list needs a daemon that knows snapshots
+        page = await ask({**request, "snapshot": "new"})
+    found: list[Entry] = []
+    while True:
+        for e in page["entries"]:
+            key = _key(base64.b64decode(e["key_bytes"])) if "key_bytes" in e else e["key"]
+            if "size" in e:  # the value is too large for the list
+                whole = await ask({"do": "get", "map": request["map"], "key": key, "raw": "raw" in request})
+                if whole["version"] != e["version"]:
+                    raise DataError("not found", "the value of the snapshot has been replaced")
+                found.append(_decode_entry(key, whole))
+            else:
+                found.append(_decode_entry(key, e))
+        if not page.get("more"):
+            return found
+        page = await ask({**request, "after": found[-1].key, "snapshot": page["snapshot"]})
 
 
 class Transaction(_Draft):
@@ -155,6 +180,7 @@ class Transaction(_Draft):
 
     def __init__(self, data: Data) -> None:
         super().__init__(data._ask_blocking, data._lacks())
+        self._space = data._space
 
     def get(self, map: str, key: str, default: Any = None) -> Any:
         """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
@@ -184,8 +210,9 @@ class Data:
     every value is read as its stored bytes. Keys of a dict are read back as strings, so a dict with both 7 and "7"
     raises ValueError.
 
-    The keys of etcd's clients are the map "keys" in the space "etcd". Read them with raw=True, and put bytes. If such a
-    key is not UTF-8, key.encode(errors="surrogateescape") returns its bytes."""
+    The keys of etcd's clients are the map "keys" in the space "etcd". Their values are never JSON: put takes str or
+    bytes, and a read returns str, or bytes if the value is not UTF-8. If such a key is not UTF-8,
+    key.encode(errors="surrogateescape") returns its bytes."""
 
     def __init__(self, session: Union[Session, Roamer], space: str = "main") -> None:
         if not isinstance(session, (Session, Roamer)):
@@ -261,15 +288,9 @@ class Data:
         return result
 
     def entries(self, map: str, *, prefix: str = "", raw: bool = False) -> Iterator[Entry]:
-        """Returns the entries of a map whose keys begin with prefix, sorted by key. They come in several parts, so
-        they need not be of one moment. If an exact import replaces the space meanwhile, it raises DataError."""
-        listing = _Listing(self._space, map, prefix, raw)
-        while listing.more:
-            for e in listing.take(self._send(listing.request)):
-                # A value that is too large for the list has only its size there.
-                found = self.entry(map, e["key"], raw=raw) if "size" in e else _decode_entry(e["key"], e)
-                if found is not None:
-                    yield found
+        """Returns the entries of a map whose keys begin with prefix, sorted by key. They are all of one moment,
+        and the first step of the loop reads them all into memory."""
+        yield from _finish(_list(self._ask_blocking, self._space, map, prefix, raw))
 
     def add(self, counter: str, delta: int = 1) -> int:
         """Adds to a counter, and returns its new value. A new counter begins at 0."""
@@ -294,7 +315,8 @@ class Data:
         return _done(self._send(request))
 
     def _send(self, request: dict[str, Any]) -> dict[str, Any]:
-        return self._answer(_checked(self._space, request), time.monotonic() + _ANSWER)
+        answer = self._answer(_checked(self._space, request), time.monotonic() + _ANSWER)
+        return _with_texts(self._space, request, answer)
 
     def _answer(self, request: dict[str, Any], until: float) -> dict[str, Any]:
         """Asks one daemon after the other, unless the one that was lost has perhaps made the change."""

@@ -10,7 +10,7 @@ from typing import Any, Callable, Optional
 from ._arguments import _TTL, _number, _text, _ttl
 from ._errors import DataError, UnknownOutcome
 from ._turns import _Place, _Turn, _Wants
-from ._values import _answered, _raw, _refuse_rounding, _stored, _value
+from ._values import _answered, _read_back, _refuse_rounding, _stored
 
 # Sends a request and returns its answer, or raises its refusal.
 _Ask = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
@@ -24,6 +24,7 @@ class _Draft:
     """The reads and changes of one run of a function. The subclasses offer the reads, for threads or for tasks."""
 
     _is_async = False  # the function is a coroutine
+    _space = ""  # a transaction sets it
 
     def __init__(self, ask: _Ask, lacks: Optional[_Lacks] = None) -> None:
         self._send, self._lacks = ask, lacks
@@ -65,7 +66,7 @@ class _Draft:
             self._read.setdefault(place, await self._load(place, {"map": map, "key": key}))
         change = self._changes.get(place)
         if change is not None:
-            return _value(_raw(change)) if change["do"] == "put" else default
+            return _read_back(self._space, change) if change["do"] == "put" else default
         value, version = self._read[place]
         return value if version else default
 

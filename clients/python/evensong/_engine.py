@@ -19,7 +19,7 @@ from ._address import _COMMAS, _SCHEME, _Address
 from ._arguments import _TTL, _patience, _text
 from ._bells import _Bell
 from ._copies import _Absence, _Feed
-from ._data import _ANSWER, Entry
+from ._data import _ANSWER, Entry, _for_map
 from ._ephemerals import _put_ephemeral
 from ._errors import Code, DataError, Error, UnknownOutcome
 from ._handshake import Auth, Handshake
@@ -33,7 +33,7 @@ from ._terms import _Negotiation
 from ._turns import _Place
 from ._updates import _change, _Operation
 from ._uwsgi import _warn_without_threads
-from ._values import _raw, _stored, _value
+from ._values import _STORE, _plain_value, _raw, _stored, _value
 
 
 def _is_host(address: object) -> bool:
@@ -136,7 +136,7 @@ class _Engine(_Reader):
 
     async def put_ephemeral(self, bell: _Bell, map: str, key: str, value: Any) -> int:
         _warn_without_threads("an ephemeral entry")
-        op = _put_ephemeral(map, key, _raw(_stored(value)))
+        op = _put_ephemeral(map, key, _raw(_for_map(self.space, {"map": map, **_stored(value)})))
         await self.do(bell, op, time.monotonic() + _ANSWER)
         return op.version
 
@@ -260,4 +260,6 @@ class _Engine(_Reader):
                     raise feed.fault
                 return None
             key, version, value = feed.take()
-        return Entry(key, value if raw or value is None else _value(value), version, value is None)
+        is_plain = (self.space, feed.name) == _STORE and key != ""  # see Entry.synced
+        decode = _plain_value if is_plain else _value
+        return Entry(key, value if raw or value is None else decode(value), version, value is None)

@@ -9,7 +9,7 @@ import decimal
 import json
 import re
 from itertools import chain
-from typing import Any
+from typing import Any, Union
 
 # The strings and the punctuation of JSON.
 _TOKENS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*":?|[\[\]{},]')
@@ -18,6 +18,9 @@ _SCALARS = {str, int, float, bool, type(None)}
 _LONG = b"0" * 18  # a float keeps 17 digits
 _ZEROS = bytes.maketrans(b"123456789", b"000000000")
 _COMMAS = bytes.maketrans(b"[:- ", b",,,,")  # all that can precede the digits of a number
+
+# The space and the map of etcd's clients. Their values are plain text or bytes, and never JSON.
+_STORE = "etcd", "keys"
 
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
@@ -96,6 +99,30 @@ def _raw(stored: dict[str, Any]) -> bytes:
 def _answered(answer: dict[str, Any]) -> Any:
     """Returns the value in the answer to a read."""
     return base64.b64decode(answer["bytes"]) if "bytes" in answer else answer["value"]
+
+
+def _plain(stored: dict[str, Any]) -> dict[str, Any]:
+    """Converts a result of _stored, or a request that has one, for the map of etcd's clients."""
+    if "value" not in stored:
+        return stored
+    rest = dict(stored)
+    value = rest.pop("value")
+    if not value.startswith(b'"'):
+        raise TypeError("value: etcd's keys take only str or bytes; to store JSON, pass json.dumps(value)")
+    return {**rest, **_stored(json.loads(value).encode())}
+
+
+def _plain_value(raw: bytes) -> Union[str, bytes]:
+    """Decodes a value of etcd's clients. It stays bytes if it is not UTF-8."""
+    try:
+        return raw.decode()
+    except UnicodeDecodeError:
+        return raw
+
+
+def _read_back(space: str, put: dict[str, Any]) -> Any:
+    """Returns the value that a read gets after a put."""
+    return _plain_value(_raw(_plain(put))) if (space, put["map"]) == _STORE else _value(_raw(put))
 
 
 def _key(raw: bytes) -> str:

@@ -32,7 +32,8 @@ def members(node):
 def show(body, within=""):
     for node in body:
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) and public(node.name):
-            kind = "async def" if isinstance(node, ast.AsyncFunctionDef) else "def"
+            yields = any(isinstance(part, ast.Yield) for part in ast.walk(node))  # its caller does not await it
+            kind = "async def" if isinstance(node, ast.AsyncFunctionDef) and not yields else "def"
             print(f"{kind} {within}{node.name}({parameters(node.args)})")
         elif isinstance(node, ast.ClassDef) and public(node.name):
             print(f"class {node.name}({', '.join(ast.unparse(b) for b in node.bases)})")
