@@ -136,7 +136,8 @@ type Replica struct {
 	History *History
 	// ApplyView, if set, changes the state when a view begins, for example to remove departed members from a presence
 	// list. It is ordered like an update, and must be deterministic. A joiner does not get the views that its snapshot
-	// includes. Set it at all members; otherwise they call Warn. Views do not count as updates in a merge.
+	// includes. Set it at all members: Run fails at a member that differs in this from the state's holder. Views do not
+	// count as updates in a merge.
 	ApplyView func(members []string)
 	// Obsolete, if set, is called as soon as this member's state has lost a merge or has been suspended, ahead of the
 	// queued updates. Stop serving the state until the next Ready.

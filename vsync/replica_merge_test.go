@@ -180,16 +180,24 @@ func TestSavePanicsInAMerge(t *testing.T) {
 	})
 }
 
+// A member whose state would differ gets none, and the holder continues.
 func TestApplyViewAtSomeMembers(t *testing.T) {
-	inWorld(t, distant, func(w *world) {
-		a := w.holder("a", func(r *vsync.Replica) { r.ApplyView = func([]string) {} })
-		b := w.holder("b")
-		w.holder("c")
-		for _, m := range []*member{a, b} {
-			w.wantError(m.warnings, nil, "ApplyView is not set at #b1#b;")
-			w.checkComplete(m)
-		}
-	})
+	follow := func(r *vsync.Replica) { r.ApplyView = func([]string) {} }
+	ignore := func(*vsync.Replica) {}
+	for _, edits := range [][2]func(*vsync.Replica){{follow, ignore}, {ignore, follow}} {
+		inWorld(t, distant, func(w *world) {
+			a := w.holder("a", edits[0])
+			b := w.join("b", edits[1])
+			w.until("the end of Run", func() bool { return b.ended })
+			w.wantError(b.err, nil, "only one of this member and #a")
+			w.checkComplete(w.holder("c", edits[0]))
+			w.wantError(a.warnings, nil, "ApplyView is not set at")
+			w.checkComplete(a)
+			if b.ready || a.ended {
+				w.t.Errorf("SURVIVES: the joiner is ready: %v; the holder has ended: %v", b.ready, a.ended)
+			}
+		})
+	}
 }
 
 // storedHistory has the time, an age of 1 s, the origin, history, views and flags, and two tallies.
