@@ -29,7 +29,8 @@ func TestGevent(t *testing.T) {
 
 var (
 	threadsLeft  = regexp.MustCompile(`threads after \w+: (\d+)`)
-	neededOption = regexp.MustCompile(`RuntimeWarning: evensong: .*; set ([a-z-]+)`)
+	neededOption = regexp.MustCompile(`(?:RuntimeWarning|refused): evensong: .*; set ([a-z-]+)`)
+	refusedEntry = regexp.MustCompile(`refused: evensong: an ephemeral entry .*; set ([a-z-]+)`)
 )
 
 // TestUWSGI: no call leaves a thread in the master, where it could hang the workers. Warnings name the missing option.
@@ -62,6 +63,9 @@ func TestUWSGI(t *testing.T) {
 			}
 			if got := captured(neededOption, log); !slices.Equal(got, tt.warnings) {
 				t.Errorf("the warnings name %q; want %q", got, tt.warnings)
+			}
+			if got := captured(refusedEntry, log); !slices.Equal(got, tt.warnings) {
+				t.Errorf("the refusals of an ephemeral entry name %q; want %q", got, tt.warnings)
 			}
 			threads := captured(threadsLeft, log)
 			if !strings.Contains(tt.options, "lazy-apps") && !slices.Equal(threads, []string{"1"}) {

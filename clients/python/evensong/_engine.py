@@ -32,7 +32,7 @@ from ._sockets import _context
 from ._terms import _Negotiation
 from ._turns import _Place
 from ._updates import _change, _Operation
-from ._uwsgi import _warn_without_threads
+from ._uwsgi import _refuse_without_threads, _warn_without_threads
 from ._values import _STORE, _plain_value, _raw, _stored, _value
 
 
@@ -135,7 +135,7 @@ class _Engine(_Reader):
         return {"outcome": "done", "version": op.version, "deleted" if op.range else "value": number}
 
     async def put_ephemeral(self, bell: _Bell, map: str, key: str, value: Any) -> int:
-        _warn_without_threads("an ephemeral entry")
+        _refuse_without_threads("an ephemeral entry")
         op = _put_ephemeral(map, key, _raw(_for_map(self.space, {"map": map, **_stored(value)})))
         await self.do(bell, op, time.monotonic() + _ANSWER)
         return op.version

@@ -19,12 +19,26 @@ def _before_fork() -> bool:
     return not any(getattr(uwsgi, name, bool)() for name in ("mule_id", "i_am_the_spooler"))
 
 
-def _warn_without_threads(what: str) -> None:
-    """Warns if a thread of the package could not serve something between the program's calls."""
-    uwsgi = sys.modules.get("uwsgi")
+def _why_no_thread(what: str) -> str:
+    """Explains why a thread of the package could not serve something between the program's calls. Empty: it can."""
     if _before_fork():
-        text = "evensong: %s needs a thread, which cannot outlast a fork of uWSGI's master; set lazy-apps" % what
-        warnings.warn(text + " and enable-threads", RuntimeWarning, stacklevel=1)
-    elif not getattr(uwsgi, "has_threads", True):
-        text = "evensong: %s needs a thread, which uWSGI stops between requests; set enable-threads" % what
-        warnings.warn(text, RuntimeWarning, stacklevel=1)
+        why = "cannot outlast a fork of uWSGI's master; set lazy-apps and enable-threads"
+    elif not getattr(sys.modules.get("uwsgi"), "has_threads", True):
+        why = "uWSGI stops between requests; set enable-threads"
+    else:
+        return ""
+    return "evensong: %s needs a thread, which %s" % (what, why)
+
+
+def _warn_without_threads(what: str) -> None:
+    """Warns about something that works during a call, and reports its own loss."""
+    why = _why_no_thread(what)
+    if why:
+        warnings.warn(why, RuntimeWarning, stacklevel=1)
+
+
+def _refuse_without_threads(what: str) -> None:
+    """Refuses something that would end unnoticed."""
+    why = _why_no_thread(what)
+    if why:
+        raise RuntimeError(why)

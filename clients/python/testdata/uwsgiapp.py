@@ -12,6 +12,13 @@ def report(call):
     print("threads after %s: %d" % (call, threading.active_count()), flush=True)
 
 
+def put_ephemeral(key):
+    try:
+        space.put_ephemeral("state", key, 1)
+    except RuntimeError as e:
+        print("refused:", e, flush=True)
+
+
 space = evensong.Space(os.environ["EVENSONG_SERVER"], "web")
 report("opening")
 space.update("state", "starts", lambda old: (old or 0) + 1)
@@ -20,7 +27,7 @@ twin = evensong.AsyncSpace(os.environ["EVENSONG_SERVER"], "web")
 asyncio.run(twin.get("state", "starts"))
 report("asyncio")
 if os.environ.get("HOLDS"):
-    space.put_ephemeral("state", "running", 1)
+    put_ephemeral("running")
     report("put_ephemeral")
     with space.lock("migration", timeout=0) as lock:
         space.put("state", "migrated", True)
@@ -33,6 +40,6 @@ if os.environ.get("HOLDS"):
 
 def application(request, respond):
     if request["PATH_INFO"] == "/ephemeral":
-        space.put_ephemeral("state", "worker", 1)
+        put_ephemeral("worker")
     respond("200 OK", [])
     return [b"%d" % space.add("visits")]
