@@ -81,7 +81,7 @@ type widerTallies struct {
 	Extra int
 }
 
-// A type that gets its own format keeps the sharing of the stored snapshot. With other fields, it logs the loss.
+// A type that gets its own format keeps the sharing of the stored snapshot. With other fields, it does not open.
 func TestFormatAddedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -91,9 +91,48 @@ func TestFormatAddedLater(t *testing.T) {
 			t.Errorf("EQUAL: the sum is %d", sum)
 		}
 		own.space.Close() // otherwise it could write the snapshot for the next copy
-		wider := openAlbum(t, c.open(), func() *widerTallies { return &widerTallies{} })
-		if configOf(wider.space).Problems.Count(inproc.ProblemSharing) != 1 {
-			t.Error("the loss of sharing is not reported")
+		_, err := OpenMachine(t.Context(), c.open(), "album", func() *widerTallies { return &widerTallies{} })
+		if !strings.Contains(fmt.Sprint(err), "which Restore would lose") {
+			t.Errorf("a type that would lose the sharing: %v", err)
+		}
+	})
+}
+
+// windows has two slices that overlap after its first operation.
+type windows struct{ Line, Head []int }
+
+// Apply adds through one slice, and reads through the other.
+func (x *windows) Apply(Moment, string) int {
+	if x.Line == nil {
+		x.Line = make([]int, 2)
+		x.Head = x.Line[:1]
+	}
+	x.Line[0]++
+	return x.Head[0]
+}
+
+// A snapshot that would restore another state does not replace the log.
+func TestLossySnapshotFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		logged := captureLog(t)
+		c := newCluster(t, 1)
+		fresh := func() *windows { return new(windows) }
+		first := openAlbum(t, c.open(), fresh)
+		addPages(t, first, 20)
+		synctest.Wait()
+		if configOf(first.space).Problems.Count(inproc.ProblemSnapshot) != 1 || !strings.Contains(logged(), "overlap") {
+			t.Errorf("the failed snapshot is not reported:\n%s", logged())
+		}
+		first.space.Close()
+		if sum := addPages(t, openAlbum(t, c.open(), fresh), 1); sum != 21 {
+			t.Errorf("EQUAL: the sum is %d", sum)
+		}
+		_, err := OpenMachine(t.Context(), c.open(), "other", func() *windows {
+			line := make([]int, 2)
+			return &windows{line, line[:1]}
+		})
+		if !strings.Contains(fmt.Sprint(err), "overlap") {
+			t.Errorf("with an initial state that no snapshot keeps: %v", err)
 		}
 	})
 }

@@ -121,13 +121,12 @@ type misversioned struct{ Sum int }
 func (m *misversioned) Apply(at Moment, _ int) int { return at.Version }
 func (m *misversioned) Version() uint64            { return 2 }
 
-// A released program with such a method must still open its state machine.
-func TestWrongSignatureIsLogged(t *testing.T) {
+// The program would follow other rules than its author expects.
+func TestWrongSignatureIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		logged := captureLog(t)
-		o := start(newCluster(t, 1), func() *misversioned { return new(misversioned) })
-		if version := perform(t, o, 1); version != 0 || strings.Count(logged(), "signature Version() int") != 1 {
-			t.Errorf("the version is %d, and the log has:\n%s", version, logged())
+		_, err := OpenMachine(t.Context(), newCluster(t, 1).open(), "m", func() *misversioned { return new(misversioned) })
+		if err == nil || !strings.Contains(err.Error(), "signature Version() int") {
+			t.Errorf("OpenMachine returns %v", err)
 		}
 	})
 }

@@ -3,6 +3,7 @@
 package machines
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -250,9 +251,9 @@ func OpenDisk[Op, R any](ctx context.Context, s *Space, name string, store diskS
 	r.version = versionOf(store)
 	r.shape = shapeOf(r.version, reflect.TypeFor[R]())
 	r.outline = o.operations.Outline
-	err := r.prepare(statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()))
+	err := r.prepare(cmp.Or(statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()),
+		statecodec.CheckStoreMethods(reflect.TypeOf(store), reflect.TypeFor[Op]())))
 	if err == nil {
-		s.warnOnce(name, ignoredMethod, statecodec.CheckStoreMethods(reflect.TypeOf(store), reflect.TypeFor[Op]()))
 		o.run, err = r, r.open(ctx)
 	}
 	return o, err

@@ -98,7 +98,11 @@ func useMachine[M, Op, R any](ctx context.Context, s *Space, name string, t Type
 	if err != nil {
 		return nil, err
 	}
-	s.warnOnce(name, ignoredMethod, statecodec.CheckMethods(reflect.TypeOf(rules.machine), reflect.TypeFor[Op]()))
+	err = statecodec.CheckMethods(reflect.TypeOf(rules.machine), reflect.TypeFor[Op]())
+	if err != nil {
+		rules.states.current.release()
+		return nil, err
+	}
 	version := versionOf(rules.machine)
 	shape := shapeOf(version, reflect.TypeFor[M](), reflect.TypeFor[R]())
 	hostAdvice := statecodec.HostAdvice(reflect.TypeFor[M](), reflect.TypeFor[Op](), reflect.TypeFor[R]())

@@ -149,10 +149,6 @@ func (s *Space) warnOnce(machine, message string, reason error) {
 	}
 }
 
-// ignoredMethod is the message for the result of statecodec.CheckMethods. Existing programs with such a method still
-// open their state machines.
-const ignoredMethod = "a state machine has a method that is never called"
-
 func (s *Space) logProblem(machine string, kind problemKind, err error) {
 	s.logLine(problemLines[kind].level, problemLines[kind].message, machine, err)
 }

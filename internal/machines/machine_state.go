@@ -162,8 +162,9 @@ func (s *states) restore(from *snapshot, isSameShape bool) (any, error) {
 		if machine != nil {
 			return machine, nil
 		}
-		from.side.Unrecorded = []string{"Restore has received the JSON of an older snapshot, " +
-			"without its shared pointers and its bytes that are not UTF-8"}
+		return nil, errors.New("the stored snapshot has shared pointers or bytes that are not UTF-8, which Restore " +
+			"would lose; first deploy a release that adds only Snapshot, Restore and a higher Version, and then " +
+			"change the fields")
 	}
 	r := from.reader()
 	isCompared := isSameShape && !s.streams

@@ -166,11 +166,18 @@ func (f *machineCopy) lockForSnapshot() (unlock func()) {
 	}
 }
 
-// reportSharing logs the fields whose shared memory a snapshot does not record.
-func (f *machineCopy) reportSharing(s *snapshot) {
-	if len(s.side.Unrecorded) > 0 {
-		f.report(problemSharing, errors.New(strings.Join(s.side.Unrecorded, "; ")))
+// checkRecorded refuses a snapshot that would restore another state, because it would replace the log. If only later
+// snapshots are at risk, it logs that.
+func (f *machineCopy) checkRecorded(s *snapshot) error {
+	if len(s.side.Unrecorded) == 0 {
+		return nil
 	}
+	reasons := errors.New(strings.Join(s.side.Unrecorded, "; "))
+	if s.side.IsLossy {
+		return fmt.Errorf("a snapshot would change the state: %w; or write the methods Snapshot and Restore", reasons)
+	}
+	f.report(problemSharing, reasons)
+	return nil
 }
 
 func (f *machineCopy) stopStoring() {
@@ -211,7 +218,9 @@ func (f *machineCopy) agree(ctx context.Context, at uint64) error {
 func (f *machineCopy) store(s *snapshot) error {
 	ctx, p := f.space.ctx, s.info.Position
 	mine := f.writes(p)
-	f.reportSharing(s)
+	if err := f.checkRecorded(s); err != nil {
+		return err
+	}
 	if err := f.reportDrops(ctx); err != nil {
 		return err
 	}
@@ -265,6 +274,9 @@ func (f *machineCopy) first() (writes []update.Write, err error) {
 		err = s.write(s)
 		s.seal()
 	}
+	if err == nil {
+		err = f.checkRecorded(s)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -272,7 +284,6 @@ func (f *machineCopy) first() (writes []update.Write, err error) {
 	if sizeOf(&s.info)+outlines > maxFirst {
 		return []update.Write{f.want()}, nil
 	}
-	f.reportSharing(s)
 	s.info.Position = update.FirstPosition
 	for i, piece := range s.allPieces() {
 		writes = append(writes, f.piece(s.info.Position, i, piece))
@@ -334,7 +345,6 @@ func (f *machineCopy) restore(s *snapshot) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStopped, err)
 	}
-	f.reportSharing(s)
 	f.reportChanges()
 	return nil
 }

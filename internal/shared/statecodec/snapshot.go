@@ -29,6 +29,7 @@ type snapshotter interface {
 type Side struct {
 	Table      []byte   // for Load; nil: the state needs none. Equal states can have different tables
 	Unrecorded []string // sentences about fields that a restore changes, for example because they overlap
+	IsLossy    bool     // Unrecorded is about values of this state, and not only about its type
 }
 
 // IsCustom reports whether the machine's own methods, or another codec than JSON, write its snapshots.

@@ -69,7 +69,7 @@ func (g *graph) side() (Side, error) {
 	if w.isWhole {
 		w.out[0] = tableWhole
 	} else if !g.needsTable {
-		return Side{Unrecorded: g.unrecorded(nil)}, nil
+		return g.sideWith(nil, nil), nil
 	}
 	w.uint(len(g.names))
 	for _, name := range g.names {
@@ -81,7 +81,12 @@ func (g *graph) side() (Side, error) {
 		w.node(n)
 	}
 	table := binary.LittleEndian.AppendUint32(w.out, crc32.Checksum(w.out, castagnoli))
-	return Side{Table: table, Unrecorded: g.unrecorded(groups)}, w.err
+	return g.sideWith(table, groups), w.err
+}
+
+func (g *graph) sideWith(table []byte, groups [][]span) Side {
+	unrecorded := g.unrecorded(groups) // adds to g.losses
+	return Side{Table: table, Unrecorded: unrecorded, IsLossy: len(g.losses) > 0}
 }
 
 func (w *writer) numberOf(n *node) int {
