@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"reflect"
 	"testing"
 
@@ -73,7 +72,7 @@ func checkDiskMachine[M replicated.DiskMachine[Op, R], Op, R any](dir string, s 
 	if s.Open == nil || s.Read == nil {
 		return errors.New("set DiskStore.Open and DiskStore.Read")
 	}
-	c := &diskCheck{root: dir, foreign: newForeignHost(operations)}
+	c := &diskCheck{root: dir, foreign: newForeignHost()}
 	c.createUnmarked = s.CreateUnmarked
 	c.open = func(dir string) (diskMethods, error) { return s.Open(dir) }
 	c.read = func(store diskMethods) (any, error) { return s.Read(store.(M)) }
@@ -87,18 +86,13 @@ func checkDiskMachine[M replicated.DiskMachine[Op, R], Op, R any](dir string, s 
 			return nil, err
 		}
 		if x.isAbroad {
-			statecodec.MoveTimes(&op, c.foreign.ofOperation)
+			statecodec.MoveTimes(&op, c.foreign.ofDecoded)
 		}
 		return x.store.(M).Apply(at, op)
 	}
-	for i := range operations {
-		b, err := json.Marshal(&operations[i])
-		if err != nil {
-			return fmt.Errorf("operation %d: %w", i+1, err)
-		}
-		c.operations = append(c.operations, b)
-	}
-	err := cmp.Or(statecodec.CheckValues(statecodec.JSON{}, reflect.TypeFor[Op](), reflect.TypeFor[R]()),
+	var err error
+	c.operations, err = asSent(operations)
+	err = cmp.Or(err, statecodec.CheckValues(statecodec.JSON{}, reflect.TypeFor[Op](), reflect.TypeFor[R]()),
 		statecodec.CheckStoreMethods(reflect.TypeFor[M](), reflect.TypeFor[Op]()))
 	if err != nil {
 		return err

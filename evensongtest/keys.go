@@ -141,6 +141,10 @@ type keyedStep[Op any] struct {
 }
 
 func (s *keyedStep[Op]) prepare(i int, op Op) error {
+	op, err := statecodec.NewOperations[Op](statecodec.JSON{}).InUTC(op)
+	if err != nil {
+		return fmt.Errorf("operation %d: %w", i+1, err)
+	}
 	b, err := json.Marshal(&op)
 	s.name = fmt.Sprintf("operation %d, %.100s", i+1, b)
 	if err != nil {

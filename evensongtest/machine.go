@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"reflect"
 	"testing"
 	"testing/synctest"
@@ -19,7 +18,7 @@ import (
 // compares their results and states. fresh is the function for [replicated.OpenMachine]. The test fails if
 //
 //   - Apply depends on the order of a map, the clock, random numbers, or variables outside of the state,
-//   - Apply depends on the host's time zone through a decoded time, or stores or returns a local time,
+//   - Apply depends on the host's time zone through a restored time, or stores or returns a local time,
 //   - a snapshot lacks a part of the state,
 //   - fields share memory in a way that a snapshot cannot record, as overlapping slices do,
 //   - the function that Freeze returns sees later operations,
@@ -34,7 +33,7 @@ import (
 //
 // Choose operations that reach all parts of Apply. CheckMachine cannot find causes that stay the same while the test
 // runs: the name of the host, files, variables that are set when the program starts, the processor's floating point,
-// and a local time that Apply only calculates with. If programs send times outside of UTC, include such a time.
+// and a local time that Apply only calculates with. Times in operations arrive in UTC, as with Do.
 //
 // CheckMachine has a virtual time of its own. So do not call it in a function that [synctest.Test] runs.
 func CheckMachine[M replicated.Machine[Op, R], Op, R any](t *testing.T, fresh func() M, operations ...Op) {
@@ -67,7 +66,7 @@ func checkMachine[M replicated.Machine[Op, R], Op, R any](fresh func() M, operat
 	}
 	c := &comparison{
 		fresh:   func() any { return fresh() },
-		foreign: newForeignHost(operations),
+		foreign: newForeignHost(),
 		apply: func(x *instance, at replicated.Moment, operation []byte) ([]byte, error) {
 			var op Op // each copy gets its own, as in programs
 			if err := json.Unmarshal(operation, &op); err != nil {
@@ -76,18 +75,15 @@ func checkMachine[M replicated.Machine[Op, R], Op, R any](fresh func() M, operat
 			if x.host == nil {
 				return json.Marshal(x.machine.(M).Apply(at, op))
 			}
-			statecodec.MoveTimes(&op, x.host.ofOperation)
+			statecodec.MoveTimes(&op, x.host.ofDecoded)
 			result := x.machine.(M).Apply(at, op)
 			b, err := json.Marshal(result)
 			return b, cmp.Or(err, checkZones("the result", result))
 		},
 	}
-	for i := range operations {
-		b, err := json.Marshal(&operations[i])
-		if err != nil {
-			return fmt.Errorf("operation %d: %w", i+1, err)
-		}
-		c.operations = append(c.operations, b)
+	c.operations, err = asSent(operations)
+	if err != nil {
+		return err
 	}
 	return c.run()
 }

@@ -134,7 +134,11 @@ func (r *release[M, Op, R]) record(file string, operations []Op) error {
 	}
 	out := recording{Format: recordingFormat, Version: r.version, State: r.state.String(), Result: r.result.String()}
 	for i, operation := range operations {
-		b, err := r.operations.Encode(operation, math.MaxInt)
+		var b []byte
+		operation, err := r.operations.InUTC(operation)
+		if err == nil {
+			b, err = r.operations.Encode(operation, math.MaxInt)
+		}
 		if err != nil {
 			return fmt.Errorf("operation %d: %w", i+1, err)
 		}

@@ -5,6 +5,7 @@ package evensongtest
 import (
 	"cmp"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -18,27 +19,25 @@ const zoneCause = "Apply depends on the time zone. " + statecodec.ZoneRemedy + "
 
 // A foreignHost has a zone in which the offset of each decoded time fits, but changes just before and after that time.
 type foreignHost struct {
-	// isLocal has the Unix times that the test's operations have only in time.Local. Their JSON lacks an offset if the
-	// test runs in UTC, but has one on other hosts.
-	isLocal map[int64]bool
-	zones   map[[2]int64]*time.Location // by Unix time and offset, so that equal times stay equal as keys
+	zones map[[2]int64]*time.Location // by Unix time and offset, so that equal times stay equal as keys
 }
 
-func newForeignHost(operations any) *foreignHost {
-	h := &foreignHost{map[int64]bool{}, map[[2]int64]*time.Location{}}
-	statecodec.VisitTimes(&operations, func(t time.Time) {
-		wasLocal, isKnown := h.isLocal[t.Unix()]
-		h.isLocal[t.Unix()] = t.Location() == time.Local && (wasLocal || !isKnown)
-	})
-	return h
-}
+func newForeignHost() *foreignHost { return &foreignHost{map[[2]int64]*time.Location{}} }
 
-// ofOperation returns the zone of a time in an operation; nil: it is the same on all hosts.
-func (h *foreignHost) ofOperation(t time.Time) *time.Location {
-	if t.Location() == time.UTC && h.isLocal[t.Unix()] {
-		t = t.In(time.FixedZone("", 0))
+// asSent returns the JSON of operations with their times in UTC, as Do sends them.
+func asSent[Op any](operations []Op) ([][]byte, error) {
+	sender := statecodec.NewOperations[Op](statecodec.JSON{})
+	sent := make([][]byte, len(operations))
+	for i, op := range operations {
+		op, err := sender.InUTC(op)
+		if err == nil {
+			sent[i], err = json.Marshal(&op)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("operation %d: %w", i+1, err)
+		}
 	}
-	return h.ofDecoded(t)
+	return sent, nil
 }
 
 // ofDecoded returns the zone of a decoded time; nil: it is the same on all hosts.

@@ -51,14 +51,14 @@ func TestCheckMachineFindsTimeZone(t *testing.T) {
 		at      time.Time
 		depends bool
 	}{
-		{"store,renew", berlin, true},
-		{"store,renew", berlin.Local(), true},
+		{"store,renew", berlin, false},
+		{"store,renew", berlin.Local(), false},
 		{"store,renew", berlin.UTC(), false},
 		{"store in UTC,renew", berlin, false},
 		{"store,compare", berlin, false},
 		{"store,compare", berlin.Local(), false},
-		{"calculate", berlin, true},
-		{"print", berlin, true},
+		{"calculate", berlin, false},
+		{"print", berlin, false},
 		{"store with an offset,renew", berlin.UTC(), true},
 		{"store a local time", berlin.UTC(), true},
 		{"return a local time", berlin.UTC(), true},
@@ -116,6 +116,21 @@ func TestStoppedCopyNamesFloatingPoint(t *testing.T) {
 		time.Sleep(time.Second)
 		if !strings.Contains(fmt.Sprint(second.Err()), "arm64") {
 			t.Error(second.Err())
+		}
+	})
+}
+
+func TestDoSendsUTC(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		space := Config{}.Start(t, "a").Open("a", "s")
+		o, err := replicated.OpenMachine(t.Context(), space, "m", func() *calendar { return new(calendar) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		at := []time.Time{time.Date(2027, 1, 15, 9, 0, 0, 0, time.FixedZone("", 3600))}
+		got, err := o.Do(t.Context(), appointment{"print", at})
+		if got != "2027-01-15 08:00:00 +0000 UTC" || err != nil || at[0].Hour() != 9 {
+			t.Errorf("Apply has %v, and the caller %v: %v", got, at, err)
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"evensong/daemon"
@@ -91,17 +92,19 @@ func (s *studio) readJSON(path string, into any) {
 // release. Never change the archives.
 //
 // Release 0.1.0 exports no state machines. Before 0.5.0, a release cannot open its own snapshot of a cut string, so
-// that answer is the writer's, with the replacement character that the snapshot has.
+// that answer is the writer's, with the replacement character that the snapshot has. Nor does it store shared pointers.
+// So the replays of "cut" and "json" contradict the writer's results, and open only with the option.
 func TestMachinesAsReleased(t *testing.T) {
 	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
 		dir := unpack(t, "machines-"+commit[:8])
-		inStudioAt(t, dir, daemon.Config{}, func(s *studio) { s.wantAnswers(dir) })
+		isLossy := !slices.Contains(testrelease.Since(testrelease.WithLevel), commit)
+		inStudioAt(t, dir, daemon.Config{}, func(s *studio) { s.wantAnswers(dir, isLossy) })
 		if commit == testrelease.WithData {
 			return
 		}
 		inStudio(t, daemon.Config{}, func(s *studio) {
 			s.importFile(filepath.Join(dir, "export"))
-			s.wantAnswers(dir)
+			s.wantAnswers(dir, false) // an import keeps no recorded results
 		})
 	})
 }
@@ -114,7 +117,15 @@ func (s *studio) importFile(path string) {
 	s.must(s.daemon.Import(s.Context(), file, daemon.ImportOptions{}))
 }
 
-func (s *studio) wantAnswers(dir string) {
+func (s *studio) wantAnswers(dir string, isLossy bool) {
+	if isLossy {
+		for _, name := range []string{"json", "cut"} {
+			_, err := replicated.OpenMachine(s.Context(), s.operator, name, func() *oddState { return new(oddState) })
+			s.wantError(err, "had another result")
+			s.options = append(s.options, replicated.WithAcceptedDifferences(name, math.MaxUint64))
+		}
+		s.operator = s.space()
+	}
 	var machines []struct {
 		Name    string
 		Freezes bool // a program with the method Freeze opens it

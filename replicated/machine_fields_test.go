@@ -4,6 +4,7 @@ package replicated
 
 import (
 	"errors"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -95,10 +96,9 @@ func testRemovedField(t *testing.T, pages int) {
 		c := newCluster(t, 1)
 		c.delay = time.Microsecond // otherwise the scheduler decides how far the idle copy lags behind
 		old := start(c, zero[withFees])
-		perform(t, old, "")
-		next := start(c, zero[counts[string]])
+		next := start(c, zero[counts[string]], WithDroppedFields("counts.Fees"))
 		perform(t, next, slices.Repeat([]string{page}, pages)...)
-		if strings.Count(logged(), "values of counts.Fees") != 1 || next.usage().log > 2*minLog {
+		if logged() != "" || next.usage().log > 2*minLog {
 			t.Errorf("KEPT: the usage is %+v, and the log has %q", next.usage(), logged())
 		}
 		count := perform(t, next, "")
@@ -107,7 +107,7 @@ func testRemovedField(t *testing.T, pages int) {
 		wantFees(t, c, count)
 
 		old = start(c, zero[withFees])
-		next = start(c, zero[counts[string]])
+		next = start(c, zero[counts[string]], WithDroppedFields("counts.Fees"))
 		addPages(t, next, 20)
 		old.space.Close() // the running copy takes over the snapshots
 		addPages(t, next, 20)
@@ -115,20 +115,79 @@ func testRemovedField(t *testing.T, pages int) {
 	})
 }
 
-// If the better writer does not react, the other copy writes the snapshot before operations fail.
+// If the better writer does not react, operations fail before a snapshot drops its values.
 func TestBetterWriterHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		logged := captureLog(t)
 		c := newCluster(t, 1)
 		c.limits.MaxLog = 2 * minLog
 		old := start(c, zero[withFees])
 		next := start(c, zero[counts[string]])
-		old.pause()
-		addPages(t, next, 70)
-		if !strings.Contains(logged(), "without the stored fields [counts.Fees]") {
-			t.Errorf("KEPT: the log has %q", logged())
+		resume := old.pause()
+		var err error
+		for i := 0; i < 70 && err == nil; i++ {
+			_, err = next.Do(t.Context(), page)
 		}
+		if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "lacks fields of the other copies") {
+			t.Errorf("KEPT: %v", err)
+		}
+		resume()
+		time.Sleep(time.Minute)
+		wantFees(t, c, addPages(t, next, 40))
 	})
+}
+
+// versions returns the version of each entry in the log of a state machine.
+func (c *cluster) versions(s *Space, machine string) map[string]uint64 {
+	seen := entryVersions{}
+	feed := host{s}.Follow(update.Log, machine, "", seen)
+	defer feed.Stop(errClosed)
+	c.check(feed.Open(c.t.Context()))
+	return seen
+}
+
+type entryVersions map[string]uint64
+
+func (entryVersions) Begin()     {}
+func (entryVersions) Show()      {}
+func (entryVersions) Stop(error) {}
+
+func (e entryVersions) Set(key, _ []byte, version uint64, _ bool) { e[string(key)] = version }
+
+// refuse returns the error of an OpenMachine that must fail, and change nothing.
+func refuse[M Machine[Op, R], Op, R any](t *testing.T, c *cluster, rule string, fresh func() M, opts ...Option) string {
+	t.Helper()
+	s := c.open(opts...)
+	defer s.Close()
+	stored := func() map[string]uint64 {
+		synctest.Wait()
+		return c.versions(s, "service")
+	}
+	before := stored()
+	_, err := OpenMachine(t.Context(), s, "service", fresh)
+	if after := stored(); !errors.Is(err, ErrStopped) || !maps.Equal(before, after) {
+		t.Fatalf("%s: %T opens with %v; the log has %v, and had %v", rule, fresh(), err, after, before)
+	}
+	return err.Error()
+}
+
+// A value is safe from a rollback when its program closes, or a second after its operation.
+func TestRollbackKeepsField(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1)
+			start(c, zero[counts[string]]).space.Close()
+			unused := start(c, zero[withVisits])
+			perform(t, unused, "")
+			unused.space.Close()
+			start(c, zero[counts[string]]).space.Close() // an empty field is no obstacle
+			endAfter(t, c, crashes, zero[withFees], "")
+			got := refuse(t, c, "KEPT", zero[counts[string]])
+			if !strings.Contains(got, `WithDroppedFields("counts.Fees")`) || !strings.Contains(got, "at position") {
+				t.Error(got)
+			}
+			wantFees(t, c, 1)
+		})
+	}
 }
 
 func TestRenamedField(t *testing.T) {
@@ -136,6 +195,7 @@ func TestRenamedField(t *testing.T) {
 		c := newCluster(t, 1)
 		old := start(c, zero[withFees])
 		perform(t, old, "")
+		time.Sleep(time.Second)
 		_, err := OpenMachine(t.Context(), c.open(), "service", zero[withCharges])
 		if err == nil || !strings.Contains(err.Error(), `WithDroppedFields("withCharges.Fees")`) {
 			t.Fatalf("KEPT: a rename beside the old program: %v", err)
@@ -146,12 +206,10 @@ func TestRenamedField(t *testing.T) {
 		old.space.Close()
 		wantFees(t, c, n)
 
-		logged := captureLog(t)
-		s, cable := c.openOverCable()
+		refuse(t, c, "KEPT", zero[withCharges])
+		s, cable := c.openOverCable(WithDroppedFields("withCharges.Fees"))
 		alone, err := OpenMachine(t.Context(), s, "service", zero[withCharges])
-		if err != nil || !strings.Contains(logged(), "withCharges.Fees") {
-			t.Fatalf("KEPT: a rename without the old program: %v; the log has %q", err, logged())
-		}
+		c.check(err)
 		old = start(c, zero[withFees])
 		cable.Pull()
 		addPages(t, old, 20)
@@ -216,7 +274,7 @@ func TestManyFieldsInFullData(t *testing.T) {
 	})
 }
 
-// A program also names a field that was still empty when it opened.
+// A program also keeps a field that was still empty when it opened.
 func TestFieldFilledLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		logged := captureLog(t)
@@ -225,16 +283,13 @@ func TestFieldFilledLater(t *testing.T) {
 		addPages(t, old, 20)
 		old.space.Close()
 		addPages(t, next, 20)
-		if !strings.Contains(logged(), "values of counts.Fees") {
+		if !strings.Contains(logged(), "values in counts.Fees") {
 			t.Errorf("KEPT: the log has %q", logged())
 		}
+		next.space.Close()
+		wantFees(t, c, 40)
 	})
 }
-
-// onlyCharges has other results than withFees.
-type onlyCharges struct{ Charges int }
-
-func (x *onlyCharges) Apply(Moment, string) int { x.Charges++; return x.Charges }
 
 // A starting program requests no snapshot that would erase its own field.
 func TestStartKeepsField(t *testing.T) {
@@ -243,7 +298,7 @@ func TestStartKeepsField(t *testing.T) {
 		old := start(c, zero[withFees])
 		addPages(t, old, 20)
 		old.space.Close()
-		start(c, zero[onlyCharges])
+		start(c, zero[withCharges], WithDroppedFields("withCharges.Fees"))
 		wantFees(t, c, 20)
 
 		c = newCluster(t, 1) // the restart of a canary

@@ -138,19 +138,7 @@ func TestUnusableSnapshot(t *testing.T) {
 		if f.living.Load() != 0 {
 			t.Error("a type without Freeze was discarded")
 		}
-		tryUnusable(t, func() *privateAlbum { return &privateAlbum{*new(albumFaults).newFrozen()} },
-			&privateRefuses, "unreadable")
 	})
-}
-
-// privateAlbum shares no memory with other states, so its snapshots are tested.
-type privateAlbum struct{ frozenAlbum }
-
-var privateRefuses atomic.Bool
-
-func (a *privateAlbum) Restore(r io.Reader) error {
-	a.refuses.Store(privateRefuses.Load())
-	return a.frozenAlbum.Restore(r)
 }
 
 func tryUnusable[M Machine[string, int]](t *testing.T, fresh func() M, fault *atomic.Bool, want string) {
@@ -253,7 +241,7 @@ func TestReusedState(t *testing.T) {
 	})
 }
 
-// A type with Freeze whose states may share a store gets no call of Restore as a test, and the log says so once.
+// A type with Freeze gets no call of Restore as a test, whether or not its fields show a shared store.
 func TestSharedStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults
@@ -265,17 +253,61 @@ func TestSharedStore(t *testing.T) {
 			a := new(albumFaults).newFrozen()
 			a.refuses.Store(true)
 			return a
-		}, WithSharedStore())
+		})
 	})
 }
 
-func trySharedStore(t *testing.T, fresh func() *frozenAlbum, opts ...Option) {
+// slowRestore notes a Restore that overlaps Apply, in any of its states.
+type slowRestore struct {
+	drift
+	restoring *atomic.Int32
+	t         *testing.T
+}
+
+func (s *slowRestore) Restore(r io.Reader) error {
+	s.restoring.Add(1)
+	defer s.restoring.Add(-1)
+	time.Sleep(time.Second)
+	return s.drift.Restore(r)
+}
+
+func (s *slowRestore) Apply(at Moment, n int) int {
+	if s.restoring.Load() > 0 {
+		s.t.Error("LOST: Restore runs beside Apply")
+	}
+	return s.drift.Apply(at, n)
+}
+
+// A second caller of OpenMachine does not test the type beside the copy of the first.
+func TestConcurrentOpening(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newCluster(t, 1).open()
+		var restoring atomic.Int32
+		var callers sync.WaitGroup
+		for range 2 {
+			callers.Go(func() {
+				fresh := func() *slowRestore { return &slowRestore{restoring: &restoring, t: t} }
+				o, err := OpenMachine(t.Context(), s, "service", fresh)
+				if err == nil {
+					_, err = o.Do(t.Context(), 1)
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(time.Second / 2)
+		}
+		callers.Wait()
+	})
+}
+
+func trySharedStore(t *testing.T, fresh func() *frozenAlbum) {
 	logged := captureLog(t)
-	s := newCluster(t, 1).open(opts...)
+	s := newCluster(t, 1).open()
 	openAlbum(t, s, fresh)
 	o := openAlbum(t, s, fresh)
 	n := addPages(t, o, 20)
-	if n != 20 || o.usage().snapshot < minLog || strings.Count(logged(), "are not tested") != 1 {
+	if n != 20 || o.usage().snapshot < minLog || logged() != "" {
 		t.Errorf("LOST: the state has %d pages, the usage is %+v, and the log has %q", n, o.usage(), logged())
 	}
 }

@@ -158,19 +158,93 @@ func TestChangedApply(t *testing.T) {
 	})
 }
 
-// Without a running copy, a changed Apply opens and reports the difference. Two releases that open together agree.
+// endAfter performs operations in a program that then closes, or crashes a second later.
+func endAfter[M Machine[Op, R], Op, R any](t *testing.T, c *cluster, crashes bool, fresh func() M, operations ...Op) {
+	t.Helper()
+	s, cable := c.openOverCable()
+	o, err := OpenMachine(t.Context(), s, "service", fresh)
+	c.check(err)
+	perform(t, o, operations...)
+	if crashes {
+		time.Sleep(time.Second)
+		cable.Pull()
+		time.Sleep(time.Minute) // its entry ends
+	}
+	s.Close()
+}
+
+// acceptedIn returns the position that a refusal names.
+func acceptedIn(t *testing.T, refusal string) (position uint64) {
+	t.Helper()
+	_, advice, _ := strings.Cut(refusal, `WithAcceptedDifferences("service", `)
+	_, err := fmt.Sscanf(advice, "%d)", &position)
+	if err != nil {
+		t.Fatalf("%v: %s", err, refusal)
+	}
+	return position
+}
+
+// Without a running copy, a changed Apply opens only with the option, whatever its shape and the place of the
+// difference. The option is needed once.
+func TestContradictedResult(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		for _, operations := range [][]int{{13, 1}, {1, 13}} {
+			synctest.Test(t, func(t *testing.T) {
+				contradict(t, crashes, operations, drifting(1))
+				contradict(t, crashes, operations, func() *widerDrift { return &widerDrift{drift{wrong: 1}} })
+			})
+		}
+	}
+}
+
+func contradict[M Machine[int, int]](t *testing.T, crashes bool, operations []int, changed func() M) {
+	c := newCluster(t, 1)
+	endAfter(t, c, crashes, drifting(0), operations...)
+	at := acceptedIn(t, refuse(t, c, "ACKNOWLEDGED", changed))
+	refuse(t, c, "ACKNOWLEDGED", changed, WithAcceptedDifferences("service", at-1), WithAcceptedDifferences("other", at))
+	start(c, drifting(0)).space.Close()
+	accepting := start(c, changed, WithAcceptedDifferences("service", at))
+	synctest.Wait()
+	accepting.space.Close()
+	if sum := perform(t, start(c, changed), 0); sum != 15 {
+		t.Errorf("the accepted sum is %d", sum)
+	}
+}
+
+// textSum is the next release of quietSum, with another type of results.
+type textSum quietSum
+
+func (s *textSum) Apply(_ Moment, n int) string { s.Sum += n; return "done" }
+
+// A release that has run beside one with other results opens alone again.
+func TestResultTypeAfterDeploy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		old := start(c, zero[quietSum])
+		perform(t, old, 1, 2)
+		next := start(c, zero[textSum])
+		perform(t, old, 3, 4)
+		old.space.Close()
+		synctest.Wait()
+		next.space.Close()
+		start(c, zero[textSum]).Peek(func(s *textSum) {
+			if s.Sum != 10 {
+				t.Errorf("ACKNOWLEDGED: the sum is %d", s.Sum)
+			}
+		})
+	})
+}
+
+// Two releases that open together agree, also if no recorded result tells them apart.
 func TestChangedApplyAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		logged := captureLog(t)
 		c := newCluster(t, 1)
-		old := start(c, drifting(0))
-		perform(t, old, 13, 1)
-		old.space.Close()
-		changed := start(c, drifting(1))
-		if perform(t, changed, 0) != 15 || !strings.Contains(logged(), "(13) had another result") {
-			t.Errorf("the log has %q", logged())
-		}
-		changed.space.Close()
+		s, cable := c.openOverCable()
+		old, err := OpenMachine(t.Context(), s, "service", drifting(0))
+		c.check(err)
+		perform(t, old, 1, 13)
+		cable.Pull()
+		time.Sleep(time.Minute)
 		c.setDelay(10 * time.Millisecond)
 		var sums [6]int
 		var programs sync.WaitGroup

@@ -46,6 +46,7 @@ func TestWait(t *testing.T) {
 			t.Fatalf("WOKEN: after one operation, %d waits for it have ended, and %d for two", len(one), len(two))
 		}
 
+		time.Sleep(time.Second) // the record of the last result is an entry too
 		looks := 0
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -83,14 +83,28 @@ func WithHeldVersion() Option { return func(o *options) { o.machines.HoldsVersio
 // has been unreachable for a lease.
 func WithBatchedOperations() Option { return func(o *options) { o.machines.Batches = true } }
 
-// WithSharedStore declares that all states of the program's state machines use one store, such as a global variable or
-// a file. A type with Freeze then gets a call of Restore only to replace its state, and never as a test. Other types
-// are tested while Apply waits. [OpenMachine] detects a store in a field by itself. See [Machine].
-func WithSharedStore() Option { return func(o *options) { o.machines.SharesStore = true } }
+// WithSharedStore has no effect.
+//
+// Deprecated: The states of every [Machine] with a method Restore may share one store.
+func WithSharedStore() Option { return func(*options) {} }
 
-// WithDroppedFields lets the program's state machines drop the stored values of fields that their types lack, without a
-// warning or a refusal. Give each field as the warning names it: the struct in this program, a dot, and the stored name
-// of the field, as in "Bank.Fees". See "New releases" at [Machine].
+// WithAcceptedDifferences lets [OpenMachine] open a state machine although the operations up to a position have other
+// results in this program than the log records. Take the position from the error. Later differences are still refused.
+//
+// The state can then contradict the results that callers have received: a declined payment may be made. The program
+// writes a snapshot of that state, so remove the option afterwards. Running copies still take precedence.
+func WithAcceptedDifferences(machine string, position uint64) Option {
+	return func(o *options) {
+		if o.machines.Accepted == nil {
+			o.machines.Accepted = map[string]uint64{}
+		}
+		o.machines.Accepted[machine] = position
+	}
+}
+
+// WithDroppedFields lets the program's state machines drop the stored values of fields that their types lack. Otherwise
+// [OpenMachine] refuses such a type. Give each field as the error names it: the struct in this program, a dot, and the
+// stored name of the field, as in "Bank.Fees". See "New releases" at [Machine].
 func WithDroppedFields(fields ...string) Option {
 	return func(o *options) { o.machines.Dropped = append(o.machines.Dropped, fields...) }
 }

@@ -20,6 +20,7 @@
 //     Apply (machine_rules.go) and compares the results with those of other programs. On disk, the goroutine follow
 //     (disk_follow.go) writes it to a backlog, and applyAll (disk_apply.go) applies and commits it.
 //  6. The sender's copy hands the result to the caller (machine_do.go, machine_result.go).
+//  7. In memory, the next operation records that result in the log, or else an entry of its own (machine_record.go).
 //
 // # A read
 //

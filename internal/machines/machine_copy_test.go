@@ -44,7 +44,7 @@ func TestAnswersTrimmed(t *testing.T) {
 // A copy that has restored a later snapshot says that it cannot answer. Questions after the snapshot reach it as
 // usual.
 func TestAskMissed(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary), false)
+	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestAskMissed(t *testing.T) {
 
 // A copy that has dropped its oldest results still compares whole batches.
 func TestManyBatchesUnderWay(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, typeOf(newTotal), false)
+	rules, err := newRules(statecodec.JSON{}, typeOf(newTotal))
 	r := newReplay(rules, "me", 0, 1, DefaultLimits())
 	e := update.Envelope{Number: 1}
 	for range 7 {
@@ -271,7 +271,7 @@ func TestFrozenStateIsKept(t *testing.T) {
 		living++
 		return &countedTotal{living: &living}
 	}
-	states, err := newStates(statecodec.JSON{}, fresh, func(any) {}, false)
+	states, err := newStates(statecodec.JSON{}, fresh, func(any) {})
 	if err != nil {
 		t.Fatal(err)
 	}

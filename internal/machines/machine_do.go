@@ -23,7 +23,10 @@ func doOperation[Op, R any](ctx context.Context, f *logCopy, operations *stateco
 	results *results[R], operation Op, isKeyed bool,
 ) (r R, err error) {
 	var q proposal
-	q.operation, err = operations.Encode(operation, update.MaxValue)
+	operation, err = operations.InUTC(operation) // first, because the keys must be those of the operation that Apply gets
+	if err == nil {
+		q.operation, err = operations.Encode(operation, update.MaxValue)
+	}
 	if err == nil && isKeyed {
 		q.hints = hintsOf(operation)
 	}
@@ -42,9 +45,13 @@ func doOperation[Op, R any](ctx context.Context, f *logCopy, operations *stateco
 
 // append appends an operation to the log, or without one only the sum of the results.
 func (f *logCopy) append(ctx context.Context, number uint64, q proposal) error {
-	var e update.Envelope
-	err := f.within(ctx, func() { e = f.kind.envelope() })
+	err := f.rlock(ctx)
 	if err != nil {
+		return err
+	}
+	e, err := f.kind.envelope(), f.failure
+	f.mu.RUnlock()
+	if err != nil { // the sum lacks the failed operation, so it would contradict a corrected Apply
 		return err
 	}
 	e.Number, e.Operation = number, q.operation

@@ -22,6 +22,7 @@ type machineCopy struct {
 
 	endSession func()        // nil: the copy needs no session, because it is suspended. Only run uses it
 	users      int           // callers of OpenMachine that have not failed. The lock of the space guards it
+	filling    chan struct{} // has an element while storeFilled works
 	opening    chan struct{} // has an element while a caller of OpenMachine works
 
 	opened        atomic.Bool // OpenMachine has returned the copy, so it must outlast outages
@@ -31,6 +32,8 @@ type machineCopy struct {
 	announced     bool        // once. Only run uses it
 	snapshotError atomic.Pointer[failedSnapshot]
 	tooSmall      atomic.Pointer[budget] // the last snapshot did not fit into it; nil: that is not the problem
+	unrecorded    atomic.Uint64          // see replay.unrecorded
+	isRecording   atomic.Bool            // keepRecording runs
 	notedBase     uint64                 // see noteBase
 
 	triedLog   atomic.Int64  // see shortenLog
@@ -85,6 +88,7 @@ func (f *machineCopy) run() {
 		f.move()
 		f.maintainEntry()
 		f.noteGrowth()
+		f.startRecording()
 	}
 }
 
@@ -152,6 +156,7 @@ func (f *machineCopy) advance(e *logEntry) error {
 		f.failure = fmt.Errorf("%w: %w", ErrStopped, err)
 	}
 	f.noteNaming(e)
+	f.unrecorded.Store(f.replay.unrecorded())
 	f.mu.Unlock()
 	if fx.number != 0 { // also if a later operation of the batch stops the copy
 		f.deliver(fx.number, fx.results)

@@ -58,7 +58,6 @@ func openMachine[M, Op, R any](ctx context.Context, s *Space, name string, t Typ
 	if err != nil {
 		return nil, err
 	}
-	o.warnOnce("the snapshots of a state machine are not tested", o.rules.states.untested)
 	err = o.open(ctx, isFresh)
 	if isUnused := o.endOpen(err); isUnused {
 		o.object.Stop(err)
@@ -70,20 +69,45 @@ func openMachine[M, Op, R any](ctx context.Context, s *Space, name string, t Typ
 	return o, nil
 }
 
-// useMachine adds a user to the program's copy, which it makes if there is none. Only then does it check the type,
-// because the checks call Restore.
+// useMachine adds a user to the program's copy, which it makes if there is none. Only one caller at a time makes it,
+// because the checks of the type call Restore, which must not run beside Apply.
 func useMachine[M, Op, R any](ctx context.Context, s *Space, name string, t Type[M, Op, R]) (*Object[M, Op, R], error) {
 	key := copyKey{name, reflect.TypeFor[*Object[M, Op, R]]()}
-	s.mu.Lock()
-	o, isOpen := s.copies[key].(*Object[M, Op, R])
-	if isOpen {
-		o.users++
+	for {
+		s.mu.Lock()
+		o, isOpen := s.copies[key].(*Object[M, Op, R])
+		made, isTaken := s.making[key]
+		if isOpen {
+			o.users++
+		} else if !isTaken {
+			s.making[key] = make(chan struct{})
+		}
+		s.mu.Unlock()
+		switch {
+		case isOpen:
+			return o, nil
+		case !isTaken:
+			return makeMachine(ctx, s, key, t)
+		}
+		select {
+		case <-made:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
+}
+
+// makeMachine checks the type, and starts a copy with one user. It ends the caller's entry in Space.making.
+func makeMachine[M, Op, R any](ctx context.Context, s *Space, key copyKey, t Type[M, Op, R],
+) (*Object[M, Op, R], error) {
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		close(s.making[key])
+		delete(s.making, key)
+	}()
+	name := key.name
 	previous, sharesStore := s.storeUsers.Load(key)
-	s.mu.Unlock()
-	if isOpen {
-		return o, nil
-	}
 	if sharesStore { // the Apply of a stopped copy may still run
 		select {
 		case <-previous.(chan struct{}):
@@ -91,7 +115,7 @@ func useMachine[M, Op, R any](ctx context.Context, s *Space, name string, t Type
 			return nil, fmt.Errorf("wait for Apply in the previous copy, which may use the same store: %w", ctx.Err())
 		}
 	}
-	rules, err := newRules(s.config.Codec, t, s.config.SharesStore)
+	rules, err := newRules(s.config.Codec, t)
 	if panicStack(err) != "" {
 		s.ReportStop(name, err)
 	}
@@ -107,36 +131,29 @@ func useMachine[M, Op, R any](ctx context.Context, s *Space, name string, t Type
 	shape := shapeOf(version, reflect.TypeFor[M](), reflect.TypeFor[R]())
 	hostAdvice := statecodec.HostAdvice(reflect.TypeFor[M](), reflect.TypeFor[Op](), reflect.TypeFor[R]())
 	fields := newFields(rules.operations.Outline, rules.states.outline(), s.config.Dropped)
-	o = &Object[M, Op, R]{machineCopy: newMachineCopy(s, name, rules, version, shape), rules: rules}
+	o := &Object[M, Op, R]{machineCopy: newMachineCopy(s, name, rules, version, shape), rules: rules}
+	fields.filled = rules.states.filled(thoroughSearch)
 	o.replay.fields = fields
 	o.replay.hostAdvice = hostAdvice
 	o.key, o.Public = key, t.Wrap(o)
-	o = o.register()
-	if o.rules != rules { // another caller was faster
-		rules.states.current.release()
-	}
+	o.register()
 	return o, nil
 }
 
-// register adds a user to the space's copy, which is o unless another caller has registered one.
-func (o *Object[M, Op, R]) register() *Object[M, Op, R] {
+// register makes o the space's copy, with one user, and starts it.
+func (o *Object[M, Op, R]) register() {
 	s := o.space
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if other, ok := s.copies[o.key].(*Object[M, Op, R]); ok {
-		other.users++
-		return other
-	}
 	s.copies[o.key], o.users = o, 1
 	if s.closedBy != nil {
 		o.abandon() // in place of run
-		return o
+		return
 	}
-	if o.rules.states.areLinked || o.rules.states.untested != nil {
+	if o.rules.states.isCustom {
 		s.storeUsers.Store(o.key, o.halted)
 	}
 	s.work.Go(o.run)
-	return o
 }
 
 // endOpen records the outcome of an OpenMachine, and reports whether it has failed for all callers.
@@ -162,7 +179,9 @@ func newMachineCopy(s *Space, name string, r rules, version int, shape uint32) *
 	f.init(s, name, f, &f.replay.programs)
 	f.replay.holds = s.config.HoldsVersions
 	f.replay.batches = s.config.Batches
+	f.replay.accepted = s.config.Accepted[name]
 	f.opening = make(chan struct{}, 1)
+	f.filling = make(chan struct{}, 1)
 	f.grown = make(chan struct{}, 1)
 	return f
 }

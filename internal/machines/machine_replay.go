@@ -59,6 +59,12 @@ type replay struct {
 	// and its earlier operations have no effect.
 	agreed uint64 // up to here, the copies have the same results
 	recent []sum  // from the last operation up to agreed
+	ownAt  uint64 // position of this program's last operation
+
+	// A program with another shape may have other results without a fault, so these stop no running copy. They count
+	// until a program with this shape has recorded its own results for the same operations.
+	doubt   string // the first such difference; empty: there is none
+	doubtAt uint64 // position of the last one
 
 	questions map[string]bool // names of those without all answers
 	wanted    bool            // a copy that has stopped needs a newer snapshot
@@ -80,7 +86,7 @@ type replay struct {
 
 	// The sums of all results at the restored snapshot, at base, and at the last writer.
 	restored, atBase, atWriter mark
-	risen                      uint64 // position of the last rise of the version, or batch, that needs a snapshot
+	risen                      uint64 // position of the last rise of the version, or accepted difference, that needs a snapshot
 	isDue                      bool   // that snapshot has not begun, or its writer may have left
 
 	// A new copy needs these until it has joined: see machine_opening.go.
@@ -88,7 +94,8 @@ type replay struct {
 	hasReplayed    bool             // the copy has applied an operation
 	hasAlikeSender bool             // one of them came from a program with this shape
 	difference     *differenceError // the first one
-	doubt          error            // the first difference from a program with other types
+	differsAt      uint64           // position of the last one
+	accepted       uint64           // see WithAcceptedDifferences
 	comparison     comparison
 	mustAgree      bool  // a difference stops the copy, also while it has no entry
 	restoredFrom   peers // the writer of the restored snapshot
@@ -318,7 +325,7 @@ func (r *replay) setBase(e *logEntry) error {
 	r.postponed.Store(0)
 	isCompared := r.hash != "" && (r.hasOrigin || r.hasReplayed)
 	if isCompared && r.hash != base.Hash && r.shape == base.Shape {
-		return r.differ(&differenceError{advice: r.states.orderAdvice(), finding: fmt.Sprintf(
+		return r.differ(base.Position, &differenceError{advice: r.states.orderAdvice(), finding: fmt.Sprintf(
 			"the state at position %d differs from that of %s, which has written a snapshot", base.Position, base.Writer)})
 	}
 	return nil
@@ -368,6 +375,9 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 	r.hasAlikeSender = r.hasAlikeSender || o.Shape == r.shape
 	r.trimRecent()
 	isOwn := string(o.Sender) == r.self
+	if isOwn {
+		r.ownAt = e.at
+	}
 	r.ownResults = r.ownResults[:0]
 	for i, single := range o.Singles {
 		r.moment.set(&single, &r.random)
@@ -407,8 +417,11 @@ var sumTable = crc32.MakeTable(crc32.Castagnoli)
 // results are those after agreed. If recent does not reach back so far, they are those that it has: otherwise no copy
 // could compare them, and the copies would never agree again.
 func (r *replay) results() update.Results {
-	return update.Results{Since: max(r.agreed, r.recent[0].at), Seen: r.at, Sum: r.sum - r.recent[0].sum,
-		Shape: r.shape}
+	since, end := max(r.agreed, r.recent[0].at), mark{r.at, r.sum}
+	if since < r.atWriter.at { // a copy that begins with that snapshot could not compare a sum that spans it
+		end = r.atWriter
+	}
+	return update.Results{Since: since, Seen: end.at, Sum: end.sum - r.recent[0].sum, Shape: r.shape}
 }
 
 // compare compares the results of another copy.
@@ -425,12 +438,18 @@ func (r *replay) compare(theirs *update.Results) error {
 	switch {
 	case r.recent[to].sum-r.recent[from].sum == theirs.Sum:
 	case isAlike:
-		err = r.differ(&differenceError{finding: r.otherResult(from, to)})
-	case r.doubt == nil:
-		r.doubt = errors.New(r.otherResult(from, to) + "; Apply or the type of its results has changed")
+		err = r.differ(r.recent[to].at, &differenceError{finding: r.otherResult(from, to)})
+	case r.recent[to].at > r.agreed:
+		r.doubtAt = max(r.doubtAt, r.recent[to].at)
+		if r.doubt == "" {
+			r.doubt = r.otherResult(from, to) + ", so Apply or the type of its results has changed"
+		}
 	}
 	if isAlike {
 		r.recent, r.agreed = slices.Delete(r.recent, 0, to), theirs.Seen
+	}
+	if r.doubtAt <= r.agreed {
+		r.doubt, r.doubtAt = "", 0
 	}
 	return err
 }
@@ -445,12 +464,12 @@ func (r *replay) otherResult(from, to int) string {
 }
 
 // differ returns the difference if it stops the copy. A new copy only records it, because it can begin again.
-func (r *replay) differ(d *differenceError) error {
+func (r *replay) differ(at uint64, d *differenceError) error {
 	d.advice += r.hostAdvice
 	if r.mustAgree || r.isJoined() {
 		return d
 	}
-	r.difference = cmp.Or(r.difference, d)
+	r.difference, r.differsAt = cmp.Or(r.difference, d), max(r.differsAt, at)
 	return nil
 }
 
@@ -462,7 +481,7 @@ func (d *differenceError) Unwrap() error { return errDiffers }
 
 // errDiffers means that the copies are not equal.
 var errDiffers = errors.New("let Apply depend on nothing but the state, the operation and the Moment, and open the " +
-	"state machine again. A changed Apply needs a higher Version, and a store in a global variable WithSharedStore")
+	"state machine again. A changed Apply needs a higher Version")
 
 // errDeleted means that another program has called DeleteMachine.
 var errDeleted = errors.New("the state machine was deleted; open it again to begin with a fresh state")
@@ -515,6 +534,7 @@ func (r *replay) restore(s *snapshot) error {
 		return err
 	}
 	r.states.replace(machine)
+	r.fields.filled = r.states.filled(thoroughSearch)
 	r.skipped, r.resumed = r.at, i.Position
 	r.at, r.version = i.Position, i.Version
 	r.agreed, r.recent = i.Position, []sum{{at: i.Position, sum: r.sum}}
@@ -524,6 +544,7 @@ func (r *replay) restore(s *snapshot) error {
 	if r.hasShape(i) {
 		r.restoredFrom = alikePeers
 	}
-	r.difference, r.doubt = nil, nil
+	r.difference, r.differsAt = nil, 0
+	r.doubt, r.doubtAt = "", 0
 	return nil
 }

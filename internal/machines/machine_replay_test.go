@@ -94,7 +94,7 @@ func (m *model) open(c *modelCopy) {
 }
 
 func (m *model) join() *modelCopy {
-	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary), false)
+	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary))
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -361,7 +361,7 @@ func TestForeignEntries(t *testing.T) {
 	if len(q.waiting) != 1 || q.waiting[0].key != endKey {
 		t.Errorf("%d entries wait", len(q.waiting))
 	}
-	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary), false)
+	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -382,7 +382,7 @@ func TestForeignEntries(t *testing.T) {
 // Programs can have more operations under way than a copy keeps results. After them, the copies agree again. No
 // snapshot becomes valid without that.
 func TestManyUnderWay(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary), false)
+	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary))
 	if err != nil {
 		t.Fatal(err)
 	}

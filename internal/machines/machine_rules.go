@@ -37,8 +37,7 @@ type machineRules[M, Op, R any] struct {
 }
 
 // newRules checks the types, so that a mistake shows at the first start and not at the first snapshot.
-func newRules[M, Op, R any](codec statecodec.Codec, t Type[M, Op, R], sharesStore bool,
-) (*machineRules[M, Op, R], error) {
+func newRules[M, Op, R any](codec statecodec.Codec, t Type[M, Op, R]) (*machineRules[M, Op, R], error) {
 	p := &machineRules[M, Op, R]{code: t, results: newResults[M, R](codec), isKeyed: mayBeKeyed[Op]()}
 	if err := statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()); err != nil {
 		return nil, err
@@ -48,7 +47,7 @@ func newRules[M, Op, R any](codec statecodec.Codec, t Type[M, Op, R], sharesStor
 		p.reused = new(Op)
 	}
 	var err error
-	p.states, err = newStates(codec, func() any { return t.Fresh() }, func(m any) { p.machine = m.(M) }, sharesStore)
+	p.states, err = newStates(codec, func() any { return t.Fresh() }, func(m any) { p.machine = m.(M) })
 	return p, err
 }
 

@@ -21,8 +21,9 @@ type Config struct {
 
 	HoldsVersions bool     // see WithHeldVersion
 	Batches       bool     // see WithBatchedOperations
-	SharesStore   bool     // see WithSharedStore
 	Dropped       []string // see WithDroppedFields
+
+	Accepted map[string]uint64 // by machine: see WithAcceptedDifferences
 
 	Limits   Limits              // zero: the defaults
 	Logger   func() *slog.Logger // called for each line, because a program can replace the default one
@@ -57,15 +58,16 @@ type Space struct {
 	storeUsers sync.Map // by copyKey: the channel halted of a copy whose states may share a store
 
 	mu       sync.Mutex
-	copies   map[copyKey]any // each an *Object, so that opening it again costs nothing
-	closedBy error           // nil: the space is open
+	copies   map[copyKey]any           // each an *Object, so that opening it again costs nothing
+	making   map[copyKey]chan struct{} // closed when a caller of OpenMachine has made the copy, or has failed
+	closedBy error                     // nil: the space is open
 }
 
 // NewSpace returns the state machines of a space. ctx must end after the call of Shut.
 func NewSpace(ctx context.Context, host Host, c Config) *Space {
 	c.Limits = cmp.Or(c.Limits, DefaultLimits())
 	c.Problems = cmp.Or(c.Problems, new(inproc.Problems))
-	return &Space{host: host, config: c, ctx: ctx, copies: map[copyKey]any{}}
+	return &Space{host: host, config: c, ctx: ctx, copies: map[copyKey]any{}, making: map[copyKey]chan struct{}{}}
 }
 
 // Shut withdraws all problems, and refuses further work. The host calls it under its lock, and then stops all feeds.

@@ -23,8 +23,7 @@ type states struct {
 	streams   bool        // the type has the method Freeze
 	isCustom  bool        // the user's code chooses the bytes of snapshots
 	isReused  bool        // fresh always returns the same pointer, so Restore would overwrite the current state
-	areLinked bool        // results of fresh may share a store, so Restore must not run beside Apply. Never with Freeze
-	untested  error       // why Restore never runs as a test; nil: it does
+	areLinked bool        // results of fresh may share a store, so a test of Restore excludes Apply. Never with Freeze
 	isFrozen  atomic.Bool // the function from Freeze has not returned
 }
 
@@ -41,8 +40,9 @@ func (s *countedState) release() {
 	}
 }
 
-// newStates checks the type, and begins with a fresh state.
-func newStates(codec statecodec.Codec, fresh func() any, show func(any), sharesStore bool) (*states, error) {
+// newStates checks the type, and begins with a fresh state. All states with a custom snapshot may share one store, such
+// as a global variable, so the caller makes sure that no Apply runs.
+func newStates(codec statecodec.Codec, fresh func() any, show func(any)) (*states, error) {
 	probe := fresh()
 	machine := fresh()
 	s := &states{codec: codec, fresh: fresh, show: show, isCustom: statecodec.IsCustom(codec, machine)}
@@ -50,24 +50,10 @@ func newStates(codec statecodec.Codec, fresh func() any, show func(any), sharesS
 	t := reflect.TypeOf(machine)
 	hasIdentity := t.Kind() == reflect.Pointer && t.Elem().Size() > 0
 	s.isReused = s.isCustom && hasIdentity && probe == machine
-	link := ""
-	switch {
-	case !s.isCustom:
-	case sharesStore:
-		link = "as WithSharedStore declares"
-	default:
-		if part := statecodec.SharedStore(probe, machine); part != "" {
-			link = "through " + part
-		}
-	}
-	s.areLinked = link != "" && !s.streams
-	if s.isReused || (link != "" && s.streams) {
-		s.untested = fmt.Errorf("new states may share a store, %s, so a test could overwrite the current state; "+
-			"make sure in your own tests that Restore replaces the whole state", link)
-	}
+	s.areLinked = s.isCustom && !s.streams
 	s.discard(probe)
 	err := statecodec.CheckState(codec, machine)
-	if err == nil && (link == "" || !s.streams) {
+	if err == nil && !s.streams {
 		err = statecodec.CheckMachine(codec, fresh)
 	}
 	if err != nil {
@@ -94,6 +80,20 @@ func (s *states) outline() statecodec.Outline {
 		return nil
 	}
 	return statecodec.OutlineOf(reflect.TypeOf(s.current.machine))
+}
+
+// The search for fields with values visits at most so many elements of a large state.
+const (
+	quickSearch    = 2000    // beside operations; it takes about a millisecond
+	thoroughSearch = 250_000 // after a restore, and at Close
+)
+
+// filled returns the fields of the default format that have values. The caller keeps the state from changing.
+func (s *states) filled(most int) map[statecodec.FieldID]bool {
+	if s.isCustom {
+		return nil
+	}
+	return statecodec.FilledFields(s.current.machine, most)
 }
 
 // nilMaps returns the maps that a new state has, and the current one lacks. The caller keeps it from changing.
@@ -140,7 +140,7 @@ func (s *states) freeze() (func(io.Writer) error, error) {
 	}, nil
 }
 
-// load restores a snapshot into a new state. It may run beside Apply.
+// load restores a snapshot into a new state. With a custom snapshot, it must not run beside Apply.
 func (s *states) load(r io.Reader, table []byte) (machine any, err error) {
 	var fresh any
 	func() {
@@ -183,7 +183,7 @@ func (s *states) restore(from *snapshot, isSameShape bool) (any, error) {
 
 // verify restores and compares a snapshot as a later reader will, so that no unusable snapshot replaces the log.
 func (s *states) verify(taken *snapshot) error {
-	if s.untested != nil {
+	if s.isReused {
 		return nil
 	}
 	machine, err := s.load(taken.reader(), taken.side.Table)
@@ -191,19 +191,6 @@ func (s *states) verify(taken *snapshot) error {
 		return err
 	}
 	return s.compare(machine, taken)
-}
-
-// verifyStream restores the output of Freeze as a test, and reads it to its end.
-func (s *states) verifyStream(r io.Reader) error {
-	if s.untested == nil {
-		machine, err := s.load(r, nil)
-		if err != nil {
-			return err
-		}
-		s.discard(machine)
-	}
-	_, err := io.Copy(io.Discard, r)
-	return err
 }
 
 // compare checks that a restored state has the contents of its snapshot.

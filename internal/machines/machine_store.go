@@ -190,17 +190,16 @@ func (f *machineCopy) writes(at uint64) []update.Check {
 	return append(f.same(), update.Check{Kind: update.Log, Object: f.name, Key: update.WriterKey, Version: at})
 }
 
-// maxAgree is how often a program reports its results for a snapshot. Once is usually enough.
+// maxAgree is how often a program reports its results for one position. Once is usually enough.
 const maxAgree = 100
 
 // agree waits until the copies agree on all results up to a position.
 func (f *machineCopy) agree(ctx context.Context, at uint64) error {
 	for range maxAgree {
-		f.mu.RLock()
-		agreed := f.replay.agreed
-		f.mu.RUnlock()
-		if agreed >= at {
-			return nil
+		var agreed uint64
+		err := f.within(ctx, func() { agreed = f.replay.agreed })
+		if err != nil || agreed >= at {
+			return err
 		}
 		if err := f.append(ctx, 0, proposal{}); err != nil {
 			return err
@@ -209,6 +208,8 @@ func (f *machineCopy) agree(ctx context.Context, at uint64) error {
 		case <-f.pass():
 		case <-f.ended:
 			return f.why()
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 	return errors.New("the programs have not agreed on the results of the operations before a snapshot")
@@ -221,7 +222,7 @@ func (f *machineCopy) store(s *snapshot) error {
 	if err := f.checkRecorded(s); err != nil {
 		return err
 	}
-	if err := f.reportDrops(ctx); err != nil {
+	if err := f.checkDrops(ctx); err != nil {
 		return err
 	}
 	if err := f.upload(s); err != nil {
@@ -345,7 +346,7 @@ func (f *machineCopy) restore(s *snapshot) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStopped, err)
 	}
-	f.reportChanges()
+	f.reportNilMaps()
 	return nil
 }
 

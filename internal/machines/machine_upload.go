@@ -5,7 +5,6 @@ package machines
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"slices"
 
 	"evensong/internal/proto/update"
@@ -32,7 +31,7 @@ type upload struct {
 	reserve int // bytes that a stream leaves to other updates
 }
 
-// upload stores the contents of a snapshot, and restores them once as a test.
+// upload stores the contents of a snapshot. It restores the default format once as a test.
 func (f *machineCopy) upload(s *snapshot) error {
 	u := &upload{machineCopy: f, position: s.info.Position, answers: make(chan error, uploadWindow)}
 	free := u.prepare()
@@ -109,34 +108,25 @@ func (u *upload) checkCapacity(bytes int) {
 	}
 }
 
-// stream passes the output of Freeze to the daemons and to Restore, piece by piece. It runs that function also after
-// an error, so that the function can release the frozen state.
+// stream passes the output of Freeze to the daemons, piece by piece. It runs that function also after an error,
+// so that the function can release the frozen state.
 func (u *upload) stream(s *snapshot) error {
-	r, w := io.Pipe()
-	restored := make(chan error, 1)
-	go func() {
-		err := u.replay.states.verifyStream(r)
-		r.CloseWithError(err)
-		restored <- err
-	}()
-	out := &stream{upload: u, buffer: s, restorer: w}
+	out := &stream{upload: u, buffer: s}
 	err := s.write(out)
 	if err != nil {
 		u.err = cmp.Or(u.err, fmt.Errorf("take a snapshot: %w", err))
 	}
 	out.flush(0)
-	w.CloseWithError(u.err)
 	u.await(0)
 	s.info.Pieces = u.pieces
 	s.info.Hash = s.sum()
-	return cmp.Or(u.err, <-restored)
+	return u.err
 }
 
 // A stream is the writer for the function from Freeze.
 type stream struct {
-	upload   *upload
-	buffer   *snapshot // has the pieces that were not sent yet
-	restorer io.Writer
+	upload *upload
+	buffer *snapshot // has the pieces that were not sent yet
 }
 
 // Write implements [io.Writer].
@@ -160,7 +150,5 @@ func (s *stream) flush(keep int) {
 		s.buffer.pieces = slices.Delete(s.buffer.pieces, 0, 1)
 		u.checkCapacity(len(piece))
 		u.put(piece)
-		_, err := s.restorer.Write(piece)
-		u.err = cmp.Or(u.err, err)
 	}
 }

@@ -13,9 +13,8 @@ import (
 
 // Changes describe how a state type differs from the type that has written a snapshot.
 type Changes struct {
-	Stored  Outline  // of the writer. If the snapshot has none, it has the fields that the JSON shows
-	Lost    []string // titles of the stored fields that are not empty, and that the type lacks
-	Renamed []string // those of Lost whose struct has gained another field, and that no decoder can have moved
+	Stored Outline  // of the writer. If the snapshot has none, it has the fields that the JSON shows
+	Lost   []string // titles of the stored fields that are not empty, and that the type lacks
 }
 
 // Changes compares a state type with a snapshot in the default format. stored is the writer's outline, or nil. main has
@@ -32,23 +31,18 @@ func (o Outline) Changes(stored Outline, main [][]byte, table []byte) Changes {
 	case hasJSON && stored == nil:
 		s.stored = Outline{{}}
 		s.seen = make(Outline, len(o))
-		s.value(rootPart, 0, false)
+		s.value(rootPart, 0)
 		changes.Stored = s.seen
 	case hasJSON:
-		s.value(rootPart, rootPart, false)
+		s.value(rootPart, rootPart)
 	case stored == nil:
 		s.tableNames(table)
 	default: // without JSON, all fields count as filled
 		for title := range missing {
-			s.lost[title] = false
+			s.lost[title] = true
 		}
 	}
 	changes.Lost = slices.Sorted(maps.Keys(s.lost))
-	for _, title := range changes.Lost {
-		if missing[title] && !s.lost[title] {
-			changes.Renamed = append(changes.Renamed, title)
-		}
-	}
 	return changes
 }
 
@@ -57,12 +51,11 @@ type inspection struct {
 	cursor
 	own, stored Outline
 	seen        Outline         // the fields in the JSON, with the indexes of own; nil: the writer's outline is known
-	lost        map[string]bool // by title. True: a method UnmarshalJSON receives the value
+	lost        map[string]bool // by title
 }
 
-func (s *inspection) value(own, stored int, isDecoded bool) {
+func (s *inspection) value(own, stored int) {
 	p := &s.own[own]
-	isDecoded = isDecoded || p.Decodes
 	if s.seen != nil {
 		s.seen[own].Elem = p.Elem
 	}
@@ -71,7 +64,7 @@ func (s *inspection) value(own, stored int, isDecoded bool) {
 		s.skip()
 	case s.enter('['):
 		for s.more() {
-			s.value(p.Elem, s.stored[stored].Elem, isDecoded)
+			s.value(p.Elem, s.stored[stored].Elem)
 		}
 	case s.enter('{'):
 		for s.more() {
@@ -80,9 +73,9 @@ func (s *inspection) value(own, stored int, isDecoded bool) {
 			storedField, _ := s.stored[stored].find(name)
 			s.see(own, name, ownField)
 			if isKnown {
-				s.value(ownField, storedField, isDecoded)
+				s.value(ownField, storedField)
 			} else if !s.isEmpty(storedField) {
-				s.lost[p.title(name)] = isDecoded
+				s.lost[p.title(name)] = true
 			}
 		}
 	default:
@@ -136,7 +129,7 @@ func (s *inspection) tableNames(b []byte) {
 			return ok && p.Fields != nil
 		})
 		if !isKnown && !strings.HasPrefix(name, embeddedPrefix) {
-			s.lost[name] = false
+			s.lost[name] = true
 		}
 	}
 }

@@ -4,11 +4,12 @@ package statecodec
 
 import (
 	"reflect"
+	"slices"
 	"time"
 )
 
 // ZoneRemedy says how a state machine avoids the time zone of its host.
-const ZoneRemedy = "Decoded times and those of time.Unix can be in the host's time zone, " +
+const ZoneRemedy = "Restored times and those of time.Unix can be in the host's time zone, " +
 	"so call UTC in Apply before you use or store them"
 
 const floatRemedy = "Floating-point results can differ between processors, such as arm64 and amd64, " +
@@ -32,6 +33,19 @@ func HostAdvice(types ...reflect.Type) (advice string) {
 		advice += ". " + ZoneRemedy
 	}
 	return advice
+}
+
+// harmlessTypes hold no state of a machine.
+var harmlessTypes = []string{
+	"log.Logger", "log/slog.Logger", "log/slog.Handler", "log/slog.LevelVar", "log/slog.TextHandler",
+	"log/slog.JSONHandler", "time.Location", "sync.noCopy",
+}
+
+func isHarmless(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return slices.Contains(harmlessTypes, t.PkgPath()+"."+t.Name())
 }
 
 // addParts adds a type, and all types inside it.

@@ -20,11 +20,12 @@ type Operations[Op any] struct {
 
 	codec         Codec
 	alwaysDecodes bool
+	hasTimes      bool // see mayHaveTimes
 }
 
 // NewOperations returns the Operations for a codec.
 func NewOperations[Op any](codec Codec) *Operations[Op] {
-	o := &Operations[Op]{codec: codec}
+	o := &Operations[Op]{codec: codec, hasTimes: mayHaveTimes(reflect.TypeFor[Op]())}
 	_, isJSON := codec.(JSON)
 	if isJSON {
 		o.Outline = OutlineOf(reflect.TypeFor[Op]())

@@ -131,20 +131,12 @@ func (p *part) find(name string) (index int, ok bool) {
 // title names a field for people, as in "Bank.Fees".
 func (p *part) title(field string) string { return strings.TrimPrefix(p.Name+"."+field, ".") }
 
-// lacks returns the sorted names of the fields that only the other struct has.
-func (p *part) lacks(other *part) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(other.Fields)), func(name string) bool {
-		_, ok := p.find(name)
-		return ok
-	})
-}
-
 // Lacks returns the sorted titles of the fields that only the other type has. They begin with the struct's name in o.
 func (o Outline) Lacks(other Outline) []string {
 	return slices.Sorted(maps.Keys(o.missing(other)))
 }
 
-// missing returns the titles for Lacks. A value says that the struct also has a field which the other struct lacks.
+// missing returns the titles for Lacks as a set.
 func (o Outline) missing(other Outline) map[string]bool {
 	if o == nil || other == nil {
 		return nil
@@ -159,13 +151,12 @@ func (o Outline) missing(other Outline) map[string]bool {
 		}
 		seen[next] = true
 		own, theirs := &o[next.own], &other[next.other]
-		adds := len(theirs.lacks(own)) > 0
 		queue = append(queue, pair{own.Elem, theirs.Elem})
 		for name, theirField := range theirs.Fields {
 			ownField, ok := own.find(name)
 			queue = append(queue, pair{ownField, theirField})
 			if !ok {
-				titles[own.title(name)] = titles[own.title(name)] || adds
+				titles[own.title(name)] = true
 			}
 		}
 	}

@@ -12,9 +12,10 @@
 //	marshal.go   the JSON of Go 1.26            result.go   results whose content JSON would lose
 //	outline.go   the fields of a type           changes.go  a state type against a snapshot
 //	operation.go operations and unset fields    cursor.go   walks through JSON
-//	sharing.go   stores that new states share   stream.go   JSON in pieces
+//	utc.go       the times of operations        stream.go   JSON in pieces
 //	unknown.go   fields that a type lacks       methods.go  optional methods with a wrong signature
 //	zone.go      times in named zones           hosts.go    times and floats that differ between hosts
+//	filled.go    the fields that have values
 package statecodec
 
 import (
