@@ -968,6 +968,9 @@ class TestData(Sessions):
         want = {"k%03d" % i: "x" * (i % 3 * 60000) for i in range(120)}
         for k, v in want.items():
             data.put("m", k, v)
+        if data._send({"do": "list", "map": "none", "snapshot": "new"}).get("reason") == "unsupported":  # TestMixed
+            self.assertRaisesRegex(evensong.DataError, "upgrade the daemons", next, data.entries("m"))
+            return
         self.assertEqual({e.key: e.value for e in data.entries("m")}, want)
         self.assertEqual([e.key for e in data.entries("m")], sorted(want))
 

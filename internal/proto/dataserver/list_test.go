@@ -67,8 +67,10 @@ func TestListSnapshotEnds(t *testing.T) {
 	r := datajson.Request{Do: datajson.DoList, Map: "m0", Limit: 1, Snapshot: datajson.NewSnapshot}
 	r.Snapshot, r.After = w.request(t, r, 1000).Snapshot, "k0"
 	w.fillLists(3, "new")
-	plain, otherMap, otherSpace := r, r, r
-	plain.Snapshot, otherMap.Map, otherSpace.Space = "", "m1", "other"
+	plain := r
+	plain.Snapshot = ""
+	otherMap, otherSpace := r, r
+	otherMap.Map, otherSpace.Space = "m1", "other"
 	a := w.request(t, plain, 1000)
 	if string(a.Entries[0].Value) != `"new"` || a.Snapshot != "" {
 		t.Errorf("without a snapshot: %+v", a)
