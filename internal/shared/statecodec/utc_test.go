@@ -51,7 +51,8 @@ func TestInUTC(t *testing.T) {
 	at := time.Date(2027, 7, 15, 0, 0, 0, 0, eastZone)
 	build := func(x time.Time) timedOperation {
 		op := timedOperation{hiddenTimes: hiddenTimes{x}, At: x, Next: &timedOperation{At: x}}
-		op.List, op.Map, op.Any = [][1]*time.Time{{&x}, {}}, map[time.Time]time.Time{x: x}, []any{1, nil, x}
+		op.List, op.Any = [][1]*time.Time{{&x}, {}}, []any{1, nil, x}
+		op.Map = map[time.Time]time.Time{x: x}
 		op.Wrapped, op.Optional = wrappedTime{x}, optionalTime{x}
 		op.Day, op.Text = new(civilDay(at)), at.Format(time.RFC3339)
 		op.Next.Omitted = op.Next
