@@ -21,6 +21,7 @@ import (
 	"evensong/client"
 	"evensong/internal/machines"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
 )
@@ -331,6 +332,8 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		}
 		s.opens[o.Copy] = &fakeCopy{NativeOpenInfo: o}
 		d.answerOpens()
+	case frame.NativeMulticast:
+		s.answerGet(body)
 	case frame.NativeTerms:
 		var grant frame.NativeGrantInfo
 		grant.LeaseMillis = uint32(sessionTime.Milliseconds())
@@ -347,6 +350,23 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		token, _ := frame.ParseNativeToken(body)
 		s.send(frame.AppendNativePong(nil, token))
 	}
+}
+
+// answerGet answers a request in JSON.
+func (s *fakeSession) answerGet(body []byte) {
+	cast, _ := frame.ParseNativeMulticast(body)
+	r, err := datajson.ParseRequest(cast.Data)
+	if err != nil || r.Do != datajson.DoGet {
+		s.d.c.t.Errorf("the request %s: %v", cast.Data, err)
+		return
+	}
+	a := r.Read(s.d.state, 4<<20)
+	a.ID = r.ID
+	if s.d.c.ids[0] == 0 {
+		a.Keep, a.Owned = nil, false
+	}
+	me := [][]byte{[]byte("#x#" + s.d.name)}
+	s.send(frame.AppendNativeMessage(nil, 1, cast.Type, cast.Hint, "#!data#"+s.d.name, me, a.Encode(4<<20)))
 }
 
 // refuse answers a request for which the program lacks the right.

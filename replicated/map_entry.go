@@ -10,14 +10,14 @@ import "sync/atomic"
 // A reader claims an entry before it uses a field that is not atomic. While the reader holds the view, the table
 // replaces no entry, so the claim succeeds. Peek holds no lock: see [slot.visible].
 type entry[V any] struct {
-	until   atomic.Pointer[moment]   // when it becomes visible; nil: it is
-	before  atomic.Pointer[entry[V]] // what Peek sees until then; nil: there was no such key
-	encoded []byte                   // the value as it came; nil: it is decoded
-	value   V
-	version uint64
-	state   atomic.Uint32
-	deleted bool  // the key is gone
-	unknown uint8 // of a decoded entry: see unknownFields
+	until     atomic.Pointer[moment]   // when it becomes visible; nil: it is
+	before    atomic.Pointer[entry[V]] // what Peek sees until then; nil: there was no such key
+	encoded   []byte                   // the value as it came
+	value     V                        // only in the state entryDecoded
+	version   uint64
+	state     atomic.Uint32
+	deleted   bool // the key is gone
+	permanent bool // the daemon has said that only a write ends it
 }
 
 // The states of an entry. Only the table changes an unclaimed entry to spare and back.
@@ -27,6 +27,17 @@ const (
 	entryUnclaimed
 	entrySpare
 )
+
+// storedEntry is an *entry[V] of any V.
+type storedEntry interface {
+	stored() []byte
+	isPermanent() bool
+}
+
+func (e *entry[V]) stored() []byte { return e.encoded }
+
+// isPermanent reports whether a plain put keeps the end of the entry. That is true of a missing one.
+func (e *entry[V]) isPermanent() bool { return e.permanent || e.version == 0 }
 
 // claim keeps the table from reusing an entry. It fails if the entry is spare.
 func (e *entry[V]) claim() bool {

@@ -23,8 +23,6 @@ type table[V any] struct {
 	view   *view
 	prefix string // of all keys
 
-	unknown unknownFields
-
 	shown atomic.Pointer[index[V]]
 
 	// For the goroutine that reads from the daemon.
@@ -54,7 +52,6 @@ type step[V any] struct {
 
 func newTable[V any](codec Codec, v *view) *table[V] {
 	t := &table[V]{codec: codec, shared: statecodec.Immutable(reflect.TypeFor[V]()), view: v, watchers: map[*watcher[V]]struct{}{}}
-	t.unknown.outline = outlineOfEntries(codec, reflect.TypeFor[V]())
 	t.shown.Store(new(index[V]))
 	return t
 }
@@ -72,7 +69,7 @@ func (t *table[V]) decode(data []byte) (v V, err error) {
 
 // get returns the value of an entry, which belongs to the caller.
 func (t *table[V]) get(e *entry[V]) (V, error) {
-	if e.encoded != nil {
+	if e.state.Load() != entryDecoded {
 		return t.decode(e.encoded)
 	}
 	return e.value, nil
@@ -97,18 +94,18 @@ func (t *table[V]) peek(key string) (V, error) {
 // read returns the value of an entry of s, which belongs to the caller. Most programs read few of the values that come,
 // so the first reader decodes a value. If callers can share it, the next one finds it decoded.
 func (t *table[V]) read(s *slot[V], e *entry[V]) (V, error) {
-	if e.encoded == nil {
+	if e.state.Load() == entryDecoded {
 		return e.value, nil
 	}
 	v, err := t.decode(e.encoded)
 	if !t.shared || err != nil {
 		return v, err
 	}
-	if unknown, ok := t.unknown.number(e.encoded); ok {
-		decoded := &entry[V]{value: v, version: e.version, unknown: unknown}
-		decoded.state.Store(entryDecoded)
-		s.entry.CompareAndSwap(e, decoded)
-	}
+	decoded := newEntry[V](len(e.encoded)) // an update needs the stored bytes
+	decoded.encoded = append(decoded.encoded[:0], e.encoded...)
+	decoded.value, decoded.version, decoded.permanent = v, e.version, e.permanent
+	decoded.state.Store(entryDecoded)
+	s.entry.CompareAndSwap(e, decoded)
 	return v, nil
 }
 
@@ -149,13 +146,20 @@ func (t *table[V]) current(key string) (v V, e *entry[V], err error) {
 	return v, e, err
 }
 
-// checkUpdate refuses a value that would replace an entry with parts that decoding has changed. Shared values have no
-// field of type any, and their entries do not keep the encoded form.
-func (t *table[V]) checkUpdate(old *entry[V], next []byte) error {
-	if t.shared {
-		return nil
+// merge returns the value of an entry that a transaction has read, with the changes that lead to next.
+func (t *table[V]) merge(read storedEntry, next []byte) ([]byte, error) {
+	if _, isJSON := t.codec.(statecodec.JSON); !isJSON {
+		return next, nil
 	}
-	return statecodec.CheckUpdate[V](t.codec, old.encoded, next)
+	e, isSameType := read.(*entry[V])
+	if !isSameType {
+		e = &entry[V]{encoded: read.stored()}
+	}
+	old, err := t.get(e)
+	if err != nil {
+		return nil, fmt.Errorf("%w; to replace the entry, call Delete before Put", err)
+	}
+	return statecodec.Merge[V](t.codec, e.encoded, statecodec.Base(t.codec, old), next)
 }
 
 func (t *table[V]) Begin() { t.next, t.changes = new(index[V]), nil }
@@ -174,7 +178,7 @@ func (t *table[V]) setAll(changes frame.NativeChanges, o *object) (total int) {
 		}
 		for i := range n {
 			c := &list[i]
-			t.setSlot(x.takeHashed(hashes[i], c.Key), c.Value, c.Position, c.Deleted)
+			t.setSlot(x.takeHashed(hashes[i], c.Key), c.Value, c.Position, c.Deleted, c.Permanent)
 		}
 		total, n = total+n, 0
 	}
@@ -192,10 +196,14 @@ func (t *table[V]) setAll(changes frame.NativeChanges, o *object) (total int) {
 }
 
 func (t *table[V]) Set(key, value []byte, version uint64, deleted bool) {
-	t.setSlot(cmp.Or(t.next, t.shown.Load()).take(key), value, version, deleted)
+	t.setSlot(cmp.Or(t.next, t.shown.Load()).take(key), value, version, deleted, false)
 }
 
-func (t *table[V]) setSlot(s *slot[V], value []byte, version uint64, deleted bool) {
+func (t *table[V]) setPermanent(e frame.NativeEntry) {
+	t.setSlot(cmp.Or(t.next, t.shown.Load()).take(e.Key), e.Value, e.Version, false, true)
+}
+
+func (t *table[V]) setSlot(s *slot[V], value []byte, version uint64, deleted, permanent bool) {
 	if old := s.entry.Load(); old != nil && old.version > version {
 		return
 	}
@@ -204,6 +212,7 @@ func (t *table[V]) setSlot(s *slot[V], value []byte, version uint64, deleted boo
 		e = &entry[V]{version: version, deleted: true}
 	} else {
 		e = t.spares.take(value, version)
+		e.permanent = permanent
 	}
 	if t.next == nil {
 		t.changes = append(t.changes, step[V]{slot: s, entry: e})

@@ -110,8 +110,10 @@ type Tx struct {
 	shows         uint64     // of the view, when the reads were valid
 	op            *operation // has the memory for the writes; nil: there are none
 	writes        []update.Write
-	written       map[place]int // index in writes; nil: there are few
-	hasEphemerals bool          // some writes are ephemeral
+	written       map[place]int  // index in writes; nil: there are few
+	deleted       map[place]bool // a later put replaces the entry, although it was read
+	readBack      map[place]bool // the function has read its own write
+	hasEphemerals bool           // some writes are ephemeral
 
 	turn   *turn // among the calls of the program; nil: it has none
 	stale  bool  // the reads are not of one moment: f has to run again
@@ -129,7 +131,7 @@ type place struct{ object, key string }
 type read struct {
 	object  *object
 	version uint64
-	entry   any // an *entry[V]
+	entry   storedEntry
 }
 
 func (tx *Tx) wrap(err error) error { return fmt.Errorf("transaction: %w", err) }
@@ -291,17 +293,45 @@ func (tx *Tx) commit(ctx context.Context) error {
 		}
 	}
 	op := tx.op
-	op.since, op.verb, op.writes, op.recreates = tx.since, transact, tx.writes, tx.hasEphemerals
 	op.checks = slices.Grow(op.checks, len(tx.reads))
 	for p, r := range tx.reads {
 		op.checks = append(op.checks, update.Check{Kind: r.object.kind, Object: p.object, Key: p.key, Version: r.version})
 	}
-	_, err := s.try(ctx, op)
-	if err == nil {
-		tx.logDropped()
+	if err := tx.keepEnds(ctx); err != nil {
+		return err
 	}
+	op.since, op.verb, op.writes, op.recreates = tx.since, transact, tx.writes, tx.hasEphemerals
+	_, err := s.try(ctx, op)
 	s.recycle(op) // only after success, which ends the transaction
 	return err
+}
+
+// keepEnds lets the puts of entries that were read keep the ends of these entries.
+func (tx *Tx) keepEnds(ctx context.Context) error {
+	for i := range tx.writes {
+		w := &tx.writes[i]
+		p := place{w.Object, w.Key}
+		r, wasRead := tx.reads[p]
+		if !wasRead || w.Do != update.WritePut || r.entry.isPermanent() || tx.deleted[p] {
+			continue
+		}
+		if err := tx.space.keepEnd(ctx, r.object, w, r.version, tx.since); err != nil {
+			return tx.wrap(fmt.Errorf("update %q in map %q: %w", w.Key, w.Object, err))
+		}
+		tx.hasEphemerals = tx.hasEphemerals || w.Do == update.WriteEphemeral
+		if w.Do == update.WriteExpiring {
+			tx.op.checks = markKept(tx.op.checks, w)
+		}
+	}
+	return nil
+}
+
+// include adds an entry to a set, which may be nil.
+func include(set *map[place]bool, p place) {
+	if *set == nil {
+		*set = map[place]bool{}
+	}
+	(*set)[p] = true
 }
 
 // wants returns the entries that the run has read.
@@ -367,6 +397,7 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 	}
 	if w := t.tx.find(t.m.name, key); w != nil {
 		if w.Do != update.WriteDelete {
+			include(&t.tx.readBack, place{t.m.name, key})
 			return t.m.table.decode(w.Value)
 		}
 		return v, ErrNotFound
@@ -393,6 +424,10 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 
 // Put sets the value of a key. If the value cannot be stored, the transaction has no effect, and Transact returns the
 // error.
+//
+// If the transaction has read the key, Put is an update: like [Map.Update], it keeps the entry's time to live or owner,
+// and the stored fields that V lacks. Any other Put, and one after Delete, replaces the whole entry. So use a map of
+// json.RawMessage to move a value with all its fields to another key.
 func (t TxMap[V]) Put(key string, value V) { t.put(update.Write{Do: update.WritePut, Key: key}, value) }
 
 // put completes a write with its map and its value, and adds it.
@@ -403,9 +438,20 @@ func (t TxMap[V]) put(w update.Write, value V) {
 		t.tx.fail(err)
 		return
 	}
-	old, wasRead := t.tx.reads[place{t.m.name, key}].entry.(*entry[V])
-	if wasRead {
-		if err := t.m.table.checkUpdate(old, b); err != nil {
+	p := place{t.m.name, key}
+	r, wasRead := t.tx.reads[p]
+	isUpdate := wasRead && !t.tx.deleted[p]
+	if earlier := t.tx.find(p.object, key); earlier != nil && earlier.Do != update.WriteDelete {
+		if w.Do == update.WritePut && (isUpdate || t.tx.readBack[p]) {
+			w.Do, w.TTL = earlier.Do, earlier.TTL
+		}
+	}
+	if isUpdate && r.version != 0 {
+		b, err = t.m.table.merge(r.entry, b)
+		if err == nil {
+			err = checkSize(key, b)
+		}
+		if err != nil {
 			t.tx.fromRead = t.tx.fromRead || t.tx.err == nil
 			t.tx.fail(t.m.fail("update", key, err))
 			return
@@ -422,6 +468,9 @@ func (t TxMap[V]) Delete(key string) {
 	if err := t.m.remove(key).err; err != nil {
 		t.tx.fail(err)
 		return
+	}
+	if p := (place{t.m.name, key}); t.tx.reads[p].version != 0 {
+		include(&t.tx.deleted, p)
 	}
 	t.tx.write(update.Write{Do: update.WriteDelete, Kind: update.Map, Object: t.m.name, Key: key})
 }

@@ -15,8 +15,8 @@ import (
 //
 // The entry never ends early. It ends at most 1 s plus a few commits late, and time without a quorum does not count.
 //
-// Another PutTTL of the key begins a new time. Put and Update make the entry permanent, also in a transaction.
-// To change a value and keep it from becoming permanent, use [TxMap.PutTTL].
+// Another PutTTL of the key begins a new time. Put makes the entry permanent. [Map.Update] keeps its end, and so does a
+// transaction that reads the key and puts it. Updates can delay the end by another half second in all.
 //
 // Only the daemons end entries. So [Map.Peek] can show an ended entry while the program has no connection.
 func (m *Map[V]) PutTTL(ctx context.Context, key string, value V, ttl time.Duration) error {
@@ -29,7 +29,8 @@ func (m *Map[V]) PutTTL(ctx context.Context, key string, value V, ttl time.Durat
 	return m.space.do(ctx, op)
 }
 
-// PutTTL is like Put, but the daemons delete the entry after a time to live. See [Map.PutTTL].
+// PutTTL is like Put, but the daemons delete the entry after a time to live, which begins anew. See
+// [Map.PutTTL].
 func (t TxMap[V]) PutTTL(key string, value V, ttl time.Duration) {
 	err := checkTTL(ttl)
 	if err != nil {

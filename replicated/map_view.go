@@ -26,6 +26,8 @@ type atomicContents interface {
 	contents
 	// setAll applies the changes that the object covers, and returns their count.
 	setAll(frame.NativeChanges, *object) int
+	// setPermanent is Set for an entry that only a write can end.
+	setPermanent(frame.NativeEntry)
 	// complete takes the position of a new copy, before Show.
 	complete(position uint64)
 	// stage stores the changes, which become visible at the moment. If there is only one, the moment is nil, and the

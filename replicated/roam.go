@@ -66,12 +66,15 @@ func (s *Space) roam(c *candidate) {
 	}
 }
 
-// readEvents learns addresses until the session or the space ends.
+// readEvents learns addresses, and takes the answers to questions, until the session or the space ends.
 func (s *Space) readEvents(conn *client.Conn) error {
 	for {
 		event, err := conn.Next(s.ctx)
 		if err != nil {
 			return err
+		}
+		if m, ok := event.(*client.Message); ok {
+			s.handleMessage(conn, m)
 		}
 		if p, ok := event.(*client.Peers); ok {
 			s.mu.Lock()

@@ -44,8 +44,17 @@ func TestChangedValues(t *testing.T) {
 			t.Error(i, err)
 		}
 	}
-	for i, err := range []error{set("Seen", true), s.Transact(ctx, func(tx *Tx) error {
+	if err := set("Seen", true); err != nil { // the stored number stays
+		t.Error(err)
+	}
+	copyID := func(o object) (object, error) {
+		o["Copy"] = o["ID"]
+		return o, nil
+	}
+	_, copied := m.Update(ctx, "k", copyID)
+	for i, err := range []error{copied, s.Transact(ctx, func(tx *Tx) error {
 		o, err := m.In(tx).Get("k")
+		o, _ = copyID(o)
 		m.In(tx).Put("k", o)
 		return err
 	})} {
@@ -77,7 +86,7 @@ func TestRefusalFromOldValue(t *testing.T) {
 		if v != 7.0 {
 			err = errors.Join(err, exact.Put(ctx, "k", 7))
 		}
-		m.In(tx).Put("k", v)
+		m.In(tx).Put("k", []any{v})
 		return err
 	})
 	if err != nil {

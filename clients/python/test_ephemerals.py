@@ -48,7 +48,7 @@ class Program(_State):
     def restored(self, now: float) -> list[bytes | None]:
         """Returns the values that the program puts again."""
         self._ephemerals.review(now)
-        return [op.ephemeral for op in self.updates.under_way() if op.restores is not None]
+        return [op.ephemeral["m", "a"] for op in self.updates.under_way() if op.restores is not None]
 
 
 def put(value: bytes) -> _Operation:

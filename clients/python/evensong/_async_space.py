@@ -41,7 +41,7 @@ class AsyncTransaction(_Draft):
     _is_async = True
 
     def __init__(self, space: AsyncSpace) -> None:
-        super().__init__(space._carry_out, lambda places: space._engine.lacks(_TaskBell(), places))
+        super().__init__(space._carry_out, space._engine.owns, lambda places: space._engine.lacks(_TaskBell(), places))
         self._space = space._engine.space
 
     async def get(self, map: str, key: str, default: Any = None) -> Any:
@@ -142,7 +142,8 @@ class AsyncSpace:
 
     async def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key, as Data.update does. change is a plain function. Tasks on one key take turns."""
-        return _result(await _update(_Turn(self._lines, _TaskBell), self._carry_out, map, key, change))
+        turn = _Turn(self._lines, _TaskBell)
+        return _result(await _update(turn, self._carry_out, self._engine.owns, map, key, change))
 
     async def transact(self, change: Callable[[AsyncTransaction], Awaitable[_Result]]) -> _Result:
         """Makes all changes of the async function change, or none, as Data.transact does."""

@@ -179,7 +179,7 @@ class Transaction(_Draft):
     """Reads and changes of Data.transact. Changes become visible at its end, for all programs at once."""
 
     def __init__(self, data: Data) -> None:
-        super().__init__(data._ask_blocking, data._lacks())
+        super().__init__(data._ask_blocking, data._owns, data._lacks())
         self._space = data._space
 
     def get(self, map: str, key: str, default: Any = None) -> Any:
@@ -240,7 +240,7 @@ class Data:
         With ttl, in seconds or as a timedelta, the daemons delete the entry after that time: never early, and at
         most 1 s plus a few commits late. Time without a majority does not count.
 
-        Another put with ttl renews the entry. Any other put or update makes it permanent."""
+        Another put with ttl renews the entry. Any other put makes it permanent, whereas update keeps its end."""
         return int(self._ask(do="put", map=map, key=key, version=version, **_stored(value), **_ttl(ttl))["version"])
 
     def delete(self, map: str, key: str, version: Optional[int] = None) -> None:
@@ -264,8 +264,13 @@ class Data:
     def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key with the result of change, and returns it. change gets the present value, or
         None. It runs again if another program changes the key at the same time, so it must have no other effect.
-        If it raises, the key stays as it is. Callers of this object take turns on a key, as in transact."""
-        return _result(_finish(_update(_Turn(self._lines, _ThreadBell), self._ask_blocking, map, key, change)))
+        If it raises, the key stays as it is. Callers of this object take turns on a key, as in transact.
+
+        The entry keeps its time to live, and an ephemeral entry of this Space stays ephemeral. For an entry that ends
+        with another program, the outcome of the DataError is "refused". An expired entry counts as missing, and a new
+        entry is permanent."""
+        turn = _Turn(self._lines, _ThreadBell)
+        return _result(_finish(_update(turn, self._ask_blocking, self._owns, map, key, change)))
 
     def transact(self, change: Callable[[Transaction], _Result]) -> _Result:
         """Makes all changes of the function change, or none, and returns its result. It runs again if another program
@@ -301,6 +306,10 @@ class Data:
         with _tolerate("not found"):
             return int(self._ask(do="get", counter=counter)["value"])
         return 0
+
+    def _owns(self, place: tuple[str, str], version: int) -> bool:
+        """Reports whether an entry is an ephemeral one of this program. A session has none."""
+        return False
 
     def _lacks(self) -> Optional[_Lacks]:
         """Returns the check for missing keys. It needs copies, which a session does not have."""

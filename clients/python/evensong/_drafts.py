@@ -16,8 +16,15 @@ from ._values import _answered, _read_back, _refuse_rounding, _stored
 _Ask = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
 # Reports whether keys and counters are all missing at one moment.
 _Lacks = Callable[[list[_Place]], Awaitable[bool]]
+# Reports whether a key has an ephemeral entry of this program with a version.
+_Owns = Callable[[_Place, int], bool]
 # The result of a function, or its exception. A coroutine cannot raise StopIteration, so the loop returns both.
 _Ending = tuple[Any, Optional[Exception]]
+
+# The key of a condition. The puts of the keys in the following conditions keep a time to live, and do not renew it.
+_KEEP_MARK = "\0keep"
+# The seconds between two reads of an entry that is about to expire.
+_EXPIRY_PAUSE = 0.1
 
 
 class _Draft:
@@ -26,27 +33,37 @@ class _Draft:
     _is_async = False  # the function is a coroutine
     _space = ""  # a transaction sets it
 
-    def __init__(self, ask: _Ask, lacks: Optional[_Lacks] = None) -> None:
-        self._send, self._lacks = ask, lacks
+    def __init__(self, ask: _Ask, owns: _Owns, lacks: Optional[_Lacks] = None) -> None:
+        self._send, self._owns, self._lacks = ask, owns, lacks
         self._turn: Optional[_Turn] = None
         self._read: dict[_Place, tuple[Any, int]] = {}  # values with their versions; version 0: there is none
         self._counts: dict[str, tuple[int, int]] = {}  # the same for counters
-        self._sources: dict[_Place, bytes] = {}  # the answers to the reads, undecoded
+        self._answers: dict[_Place, dict[str, Any]] = {}  # to the reads of keys
+        self._deleted: set[_Place] = set()  # a later put replaces the entry, although it was read
+        self._reread: set[_Place] = set()  # the function has read its own put
+        self._kept: list[_Place] = []  # their puts have the time that the entries have left
         self._failed: dict[_Place, Exception] = {}  # reads without an answer
         self._changes: dict[_Place, dict[str, Any]] = {}
         self._sums: dict[str, int] = {}
         self._ended = False
 
     def put(self, map: str, key: str, value: Any, *, ttl: _TTL = None) -> None:
-        """Sets a key to the value as it is at this call. ttl has the same meaning as in Data.put."""
+        """Sets a key to the value as it is at this call. ttl has the same meaning as in Data.put. If the transaction
+        has read the key, the entry otherwise keeps its time to live or its owner, as in update. To replace such an
+        entry with a permanent one, call delete first."""
         place = self._place(map, key)
         step: dict[str, Any] = {"do": "put", "map": map, "key": key, **_stored(value), **_ttl(ttl)}
-        _refuse_rounding(self._sources.get(place, b""), step)
+        earlier = self._changes.get(place, {})
+        if "ttl" in earlier and (self._is_update(place) or place in self._reread):
+            step.setdefault("ttl", earlier["ttl"])
+        if self._is_update(place):
+            _refuse_rounding(self._answers.get(place, {}).get("source", b""), step)
         self._changes[place] = step
 
     def delete(self, map: str, key: str) -> None:
         """Removes a key. It may be missing."""
         self._changes[self._place(map, key)] = {"do": "delete", "map": map, "key": key}
+        self._deleted.add((map, key))
 
     def add(self, counter: str, delta: int = 1) -> None:
         """Adds to a counter. A new counter begins at 0."""
@@ -59,6 +76,9 @@ class _Draft:
             raise RuntimeError("the function of this transaction has returned; use a transaction only inside it")
         return _text("map", map), _text("key", key)
 
+    def _is_update(self, place: _Place) -> bool:
+        return place in self._read and place not in self._deleted
+
     async def _get(self, map: str, key: str, default: Any) -> Any:
         place = self._place(map, key)
         if place not in self._changes and place not in self._read:
@@ -66,6 +86,7 @@ class _Draft:
             self._read.setdefault(place, await self._load(place, {"map": map, "key": key}))
         change = self._changes.get(place)
         if change is not None:
+            self._reread.add(place)
             return _read_back(self._space, change) if change["do"] == "put" else default
         value, version = self._read[place]
         return value if version else default
@@ -95,7 +116,7 @@ class _Draft:
         if answer is None:
             return None, 0
         if "key" in names:
-            self._sources[names["map"], names["key"]] = answer.get("source", b"")
+            self._answers[names["map"], names["key"]] = answer
         return _answered(answer), answer["version"]
 
     async def _ask(self, request: dict[str, Any], tolerated: str) -> Optional[dict[str, Any]]:
@@ -130,7 +151,12 @@ class _Draft:
         return checks + [({"counter": counter}, version) for counter, (_, version) in self._counts.items()]
 
     def _transaction(self, steps: list[dict[str, Any]]) -> dict[str, Any]:
-        return {"do": "transact", "if": [{**names, "version": v} for names, v in self._checks()], "then": steps}
+        checks = [{**names, "version": version} for names, version in self._checks()]
+        if self._kept:
+            kept = set(self._kept)
+            checks.sort(key=lambda check: (check.get("map"), check.get("key")) in kept)
+            checks.insert(-len(kept), {"map": self._kept[0][0], "key": _KEEP_MARK, "version": 0})
+        return {"do": "transact", "if": checks, "then": steps}
 
     def _request(self) -> dict[str, Any]:
         """Returns the request that commits the changes."""
@@ -148,7 +174,35 @@ class _Draft:
                 raise e from error
         if not (self._changes or self._sums):
             return await self._is_current()
-        return self._may_commit(turn) and await self._ask(self._request(), "conflict") is not None
+        if not self._may_commit(turn):
+            return False
+        for place, step in self._changes.items():
+            if self._is_update(place) and "ttl" not in step and not await self._keep_end(turn, place, step):
+                return False
+        return await self._ask(self._request(), "conflict") is not None
+
+    async def _keep_end(self, turn: _Turn, place: _Place, step: dict[str, Any]) -> bool:
+        """Lets a put keep the end of the entry that the function has read. It returns False if that entry is gone."""
+        version = self._read[place][1]
+        while version:
+            answer = self._answers[place]
+            if self._owns(place, version):
+                step["ephemeral"] = True
+                break
+            if "ttl" not in answer and "owned" not in answer:
+                break
+            # The function has used up some of the time, and an owner may have gone.
+            if (await self._fetch({"map": place[0], "key": place[1]}))[1] != version:
+                return False
+            if self._owns(place, version):  # the program has just restored the entry
+                continue
+            keep = _time_left(place, self._answers[place])
+            if keep:
+                step["ttl"] = keep
+                self._kept.append(place)
+                break
+            await turn.pause(_EXPIRY_PAUSE)  # any put would prolong the entry, so wait for its end
+        return True
 
     def _may_commit(self, turn: _Turn) -> bool:
         return turn.may_commit(self._wants())
@@ -186,8 +240,8 @@ class _Draft:
 class _Replacement(_Draft):
     """One run of the function of update."""
 
-    def __init__(self, ask: _Ask, map: str, key: str) -> None:
-        super().__init__(ask)
+    def __init__(self, ask: _Ask, owns: _Owns, map: str, key: str) -> None:
+        super().__init__(ask, owns)
         self._map, self._key = map, key
 
     async def _prepare(self) -> None:
@@ -203,7 +257,20 @@ class _Replacement(_Draft):
 
     def _request(self) -> dict[str, Any]:
         place = self._map, self._key
+        if self._kept or "ephemeral" in self._changes[place]:
+            return super()._request()
         return {**self._changes[place], "version": self._read[place][1]}
+
+
+def _time_left(place: _Place, answer: dict[str, Any]) -> float:
+    """Returns the ttl with which a put keeps the end of an entry that is not permanent. Zero means that it is over."""
+    if "keep" in answer:
+        return float(answer["keep"])
+    if "owned" in answer:
+        why = "ends with another program or with a lease of etcd; let its owner update it, or replace it with put"
+    else:
+        why = "has a time to live, and this daemon is too old to keep it; upgrade the daemons, or put it with ttl"
+    raise DataError("refused", "nothing was changed: %s/%s %s" % (*place, why))
 
 
 async def _retry(turn: _Turn, wants: _Wants, new_draft: Callable[[], _Draft], change: Callable[[Any], Any]) -> _Ending:
@@ -226,9 +293,11 @@ async def _retry(turn: _Turn, wants: _Wants, new_draft: Callable[[], _Draft], ch
             wants = draft._wants()  # the next run will probably use the same keys
 
 
-def _update(turn: _Turn, ask: _Ask, map: str, key: str, change: Callable[[Any], Any]) -> Coroutine[Any, Any, _Ending]:
+def _update(
+    turn: _Turn, ask: _Ask, owns: _Owns, map: str, key: str, change: Callable[[Any], Any]
+) -> Coroutine[Any, Any, _Ending]:
     wants = {(_text("map", map), _text("key", key)): True}
-    return _retry(turn, wants, lambda: _Replacement(ask, map, key), lambda draft: draft.replace(change))
+    return _retry(turn, wants, lambda: _Replacement(ask, owns, map, key), lambda draft: draft.replace(change))
 
 
 def _result(ending: _Ending) -> Any:

@@ -140,6 +140,11 @@ class _Engine(_Reader):
         await self.do(bell, op, time.monotonic() + _ANSWER)
         return op.version
 
+    def owns(self, place: _Place, version: int) -> bool:
+        """Reports whether a key has an ephemeral entry of this program with a version."""
+        with self.mutex:
+            return self._ephemerals.has(place, version)
+
     async def do(self, bell: _Bell, op: _Operation, until: float) -> None:
         """Carries out a change. If the caller leaves early, the change is not sent afterwards."""
         op.bell, began = bell, time.monotonic()
@@ -147,8 +152,8 @@ class _Engine(_Reader):
             with self.mutex:
                 self._calls.add(op)
                 self.start()
-                if op.ephemeral is not None:
-                    self._ephemerals.track(*op.writes[0])
+                for place in op.ephemeral:
+                    self._ephemerals.track(*place)
                 self.updates.submit(op)
             await self.wait(bell, lambda: op.outcome, min(began + _UNSENT, until))
             with self.mutex:

@@ -43,6 +43,9 @@ class _Ephemerals:
     def __len__(self) -> int:
         return len(self._entries)
 
+    def has(self, place: tuple[str, str], version: int) -> bool:
+        return place in self._entries and self._entries[place].version == version
+
     def track(self, map: str, key: str) -> None:
         """Follows a key. Call it before the put, so that no later put of another program is missed."""
         tracker = self._tracker(map, key)
@@ -66,9 +69,9 @@ class _Ephemerals:
         if op.outcome == "done" and op.range is not None:
             self._entries = {place: e for place, e in self._entries.items() if not op.covers(*place)}
         for place in op.writes:
-            if op.outcome == "done" and op.ephemeral is not None:
+            if op.outcome == "done" and place in op.ephemeral:
                 retry = op.version if op.since < self._doubted else None  # the answer has come after the outage
-                self._entries[place] = _Ephemeral(op.ephemeral, op.version, op.since, retry)
+                self._entries[place] = _Ephemeral(op.ephemeral[place], op.version, op.since, retry)
             elif op.outcome == "done":
                 self._entries.pop(place, None)
             elif op.outcome == "conflict" and op.restores is not None and place in self._entries:
@@ -83,10 +86,10 @@ class _Ephemerals:
         if op.range is not None:
             self._entries = {place: e for place, e in self._entries.items() if not op.covers(*place)}
         for place in op.writes:
-            if op.ephemeral is None:
+            if place not in op.ephemeral or op.is_update:  # the condition of an update may have failed
                 self._entries.pop(place, None)
             elif place in self._entries:
-                self._entries[place].raw = op.ephemeral
+                self._entries[place].raw = op.ephemeral[place]
 
     def doubt(self, before: float) -> None:
         """Notes that the entries put before this time may be gone."""
@@ -135,5 +138,5 @@ class _Ephemerals:
 def _put_ephemeral(map: str, key: str, raw: bytes, restores: Optional[int] = None) -> _Operation:
     """Returns the operation that puts an entry which the program keeps."""
     op = _ephemeral_change(_text("map", map), _text("key", key), raw, restores)
-    op.writes, op.ephemeral, op.restores = [(map, key)], raw, restores
+    op.writes, op.ephemeral, op.restores = [(map, key)], {(map, key): raw}, restores
     return op

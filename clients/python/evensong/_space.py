@@ -116,7 +116,7 @@ class Space(Data):
         """Sets a key for as long as this program runs, and returns its version. The entry is deleted when the program
         closes the space, ends, or has no connection to the daemons for a lease: 3 s with default timers. When it is
         back after that, it sets the key again, unless another program has set it. Any later put of the key makes the
-        entry an ordinary one.
+        entry an ordinary one. Only this program can update the entry, which then stays ephemeral.
 
         If another program replaces the entry with an ephemeral one, this program sets the key again when it is free.
         So the entry outlasts a second instance of a service that starts and ends. For that, this program must be
@@ -163,6 +163,9 @@ class Space(Data):
         finally:
             claim.leave()
             _finish(claim.left())
+
+    def _owns(self, place: tuple[str, str], version: int) -> bool:
+        return self._engine.owns(place, version)
 
     def _lacks(self) -> _Lacks:
         return lambda places: self._engine.lacks(_ThreadBell(), places)

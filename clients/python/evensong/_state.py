@@ -307,7 +307,7 @@ class _State(abc.ABC):
             return
         if op.outcome in ("", "unknown"):  # after a refused retransmission, the first copy may have taken effect
             op.take_answer(outcome, version, f.rest())
-        if op.ephemeral is not None:
+        if op.ephemeral:
             self._due = 0.0
         self.updates.confirm(op, self._ephemerals.note)
 

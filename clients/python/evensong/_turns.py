@@ -121,6 +121,10 @@ class _Turn:
             needed = self._needed(wants)
             return not any(place in self._lines.at for place in needed) and self._enter(needed)
 
+    async def pause(self, seconds: float) -> None:
+        """Lets the thread or the task of the call sleep."""
+        await self._new_bell().wait(seconds)
+
     def extend(self, for_request: bool) -> None:
         """Sets the time limit anew, before or after a request."""
         if self._began != math.inf:

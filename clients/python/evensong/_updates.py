@@ -64,7 +64,8 @@ class _Operation:
             raise DataError("too large", "the change has %d bytes; a value may have 10 MiB" % len(arguments))
         self.writes: list[tuple[str, str]] = []  # the entries that it puts or deletes
         self.range: Optional[tuple[str, str]] = None  # the map and the prefix that it deletes; no map is the space
-        self.ephemeral: Optional[bytes] = None  # the value, if it puts an entry that the program has to keep
+        self.ephemeral: dict[tuple[str, str], bytes] = {}  # the entries among those that the program has to keep
+        self.is_update = False  # its values follow from reads
         self.restores: Optional[int] = None  # it puts that entry again, if the key has this version
         self.bell = _Bell()  # of the caller that waits for the outcome
         self.number = self.sends = 0
@@ -142,6 +143,8 @@ def _change(request: dict[str, Any]) -> Optional[_Operation]:
     if do == "transact":
         op = _transaction([_check(c) for c in request["if"]], [_step(s) for s in request["then"]])
         op.writes = [(s["map"], s["key"]) for s in request["then"] if "key" in s]
+        op.ephemeral = {(s["map"], s["key"]): _raw(s) for s in request["then"] if "ephemeral" in s}
+        op.is_update = True
         return op
     return None
 
@@ -190,7 +193,7 @@ def _step(s: dict[str, Any]) -> bytes:
     if "ttl" in s:
         milliseconds = struct.pack(">Q", max(round(s["ttl"] * 1000), 1))
         return _write(_WRITE_EXPIRING, s["map"], s["key"], _raw(s), milliseconds)
-    return _write(_WRITE_PUT, s["map"], s["key"], _raw(s))
+    return _write(_WRITE_EPHEMERAL if "ephemeral" in s else _WRITE_PUT, s["map"], s["key"], _raw(s))
 
 
 class _Updates:

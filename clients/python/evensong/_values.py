@@ -16,6 +16,7 @@ _TOKENS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*":?|[\[\]{},]')
 _SCALARS = {str, int, float, bool, type(None)}
 
 _LONG = b"0" * 18  # a float keeps 17 digits
+_TINY = re.compile(rb"-[0-9]{3}(?<=[eE]....)")  # an exponent with which a float can become zero
 _ZEROS = bytes.maketrans(b"123456789", b"000000000")
 _COMMAS = bytes.maketrans(b"[:- ", b",,,,")  # all that can precede the digits of a number
 
@@ -58,13 +59,13 @@ def _refuse_collision(pairs: list[tuple[str, Any]]) -> None:
 
 def _refuse_rounding(source: bytes, stored: dict[str, Any]) -> None:
     """Raises ValueError if a value contains a number that Python rounded when it decoded the answer in source."""
-    if "value" not in stored or not _may_have_long_number(source):
+    if "value" not in stored or not (_may_have_long_number(source) or _TINY.search(source)):
         return
     before, after = _fractions(source), _fractions(stored["value"])
     for number in before:
         rounded = repr(float(number))
         is_kept = after[rounded] > before[rounded]
-        if is_kept and _is_long(number) and decimal.Decimal(number) != decimal.Decimal(rounded):
+        if is_kept and (_is_long(number) or float(number) == 0) and decimal.Decimal(number) != decimal.Decimal(rounded):
             raise ValueError(
                 "value: the stored number %s would become %s; store it as a string, or use entry(raw=True) and put"
                 % (number, rounded)

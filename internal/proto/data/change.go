@@ -181,7 +181,8 @@ func (s *State) put(o *object, p btree.Place, old, e *btree.Entry) bool {
 	if e.Lease != 0 {
 		s.attachEntry(o, e)
 	}
-	s.changed(o, e.Key, e.Value, e.Version).Ephemeral = e.Client != 0
+	c := s.changed(o, e.Key, e.Value, e.Version)
+	c.Ephemeral, c.Mortal = e.Client != 0, !e.IsPermanent()
 	return true
 }
 

@@ -84,6 +84,7 @@ type Change struct {
 	Value         []byte // nil: the key is gone
 	Version       uint64 // position of the update; WriteBreak keeps an older one
 	Ephemeral     bool   // the new entry ends with a session
+	Mortal        bool   // the new entry ends with a session or a lease
 }
 
 // State is the state at one position. Methods must not be called concurrently.
@@ -127,14 +128,15 @@ type State struct {
 
 	unsummed cursor // the next part of the entries for the sum
 
-	changes       []Change // changes of the last update
-	unlisted      *Range   // see Applied
-	entry         []byte   // reused buffer for encoding an entry
-	recorded      []byte   // likewise, for the value of a record
-	undo          []undo   // undo log of the present transaction
-	memory        []byte   // buffer for the old entries in undo
-	inTransaction bool     // a transaction is under way: only its end must respect the limits
-	machineGrowth int64    // change of space.machineBytes since that transaction began
+	changes       []Change        // changes of the last update
+	unlisted      *Range          // see Applied
+	entry         []byte          // reused buffer for encoding an entry
+	recorded      []byte          // likewise, for the value of a record
+	undo          []undo          // undo log of the present transaction
+	memory        []byte          // buffer for the old entries in undo
+	inTransaction bool            // a transaction is under way: only its end must respect the limits
+	kept          map[mapKey]bool // of the transaction: see leases_keep.go
+	machineGrowth int64           // change of space.machineBytes since that transaction began
 
 	lastPut    uint64    // version of the last put that has taken effect
 	puts       plainPuts // reused memory for readPuts

@@ -5,6 +5,7 @@ package data
 import (
 	"bytes"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"time"
 
@@ -32,7 +33,10 @@ func leaseKey(id btree.LeaseID) []byte { return binary.BigEndian.AppendUint64(ni
 func leaseIn(key []byte) btree.LeaseID { return btree.LeaseID(binary.BigEndian.Uint64(key)) }
 
 // leaseTables are the tables of one space.
-type leaseTables struct{ leases, leased, due btree.Table }
+type leaseTables struct {
+	leases, leased, due btree.Table
+	ends                map[btree.LeaseID]uint64 // see leases_keep.go
+}
 
 // lease is a row of space.leases.
 type lease struct {
@@ -176,6 +180,7 @@ func (s *State) dropUnusedLeases() {
 }
 
 func (s *State) dropLease(sp *space, id btree.LeaseID, l lease) {
+	delete(sp.ends, id)
 	s.deleteRow(&sp.leases, leaseKey(id))
 	s.deleteRow(&sp.due, dueKey(id, l))
 	s.listFirstDue(sp)
@@ -206,6 +211,7 @@ func (s *State) dropLeasesIn(sp *space, r *Range) {
 		_, found := slices.BinarySearch(used, leaseIn(key))
 		return !found && (sp.name != update.StoreSpace || !sp.lease(leaseIn(key)).granted)
 	}
+	maps.DeleteFunc(sp.ends, func(id btree.LeaseID, _ uint64) bool { return unused(leaseKey(id)) })
 	sp.due.RemoveIf(s.snapshots, func(row btree.Entry) bool { return unused(row.Key[8:]) })
 	s.listFirstDue(sp)
 	sp.leases.RemoveIf(s.snapshots, func(row btree.Entry) bool { return unused(row.Key) })

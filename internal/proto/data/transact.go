@@ -43,7 +43,7 @@ func (s *State) transact(u *update.Parsed, c *client, puts *plainPuts) (a Answer
 			s.dropIfEmpty(o) // it may be new and empty
 		}
 		s.tidyAll()
-		s.inTransaction = false
+		s.inTransaction, s.kept = false, nil
 	}()
 	r := binfmt.Reader{Rest: u.Value}
 	a = s.check(u, &r, &o)
@@ -79,6 +79,7 @@ func (s *State) check(u *update.Parsed, r *binfmt.Reader, o **object) Answer {
 		if r.Short || !k.IsValid() {
 			return Answer{Outcome: update.Invalid}
 		}
+		s.noteCheck(&k)
 		var out update.Outcome
 		*o, out = s.find(u.Space, k.Object, k.Kind)
 		if out != update.Done {
@@ -175,6 +176,7 @@ func (s *State) write(o *object, w *update.ParsedWrite, c *client) update.Outcom
 	case w.Do == update.WriteEphemeral && old.Client != c.registration && s.isAtEphemeralLimit(c):
 		return update.TooManyEphemerals
 	}
+	s.inheritEnd(o, &old, lease)
 	s.remember(o, e.Key, p)
 	if w.Do == update.WriteDelete {
 		s.delete(o, e.Key, p, &old)

@@ -131,6 +131,10 @@ func (r *Request) read(s *data.State, most int) Answer {
 		return Answer{Outcome: Done, Version: version, Value: number(v)}
 	}
 	out := Answer{Outcome: Done, Version: version, TTL: SecondsOf(s.TTL(r.Space, r.Map, key))}
+	out.Owned = s.IsOwned(r.Space, r.Map, key)
+	if keep, ok := s.KeepTTL(r.Space, r.Map, key); ok && !out.Owned {
+		out.Keep = new(SecondsOf(keep))
+	}
 	out.Value, out.Bytes = r.value(v)
 	return out
 }

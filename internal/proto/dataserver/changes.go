@@ -145,6 +145,7 @@ func (fx *Effects) change(conns []ConnID, c *data.Change, a *audience, more bool
 	var i frame.NativeChanged
 	i.Deleted, i.Position, i.Key, i.Value = c.Value == nil, c.Version, c.Key, c.Value
 	i.Ephemeral = c.Ephemeral && a.marks
+	i.Permanent = a.permanence && !c.Mortal && !i.Deleted
 	id := a.copy
 	if c.End != nil {
 		i.Value = c.End

@@ -49,8 +49,9 @@ type audience struct {
 	marks bool
 	conns connSet
 
-	blocker bool // see lines.go
-	keys    keyRange
+	permanence bool // see Open
+	blocker    bool // see lines.go
+	keys       keyRange
 }
 
 // copying is a copy at a client.
@@ -69,9 +70,10 @@ type copying struct {
 	isNew  bool // see connection.noteLock; false once it has been whole
 	credit int  // parts that the client can take
 
-	blocker   bool // see lines.go
-	scheduled bool // in Machine.scheduled, or in Machine.crowded
-	lacks     int  // the room for which it waits in Machine.crowded; zero: none
+	permanence bool // see Open
+	blocker    bool // see lines.go
+	scheduled  bool // in Machine.scheduled, or in Machine.crowded
+	lacks      int  // the room for which it waits in Machine.crowded; zero: none
 
 	before, after *copying // its neighbors in its list
 }
@@ -117,7 +119,10 @@ func (l *copyList) remove(c *copying) {
 
 // audience identifies the audience of a copy in its watch.
 func (c *copying) audience() rangeID {
-	id := rangeID{c.keys, uint64(c.id) << 2}
+	id := rangeID{c.keys, uint64(c.id) << 3}
+	if c.permanence {
+		id.number += 4
+	}
 	if c.blocker {
 		id.number += 2
 	}
@@ -186,7 +191,7 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 	}
 	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: update.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
 	c.keys, c.marks = keyRange{o.From, o.End}, o.Marks
-	c.blocker = o.Blocker
+	c.blocker, c.permanence = o.Blocker, o.Permanence
 	most := shares.Copies.Of(m.gateway.memory)
 	if len(conn.copies) >= fewCopies {
 		most -= most / 4
@@ -273,7 +278,7 @@ func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
 		a = w.audiences.add(c.audience())
 		a.copy, a.marks = c.id, c.marks
 		a.keys = c.keys
-		a.blocker = c.blocker
+		a.blocker, a.permanence = c.blocker, c.permanence
 		if a.blocker {
 			w.enterLine(c.object)
 		}
@@ -357,7 +362,10 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 			p.Entries = p.Entries.Append(p.Position, key, value)
 		})
 	}
-	m.state.Scan(c.object.space, c.object.name, c.next, func(key, value []byte, version uint64) bool {
+	if c.permanence {
+		p.Flags |= frame.NativeCopyPermanent
+	}
+	m.state.ScanPermanence(c.object.space, c.object.name, c.next, func(key, value []byte, version uint64, ok bool) bool {
 		if !entries || !endsAfter(c.keys.end, key) {
 			return false
 		}
@@ -372,6 +380,9 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 		if isFull || c.lacks > 0 {
 			c.next, c.whole = string(key), false
 			return false
+		}
+		if !ok {
+			p.Flags &^= frame.NativeCopyPermanent
 		}
 		p.Entries = p.Entries.Append(version, string(key), value)
 		return true

@@ -55,9 +55,9 @@ func nativeCases() []nativeCase {
 	identified := NativeDataInfo{Flags: NativeDataCommits, Epoch: 1 << 50, IDs: NativeDataIDs{1 << 50, 1<<63 | 7}}
 	answer := NativeAnswerInfo{1<<50 + 7, 3, 80, 80, 1, 0, []byte("v")}
 	part := NativeCopyPart{4, NativeCopyLast, 2, 1 << 50, 79, NativeEntries(nil).Append(12, "eu", []byte("100")).Append(13, "us", nil)}
-	changed := NativeChanged{80, false, []byte("eu"), []byte("200"), false}
-	ephemeral := NativeChanged{80, false, []byte("eu"), []byte("200"), true}
-	deleted := NativeChanged{81, true, []byte("a"), []byte("f"), false}
+	changed := NativeChanged{80, false, []byte("eu"), []byte("200"), false, false}
+	ephemeral := NativeChanged{80, false, []byte("eu"), []byte("200"), true, false}
+	deleted := NativeChanged{81, true, []byte("a"), []byte("f"), false, false}
 	change := func(at uint64, more bool, changes ...*NativeChanged) (i NativeChangeInfo) {
 		i = NativeChangeInfo{Copy: 4, More: more, Position: at}
 		for _, c := range changes {
@@ -361,9 +361,9 @@ func TestNativeFaults(t *testing.T) {
 		{"more sets than members", NativeView, viewWith(func(v *NativeViewInfo) { v.Sets = 2 }), NativeFaultIndex},
 		{"join view without who", NativeView, viewWith(func(v *NativeViewInfo) { v.Cause, v.Sets = evs.CausedByJoin, 0 }), NativeFaultIndex},
 		{"copy cut in an entry", NativeCopy, append(make([]byte, 24), NativeEntries(nil).Append(1, "k", []byte("v"))[:15]...), NativeFaultShort},
-		{"copy flags", NativeCopy, append([]byte{0, 0, 0, 0, 4}, make([]byte, 19)...), NativeFaultFlags},
+		{"copy flags", NativeCopy, append([]byte{0, 0, 0, 0, 8}, make([]byte, 19)...), NativeFaultFlags},
 		{"change flags", NativeChange, []byte{0, 0, 0, 0, 2, 0, 0, 0}, NativeFaultFlags},
-		{"flags of one change", NativeChange, append(make([]byte, 8+8), 4, 0, 0, 0, 0, 0, 0), NativeFaultFlags},
+		{"flags of one change", NativeChange, append(make([]byte, 8+8), 8, 0, 0, 0, 0, 0, 0), NativeFaultFlags},
 		{"change cut in a value", NativeChange, append(make([]byte, 8+8), 0, 1, 0, 1, 0, 0, 0, 'k'), NativeFaultShort},
 		{"open without a space", NativeOpen, make([]byte, 26), NativeFaultText},
 		{"data not UTF-8", NativeData, append(make([]byte, 12), 0xff), NativeFaultText},

@@ -26,6 +26,10 @@ const (
 	MaxWrites = 1000
 )
 
+// KeepMark is the key of a check with version zero. The transaction puts the entries of the following checks with the
+// time that they have left, and does not renew them.
+const KeepMark = "\x00keep"
+
 // Check is a condition of a transaction: the key has this version. Zero means that it does not exist. The key of a
 // counter is empty.
 type Check struct {

@@ -127,7 +127,6 @@ func FuzzOutline(f *testing.F) {
 		}
 		if other != nil {
 			other.UnknownField(value)
-			other.UnknownFields(value)
 		}
 		got := (&cursor{text: value}).skip()
 		if !bytes.Equal(got, bytes.TrimSpace(value)) {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"iter"
 	"math/big"
+	"reflect"
 	"strconv"
 	"strings"
 )
@@ -35,14 +36,14 @@ func CheckUpdate[V any](codec Codec, old, next []byte) error {
 			continue
 		}
 		if afterDecoding == nil {
-			afterDecoding = countNumbers(recode[V](old))
+			afterDecoding = countNumbers(recode(reflect.TypeFor[V](), old))
 		}
 		if afterDecoding[r] > before[r] {
 			return fmt.Errorf("the stored number %s would become %s; %s", n, r, exactAdvice)
 		}
 	}
 	if bytes.Contains(next, []byte("\ufffd")) &&
-		min(countReplacements(next), countReplacements(recode[V](old))) > countReplacements(old) {
+		min(countReplacements(next), countReplacements(recode(reflect.TypeFor[V](), old))) > countReplacements(old) {
 		return errors.New("a stored string is not valid Unicode, and would change; use json.RawMessage for it")
 	}
 	return nil
@@ -58,12 +59,12 @@ func countNumbers(b []byte) map[string]int {
 }
 
 // recode decodes and encodes a value. The result is nil if one of them fails.
-func recode[V any](b []byte) []byte {
-	var v V
-	if json.Unmarshal(b, &v) != nil {
+func recode(t reflect.Type, b []byte) []byte {
+	v := reflect.New(t)
+	if json.Unmarshal(b, v.Interface()) != nil {
 		return nil
 	}
-	b, _ = json.Marshal(v)
+	b, _ = json.Marshal(v.Elem().Interface())
 	return b
 }
 

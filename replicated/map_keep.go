@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/proto/update"
+)
+
+// An update keeps the end of an entry's life. The daemon marks permanent entries in the copy, and they need nothing
+// more. For any other entry, the space asks the daemon, and writes the entry again with the same end.
+
+var (
+	errOwned = errors.New("the entry ends with another program or with a lease of etcd, and an update cannot keep that; " +
+		"let its owner update it, or replace it with Put")
+	errCannotKeep = errors.New("the entry has a time to live, and this daemon is too old to keep it; " +
+		"upgrade the daemons, or use PutTTL")
+)
+
+// askPause is the time between two questions about an entry that is about to expire, or to a busy daemon.
+const askPause = 100 * time.Millisecond
+
+// life is the part of the answer to a get that says how an entry ends: see docs/data-requests.md.
+type life struct {
+	ID      string   `json:"id"`
+	Outcome string   `json:"outcome"`
+	Text    string   `json:"text"`
+	Version uint64   `json:"version"`
+	TTL     float64  `json:"ttl"`
+	Keep    *float64 `json:"keep"`
+	Owned   bool     `json:"owned"`
+}
+
+// keepEnd changes the put w so that it keeps the end of the entry with a version. errConflict means that this entry is
+// gone. The copy includes that change by then.
+func (s *Space) keepEnd(ctx context.Context, o *object, w *update.Write, version uint64, since int) error {
+	if s.owns(w, version) {
+		w.Do = update.WriteEphemeral
+		return nil
+	}
+	catchUp := func() error { return s.read(ctx, &call{object: o, since: since}) }
+	for {
+		l, err := s.askLife(ctx, w, catchUp)
+		switch {
+		case err != nil:
+			return err
+		case l.Outcome == "" || l.Outcome == "busy" || l.Outcome == "no majority":
+		case l.Outcome != "done" && l.Outcome != "not found":
+			return errors.New(l.Text)
+		case l.Version != version:
+		case l.Owned && s.owns(w, version): // the space has just restored the entry
+			w.Do = update.WriteEphemeral
+			return nil
+		case l.Owned:
+			return errOwned
+		case l.TTL == 0:
+			return nil
+		case l.Keep == nil:
+			return errCannotKeep
+		case *l.Keep > 0:
+			w.Do, w.TTL = update.WriteExpiring, time.Duration(math.Round(*l.Keep*1000))*time.Millisecond
+			return nil
+		}
+		if err := catchUp(); err != nil {
+			return err
+		}
+		s.view.RLock()
+		present := o.contents.(atomicContents).version(w.Key)
+		s.view.RUnlock()
+		if present != version {
+			return errConflict
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(askPause):
+		}
+	}
+}
+
+// owns reports whether the key of a write has an ephemeral entry of this program with a version.
+func (s *Space) owns(w *update.Write, version uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ephemerals[place{w.Object, w.Key}].version == version
+}
+
+// markKept moves the check of a key behind an update.KeepMark, so that the daemons remember the entry's original end.
+func markKept(checks []update.Check, w *update.Write) []update.Check {
+	i := slices.IndexFunc(checks, func(c update.Check) bool { return c.Object == w.Object && c.Key == w.Key })
+	check := checks[i]
+	checks = slices.Delete(checks, i, i+1)
+	if !slices.ContainsFunc(checks, func(c update.Check) bool { return c.Key == update.KeepMark }) {
+		checks = append(checks, update.Check{Kind: update.Map, Object: w.Object, Key: update.KeepMark})
+	}
+	return append(checks, check)
+}
+
+// questions are the requests in JSON that wait for their answers. The lock of the space guards them.
+type questions struct {
+	conn    *client.Conn // of the last session
+	last    uint64
+	waiting map[string]chan life // by ID
+}
+
+// askLife asks the daemon how the entry of a write ends. The outcome is empty if the connection was lost. While the
+// answer is late, catchUp finds out whether the daemons still work.
+func (s *Space) askLife(ctx context.Context, w *update.Write, catchUp func() error) (life, error) {
+	q, answer := &s.questions, make(chan life, 1)
+	s.mu.Lock()
+	q.last++
+	conn, id := q.conn, strconv.FormatUint(q.last, 10)
+	if !s.usable {
+		s.mu.Unlock()
+		return life{}, nil
+	}
+	q.waiting[id] = answer
+	s.mu.Unlock()
+	defer s.endQuestion(life{ID: id})
+	request := map[string]any{"id": id, "do": "get", "space": s.name, "map": w.Object, "key": w.Key, "stale": true}
+	body, _ := json.Marshal(request) // it has only strings and a boolean
+	if conn.Multicast(ctx, client.FIFO, 0, body, dataGroup(conn)) != nil {
+		return life{}, ctx.Err()
+	}
+	for {
+		select {
+		case l := <-answer:
+			return l, nil
+		case <-ctx.Done():
+			return life{}, ctx.Err()
+		case <-time.After(time.Second):
+		}
+		if err := catchUp(); err != nil {
+			return life{}, fmt.Errorf("ask for the time to live: %w", err)
+		}
+	}
+}
+
+// dataGroup returns the name under which the daemon of a session takes requests in JSON.
+func dataGroup(conn *client.Conn) string {
+	me := conn.PrivateGroup()
+	return "#!data" + me[max(strings.LastIndexByte(me, '#'), 0):]
+}
+
+// handleMessage passes an answer of the daemon to its question.
+func (s *Space) handleMessage(conn *client.Conn, m *client.Message) {
+	var l life
+	if m.Sender != dataGroup(conn) {
+		return
+	}
+	if json.Unmarshal(m.Data, &l) == nil {
+		s.endQuestion(l)
+	}
+}
+
+func (s *Space) endQuestion(l life) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if answer := s.questions.waiting[l.ID]; answer != nil {
+		answer <- l
+		delete(s.questions.waiting, l.ID)
+	}
+}
+
+// moveTo ends the questions of the last session, and sends further ones to conn.
+func (q *questions) moveTo(conn *client.Conn) {
+	for _, answer := range q.waiting {
+		close(answer)
+	}
+	q.conn, q.waiting = conn, map[string]chan life{}
+}
