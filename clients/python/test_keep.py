@@ -92,7 +92,9 @@ class TestKeep(test_space.Spaces):
                 modify("m", "k", count)
         self.assertEqual(other.get("m", "k"), 2)
         owner.close()
-        self.assertTrue(any(e.deleted or e.synced and other.get("m", "k") is None for e in other.watch("m", synced=True)))
+        self.assertTrue(
+            any(e.deleted or e.synced and other.get("m", "k") is None for e in other.watch("m", synced=True))
+        )
 
     def test_put_after_delete_replaces(self) -> None:
         def replace(tx: evensong.Transaction) -> None:

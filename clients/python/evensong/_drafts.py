@@ -151,7 +151,7 @@ class _Draft:
         return checks + [({"counter": counter}, version) for counter, (_, version) in self._counts.items()]
 
     def _transaction(self, steps: list[dict[str, Any]]) -> dict[str, Any]:
-        checks = [{**names, "version": version} for names, version in self._checks()]
+        checks: list[dict[str, Any]] = [{**names, "version": version} for names, version in self._checks()]
         if self._kept:
             kept = set(self._kept)
             checks.sort(key=lambda check: (check.get("map"), check.get("key")) in kept)
