@@ -26,8 +26,8 @@ import (
 //
 // After [ErrUnknown], the put may have taken effect. If it has, the program keeps the entry as after a success.
 //
-// Only this program can change the entry with [Map.Update], and it stays ephemeral. After any other put of the key, or a
-// delete, the entry does not return. A program can have 10,000 ephemeral entries. To put many at once, use
+// Only this program can change the entry with [Map.Update], and it stays ephemeral. After any other put of the key, or
+// a delete, the entry does not return. A program can have 10,000 ephemeral entries. To put many at once, use
 // [Space.Transact].
 func (m *Map[V]) PutEphemeral(ctx context.Context, key string, value V) error {
 	op := m.put(put, key, value)
