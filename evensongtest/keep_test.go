@@ -137,8 +137,8 @@ func TestUpdateAfterPeek(t *testing.T) {
 	eachWay(t, func(t *testing.T, k *keepTest[tableHome]) {
 		must(t, k.raw.Put(t.Context(), "k", json.RawMessage(`{"floor":1,"Zip":7}`)))
 		_, err := k.typed.Peek("k")
-		must(t, err, k.modify(k.space, "k", climb))
-		k.want("k", `{"floor":2,"Zip":7}`)
+		must(t, err, k.modify(k.space, "k", climb), k.modify(k.space, "k", climb))
+		k.want("k", `{"floor":3,"Zip":7}`)
 	})
 }
 

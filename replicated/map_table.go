@@ -104,6 +104,7 @@ func (t *table[V]) read(s *slot[V], e *entry[V]) (V, error) {
 	decoded := newEntry[V](len(e.encoded)) // an update needs the stored bytes
 	decoded.encoded = append(decoded.encoded[:0], e.encoded...)
 	decoded.value, decoded.version, decoded.permanent = v, e.version, e.permanent
+	decoded.isOwn.Store(e.isOwn.Load())
 	decoded.state.Store(entryDecoded)
 	s.entry.CompareAndSwap(e, decoded)
 	return v, nil
@@ -146,6 +147,23 @@ func (t *table[V]) current(key string) (v V, e *entry[V], err error) {
 	return v, e, err
 }
 
+// base returns the base of an entry with the decoded value v: see [statecodec.Merge].
+func (t *table[V]) base(e *entry[V], v V) []byte {
+	if e.version == 0 || e.isOwn.Load() {
+		return e.encoded
+	}
+	return statecodec.Base(t.codec, v)
+}
+
+// markOwn spares the next update of a key the encoding of its base, if the key still has this version.
+func (t *table[V]) markOwn(key string, version uint64) {
+	if s := t.shown.Load().find(key); s != nil {
+		if e := s.visible(); e != nil && e.version == version {
+			e.isOwn.Store(true)
+		}
+	}
+}
+
 // merge returns the value of an entry that a transaction has read, with the changes that lead to next.
 func (t *table[V]) merge(read storedEntry, next []byte) ([]byte, error) {
 	if _, isJSON := t.codec.(statecodec.JSON); !isJSON {
@@ -159,7 +177,7 @@ func (t *table[V]) merge(read storedEntry, next []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; to replace the entry, call Delete before Put", err)
 	}
-	return statecodec.Merge[V](t.codec, e.encoded, statecodec.Base(t.codec, old), next)
+	return statecodec.Merge[V](t.codec, e.encoded, t.base(e, old), next)
 }
 
 func (t *table[V]) Begin() { t.next, t.changes = new(index[V]), nil }
