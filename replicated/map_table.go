@@ -149,7 +149,7 @@ func (t *table[V]) current(key string) (v V, e *entry[V], err error) {
 
 // base returns the base of an entry with the decoded value v: see [statecodec.Merge].
 func (t *table[V]) base(e *entry[V], v V) []byte {
-	if e.version == 0 || e.isOwn.Load() {
+	if e.encoded == nil || e.isOwn.Load() {
 		return e.encoded
 	}
 	return statecodec.Base(t.codec, v)
