@@ -56,13 +56,13 @@ func TestTTL(t *testing.T) {
 		time.Sleep(time.Minute - 100*time.Millisecond)
 		wantKeys(t, far, "ends", "put", "renewed", "updated")
 		time.Sleep(2 * time.Second)
-		wantKeys(t, far, "put", "renewed", "updated")
+		wantKeys(t, far, "put", "renewed")
 		c.Partition("a b", "c")
 		time.Sleep(70 * time.Second)
-		wantKeys(t, far, "put", "renewed", "updated") // a disconnected copy ends nothing
+		wantKeys(t, far, "put", "renewed") // a disconnected copy ends nothing
 		c.Heal()
 		time.Sleep(5 * time.Second)
-		wantKeys(t, far, "put", "updated")
+		wantKeys(t, far, "put")
 	})
 }
 

@@ -32,8 +32,8 @@ func (w *world) wantAnswers(t *testing.T, pairs ...string) {
 
 func TestTTLRequests(t *testing.T) {
 	withLock().wantAnswers(t,
-		`{"do":"put","map":"m","key":"a","value":1,"ttl":1.5,"keep":1.5}`, `{"outcome":"done","version":5}`,
-		`{"do":"get","map":"m","key":"a"}`, `"value":1,"ttl":1.5}`,
+		`{"do":"put","map":"m","key":"a","value":1,"ttl":1.5}`, `{"outcome":"done","version":5}`,
+		`{"do":"get","map":"m","key":"a"}`, `"value":1,"ttl":1.5,"keep":1.5}`,
 		`{"do":"put","map":"m","key":"a","value":2,"ttl":9,"version":0}`, `"m/a has version 5","version":5}`,
 		`{"do":"transact","then":[{"do":"put","map":"m","key":"b","value":3,"ttl":1e-9}]}`, `"done"`,
 		`{"do":"list","map":"m"}`, `"value":1,"ttl":1.5},{"key":"b","version":7,"value":3,"ttl":0.001}]`,
