@@ -97,7 +97,8 @@ func openUsers[V any](t *testing.T, s *replicated.Space) *replicated.Map[V] {
 func (k *keepTest[V]) want(key, value string) {
 	k.t.Helper()
 	got, err := k.raw.Get(k.t.Context(), key)
-	if value == "" && !errors.Is(err, replicated.ErrNotFound) || value != "" && !statecodec.EqualJSON(got, []byte(value)) {
+	isMissing := value == "" && errors.Is(err, replicated.ErrNotFound)
+	if !isMissing && !statecodec.EqualJSON(got, []byte(value)) {
 		k.t.Errorf("%s has %s, %v; want %s", key, got, err, value)
 	}
 }

@@ -103,7 +103,8 @@ func (t *table[V]) read(s *slot[V], e *entry[V]) (V, error) {
 	}
 	decoded := newEntry[V](len(e.encoded)) // an update needs the stored bytes
 	decoded.encoded = append(decoded.encoded[:0], e.encoded...)
-	decoded.value, decoded.version, decoded.permanent = v, e.version, e.permanent
+	decoded.value = v
+	decoded.version, decoded.permanent = e.version, e.permanent
 	decoded.isOwn.Store(e.isOwn.Load())
 	decoded.state.Store(entryDecoded)
 	s.entry.CompareAndSwap(e, decoded)

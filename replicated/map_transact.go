@@ -300,7 +300,8 @@ func (tx *Tx) commit(ctx context.Context) error {
 	if err := tx.keepEnds(ctx); err != nil {
 		return err
 	}
-	op.since, op.verb, op.writes, op.recreates = tx.since, transact, tx.writes, tx.hasEphemerals
+	op.since, op.verb = tx.since, transact
+	op.writes, op.recreates = tx.writes, tx.hasEphemerals
 	_, err := s.try(ctx, op)
 	s.recycle(op) // only after success, which ends the transaction
 	return err

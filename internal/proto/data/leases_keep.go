@@ -57,7 +57,7 @@ func (s *State) IsOwned(space, object, key string) bool {
 		return false
 	}
 	e := o.entries.Get(o.entries.Find([]byte(key)))
-	return e.Client != 0 || e.Lease != 0 && o.space.lease(e.Lease).granted
+	return e.Client != 0 || (e.Lease != 0 && o.space.lease(e.Lease).granted)
 }
 
 // KeepTTL returns the time to live with which a put keeps the end of an entry, and never brings it forward. It is zero

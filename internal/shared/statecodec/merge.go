@@ -116,7 +116,7 @@ func (o Outline) mergeObject(p *part, depth int, stored, base, next []byte) ([]b
 		var lost *change
 		switch {
 		case b != nil && n == nil:
-			dropsParts = dropsParts || p.Fields == nil && !isIntact(m.value, b, depth)
+			dropsParts = dropsParts || (p.Fields == nil && !isIntact(m.value, b, depth))
 			continue
 		case n == nil || last[m.name] != i:
 		case b == nil:
@@ -195,7 +195,8 @@ func isSameNumber(stored, base []byte) bool {
 	b, errBase := json.Number(base).Float64()
 	digits, _, _ := bytes.Cut(bytes.ToLower(stored), []byte("e"))
 	underflows := s == 0 && bytes.ContainsAny(digits, "123456789")
-	return errStored == nil && errBase == nil && s == b && !underflows && rounded(stored) == ""
+	areNumbers := errStored == nil && errBase == nil
+	return areNumbers && s == b && !underflows && rounded(stored) == ""
 }
 
 // A jsonMember is a member of an object.

@@ -116,7 +116,7 @@ func TestMerge(t *testing.T) {
 	} {
 		stored := []byte(c.stored)
 		got, err := Merge[mergedValue](JSON{}, stored, recode(reflect.TypeFor[mergedValue](), stored), []byte(c.next))
-		if err == nil && string(got) != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil && string(got) != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s to %s: got %s, %v; want %s", c.stored, c.next, got, err, c.want)
 		}
 	}
