@@ -190,6 +190,33 @@ func TestRollbackKeepsField(t *testing.T) {
 	}
 }
 
+// withHold has a field that is empty most of the time.
+type withHold struct{ N, Held int }
+
+func (x *withHold) Apply(_ Moment, operation string) int {
+	x.N++
+	x.Held = strings.Count(operation, "hold")
+	return x.N
+}
+
+// A value is also safe from a rollback if its field has had one before, and the last snapshot has none.
+func TestRollbackKeepsRefilledField(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		o := start(c, zero[withHold])
+		perform(t, o, "hold")
+		time.Sleep(time.Second)
+		addPages(t, o, 20)
+		time.Sleep(time.Second)
+		perform(t, o, "hold")
+		o.space.Close()
+		got := refuse(t, c, "KEPT", zero[counts[string]])
+		if !strings.Contains(got, "counts.Held") {
+			t.Error(got)
+		}
+	})
+}
+
 func TestRenamedField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

@@ -51,7 +51,7 @@ func (f *machineCopy) keepRecording() {
 			f.awaitRetry()
 		}
 		if len(f.filling) == 0 && !f.replay.states.isCustom {
-			f.spawn(func() { f.storeFilled(ctx, quickSearch) })
+			f.spawn(func() { f.storeFilled(ctx, false) })
 		}
 	}
 	f.isRecording.Store(false)
@@ -65,7 +65,7 @@ func (f *machineCopy) recordNow(ctx context.Context) {
 		_ = f.agree(ctx, at) // the operations have taken effect in any case
 	}
 	if !f.replay.states.isCustom {
-		f.storeFilled(ctx, thoroughSearch)
+		f.storeFilled(ctx, true)
 	}
 }
 

@@ -265,6 +265,7 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 		r.claimed = r.bytes
 		if r.fresh {
 			r.atWriter, r.isDue = mark{e.at, r.sum}, false
+			r.fields.isEmptyAtWriter = r.states.empty()
 		}
 		fx.write = r.fresh && r.writer == r.self
 		isCompared := !r.states.streams && sizeOf(&r.base) <= maxCompared
@@ -310,7 +311,7 @@ func (r *replay) setBase(e *logEntry) error {
 		return err
 	}
 	if base.Position == r.atWriter.at {
-		r.atBase = r.atWriter
+		r.atBase, r.fields.isEmptyAtBase = r.atWriter, r.fields.isEmptyAtWriter
 	}
 	if base.Fields != "" && base.Fields != r.base.Fields {
 		r.fields.stored = statecodec.ParseOutline(base.Fields)
@@ -534,7 +535,7 @@ func (r *replay) restore(s *snapshot) error {
 		return err
 	}
 	r.states.replace(machine)
-	r.fields.filled = r.states.filled(thoroughSearch)
+	r.fields.filled, r.fields.isEmptyAtBase = r.states.filled(thoroughSearch), nil
 	r.skipped, r.resumed = r.at, i.Position
 	r.at, r.version = i.Position, i.Version
 	r.agreed, r.recent = i.Position, []sum{{at: i.Position, sum: r.sum}}

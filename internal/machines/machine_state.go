@@ -96,6 +96,14 @@ func (s *states) filled(most int) map[statecodec.FieldID]bool {
 	return statecodec.FilledFields(s.current.machine, most)
 }
 
+// empty is the opposite of filled, with a quick search. It returns nil for a custom snapshot.
+func (s *states) empty() func(statecodec.FieldID) bool {
+	if s.isCustom {
+		return nil
+	}
+	return statecodec.EmptyFields(s.current.machine, quickSearch)
+}
+
 // nilMaps returns the maps that a new state has, and the current one lacks. The caller keeps it from changing.
 func (s *states) nilMaps() []string {
 	if s.isCustom {

@@ -12,16 +12,26 @@ type FieldID struct {
 
 // FilledFields returns the fields of a state that have a value anywhere. It visits at most so many elements and
 // pointers.
-func FilledFields(machine any, most int) map[FieldID]bool {
-	w := fillWalk{filled: map[FieldID]bool{}, seen: map[visit]bool{}, left: most}
-	w.value(reflect.ValueOf(machine))
-	return w.filled
+func FilledFields(machine any, most int) map[FieldID]bool { return walkFields(machine, most).filled }
+
+// EmptyFields is the opposite of FilledFields. A field counts only if no skipped part of the state can have it.
+func EmptyFields(machine any, most int) (isEmpty func(FieldID) bool) {
+	w := walkFields(machine, most)
+	filled, skipped := w.filled, w.skipped
+	return func(id FieldID) bool { return !filled[id] && !skipped[id.owner] }
 }
 
 type fillWalk struct {
-	filled map[FieldID]bool
-	seen   map[visit]bool
-	left   int
+	filled  map[FieldID]bool
+	skipped map[reflect.Type]bool // the types inside the values that the walk has not visited
+	seen    map[visit]bool
+	left    int
+}
+
+func walkFields(machine any, most int) *fillWalk {
+	w := &fillWalk{filled: map[FieldID]bool{}, skipped: map[reflect.Type]bool{}, seen: map[visit]bool{}, left: most}
+	w.value(reflect.ValueOf(machine))
+	return w
 }
 
 // value reports whether a value is neither zero, nor a collection without elements, nor a struct of such values.
@@ -29,11 +39,7 @@ func (w *fillWalk) value(v reflect.Value) bool {
 	switch kind := v.Kind(); {
 	case isScalar(kind) || kind == reflect.Interface:
 	case kind == reflect.Pointer:
-		if !v.IsNil() && w.left > 0 && !w.seen[visitOf(v)] {
-			w.seen[visitOf(v)] = true
-			w.left--
-			w.value(v.Elem())
-		}
+		w.target(v)
 	case layoutOf(v.Type()).pointerEncodes:
 	case kind == reflect.Struct:
 		return w.fields(v)
@@ -44,6 +50,18 @@ func (w *fillWalk) value(v reflect.Value) bool {
 		return v.Len() > 0
 	}
 	return !v.IsZero()
+}
+
+func (w *fillWalk) target(v reflect.Value) {
+	switch {
+	case v.IsNil() || w.seen[visitOf(v)]:
+	case w.left <= 0:
+		addParts(w.skipped, v.Type())
+	default:
+		w.seen[visitOf(v)] = true
+		w.left--
+		w.value(v.Elem())
+	}
 }
 
 func (w *fillWalk) fields(v reflect.Value) (isFilled bool) {
@@ -64,6 +82,7 @@ func (w *fillWalk) elements(v reflect.Value) {
 	end := w.left / 2
 	for _, element := range v.Seq2() {
 		if w.left <= end {
+			addParts(w.skipped, v.Type())
 			return
 		}
 		w.left--
