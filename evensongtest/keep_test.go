@@ -51,7 +51,9 @@ type keepTest[V any] struct {
 	space   *replicated.Space
 	typed   *replicated.Map[V]
 	raw     *replicated.Map[json.RawMessage]
-	// modify is a read-modify-write of an entry that must exist.
+
+	acceptsMissing bool
+	// modify is a read-modify-write. Unless acceptsMissing is set, the entry must exist.
 	modify func(s *replicated.Space, key string, change func(*V)) error
 }
 
@@ -70,13 +72,13 @@ func eachWay[V any](t *testing.T, test func(*testing.T, *keepTest[V])) {
 							v, err := m.In(tx).Get(key)
 							change(&v)
 							m.In(tx).Put(key, v)
-							return err
+							return k.readError(err)
 						})
 					}
 					_, err := m.Update(t.Context(), key, func(v V) (V, error) {
 						_, err := m.Peek(key)
 						change(&v)
-						return v, err
+						return v, k.readError(err)
 					})
 					return err
 				}
@@ -84,6 +86,13 @@ func eachWay[V any](t *testing.T, test func(*testing.T, *keepTest[V])) {
 			})
 		})
 	}
+}
+
+func (k *keepTest[V]) readError(err error) error {
+	if k.acceptsMissing && errors.Is(err, replicated.ErrNotFound) {
+		return nil
+	}
+	return err
 }
 
 func openUsers[V any](t *testing.T, s *replicated.Space) *replicated.Map[V] {
@@ -161,17 +170,45 @@ func TestUpdateKeepsOwner(t *testing.T) {
 	})
 }
 
+// An ephemeral entry is missing for a moment after a second instance of its program has ended.
+func TestUpdateBeforeEphemeralReturns(t *testing.T) {
+	eachWay(t, func(t *testing.T, k *keepTest[tableHome]) {
+		owner, second := k.cluster.Open("b", "s"), k.cluster.Open("c", "s")
+		own := openUsers[tableHome](t, owner)
+		must(t, own.PutEphemeral(t.Context(), "k", tableHome{7}))
+		must(t, openUsers[tableHome](t, second).PutEphemeral(t.Context(), "k", tableHome{1}), second.Close())
+		for h, err := own.Get(t.Context(), "k"); !errors.Is(err, replicated.ErrNotFound); h, err = own.Peek("k") {
+			if h.Floor != 1 {
+				t.Fatal("the entry was never missing:", h, err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		k.acceptsMissing = true
+		must(t, k.modify(owner, "k", climb))
+		k.want("k", `{"Floor":8}`)
+
+		// An entry that another program has deleted does not return.
+		must(t, own.PutEphemeral(t.Context(), "deleted", tableHome{7}), k.raw.Delete(t.Context(), "deleted"))
+		must(t, k.modify(owner, "deleted", climb), owner.Close())
+		time.Sleep(time.Second)
+		k.want("k", "")
+		k.want("deleted", `{"Floor":1}`)
+	})
+}
+
 func TestWhichPutsReplace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := &keepTest[tableHome]{t: t, cluster: evensongtest.Start(t, "a", "b", "c")}
 		s := k.cluster.Open("b", "s")
 		k.typed, k.raw = openUsers[tableHome](t, s), openUsers[json.RawMessage](t, s)
 		const kept, replaced = `{"Floor":2,"Zip":7}`, `{"Floor":2}`
-		// The steps are Get, a Get as raw JSON, Put, Delete, and a PutTTL for an hour.
+		const newer, merged = `{"Floor":1,"Zip":8}`, `{"Floor":2,"Zip":8}`
+		// The steps are Get, a Get as raw JSON, Put, a Put of newer, Delete, and a PutTTL for an hour.
 		rows := []struct{ steps, now, later string }{
 			{"gp", kept, ""}, {"gpp", kept, ""}, {"rp", kept, ""}, {"gt", kept, kept}, {"gtp", kept, kept},
 			{"p", replaced, replaced}, {"pgp", replaced, replaced}, {"gdp", replaced, replaced},
-			{"gdpgp", replaced, replaced},
+			{"gdpgp", replaced, replaced}, {"rngp", merged, ""}, {"ngp", merged, merged}, {"ngdp", replaced, replaced},
+			{"gpgdtp", replaced, replaced},
 		}
 		for _, row := range rows {
 			key := row.steps
@@ -185,6 +222,8 @@ func TestWhichPutsReplace(t *testing.T) {
 						_, err = k.raw.In(tx).Get(key)
 					case 'p':
 						m.Put(key, tableHome{2})
+					case 'n':
+						k.raw.In(tx).Put(key, json.RawMessage(newer))
 					case 'd':
 						m.Delete(key)
 					case 't':

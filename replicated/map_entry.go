@@ -37,8 +37,8 @@ type storedEntry interface {
 
 func (e *entry[V]) stored() []byte { return e.encoded }
 
-// isPermanent reports whether a plain put keeps the end of the entry. That is true of a missing one.
-func (e *entry[V]) isPermanent() bool { return e.permanent || e.version == 0 }
+// isPermanent reports whether a plain put is known to keep the end of the entry.
+func (e *entry[V]) isPermanent() bool { return e.permanent }
 
 // claim keeps the table from reusing an entry. It fails if the entry is spare.
 func (e *entry[V]) claim() bool {

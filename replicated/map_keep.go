@@ -25,6 +25,7 @@ var (
 		"let its owner update it, or replace it with Put")
 	errCannotKeep = errors.New("the entry has a time to live, and this daemon is too old to keep it; " +
 		"upgrade the daemons, or use PutTTL")
+	errNotBack = errors.New("the ephemeral entry of this program has not returned yet; try again, or use PutEphemeral")
 )
 
 // askPause is the time between two questions about an entry that is about to expire, or to a busy daemon.
@@ -44,7 +45,10 @@ type life struct {
 // keepEnd changes the put w so that it keeps the end of the entry with a version. errConflict means that this entry is
 // gone. The copy includes that change by then.
 func (s *Space) keepEnd(ctx context.Context, o *object, w *update.Write, version uint64, since int) error {
-	if s.owns(w, version) {
+	if version == 0 {
+		return s.awaitReturn(ctx, o, w, since)
+	}
+	if s.ownVersion(w) == version {
 		w.Do = update.WriteEphemeral
 		return nil
 	}
@@ -58,7 +62,7 @@ func (s *Space) keepEnd(ctx context.Context, o *object, w *update.Write, version
 		case l.Outcome != "done" && l.Outcome != "not found":
 			return errors.New(l.Text)
 		case l.Version != version:
-		case l.Owned && s.owns(w, version): // the space has just restored the entry
+		case l.Owned && s.ownVersion(w) == version: // the space has just restored the entry
 			w.Do = update.WriteEphemeral
 			return nil
 		case l.Owned:
@@ -71,28 +75,50 @@ func (s *Space) keepEnd(ctx context.Context, o *object, w *update.Write, version
 			w.Do, w.TTL = update.WriteExpiring, time.Duration(math.Round(*l.Keep*1000))*time.Millisecond
 			return nil
 		}
-		if err := catchUp(); err != nil {
+		if err := s.pauseAt(ctx, o, w.Key, version, since); err != nil {
 			return err
-		}
-		s.view.RLock()
-		present := o.contents.(atomicContents).version(w.Key)
-		s.view.RUnlock()
-		if present != version {
-			return errConflict
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(askPause):
 		}
 	}
 }
 
-// owns reports whether the key of a write has an ephemeral entry of this program with a version.
-func (s *Space) owns(w *update.Write, version uint64) bool {
+// awaitReturn holds back the put of a missing key while an ephemeral entry of this program may return there. The put
+// would replace it with a permanent one. errConflict means that the key is back.
+func (s *Space) awaitReturn(ctx context.Context, o *object, w *update.Write, since int) error {
+	for pauses := time.Duration(0); s.ownVersion(w) != 0; pauses += askPause {
+		if pauses >= timeoutTicks*tickTime {
+			return errNotBack
+		}
+		if err := s.pauseAt(ctx, o, w.Key, 0, since); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pauseAt waits for askPause if a key still has a version, and otherwise returns errConflict.
+func (s *Space) pauseAt(ctx context.Context, o *object, key string, version uint64, since int) error {
+	if err := s.read(ctx, &call{object: o, since: since}); err != nil {
+		return err
+	}
+	s.view.RLock()
+	present := o.contents.(atomicContents).version(key)
+	s.view.RUnlock()
+	if present != version {
+		return errConflict
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(askPause):
+		return nil
+	}
+}
+
+// ownVersion returns the version of the ephemeral entry that this program keeps for the key of a write; zero: none.
+func (s *Space) ownVersion(w *update.Write) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.ephemerals[place{w.Object, w.Key}].version == version
+	return s.ephemerals[place{w.Object, w.Key}].version
 }
 
 // markKept moves the check of a key behind an update.KeepMark, so that the daemons remember the entry's original end.

@@ -110,10 +110,10 @@ type Tx struct {
 	shows         uint64     // of the view, when the reads were valid
 	op            *operation // has the memory for the writes; nil: there are none
 	writes        []update.Write
-	written       map[place]int  // index in writes; nil: there are few
-	deleted       map[place]bool // a later put replaces the entry, although it was read
-	readBack      map[place]bool // the function has read its own write
-	hasEphemerals bool           // some writes are ephemeral
+	written       map[place]int    // index in writes; nil: there are few
+	deleted       map[place]bool   // a later put replaces the entry, although it was read
+	readBack      map[place][]byte // the function has read its own write, with this value
+	hasEphemerals bool             // some writes are ephemeral
 
 	turn   *turn // among the calls of the program; nil: it has none
 	stale  bool  // the reads are not of one moment: f has to run again
@@ -327,14 +327,6 @@ func (tx *Tx) keepEnds(ctx context.Context) error {
 	return nil
 }
 
-// include adds an entry to a set, which may be nil.
-func include(set *map[place]bool, p place) {
-	if *set == nil {
-		*set = map[place]bool{}
-	}
-	(*set)[p] = true
-}
-
 // wants returns the entries that the run has read.
 func (tx *Tx) wants() []want {
 	wants := make([]want, 0, len(tx.reads))
@@ -398,7 +390,10 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 	}
 	if w := t.tx.find(t.m.name, key); w != nil {
 		if w.Do != update.WriteDelete {
-			include(&t.tx.readBack, place{t.m.name, key})
+			if t.tx.readBack == nil {
+				t.tx.readBack = map[place][]byte{}
+			}
+			t.tx.readBack[place{t.m.name, key}] = w.Value
 			return t.m.table.decode(w.Value)
 		}
 		return v, ErrNotFound
@@ -441,13 +436,17 @@ func (t TxMap[V]) put(w update.Write, value V) {
 	}
 	p := place{t.m.name, key}
 	r, wasRead := t.tx.reads[p]
-	isUpdate := wasRead && !t.tx.deleted[p]
+	own, wasReadBack := t.tx.readBack[p]
+	isUpdate := wasReadBack || (wasRead && !t.tx.deleted[p])
 	if earlier := t.tx.find(p.object, key); earlier != nil && earlier.Do != update.WriteDelete {
-		if w.Do == update.WritePut && (isUpdate || t.tx.readBack[p]) {
+		if w.Do == update.WritePut && isUpdate {
 			w.Do, w.TTL = earlier.Do, earlier.TTL
 		}
 	}
-	if isUpdate && r.version != 0 {
+	if wasReadBack {
+		r.entry = &entry[V]{encoded: own}
+	}
+	if wasReadBack || (isUpdate && r.version != 0) {
 		b, err = t.m.table.merge(r.entry, b)
 		if err == nil {
 			err = checkSize(key, b)
@@ -470,8 +469,13 @@ func (t TxMap[V]) Delete(key string) {
 		t.tx.fail(err)
 		return
 	}
-	if p := (place{t.m.name, key}); t.tx.reads[p].version != 0 {
-		include(&t.tx.deleted, p)
+	p := place{t.m.name, key}
+	delete(t.tx.readBack, p)
+	if _, wasRead := t.tx.reads[p]; wasRead {
+		if t.tx.deleted == nil {
+			t.tx.deleted = map[place]bool{}
+		}
+		t.tx.deleted[p] = true
 	}
 	t.tx.write(update.Write{Do: update.WriteDelete, Kind: update.Map, Object: t.m.name, Key: key})
 }

@@ -96,10 +96,29 @@ class TestKeep(test_space.Spaces):
             any(e.deleted or e.synced and other.get("m", "k") is None for e in other.watch("m", synced=True))
         )
 
+    def test_update_before_ephemeral_returns(self) -> None:
+        owner = self.space()
+        for modify in self.ways(owner)[:2]:
+            second = self.space()
+            owner.put_ephemeral("m", "k", 7)
+            second.put_ephemeral("m", "k", 1)
+            second.close()
+            while owner.get("m", "k") == 1:
+                time.sleep(0.001)
+            modify("m", "k", lambda old: (old or 0) + 1)
+            self.assertEqual(owner.get("m", "k"), 8)
+            self.space().delete("m", "k")  # it does not return after that
+            modify("m", "k", lambda old: (old or 0) + 1)
+            self.assertEqual(owner.get("m", "k"), 1)
+
     def test_put_after_delete_replaces(self) -> None:
         def replace(tx: evensong.Transaction) -> None:
             old = tx.get("m", "k")
+            tx.put("m", "k", 2)
+            tx.get("m", "k")
             tx.delete("m", "k")
+            tx.get("m", "k")
+            tx.put("m", "k", old, ttl=1000)
             tx.put("m", "k", old)
 
         space = self.space()

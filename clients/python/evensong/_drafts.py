@@ -16,7 +16,7 @@ from ._values import _answered, _read_back, _refuse_rounding, _stored
 _Ask = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
 # Reports whether keys and counters are all missing at one moment.
 _Lacks = Callable[[list[_Place]], Awaitable[bool]]
-# Reports whether a key has an ephemeral entry of this program with a version.
+# Reports whether a key has an ephemeral entry of this program with a version. Version 0: one is about to return.
 _Owns = Callable[[_Place, int], bool]
 # The result of a function, or its exception. A coroutine cannot raise StopIteration, so the loop returns both.
 _Ending = tuple[Any, Optional[Exception]]
@@ -25,6 +25,8 @@ _Ending = tuple[Any, Optional[Exception]]
 _KEEP_MARK = "\0keep"
 # The seconds between two reads of an entry that is about to expire.
 _EXPIRY_PAUSE = 0.1
+# The seconds that an update waits for the return of an ephemeral entry.
+_RETURN = 5.0
 
 
 class _Draft:
@@ -64,6 +66,7 @@ class _Draft:
         """Removes a key. It may be missing."""
         self._changes[self._place(map, key)] = {"do": "delete", "map": map, "key": key}
         self._deleted.add((map, key))
+        self._reread.discard((map, key))
 
     def add(self, counter: str, delta: int = 1) -> None:
         """Adds to a counter. A new counter begins at 0."""
@@ -86,8 +89,10 @@ class _Draft:
             self._read.setdefault(place, await self._load(place, {"map": map, "key": key}))
         change = self._changes.get(place)
         if change is not None:
+            if change["do"] != "put":
+                return default
             self._reread.add(place)
-            return _read_back(self._space, change) if change["do"] == "put" else default
+            return _read_back(self._space, change)
         value, version = self._read[place]
         return value if version else default
 
@@ -184,7 +189,9 @@ class _Draft:
     async def _keep_end(self, turn: _Turn, place: _Place, step: dict[str, Any]) -> bool:
         """Lets a put keep the end of the entry that the function has read. It returns False if that entry is gone."""
         version = self._read[place][1]
-        while version:
+        if not version:
+            return await self._stays_missing(turn, place)
+        while True:
             answer = self._answers[place]
             if self._owns(place, version):
                 step["ephemeral"] = True
@@ -202,6 +209,17 @@ class _Draft:
                 self._kept.append(place)
                 break
             await turn.pause(_EXPIRY_PAUSE)  # any put would prolong the entry, so wait for its end
+        return True
+
+    async def _stays_missing(self, turn: _Turn, place: _Place) -> bool:
+        """Waits while an ephemeral entry of this program is about to return. A put would make the key permanent."""
+        until = time.monotonic() + _RETURN
+        while self._owns(place, 0):
+            if time.monotonic() > until:
+                raise DataError("busy", "nothing was changed: the ephemeral %s/%s is not back yet; try again" % place)
+            await turn.pause(_EXPIRY_PAUSE)
+            if (await self._fetch({"map": place[0], "key": place[1]}))[1]:
+                return False
         return True
 
     def _may_commit(self, turn: _Turn) -> bool:

@@ -44,7 +44,12 @@ class _Ephemerals:
         return len(self._entries)
 
     def has(self, place: tuple[str, str], version: int) -> bool:
-        return place in self._entries and self._entries[place].version == version
+        """Reports whether an entry has a version. For version 0, it reports whether the entry is about to return."""
+        entry = self._entries.get(place)
+        if entry is None or version:
+            return entry is not None and entry.version == version
+        is_sent = any(op.restores is not None and place in op.writes for op in self._updates.under_way())
+        return is_sent or entry.retry is not None or self._puts(*place).ephemeral > entry.version
 
     def track(self, map: str, key: str) -> None:
         """Follows a key. Call it before the put, so that no later put of another program is missed."""
