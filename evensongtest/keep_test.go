@@ -267,3 +267,22 @@ func TestUpdatesKeepTheEnd(t *testing.T) {
 		})
 	}
 }
+
+// The clock of a daemon that is cut off stands still, while the others go on.
+func TestUpdateAfterPartitionKeepsTheEnd(t *testing.T) {
+	eachWay(t, func(t *testing.T, k *keepTest[tableHome]) {
+		end := time.Now().Add(time.Minute)
+		must(t, k.typed.PutTTL(t.Context(), "k", tableHome{}, time.Minute))
+		k.cluster.Partition("b", "a c")
+		time.Sleep(20 * time.Second)
+		updated := make(chan error)
+		go func() { updated <- k.modify(k.space, "k", climb) }()
+		time.Sleep(2 * time.Second)
+		k.cluster.Heal()
+		must(t, <-updated)
+		time.Sleep(time.Until(end))
+		k.want("k", `{"Floor":1}`)
+		time.Sleep(2 * time.Second)
+		k.want("k", "")
+	})
+}

@@ -151,9 +151,10 @@ func (s *Space) askLife(ctx context.Context, w *update.Write, catchUp func() err
 		return life{}, nil
 	}
 	q.waiting[id] = answer
+	stale := !s.marksPermanent // a daemon that lags would answer too long a time, but one of 0.8.0 answers none
 	s.mu.Unlock()
 	defer s.endQuestion(life{ID: id})
-	request := map[string]any{"id": id, "do": "get", "space": s.name, "map": w.Object, "key": w.Key, "stale": true}
+	request := map[string]any{"id": id, "do": "get", "space": s.name, "map": w.Object, "key": w.Key, "stale": stale}
 	body, _ := json.Marshal(request) // it has only strings and a boolean
 	if conn.Multicast(ctx, client.FIFO, 0, body, dataGroup(conn)) != nil {
 		return life{}, ctx.Err()
