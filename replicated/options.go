@@ -92,7 +92,8 @@ func WithSharedStore() Option { return func(*options) {} }
 // results in this program than the log records. Take the position from the error. Later differences are still refused.
 //
 // The state can then contradict the results that callers have received: a declined payment may be made. The program
-// writes a snapshot of that state, so remove the option afterwards. Running copies still take precedence.
+// soon writes a snapshot of that state, so you can remove the option in the next release. Running copies still take
+// precedence.
 func WithAcceptedDifferences(machine string, position uint64) Option {
 	return func(o *options) {
 		if o.machines.Accepted == nil {
@@ -104,7 +105,8 @@ func WithAcceptedDifferences(machine string, position uint64) Option {
 
 // WithDroppedFields lets the program's state machines drop the stored values of fields that their types lack. Otherwise
 // [OpenMachine] refuses such a type. Give each field as the error names it: the struct in this program, a dot, and the
-// stored name of the field, as in "Bank.Fees". See "New releases" at [Machine].
+// stored name of the field, as in "Bank.Fees". The values remain until the next snapshot, so keep the option. See "New
+// releases" at [Machine].
 func WithDroppedFields(fields ...string) Option {
 	return func(o *options) { o.machines.Dropped = append(o.machines.Dropped, fields...) }
 }

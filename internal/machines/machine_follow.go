@@ -23,6 +23,7 @@ type machineCopy struct {
 	endSession func()        // nil: the copy needs no session, because it is suspended. Only run uses it
 	users      int           // callers of OpenMachine that have not failed. The lock of the space guards it
 	filling    chan struct{} // has an element while storeFilled works
+	isFillDue  atomic.Bool   // a further call of storeFilled waits for its turn
 	opening    chan struct{} // has an element while a caller of OpenMachine works
 
 	opened        atomic.Bool // OpenMachine has returned the copy, so it must outlast outages

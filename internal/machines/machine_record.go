@@ -50,7 +50,7 @@ func (f *machineCopy) keepRecording() {
 		if f.unusable() != nil || f.agree(ctx, at) != nil {
 			f.awaitRetry()
 		}
-		if len(f.filling) == 0 && !f.replay.states.isCustom {
+		if !f.replay.states.isCustom && f.isFillDue.CompareAndSwap(false, true) {
 			f.spawn(func() { f.storeFilled(ctx, false) })
 		}
 	}
