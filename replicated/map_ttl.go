@@ -16,7 +16,8 @@ import (
 // The entry never ends early. It ends at most 1 s plus a few commits late, and time without a quorum does not count.
 //
 // Another PutTTL of the key begins a new time. Put makes the entry permanent. [Map.Update] keeps its end, and so does a
-// transaction that reads the key and puts it. Updates can delay the end by another half second in all.
+// transaction that reads the key and puts it. Updates can delay the end by another half second in all, plus the time
+// that one of them spends in an outage.
 //
 // Only the daemons end entries. So [Map.Peek] can show an ended entry while the program has no connection.
 func (m *Map[V]) PutTTL(ctx context.Context, key string, value V, ttl time.Duration) error {
