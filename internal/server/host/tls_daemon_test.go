@@ -117,7 +117,7 @@ func TestTLSOfARealDaemon(t *testing.T) {
 			}
 		}
 		s.logged(t, "the client does not use TLS, and this daemon requires it over TCP: connect with TLS, or to the Unix socket on this machine")
-		s.logged(t, "the client does not use TLS, and this daemon requires it over TCP: use TLS: connect to evensongs://")
+		s.logged(t, "the client does not use TLS, and this daemon requires it over TCP: use TLS with evensongs://")
 
 		nc, err := net.Dial("tcp", s.tcp)
 		if err != nil {
