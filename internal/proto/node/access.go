@@ -75,10 +75,9 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 	m.stats.Refused[op.At]++
 	c.refused = true
 	by := "no rule allows it, and AccessControlPolicy is DENY"
-	text, preface := "request refused by the access rules", "the access rules do not permit this: "
+	preface := "the access rules do not permit this: "
 	switch {
 	case op.Rule == nil && c.session.Distrust() != "":
-		text = "request for replicated data refused"
 		preface = ""
 		by = c.session.Distrust()
 	case op.Rule != nil && !op.Rule.Allow:
@@ -96,7 +95,7 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "client refused by the access rules", Attrs: append(attrs, peerAttr(c))})
 		return // the session says so with its code
 	}
-	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: text, Attrs: append(attrs, evs.Attr{Key: "group", Value: string(op.Group)})})
+	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "request refused by the access rules", Attrs: append(attrs, evs.Attr{Key: "group", Value: string(op.Group)})})
 	m.answer(now, c, fx) // the client may have sent this directly after its handshake
 	if c.queue.Bytes() == 0 {
 		c.moved = now // from here on the peer has something to take

@@ -172,6 +172,7 @@ var kinds = []struct{ prefix, event string }{
 	{"memory for clients", Status},
 	{"cannot share memory with programs", Status},
 	{"no state directory", Status},
+	{"only daemons on this machine can join", Status},
 	{"state directory", Status},
 	{"log", Status},
 	{"cannot open the log", Status},

@@ -103,7 +103,7 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 			"address", d.Addr.Addr().String())
 	}
 	if bind.Addr().IsLoopback() && len(c.Local.Bind) == 0 && !d.Addr.Addr().IsValid() {
-		log.Info(c.Reader.Sprintf("only daemons on this machine can join; %s", advice.AdmitOtherHosts()),
+		log.Info("only daemons on this machine can join; "+c.Reader.Say(advice.AdmitOtherHosts()),
 			"address", bind.String())
 	}
 	build := func(b host.Boot) (host.Machine, error) {

@@ -19,12 +19,12 @@ import (
 
 // largeReader is testdata/largereader in Python.
 const largeReader = `
-import sys, evensong
+import json, sys, evensong
 with evensong.Space(sys.argv[1], "etcd", timeout=60) as space, space.lock(sys.argv[2]) as lock:
     print("ready", flush=True)
     for entry in space.watch("keys"):
         if entry.key == "large":
-            length = len(entry.value)
+            length = len(json.loads(entry.value))
         if entry.key == "over":
             break
     assert lock.held()
