@@ -350,7 +350,6 @@ func TestCheckDiskMachineFindsFlaws(t *testing.T) {
 		"random data":                    "random numbers",
 		"shared variable":                "variable outside",
 		"clock":                          "depends on the clock",
-		"time zone":                      "time zone",
 		"Apply reads only commits":       "earlier ones of its transaction",
 		"refusal undoes the batch":       "OR ROLLBACK",
 		"Resume keeps the transaction":   "Resume must drop",
@@ -390,5 +389,12 @@ func TestCheckDiskMachineFindsFlaws(t *testing.T) {
 				t.Errorf("the error does not have %q", want)
 			}
 		})
+	}
+}
+
+// Apply may calculate with the time in an operation, because all hosts get it in UTC.
+func TestCheckDiskMachineSendsUTC(t *testing.T) {
+	if err := checkFlawed(t, "time zone", wordCount); err != nil {
+		t.Error(err)
 	}
 }
