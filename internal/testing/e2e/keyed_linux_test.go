@@ -57,6 +57,7 @@ func TestKeysWithRelease(t *testing.T) {
 	}
 	o.begin()
 	options := []replicated.Option{replicated.WithLatest(), replicated.WithBatchedOperations()}
+	o.storeFirstValue()
 	seen := map[string]int{}
 	copies := o.openCounts(options)
 	o.countUp(r, copies, seen, 1)
@@ -98,6 +99,15 @@ func (o *operator) openCounts(options []replicated.Option) (copies []countsCopy)
 		copies = append(copies, countsCopy{write, read, func() { s.Close() }})
 	}
 	return copies
+}
+
+// storeFirstValue causes the snapshot that follows a field's first value, so that it cannot trim the log of growLog.
+func (o *operator) storeFirstValue() {
+	s, m := o.openCountsAt(o.daemons[0], replicated.WithBatchedOperations())
+	defer s.Close()
+	if _, err := m.Do(o.ctx, keyedIncrement{Key: "padding"}); err != nil {
+		o.fatalf("%v", err)
+	}
 }
 
 // growLog appends 4 MiB without a snapshot.
