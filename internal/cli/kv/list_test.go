@@ -53,7 +53,7 @@ func TestListIsOfOneMoment(t *testing.T) {
 	}
 }
 
-// A daemon that does not know snapshots serves a list of one page, and no longer one.
+// A daemon that does not know snapshots serves only lists that fit one page.
 func TestListAtOlderDaemon(t *testing.T) {
 	f := newFake(t)
 	putAll(t, f, 1)
