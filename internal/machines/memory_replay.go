@@ -89,7 +89,7 @@ type replay struct {
 	risen                      uint64 // position of the last rise of the version, or accepted difference, that needs a snapshot
 	isDue                      bool   // that snapshot has not begun, or its writer may have left
 
-	// A new copy needs these until it has joined: see machine_opening.go.
+	// A new copy needs these until it has joined: see memory_opening.go.
 	hasOrigin      bool             // the state comes from a stored snapshot, or this program has stored its initial state
 	hasReplayed    bool             // the copy has applied an operation
 	hasAlikeSender bool             // one of them came from a program with this shape
