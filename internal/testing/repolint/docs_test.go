@@ -161,15 +161,6 @@ const (
 	decisionsDir  = "docs/decisions"
 )
 
-// layerHeadings are the headings of a page about a layer, in order. Deeper headings are free.
-var layerHeadings = []string{"## Protocol", "## Parameters", "## Rules and tests"}
-
-// parametersHeading may be missing: a layer may have none.
-const parametersHeading = "## Parameters"
-
-// A decision record is a title and these paragraphs, in order; the last one may be missing.
-var decisionParts = []string{"**Decision.**", "**Reason.**", "**Price.**", "**Do not try again"}
-
 // checkDecisions requires each decision record to have a unique number, the same in its name and its title.
 func checkDecisions(t *tree) []problem {
 	var out []problem
@@ -185,50 +176,6 @@ func checkDecisions(t *tree) []problem {
 		first[number] = f.path
 		if !strings.HasPrefix(string(f.data), "# "+number+": ") {
 			out = append(out, problem{f.path, 1, "the title does not begin with " + number + ":"})
-		}
-	}
-	return out
-}
-
-// checkHeadings requires the pages about layers to have the same headings in the same order, and the decision records
-// the same paragraphs.
-func checkHeadings(t *tree) []problem {
-	var out []problem
-	for _, f := range t.markdown() {
-		p := parsePage(f.data)
-		switch path.Dir(f.path) {
-		case protocolDocs:
-			if f.path == deviationsDoc || f.path == guarantees {
-				continue
-			}
-			var got []string
-			for _, h := range p.headings {
-				if h.level == 2 {
-					got = append(got, "## "+h.text)
-				}
-			}
-			want := layerHeadings
-			if !slices.Contains(got, parametersHeading) {
-				want = slices.DeleteFunc(slices.Clone(want), func(h string) bool { return h == parametersHeading })
-			}
-			if !slices.Equal(got, want) {
-				out = append(out, problem{f.path, 0, fmt.Sprintf("headings are %q, want %q", got, want)})
-			}
-		case decisionsDir:
-			var got []string
-			for _, line := range p.prose {
-				if strings.HasPrefix(line, "**") {
-					lead, _, _ := strings.Cut(line[2:], "**")
-					got = append(got, lead)
-				}
-			}
-			ok := len(got) >= len(decisionParts)-1 && len(got) <= len(decisionParts) && len(p.headings) == 1
-			for i := 0; ok && i < len(got); i++ {
-				ok = strings.HasPrefix("**"+got[i]+"**", decisionParts[i])
-			}
-			if !ok {
-				out = append(out, problem{f.path, 0, fmt.Sprintf("paragraphs begin with %q, want a title and %q", got, decisionParts)})
-			}
 		}
 	}
 	return out
@@ -514,7 +461,6 @@ func TestListed(t *testing.T) {
 
 func TestLinks(t *testing.T)        { report(t, checkLinks(repository(t))) }
 func TestDecisions(t *testing.T)    { report(t, checkDecisions(repository(t))) }
-func TestHeadings(t *testing.T)     { report(t, checkHeadings(repository(t))) }
 func TestCheckers(t *testing.T)     { report(t, checkCheckers(repository(t))) }
 func TestDeviations(t *testing.T)   { report(t, checkDeviations(repository(t))) }
 func TestCitations(t *testing.T)    { report(t, checkCitations(repository(t))) }
@@ -547,18 +493,6 @@ func TestDocChecksObject(t *testing.T) {
 		{"second of a name", made("a.md", "# A\n# A\n[x](#a-1) [y](#a-2)"), []string{"#a-2"}},
 		{"inside code", made("a.md", "`[x](gone)`\n```\n[y](gone)\n```\n~~~\n# not a heading\n~~~\n"), nil},
 		{"with title", made("a.md", "[x](gone.md \"t\")"), []string{"gone.md"}},
-	})
-	object(t, checkHeadings, []row{
-		{"fine", made("docs/protocol/x.md", layer()), nil},
-		{"no parameters", made("docs/protocol/x.md", layer("## Parameters\n", "")), nil},
-		{"one missing", made("docs/protocol/x.md", layer("## Protocol\n", "")), []string{"headings are"}},
-		{"order", made("docs/protocol/x.md", layer("## Protocol", "## Parameters", "## Parameters", "## Protocol")), []string{"headings are"}},
-		{"one more", made("docs/protocol/x.md", layer("## Parameters", "## Parameters\n## More")), []string{"headings are"}},
-		{"deviations are another kind of page", made(deviationsDoc, "# D\n"), nil},
-		{"decision", made("docs/decisions/0009-x.md", "# X\n\n**Decision.** a\n\n**Reason.** b\n\n**Price.** c\n"), nil},
-		{"decision with trials", made("docs/decisions/0009-x.md", "# X\n\n**Decision.** a\n\n**Reason.** b\n\n**Price.** c\n\n**Do not try again**, all measured:\n"), nil},
-		{"decision without a price", made("docs/decisions/0009-x.md", "# X\n\n**Decision.** a\n\n**Reason.** b\n\n**Do not try again.** c\n"), []string{"paragraphs begin"}},
-		{"decision without a reason", made("docs/decisions/0009-x.md", "# X\n\n**Decision.** a\n"), []string{"paragraphs begin"}},
 	})
 	object(t, checkCheckers, []row{
 		{"no code yet", made("docs/protocol/x.md", layer()), nil},

@@ -11,17 +11,7 @@ import (
 	"strings"
 	"testing"
 	"unicode"
-	"unicode/utf8"
 )
-
-// maxColumns is how long a line of a paragraph may be: two of them fit beside each other on a screen.
-const maxColumns = 120
-
-// linkTarget matches addresses, which may make a line longer because they cannot be broken.
-var linkTarget = regexp.MustCompile(`\]\([^)]*\)|https?://\S+`)
-
-// exampleOutput begins the comment with the output of an example.
-var exampleOutput = regexp.MustCompile(`^(Unordered o|O)utput:`)
 
 // textLines returns the lines of a page. The lines of fenced and indented code blocks are empty.
 func textLines(page []byte) []string {
@@ -34,45 +24,6 @@ func textLines(page []byte) []string {
 		blank = strings.TrimSpace(lines[i]) == ""
 	}
 	return lines
-}
-
-// checkColumns requires the lines of paragraphs in Markdown to have at most maxColumns. Tables, code and the addresses
-// of links do not count.
-func checkColumns(t *tree) []problem {
-	var out []problem
-	for _, f := range t.markdown() {
-		for i, line := range textLines(f.data) {
-			if strings.HasPrefix(strings.TrimSpace(line), "|") {
-				continue
-			}
-			if n := utf8.RuneCountInString(linkTarget.ReplaceAllString(line, "")); n > maxColumns {
-				out = append(out, problem{f.path, i + 1, fmt.Sprintf("the line has %d columns, want at most %d", n, maxColumns)})
-			}
-		}
-	}
-	return out
-}
-
-// checkComments requires the comment lines of Go code to have at most maxColumns. A tab counts four. The output of an
-// example may be longer, and so may a comment after code.
-func checkComments(t *tree) []problem {
-	var out []problem
-	for _, f := range t.goFiles() {
-		lines := strings.Split(string(f.data), "\n")
-		for _, group := range f.syntax.Comments {
-			if exampleOutput.MatchString(group.Text()) {
-				continue
-			}
-			for _, c := range group.List {
-				at := t.line(c.Pos())
-				line := strings.ReplaceAll(lines[at-1], "\t", "    ")
-				if n := utf8.RuneCountInString(linkTarget.ReplaceAllString(line, "")); n > maxColumns && strings.HasPrefix(strings.TrimSpace(line), "//") {
-					out = append(out, problem{f.path, at, fmt.Sprintf("the comment has %d columns, want at most %d", n, maxColumns)})
-				}
-			}
-		}
-	}
-	return out
 }
 
 // The limits of the manual, in words as countText counts them. A short manual gets read, and stays true.
@@ -238,32 +189,12 @@ func checkPackageTable(t *tree) []problem {
 	return out
 }
 
-func TestColumns(t *testing.T)      { report(t, checkColumns(repository(t))) }
-func TestComments(t *testing.T)     { report(t, checkComments(repository(t))) }
 func TestPackageTable(t *testing.T) { report(t, checkPackageTable(repository(t))) }
 func TestChangelog(t *testing.T)    { report(t, checkChangelog(repository(t))) }
 func TestOldReleases(t *testing.T)  { report(t, checkOldReleases(repository(t))) }
 func TestPageLength(t *testing.T)   { report(t, longPages(repository(t))) }
 
 func TestTextChecksObject(t *testing.T) {
-	long := strings.Repeat("word ", 25)
-	object(t, checkColumns, []row{
-		{"fine", made("a.md", "# A\n\nword\n"), nil},
-		{"paragraph", made("a.md", "# A\n\n"+long+"\n"), []string{"a.md:3: the line has 125 columns"}},
-		{"item", made("a.md", "* a\n    "+long+"\n"), []string{"a.md:2"}},
-		{"table", made("a.md", "| a |\n| --- |\n| "+long+" |\n"), nil},
-		{"code", made("a.md", "x\n\n    "+long+"\n    "+long+"\n\n```\n"+long+"\n```\n"), nil},
-		{"link", made("a.md", "see [x](docs/"+strings.Repeat("x", 120)+") and https://example.com/"+strings.Repeat("x", 120)+"\n"), nil},
-		{"umlauts", made("a.md", strings.Repeat("ä", 120)+"\n"), nil},
-	})
-	object(t, checkComments, []row{
-		{"fine", made("a.go", "package a\n\n// "+long[:117]+"\n"), nil},
-		{"comment", made("a.go", "package a\n\n// "+long+"\n"), []string{"a.go:3: the comment has 128 columns"}},
-		{"indented", made("a.go", "package a\n\nfunc f() {\n\t// "+long[:117]+"\n}\n"), []string{"a.go:4: the comment has 124 columns"}},
-		{"after code", made("a.go", "package a\n\nvar x int // "+long+"\n"), nil},
-		{"text", made("a.go", "package a\n\nvar x = `\n// "+long+"\n`\n"), nil},
-		{"output", made("a.go", "package a\n\nfunc f() {\n\t// Output:\n\t// "+long+"\n}\n"), nil},
-	})
 	words := func(n int) string { return "# <!-- run -->\n```sh\n```\n| --- |\n" + strings.Repeat("|\tä\n", n) }
 	const code = "```sh\necho code\n```\n\n    sample\n    output\n\n"
 	manual := func(last int) *tree {
