@@ -127,6 +127,7 @@ type Run struct {
 	number   uint64
 	overhead int
 	whole    bool
+	streams  bool // see OnStreams
 	targets  []Target
 	paths    []Path
 	sent     [][Steps]sent
@@ -143,6 +144,10 @@ func NewRun(cluster string, number uint64, overhead int, whole bool, targets []T
 	}
 	return r
 }
+
+// OnStreams makes the run count pings only from the first one that is answered. Earlier ones were dropped because the
+// stream of one direction was not up yet, which says nothing about the loss of the network.
+func (r *Run) OnStreams() { r.streams = true }
 
 // Group makes the run also test a multicast or broadcast address that should reach members.
 func (r *Run) Group(addr netip.AddrPort, members []netip.AddrPort) {
@@ -271,6 +276,9 @@ func (r *Run) Take(now time.Duration, clock time.Time, b []byte) bool {
 	}
 	trip := now - s.at
 	if p.Name == "" {
+		if r.streams {
+			r.discount(i, step)
+		}
 		// Sizes are tested only after the first answer.
 		p.Late = slices.ContainsFunc(r.sent[i][Greetings:], func(x sent) bool { return x.at != 0 })
 	} else if math.Abs(trip.Seconds()-p.Delay) > lateTime.Seconds() {
@@ -282,6 +290,16 @@ func (r *Run) Take(now time.Duration, clock time.Time, b []byte) bool {
 	}
 	p.Name, p.OtherCluster = m.name, m.cluster != r.cluster
 	return true
+}
+
+// discount takes the pings before a step out of the count of a target.
+func (r *Run) discount(target, step int) {
+	for k := range step {
+		if s := &r.sent[target][k]; s.counts {
+			s.counts = false
+			r.paths[target].Sent--
+		}
+	}
 }
 
 // Paths returns the results, in the order of the targets.

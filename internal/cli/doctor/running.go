@@ -215,7 +215,7 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 		fmt.Fprintln(w, "before a start, the test of TCP covers only connections from this host, and no cluster key")
 	}
 	if sent := leastSent(r.Paths); sent < ping.Counted {
-		fmt.Fprintf(w, "loss is a sample: with %d daemons, a path gets only %d pings\n", len(daemons), sent)
+		fmt.Fprintf(w, "loss is a sample: a path gets only %d pings\n", sent)
 	}
 	found := causes(r.Paths, len(daemons), format)
 	for _, c := range found {

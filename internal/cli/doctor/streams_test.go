@@ -12,9 +12,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"evensong/internal/admin/api"
@@ -109,14 +109,10 @@ func mutualTLS(t *testing.T, ca *testcert.Authority, edit func(*x509.Certificate
 
 // measure returns what Running would get from a daemon.
 func measure(t *testing.T, d *setup.Daemon) []Daemon {
-	var paths []ping.Path
-	testwait.Until(t, func() bool { // on a busy machine, a stream can come up after the first pings
-		var err error
-		if paths, err = d.MeasurePaths(t.Context(), nil); err != nil {
-			t.Fatal(err)
-		}
-		return !slices.ContainsFunc(paths, func(p ping.Path) bool { return p.Answered > 0 && p.Answered < p.Sent })
-	}, "a measurement without lost pings")
+	paths, err := d.MeasurePaths(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 	status, err := d.Control().Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -187,6 +183,68 @@ func TestCausesOnTCP(t *testing.T) {
 	_ = udp.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
 	if n, from, err := udp.ReadFrom(make([]byte, 1)); !os.IsTimeout(err) {
 		t.Errorf("a UDP packet: %d bytes from %v, %v", n, from, err)
+	}
+}
+
+// pipes is the listener of a daemon in virtual time.
+type pipes struct {
+	dialed chan net.Conn
+	closed chan struct{}
+}
+
+func (pipes) Addr() net.Addr { return &net.TCPAddr{} }
+
+func (p pipes) Close() error {
+	close(p.closed)
+	return nil
+}
+
+func (p pipes) Accept() (net.Conn, error) {
+	select {
+	case c := <-p.dialed:
+		return c, nil
+	case <-p.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// dialer returns a function that connects to the listener after a delay.
+func (p pipes) dialer(delay time.Duration) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, _ string) (net.Conn, error) {
+		near, far := net.Pipe()
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+		}
+		select {
+		case p.dialed <- far:
+			return near, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// Pings do not count as lost if they precede the stream of either direction.
+func TestLateStream(t *testing.T) {
+	const late = ping.Counted * ping.Interval / 2
+	for _, delays := range [][2]time.Duration{{late, 0}, {0, late}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &site{t: t, text: "Spread_Segment unicast:1 { a 10.0.0.1 }\nSpread_Segment unicast:2 { b 10.0.0.2 }\n"}
+			rig, c := testrig.New(t), s.config(onTCP)
+			c.Local.Listen = []string{}
+			var ports [2]pipes
+			for i := range ports {
+				ports[i] = pipes{make(chan net.Conn), make(chan struct{})}
+			}
+			start := func(i int) *setup.Daemon {
+				return rig.Serve(c, i, nil, func(cfg *setup.Config) {
+					cfg.Streams.Listener, cfg.Streams.Dial = ports[i], ports[1-i].dialer(delays[i])
+				})
+			}
+			start(1)
+			expect(t, measure(t, start(0)), map[string]string{"b": "ok: "})
+		})
 	}
 }
 
