@@ -6,7 +6,8 @@
 //	go run ./internal/testing/testsearch MINUTES [PATTERN]
 //
 // The minutes begin when the tests are compiled. The pattern is a regular expression for "PACKAGE TEST". The exit code
-// is 1 if a test has failed, and 2 if the search could not run or was interrupted.
+// is 1 if a test has failed, and 2 if the search could not run or was interrupted. A fault of docs/known-issues.md is a
+// failure too, because a new bug can have the same symptom: compare it with testseed/known_test.go.
 //
 // The search prints ten failures of each test, and counts further ones. It uses all processors, so do not run tests
 // with a real clock beside it. The script of CI starts it at a low priority:

@@ -8,7 +8,8 @@
 //
 // A test must pass with any seed, because the command testsearch runs it with fresh ones, of up to ten digits.
 // Demand a rare event or a mean only if [Several] is true. Judge a time that only usually holds as a rate, as
-// evensongtest/rates_test.go does. Never shift the seeds, or add a protocol rule, to pass one seed.
+// evensongtest/rates_test.go does. Never shift the seeds, or add a protocol rule, to pass one seed. A seed that
+// fails because of a known issue belongs in the table of known_test.go, which CI replays.
 //
 // Random tests make much garbage, and their heaps are small. So the package also lets the heap grow further before each
 // collection.
