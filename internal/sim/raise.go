@@ -247,7 +247,7 @@ func (r *raiseRun) judge() {
 	if !slices.ContainsFunc(w.hosts, func(h *host) bool { return !h.isReleased }) {
 		return
 	}
-	isRaised := func() bool { return isComplete(w.hosts...) && !data.NeedsRaise(w.hosts[0].applier.State().Rules()) }
+	isRaised := func() bool { return isComplete(w.hosts...) && w.hosts[0].applier.State().Rules() >= data.LiveRules }
 	end := &recoveryRun{w: w}
 	if end.await("RAISE", "the data does not get the live rules", healTime, isRaised) && end.heals("RAISE") {
 		w.stats.Steps[raised]++

@@ -105,15 +105,47 @@ func (w *world) submit(c *client) {
 func (w *world) operation(c *client, number uint64, cancel bool) {
 	o := update.Operation{Client: c.row, Number: number, Confirmed: c.confirmed, Space: "main", Object: "n"}
 	if cancel {
-		w.send(c.at, o.AppendCancel(nil))
+		w.operate(c.at, o.AppendCancel(nil))
 	} else {
-		w.send(c.at, o.AppendAdd(nil, 1))
+		w.operate(c.at, o.AppendAdd(nil, 1))
 	}
 }
 
-func (w *world) send(d int, update []byte) {
-	w.daemons[d].out = append(w.daemons[d].out, &sent{d, true, AppendUpdate(nil, update)})
+// A purpose says why the model has sent an update. The judge asks this record, and never the product, which entries
+// belong to users.
+type purpose uint8
+
+const (
+	routine    purpose = iota // new data has such entries before any client arrives
+	forSession                // a client registers, or its daemon keeps the session
+	forUser                   // an operation
+)
+
+// send submits an update that is no operation of a user.
+func (w *world) send(d int, u []byte) {
+	p := forSession
+	switch update.Verb(u[0]) {
+	case update.VerbLeave, update.VerbRules, update.VerbSessionLease, update.VerbSettle, update.VerbReadBound:
+		p = routine
+	}
+	w.sendFor(p, d, u)
 }
+
+// operate submits an operation of a user.
+func (w *world) operate(d int, u []byte) { w.sendFor(forUser, d, u) }
+
+func (w *world) sendFor(p purpose, d int, u []byte) {
+	head := []byte{byte(kindUpdate)}
+	w.purposes[string(head)+string(u)] = p
+	if update.IsShared(u) {
+		for entry := range update.Split(head, u) {
+			w.purposes[string(entry)] = p
+		}
+	}
+	w.daemons[d].out = append(w.daemons[d].out, &sent{d, true, AppendUpdate(nil, u)})
+}
+
+func (w *world) isOperation(entry []byte) bool { return w.purposes[string(entry)] == forUser }
 
 // repeat sends everything without an outcome once more, in order.
 func (w *world) repeat(c *client) {

@@ -193,7 +193,7 @@ func (w *world) forgetLineage(d int) {
 // noteLists notes whether a replica proposes a single voter. Another one may read that much later.
 func (w *world) noteLists(fx *Effects) {
 	for _, s := range fx.Sends {
-		if l, _, ok := parseList(s.Payload[1:max(len(s.Payload)-16, 2)]); ok && l.Count() < 2 {
+		if l, _, ok := parseList(s.Payload[1:max(len(s.Payload)-16, 2)]); ok && seats(l) < 2 {
 			w.few = true
 		}
 	}
@@ -210,7 +210,7 @@ func (w *world) judgeHealth(d int, fx *Effects) {
 	if m.state.isDecided() && w.damaged[m.ring] && m.best.Length == 0 && !m.nextEpoch.IsRecovered() {
 		w.fail("EMPTY: data begins in %v, beside a damaged daemon", m.ring)
 	}
-	w.few = w.few || (len(m.lists) > 0 && m.voters().Count() < 2)
+	w.few = w.few || (len(m.lists) > 0 && seats(m.voters()) < 2)
 	if len(fx.Diverged) > 0 {
 		w.fail("ALARM: daemon %s reports a mismatch with %v", w.names[d], fx.Diverged)
 	}

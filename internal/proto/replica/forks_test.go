@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
@@ -60,9 +59,7 @@ func (w *world) judgeForks(d int) {
 	m := dm.replica
 	if m.version != dm.version && !isPrefix(dm.applied, f.entries(&m.content, m.Len())) && !w.lacksLineage {
 		f.renamed++
-		dm.owes = dm.owes || slices.ContainsFunc(dm.applied, func(e string) bool {
-			return kind(e[0]) == kindUpdate && !isFirstUpdate([]byte(e)) && !data.ConcernsLockWait([]byte(e[1:]))
-		})
+		dm.owes = dm.owes || slices.ContainsFunc(dm.applied, func(e string) bool { return w.purposes[e] != routine })
 		if m.epoch == dm.name && !f.unknown {
 			w.fail("RENAMED: daemon %s gives up committed entries of data %d, which keeps its name", w.names[d], m.epoch)
 		}

@@ -168,7 +168,7 @@ func (l *linear) hand(d int, in dataserver.Input) {
 		l.w.fail("INVARIANT: %v", err)
 	}
 	for _, u := range fx.Updates {
-		l.submit(d, u)
+		l.submit(d, u, false)
 	}
 	for _, id := range fx.ReadIndexes {
 		l.w.find(d, id)
@@ -219,8 +219,12 @@ func (l *linear) found(d int, f ReadIndexResult) {
 	}
 }
 
-func (l *linear) submit(d int, encoded []byte) {
-	if l.w.daemons[d].replica.State() == StateStarted {
+func (l *linear) submit(d int, encoded []byte, isOperation bool) {
+	switch {
+	case l.w.daemons[d].replica.State() != StateStarted:
+	case isOperation:
+		l.w.operate(d, encoded)
+	default:
 		l.w.send(d, encoded)
 	}
 }
@@ -286,7 +290,7 @@ func (l *linear) frames(u *user) {
 				in.Kind, in.ClientID = dataserver.InputRegister, i.Number
 			}
 			l.hand(u.d, in)
-			l.submit(u.d, body)
+			l.submit(u.d, body, body[0] != byte(update.VerbRegister) && body[0] != byte(update.VerbLeave))
 			continue
 		case frame.NativeOpen:
 			o, _ := frame.ParseNativeOpen(body)
@@ -359,9 +363,9 @@ func (l *linear) deleteInherited() {
 	commit()
 	o := update.Operation{Client: dm.state.Registration(id), Number: 1, Space: "linear"}
 	trim := update.Write{Do: update.WriteTrim, Kind: update.Log, Object: "s", End: "~"}
-	w.send(d, o.AppendTransact(nil, nil, []update.Write{trim})) // a state machine protects its space
+	w.operate(d, o.AppendTransact(nil, nil, []update.Write{trim})) // a state machine protects its space
 	o.Number++
-	w.send(d, o.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()}))
+	w.operate(d, o.AppendTransact(nil, nil, []update.Write{update.DeleteSpace()}))
 	commit()
 	outcome := dm.state.Answer(o.Client, o.Number).Outcome
 	if outcome != update.Done {

@@ -80,7 +80,7 @@ func TestSeatsWithoutID(t *testing.T) {
 		t.Fatalf("SEATS: after its return, a is %v with the seats %v", a.State(), seatsOf(a))
 	}
 	for _, l := range a.lists {
-		if l.Count() < 2 {
+		if seats(l) < 2 {
 			t.Errorf("SEATS: two votes were missing at once: %v", l)
 		}
 	}

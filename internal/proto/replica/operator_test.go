@@ -79,8 +79,7 @@ func (w *world) judgeReplaced(m *Machine) {
 			continue
 		}
 		for p, e := range c.order {
-			used := kind(e[0]) == kindUpdate && !update.IsUpkeep(e[1:])
-			if used && (p >= len(order) || string(order[p]) != string(e)) {
+			if w.isOperation(e) && (p >= len(order) || string(order[p]) != string(e)) {
 				w.fail("REPLACED: daemon %s gives up an update of data %d for data %d", w.names[d], c.epoch, m.epoch)
 			}
 		}

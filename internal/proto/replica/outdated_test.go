@@ -42,7 +42,7 @@ func (w *world) converge(set uint8) bool {
 
 func (w *world) useIn(c *conf) bool {
 	w.updates++
-	w.send(bits.TrailingZeros8(c.members), fmt.Appendf(nil, "\xffuser %d", w.updates))
+	w.operate(bits.TrailingZeros8(c.members), fmt.Appendf(nil, "\xffuser %d", w.updates))
 	for range w.rounds(100) {
 		w.pass(checkpointTime)
 		w.settle(c, 3)

@@ -214,10 +214,10 @@ func (w *meeting) judgeAside(members []*Machine, before []holding,
 // hasMajority reports whether most voters of a family have brought it.
 func hasMajority(epoch update.Epoch, all []holding) bool {
 	return !slices.ContainsFunc(all, func(h holding) bool {
-		brought := func(v Voter) bool {
-			return slices.ContainsFunc(all, func(o holding) bool { return o.epoch == epoch && o.id == v.ID })
+		isAbsent := func(v Voter) bool {
+			return !slices.ContainsFunc(all, func(o holding) bool { return o.epoch == epoch && o.id == v.ID })
 		}
-		return h.epoch == epoch && !h.list.Majority(brought)
+		return h.epoch == epoch && len(slices.DeleteFunc(slices.Clone(h.list.Voters), isAbsent)) < quorumOf(h.list)
 	})
 }
 
@@ -283,7 +283,7 @@ func (w *meeting) judgeWait(members []*Machine, before []holding) {
 		if slices.ContainsFunc(members, isAside) {
 			continue
 		}
-		overrules := h.list.Count() > 1
+		overrules := seats(h.list) > 1
 		mayYield := members[0].cfg.HasFile || !w.isSingle(h)
 		isRival := func(o holding) bool {
 			_, isStray := w.mayBeStray(o, before)

@@ -306,7 +306,7 @@ func (w *world) changeAndTear(d int) bool {
 // lacksWitness reports whether the best log adds a third voter, one of the other two does not count, and no connected
 // daemon can vouch for the addition.
 func (w *world) lacksWitness(set uint8, best *choice.Report, counting map[Voter]bool) bool {
-	if best.List.Count() != 3 || best.Previous.Count() != 2 {
+	if seats(best.List) != 3 || seats(best.Previous) != 2 {
 		return false
 	}
 	for d := range w.daemons {
@@ -319,14 +319,7 @@ func (w *world) lacksWitness(set uint8, best *choice.Report, counting map[Voter]
 			return false
 		}
 	}
-	return !best.Previous.Majority(func(v Voter) bool {
-		for other := range counting {
-			if other.Is(v) {
-				return true
-			}
-		}
-		return false
-	})
+	return seated(best.Previous.Voters, counting) < quorumOf(best.Previous)
 }
 
 // A change of the voters is void if a later configuration delivers it, because other daemons hold the log there.

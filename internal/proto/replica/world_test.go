@@ -103,7 +103,8 @@ type world struct {
 	datagrams
 	disks
 	copying
-	ids       map[row]uint64 // of the clients, by registration
+	purposes  map[string]purpose // of the entries that the model has sent
+	ids       map[row]uint64     // of the clients, by registration
 	outcomes  int
 	performed func(d int) // called when a replica may have committed something; may be nil
 }
@@ -126,6 +127,7 @@ func newWorld(seed uint64, verbose bool) *world { return newWorldWith(seed, verb
 // newWorldWith lets tune change the world before its daemons start.
 func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 	w := &world{r: rand.New(rand.NewPCG(seed, 7)), verbose: verbose, committed: map[update.Epoch][][]byte{}, judges: map[update.Epoch]*judge{}, ids: map[row]uint64{}, operator: newOperator()}
+	w.purposes = map[string]purpose{}
 	voters := 3 + w.r.IntN(4)%3
 	w.daemons = make([]daemon, voters+w.r.IntN(maxDaemons+1-voters))
 	w.timing = newTiming(w.r, len(w.daemons))
@@ -266,14 +268,10 @@ func (w *world) begin(next update.Epoch, voters int, c *conf) {
 		return
 	}
 	w.beganWithoutDaemon = w.beganWithoutDaemon || (c != nil && bits.OnesCount8(c.members) < len(w.daemons))
+	isOfUser := func(e []byte) bool { // a single voter may bootstrap again if it has only sessions
+		return w.isOperation(e) || (voters > 1 && w.purposes[string(e)] == forSession)
+	}
 	for old, order := range w.committed {
-		isOfUser := func(e []byte) bool {
-			if voters == 1 && update.IsUpkeep(e[1:]) {
-				return false // a single voter may bootstrap again if its log has only upkeep entries
-			}
-			isLockWait := data.ConcernsLockWait(e[1:])
-			return e[0] == byte(kindUpdate) && !isFirstUpdate(e) && !isLockWait && !data.SetsReadBound(e[1:])
-		}
 		if old > next || !slices.ContainsFunc(order, isOfUser) {
 			continue // the newer data win
 		}
@@ -282,7 +280,7 @@ func (w *world) begin(next update.Epoch, voters int, c *conf) {
 		for d := range voters {
 			epoch, member := c.brought[d]
 			if !member {
-				epoch = heldBy(w.daemons[d].replica)
+				epoch = w.heldBy(w.daemons[d].replica)
 			}
 			if epoch == old {
 				have++
@@ -296,15 +294,34 @@ func (w *world) begin(next update.Epoch, voters int, c *conf) {
 }
 
 // heldBy returns the data that counts for a replica when other data begins. That is none if the replica has only taken
-// the name of a voter, and has copied no update of a user: it is no better than an empty directory.
-func heldBy(m *Machine) update.Epoch {
-	me := Voter{Name: m.cfg.Me, ID: m.id()}
-	hasSeat := func(l List) bool { return slices.ContainsFunc(l.Voters, me.Is) }
-	isHarmless := func(e []byte) bool { return kind(e[0]) != kindUpdate || update.IsUpkeep(e[1:]) }
-	if m.hasOnly(isHarmless) && !slices.ContainsFunc(m.lists, hasSeat) {
-		return 0
+// the name of a voter, and has copied no operation of a user: it is no better than an empty directory.
+func (w *world) heldBy(m *Machine) update.Epoch {
+	id := cmp.Or(m.cfg.ID, m.cfg.Run)
+	isMine := func(seat Voter) bool { return seat.Name == m.cfg.Me && (seat.ID == id || seat.ID == 0) }
+	hasSeat := slices.ContainsFunc(m.lists, func(l List) bool { return slices.ContainsFunc(l.Voters, isMine) })
+	if hasSeat || m.snapshot != nil || slices.ContainsFunc(slices.Collect(m.log.from(m.base())), w.isOperation) {
+		return m.epoch
 	}
-	return m.epoch
+	return 0
+}
+
+// seats returns the number of voters that count, and quorumOf their majority. The judges do not ask package quorum.
+func seats(l List) int {
+	return len(slices.DeleteFunc(slices.Clone(l.Voters), func(v Voter) bool { return v.ID == vacant }))
+}
+
+func quorumOf(l List) int { return seats(l)/2 + 1 }
+
+// seated returns how many seats of a list belong to daemons of a set. The ID zero stands for any daemon of its name.
+func seated(list []Voter, set map[Voter]bool) (n int) {
+	for _, seat := range list {
+		for v := range set {
+			if seat.Name == v.Name && seat.ID != vacant && (seat.ID == v.ID || seat.ID == 0 || v.ID == 0) {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 func (w *world) originate(d int) {
@@ -428,7 +445,7 @@ func (w *world) step(d int) bool {
 		if e.c.brought == nil {
 			e.c.brought = map[int]update.Epoch{}
 		}
-		e.c.brought[d] = heldBy(m)
+		e.c.brought[d] = w.heldBy(m)
 		var members []evs.ProcID
 		for i, name := range w.names {
 			if e.c.members&(1<<i) != 0 {
@@ -903,16 +920,6 @@ func (w *world) heal() {
 			}
 		}
 	}
-	count := func(list []Voter, in map[Voter]bool) (n int) {
-		for _, v := range list {
-			for other := range in {
-				if other.Is(v) {
-					n++
-				}
-			}
-		}
-		return n
-	}
 	if w.hasRivals(set) {
 		w.settleRivals(c)
 		return
@@ -920,10 +927,10 @@ func (w *world) heal() {
 	if chosen > best.Epoch {
 		return // only a damaged daemon has the data that an operator has chosen
 	}
-	if doubts && count(best.List.Voters, voting) < best.List.Count() {
+	if doubts && seated(best.List.Voters, voting) < seats(best.List) {
 		voting = sound
 	}
-	if count(best.Previous.Voters, voting) < best.Previous.Count() { // DATA-6: the removed voter may have the only copy
+	if seated(best.Previous.Voters, voting) < seats(best.Previous) { // DATA-6: the removed voter may have the only copy
 		lacksRemoval := func(e *choice.Report) bool { return e.LastTerm != best.LastTerm || e.Length < best.List.Since }
 		isUnproven := slices.ContainsFunc(w.daemons, func(dm daemon) bool { // a removal needs both remaining voters
 			m := dm.replica
@@ -939,7 +946,7 @@ func (w *world) heal() {
 	if w.lacksWitness(set, &best, voting) {
 		return // only an operator may continue without the voter that must write the addition
 	}
-	if stranded != 0 && count(best.List.Voters, voting) < best.List.Need() {
+	if stranded != 0 && seated(best.List.Voters, voting) < quorumOf(best.List) {
 		w.settleStranded(c)
 		return
 	}
@@ -951,8 +958,8 @@ func (w *world) heal() {
 		last = append(last, Voter{Name: v.Name})
 	}
 	listsDiffer := len(last) > 0 && !slices.Equal(first, last)
-	cannotBootstrap := updates || 2*len(here) <= w.listed || count(first, here) < len(first) || listsDiffer
-	if count(best.List.Voters, voting) < best.List.Need() && cannotBootstrap {
+	cannotBootstrap := updates || 2*len(here) <= w.listed || seated(first, here) < len(first) || listsDiffer
+	if seated(best.List.Voters, voting) < quorumOf(best.List) && cannotBootstrap {
 		return // too many are away or have lost their memory: only an operator may continue
 	}
 	w.mustCommit(c)
