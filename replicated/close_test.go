@@ -19,10 +19,8 @@ func TestCloseAtAnyMoment(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 30) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
-			c.delay = 10 * time.Millisecond
-			var faults sync.WaitGroup
-			stop := make(chan struct{})
-			faults.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+			c.SetDelay(10 * time.Millisecond)
+			calm := c.Disturb(seed)
 			for range 5 {
 				s := c.open()
 				var calls sync.WaitGroup
@@ -37,9 +35,7 @@ func TestCloseAtAnyMoment(t *testing.T) {
 					t.Errorf("the calls ended after %v", took)
 				}
 			}
-			close(stop)
-			faults.Wait()
-			time.Sleep(time.Second) // the sessions end
+			calm()
 		})
 	}
 }

@@ -18,7 +18,7 @@ func TestEmbeddedAdvice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.open(inproc.Option[Option](&inproc.Daemon{
-			Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dial(ctx, "tcp", "a:1") },
+			Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return c.Dial(ctx, "tcp", "a:1") },
 			Page: func(context.Context) (*shm.Reader, error) {
 				return shm.NewWriter(make([]byte, shm.Size)).Reader(), nil
 			},
@@ -26,9 +26,9 @@ func TestEmbeddedAdvice(t *testing.T) {
 			Ended:    context.Background(),
 			Closed:   func() {},
 		}))
-		c.setRights(false, true)
+		c.SetRights(false, true)
 		_, err := OpenMap[int](t.Context(), s, "m")
-		if err == nil || !strings.Contains(err.Error(), "no right") {
+		if err == nil || !strings.Contains(err.Error(), "the access rules") {
 			t.Error(err)
 		}
 	})

@@ -324,7 +324,7 @@ func TestGatherKeepsUpdates(t *testing.T) {
 		must(t, second(n.Add(ctx, 1)))
 		s.gather.expect(1)
 		must(t, n.AddAsync(ctx, 10))
-		c.cut(0)
+		c.Cut(0)
 		must(t, s.Flush(ctx))
 		must(t, errors.Join(n.AddAsync(ctx, 100), s.Close()))
 		if got, err := c.open().Counter("n").Get(ctx); got != 111 || err != nil {

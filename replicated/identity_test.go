@@ -17,14 +17,15 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// newData returns a cluster with a daemon for each letter from "a" on.
+const began = 1_000_000
+
+// newData returns a cluster whose data seems to have an epoch and IDs.
 func newData(t *testing.T, daemons int, epoch update.Epoch, ids ...uint64) *cluster {
 	c := newCluster(t, daemons)
-	c.epoch = epoch
-	copy(c.ids[:], ids)
-	for _, d := range c.daemons {
-		d.reset()
-	}
+	c.Set(func() {
+		c.Epoch = epoch
+		copy(c.IDs[:], ids)
+	})
 	return c
 }
 
@@ -39,7 +40,7 @@ func openSwitchboard(t *testing.T, c *cluster) *switchboard {
 	b.at[0].Store(c)
 	b.at[1].Store(c)
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		return b.at[address[0]-'a'].Load().dial(ctx, network, address)
+		return b.at[address[0]-'a'].Load().Dial(ctx, network, address)
 	}
 	b.Space = c.open()
 	b.mu.Lock()
@@ -61,10 +62,8 @@ func (b *switchboard) give(clusters ...*cluster) {
 
 func (c *cluster) wantUntouched() {
 	c.t.Helper()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.log) > 0 {
-		c.t.Errorf("the other data has got %d updates", len(c.log))
+	if n := c.Counts().Updates; n > 0 {
+		c.t.Errorf("the other data has got %d updates", n)
 	}
 }
 
@@ -95,14 +94,7 @@ func TestFollowsOnlyItsData(t *testing.T) {
 				b := openSwitchboard(t, own)
 				synctest.Wait()
 				if isPresent {
-					own.mu.Lock()
-					own.epoch = next.epoch
-					own.ids = next.ids
-					own.daemons[0].state = next.daemons[0].state
-					for s := range own.daemons[0].sessions {
-						s.tell()
-					}
-					own.mu.Unlock()
+					own.Change(func() { own.Epoch, own.IDs = next.Epoch, next.IDs })
 					next = own
 					synctest.Wait()
 				} else {
@@ -148,9 +140,7 @@ func TestOtherData(t *testing.T) {
 			ended <- last
 		}()
 		time.Sleep(time.Second)
-		own.mu.Lock()
-		own.drop = 1
-		own.mu.Unlock()
+		own.Set(func() { own.Drop = 1 })
 		go func() { ended <- m.Put(ctx, "unanswered", 1) }()
 		synctest.Wait()
 
@@ -196,13 +186,11 @@ func TestPassesOtherData(t *testing.T) {
 	for _, want := range []error{nil, ErrNoMajority} {
 		synctest.Test(t, func(t *testing.T) {
 			own, other := newData(t, 2, began, began), newData(t, 1, 2*began, 2*began)
-			own.daemons[1].down, own.daemons[1].alone = true, want != nil
+			own.Set(func() { own.Daemons[1].Down, own.Daemons[1].Alone = true, want != nil })
 			b := openSwitchboard(t, own)
 			synctest.Wait()
 			b.give(other)
-			own.mu.Lock()
-			own.daemons[1].down = false
-			own.mu.Unlock()
+			own.Set(func() { own.Daemons[1].Down = false })
 			time.Sleep(5 * time.Second)
 			if _, err := b.Counter("n").Add(t.Context(), 1); !errors.Is(err, want) {
 				t.Errorf("an update gives %v, want %v", err, want)
@@ -219,13 +207,8 @@ func TestStartOverWithoutIDs(t *testing.T) {
 			c := newData(t, 1, epoch)
 			s := c.open()
 			m := openLimits(t, s)
-			c.mu.Lock()
-			for _, c.epoch = range []update.Epoch{epoch + 1, epoch} {
-				for session := range c.daemons[0].sessions {
-					session.tell()
-				}
-			}
-			c.mu.Unlock()
+			c.Change(func() { c.Epoch++ })
+			c.Change(func() { c.Epoch-- })
 			synctest.Wait()
 			if _, err := m.Get(t.Context(), "eu"); !errors.Is(err, ErrStopped) || errors.Is(err, ErrOtherData) {
 				t.Errorf("epoch %d: the old map gives %v", epoch, err)

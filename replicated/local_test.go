@@ -21,14 +21,14 @@ func (c *cluster) openLocal(local *atomic.Pointer[cluster]) *Space {
 	local.Store(c)
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		if network == "unix" {
-			return local.Load().dial(ctx, network, "a:1")
+			return local.Load().Dial(ctx, network, "a:1")
 		}
-		return c.dial(ctx, network, address)
+		return c.Dial(ctx, network, address)
 	}
 	s, err := Open(c.t.Context(), "unix:/never-dialed", "test", WithClient(client.WithDialFunc(dial)))
-	c.check(err)
+	c.Check(err)
 	c.t.Cleanup(func() { _ = s.Close() })
-	s.hasHadPage.Store(true) // these daemons have no page
+	s.hasHadPage.Store(true) // these connections pass no page
 	return s
 }
 
@@ -55,7 +55,7 @@ func TestReturnBacksOff(t *testing.T) {
 		var pauses []int
 		for _, stay := range []time.Duration{5, 5, 5, 5, 5, 5, 5, 59, 61, 5} {
 			time.Sleep(stay * time.Second)
-			c.cut(0)
+			c.Cut(0)
 			pauses = append(pauses, secondsAway(s))
 		}
 		want := []int{1, 2, 4, 8, 16, 32, 60, 60, 1, 2}
@@ -68,18 +68,18 @@ func TestReturnBacksOff(t *testing.T) {
 // A space returns neither to a daemon with other data, nor to one that answers no read. It keeps trying.
 func TestReturnNeedsData(t *testing.T) {
 	for name, spoil := range map[string]func(local *cluster){
-		"other data": func(local *cluster) { local.epoch++ },
-		"no answer":  func(local *cluster) { local.daemons[0].alone = true },
+		"other data": func(local *cluster) { local.Epoch += 2 },
+		"no answer":  func(local *cluster) { local.Daemons[0].Alone = true },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var local atomic.Pointer[cluster]
-			c := newCluster(t, 2)
+			c := newData(t, 2, began)
 			s := c.openLocal(&local)
-			stranger := newCluster(t, 1)
-			spoil(stranger)
+			stranger := newData(t, 1, began)
+			stranger.Set(func() { spoil(stranger) })
 			local.Store(stranger)
 			synctest.Wait()
-			c.cut(0)
+			c.Cut(0)
 			if away := secondsAway(s); away < 120 {
 				t.Fatalf("RETURN: %s: the space has returned after %d s", name, away)
 			}

@@ -13,6 +13,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/testing/testseed"
+	"evensong/internal/testing/testwire"
 )
 
 // A row is the data that a lock guards. It refuses writes with lower tokens than its own.
@@ -50,7 +51,7 @@ func (x *race) goesOn() bool {
 
 // hold is a function of Lock. Some programs are paused at the worst moment: after they have looked at their context,
 // and before they write.
-func (x *race) hold(ctx context.Context, w *Cable, token Token) error {
+func (x *race) hold(ctx context.Context, w *testwire.Cable, token Token) error {
 	defer w.Plug()
 	x.mu.Lock()
 	if x.current != nil && x.current.Err() == nil {
@@ -90,11 +91,8 @@ func TestFence(t *testing.T) {
 			x := &race{t: t, r: rand.New(rand.NewPCG(seed, 0)), c: newCluster(t, 3)}
 			ended := make(chan bool)
 			for i := range 5 {
-				w := &Cable{To: x.c.dial}
-				s, err := Open(t.Context(), string(rune('a'+i%3))+":1", "test", WithClient(client.WithDialFunc(w.Dial), client.WithCloseTimeout(time.Second)))
-				if err != nil {
-					t.Fatal(err)
-				}
+				w := &testwire.Cable{To: x.c.Dial}
+				s := x.c.openAt(string(rune('a'+i%3)), WithClient(client.WithDialFunc(w.Dial)))
 				go func() {
 					for x.goesOn() {
 						if err := s.Lock(t.Context(), "row", func(ctx context.Context, token Token) error {

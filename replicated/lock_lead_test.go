@@ -13,9 +13,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"evensong/internal/proto/data"
-	"evensong/internal/proto/update"
 )
 
 // A program that loses the lead stops its function, and is elected again later. Others see the leader.
@@ -76,20 +73,16 @@ func TestLead(t *testing.T) {
 			return result
 		}
 		a, b := c.openAt("a", WithName("ada")), c.openAt("b", WithName("ben"))
-		down := func(i int, yes bool) {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.daemons[i].down = yes
-		}
-		for i := range c.daemons { // each program stays where it is
+		down := func(i int, yes bool) { c.Set(func() { c.Daemons[i].Down = yes }) }
+		for i := range c.Daemons { // each program stays where it is
 			down(i, true)
 		}
 		first, second := lead(a, "ada"), lead(b, "ben")
 		for i := range 2 {
-			c.isolate(i, true)
+			c.silence(i, true)
 			time.Sleep(10 * time.Second)
 			down(i, false)
-			c.isolate(i, false)
+			c.silence(i, false)
 			time.Sleep(10 * time.Second)
 			down(i, true)
 		}
@@ -134,14 +127,7 @@ func TestLeadNewData(t *testing.T) {
 			})
 		}()
 		<-started
-		c.change(func() {
-			c.epoch += 5_000_000
-			c.log = nil
-			c.daemons[0].state, c.daemons[0].last = data.New(c.epoch), map[update.Registration]*fakeSession{}
-			for s := range c.daemons[0].sessions {
-				clear(s.opens)
-			}
-		})
+		c.Change(func() { c.Epoch += 5_000_000 })
 		if err := <-result; err != nil || terms[1] < terms[0]+4_000_000 {
 			t.Errorf("TERMS: %v (%v)", terms, err)
 		}

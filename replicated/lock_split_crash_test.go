@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
+	"evensong/internal/testing/testwire"
 )
 
 // A crew runs workers of one split, and knows the shares of the living ones.
@@ -21,11 +22,11 @@ type crew struct {
 	work sync.WaitGroup
 
 	mu     sync.Mutex
-	shares map[*Cable]Share
+	shares map[*testwire.Cable]Share
 	served [60]time.Time // when each of some keys last had a living worker
 }
 
-func (c *crew) start() (cable *Cable, crash func()) {
+func (c *crew) start() (cable *testwire.Cable, crash func()) {
 	s, cable := c.openOverCable()
 	alive, cancel := context.WithCancel(c.ctx)
 	c.work.Go(func() {
@@ -40,7 +41,7 @@ func (c *crew) start() (cable *Cable, crash func()) {
 	return cable, func() { cable.Pull(); cancel() }
 }
 
-func (c *crew) note(worker *Cable, share Share) {
+func (c *crew) note(worker *testwire.Cable, share Share) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.shares, worker)
@@ -56,7 +57,7 @@ func (c *crew) note(worker *Cable, share Share) {
 }
 
 // sample reports whether a worker has a share, and the longest time for which a key has been without a worker.
-func (c *crew) sample(worker *Cable) (works bool, orphaned time.Duration) {
+func (c *crew) sample(worker *testwire.Cable) (works bool, orphaned time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key := range c.served {
@@ -97,10 +98,10 @@ func TestSplitBesideCrashes(t *testing.T) {
 func splitBesideCrashes(t *testing.T, seed uint64, tc crashes) {
 	const lease, samples = 3 * time.Second, 2000
 	ctx, stop := context.WithCancel(t.Context())
-	c := &crew{cluster: newCluster(t, 3), ctx: ctx, shares: map[*Cable]Share{}}
+	c := &crew{cluster: newCluster(t, 3), ctx: ctx, shares: map[*testwire.Cable]Share{}}
 	defer c.work.Wait()
 	defer stop()
-	c.setDelay(time.Duration(seed%10) * time.Millisecond)
+	c.SetDelay(time.Duration(seed%10) * time.Millisecond)
 	healthy, _ := c.start()
 	c.start()
 	for range tc.lost {

@@ -66,9 +66,9 @@ func TestSplit(t *testing.T) {
 		}
 		for range 50 {
 			i := int(random(3) / time.Second)
-			c.isolate(i, true)
+			c.silence(i, true)
 			time.Sleep(random(10))
-			c.isolate(i, false)
+			c.silence(i, false)
 			time.Sleep(random(20))
 		}
 		stop()

@@ -15,20 +15,22 @@ import (
 
 // The stand-in for a broken entry has an old version. It comes first in line, and does not hold the position back.
 func TestStandIn(t *testing.T) {
-	s := newCluster(t, 1).open()
-	r, err := s.openRoster(t.Context(), "lock:l")
-	must(t, err, s.latest(t.Context(), r.object))
-	for _, changes := range [][]frame.NativeChanged{
-		{{Position: 10, Key: []byte("holder")}, {Position: 11, Key: []byte("waiter")}},
-		{{Position: 12, Key: []byte("holder"), Deleted: true}, {Position: 10, Key: []byte(update.BrokenPrefix + "a")}},
-	} {
-		b := frame.JoinNativeChange(frame.AppendNativeChange(nil, 1, r.object.id, false, &changes[0]), 0, false, &changes[1])
-		(&handler{s: s}).Frame(frame.NativeChange, b[frame.NativeHeaderSize:])
-	}
-	holder, _, _ := r.first()
-	if holder.key != update.BrokenPrefix+"a" || s.position != 12 {
-		t.Error(holder, s.position)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newCluster(t, 1).open()
+		r, err := s.openRoster(t.Context(), "lock:l")
+		must(t, err, s.latest(t.Context(), r.object))
+		for _, changes := range [][]frame.NativeChanged{
+			{{Position: 10, Key: []byte("holder")}, {Position: 11, Key: []byte("waiter")}},
+			{{Position: 12, Key: []byte("holder"), Deleted: true}, {Position: 10, Key: []byte(update.BrokenPrefix + "a")}},
+		} {
+			b := frame.JoinNativeChange(frame.AppendNativeChange(nil, 1, r.object.id, false, &changes[0]), 0, false, &changes[1])
+			(&handler{s: s}).Frame(frame.NativeChange, b[frame.NativeHeaderSize:])
+		}
+		holder, _, _ := r.first()
+		if holder.key != update.BrokenPrefix+"a" || s.position != 12 {
+			t.Error(holder, s.position)
+		}
+	})
 }
 
 // A holder that gets leases, but no copy of the lock, cannot see a break. It stops before the stand-in ends.
@@ -39,11 +41,11 @@ func TestBreakUnseen(t *testing.T) {
 		defer s.Close()
 		defer operator.Close()
 		err := s.Lock(t.Context(), "l", func(ctx context.Context, _ Token) error {
-			c.change(func() { c.daemons[0].noCopies, c.daemons[1].down = true, true })
+			c.Change(func() { c.Daemons[0].Holds, c.Daemons[1].Down = opens, true })
 			synctest.Wait()
-			c.cut(0)
+			c.Cut(0)
 			must(t, Break(t.Context(), operator, "lock:l"))
-			time.Sleep(sessionTime)
+			time.Sleep(update.MinLease)
 			if ctx.Err() == nil {
 				t.Error("the holder outlasts the stand-in")
 			}
@@ -54,3 +56,6 @@ func TestBreakUnseen(t *testing.T) {
 		}
 	})
 }
+
+// opens is for the Holds of a daemon that begins no copy.
+var opens = []frame.NativeType{frame.NativeOpen}

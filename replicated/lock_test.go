@@ -10,31 +10,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"evensong/internal/proto/update"
 )
-
-// openAt opens a space at one daemon.
-func (c *cluster) openAt(daemon string, opts ...Option) *Space {
-	c.t.Helper()
-	s, err := Open(c.t.Context(), daemon+":1", "test", append(opts, c.options()...)...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return s
-}
-
-// isolate stops a program's daemon from answering and accepting sessions. The program cannot connect to another one.
-func (c *cluster) isolate(daemon int, yes bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.daemons[daemon].silent = yes
-}
-
-// entries counts those of a lock, an election or a split.
-func (c *cluster) entries(name string) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.daemons[0].state.Len("test", name)
-}
 
 // Programs get a lock one after the other, in the order in which they asked.
 func TestLockOrder(t *testing.T) {
@@ -73,7 +51,7 @@ func TestLockOrder(t *testing.T) {
 		if fmt.Sprint(order) != "[0 1 2 3 4 5]" || last < began {
 			t.Error(order, last)
 		}
-		if n := c.entries("lock:l"); n != 0 {
+		if n := c.Len("lock:l"); n != 0 {
 			t.Errorf("%d entries are left", n)
 		}
 		for _, s := range spaces {
@@ -88,7 +66,7 @@ func TestLockLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		s, other := c.openAt("a"), c.openAt("b")
-		c.change(func() { c.daemons[1].down = true }) // s cannot go there
+		c.Change(func() { c.Daemons[1].Down = true }) // s cannot go there
 		var lost, taken time.Time
 		var paused *tenure
 		started := make(chan bool)
@@ -102,7 +80,7 @@ func TestLockLost(t *testing.T) {
 				}
 				// A paused program changes nothing in its memory.
 				paused = newTenure(context.Background(), *ctx.(*tenure).until.Load())
-				c.isolate(0, true)
+				c.silence(0, true)
 				<-ctx.Done()
 				lost = time.Now()
 				if context.Cause(ctx) != ErrLost {
@@ -132,10 +110,10 @@ func TestLockLost(t *testing.T) {
 		if err := <-result; !errors.Is(err, ErrLost) || !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		if d := taken.Sub(lost); d <= 0 || d > sessionTime {
+		if d := taken.Sub(lost); d <= 0 || d > update.MinLease {
 			t.Errorf("DATA-8: the lock was taken %v after it was lost", d)
 		}
-		c.isolate(0, false)
+		c.silence(0, false)
 		if err := s.Lock(t.Context(), "l", func(context.Context, Token) error { return nil }); err != nil {
 			t.Error(err)
 		}
@@ -152,9 +130,9 @@ func TestLockLostUnnoticed(t *testing.T) {
 		for _, timeout := range []time.Duration{time.Hour, time.Second} {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			if err := s.Lock(ctx, "l", func(context.Context, Token) error {
-				c.isolate(0, true)
+				c.silence(0, true)
 				time.Sleep(10 * time.Second)
-				c.isolate(0, false)
+				c.silence(0, false)
 				return nil
 			}); !errors.Is(err, ErrLost) {
 				t.Error(timeout, err)
@@ -183,7 +161,7 @@ func TestLockGiveUp(t *testing.T) {
 				cancel()
 			}
 			time.Sleep(time.Second)
-			if n := c.entries("lock:l"); n != 1 {
+			if n := c.Len("lock:l"); n != 1 {
 				t.Errorf("%d entries", n)
 			}
 			return s.Lock(ctx, "l", never)
@@ -198,13 +176,13 @@ func TestLockGiveUp(t *testing.T) {
 			t.Error("a lock with a long name")
 		}
 		// Without a majority, the caller waits, and leaves nothing either.
-		c.change(func() { c.commits = false })
+		c.Change(func() { c.Outage = true })
 		short, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
 		if err := s.Lock(short, "l", never); !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
-		c.change(func() { c.commits = true })
+		c.Change(func() { c.Outage = false })
 		if err := other.Lock(ctx, "l", func(context.Context, Token) error { return nil }); err != nil {
 			t.Error(err)
 		}
@@ -230,13 +208,13 @@ func TestTryLock(t *testing.T) {
 			err := try(s, ctx, "l", func(inner context.Context, _ Token) error {
 				begin := time.Now()
 				for _, err := range []error{try(other, ctx, "l", never), try(s, ctx, "l", never), try(s, inner, "l", never)} {
-					if !errors.Is(err, ErrHeld) || time.Since(begin) > time.Second || c.entries(object) != 1 {
-						t.Error(object, err, time.Since(begin), c.entries(object))
+					if !errors.Is(err, ErrHeld) || time.Since(begin) > time.Second || c.Len(object) != 1 {
+						t.Error(object, err, time.Since(begin), c.Len(object))
 					}
 				}
 				return mine
 			})
-			if !errors.Is(err, mine) || c.entries(object) != 0 {
+			if !errors.Is(err, mine) || c.Len(object) != 0 {
 				t.Error(object, err)
 			}
 
@@ -257,7 +235,7 @@ func TestTryLock(t *testing.T) {
 			}
 
 			err = try(s, ctx, "l", func(ctx context.Context, _ Token) error {
-				c.change(func() { c.commits = false })
+				c.Change(func() { c.Outage = true })
 				<-ctx.Done()
 				return nil
 			})
@@ -267,7 +245,7 @@ func TestTryLock(t *testing.T) {
 			if err := try(other, ctx, "l", never); !errors.Is(err, ErrNoMajority) {
 				t.Error(object, err)
 			}
-			c.change(func() { c.commits = true })
+			c.Change(func() { c.Outage = false })
 			time.Sleep(time.Minute)
 		}
 	})

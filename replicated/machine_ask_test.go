@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
 )
 
@@ -47,9 +48,7 @@ func TestAsk(t *testing.T) {
 		ask(t.Context(), "[6 6]")
 		close(gone.state().hang)
 		synctest.Wait()
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if n := c.daemons[0].state.Len("test", "notes"+update.AnswersSuffix); n != 0 {
+		if n := c.Len("notes" + update.AnswersSuffix); n != 0 {
 			t.Errorf("%d answers stay", n)
 		}
 	})
@@ -60,25 +59,19 @@ func TestAskUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		o := openNotes(t, c.open())
-		synctest.Wait() // later updates would let the daemon answer
-		c.mu.Lock()
-		c.daemons[0].lag = 1
-		c.mu.Unlock()
+		c.Set(func() { c.Daemons[0].Holds = []frame.NativeType{frame.NativeAnswer} })
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		if _, err := Ask(ctx, o, ""); !errors.Is(err, ErrUnknown) {
 			t.Error(err)
 		}
-		c.catchUp()
+		c.lag(0, false)
 		time.Sleep(time.Minute)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.daemons[0].state.Scan("test", "notes", questionKey, func(key, _ []byte, _ uint64) bool {
-			if strings.HasPrefix(string(key), questionKey) {
+		for key := range c.Entries("notes") {
+			if strings.HasPrefix(key, questionKey) {
 				t.Errorf("%s stays", key)
 			}
-			return true
-		})
+		}
 	})
 }
 
@@ -87,15 +80,10 @@ func TestAskUnknown(t *testing.T) {
 func TestAskOneState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
-		c.delay = 20 * time.Millisecond
+		c.SetDelay(20 * time.Millisecond)
 		var all []*Object[*notes, note, int]
 		for i := range 3 {
-			s, err := Open(t.Context(), string(rune('a'+i))+":1", "test", c.options()...)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer s.Close()
-			all = append(all, openNotes(t, s))
+			all = append(all, openNotes(t, c.openAt(string(rune('a'+i)))))
 		}
 		var work sync.WaitGroup
 		var done atomic.Int64
@@ -116,9 +104,8 @@ func TestAskOneState(t *testing.T) {
 			})
 		}
 		for i := range 50 {
-			c.mu.Lock()
-			c.daemons[i%3].lag = i % 5 % 3
-			c.mu.Unlock()
+			c.lag(i%3, true)
+			time.AfterFunc(time.Duration(i%5)*20*time.Millisecond, func() { c.lag(i%3, false) })
 			before := done.Load()
 			got, err := Ask(t.Context(), all[i%3], "")
 			if err != nil || len(got) != 3 || got[0] != got[1] || got[0] != got[2] || int64(got[0]) < before {

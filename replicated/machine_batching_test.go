@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -15,7 +16,6 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
@@ -23,15 +23,12 @@ import (
 // batchSizes returns the number of operations in each batch of the log.
 func (c *cluster) batchSizes() (sizes []int) {
 	synctest.Wait()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.daemons[0].state.Scan("test", "service", "0", func(_, value []byte, _ uint64) bool {
-		e, _ := update.ParseEnvelope(value)
-		if e.Batched > 0 {
+	entries := c.Entries("service")
+	for _, key := range slices.Sorted(maps.Keys(entries)) {
+		if e, _ := update.ParseEnvelope(entries[key].Value); key >= "0" && e.Batched > 0 {
 			sizes = append(sizes, e.Batched)
 		}
-		return true
-	})
+	}
 	return sizes
 }
 
@@ -111,8 +108,7 @@ func TestBatchRefusesOneField(t *testing.T) {
 func TestBatchInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(update.AppendRules(nil, data.Rules))
-		c.apply(update.AppendLimit(nil, 1<<20))
+		c.SetLimit(1 << 20)
 		o := start(c, zero[counts[string]], WithBatchedOperations())
 		filler, err := OpenMap[string](t.Context(), o.space, "filler")
 		for i := 0; err == nil; i++ {
@@ -142,7 +138,7 @@ func TestBatchWithDeadline(t *testing.T) {
 			defer s.mu.Unlock()
 			s.commits = false // until the next DATA frame
 		}, false},
-		"dropped": {time.Millisecond, func(c *cluster, _ *Space) { c.change(func() { c.drop = 1 }) }, true},
+		"dropped": {time.Millisecond, func(c *cluster, _ *Space) { c.Change(func() { c.Drop = 1 }) }, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
@@ -156,7 +152,7 @@ func TestBatchWithDeadline(t *testing.T) {
 				_, errs[i] = o.Do(ctx, i)
 			})
 			time.Sleep(10 * time.Millisecond)
-			c.change(func() {})
+			c.Change(func() {})
 			wait()
 			hasEnded := errors.Is(errs[0], context.DeadlineExceeded) && errors.Is(errs[0], ErrUnknown) == x.isUnknown
 			if !hasEnded || errors.Join(errs[1:]...) != nil {
@@ -175,8 +171,8 @@ func TestCanceledBatchIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		o := start(c, zero[counts[int]], WithBatchedOperations())
-		c.setRights(true, false)
-		c.setDelay(100 * time.Millisecond)
+		c.SetRights(true, false)
+		c.SetDelay(100 * time.Millisecond)
 		wait := together(o, 3, func(i int) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Microsecond+time.Duration(i)*10*time.Second)
 			defer cancel()
@@ -186,7 +182,7 @@ func TestCanceledBatchIsRefused(t *testing.T) {
 			}
 		})
 		for range 20 {
-			c.check(o.Read(t.Context(), func(*counts[int]) {}))
+			c.Check(o.Read(t.Context(), func(*counts[int]) {}))
 			time.Sleep(time.Second)
 		}
 		wait()
@@ -199,10 +195,10 @@ func TestBatchWithoutAnswer(t *testing.T) {
 		c := newCluster(t, 1)
 		o := start(c, zero[counts[int]], WithBatchedOperations())
 		synctest.Wait()
-		c.change(func() { c.daemons[0].lag = 1000 })
+		c.lag(0, true)
 		wait := together(o, 3, func(i int) { _, _ = o.Do(t.Context(), i) })
 		time.Sleep(7 * time.Second)
-		c.catchUp()
+		c.lag(0, false)
 		wait()
 		n := perform(t, o, 0)
 		if n != 4 {
@@ -217,7 +213,7 @@ func TestBatchAtStoppedCopy(t *testing.T) {
 		c := newCluster(t, 1)
 		o := start(c, newNotes, WithBatchedOperations())
 		synctest.Wait()
-		c.change(func() { c.drop = 1 })
+		c.Change(func() { c.Drop = 1 })
 		wait := together(o, 3, func(int) {
 			_, err := o.Do(t.Context(), note{})
 			if !errors.Is(err, client.ErrClosed) {
@@ -253,12 +249,12 @@ type placed struct {
 
 func testBatchFaults(t *testing.T, seed uint64) {
 	c := newCluster(t, 3).shortLog()
-	c.delay = 10 * time.Millisecond
+	c.SetDelay(10 * time.Millisecond)
 	var copies []*Object[*order, named, int]
 	for range 3 {
 		copies = append(copies, start(c, zero[order], WithBatchedOperations()))
 	}
-	var work, faults sync.WaitGroup
+	var work sync.WaitGroup
 	callers := make([][]placed, 18)
 	for id := range callers {
 		r := rand.New(rand.NewPCG(seed, uint64(id)))
@@ -273,12 +269,9 @@ func testBatchFaults(t *testing.T, seed uint64) {
 		}
 		plain.Close()
 	})
-	stop := make(chan struct{})
-	faults.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+	calm := c.Disturb(seed)
 	work.Wait()
-	close(stop)
-	faults.Wait()
-	c.catchUp()
+	calm()
 	for _, o := range append(copies, start(c, zero[order])) {
 		err := o.Read(t.Context(), func(state *order) { checkPlaces(t, state.Names, callers) })
 		if err != nil {

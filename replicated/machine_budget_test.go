@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 )
@@ -27,8 +26,7 @@ func TestGrowingMachine(t *testing.T) {
 func outgrow[M Machine[string, int]](t *testing.T, fresh func() M) {
 	const limit = 16 << 20
 	c := newCluster(t, 1).shortMaxLog()
-	c.apply(update.AppendRules(nil, data.Rules))
-	c.apply(update.AppendLimit(nil, limit))
+	c.SetLimit(limit)
 	o := openAlbum(t, c.open(), fresh)
 	pages := 0
 	for problemText(o.space) == "" {
@@ -44,7 +42,7 @@ func outgrow[M Machine[string, int]](t *testing.T, fresh func() M) {
 	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "raise DataLimit") {
 		t.Error(err)
 	}
-	c.apply(update.AppendLimit(nil, 4*limit))
+	c.SetLimit(4 * limit)
 	time.Sleep(2 * budgetInterval)
 	if got := problemText(o.space); got != "" {
 		t.Errorf("FULL: with a higher limit: %s", got)
@@ -72,7 +70,7 @@ func TestOrphanedPieces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f albumFaults
 		c := newCluster(t, 1)
-		c.apply(update.AppendLimit(nil, 4<<20))
+		c.SetLimit(4 << 20)
 		o := openAlbum(t, c.open(), f.newAlbum)
 		addPages(t, o, 17)
 		for i := range 8 {
@@ -82,8 +80,8 @@ func TestOrphanedPieces(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * budgetInterval)
-		if got := problemText(o.space); got != "" || c.size() > 2*minLog {
-			t.Errorf("FULL: the space has %d bytes: %s", c.size(), got)
+		if got := problemText(o.space); got != "" || c.Size() > 2*minLog {
+			t.Errorf("FULL: the space has %d bytes: %s", c.Size(), got)
 		}
 		openAlbum(t, c.open(), f.newAlbum)
 	})
@@ -93,7 +91,7 @@ func TestOrphanedPieces(t *testing.T) {
 func TestShrinkingInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(update.AppendLimit(nil, 4<<20))
+		c.SetLimit(4 << 20)
 		o := openAlbum(t, c.open(), new(albumFaults).newAlbum)
 		var err error
 		for err == nil {
@@ -112,14 +110,14 @@ func TestShrinkingInFullData(t *testing.T) {
 func TestSmallMachineInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(update.AppendLimit(nil, 1<<20))
+		c.SetLimit(1 << 20)
 		o := openAlbum(t, c.open(), new(albumFaults).newAlbum)
 		var err error
 		for err == nil {
 			_, err = o.Do(t.Context(), page)
 		}
 		before := problemText(o.space)
-		c.apply(update.AppendLimit(nil, 8<<20))
+		c.SetLimit(8 << 20)
 		time.Sleep(2 * budgetInterval)
 		if after := problemText(o.space); before == "" || after != "" {
 			t.Errorf("FULL: the problem is %q, and with a higher limit %q", before, after)

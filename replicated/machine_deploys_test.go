@@ -229,7 +229,7 @@ func TestRollingDeploys(t *testing.T) {
 			logged := captureLog(t)
 			r := rand.New(rand.NewPCG(seed, 0))
 			f := &fleet{cluster: newCluster(t, 1).shortLog()}
-			f.delay = time.Duration(1+r.IntN(20)) * time.Millisecond
+			f.SetDelay(time.Duration(1+r.IntN(20)) * time.Millisecond)
 			programs := []process{f.launch(1, seed), f.launch(1, seed+1), f.launch(1, seed+2)}
 			for release := 2; release <= 5 && !t.Failed(); release++ {
 				canaries := programs[:1+r.IntN(len(programs))]

@@ -51,7 +51,7 @@ func TestMachineFaults(t *testing.T) {
 func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 	const programs, each = 4, 40
 	c := newCluster(t, 3).shortLog()
-	c.delay = 10 * time.Millisecond
+	c.SetDelay(10 * time.Millisecond)
 	open := func(s *Space) *Object[*order, named, int] {
 		o, err := OpenMachine(t.Context(), s, "order", func() *order { return &order{} })
 		for errors.Is(err, ErrUnknown) || errors.Is(err, ErrNoMajority) {
@@ -65,7 +65,7 @@ func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 	var mu sync.Mutex
 	places := map[string]int{}
 	unknown := map[string]bool{}
-	var work, faults sync.WaitGroup
+	var work sync.WaitGroup
 	spaces := make([]*Space, programs)
 	for p := range programs {
 		work.Go(func() {
@@ -94,12 +94,9 @@ func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 			}
 		})
 	}
-	stop := make(chan struct{})
-	faults.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+	calm := c.Disturb(seed)
 	work.Wait()
-	close(stop)
-	faults.Wait()
-	c.catchUp()
+	calm()
 	var names []string
 	for _, s := range append(spaces, c.open()) {
 		if err := open(s).Read(t.Context(), func(o *order) {
@@ -122,10 +119,8 @@ func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 	if n := len(names) - len(places); n < 0 || n > len(unknown) {
 		t.Errorf("%d operations, %d have a result, %d are unknown", len(names), len(places), len(unknown))
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, head := c.daemons[0].state.Value("test", "order"+update.SnapshotSuffix, update.HeadKey)
-	if _, born := c.daemons[0].state.Value("test", "order", update.BornKey); head > born {
+	head := c.Entries("order" + update.SnapshotSuffix)[update.HeadKey]
+	if head.Version > c.Entries("order")[update.BornKey].Version {
 		return 1
 	}
 	return 0

@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 )
@@ -94,7 +93,7 @@ func testRemovedField(t *testing.T, pages int) {
 	synctest.Test(t, func(t *testing.T) {
 		logged := captureLog(t)
 		c := newCluster(t, 1)
-		c.delay = time.Microsecond // otherwise the scheduler decides how far the idle copy lags behind
+		c.SetDelay(time.Microsecond) // otherwise the scheduler decides how far the idle copy lags behind
 		old := start(c, zero[withFees])
 		next := start(c, zero[counts[string]], WithDroppedFields("counts.Fees"))
 		perform(t, next, slices.Repeat([]string{page}, pages)...)
@@ -136,23 +135,6 @@ func TestBetterWriterHangs(t *testing.T) {
 	})
 }
 
-// versions returns the version of each entry in the log of a state machine.
-func (c *cluster) versions(s *Space, machine string) map[string]uint64 {
-	seen := entryVersions{}
-	feed := host{s}.Follow(update.Log, machine, "", seen)
-	defer feed.Stop(errClosed)
-	c.check(feed.Open(c.t.Context()))
-	return seen
-}
-
-type entryVersions map[string]uint64
-
-func (entryVersions) Begin()     {}
-func (entryVersions) Show()      {}
-func (entryVersions) Stop(error) {}
-
-func (e entryVersions) Set(key, _ []byte, version uint64, _ bool) { e[string(key)] = version }
-
 // refuse returns the error of an OpenMachine that must fail, and change nothing.
 func refuse[M Machine[Op, R], Op, R any](t *testing.T, c *cluster, rule string, fresh func() M, opts ...Option) string {
 	t.Helper()
@@ -160,7 +142,11 @@ func refuse[M Machine[Op, R], Op, R any](t *testing.T, c *cluster, rule string, 
 	defer s.Close()
 	stored := func() map[string]uint64 {
 		synctest.Wait()
-		return c.versions(s, "service")
+		versions := map[string]uint64{}
+		for key, e := range c.Entries("service") {
+			versions[key] = e.Version
+		}
+		return versions
 	}
 	before := stored()
 	_, err := OpenMachine(t.Context(), s, "service", fresh)
@@ -236,7 +222,7 @@ func TestRenamedField(t *testing.T) {
 		refuse(t, c, "KEPT", zero[withCharges])
 		s, cable := c.openOverCable(WithDroppedFields("withCharges.Fees"))
 		alone, err := OpenMachine(t.Context(), s, "service", zero[withCharges])
-		c.check(err)
+		c.Check(err)
 		old = start(c, zero[withFees])
 		cable.Pull()
 		addPages(t, old, 20)
@@ -250,7 +236,7 @@ func TestRenamedField(t *testing.T) {
 func TestAddedField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.delay = 5 * time.Millisecond
+		c.SetDelay(5 * time.Millisecond)
 		old := start(c, zero[counts[string]])
 		var programs sync.WaitGroup
 		programs.Go(func() { perform(t, old, slices.Repeat([]string{page[:8<<10]}, 300)...) })
@@ -292,9 +278,8 @@ func TestManyFieldsInFullData(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(update.AppendRules(nil, data.Rules))
 		perform(t, start(c, zero[counts[wide]]), wide{C: update.Write{Key: page}})
-		c.apply(update.AppendLimit(nil, 1000))
+		c.SetLimit(1000)
 		if !start(c, zero[counts[wide]]).flag("replay.isBrief").Load() {
 			t.Error("the data is not full")
 		}

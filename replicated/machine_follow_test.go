@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-
-	"evensong/client"
 )
 
 // An operation can be refused before the copy knows what has become of its state machine. Its error has the reason.
@@ -16,12 +14,8 @@ func TestLateOperationHasReason(t *testing.T) {
 	for isReplaced, want := range map[bool]string{false: "was deleted", true: "has begun anew"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
-			s, cable := c.open(), &Cable{To: c.dial}
-			away, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(cable.Dial)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer away.Close()
+			s := c.open()
+			away, cable := c.openOverCable()
 			o := openNotes(t, away)
 			cable.Pull()
 			late := make(chan error)
@@ -30,7 +24,7 @@ func TestLateOperationHasReason(t *testing.T) {
 				late <- err
 			}()
 			synctest.Wait()
-			err = s.DeleteMachine(t.Context(), "notes")
+			err := s.DeleteMachine(t.Context(), "notes")
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -15,8 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
-	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 )
 
@@ -114,12 +112,6 @@ func addPages[M Machine[string, int]](t *testing.T, o *Object[M, string, int], n
 		synctest.Wait()
 	}
 	return pages
-}
-
-func (c *cluster) setDelay(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.delay = d
 }
 
 // problemText returns all problems that a space knows.
@@ -317,19 +309,18 @@ func TestStreamGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 8 << 20
 		c := newCluster(t, 1)
-		c.apply(update.AppendRules(nil, data.Rules))
-		c.apply(update.AppendLimit(nil, limit))
+		c.SetLimit(limit)
 		o := openAlbum(t, c.open(), new(albumFaults).newFrozen)
 		o.Peek(func(a *frozenAlbum) { a.pages[0] = strings.Repeat("x", limit) })
-		c.setDelay(10 * time.Millisecond)
+		c.SetDelay(10 * time.Millisecond)
 		addPages(t, o, 16)
 		peak := 0
 		for range 2000 {
 			time.Sleep(time.Millisecond)
-			peak = max(peak, c.size())
+			peak = max(peak, c.Size())
 		}
-		if peak < limit/2 || peak > limit-2*pieceBytes || c.size() > 2*minLog {
-			t.Errorf("FULL: the space had up to %d bytes, and keeps %d", peak, c.size())
+		if peak < limit/2 || peak > limit-2*pieceBytes || c.Size() > 2*minLog {
+			t.Errorf("FULL: the space had up to %d bytes, and keeps %d", peak, c.Size())
 		}
 		if got := problemText(o.space); !strings.Contains(got, "raise DataLimit") {
 			t.Errorf("the problem is %q", got)
@@ -344,14 +335,14 @@ func TestLinkedStates(t *testing.T) {
 		shared := map[int]string{}
 		var f albumFaults
 		o := openAlbum(t, c.open(), func() *album { return &album{shared, &f} })
-		c.setDelay(time.Millisecond)
+		c.SetDelay(time.Millisecond)
 		addPages(t, o, 15)
 		var last sync.WaitGroup
 		last.Go(func() { _, _ = o.Do(t.Context(), page) })
 		for !o.flag("storing").Load() {
-			time.Sleep(c.delay / 10)
+			time.Sleep(time.Millisecond / 10)
 		}
-		time.Sleep(c.delay / 10)
+		time.Sleep(time.Millisecond / 10)
 		_, err := o.Do(t.Context(), "")
 		last.Wait()
 		time.Sleep(time.Second)

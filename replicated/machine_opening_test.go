@@ -15,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/client"
 	"evensong/internal/testing/testseed"
 )
 
@@ -54,16 +53,6 @@ func perform[M Machine[Op, R], Op, R any](t *testing.T, o *Object[M, Op, R], ope
 	return r
 }
 
-// openOverCable opens a space whose program crashes when the cable is pulled.
-func (c *cluster) openOverCable(opts ...Option) (*Space, *Cable) {
-	cable := &Cable{To: c.dial}
-	opts = append(opts, WithLimits(c.limits), WithClient(client.WithDialFunc(cable.Dial), client.WithCloseTimeout(time.Second)))
-	s, err := Open(c.t.Context(), "a:1", "test", opts...)
-	c.check(err)
-	c.t.Cleanup(func() { s.Close() })
-	return s, cable
-}
-
 // registry draws its initial state. With padding, its snapshots take a while, and the second one a minute.
 type registry struct {
 	id                 string
@@ -95,7 +84,7 @@ func TestOneInitialState(t *testing.T) {
 	for seed := range testseed.Of(t, 6, 60) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
-			c.delay = time.Duration(seed/3%2) * 10 * time.Millisecond
+			c.SetDelay(time.Duration(seed/3%2) * 10 * time.Millisecond)
 			fresh := func() *registry { return &registry{id: rand.Text(), padding: int(min(seed%3, 1)) << 20} }
 			if seed%3 == 2 {
 				s, cable := c.openOverCable()
@@ -163,7 +152,7 @@ func endAfter[M Machine[Op, R], Op, R any](t *testing.T, c *cluster, crashes boo
 	t.Helper()
 	s, cable := c.openOverCable()
 	o, err := OpenMachine(t.Context(), s, "service", fresh)
-	c.check(err)
+	c.Check(err)
 	perform(t, o, operations...)
 	if crashes {
 		time.Sleep(time.Second)
@@ -241,11 +230,11 @@ func TestChangedApplyAlone(t *testing.T) {
 		c := newCluster(t, 1)
 		s, cable := c.openOverCable()
 		old, err := OpenMachine(t.Context(), s, "service", drifting(0))
-		c.check(err)
+		c.Check(err)
 		perform(t, old, 1, 13)
 		cable.Pull()
 		time.Sleep(time.Minute)
-		c.setDelay(10 * time.Millisecond)
+		c.SetDelay(10 * time.Millisecond)
 		var sums [6]int
 		var programs sync.WaitGroup
 		for i := range sums {
@@ -311,10 +300,10 @@ func TestWriterLeavesAfterRise(t *testing.T) {
 		perform(t, old, 1)
 		old.space.Close()
 		a, b := c.mustOpenRuled(2), c.mustOpenRuled(2)
-		c.setDelay(10 * time.Millisecond)
+		c.SetDelay(10 * time.Millisecond)
 		resume := b.pause()
 		perform(t, a, 1)
-		c.check(a.Wait(t.Context(), func(*ruled) bool { return a.writer() != "" }))
+		c.Check(a.Wait(t.Context(), func(*ruled) bool { return a.writer() != "" }))
 		a.pause() // so that it cannot finish
 		resume()
 		time.Sleep(time.Second)

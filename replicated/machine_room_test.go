@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"evensong/internal/machines"
-	"evensong/internal/proto/data"
-	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 )
 
@@ -61,27 +59,12 @@ func (c *cluster) shortMaxLog() *cluster {
 	return c
 }
 
-// size returns the size of the space.
-func (c *cluster) size() int {
-	synctest.Wait()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.daemons[0].state.Size("test")
-}
-
-// apply commits an update of the daemons.
-func (c *cluster) apply(update []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.commit(update)
-}
-
 // A state that is larger than the longest log goes on, also if operations come faster than its snapshots.
 func TestLargeMachine(t *testing.T) {
 	testlong.Test(t, "large data")
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1).shortMaxLog()
-		c.delay = time.Millisecond
+		c.SetDelay(time.Millisecond)
 		do := openBulk(t, c.open(), 4<<20, new(atomic.Bool))
 		for i := range 20 {
 			err := do()
@@ -119,11 +102,11 @@ func TestSnapshotWithoutRoom(t *testing.T) {
 	testlong.Test(t, "large data")
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.apply(update.AppendLimit(nil, 6<<20))
+		c.SetLimit(6 << 20)
 		do := openBulk(t, c.open(), 8<<20, new(atomic.Bool))
 		for i := range 8 {
 			err := do()
-			if size := c.size(); err != nil || size > (i+1)<<19+10000 {
+			if size := c.Size(); err != nil || size > (i+1)<<19+10000 {
 				t.Fatalf("FULL: operation %d: %v; the space has %d bytes", i, err, size)
 			}
 		}
@@ -134,8 +117,7 @@ func TestSnapshotWithoutRoom(t *testing.T) {
 func TestLocksInFullData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := newCluster(t, 1), t.Context()
-		c.apply(update.AppendRules(nil, data.Rules))
-		c.apply(update.AppendLimit(nil, 1<<20))
+		c.SetLimit(1 << 20)
 		s := c.open()
 		openNotes(t, s)
 		cache, err := OpenMap[string](ctx, s, "cache")
@@ -194,10 +176,10 @@ func TestSnapshotsFollowTime(t *testing.T) {
 		if n, longest := write(30<<20, time.Millisecond); n != 2 || longest > c.limits.YoungLog {
 			t.Errorf("YOUNG: a busy machine writes %d snapshots, and its log reaches %d bytes", n, longest)
 		}
-		c.cut(0) // neither a new copy of the log nor an outage cancels the snapshot
-		c.change(func() { c.daemons[0].alone = true })
+		c.Cut(0) // neither a new copy of the log nor an outage cancels the snapshot
+		c.Change(func() { c.Daemons[0].Alone = true })
 		time.Sleep(2 * snapshotPeriod)
-		c.change(func() { c.daemons[0].alone = false })
+		c.Change(func() { c.Daemons[0].Alone = false })
 		time.Sleep(2 * budgetInterval)
 		if u := o.usage(); u.log > 1<<10 { // a report of results may follow the snapshot
 			t.Errorf("YOUNG: an idle machine keeps %+v", u)

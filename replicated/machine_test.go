@@ -16,7 +16,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/client"
 	"evensong/internal/proto/update"
 )
 
@@ -97,7 +96,7 @@ func (c *cluster) length(t *testing.T, o *Object[*notes, note, int]) (n int) {
 func TestMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		c.delay = 3 * time.Millisecond
+		c.SetDelay(3 * time.Millisecond)
 		a, b := openNotes(t, c.open()), openNotes(t, c.open())
 		var work sync.WaitGroup
 		var mu sync.Mutex
@@ -141,13 +140,11 @@ func TestMachineSnapshot(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		c.mu.Lock()
-		size, pieces := c.daemons[0].state.Len("test", "notes"), c.daemons[0].state.Len("test", "notes"+update.SnapshotSuffix)
-		c.mu.Unlock()
+		size, pieces := c.Len("notes"), c.Len("notes"+update.SnapshotSuffix)
 		if size > 130 || pieces < 5 {
 			t.Errorf("%d entries in the log, %d in the snapshot", size, pieces)
 		}
-		c.check(a.space.Close(), b.space.Close()) // otherwise their fresh snapshot would hide a loss
+		c.Check(a.space.Close(), b.space.Close()) // otherwise their fresh snapshot would hide a loss
 		late := openNotes(t, c.open())
 		if n := c.length(t, late); n != 200 {
 			t.Errorf("LOST: %d texts", n)
@@ -164,39 +161,27 @@ func TestMachineDeadWriter(t *testing.T) {
 		c := newCluster(t, 1)
 		dies := c.open()
 		a, b := openNotes(t, dies), openNotes(t, c.open())
-		c.mu.Lock()
-		c.delay = 2 * time.Millisecond
-		state := c.daemons[0].state
-		c.mu.Unlock()
+		c.SetDelay(2 * time.Millisecond)
 		long := note{Text: strings.Repeat("x", 20<<10)}
-		length := func(object string) int {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return state.Len("test", object)
-		}
 		done := 0
-		first := length("notes" + update.SnapshotSuffix)
+		first := c.Len("notes" + update.SnapshotSuffix)
 		for ; !a.flag("storing").Load(); done++ {
 			if _, err := a.Do(t.Context(), long); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 		}
-		for length("notes"+update.SnapshotSuffix) == first {
-			time.Sleep(10 * time.Microsecond)
+		for c.Len("notes"+update.SnapshotSuffix) == first {
+			time.Sleep(100 * time.Microsecond)
 		}
-		c.mu.Lock()
-		_, head := state.Value("test", "notes"+update.SnapshotSuffix, update.HeadKey)
-		_, born := state.Value("test", "notes", update.BornKey)
-		c.drop = 2 * uploadWindow // the program sends no further piece, and says no goodbye
-		c.mu.Unlock()
+		head := c.Entries("notes" + update.SnapshotSuffix)[update.HeadKey].Version
+		born := c.Entries("notes")[update.BornKey].Version
+		c.Set(func() { c.Drop = 2 * uploadWindow }) // the program sends no further piece, and says no goodbye
 		dies.Close()
 		time.Sleep(100 * time.Millisecond)
-		c.mu.Lock()
-		c.drop = 0
-		c.mu.Unlock()
-		if head != born || length("notes") < done {
-			t.Fatalf("the snapshot is complete; %d entries after %d operations", length("notes"), done)
+		c.Set(func() { c.Drop = 0 })
+		if head != born || c.Len("notes") < done {
+			t.Fatalf("the snapshot is complete; %d entries after %d operations", c.Len("notes"), done)
 		}
 		for range 150 {
 			time.Sleep(50 * time.Millisecond)
@@ -206,7 +191,7 @@ func TestMachineDeadWriter(t *testing.T) {
 			done++
 		}
 		time.Sleep(10 * time.Second)
-		if n := length("notes"); n > 130 {
+		if n := c.Len("notes"); n > 130 {
 			t.Errorf("%d entries in the log", n)
 		}
 		if n := c.length(t, openNotes(t, c.open())); n != done {
@@ -222,7 +207,7 @@ func TestMachineAway(t *testing.T) {
 		a, b := openNotes(t, c.open()), openNotes(t, c.open())
 		long := strings.Repeat("x", 8<<10)
 		for round := range 3 {
-			c.cut(0)
+			c.Cut(0)
 			for range 60 {
 				if _, err := b.Do(t.Context(), note{Text: long}); err != nil {
 					t.Fatal(err)
@@ -310,10 +295,10 @@ func TestMachineOpenedAgain(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.open()
 		a, b := openNotes(t, s), openNotes(t, c.open())
-		c.change(func() { c.commits = false })
+		c.Change(func() { c.Outage = true })
 		a.fail(ErrSlow)
 		time.Sleep(20 * time.Second)
-		c.change(func() { c.commits = true })
+		c.Change(func() { c.Outage = false })
 		openNotes(t, s)
 		time.Sleep(time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -330,13 +315,8 @@ func TestDeleteMachine(t *testing.T) {
 	for _, size := range []int{1, 40 << 10} { // without and with a snapshot
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
-			s, cable := c.open(), &Cable{To: c.dial}
-			other, err := Open(t.Context(), "a:1", "test", WithLimits(c.limits),
-				WithClient(client.WithDialFunc(cable.Dial), client.WithCloseTimeout(time.Second)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer other.Close()
+			s := c.open()
+			other, cable := c.openOverCable()
 			a, b := openNotes(t, s), openNotes(t, other)
 			for range 60 {
 				if _, err := b.Do(t.Context(), note{Text: strings.Repeat("x", size)}); err != nil {
@@ -373,9 +353,7 @@ func TestDeleteMachine(t *testing.T) {
 				t.Error(err)
 			}
 			synctest.Wait()
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			if n := c.daemons[0].state.Len("test", "notes"); n != 0 {
+			if n := c.Len("notes"); n != 0 {
 				t.Errorf("%d entries are left", n)
 			}
 		})
@@ -612,27 +590,29 @@ func refusal[M Machine[Op, R], Op, R any](s *Space, fresh func() M) error {
 
 // A type that would lose something in a snapshot is refused at once.
 func TestMachineTypes(t *testing.T) {
-	type secret struct{ amount int }
-	_ = secret{amount: 1}
-	check := func(err error, want string) {
-		t.Helper()
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%v, want %q", err, want)
+	synctest.Test(t, func(t *testing.T) {
+		type secret struct{ amount int }
+		_ = secret{amount: 1}
+		check := func(err error, want string) {
+			t.Helper()
+			if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+				t.Errorf("%v, want %q", err, want)
+			}
 		}
-	}
-	s := newCluster(t, 1).open()
-	check(refusal(s, func() *hidden1 { return &hidden1{total: 1} }), "field hidden1.total would get lost")
-	check(refusal(s, func() *holdsAny { return &holdsAny{} }), "holdsAny.Any is an interface")
-	check(refusal(s, func() *skipped { return &skipped{} }), "skipped.Cache would get lost")
-	check(refusal(s, func() *omitted { return &omitted{} }), "remove omitempty")
-	check(refusal(s, func() *half { return &half{} }), "write both")
-	check(refusal(s, newStock(false, false)), "empty the maps of the state first")
-	check(refusal(s, newStock(false, true)), "")
-	check(refusal(s, func() *tree { return &tree{Left: &tree{}} }), "")
-	check(refusal(s, func() *returns[error] { return &returns[error]{} }), "error is an interface")
-	check(refusal(s, func() *returns[secret] { return &returns[secret]{} }), "secret.amount")
-	check(refusal(s, func() *returns[chan int] { return &returns[chan int]{} }), "cannot be encoded")
-	check(refusal(s, func() *returns[*tree] { return &returns[*tree]{} }), "")
+		s := newCluster(t, 1).open()
+		check(refusal(s, func() *hidden1 { return &hidden1{total: 1} }), "field hidden1.total would get lost")
+		check(refusal(s, func() *holdsAny { return &holdsAny{} }), "holdsAny.Any is an interface")
+		check(refusal(s, func() *skipped { return &skipped{} }), "skipped.Cache would get lost")
+		check(refusal(s, func() *omitted { return &omitted{} }), "remove omitempty")
+		check(refusal(s, func() *half { return &half{} }), "write both")
+		check(refusal(s, newStock(false, false)), "empty the maps of the state first")
+		check(refusal(s, newStock(false, true)), "")
+		check(refusal(s, func() *tree { return &tree{Left: &tree{}} }), "")
+		check(refusal(s, func() *returns[error] { return &returns[error]{} }), "error is an interface")
+		check(refusal(s, func() *returns[secret] { return &returns[secret]{} }), "secret.amount")
+		check(refusal(s, func() *returns[chan int] { return &returns[chan int]{} }), "cannot be encoded")
+		check(refusal(s, func() *returns[*tree] { return &returns[*tree]{} }), "")
+	})
 }
 
 // Malformed operations are errors, not panics.

@@ -91,9 +91,9 @@ func TestHeldVersionEntry(t *testing.T) {
 		_ = c.mustOpenRuled(1).space.Close()
 		o := c.mustOpenRuled(2, WithHeldVersion())
 		o.flag("announcing").Store(true)
-		c.change(func() { c.daemons[0].alone = true })
+		c.Change(func() { c.Daemons[0].Alone = true })
 		time.Sleep(10 * time.Second) // its session ends
-		c.change(func() { c.daemons[0].alone = false })
+		c.Change(func() { c.Daemons[0].Alone = false })
 		wantVersion(t, "ABSENT: without an entry", 1, o)
 
 		o.flag("announcing").Store(false)

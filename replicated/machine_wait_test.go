@@ -59,10 +59,10 @@ func TestWait(t *testing.T) {
 			t.Errorf("ENDED: a worker with work does not see the end of its context: %v", err)
 		}
 
-		c.change(func() { c.commits = false })
-		c.cut(0)
+		c.Change(func() { c.Outage = true })
+		c.Cut(0)
 		time.Sleep(time.Minute)
-		c.change(func() { c.commits = true })
+		c.Change(func() { c.Outage = false })
 		if len(two) != 0 || a.Err() != nil {
 			t.Fatalf("an outage has ended the wait; the copy has the error %v", a.Err())
 		}

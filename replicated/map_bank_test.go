@@ -19,6 +19,7 @@ import (
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/internal/testing/testwait"
+	"evensong/internal/testing/testwire"
 	"evensong/replicated"
 )
 
@@ -152,7 +153,7 @@ func TestBankOfDaemons(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var tellers []*teller
-	var cables [4]replicated.Cable
+	var cables [4]testwire.Cable
 	for i, name := range []string{"p", "q", "r", "crashed"} {
 		address, dial := daemons[i%3].ListenAddrs()[0].String(), client.WithDialFunc(cables[i].Dial)
 		s, err := replicated.Open(ctx, address, "bank", replicated.WithClient(dial))

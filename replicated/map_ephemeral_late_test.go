@@ -11,7 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testwire"
 )
 
 // A lateUpdate changes the key "a", whose ephemeral entry has the value 1.
@@ -92,7 +94,7 @@ func TestEphemeralFollowsOutcome(t *testing.T) {
 
 func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 	c := newCluster(t, 1)
-	s, d := c.open(), c.daemons[0]
+	s, d := c.open(), c.Daemons[0]
 	defer s.Close()
 	m := openInts(t, s, "m")
 	defer s.keepSession()()
@@ -105,12 +107,10 @@ func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 	}
 	time.Sleep(1100 * time.Millisecond) // no KEEP is under way
 	client, _, _ := s.sessionHolds()
-	c.mu.Lock()
-	d.lag = 1000
+	c.lag(0, true)
 	if f.isDropped {
-		c.drop = 1
+		c.Set(func() { c.Drop = 1 })
 	}
-	c.mu.Unlock()
 
 	patience := time.Millisecond
 	if f.timesOut {
@@ -121,25 +121,20 @@ func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 	result := make(chan error)
 	go func() { result <- u.do(ctx, m) }()
 	synctest.Wait()
-	c.mu.Lock()
-	d.down = true
-	c.mu.Unlock()
-	c.cut(0)
-	c.change(func() {
-		d.lag = 0
-		d.apply(len(c.log))
-	})
+	c.Set(func() { d.Down = true })
+	c.Cut(0)
+	c.lag(0, false)
 	if err := <-result; !errors.Is(err, ErrUnknown) {
 		t.Fatal("the update ends with", err)
 	}
 	time.Sleep(10 * time.Second)
-	c.change(func() {
-		d.down = false
+	if f.forgotten {
+		c.Forget(client)
+	}
+	c.Change(func() {
+		d.Down = false
 		if f.keptFirst {
-			c.drop = 1
-		}
-		if f.forgotten {
-			c.commit(update.AppendLeave(nil, client))
+			c.Drop = 1
 		}
 	})
 	time.Sleep(20 * time.Second)
@@ -167,13 +162,13 @@ func TestLateEphemeralStays(t *testing.T) {
 		if err := m.Put(t.Context(), "registers", 1); err != nil {
 			t.Fatal(err)
 		}
-		c.change(func() { c.daemons[0].lag = 1000 })
+		c.lag(0, true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		if err := putTwo(ctx, m); !errors.Is(err, ErrUnknown) {
 			t.Fatal(err)
 		}
-		c.change(func() { c.daemons[0].lag = 0 })
+		c.lag(0, false)
 		time.Sleep(time.Minute)
 		if _, until, _ := s.sessionHolds(); time.Until(until) <= 0 {
 			t.Error("OUTCOME: the program does not keep the session of its entry")
@@ -181,12 +176,32 @@ func TestLateEphemeralStays(t *testing.T) {
 	})
 }
 
+// withoutAnswers is a filter that drops the answers to updates.
+func withoutAnswers(f testwire.Frame) []testwire.Frame {
+	if f.Type == frame.NativeAnswer {
+		return nil
+	}
+	return []testwire.Frame{f}
+}
+
+// endSession ends the session of a space, as if its lease had expired. The update for that names the position at which
+// the session has begun, so endSession tries all.
+func (c *cluster) endSession(s *Space) {
+	s.mu.Lock()
+	client, last := s.client, s.position
+	s.mu.Unlock()
+	for since := range last + 1 {
+		c.Submit(update.AppendPart(nil, client, since))
+	}
+	synctest.Wait()
+}
+
 // A daemon that continues with a snapshot skips answers, so the answer to an earlier put can come last, or never.
 func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 	for _, forgotten := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
-			s, d := c.open(), c.daemons[0]
+			s := c.open()
 			defer s.Close()
 			m := openInts(t, s, "m")
 			if err := m.PutEphemeral(t.Context(), "a", 1); err != nil {
@@ -194,26 +209,20 @@ func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 			}
 			time.Sleep(1100 * time.Millisecond)
 			client, _, _ := s.sessionHolds()
-			c.change(func() { d.lag = 1000 })
+			c.Set(func() { c.Filter = withoutAnswers })
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 			defer cancel()
 			if err := putTwo(ctx, m); !errors.Is(err, ErrUnknown) {
 				t.Fatal(err)
 			}
-			c.mu.Lock()
-			clear(d.last) // so the daemon sends no answer
-			d.lag = 0
-			d.apply(len(c.log))
-			c.mu.Unlock()
+			c.Set(func() { c.Filter = nil })
 			if err := m.PutEphemeral(t.Context(), "a", 3); err != nil {
 				t.Fatal(err)
 			}
 			if !forgotten {
 				time.Sleep(5 * time.Second)
 			}
-			c.mu.Lock()
-			c.commit(update.AppendLeave(nil, client))
-			c.mu.Unlock()
+			c.Forget(client)
 			time.Sleep(5 * time.Second)
 			if got, err := m.Get(t.Context(), "a"); got != 3 {
 				t.Errorf("OUTCOME: the entry returns as %d (%v), want 3", got, err)
@@ -226,7 +235,7 @@ func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 func TestEphemeralDeleteWaitsInGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		s, d := c.open(), c.daemons[0]
+		s := c.open()
 		defer s.Close()
 		m := openInts(t, s, "m")
 		bulk, err := OpenMap[string](t.Context(), s, "bulk")
@@ -237,12 +246,8 @@ func TestEphemeralDeleteWaitsInGate(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(900 * time.Millisecond) // no KEEP is under way
-		client, _, _ := s.sessionHolds()
-		c.mu.Lock()
-		_, since, _, _ := d.state.Session(client)
-		c.commit(update.AppendPart(nil, client, since))
-		d.lag = 1000
-		c.mu.Unlock()
+		c.endSession(s)
+		c.lag(0, true)
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -265,10 +270,7 @@ func TestEphemeralDeleteWaitsInGate(t *testing.T) {
 		}
 		s.checkEphemerals(true)
 		s.mu.Unlock()
-		c.change(func() {
-			d.lag = 0
-			d.apply(len(c.log))
-		})
+		c.lag(0, false)
 		time.Sleep(10 * time.Second)
 		if all, err := m.All(t.Context()); len(all) != 0 || err != nil {
 			t.Errorf("after the delete, the map is %v (%v)", all, err)

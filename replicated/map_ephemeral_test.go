@@ -33,13 +33,11 @@ func TestEphemeral(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		has("a:1 b:2 c:3 d:4")
-		c.cut(0)
+		c.Cut(0)
 		time.Sleep(time.Minute)
 		has("a:1 b:2 c:3 d:4")
 		// A daemon that hangs, too.
-		c.mu.Lock()
-		c.daemons[0].silent = true
-		c.mu.Unlock()
+		c.Set(func() { c.Daemons[0].Silent = true })
 		time.Sleep(time.Minute)
 		has("a:1 b:2 c:3 d:4")
 
@@ -55,46 +53,45 @@ func TestEphemeral(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		// The program cannot connect for too long: the entry ends, and returns.
-		c.mu.Lock()
-		c.daemons[0].down, c.daemons[1].down, c.daemons[0].silent = true, true, false
-		c.mu.Unlock()
-		c.cut(0)
-		c.cut(1)
+		c.Set(func() { c.Daemons[0].Down, c.Daemons[1].Down, c.Daemons[0].Silent = true, true, false })
+		c.Cut(0)
+		c.Cut(1)
 		time.Sleep(10 * time.Second)
-		c.mu.Lock()
-		if _, version := c.daemons[0].state.Value("test", "services", "d"); version != 0 {
+		if c.Entries("services")["d"].Version != 0 {
 			t.Error("the entry of a program without a session stays")
 		}
-		c.daemons[0].down, c.daemons[1].down = false, false
-		c.mu.Unlock()
+		c.Set(func() { c.Daemons[0].Down, c.Daemons[1].Down = false, false })
 		time.Sleep(5 * time.Second)
 		has("a:5 d:4")
 		s.Close()
+		time.Sleep(100 * time.Millisecond) // Close does not wait for the commit, but that needs much less than a lease
 		has("a:5")
 		other.Close()
 	})
 }
 
 func TestEphemeralFull(t *testing.T) {
-	s, ctx := newCluster(t, 1).open(), t.Context()
-	m := openInts(t, s, "m")
-	for i := range update.MaxEphemerals / update.MaxWrites {
-		err := s.Transact(ctx, func(tx *Tx) error {
-			for k := range update.MaxWrites {
-				m.In(tx).PutEphemeral(fmt.Sprint(i, "-", k), k)
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newCluster(t, 1).open(), t.Context()
+		m := openInts(t, s, "m")
+		for i := range update.MaxEphemerals / update.MaxWrites {
+			err := s.Transact(ctx, func(tx *Tx) error {
+				for k := range update.MaxWrites {
+					m.In(tx).PutEphemeral(fmt.Sprint(i, "-", k), k)
+				}
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
 			}
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
 		}
-	}
-	if err := m.PutEphemeral(ctx, "more", 1); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "can have 10000") {
-		t.Error(err)
-	}
-	if err := m.Put(ctx, "more", 1); err != nil {
-		t.Error(err)
-	}
+		if err := m.PutEphemeral(ctx, "more", 1); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "can have 10000") {
+			t.Error(err)
+		}
+		if err := m.Put(ctx, "more", 1); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A program that was away does not take a key from the one that has it now.
@@ -106,16 +103,13 @@ func TestEphemeralTaken(t *testing.T) {
 		if err := m.PutEphemeral(ctx, "a", 1); err != nil {
 			t.Fatal(err)
 		}
-		other, err := Open(ctx, "b:1", "test", c.options()...)
-		if err != nil {
-			t.Fatal(err)
-		}
+		other := c.openAt("b")
 		time.Sleep(5 * time.Second)
-		c.change(func() {
-			c.daemons[0].down = true
-			c.daemons[1].down = true
+		c.Change(func() {
+			c.Daemons[0].Down = true
+			c.Daemons[1].Down = true
 		})
-		c.cut(0) // a connected program would see the other entry come, and put its own again later
+		c.Cut(0) // a connected program would see the other entry come, and put its own again later
 		time.Sleep(10 * time.Second)
 		theirs := openInts(t, other, "m")
 		if _, err := theirs.Get(ctx, "a"); !errors.Is(err, ErrNotFound) {
@@ -124,7 +118,7 @@ func TestEphemeralTaken(t *testing.T) {
 		if err := theirs.PutEphemeral(ctx, "a", 2); err != nil {
 			t.Error(err)
 		}
-		c.change(func() { c.daemons[0].down = false })
+		c.Change(func() { c.Daemons[0].Down = false })
 		time.Sleep(10 * time.Second)
 		if v, err := m.Get(ctx, "a"); v != 2 || err != nil {
 			t.Error(v, err)
@@ -148,12 +142,7 @@ func TestEphemeralLateAnswer(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(900 * time.Millisecond) // no question is under way
-		client, _, _ := s.sessionHolds()
-		c.mu.Lock()
-		_, since, _, _ := c.daemons[0].state.Session(client)
-		c.commit(update.AppendPart(nil, client, since))
-		c.mu.Unlock()
-		synctest.Wait()
+		c.endSession(s)
 		s.mu.Lock()
 		s.keepalive.request++
 		s.keepalive.asked, s.keepalive.until = time.Now().Add(-2*time.Second), time.Now().Add(-time.Second)
@@ -181,24 +170,22 @@ func TestSessionHolds(t *testing.T) {
 		}
 		first, _, _ := s.sessionHolds()
 		// A daemon that fails, and then one that hangs, do not end it.
-		c.cut(0)
+		c.Cut(0)
 		time.Sleep(time.Second)
-		c.mu.Lock()
-		c.daemons[0].silent = true
-		c.mu.Unlock()
+		c.Set(func() { c.Daemons[0].Silent = true })
 		for range 50 {
 			time.Sleep(100 * time.Millisecond)
 			if client, until, _ := s.sessionHolds(); client != first || time.Until(until) <= 0 {
 				t.Fatal("the session has ended:", client, time.Until(until))
 			}
 		}
-		c.change(func() { c.commits = false })
+		c.Change(func() { c.Outage = true })
 		time.Sleep(3 * time.Second)
 		_, until, changed := s.sessionHolds()
 		if time.Until(until) > 0 {
 			t.Error("the session holds without the daemons")
 		}
-		c.change(func() { c.commits = true })
+		c.Change(func() { c.Outage = false })
 		<-changed
 		if client, until, _ := s.sessionHolds(); client != first || time.Until(until) <= 0 {
 			t.Error("the session does not hold again")

@@ -48,7 +48,7 @@ func TestEphemeralOverlap(t *testing.T) {
 					"own delete all":    func() error { return second(s.DeleteAll(ctx)) },
 					"reconnect": func() error {
 						synctest.Wait()
-						c.cut(0)
+						c.Cut(0)
 						return second(theirs.Get(ctx, "k"))
 					},
 				}
@@ -76,17 +76,19 @@ func TestEphemeralOverlap(t *testing.T) {
 
 // The change of the other program's entry can come before the answer to the program's own put.
 func TestOverlapBeforeAnswer(t *testing.T) {
-	s := newCluster(t, 1).open()
-	m := openInts(t, s, "m")
-	op := m.put(put, "k", 1)
-	op.makeEphemeral(op.value)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.submit(op)
-	later := frame.NativeChanges(nil).Append(&frame.NativeChanged{Position: 9, Key: []byte("k"), Ephemeral: true})
-	s.untrackPuts()
-	s.notePuts(m.object, &frame.NativeChangeInfo{Changes: later})
-	if got := s.puts[place{"m", "k"}]; got.ephemeral != 9 || op.answer.outcome == update.Done {
-		t.Error(got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newCluster(t, 1).open()
+		m := openInts(t, s, "m")
+		op := m.put(put, "k", 1)
+		op.makeEphemeral(op.value)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.submit(op)
+		later := frame.NativeChanges(nil).Append(&frame.NativeChanged{Position: 9, Key: []byte("k"), Ephemeral: true})
+		s.untrackPuts()
+		s.notePuts(m.object, &frame.NativeChangeInfo{Changes: later})
+		if got := s.puts[place{"m", "k"}]; got.ephemeral != 9 || op.answer.outcome == update.Done {
+			t.Error(got)
+		}
+	})
 }

@@ -11,8 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testwire"
 )
 
 // openPrefix opens a part of the map "m".
@@ -75,8 +76,8 @@ func TestPrefix(t *testing.T) {
 				return nil
 			}))
 			wantAll(t, part, fmt.Sprint("a/1:1 a/2:", i))
-			c.change(func() { c.daemons[i%2].down, c.daemons[1-i%2].down = true, false })
-			c.cut(i % 2)
+			c.Change(func() { c.Daemons[i%2].Down, c.Daemons[1-i%2].Down = true, false })
+			c.Cut(i % 2)
 			time.Sleep(2 * time.Second)
 		}
 		synctest.Wait()
@@ -88,87 +89,99 @@ func TestPrefix(t *testing.T) {
 
 // The daemon sends only the range of the prefix.
 func TestPrefixRange(t *testing.T) {
-	c := newCluster(t, 1)
-	openPrefix(t, c.open(), "a/")
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for s := range c.daemons[0].sessions {
-		if o := s.opens[1]; string(o.From) != "a/" || string(o.End) != "a0" {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		var o frame.NativeOpenInfo
+		c.Set(func() {
+			c.Filter = func(f testwire.Frame) []testwire.Frame {
+				if f.Type == frame.NativeOpen {
+					o, _ = frame.ParseNativeOpen(f.Body)
+				}
+				return []testwire.Frame{f}
+			}
+		})
+		openPrefix(t, c.open(), "a/")
+		if string(o.From) != "a/" || string(o.End) != "a0" {
 			t.Errorf("the range is %q to %q", o.From, o.End)
 		}
-	}
+	})
 }
 
 func TestOutsidePrefix(t *testing.T) {
-	s, ctx := newCluster(t, 1).open(), t.Context()
-	whole, m := openInts(t, s, "m"), openPrefix(t, s, "a/")
-	must(t, whole.Put(ctx, "b", 1))
-	never := func(int) (int, error) {
-		t.Error("the function of an update has run")
-		return 0, nil
-	}
-	in := func(f func(TxMap[int])) error {
-		return s.Transact(ctx, func(tx *Tx) error {
-			whole.In(tx).Put("b", 2)
-			f(m.In(tx))
-			return nil
-		})
-	}
-	for _, key := range []string{"b", "a"} {
-		for _, err := range []error{
-			second(m.Peek(key)), second(m.Get(ctx, key)), second(m.Update(ctx, key, never)), m.UpdateAsync(ctx, key, never),
-			m.Put(ctx, key, 3), m.PutAsync(ctx, key, 3), m.PutTTL(ctx, key, 3, time.Hour), m.PutEphemeral(ctx, key, 3),
-			m.Delete(ctx, key), m.DeleteAsync(ctx, key), second(m.DeletePrefix(ctx, key)),
-			in(func(m TxMap[int]) { _, _ = m.Get(key) }), in(func(m TxMap[int]) { m.Put(key, 3) }),
-			in(func(m TxMap[int]) { m.Delete(key) }), in(func(m TxMap[int]) { m.PutEphemeral(key, 3) }),
-			in(func(m TxMap[int]) { m.PutTTL(key, 3, time.Hour) }),
-		} {
-			wantText(t, err, `outside the prefix "a/"`)
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newCluster(t, 1).open(), t.Context()
+		whole, m := openInts(t, s, "m"), openPrefix(t, s, "a/")
+		must(t, whole.Put(ctx, "b", 1))
+		never := func(int) (int, error) {
+			t.Error("the function of an update has run")
+			return 0, nil
 		}
-	}
-	if _, err := m.Peek("a/1"); !errors.Is(err, ErrNotFound) {
-		t.Error(err)
-	}
-	wantAll(t, whole, "b:1")
+		in := func(f func(TxMap[int])) error {
+			return s.Transact(ctx, func(tx *Tx) error {
+				whole.In(tx).Put("b", 2)
+				f(m.In(tx))
+				return nil
+			})
+		}
+		for _, key := range []string{"b", "a"} {
+			for _, err := range []error{
+				second(m.Peek(key)), second(m.Get(ctx, key)), second(m.Update(ctx, key, never)), m.UpdateAsync(ctx, key, never),
+				m.Put(ctx, key, 3), m.PutAsync(ctx, key, 3), m.PutTTL(ctx, key, 3, time.Hour), m.PutEphemeral(ctx, key, 3),
+				m.Delete(ctx, key), m.DeleteAsync(ctx, key), second(m.DeletePrefix(ctx, key)),
+				in(func(m TxMap[int]) { _, _ = m.Get(key) }), in(func(m TxMap[int]) { m.Put(key, 3) }),
+				in(func(m TxMap[int]) { m.Delete(key) }), in(func(m TxMap[int]) { m.PutEphemeral(key, 3) }),
+				in(func(m TxMap[int]) { m.PutTTL(key, 3, time.Hour) }),
+			} {
+				wantText(t, err, `outside the prefix "a/"`)
+			}
+		}
+		if _, err := m.Peek("a/1"); !errors.Is(err, ErrNotFound) {
+			t.Error(err)
+		}
+		wantAll(t, whole, "b:1")
+	})
 }
 
 func TestPrefixAndTTLMistakes(t *testing.T) {
-	s, ctx := newCluster(t, 1).open(), t.Context()
-	m := openInts(t, s, "m")
-	must(t, m.Put(ctx, "k", 1))
-	for prefix, text := range map[string]string{"\xff": "UTF-8", strings.Repeat("k", update.MaxKey+1): "at most 1024"} {
-		wantText(t, second(OpenPrefix[int](ctx, s, "m", prefix)), text)
-		wantText(t, second(m.DeletePrefix(ctx, prefix)), text)
-	}
-	wantText(t, second(m.DeletePrefix(ctx, "")), "use DeleteMap")
-	wantText(t, second(s.DeleteMap(ctx, "")), "the name is empty")
-	must(t, second(s.Counter("n").Add(ctx, 1)))
-	wantText(t, second(s.DeleteMap(ctx, "n")), "another kind")
-	for _, ttl := range []time.Duration{0, -1, update.MaxTTL + 1} {
-		wantText(t, m.PutTTL(ctx, "k", 2, ttl), "the time to live is")
-		wantText(t, s.Transact(ctx, func(tx *Tx) error {
-			m.In(tx).PutTTL("k", 2, ttl)
-			return nil
-		}), "the time to live is")
-	}
-	must(t, m.PutTTL(ctx, "short", 2, 1), m.PutTTL(ctx, "long", 3, update.MaxTTL))
-	wantAll(t, m, "k:1 long:3 short:2")
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newCluster(t, 1).open(), t.Context()
+		m := openInts(t, s, "m")
+		must(t, m.Put(ctx, "k", 1))
+		for prefix, text := range map[string]string{"\xff": "UTF-8", strings.Repeat("k", update.MaxKey+1): "at most 1024"} {
+			wantText(t, second(OpenPrefix[int](ctx, s, "m", prefix)), text)
+			wantText(t, second(m.DeletePrefix(ctx, prefix)), text)
+		}
+		wantText(t, second(m.DeletePrefix(ctx, "")), "use DeleteMap")
+		wantText(t, second(s.DeleteMap(ctx, "")), "the name is empty")
+		must(t, second(s.Counter("n").Add(ctx, 1)))
+		wantText(t, second(s.DeleteMap(ctx, "n")), "another kind")
+		for _, ttl := range []time.Duration{0, -1, update.MaxTTL + 1} {
+			wantText(t, m.PutTTL(ctx, "k", 2, ttl), "the time to live is")
+			wantText(t, s.Transact(ctx, func(tx *Tx) error {
+				m.In(tx).PutTTL("k", 2, ttl)
+				return nil
+			}), "the time to live is")
+		}
+		must(t, m.PutTTL(ctx, "short", 2, 1), m.PutTTL(ctx, "long", 3, update.MaxTTL))
+		wantAll(t, m, "k:1 long:3 short:2")
+	})
 }
 
 // Errors say why the daemon has refused an update.
 func TestRefusalTexts(t *testing.T) {
-	c := newCluster(t, 1)
-	s, ctx := c.open(), t.Context()
-	c.change(func() { c.commit(update.AppendRules(nil, data.Rules)) })
-	wantText(t, openInts(t, s, "lock:l").Put(ctx, "k", 1), "belongs to a lock")
-	must(t, s.Lock(ctx, "l", func(context.Context, Token) error {
-		wantText(t, second(s.DeleteAll(ctx)), "lock --break")
-		return nil
-	}))
-	op := &operation{answer: answer{outcome: update.Invalid, value: []byte("upgrade b first")}}
-	wantText(t, op.failure(), "upgrade b first")
-	op = &operation{answer: answer{outcome: update.Invalid}}
-	wantText(t, op.failure(), "refused the update: "+update.Invalid.String())
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, ctx := c.open(), t.Context()
+		wantText(t, openInts(t, s, "lock:l").Put(ctx, "k", 1), "belongs to a lock")
+		must(t, s.Lock(ctx, "l", func(context.Context, Token) error {
+			wantText(t, second(s.DeleteAll(ctx)), "lock --break")
+			return nil
+		}))
+		op := &operation{answer: answer{outcome: update.Invalid, value: []byte("upgrade b first")}}
+		wantText(t, op.failure(), "upgrade b first")
+		op = &operation{answer: answer{outcome: update.Invalid}}
+		wantText(t, op.failure(), "refused the update: "+update.Invalid.String())
+	})
 }
 
 // An ephemeral entry is compared with a copy that has its key, also after the program has closed its map.
@@ -181,9 +194,9 @@ func TestPrefixEphemeral(t *testing.T) {
 		a, b := openPrefix(t, s, "a/"), openPrefix(t, s, "b/")
 		must(t, a.PutEphemeral(ctx, "a/1", 1), b.PutEphemeral(ctx, "b/1", 2), b.Close())
 		for _, cut := range []bool{false, true, false} {
-			c.change(func() { c.daemons[0].alone = cut })
+			c.Change(func() { c.Daemons[0].Alone = cut })
 			time.Sleep(20 * time.Second)
-			if n := c.entries("m"); cut && n != 0 || !cut && n != 2 {
+			if n := c.Len("m"); cut && n != 0 || !cut && n != 2 {
 				t.Error(cut, n)
 			}
 		}

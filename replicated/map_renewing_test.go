@@ -17,7 +17,7 @@ func TestUpdateAwaitsResumingCopy(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.open()
 		m := openInts(t, s, "m")
-		c.check(m.Put(ctx, "k", 1))
+		c.Check(m.Put(ctx, "k", 1))
 		deleteAll := func() <-chan error {
 			done := make(chan error, 1)
 			go func() { done <- errorOf(s.DeleteAll(ctx)) }()
@@ -25,23 +25,20 @@ func TestUpdateAwaitsResumingCopy(t *testing.T) {
 			return done
 		}
 
-		c.setRights(false, true)
+		c.SetRights(false, true)
 		if len(deleteAll()) == 0 {
 			t.Fatal("SUSPENDED: the update waits for a copy without its right")
 		}
 
-		c.setRights(true, true)
-		c.change(func() { c.daemons[0].noCopies = true })
+		c.SetRights(true, true)
+		c.Change(func() { c.Daemons[0].Holds = opens })
 		synctest.Wait()
 		done := deleteAll()
 		if len(done) > 0 {
 			t.Fatalf("RESUMING: the update has ended before the copy, with %v", <-done)
 		}
-		c.change(func() {
-			c.daemons[0].noCopies = false
-			c.daemons[0].answerOpens()
-		})
-		c.check(<-done)
+		c.Change(func() { c.Daemons[0].Holds = nil })
+		c.Check(<-done)
 		all, err := m.PeekAll()
 		if len(all) > 0 || err != nil {
 			t.Errorf("RESUMING: after the update, the copy has %v, %v", all, err)

@@ -43,196 +43,202 @@ func transfer(ctx context.Context, accounts *Map[int], from, to string, amount i
 }
 
 func TestTransact(t *testing.T) {
-	c := newCluster(t, 1)
-	s, ctx := c.open(), t.Context()
-	accounts, names, n := openInts(t, s, "accounts"), openLimits(t, s), s.Counter("n")
-	if err := accounts.Put(ctx, "ada", 100); err != nil {
-		t.Fatal(err)
-	}
-	if err := transfer(ctx, accounts, "ada", "ben", 30); err != nil {
-		t.Error(err)
-	}
-	if err := transfer(ctx, accounts, "ada", "ben", 100); err != errFunds {
-		t.Error(err)
-	}
-	if err := transfer(ctx, accounts, "ada", "ada", 50); err != nil {
-		t.Error(err)
-	}
-	if all, err := accounts.PeekAll(); fmt.Sprint(all) != "map[ada:70 ben:30]" || err != nil {
-		t.Error(all, err)
-	}
-	err := s.Transact(ctx, func(tx *Tx) error {
-		accounts, names := accounts.In(tx), names.In(tx)
-		if _, err := accounts.Get("cem"); !errors.Is(err, ErrNotFound) || err.Error() != `get "cem" in map "accounts": no such key` {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, ctx := c.open(), t.Context()
+		accounts, names, n := openInts(t, s, "accounts"), openLimits(t, s), s.Counter("n")
+		if err := accounts.Put(ctx, "ada", 100); err != nil {
+			t.Fatal(err)
+		}
+		if err := transfer(ctx, accounts, "ada", "ben", 30); err != nil {
 			t.Error(err)
 		}
-		accounts.Delete("ada")
-		if _, err := accounts.Get("ada"); !errors.Is(err, ErrNotFound) {
-			t.Error("a transaction does not read its own delete:", err)
+		if err := transfer(ctx, accounts, "ada", "ben", 100); err != errFunds {
+			t.Error(err)
 		}
-		names.Put("eu", limit{1})
-		names.Put("eu", limit{2})
-		if v, err := names.Get("eu"); v.PerSecond != 2 || err != nil {
+		if err := transfer(ctx, accounts, "ada", "ada", 50); err != nil {
+			t.Error(err)
+		}
+		if all, err := accounts.PeekAll(); fmt.Sprint(all) != "map[ada:70 ben:30]" || err != nil {
+			t.Error(all, err)
+		}
+		err := s.Transact(ctx, func(tx *Tx) error {
+			accounts, names := accounts.In(tx), names.In(tx)
+			if _, err := accounts.Get("cem"); !errors.Is(err, ErrNotFound) || err.Error() != `get "cem" in map "accounts": no such key` {
+				t.Error(err)
+			}
+			accounts.Delete("ada")
+			if _, err := accounts.Get("ada"); !errors.Is(err, ErrNotFound) {
+				t.Error("a transaction does not read its own delete:", err)
+			}
+			names.Put("eu", limit{1})
+			names.Put("eu", limit{2})
+			if v, err := names.Get("eu"); v.PerSecond != 2 || err != nil {
+				t.Error(v, err)
+			}
+			n.In(tx).Add(2)
+			n.In(tx).Add(3)
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		other := c.open()
+		if all, err := openInts(t, other, "accounts").All(ctx); fmt.Sprint(all) != "map[ben:30]" || err != nil {
+			t.Error(all, err)
+		}
+		if v, err := openLimits(t, other).Get(ctx, "eu"); v.PerSecond != 2 || err != nil {
 			t.Error(v, err)
 		}
-		n.In(tx).Add(2)
-		n.In(tx).Add(3)
-		return nil
+		if v, err := other.Counter("n").Get(ctx); v != 5 || err != nil {
+			t.Error(v, err)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	other := c.open()
-	if all, err := openInts(t, other, "accounts").All(ctx); fmt.Sprint(all) != "map[ben:30]" || err != nil {
-		t.Error(all, err)
-	}
-	if v, err := openLimits(t, other).Get(ctx, "eu"); v.PerSecond != 2 || err != nil {
-		t.Error(v, err)
-	}
-	if v, err := other.Counter("n").Get(ctx); v != 5 || err != nil {
-		t.Error(v, err)
-	}
 }
 
 // Another program changes an entry that a transaction has read, before it commits or while it runs.
 func TestTransactRepeats(t *testing.T) {
-	c := newCluster(t, 2)
-	s, other, ctx := c.open(), c.open(), t.Context()
-	m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
-	for _, key := range []string{"a", "b"} {
-		if err := m.Put(ctx, key, 1); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		s, other, ctx := c.open(), c.open(), t.Context()
+		m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
+		for _, key := range []string{"a", "b"} {
+			if err := m.Put(ctx, key, 1); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	// both is an update that a copy must not show by halves.
-	both := func(n int) {
-		t.Helper()
-		err := other.Transact(ctx, func(tx *Tx) error {
-			theirs.In(tx).Put("a", n)
-			theirs.In(tx).Put("b", n)
-			return nil
-		})
-		if err == nil {
-			_, err = m.Get(ctx, "a")
-		}
-		if err != nil {
-			t.Error(err)
-		}
-	}
-	for _, end := range []string{"write", "read", "refuse"} {
-		runs := 0
-		var last int
-		no := errors.New("no")
-		err := s.Transact(ctx, func(tx *Tx) error {
-			m := m.In(tx)
-			runs++
-			a, err := m.Get("a")
+		// both is an update that a copy must not show by halves.
+		both := func(n int) {
+			t.Helper()
+			err := other.Transact(ctx, func(tx *Tx) error {
+				theirs.In(tx).Put("a", n)
+				theirs.In(tx).Put("b", n)
+				return nil
+			})
+			if err == nil {
+				_, err = m.Get(ctx, "a")
+			}
 			if err != nil {
 				t.Error(err)
 			}
-			if runs == 1 {
-				both(a + 1) // while it runs
+		}
+		for _, end := range []string{"write", "read", "refuse"} {
+			runs := 0
+			var last int
+			no := errors.New("no")
+			err := s.Transact(ctx, func(tx *Tx) error {
+				m := m.In(tx)
+				runs++
+				a, err := m.Get("a")
+				if err != nil {
+					t.Error(err)
+				}
+				if runs == 1 {
+					both(a + 1) // while it runs
+				}
+				b, err := m.Get("b")
+				switch {
+				case runs == 1 && err == nil:
+					t.Errorf("MOMENT: a transaction reads %d and %d, of two moments", a, b)
+				case runs > 1 && (a != b || err != nil):
+					t.Error(a, b, err)
+				}
+				if runs == 2 {
+					both(a + 1) // before it ends
+				}
+				last = b
+				switch end {
+				case "write":
+					m.Put("c", b)
+				case "refuse":
+					return no
+				}
+				return nil
+			})
+			if err != nil && (end != "refuse" || err != no) || runs != 3 {
+				t.Errorf("%s: %v after %d runs", end, err, runs)
 			}
-			b, err := m.Get("b")
-			switch {
-			case runs == 1 && err == nil:
-				t.Errorf("MOMENT: a transaction reads %d and %d, of two moments", a, b)
-			case runs > 1 && (a != b || err != nil):
-				t.Error(a, b, err)
+			if now, _ := m.Peek("a"); now != last {
+				t.Errorf("%s: the last run reads %d, want %d", end, last, now)
 			}
-			if runs == 2 {
-				both(a + 1) // before it ends
+		}
+		// The same for Update: a refusal counts only if it is about the present value.
+		runs := 0
+		_, err := m.Update(ctx, "a", func(n int) (int, error) {
+			if runs++; runs == 1 {
+				both(n + 1)
 			}
-			last = b
-			switch end {
-			case "write":
-				m.Put("c", b)
-			case "refuse":
-				return no
-			}
-			return nil
+			return 0, errFunds
 		})
-		if err != nil && (end != "refuse" || err != no) || runs != 3 {
-			t.Errorf("%s: %v after %d runs", end, err, runs)
+		if !errors.Is(err, errFunds) || runs != 2 {
+			t.Error(err, runs)
 		}
-		if now, _ := m.Peek("a"); now != last {
-			t.Errorf("%s: the last run reads %d, want %d", end, last, now)
-		}
-	}
-	// The same for Update: a refusal counts only if it is about the present value.
-	runs := 0
-	_, err := m.Update(ctx, "a", func(n int) (int, error) {
-		if runs++; runs == 1 {
-			both(n + 1)
-		}
-		return 0, errFunds
 	})
-	if !errors.Is(err, errFunds) || runs != 2 {
-		t.Error(err, runs)
-	}
 }
 
 func TestTransactMistakes(t *testing.T) {
-	c := newCluster(t, 1)
-	s, ctx := c.open(), t.Context()
-	m, texts := openInts(t, s, "m"), openInts(t, s, "texts")
-	elsewhere := openInts(t, c.open(), "m")
-	if text, err := OpenMap[string](ctx, s, "texts"); err != nil || text.Put(ctx, "x", "text") != nil {
-		t.Fatal(err)
-	}
-	large, err := OpenMap[string](ctx, s, "large")
-	if err != nil {
-		t.Fatal(err)
-	}
-	functions, err := OpenMap[func()](ctx, s, "functions")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.Put(ctx, "a", 1)
-	var kept *Tx
-	for want, f := range map[string]func(tx *Tx){
-		`get "x" in map "texts": decode int`:            func(tx *Tx) { texts.In(tx).Get("x") },
-		`put "f" into map "functions": json`:            func(tx *Tx) { functions.In(tx).Put("f", func() {}) },
-		`delete "" from map "m": the key "" is empty`:   func(tx *Tx) { m.In(tx).Delete("") },
-		`transaction: map "m" belongs to another space`: func(tx *Tx) { elsewhere.In(tx).Get("a") },
-		`transaction: counter "": the name is empty`:    func(tx *Tx) { s.Counter("").In(tx).Add(1) },
-		`transaction: an object of another kind has`:    func(tx *Tx) { s.Counter("m").In(tx).Add(1) },
-		`transaction: it writes 1002 keys; use at most`: func(tx *Tx) {
-			for i := range 1001 {
-				m.In(tx).Put(fmt.Sprint(i), i)
-			}
-		},
-		`transaction: it reads 1001 keys; use at most 1000`: func(tx *Tx) {
-			for i := range 1001 {
-				m.In(tx).Get(fmt.Sprint(i))
-			}
-		},
-		`bytes; use at most 1048`: func(tx *Tx) {
-			large.In(tx).Put("a", strings.Repeat("x", 5<<20+4000))
-			large.In(tx).Put("b", strings.Repeat("x", 5<<20+4000))
-		},
-	} {
-		err := s.Transact(ctx, func(tx *Tx) error {
-			kept = tx
-			m.In(tx).Put("a", 2)
-			f(tx)
-			return nil
-		})
-		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrUnknown) {
-			t.Errorf("got %v, want %s", err, want)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, ctx := c.open(), t.Context()
+		m, texts := openInts(t, s, "m"), openInts(t, s, "texts")
+		elsewhere := openInts(t, c.open(), "m")
+		if text, err := OpenMap[string](ctx, s, "texts"); err != nil || text.Put(ctx, "x", "text") != nil {
+			t.Fatal(err)
 		}
-	}
-	if all, err := m.All(ctx); fmt.Sprint(all) != "map[a:1]" || err != nil {
-		t.Error("a failed transaction has an effect:", all, err)
-	}
-	func() {
-		defer func() {
-			if recover() == nil {
-				t.Error("a write after the transaction is lost in silence")
+		large, err := OpenMap[string](ctx, s, "large")
+		if err != nil {
+			t.Fatal(err)
+		}
+		functions, err := OpenMap[func()](ctx, s, "functions")
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Put(ctx, "a", 1)
+		var kept *Tx
+		for want, f := range map[string]func(tx *Tx){
+			`get "x" in map "texts": decode int`:            func(tx *Tx) { texts.In(tx).Get("x") },
+			`put "f" into map "functions": json`:            func(tx *Tx) { functions.In(tx).Put("f", func() {}) },
+			`delete "" from map "m": the key "" is empty`:   func(tx *Tx) { m.In(tx).Delete("") },
+			`transaction: map "m" belongs to another space`: func(tx *Tx) { elsewhere.In(tx).Get("a") },
+			`transaction: counter "": the name is empty`:    func(tx *Tx) { s.Counter("").In(tx).Add(1) },
+			`transaction: an object of another kind has`:    func(tx *Tx) { s.Counter("m").In(tx).Add(1) },
+			`transaction: it writes 1002 keys; use at most`: func(tx *Tx) {
+				for i := range 1001 {
+					m.In(tx).Put(fmt.Sprint(i), i)
+				}
+			},
+			`transaction: it reads 1001 keys; use at most 1000`: func(tx *Tx) {
+				for i := range 1001 {
+					m.In(tx).Get(fmt.Sprint(i))
+				}
+			},
+			`bytes; use at most 1048`: func(tx *Tx) {
+				large.In(tx).Put("a", strings.Repeat("x", 5<<20+4000))
+				large.In(tx).Put("b", strings.Repeat("x", 5<<20+4000))
+			},
+		} {
+			err := s.Transact(ctx, func(tx *Tx) error {
+				kept = tx
+				m.In(tx).Put("a", 2)
+				f(tx)
+				return nil
+			})
+			if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrUnknown) {
+				t.Errorf("got %v, want %s", err, want)
 			}
+		}
+		if all, err := m.All(ctx); fmt.Sprint(all) != "map[a:1]" || err != nil {
+			t.Error("a failed transaction has an effect:", all, err)
+		}
+		func() {
+			defer func() {
+				if recover() == nil {
+					t.Error("a write after the transaction is lost in silence")
+				}
+			}()
+			m.In(kept).Put("a", 3)
 		}()
-		m.In(kept).Put("a", 3)
-	}()
+	})
 }
 
 // If the program loses its daemon, a transaction takes effect once, or its outcome is unknown.
@@ -247,14 +253,13 @@ func TestTransactLostSession(t *testing.T) {
 			return nil
 		}
 		for i := range 6 {
-			c.mu.Lock()
-			c.daemons[i%2].lag = i / 2 % 2 // with it, the transaction takes effect, and the answer is lost
-			c.daemons[i%2].silent, c.daemons[1-i%2].silent = i >= 4, false
-			c.mu.Unlock()
+			c.lag(i%2, i/2 == 1) // with it, the transaction takes effect, and the answer is lost
+			c.lag(1-i%2, false)
+			c.Set(func() { c.Daemons[i%2].Silent, c.Daemons[1-i%2].Silent = i >= 4, false })
 			done := make(chan error)
 			go func() { done <- s.Transact(ctx, up) }()
 			synctest.Wait()
-			c.cut(i % 2)
+			c.Cut(i % 2)
 			if err := <-done; err != nil {
 				t.Error(err)
 			}
@@ -262,13 +267,11 @@ func TestTransactLostSession(t *testing.T) {
 				t.Errorf("%d after %d transactions (%v)", n, i+1, err)
 			}
 		}
-		c.mu.Lock()
-		c.commits = false // the daemon has not noticed
-		c.mu.Unlock()
+		c.Set(func() { c.Outage = true }) // the daemon has not noticed
 		if err := s.Transact(ctx, up); !errors.Is(err, ErrUnknown) {
 			t.Error(err)
 		}
-		c.change(func() { c.advice = "start daemon b" })
+		c.Change(func() { c.Advice = "start daemon b" })
 		synctest.Wait()
 		read := func(tx *Tx) error { m.In(tx).Get("n"); return nil }
 		for _, f := range []func(*Tx) error{up, read} {
@@ -279,7 +282,7 @@ func TestTransactLostSession(t *testing.T) {
 		if err := s.Transact(ctx, func(*Tx) error { return errFunds }); err != errFunds { // it has read nothing
 			t.Error(err)
 		}
-		c.change(func() { c.commits = true })
+		c.Change(func() { c.Outage = false })
 		if n, err := m.Get(ctx, "n"); n != 6 || err != nil {
 			t.Error(n, err)
 		}
@@ -294,17 +297,13 @@ func TestTransactWaitsForCopies(t *testing.T) {
 		s, ctx := c.open(), t.Context()
 		m := openInts(t, s, "m")
 		m.Put(ctx, "n", 1)
-		c.mu.Lock()
-		c.daemons[0].down = true
-		c.mu.Unlock()
-		c.cut(0)
+		c.Set(func() { c.Daemons[0].Down = true })
+		c.Cut(0)
 		synctest.Wait()
 		runs, start := 0, time.Now()
 		go func() {
 			time.Sleep(time.Second)
-			c.mu.Lock()
-			c.daemons[0].down = false
-			c.mu.Unlock()
+			c.Set(func() { c.Daemons[0].Down = false })
 		}()
 		err := s.Transact(ctx, func(tx *Tx) error {
 			runs++
@@ -323,23 +322,25 @@ func TestTransactWaitsForCopies(t *testing.T) {
 
 // Transactions of one program do not fail each other's conditions all the time.
 func TestTransactInParallel(t *testing.T) {
-	c := newCluster(t, 1)
-	s, ctx := c.open(), t.Context()
-	m := openInts(t, s, "m")
-	var work sync.WaitGroup
-	for range 50 {
-		work.Go(func() {
-			for range 10 {
-				if err := transfer(ctx, m, "a", "b", 0); err != nil {
-					t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, ctx := c.open(), t.Context()
+		m := openInts(t, s, "m")
+		var work sync.WaitGroup
+		for range 50 {
+			work.Go(func() {
+				for range 10 {
+					if err := transfer(ctx, m, "a", "b", 0); err != nil {
+						t.Error(err)
+					}
 				}
-			}
-		})
-	}
-	work.Wait()
-	if s.last > 550 {
-		t.Errorf("500 transactions took %d updates", s.last)
-	}
+			})
+		}
+		work.Wait()
+		if s.last > 550 {
+			t.Errorf("500 transactions took %d updates", s.last)
+		}
+	})
 }
 
 // Readers without locks see all changes of an update, or none, also over several maps. And none that comes before it.
@@ -417,64 +418,68 @@ func (p *probe) peek() {
 
 // A loop over Watch gets the changes of an update one after the other. With the first of them, the copy has all.
 func TestWatchTogether(t *testing.T) {
-	c := newCluster(t, 1)
-	s, other, ctx := c.open(), c.open(), t.Context()
-	m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
-	var work sync.WaitGroup
-	defer work.Wait()
-	work.Go(func() {
-		for i := range 100 {
-			err := other.Transact(ctx, func(tx *Tx) error {
-				for _, key := range keys[:5] {
-					theirs.In(tx).Put(key, i+1)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, other, ctx := c.open(), c.open(), t.Context()
+		m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
+		var work sync.WaitGroup
+		defer work.Wait()
+		work.Go(func() {
+			for i := range 100 {
+				err := other.Transact(ctx, func(tx *Tx) error {
+					for _, key := range keys[:5] {
+						theirs.In(tx).Put(key, i+1)
+					}
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
 				}
-				return nil
-			})
+			}
+		})
+		for e, err := range m.Watch(ctx) {
 			if err != nil {
-				t.Error(err)
+				t.Fatal(err)
+			}
+			all, _ := m.PeekAll()
+			for _, key := range keys[:5] {
+				if all[key] < e.Value || all[key] != all[keys[0]] {
+					t.Fatalf("%s is %d, and the copy has %v", e.Key, e.Value, all)
+				}
+			}
+			if e.Value == 100 {
+				break
 			}
 		}
 	})
-	for e, err := range m.Watch(ctx) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		all, _ := m.PeekAll()
-		for _, key := range keys[:5] {
-			if all[key] < e.Value || all[key] != all[keys[0]] {
-				t.Fatalf("%s is %d, and the copy has %v", e.Key, e.Value, all)
-			}
-		}
-		if e.Value == 100 {
-			break
-		}
-	}
 }
 
 // Locks and state machines make transactions without a function.
 func TestInternalTransact(t *testing.T) {
-	c := newCluster(t, 1)
-	s, ctx := c.open(), t.Context()
-	l := &logContents{}
-	o := &object{contents: l, kind: update.Log, name: "l"}
-	if err := s.open(ctx, o); err != nil {
-		t.Fatal(err)
-	}
-	for i := range 3 {
-		version, err := s.transact(ctx, nil, []update.Write{{Do: update.WriteAppend, Kind: update.Log, Object: "l", Value: fmt.Append(nil, i)}})
-		if err != nil || len(l.shown) != i+1 || l.shown[i] != fmt.Sprintf("%016x=%d", version, i) {
-			t.Error(version, err, l.shown)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, ctx := c.open(), t.Context()
+		l := &logContents{}
+		o := &object{contents: l, kind: update.Log, name: "l"}
+		if err := s.open(ctx, o); err != nil {
+			t.Fatal(err)
 		}
-	}
-	key := l.shown[0][:16]
-	version, err := s.transact(ctx, []update.Check{{Kind: update.Log, Object: "l", Key: key}}, nil)
-	if !errors.Is(err, errConflict) || version == 0 {
-		t.Error(version, err)
-	}
-	again := &logContents{}
-	if err := s.open(ctx, &object{contents: again, kind: update.Log, name: "l"}); err != nil || fmt.Sprint(again.shown) != fmt.Sprint(l.shown) {
-		t.Error(err, again.shown, l.shown)
-	}
+		for i := range 3 {
+			version, err := s.transact(ctx, nil, []update.Write{{Do: update.WriteAppend, Kind: update.Log, Object: "l", Value: fmt.Append(nil, i)}})
+			if err != nil || len(l.shown) != i+1 || l.shown[i] != fmt.Sprintf("%016x=%d", version, i) {
+				t.Error(version, err, l.shown)
+			}
+		}
+		key := l.shown[0][:16]
+		version, err := s.transact(ctx, []update.Check{{Kind: update.Log, Object: "l", Key: key}}, nil)
+		if !errors.Is(err, errConflict) || version == 0 {
+			t.Error(version, err)
+		}
+		again := &logContents{}
+		if err := s.open(ctx, &object{contents: again, kind: update.Log, name: "l"}); err != nil || fmt.Sprint(again.shown) != fmt.Sprint(l.shown) {
+			t.Error(err, again.shown, l.shown)
+		}
+	})
 }
 
 // logContents collects the entries of a log.

@@ -15,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -23,7 +22,7 @@ import (
 func TestWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		s, other := c.open(), c.open()
+		s, other := c.open(), c.openAt("b")
 		m, theirs, ctx := openLimits(t, s), openLimits(t, other), t.Context()
 		must := func(err error) {
 			t.Helper()
@@ -54,26 +53,15 @@ func TestWatch(t *testing.T) {
 		must(m.Delete(ctx, "us"))
 		synctest.Wait()
 		// The program loses its session, and misses changes until it has another one.
-		c.mu.Lock()
-		c.daemons[0].down, c.daemons[1].down = true, true
-		c.mu.Unlock()
-		c.cut(0)
-		c.mu.Lock()
-		c.commit(update.AppendRegister(nil, 1))
-		w := update.Operation{Client: c.daemons[0].state.Registration(1), Number: 1, Space: "test", Object: "limits"}
-		c.commit(w.AppendPut(nil, "eu", []byte(`{"PerSecond":4}`)))
-		w.Number++
-		c.commit(w.AppendPut(nil, "eu", []byte(`{"PerSecond":5}`)))
-		w.Number++
-		c.commit(w.AppendDelete(nil, "k01"))
-		w.Number++
-		c.commit(w.AppendPut(nil, "k02", []byte(`"no limit"`)))
+		c.Set(func() { c.Daemons[0].Down, c.Daemons[1].Down = true, true })
+		c.Cut(0)
+		texts, err := OpenMap[string](ctx, other, "limits")
+		must(errors.Join(err, theirs.Put(ctx, "eu", limit{4}), theirs.Put(ctx, "eu", limit{5}), theirs.Delete(ctx, "k01")))
+		must(texts.Put(ctx, "k02", "no limit"))
 		for i := range 9 {
-			w.Number++
-			c.commit(w.AppendPut(nil, keys[19-i], []byte(`{}`)))
+			must(theirs.Put(ctx, keys[19-i], limit{}))
 		}
-		c.daemons[0].down, c.daemons[1].down = false, false
-		c.mu.Unlock()
+		c.Set(func() { c.Daemons[0].Down = false })
 		if _, err := m.Get(ctx, "eu"); err != nil {
 			t.Error(err)
 		}
@@ -95,19 +83,18 @@ func TestWatchWithFaults(t *testing.T) {
 	for seed := range testseed.Of(t, 4, 20) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
-			c.delay = 10 * time.Millisecond
+			c.SetDelay(10 * time.Millisecond)
 			writer := c.open()
 			m, ctx := openLimits(t, writer), t.Context()
 			spaces, copies := []*Space{writer}, make([]map[string]limit, 3)
-			var loops, faults sync.WaitGroup
+			var loops sync.WaitGroup
 			for p := range copies {
 				s := c.open()
 				spaces, copies[p] = append(spaces, s), map[string]limit{}
 				changes := openLimits(t, s).Watch(ctx)
 				loops.Go(func() { follow(t, changes, copies[p]) })
 			}
-			stop := make(chan struct{})
-			faults.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+			calm := c.Disturb(seed)
 			for r, n := rand.New(rand.NewPCG(seed, 0)), 1; n < 200; n++ {
 				time.Sleep(time.Duration(r.IntN(40)) * time.Millisecond)
 				key, err := keys[r.IntN(20)], error(nil)
@@ -120,9 +107,7 @@ func TestWatchWithFaults(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			close(stop)
-			faults.Wait()
-			c.catchUp()
+			calm()
 			time.Sleep(10 * time.Second)
 			want, err := m.All(ctx)
 			if err != nil {
@@ -160,47 +145,49 @@ func follow(t *testing.T, changes iter.Seq2[Entry[limit], error], copied map[str
 }
 
 func TestWatchEnds(t *testing.T) {
-	c := newCluster(t, 1)
-	s := c.open()
-	m, err := OpenMap[[]string](t.Context(), s, "texts")
-	if err != nil {
-		t.Fatal(err)
-	}
-	large := []string{strings.Repeat("x", 1<<20-10)}
-	if err := m.Put(t.Context(), "eu", large); err != nil {
-		t.Fatal(err)
-	}
-	n := 0
-	for _, err := range m.Watch(t.Context()) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s := c.open()
+		m, err := OpenMap[[]string](t.Context(), s, "texts")
 		if err != nil {
-			if !errors.Is(err, ErrSlow) || n != 1 {
-				t.Error(n, err)
+			t.Fatal(err)
+		}
+		large := []string{strings.Repeat("x", 1<<20-10)}
+		if err := m.Put(t.Context(), "eu", large); err != nil {
+			t.Fatal(err)
+		}
+		n := 0
+		for _, err := range m.Watch(t.Context()) {
+			if err != nil {
+				if !errors.Is(err, ErrSlow) || n != 1 {
+					t.Error(n, err)
+				}
+				break
 			}
-			break
+			for range 9 {
+				if err := m.Put(t.Context(), "eu", large); err != nil {
+					t.Fatal(err)
+				}
+			}
+			n++
 		}
-		for range 9 {
-			if err := m.Put(t.Context(), "eu", large); err != nil {
-				t.Fatal(err)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for e, err := range m.Watch(ctx) {
+			cancel()
+			if err == nil {
+				e.Value[0] = "changed by its owner"
+			} else if !errors.Is(err, context.Canceled) {
+				t.Error(err)
 			}
 		}
-		n++
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	for e, err := range m.Watch(ctx) {
-		cancel()
-		if err == nil {
-			e.Value[0] = "changed by its owner"
-		} else if !errors.Is(err, context.Canceled) {
-			t.Error(err)
+		if v, err := m.Peek("eu"); len(v) != 1 || len(v[0]) != 1<<20-10 || err != nil {
+			t.Error("a value is shared", err)
 		}
-	}
-	if v, err := m.Peek("eu"); len(v) != 1 || len(v[0]) != 1<<20-10 || err != nil {
-		t.Error("a value is shared", err)
-	}
-	if len(m.table.watchers) > 0 {
-		t.Error("watchers are left")
-	}
+		if len(m.table.watchers) > 0 {
+			t.Error("watchers are left")
+		}
+	})
 }
 
 // Entries have their versions. Only WatchSynced marks the end of the first entries, once, and also in an empty map.
@@ -217,12 +204,7 @@ func TestWatchSynced(t *testing.T) {
 			}
 			break
 		}
-		stored := func(key string) uint64 {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			_, version := c.daemons[0].state.Value("test", "m", key)
-			return version
-		}
+		stored := func(key string) uint64 { return c.Entries("m")[key].Version }
 		next, stop := iter.Pull2(m.WatchSynced(ctx))
 		defer stop()
 		expect := func(err error, want Entry[int], after uint64) uint64 {
@@ -242,10 +224,10 @@ func TestWatchSynced(t *testing.T) {
 		expect(err, Entry[int]{Synced: true}, 0)
 		at := expect(nil, Entry[int]{Key: "b", Value: 2, Version: stored("b")}, 0)
 		at = expect(m.Delete(ctx, "b"), Entry[int]{Key: "b", Deleted: true, Version: 1}, at)
-		c.change(func() { c.daemons[0].down, c.daemons[1].down = true, true })
-		c.cut(0)
+		c.Change(func() { c.Daemons[0].Down, c.Daemons[1].Down = true, true })
+		c.Cut(0)
 		err = theirs.Delete(ctx, "a")
-		c.change(func() { c.daemons[0].down = false })
+		c.Change(func() { c.Daemons[0].Down = false })
 		expect(err, Entry[int]{Key: "a", Deleted: true, Version: 1}, at)
 	})
 }

@@ -15,7 +15,7 @@ func TestLostUpdateBesideReads(t *testing.T) {
 		c := newCluster(t, 1)
 		o := start(c, zero[counts[int]])
 		synctest.Wait()
-		c.change(func() { c.drop = 1 })
+		c.Change(func() { c.Drop = 1 })
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
 		wait := together(o, 1, func(int) {

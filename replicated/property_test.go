@@ -14,8 +14,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/data"
-	"evensong/internal/proto/update"
 	"evensong/internal/testing/testseed"
 )
 
@@ -100,7 +98,7 @@ func grows(t *testing.T, m *Map[limit], stop <-chan struct{}) {
 
 func testOnce(t *testing.T, seed uint64) {
 	c := newCluster(t, 3)
-	c.delay = 10 * time.Millisecond
+	c.SetDelay(10 * time.Millisecond)
 	filler := c.open()
 	for _, key := range keys[10:50] { // so that a copy comes in parts
 		if err := openLimits(t, filler).PutAsync(t.Context(), key, limit{}); err != nil {
@@ -109,20 +107,20 @@ func testOnce(t *testing.T, seed uint64) {
 	}
 	filler.Close()
 	x := &tally{t: t, acked: map[int64]bool{}}
-	var work, faults sync.WaitGroup
+	var work, watch sync.WaitGroup
 	stop := make(chan struct{})
 	spaces := make([]*Space, 4)
 	for p := range spaces {
 		spaces[p] = c.open()
 		m := openLimits(t, spaces[p])
 		work.Go(func() { x.update(spaces[p], m, keys[p], rand.New(rand.NewPCG(seed, uint64(p)))) })
-		faults.Go(func() { grows(t, m, stop) })
+		watch.Go(func() { grows(t, m, stop) })
 	}
-	faults.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+	calm := c.Disturb(seed)
 	work.Wait()
+	calm()
 	close(stop)
-	faults.Wait()
-	c.catchUp()
+	watch.Wait()
 	lost := int64(0)
 	for _, s := range spaces {
 		if err := s.Flush(t.Context()); errors.Is(err, ErrUnknown) {
@@ -147,53 +145,6 @@ func testOnce(t *testing.T, seed uint64) {
 	}
 	for _, s := range spaces {
 		s.Close()
-	}
-}
-
-// disturb makes sessions end, daemons lag, drop updates, repeat old ones, and forget programs.
-func (c *cluster) disturb(r *rand.Rand, stop <-chan struct{}) {
-	for {
-		select {
-		case <-stop:
-			c.change(func() { c.commits = true })
-			return
-		case <-time.After(time.Duration(r.IntN(300)) * time.Millisecond):
-		}
-		switch r.IntN(6) {
-		case 0, 1:
-			c.cut(r.IntN(3))
-		case 2: // a daemon lags, another one catches up
-			c.mu.Lock()
-			c.daemons[r.IntN(3)].lag = r.IntN(4)
-			c.mu.Unlock()
-		case 3: // a change of the membership drops updates
-			c.change(func() { c.commits = false })
-			time.Sleep(time.Duration(r.IntN(100)) * time.Millisecond)
-			c.change(func() { c.commits = true })
-		case 4: // an update of a daemon that has failed arrives late
-			c.mu.Lock()
-			if len(c.log) > 0 {
-				c.commit(c.log[r.IntN(len(c.log))])
-			}
-			c.mu.Unlock()
-		case 5: // the daemons forget a program
-			c.mu.Lock()
-			for client := range c.daemons[r.IntN(3)].last {
-				c.commit(update.AppendLeave(nil, client))
-				break
-			}
-			c.mu.Unlock()
-		}
-	}
-}
-
-// catchUp ends the lag of all daemons.
-func (c *cluster) catchUp() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, d := range c.daemons {
-		d.lag = 0
-		d.apply(len(c.log))
 	}
 }
 
@@ -281,7 +232,7 @@ func (c *clerk) watch(stop <-chan struct{}) {
 
 func testBank(t *testing.T, seed uint64) {
 	c := newCluster(t, 3)
-	c.delay = 10 * time.Millisecond
+	c.SetDelay(10 * time.Millisecond)
 	var moved, unknown atomic.Int64
 	var work, watch sync.WaitGroup
 	stop := make(chan struct{})
@@ -310,11 +261,11 @@ func testBank(t *testing.T, seed uint64) {
 		}
 		watch.Go(func() { x.watch(stop) })
 	}
-	watch.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+	calm := c.Disturb(seed)
 	work.Wait()
+	calm()
 	close(stop)
 	watch.Wait()
-	c.catchUp()
 	for _, s := range spaces {
 		if all, err := openInts(t, s, "has").All(t.Context()); sumOf(all) != money || err != nil {
 			t.Errorf("SUM: the accounts have %v (%v), want %d together", all, err, money)
@@ -341,21 +292,17 @@ func TestPrefixCopies(t *testing.T) {
 	for seed := range testseed.Of(t, 6, 60) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
-			c.delay = 10 * time.Millisecond
-			c.commit(update.AppendRules(nil, data.Rules))
-			var work, faults sync.WaitGroup
-			stop := make(chan struct{})
+			c.SetDelay(10 * time.Millisecond)
+			var work sync.WaitGroup
 			for p := range uint64(3) {
 				s, own := c.open(), fmt.Sprint(p, "/")
 				defer s.Close()
 				all := []*Map[int]{openPrefix(t, s, own), openPrefix(t, s, own+"k0"), openPrefix(t, s, "")}
 				work.Go(func() { changePrefixes(t, rand.New(rand.NewPCG(seed, p)), own, all) })
 			}
-			faults.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+			calm := c.Disturb(seed)
 			work.Wait()
-			close(stop)
-			faults.Wait()
-			c.catchUp()
+			calm()
 		})
 	}
 }

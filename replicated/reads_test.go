@@ -31,7 +31,7 @@ func newReadStage(t *testing.T) (*readStage, *Map[string]) {
 	p, m := newTap(t)
 	synctest.Wait()
 	r := &readStage{tap: p, object: m.object, page: shm.NewWriter(make([]byte, shm.Size))}
-	r.values = shm.Values{Epoch: began, Position: 200}
+	r.values = shm.Values{Epoch: uint64(p.s.epoch), Position: 200}
 	r.fx.Floor = 50
 	r.do("session")
 	r.locked(func() { p.s.request = math.MaxUint32 - 1 }) // the numbers soon wrap around

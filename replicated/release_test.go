@@ -77,10 +77,10 @@ func TestMapCloseEphemeral(t *testing.T) {
 		}
 		for _, cut := range []bool{true, false, true, false} {
 			synctest.Wait()
-			c.change(func() { c.daemons[0].alone = cut })
+			c.Change(func() { c.Daemons[0].Alone = cut })
 			time.Sleep(20 * time.Second)
-			if (c.entries("m") == 0) != cut {
-				t.Error(cut, c.entries("m"))
+			if (c.Len("m") == 0) != cut {
+				t.Error(cut, c.Len("m"))
 			}
 		}
 		m = openInts(t, s, "m")
@@ -111,8 +111,8 @@ func TestPanicReleases(t *testing.T) {
 				defer func() { _ = recover() }()
 				call()
 			}()
-			if c.entries(object) != 0 || copies(t, s) != 0 {
-				t.Error(object, c.entries(object), copies(t, s))
+			if c.Len(object) != 0 || copies(t, s) != 0 {
+				t.Error(object, c.Len(object), copies(t, s))
 			}
 		}
 	})
@@ -120,26 +120,28 @@ func TestPanicReleases(t *testing.T) {
 
 // A context that outlives the function of a lock can take the lock.
 func TestLockAfterFunction(t *testing.T) {
-	s := newCluster(t, 1).open()
-	later := t.Context()
-	for i := range 3 {
-		func() {
-			defer func() { _ = recover() }()
-			err := s.Lock(later, "l", func(ctx context.Context, _ Token) error {
-				later = context.WithoutCancel(ctx)
-				if s.Lock(later, "l", idleHolder) == nil {
-					t.Error("the lock was taken twice")
+	synctest.Test(t, func(t *testing.T) {
+		s := newCluster(t, 1).open()
+		later := t.Context()
+		for i := range 3 {
+			func() {
+				defer func() { _ = recover() }()
+				err := s.Lock(later, "l", func(ctx context.Context, _ Token) error {
+					later = context.WithoutCancel(ctx)
+					if s.Lock(later, "l", idleHolder) == nil {
+						t.Error("the lock was taken twice")
+					}
+					if i == 1 {
+						panic("mistake")
+					}
+					return nil
+				})
+				if err != nil {
+					t.Error(i, err)
 				}
-				if i == 1 {
-					panic("mistake")
-				}
-				return nil
-			})
-			if err != nil {
-				t.Error(i, err)
-			}
-		}()
-	}
+			}()
+		}
+	})
 }
 
 // hooked is a state machine whose operation "hook" calls a function of the test.
@@ -160,7 +162,7 @@ func (h *hooked) Answer(_ Share, bytes []byte) int { return len(bytes) }
 // Calls end with their context while Apply runs, and with the space. This test has real time, because virtual time
 // stands still while a goroutine waits for a mutex.
 func TestCallsInsideApply(t *testing.T) {
-	s := newCluster(t, 1).open()
+	s := inRealTime(t).open()
 	o, err := OpenMachine(t.Context(), s, "m", func() *hooked { return &hooked{} })
 	if err != nil {
 		t.Fatal(err)

@@ -12,45 +12,8 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testwire"
 )
-
-// setRights changes the rights at the first daemon, and ends the copies that have lost theirs. It sends no DATA frame,
-// so that only the retries of the space can notice.
-func (c *cluster) setRights(reads, changes bool) {
-	synctest.Wait()
-	c.mu.Lock()
-	d := c.daemons[0]
-	d.blind = !reads
-	c.forbid = !changes
-	c.refused = 0
-	for s := range d.sessions {
-		for id := range s.opens {
-			if d.blind {
-				s.refuse(frame.NativeOpen, id)
-				delete(s.opens, id)
-			}
-		}
-	}
-	c.mu.Unlock()
-	synctest.Wait()
-}
-
-// openElsewhere opens a space at the second daemon, which lets all programs read.
-func (c *cluster) openElsewhere() *Space {
-	c.t.Helper()
-	s, err := Open(c.t.Context(), "b:1", "test", c.options()...)
-	c.check(err)
-	c.t.Cleanup(func() { _ = s.Close() })
-	return s
-}
-
-func (c *cluster) check(errs ...error) {
-	c.t.Helper()
-	err := errors.Join(errs...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
 
 func wantRefused(t *testing.T, errs ...error) {
 	t.Helper()
@@ -84,22 +47,22 @@ func TestMapResumes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, ctx := newCluster(t, 2), t.Context()
 			s := c.open()
-			m, other := openInts(t, s, "m"), openInts(t, c.openElsewhere(), "m")
-			c.check(m.Put(ctx, "k", 1), m.Put(ctx, "gone", 1))
+			m, other := openInts(t, s, "m"), openInts(t, c.openAt("b"), "m")
+			c.Check(m.Put(ctx, "k", 1), m.Put(ctx, "gone", 1))
 			loop := watchEnd(t, m)
-			c.setRights(false, true)
-			c.check(other.Put(ctx, "k", 2), other.Delete(ctx, "gone"))
+			c.SetRights(false, true)
+			c.Check(other.Put(ctx, "k", 2), other.Delete(ctx, "gone"))
 			time.Sleep(10 * time.Minute)
 			read := s.Transact(ctx, func(tx *Tx) error { return errorOf(m.In(tx).Get("k")) })
 			wantRefused(t, <-loop, <-watchEnd(t, m), errorOf(m.Get(ctx, "k")), m.Put(ctx, "k", 7), read,
 				errorOf(m.Update(ctx, "k", increment)), errorOf(OpenMap[int](ctx, s, "m")))
 
-			c.setRights(true, true)
+			c.SetRights(true, true)
 			switch trigger {
 			case "report":
-				c.change(func() {})
+				c.Change(func() {})
 			case "open":
-				c.check(openInts(t, s, "m").Close())
+				c.Check(openInts(t, s, "m").Close())
 			case "time":
 				time.Sleep(lastRetry)
 			}
@@ -109,7 +72,7 @@ func TestMapResumes(t *testing.T) {
 				t.Fatalf("RESUMED: after %s, the copy has %v, %v", trigger, all, err)
 			}
 			loop = watchEnd(t, m)
-			c.check(errorOf(m.Update(ctx, "k", increment)), m.Close())
+			c.Check(errorOf(m.Update(ctx, "k", increment)), m.Close())
 			if len(loop) > 0 || copies(t, s) > 0 {
 				t.Errorf("%d new loops have failed, and %d copies outlast Close", len(loop), copies(t, s))
 			}
@@ -122,12 +85,12 @@ func TestReadBesideLostRight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		m := openInts(t, c.open(), "m")
-		c.check(m.Put(t.Context(), "k", 1))
-		c.change(func() { c.commits = false })
+		c.Check(m.Put(t.Context(), "k", 1))
+		c.Change(func() { c.Outage = true })
 		got := make(chan error)
 		go func() { got <- errorOf(m.Get(t.Context(), "k")) }()
-		c.setRights(false, true)
-		c.change(func() { c.commits = true })
+		c.SetRights(false, true)
+		c.Change(func() { c.Outage = false })
 		wantRefused(t, <-got)
 	})
 }
@@ -139,8 +102,8 @@ func TestMachineResumes(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		s := c.open()
-		o, other := openNotes(t, s), openNotes(t, c.openElsewhere())
-		c.check(openInts(t, s, "m").PutEphemeral(ctx, "k", 1)) // the session stays
+		o, other := openNotes(t, s), openNotes(t, c.openAt("b"))
+		c.Check(openInts(t, s, "m").PutEphemeral(ctx, "k", 1)) // the session stays
 		wantAnswers := func(want int) {
 			t.Helper()
 			got, err := Ask(ctx, other, "")
@@ -150,19 +113,19 @@ func TestMachineResumes(t *testing.T) {
 		}
 		for round, size := range []int{1, 8 << 10} { // without and with a snapshot
 			waited := waitForNotes(t, o, 20*(round+1))
-			c.setRights(false, true)
+			c.SetRights(false, true)
 			addNotes(t, other, 20, strings.Repeat("x", size))
 			wantAnswers(1)
 			wantRefused(t, errorOf(o.Do(ctx, note{})), o.Read(ctx, func(*notes) {}), errorOf(Ask(ctx, o, "")))
 			if len(waited) > 0 || len(waitForNotes(t, o, 0)) > 0 || o.Err() != nil {
 				t.Fatalf("a wait has ended; the copy has the error %v", o.Err())
 			}
-			c.setRights(true, true)
+			c.SetRights(true, true)
 			time.Sleep(lastRetry)
 			if len(waited) == 0 {
 				t.Fatal("the wait goes on")
 			}
-			c.check(<-waited)
+			c.Check(<-waited)
 			wantAnswers(2)
 		}
 		n, err := o.Do(ctx, note{})
@@ -172,19 +135,30 @@ func TestMachineResumes(t *testing.T) {
 	})
 }
 
+// holdAfterOpen returns a filter that lets only one OPEN reach a daemon.
+func holdAfterOpen(d *testwire.Daemon) func(testwire.Frame) []testwire.Frame {
+	return func(f testwire.Frame) []testwire.Frame {
+		if f.Type == frame.NativeCopy {
+			d.Holds = opens
+		}
+		return []testwire.Frame{f}
+	}
+}
+
 // A state machine can lose its right while it fetches a snapshot.
 func TestMachineResumesFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2).shortLog()
-		o, other := openNotes(t, c.open()), openNotes(t, c.openElsewhere())
-		c.setRights(false, true)
+		o, other := openNotes(t, c.open()), openNotes(t, c.openAt("b"))
+		c.SetRights(false, true)
 		addNotes(t, other, 20, strings.Repeat("x", 8<<10))
-		c.setRights(true, true)
-		c.change(func() { c.daemons[0].lastOpen = true })
-		synctest.Wait()
-		c.setRights(false, true)
+		c.SetRights(true, true)
+		c.Set(func() { c.Filter = holdAfterOpen(c.Daemons[0]) })
+		c.Change(func() {})
+		c.SetRights(false, true)
+		c.Set(func() { c.Filter, c.Daemons[0].Holds = nil, nil })
 		time.Sleep(time.Minute)
-		c.setRights(true, true)
+		c.SetRights(true, true)
 		time.Sleep(lastRetry)
 		if o.Err() != nil || c.length(t, o) != 20 {
 			t.Errorf("FETCH: %v", o.Err())
@@ -199,20 +173,18 @@ func TestLostRightsAreQuiet(t *testing.T) {
 			c, ctx := newCluster(t, 1), t.Context()
 			s := c.open()
 			o, closed := openNotes(t, s), openInts(t, s, "m")
-			c.check(closed.PutEphemeral(ctx, "k", 1), closed.Close())
+			c.Check(closed.PutEphemeral(ctx, "k", 1), closed.Close())
 			time.Sleep(time.Second)
-			c.setRights(reads, false)
+			c.SetRights(reads, false)
 			time.Sleep(10 * time.Minute)
-			c.change(func() {
-				if c.refused > 100 {
-					t.Errorf("QUIET: the daemon has refused %d requests in 10 minutes", c.refused)
-				}
-			})
-			c.setRights(true, true)
+			if n := c.Counts().Refused; n > 100 {
+				t.Errorf("QUIET: the daemon has refused %d requests in 10 minutes", n)
+			}
+			c.SetRights(true, true)
 			time.Sleep(lastRetry + 5*time.Second)
 			answers, err := Ask(ctx, o, "")
-			if len(answers) != 1 || err != nil || c.entries("m") != 1 {
-				t.Errorf("RETURNED: %d answers, %v; %d ephemeral entries", len(answers), err, c.entries("m"))
+			if len(answers) != 1 || err != nil || c.Len("m") != 1 {
+				t.Errorf("RETURNED: %d answers, %v; %d ephemeral entries", len(answers), err, c.Len("m"))
 			}
 		})
 	}
@@ -224,7 +196,7 @@ func TestLockEndsWithRight(t *testing.T) {
 		c := newCluster(t, 1)
 		hasEnded := false
 		err := c.open().Lock(t.Context(), "l", func(held context.Context, _ Token) error {
-			c.setRights(false, true)
+			c.SetRights(false, true)
 			hasEnded = held.Err() != nil
 			return held.Err()
 		})

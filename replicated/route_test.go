@@ -50,7 +50,7 @@ func TestOpenBesideSilentDaemons(t *testing.T) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
-			return c.dial(ctx, network, address)
+			return c.Dial(ctx, network, address)
 		}
 		began := time.Now()
 		s, err := Open(t.Context(), "a:1,b:1,c:1", "test", WithClient(client.WithDialFunc(dial)))
@@ -83,7 +83,7 @@ func TestSlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-			nc, err := c.dial(ctx, network, address)
+			nc, err := c.Dial(ctx, network, address)
 			return narrow{nc}, err
 		}
 		s, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(dial)))

@@ -57,7 +57,7 @@ func TestFairness(t *testing.T) {
 	for _, name := range []string{"Lock", "Update", "Transact", "both", "two keys", "changing keys"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
-			c.delay = time.Millisecond
+			c.SetDelay(time.Millisecond)
 			s, ctx := c.open(), t.Context()
 			defer s.Close()
 			m := openInts(t, s, "m")
@@ -205,8 +205,8 @@ func TestManyWaiters(t *testing.T) {
 			all.Wait()
 			runtime.ReadMemStats(&after)
 			bytes = (after.TotalAlloc - before.TotalAlloc) / uint64(n)
-			if err != nil || len(served) != n/2 || !slices.IsSorted(served) || c.entries("lock:l") != 0 {
-				t.Error(err, served, c.entries("lock:l"))
+			if err != nil || len(served) != n/2 || !slices.IsSorted(served) || c.Len("lock:l") != 0 {
+				t.Error(err, served, c.Len("lock:l"))
 			}
 		})
 		return bytes
@@ -223,7 +223,7 @@ func TestManyWaiters(t *testing.T) {
 func BenchmarkLockWaiters(b *testing.B) {
 	for _, n := range []int{10, 1000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			s := newCluster(b, 1).open()
+			s := inRealTime(b).open()
 			b.ResetTimer()
 			crowd(b, n, b.N, func(int) error { return s.Lock(b.Context(), "l", idleHolder) })
 		})
@@ -233,7 +233,7 @@ func BenchmarkLockWaiters(b *testing.B) {
 func BenchmarkUpdateCallers(b *testing.B) {
 	for _, n := range []int{10, 500} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			m := openLimits(b, newCluster(b, 1).open())
+			m := openLimits(b, inRealTime(b).open())
 			b.ResetTimer()
 			crowd(b, n, b.N, func(int) error {
 				_, err := m.Update(b.Context(), "k", func(l limit) (limit, error) { return limit{l.PerSecond + 1}, nil })

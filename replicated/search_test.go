@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/frame"
 	"evensong/internal/shared/jitter"
 )
 
@@ -25,19 +26,25 @@ func TestStaysInCluster(t *testing.T) {
 		want    error
 	}{{"a:1", false, nil}, {"a:1,b:1", false, nil}, {"a:1", true, ErrNoMajority}, {"a:1,b:1", true, ErrOtherData}} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 2)
-			c.daemons[1].cluster = "staging"
-			s, err := Open(t.Context(), x.given, "test", c.options()...)
+			c := newData(t, 2, began)
+			c.Set(func() {
+				c.Filter = editWelcome(func(w *frame.NativeWelcomeInfo) {
+					if w.Daemon == "b" {
+						w.Cluster = "staging"
+					}
+				})
+			})
+			s, err := c.tryOpen(x.given)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer s.Close()
-			c.mu.Lock()
-			c.daemons[0].down = true
-			if x.isOther {
-				c.epoch += 2
-			}
-			c.mu.Unlock()
+			c.Set(func() {
+				c.Daemons[0].Down = true
+				if x.isOther {
+					c.Epoch += 2
+				}
+			})
 			s.mu.Lock()
 			s.conn.Break()
 			s.mu.Unlock()
@@ -119,11 +126,11 @@ func TestSilentAddressesDelayNoRetry(t *testing.T) {
 func TestPollsEachDaemonOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
-		c.commits = false
+		c.Set(func() { c.Outage = true })
 		var dials atomic.Int32
 		dial := client.WithDialFunc(func(ctx context.Context, network, address string) (net.Conn, error) {
 			dials.Add(1)
-			return c.dial(ctx, network, address)
+			return c.Dial(ctx, network, address)
 		})
 		s, err := Open(t.Context(), "a:1,b:1,b:2", "test", WithClient(dial))
 		if err != nil {

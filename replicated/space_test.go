@@ -13,8 +13,9 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testwire"
 )
 
 type limit struct{ PerSecond int }
@@ -29,28 +30,30 @@ func openLimits(t testing.TB, s *Space) *Map[limit] {
 }
 
 func TestCounter(t *testing.T) {
-	c := newCluster(t, 1)
-	s, other := c.open(), c.open()
-	ctx := t.Context()
-	for want := int64(1); want <= 3; want++ {
-		if n, err := s.Counter("visits").Add(ctx, 1); n != want || err != nil {
-			t.Fatal(n, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, other := c.open(), c.open()
+		ctx := t.Context()
+		for want := int64(1); want <= 3; want++ {
+			if n, err := s.Counter("visits").Add(ctx, 1); n != want || err != nil {
+				t.Fatal(n, err)
+			}
 		}
-	}
-	if n, err := other.Counter("visits").Add(ctx, -5); n != -2 || err != nil {
-		t.Error(n, err)
-	}
-	for _, s := range []*Space{s, other} {
-		if n, err := s.Counter("visits").Get(ctx); n != -2 || err != nil {
+		if n, err := other.Counter("visits").Add(ctx, -5); n != -2 || err != nil {
 			t.Error(n, err)
 		}
-		if n, err := s.Counter("none").Get(ctx); n != 0 || err != nil {
-			t.Error(n, err)
+		for _, s := range []*Space{s, other} {
+			if n, err := s.Counter("visits").Get(ctx); n != -2 || err != nil {
+				t.Error(n, err)
+			}
+			if n, err := s.Counter("none").Get(ctx); n != 0 || err != nil {
+				t.Error(n, err)
+			}
 		}
-	}
-	if len(s.objects) > 0 {
-		t.Errorf("Get leaves %d copies", len(s.objects))
-	}
+		if len(s.objects) > 0 {
+			t.Errorf("Get leaves %d copies", len(s.objects))
+		}
+	})
 }
 
 // TestKeyMistakes: a key that other languages could not write is refused at once.
@@ -63,184 +66,217 @@ func TestKeyMistakes(t *testing.T) {
 }
 
 func TestMap(t *testing.T) {
-	c := newCluster(t, 1)
-	s := c.open()
-	m, ctx := openLimits(t, s), t.Context()
-	if _, err := m.Peek("eu"); err != ErrNotFound {
-		t.Error(err)
-	}
-	if _, err := m.Get(ctx, "eu"); !errors.Is(err, ErrNotFound) || err.Error() != `get "eu" in map "limits": no such key` {
-		t.Error(err)
-	}
-	if err := m.Put(ctx, "eu", limit{100}); err != nil {
-		t.Fatal(err)
-	}
-	if v, err := m.Peek("eu"); v.PerSecond != 100 || err != nil {
-		t.Error(v, err)
-	}
-	other := openLimits(t, c.open())
-	if v, err := other.Get(ctx, "eu"); v.PerSecond != 100 || err != nil {
-		t.Error(v, err)
-	}
-	double := func(l limit) (limit, error) { return limit{2 * l.PerSecond}, nil }
-	if v, err := other.Update(ctx, "eu", double); v.PerSecond != 200 || err != nil {
-		t.Error(v, err)
-	}
-	if v, err := m.Update(ctx, "eu", double); v.PerSecond != 400 || err != nil {
-		t.Error(v, err)
-	}
-	no := errors.New("no")
-	if _, err := m.Update(ctx, "eu", func(limit) (limit, error) { return limit{}, no }); !errors.Is(err, no) {
-		t.Error(err)
-	}
-	if v, err := m.Update(ctx, "us", func(l limit) (limit, error) { l.PerSecond++; return l, nil }); v.PerSecond != 1 || err != nil {
-		t.Error(v, err)
-	}
-	if all, err := other.All(ctx); fmt.Sprint(all) != "map[eu:{400} us:{1}]" || err != nil {
-		t.Error(all, err)
-	}
-	for range 2 {
-		if err := m.Delete(ctx, "eu"); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s := c.open()
+		m, ctx := openLimits(t, s), t.Context()
+		if _, err := m.Peek("eu"); err != ErrNotFound {
 			t.Error(err)
 		}
-	}
-	if _, err := other.Get(ctx, "eu"); !errors.Is(err, ErrNotFound) {
-		t.Error(err)
-	}
-	if again := openLimits(t, s); again != m {
-		t.Error("opening a map twice makes two copies")
-	}
+		if _, err := m.Get(ctx, "eu"); !errors.Is(err, ErrNotFound) || err.Error() != `get "eu" in map "limits": no such key` {
+			t.Error(err)
+		}
+		if err := m.Put(ctx, "eu", limit{100}); err != nil {
+			t.Fatal(err)
+		}
+		if v, err := m.Peek("eu"); v.PerSecond != 100 || err != nil {
+			t.Error(v, err)
+		}
+		other := openLimits(t, c.open())
+		if v, err := other.Get(ctx, "eu"); v.PerSecond != 100 || err != nil {
+			t.Error(v, err)
+		}
+		double := func(l limit) (limit, error) { return limit{2 * l.PerSecond}, nil }
+		if v, err := other.Update(ctx, "eu", double); v.PerSecond != 200 || err != nil {
+			t.Error(v, err)
+		}
+		if v, err := m.Update(ctx, "eu", double); v.PerSecond != 400 || err != nil {
+			t.Error(v, err)
+		}
+		no := errors.New("no")
+		if _, err := m.Update(ctx, "eu", func(limit) (limit, error) { return limit{}, no }); !errors.Is(err, no) {
+			t.Error(err)
+		}
+		if v, err := m.Update(ctx, "us", func(l limit) (limit, error) { l.PerSecond++; return l, nil }); v.PerSecond != 1 || err != nil {
+			t.Error(v, err)
+		}
+		if all, err := other.All(ctx); fmt.Sprint(all) != "map[eu:{400} us:{1}]" || err != nil {
+			t.Error(all, err)
+		}
+		for range 2 {
+			if err := m.Delete(ctx, "eu"); err != nil {
+				t.Error(err)
+			}
+		}
+		if _, err := other.Get(ctx, "eu"); !errors.Is(err, ErrNotFound) {
+			t.Error(err)
+		}
+		if again := openLimits(t, s); again != m {
+			t.Error("opening a map twice makes two copies")
+		}
+	})
 }
 
 // Updates of one program and of several do not lose each other's change.
 func TestUpdates(t *testing.T) {
-	c := newCluster(t, 3)
-	ctx := t.Context()
-	up := func(l limit) (limit, error) { return limit{l.PerSecond + 1}, nil }
-	spaces := []*Space{c.open(), c.open(), c.open()}
-	for i := range 100 {
-		for _, s := range spaces {
-			if err := openLimits(t, s).UpdateAsync(ctx, "eu", up); err != nil {
-				t.Fatal(i, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		ctx := t.Context()
+		up := func(l limit) (limit, error) { return limit{l.PerSecond + 1}, nil }
+		spaces := []*Space{c.open(), c.open(), c.open()}
+		for i := range 100 {
+			for _, s := range spaces {
+				if err := openLimits(t, s).UpdateAsync(ctx, "eu", up); err != nil {
+					t.Fatal(i, err)
+				}
 			}
 		}
-	}
-	for _, s := range spaces {
-		if err := s.Flush(ctx); err != nil {
-			t.Error(err)
+		for _, s := range spaces {
+			if err := s.Flush(ctx); err != nil {
+				t.Error(err)
+			}
 		}
-	}
-	if v, err := openLimits(t, spaces[0]).Get(ctx, "eu"); v.PerSecond != 300 || err != nil {
-		t.Error(v, err)
-	}
+		if v, err := openLimits(t, spaces[0]).Get(ctx, "eu"); v.PerSecond != 300 || err != nil {
+			t.Error(v, err)
+		}
+	})
 }
 
 func TestAsync(t *testing.T) {
-	c := newCluster(t, 1)
-	s := c.open()
-	m, ctx := openLimits(t, s), t.Context()
-	const n = 3 * maxAsync
-	for i := range n {
-		if err := m.PutAsync(ctx, keys[i%100], limit{i}); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s := c.open()
+		m, ctx := openLimits(t, s), t.Context()
+		const n = 3 * maxAsync
+		for i := range n {
+			if err := m.PutAsync(ctx, keys[i%100], limit{i}); err != nil {
+				t.Fatal(err)
+			}
+			if err := s.Counter("n").AddAsync(ctx, 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := m.DeleteAsync(ctx, keys[0]); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Counter("n").AddAsync(ctx, 1); err != nil {
-			t.Fatal(err)
+		// Wrong: this name belongs to a map.
+		for range 12 {
+			if err := s.Counter("limits").AddAsync(ctx, 1); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if err := m.DeleteAsync(ctx, keys[0]); err != nil {
-		t.Fatal(err)
-	}
-	// Wrong: this name belongs to a map.
-	for range 12 {
-		if err := s.Counter("limits").AddAsync(ctx, 1); err != nil {
-			t.Fatal(err)
+		if err := s.Flush(ctx); err == nil || !strings.Contains(err.Error(), `add to counter "limits": an object of another kind`) || !strings.HasSuffix(err.Error(), "and 2 more") {
+			t.Error(err)
 		}
+		if err := s.Flush(ctx); err != nil {
+			t.Errorf("the same error twice: %v", err)
+		}
+		all, err := m.All(ctx)
+		if len(all) != 99 || all["k99"].PerSecond < n-100 || err != nil {
+			t.Error(len(all), all["k99"], err)
+		}
+		if v, err := s.Counter("n").Get(ctx); v != n || err != nil {
+			t.Error(v, err)
+		}
+	})
+}
+
+// beforeData is a filter for a release without replicated data.
+func beforeData(f testwire.Frame) []testwire.Frame {
+	if f.Type == frame.NativeMethods {
+		refusal := frame.NativeCloseInfo{Code: frame.ErrRejectVersion, Reason: "capability", Sentence: "no data"}
+		f = testwire.Decode(frame.AppendNativeClose(nil, &refusal))
 	}
-	if err := s.Flush(ctx); err == nil || !strings.Contains(err.Error(), `add to counter "limits": an object of another kind`) || !strings.HasSuffix(err.Error(), "and 2 more") {
-		t.Error(err)
-	}
-	if err := s.Flush(ctx); err != nil {
-		t.Errorf("the same error twice: %v", err)
-	}
-	all, err := m.All(ctx)
-	if len(all) != 99 || all["k99"].PerSecond < n-100 || err != nil {
-		t.Error(len(all), all["k99"], err)
-	}
-	if v, err := s.Counter("n").Get(ctx); v != n || err != nil {
-		t.Error(v, err)
+	return []testwire.Frame{f}
+}
+
+// editWelcome returns a filter that changes each WELCOME.
+func editWelcome(edit func(*frame.NativeWelcomeInfo)) func(testwire.Frame) []testwire.Frame {
+	return func(f testwire.Frame) []testwire.Frame {
+		if f.Type == frame.NativeWelcome {
+			w, _ := frame.ParseNativeWelcome(f.Body)
+			edit(&w)
+			f = testwire.Decode(frame.AppendNativeWelcome(nil, &w))
+		}
+		return []testwire.Frame{f}
 	}
 }
 
 // Errors of callers, and of daemons that cannot serve.
 func TestMistakes(t *testing.T) {
-	c := newCluster(t, 1)
-	s := c.open()
-	m, ctx := openLimits(t, s), t.Context()
-	if err := m.Put(ctx, "eu", limit{1}); err != nil {
-		t.Fatal(err)
-	}
-	s.Counter("visits").Add(ctx, 1)
-	ended, cancel := context.WithCancel(ctx)
-	cancel()
-	_, counterAsMap := OpenMap[limit](ctx, s, "visits")
-	_, mapAsCounter := s.Counter("limits").Get(ctx)
-	_, addToMap := s.Counter("limits").Add(ctx, 1)
-	_, slash := OpenMap[limit](ctx, s, "a/b")
-	_, empty := s.Counter("").Add(ctx, 1)
-	texts, err := OpenMap[string](ctx, s, "limits")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, wrongType := texts.Peek("eu")
-	_, wrongTypes := texts.All(ctx)
-	secret, err := OpenMap[limit](ctx, s, "secret")
-	if err != nil {
-		t.Fatal(err)
-	}
-	noRight := secret.Put(ctx, "eu", limit{})
-	if !errors.Is(noRight, client.ErrAuth) {
-		t.Error(noRight)
-	}
-	functions, err := OpenMap[func()](ctx, s, "functions")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for want, err := range map[string]error{
-		`open map "visits": this is a counter`:        counterAsMap,
-		`read counter "limits": this is a map`:        mapAsCounter,
-		`an object of another kind has this name`:     addToMap,
-		`invalid character; use UTF-8 without '/'`:    slash,
-		`add to counter "": the name is empty`:        empty,
-		`decode string: json: cannot unmarshal`:       wrongType,
-		`get "eu" in map "limits": decode string`:     wrongTypes,
-		`put "f" into map "functions": json:`:         functions.Put(ctx, "f", func() {}),
-		`put "eu" into map "secret": no right (`:      noRight,
-		`the key has 1025 bytes; use at most 1024`:    m.Delete(ctx, strings.Repeat("x", 1025)),
-		`escaping and base64 enlarge a value in JSON`: texts.Put(ctx, "x", strings.Repeat("\n", 6<<20)),
-		`the encoded value has 10485761 bytes; use`:   texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
-		`put "us" into map "limits": context cancel`:  m.Put(ended, "us", limit{}),
-	} {
-		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrUnknown) {
-			t.Errorf("got %v, want %s", err, want)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s := c.open()
+		m, ctx := openLimits(t, s), t.Context()
+		if err := m.Put(ctx, "eu", limit{1}); err != nil {
+			t.Fatal(err)
 		}
-	}
-	c.daemons[0].old = true
-	if _, err := c.tryOpen(); err == nil || !strings.Contains(err.Error(), "upgrade all daemons") {
-		t.Error(err)
-	}
-	c.change(func() { c.daemons[0].old, c.daemons[0].small = false, true })
-	_, err = c.tryOpen()
-	if !errors.Is(err, client.ErrVersion) || !strings.Contains(err.Error(), "daemon a is older than 0.8.0") {
-		t.Error(err)
-	}
-	s.Close()
-	if err := m.Put(ctx, "us", limit{}); !errors.Is(err, client.ErrClosed) || errors.Is(err, ErrUnknown) {
-		t.Error(err)
-	}
-	if v, err := m.Peek("eu"); v.PerSecond != 1 || err != nil {
-		t.Error(v, err)
-	}
+		s.Counter("visits").Add(ctx, 1)
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		_, counterAsMap := OpenMap[limit](ctx, s, "visits")
+		_, mapAsCounter := s.Counter("limits").Get(ctx)
+		_, addToMap := s.Counter("limits").Add(ctx, 1)
+		_, slash := OpenMap[limit](ctx, s, "a/b")
+		_, empty := s.Counter("").Add(ctx, 1)
+		texts, err := OpenMap[string](ctx, s, "limits")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, wrongType := texts.Peek("eu")
+		_, wrongTypes := texts.All(ctx)
+		secret, err := OpenMap[limit](ctx, s, "secret")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.SetRights(true, false)
+		noRight := secret.Put(ctx, "eu", limit{})
+		c.SetRights(true, true)
+		if !errors.Is(noRight, client.ErrAuth) {
+			t.Error(noRight)
+		}
+		functions, err := OpenMap[func()](ctx, s, "functions")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for want, err := range map[string]error{
+			`open map "visits": "visits" in the space "test" is a counter`: counterAsMap,
+			`read counter "limits": "limits" in the space "test" is a map`: mapAsCounter,
+			`an object of another kind has this name`:                      addToMap,
+			`invalid character; use UTF-8 without '/'`:                     slash,
+			`add to counter "": the name is empty`:                         empty,
+			`decode string: json: cannot unmarshal`:                        wrongType,
+			`get "eu" in map "limits": decode string`:                      wrongTypes,
+			`put "f" into map "functions": json:`:                          functions.Put(ctx, "f", func() {}),
+			`put "eu" into map "secret": the access rules`:                 noRight,
+			`the key has 1025 bytes; use at most 1024`:                     m.Delete(ctx, strings.Repeat("x", 1025)),
+			`escaping and base64 enlarge a value in JSON`:                  texts.Put(ctx, "x", strings.Repeat("\n", 6<<20)),
+			`the encoded value has 10485761 bytes; use`:                    texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
+			`put "us" into map "limits": context cancel`:                   m.Put(ended, "us", limit{}),
+		} {
+			if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrUnknown) {
+				t.Errorf("got %v, want %s", err, want)
+			}
+		}
+		c.Set(func() { c.Filter = beforeData })
+		if _, err := c.tryOpen("a:1"); err == nil || !strings.Contains(err.Error(), "upgrade all daemons") {
+			t.Error(err)
+		}
+		c.Set(func() {
+			c.Filter = editWelcome(func(w *frame.NativeWelcomeInfo) { w.Capabilities = []string{frame.NativeCapData} })
+		})
+		_, err = c.tryOpen("a:1")
+		if !errors.Is(err, client.ErrVersion) || !strings.Contains(err.Error(), "daemon a is older than 0.8.0") {
+			t.Error(err)
+		}
+		s.Close()
+		if err := m.Put(ctx, "us", limit{}); !errors.Is(err, client.ErrClosed) || errors.Is(err, ErrUnknown) {
+			t.Error(err)
+		}
+		if v, err := m.Peek("eu"); v.PerSecond != 1 || err != nil {
+			t.Error(v, err)
+		}
+	})
 }
 
 // Without a majority, calls wait for 5 s. Only updates that were sent are unknown.
@@ -252,9 +288,7 @@ func TestNoMajority(t *testing.T) {
 		if err := m.Put(ctx, "eu", limit{1}); err != nil {
 			t.Fatal(err)
 		}
-		c.mu.Lock()
-		c.commits = false // the daemon has not noticed
-		c.mu.Unlock()
+		c.Set(func() { c.Outage = true }) // the daemon has not noticed
 		start := time.Now()
 		if err := m.Put(ctx, "eu", limit{2}); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNoMajority) {
 			t.Error(err)
@@ -264,7 +298,7 @@ func TestNoMajority(t *testing.T) {
 		if err := m.Put(short, "eu", limit{3}); !errors.Is(err, ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
-		c.change(func() { c.advice = "start daemon b" })
+		c.Change(func() { c.Advice = "start daemon b" })
 		synctest.Wait()
 		if st := s.Status(); st.Majority || st.Advice != "start daemon b" {
 			t.Error(st)
@@ -286,7 +320,7 @@ func TestNoMajority(t *testing.T) {
 		done := make(chan error)
 		go func() { done <- m.Put(ctx, "us", limit{5}) }()
 		time.Sleep(4 * time.Second)
-		c.change(func() { c.commits, c.advice = true, "" })
+		c.Change(func() { c.Outage, c.Advice = false, "" })
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
@@ -304,9 +338,7 @@ func TestLostSession(t *testing.T) {
 		s := c.open()
 		start := time.Now()
 		for i := range 10 {
-			c.mu.Lock()
-			c.daemons[i%2].silent, c.daemons[1-i%2].silent = true, false // the update is lost
-			c.mu.Unlock()
+			c.Set(func() { c.Daemons[i%2].Silent, c.Daemons[1-i%2].Silent = true, false }) // the update is lost
 			done := make(chan error)
 			go func() {
 				n, err := s.Counter("n").Add(t.Context(), 1)
@@ -316,7 +348,7 @@ func TestLostSession(t *testing.T) {
 				done <- err
 			}()
 			synctest.Wait()
-			c.cut(i % 2)
+			c.Cut(i % 2)
 			if err := <-done; err != nil {
 				t.Error(err)
 			}
@@ -337,9 +369,7 @@ func TestLostUpdate(t *testing.T) {
 		n.Add(t.Context(), 1)
 		for range 2 {
 			start := time.Now()
-			c.mu.Lock()
-			c.drop = 2
-			c.mu.Unlock()
+			c.Set(func() { c.Drop = 2 })
 			for range 100 {
 				if err := n.AddAsync(t.Context(), 1); err != nil {
 					t.Fatal(err)
@@ -362,27 +392,21 @@ func TestForgotten(t *testing.T) {
 		c := newCluster(t, 2)
 		s := c.open()
 		n := s.Counter("n")
-		forget := func() {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			c.commit(update.AppendLeave(nil, s.client))
-		}
 		n.Add(t.Context(), 1)
-		forget()
+		c.Forget(s.client)
 		if v, err := n.Add(t.Context(), 1); v != 2 || err != nil {
 			t.Error(v, err)
 		}
-		c.mu.Lock()
-		c.daemons[0].lag = 1 // the answer comes too late
-		c.mu.Unlock()
+		c.lag(0, true) // the answer comes too late
+		registered := s.client
 		done := make(chan error)
 		go func() {
 			_, err := n.Add(t.Context(), 1)
 			done <- err
 		}()
 		synctest.Wait()
-		c.cut(0)
-		forget()
+		c.Forget(registered)
+		c.Cut(0)
 		if err := <-done; !errors.Is(err, ErrUnknown) {
 			t.Error(err)
 		}
@@ -400,7 +424,7 @@ func TestLonelyDaemon(t *testing.T) {
 		s := c.open()
 		ctx := t.Context()
 		s.Counter("n").Add(ctx, 1)
-		c.change(func() { c.daemons[0].alone, c.daemons[1].alone = true, true })
+		c.Change(func() { c.Daemons[0].Alone, c.Daemons[1].Alone = true, true })
 		start := time.Now()
 		if n, err := s.Counter("n").Add(ctx, 1); n != 2 || err != nil || time.Since(start) > 5*time.Second {
 			t.Error(n, err, time.Since(start))
@@ -416,9 +440,7 @@ func TestHungDaemon(t *testing.T) {
 		s := c.open()
 		ctx := t.Context()
 		s.Counter("n").Add(ctx, 1)
-		c.mu.Lock()
-		c.daemons[0].silent = true
-		c.mu.Unlock()
+		c.Set(func() { c.Daemons[0].Silent = true })
 		start := time.Now()
 		if n, err := s.Counter("n").Add(ctx, 1); n != 2 || err != nil || time.Since(start) > 1500*time.Millisecond {
 			t.Error(n, err, time.Since(start))
@@ -435,45 +457,44 @@ func TestEarlierData(t *testing.T) { testOtherEpoch(t, began-1000) }
 
 // testOtherEpoch lets the daemons continue with the data that began at next.
 func testOtherEpoch(t *testing.T, next uint64) {
-	c := newData(t, 1, began, began) // both epochs come from one bootstrap
-	s := c.open()
-	m, n, ctx := openLimits(t, s), s.Counter("n"), t.Context()
-	if err := m.Put(ctx, "eu", limit{1}); err != nil {
-		t.Fatal(err)
-	}
-	c.change(func() {
-		c.epoch, c.log = update.Epoch(next), nil
-		c.daemons[0].state = data.New(c.epoch)
-	})
-	for w, err := range m.Watch(ctx) {
-		if err != nil {
-			if !errors.Is(err, ErrStopped) {
-				t.Error(err)
-			}
-			break
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t, 1, began, began) // both epochs come from one bootstrap
+		s := c.open()
+		m, n, ctx := openLimits(t, s), s.Counter("n"), t.Context()
+		if err := m.Put(ctx, "eu", limit{1}); err != nil {
+			t.Fatal(err)
 		}
-		_ = w
-	}
-	if err := m.Put(ctx, "us", limit{}); !errors.Is(err, ErrStopped) {
-		t.Error(err)
-	}
-	if _, err := m.Get(ctx, "eu"); !errors.Is(err, ErrStopped) {
-		t.Error(err)
-	}
-	if _, err := n.Add(ctx, 1); !errors.Is(err, ErrStopped) {
-		t.Error(err)
-	}
-	old, err := m.Peek("eu")
-	if old.PerSecond != 1 || err != nil {
-		t.Error(old, err)
-	}
-	fresh := openLimits(t, s)
-	if err := fresh.Put(ctx, "eu", old); err != nil {
-		t.Error(err)
-	}
-	if n, err := s.Counter("n").Add(ctx, 1); n != 1 || err != nil {
-		t.Error(n, err)
-	}
+		c.Change(func() { c.Epoch = update.Epoch(next) })
+		for w, err := range m.Watch(ctx) {
+			if err != nil {
+				if !errors.Is(err, ErrStopped) {
+					t.Error(err)
+				}
+				break
+			}
+			_ = w
+		}
+		if err := m.Put(ctx, "us", limit{}); !errors.Is(err, ErrStopped) {
+			t.Error(err)
+		}
+		if _, err := m.Get(ctx, "eu"); !errors.Is(err, ErrStopped) {
+			t.Error(err)
+		}
+		if _, err := n.Add(ctx, 1); !errors.Is(err, ErrStopped) {
+			t.Error(err)
+		}
+		old, err := m.Peek("eu")
+		if old.PerSecond != 1 || err != nil {
+			t.Error(old, err)
+		}
+		fresh := openLimits(t, s)
+		if err := fresh.Put(ctx, "eu", old); err != nil {
+			t.Error(err)
+		}
+		if n, err := s.Counter("n").Add(ctx, 1); n != 1 || err != nil {
+			t.Error(n, err)
+		}
+	})
 }
 
 // Without a majority, many updates of one key wait together for 5 s, also if their functions refuse the old value.
@@ -482,7 +503,7 @@ func TestRefusalsWithoutMajority(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.open()
 		m := openLimits(t, s)
-		c.change(func() { c.commits = false })
+		c.Change(func() { c.Outage = true })
 		synctest.Wait()
 		begin := time.Now()
 		for range 10 {
@@ -526,8 +547,8 @@ func TestSlowFunction(t *testing.T) {
 		}
 		if v, err := m.Update(ctx, "eu", func(l limit) (limit, error) {
 			l, err := slow(l)
-			c.change(func() { c.commits = false })
-			time.AfterFunc(time.Second, func() { c.change(func() { c.commits = true }) })
+			c.Change(func() { c.Outage = true })
+			time.AfterFunc(time.Second, func() { c.Change(func() { c.Outage = false }) })
 			synctest.Wait()
 			return l, err
 		}); v.PerSecond != 3 || err != nil {
@@ -542,7 +563,7 @@ func TestTransactionsWithoutMajority(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.open()
 		m := openLimits(t, s)
-		c.change(func() { c.commits = false })
+		c.Change(func() { c.Outage = true })
 		synctest.Wait()
 		begin := time.Now()
 		var calls sync.WaitGroup
@@ -573,7 +594,8 @@ func TestForbidden(t *testing.T) {
 		if _, err := n.Add(ctx, 1); err != nil {
 			t.Fatal(err)
 		}
-		c.change(func() { c.forbid, c.delay = true, time.Millisecond })
+		c.SetRights(true, false)
+		c.SetDelay(time.Millisecond)
 		time.Sleep(time.Second)
 		for range 2 {
 			if _, err := n.Add(ctx, 1); !errors.Is(err, client.ErrAuth) || errors.Is(err, ErrUnknown) {
@@ -581,11 +603,12 @@ func TestForbidden(t *testing.T) {
 			}
 		}
 		time.Sleep(4 * time.Second)
-		c.change(func() {
-			if c.forbid = false; c.refused > 10 {
-				t.Errorf("the program sent %d updates that the daemon refused", c.refused)
-			}
-		})
+		if n := c.Counts().Refused; n > 10 {
+			t.Errorf("the program sent %d updates that the daemon refused", n)
+		}
+		c.SetDelay(0)
+		c.SetRights(true, true)
+		c.Change(func() {})
 		if v, err := n.Add(ctx, 1); v != 2 || err != nil {
 			t.Error(v, err)
 		}
@@ -603,7 +626,7 @@ func TestRoom(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				c.change(func() { c.commits = false })
+				c.Change(func() { c.Outage = true })
 				synctest.Wait()
 				for range 9 {
 					go m.Put(ctx, "eu", strings.Repeat("x", 1<<20-100))

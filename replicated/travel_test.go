@@ -46,7 +46,7 @@ func (c uplinkConn) Write(b []byte) (written int, err error) {
 func (l *uplink) open(t *testing.T, c *cluster) (*Space, *Map[string]) {
 	t.Helper()
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		nc, err := c.dial(ctx, network, address)
+		nc, err := c.Dial(ctx, network, address)
 		return uplinkConn{nc, l}, err
 	}
 	s, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(dial)))
@@ -115,9 +115,7 @@ func TestLargeUpdatesBesideHungDaemon(t *testing.T) {
 			}
 			time.Sleep(time.Second + tickTime/2)
 			_, until, _ := s.sessionHolds()
-			c.mu.Lock()
-			c.daemons[0].silent = true
-			c.mu.Unlock()
+			c.Set(func() { c.Daemons[0].Silent = true })
 			began := time.Now()
 			errs := make(chan error)
 			for range 6 {

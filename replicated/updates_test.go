@@ -18,12 +18,13 @@ import (
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/datalink"
 	"evensong/internal/shared/statecodec"
+	"evensong/internal/testing/testwire"
 )
 
 // gather runs calls one after the other while the space cannot send. So their operations leave in one shared update.
 // It returns a function that waits for their errors.
 func gather(c *cluster, calls ...func() error) (wait func() []error) {
-	c.change(func() { c.commits = false })
+	c.Change(func() { c.Outage = true })
 	synctest.Wait()
 	errs := make([]error, len(calls))
 	var wg sync.WaitGroup
@@ -31,18 +32,12 @@ func gather(c *cluster, calls ...func() error) (wait func() []error) {
 		wg.Go(func() { errs[i] = call() })
 		synctest.Wait()
 	}
-	c.change(func() { c.commits = true })
+	c.Change(func() { c.Outage = false })
 	synctest.Wait()
 	return func() []error {
 		wg.Wait()
 		return errs
 	}
-}
-
-func (c *cluster) sharedOperations() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.shared
 }
 
 // Calls of all kinds share an update, and each has its own outcome.
@@ -53,6 +48,21 @@ func TestSharedOutcomes(t *testing.T) {
 		defer s.Close()
 		m, secret := openInts(t, s, "m"), openInts(t, s, "secret")
 		must(t, m.Put(ctx, "gone", 1))
+		c.SetRules("allow read,change space=test")
+		shared := 0
+		c.Set(func() { // rights apply to whole spaces, so the filter moves the map "secret" to another one
+			c.Filter = func(f testwire.Frame) (split []testwire.Frame) {
+				if f.Type != frame.NativeUpdate || !update.IsShared(f.Body) {
+					return []testwire.Frame{f}
+				}
+				for op := range update.Split(nil, f.Body) {
+					f.Body = bytes.Replace(op, []byte("test\x06secret"), []byte("shut\x06secret"), 1)
+					split = append(split, f)
+					shared++
+				}
+				return split
+			}
+		})
 		errs := gather(c,
 			func() error { return m.Put(ctx, "k", 1) },
 			func() error { return second(s.Counter("m").Add(ctx, 1)) },
@@ -67,8 +77,8 @@ func TestSharedOutcomes(t *testing.T) {
 		}
 		must(t, errs[0], errors.Join(errs[3:]...), s.Flush(ctx))
 		all, err := m.All(ctx)
-		if fmt.Sprint(all) != "map[k:3]" || err != nil || c.sharedOperations() == 0 {
-			t.Error(all, err, c.sharedOperations())
+		if fmt.Sprint(all) != "map[k:3]" || err != nil || shared == 0 {
+			t.Error(all, err, shared)
 		}
 	})
 }
@@ -86,21 +96,19 @@ func TestSharedFailover(t *testing.T) {
 		for i := range 16 {
 			calls = append(calls, func() error { return second(n.Add(map[bool]context.Context{true: brief, false: ctx}[i == 4], 1<<i)) })
 		}
-		c.change(func() { c.drop = len(calls) })
+		c.Change(func() { c.Drop = len(calls) })
 		wait := gather(c, calls...)
 		cancel()
 		synctest.Wait()
-		c.mu.Lock()
-		c.daemons[0].down = true
-		c.mu.Unlock()
-		c.cut(0)
+		c.Set(func() { c.Daemons[0].Down = true })
+		c.Cut(0)
 		for i, err := range wait() {
 			if (i == 4) != errors.Is(err, ErrUnknown) || i != 4 && err != nil {
 				t.Error(i, err)
 			}
 		}
-		if got, err := n.Get(ctx); got != 1<<20|0xffef || err != nil || c.sharedOperations() == 0 {
-			t.Errorf("the counter is %#x, after %d shared operations: %v", got, c.sharedOperations(), err)
+		if got, err := n.Get(ctx); got != 1<<20|0xffef || err != nil || c.Counts().Shared == 0 {
+			t.Errorf("the counter is %#x, after %d shared operations: %v", got, c.Counts().Shared, err)
 		}
 	})
 }
@@ -113,7 +121,7 @@ func TestSharedRead(t *testing.T) {
 		defer s.Close()
 		m := openInts(t, s, "m")
 		must(t, m.Put(ctx, "k", 1))
-		c.change(func() { c.daemons[0].silent = true })
+		c.Change(func() { c.Daemons[0].Silent = true })
 		synctest.Wait()
 		before := s.request
 		brief, cancel := context.WithCancel(ctx)
@@ -131,7 +139,7 @@ func TestSharedRead(t *testing.T) {
 		}
 		cancel()
 		synctest.Wait()
-		c.change(func() { c.daemons[0].silent = false })
+		c.Change(func() { c.Daemons[0].Silent = false })
 		wg.Wait()
 		if n := s.request - before; n > fewAskers+2 {
 			t.Errorf("SHARED: the reads had %d READs, want one for all beyond the first %d", n, fewAskers)
@@ -162,9 +170,11 @@ func (c constant) Marshal(any) ([]byte, error) { return c.encoded, nil }
 
 // A put allocates nothing beside the work of its codec, and with Raw nothing at all.
 func TestPutAllocations(t *testing.T) {
-	checkPutAllocations(t, constant{statecodec.JSON{}, []byte("1")}, 1)
-	checkPutAllocations(t, Raw{}, "value")
-	checkPutAllocations(t, Raw{}, []byte("value"))
+	synctest.Test(t, func(t *testing.T) {
+		checkPutAllocations(t, constant{statecodec.JSON{}, []byte("1")}, 1)
+		checkPutAllocations(t, Raw{}, "value")
+		checkPutAllocations(t, Raw{}, []byte("value"))
+	})
 }
 
 func checkPutAllocations[V any](t *testing.T, codec Codec, value V) {
@@ -229,36 +239,26 @@ func TestReuseKeepsCallersBytes(t *testing.T) {
 func TestAnswerSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		s, d := c.open(), c.daemons[0]
+		s := c.open()
 		n := s.Counter("n")
 		if _, err := n.Add(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
-		c.change(func() { d.lag = 3 })
-		synctest.Wait()
+		registered := s.client
 		errs := make(chan error)
-		for i := range 2 {
-			go func() {
-				_, err := n.Add(t.Context(), 10)
-				errs <- err
-			}()
+		add := func() {
+			go func() { errs <- second(n.Add(t.Context(), 10)) }()
 			synctest.Wait()
-			if i == 0 {
-				c.mu.Lock()
-				c.commit(update.AppendLeave(nil, s.client))
-				c.mu.Unlock()
-			}
 		}
-		c.change(func() { c.commits = false })
-		c.mu.Lock()
-		for int(d.state.At()) < len(c.log)-1 { // the snapshot
-			d.state.Apply(c.log[d.state.At()])
-		}
-		d.lag = 0
-		d.apply(len(c.log))
-		c.mu.Unlock()
+		c.Set(func() { c.Filter = withoutAnswers })
+		add()
+		c.Forget(registered)
+		c.Set(func() { c.Filter, c.Daemons[0].Holds = nil, testwire.Results })
+		add()
+		c.Change(func() { c.Outage = true })
+		c.lag(0, false)
 		synctest.Wait()
-		c.change(func() { c.commits = true })
+		c.Change(func() { c.Outage = false })
 		for range 2 {
 			if err := <-errs; !errors.Is(err, ErrUnknown) {
 				t.Errorf("ONCE: an operation has ended with %v", err)

@@ -146,6 +146,7 @@ var policy = []struct{ name, dir, may string }{
 	{"spec", "internal/testing/spec", ""},
 	{"testpause", "internal/testing/testpause", ""},
 	{"testrig", "internal/testing/testrig", "setup testwait"},
+	{"testwire", "internal/testing/testwire", "testrig"},
 	{"testdaemon", "internal/testing/testdaemon", "daemon testrig testport"},
 	{"interop", "internal/testing/interop", "client testdaemon check testlong"},
 	{"testrelease", "internal/testing/testrelease", "source testcluster testlong"},

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package replicated
+package machines
 
 import (
 	"compress/gzip"
@@ -8,8 +8,13 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
 )
 
 // aliases needs a side table. Pages do not change it, so its snapshot does not depend on when the writer takes it.
@@ -51,14 +56,44 @@ func (x *streamedAliases) Restore(r io.Reader) error {
 }
 
 // snapshotAliases makes one addition, and then enough operations for a snapshot.
-func snapshotAliases[M Machine[string, int]](t *testing.T, c *cluster, fresh func() M) *Object[M, string, int] {
-	o := openAlbum(t, c.open(), fresh)
-	_, err := o.Do(t.Context(), "add")
-	if err != nil {
-		t.Fatal(err)
+func snapshotAliases[M appliable[string, int]](t *testing.T, fresh func() M) update.SnapshotInfo {
+	limits := DefaultLimits()
+	limits.YoungLog = 0
+	o := openAliases(t, newMemoryHost().space(t, Config{Limits: limits}), fresh)
+	for _, operation := range append([]string{"add"}, slices.Repeat([]string{strings.Repeat("x", 64<<10)}, 17)...) {
+		_, err := o.Do(t.Context(), operation)
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
 	}
-	addPages(t, o, 17)
+	return o.replay.base
+}
+
+func openAliases[M appliable[string, int]](t *testing.T, s *Space, fresh func() M) *Object[M, string, int] {
+	t.Helper()
+	o, err := Open(t.Context(), s, "album", typeOf(fresh))
+	if err != nil {
+		t.Fatalf("FROZEN: %v", err)
+	}
 	return o
+}
+
+// hostAfter returns a host with the state machine that a log of updates makes. The updates name positions, so they
+// cannot follow those with which a daemon begins its log.
+func hostAfter(log [][]byte) *memoryHost {
+	state, h := data.New(1_000_000), newMemoryHost()
+	for _, encoded := range log {
+		state.Apply(encoded)
+	}
+	h.at = state.At()
+	for _, object := range []string{"album", "album" + update.SnapshotSuffix} {
+		state.Scan("test", object, "", func(key, value []byte, version uint64) bool {
+			h.entries[[2]string{object, string(key)}] = logEntry{at: version, value: value}
+			return true
+		})
+	}
+	return h
 }
 
 // The stored form of snapshots is frozen: this source opens those of release 0.5.0, and writes equal ones. The file has
@@ -82,19 +117,15 @@ func TestSnapshotsAsReleased(t *testing.T) {
 	t.Run("stream", func(t *testing.T) { checkReleasedSnapshot(t, logs.Stream, newStreamedAliases) })
 }
 
-func checkReleasedSnapshot[M Machine[string, int]](t *testing.T, log [][]byte, fresh func() M) {
+func checkReleasedSnapshot[M appliable[string, int]](t *testing.T, log [][]byte, fresh func() M) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		for _, update := range log {
-			c.commit(update)
-		}
-		released := openAlbum(t, c.open(), fresh)
+		released := openAliases(t, hostAfter(log).space(t, Config{}), fresh)
 		n, err := released.Do(t.Context(), "add")
 		if n != 43 || err != nil {
 			t.Errorf("FROZEN: the second addition gives %d, want 43: %v", n, err)
 		}
-		got := snapshotAliases(t, newCluster(t, 1), fresh).base()
-		want := released.base()
+		got := snapshotAliases(t, fresh)
+		want := released.replay.base
 		got.Position, got.Writer = want.Position, want.Writer
 		got.Fields = "" // the release ignores it
 		if got != want || want.Pieces+want.SidePieces != 2 {

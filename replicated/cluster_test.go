@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"evensong/client"
+	"evensong/internal/machines"
+	"evensong/internal/testing/testwire"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// A cluster has real daemons in virtual time, and opens spaces there.
+type cluster struct {
+	*testwire.Cluster
+	t      testing.TB
+	limits machines.Limits // of the spaces that open later
+}
+
+func newCluster(t testing.TB, daemons int) *cluster {
+	return &cluster{testwire.New(t, daemons), t, EagerLimits()}
+}
+
+func inRealTime(t testing.TB) *cluster { return &cluster{testwire.InRealTime(t), t, EagerLimits()} }
+
+// open opens a space at the first daemon.
+func (c *cluster) open(opts ...Option) *Space { return c.openAt("a", opts...) }
+
+// openAt opens a space that closes with the test.
+func (c *cluster) openAt(daemon string, opts ...Option) *Space {
+	c.t.Helper()
+	s, err := c.tryOpen(daemon+":1", opts...)
+	c.Check(err)
+	c.t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+func (c *cluster) tryOpen(addresses string, opts ...Option) (*Space, error) {
+	wired := WithClient(client.WithDialFunc(c.Dial), client.WithCloseTimeout(time.Second))
+	return Open(context.Background(), addresses, testwire.Space, append([]Option{wired, WithLimits(c.limits)}, opts...)...)
+}
+
+// openOverCable opens a space whose program crashes when the cable is pulled.
+func (c *cluster) openOverCable(opts ...Option) (*Space, *testwire.Cable) {
+	cable := &testwire.Cable{To: c.Dial}
+	return c.open(append(opts, WithClient(client.WithDialFunc(cable.Dial)))...), cable
+}
+
+// silence stops a daemon from answering, or lets it answer again.
+func (c *cluster) silence(daemon int, yes bool) { c.Set(func() { c.Daemons[daemon].Silent = yes }) }
+
+// lag holds back the results of a daemon, or lets them pass.
+func (c *cluster) lag(daemon int, yes bool) {
+	c.Set(func() {
+		c.Daemons[daemon].Holds = nil
+		if yes {
+			c.Daemons[daemon].Holds = testwire.Results
+		}
+	})
+}
+
+// keys are some that tests use.
+var keys = func() (k []string) {
+	for i := range 100 {
+		k = append(k, fmt.Sprintf("k%02d", i))
+	}
+	return k
+}()
