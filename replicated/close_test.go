@@ -76,9 +76,9 @@ func callAll(ctx context.Context, s *Space) {
 				})
 			},
 			func() error {
-				o, err := OpenMachine(ctx, s, "order", func() *order { return &order{} })
+				o, err := OpenMachine(ctx, s, "notes", newNotes)
 				if err == nil {
-					_, err = o.Do(ctx, named{Name: "x"})
+					_, err = o.Do(ctx, "x")
 				}
 				return err
 			},

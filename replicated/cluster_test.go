@@ -11,7 +11,6 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/client"
-	"evensong/internal/machines"
 	"evensong/internal/testing/testwire"
 )
 
@@ -20,15 +19,14 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // A cluster has real daemons in virtual time, and opens spaces there.
 type cluster struct {
 	*testwire.Cluster
-	t      testing.TB
-	limits machines.Limits // of the spaces that open later
+	t testing.TB
 }
 
 func newCluster(t testing.TB, daemons int) *cluster {
-	return &cluster{testwire.New(t, daemons), t, EagerLimits()}
+	return &cluster{testwire.New(t, daemons), t}
 }
 
-func inRealTime(t testing.TB) *cluster { return &cluster{testwire.InRealTime(t), t, EagerLimits()} }
+func inRealTime(t testing.TB) *cluster { return &cluster{testwire.InRealTime(t), t} }
 
 // open opens a space at the first daemon.
 func (c *cluster) open(opts ...Option) *Space { return c.openAt("a", opts...) }
@@ -44,7 +42,7 @@ func (c *cluster) openAt(daemon string, opts ...Option) *Space {
 
 func (c *cluster) tryOpen(addresses string, opts ...Option) (*Space, error) {
 	wired := WithClient(client.WithDialFunc(c.Dial), client.WithCloseTimeout(time.Second))
-	return Open(context.Background(), addresses, testwire.Space, append([]Option{wired, WithLimits(c.limits)}, opts...)...)
+	return Open(context.Background(), addresses, testwire.Space, append([]Option{wired}, opts...)...)
 }
 
 // openOverCable opens a space whose program crashes when the cable is pulled.
@@ -55,16 +53,6 @@ func (c *cluster) openOverCable(opts ...Option) (*Space, *testwire.Cable) {
 
 // silence stops a daemon from answering, or lets it answer again.
 func (c *cluster) silence(daemon int, yes bool) { c.Set(func() { c.Daemons[daemon].Silent = yes }) }
-
-// lag holds back the results of a daemon, or lets them pass.
-func (c *cluster) lag(daemon int, yes bool) {
-	c.Set(func() {
-		c.Daemons[daemon].Holds = nil
-		if yes {
-			c.Daemons[daemon].Holds = testwire.Results
-		}
-	})
-}
 
 // keys are some that tests use.
 var keys = func() (k []string) {

@@ -5,6 +5,7 @@ package replicated
 import (
 	"context"
 
+	"evensong/internal/machines"
 	"evensong/internal/proto/update"
 )
 
@@ -33,26 +34,6 @@ func Break(ctx context.Context, s *Space, name string) error {
 	return err
 }
 
-// Enter puts an ephemeral entry, as a program of another release would. The result imitates a crash.
-func Enter(ctx context.Context, s *Space, kind update.Kind, object, key string, value []byte) (func(), error) {
-	stop := s.keepSession()
-	w := update.Write{Do: update.WriteEphemeral, Kind: kind, Object: object, Key: key, Value: value}
-	_, err := s.transact(ctx, nil, []update.Write{w})
-	return func() {
-		stop()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		clear(s.ephemerals)
-		s.conn.Break()
-	}, err
-}
-
-// Capacity returns the fields of the space's capacity.
-func Capacity(ctx context.Context, s *Space) (free, limit int, err error) {
-	c, err := s.machines.Capacity(ctx)
-	return *inside[int](&c, "free"), *inside[int](&c, "limit"), err
-}
-
 // Tickets counts the entries of locks, elections and splits that the program keeps.
 func Tickets(s *Space) (n int) {
 	s.mu.Lock()
@@ -65,4 +46,11 @@ func Tickets(s *Space) (n int) {
 		}
 	}
 	return n
+}
+
+// WithEagerSnapshots lets a state machine begin a snapshot whenever its log has grown by some bytes.
+func WithEagerSnapshots(bytes int) Option {
+	limits := machines.DefaultLimits()
+	limits.MinLog, limits.YoungLog = bytes, 0
+	return func(o *options) { o.machines.Limits = limits }
 }

@@ -7,9 +7,12 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"evensong/internal/proto/update"
 )
 
 // Programs share keys, while others come, go and lose their daemons. No two work on a key at the same time.
@@ -77,6 +80,48 @@ func TestSplit(t *testing.T) {
 		}
 		if shares < 200 {
 			t.Errorf("only %d shares", shares)
+		}
+	})
+}
+
+// A worker gives up its share beside an older one. It resumes if that one has crashed, and otherwise fails.
+func TestSplitBesideOlderProgram(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, outcome := c.open(), make(chan error, 1)
+		var works atomic.Bool
+		go func() {
+			outcome <- s.Split(t.Context(), "x", func(ctx context.Context, _ Share) error {
+				works.Store(true)
+				<-ctx.Done()
+				works.Store(false)
+				return nil
+			})
+		}()
+		enter := func() (crash func()) {
+			older, cable := c.openOverCable()
+			older.keepSession()
+			w := update.Write{Do: update.WriteEphemeral, Kind: update.Map, Object: update.SplitPrefix + "x", Key: "old",
+				Value: []byte(`"0123"`)}
+			must(t, second(older.transact(t.Context(), nil, []update.Write{w})))
+			time.Sleep(time.Second)
+			return cable.Pull
+		}
+		crash := enter()
+		if works.Load() {
+			t.Error("OVERLAP: a worker keeps its share beside an older one")
+		}
+		crash()
+		time.Sleep(time.Minute)
+		if !works.Load() {
+			t.Error("the worker has not resumed")
+		}
+		enter()
+		began, err := time.Now(), <-outcome
+		wantText(t, err, `entry "old"`)
+		wantText(t, err, "rebuild or stop that program")
+		if !errors.Is(err, errors.ErrUnsupported) || time.Since(began) > 3*update.MinLease {
+			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 	})
 }

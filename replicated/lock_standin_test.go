@@ -21,9 +21,13 @@ func TestStandIn(t *testing.T) {
 		must(t, err, s.latest(t.Context(), r.object))
 		for _, changes := range [][]frame.NativeChanged{
 			{{Position: 10, Key: []byte("holder")}, {Position: 11, Key: []byte("waiter")}},
-			{{Position: 12, Key: []byte("holder"), Deleted: true}, {Position: 10, Key: []byte(update.BrokenPrefix + "a")}},
+			{
+				{Position: 12, Key: []byte("holder"), Deleted: true},
+				{Position: 10, Key: []byte(update.BrokenPrefix + "a")},
+			},
 		} {
-			b := frame.JoinNativeChange(frame.AppendNativeChange(nil, 1, r.object.id, false, &changes[0]), 0, false, &changes[1])
+			b := frame.AppendNativeChange(nil, 1, r.object.id, false, &changes[0])
+			b = frame.JoinNativeChange(b, 0, false, &changes[1])
 			(&handler{s: s}).Frame(frame.NativeChange, b[frame.NativeHeaderSize:])
 		}
 		holder, _, _ := r.first()

@@ -293,3 +293,39 @@ func TestTermAfterSuspension(t *testing.T) {
 		t.Errorf("the context goes on: %v", context.Cause(term))
 	}
 }
+
+// While one application has filled DataLimit, others coordinate. A job under a lock can make room.
+func TestLocksInFullData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 1), t.Context()
+		c.SetLimit(1 << 20)
+		s := c.open()
+		openNotes(t, s)
+		cache, err := OpenMap[string](ctx, s, "cache")
+		for i, size := 0, 1<<18; size > 0 && err == nil; i++ {
+			if errors.Is(cache.Put(ctx, fmt.Sprint(i), strings.Repeat("x", size)), ErrFull) {
+				size /= 2
+			}
+		}
+		other := c.open()
+		nothing := func(context.Context, Token) error { return nil }
+		err = errors.Join(err, other.Lead(ctx, "cron", nothing),
+			other.Split(ctx, "mail", func(context.Context, Share) error { return nil }))
+		openNotes(t, other)
+		if err != nil {
+			t.Error(err)
+		}
+		_, newMachine := OpenMachine(ctx, other, "new", newNotes)
+		_, newCounter := other.Counter("new").Add(ctx, 1)
+		for _, err := range []error{newMachine, newCounter, cache.PutEphemeral(ctx, "here", "")} {
+			if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "have reached DataLimit (1 MiB)") {
+				t.Error(err)
+			}
+		}
+		err = other.Lock(ctx, "purge", func(ctx context.Context, _ Token) error { return cache.Delete(ctx, "0") })
+		err = errors.Join(err, cache.Put(ctx, "new", "fits"))
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}

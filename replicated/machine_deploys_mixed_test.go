@@ -45,7 +45,7 @@ func TestDeployBesideRelease(t *testing.T) {
 	old := startContender(ctx, t, released, addrs[0])
 	old.proceed()
 	old.token()
-	s, err := replicated.Open(ctx, addrs[0], "mixed", replicated.WithLimits(replicated.EagerLimits()),
+	s, err := replicated.Open(ctx, addrs[0], "mixed", replicated.WithEagerSnapshots(1<<20),
 		replicated.WithDroppedFields("nextService.Count"))
 	check(err)
 	defer s.Close()

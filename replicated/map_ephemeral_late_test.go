@@ -107,7 +107,7 @@ func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 	}
 	time.Sleep(1100 * time.Millisecond) // no KEEP is under way
 	client, _, _ := s.sessionHolds()
-	c.lag(0, true)
+	c.Lag(0, true)
 	if f.isDropped {
 		c.Set(func() { c.Drop = 1 })
 	}
@@ -123,7 +123,7 @@ func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 	synctest.Wait()
 	c.Set(func() { d.Down = true })
 	c.Cut(0)
-	c.lag(0, false)
+	c.Lag(0, false)
 	if err := <-result; !errors.Is(err, ErrUnknown) {
 		t.Fatal("the update ends with", err)
 	}
@@ -162,13 +162,13 @@ func TestLateEphemeralStays(t *testing.T) {
 		if err := m.Put(t.Context(), "registers", 1); err != nil {
 			t.Fatal(err)
 		}
-		c.lag(0, true)
+		c.Lag(0, true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		if err := putTwo(ctx, m); !errors.Is(err, ErrUnknown) {
 			t.Fatal(err)
 		}
-		c.lag(0, false)
+		c.Lag(0, false)
 		time.Sleep(time.Minute)
 		if _, until, _ := s.sessionHolds(); time.Until(until) <= 0 {
 			t.Error("OUTCOME: the program does not keep the session of its entry")
@@ -247,7 +247,7 @@ func TestEphemeralDeleteWaitsInGate(t *testing.T) {
 		}
 		time.Sleep(900 * time.Millisecond) // no KEEP is under way
 		c.endSession(s)
-		c.lag(0, true)
+		c.Lag(0, true)
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -270,7 +270,7 @@ func TestEphemeralDeleteWaitsInGate(t *testing.T) {
 		}
 		s.checkEphemerals(true)
 		s.mu.Unlock()
-		c.lag(0, false)
+		c.Lag(0, false)
 		time.Sleep(10 * time.Second)
 		if all, err := m.All(t.Context()); len(all) != 0 || err != nil {
 			t.Errorf("after the delete, the map is %v (%v)", all, err)

@@ -85,7 +85,8 @@ func TestEphemeralFull(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := m.PutEphemeral(ctx, "more", 1); !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "can have 10000") {
+		err := m.PutEphemeral(ctx, "more", 1)
+		if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "can have 10000") {
 			t.Error(err)
 		}
 		if err := m.Put(ctx, "more", 1); err != nil {

@@ -125,8 +125,10 @@ func TestOutsidePrefix(t *testing.T) {
 		}
 		for _, key := range []string{"b", "a"} {
 			for _, err := range []error{
-				second(m.Peek(key)), second(m.Get(ctx, key)), second(m.Update(ctx, key, never)), m.UpdateAsync(ctx, key, never),
-				m.Put(ctx, key, 3), m.PutAsync(ctx, key, 3), m.PutTTL(ctx, key, 3, time.Hour), m.PutEphemeral(ctx, key, 3),
+				second(m.Peek(key)), second(m.Get(ctx, key)), second(m.Update(ctx, key, never)),
+				m.UpdateAsync(ctx, key, never),
+				m.Put(ctx, key, 3), m.PutAsync(ctx, key, 3), m.PutTTL(ctx, key, 3, time.Hour),
+				m.PutEphemeral(ctx, key, 3),
 				m.Delete(ctx, key), m.DeleteAsync(ctx, key), second(m.DeletePrefix(ctx, key)),
 				in(func(m TxMap[int]) { _, _ = m.Get(key) }), in(func(m TxMap[int]) { m.Put(key, 3) }),
 				in(func(m TxMap[int]) { m.Delete(key) }), in(func(m TxMap[int]) { m.PutEphemeral(key, 3) }),
@@ -147,7 +149,8 @@ func TestPrefixAndTTLMistakes(t *testing.T) {
 		s, ctx := newCluster(t, 1).open(), t.Context()
 		m := openInts(t, s, "m")
 		must(t, m.Put(ctx, "k", 1))
-		for prefix, text := range map[string]string{"\xff": "UTF-8", strings.Repeat("k", update.MaxKey+1): "at most 1024"} {
+		long := strings.Repeat("k", update.MaxKey+1)
+		for prefix, text := range map[string]string{"\xff": "UTF-8", long: "at most 1024"} {
 			wantText(t, second(OpenPrefix[int](ctx, s, "m", prefix)), text)
 			wantText(t, second(m.DeletePrefix(ctx, prefix)), text)
 		}

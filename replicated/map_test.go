@@ -17,7 +17,8 @@ func TestLostEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCluster(t, 1).open()
 		_, count := OpenMap[lostCount](t.Context(), s, "m")
-		if got := fmt.Sprint(count); got != `open map "m": the field lostCount.n would get lost, because its name begins with a small letter` {
+		const want = `open map "m": the field lostCount.n would get lost, because its name begins with a small letter`
+		if got := fmt.Sprint(count); got != want {
 			t.Error(got)
 		}
 	})

@@ -64,7 +64,8 @@ func TestTransact(t *testing.T) {
 		}
 		err := s.Transact(ctx, func(tx *Tx) error {
 			accounts, names := accounts.In(tx), names.In(tx)
-			if _, err := accounts.Get("cem"); !errors.Is(err, ErrNotFound) || err.Error() != `get "cem" in map "accounts": no such key` {
+			_, err := accounts.Get("cem")
+			if !errors.Is(err, ErrNotFound) || err.Error() != `get "cem" in map "accounts": no such key` {
 				t.Error(err)
 			}
 			accounts.Delete("ada")
@@ -253,8 +254,8 @@ func TestTransactLostSession(t *testing.T) {
 			return nil
 		}
 		for i := range 6 {
-			c.lag(i%2, i/2 == 1) // with it, the transaction takes effect, and the answer is lost
-			c.lag(1-i%2, false)
+			c.Lag(i%2, i/2 == 1) // with it, the transaction takes effect, and the answer is lost
+			c.Lag(1-i%2, false)
 			c.Set(func() { c.Daemons[i%2].Silent, c.Daemons[1-i%2].Silent = i >= 4, false })
 			done := make(chan error)
 			go func() { done <- s.Transact(ctx, up) }()
@@ -465,7 +466,8 @@ func TestInternalTransact(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 3 {
-			version, err := s.transact(ctx, nil, []update.Write{{Do: update.WriteAppend, Kind: update.Log, Object: "l", Value: fmt.Append(nil, i)}})
+			w := update.Write{Do: update.WriteAppend, Kind: update.Log, Object: "l", Value: fmt.Append(nil, i)}
+			version, err := s.transact(ctx, nil, []update.Write{w})
 			if err != nil || len(l.shown) != i+1 || l.shown[i] != fmt.Sprintf("%016x=%d", version, i) {
 				t.Error(version, err, l.shown)
 			}
@@ -476,7 +478,8 @@ func TestInternalTransact(t *testing.T) {
 			t.Error(version, err)
 		}
 		again := &logContents{}
-		if err := s.open(ctx, &object{contents: again, kind: update.Log, name: "l"}); err != nil || fmt.Sprint(again.shown) != fmt.Sprint(l.shown) {
+		err = s.open(ctx, &object{contents: again, kind: update.Log, name: "l"})
+		if err != nil || fmt.Sprint(again.shown) != fmt.Sprint(l.shown) {
 			t.Error(err, again.shown, l.shown)
 		}
 	})

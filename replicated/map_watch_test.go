@@ -56,7 +56,8 @@ func TestWatch(t *testing.T) {
 		c.Set(func() { c.Daemons[0].Down, c.Daemons[1].Down = true, true })
 		c.Cut(0)
 		texts, err := OpenMap[string](ctx, other, "limits")
-		must(errors.Join(err, theirs.Put(ctx, "eu", limit{4}), theirs.Put(ctx, "eu", limit{5}), theirs.Delete(ctx, "k01")))
+		must(errors.Join(err, theirs.Put(ctx, "eu", limit{4}), theirs.Put(ctx, "eu", limit{5})))
+		must(theirs.Delete(ctx, "k01"))
 		must(texts.Put(ctx, "k02", "no limit"))
 		for i := range 9 {
 			must(theirs.Put(ctx, keys[19-i], limit{}))

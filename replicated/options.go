@@ -29,6 +29,9 @@ type options struct {
 	onExit   bool           // see WithReleaseOnExit
 }
 
+// EditMachines lets the tests of package machines change its settings. They cannot name this type.
+func (o *options) EditMachines(edit func(*machines.Config)) { edit(&o.machines) }
+
 // Codec converts values to bytes and back. All programs of a space need the same codec. Its methods may be called
 // concurrently.
 type Codec interface {

@@ -13,21 +13,19 @@ import (
 func TestLostUpdateBesideReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		o := start(c, zero[counts[int]])
-		synctest.Wait()
-		c.Change(func() { c.Drop = 1 })
+		m := openInts(t, c.open(), "m")
+		must(t, m.Put(t.Context(), "k", 0))
+		c.Set(func() { c.Drop = 1 })
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		wait := together(o, 1, func(int) {
+		result := make(chan error, 1)
+		go func() {
 			defer cancel()
-			_, err := o.Do(ctx, 1)
-			if err != nil {
-				t.Error(err)
-			}
-		})
-		for o.Read(ctx, func(*counts[int]) {}) == nil && ctx.Err() == nil {
+			result <- m.Put(ctx, "k", 1)
+		}()
+		for second(m.Get(ctx, "k")) == nil && ctx.Err() == nil {
 			time.Sleep(100 * time.Millisecond)
 		}
-		wait()
+		must(t, <-result)
 	})
 }

@@ -5,14 +5,11 @@ package replicated
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"evensong/client"
-	"evensong/internal/proto/frame"
-	"evensong/internal/testing/testwire"
 )
 
 func wantRefused(t *testing.T, errs ...error) {
@@ -92,77 +89,6 @@ func TestReadBesideLostRight(t *testing.T) {
 		c.SetRights(false, true)
 		c.Change(func() { c.Outage = false })
 		wantRefused(t, <-got)
-	})
-}
-
-// The other programs do not wait for a state machine without its right. It catches up, and answers questions again.
-func TestMachineResumes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2).shortLog()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-		defer cancel()
-		s := c.open()
-		o, other := openNotes(t, s), openNotes(t, c.openAt("b"))
-		c.Check(openInts(t, s, "m").PutEphemeral(ctx, "k", 1)) // the session stays
-		wantAnswers := func(want int) {
-			t.Helper()
-			got, err := Ask(ctx, other, "")
-			if len(got) != want || err != nil {
-				t.Fatalf("ANSWERS: got %d, want %d; %v", len(got), want, err)
-			}
-		}
-		for round, size := range []int{1, 8 << 10} { // without and with a snapshot
-			waited := waitForNotes(t, o, 20*(round+1))
-			c.SetRights(false, true)
-			addNotes(t, other, 20, strings.Repeat("x", size))
-			wantAnswers(1)
-			wantRefused(t, errorOf(o.Do(ctx, note{})), o.Read(ctx, func(*notes) {}), errorOf(Ask(ctx, o, "")))
-			if len(waited) > 0 || len(waitForNotes(t, o, 0)) > 0 || o.Err() != nil {
-				t.Fatalf("a wait has ended; the copy has the error %v", o.Err())
-			}
-			c.SetRights(true, true)
-			time.Sleep(lastRetry)
-			if len(waited) == 0 {
-				t.Fatal("the wait goes on")
-			}
-			c.Check(<-waited)
-			wantAnswers(2)
-		}
-		n, err := o.Do(ctx, note{})
-		if n != 41 || err != nil {
-			t.Error(n, err)
-		}
-	})
-}
-
-// holdAfterOpen returns a filter that lets only one OPEN reach a daemon.
-func holdAfterOpen(d *testwire.Daemon) func(testwire.Frame) []testwire.Frame {
-	return func(f testwire.Frame) []testwire.Frame {
-		if f.Type == frame.NativeCopy {
-			d.Holds = opens
-		}
-		return []testwire.Frame{f}
-	}
-}
-
-// A state machine can lose its right while it fetches a snapshot.
-func TestMachineResumesFetch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2).shortLog()
-		o, other := openNotes(t, c.open()), openNotes(t, c.openAt("b"))
-		c.SetRights(false, true)
-		addNotes(t, other, 20, strings.Repeat("x", 8<<10))
-		c.SetRights(true, true)
-		c.Set(func() { c.Filter = holdAfterOpen(c.Daemons[0]) })
-		c.Change(func() {})
-		c.SetRights(false, true)
-		c.Set(func() { c.Filter, c.Daemons[0].Holds = nil, nil })
-		time.Sleep(time.Minute)
-		c.SetRights(true, true)
-		time.Sleep(lastRetry)
-		if o.Err() != nil || c.length(t, o) != 20 {
-			t.Errorf("FETCH: %v", o.Err())
-		}
 	})
 }
 

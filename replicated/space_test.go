@@ -73,7 +73,8 @@ func TestMap(t *testing.T) {
 		if _, err := m.Peek("eu"); err != ErrNotFound {
 			t.Error(err)
 		}
-		if _, err := m.Get(ctx, "eu"); !errors.Is(err, ErrNotFound) || err.Error() != `get "eu" in map "limits": no such key` {
+		_, err := m.Get(ctx, "eu")
+		if !errors.Is(err, ErrNotFound) || err.Error() != `get "eu" in map "limits": no such key` {
 			t.Error(err)
 		}
 		if err := m.Put(ctx, "eu", limit{100}); err != nil {
@@ -97,7 +98,8 @@ func TestMap(t *testing.T) {
 		if _, err := m.Update(ctx, "eu", func(limit) (limit, error) { return limit{}, no }); !errors.Is(err, no) {
 			t.Error(err)
 		}
-		if v, err := m.Update(ctx, "us", func(l limit) (limit, error) { l.PerSecond++; return l, nil }); v.PerSecond != 1 || err != nil {
+		v, err := m.Update(ctx, "us", func(l limit) (limit, error) { l.PerSecond++; return l, nil })
+		if v.PerSecond != 1 || err != nil {
 			t.Error(v, err)
 		}
 		if all, err := other.All(ctx); fmt.Sprint(all) != "map[eu:{400} us:{1}]" || err != nil {
@@ -165,7 +167,9 @@ func TestAsync(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := s.Flush(ctx); err == nil || !strings.Contains(err.Error(), `add to counter "limits": an object of another kind`) || !strings.HasSuffix(err.Error(), "and 2 more") {
+		err := s.Flush(ctx)
+		if err == nil || !strings.Contains(err.Error(), `add to counter "limits": an object of another kind`) ||
+			!strings.HasSuffix(err.Error(), "and 2 more") {
 			t.Error(err)
 		}
 		if err := s.Flush(ctx); err != nil {
@@ -239,20 +243,20 @@ func TestMistakes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		wantText(t, counterAsMap, `open map "visits": "visits" in the space "test" is a counter`)
+		wantText(t, mapAsCounter, `read counter "limits": "limits" in the space "test" is a map`)
 		for want, err := range map[string]error{
-			`open map "visits": "visits" in the space "test" is a counter`: counterAsMap,
-			`read counter "limits": "limits" in the space "test" is a map`: mapAsCounter,
-			`an object of another kind has this name`:                      addToMap,
-			`invalid character; use UTF-8 without '/'`:                     slash,
-			`add to counter "": the name is empty`:                         empty,
-			`decode string: json: cannot unmarshal`:                        wrongType,
-			`get "eu" in map "limits": decode string`:                      wrongTypes,
-			`put "f" into map "functions": json:`:                          functions.Put(ctx, "f", func() {}),
-			`put "eu" into map "secret": the access rules`:                 noRight,
-			`the key has 1025 bytes; use at most 1024`:                     m.Delete(ctx, strings.Repeat("x", 1025)),
-			`escaping and base64 enlarge a value in JSON`:                  texts.Put(ctx, "x", strings.Repeat("\n", 6<<20)),
-			`the encoded value has 10485761 bytes; use`:                    texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
-			`put "us" into map "limits": context cancel`:                   m.Put(ended, "us", limit{}),
+			`an object of another kind has this name`:      addToMap,
+			`invalid character; use UTF-8 without '/'`:     slash,
+			`add to counter "": the name is empty`:         empty,
+			`decode string: json: cannot unmarshal`:        wrongType,
+			`get "eu" in map "limits": decode string`:      wrongTypes,
+			`put "f" into map "functions": json:`:          functions.Put(ctx, "f", func() {}),
+			`put "eu" into map "secret": the access rules`: noRight,
+			`the key has 1025 bytes; use at most 1024`:     m.Delete(ctx, strings.Repeat("x", 1025)),
+			`escaping and base64 enlarge a value in JSON`:  texts.Put(ctx, "x", strings.Repeat("\n", 6<<20)),
+			`the encoded value has 10485761 bytes; use`:    texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
+			`put "us" into map "limits": context cancel`:   m.Put(ended, "us", limit{}),
 		} {
 			if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrUnknown) {
 				t.Errorf("got %v, want %s", err, want)
@@ -397,7 +401,7 @@ func TestForgotten(t *testing.T) {
 		if v, err := n.Add(t.Context(), 1); v != 2 || err != nil {
 			t.Error(v, err)
 		}
-		c.lag(0, true) // the answer comes too late
+		c.Lag(0, true) // the answer comes too late
 		registered := s.client
 		done := make(chan error)
 		go func() {

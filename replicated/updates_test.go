@@ -225,7 +225,7 @@ func TestReuseKeepsCallersBytes(t *testing.T) {
 		if err := m.Put(t.Context(), "k", mine); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := notes.Do(t.Context(), note{Text: "hello"}); err != nil {
+		if _, err := notes.Do(t.Context(), "hello"); err != nil {
 			t.Fatal(err)
 		}
 		if bytes.Count(mine, []byte("1")) != len(mine) {
@@ -256,7 +256,7 @@ func TestAnswerSkipped(t *testing.T) {
 		c.Set(func() { c.Filter, c.Daemons[0].Holds = nil, testwire.Results })
 		add()
 		c.Change(func() { c.Outage = true })
-		c.lag(0, false)
+		c.Lag(0, false)
 		synctest.Wait()
 		c.Change(func() { c.Outage = false })
 		for range 2 {

@@ -20,7 +20,7 @@ import (
 	"evensong/internal/shared/statecodec"
 )
 
-// The tests here need no daemon. Those of package replicated run state machines in a real space, and under faults.
+// The tests inside this package need no daemon. Those of package machines_test use real spaces and daemons.
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 

@@ -28,6 +28,7 @@ type Config struct {
 	Limits   Limits              // zero: the defaults
 	Logger   func() *slog.Logger // called for each line, because a program can replace the default one
 	Problems *inproc.Problems    // nil: no embedded daemon shows the problems
+	Created  func(*Space)        // gives a test the new space, unless it is nil
 }
 
 // Limits bound the log of a state machine, in bytes of operations.
@@ -67,7 +68,11 @@ type Space struct {
 func NewSpace(ctx context.Context, host Host, c Config) *Space {
 	c.Limits = cmp.Or(c.Limits, DefaultLimits())
 	c.Problems = cmp.Or(c.Problems, new(inproc.Problems))
-	return &Space{host: host, config: c, ctx: ctx, copies: map[copyKey]any{}, making: map[copyKey]chan struct{}{}}
+	s := &Space{host: host, config: c, ctx: ctx, copies: map[copyKey]any{}, making: map[copyKey]chan struct{}{}}
+	if c.Created != nil {
+		c.Created(s)
+	}
+	return s
 }
 
 // Shut withdraws all problems, and refuses further work. The host calls it under its lock, and then stops all feeds.

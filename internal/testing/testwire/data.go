@@ -155,12 +155,12 @@ func (c *Cluster) disturbOnce(r *rand.Rand) {
 	case 0, 1:
 		c.Cut(i)
 	case 2: // a daemon lags, and its clients may lose the late results
-		c.Set(func() { c.Daemons[i].Holds = Results })
+		c.Lag(i, true)
 		time.Sleep(length)
 		if r.IntN(2) == 0 {
 			c.Cut(i)
 		}
-		c.Set(func() { c.Daemons[i].Holds = nil })
+		c.Lag(i, false)
 	case 3: // a change of the membership drops updates
 		c.Change(func() { c.Outage = true })
 		time.Sleep(length)

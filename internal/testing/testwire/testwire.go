@@ -209,6 +209,16 @@ func (c *Cluster) Change(f func()) {
 // SetDelay sets [Cluster.Delay].
 func (c *Cluster) SetDelay(longest time.Duration) { c.Set(func() { c.Delay = longest }) }
 
+// Lag holds back the [Results] of a daemon, or lets them pass.
+func (c *Cluster) Lag(daemon int, isLate bool) {
+	c.Set(func() {
+		c.Daemons[daemon].Holds = nil
+		if isLate {
+			c.Daemons[daemon].Holds = Results
+		}
+	})
+}
+
 // Cut ends the connections of a daemon that have completed their handshake.
 func (c *Cluster) Cut(daemon int) {
 	c.mu.Lock()
